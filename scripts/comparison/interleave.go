@@ -29,19 +29,27 @@ type contender struct {
 // jvmWarmUp is how many times --warm-up a JVM gets.
 const jvmWarmUp = 30
 
-// interleave lets the contenders take turns, in rotating order, so that a drift in the machine's speed affects all
-// alike. A run's failure is stored in its cell.
+// rotate gives each contender a turn per repeat, in rotating order, so that a drift in the machine's speed affects
+// all alike.
+func (b *benchmark) rotate(contenders []*contender, turn func(*contender) error) error {
+	for repeat := range b.Repeats {
+		for i := range contenders {
+			c := contenders[(repeat+i)%len(contenders)]
+			if err := turn(c); err != nil {
+				return fmt.Errorf("%s: %w", c.name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// interleave fills the grid's cells. A run's failure is stored in its cell.
 func (b *benchmark) interleave(ctx context.Context, g grid) error {
 	for _, c := range g.contenders {
 		defer c.stop()
 	}
-	for repeat := range b.Repeats {
-		for i := range g.contenders {
-			c := g.contenders[(repeat+i)%len(g.contenders)]
-			if err := b.takeTurn(ctx, c, g.rows); err != nil {
-				return errors.Join(g.failures(), fmt.Errorf("%s: %w", c.name, err))
-			}
-		}
+	if err := b.rotate(g.contenders, func(c *contender) error { return b.takeTurn(ctx, c, g.rows) }); err != nil {
+		return errors.Join(g.failures(), err)
 	}
 	return nil
 }
@@ -109,7 +117,7 @@ func (c *contender) measure(ctx context.Context, r row, p system.Placement, d ti
 	if err != nil {
 		return measurement{}, err
 	}
-	run.Measure(d / 5) // reach a steady state
+	run.Measure(min(d/5, 400*time.Millisecond)) // reach a steady state
 	before, errBefore := c.cluster.Usage()
 	sample := run.Measure(d)
 	after, errAfter := c.cluster.Usage()

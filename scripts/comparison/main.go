@@ -22,6 +22,7 @@ Examples:
 
 	scripts/compare
 	scripts/compare throughput --systems highwater,baseline --rows cycle-64
+	scripts/compare failover --systems go-client --nodes 3
 	scripts/compare chart docs/performance.md > docs/performance.svg`
 
 type commands struct {
@@ -39,7 +40,7 @@ func main() {
 		kong.BindTo(ctx, (*context.Context)(nil)),
 		kong.Vars{
 			"sections": "throughput, costs, memory, failover, soak",
-			"systems":  "highwater,go-client,etcd,zookeeper",
+			"systems":  "go-client,highwater,etcd,zookeeper",
 			"rows":     strings.Join(rowIDs(), ", "),
 			"release":  testbin.Release,
 		},

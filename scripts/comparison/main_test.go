@@ -63,17 +63,22 @@ func TestSectionsReportFigures(t *testing.T) {
 	expectRows(t, "costs --rows cycle-16", "| acquire + release, 16 clients | # | # | # | # | # |")
 	expectRows(t, "memory --churn 100 --leases 1500 --load-time 50ms",
 		"| RSS, churn, MiB | # | # |", "| Restart to ready, 1,500 leases, ms | # | # |")
-	expectRows(t, "failover --kills 1", "| Median | # | # |")
+	expectRows(t, "failover --kills 1 --nodes 5 --systems highwater,baseline",
+		"| Highwater | Baseline | Times shorter than the baseline |", "| 5 nodes, median | # | # |")
 	expectRows(t, "soak --soak-time 200ms", "s | # | # | # | # | # |")
 }
 
 func TestEverySystemIsMeasuredAndCharted(t *testing.T) {
-	output := expectRows(t, "throughput --rows cycle-16,handover-64,renew-64,renew-stream-64,shared-sequence-256",
+	output := expectRows(t, "throughput failover --kills 1 --nodes 3 "+
+		"--rows cycle-16,handover-64,renew-64,renew-stream-64,shared-sequence-256",
+		"| Operations/s | Highwater, Go client | Highwater, minimal client | etcd | ZooKeeper |",
+		"| Failover, ms | Highwater | etcd | ZooKeeper | Times shorter than the best peer |",
+		"| 3 nodes, worst | # | # | # |",
 		"| acquire + release, 16 clients | # | # | # | # |",
 		"| contended handover, 64 waiters | # | # | # | # |",
 		"| renew, 64 clients | # | # | # | – |",
 		"| renew, 64 clients, etcd on open streams | # | # | # | – |",
-		"| sequence value, 256 workers on one client | – | # | # | # |")
+		"| sequence value, 256 workers on one client | # | – | # | # |")
 	chart := exec.Command("scripts/compare", "chart", "/dev/stdin")
 	chart.Stdin = strings.NewReader(output)
 	if svg, err := chart.CombinedOutput(); err != nil || !strings.Contains(string(svg), ">ZooKeeper</text><rect") {
@@ -106,6 +111,7 @@ func TestFailuresAreExplained(t *testing.T) {
 		"--zookeeper-jar missing.jar":  "apt-get install zookeeper",
 		"costs --highwater /bin/false": "n1 exited",
 		"--rows cycle":                 "cycle-16",
+		"--nodes 2":                    "--nodes must be",
 		"--repeats 0":                  "--repeats must be positive",
 	} {
 		if output, err := command(t, args).CombinedOutput(); err == nil || !strings.Contains(string(output), want) {
@@ -116,12 +122,17 @@ func TestFailuresAreExplained(t *testing.T) {
 
 func TestKilledLeaderCountsAsAnElection(t *testing.T) {
 	t.Chdir(checkout)
-	cluster, err := system.Start(t.Context(), &system.Highwater{Binary: testbin.Current(t)}, 3, t.TempDir())
+	service := &system.Highwater{Binary: testbin.Current(t), GoClient: true}
+	cluster, err := system.Start(t.Context(), service, 3, t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer cluster.Close()
-	if _, err := killLeader(t.Context(), cluster); err != nil {
+	killed, _, err := killLeader(t.Context(), cluster)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cluster.Restart(t.Context(), killed); err != nil {
 		t.Fatal(err)
 	}
 	if elections, err := cluster.Elections(t.Context()); err != nil || elections == 0 {

@@ -10,16 +10,17 @@ import (
 type options struct {
 	Sections []string `arg:"" optional:"" enum:"${sections}" help:"Any of ${sections}. Default: all but soak."`
 
-	Systems  []string      `enum:"${systems},baseline" default:"${systems}" help:"For throughput; also baseline."`
+	Systems  []string      `enum:"${systems},baseline" default:"${systems}" help:"For throughput and failover; also baseline."`
 	Rows     []string      `enum:"${rows}" help:"For throughput and costs: ${rows}."`
-	Duration time.Duration `default:"2s" help:"Length of one run."`
+	Duration time.Duration `default:"5s" help:"Length of one run."`
 	Repeats  int           `default:"3" help:"Runs, or restarts, behind each median."`
 	WarmUp   time.Duration `default:"2s" help:"Load on a new cluster; ZooKeeper's JVM gets 30 times as much."`
 
 	Churn    int64         `default:"150000" help:"memory: leases to acquire and release."`
 	Leases   []int         `default:"100000,1000000" help:"memory: numbers of live leases, ascending."`
 	LoadTime time.Duration `default:"12s" help:"memory: length of the load at each number."`
-	Kills    int           `default:"7" help:"failover: leaders to kill per repeat."`
+	Kills    int           `default:"9" help:"failover: leaders to kill per repeat; a third as many for a peer."`
+	Nodes    []int         `default:"3,5" help:"failover: cluster sizes."`
 	SoakTime time.Duration `default:"10m" help:"soak: total length, reported in ten parts."`
 
 	Highwater    string `type:"path" placeholder:"FILE" help:"Binary to measure. Default: build the checkout."`
@@ -36,6 +37,9 @@ func (o *options) Validate() error {
 	}
 	if len(o.Leases) == 0 || !slices.IsSorted(o.Leases) {
 		return errors.New("--leases must be ascending numbers")
+	}
+	if len(o.Nodes) == 0 || slices.Min(o.Nodes) < 3 {
+		return errors.New("--nodes must be numbers of at least 3")
 	}
 	return errors.Join(
 		positive("duration", o.Duration), positive("repeats", o.Repeats), positive("warm-up", o.WarmUp),
@@ -54,5 +58,5 @@ func positive[T int | ~int64](flag string, value T) error {
 func (o *options) runs(section string) bool { return slices.Contains(o.Sections, section) }
 
 func (o *options) compares(system string) bool {
-	return o.runs("throughput") && slices.Contains(o.Systems, system)
+	return (o.runs("throughput") || o.runs("failover")) && slices.Contains(o.Systems, system)
 }

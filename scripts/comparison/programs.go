@@ -27,7 +27,7 @@ func (b *benchmark) preparePrograms(ctx context.Context, setup *table.Table) err
 		{"ZooKeeper", b.compares("zookeeper"), b.findZooKeeper},
 		{"etcd", b.compares("etcd"), b.buildEtcd},
 		{"Highwater", true, b.buildHighwater},
-		{"Baseline", b.compares("baseline") || b.runs("memory") || b.runs("failover"), b.buildBaseline},
+		{"Baseline", b.compares("baseline") || b.runs("memory"), b.buildBaseline},
 	} {
 		if !program.needed {
 			continue
@@ -46,7 +46,7 @@ func (b *benchmark) findZooKeeper(ctx context.Context) (string, error) {
 	const main = "org.apache.zookeeper.version.VersionInfoMain"
 	version, err := system.Output(ctx, b.work, "java", "-cp", b.ZookeeperJar, main)
 	if err != nil {
-		return "", hint.With(err, "run 'apt-get install zookeeper', or omit it: --systems highwater,go-client,etcd")
+		return "", hint.With(err, "run 'apt-get install zookeeper', or omit it: --systems go-client,highwater,etcd")
 	}
 	java, err := system.Output(ctx, b.work, "java", "--version")
 	return version + "; " + java, err

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/highwater/highwater/scripts/comparison/system"
 )
@@ -28,22 +27,8 @@ Each cluster differs from three plain nodes in one way. Minimal client; medians 
 
 func (b *benchmark) throughput(ctx context.Context) error {
 	fmt.Printf(throughputMethod, b.Repeats, b.Duration)
-	systems := map[string]contender{
-		"highwater": {name: "Highwater, minimal client", service: &system.Highwater{Binary: b.Highwater}},
-		"go-client": {name: "Highwater, Go client", service: &system.Highwater{Binary: b.Highwater, GoClient: true}},
-		"baseline":  {name: "Baseline, minimal client", service: &system.Highwater{Binary: b.Baseline}},
-		"etcd":      {name: "etcd", service: system.Etcd{Binary: b.etcd}, reference: true},
-		"zookeeper": {name: "ZooKeeper", service: system.ZooKeeper{Jar: b.ZookeeperJar}, reference: true, jvm: true},
-	}
-	g := grid{rows: b.rowsOr(rowIDs()...)}
-	for _, id := range b.Systems {
-		g.contenders = append(g.contenders, new(systems[id]))
-	}
-	if i := slices.Index(b.Systems, "baseline"); i >= 0 && !slices.ContainsFunc(g.contenders, isReference) {
-		g.contenders[i].reference = true
-		return b.compare(ctx, g, "the baseline")
-	}
-	return b.compare(ctx, g, "the best peer")
+	contenders, reference := b.choose(b.systems())
+	return b.compare(ctx, grid{b.rowsOr(rowIDs()...), contenders}, reference)
 }
 
 func (b *benchmark) costs(ctx context.Context) error {

@@ -3,6 +3,7 @@ package load
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -99,6 +100,33 @@ func TestOutageIgnoresStartupAndGrantsInFlight(t *testing.T) {
 		gap, err := Outage(t.Context(), clients, 10500*time.Microsecond, func() {})
 		if err != nil || !near(gap, time.Second) {
 			t.Errorf("got %v, %v; want 1s", gap, err)
+		}
+	})
+}
+
+// deaf loses every request that is sent during an outage, as a follower does that forwards to a dead leader.
+type deaf struct {
+	*simulated
+	until *atomic.Pointer[time.Time]
+}
+
+func (d deaf) Acquire(ctx context.Context, name string) (Lease, error) {
+	if until := d.until.Load(); until != nil && time.Now().Before(*until) {
+		<-ctx.Done()
+		return Lease{}, ctx.Err()
+	}
+	return d.simulated.Acquire(ctx, name)
+}
+
+func TestOutageIsNotRoundedUpToTheAttemptLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const outage = 5*attemptLimit + 10*time.Millisecond
+		c := deaf{&simulated{token: func(n int64) (int64, error) { return n, nil }}, new(atomic.Pointer[time.Time])}
+		gap, err := Outage(t.Context(), slices.Repeat([]Client{c}, 64), 10*time.Millisecond, func() {
+			c.until.Store(new(time.Now().Add(outage)))
+		})
+		if err != nil || gap < outage || gap > outage+attemptLimit/2 {
+			t.Errorf("got %v, %v; want about %v", gap, err, outage)
 		}
 	})
 }

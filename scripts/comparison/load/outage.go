@@ -2,39 +2,48 @@ package load
 
 import (
 	"context"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// Outage runs a worker per client, and calls fault once grants have run for lead. It returns the time from then
-// until the first grant that was requested after the fault. Failed requests are expected, but tokens must increase.
-// It closes the clients.
+// attemptLimit bounds an operation during an outage. Each gets between half and all of it, at random: otherwise the
+// workers whose requests the fault lost would retry in step, and round the outage up to a multiple of the limit.
+const attemptLimit = 200 * time.Millisecond
+
+// Outage runs a worker per client, and calls fault once grants have run for lead. It returns the time from that call
+// until the first grant that was requested after fault returned, which no response already on its way can be.
+// Failed requests are expected, but tokens must increase. It closes the clients.
 func Outage(ctx context.Context, clients []Client, lead time.Duration, fault func()) (time.Duration, error) {
 	var injected atomic.Bool
-	recovered := make(chan time.Time, len(clients))
+	recovered := make(chan time.Time, 1)
+	markRecovered := sync.OnceFunc(func() { recovered <- time.Now() })
 	serving := make(chan struct{})
 	markServing := sync.OnceFunc(func() { close(serving) })
-	work := func(ctx context.Context, r *Run, c Client) error {
-		for !r.stopping.Load() {
-			afterFault, floor := injected.Load(), r.highest.Load()
-			l, err := c.Acquire(ctx, newName())
-			if err != nil {
-				r.sleep(5 * time.Millisecond)
-				continue
-			}
-			granted := time.Now()
-			markServing()
-			if err := r.highest.observe(l.Token, floor); err != nil {
-				return err
-			}
+	cycle := func(ctx context.Context, r *Run, c Client) error {
+		ctx, cancel := context.WithTimeout(ctx, attemptLimit-rand.N(attemptLimit/2))
+		defer cancel()
+		afterFault, floor := injected.Load(), r.highest.Load()
+		l, err := c.Acquire(ctx, newName())
+		if err != nil {
+			r.sleep(time.Millisecond) // a client that fails at once must not starve the servers
+			return nil
+		}
+		if afterFault {
+			markRecovered()
+		}
+		markServing()
+		if err := r.highest.observe(l.Token, floor); err != nil {
+			return err
+		}
+		if !injected.Load() { // a later release would only delay the grant that ends the outage
 			_ = c.Release(ctx, l) // the name is not used again
-			if afterFault {
-				recovered <- granted
-				break
-			}
 		}
 		return nil
+	}
+	work := func(ctx context.Context, r *Run, c Client) error {
+		return r.repeat(func(int) error { return cycle(ctx, r, c) })
 	}
 
 	r := Start(ctx, work, len(clients), clients)

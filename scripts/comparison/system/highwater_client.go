@@ -2,7 +2,6 @@ package system
 
 import (
 	"context"
-	"net/http"
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/lease"
@@ -10,15 +9,10 @@ import (
 )
 
 // goClient is package client with its defaults: retries, idempotency keys and batching.
-type goClient struct {
-	client    *client.Client
-	transport *http.Transport
-}
+type goClient struct{ client *client.Client }
 
 func (h *Highwater) dialGo(addrs []string) (load.Client, error) {
-	// Like the default transport, but its connections can be closed after a run.
-	transport := &http.Transport{TLSClientConfig: h.tlsConfig, MaxIdleConnsPerHost: 4096, DisableCompression: true}
-	config := client.Config{APIKey: h.apiKey, HTTP: &http.Client{Transport: transport}, ForceBatching: true}
+	config := client.Config{APIKey: h.apiKey, TLS: h.tlsConfig}
 	for _, addr := range addrs {
 		config.Endpoints = append(config.Endpoints, h.url(addr))
 	}
@@ -26,7 +20,7 @@ func (h *Highwater) dialGo(addrs []string) (load.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return goClient{c, transport}, nil
+	return goClient{c}, nil
 }
 
 func (c goClient) Acquire(ctx context.Context, name string) (load.Lease, error) {
@@ -53,4 +47,4 @@ func (c goClient) Next(ctx context.Context, sequence string) (int64, error) {
 	return int64(values.First), err
 }
 
-func (c goClient) Close() { c.transport.CloseIdleConnections() }
+func (c goClient) Close() { _ = c.client.Close() }

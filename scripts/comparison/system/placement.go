@@ -12,10 +12,10 @@ import (
 // Placement says which nodes the workers use.
 type Placement string
 
-// These give each worker its own client, connected to one node.
+// These give each worker its own client.
 const (
-	Spread    Placement = "spread" // round robin, starting at the leader
-	Followers Placement = "followers"
+	Spread  Placement = "spread"  // one node each: round robin, starting at the leader
+	Roaming Placement = "roaming" // every node, listed from the one that Spread would choose
 )
 
 // These give all workers one client.
@@ -62,11 +62,14 @@ func (p Placement) endpoints(nodes []*Node, workers int) (clients [][]string) {
 	case SharedAll:
 		slices.Reverse(addrs) // a client that prefers the leader has to find it
 		return [][]string{addrs}
-	case Followers:
-		addrs = addrs[1:]
 	}
 	for i := range workers {
-		clients = append(clients, []string{addrs[i%len(addrs)]})
+		first := i % len(addrs)
+		own := slices.Concat(addrs[first:], addrs[:first])
+		if p == Spread {
+			own = own[:1]
+		}
+		clients = append(clients, own)
 	}
 	return clients
 }

@@ -1,0 +1,38 @@
+package main
+
+import (
+	"slices"
+
+	"github.com/highwater/highwater/scripts/comparison/system"
+)
+
+// systems returns the contender for each value of --systems.
+func (b *benchmark) systems() map[string]contender {
+	return map[string]contender{
+		"go-client": {name: "Highwater, Go client", service: &system.Highwater{Binary: b.Highwater, GoClient: true}},
+		"highwater": {name: "Highwater, minimal client", service: &system.Highwater{Binary: b.Highwater}},
+		"baseline":  {name: "Baseline, minimal client", service: &system.Highwater{Binary: b.Baseline}},
+		"etcd":      {name: "etcd", service: system.Etcd{Binary: b.etcd}, reference: true},
+		"zookeeper": {name: "ZooKeeper", service: system.ZooKeeper{Jar: b.ZookeeperJar}, reference: true, jvm: true},
+	}
+}
+
+// choose returns the systems that --systems selects, one per name, and what to call their reference. Without a peer,
+// that is the baseline.
+func (b *benchmark) choose(systems map[string]contender) (chosen []*contender, reference string) {
+	var baseline *contender
+	for _, id := range b.Systems {
+		c, offered := systems[id]
+		if !offered || slices.ContainsFunc(chosen, func(other *contender) bool { return other.name == c.name }) {
+			continue
+		}
+		if chosen = append(chosen, &c); id == "baseline" {
+			baseline = &c
+		}
+	}
+	if baseline != nil && !slices.ContainsFunc(chosen, isReference) {
+		baseline.reference = true
+		return chosen, "the baseline"
+	}
+	return chosen, "the best peer"
+}
