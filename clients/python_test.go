@@ -29,3 +29,9 @@ func TestPythonRuntimes(t *testing.T) {
 	t.Parallel()
 	unittest(t, []string{startCluster(t, 1).via(0)}, "test_runtimes")
 }
+
+func TestPythonRequests(t *testing.T) {
+	requires(t, python)
+	t.Parallel()
+	unittest(t, nil, "test_retries")
+}

@@ -13,7 +13,7 @@ import (
 func TestTypeScript(t *testing.T) {
 	t.Parallel()
 	node := startCluster(t, 1).via(0)
-	for _, file := range []string{"client", "testing", "postgres"} {
+	for _, file := range []string{"client", "retries", "testing", "postgres"} {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
 			script := nodeScript(t, file+".test.js")

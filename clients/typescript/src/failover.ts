@@ -79,7 +79,7 @@ class Call<T> {
   private attempts = 0;
   private readonly progress?: Progress;
   private failovers = 0;
-  private backoffMs = MIN_BACKOFF_MS;
+  private backoffMs = 0; // after this round; a crashed leader is replaced at once, so the first has none
   private refreshable = true;
   private inDoubt = false;
   private last?: HighwaterError;
@@ -152,9 +152,11 @@ class Call<T> {
     } else if (newest && (this.failovers + 1) % this.cluster.endpoints.length) {
       this.failOverIn(0);
     } else if (newest) {
-      const delayMs = Math.max(this.backoffMs * (0.5 + Math.random()), problem?.retry_after_ms ?? 0);
+      // An unknown outcome usually means that the leader changed, not that the node needs time.
+      const retryAfterMs = error instanceof OutcomeUnknown ? 0 : problem?.retry_after_ms ?? 0;
+      const delayMs = Math.max(this.backoffMs * (0.5 + Math.random()), retryAfterMs);
       this.failOverIn(Math.min(delayMs, this.maxDelayMs));
-      this.backoffMs = Math.min(2 * this.backoffMs, MAX_BACKOFF_MS);
+      this.backoffMs = Math.min(Math.max(2 * this.backoffMs, MIN_BACKOFF_MS), MAX_BACKOFF_MS);
     }
     if (this.nextTimer === undefined && !this.open.size) this.giveUp();
   }
@@ -174,7 +176,7 @@ class Call<T> {
   private refreshIn(delayMs: number): void {
     this.unschedule();
     this.failovers = 0;
-    this.backoffMs = MIN_BACKOFF_MS;
+    this.backoffMs = 0;
     this.nextTimer = setTimeout(() => void this.attempt(), delayMs);
   }
 

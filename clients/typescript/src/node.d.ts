@@ -5,6 +5,9 @@ declare module "node:process" {
   export const pid: number;
   export function emitWarning(message: string, type: string): void;
 }
+declare module "node:buffer" {
+  export const Buffer: { byteLength(text: string): number };
+}
 declare module "node:os" {
   export function hostname(): string;
 }

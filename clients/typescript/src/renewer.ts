@@ -1,3 +1,4 @@
+import { Buffer } from "node:buffer";
 import * as api from "./api.js";
 import { clearInterval, setInterval, setTimeout } from "./clock.js";
 import { HighwaterError } from "./errors.js";
@@ -7,7 +8,24 @@ import type { Lease } from "./lease.js";
 const TICK_MS = 50; // the clock is polled because timers do not count system suspend
 export const DUE = 3 / 4; // a lease is renewed when this much of its TTL is left
 const NEARLY_DUE = 7 / 8; // or this much, if it can share a request
-const MAX_BATCH = 500; // fits the body limit with the longest names
+const MAX_BATCH_BYTES = 16_000; // a node that is short of memory can refuse a batch above 16 KiB
+const OPERATION_BYTES = 72; // the most that a renewal adds to its quoted resource name
+
+/** Splits leases into requests of at most MAX_BATCH_BYTES. */
+export function batches(leases: Lease[]): Lease[][] {
+  const all: Lease[][] = [];
+  let total = Infinity;
+  for (const lease of leases) {
+    const size = OPERATION_BYTES + Buffer.byteLength(JSON.stringify(lease.resource));
+    if (total + size > MAX_BATCH_BYTES) {
+      all.push([]);
+      total = 0;
+    }
+    all[all.length - 1].push(lease);
+    total += size;
+  }
+  return all;
+}
 
 /** Renews all of a client's leases, in batches. */
 export class Renewer {
@@ -30,7 +48,7 @@ export class Renewer {
     if (!this.leases.size) clearInterval(this.timer);
     const ready = [...this.leases].filter((lease) => !this.renewing.has(lease) && lease.grant.left() <= NEARLY_DUE);
     if (ready.some((lease) => lease.grant.left() <= DUE)) {
-      while (ready.length) void this.renew(ready.splice(0, MAX_BATCH));
+      for (const batch of batches(ready)) void this.renew(batch);
     }
   }
 

@@ -16,6 +16,7 @@ T = TypeVar("T")
 Lane = Literal["ordinary", "first renewal"]
 
 MIN_BACKOFF, MAX_BACKOFF = 0.025, 1.0
+HEDGE = 0.5  # how long an attempt may take before another one starts
 MAX_OPEN = 16  # attempts per request
 MAX_ACTIVE = 32  # requests per lane
 WAIT_SLOT = 0.2  # how long a wait counts as active, which spreads out a burst of them
@@ -77,7 +78,7 @@ class _Call(Generic[T]):
         self.due = 0.0  # when the next attempt starts
         self.fail_over = False  # whether it goes to the next endpoint
         self.failovers = 0
-        self.backoff = MIN_BACKOFF
+        self.backoff = 0.0  # after this round; a crashed leader is replaced at once, so the first has none
         self.refreshable = True
         self.in_doubt = False
         self.last: HighwaterError = Unavailable(f"no response in time from {', '.join(cluster.endpoints)}")
@@ -136,7 +137,7 @@ class _Call(Generic[T]):
             oldest.cancel()
             self.in_doubt |= self.open.pop(oldest).sent
         if not self.request.wait:
-            self.fail_over_in(min(max(0.5, self.failovers / 4), self.max_delay))
+            self.fail_over_in(min(max(HEDGE, self.failovers / 4), self.max_delay))
         elif not self.refreshable:
             self.fail_over_in(MAX_WAIT_ATTEMPT)
         elif self.newest is None:
@@ -169,16 +170,17 @@ class _Call(Generic[T]):
         elif newest and (self.failovers + 1) % len(self.cluster.endpoints):
             self.fail_over_in(0)
         elif newest:
-            delay = max(self.backoff * random.uniform(0.5, 1.5), error.problem.get("retry_after_ms", 0) / 1000)
-            self.fail_over_in(min(delay, self.max_delay))
-            self.backoff = min(2 * self.backoff, MAX_BACKOFF)
+            # An unknown outcome usually means that the leader changed, not that the node needs time.
+            retry_after = 0 if isinstance(error, OutcomeUnknown) else error.problem.get("retry_after_ms", 0) / 1000
+            self.fail_over_in(min(max(self.backoff * random.uniform(0.5, 1.5), retry_after), self.max_delay))
+            self.backoff = min(max(2 * self.backoff, MIN_BACKOFF), MAX_BACKOFF)
 
     def fail_over_in(self, delay: float) -> None:
         self.due, self.fail_over = now() + delay, True
 
     def refresh_in(self, delay: float) -> None:
         """Repeat a wait on the same node. Unless it is frozen, the previous attempt then returns wait-again."""
-        self.due, self.fail_over, self.failovers, self.backoff = now() + delay, False, 0, MIN_BACKOFF
+        self.due, self.fail_over, self.failovers, self.backoff = now() + delay, False, 0, 0
 
     def refresh_interval(self, position: int = 0) -> float:
         """Each refresh is a write, so the interval grows with the number of waiters."""

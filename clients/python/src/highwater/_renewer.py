@@ -1,6 +1,8 @@
 """Renewal of all of a client's leases, in batches."""
 
 import asyncio
+import json
+from collections.abc import Iterator
 
 from . import _api
 from ._background import spawn
@@ -11,7 +13,20 @@ from ._lease import BaseLease
 TICK = 0.05  # the clock is polled because a sleep does not count system suspend
 DUE = 3 / 4  # a lease is renewed when this much of its TTL is left
 NEARLY_DUE = 7 / 8  # or this much, if it can share a request
-MAX_BATCH = 500  # fits the body limit with the longest names
+MAX_BATCH_BYTES = 16_000  # a node that is short of memory can refuse a batch above 16 KiB
+OPERATION_BYTES = 72  # the most that a renewal adds to its quoted resource name
+
+
+def batches(leases: list[BaseLease]) -> Iterator[list[BaseLease]]:
+    """Split leases, of which there is at least one, into requests of at most MAX_BATCH_BYTES."""
+    start = total = 0
+    for index, lease in enumerate(leases):
+        size = OPERATION_BYTES + len(json.dumps(lease.resource, ensure_ascii=False).encode())
+        if total + size > MAX_BATCH_BYTES:
+            yield leases[start:index]
+            start, total = index, 0
+        total += size
+    yield leases[start:]
 
 
 class Renewer:
@@ -37,8 +52,8 @@ class Renewer:
         ready = [lease for lease in self._leases - self._renewing if lease._grant.left() <= NEARLY_DUE]
         if any(lease._grant.left() <= DUE for lease in ready):
             self._renewing.update(ready)
-            for start in range(0, len(ready), MAX_BATCH):
-                spawn(self._renew(ready[start:start + MAX_BATCH]))
+            for batch in batches(ready):
+                spawn(self._renew(batch))
         if self._leases:
             asyncio.get_running_loop().call_later(TICK, self._tick)
 
