@@ -22,6 +22,7 @@ type benchmark struct {
 
 var sections = map[string]func(*benchmark, context.Context) error{
 	"throughput": (*benchmark).throughput,
+	"clients":    (*benchmark).clients,
 	"costs":      (*benchmark).costs,
 	"memory":     (*benchmark).memory,
 	"failover":   (*benchmark).failover,
@@ -31,7 +32,7 @@ var sections = map[string]func(*benchmark, context.Context) error{
 // Run is called by kong. A section that fails does not prevent the later ones.
 func (o *options) Run(ctx context.Context) error {
 	if len(o.Sections) == 0 {
-		o.Sections = []string{"throughput", "costs", "memory", "failover"}
+		o.Sections = []string{"throughput", "clients", "costs", "memory", "failover"}
 	}
 	work, err := os.MkdirTemp(o.Dir, "highwater-compare-")
 	if err != nil {

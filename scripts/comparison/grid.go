@@ -17,9 +17,9 @@ type grid struct {
 	contenders []*contender
 }
 
-// print writes every table. The reference is the name for what ratios are relative to.
-func (g grid) print(reference string) {
-	fmt.Println(g.table(rateTitle, func(s series) string { return whole(median(s.of(rate))) }))
+// print writes every table, starting with the rates under title. The reference is what ratios are relative to.
+func (g grid) print(title, reference string) {
+	fmt.Println(g.table(title, func(s series) string { return whole(median(s.of(rate))) }))
 	if ratios := g.ratios(reference); len(ratios) > 1 && len(ratios[0]) > 1 {
 		fmt.Println(ratios)
 	}

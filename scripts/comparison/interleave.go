@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/scripts/comparison/system"
@@ -20,6 +21,9 @@ type contender struct {
 	nodes     int // default 3
 	// jvm marks a service that is slow to warm up, so that its cluster is kept between turns.
 	jvm bool
+	// streams marks a service that can renew on a stream.
+	streams bool
+	workers map[string]system.Worker // by language
 
 	cluster   *system.Cluster
 	cells     map[string]*cell // by row ID
@@ -68,6 +72,10 @@ func (b *benchmark) takeTurn(ctx context.Context, c *contender, rows []row) (err
 	log.Print("warming up ", c.name)
 	c.warm(ctx, rows, warmUp)
 	for _, r := range rows {
+		if !c.streams && slices.ContainsFunc(rows, func(plain row) bool { return plain.id == r.streaming }) {
+			c.cells[r.id] = c.cell(r.streaming) // the same requests, so the same runs
+			continue
+		}
 		c.record(ctx, r, b.Duration)
 	}
 	elections, err := c.cluster.Elections(ctx)
@@ -97,12 +105,15 @@ func (c *contender) warm(ctx context.Context, rows []row, d time.Duration) {
 // record measures a row once for each placement that applies.
 func (c *contender) record(ctx context.Context, r row, d time.Duration) {
 	placements := []system.Placement{system.Spread}
+	measure := c.measure
 	if r.sharing != "" {
 		placements = c.service.SharedPlacements()
+	} else if r.language != "" {
+		placements, measure = []system.Placement{system.SharedLeader}, c.measureWorker
 	}
 	cell := c.cell(r.id)
 	for _, p := range placements {
-		m, err := c.measure(ctx, r, p, d)
+		m, err := measure(ctx, r, p, d)
 		if err != nil {
 			cell.fail(err)
 			continue
@@ -123,6 +134,20 @@ func (c *contender) measure(ctx context.Context, r row, p system.Placement, d ti
 	after, errAfter := c.cluster.Usage()
 	cpu := (after.CPU - before.CPU) * 1e6 / float64(sample.Operations)
 	return measurement{sample, cpu, after.RSS}, cmp.Or(run.Stop(), errBefore, errAfter)
+}
+
+// measureWorker is like measure, but runs the worker program of the row's language, always against the leader.
+func (c *contender) measureWorker(ctx context.Context, r row, _ system.Placement, d time.Duration,
+) (measurement, error) {
+	worker, ok := c.workers[r.language]
+	if !ok {
+		return measurement{}, errors.ErrUnsupported
+	}
+	before, errBefore := c.cluster.Usage()
+	sample, cycles, err := c.cluster.RunWorker(ctx, worker, r.workers, d/2, d)
+	after, errAfter := c.cluster.Usage()
+	cpu := (after.CPU - before.CPU) * 1e6 / float64(cycles)
+	return measurement{sample, cpu, after.RSS}, cmp.Or(err, errBefore, errAfter)
 }
 
 func (c *contender) cell(rowID string) *cell {

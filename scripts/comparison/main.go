@@ -27,7 +27,7 @@ Examples:
 
 type commands struct {
 	Run   options `cmd:"" default:"withargs" help:"Measure (the default). For sections and flags: run --help."`
-	Chart chart   `cmd:"" help:"Print the throughput table of a Markdown file as SVG."`
+	Chart chart   `cmd:"" help:"Print the throughput and failover tables of a Markdown file as SVG."`
 }
 
 func main() {
@@ -39,7 +39,7 @@ func main() {
 	err := kong.Parse(new(commands), kong.Name("scripts/compare"), kong.Description(description),
 		kong.BindTo(ctx, (*context.Context)(nil)),
 		kong.Vars{
-			"sections": "throughput, costs, memory, failover, soak",
+			"sections": "throughput, clients, costs, memory, failover, soak",
 			"systems":  "go-client,highwater,etcd,zookeeper",
 			"rows":     strings.Join(rowIDs(), ", "),
 			"release":  testbin.Release,

@@ -81,9 +81,15 @@ func TestEverySystemIsMeasuredAndCharted(t *testing.T) {
 		"| sequence value, 256 workers on one client | # | – | # | # |")
 	chart := exec.Command("scripts/compare", "chart", "/dev/stdin")
 	chart.Stdin = strings.NewReader(output)
-	if svg, err := chart.CombinedOutput(); err != nil || !strings.Contains(string(svg), ">ZooKeeper</text><rect") {
+	if svg, err := chart.CombinedOutput(); err != nil || !strings.Contains(string(svg), ">ZooKeeper</text><rect") ||
+		!strings.Contains(string(svg), ">3 nodes, median<") {
 		t.Errorf("%v\n%s", err, svg)
 	}
+}
+
+func TestPythonAndTypeScriptAreMeasured(t *testing.T) {
+	expectRows(t, "clients", "| Hold and release, cycles/s | Highwater | ZooKeeper |\n|---|--:|--:|\n"+
+		"| Python, 1 thread | # | # |\n| TypeScript, 1 task | # | – |\n| TypeScript, 64 tasks on one client | # | – |")
 }
 
 func TestInterruptCleansUp(t *testing.T) {

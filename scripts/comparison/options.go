@@ -10,7 +10,7 @@ import (
 type options struct {
 	Sections []string `arg:"" optional:"" enum:"${sections}" help:"Any of ${sections}. Default: all but soak."`
 
-	Systems  []string      `enum:"${systems},baseline" default:"${systems}" help:"For throughput and failover; also baseline."`
+	Systems  []string      `enum:"${systems},baseline" default:"${systems}" help:"Systems to compare; also baseline."`
 	Rows     []string      `enum:"${rows}" help:"For throughput and costs: ${rows}."`
 	Duration time.Duration `default:"5s" help:"Length of one run."`
 	Repeats  int           `default:"3" help:"Runs, or restarts, behind each median."`
@@ -27,7 +27,7 @@ type options struct {
 	Baseline     string `type:"path" placeholder:"FILE" help:"Baseline binary. Default: build ${release}."`
 	ZookeeperJar string `type:"path" default:"/usr/share/java/zookeeper.jar" help:"ZooKeeper's server."`
 	Dir          string `type:"path" default:"/var/tmp" help:"Directory on the disk to measure."`
-	Checkout     string `hidden:"" env:"COMPARE_CHECKOUT" default:"../.."`
+	Checkout     string `hidden:"" type:"path" env:"COMPARE_CHECKOUT" default:"../.."`
 }
 
 // Validate is called by kong.
@@ -57,6 +57,8 @@ func positive[T int | ~int64](flag string, value T) error {
 
 func (o *options) runs(section string) bool { return slices.Contains(o.Sections, section) }
 
+// compares reports whether a section that runs will measure the system.
 func (o *options) compares(system string) bool {
-	return (o.runs("throughput") || o.runs("failover")) && slices.Contains(o.Systems, system)
+	offered := o.runs("throughput") || o.runs("failover") || o.runs("clients") && system == "zookeeper"
+	return offered && slices.Contains(o.Systems, system)
 }

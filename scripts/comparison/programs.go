@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/scripts/comparison/table"
 )
 
-// preparePrograms finds or builds the servers that the sections need, and adds their versions to setup.
+// preparePrograms finds or builds the programs that the sections need, and adds their versions to setup.
 func (b *benchmark) preparePrograms(ctx context.Context, setup *table.Table) error {
 	if err := os.Setenv("GOTMPDIR", b.work); err != nil { // an interrupted build leaves its files behind
 		return err
@@ -25,6 +25,9 @@ func (b *benchmark) preparePrograms(ctx context.Context, setup *table.Table) err
 		prepare func(context.Context) (version string, err error)
 	}{
 		{"ZooKeeper", b.compares("zookeeper"), b.findZooKeeper},
+		{"kazoo", b.runs("clients") && b.compares("zookeeper"), b.findKazoo},
+		{"Python", b.runs("clients"), b.findPython},
+		{"Node.js", b.runs("clients"), b.buildTypeScript},
 		{"etcd", b.compares("etcd"), b.buildEtcd},
 		{"Highwater", true, b.buildHighwater},
 		{"Baseline", b.compares("baseline") || b.runs("memory"), b.buildBaseline},

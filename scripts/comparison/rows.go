@@ -13,19 +13,26 @@ type row struct {
 	workers   int
 	// sharing, if set, is the ID of the row that this one repeats with one client for all workers.
 	sharing string
+	// streaming, if set, is the ID of the row that this one repeats on open streams.
+	streaming string
+	// language, if set, selects the contender's worker program, which is measured instead of work.
+	language string
 }
 
 var allRows = []row{
-	{"cycle-1", "acquire + release, 1 client", load.Cycle, 1, ""},
-	{"cycle-16", "acquire + release, 16 clients", load.Cycle, 16, ""},
-	{"cycle-64", "acquire + release, 64 clients", load.Cycle, 64, ""},
-	{"cycle-256", "acquire + release, 256 clients", load.Cycle, 256, ""},
-	{"sequence-256", "sequence value, 256 clients", load.Sequence, 256, ""},
-	{"handover-64", "contended handover, 64 waiters", load.Handover, 64, ""},
-	{"renew-64", "renew, 64 clients", load.Renew, 64, ""},
-	{"renew-stream-64", "renew, 64 clients, etcd on open streams", load.RenewOnStream, 64, ""},
-	{"shared-cycle-256", "acquire + release, 256 workers on one client", load.Cycle, 256, "cycle-256"},
-	{"shared-sequence-256", "sequence value, 256 workers on one client", load.Sequence, 256, "sequence-256"},
+	{id: "cycle-1", label: "acquire + release, 1 client", work: load.Cycle, workers: 1},
+	{id: "cycle-16", label: "acquire + release, 16 clients", work: load.Cycle, workers: 16},
+	{id: "cycle-64", label: "acquire + release, 64 clients", work: load.Cycle, workers: 64},
+	{id: "cycle-256", label: "acquire + release, 256 clients", work: load.Cycle, workers: 256},
+	{id: "sequence-256", label: "sequence value, 256 clients", work: load.Sequence, workers: 256},
+	{id: "handover-64", label: "contended handover, 64 waiters", work: load.Handover, workers: 64},
+	{id: "renew-64", label: "renew, 64 clients", work: load.Renew, workers: 64},
+	{id: "renew-stream-64", label: "renew, 64 clients, etcd on open streams", work: load.RenewOnStream, workers: 64,
+		streaming: "renew-64"},
+	{id: "shared-cycle-256", label: "acquire + release, 256 workers on one client", work: load.Cycle, workers: 256,
+		sharing: "cycle-256"},
+	{id: "shared-sequence-256", label: "sequence value, 256 workers on one client", work: load.Sequence, workers: 256,
+		sharing: "sequence-256"},
 }
 
 func rowIDs() (ids []string) {

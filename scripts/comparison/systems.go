@@ -12,7 +12,7 @@ func (b *benchmark) systems() map[string]contender {
 		"go-client": {name: "Highwater, Go client", service: &system.Highwater{Binary: b.Highwater, GoClient: true}},
 		"highwater": {name: "Highwater, minimal client", service: &system.Highwater{Binary: b.Highwater}},
 		"baseline":  {name: "Baseline, minimal client", service: &system.Highwater{Binary: b.Baseline}},
-		"etcd":      {name: "etcd", service: system.Etcd{Binary: b.etcd}, reference: true},
+		"etcd":      {name: "etcd", service: system.Etcd{Binary: b.etcd}, reference: true, streams: true},
 		"zookeeper": {name: "ZooKeeper", service: system.ZooKeeper{Jar: b.ZookeeperJar}, reference: true, jvm: true},
 	}
 }

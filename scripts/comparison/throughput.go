@@ -14,7 +14,7 @@ Three nodes each, on loopback with fsync on. Medians of %d interleaved runs of %
 - The systems take turns, each on a new, warmed-up cluster. Only ZooKeeper keeps running, so that its JVM stays warm.
 - Clients connect to one node each, round robin from the leader.
 - A peer's shared client is measured on the leader, on a follower and (etcd) on all nodes; the best counts.
-- etcd does not replicate renewals, and ZooKeeper has no such request.
+- etcd does not replicate renewals, and ZooKeeper has no such request. Only etcd can renew on a stream.
 - Handover latency includes the time in the queue. RSS includes what earlier runs left.
 
 `
@@ -28,12 +28,12 @@ Each cluster differs from three plain nodes in one way. Minimal client; medians 
 func (b *benchmark) throughput(ctx context.Context) error {
 	fmt.Printf(throughputMethod, b.Repeats, b.Duration)
 	contenders, reference := b.choose(b.systems())
-	return b.compare(ctx, grid{b.rowsOr(rowIDs()...), contenders}, reference)
+	return b.compare(ctx, rateTitle, grid{b.rowsOr(rowIDs()...), contenders}, reference)
 }
 
 func (b *benchmark) costs(ctx context.Context) error {
 	fmt.Printf(costsMethod, b.Repeats, b.Duration)
-	return b.compare(ctx, grid{b.rowsOr("cycle-1", "cycle-64", "cycle-256"), []*contender{
+	return b.compare(ctx, rateTitle, grid{b.rowsOr("cycle-1", "cycle-64", "cycle-256"), []*contender{
 		{name: "Plain", service: &system.Highwater{Binary: b.Highwater}, reference: true},
 		{name: "TLS", service: &system.Highwater{Binary: b.Highwater, TLS: true}},
 		{name: "API keys", service: &system.Highwater{Binary: b.Highwater, APIKeys: true}},
@@ -42,10 +42,10 @@ func (b *benchmark) costs(ctx context.Context) error {
 	}}, "plain")
 }
 
-func (b *benchmark) compare(ctx context.Context, g grid, reference string) error {
+func (b *benchmark) compare(ctx context.Context, title string, g grid, reference string) error {
 	if err := b.interleave(ctx, g); err != nil {
 		return err
 	}
-	g.print(reference)
+	g.print(title, reference)
 	return g.failures()
 }

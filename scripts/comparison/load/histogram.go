@@ -23,6 +23,11 @@ func (h *histogram) count() (n int64) {
 	return n
 }
 
+func (h *histogram) sample(seconds float64) Sample {
+	n := h.count()
+	return Sample{n, float64(n) / seconds, h.quantile(0.5), h.quantile(0.99)}
+}
+
 func (h *histogram) quantile(q float64) time.Duration {
 	rank, bucket := int64(math.Ceil(q*float64(h.count()))), 0
 	for seen := h[0].Load(); seen < rank; seen += h[bucket].Load() {

@@ -69,8 +69,16 @@ func (r *Run) Measure(d time.Duration) Sample {
 		}
 	}
 	r.latencies.Store(new(histogram))
-	n := h.count()
-	return Sample{n, float64(n) / time.Since(began).Seconds(), h.quantile(0.5), h.quantile(0.99)}
+	return h.sample(time.Since(began).Seconds())
+}
+
+// Summarize describes operations that were timed elsewhere. The latencies and their interval are in seconds.
+func Summarize(latencies []float64, interval float64) Sample {
+	h := new(histogram)
+	for _, seconds := range latencies {
+		h.add(time.Duration(max(seconds, 0) * float64(time.Second)))
+	}
+	return h.sample(interval)
 }
 
 func (r *Run) sleep(d time.Duration) (completed bool) {

@@ -2,6 +2,7 @@
 package table
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 )
@@ -26,6 +27,9 @@ func (t Table) String() string {
 // Row formats one line of a table.
 func Row(cells ...string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
 
+// ErrNotFound is wrapped by the error of [Find] if the document lacks the table.
+var ErrNotFound = errors.New("no table with rows")
+
 // Find returns the first table of a Markdown document whose first cell is title.
 func Find(document, title string) (Table, error) {
 	var t Table
@@ -46,7 +50,7 @@ func Find(document, title string) (Table, error) {
 		}
 	}
 	if len(t) < 3 {
-		return nil, fmt.Errorf("no table with rows has the first heading %q", title)
+		return nil, fmt.Errorf("%w has the first heading %q", ErrNotFound, title)
 	}
 	return append(t[:1], t[2:]...), nil
 }

@@ -38,12 +38,24 @@ func barWidths(t *testing.T, svg string) (widths []int) {
 }
 
 func TestChartScalesEachRow(t *testing.T) {
-	svg, err := example.Chart("Ours")
+	svg, err := Chart("Ours", Section{"Rates & more", example}, Section{"Gaps", Table{{"", "Ours", "A"}, {"", "1", "10"}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := barWidths(t, svg), []int{barWidth, barWidth / 2, barWidth}; !reflect.DeepEqual(got, want) {
+	want := []int{barWidth, barWidth / 2, barWidth, barWidth / 10, barWidth}
+	if got := barWidths(t, svg); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestOnlyTheFirstHighlightedColumnIsProminent(t *testing.T) {
+	header := Table{{"", "A", "Ours, real", "Ours, minimal"}}
+	want := []bar{{"A", "1", "peer", 1}, {"Ours, real", "2", "first", 2}, {"Ours, minimal", "3", "ours", 3}}
+	if got := header.bars([]string{"", "1", "2", "3"}, "Ours"); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	if got := header.bars([]string{"", "–", "–", "3"}, "Ours"); !reflect.DeepEqual(got, want[2:]) {
+		t.Errorf("got %v, want %v", got, want[2:])
 	}
 }
 
@@ -54,7 +66,7 @@ func FuzzChart(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if svg, err := found.Chart("Ours"); err == nil && len(barWidths(t, svg)) == 0 {
+		if svg, err := Chart("Ours", Section{"Rates", found}); err == nil && len(barWidths(t, svg)) == 0 {
 			t.Error("the chart has no bars")
 		}
 	})
