@@ -13,7 +13,7 @@ from highwater import _api
 from highwater._renewer import batches
 
 DAY = 86400  # as a timeout, it allows pauses of hours, which no test would outlast
-VALUE = {"status": 200, "name": "ids", "first": 7, "last": 7}
+VALUE: dict[str, Any] = {"status": 200, "name": "ids", "first": 7, "last": 7}
 
 
 def problem(status: int, code: str, **fields: Any) -> dict[str, Any]:

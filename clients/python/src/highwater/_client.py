@@ -12,10 +12,11 @@ from . import _api, _arguments, _background, _settings
 from ._api import LeaseInfo
 from ._arguments import Duration
 from ._background import Job
+from ._connection import Pool
 from ._errors import HighwaterError
 from ._failover import Cluster, Sender
 from ._hold import Hold
-from ._http import Connections, Request
+from ._http import Request
 from ._lease import AsyncLease, Lease
 from ._renewer import Renewer
 from ._scope import async_scope, scope
@@ -41,7 +42,7 @@ class _BaseClient:
         self._renewers = _Renewers()
 
     def _connect(self) -> Sender:
-        return Cluster(self._endpoints, Connections(self._headers, self._tls))
+        return Cluster([Pool(base, self._headers, self._tls.context) for base in self._endpoints])
 
     def _renewer(self) -> Renewer:
         renewers, pid = self._renewers.by_process, os.getpid()

@@ -5,9 +5,9 @@ import random
 from contextlib import ExitStack
 from typing import Generic, Literal, Protocol, TypeVar
 
-from ._background import spawn
+from ._connection import Pool
 from ._errors import HighwaterError, OutcomeUnknown, TooBusy, Unavailable
-from ._http import Attempt, Connections, Request, StillQueued
+from ._http import Attempt, Request, StillQueued
 from ._native import now
 
 T = TypeVar("T")
@@ -37,9 +37,8 @@ class Sender(Protocol):
 class Cluster:
     """The endpoints, and the state that requests share."""
 
-    def __init__(self, endpoints: list[str], connections: Connections) -> None:
+    def __init__(self, endpoints: list[Pool]) -> None:
         self.endpoints = endpoints
-        self.connections = connections
         self.preferred = 0
         self.waits = 0
         self._lanes = {"ordinary": asyncio.Semaphore(MAX_ACTIVE), "first renewal": asyncio.Semaphore(MAX_ACTIVE)}
@@ -61,7 +60,8 @@ class Cluster:
             self.waits -= bool(request.wait)
 
     def close_idle(self) -> None:
-        self.connections.close_idle()
+        for pool in self.endpoints:
+            pool.close_idle()
 
 
 class _Call(Generic[T]):
@@ -72,8 +72,11 @@ class _Call(Generic[T]):
         self.request = request
         self.end = now() + request.wait + timeout
         self.max_delay = max(timeout / 8, 0.1)
-        self.open: dict[asyncio.Task[T | HighwaterError], Attempt] = {}  # oldest first
-        self.newest: asyncio.Task[T | HighwaterError] | None = None
+        self.loop = asyncio.get_running_loop()
+        self.open: dict[Attempt[T], int] = {}  # with their endpoints, oldest first
+        self.newest: Attempt[T] | None = None
+        self.done: list[Attempt[T]] = []  # open attempts whose results are ready
+        self.woken: asyncio.Future[None] | None = None
         self.endpoint = 0  # of the newest attempt
         self.due = 0.0  # when the next attempt starts
         self.fail_over = False  # whether it goes to the next endpoint
@@ -81,7 +84,7 @@ class _Call(Generic[T]):
         self.backoff = 0.0  # after this round; a crashed leader is replaced at once, so the first has none
         self.refreshable = True
         self.in_doubt = False
-        self.last: HighwaterError = Unavailable(f"no response in time from {', '.join(cluster.endpoints)}")
+        self.last: HighwaterError | None = None
 
     async def run(self) -> T:
         self.endpoint = self.cluster.preferred
@@ -90,10 +93,12 @@ class _Call(Generic[T]):
             while now() < self.end and (self.open or self.due < self.end):
                 if now() >= self.due:
                     self.start()
-                for task in await self.finished():
-                    endpoint, result = self.open.pop(task).endpoint, task.result()
+                await self.sleep()
+                while self.done:
+                    attempt = self.done.pop(0)
+                    endpoint, result = self.open.pop(attempt), attempt.result()
                     if isinstance(result, HighwaterError):
-                        self.failed(result, newest=task is self.newest)
+                        self.failed(result, newest=attempt is self.newest)
                         continue
                     if self.failovers:
                         self.cluster.preferred = endpoint
@@ -101,27 +106,37 @@ class _Call(Generic[T]):
                     return result
             raise self.failure()
         finally:
-            for task in self.open:
+            for attempt in self.open:
                 if linger:
-                    task.get_loop().call_later(MAX_WAIT_ATTEMPT, task.cancel)
+                    self.loop.call_later(MAX_WAIT_ATTEMPT, attempt.cancel)
                 else:
-                    task.cancel()
+                    attempt.cancel()
+            self.newest = None  # it refers to this call, and a cycle would be left to the garbage collector
 
     def failure(self) -> HighwaterError:
+        last = self.last or Unavailable(f"no response in time from {', '.join(e.base for e in self.cluster.endpoints)}")
         if self.request.method == "GET":  # a read has no outcome to doubt
-            return Unavailable(str(self.last)) if isinstance(self.last, OutcomeUnknown) else self.last
-        if self.in_doubt or any(attempt.sent for attempt in self.open.values()):
-            return OutcomeUnknown(f"the request may have been applied: {self.last}")
-        return self.last
+            return Unavailable(str(last)) if isinstance(last, OutcomeUnknown) else last
+        if self.in_doubt or any(attempt.sent for attempt in self.open):
+            return OutcomeUnknown(f"the request may have been applied: {last}")
+        return last
 
-    async def finished(self) -> set[asyncio.Task[T | HighwaterError]]:
-        """Wait until attempts finish or the next one is due."""
-        timeout = min(self.due, self.end) - now()
-        if not self.open:
-            await asyncio.sleep(timeout)
-            return set()
-        done, _ = await asyncio.wait(self.open, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
-        return done
+    async def sleep(self) -> None:
+        """Wait until an attempt finishes or the next one is due."""
+        self.woken = self.loop.create_future()
+        timer = self.loop.call_at(min(self.due, self.end), self.wake)
+        try:
+            await self.woken
+        finally:
+            timer.cancel()
+
+    def finished(self, attempt: Attempt[T]) -> None:
+        self.done.append(attempt)
+        self.wake()
+
+    def wake(self) -> None:
+        if self.woken and not self.woken.done():
+            self.woken.set_result(None)
 
     def start(self) -> None:
         cluster = self.cluster
@@ -135,7 +150,8 @@ class _Call(Generic[T]):
         if len(self.open) == MAX_OPEN:
             oldest = next(iter(self.open))
             oldest.cancel()
-            self.in_doubt |= self.open.pop(oldest).sent
+            self.in_doubt |= oldest.sent
+            del self.open[oldest]
         if not self.request.wait:
             self.fail_over_in(min(max(HEDGE, self.failovers / 4), self.max_delay))
         elif not self.refreshable:
@@ -144,9 +160,8 @@ class _Call(Generic[T]):
             self.refresh_in(self.refresh_interval())
         else:
             self.fail_over_in(min(max(self.refresh_interval() / 2, self.failovers / 4), 4))
-        attempt = Attempt(self.endpoint)
-        self.newest = spawn(cluster.connections.attempt(cluster.endpoints[self.endpoint], self.request, attempt))
-        self.open[self.newest] = attempt
+        self.newest = Attempt(cluster.endpoints[self.endpoint], self.request, self.finished)
+        self.open[self.newest] = self.endpoint
 
     def failed(self, error: HighwaterError, newest: bool) -> None:
         if isinstance(error, StillQueued):
@@ -161,7 +176,7 @@ class _Call(Generic[T]):
         if error.code in DECIDED:
             raise error
         self.in_doubt |= isinstance(error, OutcomeUnknown)
-        if error.problem or not self.last.problem:  # a node's explanation beats a network error
+        if error.problem or not (self.last and self.last.problem):  # a node's explanation beats a network error
             self.last = error
         transient = isinstance(error, Unavailable) or error.problem.get("status") == 503
         # An overload is worth waiting out to learn the outcome of another attempt.

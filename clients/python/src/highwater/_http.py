@@ -1,24 +1,21 @@
 """One attempt at a request, and what its failure proves."""
 
 import json
-from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
-import httpx
-
 from ._background import spawn
+from ._connection import Connection, Pool, Response
 from ._errors import HighwaterError, OutcomeUnknown, Unavailable, from_problem
 from ._native import now
-from ._settings import TLS
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
-MAX_IDLE = 32  # connections per endpoint
-CONNECT_TIMEOUT = 5.0
 MAX_WAIT = 86400  # the API's limit; each attempt restarts it, so an unlimited wait keeps its position
+
+_encoder = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 
 
 @dataclass(frozen=True)
@@ -38,16 +35,7 @@ class Request(Generic[T_co]):
             return b""
         wait_ms = int(min(self.wait - (now() - self.began), MAX_WAIT) * 1000)
         body = self.body | {"wait_ms": wait_ms} if wait_ms > 0 else self.body
-        return json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode()
-
-
-@dataclass
-class Attempt:
-    endpoint: int
-    sent: bool = False  # whether any of the request may have left this process
-
-    async def trace(self, event: str, _: object) -> None:
-        self.sent |= event.endswith(".send_request_headers.started")
+        return _encoder.encode(body).encode()
 
 
 class StillQueued(HighwaterError):
@@ -62,62 +50,64 @@ class StillQueued(HighwaterError):
         self.refreshable = refreshable
 
 
-class Connections:
-    """Uses an httpx transport per connection: a shared one scans all its connections for every request."""
+class Attempt(Generic[T]):
+    """Starts at once, and calls `on_done` when it has a result, unless it is cancelled first.
 
-    def __init__(self, headers: dict[str, str], tls: TLS) -> None:
-        self._headers = headers
-        self._tls = tls
-        self._idle: defaultdict[str, list[httpx.AsyncHTTPTransport]] = defaultdict(list)
+    It needs a task only to connect. A task per attempt would add three turns of the event loop to every request.
+    """
 
-    async def attempt(self, base: str, request: Request[T], attempt: Attempt) -> T | HighwaterError:
-        began = now()
+    def __init__(self, pool: Pool, request: Request[T], on_done: Callable[["Attempt[T]"], None]) -> None:
+        self.sent = False  # whether any of the request may have left this process
+        self._base = pool.base
+        self._request = request
+        self._on_done = on_done
+        self._began = now()
+        self._stop: Callable[[], object] | None = None
+        if connection := pool.take():
+            self._send(connection)
+        else:
+            self._stop = spawn(self._connect(pool)).cancel
+
+    def cancel(self) -> None:
+        if self._stop:
+            self._stop()
+            self._stop = None
+
+    def result(self) -> T | HighwaterError:
+        response = self._outcome
+        if isinstance(response, Exception):
+            if not self.sent:
+                return Unavailable(f"cannot connect to {self._base}: {str(response) or type(response).__name__}")
+            return OutcomeUnknown(f"no response from {self._base}: {response!r}")
+        status = response.head.status_code
         try:
-            response = await self._exchange(base, request, attempt)
-        except Exception as error:  # httpx lets some errors of ssl and anyio through
-            if not attempt.sent:
-                return Unavailable(f"cannot connect to {base}: {str(error) or type(error).__name__}")
-            return OutcomeUnknown(f"no response from {base}: {error!r}")
-        try:
-            if response.is_success:
-                return request.decode(response.json(), began)
-            if refusal := from_problem(response.json(), request.name):
+            body = json.loads(response.body.decode())
+            if status < 300:
+                return self._request.decode(body, self._began)
+            if refusal := from_problem(body, self._request.name):
                 if refusal.problem.get("reason") == "wait-again":
-                    position = refusal.problem.get("queue_position", 0)
-                    return StillQueued(position, "Highwater-Wait-Refresh" in response.headers)
+                    refreshable = b"highwater-wait-refresh" in dict(response.head.headers)
+                    return StillQueued(refusal.problem.get("queue_position", 0), refreshable)
                 return refusal
         except (ValueError, LookupError, TypeError):
             pass
         # A proxy may have forwarded the request before it failed.
-        kind = Unavailable if 300 <= response.status_code < 500 else OutcomeUnknown
-        return kind(f"HTTP {response.status_code} response from {base} is not from a Highwater node")
+        kind = Unavailable if 300 <= status < 500 else OutcomeUnknown
+        return kind(f"HTTP {status} response from {self._base} is not from a Highwater node")
 
-    async def _exchange(self, base: str, request: Request[T], attempt: Attempt) -> httpx.Response:
-        idle = self._idle[base]
-        transport = idle.pop() if idle else httpx.AsyncHTTPTransport(verify=self._tls.context())
+    async def _connect(self, pool: Pool) -> None:
         try:
-            response = await transport.handle_async_request(httpx.Request(
-                request.method, base + request.path, content=request.content(),
-                headers=self._headers | ({"Idempotency-Key": request.key} if request.key else {}),
-                extensions={"timeout": {"connect": CONNECT_TIMEOUT}, "trace": attempt.trace},
-            ))
-            await response.aread()
-        except BaseException:
-            spawn(_close(transport))
-            raise
-        idle.append(transport)
-        if len(idle) > MAX_IDLE:
-            spawn(_close(idle.pop(0)))
-        return response
+            connection = await pool.connect()
+            if connection.closed:
+                raise ConnectionError("the connection was closed")
+            self._send(connection)
+        except Exception as error:
+            self._finish(error)
 
-    def close_idle(self) -> None:
-        for idle in self._idle.values():
-            while idle:
-                spawn(_close(idle.pop()))
+    def _send(self, connection: Connection) -> None:
+        request, self.sent, self._stop = self._request, True, connection.close
+        connection.send(request.method, request.path, request.key, request.content(), self._finish)
 
-
-async def _close(transport: httpx.AsyncHTTPTransport) -> None:
-    try:
-        await transport.aclose()
-    except (OSError, RuntimeError):  # older httpcore closes the socket, then complains about the cancelled request
-        pass
+    def _finish(self, outcome: Response | Exception) -> None:
+        self._outcome, self._stop = outcome, None
+        self._on_done(self)

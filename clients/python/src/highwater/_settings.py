@@ -6,8 +6,7 @@ import ssl
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, TypeAlias
-
-import httpx
+from urllib.parse import urlsplit
 
 from ._errors import BadRequest
 
@@ -29,13 +28,13 @@ def _base_url(endpoint: str) -> str:
     if "@" in endpoint:
         raise BadRequest("endpoints must not contain a user name or password")
     try:
-        url = httpx.URL(endpoint)
-        valid = url.scheme in ("http", "https") and url.host and (url.port or 0) < 65536
-    except (httpx.InvalidURL, ValueError):
+        url = urlsplit(endpoint)
+        valid = url.scheme in ("http", "https") and url.hostname and url.hostname.encode("idna") and url.port != 0
+    except ValueError:
         valid = False
-    if not valid or re.search("[?#]", endpoint) or url.path.strip("/") == "v1":
+    if not valid or not endpoint.isprintable() or re.search("[?#]", endpoint) or url.path.strip("/") == "v1":
         raise BadRequest(f"endpoints must be base URLs like http://127.0.0.1:8400, not {endpoint!r}")
-    return str(url).rstrip("/")
+    return endpoint.rstrip("/")
 
 
 def headers(api_key: str | None) -> dict[str, str]:
@@ -58,13 +57,7 @@ class TLS:
 
     def __setstate__(self, arguments: tuple[Any, ...]) -> None:
         self._arguments = arguments
-        self._context = _context(*arguments)
-
-    def context(self) -> ssl.SSLContext:
-        # gevent and eventlet replace the class. anyio would then hand the old one to a thread, which is a greenlet.
-        if type(self._context) is not ssl.SSLContext:
-            self._context = _context(*self._arguments)
-        return self._context
+        self.context = _context(*arguments)
 
 
 def _path(file: File | None, variable: str) -> Path | None:
