@@ -2,13 +2,14 @@ import { hostname } from "node:os";
 import { emitWarning, env, pid } from "node:process";
 import { offAbort, onAbort } from "./abort.js";
 import * as api from "./api.js";
+import { Connections } from "./connections.js";
 import { HighwaterError, LeaseHeld, LeaseLost } from "./errors.js";
 import { Cluster, type Sender } from "./failover.js";
 import { type Request, Transport } from "./http.js";
 import { Lease } from "./lease.js";
 import { DUE, Renewer } from "./renewer.js";
 import * as settings from "./settings.js";
-import { fetchFor } from "./tls.js";
+import { secureContext } from "./tls.js";
 import * as validate from "./validate.js";
 
 const CLEANUP_TIMEOUT_MS = 3000; // after a cancellation or a loss, when the cluster may be unreachable
@@ -62,19 +63,20 @@ export class Client {
     const { signal } = options;
     if (signal?.aborted) throw signal.reason;
 
-    const attempts = new AbortController();
+    // Only a cancellation or a wait leaves attempts to close.
+    const attempts = signal || request.waitMs ? new AbortController() : undefined;
     let lease: Lease | undefined;
-    const cancel = (): void => lease ? lease.interrupt(signal?.reason) : attempts.abort(signal?.reason);
+    const cancel = (): void => lease ? lease.interrupt(signal?.reason) : attempts?.abort(signal?.reason);
     onAbort(signal, cancel);
     try {
-      lease = new Lease(await this.acquire(request, attempts.signal));
+      lease = new Lease(await this.acquire(request, attempts?.signal));
       if (signal?.aborted) cancel();
       return await this.hold(lease, work);
     } catch (error) {
       throw !lease && error instanceof LeaseHeld ? explainHeld(name, error) : error;
     } finally {
       offAbort(signal, cancel);
-      attempts.abort();
+      attempts?.abort(null); // without a reason, it would create an exception
     }
   }
 
@@ -106,11 +108,11 @@ export class Client {
 
   /** @internal */
   protected connect(options: settings.ClientOptions): Sender {
-    const transport = new Transport(fetchFor(options), settings.headers(options));
+    const transport = new Transport(new Connections(secureContext(options)), settings.headers(options));
     return new Cluster(settings.endpoints(options), transport);
   }
 
-  private async acquire(request: Request<api.Grant>, signal: AbortSignal): Promise<api.Grant> {
+  private async acquire(request: Request<api.Grant>, signal?: AbortSignal): Promise<api.Grant> {
     const { cluster, timeoutMs } = this;
     let grant: api.Grant | undefined;
     try {
@@ -124,7 +126,7 @@ export class Client {
       }
       return grant;
     } catch (error) {
-      if (!grant && signal.aborted) {
+      if (!grant && signal?.aborted) {
         // Repeating the request without a wait leaves the queue, or reveals a grant to release.
         grant = await cluster.send({ ...request, waitMs: 0 }, { timeoutMs: CLEANUP_TIMEOUT_MS })
           .catch(() => undefined);
@@ -146,7 +148,7 @@ export class Client {
       throw error;
     } finally {
       const timeoutMs = lease.held() ? this.timeoutMs : CLEANUP_TIMEOUT_MS;
-      lease.end(new LeaseLost(`the lease on ${lease.resource} was released`));
+      lease.release();
       await this.release(lease.grant, timeoutMs);
     }
   }

@@ -2,11 +2,11 @@
 
 import { offAbort, onAbort } from "./abort.js";
 import { clearTimeout, monotonicMs, setTimeout } from "./clock.js";
+import { Attempt } from "./connections.js";
 import { HighwaterError, OutcomeUnknown, TooBusy, Unavailable } from "./errors.js";
 import { type Request, StillQueued, type Transport } from "./http.js";
 import { Lane } from "./lane.js";
 import { MAX_MS } from "./validate.js";
-import { type Progress, watch, watched } from "./wire.js";
 
 const MIN_BACKOFF_MS = 25;
 const MAX_BACKOFF_MS = 1000;
@@ -73,11 +73,9 @@ class Call<T> {
   private readonly endTimer?: number;
   private nextTimer?: number; // undefined if no attempt is scheduled
 
-  private readonly open = new Set<AbortController>(); // oldest first
-  private newest?: AbortController;
+  private readonly open = new Set<Attempt>(); // oldest first
+  private newest?: Attempt;
   private endpoint = 0; // of the newest attempt
-  private attempts = 0;
-  private readonly progress?: Progress;
   private failovers = 0;
   private backoffMs = 0; // after this round; a crashed leader is replaced at once, so the first has none
   private refreshable = true;
@@ -94,7 +92,6 @@ class Call<T> {
     this.maxDelayMs = Math.max(options.timeoutMs / 8, 100);
     const limitMs = (request.waitMs ?? 0) + options.timeoutMs;
     if (limitMs < Infinity) this.endTimer = setTimeout(() => this.giveUp(), limitMs);
-    if (request.idempotencyKey) this.progress = watch(request.idempotencyKey);
     onAbort(options.signal, this.cancel);
   }
 
@@ -105,21 +102,20 @@ class Call<T> {
 
   private async attempt(): Promise<void> {
     const { cluster, request, endpoint } = this;
-    if (this.open.size === MAX_OPEN) [...this.open][0].abort();
+    if (this.open.size === MAX_OPEN) [...this.open][0].close();
     if (!request.waitMs) this.failOverIn(Math.min(Math.max(500, 250 * this.failovers), this.maxDelayMs));
     else if (!this.refreshable) this.failOverIn(MAX_WAIT_ATTEMPT_MS);
     else if (!this.newest) this.refreshIn(this.refreshInterval());
     else this.failOverIn(Math.min(Math.max(this.refreshInterval() / 2, 250 * this.failovers), 4000));
 
-    const attempt = new AbortController();
+    const attempt = new Attempt();
     this.newest = attempt;
-    this.attempts++;
     this.open.add(attempt);
     // Each attempt resets the waiter's deadline, so an unlimited wait keeps its place.
     const leftMs = (request.waitMs ?? 0) - Math.floor(monotonicMs() - this.began);
     const waitMs = Math.min(Math.max(leftMs, 0), MAX_MS);
     const base = cluster.endpoints[endpoint];
-    const result = await cluster.transport.attempt(base, { ...request, waitMs }, attempt.signal);
+    const result = await cluster.transport.attempt(base, { ...request, waitMs }, attempt);
     this.open.delete(attempt);
     if (this.settled) return;
     if (result instanceof HighwaterError) return this.failed(result, attempt === this.newest);
@@ -168,6 +164,8 @@ class Call<T> {
       if (this.cluster.preferred === this.endpoint) this.cluster.preferred = next;
       this.endpoint = next;
       this.failovers++;
+      // Behind a TCP balancer, the idle connections may all lead to the failed node.
+      if (this.failovers >= this.cluster.endpoints.length) this.cluster.transport.connections.closeIdle();
       void this.attempt();
     }, delayMs);
   }
@@ -192,11 +190,10 @@ class Call<T> {
 
   private giveUp(): void {
     const cause = this.last ?? new Unavailable("no node responded in time");
-    const unsent = this.progress?.observed === this.attempts && !this.progress.written;
-    if (unsent || this.request.method === "GET") { // there is no outcome to doubt
+    if (this.request.method === "GET") { // a read has no outcome to doubt
       return this.fail(cause instanceof OutcomeUnknown ? new Unavailable(cause.message, { cause }) : cause);
     }
-    if (!this.inDoubt && !this.open.size) return this.fail(cause);
+    if (!this.inDoubt && ![...this.open].some((attempt) => attempt.sent)) return this.fail(cause);
     this.fail(new OutcomeUnknown(`the request may have been applied: ${cause.message}`, { cause }));
   }
 
@@ -212,11 +209,10 @@ class Call<T> {
     this.settled = true;
     this.unschedule();
     clearTimeout(this.endTimer);
-    watched.delete(this.request.idempotencyKey ?? "");
   }
 
   private disconnect(): void {
     offAbort(this.options.signal, this.cancel);
-    for (const attempt of this.open) attempt.abort();
+    for (const attempt of this.open) attempt.close();
   }
 }

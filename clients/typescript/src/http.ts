@@ -1,10 +1,6 @@
 import { Stopwatch } from "./clock.js";
+import type { Attempt, Connections, Response } from "./connections.js";
 import { fromProblem, HighwaterError, OutcomeUnknown, Unavailable } from "./errors.js";
-
-export type Fetch = (
-  url: string,
-  init: { method: string; headers: Record<string, string>; body?: string; signal: AbortSignal },
-) => Promise<{ status: number; headers: { has(name: string): boolean }; text(): Promise<string> }>;
 
 export interface Request<T> {
   method: string;
@@ -27,37 +23,34 @@ export class StillQueued extends HighwaterError {
 }
 
 /** Error codes that prove that no server read the request. */
-const NOT_SENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|CONNECT_TIMEOUT|CERT|UNABLE_TO_VERIFY|WRONG_VERSION_NUMBER/;
+const NOT_SENT = /ECONNREFUSED|CERT/;
 
 /** Makes single attempts, and decides what their failures prove. */
 export class Transport {
-  constructor(private readonly fetch: Fetch, private readonly headers: Record<string, string>) {}
+  constructor(readonly connections: Connections, private readonly headers: Record<string, string>) {}
 
-  async attempt<T>(base: string, request: Request<T>, signal: AbortSignal): Promise<T | HighwaterError> {
+  async attempt<T>(base: string, request: Request<T>, attempt: Attempt): Promise<T | HighwaterError> {
     const { method, path, idempotencyKey, waitMs } = request;
-    const headers = { ...this.headers, ...(idempotencyKey && { "Idempotency-Key": idempotencyKey }) };
-    const body = request.body && JSON.stringify({ ...request.body, wait_ms: waitMs || undefined });
+    const headers = idempotencyKey ? { ...this.headers, "Idempotency-Key": idempotencyKey } : this.headers;
+    const body = request.body && JSON.stringify(waitMs ? { ...request.body, wait_ms: waitMs } : request.body);
     const sent = new Stopwatch();
-    let status: number, text: string, refreshable: boolean;
+    let response: Response;
     try {
-      const response = await this.fetch(base + path, { method, headers, body, signal });
-      status = response.status;
-      refreshable = response.headers.has("highwater-wait-refresh");
-      text = await response.text();
+      response = await this.connections.exchange(base, { method, path, headers, body }, attempt);
     } catch (error) {
-      const cause = ((error as Error).cause ?? error) as Error & { code?: string; syscall?: string };
-      if (cause.message === "unexpected redirect") {
-        return new Unavailable(`the redirect from ${base} is not from a Highwater node`, { cause });
-      }
-      return cause.syscall === "connect" || NOT_SENT.test(String(cause.code)) || cause.message === "bad port"
+      const cause = error as Error & { code?: string; syscall?: string };
+      return !attempt.sent || cause.syscall === "connect" || NOT_SENT.test(String(cause.code))
         ? new Unavailable(`cannot connect to ${base}: ${cause.message || cause.code}`, { cause })
         : new OutcomeUnknown(`no response from ${base}: ${cause.message}`, { cause });
     }
+    const { status, body: text } = response;
     try {
       if (status >= 200 && status < 300) return request.decode(JSON.parse(text), sent);
       const refusal = fromProblem(JSON.parse(text));
       const problem = refusal?.problem;
-      if (problem?.reason === "wait-again") return new StillQueued(problem.queue_position ?? 0, refreshable);
+      if (problem?.reason === "wait-again") {
+        return new StillQueued(problem.queue_position ?? 0, "highwater-wait-refresh" in response.headers);
+      }
       if (refusal) return refusal;
     } catch {
       // Reported below.

@@ -14,7 +14,9 @@ export class Lease {
   readonly token: number;
   /** @internal */
   grant: Grant;
-  private readonly controller = new AbortController();
+  // A signal and an error's stack trace are expensive, so neither is created until the holder asks.
+  private controller?: AbortController;
+  private reason?: () => unknown;
   private ended = false;
   private renewalError?: HighwaterError;
 
@@ -25,27 +27,19 @@ export class Lease {
     this.slot = grant.slot;
     this.holder = grant.holder;
     this.token = grant.token;
-    // No timer fires while the event loop is blocked, so reading the signal must consult the clock.
-    const { signal } = this.controller;
-    for (const property of ["aborted", "reason", "throwIfAborted"]) {
-      Object.defineProperty(signal, property, {
-        get: (): unknown => {
-          this.held();
-          return Reflect.get(AbortSignal.prototype, property, signal);
-        },
-      });
-    }
   }
 
   /** Aborts when the lease is lost or released, or when the signal passed to `withLease` aborts. */
   get signal(): AbortSignal {
     this.held();
+    this.controller ??= this.newController();
     return this.controller.signal;
   }
 
   /** Throws the signal's reason if work must stop. Reads the clock and sends no request. */
   check(): void {
-    if (this.signal.aborted) throw this.signal.reason;
+    this.held();
+    if (this.reason) throw this.signal.reason;
   }
 
   /** @internal Evaluates the deadline now. */
@@ -70,12 +64,39 @@ export class Lease {
 
   /** @internal Asks the work to stop. Renewal continues while it does. */
   interrupt(reason: unknown): void {
-    this.controller.abort(reason);
+    this.stop(() => reason);
   }
 
   /** @internal */
   end(reason: LeaseLost): void {
     this.ended = true;
     this.interrupt(reason);
+  }
+
+  /** @internal */
+  release(): void {
+    this.ended = true;
+    this.stop(() => new LeaseLost(`the lease on ${this.resource} was released`));
+  }
+
+  private stop(reason: () => unknown): void {
+    if (this.reason) return;
+    this.reason = reason;
+    this.controller?.abort(reason());
+  }
+
+  private newController(): AbortController {
+    const controller = new AbortController();
+    if (this.reason) controller.abort(this.reason());
+    // No timer fires while the event loop is blocked, so reading the signal must consult the clock.
+    for (const property of ["aborted", "reason", "throwIfAborted"]) {
+      Object.defineProperty(controller.signal, property, {
+        get: (): unknown => {
+          this.held();
+          return Reflect.get(AbortSignal.prototype, property, controller.signal);
+        },
+      });
+    }
+    return controller;
   }
 }

@@ -15,11 +15,6 @@ declare module "node:crypto" {
   export function randomUUID(): string;
   export function createHash(algorithm: "sha256"): { update(data: Uint8Array): { digest(encoding: "hex"): string } };
 }
-declare module "node:diagnostics_channel" {
-  export function channel(name: string): {
-    subscribe(listener: (message: { request: { headers: unknown } }) => void): void;
-  };
-}
 declare module "node:perf_hooks" {
   export const performance: Performance;
 }
@@ -35,22 +30,39 @@ declare module "node:fs" {
 declare module "node:tls" {
   export function createSecureContext(options: { ca?: string; cert?: string; key?: string }): object;
 }
-declare module "node:stream/consumers" {
-  export function text(stream: AsyncIterable<Uint8Array>): Promise<string>;
+declare module "node:url" {
+  export function urlToHttpOptions(url: URL): { protocol: string; hostname: string; port?: number; pathname: string };
+}
+declare module "node:http" {
+  interface Socket {
+    connecting: boolean;
+    once(event: "connect" | "secureConnect", listener: () => void): void;
+    destroy(): void;
+  }
+  interface IncomingMessage {
+    statusCode: number;
+    headers: Record<string, unknown>;
+    setEncoding(encoding: "utf8"): void;
+    on(event: "data", listener: (chunk: string) => void): void;
+    on(event: "end", listener: () => void): void;
+    on(event: "error", listener: (error: Error) => void): void;
+  }
+  export interface ClientRequest {
+    on(event: "socket", listener: (socket: Socket) => void): void;
+    on(event: "timeout", listener: () => void): void;
+    on(event: "response", listener: (response: IncomingMessage) => void): void;
+    on(event: "error", listener: (error: Error) => void): void;
+    end(body?: string): void;
+    destroy(error?: Error): void;
+  }
+  export class Agent {
+    constructor(options: { keepAlive: boolean; timeout: number; secureContext?: object });
+    freeSockets: Record<string, Socket[]>;
+  }
+  export function request(options: {
+    hostname: string; port?: number; agent: Agent; method: string; path: string; headers: Record<string, string>;
+  }): ClientRequest;
 }
 declare module "node:https" {
-  export class Agent {
-    constructor(options: { keepAlive: boolean; timeout: number; secureContext: object });
-  }
-  interface ClientRequest {
-    on(event: "error", listener: (error: Error) => void): this;
-    on(event: "socket", listener: (socket: { once(event: "secureConnect", listener: () => void): void }) => void): this;
-    reusedSocket: boolean;
-    end(body?: string): void;
-  }
-  export function request(
-    url: string,
-    options: { agent: Agent; method: string; headers: Record<string, string>; signal: AbortSignal },
-    callback: (response: AsyncIterable<Uint8Array> & { statusCode: number; headers: object }) => void,
-  ): ClientRequest;
+  export { Agent, request } from "node:http";
 }

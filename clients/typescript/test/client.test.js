@@ -9,8 +9,8 @@ import { createServer } from "node:net";
 import test from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { BadRequest, Client, LeaseHeld, LeaseLost, nameSegment } from "highwater";
+import { Attempt, Connections } from "../dist/connections.js";
 import { Transport } from "../dist/http.js";
-import { fetchFor } from "../dist/tls.js";
 
 const client = new Client({ timeoutMs: 60000 });
 const HOUR = { ttlMs: 3600000 };
@@ -32,6 +32,9 @@ test("withLease returns the result, and releases after an exception", async () =
   await assert.rejects(client.withLease("result", HOUR, () => Promise.reject(new RangeError())), RangeError);
   const lease = await client.withLease("result", HOUR, (lease) => lease);
   assert.throws(() => lease.check(), /released/);
+  for (const signal of [lease.signal, await client.withLease("result", HOUR, ({ signal }) => signal)]) {
+    assert.ok(signal.aborted && signal.reason instanceof LeaseLost);
+  }
 });
 
 test("holder and metadata reach the cluster", () => {
@@ -50,9 +53,37 @@ test("a redirect is not followed, and leaves no doubt", async () => {
   });
   await once(proxy.listen(0, "127.0.0.1"), "listening");
   const base = `http://127.0.0.1:${proxy.address().port}`;
-  const result = await new Transport(fetchFor({}), {}).attempt(base, { method: "POST", path: "/v1", body: {} });
+  const request = { method: "POST", path: "/v1", body: {} };
+  const result = await new Transport(new Connections(), {}).attempt(base, request, new Attempt());
   proxy.close();
   assert.deepEqual([result.name, paths], ["Unavailable", ["/v1"]]);
+});
+
+test("a truncated response is an unknown outcome", async () => {
+  const truncated = "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{";
+  const server = createServer((socket) => socket.once("data", () => socket.end(truncated))).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const base = `http://127.0.0.1:${server.address().port}`;
+  const result = await new Transport(new Connections(), {}).attempt(base, { method: "POST", path: "/" }, new Attempt());
+  server.close();
+  assert.equal(result.name, "OutcomeUnknown");
+});
+
+test("a retry through a TCP balancer does not reuse a connection to the failed node", async () => {
+  const sockets = [];
+  const balancer = http.createServer((request, response) => {
+    const failed = sockets.includes(request.socket);
+    sockets.push(request.socket);
+    response.writeHead(failed ? 503 : 200).end(JSON.stringify({ name: "ids", first: 7, last: 7 }));
+  });
+  await once(balancer.listen(0, "127.0.0.1"), "listening");
+  const balanced = new Client({ endpoints: `http://127.0.0.1:${balancer.address().port}`, timeoutMs: 60000 });
+  try {
+    assert.deepEqual([await balanced.next("ids"), await balanced.next("ids")], [7, 7]);
+  } finally {
+    balancer.close();
+    for (const socket of sockets) socket.destroy();
+  }
 });
 
 test("a blocked event loop does not hide the deadline", async () => {
@@ -163,7 +194,6 @@ test("fake timers neither stop renewal nor end the lease", async () => {
   const never = () => ({ unref() {}, refresh() {} });
   const anHourAhead = (clock) => Object.assign(class extends Date {}, clock, { now: () => clock.now() + HOUR.ttlMs });
   const fakes = { Date: anHourAhead(Date), performance: anHourAhead(performance) };
-  fakes.performance.markResourceTiming = never;
   const fake = (name, value) => Object.defineProperty(global, name, { value, configurable: true });
   try {
     fake("setTimeout", never);
