@@ -1,31 +1,22 @@
-"""HTTP/1.1 connections on the background thread's loop. h11 encodes and parses the messages."""
+"""HTTP/1.1 connections on the background thread's loop."""
 
 import asyncio
 import ssl
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import cast
 from urllib.parse import quote, urlsplit
 
-import h11
-
 from ._native import now
+from ._response import Response, parse
 
 MAX_IDLE = 32  # connections per endpoint
 IDLE_TIMEOUT = 5.0  # an older connection may have been dropped silently on the way
 CONNECT_TIMEOUT = 5.0
 NEXT_ADDRESS_DELAY = 0.25  # before another of a name's addresses is tried concurrently
 
-# One thread reads, and h11 copies the data. Without a buffer, asyncio allocates 256 KiB for every read.
+# One thread reads, and copies the data at once. Without a buffer, asyncio allocates 256 KiB for every read.
 _buffer = memoryview(bytearray(65536))
-
-
-@dataclass
-class Response:
-    head: h11.Response
-    body: bytearray
-
 
 Receiver = Callable[[Response | Exception], None]
 
@@ -40,9 +31,18 @@ class Pool:
         self._host = (url.hostname or "").encode("idna").decode()
         self._port = url.port or (443 if self._tls else 80)
         authority = (f"[{self._host}]" if ":" in self._host else self._host) + (f":{url.port}" if url.port else "")
-        self.prefix = quote(url.path, safe="/%!$&'()*+,;=:")
-        self.headers = [("Host", authority), *headers.items()]
+        self._prefix = quote(url.path, safe="/%!$&'()*+,;=:")
+        self._headers = "".join(f"{name}: {value}\r\n" for name, value in {"Host": authority, **headers}.items())
         self._idle: deque[tuple[Connection, float]] = deque()  # oldest first, each with its time of last use
+
+    def encode(self, method: str, path: str, key: str, body: bytes) -> bytes:
+        """Return a whole request. `path` is already percent-encoded, and `key` is the Idempotency-Key, if any."""
+        head = f"{method} {self._prefix}{path} HTTP/1.1\r\n{self._headers}"
+        if key:
+            head += f"Idempotency-Key: {key}\r\n"
+        if body:
+            head += f"Content-Length: {len(body)}\r\n"
+        return f"{head}\r\n".encode() + body
 
     async def connect(self) -> "Connection":
         async with asyncio.timeout(CONNECT_TIMEOUT):
@@ -77,22 +77,13 @@ class Connection(asyncio.BufferedProtocol):
     def __init__(self, pool: Pool) -> None:
         self.closed = False
         self._pool = pool
-        self._http = h11.Connection(h11.CLIENT, max_incomplete_event_size=len(_buffer))
+        self._received = b""
         self._receiver: Receiver | None = None
 
-    def send(self, method: str, path: str, key: str, body: bytes, receiver: Receiver) -> None:
-        """Write a request in one piece. The receiver gets the response or an error, unless close is called first."""
-        http, headers = self._http, self._pool.headers.copy()
-        if key:
-            headers.append(("Idempotency-Key", key))
-        if body:
-            headers.append(("Content-Length", str(len(body))))
-        data = http.send(h11.Request(method=method, target=self._pool.prefix + path, headers=headers)) or b""
-        if body:
-            data += http.send(h11.Data(data=body)) or b""
-        http.send(h11.EndOfMessage())
+    def send(self, request: bytes, receiver: Receiver) -> None:
+        """The receiver gets the response or an error, unless close is called first."""
         self._receiver = receiver
-        self._transport.write(data)
+        self._transport.write(request)
 
     def close(self) -> None:
         self._receiver = None
@@ -107,36 +98,28 @@ class Connection(asyncio.BufferedProtocol):
         return _buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        self._parse(bytes(_buffer[:nbytes]))
+        if not self._receiver:  # such as a proxy's 408 on an idle connection
+            return self.close()
+        self._received += _buffer[:nbytes]
+        if outcome := self._parse():
+            self._finish(outcome)
 
     def eof_received(self) -> None:
         self.connection_lost(None)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.closed = True
-        if not exc and self._http.their_state is h11.SEND_BODY:
-            self._parse(b"")  # which ends a body that has no length
-        self._finish(exc or ConnectionError("the connection was closed"))
+        self._finish(exc or self._parse() or ConnectionError("the connection was closed"))
 
-    def _parse(self, data: bytes) -> None:
-        if not self._receiver:  # such as a proxy's 408 on an idle connection
-            return self.close()
-        self._http.receive_data(data)
+    def _parse(self) -> Response | ValueError | None:
         try:
-            while (event := self._http.next_event()) is not h11.NEED_DATA:
-                if type(event) is h11.Response:
-                    self._response = Response(event, bytearray())
-                elif type(event) is h11.Data:
-                    self._response.body += event.data
-                elif type(event) is h11.EndOfMessage:
-                    return self._finish(self._response)
-        except h11.RemoteProtocolError as error:
-            self._finish(error)
+            return parse(self._received, self.closed)
+        except ValueError as error:
+            return error
 
     def _finish(self, outcome: Response | Exception) -> None:
-        http, receiver, self._receiver = self._http, self._receiver, None
-        if not self.closed and http.our_state is http.their_state is h11.DONE and not http.trailing_data[0]:
-            http.start_next_cycle()
+        receiver, self._receiver, self._received = self._receiver, None, b""
+        if isinstance(outcome, Response) and outcome.reusable:
             self._pool.put(self)
         else:
             self.close()

@@ -67,18 +67,22 @@ class AsyncScope(AbstractAsyncContextManager[T]):
 
 def scope(generator: Callable[P, Iterator[T]]) -> Callable[P, Scope[T]]:
     """Like contextlib.contextmanager."""
+    manager = contextmanager(generator)
+
     @functools.wraps(generator)
     def create(*args: P.args, **kwargs: P.kwargs) -> Scope[T]:
-        return Scope(lambda: contextmanager(generator)(*args, **kwargs))
+        return Scope(lambda: manager(*args, **kwargs))
 
     return create
 
 
 def async_scope(generator: Callable[P, AsyncIterator[T]]) -> Callable[P, AsyncScope[T]]:
     """Like contextlib.asynccontextmanager."""
+    manager = asynccontextmanager(generator)
+
     @functools.wraps(generator)
     def create(*args: P.args, **kwargs: P.kwargs) -> AsyncScope[T]:
-        return AsyncScope(lambda: asynccontextmanager(generator)(*args, **kwargs))
+        return AsyncScope(lambda: manager(*args, **kwargs))
 
     return create
 
