@@ -11,6 +11,7 @@ const IDLE_MS = 4000; // limits connecting, and how long an unused connection is
 export class Attempt {
   /** Whether any of the request may have left this process. It is true unless a socket proves otherwise. */
   sent = true;
+  /** @internal Published types must not depend on those of Node.js. */
   request?: http.ClientRequest;
 
   close(): void {
