@@ -12,7 +12,7 @@ import textwrap
 import time
 import unittest
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import highwater
@@ -77,7 +77,11 @@ def serve_and_shut_down(name: str) -> None:
                     server.terminate()
             if name == "celery-eventlet":
                 with client.hold(name, ttl=3600, wait=PATIENCE):
-                    server.terminate()
+                    # Celery's exception is lost if the signal arrives during a finalizer, so repeat it.
+                    for _ in range(PATIENCE):
+                        server.terminate()
+                        with suppress(subprocess.TimeoutExpired):
+                            server.wait(1)
             server.wait(PATIENCE)
             assert (directory / "finished").read_text() == str(token), "the job finished with another token"
             assert client.get(name) is None, "the lease was not released"
