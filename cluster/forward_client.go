@@ -221,6 +221,7 @@ func (o *outbound) read(conn net.Conn) {
 	for {
 		frame, err := readFrame(r)
 		if err != nil {
+			o.node.spawn(func() { o.node.transport.Suspect(o.node.ctx, o.to, o.addr) })
 			return
 		}
 		if err := o.outcomes(frame); err != nil {

@@ -34,6 +34,7 @@ var searchFaults = []searchFault{
 	{"isolate", 0.3, (*search).faultIsolate},
 	{"cut", 0.35, (*search).faultCut},
 	{"reset", 0.25, (*search).faultReset},
+	{"firewall", 0.15, (*search).faultFirewall},
 	{"delay", 0.3, (*search).faultDelay},
 	{"thin", 0.2, (*search).faultThin},
 	{"transfer", 0.35, (*search).faultTransfer},
@@ -210,6 +211,17 @@ func (s *search) faultReset(slot *slot) func() {
 		s.net.sever(slot.name, peer)
 	}
 	return nil
+}
+
+// faultFirewall resets a node's connections and refuses new ones, so that it looks dead while it runs.
+func (s *search) faultFirewall(slot *slot) func() {
+	peers, node := s.peers(slot), []string{slot.name}
+	s.note("  from %v", peers)
+	s.eachLink(peers, node, func(l *memnet.Link) { l.Reject = true })
+	for _, peer := range peers {
+		s.net.sever(slot.name, peer)
+	}
+	return func() { s.eachLink(peers, node, func(l *memnet.Link) { l.Reject = false }) }
 }
 
 // administer makes an operator's request through a running node, in the background.

@@ -38,7 +38,7 @@ type Serve struct {
 	MinVoters       int           `default:"3" help:"Number of voters that --remove-dead-after always leaves; at least 3."`
 
 	LogStore    string        `enum:"wal,bolt" default:"wal" help:"Log store: wal or bolt."`
-	RaftTimeout time.Duration `default:"300ms" help:"Time without leader contact before an election starts."`
+	RaftTimeout time.Duration `default:"300ms" help:"Time until an election replaces a silent leader."`
 	LeaderWait  time.Duration `default:"5s" help:"How long a request waits for a leader."`
 	MaxWait     time.Duration `default:"50s" help:"Maximum duration of one waiting request, 1s to 1h. Clients then retry and keep their queue position."`
 

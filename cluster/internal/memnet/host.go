@@ -65,7 +65,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		err = net.ErrClosed
 	case ctx.Err() != nil:
 		err = ctx.Err()
-	case l == nil || l.closed:
+	case l == nil || l.closed || n.links[route{h, to}].Reject:
 		err = syscall.ECONNREFUSED
 	default:
 		near, far := connect(h, l)

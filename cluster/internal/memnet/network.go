@@ -18,6 +18,8 @@ const Latency = 100 * time.Microsecond
 type Link struct {
 	// Cut holds back all data, closes and dials until it is false again.
 	Cut bool
+	// Reject refuses new connections, as a firewall does.
+	Reject bool
 	// Delay applies to every connection. Each adds its own fixed share of Spread.
 	Delay, Spread time.Duration
 	// Loss is the probability that a write must be retransmitted, which delays its connection by 0.2 to 1 s.

@@ -12,6 +12,7 @@
 //	                                with a local snapshot; restarts the node if it replaces a diverged log
 //	RequestPreVote   election.go    accepted only from the process that responds at the candidate's address;
 //	                                a longer log campaigns at once
+//	                 failover.go    granted to a better candidate once the leader's process is found gone
 //	either vote      election.go    judged by the log alone once the leader is silent
 //
 // # Outgoing RPCs
@@ -23,5 +24,6 @@
 //	                 early.go       sent while the leader writes the entry
 //	InstallSnapshot  snapshot.go    not started once the term has changed
 //	either vote      election.go    carries the process's run ID; a leader that stepped down waits for others
+//	RequestPreVote   failover.go    sent as soon as the leader's process is found gone
 //	TimeoutNow       handover.go    sent when the target has the whole log; Raft's own transfer is never used
 package raftnet

@@ -67,7 +67,7 @@ func (t *Transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress,
 
 // preVote passes on a pre-vote request only from the process that responds as that node. A node and its copy
 // each count their own vote, so with one more vote each, both could lead in one term. Only the target of a
-// leadership transfer skips pre-vote, and the leader has reached that process.
+// leadership transfer skips pre-vote, and the leader has reached that process. An early election has its own pre-vote.
 func (t *Transport) preVote(rpc raft.RPC, req *raft.RequestPreVoteRequest) {
 	id, addr := raft.ServerID(req.ID), t.DecodePeer(req.Addr)
 	if r := t.raft(); r != nil {
@@ -83,8 +83,12 @@ func (t *Transport) preVote(rpc raft.RPC, req *raft.RequestPreVoteRequest) {
 			return
 		}
 	}
-	t.relaxVoteChecks(req)
 	candidateIndex := req.LastLogIndex
+	if r := t.raft(); r != nil && !t.preVoteEarly(r, req) {
+		rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: t.header(), Term: req.Term}, nil)
+		return
+	}
+	t.relaxVoteChecks(req)
 	t.pass(rpc)
 	if r := t.raft(); r != nil && r.State() == raft.Follower && candidateIndex < r.LastIndex() {
 		t.campaignEarly(r)

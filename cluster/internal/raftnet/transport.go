@@ -35,6 +35,7 @@ type Transport struct {
 	heartbeats    chan raft.RPC             // copies of acknowledged heartbeats
 	heardAt       atomic.Pointer[time.Time] // when the last one arrived
 	abstainUntil  atomic.Pointer[time.Time] // see StepDown
+	evidence      atomic.Pointer[evidence]  // see Suspect
 	followers     sync.Map                  // raft.ServerID to *follower
 	id            raft.ServerID
 	early         earlyAppends

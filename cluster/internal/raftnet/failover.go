@@ -1,0 +1,183 @@
+package raftnet
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highwater/highwater/cluster/internal/member"
+)
+
+// An early election replaces a leader whose process is gone without waiting for Raft's timeout. Each follower finds
+// that out for itself, and grants a pre-vote only on its own evidence. A candidate with a quorum of pre-votes then
+// sends TimeoutNow to its own Raft. The votes that follow are Raft's, so wrong evidence can cost an election, but not
+// safety.
+
+// evidence says that the process that led in a term is gone.
+type evidence struct {
+	term    uint64
+	found   time.Time
+	expires time.Time // before any follower's election timer can fire
+}
+
+// Suspect runs an early election if the leader's process is gone. The caller has lost an established connection to
+// it. Suspect returns within the election timeout.
+func (t *Transport) Suspect(ctx context.Context, leader raft.ServerID, addr string) {
+	r := t.raft()
+	e := &evidence{term: r.CurrentTerm(), expires: time.Now().Add(t.timeout * 3 / 4)}
+	ctx, cancel := context.WithDeadline(ctx, e.expires)
+	defer cancel()
+	follows := func() bool {
+		_, id := r.LeaderWithID()
+		return id == leader && r.State() == raft.Follower && r.CurrentTerm() == e.term
+	}
+	if !follows() || !t.isGone(ctx, leader, addr) {
+		return
+	}
+	e.found = time.Now()
+	t.evidence.Store(e)
+	vacant := func() bool { return follows() && t.holds(e) }
+	if !t.canvass(ctx, leader, e.term+1, vacant) {
+		return
+	}
+	// Raft takes the RPC only while it is idle. Queued, it could follow another candidate's request and depose it.
+	rpc := raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: t.header()}, RespChan: make(chan raft.RPCResponse, 1)}
+	for vacant() {
+		select {
+		case t.received <- rpc:
+			t.logger.Warn("the leader's process is gone, starting election", "term", e.term+1,
+				"leader", member.NodeID(leader))
+			return
+		default:
+			if !sleep(ctx, time.Millisecond/4) {
+				return
+			}
+		}
+	}
+}
+
+// isGone reports whether the leader's port refuses connections, or a process there does not lead. Other errors prove
+// nothing: a proxy may have failed, or the kernel may not yet have closed the port.
+func (t *Transport) isGone(ctx context.Context, leader raft.ServerID, addr string) bool {
+	for pause := time.Millisecond; ; pause *= 2 {
+		switch status, err := t.network.StatusOf(ctx, leader, addr); {
+		case err == nil:
+			return !status.IsLeader()
+		case errors.Is(err, syscall.ECONNREFUSED):
+			return true
+		case !sleep(ctx, pause):
+			return false
+		}
+	}
+}
+
+// holds reports whether e is recent, and no heartbeat has refuted it. The last one may have been in transit.
+func (t *Transport) holds(e *evidence) bool {
+	heard := t.heardAt.Load()
+	return time.Now().Before(e.expires) && (heard == nil || heard.Before(e.found.Add(t.timeout/20)))
+}
+
+// canvass asks for pre-votes while the leadership is vacant, and reports whether this node should campaign.
+//
+// With five voters, the second-best candidate can also get a quorum, and would split the vote. So a candidate waits a
+// little for each reachable voter that has not granted. The best one need not wait, and the next waits longer.
+func (t *Transport) canvass(ctx context.Context, leader raft.ServerID, term uint64, vacant func() bool) bool {
+	voters := member.FromRaft(t.raft().GetConfiguration().Configuration()).Voters()
+	if !voters.Has(t.id) {
+		return false
+	}
+	others := slices.DeleteFunc(slices.Clone(voters), func(m member.Member) bool {
+		return m.ServerID() == t.id || m.ServerID() == leader
+	})
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	responses := make(chan bool, len(others))
+	for _, m := range others {
+		go func() { responses <- t.solicit(ctx, m, term, vacant) }()
+	}
+	var quorumAt time.Time
+	for granted, missing := 1, len(others); vacant(); missing-- {
+		var due <-chan time.Time
+		if granted > len(voters)/2 {
+			if quorumAt.IsZero() {
+				quorumAt = time.Now()
+			}
+			due = time.After(time.Until(quorumAt.Add(time.Duration(missing) * t.timeout / 6)))
+		}
+		select {
+		case ok := <-responses:
+			if ok {
+				granted++
+			}
+		case <-due:
+			return true
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return false
+}
+
+// solicit asks a voter for its pre-vote until it grants it, because it may not have its own evidence yet. It returns
+// false if the voter is unreachable.
+func (t *Transport) solicit(ctx context.Context, voter member.Member, term uint64, vacant func() bool) bool {
+	for pause := time.Millisecond; vacant(); pause = min(2*pause, t.timeout/20) {
+		req := &raft.RequestPreVoteRequest{RPCHeader: t.header(), Term: term}
+		req.LastLogIndex, req.LastLogTerm = lastEntry(t.raft())
+		var resp raft.RequestPreVoteResponse
+		if err := t.RequestPreVote(voter.ServerID(), raft.ServerAddress(voter.ClusterAddr), req, &resp); err != nil {
+			return false
+		}
+		if resp.Granted || !sleep(ctx, pause) {
+			return resp.Granted
+		}
+	}
+	return false
+}
+
+// preVoteEarly adapts a request for an early election, so that Raft grants it only if the candidate is a better one
+// than this node: its log is longer, or as long and its ID lower. It returns false if the request must be refused.
+func (t *Transport) preVoteEarly(r *raft.Raft, req *raft.RequestPreVoteRequest) bool {
+	e := t.evidence.Load()
+	if e == nil || req.Term != e.term+1 || !t.holds(e) {
+		return true
+	}
+	if r.CurrentTerm() != e.term {
+		return false // the election has begun
+	}
+	if raft.ServerID(req.ID) > t.id && req.LastLogIndex > 0 {
+		req.LastLogIndex--
+	}
+	if leader, leaderID := r.LeaderWithID(); leader != "" {
+		req.Addr = t.EncodePeer(leaderID, leader) // see relaxVoteChecks
+	}
+	return true
+}
+
+// lastEntry returns the index and term that Raft would put in a vote request.
+func lastEntry(r *raft.Raft) (index, term uint64) {
+	stats := r.Stats()
+	number := func(key string) uint64 {
+		n, _ := strconv.ParseUint(stats[key], 10, 64) // zero earns no vote
+		return n
+	}
+	if number("last_snapshot_index") > number("last_log_index") {
+		return number("last_snapshot_index"), number("last_snapshot_term")
+	}
+	return number("last_log_index"), number("last_log_term")
+}
+
+// sleep reports whether d passed before ctx ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
