@@ -1,18 +1,14 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"net/http"
-	"net/http/httptrace"
 	"strings"
-	"sync/atomic"
 
 	"github.com/highwater/highwater/lease"
 )
@@ -44,7 +40,7 @@ type failure struct {
 
 // attempt sends r once to one endpoint and decodes the response.
 func attempt[T any](ctx context.Context, c *Client, base string, r request, decode decoder[T]) (T, *failure) {
-	resp, failed := c.roundTrip(ctx, base, r, bytes.NewReader(r.body))
+	resp, failed := c.roundTrip(ctx, base, r)
 	if failed != nil {
 		var none T
 		return none, failed
@@ -53,38 +49,17 @@ func attempt[T any](ctx context.Context, c *Client, base string, r request, deco
 }
 
 // roundTrip sends r once. It returns a 2xx response with its body unread, or a failure.
-func (c *Client) roundTrip(ctx context.Context, base string, r request, body io.Reader) (*http.Response, *failure) {
+func (c *Client) roundTrip(ctx context.Context, base string, r request) (*http.Response, *failure) {
 	if err := ctx.Err(); err != nil {
 		return nil, notApplied("request not sent: " + err.Error())
-	}
-	var connecting, connected atomic.Bool
-	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GetConn: func(string) { connecting.Store(true) },
-		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
-	})
-	req, err := http.NewRequestWithContext(traced, r.method, base+r.path, body)
-	if err != nil {
-		return nil, &failure{outcome: rejected, err: lease.BadRequest("endpoints", "%v", err)}
-	}
-	maps.Copy(req.Header, r.header)
-	if len(r.body) > 0 {
-		req.Header.Set("Content-Type", "application/json")
-	}
-	if c.config.APIKey != "" {
-		req.Header.Set("Authorization", "Bearer "+c.config.APIKey)
 	}
 	if strings.ContainsFunc(r.key, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }) {
 		err := lease.BadRequest("Idempotency-Key", "must not contain control characters")
 		return nil, &failure{outcome: rejected, err: err}
 	}
-	if r.key != "" {
-		// Lower case hides the header from net/http, which would otherwise resend the request on a broken
-		// connection and report only the last outcome.
-		req.Header["idempotency-key"] = []string{r.key}
-	}
-	resp, err := c.http.Do(req)
+	resp, unsent, err := c.do(ctx, base, r)
 	switch {
-	case err != nil && (connecting.Load() && !connected.Load() || isConnectError(err) || r.method == http.MethodGet):
+	case err != nil && (unsent || isConnectError(err) || r.method == http.MethodGet):
 		return nil, notApplied("no node responded: " + err.Error())
 	case err != nil:
 		return nil, r.inDoubt("no response: " + err.Error())

@@ -51,9 +51,10 @@ func (c *Client) Restore(ctx context.Context, file io.Reader, r lease.RestoreReq
 	req := request{
 		method: http.MethodPost, path: "/v1/cluster/restore?" + query.Encode(),
 		header: http.Header{"Content-Type": {"application/octet-stream"}},
+		// NopCloser hides the length, so that an empty file is sent chunked and not taken for a missing body.
+		upload: io.NopCloser(file),
 	}
-	// NopCloser hides the length, so that an empty file is sent chunked and not taken for a missing body.
-	resp, failed := c.roundTrip(ctx, c.endpoints[c.preferred.Load()], req, io.NopCloser(file))
+	resp, failed := c.roundTrip(ctx, c.endpoints[c.preferred.Load()], req)
 	if failed != nil {
 		return wire.Restored{}, withContext(ctx, failed.err)
 	}

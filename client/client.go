@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/highwater/highwater/client/internal/direct"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -43,16 +43,15 @@ type Config struct {
 	ForceBatching bool
 }
 
-const (
-	defaultRetryFor = 10 * time.Second
-	dialTimeout     = 2 * time.Second
-)
+const defaultRetryFor = 10 * time.Second
 
 // Client sends requests to a cluster. It is safe for concurrent use. [Client.Close] frees its connections.
 type Client struct {
 	config    Config
 	endpoints []string
 	http      *http.Client
+	direct    map[string]*direct.Endpoint // by base URL; empty with Config.HTTP
+	inline    bool                        // an attempt is known to return when it is cancelled; see retry
 	clock     clock
 	preferred atomic.Int64 // index of the endpoint to try first
 	waits     atomic.Int64 // waiting acquires in progress
@@ -88,7 +87,7 @@ func New(config Config) (*Client, error) {
 		return nil, lease.BadRequest("endpoints", "must name at least one URL like http://127.0.0.1:8400")
 	}
 	if c.http == nil {
-		c.http = newHTTPClient(config.TLS)
+		c.useDefaultTransport()
 	}
 	c.open, c.close = context.WithCancel(context.Background())
 	return c, nil
@@ -113,20 +112,4 @@ func baseURL(endpoint string) (string, error) {
 	}
 	u.ForceQuery = false
 	return strings.TrimRight(u.String(), "/"), nil
-}
-
-func newHTTPClient(config *tls.Config) *http.Client {
-	return &http.Client{
-		Transport: &http.Transport{
-			Proxy:               http.ProxyFromEnvironment,
-			DialContext:         (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext,
-			TLSClientConfig:     config,
-			TLSHandshakeTimeout: dialTimeout,
-			MaxIdleConnsPerHost: 4096, // with the default of 2, most concurrent requests would dial
-			IdleConnTimeout:     60 * time.Second,
-			DisableCompression:  true,
-		},
-		// Nodes never redirect.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
 }

@@ -109,6 +109,7 @@ func newClient(t *testing.T, s *script, config client.Config) *client.Client {
 	}
 	if s != nil {
 		c.UseTestClock(func() time.Duration { return time.Duration(s.suspended.Load()) })
+		c.RunInline()
 	}
 	return c
 }
@@ -579,6 +580,11 @@ func TestConnectionsAreKept(t *testing.T) {
 // Idempotency-Key and its connection broke. When that one cannot be sent, the first may
 // have been applied all the same.
 func TestLostWithAKey(t *testing.T) {
+	t.Run("default", func(t *testing.T) { testLostWithAKey(t, nil) })
+	t.Run("net/http", func(t *testing.T) { testLostWithAKey(t, &http.Client{Transport: new(http.Transport)}) })
+}
+
+func testLostWithAKey(t *testing.T, custom *http.Client) {
 	var requests atomic.Int32
 	var server *httptest.Server
 	server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -593,7 +599,7 @@ func TestLostWithAKey(t *testing.T) {
 		panic(http.ErrAbortHandler)
 	}))
 	defer server.Close()
-	c := newClient(t, nil, client.Config{Endpoints: []string{server.URL}, RetryFor: time.Millisecond})
+	c := newClient(t, nil, client.Config{Endpoints: []string{server.URL}, RetryFor: time.Millisecond, HTTP: custom})
 	if _, err := c.Next(t.Context(), lease.NextRequest{Name: "s", Count: 1}); err != nil {
 		t.Fatal(err)
 	}

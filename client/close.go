@@ -31,7 +31,7 @@ func (c *Client) closed() bool { return c.open.Err() != nil }
 
 func (c *Client) disconnectIfClosed() {
 	if c.closed() && c.config.HTTP == nil {
-		c.http.CloseIdleConnections()
+		c.closeIdleConnections()
 	}
 }
 

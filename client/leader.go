@@ -64,7 +64,7 @@ func (c *Client) followLeader(ctx context.Context, base string, response http.He
 func (c *Client) probe(ctx context.Context, endpoint int, leader string) {
 	ctx, cancel := context.WithTimeout(ctx, hedgeDelay)
 	defer cancel()
-	resp, failed := c.roundTrip(ctx, c.endpoints[endpoint], get("/v1/cluster/floor"), nil)
+	resp, failed := c.roundTrip(ctx, c.endpoints[endpoint], get("/v1/cluster/floor"))
 	if failed != nil {
 		return
 	}

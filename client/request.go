@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"io"
 	"iter"
 	"net/http"
 	"net/url"
@@ -20,6 +21,7 @@ type request struct {
 	method string
 	path   string // escaped, with its query
 	body   []byte
+	upload io.Reader // replaces body
 	header http.Header
 	key    string // the Idempotency-Key, if any
 

@@ -3,33 +3,10 @@ package client
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"time"
 
 	"github.com/highwater/highwater/lease"
-)
-
-const (
-	// An attempt without a response is hedged: it stays open while another goes to the next endpoint.
-	hedgeDelay    = 500 * time.Millisecond
-	minHedgeDelay = 100 * time.Millisecond
-	maxHedgeDelay = 4 * time.Second
-
-	// Backoff applies after every endpoint has failed.
-	minBackoff = 25 * time.Millisecond
-	maxBackoff = time.Second
-
-	shortAttempt   = 6 * time.Second  // longer than a node waits for a leader
-	longAttempt    = 16 * time.Second // longer than a node takes to report an unknown outcome
-	maxWaitAttempt = time.Minute      // longer than a node holds a waiting request
-
-	// A frozen node looks like a long wait, so a waiting request is refreshed: the new attempt takes over the place
-	// in the queue, and the previous one returns wait-again if its node is alive. Each refresh is a write, so the
-	// interval grows with the number of waiters.
-	minRefresh       = time.Second
-	maxRefresh       = 30 * time.Second
-	refreshPerWaiter = 5 * time.Millisecond
 )
 
 // attempter makes one attempt against the endpoint with the given base URL. Calls may overlap.
@@ -37,225 +14,123 @@ type attempter[T any] func(ctx context.Context, base string) (T, *failure)
 
 // retry makes attempts until one succeeds, the cluster refuses the request, or the schedule ends.
 func retry[T any](ctx context.Context, c *Client, r request, try attempter[T]) (T, error) {
-	type result struct {
-		number, endpoint int
-		value            T
-		failed           *failure
-	}
 	var none T
 	if err := c.admit(ctx); err != nil {
 		return none, err
 	}
 	defer c.disconnectIfClosed()
-	results, returned := make(chan result), make(chan struct{})
-	defer close(returned)
-	attempts, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	s := newSchedule(ctx, c, r)
-	defer s.stop()
-	start := func() {
-		number, endpoint := s.started()
-		go func() {
-			ctx, cancel := context.WithTimeout(attempts, c.attemptTimeout(r))
-			defer cancel()
-			value, failed := try(ctx, c.endpoints[endpoint])
-			select {
-			case results <- result{number, endpoint, value, failed}:
-			case <-returned:
-			}
-		}()
+	if ctx.Err() != nil {
+		return none, withContext(ctx, notApplied("request not sent").err)
 	}
+	a := &retrier[T]{schedule: newSchedule(ctx, c, r), try: try}
+	if c.inline && r.wait == 0 {
+		a.alive, a.cancel = context.WithCancel(ctx)
+		return a.runInline()
+	}
+	a.alive, a.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	a.next = a.began
+	return a.run(nil)
+}
+
+// retrier runs the attempts of one request on its schedule.
+type retrier[T any] struct {
+	schedule
+	try    attempter[T]
+	alive  context.Context // of all attempts
+	cancel context.CancelFunc
+}
+
+// attempted is the result of an attempt.
+type attempted[T any] struct {
+	number, endpoint int
+	value            T
+	failed           *failure
+}
+
+func (a *retrier[T]) attempt(number, endpoint int) attempted[T] {
+	ctx, cancel := context.WithTimeout(a.alive, a.client.attemptTimeout(a.request))
+	defer cancel()
+	value, failed := a.try(ctx, a.client.endpoints[endpoint])
+	return attempted[T]{number, endpoint, value, failed}
+}
+
+// runInline makes the first attempt on the calling goroutine, which spares most requests another. If a second attempt
+// becomes due meanwhile, run continues in the background, and cancels the first when it ends.
+func (a *retrier[T]) runInline() (value T, err error) {
+	number, endpoint := a.started()
+	first, done := make(chan attempted[T], 1), make(chan struct{})
+	var hedge *time.Timer
+	if !a.next.IsZero() {
+		hedge = time.AfterFunc(time.Until(a.next), func() {
+			defer close(done)
+			value, err = a.run(first)
+		})
+	}
+	got := a.attempt(number, endpoint)
+	if hedge != nil && !hedge.Stop() {
+		first <- got
+		<-done
+		return value, err
+	}
+	if got.failed == nil {
+		a.cancel()
+		return got.value, nil
+	}
+	first <- got
+	return a.run(first)
+}
+
+// run starts attempts when they are due, and collects their results. first delivers that of an attempt in progress.
+func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
+	var none T
+	results, returned := make(chan attempted[T]), make(chan struct{})
+	defer close(returned)
 	granted := false
 	defer func() {
 		// After a wait succeeds, its other attempts run to completion: a node gives up the grant of a waiter that
 		// disconnects.
 		if !granted {
-			cancel()
+			a.cancel()
 		}
 	}()
-
-	if ctx.Err() != nil {
-		return none, withContext(ctx, notApplied("request not sent").err)
-	}
-	start()
-	for done := ctx.Done(); s.open > 0 || s.next != nil; {
+	for done := a.ctx.Done(); a.open > 0 || !a.next.IsZero(); {
+		var due <-chan time.Time
+		if wait := time.Until(a.next); wait > 0 {
+			due = time.After(wait)
+		} else if !a.next.IsZero() && len(first) == 0 {
+			number, endpoint := a.started()
+			go func() {
+				select {
+				case results <- a.attempt(number, endpoint):
+				case <-returned:
+				}
+			}()
+			continue
+		}
+		var got attempted[T]
 		select {
-		case <-s.next:
-			start()
+		case <-due:
+			continue
 		case <-done:
 			done = nil
-			s.stop()
-			cancel() // the open attempts now report whether they were sent
-		case got := <-results:
-			if got.failed == nil {
-				s.prefer(got.endpoint)
-				granted = r.wait > 0
-				return got.value, nil
-			}
-			if o := got.failed.outcome; o == decided || o == rejected && r.method == http.MethodGet {
-				s.prefer(got.endpoint)
-				return none, got.failed.err
-			}
-			s.failed(got.number, got.failed)
+			a.stop()
+			a.cancel() // the open attempts now report whether they were sent
+			continue
+		case got = <-first:
+		case got = <-results:
 		}
-	}
-	return none, withContext(ctx, s.err())
-}
-
-// schedule decides when and where a request's attempts are sent, and what their failures add up to.
-type schedule struct {
-	ctx     context.Context
-	client  *Client
-	request request
-	began   time.Time
-	end     time.Time // no new round of attempts starts after it
-
-	next     <-chan time.Time // fires when the next attempt is due; nil if none is
-	endpoint int              // of the newest attempt
-	failOver bool             // the next attempt goes to the next endpoint
-
-	attempts   int  // started so far, which is also the number of the newest
-	open       int  // attempts without a result
-	newestOpen bool // the newest is one of them
-	noRefresh  bool // the request is queued at a v0.1.0 node: only a failed attempt is followed by another
-
-	// These restart when a node confirms that the request is queued.
-	since      time.Time
-	failovers  int
-	backoff    time.Duration
-	retryAfter time.Duration
-
-	last    *failure // the most informative failure
-	inDoubt bool     // some attempt may have been applied
-}
-
-func newSchedule(ctx context.Context, c *Client, r request) *schedule {
-	now := time.Now()
-	return &schedule{
-		ctx: ctx, client: c, request: r, began: now, end: now.Add(r.wait).Add(c.config.RetryFor),
-		endpoint: int(c.preferred.Load()), since: now, backoff: minBackoff,
-	}
-}
-
-// started records a new attempt, and schedules the one that follows if there is no response.
-func (s *schedule) started() (number, endpoint int) {
-	c := s.client
-	if s.failOver {
-		from := s.endpoint
-		s.endpoint = (from + 1) % len(c.endpoints)
-		c.preferred.CompareAndSwap(int64(from), int64(s.endpoint))
-		if s.failovers++; s.failovers >= len(c.endpoints) {
-			c.http.CloseIdleConnections() // behind a TCP balancer they may all lead to the failed node
+		if got.failed == nil {
+			a.prefer(got.endpoint)
+			granted = a.request.wait > 0
+			return got.value, nil
 		}
-	}
-	s.attempts++
-	s.open++
-	s.newestOpen = true
-	switch {
-	case s.request.once || c.config.OneAttempt || s.noRefresh:
-		s.stop()
-	case s.request.wait > 0 && s.attempts == 1:
-		s.refreshIn(s.limit(s.refreshInterval(0)))
-	default:
-		s.failOverIn(max(hedgeDelay, s.request.patience, min(time.Since(s.since)/2, maxHedgeDelay)))
-	}
-	return s.attempts, s.endpoint
-}
-
-// failed records an attempt's failure, and reschedules the next attempt.
-func (s *schedule) failed(number int, f *failure) {
-	s.open--
-	if number == s.attempts {
-		s.newestOpen = false
-	}
-	s.inDoubt = s.inDoubt || f.outcome == unknown || f.outcome == queued
-	if s.last == nil || f.fromNode || !s.last.fromNode || s.last.outcome == queued {
-		s.last = f
-	}
-	if f.outcome == queued {
-		s.noRefresh = f.noRefresh
-	}
-	s.retryAfter = max(s.retryAfter, f.err.RetryAfter)
-	// An overload passes, so it is worth waiting out to learn what became of another attempt.
-	resolvable := f.err.Code == lease.CodeTooBusy && (s.inDoubt || s.open > 0)
-
-	switch {
-	case s.ctx.Err() != nil, s.noRefresh && s.newestOpen:
-		s.stop()
-	case f.outcome == queued && s.newestOpen:
-		s.refreshIn(s.refreshInterval(f.err.Position))
-	case f.outcome == queued:
-		s.refreshIn(minBackoff)
-	case s.client.config.OneAttempt, s.request.once && s.inDoubt, f.outcome == rejected && !resolvable:
-		s.stop()
-	case number != s.attempts: // already hedged
-	case !s.endOfRound():
-		s.failOverIn(0)
-	default:
-		s.failOverIn(max(s.retryAfter, s.backoff/2+rand.N(s.backoff)))
-		s.retryAfter, s.backoff = 0, min(2*s.backoff, maxBackoff)
-	}
-}
-
-// endOfRound reports whether the next failover returns to the endpoint that was tried first.
-func (s *schedule) endOfRound() bool { return (s.failovers+1)%len(s.client.endpoints) == 0 }
-
-func (s *schedule) failOverIn(d time.Duration) {
-	d = s.limit(d)
-	untried := s.failovers+1 < len(s.client.endpoints)
-	if !untried && !s.request.persistent && time.Until(s.end) < d {
-		s.stop()
-		return
-	}
-	s.next, s.failOver = time.After(d), true
-}
-
-func (s *schedule) refreshIn(d time.Duration) {
-	s.next, s.failOver = time.After(d), false
-	s.since, s.failovers, s.backoff, s.retryAfter = time.Now().Add(d), 0, minBackoff, 0
-}
-
-func (s *schedule) stop() { s.next = nil }
-
-// limit shortens the delay before an attempt to suit the deadline of each caller that will still be waiting.
-func (s *schedule) limit(d time.Duration) time.Duration {
-	if due, ok := s.ctx.Deadline(); ok {
-		d = min(d, s.maxDelay(due))
-	}
-	for _, one := range s.request.callers {
-		if due, ok := one.ctx.Deadline(); ok && one.ctx.Err() == nil && s.maxDelay(due) < time.Until(due) {
-			d = min(d, s.maxDelay(due))
+		if o := got.failed.outcome; o == decided || o == rejected && a.request.method == http.MethodGet {
+			a.prefer(got.endpoint)
+			return none, got.failed.err
 		}
+		a.failed(got.number, got.failed)
 	}
-	return d
-}
-
-// maxDelay leaves time for several attempts before due: a load balancer may pick the failed node more than once.
-func (s *schedule) maxDelay(due time.Time) time.Duration {
-	share := time.Duration(8)
-	if s.request.patience > 0 {
-		share = 2
-	}
-	return max(due.Sub(s.began)/share, minHedgeDelay)
-}
-
-func (s *schedule) refreshInterval(position int) time.Duration {
-	waiters := max(int64(position), s.client.waits.Load())
-	return min(max(time.Duration(waiters)*refreshPerWaiter, minRefresh), maxRefresh)
-}
-
-// prefer sends later requests to the endpoint that responded after a failover.
-func (s *schedule) prefer(endpoint int) {
-	if s.failovers > 0 {
-		s.client.preferred.Store(int64(endpoint))
-	}
-}
-
-// err returns the error of a request whose attempts have all failed.
-func (s *schedule) err() *lease.Error {
-	if s.inDoubt {
-		return unsettled(s.last.err)
-	}
-	return s.last.err
+	return none, withContext(a.ctx, a.err())
 }
 
 // unsettled returns the error of a request that failed with last after an attempt that may have been applied.
@@ -281,17 +156,6 @@ func withContext(ctx context.Context, err error) error {
 		return fmt.Errorf("%w (%w: %w)", err, ctx.Err(), ErrClosed)
 	}
 	return fmt.Errorf("%w (%w)", err, ctx.Err())
-}
-
-func (c *Client) attemptTimeout(r request) time.Duration {
-	switch {
-	case c.config.AttemptTimeout > 0:
-		return c.config.AttemptTimeout + r.wait
-	case r.wait > 0 || r.once || r.patience > 0:
-		return longAttempt + min(r.wait, maxWaitAttempt)
-	default:
-		return shortAttempt
-	}
 }
 
 // sleep reports whether d passed before ctx ended.

@@ -16,7 +16,7 @@ func (c *Client) openStream(ctx context.Context, r request, check func(*http.Res
 		// The attempt's context governs the request only until the header arrives.
 		stream, cancel := context.WithCancel(ctx)
 		detach := context.AfterFunc(attempt, cancel)
-		resp, failed := c.roundTrip(stream, base, r, nil)
+		resp, failed := c.roundTrip(stream, base, r)
 		if failed != nil {
 			if failed.err.Code == lease.CodeTooBusy {
 				failed.outcome = unavailable // streams are limited per node
