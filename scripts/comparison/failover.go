@@ -21,7 +21,7 @@ At each size, Highwater loses %d leaders and a peer %d, in %d interleaved turns 
 
 - 16 workers acquire and release. Each has its own Go client of the system, which is given every node's address.
 - A worker abandons an operation after 100 to 200 ms, and starts another 1 ms after a failure.
-- ZooKeeper's client cannot abandon an operation, and pauses for a second once it has tried every node.
+- ZooKeeper's client cannot abandon an operation, and pauses for 20 ms, not its default 1 s, after trying every node.
 
 `
 
@@ -63,7 +63,7 @@ func (b *benchmark) failover(ctx context.Context) error {
 func (b *benchmark) failoverContenders() (contenders []*contender, reference string) {
 	systems := b.systems()
 	systems["go-client"] = contender{name: "Highwater", service: &system.Highwater{Binary: b.Highwater, GoClient: true}}
-	systems["highwater"] = systems["go-client"]
+	systems["highwater"], systems["go-pinned"] = systems["go-client"], systems["go-client"]
 	systems["baseline"] = contender{name: "Baseline", service: &system.Highwater{Binary: b.Baseline, GoClient: true}}
 	return b.choose(systems)
 }

@@ -21,6 +21,8 @@ type contender struct {
 	nodes     int // default 3
 	// jvm marks a service that is slow to warm up, so that its cluster is kept between turns.
 	jvm bool
+	// roams marks a client that chooses its node, and so is given all of them.
+	roams bool
 	// streams marks a service that can renew on a stream.
 	streams bool
 	workers map[string]system.Worker // by language
@@ -110,6 +112,8 @@ func (c *contender) record(ctx context.Context, r row, d time.Duration) {
 		placements = c.service.SharedPlacements()
 	} else if r.language != "" {
 		placements, measure = []system.Placement{system.SharedLeader}, c.measureWorker
+	} else if c.roams {
+		placements = []system.Placement{system.Roaming}
 	}
 	cell := c.cell(r.id)
 	for _, p := range placements {

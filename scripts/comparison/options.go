@@ -10,7 +10,7 @@ import (
 type options struct {
 	Sections []string `arg:"" optional:"" enum:"${sections}" help:"Any of ${sections}. Default: all but soak."`
 
-	Systems  []string      `enum:"${systems},baseline" default:"${systems}" help:"Systems to compare; also baseline."`
+	Systems  []string      `enum:"${systems},go-pinned,baseline" default:"${systems}" help:"Also go-pinned, baseline."`
 	Rows     []string      `enum:"${rows}" help:"For throughput and costs: ${rows}."`
 	Duration time.Duration `default:"5s" help:"Length of one run."`
 	Repeats  int           `default:"3" help:"Runs, or restarts, behind each median."`

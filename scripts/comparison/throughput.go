@@ -12,7 +12,7 @@ const throughputMethod = `## Throughput
 Three nodes each, on loopback with fsync on. Medians of %d interleaved runs of %v.
 
 - The systems take turns, each on a new, warmed-up cluster. Only ZooKeeper keeps running, so that its JVM stays warm.
-- Clients connect to one node each, round robin from the leader.
+- Clients connect to one node each, round robin from the leader. The Go client knows all nodes, and finds the leader.
 - A peer's shared client is measured on the leader, on a follower and (etcd) on all nodes; the best counts.
 - etcd does not replicate renewals, and ZooKeeper has no such request. Only etcd can renew on a stream.
 - Handover latency includes the time in the queue. RSS includes what earlier runs left.

@@ -20,10 +20,26 @@ var openACL = zk.WorldACL(zk.PermAll)
 // zooKeeperClient holds leases as ephemeral znodes. Only Close interrupts a call.
 type zooKeeperClient struct{ *zk.Conn }
 
+// eagerHosts shortens the library's pause of a second after it has tried every node, which would outlast an election.
+type eagerHosts struct {
+	zk.HostProvider
+	shortPauses int // limited, because the library notices Close only during its own
+}
+
+func (h *eagerHosts) Next() (addr string, pause bool) {
+	if addr, pause = h.HostProvider.Next(); pause && h.shortPauses > 0 {
+		h.shortPauses--
+		time.Sleep(20 * time.Millisecond)
+		return addr, false
+	}
+	return addr, pause
+}
+
 func (ZooKeeper) dial(_ context.Context, addrs []string) (load.Client, error) {
 	const bufferSize = 64 << 10 // the default would allocate 3 MiB per client
 	conn, _, err := zk.Connect(addrs, 30*time.Second, zk.WithLogger(log.New(io.Discard, "", 0)),
-		zk.WithMaxBufferSize(bufferSize), zk.WithMaxConnBufferSize(bufferSize))
+		zk.WithMaxBufferSize(bufferSize), zk.WithMaxConnBufferSize(bufferSize),
+		zk.WithHostProvider(&eagerHosts{zk.NewDNSHostProvider(), 250}))
 	if err != nil {
 		return nil, err
 	}
