@@ -33,5 +33,5 @@ func TestPythonRuntimes(t *testing.T) {
 func TestPythonRequests(t *testing.T) {
 	requires(t, python)
 	t.Parallel()
-	unittest(t, nil, "test_connections", "test_response", "test_retries")
+	unittest(t, nil, "test_connections", "test_retries")
 }

@@ -1,22 +1,34 @@
-"""HTTP/1.1 connections on the background thread's loop."""
+"""HTTP/1.1 connections on the background thread's loop. h11 encodes and parses the messages."""
 
 import asyncio
+import functools
 import ssl
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import cast
 from urllib.parse import quote, urlsplit
 
+import h11
+
 from ._native import now
-from ._response import Response, parse
 
 MAX_IDLE = 32  # connections per endpoint
 IDLE_TIMEOUT = 5.0  # an older connection may have been dropped silently on the way
 CONNECT_TIMEOUT = 5.0
+MAX_HEADS = 128  # cached request heads per endpoint
 NEXT_ADDRESS_DELAY = 0.25  # before another of a name's addresses is tried concurrently
 
-# One thread reads, and copies the data at once. Without a buffer, asyncio allocates 256 KiB for every read.
+# One thread reads, and h11 copies the data. Without a buffer, asyncio allocates 256 KiB for every read.
 _buffer = memoryview(bytearray(65536))
+_END = h11.EndOfMessage()  # events are immutable, so one serves all requests
+
+
+@dataclass
+class Response:
+    head: h11.Response
+    body: bytearray
+
 
 Receiver = Callable[[Response | Exception], None]
 
@@ -32,17 +44,24 @@ class Pool:
         self._port = url.port or (443 if self._tls else 80)
         authority = (f"[{self._host}]" if ":" in self._host else self._host) + (f":{url.port}" if url.port else "")
         self._prefix = quote(url.path, safe="/%!$&'()*+,;=:")
-        self._headers = "".join(f"{name}: {value}\r\n" for name, value in {"Host": authority, **headers}.items())
+        self._headers = [(name.encode(), value.encode()) for name, value in {"Host": authority, **headers}.items()]
+        # h11 validates every header of a new head. Those of renewals and releases have no key, so they repeat.
+        self._cached_head = functools.lru_cache(MAX_HEADS)(self._new_head)
         self._idle: deque[tuple[Connection, float]] = deque()  # oldest first, each with its time of last use
 
-    def encode(self, method: str, path: str, key: str, body: bytes) -> bytes:
-        """Return a whole request. `path` is already percent-encoded, and `key` is the Idempotency-Key, if any."""
-        head = f"{method} {self._prefix}{path} HTTP/1.1\r\n{self._headers}"
+    def head(self, method: str, path: str, key: str, length: int) -> h11.Request:
+        """`path` is already percent-encoded, and `key` is the Idempotency-Key, if any."""
         if key:
-            head += f"Idempotency-Key: {key}\r\n"
-        if body:
-            head += f"Content-Length: {len(body)}\r\n"
-        return f"{head}\r\n".encode() + body
+            return self._new_head(method, path, key, length)
+        return self._cached_head(method, path, key, length)
+
+    def _new_head(self, method: str, path: str, key: str, length: int) -> h11.Request:
+        headers = self._headers.copy()
+        if key:
+            headers.append((b"Idempotency-Key", key.encode()))
+        if length:
+            headers.append((b"Content-Length", b"%d" % length))
+        return h11.Request(method=method, target=self._prefix + path, headers=headers)
 
     async def connect(self) -> "Connection":
         async with asyncio.timeout(CONNECT_TIMEOUT):
@@ -77,13 +96,18 @@ class Connection(asyncio.BufferedProtocol):
     def __init__(self, pool: Pool) -> None:
         self.closed = False
         self._pool = pool
-        self._received = b""
+        self._http = h11.Connection(h11.CLIENT, max_incomplete_event_size=len(_buffer))
         self._receiver: Receiver | None = None
 
-    def send(self, request: bytes, receiver: Receiver) -> None:
-        """The receiver gets the response or an error, unless close is called first."""
+    def send(self, method: str, path: str, key: str, body: bytes, receiver: Receiver) -> None:
+        """Write a request in one piece. The receiver gets the response or an error, unless close is called first."""
+        http = self._http
+        data = http.send(self._pool.head(method, path, key, len(body))) or b""
+        if body:
+            data += http.send(h11.Data(data=body)) or b""
+        http.send(_END)
         self._receiver = receiver
-        self._transport.write(request)
+        self._transport.write(data)
 
     def close(self) -> None:
         self._receiver = None
@@ -98,28 +122,36 @@ class Connection(asyncio.BufferedProtocol):
         return _buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        if not self._receiver:  # such as a proxy's 408 on an idle connection
-            return self.close()
-        self._received += _buffer[:nbytes]
-        if outcome := self._parse():
-            self._finish(outcome)
+        self._parse(bytes(_buffer[:nbytes]))
 
     def eof_received(self) -> None:
         self.connection_lost(None)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.closed = True
-        self._finish(exc or self._parse() or ConnectionError("the connection was closed"))
+        if not exc and self._http.their_state is h11.SEND_BODY:
+            self._parse(b"")  # which ends a body that has no length
+        self._finish(exc or ConnectionError("the connection was closed"))
 
-    def _parse(self) -> Response | ValueError | None:
+    def _parse(self, data: bytes) -> None:
+        if not self._receiver:  # such as a proxy's 408 on an idle connection
+            return self.close()
+        self._http.receive_data(data)
         try:
-            return parse(self._received, self.closed)
-        except ValueError as error:
-            return error
+            while (event := self._http.next_event()) is not h11.NEED_DATA:
+                if type(event) is h11.Response:
+                    self._response = Response(event, bytearray())
+                elif type(event) is h11.Data:
+                    self._response.body += event.data
+                elif type(event) is h11.EndOfMessage:
+                    return self._finish(self._response)
+        except h11.RemoteProtocolError as error:
+            self._finish(error)
 
     def _finish(self, outcome: Response | Exception) -> None:
-        receiver, self._receiver, self._received = self._receiver, None, b""
-        if isinstance(outcome, Response) and outcome.reusable:
+        http, receiver, self._receiver = self._http, self._receiver, None
+        if not self.closed and http.our_state is http.their_state is h11.DONE and not http.trailing_data[0]:
+            http.start_next_cycle()
             self._pool.put(self)
         else:
             self.close()

@@ -6,10 +6,9 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
 from ._background import spawn
-from ._connection import Connection, Pool
+from ._connection import Connection, Pool, Response
 from ._errors import HighwaterError, OutcomeUnknown, Unavailable, from_problem
 from ._native import now
-from ._response import Response
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -59,7 +58,7 @@ class Attempt(Generic[T]):
 
     def __init__(self, pool: Pool, request: Request[T], on_done: Callable[["Attempt[T]"], None]) -> None:
         self.sent = False  # whether any of the request may have left this process
-        self._pool = pool
+        self._base = pool.base
         self._request = request
         self._on_done = on_done
         self._began = now()
@@ -67,7 +66,7 @@ class Attempt(Generic[T]):
         if connection := pool.take():
             self._send(connection)
         else:
-            self._stop = spawn(self._connect()).cancel
+            self._stop = spawn(self._connect(pool)).cancel
 
     def cancel(self) -> None:
         if self._stop:
@@ -75,29 +74,30 @@ class Attempt(Generic[T]):
             self._stop = None
 
     def result(self) -> T | HighwaterError:
-        response, base = self._outcome, self._pool.base
+        response = self._outcome
         if isinstance(response, Exception):
             if not self.sent:
-                return Unavailable(f"cannot connect to {base}: {str(response) or type(response).__name__}")
-            return OutcomeUnknown(f"no response from {base}: {response!r}")
-        status = response.status
+                return Unavailable(f"cannot connect to {self._base}: {str(response) or type(response).__name__}")
+            return OutcomeUnknown(f"no response from {self._base}: {response!r}")
+        status = response.head.status_code
         try:
             body = json.loads(response.body.decode())
             if status < 300:
                 return self._request.decode(body, self._began)
             if refusal := from_problem(body, self._request.name):
                 if refusal.problem.get("reason") == "wait-again":
-                    return StillQueued(refusal.problem.get("queue_position", 0), response.wait_refresh)
+                    refreshable = b"highwater-wait-refresh" in dict(response.head.headers)
+                    return StillQueued(refusal.problem.get("queue_position", 0), refreshable)
                 return refusal
         except (ValueError, LookupError, TypeError):
             pass
         # A proxy may have forwarded the request before it failed.
         kind = Unavailable if 300 <= status < 500 else OutcomeUnknown
-        return kind(f"HTTP {status} response from {base} is not from a Highwater node")
+        return kind(f"HTTP {status} response from {self._base} is not from a Highwater node")
 
-    async def _connect(self) -> None:
+    async def _connect(self, pool: Pool) -> None:
         try:
-            connection = await self._pool.connect()
+            connection = await pool.connect()
             if connection.closed:
                 raise ConnectionError("the connection was closed")
             self._send(connection)
@@ -106,7 +106,7 @@ class Attempt(Generic[T]):
 
     def _send(self, connection: Connection) -> None:
         request, self.sent, self._stop = self._request, True, connection.close
-        connection.send(self._pool.encode(request.method, request.path, request.key, request.content()), self._finish)
+        connection.send(request.method, request.path, request.key, request.content(), self._finish)
 
     def _finish(self, outcome: Response | Exception) -> None:
         self._outcome, self._stop = outcome, None
