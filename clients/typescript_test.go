@@ -27,6 +27,11 @@ func TestTypeScript(t *testing.T) {
 	}
 }
 
+func TestTypeScriptWithoutFetch(t *testing.T) {
+	t.Parallel()
+	run(t, []string{startCluster(t, 1).via(0)}, "node", nodeScript(t, "client.test.js"), "no-fetch")
+}
+
 // pooled starts PgBouncer in transaction mode in front of a database, and returns its URL.
 func pooled(t *testing.T, database string) string {
 	const pgbouncer = "/usr/sbin/pgbouncer"

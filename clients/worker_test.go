@@ -42,6 +42,7 @@ func languages(t testing.TB) []language {
 		language{"python", []string{python, "python/tests/worker.py", "blocking"}},
 		language{"asyncio", []string{python, "python/tests/worker.py", "asyncio"}},
 		language{"typescript", []string{"node", nodeScript(t, "worker.js")}},
+		language{"typescript-no-fetch", []string{"node", nodeScript(t, "worker.js"), "no-fetch"}},
 	)
 }
 

@@ -13,7 +13,7 @@ import (
 
 const clientsMethod = `## Python and TypeScript
 
-Three nodes each. Every client has its default settings and is connected to the leader.
+Three nodes each. Every client is connected to the leader, with default settings unless its row names an option.
 Medians of %d interleaved runs of %v, each in a new process that first warms up for half as long.
 
 - Python uses Client.hold, and kazoo's Lock on ZooKeeper. TypeScript uses Client.withLease, and has no peer.
@@ -33,16 +33,22 @@ var clientRows = []row{
 	{id: "typescript-1", label: "TypeScript, 1 task", work: load.Cycle, workers: 1, language: "TypeScript"},
 	{id: "typescript-64", label: "TypeScript, 64 tasks on one client", work: load.Cycle, workers: 64,
 		language: "TypeScript"},
+	{id: "typescript-no-fetch-1", label: "TypeScript, useFetch: false, 1 task", work: load.Cycle, workers: 1,
+		language: "TypeScript without fetch"},
+	{id: "typescript-no-fetch-64", label: "TypeScript, useFetch: false, 64 tasks", work: load.Cycle, workers: 64,
+		language: "TypeScript without fetch"},
 }
 
 func (b *benchmark) clients(ctx context.Context) error {
 	fmt.Printf(clientsMethod, b.Repeats, b.Duration)
 	script := filepath.Join(b.Checkout, workersDir, "hold.py")
 	source := "PYTHONPATH=" + filepath.Join(b.Checkout, "clients/python/src")
+	compiled := filepath.Join(b.work, "typescript", workersDir, "hold.js")
 	ours := contender{name: "Highwater", service: &system.Highwater{Binary: b.Highwater}}
 	ours.workers = map[string]system.Worker{
-		"Python":     {"env", source, python, "-B", script, "highwater"},
-		"TypeScript": {"node", filepath.Join(b.work, "typescript", workersDir, "hold.js")},
+		"Python":                   {"env", source, python, "-B", script, "highwater"},
+		"TypeScript":               {"node", compiled, "default"},
+		"TypeScript without fetch": {"node", compiled, "no-fetch"},
 	}
 	peer := b.systems()["zookeeper"]
 	peer.workers = map[string]system.Worker{"Python": {python, "-B", script, "kazoo"}}

@@ -5,6 +5,7 @@ import * as api from "./api.js";
 import { Connections } from "./connections.js";
 import { HighwaterError, LeaseHeld, LeaseLost } from "./errors.js";
 import { Cluster, type Sender } from "./failover.js";
+import { Fetcher } from "./fetch.js";
 import { type Request, Transport } from "./http.js";
 import { Lease } from "./lease.js";
 import { DUE, Renewer } from "./renewer.js";
@@ -45,7 +46,7 @@ export class Client {
   /** Takes options, or just the endpoints. */
   constructor(config: settings.ClientOptions | string | string[] = {}) {
     const options = typeof config === "string" || Array.isArray(config) ? { endpoints: config } : config;
-    validate.options(options, ["endpoints", "apiKey", "tlsCa", "tlsCert", "tlsKey", "timeoutMs"]);
+    validate.options(options, ["endpoints", "apiKey", "tlsCa", "tlsCert", "tlsKey", "timeoutMs", "useFetch"]);
     this.cluster = this.connect(options);
     this.renewer = new Renewer(this.cluster);
     this.timeoutMs = validate.milliseconds("timeoutMs", options.timeoutMs ?? 10_000, 100);
@@ -108,7 +109,10 @@ export class Client {
 
   /** @internal */
   protected connect(options: settings.ClientOptions): Sender {
-    const transport = new Transport(new Connections(secureContext(options)), settings.headers(options));
+    const context = secureContext(options);
+    const useFetch = validate.flag("useFetch", options.useFetch ?? true);
+    const network = useFetch ? new Fetcher(context) : new Connections(context);
+    const transport = new Transport(network, settings.headers(options));
     return new Cluster(settings.endpoints(options), transport);
   }
 

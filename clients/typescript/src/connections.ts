@@ -1,9 +1,9 @@
-// HTTP over pooled connections. This uses node:http because fetch costs several times as much CPU time per request, and
-// neither takes TLS files nor tells whether a request was sent.
+// HTTP over the client's own connections, with node:http and node:https.
 
 import * as http from "node:http";
 import * as https from "node:https";
 import { urlToHttpOptions } from "node:url";
+import { watched } from "./wire.js";
 
 const IDLE_MS = 4000; // limits connecting, and how long an unused connection is kept
 
@@ -11,12 +11,8 @@ const IDLE_MS = 4000; // limits connecting, and how long an unused connection is
 export class Attempt {
   /** Whether any of the request may have left this process. It is true unless a socket proves otherwise. */
   sent = true;
-  /** @internal Published types must not depend on those of Node.js. */
-  request?: http.ClientRequest;
-
-  close(): void {
-    this.request?.destroy();
-  }
+  /** Abandons the request. The network sets it. */
+  close?: () => void;
 }
 
 export interface Message {
@@ -28,9 +24,15 @@ export interface Message {
 
 export interface Response {
   status: number;
-  /** By lower-case name. */
-  headers: Record<string, unknown>;
+  /** Takes a lower-case name. */
+  hasHeader(name: string): boolean;
   body: string;
+}
+
+/** Carries requests to the nodes. */
+export interface Network {
+  exchange(base: string, message: Message, attempt: Attempt): Promise<Response>;
+  closeIdle(): void;
 }
 
 interface Endpoint {
@@ -41,7 +43,7 @@ interface Endpoint {
   agent: http.Agent;
 }
 
-export class Connections {
+export class Connections implements Network {
   private readonly endpoints = new Map<string, Endpoint>();
 
   constructor(private readonly secureContext?: object) {}
@@ -50,21 +52,28 @@ export class Connections {
     return new Promise((resolve, reject) => {
       const { secure, hostname, port, prefix, agent } = this.endpoint(base);
       const request = (secure ? https : http).request({ hostname, port, agent, method, path: prefix + path, headers });
-      attempt.request = request;
+      attempt.close = () => request.destroy();
+      const progress = watched.get(headers["Idempotency-Key"]);
+      if (progress) progress.observed++;
+      const written = (): void => {
+        attempt.sent = true;
+        if (progress) progress.written = true;
+      };
       request.on("socket", (socket) => {
-        if (!socket.connecting) return;
+        if (!socket.connecting) return written();
         attempt.sent = false;
-        socket.once(secure ? "secureConnect" : "connect", () => (attempt.sent = true));
+        socket.once(secure ? "secureConnect" : "connect", written);
       });
       request.on("timeout", () => {
         if (!attempt.sent) request.destroy(new Error("timed out"));
       });
       request.on("response", (response) => {
         let text = "";
-        attempt.sent = true;
+        const hasHeader = (name: string): boolean => name in response.headers;
+        written();
         response.setEncoding("utf8");
         response.on("data", (chunk) => (text += chunk));
-        response.on("end", () => resolve({ status: response.statusCode, headers: response.headers, body: text }));
+        response.on("end", () => resolve({ status: response.statusCode, hasHeader, body: text }));
         response.on("error", reject);
       });
       request.on("error", reject);

@@ -7,6 +7,7 @@ import { HighwaterError, OutcomeUnknown, TooBusy, Unavailable } from "./errors.j
 import { type Request, StillQueued, type Transport } from "./http.js";
 import { Lane } from "./lane.js";
 import { MAX_MS } from "./validate.js";
+import { type Progress, watch, watched } from "./wire.js";
 
 const MIN_BACKOFF_MS = 25;
 const MAX_BACKOFF_MS = 1000;
@@ -76,6 +77,8 @@ class Call<T> {
   private readonly open = new Set<Attempt>(); // oldest first
   private newest?: Attempt;
   private endpoint = 0; // of the newest attempt
+  private attempts = 0;
+  private readonly progress?: Progress;
   private failovers = 0;
   private backoffMs = 0; // after this round; a crashed leader is replaced at once, so the first has none
   private refreshable = true;
@@ -92,6 +95,7 @@ class Call<T> {
     this.maxDelayMs = Math.max(options.timeoutMs / 8, 100);
     const limitMs = (request.waitMs ?? 0) + options.timeoutMs;
     if (limitMs < Infinity) this.endTimer = setTimeout(() => this.giveUp(), limitMs);
+    if (request.idempotencyKey) this.progress = watch(request.idempotencyKey);
     onAbort(options.signal, this.cancel);
   }
 
@@ -102,7 +106,7 @@ class Call<T> {
 
   private async attempt(): Promise<void> {
     const { cluster, request, endpoint } = this;
-    if (this.open.size === MAX_OPEN) [...this.open][0].close();
+    if (this.open.size === MAX_OPEN) [...this.open][0].close?.();
     if (!request.waitMs) this.failOverIn(Math.min(Math.max(500, 250 * this.failovers), this.maxDelayMs));
     else if (!this.refreshable) this.failOverIn(MAX_WAIT_ATTEMPT_MS);
     else if (!this.newest) this.refreshIn(this.refreshInterval());
@@ -110,6 +114,7 @@ class Call<T> {
 
     const attempt = new Attempt();
     this.newest = attempt;
+    this.attempts++;
     this.open.add(attempt);
     // Each attempt resets the waiter's deadline, so an unlimited wait keeps its place.
     const leftMs = (request.waitMs ?? 0) - Math.floor(monotonicMs() - this.began);
@@ -165,7 +170,7 @@ class Call<T> {
       this.endpoint = next;
       this.failovers++;
       // Behind a TCP balancer, the idle connections may all lead to the failed node.
-      if (this.failovers >= this.cluster.endpoints.length) this.cluster.transport.connections.closeIdle();
+      if (this.failovers >= this.cluster.endpoints.length) this.cluster.transport.network.closeIdle();
       void this.attempt();
     }, delayMs);
   }
@@ -190,7 +195,8 @@ class Call<T> {
 
   private giveUp(): void {
     const cause = this.last ?? new Unavailable("no node responded in time");
-    if (this.request.method === "GET") { // a read has no outcome to doubt
+    const unsent = this.progress?.observed === this.attempts && !this.progress.written;
+    if (unsent || this.request.method === "GET") { // there is no outcome to doubt
       return this.fail(cause instanceof OutcomeUnknown ? new Unavailable(cause.message, { cause }) : cause);
     }
     if (!this.inDoubt && ![...this.open].some((attempt) => attempt.sent)) return this.fail(cause);
@@ -209,10 +215,11 @@ class Call<T> {
     this.settled = true;
     this.unschedule();
     clearTimeout(this.endTimer);
+    watched.delete(this.request.idempotencyKey ?? "");
   }
 
   private disconnect(): void {
     offAbort(this.options.signal, this.cancel);
-    for (const attempt of this.open) attempt.close();
+    for (const attempt of this.open) attempt.close?.();
   }
 }

@@ -1,5 +1,5 @@
 import { Stopwatch } from "./clock.js";
-import type { Attempt, Connections, Response } from "./connections.js";
+import type { Attempt, Network, Response } from "./connections.js";
 import { fromProblem, HighwaterError, OutcomeUnknown, Unavailable } from "./errors.js";
 
 export interface Request<T> {
@@ -23,11 +23,11 @@ export class StillQueued extends HighwaterError {
 }
 
 /** Error codes that prove that no server read the request. */
-const NOT_SENT = /ECONNREFUSED|CERT/;
+const NOT_SENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|CONNECT_TIMEOUT|CERT|UNABLE_TO_VERIFY|WRONG_VERSION_NUMBER/;
 
 /** Makes single attempts, and decides what their failures prove. */
 export class Transport {
-  constructor(readonly connections: Connections, private readonly headers: Record<string, string>) {}
+  constructor(readonly network: Network, private readonly headers: Record<string, string>) {}
 
   async attempt<T>(base: string, request: Request<T>, attempt: Attempt): Promise<T | HighwaterError> {
     const { method, path, idempotencyKey, waitMs } = request;
@@ -36,10 +36,14 @@ export class Transport {
     const sent = new Stopwatch();
     let response: Response;
     try {
-      response = await this.connections.exchange(base, { method, path, headers, body }, attempt);
+      response = await this.network.exchange(base, { method, path, headers, body }, attempt);
     } catch (error) {
-      const cause = error as Error & { code?: string; syscall?: string };
-      return !attempt.sent || cause.syscall === "connect" || NOT_SENT.test(String(cause.code))
+      const cause = ((error as Error).cause ?? error) as Error & { code?: string; syscall?: string };
+      if (cause.message === "unexpected redirect") {
+        return new Unavailable(`the redirect from ${base} is not from a Highwater node`, { cause });
+      }
+      const unsent = cause.syscall === "connect" || NOT_SENT.test(String(cause.code)) || cause.message === "bad port";
+      return unsent || !attempt.sent
         ? new Unavailable(`cannot connect to ${base}: ${cause.message || cause.code}`, { cause })
         : new OutcomeUnknown(`no response from ${base}: ${cause.message}`, { cause });
     }
@@ -49,7 +53,7 @@ export class Transport {
       const refusal = fromProblem(JSON.parse(text));
       const problem = refusal?.problem;
       if (problem?.reason === "wait-again") {
-        return new StillQueued(problem.queue_position ?? 0, "highwater-wait-refresh" in response.headers);
+        return new StillQueued(problem.queue_position ?? 0, response.hasHeader("highwater-wait-refresh"));
       }
       if (refusal) return refusal;
     } catch {

@@ -15,6 +15,11 @@ declare module "node:crypto" {
   export function randomUUID(): string;
   export function createHash(algorithm: "sha256"): { update(data: Uint8Array): { digest(encoding: "hex"): string } };
 }
+declare module "node:diagnostics_channel" {
+  export function channel(name: string): {
+    subscribe(listener: (message: { request: { headers: unknown } }) => void): void;
+  };
+}
 declare module "node:perf_hooks" {
   export const performance: Performance;
 }
@@ -47,7 +52,7 @@ declare module "node:http" {
     on(event: "end", listener: () => void): void;
     on(event: "error", listener: (error: Error) => void): void;
   }
-  export interface ClientRequest {
+  interface ClientRequest {
     on(event: "socket", listener: (socket: Socket) => void): void;
     on(event: "timeout", listener: () => void): void;
     on(event: "response", listener: (response: IncomingMessage) => void): void;

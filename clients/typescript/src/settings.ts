@@ -14,6 +14,11 @@ export interface ClientOptions {
   tlsKey?: string;
   /** Limit for each request with its retries, not counting a wait. Default: 10,000. */
   timeoutMs?: number;
+  /**
+   * With false, requests use the client's own connections. They take less CPU time, but ignore the global dispatcher,
+   * proxy variables and a replaced fetch. Default: true.
+   */
+  useFetch?: boolean;
 }
 
 export function endpoints(options: ClientOptions): string[] {

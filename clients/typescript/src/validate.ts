@@ -24,6 +24,11 @@ export function milliseconds(field: string, value: number, least: number): numbe
   return Math.round(value);
 }
 
+export function flag(field: string, value: unknown): boolean {
+  if (typeof value !== "boolean") throw new BadRequest(`${field} must be true or false, not ${describe(value)}`);
+  return value;
+}
+
 export function count(field: string, value: number, most: number): number {
   if (!Number.isInteger(value) || value < 1 || value > most) {
     throw new BadRequest(`${field} must be an integer from 1 to ${most}, not ${describe(value)}`);

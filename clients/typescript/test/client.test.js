@@ -10,9 +10,12 @@ import test from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { BadRequest, Client, LeaseHeld, LeaseLost, nameSegment } from "highwater";
 import { Attempt, Connections } from "../dist/connections.js";
+import { Fetcher } from "../dist/fetch.js";
 import { Transport } from "../dist/http.js";
 
-const client = new Client({ timeoutMs: 60000 });
+const useFetch = process.argv[2] === "no-fetch" ? false : undefined;
+const client = new Client({ timeoutMs: 60000, useFetch });
+const transport = new Transport(useFetch === false ? new Connections() : new Fetcher(), {});
 const HOUR = { ttlMs: 3600000 };
 
 const highwater = (...args) => execFileSync("highwater", args, { stdio: "pipe" });
@@ -45,6 +48,21 @@ test("holder and metadata reach the cluster", () => {
   });
 });
 
+test("a replaced fetch is used, unless useFetch is false", async () => {
+  const real = fetch;
+  const urls = [];
+  global.fetch = (url, init) => {
+    urls.push(url);
+    return real(url, init);
+  };
+  try {
+    await client.next("replaced");
+  } finally {
+    global.fetch = real;
+  }
+  assert.equal(urls.some((url) => url.includes("replaced")), useFetch !== false);
+});
+
 test("a redirect is not followed, and leaves no doubt", async () => {
   const paths = [];
   const proxy = http.createServer((request, response) => {
@@ -54,7 +72,7 @@ test("a redirect is not followed, and leaves no doubt", async () => {
   await once(proxy.listen(0, "127.0.0.1"), "listening");
   const base = `http://127.0.0.1:${proxy.address().port}`;
   const request = { method: "POST", path: "/v1", body: {} };
-  const result = await new Transport(new Connections(), {}).attempt(base, request, new Attempt());
+  const result = await transport.attempt(base, request, new Attempt());
   proxy.close();
   assert.deepEqual([result.name, paths], ["Unavailable", ["/v1"]]);
 });
@@ -64,12 +82,12 @@ test("a truncated response is an unknown outcome", async () => {
   const server = createServer((socket) => socket.once("data", () => socket.end(truncated))).listen(0, "127.0.0.1");
   await once(server, "listening");
   const base = `http://127.0.0.1:${server.address().port}`;
-  const result = await new Transport(new Connections(), {}).attempt(base, { method: "POST", path: "/" }, new Attempt());
+  const result = await transport.attempt(base, { method: "POST", path: "/" }, new Attempt());
   server.close();
   assert.equal(result.name, "OutcomeUnknown");
 });
 
-test("a retry through a TCP balancer does not reuse a connection to the failed node", async () => {
+test("without fetch, a retry through a TCP balancer avoids connections to the failed node", async () => {
   const sockets = [];
   const balancer = http.createServer((request, response) => {
     const failed = sockets.includes(request.socket);
@@ -77,7 +95,8 @@ test("a retry through a TCP balancer does not reuse a connection to the failed n
     response.writeHead(failed ? 503 : 200).end(JSON.stringify({ name: "ids", first: 7, last: 7 }));
   });
   await once(balancer.listen(0, "127.0.0.1"), "listening");
-  const balanced = new Client({ endpoints: `http://127.0.0.1:${balancer.address().port}`, timeoutMs: 60000 });
+  const endpoints = `http://127.0.0.1:${balancer.address().port}`;
+  const balanced = new Client({ endpoints, timeoutMs: 60000, useFetch: false });
   try {
     assert.deepEqual([await balanced.next("ids"), await balanced.next("ids")], [7, 7]);
   } finally {
@@ -158,7 +177,7 @@ test("errors name the invalid option", async () => {
   }
   for (const options of [
     { endpoints: [] }, { endpoints: "http://127.0.0.1/v1" }, { endpoints: "http://a:b@127.0.0.1" },
-    { apiKey: "a\nb" }, { tlsCa: "missing.crt" }, { timeoutMs: 0 },
+    { apiKey: "a\nb" }, { tlsCa: "missing.crt" }, { timeoutMs: 0 }, { useFetch: "false" },
   ]) {
     assert.throws(() => new Client(options), names(options));
   }
@@ -194,11 +213,12 @@ test("fake timers neither stop renewal nor end the lease", async () => {
   const never = () => ({ unref() {}, refresh() {} });
   const anHourAhead = (clock) => Object.assign(class extends Date {}, clock, { now: () => clock.now() + HOUR.ttlMs });
   const fakes = { Date: anHourAhead(Date), performance: anHourAhead(performance) };
+  fakes.performance.markResourceTiming = never;
   const fake = (name, value) => Object.defineProperty(global, name, { value, configurable: true });
   try {
     fake("setTimeout", never);
     fake("setInterval", never);
-    await new Client().withLease("fake", { ttlMs }, async (lease) => {
+    await new Client({ useFetch }).withLease("fake", { ttlMs }, async (lease) => {
       for (const [name, value] of Object.entries(fakes)) fake(name, value);
       // Only a renewal makes the remaining time grow.
       for (let before = Infinity, now = ttlMs; now <= before; now = (await client.get("fake")).remainingMs) {
@@ -215,7 +235,7 @@ test("fake timers neither stop renewal nor end the lease", async () => {
 test("a read has no unknown outcome", async () => {
   const server = createServer((socket) => socket.once("data", () => socket.destroy())).listen(0, "127.0.0.1");
   await once(server, "listening");
-  const dropped = new Client({ endpoints: `http://127.0.0.1:${server.address().port}`, timeoutMs: 500 });
+  const dropped = new Client({ endpoints: `http://127.0.0.1:${server.address().port}`, timeoutMs: 500, useFetch });
   await assert.rejects(dropped.get("a"), { name: "Unavailable" }).finally(() => server.close());
 });
 

@@ -15,7 +15,7 @@ const problem = (code, fields) => fromProblem({ status: 503, type: `urn:highwate
 
 /** Sends a request whose first attempts fail, with the given jitter. Returns the time that this took. */
 async function send(failures, { endpoints = 1, jitter = 1 } = {}) {
-  const transport = { attempt: async () => failures.shift() ?? "done", connections: new Connections() };
+  const transport = { attempt: async () => failures.shift() ?? "done", network: new Connections() };
   const cluster = new Cluster(Array(endpoints).fill("node"), transport);
   const { random } = Math;
   const began = performance.now();

@@ -3,13 +3,14 @@
 import { once } from "node:events";
 import { Client } from "highwater";
 
-const job = JSON.parse(process.argv[2]);
+const job = JSON.parse(process.argv.at(-1));
+const useFetch = process.argv[2] === "no-fetch" ? false : undefined;
 const finished = once(process.stdin.resume(), "end");
 const shutdown = new AbortController();
 process.on("SIGINT", () => shutdown.abort());
 
 async function run() {
-  const client = new Client({ timeoutMs: job.timeout_ms });
+  const client = new Client({ timeoutMs: job.timeout_ms, useFetch });
   if (job.sequence) return console.log(`value ${await client.next(job.sequence)}`);
   await Promise.all(job.resources.map((resource) => {
     const options = { ttlMs: job.ttl_ms, waitMs: job.wait_ms, signal: shutdown.signal };

@@ -1,11 +1,12 @@
-// Holds and releases a lease per task on one client. system/worker.go describes the arguments and the report.
+// Holds and releases a lease per task on one client. The first argument is "default" or "no-fetch".
+// system/worker.go describes the other arguments and the report.
 
 import { Client } from "../../../clients/typescript/src/index.js";
 
 declare const process: { argv: string[]; exit(status: number): never };
 
-const [address, tasks, warmUp, duration] = process.argv.slice(2);
-const client = new Client(`http://${address}`);
+const [network, address, tasks, warmUp, duration] = process.argv.slice(2);
+const client = new Client({ endpoints: `http://${address}`, useFetch: network === "no-fetch" ? false : undefined });
 const prefix = `load-${Math.random().toString(16).slice(2)}`;
 const now = () => performance.now() / 1000;
 let highest = 0;

@@ -1,0 +1,35 @@
+// Learns whether a request has left the process. fetch does not tell, but its implementation in Node.js publishes it.
+
+import { channel } from "node:diagnostics_channel";
+
+export interface Progress {
+  /** Attempts that the HTTP library has accepted, and will report on. */
+  observed: number;
+  written: boolean;
+}
+
+/** The requests in progress, by idempotency key. */
+export const watched = new Map<string, Progress>();
+
+function listen(name: string, update: (progress: Progress) => void): object {
+  const source = channel(name);
+  source.subscribe(({ request }) => {
+    const key = watched.size && /idempotency-key\W+([\w-]+)/i.exec(String(request.headers))?.[1];
+    const progress = key && watched.get(key);
+    if (progress) update(progress);
+  });
+  return source;
+}
+
+const channels: object[] = []; // referenced, or they would be collected
+
+export function watch(key: string): Progress {
+  if (!channels.length) channels.push(
+    listen("undici:request:create", (progress) => progress.observed++),
+    listen("undici:client:sendHeaders", (progress) => (progress.written = true)),
+    listen("undici:request:bodySent", (progress) => (progress.written = true)), // the only report for some HTTP/2
+  );
+  const progress = { observed: 0, written: false };
+  watched.set(key, progress);
+  return progress;
+}
