@@ -47,7 +47,7 @@ func startFailoverCluster(t *testing.T, nodes int) *failoverCluster {
 	})
 	f.old = f.leader()
 	f.term, f.followers = f.old.raft.Load().CurrentTerm(), f.others(f.old.cfg.NodeID)
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithTimeout(t.Context(), DefaultRaftTimeout) // until after the fault
 	var load sync.WaitGroup
 	t.Cleanup(func() { cancel(); load.Wait() })
 	for _, name := range f.followers {
@@ -177,6 +177,15 @@ func TestLiveLeaderIsNotReplaced(t *testing.T) {
 			for i := range f.followers {
 				firewall(f, f.followers[len(f.followers)-1-i])
 				time.Sleep(DefaultRaftTimeout / 3)
+			}
+		},
+		"proxy restarted": func(f *failoverCluster) { // it closes only the connections that lead through it
+			for _, name := range f.followers {
+				f.sim.link(name, f.old.cfg.NodeID, func(l *memnet.Link) { l.Reject = true })
+			}
+			for _, name := range f.followers {
+				n := f.node(name)
+				n.forwardClient.connect(n.leader.current()).close()
 			}
 		},
 		"proxy down": func(f *failoverCluster) {

@@ -167,6 +167,13 @@ func (n *Network) Warn(msg string, args ...any) {
 	}
 }
 
+// IsDialedBy reports whether a Raft or forwarding connection that a node opened is still open.
+func (n *Network) IsDialedBy(id raft.ServerID) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.ContainsFunc(n.accepted, func(c *trackedConn) bool { return c.peer == id })
+}
+
 // DropNonMembers disconnects removed nodes. Their next handshake tells them of the removal.
 func (n *Network) DropNonMembers(members member.List) {
 	n.disconnect(func(id raft.ServerID) bool { return id != "" && !members.Has(id) })

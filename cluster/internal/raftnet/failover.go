@@ -61,19 +61,30 @@ func (t *Transport) Suspect(ctx context.Context, leader raft.ServerID, addr stri
 	}
 }
 
-// isGone reports whether the leader's port refuses connections, or a process there does not lead. Other errors prove
-// nothing: a proxy may have failed, or the kernel may not yet have closed the port.
+// isGone reports whether the leader has closed its port and its connections, or a process at that port does not lead.
+// Other errors prove nothing: a proxy may have failed, or the kernel may not yet have closed the port.
 func (t *Transport) isGone(ctx context.Context, leader raft.ServerID, addr string) bool {
 	for pause := time.Millisecond; ; pause *= 2 {
 		switch status, err := t.network.StatusOf(ctx, leader, addr); {
 		case err == nil:
 			return !status.IsLeader()
 		case errors.Is(err, syscall.ECONNREFUSED):
-			return true
+			return t.hasHungUp(ctx, leader)
 		case !sleep(ctx, pause):
 			return false
 		}
 	}
+}
+
+// hasHungUp waits until the connections that the leader opened are closed. They stay open if only a proxy in front of
+// it has stopped.
+func (t *Transport) hasHungUp(ctx context.Context, leader raft.ServerID) bool {
+	for t.network.IsDialedBy(leader) {
+		if !sleep(ctx, time.Millisecond) {
+			return false
+		}
+	}
+	return true
 }
 
 // holds reports whether e is recent, and no heartbeat has refuted it. The last one may have been in transit.
