@@ -94,3 +94,30 @@ func TestProxyFromTheEnvironmentIsUsed(t *testing.T) {
 		t.Errorf("proxied: %v, %v\n%s", proxied.Load(), err, out)
 	}
 }
+
+// By default, nginx avoids a node for 10 s after a failure, so a rolling restart can leave it with none.
+func TestNginxConfigurationSurvivesARollingRestart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("requires nginx")
+	}
+	t.Parallel()
+	var down atomic.Int64
+	var addrs []string
+	for i := range int64(3) {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if down.Load() == i {
+				panic(http.ErrAbortHandler)
+			}
+			_, _ = io.WriteString(w, `{"released":true}`)
+		}))
+		defer node.Close()
+		addrs = append(addrs, node.Listener.Addr().String())
+	}
+	c := newClient(t, nil, client.Config{Endpoints: []string{nginx(t, balancer{Nodes: addrs})}, OneAttempt: true})
+	for i := range int64(3) {
+		down.Store(i)
+		for range 9 {
+			check(t, calls["release"](t.Context(), c))
+		}
+	}
+}
