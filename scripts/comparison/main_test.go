@@ -89,7 +89,8 @@ func TestEverySystemIsMeasuredAndCharted(t *testing.T) {
 
 func TestPythonAndTypeScriptAreMeasured(t *testing.T) {
 	expectRows(t, "clients", "| Hold and release, cycles/s | Highwater | ZooKeeper |\n|---|--:|--:|\n"+
-		"| Python, 1 thread | # | # |\n| TypeScript, 1 task | # | – |\n| TypeScript, 64 tasks on one client | # | – |")
+		"| Python, 1 thread | # | # |\n| TypeScript, 1 task | # | – |\n| TypeScript, 64 tasks on one client | # | – |",
+		"| TypeScript, useFetch: false, 1 task | # | – |", "| TypeScript, useFetch: false, 64 tasks | # | – |")
 }
 
 func TestInterruptCleansUp(t *testing.T) {
