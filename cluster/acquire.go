@@ -198,20 +198,19 @@ func (n *Node) leaveQueue(ctx context.Context, w *wait) (fsm.Result, error) {
 func (n *Node) abandonDuplicate(ctx context.Context, how request, id lease.RequestID, result fsm.Result) (
 	fsm.Result, error,
 ) {
-	err := n.catchUp(ctx)
-	if err == nil {
-		p := n.machine.Query(fsm.Places{Requests: []lease.RequestID{id}}).Places[0]
-		if p.Waits == nil && p.Granted.Token == result.Lease.Token {
-			// The result is the last attempt's.
-			if how.unkeyed && result.Err != nil && !settles(how, result.Err) {
-				return fsm.Result{}, n.unsettled(result.Err)
-			}
-			return result, nil
-		}
-		_, err = n.write(ctx, fsm.Abandon{Request: id})
-	}
-	if err != nil {
+	if err := n.catchUp(ctx); err != nil {
 		return fsm.Result{}, n.failure(ctx, errNoResponse, true)
+	}
+	p := n.machine.Query(fsm.Places{Requests: []lease.RequestID{id}}).Places[0]
+	duplicate := p.Waits != nil || p.Granted.Token != result.Lease.Token
+	if duplicate {
+		if _, err := n.write(ctx, fsm.Abandon{Request: id}); err != nil {
+			return fsm.Result{}, n.failure(ctx, errNoResponse, true)
+		}
+	}
+	// A duplicate can be granted until it is abandoned, so a refusal says nothing about it.
+	if result.Err != nil && (duplicate || how.unkeyed && !settles(how, result.Err)) {
+		return fsm.Result{}, n.unsettled(result.Err)
 	}
 	return result, nil
 }

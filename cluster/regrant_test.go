@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/cluster/internal/memnet"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -53,4 +54,53 @@ func TestRetryAfterAnEndedGrantReportsAnUnknownOutcome(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The first attempt queues, loses its response and times out. The retry queues again, and is granted.
+func TestWaitWhoseRetryWasGrantedReportsAnUnknownOutcome(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		var onQueued atomic.Pointer[func()]
+		var leader atomic.Pointer[Node]
+		c := startCluster(t, 3, func(_ int, c *Config) {
+			c.hooks.committed = func() {
+				if l := leader.Load(); l != nil && l.machine.Info().Waiters == 1 {
+					if f := onQueued.Swap(nil); f != nil {
+						(*f)()
+					}
+				}
+			}
+		})
+		l, f := c.leader(), c.follower()
+		held := c.mustAcquire(l, "r", time.Hour)
+		leader.Store(l)
+		lost, waited, released := make(chan struct{}), make(chan error, 1), make(chan error, 1)
+		onQueued.Store(new(func() {
+			c.sim.link(f.cfg.NodeID, l.cfg.NodeID, func(link *memnet.Link) { link.Reject = true })
+			f.forwardClient.connect(f.leader.current()).close()
+			close(lost)
+		}))
+		go func() {
+			_, err := f.Acquire(c.context(), patient("r", "waiter", time.Second))
+			waited <- err
+		}()
+		<-lost
+		c.eventually("the follower sees the wait time out", func() bool {
+			info := l.machine.Info()
+			return info.Waiters == 0 && f.machine.Info().Index == info.Index
+		})
+		onQueued.Store(new(func() {
+			go func() { released <- l.Release(c.context(), lease.ReleaseRequest{Resource: "r", Token: held.Token}) }()
+		}))
+		c.net.healAll()
+		err := <-waited
+		if err := <-released; err != nil {
+			t.Fatal(err)
+		}
+		if grant, _, _ := l.GetToken(c.context(), held.Token+1, false); grant.Holder != "waiter" {
+			t.Fatalf("the retry was not granted: %+v", grant)
+		}
+		if applied(err) != lease.AppliedUnknown {
+			t.Errorf("the request was granted, and reports %v", err)
+		}
+	})
 }

@@ -278,7 +278,7 @@ func testSecondPlaceIsLeft(t *testing.T) {
 			c.mustAcquire(leader, "a", time.Hour)
 		}
 		c.net.healAll()
-		if o := <-answer; !granted && !errors.Is(o.err, lease.ErrLeaseHeld) || granted && o.err == nil && o.lease.Token != held.Token+1 {
+		if o := <-answer; !granted && !errors.Is(o.err, lease.ErrOutcomeUnknown) || granted && o.err == nil && o.lease.Token != held.Token+1 {
 			t.Errorf("%+v", o)
 		}
 		if q := c.queue("a"); len(q) != 0 {
