@@ -21,6 +21,7 @@
 //	AppendEntries    replication.go not sent once the term has changed; commits nothing beyond its own end;
 //	                                a failure is reported to Raft when the follower is back
 //	                 pacing.go      sized to the link, with a deadline that grows with the size
+//	                 nonvoter.go    carries only committed entries to a nonvoter or a removed node
 //	                 early.go       sent while the leader writes the entry
 //	InstallSnapshot  snapshot.go    not started once the term has changed
 //	either vote      election.go    carries the process's run ID; a leader that stepped down waits for others

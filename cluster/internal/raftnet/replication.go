@@ -14,8 +14,8 @@ const (
 	// sparePause is how long replication to a spare follower pauses, unless it is over spareLag entries behind.
 	sparePause = 10 * time.Millisecond
 	spareLag   = 4
-	// heartbeatPoll is how often awaitHeartbeat checks.
-	heartbeatPoll = 10 * time.Millisecond
+	// pollInterval is how often a delayed request checks whether it can continue.
+	pollInterval = 10 * time.Millisecond
 )
 
 // follower is what a leader has learned from one follower's responses.
@@ -78,13 +78,17 @@ func (t *Transport) checkTerm(term uint64) error {
 // replicate sends a request that is not a heartbeat.
 func (t *Transport) replicate(f *follower, id raft.ServerID, addr raft.ServerAddress,
 	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
-) (err error) {
+) error {
 	f.mu.Lock()
 	limit := f.limit
 	f.mu.Unlock()
 	var full bool
 	req.Entries, full = fitAppend(req.Entries, limit)
 	limitCommit(req) // for followers that run v0.2.0 or older
+	voter, err := t.withhold(id, req)
+	if err != nil {
+		return err
+	}
 	began := time.Now()
 	if sent := t.early.take(id, req); sent != nil {
 		<-sent.done
@@ -99,7 +103,7 @@ func (t *Transport) replicate(f *follower, id raft.ServerID, addr raft.ServerAdd
 		f.term, f.match = req.Term, lastIndexOf(req)
 	}
 	f.mu.Unlock()
-	if accepted && len(req.Entries) > 0 {
+	if accepted && voter && len(req.Entries) > 0 {
 		if t.spare(lastIndexOf(req)) {
 			time.Sleep(sparePause)
 		}
@@ -135,7 +139,7 @@ func (t *Transport) awaitHeartbeat(id raft.ServerID, addr raft.ServerAddress, te
 			return
 		}
 		select {
-		case <-time.After(heartbeatPoll):
+		case <-time.After(pollInterval):
 		case <-t.closing:
 			return
 		}

@@ -1,0 +1,48 @@
+package raftnet
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// A node that has no vote in its own configuration never campaigns (v1.7.3, runFollower), yet refuses candidates with a
+// shorter log. Those may still count it as a voter: they lack its removal, or have a promotion that a later leader lost.
+// If they need its vote, nobody is elected. So such a node gets only committed entries, which a voter in every quorum
+// has too.
+
+// withhold delays a request to a nonvoter or a removed node until its entries are committed. It reports whether the
+// node is a voter.
+func (t *Transport) withhold(id raft.ServerID, req *raft.AppendEntriesRequest) (voter bool, err error) {
+	r := t.raft()
+	if r == nil || len(req.Entries) == 0 {
+		return true, nil
+	}
+	for {
+		committed := r.CommitIndex()
+		if voter = isVoter(r, id, req, committed); voter || lastIndexOf(req) <= committed {
+			return voter, nil
+		}
+		if r.State() != raft.Leader || r.CurrentTerm() != req.Term {
+			return false, raft.ErrLeadershipLost
+		}
+		select {
+		case <-time.After(pollInterval):
+		case <-t.closing:
+			return false, raft.ErrTransportShutdown
+		}
+	}
+}
+
+// isVoter reports whether id votes in the leader's latest configuration. Raft starts to replicate a change before it
+// reports it, so an uncommitted one in req takes precedence.
+func isVoter(r *raft.Raft, id raft.ServerID, req *raft.AppendEntriesRequest, committed uint64) bool {
+	config := r.GetConfiguration().Configuration()
+	for _, entry := range req.Entries {
+		if entry.Type == raft.LogConfiguration && entry.Term == req.Term && entry.Index > committed {
+			config = raft.DecodeConfiguration(entry.Data)
+		}
+	}
+	return slices.ContainsFunc(config.Servers, func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Voter })
+}
