@@ -11,12 +11,10 @@ import (
 	"github.com/highwater/highwater/cluster/internal/memnet"
 )
 
-// In these tests, a leader dies when an entry could have reached only a node that does not campaign. The others need
-// that node's vote.
-
 // deliveryTime lets an entry cross every working link in simulated time. No election timer fires within it.
 const deliveryTime = 20 * time.Millisecond
 
+// The removal can reach only the node that leaves, whose vote the others still need.
 func TestLeaderDiesDuringARemoval(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
@@ -36,7 +34,8 @@ func TestLeaderDiesDuringARemoval(t *testing.T) {
 	})
 }
 
-// One voter has the uncommitted promotion of n6. A later leader lacks it, so n6 is a nonvoter again.
+// One voter has the uncommitted promotion of n6. A later leader lacks it, and dies when its first entry can reach
+// only n6. That voter needs the vote of n6, and the others need that voter's.
 func TestLeaderDiesAfterALostPromotion(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
@@ -79,5 +78,33 @@ func TestLeaderDiesAfterALostPromotion(t *testing.T) {
 		}
 
 		c.mustAcquire(c.node(informed), "after", time.Minute)
+	})
+}
+
+func TestNonvoterGetsAnEntryOnlyOnceItIsCommitted(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := startCluster(t, 3, nil)
+		leader := c.leader()
+		voters := c.others(leader.cfg.NodeID)
+		c.prepareJoinThrough("n4", leader)
+		c.start("n4")
+		c.waitReady("n4")
+		nonvoter, r := c.node("n4").raft.Load(), leader.raft.Load()
+		c.mustAcquire(leader, "before", time.Minute)
+		time.Sleep(deliveryTime)
+
+		for _, name := range voters {
+			c.sim.delay(leader.cfg.NodeID, name, 2*deliveryTime)
+		}
+		var acquiring sync.WaitGroup
+		acquiring.Go(func() { c.mustAcquire(leader, "after", time.Minute) })
+		time.Sleep(deliveryTime)
+		last, committed := r.LastIndex(), r.CommitIndex()
+		if has := nonvoter.LastIndex(); has != committed || last == committed {
+			t.Errorf("the nonvoter has %d of %d entries, and %d are committed", has, last, committed)
+		}
+		acquiring.Wait()
+		c.eventually("the nonvoter has the entry", func() bool { return nonvoter.LastIndex() >= last })
 	})
 }

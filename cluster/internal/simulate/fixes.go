@@ -60,8 +60,6 @@ var fixes = map[string][]edit{
 	"snapshot-deadline": {{raftnet + "snapshot.go", "AfterFunc(rpcTimeout, r.stalled)", "NewTimer(0)"}},
 	// A follower rejects entries that start before its compacted log.
 	"compacted-entries": {{raftnet + "transport.go", "t.dropCompacted(req)", ""}},
-	// A node that does not campaign gets entries that no surviving voter has.
-	"nonvoter-entries": {{raftnet + "nonvoter.go", "r == nil || len(req.Entries) == 0", "true"}},
 }
 
 const raftnet = "cluster/internal/raftnet/"
