@@ -170,8 +170,12 @@ func (s *search) describe() string {
 	for _, n := range s.running() {
 		fmt.Fprintf(&b, "\n\t%s: ready: %v; applied %d", n.cfg.NodeID, n.Ready(), n.machine.Info().Index)
 		if r := n.raft.Load(); r != nil {
-			fmt.Fprintf(&b, "; %v in term %d; log ends at %d; members %v",
-				r.State(), r.CurrentTerm(), r.LastIndex(), n.members())
+			fmt.Fprintf(&b, "; %v in term %d; log ends at %d; members", r.State(), r.CurrentTerm(), r.LastIndex())
+			for _, m := range n.members() {
+				if b.WriteString(" " + m.ID); !m.Voter {
+					b.WriteString("(nonvoter)")
+				}
+			}
 		}
 	}
 	return b.String()
