@@ -108,6 +108,11 @@ func Seal(ctx context.Context, db *sql.DB) error {
 	return InTx(ctx, db, nil, func(*sql.Tx) error { return nil })
 }
 
+// Guard returns the guard of db as a [fence.Sealer], which calls [Seal].
+func Guard(db *sql.DB) fence.Sealer {
+	return fence.SealFunc(func(ctx context.Context) error { return Seal(ctx, db) })
+}
+
 // Enter presents tokens in a transaction that the caller manages. They are valid until it ends.
 //
 // If an older token's transaction is still open after 2 seconds, Enter ends its session, provided that the account

@@ -31,6 +31,11 @@ func Seal(ctx context.Context, db DB) error {
 	return InTx(ctx, db, pgx.TxOptions{}, func(pgx.Tx) error { return nil })
 }
 
+// Guard returns the guard of db as a [fence.Sealer], which calls [Seal].
+func Guard(db DB) fence.Sealer {
+	return fence.SealFunc(func(ctx context.Context) error { return Seal(ctx, db) })
+}
+
 type tx struct{ pgx.Tx }
 
 func (t tx) Exec(ctx context.Context, query string, args ...any) error {

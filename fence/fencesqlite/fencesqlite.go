@@ -74,6 +74,11 @@ func Seal(ctx context.Context, db *sql.DB) error {
 	return InTx(ctx, db, func(*sql.Tx) error { return nil })
 }
 
+// Guard returns the guard of db as a [fence.Sealer], which calls [Seal].
+func Guard(db *sql.DB) fence.Sealer {
+	return fence.SealFunc(func(ctx context.Context) error { return Seal(ctx, db) })
+}
+
 // Enter presents tokens in a transaction that the caller manages. The connection must have [Settings].
 // Unless the transaction began IMMEDIATE, call Enter before the first read. Call [Leave] before committing.
 func Enter(ctx context.Context, tx *sql.Tx, tokens ...fence.Token) error {
