@@ -5,12 +5,9 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"path/filepath"
-	"testing"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencesqlite"
-	"github.com/highwater/highwater/fence/sqlite"
 )
 
 // db is a file whose invoices highwater fence install has guarded.
@@ -34,31 +31,5 @@ func Example() {
 	}
 	if err := save(late, 105); !errors.Is(err, fence.ErrFenced) {
 		panic(fmt.Sprint("a late write was let in: ", err))
-	}
-}
-
-func TestExample(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "billing.db")
-	made, err := sql.Open("sqlite", file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := made.Exec("create table invoices (id text primary key, amount int); insert into invoices values ('B-1042', 100)"); err != nil {
-		t.Fatal(err)
-	}
-	if err := made.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if db, err = sqlite.Open(file); err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
-	if _, err := sqlite.Install(t.Context(), db, sqlite.InstallOptions{Table: "invoices", Resource: "'invoices/' || id"}); err != nil {
-		t.Fatal(err)
-	}
-	Example()
-	var amount int
-	if err := db.QueryRow("select amount from invoices").Scan(&amount); err != nil || amount != 107 {
-		t.Errorf("the amount is %d, %v", amount, err)
 	}
 }

@@ -1,0 +1,1 @@
+../../../fencemysql/example_test.go

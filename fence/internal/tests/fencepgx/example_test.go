@@ -1,0 +1,1 @@
+../../../fencepgx/example_test.go

@@ -1,0 +1,1 @@
+../../../fencesqlite/example_test.go
