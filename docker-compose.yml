@@ -85,7 +85,7 @@ services:
 
   postgres:
     profiles: [fencing]
-    image: postgres:17-alpine
+    image: &postgres ${POSTGRES_IMAGE:-postgres:17-alpine}
     environment:
       POSTGRES_PASSWORD: owner
       POSTGRES_DB: billing
@@ -113,7 +113,7 @@ services:
 
   fencing:
     profiles: [fencing]
-    image: postgres:17-alpine
+    image: *postgres
     environment:
       PGHOST: postgres
       PGDATABASE: billing
