@@ -46,9 +46,10 @@ func (o *output) String() string {
 	return o.bytes.String()
 }
 
-// command is the path of a binary called highwater.
+// command returns the path of a binary called highwater. It skips the test under -short.
 func command(t *testing.T) string {
 	t.Helper()
+	fullSuiteOnly(t)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

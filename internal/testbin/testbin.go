@@ -20,11 +20,14 @@ const Release = "f211aba"
 
 // Releases are the commits that every later version must stay compatible with, oldest first. scripts/apidiff reads
 // this line.
-var Releases = []string{"f211aba", "3592315"}
+var Releases = []string{"f211aba", "3592315", "05ffddf"}
 
-// Current returns the path of a binary built from this checkout.
+// Current returns the path of a binary built from this checkout. It skips the test under -short.
 func Current(t testing.TB) string {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("builds the binary")
+	}
 	path, err := current()
 	if err != nil {
 		t.Fatal(err)
