@@ -109,8 +109,8 @@ var incidents = []struct{ heading, command, what string }{
 // nodeLine is a node in a list: its name, whether it is healthy, and its addresses.
 var nodeLine = regexp.MustCompile(`(?m)^ *(n[0-9]) +(leader|follower) +(yes|no) .* ([0-9.:]+) +([0-9.:]+)$`)
 
-// TestOperations runs docs/operations.md on machines of its own.
-func TestOperations(t *testing.T) {
+// TestRunbookOperations runs docs/operations.md on machines of its own.
+func TestRunbookOperations(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join("..", "..", "docs", "operations.md")
 	text, err := os.ReadFile(path)
