@@ -262,36 +262,6 @@ func TestManyHoldersSurviveAFrozenNode(t *testing.T) {
 	}
 }
 
-// testConcurrentCalls checks against a server that each caller receives its own results.
-func testConcurrentCalls(ctx context.Context, t *testing.T, c *client.Client) {
-	concurrently(200, func(i int) {
-		name := fmt.Sprintf(`batched/"é<%d`, i)
-		r := lease.AcquireRequest{
-			Resource: name, Holder: name, TTL: time.Hour, LockDelay: time.Second,
-			Metadata: fmt.Appendf(nil, `{"z": %d, "a": 1.0}`, i),
-		}
-		got, err := c.Acquire(ctx, r)
-		if err != nil || got.Holder != name || got.TTL != r.TTL || got.LockDelay != r.LockDelay ||
-			string(got.Metadata) != fmt.Sprintf(`{"z":%d,"a":1.0}`, i) {
-			t.Errorf("acquire %d: %+v, %v", i, got, err)
-		}
-		_, err = c.Acquire(ctx, r)
-		if e, ok := errors.AsType[*lease.Error](err); !ok || e.Holder != name || e.CurrentToken != got.Token {
-			t.Errorf("second acquire %d: %v", i, err)
-		}
-		var want error
-		if i%2 == 0 {
-			want = lease.ErrLeaseLost
-			wantError(t, c.Release(ctx, lease.ReleaseRequest{Resource: name, Token: got.Token}), nil)
-		}
-		_, err = c.Renew(ctx, lease.RenewRequest{Resource: name, Token: got.Token})
-		wantError(t, err, want)
-		if values, err := c.Next(ctx, lease.NextRequest{Name: name}); err != nil || values.Name != name {
-			t.Errorf("next %d: %+v, %v", i, values, err)
-		}
-	})
-}
-
 func TestContextValuesReachTheTransport(t *testing.T) {
 	type tenant struct{}
 	for name, traced := range map[string]bool{"custom transport": false, "trace": true} {
@@ -350,4 +320,13 @@ func TestAcquireResentWithoutItsCallerIsReleased(t *testing.T) {
 			s.wantRequests(t, len(test.steps))
 		})
 	}
+}
+
+func TestClosedClientRefusesABatchedCall(t *testing.T) {
+	s := new(script).then(taken)
+	c := newClient(t, s, client.Config{ForceBatching: true})
+	c.BatchAlways()
+	check(t, c.Close())
+	concurrently(2, func(int) { wantError(t, calls["next"](t.Context(), c), client.ErrClosed) })
+	s.wantRequests(t, 0)
 }

@@ -19,11 +19,5 @@ func (c *Client) HoldBatches() {
 	}
 }
 
-// Sibling returns another client of c's cluster.
-func (c *Client) Sibling() *Client {
-	sibling, _ := New(c.config) // c has passed the same checks
-	return sibling
-}
-
 // RunInline makes c schedule attempts on a custom transport as it does on the default one.
 func (c *Client) RunInline() { c.inline = true }

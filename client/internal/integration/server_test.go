@@ -1,8 +1,9 @@
-package client_test
+package integration
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"sync"
 	"testing"
@@ -15,53 +16,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// patience is when a test gives up on something that should have happened.
-const patience = time.Minute
-
-func eventually(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
-
-// startCluster runs server processes until the test ends.
-func startCluster(t testing.TB, config chaos.ClusterConfig) *chaos.Cluster {
-	config.Dir, config.TokenFloor = t.TempDir(), "1"
-	nodes, err := chaos.NewCluster(config)
-	check(t, err)
-	t.Cleanup(func() { nodes.Close() })
-	check(t, nodes.StartAll())
-	for i := range nodes.Size() {
-		eventually(t, "a ready node", func() bool { return nodes.Ready(t.Context(), i) == nil })
-	}
-	return nodes
-}
-
-func connect(t testing.TB, endpoints ...string) *client.Client {
-	c, err := client.New(client.Config{Endpoints: endpoints, RetryFor: patience})
-	check(t, err)
-	return c
-}
-
-func awaitWaiters(t testing.TB, c *client.Client, resource string, n int) {
-	t.Helper()
-	eventually(t, "waiters", func() bool {
-		waiters, err := c.Queue(t.Context(), resource)
-		return err == nil && len(waiters) == n
-	})
-}
-
-// async starts f and returns a function that waits for its results.
-func async[T any](f func() (T, error)) func() (T, error) {
-	result := sync.OnceValues(f)
-	go result()
-	return result
-}
-
 func TestAgainstServer(t *testing.T) {
+	skipIfShort(t, "builds and starts the server")
 	binaries := map[string]func(testing.TB) string{"current": testbin.Current, "released": testbin.Released}
 	for name, binary := range binaries {
 		t.Run(name, func(t *testing.T) {
@@ -164,4 +120,39 @@ func testAllocators(ctx context.Context, t *testing.T, c *client.Client) {
 		}
 	}
 	callers.Wait()
+}
+
+// testConcurrentCalls checks against a server that each caller receives its own results.
+func testConcurrentCalls(ctx context.Context, t *testing.T, c *client.Client) {
+	var callers sync.WaitGroup
+	defer callers.Wait()
+	call := func(i int) {
+		name := fmt.Sprintf(`batched/"é<%d`, i)
+		r := lease.AcquireRequest{
+			Resource: name, Holder: name, TTL: time.Hour, LockDelay: time.Second,
+			Metadata: fmt.Appendf(nil, `{"z": %d, "a": 1.0}`, i),
+		}
+		got, err := c.Acquire(ctx, r)
+		if err != nil || got.Holder != name || got.TTL != r.TTL || got.LockDelay != r.LockDelay ||
+			string(got.Metadata) != fmt.Sprintf(`{"z":%d,"a":1.0}`, i) {
+			t.Errorf("acquire %d: %+v, %v", i, got, err)
+		}
+		_, err = c.Acquire(ctx, r)
+		if e, ok := errors.AsType[*lease.Error](err); !ok || e.Holder != name || e.CurrentToken != got.Token {
+			t.Errorf("second acquire %d: %v", i, err)
+		}
+		var want error
+		if i%2 == 0 {
+			want = lease.ErrLeaseLost
+			wantError(t, c.Release(ctx, lease.ReleaseRequest{Resource: name, Token: got.Token}), nil)
+		}
+		_, err = c.Renew(ctx, lease.RenewRequest{Resource: name, Token: got.Token})
+		wantError(t, err, want)
+		if values, err := c.Next(ctx, lease.NextRequest{Name: name}); err != nil || values.Name != name {
+			t.Errorf("next %d: %+v, %v", i, values, err)
+		}
+	}
+	for i := range 200 {
+		callers.Go(func() { call(i) })
+	}
 }

@@ -1,4 +1,4 @@
-package client_test
+package integration
 
 import (
 	"bytes"
@@ -24,7 +24,7 @@ func listen(t testing.TB) *net.TCPListener {
 	return l.(*net.TCPListener)
 }
 
-// balancer fills in the configuration files in testdata.
+// balancer fills in the configuration files in client/testdata.
 type balancer struct {
 	Nodes                 []string
 	Mode, Balance, Listen string
@@ -53,7 +53,7 @@ func (b balancer) start(t testing.TB, config, program string, args ...string) st
 	defer socket.Close()
 
 	var text, output bytes.Buffer
-	check(t, template.Must(template.ParseFiles("testdata/"+config)).Execute(&text, b))
+	check(t, template.Must(template.ParseFiles("../../testdata/"+config)).Execute(&text, b))
 	cmd := exec.Command(path, append(args, config)...)
 	cmd.Dir, cmd.Stderr = t.TempDir(), &output
 	cmd.ExtraFiles, cmd.Env = []*os.File{socket}, []string{"NGINX=3;"}

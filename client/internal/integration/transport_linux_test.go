@@ -1,4 +1,4 @@
-package client_test
+package integration
 
 import (
 	"bytes"
@@ -36,7 +36,7 @@ func TestOneAttemptSufficesThroughBalancers(t *testing.T) {
 		"haproxy-http": haproxy(t, balancer{Nodes: addrs, Mode: "http", Balance: "roundrobin"}),
 		"nginx":        nginx(t, balancer{Nodes: addrs}), // closes a connection after 10 requests
 	} {
-		c := newClient(t, nil, client.Config{Endpoints: []string{endpoint}, OneAttempt: true, AttemptTimeout: patience})
+		c := newClient(t, client.Config{Endpoints: []string{endpoint}, OneAttempt: true, AttemptTimeout: patience})
 		var workers sync.WaitGroup
 		for worker := range 4 {
 			workers.Go(func() {
@@ -78,8 +78,8 @@ func useEveryMethod(ctx context.Context, c *client.Client, resource string) erro
 func TestProxyFromTheEnvironmentIsUsed(t *testing.T) {
 	const host = "highwater.invalid"
 	if os.Getenv("TEST_PROXY_CLIENT") != "" {
-		c := newClient(t, nil, client.Config{Endpoints: []string{"http://" + host}, OneAttempt: true})
-		check(t, calls["release"](t.Context(), c))
+		c := newClient(t, client.Config{Endpoints: []string{"http://" + host}, OneAttempt: true})
+		check(t, release(t.Context(), c))
 		return
 	}
 	var proxied atomic.Bool
@@ -113,11 +113,11 @@ func TestNginxConfigurationSurvivesARollingRestart(t *testing.T) {
 		defer node.Close()
 		addrs = append(addrs, node.Listener.Addr().String())
 	}
-	c := newClient(t, nil, client.Config{Endpoints: []string{nginx(t, balancer{Nodes: addrs})}, OneAttempt: true})
+	c := newClient(t, client.Config{Endpoints: []string{nginx(t, balancer{Nodes: addrs})}, OneAttempt: true})
 	for i := range int64(3) {
 		down.Store(i)
 		for range 9 {
-			check(t, calls["release"](t.Context(), c))
+			check(t, release(t.Context(), c))
 		}
 	}
 }

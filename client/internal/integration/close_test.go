@@ -1,4 +1,4 @@
-package client_test
+package integration
 
 import (
 	"context"
@@ -10,8 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/client/clienttest"
+	"github.com/highwater/highwater/internal/testbin"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -41,10 +43,18 @@ func TestCloseClosesConnections(t *testing.T) {
 	}
 }
 
+// twoClients returns two clients of a new node.
+func twoClients(t *testing.T) (*client.Client, *client.Client) {
+	skipIfShort(t, "builds and starts the server")
+	endpoints := startCluster(t, chaos.ClusterConfig{Binary: testbin.Current(t), Nodes: 1}).Endpoints()
+	first, second := connect(t, endpoints...), connect(t, endpoints...)
+	t.Cleanup(func() { first.Close(); second.Close() })
+	return first, second
+}
+
 func TestCloseStopsHoldersButLeavesTheReleaseToThem(t *testing.T) {
-	ctx, c := t.Context(), clienttest.New(t)
-	observer := c.Sibling()
-	defer observer.Close()
+	ctx := t.Context()
+	c, observer := twoClients(t)
 	held, err := c.Hold(ctx, lease.AcquireRequest{Resource: "a", Holder: "A", TTL: time.Hour})
 	check(t, err)
 	session, err := c.HoldSession(ctx, lease.CreateSessionRequest{Holder: "A", TTL: time.Hour})
@@ -65,9 +75,8 @@ func TestCloseStopsHoldersButLeavesTheReleaseToThem(t *testing.T) {
 }
 
 func TestCloseEndsWaitsAndStreamsAndRefusesNewCalls(t *testing.T) {
-	ctx, c := t.Context(), clienttest.New(t)
-	observer := c.Sibling()
-	defer observer.Close()
+	ctx := t.Context()
+	c, observer := twoClients(t)
 	clienttest.TakeOver(t, observer, "a")
 	wait := async(func() (*client.Held, error) {
 		return c.Hold(ctx, lease.AcquireRequest{Resource: "a", Holder: "A", Wait: time.Hour})
@@ -84,7 +93,6 @@ func TestCloseEndsWaitsAndStreamsAndRefusesNewCalls(t *testing.T) {
 	_, failures["Hold"] = wait()
 	_, failures["Campaign"] = campaign()
 	_, failures["Get"] = c.Get(context.Background(), "a")
-	c.BatchAlways()
 	_, failures["Next"] = c.Next(ctx, lease.NextRequest{Name: "ids"})
 	for call, err := range failures {
 		if !errors.Is(err, client.ErrClosed) || errors.Is(err, lease.ErrOutcomeUnknown) {
