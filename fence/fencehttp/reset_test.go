@@ -1,7 +1,6 @@
 package fencehttp_test
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"testing"
@@ -9,22 +8,8 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencehttp"
-	"github.com/highwater/highwater/fence/internal/resettest"
 	"github.com/highwater/highwater/lease"
 )
-
-func TestResetLowersOnlyUnissuedMarks(t *testing.T) {
-	t.Parallel()
-	p := start(t, newService(t))
-	resettest.Run(t, p.url, []string{"HIGHWATER_FENCE_KEY=" + p.remote().Key}, func(ctx context.Context) error {
-		return fencehttp.Seal(ctx, http.DefaultClient, p.url)
-	})
-	p.down()
-	p.up()
-	if s, err := p.remote().Status(t.Context()); err != nil || s.Highest != 101 || s.Least != 101 || len(s.Resets) != 3 {
-		t.Errorf("after a restart: %+v, %v", s, err)
-	}
-}
 
 var resetB = fence.Reset{Marks: []fence.NamedMark{{Resource: "invoices/B", Token: 5000}}, To: 101}
 

@@ -49,6 +49,15 @@ func want(t *testing.T, s *s3.Store, content string, mark int64) {
 	}
 }
 
+func TestExample(t *testing.T) {
+	server := s3test.Start(t)
+	server.Bucket(t, bucket)
+	client = server.Client(t)
+	must(t, s3.New(client, bucket, "guarded").Install(t.Context()))
+	Example()
+	want(t, s3.New(client, bucket, "guarded"), "107", 42)
+}
+
 func TestLateWriter(t *testing.T) {
 	s, server := guarded(t)
 	must(t, s.Install(t.Context())) // again

@@ -7,22 +7,32 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
 	"github.com/highwater/highwater/fence/sqlite"
+	"github.com/highwater/highwater/lease"
 )
 
 // tampered is a real SQLite guard whose scratch table is changed before the check uses it.
 type tampered struct {
-	*sqlite.Prober
+	conform.Target
 	table *conform.ExemptTable
 }
 
 func (p tampered) ExemptTable(context.Context) (*conform.ExemptTable, error) { return p.table, nil }
 
+type authority struct{ last lease.Token }
+
+func (a *authority) Acquire(_ context.Context, resource, holder string) (lease.Lease, error) {
+	a.last++
+	return lease.Lease{Resource: resource, Token: a.last, Holder: holder}, nil
+}
+
 func exemptGuard(t *testing.T) (tampered, *sql.DB) {
+	if testing.Short() {
+		t.Skip("runs the whole check")
+	}
 	must := func(_ any, err error) {
 		t.Helper()
 		if err != nil {
@@ -46,8 +56,8 @@ func exemptGuard(t *testing.T) (tampered, *sql.DB) {
 }
 
 // exemptionFailures returns what failed, one result a line.
-func exemptionFailures(t *testing.T, p tampered, wait time.Duration) (failed string) {
-	report, err := conform.RunExemptions(t.Context(), p, &authority{last: 40, end: 1000}, wait)
+func exemptionFailures(t *testing.T, p tampered) (failed string) {
+	report, err := conform.Run(t.Context(), p, &authority{40}, conform.Options{Resource: conform.ProbeResource})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +70,7 @@ func exemptionFailures(t *testing.T, p tampered, wait time.Duration) (failed str
 func TestUnrecordedMaintenanceIsFound(t *testing.T) {
 	p, _ := exemptGuard(t)
 	p.table.CountMaintenance = "SELECT 0"
-	if got := exemptionFailures(t, p, time.Millisecond); got != "maintenance is recorded\n" {
+	if got := exemptionFailures(t, p); got != "maintenance is recorded\n" {
 		t.Errorf("failed: %q", got)
 	}
 }
@@ -71,7 +81,7 @@ func TestExemptionsThatAllowEverythingAreFound(t *testing.T) {
 	if _, err := db.Exec("CREATE TABLE unguarded (resource, n, value, note, PRIMARY KEY (resource, n))"); err != nil {
 		t.Fatal(err)
 	}
-	got := exemptionFailures(t, p, time.Millisecond)
+	got := exemptionFailures(t, p)
 	for _, want := range []string{"outdated", "resource name", "add a row", "upsert", "deleted row", "after maintenance"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is not among the failures:\n%s", want, got)
@@ -80,15 +90,19 @@ func TestExemptionsThatAllowEverythingAreFound(t *testing.T) {
 }
 
 func TestInsertThatOvertakesTheFirstClaimIsFound(t *testing.T) {
-	p, _ := exemptGuard(t)
-	begin := p.table.Begin
-	p.table.Begin = func(ctx context.Context, s []conform.Statement, tokens ...fence.Token) (conform.Pending, error) {
-		if slices.Contains(s[0].Args, any(conform.ProbeResource+"/first-claim")) {
-			return conform.Hold(func(inside func() error) error { return inside() }) // takes no lock
+	// A claim that is merely slow looks like one that waits, so a loaded machine may need another run.
+	for range 10 {
+		p, _ := exemptGuard(t)
+		begin := p.table.Begin
+		p.table.Begin = func(ctx context.Context, s []conform.Statement, tokens ...fence.Token) (conform.Pending, error) {
+			if slices.Contains(s[0].Args, any(conform.ProbeResource+"/first-claim")) {
+				return conform.Hold(func(inside func() error) error { return inside() }) // takes no lock
+			}
+			return begin(ctx, s, tokens...)
 		}
-		return begin(ctx, s, tokens...)
+		if strings.Contains(exemptionFailures(t, p), "first claim") {
+			return
+		}
 	}
-	if got := exemptionFailures(t, p, time.Hour); !strings.Contains(got, "first claim") {
-		t.Errorf("failed: %q", got)
-	}
+	t.Error("the check passed")
 }

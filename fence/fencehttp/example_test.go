@@ -1,0 +1,74 @@
+package fencehttp_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/fencehttp"
+)
+
+// db is the service's own database, where highwater fence install has guarded
+// the table of invoices.
+var db *sql.DB
+
+// The service: its handler writes in a transaction of its own, and the database
+// checks the token that came with the request.
+func ExampleMiddleware() {
+	save := func(w http.ResponseWriter, r *http.Request) {
+		err := fence.InTx(r.Context(), db, nil, func(tx *sql.Tx) error {
+			_, err := tx.ExecContext(r.Context(), "update invoices set amount = $1 where id = $2", r.FormValue("amount"), r.PathValue("id"))
+			return err
+		})
+		if err != nil {
+			fencehttp.Error(w, err)
+		}
+	}
+	mux := http.NewServeMux()
+	mux.HandleFunc("PUT /invoices/{id}", save)
+	guarded := fencehttp.Middleware(func(r *http.Request) string {
+		return strings.TrimPrefix(r.URL.Path, "/") // the lease's name
+	}, mux)
+	service := httptest.NewServer(guarded) // http.ListenAndServe(addr, guarded)
+	defer service.Close()
+
+	for _, number := range []int64{41, 42, 41} {
+		err := write(service.URL, number)
+		fmt.Println(number, err)
+	}
+	// This prints
+	//
+	//	41 <nil>
+	//	42 <nil>
+	//	41 fence stale token=41 high_water=42 resource=invoices/B-1042
+}
+
+// write is the writer: the token travels with the request, and a refusal comes
+// back as an error that has ended the holder's context.
+func write(service string, number int64) error {
+	// The token comes with the lease: fence.FromLease(grant.Lease).
+	ctx := fence.WithToken(context.Background(), fence.Token{Resource: "invoices/B-1042", Number: number, Holder: fmt.Sprint("worker-", number)})
+	client := http.Client{Transport: &fencehttp.Transport{}}
+	r, err := http.NewRequestWithContext(ctx, http.MethodPut, service+"/invoices/B-1042?amount=107", nil)
+	if err != nil {
+		return err
+	}
+	resp, err := client.Do(r)
+	var stale *fence.StaleTokenError
+	if errors.As(err, &stale) {
+		return stale
+	}
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return errors.New(resp.Status)
+	}
+	return nil
+}

@@ -1,0 +1,1 @@
+../../../fencehttp/example_test.go

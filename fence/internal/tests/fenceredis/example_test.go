@@ -1,0 +1,1 @@
+../../../fenceredis/example_test.go

@@ -1,0 +1,1 @@
+../../../s3/example_test.go
