@@ -71,6 +71,9 @@ var buildCommit = version.Commit()
 // Names returns the IDs of this node and of the leader, which is empty if unknown.
 func (n *Node) Names() (node, leader string) { return n.cfg.NodeID, n.leader.current().node }
 
+// ClusterID returns the ID of this node's cluster, or "" before it has one.
+func (n *Node) ClusterID() string { return n.store.Identity().ClusterID }
+
 // Status returns this node's view without contacting any other.
 func (n *Node) Status() Status {
 	info := n.machine.Info()

@@ -123,6 +123,10 @@ var (
 		rapid.Custom(func(t *rapid.T) Command {
 			return DeleteSequence{drawnNames.Draw(t, "name"), drawKey(t, 'd'), drawnCaller.Draw(t, "caller")}
 		}),
+		rapid.Custom(func(t *rapid.T) Command {
+			return AdvanceFloor{lease.Token(rapid.Int64().Draw(t, "floor")), rapid.Int64().Draw(t, "delay")}
+		}),
+		rapid.Custom(func(t *rapid.T) Command { return MarkUnprotected{anyText(maxUnprotected).Draw(t, "reason")} }),
 		rapid.Custom(func(t *rapid.T) Command { return RaiseLevel{rapid.IntRange(0, NewestLevel).Draw(t, "level")} }),
 	)
 

@@ -34,7 +34,8 @@
 // # Tokens
 //
 // The token counter is independent of the leases, and never falls (op_floor.go). A
-// rate limit keeps one generation's tokens below the next one's automatic floor.
+// rate limit keeps one generation's tokens below the next one's automatic floor, and
+// also below the floor that follows a rollback of storage (op_rollback.go).
 //
 // # Tenants
 //

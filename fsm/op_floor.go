@@ -60,6 +60,7 @@ func (c RaiseFloor) apply(s *State) Result {
 	if !s.floorSet {
 		return Result{Err: s.checkGranting()}
 	}
+	s.unprotected = "" // the operator has dealt with it
 	if s.counter >= c.AtLeast {
 		return Result{}
 	}

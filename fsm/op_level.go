@@ -17,8 +17,11 @@ const levelEffects = 3
 // levelPools is the feature level that adds pools and minimum holds.
 const levelPools = 3
 
+// LevelRollback is the feature level that adds AdvanceFloor and MarkUnprotected.
+const LevelRollback = 4
+
 // NewestLevel is the highest feature level that this binary supports. The package comment explains how to add one.
-var NewestLevel = levelEffects + len(further)
+var NewestLevel = LevelRollback + len(further)
 
 // further is empty. Upgrade tests set it at link time, to build a binary with one more level per byte.
 var further string

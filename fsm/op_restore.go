@@ -165,7 +165,7 @@ func (s *State) adopt(from contents, atLeast lease.Token, delay int64, generatio
 	}
 	fresh.adoptSequences(from)
 	fresh.adoptHistory(from, s)
-	fresh.generation, fresh.dropped, fresh.stalled = generation, lease.EventID{}, false
+	fresh.generation, fresh.dropped, fresh.stalled, fresh.unprotected = generation, lease.EventID{}, false, ""
 	*s = *fresh
 	for h := range leasesIn(live) {
 		for _, name := range h.resources {

@@ -48,6 +48,9 @@ const (
 	recordWaiterOptions = 15 // arrival, limit, minimum hold
 	recordMinHold       = 16 // token, until, owner, resources
 
+	// Since LevelRollback: op_rollback.go.
+	recordUnprotected = 17 // reason
+
 	// recordHead is the length of what every record begins with: its kind, 1
 	// byte, and the length of the rest, 4 bytes, little-endian.
 	recordHead = 5
@@ -132,6 +135,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	s.stagedRecords(write)
 	s.tenantRecords(write)
 	s.poolRecords(write)
+	s.rollbackRecords(write)
 	write(recordEnd, binary.AppendUvarint(nil, count))
 	if err := buf.Flush(); err != nil {
 		return out.n, err

@@ -53,6 +53,9 @@ func (s *loader) readFrom(in *snapshotReader) error {
 	if s.level >= levelPools {
 		kinds[recordWaiterOptions], kinds[recordMinHold] = s.readWaiterOptions, s.readMinHold
 	}
+	if s.level >= LevelRollback {
+		kinds[recordUnprotected] = s.readUnprotected
+	}
 	last := byte(recordFigures)
 	for n := uint64(0); ; n++ {
 		kind, body, err := in.record()

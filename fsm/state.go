@@ -76,6 +76,8 @@ type figures struct {
 	stalled bool
 	level   int   // feature level
 	budget  int64 // see SetBudget
+	// unprotected is the reason of the last MarkUnprotected that still applies.
+	unprotected string
 }
 
 // turn is what one entry is about to tell. It is empty between entries.
@@ -277,28 +279,34 @@ type Info struct {
 	// Digest is a rolling hash over every entry applied (index, term, bytes) and, from
 	// feature level 3, its effects: equal on all nodes that are at the same index.
 	Digest uint64
+	// Ceiling is the rate limit: no token, and no value of a sequence without an explicit start, is above it.
+	Ceiling lease.Token
+	// Unprotected is why tokens were not raised after a possible rollback of storage, or empty.
+	Unprotected string
 }
 
 // Info returns the state's figures.
 func (s *State) Info() Info {
 	i := Info{
-		Index:      s.index,
-		Level:      s.level,
-		Now:        s.now,
-		FloorSet:   s.floorSet,
-		Floor:      s.floor,
-		LastToken:  s.counter,
-		GrantsFrom: s.grantsFrom,
-		Leases:     s.leases.resources(),
-		Waiters:    s.waiters.Len(),
-		Sessions:   s.sessions.Len(),
-		Keys:       s.keys.len(),
-		Sequences:  s.sequences.Len(),
-		Size:       s.size(),
-		Capacity:   s.capacity(),
-		Budget:     s.budget,
-		Position:   s.position(),
-		Digest:     s.digest,
+		Index:       s.index,
+		Level:       s.level,
+		Now:         s.now,
+		FloorSet:    s.floorSet,
+		Floor:       s.floor,
+		LastToken:   s.counter,
+		GrantsFrom:  s.grantsFrom,
+		Leases:      s.leases.resources(),
+		Waiters:     s.waiters.Len(),
+		Sessions:    s.sessions.Len(),
+		Keys:        s.keys.len(),
+		Sequences:   s.sequences.Len(),
+		Size:        s.size(),
+		Capacity:    s.capacity(),
+		Budget:      s.budget,
+		Position:    s.position(),
+		Digest:      s.digest,
+		Ceiling:     s.ceilingAt(max(s.now, s.grantsFrom)),
+		Unprotected: s.unprotected,
 	}
 	at := func(deadline int64) {
 		if !i.Live || deadline < i.Deadline {
