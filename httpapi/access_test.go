@@ -19,7 +19,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// keyring is a file of keys, each named by its rights.
+// keyring is an auth file in which each key is named after its permissions.
 type keyring struct {
 	path string
 	sent map[string]string // Authorization by name
@@ -61,9 +61,7 @@ func (k keyring) open(t testing.TB) *auth.Keys {
 	return keys
 }
 
-// TestRightsOfEveryRequest holds each request to the rights that let it through,
-// and to none other.
-func TestRightsOfEveryRequest(t *testing.T) {
+func TestEachRouteRequiresExactlyItsPermission(t *testing.T) {
 	reading := []string{"read:a", "lease:a", "sequence:a", "operate:a", "read:*", "lease:*", "sequence:*", "operate:*"}
 	readingAll := []string{"read:*", "lease:*", "sequence:*", "operate:*"}
 	holding := []string{"lease:a", "lease:*", "operate:a", "operate:*"}
@@ -138,7 +136,7 @@ func TestRightsOfEveryRequest(t *testing.T) {
 	}
 }
 
-// status sends a request and does not wait for the end of the answer's body.
+// status sends a request, and returns without reading the response's body.
 func status(t testing.TB, addr, method, target, body, authorization string) int {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+addr+target, strings.NewReader(body))
@@ -159,14 +157,14 @@ func status(t testing.TB, addr, method, target, body, authorization string) int 
 	return resp.StatusCode
 }
 
-func TestBadKeys(t *testing.T) {
+func TestInvalidAPIKeysAreRejected(t *testing.T) {
 	ring := newKeyring(t, "read:*")
 	f, addr := serve(t, func(c *Config) { c.Keys = ring.open(t) })
 	good := ring.sent["read:*"]
 	for _, headers := range [][]string{
 		nil, {"Authorization:"}, {"Authorization: Bearer"}, {"Authorization: Bearer "}, {good + "x"}, {good[:len(good)-1]}, {good + " x"},
 		{strings.Replace(good, "Bearer", "Basic", 1)}, {strings.Replace(good, "Bearer ", "", 1)}, {good, good},
-		// Who sent it is nobody's word but the key's.
+		// Only the API key identifies a caller; headers cannot.
 		{"X-Forwarded-User: read:*"}, {"Highwater-Caller: read:*"}, {"Highwater-Node: n2"}, {"Forwarded: for=127.0.0.1"}, {"X-Forwarded-For: 127.0.0.1"},
 	} {
 		a := send(t, addr, "GET", "/v1/leases/a", "", headers...)
@@ -179,9 +177,8 @@ func TestBadKeys(t *testing.T) {
 	}
 }
 
-// TestCaller: the authority is told whose request it is, and what it may do with what
-// other keys have made.
-func TestCaller(t *testing.T) {
+// The authority learns who sent a request, and whether it may act on other keys' leases and sessions.
+func TestCallerReachesTheAuthority(t *testing.T) {
 	ring := newKeyring(t, "lease:a sequence:*", "lease:* operate:a/ operate:b", "operate:* lease:*")
 	f, addr := serve(t, func(c *Config) { c.Keys = ring.open(t) })
 	for name, want := range map[string]lease.Caller{
@@ -225,8 +222,7 @@ func TestCaller(t *testing.T) {
 	}
 }
 
-// TestBatchOfTwoRights: each operation is refused by itself, and the others are done.
-func TestBatchOfTwoRights(t *testing.T) {
+func TestBatchAuthorizesEachOperation(t *testing.T) {
 	ring := newKeyring(t, "lease:a/", "admin:*")
 	f, addr := serve(t, func(c *Config) { c.Keys = ring.open(t) })
 	const body = `{"operations":[{"op":"acquire","resource":"b/1","holder":"w"},{"op":"acquire","resource":"a/1","holder":"w"},` +
@@ -255,7 +251,7 @@ func TestBatchOfTwoRights(t *testing.T) {
 	if got := results("admin:*"); !slices.Equal(got, []int{403, 403, 403, 403, 403, 403}) || len(f.calls()) != 0 {
 		t.Errorf("statuses %v", got)
 	}
-	// What is left of a batch is another one than the whole.
+	// The permitted part of a batch has a different idempotency hash than the full batch.
 	ring = newKeyring(t, "lease:* sequence:*")
 	whole, addr := serve(t, func(c *Config) { c.Keys = ring.open(t) })
 	send(t, addr, "POST", "/v1/batch", body, ring.sent["lease:* sequence:*"], "Idempotency-Key: k")
@@ -264,8 +260,7 @@ func TestBatchOfTwoRights(t *testing.T) {
 	}
 }
 
-// TestForeignSessions: the id of a session is shown to those alone who may use it.
-func TestForeignSessions(t *testing.T) {
+func TestSessionIDIsHiddenFromOtherKeys(t *testing.T) {
 	ring := newKeyring(t, "lease:* sequence:*", "read:* operate:a/", "read:* operate:*")
 	f, addr := serve(t, func(c *Config) { c.Keys = ring.open(t) })
 	f.set(func(f *fake) { f.owner = "lease:* sequence:*" })
@@ -282,8 +277,7 @@ func TestForeignSessions(t *testing.T) {
 	}
 }
 
-// TestTokenOfSeveral: of what a token was granted for a key sees what it may read.
-func TestTokenOfSeveral(t *testing.T) {
+func TestTokenShowsOnlyReadableResources(t *testing.T) {
 	ring := newKeyring(t, "read:b", "read:c", "read:*")
 	_, addr := serve(t, func(c *Config) { c.Keys = ring.open(t) })
 	for _, c := range []struct{ key, want string }{{"read:b", `"resources":["b"]`}, {"read:c", "forbidden"}, {"read:*", `"resources":["a","b"]`}} {
@@ -293,8 +287,7 @@ func TestTokenOfSeveral(t *testing.T) {
 	}
 }
 
-// TestRevokedKeyRestores: a file whose key is taken back on the way is not restored.
-func TestRevokedKeyRestores(t *testing.T) {
+func TestRevokingAKeyAbortsItsRestore(t *testing.T) {
 	ring := newKeyring(t, "read:*", "admin:*")
 	keys := ring.open(t)
 	f, addr := serve(t, func(c *Config) { c.Keys = keys })
@@ -329,9 +322,8 @@ func TestRevokedKeyRestores(t *testing.T) {
 	}
 }
 
-// TestRevokedKey: what a key has begun ends with it, and with a change of its rights;
-// other keys feel nothing of it.
-func TestRevokedKey(t *testing.T) {
+// Revoking a key or changing its permissions ends its requests in progress, and does not affect other keys.
+func TestRevokingAKeyEndsItsRequests(t *testing.T) {
 	ring := newKeyring(t, "read:*", "lease:*")
 	keys := ring.open(t)
 	f, addr := serve(t, func(c *Config) { c.Keys = keys })
@@ -340,7 +332,7 @@ func TestRevokedKey(t *testing.T) {
 	other := subscribe(t, addr, "/v1/events", ring.sent["lease:*"])
 	stream.block()
 	other.block()
-	waiting := make(chan answer, 1)
+	waiting := make(chan response, 1)
 	go func() {
 		waiting <- send(t, addr, "POST", "/v1/leases/a", `{"holder":"h","wait_ms":60000}`, ring.sent["lease:*"])
 	}()
@@ -357,7 +349,7 @@ func TestRevokedKey(t *testing.T) {
 	if got := stream.block() + stream.block(); !strings.HasPrefix(got, "event: cut\n") || !strings.HasSuffix(got, "EOF") {
 		t.Errorf("the stream says %q", got)
 	}
-	f.happen(event(4, lease.EventGranted, "a/1"))
+	f.addEvents(event(4, lease.EventGranted, "a/1"))
 	other.expect(text(event(4, lease.EventGranted, "a/1")))
 
 	ring.write(t, strings.Split(string(all), "\n")[0])

@@ -24,22 +24,19 @@ type Config struct {
 	Authority Authority
 	// Keys are the API keys. If nil, every request has all permissions.
 	Keys *auth.Keys
-	// Audit gets a line of JSON for each [Change]; nil writes none.
+	// Audit receives a line of JSON for each [Change]. If nil, there is no audit log.
 	Audit io.Writer
-	// NoAuditRenewals leaves out a holder's own renewals and heartbeats.
+	// NoAuditRenewals omits a holder's own renewals and heartbeats from the audit log.
 	NoAuditRenewals bool
-	// Cluster returns the response to GET /v1/cluster. It must not wait for a leader
-	// or another node.
+	// Cluster returns the response to GET /v1/cluster. It must not wait for a leader or another node.
 	Cluster func() wire.Cluster
 	// Logger receives warnings and internal errors; nil discards them.
 	Logger hclog.Logger
-	// Metrics is what GET /metrics shows; the API adds its own. If nil, only those are shown.
+	// Metrics is the registry that GET /metrics serves, and to which the API adds its own. It may be nil.
 	Metrics *prometheus.Registry
-	// AllowedHosts are the hosts, with or without a port, that a request on a
-	// loopback listener may name besides loopback ones: the advertised one. See
-	// [Server.Serve].
+	// AllowedHosts lists further values of the Host header that a loopback listener accepts; see [Server.Serve].
 	AllowedHosts []string
-	// MemoryLimit is the node's, in bytes, or zero. It scales the limits on connections and on request memory.
+	// MemoryLimit is the node's limit in bytes, or zero. It scales the limits on connections and request memory.
 	MemoryLimit int64
 	// MaxConnections, if positive, lowers the connection limit: for example, for servers that share a process.
 	MaxConnections int
@@ -63,7 +60,7 @@ type api struct {
 
 	subscribers                                   atomic.Int64
 	maxSubscribers                                int64
-	keepAlive, lookPause, slowReader, stuckReader time.Duration
+	keepAlive, pollPause, slowReader, stuckReader time.Duration
 	stopping                                      chan struct{} // closed to end the event streams
 }
 
@@ -77,7 +74,7 @@ func newAPI(c Config) *api {
 	a := &api{
 		authority: c.Authority, keys: c.Keys, audit: newAuditLog(c), cluster: c.Cluster, logger: c.Logger,
 		crossOrigin: http.NewCrossOriginProtection(), maxSubscribers: MaxSubscribers, stopping: make(chan struct{}),
-		keepAlive: keepAlive, lookPause: lookPause, slowReader: slowReader, stuckReader: stuckReader,
+		keepAlive: keepAlive, pollPause: pollPause, slowReader: slowReader, stuckReader: stuckReader,
 	}
 	a.limits = newLimiter(c)
 	a.metrics = newMetrics(a, c.Metrics)

@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// lines keeps what was written to it.
+// lines records what is written to it.
 type lines struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -30,7 +30,7 @@ func (l *lines) Write(b []byte) (int, error) {
 	return l.text.Write(b)
 }
 
-// take is what was written since the last call.
+// take returns what was written since the last call.
 func (l *lines) take() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -40,8 +40,7 @@ func (l *lines) take() string {
 
 var auditHead = regexp.MustCompile(`^\{"time":"20[0-9T:.-]+Z","node":"n1","client":"127\.0\.0\.1:\d+",`)
 
-// TestAudit: each change has a line on the node that took it, and what changes nothing
-// has none.
+// Each change has a line on the node that received it. Requests that change nothing have none.
 func TestAudit(t *testing.T) {
 	ring := newKeyring(t, "lease:* sequence:* operate:* admin:*", "read:b")
 	log := &lines{}
@@ -64,7 +63,7 @@ func TestAudit(t *testing.T) {
 		{"PUT", "/v1/sequences/s", `{"start":7}`, `"action":"start-sequence","outcome":"applied","sequence":"s","first":7`, `"action":"start-sequence","outcome":"forbidden","sequence":"s","first":7`},
 		{"POST", "/v1/sessions", `{"holder":"w"}`, `"action":"create-session","outcome":"applied","holder":"w",` + on, `"action":"create-session","outcome":"forbidden","holder":"w"`},
 		{"PUT", "/v1/sessions/" + session, "", `"action":"renew-session","outcome":"applied",` + on, `"action":"renew-session","outcome":"applied",` + on},
-		{"DELETE", "/v1/sessions/" + session, "", `"action":"end-session","outcome":"applied",` + on, `"action":"end-session","outcome":"applied",` + on}, // whose it is the authority says
+		{"DELETE", "/v1/sessions/" + session, "", `"action":"end-session","outcome":"applied",` + on, `"action":"end-session","outcome":"applied",` + on}, // the authority checks the owner
 		{"POST", "/v1/cluster/floor", `{"at_least":99}`, `"action":"raise-floor","outcome":"applied","token":99`, `"action":"raise-floor","outcome":"forbidden","token":99`},
 		{"POST", "/v1/cluster/nodes", `{"id":"n4","instance":"` + session + `","cluster_addr":"h:1"}`, `"action":"add-node","outcome":"applied","detail":"n4 h:1"`, `"action":"add-node","outcome":"forbidden","detail":"n4 h:1"`},
 		{"DELETE", "/v1/cluster/nodes/n4", "", `"action":"remove-node","outcome":"applied","detail":"n4"`, `"action":"remove-node","outcome":"forbidden","detail":"n4"`},
@@ -113,7 +112,7 @@ func TestAudit(t *testing.T) {
 	}
 }
 
-// TestLostAuditLines: a log that cannot be written does not stop the service, and is seen.
+// A log that cannot be written does not fail requests, and its lost lines are counted.
 func TestLostAuditLines(t *testing.T) {
 	_, addr := serve(t, func(c *Config) { c.Audit = &lines{err: errors.New("no space left on device")} })
 	if a := send(t, addr, "POST", "/v1/leases/a", `{"holder":"w"}`); a.StatusCode != 201 {
@@ -124,7 +123,7 @@ func TestLostAuditLines(t *testing.T) {
 	}
 }
 
-// stuck takes nothing until it is closed, as a disk that stands still.
+// stuck blocks writes until it is closed, like a stalled disk.
 type stuck struct {
 	lines
 	until chan struct{}
@@ -135,8 +134,8 @@ func (s *stuck) Write(b []byte) (int, error) {
 	return s.lines.Write(b)
 }
 
-// TestAuditOnAFrozenDisk: answers go out without their lines, which are written later.
-func TestAuditOnAFrozenDisk(t *testing.T) {
+// Responses do not wait for a stalled disk; their lines are written later.
+func TestAuditOnAStalledDisk(t *testing.T) {
 	log := &stuck{until: make(chan struct{})}
 	_, addr := serve(t, func(c *Config) { c.Audit = log })
 	for range 3 {
@@ -150,8 +149,7 @@ func TestAuditOnAFrozenDisk(t *testing.T) {
 	}
 }
 
-// TestAuditOfRenewals: a holder's own can be left out, an operator's cannot.
-func TestAuditOfRenewals(t *testing.T) {
+func TestOnlyAHoldersOwnRenewalsCanBeOmitted(t *testing.T) {
 	ring := newKeyring(t, "lease:*", "lease:* operate:*")
 	for _, wanted := range []bool{false, true} {
 		log := &lines{}
@@ -173,9 +171,8 @@ func TestAuditOfRenewals(t *testing.T) {
 	}
 }
 
-// TestStrangersAreTold: the node's log tells of requests without a known key, and how many,
-// but not of each.
-func TestStrangersAreTold(t *testing.T) {
+// The node's log counts unauthenticated requests instead of listing each.
+func TestAuthFailuresAreLoggedInSummary(t *testing.T) {
 	ring := newKeyring(t, "read:*")
 	log := &lines{}
 	_, addr := serve(t, func(c *Config) { c.Keys, c.Logger = ring.open(t), hclog.New(&hclog.LoggerOptions{Output: log}) })

@@ -19,11 +19,10 @@ import (
 // The interface is frozen, because a new method would break its implementations. A newer operation declares an
 // interface of its own, like [SequenceDeleter].
 type Authority interface {
-	// Acquire grants free resources, or waits for them as long as the request says,
-	// or refuses them as held. When ctx ends, the client has gone: its place in
-	// the queue, or a grant out of it, is given up.
+	// Acquire grants free resources, waits for them for up to r.Wait, or refuses them as held. Cancelling ctx means
+	// that the client has disconnected, and gives up its queue position or a grant from the queue.
 	Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease, error)
-	// Renew keeps a lease; it never creates nor shortens one.
+	// Renew extends a lease. It never creates or shortens one.
 	Renew(ctx context.Context, r lease.RenewRequest) (lease.Lease, error)
 	// Release ends a lease at its holder's request.
 	Release(ctx context.Context, r lease.ReleaseRequest) error
@@ -35,55 +34,49 @@ type Authority interface {
 	CreateSession(ctx context.Context, r lease.CreateSessionRequest) (lease.Session, error)
 	RenewSession(ctx context.Context, r lease.RenewSessionRequest) (lease.Session, error)
 	EndSession(ctx context.Context, r lease.EndSessionRequest) (replayed bool, _ error)
-	// StartSequence says what the next value of a sequence is; created is false
-	// for one that was frozen.
+	// StartSequence sets the next value of a sequence; created is false if it was frozen.
 	StartSequence(ctx context.Context, r lease.StartRequest) (_ lease.Sequence, created bool, _ error)
-	// Next takes the next values of a sequence, which begins at its first use.
+	// Next allocates the next values of a sequence, and creates it at its first use.
 	Next(ctx context.Context, r lease.NextRequest) (lease.Range, error)
-	// GetLease is the live lease on a resource, or lease.ErrNotHeld.
+	// GetLease returns the live lease on a resource, or lease.ErrNotHeld.
 	GetLease(ctx context.Context, resource string, stale bool) (lease.Lease, time.Duration, error)
-	// ListLeases is one page of the live leases in byte order of their
-	// resources, and whether more follow.
+	// ListLeases returns a page of the live leases, sorted by resource, and whether more follow.
 	ListLeases(ctx context.Context, p lease.Page, stale bool) ([]lease.Lease, bool, time.Duration, error)
-	// GetQueue are the waiters of a resource, the head first.
+	// GetQueue returns the waiters of a resource in order of arrival.
 	GetQueue(ctx context.Context, resource string, stale bool) ([]lease.Waiter, time.Duration, error)
-	// GetSession is a live session, or lease.ErrSessionLost.
+	// GetSession returns a live session, or lease.ErrSessionLost.
 	GetSession(ctx context.Context, id lease.SessionID, stale bool) (lease.Session, time.Duration, error)
-	// ListSessions is one page of the sessions that the caller may use, in the
-	// order of their ids, and whether more follow.
-	ListSessions(ctx context.Context, p lease.Page, caller lease.Caller, stale bool) ([]lease.Session, bool, time.Duration, error)
-	// GetToken is what became of a token, or lease.ErrTokenUnknown.
+	// ListSessions returns a page of the sessions that the caller may use, sorted by ID, and whether more follow.
+	ListSessions(ctx context.Context, p lease.Page, caller lease.Caller, stale bool) (
+		[]lease.Session, bool, time.Duration, error)
+	// GetToken returns the history of a token, or lease.ErrTokenUnknown.
 	GetToken(ctx context.Context, t lease.Token, stale bool) (lease.TokenInfo, time.Duration, error)
-	// GetSequence is the state of a sequence, or lease.ErrSequenceUnknown.
+	// GetSequence returns a sequence, or lease.ErrSequenceUnknown.
 	GetSequence(ctx context.Context, name string, stale bool) (lease.Sequence, time.Duration, error)
-	// ListSequences is one page of the sequences in byte order of their names,
-	// and whether more follow.
+	// ListSequences returns a page of the sequences, sorted by name, and whether more follow.
 	ListSequences(ctx context.Context, p lease.Page, stale bool) ([]lease.Sequence, bool, time.Duration, error)
-	// GetFloor is the token floor.
+	// GetFloor returns the token floor.
 	GetFloor(ctx context.Context) (lease.Floor, error)
 	// RaiseFloor makes new tokens exceed a number, and returns when grants resume.
 	RaiseFloor(ctx context.Context, r lease.FloorRequest) (lease.Floor, error)
-	// AddNode adds a member, and returns the cluster's ID. RemoveNode removes one.
-	// MoveLeader hands leadership to a node, or to any other, and returns when it
-	// leads.
+	// AddNode adds a member, and returns the cluster's ID. RemoveNode removes one. MoveLeader transfers leadership to a
+	// node, or to any other if to is empty, and returns once that node leads.
 	AddNode(ctx context.Context, n wire.AddNode) (clusterID string, err error)
 	RemoveNode(ctx context.Context, id string) error
 	MoveLeader(ctx context.Context, to string) error
-	// Backup writes the state to w; nothing is written if it fails before it begins.
+	// Backup writes the state to w. An error that occurs before the transfer begins leaves w untouched.
 	Backup(ctx context.Context, w io.Writer, stale bool) error
-	// Restore reads a backup to its end, and takes from it what must not go back. A
-	// refused one changes nothing.
+	// Restore merges a backup's token counter, sequences and history into the state. If refused, it changes nothing.
 	Restore(ctx context.Context, file io.Reader, r lease.RestoreRequest) (lease.Restored, error)
 	// Position returns the position after this node's last event.
 	Position() (lease.EventID, error)
 	// Events returns up to limit events after a position, filtered by resource prefix and, if any are given, by
 	// types. It also returns the position to resume from, and a channel that is closed when there may be more.
-	Events(after lease.EventID, prefix string, types []lease.EventType, limit int) (events []lease.Event, next lease.EventID, more <-chan struct{}, err error)
-	// Names are the IDs of this node and of the leader, empty when unknown. It
-	// is called for every response and must be cheap.
+	Events(after lease.EventID, prefix string, types []lease.EventType, limit int) (
+		events []lease.Event, next lease.EventID, more <-chan struct{}, err error)
+	// Names returns the IDs of this node and of the leader, or "" if unknown. Every response calls it.
 	Names() (node, leader string)
-	// Ready is nil while the node can serve: a leader is known, the log is
-	// caught up, and the disk is healthy. Otherwise it says what is missing.
+	// Ready returns why the node cannot serve, or nil if it knows a leader, has caught up and has a healthy disk.
 	Ready() error
 }
 

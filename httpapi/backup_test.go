@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// A backup is a stream, which says what it is, and which a failure on the way breaks off.
+// A backup is streamed with its content type, and a failure during the transfer aborts the connection.
 func TestBackup(t *testing.T) {
 	f, addr := serve(t)
 	for target, want := range map[string]string{
@@ -32,7 +32,7 @@ func TestBackup(t *testing.T) {
 		t.Errorf("%v, %v", head, err)
 	}
 	f.set(func(f *fake) { f.broken = errors.New("the disk breaks") })
-	if resp, err := http.Get("http://" + addr + "/v1/cluster/backup"); err == nil { // else it was broken off at once
+	if resp, err := http.Get("http://" + addr + "/v1/cluster/backup"); err == nil { // otherwise it was aborted before the headers
 		defer resp.Body.Close()
 		if got, err := io.ReadAll(resp.Body); err == nil {
 			t.Errorf("%q, as if it were whole", got)

@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// BenchmarkHandlers is what the API costs beside net/http and the authority.
+// BenchmarkHandlers measures the API without net/http and the authority.
 func BenchmarkHandlers(b *testing.B) {
 	for _, c := range []struct {
 		name, method, target, body string
@@ -76,7 +76,7 @@ func BenchmarkAudited(b *testing.B) {
 	}
 }
 
-// discard is a client that listens to the status only.
+// discard is a ResponseWriter that keeps only the status.
 type discard struct {
 	header http.Header
 	status int

@@ -7,20 +7,19 @@ import (
 	"path"
 )
 
-// consoleFiles are a page for people, which reads the API like any other client: below
-// console as they are below /.
+// consoleFiles holds the web console, which uses the API like any other client. Its paths mirror those below /.
 //
 //go:embed console
 var consoleFiles embed.FS
 
-// consoleTypes are written down, since package mime asks the machine.
+// consoleTypes replaces package mime, whose results depend on the host's configuration.
 var consoleTypes = map[string][]string{
-	".html": {"text/html; charset=utf-8"}, ".css": {"text/css; charset=utf-8"}, ".js": {"text/javascript; charset=utf-8"},
+	".html": {"text/html; charset=utf-8"}, ".css": {"text/css; charset=utf-8"},
+	".js": {"text/javascript; charset=utf-8"},
 }
 
-// consolePolicy lets the page load its own files and ask its own node. Nothing becomes
-// HTML or a script that was text, nothing is sent by a form, and no other page has it in
-// a frame.
+// consolePolicy lets the page load only its own files and call only its own node. It also forbids turning text into
+// HTML or script, submitting forms, and framing the page.
 const consolePolicy = "default-src 'none'; style-src 'self'; connect-src 'self'; img-src data:; " +
 	"script-src 'self' 'sha256-HU9DHW6X26kyfIM+tZHxExaOz6V1zUqj0Tm3mHjnxWM='; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +

@@ -11,16 +11,15 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// TestConsoleIsKeptApart: the page loads nothing but its own files, and what it shows can
-// neither become a script nor be framed by another page.
-func TestConsoleIsKeptApart(t *testing.T) {
+// The page loads only its own files, cannot turn data into script, and cannot be framed.
+func TestConsoleIsIsolated(t *testing.T) {
 	_, addr := serve(t)
 	page := send(t, addr, "GET", "/", "")
 	files := regexp.MustCompile(`(?:src|href)="([^"#]*)"`).FindAllStringSubmatch(string(page.body), -1)
 	if len(files) != 3 {
 		t.Errorf("the page loads %v", files)
 	}
-	answers := []answer{page}
+	answers := []response{page}
 	for _, file := range files {
 		if file[1] != "data:," { // no icon
 			answers = append(answers, send(t, addr, "GET", "/"+file[1], ""))
@@ -41,7 +40,7 @@ func TestConsoleShowsDataAndErrorsAsText(t *testing.T) {
 	f, addr := serve(t)
 	hostile := event(6000, lease.EventGranted, "<script>alert(1)</script>")
 	hostile.Holder = "<img src=x onerror=alert(2)>: \u2028." // JavaScript treats U+2028 as a line ending
-	f.happen(hostile)
+	f.addEvents(hostile)
 	b.open("http://" + addr + "/#token=7&resource=a%E2%80%AEb&prefix=%3C") // as linked by older versions
 	b.see("#health", "n1 has no leader")
 	b.see("#grant", "revoked by ops")

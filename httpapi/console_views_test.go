@@ -15,7 +15,7 @@ func TestConsoleShowsEventsWhenOlderOnesAreGone(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
 	f, addr := serve(t)
-	f.happen(event(5999, lease.EventGranted, "burst/older"), event(6000, lease.EventGranted, "burst/newest"))
+	f.addEvents(event(5999, lease.EventGranted, "burst/older"), event(6000, lease.EventGranted, "burst/newest"))
 	f.set(func(f *fake) { f.oldest = 5990 })
 	b.open("http://" + addr + "/#tab=events")
 	b.see("#events tbody tr", "burst/newest")

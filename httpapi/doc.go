@@ -10,7 +10,7 @@
 // silently change a request. Names in paths are percent-decoded exactly once.
 //
 // Every response names the node and its leader. Errors are RFC 9457 problem details and never have a "token"
-// field. This includes errors that net/http raises before a handler runs (see unreadable.go), except 417 for an
+// field. This includes errors that net/http raises before a handler runs (see malformed.go), except 417 for an
 // unsupported Expect header.
 //
 // Under load the handlers cost more than the batched commit behind them, so they use pooled buffers, write

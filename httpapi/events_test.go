@@ -73,7 +73,7 @@ func cut(index uint64, reason string) string {
 	return fmt.Sprintf("event: cut\nid: %s\ndata: {\"reason\":%q}\n", at(index), reason)
 }
 
-// raw is what comes up to the next empty line, or what is left at the end.
+// raw returns the text up to the next empty line or the end of the stream.
 func (s *subscription) raw() string {
 	s.t.Helper()
 	var b strings.Builder
@@ -107,14 +107,14 @@ func event(index uint64, kind lease.EventType, resource string) lease.Event {
 	return lease.Event{ID: at(index), Type: kind, Resource: resource, Token: lease.Token(index), Holder: "h", At: granted}
 }
 
-// text is an event as a stream has it.
+// text formats an event as a stream does.
 func text(e lease.Event) string {
 	return fmt.Sprintf("event: %s\nid: %s\ndata: {\"resource\":%q,\"token\":%d,\"holder\":\"h\",\"at\":\"2026-12-01T02:04:05.060Z\"}\n", e.Type, e.ID, e.Resource, e.Token)
 }
 
 func TestEvents(t *testing.T) {
 	f, addr := serve(t)
-	f.happen(event(3, lease.EventGranted, "a/1"))
+	f.addEvents(event(3, lease.EventGranted, "a/1"))
 	s := subscribe(t, addr, "/v1/events?prefix=a/&types=granted,released")
 	for name, want := range map[string]string{
 		"Content-Type": "text/event-stream", "Cache-Control": "no-store", "X-Accel-Buffering": "no", "X-Content-Type-Options": "nosniff",
@@ -126,10 +126,10 @@ func TestEvents(t *testing.T) {
 	}
 	s.expect(start(3))
 	wanted := []lease.Event{event(4, lease.EventGranted, "a/1"), event(7, lease.EventReleased, "a/2")}
-	f.happen(wanted[0], event(5, lease.EventGranted, "b"), event(6, lease.EventExpired, "a/3"), wanted[1])
+	f.addEvents(wanted[0], event(5, lease.EventGranted, "b"), event(6, lease.EventExpired, "a/3"), wanted[1])
 	s.expect(text(wanted[0]), text(wanted[1]))
 
-	// From an id of before, by header or query; the header is the later word.
+	// Resume from an earlier ID, given in the header or the query. The header wins.
 	for _, s := range []*subscription{
 		subscribe(t, addr, "/v1/events?prefix=a/&after="+at(4).String()),
 		subscribe(t, addr, "/v1/events?prefix=a/", "Last-Event-ID: "+at(4).String()),
@@ -183,25 +183,24 @@ func TestEventsRefused(t *testing.T) {
 	}
 }
 
-// An id of a node that is ahead is waited for.
-func TestEventsOfALaggingNode(t *testing.T) {
+func TestStreamWaitsForALaggingNode(t *testing.T) {
 	f, addr := serve(t)
 	looked := make(chan struct{}, 1)
-	f.set(func(f *fake) { f.end, f.looked = at(3), looked })
+	f.set(func(f *fake) { f.end, f.polled = at(3), looked })
 	first := make(chan string, 1)
 	go func() {
 		s := subscribe(t, addr, "/v1/events?after="+at(5).String())
 		first <- s.block() + s.block()
 	}()
 	<-looked
-	f.happen(event(4, lease.EventGranted, "a"), event(5, lease.EventGranted, "a"), event(6, lease.EventGranted, "a"))
+	f.addEvents(event(4, lease.EventGranted, "a"), event(5, lease.EventGranted, "a"), event(6, lease.EventGranted, "a"))
 	if got, want := <-first, start(5)+text(event(6, lease.EventGranted, "a")); got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
 
-// An id that the cluster has not come to is waited for, and then gone, with the oldest that is kept.
-func TestEventsAfterTheEnd(t *testing.T) {
+// An ID that the cluster never reaches gives events-gone, with the oldest retained ID, after a wait.
+func TestFutureEventIDIsGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{oldest: 10, end: at(20)}
 		a := NewServer(Config{Authority: f, Cluster: cluster}).api
@@ -213,17 +212,17 @@ func TestEventsAfterTheEnd(t *testing.T) {
 	})
 }
 
-// changed is a server with other limits.
-func changed(t testing.TB, change func(a *api)) (*fake, *Server, string) {
+// serveModified starts a server with modified limits.
+func serveModified(t testing.TB, change func(a *api)) (*fake, *Server, string) {
 	f := &fake{leader: "n2"}
 	s := NewServer(Config{Authority: f, Cluster: cluster})
 	change(s.api)
 	return f, s, listen(t, s)
 }
 
-// The limit of streams: too-busy names it, and one that ends makes room.
-func TestLimitOfStreams(t *testing.T) {
-	_, _, addr := changed(t, func(a *api) { a.maxSubscribers = 2 })
+// At the stream limit, too-busy names the limit. Closing a stream makes room.
+func TestStreamLimit(t *testing.T) {
+	_, _, addr := serveModified(t, func(a *api) { a.maxSubscribers = 2 })
 	first := subscribe(t, addr, "/v1/events")
 	subscribe(t, addr, "/v1/events")
 	a := send(t, addr, "GET", "/v1/events", "")
@@ -242,23 +241,23 @@ func TestLimitOfStreams(t *testing.T) {
 }
 
 func TestQuietStreamResumesFromHeartbeat(t *testing.T) {
-	f, _, addr := changed(t, func(a *api) { a.keepAlive = time.Millisecond })
+	f, _, addr := serveModified(t, func(a *api) { a.keepAlive = time.Millisecond })
 	s := subscribe(t, addr, "/v1/events?prefix=quiet/", "Last-Event-ID: ")
 	s.expect(start(0))
-	f.happen(event(9, lease.EventGranted, "busy/1"))
+	f.addEvents(event(9, lease.EventGranted, "busy/1"))
 	s.awaitHeartbeat(9)
 	s.Body.Close()
 
 	f.set(func(f *fake) { f.oldest = 9 })
 	missed := event(10, lease.EventGranted, "quiet/1")
-	f.happen(missed)
+	f.addEvents(missed)
 	subscribe(t, addr, "/v1/events?prefix=quiet/", "Last-Event-ID: "+at(9).String()).expect(start(9), text(missed))
 }
 
 func TestUnreadyNodeEndsStreams(t *testing.T) {
 	t.Parallel()
 	f, addr := serve(t)
-	f.happen(event(3, lease.EventGranted, "a"))
+	f.addEvents(event(3, lease.EventGranted, "a"))
 	s := subscribe(t, addr, "/v1/events")
 	f.set(func(f *fake) { f.notYet = errors.New("cut off") })
 	s.expect(start(3), cut(3, cutUnready), "EOF")
@@ -273,35 +272,34 @@ func TestUnreadyNodeEndsStreams(t *testing.T) {
 	subscribe(t, addr, "/v1/events", ahead, "Accept: text/event-stream").expect(start(7), cut(7, cutUnready), "EOF")
 }
 
-// However much happens, a stream pauses between its looks for events, so that a thousand idle
-// readers leave the node to those who work.
+// A stream pauses between polls however many events occur, so that idle subscribers cannot overload the node.
 func TestStreamsPause(t *testing.T) {
-	f, _, addr := changed(t, func(a *api) { a.lookPause, a.keepAlive = time.Hour, time.Millisecond })
+	f, _, addr := serveModified(t, func(a *api) { a.pollPause, a.keepAlive = time.Hour, time.Millisecond })
 	s := subscribe(t, addr, "/v1/events?prefix=a")
 	s.expect(start(0))
-	f.happen(event(1, lease.EventGranted, "a"))
+	f.addEvents(event(1, lease.EventGranted, "a"))
 	s.expect(text(event(1, lease.EventGranted, "a")))
 	for i := range uint64(100) {
-		f.happen(event(i+2, lease.EventGranted, "b"))
+		f.addEvents(event(i+2, lease.EventGranted, "b"))
 		s.awaitHeartbeat(1)
 	}
 	f.set(func(f *fake) {
-		if f.looks != 2 {
-			t.Errorf("it has looked %d times", f.looks)
+		if f.polls != 2 {
+			t.Errorf("it has looked %d times", f.polls)
 		}
 	})
 }
 
-// A reader that made a write wait is cut off with a reason.
+// A reader that blocks a write is disconnected with a reason.
 func TestSlowReaderIsCutOff(t *testing.T) {
-	_, _, addr := changed(t, func(a *api) { a.slowReader = 0 })
+	_, _, addr := serveModified(t, func(a *api) { a.slowReader = 0 })
 	s := subscribe(t, addr, "/v1/events")
 	s.expect(start(0), cut(0, "the client is reading too slowly"), "EOF")
 }
 
-// A reader that does not read at all holds one write, and that not for long.
-func TestStuckReaderIsLeft(t *testing.T) {
-	f, s, addr := changed(t, func(a *api) { a.stuckReader = 100 * time.Millisecond })
+// A reader that never reads holds one write, and only until the deadline.
+func TestStuckReaderIsDisconnected(t *testing.T) {
+	f, s, addr := serveModified(t, func(a *api) { a.stuckReader = 100 * time.Millisecond })
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
@@ -310,24 +308,23 @@ func TestStuckReaderIsLeft(t *testing.T) {
 	if _, err := io.WriteString(conn, "GET /v1/events HTTP/1.1\r\nHost: "+addr+"\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	if head, err := bufio.NewReaderSize(conn, 16).ReadString('\n'); err != nil || !strings.Contains(head, "200") { // it is served
+	if head, err := bufio.NewReaderSize(conn, 16).ReadString('\n'); err != nil || !strings.Contains(head, "200") { // the stream has started
 		t.Fatal(head, err)
 	}
 	long := strings.Repeat("n", 500)
 	for i := uint64(1); s.api.subscribers.Load() > 0; i++ {
 		if i < 100_000 {
-			f.happen(event(i, lease.EventGranted, long))
+			f.addEvents(event(i, lease.EventGranted, long))
 		}
 	}
 }
 
-// A reader that fell behind what is kept is told so.
-func TestReaderBehindWhatIsKept(t *testing.T) {
+func TestStreamEndsWhenItsEventsAreDropped(t *testing.T) {
 	f, addr := serve(t)
 	s := subscribe(t, addr, "/v1/events")
 	s.expect(start(0))
 	f.set(func(f *fake) { f.oldest = 5 })
-	f.happen(event(7, lease.EventGranted, "a"))
+	f.addEvents(event(7, lease.EventGranted, "a"))
 	s.expect(cut(0, "the next events are no longer retained"), "EOF")
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// every is one good request of each endpoint that asks the authority.
+// every has one valid request for each endpoint that calls the authority.
 var every = []struct{ method, target, body string }{
 	{"POST", "/v1/leases/a", `{"holder":"h"}`},
 	{"PUT", "/v1/leases/a", `{"token":42}`},
@@ -47,7 +47,7 @@ var every = []struct{ method, target, body string }{
 	{"POST", "/v1/batch", `{"operations":[{"op":"next","sequence":"s"}]}`},
 }
 
-func TestRefusalsOfTheAuthority(t *testing.T) {
+func TestAuthorityErrorsBecomeProblems(t *testing.T) {
 	f, addr := serve(t)
 	for _, c := range []struct {
 		err     error
@@ -104,8 +104,8 @@ func TestLeaseHeldSaysWhoAndHowLong(t *testing.T) {
 	}
 }
 
-// A list is answered as a list, also if it has one name.
-func TestListOfOne(t *testing.T) {
+// A multi-resource acquire gets blocked_by even if it lists only one resource.
+func TestOneListedResourceGetsBlockedBy(t *testing.T) {
 	f, addr := serve(t)
 	f.set(func(f *fake) {
 		f.err = &lease.Error{Code: lease.CodeLeaseHeld, Holder: "worker-A", CurrentToken: 41, Remaining: 12 * time.Second, Reason: lease.ReasonHeld}
@@ -134,9 +134,8 @@ func (l *log) String() string {
 	return l.b.String()
 }
 
-// What goes wrong inside is logged, nothing of it is shown, and a write may
-// have been applied.
-func TestFailuresInside(t *testing.T) {
+// An internal error is logged and not shown to the client, and leaves a write's outcome unknown.
+func TestInternalErrorsAreLoggedAndHidden(t *testing.T) {
 	logged := &log{}
 	f, addr := serve(t, func(c *Config) { c.Logger = hclog.New(&hclog.LoggerOptions{Output: logged}) })
 	for _, change := range []func(f *fake){

@@ -24,8 +24,7 @@ import (
 
 var granted = time.Date(2026, 12, 1, 2, 4, 5, 60_000_000, time.UTC)
 
-// fake is an authority that grants everything, notes what it was asked, and
-// fails with err where that is set.
+// fake is an authority that records its calls. It grants everything, unless err is set.
 type fake struct {
 	mu     sync.Mutex
 	asked  []any
@@ -36,17 +35,17 @@ type fake struct {
 	panics any
 	empty  bool
 	broken error
-	owner  string        // the API key that made everything
-	waits  chan struct{} // told of each acquire that waits, which ends with its client
-	// replayed: the answers are to requests that were answered before.
+	owner  string        // the API key that owns everything
+	waits  chan struct{} // signals each waiting acquire, which lasts until its client leaves
+	// replayed marks all results as replayed.
 	replayed bool
 
 	events []lease.Event
 	end    lease.EventID
 	oldest uint64
 	news   chan struct{}
-	looked chan struct{} // if not nil, holds one: events were asked for
-	looks  int           // for events
+	polled chan struct{} // if not nil, signals a call of Events
+	polls  int           // calls of Events
 }
 
 func (f *fake) ask(request any) error {
@@ -59,7 +58,7 @@ func (f *fake) ask(request any) error {
 	return f.err
 }
 
-// calls returns what was asked since the last call.
+// calls returns the requests since the last call.
 func (f *fake) calls() []any {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -213,13 +212,13 @@ func (f *fake) Position() (lease.EventID, error) {
 	return f.end, f.err
 }
 
-// Events gives the fake's events after a place.
+// Events returns the fake's events after a position.
 func (f *fake) Events(after lease.EventID, prefix string, types []lease.EventType, limit int) ([]lease.Event, lease.EventID, <-chan struct{}, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.looks++
+	f.polls++
 	select {
-	case f.looked <- struct{}{}:
+	case f.polled <- struct{}{}:
 	default:
 	}
 	if after.Index < f.oldest {
@@ -237,8 +236,8 @@ func (f *fake) Events(after lease.EventID, prefix string, types []lease.EventTyp
 	return found, lease.EventID{Index: max(after.Index, f.end.Index)}, f.news, nil
 }
 
-// happen adds events, and tells.
-func (f *fake) happen(events ...lease.Event) {
+// addEvents adds events and wakes the streams.
+func (f *fake) addEvents(events ...lease.Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.events = append(f.events, events...)
@@ -341,15 +340,14 @@ func listen(t testing.TB, s *Server) (addr string) {
 	return l.Addr().String()
 }
 
-// answer is what came back.
-type answer struct {
+// response is a response with its body.
+type response struct {
 	*http.Response
 	body []byte
 }
 
-// send writes a request byte for byte as told, so that no client library can
-// clean what is under test, and checks what holds for every answer.
-func send(t testing.TB, addr, method, target, body string, headers ...string) answer {
+// send writes a request byte for byte, so that no client library can normalize it, and checks the response.
+func send(t testing.TB, addr, method, target, body string, headers ...string) response {
 	t.Helper()
 	raw := method + " " + target + " HTTP/1.1\r\n"
 	if !strings.HasPrefix(strings.Join(headers, "\n"), "Host:") {
@@ -362,13 +360,13 @@ func send(t testing.TB, addr, method, target, body string, headers ...string) an
 		raw += "Content-Length: " + strconv.Itoa(len(body)) + "\r\n"
 	}
 	a := exchange(t, addr, method, raw+"Connection: close\r\n\r\n"+body)
-	if err := holds(method, target, body, a.StatusCode, a.Header.Get("Content-Type"), string(a.body)); err != nil {
+	if err := conforms(method, target, body, a.StatusCode, a.Header.Get("Content-Type"), string(a.body)); err != nil {
 		t.Errorf("%s %s %.80s: %v\n%d %s", method, target, body, err, a.StatusCode, a.body)
 	}
 	return a
 }
 
-func exchange(t testing.TB, addr, method, raw string) answer {
+func exchange(t testing.TB, addr, method, raw string) response {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -376,7 +374,7 @@ func exchange(t testing.TB, addr, method, raw string) answer {
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
-	go io.WriteString(conn, raw) // the answer may come before all is sent
+	go io.WriteString(conn, raw) // the response may arrive before all is sent
 	resp, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: method})
 	if err != nil {
 		t.Fatalf("%.60q: %v", raw, err)
@@ -386,7 +384,7 @@ func exchange(t testing.TB, addr, method, raw string) answer {
 	if err != nil {
 		t.Fatalf("%.60q: %v", raw, err)
 	}
-	a := answer{resp, got}
+	a := response{resp, got}
 	if err := a.check(method); err != nil {
 		t.Errorf("%.80q: %v\n%d %v\n%s", raw, err, resp.StatusCode, resp.Header, got)
 	}
@@ -399,8 +397,8 @@ func exchange(t testing.TB, addr, method, raw string) answer {
 	return a
 }
 
-// check is what the API says of every answer.
-func (a answer) check(method string) error {
+// check verifies the rules that apply to every response.
+func (a response) check(method string) error {
 	if a.Header.Get("Highwater-Node") != "n1" {
 		return fmt.Errorf("Highwater-Node is missing")
 	}
@@ -444,8 +442,8 @@ func (a answer) check(method string) error {
 	return nil
 }
 
-// problem is the problem that came back, with its type shortened to the code.
-func (a answer) problem(t testing.TB) wire.Problem {
+// problem decodes the response as a problem, with its type shortened to the code.
+func (a response) problem(t testing.TB) wire.Problem {
 	t.Helper()
 	var p wire.Problem
 	if err := json.Unmarshal(a.body, &p); err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// key is the key that the last request was asked with.
+// key returns the idempotency key of the last request.
 func key(t *testing.T, f *fake) lease.Key {
 	t.Helper()
 	asked := f.calls()
@@ -35,8 +35,8 @@ func key(t *testing.T, f *fake) lease.Key {
 	}
 }
 
-// Two requests are the same to a key when they mean the same, and only then.
-func TestPayloadOfAKey(t *testing.T) {
+// Two requests have the same hash if and only if they mean the same.
+func TestIdempotencyHash(t *testing.T) {
 	f, addr := serve(t)
 	const on = "0123456789abcdef0123456789abcdef"
 	for _, c := range []struct {
@@ -107,12 +107,12 @@ func TestPayloadOfAKey(t *testing.T) {
 	}
 }
 
-// Every request that changes something takes a key, and a bad one is never ignored.
-func TestKeys(t *testing.T) {
+// Every write accepts an idempotency key, and none ignores an invalid one.
+func TestWritesAcceptIdempotencyKeys(t *testing.T) {
 	f, addr := serve(t)
 	for _, c := range []struct {
 		method, target, body string
-		free                 bool // repeats by nature: nothing is kept
+		free                 bool // idempotent by nature, so no key is stored
 	}{
 		{"POST", "/v1/leases/a", `{"holder":"w"}`, false},
 		{"POST", "/v1/leases", `{"resources":["a"],"holder":"w"}`, false},
@@ -147,8 +147,7 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// An answer that was given before says so, whatever it is.
-func TestReplayed(t *testing.T) {
+func TestReplayedResponsesAreMarked(t *testing.T) {
 	f, addr := serve(t)
 	f.replayed = true
 	for _, r := range []struct{ method, target, body, want string }{

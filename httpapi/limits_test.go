@@ -35,7 +35,7 @@ func TestLargeBodies(t *testing.T) {
 	f.calls()
 	// The length alone is enough: the body is never sent.
 	announced := fmt.Sprintf("POST /v1/leases/a HTTP/1.1\r\nHost: %s\r\nContent-Length: 107374182400\r\n\r\n", addr)
-	for name, a := range map[string]answer{
+	for name, a := range map[string]response{
 		"one byte more": send(t, addr, "POST", "/v1/leases/a", most+" "),
 		"in a chunk":    exchange(t, addr, "POST", chunked(most+" ")),
 		"announced":     exchange(t, addr, "POST", announced),
@@ -52,7 +52,7 @@ func TestLargeBodies(t *testing.T) {
 	}
 }
 
-func TestBodiesWhereNoneIsRead(t *testing.T) {
+func TestUnexpectedBodiesAreRejected(t *testing.T) {
 	_, addr := serve(t)
 	for _, c := range []struct {
 		method, target, chunk string
@@ -70,7 +70,7 @@ func TestBodiesWhereNoneIsRead(t *testing.T) {
 	}
 }
 
-// serveWith is serve with the timeouts of a test.
+// serveWith is serve with modified timeouts.
 func serveWith(t *testing.T, change func(*Server)) (*fake, string) {
 	t.Helper()
 	f := &fake{leader: "n2"}
@@ -89,7 +89,7 @@ func serveWith(t *testing.T, change func(*Server)) (*fake, string) {
 	return f, l.Addr().String()
 }
 
-// A body that does not come is given up, and nothing of it is applied.
+// A body that does not arrive times out, and nothing is applied.
 func TestSlowBody(t *testing.T) {
 	f, addr := serveWith(t, func(s *Server) { s.http.ReadTimeout = 50 * time.Millisecond })
 	for _, sent := range []string{"", `{"holder":"h"}`} {
@@ -98,7 +98,7 @@ func TestSlowBody(t *testing.T) {
 			t.Errorf("%d %s", a.StatusCode, a.body)
 		}
 	}
-	// Slow headers get no answer, but lose their connection.
+	// Slow headers get no response, and their connection is closed.
 	_, addr = serveWith(t, func(s *Server) { s.http.ReadHeaderTimeout = 50 * time.Millisecond })
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -112,7 +112,7 @@ func TestSlowBody(t *testing.T) {
 	}
 }
 
-// Nor does a connection stay that begins TLS and says nothing more.
+// A connection that stalls during the TLS handshake is closed.
 func TestSlowHandshake(t *testing.T) {
 	s := NewServer(Config{Authority: &fake{}, Cluster: cluster})
 	s.http.ReadTimeout, s.http.ReadHeaderTimeout = 50*time.Millisecond, 50*time.Millisecond
@@ -140,7 +140,7 @@ func TestSlowHandshake(t *testing.T) {
 	}
 }
 
-// Who forgets the s of https is told.
+// Plain HTTP on a TLS port gets an explanation.
 func TestPlainHTTPToTLS(t *testing.T) {
 	s := NewServer(Config{Authority: &fake{}, Cluster: cluster})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -170,8 +170,8 @@ func TestPlainHTTPToTLS(t *testing.T) {
 	}
 }
 
-// A body that breaks off is refused, not taken for a shorter one.
-func TestBrokenBody(t *testing.T) {
+// A truncated body is rejected, not treated as a shorter one.
+func TestTruncatedBody(t *testing.T) {
 	f, addr := serve(t)
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -215,7 +215,7 @@ func TestServerLimits(t *testing.T) {
 }
 
 func TestConnectionLimitFollowsDescriptorsAndMemory(t *testing.T) {
-	// A process that may open few files keeps some for its log and for the other nodes.
+	// With a low descriptor limit, some are reserved for the log and for other nodes.
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
 		t.Fatal(err)
@@ -237,8 +237,7 @@ func TestConnectionLimitFollowsDescriptorsAndMemory(t *testing.T) {
 	}
 }
 
-// Answers never mix, though their buffers are used again.
-func TestManyAtOnce(t *testing.T) {
+func TestConcurrentResponsesDoNotShareBuffers(t *testing.T) {
 	_, addr := serve(t)
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16}, Timeout: 20 * time.Second}
 	defer client.CloseIdleConnections()
@@ -266,7 +265,7 @@ func TestManyAtOnce(t *testing.T) {
 	all.Wait()
 }
 
-// A web page of another origin gets nowhere.
+// Requests from web pages of other origins are rejected.
 func TestCrossOrigin(t *testing.T) {
 	f, addr := serve(t)
 	const acquire = `{"holder":"h"}`
@@ -294,13 +293,13 @@ func TestCrossOrigin(t *testing.T) {
 			t.Errorf("%s %q: %d %s, asked %v", c.method, c.headers, a.StatusCode, a.body, asked)
 		}
 	}
-	// Paths that are not there are no way to tell.
+	// Unknown paths get the same response, so a page cannot probe for routes.
 	if a := send(t, addr, "POST", "/v1/nothing", acquire, "Sec-Fetch-Site: cross-site"); a.StatusCode != 403 {
 		t.Errorf("%d", a.StatusCode)
 	}
 }
 
-// Nor does one whose name somebody's DNS points at this machine.
+// A loopback listener rejects other host names, which prevents DNS rebinding.
 func TestHostOnLoopback(t *testing.T) {
 	f, addr := serve(t, func(c *Config) { c.AllowedHosts = []string{"n1.example:8400"} })
 	for host, ok := range map[string]bool{
@@ -316,7 +315,7 @@ func TestHostOnLoopback(t *testing.T) {
 			t.Errorf("Host %q: asked %v", host, asked)
 		}
 	}
-	// Elsewhere a node is called what its people call it.
+	// Other listeners accept any host name.
 	w := httptest.NewRecorder()
 	r := httptest.NewRequest("GET", "/livez", nil)
 	r.Host = "leases.example"
@@ -326,8 +325,8 @@ func TestHostOnLoopback(t *testing.T) {
 	}
 }
 
-// Many requests on one connection, one of them with an answer that had to grow.
-func TestKeptConnection(t *testing.T) {
+// Many requests share one connection, and one response outgrows its buffer.
+func TestKeepAlive(t *testing.T) {
 	f, addr := serve(t)
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// scrape is what GET /metrics says.
+// scrape returns the body of GET /metrics.
 func scrape(t testing.TB, addr string) string {
 	t.Helper()
 	resp, err := http.Get("http://" + addr + "/metrics")
@@ -37,7 +37,7 @@ func TestMetrics(t *testing.T) {
 	send(t, addr, "POST", "/v1/leases/c", `{"holder":"h"}`)
 	f.set(func(f *fake) { f.err, f.panics = nil, "a fault" })
 	send(t, addr, "GET", "/v1/tokens/7", "")
-	// What clients make up is no new series.
+	// Clients cannot create series by inventing paths or methods.
 	send(t, addr, "GET", "/v1/nothing/1", "")
 	send(t, addr, "BREW", "/v1/leases/c", "")
 	send(t, addr, "POST", "/v1/leases/c", `{"holder":"h"}`, "Origin: https://evil.example")

@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// A name is what one percent-decoding gives: round trip, or 400.
+// A name in a path is percent-decoded exactly once. It either round-trips or gets a 400.
 func TestNames(t *testing.T) {
 	f, addr := serve(t)
 	for target, want := range map[string]string{
@@ -37,8 +37,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// Every name goes through the path unchanged, however it is encoded, and what
-// is no name goes nowhere.
+// Every valid name survives the path unchanged, however it is encoded, and no invalid one reaches the authority.
 func FuzzPath(f *testing.F) {
 	for _, s := range []string{"a", "a/b", "a%2Fb", "a//b", "..", "a/../b", "%2e%2e", "😀", "\xff", "a\nb", "a b?#+;%", "a/", "/", ""} {
 		f.Add(s)
@@ -66,7 +65,7 @@ func FuzzPath(f *testing.F) {
 				t.Fatalf("%q as %q: %d, asked %v", name, encoded, w.Code, asked)
 			}
 		}
-		// Taken as the path itself, it is one name at most: its own decoding.
+		// Used unescaped as a path, it can only name its own decoding.
 		target, err := url.ParseRequestURI("/v1/leases/" + name)
 		if err != nil {
 			return

@@ -18,7 +18,7 @@ import (
 
 // Limits of the event streams of one node.
 const (
-	// MaxSubscribers is how many streams are open at once.
+	// MaxSubscribers is how many streams can be open at once.
 	MaxSubscribers = 1000
 	// keepAlive is the heartbeat interval. Clients detect a frozen node by missed heartbeats.
 	keepAlive = time.Second
@@ -29,15 +29,13 @@ const (
 	// closed without one.
 	slowReader  = 10 * time.Second
 	stuckReader = 30 * time.Second
-	// eventBatch is how many events are written at once, and with their size of
-	// at most 2 KiB the memory that a reader can hold.
+	// eventBatch is how many events are written at once. At up to 2 KiB each, it bounds a stream's memory.
 	eventBatch = 100
-	// lookPause, times the number of open streams, is the pause between a stream's polls for new events. All streams
+	// pollPause, times the number of open streams, is the pause between a stream's polls for new events. All streams
 	// together therefore poll at most 5,000 times a second.
-	lookPause = 200 * time.Microsecond
-	// laggingNode is how long an id from a node that is ahead of this one is waited
-	// for.
-	laggingNode = 5 * time.Second
+	pollPause = 200 * time.Microsecond
+	// catchUpTimeout is how long a stream waits for this node to reach an event ID that came from another node.
+	catchUpTimeout = 5 * time.Second
 )
 
 var eventRoutes = []route{newRoute("GET /v1/events", mayReadPrefix, operation[eventsQuery, none]{
@@ -111,7 +109,7 @@ func (a *api) streamEvents(w http.ResponseWriter, r *http.Request, key *auth.Key
 	defer check.Stop()
 	beat := time.NewTicker(a.keepAlive)
 	defer beat.Stop()
-	var look <-chan struct{} // more, or nil while it pauses
+	var poll <-chan struct{} // more, or nil during the pause
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	for {
@@ -124,16 +122,16 @@ func (a *api) streamEvents(w http.ResponseWriter, r *http.Request, key *auth.Key
 		}
 		select {
 		case <-pause.C:
-			look = more
-		case <-look:
+			poll = more
+		case <-poll:
 			events, next, more, err = a.authority.Events(next, q.prefix, q.types, eventBatch)
 			if err != nil {
 				s.cut("the next events are no longer retained")
 				return nil
 			}
-			if look = more; len(events) < eventBatch {
-				look = nil
-				pause.Reset(time.Duration(a.subscribers.Load()) * a.lookPause)
+			if poll = more; len(events) < eventBatch {
+				poll = nil
+				pause.Reset(time.Duration(a.subscribers.Load()) * a.pollPause)
 			}
 		case <-beat.C:
 			s.heartbeat()
@@ -191,8 +189,8 @@ func (a *api) firstEvents(ctx context.Context, q *eventsQuery) (
 			return nil, next, nil, err
 		}
 	}
-	patience := time.NewTimer(laggingNode)
-	defer patience.Stop()
+	timeout := time.NewTimer(catchUpTimeout)
+	defer timeout.Stop()
 	for {
 		events, next, more, err := a.authority.Events(q.after, q.prefix, q.types, eventBatch)
 		if err != nil || next != q.after || len(events) > 0 {
@@ -207,7 +205,7 @@ func (a *api) firstEvents(ctx context.Context, q *eventsQuery) (
 		}
 		select {
 		case <-more:
-		case <-patience.C:
+		case <-timeout.C:
 			if err := a.checkReady(); err != nil {
 				return nil, next, nil, err // the ID may be valid on other nodes
 			}

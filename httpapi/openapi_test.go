@@ -21,8 +21,7 @@ import (
 // parameterPattern is a parameter in a path of OpenAPI or mux.
 var parameterPattern = regexp.MustCompile(`\{[^}]*\}`)
 
-// spec is the contract, in which no object has members that are not listed, so that a
-// member which an answer gains has to be written down.
+// spec is the contract with unlisted fields forbidden, so that every new response field must be documented.
 var spec = sync.OnceValues(func() (*openapi3.T, error) {
 	loader := openapi3.NewLoader()
 	doc, err := loader.LoadFromData(contract)
@@ -53,7 +52,7 @@ var spec = sync.OnceValues(func() (*openapi3.T, error) {
 	return doc, nil
 })
 
-// specOperation is what the contract says of a request, or nil.
+// specOperation returns the contract's operation for a request, or nil.
 func specOperation(method, path string) (*openapi3.Operation, error) {
 	doc, err := spec()
 	if err != nil {
@@ -74,11 +73,11 @@ func specOperation(method, path string) (*openapi3.Operation, error) {
 	return nil, nil
 }
 
-// seen are the operations with their statuses that were checked.
+// seen records the operations and statuses that were checked.
 var seen sync.Map
 
-// holds checks a request and its answer against the contract.
-func holds(method, target, body string, status int, contentType, answer string) error {
+// conforms checks a request and its response against the contract.
+func conforms(method, target, body string, status int, contentType, answer string) error {
 	path, rawQuery, _ := strings.Cut(target, "?")
 	o, err := specOperation(method, path)
 	if o == nil || err != nil {
@@ -86,7 +85,7 @@ func holds(method, target, body string, status int, contentType, answer string) 
 	}
 	seen.Store(fmt.Sprint(o.OperationID, " ", status), true)
 	if status < 300 {
-		if err := requestHolds(o, path, rawQuery, body); err != nil {
+		if err := requestConforms(o, path, rawQuery, body); err != nil {
 			return fmt.Errorf("%s took what the contract does not have: %w", o.OperationID, err)
 		}
 	}
@@ -118,7 +117,7 @@ func matches(schema *openapi3.SchemaRef, text string) error {
 	return schema.Value.VisitJSON(value, openapi3.MultiErrors(), openapi3.EnableFormatValidation())
 }
 
-func requestHolds(o *openapi3.Operation, path, rawQuery, body string) error {
+func requestConforms(o *openapi3.Operation, path, rawQuery, body string) error {
 	if body != "" {
 		if o.RequestBody == nil {
 			return fmt.Errorf("a body")
@@ -222,8 +221,7 @@ func TestRowsMatchTheContract(t *testing.T) {
 	}
 }
 
-// Every success that the contract lists is had by a good request; send holds
-// each answer to it, as in all tests of this package.
+// A valid request reaches every success that the contract lists. send checks each response against the contract.
 func TestContractHolds(t *testing.T) {
 	_, addr := serve(t)
 	for _, r := range append(slices.DeleteFunc(slices.Clone(every), func(r struct{ method, target, body string }) bool { return r.target == "/v1/cluster/backup" }), []struct{ method, target, body string }{

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"mime"
 	"net/http"
@@ -226,7 +227,7 @@ func bodyError(err error) error {
 }
 
 func tooLarge() error {
-	return &lease.Error{Code: lease.CodeTooLarge, Detail: "the body must be at most " + strconv.Itoa(MaxBody) + " bytes"}
+	return &lease.Error{Code: lease.CodeTooLarge, Detail: fmt.Sprintf("the body must be at most %d bytes", MaxBody)}
 }
 
 // rejectBody returns an error if the request has a body.

@@ -8,7 +8,7 @@ import (
 )
 
 // post sends a keyed request on a keep-alive connection, without checking it against the OpenAPI schema.
-func post(t *testing.T, addr, path, body string) answer {
+func post(t *testing.T, addr, path, body string) response {
 	t.Helper()
 	const format = "POST %s HTTP/1.1\r\nHost: %s\r\nIdempotency-Key: k\r\nContent-Length: %d\r\n\r\n%s"
 	return exchange(t, addr, "POST", fmt.Sprintf(format, path, addr, len(body), body))

@@ -18,7 +18,7 @@ var (
 	all          = lease.Caller{Operate: true}
 )
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	f, addr := serve(t)
 	firstPage := lease.Page{Limit: 100}
 	for _, c := range []struct {
@@ -152,9 +152,8 @@ func TestLists(t *testing.T) {
 	}
 }
 
-// Whatever is refused names the place and reaches no authority: "state
-// unchanged".
-func TestRefusals(t *testing.T) {
+// An invalid request gets an error that names the field, and never reaches the authority.
+func TestInvalidRequests(t *testing.T) {
 	f, addr := serve(t)
 	const acquire = `{"holder":"h"}`
 	for _, c := range []struct {
@@ -268,13 +267,13 @@ func TestRefusals(t *testing.T) {
 		{"PUT", "/v1/leases/a", `{"token":42}`, []string{"Content-Type: application/xml"}, 415, "unsupported-media-type", "Content-Type"},
 		{"POST", "/v1/sequences/s", `{}`, []string{"Content-Type: ;"}, 415, "unsupported-media-type", "Content-Type"},
 		{"POST", "/v1/leases/a", acquire, []string{"Content-Encoding: gzip"}, 415, "unsupported-media-type", "Content-Encoding"},
-		// Keys.
+		// Idempotency keys.
 		{"POST", "/v1/leases/a", acquire, []string{"Idempotency-Key: "}, 400, "bad-request", "Idempotency-Key"},
 		{"POST", "/v1/sequences/s", "", []string{"Idempotency-Key: k", "Idempotency-Key: k"}, 400, "bad-request", "Idempotency-Key"},
 		{"PUT", "/v1/leases/a", `{"token":42}`, []string{"Idempotency-Key:"}, 400, "bad-request", "Idempotency-Key"},
 		{"PUT", "/v1/leases/a", `{"token":42}`, []string{"Idempotency-Key: a", "Idempotency-Key: b"}, 400, "bad-request", "Idempotency-Key"},
 		{"DELETE", "/v1/leases/a?token=42", "", []string{"Idempotency-Key: " + strings.Repeat("k", 129)}, 400, "bad-request", "Idempotency-Key"},
-		// Paths that are not there.
+		// Unknown paths.
 		{"GET", "/ui", "", nil, 404, "not-found", ""},
 		{"GET", "/ui/index.html", "", nil, 404, "not-found", ""},
 		{"GET", "/ui/console.js/x", "", nil, 404, "not-found", ""},
@@ -359,7 +358,7 @@ func TestAllow(t *testing.T) {
 	}
 }
 
-func TestContentTypesThatAreRead(t *testing.T) {
+func TestAcceptedContentTypes(t *testing.T) {
 	_, addr := serve(t)
 	for _, contentType := range []string{"application/json", "application/json; charset=utf-8", "Application/JSON;charset=UTF-8",
 		"application/x-www-form-urlencoded", "application/x-www-form-urlencoded; charset=utf-8", ""} {
@@ -369,11 +368,11 @@ func TestContentTypesThatAreRead(t *testing.T) {
 	}
 }
 
-// Renew and release repeat by nature: a key is no harm.
-func TestKeysThatAreNotNeeded(t *testing.T) {
+// Renew and release are idempotent by nature, so they accept a key and ignore it.
+func TestRenewAndReleaseIgnoreIdempotencyKeys(t *testing.T) {
 	_, addr := serve(t)
 	key := "Idempotency-Key: " + strings.Repeat("k", 128)
-	for _, a := range []answer{
+	for _, a := range []response{
 		send(t, addr, "PUT", "/v1/leases/a", `{"token":42}`, key),
 		send(t, addr, "DELETE", "/v1/leases/a?token=42", "", key),
 		send(t, addr, "GET", "/v1/leases/a", "", key),

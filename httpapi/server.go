@@ -26,11 +26,10 @@ const (
 	MaxHeader = 32 << 10
 
 	headerTimeout = 10 * time.Second
-	// readTimeout is for headers and body together. net/http stops the clock at
-	// the end of the body, so it does not bound how long an answer takes.
+	// readTimeout covers the headers and the body. It ends with the body, so it does not limit the response.
 	readTimeout = 30 * time.Second
-	// writeTimeout runs from the headers' end to the answer's, with the time
-	// that the cluster takes in between. Waits and events have their own.
+	// writeTimeout runs from the end of the headers to the end of the response, and so includes the commit. Waits and
+	// event streams set their own deadlines.
 	writeTimeout = 2 * time.Minute
 	idleTimeout  = 2 * time.Minute
 )
@@ -43,7 +42,7 @@ type Server struct {
 	stopOnce     sync.Once
 }
 
-// NewServer makes a server; Serve starts it.
+// NewServer returns a server. Call Serve to start it.
 func NewServer(c Config) *Server {
 	a := newAPI(c)
 	if limit := a.limits.Usage().MaxConnections; limit < MaxConnections {
@@ -60,27 +59,24 @@ func NewServer(c Config) *Server {
 			WriteTimeout:      writeTimeout,
 			IdleTimeout:       idleTimeout,
 			ErrorLog:          a.logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
-			// OPTIONS * is a path that does not exist, like others.
+			// "OPTIONS *" gets the same response as any other unknown path.
 			DisableGeneralOptionsHandler: true,
 		},
 	}
 }
 
-// Serve answers on l, which it closes, until Shutdown or Close; it then returns
-// http.ErrServerClosed. It is called once.
+// Serve serves on l until Shutdown or Close, then closes l and returns http.ErrServerClosed. Call it only once.
 //
-// On a loopback listener a request must name a loopback host or one of
-// Config.AllowedHosts: a name that somebody else's DNS points at 127.0.0.1
-// would lend a web page this node.
+// On a loopback listener, the Host header must be a loopback host or one of Config.AllowedHosts. Otherwise a web page
+// could reach the node through DNS rebinding.
 func (s *Server) Serve(l net.Listener) error {
 	if isLoopback(hostOf(l.Addr().String())) {
 		s.http.Handler = s.api.onlyHosts(s.allowedHosts)
 	}
-	return s.api.limits.Serve(&s.http, unreadableListener{l, s.api})
+	return s.api.limits.Serve(&s.http, problemListener{l, s.api})
 }
 
-// Shutdown stops accepting, and waits until what has been asked is answered or
-// ctx ends.
+// Shutdown stops accepting connections, and waits until requests in progress finish or ctx is cancelled.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
 	err := s.http.Shutdown(ctx)
@@ -98,18 +94,18 @@ func (s *Server) flushAudit() {
 	}
 }
 
-// stop ends the event streams, which would else never be done.
+// stop ends the event streams, for which Shutdown would otherwise wait forever.
 func (s *Server) stop() { s.stopOnce.Do(func() { close(s.api.stopping) }) }
 
-// Close cuts all connections.
+// Close closes all connections immediately.
 func (s *Server) Close() error {
 	s.stop()
 	defer s.flushAudit()
 	return s.http.Close()
 }
 
-// onlyHosts is the API for requests whose Host is loopback or in allowed. A
-// request without one (HTTP/1.0) comes from no browser and passes.
+// onlyHosts rejects requests whose Host is neither loopback nor in allowed. It admits a request without a Host
+// (HTTP/1.0), because browsers always send one.
 func (a *api) onlyHosts(allowed []string) http.Handler {
 	known := map[string]bool{"": true}
 	for _, host := range allowed {
@@ -125,7 +121,7 @@ func (a *api) onlyHosts(allowed []string) http.Handler {
 	})
 }
 
-// hostOf is the host of host[:port], as DNS compares it.
+// hostOf returns the host of host[:port], in lower case and without a trailing dot.
 func hostOf(hostport string) string {
 	host, _, err := net.SplitHostPort(hostport)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-func TestRights(t *testing.T) {
+func TestPermissions(t *testing.T) {
 	k := key(t, "lease:invoices/", "read:reports/2026", "sequence:*")
 	for _, c := range []struct {
 		verb Verb
@@ -22,7 +22,7 @@ func TestRights(t *testing.T) {
 		{Lease, "invoices/1", true}, {Read, "invoices/1", true}, {Lease, "invoices/a/b", true},
 		{Lease, "invoices", false}, {Lease, "invoices2/1", false}, {Lease, "Invoices/1", false},
 		{Sequence, "invoices/1", true}, {Operate, "invoices/1", false}, {Admin, "*", false},
-		{Read, "reports/2026", true}, {Read, "anything", true}, // the right to all sequences reads all names
+		{Read, "reports/2026", true}, {Read, "anything", true}, // sequence:* can read all names
 		{Lease, "reports/2026", false},
 	} {
 		if got := k.May(c.verb, c.name); got != c.may {
@@ -45,7 +45,7 @@ func TestRights(t *testing.T) {
 	}
 }
 
-func TestBadRights(t *testing.T) {
+func TestInvalidPermissions(t *testing.T) {
 	for _, s := range []string{"", "lease", "lease:", "write:a/", "lease:/", "lease:a//", "lease:../", "lease:a*", "LEASE:a", "lease:a\nb", " lease:a", "admin:a/"} {
 		if _, err := ParseRight("right", s); !errors.Is(err, lease.ErrBadRequest) {
 			t.Errorf("ParseRight(%q): %v", s, err)
@@ -88,10 +88,10 @@ func TestReload(t *testing.T) {
 
 	write("{}")
 	if _, err := keys.Reload(); err == nil || keys.Find(a) != keyA {
-		t.Errorf("a damaged file: %v", err)
+		t.Errorf("an invalid file: %v", err)
 	}
 	if _, err := keys.Reload(); err != nil || !keys.Old() {
-		t.Errorf("a file that is still damaged: %v", err)
+		t.Errorf("a file that is still invalid: %v", err)
 	}
 	write(strings.Replace(lineA, "lease:a/", "lease:c/", 1))
 	if changed, err := keys.Reload(); !changed || err != nil || keys.Old() {
@@ -101,11 +101,11 @@ func TestReload(t *testing.T) {
 		select {
 		case <-k.Revoked().Done():
 		default:
-			t.Errorf("%s was not told", k.Name)
+			t.Errorf("%s was not revoked", k.Name)
 		}
 	}
 	if keys.Find(b) != nil || !keys.Find(a).May(Lease, "c/1") || keys.Find(a).May(Lease, "a/1") {
-		t.Errorf("the new file is not in force")
+		t.Errorf("the new file is not in effect")
 	}
 }
 
@@ -125,11 +125,11 @@ func TestBadFiles(t *testing.T) {
 		"not yet text": "\xff",
 	} {
 		if _, err := parse([]byte(text)); err == nil {
-			t.Errorf("%s was taken: %s", name, text)
+			t.Errorf("%s was accepted: %s", name, text)
 		}
 	}
 	if _, err := Open(filepath.Join(t.TempDir(), "none")); err == nil {
-		t.Errorf("a file that is not there was taken")
+		t.Errorf("a file that is not there was accepted")
 	}
 }
 

@@ -23,22 +23,21 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Line is one key in the file of keys: a JSON object on a line of its own.
-// Several lines may have one name, so that a key can be replaced without a gap.
+// Line is one API key in the auth file: a JSON object on a line of its own. Several lines may share a name, so that a
+// key can be rotated without downtime.
 type Line struct {
 	Name string `json:"name"`
-	// SHA256 is the hash of the key as it is sent, in hexadecimal digits.
+	// SHA256 is the hexadecimal hash of the key as clients send it.
 	SHA256 string   `json:"sha256"`
 	Rights []string `json:"rights"`
 	// Quota limits "leases", "sessions", "waiters" and "sequences". Keys with one name share their usage.
 	Quota map[string]int `json:"quota,omitempty"`
 }
 
-// keyPrefix lets people, and scanners of published texts, see what it is.
+// keyPrefix makes API keys recognizable to people and to secret scanners.
 const keyPrefix = "hwk_"
 
-// New draws a key of 256 random bits. The key is shown to its user once, and the
-// line goes into the file.
+// New generates an API key of 256 random bits, and its line for the auth file. Only the key's hash is stored.
 func New(name string, rights []string) (key string, line Line, err error) {
 	secret := make([]byte, 32)
 	rand.Read(secret) // never fails
@@ -83,12 +82,13 @@ func (l Line) read() ([sha256.Size]byte, *Key, error) {
 		}
 	}
 	if len(k.caller.OperateOn) > lease.MaxOperateOn {
-		return sum, nil, lease.BadRequest("rights", "must have at most %d operate permissions, or operate:*", lease.MaxOperateOn)
+		return sum, nil, lease.BadRequest("rights",
+			"must have at most %d operate permissions, or operate:*", lease.MaxOperateOn)
 	}
 	return sum, k, nil
 }
 
-// Key is one key in force. The zero Key has no rights.
+// Key is a loaded API key. The zero Key has no permissions.
 type Key struct {
 	Name    string
 	rights  []Right
@@ -98,33 +98,33 @@ type Key struct {
 	revoke  context.CancelFunc
 }
 
-// Everybody is who sends a request where there are no keys: all may do all.
+// Everybody is the key of every request on a node without an auth file. It has all permissions.
 var Everybody = &Key{
 	rights:  []Right{{Read, "*"}, {Lease, "*"}, {Sequence, "*"}, {Operate, "*"}, {Admin, "*"}},
 	caller:  lease.Caller{Operate: true},
 	revoked: context.Background(),
 }
 
-// Revoked ends when the key is taken out of the file, or its rights have changed:
-// what it was allowed to begin must be asked for again.
+// Revoked returns a context that is cancelled when the key is removed from the file or its name or permissions change.
+// Requests in progress must then stop, so that their retries are authorized again.
 func (k *Key) Revoked() context.Context { return k.revoked }
 
-// Caller is what the authority is told of who asks.
+// Caller returns the identity that the authority receives with the key's requests.
 func (k *Key) Caller() lease.Caller { return k.caller }
 
-// May says whether the key has the right for a name, "*" where there is none.
-// To lease, to allocate and to operate include to read.
+// May reports whether the key has a permission for a name. Use "*" for an operation without a name. The lease, sequence
+// and operate permissions include read.
 func (k *Key) May(verb Verb, name string) bool {
 	return slices.ContainsFunc(k.rights, func(r Right) bool { return r.includes(verb) && lease.Covers(r.Prefix, name) })
 }
 
-// MayAll says whether the key has the right for every name that begins with
-// prefix, as a listing or a subscription needs it.
+// MayAll reports whether the key has a permission for every name that begins with prefix, as listings and event streams
+// require.
 func (k *Key) MayAll(verb Verb, prefix string) bool {
 	return slices.ContainsFunc(k.rights, func(r Right) bool { return r.includes(verb) && r.coversAll(prefix) })
 }
 
-// MayAny says whether the key has the right for any name.
+// MayAny reports whether the key has a permission for at least one name.
 func (k *Key) MayAny(verb Verb) bool {
 	return slices.ContainsFunc(k.rights, func(r Right) bool { return r.includes(verb) })
 }
@@ -135,20 +135,21 @@ func (r Right) includes(verb Verb) bool {
 
 type table map[[sha256.Size]byte]*Key
 
-// Keys are the keys of a file. They are safe for use by many goroutines.
+// Keys holds the API keys of an auth file. Only one goroutine may reload it; the other methods are safe for
+// concurrent use.
 type Keys struct {
 	path string
-	seen []byte // what was read last; of the goroutine that loads
-	bad  bool   // it had a mistake
+	seen []byte // the file's contents at the last read
+	bad  bool   // those contents were invalid
 	old  atomic.Bool
 	keys atomic.Pointer[table]
 }
 
-// Old says whether the keys in force are not those of the file, which has a mistake or
-// cannot be read. A key that was taken out of it may still be good.
+// Old reports whether the loaded keys are outdated, because the file is invalid or unreadable. A key that was removed
+// from the file may then still be accepted.
 func (k *Keys) Old() bool { return k.old.Load() }
 
-// Open reads a file of keys.
+// Open loads an auth file.
 func Open(path string) (*Keys, error) {
 	k := &Keys{path: path}
 	k.keys.Store(&table{})
@@ -156,8 +157,7 @@ func Open(path string) (*Keys, error) {
 	return k, err
 }
 
-// Reload reads the file again, and says whether it has changed. With an error
-// the keys in force stay as they are.
+// Reload reads the file again, and reports whether it has changed. After an error, the previous keys stay in effect.
 func (k *Keys) Reload() (changed bool, err error) {
 	defer func() { k.old.Store(k.bad || err != nil) }()
 	data, err := os.ReadFile(k.path)
@@ -256,17 +256,16 @@ func lineError(n int, err error) error {
 
 const lineFormat = `write one key per line: {"name":"NAME","sha256":"HASH","rights":["VERB:PREFIX"]}`
 
-// Find returns the key that a client has sent, or nil. The time that it takes
-// tells nothing of the keys there are, since only their hashes are compared.
+// Find returns the key that a client has presented, or nil. It compares only hashes, so its timing reveals nothing
+// about valid keys.
 func (k *Keys) Find(sent string) *Key { return (*k.keys.Load())[sha256.Sum256([]byte(sent))] }
 
-// reloadEvery is how often Watch looks at the file.
+// reloadEvery is the polling interval of Watch.
 const reloadEvery = time.Second
 
-// Watch reads the file every second until done is closed, and tells what came
-// of it when it has changed. A file that is replaced, or reached through a
-// symbolic link that is, is seen as well.
-func (k *Keys) Watch(done <-chan struct{}, told func(changed bool, err error)) {
+// Watch reloads the file every second until done is closed, and calls report after each change or new error. Polling
+// also notices a file that is replaced, and a symbolic link that is redirected.
+func (k *Keys) Watch(done <-chan struct{}, report func(changed bool, err error)) {
 	ticker := time.NewTicker(reloadEvery)
 	defer ticker.Stop()
 	var last string
@@ -277,12 +276,12 @@ func (k *Keys) Watch(done <-chan struct{}, told func(changed bool, err error)) {
 		case <-ticker.C:
 		}
 		changed, err := k.Reload()
-		said := fmt.Sprint(err)
-		if changed || err != nil && said != last {
-			told(changed, err)
+		message := fmt.Sprint(err)
+		if changed || err != nil && message != last {
+			report(changed, err)
 		}
 		if changed || err != nil {
-			last = said
+			last = message
 		}
 	}
 }

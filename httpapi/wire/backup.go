@@ -2,17 +2,17 @@ package wire
 
 import "github.com/highwater/highwater/lease"
 
-// Restored is the answer to a restore.
+// Restored is the response to a restore.
 type Restored struct {
 	Floor     lease.Token `json:"floor"`
 	LastToken lease.Token `json:"last_token"`
-	// LeasesEnded is how many leases were live.
+	// LeasesEnded counts the leases that were live.
 	LeasesEnded int `json:"leases_ended"`
-	// Frozen are the sequences whose next value an operator has to name.
+	// Frozen lists the sequences whose next value an operator must set.
 	Frozen []string `json:"frozen"`
 }
 
-// FromRestored is the answer that tells r.
+// FromRestored converts the result of a restore to its response.
 func FromRestored(r lease.Restored) Restored {
 	return Restored{r.Floor.Floor, r.Floor.LastToken, r.Ended, append([]string{}, r.Frozen...)}
 }

@@ -14,7 +14,7 @@ type Batch struct {
 	Operations []Operation `json:"operations"`
 }
 
-// Operation is an element of a batch: what its kind has is set.
+// Operation is an element of a batch. Only the fields of its kind, Op, are set.
 type Operation struct {
 	Op          string         `json:"op"`
 	Resource    string         `json:"resource,omitzero"`
@@ -30,8 +30,7 @@ type Operation struct {
 	MinHoldMS   int64          `json:"min_hold_ms,omitzero"`
 }
 
-// FromBatch is the body that asks for the operations. What a batch cannot have,
-// further resources and waits, is left out.
+// FromBatch converts operations to a request body. It omits what a batch does not support: waits and further resources.
 func FromBatch(operations []lease.Operation) Batch {
 	all := make([]Operation, len(operations))
 	for i, o := range operations {
@@ -89,12 +88,11 @@ func (o Operation) Append(b []byte) []byte {
 	return append(b, '}')
 }
 
-// Results is the answer to POST /v1/batch: each result as the single request is
-// answered, with its status beside.
+// Results is the response to POST /v1/batch. Each result is the body of the equivalent single request, plus its status.
 type Results []lease.OperationResult
 
-// Append writes the results to b; ops are the requests, in the same order. A batch that was
-// answered before says so as a whole as well.
+// Append writes the results to b; ops are the requests, in the same order. If any result is replayed, the response as a
+// whole is marked as replayed too.
 func (rs Results) Append(b []byte, ops []lease.Operation) []byte {
 	b = append(b, `{"results":[`...)
 	for i, r := range rs {

@@ -2,11 +2,10 @@ package wire
 
 import "github.com/highwater/highwater/lease"
 
-// Cluster is the answer to GET /v1/cluster: the cluster as one node sees it,
-// at once and without asking another.
+// Cluster is the response to GET /v1/cluster. It is one node's local view, so it is available without a leader.
 type Cluster struct {
 	ClusterID string `json:"cluster_id"`
-	// Node is the ID of the node that answered.
+	// Node is the ID of the node that responded.
 	Node string `json:"node"`
 	// Leader is a node ID, absent when none is known.
 	Leader       string      `json:"leader,omitzero"`
@@ -15,9 +14,8 @@ type Cluster struct {
 	LastToken    lease.Token `json:"last_token"`
 	Floor        lease.Token `json:"floor"`
 	FeatureLevel int         `json:"feature_level"`
-	// AppliedIndex is the last log entry that this node's state includes, and
-	// Digest the state machine's own check sum there: equal on all nodes that
-	// are at one index.
+	// AppliedIndex is the last log entry that this node has applied, and Digest is the state machine's digest at that
+	// entry. Nodes at the same index have the same digest unless one has diverged.
 	AppliedIndex uint64 `json:"applied_index,omitzero"`
 	Digest       string `json:"digest,omitzero"`
 	Nodes        []Node `json:"nodes"`
@@ -56,17 +54,17 @@ type Node struct {
 	Cause string `json:"cause,omitzero"`
 	// CertificateExpiresAt is when the first of the node's certificates expires, in RFC 3339 format.
 	CertificateExpiresAt string `json:"certificate_expires_at,omitzero"`
-	// LastContactMS is the time since the answering node last heard from this
-	// one, in milliseconds; null when it never did.
+	// LastContactMS is the time since the responding node last heard from this one, in milliseconds, or null if it
+	// never has.
 	LastContactMS *int64 `json:"last_contact_ms"`
 	// Lag is how many log entries this one is behind the commit index.
 	Lag     uint64 `json:"lag"`
 	Version string `json:"version"`
-	// Commit is the one that the node was built from, if known.
+	// Commit is the Git commit that the node was built from, if known.
 	Commit string `json:"commit,omitzero"`
 }
 
-// Role is what a member does.
+// Role is a member's role in Raft.
 type Role string
 
 // The roles.

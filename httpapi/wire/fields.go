@@ -9,13 +9,13 @@ import (
 // field describes one field of a request body of type T. A test checks every table of fields against openapi.yaml.
 type field[T any] struct {
 	name string
-	// required fields reject null. In the others it means absent, because many JSON libraries write unset fields so.
+	// A required field rejects null. In other fields null means absent, which is how many JSON libraries write them.
 	required    bool
 	least, most int64 // the range of an integer
 	read        func(r *reader, into *T) error
 }
 
-// fields is the table of a body.
+// fields describes all fields of a request body.
 type fields[T any] []field[T]
 
 // nullable has the optional fields of all bodies. Any body accepts null for them, so that a client can use one type

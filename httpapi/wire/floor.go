@@ -2,16 +2,16 @@ package wire
 
 import "github.com/highwater/highwater/lease"
 
-// Floor is the answer about the token floor.
+// Floor is the response to GET and POST /v1/cluster/floor.
 type Floor struct {
 	Floor     lease.Token `json:"floor"`
 	LastToken lease.Token `json:"last_token"`
 }
 
-// FromFloor is the answer that tells f.
+// FromFloor converts a floor to its response.
 func FromFloor(f lease.Floor) Floor { return Floor{f.Floor, f.LastToken} }
 
-// ToFloor is the floor that was told.
+// ToFloor reverses [FromFloor].
 func (f Floor) ToFloor() lease.Floor { return lease.Floor{Floor: f.Floor, LastToken: f.LastToken} }
 
 // RaiseFloor is the body of POST /v1/cluster/floor.

@@ -10,26 +10,22 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Acquire is the body of POST /v1/leases/{resource}, and with Resources of POST
-// /v1/leases.
+// Acquire is the body of POST /v1/leases/{resource} and, with Resources, of POST /v1/leases.
 type Acquire struct {
-	// Resources are 1 to lease.MaxResources names, where the path has none.
+	// Resources lists 1 to lease.MaxResources names, if the path has none.
 	Resources []string `json:"resources,omitzero"`
 	Holder    string   `json:"holder"`
-	// TTLMS is the lease's life in milliseconds; zero leaves the member out,
-	// which means the default.
+	// TTLMS is the lease's TTL in milliseconds. Zero omits the field, which selects lease.DefaultTTL.
 	TTLMS int64 `json:"ttl_ms,omitzero"`
-	// Session is what the lease lives and ends with, or empty.
+	// Session, if not empty, ties the lease's lifetime to a session.
 	Session string `json:"session,omitzero"`
 	// WaitMS is how long to wait in the queue, in milliseconds.
 	WaitMS int64 `json:"wait_ms,omitzero"`
-	// Metadata is a JSON object of at most lease.MaxMetadata bytes, kept byte
-	// for byte, or nil.
+	// Metadata is nil or a JSON object of at most lease.MaxMetadata bytes, which is stored byte for byte.
 	Metadata jsontext.Value `json:"metadata,omitzero"`
-	// LockDelayMS is how long the resources stay vacant after any end but the
-	// holder's own release, in milliseconds.
+	// LockDelayMS is how long the resources stay unavailable if the lease ends without a release, in milliseconds.
 	LockDelayMS int64 `json:"lock_delay_ms,omitzero"`
-	// Limit, if not zero, asks for the lowest free one of that many slots in a pool.
+	// Limit, if not zero, makes the resource a pool with that many slots, and requests the lowest free one.
 	Limit int `json:"limit,omitzero"`
 	// MinHoldMS is how long after the grant the resources stay unavailable, in milliseconds.
 	MinHoldMS int64 `json:"min_hold_ms,omitzero"`
@@ -77,8 +73,7 @@ func (a *Acquire) complete() error {
 	return err
 }
 
-// FromAcquire is the body of r; in that for a path with the name the resources are
-// left out.
+// FromAcquire converts a request to its body. It omits a single resource, which belongs in the path.
 func FromAcquire(r lease.AcquireRequest) Acquire {
 	a := Acquire{
 		Holder: r.Holder, TTLMS: r.TTL.Milliseconds(), WaitMS: r.Wait.Milliseconds(), Metadata: r.Metadata,
@@ -93,7 +88,7 @@ func FromAcquire(r lease.AcquireRequest) Acquire {
 	return a
 }
 
-// ToAcquire is the request for the resources.
+// ToAcquire converts the body to a request for the given resources, and validates it.
 func (a Acquire) ToAcquire(resources ...string) (lease.AcquireRequest, error) {
 	r := lease.AcquireRequest{
 		Holder: a.Holder, TTL: milliseconds(a.TTLMS), Wait: milliseconds(a.WaitMS), Metadata: a.Metadata,
@@ -115,8 +110,7 @@ func (a Acquire) ToAcquire(resources ...string) (lease.AcquireRequest, error) {
 // Renew is the body of PUT /v1/leases/{resource}.
 type Renew struct {
 	Token lease.Token `json:"token"`
-	// TTLMS is the time to keep the lease for, in milliseconds; zero leaves the
-	// member out, which means the lease's own.
+	// TTLMS is the new TTL in milliseconds. Zero omits the field, which keeps the lease's TTL.
 	TTLMS int64 `json:"ttl_ms,omitzero"`
 }
 
@@ -134,14 +128,14 @@ func ReadRenew(body []byte) (Renew, error) {
 	return parsed, err
 }
 
-// Released is the answer to DELETE /v1/leases/{resource}?token=N.
+// Released is the response to DELETE /v1/leases/{resource}?token=N.
 type Released struct {
 	Released bool `json:"released"`
-	// Replayed says so in the answer to a batch that was answered before.
+	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool `json:"replayed,omitzero"`
 }
 
-// Append writes the answer to b.
+// Append writes the response to b.
 func (r Released) Append(b []byte) []byte {
 	b = strconv.AppendBool(append(b, `{"released":`...), r.Released)
 	if r.Replayed {
@@ -150,48 +144,48 @@ func (r Released) Append(b []byte) []byte {
 	return append(b, '}')
 }
 
-// Revoked is the answer to DELETE /v1/leases/{resource}?force=true.
+// Revoked is the response to DELETE /v1/leases/{resource}?force=true.
 type Revoked struct {
 	Token lease.Token `json:"revoked_token"`
-	// Note says what a revocation does not do.
+	// Note warns that guards still accept the revoked token, and says how to fence it.
 	Note string `json:"note"`
-	// Replayed says that the answer is to a request that was answered before.
+	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool `json:"replayed,omitzero"`
 }
 
-// FromRevoked says that a lease was revoked.
+// FromRevoked returns the response to a revocation.
 func FromRevoked(resource string, token lease.Token) Revoked {
 	return Revoked{Token: token, Note: "the resource still accepts token " + token.String() +
 		" until it sees a larger one; to fence the holder now: highwater fence raise TARGET --resource '" +
 		strings.ReplaceAll(resource, "'", `'\''`) + "' --to " + (token + 1).String()}
 }
 
-// Lease is the answer to acquire, renew and get, and an element of a list.
+// Lease is the response to acquire, renew and get, and an element of a list.
 type Lease struct {
 	Resource    string      `json:"resource"`
 	Holder      string      `json:"holder"`
 	Token       lease.Token `json:"token"`
 	TTLMS       int64       `json:"ttl_ms"`
 	RemainingMS int64       `json:"remaining_ms"`
-	// WaitedMS is how long the request was in the queue, in the answer to it.
+	// WaitedMS is the time spent in the queue. It is set only in the response to an acquire.
 	WaitedMS    int64          `json:"waited_ms,omitzero"`
 	Session     string         `json:"session,omitzero"`
 	Metadata    jsontext.Value `json:"metadata,omitzero"`
 	LockDelayMS int64          `json:"lock_delay_ms,omitzero"`
 	GrantedAt   Time           `json:"granted_at"`
-	// Replayed says that the answer is to a request that was answered before.
+	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool `json:"replayed,omitzero"`
 }
 
-// Grant is the answer to POST /v1/leases: one lease on several resources.
+// Grant is the response to POST /v1/leases: one lease on several resources.
 type Grant struct {
 	Token  lease.Token `json:"token"`
 	Leases []Lease     `json:"leases"`
-	// Replayed says that the answer is to a request that was answered before.
+	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool `json:"replayed,omitzero"`
 }
 
-// FromGrant is how an answer shows a lease on several resources.
+// FromGrant converts a lease on several resources to its response.
 func FromGrant(l lease.Lease) Grant {
 	g := Grant{Token: l.Token, Replayed: l.Replayed}
 	one := FromLease(l)
@@ -202,7 +196,7 @@ func FromGrant(l lease.Lease) Grant {
 	return g
 }
 
-// ToLease is the lease that an answer shows.
+// ToLease reverses [FromGrant].
 func (g Grant) ToLease() lease.Lease {
 	if len(g.Leases) == 0 {
 		return lease.Lease{}
@@ -224,27 +218,27 @@ func (g Grant) Append(b []byte) []byte {
 	return append(b, '}')
 }
 
-// Leases is the answer to GET /v1/leases. Next is the last name of the page
-// when there are more: what the next request gives as after.
+// Leases is the response to GET /v1/leases. If there are more pages, Next is the after parameter for the next one.
 type Leases struct {
 	Leases []Lease `json:"leases"`
 	Next   string  `json:"next,omitzero"`
 }
 
-// FromLease is how an answer shows l.
+// FromLease converts a lease to its response.
 func FromLease(l lease.Lease) Lease {
-	shown := Lease{
+	response := Lease{
 		Resource: l.Resource, Holder: l.Holder, Token: l.Token,
 		TTLMS: l.TTL.Milliseconds(), RemainingMS: l.Remaining.Milliseconds(), WaitedMS: l.Waited.Milliseconds(),
-		Metadata: l.Metadata, LockDelayMS: l.LockDelay.Milliseconds(), GrantedAt: Time(l.GrantedAt), Replayed: l.Replayed,
+		Metadata: l.Metadata, LockDelayMS: l.LockDelay.Milliseconds(),
+		GrantedAt: Time(l.GrantedAt), Replayed: l.Replayed,
 	}
 	if l.Session != (lease.SessionID{}) {
-		shown.Session = l.Session.String()
+		response.Session = l.Session.String()
 	}
-	return shown
+	return response
 }
 
-// FromLeases is a page of a list; next is empty on the last page.
+// FromLeases converts a page of leases to its response; next is empty on the last page.
 func FromLeases(leases []lease.Lease, next string) Leases {
 	page := Leases{Leases: make([]Lease, len(leases)), Next: next}
 	for i, l := range leases {
@@ -253,21 +247,21 @@ func FromLeases(leases []lease.Lease, next string) Leases {
 	return page
 }
 
-// ToLease is the lease that an answer shows.
+// ToLease reverses [FromLease].
 func (l Lease) ToLease() lease.Lease {
-	read := lease.Lease{
+	out := lease.Lease{
 		Resource: l.Resource, Holder: l.Holder, Token: l.Token,
 		TTL: milliseconds(l.TTLMS), Remaining: milliseconds(l.RemainingMS), Waited: milliseconds(l.WaitedMS),
-		Metadata: l.Metadata, LockDelay: milliseconds(l.LockDelayMS), GrantedAt: time.Time(l.GrantedAt), Replayed: l.Replayed,
+		Metadata: l.Metadata, LockDelay: milliseconds(l.LockDelayMS),
+		GrantedAt: time.Time(l.GrantedAt), Replayed: l.Replayed,
 	}
 	if l.Session != "" {
-		read.Session, _ = lease.ParseSessionID("session", l.Session) // zero if malformed
+		out.Session, _ = lease.ParseSessionID("session", l.Session) // zero if malformed
 	}
-	return read
+	return out
 }
 
-// Append writes the lease to b. The metadata goes in as it is: it was checked
-// to be a JSON object when it came in.
+// Append writes the lease to b. It copies the metadata unchecked, because the acquire validated it.
 func (l Lease) Append(b []byte) []byte {
 	b = appendString(append(b, `{"resource":`...), l.Resource)
 	b = appendString(append(b, `,"holder":`...), l.Holder)
@@ -313,15 +307,13 @@ func (l Leases) Append(b []byte) []byte {
 	return append(b, '}')
 }
 
-// appendString writes s as a JSON string. Names and holders are valid UTF-8 by
-// their rules; in any other text an invalid byte becomes U+FFFD.
+// appendString writes s as a JSON string. An invalid byte becomes U+FFFD; names and holders never contain one.
 func appendString(b []byte, s string) []byte {
 	b, _ = jsontext.AppendQuote(b, s)
 	return b
 }
 
-// milliseconds saturates, so that a strange answer cannot turn a long time
-// into a negative one.
+// milliseconds saturates, so that a huge value in a response cannot overflow into a negative duration.
 func milliseconds(ms int64) time.Duration {
 	const most = int64(1<<63-1) / int64(time.Millisecond)
 	return time.Duration(min(max(ms, -most), most)) * time.Millisecond

@@ -3,29 +3,29 @@ package wire
 // AddNode is the body of POST /v1/cluster/nodes.
 type AddNode struct {
 	ID string `json:"id"`
-	// Instance is that of the node's data directory, 32 hexadecimal digits.
+	// Instance is the instance ID of the node's data directory, in 32 hexadecimal digits.
 	Instance    string `json:"instance"`
 	ClusterAddr string `json:"cluster_addr"`
 	HTTPAddr    string `json:"http_addr,omitzero"`
 }
 
-// Added is the answer: the cluster that the node is a member of now.
+// Added is the response to POST /v1/cluster/nodes. It names the cluster that the node has joined.
 type Added struct {
 	ClusterID string `json:"cluster_id"`
 	ID        string `json:"id"`
 }
 
-// Removed is the answer to a removal.
+// Removed is the response to DELETE /v1/cluster/nodes/{id}.
 type Removed struct {
 	Removed bool `json:"removed"`
 }
 
 // MoveLeader is the body of POST /v1/cluster/leader.
 type MoveLeader struct {
-	Node string `json:"node,omitzero"` // absent: any other
+	Node string `json:"node,omitzero"` // if absent, any other node
 }
 
-// Leads is the answer.
+// Leads is the response to POST /v1/cluster/leader.
 type Leads struct {
 	Leader string `json:"leader"`
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// ProblemType is the media type of every refusal and failure (RFC 9457).
+// ProblemType is the media type of every error response (RFC 9457).
 const ProblemType = "application/problem+json"
 
-// problemURN begins the type of every problem; the code follows.
+// problemURN precedes the code in a problem's type.
 const problemURN = "urn:highwater:problem:"
 
 // kinds maps each code to its status and title. Codes may share a status, because clients read the code from
@@ -56,14 +56,13 @@ var kinds = map[lease.Code]struct {
 	lease.CodeBackendFailed: {http.StatusBadGateway, "The backend did not respond"},
 }
 
-// Problem is the body of every answer that is not a success. It has no member
-// "token", and must not get one: a script that reads .token from whatever came
-// back must find nothing in a refusal. Members without a value are absent;
-// those that are pointers also have a meaningful zero.
+// Problem is the body of every error response. It must never have a "token" field, because a script that reads .token
+// without checking the status must find nothing. Zero fields are omitted; pointers are used where zero is a meaningful
+// value.
 type Problem struct {
 	Type         string       `json:"type"`
 	Title        string       `json:"title"`
-	Status       int          `json:"status,omitzero"` // absent where no HTTP answer was
+	Status       int          `json:"status,omitzero"` // absent if there was no HTTP response
 	Detail       string       `json:"detail,omitzero"`
 	Field        string       `json:"field,omitzero"`
 	Holder       string       `json:"holder,omitzero"`
@@ -72,24 +71,23 @@ type Problem struct {
 	Reason       lease.Reason `json:"reason,omitzero"`
 	QueueLength  *int         `json:"queue_length,omitzero"`
 	WaitedMS     *int64       `json:"waited_ms,omitzero"`
-	// QueuePosition is the place in the queue of a wait that goes on; 1 is the head.
+	// QueuePosition is the position of a request that is still queued; 1 is the head.
 	QueuePosition int `json:"queue_position,omitzero"`
-	// BlockedBy are those of several resources that cannot be had.
+	// BlockedBy lists the unavailable resources of a multi-resource acquire.
 	BlockedBy    []Blocker   `json:"blocked_by,omitzero"`
 	SupersededBy lease.Token `json:"superseded_by,omitzero"`
-	// Oldest is the id of the oldest event that is kept.
+	// Oldest is the ID of the oldest retained event.
 	Oldest       string        `json:"oldest,omitzero"`
 	HighWater    lease.Token   `json:"high_water,omitzero"`
 	Leader       string        `json:"leader,omitzero"`
 	Procedure    string        `json:"procedure,omitzero"`
 	RetryAfterMS int64         `json:"retry_after_ms,omitzero"`
 	Applied      lease.Applied `json:"applied,omitzero"`
-	// Replayed says that the refusal is that of an earlier request with the same key.
+	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool `json:"replayed,omitzero"`
 }
 
-// Blocker is one resource that cannot be had now. Where nobody holds it, holder
-// and token are absent.
+// Blocker is an unavailable resource. Holder and CurrentToken are absent if it is not held.
 type Blocker struct {
 	Resource     string      `json:"resource"`
 	Holder       string      `json:"holder,omitzero"`
@@ -98,15 +96,13 @@ type Blocker struct {
 }
 
 const (
-	// maxHeldRetry bounds how long a refused acquire is told to stay away: the
-	// holder may release long before its deadline.
+	// maxHeldRetry caps the retry delay of a refused acquire, because the holder may release long before its deadline.
 	maxHeldRetry = 5 * time.Second
-	// defaultRetry is when to send again where nothing better is known.
+	// defaultRetry is the retry delay of an error that suggests none.
 	defaultRetry = time.Second
 )
 
-// FromError is the problem that says e. A code that is not in the table is a
-// mistake of ours and becomes internal.
+// FromError converts an error to its problem. An unknown code is a bug, and becomes an internal error.
 func FromError(e *lease.Error) Problem {
 	kind, known := kinds[e.Code]
 	if !known {
@@ -115,8 +111,8 @@ func FromError(e *lease.Error) Problem {
 	p := Problem{
 		Type: problemURN + string(e.Code), Title: kind.title, Status: kind.status,
 		Detail: e.Detail, Field: e.Field, Holder: e.Holder, CurrentToken: e.CurrentToken,
-		Reason: e.Reason, SupersededBy: e.SupersededBy, HighWater: e.HighWater, Leader: e.Leader, Procedure: e.Procedure,
-		Replayed: e.Replayed,
+		Reason: e.Reason, SupersededBy: e.SupersededBy, HighWater: e.HighWater, Leader: e.Leader,
+		Procedure: e.Procedure, Replayed: e.Replayed,
 	}
 	if text, ok := storedtext.Display[e.Detail]; ok {
 		p.Detail, p.Procedure = text.Detail, text.Procedure
@@ -150,9 +146,8 @@ func FromError(e *lease.Error) Problem {
 	return p
 }
 
-// applied is what the caller of a 5xx may conclude. Where e does not say, the
-// careful answer is given; a counter at its end and a guard that waits are
-// refusals.
+// applied returns what the caller may conclude from a 5xx response. The outcome is unknown unless e or its code rules
+// out that the request was applied.
 func applied(e *lease.Error) lease.Applied {
 	switch {
 	case e.Code == lease.CodeOutcomeUnknown:
@@ -166,15 +161,14 @@ func applied(e *lease.Error) lease.Applied {
 	return lease.AppliedUnknown
 }
 
-// ToError is the inverse of FromError: the error that p says. A code that this
-// version does not know is kept as it is. A failure (5xx) that does not say
-// whether it was applied counts as unknown.
+// ToError reverses [FromError]. It keeps a code that this version does not know. A 5xx that does not say whether the
+// request was applied has an unknown outcome.
 func (p Problem) ToError() *lease.Error {
 	e := &lease.Error{
 		Code:   lease.Code(strings.TrimPrefix(p.Type, problemURN)),
 		Detail: p.Detail, Field: p.Field, Holder: p.Holder, CurrentToken: p.CurrentToken,
-		Reason: p.Reason, SupersededBy: p.SupersededBy, HighWater: p.HighWater, Leader: p.Leader, Procedure: p.Procedure,
-		RetryAfter: milliseconds(p.RetryAfterMS), Applied: p.Applied, Replayed: p.Replayed,
+		Reason: p.Reason, SupersededBy: p.SupersededBy, HighWater: p.HighWater, Leader: p.Leader,
+		Procedure: p.Procedure, RetryAfter: milliseconds(p.RetryAfterMS), Applied: p.Applied, Replayed: p.Replayed,
 	}
 	if p.RemainingMS != nil {
 		e.Remaining = milliseconds(*p.RemainingMS)
@@ -187,9 +181,12 @@ func (p Problem) ToError() *lease.Error {
 	}
 	e.Position = p.QueuePosition
 	for _, b := range p.BlockedBy {
-		e.BlockedBy = append(e.BlockedBy, lease.Blocker{Resource: b.Resource, Holder: b.Holder, CurrentToken: b.CurrentToken, Remaining: milliseconds(b.RemainingMS)})
+		e.BlockedBy = append(e.BlockedBy, lease.Blocker{
+			Resource: b.Resource, Holder: b.Holder, CurrentToken: b.CurrentToken,
+			Remaining: milliseconds(b.RemainingMS),
+		})
 	}
-	e.Oldest, _ = lease.ParseEventID("oldest", p.Oldest) // absent, or of a later version
+	e.Oldest, _ = lease.ParseEventID("oldest", p.Oldest) // zero if absent or in a later version's format
 	if p.Status >= http.StatusInternalServerError && e.Applied != lease.AppliedNo {
 		e.Applied = lease.AppliedUnknown
 	}

@@ -17,8 +17,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// numbers are the values of an integer member with limits that no body may
-// give: the answer to each names the member and has the range.
+// numbers returns invalid values for an integer field with the given range.
 func numbers(least, most int64) []string {
 	return []string{
 		"0", "-1", "-0", "1.5", "1234.5", "1e-400", "1000.00000000000000000001", `"5"`, `""`, "true", "[]", "[5]", "{}",
@@ -161,7 +160,7 @@ func TestStrictJSON(t *testing.T) {
 	}
 }
 
-func TestWhatIsRead(t *testing.T) {
+func TestValidBodies(t *testing.T) {
 	long := strings.Repeat("9", lease.MaxMetadata-6)
 	for body, want := range map[string]Acquire{
 		`{"holder":"h"}`: {Holder: "h", TTLMS: 15_000},
@@ -268,8 +267,7 @@ func TestRequestsRoundTrip(t *testing.T) {
 	}
 }
 
-// Whatever passes is within the limits, and a plain decoder without our rules
-// reads the same from it.
+// An accepted body is within the limits, and a lenient decoder reads the same values from it.
 func FuzzAcquireBody(f *testing.F) {
 	for _, s := range []string{
 		`{"holder":"h"}`, `{"holder":"h","ttl_ms":5000,"metadata":{"a":[1]}}`, `{"holder":"h","ttl_ms":1e3}`,
@@ -319,7 +317,7 @@ func BenchmarkReadAcquire(b *testing.B) {
 	}
 }
 
-// One lease's metadata is part of everybody's listing.
+// One lease's metadata appears in every client's listings, so it must not exceed their parsers' depth limits.
 func TestMetadataIsNotDeep(t *testing.T) {
 	nested := func(n int) string {
 		return `{"holder":"h","metadata":` + strings.Repeat(`{"a":`, n-1) + `{}` + strings.Repeat(`}`, n-1) + `}`

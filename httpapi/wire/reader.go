@@ -29,7 +29,7 @@ func newReader(data []byte) *reader {
 }
 
 func (r *reader) free() {
-	r.buf = bytes.Buffer{} // let go of the body
+	r.buf = bytes.Buffer{} // the pool must not keep the body
 	r.dec.Reset(&r.buf)
 	readers.Put(r)
 }
@@ -95,7 +95,7 @@ func (r *reader) text(name string) (string, error) {
 	return token.String(), nil
 }
 
-// session reads the id of a session.
+// session reads a session ID.
 func (r *reader) session(name string) (string, error) {
 	text, err := r.text(name)
 	if err == nil {
@@ -187,7 +187,7 @@ func (r *reader) metadata(name string) (jsontext.Value, error) {
 	return value.Clone(), nil
 }
 
-// depth is how deep the objects and arrays of a valid value are nested.
+// depth returns the maximum nesting of objects and arrays in a valid value.
 func depth(value jsontext.Value) int {
 	deepest := 0
 	dec := jsontext.NewDecoder(bytes.NewReader(value))
@@ -199,8 +199,7 @@ func depth(value jsontext.Value) int {
 	}
 }
 
-// malformed is the bad-request for what is not JSON, naming the member where
-// the decoder does.
+// malformed converts a decoder's error to a bad-request error, which names the field if the decoder knows it.
 func malformed(err error) error {
 	var syntax *jsontext.SyntacticError
 	if !errors.As(err, &syntax) {
@@ -220,7 +219,7 @@ func malformed(err error) error {
 	return lease.BadRequest(field, "the body is not valid JSON: %v at byte %d", syntax.Err, syntax.ByteOffset)
 }
 
-// malformedValue is malformed for the value of the member name.
+// malformedValue is malformed for the value of the named field.
 func malformedValue(name string, err error) error {
 	refusal := malformed(err)
 	var e *lease.Error

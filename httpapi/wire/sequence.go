@@ -8,7 +8,7 @@ import (
 
 // Next is the body of POST /v1/sequences/{name}, which may also be empty.
 type Next struct {
-	// Count is 1 to lease.MaxCount; zero leaves the member out, which means 1.
+	// Count is 1 to lease.MaxCount. Zero omits the field, which selects 1.
 	Count int64 `json:"count,omitzero"`
 }
 
@@ -21,13 +21,12 @@ func ReadNext(body []byte) (Next, error) {
 	return n, err
 }
 
-// Range is the answer to POST /v1/sequences/{name}: First to Last are issued,
-// both included.
+// Range is the response to POST /v1/sequences/{name}. It holds the issued values, First to Last inclusive.
 type Range struct {
 	Name  string      `json:"name"`
 	First lease.Token `json:"first"`
 	Last  lease.Token `json:"last"`
-	// Replayed says that the answer is to a request that was answered before.
+	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool `json:"replayed,omitzero"`
 }
 
@@ -48,10 +47,10 @@ func ReadStart(body []byte) (Start, error) {
 	return parsed, err
 }
 
-// FromRange is how an answer shows r.
+// FromRange converts a range to its response.
 func FromRange(r lease.Range) Range { return Range(r) }
 
-// ToRange is the range that an answer shows.
+// ToRange reverses [FromRange].
 func (r Range) ToRange() lease.Range { return lease.Range(r) }
 
 // Append writes the range to b.
@@ -65,32 +64,32 @@ func (r Range) Append(b []byte) []byte {
 	return append(b, '}')
 }
 
-// Sequence is the answer to GET /v1/sequences/{name}, and an element of a list.
+// Sequence is the response to GET /v1/sequences/{name}, and an element of a list.
 type Sequence struct {
 	Name string `json:"name"`
 	// Last is the largest value issued, null before the first.
 	Last   *lease.Token `json:"last"`
 	Frozen bool         `json:"frozen"`
-	// Replayed says that the answer is to a request that was answered before.
+	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool `json:"replayed,omitzero"`
 }
 
-// Sequences is the answer to GET /v1/sequences; Next as in [Leases].
+// Sequences is the response to GET /v1/sequences. Next works as in [Leases].
 type Sequences struct {
 	Sequences []Sequence `json:"sequences"`
 	Next      string     `json:"next,omitzero"`
 }
 
-// FromSequence is how an answer shows s.
+// FromSequence converts a sequence to its response.
 func FromSequence(s lease.Sequence) Sequence {
-	shown := Sequence{Name: s.Name, Frozen: s.Frozen, Replayed: s.Replayed}
+	response := Sequence{Name: s.Name, Frozen: s.Frozen, Replayed: s.Replayed}
 	if s.Issued {
-		shown.Last = &s.Last
+		response.Last = &s.Last
 	}
-	return shown
+	return response
 }
 
-// FromSequences is a page of a list; next is empty on the last page.
+// FromSequences converts a page of sequences to its response; next is empty on the last page.
 func FromSequences(sequences []lease.Sequence, next string) Sequences {
 	page := Sequences{Sequences: make([]Sequence, len(sequences)), Next: next}
 	for i, s := range sequences {
@@ -99,13 +98,13 @@ func FromSequences(sequences []lease.Sequence, next string) Sequences {
 	return page
 }
 
-// ToSequence is the sequence that an answer shows.
+// ToSequence reverses [FromSequence].
 func (s Sequence) ToSequence() lease.Sequence {
-	read := lease.Sequence{Name: s.Name, Frozen: s.Frozen, Replayed: s.Replayed}
+	out := lease.Sequence{Name: s.Name, Frozen: s.Frozen, Replayed: s.Replayed}
 	if s.Last != nil {
-		read.Last, read.Issued = *s.Last, true
+		out.Last, out.Issued = *s.Last, true
 	}
-	return read
+	return out
 }
 
 // Deleted is the response to DELETE /v1/sequences/{name}.

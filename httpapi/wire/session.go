@@ -10,14 +10,13 @@ import (
 // CreateSession is the body of POST /v1/sessions.
 type CreateSession struct {
 	Holder string `json:"holder"`
-	// TTLMS is how long a heartbeat keeps it, in milliseconds; zero leaves the
-	// member out, which means lease.DefaultTTL.
+	// TTLMS is the session's TTL in milliseconds. Zero omits the field, which selects lease.DefaultTTL.
 	TTLMS int64 `json:"ttl_ms,omitzero"`
 }
 
 // RenewSession is the body of PUT /v1/sessions/{session}, which may also be empty.
 type RenewSession struct {
-	// TTLMS is zero for the session's own.
+	// TTLMS is the new TTL in milliseconds. Zero omits the field, which keeps the session's TTL.
 	TTLMS int64 `json:"ttl_ms,omitzero"`
 }
 
@@ -42,14 +41,14 @@ func ReadRenewSession(body []byte) (RenewSession, error) {
 	return renewSessionFields.parseOptional(body)
 }
 
-// Session is the answer to requests about one session, and an element of a list.
+// Session is the response to requests about one session, and an element of a list.
 type Session struct {
 	Session     string         `json:"session"`
 	Holder      string         `json:"holder"`
 	TTLMS       int64          `json:"ttl_ms"`
 	RemainingMS int64          `json:"remaining_ms"`
 	Leases      []SessionLease `json:"leases"`
-	// Replayed says that the answer is to a request that was answered before.
+	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool `json:"replayed,omitzero"`
 }
 
@@ -59,39 +58,42 @@ type SessionLease struct {
 	Token    lease.Token `json:"token"`
 }
 
-// Sessions is the answer to GET /v1/sessions; Next as in [Leases].
+// Sessions is the response to GET /v1/sessions. Next works as in [Leases].
 type Sessions struct {
 	Sessions []Session `json:"sessions"`
 	Next     string    `json:"next,omitzero"`
 }
 
-// Ended is the answer to DELETE /v1/sessions/{session}.
+// Ended is the response to DELETE /v1/sessions/{session}.
 type Ended struct {
 	Ended bool `json:"ended"`
-	// Replayed says that the answer is to a request that was answered before.
+	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool `json:"replayed,omitzero"`
 }
 
-// FromSession is how an answer shows s.
+// FromSession converts a session to its response.
 func FromSession(s lease.Session) Session {
-	shown := Session{
+	response := Session{
 		Session: s.ID.String(), Holder: s.Holder, TTLMS: s.TTL.Milliseconds(), RemainingMS: s.Remaining.Milliseconds(),
 		Leases: make([]SessionLease, len(s.Leases)), Replayed: s.Replayed,
 	}
 	for i, l := range s.Leases {
-		shown.Leases[i] = SessionLease(l)
+		response.Leases[i] = SessionLease(l)
 	}
-	return shown
+	return response
 }
 
-// ToSession is the session that an answer shows.
+// ToSession reverses [FromSession]. It fails if the session ID is malformed.
 func (s Session) ToSession() (lease.Session, error) {
 	id, err := lease.ParseSessionID("session", s.Session)
-	read := lease.Session{ID: id, Holder: s.Holder, TTL: milliseconds(s.TTLMS), Remaining: milliseconds(s.RemainingMS), Replayed: s.Replayed}
-	for _, l := range s.Leases {
-		read.Leases = append(read.Leases, lease.SessionLease(l))
+	out := lease.Session{
+		ID: id, Holder: s.Holder, TTL: milliseconds(s.TTLMS), Remaining: milliseconds(s.RemainingMS),
+		Replayed: s.Replayed,
 	}
-	return read, err
+	for _, l := range s.Leases {
+		out.Leases = append(out.Leases, lease.SessionLease(l))
+	}
+	return out, err
 }
 
 // Waiter is one request in a queue.
@@ -104,12 +106,12 @@ type Waiter struct {
 	Limit int `json:"limit,omitzero"`
 }
 
-// Queue is the answer to GET /v1/queues/{resource}, the head first.
+// Queue is the response to GET /v1/queues/{resource}. It lists the waiters in order of arrival.
 type Queue struct {
 	Waiters []Waiter `json:"waiters"`
 }
 
-// FromWaiters is how an answer shows a queue.
+// FromWaiters converts a queue to its response.
 func FromWaiters(waiters []lease.Waiter) Queue {
 	q := Queue{Waiters: make([]Waiter, len(waiters))}
 	for i, w := range waiters {
@@ -121,17 +123,17 @@ func FromWaiters(waiters []lease.Waiter) Queue {
 	return q
 }
 
-// ToWaiters are the waiters that an answer shows.
+// ToWaiters reverses [FromWaiters].
 func (q Queue) ToWaiters() (all []lease.Waiter) {
 	for _, w := range q.Waiters {
 		one := lease.Waiter{Holder: w.Holder, Node: w.Node, Waited: milliseconds(w.WaitedMS), Limit: w.Limit}
-		one.Session, _ = lease.ParseSessionID("session", w.Session) // absent, mostly
+		one.Session, _ = lease.ParseSessionID("session", w.Session) // zero if absent
 		all = append(all, one)
 	}
 	return all
 }
 
-// Event is the data of one server-sent event; its type and id are beside it.
+// Event is the data of one server-sent event. Its type and ID travel in the SSE fields "event" and "id".
 type Event struct {
 	Resource     string      `json:"resource"`
 	Token        lease.Token `json:"token,omitzero"` // absent for queued and left
@@ -141,20 +143,20 @@ type Event struct {
 	SupersededBy lease.Token `json:"superseded_by,omitzero"`
 }
 
-// FromEvent is how an answer shows e.
+// FromEvent converts an event to its data.
 func FromEvent(e lease.Event) Event {
-	return Event{Resource: e.Resource, Token: e.Token, Holder: e.Holder, At: Time(e.At), Reason: e.Reason, SupersededBy: e.SupersededBy}
+	return Event{e.Resource, e.Token, e.Holder, Time(e.At), e.Reason, e.SupersededBy}
 }
 
-// ToEvent is the event of a type and an id whose data this is.
+// ToEvent reverses [FromEvent], given the event's type and ID.
 func (e Event) ToEvent(kind lease.EventType, id lease.EventID) lease.Event {
 	return lease.Event{
-		ID: id, Type: kind, Resource: e.Resource, Token: e.Token, Holder: e.Holder, At: time.Time(e.At), Reason: e.Reason, SupersededBy: e.SupersededBy,
+		ID: id, Type: kind, Resource: e.Resource, Token: e.Token, Holder: e.Holder, At: time.Time(e.At),
+		Reason: e.Reason, SupersededBy: e.SupersededBy,
 	}
 }
 
-// Cut is the data of the event cut, the last of a stream that its reader was too
-// slow for.
+// Cut is the data of the "cut" event, with which the server ends a stream.
 type Cut struct {
 	Reason string `json:"reason"`
 }

@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// Time is a wall clock time as answers write it: RFC 3339, UTC, always three
-// digits of milliseconds. It is a note for people, never compared.
+// Time is a wall-clock time in a response: RFC 3339 in UTC, always with three fractional digits. It is informational,
+// and no decision depends on it.
 type Time time.Time
 
-// IsZero says that there is no such time; it is absent from the answer then.
+// IsZero reports whether the time is unset. Responses omit such a time.
 func (t Time) IsZero() bool { return time.Time(t).IsZero() }
 
-// String is the time as answers write it.
+// String formats the time as responses do.
 func (t Time) String() string { return string(t.append(nil)) }
 
 // append adds the milliseconds itself, because package time has a fast path only for the standard layout.

@@ -6,8 +6,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Token is the answer to GET /v1/tokens/{token}. Of a forgotten token only the
-// number and the state are known.
+// Token is the response to GET /v1/tokens/{token}. For a forgotten token, only Token and State are set.
 type Token struct {
 	Token     lease.Token      `json:"token"`
 	State     lease.TokenState `json:"state"`
@@ -22,18 +21,18 @@ type Token struct {
 	Note      string `json:"note,omitzero"`
 }
 
-// FromToken is how an answer shows t.
+// FromToken converts a token's history to its response.
 func FromToken(t lease.TokenInfo) Token {
 	return Token{
-		Token: t.Token, State: t.State, Resources: t.Resources, Holder: t.Holder, GrantedAt: Time(t.GrantedAt), EndedAt: Time(t.EndedAt),
-		SupersededBy: t.SupersededBy, RevokedBy: t.By, Note: t.Note,
+		Token: t.Token, State: t.State, Resources: t.Resources, Holder: t.Holder, GrantedAt: Time(t.GrantedAt),
+		EndedAt: Time(t.EndedAt), SupersededBy: t.SupersededBy, RevokedBy: t.By, Note: t.Note,
 	}
 }
 
-// ToToken is what an answer says of a token.
+// ToToken reverses [FromToken].
 func (t Token) ToToken() lease.TokenInfo {
 	return lease.TokenInfo{
-		Token: t.Token, State: t.State, Resources: t.Resources, Holder: t.Holder, GrantedAt: time.Time(t.GrantedAt), EndedAt: time.Time(t.EndedAt),
-		SupersededBy: t.SupersededBy, By: t.RevokedBy, Note: t.Note,
+		Token: t.Token, State: t.State, Resources: t.Resources, Holder: t.Holder, GrantedAt: time.Time(t.GrantedAt),
+		EndedAt: time.Time(t.EndedAt), SupersededBy: t.SupersededBy, By: t.RevokedBy, Note: t.Note,
 	}
 }

@@ -17,11 +17,11 @@ import (
 
 var granted = time.Date(2026, 12, 1, 3, 4, 5, 60_700_000, time.FixedZone("", 3600))
 
-// An answer that is written by hand says what the tags say.
+// Append must produce the same JSON as the struct tags.
 func TestAppendAgreesWithTheTags(t *testing.T) {
 	zero, queue := int64(0), 0
 	held := Lease{Resource: `a/"b"\ é<>&` + "\u2028", Holder: "h", Token: 42, TTLMS: 15_000, RemainingMS: 14_999, Metadata: jsontext.Value(`{"a":1}`), GrantedAt: Time(granted)}
-	for _, answer := range []interface{ Append([]byte) []byte }{
+	for _, response := range []interface{ Append([]byte) []byte }{
 		held,
 		Lease{Resource: "r", Holder: "h", Token: lease.MaxToken, GrantedAt: Time(granted)},
 		Leases{}, Leases{Leases: []Lease{held, held}, Next: "a"},
@@ -33,11 +33,11 @@ func TestAppendAgreesWithTheTags(t *testing.T) {
 		Problem{Type: "t", Title: "t", Status: 503, Detail: "d", Field: "f", Holder: "h", CurrentToken: 1, RemainingMS: &zero, Reason: "r",
 			QueueLength: &queue, WaitedMS: &zero, QueuePosition: 3, BlockedBy: []Blocker{{"r", "h", 7, 8}, {Resource: "s"}}, SupersededBy: 2, Oldest: "o", HighWater: 4, Leader: "l", Procedure: "p", RetryAfterMS: 3, Applied: "no"},
 	} {
-		want, err := json.Marshal(answer, jsontext.AllowInvalidUTF8(true))
+		want, err := json.Marshal(response, jsontext.AllowInvalidUTF8(true))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := answer.Append([]byte("x")); string(got) != "x"+string(want) {
+		if got := response.Append([]byte("x")); string(got) != "x"+string(want) {
 			t.Errorf("Append writes %s, the tags say %s", got, want)
 		}
 	}
@@ -52,7 +52,7 @@ func TestLeaseOnTheWire(t *testing.T) {
 		t.Fatalf("%s\nwant\n%s", body, want)
 	}
 	var read Lease
-	// An answer may gain members.
+	// A response may gain fields.
 	if err := json.Unmarshal(bytes.Replace(body, []byte("{"), []byte(`{"new":[],`), 1), &read); err != nil {
 		t.Fatal(err)
 	}
@@ -66,10 +66,10 @@ func TestLeaseOnTheWire(t *testing.T) {
 	}
 }
 
-func TestOtherAnswers(t *testing.T) {
+func TestOtherResponses(t *testing.T) {
 	for _, c := range []struct {
-		answer any
-		want   string
+		response any
+		want     string
 	}{
 		{FromLeases(nil, ""), `{"leases":[]}`},
 		{FromSequences(nil, ""), `{"sequences":[]}`},
@@ -84,7 +84,7 @@ func TestOtherAnswers(t *testing.T) {
 			`{"cluster_id":"c","node":"n1","term":3,"commit_index":4,"last_token":5,"floor":0,"feature_level":1,"nodes":[` +
 				`{"id":"n1","http_addr":"h:1","cluster_addr":"h:2","role":"follower","healthy":false,"last_contact_ms":null,"lag":0,"version":"v"}]}`},
 	} {
-		got, err := json.Marshal(c.answer)
+		got, err := json.Marshal(c.response)
 		if err != nil || string(got) != c.want {
 			t.Errorf("%s, %v\nwant %s", got, err, c.want)
 		}
@@ -103,8 +103,7 @@ func TestOtherAnswers(t *testing.T) {
 	}
 }
 
-// codes are the codes of package lease with their statuses, as the API's table
-// has them.
+// codes lists each error code with its documented status.
 var codes = map[lease.Code]int{
 	lease.CodeBadRequest: 400, lease.CodeUnauthenticated: 401, lease.CodeForbidden: 403,
 	lease.CodeNotFound: 404, lease.CodeNotHeld: 404, lease.CodeTokenUnknown: 404, lease.CodeSequenceUnknown: 404,
@@ -116,7 +115,7 @@ var codes = map[lease.Code]int{
 	lease.CodeDraining: 503, lease.CodeBackendFailed: 502,
 }
 
-func TestEveryCodeThereAndBack(t *testing.T) {
+func TestEveryCodeRoundTrips(t *testing.T) {
 	if len(kinds) != len(codes) {
 		t.Errorf("the table has %d codes, the API %d", len(kinds), len(codes))
 	}
@@ -188,7 +187,7 @@ func TestProblemRules(t *testing.T) {
 			t.Errorf("%+v: retry after %d ms, want %d", c.e, got, c.retry)
 		}
 	}
-	// What may be concluded is never more than is known.
+	// Applied must never claim more than is known.
 	for _, c := range []struct {
 		e    lease.Error
 		want lease.Applied

@@ -10,23 +10,22 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Verb is a kind of thing that a key may do.
+// Verb is the kind of access that a permission gives.
 type Verb string
 
 // The verbs.
 const (
 	Read     Verb = "read"     // leases, tokens, queues, sequences, events
-	Lease    Verb = "lease"    // acquire, renew, release; includes reading the same names
-	Sequence Verb = "sequence" // allocate and start; includes reading the same names
-	Operate  Verb = "operate"  // revoke, transfer leadership, act on other keys' leases; includes reading the same names
+	Lease    Verb = "lease"    // acquire, renew, release; includes read
+	Sequence Verb = "sequence" // allocate and start; includes read
+	Operate  Verb = "operate"  // revoke, move the leader, act on other keys' leases; includes read
 	Admin    Verb = "admin"    // membership, backup, restore, floor
 )
 
 var verbs = []Verb{Read, Lease, Sequence, Operate, Admin}
 
-// Right is VERB:PREFIX. The prefix ends in "/" and stands for all names below
-// it, or is one whole name, or is "*" for all names. A right that is not about
-// names, such as admin, is held with "*".
+// Right is a permission, written VERB:PREFIX. The prefix is an exact name, ends in "/" to cover all names below it, or
+// is "*" for all names. The admin permission does not apply to names, and always has "*".
 type Right struct {
 	Verb   Verb
 	Prefix string
@@ -39,7 +38,8 @@ func ParseRight(field, s string) (Right, error) {
 	verb, prefix, _ := strings.Cut(s, ":")
 	r := Right{Verb(verb), prefix}
 	if !slices.Contains(verbs, r.Verb) {
-		return Right{}, lease.BadRequest(field, "must be VERB:PREFIX (read, lease, sequence, operate or admin), not %q", s)
+		return Right{}, lease.BadRequest(field,
+			"must be VERB:PREFIX (read, lease, sequence, operate or admin), not %q", s)
 	}
 	if prefix == "*" {
 		return r, nil
@@ -47,14 +47,14 @@ func ParseRight(field, s string) (Right, error) {
 	if r.Verb == Admin {
 		return Right{}, lease.BadRequest(field, "must be admin:*, not %q", s)
 	}
-	// "invoices*" would be taken for more than the one name that it is.
+	// A prefix such as "invoices*" is rejected, because it looks like a pattern but would match only that name.
 	if err := lease.CheckName(field, strings.TrimSuffix(prefix, "/")); err != nil || strings.Contains(prefix, "*") {
 		return Right{}, lease.BadRequest(field, "prefix %q must end in \"/\", be an exact name, or be *", prefix)
 	}
 	return r, nil
 }
 
-// coversAll says whether the right is about every name that begins with prefix.
+// coversAll reports whether the permission applies to every name that begins with prefix.
 func (r Right) coversAll(prefix string) bool {
 	return r.Prefix == "*" || strings.HasSuffix(r.Prefix, "/") && strings.HasPrefix(prefix, r.Prefix)
 }

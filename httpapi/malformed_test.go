@@ -14,8 +14,8 @@ import (
 	"github.com/highwater/highwater/httpapi/wire"
 )
 
-// What net/http refuses by itself has the form of every other refusal.
-func TestUnreadableRequests(t *testing.T) {
+// Requests that net/http rejects itself also get problem responses.
+func TestMalformedRequests(t *testing.T) {
 	_, addr := serve(t)
 	for request, status := range map[string]int{
 		"GET /v1/leases/a%zz HTTP/1.1\r\nHost: HOST\r\n\r\n":                                     400,
