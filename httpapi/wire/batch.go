@@ -2,7 +2,6 @@ package wire
 
 import (
 	"slices"
-	"strconv"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -61,31 +60,12 @@ func FromOperation(o lease.Operation) Operation {
 
 // Append writes the operation to b as json.Marshal would, except that it copies the metadata unchecked.
 func (o Operation) Append(b []byte) []byte {
-	text := func(prefix, value string) {
-		if value != "" {
-			b = appendString(append(b, prefix...), value)
-		}
-	}
-	number := func(prefix string, value int64) {
-		if value != 0 {
-			b = strconv.AppendInt(append(b, prefix...), value, 10)
-		}
-	}
-	b = appendString(append(b, `{"op":`...), o.Op)
-	text(`,"resource":`, o.Resource)
-	text(`,"sequence":`, o.Sequence)
-	text(`,"holder":`, o.Holder)
-	number(`,"token":`, int64(o.Token))
-	number(`,"ttl_ms":`, o.TTLMS)
-	text(`,"session":`, o.Session)
-	if len(o.Metadata) > 0 {
-		b = append(append(b, `,"metadata":`...), o.Metadata...)
-	}
-	number(`,"lock_delay_ms":`, o.LockDelayMS)
-	number(`,"count":`, int64(o.Count))
-	number(`,"limit":`, int64(o.Limit))
-	number(`,"min_hold_ms":`, o.MinHoldMS)
-	return append(b, '}')
+	e := encoder(b).text(`{"op":`, o.Op).optionalText(`,"resource":`, o.Resource)
+	e = e.optionalText(`,"sequence":`, o.Sequence).optionalText(`,"holder":`, o.Holder)
+	e = e.optionalInt(`,"token":`, int64(o.Token)).optionalInt(`,"ttl_ms":`, o.TTLMS)
+	e = e.optionalText(`,"session":`, o.Session).optionalMetadata(o.Metadata)
+	e = e.optionalInt(`,"lock_delay_ms":`, o.LockDelayMS).optionalInt(`,"count":`, int64(o.Count))
+	return e.optionalInt(`,"limit":`, int64(o.Limit)).optionalInt(`,"min_hold_ms":`, o.MinHoldMS).raw("}")
 }
 
 // Results is the response to POST /v1/batch. Each result is the body of the equivalent single request, plus its status.
@@ -102,7 +82,6 @@ func (rs Results) Append(b []byte, ops []lease.Operation) []byte {
 		switch {
 		case r.Err != nil:
 			b = FromError(r.Err).Append(b)
-			continue
 		case ops[i].Acquire != nil:
 			b = withStatus(FromLease(r.Lease).Append(b), "201")
 		case ops[i].Renew != nil:
@@ -113,15 +92,10 @@ func (rs Results) Append(b []byte, ops []lease.Operation) []byte {
 			b = withStatus(FromRange(r.Range).Append(b), "200")
 		}
 	}
-	b = append(b, ']')
-	if slices.ContainsFunc(rs, func(r lease.OperationResult) bool { return r.Replayed }) {
-		b = append(b, `,"replayed":true`...)
-	}
-	return append(b, '}')
+	return encoder(b).raw("]").end(slices.ContainsFunc(rs, func(r lease.OperationResult) bool { return r.Replayed }))
 }
 
 // withStatus adds the status to an object that was just written.
 func withStatus(b []byte, status string) []byte {
-	b = append(b[:len(b)-1], `,"status":`...)
-	return append(append(b, status...), '}')
+	return encoder(b[:len(b)-1]).raw(`,"status":`).raw(status).raw("}")
 }

@@ -78,9 +78,7 @@ func FromAcquire(r lease.AcquireRequest) Acquire {
 	a := Acquire{
 		Holder: r.Holder, TTLMS: r.TTL.Milliseconds(), WaitMS: r.Wait.Milliseconds(), Metadata: r.Metadata,
 		LockDelayMS: r.LockDelay.Milliseconds(), Limit: r.Limit, MinHoldMS: r.MinHold.Milliseconds(),
-	}
-	if r.Session != (lease.SessionID{}) {
-		a.Session = r.Session.String()
+		Session: sessionText(r.Session),
 	}
 	if len(r.With) > 0 {
 		a.Resources = r.Resources()
@@ -137,11 +135,7 @@ type Released struct {
 
 // Append writes the response to b.
 func (r Released) Append(b []byte) []byte {
-	b = strconv.AppendBool(append(b, `{"released":`...), r.Released)
-	if r.Replayed {
-		b = append(b, `,"replayed":true`...)
-	}
-	return append(b, '}')
+	return encoder(b).raw(`{"released":`).raw(strconv.FormatBool(r.Released)).end(r.Replayed)
 }
 
 // Revoked is the response to DELETE /v1/leases/{resource}?force=true.
@@ -210,12 +204,7 @@ func (g Grant) ToLease() lease.Lease {
 
 // Append writes the grant to b.
 func (g Grant) Append(b []byte) []byte {
-	b = strconv.AppendInt(append(b, `{"token":`...), int64(g.Token), 10)
-	b = appendLeases(append(b, ','), g.Leases)
-	if g.Replayed {
-		b = append(b, `,"replayed":true`...)
-	}
-	return append(b, '}')
+	return appendList(encoder(b).token(`{"token":`, g.Token), `,"leases":`, g.Leases, Lease.Append).end(g.Replayed)
 }
 
 // Leases is the response to GET /v1/leases. If there are more pages, Next is the after parameter for the next one.
@@ -226,16 +215,12 @@ type Leases struct {
 
 // FromLease converts a lease to its response.
 func FromLease(l lease.Lease) Lease {
-	response := Lease{
+	return Lease{
 		Resource: l.Resource, Holder: l.Holder, Token: l.Token,
 		TTLMS: l.TTL.Milliseconds(), RemainingMS: l.Remaining.Milliseconds(), WaitedMS: l.Waited.Milliseconds(),
-		Metadata: l.Metadata, LockDelayMS: l.LockDelay.Milliseconds(),
+		Session: sessionText(l.Session), Metadata: l.Metadata, LockDelayMS: l.LockDelay.Milliseconds(),
 		GrantedAt: Time(l.GrantedAt), Replayed: l.Replayed,
 	}
-	if l.Session != (lease.SessionID{}) {
-		response.Session = l.Session.String()
-	}
-	return response
 }
 
 // FromLeases converts a page of leases to its response; next is empty on the last page.
@@ -249,68 +234,27 @@ func FromLeases(leases []lease.Lease, next string) Leases {
 
 // ToLease reverses [FromLease].
 func (l Lease) ToLease() lease.Lease {
-	out := lease.Lease{
+	return lease.Lease{
 		Resource: l.Resource, Holder: l.Holder, Token: l.Token,
 		TTL: milliseconds(l.TTLMS), Remaining: milliseconds(l.RemainingMS), Waited: milliseconds(l.WaitedMS),
-		Metadata: l.Metadata, LockDelay: milliseconds(l.LockDelayMS),
+		Session: sessionID(l.Session), Metadata: l.Metadata, LockDelay: milliseconds(l.LockDelayMS),
 		GrantedAt: time.Time(l.GrantedAt), Replayed: l.Replayed,
 	}
-	if l.Session != "" {
-		out.Session, _ = lease.ParseSessionID("session", l.Session) // zero if malformed
-	}
-	return out
 }
 
-// Append writes the lease to b. It copies the metadata unchecked, because the acquire validated it.
+// Append writes the lease to b. It copies the metadata unchecked.
 func (l Lease) Append(b []byte) []byte {
-	b = appendString(append(b, `{"resource":`...), l.Resource)
-	b = appendString(append(b, `,"holder":`...), l.Holder)
-	b = strconv.AppendInt(append(b, `,"token":`...), int64(l.Token), 10)
-	b = strconv.AppendInt(append(b, `,"ttl_ms":`...), l.TTLMS, 10)
-	b = strconv.AppendInt(append(b, `,"remaining_ms":`...), l.RemainingMS, 10)
-	if l.WaitedMS != 0 {
-		b = strconv.AppendInt(append(b, `,"waited_ms":`...), l.WaitedMS, 10)
-	}
-	if l.Session != "" {
-		b = appendString(append(b, `,"session":`...), l.Session)
-	}
-	if len(l.Metadata) > 0 {
-		b = append(append(b, `,"metadata":`...), l.Metadata...)
-	}
-	if l.LockDelayMS != 0 {
-		b = strconv.AppendInt(append(b, `,"lock_delay_ms":`...), l.LockDelayMS, 10)
-	}
-	b = append(l.GrantedAt.append(append(b, `,"granted_at":"`...)), '"')
-	if l.Replayed {
-		b = append(b, `,"replayed":true`...)
-	}
-	return append(b, '}')
-}
-
-func appendLeases(b []byte, leases []Lease) []byte {
-	b = append(b, `"leases":[`...)
-	for i := range leases {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = leases[i].Append(b)
-	}
-	return append(b, ']')
+	e := encoder(b).text(`{"resource":`, l.Resource).text(`,"holder":`, l.Holder).token(`,"token":`, l.Token)
+	e = e.int(`,"ttl_ms":`, l.TTLMS).int(`,"remaining_ms":`, l.RemainingMS).optionalInt(`,"waited_ms":`, l.WaitedMS)
+	e = e.optionalText(`,"session":`, l.Session).optionalMetadata(l.Metadata)
+	e = e.optionalInt(`,"lock_delay_ms":`, l.LockDelayMS)
+	e = l.GrantedAt.append(e.raw(`,"granted_at":"`))
+	return e.raw(`"`).end(l.Replayed)
 }
 
 // Append writes the list to b.
 func (l Leases) Append(b []byte) []byte {
-	b = appendLeases(append(b, '{'), l.Leases)
-	if l.Next != "" {
-		b = appendString(append(b, `,"next":`...), l.Next)
-	}
-	return append(b, '}')
-}
-
-// appendString writes s as a JSON string. An invalid byte becomes U+FFFD; names and holders never contain one.
-func appendString(b []byte, s string) []byte {
-	b, _ = jsontext.AppendQuote(b, s)
-	return b
+	return appendList(b, `{"leases":`, l.Leases, Lease.Append).optionalText(`,"next":`, l.Next).raw("}")
 }
 
 // milliseconds saturates, so that a huge value in a response cannot overflow into a negative duration.

@@ -3,7 +3,6 @@ package wire
 import (
 	"cmp"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
@@ -195,65 +194,30 @@ func (p Problem) ToError() *lease.Error {
 
 // Append writes the problem to b.
 func (p Problem) Append(b []byte) []byte {
-	b = appendString(append(b, `{"type":`...), p.Type)
-	b = appendString(append(b, `,"title":`...), p.Title)
-	b = strconv.AppendInt(append(b, `,"status":`...), int64(p.Status), 10)
-	text := func(name, value string) {
-		if value != "" {
-			b = appendString(append(append(append(b, `,"`...), name...), `":`...), value)
-		}
-	}
-	number := func(name string, value int64) {
-		b = strconv.AppendInt(append(append(append(b, `,"`...), name...), `":`...), value, 10)
-	}
-	text("detail", p.Detail)
-	text("field", p.Field)
-	text("holder", p.Holder)
-	if p.CurrentToken != 0 {
-		number("current_token", int64(p.CurrentToken))
-	}
+	e := encoder(b).text(`{"type":`, p.Type).text(`,"title":`, p.Title).int(`,"status":`, int64(p.Status))
+	e = e.optionalText(`,"detail":`, p.Detail).optionalText(`,"field":`, p.Field)
+	e = e.optionalText(`,"holder":`, p.Holder).optionalInt(`,"current_token":`, int64(p.CurrentToken))
 	if p.RemainingMS != nil {
-		number("remaining_ms", *p.RemainingMS)
+		e = e.int(`,"remaining_ms":`, *p.RemainingMS)
 	}
-	text("reason", string(p.Reason))
+	e = e.optionalText(`,"reason":`, string(p.Reason))
 	if p.QueueLength != nil {
-		number("queue_length", int64(*p.QueueLength))
+		e = e.int(`,"queue_length":`, int64(*p.QueueLength))
 	}
 	if p.WaitedMS != nil {
-		number("waited_ms", *p.WaitedMS)
+		e = e.int(`,"waited_ms":`, *p.WaitedMS)
 	}
-	if p.QueuePosition != 0 {
-		number("queue_position", int64(p.QueuePosition))
-	}
+	e = e.optionalInt(`,"queue_position":`, int64(p.QueuePosition))
 	if len(p.BlockedBy) > 0 {
-		b = append(b, `,"blocked_by":`...)
-		for i, o := range p.BlockedBy {
-			b = append(b, "[,"[min(i, 1)])
-			b = appendString(append(b, `{"resource":`...), o.Resource)
-			text("holder", o.Holder)
-			if o.CurrentToken != 0 {
-				number("current_token", int64(o.CurrentToken))
-			}
-			number("remaining_ms", o.RemainingMS)
-			b = append(b, '}')
-		}
-		b = append(b, ']')
+		e = appendList(e, `,"blocked_by":`, p.BlockedBy, Blocker.append)
 	}
-	if p.SupersededBy != 0 {
-		number("superseded_by", int64(p.SupersededBy))
-	}
-	text("oldest", p.Oldest)
-	if p.HighWater != 0 {
-		number("high_water", int64(p.HighWater))
-	}
-	text("leader", p.Leader)
-	text("procedure", p.Procedure)
-	if p.RetryAfterMS != 0 {
-		number("retry_after_ms", p.RetryAfterMS)
-	}
-	text("applied", string(p.Applied))
-	if p.Replayed {
-		b = append(b, `,"replayed":true`...)
-	}
-	return append(b, '}')
+	e = e.optionalInt(`,"superseded_by":`, int64(p.SupersededBy)).optionalText(`,"oldest":`, p.Oldest)
+	e = e.optionalInt(`,"high_water":`, int64(p.HighWater)).optionalText(`,"leader":`, p.Leader)
+	e = e.optionalText(`,"procedure":`, p.Procedure).optionalInt(`,"retry_after_ms":`, p.RetryAfterMS)
+	return e.optionalText(`,"applied":`, string(p.Applied)).end(p.Replayed)
+}
+
+func (o Blocker) append(b []byte) []byte {
+	e := encoder(b).text(`{"resource":`, o.Resource).optionalText(`,"holder":`, o.Holder)
+	return e.optionalInt(`,"current_token":`, int64(o.CurrentToken)).int(`,"remaining_ms":`, o.RemainingMS).raw("}")
 }

@@ -1,10 +1,6 @@
 package wire
 
-import (
-	"strconv"
-
-	"github.com/highwater/highwater/lease"
-)
+import "github.com/highwater/highwater/lease"
 
 // Next is the body of POST /v1/sequences/{name}, which may also be empty.
 type Next struct {
@@ -55,13 +51,7 @@ func (r Range) ToRange() lease.Range { return lease.Range(r) }
 
 // Append writes the range to b.
 func (r Range) Append(b []byte) []byte {
-	b = appendString(append(b, `{"name":`...), r.Name)
-	b = strconv.AppendInt(append(b, `,"first":`...), int64(r.First), 10)
-	b = strconv.AppendInt(append(b, `,"last":`...), int64(r.Last), 10)
-	if r.Replayed {
-		b = append(b, `,"replayed":true`...)
-	}
-	return append(b, '}')
+	return encoder(b).text(`{"name":`, r.Name).token(`,"first":`, r.First).token(`,"last":`, r.Last).end(r.Replayed)
 }
 
 // Sequence is the response to GET /v1/sequences/{name}, and an element of a list.

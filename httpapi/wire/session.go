@@ -115,10 +115,7 @@ type Queue struct {
 func FromWaiters(waiters []lease.Waiter) Queue {
 	q := Queue{Waiters: make([]Waiter, len(waiters))}
 	for i, w := range waiters {
-		q.Waiters[i] = Waiter{Holder: w.Holder, Node: w.Node, WaitedMS: w.Waited.Milliseconds(), Limit: w.Limit}
-		if w.Session != (lease.SessionID{}) {
-			q.Waiters[i].Session = w.Session.String()
-		}
+		q.Waiters[i] = Waiter{w.Holder, w.Node, w.Waited.Milliseconds(), sessionText(w.Session), w.Limit}
 	}
 	return q
 }
@@ -126,11 +123,28 @@ func FromWaiters(waiters []lease.Waiter) Queue {
 // ToWaiters reverses [FromWaiters].
 func (q Queue) ToWaiters() (all []lease.Waiter) {
 	for _, w := range q.Waiters {
-		one := lease.Waiter{Holder: w.Holder, Node: w.Node, Waited: milliseconds(w.WaitedMS), Limit: w.Limit}
-		one.Session, _ = lease.ParseSessionID("session", w.Session) // zero if absent
-		all = append(all, one)
+		all = append(all, lease.Waiter{
+			Holder: w.Holder, Node: w.Node, Waited: milliseconds(w.WaitedMS), Session: sessionID(w.Session),
+			Limit: w.Limit,
+		})
 	}
 	return all
+}
+
+// sessionText returns "" for the zero ID.
+func sessionText(id lease.SessionID) string {
+	if id == (lease.SessionID{}) {
+		return ""
+	}
+	return id.String()
+}
+
+// sessionID returns the zero ID if text is empty or malformed.
+func sessionID(text string) (id lease.SessionID) {
+	if text != "" {
+		id, _ = lease.ParseSessionID("session", text)
+	}
+	return id
 }
 
 // Event is the data of one server-sent event. Its type and ID travel in the SSE fields "event" and "id".
