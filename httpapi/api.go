@@ -30,6 +30,9 @@ type Config struct {
 	NoAuditRenewals bool
 	// Cluster returns the response to GET /v1/cluster. It must not wait for a leader or another node.
 	Cluster func() wire.Cluster
+	// ClusterID returns the value of the Highwater-Cluster header. Every response calls it. If it is nil or returns "",
+	// the header is omitted.
+	ClusterID func() string
 	// Logger receives warnings and internal errors; nil discards them.
 	Logger hclog.Logger
 	// Metrics is the registry that GET /metrics serves, and to which the API adds its own. It may be nil.
@@ -50,6 +53,7 @@ type api struct {
 	keys         *auth.Keys // nil without an auth file
 	audit        *auditLog  // nil without an audit log
 	cluster      func() wire.Cluster
+	clusterID    func() string
 	logger       hclog.Logger
 	crossOrigin  *http.CrossOriginProtection
 	routes       *mux.Router
@@ -71,9 +75,13 @@ func newAPI(c Config) *api {
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()
 	}
+	if c.ClusterID == nil {
+		c.ClusterID = func() string { return "" }
+	}
 	a := &api{
 		authority: c.Authority, keys: c.Keys, audit: newAuditLog(c), cluster: c.Cluster, logger: c.Logger,
-		crossOrigin: http.NewCrossOriginProtection(), maxSubscribers: MaxSubscribers, stopping: make(chan struct{}),
+		clusterID: c.ClusterID, crossOrigin: http.NewCrossOriginProtection(),
+		maxSubscribers: MaxSubscribers, stopping: make(chan struct{}),
 		keepAlive: keepAlive, pollPause: pollPause, slowReader: slowReader, stuckReader: stuckReader,
 	}
 	a.limits = newLimiter(c)

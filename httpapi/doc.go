@@ -9,7 +9,7 @@
 // Unknown fields and query parameters, unexpected bodies and unclean paths are rejected, so a typo cannot
 // silently change a request. Names in paths are percent-decoded exactly once.
 //
-// Every response names the node and its leader. Errors are RFC 9457 problem details and never have a "token"
+// Every response names the node, its leader and its cluster. Errors are RFC 9457 problem details without a "token"
 // field. This includes errors that net/http raises before a handler runs (see malformed.go), except 417 for an
 // unsupported Expect header.
 //

@@ -87,12 +87,9 @@ func (a *api) malformedResponse(status int, detail string) []byte {
 		p.Status = status
 	}
 	body := append(p.Append(nil), '\n')
-	node, leader := a.authority.Names()
-	head := fmt.Appendf(nil, "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nContent-Length: %d\r\nHighwater-Node: %s\r\n",
-		p.Status, http.StatusText(p.Status), wire.ProblemType, len(body), node)
-	if leader != "" {
-		head = fmt.Appendf(head, "Highwater-Leader: %s\r\n", leader)
-	}
-	head = append(head, "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\nConnection: close\r\n\r\n"...)
-	return append(head, body...)
+	header := http.Header{"Connection": {"close"}}
+	a.setHeaders(header, problemType, strconv.Itoa(len(body)))
+	head := bytes.NewBuffer(fmt.Appendf(nil, "HTTP/1.1 %d %s\r\n", p.Status, http.StatusText(p.Status)))
+	_ = header.Write(head) // a buffer cannot fail
+	return fmt.Appendf(head.Bytes(), "\r\n%s", body)
 }

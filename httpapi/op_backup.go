@@ -56,8 +56,7 @@ type backupWriter struct {
 
 func (b *backupWriter) begin() {
 	b.begun = true
-	b.api.setCommonHeaders(b.w.Header())
-	b.w.Header().Set("Content-Type", "application/octet-stream")
+	b.api.setHeaders(b.w.Header(), []string{"application/octet-stream"}, "")
 	b.w.WriteHeader(http.StatusOK)
 }
 

@@ -164,8 +164,7 @@ func isReconnectingEventSource(r *http.Request) bool {
 
 func (a *api) openStream(w http.ResponseWriter, from lease.EventID) *stream {
 	h := w.Header()
-	a.setCommonHeaders(h)
-	h.Set("Content-Type", "text/event-stream")
+	a.setHeaders(h, []string{"text/event-stream"}, "")
 	h.Set("X-Accel-Buffering", "no")
 	h.Set("Highwater-Heartbeat-Ms", strconv.FormatInt(a.keepAlive.Milliseconds(), 10))
 	h.Set("Connection", "close") // so that a TCP balancer picks a node again when the client resumes

@@ -20,7 +20,7 @@ var nodeRoutes = []route{
 }
 
 func serveMetrics(q *request, _ none) (none, error) {
-	q.api.setCommonHeaders(q.w.Header())
+	q.api.setHeaders(q.w.Header(), nil, "") // the handler chooses the content type
 	q.api.metrics.handler.ServeHTTP(q.w, q.Request)
 	return none{}, nil
 }

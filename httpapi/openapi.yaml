@@ -17,6 +17,7 @@ info:
     arrives, retry with the same `Idempotency-Key`. A 503 closes the connection.
 
     `Highwater-Node` names the responding node, and `Highwater-Leader` the leader, if known.
+    `Highwater-Cluster` is the cluster's ID, once the node belongs to one (since v0.4.0).
 
     With `--auth-file`, a missing API key returns 401 and a missing permission (`VERB:PREFIX`) 403. Leases,
     sessions and idempotency keys belong to the name of the API key that created them.

@@ -25,29 +25,22 @@ var (
 
 // send writes a complete response.
 func (a *api) send(w http.ResponseWriter, status int, contentType []string, body []byte) {
-	h := w.Header()
-	node, leader := a.authority.Names()
-	values := []string{node, strconv.Itoa(len(body)), leader} // one allocation for three headers
-	h["Highwater-Node"] = values[0:1:1]
-	h["Content-Length"] = values[1:2:2]
-	if leader != "" {
-		h["Highwater-Leader"] = values[2:3:3]
-	}
-	h["Content-Type"] = contentType
-	// Responses are outdated at once, and 404 and 410 are cacheable by default (RFC 9110, section 15.1).
-	h["Cache-Control"] = noStore
-	h["X-Content-Type-Options"] = noSniff
+	a.setHeaders(w.Header(), contentType, strconv.Itoa(len(body)))
 	w.WriteHeader(status)
 	_, _ = w.Write(body) // fails only if the client has disconnected
 }
 
-// setCommonHeaders sets the headers of send for a response that is streamed.
-func (a *api) setCommonHeaders(h http.Header) {
+// setHeaders sets the headers of every response. A streamed response has no length.
+func (a *api) setHeaders(h http.Header, contentType []string, length string) {
 	node, leader := a.authority.Names()
-	h.Set("Highwater-Node", node)
-	if leader != "" {
-		h.Set("Highwater-Leader", leader)
+	values := []string{node, leader, a.clusterID(), length} // one allocation for four headers
+	for i, name := range [...]string{"Highwater-Node", "Highwater-Leader", "Highwater-Cluster", "Content-Length"} {
+		if values[i] != "" {
+			h[name] = values[i : i+1 : i+1]
+		}
 	}
+	h["Content-Type"] = contentType
+	// Responses are outdated at once, and 404 and 410 are cacheable by default (RFC 9110, section 15.1).
 	h["Cache-Control"] = noStore
 	h["X-Content-Type-Options"] = noSniff
 }

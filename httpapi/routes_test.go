@@ -1,7 +1,10 @@
 package httpapi
 
 import (
+	"bufio"
 	"fmt"
+	"net"
+	"net/http"
 	"reflect"
 	"strings"
 	"testing"
@@ -379,6 +382,27 @@ func TestRenewAndReleaseIgnoreIdempotencyKeys(t *testing.T) {
 	} {
 		if a.StatusCode != 200 {
 			t.Errorf("%d %s", a.StatusCode, a.body)
+		}
+	}
+}
+
+func TestResponsesNameTheCluster(t *testing.T) {
+	for _, id := range []string{"c1", ""} {
+		_, addr := serve(t, func(c *Config) { c.ClusterID = func() string { return id } })
+		for _, target := range []string{"/livez", "/nothing", "/metrics", "/v1/events", "/v1/cluster/backup", "/%zz"} {
+			conn, err := net.Dial("tcp", addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\n\r\n", target, addr)
+			resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+			conn.Close()
+			if err != nil {
+				t.Fatalf("%s: %v", target, err)
+			}
+			if got, sent := resp.Header["Highwater-Cluster"]; sent != (id != "") || sent && got[0] != id {
+				t.Errorf("%s: got cluster %q, want %q", target, got, id)
+			}
 		}
 	}
 }
