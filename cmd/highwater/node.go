@@ -69,6 +69,7 @@ func StartNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 		Profiling:       api.Profiling,
 		Metrics:         api.Metrics,
 		Cluster:         func() wire.Cluster { return wireCluster(opened.Status()) },
+		ClusterID:       opened.ClusterID,
 		MemoryLimit:     config.MemoryLimit,
 		MaxConnections:  api.MaxConnections,
 		AllowedHosts:    []string{config.HTTPAdvertise},
