@@ -51,8 +51,7 @@ type Reason string
 const (
 	// ReasonHeld: another holder has the lease.
 	ReasonHeld Reason = "held"
-	// ReasonLockDelay: the last lease was not released by its holder, and the
-	// resource stays vacant for that lease's lock delay.
+	// ReasonLockDelay: the last lease ended without a release, and its lock delay has not passed yet.
 	ReasonLockDelay Reason = "lock_delay"
 	// ReasonMinHold: the last lease has ended, but its minimum hold has not. Remaining is the time left.
 	ReasonMinHold Reason = "min-hold"
@@ -90,17 +89,17 @@ type Error struct {
 	Code   Code
 	Detail string
 
-	Field        string        // CodeBadRequest: the parameter at fault
+	Field        string        // CodeBadRequest: the invalid parameter
 	Holder       string        // CodeLeaseHeld: who holds it
-	CurrentToken Token         // CodeLeaseHeld: the holder's token; CodeLeaseLost: the token that holds the resource now
+	CurrentToken Token         // CodeLeaseHeld, CodeLeaseLost: the token that now holds the resource
 	Remaining    time.Duration // CodeLeaseHeld: time to the holder's deadline
 	QueueLength  int           // CodeLeaseHeld: waiters in the resource's queue
 	Reason       Reason        // CodeLeaseHeld, CodeLeaseLost, CodeSessionLost
 	Waited       time.Duration // CodeLeaseHeld: how long the request was in the queue
-	Position     int           // CodeLeaseHeld with ReasonWaitAgain: place in the queue, 1 is the head; 0 if not known
+	Position     int           // CodeLeaseHeld with ReasonWaitAgain: queue position from 1; 0 if unknown
 	BlockedBy    []Blocker     // CodeLeaseHeld: the unavailable resources of a multi-resource acquire
 	SupersededBy Token         // CodeLeaseLost: the next grant of the resource, where known
-	Oldest       EventID       // CodeEventsGone: the oldest event that is kept
+	Oldest       EventID       // CodeEventsGone: the oldest retained event
 	HighWater    Token         // CodeStaleToken: the resource's mark
 	Leader       string        // CodeNoLeader, CodeOutcomeUnknown: the leader as last known
 	Procedure    string        // suggested remedy, if any

@@ -107,22 +107,21 @@ func TestRequestsAreChecked(t *testing.T) {
 	}
 }
 
-func TestErrorsAreAskedForByCode(t *testing.T) {
+func TestErrorsMatchByCode(t *testing.T) {
 	err := error(&Error{Code: CodeLeaseHeld, Holder: "worker-A", Detail: "held"})
 	if !errors.Is(err, ErrLeaseHeld) || errors.Is(err, ErrLeaseLost) {
 		t.Errorf("errors.Is must compare codes and nothing else")
 	}
 }
 
-// Two lives of a cluster that begin within one second must not share a token:
-// the floor of the later one is never below what the rate rule lets the
-// earlier one reach.
-func TestAutoFloorIsAboveEveryEarlierLife(t *testing.T) {
+// Two generations of a cluster must not share a token, even if they start within one second. So the later floor is
+// never below what the rate limit lets the earlier generation reach.
+func TestAutoFloorIsAboveEveryEarlierGeneration(t *testing.T) {
 	const begun = 1_800_000_000
 	for lived := range int64(5) { // whole seconds since grants began, one second after the floor was read
 		reach := AutoFloor(begun) + Token((1+lived)*TokensPerSecond)
 		if next := AutoFloor(begun + 1 + lived); next < reach {
-			t.Errorf("floor %d of a life begun %d s later is below %d", next, 1+lived, reach)
+			t.Errorf("floor %d of a generation started %d s later is below %d", next, 1+lived, reach)
 		}
 	}
 	if AutoFloor(1<<31) > MaxToken {

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// SessionID names a session: 128 random bits, written as 32 lower-case
-// hexadecimal digits. The zero ID is no session.
+// SessionID is 128 random bits, written as 32 lower-case hexadecimal digits. The zero ID means no session.
 type SessionID [16]byte
 
 func (id SessionID) String() string { return hex.EncodeToString(id[:]) }
@@ -25,8 +24,7 @@ func ParseSessionID(field, s string) (SessionID, error) {
 // MaxSessionLeases is the maximum length of Session.Leases. A session can hold more.
 const MaxSessionLeases = 1000
 
-// Session keeps leases and waiters alive with one heartbeat. When it ends, they
-// end in the same log entry.
+// Session keeps leases and waiters alive with one heartbeat. When it ends, they end in the same log entry.
 type Session struct {
 	ID     SessionID
 	Holder string
