@@ -1,49 +1,39 @@
 package cluster
 
 import (
-	"bufio"
 	"context"
-	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"strconv"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/memnet"
 	"github.com/highwater/highwater/internal/history"
 )
 
-var searchDir = flag.String("search.dir", "",
-	"be a worker of scripts/simulate: run the seeds on standard input in this directory, until one fails")
-
-// TestRandomFaultsBreakNoInvariant is the random search that docs/chaos.md describes. A seed fixes the mix of a
-// run, but not its course, because the Go scheduler is random too.
+// TestRandomFaultsBreakNoInvariant is the random search that docs/chaos.md describes. As a worker of scripts/simulate,
+// it makes one run below the current directory. Otherwise a seed fixes only the mix of a run, because the Go runtime
+// is random too.
 func TestRandomFaultsBreakNoInvariant(t *testing.T) {
-	if *searchDir == "" {
-		t.Parallel()
-		for seed := range uint64(5) {
-			t.Run(fmt.Sprint(seed), func(t *testing.T) { runSearch(t, seed, t.TempDir()) })
-		}
-		return
-	}
-	for seeds := bufio.NewScanner(os.Stdin); seeds.Scan(); {
-		seed, err := strconv.ParseUint(seeds.Text(), 10, 64)
+	if text := os.Getenv("HIGHWATER_SEED"); text != "" {
+		seed, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
 			t.Fatal(err)
 		}
-		dir := filepath.Join(*searchDir, seeds.Text())
-		if !t.Run(seeds.Text(), func(t *testing.T) { runSearch(t, seed, dir) }) {
-			return
+		cryptotest.SetGlobalRandom(t, seed)
+		if runSearch(t, seed, "run"); !t.Failed() {
+			fmt.Println("passed", seed)
 		}
-		if err := os.RemoveAll(dir); err != nil {
-			t.Fatal(err)
-		}
-		fmt.Println("passed", seed)
+		return
+	}
+	t.Parallel()
+	for seed := range uint64(5) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { runSearch(t, seed, t.TempDir()) })
 	}
 }
 

@@ -1,21 +1,24 @@
 // Simulate runs the random search of package cluster's tests in worker processes. Start it with scripts/simulate.
 //
-// Each worker makes one run at a time. A violation, a panic and a hang all end the worker, and are treated alike:
-// its directory is kept, and another worker takes its place.
+// Each run has a process of its own, so that it depends on nothing but its seed. A violation, a panic and a hang are
+// treated alike: the run's directory is kept, and the search continues.
 package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"runtime"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
+
+	"github.com/highwater/highwater/internal/plant"
 )
 
 const usage = `usage: scripts/simulate [FLAGS] [DURATION]
@@ -25,11 +28,14 @@ The exit code is 0 without violations, 1 with any, and 2 after an error. See doc
 
 `
 
+var fixNames = strings.Join(plant.Names(plant.Simulation), ", ")
+
 type options struct {
 	duration      time.Duration
 	workers, runs int
 	seed          uint64
 	repeat, first bool
+	replay, twice bool
 	hang          time.Duration
 	keep, without string
 }
@@ -43,11 +49,13 @@ func parse(args []string) (o options, err error) {
 	flags.IntVar(&o.workers, "workers", runtime.GOMAXPROCS(0), "number of processes, each of which uses one core")
 	flags.IntVar(&o.runs, "runs", 0, "stop after this many runs")
 	flags.Uint64Var(&o.seed, "seed", 0, "seed of the first run (default random)")
-	flags.BoolVar(&o.repeat, "repeat", false, "use the same seed for every run")
+	replay := flags.String("replay", "", "make only the run of this `seed`, keep its files and print its history's hash")
+	flags.BoolVar(&o.twice, "twice", false, "make each run twice, and report any difference as a violation")
+	flags.BoolVar(&o.repeat, "repeat", false, "use the same seed for every run, where seeds cannot be replayed")
 	flags.BoolVar(&o.first, "first", false, "stop at the first violation")
 	flags.DurationVar(&o.hang, "hang", time.Minute, "real time after which a run counts as hung")
-	flags.StringVar(&o.keep, "keep", "", "directory for failed runs (default a new temporary one)")
-	flags.StringVar(&o.without, "without", "", "take out a fix, to test the search itself: "+fixNames())
+	flags.StringVar(&o.keep, "keep", "", "directory for failed and replayed runs (default a new temporary one)")
+	flags.StringVar(&o.without, "without", "", "take out a fix, to test the search itself: "+fixNames)
 	flags.Parse(args)
 	if flags.NArg() > 0 {
 		text := flags.Arg(0)
@@ -58,7 +66,18 @@ func parse(args []string) (o options, err error) {
 			return o, fmt.Errorf("unexpected argument %q", flags.Arg(0))
 		}
 	}
+	if o.replay = *replay != ""; o.replay {
+		if o.seed != 0 || o.runs != 0 || o.duration != 0 {
+			return o, errors.New("-replay: makes one run, so it takes no -seed, -runs or DURATION")
+		}
+		if o.seed, err = strconv.ParseUint(*replay, 10, 64); err != nil || o.seed == 0 {
+			return o, fmt.Errorf("-replay: must be a seed, which is a positive integer, not %q", *replay)
+		}
+		o.runs, o.workers = 1, 1
+	}
 	switch {
+	case o.without != "" && plant.Simulation[o.without] == nil:
+		return o, fmt.Errorf("-without: must be one of %s, not %q", fixNames, o.without)
 	case o.workers < 1:
 		return o, fmt.Errorf("-workers: must be at least 1, not %d", o.workers)
 	case o.runs < 0:
@@ -95,30 +114,20 @@ func run(args []string) (violations int, err error) {
 		return 0, err
 	}
 	defer os.RemoveAll(dir)
-	program, err := build(ctx, dir, o.without)
+	program, unseeded, err := build(ctx, dir, o.without)
 	if err != nil {
 		return 0, err
 	}
-	s := &search{options: o, out: os.Stdout, command: func(dir string) *exec.Cmd {
-		return exec.Command(program, "-test.run=^TestRandomFaultsBreakNoInvariant$", "-search.dir="+dir)
+	if unseeded != nil {
+		notice := fmt.Errorf("cannot replay seeds with this Go toolchain: %w", unseeded)
+		if o.replay {
+			return 0, notice
+		}
+		fmt.Println(notice)
+	}
+	s := &search{options: o, seeded: unseeded == nil, out: os.Stdout, command: []string{
+		program, "-test.run=^TestRandomFaultsBreakNoInvariant$",
 	}}
 	err = s.run(ctx)
 	return s.violations, err
-}
-
-// build compiles the tests of package cluster into dir, without a fix if one is named.
-func build(ctx context.Context, dir, without string) (program string, err error) {
-	program = filepath.Join(dir, "cluster.test")
-	args := []string{"test", "-c", "-vet=off", "-ldflags=-w", "-o", program}
-	if without != "" {
-		overlay, err := writeOverlay(dir, ".", without)
-		if err != nil {
-			return "", err
-		}
-		args = append(args, "-overlay", overlay)
-	}
-	if out, err := exec.CommandContext(ctx, "go", append(args, "./cluster")...).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go test -c: %w\n%s", err, out)
-	}
-	return program, nil
 }

@@ -1,12 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"sync"
 	"time"
@@ -17,14 +17,15 @@ import (
 // search hands seeds to workers, and counts the results.
 type search struct {
 	options
-	command func(dir string) *exec.Cmd // of a worker that runs in dir
+	command []string // of a worker
+	seeded  bool     // the worker has the seeded runtime
 	out     io.Writer
 
 	began time.Time
 
 	mu                        sync.Mutex
 	started, done, violations int
-	cpu                       time.Duration // of the workers that have exited
+	cpu                       time.Duration // of the completed runs
 	reported                  time.Time
 }
 
@@ -35,7 +36,9 @@ func (s *search) run(ctx context.Context) error {
 		return err
 	}
 	defer os.RemoveAll(scratch)
-	fmt.Fprintf(s.out, "%d workers, first seed %d\n", s.workers, s.seed)
+	if !s.replay {
+		fmt.Fprintf(s.out, "%d workers, first seed %d\n", s.workers, s.seed)
+	}
 	s.began, s.reported = time.Now(), time.Now()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -48,7 +51,9 @@ func (s *search) run(ctx context.Context) error {
 			}
 		})
 	}
-	workers.Wait()
+	if workers.Wait(); s.replay {
+		return errors.Join(errs...)
+	}
 	fmt.Fprintf(s.out, "%v elapsed, %v of CPU time, %.0f runs a minute per core\n",
 		time.Since(s.began).Round(time.Second/10), s.cpu.Round(time.Second/10), float64(s.done)/s.cpu.Minutes())
 	fmt.Fprintf(s.out, "%d runs, %d violations\n", s.done, s.violations)
@@ -64,28 +69,34 @@ func scratchRoot() string {
 	return ""
 }
 
-// work keeps one worker busy, and replaces it after each violation.
+// work makes one run after another in dir.
 func (s *search) work(ctx context.Context, dir string) error {
 	for seed, ok := s.next(ctx); ok; seed, ok = s.next(ctx) {
-		w, err := startWorker(s.command(dir), dir)
-		if err != nil {
+		r, err := s.makeRun(seed, filepath.Join(dir, "first"))
+		if err == nil && s.twice && s.seeded {
+			err = s.runAgain(r, filepath.Join(dir, "second"))
+		}
+		if err == nil {
+			err = s.count(r)
+		}
+		if err = errors.Join(err, os.RemoveAll(dir)); err != nil {
 			return err
 		}
-		for ok && w.passes(seed, s.hang) {
-			s.count(0)
-			seed, ok = s.next(ctx)
-		}
-		if ok {
-			s.count(1)
-		}
-		cpu := w.stop()
-		s.mu.Lock()
-		if s.cpu += cpu; ok {
-			err = s.report(w, seed)
-		}
-		s.mu.Unlock()
-		if err != nil {
-			return err
+	}
+	return nil
+}
+
+// runAgain repeats a run in dir, and fails it if the history or the nodes' log differs.
+func (s *search) runAgain(first *result, dir string) error {
+	second, err := s.makeRun(first.seed, dir)
+	if err != nil {
+		return err
+	}
+	first.cpu += second.cpu
+	for _, name := range []string{"history.jsonl", "nodes.log"} {
+		if first.hash(name) != second.hash(name) {
+			first.cause = cmp.Or(first.cause, "replay: a second run, kept in second/, has another "+name)
+			return os.Rename(second.dir, filepath.Join(first.dir, "second"))
 		}
 	}
 	return nil
@@ -106,35 +117,53 @@ func (s *search) next(ctx context.Context) (seed uint64, ok bool) {
 	return seed, true
 }
 
-// count counts a completed run, and prints the progress every minute.
-func (s *search) count(violations int) {
+// count counts a completed run, reports it if it failed or was a replay, and prints the progress every minute.
+func (s *search) count(r *result) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.done++
-	s.violations += violations
+	s.cpu += r.cpu
+	if r.cause != "" {
+		s.violations++
+	}
+	if r.cause != "" || s.replay {
+		return s.report(r)
+	}
 	if time.Since(s.reported) >= time.Minute {
 		s.reported = time.Now()
 		fmt.Fprintf(s.out, "after %v: %d done, %d failed\n",
 			time.Since(s.began).Round(time.Second), s.done, s.violations)
 	}
+	return nil
 }
 
-// report keeps the evidence of a failed run, and prints its cause. The caller holds the lock.
-func (s *search) report(w *worker, seed uint64) (err error) {
+// report keeps the files of a run, and prints its result. The caller holds the lock.
+func (s *search) report(r *result) (err error) {
 	if s.keep == "" {
-		s.keep, err = os.MkdirTemp("", "highwater-violations-")
+		s.keep, err = os.MkdirTemp("", "highwater-runs-")
 	} else {
 		err = os.MkdirAll(s.keep, 0o755)
 	}
 	if err != nil {
 		return fmt.Errorf("-keep: %w", err)
 	}
-	dir, err := os.MkdirTemp(s.keep, fmt.Sprint(seed, "-"))
+	dir, err := os.MkdirTemp(s.keep, fmt.Sprint(r.seed, "-"))
 	if err != nil {
 		return fmt.Errorf("-keep: %w", err)
 	}
-	cause, err := w.save(seed, dir)
+	if s.replay {
+		fmt.Fprintf(s.out, "seed %d: %s\nsee %s\nhistory sha256 %s\n",
+			r.seed, cmp.Or(r.cause, "no violation"), dir, r.hash("history.jsonl"))
+		return r.save(dir)
+	}
 	fmt.Fprintf(s.out, "run %d, seed %d, after %v: %s\n\tsee %s\n",
-		s.done, seed, time.Since(s.began).Round(time.Second/10), cause, dir)
-	return err
+		s.done, r.seed, time.Since(s.began).Round(time.Second/10), r.cause, dir)
+	if s.seeded {
+		command := fmt.Sprint("scripts/simulate -replay ", r.seed)
+		if s.without != "" {
+			command += " -without " + s.without
+		}
+		fmt.Fprintf(s.out, "\t%s gives history sha256 %s\n", command, r.hash("history.jsonl"))
+	}
+	return r.save(dir)
 }

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,13 +15,11 @@ import (
 func searchWith(t *testing.T, o options, fault string) (printed string, s *search) {
 	t.Helper()
 	var out strings.Builder
-	o.seed, o.keep = 1, t.TempDir()
-	s = &search{options: o, out: &out, command: func(dir string) *exec.Cmd {
-		return exec.Command("sh", "-c", `while read -r seed; do
-			if [ "$seed" = 3 ]; then mkdir "$0/3" && cd "$0/3" && echo evidence > nodes.log; `+fault+`; fi
-			echo passed "$seed"
-		done`, dir)
-	}}
+	o.seed, o.keep = cmp.Or(o.seed, 1), t.TempDir()
+	s = &search{options: o, seeded: true, out: &out, command: []string{"sh", "-c", `cd run; ulimit -c 0
+		echo history > history.jsonl; echo evidence > nodes.log
+		if [ "$HIGHWATER_SEED" = 3 ]; then ` + fault + `; fi
+		echo passed "$HIGHWATER_SEED"`}}
 	if err := s.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -59,34 +59,45 @@ func TestSearchWithoutViolationsKeepsNothing(t *testing.T) {
 }
 
 func TestHungRunIsStopped(t *testing.T) {
-	w, err := startWorker(exec.Command("sh", "-c", "ulimit -c 0; exec sleep 3600"), t.TempDir())
+	printed, _ := searchWith(t, options{workers: 1, seed: 3, runs: 1, hang: 100 * time.Millisecond}, "exec sleep 3600")
+	if !strings.Contains(printed, ": hang: ") {
+		t.Errorf("printed:\n%s", printed)
+	}
+}
+
+func TestReplayKeepsTheFilesAndPrintsTheHashThatTheSearchNamed(t *testing.T) {
+	hash := fmt.Sprintf("history sha256 %x\n", sha256.Sum256([]byte("history\n")))
+	printed, _ := searchWith(t, options{workers: 1, runs: 3, without: "withhold", hang: time.Minute}, "exit 1")
+	if !strings.Contains(printed, "scripts/simulate -replay 3 -without withhold gives "+hash) {
+		t.Errorf("the search printed:\n%s", printed)
+	}
+	o, err := parse([]string{"-replay", "3"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if w.passes(1, 100*time.Millisecond) {
-		t.Fatal("it passed")
+	printed, s := searchWith(t, o, "true")
+	kept, _ := filepath.Glob(filepath.Join(s.keep, "3-*", "nodes.log"))
+	if len(kept) != 1 || !strings.HasSuffix(printed, hash) {
+		t.Errorf("the replay kept %v, and printed:\n%s", kept, printed)
 	}
-	w.stop()
-	if cause, err := w.save(1, t.TempDir()); err != nil || !strings.HasPrefix(cause, "hang: ") {
-		t.Errorf("got %q, %v", cause, err)
+}
+
+func TestTwiceReportsARunThatDiffers(t *testing.T) {
+	printed, s := searchWith(t, options{workers: 1, runs: 4, twice: true, hang: time.Minute}, "echo $$ > nodes.log")
+	kept, _ := filepath.Glob(filepath.Join(s.keep, "3-*", "second", "nodes.log"))
+	if !strings.Contains(printed, ": replay: ") || s.violations != 1 || len(kept) != 1 {
+		t.Errorf("kept %v, and printed:\n%s", kept, printed)
 	}
 }
 
 func TestBadArgumentsAreNamed(t *testing.T) {
 	for args, want := range map[string]string{
 		"5": "DURATION", "0s": "DURATION", "1m 2m": `"2m"`, "1m -workers 0": "-workers", "-runs -1": "-runs",
-		"-hang 0s": "-hang",
+		"-hang 0s": "-hang", "-replay x": "-replay", "-replay 0": "-replay", "-replay 1 -runs 2": "-replay",
+		"-without x": "withhold",
 	} {
 		if _, err := parse(strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error about %s", args, err, want)
-		}
-	}
-}
-
-func TestEveryFixCanBeTakenOut(t *testing.T) {
-	for name := range fixes {
-		if _, err := writeOverlay(t.TempDir(), "../../..", name); err != nil {
-			t.Error(err)
 		}
 	}
 }

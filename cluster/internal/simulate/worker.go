@@ -1,102 +1,85 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
-	"errors"
+	"context"
+	"crypto/sha256"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/highwater/highwater/internal/plant"
 )
 
 // stackTime is how long a hung worker has to print its stacks.
 const stackTime = 10 * time.Second
 
-// worker is a process that reads a seed, makes that run in the directory dir/SEED, and prints "passed SEED" or exits.
-type worker struct {
-	cmd    *exec.Cmd
-	dir    string
-	seeds  io.WriteCloser
-	stdout *bufio.Reader
-	output bytes.Buffer // standard output, other than "passed"
-	stderr bytes.Buffer
-	hung   atomic.Bool
-}
+// workerEnv takes precedence over the caller's environment, which must not change a run. One thread is also fastest,
+// because simulated time advances only when all goroutines are blocked. Only a run that is out of control reaches the
+// memory limit, at which garbage collection begins.
+var workerEnv = []string{"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=4GiB", "GODEBUG=", "GOTRACEBACK=all", "TMPDIR=."}
 
-func startWorker(cmd *exec.Cmd, dir string) (*worker, error) {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, err
-	}
-	w := &worker{cmd: cmd, dir: dir}
-	// One thread is fastest, because simulated time advances only when all goroutines are blocked. The caller's
-	// environment takes precedence.
-	cmd.Env = append([]string{"GOMAXPROCS=1", "GOGC=400", "GOTRACEBACK=all"}, append(cmd.Environ(), "TMPDIR="+dir)...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C must not look like a violation
-	cmd.Stderr = &w.stderr
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	w.stdout = bufio.NewReader(stdout)
-	if w.seeds, err = cmd.StdinPipe(); err != nil {
-		return nil, err
-	}
-	return w, cmd.Start()
-}
-
-// passes makes one run. If it returns false, the worker has exited.
-func (w *worker) passes(seed uint64, limit time.Duration) bool {
-	defer time.AfterFunc(limit, func() {
-		w.hung.Store(true)
-		w.cmd.Process.Signal(syscall.SIGQUIT) // prints all stacks
-		time.AfterFunc(stackTime, func() { w.cmd.Process.Kill() })
-	}).Stop()
-	fmt.Fprintln(w.seeds, seed)
-	for {
-		line, err := w.stdout.ReadString('\n')
-		if line == fmt.Sprintln("passed", seed) {
-			return true
-		}
-		if w.output.WriteString(line); err != nil {
-			return false
-		}
-	}
-}
-
-// stop waits for the worker to exit, and returns the CPU time that it used.
-func (w *worker) stop() time.Duration {
-	w.seeds.Close()
-	io.Copy(&w.output, w.stdout)
-	w.cmd.Wait() // passes has reported any failure
-	return w.cmd.ProcessState.UserTime() + w.cmd.ProcessState.SystemTime()
+// result is a completed run.
+type result struct {
+	seed   uint64
+	dir    string // its files
+	cause  string // the first thing that went wrong; empty if it passed
+	output []byte
+	cpu    time.Duration
 }
 
 var crashLine = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
 
-// save moves the evidence of a stopped worker's failed run to dir, and returns the first thing that went wrong.
-func (w *worker) save(seed uint64, dir string) (cause string, err error) {
-	run := filepath.Join(w.dir, fmt.Sprint(seed))
-	violations, _ := os.ReadFile(filepath.Join(run, "violations.txt"))
-	cause, _, _ = strings.Cut(string(violations), "\n")
+// makeRun starts a worker in dir and waits for it. The worker writes its files to run/, and prints "passed SEED".
+func (s *search) makeRun(seed uint64, dir string) (*result, error) {
+	r := &result{seed: seed, dir: filepath.Join(dir, "run")}
+	if err := os.MkdirAll(r.dir, 0o755); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), s.hang)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, s.command[0], s.command[1:]...)
+	cmd.Dir = dir
+	cmd.Env = append(cmd.Environ(), workerEnv...)
+	cmd.Env = append(cmd.Env, fmt.Sprint(seedVariable, "=", seed), plant.Variable+"="+s.without)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}                    // Ctrl-C must not look like a violation
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints all stacks
+	cmd.WaitDelay = stackTime
+	var err error
+	if r.output, err = cmd.CombinedOutput(); cmd.ProcessState == nil {
+		return nil, err
+	}
+	r.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	violations, _ := os.ReadFile(filepath.Join(r.dir, "violations.txt"))
 	switch {
-	case cause != "":
-	case w.hung.Load():
-		cause = "hang: the run did not end"
-	case crashLine.Match(w.stderr.Bytes()):
-		cause = string(crashLine.Find(w.stderr.Bytes()))
+	case len(violations) > 0:
+		r.cause, _, _ = strings.Cut(string(violations), "\n")
+	case cmd.ProcessState.Success() && bytes.Contains(r.output, fmt.Appendln(nil, "passed", seed)):
+	case ctx.Err() != nil:
+		r.cause = "hang: the run did not end"
+	case crashLine.Match(r.output):
+		r.cause = string(crashLine.Find(r.output))
 	default:
-		cause = "the worker ended with " + w.cmd.ProcessState.String()
+		r.cause = "the worker ended with " + cmd.ProcessState.String()
 	}
-	if err = os.CopyFS(dir, os.DirFS(run)); errors.Is(err, os.ErrNotExist) {
-		err = nil // it failed before the run began
+	return r, nil
+}
+
+// hash returns the SHA-256 of one of the run's files. A run that failed before it began has only empty ones.
+func (r *result) hash(name string) string {
+	data, _ := os.ReadFile(filepath.Join(r.dir, name))
+	return fmt.Sprintf("%x", sha256.Sum256(data))
+}
+
+// save copies the run's files to dir.
+func (r *result) save(dir string) error {
+	if err := os.CopyFS(dir, os.DirFS(r.dir)); err != nil {
+		return err
 	}
-	output := append(w.output.Bytes(), w.stderr.Bytes()...)
-	return cause, errors.Join(err, os.WriteFile(filepath.Join(dir, "output.txt"), output, 0o644), os.RemoveAll(run))
+	return os.WriteFile(filepath.Join(dir, "output.txt"), r.output, 0o644)
 }

@@ -1,0 +1,60 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"github.com/highwater/highwater/internal/plant"
+)
+
+// build compiles the worker into dir, with the bugs that -without can select if it is set. If the seeded runtime does
+// not fit the toolchain, the worker gets the ordinary one, and unseeded says why.
+func build(ctx context.Context, dir, without string) (program string, unseeded, err error) {
+	program = filepath.Join(dir, "cluster.test")
+	compile := func(overlay plant.Overlay) error {
+		if without != "" {
+			if err := overlay.Plant(".", plant.Simulation); err != nil {
+				return err
+			}
+		}
+		flag, err := overlay.Write(dir)
+		if err == nil {
+			_, err = runGo(ctx, "test", "-c", "-vet=off", "-ldflags=-w", flag, "-o", program, "./cluster")
+		}
+		return err
+	}
+	overlay, unseeded := seededOverlay(ctx)
+	if unseeded == nil {
+		// The edits may not compile, and Go refuses to overlay a toolchain that it has downloaded to the module cache.
+		unseeded = compile(overlay)
+	}
+	if unseeded != nil {
+		err = compile(plant.Overlay{})
+	}
+	return program, unseeded, err
+}
+
+// seededOverlay applies seededRuntime to the source of the go command's toolchain.
+func seededOverlay(ctx context.Context) (plant.Overlay, error) {
+	root, err := runGo(ctx, "env", "GOROOT")
+	if err != nil {
+		return nil, err
+	}
+	overlay := plant.Overlay{}
+	return overlay, overlay.Edit(filepath.Join(root, "src", "runtime"), seededRuntime...)
+}
+
+func runGo(ctx context.Context, args ...string) (string, error) {
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, "go", args...)
+	cmd.Env, cmd.Stderr = append(cmd.Environ(), "CGO_ENABLED=0"), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("go %s: %w\n%s", args[0], err, bytes.TrimSpace(stderr.Bytes()))
+	}
+	return strings.TrimSpace(string(out)), nil
+}

@@ -1,0 +1,63 @@
+package main
+
+import "github.com/highwater/highwater/internal/plant"
+
+// seedVariable is the environment variable that gives a worker, and its runtime, the seed.
+const seedVariable = "HIGHWATER_SEED"
+
+// seededRuntime lists the edits below GOROOT/src/runtime that make a run depend on its seed alone. They apply only to
+// the worker, which must also have one thread and no garbage collection; see workerEnv. They fit Go 1.26.
+//
+// Any change recompiles all of the worker's dependencies.
+var seededRuntime = []plant.Edit{
+	// One generator serves math/rand, the order of maps, select, and timers that are due together. New threads start at
+	// unpredictable times, so they must not draw from it.
+	{Files: "rand.go", Old: "func rand() uint64 {\n", New: `$0
+	seededState += 0xa0761d6478bd642f
+	hi, lo := math.Mul64(seededState, seededState^0xe7037ed1a0b428db)
+	return hi ^ lo
+}
+
+var seededState uint64
+
+var seededRunOver bool
+
+//go:nosplit
+func unseededRand() uint64 {
+`},
+	{Files: "rand.go", Old: "mp.cheaprand = rand()", New: "mp.cheaprand = unseededRand()"},
+	{Files: "select.go", Old: "cheaprandn(uint32(norder + 1))", New: "randn(uint32(norder + 1))"},
+	{Files: "time.go", Old: "t.rand = cheaprand()", New: "t.rand = rand32()"},
+	{Files: "synctest.go", Old: "	gp.bubble = bubble\n", New: `$0
+	seededState = uint64(stringHash(gogetenv("` + seedVariable + `"), 0))
+	gp.m.p.ptr().schedtick = 0
+	defer func() { seededRunOver = true }()
+`},
+
+	// Real time must neither preempt a goroutine nor decide who gets a mutex. The generator varies the order of
+	// runnable goroutines instead, as under the race detector.
+	{Files: "proc.go", Old: "func retake(now int64) uint32 {\n", New: "$0 if !seededRunOver { return 0 }\n"},
+	{Files: "sema.go", Old: "func internal_sync_nanotime() int64 {\n", New: "$0 if !seededRunOver { return 1 }\n"},
+	{Files: "proc.go", Old: "randomizeScheduler && next && randn(2) == 0", New: "next && randn(2) == 0"},
+
+	// The order of a map must depend neither on the processor nor on addresses, so all pointers to the heap get the
+	// same hash. A context keeps its children in such a map, which now holds at most 896 keys.
+	{Files: "alg.go", Old: "func alginit() {\n", New: `$0
+	for i := range hashkey {
+		hashkey[i] = uintptr(rand())
+	}
+}
+
+func unseededAlginit() {
+`},
+	{
+		Files: "hash64.go", Old: "func memhash64Fallback(p unsafe.Pointer, seed uintptr) uintptr {\n",
+		New: "$0 if spanOfHeap(r8(p)) != nil { return seed }\n",
+	},
+
+	// Without garbage collection all memory is new, and small pages would cost many faults.
+	{
+		Files: "mem_linux.go", Old: "	if debug.disablethp != 0 {\n",
+		New: "	sysHugePageOS(v, n)\n$0",
+	},
+}

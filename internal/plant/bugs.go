@@ -1,0 +1,86 @@
+package plant
+
+import (
+	"maps"
+	"slices"
+)
+
+// Names returns the names of some bugs, sorted.
+func Names(bugs map[string][]Edit) []string { return slices.Sorted(maps.Keys(bugs)) }
+
+const (
+	cluster = "cluster/*.go"
+	raftnet = "cluster/internal/raftnet/*.go"
+	fsm     = "fsm/*.go"
+)
+
+// Simulation has the bugs of scripts/simulate -without, each named after the fix that it takes out. docs/chaos.md
+// describes them.
+var Simulation = map[string][]Edit{
+	"commit-limit":      {{raftnet, "func limitCommit(req *raft.AppendEntriesRequest) {", "$0 if BUG { return };"}},
+	"compacted-entries": {{raftnet, "t.dropCompacted(req)", "if !BUG { $0 }"}},
+	"snapshot-deadline": {{raftnet, "defer time.AfterFunc(rpcTimeout, r.stalled).Stop()", "if !BUG { $0 }"}},
+	"term-check":        {{raftnet, "checkTerm(term uint64) error {", "$0 if BUG { return nil };"}},
+	"withhold":          {{raftnet, "voter || lastIndexOf(req) <= committed", "$0 || BUG"}},
+	"heartbeat-handler": {
+		{raftnet, "SetHeartbeatHandler(func(raft.RPC))", "SetHeartbeatHandler(own func(raft.RPC))"},
+		{raftnet, "SetHeartbeatHandler(t.heartbeat)", "$0; if BUG { t.NetworkTransport.SetHeartbeatHandler(own) }"},
+	},
+	"handover": { // Raft's own transfer is tried repeatedly on a target that was chosen once
+		{cluster, "for left := transferTries; ; left-- {", `first, _ := n.successor()
+			if BUG && target != "" {
+				var err error
+				if first, err = n.transferTarget(ctx, target); err != nil { return err }
+			}
+			for left := transferTries; BUG; left-- {
+				addr := raft.ServerAddress(first.ClusterAddr)
+				future := n.raft.Load().LeadershipTransferToServer(first.ServerID(), addr)
+				if err := n.await(ctx, future); err == nil || left == 1 || ctx.Err() != nil { return err }
+			}
+			$0`},
+		{cluster, "return p.node.apply(build())", `for BUG {
+				applied, err := p.node.apply(build())
+				if err != raft.ErrLeadershipTransferInProgress || !p.pause(minBackoff) { return applied, err }
+			}
+			$0`},
+	},
+	"clock-rate": { // authority time passes at half speed
+		{cluster, "t.Sub(p.baseAt).Milliseconds()", "func() int64 { if BUG { return $0 / 2 }; return $0 }()"},
+		{cluster, "until(now int64, t time.Time) time.Duration {", "$0 if BUG { now += now - p.baseNow };"},
+	},
+}
+
+// Chaos has the bugs that the tests of chaos/mutants require chaos to find.
+var Chaos = map[string][]Edit{
+	"reissue a token": {{fsm, "	s.counter++\n", "if !BUG || s.counter%50 != 0 { $0 }\n"}},
+	"grant twice":     {{fsm, "	if !available {\n", "if !available && !(BUG && s.counter%50 == 0) {\n"}},
+	"end a lease early": {{
+		fsm, "		h.deadline = s.now + h.ttl\n", "$0 if BUG && token%4 == 0 { h.deadline -= h.ttl / 2 }\n",
+	}},
+	"forget a lock delay":   {{fsm, "if h.lockDelay > 0 && reason != lease.ReasonReleased", "$0 && !BUG"}},
+	"pass a waiter over":    {{fsm, "			if !s.hasTurn(w)", "$0 || BUG && arrival%10 == 0"}},
+	"drop an event":         {{fsm, "	s.turn.event++\n", "if BUG && e.token%10 == 0 { return }\n$0"}},
+	"ignore a revocation":   {{fsm, "s.endLease(&h, lease.ReasonRevoked,", "if BUG { return Result{Token: token} }\n$0"}},
+	"cancel a context late": {{"client/*.go", "margin() time.Duration {", "$0 if BUG { return -k.ttl };"}},
+	"keep a lease for ever": {{
+		fsm, "		h, _ := s.leases.get(lease.Token(e.n))\n",
+		"$0 if BUG { s.leases.extend(&h, h.ttl, s.now+h.ttl); continue }\n",
+	}},
+	"replay a dead grant": {{fsm, "return s.ofToken(k.token, again.Resources[0])\n", `if BUG {
+			return Result{Lease: lease.Lease{Resource: again.Resources[0], Holder: again.Holder, Token: k.token,
+				TTL: millis(again.TTL), Remaining: millis(again.TTL), Replayed: true}}
+		}
+		$0`}},
+	"jump the queue": {{
+		fsm, "arrival, ok = at.arrival, at.resource == name\n",
+		"if BUG && at.resource == name { arrival, ok = at.arrival, true; return true } else if BUG { return false }\n$0",
+	}},
+	"lose an acknowledged grant": {{ // as a log that is not synced does
+		"cluster/internal/storage/*.go", "if err := s.reconcile(); err != nil {",
+		"if first, last, _ := bounds(s.Log); BUG && last > first+40 { s.Log.DeleteRange(last-30, last) }\n$0",
+	}},
+	"let a late write through": {{"fence/sqlite/*.go", "func (o object) plan() string {", `$0 if BUG {
+			o.sql = strings.ReplaceAll(o.sql, "AND token > NEW.token;", "AND token > NEW.token + 1000000;")
+			o.sql = strings.ReplaceAll(o.sql, "h.token = c.token", "h.token >= c.token")
+		};`}},
+}
