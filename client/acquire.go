@@ -27,11 +27,27 @@ type Grant struct {
 //
 // With r.Limit, the grant is a slot of a pool. Renew and release it by its own Resource, not by the pool's name.
 //
-// The error is [lease.ErrLeaseHeld] if a resource is unavailable, and [lease.ErrLeaseLost] if the lease expired
-// before the response arrived. If ctx ends during a wait, Acquire leaves the queue before it returns, which can take
-// 3 s when no node responds.
+// The error is [lease.ErrLeaseHeld] if a resource is unavailable. If the lease ends before the response arrives,
+// Acquire queues again for the rest of r.Wait; without a wait, or with r.Key, the error is [lease.ErrLeaseLost].
+// If ctx ends during a wait, Acquire leaves the queue before it returns, which can take 3 s when no node responds.
 func (c *Client) Acquire(ctx context.Context, r lease.AcquireRequest) (Grant, error) {
-	return c.grant(c.acquire(ctx, r))
+	if r.Seal != nil {
+		return Grant{}, errSealNeedsHold()
+	}
+	if r.Wait == 0 {
+		return c.grant(c.acquire(ctx, r))
+	}
+	return await(ctx, c, r, c.acquire, func(got timed[lease.Lease], _ waitLimit) (Grant, error) {
+		grant, err := c.grant(got, nil)
+		if err != nil {
+			c.discard(got.value) // the cluster's deadline is later
+		}
+		return grant, err
+	})
+}
+
+func errSealNeedsHold() error {
+	return lease.BadRequest("Seal", "requires Hold, which renews the lease while it seals")
 }
 
 // grant converts the result of an acquire or a renewal.
@@ -72,10 +88,7 @@ func nameBlocker(err error, resource string) {
 
 func (c *Client) acquire(ctx context.Context, r lease.AcquireRequest) (_ timed[lease.Lease], err error) {
 	defer func() { nameBlocker(err, r.Resource) }()
-	if r.TTL == 0 && r.Session == (lease.SessionID{}) {
-		r.TTL = lease.DefaultTTL
-	}
-	if err := r.Check(); err != nil {
+	if err := checkAcquire(&r); err != nil {
 		return timed[lease.Lease]{}, err
 	}
 	// A cluster that does not support Limit or MinHold would refuse the other calls of a batch too.
@@ -105,11 +118,18 @@ func (c *Client) acquireAlone(ctx context.Context, r lease.AcquireRequest) (time
 		ctx, cancel = c.untilClosed(ctx)
 		defer cancel()
 	}
+	limit := waitLimit{time.Now(), r.Wait}
 	got, err := c.sendAcquire(ctx, r)
 	if r.Wait > 0 && ctx.Err() != nil && (err == nil || errors.Is(err, lease.ErrOutcomeUnknown)) {
 		cleanup, cancel := context.WithTimeout(forCleanup(ctx), withdrawTimeout)
 		defer cancel()
 		return timed[lease.Lease]{}, withContext(ctx, c.withdraw(cleanup, r))
+	}
+	if errors.Is(err, lease.ErrLeaseHeld) && limit.left() > waitSlack && !c.config.OneAttempt {
+		// The waiter was dropped, and a later attempt may have queued it again.
+		cleanup, cancel := context.WithTimeout(forCleanup(ctx), withdrawTimeout)
+		defer cancel()
+		_ = c.withdraw(cleanup, r) // if this fails, the node drops it again
 	}
 	if err != nil || r.Key.Text == "" || -c.clock.until(got.sent) <= got.value.TTL/8 {
 		return got, err
@@ -132,7 +152,8 @@ func refreshed(got, again timed[lease.Lease], err error) (timed[lease.Lease], er
 // sendAcquire is sendTimed with a body that asks each attempt for the rest of the wait.
 func (c *Client) sendAcquire(ctx context.Context, r lease.AcquireRequest) (timed[lease.Lease], error) {
 	req := request{
-		method: http.MethodPost, path: leasePath(r.Resource), key: r.Key.Text, once: r.Key.Text == "", wait: r.Wait,
+		method: http.MethodPost, path: leasePath(r.Resource), key: r.Key.Text, once: r.Key.Text == "",
+		wait: min(r.Wait, lease.MaxWait), persistent: r.Wait == WaitForever,
 	}
 	decode := decodeAcquired(r.Resource, r.Limit)
 	if len(r.With) > 0 {
@@ -142,10 +163,10 @@ func (c *Client) sendAcquire(ctx context.Context, r lease.AcquireRequest) (timed
 		c.waits.Add(1)
 		defer c.waits.Add(-1)
 	}
-	began := time.Now()
+	limit := waitLimit{time.Now(), r.Wait}
 	return retry(ctx, c, req, func(ctx context.Context, base string) (got timed[lease.Lease], failed *failure) {
 		r, req := r, req
-		r.Wait = max(r.Wait-time.Since(began).Truncate(time.Millisecond), 0)
+		r.Wait = min(limit.left(), lease.MaxWait) // each attempt resets the waiter's deadline
 		body, err := encode("metadata", wire.FromAcquire(r))
 		if invalid, ok := errors.AsType[*lease.Error](err); ok {
 			return got, &failure{outcome: rejected, err: invalid}
@@ -175,6 +196,13 @@ func (c *Client) withdraw(ctx context.Context, r lease.AcquireRequest) error {
 	return &lease.Error{
 		Code: lease.CodeOutcomeUnknown, Applied: lease.AppliedUnknown, Detail: "cannot leave the queue: " + err.Error(),
 	}
+}
+
+// discard releases a lease that no caller will receive. If that fails, the lease expires.
+func (c *Client) discard(l lease.Lease) {
+	ctx, cancel := context.WithTimeout(forCleanup(context.Background()), withdrawTimeout)
+	defer cancel()
+	_ = c.Release(ctx, lease.ReleaseRequest{Resource: l.Resource, Token: l.Token})
 }
 
 // isLost reports whether err proves that a lease or session no longer exists.

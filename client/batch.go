@@ -20,6 +20,8 @@ func (c *Client) Batch(ctx context.Context, r lease.BatchRequest) ([]lease.Opera
 	for i, o := range r.Operations {
 		if a := o.Acquire; a != nil && (len(a.With) > 0 || a.Wait != 0) {
 			return nil, lease.BadRequest(fmt.Sprintf("operations[%d]", i), "must name one resource and must not wait")
+		} else if a != nil && a.Seal != nil {
+			return nil, errSealNeedsHold()
 		}
 	}
 	body, err := encode("operations", wire.FromBatch(r.Operations))

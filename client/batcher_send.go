@@ -89,7 +89,7 @@ func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 	for i, one := range calls {
 		switch refusal := got.value[i].Err; {
 		case refusal == nil && one.operation.Acquire != nil && one.orphaned.Load():
-			go c.releaseOrphan(got.value[i].Lease)
+			go c.discard(got.value[i].Lease) // it was sent again, with its batch, after its caller had given up
 		case refusal == nil:
 			one.value, one.sent = &got.value[i], got.sent
 		case retried && !settles(refusal, r, -c.clock.until(began)):
@@ -99,12 +99,6 @@ func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 		}
 	}
 	return true
-}
-
-// releaseOrphan undoes an acquire that was sent again, with its batch, after its caller had given up.
-func (c *Client) releaseOrphan(l lease.Lease) {
-	// If this fails, the lease expires.
-	_ = c.Release(forCleanup(context.Background()), lease.ReleaseRequest{Resource: l.Resource, Token: l.Token})
 }
 
 // settles reports whether the refusal of an operation also holds for the other attempts of its batch.

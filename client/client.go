@@ -54,7 +54,8 @@ type Client struct {
 	inline    bool                        // an attempt is known to return when it is cancelled; see retry
 	clock     clock
 	preferred atomic.Int64 // index of the endpoint to try first
-	waits     atomic.Int64 // waiting acquires in progress
+	waits     atomic.Int64 // waiting acquires at the cluster
+	room      waitRoom
 	search    leaderSearch
 
 	open    context.Context // ends with Close
@@ -86,6 +87,7 @@ func New(config Config) (*Client, error) {
 	if len(c.endpoints) == 0 {
 		return nil, lease.BadRequest("endpoints", "must name at least one URL like http://127.0.0.1:8400")
 	}
+	c.room.free, c.room.lines = maxWaits(fileLimit(), len(c.endpoints)), map[lineKey]*line{}
 	if c.http == nil {
 		c.useDefaultTransport()
 	}

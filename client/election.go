@@ -6,6 +6,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -25,6 +26,8 @@ type Candidate struct {
 	Address string
 	// TTL is how long a crashed leader keeps the leadership. Zero means [lease.DefaultTTL].
 	TTL time.Duration
+	// Seal, if set, is a guard that sees the leader's token before Campaign returns; see [Client.Hold].
+	Seal fence.Sealer
 }
 
 // Leader is an elected candidate. The zero value means that there is none.
@@ -57,7 +60,8 @@ func (e *Election) Campaign(ctx context.Context, candidate Candidate) (*Leadersh
 	}
 	for {
 		held, err := e.client.Hold(ctx, lease.AcquireRequest{
-			Resource: e.resource, Holder: candidate.ID, TTL: candidate.TTL, Metadata: metadata, Wait: lease.MaxWait,
+			Resource: e.resource, Holder: candidate.ID, TTL: candidate.TTL, Metadata: metadata, Wait: WaitForever,
+			Seal: candidate.Seal,
 		})
 		switch {
 		case err == nil:
@@ -65,8 +69,9 @@ func (e *Election) Campaign(ctx context.Context, candidate Candidate) (*Leadersh
 		case ctx.Err() != nil, e.client.closed(),
 			!isTransient(err) && !isLost(err) && !errors.Is(err, lease.ErrLeaseHeld):
 			return nil, err
-		case !sleep(ctx, maxBackoff):
-			return nil, withContext(ctx, err)
+		}
+		if err := e.client.pause(ctx, maxBackoff); err != nil {
+			return nil, err
 		}
 	}
 }

@@ -19,5 +19,8 @@ func (c *Client) HoldBatches() {
 	}
 }
 
+// LimitWaits lets c have only n waits at the cluster.
+func (c *Client) LimitWaits(n int) { c.room.free = n }
+
 // RunInline makes c schedule attempts on a custom transport as it does on the default one.
 func (c *Client) RunInline() { c.inline = true }

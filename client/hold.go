@@ -22,7 +22,7 @@ type Held struct {
 	pooled  bool         // it was acquired with a Limit
 	keeper  *keeper      // its own, or the session's
 	session *HeldSession // nil without one
-	gone    atomic.Bool  // it was lost while its session lived
+	gone    atomic.Bool  // a release or its session has found it lost
 
 	ctx    checkedContext
 	cancel context.CancelCauseFunc
@@ -33,11 +33,25 @@ type Held struct {
 
 // Hold acquires a lease like [Client.Acquire] and renews it until [Held.Context] ends. That context derives from
 // ctx, so limit the wait with r.Wait rather than with a timeout on ctx. The caller must call [Held.Close].
+//
+// Hold returns only a lease that is still alive, and that r.Seal has sealed if it is set. If the lease ends earlier,
+// Hold queues again for the rest of r.Wait, unless r.Key is set. If the seal fails, Hold releases the lease and
+// returns the guard's error. It retries [fence.ErrBusy] for r.Wait or Config.RetryFor, whichever ends later.
 func (c *Client) Hold(ctx context.Context, r lease.AcquireRequest) (*Held, error) {
-	got, err := c.acquire(ctx, r)
-	if err != nil {
-		return nil, err
-	}
+	return await(ctx, c, r, c.acquire, func(got timed[lease.Lease], limit waitLimit) (*Held, error) {
+		h, err := c.startHolding(ctx, r, got)
+		if err == nil {
+			err = h.seal(r.Seal, limit)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return h, nil
+	})
+}
+
+// startHolding begins to renew a lease that r was granted.
+func (c *Client) startHolding(ctx context.Context, r lease.AcquireRequest, got timed[lease.Lease]) (*Held, error) {
 	if r.Session == (lease.SessionID{}) {
 		r.TTL = got.value.TTL
 	}
@@ -128,7 +142,11 @@ func (h *Held) Close() error {
 			return
 		}
 		release := func(ctx context.Context) error {
-			return h.client.Release(ctx, lease.ReleaseRequest{Resource: h.lease.Resource, Token: h.lease.Token})
+			err := h.client.Release(ctx, lease.ReleaseRequest{Resource: h.lease.Resource, Token: h.lease.Token})
+			if isLost(err) {
+				h.gone.Store(true)
+			}
+			return err
 		}
 		h.closeErr = h.client.giveUp(h.ctx.Context, release)
 		if h.closeErr != nil && h.session != nil {

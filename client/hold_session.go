@@ -65,26 +65,34 @@ func (s *HeldSession) Hold(ctx context.Context, r lease.AcquireRequest) (*Held, 
 	if cause := s.leaseCause(); cause != nil {
 		return nil, cause
 	}
-	r.Session, r.Holder, r.Key.Text = s.id, cmp.Or(r.Holder, s.holder), cmp.Or(r.Key.Text, rand.Text())
+	r.Session, r.Holder = s.id, cmp.Or(r.Holder, s.holder)
 	acquiring, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.keeper.ctx, cancel)()
-	got, err := s.client.acquire(acquiring, r)
+	h, err := await(acquiring, s.client, r, s.acquire, func(got timed[lease.Lease], limit waitLimit) (*Held, error) {
+		h := s.client.newHeld(ctx, got.value, r.Limit > 0)
+		h.keeper, h.session = s.keeper, s
+		s.remember(h)
+		if h.ctx.Err() != nil {
+			h.Close()
+			return nil, context.Cause(&h.ctx)
+		}
+		return h, h.seal(r.Seal, limit)
+	})
+	if err != nil {
+		return nil, cmp.Or(s.leaseCause(), err)
+	}
+	return h, nil
+}
+
+func (s *HeldSession) acquire(ctx context.Context, r lease.AcquireRequest) (timed[lease.Lease], error) {
+	r.Key.Text = cmp.Or(r.Key.Text, rand.Text())
+	got, err := s.client.acquire(ctx, r)
 	if errors.Is(err, lease.ErrOutcomeUnknown) {
 		// A grant that nobody knows of would last as long as the session.
 		go s.persist(func(ctx context.Context) error { return s.client.withdraw(ctx, r) })
 	}
-	if err != nil {
-		return nil, cmp.Or(s.leaseCause(), err)
-	}
-	h := s.client.newHeld(ctx, got.value, r.Limit > 0)
-	h.keeper, h.session = s.keeper, s
-	s.remember(h)
-	if h.ctx.Err() != nil {
-		h.Close()
-		return nil, context.Cause(&h.ctx)
-	}
-	return h, nil
+	return got, err
 }
 
 // Close cancels the contexts of the session and its leases, then ends them all with one request. In other respects

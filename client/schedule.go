@@ -170,7 +170,10 @@ func (s *schedule) maxDelay(due time.Time) time.Duration {
 }
 
 func (s *schedule) refreshInterval(position int) time.Duration {
-	waiters := max(int64(position), s.client.waits.Load())
+	return refreshInterval(max(position, int(s.client.waits.Load())))
+}
+
+func refreshInterval(waiters int) time.Duration {
 	return min(max(time.Duration(waiters)*refreshPerWaiter, minRefresh), maxRefresh)
 }
 

@@ -44,7 +44,7 @@ func (d goDriver) call(ctx context.Context, i instruction) (string, error) {
 			TTL: time.Duration(i.TTLMS) * time.Millisecond, Wait: time.Duration(i.WaitMS) * time.Millisecond,
 		}
 		if i.WaitMS < 0 {
-			r.Wait = lease.MaxWait
+			r.Wait = client.WaitForever
 		}
 		d.holds[i.ID] = sync.OnceValues(func() (*client.Held, error) { return d.client.Hold(ctx, r) })
 		go d.holds[i.ID]()

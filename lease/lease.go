@@ -1,6 +1,9 @@
 package lease
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // Limits of a lease.
 const (
@@ -104,6 +107,9 @@ type AcquireRequest struct {
 	// MinHold keeps the resources unavailable until that long after the grant, however the lease ends, unless an
 	// operator revokes it. It is in whole milliseconds, up to MaxMinHold, and requires feature level 3.
 	MinHold time.Duration
+	// Seal, if set, is a guard such as fence.Guard(db). The Go client's Hold presents the token to it before returning
+	// the lease, so that no earlier holder can write after the new one has read. It is not sent to the cluster.
+	Seal interface{ Seal(context.Context) error }
 }
 
 // Resources returns Resource followed by With.

@@ -1,0 +1,127 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// WaitForever is the Wait of an acquire that has no limit. Any other Wait is at most [lease.MaxWait].
+const WaitForever time.Duration = math.MaxInt64
+
+// waitSlack is how much earlier than the client a node may consider a wait to be over.
+const waitSlack = 100 * time.Millisecond
+
+// acquirer sends one acquire, with retries.
+type acquirer func(context.Context, lease.AcquireRequest) (timed[lease.Lease], error)
+
+// waitLimit is the time that a caller is prepared to wait.
+type waitLimit struct {
+	began time.Time
+	total time.Duration
+}
+
+// left returns the rest of the wait, rounded up to a millisecond.
+func (l waitLimit) left() time.Duration {
+	if l.total == WaitForever {
+		return WaitForever
+	}
+	return max(l.total-time.Since(l.began).Truncate(time.Millisecond), 0)
+}
+
+// await acquires a lease and passes it to prepare, whose result it returns. If the lease ends before prepare has
+// succeeded, no work has started, so await queues again for the time that is left.
+func await[T any](
+	ctx context.Context, c *Client, r lease.AcquireRequest, acquire acquirer,
+	prepare func(timed[lease.Lease], waitLimit) (T, error),
+) (ready T, err error) {
+	if err := checkAcquire(&r); err != nil {
+		return ready, err
+	}
+	limit := waitLimit{time.Now(), r.Wait}
+	for backoff := time.Duration(0); ; backoff = min(max(2*backoff, minBackoff), maxBackoff) {
+		var got timed[lease.Lease]
+		if got, err = c.waitInTurn(ctx, r, acquire); err == nil {
+			ready, err = prepare(got, limit)
+		}
+		ended := isLost(err) && !errors.Is(err, lease.ErrSessionLost)
+		// A node drops a waiter that it has not heard from, and reports that like a timeout.
+		dropped := errors.Is(err, lease.ErrLeaseHeld) && limit.left() > waitSlack
+		switch {
+		case !ended && !dropped, ctx.Err() != nil, c.closed():
+			return ready, err
+		case r.Key.Text != "", c.config.OneAttempt: // the caller retries, and a key would only replay this result
+			return ready, err
+		case r.Wait == 0:
+			return ready, notApplied("the lease ended before it could be used: " + err.Error()).err
+		}
+		if err := c.pause(ctx, min(backoff, limit.left())); err != nil {
+			return ready, err
+		}
+		r.Wait = limit.left()
+	}
+}
+
+// checkAcquire sets the default TTL and validates r.
+func checkAcquire(r *lease.AcquireRequest) error {
+	if r.TTL == 0 && r.Session == (lease.SessionID{}) {
+		r.TTL = lease.DefaultTTL
+	}
+	checked := *r
+	if checked.Wait == WaitForever {
+		checked.Wait = lease.MaxWait
+	}
+	return checked.Check()
+}
+
+// pause sleeps between two acquires. It fails if ctx ends or the client is closed.
+func (c *Client) pause(ctx context.Context, d time.Duration) error {
+	ctx, cancel := c.untilClosed(ctx)
+	defer cancel()
+	if !sleep(ctx, d) {
+		return interruptedWait(ctx)
+	}
+	return nil
+}
+
+// interruptedWait is the error of a wait that was cancelled while it was not at the cluster.
+func interruptedWait(ctx context.Context) error {
+	return withContext(ctx, &lease.Error{Code: lease.CodeLeaseHeld, Detail: "the wait was cancelled"})
+}
+
+// waitInTurn sends r once the wait room has a place for it, or without a wait once its limit has passed.
+func (c *Client) waitInTurn(ctx context.Context, r lease.AcquireRequest, acquire acquirer) (timed[lease.Lease], error) {
+	// A request with the caller's key may already be in the cluster's queue.
+	if r.Wait == 0 || r.Key.Text != "" {
+		return acquire(ctx, r)
+	}
+	ctx, cancel := c.untilClosed(ctx)
+	defer cancel()
+	t := c.room.enter(r)
+	defer c.room.leave(t)
+	limit, poll := waitLimit{time.Now(), r.Wait}, r
+	poll.Wait = 0
+	for {
+		admitted, pollAfter := c.room.status(t)
+		if r.Wait = limit.left(); admitted || r.Wait == 0 {
+			return acquire(ctx, r)
+		}
+		delay := r.Wait
+		if pollAfter > 0 {
+			got, err := acquire(ctx, poll)
+			if !errors.Is(err, lease.ErrLeaseHeld) && !isTransient(err) || ctx.Err() != nil {
+				return got, err
+			}
+			delay = min(pollAfter, limit.left())
+		}
+		select {
+		case <-t.changed:
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return timed[lease.Lease]{}, interruptedWait(ctx)
+		}
+	}
+}

@@ -1,0 +1,126 @@
+package client
+
+import (
+	"container/list"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// maxWaitsPerName is how many of a client's waits for one name or pool are at the cluster at once. Each costs a
+// connection and a write per second.
+const maxWaitsPerName = 32
+
+// waitRoom decides which waits are sent to the cluster. The others wait here, in order of arrival for each name.
+type waitRoom struct {
+	mu    sync.Mutex
+	free  int // places at the cluster, for all names together
+	lines map[lineKey]*line
+	turns list.List // of *line: those that lack only a free place, in the order in which they get one
+}
+
+// lineKey identifies the waits that compete for the same resources.
+type lineKey struct {
+	resources string
+	limit     int
+}
+
+// line is the waits with one key.
+type line struct {
+	key      lineKey
+	admitted int
+	waiting  list.List     // of *ticket
+	turn     *list.Element // in waitRoom.turns, or nil
+}
+
+// ticket is one wait.
+type ticket struct {
+	line    *line
+	waiting *list.Element // in line.waiting, or nil once it is admitted
+	changed chan struct{} // signals a new status
+}
+
+// enter adds a wait to the end of its line. The caller must call leave.
+func (w *waitRoom) enter(r lease.AcquireRequest) *ticket {
+	key := lineKey{strings.Join(r.Resources(), "\n"), r.Limit}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	l := w.lines[key]
+	if l == nil {
+		l = &line{key: key}
+		w.lines[key] = l
+	}
+	t := &ticket{line: l, changed: make(chan struct{}, 1)}
+	t.waiting = l.waiting.PushBack(t)
+	w.update(l)
+	return t
+}
+
+// status reports whether t may wait at the cluster. If other names have taken all places, the first wait of a line
+// polls instead, at the returned interval: its resource may be free.
+func (w *waitRoom) status(t *ticket) (admitted bool, pollAfter time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	select {
+	case <-t.changed:
+	default:
+	}
+	if t.waiting != nil && t.line.admitted == 0 && t.line.waiting.Front() == t.waiting {
+		return false, refreshInterval(w.turns.Len())
+	}
+	return t.waiting == nil, 0
+}
+
+func (w *waitRoom) leave(t *ticket) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	l := t.line
+	wasFirst := t.waiting == nil || t.waiting == l.waiting.Front()
+	if t.waiting != nil {
+		l.waiting.Remove(t.waiting)
+	} else {
+		l.admitted--
+		w.free++
+	}
+	w.update(l)
+	switch first := l.waiting.Front(); {
+	case l.admitted == 0 && first == nil:
+		delete(w.lines, l.key)
+	case l.admitted == 0 && wasFirst:
+		first.Value.(*ticket).notify() // it polls now
+	}
+}
+
+// update gives out the free places after a change to l.
+func (w *waitRoom) update(l *line) {
+	w.updateTurn(l)
+	for w.free > 0 && w.turns.Len() > 0 {
+		next := w.turns.Front().Value.(*line)
+		t := next.waiting.Remove(next.waiting.Front()).(*ticket)
+		t.waiting = nil
+		t.notify()
+		next.admitted++
+		w.free--
+		w.turns.MoveToBack(next.turn)
+		w.updateTurn(next)
+	}
+}
+
+func (w *waitRoom) updateTurn(l *line) {
+	switch wanted := l.waiting.Len() > 0 && l.admitted < maxWaitsPerName; {
+	case wanted && l.turn == nil:
+		l.turn = w.turns.PushBack(l)
+	case !wanted && l.turn != nil:
+		w.turns.Remove(l.turn)
+		l.turn = nil
+	}
+}
+
+func (t *ticket) notify() {
+	select {
+	case t.changed <- struct{}{}:
+	default:
+	}
+}
