@@ -45,6 +45,7 @@ func startNode(t testing.TB, floor lease.Token) (string, error) {
 	}
 	server := httpapi.NewServer(httpapi.Config{
 		Authority: authority{node},
+		ClusterID: node.ClusterID,
 		Cluster:   func() wire.Cluster { return wire.Cluster{Node: nodeID, Leader: node.Status().Leader} },
 	})
 	go server.Serve(api)
