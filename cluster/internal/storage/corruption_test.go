@@ -26,7 +26,7 @@ func TestDamagedFiles(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		st := openTestStore(t, t.TempDir(), kind)
 		markBootstrapped(t, st)
-		if err := errors.Join(st.Stable.SetUint64(raftTermKey, 7), st.Stable.SetUint64(lastVoteTermKey, 7), st.Stable.Set(lastVoteCandKey, []byte("n2:8401"))); err != nil {
+		if err := errors.Join(st.Stable.SetUint64(raftTermKey, 7), st.stable.setVote(7, []byte("n2:8401"))); err != nil {
 			t.Fatal(err)
 		}
 		for i := uint64(1); i <= 40; i += 4 {

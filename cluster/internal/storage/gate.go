@@ -18,6 +18,7 @@ type writeGate struct {
 	logger  hclog.Logger
 	hook    func() error
 	stalled atomic.Int32 // writes pending for longer than StallTimeout
+	recent  recentWrites
 
 	mu     sync.Mutex
 	failed error // the first failure
@@ -40,6 +41,7 @@ func (w *writeGate) do(file string, write func() error) error {
 	if err == nil {
 		err = write()
 	}
+	w.recent.add(time.Since(began))
 	if !timer.Stop() {
 		w.stalled.Add(-1)
 		w.logger.Warn("stalled disk write completed",

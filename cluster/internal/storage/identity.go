@@ -59,7 +59,7 @@ func decodeRecord(b []byte) (record, error) {
 // openRecord reads the identity record, or creates it in an empty directory.
 func (s *Store) openRecord(kind Kind) error {
 	path := filepath.Join(s.dir, stableFile)
-	b, err := s.bolt.Get(recordKey)
+	b, err := s.stable.db.get(recordKey)
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		if err := s.refuseLeftovers(); err != nil {
 			return err

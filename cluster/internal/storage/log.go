@@ -27,7 +27,7 @@ func (s *Store) openLog(kind Kind, segmentBytes int) (*logStore, error) {
 		return nil, s.lost(path, "is missing")
 	}
 	if kind == Bolt {
-		bolt, err := openBolt(path)
+		bolt, err := openBoltLog(path)
 		if err != nil {
 			return nil, s.unreadable(path, err)
 		}
@@ -97,6 +97,9 @@ type logStore struct {
 // every append until the next snapshot. The synthetic entry is never replicated: a leader sends an entry only
 // if it also finds the one before, or if it is entry 1, which is excluded here.
 func (l *logStore) GetLog(index uint64, entry *raft.Log) error {
+	if hook := l.store.beforeRead; hook != nil {
+		hook()
+	}
 	err := l.LogStore.GetLog(index, entry)
 	if errors.Is(err, errEntryChecksum) && l.store.replaceCorrupt(fmt.Sprintf("entry %d in %s", index, l.path), err) {
 		return raft.ErrLogNotFound

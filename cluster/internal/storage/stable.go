@@ -2,20 +2,13 @@ package storage
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/fnv"
-	"os"
 	"path/filepath"
 	"runtime"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
-
-	"github.com/highwater/highwater/internal/platform"
 )
 
 // Raft's keys in the stable store.
@@ -29,7 +22,7 @@ var (
 func isNotFound(err error) bool { return err != nil && err.Error() == "not found" }
 
 // openStable locks the directory, then loads and verifies identity, term and vote.
-func (s *Store) openStable(kind Kind) (err error) {
+func (s *Store) openStable(kind Kind) error {
 	if !Exists(s.dir) {
 		if err := s.refuseLeftovers(); err != nil {
 			return err
@@ -44,14 +37,15 @@ func (s *Store) openStable(kind Kind) (err error) {
 		}
 	}
 	path := filepath.Join(s.dir, stableFile)
-	s.bolt, err = openBolt(path)
+	db, err := openStableDB(path)
 	if errors.Is(err, bbolterrors.ErrTimeout) {
 		return fmt.Errorf("--data-dir: %s is in use by another process", s.dir)
 	}
 	if err != nil {
 		return fmt.Errorf("--data-dir: %w", s.unreadable(path, err))
 	}
-	s.Stable = &stableStore{BoltStore: s.bolt, path: path, gate: &s.gate}
+	s.stable = &stableStore{db: db, path: path, gate: &s.gate}
+	s.Stable = s.stable
 	if err := s.openRecord(kind); err != nil {
 		return err
 	}
@@ -63,7 +57,7 @@ func (s *Store) checkVote() error {
 	corrupt := func(key []byte, err error) error {
 		return s.lost(filepath.Join(s.dir, stableFile), fmt.Sprintf("is corrupt (%s: %v)", key, err))
 	}
-	stored, err := s.bolt.Get(raftTermKey)
+	stored, err := s.stable.db.get(raftTermKey)
 	if isNotFound(err) && s.record.Bootstrapped {
 		return corrupt(raftTermKey, err)
 	}
@@ -76,7 +70,7 @@ func (s *Store) checkVote() error {
 	}
 	_, err = s.Stable.GetUint64(lastVoteTermKey)
 	if isNotFound(err) && !checksummed {
-		return s.Stable.SetUint64(lastVoteTermKey, 0)
+		return s.stable.setVote(0, nil)
 	}
 	if err != nil {
 		return corrupt(lastVoteTermKey, err)
@@ -87,27 +81,19 @@ func (s *Store) checkVote() error {
 	return nil
 }
 
-// stableStore adds checksums and the write gate to Raft's stable store.
+// stableStore adds checksums and the write gate to the stable store.
 type stableStore struct {
-	*raftboltdb.BoltStore
+	db   *stableDB
 	path string
 	gate *writeGate
 }
 
-// SetUint64 clears the last candidate before it stores a vote's term. Raft writes the term and then the
-// candidate. A crash in between would pair the new term with the old candidate, and Raft would grant that
-// candidate the "same" vote again without comparing logs.
 func (s *stableStore) SetUint64(key []byte, val uint64) error {
-	if bytes.Equal(key, lastVoteTermKey) {
-		if err := s.Set(lastVoteCandKey, nil); err != nil {
-			return err
-		}
-	}
-	return s.store(key, encodeNumber(key, val))
+	return s.store(keyValue{key, encodeNumber(key, val)})
 }
 
 func (s *stableStore) GetUint64(key []byte) (uint64, error) {
-	stored, err := s.BoltStore.Get(key)
+	stored, err := s.db.get(key)
 	if err != nil {
 		return 0, err
 	}
@@ -115,94 +101,69 @@ func (s *stableStore) GetUint64(key []byte) (uint64, error) {
 	return n, err
 }
 
-func (s *stableStore) Set(key, val []byte) error {
-	if bytes.Equal(key, lastVoteCandKey) {
-		val = encodeCandidate(val)
-	}
-	return s.store(key, val)
-}
+func (s *stableStore) Set(key, val []byte) error { return s.store(keyValue{key, val}) }
 
 func (s *stableStore) Get(key []byte) ([]byte, error) {
-	stored, err := s.BoltStore.Get(key)
+	stored, err := s.db.get(key)
 	if err != nil || !bytes.Equal(key, lastVoteCandKey) {
 		return stored, err
 	}
 	return decodeCandidate(stored)
 }
 
-func (s *stableStore) store(key, stored []byte) error {
-	return s.gate.do(s.path, func() error { return s.BoltStore.Set(key, stored) })
+// setVote stores a vote atomically. A nil candidate is no vote.
+func (s *stableStore) setVote(term uint64, candidate []byte) error {
+	return s.store(keyValue{lastVoteTermKey, encodeNumber(lastVoteTermKey, term)},
+		keyValue{lastVoteCandKey, encodeCandidate(candidate)})
 }
 
-// RaftStable returns the stable store for a running Raft, which panics if it cannot store its term. This one
-// exits the calling goroutine instead, so that the node can shut down and report the cause.
-func (s *Store) RaftStable() raft.StableStore { return termStore{s.Stable} }
-
-type termStore struct{ raft.StableStore }
-
-func (s termStore) SetUint64(key []byte, val uint64) error {
-	err := s.StableStore.SetUint64(key, val)
-	if err != nil && bytes.Equal(key, raftTermKey) {
-		runtime.Goexit()
-	}
-	return err
+func (s *stableStore) store(pairs ...keyValue) error {
+	return s.gate.do(s.path, func() error { return s.db.put(pairs...) })
 }
 
-// openBolt opens or creates a Bolt file. Bolt does not sync the directory entry of a new file.
-func openBolt(path string) (*raftboltdb.BoltStore, error) {
-	fresh := !exists(path)
-	b, err := raftboltdb.New(raftboltdb.Options{
-		Path:        path,
-		BoltOptions: &bbolt.Options{Timeout: lockTimeout},
-	})
-	if err != nil {
-		return nil, err
-	}
-	if fresh {
-		if err := syncDir(filepath.Dir(path)); err != nil {
-			b.Close()
-			return nil, err
-		}
-	}
-	return b, nil
+// RaftStable returns the stable store for one running Raft, which calls it from one goroutine at a time.
+func (s *Store) RaftStable() raft.StableStore { return &raftStable{stableStore: s.stable} }
+
+// raftStable stores Raft's term and vote with one write each.
+type raftStable struct {
+	*stableStore
+	term     uint64 // the last one that it stored, or 0
+	voteTerm uint64 // of the vote that Set will store
 }
 
-// A Bolt file starts with two checksummed meta pages, written alternately (type Meta in bbolt v1.4.3).
-const (
-	boltPageHeader = 16
-	boltMetaSize   = 64 // the third field is the page size, the last is the checksum
-	boltMagic      = 0xed0cdaed
-)
-
-// checkBoltMeta rejects a file with a corrupt meta page. Bolt would fall back to the other page and silently
-// lose the last write: a vote, or acknowledged entries.
-func checkBoltMeta(path string) error {
-	f, err := os.Open(path)
-	if errors.Is(err, os.ErrNotExist) {
+// SetUint64 keeps a vote's term until Set receives the candidate, which Raft (v1.7.3, persistVote) passes next. With
+// two writes, a crash could pair the new term with the old candidate, and Raft would grant that candidate the "same"
+// vote again without comparing logs.
+func (s *raftStable) SetUint64(key []byte, val uint64) error {
+	switch {
+	case bytes.Equal(key, lastVoteTermKey):
+		s.voteTerm = val
+		return nil
+	case bytes.Equal(key, raftTermKey):
+		s.setTerm(val)
 		return nil
 	}
-	if err != nil {
-		return err
+	return s.stableStore.SetUint64(key, val)
+}
+
+func (s *raftStable) Set(key, val []byte) error {
+	if bytes.Equal(key, lastVoteCandKey) {
+		return s.setVote(s.voteTerm, val)
 	}
-	defer f.Close()
-	if platform.TryLockShared(f) != nil {
-		return nil // in use; opening it reports that
+	return s.stableStore.Set(key, val)
+}
+
+// setTerm skips an unchanged term. A candidate stores it again at the winner's first heartbeat, and on a slow disk the
+// winner would step down before it got the response.
+//
+// Raft panics if it cannot store its term. setTerm exits the calling goroutine instead, so that the node can shut down
+// and report the cause.
+func (s *raftStable) setTerm(term uint64) {
+	if term != 0 && term == s.term {
+		return
 	}
-	if info, err := f.Stat(); err != nil || info.Size() == 0 {
-		return err // Bolt initializes an empty file
+	if s.stableStore.SetUint64(raftTermKey, term) != nil {
+		runtime.Goexit()
 	}
-	meta, at := make([]byte, boltMetaSize), int64(boltPageHeader)
-	for i := range 2 {
-		if _, err := f.ReadAt(meta, at); err != nil {
-			return err
-		}
-		sum := fnv.New64a()
-		sum.Write(meta[:boltMetaSize-8])
-		if binary.NativeEndian.Uint32(meta) != boltMagic ||
-			binary.NativeEndian.Uint64(meta[boltMetaSize-8:]) != sum.Sum64() {
-			return fmt.Errorf("meta page %d checksum mismatch", i)
-		}
-		at += int64(binary.NativeEndian.Uint32(meta[8:])) // the next page
-	}
-	return nil
+	s.term = term
 }

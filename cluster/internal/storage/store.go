@@ -16,7 +16,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/highwater/highwater/internal/hint"
 )
@@ -68,6 +67,7 @@ type Options struct {
 	// For tests.
 	SegmentBytes int          // zero selects the default
 	BeforeWrite  func() error // can delay or fail each write of log, term, vote, identity and snapshot
+	BeforeRead   func()       // can delay each read of an entry that is not cached
 }
 
 // Store is an open data directory.
@@ -75,17 +75,18 @@ type Options struct {
 // Term, vote and identity share one file, so a node that loses its vote also loses its identity and cannot
 // vote twice in a term.
 type Store struct {
-	Stable    raft.StableStore
+	Stable    raft.StableStore // a running Raft needs RaftStable
 	Log       raft.LogStore
 	Snapshots *Snapshots
 
-	dir       string
-	logger    hclog.Logger
-	gate      writeGate
-	bolt      *raftboltdb.BoltStore
-	closeLog  func() error
-	end       logEnd
-	onCorrupt func()
+	dir        string
+	logger     hclog.Logger
+	gate       writeGate
+	stable     *stableStore
+	closeLog   func() error
+	end        logEnd
+	onCorrupt  func()
+	beforeRead func()
 
 	mu     sync.Mutex
 	record record // as on disk
@@ -108,6 +109,7 @@ func Open(o Options) (_ *Store, err error) {
 		o.Logger = hclog.NewNullLogger()
 	}
 	s := &Store{dir: o.Dir, logger: o.Logger, gate: writeGate{logger: o.Logger, hook: o.BeforeWrite}}
+	s.beforeRead = o.BeforeRead
 	// Bolt panics on corrupt pages and faults on missing ones. It then keeps its locks, so Close would hang.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -147,8 +149,8 @@ func (s *Store) Close() error {
 	if s.closeLog != nil {
 		errs = append(errs, s.closeLog())
 	}
-	if s.bolt != nil {
-		errs = append(errs, s.bolt.Close())
+	if s.stable != nil {
+		errs = append(errs, s.stable.db.Close())
 	}
 	if s.end.File != nil {
 		errs = append(errs, s.end.Close())

@@ -445,64 +445,6 @@ func checkLog(t *testing.T, rt *rapid.T, kind Kind) {
 	})
 }
 
-// TestHalfStoredVoteIsNoVote dies between the two values of a vote.
-func TestHalfStoredVoteIsNoVote(t *testing.T) {
-	st := openTestStore(t, t.TempDir(), Bolt)
-	vote := func(term uint64, cand string) {
-		if err := st.Stable.SetUint64(lastVoteTermKey, term); err != nil {
-			t.Fatal(err)
-		}
-		if cand == "" {
-			return
-		}
-		if err := st.Stable.Set(lastVoteCandKey, []byte(cand)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	vote(7, "n2:8401")
-	vote(8, "") // it dies here
-	st = reopen(t, st)
-	term, err := st.Stable.GetUint64(lastVoteTermKey)
-	if err != nil || term != 8 {
-		t.Fatalf("term is %d, %v", term, err)
-	}
-	cand, err := st.Stable.Get(lastVoteCandKey)
-	if err != nil || cand != nil {
-		t.Fatalf("candidate is %q (nil: %t), %v; Raft takes any that is not nil for the vote of term 8", cand, cand == nil, err)
-	}
-	vote(9, "n3:8401")
-	if cand, err := st.Stable.Get(lastVoteCandKey); err != nil || string(cand) != "n3:8401" {
-		t.Fatalf("candidate is %q, %v", cand, err)
-	}
-}
-
-// A vote of an earlier version has no checksums, and that version reads one that has.
-func TestVoteOfAnEarlierVersion(t *testing.T) {
-	st := openTestStore(t, t.TempDir(), Bolt)
-	markBootstrapped(t, st)
-	for _, key := range [][]byte{raftTermKey, lastVoteTermKey} {
-		if err := st.Stable.SetUint64(key, 7); err != nil {
-			t.Fatal(err)
-		}
-		if n, err := st.bolt.GetUint64(key); err != nil || n != 7 {
-			t.Errorf("it reads %d, %v", n, err)
-		}
-		if err := st.bolt.SetUint64(key, 9); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := st.bolt.Set(lastVoteCandKey, []byte("n2:8401")); err != nil {
-		t.Fatal(err)
-	}
-	appendEntries(t, st.Log, 1, 1, 1)
-	st = reopen(t, st)
-	term, err := st.Stable.GetUint64(lastVoteTermKey)
-	cand, candErr := st.Stable.Get(lastVoteCandKey)
-	if err != nil || candErr != nil || term != 9 || string(cand) != "n2:8401" {
-		t.Errorf("the vote of term %d is for %q: %v, %v", term, cand, err, candErr)
-	}
-}
-
 func TestFailedWriteIsReportedOnce(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		st := openTestStore(t, t.TempDir(), kind)
