@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/cluster/internal/memnet"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -62,4 +63,25 @@ func TestEntryIsSentDuringTheLeadersWrite(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Of five nodes, one is down. The leader is cut off from two others while a long transfer to the last is under way, and
+// steps down within its term. The next election needs the vote of that last node.
+func TestFormerLeaderSendsNoHeartbeats(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := startCluster(t, 5, defaultTimeouts)
+		l := c.leader()
+		name, others := l.cfg.NodeID, c.others(l.cfg.NodeID)
+		c.kill(others[3])
+		c.sim.link(name, others[0], func(l *memnet.Link) { l.Rate = 140_000 })
+		c.writeLargeEntries(l, 1)
+		c.sim.isolate(name, others[1], others[2])
+		began, term := time.Now(), l.leader.current().term
+		if _, err := c.node(others[1]).leader.await(c.context(), func(v *leaderView) bool { return v.term > term }); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(began); took > 3*time.Second {
+			t.Errorf("the election took %v", took)
+		}
+	})
 }

@@ -65,11 +65,15 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress,
 	return err
 }
 
-// checkTerm refuses a request from a term that this node has left. Raft reads the log for a request concurrently
-// with its main goroutine, so a deposed leader can combine its own entries with its successor's. The term changes
-// before the log does, so checking it after those reads is enough.
+// checkTerm refuses a request unless this node still leads in its term.
+//
+// Raft reads the log for a request concurrently with its main goroutine, so a deposed leader can combine its own
+// entries with its successor's. The term changes before the log does, so checking it after those reads is enough.
+//
+// A leader that loses its quorum steps down within its term. Raft (v1.7.3, replicate) continues its heartbeats until
+// the append or snapshot in flight has ended, and their receiver would refuse all candidates for that long.
 func (t *Transport) checkTerm(term uint64) error {
-	if r := t.raft(); r != nil && r.CurrentTerm() != term {
+	if r := t.raft(); r != nil && (r.State() != raft.Leader || r.CurrentTerm() != term) {
 		return raft.ErrLeadershipLost
 	}
 	return nil
