@@ -146,7 +146,7 @@ func (n *Node) handOver(ctx context.Context, l *leaderView, to member.Member) er
 	select {
 	case <-l.changed:
 		return nil
-	case <-time.After(n.cfg.RaftTimeout):
+	case <-time.After(n.transport.ElectionTimeout()):
 		return errors.New("it has not started an election")
 	case <-ctx.Done():
 		return ctx.Err()

@@ -18,13 +18,14 @@
 // # Outgoing RPCs
 //
 //	all              transport.go   reach only the named server; retried on a stale connection
-//	AppendEntries    replication.go not sent once the term has changed; commits nothing beyond its own end;
+//	AppendEntries    replication.go sent only while this node leads; commits nothing beyond its own end;
 //	                                a failure is reported to Raft when the follower is back
 //	                 pacing.go      sized to the link, with a deadline that grows with the size
 //	                 nonvoter.go    carries only committed entries to a nonvoter or a removed node
 //	                 early.go       sent while the leader writes the entry
-//	InstallSnapshot  snapshot.go    not started once the term has changed
+//	InstallSnapshot  snapshot.go    started only while this node leads
 //	either vote      election.go    carries the process's run ID; a leader that stepped down waits for others
+//	                 timer.go       gives the election more time on a slow disk, and after each one that failed
 //	RequestPreVote   failover.go    sent as soon as the leader's process is found gone
 //	TimeoutNow       handover.go    sent when the target has the whole log; Raft's own transfer is never used
 package raftnet

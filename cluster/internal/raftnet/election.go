@@ -32,18 +32,37 @@ func (t *Transport) DecodePeer(b []byte) raft.ServerAddress {
 func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress,
 	req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
 ) error {
+	t.beginElection(req)
 	marked := *req // Raft shares req between voters
 	marked.RPCHeader = t.withRun(req.RPCHeader)
-	return retryStale(func() error {
-		return t.NetworkTransport.RequestVote(id, peer.RaftAddress(id, addr), &marked, resp)
-	})
+	for {
+		began := time.Now()
+		err := retryStale(func() error {
+			return t.NetworkTransport.RequestVote(id, peer.RaftAddress(id, addr), &marked, resp)
+		})
+		// A slow disk can need longer than rpcTimeout for a vote. The voter then repeats it without a write.
+		if err == nil || time.Since(began) < rpcTimeout || !t.campaignsIn(req.Term) {
+			return err
+		}
+	}
 }
 
 // RequestPreVote implements raft.WithPreVote.
 func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress,
 	req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
 ) error {
-	if until := t.abstainUntil.Load(); until != nil && time.Now().Before(*until) {
+	t.beginPreVote(req)
+	err := t.askPreVote(id, addr, req, resp)
+	if err == nil && resp.Granted {
+		t.countPreVote(req)
+	}
+	return err
+}
+
+func (t *Transport) askPreVote(id raft.ServerID, addr raft.ServerAddress,
+	req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
+	if until := t.abstainUntil.Load(); until != nil && time.Now().Before(*until) || t.awaitsResult(req) {
 		resp.Term = req.Term
 		return nil // not granted
 	}
@@ -89,7 +108,15 @@ func (t *Transport) preVote(rpc raft.RPC, req *raft.RequestPreVoteRequest) {
 		return
 	}
 	t.relaxVoteChecks(req)
-	t.pass(rpc)
+	response, ok := t.call(rpc)
+	if !ok {
+		return
+	}
+	// The request may have waited while this node stored its own candidacy. Granting it would split the vote.
+	if resp, ok := response.Response.(*raft.RequestPreVoteResponse); ok && t.campaignsIn(req.Term) {
+		resp.Granted = false
+	}
+	rpc.RespChan <- response
 	if r := t.raft(); r != nil && r.State() == raft.Follower && candidateIndex < r.LastIndex() {
 		t.campaignEarly(r)
 	}
@@ -109,13 +136,7 @@ func (t *Transport) campaignEarly(r *raft.Raft) {
 	case <-t.closing:
 		return
 	}
-	// Raft checks whenever its heartbeat timeout is lowered.
-	for _, timeout := range []time.Duration{t.timeout + 1, t.timeout} {
-		err := t.Reconfigure(func(c *raft.ReloadableConfig) { c.HeartbeatTimeout, c.ElectionTimeout = timeout, timeout })
-		if err != nil {
-			t.logger.Warn("cannot reset the election timer", "error", err)
-		}
-	}
+	t.checkLeader()
 }
 
 // relaxVoteChecks makes Raft judge a candidate by its log alone, as the Raft paper does. It rewrites fields

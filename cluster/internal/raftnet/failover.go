@@ -141,7 +141,7 @@ func (t *Transport) solicit(ctx context.Context, voter member.Member, term uint6
 		req := &raft.RequestPreVoteRequest{RPCHeader: t.header(), Term: term}
 		req.LastLogIndex, req.LastLogTerm = lastEntry(t.raft())
 		var resp raft.RequestPreVoteResponse
-		if err := t.RequestPreVote(voter.ServerID(), raft.ServerAddress(voter.ClusterAddr), req, &resp); err != nil {
+		if err := t.askPreVote(voter.ServerID(), raft.ServerAddress(voter.ClusterAddr), req, &resp); err != nil {
 			return false
 		}
 		if resp.Granted || !sleep(ctx, pause) {

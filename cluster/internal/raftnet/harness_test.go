@@ -253,7 +253,7 @@ func startRaft(t testing.TB, s *seed) *raftNode {
 	config.SnapshotThreshold, config.TrailingLogs = 1<<20, 4 // snapshots when asked
 	config.Logger = logger
 	var err error
-	n.raft, err = raft.NewRaft(config, n.kept, n.transport.Log(), s.st.Stable, s.st.Snapshots, n.transport)
+	n.raft, err = raft.NewRaft(config, n.kept, n.transport.Log(), s.st.RaftStable(), s.st.Snapshots, n.transport)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -39,6 +39,7 @@ type Transport struct {
 	followers     sync.Map                  // raft.ServerID to *follower
 	id            raft.ServerID
 	early         earlyAppends
+	timer         electionTimer
 	reconfiguring sync.Mutex
 	closing       chan struct{}
 	once          sync.Once
@@ -70,6 +71,7 @@ func New(
 		heartbeats: make(chan raft.RPC, 1),
 		id:         st.Identity().ServerID(),
 		early:      earlyAppends{next: map[raft.ServerID]*earlyAppend{}},
+		timer:      electionTimer{timeout: timeout},
 		closing:    make(chan struct{}),
 	}
 	go t.receive()
@@ -137,15 +139,35 @@ func (t *Transport) pass(rpc raft.RPC) bool {
 	}
 }
 
+// call passes an RPC to Raft, and returns the response instead of sending it. It returns false after Close.
+func (t *Transport) call(rpc raft.RPC) (raft.RPCResponse, bool) {
+	responses := make(chan raft.RPCResponse, 1)
+	rpc.RespChan = responses
+	t.pass(rpc)
+	select {
+	case response := <-responses:
+		return response, true
+	case <-t.closing:
+		return raft.RPCResponse{}, false
+	}
+}
+
 // retryStale retries a call that failed on a pooled connection to a node that has since restarted. A
 // candidate would otherwise miss that node's vote for a whole round.
 func retryStale(call func() error) error {
 	err := call()
 	for range poolSize {
-		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.EPIPE) {
+		if !isStale(err) {
 			break
 		}
 		err = call()
 	}
 	return err
+}
+
+func isStale(err error) bool {
+	if codec, ok := err.(interface{ Cause() error }); ok { // go-msgpack's errors have no Unwrap
+		err = codec.Cause()
+	}
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }

@@ -1,0 +1,123 @@
+package raftnet
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highwater/highwater/cluster/internal/member"
+)
+
+// Raft gives every election the same time, and starts another if the votes are late. On slow disks they always are. So
+// the transport sets Raft's election timeout for each election. A pre-vote needs no disk and keeps the configured
+// timeout, so a candidate that is cut off retries as often as ever.
+
+const (
+	// electionSyncs is how many fsyncs an election can need in a row: two each for the term and the vote, on the
+	// candidate and then on a voter.
+	electionSyncs = 8
+	// maxElectionTimeout limits the growth of the timeout. Raft waits up to twice as long.
+	maxElectionTimeout = 4 * time.Second
+)
+
+// electionTimer follows the rounds of Raft's candidate.
+type electionTimer struct {
+	mu      sync.Mutex
+	timeout time.Duration               // Raft's current ElectionTimeout
+	preVote *raft.RequestPreVoteRequest // the latest round, in which Raft sends the same request to every voter
+	granted int                         // pre-votes in that round, including this node's
+}
+
+// ElectionTimeout returns how long an election gets if none has failed before it.
+func (t *Transport) ElectionTimeout() time.Duration { return t.timeoutAfter(0) }
+
+// electionTimeout returns how long the election for a term gets. Every leader begins with an entry, so the terms since
+// that of the last entry are the elections that failed. All voters count them alike, and a new leader resets the count.
+func (t *Transport) electionTimeout(term, lastLogTerm uint64) time.Duration {
+	return t.timeoutAfter(term - min(term, lastLogTerm+1))
+}
+
+func (t *Transport) timeoutAfter(failures uint64) time.Duration {
+	needed := max(t.timeout<<min(failures, 8), electionSyncs*t.store.WriteLatency())
+	return max(t.timeout, min(needed, maxElectionTimeout))
+}
+
+// beginPreVote restores the configured timeout at the first request of a round.
+func (t *Transport) beginPreVote(req *raft.RequestPreVoteRequest) {
+	t.timer.mu.Lock()
+	defer t.timer.mu.Unlock()
+	if t.timer.preVote != req {
+		t.timer.preVote, t.timer.granted = req, 1
+		t.setTimeout(t.timeout)
+	}
+}
+
+// countPreVote sets the election's timeout before Raft learns of a quorum, because Raft starts the timer before it
+// stores its own term and vote.
+func (t *Transport) countPreVote(req *raft.RequestPreVoteRequest) {
+	t.timer.mu.Lock()
+	defer t.timer.mu.Unlock()
+	r := t.raft()
+	if r == nil || t.timer.preVote != req {
+		return
+	}
+	t.timer.granted++
+	if voters := member.FromRaft(r.GetConfiguration().Configuration()).Voters(); t.timer.granted == len(voters)/2+1 {
+		t.setTimeout(t.electionTimeout(req.Term, req.LastLogTerm))
+	}
+}
+
+// beginElection sets the timeout of an election that TimeoutNow started, which has no pre-vote.
+func (t *Transport) beginElection(req *raft.RequestVoteRequest) {
+	t.timer.mu.Lock()
+	defer t.timer.mu.Unlock()
+	if req.LeadershipTransfer {
+		t.setTimeout(t.electionTimeout(req.Term, req.LastLogTerm))
+	}
+}
+
+// campaignsIn reports whether this node is still collecting votes for a term.
+func (t *Transport) campaignsIn(term uint64) bool {
+	t.timer.mu.Lock()
+	defer t.timer.mu.Unlock()
+	r := t.raft()
+	return r != nil && r.State() == raft.Candidate && r.CurrentTerm() == term &&
+		(t.timer.preVote == nil || t.timer.preVote.Term <= term)
+}
+
+// awaitsResult reports whether the election of the current term, in which this node has voted, still has time. A voter
+// with a fast disk would otherwise start the next one while the candidate waits for a slow voter.
+func (t *Transport) awaitsResult(next *raft.RequestPreVoteRequest) bool {
+	r, term := t.raft(), next.Term-1
+	// Raft counts a vote that it grants as contact.
+	return r != nil && term > next.LastLogTerm && time.Since(r.LastContact()) < t.electionTimeout(term, next.LastLogTerm)
+}
+
+// checkLeader makes a follower check its last contact now.
+func (t *Transport) checkLeader() {
+	t.timer.mu.Lock()
+	defer t.timer.mu.Unlock()
+	t.reloadTimers()
+}
+
+// setTimeout restarts a candidate's timer if the timeout changes. The caller holds t.timer.mu.
+func (t *Transport) setTimeout(timeout time.Duration) {
+	if timeout != t.timer.timeout && t.raft() != nil {
+		t.timer.timeout = timeout
+		t.reloadTimers()
+	}
+}
+
+// reloadTimers makes Raft read its timeouts, which it does whenever the heartbeat timeout is lowered. The caller holds
+// t.timer.mu.
+func (t *Transport) reloadTimers() {
+	for _, heartbeat := range []time.Duration{t.timeout + 1, t.timeout} {
+		err := t.Reconfigure(func(c *raft.ReloadableConfig) {
+			c.HeartbeatTimeout, c.ElectionTimeout = heartbeat, max(heartbeat, t.timer.timeout)
+		})
+		if err != nil {
+			t.logger.Warn("cannot reset the election timer", "error", err)
+		}
+	}
+}
