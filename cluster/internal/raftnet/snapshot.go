@@ -44,13 +44,9 @@ func (t *Transport) install(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool
 	rpc.Reader = watchedReader{rpc.Reader, func() { t.network.Disconnect(raft.ServerID(req.ID)) }}
 	var response raft.RPCResponse
 	var responded bool
-	result, err := t.store.Snapshots.Install(req.LastLogIndex, req.LastLogTerm, func() {
-		responses := make(chan raft.RPCResponse, 1)
-		t.pass(raft.RPC{Command: rpc.Command, Reader: rpc.Reader, RespChan: responses})
-		select {
-		case response, responded = <-responses:
-		case <-t.closing:
-		}
+	result, err := t.store.Snapshots.Install(req.LastLogIndex, req.LastLogTerm, func() bool {
+		response, responded = t.call(rpc)
+		return response.Error != nil
 	})
 	switch {
 	case err != nil:

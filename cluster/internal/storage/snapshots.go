@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -32,6 +33,7 @@ type Snapshots struct {
 // Installation describes what happened to a received snapshot.
 type Installation struct {
 	index, term uint64
+	dir         string // where it is stored, once Raft has created it
 	Covered     bool // not installed: the node already has all of it
 	Diverged    bool // the log reached the snapshot's index with different entries
 }
@@ -65,9 +67,12 @@ func removePartial(dir string) error {
 	return err
 }
 
-// Install calls install, which passes a received snapshot to Raft and waits for the response. It fails
-// without calling it while the node is taking a snapshot.
-func (s *Snapshots) Install(index, term uint64, install func()) (Installation, error) {
+// Install calls install, which passes a received snapshot to Raft, waits for the response, and reports whether that is
+// an error. It fails without calling it while the node is taking a snapshot.
+//
+// Raft keeps a snapshot that it has stored but could not install. The node would take it for part of its state, and
+// acknowledge the leader's next copy without installing it. So Install deletes it.
+func (s *Snapshots) Install(index, term uint64, install func() (failed bool)) (Installation, error) {
 	if !s.Exclusive.TryLock() {
 		return Installation{}, errors.New("this node is taking a snapshot of its own")
 	}
@@ -76,11 +81,24 @@ func (s *Snapshots) Install(index, term uint64, install func()) (Installation, e
 	s.mu.Lock()
 	s.installing = in
 	s.mu.Unlock()
-	install()
+	failed := install()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.installing = nil
+	if failed && in.dir != "" && exists(in.dir) {
+		if err := s.discard(in.dir); err != nil {
+			s.store.Fail(fmt.Errorf("cannot delete a snapshot that was not installed: %w", err))
+		}
+	}
 	return *in, nil
+}
+
+// discard deletes a finished snapshot. It renames it first, so that a crash leaves all of it or an unfinished one.
+func (s *Snapshots) discard(dir string) error {
+	if err := os.Rename(dir, dir+".tmp"); err != nil {
+		return err
+	}
+	return errors.Join(syncDir(s.dir), removePartial(s.dir))
 }
 
 // Create implements raft.SnapshotStore.
@@ -90,24 +108,29 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64,
 	if err := s.store.CheckPresent(); err != nil {
 		return nil, err
 	}
-	if err := s.checkInstallation(index, term); err != nil {
-		return nil, err
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	in := s.installing
+	received := in != nil && in.index == index && in.term == term
+	if received {
+		if err := s.check(in); err != nil {
+			return nil, err
+		}
 	}
 	sink, err := s.FileSnapshotStore.Create(version, index, term, configuration, configurationIndex, trans)
 	if err != nil {
 		return nil, errors.Join(err, removePartial(s.dir))
 	}
-	return &checksumSink{SnapshotSink: sink, dir: filepath.Join(s.dir, sink.ID()), store: s.store}, nil
+	dir := filepath.Join(s.dir, sink.ID())
+	if received {
+		in.dir = dir
+	}
+	return &checksumSink{SnapshotSink: sink, dir: dir, store: s.store}, nil
 }
 
-func (s *Snapshots) checkInstallation(index, term uint64) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	in := s.installing
-	if in == nil || in.index != index || in.term != term {
-		return nil
-	}
-	covered, reaches, err := s.covers(index, term)
+// check compares a received snapshot with the log, and returns an error if it must not be installed.
+func (s *Snapshots) check(in *Installation) error {
+	covered, reaches, err := s.covers(in.index, in.term)
 	if err != nil {
 		return err
 	}
