@@ -125,9 +125,10 @@ type hooks struct {
 	stamped   func(commands int) // between stamping an entry and proposing it
 	committed func()             // between an entry's commit and its responses
 	write     func() error       // see storage.Options.BeforeWrite
-	read      func()             // see storage.Options.BeforeRead
 	applied   func(fsm.Info)     // after each entry and each snapshot that changes the state
 	awaiting  func(raft.Future)  // before waiting for a future
+
+	log func(raft.LogStore) raft.LogStore // wraps the log that Raft uses
 
 	quietPeriod, yieldWindow time.Duration // override the constants if not zero
 	segmentBytes             int           // see storage.Options

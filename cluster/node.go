@@ -118,7 +118,7 @@ func (n *Node) openStore() (err error) {
 	defer slow.Stop()
 	n.store, err = storage.Open(storage.Options{
 		Dir: n.cfg.DataDir, Kind: storage.Kind(n.cfg.LogStore), Logger: n.logger,
-		SegmentBytes: n.cfg.hooks.segmentBytes, BeforeWrite: n.cfg.hooks.write, BeforeRead: n.cfg.hooks.read,
+		SegmentBytes: n.cfg.hooks.segmentBytes, BeforeWrite: n.cfg.hooks.write,
 		CachedEntries: n.cfg.bufferedEntries(storage.CachedEntries),
 	})
 	if err != nil {

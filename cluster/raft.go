@@ -51,7 +51,11 @@ func (n *Node) startRaft() error {
 	}()
 	machine := replica{n.machine, &n.membership}
 	snapshots := sentSnapshots{n.store.Snapshots, &n.snapshots}
-	r, err := raft.NewRaft(conf, machine, transport.Log(), n.store.RaftStable(), snapshots, transport)
+	log := transport.Log()
+	if hook := n.cfg.hooks.log; hook != nil {
+		log = hook(log)
+	}
+	r, err := raft.NewRaft(conf, machine, log, n.store.RaftStable(), snapshots, transport)
 	if err != nil {
 		return fmt.Errorf("--data-dir: %s: %w", n.cfg.DataDir, err)
 	}
