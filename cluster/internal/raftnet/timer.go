@@ -14,9 +14,9 @@ import (
 // timeout, so a candidate that is cut off retries as often as ever.
 
 const (
-	// electionSyncs is how many fsyncs an election can need in a row: two each for the term and the vote, on the
-	// candidate and then on a voter.
-	electionSyncs = 8
+	// electionWrites is how many writes an election can need in a row: term and vote, on the candidate and then on a
+	// voter. Each takes two fsyncs, where a write to the log takes one.
+	electionWrites = 4
 	// maxElectionTimeout limits the growth of the timeout. Raft waits up to twice as long.
 	maxElectionTimeout = 4 * time.Second
 )
@@ -29,6 +29,9 @@ type electionTimer struct {
 	granted int                         // pre-votes in that round, including this node's
 }
 
+// gaveUp reports whether Raft has begun a pre-vote for a later term. The caller holds e.mu.
+func (e *electionTimer) gaveUp(term uint64) bool { return e.preVote != nil && e.preVote.Term > term }
+
 // ElectionTimeout returns how long an election gets if none has failed before it.
 func (t *Transport) ElectionTimeout() time.Duration { return t.timeoutAfter(0) }
 
@@ -39,7 +42,9 @@ func (t *Transport) electionTimeout(term, lastLogTerm uint64) time.Duration {
 }
 
 func (t *Transport) timeoutAfter(failures uint64) time.Duration {
-	needed := max(t.timeout<<min(failures, 8), electionSyncs*t.store.WriteLatency())
+	// Most writes are to the log, but during an election the latest is a term or a vote.
+	median, latest := t.store.WriteLatency()
+	needed := max(t.timeout<<min(failures, 8), electionWrites*max(2*median, latest))
 	return max(t.timeout, min(needed, maxElectionTimeout))
 }
 
@@ -68,11 +73,12 @@ func (t *Transport) countPreVote(req *raft.RequestPreVoteRequest) {
 	}
 }
 
-// beginElection sets the timeout of an election that TimeoutNow started, which has no pre-vote.
+// beginElection sets the timeout by the write that this node has just made. An election that TimeoutNow started
+// also has no pre-vote to set it.
 func (t *Transport) beginElection(req *raft.RequestVoteRequest) {
 	t.timer.mu.Lock()
 	defer t.timer.mu.Unlock()
-	if req.LeadershipTransfer {
+	if !t.timer.gaveUp(req.Term) {
 		t.setTimeout(t.electionTimeout(req.Term, req.LastLogTerm))
 	}
 }
@@ -82,8 +88,7 @@ func (t *Transport) campaignsIn(term uint64) bool {
 	t.timer.mu.Lock()
 	defer t.timer.mu.Unlock()
 	r := t.raft()
-	return r != nil && r.State() == raft.Candidate && r.CurrentTerm() == term &&
-		(t.timer.preVote == nil || t.timer.preVote.Term <= term)
+	return r != nil && r.State() == raft.Candidate && r.CurrentTerm() == term && !t.timer.gaveUp(term)
 }
 
 // awaitsResult reports whether the election of the current term, in which this node has voted, still has time. A voter

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// SlowWrite is the WriteLatency from which a disk counts as slow.
+	// SlowWrite is the median WriteLatency from which a disk counts as slow.
 	SlowWrite = 50 * time.Millisecond
 
 	latencySamples = 9
@@ -31,19 +31,19 @@ func (r *recentWrites) add(took time.Duration) {
 	r.next = (r.next + 1) % latencySamples
 }
 
-func (r *recentWrites) median() time.Duration {
+// WriteLatency returns the median duration of the last nine writes of log, term, vote or identity, and that of the
+// latest. A write that is over a minute old counts as zero, so a disk's past does not make an idle node look slow.
+func (s *Store) WriteLatency() (median, latest time.Duration) {
+	r := &s.gate.recent
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var durations [latencySamples]time.Duration
-	for i, s := range r.samples {
-		if time.Since(s.ended) < latencyWindow {
-			durations[i] = s.took
+	var durations [latencySamples]time.Duration // oldest first
+	for i := range durations {
+		if sample := r.samples[(r.next+i)%latencySamples]; time.Since(sample.ended) < latencyWindow {
+			durations[i] = sample.took
 		}
 	}
+	latest = durations[latencySamples-1]
 	slices.Sort(durations[:])
-	return durations[latencySamples/2]
+	return durations[latencySamples/2], latest
 }
-
-// WriteLatency returns the median duration of the last nine writes of log, term, vote or identity. A write that is over
-// a minute old counts as zero, so neither a single stall nor a disk's past makes an idle node look slow.
-func (s *Store) WriteLatency() time.Duration { return s.gate.recent.median() }
