@@ -196,6 +196,32 @@ func testDirectoriesAreGone(t *testing.T) {
 	c.mustAcquire(old, "c", time.Hour)
 }
 
+// One part of every directory is deleted. The nodes must not acknowledge leases that no restart would find.
+func TestDeletedPartsStopWrites(t *testing.T) {
+	t.Parallel()
+	for _, part := range []string{"wal", "stable.db", "log-end", "snapshots"} {
+		runSimulated(t, part, func(t *testing.T) {
+			c := startCluster(t, 3, func(_ int, config *Config) { config.LogStore = LogStoreWAL })
+			c.mustAcquire(c.leader(), "a", time.Hour)
+			for _, n := range c.running() {
+				if err := os.RemoveAll(filepath.Join(n.cfg.DataDir, part)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(5 * diskInterval) // a leader first tries a successor that has not noticed yet
+			for _, n := range c.running() {
+				nodetest.WantError(t, n.Ready(), "files have disappeared", part)
+				if _, err := n.Acquire(c.context(), acquire("b", "h", time.Hour)); applied(err) != lease.AppliedNo {
+					t.Errorf("acquire: %v", err)
+				}
+				if err := n.Backup(c.context(), io.Discard, false); err != nil {
+					t.Errorf("no backup: %v", err)
+				}
+			}
+		})
+	}
+}
+
 // In a node that runs: what it has on its disk is corrupt, and another one needs it. It
 // has all of that in its state, and takes a new snapshot.
 func TestDamageThatAnotherNodeMeets(t *testing.T) {

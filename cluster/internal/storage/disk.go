@@ -8,31 +8,12 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/platform"
 )
 
 // diskReserve is the free space needed in addition to the next snapshot: one log segment, and another for the
 // writes between two checks.
 const diskReserve = 2 * segmentBytes
-
-// CheckPresent returns an error if the open files are no longer in the data directory. The store keeps using
-// them, but creates no new files, which would end up somewhere else.
-func (s *Store) CheckPresent() error {
-	if s.end.File == nil { // still opening
-		return nil
-	}
-	there, err := os.Stat(s.end.Name())
-	if err != nil {
-		return hint.With(fmt.Errorf("the node's files have disappeared from %s", s.dir),
-			"do not stop it before running highwater snapshot save FILE, then replace it")
-	}
-	if open, err := s.end.Stat(); err != nil || !os.SameFile(open, there) {
-		return hint.With(fmt.Errorf("the files in %s are not the ones that the node opened", s.dir),
-			"the disk may have been mounted late; delete nothing, and see Split brain in docs/operations.md")
-	}
-	return nil
-}
 
 // FreeBytes returns the free space on the data directory's disk.
 func (s *Store) FreeBytes() (int64, error) { return platform.FreeBytes(s.dir) }

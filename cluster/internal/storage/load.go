@@ -63,6 +63,9 @@ func (s *Store) reconcile() error {
 	if err != nil {
 		return err
 	}
+	if snapshot != nil {
+		s.Snapshots.newestDir.Store(new(filepath.Join(s.Snapshots.dir, snapshot.ID)))
+	}
 	first, last, err := bounds(s.Log)
 	if err != nil {
 		return fmt.Errorf("log in %s: %w", s.dir, err)

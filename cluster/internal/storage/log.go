@@ -32,7 +32,7 @@ func (s *Store) openLog(kind Kind, segmentBytes int) (*logStore, error) {
 			return nil, s.unreadable(path, err)
 		}
 		s.closeLog = bolt.Close
-		return s.checkEnd(&logStore{LogStore: bolt, path: path, store: s})
+		return s.finishOpening(&logStore{LogStore: bolt, path: path, store: s}, proof)
 	}
 	if err := makeDir(path); err != nil {
 		return nil, err
@@ -51,7 +51,15 @@ func (s *Store) openLog(kind Kind, segmentBytes int) (*logStore, error) {
 		return nil, s.unreadable(path, err)
 	}
 	s.closeLog = w.Close
-	return s.checkEnd(&logStore{LogStore: w, path: path, store: s})
+	return s.finishOpening(&logStore{LogStore: w, path: path, store: s}, proof)
+}
+
+// finishOpening checks the log's end, and records the log's main file as open.
+func (s *Store) finishOpening(log *logStore, file string) (*logStore, error) {
+	if err := s.checkEnd(log); err != nil {
+		return nil, err
+	}
+	return log, errors.Join(s.open.add(file), s.open.add(s.end.Name()))
 }
 
 // bounds returns the first and last index of a log, which are 0 if it is empty.
@@ -62,22 +70,22 @@ func bounds(log raft.LogStore) (first, last uint64, err error) {
 }
 
 // checkEnd rejects a log that has lost its last entries.
-func (s *Store) checkEnd(log *logStore) (_ *logStore, err error) {
+func (s *Store) checkEnd(log *logStore) (err error) {
 	if s.end, err = openLogEnd(s.dir); err != nil {
-		return nil, fmt.Errorf("--data-dir: %w", err)
+		return fmt.Errorf("--data-dir: %w", err)
 	}
 	had, err := s.end.index()
 	if err != nil {
-		return nil, fmt.Errorf("--data-dir: %w", err)
+		return fmt.Errorf("--data-dir: %w", err)
 	}
 	last, err := log.LastIndex()
 	if err != nil {
-		return nil, s.unreadable(log.path, err)
+		return s.unreadable(log.path, err)
 	}
 	if last < had {
-		return nil, s.lost(log.path, fmt.Sprintf("ends at entry %d instead of %d", last, had))
+		return s.lost(log.path, fmt.Sprintf("ends at entry %d instead of %d", last, had))
 	}
-	return log, nil
+	return nil
 }
 
 // logStore passes log writes through the write gate and maintains the log-end file. Raft itself would
@@ -97,9 +105,6 @@ type logStore struct {
 // every append until the next snapshot. The synthetic entry is never replicated: a leader sends an entry only
 // if it also finds the one before, or if it is entry 1, which is excluded here.
 func (l *logStore) GetLog(index uint64, entry *raft.Log) error {
-	if hook := l.store.beforeRead; hook != nil {
-		hook()
-	}
 	err := l.LogStore.GetLog(index, entry)
 	if errors.Is(err, errEntryChecksum) && l.store.replaceCorrupt(fmt.Sprintf("entry %d in %s", index, l.path), err) {
 		return raft.ErrLogNotFound

@@ -1,11 +1,16 @@
 package storage
 
-import "github.com/hashicorp/raft-wal/types"
+import (
+	"path/filepath"
+
+	"github.com/hashicorp/raft-wal/segment"
+	"github.com/hashicorp/raft-wal/types"
+)
 
 // usedSegmentsKey holds the ID of the last segment that received entries, plus one.
 var usedSegmentsKey = []byte("HighwaterLogSegments")
 
-// segments wraps raft-wal's segment files for two reasons.
+// segments wraps raft-wal's segment files to record which are open, and for two faults.
 //
 // raft-wal creates the next segment in the background and reports a failure only as "segment is sealed". The
 // write gate reports the real cause.
@@ -21,18 +26,40 @@ type segments struct {
 func (s segments) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	var w types.SegmentWriter
 	err := s.store.gate.do(s.path, func() (err error) {
-		if err := s.store.CheckPresent(); err != nil {
+		if err := s.store.checkOpen(filepath.Join(s.path, walMetaFile)); err != nil {
 			return err
 		}
 		w, err = s.SegmentFiler.Create(info)
-		return err
+		return s.opened(info, err)
 	})
 	return segmentWriter{w, s.store, info.ID}, err
 }
 
 func (s segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
 	w, err := s.SegmentFiler.RecoverTail(info)
-	return segmentWriter{w, s.store, info.ID}, err
+	return segmentWriter{w, s.store, info.ID}, s.opened(info, err)
+}
+
+func (s segments) Open(info types.SegmentInfo) (types.SegmentReader, error) {
+	r, err := s.SegmentFiler.Open(info)
+	return r, s.opened(info, err)
+}
+
+func (s segments) Delete(baseIndex, id uint64) error {
+	s.store.open.forget(s.file(types.SegmentInfo{BaseIndex: baseIndex, ID: id}))
+	return s.SegmentFiler.Delete(baseIndex, id)
+}
+
+// opened records a segment as open, unless err says that opening it failed.
+func (s segments) opened(info types.SegmentInfo, err error) error {
+	if err != nil {
+		return err
+	}
+	return s.store.open.add(s.file(info))
+}
+
+func (s segments) file(info types.SegmentInfo) string {
+	return filepath.Join(s.path, segment.FileName(info))
 }
 
 type segmentWriter struct {

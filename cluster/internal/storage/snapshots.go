@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
@@ -26,6 +27,8 @@ type Snapshots struct {
 	// that lack acknowledged entries (raft v1.7.3, setLastSnapshot).
 	Exclusive Lock
 
+	newestDir atomic.Pointer[string] // of the snapshot that the next start needs, if any
+
 	mu         sync.Mutex
 	installing *Installation
 }
@@ -34,8 +37,8 @@ type Snapshots struct {
 type Installation struct {
 	index, term uint64
 	dir         string // where it is stored, once Raft has created it
-	Covered     bool // not installed: the node already has all of it
-	Diverged    bool // the log reached the snapshot's index with different entries
+	Covered     bool   // not installed: the node already has all of it
+	Diverged    bool   // the log reached the snapshot's index with different entries
 }
 
 var errCovered = errors.New("the log already covers this snapshot")
@@ -81,11 +84,13 @@ func (s *Snapshots) Install(index, term uint64, install func() (failed bool)) (I
 	s.mu.Lock()
 	s.installing = in
 	s.mu.Unlock()
+	before := s.newestDir.Load()
 	failed := install()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.installing = nil
 	if failed && in.dir != "" && exists(in.dir) {
+		s.newestDir.Store(before)
 		if err := s.discard(in.dir); err != nil {
 			s.store.Fail(fmt.Errorf("cannot delete a snapshot that was not installed: %w", err))
 		}
@@ -105,7 +110,7 @@ func (s *Snapshots) discard(dir string) error {
 func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64,
 	configuration raft.Configuration, configurationIndex uint64, trans raft.Transport,
 ) (raft.SnapshotSink, error) {
-	if err := s.store.CheckPresent(); err != nil {
+	if err := s.store.checkOpen(filepath.Join(s.store.dir, stableFile)); err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
@@ -202,6 +207,7 @@ func (s *checksumSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
 		return errors.Join(err, removePartial(filepath.Dir(s.dir)))
 	}
+	s.store.Snapshots.newestDir.Store(&s.dir)
 	if err := writeMetaChecksum(s.dir); err != nil {
 		s.store.logger.Warn("cannot write snapshot metadata checksum", "snapshot", s.dir, "error", err)
 	}

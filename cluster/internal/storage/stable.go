@@ -46,6 +46,9 @@ func (s *Store) openStable(kind Kind) error {
 	}
 	s.stable = &stableStore{db: db, path: path, gate: &s.gate}
 	s.Stable = s.stable
+	if err := s.open.add(path); err != nil {
+		return err
+	}
 	if err := s.openRecord(kind); err != nil {
 		return err
 	}

@@ -67,7 +67,6 @@ type Options struct {
 	// For tests.
 	SegmentBytes int          // zero selects the default
 	BeforeWrite  func() error // can delay or fail each write of log, term, vote, identity and snapshot
-	BeforeRead   func()       // can delay each read of an entry that is not cached
 }
 
 // Store is an open data directory.
@@ -79,14 +78,14 @@ type Store struct {
 	Log       raft.LogStore
 	Snapshots *Snapshots
 
-	dir        string
-	logger     hclog.Logger
-	gate       writeGate
-	stable     *stableStore
-	closeLog   func() error
-	end        logEnd
-	onCorrupt  func()
-	beforeRead func()
+	dir       string
+	logger    hclog.Logger
+	gate      writeGate
+	stable    *stableStore
+	closeLog  func() error
+	end       logEnd
+	open      openFiles
+	onCorrupt func()
 
 	mu     sync.Mutex
 	record record // as on disk
@@ -109,7 +108,6 @@ func Open(o Options) (_ *Store, err error) {
 		o.Logger = hclog.NewNullLogger()
 	}
 	s := &Store{dir: o.Dir, logger: o.Logger, gate: writeGate{logger: o.Logger, hook: o.BeforeWrite}}
-	s.beforeRead = o.BeforeRead
 	// Bolt panics on corrupt pages and faults on missing ones. It then keeps its locks, so Close would hang.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {

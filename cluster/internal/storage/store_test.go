@@ -530,32 +530,17 @@ func TestEntryBeforeTheLog(t *testing.T) {
 // Log and snapshots go on in no other directory, which can have the same folders, of a start without the disk.
 func TestNothingIsWrittenElsewhere(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	data := func() *os.File {
-		t.Helper()
-		if err := errors.Join(os.MkdirAll(filepath.Join(dir, walDir), 0o700), os.MkdirAll(filepath.Join(dir, "snapshots"), 0o700)); err != nil {
-			t.Fatal(err)
-		}
-		f, err := os.Create(filepath.Join(dir, "end"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { f.Close() })
-		return f
-	}
-	s := &Store{dir: dir, logger: hclog.NewNullLogger(), end: logEnd{File: data()}}
-	if err := s.openSnapshots(); err != nil {
+	s := openTestStore(t, dir, WAL)
+	if err := errors.Join(os.Rename(dir, dir+"-away"), os.CopyFS(dir, os.DirFS(dir+"-away"))); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Rename(dir, dir+"-away"); err != nil {
-		t.Fatal(err)
-	}
-	data()
+	before, _ := filepath.Glob(filepath.Join(dir, "*", "*"))
 	_, err := s.Snapshots.Create(1, 1, 1, raft.Configuration{}, 1, nil)
 	nodetest.WantError(t, err, "not the ones that the node opened")
-	files := segments{segment.NewFiler(filepath.Join(dir, walDir), walfs.New()), s, "log"}
+	files := segments{segment.NewFiler(filepath.Join(dir, walDir), walfs.New()), s, filepath.Join(dir, walDir)}
 	_, err = files.Create(types.SegmentInfo{BaseIndex: 1, ID: 1, SizeLimit: segmentBytes})
 	nodetest.WantError(t, err, "not the ones that the node opened")
-	if there, _ := filepath.Glob(filepath.Join(dir, "*", "*")); len(there) > 0 {
+	if there, _ := filepath.Glob(filepath.Join(dir, "*", "*")); len(there) != len(before) {
 		t.Errorf("written: %v", there)
 	}
 }

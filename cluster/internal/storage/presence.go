@@ -1,0 +1,115 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+
+	"github.com/highwater/highwater/internal/hint"
+)
+
+// openFiles are the files that the store keeps open. Writes to one succeed after it has been deleted or replaced, but
+// the next start would not find them.
+type openFiles struct {
+	mu    sync.Mutex
+	files map[string]fs.FileInfo // by path, as they were when opened
+}
+
+// add records a file that has just been opened.
+func (o *openFiles) add(path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.files == nil {
+		o.files = map[string]fs.FileInfo{}
+	}
+	o.files[path] = info
+	return nil
+}
+
+// forget must be called before the store deletes a file.
+func (o *openFiles) forget(path string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.files, path)
+}
+
+func (o *openFiles) paths() []string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Sorted(maps.Keys(o.files))
+}
+
+// changed reports whether an open file is no longer at its path, or has been truncated. None of them ever shrinks.
+func (o *openFiles) changed(path string) (missing, replaced bool) {
+	now, err := os.Stat(path)
+	o.mu.Lock()
+	opened, open := o.files[path] // read second, in case the store has just deleted it
+	o.mu.Unlock()
+	switch {
+	case !open:
+		return false, false
+	case err != nil:
+		return true, false
+	case !os.SameFile(opened, now):
+		return false, true
+	}
+	return now.Size() < opened.Size(), false
+}
+
+// CheckPresent returns an error if a file that the next start needs has been deleted, replaced or truncated. The store
+// keeps using the files that it has open.
+func (s *Store) CheckPresent() error {
+	if err := s.checkOpen(s.open.paths()...); err != nil {
+		return err
+	}
+	needed := []string{s.Snapshots.dir}
+	newest := s.Snapshots.newestDir.Load()
+	if newest != nil {
+		needed = append(needed, filepath.Join(*newest, metaFile), filepath.Join(*newest, stateFile))
+	}
+	for _, path := range needed {
+		_, err := os.Stat(path)
+		if (errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)) && s.Snapshots.newestDir.Load() == newest {
+			return s.disappeared(path)
+		}
+	}
+	return nil
+}
+
+// checkOpen is CheckPresent for some open files. The store checks one before it creates a file next to it, which would
+// otherwise end up somewhere else.
+func (s *Store) checkOpen(paths ...string) (err error) {
+	for _, path := range paths {
+		switch missing, replaced := s.open.changed(path); {
+		case replaced:
+			return hint.With(fmt.Errorf("the files in %s are not the ones that the node opened (%s)", s.dir, s.within(path)),
+				"the disk may have been mounted late; delete nothing, and see Split brain in docs/operations.md")
+		case missing && err == nil:
+			err = s.disappeared(path)
+		}
+	}
+	return err
+}
+
+func (s *Store) disappeared(path string) error {
+	return hint.With(fmt.Errorf("the node's files have disappeared from %s (%s)", s.dir, s.within(path)),
+		"do not stop it before running highwater snapshot save FILE, then replace it")
+}
+
+// within shortens a path in the data directory.
+func (s *Store) within(path string) string {
+	if relative, err := filepath.Rel(s.dir, path); err == nil {
+		return relative
+	}
+	return path
+}
