@@ -2,6 +2,7 @@ package fencehttp
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/writer"
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -155,11 +157,17 @@ func readProblem(resp *http.Response) (*lease.Error, io.Closer) {
 
 // Seal presents the tokens of ctx to the proxy at a URL, which rejects older tokens from then on. It returns when the
 // older requests in flight have finished. Call it after acquiring a lease and before reading the resource. The errors
-// are those of [Transport], or fence.ErrNoToken if ctx has no token.
+// are those of [Transport], or fence.ErrNoToken if ctx has no token. A proxy that is at one of its limits also returns
+// fence.ErrBusy. A nil client means http.DefaultClient.
 //
 // With [Middleware] there is no proxy: the handler calls fence.Seal instead.
 func Seal(ctx context.Context, client *http.Client, proxy string) error {
 	return writer.EachToken(ctx, func(t fence.Token) error { return seal(ctx, client, proxy, t) })
+}
+
+// Guard returns the proxy at a URL as a [fence.Sealer], which calls [Seal].
+func Guard(client *http.Client, proxy string) fence.Sealer {
+	return fence.SealFunc(func(ctx context.Context) error { return Seal(ctx, client, proxy) })
 }
 
 func seal(ctx context.Context, client *http.Client, proxy string, token fence.Token) error {
@@ -168,7 +176,7 @@ func seal(ctx context.Context, client *http.Client, proxy string, token fence.To
 		return err
 	}
 	setToken(r.Header, token)
-	resp, err := client.Do(r)
+	resp, err := cmp.Or(client, http.DefaultClient).Do(r)
 	if err != nil {
 		return err
 	}
@@ -176,7 +184,15 @@ func seal(ctx context.Context, client *http.Client, proxy string, token fence.To
 	if err := rejection(resp, token); err != nil {
 		return err
 	}
-	return expectStatus(resp, http.StatusNoContent)
+	err = expectStatus(resp, http.StatusNoContent)
+	switch {
+	case errors.Is(err, &lease.Error{Code: lease.CodeTooBusy}):
+		return fmt.Errorf("%w: %w", fence.ErrBusy, err)
+	case resp.StatusCode < http.StatusInternalServerError:
+		return hint.With(err, "use the address of highwater fence proxy; if the service has the middleware, "+
+			"seal its database")
+	}
+	return err
 }
 
 // expectStatus returns an error unless the response has the given status.
@@ -186,6 +202,9 @@ func expectStatus(resp *http.Response, status int) error {
 	}
 	if apiErr, _ := readProblem(resp); apiErr != nil {
 		return apiErr
+	}
+	if resp.StatusCode >= http.StatusInternalServerError {
+		return errors.New("no response from a Highwater proxy: a server at its address responded " + resp.Status)
 	}
 	return errors.New("not a Highwater proxy: it responded " + resp.Status)
 }

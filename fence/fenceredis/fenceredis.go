@@ -126,15 +126,22 @@ func noToken(ctx context.Context, resource string) *redis.Cmd {
 	return cmd
 }
 
-// Seal admits the tokens of ctx and writes nothing else: from then on older
-// tokens are rejected. A holder calls it right after it acquired a lease, before
-// its first read of the resource. Of several tokens it admits one after the
-// other, and ends with the first that is refused.
+// Seal presents the tokens of ctx without writing data, so that older tokens are rejected from now on. Call it after
+// acquiring a lease and before reading the resource, and read from the primary. It stops at the first token that is
+// rejected. db must not be a pipeline, which would only queue the call.
 func Seal(ctx context.Context, db DB) error {
+	if _, queues := db.(redis.Pipeliner); queues {
+		return errors.New("cannot seal in a pipeline, which only queues the call; pass the client")
+	}
 	return writer.EachToken(ctx, func(t fence.Token) error {
 		token := strconv.FormatInt(t.Number, 10)
 		return Translate(db.FCall(ctx, "fence_enter", []string{MarkKey(t.Resource)}, token, t.Holder).Err())
 	})
+}
+
+// Guard returns the guard of db as a [fence.Sealer], which calls [Seal].
+func Guard(db DB) fence.Sealer {
+	return fence.SealFunc(func(ctx context.Context) error { return Seal(ctx, db) })
 }
 
 // Translate turns an error of the guard's functions into one of package fence,

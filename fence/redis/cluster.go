@@ -190,9 +190,13 @@ func routed(ctx context.Context, rdb *goredis.Client) (all goredis.UniversalClie
 	if err != nil || s["cluster_enabled"] != "1" {
 		return rdb, func() error { return nil }, err
 	}
-	cluster := goredis.NewClusterClient(&goredis.ClusterOptions{
-		Addrs:     []string{rdb.Options().Addr},
-		NewClient: func(o *goredis.Options) *goredis.Client { return connect(rdb.Options(), o.Addr) },
-	})
+	cluster := clusterClient(rdb)
 	return cluster, cluster.Close, nil
+}
+
+func clusterClient(seed *goredis.Client) *goredis.ClusterClient {
+	return goredis.NewClusterClient(&goredis.ClusterOptions{
+		Addrs:     []string{seed.Options().Addr},
+		NewClient: func(o *goredis.Options) *goredis.Client { return connect(seed.Options(), o.Addr) },
+	})
 }

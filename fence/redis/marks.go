@@ -106,6 +106,18 @@ func Mark(ctx context.Context, rdb *goredis.Client, resource string) (fence.Mark
 	return p.Mark(ctx, resource)
 }
 
+// Seal is [fenceredis.Seal] for a client of a standalone server or of any node of a cluster. It needs only a writer's
+// permissions.
+func Seal(ctx context.Context, rdb *goredis.Client) error {
+	err := fenceredis.Seal(ctx, rdb)
+	if !goredis.HasErrorPrefix(err, "MOVED ") && !goredis.HasErrorPrefix(err, "ASK ") {
+		return err
+	}
+	cluster := clusterClient(rdb)
+	defer cluster.Close()
+	return fenceredis.Seal(ctx, cluster)
+}
+
 // Raise raises the mark of a resource, or with an empty name every mark of the
 // client's database and the least mark that names without one have, in all
 // databases: tokens below to are rejected from now on. It never lowers one. It
