@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/supervisor"
+	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
@@ -24,6 +25,8 @@ type lock struct {
 	TTL     time.Duration `name:"ttl" default:"15s" help:"Lease lifetime without a renewal (1s to 24h)."`
 	Holder  string        `help:"Holder name (informational). Default: USER@HOST."`
 	Wait    time.Duration `default:"0s" help:"How long to wait if the lease is held (up to 24h)."`
+	Seal    []string      `sep:"none" placeholder:"TARGET" help:"Seal this guard before the command starts. Repeatable."`
+	Quiet   bool          `short:"q" help:"Print nothing if the lease is held. The exit code is still 75."`
 	grantFlags
 }
 
@@ -33,13 +36,18 @@ func (*lock) Help() string {
 The lease is renewed until the command and its background processes have exited. If the lease is lost, they
 are killed. Flags must precede the command.
 
-Exits with the command's code, or with 75 if the lease is held, 76 if it was lost, and 69 if the cluster is unavailable.
+A command that reads guarded data needs --seal, which makes the guard reject earlier holders first. TARGET is
+` + targetForms + `.
+
+Exits with the command's code, or with 75 if the lease is held, 76 if it was lost after the command started, and 69 if
+the cluster is unavailable.
 
 Examples:
 
   highwater lock deploy --wait 10m -- ./deploy production
   highwater lock exports --limit 5 --wait 1h -- ./export
-  highwater lock cron/report --min-hold 30s -c './report | gzip > report.gz'`
+  highwater lock invoices/42 --seal postgres://app@db/shop -- ./save
+  highwater lock cron/report --min-hold 30s --quiet -c './report | gzip > report.gz'`
 }
 
 // Validate is called by kong.
@@ -54,41 +62,79 @@ func (l *lock) Validate() (err error) {
 }
 
 // lockGranted lets tests act between the grant and the start of the command.
-var lockGranted = func() {}
+var lockGranted = func(*client.Held) {}
 
 // exitStatus makes the program exit with a code and no message.
 type exitStatus int
 
 func (e exitStatus) Error() string { return fmt.Sprintf("exit status %d", int(e)) }
 
+// errEndedEarly reports a lease that was granted, but expired or was revoked before the command could start. It has
+// the code that the client gives to a lease that ends before Hold returns.
+var errEndedEarly = &lease.Error{Code: lease.CodeNoLeader, Detail: "the lease ended before it could be used"}
+
+// lockJob is a lock command whose arguments have been resolved.
+type lockJob struct {
+	*lock
+	path      string
+	authority *client.Client
+	targets   []sealTarget
+	waitUntil time.Time
+}
+
 // Run holds the lease while the command runs. It prints nothing until the job is gone, because stderr may block.
-func (l *lock) Run(ctx context.Context, out *streams) error {
-	path, err := l.Command.lookPath()
-	if err != nil {
+func (l *lock) Run(ctx context.Context, out *streams) (err error) {
+	job := lockJob{lock: l}
+	if job.path, err = l.Command.lookPath(); err != nil {
 		return err
 	}
-	c, err := l.client()
-	if err != nil {
+	if job.authority, err = l.client(); err != nil {
 		return err
 	}
+	if job.targets, err = parseSealTargets(ctx, l.Seal); err != nil {
+		return err
+	}
+	job.waitUntil = time.Now().Add(l.Wait)
+	err = job.attempt(ctx, out)
+	for err == errEndedEarly && job.waitLeft() > 0 {
+		err = job.attempt(ctx, out)
+	}
+	if l.Quiet && errors.Is(err, lease.ErrLeaseHeld) {
+		return exitStatus(exitHeld)
+	}
+	return err
+}
+
+// waitLeft returns the rest of --wait, rounded up to whole milliseconds.
+func (l lockJob) waitLeft() time.Duration {
+	return max(time.Until(l.waitUntil)+time.Millisecond-1, 0).Truncate(time.Millisecond)
+}
+
+// attempt acquires the lease, seals the targets, runs the command and releases the lease.
+func (l lockJob) attempt(ctx context.Context, out *streams) error {
 	s, ctx, err := supervisor.New(ctx)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	held, keepFor, err := l.acquire(ctx, c)
+	held, keepFor, err := l.acquire(ctx)
+	if errors.Is(err, lease.ErrLeaseLost) {
+		err = errEndedEarly
+	}
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	granted := time.Now()
-	lockGranted()
+	lockGranted(held)
 
 	result, err := s.Run(held.Context(), supervisor.Job{
-		Path: path, Args: l.Command, Env: jobEnvironment(held),
+		Path: l.path, Args: l.Command, Env: jobEnvironment(held),
 		TermMargin: l.TTL / 4, KillMargin: l.TTL / 8,
 	}, held)
 	if result.LeaseEnded {
-		err = lossOf(held)
+		if err = errEndedEarly; result.Started {
+			err = lossOf(held)
+		}
 	}
 
 	var releaseErr error
@@ -110,10 +156,14 @@ func (l *lock) Run(ctx context.Context, out *streams) error {
 	return exitStatus(result.Code)
 }
 
-// acquire returns the lease, and for how long from now it must not be released. That is zero unless the cluster is
-// too old to enforce --min-hold.
-func (l *lock) acquire(ctx context.Context, c *client.Client) (*client.Held, time.Duration, error) {
-	r := lease.AcquireRequest{Resource: string(l.Name), Holder: l.Holder, TTL: l.TTL, Wait: l.Wait}
+// acquire returns the sealed lease, and for how long from now it must not be released. That is zero unless the cluster
+// is too old to enforce --min-hold.
+func (l lockJob) acquire(ctx context.Context) (*client.Held, time.Duration, error) {
+	c := l.authority
+	r := lease.AcquireRequest{Resource: string(l.Name), Holder: l.Holder, TTL: l.TTL, Wait: l.waitLeft()}
+	r.Seal = fence.SealFunc(func(ctx context.Context) error {
+		return sealAll(ctx, l.targets, max(l.waitLeft(), minSealTime))
+	})
 	held, err := c.Hold(ctx, l.applyTo(r))
 	if !errors.Is(err, &lease.Error{Code: lease.CodeRefused}) || l.MinHold == 0 || l.Limit != nil {
 		return held, 0, err

@@ -24,6 +24,8 @@ func TestLock(t *testing.T) {
 		"RunsACommand":                   testLockRunsACommand,
 		"MinHold":                        testLockMinHold,
 		"Pool":                           testLockPool,
+		"Seals":                          testLockSeals,
+		"Waits":                          testLockWaits,
 		"ExecutesLikeFlock":              testLockExecutesLikeFlock,
 		"UsesTheTerminalLikeFlock":       testLockUsesTheTerminalLikeFlock,
 		"OnATerminal":                    testLockOnATerminal,

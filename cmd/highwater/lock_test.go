@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/highwater/highwater/client"
 )
 
 // grantor is a server that grants a/b to everyone, and counts requests.
@@ -48,8 +50,8 @@ func (g *grantor) run(ctx context.Context, t *testing.T, args ...string) (code i
 
 func TestLockInterruptedAtTheGrantStartsNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	lockGranted = cancel
-	defer func() { lockGranted = func() {} }()
+	lockGranted = func(*client.Held) { cancel() }
+	defer func() { lockGranted = func(*client.Held) {} }()
 	file := filepath.Join(t.TempDir(), "started")
 	var g grantor
 	code, stderr := g.run(ctx, t, "lock", "a/b", "--", "touch", file)

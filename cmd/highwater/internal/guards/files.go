@@ -76,6 +76,17 @@ var filesKind = kind{
 	},
 }
 
+func filesSealer(target string) (fence.SealFunc, error) {
+	dir, err := filesDir(target)
+	return func(ctx context.Context) error {
+		d, err := files.Open(dir)
+		if err != nil {
+			return err
+		}
+		return d.Seal(ctx)
+	}, err
+}
+
 func filesOpen(target string) (*files.Dir, error) {
 	dir, err := filesDir(target)
 	if err != nil {

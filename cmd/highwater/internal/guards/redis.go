@@ -57,10 +57,11 @@ var redisKind = kind{
 		return mark, where, err
 	},
 	probe: func(ctx context.Context, target string) (conform.Target, error) {
-		rdb, err := redisClient(target)
+		options, err := redisOptions(target)
 		if err != nil {
 			return nil, err
 		}
+		rdb := goredis.NewClient(options)
 		probe, err := redis.Probe(ctx, rdb)
 		if err != nil {
 			rdb.Close()
@@ -70,24 +71,25 @@ var redisKind = kind{
 	},
 }
 
-// redisClient parses a target. It hides the driver's error, which can quote the password.
-func redisClient(target string) (*goredis.Client, error) {
+// redisOptions parses a target. It hides the driver's error, which can quote the password.
+func redisOptions(target string) (*goredis.Options, error) {
 	options, err := goredis.ParseURL(target)
 	if err != nil {
 		return nil, hint.With(lease.BadRequest("TARGET", "must be redis://USER:PASSWORD@HOST:PORT/DATABASE"),
 			"percent-encode @ : / ? and %% in the password")
 	}
 	options.MaxRetries = -1 // nothing is sent twice
-	return goredis.NewClient(options), nil
+	return options, nil
 }
 
 // onRedis calls do with a client, and closes it.
 func onRedis[T any](target string, do func(*goredis.Client) (T, error)) (T, error) {
-	rdb, err := redisClient(target)
+	options, err := redisOptions(target)
 	if err != nil {
 		var none T
 		return none, err
 	}
+	rdb := goredis.NewClient(options)
 	defer rdb.Close()
 	return do(rdb)
 }

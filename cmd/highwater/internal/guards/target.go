@@ -90,16 +90,29 @@ func (t *Target) UnmarshalText(text []byte) error {
 	return nil
 }
 
+var startsWithParameter = regexp.MustCompile(`^[\w-]+=`)
+
 // String returns the target without its password, even if the password makes the URL invalid.
 func (t Target) String() string {
-	scheme, rest, isURL := strings.Cut(t.text, "://")
-	if !isURL {
+	scheme, rest, _ := strings.Cut(t.text, ":")
+	rest, isURL := strings.CutPrefix(rest, "//")
+	switch {
+	case t.text == "", scheme == "file", scheme == "sqlite" && !isURL:
 		return t.text
+	case !isURL: // such as a driver's DSN, in which the password could be anywhere
+		return scheme + ":…"
+	}
+	// An @ ends the user and password, unless it is in the value of a parameter.
+	authority := rest
+	if before, query, _ := strings.Cut(rest, "?"); startsWithParameter.MatchString(query) {
+		if _, err := url.Parse(t.text); err == nil || strings.Contains(before, "@") {
+			authority = before
+		}
 	}
 	user, place := "", rest
-	if at := strings.LastIndex(rest, "@"); at >= 0 {
-		user, _, _ = strings.Cut(rest[:at], ":")
-		user, place = user+"@", rest[at+1:]
+	if at := strings.LastIndex(authority, "@"); at >= 0 {
+		user = rest[:strings.IndexAny(rest[:at]+":", ":?")] + "@"
+		place = rest[at+1:]
 	}
 	place, query, _ := strings.Cut(place, "?")
 	// The query can hold a password too, so keep only the parameters that locate the target.

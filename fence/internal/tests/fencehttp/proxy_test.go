@@ -5,12 +5,17 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencehttp"
 	"github.com/highwater/highwater/fence/internal/resettest"
+	"github.com/highwater/highwater/fence/internal/sealtest"
+	"github.com/highwater/highwater/internal/hint"
 )
 
 // startProxy guards a service that accepts everything. It returns the proxy's URL and a function that stops it.
@@ -23,6 +28,54 @@ func startProxy(t *testing.T, stateDir string) (url string, stop func()) {
 	return front.URL, func() {
 		front.Close()
 		must(t, proxy.Close())
+	}
+}
+
+func TestLockSeals(t *testing.T) {
+	url, stop := startProxy(t, filepath.Join(t.TempDir(), "state"))
+	defer stop()
+	sealtest.Run(t, url, nil, fencehttp.Guard(nil, url))
+}
+
+func TestDocumentedSealRequestRejectsOlderTokens(t *testing.T) {
+	if testing.Short() {
+		t.Skip("requires curl")
+	}
+	url, stop := startProxy(t, filepath.Join(t.TempDir(), "state"))
+	defer stop()
+	page, err := os.ReadFile("../../../../docs/guards/http.md")
+	must(t, err)
+	request := regexp.MustCompile("(?s)```sh\n(curl [^`]*/seal[^`]*)```").FindSubmatch(page)[1]
+	curl := func(token string) ([]byte, error) {
+		cmd := exec.Command("sh", "-c", strings.ReplaceAll(string(request), "http://10.0.0.1:8080", url))
+		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "FENCING_TOKEN=" + token}
+		return cmd.CombinedOutput()
+	}
+	write := func(number int, want string) {
+		t.Helper()
+		if got := send(t, http.MethodPut, url+"/invoices/42", token(number)); got != want {
+			t.Errorf("a write with %d: %s, want %s", number, got, want)
+		}
+	}
+	send(t, http.MethodGet, url+"/invoices/42", token(42))
+	write(41, "200") // a read does not seal
+	if out, err := curl("42"); err != nil || len(out) > 0 {
+		t.Fatalf("%v: %s", err, out)
+	}
+	write(41, "412 stale-token")
+	write(42, "200")
+	if out, err := curl("41"); err == nil || !strings.Contains(string(out), "stale-token") {
+		t.Errorf("a late seal: %v: %s", err, out)
+	}
+}
+
+func TestSealAtTheMiddlewareNamesTheRemedy(t *testing.T) {
+	name := func(r *http.Request) string { return r.URL.Path[1:] }
+	service := httptest.NewServer(fencehttp.Middleware(name, http.NotFoundHandler()))
+	defer service.Close()
+	err := fencehttp.Seal(fence.WithToken(t.Context(), fence.Token{Resource: "a", Number: 1}), nil, service.URL)
+	if !strings.Contains(hint.Of(err), "seal its database") {
+		t.Errorf("%v; hint: %s", err, hint.Of(err))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/files"
 	"github.com/highwater/highwater/fence/internal/resettest"
+	"github.com/highwater/highwater/fence/internal/sealtest"
 )
 
 func newDirectory(t *testing.T) (string, *files.Dir) {
@@ -25,6 +26,11 @@ func newDirectory(t *testing.T) (string, *files.Dir) {
 func TestResetLowersOnlyUnissuedMarks(t *testing.T) {
 	path, d := newDirectory(t)
 	resettest.Run(t, "file:"+path, nil, d.Seal)
+}
+
+func TestLockSeals(t *testing.T) {
+	path, d := newDirectory(t)
+	sealtest.Run(t, "file:"+path, nil, d)
 }
 
 func TestLostMarksAreReportedUntilRaised(t *testing.T) {

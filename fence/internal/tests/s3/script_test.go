@@ -9,6 +9,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/highwater/highwater/fence/internal/s3test"
+	"github.com/highwater/highwater/fence/internal/sealtest"
 	"github.com/highwater/highwater/fence/internal/upgradetest"
 	"github.com/highwater/highwater/fence/s3"
 	"github.com/highwater/highwater/internal/testbin"
@@ -35,14 +36,24 @@ func TestScripts(t *testing.T) {
 	})
 }
 
+func environment(server *s3test.Server) []string {
+	return []string{
+		"AWS_ENDPOINT_URL_S3=http://" + server.Endpoint, "AWS_REGION=us-east-1", "AWS_EC2_METADATA_DISABLED=true",
+		"AWS_ACCESS_KEY_ID=" + s3test.AccessKey, "AWS_SECRET_ACCESS_KEY=" + s3test.SecretKey,
+	}
+}
+
+func TestLockSeals(t *testing.T) {
+	store, server := guarded(t)
+	sealtest.Run(t, "s3://billing/guarded", environment(server), store)
+}
+
 func TestUpgradeKeepsMarks(t *testing.T) { testbin.EachRelease(t, upgradeFrom) }
 
 func upgradeFrom(t *testing.T, _, released string) {
 	server := s3test.Start(t)
 	server.Bucket(t, bucket)
 	store := s3.New(server.Client(t), bucket, "guarded")
-	upgradetest.Run(t, released, "s3://billing/guarded", []string{
-		"AWS_ENDPOINT_URL_S3=http://" + server.Endpoint, "AWS_REGION=us-east-1", "AWS_EC2_METADATA_DISABLED=true",
-		"AWS_ACCESS_KEY_ID=" + s3test.AccessKey, "AWS_SECRET_ACCESS_KEY=" + s3test.SecretKey,
-	}, func(ctx context.Context, resource string) error { return store.Write(ctx, resource, []byte("paid")) })
+	upgradetest.Run(t, released, "s3://billing/guarded", environment(server),
+		func(ctx context.Context, resource string) error { return store.Write(ctx, resource, []byte("paid")) })
 }
