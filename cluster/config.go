@@ -114,7 +114,8 @@ type Config struct {
 	Now func() time.Time
 	// TLS secures the cluster port (--cluster-tls-*). If nil, anyone who reaches the port is trusted.
 	TLS *TLS
-	// Dial connects to another node's cluster port. The default resolves names every time.
+	// Dial connects to another node's cluster port. It gets names as they are. By default, the node resolves them in
+	// the background, and stores each member's last IP address for when DNS fails.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 
 	hooks hooks
@@ -128,7 +129,8 @@ type hooks struct {
 	applied   func(fsm.Info)     // after each entry and each snapshot that changes the state
 	awaiting  func(raft.Future)  // before waiting for a future
 
-	log func(raft.LogStore) raft.LogStore // wraps the log that Raft uses
+	log    func(raft.LogStore) raft.LogStore                        // wraps the log that Raft uses
+	lookup func(ctx context.Context, host string) ([]string, error) // see peer.Config.Lookup
 
 	quietPeriod, yieldWindow time.Duration // override the constants if not zero
 	segmentBytes             int           // see storage.Options

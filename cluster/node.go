@@ -141,6 +141,8 @@ func (n *Node) openNetwork() (err error) {
 		Advertise:      advertise,
 		TLS:            (*peer.TLS)(n.cfg.TLS),
 		Dial:           n.cfg.Dial,
+		Lookup:         n.cfg.hooks.lookup,
+		LastIPs:        n.store.LastIPs(),
 		Now:            n.cfg.Now,
 		Logger:         n.logger.Named("network"),
 		HTTPAddr:       n.cfg.HTTPAdvertise,
@@ -184,6 +186,7 @@ func (n *Node) run() {
 	n.network.HandleForward(n.forwardServer.serve)
 	n.spawn(func() { n.peers.Run(n.ctx) })
 	n.spawn(func() { n.locator.Run(n.ctx) })
+	n.spawn(func() { n.network.KeepIPs(n.ctx, n.store.SaveLastIPs) })
 	n.spawn(n.snapshots.run)
 	n.spawn(n.disk.run)
 	n.spawn(n.divergence.run)

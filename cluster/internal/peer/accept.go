@@ -107,6 +107,7 @@ func (n *Network) serve(conn *trackedConn) {
 		response = welcome{Refused: err.Error(), Removed: err == errRemoved || err == errCopy}
 		if response.Removed {
 			response.ClusterID = own.ClusterID // tells a removal from a recovery
+			response.RemovedWithinMS = n.removedWithin(h.ServerID)
 		}
 	}
 	if writeHello(conn, kind, response) != nil || err != nil {

@@ -10,6 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// nextTargetDelay is how long one IP address of a name has before the next is tried as well, as in net.Dialer.
+const nextTargetDelay = 300 * time.Millisecond
+
 // dial connects and performs the handshake within helloTimeout. If to is empty, any node may respond.
 func (n *Network) dial(ctx context.Context, kind connKind, to raft.ServerID, addr string) (
 	_ *trackedConn, _ Status, err error,
@@ -28,7 +31,76 @@ func (n *Network) dial(ctx context.Context, kind connKind, to raft.ServerID, add
 	if kind == kindStatus {
 		defer func() { n.recordAttempt(addr, err) }()
 	}
-	raw, err := n.cfg.Dial(ctx, addr)
+	targets, err := n.resolver.targets(ctx, addr, to != "")
+	if err != nil {
+		return nil, Status{}, err
+	}
+	got := firstConnection(targets, func(at target) (*trackedConn, Status, error) {
+		return n.connect(ctx, kind, Hello{To: to, Elsewhere: addr != configured || at.guess}, addr, at)
+	})
+	if got.err != nil {
+		return nil, Status{}, got.err
+	}
+	if to != "" {
+		n.resolver.reached(addr, got.at)
+	}
+	if kind != kindStatus {
+		n.established(got.conn, kind, got.status)
+	}
+	return got.conn, got.status, nil
+}
+
+// connection is the result of dialing one target.
+type connection struct {
+	at     target
+	conn   *trackedConn
+	status Status
+	err    error
+}
+
+// firstConnection tries the targets in order, without waiting long for one that is silent. If all fail, it returns the
+// error of the first.
+func firstConnection(targets []target, connect func(target) (*trackedConn, Status, error)) connection {
+	results, decided := make(chan connection), make(chan struct{})
+	defer close(decided)
+	try := func(at target) {
+		c := connection{at: at}
+		c.conn, c.status, c.err = connect(at)
+		select {
+		case results <- c:
+		case <-decided:
+			if c.err == nil {
+				c.conn.Close()
+			}
+		}
+	}
+	var first connection
+	for started, failed := 0, 0; failed < len(targets); {
+		var next <-chan time.Time
+		if started < len(targets) {
+			go try(targets[started])
+			started, next = started+1, time.After(nextTargetDelay)
+		}
+		select {
+		case c := <-results:
+			if c.err == nil {
+				return c
+			}
+			if failed++; c.at == targets[0] {
+				first = c
+			}
+		case <-next:
+		}
+	}
+	return first
+}
+
+// connect performs the handshake with one target of addr. It adds this node's status to hello.
+func (n *Network) connect(ctx context.Context, kind connKind, hello Hello, addr string, at target) (
+	*trackedConn, Status, error,
+) {
+	began, own := time.Now(), n.cfg.Identity()
+	raw, err := n.cfg.Dial(ctx, at.addr)
 	if err != nil {
 		return nil, Status{}, err
 	}
@@ -41,38 +113,26 @@ func (n *Network) dial(ctx context.Context, kind connKind, to raft.ServerID, add
 	if conn == nil {
 		return nil, Status{}, net.ErrClosed
 	}
-	defer func() {
-		if err != nil {
-			conn.Close()
-		}
-	}()
 	// Cancellation also interrupts the handshake.
 	stop := context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
-	status, err := greet(conn, kind, Hello{To: to, Elsewhere: addr != configured, Status: n.fullStatus(own)}, own)
-	if !stop() {
-		return nil, Status{}, fmt.Errorf("%s: %w", addr, context.Cause(ctx))
-	}
-	// These refusals stop this node, so they count only with the certificate of the node that was dialed.
-	if (errors.Is(err, errRemoved) || errors.Is(err, errCopy)) && n.cfg.TLS.verify(secured, to) == nil {
-		why := fmt.Sprintf("node %s was removed from the cluster (reported by the node at %s)", own.NodeID, addr)
-		if errors.Is(err, errCopy) {
-			why = duplicateReason(own.NodeID, addr)
+	hello.Status = n.fullStatus(own)
+	w, err := greet(conn, kind, hello, own)
+	switch {
+	case !stop():
+		err = context.Cause(ctx)
+	case err == nil:
+		err = n.cfg.TLS.verify(secured, w.ServerID)
+	case errors.Is(err, errRemoved) || errors.Is(err, errCopy):
+		// These refusals stop this node, so they count only with the certificate of the node that was dialed.
+		if n.cfg.TLS.verify(secured, hello.To) == nil {
+			n.handleRemoval(err, w, addr, began)
 		}
-		ordinary := errors.Is(err, errRemoved) && status.ClusterID == own.ClusterID
-		if !ordinary || n.cfg.Rejoin == nil || !n.cfg.Rejoin() {
-			n.cfg.Removed(why)
-		}
-	}
-	if err == nil {
-		err = n.cfg.TLS.verify(secured, status.ServerID)
 	}
 	if err != nil {
+		conn.Close()
 		return nil, Status{}, fmt.Errorf("%s: %w", addr, err)
 	}
-	if kind != kindStatus {
-		n.established(conn, kind, status)
-	}
-	return conn, status, nil
+	return conn, w.Status, nil
 }
 
 // DialForward opens a forwarding connection to exactly that server. On error, no request was sent.

@@ -59,7 +59,9 @@ type welcome struct {
 	Refused string `json:"refused,omitempty"`
 	// Removed tells the dialer that it is no longer a member.
 	Removed bool `json:"removed,omitempty"`
-	Status  `json:",inline"`
+	// RemovedWithinMS is an upper bound on the age of that removal, or 0 if the acceptor knows none.
+	RemovedWithinMS int64 `json:"removed_within_ms,omitempty"`
+	Status          `json:",inline"`
 }
 
 func writeHello(w io.Writer, kind connKind, v any) error {
@@ -172,26 +174,26 @@ type refusal struct {
 func (r refusal) Unwrap() error { return r.error }
 
 // greet performs the dialer's half of the handshake. The caller sets the deadline.
-func greet(conn net.Conn, kind connKind, h Hello, own member.Identity) (Status, error) {
+func greet(conn net.Conn, kind connKind, h Hello, own member.Identity) (welcome, error) {
 	if err := writeHello(conn, kind, h); err != nil {
 		if errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
 			// A peer that rejects this node's certificate sends a TLS alert before it closes the connection.
 			_, alert := conn.Read(make([]byte, 1))
 			err = cmp.Or(alert, err)
 		}
-		return Status{}, err
+		return welcome{}, err
 	}
 	var w welcome
 	got, err := readHello(conn, &w)
 	if err != nil {
-		return Status{}, err
+		return welcome{}, err
 	}
 	// A refusal may come from a node that could not read the kind.
 	if got != kind && w.Refused == "" {
-		return Status{}, errNoHello
+		return welcome{}, errNoHello
 	}
 	if err := w.refuse(kind, own, h.To); err != nil {
-		return w.Status, refusal{err, w.Refused}
+		return w, refusal{err, w.Refused}
 	}
-	return w.Status, nil
+	return w, nil
 }

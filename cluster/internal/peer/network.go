@@ -28,8 +28,13 @@ type Config struct {
 	Listen    string       // host:port, used if Listener is nil
 	Advertise string       // host:port that peers dial; default: the listener's address
 	TLS       *TLS
-	// Dial opens a connection. The default resolves names every time, so it follows DNS changes.
-	Dial   func(ctx context.Context, addr string) (net.Conn, error)
+	// Dial opens a connection. If it is set and Lookup is not, it gets names instead of IP addresses.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// Lookup returns the IP addresses of a host; the default is the system's resolver.
+	Lookup func(ctx context.Context, host string) ([]string, error)
+	// LastIPs is what KeepIPs saved before this start.
+	LastIPs map[string]string
+
 	Now    func() time.Time
 	Logger hclog.Logger
 
@@ -53,8 +58,8 @@ type Config struct {
 	Quarantined func() error
 	// Removed is called when a peer reports that this process is not a member.
 	Removed func(reason string)
-	// Rejoin is called first if the report is of an ordinary removal, not of a recovery or a copied directory.
-	// If it returns true, Removed is not called.
+	// Rejoin is called first if the report is of an ordinary removal, not of a recovery or a copied directory,
+	// and may be older than this process. If it returns true, Removed is not called.
 	Rejoin func() bool
 }
 
@@ -72,6 +77,9 @@ type Network struct {
 	listener    net.Listener
 	maxAccepted int
 	run         string
+	started     time.Time
+	resolver    *resolver
+	stopLookups context.CancelFunc
 	closed      chan struct{}
 	handshakes  sync.WaitGroup
 
@@ -81,7 +89,8 @@ type Network struct {
 	accepted    []*trackedConn // the part of open that others dialed, oldest first
 	banned      map[raft.ServerID]ban
 	runs        map[raft.ServerID]seenRun
-	attempts    map[string]attempt // by address
+	attempts    map[string]attempt          // by address
+	removals    map[raft.ServerID]time.Time // see NoteRemoval
 	foreignCall *Hello
 	layer       *streamLayer
 	forward     func(net.Conn, raft.ServerID)
@@ -109,6 +118,9 @@ func Listen(cfg Config) (*Network, error) {
 		cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			return dialer.DialContext(ctx, "tcp", addr)
 		}
+		if cfg.Lookup == nil {
+			cfg.Lookup = net.DefaultResolver.LookupHost
+		}
 	}
 	if cfg.Listener == nil {
 		listen := net.ListenConfig{KeepAliveConfig: keepAlive}
@@ -121,16 +133,21 @@ func Listen(cfg Config) (*Network, error) {
 	if cfg.Advertise == "" {
 		cfg.Advertise = cfg.Listener.Addr().String()
 	}
+	lookups, stopLookups := context.WithCancel(context.Background())
 	n := &Network{
 		cfg:         cfg,
 		listener:    cfg.Listener,
 		maxAccepted: maxConnections(),
 		run:         member.NewInstance(),
+		started:     time.Now(),
+		resolver:    newResolver(lookups, cfg),
+		stopLookups: stopLookups,
 		closed:      make(chan struct{}),
 		open:        make(map[*trackedConn]struct{}),
 		banned:      make(map[raft.ServerID]ban),
 		runs:        make(map[raft.ServerID]seenRun),
 		attempts:    make(map[string]attempt),
+		removals:    make(map[raft.ServerID]time.Time),
 		Addresses: AddressBook{
 			initial:   cfg.InitialCluster,
 			announced: make(map[raft.ServerID]string),
@@ -209,6 +226,7 @@ func (n *Network) Close() error {
 	n.closing = true
 	n.mu.Unlock()
 	close(n.closed)
+	n.stopLookups()
 	err := n.listener.Close()
 	n.disconnect(func(raft.ServerID) bool { return true })
 	n.handshakes.Wait()

@@ -1,0 +1,226 @@
+package peer
+
+import (
+	"context"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+const (
+	// lookupTimeout allows for several name servers that do not respond. A lookup outlives the dial that started it.
+	lookupTimeout = 30 * time.Second
+	// lookupPause separates the lookups of one name.
+	lookupPause = PollInterval / 4
+	// A dial uses a result at once for recentLookup. With an older one, it gives the next lookup lookupGrace to finish.
+	recentLookup = 2 * PollInterval
+	lookupGrace  = 50 * time.Millisecond
+	// trustLookup is how long a result says who has a name, unless a later lookup fails.
+	trustLookup = 15 * time.Second
+	// forgetName is how long a name that nobody dials is kept.
+	forgetName = time.Hour
+)
+
+// resolver keeps DNS out of the quorum. It looks names up in the background, and remembers where each member was last
+// reached. A dial waits for a lookup only if no address is known.
+type resolver struct {
+	lookup func(ctx context.Context, host string) ([]string, error) // nil leaves names to Config.Dial
+	logger hclog.Logger
+	ctx    context.Context // ends the lookups
+	// moved receives a value when a member was reached at another IP address.
+	moved chan struct{}
+
+	mu    sync.Mutex
+	names map[string]*name // by host:port
+}
+
+// name is what is known about one host:port.
+type name struct {
+	reached string // the IP address at which a member last responded
+	usedAt  time.Time
+
+	ips        []string // from the last successful lookup
+	resolvedAt time.Time
+	err        error // of the last lookup
+
+	pending      chan struct{} // closed when the lookup in progress ends; nil without one
+	began, ended time.Time     // of the last lookups
+}
+
+// target is an address to dial.
+type target struct {
+	addr string
+	// guess means that DNS does not confirm the address now. Any node may have it, even one of another cluster.
+	guess bool
+}
+
+func newResolver(ctx context.Context, cfg Config) *resolver {
+	r := &resolver{
+		lookup: cfg.Lookup, logger: cfg.Logger, ctx: ctx, moved: make(chan struct{}, 1), names: map[string]*name{},
+	}
+	for addr, ip := range cfg.LastIPs {
+		r.names[addr] = &name{reached: ip, usedAt: time.Now()}
+	}
+	return r
+}
+
+func isIP(host string) bool {
+	_, err := netip.ParseAddr(host)
+	return err == nil
+}
+
+// targets returns at least one address for a host:port, best first. It includes guesses only on request, for a caller
+// that knows which server must respond.
+func (r *resolver) targets(ctx context.Context, addr string, guesses bool) ([]target, error) {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return nil, err
+	}
+	if r.lookup == nil || isIP(host) {
+		return []target{{addr: addr}}, nil
+	}
+	n := r.refresh(addr, host)
+	known := len(n.targets(port, guesses)) > 0
+	if n.pending != nil && (!known || time.Since(n.resolvedAt) > recentLookup) {
+		var graceOver <-chan time.Time
+		if known {
+			graceOver = time.After(lookupGrace - time.Since(n.began))
+		}
+		select {
+		case <-n.pending:
+		case <-graceOver:
+		case <-ctx.Done():
+			return nil, &net.DNSError{UnwrapErr: ctx.Err(), Err: "no response", Name: host, IsTimeout: true}
+		}
+		n = r.get(addr)
+	}
+	if targets := n.targets(port, guesses); len(targets) > 0 {
+		return targets, nil
+	}
+	if n.err == nil { // this process was frozen since the lookup
+		n.err = &net.DNSError{Err: "no recent response", Name: host, IsTemporary: true}
+	}
+	return nil, n.err
+}
+
+// targets puts the last working address first if the name still has it. Otherwise it comes last, so that a change takes
+// effect while the old address still works.
+func (n *name) targets(port string, guesses bool) (targets []target) {
+	trusted := n.err == nil && time.Since(n.resolvedAt) < trustLookup
+	ips := slices.Clone(n.ips)
+	if at := slices.Index(ips, n.reached); at >= 0 {
+		ips = slices.Insert(slices.Delete(ips, at, at+1), 0, n.reached)
+	} else if n.reached != "" {
+		ips = append(ips, n.reached)
+	}
+	for _, ip := range ips {
+		if guess := !trusted || !slices.Contains(n.ips, ip); guesses || !guess {
+			targets = append(targets, target{net.JoinHostPort(ip, port), guess})
+		}
+	}
+	return targets
+}
+
+func (r *resolver) get(addr string) name {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n := r.names[addr]; n != nil {
+		return *n
+	}
+	return name{}
+}
+
+// refresh starts a lookup unless one is in progress or has just ended.
+func (r *resolver) refresh(addr, host string) name {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n := r.names[addr]
+	if n == nil {
+		maps.DeleteFunc(r.names, func(_ string, old *name) bool { return time.Since(old.usedAt) > forgetName })
+		n = &name{}
+		r.names[addr] = n
+	}
+	n.usedAt = time.Now()
+	if n.pending == nil && time.Since(n.ended) >= lookupPause {
+		n.pending, n.began = make(chan struct{}), time.Now()
+		go r.resolve(n, host)
+	}
+	return *n
+}
+
+func (r *resolver) resolve(n *name, host string) {
+	ctx, cancel := context.WithTimeout(r.ctx, lookupTimeout)
+	defer cancel()
+	ips, err := r.lookup(ctx, host)
+	r.mu.Lock()
+	changed, reached := (err == nil) != (n.err == nil), n.reached
+	if n.err, n.ended = err, time.Now(); err == nil {
+		n.ips, n.resolvedAt = ips, n.ended
+	}
+	close(n.pending)
+	n.pending = nil
+	r.mu.Unlock()
+	switch {
+	case !changed || reached == "" || r.ctx.Err() != nil: // without an address, the dial reports the error
+	case err != nil:
+		r.logger.Warn("cannot resolve a member's name; using its last address", "name", host, "ip", reached, "error", err)
+	default:
+		r.logger.Info("a member's name resolves again", "name", host)
+	}
+}
+
+// reached records that a member with that host:port responded at a target.
+func (r *resolver) reached(addr string, at target) {
+	ip, _, _ := net.SplitHostPort(at.addr)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n := r.names[addr]; n != nil && at.addr != addr && n.reached != ip {
+		n.reached = ip
+		select {
+		case r.moved <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// LookupFailure describes why the name in a host:port does not resolve. It returns "" if it does, or is an IP address.
+func (n *Network) LookupFailure(addr string) string {
+	if err := n.resolver.get(addr).err; err != nil {
+		return n.diagnose(err).Detail
+	}
+	return ""
+}
+
+// KeepIPs calls save with the next start's Config.LastIPs whenever they change, until ctx is done.
+func (n *Network) KeepIPs(ctx context.Context, save func(map[string]string) error) {
+	r := n.resolver
+	for {
+		select {
+		case <-r.moved:
+		case <-ctx.Done():
+			return
+		}
+		ips := map[string]string{}
+		r.mu.Lock()
+		for addr, known := range r.names {
+			if known.reached != "" && time.Since(known.usedAt) <= forgetName {
+				ips[addr] = known.reached
+			}
+		}
+		r.mu.Unlock()
+		if err := save(ips); err != nil {
+			r.logger.Warn("cannot store the members' IP addresses", "error", err)
+		}
+		// One name can flap between two addresses.
+		select {
+		case <-time.After(lookupPause):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
