@@ -42,11 +42,23 @@ func (ms *membership) committed() member.Configuration {
 
 func (ms *membership) commit(c raft.Configuration, index uint64) {
 	members := member.FromRaft(c)
+	ms.noteRemovals(members)
 	ms.config.Store(&member.Configuration{Members: members, Index: index})
 	if members.Has(ms.node.serverID) {
 		ms.includedAt.Store(max(index, ms.includedAt.Load()))
 	}
 	ms.node.network.DropNonMembers(members)
+}
+
+// noteRemovals records the members that the next configuration lacks. Their removal is younger than the state.
+func (ms *membership) noteRemovals(next member.List) {
+	n := ms.node
+	age := n.freshness.age(n.machine.Info().Index)
+	for _, m := range ms.committed().Members {
+		if age != unknownAge && !next.Has(m.ServerID()) {
+			n.network.NoteRemoval(m.ServerID(), time.Now().Add(-age))
+		}
+	}
 }
 
 // exitRemoved stops a node that is no longer a member.

@@ -120,6 +120,35 @@ func testNodeRemovedWhileCatchingUpDoesNotRejoin(t *testing.T) {
 	}
 }
 
+// The node is cut off from its start until after its removal, so only its peers know which came first.
+func TestNodeThatNeverReachedALeaderStaysRemoved(t *testing.T) {
+	t.Parallel()
+	for what, restartPeer := range map[string]bool{"all peers know": false, "one has restarted": true} {
+		runSimulated(t, what, func(t *testing.T) {
+			c := startJoinable(t, 3, nil)
+			name := c.follower().cfg.NodeID
+			c.kill(name)
+			c.net.isolate(name, c.others(name)...)
+			n := c.start(name)
+			c.mustRemove(name)
+			if restartPeer {
+				peer := c.others(name)[0]
+				c.kill(peer)
+				c.start(peer)
+				c.waitReady(c.others(name)...)
+			}
+			c.net.healAll()
+			c.eventually(name+" stops or rejoins", func() bool { return n.Err() != nil || n.Ready() == nil })
+			if !n.RejoinsOnRestart() || c.leader().members().Has(n.serverID) {
+				t.Fatalf("%s undid its removal; the members are %v", name, c.leader().members())
+			}
+			c.kill(name)
+			c.start(name)
+			c.waitReady(name)
+		})
+	}
+}
+
 // One node's knowledge of a cluster survives its restart, and keeps all listed nodes from forming another.
 func TestNoSecondClusterOnceOneWasSeen(t *testing.T) { simulated(t, testNoSecondClusterOnceOneWasSeen) }
 func testNoSecondClusterOnceOneWasSeen(t *testing.T) {

@@ -47,9 +47,11 @@ func (ms *membership) remove(ctx context.Context, id string, stillWanted func() 
 		}
 		return raft.ErrNotLeader
 	}
+	proposed := time.Now()
 	if err := n.await(ctx, n.raft.Load().RemoveServer(gone.ServerID(), index, 0)); err != nil {
 		return err
 	}
+	n.network.NoteRemoval(gone.ServerID(), proposed)
 	n.logger.Info("removed a node", "node", id, "instance", gone.Instance)
 	n.leader.wake.notify()
 	return nil
