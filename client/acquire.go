@@ -119,7 +119,7 @@ func (c *Client) acquireAlone(ctx context.Context, r lease.AcquireRequest) (time
 		defer cancel()
 	}
 	limit := waitLimit{time.Now(), r.Wait}
-	got, err := c.sendAcquire(ctx, r)
+	got, err := c.sendAcquire(ctx, r, false)
 	if r.Wait > 0 && ctx.Err() != nil && (err == nil || errors.Is(err, lease.ErrOutcomeUnknown)) {
 		cleanup, cancel := context.WithTimeout(forCleanup(ctx), withdrawTimeout)
 		defer cancel()
@@ -136,7 +136,7 @@ func (c *Client) acquireAlone(ctx context.Context, r lease.AcquireRequest) (time
 	}
 	// The deadline counts from the start of a long attempt. A replay tells how much time is really left.
 	r.Wait = 0
-	again, err := c.sendAcquire(ctx, r)
+	again, err := c.sendAcquire(ctx, r, true)
 	return refreshed(got, again, err)
 }
 
@@ -150,10 +150,10 @@ func refreshed(got, again timed[lease.Lease], err error) (timed[lease.Lease], er
 }
 
 // sendAcquire is sendTimed with a body that asks each attempt for the rest of the wait.
-func (c *Client) sendAcquire(ctx context.Context, r lease.AcquireRequest) (timed[lease.Lease], error) {
+func (c *Client) sendAcquire(ctx context.Context, r lease.AcquireRequest, urgent bool) (timed[lease.Lease], error) {
 	req := request{
 		method: http.MethodPost, path: leasePath(r.Resource), key: r.Key.Text, once: r.Key.Text == "",
-		wait: min(r.Wait, lease.MaxWait), persistent: r.Wait == WaitForever,
+		wait: min(r.Wait, lease.MaxWait), persistent: r.Wait == WaitForever, urgent: urgent,
 	}
 	decode := decodeAcquired(r.Resource, r.Limit)
 	if len(r.With) > 0 {
@@ -181,7 +181,7 @@ func (c *Client) sendAcquire(ctx context.Context, r lease.AcquireRequest) (timed
 // reveals a grant to release. The result is the acquire's final error, which is outcome-unknown if withdraw failed.
 func (c *Client) withdraw(ctx context.Context, r lease.AcquireRequest) error {
 	r.Wait = 0
-	got, err := c.sendAcquire(ctx, r)
+	got, err := c.sendAcquire(ctx, r, true)
 	if err == nil {
 		err = c.Release(ctx, lease.ReleaseRequest{Resource: got.value.Resource, Token: got.value.Token})
 	}

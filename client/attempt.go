@@ -1,6 +1,7 @@
 package client
 
 import (
+	"compress/gzip"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -40,6 +41,7 @@ type failure struct {
 
 // attempt sends r once to one endpoint and decodes the response.
 func attempt[T any](ctx context.Context, c *Client, base string, r request, decode decoder[T]) (T, *failure) {
+	defer c.pace(ctx, base, r)()
 	resp, failed := c.roundTrip(ctx, base, r)
 	if failed != nil {
 		var none T
@@ -58,6 +60,9 @@ func (c *Client) roundTrip(ctx context.Context, base string, r request) (*http.R
 		return nil, &failure{outcome: rejected, err: err}
 	}
 	resp, unsent, err := c.do(ctx, base, r)
+	if err == nil {
+		c.clusters.observe(base, resp.Header.Get("Highwater-Cluster"))
+	}
 	switch {
 	case err != nil && (unsent || isConnectError(err) || r.method == http.MethodGet):
 		return nil, notApplied("no node responded: " + err.Error())
@@ -96,12 +101,18 @@ func decodeResponse[T any](r request, resp *http.Response, decode decoder[T]) (T
 
 func readBody(resp *http.Response) ([]byte, error) {
 	defer resp.Body.Close()
-	if n := resp.ContentLength; n > 0 && n <= maxResponse {
+	var source io.Reader = resp.Body
+	if strings.EqualFold(resp.Header.Get("Content-Encoding"), "gzip") { // some proxies compress without being asked
+		var err error
+		if source, err = gzip.NewReader(resp.Body); err != nil {
+			return nil, err
+		}
+	} else if n := resp.ContentLength; n > 0 && n <= maxResponse {
 		body := make([]byte, n)
 		_, err := io.ReadFull(resp.Body, body)
 		return body, err
 	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse+1))
+	body, err := io.ReadAll(io.LimitReader(source, maxResponse+1))
 	if err == nil && len(body) > maxResponse {
 		err = fmt.Errorf("body exceeds %d bytes", maxResponse)
 	}

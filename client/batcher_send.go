@@ -46,6 +46,8 @@ func combine(calls []*call) (request, []lease.Operation) {
 		r = r.keyed(lease.Key{})
 	case operations[0].Next != nil:
 		r.patience = gapPatience
+	default:
+		r.urgent = true
 	}
 	return r, operations
 }
@@ -83,6 +85,9 @@ func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 	if failed, ok := errors.AsType[*lease.Error](err); ok {
 		for _, one := range calls {
 			one.err = new(*failed)
+			if errors.Is(err, ErrClosed) {
+				one.err = withClosed(one.err)
+			}
 		}
 		return retried && !firstBlocked.Load() || failed.Code == lease.CodeOutcomeUnknown
 	}
@@ -137,6 +142,9 @@ func (b *batch) race(one *call, alone sender) (result, error) {
 		return got, err
 	case won.Load():
 		return one.result()
+	}
+	if errors.Is(err, ErrClosed) {
+		return result{}, withClosed(unsettled(failed))
 	}
 	return result{}, withContext(one.ctx, unsettled(failed))
 }

@@ -3,6 +3,21 @@ package client
 // defaultFileLimit is assumed where the system has no limit on open files, or does not report it.
 const defaultFileLimit = 1 << 16
 
-// maxWaits returns how many waits a client may have at the cluster. They may use half of the process's files, and
-// each needs two connections to every endpoint that it tries.
-func maxWaits(files, endpoints int) int { return max(files/(4*max(endpoints, 3)), 1) }
+// budget divides the process's file descriptors. Waits may use half of them and short requests a quarter, even when
+// every endpoint is tried.
+type budget struct {
+	waits int // at the cluster; each has two connections while it is refreshed
+
+	// For each endpoint:
+	waitConnections  int
+	shortConnections int
+	ordinaryRequests int // short requests other than those of holders
+}
+
+func newBudget(files, endpoints int) budget {
+	quarter := max(files/4/endpoints, 4)
+	return budget{
+		waits:           max(files/4/max(endpoints, 3), 2),
+		waitConnections: 2 * quarter, shortConnections: quarter, ordinaryRequests: quarter * 3 / 4,
+	}
+}

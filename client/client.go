@@ -11,7 +11,6 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/highwater/highwater/client/internal/direct"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -25,8 +24,9 @@ type Config struct {
 	APIKey string
 	// TLS configures https endpoints, unless HTTP is set. Nil trusts the system's CAs.
 	TLS *tls.Config
-	// HTTP sends the requests. The default uses HTTP/1.1, reuses connections, follows no redirects and has a 2 s
-	// dial timeout. Its idle connections are closed during failover. Setting it disables batching; see ForceBatching.
+	// HTTP sends the requests. The default uses HTTP/1.1, follows no redirects, remembers addresses, and keeps
+	// connections free for renewals. Another has its idle connections closed during failover, and disables batching;
+	// see ForceBatching.
 	HTTP *http.Client
 	// AttemptTimeout limits one attempt, not counting the wait in a queue. The default is 6 s, or 16 s for requests
 	// that are costly or unsafe to repeat. Failover does not wait for this timeout.
@@ -49,14 +49,14 @@ const defaultRetryFor = 10 * time.Second
 type Client struct {
 	config    Config
 	endpoints []string
-	http      *http.Client
-	direct    map[string]*direct.Endpoint // by base URL; empty with Config.HTTP
-	inline    bool                        // an attempt is known to return when it is cancelled; see retry
+	pools     map[string]*pools // by base URL; empty with Config.HTTP
+	inline    bool              // an attempt is known to return when it is cancelled; see retry
 	clock     clock
 	preferred atomic.Int64 // index of the endpoint to try first
 	waits     atomic.Int64 // waiting acquires at the cluster
 	room      waitRoom
 	search    leaderSearch
+	clusters  clusterIDs
 
 	open    context.Context // ends with Close
 	close   context.CancelFunc
@@ -73,7 +73,7 @@ func New(config Config) (*Client, error) {
 	if strings.ContainsFunc(config.APIKey, unicode.IsControl) {
 		return nil, lease.BadRequest("API key", "must be one line without control characters")
 	}
-	c := &Client{config: config, http: config.HTTP, clock: systemClock}
+	c := &Client{config: config, clock: systemClock}
 	for _, endpoint := range config.Endpoints {
 		if endpoint = trim(endpoint); endpoint == "" {
 			continue
@@ -87,11 +87,12 @@ func New(config Config) (*Client, error) {
 	if len(c.endpoints) == 0 {
 		return nil, lease.BadRequest("endpoints", "must name at least one URL like http://127.0.0.1:8400")
 	}
-	c.room.free, c.room.lines = maxWaits(fileLimit(), len(c.endpoints)), map[lineKey]*line{}
-	if c.http == nil {
-		c.useDefaultTransport()
-	}
 	c.open, c.close = context.WithCancel(context.Background())
+	limits := newBudget(fileLimit(), len(c.endpoints))
+	c.room.free, c.room.lines = limits.waits, map[lineKey]*line{}
+	if config.HTTP == nil {
+		c.useDefaultTransport(limits)
+	}
 	return c, nil
 }
 

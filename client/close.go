@@ -6,12 +6,17 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/highwater/highwater/lease"
 )
 
+// closeGrace is how long Close lets a request in progress continue, so that its outcome is usually known.
+const closeGrace = time.Second
+
 // Close stops the client's background work and closes its connections, except those of a custom Config.HTTP.
-// Waits and event streams end, other requests in progress finish, and later calls fail with [ErrClosed].
+// Waits and event streams end, and later calls fail with [ErrClosed]. Other calls in progress are not retried, and
+// fail with it unless a response arrives within about a second.
 //
 // The contexts of held leases and sessions are cancelled with ErrClosed. Close does not release them, because work may
 // still be running under them: their own Close methods still do, and otherwise they expire.
@@ -28,12 +33,6 @@ func (c *Client) Close() error {
 }
 
 func (c *Client) closed() bool { return c.open.Err() != nil }
-
-func (c *Client) disconnectIfClosed() {
-	if c.closed() && c.config.HTTP == nil {
-		c.closeIdleConnections()
-	}
-}
 
 // untilClosed returns a context that Close also cancels.
 func (c *Client) untilClosed(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -52,13 +51,18 @@ func forCleanup(ctx context.Context) context.Context {
 	return context.WithValue(context.WithoutCancel(ctx), cleanupKey{}, true)
 }
 
+func isCleanup(ctx context.Context) bool { return ctx.Value(cleanupKey{}) != nil }
+
 // admit returns the error of a request that a closed client must not send.
 func (c *Client) admit(ctx context.Context) error {
-	if !c.closed() || ctx.Value(cleanupKey{}) != nil {
+	if !c.closed() || isCleanup(ctx) {
 		return nil
 	}
-	return fmt.Errorf("%w (%w)", lease.BadRequest("client", "must not be used after Close"), ErrClosed)
+	return withClosed(lease.BadRequest("client", "must not be used after Close"))
 }
+
+// withClosed adds ErrClosed to err.
+func withClosed(err error) error { return fmt.Errorf("%w (%w)", err, ErrClosed) }
 
 // keeperSet is the keepers that are running.
 type keeperSet struct {

@@ -114,7 +114,7 @@ func (s *subscription) follow(ctx context.Context) error {
 	}
 	if ctx.Err() == nil && !c.config.OneAttempt {
 		c.preferred.CompareAndSwap(endpoint, (endpoint+1)%int64(len(c.endpoints)))
-		c.closeIdleConnections()
+		c.suspectConnections()
 	}
 	return nil
 }

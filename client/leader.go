@@ -62,6 +62,9 @@ func (c *Client) followLeader(ctx context.Context, base string, response http.He
 // probe prefers an endpoint if it is the leader. A linearizable read proves that it has a quorum and accepts the
 // API key.
 func (c *Client) probe(ctx context.Context, endpoint int, leader string) {
+	defer c.disconnectIfClosed()
+	ctx, stop := c.untilClosed(ctx)
+	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, hedgeDelay)
 	defer cancel()
 	resp, failed := c.roundTrip(ctx, c.endpoints[endpoint], get("/v1/cluster/floor"))

@@ -25,6 +25,8 @@ type request struct {
 	header http.Header
 	key    string // the Idempotency-Key, if any
 
+	urgent     bool          // keeps or gives back a lease, so it never waits behind other requests
+	stream     bool          // has a response without an end
 	once       bool          // unsafe to repeat after an attempt that may have been applied
 	persistent bool          // retried until the context ends, regardless of Config.RetryFor
 	patience   time.Duration // if set, the longer hedge delay of a request whose duplicates have a cost

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/highwater/highwater/lease"
@@ -18,7 +19,6 @@ func retry[T any](ctx context.Context, c *Client, r request, try attempter[T]) (
 	if err := c.admit(ctx); err != nil {
 		return none, err
 	}
-	defer c.disconnectIfClosed()
 	if ctx.Err() != nil {
 		return none, withContext(ctx, notApplied("request not sent").err)
 	}
@@ -35,9 +35,10 @@ func retry[T any](ctx context.Context, c *Client, r request, try attempter[T]) (
 // retrier runs the attempts of one request on its schedule.
 type retrier[T any] struct {
 	schedule
-	try    attempter[T]
-	alive  context.Context // of all attempts
-	cancel context.CancelFunc
+	try     attempter[T]
+	alive   context.Context // of all attempts
+	cancel  context.CancelFunc
+	running sync.WaitGroup // the attempts that run started
 }
 
 // attempted is the result of an attempt.
@@ -48,26 +49,28 @@ type attempted[T any] struct {
 }
 
 func (a *retrier[T]) attempt(number, endpoint int) attempted[T] {
+	defer a.client.disconnectIfClosed()
 	ctx, cancel := context.WithTimeout(a.alive, a.client.attemptTimeout(a.request))
 	defer cancel()
 	value, failed := a.try(ctx, a.client.endpoints[endpoint])
 	return attempted[T]{number, endpoint, value, failed}
 }
 
-// runInline makes the first attempt on the calling goroutine, which spares most requests another. If a second attempt
-// becomes due meanwhile, run continues in the background, and cancels the first when it ends.
+// runInline makes the first attempt on the calling goroutine, which spares most requests another. If that attempt is
+// slow, run continues in the background, and cancels it when it ends.
 func (a *retrier[T]) runInline() (value T, err error) {
 	number, endpoint := a.started()
 	first, done := make(chan attempted[T], 1), make(chan struct{})
-	var hedge *time.Timer
+	delay := hedgeDelay // run also watches for Close
 	if !a.next.IsZero() {
-		hedge = time.AfterFunc(time.Until(a.next), func() {
-			defer close(done)
-			value, err = a.run(first)
-		})
+		delay = min(delay, time.Until(a.next))
 	}
+	hedge := time.AfterFunc(delay, func() {
+		defer close(done)
+		value, err = a.run(first)
+	})
 	got := a.attempt(number, endpoint)
-	if hedge != nil && !hedge.Stop() {
+	if !hedge.Stop() {
 		first <- got
 		<-done
 		return value, err
@@ -87,24 +90,27 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 	defer close(returned)
 	granted := false
 	defer func() {
-		// After a wait succeeds, its other attempts run to completion: a node gives up the grant of a waiter that
-		// disconnects.
 		if !granted {
 			a.cancel()
 		}
 	}()
+	var closed <-chan struct{}
+	var graceOver <-chan time.Time
+	if !isCleanup(a.ctx) {
+		closed = a.client.open.Done()
+	}
 	for done := a.ctx.Done(); a.open > 0 || !a.next.IsZero(); {
 		var due <-chan time.Time
 		if wait := time.Until(a.next); wait > 0 {
 			due = time.After(wait)
-		} else if !a.next.IsZero() && len(first) == 0 {
+		} else if !a.next.IsZero() && len(first) == 0 && (a.attempts == 0 || closed == nil || !a.client.closed()) {
 			number, endpoint := a.started()
-			go func() {
+			a.running.Go(func() {
 				select {
 				case results <- a.attempt(number, endpoint):
 				case <-returned:
 				}
-			}()
+			})
 			continue
 		}
 		var got attempted[T]
@@ -116,12 +122,21 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 			a.stop()
 			a.cancel() // the open attempts now report whether they were sent
 			continue
+		case <-closed:
+			closed, graceOver, a.closing = nil, time.After(closeGrace), true
+			a.stop()
+			continue
+		case <-graceOver:
+			a.cancel()
+			continue
 		case got = <-first:
 		case got = <-results:
 		}
 		if got.failed == nil {
 			a.prefer(got.endpoint)
-			granted = a.request.wait > 0
+			if granted = a.request.wait > 0 && a.open > 1; granted {
+				a.linger()
+			}
 			return got.value, nil
 		}
 		if o := got.failed.outcome; o == decided || o == rejected && a.request.method == http.MethodGet {
@@ -130,7 +145,21 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 		}
 		a.failed(got.number, got.failed)
 	}
+	if a.closing && a.ctx.Err() == nil {
+		return none, withClosed(a.err())
+	}
 	return none, withContext(a.ctx, a.err())
+}
+
+// linger lets the other attempts of a successful wait run until they finish or the client is closed. A node gives up
+// the grant of a waiter that disconnects.
+func (a *retrier[T]) linger() {
+	stop := context.AfterFunc(a.client.open, a.cancel)
+	go func() {
+		a.running.Wait()
+		stop()
+		a.cancel()
+	}()
 }
 
 // unsettled returns the error of a request that failed with last after an attempt that may have been applied.

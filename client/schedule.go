@@ -45,6 +45,7 @@ type schedule struct {
 	attempts   int  // started so far, which is also the number of the newest
 	open       int  // attempts without a result
 	newestOpen bool // the newest is one of them
+	closing    bool // the client is closed: no attempt follows
 	noRefresh  bool // the request is queued at a v0.1.0 node: only a failed attempt is followed by another
 
 	// These restart when a node confirms that the request is queued.
@@ -73,7 +74,7 @@ func (s *schedule) started() (number, endpoint int) {
 		s.endpoint = (from + 1) % len(c.endpoints)
 		c.preferred.CompareAndSwap(int64(from), int64(s.endpoint))
 		if s.failovers++; s.failovers >= len(c.endpoints) {
-			c.closeIdleConnections() // behind a TCP balancer they may all lead to the failed node
+			c.suspectConnections()
 		}
 	}
 	s.attempts++
@@ -110,7 +111,7 @@ func (s *schedule) failed(number int, f *failure) {
 	resolvable := f.err.Code == lease.CodeTooBusy && (s.inDoubt || s.open > 0)
 
 	switch {
-	case s.ctx.Err() != nil, s.noRefresh && s.newestOpen:
+	case s.ctx.Err() != nil, s.closing, s.noRefresh && s.newestOpen:
 		s.stop()
 	case f.outcome == queued && s.newestOpen:
 		s.refreshIn(s.refreshInterval(f.err.Position))

@@ -54,7 +54,7 @@ func (c *Client) renewSession(
 	if err != nil {
 		return timed[lease.Session]{}, err
 	}
-	req := request{method: http.MethodPut, path: sessionPath(r.Session), body: body, persistent: persistent}
+	req := request{method: http.MethodPut, path: sessionPath(r.Session), body: body, persistent: persistent, urgent: true}
 	return sendTimed(ctx, c, req, decodeSession)
 }
 
@@ -69,7 +69,7 @@ func sessionExpiry(got timed[lease.Session]) instant { return got.sent.add(got.v
 
 // EndSession ends a session with its leases and waiters.
 func (c *Client) EndSession(ctx context.Context, r lease.EndSessionRequest) error {
-	req := request{method: http.MethodDelete, path: sessionPath(r.Session)}
+	req := request{method: http.MethodDelete, path: sessionPath(r.Session), urgent: true}
 	_, err := send(ctx, c, req.keyed(r.Key), decode[wire.Ended])
 	return err
 }

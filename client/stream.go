@@ -11,6 +11,9 @@ import (
 // openStream performs a GET, with retries, whose body may take any time to read. If check is not nil, it vets each
 // response. The caller must cancel ctx when it is done.
 func (c *Client) openStream(ctx context.Context, r request, check func(*http.Response) error) (*http.Response, error) {
+	r.stream = true
+	ctx, stop := c.untilClosed(ctx)
+	context.AfterFunc(ctx, stop)
 	var opened atomic.Bool
 	return retry(ctx, c, r, func(attempt context.Context, base string) (*http.Response, *failure) {
 		// The attempt's context governs the request only until the header arrives.

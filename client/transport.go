@@ -5,61 +5,76 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"net"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"strings"
 	"sync/atomic"
-	"time"
+	"syscall"
 
-	"github.com/highwater/highwater/client/internal/direct"
+	"github.com/highwater/highwater/client/internal/connect"
 )
 
-const dialTimeout = 2 * time.Second
+// pools are the connections to one endpoint. They are apart so that no kind of request can use up those of another.
+type pools struct {
+	waits, streams, short *connect.Pool
+	// ordinary has an element for each short request in progress that is not urgent. It is smaller than the pool.
+	ordinary chan struct{}
+}
 
-func (c *Client) useDefaultTransport() {
-	transport := &http.Transport{
-		Proxy:               http.ProxyFromEnvironment,
-		DialContext:         (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext,
-		TLSClientConfig:     c.config.TLS,
-		TLSHandshakeTimeout: dialTimeout,
-		MaxIdleConnsPerHost: 4096, // with the default of 2, most concurrent requests would dial
-		IdleConnTimeout:     60 * time.Second,
-		DisableCompression:  true,
-	}
-	c.http = &http.Client{
-		Transport: transport,
-		// Nodes never redirect.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
-	c.direct, c.inline = make(map[string]*direct.Endpoint), true
+func (c *Client) useDefaultTransport(limits budget) {
+	var hosts []string
 	for _, base := range c.endpoints {
 		if u, err := url.Parse(base); err == nil {
-			c.direct[base] = direct.New(u, transport)
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+	dialer := connect.NewDialer(c.open, hosts)
+	c.pools, c.inline = make(map[string]*pools), true
+	for _, base := range c.endpoints {
+		c.pools[base] = &pools{
+			waits:    connect.NewPool(dialer, c.config.TLS, limits.waitConnections),
+			streams:  connect.NewPool(dialer, c.config.TLS, 0),
+			short:    connect.NewPool(dialer, c.config.TLS, limits.shortConnections),
+			ordinary: make(chan struct{}, limits.ordinaryRequests),
 		}
 	}
 }
 
+// pace blocks until r may take a connection for short requests, or ctx ends. The caller must call done.
+func (c *Client) pace(ctx context.Context, base string, r request) (done func()) {
+	if to := c.pools[base]; to != nil && !r.urgent && r.wait == 0 {
+		select {
+		case to.ordinary <- struct{}{}:
+			return func() { <-to.ordinary }
+		case <-ctx.Done():
+		}
+	}
+	return func() {}
+}
+
 // do sends a request. With an error, unsent means that it never had a connection.
 func (c *Client) do(ctx context.Context, base string, r request) (_ *http.Response, unsent bool, _ error) {
-	header := make([]direct.Field, 0, 3)
-	if len(r.body) > 0 {
-		header = append(header, direct.Field{Name: "Content-Type", Value: "application/json"})
+	to := c.pools[base]
+	switch {
+	case to == nil:
+		return c.exchange(ctx, c.config.HTTP.Do, base, r)
+	case r.stream:
+		return c.exchange(ctx, to.streams.RoundTrip, base, r)
+	case r.wait > 0:
+		return c.exchange(ctx, to.waits.RoundTrip, base, r)
 	}
-	if c.config.APIKey != "" {
-		header = append(header, direct.Field{Name: "Authorization", Value: "Bearer " + c.config.APIKey})
+	resp, unsent, err := c.exchange(ctx, to.short.RoundTrip, base, r)
+	if err != nil && unsent && r.urgent && ctx.Err() == nil && !errors.Is(err, syscall.ECONNREFUSED) {
+		// No connection can be opened, but the one that delivered the lease may be idle.
+		return c.exchange(ctx, to.waits.RoundTrip, base, r)
 	}
-	if r.key != "" {
-		// Lower case hides the header from net/http, which would otherwise resend the request on a broken
-		// connection and report only the last outcome.
-		header = append(header, direct.Field{Name: "idempotency-key", Value: r.key})
-	}
-	small := direct.Request{Method: r.method, Path: r.path, Header: header, Body: r.body}
-	if to := c.direct[base]; to != nil && r.upload == nil && r.header == nil && to.Accepts(ctx, &small) {
-		resp, err := to.Do(ctx, &small)
-		return resp, errors.Is(err, direct.ErrNotSent), err
-	}
+	return resp, unsent, err
+}
 
+func (c *Client) exchange(
+	ctx context.Context, send func(*http.Request) (*http.Response, error), base string, r request,
+) (_ *http.Response, unsent bool, _ error) {
 	var connecting, connected atomic.Bool
 	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { connecting.Store(true) },
@@ -74,16 +89,44 @@ func (c *Client) do(ctx context.Context, base string, r request) (_ *http.Respon
 		return nil, true, err
 	}
 	maps.Copy(req.Header, r.header)
-	for _, f := range header {
-		req.Header[f.Name] = []string{f.Value}
+	if len(r.body) > 0 {
+		req.Header["Content-Type"] = []string{"application/json"}
 	}
-	resp, err := c.http.Do(req)
+	if c.config.APIKey != "" {
+		req.Header["Authorization"] = []string{"Bearer " + c.config.APIKey}
+	}
+	if r.key != "" {
+		// Lower case hides the header from net/http, which would otherwise resend the request on a broken
+		// connection and report only the last outcome.
+		req.Header["idempotency-key"] = []string{r.key}
+	}
+	resp, err := send(req)
+	if _, described := err.(*url.Error); err != nil && !described { // as http.Client words it
+		err = &url.Error{Op: r.method[:1] + strings.ToLower(r.method[1:]), URL: base + r.path, Err: err}
+	}
 	return resp, connecting.Load() && !connected.Load(), err
 }
 
-func (c *Client) closeIdleConnections() {
-	c.http.CloseIdleConnections()
-	for _, to := range c.direct {
-		to.CloseIdleConnections()
+// suspectConnections makes later requests use new connections: behind a TCP balancer, the idle ones may all lead to a
+// failed node.
+func (c *Client) suspectConnections() {
+	if c.config.HTTP != nil {
+		c.config.HTTP.CloseIdleConnections()
+	}
+	c.eachPool((*connect.Pool).Suspect)
+}
+
+// disconnectIfClosed closes what a request to a closed client has left open.
+func (c *Client) disconnectIfClosed() {
+	if c.closed() {
+		c.eachPool((*connect.Pool).CloseIdleConnections)
+	}
+}
+
+func (c *Client) eachPool(do func(*connect.Pool)) {
+	for _, to := range c.pools {
+		do(to.waits)
+		do(to.streams)
+		do(to.short)
 	}
 }

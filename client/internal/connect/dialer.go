@@ -1,0 +1,194 @@
+// Package connect opens and pools the client's connections, so that a holder keeps its lease while name lookups or
+// new connections fail.
+package connect
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// dialTimeout limits connecting to one address, and a TLS handshake.
+	dialTimeout = 2 * time.Second
+	// lookupTimeout leaves a resolver time to try several name servers.
+	lookupTimeout = 30 * time.Second
+	// lookupGrace is how long a lookup may delay a connection if earlier addresses are known.
+	lookupGrace = 50 * time.Millisecond
+	// stagger is how long one address is tried alone before the next one is tried too.
+	stagger = 250 * time.Millisecond
+)
+
+// Dialer connects to hosts by name. It looks a name up for each connection, but uses the previous addresses if the
+// lookup is slow or fails. It is safe for concurrent use.
+type Dialer struct {
+	life    context.Context // ends background work
+	related []string
+	lookup  func(ctx context.Context, host string) ([]string, error)
+	connect func(ctx context.Context, network, address string) (net.Conn, error)
+
+	mu    sync.Mutex
+	hosts map[string]*host
+}
+
+// host is what is known of a name.
+type host struct {
+	addresses []string // from the last lookup that succeeded
+	slow      []string // those that were outrun by a later one, and are now tried last
+	running   *lookup  // nil if there is none
+}
+
+// lookup is one query of the resolver. Concurrent connections share it.
+type lookup struct {
+	began time.Time
+	done  chan struct{}
+	err   error // set before done closes
+}
+
+// NewDialer returns a Dialer whose background work ends with life. It can still connect after that. The first
+// connection to one of the related hosts also looks up the others, so that a failover needs no resolver.
+func NewDialer(life context.Context, related []string) *Dialer {
+	return &Dialer{
+		life: life, related: related, hosts: map[string]*host{},
+		lookup: func(ctx context.Context, host string) ([]string, error) {
+			return net.DefaultResolver.LookupHost(ctx, host)
+		},
+		connect: (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext,
+	}
+}
+
+// DialContext is like that of net.Dialer.
+func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	name, port, err := net.SplitHostPort(address)
+	var addresses []string
+	if err == nil {
+		addresses, err = d.resolve(ctx, name)
+	}
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
+	}
+	conn, winner, err := d.race(ctx, network, addresses, port)
+	if winner > 0 {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.hosts[name].slow = addresses[:winner]
+	}
+	return conn, err
+}
+
+// resolve returns the addresses of a name, in the order in which to try them.
+func (d *Dialer) resolve(ctx context.Context, name string) ([]string, error) {
+	d.mu.Lock()
+	if d.hosts[name] == nil && slices.Contains(d.related, name) && d.life.Err() == nil {
+		for _, other := range d.related {
+			d.refresh(ctx, other)
+		}
+	}
+	h, query := d.refresh(ctx, name)
+	known := h.addresses != nil
+	d.mu.Unlock()
+
+	var err error
+	if query != nil {
+		var overdue <-chan time.Time
+		if known {
+			overdue = time.After(time.Until(query.began.Add(lookupGrace)))
+		}
+		select {
+		case <-query.done:
+			err = query.err
+		case <-overdue:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if h.addresses == nil {
+		return nil, cmp.Or[error](err, &net.DNSError{Err: "no addresses", Name: name})
+	}
+	addresses := slices.Clone(h.addresses)
+	slices.SortStableFunc(addresses, func(a, b string) int { return slices.Index(h.slow, a) - slices.Index(h.slow, b) })
+	return addresses, nil
+}
+
+// refresh starts a lookup unless one is running or none is needed. The caller holds d.mu.
+func (d *Dialer) refresh(ctx context.Context, name string) (*host, *lookup) {
+	h := d.hosts[name]
+	if h == nil {
+		h = new(host)
+		d.hosts[name] = h
+	}
+	if _, err := netip.ParseAddr(name); err == nil {
+		h.addresses = []string{name}
+		return h, nil
+	}
+	ended := d.life.Err() != nil
+	if h.running != nil || ended && h.addresses != nil {
+		return h, h.running
+	}
+	if !ended {
+		ctx = d.life // a slow lookup must outlast the connection that started it
+	}
+	query := &lookup{began: time.Now(), done: make(chan struct{})}
+	h.running = query
+	go func() {
+		defer close(query.done)
+		ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+		defer cancel()
+		addresses, err := d.lookup(ctx, name)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		if h.running, query.err = nil, err; len(addresses) > 0 {
+			h.addresses = addresses
+		}
+	}()
+	return h, query
+}
+
+// race tries the addresses in order, without waiting long for any, and returns the first connection with the index
+// of its address.
+func (d *Dialer) race(ctx context.Context, network string, addresses []string, port string) (net.Conn, int, error) {
+	type result struct {
+		conn  net.Conn
+		index int
+		err   error
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results, returned := make(chan result), make(chan struct{})
+	defer close(returned)
+	try := func(i int) {
+		conn, err := d.connect(ctx, network, net.JoinHostPort(addresses[i], port))
+		select {
+		case results <- result{conn, i, err}:
+		case <-returned:
+			if err == nil {
+				conn.Close()
+			}
+		}
+	}
+	var first error
+	for started, failed := 0, 0; failed < len(addresses); {
+		var next <-chan time.Time
+		if started < len(addresses) {
+			go try(started)
+			started++
+			next = time.After(stagger)
+		}
+		select {
+		case <-next:
+		case got := <-results:
+			if got.err == nil {
+				return got.conn, got.index, nil
+			}
+			failed, first = failed+1, cmp.Or(first, got.err)
+		}
+	}
+	return nil, 0, first
+}

@@ -1,0 +1,124 @@
+package connect
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// replaceGrace is how long a request waits for the connection that replaces suspect ones.
+	replaceGrace = 100 * time.Millisecond
+	// spareLife is how long that connection waits for a request.
+	spareLife = time.Second
+)
+
+// Pool is an HTTP/1.1 transport for one endpoint. It is safe for concurrent use.
+type Pool struct {
+	dialer    *Dialer
+	transport *http.Transport
+	address   atomic.Pointer[string] // of the endpoint or its proxy; nil until it has been reached
+	spare     chan net.Conn          // opened by replace, for the next dial
+
+	mu        sync.Mutex
+	suspect   bool
+	replacing chan struct{} // closed when requests may proceed; nil if they need not wait
+}
+
+// NewPool returns a pool of at most limit connections. Zero means no limit.
+func NewPool(dialer *Dialer, config *tls.Config, limit int) *Pool {
+	// A configuration that is shared with another client may offer HTTP/2, which this transport would not speak.
+	if config != nil && slices.Contains(config.NextProtos, "h2") {
+		config = config.Clone()
+		config.NextProtos = []string{"http/1.1"}
+	}
+	p := &Pool{dialer: dialer, spare: make(chan net.Conn, 1)}
+	p.transport = &http.Transport{
+		Proxy:               http.ProxyFromEnvironment,
+		DialContext:         p.dial,
+		TLSClientConfig:     config,
+		TLSHandshakeTimeout: dialTimeout,
+		MaxConnsPerHost:     limit,
+		MaxIdleConnsPerHost: 4096, // with the default of 2, most concurrent requests would dial
+		IdleConnTimeout:     60 * time.Second,
+		DisableCompression:  true,
+	}
+	return p
+}
+
+func (p *Pool) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	select {
+	case conn := <-p.spare:
+		return conn, nil
+	default:
+	}
+	conn, err := p.dialer.DialContext(ctx, network, address)
+	if err == nil {
+		p.address.Store(&address)
+	}
+	return conn, err
+}
+
+// Suspect notes that the idle connections may lead to a failed node behind a TCP balancer. The next request
+// replaces them, but only if a new connection can be opened.
+func (p *Pool) Suspect() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.suspect = p.address.Load() != nil
+}
+
+// RoundTrip implements [http.RoundTripper].
+func (p *Pool) RoundTrip(r *http.Request) (*http.Response, error) {
+	p.mu.Lock()
+	if p.suspect && p.replacing == nil && p.dialer.life.Err() == nil {
+		p.suspect, p.replacing = false, make(chan struct{})
+		go p.replace(p.replacing)
+	}
+	replacing := p.replacing
+	p.mu.Unlock()
+	if replacing != nil {
+		<-replacing
+	}
+	return p.transport.RoundTrip(r)
+}
+
+// replace opens a spare connection, and closes the idle ones if that succeeds.
+func (p *Pool) replace(proceed chan struct{}) {
+	unblock := sync.OnceFunc(func() { close(proceed) })
+	defer time.AfterFunc(replaceGrace, unblock).Stop()
+	conn, err := p.dialer.DialContext(p.dialer.life, "tcp", *p.address.Load())
+	if err == nil {
+		p.CloseIdleConnections()
+		p.spare <- conn // empty, because only one replace runs at a time
+	}
+	p.mu.Lock()
+	p.replacing = nil
+	p.mu.Unlock()
+	unblock()
+	if err == nil {
+		select {
+		case <-time.After(spareLife):
+		case <-p.dialer.life.Done():
+		}
+		p.closeSpare()
+	}
+}
+
+// CloseIdleConnections closes the idle connections, and until the next request those that become idle.
+func (p *Pool) CloseIdleConnections() {
+	p.closeSpare()
+	p.transport.CloseIdleConnections()
+}
+
+func (p *Pool) closeSpare() {
+	select {
+	case conn := <-p.spare:
+		conn.Close()
+	default:
+	}
+}
