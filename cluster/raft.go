@@ -29,6 +29,10 @@ func (n *Node) startRaft() error {
 		return err
 	}
 	n.membership.includedAt.Store(index)
+	committed, err := n.committedAtStart()
+	if err != nil {
+		return err
+	}
 	n.store.OnCorrupt(func() { n.snapshots.add(snapshotBytes) })
 	logger := raftnet.Logger(n.ctx, n.logger.Named("raft"))
 	conf := raft.DefaultConfig()
@@ -44,6 +48,7 @@ func (n *Node) startRaft() error {
 	conf.NoLegacyTelemetry = true
 	conf.Logger = logger
 	transport := raftnet.New(n.network, n.store, n.raft.Load, n.cfg.RaftTimeout, logger)
+	transport.SetCommitted(committed)
 	defer func() {
 		if n.transport == nil { // also if NewRaft ends this goroutine; see storage.Store.RaftStable
 			transport.Close()

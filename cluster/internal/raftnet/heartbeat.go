@@ -17,7 +17,9 @@ func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {
 func (t *Transport) heartbeat(rpc raft.RPC) {
 	r, req := t.raft(), rpc.Command.(*raft.AppendEntriesRequest)
 	if r == nil || r.State() != raft.Follower || r.CurrentTerm() != req.Term {
-		t.pass(rpc)
+		if !t.refuseOtherBranch(rpc) {
+			t.pass(rpc)
+		}
 		return
 	}
 	t.heardAt.Store(new(time.Now()))

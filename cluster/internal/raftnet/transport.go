@@ -40,6 +40,7 @@ type Transport struct {
 	id            raft.ServerID
 	early         earlyAppends
 	timer         electionTimer
+	branch        branch
 	reconfiguring sync.Mutex
 	closing       chan struct{}
 	once          sync.Once
@@ -106,6 +107,9 @@ func (t *Transport) receive() {
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
+			if t.refuseOtherBranch(rpc) {
+				continue
+			}
 			switch req := rpc.Command.(type) {
 			case *raft.InstallSnapshotRequest:
 				if !t.install(rpc, req) {
