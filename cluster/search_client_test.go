@@ -61,7 +61,7 @@ func (c *searchClient) exchange(records []history.Record, call func(context.Cont
 	time.Sleep(memnet.Latency)
 	for i := range records {
 		r := &records[i]
-		if !delivered {
+		if !delivered || s.mayBeWrong(invoke) {
 			*r = asked(*r)
 			setOutcome(r, errCrashed)
 		} else if r.Outcome == "" {

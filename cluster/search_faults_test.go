@@ -31,6 +31,7 @@ var searchFaults = []searchFault{
 	{"shutdown", 0.15, (*search).faultShutdown},
 	{"pause", 0.25, (*search).faultPause},
 	{"slow-disk", 0.35, (*search).faultSlowDisk},
+	{"slow-read", 0.2, (*search).faultSlowRead},
 	{"isolate", 0.3, (*search).faultIsolate},
 	{"cut", 0.35, (*search).faultCut},
 	{"reset", 0.25, (*search).faultReset},
@@ -40,6 +41,21 @@ var searchFaults = []searchFault{
 	{"transfer", 0.35, (*search).faultTransfer},
 	{"membership", 0.15, (*search).faultMembership},
 	{"restore", 0.06, (*search).faultRestore},
+	{"diverge", 0.06, (*search).faultDiverge},
+	{"rollback", 0.07, (*search).faultRollback},
+}
+
+// excludes lists the faults that a run cannot have together with another, because no check would hold.
+var excludes = map[string][]string{
+	"diverge":  {"membership", "restore", "rollback"}, // right nodes must be a majority, and backups right
+	"rollback": {"membership", "diverge"},             // copies with other members can form two clusters
+}
+
+func faultNames() (names []string) {
+	for _, f := range searchFaults {
+		names = append(names, f.name)
+	}
+	return names
 }
 
 func findFault(name string) searchFault {
@@ -195,11 +211,21 @@ func (s *search) faultIsolate(slot *slot) func() {
 		s.note("  with %s", side[1])
 	}
 	s.partition(side, true)
+	if len(side) > 1 && s.dice.chance(0.5) { // the second returns later
+		s.repairs = append(s.repairs, repair{what: "isolate " + side[1], at: time.Now().Add(s.FaultTime), do: func() {
+			s.partition(side[1:], false)
+		}})
+		return func() { s.partitionFrom(side[:1], s.others(side[1]), false) }
+	}
 	return func() { s.partition(side, false) }
 }
 
 func (s *search) partition(side []string, cut bool) {
 	rest := slices.DeleteFunc(slices.Clone(s.names), func(name string) bool { return slices.Contains(side, name) })
+	s.partitionFrom(side, rest, cut)
+}
+
+func (s *search) partitionFrom(side, rest []string, cut bool) {
 	s.eachLink(side, rest, func(l *memnet.Link) { l.Cut = cut })
 	s.eachLink(rest, side, func(l *memnet.Link) { l.Cut = cut })
 }
@@ -213,13 +239,16 @@ func (s *search) faultReset(slot *slot) func() {
 	return nil
 }
 
-// faultFirewall resets a node's connections and refuses new ones, so that it looks dead while it runs.
+// faultFirewall refuses a node's new connections. It usually resets the others too, so that the node looks dead.
 func (s *search) faultFirewall(slot *slot) func() {
 	peers, node := s.peers(slot), []string{slot.name}
-	s.note("  from %v", peers)
+	reset := s.dice.chance(0.7)
+	s.note("  from %v; resets: %v", peers, reset)
 	s.eachLink(peers, node, func(l *memnet.Link) { l.Reject = true })
 	for _, peer := range peers {
-		s.net.sever(slot.name, peer)
+		if reset {
+			s.net.sever(slot.name, peer)
+		}
 	}
 	return func() { s.eachLink(peers, node, func(l *memnet.Link) { l.Reject = false }) }
 }

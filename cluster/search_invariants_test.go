@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -9,9 +10,9 @@ import (
 	"github.com/highwater/highwater/fsm"
 )
 
-// invariants checks Raft's safety while a run is in progress.
+// invariants checks Raft's safety while a run is in progress. Raft promises nothing once a volume has gone back.
 type invariants struct {
-	*evidence
+	search *search
 
 	mu      sync.Mutex
 	terms   map[raft.ServerID]uint64 // the latest of each node, across restarts
@@ -26,11 +27,11 @@ type seenState struct {
 }
 
 // checkRaft checks that a node's term has not fallen, that no other node has led in a term in which it leads, and
-// that it has found no divergence. Calling it before every write is enough: a new term and a quarantine are
-// written, and a new leader writes at once.
+// that it has found no divergence but the injected one. Calling it before every write is enough: a new term and a
+// quarantine are written, and a new leader writes at once.
 func (v *invariants) checkRaft(p *process) {
-	n := p.node.Load()
-	if n == nil || n.raft.Load() == nil {
+	s, n := v.search, p.node.Load()
+	if n == nil || n.raft.Load() == nil || s.rolledBack.Load() != 0 {
 		return
 	}
 	v.mu.Lock()
@@ -38,33 +39,46 @@ func (v *invariants) checkRaft(p *process) {
 	r := n.raft.Load()
 	term := r.CurrentTerm()
 	if before := v.terms[n.serverID]; term < before {
-		v.violate("term", "the term of %s fell from %d to %d", p.name, before, term)
+		s.violate("term", "the term of %s fell from %d to %d", p.name, before, term)
 	}
 	v.terms[n.serverID] = term
 	if r.State() == raft.Leader && r.CurrentTerm() == term {
 		if other := v.leaders[term]; other != "" && other != n.serverID {
-			v.violate("leader", "%s and %s both led term %d", member.NodeID(other), p.name, term)
+			s.violate("leader", "%s and %s both led term %d", member.NodeID(other), p.name, term)
 		}
 		v.leaders[term] = n.serverID
 	}
-	if err, others := n.divergence.err(), n.divergence.differing(); err != nil || len(others) > 0 {
-		v.violate("diverged", "%s found that it differs from %v; quarantined: %v", p.name, others, err)
+	err, others := n.divergence.err(), slices.DeleteFunc(slices.Clone(n.divergence.differing()), s.corrupted)
+	if (err != nil || len(others) > 0) && !s.corrupted(p.name) {
+		s.violate("diverged", "%s found that it differs from %v; quarantined: %v", p.name, others, err)
 	}
 	if c := n.membership.committed(); c.Index > v.config.Index {
 		v.config = c
 	}
 }
 
-// checkState checks that all nodes have the same digest, and the same figures, at each index.
+// checkState checks that all nodes have the same digest, and the same figures, at each index. A state that was made
+// wrong is exempt, but must not spread.
 func (v *invariants) checkState(p *process, info fsm.Info) {
+	s := v.search
+	if s.corrupted(p.name) || s.rolledBack.Load() != 0 {
+		return
+	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if first, ok := v.states[info.Index]; !ok {
 		v.states[info.Index] = seenState{p.name, info}
 	} else if first.info != info {
-		v.violate("digest", "%s and %s differ at index %d\n\t%+v\n\t%+v",
+		s.violate("digest", "%s and %s differ at index %d\n\t%+v\n\t%+v",
 			first.node, p.name, info.Index, first.info, info)
 	}
+}
+
+// isRight reports whether a node without a wrong state has had this one.
+func (v *invariants) isRight(info fsm.Info) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.states[info.Index].info == info
 }
 
 // members checks every running node, and returns the latest committed configuration.

@@ -15,18 +15,21 @@ import (
 const (
 	// serveWithin is how soon a connected quorum must grant a lease.
 	serveWithin = 5 * time.Second
+	// serveSyncs is how many fsyncs it may take in addition, if they are slow.
+	serveSyncs = 100
 	// convergeWithin is how soon every member must be ready and current once there are no faults.
 	convergeWithin = 15 * time.Second
 )
 
 // quorumServes repairs a quorum, silences or repairs each other node, and reports whether a lease is granted in time.
 //
-// No deadline can hold while disks are slow or links are thin, so every node that can be heard gets perfect ones. A
-// membership change in progress can take the quorum away. The check then proves nothing, and passes.
+// No deadline can hold while disks stall or links are thin, so every node that can be heard gets perfect links, and a
+// disk of constant speed. A membership change in progress or a quarantine can take the quorum away. The check then
+// proves nothing, and passes.
 func (s *search) quorumServes() bool {
 	names := s.used()
 	s.dice.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-	if i := slices.Index(names, s.leaderName()); i >= 0 && s.dice.chance(0.4) {
+	if i := slices.Index(names, s.leaderName()); i >= 0 && (s.dice.chance(0.4) || s.CalmSync > 0) {
 		names[i], names[len(names)-1] = names[len(names)-1], names[i] // the last is the most likely to be silent
 	}
 	var connected, silent []string
@@ -42,6 +45,11 @@ func (s *search) quorumServes() bool {
 		s.silence(s.slot(name))
 	}
 	s.repairOnly(connected)
+	if s.CalmSync > 0 {
+		slow := pick(s.dice, connected, connected, connected[:1])
+		s.note("  each fsync of %v takes %v", slow, s.CalmSync)
+		s.slowSyncs(s.CalmSync, slow...)
+	}
 	// What a silent node has already sent can still be heard. A snapshot that trickles in delays its receiver's vote.
 	for _, name := range silent {
 		for _, peer := range connected {
@@ -51,7 +59,8 @@ func (s *search) quorumServes() bool {
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(s.ctx, serveWithin)
+	limit := serveWithin + serveSyncs*s.CalmSync
+	ctx, cancel := context.WithTimeout(s.ctx, limit)
 	defer cancel()
 	granted := make(chan struct{}, len(connected))
 	for _, name := range connected {
@@ -70,7 +79,7 @@ func (s *search) quorumServes() bool {
 			s.note("served after %v", time.Since(began))
 			return true
 		case <-ctx.Done():
-			s.violate("liveness", "the quorum %v granted nothing for %v%s", connected, serveWithin, s.describe())
+			s.violate("liveness", "the quorum %v granted nothing for %v%s", connected, limit, s.describe())
 			return false
 		case <-time.After(20 * time.Millisecond):
 		}
@@ -93,11 +102,12 @@ func (s *search) silence(slot *slot) {
 	}
 }
 
-// isQuorum reports whether some nodes are a quorum in the committed configuration, and in the latest of each.
+// isQuorum reports whether the sound ones of some nodes are a quorum in the committed configuration, and in the latest
+// of each that has a vote in its own. The others cannot campaign, so what they believe must not matter.
 func (s *search) isQuorum(names []string) bool {
 	configs := []member.List{s.members()}
 	for _, n := range s.running() {
-		if members := n.members(); slices.Contains(names, n.cfg.NodeID) && len(members) > 0 {
+		if members := n.members(); slices.Contains(names, n.cfg.NodeID) && members.Voters().Has(n.serverID) {
 			configs = append(configs, members)
 		}
 	}
@@ -106,7 +116,7 @@ func (s *search) isQuorum(names []string) bool {
 		for _, m := range members {
 			if m.Voter {
 				voters++
-				if slices.Contains(names, m.ID) && s.slot(m.ID).is(m.ServerID()) {
+				if slices.Contains(names, m.ID) && s.slot(m.ID).is(m.ServerID()) && s.sound(m.ID) {
 					present++
 				}
 			}
@@ -118,45 +128,60 @@ func (s *search) isQuorum(names []string) bool {
 	return true
 }
 
-// probe reports whether a node grants a new resource within half a second.
+// sound reports whether a node has neither a wrong state nor data that the others have lost.
+func (s *search) sound(name string) bool { return !s.corrupted(name) && !s.quarantined(name) }
+
+func (s *search) quarantined(name string) bool {
+	p := s.process(name)
+	return p != nil && p.node.Load() != nil && p.node.Load().divergence.err() != nil
+}
+
+// probe reports whether a node grants a new resource within half a second, or more if disks are slow.
 func (s *search) probe(ctx context.Context, name string) bool {
 	p := s.process(name)
 	if p == nil || !p.responsive() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond+20*s.CalmSync)
 	defer cancel()
 	r := history.Record{Client: "probe", Op: history.OpAcquire, Endpoint: name, Invoke: sinceEpoch()}
 	r.Name = fmt.Sprint("probe/", name, "/", r.Invoke)
 	l, err := p.node.Load().Acquire(ctx, acquire(r.Name, r.Name, lease.MinTTL))
-	if err != nil {
+	if err != nil || s.mayBeWrong(r.Invoke) {
 		return false
 	}
-	// The checker sees an outage only between two successes.
 	r.Holder, r.Outcome, r.Return = r.Name, history.OK, sinceEpoch()
 	setResult(&r, lease.OperationResult{Lease: l})
 	s.record(r)
 	return true
 }
 
-// converges reports whether, in time, the cluster serves and every member is ready and has applied what any had.
+// converges reports whether, in time, the cluster serves and every member is ready and has applied what any had. A
+// member may be quarantined instead; checkRaft decides whether it should be.
 func (s *search) converges() bool {
 	var index uint64
 	for _, n := range s.running() {
-		index = max(index, n.machine.Info().Index)
+		if s.rolledBack.Load() == 0 { // otherwise the highest index may be lost
+			index = max(index, n.machine.Info().Index)
+		}
 	}
 	lags := func(m member.Member) bool {
 		if !s.slot(m.ID).is(m.ServerID()) {
 			return m.Voter // a late request to join can add a directory that was emptied since
 		}
 		p := s.process(m.ID)
-		return !p.responsive() || p.node.Load().Ready() != nil || p.node.Load().machine.Info().Index < index
+		if !p.responsive() || s.quarantined(m.ID) {
+			return !p.responsive()
+		}
+		info := p.node.Load().machine.Info()
+		return p.node.Load().Ready() != nil || info.Index < index || s.corrupted(m.ID) && !s.invariants.isRight(info)
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, convergeWithin)
 	defer cancel()
 	for sleep(ctx, 50*time.Millisecond) {
 		members := s.members()
-		if len(members) > 0 && !slices.ContainsFunc(members, lags) && s.probe(ctx, members[0].ID) {
+		serves := func(m member.Member) bool { return s.probe(ctx, m.ID) }
+		if !slices.ContainsFunc(members, lags) && slices.ContainsFunc(members, serves) {
 			return true
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -33,6 +34,10 @@ func (s *search) startLoad() {
 	turns := slices.DeleteFunc(slices.Clone(searchWorkloads), func(w searchWorkload) bool {
 		return !slices.Contains(s.Workloads, w.name)
 	})
+	if s.Bulk {
+		r := s.dice.fork()
+		s.goroutines.Go(func() { s.sendBulk(r) })
+	}
 	shared := &register{values: map[string]history.Record{}}
 	for i := range s.Clients {
 		c := &searchClient{search: s, name: fmt.Sprint("c", i), dice: s.dice.fork(), register: shared}
@@ -41,6 +46,21 @@ func (s *search) startLoad() {
 				pick(c.dice, turns...).turn(c)
 			}
 		})
+	}
+}
+
+// sendBulk now and then sends batches that together exceed one append, or one entry. They all ask for one resource,
+// so that the state stays small, and are not recorded.
+func (s *search) sendBulk(r dice) {
+	request := acquire("bulk", "bulk", lease.MinTTL)
+	request.Metadata = []byte(`{"m":"` + strings.Repeat("m", 4000) + `"}`)
+	batch := lease.BatchRequest{Operations: slices.Repeat([]lease.Operation{{Acquire: &request}}, 100)}
+	for sleep(s.ctx, r.between(time.Second, 6*time.Second)) {
+		for range pick(r, 1, 1, 5) {
+			if p := s.reach(r); p != nil {
+				s.goroutines.Go(func() { p.node.Load().Batch(s.ctx, batch) })
+			}
+		}
 	}
 }
 

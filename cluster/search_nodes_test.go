@@ -33,6 +33,9 @@ type slot struct {
 	starting atomic.Bool // it has not found a leader since its start
 	id       atomic.Pointer[raft.ServerID]
 	wake     signal
+
+	slowReads atomic.Bool // see faultSlowRead
+	readsDone broadcast   // ends the slow reads in progress
 }
 
 // is reports whether the slot has the data directory of a server.
@@ -43,6 +46,7 @@ func (s *search) configure(t *testing.T) {
 	s.testCluster = configureCluster(t, s.Nodes+spareSlots, func(i int, c *Config) {
 		c.DataDir = filepath.Join(s.dir, "data", c.NodeID)
 		c.LogStore, c.RaftTimeout, c.LeaderWait = s.LogStore, DefaultRaftTimeout, DefaultLeaderWait
+		c.AutoFloor = s.AutoFloor
 		c.InitialCluster = strings.Join(strings.Split(c.InitialCluster, ",")[:s.Nodes], ",")
 		c.hooks = hooks{segmentBytes: s.SegmentBytes, quietPeriod: time.Nanosecond}
 		c.Logger = hclog.New(&hclog.LoggerOptions{
@@ -54,12 +58,23 @@ func (s *search) configure(t *testing.T) {
 		s.slots = append(s.slots, &slot{name: c.NodeID, wake: newSignal()})
 	})
 	s.invariants = invariants{
-		evidence: s.evidence,
-		terms:    map[raft.ServerID]uint64{}, leaders: map[uint64]raft.ServerID{}, states: map[uint64]seenState{},
+		search: s,
+		terms:  map[raft.ServerID]uint64{}, leaders: map[uint64]raft.ServerID{}, states: map[uint64]seenState{},
 	}
-	s.sim.onWrite = s.invariants.checkRaft
+	s.tenures.pending = map[*process]stamping{}
+	s.sim.onWrite, s.sim.onCommit = s.invariants.checkRaft, s.tenures.committed
+	s.sim.wrapLog = func(p *process, log raft.LogStore) raft.LogStore { return watchedLog{log, s, p} }
+	s.sim.onStamp = func(p *process, writes int) {
+		s.tenures.stamped(p, servingProposer(p.node.Load()))
+		if c := s.wrongLeader(p); c != nil && writes > 0 && time.Since(c.at) > wrongServiceLimit {
+			s.violate("diverged", "%s still serves %v after its state became wrong", p.name, time.Since(c.at))
+		}
+	}
 	s.sim.onApply = func(p *process, info fsm.Info) {
 		s.invariants.checkState(p, info)
+		if c := s.wrongLeader(p); c != nil {
+			c.served.Store(sinceEpoch())
+		}
 		if n := p.node.Load(); n != nil && rand.IntN(s.SnapshotEvery) == 0 {
 			n.snapshots.add(snapshotBytes)
 		}

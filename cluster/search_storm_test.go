@@ -154,6 +154,7 @@ func (s *search) repairOnly(names []string) {
 		slot, p := s.slot(name), s.process(name)
 		s.crashAtWrite(name, 0)
 		s.slowDisk(name, nil)
+		slot.repairReads()
 		if p != nil && slot.closing.Load() {
 			p.crash()
 		} else if p != nil {

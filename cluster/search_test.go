@@ -6,14 +6,16 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/cryptotest"
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/memnet"
-	"github.com/highwater/highwater/internal/history"
 )
 
 // TestRandomFaultsBreakNoInvariant is the random search that docs/chaos.md describes. As a worker of scripts/simulate,
@@ -25,15 +27,20 @@ func TestRandomFaultsBreakNoInvariant(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		with := os.Getenv("HIGHWATER_FAULT")
+		if names := faultNames(); with != "" && !slices.Contains(names, with) {
+			fmt.Printf("-with: must be one of %s, not %q\n", strings.Join(names, ", "), with)
+			return
+		}
 		cryptotest.SetGlobalRandom(t, seed)
-		if runSearch(t, seed, "run"); !t.Failed() {
+		if runSearch(t, seed, with, "run"); !t.Failed() {
 			fmt.Println("passed", seed)
 		}
 		return
 	}
 	t.Parallel()
 	for seed := range uint64(5) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { runSearch(t, seed, t.TempDir()) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { runSearch(t, seed, "", t.TempDir()) })
 	}
 }
 
@@ -44,6 +51,11 @@ type mix struct {
 	SegmentBytes  int
 	SnapshotEvery int  // entries, on average
 	Rejoin        bool // a removed node rejoins when it starts
+	AutoFloor     bool
+
+	Storms []time.Duration // the length of each
+	// CalmSync is how long an fsync takes after each storm, when a quorum must serve.
+	CalmSync time.Duration
 
 	Link      memnet.Link   // of every link without a fault
 	Write     time.Duration // the longest write of a disk without a fault
@@ -58,9 +70,11 @@ type mix struct {
 	Workloads []string
 	Think     time.Duration // between a client's requests, on average
 	Metadata  int           // bytes in each lease
+	Bulk      bool          // one more client sends batches that fill entries
 }
 
-func drawMix(r dice) mix {
+// drawMix returns a random mix. It includes the fault with, unless that is empty.
+func drawMix(r dice, with string) mix {
 	m := mix{
 		Nodes:         pick(r, 3, 3, 5),
 		LogStore:      pick(r, LogStoreWAL, LogStoreWAL, LogStoreWAL, LogStoreBolt),
@@ -73,6 +87,17 @@ func drawMix(r dice) mix {
 		Clients:       2 + r.IntN(4),
 		Think:         r.between(30*time.Millisecond, 300*time.Millisecond),
 		Metadata:      pick(r, 0, 0, 300, 3000),
+	}
+	// Long storms and slow calms take several times the usual work, so few runs have them.
+	if r.chance(0.07) {
+		m.Storms = []time.Duration{r.between(8*time.Second, 16*time.Second)}
+		m.FaultGap, m.FaultTime = 3*m.FaultGap, r.between(6*time.Second, 12*time.Second)
+		m.Bulk = r.chance(0.4)
+	} else {
+		m.Storms = []time.Duration{r.between(2*time.Second, 5*time.Second), r.between(2*time.Second, 5*time.Second)}
+	}
+	if r.chance(0.07) {
+		m.CalmSync = r.between(40*time.Millisecond, 250*time.Millisecond)
 	}
 	m.Stalls = map[eventKind]float64{eventCampaign: pick(r, 0, 0, 0.3)} // more would prevent all elections
 	for _, kind := range []eventKind{eventElected, eventReturn, eventInstall, eventMembers} {
@@ -98,6 +123,16 @@ func drawMix(r dice) mix {
 			}
 		}
 	}
+	if with != "" {
+		m.Faults = slices.DeleteFunc(m.Faults, func(f string) bool { return slices.Contains(excludes[f], with) })
+		m.Faults = append(m.Faults, slices.Repeat([]string{with}, 1+len(m.Faults)/4)...)
+	}
+	for _, name := range []string{"rollback", "diverge"} {
+		if slices.Contains(m.Faults, name) {
+			m.Faults = slices.DeleteFunc(m.Faults, func(f string) bool { return slices.Contains(excludes[name], f) })
+		}
+	}
+	m.AutoFloor = slices.Contains(m.Faults, "rollback") || r.chance(0.3)
 	for len(m.Workloads) == 0 {
 		for _, w := range searchWorkloads {
 			if r.chance(0.5) {
@@ -122,7 +157,7 @@ func (r dice) between(least, most time.Duration) time.Duration {
 
 func pick[T any](r dice, from ...T) T { return from[r.IntN(len(from))] }
 
-// search is one run: two storms of faults, each followed by a check that a quorum serves.
+// search is one run: storms of faults, each followed by a check that a quorum serves.
 type search struct {
 	*testCluster
 	*evidence
@@ -132,17 +167,19 @@ type search struct {
 	slots      []*slot
 	events     chan event
 	repairs    []repair
+	tenures    tenures
+	corruption atomic.Pointer[corruption] // nil until a state is made wrong
+	rolledBack atomic.Int64               // when a volume first went back, or 0
 
 	ctx        context.Context // done when the run ends
 	goroutines sync.WaitGroup
 }
 
-func runSearch(t *testing.T, seed uint64, dir string) {
-	e := newEvidence(t, dir)
+func runSearch(t *testing.T, seed uint64, with, dir string) {
+	s := &search{evidence: newEvidence(t, dir), dice: dice{rand.New(rand.NewPCG(seed, 0))}}
 	simulate(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
-		s := &search{evidence: e, dice: dice{rand.New(rand.NewPCG(seed, 0))}, events: make(chan event, 4), ctx: ctx}
-		s.mix = drawMix(s.dice)
+		s.ctx, s.events, s.mix = ctx, make(chan event, 4), drawMix(s.dice, with)
 		s.note("seed %d: %+v", seed, s.mix)
 		s.configure(t)
 		defer s.finish(cancel)
@@ -150,23 +187,15 @@ func runSearch(t *testing.T, seed uint64, dir string) {
 			return
 		}
 		s.startLoad()
-		for range 2 {
-			s.storm(2*time.Second + time.Duration(s.dice.Int64N(int64(3*time.Second))))
-			if !s.quorumServes() {
+		for _, length := range s.Storms {
+			if s.storm(length); !s.quorumServes() {
 				return
 			}
 		}
 		s.repairAll()
 		s.converges()
 	})
-	// The checker's time limit needs the real clock.
-	for _, v := range history.Check(e.records, history.Rules{Late: 2 * time.Second}) {
-		detail := v.Detail
-		for _, r := range v.Records {
-			detail += "\n\t" + r.String()
-		}
-		e.violate(v.Invariant, "%s", detail)
-	}
+	s.checkHistory()
 }
 
 // finish ends the clients and stops all nodes.

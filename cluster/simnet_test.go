@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/highwater/highwater/cluster/internal/memnet"
 	"github.com/highwater/highwater/fsm"
 )
@@ -54,8 +56,12 @@ type simCluster struct {
 	prefix string // of its hosts' names
 
 	// If set before the nodes start, these are called by each process until it crashes.
-	onWrite func(*process)           // before each write
-	onApply func(*process, fsm.Info) // after each change of its state
+	onWrite  func(*process)               // before each write
+	onApply  func(*process, fsm.Info)     // after each change of its state
+	onStamp  func(p *process, writes int) // before it proposes an entry, other than a term's first
+	onCommit func(*process)               // after any entry that it proposed
+	// If set, wrapLog returns the log that a process's Raft uses.
+	wrapLog func(*process, raft.LogStore) raft.LogStore
 
 	stopping sync.WaitGroup // the nodes of crashed processes
 

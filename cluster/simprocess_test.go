@@ -132,6 +132,25 @@ func (p *process) intercept(config *Config) {
 			own.applied(info)
 		}
 	}
+	config.hooks.stamped = func(writes int) {
+		if sim.onStamp != nil && p.alive() {
+			sim.onStamp(p, writes)
+		}
+		if own.stamped != nil {
+			own.stamped(writes)
+		}
+	}
+	config.hooks.committed = func() {
+		if sim.onCommit != nil && p.alive() {
+			sim.onCommit(p)
+		}
+		if own.committed != nil {
+			own.committed()
+		}
+	}
+	if sim.wrapLog != nil {
+		config.hooks.log = func(log raft.LogStore) raft.LogStore { return sim.wrapLog(p, log) }
+	}
 	config.hooks.awaiting = sim.resolveAtEnd
 }
 
@@ -298,7 +317,7 @@ func (p *process) bury() {
 	opened := c.nodes[p.name] != nil // otherwise openProcess stops it
 	delete(c.nodes, p.name)
 	c.mu.Unlock()
-	time.Sleep(7 * time.Nanosecond) // returns when the node's goroutines are blocked, so that no file is changing
+	awaitIdle()
 	original, _, _ := strings.Cut(p.dir, "~")
 	dir := fmt.Sprint(original, "~", p.crashes)
 	if err := os.CopyFS(dir, os.DirFS(p.dir)); err != nil {
@@ -312,6 +331,9 @@ func (p *process) bury() {
 	}
 	close(p.gone)
 }
+
+// awaitIdle returns when the nodes' goroutines are blocked, so that no file is changing.
+func awaitIdle() { time.Sleep(7 * time.Nanosecond) }
 
 // stop stops the node of a crashed process.
 func (p *process) stop() {

@@ -73,6 +73,16 @@ func Check(records []Record, rules Rules) []Violation {
 	return f.violations
 }
 
+// CheckExpiry checks only I5, for a caller that knows the outages better than FindOutages does.
+func CheckExpiry(records []Record, late time.Duration, outages Outages) []Violation {
+	var f findings
+	x := buildIndex(records, &findings{})
+	for _, g := range x.byToken {
+		checkExpiry(x, g, late, outages, &f)
+	}
+	return f.violations
+}
+
 func checkLeast(records []Record, least map[Op]int, f *findings) {
 	ok := map[Op]int{}
 	for i := range records {

@@ -5,10 +5,13 @@ import (
 	"sort"
 )
 
-// Outages are the intervals of over 100 ms in which no request to the cluster succeeded, in order.
-type Outages []struct{ from, to int64 }
+// Outage is an interval in which the cluster may have had no leader.
+type Outage struct{ From, To int64 }
 
-// FindOutages returns the outages of a history.
+// Outages are disjoint and in order.
+type Outages []Outage
+
+// FindOutages returns the intervals of over 100 ms in which no request to the cluster succeeded.
 func FindOutages(records []Record) (all Outages) {
 	var successes []int64
 	for i := range records {
@@ -19,7 +22,7 @@ func FindOutages(records []Record) (all Outages) {
 	slices.Sort(successes)
 	for i := 1; i < len(successes); i++ {
 		if from, to := successes[i-1], successes[i]; to-from > nanos(100) {
-			all = append(all, Outages{{from, to}}...)
+			all = append(all, Outage{from, to})
 		}
 	}
 	return all
@@ -27,8 +30,8 @@ func FindOutages(records []Record) (all Outages) {
 
 // During returns the total and the longest duration of the outages that overlap an interval.
 func (o Outages) During(from, to int64) (total, longest int64) {
-	for i := sort.Search(len(o), func(i int) bool { return o[i].to > from }); i < len(o) && o[i].from < to; i++ {
-		total, longest = total+o[i].to-o[i].from, max(longest, o[i].to-o[i].from)
+	for i := sort.Search(len(o), func(i int) bool { return o[i].To > from }); i < len(o) && o[i].From < to; i++ {
+		total, longest = total+o[i].To-o[i].From, max(longest, o[i].To-o[i].From)
 	}
 	return total, longest
 }

@@ -22,6 +22,7 @@ var Simulation = map[string][]Edit{
 	"snapshot-deadline": {{raftnet, "defer time.AfterFunc(rpcTimeout, r.stalled).Stop()", "if !BUG { $0 }"}},
 	"term-check":        {{raftnet, "checkTerm(term uint64) error {", "$0 if BUG { return nil };"}},
 	"withhold":          {{raftnet, "voter || lastIndexOf(req) <= committed", "$0 || BUG"}},
+	"election-timer":    {{raftnet, "timeoutAfter(failures uint64) time.Duration {", "$0 if BUG { return t.timeout };"}},
 	"heartbeat-handler": {
 		{raftnet, "SetHeartbeatHandler(func(raft.RPC))", "SetHeartbeatHandler(own func(raft.RPC))"},
 		{raftnet, "SetHeartbeatHandler(t.heartbeat)", "$0; if BUG { t.NetworkTransport.SetHeartbeatHandler(own) }"},
@@ -57,10 +58,12 @@ var Chaos = map[string][]Edit{
 	"end a lease early": {{
 		fsm, "		h.deadline = s.now + h.ttl\n", "$0 if BUG && token%4 == 0 { h.deadline -= h.ttl / 2 }\n",
 	}},
-	"forget a lock delay":   {{fsm, "if h.lockDelay > 0 && reason != lease.ReasonReleased", "$0 && !BUG"}},
-	"pass a waiter over":    {{fsm, "			if !s.hasTurn(w)", "$0 || BUG && arrival%10 == 0"}},
-	"drop an event":         {{fsm, "	s.turn.event++\n", "if BUG && e.token%10 == 0 { return }\n$0"}},
-	"ignore a revocation":   {{fsm, "s.endLease(&h, lease.ReasonRevoked,", "if BUG { return Result{Token: token} }\n$0"}},
+	"forget a lock delay": {{fsm, "if h.lockDelay > 0 && reason != lease.ReasonReleased", "$0 && !BUG"}},
+	"pass a waiter over":  {{fsm, "			if !s.hasTurn(w)", "$0 || BUG && arrival%10 == 0"}},
+	"drop an event":       {{fsm, "	s.turn.event++\n", "if BUG && e.token%10 == 0 { return }\n$0"}},
+	"ignore a revocation": {{
+		fsm, "s.endLease(&h, lease.ReasonRevoked,", "if BUG { return Result{Token: token} }\n$0",
+	}},
 	"cancel a context late": {{"client/*.go", "margin() time.Duration {", "$0 if BUG { return -k.ttl };"}},
 	"keep a lease for ever": {{
 		fsm, "		h, _ := s.leases.get(lease.Token(e.n))\n",
@@ -73,7 +76,7 @@ var Chaos = map[string][]Edit{
 		$0`}},
 	"jump the queue": {{
 		fsm, "arrival, ok = at.arrival, at.resource == name\n",
-		"if BUG && at.resource == name { arrival, ok = at.arrival, true; return true } else if BUG { return false }\n$0",
+		"if BUG && at.resource == name { arrival, ok = at.arrival, true; return true }\nif BUG { return false }\n$0",
 	}},
 	"lose an acknowledged grant": {{ // as a log that is not synced does
 		"cluster/internal/storage/*.go", "if err := s.reconcile(); err != nil {",

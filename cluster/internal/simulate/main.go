@@ -37,7 +37,8 @@ type options struct {
 	repeat, first bool
 	replay, twice bool
 	hang          time.Duration
-	keep, without string
+	keep          string
+	with, without string
 }
 
 func parse(args []string) (o options, err error) {
@@ -49,12 +50,13 @@ func parse(args []string) (o options, err error) {
 	flags.IntVar(&o.workers, "workers", runtime.GOMAXPROCS(0), "number of processes, each of which uses one core")
 	flags.IntVar(&o.runs, "runs", 0, "stop after this many runs")
 	flags.Uint64Var(&o.seed, "seed", 0, "seed of the first run (default random)")
-	replay := flags.String("replay", "", "make only the run of this `seed`, keep its files and print its history's hash")
+	replay := flags.String("replay", "", "make only the run of this `seed`, keep its files and print its hash")
 	flags.BoolVar(&o.twice, "twice", false, "make each run twice, and report any difference as a violation")
 	flags.BoolVar(&o.repeat, "repeat", false, "use the same seed for every run, where seeds cannot be replayed")
 	flags.BoolVar(&o.first, "first", false, "stop at the first violation")
 	flags.DurationVar(&o.hang, "hang", time.Minute, "real time after which a run counts as hung")
 	flags.StringVar(&o.keep, "keep", "", "directory for failed and replayed runs (default a new temporary one)")
+	flags.StringVar(&o.with, "with", "", "add this `fault` to every run")
 	flags.StringVar(&o.without, "without", "", "take out a fix, to test the search itself: "+fixNames)
 	flags.Parse(args)
 	if flags.NArg() > 0 {

@@ -52,12 +52,12 @@ func (s *search) run(ctx context.Context) error {
 		})
 	}
 	if workers.Wait(); s.replay {
-		return errors.Join(errs...)
+		return errs[0]
 	}
 	fmt.Fprintf(s.out, "%v elapsed, %v of CPU time, %.0f runs a minute per core\n",
 		time.Since(s.began).Round(time.Second/10), s.cpu.Round(time.Second/10), float64(s.done)/s.cpu.Minutes())
 	fmt.Fprintf(s.out, "%d runs, %d violations\n", s.done, s.violations)
-	return errors.Join(errs...)
+	return cmp.Or(errs...)
 }
 
 // scratchRoot returns a directory in memory, where fsync costs nothing, or "" for the default. A node needs free
@@ -160,6 +160,9 @@ func (s *search) report(r *result) (err error) {
 		s.done, r.seed, time.Since(s.began).Round(time.Second/10), r.cause, dir)
 	if s.seeded {
 		command := fmt.Sprint("scripts/simulate -replay ", r.seed)
+		if s.with != "" {
+			command += " -with " + s.with
+		}
 		if s.without != "" {
 			command += " -without " + s.without
 		}

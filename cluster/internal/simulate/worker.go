@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -46,13 +47,17 @@ func (s *search) makeRun(seed uint64, dir string) (*result, error) {
 	cmd := exec.CommandContext(ctx, s.command[0], s.command[1:]...)
 	cmd.Dir = dir
 	cmd.Env = append(cmd.Environ(), workerEnv...)
-	cmd.Env = append(cmd.Env, fmt.Sprint(seedVariable, "=", seed), plant.Variable+"="+s.without)
+	cmd.Env = append(cmd.Env, fmt.Sprint(seedVariable, "=", seed), "HIGHWATER_FAULT="+s.with,
+		plant.Variable+"="+s.without)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}                    // Ctrl-C must not look like a violation
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints all stacks
 	cmd.WaitDelay = stackTime
 	var err error
 	if r.output, err = cmd.CombinedOutput(); cmd.ProcessState == nil {
 		return nil, err
+	}
+	if line, _, _ := strings.Cut(string(r.output), "\n"); strings.HasPrefix(line, "-with: ") {
+		return nil, errors.New(line) // only the worker knows the faults
 	}
 	r.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	violations, _ := os.ReadFile(filepath.Join(r.dir, "violations.txt"))

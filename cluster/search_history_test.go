@@ -1,0 +1,110 @@
+package cluster
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/internal/history"
+)
+
+// expiryTolerance is how late a lease may expire. Each leader rounds authority time down by up to a millisecond.
+const expiryTolerance = 20 * time.Millisecond
+
+// checkHistory checks what the clients observed. It must run outside simulated time, for the checker's time limit.
+func (s *search) checkHistory() {
+	records, found := s.records, []history.Violation(nil)
+	if at := s.rolledBack.Load(); at != 0 {
+		records, found = historyUntil(records, at), history.CheckRising(records)
+	}
+	found = slices.Concat(history.Check(records, history.Rules{}),
+		history.CheckExpiry(records, expiryTolerance, s.tenures.outages()), found)
+	for _, v := range found {
+		detail := v.Detail
+		for _, r := range v.Records {
+			detail += "\n\t" + r.String()
+		}
+		s.violate(v.Invariant, "%s", detail)
+	}
+}
+
+// historyUntil returns the history as it was known at a time.
+func historyUntil(records []history.Record, at int64) (until []history.Record) {
+	for _, r := range records {
+		if r.Return < at {
+			until = append(until, r)
+		} else if r.Invoke < at && r.Op != history.OpWrite {
+			open := asked(r)
+			open.Client, open.Invoke, open.Return, open.Outcome = r.Client, r.Invoke, at, history.Unknown
+			until = append(until, open)
+		}
+	}
+	return until
+}
+
+// tenures records when authority time must have kept pace with the clock: from the first to the last committed entry
+// that one proposer stamped. Clients could only guess that from the gaps between their responses.
+type tenures struct {
+	mu      sync.Mutex
+	pending map[*process]stamping // the entry in flight
+	all     []tenure
+}
+
+type stamping struct {
+	proposer *proposer
+	at       int64
+}
+
+type tenure struct {
+	last     stamping
+	now      int64 // authority time of last
+	from, to int64
+}
+
+func (t *tenures) stamped(p *process, by *proposer) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.pending[p] = stamping{by, sinceEpoch()}
+}
+
+func (t *tenures) committed(p *process) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	entry, n := t.pending[p], p.node.Load()
+	delete(t.pending, p)
+	if entry.proposer == nil || entry.proposer != servingProposer(n) {
+		return // it was a term's first entry, or may have had no effect
+	}
+	now := n.machine.Info().Now
+	if len(t.all) == 0 || t.all[len(t.all)-1].last.proposer != entry.proposer {
+		t.all = append(t.all, tenure{entry, now, entry.at, entry.at})
+	}
+	current := &t.all[len(t.all)-1]
+	if current.to = entry.at; now == current.now {
+		current.to = current.last.at // the entry that abandons waiters does not advance time
+	}
+	current.last, current.now = entry, now
+}
+
+// servingProposer returns a node's proposer if that is confirmed and Raft is still in its term, and otherwise nil.
+func servingProposer(n *Node) *proposer {
+	if p := n.leader.proposer.Load(); p != nil && p.ready.Load() && p.term == n.raft.Load().CurrentTerm() {
+		return p
+	}
+	return nil
+}
+
+// outages returns the time outside all tenures.
+func (t *tenures) outages() (outages history.Outages) {
+	slices.SortFunc(t.all, func(a, b tenure) int { return cmp.Compare(a.from, b.from) })
+	var from int64
+	for _, tenure := range t.all {
+		if tenure.from > from {
+			outages = append(outages, history.Outage{From: from, To: tenure.from})
+		}
+		from = max(from, tenure.to)
+	}
+	return append(outages, history.Outage{From: from, To: math.MaxInt64 / 2})
+}

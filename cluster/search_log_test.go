@@ -1,0 +1,61 @@
+package cluster
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// maxRead is the longest that a slow read of the log takes.
+const maxRead = 3 * time.Second
+
+// watchedLog is the log that a process's Raft uses. It checks what is stored, and delays reads.
+type watchedLog struct {
+	raft.LogStore
+	search  *search
+	process *process
+}
+
+// faultSlowRead delays some of a leader's reads for replication, so that its log can change under a request.
+func (s *search) faultSlowRead(slot *slot) func() {
+	slot.slowReads.Store(true)
+	return slot.repairReads
+}
+
+func (s *slot) repairReads() {
+	s.slowReads.Store(false)
+	s.readsDone.notify()
+}
+
+func (l watchedLog) GetLog(index uint64, entry *raft.Log) error {
+	slot := l.search.slot(l.process.name)
+	if slot.slowReads.Load() && rand.IntN(4) == 0 && calledFrom("(*Raft).replicateTo") {
+		select {
+		case <-time.After(rand.N(maxRead)):
+		case <-slot.readsDone.listen():
+		case <-l.process.gone:
+		}
+	}
+	return l.LogStore.GetLog(index, entry)
+}
+
+// StoreLogs checks that no entry is from a term that the node has not heard of. Only a request that mixes the logs of
+// two leaders can bring one.
+func (l watchedLog) StoreLogs(entries []*raft.Log) error {
+	s, p, n := l.search, l.process, l.process.node.Load()
+	if n == nil || n.raft.Load() == nil || len(entries) == 0 || !p.alive() {
+		return l.LogStore.StoreLogs(entries)
+	}
+	r, last := n.raft.Load(), entries[len(entries)-1]
+	if last.Term > r.CurrentTerm() {
+		s.violate("log", "%s stores entry %d of term %d in term %d", p.name, last.Index, last.Term, r.CurrentTerm())
+	}
+	if r.State() != raft.Leader { // the reads left from its leadership are most harmful now
+		defer s.slot(p.name).readsDone.notify()
+	}
+	return l.LogStore.StoreLogs(entries)
+}
+
+// IsMonotonic implements raft.MonotonicLogStore, which embedding would hide.
+func (l watchedLog) IsMonotonic() bool { return l.LogStore.(raft.MonotonicLogStore).IsMonotonic() }
