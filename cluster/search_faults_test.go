@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"time"
 
@@ -36,6 +37,7 @@ var searchFaults = []searchFault{
 	{"cut", 0.35, (*search).faultCut},
 	{"reset", 0.25, (*search).faultReset},
 	{"firewall", 0.15, (*search).faultFirewall},
+	{"dns", 0.1, (*search).faultDNS},
 	{"delay", 0.3, (*search).faultDelay},
 	{"thin", 0.2, (*search).faultThin},
 	{"transfer", 0.35, (*search).faultTransfer},
@@ -251,6 +253,23 @@ func (s *search) faultFirewall(slot *slot) func() {
 		}
 	}
 	return func() { s.eachLink(peers, node, func(l *memnet.Link) { l.Reject = false }) }
+}
+
+// faultDNS makes the lookups of one node, or of all, fail or hang.
+func (s *search) faultDNS(one *slot) func() {
+	slots, delay := pick(s.dice, s.slots, []*slot{one}), pick(s.dice, 0, 5*time.Second, time.Hour)
+	err := pick(s.dice, &net.DNSError{Err: "server misbehaving"}, &net.DNSError{Err: "no such host", IsNotFound: true})
+	s.note("  lookups of %d nodes fail after %v: %s", len(slots), delay, err.Err)
+	for _, slot := range slots {
+		slot.dns.change(func(d *simNames) { d.delay, d.err = delay, err })
+	}
+	return func() { repairDNS(slots) }
+}
+
+func repairDNS(slots []*slot) {
+	for _, slot := range slots {
+		slot.dns.change(func(d *simNames) { d.delay, d.err = 0, nil })
+	}
 }
 
 // administer makes an operator's request through a running node, in the background.

@@ -45,6 +45,9 @@ func (s *search) quorumServes() bool {
 		s.silence(s.slot(name))
 	}
 	s.repairOnly(connected)
+	if s.has("membership") {
+		repairDNS(s.slots) // a node must have reached a new member once
+	}
 	if s.CalmSync > 0 {
 		slow := pick(s.dice, connected, connected, connected[:1])
 		s.note("  each fsync of %v takes %v", slow, s.CalmSync)

@@ -34,6 +34,7 @@ type slot struct {
 	id       atomic.Pointer[raft.ServerID]
 	wake     signal
 
+	dns       simNames
 	slowReads atomic.Bool // see faultSlowRead
 	readsDone broadcast   // ends the slow reads in progress
 }
@@ -55,7 +56,10 @@ func (s *search) configure(t *testing.T) {
 		if s.Rejoin {
 			c.Join = s.join
 		}
-		s.slots = append(s.slots, &slot{name: c.NodeID, wake: newSignal()})
+		slot := &slot{name: c.NodeID, wake: newSignal()}
+		if s.slots = append(s.slots, slot); s.has("dns") {
+			useNames(c, slot.dns.lookup)
+		}
 	})
 	s.invariants = invariants{
 		search: s,

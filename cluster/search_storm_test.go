@@ -144,10 +144,13 @@ func (s *search) repairDue(limit time.Time) time.Time {
 }
 
 // repairAll ends all faults, those of the mix's links and disks too.
-func (s *search) repairAll() { s.repairOnly(s.names) }
+func (s *search) repairAll() {
+	s.repairOnly(s.names)
+	repairDNS(s.slots)
+}
 
 // repairOnly makes some nodes run, with perfect disks and perfect links between them. No other fault is
-// repaired afterwards.
+// repaired afterwards, not even DNS.
 func (s *search) repairOnly(names []string) {
 	s.repairs = nil
 	for _, name := range names {

@@ -73,6 +73,8 @@ type mix struct {
 	Bulk      bool          // one more client sends batches that fill entries
 }
 
+func (m mix) has(fault string) bool { return slices.Contains(m.Faults, fault) }
+
 // drawMix returns a random mix. It includes the fault with, unless that is empty.
 func drawMix(r dice, with string) mix {
 	m := mix{
@@ -128,11 +130,11 @@ func drawMix(r dice, with string) mix {
 		m.Faults = append(m.Faults, slices.Repeat([]string{with}, 1+len(m.Faults)/4)...)
 	}
 	for _, name := range []string{"rollback", "diverge"} {
-		if slices.Contains(m.Faults, name) {
+		if m.has(name) {
 			m.Faults = slices.DeleteFunc(m.Faults, func(f string) bool { return slices.Contains(excludes[name], f) })
 		}
 	}
-	m.AutoFloor = slices.Contains(m.Faults, "rollback") || r.chance(0.3)
+	m.AutoFloor = m.has("rollback") || r.chance(0.3)
 	for len(m.Workloads) == 0 {
 		for _, w := range searchWorkloads {
 			if r.chance(0.5) {
@@ -185,6 +187,11 @@ func runSearch(t *testing.T, seed uint64, with, dir string) {
 		defer s.finish(cancel)
 		if !s.converges() {
 			return
+		}
+		if s.has("dns") {
+			for _, n := range s.running() {
+				s.eventually("the addresses are stored", func() bool { return len(n.store.LastIPs()) == s.Nodes-1 })
+			}
 		}
 		s.startLoad()
 		for _, length := range s.Storms {

@@ -23,6 +23,10 @@ var Simulation = map[string][]Edit{
 	"term-check":        {{raftnet, "checkTerm(term uint64) error {", "$0 if BUG { return nil };"}},
 	"withhold":          {{raftnet, "voter || lastIndexOf(req) <= committed", "$0 || BUG"}},
 	"election-timer":    {{raftnet, "timeoutAfter(failures uint64) time.Duration {", "$0 if BUG { return t.timeout };"}},
+	"last-address": {{"cluster/internal/peer/*.go", "if r.lookup == nil || isIP(host) {", `if BUG && !isIP(host) {
+			if _, err := r.lookup(ctx, host); err != nil { return nil, err }
+		}
+		$0`}},
 	"heartbeat-handler": {
 		{raftnet, "SetHeartbeatHandler(func(raft.RPC))", "SetHeartbeatHandler(own func(raft.RPC))"},
 		{raftnet, "SetHeartbeatHandler(t.heartbeat)", "$0; if BUG { t.NetworkTransport.SetHeartbeatHandler(own) }"},
