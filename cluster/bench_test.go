@@ -138,7 +138,7 @@ func BenchmarkConfirmation(b *testing.B) {
 			b.Fatal(err)
 		}
 		b.StartTimer()
-		if !p.confirm(n.machine.Info().Index) {
+		if confirmed, _ := p.confirm(n.machine.Info().Index, false); !confirmed {
 			b.Fatal("not confirmed")
 		}
 		b.StopTimer()

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -16,7 +18,7 @@ import (
 )
 
 const (
-	// compareInterval is how often the digests from the latest polls are compared.
+	// compareInterval is how often the digests from the latest polls and probes are compared.
 	compareInterval = peer.PollInterval / 4
 
 	seeDivergence = "see Diverged state in docs/operations.md"
@@ -30,64 +32,136 @@ type divergence struct {
 
 	quarantined atomic.Pointer[lease.Error] // the response to every request
 	dissenters  atomic.Pointer[[]string]    // the voters whose digests differ, sorted
-	// doubtedAt is the index at which a voter last began to differ. A leader needs a confirmation at or after it.
+	witnesses   atomic.Pointer[map[raft.ServerID]witness]
+	// probed has the last probedDigest of each node. Probes use an open connection, so they continue when polls fail.
+	probed sync.Map
+	// doubtedAt is the index at which a voter last began to differ, or that no majority has confirmed in time. A leader
+	// needs a confirmation at or after it.
 	doubtedAt atomic.Uint64
 }
 
 // witness is the state of the comparison with one voter.
 type witness struct {
 	pending digestAt // reported, but not applied here yet; zero if there is none
+	agrees  uint64   // the last index at which it agreed
 	differs uint64   // the index at which it began to differ, or 0 if it agrees
+}
+
+// probedDigest is a digest from a probe, or from the response to one.
+type probedDigest struct {
+	digestAt
+	received time.Time
 }
 
 // run compares digests until the node stops or is quarantined.
 func (d *divergence) run() {
 	n := d.node
-	witnesses := map[raft.ServerID]witness{}
+	branches := branchWatch{node: n}
+	var awaited probedDigest // this node's own, until a majority agrees with it
 	for n.sleep(compareInterval) {
 		voters := n.members().Voters()
-		witnesses = d.compare(voters, witnesses)
-		var dissenters []string
+		dissenters, reason := branches.check(voters)
 		var index uint64
-		for id, w := range witnesses {
+		for id, w := range d.compare(voters) {
 			if w.differs != 0 {
 				dissenters, index = append(dissenters, member.NodeID(id)), max(index, w.differs)
 			}
 		}
 		slices.Sort(dissenters)
-		if len(dissenters) > len(voters)/2 {
-			d.quarantine(fmt.Sprintf("its state at entry %d differs from that of %s",
-				index, strings.Join(dissenters, ", ")))
+		dissenters = slices.Compact(dissenters)
+		if reason == "" && len(dissenters) > len(voters)/2 {
+			n.cancel()
+			// It may have issued tokens that the others do not know, and the operator must continue above them.
+			reason = fmt.Sprintf("its state at entry %d differs from that of %s; its last token is %d",
+				index, strings.Join(dissenters, ", "), n.machine.Info().LastToken)
+		}
+		if reason != "" {
+			d.quarantine(reason)
 			return
 		}
 		d.dissenters.Store(&dissenters)
-		if index > d.doubtedAt.Load() {
-			d.doubtedAt.Store(index)
+		if d.doubt(index) {
 			n.logger.Error("another node's state differs from this one's",
 				"nodes", strings.Join(dissenters, ","), "index", index, "hint", seeDivergence)
-			if p := n.leader.proposer.Load(); p != nil {
-				p.queue.wake.notify()
-			}
 		}
+		if n.leader.established() && !d.majorityAgrees(voters, awaited.index) {
+			if time.Since(awaited.received) < n.stallTimeout() {
+				continue
+			}
+			d.doubt(awaited.index)
+		}
+		awaited = probedDigest{n.digest(), time.Now()}
 	}
 }
 
-// compare returns the witnesses after the latest polls. A voter that is silent, quarantined or restarting is dropped,
-// so that an outdated verdict never counts toward a majority.
-func (d *divergence) compare(voters member.List, before map[raft.ServerID]witness) map[raft.ServerID]witness {
+// doubt makes a leader wait for a confirmation at index or later. It reports whether that is new.
+func (d *divergence) doubt(index uint64) bool {
+	if index <= d.doubtedAt.Load() {
+		return false
+	}
+	d.doubtedAt.Store(index)
+	if p := d.node.leader.proposer.Load(); p != nil {
+		p.queue.wake.notify()
+	}
+	return true
+}
+
+func (d *divergence) majorityAgrees(voters member.List, index uint64) bool {
+	agree := 0
+	for _, m := range voters {
+		if m.ID == d.node.cfg.NodeID || d.agreedAt(m) >= index {
+			agree++
+		}
+	}
+	return agree > len(voters)/2
+}
+
+// agreedAt returns the last index at which a voter's digest was found to agree, or 0.
+func (d *divergence) agreedAt(m member.Member) uint64 { return d.witness(m).agrees }
+
+func (d *divergence) witness(m member.Member) (w witness) {
+	if all := d.witnesses.Load(); all != nil {
+		w = (*all)[m.ServerID()]
+	}
+	return w
+}
+
+// recordProbe notes another node's digest.
+func (d *divergence) recordProbe(from raft.ServerID, digest digestAt) {
+	d.probed.Store(from, probedDigest{digest, time.Now()})
+}
+
+// reported returns a voter's latest digest, or zero if it is silent, quarantined or restarting.
+func (d *divergence) reported(m member.Member) (latest digestAt) {
+	if status, ok := d.node.peers.Recent(m); ok {
+		latest = digestAt{status.AppliedIndex, status.Digest}
+	}
+	if v, ok := d.probed.Load(m.ServerID()); ok {
+		if p := v.(probedDigest); time.Since(p.received) > peer.PollInterval {
+			d.probed.CompareAndDelete(m.ServerID(), v)
+		} else if p.index > latest.index {
+			latest = p.digestAt
+		}
+	}
+	return latest
+}
+
+// compare updates the witnesses from the latest reports. A voter without one is dropped, so that an outdated verdict
+// never counts toward a majority.
+func (d *divergence) compare(voters member.List) map[raft.ServerID]witness {
 	witnesses := make(map[raft.ServerID]witness, len(voters))
 	for _, m := range voters.Without(d.node.cfg.NodeID) {
-		status, ok := d.node.peers.Recent(m)
-		if !ok || status.AppliedIndex == 0 {
+		reported := d.reported(m)
+		if reported.index == 0 {
 			continue
 		}
-		w := before[m.ServerID()]
+		w := d.witness(m)
 		if w.pending.index == 0 { // otherwise keep it, or a lagging node would never compare anything
-			w.pending = digestAt{status.AppliedIndex, status.Digest}
+			w.pending = reported
 		}
 		verdict := d.digests.compare(w.pending)
 		if verdict == verdictAgrees {
-			w.differs = 0
+			w.agrees, w.differs = w.pending.index, 0
 		} else if verdict == verdictDiffers && w.differs == 0 {
 			w.differs = w.pending.index
 		}
@@ -96,6 +170,7 @@ func (d *divergence) compare(voters member.List, before map[raft.ServerID]witnes
 		}
 		witnesses[m.ServerID()] = w
 	}
+	d.witnesses.Store(&witnesses)
 	return witnesses
 }
 
@@ -112,8 +187,6 @@ func (d *divergence) differing() []string {
 func (d *divergence) quarantine(reason string) {
 	n := d.node
 	n.cancel()
-	// It may have issued tokens that the others do not know, and the operator must continue above them.
-	reason += fmt.Sprintf("; its last token is %d", n.machine.Info().LastToken)
 	d.refuseRequests(reason)
 	d.dissenters.Store(nil)
 	n.leader.forget()
@@ -127,6 +200,9 @@ func (d *divergence) quarantine(reason string) {
 func (d *divergence) refuseRequests(reason string) {
 	e := unavailable(fmt.Sprintf("node %s has diverged: %s", d.node.cfg.NodeID, reason))
 	e.Procedure = "replace this node; " + seeDivergence
+	if strings.HasSuffix(reason, restoredMajority) {
+		e.Procedure = seeRollback
+	}
 	d.quarantined.Store(e)
 	d.node.logError("refusing all requests until this node is replaced", d.err())
 }

@@ -105,7 +105,7 @@ func (n *Node) chooseFloor() (fsm.SetFloor, error) {
 		return fsm.SetFloor{Floor: n.cfg.TokenFloor, Generation: generation}, nil
 	}
 	members := n.members()
-	agree, err := n.clocksAgree(members)
+	_, agree, err := n.readClocks(members)
 	if err != nil {
 		return fsm.SetFloor{}, err
 	}
@@ -123,31 +123,32 @@ func (n *Node) chooseFloor() (fsm.SetFloor, error) {
 
 // autoFloor returns the current automatic floor, unless this node's clock is unset or another disagrees.
 func (n *Node) autoFloor() (lease.Token, error) {
-	if _, err := n.clocksAgree(n.members()); err != nil {
+	if _, _, err := n.readClocks(n.members()); err != nil {
 		return 0, err
 	}
 	return lease.AutoFloor(n.cfg.Now().Unix()), nil
 }
 
-// clocksAgree counts the members, including this one, whose wall clocks agree. Any disagreement is an error.
-func (n *Node) clocksAgree(members member.List) (int, error) {
+// readClocks counts the members, including this one, whose wall clocks agree, and returns the latest of their readings.
+// Any disagreement is an error.
+func (n *Node) readClocks(members member.List) (latest time.Time, agree int, _ error) {
 	if err := peer.CheckClock(n.cfg.Now()); err != nil {
-		return 0, err
+		return latest, 0, err
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, floorTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	var wrong error
-	agree := 1
+	latest, agree = n.cfg.Now(), 1
 	for _, m := range members.Without(n.cfg.NodeID) {
 		wg.Go(func() {
 			before := n.cfg.Now()
-			status, err := n.network.Status(ctx, m.ClusterAddr)
+			status, err := n.network.StatusOf(ctx, m.ServerID(), m.ClusterAddr)
 			after := n.cfg.Now()
 			mu.Lock()
 			defer mu.Unlock()
-			if err != nil || status.ServerID != m.ServerID() {
+			if err != nil {
 				return
 			}
 			if skew := status.ClockSkew(before, after); skew > peer.MaxClockSkew {
@@ -156,8 +157,11 @@ func (n *Node) clocksAgree(members member.List) (int, error) {
 				return
 			}
 			agree++
+			if theirs := time.UnixMilli(status.WallMS); theirs.After(latest) {
+				latest = theirs
+			}
 		})
 	}
 	wg.Wait()
-	return agree, hint.With(wrong, "synchronize the clocks")
+	return latest, agree, hint.With(wrong, "synchronize the clocks")
 }

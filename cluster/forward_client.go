@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bufio"
+	"encoding/binary"
 	"fmt"
 	"net"
 	"runtime"
@@ -206,7 +207,11 @@ func (o *outbound) sendProbe() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.probe == nil {
-		o.probe = &call{kind: callProbe, done: make(chan struct{}, 1), term: o.node.leader.current().term, link: o}
+		own := o.node.digest()
+		o.probe = &call{
+			kind: callProbe, done: make(chan struct{}, 1), term: o.node.leader.current().term, link: o,
+			data: binary.AppendUvarint(binary.AppendUvarint(nil, own.index), own.digest),
+		}
 		o.probeAt = time.Now()
 		o.queue = append(o.queue, o.probe)
 		o.wake.notify()
@@ -257,7 +262,7 @@ func (o *outbound) outcomes(frame []byte) error {
 			}
 		case c == nil: // the caller has given up
 		case isProbe && got == outcomeDone:
-			if err := o.probed(at, data); err != nil {
+			if err := o.probed(c.term, at, data); err != nil {
 				return err
 			}
 		case !isProbe:
@@ -281,13 +286,19 @@ func (o *outbound) noticed(data []byte) (err error) {
 }
 
 // probed records the response to a probe.
-func (o *outbound) probed(sent time.Time, data []byte) error {
+func (o *outbound) probed(term uint64, sent time.Time, data []byte) error {
 	f := frameReader{b: data}
 	index, age := f.uvarint(), f.uvarint()
+	if f.more() { // v0.3.0 and older send no digest
+		if digest := f.uvarint(); f.err == nil {
+			o.node.divergence.recordProbe(o.to, digestAt{index, digest})
+		}
+	}
 	if err := f.finish(); err != nil {
 		return err
 	}
 	if age < uint64(unknownAge/time.Millisecond) {
+		o.node.catchUpWith(term, index)
 		o.node.freshness.markAt(sent.Add(-time.Duration(age)*time.Millisecond), index, o.node.machine.Info().Index)
 	}
 	return nil

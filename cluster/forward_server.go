@@ -29,7 +29,7 @@ type forwardServer struct {
 // It first closes the follower's previous connection and waits for its last request. If a retry overtook its
 // first attempt, an acquire could be granted, released, and granted again to nobody.
 func (s *forwardServer) serve(conn net.Conn, from raft.ServerID) {
-	in := &inbound{node: s.node, conn: conn, wake: newSignal(), read: make(chan struct{})}
+	in := &inbound{node: s.node, from: from, conn: conn, wake: newSignal(), read: make(chan struct{})}
 	s.mu.Lock()
 	old := s.conns[from]
 	s.conns[from] = in
@@ -69,6 +69,7 @@ func (s *forwardServer) connection(node string) *inbound {
 // inbound is one follower's connection.
 type inbound struct {
 	node *Node
+	from raft.ServerID
 	conn net.Conn
 	wake signal
 	// read is closed once no more requests from this connection can reach the queue.
@@ -182,18 +183,27 @@ func (c *call) decode() *lease.Error {
 	}
 }
 
-// probe responds with this node's applied index and age, if it leads in term.
+// probe responds with this node's applied index and age, if it leads in term. A follower that sends its own index and
+// digest also gets this node's digest; v0.3.0 and older would reject it.
 func (in *inbound) probe(c *call, term uint64) {
 	n := in.node
+	f := frameReader{b: c.data}
+	theirs := digestAt{f.uvarint(), f.uvarint()}
+	if f.err == nil {
+		n.divergence.recordProbe(in.from, theirs)
+	}
 	c.data = nil
 	if p := n.leader.proposerFor(term); p == nil || !p.ready.Load() || p.unconfirmed.Load() {
 		c.finish(outcomeNotApplied)
 		return
 	}
 	// Read the age first, so that the index covers it.
-	age := n.age()
-	c.data = binary.AppendUvarint(c.data, n.machine.Info().Index)
+	age, own := n.age(), n.digest()
+	c.data = binary.AppendUvarint(c.data, own.index)
 	c.data = binary.AppendUvarint(c.data, uint64((age+time.Millisecond-1)/time.Millisecond))
+	if f.err == nil {
+		c.data = binary.AppendUvarint(c.data, own.digest)
+	}
 	c.finish(outcomeDone)
 }
 

@@ -34,6 +34,8 @@ type freshness struct {
 	// The same holds for pendingAt once pendingIndex has been applied.
 	pendingAt    time.Time
 	pendingIndex uint64
+
+	catchUp catchUpRecord
 }
 
 // mark records that the state has everything acknowledged before t.

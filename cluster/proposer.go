@@ -42,6 +42,8 @@ type proposer struct {
 
 	unconfirmed atomic.Bool  // a whole poll has passed without a confirmation
 	stalls      atomic.Int32 // positive while a wait exceeds stallTimeout
+	// unprotected stands in for fsm.Info.Unprotected below fsm.LevelRollback.
+	unprotected atomic.Pointer[string]
 
 	// The rest belongs to run.
 	confirmedAt uint64    // the index of the last confirmation
@@ -98,6 +100,7 @@ func (p *proposer) run() {
 			p.setFloor()
 		})
 	}
+	p.node.spawn(p.retryProtection)
 	p.node.spawn(p.verifyLeadership)
 	p.node.spawn(p.sweepUnclaimed)
 	p.node.spawn(func() { p.node.membership.reconcile(p) })
@@ -141,14 +144,20 @@ func (p *proposer) lead() bool {
 		switch {
 		case outcomeOf(err) == outcomeNotApplied && p.pause(minBackoff):
 			continue
-		case err != nil || applied.Term != p.term || !p.confirm(n.machine.Info().Index):
+		case err != nil || applied.Term != p.term:
+			return false
+		}
+		p.info = n.machine.Info()
+		protect := followsClock(p.info)
+		confirmed, caughtUp := p.confirm(p.info.Index, protect)
+		if !confirmed || protect && !caughtUp && !p.protectTokens() {
 			return false
 		}
 		p.baseNow, p.baseAt = applied.Now, time.Now()
-		p.info = n.machine.Info()
 		p.lastEntry = p.baseAt
 		p.holdUntil = p.baseAt.Add(holdTime)
 		n.freshness.mark(asked)
+		n.catchUpWith(p.term, 0)
 		p.ready.Store(true)
 		n.leader.stepDowns.Store(0)
 		n.metrics.elections.Inc()
@@ -159,14 +168,15 @@ func (p *proposer) lead() bool {
 
 func (p *proposer) leadEntry() []byte { return fsm.LeadEntry(p.node.cfg.Now().UnixMilli()) }
 
-// reconfirm suspends all requests until a quorum confirms the digest again, if a voter has begun to differ since the
-// last confirmation. It returns false if the proposer must stop.
+// reconfirm suspends all requests until a quorum confirms the digest again, if it has come into doubt since the last
+// confirmation. It returns false if the proposer must stop.
 func (p *proposer) reconfirm() bool {
 	n := p.node
 	if n.divergence.doubtedAt.Load() <= p.confirmedAt {
 		return true
 	}
-	return p.confirm(n.machine.Info().Index)
+	confirmed, _ := p.confirm(n.machine.Info().Index, false)
+	return confirmed
 }
 
 // nextTick returns how long the proposer may idle before an empty entry must advance time.
@@ -296,9 +306,14 @@ func (p *proposer) apply(build func() []byte) (fsm.Outcome, error) {
 	return p.node.apply(build())
 }
 
+// ownCall returns the call for one of the leader's own commands.
+func ownCall(command fsm.Command) *call {
+	return &call{kind: callWrite, data: fsm.AppendCommand(nil, command), done: make(chan struct{}, 1)}
+}
+
 // command proposes one of the leader's own commands and waits for it.
 func (p *proposer) command(command fsm.Command) (fsm.Result, outcome) {
-	c := &call{kind: callWrite, data: fsm.AppendCommand(nil, command), done: make(chan struct{}, 1)}
+	c := ownCall(command)
 	if !p.queue.add(c) {
 		return fsm.Result{}, outcomeNotApplied
 	}

@@ -182,6 +182,7 @@ func (n *Node) addStatus(s *peer.Status) {
 		return
 	}
 	s.Term, s.LastIndex, s.CommitIndex = r.CurrentTerm(), r.LastIndex(), r.CommitIndex()
+	s.CaughtUpIn, s.ConflictTerm = n.caughtUpIn(), n.transport.ConflictTerm()
 	if l.self {
 		s.Role = peer.RoleLeader
 	}
@@ -249,6 +250,11 @@ func (n *Node) checkReplication() error {
 	} else if p != nil && p.unconfirmed.Load() {
 		return errors.New("no majority has confirmed the leader's state")
 	}
+	if l.term == n.transport.ConflictTerm() {
+		return hint.With(fmt.Errorf("the log of the leader, %s, contradicts committed entries", l.node), seeRollback)
+	}
+	// Evaluated now, so that a rolling restart which waits for readiness never advances the floor.
+	defer n.caughtUpIn()
 	if age := n.age(); age > max(readyAge, 4*n.cfg.RaftTimeout) {
 		if err := n.forwardClient.dialErr.Load(); err != nil && *err != nil && !l.self {
 			return fmt.Errorf("the leader, %s, is unreachable: %w", l.node, *err)
@@ -292,6 +298,9 @@ func (n *Node) health() (healthy bool, reason string) {
 	}
 	if differing := n.divergence.differing(); len(differing) > 0 {
 		return true, "its state differs from that of " + strings.Join(differing, ", ") + "; " + seeDivergence
+	}
+	if reason := n.unprotected(); reason != "" {
+		return true, "tokens are not protected against a rollback of storage: " + reason + "; " + seeRollback
 	}
 	members, listed := n.members(), 0
 	for _, m := range members {

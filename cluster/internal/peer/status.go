@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/lease"
 )
 
 // RoleLeader is the value of Status.Role on a leader.
@@ -50,6 +51,11 @@ type Status struct {
 	CommitIndex  uint64 `json:"commit_index,omitempty"`
 	AppliedIndex uint64 `json:"applied_index,omitempty"`
 	Digest       uint64 `json:"digest,omitempty"` // of the state at AppliedIndex
+	// CaughtUpIn is the term of the last serving leader with which this process has caught up, or 0 if its log may lack
+	// committed entries that it once had.
+	CaughtUpIn uint64 `json:"caught_up_in,omitempty"`
+	// ConflictTerm is the term of the last leader whose entries contradicted this node's committed ones.
+	ConflictTerm uint64 `json:"conflict_term,omitempty"`
 	Healthy      bool   `json:"healthy,omitempty"`
 	Reason       string `json:"reason,omitempty"` // why it is unhealthy, or a warning
 	// Conflict is the latest sign of split brain that the node knows of.
@@ -121,6 +127,9 @@ func (n *Network) fullStatus(own member.Identity) Status {
 
 // earliestClock precedes any time that a correctly set clock can show.
 var earliestClock = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
+
+// EarliestFloor is below every automatic floor.
+var EarliestFloor = lease.AutoFloor(earliestClock.Unix() - 1)
 
 // MaxClockSkew is the largest difference between nodes' clocks that allows an automatic floor.
 const MaxClockSkew = 60 * time.Second

@@ -1,0 +1,337 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/fsm"
+	"github.com/highwater/highwater/lease"
+)
+
+func productionDefaults(_ int, c *Config) {
+	c.RaftTimeout, c.AutoFloor = DefaultRaftTimeout, true
+	smallSegments(c)
+}
+
+// snapshotVolumes copies the data directories of running nodes. The returned function kills those nodes and puts the
+// copies back.
+func (c *testCluster) snapshotVolumes(names ...string) (restore func()) {
+	c.Helper()
+	time.Sleep(50*time.Millisecond + 7*time.Nanosecond) // returns while no file is changing
+	copies := map[string]string{}
+	for _, name := range names {
+		copies[name] = c.TempDir() + "/copy"
+		if err := os.CopyFS(copies[name], os.DirFS(c.config(name).DataDir)); err != nil {
+			c.Fatal(err)
+		}
+	}
+	return func() {
+		for name, dir := range copies {
+			c.process(name).crash()
+			c.config(name).DataDir = dir
+		}
+	}
+}
+
+// issue takes count tokens and values of a sequence, and returns the last ones.
+func (c *testCluster) issue(n *Node, count int) (token, value lease.Token) {
+	c.Helper()
+	for i := range count {
+		token = c.mustAcquire(n, fmt.Sprint("r/", time.Now().UnixNano(), "/", i), time.Minute).Token
+		r, err := n.Next(c.context(), lease.NextRequest{Name: "s", Count: 1})
+		if err != nil {
+			c.Fatal(err)
+		}
+		value = r.Last
+	}
+	return token, value
+}
+
+func (c *testCluster) wantIssuedAbove(n *Node, token, value lease.Token) {
+	c.Helper()
+	if nextToken, nextValue := c.issue(n, 1); nextToken <= token || nextValue <= value {
+		c.Errorf("issued token %d after %d, and value %d after %d", nextToken, token, nextValue, value)
+	}
+}
+
+func (c *testCluster) restartAll() {
+	for _, name := range c.names {
+		c.process(name).crash()
+	}
+	for _, name := range c.names {
+		c.start(name)
+	}
+}
+
+func (c *testCluster) snapshotAndCompact(n *Node) error {
+	if err := n.transport.Reconfigure(func(c *raft.ReloadableConfig) { c.TrailingLogs = 0 }); err != nil {
+		return err
+	}
+	return n.raft.Load().Snapshot().Error()
+}
+
+func TestTokensRiseAfterVolumesAreRestored(t *testing.T) {
+	for _, size := range []struct{ nodes, restored int }{{1, 1}, {3, 2}, {3, 3}, {5, 3}} {
+		runSimulated(t, fmt.Sprint(size.restored, " of ", size.nodes), func(t *testing.T) {
+			c := startCluster(t, size.nodes, productionDefaults)
+			c.issue(c.leader(), 1)
+			kept := c.mustAcquire(c.leader(), "kept", time.Hour)
+			restore := c.snapshotVolumes(c.names[:size.restored]...)
+			token, value := c.issue(c.leader(), 20)
+			restore()
+			c.restartAll()
+			c.wantIssuedAbove(c.leader(), token, value)
+			if l, _, err := c.leader().GetLease(c.context(), "kept", false); l.Token != kept.Token {
+				t.Errorf("a lease from before the copy has become %+v, %v", l, err)
+			}
+			c.stopAll() // a node that was not restored may be on the other branch
+		})
+	}
+}
+
+func TestRestoredWaiterGetsNoOldToken(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := startCluster(t, 3, productionDefaults)
+		c.mustAcquire(c.leader(), "r", time.Second)
+		wait := acquire("r", "waiter", time.Hour)
+		wait.Wait = time.Minute
+		c.join(c.leader(), wait)
+		time.Sleep(800 * time.Millisecond)
+		restore := c.snapshotVolumes(c.names...)
+		token, _ := c.issue(c.leader(), 20)
+		restore()
+		c.restartAll()
+		c.eventually("the waiter has its turn", func() bool { return c.leader().machine.Info().Waiters == 0 })
+		if l, _, err := c.leader().GetLease(c.context(), "r", false); err != nil || l.Token <= token {
+			t.Errorf("the waiter has token %d after %d: %v", l.Token, token, err)
+		}
+	})
+}
+
+// Two nodes have kept running, but the new leader's only voter has forgotten what it stored.
+func TestTokensRiseAfterALaggingNodeIsElectedByARestoredOne(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := startCluster(t, 3, productionDefaults)
+		old := c.leader()
+		restored, lagging := c.others(old.cfg.NodeID)[0], c.others(old.cfg.NodeID)[1]
+		c.issue(old, 1)
+		restore := c.snapshotVolumes(restored)
+		c.net.isolate(lagging, restored, old.cfg.NodeID)
+		token, value := c.issue(old, 20)
+		restore()
+		c.net.heal(lagging, restored)
+		c.net.cut(old.cfg.NodeID, restored)
+		c.start(restored)
+		c.wantIssuedAbove(c.otherLeader(old.cfg.NodeID), token, value)
+		c.stopAll()
+	})
+}
+
+// The deposed leader has acknowledged an entry that it does not know to be committed.
+func TestNodeWhoseLogIsReplacedIsNoLongerCaughtUp(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := startCluster(t, 3, productionDefaults)
+		n := c.follower()
+		if n.caughtUpIn() == 0 {
+			t.Fatal("a ready node has not caught up")
+		}
+		c.isolate(n.cfg.NodeID)
+		n.freshness.catchUp = catchUpRecord{term: n.caughtUpIn() - 1}
+		last := n.raft.Load().LastIndex()
+		if n.caughtUpIn() == 0 || n.transport.Log().DeleteRange(last+1, last+1) != nil || n.caughtUpIn() != 0 {
+			t.Errorf("it has caught up in term %d", n.caughtUpIn())
+		}
+	})
+}
+
+func TestFailoverAndRollingRestartLeaveTheFloor(t *testing.T) {
+	for _, size := range []int{3, 5} {
+		runSimulated(t, fmt.Sprint(size), func(t *testing.T) {
+			c := startCluster(t, size, productionDefaults)
+			token, _ := c.issue(c.leader(), 1)
+			for round := range 4 * size {
+				name := c.leader().cfg.NodeID
+				if round%2 == 0 {
+					c.process(name).crash()
+				} else {
+					name = c.names[round/2%size]
+					c.process(name).shutDown()
+					<-c.process(name).gone
+				}
+				began := time.Now()
+				if round%4 < 2 {
+					next, _ := c.issue(c.node(c.others(name)[0]), 1)
+					if token++; next != token || time.Since(began) >= time.Second {
+						t.Fatalf("round %d: token %d after %v, want %d", round, next, time.Since(began), token)
+					}
+				}
+				c.start(name)
+				c.waitReady(c.names...)
+			}
+		})
+	}
+}
+
+func TestSmallTokensNeverJump(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := startCluster(t, 3, nil)
+		token, value := c.issue(c.leader(), 1)
+		for _, name := range c.names {
+			c.config(name).AutoFloor = true // the state decides
+		}
+		c.restartAll()
+		if nextToken, nextValue := c.issue(c.leader(), 1); nextToken != token+1 || nextValue != value+1 {
+			t.Errorf("token %d after %d, value %d after %d", nextToken, token, nextValue, value)
+		}
+	})
+}
+
+func (c *testCluster) wantUnprotected(reason string) {
+	c.Helper()
+	for _, n := range c.running() {
+		c.eventually("the warning: "+reason, func() bool {
+			healthy, warning := n.health()
+			return healthy && strings.Contains(warning, reason) && strings.Contains(warning, seeRollback)
+		})
+		n.gauges(func(name, _ string, value float64) {
+			if name == "rollback_unprotected" && value != 1 {
+				c.Errorf("highwater_rollback_unprotected is %v", value)
+			}
+		})
+	}
+}
+
+func TestWrongClocksNeitherMoveTheFloorNorStopTheCluster(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	for reason, offsets := range map[string][3]time.Duration{
+		"requires clocks within":     {0, 0, time.Hour},
+		"requires a correct clock":   {-40 * year, -40 * year, -40 * year},
+		"is above the automatic":     {-time.Hour, -time.Hour, -time.Hour},
+		"after the time of the stor": {year, year, year},
+	} {
+		runSimulated(t, reason, func(t *testing.T) {
+			var wrong atomic.Bool
+			c := startCluster(t, 3, func(i int, c *Config) {
+				productionDefaults(i, c)
+				c.Now = func() time.Time {
+					if wrong.Load() {
+						return time.Now().Add(offsets[i])
+					}
+					return time.Now()
+				}
+			})
+			token, value := c.issue(c.leader(), 1)
+			log := c.freshLogs()
+			wrong.Store(true)
+			c.restartAll()
+			if next, _ := c.issue(c.leader(), 1); next != token+1 {
+				t.Errorf("token %d after %d", next, token)
+			}
+			if !strings.Contains(log.String(), "not protected against a rollback") {
+				t.Errorf("the log has no warning:\n%s", log)
+			}
+			if err := c.leader().MoveLeader(c.context(), c.follower().cfg.NodeID); err != nil {
+				t.Fatal(err)
+			}
+			c.waitReady(c.names...)
+			c.wantUnprotected(reason)
+
+			wrong.Store(false)
+			c.eventually("the warning ends", func() bool { return c.leader().unprotected() == "" })
+			c.wantIssuedAbove(c.leader(), token+lease.TokensPerSecond/2, value+lease.TokensPerSecond/2)
+		})
+	}
+}
+
+// freshLogs sends all nodes' logs to one place from their next start.
+func (c *testCluster) freshLogs() *nodetest.Log {
+	log := c.freshLog(c.names[0])
+	for _, name := range c.names {
+		c.config(name).Logger = c.config(c.names[0]).Logger
+	}
+	return log
+}
+
+// Not parallel: it changes fsm.NewestLevel, as an upgrade does.
+func TestTokensRiseAfterVolumesOfAnEarlierLevelAreRestored(t *testing.T) {
+	defer func(level int) { fsm.NewestLevel = level }(fsm.NewestLevel)
+	simulate(t, func(t *testing.T) {
+		fsm.NewestLevel = fsm.LevelRollback - 1
+		c := startCluster(t, 3, productionDefaults)
+		c.issue(c.leader(), 1)
+		restore := c.snapshotVolumes(c.names...)
+		token, value := c.issue(c.leader(), 20)
+		restore()
+		c.stopAll()
+		fsm.NewestLevel = fsm.LevelRollback
+		c.start("n1")
+		c.start("n2")
+		if next := c.mustAcquire(c.leader(), "r", time.Minute).Token; next <= token {
+			t.Errorf("token %d after %d", next, token)
+		}
+		nodetest.WantError(t, errors.New(c.leader().unprotected()), "sequences can be raised only from feature level 4")
+		c.start("n3")
+		c.eventually("the warning ends", func() bool { return c.leader().unprotected() == "" })
+		c.wantIssuedAbove(c.leader(), token, value)
+	})
+}
+
+func TestNodeWithNewerDataKeepsItAndStaysOut(t *testing.T) {
+	for _, elections := range []int{0, 1, 4} { // its last term is below, at or above that of the restored leader
+		for _, compacted := range []bool{false, true} {
+			for _, restarts := range []bool{false, true} {
+				name := fmt.Sprintf("elections=%d compacted=%t restarts=%t", elections, compacted, restarts)
+				runSimulated(t, name, func(t *testing.T) { testNewerDataIsKept(t, elections, compacted, restarts) })
+			}
+		}
+	}
+}
+
+func testNewerDataIsKept(t *testing.T, elections int, compacted, restarts bool) {
+	c := startCluster(t, 3, productionDefaults)
+	c.issue(c.leader(), 1)
+	restore := c.snapshotVolumes("n1", "n2")
+	for range elections {
+		if err := c.leader().MoveLeader(c.context(), c.follower().cfg.NodeID); err != nil {
+			t.Fatal(err)
+		}
+		c.waitReady(c.names...)
+	}
+	token, value := c.issue(c.leader(), 20)
+	newer := c.node("n3")
+	c.eventually("n3 is current", func() bool { return newer.machine.Info().LastToken == token })
+	if compacted {
+		if err := c.snapshotAndCompact(newer); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.isolate("n3")
+	restore()
+	c.start("n1")
+	c.start("n2")
+	c.wantIssuedAbove(c.otherLeader("n3"), token, value)
+	after := c.mustAcquire(c.otherLeader("n3"), "after", time.Hour)
+	if restarts {
+		c.process("n3").crash()
+		newer = c.start("n3")
+	}
+	c.net.healAll()
+	c.eventually("n3 is quarantined", func() bool { return newer.store.Diverged() != "" })
+	nodetest.WantError(t, newer.Ready(), "n1, n2 continue without entries", restoredMajority)
+	if l, _, err := c.leader().GetLease(c.context(), "after", false); l.Token != after.Token {
+		t.Errorf("the restored majority has lost its lease: %+v, %v", l, err)
+	}
+	c.kill("n3")
+	kept, err := Recover(Recovery{NodeID: "n3", DataDir: newer.cfg.DataDir, LogStore: newer.cfg.LogStore, DryRun: true})
+	if err != nil || kept.LeasesEnded != 21 {
+		t.Errorf("its data directory has %+v, %v", kept, err)
+	}
+}
