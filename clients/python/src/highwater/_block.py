@@ -48,16 +48,8 @@ class Block:
     @contextmanager
     def presented(self, guard: Guard, *, commits: bool = True, leave: bool = True) -> Iterator[None]:
         """Present the tokens in an open transaction. The guard's lock keeps them valid until it ends."""
-        for self._lease in self._leases:
-            try:
-                guard.enter(self._lease)
-            except Exception as error:
-                if stale := self._rejection(guard, error):
-                    self._lease._lose(stale)
-                    raise stale from error
-                raise
-            self._has_entered = True
-            self._lease.check()
+        self._guard = guard
+        guard.present(self._leases, lambda: self._enter_all(guard))
         self._lease, self._stage = self._leases[0], "running"
         guard.watch()
         yield
@@ -74,8 +66,22 @@ class Block:
         if commits:
             self._stage = "committing"
 
+    def _enter_all(self, guard: Guard) -> None:
+        for self._lease in self._leases:
+            try:
+                guard.enter(self._lease)
+            except Exception as error:
+                if stale := self._rejection(guard, error):
+                    self._lease._lose(stale)
+                    raise stale from error
+                raise
+            self._has_entered = True
+            self._lease.check()
+
     def committed(self) -> None:
         self._stage = "committed"
+        for lease in self._leases:
+            self._guard.committed(lease)
 
     def committed_inside(self) -> None:
         """Record that the application committed in the block, so that a later error does not imply a rollback."""
@@ -100,6 +106,8 @@ class Block:
             elif self._stage == "committing":
                 error.add_note("This interrupted the commit of a fenced block, whose outcome is unknown.")
             raise
+        if self._stage == "committing":
+            self.committed()
 
     def _explain(self, error: BaseException, disconnected: bool) -> HighwaterError | None:
         code, resource, token = _drivers.code(error), self._lease.resource, self._lease.token

@@ -1,5 +1,6 @@
-"""Facts about a database error, whichever driver raised it and whichever framework wrapped it."""
+"""Facts about database errors and connections, whichever driver made them and whichever framework wrapped them."""
 
+import copy
 from collections.abc import Iterator
 from typing import Any
 
@@ -51,6 +52,24 @@ def combined(ours: HighwaterError, theirs: BaseException) -> HighwaterError:
 
 def is_closed(connection: Any) -> bool:
     return bool(getattr(connection, "closed", False) or not getattr(connection, "open", True))
+
+
+def has_mysql_work(connection: Any) -> bool:
+    """Report whether the open transaction has run more than queries, as far as the driver shows it.
+
+    PyMySQL and aiomysql copy the server's "in transaction" flag only from responses without rows.
+    """
+    return bool(getattr(connection, "server_status", 0) & 1)
+
+
+def second_pymysql_connection(connection: Any) -> Any:
+    """Connect again with the same settings. Raises TypeError for another driver."""
+    if not any(kind.__module__ == "pymysql.connections" for kind in type(connection).__mro__):
+        raise TypeError("only a PyMySQL connection can be checked for an older snapshot")
+    other = copy.copy(connection)
+    other._sock = other._rfile = other._result = None  # they belong to the original
+    other.connect()
+    return other
 
 
 def _causes(error: BaseException | None) -> Iterator[BaseException]:

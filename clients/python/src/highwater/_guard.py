@@ -1,7 +1,9 @@
 """The SQL that presents tokens to each database's guard."""
 
-from collections.abc import Callable, Sequence
+import re
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Any, Literal, TypeAlias
 
 from . import _drivers
@@ -14,17 +16,40 @@ Query: TypeAlias = Callable[[str, tuple[Any, ...]], Sequence[Any]]
 Outcome: TypeAlias = Literal["open", "committed", "rolled back", "unknown"]
 
 
+@dataclass
+class Origin:
+    """What a helper knows of the transaction in which a block starts."""
+
+    target: object  # the connection or session that the application uses
+    driver: Any  # the driver's connection
+    fresh: bool = False  # the helper has just begun it
+    joined: bool = False  # an outer block will end it
+    flushed: bool = False  # an ORM has written in it
+    covered: Collection[BaseLease] = ()  # leases for which its snapshot needs no check
+
+
 class Guard:
     """One transaction's use of a guard."""
 
-    def __init__(self, query: Query) -> None:
+    def __init__(self, query: Query, origin: Origin) -> None:
         self.query = query
+        self.origin = origin
 
     def configure(self, in_transaction: bool) -> None:
         """Apply the settings that the guard requires of a connection."""
 
+    def present(self, leases: Sequence[BaseLease], enter_all: Callable[[], None]) -> None:
+        """Claim the resources in a transaction that sees all writes of earlier holders, or raise BadRequest.
+
+        `enter_all` calls enter for each lease.
+        """
+        enter_all()
+
     def enter(self, lease: BaseLease) -> None:
         raise NotImplementedError
+
+    def committed(self, lease: BaseLease) -> None:
+        """Remember that the lease is sealed."""
 
     def mark(self, resource: str) -> int | None:
         """Look up a high-water mark that a rejection does not show."""
@@ -46,8 +71,53 @@ class Guard:
 
 
 class _PostgreSQL(Guard):
+    """Above READ COMMITTED, even the statement that makes a claim takes its snapshot before the claim.
+
+    Only a snapshot that includes an earlier commit of the same token is sure to include all writes of older tokens.
+    """
+
+    # Until the snapshot has been checked, this makes a claim only at READ COMMITTED.
+    _ENTER = (
+        "SELECT CASE WHEN %s OR left(current_setting('transaction_isolation'), 4) = 'read' "
+        "THEN fence.enter(%s, %s, %s) END, "
+        "pg_current_xact_id_if_assigned()::text::bigint, current_setting('transaction_isolation') = 'serializable' "
+        "AS serializable, pg_current_snapshot()::text, date_part('epoch', pg_postmaster_start_time()), "
+        "hashtext(current_database())"
+    )
+    _checked = False
+
+    def present(self, leases: Sequence[BaseLease], enter_all: Callable[[], None]) -> None:
+        enter_all()
+        if self._entered:
+            return
+        self._checked = True
+        commits = [lease._last_commits.get(self._database) for lease in leases if lease not in self.origin.covered]
+        if self.origin.joined or self._id:  # it has an ID once it has written or locked a row
+            if not all(commits):  # otherwise the guard refuses a snapshot that predates the seal
+                raise _outdated(self.origin)
+        elif not all(commit and self._sees(commit) for commit in commits):
+            level = "SERIALIZABLE" if self._serializable else "REPEATABLE READ"
+            self.query("COMMIT AND CHAIN", ())
+            if not all(commits):
+                self.query("SET TRANSACTION ISOLATION LEVEL READ COMMITTED", ())
+                enter_all()
+                self.query("COMMIT AND CHAIN", ())
+                self.query(f"SET TRANSACTION ISOLATION LEVEL {level}", ())
+                for lease in leases:
+                    self.committed(lease)
+        enter_all()
+
     def enter(self, lease: BaseLease) -> None:
-        _, self._id = self.query("SELECT fence.enter(%s, %s, %s), pg_current_xact_id()::text::bigint", _claim(lease))
+        row = self.query(self._ENTER, (self._checked, *_claim(lease)))
+        self._entered, self._id, self._serializable, self._snapshot = row[:4]
+        self._database = tuple(row[4:])
+
+    def committed(self, lease: BaseLease) -> None:
+        lease._last_commits[self._database] = self._id
+
+    def _sees(self, transaction: int) -> bool:
+        _, end, *running = map(int, re.findall(r"\d+", str(self._snapshot)))  # some drivers return bytes
+        return transaction < end and transaction not in running
 
     def outcome(self) -> Outcome:
         # This fails in an aborted transaction. It returns no text, which a driver might not decode.
@@ -63,6 +133,42 @@ class _PostgreSQL(Guard):
 
 
 class _MySQL(Guard):
+    """At REPEATABLE READ, the first plain read takes the snapshot. It must not come before the claim.
+
+    The server shows neither whether an open transaction has read, nor whether it has written.
+    """
+
+    # Each server runs one of the comments. MySQL does not show whether a transaction is open.
+    _MAY_HAVE_SNAPSHOT = (
+        "SELECT /*M! @@in_transaction AND @@tx_isolation */ /*!80000 @@transaction_isolation */ = 'REPEATABLE-READ'"
+    )
+
+    def present(self, leases: Sequence[BaseLease], enter_all: Callable[[], None]) -> None:
+        origin = self.origin
+        if not origin.fresh and self.query(self._MAY_HAVE_SNAPSHOT, ())[0]:
+            if origin.joined or origin.flushed or _drivers.has_mysql_work(origin.driver):
+                for lease in leases:
+                    if lease not in origin.covered and origin.target not in lease._sealed_through:
+                        self._require_no_snapshot(lease)
+            else:
+                self.query("COMMIT AND CHAIN", ())
+        enter_all()
+
+    def _require_no_snapshot(self, lease: BaseLease) -> None:
+        """Seal on a second connection. MariaDB can then refuse to lock the mark if a snapshot predates that."""
+        try:
+            with _drivers.second_pymysql_connection(self.origin.driver) as other, other.cursor() as cursor:
+                other.begin()
+                cursor.execute("CALL fence.take_over(%s, %s, %s)", _claim(lease))
+                other.commit()
+            self.query("SET STATEMENT innodb_snapshot_isolation = ON FOR CALL fence.enter(%s, %s, %s)", _claim(lease))
+        except Exception as error:
+            if _drivers.code(error) not in ("30401", "30403"):  # enter reports a rejected token
+                raise _outdated(self.origin) from error
+
+    def committed(self, lease: BaseLease) -> None:
+        lease._sealed_through.add(self.origin.target)
+
     def enter(self, lease: BaseLease) -> None:
         try:
             self.query("CALL fence.take_over(%s, %s, %s)", _claim(lease))
@@ -127,10 +233,22 @@ class _SQLite(Guard):
 _GUARDS: dict[str, type[Guard]] = {"postgresql": _PostgreSQL, "mysql": _MySQL, "mariadb": _MySQL, "sqlite": _SQLite}
 
 
-def guard_for(database: str, query: Query) -> Guard:
+def guard_for(database: str, query: Query, origin: Origin) -> Guard:
     if database not in _GUARDS:
         raise BadRequest(f"the database must be PostgreSQL, MariaDB, MySQL or SQLite, not {database}")
-    return _GUARDS[database](query)
+    return _GUARDS[database](query, origin)
+
+
+def _outdated(origin: Origin) -> BadRequest:
+    why, remedy = (
+        ("belongs to an outer block", "make the fenced block the outermost one") if origin.joined
+        else ("has uncommitted writes or locks", "commit before the block, or move that work into it")
+    )
+    return BadRequest(
+        f"the fenced block could miss an earlier holder's writes: the open transaction may have an older snapshot, and "
+        f"cannot be restarted because it {why}. Either {remedy}, or seal first with hold(..., seal=...), or use "
+        "READ COMMITTED"
+    )
 
 
 def _claim(lease: BaseLease) -> tuple[str, int, str]:

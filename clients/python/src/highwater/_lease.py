@@ -5,6 +5,7 @@ import contextlib
 import copy
 import os
 import threading
+import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 
@@ -31,6 +32,9 @@ class BaseLease(ABC):
         self._released = False
         self._cause: LeaseLost | None = None
         self._renewal_error: HighwaterError | None = None
+        # Where a fenced block has committed this token, which seals the resource.
+        self._last_commits: dict[object, int] = {}  # transaction IDs, by PostgreSQL database
+        self._sealed_through: weakref.WeakSet[object] = weakref.WeakSet()  # connections and sessions of MySQL
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.resource!r} token={self.token}>"
@@ -46,10 +50,13 @@ class BaseLease(ABC):
         """Evaluate the deadline now: after a pause, the holder may run before the background thread does."""
         if os.getpid() != self._pid:
             return LeaseLost(f"the lease on {self.resource!r} belongs to the parent process")
-        if self._grant.left() <= MARGIN:
+        if self._has_run_out():
             why = f": {self._renewal_error}" if self._renewal_error else ""
             self._lose(LeaseLost(f"the lease on {self.resource!r} was not renewed in time{why}"))
         return self._cause
+
+    def _has_run_out(self) -> bool:
+        return self._grant.left() <= MARGIN
 
     def _is_lost(self) -> bool:
         return self._loss() is not None

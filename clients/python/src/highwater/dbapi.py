@@ -8,7 +8,7 @@ from typing import Any
 from ._block import Block, exclusive
 from ._drivers import is_closed
 from ._errors import BadRequest
-from ._guard import guard_for
+from ._guard import Origin, guard_for
 from ._lease import BaseLease
 from ._scope import scope
 
@@ -35,8 +35,9 @@ def fenced(connection: Any, *leases: BaseLease) -> Iterator[Any]:
             row = cursor.fetchone() if cursor.description or sql.startswith("SELECT") else None
             return list(row.values()) if isinstance(row, dict) else row or ()
 
-    guard = guard_for(database, query)
-    joins = bool(getattr(connection, "_num_transactions", 0))
+    joins = _is_in_outer_block(connection)
+    fresh = database == "mysql" and connection.get_autocommit()
+    guard = guard_for(database, query, Origin(connection, connection, fresh=fresh, joined=joins))
     with exclusive(connection), block.explained(lambda _: is_closed(connection)):
         guard.configure(getattr(connection, "in_transaction", False))
         transaction = connection.transaction() if joins else _transaction(connection, database, query)
@@ -49,6 +50,17 @@ def fenced(connection: Any, *leases: BaseLease) -> Iterator[Any]:
                     if not joins and guard.was_committed():
                         block.committed_inside()
                 raise
+
+
+def _seal(connection: Any, lease: BaseLease) -> None:
+    if _is_in_outer_block(connection):
+        raise BadRequest("seal cannot commit inside connection.transaction(); acquire the lease outside that block")
+    with fenced(connection, lease):
+        pass
+
+
+def _is_in_outer_block(connection: Any) -> bool:
+    return bool(getattr(connection, "_num_transactions", 0))
 
 
 @contextmanager

@@ -1,27 +1,31 @@
 """Fenced transactions in Django."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
+from functools import partial
 from typing import Any
 
-from django.db import connections, transaction
+from asgiref.sync import sync_to_async
+from django.db import connections, router, transaction
 
 from ._block import Block
 from ._drivers import is_closed
-from ._guard import guard_for
+from ._errors import BadRequest
+from ._guard import Origin, guard_for
 from ._lease import BaseLease
 from ._scope import scope
 from ._testdb import is_test_database, withdraw_tokens
 
 __all__ = ["fenced"]
 
-_fenced: set[object] = set()  # connections that are inside a fenced block
+_fenced: dict[object, tuple[BaseLease, ...]] = {}  # the leases of each connection that is inside a fenced block
 
 
 @scope
 def fenced(*leases: BaseLease, using: str = "default") -> Iterator[None]:
     """Run the block in transaction.atomic(using), presenting the leases' tokens first.
 
+    Models that the routers write to that database are also read from it during the block.
     Raises StaleToken if the guard rejects a token, and otherwise LeaseLost if a lease has ended.
     """
     connection, block = connections[using], Block(leases)
@@ -31,21 +35,53 @@ def fenced(*leases: BaseLease, using: str = "default") -> Iterator[None]:
             cursor.execute(sql, parameters)
             return cursor.description and cursor.fetchone() or ()
 
-    guard = guard_for(connection.vendor, query)
     commits = connection.get_autocommit()  # connects
     session = connection.connection  # Django replaces one that has failed
-    nested = connection in _fenced  # leaving would also withdraw the outer block's tokens
+    outer = _fenced.get(connection, ())
+    nested = bool(outer)  # leaving would also withdraw the outer block's tokens
+    in_test = not commits and is_test_database(connection)  # a TestCase never commits, so it cannot seal
+    origin = Origin(connection, session, fresh=commits, joined=not commits, covered=leases if in_test else outer)
+    guard = guard_for(connection.vendor, query, origin)
+    if router.routers and not isinstance(router.routers[0], _ReadFromWriter):
+        router.routers = [_ReadFromWriter(), *router.routers]
     with block.explained(lambda _: is_closed(session)), ExitStack() as cleanup:
         guard.configure(connection.in_atomic_block)
-        if not commits and not nested and is_test_database(connection):
+        if in_test and not nested:
             cleanup.callback(withdraw_tokens, connection)
         with transaction.atomic(using):
             if commits:
                 transaction.on_commit(block.committed, using)  # runs before the application's hooks, which can fail
             with block.presented(guard, commits=commits, leave=not nested):
-                _fenced.add(connection)
+                _fenced[connection] = outer + leases
                 try:
                     yield
                 finally:
-                    if not nested:
-                        _fenced.remove(connection)
+                    if nested:
+                        _fenced[connection] = outer
+                    else:
+                        del _fenced[connection]
+
+
+def _sealer(using: str, asynchronous: bool) -> Callable[[BaseLease], object]:
+    if using not in connections:  # it is not quoted, because it may be a URL with a password
+        raise BadRequest(f"seal must be one of Django's database aliases: {', '.join(connections)}")
+    if asynchronous:
+        return partial(sync_to_async(_seal), using)
+    return partial(_seal, using)
+
+
+def _seal(using: str, lease: BaseLease) -> None:
+    if not connections[using].get_autocommit() and not is_test_database(connections[using]):
+        raise BadRequest("seal cannot commit inside atomic() or ATOMIC_REQUESTS; acquire the lease outside them")
+    with fenced(lease, using=using):
+        pass
+
+
+class _ReadFromWriter:
+    """A router that precedes the application's, so that a fenced block does not read from a lagging replica."""
+
+    def db_for_read(self, model: Any, **hints: Any) -> str | None:
+        if not any(connection in _fenced for connection in connections.all()):
+            return None
+        alias: str = router.db_for_write(model, **hints)
+        return alias if connections[alias] in _fenced else None
