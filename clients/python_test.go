@@ -21,6 +21,7 @@ func TestPython(t *testing.T) {
 	guardPayments(t, "sqlite:"+file)
 	env := []string{guardedPostgres(t), "MYSQL_SOCKET=" + socket, "SQLITE_FILE=" + file, startCluster(t, 1).via(0)}
 	unittest(t, env, "test_client", "test_errors", "test_scopes", "test_fenced", "test_outcomes", "test_eviction")
+	unittest(t, env, "test_current_reads", "test_sealing", "test_increments")
 	run(t, env, python, "python/tests/django_suite.py")
 }
 
@@ -28,6 +29,12 @@ func TestPythonRuntimes(t *testing.T) {
 	requires(t, python)
 	t.Parallel()
 	unittest(t, []string{startCluster(t, 1).via(0)}, "test_runtimes")
+}
+
+func TestPythonWaits(t *testing.T) {
+	requires(t, python)
+	t.Parallel()
+	unittest(t, []string{startCluster(t, 1).via(0)}, "test_waits")
 }
 
 func TestPythonRequests(t *testing.T) {

@@ -4,6 +4,7 @@ import socket
 import unittest
 import uuid
 from typing import Any
+from unittest import mock
 
 import highwater
 import highwater.testing
@@ -31,6 +32,10 @@ class Errors(unittest.TestCase):
                 with self.assertRaisesRegex(highwater.Unavailable, address) as caught:
                     call("name")
                 self.assertNotIsInstance(caught.exception, highwater.OutcomeUnknown)
+
+    def test_the_kit_ignores_connection_settings(self) -> None:
+        with mock.patch.dict("os.environ", HIGHWATER_TLS_CA="missing.pem", HIGHWATER_TLS_KEY="missing.key"):
+            self.assertIsNone(highwater.testing.Client().get("errors/settings"))
 
     def test_a_lone_surrogate_has_a_segment(self) -> None:
         self.assertEqual(highwater.name_segment("\ud800"), "%ED%A0%80")

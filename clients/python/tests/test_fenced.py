@@ -53,7 +53,7 @@ def committed(database: str, invoice: str) -> list[int]:
         return [amount for amount, in cursor.fetchall()]
 
 
-def revoke(lease):
+def revoke(lease: highwater.BaseLease) -> None:
     subprocess.run(["highwater", "revoke", lease.resource], check=True, capture_output=True)
 
 

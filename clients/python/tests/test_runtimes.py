@@ -129,6 +129,28 @@ class Runtimes(unittest.TestCase):
                 output, _ = process.communicate(timeout=PATIENCE)
                 self.assertEqual((output.split(), process.returncode), (["False", "None", "granted", "None"], 0))
 
+    def test_waiting_greenlets_share_file_descriptors(self) -> None:
+        for library, patch in ("gevent", "gevent.monkey.patch_all"), ("eventlet", "eventlet.monkey_patch"):
+            process = self.script(f"""
+                import {patch.rpartition(".")[0]}
+                {patch}()
+                import math, resource, threading, highwater
+                resource.setrlimit(resource.RLIMIT_NOFILE, (128, 128))
+                client, tokens = highwater.Client(timeout=60), set()
+
+                def work():
+                    with client.hold("crowd/{library}", ttl=3600, limit=10, wait=math.inf) as lease:
+                        tokens.add(lease.token)
+
+                crowd = [threading.Thread(target=work) for _ in range(100)]
+                for step in threading.Thread.start, threading.Thread.join:
+                    for each in crowd:
+                        step(each)
+                print(len(tokens))
+            """)
+            with self.subTest(library):
+                self.assertEqual(process.communicate(timeout=PATIENCE)[0], "100\n")
+
     def test_fake_time_neither_stops_renewal_nor_loses_a_lease(self) -> None:
         process = self.script("""
             import freezegun, highwater

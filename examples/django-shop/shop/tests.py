@@ -41,6 +41,18 @@ class BillingTests(TestCase):
             bill(5, "--pause")
         self.assertEqual(amount(), 107)
 
+    def test_an_earlier_holder_cannot_write_after_the_read(self) -> None:
+        with self.leases.hold("invoices/B-1042") as earlier:
+            pass
+
+        def earlier_holder_wakes() -> None:
+            with self.assertRaises(highwater.StaleToken), highwater.django.fenced(earlier):
+                Invoice.objects.filter(pk="B-1042").update(amount=105)
+
+        with mock.patch("sys.stdin", readline=earlier_holder_wakes):
+            bill(7, "--pause")
+        self.assertEqual(amount(), 107)
+
     def test_a_write_outside_a_fenced_block_fails(self) -> None:
         bill(5)
         with self.assertRaisesRegex(DatabaseError, "fence unclaimed"), transaction.atomic():

@@ -16,15 +16,15 @@ from ._api import LeaseInfo
 from ._arguments import name_segment
 from ._client import AsyncClient, Client
 from ._errors import (
-    BadRequest, Evicted, Forbidden, GuardBusy, HighwaterError, LeaseHeld, LeaseLost, OutcomeUnknown, StaleToken,
-    TooBusy, Unauthenticated, Unavailable,
+    BadRequest, ClientClosed, Evicted, Forbidden, GuardBusy, HighwaterError, LeaseHeld, LeaseLost, OutcomeUnknown,
+    StaleToken, TooBusy, Unauthenticated, Unavailable,
 )
 from ._lease import AsyncLease, BaseLease, Lease
 
 __all__ = [
-    "AsyncClient", "AsyncLease", "BadRequest", "BaseLease", "Client", "Evicted", "Forbidden", "GuardBusy",
-    "HighwaterError", "Lease", "LeaseHeld", "LeaseInfo", "LeaseLost", "OutcomeUnknown", "StaleToken", "TooBusy",
-    "Unauthenticated", "Unavailable", "name_segment",
+    "AsyncClient", "AsyncLease", "BadRequest", "BaseLease", "Client", "ClientClosed", "Evicted", "Forbidden",
+    "GuardBusy", "HighwaterError", "Lease", "LeaseHeld", "LeaseInfo", "LeaseLost", "OutcomeUnknown", "StaleToken",
+    "TooBusy", "Unauthenticated", "Unavailable", "name_segment",
 ]
 
 if TYPE_CHECKING:

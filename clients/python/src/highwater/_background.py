@@ -1,14 +1,13 @@
 """The one thread per process that performs all requests, so that a busy caller does not delay renewal."""
 
-import _socket
 import asyncio
 import contextlib
 import os
-import socket
 from collections.abc import Coroutine
 from typing import Any, Generic, TypeVar
 
 from . import _native
+from ._resolver import Name
 
 T = TypeVar("T")
 
@@ -17,7 +16,7 @@ class _Loop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:
         super().__init__(_native.selector())
         self.thread = 0
-        self._lookups: dict[tuple[Any, ...], asyncio.Future[Any]] = {}
+        self._names: dict[tuple[Any, ...], Name] = {}
 
     def serve(self) -> None:
         self.thread = _native.thread_id()
@@ -29,27 +28,12 @@ class _Loop(asyncio.SelectorEventLoop):
     async def getaddrinfo(
         self, host: Any, port: Any, *, family: int = 0, type: int = 0, proto: int = 0, flags: int = 0,
     ) -> Any:
-        """Resolve on a thread per name. An executor stops with the main thread, and uses greenlets if patched."""
-        query = (host, port, family, type, proto, flags)
-        lookup = self._lookups.get(query)
-        if lookup is None:
-            lookup = self._lookups[query] = self.create_future()
-            try:
-                _native.start_thread(lambda: self._resolve(query))
-            except RuntimeError:  # no thread can start while the interpreter exits
-                self._resolve(query)
-        result = await asyncio.shield(lookup)
-        if isinstance(result, Exception):
-            raise result
-        return result
+        return await self.name(host, port, family, type, proto, flags).addresses()
 
-    def _resolve(self, query: tuple[Any, ...]) -> None:
-        result: object
-        try:
-            result = (_socket if _native.uses_greenlets() else socket).getaddrinfo(*query)
-        except Exception as error:
-            result = error
-        self.call_soon_threadsafe(lambda: self._lookups.pop(query).set_result(result))
+    def name(self, *query: Any) -> Name:
+        if query not in self._names:
+            self._names[query] = Name(self, query)
+        return self._names[query]
 
 
 _loops: dict[int, _Loop] = {}  # by process ID: the thread does not survive a fork

@@ -1,26 +1,29 @@
 """The blocking and asyncio interfaces."""
 
 import asyncio
+import contextlib
 import logging
 import os
 import sys
 import weakref
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
-from typing import Any
+from typing import Any, Self, TypeVar
 
-from . import _api, _arguments, _background, _settings
+from . import _api, _arguments, _background, _seal, _settings
 from ._api import LeaseInfo
 from ._arguments import Duration
 from ._background import Job
-from ._connection import Pool
-from ._errors import HighwaterError
+from ._errors import GuardBusy, HighwaterError
 from ._failover import Cluster, Sender
 from ._hold import Hold
 from ._http import Request
 from ._lease import AsyncLease, Lease
-from ._renewer import Renewer
+from ._pool import Pool
+from ._runtime import Runtime
 from ._scope import async_scope, scope
 from ._settings import File
+
+T = TypeVar("T")
 
 log = logging.getLogger("highwater")
 
@@ -39,27 +42,31 @@ class _BaseClient:
         self._headers = _settings.headers(api_key)
         self._tls = _settings.TLS(self._endpoints, tls_ca, tls_cert, tls_key)
         self._timeout = _arguments.seconds("timeout", timeout, 0.1)
-        self._renewers = _Renewers()
+        self._runtimes = _Runtimes()
 
     def _connect(self) -> Sender:
         return Cluster([Pool(base, self._headers, self._tls.context) for base in self._endpoints])
 
-    def _renewer(self) -> Renewer:
-        renewers, pid = self._renewers.by_process, os.getpid()
-        if pid not in renewers:
-            renewers.setdefault(pid, Renewer(self._connect()))
-        return renewers[pid]
+    def _runtime(self) -> Runtime:
+        runtimes, pid = self._runtimes.by_process, os.getpid()
+        if pid not in runtimes:
+            runtimes.setdefault(pid, Runtime(self._connect()))
+        return runtimes[pid]
+
+    async def _send(self, request: Request[T]) -> T:
+        with self._runtime().call():
+            return await self._runtime().cluster.send(request, self._timeout)
 
     def _allocate(self, sequence: str, count: int) -> Job[range]:
         request = _api.allocate(_arguments.name("sequence", sequence), _arguments.count("count", count, 100_000))
-        return Job(self._renewer().cluster.send(request, self._timeout))
+        return Job(self._send(request))
 
     def _get(self, resource: str) -> Job[LeaseInfo | None]:
-        request, cluster = _api.get(_arguments.name("resource", resource)), self._renewer().cluster
+        request = _api.get(_arguments.name("resource", resource))
 
         async def get() -> LeaseInfo | None:
             try:
-                return await cluster.send(request, self._timeout)
+                return await self._send(request)
             except HighwaterError as error:
                 if error.code != "not-held":
                     raise
@@ -67,14 +74,40 @@ class _BaseClient:
 
         return Job(get())
 
+    def _logged(self, result: T) -> T:
+        """Log the background thread's warnings. Handlers' locks may be patched, so that thread never logs."""
+        warnings = self._runtime().cluster.warnings
+        with contextlib.suppress(IndexError):  # another thread was faster
+            while warnings:
+                log.warning("%s", warnings.popleft())
+        return result
+
+    def _log_release(self, resource: str, error: HighwaterError | None) -> None:
+        if self._logged(error):
+            log.warning("cannot release %r, so it will expire: %s", resource, error)
+
 
 class Client(_BaseClient):
-    """A blocking client. It is safe to share between threads, greenlets and processes, and needs no closing."""
+    """A blocking client. It is safe to share between threads, greenlets and processes. Closing it is optional."""
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """End this process's waits, renewals and connections. Calls in progress and later ones raise ClientClosed.
+
+        Held leases are reported lost. Each is still released when its block ends, because work may be running.
+        """
+        Job(self._runtime().close()).result()
 
     @scope
     def hold(
         self, resource: str, *, ttl: Duration = 15, wait: Duration = 0, holder: str | None = None,
         metadata: Mapping[str, Any] | None = None, limit: int | None = None, min_hold: Duration = 0,
+        seal: object = None,
     ) -> Iterator[Lease]:
         """Acquire a lease, renew it during the block, and release it afterwards.
 
@@ -85,12 +118,15 @@ class Client(_BaseClient):
         With `limit`, `resource` names a pool of that many slots, and the lease is on the lowest free one: see
         lease.resource and lease.slot. `min_hold` keeps the resource unavailable until that long after the grant, even
         if the block ends sooner.
+
+        `seal` names guards that must have committed the token before the block starts, so that no earlier holder can
+        write after the block has read. It takes a DB-API connection, a SQLAlchemy engine, session or connection, a
+        Django database alias, the URL of an HTTP guard, a function of the lease, or a list of those.
         """
         request = _request(resource, wait, _arguments.acquire_body(ttl, holder, metadata, limit, min_hold))
-        hold = Hold(self._renewer(), request, self._timeout, Lease)
+        sealers, hold = _seal.sealers(seal, asynchronous=False), Hold(self._runtime(), request, self._timeout, Lease)
         try:
-            lease = Job(hold.acquire()).result()
-            lease.check()
+            lease = self._logged(_acquire(hold, sealers))
             yield lease
             if not hold.inherited:
                 lease.check()
@@ -99,11 +135,11 @@ class Client(_BaseClient):
                 closing = hold.close()
                 # The garbage collector can end an abandoned block on the background thread, which must not wait.
                 if not _background.is_current_thread():
-                    _warn(hold.resource, closing.result())
+                    self._log_release(hold.resource, closing.result())
 
     def get(self, resource: str) -> LeaseInfo | None:
         """Return the resource's current lease, or None if nobody holds it."""
-        return self._get(resource).result()
+        return self._logged(self._get(resource).result())
 
     def next(self, sequence: str) -> int:
         """Return the next value of a sequence, creating it on first use."""
@@ -111,30 +147,41 @@ class Client(_BaseClient):
 
     def next_range(self, sequence: str, count: int) -> range:
         """Return 1 to 100,000 consecutive values of a sequence."""
-        return self._allocate(sequence, count).result()
+        return self._logged(self._allocate(sequence, count).result())
 
 
 class AsyncClient(_BaseClient):
-    """An asyncio client. It is safe to share between event loops, and needs no closing."""
+    """An asyncio client. It is safe to share between event loops. Closing it is optional."""
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Like Client.close."""
+        await Job(self._runtime().close()).complete()
 
     @async_scope
     async def hold(
         self, resource: str, *, ttl: Duration = 15, wait: Duration = 0, holder: str | None = None,
         metadata: Mapping[str, Any] | None = None, limit: int | None = None, min_hold: Duration = 0,
+        seal: object = None,
     ) -> AsyncIterator[AsyncLease]:
         """Like Client.hold, but a loss cancels the block, and the `async with` then raises LeaseLost."""
         loop, block, inside = asyncio.get_running_loop(), asyncio.timeout(None), False
 
         def cancel_block() -> None:
             # Expiring a timeout keeps this cancellation distinct from any that comes from outside.
-            if inside and not block.expired():
+            if inside and lease._cause and not block.expired():  # not for an earlier grant that was never used
                 block.reschedule(0)
 
         request = _request(resource, wait, _arguments.acquire_body(ttl, holder, metadata, limit, min_hold))
-        hold = Hold(self._renewer(), request, self._timeout, lambda grant: AsyncLease(grant, loop, cancel_block))
+        sealers = _seal.sealers(seal, asynchronous=True)
+        hold = Hold(self._runtime(), request, self._timeout, lambda grant: AsyncLease(grant, loop, cancel_block))
         try:
-            lease = await Job(hold.acquire()).wait()
-            lease.check()
+            lease = self._logged(await _acquire_async(hold, sealers))
             try:
                 async with block:
                     inside = True
@@ -147,11 +194,11 @@ class AsyncClient(_BaseClient):
         finally:
             inside = False
             if not hold.inherited:
-                _warn(hold.resource, await hold.close().complete())
+                self._log_release(hold.resource, await hold.close().complete())
 
     async def get(self, resource: str) -> LeaseInfo | None:
         """Return the resource's current lease, or None if nobody holds it."""
-        return await self._get(resource).wait()
+        return self._logged(await self._get(resource).wait())
 
     async def next(self, sequence: str) -> int:
         """Return the next value of a sequence, creating it on first use."""
@@ -159,18 +206,18 @@ class AsyncClient(_BaseClient):
 
     async def next_range(self, sequence: str, count: int) -> range:
         """Return 1 to 100,000 consecutive values of a sequence."""
-        return await self._allocate(sequence, count).wait()
+        return self._logged(await self._allocate(sequence, count).wait())
 
 
-class _Renewers:
+class _Runtimes:
     """A client's state in each process. A child needs its own connections, whether forked or sent a pickle."""
 
     def __init__(self) -> None:
-        self.by_process: dict[int, Renewer] = {}
+        self.by_process: dict[int, Runtime] = {}
         weakref.finalize(self, _disconnect, self.by_process).atexit = False
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _Renewers, ()
+        return _Runtimes, ()
 
 
 def _request(resource: str, wait: Duration, body: dict[str, Any]) -> Request[_api.Grant]:
@@ -178,12 +225,44 @@ def _request(resource: str, wait: Duration, body: dict[str, Any]) -> Request[_ap
     return _api.acquire(_arguments.name("resource", resource, longest), body, _arguments.wait(wait))
 
 
-def _warn(resource: str, error: HighwaterError | None) -> None:
-    """Log a failed release. Handlers' locks may be patched, so the background thread never logs."""
-    if error:
-        log.warning("cannot release %r, so it will expire: %s", resource, error)
+def _acquire(hold: Hold[Lease], sealers: list[_seal.Sealer]) -> Lease:
+    """Return a lease that is sealed and still held."""
+    failure = None
+    while True:
+        lease, pending = hold.acquire(failure).result(), sealers.copy()
+        try:
+            lease.check()
+            while pending:
+                try:
+                    _seal.run(pending[0], lease)
+                    del pending[0]
+                except GuardBusy as busy:
+                    lease.lost.wait(hold.pause_for(busy))
+                lease.check()
+            return lease
+        except Exception as error:
+            failure = error
 
 
-def _disconnect(renewers: dict[int, Renewer]) -> None:
-    if renewer := renewers.get(os.getpid()):
-        _background.loop().call_soon_threadsafe(renewer.cluster.close_idle)
+async def _acquire_async(hold: Hold[AsyncLease], sealers: list[_seal.Sealer]) -> AsyncLease:
+    failure = None
+    while True:
+        lease, pending = await hold.acquire(failure).wait(), sealers.copy()
+        try:
+            lease.check()
+            while pending:
+                try:
+                    await _seal.run_async(pending[0], lease)
+                    del pending[0]
+                except GuardBusy as busy:
+                    await asyncio.sleep(hold.pause_for(busy))
+                lease.check()
+            return lease
+        except Exception as error:
+            failure = error
+
+
+def _disconnect(runtimes: dict[int, Runtime]) -> None:
+    """A block keeps its client alive, so no lease is in use."""
+    if runtime := runtimes.get(os.getpid()):
+        _background.loop().call_soon_threadsafe(lambda cluster: _background.spawn(cluster.close()), runtime.cluster)

@@ -1,23 +1,15 @@
-"""HTTP/1.1 connections on the background thread's loop. h11 encodes and parses the messages."""
+"""An HTTP/1.1 connection on the background thread's loop. h11 encodes and parses the messages."""
 
 import asyncio
-import functools
-import ssl
-from collections import deque
+import zlib
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import cast
-from urllib.parse import quote, urlsplit
+from typing import Protocol, cast
 
 import h11
 
-from ._native import now
-
-MAX_IDLE = 32  # connections per endpoint
-IDLE_TIMEOUT = 5.0  # an older connection may have been dropped silently on the way
-CONNECT_TIMEOUT = 5.0
-MAX_HEADS = 128  # cached request heads per endpoint
-NEXT_ADDRESS_DELAY = 0.25  # before another of a name's addresses is tried concurrently
+MAX_HEAD = 100 * 1024  # bytes of a response's headers
+MAX_DECODED = 16 << 20  # bytes of a compressed body
 
 # One thread reads, and h11 copies the data. Without a buffer, asyncio allocates 256 KiB for every read.
 _buffer = memoryview(bytearray(65536))
@@ -29,74 +21,46 @@ class Response:
     head: h11.Response
     body: bytearray
 
+    def header(self, name: bytes) -> bytes:
+        return b",".join(value for key, value in self.head.headers if key == name)
+
+    def decoded(self) -> bytes | bytearray:
+        """Return the body without the compression that a proxy may apply unasked. Raises ValueError."""
+        body: bytes | bytearray = self.body
+        for coding in reversed(self.header(b"content-encoding").lower().replace(b",", b" ").split()):
+            if coding in (b"gzip", b"x-gzip", b"deflate"):
+                body = _inflate(body)
+        return body
+
+
+def _inflate(data: bytes | bytearray) -> bytes:
+    for window in zlib.MAX_WBITS | 32, -zlib.MAX_WBITS:  # gzip or zlib, then deflate without a header
+        try:
+            return zlib.decompressobj(window).decompress(data, MAX_DECODED)
+        except zlib.error:
+            pass
+    raise ValueError("the compressed body is corrupt")
+
 
 Receiver = Callable[[Response | Exception], None]
 
 
-class Pool:
-    """The connections to one endpoint."""
+class Owner(Protocol):
+    """The pool of a connection."""
 
-    def __init__(self, base: str, headers: dict[str, str], tls: ssl.SSLContext) -> None:
-        url = urlsplit(base)
-        self.base = base
-        self._tls = tls if url.scheme == "https" else None
-        self._host = (url.hostname or "").encode("idna").decode()
-        self._port = url.port or (443 if self._tls else 80)
-        authority = (f"[{self._host}]" if ":" in self._host else self._host) + (f":{url.port}" if url.port else "")
-        self._prefix = quote(url.path, safe="/%!$&'()*+,;=:")
-        self._headers = [(name.encode(), value.encode()) for name, value in {"Host": authority, **headers}.items()]
-        # h11 validates every header of a new head. Those of renewals and releases have no key, so they repeat.
-        self._cached_head = functools.lru_cache(MAX_HEADS)(self._new_head)
-        self._idle: deque[tuple[Connection, float]] = deque()  # oldest first, each with its time of last use
+    def head(self, method: str, path: str, key: str, length: int) -> h11.Request: ...
 
-    def head(self, method: str, path: str, key: str, length: int) -> h11.Request:
-        """`path` is already percent-encoded, and `key` is the Idempotency-Key, if any."""
-        if key:
-            return self._new_head(method, path, key, length)
-        return self._cached_head(method, path, key, length)
-
-    def _new_head(self, method: str, path: str, key: str, length: int) -> h11.Request:
-        headers = self._headers.copy()
-        if key:
-            headers.append((b"Idempotency-Key", key.encode()))
-        if length:
-            headers.append((b"Content-Length", b"%d" % length))
-        return h11.Request(method=method, target=self._prefix + path, headers=headers)
-
-    async def connect(self) -> "Connection":
-        async with asyncio.timeout(CONNECT_TIMEOUT):
-            _, connection = await asyncio.get_running_loop().create_connection(
-                lambda: Connection(self), self._host, self._port, ssl=self._tls,
-                happy_eyeballs_delay=NEXT_ADDRESS_DELAY,
-            )
-        return connection
-
-    def take(self) -> "Connection | None":
-        """Return an idle connection, if there is one."""
-        while self._idle:
-            connection, used = self._idle.pop()
-            if not connection.closed and now() - used < IDLE_TIMEOUT:
-                return connection
-            connection.close()
-        return None
-
-    def put(self, connection: "Connection") -> None:
-        self._idle.append((connection, now()))
-        if len(self._idle) > MAX_IDLE:
-            self._idle.popleft()[0].close()
-
-    def close_idle(self) -> None:
-        while self._idle:
-            self._idle.pop()[0].close()
+    def put(self, connection: "Connection") -> None: ...
 
 
 class Connection(asyncio.BufferedProtocol):
     """Carries one request at a time, and returns to its pool after each response."""
 
-    def __init__(self, pool: Pool) -> None:
+    def __init__(self, pool: Owner, urgent: bool) -> None:
         self.closed = False
+        self.urgent = urgent  # whether its latest request is a renewal or release
         self._pool = pool
-        self._http = h11.Connection(h11.CLIENT, max_incomplete_event_size=len(_buffer))
+        self._http = h11.Connection(h11.CLIENT, max_incomplete_event_size=MAX_HEAD)
         self._receiver: Receiver | None = None
 
     def send(self, method: str, path: str, key: str, body: bytes, receiver: Receiver) -> None:

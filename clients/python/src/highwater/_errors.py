@@ -76,6 +76,12 @@ class GuardBusy(_GuardError):
     code = "guard-busy"
 
 
+class ClientClosed(HighwaterError):
+    """The client was closed before or during the call. A request that was already sent may have been applied."""
+
+    code = "closed"
+
+
 class TooBusy(HighwaterError):
     """The cluster is at a limit. The request was not applied."""
 

@@ -2,25 +2,29 @@
 
 import asyncio
 import random
+from collections import defaultdict, deque
 from contextlib import ExitStack
-from typing import Generic, Literal, Protocol, TypeVar
+from typing import Any, Generic, Literal, Protocol, TypeVar
 
-from ._connection import Pool
 from ._errors import HighwaterError, OutcomeUnknown, TooBusy, Unavailable
 from ._http import Attempt, Request, StillQueued
 from ._native import now
+from ._pool import Pool
 
 T = TypeVar("T")
 
-# Lanes are paced separately, so that a granted lease does not expire behind a burst of acquires.
-Lane = Literal["ordinary", "first renewal"]
+# Lanes are paced separately, so that a lease is not lost or kept because of a burst of acquires.
+Lane = Literal["renewal", "first renewal", "release", "wait", "poll", "other"]
+URGENT = ("renewal", "first renewal", "release")
 
 MIN_BACKOFF, MAX_BACKOFF = 0.025, 1.0
 HEDGE = 0.5  # how long an attempt may take before another one starts
 MAX_OPEN = 16  # attempts per request
-MAX_ACTIVE = 32  # requests per lane
+CROWD, MAX_OPEN_IN_CROWD = 16, 4  # with more requests than this, each has fewer attempts, to save file descriptors
+MAX_ACTIVE = 32  # requests per lane, except for renewals
 WAIT_SLOT = 0.2  # how long a wait counts as active, which spreads out a burst of them
 MAX_WAIT_ATTEMPT = 75.0  # longer than a node holds a waiting request
+MAX_LINGERING = 128  # attempts that outlast their granted waits, at a node that does not respond
 
 # These refusals reflect every earlier attempt. Others can precede the lookup of the idempotency key.
 DECIDED = {"lease-held", "lease-lost", "not-held", "sequence-frozen", "idempotency-mismatch"}
@@ -29,9 +33,11 @@ DECIDED = {"lease-held", "lease-lost", "not-held", "sequence-frozen", "idempoten
 class Sender(Protocol):
     """A Cluster, or its replacement in highwater.testing."""
 
-    async def send(self, request: Request[T], timeout: float, lane: Lane | None = "ordinary") -> T: ...
+    warnings: deque[str]  # for a caller's thread to log
 
-    def close_idle(self) -> None: ...
+    async def send(self, request: Request[T], timeout: float, lane: Lane = "other") -> T: ...
+
+    async def close(self) -> None: ...
 
 
 class Cluster:
@@ -40,35 +46,78 @@ class Cluster:
     def __init__(self, endpoints: list[Pool]) -> None:
         self.endpoints = endpoints
         self.preferred = 0
+        self.calls = 0
         self.waits = 0
-        self._lanes = {"ordinary": asyncio.Semaphore(MAX_ACTIVE), "first renewal": asyncio.Semaphore(MAX_ACTIVE)}
+        self.warnings: deque[str] = deque()
+        self._prepared = False
+        self._lanes: defaultdict[Lane, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(MAX_ACTIVE))
+        self._lingering: dict[Attempt[Any], asyncio.TimerHandle] = {}
+        self._ids: dict[int, bytes] = {}  # of the cluster that each endpoint last named
+        self._conflicts: set[frozenset[bytes]] = set()
 
-    async def send(self, request: Request[T], timeout: float, lane: Lane | None = "ordinary") -> T:
+    async def send(self, request: Request[T], timeout: float, lane: Lane = "other") -> T:
         """Retry until the cluster decides, or for the request's wait plus timeout."""
-        call = _Call(self, request, timeout)
+        if not self._prepared:
+            self._prepared = True
+            for pool in self.endpoints:
+                pool.prepare()
+        call = _Call(self, request, timeout, urgent=lane in URGENT)
         slot = ExitStack()  # can be closed twice
+        timer = None
+        self.calls += 1
         self.waits += bool(request.wait)
         try:
-            if lane:
+            if lane != "renewal":
                 await self._lanes[lane].acquire()
                 slot.callback(self._lanes[lane].release)
             if request.wait:
-                asyncio.get_running_loop().call_later(WAIT_SLOT, slot.close)
+                timer = asyncio.get_running_loop().call_later(WAIT_SLOT, slot.close)
             return await call.run()
         finally:
             slot.close()
+            if timer:
+                timer.cancel()
+            self.calls -= 1
             self.waits -= bool(request.wait)
 
-    def close_idle(self) -> None:
-        for pool in self.endpoints:
-            pool.close_idle()
+    async def close(self) -> None:
+        """Close all connections that no call is using. Later calls work, and leave none open."""
+        for attempt in list(self._lingering):
+            self.drop(attempt)
+        await asyncio.gather(*(pool.close() for pool in self.endpoints))
+
+    def linger(self, attempt: Attempt[Any]) -> None:
+        """Leave an attempt of a granted wait open, because a node abandons the grant of a waiter that disconnects."""
+        self._lingering[attempt] = asyncio.get_running_loop().call_later(MAX_WAIT_ATTEMPT, self.drop, attempt)
+        if len(self._lingering) > MAX_LINGERING:
+            self.drop(next(iter(self._lingering)))
+
+    def drop(self, attempt: Attempt[Any]) -> None:
+        if timer := self._lingering.pop(attempt, None):
+            timer.cancel()
+            attempt.cancel()
+
+    def identify(self, endpoint: int, cluster: bytes) -> None:
+        """Warn once about each pair of clusters. A recovery or rebuild also changes the ID, so it is no error."""
+        if not cluster or self._ids.get(endpoint) == cluster:
+            return
+        self._ids[endpoint] = cluster
+        for other, theirs in self._ids.items():
+            if theirs != cluster and (pair := frozenset((theirs, cluster))) not in self._conflicts:
+                self._conflicts.add(pair)
+                self.warnings.append(
+                    f"endpoints {self.endpoints[other].base} and {self.endpoints[endpoint].base} belong to different "
+                    f"clusters ({repr(theirs)[2:-1]}, {repr(cluster)[2:-1]}); unless the cluster was just recovered "
+                    "or rebuilt, a resource can have a holder in each"
+                )
 
 
 class _Call(Generic[T]):
     """The attempts of one request. A slow attempt stays open while the next goes to another endpoint."""
 
-    def __init__(self, cluster: Cluster, request: Request[T], timeout: float) -> None:
+    def __init__(self, cluster: Cluster, request: Request[T], timeout: float, urgent: bool) -> None:
         self.cluster = cluster
+        self.urgent = urgent
         self.request = request
         self.end = now() + request.wait + timeout
         self.max_delay = max(timeout / 8, 0.1)
@@ -97,18 +146,19 @@ class _Call(Generic[T]):
                 while self.done:
                     attempt = self.done.pop(0)
                     endpoint, result = self.open.pop(attempt), attempt.result()
+                    self.cluster.identify(endpoint, attempt.cluster)
                     if isinstance(result, HighwaterError):
                         self.failed(result, newest=attempt is self.newest)
                         continue
                     if self.failovers:
                         self.cluster.preferred = endpoint
-                    linger = bool(self.request.wait)  # a node gives up the grant of a waiter that disconnects
+                    linger = bool(self.request.wait)
                     return result
             raise self.failure()
         finally:
             for attempt in self.open:
-                if linger:
-                    self.loop.call_later(MAX_WAIT_ATTEMPT, attempt.cancel)
+                if linger and attempt not in self.done:
+                    self.cluster.linger(attempt)
                 else:
                     attempt.cancel()
             self.newest = None  # it refers to this call, and a cycle would be left to the garbage collector
@@ -131,6 +181,7 @@ class _Call(Generic[T]):
             timer.cancel()
 
     def finished(self, attempt: Attempt[T]) -> None:
+        self.cluster.drop(attempt)
         self.done.append(attempt)
         self.wake()
 
@@ -146,8 +197,9 @@ class _Call(Generic[T]):
                 cluster.preferred = self.endpoint
             self.failovers += 1
             if self.failovers >= len(cluster.endpoints):
-                cluster.close_idle()  # behind a TCP balancer they may all lead to the failed node
-        if len(self.open) == MAX_OPEN:
+                for pool in cluster.endpoints:
+                    pool.doubt_idle()  # behind a TCP balancer they may all lead to the failed node
+        while len(self.open) >= (MAX_OPEN if self.urgent or cluster.calls <= CROWD else MAX_OPEN_IN_CROWD):
             oldest = next(iter(self.open))
             oldest.cancel()
             self.in_doubt |= oldest.sent
@@ -160,7 +212,7 @@ class _Call(Generic[T]):
             self.refresh_in(self.refresh_interval())
         else:
             self.fail_over_in(min(max(self.refresh_interval() / 2, self.failovers / 4), 4))
-        self.newest = Attempt(cluster.endpoints[self.endpoint], self.request, self.finished)
+        self.newest = Attempt(cluster.endpoints[self.endpoint], self.request, self.urgent, self.finished)
         self.open[self.newest] = self.endpoint
 
     def failed(self, error: HighwaterError, newest: bool) -> None:

@@ -1,37 +1,51 @@
-"""The life of one lease, from its request to its release."""
+"""The life of one hold, from its request to its release."""
 
 import asyncio
 import contextlib
 import os
+import secrets
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Generic, TypeVar
 
 from . import _api
-from ._background import Job
-from ._errors import HighwaterError, LeaseLost
+from ._background import Job, spawn
+from ._errors import GuardBusy, HighwaterError, LeaseHeld, LeaseLost, TooBusy, Unavailable
 from ._http import Request
 from ._lease import BaseLease
-from ._renewer import DUE, Renewer
+from ._native import now
+from ._places import Ticket
+from ._renewer import DUE
+from ._runtime import Runtime
 
 L = TypeVar("L", bound=BaseLease)
 
 CLEANUP_TIMEOUT = 3.0  # after a cancellation or a loss, when the cluster may be unreachable
+CLOSED_TIMEOUT = 1.0  # the same, once the client is closed
+PAUSE = 0.05  # before queueing again, and between tries of a busy guard
 
 
 class Hold(Generic[L]):
-    """Its coroutines run on the background thread. Call close however acquire ends, or to cancel it."""
+    """Its coroutines run on the background thread. Call close however acquire ends, or to cancel it.
+
+    A grant that ends before the holder's code has run is no loss: the hold queues again for the time that is left.
+    """
 
     def __init__(
-        self, renewer: Renewer, request: Request[_api.Grant], timeout: float, new_lease: Callable[[_api.Grant], L],
+        self, runtime: Runtime, request: Request[_api.Grant], timeout: float, new_lease: Callable[[_api.Grant], L],
     ) -> None:
-        self._renewer = renewer
-        self._send = renewer.cluster.send
+        self._runtime = runtime
+        self._send = runtime.cluster.send
         self._request = request
+        self._deadline = request.began + request.wait
         self._timeout = timeout
         self._new_lease = new_lease
         self._pid = os.getpid()
         self._task: asyncio.Task[L] | None = None
+        self._ending: asyncio.Task[HighwaterError | None] | None = None
+        self._unanswered = False  # whether the request's key may have a waiter or a grant
+        self._last_try = False  # whether the latest try began with no time left
+        self._granted_at = 0.0
         self._grant: _api.Grant | None = None
         self._lease: L | None = None
 
@@ -45,43 +59,139 @@ class Hold(Generic[L]):
         """The granted resource, which for a pool is a slot, or the requested name until there is one."""
         return self._grant.resource if self._grant else self._request.name
 
-    async def acquire(self) -> L:
-        self._task = asyncio.current_task()
-        grant = self._grant = await self._send(self._request, self._timeout)
-        # The expiry counts from the start of the attempt, so a long wait leaves little of it.
-        for _ in range(3):
-            if grant.left() > DUE:
-                break
-            [result] = await self._send(_api.renew([grant]), self._timeout, lane="first renewal")
-            if isinstance(result, HighwaterError):
-                raise result
-            grant.expiry = result
-        self._lease = self._new_lease(grant)
-        self._renewer.add(self._lease)
-        return self._lease
+    def acquire(self, failure: Exception | None = None) -> Job[L]:
+        """Get a lease. After a `failure` to hand one over, get another if that one has ended, or raise the failure."""
+        return Job(self._acquire(failure))
+
+    def pause_for(self, busy: GuardBusy) -> float:
+        """Return the delay before a seal is tried again, or raise the error if its time is up."""
+        pause: float = max(busy.problem.get("retry_after_ms", 0) / 1000, PAUSE)
+        if now() + pause > max(self._deadline, self._granted_at + self._timeout):
+            raise busy
+        return pause
 
     def close(self) -> Job[HighwaterError | None]:
         """End the lease for its holder now, and start the release. The result is the release's error."""
         healthy = self._lease is not None and not self._lease._is_lost()
         if self._lease:
             self._lease._release()
-        return Job(self._release(self._timeout if healthy else CLEANUP_TIMEOUT))
+        return Job(self._end(self._timeout if healthy else CLEANUP_TIMEOUT))
+
+    async def _acquire(self, failure: Exception | None) -> L:
+        self._task = asyncio.current_task()
+        with self._runtime.call(cleanup=lambda: self._end(CLOSED_TIMEOUT)):
+            if failure:
+                if not await self._discard():
+                    raise failure
+                await self._start_over(failure)
+            if not self._request.wait:
+                return await self._obtain()
+            name = self._runtime, self._request.name, (self._request.body or {}).get("limit")
+            with self._runtime.places.ticket(name) as ticket:
+                return await self._wait_in_process(ticket) or await self._obtain()
+
+    async def _wait_in_process(self, ticket: Ticket) -> L | None:
+        """Wait for a place at the cluster, or until the time is up. Return a lease if polling gets one first."""
+        while not ticket.placed and self._left():
+            if not ticket.polls:
+                await ticket.changed(self._left())
+            elif lease := await self._poll():
+                return lease
+            elif not ticket.placed:
+                await ticket.changed(min(self._left(), self._runtime.places.poll_interval()))
+        return None
+
+    def _left(self) -> float:
+        return max(self._deadline - now(), 0)
+
+    async def _obtain(self) -> L:
+        while True:
+            self._last_try = not self._left()
+            try:
+                return await self._try(replace(self._request, wait=self._left(), began=now()))
+            except LeaseHeld:
+                if self._left() < PAUSE:
+                    raise
+                await asyncio.sleep(PAUSE)  # the cluster dropped the waiter early, for example during an outage
+            except LeaseLost as error:
+                await self._start_over(error)
+
+    async def _poll(self) -> L | None:
+        with contextlib.suppress(LeaseHeld, LeaseLost, TooBusy, Unavailable):
+            return await self._try(replace(self._request, wait=0), polling=True)
+        return None
+
+    async def _start_over(self, cause: Exception) -> None:
+        if self._last_try:
+            raise Unavailable(f"{self._request.name!r}: the lease ended before it could be used: {cause}") from cause
+        await asyncio.sleep(min(PAUSE, self._left()))
+
+    async def _try(self, request: Request[_api.Grant], polling: bool = False) -> L:
+        """Raises LeaseLost if the grant cannot be used."""
+        self._unanswered = True
+        try:
+            grant = await self._send(request, self._timeout, "poll" if polling else "wait" if request.wait else "other")
+        except (LeaseHeld, LeaseLost):
+            self._answered()
+            raise
+        self._answered()
+        self._grant = grant
+        try:
+            await self._extend(grant)
+        except (LeaseLost, TooBusy, Unavailable) as error:
+            await self._discard()
+            raise LeaseLost(str(error)) from error
+        self._lease, self._granted_at = self._new_lease(grant), now()
+        self._runtime.renewer.add(self._lease)
+        return self._lease
+
+    def _answered(self) -> None:
+        """The cluster would replay its response for the same idempotency key."""
+        self._unanswered, self._request = False, replace(self._request, key=secrets.token_hex(16))
+
+    async def _extend(self, grant: _api.Grant) -> None:
+        """The expiry counts from the start of the attempt, so a long wait leaves little of it."""
+        for _ in range(3):
+            if grant.left() > DUE:
+                break
+            [result] = await self._send(_api.renew([grant]), self._timeout, "first renewal")
+            if isinstance(result, HighwaterError):
+                raise result
+            grant.expiry = result
+
+    async def _discard(self) -> bool:
+        """Release an unused grant, and report whether it had already ended."""
+        assert self._grant
+        grant, ended = self._grant, self._lease is not None and self._lease._has_run_out()
+        if self._lease:
+            self._lease._release()
+        try:
+            await self._send(_api.release(grant), CLEANUP_TIMEOUT, "release")
+        except HighwaterError as error:
+            ended |= isinstance(error, LeaseLost)
+        self._grant = self._lease = None
+        return ended
+
+    async def _end(self, timeout: float) -> HighwaterError | None:
+        """Both the holder and a closing client can call this."""
+        self._ending = self._ending or spawn(self._release(CLOSED_TIMEOUT if self._runtime.closed else timeout))
+        return await asyncio.shield(self._ending)
 
     async def _release(self, timeout: float) -> HighwaterError | None:
         if self._task is None:
             return None
         if self._task.cancel():
             await asyncio.wait([self._task])
-        if self._task.cancelled() and self._grant is None:
+        if self._unanswered and (self._task.cancelled() or self._runtime.closed):
             # Repeating the request without a wait leaves the queue, or reveals a grant to release.
             with contextlib.suppress(HighwaterError):
-                self._grant = await self._send(replace(self._request, wait=0), CLEANUP_TIMEOUT)
+                self._grant = await self._send(replace(self._request, wait=0), min(timeout, CLEANUP_TIMEOUT))
         if self._grant is None:
             return None
         if self._lease:  # possibly created since close
             self._lease._release()
         try:
-            await self._send(_api.release(self._grant), timeout)
+            await self._send(_api.release(self._grant), timeout, "release")
         except LeaseLost:
             pass
         except HighwaterError as error:

@@ -6,9 +6,10 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
 from ._background import spawn
-from ._connection import Connection, Pool, Response
+from ._connection import Connection, Response
 from ._errors import HighwaterError, OutcomeUnknown, Unavailable, from_problem
 from ._native import now
+from ._pool import Pool
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -56,17 +57,18 @@ class Attempt(Generic[T]):
     It needs a task only to connect. A task per attempt would add three turns of the event loop to every request.
     """
 
-    def __init__(self, pool: Pool, request: Request[T], on_done: Callable[["Attempt[T]"], None]) -> None:
+    def __init__(self, pool: Pool, request: Request[T], urgent: bool, on_done: Callable[["Attempt[T]"], None]) -> None:
+        self.cluster = b""  # the ID that the response names, if any
         self.sent = False  # whether any of the request may have left this process
         self._base = pool.base
         self._request = request
         self._on_done = on_done
         self._began = now()
         self._stop: Callable[[], object] | None = None
-        if connection := pool.take():
+        if connection := pool.take(urgent):
             self._send(connection)
         else:
-            self._stop = spawn(self._connect(pool)).cancel
+            self._stop = spawn(self._connect(pool, urgent)).cancel
 
     def cancel(self) -> None:
         if self._stop:
@@ -79,14 +81,14 @@ class Attempt(Generic[T]):
             if not self.sent:
                 return Unavailable(f"cannot connect to {self._base}: {str(response) or type(response).__name__}")
             return OutcomeUnknown(f"no response from {self._base}: {response!r}")
-        status = response.head.status_code
+        status, self.cluster = response.head.status_code, response.header(b"highwater-cluster")
         try:
-            body = json.loads(response.body.decode())
+            body = json.loads(response.decoded())
             if status < 300:
                 return self._request.decode(body, self._began)
             if refusal := from_problem(body, self._request.name):
                 if refusal.problem.get("reason") == "wait-again":
-                    refreshable = b"highwater-wait-refresh" in dict(response.head.headers)
+                    refreshable = bool(response.header(b"highwater-wait-refresh"))
                     return StillQueued(refusal.problem.get("queue_position", 0), refreshable)
                 return refusal
         except (ValueError, LookupError, TypeError):
@@ -95,9 +97,9 @@ class Attempt(Generic[T]):
         kind = Unavailable if 300 <= status < 500 else OutcomeUnknown
         return kind(f"HTTP {status} response from {self._base} is not from a Highwater node")
 
-    async def _connect(self, pool: Pool) -> None:
+    async def _connect(self, pool: Pool, urgent: bool) -> None:
         try:
-            connection = await pool.connect()
+            connection = await pool.connect(urgent)
             if connection.closed:
                 raise ConnectionError("the connection was closed")
             self._send(connection)

@@ -5,12 +5,13 @@ gevent and eventlet replace threads with greenlets, and tests replace the clock.
 
 import importlib.util
 import selectors
-import socket
 import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
+
+from . import _greenlets
 
 
 def _unpatched(name: str) -> Any:
@@ -50,10 +51,6 @@ def selector() -> selectors.BaseSelector:
     return Poll()
 
 
-def uses_greenlets() -> bool:
-    return socket.socket.__module__.partition(".")[0] in ("gevent", "eventlet")
-
-
 class Event(threading.Event):
     """An event that any thread can set, and that a greenlet can wait for without blocking the others."""
 
@@ -89,7 +86,11 @@ class Event(threading.Event):
 
     def wait(self, timeout: float | None = None) -> bool:
         if not self.is_set() and (timeout is None or timeout > 0):
-            (self._wait_on_socket if uses_greenlets() else self._wait_on_lock)(timeout)
+            if library := _greenlets.library():
+                with _greenlets.waiter(library, thread_id()) as (semaphore, wake), self.calling(wake):
+                    semaphore.acquire(timeout=timeout)
+            else:
+                self._wait_on_lock(timeout)
         return self._set or self.is_set()
 
     def _wait_on_lock(self, timeout: float | None) -> None:
@@ -97,14 +98,3 @@ class Event(threading.Event):
         lock.acquire()
         with self.calling(lock.release):
             lock.acquire(timeout=-1 if timeout is None else timeout)
-
-    def _wait_on_socket(self, timeout: float | None) -> None:
-        """A socket is the one way to wake a greenlet from another thread that both libraries support."""
-        reader, writer = socket.socketpair()
-        with reader, writer, self.calling(lambda: writer.shutdown(socket.SHUT_WR)):
-            reader.settimeout(timeout)
-            try:
-                reader.recv(1)
-            except socket.timeout:
-                if timeout is None:  # the application's own
-                    raise

@@ -34,11 +34,13 @@ class Renewer:
         self.cluster = cluster
         self._leases: set[BaseLease] = set()
         self._renewing: set[BaseLease] = set()
+        self._timer: asyncio.TimerHandle | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
 
     def add(self, lease: BaseLease) -> None:
         """Renew the lease until it is lost or released."""
         if not self._leases:
-            asyncio.get_running_loop().call_later(TICK, self._tick)
+            self._timer = asyncio.get_running_loop().call_later(TICK, self._tick)
         self._leases.add(lease)
 
     def lose(self, token: int, cause: LeaseLost) -> None:
@@ -47,21 +49,34 @@ class Renewer:
             if lease.token == token:
                 lease._lose(cause)
 
+    async def close(self) -> None:
+        """Stop renewing, and tell the holders."""
+        while self._leases:
+            lease = self._leases.pop()
+            lease._lose(LeaseLost(f"the lease on {lease.resource!r} is no longer renewed: the client is closed"))
+        if self._timer:
+            self._timer.cancel()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
     def _tick(self) -> None:
         self._leases = {lease for lease in self._leases if not lease._has_ended()}
         ready = [lease for lease in self._leases - self._renewing if lease._grant.left() <= NEARLY_DUE]
         if any(lease._grant.left() <= DUE for lease in ready):
             self._renewing.update(ready)
             for batch in batches(ready):
-                spawn(self._renew(batch))
+                task = spawn(self._renew(batch))
+                self._tasks.add(task)
+                task.add_done_callback(self._tasks.discard)
         if self._leases:
-            asyncio.get_running_loop().call_later(TICK, self._tick)
+            self._timer = asyncio.get_running_loop().call_later(TICK, self._tick)
 
     async def _renew(self, leases: list[BaseLease]) -> None:
         grants = [lease._grant for lease in leases]
         timeout = min(min(grant.ttl for grant in grants) / 2, 10)
         try:
-            results = await self.cluster.send(_api.renew(grants), timeout, lane=None)
+            results = await self.cluster.send(_api.renew(grants), timeout, "renewal")
         except HighwaterError as error:
             results = [error for _ in leases]
         for lease, result in zip(leases, results):

@@ -3,6 +3,7 @@
 import os
 import re
 import ssl
+import unicodedata
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, TypeAlias
@@ -29,12 +30,21 @@ def _base_url(endpoint: str) -> str:
         raise BadRequest("endpoints must not contain a user name or password")
     try:
         url = urlsplit(endpoint)
-        valid = url.scheme in ("http", "https") and url.hostname and url.hostname.encode("idna") and url.port != 0
+        valid = url.scheme in ("http", "https") and url.hostname and ascii_host(url.hostname) and url.port != 0
     except ValueError:
         valid = False
     if not valid or not endpoint.isprintable() or re.search("[?#]", endpoint) or url.path.strip("/") == "v1":
         raise BadRequest(f"endpoints must be base URLs like http://127.0.0.1:8400, not {endpoint!r}")
-    return endpoint.rstrip("/")
+    return url.scheme + endpoint[len(url.scheme):].rstrip("/")  # with the scheme in lower case
+
+
+def ascii_host(host: str) -> str:
+    """Encode a name as IDNA 2008 does. Python's older codec would turn "faß.de" into another host, "fass.de"."""
+    labels = unicodedata.normalize("NFC", host).split(".")
+    return ".".join(
+        f"xn--{label.encode('punycode').decode()}" if re.search("[ßς\u200c\u200d]", label) else label
+        for label in labels
+    ).encode("idna").decode()
 
 
 def headers(api_key: str | None) -> dict[str, str]:
@@ -69,6 +79,7 @@ def _context(urls: list[str], ca: Path | None, cert: Path | None, key: Path | No
     if bool(cert) != bool(key):
         raise BadRequest("tls_cert and tls_key must be set together")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.set_alpn_protocols(["http/1.1"])
     if ca:
         try:
             # Ignoring non-ASCII bytes drops the byte order marks of concatenated files.

@@ -19,7 +19,7 @@ __all__ = ["AsyncClient", "Client"]
 class _InMemory(_client._BaseClient):
     def __init__(self, *ignored: Any, **settings: Any) -> None:
         """Create an empty cluster. The real client's arguments are ignored, so that this class can replace it."""
-        super().__init__("http://in-memory", api_key="")
+        self._timeout, self._runtimes = 10, _client._Runtimes()
         self._cluster = MemoryCluster()
         self._rivals: dict[int, Lease] = {}  # by token
 
@@ -63,7 +63,7 @@ class _InMemory(_client._BaseClient):
         cause = LeaseLost(f"{resource!r}: the lease has ended (revoked)", reason="revoked")
         if rival := self._rivals.pop(token, None):
             rival._lose(cause)
-        self._renewer().lose(token, cause)
+        self._runtime().renewer.lose(token, cause)
 
 
 class Client(_InMemory, _client.Client):

@@ -4,7 +4,8 @@ import asyncio
 import copy
 import json
 import math
-from collections import Counter
+import re
+from collections import deque
 from typing import Any, TypeVar
 
 from .._api import Grant, candidates
@@ -16,19 +17,39 @@ T = TypeVar("T")
 Body = dict[str, Any]
 
 MAX_METADATA = 4096  # bytes
+MAX_SLOTS = 1024
+DAY_MS = 86_400_000
 
+_PROBLEMS = {
+    "bad-request": (400, "Invalid request"),
+    "not-held": (404, "The resource is not held"),
+    "lease-held": (409, "The resource is held"),
+    "lease-lost": (410, "The lease has ended"),
+}
+
+# Shared, because a process's test clients may share a database.
 _last_token = 0
+_last_value = 0
+
+
+def _floor() -> int:
+    """It follows the clock, so that it exceeds the numbers of earlier runs but not those of a real cluster."""
+    return unix_ns() // 10_000
 
 
 def _next_token() -> int:
-    """Tokens follow the clock, so that they exceed the marks of earlier runs but not those of a real cluster."""
     global _last_token
-    _last_token = max(_last_token + 1, unix_ns() // 10_000)
+    _last_token = max(_last_token + 1, _floor())
     return _last_token
 
 
+def _ms_until(moment: float) -> int:
+    return max(math.ceil((moment - now()) * 1000), 0)
+
+
 def _problem(code: str, detail: str, **fields: Any) -> Body:
-    return {"type": f"urn:highwater:problem:{code}", "detail": detail, **fields}
+    status, title = _PROBLEMS[code]
+    return {"type": f"urn:highwater:problem:{code}", "title": title, "status": status, "detail": detail, **fields}
 
 
 _NOT_HELD = _problem("not-held", "the resource is not held")
@@ -40,6 +61,10 @@ def _raise_problem(response: Body, name: str) -> None:
         raise error
 
 
+def _is_pool(request: Request[Any]) -> bool:
+    return "limit" in (request.body or {})
+
+
 class MemoryCluster:
     """Leases never expire here: a hold renews its lease until it releases it."""
 
@@ -47,29 +72,35 @@ class MemoryCluster:
         self._leases: dict[str, Body] = {}
         self._min_holds: dict[str, float] = {}  # when each ends
         self._waiters: dict[asyncio.Future[Body], Request[Any]] = {}  # oldest first
-        self._sequences: Counter[str] = Counter()
+        self._sequences: dict[str, int] = {}  # the last value of each
+        self._timers: dict[str, asyncio.TimerHandle] = {}  # that end the minimum holds
+        self.warnings: deque[str] = deque()
 
     async def send(self, request: Request[T], timeout: float, lane: object = None) -> T:
         response = await self._respond(request)
         _raise_problem(response, request.name)
         return request.decode(response, now())
 
-    def close_idle(self) -> None:
-        """There are no connections."""
+    async def close(self) -> None:
+        while self._timers:
+            self._timers.popitem()[1].cancel()
 
     def revoke(self, resource: str) -> int:
         """End the resource's lease and minimum hold without serving the waiters. Return the lease's token, or 0."""
         if self.is_free(resource):
             _raise_problem(_NOT_HELD, resource)
-        self._min_holds.pop(resource, None)
+        if self._min_holds.pop(resource, None) and (timer := self._timers.pop(resource, None)):
+            timer.cancel()
         return int(self._leases.pop(resource, {}).get("token", 0))
 
     def is_free(self, resource: str) -> bool:
         return resource not in self._leases and resource not in self._min_holds
 
     def grant_forever(self, resource: str, holder: str) -> Grant:
-        lease = self._grant(resource, {"holder": holder, "ttl_ms": 86_400_000}, "")
-        return Grant(resource, holder, lease["token"], 86400, math.inf)
+        lease = self._grant(resource, {"holder": holder, "ttl_ms": DAY_MS}, "")
+        number = re.search(r"/(0|[1-9][0-9]*)\Z", resource)
+        slot = int(number[1]) if number and int(number[1]) < MAX_SLOTS else None
+        return Grant(resource, holder, lease["token"], DAY_MS / 1000, math.inf, slot)
 
     def serve_waiters(self) -> None:
         for granted, request in self._waiters.items():
@@ -92,9 +123,15 @@ class MemoryCluster:
             case "POST", "batch":
                 return {"results": [self._current(each["resource"], each["token"]) for each in body["operations"]]}
             case "POST", "sequences":
-                self._sequences[name] += body["count"]
-                return {"name": name, "first": self._sequences[name] - body["count"] + 1, "last": self._sequences[name]}
+                return self._allocate(name, body["count"])
         raise NotImplementedError(f"{request.method} {request.path}")
+
+    def _allocate(self, name: str, count: int) -> Body:
+        global _last_value
+        previous = self._sequences.get(name) or max(_floor(), _last_value)
+        self._sequences[name] = previous + count
+        _last_value = max(_last_value, previous + count)
+        return {"name": name, "first": previous + 1, "last": previous + count}
 
     async def _acquire(self, request: Request[Any], body: Body) -> Body:
         if len(json.dumps(body.get("metadata"), ensure_ascii=False, separators=(",", ":")).encode()) > MAX_METADATA:
@@ -108,21 +145,33 @@ class MemoryCluster:
         granted: asyncio.Future[Body] = asyncio.get_running_loop().create_future()
         self._waiters[granted] = request
         try:
-            await asyncio.wait([granted], timeout=request.wait)
+            if request.wait:
+                await asyncio.wait([granted], timeout=request.wait)
         finally:
             del self._waiters[granted]
         if granted.done():
-            return granted.result()
-        return self._refusal(resources, "limit" in body)
+            return self._current(granted.result()["resource"], granted.result()["token"])  # it may be revoked by now
+        return self._refusal(request, waited_ms=round(request.wait * 1000))
 
-    def _refusal(self, resources: list[str], pool: bool) -> Body:
+    def _refusal(self, request: Request[Any], waited_ms: int) -> Body:
+        resources, pool = candidates(request.name, request.body or {}), _is_pool(request)
         if ends := [self._min_holds[resource] for resource in resources if resource not in self._leases]:
-            left = max(math.ceil((min(ends) - now()) * 1000), 0)
-            return _problem("lease-held", "the resource is in its minimum hold", reason="min-hold", remaining_ms=left)
-        if pool:
-            return _problem("lease-held", "all slots of the pool are held", reason="held")
-        lease = self._leases[resources[0]]
-        return _problem("lease-held", "the resource is held", holder=lease["holder"], token=lease["token"])
+            detail, left = "the resource is in its minimum hold", _ms_until(min(ends))
+            fields = {"reason": "min-hold"}
+        elif pool:
+            detail, left, fields = "all slots of the pool are held", 0, {"reason": "held"}
+        else:
+            lease = self._leases[request.name]
+            detail, left = "the resource is held", lease["remaining_ms"]
+            fields = {"reason": "held", "holder": lease["holder"], "current_token": lease["token"]}
+        queue = [
+            other for granted, other in self._waiters.items()
+            if not granted.done() and other.name == request.name and _is_pool(other) == pool
+        ]
+        return _problem(
+            "lease-held", detail, **fields, remaining_ms=left, queue_length=len(queue), waited_ms=waited_ms,
+            retry_after_ms=min(max(math.ceil(left / 1000), 1), 5) * 1000,
+        )
 
     def _grant_if_free(self, request: Request[Any]) -> Body | None:
         body = request.body or {}
@@ -133,14 +182,13 @@ class MemoryCluster:
         lease = body | {"resource": resource, "token": _next_token(), "remaining_ms": body["ttl_ms"], "key": key}
         self._leases[resource] = lease
         if min_hold := body.get("min_hold_ms", 0) / 1000:
-            end = self._min_holds[resource] = now() + min_hold
-            asyncio.get_running_loop().call_later(min_hold, self._end_min_hold, resource, end)
+            self._min_holds[resource] = now() + min_hold
+            self._timers[resource] = asyncio.get_running_loop().call_later(min_hold, self._end_min_hold, resource)
         return lease
 
-    def _end_min_hold(self, resource: str, end: float) -> None:
-        if self._min_holds.get(resource) == end:  # otherwise it was revoked
-            del self._min_holds[resource]
-            self.serve_waiters()
+    def _end_min_hold(self, resource: str) -> None:
+        del self._min_holds[resource], self._timers[resource]
+        self.serve_waiters()
 
     def _current(self, resource: str, token: int) -> Body:
         lease = self._leases.get(resource)

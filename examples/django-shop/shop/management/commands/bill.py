@@ -19,15 +19,14 @@ class Command(BaseCommand):
 
     def handle(self, invoice_id: str, fee: int, ttl: float, pause: bool, **options: object) -> None:
         try:
-            with highwater.Client().hold(f"invoices/{invoice_id}", ttl=ttl, wait=60) as lease:
+            # The seal shuts out earlier holders, so the amount stays current between the read and the write.
+            with highwater.Client().hold(f"invoices/{invoice_id}", ttl=ttl, wait=60, seal="default") as lease:
                 self.bill(lease, invoice_id, fee, pause)
         except (highwater.HighwaterError, Invoice.DoesNotExist, DataError) as error:
             raise CommandError(error) from error
 
     def bill(self, lease: highwater.Lease, invoice_id: str, fee: int, pause: bool) -> None:
-        # Presenting the token before reading shuts out earlier holders, so the amount stays current.
-        with highwater.django.fenced(lease):
-            invoice = Invoice.objects.get(pk=invoice_id)
+        invoice = Invoice.objects.get(pk=invoice_id)
         self.stdout.write(f"read amount {invoice.amount} with token {lease.token}")
         if pause:
             sys.stdin.readline()

@@ -1,0 +1,51 @@
+"""Name lookups that remember their results, so that a slow or silent resolver delays only the first contact."""
+
+import _socket
+import asyncio
+import math
+import socket
+from typing import Any
+
+from . import _greenlets, _native
+
+PATIENCE = 0.05  # how long a lookup may delay a connection if earlier addresses are known
+MIN_INTERVAL = 0.25  # between lookups of one name
+
+
+class Name:
+    """The lookups of one set of arguments to getaddrinfo."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, query: tuple[Any, ...]) -> None:
+        self._loop = loop
+        self._query = query
+        self._addresses: list[Any] = []
+        self._lookup: asyncio.Future[Exception | None] | None = None
+        self._started = -math.inf
+
+    async def addresses(self) -> list[Any]:
+        lookup = self.refresh()
+        if not self._addresses:
+            if error := await asyncio.shield(lookup):
+                raise error
+        elif not lookup.done() and (patience := self._started + PATIENCE - _native.now()) > 0:
+            await asyncio.wait([lookup], timeout=patience)
+        return self._addresses
+
+    def refresh(self) -> asyncio.Future[Exception | None]:
+        """Resolve on a new thread. An executor stops with the main thread, and uses greenlets if patched."""
+        if self._lookup is None or self._lookup.done() and _native.now() >= self._started + MIN_INTERVAL:
+            self._lookup, self._started = self._loop.create_future(), _native.now()
+            try:
+                _native.start_thread(self._resolve)
+            except RuntimeError:  # no thread can start while the interpreter exits
+                self._resolve()
+        return self._lookup
+
+    def _resolve(self) -> None:
+        lookup, failure = self._lookup, None
+        assert lookup
+        try:
+            self._addresses = (_socket if _greenlets.library() else socket).getaddrinfo(*self._query)
+        except Exception as error:
+            failure = error
+        self._loop.call_soon_threadsafe(lookup.set_result, failure)
