@@ -201,7 +201,7 @@ func BenchmarkChurnMemory(b *testing.B) {
 					mustApply(b, s, nextEntry(s, commands(s)...))
 				}
 				full, n := liveHeap(), s.Info().Keys
-				mustApply(b, s, entryOf(1, s.now+keyLife+1, 0))
+				mustApply(b, s, entryOf(1, s.now+keyRetention+1, 0))
 				b.ReportMetric(float64(full-liveHeap())/float64(n), "B/key")
 				runtime.KeepAlive(s)
 			}

@@ -26,7 +26,7 @@ const minCommand = 3
 // entry is a decoded log entry. A lead entry has neither term, time nor commands.
 type entry struct {
 	kind     byte
-	first    bool // of the first version
+	v1       bool // of the first version
 	term     uint64
 	now      int64
 	wall     int64
@@ -68,14 +68,14 @@ func decodeEntry(b []byte) (entry, error) {
 	version := r.byte()
 	switch version {
 	case entryVersion:
-	case firstVersion:
-		decode = decodeFirstCommand
+	case version1:
+		decode = decodeV1Command
 	default:
 		if r.err == nil {
 			return entry{}, fmt.Errorf("entry version %d: %w", version, ErrUnknown)
 		}
 	}
-	e := entry{kind: r.byte(), first: version == firstVersion}
+	e := entry{kind: r.byte(), v1: version == version1}
 	switch {
 	case r.err != nil:
 	case e.kind == entryLead:

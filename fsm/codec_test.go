@@ -469,8 +469,8 @@ func fuzz[T any](f *testing.F, c codec[T], seeds ...T) {
 			return
 		}
 		again := c.append(nil, v)
-		if e, ok := any(v).(entry); ok && e.first { // written as one of the present version
-			e.first = false
+		if e, ok := any(v).(entry); ok && e.v1 { // written as one of the present version
+			e.v1 = false
 			if now, err := c.decode(again); err != nil || !reflect.DeepEqual(any(now), any(e)) {
 				t.Fatalf("%x decodes to %+v, which encodes to %x, and that is %+v, %v", b, v, again, now, err)
 			}

@@ -25,7 +25,7 @@ func (s *State) digestEffects(out *Outcome) {
 	var h digester
 	h.Reset()
 	h.add(s.digest, uint64(s.now), uint64(s.floor), uint64(s.counter), s.arrivals, s.endings)
-	nextHold, _ := s.minHoldEnds.Min()
+	nextHold, _ := s.minHoldExpiries.Min()
 	h.add(uint64(s.leases.resources()), uint64(s.waiters.Len()), uint64(s.sessions.Len()), uint64(s.delays.Len()),
 		uint64(s.sequences.Len()), uint64(s.keys.len()), uint64(s.minHolds.Len()), uint64(nextHold.deadline))
 	for i := range out.Results {

@@ -38,7 +38,7 @@ func TestDigestCoversEffects(t *testing.T) {
 	for name, corrupt := range map[string]func(*State){
 		"token counter":  func(s *State) { s.counter++ },
 		"sequence value": func(s *State) { s.sequences.Set("s", sequence{last: 5000, issued: true}) },
-		"lost waiter":    func(s *State) { w, _ := s.waiters.Get(1); s.unseat(w) },
+		"lost waiter":    func(s *State) { w, _ := s.waiters.Get(1); s.removeWaiter(w) },
 		"time":           func(s *State) { s.now += 100 },
 	} {
 		for _, level := range []int{LevelTenants, levelEffects} {

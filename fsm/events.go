@@ -41,8 +41,8 @@ func unpackEventID(r packed.Record) (id lease.EventID) {
 	return id
 }
 
-// comparePlaces orders events by their place in the log.
-func comparePlaces(a, b lease.EventID) int {
+// compareEventIDs orders events by their place in the log.
+func compareEventIDs(a, b lease.EventID) int {
 	return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.N, b.N))
 }
 
@@ -119,15 +119,15 @@ func (l *eventLog) flush() {
 
 // emit adds an event to the current entry, and drops the oldest ones that no longer fit.
 func (s *State) emit(e event) {
-	if s.turn.first {
+	if s.entry.v1 {
 		return
 	}
-	if s.turn.happened == nil {
-		s.turn.happened = map[lease.EventType]int{}
+	if s.entry.happened == nil {
+		s.entry.happened = map[lease.EventType]int{}
 	}
-	s.turn.happened[e.kind]++
-	s.turn.event++
-	e.id, e.at = lease.EventID{Index: s.index, N: s.turn.event}, s.turn.wall
+	s.entry.happened[e.kind]++
+	s.entry.lastEvent++
+	e.id, e.at = lease.EventID{Index: s.index, N: s.entry.lastEvent}, s.entry.wall
 	s.events.add(e)
 	for s.events.len() > s.limits.events || s.events.size > s.retention() && s.events.len() > 1 {
 		s.dropped = s.withGeneration(s.events.dropOldest())
@@ -147,35 +147,35 @@ func (s *State) position() lease.EventID {
 	return s.withGeneration(lease.EventID{Index: s.index})
 }
 
-// maxLook is how many events one query examines.
-const maxLook = 10_000
+// maxEventScan is how many events one query examines.
+const maxEventScan = 10_000
 
 func (s *State) eventsAfter(q Events) (a Answer) {
-	if q.After.Generation != s.generation || comparePlaces(q.After, s.dropped) < 0 {
+	if q.After.Generation != s.generation || compareEventIDs(q.After, s.dropped) < 0 {
 		gone := refuse(lease.CodeEventsGone, "the event ID is too old or belongs to another cluster generation")
 		gone.Oldest = s.oldestEvent()
 		return Answer{Err: gone}
 	}
-	looked := 0
-	isNew := func(r packed.Record) bool { return comparePlaces(unpackEventID(r), q.After) > 0 }
+	scanned := 0
+	isNew := func(r packed.Record) bool { return compareEventIDs(unpackEventID(r), q.After) > 0 }
 	for record := range s.events.records.From(isNew) {
-		if len(a.Events) == q.Limit || looked == maxLook {
+		if len(a.Events) == q.Limit || scanned == maxEventScan {
 			a.More = true
 			return a
 		}
-		looked++
+		scanned++
 		e := unpackEvent(record)
 		a.Next = s.withGeneration(e.id)
 		if q.wants(&e) {
 			e = unpackEvent(packed.Record(strings.Clone(string(record)))) // or a slow subscriber keeps the chunk
 			a.Events = append(a.Events, lease.Event{
-				ID: a.Next, Type: e.kind, Resource: e.resource, Token: e.token, Holder: e.holder, At: stamp(e.at),
+				ID: a.Next, Type: e.kind, Resource: e.resource, Token: e.token, Holder: e.holder, At: wallTime(e.at),
 				Reason: e.reason, SupersededBy: e.superseded,
 			})
 		}
 	}
 	a.Next = s.position()
-	if comparePlaces(q.After, a.Next) > 0 {
+	if compareEventIDs(q.After, a.Next) > 0 {
 		a.Next = q.After // this node has not applied that entry yet
 	}
 	return a

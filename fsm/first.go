@@ -10,20 +10,20 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// firstVersion is that of the entries and snapshots from before there were queues,
+// version1 is that of the entries and snapshots from before there were queues,
 // sessions, keys, history and events. They are read, and never written. Entries of
 // it do what they did: they leave neither history nor events, so that it is the same
 // whether a node has executed them or has begun with a snapshot.
-const firstVersion = 1
+const version1 = 1
 
-// decodeFirstCommand is DecodeCommand for entries of the first version.
-func decodeFirstCommand(b []byte) (Command, error) {
+// decodeV1Command is DecodeCommand for entries of the first version.
+func decodeV1Command(b []byte) (Command, error) {
 	r := reader{b: b}
 	var c Command
 	switch kind := r.byte(); kind {
 	case opSetFloor.kind: // floor, delay
 		floor := SetFloor{Floor: r.token(), Delay: r.varint()}
-		floor.Generation = firstGeneration(floor.Floor)
+		floor.Generation = v1Generation(floor.Floor)
 		c = floor
 	case opAcquire.kind: // ttl, request, resource, holder, metadata
 		a := Acquire{TTL: r.varint(), Request: r.requestID(), Resources: []string{r.name()}}
@@ -43,19 +43,19 @@ func decodeFirstCommand(b []byte) (Command, error) {
 	return r.command(c)
 }
 
-// firstGeneration is the generation of the events of a cluster whose floor was set
+// v1Generation is the generation of the events of a cluster whose floor was set
 // before there were any. It has to be the same on all nodes, and not zero.
-func firstGeneration(floor lease.Token) (g lease.Generation) {
+func v1Generation(floor lease.Token) (g lease.Generation) {
 	binary.LittleEndian.PutUint64(g[:], xxhash.Sum64(binary.LittleEndian.AppendUint64(nil, uint64(floor)))|1)
 	return g
 }
 
-// firstRecords are the kinds of records of a snapshot of the first version.
-func (s *State) firstRecords() map[byte]func(*reader) {
-	return map[byte]func(*reader){1: s.readFirstFigures, 2: s.readFirstLease, 3: s.readFirstSequence}
+// v1Readers are the kinds of records of a snapshot of the first version.
+func (s *State) v1Readers() map[byte]func(*reader) {
+	return map[byte]func(*reader){1: s.readV1Scalars, 2: s.readV1Lease, 3: s.readV1Sequence}
 }
 
-func (s *State) readFirstFigures(r *reader) {
+func (s *State) readV1Scalars(r *reader) {
 	s.index = r.uvarint()
 	s.digest = r.uint64()
 	s.now = r.between(0, maxTime)
@@ -65,17 +65,17 @@ func (s *State) readFirstFigures(r *reader) {
 	s.grantsFrom = r.between(0, s.now+lease.MaxTTL.Milliseconds())
 	s.rateFrom = s.floor
 	if s.floorSet {
-		s.generation = firstGeneration(s.floor)
+		s.generation = v1Generation(s.floor)
 	}
 	r.check(s.floorSet || s.counter == 0 && s.grantsFrom == 0, "tokens without a floor")
 }
 
-func (s *State) readFirstLease(r *reader) {
-	h := held{
-		token: lease.Token(r.between(1, int64(s.counter))),
-		claim: claim{ttl: r.between(lease.MinTTL.Milliseconds(), maxLife)},
+func (s *State) readV1Lease(r *reader) {
+	h := liveLease{
+		token:       lease.Token(r.between(1, int64(s.counter))),
+		acquisition: acquisition{ttl: r.between(lease.MinTTL.Milliseconds(), maxTTL)},
 	}
-	h.deadline = r.between(s.now, s.now+maxLife)
+	h.deadline = r.between(s.now, s.now+maxTTL)
 	h.granted = r.varint()
 	h.request = r.requestID()
 	h.resources = []string{r.name()}
@@ -93,7 +93,7 @@ func (s *State) readFirstLease(r *reader) {
 	}
 }
 
-func (s *State) readFirstSequence(r *reader) {
+func (s *State) readV1Sequence(r *reader) {
 	q := sequence{last: lease.Token(r.between(1, int64(lease.MaxToken))), issued: true}
 	name := r.name()
 	r.valid(lease.CheckName("sequence", name))

@@ -127,34 +127,34 @@ func TestGolden(t *testing.T) {
 		t.Fatal(err)
 	}
 	g := lease.Generation{0xa1, 2, 3, 4, 5, 6, 7, 0xff}
-	want := figures{
+	want := scalars{
 		index: 17, digest: got.digest, now: 2103, floorSet: true, floor: 463_000_000_000_000, counter: 463_000_000_000_000,
 		grantsFrom: 3104, rateFrom: 463_000_000_000_000, generation: g, arrivals: 3, endings: 3, level: 1,
 	}
-	if got.figures != want || got.digest != s.digest {
-		t.Errorf("the snapshot says %+v, want %+v; digest of the log %d", got.figures, want, s.digest)
+	if got.scalars != want || got.digest != s.digest {
+		t.Errorf("the snapshot says %+v, want %+v; digest of the log %d", got.scalars, want, s.digest)
 	}
-	leases := []held{
-		{claim: claim{resources: []string{"a"}, holder: "w", ttl: 86_400_000}, token: 462_553_088_262_146, deadline: 86_401_250, granted: 1_764_500_001_380},
+	leases := []liveLease{
+		{acquisition: acquisition{resources: []string{"a"}, holder: "w", ttl: 86_400_000}, token: 462_553_088_262_146, deadline: 86_401_250, granted: 1_764_500_001_380},
 		{
-			claim: claim{
+			acquisition: acquisition{
 				resources: []string{"c", "d"}, holder: "worker-b", node: "n2", owner: "svc-b", key: "k2", request: lease.RequestID{1},
 				session: goldenSession, lockDelay: 5000,
 			},
 			token: 462_553_088_262_148, granted: 1_764_500_002_201,
 		},
-		{claim: claim{resources: []string{"g"}, holder: "w", owner: "svc-b", ttl: 9000}, token: 462_553_088_262_150, deadline: 11_103, granted: 1_764_500_002_203},
+		{acquisition: acquisition{resources: []string{"g"}, holder: "w", owner: "svc-b", ttl: 9000}, token: 462_553_088_262_150, deadline: 11_103, granted: 1_764_500_002_203},
 	}
 	if all := leasesOf(got); !reflect.DeepEqual(all, leases) {
 		t.Errorf("the snapshot holds %+v, want %+v", all, leases)
 	}
 	var rest []string
 	note := func(format string, args ...any) { rest = append(rest, fmt.Sprintf(format, args...)) }
-	got.sessions.Scan(func(id string, on *session) bool {
-		note("session %s %d %d %s %s", id, on.ttl, on.deadline, on.holder, on.owner)
+	got.sessions.Scan(func(id string, sess *session) bool {
+		note("session %s %d %d %s %s", id, sess.ttl, sess.deadline, sess.holder, sess.owner)
 		return true
 	})
-	got.delays.Scan(func(name string, d delay) bool { note("delay %s %d %d", name, d.until, d.token); return true })
+	got.delays.Scan(func(name string, d lockDelay) bool { note("delay %s %d %d", name, d.until, d.token); return true })
 	got.waiters.Scan(func(_ uint64, w *waiter) bool {
 		note("waiter %d %v %s %d %d %s", w.arrival, w.resources, w.holder, w.since, w.deadline, w.key)
 		return true
@@ -193,7 +193,7 @@ func TestGoldenFirst(t *testing.T) {
 	}{
 		{"lead", 2, 2, entry{kind: entryLead, wall: 1_764_500_000_123}},
 		{"set-floor", 3, 2, entry{kind: entryCommands, term: 2, now: 0, wall: 1_764_500_000_130, commands: []Command{
-			SetFloor{Floor: floor, Delay: 1000, Generation: firstGeneration(floor)},
+			SetFloor{Floor: floor, Delay: 1000, Generation: v1Generation(floor)},
 		}}},
 		{"tick", 4, 2, entry{kind: entryCommands, term: 2, now: 1000, wall: 1_764_500_001_130}},
 		{"acquire", 6, 2, entry{kind: entryCommands, term: 2, now: 1250, wall: 1_764_500_001_380, commands: []Command{
@@ -218,7 +218,7 @@ func TestGoldenFirst(t *testing.T) {
 	} {
 		b := golden(t, filepath.Join(dir, "entry-"+g.file+".bin"), nil)
 		e, err := decodeEntry(b)
-		g.entry.first = true
+		g.entry.v1 = true
 		if err != nil || !reflect.DeepEqual(e, g.entry) {
 			t.Errorf("%s is read as %+v, %v, want %+v", g.file, e, err, g.entry)
 		}
@@ -230,19 +230,19 @@ func TestGoldenFirst(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := figures{
+	want := scalars{
 		index: 11, digest: s.digest, now: 2002, floorSet: true, floor: floor, counter: 462_553_088_262_147, grantsFrom: 1000, rateFrom: floor,
-		generation: firstGeneration(floor), level: 1,
+		generation: v1Generation(floor), level: 1,
 	}
-	if got.figures != want {
-		t.Errorf("the snapshot says %+v, want %+v", got.figures, want)
+	if got.scalars != want {
+		t.Errorf("the snapshot says %+v, want %+v", got.scalars, want)
 	}
-	leases := []held{
+	leases := []liveLease{
 		{
-			claim: claim{resources: []string{"invoices/B-1042/ü"}, holder: "worker-a.example", metadata: metadata, request: request, ttl: 60_000},
-			token: 462_553_088_262_145, deadline: 62_000, granted: 1_764_500_001_380,
+			acquisition: acquisition{resources: []string{"invoices/B-1042/ü"}, holder: "worker-a.example", metadata: metadata, request: request, ttl: 60_000},
+			token:       462_553_088_262_145, deadline: 62_000, granted: 1_764_500_001_380,
 		},
-		{claim: claim{resources: []string{"a"}, holder: "w", ttl: 86_400_000}, token: 462_553_088_262_146, deadline: 86_401_250, granted: 1_764_500_001_380},
+		{acquisition: acquisition{resources: []string{"a"}, holder: "w", ttl: 86_400_000}, token: 462_553_088_262_146, deadline: 86_401_250, granted: 1_764_500_001_380},
 	}
 	if all := leasesOf(got); !reflect.DeepEqual(all, leases) {
 		t.Errorf("the snapshot holds %+v, want %+v", all, leases)

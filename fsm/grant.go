@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// claim is what an acquire has asked for.
-type claim struct {
+// acquisition is what an acquire has asked for.
+type acquisition struct {
 	resources []string // in the order asked for
 	holder    string
 	metadata  string // empty: none
@@ -24,11 +24,11 @@ type claim struct {
 	lockDelay int64           // ms
 }
 
-func (c *claim) onSession() bool { return c.session != lease.SessionID{} }
+func (a *acquisition) onSession() bool { return a.session != lease.SessionID{} }
 
-// held is a live lease.
-type held struct {
-	claim
+// liveLease is a live lease.
+type liveLease struct {
+	acquisition
 	token    lease.Token
 	deadline int64 // authority time, ms; 0 on a session
 	granted  int64 // wall clock of the granting leader, Unix ms; never compared
@@ -36,30 +36,30 @@ type held struct {
 	waited   int64 // ms in the queue
 }
 
-// delay is why nobody can have a resource although nobody holds it.
-type delay struct {
+// lockDelay is why nobody can have a resource although nobody holds it.
+type lockDelay struct {
 	until int64       // authority time, ms
 	token lease.Token // of the lease that it comes from
 }
 
-type delayEnd struct {
+type delayExpiry struct {
 	until    int64
 	token    lease.Token
 	resource string
 }
 
-func (e delayEnd) compare(f delayEnd) int {
+func (e delayExpiry) compare(f delayExpiry) int {
 	return cmp.Or(cmp.Compare(e.until, f.until), cmp.Compare(e.token, f.token), cmp.Compare(e.resource, f.resource))
 }
 
-// place is where a request that has joined a queue is: one member is set.
-type place struct {
+// requestRef is where a request that has joined a queue is: one member is set.
+type requestRef struct {
 	arrival uint64
 	token   lease.Token
 }
 
-// lease is what the holder sees of h now.
-func (s *State) lease(h *held) lease.Lease {
+// describeLease is what the holder sees of h now.
+func (s *State) describeLease(h *liveLease) lease.Lease {
 	l := lease.Lease{
 		Resource:  h.resources[0],
 		Holder:    h.holder,
@@ -71,8 +71,8 @@ func (s *State) lease(h *held) lease.Lease {
 		Owner:     h.owner,
 		GrantedAt: time.UnixMilli(h.granted).UTC(),
 	}
-	if on, ok := s.sessionOf(&h.claim); ok {
-		l.TTL = millis(on.ttl)
+	if sess, ok := s.sessionOf(&h.acquisition); ok {
+		l.TTL = millis(sess.ttl)
 	}
 	if h.metadata != "" {
 		l.Metadata = []byte(h.metadata)
@@ -80,10 +80,10 @@ func (s *State) lease(h *held) lease.Lease {
 	return l
 }
 
-// answer is lease as the answer to the acquire. It alone has all resources: a page of
+// grantResult is lease as the answer to the acquire. It alone has all resources: a page of
 // leases which had them would be larger than what nodes send each other.
-func (s *State) answer(h *held, replayed bool) Result {
-	l := s.lease(h)
+func (s *State) grantResult(h *liveLease, replayed bool) Result {
+	l := s.describeLease(h)
 	if len(h.resources) > 1 {
 		l.With = slices.Clone(h.resources[1:])
 	}
@@ -91,29 +91,29 @@ func (s *State) answer(h *held, replayed bool) Result {
 	return Result{Lease: l}
 }
 
-func (s *State) remaining(h *held) time.Duration {
-	if on, ok := s.sessionOf(&h.claim); ok {
-		return millis(on.deadline - s.now)
+func (s *State) remaining(h *liveLease) time.Duration {
+	if sess, ok := s.sessionOf(&h.acquisition); ok {
+		return millis(sess.deadline - s.now)
 	}
 	return millis(h.deadline - s.now)
 }
 
 // trackLease enters a new lease under its owner, session and request.
-func (s *State) trackLease(h *held) {
+func (s *State) trackLease(h *liveLease) {
 	s.usage.charge(h.owner, h.usage())
 	if h.onSession() {
 		s.members.Set(memberKey(h.session, memberLease, uint64(h.token)), nil)
 	}
 	if h.queued {
-		s.requests.Set(string(h.request[:]), place{token: h.token})
+		s.requests.Set(string(h.request[:]), requestRef{token: h.token})
 	}
 }
 
 // reassign gives a lease to a retry of the request that acquired it.
-func (s *State) reassign(h *held, request lease.RequestID, node string) {
+func (s *State) reassign(h *liveLease, request lease.RequestID, node string) {
 	if h.queued {
 		s.requests.Delete(string(h.request[:]))
-		s.requests.Set(string(request[:]), place{token: h.token})
+		s.requests.Set(string(request[:]), requestRef{token: h.token})
 	}
 	h.request, h.node = request, node
 	s.leases.update(h)
@@ -121,7 +121,7 @@ func (s *State) reassign(h *held, request lease.RequestID, node string) {
 
 // endLease ends a lease on all of its resources, for a reason, and remembers who
 // wanted it and why.
-func (s *State) endLease(h *held, reason lease.Reason, by, note string) {
+func (s *State) endLease(h *liveLease, reason lease.Reason, by, note string) {
 	s.leases.remove(h)
 	s.usage.refund(h.owner, h.usage())
 	if _, ok := s.minHolds.Get(h.token); ok {
@@ -135,38 +135,38 @@ func (s *State) endLease(h *held, reason lease.Reason, by, note string) {
 	}
 	for _, name := range h.resources {
 		if h.lockDelay > 0 && reason != lease.ReasonReleased {
-			s.keepVacant(name, h)
+			s.startLockDelay(name, h)
 		} else {
-			s.free(name)
+			s.markFreed(name)
 		}
 		s.emit(event{kind: lease.EventType(reason), resource: name, token: h.token, holder: h.holder, reason: note})
 		s.events.markEnding(name)
 	}
-	s.remember(h, reason, by, note)
-	s.expireKey(&h.claim)
+	s.addToHistory(h, reason, by, note)
+	s.expireKey(&h.acquisition)
 }
 
-// keepVacant begins the lock delay of a resource whose lease has ended.
-func (s *State) keepVacant(name string, h *held) {
+// startLockDelay begins the lock delay of a resource whose lease has ended.
+func (s *State) startLockDelay(name string, h *liveLease) {
 	name = strings.Clone(name) // or it would keep a page of leases in memory
-	d := delay{s.now + h.lockDelay, h.token}
+	d := lockDelay{s.now + h.lockDelay, h.token}
 	s.delays.Set(name, d)
-	s.delayEnds.Set(delayEnd{d.until, d.token, name})
+	s.delayExpiries.Set(delayExpiry{d.until, d.token, name})
 }
 
-// found is what a request finds that was here before, under its own id or its
+// resultOf is what a request finds that was here before, under its own id or its
 // key.
-func (s *State) found(at place, replayed bool) Result {
+func (s *State) resultOf(at requestRef, replayed bool) Result {
 	if at.arrival != 0 {
 		w, _ := s.waiters.Get(at.arrival)
 		return Result{Queued: true, Position: s.positionOf(w)}
 	}
 	h, _ := s.leases.get(at.token)
-	return s.answer(&h, replayed)
+	return s.grantResult(&h, replayed)
 }
 
 // grant gives h, whose resources must be free, a token and a deadline, and stores it.
-func (s *State) grant(h *held, minHold int32) *lease.Error {
+func (s *State) grant(h *liveLease, minHold int32) *lease.Error {
 	if s.usage.total.Leases+len(h.resources) > s.limits.leases {
 		return tooBusy(time.Second, storedtext.LeaseLimit, s.limits.leases)
 	}
@@ -174,7 +174,7 @@ func (s *State) grant(h *held, minHold int32) *lease.Error {
 	if err != nil {
 		return err
 	}
-	h.token, h.granted = token, s.turn.wall
+	h.token, h.granted = token, s.entry.wall
 	if !h.onSession() {
 		h.deadline = s.now + h.ttl
 	}
@@ -194,7 +194,7 @@ func (s *State) grant(h *held, minHold int32) *lease.Error {
 // available reports whether resources can be granted to a request that has not waited.
 func (s *State) available(names []string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool {
-		_, queued := s.lengths.Get(name)
+		_, queued := s.queueLengths.Get(name)
 		_, awaited := s.awaitedSlot(name)
 		return queued || awaited || !s.vacant(name)
 	})
@@ -215,10 +215,10 @@ var blockedDetails = map[lease.Reason]string{
 	lease.ReasonQueued:    storedtext.Queued,
 }
 
-// blocked returns why a request that has not waited cannot be granted, or nil. With a limit, names has one pool.
-func (s *State) blocked(names []string, limit int) *lease.Error {
+// blockedError returns why a request that has not waited cannot be granted, or nil. With a limit, names has one pool.
+func (s *State) blockedError(names []string, limit int) *lease.Error {
 	if limit != 0 {
-		return s.poolBlocked(names[0], limit)
+		return s.poolBlockedError(names[0], limit)
 	}
 	var blockers []lease.Blocker
 	var reason lease.Reason
@@ -242,7 +242,7 @@ func (s *State) blocked(names []string, limit int) *lease.Error {
 	first := blockers[0]
 	err := refuse(lease.CodeLeaseHeld, "%s", blockedDetails[reason])
 	err.Reason, err.Holder, err.CurrentToken, err.Remaining = reason, first.Holder, first.CurrentToken, first.Remaining
-	err.QueueLength, _ = s.lengths.Get(first.Resource)
+	err.QueueLength, _ = s.queueLengths.Get(first.Resource)
 	if len(names) > 1 {
 		err.BlockedBy = blockers
 	}
@@ -258,16 +258,16 @@ func retryHeld(remaining time.Duration) time.Duration {
 	return min(max(seconds, 1), 5) * time.Second
 }
 
-// lost describes how a lease of resource ended.
-func (s *State) lost(resource string, was *ended) *lease.Error {
-	err := refuse(lease.CodeLeaseLost, storedtext.LeaseEnded, was.token)
-	err.Reason, err.SupersededBy = was.reason, was.superseded
+// lostError describes how a lease of resource ended.
+func (s *State) lostError(resource string, past *endedLease) *lease.Error {
+	err := refuse(lease.CodeLeaseLost, storedtext.LeaseEnded, past.token)
+	err.Reason, err.SupersededBy = past.reason, past.superseded
 	err.CurrentToken, _ = s.leases.tokenOf(resource)
 	return err
 }
 
-// issued refuses a token above the counter: it may yet be granted to anybody.
-func (s *State) issued(token lease.Token) *lease.Error {
+// checkIssued refuses a token above the counter: it may yet be granted to anybody.
+func (s *State) checkIssued(token lease.Token) *lease.Error {
 	if token < 1 || token > s.counter {
 		return refuse(lease.CodeTokenUnknown, storedtext.TokenNotIssued, token)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// ended is a lease in the history.
-type ended struct {
+// endedLease is a lease in the history.
+type endedLease struct {
 	order      uint64 // see figures.endings
 	token      lease.Token
 	resources  []string
@@ -20,27 +20,27 @@ type ended struct {
 	owner      string
 	request    lease.RequestID // zero unless it came out of a queue
 	granted    int64           // wall clocks of the leaders, Unix ms; never compared
-	at         int64
+	endedAt    int64
 	reason     lease.Reason
 	superseded lease.Token // the next grant of one of the resources, or 0
 	by, note   string      // who revoked it, and why
 }
 
 // pack omits superseded, the only field that changes.
-func (e *ended) pack(b []byte, position uint64) []byte {
+func (e *endedLease) pack(b []byte, position uint64) []byte {
 	b = packID(binary.AppendUvarint(b, position), e.request)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, e.order-position), uint64(e.token))
-	b = binary.AppendVarint(binary.AppendVarint(b, e.granted), e.at)
+	b = binary.AppendVarint(binary.AppendVarint(b, e.granted), e.endedAt)
 	for _, text := range [...]string{string(e.reason), e.by, e.note, e.owner, e.holder} {
 		b = appendText(b, text)
 	}
 	return writer(b).names(e.resources, lease.MaxResources)
 }
 
-func unpackEnded(r packed.Record, superseded lease.Token) (e ended) {
+func unpackEnded(r packed.Record, superseded lease.Token) (e endedLease) {
 	position := r.Uint()
 	e.request, e.order, e.token = unpackID(&r), position+r.Uint(), lease.Token(r.Uint())
-	e.granted, e.at = r.Int(), r.Int()
+	e.granted, e.endedAt = r.Int(), r.Int()
 	e.reason, e.by, e.note, e.owner, e.holder = lease.Reason(r.Text()), r.Text(), r.Text(), r.Text(), r.Text()
 	e.resources, e.superseded = r.Texts(), superseded
 	return e
@@ -66,22 +66,22 @@ func (h *history) has(token lease.Token) bool {
 	return ok
 }
 
-func (h *history) get(token lease.Token) (ended, bool) {
+func (h *history) get(token lease.Token) (endedLease, bool) {
 	found, ok := h.byToken.Get(tokenKey(token))
 	if !ok {
-		return ended{}, false
+		return endedLease{}, false
 	}
 	return h.at(found.Uint()), true
 }
 
-func (h *history) at(position uint64) ended {
+func (h *history) at(position uint64) endedLease {
 	for record := range h.records.From(func(r packed.Record) bool { return r.Uint() >= position }) {
 		return unpackEnded(record, h.successors[position-h.first])
 	}
 	panic("fsm: a history index refers to a missing record")
 }
 
-func (h *history) add(e *ended) {
+func (h *history) add(e *endedLease) {
 	position := h.first + uint64(h.len())
 	h.scratch = e.pack(h.scratch[:0], position)
 	h.records.Push(h.scratch)
@@ -145,25 +145,25 @@ func (h *history) freeze() historyView {
 	return historyView{h.records.Freeze(), slices.Clone(h.successors)}
 }
 
-func (v historyView) all() iter.Seq[ended] {
+func (v historyView) all() iter.Seq[endedLease] {
 	return v.matching(func(packed.Record) bool { return true })
 }
 
-func (v historyView) ofResource(name string) iter.Seq[ended] {
+func (v historyView) ofResource(name string) iter.Seq[endedLease] {
 	return v.matching(func(r packed.Record) bool {
 		return strings.Contains(string(r), name) && slices.Contains(unpackEnded(r, 0).resources, name)
 	})
 }
 
-func (v historyView) ofRequests(wanted func(lease.RequestID) bool) iter.Seq[ended] {
+func (v historyView) ofRequests(wanted func(lease.RequestID) bool) iter.Seq[endedLease] {
 	return v.matching(func(r packed.Record) bool {
 		r.Uint() // the position
 		return wanted(unpackID(&r))
 	})
 }
 
-func (v historyView) matching(matches func(packed.Record) bool) iter.Seq[ended] {
-	return func(yield func(ended) bool) {
+func (v historyView) matching(matches func(packed.Record) bool) iter.Seq[endedLease] {
+	return func(yield func(endedLease) bool) {
 		i := 0
 		for record := range v.records.All() {
 			if matches(record) && !yield(unpackEnded(record, v.successors[i])) {
@@ -174,15 +174,15 @@ func (v historyView) matching(matches func(packed.Record) bool) iter.Seq[ended] 
 	}
 }
 
-// remember adds a lease that has just ended to the history, and drops the oldest ones that no longer fit.
-func (s *State) remember(h *held, reason lease.Reason, by, note string) {
-	if s.turn.first {
+// addToHistory adds a lease that has just ended to the history, and drops the oldest ones that no longer fit.
+func (s *State) addToHistory(h *liveLease, reason lease.Reason, by, note string) {
+	if s.entry.v1 {
 		return
 	}
 	s.endings++
-	e := ended{
+	e := endedLease{
 		order: s.endings, token: h.token, resources: h.resources, holder: h.holder, owner: h.owner,
-		granted: h.granted, at: s.turn.wall, reason: reason, by: by, note: note,
+		granted: h.granted, endedAt: s.entry.wall, reason: reason, by: by, note: note,
 	}
 	if h.queued {
 		e.request = h.request
@@ -193,15 +193,15 @@ func (s *State) remember(h *held, reason lease.Reason, by, note string) {
 	}
 }
 
-// token reports the state of a token. One that is neither live nor in the history is forgotten. That includes
+// tokenInfo reports the state of a token. One that is neither live nor in the history is forgotten. That includes
 // tokens below the floor, which an earlier generation may have issued.
-func (s *State) token(t lease.Token) Answer {
-	if err := s.issued(t); err != nil {
+func (s *State) tokenInfo(t lease.Token) Answer {
+	if err := s.checkIssued(t); err != nil {
 		return Answer{Err: err}
 	}
 	if h, ok := s.leases.get(t); ok {
 		return Answer{Token: lease.TokenInfo{
-			Token: t, State: lease.StateCurrent, Resources: h.resources, Holder: h.holder, GrantedAt: stamp(h.granted),
+			Token: t, State: lease.StateCurrent, Resources: h.resources, Holder: h.holder, GrantedAt: wallTime(h.granted),
 		}}
 	}
 	if e, ok := s.history.get(t); ok {
@@ -210,11 +210,11 @@ func (s *State) token(t lease.Token) Answer {
 	return Answer{Token: lease.TokenInfo{Token: t, State: lease.StateForgotten}}
 }
 
-func (e *ended) info() lease.TokenInfo {
+func (e *endedLease) info() lease.TokenInfo {
 	return lease.TokenInfo{
 		Token: e.token, State: lease.TokenState(e.reason), Resources: e.resources, Holder: e.holder,
-		GrantedAt: stamp(e.granted), EndedAt: stamp(e.at), SupersededBy: e.superseded, By: e.by, Note: e.note,
+		GrantedAt: wallTime(e.granted), EndedAt: wallTime(e.endedAt), SupersededBy: e.superseded, By: e.by, Note: e.note,
 	}
 }
 
-func stamp(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
+func wallTime(ms int64) time.Time { return time.UnixMilli(ms).UTC() }

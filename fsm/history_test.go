@@ -8,8 +8,8 @@ import (
 // After a restore, a resource can have several ended leases without a successor.
 func TestReloadedHistoryRecordsTheSameSuccessors(t *testing.T) {
 	var running, reloaded history
-	running.add(&ended{order: 1, token: 1, resources: []string{"a"}})
-	running.add(&ended{order: 2, token: 2, resources: []string{"a", "b"}})
+	running.add(&endedLease{order: 1, token: 1, resources: []string{"a"}})
+	running.add(&endedLease{order: 2, token: 2, resources: []string{"a", "b"}})
 	running.supersede("b", 3)
 	for e := range running.view().all() {
 		reloaded.add(&e)

@@ -45,7 +45,7 @@ func scan[K, V any](i inspector, from K, walk func(*State, K, func(K, V) bool), 
 }
 
 func walkLeases(s *State, from string, f func(string, lease.Token) bool) { s.leases.ascend(from, f) }
-func walkQueues(s *State, from string, f func(string, int) bool)         { s.lengths.Ascend(from, f) }
+func walkQueues(s *State, from string, f func(string, int) bool)         { s.queueLengths.Ascend(from, f) }
 
 func (i inspector) Totals() (t inspect.Totals) {
 	i.read(func(s *State) {
@@ -68,7 +68,7 @@ func (i inspector) Contended(limit int, visible func(string) bool) (top []inspec
 		if token, ok := s.leases.tokenOf(resource); ok {
 			c.Holder = s.leaseOf(resource, token).Holder
 		}
-		s.queues.Ascend(seat{resource: resource}, func(head seat) bool {
+		s.queues.Ascend(queueEntry{resource: resource}, func(head queueEntry) bool {
 			w, _ := s.waiters.Get(head.arrival)
 			c.LongestWaitMS = s.now - w.since
 			return false
@@ -138,10 +138,10 @@ func (i inspector) History(resource string, limit int) (grants []lease.TokenInfo
 	i.read(func(s *State) {
 		past = s.history.freeze()
 		if token, ok := s.leases.tokenOf(resource); ok {
-			grants = append(grants, s.token(token).Token)
+			grants = append(grants, s.tokenInfo(token).Token)
 		}
 	})
-	var newest []ended
+	var newest []endedLease
 	for e := range past.ofResource(resource) {
 		if newest = append(newest, e); len(grants)+len(newest) > limit {
 			newest = newest[1:]

@@ -6,13 +6,13 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// keyLife is how long a key is kept after its request was answered, or after the
+// keyRetention is how long a key is kept after its request was answered, or after the
 // waiter or the lease that it has made has gone; ms of authority time.
-const keyLife = 60_000
+const keyRetention = 60_000
 
-// kept is the request of an Idempotency-Key. At most one of arrival and token is
+// keyRecord is the request of an Idempotency-Key. At most one of arrival and token is
 // set; with neither the answer is in result.
-type kept struct {
+type keyRecord struct {
 	owner   string // the API key's name, which scopes the text
 	text    string
 	payload [16]byte
@@ -48,16 +48,16 @@ func (s *State) execute(c Command) Result {
 		}
 		return s.replay(&k, c)
 	}
-	full := s.roomForKey(caller.Name)
+	full := s.checkKeyLimits(caller.Name)
 	if full != nil && (s.level < LevelTenants || t.effect != addsNothing) {
 		return Result{Err: full}
 	}
 	r := s.run(c, t.level)
 	// Without room, only a removal is stored. A failure, or a batch of renewals and releases, can run again.
-	if !keeps(r) || full != nil && (r.Err != nil || r.Batch != nil) {
+	if !isFinal(r) || full != nil && (r.Err != nil || r.Batch != nil) {
 		return r
 	}
-	k := &kept{owner: caller.Name, text: key.Text, payload: key.Payload}
+	k := &keyRecord{owner: caller.Name, text: key.Text, payload: key.Payload}
 	_, acquired := c.(Acquire)
 	switch {
 	case r.Queued:
@@ -65,20 +65,20 @@ func (s *State) execute(c Command) Result {
 	case acquired && r.Err == nil:
 		k.token = r.Lease.Token
 	default:
-		s.keepResult(k, r)
+		s.storeResult(k, r)
 	}
 	s.setKey(k)
 	return r
 }
 
 // setKey stores k and charges its owner.
-func (s *State) setKey(k *kept) {
+func (s *State) setKey(k *keyRecord) {
 	s.keys.set(k)
 	s.usage.charge(k.owner, k.usage())
 }
 
-// keeps says whether a result is a key's answer for as long as the key lives.
-func keeps(r Result) bool {
+// isFinal says whether a result is a key's answer for as long as the key lives.
+func isFinal(r Result) bool {
 	if r.Err == nil {
 		return true
 	}
@@ -90,56 +90,56 @@ func keeps(r Result) bool {
 	return true
 }
 
-// keepResult makes r the response of k, and starts its expiry.
-func (s *State) keepResult(k *kept, r Result) {
-	k.arrival, k.token, k.expires = 0, 0, s.now+keyLife
+// storeResult makes r the response of k, and starts its expiry.
+func (s *State) storeResult(k *keyRecord, r Result) {
+	k.arrival, k.token, k.expires = 0, 0, s.now+keyRetention
 	k.result = storedResult(r, s.level)
 }
 
 // refundKey returns the key of a lease or waiter, if it has one. The caller must store it again or remove it.
-func (s *State) refundKey(c *claim) (k kept, ok bool) {
-	if c.key == "" {
+func (s *State) refundKey(a *acquisition) (k keyRecord, ok bool) {
+	if a.key == "" {
 		return k, false
 	}
-	if k, ok = s.keys.get(c.owner, c.key); ok {
+	if k, ok = s.keys.get(a.owner, a.key); ok {
 		s.usage.refund(k.owner, k.usage())
 	}
 	return k, ok
 }
 
 // grantKey moves the key of a waiter to its new lease.
-func (s *State) grantKey(h *held) {
-	if k, ok := s.refundKey(&h.claim); ok {
+func (s *State) grantKey(h *liveLease) {
+	if k, ok := s.refundKey(&h.acquisition); ok {
 		k.arrival, k.token = 0, h.token
 		s.setKey(&k)
 	}
 }
 
 // settleKey stores the result of a wait that ended without a grant.
-func (s *State) settleKey(c *claim, r Result) {
-	if k, ok := s.refundKey(c); ok {
-		s.keepResult(&k, r)
+func (s *State) settleKey(a *acquisition, r Result) {
+	if k, ok := s.refundKey(a); ok {
+		s.storeResult(&k, r)
 		s.setKey(&k)
 	}
 }
 
 // expireKey starts the expiry of an ended lease's key.
-func (s *State) expireKey(c *claim) {
-	if k, ok := s.refundKey(c); ok {
-		k.expires = s.now + keyLife
+func (s *State) expireKey(a *acquisition) {
+	if k, ok := s.refundKey(a); ok {
+		k.expires = s.now + keyRetention
 		s.setKey(&k)
 	}
 }
 
 // forgetKey removes the key of a waiter, so that a retry runs again.
-func (s *State) forgetKey(c *claim) {
-	if k, ok := s.refundKey(c); ok {
+func (s *State) forgetKey(a *acquisition) {
+	if k, ok := s.refundKey(a); ok {
 		s.keys.remove(&k)
 	}
 }
 
 // replay answers a repeat.
-func (s *State) replay(k *kept, c Command) Result {
+func (s *State) replay(k *keyRecord, c Command) Result {
 	again, acquires := c.(Acquire)
 	switch {
 	case k.arrival != 0 && acquires:
@@ -148,47 +148,47 @@ func (s *State) replay(k *kept, c Command) Result {
 	case k.token != 0 && acquires:
 		h, ok := s.leases.get(k.token)
 		if !ok {
-			return s.ofToken(k.token, again.Resources[0])
+			return s.replayGrant(k.token, again.Resources[0])
 		}
 		if h.request == again.Request {
-			return s.answer(&h, false)
+			return s.grantResult(&h, false)
 		}
 		s.reassign(&h, again.Request, again.Node)
-		return s.answer(&h, true)
+		return s.grantResult(&h, true)
 	}
 	r, err := decodeStoredResult(k.result, s.level, c)
 	if err != nil {
 		return Result{Err: refuse(lease.CodeIdempotencyMismatch, "the idempotency key was used for a different request")}
 	}
-	ago := millis(s.now - (k.expires - keyLife))
+	ago := millis(s.now - (k.expires - keyRetention))
 	for i := range r.Batch {
-		r.Batch[i] = s.replayed(r.Batch[i], ago)
+		r.Batch[i] = s.refreshResult(r.Batch[i], ago)
 	}
-	return s.replayed(r, ago)
+	return s.refreshResult(r, ago)
 }
 
-// replayed brings an answer up to date that was given some time ago.
-func (s *State) replayed(r Result, ago time.Duration) Result {
+// refreshResult brings an answer up to date that was given some time ago.
+func (s *State) refreshResult(r Result, ago time.Duration) Result {
 	switch {
 	case r.Err != nil:
 		r.Err.Replayed = true
 		if r.Err.Code != lease.CodeLeaseHeld {
 			break
 		}
-		r.Err.Remaining = s.left(r.Err.CurrentToken, r.Err.Remaining, ago)
+		r.Err.Remaining = s.remainingNow(r.Err.CurrentToken, r.Err.Remaining, ago)
 		r.Err.RetryAfter = retryHeld(r.Err.Remaining)
 		for i := range r.Err.BlockedBy {
 			b := &r.Err.BlockedBy[i]
-			b.Remaining = s.left(b.CurrentToken, b.Remaining, ago)
+			b.Remaining = s.remainingNow(b.CurrentToken, b.Remaining, ago)
 		}
 	case r.Lease.Token != 0:
-		return s.ofToken(r.Lease.Token, r.Lease.Resource)
+		return s.replayGrant(r.Lease.Token, r.Lease.Resource)
 	case r.Session.ID != (lease.SessionID{}):
-		on, ok := s.sessions.Get(r.Session.ID.String())
+		sess, ok := s.sessions.Get(r.Session.ID.String())
 		if !ok {
 			return Result{Err: sessionLost(lease.ReasonForgotten)}
 		}
-		r.Session = s.view(on)
+		r.Session = s.describeSession(sess)
 		r.Session.Replayed = true
 	case r.Range.Last != 0:
 		r.Range.Replayed = true
@@ -198,9 +198,9 @@ func (s *State) replayed(r Result, ago time.Duration) Result {
 	return r
 }
 
-// left is what is left of the time that a resource could not be had for, some time ago: by
+// remainingNow is what is left of the time that a resource could not be had for, some time ago: by
 // the lease with a token, or by a delay.
-func (s *State) left(token lease.Token, then, ago time.Duration) time.Duration {
+func (s *State) remainingNow(token lease.Token, then, ago time.Duration) time.Duration {
 	if h, ok := s.leases.get(token); ok {
 		return s.remaining(&h)
 	}
@@ -210,14 +210,14 @@ func (s *State) left(token lease.Token, then, ago time.Duration) time.Duration {
 	return max(then-ago, 0)
 }
 
-// ofToken is the lease of a grant that was told before, or how it was lost.
-func (s *State) ofToken(token lease.Token, resource string) Result {
+// replayGrant is the lease of a grant that was told before, or how it was lost.
+func (s *State) replayGrant(token lease.Token, resource string) Result {
 	if h, ok := s.leases.get(token); ok {
-		return s.answer(&h, true)
+		return s.grantResult(&h, true)
 	}
-	if was, ok := s.history.get(token); ok {
-		return Result{Err: s.lost(was.resources[0], &was)}
+	if past, ok := s.history.get(token); ok {
+		return Result{Err: s.lostError(past.resources[0], &past)}
 	}
-	_, err := s.current(resource, token, lease.Caller{Operate: true})
+	_, err := s.leaseFor(resource, token, lease.Caller{Operate: true})
 	return Result{Err: err}
 }

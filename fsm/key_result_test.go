@@ -48,7 +48,7 @@ func TestKeysAreOrderedByOwnerThenText(t *testing.T) {
 	want := [][2]string{{"", "z"}, {"a", "\x00\x00b"}, {"a", "bc"}, {"a\x00", "\x00b"}, {"a\x00\x00", "b"}, {"ab", "c"}}
 	var table keyTable
 	for _, name := range want {
-		table.set(&kept{owner: name[0], text: name[1]})
+		table.set(&keyRecord{owner: name[0], text: name[1]})
 	}
 	var got [][2]string
 	for k := range keysIn(table.byName.MapView) {

@@ -28,16 +28,16 @@ func keyName(owner, text string) string {
 
 func (t *keyTable) len() int { return t.byName.Len() }
 
-func (t *keyTable) get(owner, text string) (kept, bool) {
+func (t *keyTable) get(owner, text string) (keyRecord, bool) {
 	record, ok := t.byName.Get(keyName(owner, text))
 	if !ok {
-		return kept{}, false
+		return keyRecord{}, false
 	}
 	return unpackKey(owner, text, record), true
 }
 
 // set adds a key, or replaces one that has no expiry time yet.
-func (t *keyTable) set(k *kept) {
+func (t *keyTable) set(k *keyRecord) {
 	name := keyName(k.owner, k.text)
 	t.scratch = k.pack(t.scratch[:0])
 	t.byName.Set(name, t.scratch)
@@ -47,16 +47,16 @@ func (t *keyTable) set(k *kept) {
 }
 
 // remove deletes a key that has no expiry time yet.
-func (t *keyTable) remove(k *kept) { t.byName.Delete(keyName(k.owner, k.text)) }
+func (t *keyTable) remove(k *keyRecord) { t.byName.Delete(keyName(k.owner, k.text)) }
 
 // popExpired removes and returns a key that expired before now.
-func (t *keyTable) popExpired(now int64) (kept, bool) {
+func (t *keyTable) popExpired(now int64) (keyRecord, bool) {
 	if t.byExpiry.Len() == 0 {
-		return kept{}, false
+		return keyRecord{}, false
 	}
 	t.scratch = t.byExpiry.AppendMin(t.scratch[:0])
 	if int64(binary.BigEndian.Uint64(t.scratch)) >= now {
-		return kept{}, false
+		return keyRecord{}, false
 	}
 	first := string(t.scratch)
 	t.byExpiry.Delete(first)
@@ -73,8 +73,8 @@ func (t *keyTable) lastExpiry() (int64, bool) {
 }
 
 // keysIn iterates over a view of keyTable.byName.
-func keysIn(records packed.MapView) iter.Seq[kept] {
-	return func(yield func(kept) bool) {
+func keysIn(records packed.MapView) iter.Seq[keyRecord] {
+	return func(yield func(keyRecord) bool) {
 		for name, record := range records.From("") {
 			if !yield(unpackNamedKey(string(name), record)) {
 				return
@@ -83,20 +83,20 @@ func keysIn(records packed.MapView) iter.Seq[kept] {
 	}
 }
 
-func (k *kept) pack(b []byte) []byte {
+func (k *keyRecord) pack(b []byte) []byte {
 	b = binary.AppendVarint(packID(b, k.payload), k.expires)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, k.arrival), uint64(k.token))
 	return append(b, k.result...)
 }
 
-func unpackKey(owner, text string, r packed.Record) kept {
-	k := kept{owner: owner, text: text}
+func unpackKey(owner, text string, r packed.Record) keyRecord {
+	k := keyRecord{owner: owner, text: text}
 	k.payload, k.expires, k.arrival, k.token = unpackID(&r), r.Int(), r.Uint(), lease.Token(r.Uint())
 	k.result = string(r)
 	return k
 }
 
-func unpackNamedKey(name string, r packed.Record) kept {
+func unpackNamedKey(name string, r packed.Record) keyRecord {
 	owner, text, _ := strings.Cut(name, ownerEnd)
 	return unpackKey(strings.ReplaceAll(owner, escapedZero, "\x00"), text, r)
 }

@@ -26,7 +26,7 @@ func tokenKey(token lease.Token) string {
 	return string(key[:])
 }
 
-func (h *held) deadlineKey() string {
+func (h *liveLease) deadlineKey() string {
 	var key [16]byte
 	binary.BigEndian.PutUint64(key[:], uint64(h.deadline))
 	binary.BigEndian.PutUint64(key[8:], uint64(h.token))
@@ -36,7 +36,7 @@ func (h *held) deadlineKey() string {
 // resources returns the number of resources that are held.
 func (t *leaseTable) resources() int { return t.byResource.Len() }
 
-func (t *leaseTable) get(token lease.Token) (h held, ok bool) {
+func (t *leaseTable) get(token lease.Token) (h liveLease, ok bool) {
 	record, ok := t.byToken.Get(tokenKey(token))
 	if ok {
 		h.unpack(token, record)
@@ -72,16 +72,16 @@ func (t *leaseTable) ascend(from string, visit func(string, lease.Token) bool) {
 	}
 }
 
-// nextEnd returns the earliest deadline, with the lowest token that has it.
-func (t *leaseTable) nextEnd() (end, bool) {
+// nextExpiry returns the earliest deadline, with the lowest token that has it.
+func (t *leaseTable) nextExpiry() (expiry, bool) {
 	if t.byDeadline.Len() == 0 {
-		return end{}, false
+		return expiry{}, false
 	}
 	key := t.byDeadline.AppendMin(make([]byte, 0, 16))
-	return end{int64(binary.BigEndian.Uint64(key)), binary.BigEndian.Uint64(key[8:])}, true
+	return expiry{int64(binary.BigEndian.Uint64(key)), binary.BigEndian.Uint64(key[8:])}, true
 }
 
-func (t *leaseTable) add(h *held) {
+func (t *leaseTable) add(h *liveLease) {
 	t.update(h)
 	t.scratch = binary.AppendUvarint(t.scratch[:0], uint64(h.token))
 	for _, name := range h.resources {
@@ -93,20 +93,20 @@ func (t *leaseTable) add(h *held) {
 }
 
 // update stores a change that affects no index.
-func (t *leaseTable) update(h *held) {
+func (t *leaseTable) update(h *liveLease) {
 	t.scratch = h.pack(t.scratch[:0])
 	t.byToken.Set(tokenKey(h.token), t.scratch)
 }
 
 // extend gives h a new TTL and deadline.
-func (t *leaseTable) extend(h *held, ttl, deadline int64) {
+func (t *leaseTable) extend(h *liveLease, ttl, deadline int64) {
 	t.byDeadline.Delete(h.deadlineKey())
 	h.ttl, h.deadline = ttl, deadline
 	t.byDeadline.Set(h.deadlineKey(), nil)
 	t.update(h)
 }
 
-func (t *leaseTable) remove(h *held) {
+func (t *leaseTable) remove(h *liveLease) {
 	t.byToken.Delete(tokenKey(h.token))
 	for _, name := range h.resources {
 		t.byResource.Delete(name)
@@ -124,7 +124,7 @@ type leaseBuilder struct {
 }
 
 // add reports false if one of the resources is already held.
-func (b *leaseBuilder) add(h *held) bool {
+func (b *leaseBuilder) add(h *liveLease) bool {
 	b.scratch = h.pack(b.scratch[:0])
 	b.byToken.Add(tokenKey(h.token), b.scratch)
 	if !h.onSession() {
@@ -144,9 +144,9 @@ func (b *leaseBuilder) table() leaseTable {
 }
 
 // leasesIn iterates over a view of leaseTable.byToken. Each lease is valid until the next one.
-func leasesIn(records packed.MapView) iter.Seq[*held] {
-	return func(yield func(*held) bool) {
-		var h held
+func leasesIn(records packed.MapView) iter.Seq[*liveLease] {
+	return func(yield func(*liveLease) bool) {
+		var h liveLease
 		for key, record := range records.From("") {
 			if h.unpack(lease.Token(binary.BigEndian.Uint64(key)), record); !yield(&h) {
 				return
@@ -155,7 +155,7 @@ func leasesIn(records packed.MapView) iter.Seq[*held] {
 	}
 }
 
-func (h *held) pack(b []byte) []byte {
+func (h *liveLease) pack(b []byte) []byte {
 	b = writer(b).names(h.resources, lease.MaxResources)
 	for _, text := range [...]string{h.holder, h.metadata, h.node, h.owner, h.key} {
 		b = appendText(b, text)
@@ -166,7 +166,7 @@ func (h *held) pack(b []byte) []byte {
 	return appendBool(packID(packID(b, h.request), h.session), h.queued)
 }
 
-func (h *held) unpack(token lease.Token, r packed.Record) {
+func (h *liveLease) unpack(token lease.Token, r packed.Record) {
 	h.token, h.resources = token, r.Texts()
 	h.holder, h.metadata, h.node, h.owner, h.key = r.Text(), r.Text(), r.Text(), r.Text(), r.Text()
 	h.ttl, h.lockDelay, h.deadline, h.granted, h.waited = r.Int(), r.Int(), r.Int(), r.Int(), r.Int()

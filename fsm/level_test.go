@@ -30,7 +30,7 @@ func TestLevel(t *testing.T) {
 	NewestLevel = 2
 	stops("an entry", apply(1, 3))
 	if s.Info().Level != 1 || s.index != 0 {
-		t.Errorf("%+v", s.figures)
+		t.Errorf("%+v", s.scalars)
 	}
 	NewestLevel = 3
 	for i, level := range []int{1, 3, 2} {

@@ -86,10 +86,10 @@ func (m *Machine) Survive(atLeast lease.Token, delay, wall int64, generation lea
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.state
-	s.turn = turn{wall: wall}
+	s.entry = entryEffects{wall: wall}
 	s.staged = nil
-	s.adopt(contents{}, atLeast, delay, generation)
-	s.endTurn()
+	s.restoreFrom(backupContents{}, atLeast, delay, generation)
+	s.endEntry()
 }
 
 // Restore implements raft.FSM. The state is replaced when the whole of its
@@ -134,7 +134,7 @@ func (m *Machine) Info() Info {
 func (m *Machine) LongestQueue() (longest int) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	m.state.lengths.Scan(func(_ string, n int) bool {
+	m.state.queueLengths.Scan(func(_ string, n int) bool {
 		longest = max(longest, n)
 		return true
 	})

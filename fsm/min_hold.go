@@ -16,10 +16,10 @@ type minHold struct {
 	resources []string
 }
 
-func (m *minHold) end() end { return end{m.until, uint64(m.token)} }
+func (m *minHold) expiry() expiry { return expiry{m.until, uint64(m.token)} }
 
 // startMinHold starts the minimum hold of a new lease.
-func (s *State) startMinHold(h *held, length int32) {
+func (s *State) startMinHold(h *liveLease, length int32) {
 	m := &minHold{token: h.token, until: s.now + int64(length), owner: strings.Clone(h.owner)}
 	for _, name := range h.resources {
 		m.resources = append(m.resources, strings.Clone(name)) // or it would keep the whole command in memory
@@ -29,7 +29,7 @@ func (s *State) startMinHold(h *held, length int32) {
 
 func (s *State) addMinHold(m *minHold) {
 	s.minHolds.Set(m.token, m)
-	s.minHoldEnds.Set(m.end())
+	s.minHoldExpiries.Set(m.expiry())
 	for _, name := range m.resources {
 		s.minHoldOf.Set(name, m)
 	}
@@ -38,10 +38,10 @@ func (s *State) addMinHold(m *minHold) {
 
 func (s *State) endMinHold(m *minHold) {
 	s.minHolds.Delete(m.token)
-	s.minHoldEnds.Delete(m.end())
+	s.minHoldExpiries.Delete(m.expiry())
 	for _, name := range m.resources {
 		s.minHoldOf.Delete(name)
-		s.free(name)
+		s.markFreed(name)
 	}
 	s.usage.refund(m.owner, m.usage(s.leases.has(m.token)))
 }

@@ -333,12 +333,12 @@ func (m *model) end(l *modelLease, reason lease.Reason, by, note string) {
 }
 
 // quit takes a waiter out of the queue, with an answer.
-func (m *model) quit(w *modelWaiter, reason string, r Result, kept bool) {
+func (m *model) quit(w *modelWaiter, reason string, r Result, chunkOut bool) {
 	m.settled = append(m.settled, Settled{Request: w.Request, Result: r})
 	if k := m.keyFor(w.Acquire); k != nil {
 		*k = modelKey{payload: k.payload, expires: m.now + 60_000, result: r}
 	}
-	if !kept {
+	if !chunkOut {
 		m.deleteKey(w.Acquire)
 	}
 }
@@ -1434,8 +1434,8 @@ func sameEvents(t *rapid.T, s *State, e drawnEntry, want []string) {
 	}
 }
 
-func leasesOf(s *State) []held {
-	var all []held
+func leasesOf(s *State) []liveLease {
+	var all []liveLease
 	for h := range leasesIn(s.leases.byToken.MapView) {
 		all = append(all, *h)
 	}
@@ -1464,17 +1464,17 @@ func checkViews(t interface{ Fatalf(string, ...any) }, s *State) {
 			t.Fatalf("%s are %v, and follow from the records as %v", name, got[name], want[name])
 		}
 	}
-	if s.turn.settled != nil || len(s.turn.freed) > 0 || s.freedSlots.Len() > 0 {
-		t.Fatalf("an entry has left %+v", s.turn)
+	if s.entry.settled != nil || len(s.entry.freed) > 0 || s.freedSlots.Len() > 0 {
+		t.Fatalf("an entry has left %+v", s.entry)
 	}
-	for name, first := range map[string]int64{"lease": endOf(s.leases.nextEnd()), "wait": endOf(s.waitEnds.Min())} {
+	for name, first := range map[string]int64{"lease": endOf(s.leases.nextExpiry()), "wait": endOf(s.waitExpiries.Min())} {
 		if first < s.now {
 			t.Fatalf("a %s is live at %d, after its deadline %d", name, s.now, first)
 		}
 	}
 	// No waiter has its turn and is passed over.
 	s.waiters.Scan(func(_ uint64, w *waiter) bool {
-		if w.limit == 0 && s.hasTurn(w) && !s.stalled {
+		if w.limit == 0 && s.grantable(w) && !s.stalled {
 			t.Fatalf("waiter %+v has its turn and is not granted", w)
 		}
 		return true
@@ -1491,7 +1491,7 @@ func checkViews(t interface{ Fatalf(string, ...any) }, s *State) {
 	}
 }
 
-func endOf(e end, ok bool) int64 {
+func endOf(e expiry, ok bool) int64 {
 	if ok {
 		return e.deadline
 	}
@@ -1515,11 +1515,11 @@ func viewsOf(s *State) map[string]any {
 	}
 	return map[string]any{
 		"leases": entries(s.leases.byResource), "lease ends": entries(s.leases.byDeadline),
-		"requests": maps.Collect(s.requests.Scan), "lengths": maps.Collect(s.lengths.Scan),
+		"requests": maps.Collect(s.requests.Scan), "lengths": maps.Collect(s.queueLengths.Scan),
 		"tokens": positions(s.history.byToken), "latest": positions(s.history.latest),
-		"queues": s.queues.Items(), "members": entries(s.members), "session ends": s.sessionEnds.Items(),
-		"delay ends": s.delayEnds.Items(), "wait ends": s.waitEnds.Items(), "key ends": entries(s.keys.byExpiry),
-		"pool seats": s.poolSeats.Items(), "holds": maps.Collect(s.minHoldOf.Scan), "hold ends": s.minHoldEnds.Items(),
+		"queues": s.queues.Items(), "members": entries(s.members), "session ends": s.sessionExpiries.Items(),
+		"delay ends": s.delayExpiries.Items(), "wait ends": s.waitExpiries.Items(), "key ends": entries(s.keys.byExpiry),
+		"pool seats": s.poolEntries.Items(), "holds": maps.Collect(s.minHoldOf.Scan), "hold ends": s.minHoldExpiries.Items(),
 		"usage": s.usage, "history size": s.history.size, "events size": s.events.size,
 	}
 }

@@ -75,15 +75,15 @@ func (c Acquire) apply(s *State) Result {
 	// A node's retry is recognized by its request ID, never by the holder's name.
 	if c.Request != (lease.RequestID{}) {
 		if at, ok := s.requests.Get(string(c.Request[:])); ok {
-			return s.found(at, false)
+			return s.resultOf(at, false)
 		}
 	}
-	resources, available := s.pick(c.Resources, int(c.Limit))
+	resources, available := s.chooseResources(c.Resources, int(c.Limit))
 	if !available && c.Limit == 0 && c.Request != (lease.RequestID{}) {
 		token, _ := s.leases.tokenOf(c.Resources[0])
 		h, ok := s.leases.get(token)
 		if ok && h.request == c.Request && h.key == c.Key.Text && h.owner == c.Caller.Name {
-			return s.answer(&h, false)
+			return s.grantResult(&h, false)
 		}
 	}
 	if c.Session != (lease.SessionID{}) {
@@ -91,7 +91,7 @@ func (c Acquire) apply(s *State) Result {
 			return Result{Err: err}
 		}
 	}
-	asked := claim{
+	requested := acquisition{
 		resources: resources,
 		holder:    c.Holder,
 		metadata:  string(c.Metadata),
@@ -105,24 +105,24 @@ func (c Acquire) apply(s *State) Result {
 	}
 	if !available {
 		if c.Wait > 0 {
-			return s.join(&waiter{claim: asked, limit: c.Limit, minHold: c.MinHold}, c.Wait, c.Caller.Quota)
+			return s.enqueue(&waiter{acquisition: requested, limit: c.Limit, minHold: c.MinHold}, c.Wait, c.Caller.Quota)
 		}
-		return Result{Err: s.blocked(c.Resources, int(c.Limit))}
+		return Result{Err: s.blockedError(c.Resources, int(c.Limit))}
 	}
-	if err := cmp.Or(s.checkLeaseQuota(&asked, c.Caller.Quota.Leases), s.roomInMemory(asked.owner)); err != nil {
+	if err := cmp.Or(s.checkLeaseQuota(&requested, c.Caller.Quota.Leases), s.checkMemory(requested.owner)); err != nil {
 		return Result{Err: err}
 	}
 	// A node's retry names the pool, not the slot. Without an idempotency key, only its request ID can find the lease.
-	h := held{claim: asked, queued: c.Limit != 0 && c.Key.Text == "" && c.Request != (lease.RequestID{})}
+	h := liveLease{acquisition: requested, queued: c.Limit != 0 && c.Key.Text == "" && c.Request != (lease.RequestID{})}
 	if err := s.grant(&h, c.MinHold); err != nil {
 		return Result{Err: err}
 	}
-	return s.answer(&h, false)
+	return s.grantResult(&h, false)
 }
 
-// pick returns the resources to grant now: those requested, or a slot if there is a limit. If they are not available,
+// chooseResources returns the resources to grant now: those requested, or a slot if there is a limit. If they are not available,
 // it returns those requested.
-func (s *State) pick(requested []string, limit int) (_ []string, available bool) {
+func (s *State) chooseResources(requested []string, limit int) (_ []string, available bool) {
 	if limit == 0 {
 		return requested, s.available(requested)
 	}
@@ -170,13 +170,13 @@ func (s *State) requestIDTaken(c *Acquire) bool {
 	if !ok {
 		return false
 	}
-	var of claim
+	var of acquisition
 	if at.arrival != 0 {
 		w, _ := s.waiters.Get(at.arrival)
-		of = w.claim
+		of = w.acquisition
 	} else {
 		h, _ := s.leases.get(at.token)
-		of = h.claim
+		of = h.acquisition
 	}
 	return of.key != c.Key.Text || of.owner != c.Caller.Name
 }
@@ -199,9 +199,9 @@ func (c Abandon) apply(s *State) Result {
 	case !ok:
 	case at.arrival != 0:
 		w, _ := s.waiters.Get(at.arrival)
-		s.leave(w, lease.ReasonAbandoned)
-		s.forgetKey(&w.claim) // so that a late retry joins the queue again
-		s.settle(w, Result{Err: s.waitedInVain(w)})
+		s.dequeue(w, lease.ReasonAbandoned)
+		s.forgetKey(&w.acquisition) // so that a late retry joins the queue again
+		s.settle(w, Result{Err: s.waitEndedError(w)})
 	default:
 		h, _ := s.leases.get(at.token)
 		s.endLease(&h, lease.ReasonAbandoned, "", "")

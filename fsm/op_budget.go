@@ -65,8 +65,8 @@ func withinShare[N int | int64](owner string, own, total, limit N) bool {
 	return own/9 < limit-total || own < limit/1000
 }
 
-// roomInMemory refuses new state to an owner that has used its share of the budget.
-func (s *State) roomInMemory(owner string) *lease.Error {
+// checkMemory refuses new state to an owner that has used its share of the budget.
+func (s *State) checkMemory(owner string) *lease.Error {
 	if s.budget == 0 || withinShare(owner, s.usage.of(owner).Bytes, s.size(), s.capacity()) {
 		return nil
 	}
@@ -78,8 +78,8 @@ func (s *State) roomInMemory(owner string) *lease.Error {
 	return err
 }
 
-// roomForKey refuses a new idempotency key.
-func (s *State) roomForKey(owner string) *lease.Error {
+// checkKeyLimits refuses a new idempotency key.
+func (s *State) checkKeyLimits(owner string) *lease.Error {
 	own, total := s.usage.of(owner), s.usage.total
 	if s.level < LevelTenants {
 		owner, total.Keys = "", s.keys.len()
@@ -88,10 +88,10 @@ func (s *State) roomForKey(owner string) *lease.Error {
 	switch {
 	case !withinShare(owner, own.Keys, total.Keys, s.limits.keys):
 		err = tooBusy(time.Second, "the limit of %d idempotency keys is reached", s.limits.keys)
-	case !withinShare(owner, own.Responses, total.Responses, s.limits.answers):
-		err = tooBusy(time.Second, "the limit of %d MiB of stored responses is reached", s.limits.answers>>20)
+	case !withinShare(owner, own.Responses, total.Responses, s.limits.responses):
+		err = tooBusy(time.Second, "the limit of %d MiB of stored responses is reached", s.limits.responses>>20)
 	default:
-		return s.roomInMemory(owner)
+		return s.checkMemory(owner)
 	}
 	if owner != "" {
 		err.Detail = "API key " + owner + " has used its share of the idempotency table"
@@ -110,9 +110,9 @@ func (s *State) checkQuota(owner, kind string, wanted, quota int) *lease.Error {
 	return err
 }
 
-func (s *State) checkLeaseQuota(c *claim, quota int) *lease.Error {
+func (s *State) checkLeaseQuota(a *acquisition, quota int) *lease.Error {
 	if quota == 0 {
 		return nil
 	}
-	return s.checkQuota(c.owner, "leases", s.usage.of(c.owner).Leases+len(c.resources), quota)
+	return s.checkQuota(a.owner, "leases", s.usage.of(a.owner).Leases+len(a.resources), quota)
 }

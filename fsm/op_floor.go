@@ -72,8 +72,8 @@ func checkFloor(field string, floor, least lease.Token, delay int64) *lease.Erro
 	switch {
 	case floor < least || floor > lease.MaxToken:
 		return lease.BadRequest(field, "must be an integer from %d to %d", least, lease.MaxToken)
-	case delay < 0 || delay > maxLife:
-		return lease.BadRequest("delay", "must be an integer from 0 to %d milliseconds", maxLife)
+	case delay < 0 || delay > maxTTL:
+		return lease.BadRequest("delay", "must be an integer from 0 to %d milliseconds", maxTTL)
 	}
 	return nil
 }

@@ -31,25 +31,25 @@ func (c Renew) apply(s *State) Result {
 	if err := (lease.RenewRequest{Resource: c.Resource, Token: c.Token, TTL: millis(c.TTL)}).Check(); err != nil {
 		return Result{Err: refusal(err)}
 	}
-	h, err := s.current(c.Resource, c.Token, c.Caller)
+	h, err := s.leaseFor(c.Resource, c.Token, c.Caller)
 	if err != nil {
 		return Result{Err: err}
 	}
-	if on, ok := s.sessionOf(&h.claim); ok {
-		if !c.Caller.Owns(on.owner) {
+	if sess, ok := s.sessionOf(&h.acquisition); ok {
+		if !c.Caller.Owns(sess.owner) {
 			return Result{Err: foreignSession()}
 		}
 		if c.TTL != 0 {
 			return Result{Err: lease.BadRequest("ttl_ms", storedtext.TTLOnSession)}
 		}
-		s.heartbeat(on, on.ttl)
-		return Result{Lease: s.lease(&h)}
+		s.heartbeat(sess, sess.ttl)
+		return Result{Lease: s.describeLease(&h)}
 	}
 	ttl := cmp.Or(c.TTL, h.ttl)
 	if s.now+ttl > h.deadline {
 		s.leases.extend(&h, ttl, s.now+ttl)
 	}
-	return Result{Lease: s.lease(&h)}
+	return Result{Lease: s.describeLease(&h)}
 }
 
 func (c Renew) applyInBatch(s *State, caller lease.Caller) Result {
@@ -78,7 +78,7 @@ func (c Release) apply(s *State) Result {
 	if err := (lease.ReleaseRequest{Resource: c.Resource, Token: c.Token}).Check(); err != nil {
 		return Result{Err: refusal(err)}
 	}
-	h, err := s.current(c.Resource, c.Token, c.Caller)
+	h, err := s.leaseFor(c.Resource, c.Token, c.Caller)
 	if err != nil {
 		if err.Code == lease.CodeLeaseLost && err.Reason == lease.ReasonReleased {
 			return Result{}
@@ -134,7 +134,7 @@ func (c Revoke) apply(s *State) Result {
 	if token == 0 {
 		return Result{Err: refuse(lease.CodeNotHeld, storedtext.NotHeld)}
 	}
-	h, err := s.current(c.Resource, token, c.Caller)
+	h, err := s.leaseFor(c.Resource, token, c.Caller)
 	if err != nil {
 		return Result{Err: err}
 	}
@@ -142,19 +142,19 @@ func (c Revoke) apply(s *State) Result {
 	return Result{Token: token}
 }
 
-// current returns the live lease with a token, if it is on resource and caller may act on it.
-func (s *State) current(resource string, token lease.Token, caller lease.Caller) (held, *lease.Error) {
-	if err := s.issued(token); err != nil {
-		return held{}, err
+// leaseFor returns the live lease with a token, if it is on resource and caller may act on it.
+func (s *State) leaseFor(resource string, token lease.Token, caller lease.Caller) (liveLease, *lease.Error) {
+	if err := s.checkIssued(token); err != nil {
+		return liveLease{}, err
 	}
 	if h, ok := s.leases.get(token); ok {
 		return h, checkAccess(caller, resource, token, h.owner, h.resources)
 	}
-	was, ok := s.history.get(token)
+	past, ok := s.history.get(token)
 	if !ok {
-		return held{}, s.lost(resource, &ended{token: token, reason: lease.ReasonForgotten})
+		return liveLease{}, s.lostError(resource, &endedLease{token: token, reason: lease.ReasonForgotten})
 	}
-	return held{}, cmp.Or(checkAccess(caller, resource, token, was.owner, was.resources), s.lost(resource, &was))
+	return liveLease{}, cmp.Or(checkAccess(caller, resource, token, past.owner, past.resources), s.lostError(resource, &past))
 }
 
 // checkAccess refuses a caller that names the wrong resource for a token, or may not act on its lease.

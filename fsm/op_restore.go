@@ -43,7 +43,7 @@ func (c Stage) encode(w writer, _ int) writer {
 func (c Stage) apply(s *State) Result {
 	switch {
 	case c.Number == 0:
-		s.staged = &staged{restore: c.Restore, until: s.now + maxStaged}
+		s.staged = &stagedRestore{restore: c.Restore, until: s.now + maxStaged}
 	case s.staged == nil || s.staged.restore != c.Restore:
 		return Result{Err: restoreLost()}
 	case c.Number < int64(len(s.staged.chunks)):
@@ -81,7 +81,7 @@ func (c Restore) encode(w writer, _ int) writer {
 }
 
 func (c Restore) apply(s *State) Result {
-	if c.AtLeast < 0 || c.AtLeast >= lease.MaxToken || c.Delay < 0 || c.Delay > maxLife ||
+	if c.AtLeast < 0 || c.AtLeast >= lease.MaxToken || c.Delay < 0 || c.Delay > maxTTL ||
 		c.Generation == (lease.Generation{}) {
 		return Result{Err: lease.BadRequest("token_floor", "must be an integer from 0 to %d", lease.MaxToken-1)}
 	}
@@ -94,7 +94,7 @@ func (c Restore) apply(s *State) Result {
 	if s.staged == nil || s.staged.restore != c.Restore || int64(len(s.staged.chunks)) != c.Chunks {
 		return Result{Err: restoreLost()}
 	}
-	from := newContents()
+	from := newBackupContents()
 	for _, chunk := range s.staged.chunks {
 		if err := from.read([]byte(chunk)); err != nil {
 			return Result{Err: &lease.Error{Code: lease.CodeBadRequest, Field: "file", Detail: err.Error()}}
@@ -107,12 +107,12 @@ func (c Restore) apply(s *State) Result {
 		return Result{Err: exhausted(lease.CodeTokensExhausted, "the last token is issued")}
 	}
 	s.staged = nil
-	s.adopt(from, c.AtLeast, c.Delay, c.Generation)
+	s.restoreFrom(from, c.AtLeast, c.Delay, c.Generation)
 	return Result{Token: s.floor}
 }
 
-// staged are the chunks of a restore.
-type staged struct {
+// stagedRestore are the chunks of a restore.
+type stagedRestore struct {
 	restore lease.RequestID
 	until   int64 // authority time, ms
 	chunks  []string
@@ -124,36 +124,36 @@ func restoreLost() *lease.Error {
 	return err
 }
 
-// contents is what a restore takes from a backup.
-type contents struct {
+// backupContents is what a restore takes from a backup.
+type backupContents struct {
 	counter   lease.Token
 	sequences map[string]sequence
-	ended     []*ended // in their order
-	live      []*ended // leases that were live, by token
+	ended     []*endedLease // in their order
+	live      []*endedLease // leases that were live, by token
 
 	creators   map[string]string
 	tombstones map[uint64]sequence
 }
 
-func newContents() contents {
-	return contents{sequences: map[string]sequence{}, creators: map[string]string{}, tombstones: map[uint64]sequence{}}
+func newBackupContents() backupContents {
+	return backupContents{sequences: map[string]sequence{}, creators: map[string]string{}, tombstones: map[uint64]sequence{}}
 }
 
-// adopt ends all leases, sessions and waits, and merges a backup's contents into the state.
-func (s *State) adopt(from contents, atLeast lease.Token, delay int64, generation lease.Generation) {
+// restoreFrom ends all leases, sessions and waits, and merges a backup's contents into the state.
+func (s *State) restoreFrom(from backupContents, atLeast lease.Token, delay int64, generation lease.Generation) {
 	s.waiters.Scan(func(_ uint64, w *waiter) bool {
 		r := Result{Err: refuse(lease.CodeLeaseLost, storedtext.RestoredWhileWaiting)}
 		r.Err.Reason = lease.ReasonRestored
-		s.settleKey(&w.claim, r)
+		s.settleKey(&w.acquisition, r)
 		s.settle(w, r)
 		return true
 	})
 	live := s.leases.byToken.Freeze()
 	fresh := New()
-	fresh.figures, fresh.limits, fresh.turn = s.figures, s.limits, s.turn
+	fresh.scalars, fresh.limits, fresh.entry = s.scalars, s.limits, s.entry
 	fresh.keys = s.keys
 	fresh.sequences, fresh.creators, fresh.tombstones = s.sequences, s.creators, s.tombstones
-	fresh.delays, fresh.delayEnds = s.delays, s.delayEnds
+	fresh.delays, fresh.delayExpiries = s.delays, s.delayExpiries
 
 	fresh.continueAbove(max(s.counter, from.counter, atLeast), delay)
 	for k := range keysIn(fresh.keys.byName.MapView) {
@@ -163,27 +163,27 @@ func (s *State) adopt(from contents, atLeast lease.Token, delay int64, generatio
 	for _, m := range s.minHolds.Scan {
 		fresh.addMinHold(m)
 	}
-	fresh.adoptSequences(from)
-	fresh.adoptHistory(from, s)
+	fresh.mergeSequences(from)
+	fresh.mergeHistory(from, s)
 	fresh.generation, fresh.dropped, fresh.stalled, fresh.unprotected = generation, lease.EventID{}, false, ""
 	*s = *fresh
 	for h := range leasesIn(live) {
 		for _, name := range h.resources {
 			if h.lockDelay > 0 {
-				s.keepVacant(name, h)
+				s.startLockDelay(name, h)
 			}
 			s.emit(event{kind: lease.EventRestored, resource: name, token: h.token, holder: h.holder})
 		}
-		s.remember(h, lease.ReasonRestored, "", "")
-		s.expireKey(&h.claim)
+		s.addToHistory(h, lease.ReasonRestored, "", "")
+		s.expireKey(&h.acquisition)
 	}
 }
 
-// adoptHistory fills an empty history with the backup's, then the previous state's, leaving room for the leases
+// mergeHistory fills an empty history with the backup's, then the previous state's, leaving room for the leases
 // that are about to end. If both know a token, the previous state wins.
-func (s *State) adoptHistory(from contents, previous *State) {
+func (s *State) mergeHistory(from backupContents, previous *State) {
 	s.endings = 0
-	add := func(e *ended) {
+	add := func(e *endedLease) {
 		s.endings++
 		e.order = s.endings
 		s.history.add(e)
@@ -202,11 +202,11 @@ func (s *State) adoptHistory(from contents, previous *State) {
 	}
 }
 
-// adoptSequences merges a backup's sequences and tombstones. Values may have been issued that neither side knows
+// mergeSequences merges a backup's sequences and tombstones. Values may have been issued that neither side knows
 // of, so each continues above the floor, or is frozen if it has an explicit start.
-func (s *State) adoptSequences(from contents) {
+func (s *State) mergeSequences(from backupContents) {
 	for hash, q := range from.tombstones {
-		s.bury(hash, q)
+		s.raiseTombstone(hash, q)
 	}
 	// In order, so that replicas agree on which ones fit.
 	for _, name := range slices.Sorted(maps.Keys(from.sequences)) {
@@ -214,11 +214,11 @@ func (s *State) adoptSequences(from contents) {
 		if have, ok := s.sequences.Get(name); ok || s.sequences.Len() < s.limits.sequences {
 			s.setSequence(name, q.merge(have), from.creators[name])
 		} else if s.level >= LevelTenants {
-			s.bury(nameHash(name), q)
+			s.raiseTombstone(nameHash(name), q)
 		}
 	}
 	resume := func(q sequence) sequence {
-		if q.told {
+		if q.explicitStart {
 			q.frozen = true
 		} else {
 			q.last = max(q.last, s.floor)
@@ -235,12 +235,12 @@ func (s *State) adoptSequences(from contents) {
 }
 
 func (q sequence) merge(o sequence) sequence {
-	q.last, q.told, q.issued = max(q.last, o.last), q.told || o.told, q.issued || o.issued
+	q.last, q.explicitStart, q.issued = max(q.last, o.last), q.explicitStart || o.explicitStart, q.issued || o.issued
 	return q
 }
 
 // read adds the records of a chunk.
-func (c *contents) read(chunk []byte) error {
+func (c *backupContents) read(chunk []byte) error {
 	for len(chunk) > 0 {
 		kind, body, rest, err := splitRecord(chunk)
 		if err != nil {
@@ -249,9 +249,9 @@ func (c *contents) read(chunk []byte) error {
 		chunk = rest
 		r := &reader{b: body}
 		switch kind {
-		case recordFigures:
+		case recordScalars:
 			var s State
-			s.readFigures(r)
+			s.readScalars(r)
 			c.counter = s.counter
 		case recordSequence:
 			name, q := readSequenceRecord(r)
@@ -269,15 +269,15 @@ func (c *contents) read(chunk []byte) error {
 				c.ended = append(c.ended, e)
 			}
 		case recordLease: // it was live then
-			cl := readClaimRecord(r)
+			a := readAcquisitionRecord(r)
 			token := lease.Token(r.between(1, int64(lease.MaxToken)))
 			r.varint()
 			granted := r.varint()
 			r.bool()
 			r.varint()
 			if r.err == nil {
-				c.live = append(c.live, &ended{
-					token: token, resources: cl.resources, holder: cl.holder, owner: cl.owner, granted: granted,
+				c.live = append(c.live, &endedLease{
+					token: token, resources: a.resources, holder: a.holder, owner: a.owner, granted: granted,
 					reason: lease.ReasonRestored,
 				})
 			}
@@ -326,11 +326,11 @@ func ScanSnapshot(in io.Reader, each func(chunk []byte) error) (Contents, error)
 	var c Contents
 	r := &snapshotReader{r: bufio.NewReaderSize(in, 64<<10)}
 	version, err := r.header()
-	if err == nil && version == firstVersion {
+	if err == nil && version == version1 {
 		err = fmt.Errorf("version %d: restore requires version %d or later", version, snapshotVersion)
 	}
 	if err != nil {
-		return c, short(err)
+		return c, explainEOF(err)
 	}
 	c.Level = levelOf(version)
 	var chunk []byte
@@ -342,20 +342,20 @@ func ScanSnapshot(in io.Reader, each func(chunk []byte) error) (Contents, error)
 		chunk = chunk[:0]
 		return err
 	}
-	last := byte(recordFigures)
+	last := byte(recordScalars)
 	for n := uint64(0); ; n++ {
 		kind, body, err := r.record()
 		if err != nil {
-			return c, short(err)
+			return c, explainEOF(err)
 		}
-		if kind < last || (kind == recordFigures) != (n == 0) {
+		if kind < last || (kind == recordScalars) != (n == 0) {
 			return c, fmt.Errorf("record %d: kind %d is out of order", n, kind)
 		}
 		last = kind
 		switch kind {
-		case recordFigures:
+		case recordScalars:
 			var s State
-			s.readFigures(body)
+			s.readScalars(body)
 			c.Index, c.Floor, c.LastToken = s.index, s.floor, s.counter
 		case recordSession:
 			c.Sessions++
@@ -365,8 +365,8 @@ func ScanSnapshot(in io.Reader, each func(chunk []byte) error) (Contents, error)
 			c.Waiters++
 		case recordSequence:
 			c.Sequences++
-			if name, q := readSequenceRecord(body); q.told {
-				c.Started = append(c.Started, q.view(name))
+			if name, q := readSequenceRecord(body); q.explicitStart {
+				c.Started = append(c.Started, q.describe(name))
 			}
 		case recordEnded:
 			c.Ended++
@@ -379,7 +379,7 @@ func ScanSnapshot(in io.Reader, each func(chunk []byte) error) (Contents, error)
 				return c, fmt.Errorf("expected %d records, found %d", count, n)
 			}
 			if err := r.end(); err != nil {
-				return c, short(err)
+				return c, explainEOF(err)
 			}
 			c.Records, c.Sum = n, r.sum.Sum64()
 			return c, flush(1)
@@ -388,11 +388,11 @@ func ScanSnapshot(in io.Reader, each func(chunk []byte) error) (Contents, error)
 			return c, fmt.Errorf("record %d: %w", n, body.err)
 		}
 		switch kind {
-		case recordFigures, recordSequence, recordEnded, recordLease, recordCreator, recordTombstone:
+		case recordScalars, recordSequence, recordEnded, recordLease, recordCreator, recordTombstone:
 			if each == nil {
 				continue
 			}
-			one := newContents()
+			one := newBackupContents()
 			if err := one.read(r.buf); err != nil {
 				return c, fmt.Errorf("record %d: %w", n, err)
 			}
@@ -407,10 +407,10 @@ func ScanSnapshot(in io.Reader, each func(chunk []byte) error) (Contents, error)
 // RestoreRecords passes the chunks to stage to each; found is the result of ScanSnapshot. Every node keeps them in
 // memory, so it omits metadata, and the leases that do not fit in the history.
 func RestoreRecords(in io.Reader, found Contents, each func(chunk []byte) error) error {
-	beyond := max(0, found.Ended+found.Leases-stated.history)
+	beyond := max(0, found.Ended+found.Leases-defaultLimits.history)
 	ended := min(beyond, found.Ended)
 	skip := map[byte]int{recordEnded: ended, recordLease: beyond - ended}
-	var kept []byte
+	var chunkOut []byte
 	_, err := ScanSnapshot(in, func(chunk []byte) error {
 		for len(chunk) > 0 {
 			kind, body, rest, err := splitRecord(chunk)
@@ -427,23 +427,23 @@ func RestoreRecords(in io.Reader, found Contents, each func(chunk []byte) error)
 				r.take(r.count(lease.MaxMetadata))
 				body = append([]byte{0}, body[r.off:]...)
 			}
-			kept = append(binary.LittleEndian.AppendUint32(append(kept, kind), uint32(len(body))), body...)
-			if len(kept) >= Chunk {
-				if err := each(kept); err != nil {
+			chunkOut = append(binary.LittleEndian.AppendUint32(append(chunkOut, kind), uint32(len(body))), body...)
+			if len(chunkOut) >= Chunk {
+				if err := each(chunkOut); err != nil {
 					return err
 				}
-				kept = kept[:0]
+				chunkOut = chunkOut[:0]
 			}
 		}
 		return nil
 	})
-	if err == nil && len(kept) > 0 {
-		err = each(kept)
+	if err == nil && len(chunkOut) > 0 {
+		err = each(chunkOut)
 	}
 	return err
 }
 
-func short(err error) error {
+func explainEOF(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("file is truncated: %w", io.ErrUnexpectedEOF)
 	}

@@ -30,7 +30,7 @@ func (c AdvanceFloor) apply(s *State) Result {
 	}
 	s.continueAbove(max(c.Floor, s.counter), c.Delay)
 	for name, q := range s.sequences.Copy().Scan { // a deleted sequence resumes above the floor anyway
-		if !q.told && q.last < s.floor {
+		if !q.explicitStart && q.last < s.floor {
 			q.last = s.floor
 			s.sequences.Set(name, q)
 		}

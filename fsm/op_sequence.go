@@ -40,10 +40,10 @@ func (c Next) apply(s *State) Result {
 	}
 	q, known := s.findSequence(c.Sequence)
 	if !known {
-		if err := s.roomForSequence(c.Caller); err != nil {
+		if err := s.checkSequenceLimits(c.Caller); err != nil {
 			return Result{Err: err}
 		}
-		if !q.told {
+		if !q.explicitStart {
 			q.last = max(q.last, s.floor)
 		}
 	}
@@ -54,7 +54,7 @@ func (c Next) apply(s *State) Result {
 	if upTo > lease.MaxToken {
 		return Result{Err: exhausted(lease.CodeSequenceExhausted, storedtext.SequenceExhausted)}
 	}
-	if !q.told && upTo > s.ceiling() {
+	if !q.explicitStart && upTo > s.ceiling() {
 		return Result{Err: s.rateReached()}
 	}
 	first := q.last + 1
@@ -101,13 +101,13 @@ func (c StartSequence) apply(s *State) Result {
 		return Result{Err: lease.BadRequest("start", "must be an integer from %d to %d: smaller values may have "+
 			"been issued", q.last+1, int64(lease.MaxToken))}
 	case !known:
-		if err := s.roomForSequence(c.Caller); err != nil {
+		if err := s.checkSequenceLimits(c.Caller); err != nil {
 			return Result{Err: err}
 		}
 	}
-	q = sequence{last: c.Start - 1, told: true, issued: q.issued}
+	q = sequence{last: c.Start - 1, explicitStart: true, issued: q.issued}
 	s.setSequence(c.Sequence, q, c.Caller.Name)
-	return Result{Sequence: q.view(c.Sequence), Created: !known}
+	return Result{Sequence: q.describe(c.Sequence), Created: !known}
 }
 
 // DeleteSequence deletes a sequence and leaves a tombstone. The HTTP API checks the caller's permission.
@@ -137,20 +137,20 @@ func (c DeleteSequence) apply(s *State) Result {
 	}
 	owner, _ := s.creators.Delete(c.Sequence)
 	s.usage.refund(owner, sequenceUsage(c.Sequence))
-	s.bury(nameHash(c.Sequence), q)
+	s.raiseTombstone(nameHash(c.Sequence), q)
 	return Result{}
 }
 
 // sequence is a named counter.
 type sequence struct {
 	last lease.Token // the last value issued, or the one below the first
-	// told means that an operator set the first value, which exempts the sequence from the rate limit.
-	told   bool
-	issued bool
-	frozen bool
+	// explicitStart means that an operator set the first value, which exempts the sequence from the rate limit.
+	explicitStart bool
+	issued        bool
+	frozen        bool
 }
 
-func (q sequence) view(name string) lease.Sequence {
+func (q sequence) describe(name string) lease.Sequence {
 	v := lease.Sequence{Name: name, Issued: q.issued, Frozen: q.frozen}
 	if q.issued {
 		v.Last = q.last
@@ -180,12 +180,12 @@ func (s *State) setSequence(name string, q sequence, creator string) {
 	s.usage.charge(creator, sequenceUsage(name))
 }
 
-func (s *State) roomForSequence(c lease.Caller) *lease.Error {
+func (s *State) checkSequenceLimits(c lease.Caller) *lease.Error {
 	if s.sequences.Len() >= s.limits.sequences {
 		return tooBusy(5*time.Second, storedtext.SequenceLimit, s.limits.sequences)
 	}
 	over := s.checkQuota(c.Name, "sequences", s.usage.of(c.Name).Sequences+1, c.Quota.Sequences)
-	return cmp.Or(over, s.roomInMemory(c.Name))
+	return cmp.Or(over, s.checkMemory(c.Name))
 }
 
 // A deleted sequence leaves a tombstone: its last value and flags, under a hash of its name. A sequence of that
@@ -199,8 +199,8 @@ func nameHash(name string) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// bury creates or raises a tombstone.
-func (s *State) bury(hash uint64, q sequence) {
+// raiseTombstone creates or raises a tombstone.
+func (s *State) raiseTombstone(hash uint64, q sequence) {
 	old, _ := s.tombstones.Get(hash)
-	s.tombstones.Set(hash, sequence{last: max(q.last, old.last), told: q.told || old.told, frozen: q.frozen})
+	s.tombstones.Set(hash, sequence{last: max(q.last, old.last), explicitStart: q.explicitStart || old.explicitStart, frozen: q.frozen})
 }

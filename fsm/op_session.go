@@ -39,24 +39,24 @@ func (c CreateSession) apply(s *State) Result {
 	if c.ID == (lease.SessionID{}) {
 		return Result{Err: lease.BadRequest("session", "must be an id")}
 	}
-	if on, ok := s.sessions.Get(c.ID.String()); ok { // a node's retry
-		if on.owner != c.Caller.Name {
+	if sess, ok := s.sessions.Get(c.ID.String()); ok { // a node's retry
+		if sess.owner != c.Caller.Name {
 			return Result{Err: foreignSession()}
 		}
-		return Result{Session: s.view(on)}
+		return Result{Session: s.describeSession(sess)}
 	}
 	over := s.checkQuota(c.Caller.Name, "sessions", s.usage.of(c.Caller.Name).Sessions+1, c.Caller.Quota.Sessions)
-	if err := cmp.Or(over, s.roomInMemory(c.Caller.Name)); err != nil {
+	if err := cmp.Or(over, s.checkMemory(c.Caller.Name)); err != nil {
 		return Result{Err: err}
 	}
 	if s.sessions.Len() >= s.limits.sessions {
 		return Result{Err: tooBusy(time.Second, "the limit of %d sessions is reached", s.limits.sessions)}
 	}
-	on := &session{id: c.ID, holder: c.Holder, owner: c.Caller.Name, ttl: c.TTL, deadline: s.now + c.TTL}
-	s.sessions.Set(c.ID.String(), on)
-	s.usage.charge(on.owner, on.usage())
-	s.sessionEnds.Set(on.end())
-	return Result{Session: s.view(on)}
+	sess := &session{id: c.ID, holder: c.Holder, owner: c.Caller.Name, ttl: c.TTL, deadline: s.now + c.TTL}
+	s.sessions.Set(c.ID.String(), sess)
+	s.usage.charge(sess.owner, sess.usage())
+	s.sessionExpiries.Set(sess.expiry())
+	return Result{Session: s.describeSession(sess)}
 }
 
 // RenewSession is a session's heartbeat.
@@ -80,11 +80,11 @@ func (c RenewSession) apply(s *State) Result {
 	if err := (lease.RenewSessionRequest{Session: c.ID, TTL: millis(c.TTL)}).Check(); err != nil {
 		return Result{Err: refusal(err)}
 	}
-	on, err := s.sessionFor(c.ID, c.Caller)
+	sess, err := s.sessionFor(c.ID, c.Caller)
 	if err != nil {
 		return Result{Err: err}
 	}
-	return Result{Session: s.view(s.heartbeat(on, cmp.Or(c.TTL, on.ttl)))}
+	return Result{Session: s.describeSession(s.heartbeat(sess, cmp.Or(c.TTL, sess.ttl)))}
 }
 
 // EndSession ends a session with its leases and waiters.
@@ -105,11 +105,11 @@ func (c EndSession) encode(w writer, level int) writer {
 }
 
 func (c EndSession) apply(s *State) Result {
-	on, err := s.sessionFor(c.ID, c.Caller)
+	sess, err := s.sessionFor(c.ID, c.Caller)
 	if err != nil {
 		return Result{Err: err}
 	}
-	s.endSession(on, lease.ReasonReleased)
+	s.endSession(sess, lease.ReasonReleased)
 	return Result{}
 }
 
@@ -122,21 +122,21 @@ type session struct {
 	deadline int64  // authority time, ms
 }
 
-func (on *session) end() named { return named{on.deadline, on.id.String()} }
+func (sess *session) expiry() namedExpiry { return namedExpiry{sess.deadline, sess.id.String()} }
 
 // sessionOf is the session that a claim is on, if any.
-func (s *State) sessionOf(c *claim) (*session, bool) {
-	if !c.onSession() {
+func (s *State) sessionOf(a *acquisition) (*session, bool) {
+	if !a.onSession() {
 		return nil, false
 	}
-	return s.sessions.Get(c.session.String())
+	return s.sessions.Get(a.session.String())
 }
 
-// view describes a session. It lists at most MaxSessionLeases, because every heartbeat returns it.
-func (s *State) view(on *session) lease.Session {
-	v := lease.Session{ID: on.id, Holder: on.holder, Owner: on.owner}
-	v.TTL, v.Remaining = millis(on.ttl), millis(on.deadline-s.now)
-	for token := range s.membersOf(on, memberLease) {
+// describeSession describes a session. It lists at most MaxSessionLeases, because every heartbeat returns it.
+func (s *State) describeSession(sess *session) lease.Session {
+	v := lease.Session{ID: sess.id, Holder: sess.holder, Owner: sess.owner}
+	v.TTL, v.Remaining = millis(sess.ttl), millis(sess.deadline-s.now)
+	for token := range s.membersOf(sess, memberLease) {
 		if len(v.Leases) >= lease.MaxSessionLeases {
 			break
 		}
@@ -161,10 +161,10 @@ func memberKey(id lease.SessionID, kind byte, n uint64) string {
 }
 
 // membersOf iterates in order over the tokens or the arrivals of a session.
-func (s *State) membersOf(on *session, kind byte) iter.Seq[uint64] {
+func (s *State) membersOf(sess *session, kind byte) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
-		end := memberKey(on.id, kind+1, 0)
-		for key := range s.members.From(memberKey(on.id, kind, 0)) {
+		end := memberKey(sess.id, kind+1, 0)
+		for key := range s.members.From(memberKey(sess.id, kind, 0)) {
 			if string(key) >= end || !yield(binary.BigEndian.Uint64(key[len(key)-8:])) {
 				return
 			}
@@ -174,14 +174,14 @@ func (s *State) membersOf(on *session, kind byte) iter.Seq[uint64] {
 
 // sessionFor returns a live session, if caller may use it.
 func (s *State) sessionFor(id lease.SessionID, caller lease.Caller) (*session, *lease.Error) {
-	on, ok := s.sessions.Get(id.String())
+	sess, ok := s.sessions.Get(id.String())
 	if !ok {
 		return nil, sessionLost(lease.ReasonForgotten)
 	}
-	if !caller.Owns(on.owner) {
+	if !caller.Owns(sess.owner) {
 		return nil, foreignSession()
 	}
-	return on, nil
+	return sess, nil
 }
 
 func sessionLost(reason lease.Reason) *lease.Error {
@@ -195,32 +195,32 @@ func foreignSession() *lease.Error {
 }
 
 // heartbeat moves the deadline of a session, never to an earlier time.
-func (s *State) heartbeat(on *session, ttl int64) *session {
-	if s.now+ttl <= on.deadline {
-		return on
+func (s *State) heartbeat(sess *session, ttl int64) *session {
+	if s.now+ttl <= sess.deadline {
+		return sess
 	}
-	renewed := *on
+	renewed := *sess
 	renewed.ttl, renewed.deadline = ttl, s.now+ttl
-	s.sessions.Set(on.id.String(), &renewed)
-	s.sessionEnds.Delete(on.end())
-	s.sessionEnds.Set(renewed.end())
+	s.sessions.Set(sess.id.String(), &renewed)
+	s.sessionExpiries.Delete(sess.expiry())
+	s.sessionExpiries.Set(renewed.expiry())
 	return &renewed
 }
 
 // endSession ends a session with its leases and waiters.
-func (s *State) endSession(on *session, reason lease.Reason) {
-	for _, token := range slices.Collect(s.membersOf(on, memberLease)) {
+func (s *State) endSession(sess *session, reason lease.Reason) {
+	for _, token := range slices.Collect(s.membersOf(sess, memberLease)) {
 		h, _ := s.leases.get(lease.Token(token))
 		s.endLease(&h, lease.ReasonSessionEnded, "", "")
 	}
-	for _, arrival := range slices.Collect(s.membersOf(on, memberWaiter)) {
+	for _, arrival := range slices.Collect(s.membersOf(sess, memberWaiter)) {
 		w, _ := s.waiters.Get(arrival)
-		s.leave(w, lease.ReasonSessionEnded)
+		s.dequeue(w, lease.ReasonSessionEnded)
 		r := Result{Err: sessionLost(reason)}
-		s.settleKey(&w.claim, r)
+		s.settleKey(&w.acquisition, r)
 		s.settle(w, r)
 	}
-	s.sessions.Delete(on.id.String())
-	s.usage.refund(on.owner, on.usage())
-	s.sessionEnds.Delete(on.end())
+	s.sessions.Delete(sess.id.String())
+	s.usage.refund(sess.owner, sess.usage())
+	s.sessionExpiries.Delete(sess.expiry())
 }

@@ -15,18 +15,18 @@ import (
 // poolQueue returns the name of a pool's queue. No resource has that name, because it ends with a slash.
 func poolQueue(pool string) string { return pool + "/" }
 
-// poolSeat indexes a pool's waiters by limit, so that finding the first one for a slot skips those with lower limits.
-type poolSeat struct {
+// poolEntry indexes a pool's waiters by limit, so that finding the first one for a slot skips those with lower limits.
+type poolEntry struct {
 	pool    string
 	limit   int
 	arrival uint64
 }
 
-func (a poolSeat) compare(b poolSeat) int {
+func (a poolEntry) compare(b poolEntry) int {
 	return cmp.Or(cmp.Compare(a.pool, b.pool), cmp.Compare(a.limit, b.limit), cmp.Compare(a.arrival, b.arrival))
 }
 
-func (w *waiter) poolSeat() poolSeat { return poolSeat{w.resources[0], int(w.limit), w.arrival} }
+func (w *waiter) poolEntry() poolEntry { return poolEntry{w.resources[0], int(w.limit), w.arrival} }
 
 // slot is a resource of the form POOL/N.
 type slot struct {
@@ -41,7 +41,7 @@ func (a slot) compare(b slot) int {
 
 // awaitedLimit returns the highest limit of a pool's waiters, or zero.
 func (s *State) awaitedLimit(pool string) (limit int) {
-	s.poolSeats.Descend(poolSeat{pool: pool, limit: lease.MaxLimit + 1}, func(at poolSeat) bool {
+	s.poolEntries.Descend(poolEntry{pool: pool, limit: lease.MaxLimit + 1}, func(at poolEntry) bool {
 		if at.pool == pool {
 			limit = at.limit
 		}
@@ -52,7 +52,7 @@ func (s *State) awaitedLimit(pool string) (limit int) {
 
 // awaitedSlot reports whether a resource is a slot that a waiter of its pool could take.
 func (s *State) awaitedSlot(name string) (slot, bool) {
-	if s.poolSeats.Len() == 0 {
+	if s.poolEntries.Len() == 0 {
 		return slot{}, false
 	}
 	pool, number, ok := lease.SplitSlot(name)
@@ -63,7 +63,7 @@ func (s *State) awaitedSlot(name string) (slot, bool) {
 func (s *State) firstForSlot(at slot) (first uint64) {
 	for limit, more := at.number+1, true; more; {
 		more = false
-		s.poolSeats.Ascend(poolSeat{pool: at.pool, limit: limit}, func(head poolSeat) bool {
+		s.poolEntries.Ascend(poolEntry{pool: at.pool, limit: limit}, func(head poolEntry) bool {
 			if more = head.pool == at.pool; more {
 				first, limit = min(cmp.Or(first, head.arrival), head.arrival), head.limit+1
 			}
@@ -95,10 +95,10 @@ func (s *State) nextInPool(pool string) (arrival uint64, lowest slot) {
 	}
 }
 
-// freePool is free for every slot that a waiter of a pool could take.
-func (s *State) freePool(pool string, limit int) {
+// markPoolFreed is free for every slot that a waiter of a pool could take.
+func (s *State) markPoolFreed(pool string, limit int) {
 	for _, name := range s.leases.uncachedSlots(pool, 0, limit) {
-		s.free(name)
+		s.markFreed(name)
 	}
 }
 
@@ -114,9 +114,9 @@ func (s *State) availableSlot(pool string, limit int) (string, bool) {
 	return "", false
 }
 
-// poolBlocked returns the error for a request that gets no slot. It names no holder, because there are many. If slots
+// poolBlockedError returns the error for a request that gets no slot. It names no holder, because there are many. If slots
 // are only in a minimum hold or lock delay, it describes the one that ends first.
-func (s *State) poolBlocked(pool string, limit int) *lease.Error {
+func (s *State) poolBlockedError(pool string, limit int) *lease.Error {
 	err := refuse(lease.CodeLeaseHeld, storedtext.PoolFull)
 	err.Reason = lease.ReasonHeld
 	for _, name := range s.leases.uncachedSlots(pool, 0, limit) {
@@ -131,7 +131,7 @@ func (s *State) poolBlocked(pool string, limit int) *lease.Error {
 			err.Reason, err.Detail = lease.ReasonQueued, storedtext.Queued
 		}
 	}
-	err.QueueLength, _ = s.lengths.Get(poolQueue(pool))
+	err.QueueLength, _ = s.queueLengths.Get(poolQueue(pool))
 	err.RetryAfter = retryHeld(err.Remaining)
 	return err
 }

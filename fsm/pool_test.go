@@ -237,7 +237,7 @@ func BenchmarkHandover(b *testing.B) {
 			join := func() Command {
 				n++
 				a := inPool(limit, n)
-				a.TTL, a.Wait = maxLife, maxLife
+				a.TTL, a.Wait = maxTTL, maxTTL
 				return a
 			}
 			for range slots + 1000 {

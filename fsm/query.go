@@ -129,29 +129,29 @@ func (s *State) Query(q Query) Answer {
 	case GetQueue:
 		return s.queue(q.Resource)
 	case GetToken:
-		return s.token(q.Token)
+		return s.tokenInfo(q.Token)
 	case GetSequence:
 		v, ok := s.sequences.Get(q.Name)
 		if !ok {
 			return Answer{Err: refuse(lease.CodeSequenceUnknown, storedtext.SequenceUnknown)}
 		}
-		return Answer{Sequences: []lease.Sequence{v.view(q.Name)}}
+		return Answer{Sequences: []lease.Sequence{v.describe(q.Name)}}
 	case ListSequences:
 		return list(s.sequences.Ascend, q.Page, nil, func(a *Answer, name string, v sequence) bool {
-			a.Sequences = append(a.Sequences, v.view(name))
+			a.Sequences = append(a.Sequences, v.describe(name))
 			return true
 		})
 	case GetSession:
-		on, ok := s.sessions.Get(q.ID.String())
+		sess, ok := s.sessions.Get(q.ID.String())
 		if !ok {
 			return Answer{Err: sessionLost(lease.ReasonForgotten)}
 		}
-		return Answer{Sessions: []lease.Session{s.view(on)}}
+		return Answer{Sessions: []lease.Session{s.describeSession(sess)}}
 	case ListSessions:
-		shown := func(on *session) bool { return q.Caller.Owns(on.owner) }
+		visible := func(sess *session) bool { return q.Caller.Owns(sess.owner) }
 		leases := 0
-		return list(s.sessions.Ascend, q.Page, shown, func(a *Answer, _ string, on *session) bool {
-			v := s.view(on)
+		return list(s.sessions.Ascend, q.Page, visible, func(a *Answer, _ string, sess *session) bool {
+			v := s.describeSession(sess)
 			a.Sessions = append(a.Sessions, v)
 			leases += len(v.Leases)
 			return leases < maxPageLeases
@@ -179,7 +179,7 @@ func (s *State) Query(q Query) Answer {
 // leaseOf is the lease of one of its resources.
 func (s *State) leaseOf(resource string, token lease.Token) lease.Lease {
 	h, _ := s.leases.get(token)
-	l := s.lease(&h)
+	l := s.describeLease(&h)
 	l.Resource = resource
 	return l
 }
@@ -197,7 +197,7 @@ func (s *State) notHeld(resource string) *lease.Error {
 func (s *State) queue(resource string) (a Answer) {
 	var arrivals []uint64
 	for _, name := range [...]string{resource, poolQueue(resource)} {
-		s.queues.Ascend(seat{resource: name}, func(at seat) bool {
+		s.queues.Ascend(queueEntry{resource: name}, func(at queueEntry) bool {
 			if at.resource == name {
 				arrivals = append(arrivals, at.arrival)
 			}
@@ -224,15 +224,15 @@ func (s *State) places(requests []lease.RequestID) []RequestPlace {
 			gone[request] = &all[i]
 		case at.arrival != 0:
 			w, _ := s.waiters.Get(at.arrival)
-			all[i].Waits = s.waitAgain(w)
+			all[i].Waits = s.stillQueuedError(w)
 		default:
 			h, _ := s.leases.get(at.token)
-			all[i].Granted = s.answer(&h, false).Lease
+			all[i].Granted = s.grantResult(&h, false).Lease
 		}
 	}
 	if len(gone) > 0 {
 		for e := range s.history.view().ofRequests(func(id lease.RequestID) bool { return gone[id] != nil }) {
-			gone[e.request].Lost = s.lost(e.resources[0], &e)
+			gone[e.request].Lost = s.lostError(e.resources[0], &e)
 		}
 	}
 	return all
@@ -249,7 +249,7 @@ const maxPageLeases = 10_000
 // list answers a listing of what is shown; nil shows all. add says whether the page has
 // room for more.
 func list[V any](
-	ascend func(string, func(string, V) bool), p lease.Page, shown func(V) bool, add func(*Answer, string, V) bool,
+	ascend func(string, func(string, V) bool), p lease.Page, visible func(V) bool, add func(*Answer, string, V) bool,
 ) (a Answer) {
 	if err := p.Check(); err != nil {
 		return Answer{Err: refusal(err)}
@@ -259,7 +259,7 @@ func list[V any](
 		switch {
 		case !strings.HasPrefix(name, p.Prefix):
 			return false
-		case name == p.After, shown != nil && !shown(v): // After is exclusive
+		case name == p.After, visible != nil && !visible(v): // After is exclusive
 			return true
 		case n == p.Limit || !room:
 			a.More = true

@@ -13,7 +13,7 @@ import (
 // waiter is an acquire in the queues of its resources, with one arrival number in all
 // of them. It holds nothing meanwhile, so waiters cannot block each other for good.
 type waiter struct {
-	claim
+	acquisition
 	arrival  uint64
 	since    int64 // authority time, ms
 	deadline int64
@@ -31,29 +31,29 @@ func (w *waiter) queue(resource string) string {
 	return resource
 }
 
-func (w *waiter) end() end { return end{w.deadline, w.arrival} }
+func (w *waiter) expiry() expiry { return expiry{w.deadline, w.arrival} }
 
-// seat is a waiter's place in one queue.
-type seat struct {
+// queueEntry is a waiter's place in one queue.
+type queueEntry struct {
 	resource string
 	arrival  uint64
 }
 
-func (a seat) compare(b seat) int {
+func (a queueEntry) compare(b queueEntry) int {
 	return cmp.Or(cmp.Compare(a.resource, b.resource), cmp.Compare(a.arrival, b.arrival))
 }
 
-// join puts a new waiter at the end of its resources' queues.
-func (s *State) join(w *waiter, wait int64, quota lease.Quota) Result {
+// enqueue puts a new waiter at the end of its resources' queues.
+func (s *State) enqueue(w *waiter, wait int64, quota lease.Quota) Result {
 	over := s.checkQuota(w.owner, "waiters", s.usage.of(w.owner).Waiters+1, quota.Waiters)
-	if err := cmp.Or(over, s.roomInMemory(w.owner)); err != nil {
+	if err := cmp.Or(over, s.checkMemory(w.owner)); err != nil {
 		return Result{Err: err}
 	}
 	if s.waiters.Len() >= s.limits.waiters {
 		return Result{Err: tooBusy(time.Second, "the limit of %d waiters is reached", s.limits.waiters)}
 	}
 	for _, name := range w.resources {
-		if n, _ := s.lengths.Get(w.queue(name)); n >= s.limits.queue {
+		if n, _ := s.queueLengths.Get(w.queue(name)); n >= s.limits.queue {
 			err := tooBusy(time.Second, "the limit of %d waiters of one resource is reached: %s", s.limits.queue, name)
 			return Result{Err: err}
 		}
@@ -63,86 +63,86 @@ func (s *State) join(w *waiter, wait int64, quota lease.Quota) Result {
 	if s.level >= LevelTenants {
 		w.leaseQuota = quota.Leases
 	}
-	s.seat(w)
+	s.addWaiter(w)
 	position := 0
 	for _, name := range w.resources {
-		n, _ := s.lengths.Get(w.queue(name))
+		n, _ := s.queueLengths.Get(w.queue(name))
 		position = max(position, n)
 		s.emit(event{kind: lease.EventQueued, resource: name, holder: w.holder})
 	}
 	return Result{Queued: true, Position: position}
 }
 
-// seat enters w in all views.
-func (s *State) seat(w *waiter) {
+// addWaiter enters w in all views.
+func (s *State) addWaiter(w *waiter) {
 	s.waiters.Set(w.arrival, w)
 	s.usage.charge(w.owner, w.usage())
-	s.waitEnds.Set(w.end())
-	s.requests.Set(string(w.request[:]), place{arrival: w.arrival})
+	s.waitExpiries.Set(w.expiry())
+	s.requests.Set(string(w.request[:]), requestRef{arrival: w.arrival})
 	for _, name := range w.resources {
 		name = w.queue(name)
-		s.queues.Set(seat{name, w.arrival})
-		n, _ := s.lengths.Get(name)
-		s.lengths.Set(name, n+1)
+		s.queues.Set(queueEntry{name, w.arrival})
+		n, _ := s.queueLengths.Get(name)
+		s.queueLengths.Set(name, n+1)
 	}
 	if w.limit != 0 {
-		s.poolSeats.Set(w.poolSeat())
+		s.poolEntries.Set(w.poolEntry())
 	}
 	if w.onSession() {
 		s.members.Set(memberKey(w.session, memberWaiter, w.arrival), nil)
 	}
 }
 
-// unseat takes w out of all views.
-func (s *State) unseat(w *waiter) {
+// removeWaiter takes w out of all views.
+func (s *State) removeWaiter(w *waiter) {
 	s.waiters.Delete(w.arrival)
 	s.usage.refund(w.owner, w.usage())
-	s.waitEnds.Delete(w.end())
+	s.waitExpiries.Delete(w.expiry())
 	s.requests.Delete(string(w.request[:]))
 	for _, name := range w.resources {
 		name = w.queue(name)
-		s.queues.Delete(seat{name, w.arrival})
-		if n, _ := s.lengths.Get(name); n > 1 {
-			s.lengths.Set(name, n-1)
+		s.queues.Delete(queueEntry{name, w.arrival})
+		if n, _ := s.queueLengths.Get(name); n > 1 {
+			s.queueLengths.Set(name, n-1)
 		} else {
-			s.lengths.Delete(name)
+			s.queueLengths.Delete(name)
 		}
 	}
 	if w.limit != 0 {
-		s.poolSeats.Delete(w.poolSeat())
+		s.poolEntries.Delete(w.poolEntry())
 	}
 	if w.onSession() {
 		s.members.Delete(memberKey(w.session, memberWaiter, w.arrival))
 	}
 }
 
-// leave takes a waiter out without a grant. Those behind it may have their turn.
-func (s *State) leave(w *waiter, reason lease.Reason) {
-	s.unseat(w)
+// dequeue takes a waiter out without a grant. Those behind it may have their turn.
+func (s *State) dequeue(w *waiter, reason lease.Reason) {
+	s.removeWaiter(w)
 	for _, name := range w.resources {
 		switch {
 		case w.limit == 0:
-			s.free(name)
+			s.markFreed(name)
 		case s.stalled: // otherwise it was first in line for no vacant slot
-			s.freePool(name, int(w.limit))
+			s.markPoolFreed(name, int(w.limit))
 		}
 		s.emit(event{kind: lease.EventLeft, resource: name, holder: w.holder, reason: string(reason)})
 	}
 }
 
-// stopWaiting ends a wait that was in vain, and returns the answer, which its key
+// expireWait ends a wait that was in vain, and returns the answer, which its key
 // keeps.
-func (s *State) stopWaiting(w *waiter) Result {
-	s.leave(w, lease.ReasonExpired)
-	r := Result{Err: s.waitedInVain(w)}
-	s.settleKey(&w.claim, r)
+func (s *State) expireWait(w *waiter) Result {
+	s.dequeue(w, lease.ReasonExpired)
+	r := Result{Err: s.waitEndedError(w)}
+	s.settleKey(&w.acquisition, r)
 	s.settle(w, r)
 	return r
 }
 
-// waitedInVain is the refusal of one that has left the queue.
-func (s *State) waitedInVain(w *waiter) *lease.Error {
-	err := s.blocked(w.resources, int(w.limit))
+// waitEndedError is the refusal of one that has left the queue.
+func (s *State) waitEndedError(w *waiter) *lease.Error {
+	err := s.blockedError(w.resources, int(w.limit))
 	if err == nil { // it became free in this entry
 		err = refuse(lease.CodeLeaseHeld, storedtext.FreedTooLate)
 		err.Reason, err.RetryAfter = lease.ReasonHeld, time.Second
@@ -151,46 +151,46 @@ func (s *State) waitedInVain(w *waiter) *lease.Error {
 	return err
 }
 
-// waitAgain says that the wait of w goes on, and for what. Who tells it says why.
-func (s *State) waitAgain(w *waiter) *lease.Error {
-	err := s.blocked(w.resources, int(w.limit)) // by its own place at least
+// stillQueuedError says that the wait of w goes on, and for what. Who tells it says why.
+func (s *State) stillQueuedError(w *waiter) *lease.Error {
+	err := s.blockedError(w.resources, int(w.limit)) // by its own place at least
 	err.Reason, err.RetryAfter = lease.ReasonWaitAgain, time.Second
 	err.Waited, err.Position = millis(s.now-w.since), s.positionOf(w)
 	return err
 }
 
 func (s *State) settle(w *waiter, r Result) {
-	s.turn.settled = append(s.turn.settled, Settled{Request: w.request, Result: r, Node: w.node})
+	s.entry.settled = append(s.entry.settled, Settled{Request: w.request, Result: r, Node: w.node})
 }
 
 // head is the first waiter of a resource.
 func (s *State) head(name string) (arrival uint64, ok bool) {
-	s.queues.Ascend(seat{resource: name}, func(at seat) bool {
+	s.queues.Ascend(queueEntry{resource: name}, func(at queueEntry) bool {
 		arrival, ok = at.arrival, at.resource == name
 		return false
 	})
 	return arrival, ok
 }
 
-// free notes that the first waiter of a resource may have its turn.
-func (s *State) free(name string) {
+// markFreed notes that the first waiter of a resource may have its turn.
+func (s *State) markFreed(name string) {
 	at, awaited := s.awaitedSlot(name)
 	if awaited {
 		s.freedSlots.Set(at)
 	}
-	if _, queued := s.lengths.Get(name); queued || awaited {
-		s.turn.freed = append(s.turn.freed, name)
+	if _, queued := s.queueLengths.Get(name); queued || awaited {
+		s.entry.freed = append(s.entry.freed, name)
 	}
 }
 
 // grantWaiters grants freed resources to the waiters that are first in line for them, by arrival.
 func (s *State) grantWaiters() {
-	for len(s.turn.freed) > 0 {
+	for len(s.entry.freed) > 0 {
 		heads := make([]uint64, 0, 8) // on the stack
-		for _, name := range s.turn.freed {
+		for _, name := range s.entry.freed {
 			heads = s.appendHeads(heads, name)
 		}
-		s.turn.freed = s.turn.freed[:0]
+		s.entry.freed = s.entry.freed[:0]
 		slices.Sort(heads)
 		for heads = slices.Compact(heads); len(heads) > 0; {
 			arrival := heads[0]
@@ -200,7 +200,7 @@ func (s *State) grantWaiters() {
 				heads = withArrivals(heads, s.grantSlot(w))
 				continue
 			}
-			if !s.hasTurn(w) {
+			if !s.grantable(w) {
 				continue
 			}
 			if s.grantWaiter(w, w.resources) {
@@ -233,18 +233,18 @@ func (s *State) grantSlot(w *waiter) (next uint64) {
 // grantWaiter grants resources to a waiter whose turn has come, or leaves it stalled at a temporary limit. It reports
 // false if it has rejected the waiter and the resources go to the next one at once.
 func (s *State) grantWaiter(w *waiter, resources []string) bool {
-	if err := s.checkLeaseQuota(&w.claim, w.leaseQuota); err != nil {
+	if err := s.checkLeaseQuota(&w.acquisition, w.leaseQuota); err != nil {
 		s.reject(w, err) // left at the head, it would block other API keys
 		return false
 	}
-	h := held{claim: w.claim, queued: true, waited: s.now - w.since}
+	h := liveLease{acquisition: w.acquisition, queued: true, waited: s.now - w.since}
 	h.resources = resources
 	switch err := s.grant(&h, w.minHold); {
 	case err == nil:
-		s.unseat(w)
-		s.requests.Set(string(h.request[:]), place{token: h.token})
+		s.removeWaiter(w)
+		s.requests.Set(string(h.request[:]), requestRef{token: h.token})
 		s.grantKey(&h)
-		s.settle(w, s.answer(&h, false))
+		s.settle(w, s.grantResult(&h, false))
 	case err.Code == lease.CodeTooBusy:
 		s.stalled = true
 	default: // there is nothing more to grant, ever
@@ -256,8 +256,8 @@ func (s *State) grantWaiter(w *waiter, resources []string) bool {
 
 // reject ends a wait with an error that is not stored under its idempotency key.
 func (s *State) reject(w *waiter, err *lease.Error) {
-	s.leave(w, lease.ReasonExpired)
-	s.forgetKey(&w.claim)
+	s.dequeue(w, lease.ReasonExpired)
+	s.forgetKey(&w.acquisition)
 	s.settle(w, Result{Err: err})
 }
 
@@ -294,18 +294,18 @@ func (s *State) retryStalled() {
 		return
 	}
 	s.stalled = false
-	s.lengths.Scan(func(name string, _ int) bool {
+	s.queueLengths.Scan(func(name string, _ int) bool {
 		if pool, ok := strings.CutSuffix(name, "/"); ok {
-			s.freePool(pool, s.awaitedLimit(pool))
+			s.markPoolFreed(pool, s.awaitedLimit(pool))
 		} else {
-			s.free(name)
+			s.markFreed(name)
 		}
 		return true
 	})
 }
 
-// hasTurn reports whether w, which has no limit, is first in line for all its resources and they are vacant.
-func (s *State) hasTurn(w *waiter) bool {
+// grantable reports whether w, which has no limit, is first in line for all its resources and they are vacant.
+func (s *State) grantable(w *waiter) bool {
 	for _, name := range w.resources {
 		if first, _ := s.head(name); first != w.arrival || !s.vacant(name) {
 			return false
@@ -323,7 +323,7 @@ func (s *State) positionOf(w *waiter) int {
 	position := 0
 	for _, name := range w.resources {
 		n := 0
-		s.queues.Ascend(seat{resource: w.queue(name)}, func(at seat) bool {
+		s.queues.Ascend(queueEntry{resource: w.queue(name)}, func(at queueEntry) bool {
 			n++
 			return at.arrival != w.arrival
 		})
@@ -336,20 +336,20 @@ func (s *State) positionOf(w *waiter) int {
 // waited for the answer to the one before has to ask again.
 func (s *State) takeOver(w *waiter, c Acquire) Result {
 	if c.Request == w.request {
-		return s.found(place{arrival: w.arrival}, false)
+		return s.resultOf(requestRef{arrival: w.arrival}, false)
 	}
-	again := s.waitAgain(w)
+	again := s.stillQueuedError(w)
 	again.Detail = "a retry with the same idempotency key took over the queue position"
 	s.settle(w, Result{Err: again})
 
-	s.unseat(w)
+	s.removeWaiter(w)
 	next := *w
 	next.request, next.node, next.deadline = c.Request, c.Node, s.now+c.Wait
-	s.seat(&next)
+	s.addWaiter(&next)
 	if c.Wait == 0 {
-		r := s.stopWaiting(&next)
-		s.turn.settled = s.turn.settled[:len(s.turn.settled)-1] // it is told at once
+		r := s.expireWait(&next)
+		s.entry.settled = s.entry.settled[:len(s.entry.settled)-1] // it is told at once
 		return r
 	}
-	return s.found(place{arrival: next.arrival}, true)
+	return s.resultOf(requestRef{arrival: next.arrival}, true)
 }

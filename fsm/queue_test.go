@@ -74,7 +74,7 @@ func TestLimitsOfWaiting(t *testing.T) {
 	l.ok(60_001, Next{Sequence: "s", Count: 1, Key: lease.Key{Text: "k3"}})
 
 	// Few keys can keep long answers.
-	l.limits.keys, l.limits.answers = 100, 10_000
+	l.limits.keys, l.limits.responses = 100, 10_000
 	long := Batch{Key: lease.Key{Text: "long"}, Commands: slices.Repeat([]Command{Release{Resource: "x", Token: 1}}, lease.MaxOperations)}
 	l.ok(60_001, long)
 	busy(Next{Sequence: "s", Count: 1, Key: lease.Key{Text: "k4"}}, "MiB of stored responses")
@@ -162,10 +162,10 @@ func TestNothingStays(t *testing.T) {
 	}
 	for name, n := range map[string]int{
 		"leases": l.leases.resources(), "requests": l.requests.Len(), "queues": l.queues.Len(),
-		"lengths": l.lengths.Len(), "members": l.members.Len(),
+		"lengths": l.queueLengths.Len(), "members": l.members.Len(),
 		"byToken": l.history.byToken.Len(), "latest": l.history.latest.Len(),
-		"leaseEnds": l.leases.byDeadline.Len(), "sessionEnds": l.sessionEnds.Len(),
-		"delayEnds": l.delayEnds.Len(), "waitEnds": l.waitEnds.Len(), "keyEnds": l.keys.byExpiry.Len(),
+		"leaseEnds": l.leases.byDeadline.Len(), "sessionEnds": l.sessionExpiries.Len(),
+		"delayEnds": l.delayExpiries.Len(), "waitEnds": l.waitExpiries.Len(), "keyEnds": l.keys.byExpiry.Len(),
 	} {
 		if n != 0 {
 			t.Errorf("%s has %d", name, n)

@@ -238,8 +238,8 @@ func TestOldBackup(t *testing.T) {
 // Of a large backup only what the history has room for is staged, the last of it, without
 // metadata; the state is the same as with all of it.
 func TestRestoreRecords(t *testing.T) {
-	defer func(before limits) { stated = before }(stated)
-	stated.history = 5
+	defer func(before limits) { defaultLimits = before }(defaultLimits)
+	defaultLimits.history = 5
 	other := newLog(t, 0)
 	for i := range 4 {
 		name := string(rune('a' + i))
@@ -266,10 +266,10 @@ func TestRestoreRecords(t *testing.T) {
 		l.index, l.digest = 0, 0 // they are of the entries, which differ
 		return bytesOf(t, l.State)
 	}
-	var kept [][]byte
+	var chunkOut [][]byte
 	size := 0
 	if err := RestoreRecords(bytes.NewReader(backup), found, func(chunk []byte) error {
-		kept = append(kept, bytes.Clone(chunk))
+		chunkOut = append(chunkOut, bytes.Clone(chunk))
 		size += len(chunk)
 		return nil
 	}); err != nil {
@@ -278,7 +278,7 @@ func TestRestoreRecords(t *testing.T) {
 	if size > 1000 {
 		t.Errorf("%d bytes are staged", size)
 	}
-	if !bytes.Equal(restore(kept), restore(chunksOf(t, backup))) {
+	if !bytes.Equal(restore(chunkOut), restore(chunksOf(t, backup))) {
 		t.Error("the states differ")
 	}
 }

@@ -26,7 +26,7 @@ const (
 	snapshotVersion = 2 // version 1: first.go
 
 	// Kinds of records, in their order. Numbers are never reused.
-	recordFigures  = 1   // index, digest, now, floor set, floor, counter, grants from, rate from, generation, arrivals, endings, dropped, stalled
+	recordScalars  = 1   // index, digest, now, floor set, floor, counter, grants from, rate from, generation, arrivals, endings, dropped, stalled
 	recordSession  = 2   // id, ttl, deadline, holder, owner
 	recordLease    = 3   // claim, token, deadline, granted, queued, waited
 	recordDelay    = 4   // resource, until, token
@@ -61,16 +61,16 @@ const (
 // Snapshot is a frozen copy of a State. The cost of taking it does not depend on
 // the number of leases. It can be written from another goroutine while entries are applied.
 type Snapshot struct {
-	figures
+	scalars
 	sessions  *btree.Map[string, *session]
 	leases    packed.MapView
-	delays    *btree.Map[string, delay]
+	delays    *btree.Map[string, lockDelay]
 	waiters   *btree.Map[uint64, *waiter]
 	sequences *btree.Map[string, sequence]
 	keys      packed.MapView
 	history   *historyView // pointers keep Snapshot comparable
 	events    *packed.QueueView
-	staged    *staged
+	staged    *stagedRestore
 
 	creators   *btree.Map[string, string]
 	tombstones *btree.Map[uint64, sequence]
@@ -81,7 +81,7 @@ type Snapshot struct {
 // copies, and whichever changes a node first takes its own.
 func (s *State) Snapshot() *Snapshot {
 	return &Snapshot{
-		figures:    s.figures,
+		scalars:    s.scalars,
 		sessions:   s.sessions.Copy(),
 		leases:     s.leases.byToken.Freeze(),
 		delays:     s.delays.Copy(),
@@ -129,7 +129,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		count++
 		return err == nil
 	}
-	write(recordFigures, s.appendFigures(nil))
+	write(recordScalars, s.appendScalars(nil))
 	s.liveRecords(write)
 	s.pastRecords(write)
 	s.stagedRecords(write)
@@ -144,7 +144,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	return out.n, err
 }
 
-func (s *Snapshot) appendFigures(b []byte) []byte {
+func (s *Snapshot) appendScalars(b []byte) []byte {
 	b = binary.AppendUvarint(b, s.index)
 	b = binary.LittleEndian.AppendUint64(b, s.digest)
 	b = binary.AppendVarint(b, s.now)
@@ -164,18 +164,18 @@ func (s *Snapshot) appendFigures(b []byte) []byte {
 // liveRecords yields the sessions, leases, lock delays, waiters and sequences.
 func (s *Snapshot) liveRecords(yield func(kind byte, body []byte) bool) {
 	var b []byte
-	for _, on := range s.sessions.Scan {
-		b = append(b[:0], on.id[:]...)
-		b = binary.AppendVarint(b, on.ttl)
-		b = binary.AppendVarint(b, on.deadline)
-		b = appendText(b, on.holder)
-		b = appendText(b, on.owner)
+	for _, sess := range s.sessions.Scan {
+		b = append(b[:0], sess.id[:]...)
+		b = binary.AppendVarint(b, sess.ttl)
+		b = binary.AppendVarint(b, sess.deadline)
+		b = appendText(b, sess.holder)
+		b = appendText(b, sess.owner)
 		if !yield(recordSession, b) {
 			return
 		}
 	}
 	for h := range leasesIn(s.leases) {
-		b = appendClaim(b[:0], h.claim)
+		b = appendAcquisition(b[:0], h.acquisition)
 		b = binary.AppendVarint(b, int64(h.token))
 		b = binary.AppendVarint(b, h.deadline)
 		b = binary.AppendVarint(b, h.granted)
@@ -194,7 +194,7 @@ func (s *Snapshot) liveRecords(yield func(kind byte, body []byte) bool) {
 		}
 	}
 	for _, w := range s.waiters.Scan {
-		b = appendClaim(b[:0], w.claim)
+		b = appendAcquisition(b[:0], w.acquisition)
 		b = binary.AppendUvarint(b, w.arrival)
 		b = binary.AppendVarint(b, w.since)
 		b = binary.AppendVarint(b, w.deadline)
@@ -204,7 +204,7 @@ func (s *Snapshot) liveRecords(yield func(kind byte, body []byte) bool) {
 	}
 	for name, q := range s.sequences.Scan {
 		b = binary.AppendVarint(b[:0], int64(q.last))
-		b = appendBool(appendBool(appendBool(b, q.told), q.issued), q.frozen)
+		b = appendBool(appendBool(appendBool(b, q.explicitStart), q.issued), q.frozen)
 		b = appendText(b, name)
 		if !yield(recordSequence, b) {
 			return
@@ -233,7 +233,7 @@ func (s *Snapshot) pastRecords(yield func(kind byte, body []byte) bool) {
 		b = appendText(appendText(b, e.holder), e.owner)
 		b = append(b, e.request[:]...)
 		b = binary.AppendVarint(b, e.granted)
-		b = binary.AppendVarint(b, e.at)
+		b = binary.AppendVarint(b, e.endedAt)
 		b = appendText(b, e.reason)
 		b = binary.AppendVarint(b, int64(e.superseded))
 		b = appendText(appendText(b, e.by), e.note)
@@ -275,17 +275,17 @@ func (s *Snapshot) stagedRecords(yield func(kind byte, body []byte) bool) {
 	}
 }
 
-func appendClaim(b []byte, c claim) []byte {
-	b = appendText(b, c.metadata)
-	b = writer(b).names(c.resources, lease.MaxResources)
-	b = appendText(b, c.holder)
-	b = appendText(b, c.node)
-	b = appendText(b, c.owner)
-	b = appendText(b, c.key)
-	b = append(b, c.request[:]...)
-	b = writer(b).optionalSessionID(c.session)
-	b = binary.AppendVarint(b, c.ttl)
-	return binary.AppendVarint(b, c.lockDelay)
+func appendAcquisition(b []byte, a acquisition) []byte {
+	b = appendText(b, a.metadata)
+	b = writer(b).names(a.resources, lease.MaxResources)
+	b = appendText(b, a.holder)
+	b = appendText(b, a.node)
+	b = appendText(b, a.owner)
+	b = appendText(b, a.key)
+	b = append(b, a.request[:]...)
+	b = writer(b).optionalSessionID(a.session)
+	b = binary.AppendVarint(b, a.ttl)
+	return binary.AppendVarint(b, a.lockDelay)
 }
 
 // snapshotWriter counts and hashes what w took.

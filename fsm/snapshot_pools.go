@@ -32,9 +32,9 @@ func (s *loader) readWaiterOptions(r *reader) {
 		return
 	}
 	r.check(limit == 0 || len(w.resources) == 1 && len(w.resources[0]) <= lease.MaxPoolName, "an invalid pool")
-	s.unseat(w)
+	s.removeWaiter(w)
 	w.limit, w.minHold, s.lastOptions = int32(limit), int32(hold), arrival
-	s.seat(w)
+	s.addWaiter(w)
 }
 
 func (s *loader) readMinHold(r *reader) {

@@ -20,7 +20,7 @@ import (
 func ReadSnapshot(r io.Reader) (*State, error) {
 	s := loader{State: New()}
 	if err := s.readFrom(&snapshotReader{r: bufio.NewReaderSize(r, 64<<10)}); err != nil {
-		return nil, fmt.Errorf("snapshot: %w", short(err))
+		return nil, fmt.Errorf("snapshot: %w", explainEOF(err))
 	}
 	return s.State, nil
 }
@@ -33,7 +33,7 @@ type loader struct {
 	lastOrder   uint64
 	lastKey     string
 	lastOptions uint64 // arrival
-	keyedClaims int    // leases and waiters with an idempotency key
+	keyed       int    // leases and waiters with an idempotency key
 }
 
 func (s *loader) readFrom(in *snapshotReader) error {
@@ -42,8 +42,8 @@ func (s *loader) readFrom(in *snapshotReader) error {
 		return err
 	}
 	kinds := s.records()
-	if version == firstVersion {
-		kinds = s.firstRecords()
+	if version == version1 {
+		kinds = s.v1Readers()
 	} else {
 		s.level = levelOf(version)
 	}
@@ -56,16 +56,16 @@ func (s *loader) readFrom(in *snapshotReader) error {
 	if s.level >= LevelRollback {
 		kinds[recordUnprotected] = s.readUnprotected
 	}
-	last := byte(recordFigures)
+	last := byte(recordScalars)
 	for n := uint64(0); ; n++ {
 		kind, body, err := in.record()
 		if err != nil {
 			return err
 		}
-		if kind < last || (kind == recordFigures) != (n == 0) {
+		if kind < last || (kind == recordScalars) != (n == 0) {
 			return fmt.Errorf("record %d: kind %d is out of order", n, kind)
 		}
-		if version != firstVersion && last == recordLease && kind != last {
+		if version != version1 && last == recordLease && kind != last {
 			s.leases = s.newLeases.table() // later records refer to leases
 		}
 		last = kind
@@ -92,13 +92,13 @@ func (s *loader) readFrom(in *snapshotReader) error {
 
 func (s *loader) records() map[byte]func(*reader) {
 	return map[byte]func(*reader){
-		recordFigures: s.readFigures, recordSession: s.readSession, recordLease: s.readLease,
+		recordScalars: s.readScalars, recordSession: s.readSession, recordLease: s.readLease,
 		recordDelay: s.readDelay, recordWaiter: s.readWaiter, recordSequence: s.readSequence, recordKey: s.readKey,
 		recordEnded: s.readEnded, recordEvent: s.readEvent, recordStaged: s.readStaged,
 	}
 }
 
-func (s *State) readFigures(r *reader) {
+func (s *State) readScalars(r *reader) {
 	s.index = r.uvarint()
 	s.digest = r.uint64()
 	s.now = r.between(0, maxTime)
@@ -127,24 +127,24 @@ func (r *reader) upTo(limit uint64) uint64 {
 	return n
 }
 
-const maxLife = int64(lease.MaxTTL / time.Millisecond)
+const maxTTL = int64(lease.MaxTTL / time.Millisecond)
 
 func (s *loader) readSession(r *reader) {
-	on := &session{
+	sess := &session{
 		id:       r.sessionID(),
-		ttl:      r.between(lease.MinTTL.Milliseconds(), maxLife),
-		deadline: r.between(s.now, s.now+maxLife),
+		ttl:      r.between(lease.MinTTL.Milliseconds(), maxTTL),
+		deadline: r.between(s.now, s.now+maxTTL),
 		holder:   r.string(lease.MaxHolder),
 		owner:    r.string(lease.MaxCaller),
 	}
-	r.valid(lease.CheckHolder("holder", on.holder))
+	r.valid(lease.CheckHolder("holder", sess.holder))
 	before, _, ok := s.sessions.Max()
-	r.check(on.id != (lease.SessionID{}), "a session without an id")
-	r.check(!ok || before < on.id.String(), "sessions are out of order")
+	r.check(sess.id != (lease.SessionID{}), "a session without an id")
+	r.check(!ok || before < sess.id.String(), "sessions are out of order")
 	if r.err == nil {
-		s.sessions.Load(on.id.String(), on)
-		s.sessionEnds.Set(on.end())
-		s.usage.charge(on.owner, on.usage())
+		s.sessions.Load(sess.id.String(), sess)
+		s.sessionExpiries.Set(sess.expiry())
+		s.usage.charge(sess.owner, sess.usage())
 	}
 }
 
@@ -155,9 +155,9 @@ func (r *reader) valid(err error) {
 	}
 }
 
-// readClaimRecord reads a claim without a look at what else is there.
-func readClaimRecord(r *reader) claim {
-	return claim{
+// readAcquisitionRecord reads a claim without a look at what else is there.
+func readAcquisitionRecord(r *reader) acquisition {
+	return acquisition{
 		metadata:  string(r.bytes(lease.MaxMetadata)),
 		resources: r.resources(),
 		holder:    r.string(lease.MaxHolder),
@@ -166,42 +166,42 @@ func readClaimRecord(r *reader) claim {
 		key:       r.string(lease.MaxKey),
 		request:   r.requestID(),
 		session:   r.optionalSessionID(),
-		ttl:       r.between(0, maxLife),
+		ttl:       r.between(0, maxTTL),
 		lockDelay: r.between(0, lease.MaxLockDelay.Milliseconds()),
 	}
 }
 
-func (s *loader) readClaim(r *reader) claim {
-	c := readClaimRecord(r)
+func (s *loader) readAcquisition(r *reader) acquisition {
+	a := readAcquisitionRecord(r)
 	if r.err != nil {
-		return c
+		return a
 	}
-	if len(c.resources) == 0 {
+	if len(a.resources) == 0 {
 		r.fail("a claim without resources")
-		return c
+		return a
 	}
 	r.valid(lease.AcquireRequest{
-		Resource: c.resources[0], With: c.resources[1:], Holder: c.holder, TTL: millis(c.ttl),
-		Session: c.session, LockDelay: millis(c.lockDelay),
+		Resource: a.resources[0], With: a.resources[1:], Holder: a.holder, TTL: millis(a.ttl),
+		Session: a.session, LockDelay: millis(a.lockDelay),
 	}.Check())
-	if _, ok := s.sessionOf(&c); !ok {
-		r.check(!c.onSession(), "a claim on a session that does not exist")
+	if _, ok := s.sessionOf(&a); !ok {
+		r.check(!a.onSession(), "a claim on a session that does not exist")
 	}
 	r.check(s.floorSet, "a lease or a waiter from before there was a floor")
-	if c.key != "" {
-		s.keyedClaims++
+	if a.key != "" {
+		s.keyed++
 	}
-	return c
+	return a
 }
 
 func (s *loader) readLease(r *reader) {
-	h := held{
-		claim:    s.readClaim(r),
-		token:    lease.Token(r.between(1, int64(s.counter))),
-		deadline: r.between(0, s.now+maxLife),
-		granted:  r.varint(),
-		queued:   r.bool(),
-		waited:   r.between(0, s.now),
+	h := liveLease{
+		acquisition: s.readAcquisition(r),
+		token:       lease.Token(r.between(1, int64(s.counter))),
+		deadline:    r.between(0, s.now+maxTTL),
+		granted:     r.varint(),
+		queued:      r.bool(),
+		waited:      r.between(0, s.now),
 	}
 	if r.err != nil {
 		return
@@ -222,7 +222,7 @@ func (s *loader) readLease(r *reader) {
 
 func (s *loader) readDelay(r *reader) {
 	name := r.name()
-	d := delay{
+	d := lockDelay{
 		until: r.between(s.now, s.now+lease.MaxLockDelay.Milliseconds()),
 		token: lease.Token(r.between(1, int64(s.counter))),
 	}
@@ -233,16 +233,16 @@ func (s *loader) readDelay(r *reader) {
 	r.check(!taken, "a held resource has a lock delay")
 	if r.err == nil {
 		s.delays.Load(name, d)
-		s.delayEnds.Set(delayEnd{d.until, d.token, name})
+		s.delayExpiries.Set(delayExpiry{d.until, d.token, name})
 	}
 }
 
 func (s *loader) readWaiter(r *reader) {
 	w := &waiter{
-		claim:    s.readClaim(r),
-		arrival:  r.uvarint(),
-		since:    r.between(0, s.now),
-		deadline: r.between(s.now, s.now+lease.MaxWait.Milliseconds()),
+		acquisition: s.readAcquisition(r),
+		arrival:     r.uvarint(),
+		since:       r.between(0, s.now),
+		deadline:    r.between(s.now, s.now+lease.MaxWait.Milliseconds()),
 	}
 	if r.err != nil {
 		return
@@ -252,7 +252,7 @@ func (s *loader) readWaiter(r *reader) {
 	_, taken := s.requests.Get(string(w.request[:]))
 	r.check(!taken && w.request != (lease.RequestID{}), "duplicate request ID")
 	if r.err == nil {
-		s.seat(w)
+		s.addWaiter(w)
 	}
 }
 
@@ -264,7 +264,7 @@ func readSequenceRecord(r *reader) (string, sequence) {
 
 func (s *loader) readSequence(r *reader) {
 	name, q := readSequenceRecord(r)
-	r.check(q.told || q.issued, "a sequence that nobody used")
+	r.check(q.explicitStart || q.issued, "a sequence that nobody used")
 	r.check(!q.issued || q.last > 0, "a sequence that has issued zero")
 	before, _, ok := s.sequences.Max()
 	r.check(!ok || before < name, "sequences are out of order")
@@ -275,9 +275,9 @@ func (s *loader) readSequence(r *reader) {
 }
 
 func (s *loader) readKey(r *reader) {
-	k := &kept{owner: r.string(lease.MaxCaller), text: r.string(lease.MaxKey)}
+	k := &keyRecord{owner: r.string(lease.MaxCaller), text: r.string(lease.MaxKey)}
 	copy(k.payload[:], r.take(len(k.payload)))
-	k.expires = r.between(0, s.now+keyLife)
+	k.expires = r.between(0, s.now+keyRetention)
 	k.arrival = r.uvarint()
 	k.token = lease.Token(r.between(0, int64(s.counter)))
 	k.result = r.string(unlimited)
@@ -319,8 +319,8 @@ func (s *loader) readEnded(r *reader) {
 	}
 }
 
-func readEndedRecord(r *reader) *ended {
-	return &ended{
+func readEndedRecord(r *reader) *endedLease {
+	return &endedLease{
 		order:      r.uvarint(),
 		token:      lease.Token(r.between(1, int64(lease.MaxToken))),
 		resources:  r.resources(),
@@ -328,7 +328,7 @@ func readEndedRecord(r *reader) *ended {
 		owner:      r.string(lease.MaxCaller),
 		request:    r.requestID(),
 		granted:    r.varint(),
-		at:         r.varint(),
+		endedAt:    r.varint(),
 		reason:     lease.Reason(r.string(unlimited)),
 		superseded: lease.Token(r.between(0, int64(lease.MaxToken))),
 		by:         r.string(lease.MaxCaller),
@@ -347,8 +347,8 @@ func (s *loader) readEvent(r *reader) {
 		reason:     r.string(lease.MaxReason),
 		superseded: lease.Token(r.between(0, int64(s.counter))),
 	}
-	r.check(comparePlaces(s.dropped, e.id) < 0, "an event that is dropped")
-	r.check(comparePlaces(s.events.last, e.id) < 0, "events are out of order")
+	r.check(compareEventIDs(s.dropped, e.id) < 0, "an event that is dropped")
+	r.check(compareEventIDs(s.events.last, e.id) < 0, "events are out of order")
 	if r.err == nil {
 		s.events.add(e)
 		s.events.flush()
@@ -358,7 +358,7 @@ func (s *loader) readEvent(r *reader) {
 func (s *loader) readStaged(r *reader) {
 	restore, until, number, chunk := r.requestID(), r.between(s.now, s.now+maxStaged), r.uvarint(), r.string(unlimited)
 	if s.staged == nil {
-		s.staged = &staged{restore: restore, until: until}
+		s.staged = &stagedRestore{restore: restore, until: until}
 	}
 	r.check(s.staged.restore == restore && s.staged.until == until && number == uint64(len(s.staged.chunks)),
 		"chunks of a restore are out of order")
@@ -368,7 +368,7 @@ func (s *loader) readStaged(r *reader) {
 // complete checks that no lease or waiter lacks its idempotency key. Counting is enough, because readKey has
 // matched each key without an expiry time to a different one.
 func (s *loader) complete() error {
-	if missing := s.keyedClaims - (s.keys.len() - s.keys.byExpiry.Len()); missing != 0 {
+	if missing := s.keyed - (s.keys.len() - s.keys.byExpiry.Len()); missing != 0 {
 		return fmt.Errorf("the idempotency keys of %d leases or waiters are missing", missing)
 	}
 	return nil
@@ -394,7 +394,7 @@ func (r *snapshotReader) header() (version byte, err error) {
 	}
 	version = head[len(snapshotMagic)]
 	switch level := levelOf(version); {
-	case version < firstVersion:
+	case version < version1:
 		return 0, fmt.Errorf("version %d: %w", version, ErrUnknown)
 	case level > NewestLevel:
 		return 0, unknownLevel(uint64(level))

@@ -25,7 +25,7 @@ func (s *Snapshot) tenantRecords(yield func(kind byte, body []byte) bool) {
 	}
 	for hash, q := range s.tombstones.Scan {
 		b = binary.AppendVarint(binary.LittleEndian.AppendUint64(b[:0], hash), int64(q.last))
-		if b = appendBool(appendBool(b, q.told), q.frozen); !yield(recordTombstone, b) {
+		if b = appendBool(appendBool(b, q.explicitStart), q.frozen); !yield(recordTombstone, b) {
 			return
 		}
 	}
@@ -73,5 +73,5 @@ func (r *reader) creator() (name, owner string) {
 
 func (r *reader) tombstone() (hash uint64, q sequence) {
 	hash = r.uint64()
-	return hash, sequence{last: lease.Token(r.between(0, int64(lease.MaxToken))), told: r.bool(), frozen: r.bool()}
+	return hash, sequence{last: lease.Token(r.between(0, int64(lease.MaxToken))), explicitStart: r.bool(), frozen: r.bool()}
 }

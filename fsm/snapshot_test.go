@@ -108,12 +108,12 @@ func TestImpossibleSnapshot(t *testing.T) {
 		b = binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(b, floor), counter), from)
 		b = binary.AppendVarint(b, floor)
 		b = append(append(b, make([]byte, 8)...), 3, 3, 0, 0, 0) // 3 arrivals, 3 endings
-		return record{recordFigures, b}
+		return record{recordScalars, b}
 	}
 	claimed := func(resource, holder, key string, request byte, session byte, ttl int64) []byte {
-		c := claim{resources: []string{resource}, holder: holder, key: key, ttl: ttl}
-		c.request[0], c.session[0] = request, session
-		return appendClaim(nil, c)
+		a := acquisition{resources: []string{resource}, holder: holder, key: key, ttl: ttl}
+		a.request[0], a.session[0] = request, session
+		return appendAcquisition(nil, a)
 	}
 	tail := func(b []byte, numbers ...int64) []byte {
 		for _, n := range numbers {
@@ -338,7 +338,7 @@ func FuzzReadSnapshot(f *testing.F) {
 				return
 			}
 			checkViews(t, s)
-			if b[len(snapshotMagic)] == firstVersion {
+			if b[len(snapshotMagic)] == version1 {
 				return // it is written in the current version
 			}
 			if again := bytesOf(t, s); !bytes.Equal(again, b) {

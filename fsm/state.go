@@ -22,12 +22,12 @@ var ErrUnknown = errors.New("not supported by this version of highwater")
 //
 // Its records are immutable, since snapshots share them: a change makes a new one.
 type State struct {
-	figures
+	scalars
 	leases    leaseTable
-	sessions  btree.Map[string, *session] // by id as text
-	delays    btree.Map[string, delay]    // vacant resources
-	waiters   btree.Map[uint64, *waiter]  // by arrival
-	sequences btree.Map[string, sequence] // by name
+	sessions  btree.Map[string, *session]  // by id as text
+	delays    btree.Map[string, lockDelay] // vacant resources
+	waiters   btree.Map[uint64, *waiter]   // by arrival
+	sequences btree.Map[string, sequence]  // by name
 	keys      keyTable
 	history   history
 	events    eventLog
@@ -38,27 +38,27 @@ type State struct {
 	minHolds btree.Map[lease.Token, *minHold]
 
 	// What follows from the above, and is not in a snapshot.
-	requests    btree.Map[string, place] // of waiters, and of leases that came out of a queue
-	queues      *btree.BTreeG[seat]
-	lengths     btree.Map[string, int] // of queues; no entry for an empty one
-	members     packed.Map             // keys only: see memberKey
-	sessionEnds *btree.BTreeG[named]
-	delayEnds   *btree.BTreeG[delayEnd]
-	waitEnds    *btree.BTreeG[end]          // by arrival
-	minHoldOf   btree.Map[string, *minHold] // by resource
-	minHoldEnds *btree.BTreeG[end]          // by token
-	poolSeats   *btree.BTreeG[poolSeat]
-	freedSlots  *btree.BTreeG[slot] // those of turn.freed that pools wait for
-	usage       ledger
+	requests        btree.Map[string, requestRef] // of waiters, and of leases that came out of a queue
+	queues          *btree.BTreeG[queueEntry]
+	queueLengths    btree.Map[string, int] // of queues; no entry for an empty one
+	members         packed.Map             // keys only: see memberKey
+	sessionExpiries *btree.BTreeG[namedExpiry]
+	delayExpiries   *btree.BTreeG[delayExpiry]
+	waitExpiries    *btree.BTreeG[expiry]       // by arrival
+	minHoldOf       btree.Map[string, *minHold] // by resource
+	minHoldExpiries *btree.BTreeG[expiry]       // by token
+	poolEntries     *btree.BTreeG[poolEntry]
+	freedSlots      *btree.BTreeG[slot] // those of turn.freed that pools wait for
+	usage           ledger
 
-	staged *staged // chunks of a restore; nil without one
+	staged *stagedRestore // chunks of a restore; nil without one
 
-	turn   turn
+	entry  entryEffects
 	limits limits
 }
 
-// figures are the single values of the state.
-type figures struct {
+// scalars are the single values of the state.
+type scalars struct {
 	index      uint64 // last applied entry
 	digest     uint64
 	now        int64 // authority time, ms
@@ -80,13 +80,13 @@ type figures struct {
 	unprotected string
 }
 
-// turn is what one entry is about to tell. It is empty between entries.
-type turn struct {
-	wall    int64
-	first   bool   // the entry is of the first version
-	event   uint32 // number of the last event of the entry
-	settled []Settled
-	freed   []string // resources whose queues may have a turn
+// entryEffects is what one entry is about to tell. It is empty between entries.
+type entryEffects struct {
+	wall      int64
+	v1        bool   // the entry is of the first version
+	lastEvent uint32 // number of the last event of the entry
+	settled   []Settled
+	freed     []string // resources whose queues may have a turn
 	// happened counts the events of the entry by their types.
 	happened map[lease.EventType]int
 }
@@ -94,17 +94,17 @@ type turn struct {
 // limits of the state. They are part of what an entry does, and so change only
 // with a new feature level.
 type limits struct {
-	leases, sequences, waiters, queue, sessions, keys, answers, history, events int
+	leases, sequences, waiters, queue, sessions, keys, responses, history, events int
 }
 
-var stated = limits{
+var defaultLimits = limits{
 	leases:    10_000_000,
 	sequences: 100_000,
 	waiters:   100_000,
 	queue:     10_000, // waiters of one resource
 	sessions:  100_000,
 	keys:      4_000_000,
-	answers:   1 << 30,
+	responses: 1 << 30,
 	history:   lease.MaxHistory,
 	events:    lease.MaxEvents,
 }
@@ -112,16 +112,16 @@ var stated = limits{
 // New returns the state of an empty cluster.
 func New() *State {
 	return &State{
-		figures:     figures{level: 1},
-		queues:      tree(seat.compare),
-		sessionEnds: tree(named.compare),
-		delayEnds:   tree(delayEnd.compare),
-		waitEnds:    tree(end.compare),
-		minHoldEnds: tree(end.compare),
-		poolSeats:   tree(poolSeat.compare),
-		freedSlots:  tree(slot.compare),
-		limits:      stated,
-		usage:       ledger{byOwner: map[string]*Usage{}},
+		scalars:         scalars{level: 1},
+		queues:          tree(queueEntry.compare),
+		sessionExpiries: tree(namedExpiry.compare),
+		delayExpiries:   tree(delayExpiry.compare),
+		waitExpiries:    tree(expiry.compare),
+		minHoldExpiries: tree(expiry.compare),
+		poolEntries:     tree(poolEntry.compare),
+		freedSlots:      tree(slot.compare),
+		limits:          defaultLimits,
+		usage:           ledger{byOwner: map[string]*Usage{}},
 	}
 }
 
@@ -129,25 +129,25 @@ func tree[T any](compare func(a, b T) int) *btree.BTreeG[T] {
 	return btree.NewBTreeGOptions(func(a, b T) bool { return compare(a, b) < 0 }, btree.Options{NoLocks: true})
 }
 
-// end is when something ends if nothing comes between: a lease by its token, a
+// expiry is when something ends if nothing comes between: a lease by its token, a
 // wait by its arrival.
-type end struct {
+type expiry struct {
 	deadline int64
-	n        uint64
+	id       uint64
 }
 
-func (e end) compare(f end) int {
-	return cmp.Or(cmp.Compare(e.deadline, f.deadline), cmp.Compare(e.n, f.n))
+func (e expiry) compare(f expiry) int {
+	return cmp.Or(cmp.Compare(e.deadline, f.deadline), cmp.Compare(e.id, f.id))
 }
 
-// named is the end of what has a name.
-type named struct {
+// namedExpiry is the end of what has a name.
+type namedExpiry struct {
 	deadline int64
-	name     string
+	id       string
 }
 
-func (e named) compare(f named) int {
-	return cmp.Or(cmp.Compare(e.deadline, f.deadline), cmp.Compare(e.name, f.name))
+func (e namedExpiry) compare(f namedExpiry) int {
+	return cmp.Or(cmp.Compare(e.deadline, f.deadline), cmp.Compare(e.id, f.id))
 }
 
 // Outcome is what one log entry did.
@@ -189,15 +189,15 @@ func (s *State) Apply(index, term uint64, data []byte) (Outcome, error) {
 	case e.term != term:
 		out.Void = true
 	default:
-		s.turn = turn{wall: e.wall, first: e.first}
+		s.entry = entryEffects{wall: e.wall, v1: e.v1}
 		s.advance(e.now)
 		out.Results = makeList[Result](len(e.commands))
 		for i, c := range e.commands {
 			out.Results[i] = s.execute(c)
 			s.grantWaiters()
 		}
-		out.Settled, out.Happened = s.turn.settled, s.turn.happened
-		s.endTurn()
+		out.Settled, out.Happened = s.entry.settled, s.entry.happened
+		s.endEntry()
 	}
 	out.Now = s.now
 	if s.level >= levelEffects {
@@ -206,9 +206,9 @@ func (s *State) Apply(index, term uint64, data []byte) (Outcome, error) {
 	return out, nil
 }
 
-func (s *State) endTurn() {
+func (s *State) endEntry() {
 	s.events.flush()
-	s.turn = turn{}
+	s.entry = entryEffects{}
 }
 
 // advance moves time forward, never back, ends what has come to its end, and
@@ -222,26 +222,26 @@ func (s *State) advance(now int64) {
 	if s.second() != before {
 		s.retryStalled()
 	}
-	for e, ok := s.sessionEnds.Min(); ok && e.deadline < s.now; e, ok = s.sessionEnds.Min() {
-		gone, _ := s.sessions.Get(e.name)
-		s.endSession(gone, lease.ReasonExpired)
+	for e, ok := s.sessionExpiries.Min(); ok && e.deadline < s.now; e, ok = s.sessionExpiries.Min() {
+		sess, _ := s.sessions.Get(e.id)
+		s.endSession(sess, lease.ReasonExpired)
 	}
-	for e, ok := s.leases.nextEnd(); ok && e.deadline < s.now; e, ok = s.leases.nextEnd() {
-		h, _ := s.leases.get(lease.Token(e.n))
+	for e, ok := s.leases.nextExpiry(); ok && e.deadline < s.now; e, ok = s.leases.nextExpiry() {
+		h, _ := s.leases.get(lease.Token(e.id))
 		s.endLease(&h, lease.ReasonExpired, "", "")
 	}
-	for e, ok := s.delayEnds.Min(); ok && e.until < s.now; e, ok = s.delayEnds.Min() {
-		s.delayEnds.Delete(e)
+	for e, ok := s.delayExpiries.Min(); ok && e.until < s.now; e, ok = s.delayExpiries.Min() {
+		s.delayExpiries.Delete(e)
 		s.delays.Delete(e.resource)
-		s.free(e.resource)
+		s.markFreed(e.resource)
 	}
-	for e, ok := s.minHoldEnds.Min(); ok && e.deadline < s.now; e, ok = s.minHoldEnds.Min() {
-		m, _ := s.minHolds.Get(lease.Token(e.n))
+	for e, ok := s.minHoldExpiries.Min(); ok && e.deadline < s.now; e, ok = s.minHoldExpiries.Min() {
+		m, _ := s.minHolds.Get(lease.Token(e.id))
 		s.endMinHold(m)
 	}
-	for e, ok := s.waitEnds.Min(); ok && e.deadline < s.now; e, ok = s.waitEnds.Min() {
-		w, _ := s.waiters.Get(e.n)
-		s.stopWaiting(w)
+	for e, ok := s.waitExpiries.Min(); ok && e.deadline < s.now; e, ok = s.waitExpiries.Min() {
+		w, _ := s.waiters.Get(e.id)
+		s.expireWait(w)
 	}
 	if s.staged != nil && s.staged.until < s.now {
 		s.staged = nil
@@ -313,19 +313,19 @@ func (s *State) Info() Info {
 			i.Deadline, i.Live = deadline, true
 		}
 	}
-	if e, ok := s.sessionEnds.Min(); ok {
+	if e, ok := s.sessionExpiries.Min(); ok {
 		at(e.deadline + 1)
 	}
-	if e, ok := s.leases.nextEnd(); ok {
+	if e, ok := s.leases.nextExpiry(); ok {
 		at(e.deadline + 1)
 	}
-	if e, ok := s.delayEnds.Min(); ok {
+	if e, ok := s.delayExpiries.Min(); ok {
 		at(e.until + 1)
 	}
-	if e, ok := s.minHoldEnds.Min(); ok {
+	if e, ok := s.minHoldExpiries.Min(); ok {
 		at(e.deadline + 1)
 	}
-	if e, ok := s.waitEnds.Min(); ok {
+	if e, ok := s.waitExpiries.Min(); ok {
 		at(e.deadline + 1)
 	}
 	if i.Budget != 0 && i.Size > i.Capacity/2 {

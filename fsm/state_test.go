@@ -57,7 +57,7 @@ func (l *testLog) ok(now int64, c Command) Result {
 func (l *testLog) refused(now int64, c Command, code lease.Code) *lease.Error {
 	l.t.Helper()
 	l.at(now) // time passes first
-	before := l.figures
+	before := l.scalars
 	leases := leasesOf(l.State)
 	r := l.at(now, c)[0]
 	if r.Err == nil || r.Err.Code != code {
@@ -67,7 +67,7 @@ func (l *testLog) refused(now int64, c Command, code lease.Code) *lease.Error {
 		l.t.Fatalf("a refusal with a result: %+v", r)
 	}
 	before.index, before.digest = l.index, l.digest
-	if l.figures != before || !reflect.DeepEqual(leasesOf(l.State), leases) {
+	if l.scalars != before || !reflect.DeepEqual(leasesOf(l.State), leases) {
 		l.t.Fatalf("the refused %+v changed the state", c)
 	}
 	return r.Err

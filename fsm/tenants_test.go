@@ -70,7 +70,7 @@ func TestWaiterOverLeaseQuotaYieldsItsTurn(t *testing.T) {
 func TestFillingTheIdempotencyTableRefusesOnlyTheFiller(t *testing.T) {
 	for name, shrink := range map[string]func(*limits){
 		"keys":      func(l *limits) { l.keys = 100 },
-		"responses": func(l *limits) { l.answers = 2000 },
+		"responses": func(l *limits) { l.responses = 2000 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			next := func(i int) Command { return Next{Sequence: "s", Count: 1, Key: textKey(i), Caller: noisy} }
@@ -82,7 +82,7 @@ func TestFillingTheIdempotencyTableRefusesOnlyTheFiller(t *testing.T) {
 			if !l.ok(0, next(0)).Range.Replayed {
 				t.Error("a retry was not replayed")
 			}
-			l.ok(keyLife+1, next(n))
+			l.ok(keyRetention+1, next(n))
 
 			// Until the level rises, a replica must decide as older versions do.
 			l = newLog(t, 1000)

@@ -17,18 +17,18 @@ type Usage struct {
 // Estimated heap bytes of each record with its index entries, excluding text. They decide what is refused, so
 // changing one takes a new feature level.
 const (
-	leaseBytes     = 88
-	waiterBytes    = 400
-	resourceBytes  = 32
-	seatBytes      = 64 // for each resource of a waiter
-	sessionBytes   = 288
-	sequenceBytes  = 160
-	tombstoneBytes = 64
-	keyBytes       = 56
-	delayBytes     = 384 // including a name
-	minHoldBytes   = 192
-	endedBytes     = 48
-	eventBytes     = 16
+	leaseBytes      = 88
+	waiterBytes     = 400
+	resourceBytes   = 32
+	queueEntryBytes = 64 // for each resource of a waiter
+	sessionBytes    = 288
+	sequenceBytes   = 160
+	tombstoneBytes  = 64
+	keyBytes        = 56
+	delayBytes      = 384 // including a name
+	minHoldBytes    = 192
+	endedBytes      = 48
+	eventBytes      = 16
 )
 
 // textBytes adds the allocator's rounding to a length.
@@ -42,11 +42,11 @@ func namesBytes(names []string) (n int64) {
 	return n
 }
 
-func (c *claim) bytes() int64 {
-	return namesBytes(c.resources) + textBytes(len(c.holder)+len(c.metadata)+len(c.owner)+len(c.key))
+func (a *acquisition) bytes() int64 {
+	return namesBytes(a.resources) + textBytes(len(a.holder)+len(a.metadata)+len(a.owner)+len(a.key))
 }
 
-func (e *ended) bytes() int64 {
+func (e *endedLease) bytes() int64 {
 	return endedBytes + namesBytes(e.resources) + textBytes(len(e.holder)+len(e.owner)+len(e.by)+len(e.note))
 }
 
@@ -54,12 +54,14 @@ func (e *event) bytes() int64 {
 	return eventBytes + textBytes(len(e.resource)+len(e.holder)+len(e.reason))
 }
 
-func (h *held) usage() Usage { return Usage{Leases: len(h.resources), Bytes: leaseBytes + h.bytes()} }
+func (h *liveLease) usage() Usage {
+	return Usage{Leases: len(h.resources), Bytes: leaseBytes + h.bytes()}
+}
 
 func (w *waiter) usage() Usage {
-	u := Usage{Waiters: 1, Bytes: waiterBytes + int64(len(w.resources))*seatBytes + w.bytes()}
+	u := Usage{Waiters: 1, Bytes: waiterBytes + int64(len(w.resources))*queueEntryBytes + w.bytes()}
 	if w.limit != 0 {
-		u.Bytes += seatBytes + textBytes(len(w.resources[0]))
+		u.Bytes += queueEntryBytes + textBytes(len(w.resources[0]))
 	}
 	return u
 }
@@ -73,15 +75,15 @@ func (m *minHold) usage(leaseIsLive bool) Usage {
 	return u
 }
 
-func (on *session) usage() Usage {
-	return Usage{Sessions: 1, Bytes: sessionBytes + textBytes(len(on.holder)+len(on.owner))}
+func (sess *session) usage() Usage {
+	return Usage{Sessions: 1, Bytes: sessionBytes + textBytes(len(sess.holder)+len(sess.owner))}
 }
 
 func sequenceUsage(name string) Usage {
 	return Usage{Sequences: 1, Bytes: sequenceBytes + 2*textBytes(len(name))}
 }
 
-func (k *kept) usage() Usage {
+func (k *keyRecord) usage() Usage {
 	u := Usage{Responses: len(k.result), Bytes: keyBytes + textBytes(len(k.owner)+2*len(k.text)+len(k.result))}
 	if k.expires != 0 {
 		u.Keys = 1
