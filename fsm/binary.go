@@ -4,6 +4,9 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"time"
+
+	"github.com/highwater/highwater/lease"
 )
 
 // The primitives of every format here: bytes, varints as in encoding/binary
@@ -161,4 +164,48 @@ func (r *reader) string(limit int) string {
 // bytes reads like string, into a slice of its own; an empty one is nil.
 func (r *reader) bytes(limit int) []byte {
 	return append([]byte(nil), r.take(r.count(limit))...)
+}
+
+func (r *reader) upTo(limit uint64) uint64 {
+	n := r.uvarint()
+	if n > limit {
+		r.fail("must be at most %d, not %d", limit, n)
+	}
+	return n
+}
+
+// valid takes the refusal of a check over.
+func (r *reader) valid(err error) {
+	if r.err == nil && err != nil {
+		r.fail("%w", err)
+	}
+}
+
+func (r *reader) check(ok bool, format string, args ...any) {
+	if !ok {
+		r.fail(format, args...)
+	}
+}
+
+// writer appends the fields of commands and results. Its methods mirror those of reader.
+type writer []byte
+
+func (w writer) byte(b byte) writer                { return append(w, b) }
+func (w writer) bool(v bool) writer                { return appendBool(w, v) }
+func (w writer) text(s string) writer              { return appendText(w, s) }
+func (w writer) duration(d time.Duration) writer   { return w.int(int64(d)) }
+func (w writer) time(t time.Time) writer           { return w.int(t.UnixMilli()) }
+func (w writer) raw(b []byte) writer               { return append(w, b...) }
+func (w writer) int(n int64) writer                { return binary.AppendVarint(w, n) }
+func (w writer) uint(n uint64) writer              { return binary.AppendUvarint(w, n) }
+func (w writer) token(t lease.Token) writer        { return w.int(int64(t)) }
+func (w writer) bytes(b []byte, limit int) writer  { return w.length(len(b), limit).raw(b) }
+func (w writer) string(s string, limit int) writer { return append(w.length(len(s), limit), s...) }
+func (w writer) name(s string) writer              { return w.string(s, lease.MaxName) }
+
+func (w writer) length(n, limit int) writer {
+	if n > limit {
+		panic(fmt.Sprintf("fsm: a length of %d exceeds the maximum of %d: the request was not checked", n, limit))
+	}
+	return w.uint(uint64(n))
 }

@@ -156,3 +156,14 @@ func (p persister) Persist(sink raft.SnapshotSink) error {
 
 // Release implements raft.FSMSnapshot.
 func (persister) Release() {}
+
+// Usage returns the usage of each API key that has any, by name. State without an owner is under "".
+func (m *Machine) Usage() map[string]Usage {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	all := make(map[string]Usage, len(m.state.usage.byOwner))
+	for owner, u := range m.state.usage.byOwner {
+		all[owner] = *u
+	}
+	return all
+}

@@ -92,28 +92,35 @@ func HasQuota(c Command) bool {
 	return t.caller.Quota != lease.Quota{} && t.effect != addsNothing
 }
 
-// Result is the outcome of one command. If Err is nil, the fields for the command's kind are set.
-type Result struct {
-	Err   *lease.Error
-	Lease lease.Lease // Acquire, Renew
-	// Queued means that the Acquire waits at Position, counted from 1 in its longest queue, until it is Settled.
-	Queued   bool
-	Position int
-	Range    lease.Range   // Next
-	Session  lease.Session // CreateSession, RenewSession
-	Token    lease.Token   // Revoke: what was revoked
-	// Sequence is StartSequence's; Created is false for one that was frozen.
-	Sequence lease.Sequence
-	Created  bool
-	Batch    []Result // Batch: one for each command
-	// Replayed marks the result of an earlier request. Err, Lease, Range and Session have their own field for that.
-	Replayed bool
+// AppendCommand encodes c. Numbers may have any value, and the state refuses those out of range. A string or list
+// above its limit in package lease panics, because no node could decode it; each request's Check refuses it first.
+func AppendCommand(dst []byte, c Command) []byte { return AppendCommandAt(dst, c, NewestLevel) }
+
+// AppendCommandAt is AppendCommand for a cluster at a feature level. It omits quotas if the level lacks them.
+func AppendCommandAt(dst []byte, c Command, level int) []byte {
+	return c.encode(append(dst, c.traits().kind), level)
 }
 
-// Settled is the end of a request's wait: a lease or an error. lease.ReasonWaitAgain means that a retry with the same
-// idempotency key has taken over the queue position.
-type Settled struct {
-	Request lease.RequestID
-	Result  Result
-	Node    string // ID of the node that sent Request and holds the client's connection
+// DecodeCommand decodes exactly one command: trailing bytes are an error. The command does not alias b.
+func DecodeCommand(b []byte) (Command, error) {
+	r := reader{b: b}
+	switch kind := r.byte(); {
+	case r.err != nil:
+		return r.command(nil)
+	case decoders[kind] == nil:
+		return nil, fmt.Errorf("command kind %d: %w", kind, ErrUnknown)
+	default:
+		return decoders[kind](r)
+	}
 }
+
+// command returns c, if its fields were valid and used up the input.
+func (r *reader) command(c Command) (Command, error) {
+	if err := r.finish(); err != nil {
+		return nil, fmt.Errorf("malformed command: %w", err)
+	}
+	return c, nil
+}
+
+// minCommand is the least bytes that a command takes, with its length.
+const minCommand = 3

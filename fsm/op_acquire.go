@@ -208,3 +208,25 @@ func (c Abandon) apply(s *State) Result {
 	}
 	return Result{}
 }
+
+// takeOver gives the place of a waiter to another request with its key. Whoever
+// waited for the answer to the one before has to ask again.
+func (s *State) takeOver(w *waiter, c Acquire) Result {
+	if c.Request == w.request {
+		return s.resultOf(requestRef{arrival: w.arrival}, false)
+	}
+	again := s.stillQueuedError(w)
+	again.Detail = "a retry with the same idempotency key took over the queue position"
+	s.settle(w, Result{Err: again})
+
+	s.removeWaiter(w)
+	next := *w
+	next.request, next.node, next.deadline = c.Request, c.Node, s.now+c.Wait
+	s.addWaiter(&next)
+	if c.Wait == 0 {
+		r := s.expireWait(&next)
+		s.entry.settled = s.entry.settled[:len(s.entry.settled)-1] // it is told at once
+		return r
+	}
+	return s.resultOf(requestRef{arrival: next.arrival}, true)
+}

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/highwater/highwater/internal/storedtext"
 	"github.com/highwater/highwater/lease"
@@ -140,30 +139,4 @@ func (c Revoke) apply(s *State) Result {
 	}
 	s.endLease(&h, lease.ReasonRevoked, c.Caller.Name, c.Reason)
 	return Result{Token: token}
-}
-
-// leaseFor returns the live lease with a token, if it is on resource and caller may act on it.
-func (s *State) leaseFor(resource string, token lease.Token, caller lease.Caller) (liveLease, *lease.Error) {
-	if err := s.checkIssued(token); err != nil {
-		return liveLease{}, err
-	}
-	if h, ok := s.leases.get(token); ok {
-		return h, checkAccess(caller, resource, token, h.owner, h.resources)
-	}
-	past, ok := s.history.get(token)
-	if !ok {
-		return liveLease{}, s.lostError(resource, &endedLease{token: token, reason: lease.ReasonForgotten})
-	}
-	return liveLease{}, cmp.Or(checkAccess(caller, resource, token, past.owner, past.resources), s.lostError(resource, &past))
-}
-
-// checkAccess refuses a caller that names the wrong resource for a token, or may not act on its lease.
-func checkAccess(c lease.Caller, resource string, token lease.Token, owner string, resources []string) *lease.Error {
-	if !slices.Contains(resources, resource) {
-		return refuse(lease.CodeTokenUnknown, storedtext.TokenOfOtherResource, token)
-	}
-	if !c.OwnsLease(owner, resources) {
-		return refuse(lease.CodeForbidden, storedtext.ForeignLease)
-	}
-	return nil
 }

@@ -39,9 +39,6 @@ func (c AdvanceFloor) apply(s *State) Result {
 	return Result{}
 }
 
-// maxUnprotected is the longest MarkUnprotected.Reason, in bytes.
-const maxUnprotected = 512
-
 // MarkUnprotected records why AdvanceFloor was due but could not be proposed; see Info.Unprotected. AdvanceFloor,
 // RaiseFloor and Restore remove the mark.
 type MarkUnprotected struct{ Reason string }
@@ -59,17 +56,4 @@ func (c MarkUnprotected) encode(w writer, _ int) writer {
 func (c MarkUnprotected) apply(s *State) Result {
 	s.unprotected = c.Reason
 	return Result{}
-}
-
-// rollbackRecords yields the record that LevelRollback adds. A backup does not have it.
-func (s *Snapshot) rollbackRecords(yield func(kind byte, body []byte) bool) {
-	if s.level >= LevelRollback && s.unprotected != "" {
-		yield(recordUnprotected, appendText(nil, s.unprotected))
-	}
-}
-
-func (s *loader) readUnprotected(r *reader) {
-	r.check(s.unprotected == "", "the cluster is marked unprotected twice")
-	s.unprotected = r.string(maxUnprotected)
-	r.check(s.unprotected != "", "the cluster is marked unprotected without a reason")
 }

@@ -1,11 +1,6 @@
 package fsm
 
 import (
-	"cmp"
-	"crypto/sha256"
-	"encoding/binary"
-	"time"
-
 	"github.com/highwater/highwater/internal/storedtext"
 	"github.com/highwater/highwater/lease"
 )
@@ -139,68 +134,4 @@ func (c DeleteSequence) apply(s *State) Result {
 	s.usage.refund(owner, sequenceUsage(c.Sequence))
 	s.raiseTombstone(nameHash(c.Sequence), q)
 	return Result{}
-}
-
-// sequence is a named counter.
-type sequence struct {
-	last lease.Token // the last value issued, or the one below the first
-	// explicitStart means that an operator set the first value, which exempts the sequence from the rate limit.
-	explicitStart bool
-	issued        bool
-	frozen        bool
-}
-
-func (q sequence) describe(name string) lease.Sequence {
-	v := lease.Sequence{Name: name, Issued: q.issued, Frozen: q.frozen}
-	if q.issued {
-		v.Last = q.last
-	}
-	return v
-}
-
-// findSequence returns a sequence or, if it does not exist, its tombstone or zero.
-func (s *State) findSequence(name string) (q sequence, exists bool) {
-	if q, exists = s.sequences.Get(name); !exists {
-		q, _ = s.tombstones.Get(nameHash(name))
-	}
-	return q, exists
-}
-
-// setSequence stores a sequence, and charges a new one to creator.
-func (s *State) setSequence(name string, q sequence, creator string) {
-	if _, existed := s.sequences.Set(name, q); existed {
-		return
-	}
-	if s.level < LevelTenants { // snapshots cannot record it yet
-		creator = ""
-	}
-	if creator != "" {
-		s.creators.Set(name, creator)
-	}
-	s.usage.charge(creator, sequenceUsage(name))
-}
-
-func (s *State) checkSequenceLimits(c lease.Caller) *lease.Error {
-	if s.sequences.Len() >= s.limits.sequences {
-		return tooBusy(5*time.Second, storedtext.SequenceLimit, s.limits.sequences)
-	}
-	over := s.checkQuota(c.Name, "sequences", s.usage.of(c.Name).Sequences+1, c.Quota.Sequences)
-	return cmp.Or(over, s.checkMemory(c.Name))
-}
-
-// A deleted sequence leaves a tombstone: its last value and flags, under a hash of its name. A sequence of that
-// name resumes from it. One mark for all names would be smaller, but deleting a sequence that was started near
-// the maximum would then exhaust everyone's new sequences.
-//
-// Tombstones are never lowered or removed, so a hash collision can skip values but cannot repeat one.
-
-func nameHash(name string) uint64 {
-	sum := sha256.Sum256([]byte(name))
-	return binary.BigEndian.Uint64(sum[:])
-}
-
-// raiseTombstone creates or raises a tombstone.
-func (s *State) raiseTombstone(hash uint64, q sequence) {
-	old, _ := s.tombstones.Get(hash)
-	s.tombstones.Set(hash, sequence{last: max(q.last, old.last), explicitStart: q.explicitStart || old.explicitStart, frozen: q.frozen})
 }

@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"math"
-	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -119,16 +118,6 @@ func (s *State) readScalars(r *reader) {
 	r.check(s.floorSet || s.counter == 0 && s.grantsFrom == 0, "tokens without a floor")
 }
 
-func (r *reader) upTo(limit uint64) uint64 {
-	n := r.uvarint()
-	if n > limit {
-		r.fail("must be at most %d, not %d", limit, n)
-	}
-	return n
-}
-
-const maxTTL = int64(lease.MaxTTL / time.Millisecond)
-
 func (s *loader) readSession(r *reader) {
 	sess := &session{
 		id:       r.sessionID(),
@@ -145,13 +134,6 @@ func (s *loader) readSession(r *reader) {
 		s.sessions.Load(sess.id.String(), sess)
 		s.sessionExpiries.Set(sess.expiry())
 		s.usage.charge(sess.owner, sess.usage())
-	}
-}
-
-// valid takes the refusal of a check over.
-func (r *reader) valid(err error) {
-	if r.err == nil && err != nil {
-		r.fail("%w", err)
 	}
 }
 

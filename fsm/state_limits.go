@@ -9,21 +9,22 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// SetBudget limits the estimated memory of the state; zero removes the limit. The budget is replicated, so
-// every node refuses the same commands whatever its own heap looks like. It requires LevelTenants.
-type SetBudget struct{ Bytes int64 }
+// limits of the state. They are part of what an entry does, and so change only
+// with a new feature level.
+type limits struct {
+	leases, sequences, waiters, queue, sessions, keys, responses, history, events int
+}
 
-var opSetBudget = define(17, LevelTenants, leaderOnly, addsNothing, repeatable, func(r reader) (Command, error) {
-	return r.command(SetBudget{Bytes: r.varint()})
-})
-
-func (SetBudget) traits() Traits { return opSetBudget.unkeyed() }
-
-func (c SetBudget) encode(w writer, _ int) writer { return w.int(c.Bytes) }
-
-func (c SetBudget) apply(s *State) Result {
-	s.budget = max(0, min(c.Bytes, MaxBudget))
-	return Result{}
+var defaultLimits = limits{
+	leases:    10_000_000,
+	sequences: 100_000,
+	waiters:   100_000,
+	queue:     10_000, // waiters of one resource
+	sessions:  100_000,
+	keys:      4_000_000,
+	responses: 1 << 30,
+	history:   lease.MaxHistory,
+	events:    lease.MaxEvents,
 }
 
 const (

@@ -10,39 +10,6 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// waiter is an acquire in the queues of its resources, with one arrival number in all
-// of them. It holds nothing meanwhile, so waiters cannot block each other for good.
-type waiter struct {
-	acquisition
-	arrival  uint64
-	since    int64 // authority time, ms
-	deadline int64
-	// leaseQuota is the owner's when it joined. It is checked when the waiter has its turn.
-	leaseQuota int
-	limit      int32 // if not zero, the only resource is a pool
-	minHold    int32 // ms
-}
-
-// queue returns the name of the queue in which w waits for one of its resources.
-func (w *waiter) queue(resource string) string {
-	if w.limit != 0 {
-		return poolQueue(resource)
-	}
-	return resource
-}
-
-func (w *waiter) expiry() expiry { return expiry{w.deadline, w.arrival} }
-
-// queueEntry is a waiter's place in one queue.
-type queueEntry struct {
-	resource string
-	arrival  uint64
-}
-
-func (a queueEntry) compare(b queueEntry) int {
-	return cmp.Or(cmp.Compare(a.resource, b.resource), cmp.Compare(a.arrival, b.arrival))
-}
-
 // enqueue puts a new waiter at the end of its resources' queues.
 func (s *State) enqueue(w *waiter, wait int64, quota lease.Quota) Result {
 	over := s.checkQuota(w.owner, "waiters", s.usage.of(w.owner).Waiters+1, quota.Waiters)
@@ -330,26 +297,4 @@ func (s *State) positionOf(w *waiter) int {
 		position = max(position, n)
 	}
 	return position
-}
-
-// takeOver gives the place of a waiter to another request with its key. Whoever
-// waited for the answer to the one before has to ask again.
-func (s *State) takeOver(w *waiter, c Acquire) Result {
-	if c.Request == w.request {
-		return s.resultOf(requestRef{arrival: w.arrival}, false)
-	}
-	again := s.stillQueuedError(w)
-	again.Detail = "a retry with the same idempotency key took over the queue position"
-	s.settle(w, Result{Err: again})
-
-	s.removeWaiter(w)
-	next := *w
-	next.request, next.node, next.deadline = c.Request, c.Node, s.now+c.Wait
-	s.addWaiter(&next)
-	if c.Wait == 0 {
-		r := s.expireWait(&next)
-		s.entry.settled = s.entry.settled[:len(s.entry.settled)-1] // it is told at once
-		return r
-	}
-	return s.resultOf(requestRef{arrival: next.arrival}, true)
 }

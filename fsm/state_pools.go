@@ -2,8 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"iter"
-	"strings"
 
 	"github.com/highwater/highwater/internal/storedtext"
 	"github.com/highwater/highwater/lease"
@@ -11,33 +9,6 @@ import (
 
 // A pool has no record. Its slots are ordinary resources, and its waiters share one queue. A waiter with limit N is
 // in line for slots 0 to N-1, and takes the lowest vacant one for which no other waiter arrived earlier.
-
-// poolQueue returns the name of a pool's queue. No resource has that name, because it ends with a slash.
-func poolQueue(pool string) string { return pool + "/" }
-
-// poolEntry indexes a pool's waiters by limit, so that finding the first one for a slot skips those with lower limits.
-type poolEntry struct {
-	pool    string
-	limit   int
-	arrival uint64
-}
-
-func (a poolEntry) compare(b poolEntry) int {
-	return cmp.Or(cmp.Compare(a.pool, b.pool), cmp.Compare(a.limit, b.limit), cmp.Compare(a.arrival, b.arrival))
-}
-
-func (w *waiter) poolEntry() poolEntry { return poolEntry{w.resources[0], int(w.limit), w.arrival} }
-
-// slot is a resource of the form POOL/N.
-type slot struct {
-	pool   string
-	number int
-	name   string
-}
-
-func (a slot) compare(b slot) int {
-	return cmp.Or(cmp.Compare(a.pool, b.pool), cmp.Compare(a.number, b.number))
-}
 
 // awaitedLimit returns the highest limit of a pool's waiters, or zero.
 func (s *State) awaitedLimit(pool string) (limit int) {
@@ -134,52 +105,4 @@ func (s *State) poolBlockedError(pool string, limit int) *lease.Error {
 	err.QueueLength, _ = s.queueLengths.Get(poolQueue(pool))
 	err.RetryAfter = retryHeld(err.Remaining)
 	return err
-}
-
-// slotSet has one bit for each slot of a pool.
-type slotSet [lease.MaxLimit / 64]uint64
-
-// minCachedSlot keeps small pools, which are quick to search, out of the cache.
-const minCachedSlot = 8
-
-// cacheSlot records that a slot is held, so that searches skip it. The cache may lack any slot and never affects a
-// result. An exact index would cost memory for every plain lease whose name ends in a number.
-func (t *leaseTable) cacheSlot(pool string, number int) {
-	if number < minCachedSlot {
-		return
-	}
-	set, ok := t.heldSlots.Get(pool)
-	if !ok {
-		set = new(slotSet)
-		t.heldSlots.Set(strings.Clone(pool), set)
-	}
-	set[number/64] |= 1 << (number % 64)
-}
-
-// uncacheSlot must be called for each resource whose lease ends.
-func (t *leaseTable) uncacheSlot(name string) {
-	if t.heldSlots.Len() == 0 {
-		return
-	}
-	pool, number, _ := lease.SplitSlot(name)
-	if set, ok := t.heldSlots.Get(pool); ok {
-		if set[number/64] &^= 1 << (number % 64); *set == (slotSet{}) {
-			t.heldSlots.Delete(pool)
-		}
-	}
-}
-
-// uncachedSlots yields the number and name of each slot in [from, to), except those that are cached as held.
-func (t *leaseTable) uncachedSlots(pool string, from, to int) iter.Seq2[int, string] {
-	return func(yield func(int, string) bool) {
-		set, cached := t.heldSlots.Get(pool)
-		for number := from; number < to; number++ {
-			if cached && set[number/64]&(1<<(number%64)) != 0 {
-				continue
-			}
-			if !yield(number, lease.SlotName(pool, number)) {
-				return
-			}
-		}
-	}
 }

@@ -6,71 +6,6 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// keyRetention is how long a key is kept after its request was answered, or after the
-// waiter or the lease that it has made has gone; ms of authority time.
-const keyRetention = 60_000
-
-// keyRecord is the request of an Idempotency-Key. At most one of arrival and token is
-// set; with neither the answer is in result.
-type keyRecord struct {
-	owner   string // the API key's name, which scopes the text
-	text    string
-	payload [16]byte
-	expires int64 // authority time, ms; 0 while the waiter or the lease lives
-	arrival uint64
-	token   lease.Token
-	result  string // see storedResult
-}
-
-// run applies a command, if the feature level has it.
-func (s *State) run(c Command, level int) Result {
-	if err := RequireLevel(s.level, level); err != nil {
-		return Result{Err: err}
-	}
-	return c.apply(s)
-}
-
-// execute runs a command, or replays the result that is stored under its idempotency key.
-func (s *State) execute(c Command) Result {
-	t := c.traits()
-	key, caller := t.key, t.caller
-	if a, ok := c.(Acquire); ok {
-		if err := a.check(s); err != nil {
-			return Result{Err: err}
-		}
-	}
-	if key.Text == "" {
-		return s.run(c, t.level)
-	}
-	if k, ok := s.keys.get(caller.Name, key.Text); ok {
-		if k.payload != key.Payload {
-			return Result{Err: refuse(lease.CodeIdempotencyMismatch, "the idempotency key was used for a different request")}
-		}
-		return s.replay(&k, c)
-	}
-	full := s.checkKeyLimits(caller.Name)
-	if full != nil && (s.level < LevelTenants || t.effect != addsNothing) {
-		return Result{Err: full}
-	}
-	r := s.run(c, t.level)
-	// Without room, only a removal is stored. A failure, or a batch of renewals and releases, can run again.
-	if !isFinal(r) || full != nil && (r.Err != nil || r.Batch != nil) {
-		return r
-	}
-	k := &keyRecord{owner: caller.Name, text: key.Text, payload: key.Payload}
-	_, acquired := c.(Acquire)
-	switch {
-	case r.Queued:
-		k.arrival = s.arrivals
-	case acquired && r.Err == nil:
-		k.token = r.Lease.Token
-	default:
-		s.storeResult(k, r)
-	}
-	s.setKey(k)
-	return r
-}
-
 // setKey stores k and charges its owner.
 func (s *State) setKey(k *keyRecord) {
 	s.keys.set(k)
@@ -136,35 +71,6 @@ func (s *State) forgetKey(a *acquisition) {
 	if k, ok := s.refundKey(a); ok {
 		s.keys.remove(&k)
 	}
-}
-
-// replay answers a repeat.
-func (s *State) replay(k *keyRecord, c Command) Result {
-	again, acquires := c.(Acquire)
-	switch {
-	case k.arrival != 0 && acquires:
-		w, _ := s.waiters.Get(k.arrival)
-		return s.takeOver(w, again)
-	case k.token != 0 && acquires:
-		h, ok := s.leases.get(k.token)
-		if !ok {
-			return s.replayGrant(k.token, again.Resources[0])
-		}
-		if h.request == again.Request {
-			return s.grantResult(&h, false)
-		}
-		s.reassign(&h, again.Request, again.Node)
-		return s.grantResult(&h, true)
-	}
-	r, err := decodeStoredResult(k.result, s.level, c)
-	if err != nil {
-		return Result{Err: refuse(lease.CodeIdempotencyMismatch, "the idempotency key was used for a different request")}
-	}
-	ago := millis(s.now - (k.expires - keyRetention))
-	for i := range r.Batch {
-		r.Batch[i] = s.refreshResult(r.Batch[i], ago)
-	}
-	return s.refreshResult(r, ago)
 }
 
 // refreshResult brings an answer up to date that was given some time ago.

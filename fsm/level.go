@@ -26,26 +26,6 @@ var NewestLevel = LevelRollback + len(further)
 // further is empty. Upgrade tests set it at link time, to build a binary with one more level per byte.
 var further string
 
-// RaiseLevel reports that every member supports a feature level. It applies from the next command, and never falls.
-type RaiseLevel struct{ Level int }
-
-var opRaiseLevel = define(16, 1, leaderOnly, addsNothing, repeatable, func(r reader) (Command, error) {
-	level := r.uvarint()
-	if level > uint64(NewestLevel) {
-		return nil, unknownLevel(level)
-	}
-	return r.command(RaiseLevel{Level: int(level)})
-})
-
-func (RaiseLevel) traits() Traits { return opRaiseLevel.unkeyed() }
-
-func (c RaiseLevel) encode(w writer, _ int) writer { return w.uint(uint64(c.Level)) }
-
-func (c RaiseLevel) apply(s *State) Result {
-	s.level = max(s.level, c.Level)
-	return Result{}
-}
-
 // RequireLevel returns the refusal of an operation that needs a higher level than the cluster has, or nil.
 func RequireLevel(have, need int) *lease.Error {
 	if have >= need {

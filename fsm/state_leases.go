@@ -10,54 +10,6 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// acquisition is what an acquire has asked for.
-type acquisition struct {
-	resources []string // in the order asked for
-	holder    string
-	metadata  string // empty: none
-	node      string // that holds the client's connection
-	owner     string // the API key's name
-	key       string // the text of its key; empty: none
-	request   lease.RequestID
-	session   lease.SessionID // zero: none
-	ttl       int64           // ms; 0 on a session
-	lockDelay int64           // ms
-}
-
-func (a *acquisition) onSession() bool { return a.session != lease.SessionID{} }
-
-// liveLease is a live lease.
-type liveLease struct {
-	acquisition
-	token    lease.Token
-	deadline int64 // authority time, ms; 0 on a session
-	granted  int64 // wall clock of the granting leader, Unix ms; never compared
-	queued   bool  // indexed by request ID: it came from a queue, or from a pool without an idempotency key
-	waited   int64 // ms in the queue
-}
-
-// lockDelay is why nobody can have a resource although nobody holds it.
-type lockDelay struct {
-	until int64       // authority time, ms
-	token lease.Token // of the lease that it comes from
-}
-
-type delayExpiry struct {
-	until    int64
-	token    lease.Token
-	resource string
-}
-
-func (e delayExpiry) compare(f delayExpiry) int {
-	return cmp.Or(cmp.Compare(e.until, f.until), cmp.Compare(e.token, f.token), cmp.Compare(e.resource, f.resource))
-}
-
-// requestRef is where a request that has joined a queue is: one member is set.
-type requestRef struct {
-	arrival uint64
-	token   lease.Token
-}
-
 // describeLease is what the holder sees of h now.
 func (s *State) describeLease(h *liveLease) lease.Lease {
 	l := lease.Lease{
@@ -272,4 +224,71 @@ func (s *State) checkIssued(token lease.Token) *lease.Error {
 		return refuse(lease.CodeTokenUnknown, storedtext.TokenNotIssued, token)
 	}
 	return nil
+}
+
+// leaseFor returns the live lease with a token, if it is on resource and caller may act on it.
+func (s *State) leaseFor(resource string, token lease.Token, caller lease.Caller) (liveLease, *lease.Error) {
+	if err := s.checkIssued(token); err != nil {
+		return liveLease{}, err
+	}
+	if h, ok := s.leases.get(token); ok {
+		return h, checkAccess(caller, resource, token, h.owner, h.resources)
+	}
+	past, ok := s.history.get(token)
+	if !ok {
+		return liveLease{}, s.lostError(resource, &endedLease{token: token, reason: lease.ReasonForgotten})
+	}
+	return liveLease{}, cmp.Or(checkAccess(caller, resource, token, past.owner, past.resources), s.lostError(resource, &past))
+}
+
+// checkAccess refuses a caller that names the wrong resource for a token, or may not act on its lease.
+func checkAccess(c lease.Caller, resource string, token lease.Token, owner string, resources []string) *lease.Error {
+	if !slices.Contains(resources, resource) {
+		return refuse(lease.CodeTokenUnknown, storedtext.TokenOfOtherResource, token)
+	}
+	if !c.OwnsLease(owner, resources) {
+		return refuse(lease.CodeForbidden, storedtext.ForeignLease)
+	}
+	return nil
+}
+
+// startMinHold starts the minimum hold of a new lease.
+func (s *State) startMinHold(h *liveLease, length int32) {
+	m := &minHold{token: h.token, until: s.now + int64(length), owner: strings.Clone(h.owner)}
+	for _, name := range h.resources {
+		m.resources = append(m.resources, strings.Clone(name)) // or it would keep the whole command in memory
+	}
+	s.addMinHold(m)
+}
+
+func (s *State) addMinHold(m *minHold) {
+	s.minHolds.Set(m.token, m)
+	s.minHoldExpiries.Set(m.expiry())
+	for _, name := range m.resources {
+		s.minHoldOf.Set(name, m)
+	}
+	s.usage.charge(m.owner, m.usage(s.leases.has(m.token)))
+}
+
+func (s *State) endMinHold(m *minHold) {
+	s.minHolds.Delete(m.token)
+	s.minHoldExpiries.Delete(m.expiry())
+	for _, name := range m.resources {
+		s.minHoldOf.Delete(name)
+		s.markFreed(name)
+	}
+	s.usage.refund(m.owner, m.usage(s.leases.has(m.token)))
+}
+
+// cooldown returns why a resource without a lease cannot be granted, or "", and for how long. If it has both a
+// minimum hold and a lock delay, that is the one which ends later.
+func (s *State) cooldown(name string) (lease.Reason, time.Duration) {
+	d, delayed := s.delays.Get(name)
+	if m, ok := s.minHoldOf.Get(name); ok && m.until >= d.until {
+		return lease.ReasonMinHold, millis(m.until - s.now)
+	}
+	if delayed {
+		return lease.ReasonLockDelay, millis(d.until - s.now)
+	}
+	return "", 0
 }

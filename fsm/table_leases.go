@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/binary"
 	"iter"
+	"strings"
 
 	"github.com/tidwall/btree"
 
@@ -184,4 +185,52 @@ func packID(b []byte, id [16]byte) []byte {
 func unpackID(r *packed.Record) (id [16]byte) {
 	copy(id[:], r.Text())
 	return id
+}
+
+// slotSet has one bit for each slot of a pool.
+type slotSet [lease.MaxLimit / 64]uint64
+
+// minCachedSlot keeps small pools, which are quick to search, out of the cache.
+const minCachedSlot = 8
+
+// cacheSlot records that a slot is held, so that searches skip it. The cache may lack any slot and never affects a
+// result. An exact index would cost memory for every plain lease whose name ends in a number.
+func (t *leaseTable) cacheSlot(pool string, number int) {
+	if number < minCachedSlot {
+		return
+	}
+	set, ok := t.heldSlots.Get(pool)
+	if !ok {
+		set = new(slotSet)
+		t.heldSlots.Set(strings.Clone(pool), set)
+	}
+	set[number/64] |= 1 << (number % 64)
+}
+
+// uncacheSlot must be called for each resource whose lease ends.
+func (t *leaseTable) uncacheSlot(name string) {
+	if t.heldSlots.Len() == 0 {
+		return
+	}
+	pool, number, _ := lease.SplitSlot(name)
+	if set, ok := t.heldSlots.Get(pool); ok {
+		if set[number/64] &^= 1 << (number % 64); *set == (slotSet{}) {
+			t.heldSlots.Delete(pool)
+		}
+	}
+}
+
+// uncachedSlots yields the number and name of each slot in [from, to), except those that are cached as held.
+func (t *leaseTable) uncachedSlots(pool string, from, to int) iter.Seq2[int, string] {
+	return func(yield func(int, string) bool) {
+		set, cached := t.heldSlots.Get(pool)
+		for number := from; number < to; number++ {
+			if cached && set[number/64]&(1<<(number%64)) != 0 {
+				continue
+			}
+			if !yield(number, lease.SlotName(pool, number)) {
+				return
+			}
+		}
+	}
 }

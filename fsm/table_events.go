@@ -3,23 +3,10 @@ package fsm
 import (
 	"cmp"
 	"encoding/binary"
-	"strings"
 
 	"github.com/highwater/highwater/fsm/internal/packed"
 	"github.com/highwater/highwater/lease"
 )
-
-// event is a stored lease.Event. Its ID has no generation, because all stored events share the state's.
-type event struct {
-	id         lease.EventID
-	kind       lease.EventType
-	resource   string
-	holder     string
-	reason     string
-	token      lease.Token
-	superseded lease.Token
-	at         int64 // the leader's wall clock, Unix ms
-}
 
 // pack puts the fields that rarely differ between neighbours together, which helps compression.
 func (e *event) pack(b []byte) []byte {
@@ -115,76 +102,4 @@ func (l *eventLog) flush() {
 	clear(l.endings)
 	clear(l.pending)
 	l.pending = l.pending[:0]
-}
-
-// emit adds an event to the current entry, and drops the oldest ones that no longer fit.
-func (s *State) emit(e event) {
-	if s.entry.v1 {
-		return
-	}
-	if s.entry.happened == nil {
-		s.entry.happened = map[lease.EventType]int{}
-	}
-	s.entry.happened[e.kind]++
-	s.entry.lastEvent++
-	e.id, e.at = lease.EventID{Index: s.index, N: s.entry.lastEvent}, s.entry.wall
-	s.events.add(e)
-	for s.events.len() > s.limits.events || s.events.size > s.retention() && s.events.len() > 1 {
-		s.dropped = s.withGeneration(s.events.dropOldest())
-	}
-}
-
-func (s *State) withGeneration(id lease.EventID) lease.EventID {
-	id.Generation = s.generation
-	return id
-}
-
-// position is the place after the last event.
-func (s *State) position() lease.EventID {
-	if s.events.len() > 0 && s.events.last.Index == s.index {
-		return s.withGeneration(s.events.last)
-	}
-	return s.withGeneration(lease.EventID{Index: s.index})
-}
-
-// maxEventScan is how many events one query examines.
-const maxEventScan = 10_000
-
-func (s *State) eventsAfter(q Events) (a Answer) {
-	if q.After.Generation != s.generation || compareEventIDs(q.After, s.dropped) < 0 {
-		gone := refuse(lease.CodeEventsGone, "the event ID is too old or belongs to another cluster generation")
-		gone.Oldest = s.oldestEvent()
-		return Answer{Err: gone}
-	}
-	scanned := 0
-	isNew := func(r packed.Record) bool { return compareEventIDs(unpackEventID(r), q.After) > 0 }
-	for record := range s.events.records.From(isNew) {
-		if len(a.Events) == q.Limit || scanned == maxEventScan {
-			a.More = true
-			return a
-		}
-		scanned++
-		e := unpackEvent(record)
-		a.Next = s.withGeneration(e.id)
-		if q.wants(&e) {
-			e = unpackEvent(packed.Record(strings.Clone(string(record)))) // or a slow subscriber keeps the chunk
-			a.Events = append(a.Events, lease.Event{
-				ID: a.Next, Type: e.kind, Resource: e.resource, Token: e.token, Holder: e.holder, At: wallTime(e.at),
-				Reason: e.reason, SupersededBy: e.superseded,
-			})
-		}
-	}
-	a.Next = s.position()
-	if compareEventIDs(q.After, a.Next) > 0 {
-		a.Next = q.After // this node has not applied that entry yet
-	}
-	return a
-}
-
-// oldestEvent returns the ID of the first stored event, or the position if there is none.
-func (s *State) oldestEvent() lease.EventID {
-	for record := range s.events.records.All() {
-		return s.withGeneration(unpackEventID(record))
-	}
-	return s.position()
 }

@@ -128,22 +128,3 @@ func (l *ledger) add(owner string, sign int, u Usage) {
 		delete(l.byOwner, owner)
 	}
 }
-
-// chargeSequences adds all sequences to a ledger that has none.
-func (s *State) chargeSequences() {
-	for name := range s.sequences.Scan {
-		owner, _ := s.creators.Get(name)
-		s.usage.charge(owner, sequenceUsage(name))
-	}
-}
-
-// Usage returns the usage of each API key that has any, by name. State without an owner is under "".
-func (m *Machine) Usage() map[string]Usage {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	all := make(map[string]Usage, len(m.state.usage.byOwner))
-	for owner, u := range m.state.usage.byOwner {
-		all[owner] = *u
-	}
-	return all
-}

@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/highwater/highwater/internal/storedtext"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -47,4 +48,19 @@ func millis(ms int64) time.Duration {
 // exhausted is the error when tokens or sequence values have run out.
 func exhausted(code lease.Code, detail string) *lease.Error {
 	return &lease.Error{Code: code, Detail: detail, Applied: lease.AppliedNo}
+}
+
+// ErrUnknown is wrapped by the errors of Apply and ReadSnapshot for a version
+// or a kind that this binary does not know. The node must stop: an entry that
+// one replica skips is a replica that differs.
+var ErrUnknown = errors.New("not supported by this version of highwater")
+
+func sessionLost(reason lease.Reason) *lease.Error {
+	err := refuse(lease.CodeSessionLost, storedtext.SessionEnded)
+	err.Reason = reason
+	return err
+}
+
+func foreignSession() *lease.Error {
+	return refuse(lease.CodeForbidden, storedtext.ForeignSession)
 }

@@ -5,26 +5,10 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/highwater/highwater/fsm/internal/packed"
 	"github.com/highwater/highwater/lease"
 )
-
-// endedLease is a lease in the history.
-type endedLease struct {
-	order      uint64 // see figures.endings
-	token      lease.Token
-	resources  []string
-	holder     string
-	owner      string
-	request    lease.RequestID // zero unless it came out of a queue
-	granted    int64           // wall clocks of the leaders, Unix ms; never compared
-	endedAt    int64
-	reason     lease.Reason
-	superseded lease.Token // the next grant of one of the resources, or 0
-	by, note   string      // who revoked it, and why
-}
 
 // pack omits superseded, the only field that changes.
 func (e *endedLease) pack(b []byte, position uint64) []byte {
@@ -173,48 +157,3 @@ func (v historyView) matching(matches func(packed.Record) bool) iter.Seq[endedLe
 		}
 	}
 }
-
-// addToHistory adds a lease that has just ended to the history, and drops the oldest ones that no longer fit.
-func (s *State) addToHistory(h *liveLease, reason lease.Reason, by, note string) {
-	if s.entry.v1 {
-		return
-	}
-	s.endings++
-	e := endedLease{
-		order: s.endings, token: h.token, resources: h.resources, holder: h.holder, owner: h.owner,
-		granted: h.granted, endedAt: s.entry.wall, reason: reason, by: by, note: note,
-	}
-	if h.queued {
-		e.request = h.request
-	}
-	s.history.add(&e)
-	for s.history.len() > s.limits.history || s.history.size > s.retention() {
-		s.history.dropOldest()
-	}
-}
-
-// tokenInfo reports the state of a token. One that is neither live nor in the history is forgotten. That includes
-// tokens below the floor, which an earlier generation may have issued.
-func (s *State) tokenInfo(t lease.Token) Answer {
-	if err := s.checkIssued(t); err != nil {
-		return Answer{Err: err}
-	}
-	if h, ok := s.leases.get(t); ok {
-		return Answer{Token: lease.TokenInfo{
-			Token: t, State: lease.StateCurrent, Resources: h.resources, Holder: h.holder, GrantedAt: wallTime(h.granted),
-		}}
-	}
-	if e, ok := s.history.get(t); ok {
-		return Answer{Token: e.info()}
-	}
-	return Answer{Token: lease.TokenInfo{Token: t, State: lease.StateForgotten}}
-}
-
-func (e *endedLease) info() lease.TokenInfo {
-	return lease.TokenInfo{
-		Token: e.token, State: lease.TokenState(e.reason), Resources: e.resources, Holder: e.holder,
-		GrantedAt: wallTime(e.granted), EndedAt: wallTime(e.endedAt), SupersededBy: e.superseded, By: e.by, Note: e.note,
-	}
-}
-
-func wallTime(ms int64) time.Time { return time.UnixMilli(ms).UTC() }

@@ -1,0 +1,251 @@
+package fsm
+
+import (
+	"math"
+	"time"
+
+	"github.com/highwater/highwater/lease"
+)
+
+func (w writer) names(names []string, limit int) writer {
+	w = w.length(len(names), limit)
+	for _, name := range names {
+		w = w.name(name)
+	}
+	return w
+}
+
+// optionalSessionID takes one byte for no session.
+func (w writer) optionalSessionID(id lease.SessionID) writer {
+	if id == (lease.SessionID{}) {
+		return w.byte(0)
+	}
+	return w.byte(1).raw(id[:])
+}
+
+// key omits the payload if there is no key.
+func (w writer) key(k lease.Key) writer {
+	if w = w.string(k.Text, lease.MaxKey); k.Text == "" {
+		return w
+	}
+	return w.raw(k.Payload[:])
+}
+
+// Markers that can take the place of Caller.Operate, which is 0 or 1.
+const (
+	operateOn = 2 // a list of prefixes follows
+	withQuota = 3 // a quota follows, and then the permission; since LevelTenants
+)
+
+func (w writer) caller(c lease.Caller, level int) writer {
+	w = w.string(c.Name, lease.MaxCaller)
+	if q := c.Quota; level >= LevelTenants && q != (lease.Quota{}) {
+		w = w.byte(withQuota)
+		for _, n := range [...]int{q.Leases, q.Sessions, q.Waiters, q.Sequences} {
+			w = w.uint(min(uint64(n), lease.MaxQuota))
+		}
+	}
+	if c.Operate || len(c.OperateOn) == 0 {
+		return w.bool(c.Operate)
+	}
+	return w.byte(operateOn).names(c.OperateOn, lease.MaxOperateOn)
+}
+
+func (r *reader) name() string        { return r.string(lease.MaxName) }
+func (r *reader) resources() []string { return r.names(lease.MaxResources) }
+
+func (r *reader) names(limit int) []string {
+	n := r.elements(1)
+	if n > limit {
+		r.fail("%d names exceeds the maximum of %d", n, limit)
+		return nil
+	}
+	names := makeList[string](n)
+	for i := range names {
+		names[i] = r.name()
+	}
+	return names
+}
+
+func (r *reader) requestID() (id lease.RequestID) {
+	copy(id[:], r.take(len(id)))
+	return id
+}
+
+func (r *reader) sessionID() (id lease.SessionID) {
+	copy(id[:], r.take(len(id)))
+	return id
+}
+
+func (r *reader) optionalSessionID() (id lease.SessionID) {
+	if r.bool() {
+		id = r.sessionID()
+		r.check(id != (lease.SessionID{}), "a session without an id")
+	}
+	return id
+}
+
+func (r *reader) generation() (g lease.Generation) {
+	copy(g[:], r.take(len(g)))
+	return g
+}
+
+func (r *reader) key() (k lease.Key) {
+	k.Text = r.string(lease.MaxKey)
+	if k.Text != "" {
+		copy(k.Payload[:], r.take(len(k.Payload)))
+	}
+	return k
+}
+
+func (r *reader) caller() lease.Caller {
+	c := lease.Caller{Name: r.string(lease.MaxCaller)}
+	if r.off < len(r.b) && r.b[r.off] == withQuota {
+		r.byte()
+		limit := func() int { return int(r.upTo(lease.MaxQuota)) }
+		c.Quota = lease.Quota{Leases: limit(), Sessions: limit(), Waiters: limit(), Sequences: limit()}
+		r.check(c.Quota != (lease.Quota{}), "empty quota")
+	}
+	if r.off < len(r.b) && r.b[r.off] == operateOn {
+		r.byte()
+		c.OperateOn = r.names(lease.MaxOperateOn)
+		r.check(len(c.OperateOn) > 0, "empty operate permission list")
+		return c
+	}
+	c.Operate = r.bool()
+	return c
+}
+
+func (w writer) lease(l lease.Lease) writer {
+	return w.text(l.Resource).names(l.With, lease.MaxResources).text(l.Holder).token(l.Token).
+		duration(l.TTL).duration(l.Remaining).bytes(l.Metadata, unlimited).duration(l.LockDelay).
+		optionalSessionID(l.Session).text(l.Owner).duration(l.Waited).bool(l.Replayed).time(l.GrantedAt)
+}
+
+func (r *reader) lease() lease.Lease {
+	return lease.Lease{
+		Resource:  r.name(),
+		With:      r.resources(),
+		Holder:    r.string(lease.MaxHolder),
+		Token:     r.token(),
+		TTL:       r.duration(),
+		Remaining: r.duration(),
+		Metadata:  r.bytes(lease.MaxMetadata),
+		LockDelay: r.duration(),
+		Session:   r.optionalSessionID(),
+		Owner:     r.string(lease.MaxCaller),
+		Waited:    r.duration(),
+		Replayed:  r.bool(),
+		GrantedAt: r.time(),
+	}
+}
+
+func (w writer) session(s lease.Session) writer {
+	w = w.raw(s.ID[:]).text(s.Holder).duration(s.TTL).duration(s.Remaining).text(s.Owner).uint(uint64(len(s.Leases)))
+	for _, l := range s.Leases {
+		w = w.text(l.Resource).token(l.Token)
+	}
+	return w.bool(s.Replayed)
+}
+
+func (r *reader) session() lease.Session {
+	s := lease.Session{
+		ID:        r.sessionID(),
+		Holder:    r.string(lease.MaxHolder),
+		TTL:       r.duration(),
+		Remaining: r.duration(),
+		Owner:     r.string(lease.MaxCaller),
+		Leases:    makeList[lease.SessionLease](r.elements(minSessionLease)),
+	}
+	for i := range s.Leases {
+		s.Leases[i] = lease.SessionLease{Resource: r.name(), Token: r.token()}
+	}
+	s.Replayed = r.bool()
+	return s
+}
+
+func (w writer) sequence(s lease.Sequence) writer {
+	return w.text(s.Name).token(s.Last).bool(s.Issued).bool(s.Frozen)
+}
+
+func (r *reader) sequence() lease.Sequence {
+	return lease.Sequence{Name: r.name(), Last: r.token(), Issued: r.bool(), Frozen: r.bool()}
+}
+
+func (w writer) tokenInfo(i lease.TokenInfo) writer {
+	return w.token(i.Token).text(string(i.State)).names(i.Resources, lease.MaxResources).text(i.Holder).
+		time(i.GrantedAt).time(i.EndedAt).token(i.SupersededBy).text(i.By).text(i.Note)
+}
+
+func (r *reader) tokenInfo() lease.TokenInfo {
+	return lease.TokenInfo{
+		Token:        r.token(),
+		State:        lease.TokenState(r.string(unlimited)),
+		Resources:    r.resources(),
+		Holder:       r.string(lease.MaxHolder),
+		GrantedAt:    r.time(),
+		EndedAt:      r.time(),
+		SupersededBy: r.token(),
+		By:           r.string(lease.MaxCaller),
+		Note:         r.string(lease.MaxReason),
+	}
+}
+
+func (w writer) page(p lease.Page) writer { return w.text(p.Prefix).text(p.After).int(int64(p.Limit)) }
+
+func (r *reader) page() lease.Page {
+	return lease.Page{Prefix: r.name(), After: r.name(), Limit: r.int()}
+}
+
+// error encodes every field, so that a forwarded error equals a local one.
+func (w writer) error(e *lease.Error) writer {
+	w = w.text(string(e.Code)).text(e.Detail).text(e.Field).text(e.Holder).token(e.CurrentToken).
+		duration(e.Remaining).int(int64(e.QueueLength)).text(string(e.Reason)).duration(e.Waited).
+		int(int64(e.Position)).uint(uint64(len(e.BlockedBy)))
+	for _, b := range e.BlockedBy {
+		w = w.text(b.Resource).text(b.Holder).token(b.CurrentToken).duration(b.Remaining)
+	}
+	return w.token(e.SupersededBy).raw(e.Oldest.Generation[:]).uint(e.Oldest.Index).uint(uint64(e.Oldest.N)).
+		token(e.HighWater).text(e.Leader).text(e.Procedure).duration(e.RetryAfter).text(string(e.Applied))
+}
+
+func (r *reader) error() *lease.Error {
+	e := &lease.Error{
+		Code:         lease.Code(r.string(unlimited)),
+		Detail:       r.string(unlimited),
+		Field:        r.string(unlimited),
+		Holder:       r.string(unlimited),
+		CurrentToken: r.token(),
+		Remaining:    r.duration(),
+		QueueLength:  r.int(),
+		Reason:       lease.Reason(r.string(unlimited)),
+		Waited:       r.duration(),
+		Position:     r.int(),
+		BlockedBy:    makeList[lease.Blocker](r.elements(minBlocker)),
+	}
+	for i := range e.BlockedBy {
+		e.BlockedBy[i] = lease.Blocker{
+			Resource: r.name(), Holder: r.string(lease.MaxHolder), CurrentToken: r.token(), Remaining: r.duration(),
+		}
+	}
+	e.SupersededBy = r.token()
+	copy(e.Oldest.Generation[:], r.take(len(e.Oldest.Generation)))
+	e.Oldest.Index = r.uvarint()
+	n := r.uvarint()
+	r.check(n <= math.MaxUint32, "event %d of an entry", n)
+	e.Oldest.N = uint32(n)
+	e.HighWater = r.token()
+	e.Leader = r.string(unlimited)
+	e.Procedure = r.string(unlimited)
+	e.RetryAfter = r.duration()
+	e.Applied = lease.Applied(r.string(unlimited))
+	return e
+}
+
+func (r *reader) token() lease.Token { return lease.Token(r.varint()) }
+
+func (r *reader) int() int { return int(r.between(math.MinInt, math.MaxInt)) }
+
+func (r *reader) duration() time.Duration { return time.Duration(r.varint()) }
+
+func (r *reader) time() time.Time { return time.UnixMilli(r.varint()).UTC() }

@@ -1,0 +1,89 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// AppendAnswer encodes what the queries that nodes ask each other fill of a.
+func AppendAnswer(dst []byte, a Answer) []byte {
+	w := writer(dst)
+	if a.Err != nil {
+		return w.byte(answerError).error(a.Err)
+	}
+	kind := answerKind(a.Waiters)
+	w = w.byte(kind).uint(uint64(len(a.Leases)))
+	for _, l := range a.Leases {
+		w = w.lease(l)
+	}
+	w = w.uint(uint64(len(a.Waiters)))
+	for _, v := range a.Waiters {
+		w = w.text(v.Holder).text(v.Node).duration(v.Waited).optionalSessionID(v.Session).text(v.Owner)
+		if kind == answerPool {
+			w = w.int(int64(v.Limit))
+		}
+	}
+	w = w.uint(uint64(len(a.Sequences)))
+	for _, s := range a.Sequences {
+		w = w.sequence(s)
+	}
+	w = w.uint(uint64(len(a.Sessions)))
+	for _, s := range a.Sessions {
+		w = w.session(s)
+	}
+	return w.tokenInfo(a.Token).token(a.Floor.Floor).token(a.Floor.LastToken).duration(a.Floor.Held).
+		uint(a.Index).bool(a.More)
+}
+
+func answerKind(waiters []lease.Waiter) byte {
+	if slices.ContainsFunc(waiters, func(w lease.Waiter) bool { return w.Limit != 0 }) {
+		return answerPool
+	}
+	return answerData
+}
+
+// DecodeAnswer decodes exactly one answer.
+func DecodeAnswer(b []byte) (Answer, error) {
+	r := reader{b: b}
+	var a Answer
+	switch kind := r.byte(); kind {
+	case answerError:
+		a.Err = r.error()
+	case answerData, answerPool:
+		a.Leases = makeList[lease.Lease](r.elements(minLease))
+		for i := range a.Leases {
+			a.Leases[i] = r.lease()
+		}
+		a.Waiters = makeList[lease.Waiter](r.elements(minWaiter))
+		for i := range a.Waiters {
+			a.Waiters[i] = lease.Waiter{
+				Holder: r.string(lease.MaxHolder), Node: r.string(maxNode), Waited: r.duration(),
+				Session: r.optionalSessionID(), Owner: r.string(lease.MaxCaller),
+			}
+			if kind == answerPool {
+				a.Waiters[i].Limit = r.int()
+			}
+		}
+		r.check(kind == answerKind(a.Waiters), "a pool's queue without limits")
+		a.Sequences = makeList[lease.Sequence](r.elements(minSequence))
+		for i := range a.Sequences {
+			a.Sequences[i] = r.sequence()
+		}
+		a.Sessions = makeList[lease.Session](r.elements(minSession))
+		for i := range a.Sessions {
+			a.Sessions[i] = r.session()
+		}
+		a.Token = r.tokenInfo()
+		a.Floor = lease.Floor{Floor: r.token(), LastToken: r.token(), Held: r.duration()}
+		a.Index = r.uvarint()
+		a.More = r.bool()
+	default:
+		r.check(false, "answer kind %d: %w", kind, ErrUnknown)
+	}
+	if err := r.finish(); err != nil {
+		return Answer{}, fmt.Errorf("malformed answer: %w", err)
+	}
+	return a, nil
+}

@@ -1,0 +1,223 @@
+package fsm
+
+import (
+	"bufio"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// read adds the records of a chunk.
+func (c *backupContents) read(chunk []byte) error {
+	for len(chunk) > 0 {
+		kind, body, rest, err := splitRecord(chunk)
+		if err != nil {
+			return err
+		}
+		chunk = rest
+		r := &reader{b: body}
+		switch kind {
+		case recordScalars:
+			var s State
+			s.readScalars(r)
+			c.counter = s.counter
+		case recordSequence:
+			name, q := readSequenceRecord(r)
+			q.frozen = false
+			c.sequences[strings.Clone(name)] = q
+		case recordCreator:
+			name, owner := r.creator()
+			c.creators[name] = owner
+		case recordTombstone:
+			hash, q := r.tombstone()
+			c.tombstones[hash] = q
+		case recordEnded:
+			e := readEndedRecord(r)
+			if r.err == nil {
+				c.ended = append(c.ended, e)
+			}
+		case recordLease: // it was live then
+			a := readAcquisitionRecord(r)
+			token := lease.Token(r.between(1, int64(lease.MaxToken)))
+			r.varint()
+			granted := r.varint()
+			r.bool()
+			r.varint()
+			if r.err == nil {
+				c.live = append(c.live, &endedLease{
+					token: token, resources: a.resources, holder: a.holder, owner: a.owner, granted: granted,
+					reason: lease.ReasonRestored,
+				})
+			}
+		default:
+			return fmt.Errorf("record kind %d in a restore", kind)
+		}
+		if err := r.finish(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// splitRecord takes the first record off.
+func splitRecord(b []byte) (kind byte, body, rest []byte, err error) {
+	if len(b) < recordHead {
+		return 0, nil, nil, errors.New("truncated record")
+	}
+	n := int(binary.LittleEndian.Uint32(b[1:]))
+	if n > len(b)-recordHead {
+		return 0, nil, nil, errors.New("truncated record")
+	}
+	return b[0], b[recordHead : recordHead+n], b[recordHead+n:], nil
+}
+
+// Contents summarizes a snapshot.
+type Contents struct {
+	Level     int // feature level
+	Index     uint64
+	Floor     lease.Token
+	LastToken lease.Token
+	Leases    int // that would end
+	Sessions  int
+	Waiters   int
+	Sequences int
+	Started   []lease.Sequence // those with a start, which a restore freezes
+	Ended     int
+	Events    int
+	Records   uint64 // as its end counts them
+	Sum       uint64 // the checksum at its end
+}
+
+// ScanSnapshot verifies a snapshot's records, their count and the checksum, without keeping it in memory. If each is
+// not nil, it receives the records that a restore uses, in chunks.
+func ScanSnapshot(in io.Reader, each func(chunk []byte) error) (Contents, error) {
+	var c Contents
+	r := &snapshotReader{r: bufio.NewReaderSize(in, 64<<10)}
+	version, err := r.header()
+	if err == nil && version == version1 {
+		err = fmt.Errorf("version %d: restore requires version %d or later", version, snapshotVersion)
+	}
+	if err != nil {
+		return c, explainEOF(err)
+	}
+	c.Level = levelOf(version)
+	var chunk []byte
+	flush := func(least int) error {
+		if each == nil || len(chunk) < least {
+			return nil
+		}
+		err := each(chunk)
+		chunk = chunk[:0]
+		return err
+	}
+	last := byte(recordScalars)
+	for n := uint64(0); ; n++ {
+		kind, body, err := r.record()
+		if err != nil {
+			return c, explainEOF(err)
+		}
+		if kind < last || (kind == recordScalars) != (n == 0) {
+			return c, fmt.Errorf("record %d: kind %d is out of order", n, kind)
+		}
+		last = kind
+		switch kind {
+		case recordScalars:
+			var s State
+			s.readScalars(body)
+			c.Index, c.Floor, c.LastToken = s.index, s.floor, s.counter
+		case recordSession:
+			c.Sessions++
+		case recordLease:
+			c.Leases++
+		case recordWaiter:
+			c.Waiters++
+		case recordSequence:
+			c.Sequences++
+			if name, q := readSequenceRecord(body); q.explicitStart {
+				c.Started = append(c.Started, q.describe(name))
+			}
+		case recordEnded:
+			c.Ended++
+		case recordCreator, recordTombstone:
+			body.check(c.Level >= LevelTenants, "kind %d at feature level %d", kind, c.Level)
+		case recordEvent:
+			c.Events++
+		case recordEnd:
+			if count := body.uvarint(); body.err != nil || count != n {
+				return c, fmt.Errorf("expected %d records, found %d", count, n)
+			}
+			if err := r.end(); err != nil {
+				return c, explainEOF(err)
+			}
+			c.Records, c.Sum = n, r.sum.Sum64()
+			return c, flush(1)
+		}
+		if body.err != nil {
+			return c, fmt.Errorf("record %d: %w", n, body.err)
+		}
+		switch kind {
+		case recordScalars, recordSequence, recordEnded, recordLease, recordCreator, recordTombstone:
+			if each == nil {
+				continue
+			}
+			one := newBackupContents()
+			if err := one.read(r.buf); err != nil {
+				return c, fmt.Errorf("record %d: %w", n, err)
+			}
+			chunk = append(chunk, r.buf...)
+			if err := flush(Chunk); err != nil {
+				return c, err
+			}
+		}
+	}
+}
+
+// RestoreRecords passes the chunks to stage to each; found is the result of ScanSnapshot. Every node keeps them in
+// memory, so it omits metadata, and the leases that do not fit in the history.
+func RestoreRecords(in io.Reader, found Contents, each func(chunk []byte) error) error {
+	beyond := max(0, found.Ended+found.Leases-defaultLimits.history)
+	ended := min(beyond, found.Ended)
+	skip := map[byte]int{recordEnded: ended, recordLease: beyond - ended}
+	var chunkOut []byte
+	_, err := ScanSnapshot(in, func(chunk []byte) error {
+		for len(chunk) > 0 {
+			kind, body, rest, err := splitRecord(chunk)
+			if err != nil {
+				return err
+			}
+			chunk = rest
+			if skip[kind] > 0 {
+				skip[kind]--
+				continue
+			}
+			if kind == recordLease { // its metadata comes first
+				r := &reader{b: body}
+				r.take(r.count(lease.MaxMetadata))
+				body = append([]byte{0}, body[r.off:]...)
+			}
+			chunkOut = append(binary.LittleEndian.AppendUint32(append(chunkOut, kind), uint32(len(body))), body...)
+			if len(chunkOut) >= Chunk {
+				if err := each(chunkOut); err != nil {
+					return err
+				}
+				chunkOut = chunkOut[:0]
+			}
+		}
+		return nil
+	})
+	if err == nil && len(chunkOut) > 0 {
+		err = each(chunkOut)
+	}
+	return err
+}
+
+func explainEOF(err error) error {
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return fmt.Errorf("file is truncated: %w", io.ErrUnexpectedEOF)
+	}
+	return err
+}

@@ -1,0 +1,50 @@
+package fsm
+
+import (
+	"strings"
+
+	"github.com/highwater/highwater/fsm/internal/packed"
+	"github.com/highwater/highwater/lease"
+)
+
+// maxEventScan is how many events one query examines.
+const maxEventScan = 10_000
+
+func (s *State) eventsAfter(q Events) (a Answer) {
+	if q.After.Generation != s.generation || compareEventIDs(q.After, s.dropped) < 0 {
+		gone := refuse(lease.CodeEventsGone, "the event ID is too old or belongs to another cluster generation")
+		gone.Oldest = s.oldestEvent()
+		return Answer{Err: gone}
+	}
+	scanned := 0
+	isNew := func(r packed.Record) bool { return compareEventIDs(unpackEventID(r), q.After) > 0 }
+	for record := range s.events.records.From(isNew) {
+		if len(a.Events) == q.Limit || scanned == maxEventScan {
+			a.More = true
+			return a
+		}
+		scanned++
+		e := unpackEvent(record)
+		a.Next = s.withGeneration(e.id)
+		if q.wants(&e) {
+			e = unpackEvent(packed.Record(strings.Clone(string(record)))) // or a slow subscriber keeps the chunk
+			a.Events = append(a.Events, lease.Event{
+				ID: a.Next, Type: e.kind, Resource: e.resource, Token: e.token, Holder: e.holder, At: wallTime(e.at),
+				Reason: e.reason, SupersededBy: e.superseded,
+			})
+		}
+	}
+	a.Next = s.position()
+	if compareEventIDs(q.After, a.Next) > 0 {
+		a.Next = q.After // this node has not applied that entry yet
+	}
+	return a
+}
+
+// oldestEvent returns the ID of the first stored event, or the position if there is none.
+func (s *State) oldestEvent() lease.EventID {
+	for record := range s.events.records.All() {
+		return s.withGeneration(unpackEventID(record))
+	}
+	return s.position()
+}

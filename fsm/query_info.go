@@ -1,0 +1,90 @@
+package fsm
+
+import "github.com/highwater/highwater/lease"
+
+// Info is the part of the state that leadership and status work with.
+type Info struct {
+	Index      uint64 // last applied entry
+	Level      int    // feature level
+	Now        int64  // authority time, ms
+	FloorSet   bool
+	Floor      lease.Token
+	LastToken  lease.Token
+	GrantsFrom int64 // authority time, ms, from which acquire and next are served
+	// Deadline is the authority time, ms, at which something ends or grants
+	// start; valid if Live.
+	Deadline  int64
+	Live      bool
+	Leases    int // resources that are held
+	Waiters   int
+	Sessions  int
+	Keys      int // idempotency keys that are kept
+	Sequences int
+	// Size is the estimated memory of the state without history and events, in bytes. Capacity is its limit,
+	// which follows from Budget (see SetBudget). Both are zero if there is none.
+	Size, Capacity, Budget int64
+	// Position is the present end of the events; its generation is zero before
+	// there is a floor.
+	Position lease.EventID
+	// Digest is a rolling hash over every entry applied (index, term, bytes) and, from
+	// feature level 3, its effects: equal on all nodes that are at the same index.
+	Digest uint64
+	// Ceiling is the rate limit: no token, and no value of a sequence without an explicit start, is above it.
+	Ceiling lease.Token
+	// Unprotected is why tokens were not raised after a possible rollback of storage, or empty.
+	Unprotected string
+}
+
+// Info returns the state's figures.
+func (s *State) Info() Info {
+	i := Info{
+		Index:       s.index,
+		Level:       s.level,
+		Now:         s.now,
+		FloorSet:    s.floorSet,
+		Floor:       s.floor,
+		LastToken:   s.counter,
+		GrantsFrom:  s.grantsFrom,
+		Leases:      s.leases.resources(),
+		Waiters:     s.waiters.Len(),
+		Sessions:    s.sessions.Len(),
+		Keys:        s.keys.len(),
+		Sequences:   s.sequences.Len(),
+		Size:        s.size(),
+		Capacity:    s.capacity(),
+		Budget:      s.budget,
+		Position:    s.position(),
+		Digest:      s.digest,
+		Ceiling:     s.ceilingAt(max(s.now, s.grantsFrom)),
+		Unprotected: s.unprotected,
+	}
+	at := func(deadline int64) {
+		if !i.Live || deadline < i.Deadline {
+			i.Deadline, i.Live = deadline, true
+		}
+	}
+	if e, ok := s.sessionExpiries.Min(); ok {
+		at(e.deadline + 1)
+	}
+	if e, ok := s.leases.nextExpiry(); ok {
+		at(e.deadline + 1)
+	}
+	if e, ok := s.delayExpiries.Min(); ok {
+		at(e.until + 1)
+	}
+	if e, ok := s.minHoldExpiries.Min(); ok {
+		at(e.deadline + 1)
+	}
+	if e, ok := s.waitExpiries.Min(); ok {
+		at(e.deadline + 1)
+	}
+	if i.Budget != 0 && i.Size > i.Capacity/2 {
+		if expires, ok := s.keys.lastExpiry(); ok {
+			at(expires + 1) // or an idle cluster would stay full
+		}
+	}
+	if s.now < s.grantsFrom {
+		at(s.grantsFrom)
+	}
+	return i
+}

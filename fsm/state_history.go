@@ -1,0 +1,52 @@
+package fsm
+
+import "github.com/highwater/highwater/lease"
+
+// addToHistory adds a lease that has just ended to the history, and drops the oldest ones that no longer fit.
+func (s *State) addToHistory(h *liveLease, reason lease.Reason, by, note string) {
+	if s.entry.v1 {
+		return
+	}
+	s.endings++
+	e := endedLease{
+		order: s.endings, token: h.token, resources: h.resources, holder: h.holder, owner: h.owner,
+		granted: h.granted, endedAt: s.entry.wall, reason: reason, by: by, note: note,
+	}
+	if h.queued {
+		e.request = h.request
+	}
+	s.history.add(&e)
+	for s.history.len() > s.limits.history || s.history.size > s.retention() {
+		s.history.dropOldest()
+	}
+}
+
+// emit adds an event to the current entry, and drops the oldest ones that no longer fit.
+func (s *State) emit(e event) {
+	if s.entry.v1 {
+		return
+	}
+	if s.entry.happened == nil {
+		s.entry.happened = map[lease.EventType]int{}
+	}
+	s.entry.happened[e.kind]++
+	s.entry.lastEvent++
+	e.id, e.at = lease.EventID{Index: s.index, N: s.entry.lastEvent}, s.entry.wall
+	s.events.add(e)
+	for s.events.len() > s.limits.events || s.events.size > s.retention() && s.events.len() > 1 {
+		s.dropped = s.withGeneration(s.events.dropOldest())
+	}
+}
+
+func (s *State) withGeneration(id lease.EventID) lease.EventID {
+	id.Generation = s.generation
+	return id
+}
+
+// position is the place after the last event.
+func (s *State) position() lease.EventID {
+	if s.events.len() > 0 && s.events.last.Index == s.index {
+		return s.withGeneration(s.events.last)
+	}
+	return s.withGeneration(lease.EventID{Index: s.index})
+}

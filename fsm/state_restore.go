@@ -1,0 +1,119 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/highwater/highwater/internal/storedtext"
+	"github.com/highwater/highwater/lease"
+)
+
+// backupContents is what a restore takes from a backup.
+type backupContents struct {
+	counter   lease.Token
+	sequences map[string]sequence
+	ended     []*endedLease // in their order
+	live      []*endedLease // leases that were live, by token
+
+	creators   map[string]string
+	tombstones map[uint64]sequence
+}
+
+func newBackupContents() backupContents {
+	return backupContents{sequences: map[string]sequence{}, creators: map[string]string{}, tombstones: map[uint64]sequence{}}
+}
+
+// restoreFrom ends all leases, sessions and waits, and merges a backup's contents into the state.
+func (s *State) restoreFrom(from backupContents, atLeast lease.Token, delay int64, generation lease.Generation) {
+	s.waiters.Scan(func(_ uint64, w *waiter) bool {
+		r := Result{Err: refuse(lease.CodeLeaseLost, storedtext.RestoredWhileWaiting)}
+		r.Err.Reason = lease.ReasonRestored
+		s.settleKey(&w.acquisition, r)
+		s.settle(w, r)
+		return true
+	})
+	live := s.leases.byToken.Freeze()
+	fresh := New()
+	fresh.scalars, fresh.limits, fresh.entry = s.scalars, s.limits, s.entry
+	fresh.keys = s.keys
+	fresh.sequences, fresh.creators, fresh.tombstones = s.sequences, s.creators, s.tombstones
+	fresh.delays, fresh.delayExpiries = s.delays, s.delayExpiries
+
+	fresh.continueAbove(max(s.counter, from.counter, atLeast), delay)
+	for k := range keysIn(fresh.keys.byName.MapView) {
+		fresh.usage.charge(k.owner, k.usage())
+	}
+	fresh.chargeSequences()
+	for _, m := range s.minHolds.Scan {
+		fresh.addMinHold(m)
+	}
+	fresh.mergeSequences(from)
+	fresh.mergeHistory(from, s)
+	fresh.generation, fresh.dropped, fresh.stalled, fresh.unprotected = generation, lease.EventID{}, false, ""
+	*s = *fresh
+	for h := range leasesIn(live) {
+		for _, name := range h.resources {
+			if h.lockDelay > 0 {
+				s.startLockDelay(name, h)
+			}
+			s.emit(event{kind: lease.EventRestored, resource: name, token: h.token, holder: h.holder})
+		}
+		s.addToHistory(h, lease.ReasonRestored, "", "")
+		s.expireKey(&h.acquisition)
+	}
+}
+
+// mergeHistory fills an empty history with the backup's, then the previous state's, leaving room for the leases
+// that are about to end. If both know a token, the previous state wins.
+func (s *State) mergeHistory(from backupContents, previous *State) {
+	s.endings = 0
+	add := func(e *endedLease) {
+		s.endings++
+		e.order = s.endings
+		s.history.add(e)
+	}
+	earlier := append(from.ended, from.live...)
+	skip := len(earlier) + previous.history.len() + previous.leases.byToken.Len() - s.limits.history
+	for _, e := range earlier {
+		if skip--; skip < 0 && !previous.leases.has(e.token) && !previous.history.has(e.token) {
+			add(e)
+		}
+	}
+	for e := range previous.history.view().all() {
+		if skip--; skip < 0 {
+			add(&e)
+		}
+	}
+}
+
+// mergeSequences merges a backup's sequences and tombstones. Values may have been issued that neither side knows
+// of, so each continues above the floor, or is frozen if it has an explicit start.
+func (s *State) mergeSequences(from backupContents) {
+	for hash, q := range from.tombstones {
+		s.raiseTombstone(hash, q)
+	}
+	// In order, so that replicas agree on which ones fit.
+	for _, name := range slices.Sorted(maps.Keys(from.sequences)) {
+		q := from.sequences[name]
+		if have, ok := s.sequences.Get(name); ok || s.sequences.Len() < s.limits.sequences {
+			s.setSequence(name, q.merge(have), from.creators[name])
+		} else if s.level >= LevelTenants {
+			s.raiseTombstone(nameHash(name), q)
+		}
+	}
+	resume := func(q sequence) sequence {
+		if q.explicitStart {
+			q.frozen = true
+		} else {
+			q.last = max(q.last, s.floor)
+		}
+		return q
+	}
+	for name, q := range s.sequences.Copy().Scan {
+		deleted, _ := s.tombstones.Get(nameHash(name))
+		s.sequences.Set(name, resume(q.merge(deleted)))
+	}
+	for hash, q := range s.tombstones.Copy().Scan {
+		s.tombstones.Set(hash, resume(q))
+	}
+}

@@ -1,0 +1,70 @@
+package fsm
+
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/storedtext"
+	"github.com/highwater/highwater/lease"
+)
+
+// continueAbove moves the counter to a floor. If the rate limit leaves no room there, grants pause for delay, and
+// the limit then counts from the floor.
+func (s *State) continueAbove(floor lease.Token, delay int64) {
+	if from := max(s.grantsFrom, s.now+delay); s.now < s.grantsFrom || floor > s.ceiling()-1<<lease.FloorShift {
+		s.rateFrom, s.grantsFrom = max(floor, s.ceilingAt(from)-1<<lease.FloorShift), from
+	}
+	s.floor, s.counter = floor, floor
+	s.retryStalled()
+}
+
+// second returns the whole seconds since grants started, or -1 before that.
+func (s *State) second() int64 {
+	if s.now < s.grantsFrom {
+		return -1
+	}
+	return (s.now - s.grantsFrom) / 1000
+}
+
+// checkGranting returns an error until grants have started. It is rare, because the leader holds requests until then.
+func (s *State) checkGranting() *lease.Error {
+	if !s.floorSet {
+		return tooBusy(time.Second, storedtext.NoFloor)
+	}
+	if s.now < s.grantsFrom {
+		return tooBusy(millis(s.grantsFrom-s.now), storedtext.FloorPending)
+	}
+	return nil
+}
+
+// ceiling is the largest number that the token counter, and each sequence without a start, may reach by now.
+func (s *State) ceiling() lease.Token { return s.ceilingAt(s.now) }
+
+// ceilingAt is the rate limit: rateFrom + ((1 + whole seconds since grants started) << 18), at most MaxToken.
+func (s *State) ceilingAt(now int64) lease.Token {
+	seconds := lease.Token(1 + (now-s.grantsFrom)/1000)
+	if seconds > (lease.MaxToken-s.rateFrom)>>lease.FloorShift {
+		return lease.MaxToken
+	}
+	return s.rateFrom + seconds<<lease.FloorShift
+}
+
+// rateReached is the error at the ceiling, which rises with the next second of authority time.
+func (s *State) rateReached() *lease.Error {
+	rest := 1000 - (s.now-s.grantsFrom)%1000
+	return tooBusy(millis(rest), storedtext.RateLimit, lease.TokensPerSecond)
+}
+
+// nextToken issues a token. Nothing else does.
+func (s *State) nextToken() (lease.Token, *lease.Error) {
+	if err := s.checkGranting(); err != nil {
+		return 0, err
+	}
+	if s.counter >= lease.MaxToken {
+		return 0, exhausted(lease.CodeTokensExhausted, storedtext.TokensExhausted)
+	}
+	if s.counter >= s.ceiling() {
+		return 0, s.rateReached()
+	}
+	s.counter++
+	return s.counter, nil
+}

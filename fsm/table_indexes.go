@@ -1,0 +1,102 @@
+package fsm
+
+import (
+	"cmp"
+	"encoding/binary"
+
+	"github.com/tidwall/btree"
+
+	"github.com/highwater/highwater/lease"
+)
+
+func tree[T any](compare func(a, b T) int) *btree.BTreeG[T] {
+	return btree.NewBTreeGOptions(func(a, b T) bool { return compare(a, b) < 0 }, btree.Options{NoLocks: true})
+}
+
+// expiry is when something ends if nothing comes between: a lease by its token, a
+// wait by its arrival.
+type expiry struct {
+	deadline int64
+	id       uint64
+}
+
+func (e expiry) compare(f expiry) int {
+	return cmp.Or(cmp.Compare(e.deadline, f.deadline), cmp.Compare(e.id, f.id))
+}
+
+// namedExpiry is the end of what has a name.
+type namedExpiry struct {
+	deadline int64
+	id       string
+}
+
+func (e namedExpiry) compare(f namedExpiry) int {
+	return cmp.Or(cmp.Compare(e.deadline, f.deadline), cmp.Compare(e.id, f.id))
+}
+
+func (w *waiter) expiry() expiry { return expiry{w.deadline, w.arrival} }
+
+func (m *minHold) expiry() expiry { return expiry{m.until, uint64(m.token)} }
+
+func (sess *session) expiry() namedExpiry { return namedExpiry{sess.deadline, sess.id.String()} }
+
+type delayExpiry struct {
+	until    int64
+	token    lease.Token
+	resource string
+}
+
+func (e delayExpiry) compare(f delayExpiry) int {
+	return cmp.Or(cmp.Compare(e.until, f.until), cmp.Compare(e.token, f.token), cmp.Compare(e.resource, f.resource))
+}
+
+// requestRef is where a request that has joined a queue is: one member is set.
+type requestRef struct {
+	arrival uint64
+	token   lease.Token
+}
+
+// queueEntry is a waiter's place in one queue.
+type queueEntry struct {
+	resource string
+	arrival  uint64
+}
+
+func (a queueEntry) compare(b queueEntry) int {
+	return cmp.Or(cmp.Compare(a.resource, b.resource), cmp.Compare(a.arrival, b.arrival))
+}
+
+// poolEntry indexes a pool's waiters by limit, so that finding the first one for a slot skips those with lower limits.
+type poolEntry struct {
+	pool    string
+	limit   int
+	arrival uint64
+}
+
+func (a poolEntry) compare(b poolEntry) int {
+	return cmp.Or(cmp.Compare(a.pool, b.pool), cmp.Compare(a.limit, b.limit), cmp.Compare(a.arrival, b.arrival))
+}
+
+func (w *waiter) poolEntry() poolEntry { return poolEntry{w.resources[0], int(w.limit), w.arrival} }
+
+// slot is a resource of the form POOL/N.
+type slot struct {
+	pool   string
+	number int
+	name   string
+}
+
+func (a slot) compare(b slot) int {
+	return cmp.Or(cmp.Compare(a.pool, b.pool), cmp.Compare(a.number, b.number))
+}
+
+// Kinds of a session's members.
+const (
+	memberLease  = iota // identified by its token
+	memberWaiter        // identified by its arrival
+)
+
+func memberKey(id lease.SessionID, kind byte, n uint64) string {
+	key := append(make([]byte, 0, 32), id[:]...)
+	return string(binary.BigEndian.AppendUint64(append(key, kind), n))
+}
