@@ -6,28 +6,25 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Outcome is what one log entry did.
+// Outcome is the effect of one log entry.
 type Outcome struct {
-	// Void: the entry was stamped for another term than it was stored under,
-	// so it changed nothing, not even time. Results is empty.
+	// Void reports that the entry was stored in a different term than it was stamped for. It changed nothing, not
+	// even the time, and Results is empty.
 	Void bool
-	// Term is the Raft term that the entry was stored under.
+	// Term is the Raft term in which the entry was stored.
 	Term uint64
 	// Now is the authority time after the entry, in milliseconds.
 	Now int64
 	// Results has one element for each command, in order.
 	Results []Result
-	// Settled are the waits that the entry has ended, in order. Every node
-	// applies every entry, so the one that holds the client finds it here.
+	// Settled lists the waits that the entry ended, in order. Each node looks here for those of its own clients.
 	Settled []Settled
-	// Happened counts the events of the entry by their types. It is nil if there are none.
+	// Happened counts the entry's events by type. It is nil if there are none.
 	Happened map[lease.EventType]int
 }
 
-// Apply executes one committed log entry: its index, the Raft term that it was
-// stored under, and its bytes. An error means that the node must stop; the
-// state is then as it was before, since an entry is understood as a whole
-// before it changes anything.
+// Apply executes the committed log entry with the given index, Raft term and data. After an error the node must stop.
+// The state is then unchanged, because an entry is decoded completely before it is applied.
 func (s *State) Apply(index, term uint64, data []byte) (Outcome, error) {
 	if index <= s.index {
 		return Outcome{}, fmt.Errorf("log entry %d: comes after entry %d, and indexes must rise", index, s.index)
@@ -66,8 +63,8 @@ func (s *State) Apply(index, term uint64, data []byte) (Outcome, error) {
 func (s *State) execute(c Command) Result {
 	t := c.traits()
 	key, caller := t.key, t.caller
-	if a, ok := c.(Acquire); ok {
-		if err := a.check(s); err != nil {
+	if c, ok := c.(resumable); ok {
+		if err := c.check(s); err != nil {
 			return Result{Err: err}
 		}
 	}
@@ -76,7 +73,7 @@ func (s *State) execute(c Command) Result {
 	}
 	if k, ok := s.keys.get(caller.Name, key.Text); ok {
 		if k.payload != key.Payload {
-			return Result{Err: refuse(lease.CodeIdempotencyMismatch, "the idempotency key was used for a different request")}
+			return Result{Err: keyMismatch()}
 		}
 		return s.replay(&k, c)
 	}
@@ -90,11 +87,10 @@ func (s *State) execute(c Command) Result {
 		return r
 	}
 	k := &keyRecord{owner: caller.Name, text: key.Text, payload: key.Payload}
-	_, acquired := c.(Acquire)
 	switch {
 	case r.Queued:
 		k.arrival = s.arrivals
-	case acquired && r.Err == nil:
+	case r.Lease.Token != 0:
 		k.token = r.Lease.Token
 	default:
 		s.storeResult(k, r)
@@ -111,27 +107,15 @@ func (s *State) run(c Command, level int) Result {
 	return c.apply(s)
 }
 
-// replay answers a repeat.
+// replay returns the result of a retry with the idempotency key k.
 func (s *State) replay(k *keyRecord, c Command) Result {
-	again, acquires := c.(Acquire)
-	switch {
-	case k.arrival != 0 && acquires:
-		w, _ := s.waiters.Get(k.arrival)
-		return s.takeOver(w, again)
-	case k.token != 0 && acquires:
-		h, ok := s.leases.get(k.token)
-		if !ok {
-			return s.replayGrant(k.token, again.Resources[0])
-		}
-		if h.request == again.Request {
-			return s.grantResult(&h, false)
-		}
-		s.reassign(&h, again.Request, again.Node)
-		return s.grantResult(&h, true)
+	if c, ok := c.(resumable); ok && (k.arrival != 0 || k.token != 0) {
+		return c.resume(s, requestRef{k.arrival, k.token})
 	}
-	r, err := decodeStoredResult(k.result, s.level, c)
+	batch, _ := c.(Batch)
+	r, err := decodeStoredResult(k.result, s.level, len(batch.Commands), batch.nameAt)
 	if err != nil {
-		return Result{Err: refuse(lease.CodeIdempotencyMismatch, "the idempotency key was used for a different request")}
+		return Result{Err: keyMismatch()}
 	}
 	ago := millis(s.now - (k.expires - keyRetention))
 	for i := range r.Batch {
@@ -140,11 +124,14 @@ func (s *State) replay(k *keyRecord, c Command) Result {
 	return s.refreshResult(r, ago)
 }
 
-// advance moves time forward, never back, ends what has come to its end, and
-// grants what that has freed.
+func keyMismatch() *lease.Error {
+	return refuse(lease.CodeIdempotencyMismatch, "the idempotency key was used for a different request")
+}
+
+// advance moves the time forward, expires everything that is past its deadline, and grants the freed resources.
 //
-// At its deadline itself a thing is live: times are whole milliseconds, rounded
-// down, and what began late in its millisecond would end up to one too early.
+// A record is still live at its deadline. Times are rounded down to milliseconds, so a lease that began late in its
+// millisecond would otherwise expire early.
 func (s *State) advance(now int64) {
 	before := s.second()
 	s.now = max(s.now, now)
@@ -156,7 +143,7 @@ func (s *State) advance(now int64) {
 		s.endSession(sess, lease.ReasonExpired)
 	}
 	for e, ok := s.leases.nextExpiry(); ok && e.deadline < s.now; e, ok = s.leases.nextExpiry() {
-		h, _ := s.leases.get(lease.Token(e.id))
+		h, _ := s.leases.get(e.id)
 		s.endLease(&h, lease.ReasonExpired, "", "")
 	}
 	for e, ok := s.delayExpiries.Min(); ok && e.until < s.now; e, ok = s.delayExpiries.Min() {
@@ -165,12 +152,12 @@ func (s *State) advance(now int64) {
 		s.markFreed(e.resource)
 	}
 	for e, ok := s.minHoldExpiries.Min(); ok && e.deadline < s.now; e, ok = s.minHoldExpiries.Min() {
-		m, _ := s.minHolds.Get(lease.Token(e.id))
+		m, _ := s.minHolds.Get(e.id)
 		s.endMinHold(m)
 	}
 	for e, ok := s.waitExpiries.Min(); ok && e.deadline < s.now; e, ok = s.waitExpiries.Min() {
 		w, _ := s.waiters.Get(e.id)
-		s.expireWait(w)
+		s.settle(w, s.expireWait(w))
 	}
 	if s.staged != nil && s.staged.until < s.now {
 		s.staged = nil

@@ -12,8 +12,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// filled returns a state with n live leases, as many resources of a customer's
-// naming, holders and request ids as real ones have, and no metadata.
+// filled returns a state with n live leases. Their names, holders and request IDs are realistic, and they have no
+// metadata.
 func filled(tb testing.TB, n int) *State {
 	tb.Helper()
 	s := New()
@@ -34,7 +34,7 @@ func filled(tb testing.TB, n int) *State {
 	for i := 0; i < n; {
 		var commands []Command
 		for ; i < n && len(commands) < 10_000; i++ {
-			// Scattered, as real names arrive: in order is kinder to a tree.
+			// Scatter the names like real ones. Sorted input would flatter the tree.
 			j := uint32(i) * 2654435761
 			commands = append(commands, Acquire{
 				Resources: []string{fmt.Sprintf("invoices/%010d", j)},

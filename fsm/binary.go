@@ -9,9 +9,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The primitives of every format here: bytes, varints as in encoding/binary
-// (signed ones zig-zag), and texts and lists with their length before them. A
-// value has exactly one encoding.
+// The primitives of all formats: bytes, varints as in encoding/binary (zig-zag if signed), and strings and lists with a
+// length prefix. Each value has exactly one encoding.
 
 func appendBool(dst []byte, v bool) []byte {
 	if v {
@@ -24,17 +23,15 @@ func appendText[T ~string | ~[]byte](dst []byte, s T) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(s))), s...)
 }
 
-// reader decodes a byte slice. The first error stays, and everything read
-// after it is zero, so that callers check once, at the end (finish). It
-// allocates no more than one copy of its input for all texts.
+// reader decodes a byte slice. After the first error every read returns zero, so callers check only once, with finish.
 type reader struct {
 	b    []byte
 	off  int
-	text string // the end of b as a string, from the first text on
+	text string // a copy of b from the first string on, which all strings share
 	err  error
 }
 
-// fail keeps the first error, with the place where reading had come to.
+// fail records an error with the current offset, unless there is one already.
 func (r *reader) fail(format string, args ...any) {
 	if r.err == nil {
 		r.err = fmt.Errorf("byte %d: %w", r.off, fmt.Errorf(format, args...))
@@ -42,7 +39,7 @@ func (r *reader) fail(format string, args ...any) {
 	r.off = len(r.b)
 }
 
-// finish returns the first error; bytes that nobody read are one.
+// finish returns the first error. Unread bytes are an error too.
 func (r *reader) finish() error {
 	if r.off != len(r.b) {
 		r.fail("%d bytes too many", len(r.b)-r.off)
@@ -80,7 +77,7 @@ func (r *reader) uvarint() uint64 {
 		return uint64(r.b[r.off-1])
 	}
 	v, n := binary.Uvarint(r.b[r.off:])
-	// A last byte of zero adds nothing: the number has a shorter encoding.
+	// If the last byte is zero, the number has a shorter encoding.
 	if n <= 0 || n > 1 && r.b[r.off+n-1] == 0 {
 		r.fail("not a number, or not in its shortest form")
 		return 0
@@ -104,10 +101,10 @@ func (r *reader) between(low, high int64) int64 {
 	return v
 }
 
-// unlimited is for texts and lists that only the input limits.
+// unlimited is the limit of strings and lists that only the input's size bounds.
 const unlimited = math.MaxInt
 
-// count reads a length that must be at most limit and at most what is left.
+// count reads a length that must exceed neither limit nor the remaining input.
 func (r *reader) count(limit int) int {
 	n := r.uvarint()
 	if left := min(limit, len(r.b)-r.off); n > uint64(left) {
@@ -117,8 +114,8 @@ func (r *reader) count(limit int) int {
 	return int(n)
 }
 
-// elements reads the length of a list whose elements take at least size bytes,
-// so that a slice made for them is within what the input justifies.
+// elements reads the length of a list whose elements take at least size bytes each. Checking it against the remaining
+// input keeps a corrupt length from causing a huge allocation.
 func (r *reader) elements(size int) int {
 	n := r.uvarint()
 	if left := (len(r.b) - r.off) / size; n > uint64(left) {
@@ -128,7 +125,7 @@ func (r *reader) elements(size int) int {
 	return int(n)
 }
 
-// makeList makes a list to fill; an empty one is nil.
+// makeList returns a list of n zero values, or nil if n is zero.
 func makeList[T any](n int) []T {
 	if n == 0 {
 		return nil
@@ -136,7 +133,16 @@ func makeList[T any](n int) []T {
 	return make([]T, n)
 }
 
-// take returns the next n bytes, which belong to the input.
+// readList calls read for each of n elements.
+func readList[T any](n int, read func() T) []T {
+	all := makeList[T](n)
+	for i := range all {
+		all[i] = read()
+	}
+	return all
+}
+
+// take returns the next n bytes, which alias the input.
 func (r *reader) take(n int) []byte {
 	if n > len(r.b)-r.off {
 		r.fail("%d bytes are missing", n-(len(r.b)-r.off))
@@ -146,8 +152,7 @@ func (r *reader) take(n int) []byte {
 	return r.b[r.off-n : r.off]
 }
 
-// string reads a text of at most limit bytes. All texts of an input share one
-// copy of it, which begins with the first of them.
+// string reads a string of at most limit bytes.
 func (r *reader) string(limit int) string {
 	n := r.count(limit)
 	if n == 0 {
@@ -161,7 +166,7 @@ func (r *reader) string(limit int) string {
 	return r.text[start : start+n]
 }
 
-// bytes reads like string, into a slice of its own; an empty one is nil.
+// bytes is like string, but returns a new slice, or nil if it is empty.
 func (r *reader) bytes(limit int) []byte {
 	return append([]byte(nil), r.take(r.count(limit))...)
 }
@@ -174,7 +179,7 @@ func (r *reader) upTo(limit uint64) uint64 {
 	return n
 }
 
-// valid takes the refusal of a check over.
+// valid fails with err, unless that is nil.
 func (r *reader) valid(err error) {
 	if r.err == nil && err != nil {
 		r.fail("%w", err)
@@ -187,7 +192,7 @@ func (r *reader) check(ok bool, format string, args ...any) {
 	}
 }
 
-// writer appends the fields of commands and results. Its methods mirror those of reader.
+// writer appends encoded values. Its methods mirror those of reader.
 type writer []byte
 
 func (w writer) byte(b byte) writer                { return append(w, b) }
@@ -198,9 +203,11 @@ func (w writer) time(t time.Time) writer           { return w.int(t.UnixMilli())
 func (w writer) raw(b []byte) writer               { return append(w, b...) }
 func (w writer) int(n int64) writer                { return binary.AppendVarint(w, n) }
 func (w writer) uint(n uint64) writer              { return binary.AppendUvarint(w, n) }
+func (w writer) uint64(n uint64) writer            { return binary.LittleEndian.AppendUint64(w, n) }
 func (w writer) token(t lease.Token) writer        { return w.int(int64(t)) }
 func (w writer) bytes(b []byte, limit int) writer  { return w.length(len(b), limit).raw(b) }
 func (w writer) string(s string, limit int) writer { return append(w.length(len(s), limit), s...) }
+func (w writer) resources(names []string) writer   { return w.names(names, lease.MaxResources) }
 func (w writer) name(s string) writer              { return w.string(s, lease.MaxName) }
 
 func (w writer) length(n, limit int) writer {

@@ -7,6 +7,18 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
+// The encodings of package lease's types, which commands, results and answers share.
+
+// The minimum encoded sizes of list elements, in bytes; see reader.elements.
+const (
+	minLease        = 13
+	minWaiter       = 5
+	minSequence     = 4
+	minSession      = 22
+	minSessionLease = 2
+	minBlocker      = 4
+)
+
 func (w writer) names(names []string, limit int) writer {
 	w = w.length(len(names), limit)
 	for _, name := range names {
@@ -51,8 +63,16 @@ func (w writer) caller(c lease.Caller, level int) writer {
 	return w.byte(operateOn).names(c.OperateOn, lease.MaxOperateOn)
 }
 
-func (r *reader) name() string        { return r.string(lease.MaxName) }
-func (r *reader) resources() []string { return r.names(lease.MaxResources) }
+func (r *reader) token() lease.Token      { return lease.Token(r.varint()) }
+func (r *reader) int() int                { return int(r.between(math.MinInt, math.MaxInt)) }
+func (r *reader) duration() time.Duration { return time.Duration(r.varint()) }
+func (r *reader) time() time.Time         { return time.UnixMilli(r.varint()).UTC() }
+func (r *reader) name() string            { return r.string(lease.MaxName) }
+func (r *reader) resources() []string     { return r.names(lease.MaxResources) }
+
+func (r *reader) tokenBetween(low, high lease.Token) lease.Token {
+	return lease.Token(r.between(int64(low), int64(high)))
+}
 
 func (r *reader) names(limit int) []string {
 	n := r.elements(1)
@@ -60,11 +80,7 @@ func (r *reader) names(limit int) []string {
 		r.fail("%d names exceeds the maximum of %d", n, limit)
 		return nil
 	}
-	names := makeList[string](n)
-	for i := range names {
-		names[i] = r.name()
-	}
-	return names
+	return readList(n, r.name)
 }
 
 func (r *reader) requestID() (id lease.RequestID) {
@@ -117,7 +133,7 @@ func (r *reader) caller() lease.Caller {
 }
 
 func (w writer) lease(l lease.Lease) writer {
-	return w.text(l.Resource).names(l.With, lease.MaxResources).text(l.Holder).token(l.Token).
+	return w.text(l.Resource).resources(l.With).text(l.Holder).token(l.Token).
 		duration(l.TTL).duration(l.Remaining).bytes(l.Metadata, unlimited).duration(l.LockDelay).
 		optionalSessionID(l.Session).text(l.Owner).duration(l.Waited).bool(l.Replayed).time(l.GrantedAt)
 }
@@ -173,7 +189,7 @@ func (r *reader) sequence() lease.Sequence {
 }
 
 func (w writer) tokenInfo(i lease.TokenInfo) writer {
-	return w.token(i.Token).text(string(i.State)).names(i.Resources, lease.MaxResources).text(i.Holder).
+	return w.token(i.Token).text(string(i.State)).resources(i.Resources).text(i.Holder).
 		time(i.GrantedAt).time(i.EndedAt).token(i.SupersededBy).text(i.By).text(i.Note)
 }
 
@@ -229,11 +245,7 @@ func (r *reader) error() *lease.Error {
 		}
 	}
 	e.SupersededBy = r.token()
-	copy(e.Oldest.Generation[:], r.take(len(e.Oldest.Generation)))
-	e.Oldest.Index = r.uvarint()
-	n := r.uvarint()
-	r.check(n <= math.MaxUint32, "event %d of an entry", n)
-	e.Oldest.N = uint32(n)
+	e.Oldest = lease.EventID{Generation: r.generation(), Index: r.uvarint(), N: uint32(r.upTo(math.MaxUint32))}
 	e.HighWater = r.token()
 	e.Leader = r.string(unlimited)
 	e.Procedure = r.string(unlimited)
@@ -241,11 +253,3 @@ func (r *reader) error() *lease.Error {
 	e.Applied = lease.Applied(r.string(unlimited))
 	return e
 }
-
-func (r *reader) token() lease.Token { return lease.Token(r.varint()) }
-
-func (r *reader) int() int { return int(r.between(math.MinInt, math.MaxInt)) }
-
-func (r *reader) duration() time.Duration { return time.Duration(r.varint()) }
-
-func (r *reader) time() time.Time { return time.UnixMilli(r.varint()).UTC() }

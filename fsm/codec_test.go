@@ -195,7 +195,7 @@ var (
 		}
 		return Result{}
 	})
-	// perhaps says of some results that they were given before.
+	// perhaps marks some results as replayed.
 	perhaps = func(r *rapid.Generator[Result]) *rapid.Generator[Result] {
 		return rapid.Custom(func(t *rapid.T) Result {
 			v := r.Draw(t, "result")
@@ -271,7 +271,7 @@ var (
 	})
 )
 
-// codec is a format with both of its directions.
+// codec is a format's encoder and decoder.
 type codec[T any] struct {
 	append func([]byte, T) []byte
 	decode func([]byte) (T, error)
@@ -293,8 +293,8 @@ func appendEntry(dst []byte, e entry) []byte {
 	return append(dst, entryOf(e.term, e.now, e.wall, e.commands...)...)
 }
 
-// roundTrip: what is decoded equals what was encoded and shares no memory with
-// it; appending appends; no beginning of it, and nothing longer, is accepted.
+// roundTrip checks that a decoded value equals the encoded one and shares no memory with its bytes, that the encoder
+// appends, and that truncated or extended input is rejected.
 func roundTrip[T any](c codec[T], values *rapid.Generator[T]) func(*testing.T) {
 	return rapid.MakeCheck(func(t *rapid.T) {
 		want := values.Draw(t, "value")
@@ -340,9 +340,8 @@ func TestRoundTrip(t *testing.T) {
 	})))
 }
 
-// Every member of an error has a value here, so that one which the codec
-// forgets is seen, also when a member is added.
-func TestErrorIsCarriedWhole(t *testing.T) {
+// Every field of an error has a value here, so that the test notices one that the codec omits, even a new one.
+func TestEveryErrorFieldIsEncoded(t *testing.T) {
 	var e lease.Error
 	v := reflect.ValueOf(&e).Elem()
 	for i := range v.NumField() {
@@ -409,7 +408,7 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 }
 
-// What no node could decode does not get into the log.
+// A command that no node could decode never gets into the log.
 func TestAppendPanics(t *testing.T) {
 	long := strings.Repeat("x", lease.MaxMetadata+1)
 	for what, f := range map[string]func(){
@@ -434,8 +433,8 @@ func TestAppendPanics(t *testing.T) {
 	}
 }
 
-// A few bytes that claim a long list or text cost no memory.
-func TestDecodeAllocatesWhatTheInputJustifies(t *testing.T) {
+// A short input that claims a long list or string allocates little.
+func TestDecodeAllocationIsBoundedByTheInput(t *testing.T) {
 	const size = 1 << 16
 	claim := binary.AppendUvarint(nil, size-16)
 	pad := func(head ...byte) []byte {
@@ -458,7 +457,7 @@ func TestDecodeAllocatesWhatTheInputJustifies(t *testing.T) {
 	}
 }
 
-// fuzz: decoding never panics, and what is accepted has no second encoding.
+// fuzz checks that decoding never panics, and that an accepted value has only one encoding.
 func fuzz[T any](f *testing.F, c codec[T], seeds ...T) {
 	for _, s := range seeds {
 		f.Add(c.append(nil, s))
@@ -469,7 +468,7 @@ func fuzz[T any](f *testing.F, c codec[T], seeds ...T) {
 			return
 		}
 		again := c.append(nil, v)
-		if e, ok := any(v).(entry); ok && e.v1 { // written as one of the present version
+		if e, ok := any(v).(entry); ok && e.v1 { // encoded in the current version
 			e.v1 = false
 			if now, err := c.decode(again); err != nil || !reflect.DeepEqual(any(now), any(e)) {
 				t.Fatalf("%x decodes to %+v, which encodes to %x, and that is %+v, %v", b, v, again, now, err)

@@ -7,7 +7,14 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// AppendAnswer encodes what the queries that nodes ask each other fill of a.
+// The kinds of answers that nodes forward to each other. Numbers are never reused.
+const (
+	answerError = 1
+	answerData  = 2 // leases, waiters, sequences, sessions, token, floor, index, more
+	answerPool  = 3 // the same, with a limit after each waiter; only if one has a limit, and so since levelPools
+)
+
+// AppendAnswer encodes a, except for the fields that only local queries set.
 func AppendAnswer(dst []byte, a Answer) []byte {
 	w := writer(dst)
 	if a.Err != nil {
@@ -52,10 +59,7 @@ func DecodeAnswer(b []byte) (Answer, error) {
 	case answerError:
 		a.Err = r.error()
 	case answerData, answerPool:
-		a.Leases = makeList[lease.Lease](r.elements(minLease))
-		for i := range a.Leases {
-			a.Leases[i] = r.lease()
-		}
+		a.Leases = readList(r.elements(minLease), r.lease)
 		a.Waiters = makeList[lease.Waiter](r.elements(minWaiter))
 		for i := range a.Waiters {
 			a.Waiters[i] = lease.Waiter{
@@ -67,14 +71,8 @@ func DecodeAnswer(b []byte) (Answer, error) {
 			}
 		}
 		r.check(kind == answerKind(a.Waiters), "a pool's queue without limits")
-		a.Sequences = makeList[lease.Sequence](r.elements(minSequence))
-		for i := range a.Sequences {
-			a.Sequences[i] = r.sequence()
-		}
-		a.Sessions = makeList[lease.Session](r.elements(minSession))
-		for i := range a.Sessions {
-			a.Sessions[i] = r.session()
-		}
+		a.Sequences = readList(r.elements(minSequence), r.sequence)
+		a.Sessions = readList(r.elements(minSession), r.session)
 		a.Token = r.tokenInfo()
 		a.Floor = lease.Floor{Floor: r.token(), LastToken: r.token(), Held: r.duration()}
 		a.Index = r.uvarint()

@@ -6,74 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/highwater/highwater/lease"
 )
-
-// read adds the records of a chunk.
-func (c *backupContents) read(chunk []byte) error {
-	for len(chunk) > 0 {
-		kind, body, rest, err := splitRecord(chunk)
-		if err != nil {
-			return err
-		}
-		chunk = rest
-		r := &reader{b: body}
-		switch kind {
-		case recordScalars:
-			var s State
-			s.readScalars(r)
-			c.counter = s.counter
-		case recordSequence:
-			name, q := readSequenceRecord(r)
-			q.frozen = false
-			c.sequences[strings.Clone(name)] = q
-		case recordCreator:
-			name, owner := r.creator()
-			c.creators[name] = owner
-		case recordTombstone:
-			hash, q := r.tombstone()
-			c.tombstones[hash] = q
-		case recordEnded:
-			e := readEndedRecord(r)
-			if r.err == nil {
-				c.ended = append(c.ended, e)
-			}
-		case recordLease: // it was live then
-			a := readAcquisitionRecord(r)
-			token := lease.Token(r.between(1, int64(lease.MaxToken)))
-			r.varint()
-			granted := r.varint()
-			r.bool()
-			r.varint()
-			if r.err == nil {
-				c.live = append(c.live, &endedLease{
-					token: token, resources: a.resources, holder: a.holder, owner: a.owner, granted: granted,
-					reason: lease.ReasonRestored,
-				})
-			}
-		default:
-			return fmt.Errorf("record kind %d in a restore", kind)
-		}
-		if err := r.finish(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// splitRecord takes the first record off.
-func splitRecord(b []byte) (kind byte, body, rest []byte, err error) {
-	if len(b) < recordHead {
-		return 0, nil, nil, errors.New("truncated record")
-	}
-	n := int(binary.LittleEndian.Uint32(b[1:]))
-	if n > len(b)-recordHead {
-		return 0, nil, nil, errors.New("truncated record")
-	}
-	return b[0], b[recordHead : recordHead+n], b[recordHead+n:], nil
-}
 
 // Contents summarizes a snapshot.
 type Contents struct {
@@ -81,15 +16,15 @@ type Contents struct {
 	Index     uint64
 	Floor     lease.Token
 	LastToken lease.Token
-	Leases    int // that would end
+	Leases    int // live leases
 	Sessions  int
 	Waiters   int
 	Sequences int
-	Started   []lease.Sequence // those with a start, which a restore freezes
+	Started   []lease.Sequence // those with an explicit start, which a restore freezes
 	Ended     int
 	Events    int
-	Records   uint64 // as its end counts them
-	Sum       uint64 // the checksum at its end
+	Records   uint64 // the number of records
+	Sum       uint64 // the checksum
 }
 
 // ScanSnapshot verifies a snapshot's records, their count and the checksum, without keeping it in memory. If each is
@@ -114,20 +49,15 @@ func ScanSnapshot(in io.Reader, each func(chunk []byte) error) (Contents, error)
 		chunk = chunk[:0]
 		return err
 	}
-	last := byte(recordScalars)
 	for n := uint64(0); ; n++ {
-		kind, body, err := r.record()
+		kind, body, err := r.record(n)
 		if err != nil {
 			return c, explainEOF(err)
 		}
-		if kind < last || (kind == recordScalars) != (n == 0) {
-			return c, fmt.Errorf("record %d: kind %d is out of order", n, kind)
-		}
-		last = kind
 		switch kind {
 		case recordScalars:
-			var s State
-			s.readScalars(body)
+			var s scalars
+			s.read(body)
 			c.Index, c.Floor, c.LastToken = s.index, s.floor, s.counter
 		case recordSession:
 			c.Sessions++
@@ -137,7 +67,7 @@ func ScanSnapshot(in io.Reader, each func(chunk []byte) error) (Contents, error)
 			c.Waiters++
 		case recordSequence:
 			c.Sequences++
-			if name, q := readSequenceRecord(body); q.explicitStart {
+			if name, q := body.namedSequence(); q.explicitStart {
 				c.Started = append(c.Started, q.describe(name))
 			}
 		case recordEnded:
@@ -176,8 +106,8 @@ func ScanSnapshot(in io.Reader, each func(chunk []byte) error) (Contents, error)
 	}
 }
 
-// RestoreRecords passes the chunks to stage to each; found is the result of ScanSnapshot. Every node keeps them in
-// memory, so it omits metadata, and the leases that do not fit in the history.
+// RestoreRecords calls each with the chunks to stage; found is the result of ScanSnapshot. Every node keeps the chunks
+// in memory, so they omit metadata and the leases that would not fit in the history.
 func RestoreRecords(in io.Reader, found Contents, each func(chunk []byte) error) error {
 	beyond := max(0, found.Ended+found.Leases-defaultLimits.history)
 	ended := min(beyond, found.Ended)

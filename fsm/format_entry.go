@@ -1,13 +1,10 @@
 package fsm
 
-import (
-	"encoding/binary"
-	"fmt"
-)
+import "fmt"
 
 // Every entry begins with its version and its kind. Numbers are never reused.
 const (
-	entryVersion = 2 // version 1: first.go
+	entryVersion = 2 // for version 1, see format_v1.go
 
 	entryCommands = 1 // term, now, wall, count, then each command with its length
 	entryLead     = 2 // wall
@@ -16,41 +13,32 @@ const (
 // entry is a decoded log entry. A lead entry has neither term, time nor commands.
 type entry struct {
 	kind     byte
-	v1       bool // of the first version
+	v1       bool // the entry has version 1
 	term     uint64
 	now      int64
 	wall     int64
 	commands []Command
 }
 
-// AppendEntry encodes a log entry from commands that are already encoded
-// (each as AppendCommand made it, or as DecodeCommand accepted it), so that
-// forwarded bytes are not encoded again. now is authority time and wall the
-// leader's wall clock, both in ms. A negative now, or one that no clock can
-// have reached, panics: better the process that is wrong about time than the
-// log, where every node would stop at it.
+// AppendEntry encodes a log entry. The commands are already encoded, so that forwarded ones need no second encoding.
+// Each must come from AppendCommand or have passed DecodeCommand.
+//
+// now is authority time and wall is the leader's wall clock, both in ms. An impossible now panics, because in the log
+// it would stop every node.
 func AppendEntry(dst []byte, term uint64, now, wall int64, commands ...[]byte) []byte {
 	if now < 0 || now > maxTime {
 		panic(fmt.Sprintf("fsm: authority time %d ms is not from 0 to %d", now, int64(maxTime)))
 	}
-	dst = append(dst, entryVersion, entryCommands)
-	dst = binary.AppendUvarint(dst, term)
-	dst = binary.AppendVarint(dst, now)
-	dst = binary.AppendVarint(dst, wall)
-	dst = binary.AppendUvarint(dst, uint64(len(commands)))
+	w := writer(dst).byte(entryVersion).byte(entryCommands).uint(term).int(now).int(wall).uint(uint64(len(commands)))
 	for _, c := range commands {
-		dst = binary.AppendUvarint(dst, uint64(len(c)))
-		dst = append(dst, c...)
+		w = w.bytes(c, unlimited)
 	}
-	return dst
+	return w
 }
 
-// LeadEntry is the entry that a node proposes on taking leadership. It carries
-// no term, and it changes nothing: its outcome tells the proposer the Raft
-// term it was stored under and the authority time of the state.
-func LeadEntry(wall int64) []byte {
-	return binary.AppendVarint([]byte{entryVersion, entryLead}, wall)
-}
+// LeadEntry returns the entry that a new leader proposes first. It carries no term and changes nothing. Its outcome
+// tells the leader its Raft term and the state's authority time.
+func LeadEntry(wall int64) []byte { return writer{entryVersion, entryLead}.int(wall) }
 
 func decodeEntry(b []byte) (entry, error) {
 	r := reader{b: b}

@@ -1,29 +1,68 @@
 package fsm
 
-import (
-	"encoding/binary"
+import "github.com/highwater/highwater/lease"
 
-	"github.com/highwater/highwater/lease"
-)
-
-// poolRecords yields the kind and body of each record that levelPools adds. A backup has none of them.
-func (s *Snapshot) poolRecords(yield func(kind byte, body []byte) bool) {
-	if s.level < levelPools {
-		return
+// writeLaterLevels writes the records that feature levels above 1 add.
+func (s *Snapshot) writeLaterLevels(out *recordWriter) {
+	// Below LevelTenants, the state has none of these.
+	if s.budget != 0 {
+		out.write(out.begin(recordBudget).int(s.budget))
 	}
-	var b writer
 	for arrival, w := range s.waiters.Scan {
-		b = b[:0].uint(arrival).int(int64(w.limit)).int(int64(w.minHold))
-		if (w.limit != 0 || w.minHold != 0) && !yield(recordWaiterOptions, b) {
-			return
+		if w.leaseQuota != 0 {
+			out.write(out.begin(recordWaiterQuota).uint(arrival).int(int64(w.leaseQuota)))
 		}
 	}
-	for _, m := range s.minHolds.Scan {
-		b = b[:0].token(m.token).int(m.until).text(m.owner).names(m.resources, lease.MaxResources)
-		if !yield(recordMinHold, b) {
-			return
+	for name, owner := range s.creators.Scan {
+		out.write(out.begin(recordCreator).text(name).text(owner))
+	}
+	for hash, q := range s.tombstones.Scan {
+		out.write(out.begin(recordTombstone).uint64(hash).token(q.last).bool(q.explicitStart).bool(q.frozen))
+	}
+
+	// A backup lowers the level to omit the rest.
+	if s.level >= levelPools {
+		for arrival, w := range s.waiters.Scan {
+			if w.limit != 0 || w.minHold != 0 {
+				out.write(out.begin(recordWaiterOptions).uint(arrival).int(int64(w.limit)).int(int64(w.minHold)))
+			}
+		}
+		for _, m := range s.minHolds.Scan {
+			out.write(out.begin(recordMinHold).token(m.token).int(m.until).text(m.owner).resources(m.resources))
 		}
 	}
+	if s.level >= LevelRollback && s.unprotected != "" {
+		out.write(out.begin(recordUnprotected).text(s.unprotected))
+	}
+}
+
+func (s *loader) readBudget(r *reader) {
+	r.check(s.budget == 0, "duplicate budget")
+	s.budget = r.between(1, MaxBudget)
+}
+
+func (s *loader) readWaiterQuota(r *reader) {
+	arrival, quota := r.uvarint(), r.between(1, lease.MaxQuota)
+	w, ok := s.waiters.Get(arrival)
+	r.check(ok, "a quota of a waiter that does not exist")
+	r.check(s.lastQuota < arrival, "waiter quotas are out of order")
+	if r.err == nil {
+		w.leaseQuota, s.lastQuota = int(quota), arrival
+	}
+}
+
+func (s *loader) readCreator(r *reader) {
+	name, owner := r.creator()
+	_, exists := s.sequences.Get(name)
+	r.check(exists, "a creator of a sequence that does not exist")
+	r.check(ascends(&s.creators, name), "creators are out of order")
+	s.creators.Load(name, owner)
+}
+
+func (s *loader) readTombstone(r *reader) {
+	hash, q := r.tombstone()
+	r.check(ascends(&s.tombstones, hash), "tombstones are out of order")
+	s.tombstones.Load(hash, q)
 }
 
 func (s *loader) readWaiterOptions(r *reader) {
@@ -43,13 +82,12 @@ func (s *loader) readWaiterOptions(r *reader) {
 
 func (s *loader) readMinHold(r *reader) {
 	m := &minHold{
-		token:     lease.Token(r.between(1, int64(s.counter))),
+		token:     r.tokenBetween(1, s.counter),
 		until:     r.between(s.now, s.now+lease.MaxMinHold.Milliseconds()),
 		owner:     r.string(lease.MaxCaller),
 		resources: r.resources(),
 	}
-	before, _, _ := s.minHolds.Max()
-	r.check(before < m.token, "minimum holds are out of order")
+	r.check(ascends(&s.minHolds, m.token), "minimum holds are out of order")
 	r.check(len(m.resources) > 0, "a minimum hold without resources")
 	live := s.leases.has(m.token)
 	for _, name := range m.resources {
@@ -60,83 +98,6 @@ func (s *loader) readMinHold(r *reader) {
 	}
 	if r.err == nil {
 		s.addMinHold(m)
-	}
-}
-
-// tenantRecords yields the kind and body of each record that LevelTenants adds. There are none below that level.
-func (s *Snapshot) tenantRecords(yield func(kind byte, body []byte) bool) {
-	if s.budget != 0 && !yield(recordBudget, binary.AppendVarint(nil, s.budget)) {
-		return
-	}
-	var b []byte
-	for arrival, w := range s.waiters.Scan {
-		b = binary.AppendVarint(binary.AppendUvarint(b[:0], arrival), int64(w.leaseQuota))
-		if w.leaseQuota != 0 && !yield(recordWaiterQuota, b) {
-			return
-		}
-	}
-	for name, owner := range s.creators.Scan {
-		if b = appendText(appendText(b[:0], name), owner); !yield(recordCreator, b) {
-			return
-		}
-	}
-	for hash, q := range s.tombstones.Scan {
-		b = binary.AppendVarint(binary.LittleEndian.AppendUint64(b[:0], hash), int64(q.last))
-		if b = appendBool(appendBool(b, q.explicitStart), q.frozen); !yield(recordTombstone, b) {
-			return
-		}
-	}
-}
-
-// tenantReaders returns the readers of those records, by kind.
-func (s *State) tenantReaders() map[byte]func(*reader) {
-	var lastArrival uint64
-	return map[byte]func(*reader){
-		recordBudget: func(r *reader) {
-			r.check(s.budget == 0, "duplicate budget")
-			s.budget = r.between(1, MaxBudget)
-		},
-		recordWaiterQuota: func(r *reader) {
-			arrival, quota := r.uvarint(), r.between(1, lease.MaxQuota)
-			w, ok := s.waiters.Get(arrival)
-			r.check(ok, "a quota of a waiter that does not exist")
-			r.check(lastArrival < arrival, "waiter quotas are out of order")
-			if r.err == nil {
-				w.leaseQuota, lastArrival = int(quota), arrival
-			}
-		},
-		recordCreator: func(r *reader) {
-			name, owner := r.creator()
-			_, exists := s.sequences.Get(name)
-			before, _, _ := s.creators.Max()
-			r.check(exists, "a creator of a sequence that does not exist")
-			r.check(before < name, "creators are out of order")
-			s.creators.Load(name, owner)
-		},
-		recordTombstone: func(r *reader) {
-			hash, q := r.tombstone()
-			before, _, ok := s.tombstones.Max()
-			r.check(!ok || before < hash, "tombstones are out of order")
-			s.tombstones.Load(hash, q)
-		},
-	}
-}
-
-func (r *reader) creator() (name, owner string) {
-	name, owner = r.name(), r.string(lease.MaxCaller)
-	r.check(owner != "", "a creator without a name")
-	return name, owner
-}
-
-func (r *reader) tombstone() (hash uint64, q sequence) {
-	hash = r.uint64()
-	return hash, sequence{last: lease.Token(r.between(0, int64(lease.MaxToken))), explicitStart: r.bool(), frozen: r.bool()}
-}
-
-// rollbackRecords yields the record that LevelRollback adds. A backup does not have it.
-func (s *Snapshot) rollbackRecords(yield func(kind byte, body []byte) bool) {
-	if s.level >= LevelRollback && s.unprotected != "" {
-		yield(recordUnprotected, appendText(nil, s.unprotected))
 	}
 }
 

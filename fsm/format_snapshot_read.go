@@ -2,20 +2,20 @@ package fsm
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"math"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/tidwall/btree"
 
 	"github.com/highwater/highwater/lease"
 )
 
-// ReadSnapshot decodes what WriteTo wrote into a fresh state. It returns an
-// error, and no state, for anything cut, altered or unknown.
+// ReadSnapshot decodes the output of WriteTo into a new state. It rejects a truncated, corrupt or unsupported snapshot.
 func ReadSnapshot(r io.Reader) (*State, error) {
 	s := loader{State: New()}
 	if err := s.readFrom(&snapshotReader{r: bufio.NewReaderSize(r, 64<<10)}); err != nil {
@@ -31,6 +31,7 @@ type loader struct {
 	lastToken   lease.Token
 	lastOrder   uint64
 	lastKey     string
+	lastQuota   uint64 // arrival
 	lastOptions uint64 // arrival
 	keyed       int    // leases and waiters with an idempotency key
 }
@@ -40,34 +41,20 @@ func (s *loader) readFrom(in *snapshotReader) error {
 	if err != nil {
 		return err
 	}
-	kinds := s.records()
-	if version == version1 {
-		kinds = s.v1Readers()
-	} else {
+	kinds := s.v1Readers()
+	if version != version1 {
 		s.level = levelOf(version)
+		kinds = s.readers()
 	}
-	if s.level >= LevelTenants {
-		maps.Copy(kinds, s.tenantReaders())
-	}
-	if s.level >= levelPools {
-		kinds[recordWaiterOptions], kinds[recordMinHold] = s.readWaiterOptions, s.readMinHold
-	}
-	if s.level >= LevelRollback {
-		kinds[recordUnprotected] = s.readUnprotected
-	}
-	last := byte(recordScalars)
 	for n := uint64(0); ; n++ {
-		kind, body, err := in.record()
+		previous := in.kind
+		kind, body, err := in.record(n)
 		if err != nil {
 			return err
 		}
-		if kind < last || (kind == recordScalars) != (n == 0) {
-			return fmt.Errorf("record %d: kind %d is out of order", n, kind)
-		}
-		if version != version1 && last == recordLease && kind != last {
+		if version != version1 && previous == recordLease && kind != recordLease {
 			s.leases = s.newLeases.table() // later records refer to leases
 		}
-		last = kind
 		if kind == recordEnd {
 			count := body.uvarint()
 			body.check(count == n, "expected %d records, found %d", count, n)
@@ -89,33 +76,30 @@ func (s *loader) readFrom(in *snapshotReader) error {
 	}
 }
 
-func (s *loader) records() map[byte]func(*reader) {
-	return map[byte]func(*reader){
-		recordScalars: s.readScalars, recordSession: s.readSession, recordLease: s.readLease,
+// readers returns the reader of each kind of record that the snapshot's feature level has.
+func (s *loader) readers() map[byte]func(*reader) {
+	kinds := map[byte]func(*reader){
+		recordScalars: s.scalars.read, recordSession: s.readSession, recordLease: s.readLease,
 		recordDelay: s.readDelay, recordWaiter: s.readWaiter, recordSequence: s.readSequence, recordKey: s.readKey,
 		recordEnded: s.readEnded, recordEvent: s.readEvent, recordStaged: s.readStaged,
 	}
+	if s.level >= LevelTenants {
+		kinds[recordBudget], kinds[recordWaiterQuota] = s.readBudget, s.readWaiterQuota
+		kinds[recordCreator], kinds[recordTombstone] = s.readCreator, s.readTombstone
+	}
+	if s.level >= levelPools {
+		kinds[recordWaiterOptions], kinds[recordMinHold] = s.readWaiterOptions, s.readMinHold
+	}
+	if s.level >= LevelRollback {
+		kinds[recordUnprotected] = s.readUnprotected
+	}
+	return kinds
 }
 
-func (s *State) readScalars(r *reader) {
-	s.index = r.uvarint()
-	s.digest = r.uint64()
-	s.now = r.between(0, maxTime)
-	s.floorSet = r.bool()
-	s.floor = lease.Token(r.between(0, int64(lease.MaxToken)))
-	s.counter = lease.Token(r.between(int64(s.floor), int64(lease.MaxToken)))
-	s.grantsFrom = r.between(0, s.now+lease.MaxTTL.Milliseconds())
-	s.rateFrom = lease.Token(r.between(0, int64(lease.MaxToken)))
-	s.generation = r.generation()
-	s.arrivals = r.uvarint()
-	s.endings = r.uvarint()
-	s.dropped = lease.EventID{Index: r.uvarint(), N: uint32(r.upTo(math.MaxUint32))}
-	if s.dropped.Index != 0 {
-		s.dropped.Generation = s.generation
-	}
-	s.stalled = r.bool()
-	r.check(s.dropped.Index <= s.index, "dropped-event position is past the last entry")
-	r.check(s.floorSet || s.counter == 0 && s.grantsFrom == 0, "tokens without a floor")
+// ascends reports whether key is above all keys of m.
+func ascends[K cmp.Ordered, V any](m *btree.Map[K, V], key K) bool {
+	last, _, ok := m.Max()
+	return !ok || last < key
 }
 
 func (s *loader) readSession(r *reader) {
@@ -127,9 +111,8 @@ func (s *loader) readSession(r *reader) {
 		owner:    r.string(lease.MaxCaller),
 	}
 	r.valid(lease.CheckHolder("holder", sess.holder))
-	before, _, ok := s.sessions.Max()
 	r.check(sess.id != (lease.SessionID{}), "a session without an id")
-	r.check(!ok || before < sess.id.String(), "sessions are out of order")
+	r.check(ascends(&s.sessions, sess.id.String()), "sessions are out of order")
 	if r.err == nil {
 		s.sessions.Load(sess.id.String(), sess)
 		s.sessionExpiries.Set(sess.expiry())
@@ -137,29 +120,13 @@ func (s *loader) readSession(r *reader) {
 	}
 }
 
-// readAcquisitionRecord reads a claim without a look at what else is there.
-func readAcquisitionRecord(r *reader) acquisition {
-	return acquisition{
-		metadata:  string(r.bytes(lease.MaxMetadata)),
-		resources: r.resources(),
-		holder:    r.string(lease.MaxHolder),
-		node:      r.string(maxNode),
-		owner:     r.string(lease.MaxCaller),
-		key:       r.string(lease.MaxKey),
-		request:   r.requestID(),
-		session:   r.optionalSessionID(),
-		ttl:       r.between(0, maxTTL),
-		lockDelay: r.between(0, lease.MaxLockDelay.Milliseconds()),
-	}
-}
-
 func (s *loader) readAcquisition(r *reader) acquisition {
-	a := readAcquisitionRecord(r)
+	a := r.acquisition()
 	if r.err != nil {
 		return a
 	}
 	if len(a.resources) == 0 {
-		r.fail("a claim without resources")
+		r.fail("a lease or waiter without resources")
 		return a
 	}
 	r.valid(lease.AcquireRequest{
@@ -167,7 +134,7 @@ func (s *loader) readAcquisition(r *reader) acquisition {
 		Session: a.session, LockDelay: millis(a.lockDelay),
 	}.Check())
 	if _, ok := s.sessionOf(&a); !ok {
-		r.check(!a.onSession(), "a claim on a session that does not exist")
+		r.check(!a.onSession(), "a lease or waiter on a session that does not exist")
 	}
 	r.check(s.floorSet, "a lease or a waiter from before there was a floor")
 	if a.key != "" {
@@ -179,7 +146,7 @@ func (s *loader) readAcquisition(r *reader) acquisition {
 func (s *loader) readLease(r *reader) {
 	h := liveLease{
 		acquisition: s.readAcquisition(r),
-		token:       lease.Token(r.between(1, int64(s.counter))),
+		token:       r.tokenBetween(1, s.counter),
 		deadline:    r.between(0, s.now+maxTTL),
 		granted:     r.varint(),
 		queued:      r.bool(),
@@ -206,11 +173,10 @@ func (s *loader) readDelay(r *reader) {
 	name := r.name()
 	d := lockDelay{
 		until: r.between(s.now, s.now+lease.MaxLockDelay.Milliseconds()),
-		token: lease.Token(r.between(1, int64(s.counter))),
+		token: r.tokenBetween(1, s.counter),
 	}
 	r.valid(lease.CheckName("resource", name))
-	before, _, ok := s.delays.Max()
-	r.check(!ok || before < name, "lock delays are out of order")
+	r.check(ascends(&s.delays, name), "lock delays are out of order")
 	_, taken := s.leases.tokenOf(name)
 	r.check(!taken, "a held resource has a lock delay")
 	if r.err == nil {
@@ -229,8 +195,7 @@ func (s *loader) readWaiter(r *reader) {
 	if r.err != nil {
 		return
 	}
-	before, _, ok := s.waiters.Max()
-	r.check(w.arrival != 0 && w.arrival <= s.arrivals && (!ok || before < w.arrival), "waiters are out of order")
+	r.check(w.arrival != 0 && w.arrival <= s.arrivals && ascends(&s.waiters, w.arrival), "waiters are out of order")
 	_, taken := s.requests.Get(string(w.request[:]))
 	r.check(!taken && w.request != (lease.RequestID{}), "duplicate request ID")
 	if r.err == nil {
@@ -238,18 +203,11 @@ func (s *loader) readWaiter(r *reader) {
 	}
 }
 
-func readSequenceRecord(r *reader) (string, sequence) {
-	q, name := sequence{lease.Token(r.between(0, int64(lease.MaxToken))), r.bool(), r.bool(), r.bool()}, r.name()
-	r.valid(lease.CheckName("sequence", name))
-	return name, q
-}
-
 func (s *loader) readSequence(r *reader) {
-	name, q := readSequenceRecord(r)
+	name, q := r.namedSequence()
 	r.check(q.explicitStart || q.issued, "a sequence that nobody used")
 	r.check(!q.issued || q.last > 0, "a sequence that has issued zero")
-	before, _, ok := s.sequences.Max()
-	r.check(!ok || before < name, "sequences are out of order")
+	r.check(ascends(&s.sequences, name), "sequences are out of order")
 	r.check(s.floorSet, "a sequence from before there was a floor")
 	if r.err == nil {
 		s.sequences.Load(name, q)
@@ -261,7 +219,7 @@ func (s *loader) readKey(r *reader) {
 	copy(k.payload[:], r.take(len(k.payload)))
 	k.expires = r.between(0, s.now+keyRetention)
 	k.arrival = r.uvarint()
-	k.token = lease.Token(r.between(0, int64(s.counter)))
+	k.token = r.tokenBetween(0, s.counter)
 	k.result = r.string(unlimited)
 	if r.err != nil {
 		return
@@ -290,7 +248,7 @@ func (s *loader) readKey(r *reader) {
 }
 
 func (s *loader) readEnded(r *reader) {
-	e := readEndedRecord(r)
+	e := r.endedLease()
 	r.check(e.token <= s.counter && e.superseded <= s.counter, "a token above the counter")
 	r.check(s.lastOrder < e.order && e.order <= s.endings, "ended leases are out of order")
 	s.lastOrder = e.order
@@ -301,33 +259,16 @@ func (s *loader) readEnded(r *reader) {
 	}
 }
 
-func readEndedRecord(r *reader) *endedLease {
-	return &endedLease{
-		order:      r.uvarint(),
-		token:      lease.Token(r.between(1, int64(lease.MaxToken))),
-		resources:  r.resources(),
-		holder:     r.string(lease.MaxHolder),
-		owner:      r.string(lease.MaxCaller),
-		request:    r.requestID(),
-		granted:    r.varint(),
-		endedAt:    r.varint(),
-		reason:     lease.Reason(r.string(unlimited)),
-		superseded: lease.Token(r.between(0, int64(lease.MaxToken))),
-		by:         r.string(lease.MaxCaller),
-		note:       r.string(lease.MaxReason),
-	}
-}
-
 func (s *loader) readEvent(r *reader) {
 	e := event{
 		id:         lease.EventID{Index: r.upTo(s.index), N: uint32(r.upTo(math.MaxUint32))},
 		kind:       lease.EventType(r.string(unlimited)),
 		resource:   r.name(),
-		token:      lease.Token(r.between(0, int64(s.counter))),
+		token:      r.tokenBetween(0, s.counter),
 		holder:     r.string(lease.MaxHolder),
 		at:         r.varint(),
 		reason:     r.string(lease.MaxReason),
-		superseded: lease.Token(r.between(0, int64(s.counter))),
+		superseded: r.tokenBetween(0, s.counter),
 	}
 	r.check(compareEventIDs(s.dropped, e.id) < 0, "an event that is dropped")
 	r.check(compareEventIDs(s.events.last, e.id) < 0, "events are out of order")
@@ -356,11 +297,12 @@ func (s *loader) complete() error {
 	return nil
 }
 
-// snapshotReader hashes what comes through it.
+// snapshotReader reads records and computes their checksum.
 type snapshotReader struct {
 	r    *bufio.Reader
 	sum  xxhash.Digest
-	buf  []byte
+	kind byte   // of the last record
+	buf  []byte // the last record
 	body reader
 }
 
@@ -384,11 +326,11 @@ func (r *snapshotReader) header() (version byte, err error) {
 	return version, nil
 }
 
-// levelOf is the feature level of a snapshot's version.
+// levelOf returns the feature level of a snapshot's version.
 func levelOf(version byte) int { return 1 + int(version) - snapshotVersion }
 
-// record returns the next record, which is valid until the one after it.
-func (r *snapshotReader) record() (kind byte, body *reader, err error) {
+// record reads the next record, number n, and checks its order. It is valid until the following one is read.
+func (r *snapshotReader) record(n uint64) (kind byte, body *reader, err error) {
 	r.buf = append(r.buf[:0], make([]byte, recordHead)...)
 	if _, err := io.ReadFull(r.r, r.buf); err != nil {
 		return 0, nil, err
@@ -402,11 +344,14 @@ func (r *snapshotReader) record() (kind byte, body *reader, err error) {
 		return 0, nil, err
 	}
 	r.sum.Write(r.buf)
-	r.body = reader{b: r.buf[recordHead:]}
-	return r.buf[0], &r.body, nil
+	if kind = r.buf[0]; kind < r.kind || (kind == recordScalars) != (n == 0) {
+		return 0, nil, fmt.Errorf("record %d: kind %d is out of order", n, kind)
+	}
+	r.kind, r.body = kind, reader{b: r.buf[recordHead:]}
+	return kind, &r.body, nil
 }
 
-// end reads the checksum, and makes sure that nothing comes after it.
+// end verifies the checksum, and that nothing follows it.
 func (r *snapshotReader) end() error {
 	var sum [8]byte
 	if _, err := io.ReadFull(r.r, sum[:]); err != nil {

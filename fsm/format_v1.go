@@ -10,13 +10,12 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// version1 is that of the entries and snapshots from before there were queues,
-// sessions, keys, history and events. They are read, and never written. Entries of
-// it do what they did: they leave neither history nor events, so that it is the same
-// whether a node has executed them or has begun with a snapshot.
+// version1 is the format of entries and snapshots from before queues, sessions, idempotency keys, history and events.
+// It is read but never written. Its entries still create no history or events, so that a node which applies them has
+// the same state as one that loads their snapshot.
 const version1 = 1
 
-// decodeV1Command is DecodeCommand for entries of the first version.
+// decodeV1Command is DecodeCommand for version 1.
 func decodeV1Command(b []byte) (Command, error) {
 	r := reader{b: b}
 	var c Command
@@ -43,36 +42,29 @@ func decodeV1Command(b []byte) (Command, error) {
 	return r.command(c)
 }
 
-// v1Generation is the generation of the events of a cluster whose floor was set
-// before there were any. It has to be the same on all nodes, and not zero.
+// v1Generation derives the event generation of a cluster whose floor was set in version 1, which has none. The result
+// is the same on all nodes, and never zero.
 func v1Generation(floor lease.Token) (g lease.Generation) {
 	binary.LittleEndian.PutUint64(g[:], xxhash.Sum64(binary.LittleEndian.AppendUint64(nil, uint64(floor)))|1)
 	return g
 }
 
-// v1Readers are the kinds of records of a snapshot of the first version.
+// v1Readers returns the reader of each kind of record in a snapshot of version 1.
 func (s *State) v1Readers() map[byte]func(*reader) {
 	return map[byte]func(*reader){1: s.readV1Scalars, 2: s.readV1Lease, 3: s.readV1Sequence}
 }
 
 func (s *State) readV1Scalars(r *reader) {
-	s.index = r.uvarint()
-	s.digest = r.uint64()
-	s.now = r.between(0, maxTime)
-	s.floorSet = r.bool()
-	s.floor = lease.Token(r.between(0, int64(lease.MaxToken)))
-	s.counter = lease.Token(r.between(int64(s.floor), int64(lease.MaxToken)))
-	s.grantsFrom = r.between(0, s.now+lease.MaxTTL.Milliseconds())
+	s.readCounters(r)
 	s.rateFrom = s.floor
 	if s.floorSet {
 		s.generation = v1Generation(s.floor)
 	}
-	r.check(s.floorSet || s.counter == 0 && s.grantsFrom == 0, "tokens without a floor")
 }
 
 func (s *State) readV1Lease(r *reader) {
 	h := liveLease{
-		token:       lease.Token(r.between(1, int64(s.counter))),
+		token:       r.tokenBetween(1, s.counter),
 		acquisition: acquisition{ttl: r.between(lease.MinTTL.Milliseconds(), maxTTL)},
 	}
 	h.deadline = r.between(s.now, s.now+maxTTL)
@@ -94,11 +86,10 @@ func (s *State) readV1Lease(r *reader) {
 }
 
 func (s *State) readV1Sequence(r *reader) {
-	q := sequence{last: lease.Token(r.between(1, int64(lease.MaxToken))), issued: true}
+	q := sequence{last: r.tokenBetween(1, lease.MaxToken), issued: true}
 	name := r.name()
 	r.valid(lease.CheckName("sequence", name))
-	before, _, ok := s.sequences.Max()
-	r.check(!ok || before < name, "sequences are out of order")
+	r.check(ascends(&s.sequences, name), "sequences are out of order")
 	r.check(s.floorSet && s.now >= s.grantsFrom, "a sequence from before grants started")
 	if r.err == nil {
 		s.sequences.Load(name, q)

@@ -12,16 +12,12 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// goldenLog is a log with every kind of entry and command, in the order in
-// which it is applied. Its files in testdata/golden/vN were written by the
-// version of the format that they are named after, and are never written again:
-// a log on somebody's disk is not either.
+// goldenLog has every kind of entry and command, in the order of application. Its files in testdata/golden/vN were
+// written by version N of the format. Like a user's log, they are never rewritten.
 //
-// To add the files of a new version, raise goldenVersion and run
+// To add the files of a new version, raise goldenVersion and run the following, which creates only missing files:
 //
 //	HIGHWATER_WRITE_GOLDEN=1 go test ./fsm -run TestGolden
-//
-// which makes the files that are missing and touches no other.
 var goldenLog = []struct {
 	file  string
 	index uint64
@@ -99,8 +95,8 @@ var goldenSession = lease.SessionID{0xab, 0xcd, 15: 0xef}
 
 const goldenVersion = "v2"
 
-// Entries and snapshots of the present version are read, all fields equal, do
-// what they did, and are still written the same way.
+// The golden entries and snapshots of the current version decode to the same fields, have the same effects, and are
+// still written the same way.
 func TestGolden(t *testing.T) {
 	dir := filepath.Join("testdata", "golden", goldenVersion)
 	s := New()
@@ -159,7 +155,9 @@ func TestGolden(t *testing.T) {
 		note("waiter %d %v %s %d %d %s", w.arrival, w.resources, w.holder, w.since, w.deadline, w.key)
 		return true
 	})
-	got.sequences.Scan(func(name string, q sequence) bool { note("sequence %s %+v", name, q); return true })
+	for name, q := range got.sequences.Scan { // the golden text calls explicitStart "told"
+		note("sequence %s {last:%d told:%t issued:%t frozen:%t}", name, q.last, q.explicitStart, q.issued, q.frozen)
+	}
 	for k := range keysIn(got.keys.byName.MapView) {
 		note("key %s %s %d %d %d %d", k.owner, k.text, k.payload[0], k.expires, k.arrival, k.token)
 	}
@@ -178,9 +176,9 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// Those of the first version are read, all fields equal, and do what they did:
-// they make the state that their snapshot has, without history and events.
-func TestGoldenFirst(t *testing.T) {
+// The golden entries of version 1 decode to the same fields, and produce the state of their snapshot, without history
+// or events.
+func TestGoldenVersion1(t *testing.T) {
 	dir := filepath.Join("testdata", "golden", "v1")
 	floor := lease.Token(462_553_088_262_144)
 	request := lease.RequestID{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 255}
@@ -250,8 +248,8 @@ func TestGoldenFirst(t *testing.T) {
 	if !bytes.Equal(bytesOf(t, got), bytesOf(t, s)) {
 		t.Error("the snapshot, and the log before it, make different states")
 	}
-	checkViews(t, got)
-	// The state goes on with entries of the present version.
+	checkIndexes(t, got)
+	// The state continues with entries of the current version.
 	next := entryOf(5, 3000, 0,
 		Next{Sequence: "orders", Count: 1}, Release{Resource: "a", Token: 462_553_088_262_146})
 	if _, err := got.Apply(12, 5, next); err != nil || got.events.len() != 1 {
@@ -259,8 +257,8 @@ func TestGoldenFirst(t *testing.T) {
 	}
 }
 
-// golden returns a golden file. If it is missing and files are to be written,
-// it is made from fresh; one that is there is never written.
+// golden returns a golden file. If it is missing and HIGHWATER_WRITE_GOLDEN is set, it is created from fresh. An
+// existing file is never overwritten.
 func golden(t *testing.T, path string, fresh []byte) []byte {
 	t.Helper()
 	if os.Getenv("HIGHWATER_WRITE_GOLDEN") == "1" {

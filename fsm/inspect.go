@@ -68,11 +68,9 @@ func (i inspector) Contended(limit int, visible func(string) bool) (top []inspec
 		if token, ok := s.leases.tokenOf(resource); ok {
 			c.Holder = s.leaseOf(resource, token).Holder
 		}
-		s.queues.Ascend(queueEntry{resource: resource}, func(head queueEntry) bool {
-			w, _ := s.waiters.Get(head.arrival)
-			c.LongestWaitMS = s.now - w.since
-			return false
-		})
+		arrival, _ := s.head(resource)
+		w, _ := s.waiters.Get(arrival)
+		c.LongestWaitMS = s.now - w.since
 		top = slices.Insert(top, rank, c)
 		top = top[:min(len(top), limit)]
 		return true
@@ -138,7 +136,7 @@ func (i inspector) History(resource string, limit int) (grants []lease.TokenInfo
 	i.read(func(s *State) {
 		past = s.history.freeze()
 		if token, ok := s.leases.tokenOf(resource); ok {
-			grants = append(grants, s.tokenInfo(token).Token)
+			grants = append(grants, GetToken{token}.answer(s).Token)
 		}
 	})
 	var newest []endedLease

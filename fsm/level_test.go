@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// A level is raised, never falls, and is in snapshots. A binary that does not know it
-// stops, at the entry and at the snapshot, and says what to start.
+// The feature level rises, never falls, and is in snapshots. A binary that does not support it stops at both the entry
+// and the snapshot, with a hint.
 func TestLevel(t *testing.T) {
 	known := NewestLevel
 	defer func() { NewestLevel = known }()
@@ -52,7 +52,7 @@ func TestLevel(t *testing.T) {
 	stops("a backup", err)
 }
 
-// The entry that raises the level is as it was.
+// The encoding of RaiseLevel must not change.
 func TestGoldenLevel(t *testing.T) {
 	want := entry{kind: entryCommands, term: 2, now: 2104, wall: 1_764_500_002_206, commands: []Command{RaiseLevel{1}}}
 	b := golden(t, filepath.Join("testdata", "golden", "v2", "entry-raise-level.bin"), appendEntry(nil, want))

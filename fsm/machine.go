@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Machine adapts a State to raft.FSM and lets readers in between entries.
+// Machine adapts a State to raft.FSM, and admits readers between entries.
 type Machine struct {
 	stop     func(error)
 	applied  func(Outcome, int)
@@ -18,16 +18,15 @@ type Machine struct {
 
 	mu      sync.RWMutex
 	state   *State
-	stopped error // why nothing is applied any more
+	stopped error // why it applies no more entries
 }
 
-// NewMachine returns a machine with an empty state. stop is called at most
-// once, with the reason, when an entry cannot be executed or a snapshot cannot be
-// read; from then on the machine applies nothing and takes no snapshot, and the node must exit.
-// applied, if not nil, is called after each entry with its outcome and size in
-// bytes, on the goroutine that applies; restored, if not nil, after the state was
-// replaced by a snapshot's, whose entries are not told one by one. None may wait for
-// raft, which waits for them.
+// NewMachine returns a machine with an empty state. Raft waits for the callbacks, so they must not wait for Raft.
+//
+//   - stop is called at most once, when an entry cannot be applied or a snapshot cannot be read. The machine then
+//     applies nothing and takes no snapshot, and the node must exit.
+//   - applied, if not nil, is called after each entry with its outcome and its size in bytes.
+//   - restored, if not nil, is called after a snapshot has replaced the state. applied is not called for its entries.
 func NewMachine(stop func(error), applied func(Outcome, int), restored func()) *Machine {
 	return &Machine{stop: stop, applied: applied, restored: restored, state: New()}
 }
@@ -60,7 +59,7 @@ func (m *Machine) apply(l *raft.Log) (_ Outcome, first bool, _ error) {
 
 // Snapshot implements raft.FSM.
 func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
-	m.mu.Lock() // not RLock: the trees note that they share their nodes now
+	m.mu.Lock() // not RLock: sharing a tree's nodes counts as a write
 	defer m.mu.Unlock()
 	if m.stopped != nil {
 		return nil, fmt.Errorf("cannot snapshot a stopped state machine: %w", m.stopped)
@@ -68,7 +67,7 @@ func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
 	return persister{m.state.Snapshot()}, nil
 }
 
-// Freeze is a frozen copy of the state, as a snapshot has it.
+// Freeze returns a snapshot of the current state.
 func (m *Machine) Freeze() (*Snapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -78,10 +77,9 @@ func (m *Machine) Freeze() (*Snapshot, error) {
 	return m.state.Snapshot(), nil
 }
 
-// Survive makes the state that of a cluster which goes on with one survivor: a restore
-// of its own state. Nothing that was live stays live, everything that is granted
-// afterwards is above atLeast and the counter, and starts after delay ms. wall is the
-// clock, Unix ms. It is for a machine that serves nobody.
+// Survive prepares the state for recovery from a single surviving node, by restoring it into itself. It ends all
+// leases, sessions and waits. Grants start after delay ms, with tokens above both atLeast and the counter. wall is the
+// current time in Unix ms. The machine must not be serving requests.
 func (m *Machine) Survive(atLeast lease.Token, delay, wall int64, generation lease.Generation) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -92,9 +90,8 @@ func (m *Machine) Survive(atLeast lease.Token, delay, wall int64, generation lea
 	s.endEntry()
 }
 
-// Restore implements raft.FSM. The state is replaced when the whole of its
-// successor has been read. A snapshot that cannot be read stops the machine:
-// raft would otherwise go back to an older one without a word.
+// Restore implements raft.FSM. It replaces the state only after reading the entire snapshot. An unreadable snapshot
+// stops the machine, because Raft would otherwise silently fall back to an older one.
 func (m *Machine) Restore(r io.ReadCloser) error {
 	state, err := ReadSnapshot(r)
 	m.mu.Lock()
@@ -116,36 +113,34 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 	return err
 }
 
-// Query answers from the state as it is now.
+// Query runs a query on the current state.
 func (m *Machine) Query(q Query) Answer {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.state.Query(q)
 }
 
-// Info returns the state's figures as they are now.
+// Info summarizes the current state.
 func (m *Machine) Info() Info {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.state.Info()
 }
 
-// LongestQueue is how many requests wait for the resource that most wait for.
+// LongestQueue returns the number of waiters in the longest queue.
 func (m *Machine) LongestQueue() (longest int) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	m.state.queueLengths.Scan(func(_ string, n int) bool {
+	for _, n := range m.state.queueLengths.Scan {
 		longest = max(longest, n)
-		return true
-	})
+	}
 	return longest
 }
 
-// persister writes a snapshot to raft's store, beside the entries that follow.
+// persister writes a snapshot to Raft's store, concurrently with later entries.
 type persister struct{ snapshot *Snapshot }
 
-// Persist implements raft.FSMSnapshot. It returns the first error: were it
-// lost, raft would drop a log with no snapshot behind it.
+// Persist implements raft.FSMSnapshot. It must not lose an error, or Raft would truncate a log that no snapshot covers.
 func (p persister) Persist(sink raft.SnapshotSink) error {
 	if _, err := p.snapshot.WriteTo(sink); err != nil {
 		sink.Cancel()

@@ -18,7 +18,7 @@ var (
 	_ raft.FSMSnapshot = persister{}
 )
 
-// sink is a raft.SnapshotSink that notes how it was ended.
+// sink is a raft.SnapshotSink that records whether it was closed or cancelled.
 type sink struct {
 	bytes.Buffer
 	writeErr, closeErr, cancelErr error
@@ -55,7 +55,7 @@ func TestMachine(t *testing.T) {
 	for i, data := range entries {
 		got, ok := m.Apply(logOf(uint64(i+1), data)).(Outcome)
 		if !ok || !reflect.DeepEqual(got, outcomes[i]) || sizes[i] != len(data) || got.Term != 1 || got.Void != (i == 3) {
-			t.Errorf("entry %d: %+v, %t; told %+v, %d", i, got, ok, outcomes[i], sizes[i])
+			t.Errorf("entry %d: %+v, %t; reported %+v, %d", i, got, ok, outcomes[i], sizes[i])
 		}
 	}
 	if i := m.Info(); i.Index != 4 || i.Leases != 1 {
@@ -80,12 +80,11 @@ func TestMachine(t *testing.T) {
 		t.Errorf("restored %+v, want %+v", m2.Info(), m.Info())
 	}
 	if restored != 1 {
-		t.Errorf("told %d times that it was restored", restored)
+		t.Errorf("%d restores were reported", restored)
 	}
 }
 
-// Persist returns the first error: not what Cancel says, and never nil, or raft
-// would drop its log with no snapshot behind it.
+// Persist returns the write's error, not Cancel's. Returning nil would let Raft truncate a log that no snapshot covers.
 func TestPersistFails(t *testing.T) {
 	full, other := errors.New("disk full"), errors.New("other")
 	m := NewMachine(nil, nil, nil)
@@ -104,8 +103,7 @@ func TestPersistFails(t *testing.T) {
 	}
 }
 
-// An entry that this version does not know stops the machine, once, and for
-// good: nothing is applied, nothing is saved, nothing is restored after it.
+// An unknown entry stops the machine once and permanently: it then applies, saves and restores nothing.
 func TestMachineStops(t *testing.T) {
 	var stops []error
 	applied := 0
@@ -121,7 +119,7 @@ func TestMachineStops(t *testing.T) {
 		}
 	}
 	if len(stops) != 1 || !errors.Is(stops[0], ErrUnknown) || applied != 2 {
-		t.Errorf("stopped %d times: %v; %d entries told", len(stops), stops, applied)
+		t.Errorf("stopped %d times: %v; %d entries reported", len(stops), stops, applied)
 	}
 	if s, err := m.Snapshot(); s != nil || !errors.Is(err, ErrUnknown) {
 		t.Errorf("snapshot: %v, %v", s, err)
@@ -134,8 +132,7 @@ func TestMachineStops(t *testing.T) {
 	}
 }
 
-// A snapshot that cannot be read whole replaces nothing, and stops
-// the machine.
+// An unreadable snapshot replaces nothing, and stops the machine.
 func TestRestoreFails(t *testing.T) {
 	good := bytesOf(t, someState(t))
 	var stops []error
@@ -154,8 +151,8 @@ func TestRestoreFails(t *testing.T) {
 	}
 }
 
-// Readers, entries, snapshots and restores at once; the race detector watches.
-func TestMachineBesideReaders(t *testing.T) {
+// Readers, entries, snapshots and restores run concurrently. Run it with the race detector.
+func TestMachineIsSafeForConcurrentUse(t *testing.T) {
 	m := NewMachine(func(err error) { t.Errorf("stopped: %v", err) }, nil, nil)
 	m.Apply(logOf(1, entryOf(1, 0, 0, SetFloor{})))
 	done := make(chan struct{})

@@ -44,7 +44,7 @@ func TestModelWithBudgetsAndRestores(t *testing.T) {
 			if running.Info() != restarted.Info() || !bytes.Equal(backup, bytesOf(t, restarted)) {
 				t.Fatalf("replicas differ after entry %d", e.index)
 			}
-			checkViews(t, running)
+			checkIndexes(t, running)
 			issued.check(t, before, running, want.Results)
 			backups = append(backups, backup)
 			if restarted, err = ReadSnapshot(bytes.NewReader(backup)); err != nil {

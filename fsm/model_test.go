@@ -19,11 +19,10 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// model is the state machine once more, from the design's words and as naive
-// as can be: lists that are searched from end to end, and big integers.
+// model is a second implementation of the state machine that is as naive as possible: linear searches and big integers.
 type model struct {
 	now, wall  int64
-	tenants    bool // the feature level has them
+	tenants    bool // the feature level has quotas
 	deleted    map[string]modelSequence
 	floorSet   bool
 	floor      int64
@@ -34,14 +33,14 @@ type model struct {
 	waiters    []*modelWaiter // in the order of arrival
 	sessions   []*modelSession
 	vacant     []modelDelay
-	pools      bool // the feature level has them, and minimum holds
+	pools      bool // the feature level has pools and minimum holds
 	holds      []modelHold
 	sequences  map[string]*modelSequence
 	keys       map[string]*modelKey // by owner and text
 	history    []*modelEnded
 	settled    []Settled
-	events     []string // without their places
-	started    int      // events that were there before the entry
+	events     []string // without their IDs
+	started    int      // the number of events before the entry
 	granted    []int64  // every token ever, in order
 }
 
@@ -68,13 +67,13 @@ type modelDelay struct {
 
 type modelSequence struct {
 	last         int64
-	told, issued bool
+	explicit, issued bool
 	creator      string
 }
 
 type modelKey struct {
 	payload [16]byte
-	expires int64 // 0: for as long as its waiter or lease
+	expires int64 // 0 while its waiter or lease lives
 	waiter  *modelWaiter
 	token   int64
 	result  Result
@@ -121,8 +120,8 @@ func (m *model) overQuota(c lease.Caller, kind string, more, quota int) *lease.E
 	return &errModelQuota
 }
 
-func (m *model) newSequence(last int64, told bool, c lease.Caller) (*modelSequence, *lease.Error) {
-	q := &modelSequence{last: last, told: told}
+func (m *model) newSequence(last int64, explicit bool, c lease.Caller) (*modelSequence, *lease.Error) {
+	q := &modelSequence{last: last, explicit: explicit}
 	if m.tenants {
 		q.creator = c.Name
 	}
@@ -132,7 +131,7 @@ func (m *model) newSequence(last int64, told bool, c lease.Caller) (*modelSequen
 func (m *model) apply(now, wall int64, commands []Command) (results []Result, settled []Settled) {
 	m.settled, m.started, m.wall = nil, len(m.events), wall
 	m.now = max(m.now, now)
-	// What has come to its end, each kind by deadline and number.
+	// Expire each kind in order of deadline, then ID.
 	for {
 		var first *modelSession
 		for _, on := range m.sessions {
@@ -188,7 +187,7 @@ func (m *model) tell(kind, resource string, token int64, holder, why string) {
 	m.events = append(m.events, fmt.Sprint(kind, " ", resource, " ", token, " ", holder, " ", why))
 }
 
-// grantAll grants to waiters by arrival until nobody can have anything.
+// grantAll grants to waiters in order of arrival, until none is grantable.
 func (m *model) grantAll() {
 	for again := true; again; {
 		again = false
@@ -229,8 +228,7 @@ func (m *model) holder(name string) *modelLease {
 	return nil
 }
 
-// blockers is the refusal of a claim, or nil; of one that waits already if w is
-// given, in which case its own place is no hindrance.
+// blockers returns why the resources cannot be granted, or nil. If w is given, its own queue entry does not block it.
 func (m *model) blockers(names []string, w *modelWaiter) *lease.Error {
 	var err *lease.Error
 	for _, name := range names {
@@ -273,7 +271,7 @@ func (m *model) blockers(names []string, w *modelWaiter) *lease.Error {
 	return err
 }
 
-// retryAfter is a time in whole seconds, 1 to 5.
+// retryAfter rounds to whole seconds, from 1 to 5.
 func retryAfter(remaining time.Duration) time.Duration {
 	for s := range 4 {
 		if after := time.Duration(s+1) * time.Second; remaining <= after {
@@ -304,7 +302,7 @@ func (m *model) grant(c Acquire, waited int64, queued bool) (*modelLease, *lease
 		m.holds = append(m.holds, modelHold{l, m.now + int64(c.MinHold)})
 	}
 	for _, name := range c.Resources {
-		// The last lease of the name, if nobody came after it.
+		// Find the resource's last lease, if it has no successor.
 		for i := len(m.history) - 1; i >= 0; i-- {
 			if e := m.history[i]; slices.Contains(e.Resources, name) {
 				if e.superseded == 0 {
@@ -332,7 +330,7 @@ func (m *model) end(l *modelLease, reason lease.Reason, by, note string) {
 	}
 }
 
-// quit takes a waiter out of the queue, with an answer.
+// quit removes a waiter and settles it with a result.
 func (m *model) quit(w *modelWaiter, reason string, r Result, chunkOut bool) {
 	m.settled = append(m.settled, Settled{Request: w.Request, Result: r})
 	if k := m.keyFor(w.Acquire); k != nil {
@@ -397,7 +395,7 @@ func modelOwns(c, owner lease.Caller) bool {
 	return c.Operate || owner.Name == "" || c.Name == owner.Name
 }
 
-// modelOperates knows no right but the one to all names below a/.
+// modelOperates supports only the permission for all names below a/.
 func modelOperates(c lease.Caller, resources []string) bool {
 	return len(c.OperateOn) > 0 && !slices.ContainsFunc(resources, func(name string) bool { return !strings.HasPrefix(name, "a/") })
 }
@@ -408,7 +406,7 @@ func (m *model) keyFor(c Acquire) *modelKey { return m.keys[modelKeyName(c.Calle
 
 func (m *model) deleteKey(c Acquire) { delete(m.keys, modelKeyName(c.Caller, c.Key.Text)) }
 
-// execute looks at the key first.
+// execute checks the idempotency key first.
 func (m *model) execute(c Command) Result {
 	key, caller := c.traits().key, c.traits().caller
 	if a, ok := c.(Acquire); ok {
@@ -485,7 +483,7 @@ func (m *model) execute(c Command) Result {
 	return m.replay(r, ago)
 }
 
-// waitAgain is what is said of a wait that goes on.
+// waitAgain returns the error for a request that is still queued.
 func (m *model) waitAgain(w *modelWaiter) *lease.Error {
 	err := m.refusal(w.Acquire)
 	err.Reason, err.Waited, err.Position, err.RetryAfter = "wait-again", ms(m.now-w.since), m.position(w), time.Second
@@ -645,7 +643,7 @@ func (m *model) run(c Command) Result {
 			from := max(m.grantsFrom, m.now+c.Delay)
 			room := new(big.Int).Sub(m.upTo(m.now), big.NewInt(262_144))
 			if m.now < m.grantsFrom || big.NewInt(n).Cmp(room) > 0 {
-				// Of two lines that rise equally fast the higher one counts.
+				// Both limits rise at the same rate, so the higher one applies.
 				m.rateFrom, m.grantsFrom = max(n, m.upTo(from).Int64()-262_144), from
 			}
 			m.floor, m.counter = n, n
@@ -662,7 +660,7 @@ func (m *model) run(c Command) Result {
 					return Result{Queued: true, Position: m.position(w)}
 				}
 			}
-			for _, queued := range []bool{true, false} { // an id is in a queue once, and else where its resource is
+			for _, queued := range []bool{true, false} { // queued requests are found by ID, and others by resource
 				for _, l := range m.leases {
 					if l.Request == c.Request && l.Key.Text == c.Key.Text && l.Caller.Name == c.Caller.Name &&
 						l.queued == queued && (queued || c.Limit == 0 && slices.Contains(l.Resources, c.Resources[0])) {
@@ -862,18 +860,18 @@ func (m *model) run(c Command) Result {
 		q, ok := m.sequences[c.Sequence]
 		if !ok {
 			was := m.deleted[c.Sequence]
-			if !was.told {
+			if !was.explicit {
 				was.last = max(was.last, m.floor)
 			}
 			var err *lease.Error
-			if q, err = m.newSequence(was.last, was.told, c.Caller); err != nil {
+			if q, err = m.newSequence(was.last, was.explicit, c.Caller); err != nil {
 				return Result{Err: err}
 			}
 		}
 		if q.last+c.Count > 999_999_999_999_999 {
 			return Result{Err: &lease.Error{Code: lease.CodeSequenceExhausted, Applied: "no"}}
 		}
-		if !q.told && m.above(q.last+c.Count) {
+		if !q.explicit && m.above(q.last+c.Count) {
 			return Result{Err: m.rate()}
 		}
 		m.sequences[c.Sequence] = q
@@ -971,10 +969,10 @@ func (m *model) notYet() *lease.Error {
 	return nil
 }
 
-// above says whether n breaks the rate rule.
+// above reports whether n exceeds the rate limit.
 func (m *model) above(n int64) bool { return big.NewInt(n).Cmp(m.allowed(m.now)) > 0 }
 
-// upTo is allowed, as far as there are tokens.
+// upTo is allowed, capped at the last token.
 func (m *model) upTo(now int64) *big.Int {
 	if most := big.NewInt(999_999_999_999_999); m.allowed(now).Cmp(most) > 0 {
 		return most
@@ -1041,7 +1039,7 @@ func (m *model) list(p lease.Page) (a Answer) {
 
 func modelName(s string) bool { return s != "" && !strings.Contains(s, "..") }
 
-// withoutDetail drops the text for people, after making sure there is one.
+// withoutDetail checks that errors have a detail, and removes it.
 func withoutDetail(t interface{ Fatalf(string, ...any) }, results []Result) []Result {
 	out := slices.Clone(results)
 	for i, r := range out {
@@ -1100,8 +1098,7 @@ var (
 	})
 )
 
-// key is one of few, so that it repeats. What it came with it nearly always comes
-// with again.
+// drawKey returns one of a few idempotency keys, so that they repeat, nearly always with the same payload.
 func drawKey(t *rapid.T, kind byte) lease.Key {
 	n := rapid.SampledFrom([]int{0, 0, 0, 1, 2, 3}).Draw(t, "key")
 	if n == 0 {
@@ -1248,10 +1245,8 @@ func (s *stream) entry(t *rapid.T, last drawnEntry) drawnEntry {
 	return e
 }
 
-// TestModel: replicas that execute a random log give the model's results and
-// events; stay byte-equal, also one that starts from a snapshot; and keep the
-// invariants I1 to I4 and I8 of the design in every step. No waiter is skipped,
-// none is granted twice, none is lost by a snapshot.
+// Replicas that apply a random log give the model's results and events, and keep invariants I1 to I4 and I8 at every
+// step. They stay byte-equal, even if one starts from a snapshot. No waiter is skipped, granted twice or lost.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := &stream{floor: rapid.SampledFrom([]int64{0, 1 << 40, int64(lease.MaxToken) - 3}).Draw(t, "floor")}
@@ -1343,7 +1338,7 @@ func TestModel(t *testing.T) {
 			if after.Waiters != len(m.waiters) || after.Sessions != len(m.sessions) {
 				t.Fatalf("%d waiters and %d sessions, want %d and %d", after.Waiters, after.Sessions, len(m.waiters), len(m.sessions))
 			}
-			checkViews(t, a)
+			checkIndexes(t, a)
 			for _, r := range out.Results {
 				if r.Range.Last == 0 || r.Range.Replayed {
 					continue
@@ -1354,7 +1349,7 @@ func TestModel(t *testing.T) {
 				values[r.Range.Name] = r.Range.Last
 			}
 
-			// The same log, and a log from a snapshot on, make the same state.
+			// The full log gives the same state as a snapshot and the rest of the log.
 			if step == restoreAt {
 				if c, err = ReadSnapshot(bytes.NewReader(bytesOf(t, b))); err != nil {
 					t.Fatal(err)
@@ -1373,7 +1368,7 @@ func TestModel(t *testing.T) {
 				}
 			}
 
-			// What readers see is the model's as well.
+			// Queries agree with the model too.
 			page := lease.Page{
 				Prefix: rapid.SampledFrom([]string{"", "a", "a/", "b", "z"}).Draw(t, "prefix"),
 				After:  rapid.SampledFrom([]string{"", "a", "a/b", "a/bb", "z"}).Draw(t, "after"),
@@ -1416,7 +1411,7 @@ func TestModel(t *testing.T) {
 	})
 }
 
-// sameEvents wants an entry to have told what the model says, numbered from 1.
+// sameEvents checks that an entry emitted the model's events, numbered from 1.
 func sameEvents(t *rapid.T, s *State, e drawnEntry, want []string) {
 	a := s.Query(Events{After: lease.EventID{Generation: s.generation, Index: e.index}, Limit: 1000})
 	var got []string
@@ -1451,9 +1446,8 @@ func bytesOf(t interface{ Fatalf(string, ...any) }, s *State) []byte {
 	return b.Bytes()
 }
 
-// checkViews makes sure that what follows from the records is what a state has
-// that was made of the records alone, and that nothing is over its time.
-func checkViews(t interface{ Fatalf(string, ...any) }, s *State) {
+// checkIndexes checks that the indexes equal those rebuilt from the records, and that nothing is past its deadline.
+func checkIndexes(t interface{ Fatalf(string, ...any) }, s *State) {
 	again, err := ReadSnapshot(bytes.NewReader(bytesOf(t, s)))
 	if err != nil {
 		t.Fatalf("the state cannot be restored: %v", err)
@@ -1472,7 +1466,7 @@ func checkViews(t interface{ Fatalf(string, ...any) }, s *State) {
 			t.Fatalf("a %s is live at %d, after its deadline %d", name, s.now, first)
 		}
 	}
-	// No waiter has its turn and is passed over.
+	// No grantable waiter is left in a queue.
 	s.waiters.Scan(func(_ uint64, w *waiter) bool {
 		if w.limit == 0 && s.grantable(w) && !s.stalled {
 			t.Fatalf("waiter %+v has its turn and is not granted", w)
@@ -1491,7 +1485,7 @@ func checkViews(t interface{ Fatalf(string, ...any) }, s *State) {
 	}
 }
 
-func endOf(e expiry, ok bool) int64 {
+func endOf[ID cmp.Ordered](e expiry[ID], ok bool) int64 {
 	if ok {
 		return e.deadline
 	}

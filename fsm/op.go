@@ -17,6 +17,14 @@ type Command interface {
 	apply(*State) Result
 }
 
+// resumable is a command whose idempotency key refers to a waiter or a lease instead of a stored result.
+type resumable interface {
+	// check validates the command. It precedes both apply and resume.
+	check(*State) *lease.Error
+	// resume executes a retry, which takes over that waiter or lease.
+	resume(*State, requestRef) Result
+}
+
 // operation is what all commands of one kind have in common.
 type operation struct {
 	kind   byte
@@ -122,5 +130,5 @@ func (r *reader) command(c Command) (Command, error) {
 	return c, nil
 }
 
-// minCommand is the least bytes that a command takes, with its length.
+// minCommand is the minimum size of a command with its length, in bytes.
 const minCommand = 3

@@ -64,7 +64,7 @@ func (c Acquire) encode(w writer, level int) writer {
 	}
 	return w.int(c.TTL).int(c.Wait).int(c.LockDelay).raw(c.Request[:]).optionalSessionID(c.Session).
 		bytes(c.Metadata, lease.MaxMetadata). // before the strings, whose shared copy would keep it in memory
-		names(c.Resources, lease.MaxResources).string(c.Holder, lease.MaxHolder).string(c.Node, maxNode).
+		resources(c.Resources).string(c.Holder, lease.MaxHolder).string(c.Node, maxNode).
 		key(c.Key).caller(c.Caller, level)
 }
 
@@ -75,7 +75,7 @@ func (c Acquire) apply(s *State) Result {
 	// A node's retry is recognized by its request ID, never by the holder's name.
 	if c.Request != (lease.RequestID{}) {
 		if at, ok := s.requests.Get(string(c.Request[:])); ok {
-			return s.resultOf(at, false)
+			return s.resultOf(at)
 		}
 	}
 	resources, available := s.chooseResources(c.Resources, int(c.Limit))
@@ -105,7 +105,8 @@ func (c Acquire) apply(s *State) Result {
 	}
 	if !available {
 		if c.Wait > 0 {
-			return s.enqueue(&waiter{acquisition: requested, limit: c.Limit, minHold: c.MinHold}, c.Wait, c.Caller.Quota)
+			w := &waiter{acquisition: requested, limit: c.Limit, minHold: c.MinHold}
+			return s.enqueue(w, c.Wait, c.Caller.Quota)
 		}
 		return Result{Err: s.blockedError(c.Resources, int(c.Limit))}
 	}
@@ -120,8 +121,8 @@ func (c Acquire) apply(s *State) Result {
 	return s.grantResult(&h, false)
 }
 
-// chooseResources returns the resources to grant now: those requested, or a slot if there is a limit. If they are not available,
-// it returns those requested.
+// chooseResources returns the resources to grant now: those requested, or a slot if there is a limit. If they are not
+// available, it returns those requested.
 func (s *State) chooseResources(requested []string, limit int) (_ []string, available bool) {
 	if limit == 0 {
 		return requested, s.available(requested)
@@ -130,6 +131,59 @@ func (s *State) chooseResources(requested []string, limit int) (_ []string, avai
 		return []string{name}, true
 	}
 	return requested, false
+}
+
+func (c Acquire) resume(s *State, at requestRef) Result {
+	if at.arrival != 0 {
+		w, _ := s.waiters.Get(at.arrival)
+		return c.takeOver(s, w)
+	}
+	h, ok := s.leases.get(at.token)
+	if !ok {
+		return s.replayGrant(at.token, c.Resources[0])
+	}
+	if h.request == c.Request { // a node's retry
+		return s.grantResult(&h, false)
+	}
+	s.reassign(&h, c.Request, c.Node)
+	return s.grantResult(&h, true)
+}
+
+// takeOver gives a waiter's position to a retry with the same idempotency key. The earlier attempt is settled with
+// lease.ReasonWaitAgain.
+func (c *Acquire) takeOver(s *State, w *waiter) Result {
+	if c.Request == w.request { // a node's retry
+		return s.resultOf(requestRef{arrival: w.arrival})
+	}
+	again := s.stillQueuedError(w)
+	again.Detail = "a retry with the same idempotency key took over the queue position"
+	s.settle(w, Result{Err: again})
+
+	s.removeWaiter(w)
+	next := *w
+	next.request, next.node, next.deadline = c.Request, c.Node, s.now+c.Wait
+	s.addWaiter(&next)
+	if c.Wait == 0 {
+		return s.expireWait(&next) // the retry has never waited, so this is its result and needs no settling
+	}
+	return s.resultOf(requestRef{arrival: next.arrival})
+}
+
+// resultOf returns the result for a request that has a waiter or a lease already.
+func (s *State) resultOf(at requestRef) Result {
+	if at.arrival != 0 {
+		w, _ := s.waiters.Get(at.arrival)
+		return Result{Queued: true, Position: s.positionOf(w)}
+	}
+	h, _ := s.leases.get(at.token)
+	return s.grantResult(&h, false)
+}
+
+func (c Acquire) inBatch() (role batchRole, name string) {
+	if len(c.Resources) > 0 {
+		name = c.Resources[0]
+	}
+	return acquires, name
 }
 
 func (c Acquire) applyInBatch(s *State, caller lease.Caller) Result {
@@ -144,7 +198,7 @@ func (c Acquire) applyInBatch(s *State, caller lease.Caller) Result {
 }
 
 // check validates the command again, because every replica must agree on what is stored.
-func (c *Acquire) check(s *State) *lease.Error {
+func (c Acquire) check(s *State) *lease.Error {
 	if len(c.Resources) == 0 {
 		return lease.BadRequest("resources", storedtext.ResourceCount, lease.MaxResources)
 	}
@@ -158,7 +212,7 @@ func (c *Acquire) check(s *State) *lease.Error {
 		return refusal(err)
 	case c.Request == (lease.RequestID{}) && (c.Wait > 0 || c.Key.Text != ""):
 		return lease.BadRequest("request", storedtext.RequestIDMissing)
-	case s.requestIDTaken(c):
+	case s.requestIDTaken(&c):
 		return lease.BadRequest("request", storedtext.RequestIDTaken)
 	}
 	return nil
@@ -181,8 +235,8 @@ func (s *State) requestIDTaken(c *Acquire) bool {
 	return of.key != c.Key.Text || of.owner != c.Caller.Name
 }
 
-// Abandon reports that a request's client has gone. Its waiter leaves the queue, or its lease ends if that is
-// indexed by request (held.queued). It does nothing if there is neither, or if a retry has taken them over.
+// Abandon reports that a request's client has gone. Its waiter leaves the queue, or its lease ends if that is indexed
+// by request ID (liveLease.queued). It does nothing if there is neither, or if a retry has taken them over.
 type Abandon struct{ Request lease.RequestID }
 
 var opAbandon = define(12, 1, anyNode, addsNothing, repeatable, func(r reader) (Command, error) {
@@ -207,26 +261,4 @@ func (c Abandon) apply(s *State) Result {
 		s.endLease(&h, lease.ReasonAbandoned, "", "")
 	}
 	return Result{}
-}
-
-// takeOver gives the place of a waiter to another request with its key. Whoever
-// waited for the answer to the one before has to ask again.
-func (s *State) takeOver(w *waiter, c Acquire) Result {
-	if c.Request == w.request {
-		return s.resultOf(requestRef{arrival: w.arrival}, false)
-	}
-	again := s.stillQueuedError(w)
-	again.Detail = "a retry with the same idempotency key took over the queue position"
-	s.settle(w, Result{Err: again})
-
-	s.removeWaiter(w)
-	next := *w
-	next.request, next.node, next.deadline = c.Request, c.Node, s.now+c.Wait
-	s.addWaiter(&next)
-	if c.Wait == 0 {
-		r := s.expireWait(&next)
-		s.entry.settled = s.entry.settled[:len(s.entry.settled)-1] // it is told at once
-		return r
-	}
-	return s.resultOf(requestRef{arrival: next.arrival}, true)
 }

@@ -16,8 +16,19 @@ type Batch struct {
 
 // batchable is a command that can be part of a Batch.
 type batchable interface {
+	// inBatch returns the command's role, and the resource or sequence that its result names, if any.
+	inBatch() (_ batchRole, name string)
 	applyInBatch(s *State, caller lease.Caller) Result
 }
+
+// batchRole is a set of the actions that decide whether a batch can be repeated.
+type batchRole byte
+
+const (
+	acquires batchRole = 1 << iota
+	renews
+	releases
+)
 
 const batchKind = 11
 
@@ -51,20 +62,16 @@ var opBatch = define(batchKind, 1, anyNode, addsNothing, repeatable, func(r read
 // a renewal that precedes its release lost.
 func (c Batch) traits() Traits {
 	t := opBatch.keyed(c.Key, c.Caller)
-	var acquires, renews, releases bool
+	var roles batchRole
 	for _, one := range c.Commands {
 		inner := one.traits()
 		t.level, t.effect = max(t.level, inner.level), max(t.effect, inner.effect)
-		switch one.(type) {
-		case Acquire:
-			acquires = true
-		case Renew:
-			renews = true
-		case Release:
-			releases = true
+		if one, ok := one.(batchable); ok {
+			role, _ := one.inBatch()
+			roles |= role
 		}
 	}
-	if acquires || renews && releases {
+	if roles&acquires != 0 || roles == renews|releases {
 		t.retry = needsKey
 	}
 	return t
@@ -93,4 +100,12 @@ func (c Batch) apply(s *State) Result {
 		s.grantWaiters() // a waiter gets what this command freed before the next one can
 	}
 	return r
+}
+
+// nameAt returns the resource or sequence that the result of operation i names, or "".
+func (c *Batch) nameAt(i int) (name string) {
+	if i < len(c.Commands) {
+		_, name = c.Commands[i].(batchable).inBatch()
+	}
+	return name
 }

@@ -72,3 +72,18 @@ func checkFloor(field string, floor, least lease.Token, delay int64) *lease.Erro
 	}
 	return nil
 }
+
+// GetFloor reads the token floor.
+type GetFloor struct{}
+
+var queryGetFloor = defineQuery(9, func(r reader) (Query, error) { return r.query(GetFloor{}) })
+
+func (GetFloor) encode(w writer) writer { return w.byte(queryGetFloor) }
+
+func (GetFloor) answer(s *State) Answer {
+	if !s.floorSet {
+		return Answer{Err: s.checkGranting()}
+	}
+	pause := millis(max(0, s.grantsFrom-s.now))
+	return Answer{Index: s.index, Floor: lease.Floor{Floor: s.floor, LastToken: s.counter, Held: pause}}
+}

@@ -51,6 +51,8 @@ func (c Renew) apply(s *State) Result {
 	return Result{Lease: s.describeLease(&h)}
 }
 
+func (c Renew) inBatch() (batchRole, string) { return renews, c.Resource }
+
 func (c Renew) applyInBatch(s *State, caller lease.Caller) Result {
 	c.Caller = caller
 	return c.apply(s)
@@ -87,6 +89,8 @@ func (c Release) apply(s *State) Result {
 	s.endLease(&h, lease.ReasonReleased, "", "")
 	return Result{}
 }
+
+func (Release) inBatch() (batchRole, string) { return releases, "" }
 
 func (c Release) applyInBatch(s *State, caller lease.Caller) Result {
 	c.Caller = caller

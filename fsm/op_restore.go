@@ -40,7 +40,7 @@ func (c Stage) apply(s *State) Result {
 	case c.Number != int64(len(s.staged.chunks)):
 		return Result{Err: lease.BadRequest("number", "is %d after %d chunks", c.Number, len(s.staged.chunks))}
 	}
-	// The copy in a snapshot that is being written keeps the list as it was.
+	// Copy it, because a snapshot that is being written may share the original.
 	next := *s.staged
 	next.chunks = append(slices.Clip(next.chunks), string(c.Records))
 	s.staged = &next

@@ -58,6 +58,8 @@ func (c Next) apply(s *State) Result {
 	return Result{Range: lease.Range{Name: c.Sequence, First: first, Last: upTo}}
 }
 
+func (c Next) inBatch() (batchRole, string) { return 0, c.Sequence }
+
 func (c Next) applyInBatch(s *State, caller lease.Caller) Result {
 	c.Caller, c.Key = caller, lease.Key{}
 	return c.apply(s)
@@ -134,4 +136,33 @@ func (c DeleteSequence) apply(s *State) Result {
 	s.usage.refund(owner, sequenceUsage(c.Sequence))
 	s.raiseTombstone(nameHash(c.Sequence), q)
 	return Result{}
+}
+
+// GetSequence reads one sequence. If there is none, the error is CodeSequenceUnknown.
+type GetSequence struct{ Name string }
+
+var queryGetSequence = defineQuery(4, func(r reader) (Query, error) { return r.query(GetSequence{r.name()}) })
+
+func (q GetSequence) encode(w writer) writer { return w.byte(queryGetSequence).text(q.Name) }
+
+func (q GetSequence) answer(s *State) Answer {
+	v, ok := s.sequences.Get(q.Name)
+	if !ok {
+		return Answer{Err: refuse(lease.CodeSequenceUnknown, storedtext.SequenceUnknown)}
+	}
+	return Answer{Sequences: []lease.Sequence{v.describe(q.Name)}}
+}
+
+// ListSequences reads a page of the sequences, sorted by name.
+type ListSequences struct{ lease.Page }
+
+var queryListSequences = defineQuery(5, func(r reader) (Query, error) { return r.query(ListSequences{r.page()}) })
+
+func (q ListSequences) encode(w writer) writer { return w.byte(queryListSequences).page(q.Page) }
+
+func (q ListSequences) answer(s *State) Answer {
+	return list(s.sequences.Ascend, q.Page, nil, func(a *Answer, name string, v sequence) bool {
+		a.Sequences = append(a.Sequences, v.describe(name))
+		return true
+	})
 }

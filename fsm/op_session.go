@@ -108,3 +108,46 @@ func (c EndSession) apply(s *State) Result {
 	s.endSession(sess, lease.ReasonReleased)
 	return Result{}
 }
+
+// GetSession reads one session. If it has ended or never existed, the error is CodeSessionLost.
+type GetSession struct{ ID lease.SessionID }
+
+var queryGetSession = defineQuery(7, func(r reader) (Query, error) { return r.query(GetSession{r.sessionID()}) })
+
+func (q GetSession) encode(w writer) writer { return w.byte(queryGetSession).raw(q.ID[:]) }
+
+func (q GetSession) answer(s *State) Answer {
+	sess, ok := s.sessions.Get(q.ID.String())
+	if !ok {
+		return Answer{Err: sessionLost(lease.ReasonForgotten)}
+	}
+	return Answer{Sessions: []lease.Session{s.describeSession(sess)}}
+}
+
+// ListSessions reads a page of the sessions that the caller may use. The page applies to their IDs as text.
+type ListSessions struct {
+	lease.Page
+	Caller lease.Caller
+}
+
+// maxPageLeases ends a page of sessions early, so that it fits in a message between nodes.
+const maxPageLeases = 10_000
+
+var queryListSessions = defineQuery(8, func(r reader) (Query, error) {
+	return r.query(ListSessions{r.page(), r.caller()})
+})
+
+func (q ListSessions) encode(w writer) writer {
+	return w.byte(queryListSessions).page(q.Page).caller(q.Caller, 1)
+}
+
+func (q ListSessions) answer(s *State) Answer {
+	visible := func(sess *session) bool { return q.Caller.Owns(sess.owner) }
+	leases := 0
+	return list(s.sessions.Ascend, q.Page, visible, func(a *Answer, _ string, sess *session) bool {
+		v := s.describeSession(sess)
+		a.Sessions = append(a.Sessions, v)
+		leases += len(v.Leases)
+		return leases < maxPageLeases
+	})
+}

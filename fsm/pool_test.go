@@ -38,7 +38,7 @@ func (l poolLog) want(now int64, commands []Command, want ...string) {
 	if !slices.Equal(got, want) {
 		l.t.Fatalf("at %d: got %q, want %q", now, got, want)
 	}
-	checkViews(l.t, l.State)
+	checkIndexes(l.t, l.State)
 	if l.State, err = ReadSnapshot(bytes.NewReader(bytesOf(l.t, l.State))); err != nil {
 		l.t.Fatal(err)
 	}

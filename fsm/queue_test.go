@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// waiting is an acquire that waits, with the number of its request.
+// waiting returns an acquire that waits, with request number n.
 func waiting(resource string, n int) Acquire {
 	return Acquire{
 		Resources: []string{resource}, Holder: fmt.Sprint("w", n), TTL: 60_000, Wait: 60_000, Node: "n1",
@@ -23,8 +23,8 @@ func keyed(a Acquire, key string) Acquire {
 	return a
 }
 
-// The limits of queues, sessions and keys name themselves, refuse nothing else, and
-// end with what fills them.
+// Each limit on queues, sessions and idempotency keys names itself, refuses nothing else, and passes when there is
+// room.
 func TestLimitsOfWaiting(t *testing.T) {
 	l := newLog(t, 0)
 	l.limits.queue, l.limits.waiters, l.limits.sessions, l.limits.keys = 2, 3, 1, 2
@@ -73,7 +73,7 @@ func TestLimitsOfWaiting(t *testing.T) {
 	l.at(60_001)
 	l.ok(60_001, Next{Sequence: "s", Count: 1, Key: lease.Key{Text: "k3"}})
 
-	// Few keys can keep long answers.
+	// A few keys can store large responses.
 	l.limits.keys, l.limits.responses = 100, 10_000
 	long := Batch{Key: lease.Key{Text: "long"}, Commands: slices.Repeat([]Command{Release{Resource: "x", Token: 1}}, lease.MaxOperations)}
 	l.ok(60_001, long)
@@ -86,8 +86,8 @@ func TestLimitsOfWaiting(t *testing.T) {
 	l.ok(120_002, Next{Sequence: "s", Count: 1, Key: lease.Key{Text: "k4"}})
 }
 
-// Of 1,000 waiters a release wakes one, the first.
-func TestOneWake(t *testing.T) {
+// Of 1,000 waiters, a release wakes only the first.
+func TestReleaseWakesOneWaiter(t *testing.T) {
 	l := newLog(t, 0)
 	l.ok(0, acquire("a", 60_000))
 	var all []Command
@@ -103,9 +103,8 @@ func TestOneWake(t *testing.T) {
 	}
 }
 
-// What ends in one instant ends in one entry, in
-// order.
-func TestManyEndAtOnce(t *testing.T) {
+// Everything with the same deadline expires in one entry, in order.
+func TestManyExpireAtOnce(t *testing.T) {
 	l := newLog(t, 0)
 	const n = 2000
 	var all []Command
@@ -124,9 +123,8 @@ func TestManyEndAtOnce(t *testing.T) {
 	}
 }
 
-// Everything that was released, ended or has run out leaves nothing: whatever the
-// way it went.
-func TestNothingStays(t *testing.T) {
+// No record or index entry remains after leases and waiters have gone, however they ended.
+func TestEndedLeasesAndWaitersLeaveNothing(t *testing.T) {
 	l := newLog(t, 0)
 	l.limits.history, l.limits.events = 0, 0
 	id := lease.SessionID{7}
@@ -136,12 +134,12 @@ func TestNothingStays(t *testing.T) {
 	l.ok(0, onSession(waiting("b", 1)))
 	l.ok(0, keyed(waiting("a", 2), "k2"))            // will be granted
 	l.ok(0, onSession(keyed(waiting("a", 3), "k3"))) // leaves with its session
-	l.ok(0, waiting("a", 4))                         // goes
-	l.ok(0, keyed(waiting("a", 5), "k5"))            // goes and does not come back
-	several := keyed(waiting("a", 6), "k6")          // waits in vain
+	l.ok(0, waiting("a", 4))                         // is abandoned
+	l.ok(0, keyed(waiting("a", 5), "k5"))            // is abandoned and never retried
+	several := keyed(waiting("a", 6), "k6")          // times out
 	several.Resources, several.Wait = []string{"a", "b", "c"}, 5000
 	l.ok(0, several)
-	delayed := acquire("d", 1000) // runs out, and has a delay
+	delayed := acquire("d", 1000) // expires, and has a lock delay
 	delayed.LockDelay = 1000
 	l.ok(0, delayed)
 	l.ok(0, Next{Sequence: "s", Count: 1, Key: lease.Key{Text: "k8"}})
@@ -173,7 +171,7 @@ func TestNothingStays(t *testing.T) {
 	}
 }
 
-// What history does not know any more is forgotten, and tokens go on above it.
+// Tokens that leave the history are forgotten, and new tokens continue above them.
 func TestHistoryAgesOut(t *testing.T) {
 	l := newLog(t, 0)
 	l.limits.history = 2
@@ -195,7 +193,7 @@ func TestHistoryAgesOut(t *testing.T) {
 	}
 }
 
-// No delay is no delay; a delay says so, with what is left of it.
+// During a lock delay, the error gives the reason and the time left. A zero delay blocks nothing.
 func TestLockDelay(t *testing.T) {
 	l := newLog(t, 0)
 	l.ok(0, acquire("a", 1000))
@@ -213,8 +211,7 @@ func TestLockDelay(t *testing.T) {
 	l.ok(7003, acquire("b", 1000))
 }
 
-// Once grants have started above a raised floor there is room for some: a second's worth at
-// least. And what the rate rule allowed before it allows still.
+// After the floor is raised, the rate limit allows at least a second's worth of tokens, and all that it allowed before.
 func TestRaisedFloorLeavesRoom(t *testing.T) {
 	for _, at := range []int64{0, 1, 999, 5000} {
 		for floor := lease.Token(1); floor < 3<<21; floor += 65_521 {
@@ -229,8 +226,7 @@ func TestRaisedFloorLeavesRoom(t *testing.T) {
 	}
 }
 
-// A session and the lease that it waits for end in the same instant: the dead session is
-// not granted, the next one is.
+// If a session expires together with the lease that it waits for, the next waiter gets the grant.
 func TestSessionEndsWithTheLease(t *testing.T) {
 	l := newLog(t, 0)
 	id := lease.SessionID{7}
@@ -246,8 +242,8 @@ func TestSessionEndsWithTheLease(t *testing.T) {
 	}
 }
 
-// A waiter that a limit keeps from its grant is not overtaken, and gets it when the limit has
-// passed. Until then an entry does not look at every queue for it.
+// A waiter that a limit blocks is not overtaken, and is granted when the limit passes. Until then, entries do not scan
+// the queues for it.
 func TestStalledWaiter(t *testing.T) {
 	l := newLog(t, 0)
 	l.limits.leases = 2
@@ -267,8 +263,8 @@ func TestStalledWaiter(t *testing.T) {
 	}
 }
 
-// Of a session with very many leases the first are shown, and a page of such sessions ends
-// early: a heartbeat goes through no more, and no answer is too large to travel.
+// A session lists only its first leases, and a page of large sessions ends early. That bounds the cost of a heartbeat
+// and the size of an answer.
 func TestSessionsOfManyLeases(t *testing.T) {
 	l := newLog(t, 0)
 	const sessions = maxPageLeases/lease.MaxSessionLeases + 1
@@ -298,15 +294,15 @@ func TestSessionsOfManyLeases(t *testing.T) {
 	if len(page.Sessions) != 1 || page.More {
 		t.Errorf("%d sessions, more: %v", len(page.Sessions), page.More)
 	}
-	// It ends with all of them.
+	// Ending the session ends all of them.
 	l.ok(0, EndSession{ID: last.Session})
 	if got := l.Query(GetToken{token}).Token.State; got != lease.StateSessionEnded || l.Info().Leases != (sessions-1)*lease.MaxSessionLeases {
 		t.Errorf("%s, %d leases", got, l.Info().Leases)
 	}
 }
 
-// What is kept for a key is said again as of now, and that it was said before.
-func TestRepeatedRefusal(t *testing.T) {
+// A stored refusal is updated to the present, and marked as replayed.
+func TestReplayedRefusal(t *testing.T) {
 	l := newLog(t, 0)
 	held := acquire("a", 60_000)
 	held.LockDelay = 60_000

@@ -1,28 +1,29 @@
 package fsm
 
 import (
+	"math"
 	"time"
 
 	"github.com/highwater/highwater/lease"
 )
 
-// acquisition is what an acquire has asked for.
+// acquisition holds the parameters of an acquire.
 type acquisition struct {
-	resources []string // in the order asked for
+	resources []string // in request order
 	holder    string
-	metadata  string // empty: none
-	node      string // that holds the client's connection
+	metadata  string // empty if none
+	node      string // the node that holds the client's connection
 	owner     string // the API key's name
-	key       string // the text of its key; empty: none
+	key       string // the idempotency key; empty if none
 	request   lease.RequestID
-	session   lease.SessionID // zero: none
+	session   lease.SessionID // zero if none
 	ttl       int64           // ms; 0 on a session
 	lockDelay int64           // ms
 }
 
 func (a *acquisition) onSession() bool { return a.session != lease.SessionID{} }
 
-// liveLease is a live lease.
+// liveLease is a lease that has not ended.
 type liveLease struct {
 	acquisition
 	token    lease.Token
@@ -32,20 +33,20 @@ type liveLease struct {
 	waited   int64 // ms in the queue
 }
 
-// lockDelay is why nobody can have a resource although nobody holds it.
+// lockDelay blocks new grants after a lease ends without a release.
 type lockDelay struct {
 	until int64       // authority time, ms
-	token lease.Token // of the lease that it comes from
+	token lease.Token // of that lease
 }
 
-// waiter is an acquire in the queues of its resources, with one arrival number in all
-// of them. It holds nothing meanwhile, so waiters cannot block each other for good.
+// waiter is a queued acquire. It has the same arrival number in all its queues and holds nothing while it waits, so
+// waiters cannot deadlock.
 type waiter struct {
 	acquisition
 	arrival  uint64
 	since    int64 // authority time, ms
 	deadline int64
-	// leaseQuota is the owner's when it joined. It is checked when the waiter has its turn.
+	// leaseQuota is the owner's quota when it joined. It is checked at the grant.
 	leaseQuota int
 	limit      int32 // if not zero, the only resource is a pool
 	minHold    int32 // ms
@@ -99,15 +100,14 @@ func (q sequence) merge(o sequence) sequence {
 	return q
 }
 
-// stagedRestore are the chunks of a restore.
+// stagedRestore holds the chunks of a restore in progress.
 type stagedRestore struct {
 	restore lease.RequestID
 	until   int64 // authority time, ms
 	chunks  []string
 }
 
-// keyRecord is the request of an Idempotency-Key. At most one of arrival and token is
-// set; with neither the answer is in result.
+// keyRecord is an idempotency key. It refers to a waiter (arrival) or a lease (token), or else stores a result.
 type keyRecord struct {
 	owner   string // the API key's name, which scopes the text
 	text    string
@@ -118,18 +118,17 @@ type keyRecord struct {
 	result  string // see storedResult
 }
 
-// keyRetention is how long a key is kept after its request was answered, or after the
-// waiter or the lease that it has made has gone; ms of authority time.
+// keyRetention is how long a key is kept after its result was stored or its lease ended, in ms of authority time.
 const keyRetention = 60_000
 
 // endedLease is a lease in the history.
 type endedLease struct {
-	order      uint64 // see figures.endings
+	order      uint64 // see scalars.endings
 	token      lease.Token
 	resources  []string
 	holder     string
 	owner      string
-	request    lease.RequestID // zero unless it came out of a queue
+	request    lease.RequestID // zero unless the lease was indexed by it
 	granted    int64           // wall clocks of the leaders, Unix ms; never compared
 	endedAt    int64
 	reason     lease.Reason
@@ -140,11 +139,10 @@ type endedLease struct {
 func (e *endedLease) info() lease.TokenInfo {
 	return lease.TokenInfo{
 		Token: e.token, State: lease.TokenState(e.reason), Resources: e.resources, Holder: e.holder,
-		GrantedAt: wallTime(e.granted), EndedAt: wallTime(e.endedAt), SupersededBy: e.superseded, By: e.by, Note: e.note,
+		GrantedAt: wallTime(e.granted), EndedAt: wallTime(e.endedAt), SupersededBy: e.superseded,
+		By: e.by, Note: e.note,
 	}
 }
-
-func wallTime(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 
 // event is a stored lease.Event. Its ID has no generation, because all stored events share the state's.
 type event struct {
@@ -158,43 +156,52 @@ type event struct {
 	at         int64 // the leader's wall clock, Unix ms
 }
 
-// scalars are the single values of the state.
+// scalars holds the parts of the state that are not in a table.
 type scalars struct {
-	index      uint64 // last applied entry
-	digest     uint64
-	now        int64 // authority time, ms
-	floorSet   bool
-	floor      lease.Token
-	counter    lease.Token // last token issued, or the floor
-	grantsFrom int64       // authority time, ms
-	rateFrom   lease.Token // what the rate rule counts from, since grantsFrom
-	generation lease.Generation
-	arrivals   uint64 // waiters so far: the last one's arrival
-	endings    uint64 // ended leases so far: the last one's order
-	// dropped is the last event that is not kept any more, or zero.
-	dropped lease.EventID
-	// stalled: a waiter could be granted but for a limit that passes.
-	stalled bool
-	level   int   // feature level
-	budget  int64 // see SetBudget
-	// unprotected is the reason of the last MarkUnprotected that still applies.
-	unprotected string
+	index       uint64 // the last applied entry
+	digest      uint64
+	now         int64 // authority time, ms
+	floorSet    bool
+	floor       lease.Token
+	counter     lease.Token // the last token issued, or the floor
+	grantsFrom  int64       // authority time, ms
+	rateFrom    lease.Token // the base of the rate limit since grantsFrom
+	generation  lease.Generation
+	arrivals    uint64        // the last waiter's arrival number
+	endings     uint64        // the last ended lease's order
+	dropped     lease.EventID // the last event that is no longer retained, or zero
+	stalled     bool          // only a temporary limit keeps a waiter from its grant
+	level       int           // feature level
+	budget      int64         // see SetBudget
+	unprotected string        // the reason of the last MarkUnprotected that still applies
 }
 
 // poolQueue returns the name of a pool's queue. No resource has that name, because it ends with a slash.
 func poolQueue(pool string) string { return pool + "/" }
 
-// maxTime is the largest authority time, ms, that an entry may carry: far
-// beyond any clock, and far enough from overflow to add a TTL to it.
-const maxTime = 1 << 62
+const (
+	// maxTime is the largest authority time, in ms. It is far beyond any clock, and adding a TTL cannot overflow.
+	maxTime = 1 << 62
+	// maxTTL is lease.MaxTTL in ms.
+	maxTTL = int64(lease.MaxTTL / time.Millisecond)
+	// maxStaged is how long a restore may take from its first chunk, in ms of authority time.
+	maxStaged = 600_000
+	// maxNode is the length limit of a node ID, in bytes.
+	maxNode = 64
+	// maxUnprotected is the length limit of MarkUnprotected.Reason, in bytes.
+	maxUnprotected = 512
+)
 
-// maxNode is the length limit of a node ID, in bytes.
-const maxNode = 64
+func wallTime(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 
-const maxTTL = int64(lease.MaxTTL / time.Millisecond)
-
-// maxStaged is how long a restore may take from its first chunk, in ms of authority time.
-const maxStaged = 600_000
-
-// maxUnprotected is the longest MarkUnprotected.Reason, in bytes.
-const maxUnprotected = 512
+// millis converts ms to a Duration. It saturates, so that an overflow cannot wrap into the range that a check accepts.
+func millis(ms int64) time.Duration {
+	const limit = math.MaxInt64 / int64(time.Millisecond)
+	switch {
+	case ms > limit:
+		return math.MaxInt64
+	case ms < -limit:
+		return math.MinInt64
+	}
+	return time.Duration(ms) * time.Millisecond
+}

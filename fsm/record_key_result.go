@@ -64,21 +64,20 @@ func appendCompactBatch(b []byte, results []Result) []byte {
 	return b
 }
 
-// decodeStoredResult reverses storedResult. retry supplies the names in a batch.
-func decodeStoredResult(stored string, level int, retry Command) (Result, error) {
+// decodeStoredResult reverses storedResult. For a batch, the retry supplies the number of operations and their names.
+func decodeStoredResult(stored string, level, operations int, nameAt func(int) string) (Result, error) {
 	if !isCompactBatch(stored, level) {
 		return DecodeResult([]byte(stored))
 	}
-	batch, _ := retry.(Batch)
-	results := make([]Result, 0, len(batch.Commands))
-	err := readCompactBatch(stored, batch, func(r Result) { results = append(results, r) })
+	results := make([]Result, 0, operations)
+	err := readCompactBatch(stored, nameAt, func(r Result) { results = append(results, r) })
 	return Result{Batch: results}, err
 }
 
 // checkStoredResult validates a stored result from a snapshot.
 func checkStoredResult(stored string, level int) error {
 	if isCompactBatch(stored, level) {
-		return readCompactBatch(stored, Batch{}, func(Result) {})
+		return readCompactBatch(stored, func(int) string { return "" }, func(Result) {})
 	}
 	_, err := DecodeResult([]byte(stored))
 	return err
@@ -88,7 +87,7 @@ func isCompactBatch(stored string, level int) bool {
 	return level >= LevelTenants && len(stored) > 1 && stored[0] == resultCompactBatch
 }
 
-func readCompactBatch(stored string, retry Batch, each func(Result)) error {
+func readCompactBatch(stored string, nameAt func(int) string, each func(Result)) error {
 	r := reader{b: []byte(stored), off: 1}
 	var token, value lease.Token
 	var other string
@@ -101,12 +100,12 @@ func readCompactBatch(stored string, retry Batch, each func(Result)) error {
 		case compactLease:
 			token += lease.Token(n)
 			r.check(token >= 1 && token <= lease.MaxToken, "token out of range")
-			result.Lease = lease.Lease{Resource: retry.nameAt(i), Token: token}
+			result.Lease = lease.Lease{Resource: nameAt(i), Token: token}
 		case compactRange:
 			first := value + lease.Token(n)
 			value = first + lease.Token(r.between(0, lease.MaxCount-1))
 			r.check(first >= 1 && value <= lease.MaxToken, "sequence value out of range")
-			result.Range = lease.Range{Name: retry.nameAt(i), First: first, Last: value}
+			result.Range = lease.Range{Name: nameAt(i), First: first, Last: value}
 		case compactOther:
 			result, other = r.otherResult(other, n)
 		}
@@ -127,22 +126,4 @@ func (r *reader) otherResult(previous string, shared int64) (Result, string) {
 	shortest := (result.Err != nil || result.Queued) && packed.CommonPrefix(previous, encoded) == int(shared)
 	r.check(shortest, "a result is not in its shortest form")
 	return result, encoded
-}
-
-// nameAt returns the resource or sequence that the result of operation i refers to, or "".
-func (b *Batch) nameAt(i int) string {
-	if i >= len(b.Commands) {
-		return ""
-	}
-	switch c := b.Commands[i].(type) {
-	case Acquire:
-		if len(c.Resources) > 0 {
-			return c.Resources[0]
-		}
-	case Renew:
-		return c.Resource
-	case Next:
-		return c.Sequence
-	}
-	return ""
 }

@@ -67,7 +67,7 @@ func FuzzCompactBatch(f *testing.F) {
 	f.Add(storedResult(out.Results[1], LevelTenants)[1:])
 	f.Fuzz(func(t *testing.T, body string) {
 		stored := fmt.Sprintf("%c%s", resultCompactBatch, body)
-		first, err := decodeStoredResult(stored, LevelTenants, mixedBatch)
+		first, err := decodeStoredResult(stored, LevelTenants, 0, mixedBatch.nameAt)
 		if err != nil {
 			return
 		}

@@ -16,8 +16,8 @@ type Result struct {
 	Position int
 	Range    lease.Range   // Next
 	Session  lease.Session // CreateSession, RenewSession
-	Token    lease.Token   // Revoke: what was revoked
-	// Sequence is StartSequence's; Created is false for one that was frozen.
+	Token    lease.Token   // Revoke: the revoked token
+	// Sequence is the result of StartSequence. Created is false if the sequence was frozen.
 	Sequence lease.Sequence
 	Created  bool
 	Batch    []Result // Batch: one for each command
@@ -33,47 +33,26 @@ type Settled struct {
 	Node    string // ID of the node that sent Request and holds the client's connection
 }
 
-// The kinds of the results, queries and answers that nodes exchange. Only results are stored, under idempotency
-// keys. Numbers are never reused.
+// The kinds of results. Nodes forward results to each other, and store them under idempotency keys. Numbers are never
+// reused.
 const (
-	resultDone     = 1 // applied, nothing to tell
-	resultError    = 2
-	resultLease    = 3
-	resultRange    = 4 // name, first, last, replayed
-	resultQueued   = 5 // position
-	resultSession  = 6
-	resultToken    = 7  // token
-	resultSequence = 8  // sequence, created
-	resultBatch    = 9  // results, each with its length
-	resultReplayed = 10 // the result: its kind, and so on
-
-	resultCompactBatch = 11 // only stored, since LevelTenants: key_result.go
-
-	queryGetLease      = 1 // resource
-	queryListLeases    = 2 // page
-	queryGetToken      = 3 // token
-	queryGetSequence   = 4 // name
-	queryListSequences = 5 // page
-	queryGetQueue      = 6 // resource
-	queryGetSession    = 7 // id
-	queryListSessions  = 8 // page, caller
-	queryGetFloor      = 9
-
-	answerError = 1
-	answerData  = 2 // leases, waiters, sequences, sessions, token, floor, index, more
-	answerPool  = 3 // the same, with a limit after each waiter; only if one has a limit, and so since levelPools
-
-	// The least bytes that an element of a list takes.
-	minResult       = 2 // with its length
-	minLease        = 13
-	minWaiter       = 5
-	minSequence     = 4
-	minSession      = 22
-	minSessionLease = 2
-	minBlocker      = 4
+	resultDone         = 1 // a success without a value
+	resultError        = 2
+	resultLease        = 3
+	resultRange        = 4 // name, first, last, replayed
+	resultQueued       = 5 // position
+	resultSession      = 6
+	resultToken        = 7
+	resultSequence     = 8  // sequence, created
+	resultBatch        = 9  // results, each with its length
+	resultReplayed     = 10 // precedes another kind
+	resultCompactBatch = 11 // never forwarded; see record_key_result.go
 )
 
-// AppendResult encodes r, of which one kind of result at most is set.
+// minResult is the minimum size of a result with its length, in bytes.
+const minResult = 2
+
+// AppendResult encodes r, in which the fields of at most one kind of result are set.
 func AppendResult(dst []byte, r Result) []byte {
 	w := writer(dst)
 	if r.Replayed || r.Err != nil && r.Err.Replayed {
@@ -144,7 +123,7 @@ func DecodeResult(b []byte) (Result, error) {
 			if r.err != nil {
 				break
 			}
-			// The kind is looked at first: a batch in a batch is not gone into.
+			// Check the kind first, to bound the recursion.
 			if bytes.HasPrefix(bytes.TrimPrefix(body, []byte{resultReplayed}), []byte{resultBatch}) {
 				r.fail("a batch in a batch")
 				break
@@ -168,61 +147,4 @@ func DecodeResult(b []byte) (Result, error) {
 		v.Replayed = replayed
 	}
 	return v, nil
-}
-
-// AppendQuery encodes q, which must be of a kind that nodes ask each other.
-func AppendQuery(dst []byte, q Query) []byte {
-	switch w := writer(dst); q := q.(type) {
-	case GetLease:
-		return w.byte(queryGetLease).text(q.Resource)
-	case ListLeases:
-		return w.byte(queryListLeases).page(q.Page)
-	case GetQueue:
-		return w.byte(queryGetQueue).text(q.Resource)
-	case GetToken:
-		return w.byte(queryGetToken).token(q.Token)
-	case GetSequence:
-		return w.byte(queryGetSequence).text(q.Name)
-	case ListSequences:
-		return w.byte(queryListSequences).page(q.Page)
-	case GetSession:
-		return w.byte(queryGetSession).raw(q.ID[:])
-	case ListSessions:
-		return w.byte(queryListSessions).page(q.Page).caller(q.Caller, 1)
-	case GetFloor:
-		return w.byte(queryGetFloor)
-	}
-	panic(fmt.Sprintf("fsm: no query for other nodes: %T", q))
-}
-
-// DecodeQuery decodes exactly one query.
-func DecodeQuery(b []byte) (Query, error) {
-	r := reader{b: b}
-	var q Query
-	switch kind := r.byte(); kind {
-	case queryGetLease:
-		q = GetLease{Resource: r.name()}
-	case queryListLeases:
-		q = ListLeases{r.page()}
-	case queryGetQueue:
-		q = GetQueue{Resource: r.name()}
-	case queryGetToken:
-		q = GetToken{Token: r.token()}
-	case queryGetSequence:
-		q = GetSequence{Name: r.name()}
-	case queryListSequences:
-		q = ListSequences{r.page()}
-	case queryGetSession:
-		q = GetSession{ID: r.sessionID()}
-	case queryListSessions:
-		q = ListSessions{r.page(), r.caller()}
-	case queryGetFloor:
-		q = GetFloor{}
-	default:
-		r.check(false, "query kind %d: %w", kind, ErrUnknown)
-	}
-	if err := r.finish(); err != nil {
-		return nil, fmt.Errorf("malformed query: %w", err)
-	}
-	return q, nil
 }

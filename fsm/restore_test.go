@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// chunksOf are the chunks of a snapshot, cut small.
+// chunksOf splits a snapshot into small chunks.
 func chunksOf(t *testing.T, b []byte) (chunks [][]byte) {
 	t.Helper()
 	if _, err := ScanSnapshot(bytes.NewReader(b), func(chunk []byte) error {
@@ -31,13 +31,13 @@ func chunksOf(t *testing.T, b []byte) (chunks [][]byte) {
 	return chunks
 }
 
-// restored restores a snapshot into l, with a look at the state before the last entry.
+// restored restores a snapshot into l, and checks the state before the last entry.
 func (l *testLog) restored(now int64, backup []byte, c Restore) Result {
 	l.t.Helper()
 	chunks := chunksOf(l.t, backup)
 	leases, counter, held := leasesOf(l.State), l.counter, l.history.len()
 	for i, chunk := range chunks {
-		for range 2 { // sent again
+		for range 2 { // the second is a retry
 			l.ok(now, Stage{Restore: c.Restore, Number: int64(i), Records: chunk})
 		}
 	}
@@ -48,8 +48,8 @@ func (l *testLog) restored(now int64, backup []byte, c Restore) Result {
 	return l.ok(now, c)
 }
 
-// After the restore of an older backup everything is above all that was ever
-// answered, here and there; what lived has ended, and says so.
+// After restoring an older backup, new tokens and values exceed all earlier ones from either side. Live leases have
+// ended, with the reason "restored".
 func TestRestore(t *testing.T) {
 	l := newLog(t, 1000)
 	old := l.ok(0, acquire("old", 60_000)).Lease
@@ -81,7 +81,7 @@ func TestRestore(t *testing.T) {
 	if r := l.restored(2, backup, c); r.Token != 5_000_000 || l.floor != 5_000_000 || before >= 5_000_000 {
 		t.Errorf("%+v", r)
 	}
-	checkViews(t, l.State)
+	checkIndexes(t, l.State)
 	if l.sessions.Len() != 0 || l.waiters.Len() != 0 || len(leasesOf(l.State)) != 0 || l.staged != nil {
 		t.Error("something still lives")
 	}
@@ -102,14 +102,14 @@ func TestRestore(t *testing.T) {
 		t.Errorf("%+v", err)
 	}
 	l.refused(2, acquire("a", 1000), lease.CodeTooBusy) // not yet
-	// The same last entry again, and an old one, change nothing.
+	// Repeating the last entry, or an earlier one, changes nothing.
 	l.ok(3, c)
 	l.refused(3, Restore{Restore: lease.RequestID{7}, Chunks: 3, Generation: lease.Generation{10}}, lease.CodeRefused)
 
 	if got := l.ok(1100, acquire("a", 1000)).Lease.Token; got != 5_000_001 {
 		t.Errorf("token %d", got)
 	}
-	// Lock delays are for resources that cannot check, and those were not restored.
+	// Lock delays continue, because they protect resources that cannot check tokens.
 	for name, until := range map[string]int64{"delayed": 60_001, "live delayed": 60_002} {
 		if err := l.refused(1100, acquire(name, 1000), lease.CodeLeaseHeld); err.Reason != "lock_delay" || err.Remaining != time.Duration(until-1100)*time.Millisecond {
 			t.Errorf("%s: %+v", name, err)
@@ -131,9 +131,9 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-// What another life of the cluster has issued is known afterwards: its tokens are below
-// the floor, its leases are told as restored, its sequences go on above.
-func TestRestoreOfAnotherLife(t *testing.T) {
+// After restoring another generation's backup, its tokens are below the floor, its leases are reported as restored, and
+// its sequences continue above their values.
+func TestRestoreOfAnotherGeneration(t *testing.T) {
 	other := newLog(t, 1_000_000)
 	held := other.ok(0, acquire("a", 60_000)).Lease
 	other.ok(0, Next{Sequence: "s", Count: 100})
@@ -155,8 +155,8 @@ func TestRestoreOfAnotherLife(t *testing.T) {
 	l.refused(0, Next{Sequence: "told", Count: 1}, lease.CodeSequenceFrozen)
 }
 
-// Only one restore is staged, for a time, and a snapshot keeps it.
-func TestStaged(t *testing.T) {
+// One restore is staged at a time. It expires, and is included in snapshots.
+func TestStagedRestore(t *testing.T) {
 	l := newLog(t, 0)
 	backup := bytesOf(t, l.State)
 	chunks := chunksOf(t, backup)
@@ -181,13 +181,16 @@ func TestStaged(t *testing.T) {
 	}
 	l.at(maxStaged + 1)
 	l.refused(maxStaged+1, done, lease.CodeRefused)
-	// Records that cannot be are refused when the last entry would read them.
+	// The last entry refuses invalid records.
 	l.ok(maxStaged+1, Stage{Restore: second, Records: []byte{recordEvent, 0, 0, 0, 0}})
 	l.refused(maxStaged+1, done, lease.CodeBadRequest)
 }
 
-// What is cut or altered anywhere is no backup.
+// A backup that is truncated or altered anywhere is rejected.
 func TestScanSnapshot(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes over a second")
+	}
 	good := bytesOf(t, someState(t))
 	c, err := ScanSnapshot(bytes.NewReader(good), func([]byte) error { return nil })
 	s := someState(t)
@@ -216,8 +219,8 @@ func TestScanSnapshot(t *testing.T) {
 	}
 }
 
-// A backup of a cluster that is three years old has times far ahead of a young one's.
-// None is taken over, so leases still end.
+// The backup of a three-year-old cluster has authority times far ahead of a new one's. None is adopted, so leases still
+// expire.
 func TestOldBackup(t *testing.T) {
 	const years = 3 * 365 * 24 * 3600 * 1000
 	other := newLog(t, 1000)
@@ -235,8 +238,8 @@ func TestOldBackup(t *testing.T) {
 	l.ok(6001, acquire("old", 1000))
 }
 
-// Of a large backup only what the history has room for is staged, the last of it, without
-// metadata; the state is the same as with all of it.
+// Only the newest leases of a large backup are staged, as many as the history holds, without metadata. The resulting
+// state is the same.
 func TestRestoreRecords(t *testing.T) {
 	defer func(before limits) { defaultLimits = before }(defaultLimits)
 	defaultLimits.history = 5
@@ -263,7 +266,7 @@ func TestRestoreRecords(t *testing.T) {
 			l.ok(0, Stage{Restore: c.Restore, Number: int64(i), Records: chunk})
 		}
 		l.ok(0, c)
-		l.index, l.digest = 0, 0 // they are of the entries, which differ
+		l.index, l.digest = 0, 0 // these depend on the entries, which differ
 		return bytesOf(t, l.State)
 	}
 	var chunkOut [][]byte

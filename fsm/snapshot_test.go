@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// someState has something of everything.
+// someState has records of every kind.
 func someState(t testing.TB) *State {
 	t.Helper()
 	s := New()
@@ -49,7 +49,7 @@ func TestSnapshot(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			checkViews(t, got)
+			checkIndexes(t, got)
 			if got.Info() != s.Info() || !bytes.Equal(bytesOf(t, got), b) {
 				t.Errorf("got %+v, want %+v", got.Info(), s.Info())
 			}
@@ -60,9 +60,11 @@ func TestSnapshot(t *testing.T) {
 	}
 }
 
-// A snapshot that was cut, or in which one bit is another, is refused, and
-// so is one with anything after its end.
-func TestDamagedSnapshot(t *testing.T) {
+// A snapshot that is truncated, has a flipped bit or has trailing data is rejected.
+func TestCorruptSnapshot(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes over a second")
+	}
 	good := bytesOf(t, someState(t))
 	for n := range good {
 		if s, err := ReadSnapshot(bytes.NewReader(good[:n])); s != nil || !errors.Is(err, io.ErrUnexpectedEOF) {
@@ -95,8 +97,8 @@ func TestDamagedSnapshot(t *testing.T) {
 	}
 }
 
-// A file with a right checksum is still refused when what it says cannot be.
-func TestImpossibleSnapshot(t *testing.T) {
+// A snapshot with a valid checksum is still rejected if its records are inconsistent.
+func TestInconsistentSnapshot(t *testing.T) {
 	type record struct {
 		kind byte
 		body []byte
@@ -110,10 +112,10 @@ func TestImpossibleSnapshot(t *testing.T) {
 		b = append(append(b, make([]byte, 8)...), 3, 3, 0, 0, 0) // 3 arrivals, 3 endings
 		return record{recordScalars, b}
 	}
-	claimed := func(resource, holder, key string, request byte, session byte, ttl int64) []byte {
+	acquired := func(resource, holder, key string, request byte, session byte, ttl int64) []byte {
 		a := acquisition{resources: []string{resource}, holder: holder, key: key, ttl: ttl}
 		a.request[0], a.session[0] = request, session
-		return appendAcquisition(nil, a)
+		return writer(nil).acquisition(&a)
 	}
 	tail := func(b []byte, numbers ...int64) []byte {
 		for _, n := range numbers {
@@ -122,13 +124,13 @@ func TestImpossibleSnapshot(t *testing.T) {
 		return b
 	}
 	held := func(token, ttl, deadline int64, resource, holder string) record {
-		return record{recordLease, append(tail(claimed(resource, holder, "", 0, 0, ttl), token, deadline, 1), 0, 0)}
+		return record{recordLease, append(tail(acquired(resource, holder, "", 0, 0, ttl), token, deadline, 1), 0, 0)}
 	}
-	came := func(b []byte, token, deadline int64) record { // out of a queue
+	granted := func(b []byte, token, deadline int64) record { // out of a queue
 		return record{recordLease, append(tail(b, token, deadline, 1), 1, 0)}
 	}
 	waiter := func(arrival uint64, resource, key string, request byte) record {
-		return record{recordWaiter, tail(binary.AppendUvarint(claimed(resource, "w", key, request, 0, 5000), arrival), 900, 1000)}
+		return record{recordWaiter, tail(binary.AppendUvarint(acquired(resource, "w", key, request, 0, 5000), arrival), 900, 1000)}
 	}
 	on := func(id byte, deadline int64) record {
 		return record{recordSession, appendText(appendText(tail(append([]byte{id}, make([]byte, 15)...), 5000, deadline), "w"), "")}
@@ -166,7 +168,7 @@ func TestImpossibleSnapshot(t *testing.T) {
 	done := string(AppendResult(nil, Result{}))
 	for _, f := range [][]byte{
 		file(fine, a, b, s, finish(4)),
-		file(fine, on(1, 1000), came(claimed("c", "w", "k", 1, 1, 0), 13, 0), key("k", 0, 0, 13, ""), finish(4)),
+		file(fine, on(1, 1000), granted(acquired("c", "w", "k", 1, 1, 0), 13, 0), key("k", 0, 0, 13, ""), finish(4)),
 		file(fine, a, vacant("c", 1000), waiter(2, "a", "k", 2), waiter(3, "a", "", 3), s, key("k", 0, 2, 0, ""), key("l", 1000, 0, 0, done), key("m", 61_000, 0, 14, ""),
 			was(1, 14, "x", "y"), was(3, 15, "x"), event(6, 1), event(7, 1), event(7, 2), finish(14)),
 	} {
@@ -188,21 +190,21 @@ func TestImpossibleSnapshot(t *testing.T) {
 		"sequences before leases":                  file(fine, s, a, finish(3)),
 		"leases out of order":                      file(fine, b, a, finish(3)),
 		"one resource twice":                       file(fine, a, held(12, 5000, 6000, "a", "w"), finish(3)),
-		"one request twice":                        file(fine, came(claimed("a", "w", "", 1, 0, 5000), 11, 5000), came(claimed("b", "w", "", 1, 0, 5000), 12, 5000), finish(3)),
-		"a queued lease, no request":               file(fine, came(claimed("a", "w", "", 0, 0, 5000), 11, 5000), finish(2)),
-		"a lease on no session":                    file(fine, came(claimed("a", "w", "", 1, 1, 0), 11, 5000), finish(2)),
-		"a session with a lease's end":             file(fine, on(1, 1000), came(claimed("a", "w", "", 1, 1, 0), 11, 5000), finish(3)),
+		"one request twice":                        file(fine, granted(acquired("a", "w", "", 1, 0, 5000), 11, 5000), granted(acquired("b", "w", "", 1, 0, 5000), 12, 5000), finish(3)),
+		"a queued lease, no request":               file(fine, granted(acquired("a", "w", "", 0, 0, 5000), 11, 5000), finish(2)),
+		"a lease on no session":                    file(fine, granted(acquired("a", "w", "", 1, 1, 0), 11, 5000), finish(2)),
+		"a session with a lease's end":             file(fine, on(1, 1000), granted(acquired("a", "w", "", 1, 1, 0), 11, 5000), finish(3)),
 		"a session that has ended":                 file(fine, on(1, 999), finish(2)),
 		"a session without an id":                  file(fine, on(0, 1000), finish(2)),
 		"sessions out of order":                    file(fine, on(2, 1000), on(1, 1000), finish(3)),
 		"a delay of what is held":                  file(fine, a, vacant("a", 1000), finish(3)),
 		"a delay that is over":                     file(fine, vacant("a", 999), finish(2)),
 		"a delay that is too long":                 file(fine, vacant("a", 61_001), finish(2)),
-		"a waiter that never came":                 file(fine, a, waiter(4, "a", "", 1), finish(3)),
+		"a waiter that never granted":              file(fine, a, waiter(4, "a", "", 1), finish(3)),
 		"waiters out of order":                     file(fine, a, waiter(2, "a", "", 1), waiter(1, "a", "", 2), finish(4)),
 		"two waiters, one request":                 file(fine, a, waiter(1, "a", "", 1), waiter(2, "a", "", 1), finish(4)),
 		"a waiter whose key is gone":               file(fine, a, waiter(1, "a", "k", 1), finish(3)),
-		"a lease whose key is gone":                file(fine, came(claimed("a", "w", "k", 1, 0, 5000), 11, 5000), finish(2)),
+		"a lease whose key is gone":                file(fine, granted(acquired("a", "w", "k", 1, 0, 5000), 11, 5000), finish(2)),
 		"a key of no waiter":                       file(fine, key("k", 0, 1, 0, ""), finish(2)),
 		"a key of no lease":                        file(fine, key("k", 0, 0, 11, ""), finish(2)),
 		"idempotency key does not match its lease": file(fine, a, key("k", 0, 0, 11, ""), finish(3)),
@@ -251,9 +253,11 @@ func TestImpossibleSnapshot(t *testing.T) {
 	}
 }
 
-// A snapshot says what was when it was taken, whatever entries do meanwhile;
-// the race detector watches that nothing is shared.
-func TestSnapshotBesideEntries(t *testing.T) {
+// A snapshot holds the state at the time it was taken, while later entries are applied. Run it with the race detector.
+func TestSnapshotDuringEntries(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes over a second")
+	}
 	s := New()
 	index := uint64(0)
 	apply := func(now int64, commands ...Command) {
@@ -293,12 +297,12 @@ func TestSnapshotBesideEntries(t *testing.T) {
 			}
 			apply(round*600+i, commands...)
 		}
-		checkViews(t, s)
+		checkIndexes(t, s)
 	}
 	writers.Wait()
 }
 
-// The first error of the writer is what WriteTo returns, with the bytes taken.
+// WriteTo returns the writer's first error, with the number of bytes written.
 func TestWriteToFails(t *testing.T) {
 	full := errors.New("disk full")
 	s := filled(t, 5000).Snapshot()
@@ -337,7 +341,7 @@ func FuzzReadSnapshot(f *testing.F) {
 			if err != nil {
 				return
 			}
-			checkViews(t, s)
+			checkIndexes(t, s)
 			if b[len(snapshotMagic)] == version1 {
 				return // it is written in the current version
 			}
@@ -346,7 +350,7 @@ func FuzzReadSnapshot(f *testing.F) {
 			}
 		}
 		check(b)
-		// With the right checksum, for no fuzzer finds that.
+		// Also try a valid checksum, which a fuzzer would not find.
 		if len(b) > 8 {
 			body := b[:len(b)-8]
 			check(binary.LittleEndian.AppendUint64(bytes.Clone(body), xxhash.Sum64(body)))

@@ -7,56 +7,51 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// State is the whole replicated state. It is pure: it reads no clock, draws no
-// randomness, does no I/O and starts no goroutine, and the same entries give
-// the same bytes on every node. It is not safe for concurrent use; Machine is.
+// State is the replicated state. It is pure: the same entries give the same bytes on every node. It is not safe for
+// concurrent use; [Machine] is.
 //
-// Its records are immutable, since snapshots share them: a change makes a new one.
+// Snapshots share its records, so they are immutable: a change replaces the record.
 type State struct {
 	scalars
-	leases    leaseTable
-	sessions  btree.Map[string, *session]  // by id as text
-	delays    btree.Map[string, lockDelay] // vacant resources
-	waiters   btree.Map[uint64, *waiter]   // by arrival
-	sequences btree.Map[string, sequence]  // by name
-	keys      keyTable
-	history   history
-	events    eventLog
-
+	leases     leaseTable
+	sessions   btree.Map[string, *session]  // by ID as text
+	delays     btree.Map[string, lockDelay] // by resource
+	minHolds   btree.Map[lease.Token, *minHold]
+	waiters    btree.Map[uint64, *waiter]  // by arrival
+	sequences  btree.Map[string, sequence] // by name
 	creators   btree.Map[string, string]   // API key names, by sequence
 	tombstones btree.Map[uint64, sequence] // deleted sequences, by nameHash
+	keys       keyTable
+	history    history
+	events     eventLog
+	staged     *stagedRestore // nil unless a restore is in progress
 
-	minHolds btree.Map[lease.Token, *minHold]
-
-	// What follows from the above, and is not in a snapshot.
-	requests        btree.Map[string, requestRef] // of waiters, and of leases that came out of a queue
+	// Indexes. They are derived from the tables above, and are not in snapshots.
+	requests        btree.Map[string, requestRef] // by request ID: waiters, and leases with queued set
 	queues          *btree.BTreeG[queueEntry]
-	queueLengths    btree.Map[string, int] // of queues; no entry for an empty one
-	members         packed.Map             // keys only: see memberKey
-	sessionExpiries *btree.BTreeG[namedExpiry]
-	delayExpiries   *btree.BTreeG[delayExpiry]
-	waitExpiries    *btree.BTreeG[expiry]       // by arrival
-	minHoldOf       btree.Map[string, *minHold] // by resource
-	minHoldExpiries *btree.BTreeG[expiry]       // by token
+	queueLengths    btree.Map[string, int] // no entry for an empty queue
 	poolEntries     *btree.BTreeG[poolEntry]
-	freedSlots      *btree.BTreeG[slot] // those of turn.freed that pools wait for
+	freedSlots      *btree.BTreeG[slot]         // the resources in entry.freed that pools wait for
+	members         packed.Map                  // keys only: see memberKey
+	minHoldOf       btree.Map[string, *minHold] // by resource
+	sessionExpiries *btree.BTreeG[expiry[string]]
+	delayExpiries   *btree.BTreeG[delayExpiry]
+	minHoldExpiries *btree.BTreeG[expiry[lease.Token]]
+	waitExpiries    *btree.BTreeG[expiry[uint64]]
 	usage           ledger
-
-	staged *stagedRestore // chunks of a restore; nil without one
 
 	entry  entryEffects
 	limits limits
 }
 
-// entryEffects is what one entry is about to tell. It is empty between entries.
+// entryEffects collects the effects of the entry that is being applied. It is zero between entries.
 type entryEffects struct {
-	wall      int64
-	v1        bool   // the entry is of the first version
-	lastEvent uint32 // number of the last event of the entry
+	wall      int64  // the leader's wall clock, Unix ms
+	v1        bool   // the entry has version 1
+	lastEvent uint32 // the number of its last event
 	settled   []Settled
-	freed     []string // resources whose queues may have a turn
-	// happened counts the events of the entry by their types.
-	happened map[lease.EventType]int
+	freed     []string                // resources whose first waiters may be grantable
+	happened  map[lease.EventType]int // event counts
 }
 
 // New returns the state of an empty cluster.
@@ -64,10 +59,10 @@ func New() *State {
 	return &State{
 		scalars:         scalars{level: 1},
 		queues:          tree(queueEntry.compare),
-		sessionExpiries: tree(namedExpiry.compare),
+		sessionExpiries: tree(expiry[string].compare),
 		delayExpiries:   tree(delayExpiry.compare),
-		waitExpiries:    tree(expiry.compare),
-		minHoldExpiries: tree(expiry.compare),
+		waitExpiries:    tree(expiry[uint64].compare),
+		minHoldExpiries: tree(expiry[lease.Token].compare),
 		poolEntries:     tree(poolEntry.compare),
 		freedSlots:      tree(slot.compare),
 		limits:          defaultLimits,

@@ -43,7 +43,7 @@ func (s *State) withGeneration(id lease.EventID) lease.EventID {
 	return id
 }
 
-// position is the place after the last event.
+// position returns the position after the last event.
 func (s *State) position() lease.EventID {
 	if s.events.len() > 0 && s.events.last.Index == s.index {
 		return s.withGeneration(s.events.last)

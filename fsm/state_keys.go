@@ -12,7 +12,7 @@ func (s *State) setKey(k *keyRecord) {
 	s.usage.charge(k.owner, k.usage())
 }
 
-// isFinal says whether a result is a key's answer for as long as the key lives.
+// isFinal reports whether a result is stored under its idempotency key. Errors that a retry may not get are not.
 func isFinal(r Result) bool {
 	if r.Err == nil {
 		return true
@@ -73,7 +73,7 @@ func (s *State) forgetKey(a *acquisition) {
 	}
 }
 
-// refreshResult brings an answer up to date that was given some time ago.
+// refreshResult updates a result that was stored some time ago, and marks it as replayed.
 func (s *State) refreshResult(r Result, ago time.Duration) Result {
 	switch {
 	case r.Err != nil:
@@ -104,8 +104,8 @@ func (s *State) refreshResult(r Result, ago time.Duration) Result {
 	return r
 }
 
-// remainingNow is what is left of the time that a resource could not be had for, some time ago: by
-// the lease with a token, or by a delay.
+// remainingNow updates how long a resource is unavailable: until the lease with a token ends or, without a token, for
+// what is left of a delay. then is the value that was stored.
 func (s *State) remainingNow(token lease.Token, then, ago time.Duration) time.Duration {
 	if h, ok := s.leases.get(token); ok {
 		return s.remaining(&h)
@@ -116,7 +116,7 @@ func (s *State) remainingNow(token lease.Token, then, ago time.Duration) time.Du
 	return max(then-ago, 0)
 }
 
-// replayGrant is the lease of a grant that was told before, or how it was lost.
+// replayGrant returns the lease of an earlier grant, or how it ended.
 func (s *State) replayGrant(token lease.Token, resource string) Result {
 	if h, ok := s.leases.get(token); ok {
 		return s.grantResult(&h, true)

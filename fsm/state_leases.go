@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// describeLease is what the holder sees of h now.
+// describeLease returns h as its holder sees it now.
 func (s *State) describeLease(h *liveLease) lease.Lease {
 	l := lease.Lease{
 		Resource:  h.resources[0],
@@ -21,7 +21,7 @@ func (s *State) describeLease(h *liveLease) lease.Lease {
 		LockDelay: millis(h.lockDelay),
 		Session:   h.session,
 		Owner:     h.owner,
-		GrantedAt: time.UnixMilli(h.granted).UTC(),
+		GrantedAt: wallTime(h.granted),
 	}
 	if sess, ok := s.sessionOf(&h.acquisition); ok {
 		l.TTL = millis(sess.ttl)
@@ -32,8 +32,8 @@ func (s *State) describeLease(h *liveLease) lease.Lease {
 	return l
 }
 
-// grantResult is lease as the answer to the acquire. It alone has all resources: a page of
-// leases which had them would be larger than what nodes send each other.
+// grantResult returns the result of the acquire that created h. Only this result lists all resources: with them, a page
+// of leases could outgrow a message between nodes.
 func (s *State) grantResult(h *liveLease, replayed bool) Result {
 	l := s.describeLease(h)
 	if len(h.resources) > 1 {
@@ -50,7 +50,7 @@ func (s *State) remaining(h *liveLease) time.Duration {
 	return millis(h.deadline - s.now)
 }
 
-// trackLease enters a new lease under its owner, session and request.
+// trackLease charges a new lease to its owner, and indexes it by session and request ID.
 func (s *State) trackLease(h *liveLease) {
 	s.usage.charge(h.owner, h.usage())
 	if h.onSession() {
@@ -71,8 +71,7 @@ func (s *State) reassign(h *liveLease, request lease.RequestID, node string) {
 	s.leases.update(h)
 }
 
-// endLease ends a lease on all of its resources, for a reason, and remembers who
-// wanted it and why.
+// endLease ends a lease on all its resources. For a revocation, by is the API key's name and note its reason.
 func (s *State) endLease(h *liveLease, reason lease.Reason, by, note string) {
 	s.leases.remove(h)
 	s.usage.refund(h.owner, h.usage())
@@ -98,23 +97,12 @@ func (s *State) endLease(h *liveLease, reason lease.Reason, by, note string) {
 	s.expireKey(&h.acquisition)
 }
 
-// startLockDelay begins the lock delay of a resource whose lease has ended.
+// startLockDelay starts the lock delay of a resource whose lease has ended.
 func (s *State) startLockDelay(name string, h *liveLease) {
 	name = strings.Clone(name) // or it would keep a page of leases in memory
 	d := lockDelay{s.now + h.lockDelay, h.token}
 	s.delays.Set(name, d)
 	s.delayExpiries.Set(delayExpiry{d.until, d.token, name})
-}
-
-// resultOf is what a request finds that was here before, under its own id or its
-// key.
-func (s *State) resultOf(at requestRef, replayed bool) Result {
-	if at.arrival != 0 {
-		w, _ := s.waiters.Get(at.arrival)
-		return Result{Queued: true, Position: s.positionOf(w)}
-	}
-	h, _ := s.leases.get(at.token)
-	return s.grantResult(&h, replayed)
 }
 
 // grant gives h, whose resources must be free, a token and a deadline, and stores it.
@@ -202,9 +190,8 @@ func (s *State) blockedError(names []string, limit int) *lease.Error {
 	return err
 }
 
-// retryHeld is when to ask again for a resource that is held for the rest of a time:
-// whole seconds, as the header of HTTP has them, and at most 5, since the holder may
-// release long before its deadline.
+// retryHeld returns the retry delay for a held resource. It is in whole seconds, like the Retry-After header, and at
+// most 5, because the holder may release long before its deadline.
 func retryHeld(remaining time.Duration) time.Duration {
 	seconds := (remaining + time.Second - 1) / time.Second
 	return min(max(seconds, 1), 5) * time.Second
@@ -218,7 +205,7 @@ func (s *State) lostError(resource string, past *endedLease) *lease.Error {
 	return err
 }
 
-// checkIssued refuses a token above the counter: it may yet be granted to anybody.
+// checkIssued refuses a token above the counter, because it may yet be granted to another holder.
 func (s *State) checkIssued(token lease.Token) *lease.Error {
 	if token < 1 || token > s.counter {
 		return refuse(lease.CodeTokenUnknown, storedtext.TokenNotIssued, token)
@@ -238,7 +225,8 @@ func (s *State) leaseFor(resource string, token lease.Token, caller lease.Caller
 	if !ok {
 		return liveLease{}, s.lostError(resource, &endedLease{token: token, reason: lease.ReasonForgotten})
 	}
-	return liveLease{}, cmp.Or(checkAccess(caller, resource, token, past.owner, past.resources), s.lostError(resource, &past))
+	denied := checkAccess(caller, resource, token, past.owner, past.resources)
+	return liveLease{}, cmp.Or(denied, s.lostError(resource, &past))
 }
 
 // checkAccess refuses a caller that names the wrong resource for a token, or may not act on its lease.

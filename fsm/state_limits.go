@@ -9,8 +9,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// limits of the state. They are part of what an entry does, and so change only
-// with a new feature level.
+// limits bound the state. They affect the results of entries, so changing one takes a new feature level.
 type limits struct {
 	leases, sequences, waiters, queue, sessions, keys, responses, history, events int
 }
@@ -30,7 +29,7 @@ var defaultLimits = limits{
 const (
 	// MaxBudget is the largest budget, in bytes.
 	MaxBudget = 1 << 50
-	// maxRetention is the most that the history, and again the events, take of a budget.
+	// maxRetention limits the part of a budget that the history takes, and also the part that the events take.
 	maxRetention = 64 << 20
 )
 

@@ -66,7 +66,7 @@ func (s *State) nextInPool(pool string) (arrival uint64, lowest slot) {
 	}
 }
 
-// markPoolFreed is free for every slot that a waiter of a pool could take.
+// markPoolFreed calls markFreed for every slot that a waiter of a pool could take.
 func (s *State) markPoolFreed(pool string, limit int) {
 	for _, name := range s.leases.uncachedSlots(pool, 0, limit) {
 		s.markFreed(name)
@@ -85,8 +85,8 @@ func (s *State) availableSlot(pool string, limit int) (string, bool) {
 	return "", false
 }
 
-// poolBlockedError returns the error for a request that gets no slot. It names no holder, because there are many. If slots
-// are only in a minimum hold or lock delay, it describes the one that ends first.
+// poolBlockedError returns the error for a request that gets no slot. It names no holder, because there are many. If
+// slots are only in a minimum hold or lock delay, it describes the one that ends first.
 func (s *State) poolBlockedError(pool string, limit int) *lease.Error {
 	err := refuse(lease.CodeLeaseHeld, storedtext.PoolFull)
 	err.Reason = lease.ReasonHeld

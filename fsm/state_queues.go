@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// enqueue puts a new waiter at the end of its resources' queues.
+// enqueue puts a new waiter at the end of its resources' queues, unless a limit refuses it.
 func (s *State) enqueue(w *waiter, wait int64, quota lease.Quota) Result {
 	over := s.checkQuota(w.owner, "waiters", s.usage.of(w.owner).Waiters+1, quota.Waiters)
 	if err := cmp.Or(over, s.checkMemory(w.owner)); err != nil {
@@ -40,7 +40,7 @@ func (s *State) enqueue(w *waiter, wait int64, quota lease.Quota) Result {
 	return Result{Queued: true, Position: position}
 }
 
-// addWaiter enters w in all views.
+// addWaiter stores w, indexes it and charges its owner.
 func (s *State) addWaiter(w *waiter) {
 	s.waiters.Set(w.arrival, w)
 	s.usage.charge(w.owner, w.usage())
@@ -60,7 +60,7 @@ func (s *State) addWaiter(w *waiter) {
 	}
 }
 
-// removeWaiter takes w out of all views.
+// removeWaiter reverses addWaiter.
 func (s *State) removeWaiter(w *waiter) {
 	s.waiters.Delete(w.arrival)
 	s.usage.refund(w.owner, w.usage())
@@ -83,7 +83,7 @@ func (s *State) removeWaiter(w *waiter) {
 	}
 }
 
-// dequeue takes a waiter out without a grant. Those behind it may have their turn.
+// dequeue removes a waiter without a grant. That may make the waiters behind it grantable.
 func (s *State) dequeue(w *waiter, reason lease.Reason) {
 	s.removeWaiter(w)
 	for _, name := range w.resources {
@@ -97,17 +97,15 @@ func (s *State) dequeue(w *waiter, reason lease.Reason) {
 	}
 }
 
-// expireWait ends a wait that was in vain, and returns the answer, which its key
-// keeps.
+// expireWait removes a waiter whose time is up. It returns the result, which is also stored under the idempotency key.
 func (s *State) expireWait(w *waiter) Result {
 	s.dequeue(w, lease.ReasonExpired)
 	r := Result{Err: s.waitEndedError(w)}
 	s.settleKey(&w.acquisition, r)
-	s.settle(w, r)
 	return r
 }
 
-// waitEndedError is the refusal of one that has left the queue.
+// waitEndedError returns the error for a waiter that has left the queue without a grant.
 func (s *State) waitEndedError(w *waiter) *lease.Error {
 	err := s.blockedError(w.resources, int(w.limit))
 	if err == nil { // it became free in this entry
@@ -118,9 +116,9 @@ func (s *State) waitEndedError(w *waiter) *lease.Error {
 	return err
 }
 
-// stillQueuedError says that the wait of w goes on, and for what. Who tells it says why.
+// stillQueuedError reports that w is still queued, and what blocks it. The caller sets the detail.
 func (s *State) stillQueuedError(w *waiter) *lease.Error {
-	err := s.blockedError(w.resources, int(w.limit)) // by its own place at least
+	err := s.blockedError(w.resources, int(w.limit)) // never nil, because w itself is in the queue
 	err.Reason, err.RetryAfter = lease.ReasonWaitAgain, time.Second
 	err.Waited, err.Position = millis(s.now-w.since), s.positionOf(w)
 	return err
@@ -130,7 +128,7 @@ func (s *State) settle(w *waiter, r Result) {
 	s.entry.settled = append(s.entry.settled, Settled{Request: w.request, Result: r, Node: w.node})
 }
 
-// head is the first waiter of a resource.
+// head returns the first waiter of a resource.
 func (s *State) head(name string) (arrival uint64, ok bool) {
 	s.queues.Ascend(queueEntry{resource: name}, func(at queueEntry) bool {
 		arrival, ok = at.arrival, at.resource == name
@@ -139,7 +137,7 @@ func (s *State) head(name string) (arrival uint64, ok bool) {
 	return arrival, ok
 }
 
-// markFreed notes that the first waiter of a resource may have its turn.
+// markFreed notes a resource for grantWaiters, if any request waits for it.
 func (s *State) markFreed(name string) {
 	at, awaited := s.awaitedSlot(name)
 	if awaited {
@@ -214,7 +212,7 @@ func (s *State) grantWaiter(w *waiter, resources []string) bool {
 		s.settle(w, s.grantResult(&h, false))
 	case err.Code == lease.CodeTooBusy:
 		s.stalled = true
-	default: // there is nothing more to grant, ever
+	default: // the tokens are exhausted
 		s.reject(w, err)
 		return w.limit == 0 // released versions serve the next waiter only in the next round
 	}
@@ -254,8 +252,8 @@ func withArrivals(set []uint64, arrivals ...uint64) []uint64 {
 	return set
 }
 
-// retryStalled lets waiters try again that a limit has kept from their grants. That looks at
-// every queue, so it is done when the rate rule allows more, and not in every entry.
+// retryStalled reconsiders the waiters that a temporary limit has blocked. It scans every queue, so it runs only when
+// the rate limit rises, and not in every entry.
 func (s *State) retryStalled() {
 	if !s.stalled {
 		return
@@ -284,8 +282,7 @@ func (s *State) grantable(w *waiter) bool {
 	return true
 }
 
-// positionOf is the place of w in its queue, 1 is the head; of several queues the
-// farthest.
+// positionOf returns w's position, counted from 1. If w is in several queues, it returns the largest.
 func (s *State) positionOf(w *waiter) int {
 	position := 0
 	for _, name := range w.resources {

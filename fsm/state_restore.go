@@ -1,18 +1,20 @@
 package fsm
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/highwater/highwater/internal/storedtext"
 	"github.com/highwater/highwater/lease"
 )
 
-// backupContents is what a restore takes from a backup.
+// backupContents holds what a restore takes from a backup.
 type backupContents struct {
 	counter   lease.Token
 	sequences map[string]sequence
-	ended     []*endedLease // in their order
+	ended     []*endedLease // oldest first
 	live      []*endedLease // leases that were live, by token
 
 	creators   map[string]string
@@ -20,18 +22,19 @@ type backupContents struct {
 }
 
 func newBackupContents() backupContents {
-	return backupContents{sequences: map[string]sequence{}, creators: map[string]string{}, tombstones: map[uint64]sequence{}}
+	return backupContents{
+		sequences: map[string]sequence{}, creators: map[string]string{}, tombstones: map[uint64]sequence{},
+	}
 }
 
 // restoreFrom ends all leases, sessions and waits, and merges a backup's contents into the state.
 func (s *State) restoreFrom(from backupContents, atLeast lease.Token, delay int64, generation lease.Generation) {
-	s.waiters.Scan(func(_ uint64, w *waiter) bool {
+	for _, w := range s.waiters.Scan {
 		r := Result{Err: refuse(lease.CodeLeaseLost, storedtext.RestoredWhileWaiting)}
 		r.Err.Reason = lease.ReasonRestored
 		s.settleKey(&w.acquisition, r)
 		s.settle(w, r)
-		return true
-	})
+	}
 	live := s.leases.byToken.Freeze()
 	fresh := New()
 	fresh.scalars, fresh.limits, fresh.entry = s.scalars, s.limits, s.entry
@@ -116,4 +119,53 @@ func (s *State) mergeSequences(from backupContents) {
 	for hash, q := range s.tombstones.Copy().Scan {
 		s.tombstones.Set(hash, resume(q))
 	}
+}
+
+// read adds the records of a chunk.
+func (c *backupContents) read(chunk []byte) error {
+	for len(chunk) > 0 {
+		kind, body, rest, err := splitRecord(chunk)
+		if err != nil {
+			return err
+		}
+		chunk = rest
+		r := &reader{b: body}
+		switch kind {
+		case recordScalars:
+			var s scalars
+			s.read(r)
+			c.counter = s.counter
+		case recordSequence:
+			name, q := r.namedSequence()
+			q.frozen = false
+			c.sequences[strings.Clone(name)] = q
+		case recordCreator:
+			name, owner := r.creator()
+			c.creators[name] = owner
+		case recordTombstone:
+			hash, q := r.tombstone()
+			c.tombstones[hash] = q
+		case recordEnded:
+			e := r.endedLease()
+			if r.err == nil {
+				c.ended = append(c.ended, e)
+			}
+		case recordLease: // live at the time of the backup
+			a := r.acquisition()
+			token := r.tokenBetween(1, lease.MaxToken)
+			_, granted, _, _ := r.varint(), r.varint(), r.bool(), r.varint() // deadline, granted, queued, waited
+			if r.err == nil {
+				c.live = append(c.live, &endedLease{
+					token: token, resources: a.resources, holder: a.holder, owner: a.owner, granted: granted,
+					reason: lease.ReasonRestored,
+				})
+			}
+		default:
+			return fmt.Errorf("record kind %d in a restore", kind)
+		}
+		if err := r.finish(); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -54,7 +54,9 @@ func nameHash(name string) uint64 {
 // raiseTombstone creates or raises a tombstone.
 func (s *State) raiseTombstone(hash uint64, q sequence) {
 	old, _ := s.tombstones.Get(hash)
-	s.tombstones.Set(hash, sequence{last: max(q.last, old.last), explicitStart: q.explicitStart || old.explicitStart, frozen: q.frozen})
+	q = q.merge(old)
+	q.issued = false // tombstones do not store it
+	s.tombstones.Set(hash, q)
 }
 
 // chargeSequences adds all sequences to a ledger that has none.

@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// sessionOf is the session that a claim is on, if any.
+// sessionOf returns the session of a lease or waiter, if it has one.
 func (s *State) sessionOf(a *acquisition) (*session, bool) {
 	if !a.onSession() {
 		return nil, false
@@ -17,7 +17,7 @@ func (s *State) sessionOf(a *acquisition) (*session, bool) {
 	return s.sessions.Get(a.session.String())
 }
 
-// describeSession describes a session. It lists at most MaxSessionLeases, because every heartbeat returns it.
+// describeSession lists at most MaxSessionLeases resources, because every heartbeat returns them.
 func (s *State) describeSession(sess *session) lease.Session {
 	v := lease.Session{ID: sess.id, Holder: sess.holder, Owner: sess.owner}
 	v.TTL, v.Remaining = millis(sess.ttl), millis(sess.deadline-s.now)

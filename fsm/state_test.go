@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// testLog feeds a state one entry after the other.
+// testLog applies entries to a state in order.
 type testLog struct {
 	*State
 	t    *testing.T
@@ -39,7 +39,7 @@ func (l *testLog) at(now int64, commands ...Command) []Result {
 	if out.Void || len(out.Results) != len(commands) {
 		l.t.Fatalf("outcome %+v of %d commands", out, len(commands))
 	}
-	checkViews(l.t, l.State)
+	checkIndexes(l.t, l.State)
 	return out.Results
 }
 
@@ -89,7 +89,7 @@ func TestAcquire(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	got.Metadata[0] = 'X' // the answer is the caller's own
+	got.Metadata[0] = 'X' // the result is a copy
 	want.Remaining = 10 * time.Second
 	l.at(5100)
 	if a := l.Query(GetLease{"invoices/1"}); !reflect.DeepEqual(a, Answer{Leases: []lease.Lease{want}}) {
@@ -101,9 +101,8 @@ func TestAcquire(t *testing.T) {
 	}
 }
 
-// A node that sends its acquire again, after the lease that the first
-// sending made has run out, is told of a lease that is live, under a new token.
-func TestAcquireAgain(t *testing.T) {
+// If a node retries an acquire after the first attempt's lease has expired, it gets a live lease with a new token.
+func TestRetryAfterExpiryGetsANewToken(t *testing.T) {
 	l := newLog(t, 0)
 	c := Acquire{Resources: []string{"a"}, Holder: "w", TTL: 1000, Request: request}
 	first := l.ok(0, c).Lease
@@ -117,7 +116,7 @@ func TestAcquireAgain(t *testing.T) {
 	}
 }
 
-// A holder's name proves nothing; nor does an absent request id.
+// Neither the same holder name nor a zero request ID identifies a retry.
 func TestHolderNameIsNoProof(t *testing.T) {
 	l := newLog(t, 0)
 	l.ok(0, acquire("a", 60_000))
@@ -148,7 +147,7 @@ func TestHeldBy(t *testing.T) {
 	}
 }
 
-// Renewing twice is no harm; renewing too late creates nothing.
+// Renewing twice is harmless, and renewing too late creates nothing.
 func TestRenew(t *testing.T) {
 	l := newLog(t, 0)
 	l.ok(0, acquire("a", 10_000))
@@ -173,9 +172,8 @@ func TestRenew(t *testing.T) {
 	}
 }
 
-// A renewal that was overtaken by a longer one changes neither the
-// deadline nor the TTL that later renewals go by.
-func TestRenewOvertaken(t *testing.T) {
+// A renewal that arrives after a longer one changes neither the deadline nor the TTL.
+func TestDelayedRenewalShortensNothing(t *testing.T) {
 	l := newLog(t, 0)
 	l.ok(0, acquire("a", 10_000))
 	l.ok(1000, Renew{Resource: "a", Token: 1, TTL: 60_000})
@@ -218,7 +216,7 @@ func TestRelease(t *testing.T) {
 		})
 	}
 	l.ok(0, Release{Resource: "a", Token: 101})
-	l.ok(0, Release{Resource: "a", Token: 101}) // again, as long as the history knows
+	l.ok(0, Release{Resource: "a", Token: 101}) // a retry succeeds while the history has it
 	if err := l.refused(0, Renew{Resource: "a", Token: 101}, lease.CodeLeaseLost); err.Reason != lease.ReasonReleased {
 		t.Errorf("got %+v", err)
 	}
@@ -241,9 +239,8 @@ func TestRelease(t *testing.T) {
 	}
 }
 
-// A lease ends in the first entry after its deadline, not before
-// (times are rounded down: at the deadline a part of a millisecond may be left),
-// and is in no answer after it; entries without commands suffice.
+// A lease expires in the first entry after its deadline, even an empty one. It is live at the deadline itself, because
+// times are rounded down.
 func TestExpiry(t *testing.T) {
 	l := newLog(t, 0)
 	l.ok(0, acquire("a", 1000))
@@ -262,7 +259,7 @@ func TestExpiry(t *testing.T) {
 	if a := l.Query(all); len(a.Leases) != 1 || a.Leases[0].Resource != "b" || a.Leases[0].Remaining != 1999*time.Millisecond {
 		t.Errorf("at 1001: %+v", a)
 	}
-	// A freed resource can be had in the same entry.
+	// A freed resource can be acquired in the same entry.
 	if r := l.at(3001, acquire("b", 1000))[0]; r.Err != nil || r.Lease.Token != 3 {
 		t.Errorf("at 3001: %+v", r)
 	}
@@ -272,7 +269,7 @@ func TestExpiry(t *testing.T) {
 	}
 }
 
-// Leases that end in one entry end by deadline, and by token within one.
+// Leases that expire in one entry do so in order of deadline, then token.
 func TestExpiryOrder(t *testing.T) {
 	l := newLog(t, 0)
 	for i, ttl := range []int64{3000, 1000, 2000, 1000} {
@@ -299,7 +296,7 @@ func TestTimeNeverGoesBack(t *testing.T) {
 }
 
 // An entry stamped for another term changes nothing, not even time.
-func TestVoid(t *testing.T) {
+func TestEntryOfAnotherTermIsVoid(t *testing.T) {
 	l := newLog(t, 0)
 	l.term = 3
 	l.ok(0, acquire("a", 1000))
@@ -320,7 +317,7 @@ func TestVoid(t *testing.T) {
 	}
 }
 
-func TestLead(t *testing.T) {
+func TestLeadEntry(t *testing.T) {
 	l := newLog(t, 0)
 	l.ok(500, acquire("a", 1000))
 	out, err := l.Apply(l.index+5, 9, LeadEntry(1))
@@ -332,7 +329,7 @@ func TestLead(t *testing.T) {
 	}
 }
 
-// What cannot be executed stops the node, and leaves the state as it was.
+// An entry that cannot be applied stops the node, and leaves the state unchanged.
 func TestApplyStops(t *testing.T) {
 	good := entryOf(1, 10, 0, acquire("a", 1000))
 	badCommand := entryOf(1, 10, 0, acquire("a", 1000))
@@ -401,8 +398,7 @@ func TestFloor(t *testing.T) {
 	}
 }
 
-// At the end of the tokens nothing wraps, and what is held can be renewed
-// and released.
+// When the tokens are exhausted, the counter does not wrap, and live leases can be renewed and released.
 func TestTokensExhausted(t *testing.T) {
 	l := newLog(t, lease.MaxToken-2)
 	l.ok(0, acquire("a", 10_000))
@@ -427,8 +423,7 @@ func TestTokensExhausted(t *testing.T) {
 	}
 }
 
-// The rate rule, for tokens: 2^18 in the first second, as many more in each
-// that follows, unused ones added up.
+// The rate limit allows 2^18 tokens for each second that has begun. Unused ones accumulate.
 func TestRateOfTokens(t *testing.T) {
 	l := &testLog{State: New(), t: t, term: 1}
 	l.ok(300, SetFloor{Floor: 5000, Delay: 1000})
@@ -452,8 +447,7 @@ func TestRateOfTokens(t *testing.T) {
 	}
 }
 
-// A sequence asked for a million values a second is held to the rate rule,
-// and starts above all it ever issued in a cluster that is built anew.
+// A sequence is held to the rate limit, so that it restarts above all its values in a rebuilt cluster.
 func TestRateOfSequences(t *testing.T) {
 	const began = 1_750_000_000 // wall clock, s
 	l := &testLog{State: New(), t: t, term: 1}
@@ -473,7 +467,7 @@ func TestRateOfSequences(t *testing.T) {
 		if taken < 2 || taken > 3 {
 			t.Errorf("second %d: %d times 100,000", second, taken)
 		}
-		// What is left of the second can be had in smaller parts; all or nothing.
+		// The rest of the second's allowance can be taken in smaller ranges, each all or nothing.
 		if room := l.ceiling() - last; room > 0 {
 			l.refused(second*1000, Next{Sequence: "orders", Count: int64(room) + 1}, lease.CodeTooBusy)
 		}
@@ -488,10 +482,9 @@ func TestRateOfSequences(t *testing.T) {
 	}
 }
 
-// Two lives of a cluster within one second of the wall clock, both with
-// the automatic floor, share no token, however many the first one granted.
-func TestTwoLivesInOneSecond(t *testing.T) {
-	const ms = 1_750_000_000_001 // just into a second: the worst place
+// Two generations that start within one second with the automatic floor share no token, however many the first granted.
+func TestTwoGenerationsInOneSecond(t *testing.T) {
+	const ms = 1_750_000_000_001 // the worst case: just after a second begins
 	for _, lived := range []int64{1000, 1001, 1998, 1999, 2000, 61_999} {
 		first := &testLog{State: New(), t: t, term: 1}
 		first.ok(0, SetFloor{Floor: lease.AutoFloor(ms / 1000), Delay: 1000})
@@ -508,7 +501,7 @@ func TestTwoLivesInOneSecond(t *testing.T) {
 	}
 }
 
-// Ranges are whole, never overlap, and rise; each sequence has its own.
+// Each sequence issues complete, increasing ranges that never overlap.
 func TestSequences(t *testing.T) {
 	l := newLog(t, 10)
 	for _, c := range []struct {
@@ -547,8 +540,7 @@ func TestSequences(t *testing.T) {
 	}
 }
 
-// What is out of range is refused with the range, also where the taker of
-// the request let it through, and also where milliseconds overflow a Duration.
+// An out-of-range value is refused with its range, even if the receiving node accepted it or it overflows a Duration.
 func TestLimitsOfRequests(t *testing.T) {
 	l := newLog(t, 0)
 	l.ok(0, acquire("held", 60_000))
@@ -580,7 +572,7 @@ func TestLimitsOfRequests(t *testing.T) {
 	l.ok(0, acquire("max", 86_400_000))
 }
 
-// Limits of the state name themselves.
+// The error at each limit names that limit.
 func TestLimitsOfState(t *testing.T) {
 	l := newLog(t, 0)
 	if want := (limits{10_000_000, 100_000, 100_000, 10_000, 100_000, 4_000_000, 1 << 30, 65_536, 100_000}); l.limits != want {
@@ -647,7 +639,7 @@ func TestListing(t *testing.T) {
 	}
 }
 
-// TestAnswersAreCopies: who changes an answer changes nothing of the state.
+// Modifying a result does not change the state.
 func TestAnswersAreCopies(t *testing.T) {
 	l := newLog(t, 0)
 	live := l.ok(0, Acquire{Resources: []string{"a", "b"}, Holder: "w", TTL: 5000, Metadata: []byte("{}")}).Lease.Token
@@ -667,9 +659,7 @@ func TestAnswersAreCopies(t *testing.T) {
 	}
 }
 
-// What names leave behind when all of them are released is nothing but
-// the last of the history and of the events: the next token is larger, and memory
-// goes back.
+// Released names leave only the bounded history and events behind: memory is freed, and the next token is larger.
 func TestReleasedNamesLeaveNothing(t *testing.T) {
 	l := newLog(t, 0)
 	l.limits.history, l.limits.events = 10, 10
@@ -698,7 +688,7 @@ func TestReleasedNamesLeaveNothing(t *testing.T) {
 		}
 	}
 	after := liveHeap()
-	checkViews(t, l.State)
+	checkIndexes(t, l.State)
 	if l.Info().Leases != 0 || after > before+(full-before)/20 {
 		t.Errorf("%d leases; %d bytes before, %d full, %d after", l.Info().Leases, before, full, after)
 	}
@@ -707,7 +697,7 @@ func TestReleasedNamesLeaveNothing(t *testing.T) {
 	}
 }
 
-// The digest tells logs apart that end in equal states.
+// The digest distinguishes logs that end in equal states.
 func TestDigest(t *testing.T) {
 	digest := func(index, term uint64, data []byte) uint64 {
 		s := New()

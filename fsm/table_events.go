@@ -28,7 +28,7 @@ func unpackEventID(r packed.Record) (id lease.EventID) {
 	return id
 }
 
-// compareEventIDs orders events by their place in the log.
+// compareEventIDs orders events by their position in the log, ignoring the generation.
 func compareEventIDs(a, b lease.EventID) int {
 	return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.N, b.N))
 }

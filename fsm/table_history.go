@@ -18,7 +18,7 @@ func (e *endedLease) pack(b []byte, position uint64) []byte {
 	for _, text := range [...]string{string(e.reason), e.by, e.note, e.owner, e.holder} {
 		b = appendText(b, text)
 	}
-	return writer(b).names(e.resources, lease.MaxResources)
+	return writer(b).resources(e.resources)
 }
 
 func unpackEnded(r packed.Record, superseded lease.Token) (e endedLease) {
@@ -33,7 +33,7 @@ func unpackEnded(r packed.Record, superseded lease.Token) (e endedLease) {
 // history stores the most recently ended leases. Their positions are consecutive, and local to this node.
 type history struct {
 	records    packed.Queue
-	successors []lease.Token // ended.superseded of each record
+	successors []lease.Token // endedLease.superseded of each record
 	first      uint64        // position of the oldest record
 	size       int64         // estimated bytes
 	scratch    []byte

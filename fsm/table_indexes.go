@@ -13,33 +13,21 @@ func tree[T any](compare func(a, b T) int) *btree.BTreeG[T] {
 	return btree.NewBTreeGOptions(func(a, b T) bool { return compare(a, b) < 0 }, btree.Options{NoLocks: true})
 }
 
-// expiry is when something ends if nothing comes between: a lease by its token, a
-// wait by its arrival.
-type expiry struct {
+// expiry orders records by deadline. The ID is a token, an arrival or a session ID.
+type expiry[ID cmp.Ordered] struct {
 	deadline int64
-	id       uint64
+	id       ID
 }
 
-func (e expiry) compare(f expiry) int {
+func (e expiry[ID]) compare(f expiry[ID]) int {
 	return cmp.Or(cmp.Compare(e.deadline, f.deadline), cmp.Compare(e.id, f.id))
 }
 
-// namedExpiry is the end of what has a name.
-type namedExpiry struct {
-	deadline int64
-	id       string
-}
+func (w *waiter) expiry() expiry[uint64]       { return expiry[uint64]{w.deadline, w.arrival} }
+func (m *minHold) expiry() expiry[lease.Token] { return expiry[lease.Token]{m.until, m.token} }
+func (sess *session) expiry() expiry[string]   { return expiry[string]{sess.deadline, sess.id.String()} }
 
-func (e namedExpiry) compare(f namedExpiry) int {
-	return cmp.Or(cmp.Compare(e.deadline, f.deadline), cmp.Compare(e.id, f.id))
-}
-
-func (w *waiter) expiry() expiry { return expiry{w.deadline, w.arrival} }
-
-func (m *minHold) expiry() expiry { return expiry{m.until, uint64(m.token)} }
-
-func (sess *session) expiry() namedExpiry { return namedExpiry{sess.deadline, sess.id.String()} }
-
+// delayExpiry orders lock delays by their end.
 type delayExpiry struct {
 	until    int64
 	token    lease.Token
@@ -50,13 +38,13 @@ func (e delayExpiry) compare(f delayExpiry) int {
 	return cmp.Or(cmp.Compare(e.until, f.until), cmp.Compare(e.token, f.token), cmp.Compare(e.resource, f.resource))
 }
 
-// requestRef is where a request that has joined a queue is: one member is set.
+// requestRef refers to the waiter or the lease of a request. Exactly one field is set.
 type requestRef struct {
 	arrival uint64
 	token   lease.Token
 }
 
-// queueEntry is a waiter's place in one queue.
+// queueEntry is a waiter's entry in one queue.
 type queueEntry struct {
 	resource string
 	arrival  uint64

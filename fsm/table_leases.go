@@ -74,12 +74,13 @@ func (t *leaseTable) ascend(from string, visit func(string, lease.Token) bool) {
 }
 
 // nextExpiry returns the earliest deadline, with the lowest token that has it.
-func (t *leaseTable) nextExpiry() (expiry, bool) {
+func (t *leaseTable) nextExpiry() (e expiry[lease.Token], ok bool) {
 	if t.byDeadline.Len() == 0 {
-		return expiry{}, false
+		return e, false
 	}
 	key := t.byDeadline.AppendMin(make([]byte, 0, 16))
-	return expiry{int64(binary.BigEndian.Uint64(key)), binary.BigEndian.Uint64(key[8:])}, true
+	e.deadline, e.id = int64(binary.BigEndian.Uint64(key)), lease.Token(binary.BigEndian.Uint64(key[8:]))
+	return e, true
 }
 
 func (t *leaseTable) add(h *liveLease) {
@@ -157,7 +158,7 @@ func leasesIn(records packed.MapView) iter.Seq[*liveLease] {
 }
 
 func (h *liveLease) pack(b []byte) []byte {
-	b = writer(b).names(h.resources, lease.MaxResources)
+	b = writer(b).resources(h.resources)
 	for _, text := range [...]string{h.holder, h.metadata, h.node, h.owner, h.key} {
 		b = appendText(b, text)
 	}

@@ -69,6 +69,9 @@ func TestWaitersAndIdleConnectionsLeaveRoom(t *testing.T) {
 }
 
 func TestLargeUploadIsRefusedWithoutMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes over a second")
+	}
 	f := &fake{}
 	s := NewServer(Config{Authority: f, Cluster: cluster, MemoryLimit: 128 << 20})
 	addr := listen(t, s)

@@ -66,6 +66,9 @@ func (m *mirror) write(t *testing.T, key string, value []byte) {
 func number(n int) string { return string(binary.BigEndian.AppendUint64(nil, uint64(n))) }
 
 func TestMapAndItsFrozenViewsMatchABuiltInMap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes over a second")
+	}
 	var random *rand.Rand
 	for name, newKey := range map[string]func(step int) string{
 		"ascending":   number,

@@ -1,16 +1,30 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/fsm/internal/packed"
 	"github.com/highwater/highwater/lease"
 )
 
+// Events reads up to Limit events after a position, filtered by resource prefix and, if any are given, by types. The
+// answer can have fewer although more exist; continue from its Next. It is local.
+type Events struct {
+	After  lease.EventID
+	Prefix string
+	Types  []lease.EventType
+	Limit  int
+}
+
+func (q Events) wants(e *event) bool {
+	return strings.HasPrefix(e.resource, q.Prefix) && (len(q.Types) == 0 || slices.Contains(q.Types, e.kind))
+}
+
 // maxEventScan is how many events one query examines.
 const maxEventScan = 10_000
 
-func (s *State) eventsAfter(q Events) (a Answer) {
+func (q Events) answer(s *State) (a Answer) {
 	if q.After.Generation != s.generation || compareEventIDs(q.After, s.dropped) < 0 {
 		gone := refuse(lease.CodeEventsGone, "the event ID is too old or belongs to another cluster generation")
 		gone.Oldest = s.oldestEvent()

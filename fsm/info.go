@@ -2,7 +2,7 @@ package fsm
 
 import "github.com/highwater/highwater/lease"
 
-// Info is the part of the state that leadership and status work with.
+// Info summarizes the state for the leader and for status reports.
 type Info struct {
 	Index      uint64 // last applied entry
 	Level      int    // feature level
@@ -11,23 +11,21 @@ type Info struct {
 	Floor      lease.Token
 	LastToken  lease.Token
 	GrantsFrom int64 // authority time, ms, from which acquire and next are served
-	// Deadline is the authority time, ms, at which something ends or grants
-	// start; valid if Live.
+	// Deadline is the authority time, in ms, at which the next record expires or grants start. It is valid if Live.
 	Deadline  int64
 	Live      bool
 	Leases    int // resources that are held
 	Waiters   int
 	Sessions  int
-	Keys      int // idempotency keys that are kept
+	Keys      int // stored idempotency keys
 	Sequences int
 	// Size is the estimated memory of the state without history and events, in bytes. Capacity is its limit,
 	// which follows from Budget (see SetBudget). Both are zero if there is none.
 	Size, Capacity, Budget int64
-	// Position is the present end of the events; its generation is zero before
-	// there is a floor.
+	// Position is the position after the last event. Its generation is zero until there is a floor.
 	Position lease.EventID
-	// Digest is a rolling hash over every entry applied (index, term, bytes) and, from
-	// feature level 3, its effects: equal on all nodes that are at the same index.
+	// Digest is a rolling hash of every applied entry (index, term and data) and, from feature level 3, of its effects.
+	// Nodes at the same index have the same digest unless one has diverged.
 	Digest uint64
 	// Ceiling is the rate limit: no token, and no value of a sequence without an explicit start, is above it.
 	Ceiling lease.Token
@@ -35,7 +33,7 @@ type Info struct {
 	Unprotected string
 }
 
-// Info returns the state's figures.
+// Info summarizes the current state.
 func (s *State) Info() Info {
 	i := Info{
 		Index:       s.index,

@@ -1,0 +1,96 @@
+package fsm
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// Query is a read of the state. It changes nothing, not even the time.
+//
+// Each query is defined in one place: its struct and its answer method. One that a follower can forward to the leader
+// also has an encode method and a call of defineQuery. The others are local: a node runs them on its own state.
+type Query interface{ answer(*State) Answer }
+
+// Answer is the result of a query. If Err is nil, the fields for the query's kind are set.
+type Answer struct {
+	Err       *lease.Error
+	Leases    []lease.Lease    // GetLease (one), ListLeases
+	Waiters   []lease.Waiter   // GetQueue
+	Token     lease.TokenInfo  // GetToken
+	Sequences []lease.Sequence // GetSequence (one), ListSequences
+	Sessions  []lease.Session  // GetSession (one), ListSessions
+	Floor     lease.Floor      // GetFloor
+	Index     uint64           // GetFloor: the last applied entry
+	More      bool             // a listing has another page
+
+	Places   []RequestPlace // Places: one for each request
+	Requests []Request      // Waiting
+	Events   []lease.Event  // Events
+	Next     lease.EventID  // Events: the After of the next query
+}
+
+// Query runs a query on the current state.
+func (s *State) Query(q Query) Answer { return q.answer(s) }
+
+var queryDecoders [256]func(reader) (Query, error)
+
+// defineQuery registers the decoder of a kind, and returns the kind. That is the first byte of the encoding, and is
+// never reused.
+func defineQuery(kind byte, decode func(reader) (Query, error)) byte {
+	if queryDecoders[kind] != nil {
+		panic(fmt.Sprintf("fsm: query kind %d is defined twice", kind))
+	}
+	queryDecoders[kind] = decode
+	return kind
+}
+
+// AppendQuery encodes q. It panics if q is local.
+func AppendQuery(dst []byte, q Query) []byte {
+	return q.(interface{ encode(writer) writer }).encode(dst)
+}
+
+// DecodeQuery decodes exactly one query.
+func DecodeQuery(b []byte) (Query, error) {
+	r := reader{b: b}
+	kind := r.byte()
+	if decode := queryDecoders[kind]; decode != nil {
+		return decode(r)
+	}
+	r.fail("query kind %d: %w", kind, ErrUnknown)
+	return r.query(nil)
+}
+
+// query returns q, if its fields were valid and used up the input.
+func (r *reader) query(q Query) (Query, error) {
+	if err := r.finish(); err != nil {
+		return nil, fmt.Errorf("malformed query: %w", err)
+	}
+	return q, nil
+}
+
+// list returns one page of the visible values; if visible is nil, all are. add reports whether the page has room left.
+func list[V any](
+	ascend func(string, func(string, V) bool), p lease.Page, visible func(V) bool, add func(*Answer, string, V) bool,
+) (a Answer) {
+	if err := p.Check(); err != nil {
+		return Answer{Err: refusal(err)}
+	}
+	n, room := 0, true
+	ascend(max(p.Prefix, p.After), func(name string, v V) bool {
+		switch {
+		case !strings.HasPrefix(name, p.Prefix):
+			return false
+		case name == p.After, visible != nil && !visible(v): // After is exclusive
+			return true
+		case n == p.Limit || !room:
+			a.More = true
+			return false
+		}
+		n++
+		room = add(&a, name, v)
+		return true
+	})
+	return a
+}
