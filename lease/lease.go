@@ -21,8 +21,7 @@ const (
 	MaxResources = 64
 	// MaxWait is how long a request may wait in a queue.
 	MaxWait = 24 * time.Hour
-	// MaxLockDelay is how long a resource may stay vacant after a lease that was
-	// not released.
+	// MaxLockDelay is how long a resource may stay unavailable after a lease that was not released.
 	MaxLockDelay = 60 * time.Second
 	// MaxMinHold is the longest minimum hold.
 	MaxMinHold = 24 * time.Hour
@@ -172,7 +171,7 @@ func checkResources(names []string) error {
 	return nil
 }
 
-// checkMillis refuses what is not 0 to most, in whole milliseconds.
+// checkMillis requires a whole number of milliseconds from 0 to most.
 func checkMillis(field string, d, most time.Duration) error {
 	if d < 0 || d > most || d%time.Millisecond != 0 {
 		return BadRequest(field, "must be an integer from 0 to %d milliseconds", most.Milliseconds())
@@ -300,10 +299,9 @@ type TokenInfo struct {
 	// GrantedAt and EndedAt are the leader's wall-clock times (informational).
 	GrantedAt time.Time
 	EndedAt   time.Time
-	// SupersededBy is the next grant of one of the resources, zero while there is
-	// none.
+	// SupersededBy is the next grant of one of the resources, or zero if there is none yet.
 	SupersededBy Token
-	// By and Note are who revoked the lease, and why.
+	// By is the name of the API key that revoked the lease, and Note is the reason that was given.
 	By, Note string
 }
 
