@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -116,10 +117,7 @@ func (r AcquireRequest) Resources() []string { return append([]string{r.Resource
 
 // Check returns a CodeBadRequest error if a field is invalid.
 func (r AcquireRequest) Check() error {
-	if err := CheckName("resource", r.Resource); err != nil {
-		return err
-	}
-	if err := CheckHolder("holder", r.Holder); err != nil {
+	if err := cmp.Or(CheckName("resource", r.Resource), CheckHolder("holder", r.Holder)); err != nil {
 		return err
 	}
 	if len(r.Metadata) > MaxMetadata {
@@ -130,28 +128,25 @@ func (r AcquireRequest) Check() error {
 			return err
 		}
 	}
-	if err := checkMillis("wait_ms", r.Wait, MaxWait); err != nil {
-		return err
+	return cmp.Or(
+		checkMillis("wait_ms", r.Wait, MaxWait),
+		checkMillis("lock_delay_ms", r.LockDelay, MaxLockDelay),
+		checkMillis("min_hold_ms", r.MinHold, MaxMinHold),
+		r.checkLimit(),
+		r.Key.Check(),
+		checkLifetime(r.Session, r.TTL),
+	)
+}
+
+// checkLifetime requires either a session or a TTL.
+func checkLifetime(session SessionID, ttl time.Duration) error {
+	switch {
+	case session == SessionID{}:
+		return CheckTTL("ttl_ms", ttl)
+	case ttl != 0:
+		return BadRequest("ttl_ms", "cannot be combined with session")
 	}
-	if err := checkMillis("lock_delay_ms", r.LockDelay, MaxLockDelay); err != nil {
-		return err
-	}
-	if err := checkMillis("min_hold_ms", r.MinHold, MaxMinHold); err != nil {
-		return err
-	}
-	if err := r.checkLimit(); err != nil {
-		return err
-	}
-	if err := r.Key.Check(); err != nil {
-		return err
-	}
-	if r.Session != (SessionID{}) {
-		if r.TTL != 0 {
-			return BadRequest("ttl_ms", "cannot be combined with session")
-		}
-		return nil
-	}
-	return CheckTTL("ttl_ms", r.TTL)
+	return nil
 }
 
 func checkResources(names []string) error {
@@ -191,17 +186,10 @@ type RenewRequest struct {
 
 // Check returns a CodeBadRequest error if a field is invalid.
 func (r RenewRequest) Check() error {
-	if err := CheckName("resource", r.Resource); err != nil {
-		return err
-	}
-	if err := CheckToken("token", r.Token); err != nil {
-		return err
-	}
-	if r.TTL == 0 {
-		return nil
-	}
-	return CheckTTL("ttl_ms", r.TTL)
+	return cmp.Or(CheckName("resource", r.Resource), CheckToken("token", r.Token), checkOptionalTTL(r.TTL))
 }
+
+func checkOptionalTTL(ttl time.Duration) error { return CheckTTL("ttl_ms", cmp.Or(ttl, DefaultTTL)) }
 
 // ReleaseRequest releases a lease on behalf of its holder.
 type ReleaseRequest struct {
@@ -212,10 +200,7 @@ type ReleaseRequest struct {
 
 // Check returns a CodeBadRequest error if a field is invalid.
 func (r ReleaseRequest) Check() error {
-	if err := CheckName("resource", r.Resource); err != nil {
-		return err
-	}
-	return CheckToken("token", r.Token)
+	return cmp.Or(CheckName("resource", r.Resource), CheckToken("token", r.Token))
 }
 
 // RevokeRequest revokes a lease on behalf of an operator.
@@ -242,10 +227,7 @@ func (r RevokeRequest) Check() error {
 	if len(r.Reason) > MaxReason {
 		return BadRequest("reason", "must be at most %d bytes long, not %d", MaxReason, len(r.Reason))
 	}
-	if err := checkText("reason", r.Reason); err != nil {
-		return err
-	}
-	return r.Key.Check()
+	return cmp.Or(checkText("reason", r.Reason), r.Key.Check())
 }
 
 // Waiter is one request in the queue of a resource.
@@ -322,14 +304,12 @@ const (
 
 // Check returns a CodeBadRequest error if a field is invalid.
 func (p Page) Check() error {
-	if err := CheckPrefix("prefix", p.Prefix); err != nil {
-		return err
-	}
-	if err := CheckPrefix("after", p.After); err != nil {
-		return err
-	}
-	if p.Limit < 1 || p.Limit > MaxPage {
-		return BadRequest("limit", "must be an integer from 1 to %d", MaxPage)
+	return cmp.Or(CheckPrefix("prefix", p.Prefix), CheckPrefix("after", p.After), checkCount("limit", p.Limit, MaxPage))
+}
+
+func checkCount(field string, n, most int) error {
+	if n < 1 || n > most {
+		return BadRequest(field, "must be an integer from 1 to %d", most)
 	}
 	return nil
 }

@@ -1,5 +1,7 @@
 package lease
 
+import "cmp"
+
 // MaxCount is how many values one request may take from a sequence.
 const MaxCount = 100_000
 
@@ -34,13 +36,7 @@ type NextRequest struct {
 
 // Check returns a CodeBadRequest error if a field is invalid.
 func (r NextRequest) Check() error {
-	if err := CheckName("sequence", r.Name); err != nil {
-		return err
-	}
-	if r.Count < 1 || r.Count > MaxCount {
-		return BadRequest("count", "must be an integer from 1 to %d", MaxCount)
-	}
-	return r.Key.Check()
+	return cmp.Or(CheckName("sequence", r.Name), checkCount("count", r.Count, MaxCount), r.Key.Check())
 }
 
 // StartRequest sets the next value of a new or frozen sequence.
@@ -54,13 +50,7 @@ type StartRequest struct {
 
 // Check returns a CodeBadRequest error if a field is invalid.
 func (r StartRequest) Check() error {
-	if err := CheckName("sequence", r.Name); err != nil {
-		return err
-	}
-	if err := CheckToken("start", r.Start); err != nil {
-		return err
-	}
-	return r.Key.Check()
+	return cmp.Or(CheckName("sequence", r.Name), CheckToken("start", r.Start), r.Key.Check())
 }
 
 // DeleteSequenceRequest deletes a sequence. If the name is used again, it continues above its last value.
@@ -72,8 +62,5 @@ type DeleteSequenceRequest struct {
 
 // Check returns a CodeBadRequest error if a field is invalid.
 func (r DeleteSequenceRequest) Check() error {
-	if err := CheckName("sequence", r.Name); err != nil {
-		return err
-	}
-	return r.Key.Check()
+	return cmp.Or(CheckName("sequence", r.Name), r.Key.Check())
 }

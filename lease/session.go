@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"encoding/hex"
 	"time"
 )
@@ -56,13 +57,7 @@ type CreateSessionRequest struct {
 
 // Check returns a CodeBadRequest error if a field is invalid.
 func (r CreateSessionRequest) Check() error {
-	if err := CheckHolder("holder", r.Holder); err != nil {
-		return err
-	}
-	if err := CheckTTL("ttl_ms", r.TTL); err != nil {
-		return err
-	}
-	return r.Key.Check()
+	return cmp.Or(CheckHolder("holder", r.Holder), CheckTTL("ttl_ms", r.TTL), r.Key.Check())
 }
 
 // RenewSessionRequest is a heartbeat.
@@ -74,12 +69,7 @@ type RenewSessionRequest struct {
 }
 
 // Check returns a CodeBadRequest error if a field is invalid.
-func (r RenewSessionRequest) Check() error {
-	if r.TTL == 0 {
-		return nil
-	}
-	return CheckTTL("ttl_ms", r.TTL)
-}
+func (r RenewSessionRequest) Check() error { return checkOptionalTTL(r.TTL) }
 
 // EndSessionRequest ends a session with all its leases and waiters.
 type EndSessionRequest struct {

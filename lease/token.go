@@ -18,16 +18,8 @@ func (t Token) String() string { return strconv.FormatInt(int64(t), 10) }
 
 // ParseToken parses decimal digits without sign, leading zeros, exponent or white space. Errors name field.
 func ParseToken(field, s string) (Token, error) {
-	if s == "" || len(s) > 15 || s[0] == '0' {
-		return 0, badToken(field)
-	}
-	for i := range len(s) {
-		if s[i] < '0' || s[i] > '9' {
-			return 0, badToken(field)
-		}
-	}
-	n, err := strconv.ParseInt(s, 10, 64)
-	if err != nil {
+	n, err := strconv.ParseUint(s, 10, 64) // accepts only digits
+	if err != nil || s[0] == '0' || n > uint64(MaxToken) {
 		return 0, badToken(field)
 	}
 	return Token(n), nil
