@@ -17,6 +17,7 @@ import (
 
 // The gateway stands in for a balancer: the addresses that the nodes advertise must not be needed.
 func TestRaiseFromAuthorityThroughAnyNode(t *testing.T) {
+	fullSuiteOnly(t)
 	t.Parallel()
 	dev := Dev{Nodes: 3, LogLevel: "off", raftTimeout: time.Second}
 	cluster, err := dev.Start(t.Context(), io.Discard)

@@ -45,6 +45,7 @@ func service(t *testing.T) *httptest.Server {
 // TestFenceProxy: the proxy command guards a service, the other fence commands
 // look at it while it runs, and the check finds a path around it.
 func TestFenceProxy(t *testing.T) {
+	fullSuiteOnly(t)
 	backend := service(t)
 	dev := Dev{Nodes: 1, LogLevel: "off"}
 	authority, err := dev.Start(t.Context(), io.Discard)

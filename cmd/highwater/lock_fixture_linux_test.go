@@ -46,6 +46,7 @@ type lockCase struct {
 
 // lockCluster starts a single node and returns its URL.
 func lockCluster(t *testing.T) string {
+	fullSuiteOnly(t)
 	dev := Dev{Nodes: 1, LogLevel: "off"}
 	if err := dev.Validate(); err != nil {
 		t.Fatal(err)

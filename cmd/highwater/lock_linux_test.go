@@ -35,7 +35,6 @@ func TestLock(t *testing.T) {
 }
 
 func testLockKillsTheJobBeforeTheNextHolder(t *testing.T, endpoint string) {
-	fullSuiteOnly(t)
 	// signalled sends sig to lock (scope 1) or to its process group (scope -1).
 	signalled := func(sig syscall.Signal, scope, code int) func(*lockCase) {
 		return func(c *lockCase) {
@@ -84,7 +83,6 @@ func testLockKillsTheJobBeforeTheNextHolder(t *testing.T, endpoint string) {
 }
 
 func testLockKillsTheJobAfterARevocation(t *testing.T, endpoint string) {
-	fullSuiteOnly(t)
 	revoked := func(script string, options ...func(*exec.Cmd)) func(*lockCase) {
 		return func(c *lockCase) {
 			p := c.sh(shortLock+script, options...)
@@ -123,7 +121,6 @@ func testLockKillsTheJobAfterARevocation(t *testing.T, endpoint string) {
 }
 
 func testLockKeepsTheLeaseUntilTheJobIsGone(t *testing.T, endpoint string) {
-	fullSuiteOnly(t)
 	outlivesWrapper := func(c *lockCase, p *process, code int) {
 		c.awaitExit("wrapper")
 		c.awaitRenewal()
@@ -233,7 +230,6 @@ func testLockPool(t *testing.T, endpoint string) {
 			c.exits(c.sh("highwater lock $NAME --limit 2 true"), exitHeld)
 		},
 		"passes a killed holder's slot to a waiter": func(c *lockCase) {
-			fullSuiteOnly(c.T)
 			c.exits(c.sh("highwater acquire $NAME --limit 2 --ttl 1h"), 0)
 			holder := c.sh(shortLock + "--limit 2 ./worker")
 			c.await("pid")

@@ -150,7 +150,6 @@ func testLockWaits(t *testing.T, endpoint string) {
 }
 
 func TestLockQueuesAgainIfItStallsBeforeTheJobStarts(t *testing.T) {
-	fullSuiteOnly(t)
 	c := newLockCase(t, lockCluster(t))
 	defer func() { lockGranted = func(*client.Held) {} }()
 	lockGranted = func(held *client.Held) {
