@@ -73,7 +73,7 @@ func (d *Dir) guard() (g guard, err error) {
 		return g, ErrNotInstalled
 	}
 	if err != nil {
-		return g, err
+		return g, explainDenied(err)
 	}
 	if err := json.Unmarshal(text, &g); err != nil || g.Version != 1 {
 		return g, fmt.Errorf("%s is corrupt or has an unsupported version", filepath.Join(d.path, guardFile))
@@ -101,7 +101,7 @@ func (f *File) Replace(content io.Reader) error {
 
 // Remove removes the file. The mark stays.
 func (f *File) Remove() error {
-	return f.change(func() error { return f.dir.remove(dataDir, f.name) })
+	return f.change(func() error { return remove(filepath.Join(f.dir.path, dataDir), f.name) })
 }
 
 // change is for one goroutine at a time, and for none once the lock is to be let go.
@@ -120,15 +120,6 @@ func (f *File) end() {
 	f.mu.Unlock()
 }
 
-// remove removes a file of one of the folders, if it is there.
-func (d *Dir) remove(folder, name string) error {
-	folder = filepath.Join(d.path, folder)
-	if err := os.Remove(filepath.Join(folder, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return syncDir(folder)
-}
-
 // Update lets do work on a resource's file with the token that ctx carries for it
 // (fence.WithToken). The mark is raised and durable before do is called, and
 // stays so whatever do returns. Errors are a *fence.StaleTokenError or a
@@ -137,12 +128,7 @@ func (d *Dir) remove(folder, name string) error {
 // what do returns, or the file system's. If do has left a goroutine that is
 // replacing the file, Update waits for it.
 func (d *Dir) Update(ctx context.Context, resource string, do func(*File) error) error {
-	for _, t := range fence.Tokens(ctx) {
-		if t.Resource == resource {
-			return fence.Check(ctx, d.update(ctx, t, do))
-		}
-	}
-	return fence.ErrNoToken
+	return writer.WithToken(ctx, resource, func(t fence.Token) error { return d.update(ctx, t, do) })
 }
 
 // Write replaces the content of a resource's file. It is Update with Replace.
@@ -233,7 +219,7 @@ func (d *Dir) stored(name string) (m stored, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return m, nil
 	}
-	return m, err
+	return m, explainDenied(err)
 }
 
 // mark is the mark of a resource, or the least mark where that is larger.
@@ -253,17 +239,23 @@ func (d *Dir) mark(name string) (fence.Mark, error) {
 }
 
 func (d *Dir) setMark(resource string, m fence.Mark) error {
-	return putJSON(filepath.Join(d.path, markDir), writer.FileName(resource), stored{resource, m})
+	dir := filepath.Join(d.path, markDir)
+	err := putJSON(dir, writer.FileName(resource), stored{resource, m})
+	if errors.Is(err, fs.ErrNotExist) {
+		return lost.RaiseError(fs.ErrNotExist, dir+" is missing")
+	}
+	return err
 }
 
 // lock takes the lock of a resource, at most for DefaultLockTimeout. Lock files
 // are never removed nor replaced: two writers would hold two locks.
 func (d *Dir) lock(ctx context.Context, name string) (unlock func(), err error) {
-	f, err := os.OpenFile(filepath.Join(d.path, lockDir, name), os.O_CREATE|os.O_RDWR, 0o600)
+	f, err := openLock(filepath.Join(d.path, lockDir), name)
 	if err != nil {
-		return nil, err
+		return nil, explainDenied(err)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, DefaultLockTimeout, fence.ErrBusy)
+	busy := &fence.BusyError{Cause: fmt.Errorf("another writer has locked %s", f.Name())}
+	ctx, cancel := context.WithTimeoutCause(ctx, DefaultLockTimeout, busy)
 	defer cancel()
 	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
@@ -281,45 +273,4 @@ func (d *Dir) lock(ctx context.Context, name string) (unlock func(), err error) 
 		case <-time.After(pause):
 		}
 	}
-}
-
-// replace makes a file's new content durable, or leaves the old one. The caller
-// holds the lock, so that nobody else writes the file beside.
-func replace(dir, name string, content io.Reader) error {
-	beside := filepath.Join(dir, ".new-"+name)
-	// What a crash has left there may have another name by now, in a backup.
-	if err := os.Remove(beside); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	f, err := os.OpenFile(beside, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(f, content)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(beside, filepath.Join(dir, name))
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(beside))
-	}
-	return syncDir(dir)
-}
-
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
-}
-
-func putJSON(dir, name string, v any) error {
-	text, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return replace(dir, name, bytes.NewReader(text))
 }

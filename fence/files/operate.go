@@ -79,7 +79,7 @@ func install(dir string) error {
 		}
 	}
 	for _, name := range own {
-		if err := os.MkdirAll(filepath.Join(dir, name), 0o700); err != nil {
+		if err := makeDir(dir, name); err != nil {
 			return err
 		}
 	}
@@ -187,6 +187,12 @@ func inspect(dir string) ([]fence.Finding, error) {
 	} else if mode&0o055 != 0 {
 		found = append(found, fence.Finding{Effect: fence.Note, Subject: dir,
 			Text: fmt.Sprintf("has mode %04o: others may read it", mode)})
+	}
+	if owner.Uid != 0 {
+		if path := ownedByRoot(dir); path != "" {
+			found = append(found, fence.Finding{Effect: fence.Note, Subject: path, Text: fmt.Sprintf(
+				"warning: belongs to root, which locks out the owner; run chown -R %d on the directory", owner.Uid)})
+		}
 	}
 	for _, name := range []string{dataDir, markDir, lockDir} {
 		inside, err := os.Stat(filepath.Join(dir, name))
@@ -304,7 +310,7 @@ func (d *Dir) Raise(ctx context.Context, resource string, to lease.Token) (int64
 			return 0, err
 		}
 	}
-	if err := os.MkdirAll(filepath.Join(d.path, markDir), 0o700); err != nil {
+	if err := makeDir(d.path, markDir); err != nil {
 		return 0, err
 	}
 	locks, err := os.ReadDir(filepath.Join(d.path, lockDir))
@@ -312,12 +318,12 @@ func (d *Dir) Raise(ctx context.Context, resource string, to lease.Token) (int64
 		return risen, err
 	}
 	for _, l := range locks {
-		if l.Name() == leastLock {
+		if strings.HasPrefix(l.Name(), ".") { // leastLock, or a temporary file
 			continue
 		}
 		wait, err := d.lock(ctx, l.Name())
 		if err != nil {
-			return risen, fmt.Errorf("%w: %s is locked; the marks are raised", err, filepath.Join(d.path, lockDir, l.Name()))
+			return risen, fmt.Errorf("%w; the marks are raised", err)
 		}
 		wait()
 	}

@@ -5,6 +5,7 @@ package files
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"strings"
 	"sync"
 
@@ -99,9 +100,9 @@ func (p *Prober) Close() error {
 	for r := range p.written.Range {
 		resource := r.(string)
 		name := writer.FileName(resource)
-		all = errors.Join(all, p.dir.remove(dataDir, name))
+		all = errors.Join(all, remove(filepath.Join(p.dir.path, dataDir), name))
 		if conform.IsProbe(resource) {
-			all = errors.Join(all, p.dir.remove(markDir, name))
+			all = errors.Join(all, remove(filepath.Join(p.dir.path, markDir), name))
 		}
 	}
 	return all

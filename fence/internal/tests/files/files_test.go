@@ -508,8 +508,8 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// BenchmarkWrite compares a guarded write with one that replaces a file as durably.
-func BenchmarkWrite(b *testing.B) {
+// BenchmarkCostFiles compares a guarded write with one that replaces a file as durably.
+func BenchmarkCostFiles(b *testing.B) {
 	dir := filepath.Join(b.TempDir(), "guarded")
 	if err := files.Install(dir); err != nil {
 		b.Fatal(err)

@@ -1,0 +1,32 @@
+package writer
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/highwater/highwater/fence"
+)
+
+// WithToken calls write with the token that ctx carries for a resource, and passes its error through fence.Check.
+func WithToken(ctx context.Context, resource string, write func(fence.Token) error) error {
+	t, err := TokenFor(ctx, resource)
+	if err != nil {
+		return err
+	}
+	return fence.Check(ctx, write(t))
+}
+
+// TokenFor returns the token that ctx carries for a resource. If there is none, the error matches fence.ErrNoToken.
+func TokenFor(ctx context.Context, resource string) (fence.Token, error) {
+	tokens := fence.Tokens(ctx)
+	for _, t := range tokens {
+		if t.Resource == resource {
+			return t, nil
+		}
+	}
+	if len(tokens) == 0 {
+		return fence.Token{}, fence.ErrNoToken
+	}
+	return fence.Token{}, fmt.Errorf("%w: the context has one for %s, but none for %s",
+		fence.ErrNoToken, tokens[0].Resource, resource)
+}
