@@ -74,7 +74,7 @@ func (s *Store) tryConditions(ctx context.Context) (broken string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if err := s.putAt(ctx, key, &first); err == errLost {
+	if err := s.putAt(ctx, key, &first); err == errLost || errors.Is(err, errCondition) {
 		return "rejects If-Match with the current ETag", nil
 	} else if err != nil {
 		return "", err
@@ -113,6 +113,9 @@ func (s *Store) Status(ctx context.Context) (State, error) {
 			Effect: fence.Note, Subject: "the store",
 			Text: "compares ETags, not tokens; anyone with write access to the bucket can bypass the guard",
 		}},
+	}
+	for _, token := range least.Announced {
+		state.Highest = max(state.Highest, lease.Token(token))
 	}
 	marked := map[string]bool{}
 	err = s.pointers(ctx, func(p pointer) error {
@@ -192,20 +195,24 @@ func (s *Store) Raise(ctx context.Context, resource string, to lease.Token) (int
 }
 
 func (s *Store) raise(ctx context.Context, key, resource string, to lease.Token) (int64, error) {
-	for range tries {
-		p, err := s.readPointer(ctx, key)
-		if err != nil {
-			return 0, err
-		}
+	attempts := 0
+	raised, err := s.modify(ctx, key, func(p *pointer) bool {
 		if p.Number >= int64(to) {
-			return 0, nil
+			return false
+		}
+		if attempts++; attempts == 2 && resource != "" {
+			s.announce(ctx, resource, int64(to))
 		}
 		p.Resource, p.Mark, p.Lost = resource, fence.Mark{Number: int64(to)}, false
-		if err := s.putAt(ctx, key, &p); err != errLost {
-			return 1, err
-		}
+		return true
+	})
+	if err == nil && attempts > 1 {
+		s.withdraw(ctx, resource, int64(to))
 	}
-	return 0, fmt.Errorf("%w: lost %d races with other writers", fence.ErrBusy, tries)
+	if raised {
+		return 1, err
+	}
+	return 0, err
 }
 
 // MarkURL returns the s3:// URL of the object that stores a resource's mark.

@@ -104,6 +104,7 @@ func (p *Prober) Close() error {
 		switch {
 		case err != nil:
 		case conform.IsProbe(resource):
+			p.store.withdraw(ctx, resource, int64(lease.MaxToken))
 			err = p.store.remove(ctx, markPrefix+writer.FileName(resource))
 		case data != "":
 			at.Data = ""

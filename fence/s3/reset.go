@@ -5,7 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"fmt"
+	"slices"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/resets"
@@ -30,6 +30,12 @@ func (s *Store) Above(ctx context.Context, limit lease.Token) (all []fence.Named
 	}
 	_ = add(least)
 	err = s.pointers(ctx, add)
+	for resource, token := range least.Announced {
+		m := fence.NamedMark{Resource: resource, Token: lease.Token(token)}
+		if m.Token > limit && !slices.Contains(all, m) {
+			all = append(all, m)
+		}
+	}
 	return all, err
 }
 
@@ -54,17 +60,22 @@ func (s *Store) lower(ctx context.Context, m fence.NamedMark, to lease.Token) (b
 	if m.Resource != "" {
 		key = markPrefix + writer.FileName(m.Resource)
 	}
-	for range tries {
-		p, err := s.readPointer(ctx, key)
-		if err != nil || p.Number != int64(m.Token) {
-			return false, err
+	announced, err := s.modify(ctx, leastKey, func(guard *pointer) bool {
+		if guard.Announced[m.Resource] != int64(m.Token) {
+			return false
 		}
-		p.Mark = fence.Mark{Number: int64(to)}
-		if err := s.putAt(ctx, key, &p); err != errLost {
-			return true, err
-		}
+		guard.Announced[m.Resource] = int64(to)
+		return true
+	})
+	if err != nil {
+		return false, err
 	}
-	return false, fmt.Errorf("%w: lost %d races with other writers", fence.ErrBusy, tries)
+	stored, err := s.modify(ctx, key, func(p *pointer) bool {
+		listed := p.Number == int64(m.Token)
+		p.Mark = fence.Mark{Number: int64(to)}
+		return listed
+	})
+	return announced || stored, err
 }
 
 func (s *Store) recentResets(ctx context.Context) (all []fence.ResetRecord, err error) {

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -55,6 +56,8 @@ type pointer struct {
 	Nonce string `json:"nonce"`
 	// Lost is set in the least mark's object if that had to be recreated, until all marks are raised.
 	Lost bool `json:"lost,omitempty"`
+	// Announced is set in the guard's object. It has the tokens that are waiting to replace a pointer, by resource.
+	Announced map[string]int64 `json:"announced,omitempty"`
 
 	etag    string // of the object it was read from; empty: there was none
 	changed bool   // it has other data than that one
@@ -133,19 +136,19 @@ func (s *Store) Mark(ctx context.Context, resource string) (fence.Mark, error) {
 	if err != nil {
 		return fence.Mark{}, err
 	}
-	if p.Number < least.Number {
-		return least.Mark, nil
+	return effectiveMark(least, p, resource), nil
+}
+
+// effectiveMark applies the minimum mark and any announced token to a resource's pointer.
+func effectiveMark(guard, p pointer, resource string) fence.Mark {
+	if floor := max(guard.Number, guard.Announced[resource]); p.Number < floor {
+		return fence.Mark{Number: floor}
 	}
-	return p.Mark, nil
+	return p.Mark
 }
 
 func (s *Store) held(ctx context.Context, resource string, change func(*pointer) error) error {
-	for _, t := range fence.Tokens(ctx) {
-		if t.Resource == resource {
-			return fence.Check(ctx, s.swap(ctx, t, change))
-		}
-	}
-	return fence.ErrNoToken
+	return writer.WithToken(ctx, resource, func(t fence.Token) error { return s.swap(ctx, t, change) })
 }
 
 // swap compares a token with the mark, changes a copy of the pointer, and puts it
@@ -155,18 +158,16 @@ func (s *Store) swap(ctx context.Context, t fence.Token, change func(*pointer) e
 		return err
 	}
 	for range tries {
-		least, err := s.installed(ctx)
-		if err != nil {
-			return err
-		}
+		// In this order, a raise of all marks either finds the pointer or is seen here.
 		p, err := s.pointer(ctx, t.Resource)
 		if err != nil {
 			return err
 		}
-		mark := p.Mark
-		if mark.Number < least.Number {
-			mark = least.Mark
+		least, err := s.installed(ctx)
+		if err != nil {
+			return err
 		}
+		mark := effectiveMark(least, p, t.Resource)
 		switch {
 		case t.Number < mark.Number:
 			return &fence.StaleTokenError{Resource: t.Resource, Token: t.Number, HighWater: mark.Number}
@@ -184,28 +185,51 @@ func (s *Store) swap(ctx context.Context, t fence.Token, change func(*pointer) e
 		}
 		next := p
 		next.Resource, next.Mark = t.Resource, mark
-		if err := change(&next); err == errMoved {
-			continue
-		} else if err != nil {
+		if err = change(&next); err == nil {
+			err = s.replacePointer(ctx, p, next)
+		}
+		if err == nil && least.Announced[t.Resource] != 0 {
+			s.withdraw(ctx, t.Resource, t.Number)
+		}
+		if err != errLost && err != errMoved {
 			return err
 		}
-		next.changed = next.Data != p.Data
-		unused := p.Data
-		err = s.putPointer(ctx, &next)
-		if err == errLost {
-			unused = next.Data
-		} else if err != nil {
-			return err
-		}
-		if next.changed && unused != "" {
-			// Nobody points to it any more. What cannot be removed is only space.
-			_ = s.remove(ctx, unused)
-		}
-		if err == nil {
-			return nil
+		if t.Number > max(p.Number, least.Announced[t.Resource]) {
+			s.announce(ctx, t.Resource, t.Number)
 		}
 	}
-	return fmt.Errorf("%w: lost %d races with other writers", fence.ErrBusy, tries)
+	return errContended
+}
+
+// replacePointer replaces old by next, and deletes the content that the winner of the two does not refer to.
+func (s *Store) replacePointer(ctx context.Context, old, next pointer) error {
+	next.changed = next.Data != old.Data
+	unused := old.Data
+	err := s.putPointer(ctx, &next)
+	if err == errLost {
+		unused = next.Data
+	} else if err != nil {
+		return err
+	}
+	if next.changed && unused != "" {
+		_ = s.remove(ctx, unused) // a failure only wastes space
+	}
+	return err
+}
+
+// modify changes a pointer or the guard's object, starting over if another writer replaces it first. If change returns
+// false, modify writes nothing and reports false.
+func (s *Store) modify(ctx context.Context, key string, change func(*pointer) bool) (bool, error) {
+	for range tries {
+		p, err := s.readPointer(ctx, key)
+		if err != nil || !change(&p) {
+			return false, err
+		}
+		if err := s.putAt(ctx, key, &p); err != errLost {
+			return true, err
+		}
+	}
+	return false, errContended
 }
 
 var (
@@ -214,6 +238,9 @@ var (
 	// errMoved: the content was replaced between the look at the pointer and the
 	// look at the content.
 	errMoved = errors.New("the content has moved")
+	// errCondition means that conditional writes kept failing although nobody changed the object.
+	errCondition = fmt.Errorf("%w: the service keeps responding 409 or 412 although the ETag is current", fence.ErrBusy)
+	errContended = fmt.Errorf("%w: lost %d races with other writers", fence.ErrBusy, tries)
 )
 
 // pointer reads a resource's pointer; without one it is that of a resource that
@@ -271,10 +298,10 @@ func (s *Store) putAt(ctx context.Context, key string, p *pointer) error {
 		case now.etag != p.etag:
 			return errLost
 		case n == putAttempts:
-			if unanswered != nil {
-				return unanswered
+			if failure == errLost {
+				failure = fmt.Errorf("%s: %w", s.url(key), errCondition)
 			}
-			return failure
+			return cmp.Or(unanswered, failure)
 		}
 		if err := backoff(ctx, n); err != nil {
 			return errors.Join(unanswered, err)

@@ -39,12 +39,13 @@ type Server struct {
 	Endpoint string
 
 	program, dir string
+	args         []string
 	mu           sync.Mutex
 	cmd          *exec.Cmd
 }
 
-// Start runs a server until the end of the test.
-func Start(t testing.TB) *Server {
+// Start runs a server until the end of the test. args are options of its posix backend.
+func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("requires " + Program)
@@ -56,7 +57,7 @@ func Start(t testing.TB) *Server {
 		}
 		t.Skip(err)
 	}
-	s := &Server{program: program, dir: t.TempDir()}
+	s := &Server{program: program, dir: t.TempDir(), args: args}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +93,8 @@ func (s *Server) run() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cmd = exec.Command(s.program, "--access", AccessKey, "--secret", SecretKey, "--port", s.Endpoint,
-		"--quiet", "--health", "/health", "posix", s.dir)
+		"--quiet", "--health", "/health", "posix")
+	s.cmd.Args = append(append(s.cmd.Args, s.args...), s.dir)
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := s.cmd.Start(); err != nil {
 		return err

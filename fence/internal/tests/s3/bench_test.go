@@ -12,8 +12,8 @@ import (
 	"github.com/highwater/highwater/fence/s3"
 )
 
-// BenchmarkWrite compares a guarded write with a plain one.
-func BenchmarkWrite(b *testing.B) {
+// BenchmarkCostS3 compares a guarded write with a plain one.
+func BenchmarkCostS3(b *testing.B) {
 	server := s3test.Start(b)
 	server.Bucket(b, bucket)
 	c := server.Client(b)

@@ -1,0 +1,46 @@
+package s3
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+)
+
+// A conditional write has no queue: a holder that is close to the service can replace the pointer between every read
+// and write of a distant successor. A successor that has lost a race therefore announces its token in the guard's
+// object, which every write reads anyway. An announced token counts as the resource's mark, so the old holder stops.
+
+// maxAnnounced keeps the guard's object below maxPointer, even with the longest names.
+const maxAnnounced = 16
+
+// announce rejects tokens below the given one until the resource's pointer has it. If it fails, the caller only has to
+// keep racing.
+func (s *Store) announce(ctx context.Context, resource string, token int64) {
+	_, _ = s.modify(ctx, leastKey, func(guard *pointer) bool {
+		if guard.etag == "" || guard.Announced[resource] >= token {
+			return false
+		}
+		if guard.Announced == nil {
+			guard.Announced = map[string]int64{}
+		}
+		// Dropping an announcement is safe, because nothing has been acknowledged on its strength.
+		if delete(guard.Announced, resource); len(guard.Announced) >= maxAnnounced {
+			delete(guard.Announced, slices.MinFunc(slices.Collect(maps.Keys(guard.Announced)), func(a, b string) int {
+				return cmp.Compare(guard.Announced[a], guard.Announced[b])
+			}))
+		}
+		guard.Announced[resource] = token
+		return true
+	})
+}
+
+// withdraw removes a resource's announcement once its pointer has at least that token. If it fails, the next write
+// tries again.
+func (s *Store) withdraw(ctx context.Context, resource string, reached int64) {
+	_, _ = s.modify(ctx, leastKey, func(guard *pointer) bool {
+		token, ok := guard.Announced[resource]
+		delete(guard.Announced, resource)
+		return ok && token <= reached
+	})
+}
