@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence/fencehttp"
+	"github.com/highwater/highwater/lease"
 )
 
 // brief lets nobody wait for long.
@@ -125,6 +126,9 @@ func TestServiceBreaksOff(t *testing.T) {
 			s.mu.Unlock()
 			n := s.requests()
 			busy := p.put("503 draining", "next", 51)
+			if !strings.Contains(busy.problem.Detail, "quarantine") {
+				t.Errorf("the cause is not named: %v", busy)
+			}
 			if wait, _ := strconv.Atoi(busy.header.Get("Retry-After")); wait < 20 || wait > 30 {
 				t.Errorf("it says to wait %d s of %v", wait, p.config.Quarantine)
 			}
@@ -138,6 +142,42 @@ func TestServiceBreaksOff(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFailedRequestNamesItsCause(t *testing.T) {
+	s := newService(t)
+	p := start(t, s, func(c *fencehttp.Config) { c.Quarantine = 10 * time.Millisecond })
+	expect := func(got answer, applied lease.Applied, cause string) {
+		t.Helper()
+		if got.problem.ToError().Applied != applied || !strings.Contains(got.problem.Detail, cause) {
+			t.Errorf("%v, want applied %s and %q", got, applied, cause)
+		}
+	}
+	held := s.hold("slow")
+	slow := p.begin("PUT", "/invoices/B", "slow", token(50))
+	receive(t, held)
+	p.put("200", "next", 51)
+	select {
+	case got := <-slow.done:
+		expect(got, lease.AppliedUnknown, "blocked a larger token")
+	case <-slow.err: // aborting also interrupts the client's connection
+	}
+
+	conn, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	io.WriteString(conn, line("PUT", "/invoices/C", "Fencing-Token: 50", "Transfer-Encoding: chunked")+"1\r\nx\r\nzz\r\n")
+	if text, _ := io.ReadAll(conn); !strings.Contains(string(text), "body was truncated, invalid") {
+		t.Errorf("an invalid chunk: %s", text)
+	}
+
+	s.mu.Lock()
+	s.answer = func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+	s.mu.Unlock()
+	expect(p.request("GET", "/invoices/B", "", nil), lease.AppliedNo, "incomplete response")
+	expect(p.request("GET", "/invoices/B/send", "", token(51)), lease.AppliedUnknown, "incomplete response")
 }
 
 func hijacked(w http.ResponseWriter, answer string) {

@@ -25,6 +25,10 @@ type exchange struct {
 	connections atomic.Int32
 	failed      bool
 	status      int
+
+	// These are set only for a request that needs a token.
+	aborted    context.Context // see gate.Ticket
+	bodyFailed atomic.Bool     // the client's streamed body could not be read
 }
 
 type exchangeKey struct{}
@@ -57,7 +61,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, ticket gate.Tick
 	// A disconnect must not cancel the request, because its outcome would be unknown. The context still has to be
 	// cancellable: otherwise ReverseProxy watches the client's connection itself.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
-	x, completed := &exchange{}, false
+	x, completed := &exchange{aborted: ticket.Aborted}, false
 	defer func() {
 		cancel()
 		ticket.Finish(completed && x.outcomeKnown())
@@ -79,7 +83,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, ticket gate.Tick
 		}
 	}()
 	if r.ContentLength != 0 && !hasSmallBody(r) {
-		r.Body = &deadlineBody{r.Body, ctx, control, p.stall}
+		r.Body = &deadlineBody{r.Body, ctx, control, p.stall, &x.bodyFailed}
 		// The service may respond before it has read the body. Without full duplex, net/http would then discard the
 		// rest of the body, the transport would close its connection, and the outcome would be unknown. Afterwards
 		// net/http cannot always find the client's next request, so that connection is not reused.
@@ -145,8 +149,16 @@ func (p *Proxy) backendFailed(w http.ResponseWriter, r *http.Request, err error)
 	}
 	e := &lease.Error{Code: lease.CodeBackendFailed, Applied: lease.AppliedUnknown,
 		Detail: "incomplete response from the service"}
-	if x.connections.Load() == 0 || rules.IsRead(r.Method) {
+	switch {
+	case x.connections.Load() == 0:
 		e.Applied, e.Detail = lease.AppliedNo, "the service cannot be reached"
+	case x.aborted != nil && x.aborted.Err() != nil:
+		e.Detail = "the proxy aborted the request because it blocked a larger token for too long"
+	case x.bodyFailed.Load():
+		e.Detail = "the request's body was truncated, invalid or too slow"
+	}
+	if x.aborted == nil && rules.IsRead(r.Method) { // a read that needs a token has side effects
+		e.Applied = lease.AppliedNo
 	}
 	Error(w, e)
 }
@@ -185,6 +197,7 @@ type deadlineBody struct {
 	ctx     context.Context // of the request to the service
 	control *http.ResponseController
 	stall   time.Duration
+	failed  *atomic.Bool
 }
 
 func (b *deadlineBody) Read(p []byte) (int, error) {
@@ -193,6 +206,9 @@ func (b *deadlineBody) Read(p []byte) (int, error) {
 	}
 	_ = b.control.SetReadDeadline(time.Now().Add(b.stall))
 	n, err := b.ReadCloser.Read(p)
+	if err != nil && err != io.EOF {
+		b.failed.Store(true)
+	}
 	if err != nil {
 		// After the body, net/http keeps reading to detect a disconnect or the next request.
 		_ = b.control.SetReadDeadline(time.Time{})

@@ -93,9 +93,9 @@ func TestDrainTimeout(t *testing.T) {
 	p.put("200", "next", 51)
 }
 
-// BenchmarkProxy compares a request through the proxy with one to the service itself,
+// BenchmarkCostProxy compares a request through the proxy with one to the service itself,
 // which does nothing. The first of each token costs a sync, and is apart.
-func BenchmarkProxy(b *testing.B) {
+func BenchmarkCostProxy(b *testing.B) {
 	s := newService(b)
 	s.answer = func(http.ResponseWriter, *http.Request) {}
 	p := start(b, s)

@@ -10,7 +10,6 @@ import (
 	"mime"
 	"net/http"
 	"net/url"
-	"slices"
 
 	"github.com/go-json-experiment/json"
 
@@ -94,11 +93,7 @@ func selectToken(r *http.Request) (fence.Token, error) {
 		}
 		return fence.Token{}, fmt.Errorf("the context carries tokens of %d resources; call SetResource", len(tokens))
 	}
-	i := slices.IndexFunc(tokens, func(t fence.Token) bool { return t.Resource == name })
-	if i < 0 {
-		return fence.Token{}, fmt.Errorf("%w: the context has none for %s", fence.ErrNoToken, name)
-	}
-	return tokens[i], nil
+	return writer.TokenFor(r.Context(), name)
 }
 
 // maxProblem is how many bytes of a response are read in search of a problem.

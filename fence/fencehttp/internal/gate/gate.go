@@ -166,8 +166,9 @@ func compare(t fence.Token, mark fence.Mark) error {
 func (s *Set) wait(ctx context.Context, g *gate, timeout <-chan time.Time) error {
 	finished := g.finished
 	quarantineLeft := time.Until(g.quarantineEnd)
-	next := quarantineLeft
+	next, cause := quarantineLeft, "the resource is in quarantine because the outcome of an older write is unknown"
 	if len(g.inFlight) > 0 {
+		cause = "an older write is in progress"
 		if g.blockedSince.IsZero() {
 			g.blockedSince = time.Now()
 		}
@@ -190,7 +191,7 @@ func (s *Set) wait(ctx context.Context, g *gate, timeout <-chan time.Time) error
 	case <-timeout:
 		s.limits.Reached(limitDrain, "a request waited too long for older ones", "resource", g.resource)
 		return &lease.Error{Code: lease.CodeDraining, RetryAfter: max(quarantineLeft, time.Second),
-			Detail: "an older write may be in progress; retry with the same token"}
+			Detail: cause + "; retry with the same token"}
 	}
 	return nil
 }
