@@ -93,7 +93,7 @@ func (s *Store) checkOpen(paths ...string) (err error) {
 		switch missing, replaced := s.open.changed(path); {
 		case replaced:
 			return hint.With(fmt.Errorf("the files in %s are not the ones that the node opened (%s)", s.dir, s.within(path)),
-				"the disk may have been mounted late; delete nothing, and see Split brain in docs/operations.md")
+				"the disk may have been mounted late; delete nothing, and see Split brain in docs/incidents.md")
 		case missing && err == nil:
 			err = s.disappeared(path)
 		}
