@@ -2,13 +2,16 @@ package cluster
 
 import (
 	"cmp"
+	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/highwater/highwater/cluster/internal/storage"
 )
 
 const diskInterval = time.Second
 
-// diskMonitor watches for a nearly full disk and a vanished data directory. Such a node is not ready and
+// diskMonitor watches for a nearly full disk and vanished data files. Such a node is not ready and
 // transfers leadership. If no other node can lead, it refuses writes before one of them becomes fatal.
 type diskMonitor struct {
 	node          *Node
@@ -22,6 +25,14 @@ func (d *diskMonitor) err() error {
 		return *p
 	}
 	return nil
+}
+
+// warning reports a slow disk, or returns "".
+func (d *diskMonitor) warning() string {
+	if median, _ := d.node.store.WriteLatency(); median >= storage.SlowWrite {
+		return fmt.Sprintf("its disk is slow: a write takes %v", median.Round(time.Millisecond))
+	}
+	return ""
 }
 
 func (d *diskMonitor) run() {

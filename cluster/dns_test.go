@@ -110,6 +110,10 @@ func TestQuorumNeedsNoDNS(t *testing.T) {
 					t.Fatalf("%+v", c.leader().Status().Nodes)
 				}
 			}
+			warned := strings.Contains(c.leader().Status().Nodes[0].Reason, "at its last known address: DNS lookup of")
+			if fails := what != "slow" && what != "wrong addresses"; warned != fails {
+				t.Errorf("the status is %+v", c.leader().Status().Nodes[0])
+			}
 			if err := c.leader().MoveLeader(c.context(), c.follower().cfg.NodeID); err != nil {
 				t.Fatal(err)
 			}

@@ -98,6 +98,8 @@ func (n *Node) gauges(emit func(name, help string, value float64)) {
 	}
 	emit("state_age_seconds", "Maximum age of this node's state; +Inf until it hears from a leader.", age)
 	emit("disk_free_bytes", "Free space on the disk of --data-dir.", free)
+	write, _ := n.store.WriteLatency()
+	emit("disk_write_seconds", "Median duration of the last nine durable writes; 0 on an idle node.", write.Seconds())
 }
 
 func oneIf(yes bool) float64 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -120,5 +121,36 @@ func TestTransferOnSlowDisksTakesOneElection(t *testing.T) {
 		if l := c.leader(); l != next || l.leader.current().term != term+1 {
 			t.Errorf("%s leads %d terms later", l.cfg.NodeID, l.leader.current().term-term)
 		}
+	})
+}
+
+func TestSlowDiskShowsInStatusAndMetrics(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := startCluster(t, 3, defaultTimeouts)
+		leader, slow := c.leader(), c.follower()
+		c.mustAcquire(leader, "ticks", time.Hour)
+		expect := func(want bool) {
+			t.Helper()
+			time.Sleep(10 * time.Second)
+			for _, n := range leader.Status().Nodes {
+				warns := strings.HasPrefix(n.Reason, "its disk is slow: a write takes ")
+				if !n.Healthy || warns != (want && n.ID == slow.cfg.NodeID) {
+					t.Errorf("%+v", n)
+				}
+			}
+			seconds := -1.0
+			slow.gauges(func(name, _ string, value float64) {
+				if name == "disk_write_seconds" {
+					seconds = value
+				}
+			})
+			if seconds < 0 || seconds > 0.2 || (seconds >= 0.08) != want {
+				t.Errorf("the metric is %v", seconds)
+			}
+		}
+		c.slowSyncs(80*time.Millisecond, slow.cfg.NodeID)
+		expect(true)
+		c.slowSyncs(0, slow.cfg.NodeID)
+		expect(false)
 	})
 }

@@ -38,6 +38,8 @@ type Status struct {
 	Floor        lease.Token
 	FeatureLevel int // see package fsm
 	Nodes        []NodeStatus
+	// BrokenLinks lists the healthy voters that cannot connect to another one. They may fail to elect a leader.
+	BrokenLinks []Link
 }
 
 // NodeStatus is one node's view of a member.
@@ -111,6 +113,7 @@ func (n *Node) Status() Status {
 		s.Nodes = append(s.Nodes, n.nodeStatus(m, role, s.CommitIndex))
 	}
 	slices.SortFunc(s.Nodes, func(a, b NodeStatus) int { return strings.Compare(a.ID, b.ID) })
+	s.BrokenLinks = n.brokenLinks(s.Nodes)
 	return s
 }
 
@@ -118,7 +121,7 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 	s := NodeStatus{ID: m.ID, ClusterAddr: m.ClusterAddr, Role: role, LastContact: -1}
 	if m.ID == n.cfg.NodeID {
 		s.HTTPAddr, s.Version, s.Commit = n.cfg.HTTPAdvertise, n.cfg.Version, buildCommit
-		s.Healthy, s.Reason, s.CertificateExpiry = n.healthWithExpiry()
+		s.Healthy, s.Reason, s.CertificateExpiry = n.healthWithWarnings()
 		if n.network.OwnExpiry() != "" { // open connections still work, but no peer accepts a new one
 			s.Healthy, s.Cause = false, peer.CauseCertificateExpired
 		}
@@ -169,7 +172,7 @@ func (n *Node) addStatus(s *peer.Status) {
 	if n.divergence.err() == nil { // a quarantined node must not outvote a healthy one
 		s.AppliedIndex, s.Digest = info.Index, info.Digest
 	}
-	s.Healthy, s.Reason, s.CertificateExpiry = n.healthWithExpiry()
+	s.Healthy, s.Reason, s.CertificateExpiry = n.healthWithWarnings()
 	s.Commit = buildCommit
 	s.FormedMS = n.store.Formed()
 	s.MemoryLimit = n.cfg.MemoryLimit
@@ -177,6 +180,7 @@ func (n *Node) addStatus(s *peer.Status) {
 		s.TokenFloor = "" // the flag no longer matters
 	}
 	s.Conflict = n.splitBrain.report()
+	s.Unreachable = n.unreachableVoters()
 	r := n.raft.Load()
 	if r == nil {
 		return
@@ -270,11 +274,18 @@ func (n *Node) checkReplication() error {
 	return nil
 }
 
-// healthWithExpiry extends health with a warning about the certificate that expires first.
-func (n *Node) healthWithExpiry() (healthy bool, reason string, expiry time.Time) {
+// healthWithWarnings extends health with problems that leave a node ready, and with the time at which its first
+// certificate expires.
+func (n *Node) healthWithWarnings() (healthy bool, reason string, expiry time.Time) {
 	healthy, reason = n.health()
+	expiring, expiry := n.expiryWarning()
+	reasons := []string{expiring, reason, n.disk.warning(), n.dnsWarning()}
+	return healthy, strings.Join(slices.DeleteFunc(reasons, func(r string) bool { return r == "" }), "; "), expiry
+}
+
+func (n *Node) expiryWarning() (warning string, expiry time.Time) {
 	if n.cfg.Expiry == nil {
-		return healthy, reason, expiry
+		return "", expiry
 	}
 	certificate, expiry := n.cfg.Expiry()
 	if left := time.Until(expiry); left < ExpiryWarning {
@@ -282,10 +293,9 @@ func (n *Node) healthWithExpiry() (healthy bool, reason string, expiry time.Time
 		if left < 0 {
 			verb = "expired"
 		}
-		warning := fmt.Sprintf("its %s %s at %s", certificate, verb, expiry.UTC().Format(time.RFC3339))
-		reason = strings.TrimSuffix(warning+"; "+reason, "; ")
+		warning = fmt.Sprintf("its %s %s at %s", certificate, verb, expiry.UTC().Format(time.RFC3339))
 	}
-	return healthy, reason, expiry
+	return warning, expiry
 }
 
 // health extends Ready with checks of the node's settings. A healthy node's reason is a warning.

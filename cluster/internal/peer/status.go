@@ -58,6 +58,8 @@ type Status struct {
 	ConflictTerm uint64 `json:"conflict_term,omitempty"`
 	Healthy      bool   `json:"healthy,omitempty"`
 	Reason       string `json:"reason,omitempty"` // why it is unhealthy, or a warning
+	// Unreachable lists the voters that do not respond to this node, by node ID.
+	Unreachable []string `json:"unreachable,omitempty"`
 	// Conflict is the latest sign of split brain that the node knows of.
 	Conflict *Conflict `json:"called,omitempty"`
 
