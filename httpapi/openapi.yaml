@@ -889,7 +889,18 @@ components:
         failure_tolerance:
           type: integer
           minimum: 0
-          description: How many more voters can fail without loss of quorum; 0 without a leader. Older nodes omit it.
+          description: >-
+            How many more voters can fail without loss of quorum. It counts the largest group of healthy voters that
+            all reach one another, and is 0 without a leader. Older nodes omit it.
+        broken_links:
+          type: array
+          description: The healthy voters that cannot connect to another one, by node ID. Absent if there are none.
+          items:
+            type: object
+            required: [from, to]
+            properties:
+              from: {type: string}
+              to: {type: string}
         nodes:
           type: array
           items:

@@ -115,6 +115,9 @@ func (v view) print(w io.Writer) {
 		fmt.Fprintf(w, "commit index %d, last token %d, floor %d\n", c.CommitIndex, c.LastToken, c.Floor)
 	}
 	printNodes(w, "  ", c.Nodes)
+	for _, link := range c.BrokenLinks {
+		fmt.Fprintf(w, "  %s cannot reach %s\n", link.From, link.To)
+	}
 	fmt.Fprintf(w, "  failure tolerance: %d\n", c.Tolerance())
 }
 

@@ -44,6 +44,9 @@ func wireCluster(s cluster.Status) wire.Cluster {
 			c.Nodes[i].LastContactMS = &ms
 		}
 	}
+	for _, link := range s.BrokenLinks {
+		c.BrokenLinks = append(c.BrokenLinks, wire.Link(link))
+	}
 	c.FailureTolerance = new(c.Tolerance())
 	return c
 }

@@ -1,6 +1,10 @@
 package wire
 
-import "github.com/highwater/highwater/lease"
+import (
+	"slices"
+
+	"github.com/highwater/highwater/lease"
+)
 
 // Cluster is the response to GET /v1/cluster. It is one node's local view, so it is available without a leader.
 type Cluster struct {
@@ -19,25 +23,49 @@ type Cluster struct {
 	AppliedIndex uint64 `json:"applied_index,omitzero"`
 	Digest       string `json:"digest,omitzero"`
 	Nodes        []Node `json:"nodes"`
+	// BrokenLinks lists the healthy voters that cannot connect to another one. Older servers omit it.
+	BrokenLinks []Link `json:"broken_links,omitempty"`
 	// FailureTolerance is the server's result of [Cluster.Tolerance]. Older servers omit it.
 	FailureTolerance *int `json:"failure_tolerance,omitzero"`
 }
 
-// Tolerance returns how many more voters can fail without loss of quorum. It is 0 without a leader.
+// Link is one direction between two nodes, by node ID.
+type Link struct {
+	From string `json:"from"`
+	To   string `json:"to"`
+}
+
+// Tolerance returns how many more voters can fail without loss of quorum. It counts the largest group of healthy voters
+// that all reach one another, because only those are sure to elect a leader. It is 0 without a leader.
 func (c Cluster) Tolerance() int {
 	if c.Leader == "" {
 		return 0
 	}
-	voters, healthy := 0, 0
+	voters, healthy := 0, []string(nil)
 	for _, n := range c.Nodes {
 		if n.Role != RoleNonvoter {
 			voters++
 			if n.Healthy {
-				healthy++
+				healthy = append(healthy, n.ID)
 			}
 		}
 	}
-	return max(0, healthy-(voters/2+1))
+	return spareNodes(healthy, c.BrokenLinks, voters/2+1)
+}
+
+// spareNodes returns by how many nodes the largest group without a broken link exceeds a quorum, or 0.
+func spareNodes(nodes []string, broken []Link, quorum int) int {
+	if len(nodes) <= quorum {
+		return 0
+	}
+	for _, link := range broken {
+		from, to := slices.Index(nodes, link.From), slices.Index(nodes, link.To)
+		if from >= 0 && to >= 0 {
+			without := func(i int) int { return spareNodes(slices.Concat(nodes[:i], nodes[i+1:]), broken, quorum) }
+			return max(without(from), without(to))
+		}
+	}
+	return len(nodes) - quorum
 }
 
 // Node is one member of a cluster.

@@ -1,6 +1,9 @@
 package wire
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestToleranceCountsHealthyVoters(t *testing.T) {
 	// V is a voter and N a nonvoter; lower case is unhealthy.
@@ -22,6 +25,27 @@ func TestToleranceCountsHealthyVoters(t *testing.T) {
 		c.Leader, c.Nodes[0].Role = "n1", RoleLeader
 		if got := c.Tolerance(); got != want {
 			t.Errorf("%s: got %d, want %d", members, got, want)
+		}
+	}
+}
+
+func TestToleranceCountsVotersThatReachOneAnother(t *testing.T) {
+	for _, test := range []struct {
+		nodes, broken string // "ab" is the link from a to b
+		want          int
+	}{
+		{"abc", "bc", 0}, {"abc", "ba", 0}, {"abc", "bx", 1},
+		{"abcde", "bc cb", 1}, {"abcde", "ea eb ec ed", 1}, {"abcde", "bc de", 0}, {"abcdefg", "bc cd db", 1},
+	} {
+		c := Cluster{Leader: "a"}
+		for _, id := range test.nodes {
+			c.Nodes = append(c.Nodes, Node{ID: string(id), Role: RoleFollower, Healthy: true})
+		}
+		for link := range strings.FieldsSeq(test.broken) {
+			c.BrokenLinks = append(c.BrokenLinks, Link{From: link[:1], To: link[1:]})
+		}
+		if got := c.Tolerance(); got != test.want {
+			t.Errorf("%s without %s: got %d, want %d", test.nodes, test.broken, got, test.want)
 		}
 	}
 }
