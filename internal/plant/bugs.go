@@ -27,6 +27,8 @@ var Simulation = map[string][]Edit{
 			if _, err := r.lookup(ctx, host); err != nil { return nil, err }
 		}
 		$0`}},
+	"floor-advance":         {{cluster, "protect := followsClock(p.info)", "$0 && !BUG"}},
+	"snapshot-confirmation": {{cluster, "if !s.confirmed()", "$0 && !BUG"}},
 	"heartbeat-handler": {
 		{raftnet, "SetHeartbeatHandler(func(raft.RPC))", "SetHeartbeatHandler(own func(raft.RPC))"},
 		{raftnet, "SetHeartbeatHandler(t.heartbeat)", "$0; if BUG { t.NetworkTransport.SetHeartbeatHandler(own) }"},
@@ -63,19 +65,19 @@ var Chaos = map[string][]Edit{
 		fsm, "		h.deadline = s.now + h.ttl\n", "$0 if BUG && token%4 == 0 { h.deadline -= h.ttl / 2 }\n",
 	}},
 	"forget a lock delay": {{fsm, "if h.lockDelay > 0 && reason != lease.ReasonReleased", "$0 && !BUG"}},
-	"pass a waiter over":  {{fsm, "			if !s.hasTurn(w)", "$0 || BUG && arrival%10 == 0"}},
-	"drop an event":       {{fsm, "	s.turn.event++\n", "if BUG && e.token%10 == 0 { return }\n$0"}},
+	"pass a waiter over":  {{fsm, "			if !s.grantable(w)", "$0 || BUG && arrival%10 == 0"}},
+	"drop an event":       {{fsm, "	s.entry.lastEvent++\n", "if BUG && e.token%10 == 0 { return }\n$0"}},
 	"ignore a revocation": {{
 		fsm, "s.endLease(&h, lease.ReasonRevoked,", "if BUG { return Result{Token: token} }\n$0",
 	}},
 	"cancel a context late": {{"client/*.go", "margin() time.Duration {", "$0 if BUG { return -k.ttl };"}},
 	"keep a lease for ever": {{
-		fsm, "		h, _ := s.leases.get(lease.Token(e.n))\n",
+		fsm, "		h, _ := s.leases.get(e.id)\n",
 		"$0 if BUG { s.leases.extend(&h, h.ttl, s.now+h.ttl); continue }\n",
 	}},
-	"replay a dead grant": {{fsm, "return s.ofToken(k.token, again.Resources[0])\n", `if BUG {
-			return Result{Lease: lease.Lease{Resource: again.Resources[0], Holder: again.Holder, Token: k.token,
-				TTL: millis(again.TTL), Remaining: millis(again.TTL), Replayed: true}}
+	"replay a dead grant": {{fsm, "return s.replayGrant(at.token, c.Resources[0])\n", `if BUG {
+			return Result{Lease: lease.Lease{Resource: c.Resources[0], Holder: c.Holder, Token: at.token,
+				TTL: millis(c.TTL), Remaining: millis(c.TTL), Replayed: true}}
 		}
 		$0`}},
 	"jump the queue": {{
