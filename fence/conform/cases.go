@@ -1,10 +1,8 @@
 package conform
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 
@@ -12,270 +10,198 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// paths runs the core cases along every path, each with two leases of its own.
-func (r *run) paths(ctx context.Context) error {
-	for i, path := range r.t.Paths() {
-		a, b, err := r.pair(ctx, r.o.Resource, path)
-		if err != nil {
-			return err
-		}
-		if err := r.accepted(ctx, 3, path, "A writes", a.Resource, a); err != nil {
-			return err
-		}
-		if err := r.accepted(ctx, 4, path, "B writes", b.Resource, b); err != nil {
-			return err
-		}
-		if err := r.wrote(ctx, path); err != nil {
-			return err
-		}
-		if err := r.refused(ctx, 5, path, "A writes late", a.Resource, a); err != nil {
-			return err
-		}
+// The values of Result.Case. They are released, and docs/guards/verify.md defines each.
+const (
+	caseTokensRise        = 1
+	caseLevel             = 2
+	caseFirstToken        = 3
+	caseLargerToken       = 4
+	caseLateWrite         = 5
+	caseEqualToken        = 6
+	caseLateOnOtherPath   = 7
+	caseNoToken           = 8
+	caseRestart           = 9
+	caseSeal              = 11
+	caseOtherResource     = 12
+	caseDeletion          = 15
+	caseMarkOutlivesValue = 16
+	caseOtherHolder       = 19
+	caseInvalidToken      = 20
+	caseComparison        = 21
+	caseSimilarName       = 23
+	caseQuotedName        = 24
+	caseOpenFirstWrite    = 25
+	caseOpenLaterWrite    = 26
+	caseLateDuringWrite   = 27
+	caseAbortedWrite      = 28
+	caseRace              = 30
+	caseLostUpdate        = 38
+	caseIndependence      = 56
+	caseColumns           = 57
+	caseInsert            = 58
+	caseMaintenance       = 59
+	caseEviction          = 60
+)
+
+// everyPath runs the core cases on each write path, with two new leases each.
+func (r *run) everyPath() {
+	for i, path := range r.target.Paths() {
+		a, b := r.acquirePair(r.Resource, path)
+		r.expectWrite(caseFirstToken, path, "A writes", a)
+		r.expectWrite(caseLargerToken, path, "B writes", b)
+		r.noteAccess(path)
+		r.expectRejection(caseLateWrite, path, "A writes late", a.Resource, a)
 		for range 3 {
-			if err := r.accepted(ctx, 6, path, "B writes again", b.Resource, b); err != nil {
-				return err
-			}
+			r.expectWrite(caseEqualToken, path, "B writes again", b)
 		}
-		if err := r.refused(ctx, 8, path, "a write without a token", b.Resource); err != nil {
-			return err
-		}
+		r.expectRejection(caseNoToken, path, "a write without a token", b.Resource)
 		if i > 0 {
 			continue
 		}
-		for _, other := range r.t.Paths()[1:] {
-			if err := r.refused(ctx, 7, other, "A writes late, after B wrote by "+path, a.Resource, a); err != nil {
-				return err
-			}
+		for _, other := range r.target.Paths()[1:] {
+			r.expectRejection(caseLateOnOtherPath, other, "A writes late, after B wrote by "+path, a.Resource, a)
 		}
 	}
-	return nil
 }
 
-// races lets two holders write at the same moment. Whoever of them comes first, the
-// newer one's write stands: a guard that checks first and writes afterwards lets the
-// older one in between.
-func (r *run) races(ctx context.Context) error {
-	paths := r.t.Paths()
-	if !r.o.Owners {
+// races lets two holders write at the same moment. In either order, the newer holder's value must remain. This finds a
+// guard that checks the token and writes in separate steps.
+func (r *run) races() {
+	paths := r.target.Paths()
+	if !r.Owners {
 		paths = paths[:1]
 	}
 	for _, path := range paths {
-		x := Result{Case: 30, Path: path, What: fmt.Sprintf("A and B write at the same moment, %d times", races),
+		result := Result{Case: caseRace, Path: path, What: fmt.Sprintf("A and B write at the same moment, %d times", races),
 			Expected: "B's value, and B's mark", Seen: "the same", OK: true}
-		for n := 0; n < races && x.OK; n++ {
-			resource := r.o.Resource
-			if !r.o.Owners { // the first time, they make the first mark of a name
+		for n := 0; n < races && result.OK; n++ {
+			resource := r.Resource
+			if !r.Owners { // the writers also race to create the mark
 				resource += fmt.Sprintf("/race-%d", n+1)
 			}
-			a, err := r.acquire(ctx, resource, "A")
-			if err != nil {
-				return err
-			}
-			b, err := r.acquire(ctx, resource, "B")
-			if err != nil {
-				return err
-			}
-			late, value := r.next(), r.next()
+			a, b := r.acquire(resource, "A"), r.acquire(resource, "B")
+			late, value := r.newValue(), r.newValue()
 			var older, newer error
 			writers := []func(){
-				func() { older = r.t.Write(ctx, path, resource, late, a) },
-				func() { newer = r.again(ctx, func() error { return r.t.Write(ctx, path, resource, value, b) }) },
-			}
-			if n%2 == 1 {
-				slices.Reverse(writers)
+				func() { older = r.attempt(func() error { return r.target.Write(r.ctx, path, resource, late, a) }) },
+				func() { newer = r.write(path, resource, value, b) },
 			}
 			var both sync.WaitGroup
-			for _, write := range writers {
-				both.Go(write)
-			}
+			both.Go(writers[n%2])
+			both.Go(writers[1-n%2])
 			both.Wait()
-			if r.o.Owners && refusal(newer) { // a path need not try again by itself when the database has ended a deadlock
-				newer = r.again(ctx, func() error { return r.t.Write(ctx, path, resource, value, b) })
+			if r.Owners && isRejection(newer) { // a user's path need not retry after a deadlock
+				newer = r.write(path, resource, value, b)
 			}
-			after, err := r.look(ctx, resource)
-			if err != nil {
-				return err
-			}
-			if newer != nil || !equal(after.value, value) || after.mark.Number != b.Number {
-				x.OK = false
-				x.Seen = fmt.Sprintf("A (%d) wrote %s: %s; B (%d) wrote %s: %s; then %s", a.Number, late, verdict(older),
-					b.Number, value, verdict(newer), after)
+			if after := r.observe(resource); newer != nil || !after.matches(writtenBy(b, value)) {
+				result.OK = false
+				result.Seen = fmt.Sprintf("A (%d) wrote %s: %s; B (%d) wrote %s: %s; then %s",
+					a.Number, late, verdict(older), b.Number, value, verdict(newer), after)
 			}
 		}
-		r.result(x)
+		r.record(result)
 	}
-	return nil
 }
 
-// numbers are shown that are no tokens.
-func (r *run) numbers(ctx context.Context) error {
+// invalidTokens presents numbers outside the range of tokens.
+func (r *run) invalidTokens() {
 	numbers := []int64{0, -1}
-	if !r.o.Owners {
-		// A guard that took one of these would be closed for ever.
+	if !r.Owners { // a guard that accepted one of these would lock the user's resource for good
 		numbers = append(numbers, int64(lease.MaxToken)+1, 1<<53, 1<<53+1, 1<<63-1)
 	}
 	for _, n := range numbers {
-		token := fence.Token{Resource: r.o.Resource, Number: n, Holder: holder("A")}
-		if err := r.refused(ctx, 20, r.main(), fmt.Sprintf("a write with %d", n), r.o.Resource, token); err != nil {
-			return err
-		}
+		token := fence.Token{Resource: r.Resource, Number: n, Holder: holder("A")}
+		r.expectRejection(caseInvalidToken, r.mainPath(), fmt.Sprintf("a write with %d", n), r.Resource, token)
 	}
-	return nil
 }
 
-// others shows what belongs to another resource, or to another holder.
-func (r *run) others(ctx context.Context) error {
-	_, b, err := r.pair(ctx, r.o.Resource, "")
-	if err != nil {
-		return err
-	}
-	if err := r.accepted(ctx, 4, r.main(), "B writes", b.Resource, b); err != nil {
-		return err
-	}
-	other, err := r.acquire(ctx, r.o.Resource+"/other", "C")
-	if err != nil {
-		return err
-	}
-	what := "a write with the larger token of another resource"
-	if err := r.refused(ctx, 12, r.main(), what, b.Resource, other); err != nil {
-		return err
-	}
-	if err := r.accepted(ctx, 56, r.main(), "C writes to another resource", other.Resource, other); err != nil {
-		return err
-	}
-	if err := r.accepted(ctx, 56, r.main(), "B writes, below the token of another resource", b.Resource, b); err != nil {
-		return err
-	}
-	same := b
-	same.Holder = holder("C")
-	return r.refused(ctx, 19, r.main(), "a write with B's token by another holder", b.Resource, same)
+// foreignTokens presents the tokens of another resource and of another holder.
+func (r *run) foreignTokens() {
+	path := r.mainPath()
+	_, b := r.acquirePair(r.Resource, "")
+	r.expectWrite(caseLargerToken, path, "B writes", b)
+	c := r.acquire(r.Resource+"/other", "C")
+	r.expectRejection(caseOtherResource, path, "a write with the larger token of another resource", b.Resource, c)
+	r.expectWrite(caseIndependence, path, "C writes to another resource", c)
+	r.expectWrite(caseIndependence, path, "B writes, below the token of another resource", b)
+	b.Holder = holder("C")
+	r.expectRejection(caseOtherHolder, path, "a write with B's token by another holder", b.Resource, b)
 }
 
-// names are told apart byte for byte, and taken as they are.
-func (r *run) names(ctx context.Context) error {
-	resource := r.o.Resource + "/caf\u00e9-1"
-	_, b, err := r.pair(ctx, resource, "")
-	if err != nil {
-		return err
-	}
-	if err := r.accepted(ctx, 4, r.main(), "B writes", resource, b); err != nil {
-		return err
-	}
-	for _, v := range []struct{ what, name string }{
+// names checks that resource names are compared byte for byte, and never interpreted.
+func (r *run) names() {
+	resource := r.Resource + "/caf\u00e9-1"
+	_, b := r.acquirePair(resource, "")
+	r.expectWrite(caseLargerToken, r.mainPath(), "B writes", b)
+	for _, variant := range []struct{ what, name string }{
 		{"in capitals", strings.ToUpper(resource)},
 		{"with a space at the end", resource + " "},
 		{"with a combining accent", strings.ReplaceAll(resource, "\u00e9", "e\u0301")},
 		{"percent-encoded", strings.ReplaceAll(resource, "-", "%2D")},
 	} {
-		variant, err := r.acquire(ctx, v.name, "C")
-		if err != nil {
-			return err
-		}
-		what := "a write with the token of the same name " + v.what
-		if err := r.refused(ctx, 23, r.main(), what, resource, variant); err != nil {
-			return err
-		}
+		what := "a write with the token of the same name " + variant.what
+		r.expectRejection(caseSimilarName, r.mainPath(), what, resource, r.acquire(variant.name, "C"))
 	}
-	odd, err := r.acquire(ctx, r.o.Resource+`/it's "x" {y} $(z) 100% \ ; --`, "A")
-	if err != nil {
-		return err
-	}
-	return r.accepted(ctx, 24, r.main(), "a write to a name with quotes", odd.Resource, odd)
+	quoted := r.acquire(r.Resource+`/it's "x" {y} $(z) 100% \ ; --`, "A")
+	r.expectWrite(caseQuotedName, r.mainPath(), "a write to a name with quotes", quoted)
 }
 
-// comparisons shows numbers that a guard takes for each other, or for the other
-// way round, when it compares them as something else than whole numbers. They
-// are far below what an authority issues, and shown for names of their own, so
-// that no mark that counts is moved.
-func (r *run) comparisons(ctx context.Context) error {
+// comparisons presents pairs of tokens that a guard misorders unless it compares 64-bit integers. The authority has
+// not issued them, so each pair has a resource of its own.
+func (r *run) comparisons() {
 	for i, c := range []struct {
-		as          string
-		large, less int64
+		as           string
+		large, small int64
 	}{
 		{"text", 10, 9},
 		{"single precision", 1<<24 + 1, 1 << 24},
 		{"32 bits", 1<<32 + 1, 2},
 	} {
-		resource := fmt.Sprintf("%s/number-%d", r.o.Resource, i+1)
-		mark, err := r.t.Mark(ctx, resource)
-		if err != nil {
-			return err
-		}
-		if mark.Number > c.large {
-			r.not(fmt.Sprintf("comparison of numbers as %s (21): the mark %d of unused names is above %d", c.as,
-				mark.Number, c.large))
+		resource := fmt.Sprintf("%s/number-%d", r.Resource, i+1)
+		if mark := r.mark(resource); mark.Number > c.large {
+			r.skip(fmt.Sprintf("comparison of numbers as %s (21): the mark %d of unused names is above %d",
+				c.as, mark.Number, c.large))
 			continue
 		}
 		large := fence.Token{Resource: resource, Number: c.large, Holder: holder("B")}
-		less := fence.Token{Resource: resource, Number: c.less, Holder: holder("A")}
-		if err := r.accepted(ctx, 21, r.main(), fmt.Sprintf("a write with %d", c.large), resource, large); err != nil {
-			return err
-		}
-		what := fmt.Sprintf("a write with %d, in case numbers are compared as %s", c.less, c.as)
-		if err := r.refused(ctx, 21, r.main(), what, resource, less); err != nil {
-			return err
-		}
+		small := fence.Token{Resource: resource, Number: c.small, Holder: holder("A")}
+		r.expectWrite(caseComparison, r.mainPath(), fmt.Sprintf("a write with %d", c.large), large)
+		what := fmt.Sprintf("a write with %d, in case numbers are compared as %s", c.small, c.as)
+		r.expectRejection(caseComparison, r.mainPath(), what, resource, small)
 	}
-	return nil
 }
 
-// deletion must not take the mark along.
-func (r *run) deletion(ctx context.Context) error {
-	t, ok := r.t.(Deleter)
+// deletion checks that deleting needs a token and keeps the mark.
+func (r *run) deletion() {
+	t, ok := r.target.(Deleter)
 	if !ok {
-		r.not("deletion (15, 16): this target has none")
-		return nil
+		r.skip("deletion (15, 16): this target has none")
+		return
 	}
-	resource := r.o.Resource + "/deleted"
-	a, b, err := r.pair(ctx, resource, "")
-	if err != nil {
-		return err
+	resource := r.Resource + "/deleted"
+	deleteWith := func(tokens ...fence.Token) error {
+		return r.retry(r.ctx, func() error { return t.Delete(r.ctx, resource, tokens...) })
 	}
-	if err := r.accepted(ctx, 3, r.main(), "A writes", resource, a); err != nil {
-		return err
-	}
-	if err := r.accepted(ctx, 4, r.main(), "B writes", resource, b); err != nil {
-		return err
-	}
-	for _, c := range []struct {
-		what   string
-		tokens []fence.Token
-	}{{"A deletes late", []fence.Token{a}}, {"a deletion without a token", nil}} {
-		err := r.unchanged(ctx, 15, "", c.what, resource, func() error { return t.Delete(ctx, resource, c.tokens...) })
-		if err != nil {
-			return err
-		}
-	}
-	deleted := r.again(ctx, func() error { return t.Delete(ctx, resource, b) })
-	if err := r.settled(ctx, 15, "", "B deletes", resource, deleted, state{"", fence.Mark{Number: b.Number}}); err != nil {
-		return err
-	}
-	return r.refused(ctx, 16, r.main(), "A writes late, after B deleted", resource, a)
+	a, b := r.acquirePair(resource, "")
+	r.expectWrite(caseFirstToken, r.mainPath(), "A writes", a)
+	r.expectWrite(caseLargerToken, r.mainPath(), "B writes", b)
+	r.expectUnchanged(caseDeletion, "", "A deletes late", resource, func() error { return deleteWith(a) })
+	r.expectUnchanged(caseDeletion, "", "a deletion without a token", resource, func() error { return deleteWith() })
+	r.expectState(caseDeletion, "", "B deletes", resource, deleteWith(b), writtenBy(b, ""))
+	r.expectRejection(caseMarkOutlivesValue, r.mainPath(), "A writes late, after B deleted", resource, a)
 }
 
-// lostUpdates shows why a holder seals before it reads: no guard can know of a read.
-func (r *run) lostUpdates(ctx context.Context) error {
-	a, b, err := r.pair(ctx, r.o.Resource, "")
-	if err != nil {
-		return err
+// lostUpdates demonstrates why a holder must seal before it reads: a guard cannot see reads.
+func (r *run) lostUpdates() {
+	path := r.mainPath()
+	a, b := r.acquirePair(r.Resource, "")
+	r.expectWrite(caseLostUpdate, path, fmt.Sprintf("A writes, after B (%d) has read without sealing", b.Number), a)
+	r.expectWrite(caseLostUpdate, path, "B writes based on its read: A's write is lost", b)
+	a, b = r.acquirePair(r.Resource, "")
+	if errors.Is(r.seal(b), errors.ErrUnsupported) {
+		return // sealAndRestart reports it
 	}
-	read := fmt.Sprintf("after B (%d) has read without sealing", b.Number)
-	if err := r.accepted(ctx, 38, r.main(), "A writes, "+read, a.Resource, a); err != nil {
-		return err
-	}
-	if err := r.accepted(ctx, 38, r.main(), "B writes based on its read: A's write is lost", b.Resource, b); err != nil {
-		return err
-	}
-	if a, b, err = r.pair(ctx, r.o.Resource, ""); err != nil {
-		return err
-	}
-	sealed := r.again(ctx, func() error { return r.t.Seal(ctx, b) })
-	if errors.Is(sealed, errors.ErrUnsupported) {
-		return nil // sealAndRestart tells
-	}
-	read = fmt.Sprintf("after B (%d) has sealed, and then read", b.Number)
-	if err := r.refused(ctx, 38, r.main(), "A writes, "+read, a.Resource, a); err != nil {
-		return err
-	}
-	return r.accepted(ctx, 38, r.main(), "B writes based on its read: nothing is lost", b.Resource, b)
+	what := fmt.Sprintf("A writes, after B (%d) has sealed, and then read", b.Number)
+	r.expectRejection(caseLostUpdate, path, what, a.Resource, a)
+	r.expectWrite(caseLostUpdate, path, "B writes based on its read: nothing is lost", b)
 }

@@ -17,48 +17,37 @@ type Evicter interface {
 	Evicts(ctx context.Context) (bool, error)
 }
 
-const (
-	caseEviction = 60
-	// evictionWait bounds the successor's wait for a guard that fails to evict and has a long lock timeout.
-	evictionWait = 30 * time.Second
-)
+// evictionTimeout limits the successor's wait for a guard that fails to evict and has a long lock timeout.
+const evictionTimeout = 30 * time.Second
 
-// eviction leaves a write of A open for good, and expects B to get through.
-func (r *run) eviction(ctx context.Context) error {
-	t, ok := r.t.(Evicter)
+// eviction leaves a write of A open, and expects B's write to succeed anyway.
+func (r *run) eviction() {
+	t, ok := r.target.(Evicter)
 	if !ok {
-		return nil
+		return
 	}
-	if evicts, err := t.Evicts(ctx); err != nil || !evicts {
-		r.not("eviction (60): the guard was installed with --no-evict, or by an older version")
-		return err
+	if !must(r, func() (bool, error) { return t.Evicts(r.ctx) }) {
+		r.skip("eviction (60): the guard was installed with --no-evict, or by an older version")
+		return
 	}
-	resource := r.o.Resource + "/stalled"
-	a, b, err := r.pair(ctx, resource, "")
-	if err != nil {
-		return err
+	resource, path := r.Resource+"/stalled", r.mainPath()
+	a, b := r.acquirePair(resource, "")
+	stalled, _ := r.open(t, caseEviction, fmt.Sprintf("A (%d) begins a write", a.Number), a)
+	if stalled == nil {
+		return
 	}
-	stalled, err := t.Open(ctx, resource, r.next(), a)
-	if err != nil {
-		r.failed(caseEviction, fmt.Sprintf("A (%d) begins a write", a.Number), "accepted", err)
-		return nil
-	}
-	value := r.next()
-	limited, cancel := context.WithTimeout(ctx, evictionWait)
-	wrote := r.again(limited, func() error { return r.t.Write(limited, r.main(), resource, value, b) })
+	want := writtenBy(b, r.newValue())
+	ctx, cancel := context.WithTimeout(r.ctx, evictionTimeout)
+	writeErr := r.retry(ctx, func() error { return r.target.Write(ctx, path, resource, want.value, b) })
 	cancel()
-	committed := stalled.Commit(ctx)
-	after, err := r.look(ctx, resource)
-	if err != nil {
-		return err
-	}
-	r.result(Result{
-		Case: caseEviction, Path: r.main(),
+	commitErr := stalled.Commit(r.ctx)
+	after := r.observe(resource)
+	r.record(Result{
+		Case: caseEviction, Path: path,
 		What:     fmt.Sprintf("B (%d) writes while A (%d) is stalled in a write", b.Number, a.Number),
-		Expected: "A is evicted, " + state{value, fence.Mark{Number: b.Number}}.String(),
-		Seen:     "B: " + verdict(wrote) + ", A's commit: " + verdict(committed) + ", " + after.String(),
-		OK: wrote == nil && errors.Is(committed, fence.ErrEvicted) &&
-			equal(after.value, value) && after.mark.Number == b.Number,
+		Expected: "A is evicted, " + want.String(),
+		Seen:     "B: " + verdict(writeErr) + ", A's commit: " + verdict(commitErr) + ", " + after.String(),
+		OK:       writeErr == nil && errors.Is(commitErr, fence.ErrEvicted) && after.matches(want),
 	})
-	return r.refused(ctx, caseEviction, r.main(), "A writes late, after its eviction", resource, a)
+	r.expectRejection(caseEviction, path, "A writes late, after its eviction", resource, a)
 }

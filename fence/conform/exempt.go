@@ -32,12 +32,6 @@ type ExemptTable struct {
 	Query func(ctx context.Context, statement Statement) (string, error)
 }
 
-const (
-	caseColumns     = 57
-	caseInsert      = 58
-	caseMaintenance = 59
-)
-
 // exemptTarget presents an ExemptTable as a Target. A resource's value is its row count, value and note.
 type exemptTarget struct {
 	Target
@@ -110,27 +104,24 @@ type exemptStep struct {
 const rejected = "rejected"
 
 // exemptions checks that each exemption admits what it should, and no late write.
-func (r *run) exemptions(ctx context.Context) error {
-	exempter, ok := r.t.(Exempter)
+func (r *run) exemptions() {
+	exempter, ok := r.target.(Exempter)
 	if !ok {
-		return nil
+		return
 	}
-	table, err := exempter.ExemptTable(ctx)
-	if table == nil || err != nil {
-		return err
+	table := must(r, func() (*ExemptTable, error) { return exempter.ExemptTable(r.ctx) })
+	if table == nil || r.err != nil {
+		return
 	}
-	t := exemptTarget{r.t, table}
-	r.t = t
-	defer func() { r.t = t.Target }()
+	t := exemptTarget{r.target, table}
+	r.target = t
+	defer func() { r.target = t.Target }()
 
-	resource := r.o.Resource + "/exempt"
-	a, b, err := r.pair(ctx, resource, "")
-	if err != nil {
-		return err
-	}
+	resource := r.Resource + "/exempt"
+	a, b := r.acquirePair(resource, "")
 	late, current := []fence.Token{a}, []fence.Token{b}
 	upsert := insertRow + " " + table.Upsert
-	err = r.steps(ctx, resource, resource+"-renamed", []exemptStep{
+	r.steps(resource, resource+"-renamed", []exemptStep{
 		{caseInsert, "no token: insert an unclaimed resource", insertRow, nil, "1/draft/a"},
 		{caseColumns, "B updates a guarded column", update("value = 'paid'"), current, "1/paid/a"},
 		{caseColumns, "no token: update an unguarded column", update("note = 'b'"), nil, "1/paid/b"},
@@ -147,95 +138,66 @@ func (r *run) exemptions(ctx context.Context) error {
 		{caseInsert, "A reinserts late", insertRow, late, rejected},
 		{caseInsert, "B reinserts", insertRow, current, "1/draft/a"},
 	})
-	if err != nil {
-		return err
-	}
-	if err := r.firstClaim(ctx, t); err != nil {
-		return err
-	}
-	return r.maintenance(ctx, t, a)
+	r.firstClaim(t)
+	r.maintenance(t, a)
 }
 
 // steps runs each step with value in place of {value}. Only a token may move the mark.
-func (r *run) steps(ctx context.Context, resource, value string, steps []exemptStep) error {
+func (r *run) steps(resource, value string, steps []exemptStep) {
 	for _, s := range steps {
-		write := func() error { return r.t.Write(ctx, s.sql, resource, value, s.tokens...) }
-		mark, err := r.t.Mark(ctx, resource)
-		if err != nil {
-			return err
-		}
+		write := func() error { return r.write(s.sql, resource, value, s.tokens...) }
+		mark := r.mark(resource)
 		if len(s.tokens) > 0 {
 			mark.Number = s.tokens[0].Number
 		}
 		if s.want == rejected {
-			err = r.unchanged(ctx, s.number, "", s.what, resource, write)
+			r.expectUnchanged(s.number, "", s.what, resource, write)
 		} else {
-			err = r.settled(ctx, s.number, "", s.what, resource, r.again(ctx, write), state{s.want, mark})
-		}
-		if err != nil {
-			return err
+			r.expectState(s.number, "", s.what, resource, write(), state{s.want, mark})
 		}
 	}
-	return nil
 }
 
 // firstClaim claims a resource while an insert without a token is open. The row must not appear after the claim
 // has returned, because the holder may have read by then.
-func (r *run) firstClaim(ctx context.Context, t exemptTarget) error {
+func (r *run) firstClaim(t exemptTarget) {
 	const what = "A makes the first claim during an insert without a token"
-	a, err := r.acquire(ctx, r.o.Resource+"/first-claim", "A")
+	a := r.acquire(r.Resource+"/first-claim", "A")
+	if r.err != nil {
+		return
+	}
+	pending, err := t.begin(r.ctx, insertRow, a.Resource, "")
 	if err != nil {
-		return err
+		r.recordNotAccepted(caseInsert, what, err)
+		return
 	}
-	pending, err := t.begin(ctx, insertRow, a.Resource, "")
-	if err != nil {
-		r.failed(caseInsert, what, "accepted", err)
-		return nil
+	overtook, insertErr, claimErr := r.commitDuring(pending, func() error { return r.seal(a) })
+	seen := "A waited"
+	ok := (claimErr == nil || errors.Is(claimErr, fence.ErrBusy)) && (insertErr == nil || isRejection(insertErr))
+	if overtook && claimErr == nil {
+		seen, ok = "A did not wait", isRejection(insertErr)
 	}
-	done := make(chan error, 1)
-	go func() { done <- r.again(ctx, func() error { return t.Seal(ctx, a) }) }()
-	claimed, early := r.over(done)
-	committed := pending.Commit(ctx)
-	if !early {
-		claimed = <-done
-	}
-	x := Result{Case: caseInsert, What: what, Expected: "A waits, or the insert is rejected", Seen: "A waited"}
-	if early && claimed == nil {
-		x.Seen, x.OK = "A did not wait", refusal(committed)
-	} else {
-		x.OK = (claimed == nil || errors.Is(claimed, fence.ErrBusy)) && (committed == nil || refusal(committed))
-	}
-	x.Seen += ", claim " + verdict(claimed) + ", insert " + verdict(committed)
-	r.result(x)
-	return nil
+	r.record(Result{Case: caseInsert, What: what, Expected: "A waits, or the insert is rejected", OK: ok,
+		Seen: seen + ", claim " + verdict(claimErr) + ", insert " + verdict(insertErr)})
 }
 
 // maintenance checks that maintenance lasts one transaction, keeps the mark, and is recorded.
-func (r *run) maintenance(ctx context.Context, t exemptTarget, late fence.Token) error {
+func (r *run) maintenance(t exemptTarget, late fence.Token) {
 	if t.table.BeginMaintenance == "" {
-		r.not("maintenance (59): the check's role is not a maintainer")
-		return nil
+		r.skip("maintenance (59): the check's role is not a maintainer")
+		return
 	}
 	const reason = ProbeResource
-	before, err := t.query(ctx, t.table.CountMaintenance, "", reason)
-	if err != nil {
-		return err
-	}
+	count := func() (string, error) { return t.query(r.ctx, t.table.CountMaintenance, "", reason) }
+	before := must(r, count)
 	fix := t.table.BeginMaintenance + ";" + update("value = 'fixed'") + ";" + t.table.EndMaintenance
-	err = r.steps(ctx, late.Resource, reason, []exemptStep{
+	r.steps(late.Resource, reason, []exemptStep{
 		{caseMaintenance, "no token: update during maintenance", fix, nil, "1/fixed/a"},
 		{caseMaintenance, "no token: update after maintenance", update("value = 'late'"), nil, rejected},
 		{caseMaintenance, "A updates late after maintenance", update("value = 'late'"), []fence.Token{late}, rejected},
 	})
-	if err != nil {
-		return err
-	}
-	after, err := t.query(ctx, t.table.CountMaintenance, "", reason)
-	if err != nil {
-		return err
-	}
-	r.result(Result{Case: caseMaintenance, What: "maintenance is recorded", Expected: "a count above " + before,
+	after := must(r, count)
+	r.record(Result{Case: caseMaintenance, What: "maintenance is recorded", Expected: "a count above " + before,
 		Seen: after, OK: after != before})
-	r.not("maintenance by other roles (59): the check has only one role")
-	return nil
+	r.skip("maintenance by other roles (59): the check has only one role")
 }

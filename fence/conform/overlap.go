@@ -1,7 +1,6 @@
 package conform
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -9,151 +8,113 @@ import (
 	"github.com/highwater/highwater/fence"
 )
 
-// overlaps hold one write open while the next holder comes.
-func (r *run) overlaps(ctx context.Context) error {
-	t, ok := r.t.(Opener)
+// overlaps keeps one holder's write open while another holder presents its token.
+func (r *run) overlaps() {
+	t, ok := r.target.(Opener)
 	if !ok {
-		r.not("writes at the same time (25 to 32): this target cannot hold one open")
-		return nil
+		r.skip("writes at the same time (25 to 28): this target cannot hold one open")
+		return
 	}
-	resource := r.o.Resource + "/overlap"
-	a, b, err := r.pair(ctx, resource, "")
-	if err != nil {
+	resource, path := r.Resource+"/overlap", r.mainPath()
+	a, b := r.acquirePair(resource, "")
+	r.expectWrite(caseFirstToken, path, "A writes", a)
+	began := time.Now()
+	_ = r.seal(a) // only timed here
+	r.blockedTime = max(minBlockedTime, blockedFactor*time.Since(began))
+
+	pending, _ := r.open(t, caseAbortedWrite, "B begins a write", b)
+	if pending == nil {
+		return
+	}
+	if err := pending.Abort(r.ctx); errors.Is(err, errors.ErrUnsupported) {
+		r.observe(resource) // B's mark stays, and on some targets so does its value
+		r.expectRejection(caseAbortedWrite, path, "A writes, after B began, raised the mark and gave up", resource, a)
+		a, b = r.acquirePair(resource, "")
+		r.expectWrite(caseFirstToken, path, "A writes", a)
+	} else {
+		r.err = err
+		r.expectWrite(caseAbortedWrite, path, "A writes, after B began and gave up", a)
+	}
+	r.sealDuringWrite(t, caseOpenLaterWrite, a, b)
+	a, b = r.acquirePair(resource, "")
+	r.sealDuringWrite(t, caseOpenFirstWrite, a, b)
+	a, b = r.acquirePair(resource, "")
+	r.expectWrite(caseFirstToken, path, "A writes", a)
+	r.lateWriteDuringWrite(t, a, b)
+}
+
+// open begins a write of a new value. If the guard does not admit it, open records that and returns nil.
+func (r *run) open(t Opener, number int, what string, token fence.Token) (pending Pending, value string) {
+	value = r.newValue()
+	err := r.attempt(func() (err error) {
+		pending, err = t.Open(r.ctx, token.Resource, value, token)
 		return err
-	}
-	if err := r.accepted(ctx, 3, r.main(), "A writes", resource, a); err != nil {
-		return err
-	}
-	begun := time.Now()
-	_ = r.t.Seal(ctx, a) // what it says is told by other cases
-	r.wait = max(overlap, overlapTimes*time.Since(begun))
-	// 28: B gives up, and A goes on.
-	pending, err := t.Open(ctx, resource, r.next(), b)
-	if err != nil {
-		r.failed(28, "B begins a write", "accepted", err)
-		return nil
-	}
-	switch err := pending.Abort(ctx); {
-	case errors.Is(err, errors.ErrUnsupported): // B's mark stays, and where it cannot be taken back, its write
-		if _, err := r.look(ctx, resource); err != nil {
-			return err
-		}
-		what := "A writes, after B began, raised the mark and gave up"
-		if err := r.refused(ctx, 28, r.main(), what, resource, a); err != nil {
-			return err
-		}
-		if a, b, err = r.pair(ctx, resource, ""); err != nil {
-			return err
-		}
-		if err := r.accepted(ctx, 3, r.main(), "A writes", resource, a); err != nil {
-			return err
-		}
-	case err != nil:
-		return err
-	default:
-		if err := r.accepted(ctx, 28, r.main(), "A writes, after B began and gave up", resource, a); err != nil {
-			return err
-		}
-	}
-	// 26: A's write is open, its mark stands.
-	if err := r.overtaken(ctx, t, 26, a, b); err != nil {
-		return err
-	}
-	// 25: A's write is open and has raised the mark.
-	if a, b, err = r.pair(ctx, resource, ""); err != nil {
-		return err
-	}
-	if err := r.overtaken(ctx, t, 25, a, b); err != nil {
-		return err
-	}
-	// 27: B's write is open, and A comes late.
-	if a, b, err = r.pair(ctx, resource, ""); err != nil {
-		return err
-	}
-	if err := r.accepted(ctx, 3, r.main(), "A writes", resource, a); err != nil {
-		return err
-	}
-	value := r.next()
-	if pending, err = t.Open(ctx, resource, value, b); err != nil {
-		r.failed(27, "B begins a write", "accepted", err)
-		return nil
-	}
-	late := r.next()
-	done := make(chan error, 1)
-	go func() { done <- r.t.Write(ctx, r.main(), resource, late, a) }()
-	first, over := r.over(done)
-	committed := pending.Commit(ctx)
-	if !over {
-		first = <-done
-	}
-	after, err := r.look(ctx, resource)
-	if err != nil {
-		return err
-	}
-	r.result(Result{
-		Case: 27, Path: r.main(), What: fmt.Sprintf("A (%d) writes late during an open write of B (%d)", a.Number, b.Number),
-		Expected: "rejected or busy, " + state{value, fence.Mark{Number: b.Number}}.String(),
-		Seen:     verdict(first) + ", " + after.String(),
-		OK: committed == nil && (refusal(first) || errors.Is(first, fence.ErrBusy)) &&
-			equal(after.value, value) && after.mark.Number == b.Number,
 	})
-	return r.refused(ctx, 27, r.main(), "A writes late, after B committed", resource, a)
+	if err != nil {
+		r.recordNotAccepted(number, what, err)
+		return nil, ""
+	}
+	return pending, value
 }
 
-// overtaken lets B come while a write of A is open. Either B is kept out until A
-// has ended, or A does not end well.
-func (r *run) overtaken(ctx context.Context, t Opener, number int, a, b fence.Token) error {
-	before, err := r.look(ctx, a.Resource)
-	if err != nil {
-		return err
-	}
-	value := r.next()
-	pending, err := t.Open(ctx, a.Resource, value, a)
-	if err != nil {
-		r.failed(number, fmt.Sprintf("A (%d) begins a write", a.Number), "accepted", err)
-		return nil
-	}
-	entry := make(chan error, 1)
-	go func() { entry <- r.t.Seal(ctx, b) }()
-	entered, over := r.over(entry)
-	committed := pending.Commit(ctx)
-	early := over && entered == nil
-	if !over {
-		entered = <-entry
-	}
-	if errors.Is(entered, fence.ErrBusy) {
-		entered = r.again(ctx, func() error { return r.t.Seal(ctx, b) })
-	}
-	after, err := r.look(ctx, a.Resource)
-	if err != nil {
-		return err
-	}
-	x := Result{
-		Case: number, Path: r.main(), What: fmt.Sprintf("B (%d) claims during an open write of A (%d)", b.Number, a.Number),
-		Expected: "B is admitted after A finishes, " + state{value, fence.Mark{Number: b.Number}}.String(),
-		Seen:     "B waited, ",
-		OK:       entered == nil && committed == nil && equal(after.value, value) && after.mark.Number == b.Number,
-	}
-	// A slow commit is evicted like a stalled one.
-	if evicted := entered == nil && errors.Is(committed, fence.ErrEvicted); early || evicted {
-		if !evicted {
-			x.Seen = "B did not wait, "
-		}
-		x.OK = (evicted || refusal(committed)) && equal(after.value, before.value) && after.mark.Number == b.Number
-	}
-	x.Seen += "A's commit: " + verdict(committed) + ", B: " + verdict(entered) + ", " + after.String()
-	r.result(x)
-	return r.refused(ctx, number, r.main(), "A writes late, after B was admitted", a.Resource, a)
-}
-
-// over gives the second of two writers some time.
-func (r *run) over(done <-chan error) (err error, over bool) {
-	timer := time.NewTimer(r.wait)
-	defer timer.Stop()
+// commitDuring starts rival, and commits an open write once rival has returned or seems blocked. It returns both
+// errors, and whether rival returned before the commit.
+func (r *run) commitDuring(pending Pending, rival func() error) (overtook bool, commitErr, rivalErr error) {
+	done := make(chan error, 1)
+	go func() { done <- rival() }()
 	select {
-	case err := <-done:
-		return err, true
-	case <-timer.C:
-		return nil, false
+	case rivalErr = <-done:
+		return true, pending.Commit(r.ctx), rivalErr
+	case <-time.After(r.blockedTime):
+		commitErr = pending.Commit(r.ctx)
+		return false, commitErr, <-done
 	}
+}
+
+// lateWriteDuringWrite lets A write while a write of B is open.
+func (r *run) lateWriteDuringWrite(t Opener, a, b fence.Token) {
+	pending, value := r.open(t, caseLateDuringWrite, "B begins a write", b)
+	if pending == nil {
+		return
+	}
+	path, late := r.mainPath(), r.newValue()
+	writeLate := func() error { return r.target.Write(r.ctx, path, a.Resource, late, a) }
+	_, commitErr, lateErr := r.commitDuring(pending, writeLate)
+	after, want := r.observe(a.Resource), writtenBy(b, value)
+	r.record(Result{
+		Case: caseLateDuringWrite, Path: path,
+		What:     fmt.Sprintf("A (%d) writes late during an open write of B (%d)", a.Number, b.Number),
+		Expected: "rejected or busy, " + want.String(),
+		Seen:     verdict(lateErr) + ", " + after.String(),
+		OK:       commitErr == nil && (isRejection(lateErr) || errors.Is(lateErr, fence.ErrBusy)) && after.matches(want),
+	})
+	r.expectRejection(caseLateDuringWrite, path, "A writes late, after B committed", a.Resource, a)
+}
+
+// sealDuringWrite lets B seal while a write of A is open. Either B waits for A's commit, or that commit fails.
+func (r *run) sealDuringWrite(t Opener, number int, a, b fence.Token) {
+	before := r.observe(a.Resource)
+	pending, value := r.open(t, number, fmt.Sprintf("A (%d) begins a write", a.Number), a)
+	if pending == nil {
+		return
+	}
+	overtook, commitErr, sealErr := r.commitDuring(pending, func() error { return r.target.Seal(r.ctx, b) })
+	overtook = overtook && sealErr == nil
+	if errors.Is(sealErr, fence.ErrBusy) {
+		sealErr = r.seal(b)
+	}
+	after, want := r.observe(a.Resource), writtenBy(b, value)
+	seen, ok := "B waited", sealErr == nil && commitErr == nil && after.matches(want)
+	if sealErr == nil && errors.Is(commitErr, fence.ErrEvicted) { // a slow commit is evicted like a stalled one
+		ok = after.matches(writtenBy(b, before.value))
+	} else if overtook {
+		seen, ok = "B did not wait", isRejection(commitErr) && after.matches(writtenBy(b, before.value))
+	}
+	r.record(Result{
+		Case: number, Path: r.mainPath(), OK: ok,
+		What:     fmt.Sprintf("B (%d) claims during an open write of A (%d)", b.Number, a.Number),
+		Expected: "B is admitted after A finishes, " + want.String(),
+		Seen:     fmt.Sprintf("%s, A's commit: %s, B: %s, %s", seen, verdict(commitErr), verdict(sealErr), after),
+	})
+	r.expectRejection(number, r.mainPath(), "A writes late, after B was admitted", a.Resource, a)
 }

@@ -193,7 +193,7 @@ func (a action) fill(f filling) (statements []Statement, shown bool) {
 	if f.token != "" {
 		values["token"] = f.token
 	}
-	names := func(t template) bool { return t.has("token") }
+	names := func(t template) bool { return slices.Contains(t.names, "token") }
 	all := a.statements
 	if shown = slices.ContainsFunc(all, names); shown && f.token == "" {
 		if rest := slices.DeleteFunc(slices.Clone(all), names); len(rest) > 0 {

@@ -132,7 +132,7 @@ func TestCommandPaths(t *testing.T) {
 		if err := target.Write(t.Context(), "no", evil, "1"); !errors.Is(err, ErrRefused) || err.Error() != "refused: exit code 3: one / two" {
 			t.Errorf("refused: %v", err)
 		}
-		if err := target.Write(t.Context(), "gone", evil, "1"); err == nil || refusal(err) {
+		if err := target.Write(t.Context(), "gone", evil, "1"); err == nil || isRejection(err) {
 			t.Errorf("a command that is not there: %v", err)
 		}
 	}
@@ -185,7 +185,7 @@ func TestHTTPPaths(t *testing.T) {
 		}
 	}
 	status = 500
-	if err := target.Write(t.Context(), "p", name, "1"); err == nil || refusal(err) {
+	if err := target.Write(t.Context(), "p", name, "1"); err == nil || isRejection(err) {
 		t.Errorf("500: %v", err)
 	}
 }

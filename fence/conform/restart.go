@@ -5,96 +5,64 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/highwater/highwater/fence"
 )
 
-// sealAndRestart raises the mark without data, and asks again after a restart.
-func (r *run) sealAndRestart(ctx context.Context) error {
-	a, b, err := r.pair(ctx, r.o.Resource, "")
-	if err != nil {
-		return err
-	}
-	if err := r.accepted(ctx, 3, r.main(), "A writes", a.Resource, a); err != nil {
-		return err
-	}
-	before, err := r.look(ctx, a.Resource)
-	if err != nil {
-		return err
-	}
-	sealed := r.again(ctx, func() error { return r.t.Seal(ctx, b) })
-	if errors.Is(sealed, errors.ErrUnsupported) {
-		r.not("a mark without data (11): this target cannot seal")
-		if err := r.accepted(ctx, 4, r.main(), "B writes", b.Resource, b); err != nil {
-			return err
-		}
+// sealAndRestart checks that a seal rejects older tokens, and that marks survive a restart of the store.
+func (r *run) sealAndRestart() {
+	path := r.mainPath()
+	a, b := r.acquirePair(r.Resource, "")
+	r.expectWrite(caseFirstToken, path, "A writes", a)
+	before := r.observe(r.Resource)
+	sealErr := r.seal(b)
+	if errors.Is(sealErr, errors.ErrUnsupported) {
+		r.skip("a mark without data (11): this target cannot seal")
+		r.expectWrite(caseLargerToken, path, "B writes", b)
 	} else {
-		want := state{before.value, fence.Mark{Number: b.Number}}
 		what := fmt.Sprintf("B (%d) seals and writes nothing", b.Number)
-		if err := r.settled(ctx, 11, "", what, b.Resource, sealed, want); err != nil {
-			return err
-		}
-		if err := r.refused(ctx, 11, r.main(), "A writes late, before B wrote", a.Resource, a); err != nil {
-			return err
-		}
+		r.expectState(caseSeal, "", what, r.Resource, sealErr, writtenBy(b, before.value))
+		r.expectRejection(caseSeal, path, "A writes late, before B wrote", r.Resource, a)
 	}
-	if r.o.Restart == nil {
-		r.not("a restart of the store (9, 10): name a command with --restart")
-		return nil
+	if r.Restart == nil {
+		r.skip("a restart of the store (9): name a command with --restart")
+		return
 	}
-	// The last thing before it is a write, and where there is such a thing, a mark
-	// without one.
-	if err := r.accepted(ctx, 4, r.main(), "B writes, right before the restart", b.Resource, b); err != nil {
-		return err
-	}
-	late, holder, current := "A", "B", b
-	if sealed == nil {
-		if current, err = r.acquire(ctx, r.o.Resource, "C"); err != nil {
-			return err
-		}
-		late, holder, a = "B", "C", b
-		if err := r.again(ctx, func() error { return r.t.Seal(ctx, current) }); err != nil {
-			r.failed(11, fmt.Sprintf("C (%d) seals and writes nothing", current.Number), "accepted", err)
+	// The restart follows a write and, if possible, a seal, because a store can lose either.
+	r.expectWrite(caseLargerToken, path, "B writes, right before the restart", b)
+	lateName, late, currentName, current := "A", a, "B", b
+	if sealErr == nil {
+		lateName, late, currentName, current = "B", b, "C", r.acquire(r.Resource, "C")
+		if err := r.seal(current); err != nil {
+			r.recordNotAccepted(caseSeal, fmt.Sprintf("C (%d) seals and writes nothing", current.Number), err)
 		}
 	}
-	if before, err = r.look(ctx, a.Resource); err != nil {
-		return err
+	before = r.observe(r.Resource)
+	after := must(r, r.restart)
+	r.record(Result{Case: caseRestart, What: "the store has restarted", Expected: before.String(), Seen: after.String(),
+		OK: after.matches(before)})
+	for _, path := range r.target.Paths() {
+		r.expectRejection(caseRestart, path, lateName+" writes late, after the restart", r.Resource, late)
+		r.expectRejection(caseRestart, path, "a write without a token, after the restart", r.Resource)
 	}
-	if err := r.o.Restart(ctx); err != nil {
-		return fmt.Errorf("the store could not be restarted: %w", err)
-	}
-	after, err := r.back(ctx)
-	if err != nil {
-		return err
-	}
-	r.result(Result{Case: 9, What: "the store has restarted", Expected: before.String(), Seen: after.String(),
-		OK: equal(after.value, before.value) && after.mark.Number == before.mark.Number})
-	for _, path := range r.t.Paths() {
-		if err := r.refused(ctx, 9, path, late+" writes late, after the restart", a.Resource, a); err != nil {
-			return err
-		}
-		if err := r.refused(ctx, 9, path, "a write without a token, after the restart", a.Resource); err != nil {
-			return err
-		}
-	}
-	return r.accepted(ctx, 9, r.main(), holder+" writes, after the restart", current.Resource, current)
+	r.expectWrite(caseRestart, path, currentName+" writes, after the restart", current)
 }
 
-// back waits until the store answers again, and the guard.
-func (r *run) back(ctx context.Context) (state, error) {
-	ctx, cancel := context.WithTimeout(ctx, restartWait)
+// restart restarts the store, and returns the resource's state as soon as it can be read.
+func (r *run) restart() (state, error) {
+	if err := r.Restart(r.ctx); err != nil {
+		return state{}, fmt.Errorf("the store could not be restarted: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, restartTimeout)
 	defer cancel()
-	poll := time.NewTicker(100 * time.Millisecond)
-	defer poll.Stop()
 	for {
-		after, err := r.look(ctx, r.o.Resource)
-		if err == nil {
+		poll := *r // its failure must not end the run
+		poll.ctx = ctx
+		if after := poll.observe(r.Resource); poll.err == nil {
 			return after, nil
 		}
 		select {
-		case <-poll.C:
+		case <-time.After(100 * time.Millisecond):
 		case <-ctx.Done():
-			return after, fmt.Errorf("the store does not respond after its restart: %w", err)
+			return state{}, fmt.Errorf("the store does not respond after its restart: %w", poll.err)
 		}
 	}
 }

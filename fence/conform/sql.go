@@ -28,15 +28,6 @@ type template struct {
 	names []string
 }
 
-func (t template) has(name string) bool {
-	for _, n := range t.names {
-		if n == name {
-			return true
-		}
-	}
-	return false
-}
-
 func (t template) fill(values map[string]any) Statement {
 	s := Statement{Parts: t.parts, Args: make([]any, len(t.names))}
 	for i, name := range t.names {
@@ -45,20 +36,9 @@ func (t template) fill(values map[string]any) Statement {
 	return s
 }
 
-func (t template) String() string {
-	text := t.parts[0]
-	for i, part := range t.parts[1:] {
-		text += "{" + t.names[i] + "}" + part
-	}
-	return text
-}
-
-// placeholders are the names that are filled in.
-var placeholders = []string{"token", "resource", "value"}
-
 // placeholder is the name of the placeholder that text begins with, or empty.
 func placeholder(text string) string {
-	for _, name := range placeholders {
+	for _, name := range []string{"token", "resource", "value"} {
 		if strings.HasPrefix(text, "{"+name+"}") {
 			return name
 		}

@@ -1,0 +1,105 @@
+package conform
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/lease"
+)
+
+// saveOriginal reads the user's value, which the run restores at its end.
+func (r *run) saveOriginal() error {
+	switch r.original = r.read(r.Resource); {
+	case r.err != nil:
+		return r.err
+	case r.original == "":
+		return hint.With(lease.BadRequest("--resource", "%s has no value", r.Resource),
+			`name a resource for which "read" returns a value; it is restored at the end`)
+	case len(r.original) > maxUserValue, !utf8.ValidString(r.original), strings.Contains(r.original, "\x00"):
+		return lease.BadRequest("--resource", "the value of %s must be text of at most %d bytes", r.Resource, maxUserValue)
+	}
+	// If this process is killed, someone has to restore the value by hand.
+	r.Note(fmt.Sprintf("The value of %s is %q.", r.Resource, r.original))
+	return nil
+}
+
+// rehearseRestore writes the user's value over itself. Nothing else is written until a path is known to restore it.
+func (r *run) rehearseRestore() {
+	token := r.acquire(r.Resource, "A")
+	if r.mark(r.Resource).Number >= token.Number || r.err != nil {
+		return // everyPath reports a mark that is too high
+	}
+	const rule = `"read" must return only the value`
+	for _, path := range r.target.Paths() {
+		now, err := r.writeOriginal(path, token)
+		if !equal(now, r.original) {
+			r.err = fmt.Errorf("%s: writing %s through %q gave %s", rule, quote(r.original), path, quote(now))
+			return
+		}
+		if err == nil {
+			return
+		}
+		r.record(Result{Case: caseFirstToken, Path: path, What: withTokens("A writes the value that was read", token),
+			Expected: "accepted, value " + quote(r.original), Seen: verdict(err) + ", value " + quote(now)})
+	}
+	r.err = hint.With(fmt.Errorf("no path writes the value of %s", r.Resource), rule)
+}
+
+// writeOriginal writes the user's value on a path, and returns what is read back. It first tries without a final
+// newline, which the read command may have added.
+func (r *run) writeOriginal(path string, token fence.Token) (now string, err error) {
+	for _, value := range slices.Compact([]string{strings.TrimSuffix(r.original, "\n"), r.original}) {
+		err = r.retry(r.ctx, func() error {
+			ctx, cancel := context.WithTimeout(r.ctx, restoreTimeout)
+			defer cancel()
+			return r.target.Write(ctx, path, r.Resource, value, token)
+		})
+		var readErr error
+		now, readErr = r.target.Read(r.ctx, r.Resource)
+		if err = errors.Join(err, readErr); err == nil && equal(now, r.original) {
+			break
+		}
+	}
+	return now, err
+}
+
+// noteAccess records which account a user's path has just written as.
+func (r *run) noteAccess(path string) {
+	w, ok := r.target.(Witness)
+	if !ok || !r.Owners || r.err != nil {
+		return
+	}
+	who, wrote, err := w.RaisedBy(r.ctx, r.Resource)
+	r.err = err
+	for i, a := range r.report.Access {
+		if err == nil && a.Who == who && (wrote == nil || slices.Contains(wrote, a.What)) {
+			r.report.Access[i].Tried = strings.TrimPrefix(a.Tried+", "+path, ", ")
+		}
+	}
+}
+
+// restore writes the user's value back on the first path that works, even after the run failed or was interrupted.
+func (r *run) restore() (err error) {
+	r.ctx, r.err = context.WithoutCancel(r.ctx), nil
+	if now, err := r.target.Read(r.ctx, r.Resource); err == nil && equal(now, r.original) {
+		return nil
+	}
+	// If the authority grants no lease, the last token still works unless another holder has written since.
+	r.acquire(r.Resource, "B")
+	r.err = nil
+	for _, path := range r.target.Paths() {
+		var now string
+		if now, err = r.writeOriginal(path, r.lastToken); equal(now, r.original) {
+			r.record(Result{Case: caseLargerToken, Path: path, What: withTokens("the original value is restored", r.lastToken),
+				Expected: "value " + quote(r.original), Seen: "value " + quote(now), OK: true})
+			return nil
+		}
+	}
+	return fmt.Errorf("the value of %s is NOT restored. It was %q. Last attempt: %s", r.Resource, r.original, verdict(err))
+}
