@@ -18,8 +18,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// authority grants as one does, from where a cluster with an automatic floor
-// starts, until it is gone.
+// authority issues increasing tokens until it reaches end, if that is set.
 type authority struct{ last, end lease.Token }
 
 func (a *authority) Acquire(_ context.Context, resource, holder string) (lease.Lease, error) {
@@ -29,20 +28,20 @@ func (a *authority) Acquire(_ context.Context, resource, holder string) (lease.L
 	return lease.Lease{Resource: resource, Token: a.last, Holder: holder}, nil
 }
 
-// mutex is one that a test with a clock of its own sees goroutines wait for.
+// mutex is a lock on which synctest sees goroutines block.
 type mutex chan struct{}
 
 func (m mutex) Lock()   { m <- struct{}{} }
 func (m mutex) Unlock() { <-m }
 
-// guarded is a store in memory with a guard that is sound unless a flaw is set.
+// guarded is an in-memory store with a guard that is correct unless flaw is set.
 type guarded struct {
 	flaw string
 
-	mu      mutex // what the guard's lock on a mark is elsewhere
+	mu      mutex // stands for a real guard's lock on a mark
 	values  map[string]string
 	marks   map[string]fence.Mark
-	durable map[string]fence.Mark // what a restart brings back
+	durable map[string]fence.Mark // the marks that survive a restart
 	by      string                // the path of the last write
 }
 
@@ -61,12 +60,12 @@ func (g *guarded) About(context.Context) (conform.About, error) {
 
 func (g *guarded) Paths() []string { return []string{"write", "import"} }
 
-// RaisedBy is one user for each path.
+// RaisedBy reports a different account for each path.
 func (g *guarded) RaisedBy(context.Context, string) (string, []string, error) {
 	return g.by + " user", []string{"the map"}, nil
 }
 
-// name is what the guard knows a resource by.
+// name returns the key under which the guard stores a resource's mark.
 func (g *guarded) name(resource string) string {
 	switch g.flaw {
 	case "names are folded":
@@ -83,7 +82,7 @@ func (g *guarded) name(resource string) string {
 	return resource
 }
 
-// less says whether a token is below a mark.
+// less reports whether a token is below a mark.
 func (g *guarded) less(token, mark int64) bool {
 	switch g.flaw {
 	case "numbers are compared as text":
@@ -98,8 +97,8 @@ func (g *guarded) less(token, mark int64) bool {
 	return token < mark
 }
 
-// admit is the guard's check and raise. It returns what undoes the raise, or, for
-// the flaw that the mark follows the write, what makes it.
+// admit checks a token and raises the mark. It returns a function that undoes the raise or, with the flaw "the mark
+// follows the write", one that performs it.
 func (g *guarded) admit(path, resource string, tokens []fence.Token) (undo func(), err error) {
 	nothing := func() {}
 	if g.flaw == "reports only" || g.flaw == "reports only, and says so" || g.flaw == "one path is unguarded" && path == "import" {
@@ -287,9 +286,9 @@ func options(g *guarded) conform.Options {
 
 func floor() *authority { return &authority{last: lease.AutoFloor(1_796_000_000)} }
 
-func TestSoundGuard(t *testing.T) { synctest.Test(t, testSoundGuard) }
+func TestCorrectGuardPasses(t *testing.T) { synctest.Test(t, testCorrectGuardPasses) }
 
-func testSoundGuard(t *testing.T) {
+func testCorrectGuardPasses(t *testing.T) {
 	g := newGuarded("")
 	r, err := conform.Run(t.Context(), g, floor(), options(g))
 	if err != nil || !r.Holds || len(r.Failed()) > 0 || len(r.Results) < 60 {
@@ -305,8 +304,8 @@ func testSoundGuard(t *testing.T) {
 	}
 }
 
-// After fence raise --from-authority the mark is at the number that comes next.
-func TestRaisedMark(t *testing.T) {
+// After fence raise --from-authority, the mark equals the next token.
+func TestMarkAtTheNextTokenPasses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, a := newGuarded(""), floor()
 		o := options(g)
@@ -318,8 +317,7 @@ func TestRaisedMark(t *testing.T) {
 	})
 }
 
-// Every broken design is found, by the case that is made for it.
-func TestBrokenGuards(t *testing.T) {
+func TestEachFlawIsFoundByItsCase(t *testing.T) {
 	for flaw, found := range map[string]int{
 		"reports only, and says so":                2,
 		"reports only":                             5,
@@ -352,10 +350,9 @@ func TestBrokenGuards(t *testing.T) {
 		"one mark for all":                         56,
 	} {
 		t.Run(flaw, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { // for the time that writers are given
+			synctest.Test(t, func(t *testing.T) { // skips the waits for blocked writers
 				g := newGuarded(flaw)
-				// An error is what a run ends with that cannot go on; what was found
-				// before counts.
+				// A run may fail because of the flaw. Its earlier results still count.
 				r, err := conform.Run(t.Context(), g, floor(), options(g))
 				if r.Holds || !slices.ContainsFunc(r.Failed(), func(x conform.Result) bool { return x.Case == found }) {
 					t.Errorf("case %d does not find it (%v); failed: %v", found, err, r.Failed())
@@ -365,10 +362,11 @@ func TestBrokenGuards(t *testing.T) {
 	}
 }
 
-// A try that failed is no refusal.
-func TestFailuresAreNoRefusals(t *testing.T) { synctest.Test(t, testFailuresAreNoRefusals) }
+func TestFailedAttemptIsNotARejection(t *testing.T) {
+	synctest.Test(t, testFailedAttemptIsNotARejection)
+}
 
-func testFailuresAreNoRefusals(t *testing.T) {
+func testFailedAttemptIsNotARejection(t *testing.T) {
 	g := &failing{newGuarded("")}
 	r, err := conform.Run(t.Context(), g, floor(), options(g.guarded))
 	if err != nil || r.Holds {
@@ -381,7 +379,7 @@ func testFailuresAreNoRefusals(t *testing.T) {
 	}
 }
 
-// failing is a guard that is sound, over a connection that is not.
+// failing is a correct guard behind an unreliable connection.
 type failing struct{ *guarded }
 
 func (f *failing) Write(ctx context.Context, path, resource, value string, tokens ...fence.Token) error {
@@ -391,8 +389,7 @@ func (f *failing) Write(ctx context.Context, path, resource, value string, token
 	return nil
 }
 
-// Tokens of an authority that is behind the marks are not shown at all.
-func TestAuthorityBehindTheMarks(t *testing.T) {
+func TestTokensBelowTheMarkAreNotPresented(t *testing.T) {
 	g := newGuarded("")
 	if err := g.Seal(t.Context(), fence.Token{Resource: "verify/B-1042", Number: 1000, Holder: "w"}); err != nil {
 		t.Fatal(err)
@@ -403,11 +400,10 @@ func TestAuthorityBehindTheMarks(t *testing.T) {
 	}
 }
 
-// On the owner's resource nothing else is touched, and the value comes back.
-func TestOwnersResource(t *testing.T) {
+func TestUserResourceIsRestoredAndNothingElseIsWritten(t *testing.T) {
 	g := newGuarded("")
 	g.values["invoices/1"] = "old"
-	r, err := conform.Run(t.Context(), g, floor(), ownersOptions(g))
+	r, err := conform.Run(t.Context(), g, floor(), userOptions(g))
 	if err != nil || !r.Holds {
 		t.Errorf("%v, failed: %v", err, r.Failed())
 	}
@@ -426,7 +422,7 @@ func TestOwnersResource(t *testing.T) {
 	}
 }
 
-// deadlocking is a database that ends one of two transactions which meet, here the newer one's.
+// deadlocking is a database that aborts the newer of two conflicting transactions.
 type deadlocking struct {
 	*guarded
 	met sync.Map // by token
@@ -436,7 +432,7 @@ func (d *deadlocking) Write(ctx context.Context, path, resource, value string, t
 	if len(tokens) == 1 {
 		d.met.Store(tokens[0].Number, true)
 		defer d.met.Delete(tokens[0].Number)
-		time.Sleep(time.Millisecond) // of the test's own clock
+		time.Sleep(time.Millisecond) // on the fake clock
 		if _, older := d.met.Load(tokens[0].Number - 1); older {
 			return fmt.Errorf("%w: deadlock", conform.ErrRefused)
 		}
@@ -444,26 +440,24 @@ func (d *deadlocking) Write(ctx context.Context, path, resource, value string, t
 	return d.guarded.Write(ctx, path, resource, value, tokens...)
 }
 
-// A command of the owner's need not try again by itself.
-func TestOwnersPathMeetsADeadlock(t *testing.T) {
+func TestUserPathIsRetriedAfterADeadlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGuarded("")
 		g.values["invoices/1"] = "old"
-		if r, err := conform.Run(t.Context(), &deadlocking{guarded: g}, floor(), ownersOptions(g)); err != nil || !r.Holds {
+		if r, err := conform.Run(t.Context(), &deadlocking{guarded: g}, floor(), userOptions(g)); err != nil || !r.Holds {
 			t.Errorf("%v, failed: %v", err, r.Failed())
 		}
 	})
 }
 
-func ownersOptions(g *guarded) conform.Options {
+func userOptions(g *guarded) conform.Options {
 	o := options(g)
 	o.Resource, o.Owners = "invoices/1", true
 	return o
 }
 
-// However a run ends, it leaves the owner's value as it found it, or says what it
-// was.
-func TestOwnersValueAfterARunThatFailed(t *testing.T) {
+// If the value cannot be restored, the error must quote it.
+func TestUserValueIsRestoredAfterAFailedRun(t *testing.T) {
 	for _, c := range []struct {
 		name, found, left, says string
 		run                     func(g *guarded, o *conform.Options, cancel func()) conform.Target
@@ -496,7 +490,7 @@ func TestOwnersValueAfterARunThatFailed(t *testing.T) {
 			if c.found != "" {
 				g.values["invoices/1"] = c.found
 			}
-			o := ownersOptions(g)
+			o := userOptions(g)
 			leases := floor()
 			if c.says == "no leader" {
 				leases.end = leases.last + 3
@@ -516,7 +510,7 @@ func untouched(g *guarded, _ *conform.Options, _ func()) conform.Target {
 	return &refusing{guarded: g, path: "write"} // any write would be seen
 }
 
-// stopping ends the run when a value is written.
+// stopping interrupts the run when a given value is written.
 type stopping struct {
 	*guarded
 	at     string
@@ -530,7 +524,7 @@ func (s *stopping) Write(ctx context.Context, path, resource, value string, toke
 	return s.guarded.Write(ctx, path, resource, value, tokens...)
 }
 
-// refusing does not take a path, or a value.
+// refusing rejects a given path or value.
 type refusing struct {
 	*guarded
 	path, value string
@@ -543,9 +537,8 @@ func (r *refusing) Write(ctx context.Context, path, resource, value string, toke
 	return r.guarded.Write(ctx, path, resource, value, tokens...)
 }
 
-// The value comes back to the byte, whatever a command prints after it; and a target
-// that is busy, as a proxy is after a crash, is waited for as long as it says.
-func TestOwnersValueIsExact(t *testing.T) {
+// The read command may add a newline, and the target may be busy for a while, as a proxy is after a crash.
+func TestUserValueIsRestoredExactly(t *testing.T) {
 	for _, value := range []string{"old", "two\nlines\n", "1.50", " x ", strings.Repeat("long ", 1000)} {
 		for name, target := range map[string]func(*guarded, *conform.Options) conform.Target{
 			"as it is":          func(g *guarded, _ *conform.Options) conform.Target { return g },
@@ -563,7 +556,7 @@ func TestOwnersValueIsExact(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					g := newGuarded("")
 					g.values["invoices/1"] = value
-					o := ownersOptions(g)
+					o := userOptions(g)
 					var notes []string
 					o.Note = func(text string) { notes = append(notes, text) }
 					r, err := conform.Run(t.Context(), target(g, &o), floor(), o)
@@ -579,7 +572,7 @@ func TestOwnersValueIsExact(t *testing.T) {
 	}
 }
 
-// echoing reads the value with a line's end after it.
+// echoing appends a newline to the value that it reads.
 type echoing struct{ *guarded }
 
 func (e echoing) Read(ctx context.Context, resource string) (string, error) {
@@ -587,7 +580,7 @@ func (e echoing) Read(ctx context.Context, resource string) (string, error) {
 	return value + "\n", err
 }
 
-// quarantined lets nobody write for a while after a restart, but for what is late.
+// quarantined is busy for a while after a restart, but still rejects late writes.
 type quarantined struct {
 	*guarded
 	until time.Time
@@ -600,7 +593,7 @@ func (q *quarantined) Write(ctx context.Context, path, resource, value string, t
 	return q.guarded.Write(ctx, path, resource, value, tokens...)
 }
 
-// wordy reads more than the value.
+// wordy returns more than the value.
 type wordy struct{ *guarded }
 
 func (w wordy) Read(ctx context.Context, resource string) (string, error) {

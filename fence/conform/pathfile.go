@@ -19,11 +19,11 @@ import (
 
 // pathFile is the file that OwnersPaths documents.
 type pathFile struct {
-	Read  reading `json:"read"`
-	Paths []path  `json:"paths"`
+	Read  readAction `json:"read"`
+	Paths []path     `json:"paths"`
 }
 
-// action is how a path writes, or how the value is read: exactly one of these.
+// action is how a path writes, or how the value is read. Exactly one of its exported fields is set.
 type action struct {
 	SQL     string   `json:"sql,omitzero"`
 	Command *command `json:"command,omitzero"`
@@ -53,16 +53,16 @@ type request struct {
 	Body    jsontext.Value    `json:"body,omitzero"`
 }
 
-// path is one of the owner's write paths.
+// path is one of the user's write paths.
 type path struct {
 	Name   string `json:"name"`
 	action `json:",inline"`
 }
 
-// reading is an action, or a string that is its sql.
-type reading struct{ action }
+// readAction is an action, or a string that is short for its SQL.
+type readAction struct{ action }
 
-func (r *reading) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+func (r *readAction) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 	if d.PeekKind() == '"' {
 		return json.UnmarshalDecode(d, &r.SQL)
 	}
@@ -164,7 +164,7 @@ func (a *action) check(database bool, use string) (err error) {
 	default:
 		a.HTTP.Method = cmp.Or(strings.ToUpper(strings.TrimSpace(a.HTTP.Method)),
 			map[string]string{"read": http.MethodGet, "write": http.MethodPut}[use])
-		if _, err := a.HTTP.fill(context.Background(), filling{}); err != nil {
+		if _, err := a.HTTP.fill(context.Background(), substitution{}); err != nil {
 			return fmt.Errorf("http: %w", err)
 		}
 		if use == "write" && !strings.Contains(a.text(), "{token}") {

@@ -25,21 +25,19 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Database is a Target that runs an owner's SQL.
+// Database is a Target that can run the user's SQL.
 type Database interface {
-	// Exec runs statements in one transaction, in which the tokens are shown before
-	// them. Its errors are Target.Write's.
+	// Exec presents the tokens and runs the statements, in one transaction. Its errors are Target.Write's.
 	Exec(ctx context.Context, statements []Statement, tokens ...fence.Token) error
-	// Query returns the first column of the first row as text, empty without one.
+	// Query returns the first column of the first row as text, or "" if there is no row.
 	Query(ctx context.Context, statement Statement) (string, error)
 }
 
-// attemptTimeout bounds one command or request of a path.
+// attemptTimeout limits one command or request of a path.
 const attemptTimeout = time.Minute
 
-// owners is the owner's resource as a target. What the guard keeps is read by
-// the kit's own target.
-type owners struct {
+// userPaths is a Target whose reads and writes use the user's paths. Everything else goes to the guard's Prober.
+type userPaths struct {
 	Target
 	resource string
 	read     action
@@ -47,7 +45,7 @@ type owners struct {
 	http     http.Client
 }
 
-// OwnersPaths makes a target of an owner's list of write paths, which is JSON:
+// OwnersPaths returns a target that writes to one resource on the user's write paths, which file lists in JSON:
 //
 //	{"read": {"sql": "SELECT amount FROM invoices WHERE 'invoices/' || id = {resource}"},
 //	 "paths": [
@@ -56,28 +54,23 @@ type owners struct {
 //	  {"name": "service", "http": {"method": "PUT", "url": "http://127.0.0.1:8080/{resource}",
 //	    "headers": {"Fencing-Token": "{token}"}, "body": {"amount": "{value:number}"}}}]}
 //
-// {token}, {resource} and {value} are filled in such that no content of theirs is
-// ever read as anything else:
+// The placeholders {token}, {resource} and {value} are substituted so that their content is never interpreted:
 //
-//   - sql: as parameters, one transaction for all statements. Where {token} does
-//     not occur, the kit shows the token before them. A write without a token
-//     leaves out the statements that name it, or, if all do, has null there.
-//   - command, a list: within the argument. A string: by a shell, in which they
-//     are "$FENCING_TOKEN", "$FENCING_RESOURCE" and "$FENCING_VALUE", which both
-//     forms have in their environment. Without a token the variable is not set
-//     and the argument is empty. A command that ends with 0 has written.
-//   - http: percent-encoded in the URL and in headers. A body that is a string is
-//     sent as text, or as a form if a header says so, in which what is filled in is
-//     encoded. Another body is JSON: within its strings, where a string that is only
-//     {token} or {value:number} becomes a number. Without a token, headers and members
-//     of the body that name it are left out, and elsewhere it is empty. 2xx has
-//     written.
+//   - sql: they become parameters, and all statements run in one transaction. If {token} does not occur, the guard's
+//     target presents the token first. A write without a token omits the statements that use it or, if all do, passes
+//     NULL.
+//   - command: in a list, they are substituted within each argument. A string is run by a shell, in which they become
+//     "$FENCING_TOKEN", "$FENCING_RESOURCE" and "$FENCING_VALUE". Both forms get these variables. Without a token,
+//     the variable is unset and the placeholder is empty. Exit code 0 means that the command wrote.
+//   - http: they are percent-encoded in the URL and in headers. A string body is sent as text, or as a form if the
+//     Content-Type says so. Any other body is JSON, in which a string that is exactly {token} or {value:number} becomes
+//     a number. Without a token, headers and JSON fields that use it are omitted, and elsewhere it is empty. A 2xx
+//     status means that the request wrote.
 //
-// How the value is read has the same form, or is a string with SQL. What it gives
-// must be the value alone, as it was filled in; numbers may differ in their form.
+// "read" has the same form as a path, or is a string of SQL. It must return only the value. The format of a number
+// may differ from what was written.
 //
-// guard is the kit's target, for the marks and the level. Its Close is the
-// target's, too.
+// guard is the Prober of the guard's package. It supplies the marks and the level, and Close closes it.
 func OwnersPaths(file []byte, resource string, guard Target) (Target, error) {
 	if err := lease.CheckName("--resource", resource); err != nil {
 		return nil, err
@@ -87,10 +80,10 @@ func OwnersPaths(file []byte, resource string, guard Target) (Target, error) {
 	if err != nil {
 		return nil, lease.BadRequest("--paths", "%v", err)
 	}
-	return &owners{Target: guard, resource: resource, read: list.Read.action, paths: list.Paths}, nil
+	return &userPaths{Target: guard, resource: resource, read: list.Read.action, paths: list.Paths}, nil
 }
 
-// text is an action as it is listed, for the plan.
+// text describes an action for WritePlan.
 func (a action) text() string {
 	switch {
 	case a.SQL != "":
@@ -110,9 +103,9 @@ func (a action) text() string {
 	return text
 }
 
-// WritePlan says what a run on owner's paths will do.
+// WritePlan describes what a run will do to a target from [OwnersPaths]. For other targets it writes nothing.
 func WritePlan(w io.Writer, t Target) {
-	o, ok := t.(*owners)
+	o, ok := t.(*userPaths)
 	if !ok {
 		return
 	}
@@ -127,8 +120,8 @@ func WritePlan(w io.Writer, t Target) {
 		printable.Line(o.resource))
 }
 
-// Paths are the names that the list gives.
-func (o *owners) Paths() []string {
+// Paths implements Target.
+func (o *userPaths) Paths() []string {
 	var names []string
 	for _, p := range o.paths {
 		names = append(names, p.Name)
@@ -136,32 +129,32 @@ func (o *owners) Paths() []string {
 	return names
 }
 
-// RaisedBy is the guard's word.
-func (o *owners) RaisedBy(ctx context.Context, resource string) (who string, wrote []string, err error) {
+// RaisedBy implements Witness, if the guard's Prober does.
+func (o *userPaths) RaisedBy(ctx context.Context, resource string) (who string, wrote []string, err error) {
 	if w, ok := o.Target.(Witness); ok {
 		return w.RaisedBy(ctx, resource)
 	}
 	return "", nil, nil
 }
 
-// filling is what is put in place of the placeholders; no token is "".
-type filling struct{ token, resource, value string }
+// substitution has the values of the placeholders. token is empty in a write without one.
+type substitution struct{ token, resource, value string }
 
-// Write writes along one of the owner's paths. There is no holder in them.
-func (o *owners) Write(ctx context.Context, name, resource, value string, tokens ...fence.Token) error {
+// Write implements Target. Paths have no placeholder for the holder.
+func (o *userPaths) Write(ctx context.Context, name, resource, value string, tokens ...fence.Token) error {
 	at := slices.IndexFunc(o.paths, func(p path) bool { return p.Name == name })
 	if resource != o.resource || at < 0 || len(tokens) > 1 {
 		return fmt.Errorf("%w: path %q, resource %q, %d tokens", errors.ErrUnsupported, name, resource, len(tokens))
 	}
-	f := filling{resource: resource, value: value}
+	f := substitution{resource: resource, value: value}
 	if len(tokens) == 1 {
 		f.token = strconv.FormatInt(tokens[0].Number, 10)
 	}
 	a := o.paths[at].action
 	switch {
 	case a.SQL != "":
-		statements, shown := a.fill(f)
-		if shown {
+		statements, presentsToken := a.fill(f)
+		if presentsToken {
 			tokens = nil
 		}
 		return o.Target.(Database).Exec(ctx, statements, tokens...)
@@ -173,9 +166,9 @@ func (o *owners) Write(ctx context.Context, name, resource, value string, tokens
 	return err
 }
 
-// Read reads the owner's value.
-func (o *owners) Read(ctx context.Context, resource string) (string, error) {
-	f := filling{resource: resource}
+// Read implements Target.
+func (o *userPaths) Read(ctx context.Context, resource string) (string, error) {
+	f := substitution{resource: resource}
 	switch {
 	case o.read.SQL != "":
 		statements, _ := o.read.fill(f)
@@ -186,36 +179,35 @@ func (o *owners) Read(ctx context.Context, resource string) (string, error) {
 	return o.send(ctx, o.read.HTTP, f)
 }
 
-// fill makes statements with parameters, and says whether they show the token
-// themselves.
-func (a action) fill(f filling) (statements []Statement, shown bool) {
+// fill returns the statements with their arguments, and whether they present the token themselves.
+func (a action) fill(f substitution) (statements []Statement, presentsToken bool) {
 	values := map[string]any{"resource": f.resource, "value": f.value}
 	if f.token != "" {
 		values["token"] = f.token
 	}
-	names := func(t template) bool { return slices.Contains(t.names, "token") }
+	usesToken := func(t template) bool { return slices.Contains(t.names, "token") }
 	all := a.statements
-	if shown = slices.ContainsFunc(all, names); shown && f.token == "" {
-		if rest := slices.DeleteFunc(slices.Clone(all), names); len(rest) > 0 {
+	if presentsToken = slices.ContainsFunc(all, usesToken); presentsToken && f.token == "" {
+		if rest := slices.DeleteFunc(slices.Clone(all), usesToken); len(rest) > 0 {
 			all = rest
 		}
 	}
 	for _, t := range all {
 		statements = append(statements, t.fill(values))
 	}
-	return statements, shown
+	return statements, presentsToken
 }
 
-// into fills placeholders in, each after encode.
-func (f filling) into(text string, encode func(string) string) string {
+// into replaces the placeholders in text by their encoded values.
+func (f substitution) into(text string, encode func(string) string) string {
 	return strings.NewReplacer("{token}", encode(f.token), "{resource}", encode(f.resource),
 		"{value}", encode(f.value), "{value:number}", encode(f.value)).Replace(text)
 }
 
 func plain(s string) string { return s }
 
-// run runs a command and returns what it printed.
-func (c *command) run(ctx context.Context, f filling) (string, error) {
+// run runs a command and returns its standard output.
+func (c *command) run(ctx context.Context, f substitution) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	argv := []string{"/bin/sh", "-c", strings.NewReplacer(
@@ -232,32 +224,32 @@ func (c *command) run(ctx context.Context, f filling) (string, error) {
 	if f.token != "" {
 		cmd.Env = append(cmd.Env, "FENCING_TOKEN="+f.token)
 	}
-	// Nothing that it has started goes on to write when it is given up.
+	// After a timeout, no child process may be left to write.
 	platform.SetProcessGroup(cmd)
 	cmd.Cancel = func() error { return platform.KillProcessGroup(cmd) }
 	cmd.WaitDelay = time.Second
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	err := cmd.Run()
-	var ended *exec.ExitError
+	var exit *exec.ExitError
 	switch {
-	case errors.As(err, &ended) && ended.Exited():
-		said := strings.ReplaceAll(strings.TrimSpace(stderr.String()), "\n", " / ")
-		return "", fmt.Errorf("%w: exit code %d: %s", ErrRefused, ended.ExitCode(), said)
+	case errors.As(err, &exit) && exit.Exited():
+		message := strings.ReplaceAll(strings.TrimSpace(stderr.String()), "\n", " / ")
+		return "", fmt.Errorf("%w: exit code %d: %s", ErrRefused, exit.ExitCode(), message)
 	case err != nil:
 		return "", err
 	}
 	return stdout.String(), nil
 }
 
-// fill makes a request.
-func (q *request) fill(ctx context.Context, f filling) (*http.Request, error) {
+// fill builds the HTTP request.
+func (q *request) fill(ctx context.Context, f substitution) (*http.Request, error) {
 	path, query, hasQuery := strings.Cut(q.URL, "?")
 	target := f.into(path, escapeSegments)
 	if hasQuery {
 		target += "?" + f.into(query, url.QueryEscape)
 	}
-	body, kind, err := q.fillBody(f)
+	body, contentType, err := q.fillBody(f)
 	if err != nil {
 		return nil, err
 	}
@@ -268,8 +260,8 @@ func (q *request) fill(ctx context.Context, f filling) (*http.Request, error) {
 	if (r.URL.Scheme != "http" && r.URL.Scheme != "https") || r.URL.Host == "" {
 		return nil, fmt.Errorf("url: must be like http://127.0.0.1:8080/{resource}")
 	}
-	if kind != "" {
-		r.Header.Set("Content-Type", kind)
+	if contentType != "" {
+		r.Header.Set("Content-Type", contentType)
 	}
 	for name, text := range q.Headers {
 		if f.token == "" && strings.Contains(text, "{token}") {
@@ -282,8 +274,8 @@ func (q *request) fill(ctx context.Context, f filling) (*http.Request, error) {
 
 const formType = "application/x-www-form-urlencoded"
 
-// fillBody makes a request's body, and says what it is unless a header does.
-func (q *request) fillBody(f filling) (body []byte, kind string, err error) {
+// fillBody returns the request's body and its default Content-Type.
+func (q *request) fillBody(f substitution) (body []byte, contentType string, err error) {
 	if len(q.Body) == 0 {
 		return nil, "", nil
 	}
@@ -300,14 +292,13 @@ func (q *request) fillBody(f filling) (body []byte, kind string, err error) {
 		}
 		return []byte(f.into(text, encode)), "text/plain; charset=utf-8", nil
 	}
-	value, _ = f.inside(value)
+	value, _ = f.intoJSON(value)
 	body, err = json.Marshal(value)
 	return body, "application/json", err
 }
 
-// inside fills the strings of a JSON value. It is false for one that names a
-// token that is not there.
-func (f filling) inside(value any) (any, bool) {
+// intoJSON substitutes within the strings of a JSON value. It returns false for a string that uses a missing token.
+func (f substitution) intoJSON(value any) (any, bool) {
 	switch v := value.(type) {
 	case string:
 		if f.token == "" && strings.Contains(v, "{token}") {
@@ -319,21 +310,21 @@ func (f filling) inside(value any) (any, bool) {
 		}
 		return f.into(v, plain), true
 	case map[string]any:
-		for name, member := range v {
-			filled, ok := f.inside(member)
+		for name, field := range v {
+			filled, ok := f.intoJSON(field)
 			if v[name] = filled; !ok {
 				delete(v, name)
 			}
 		}
 	case []any:
 		for i, element := range v {
-			v[i], _ = f.inside(element)
+			v[i], _ = f.intoJSON(element)
 		}
 	}
 	return value, true
 }
 
-// escapeSegments percent-encodes a name and leaves its slashes.
+// escapeSegments percent-encodes a name, except for its slashes.
 func escapeSegments(name string) string {
 	segments := strings.Split(name, "/")
 	for i, s := range segments {
@@ -342,8 +333,8 @@ func escapeSegments(name string) string {
 	return strings.Join(segments, "/")
 }
 
-// send sends a request and returns what was answered.
-func (o *owners) send(ctx context.Context, q *request, f filling) (string, error) {
+// send sends a request and returns the response's body.
+func (o *userPaths) send(ctx context.Context, q *request, f substitution) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	r, err := q.fill(ctx, f)
@@ -359,20 +350,20 @@ func (o *owners) send(ctx context.Context, q *request, f filling) (string, error
 	if err != nil {
 		return "", err
 	}
-	said := fmt.Sprintf("%s: %s", resp.Status, bytes.TrimSpace(body))
+	message := fmt.Sprintf("%s: %s", resp.Status, bytes.TrimSpace(body))
 	switch {
 	case resp.StatusCode/100 == 2:
 		return string(body), nil
 	case resp.StatusCode == http.StatusPreconditionFailed || resp.StatusCode == http.StatusConflict:
-		return "", fmt.Errorf("%w: %s", fence.ErrFenced, said)
+		return "", fmt.Errorf("%w: %s", fence.ErrFenced, message)
 	case resp.StatusCode == http.StatusPreconditionRequired:
-		return "", fmt.Errorf("%w: %s", fence.ErrNoToken, said)
+		return "", fmt.Errorf("%w: %s", fence.ErrNoToken, message)
 	case resp.StatusCode == http.StatusServiceUnavailable:
-		seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After")) // one that is a date is not waited for
-		return "", fmt.Errorf("%w: %w", fence.ErrBusy, &lease.Error{Code: lease.CodeDraining, Detail: said,
+		seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After")) // a date is ignored
+		return "", fmt.Errorf("%w: %w", fence.ErrBusy, &lease.Error{Code: lease.CodeDraining, Detail: message,
 			RetryAfter: time.Duration(max(seconds, 0)) * time.Second})
 	case resp.StatusCode/100 == 4:
-		return "", fmt.Errorf("%w: %s", ErrRefused, said)
+		return "", fmt.Errorf("%w: %s", ErrRefused, message)
 	}
-	return "", errors.New(said)
+	return "", errors.New(message)
 }

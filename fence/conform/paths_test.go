@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// recorder is a database that notes what it is asked to run.
+// recorder is a database that records the statements that it is given.
 type recorder struct {
 	Target
 	ran    []string
@@ -38,12 +38,12 @@ func (r *recorder) Query(ctx context.Context, s Statement) (string, error) {
 
 const evil = `it's "x" $(touch pwned) {value} ; -- \`
 
-func TestSQLPaths(t *testing.T) {
+func TestSQLPathsPassValuesAsParameters(t *testing.T) {
 	token := fence.Token{Resource: evil, Number: 42}
 	for _, c := range []struct {
 		sql           string
 		with, without []string
-		shown         int // the tokens that the kit is to show
+		presented     int // how many tokens the guard's target must present
 	}{
 		{"update t set v = {value} where r = {resource}", []string{"update t set v = <1> where r = <" + evil + ">"}, []string{"update t set v = <1> where r = <" + evil + ">"}, 1},
 		{"select enter({resource}, {token}); update t set v = {value};", []string{"select enter(<" + evil + ">, <42>)", "update t set v = <1>"}, []string{"update t set v = <1>"}, 0},
@@ -56,7 +56,7 @@ func TestSQLPaths(t *testing.T) {
 			t.Errorf("%s: %v", c.sql, err)
 			continue
 		}
-		if err := target.Write(t.Context(), "p", evil, "1", token); err != nil || !slices.Equal(r.ran, c.with) || r.tokens != c.shown {
+		if err := target.Write(t.Context(), "p", evil, "1", token); err != nil || !slices.Equal(r.ran, c.with) || r.tokens != c.presented {
 			t.Errorf("%s: %v, ran %q with %d tokens", c.sql, err, r.ran, r.tokens)
 		}
 		if c.without == nil {
@@ -68,7 +68,7 @@ func TestSQLPaths(t *testing.T) {
 	}
 }
 
-func TestPathsThatAreNone(t *testing.T) {
+func TestInvalidPathFilesAreRejected(t *testing.T) {
 	for text, says := range map[string]string{
 		`{`: "", `{"read": "select 1"}`: "must list at least one path",
 		`{"read": "select 1", "paths": [{"name": "p"}]}`:                                                    "must have one of sql, command and http",
@@ -99,11 +99,10 @@ func TestPathsThatAreNone(t *testing.T) {
 	}
 }
 
-// What is filled in stays what it is, in an argument and in a shell's line.
-func TestCommandPaths(t *testing.T) {
+func TestCommandPathsPassValuesVerbatim(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
-	t.Setenv("FENCING_TOKEN", "7") // an inherited one is not passed on
+	t.Setenv("FENCING_TOKEN", "7") // must not be inherited
 	for _, command := range []string{
 		`["sh", "-c", "printf '%s|%s|%s|%s' \"$1\" \"$2\" \"$3\" \"${FENCING_TOKEN-none}\" > out", "sh", "{token}", "{resource}", "{value}"]`,
 		`"printf '%s|%s|%s|%s' {token} {resource} {value} \"${FENCING_TOKEN-none}\" > out"`,
@@ -141,7 +140,7 @@ func TestCommandPaths(t *testing.T) {
 	}
 }
 
-func TestHTTPPaths(t *testing.T) {
+func TestHTTPPathsEncodeValues(t *testing.T) {
 	var got string
 	status := http.StatusOK
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Report is what a run found.
+// Report is the result of a run.
 type Report struct {
 	Date      time.Time `json:"date"`
 	Target    string    `json:"target"`
@@ -26,22 +26,22 @@ type Report struct {
 	Tokens   []Used   `json:"tokens"`
 	Results  []Result `json:"results"`
 	NotTried []string `json:"not_tried"`
-	// Holds says that every expectation was met.
+	// Holds is set if the run finished and every expectation was met.
 	Holds bool `json:"holds"`
 }
 
-// Used is a token of the authority that the check has shown.
+// Used is a lease that the check acquired.
 type Used struct {
 	Resource string      `json:"resource"`
 	Token    lease.Token `json:"token"`
 	Holder   string      `json:"holder"`
 }
 
-// Result is one expectation and what came of it.
+// Result is one expectation and its outcome.
 type Result struct {
-	// Case is the number of the conformance case.
+	// Case identifies what was checked. docs/guards/verify.md defines the numbers.
 	Case int `json:"case"`
-	// Path is the write path, empty where there is none.
+	// Path is the write path, if one was involved.
 	Path     string `json:"path,omitempty"`
 	What     string `json:"what"`
 	Expected string `json:"expected"`
@@ -49,19 +49,19 @@ type Result struct {
 	OK       bool   `json:"ok"`
 }
 
-// Failed are the results that are not as expected.
+// Failed returns the results that did not meet their expectation.
 func (r Report) Failed() []Result {
 	return slices.DeleteFunc(slices.Clone(r.Results), func(x Result) bool { return x.OK })
 }
 
-// promises is what each level says of late writes.
+// promises describes each enforcement level's guarantee.
 var promises = map[fence.Level]string{
 	fence.LevelEnforced:        "Late writes are rejected on every path, except for administrators",
 	fence.LevelWhilePrivileges: "Late writes are rejected, unless someone uses a privilege to bypass the guard",
 	fence.LevelCooperative:     "Late writes are rejected only for writers that use the guard",
 }
 
-// WriteText writes the report for people, with a place for a signature.
+// WriteText writes the report as text, with a line for a signature.
 func (r Report) WriteText(w io.Writer) {
 	fmt.Fprintf(w, "Conformance of a guard against late writers\n\n")
 	if promise, ok := promises[r.Level]; ok && r.Holds {

@@ -5,15 +5,14 @@ import (
 	"strings"
 )
 
-// Statement is one SQL statement with parameters between its parts: the first
-// part, the first argument, the second part, and so on. An argument is nil for
-// null.
+// Statement is an SQL statement with parameters: Args[i] stands between Parts[i] and Parts[i+1]. A nil argument is
+// NULL.
 type Statement struct {
 	Parts []string
 	Args  []any
 }
 
-// Text is the statement with its parameters written as param(n) does, from 1.
+// Text returns the statement with param(n) in place of the nth parameter, counted from 1.
 func (s Statement) Text(param func(n int) string) string {
 	text := s.Parts[0]
 	for i, part := range s.Parts[1:] {
@@ -22,7 +21,7 @@ func (s Statement) Text(param func(n int) string) string {
 	return text
 }
 
-// template is a statement whose arguments are still names.
+// template is a statement whose parameters are still placeholder names.
 type template struct {
 	parts []string
 	names []string
@@ -36,7 +35,7 @@ func (t template) fill(values map[string]any) Statement {
 	return s
 }
 
-// placeholder is the name of the placeholder that text begins with, or empty.
+// placeholder returns the name of the placeholder that text begins with, or "".
 func placeholder(text string) string {
 	for _, name := range []string{"token", "resource", "value"} {
 		if strings.HasPrefix(text, "{"+name+"}") {
@@ -46,10 +45,8 @@ func placeholder(text string) string {
 	return ""
 }
 
-// parseSQL splits SQL into statements and finds the placeholders, which become
-// parameters and so cannot stand where SQL takes none: in quotes and in comments.
-// It knows the quotes of the databases that have guards: '…' with doubled quotes,
-// "…", `…`, PostgreSQL's E'…' and $tag$…$tag$, and both kinds of comments.
+// parseSQL splits SQL into statements and finds the placeholders. They become parameters, so they are not allowed in
+// quotes or comments. It recognizes '…', "…", `…`, PostgreSQL's E'…' and $tag$…$tag$, and both kinds of comments.
 func parseSQL(sql string) ([]template, error) {
 	var all []template
 	t := template{parts: []string{""}}
@@ -70,7 +67,7 @@ func parseSQL(sql string) ([]template, error) {
 			rest = rest[1:]
 			continue
 		}
-		n, err := token(rest, t.parts[len(t.parts)-1])
+		n, err := tokenLength(rest, t.parts[len(t.parts)-1])
 		if err != nil {
 			return nil, err
 		}
@@ -88,9 +85,9 @@ func parseSQL(sql string) ([]template, error) {
 	return all, nil
 }
 
-// token is the length of what sql begins with: something quoted, a comment, or
-// one byte. before is what stands in front of it.
-func token(sql, before string) (int, error) {
+// tokenLength returns the length of the quoted text or comment that sql begins with, or else 1. before is the text that
+// precedes sql.
+func tokenLength(sql, before string) (int, error) {
 	closed := func(open int, with string) (int, error) {
 		end := strings.Index(sql[open:], with)
 		if end < 0 {
@@ -107,7 +104,7 @@ func token(sql, before string) (int, error) {
 	case strings.HasPrefix(sql, "/*"):
 		return closed(2, "*/")
 	case sql[0] == '"' || sql[0] == '`':
-		return closed(1, sql[:1]) // a doubled quote opens the next one
+		return closed(1, sql[:1]) // a doubled quote parses as two adjacent strings
 	case sql[0] == '\'':
 		if escapes := strings.HasSuffix(strings.ToUpper(before), "E"); !escapes {
 			return closed(1, "'")

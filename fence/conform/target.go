@@ -18,142 +18,127 @@ import (
 	"github.com/highwater/highwater/fence"
 )
 
-// ProbeResource is the lease's name of what the check writes to where it has a place
-// of its own, and what other names that it uses there begin with. It is nobody
-// else's: marks of these names are removed at the end, which no other marks are.
+// ProbeResource is the resource for the check's scratch data, and the prefix of the other names that it uses. These
+// names are reserved: unlike any other marks, theirs are removed after a run.
 const ProbeResource = "fence-verify"
 
-// IsProbe says whether a name is the check's own.
+// IsProbe reports whether a resource is reserved for the check.
 func IsProbe(resource string) bool {
 	return resource == ProbeResource || strings.HasPrefix(resource, ProbeResource+"/")
 }
 
-// Target is one guarded place to write to, as the check sees it. A kit makes
-// one of its own for a probe, on an object that it creates beside the owner's and
-// removes in Close; the owner's paths make another.
+// Target is a guarded store, as the check sees it. Each guard's package has one, called Prober, that writes to scratch
+// data and removes it in Close. [OwnersPaths] makes one from the user's write paths.
 //
-// The check calls one method at a time, but for Write, which it calls for two writers
-// at once.
+// The check calls one method at a time, except that two calls of Write can overlap.
 type Target interface {
 	// About describes the target. It writes nothing.
 	About(ctx context.Context) (About, error)
-	// Paths are the names of the write paths, the usual one first.
+	// Paths returns the names of the write paths, the most common one first.
 	Paths() []string
-	// Write writes value to the resource along a path, as a writer with these
-	// tokens would; without a token, as one that knows nothing of the guard. The
-	// error is nil if the value was accepted, fence.ErrFenced, ErrNoToken or ErrBusy
-	// (errors.Is) for a refusal that the guard explains, ErrRefused for any other
-	// refusal, and something else if the try itself failed.
+	// Write writes value to a resource on a path, presenting the tokens. Without tokens it acts as a writer that is
+	// unaware of the guard. A rejection by the guard matches fence.ErrFenced, fence.ErrNoToken or fence.ErrBusy, and
+	// any other rejection ErrRefused. Other errors mean that the attempt failed.
 	Write(ctx context.Context, path, resource, value string, tokens ...fence.Token) error
-	// Seal shows a token to the guard and writes nothing. Its errors are Write's;
-	// errors.ErrUnsupported where the target has no such thing.
+	// Seal presents a token without writing. Its errors are Write's, or errors.ErrUnsupported.
 	Seal(ctx context.Context, token fence.Token) error
-	// Read returns the value that the resource has now, empty without one.
+	// Read returns a resource's current value, or "" if it has none.
 	Read(ctx context.Context, resource string) (string, error)
-	// Mark returns the mark of a resource as the store keeps it.
+	// Mark returns a resource's mark.
 	Mark(ctx context.Context, resource string) (fence.Mark, error)
-	// Close removes what the target has made, with the marks of the check's own names,
-	// and lets its connections go.
+	// Close removes the scratch data and the marks of reserved names, and closes the connections.
 	Close() error
 }
 
-// Deleter is a Target that can delete what a resource has, with tokens as Write
-// takes them. Its errors are Write's.
+// Deleter is a Target that can delete a resource's value. Tokens and errors are as for Write.
 type Deleter interface {
 	Delete(ctx context.Context, resource string, tokens ...fence.Token) error
 }
 
-// Opener is a Target whose writes can be held open between the guard's check and
-// their end, and that has Seal. The other methods may be called meanwhile.
+// Opener is a Target that supports Seal, and can keep a write open after the guard has admitted it. Other methods may
+// be called meanwhile.
 type Opener interface {
-	// Open begins a write along the first path and returns when the guard has let
-	// it pass. Its errors are Write's.
+	// Open begins a write on the first path, and returns when the guard has admitted it. Its errors are Write's.
 	Open(ctx context.Context, resource, value string, tokens ...fence.Token) (Pending, error)
 }
 
-// Pending is a write that is open. One of its methods is called, once.
+// Pending is an open write. Call exactly one of its methods.
 type Pending interface {
-	// Commit makes it count. Its errors are Write's.
+	// Commit completes the write. Its errors are Write's.
 	Commit(ctx context.Context) error
-	// Abort gives it up, and the raise of its mark. It is errors.ErrUnsupported if
-	// that stays, as it does where a mark is stored before what it is for.
+	// Abort cancels the write and restores the previous mark. It returns errors.ErrUnsupported if the mark stays
+	// raised, as it does in a guard that stores the mark before the data.
 	Abort(ctx context.Context) error
 }
 
-// Hold opens a write of a guard that calls a function between its check and its
-// write. hold runs the write, in which it calls inside and returns its error; inside
-// may be called again. Abort leaves the mark raised.
+// Hold implements Opener.Open for a guard that calls a function between its check and its write. hold must run the
+// write, call inside from that function, and fail if inside does. inside blocks until Commit or Abort, and may be
+// called repeatedly. Abort leaves the mark raised.
 func Hold(hold func(inside func() error) error) (Pending, error) {
-	h := &held{entered: make(chan struct{}), goOn: make(chan error, 1), ended: make(chan error, 1)}
+	h := &heldWrite{entered: make(chan struct{}), resume: make(chan error, 1), finished: make(chan error, 1)}
 	wait := sync.OnceValue(func() error {
 		close(h.entered)
-		return <-h.goOn
+		return <-h.resume
 	})
-	go func() { h.ended <- hold(wait) }()
+	go func() { h.finished <- hold(wait) }()
 	select {
 	case <-h.entered:
 		return h, nil
-	case err := <-h.ended:
+	case err := <-h.finished:
 		return nil, err
 	}
 }
 
-type held struct {
-	entered     chan struct{}
-	goOn, ended chan error
+type heldWrite struct {
+	entered          chan struct{}
+	resume, finished chan error
 }
 
-var errGivenUp = errors.New("given up")
+var errAborted = errors.New("aborted")
 
-func (h *held) Commit(context.Context) error {
-	h.goOn <- nil
-	return <-h.ended
+func (h *heldWrite) Commit(context.Context) error {
+	h.resume <- nil
+	return <-h.finished
 }
 
-func (h *held) Abort(context.Context) error {
-	h.goOn <- errGivenUp
-	if err := <-h.ended; !errors.Is(err, errGivenUp) {
+func (h *heldWrite) Abort(context.Context) error {
+	h.resume <- errAborted
+	if err := <-h.finished; !errors.Is(err, errAborted) {
 		return err
 	}
 	return errors.ErrUnsupported
 }
 
-// Witness is a Target that knows who has raised a mark, as Access.Who names it. So
-// the report can say whose write paths were tried, and whose were not.
+// Witness is a Target that knows which account raised a mark. The report uses it to show whose write access was tested.
 type Witness interface {
-	// RaisedBy also gives what that transaction wrote to, as Access.What names it; nil if that
-	// cannot be seen.
+	// RaisedBy returns that account, as in Access.Who, and the objects that its transaction wrote to, as in
+	// Access.What. wrote is nil if they are unknown.
 	RaisedBy(ctx context.Context, resource string) (who string, wrote []string, err error)
 }
 
-// About says what a target is, for the report.
+// About describes a target in a report.
 type About struct {
-	// Server is the kind and the version: PostgreSQL 15.18.
+	// Server is the product and its version, such as "PostgreSQL 15.18".
 	Server string `json:"server"`
-	// Marks says where the marks are kept: table fence.high_water of the
-	// database billing.
+	// Marks says where the marks are stored, such as "table fence.high_water of the database billing".
 	Marks string `json:"marks"`
-	// Level is how far the guard can be relied on, and Findings say why, and
-	// what weakens it. The first finding of a level below enforced that lies in
-	// the kind of target gives that reason.
+	// Level is the enforcement level, and Findings are the reasons for it. If the kind of target limits the level, the
+	// first finding says why.
 	Level    fence.Level     `json:"level"`
 	Findings []fence.Finding `json:"findings"`
-	// Access is who else could write what is guarded, and how: the paths that the
-	// check may not know of.
+	// Access lists who can write to the guarded data. It reveals write paths that the check may have missed.
 	Access []Access `json:"access,omitempty"`
 }
 
-// Access is a way to what is guarded.
+// Access is one account's write access to guarded data.
 type Access struct {
-	Who  string `json:"who"`  // a role, a user, a trigger
-	What string `json:"what"` // a table, a setting
-	May  string `json:"may"`  // its rights there
-	// Tried names the owner's paths along which the check wrote as Who. Run sets
-	// it.
+	Who  string `json:"who"`  // a role, user or trigger
+	What string `json:"what"` // a table or setting
+	May  string `json:"may"`  // its permissions there
+	// Tried lists the user's paths that wrote as Who. Run sets it.
 	Tried string `json:"tried,omitempty"`
 }
 
-// ErrRefused is wrapped by an error that says that the target refused a write
-// without saying that it was for a token: a right that is missing, a number
-// that no column takes.
+// ErrRefused matches a rejection that the target did not attribute to a token, such as a missing permission or a number
+// that is out of range.
 var ErrRefused = errors.New("refused")
