@@ -8,21 +8,21 @@ import (
 	"time"
 )
 
-// auditFile is a file that lines are added to. It may be moved away at any time: the
-// next line but those of a second goes into a new one.
+// auditFile appends lines to a file. It supports log rotation: within a second after the file is moved, it creates a
+// new one.
 type auditFile struct {
 	path string
 
 	mu      sync.Mutex
 	file    *os.File
 	checked time.Time
-	torn    bool // the last line may be there in part
+	torn    bool // the last write may have left a partial line
 }
 
-// openAudit opens the file of --audit-log; "-" is errors, where the node's own log is.
-func openAudit(path string, errors io.Writer) (io.Writer, error) {
+// openAudit opens the file of --audit-log. The path "-" selects stderr, which also has the node's log.
+func openAudit(path string, stderr io.Writer) (io.Writer, error) {
 	if path == "-" {
-		return errors, nil
+		return stderr, nil
 	}
 	a := &auditFile{path: path, checked: time.Now()}
 	if err := a.open(); err != nil {
@@ -36,7 +36,7 @@ func (a *auditFile) open() error {
 	if err != nil {
 		return err
 	}
-	// Half a line, of a full disk or a machine that went down, must not spoil the next one.
+	// A partial line, left by a full disk or a crash, must not corrupt the next one.
 	last := []byte{'\n'}
 	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() && info.Size() > 0 {
 		_, _ = file.ReadAt(last, info.Size()-1)
@@ -60,7 +60,7 @@ func (a *auditFile) Write(line []byte) (int, error) {
 	defer a.mu.Unlock()
 	if a.torn || time.Since(a.checked) > reloadAfter {
 		a.checked = time.Now()
-		if there, err := os.Stat(a.path); a.torn || err != nil || !a.is(there) {
+		if a.torn || a.moved() {
 			if err := a.open(); err != nil {
 				return 0, err
 			}
@@ -71,7 +71,9 @@ func (a *auditFile) Write(line []byte) (int, error) {
 	return n, err
 }
 
-func (a *auditFile) is(there os.FileInfo) bool {
-	mine, err := a.file.Stat()
-	return err == nil && os.SameFile(mine, there)
+// moved reports whether the path no longer leads to the open file.
+func (a *auditFile) moved() bool {
+	atPath, pathErr := os.Stat(a.path)
+	open, err := a.file.Stat()
+	return pathErr != nil || err != nil || !os.SameFile(open, atPath)
 }

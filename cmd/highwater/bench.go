@@ -16,11 +16,10 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// benchTTL outlives every stall that a measurement should show; what a
-// measurement leaves behind ends after it.
+// benchTTL outlasts any stall that a benchmark should measure. Leases that a run leaves behind expire after it.
 const benchTTL = 30 * time.Second
 
-// Limits of a measurement. Every operation's latency is kept, 8 bytes each.
+// Limits of a run. Every operation's latency is stored, in 8 bytes.
 const (
 	maxBenchClients  = 10_000
 	maxBenchDuration = 10 * time.Minute
@@ -36,7 +35,6 @@ type bench struct {
 	WarmUp       time.Duration `default:"1s" help:"How long to run before measuring."`
 }
 
-// Validate is called by kong.
 func (b *bench) Validate() error {
 	if b.Clients < 1 || b.Clients > maxBenchClients {
 		return lease.BadRequest("--clients", "must be an integer from 1 to %d, not %d", maxBenchClients, b.Clients)
@@ -50,10 +48,9 @@ func (b *bench) Validate() error {
 	return nil
 }
 
-// measurement is the result. Operations are those that succeeded and ended
-// while it was measured; errors are of those that failed in that time or were
-// under way at its end, by code. The clients retry as client.Client does, so an
-// error is what was left after that.
+// measurement is the result of a run. Operations counts the successes that finished in the measured period. Errors
+// counts, by code, the failures of operations that finished in it or were still running at its end. An error is one
+// that remained after the client's retries.
 type measurement struct {
 	Mode       string         `json:"mode"`
 	Clients    int            `json:"clients"`
@@ -68,7 +65,6 @@ type measurement struct {
 	Errors     map[string]int `json:"errors"`
 }
 
-// Run measures.
 func (b *bench) Run(ctx context.Context, out *streams) error {
 	workers, err := b.workers()
 	if err != nil {
@@ -85,7 +81,7 @@ func (b *bench) Run(ctx context.Context, out *streams) error {
 	}
 	running.Wait()
 
-	// Interrupted, it says what it measured until then.
+	// If interrupted, report what was measured so far.
 	if now := time.Now(); now.Before(until) {
 		until = now
 	}
@@ -128,9 +124,9 @@ func (b *bench) workers() ([]*worker, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Runs at the same time must not meet in one name.
+	// Concurrent runs must not share names.
 	prefix := fmt.Sprintf("bench/%08x", rand.Uint32())
-	var hand hand
+	var release lastRelease
 	workers := make([]*worker, b.Clients)
 	for i := range workers {
 		w := &worker{client: clients[i%len(clients)], prefix: prefix, number: i, errors: map[string]int{}}
@@ -144,7 +140,7 @@ func (b *bench) workers() ([]*worker, error) {
 		case "next":
 			w.operation = w.next
 		case "handover":
-			w.operation, w.hand = w.handover, &hand
+			w.operation, w.release = w.handover, &release
 		}
 		workers[i] = w
 	}
@@ -176,8 +172,7 @@ func (b *bench) sum(workers []*worker, measured time.Duration) measurement {
 	return m
 }
 
-// percentile is the smallest of the sorted values that at least p of 100 do
-// not exceed (nearest rank).
+// percentile returns the p-th percentile of sorted values, by the nearest-rank method.
 func percentile(sorted []time.Duration, p int) time.Duration {
 	rank := (len(sorted)*p + 99) / 100
 	return sorted[max(rank, 1)-1]
@@ -192,22 +187,22 @@ func (m measurement) print(w io.Writer) {
 	}
 }
 
-// worker is one client of a measurement: one request under way at a time.
+// worker is one client of a run. It has one request in flight at a time.
 type worker struct {
 	client *client.Client
-	// operation returns when what it measures began and ended.
+	// operation runs once, and returns the start and end of the part that is measured.
 	operation func(context.Context) (began, ended time.Time, err error)
 	prefix    string
 	number    int
 	holder    string
-	name      string // of its resource
-	names     int    // used so far
+	name      string // its current resource
+	names     int    // the number of resources used so far
 	held      client.Grant
-	hand      *hand // of a handover
+	release   *lastRelease // shared by all workers in handover mode
 
 	latencies []time.Duration
 	errors    map[string]int
-	last      error // of errors
+	last      error // the last failure
 }
 
 func (w *worker) run(ctx context.Context, from, until time.Time) {
@@ -218,9 +213,9 @@ func (w *worker) run(ctx context.Context, from, until time.Time) {
 		start, end, err := w.operation(ctx)
 		switch {
 		case end.Before(from) || ctx.Err() != nil:
-			// Not in the time that is measured.
+			// Outside the measured period.
 		case err != nil:
-			// Also one that ended late: it took the client all its tries.
+			// This includes a failure after the period's end, which the client's retries have delayed.
 			w.errors[errorName(err)]++
 			w.last = err
 		case !end.After(until):
@@ -228,10 +223,10 @@ func (w *worker) run(ctx context.Context, from, until time.Time) {
 		}
 	}
 	if w.held.Token != 0 {
-		// Best effort: it would end by itself after its TTL.
-		ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+		// Best effort, because the lease expires anyway.
+		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
-		w.client.Release(ending, lease.ReleaseRequest{Resource: w.held.Resource, Token: w.held.Token})
+		w.client.Release(cleanup, lease.ReleaseRequest{Resource: w.held.Resource, Token: w.held.Token})
 	}
 }
 
@@ -281,32 +276,31 @@ func (w *worker) next(ctx context.Context) (began, ended time.Time, err error) {
 	return began, time.Now(), err
 }
 
-// hand is what goes from holder to holder.
-type hand struct {
-	mu       sync.Mutex
-	released time.Time // when the last holder began to release
+// lastRelease lets the next holder measure the handover.
+type lastRelease struct {
+	mu sync.Mutex
+	at time.Time // when the previous holder began its release
 }
 
-// handover waits for the lease that all want. What is measured is from the last
-// holder's release to the answer here.
+// handover waits for the lease that all workers share. It measures from the previous holder's release to the grant.
 func (w *worker) handover(ctx context.Context) (began, ended time.Time, err error) {
-	asked := time.Now()
+	requested := time.Now()
 	grant, err := w.client.Acquire(ctx, lease.AcquireRequest{
 		Resource: w.prefix + "/shared", Holder: w.holder, TTL: benchTTL, Wait: time.Minute})
 	ended = time.Now()
 	if err != nil {
-		return asked, ended, err
+		return requested, ended, err
 	}
-	w.hand.mu.Lock()
-	if began = w.hand.released; began.Before(asked) {
-		began = asked // nobody waited when it was released
+	w.release.mu.Lock()
+	if began = w.release.at; began.Before(requested) {
+		began = requested // this worker was not waiting at the release
 	}
-	w.hand.released = time.Now()
-	w.hand.mu.Unlock()
+	w.release.at = time.Now()
+	w.release.mu.Unlock()
 	return began, ended, w.client.Release(ctx, lease.ReleaseRequest{Resource: grant.Resource, Token: grant.Token})
 }
 
-// errorName is the code that errors are counted under.
+// errorName returns the label under which an error is counted.
 func errorName(err error) string {
 	var known *lease.Error
 	if errors.As(err, &known) {

@@ -26,8 +26,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// cert is a certificate authority for those who have none. Whoever has one
-// makes the same certificates with it: see the help of cert node.
+// cert is a minimal certificate authority. Users who have a CA can issue equivalent certificates with it; see the help
+// of "cert node".
 type cert struct {
 	Init   certInit   `cmd:"" help:"Generate a CA: ca.crt and ca.key."`
 	Node   certNode   `cmd:"" help:"Generate a node certificate: ID.crt and ID.key."`
@@ -65,13 +65,11 @@ type certClient struct {
 	Days int    `default:"825" help:"Validity in days. Default: ${default}."`
 }
 
-// Validate is called by kong.
 func (c *certInit) Validate() error { return checkDays(c.Days) }
 
-// Validate is called by kong.
 func (c *certNode) Validate() error {
 	if c.ID == "" || len(c.Host) == 0 {
-		return nil // kong says that they are missing, after this
+		return nil // kong reports missing flags after Validate
 	}
 	if err := cluster.CheckNodeID("--id", c.name()); err != nil {
 		return err
@@ -84,7 +82,6 @@ func (c *certNode) Validate() error {
 	return checkDays(c.Days)
 }
 
-// Validate is called by kong.
 func (c *certClient) Validate() error {
 	if c.Name == "" {
 		return nil
@@ -105,24 +102,20 @@ func checkDays(days int) error {
 	return nil
 }
 
-// isHostname says whether s can be a DNS name of a certificate; a wildcard stands
-// for its first label.
+// isHostname reports whether a string is valid as a certificate's DNS name. The first label may be a wildcard.
 var isHostname = regexp.MustCompile(`^(\*\.)?([A-Za-z0-9_-]{1,63}\.)*[A-Za-z0-9_-]{1,63}$`).MatchString
 
-// Run makes a CA.
 func (c *certInit) Run(out *streams) error {
 	template := newTemplate("highwater CA", c.Days)
 	template.IsCA = true
 	template.MaxPathLenZero = true
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
-	// The files are never overwritten: with the key, every certificate is lost.
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return err
 	}
 	return c.issue(out, template, nil, "ca")
 }
 
-// Run makes a node's certificate.
 func (c *certNode) Run(out *streams) error {
 	template := newTemplate(c.ID, c.Days)
 	template.KeyUsage = x509.KeyUsageDigitalSignature
@@ -139,7 +132,6 @@ func (c *certNode) Run(out *streams) error {
 	return c.sign(out, template, c.name())
 }
 
-// Run makes a client's certificate.
 func (c *certClient) Run(out *streams) error {
 	template := newTemplate(c.Name, c.Days)
 	template.KeyUsage = x509.KeyUsageDigitalSignature
@@ -147,8 +139,8 @@ func (c *certClient) Run(out *streams) error {
 	return c.sign(out, template, c.Name)
 }
 
-// newTemplate is what all certificates have alike. An hour is given to clocks that
-// are behind.
+// newTemplate returns the fields that all certificates share. Validity starts an hour early, for clocks that are
+// behind.
 func newTemplate(name string, days int) *x509.Certificate {
 	now := time.Now()
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
@@ -194,14 +186,14 @@ func (c certFlags) sign(out *streams, template *x509.Certificate, name string) e
 	return c.issue(out, template, &ca, name)
 }
 
-// issued is what the cert commands print as JSON.
+// issued is the JSON output of the cert commands.
 type issued struct {
 	Certificate string    `json:"certificate"`
 	Key         string    `json:"key"`
 	NotAfter    time.Time `json:"not_after"`
 }
 
-// issue makes a key and its certificate, by the key itself without an issuer.
+// issue generates a TLS key and its certificate, which is self-signed if by is nil.
 func (c certFlags) issue(out *streams, template *x509.Certificate, by *issuer, name string) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -218,12 +210,13 @@ func (c certFlags) issue(out *streams, template *x509.Certificate, by *issuer, n
 	if err != nil {
 		return err
 	}
-	made := issued{filepath.Join(c.Dir, name+".crt"), filepath.Join(c.Dir, name+".key"), template.NotAfter.UTC().Truncate(time.Second)}
+	certPath, keyPath := filepath.Join(c.Dir, name+".crt"), filepath.Join(c.Dir, name+".key")
+	made := issued{certPath, keyPath, template.NotAfter.UTC().Truncate(time.Second)}
 	if err := writePEM(made.Key, "PRIVATE KEY", secret, 0o600); err != nil {
 		return err
 	}
 	if err := writePEM(made.Certificate, "CERTIFICATE", certificate, 0o644); err != nil {
-		os.Remove(made.Key) // of no use alone, and in the way of another try
+		os.Remove(made.Key) // useless alone, and it would block a retry
 		return err
 	}
 	return out.print(made, func(w io.Writer) {
@@ -243,7 +236,7 @@ func readPEM(path string) ([]byte, error) {
 	return block.Bytes, nil
 }
 
-// writePEM makes a new file; one that is there is left as it is.
+// writePEM creates a file. It never overwrites one, because replacing a CA's key would invalidate all its certificates.
 func writePEM(path, kind string, data []byte, mode fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {

@@ -25,7 +25,7 @@ import (
 // Limits of a run.
 const (
 	minChaosDuration = 5 * time.Second
-	maxChaosDuration = time.Hour // the history is in memory, and is checked as a whole
+	maxChaosDuration = time.Hour // the checker holds the entire history in memory
 	maxChaosClients  = 1000
 )
 
@@ -43,13 +43,12 @@ type chaosCommand struct {
 	Faults   []string `placeholder:"KIND" help:"Faults to inject: ${faults}. Default: all available."`
 	Netns    bool     `help:"Run each node in a network namespace. Requires root, iproute2 and iptables."`
 
-	// No variable: one that other commands use must not put load on a cluster.
+	// This has no environment variable, because the one that other commands use must not put load on a real cluster.
 	Endpoints []string `env:"-" placeholder:"URL" help:"Test an existing cluster. Only --break injects faults."`
 	Break     []string `env:"-" sep:"none" placeholder:"COMMAND" help:"Shell command that causes and repairs a fault. Repeatable."`
 	clientTLSFlags
 }
 
-// Validate is called by kong.
 func (c *chaosCommand) Validate() error {
 	if c.Duration < minChaosDuration || c.Duration > maxChaosDuration {
 		return lease.BadRequest("--duration", "must be %v to %v, not %v", minChaosDuration, maxChaosDuration, c.Duration)
@@ -67,17 +66,17 @@ func (c *chaosCommand) Validate() error {
 		return hint.With(lease.BadRequest("--endpoints", "cannot be combined with --faults or --netns"),
 			"use --break to inject faults into an existing cluster")
 	}
-	if err := among("--faults", c.Faults, chaos.Faults()); err != nil {
+	if err := checkChoices("--faults", c.Faults, chaos.Faults()); err != nil {
 		return err
 	}
-	return among("--workloads", c.Workloads, chaos.Workloads())
+	return checkChoices("--workloads", c.Workloads, chaos.Workloads())
 }
 
-// mayMount runs the command again where it may mount small disks, if there is such a
-// place. It says whether it did.
-var mayMount func(ctx context.Context, self string) (bool, error)
+// rerunWithMounts runs the command again in a namespace where it may mount small disks, and reports whether it did. It
+// is nil on platforms without namespaces.
+var rerunWithMounts func(ctx context.Context, self string) (bool, error)
 
-func among(flag string, given, known []string) error {
+func checkChoices(flag string, given, known []string) error {
 	for _, one := range given {
 		if !slices.Contains(known, one) {
 			return lease.BadRequest(flag, "must be one of %s, not %q", strings.Join(known, ","), one)
@@ -86,7 +85,6 @@ func among(flag string, given, known []string) error {
 	return nil
 }
 
-// Run breaks a cluster and says what it found.
 func (c *chaosCommand) Run(ctx context.Context, out *streams) error {
 	if c.Seed == 0 {
 		var b [4]byte
@@ -107,8 +105,8 @@ func (c *chaosCommand) Run(ctx context.Context, out *streams) error {
 	if err != nil {
 		return err
 	}
-	if len(c.Endpoints) == 0 && mayMount != nil {
-		if again, err := mayMount(ctx, self); again {
+	if len(c.Endpoints) == 0 && rerunWithMounts != nil {
+		if again, err := rerunWithMounts(ctx, self); again {
 			return err
 		}
 	}
@@ -156,7 +154,7 @@ func printChaos(w io.Writer, s chaos.Summary) {
 	}
 	for _, kind := range slices.Sorted(maps.Keys(worst)) {
 		fmt.Fprintf(w, "%4d × %-20s longest outage %d ms", s.Faults[kind], kind, worst[kind].OutageMS)
-		if worst[kind].RecoveryMS > 0 { // not known of a cluster that was up already
+		if worst[kind].RecoveryMS > 0 { // unknown for an existing cluster
 			fmt.Fprintf(w, ", longest recovery %d ms", worst[kind].RecoveryMS)
 		}
 		fmt.Fprintln(w)

@@ -7,12 +7,11 @@ import (
 	"syscall"
 )
 
-// Without root, the disks that chaos fills are mounted in namespaces of its own, where
-// the user counts as root. Not every system lets its users do that; then the command
-// goes on here, and breaks no disks.
+// Without root, chaos mounts the disks that it fills in its own user and mount namespaces. If the system forbids those,
+// the command continues in this process, without disk faults.
 func init() {
 	const inside = "HIGHWATER_CHAOS_INSIDE"
-	mayMount = func(ctx context.Context, self string) (did bool, err error) {
+	rerunWithMounts = func(ctx context.Context, self string) (did bool, err error) {
 		if os.Geteuid() == 0 || os.Getenv(inside) != "" {
 			return false, nil
 		}
@@ -30,7 +29,7 @@ func init() {
 		if again.Start() != nil {
 			return false, nil
 		}
-		_ = again.Wait() // how it ended is in ProcessState
+		_ = again.Wait() // ProcessState has the result
 		return true, exitStatus(again.ProcessState.ExitCode())
 	}
 }

@@ -22,11 +22,10 @@ const (
 	exitUsage    = 2  // wrong flags or arguments
 	exitNoLeader = 69 // no node reachable, or no leader
 	exitHeld     = 75 // not acquired: held by another
-	exitLost     = 76 // the lease is over
+	exitLost     = 76 // the lease or session has ended
 )
 
-// cli is the command line as a whole. Every flag can be given as an environment
-// variable too: HIGHWATER_ and the flag's name in capitals.
+// cli declares all commands. Every flag can also be set in the environment, as HIGHWATER_ and its name in upper case.
 type cli struct {
 	Serve Serve `cmd:"" help:"Run one node of a cluster."`
 	Dev   Dev   `cmd:"" help:"Run a development cluster in one process."`
@@ -147,9 +146,8 @@ func execute(ctx context.Context, args []string, out *streams) int {
 	return exitCode(err)
 }
 
-// parse refuses what is not UTF-8 first: kong would put a replacement character
-// in its place, and two names could become one. And an empty flag: it is a variable that
-// was not set, and without the flag a command can do more than was meant.
+// parse rejects invalid UTF-8, because kong would substitute a replacement character and could merge two names. It also
+// rejects an empty flag: that usually comes from an unset shell variable, and a command can do more without the flag.
 func parse(parser *kong.Kong, args []string) (*kong.Context, error) {
 	for _, arg := range ownArgs(args) {
 		if !utf8.ValidString(arg) {
@@ -171,7 +169,7 @@ func parse(parser *kong.Kong, args []string) (*kong.Context, error) {
 	return command, nil
 }
 
-// ownArgs leaves out the command that lock runs, whose arguments need not be UTF-8.
+// ownArgs omits the command that lock runs, whose arguments need not be UTF-8.
 func ownArgs(args []string) []string {
 	if end := slices.Index(args, "--"); end > 0 && args[0] == "lock" {
 		return args[:end]
@@ -179,7 +177,7 @@ func ownArgs(args []string) []string {
 	return args
 }
 
-// commandPath is how far the command line was understood, for a hint.
+// commandPath returns the command that was recognized before a parse error, for a hint.
 func commandPath(err error) string {
 	var parse *kong.ParseError
 	if !errors.As(err, &parse) || parse.Context == nil || parse.Context.Selected() == nil {

@@ -26,7 +26,6 @@ func (*completion) Help() string {
   highwater completion fish | source     # ~/.config/fish/config.fish`
 }
 
-// Run prints the completion script.
 func (c *completion) Run(out *streams) error {
 	script, err := completionScripts.ReadFile("completion/highwater." + c.Shell)
 	if err != nil {

@@ -20,18 +20,18 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// devFormTimeout is how long a cluster of one process may take to be ready.
+// devFormTimeout is how long a development cluster may take to become ready.
 const devFormTimeout = 30 * time.Second
 
-// Dev is a whole cluster in one process on loopback: the same nodes as serve
-// runs, without a floor, so that its tokens read 1, 2, 3.
+// Dev runs a cluster in one process, on loopback. Its nodes are those of serve, but without a floor, so that tokens
+// start at 1.
 type Dev struct {
 	printFlags
 	Nodes    int    `default:"3" help:"Number of nodes, 1 to 9."`
 	DataDir  string `help:"Data directory. Default: a temporary directory, removed on exit."`
 	Port     int    `default:"8400" help:"First API port. Each further node adds 10; cluster ports are one higher. 0 picks free ports."`
 	LogLevel string `enum:"debug,info,warn,error,off" default:"error" help:"Log level: debug, info, warn, error or off."`
-	// floor is what the tokens begin above, for the check of guards.
+	// floor is the token floor. Only the verification of guards sets it.
 	floor lease.Token
 	// raftTimeout replaces the default in tests that must not see an election.
 	raftTimeout time.Duration
@@ -43,7 +43,6 @@ const (
 	devPortStep = 10
 )
 
-// Validate is called by kong.
 func (d *Dev) Validate() error {
 	if d.Nodes < 1 || d.Nodes > maxDevNodes {
 		return lease.BadRequest("--nodes", "must be an integer from 1 to %d, not %d", maxDevNodes, d.Nodes)
@@ -57,12 +56,12 @@ func (d *Dev) Validate() error {
 	return nil
 }
 
-// Run starts the cluster, says what to try, and serves until ctx ends.
+// Run starts the cluster, prints example commands, and serves until ctx is cancelled.
 func (d *Dev) Run(ctx context.Context, out *streams) error {
 	out.newLogger("", d.LogLevel, "text")
 	started, err := d.Start(ctx, out.Err)
 	if errors.Is(err, context.Canceled) {
-		return nil // asked to stop before it was ready
+		return nil // interrupted before it was ready
 	}
 	if err != nil {
 		return err
@@ -79,7 +78,7 @@ type DevCluster struct {
 	members []devMember
 	dataDir string
 	logger  hclog.Logger
-	// temporary: nobody asked for dataDir, so it goes with the cluster.
+	// temporary reports that dataDir is removed when the cluster closes.
 	temporary bool
 	ended     chan struct{}
 
@@ -148,8 +147,8 @@ func (d *Dev) Start(ctx context.Context, logs io.Writer) (_ *DevCluster, err err
 	return c, c.waitReady(ctx)
 }
 
-// listen opens all ports before any node starts, so that a busy one is named
-// at once and free ones, for port 0, are known to all.
+// listen opens all ports before any node starts. A busy port is then reported at once, and with --port 0 every node
+// knows the others' addresses.
 func (d *Dev) listen() (members []devMember, err error) {
 	defer func() {
 		if err != nil {
@@ -203,7 +202,7 @@ func initialCluster(members []devMember) string {
 	return strings.Join(entries, ",")
 }
 
-// waitReady polls: readiness is a state of each node, with no event of its own.
+// waitReady polls, because readiness has no event.
 func (c *DevCluster) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, devFormTimeout)
 	defer cancel()
@@ -233,7 +232,7 @@ func (c *DevCluster) waitReady(ctx context.Context) error {
 	return nil
 }
 
-// Wait serves until ctx ends or a node cannot go on.
+// Wait serves until ctx is cancelled or a node fails.
 func (c *DevCluster) Wait(ctx context.Context) error {
 	failed := make(chan error, len(c.nodes))
 	for _, n := range c.nodes {
@@ -255,13 +254,11 @@ func (c *DevCluster) Wait(ctx context.Context) error {
 	return errors.Join(reason, c.Close())
 }
 
-// Close stops all nodes and removes a temporary directory. They stop at the
-// same time: handing leadership from one to the next helps nobody here.
+// Close stops all nodes at once, without leadership transfers, and removes a temporary data directory.
 func (c *DevCluster) Close() error {
 	c.closeOnce.Do(func() {
 		close(c.ended)
-		// Nodes that lose each other at the end have errors to tell, and
-		// nobody needs to hear them.
+		// Suppress the errors that the nodes log when they lose each other.
 		c.logger.SetLevel(hclog.Off)
 		errs := make([]error, len(c.nodes)+1)
 		var stopping sync.WaitGroup
@@ -278,7 +275,7 @@ func (c *DevCluster) Close() error {
 	return c.closeErr
 }
 
-// endpoints are the base URLs of all nodes.
+// endpoints returns the base URLs of all nodes.
 func (c *DevCluster) endpoints() []string {
 	urls := make([]string, len(c.members))
 	for i, m := range c.members {

@@ -13,17 +13,17 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// retryFor is how long a command goes on when nobody answers. A person waits
-// before a terminal, so it is shorter than the client's own default.
+// retryFor is how long a command retries when no node responds. It is shorter than the client's default, because a user
+// is waiting.
 const retryFor = 2 * time.Second
 
-// endpointFlags is embedded by every command that asks a cluster.
+// endpointFlags is embedded by every command that calls a cluster.
 type endpointFlags struct {
 	Endpoints urlList `default:"http://127.0.0.1:8400" help:"Comma-separated base URLs of the nodes or their load balancer."`
 	clientTLSFlags
 }
 
-// clientTLSFlags are how a command proves nodes and itself.
+// clientTLSFlags configure how a command verifies the nodes and authenticates itself.
 type clientTLSFlags struct {
 	TLSCA   string `name:"tls-ca" placeholder:"FILE" help:"CA bundle that verifies the nodes. Default: the system roots."`
 	TLSCert string `name:"tls-cert" placeholder:"FILE" help:"Client certificate, for mutual TLS."`
@@ -31,10 +31,11 @@ type clientTLSFlags struct {
 }
 
 func (f clientTLSFlags) load() (*tls.Config, error) {
-	return tlsFiles{Cert: f.TLSCert, Key: f.TLSKey, CA: f.TLSCA, flags: [3]string{"--tls-cert", "--tls-key", "--tls-ca"}}.load()
+	flags := [3]string{"--tls-cert", "--tls-key", "--tls-ca"}
+	return tlsFiles{Cert: f.TLSCert, Key: f.TLSKey, CA: f.TLSCA, flags: flags}.load()
 }
 
-// config is how a command reaches the cluster.
+// config returns the client's configuration.
 func (f endpointFlags) config() (client.Config, error) {
 	config, err := f.load()
 	return client.Config{
@@ -79,7 +80,7 @@ func (t *tokenArg) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// floorArg is auto, which is zero, or a number.
+// floorArg is a token floor on the command line. Zero stands for "auto".
 type floorArg lease.Token
 
 // UnmarshalText is called by kong, which adds the flag's name.
@@ -96,8 +97,7 @@ func (f *floorArg) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// checkName leaves an argument that is missing to kong, which knows of it only
-// after the commands were validated.
+// checkName accepts a missing argument, which kong reports after Validate.
 func checkName(argument, name string) error {
 	if name == "" {
 		return nil

@@ -14,11 +14,10 @@ import (
 	"github.com/highwater/highwater/internal/textfile"
 )
 
-// madeByKubernetes are the variables that it sets for a service named highwater.
-var madeByKubernetes = regexp.MustCompile(`_SERVICE_HOST$|_SERVICE_PORT(_|$)|_PORT(_[0-9]|$)`)
+// serviceLinks matches the variables that Kubernetes sets for a service named highwater.
+var serviceLinks = regexp.MustCompile(`_SERVICE_HOST$|_SERVICE_PORT(_|$)|_PORT(_[0-9]|$)`)
 
-// unknownSettings are the variables like HIGHWATER_AUDIT_LOG that name no flag: a node would run
-// without what they are to set.
+// unknownSettings returns the HIGHWATER_ variables that match no flag. A node would otherwise silently ignore a typo.
 func unknownSettings(parser *kong.Kong) (unknown []string) {
 	known := map[string]bool{"HIGHWATER_API_KEY": true, "HIGHWATER_FENCE_KEY": true}
 	_ = kong.Visit(parser.Model, func(node kong.Visitable, next kong.Next) error {
@@ -31,7 +30,7 @@ func unknownSettings(parser *kong.Kong) (unknown []string) {
 	})
 	for _, entry := range os.Environ() {
 		name, _, _ := strings.Cut(entry, "=")
-		if strings.HasPrefix(name, "HIGHWATER_") && !known[name] && !madeByKubernetes.MatchString(name) {
+		if strings.HasPrefix(name, "HIGHWATER_") && !known[name] && !serviceLinks.MatchString(name) {
 			unknown = append(unknown, name)
 		}
 	}

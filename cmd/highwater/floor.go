@@ -16,7 +16,6 @@ type floor struct {
 	Force   bool     `help:"Allow a floor more than 2^40 above the automatic floor. This cannot be undone."`
 }
 
-// Validate is called by kong.
 func (f *floor) Validate() error {
 	if f.Force && f.AtLeast == 0 {
 		return lease.BadRequest("--force", "requires --at-least")
@@ -24,7 +23,6 @@ func (f *floor) Validate() error {
 	return nil
 }
 
-// Run shows the floor, or raises it.
 func (f *floor) Run(ctx context.Context, out *streams) error {
 	c, err := f.client()
 	if err != nil {

@@ -22,10 +22,9 @@ type keyNew struct {
 	Quota map[string]int `mapsep:"," placeholder:"KIND=N" help:"Limit leases, sessions, waiters or sequences."`
 }
 
-// Validate is called by kong.
 func (k *keyNew) Validate() error {
 	if k.Name == "" || len(k.Right) == 0 {
-		return nil // kong says that they are missing, after this
+		return nil // kong reports missing flags after Validate
 	}
 	if err := lease.CheckHolder("--name", k.Name); err != nil {
 		return err
@@ -39,13 +38,12 @@ func (k *keyNew) Validate() error {
 	return err
 }
 
-// newKey is what key new prints as JSON.
+// newKey is the JSON output of "key new".
 type newKey struct {
 	Key  string    `json:"key"`
 	Line auth.Line `json:"line"`
 }
 
-// Run prints the key, which is kept nowhere, and the line.
 func (k *keyNew) Run(out *streams) error {
 	secret, line, err := auth.New(k.Name, k.Right)
 	if err != nil {

@@ -56,7 +56,6 @@ type acquire struct {
 	grantFlags
 }
 
-// Validate is called by kong.
 func (a *acquire) Validate() error {
 	if a.Holder == "" {
 		a.Holder = defaultHolder()
@@ -84,7 +83,6 @@ func (a *acquire) Validate() error {
 	return checkName("NAME", a.Name)
 }
 
-// request is what is asked for.
 func (a *acquire) request() lease.AcquireRequest {
 	r := lease.AcquireRequest{
 		Resource: a.Name, Holder: a.Holder, Wait: a.Wait, Session: lease.SessionID(a.Session), LockDelay: a.LockDelay,
@@ -98,7 +96,6 @@ func (a *acquire) request() lease.AcquireRequest {
 	return a.applyTo(r)
 }
 
-// Run acquires.
 func (a *acquire) Run(ctx context.Context, out *streams) error {
 	c, err := a.client()
 	if err != nil {
@@ -109,10 +106,10 @@ func (a *acquire) Run(ctx context.Context, out *streams) error {
 		return err
 	}
 	if err := out.print(wire.FromLease(grant.Lease), func(w io.Writer) { fmt.Fprintln(w, grant.Token) }); err != nil {
-		// Nobody knows the token, so nobody could release the lease.
-		ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), retryFor)
+		// The user never saw the token, and so could not release the lease.
+		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), retryFor)
 		defer cancel()
-		return errors.Join(err, c.Release(ending, lease.ReleaseRequest{Resource: grant.Resource, Token: grant.Token}))
+		return errors.Join(err, c.Release(cleanup, lease.ReleaseRequest{Resource: grant.Resource, Token: grant.Token}))
 	}
 	if grant.Waited > 0 {
 		out.note("waited %v", grant.Waited)
@@ -121,7 +118,7 @@ func (a *acquire) Run(ctx context.Context, out *streams) error {
 	if slot, ok := grant.Slot(); ok && a.Limit != nil {
 		what += fmt.Sprintf(" (slot %d)", slot)
 	}
-	out.note("acquired %s as %s, for %v unless renewed", what, grant.Holder, left(grant))
+	out.note("acquired %s as %s, for %v unless renewed", what, grant.Holder, timeLeft(grant))
 	return nil
 }
 
@@ -133,7 +130,6 @@ type renew struct {
 	TTL   time.Duration `name:"ttl" help:"New time to live, 1s to 24h. Default: the lease's TTL."`
 }
 
-// Validate is called by kong.
 func (r *renew) Validate() error {
 	if r.TTL != 0 {
 		if err := checkTTL(r.TTL); err != nil {
@@ -143,7 +139,6 @@ func (r *renew) Validate() error {
 	return checkName("NAME", r.Name)
 }
 
-// Run renews.
 func (r *renew) Run(ctx context.Context, out *streams) error {
 	c, err := r.client()
 	if err != nil {
@@ -154,7 +149,7 @@ func (r *renew) Run(ctx context.Context, out *streams) error {
 		return err
 	}
 	return out.print(wire.FromLease(grant.Lease), func(w io.Writer) {
-		fmt.Fprintf(w, "renewed %s with token %d, for %v from now\n", grant.Resource, grant.Token, left(grant))
+		fmt.Fprintf(w, "renewed %s with token %d, for %v from now\n", grant.Resource, grant.Token, timeLeft(grant))
 	})
 }
 
@@ -165,10 +160,8 @@ type release struct {
 	Token tokenArg `required:"" placeholder:"N" help:"Token of the lease."`
 }
 
-// Validate is called by kong.
 func (r *release) Validate() error { return checkName("NAME", r.Name) }
 
-// Run releases.
 func (r *release) Run(ctx context.Context, out *streams) error {
 	c, err := r.client()
 	if err != nil {
@@ -188,7 +181,6 @@ type revoke struct {
 	Reason string   `help:"Reason to record, up to 256 bytes."`
 }
 
-// Validate is called by kong.
 func (r *revoke) Validate() error {
 	if err := checkName("NAME", r.Name); err != nil || r.Name == "" {
 		return err
@@ -236,7 +228,6 @@ type watch struct {
 	Count  uint     `placeholder:"N" help:"Exit after N events. Default: run until interrupted."`
 }
 
-// Validate is called by kong.
 func (o *watch) Validate() error {
 	_, err := o.request()
 	return err
@@ -259,7 +250,6 @@ func (o *watch) request() (r client.EventsRequest, err error) {
 	return r, err
 }
 
-// Run prints one event a line until it is interrupted.
 func (o *watch) Run(ctx context.Context, out *streams) error {
 	c, err := o.client()
 	if err != nil {
@@ -270,20 +260,20 @@ func (o *watch) Run(ctx context.Context, out *streams) error {
 		return err
 	}
 	began := func(id lease.EventID) { out.note("watching from %s; press Ctrl-C to stop", id) }
-	shownSoFar := uint(0)
+	printed := uint(0)
 	for e, err := range c.Events(ctx, r, began) {
 		if ctx.Err() != nil {
-			return nil // asked to stop
+			return nil // interrupted
 		}
 		if err != nil {
 			return err
 		}
-		shown := struct {
+		view := struct {
 			ID   string          `json:"id"`
 			Type lease.EventType `json:"type"`
 			wire.Event
 		}{e.ID.String(), e.Type, wire.FromEvent(e)}
-		err = out.print(shown, func(w io.Writer) {
+		err = out.print(view, func(w io.Writer) {
 			fmt.Fprintf(w, "%s %-13s %s", wire.Time(e.At), e.Type, e.Resource)
 			if e.Token != 0 {
 				fmt.Fprintf(w, " token %d", e.Token)
@@ -297,7 +287,7 @@ func (o *watch) Run(ctx context.Context, out *streams) error {
 		if err != nil {
 			return err
 		}
-		if shownSoFar++; shownSoFar == o.Count {
+		if printed++; printed == o.Count {
 			return nil
 		}
 	}
@@ -310,10 +300,8 @@ type get struct {
 	Name string `arg:"" help:"Resource name."`
 }
 
-// Validate is called by kong.
 func (g *get) Validate() error { return checkName("NAME", g.Name) }
 
-// Run shows one lease.
 func (g *get) Run(ctx context.Context, out *streams) error {
 	c, err := g.client()
 	if err != nil {
@@ -332,17 +320,15 @@ type list struct {
 	Prefix string `arg:"" optional:"" help:"Only names with this prefix. POOL/ also shows the pool's waiters."`
 }
 
-// Validate is called by kong.
 func (l *list) Validate() error { return lease.CheckPrefix("PREFIX", l.Prefix) }
 
-// Run lists leases, and the waiters of a pool.
 func (l *list) Run(ctx context.Context, out *streams) error {
 	c, err := l.client()
 	if err != nil {
 		return err
 	}
 	var leases []lease.Lease
-	shown := struct {
+	view := struct {
 		Leases  []wire.Lease  `json:"leases"`
 		Waiters []wire.Waiter `json:"waiters,omitempty"`
 	}{}
@@ -351,14 +337,14 @@ func (l *list) Run(ctx context.Context, out *streams) error {
 			return err
 		}
 		leases = append(leases, held)
-		shown.Leases = append(shown.Leases, wire.FromLease(held))
+		view.Leases = append(view.Leases, wire.FromLease(held))
 	}
 	waiters, err := poolWaiters(ctx, c, l.Prefix)
 	if err != nil {
 		return err
 	}
-	shown.Waiters = wire.FromWaiters(waiters).Waiters
-	return out.print(shown, func(w io.Writer) {
+	view.Waiters = wire.FromWaiters(waiters).Waiters
+	return out.print(view, func(w io.Writer) {
 		leaseTable(w, leases)
 		if len(waiters) > 0 {
 			fmt.Fprintln(w)
@@ -367,7 +353,7 @@ func (l *list) Run(ctx context.Context, out *streams) error {
 	})
 }
 
-// poolWaiters returns those who wait for a slot, if prefix is POOL/ and the API key may read that queue.
+// poolWaiters returns the waiters for a slot, if prefix is POOL/ and the API key may read that queue.
 func poolWaiters(ctx context.Context, c *client.Client, prefix string) ([]lease.Waiter, error) {
 	pool, ok := strings.CutSuffix(prefix, "/")
 	if !ok || lease.CheckName("PREFIX", pool) != nil {
@@ -395,7 +381,6 @@ type token struct {
 	Token tokenArg `arg:"" help:"The token to look up."`
 }
 
-// Run shows what became of a token.
 func (t *token) Run(ctx context.Context, out *streams) error {
 	c, err := t.client()
 	if err != nil {
@@ -433,12 +418,12 @@ func leaseTable(w io.Writer, leases []lease.Lease) {
 	table.Flush()
 }
 
-// left is the time that the holder may count on, rounded down.
-func left(grant client.Grant) time.Duration {
+// timeLeft returns how long the holder can rely on a grant, rounded down.
+func timeLeft(grant client.Grant) time.Duration {
 	return time.Until(grant.Deadline).Truncate(time.Millisecond)
 }
 
-// checkTTL speaks of durations, as the flag does.
+// checkTTL is lease.CheckTTL with an error in the flag's units.
 func checkTTL(ttl time.Duration) error {
 	if lease.CheckTTL("--ttl", ttl) != nil {
 		return lease.BadRequest("--ttl", "must be %v to %v in whole milliseconds, not %v", lease.MinTTL, lease.MaxTTL, ttl)
@@ -446,7 +431,6 @@ func checkTTL(ttl time.Duration) error {
 	return nil
 }
 
-// checkWait speaks of durations, as the flag does.
 func checkWait(wait time.Duration) error {
 	if wait < 0 || wait > lease.MaxWait || wait%time.Millisecond != 0 {
 		return lease.BadRequest("--wait", "must be 0s to %v in whole milliseconds, not %v", lease.MaxWait, wait)
@@ -454,8 +438,7 @@ func checkWait(wait time.Duration) error {
 	return nil
 }
 
-// defaultHolder says who runs this command. It is a note for people and need
-// not be unique: the token proves who holds.
+// defaultHolder returns USER@HOST. It need not be unique, because only the token identifies a grant.
 func defaultHolder() string {
 	user := os.Getenv("USER")
 	if user == "" {

@@ -1,9 +1,8 @@
-// Command highwater runs and uses a Highwater cluster: a replicated authority
-// that issues leases and fencing tokens.
+// Command highwater runs and uses a Highwater cluster: a replicated authority that issues leases and fencing tokens.
 //
-// It is the one binary and the only place that wires the packages together.
-// Each command is a struct in a file of its own; its flags, environment
-// variables, defaults and help are the struct's fields.
+// It is the only binary, and the only place that connects the packages. Each command is a struct whose fields declare
+// its flags, environment variables, defaults and help. The parser, kong, calls the struct's Validate method, if it has
+// one, and then its Run method.
 package main
 
 import (

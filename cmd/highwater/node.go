@@ -19,30 +19,28 @@ import (
 	"github.com/highwater/highwater/httpapi/wire"
 )
 
-// stopTimeout bounds how long a node takes to stop: handing leadership over,
-// answering what it has been asked, and closing its stores.
+// stopTimeout bounds a node's shutdown: transferring leadership, finishing requests and closing its stores.
 const stopTimeout = 10 * time.Second
 
-// Node is one node with its API: package cluster below, package httpapi above,
-// met only here.
+// Node is a cluster node with its HTTP API. It is the only place that connects packages cluster and httpapi.
 type Node struct {
 	cluster *cluster.Node
 	server  *httpapi.Server
 	logger  hclog.Logger
-	// failed has the error that ended the API, if one did.
+	// failed receives the error with which the API stopped.
 	failed chan error
-	// stopping is closed when it is asked to stop.
+	// stopping is closed when shutdown begins.
 	stopping chan struct{}
 
 	closeOnce sync.Once
 	closeErr  error
 }
 
-// apiConfig is what a node's API needs beside the node.
+// apiConfig configures a node's HTTP API.
 type apiConfig struct {
 	Listener        net.Listener
 	TLS             *tls.Config // nil: plain HTTP
-	Keys            *auth.Keys  // nil: everybody may do everything
+	Keys            *auth.Keys  // nil: no authentication
 	Audit           io.Writer   // nil: none
 	NoAuditRenewals bool
 	Profiling       bool
@@ -50,7 +48,7 @@ type apiConfig struct {
 	Metrics         *prometheus.Registry
 }
 
-// StartNode opens a node and serves its API, whose listener it closes at the end.
+// StartNode opens a node and serves its API. It takes ownership of the listener.
 func StartNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node, error) {
 	config.Logger.Info("starting highwater", "version", config.Version, "node", config.NodeID,
 		"api", api.Listener.Addr().String(), "data", config.DataDir)
@@ -88,19 +86,18 @@ func StartNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 	return n, nil
 }
 
-// authority is the node as package httpapi asks it.
+// authority adapts a node to httpapi.Authority.
 type authority struct{ *cluster.Node }
 
 // httpapi looks for these interfaces at run time, so a mismatch would otherwise compile.
 var _ httpapi.SequenceDeleter = authority{}
 
-// AddNode lets a node in.
 func (a authority) AddNode(ctx context.Context, n wire.AddNode) (string, error) {
-	return a.AddMember(ctx, cluster.Joiner{ID: n.ID, Instance: n.Instance, ClusterAddr: n.ClusterAddr, HTTPAddr: n.HTTPAddr})
+	joiner := cluster.Joiner{ID: n.ID, Instance: n.Instance, ClusterAddr: n.ClusterAddr, HTTPAddr: n.HTTPAddr}
+	return a.AddMember(ctx, joiner)
 }
 
-// Wait returns after the node has stopped: nil if ctx ended, else the reason
-// why it could not go on.
+// Wait serves until ctx is cancelled or the node fails, then closes the node and returns any error.
 func (n *Node) Wait(ctx context.Context) error {
 	var reason error
 	select {
@@ -114,19 +111,17 @@ func (n *Node) Wait(ctx context.Context) error {
 	return errors.Join(reason, n.Close())
 }
 
-// Close hands leadership over, then answers what has been asked, then stops.
-// Further calls return what the first one did.
+// Close transfers leadership, finishes requests in progress and stops the node. It is idempotent.
 func (n *Node) Close() error { return n.stop(true) }
 
-// stop is Close, without handing over where all nodes stop at the same time.
+// stop is Close. The leadership transfer is optional, because it is pointless when all nodes stop together.
 func (n *Node) stop(handOver bool) error {
 	n.closeOnce.Do(func() {
 		close(n.stopping)
 		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 		defer cancel()
 		if node, leader := n.cluster.Names(); handOver && node == leader {
-			// Without a successor there is nobody to hand over to, and it
-			// stops all the same.
+			// The node stops even if there is no successor.
 			if err := n.cluster.TransferLeadership(ctx); err != nil {
 				n.logger.Warn("leadership transfer failed", "error", err)
 			}
@@ -137,9 +132,8 @@ func (n *Node) stop(handOver bool) error {
 	return n.closeErr
 }
 
-// stopServer closes the listener and waits for the requests under way. One
-// that is not answered in time loses its connection, which its client takes
-// for an unknown outcome, rightly.
+// stopServer closes the listener and waits for requests in progress. After the timeout it closes their connections,
+// which clients correctly treat as an unknown outcome.
 func (n *Node) stopServer(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout/2)
 	defer cancel()

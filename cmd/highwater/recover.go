@@ -22,7 +22,7 @@ type recoverCommand struct {
 	LogStore   string   `enum:"wal,bolt" default:"wal" help:"The survivor's --log-store: wal or bolt."`
 }
 
-// recoveredView is a recovery for people and scripts.
+// recoveredView is the JSON output of recover.
 type recoveredView struct {
 	OldClusterID string      `json:"old_cluster_id"`
 	ClusterID    string      `json:"cluster_id"`
@@ -34,24 +34,29 @@ type recoveredView struct {
 	LeasesEnded  int         `json:"leases_ended"`
 }
 
-// Run makes the survivor a cluster of one.
 func (r *recoverCommand) Run(_ context.Context, out *streams) error {
 	done, err := cluster.Recover(cluster.Recovery{
-		NodeID: r.NodeID, DataDir: r.DataDir, LogStore: cluster.LogStore(r.LogStore), TokenFloor: lease.Token(r.TokenFloor), DryRun: r.DryRun, Force: r.Force,
+		NodeID: r.NodeID, DataDir: r.DataDir, LogStore: cluster.LogStore(r.LogStore),
+		TokenFloor: lease.Token(r.TokenFloor), DryRun: r.DryRun, Force: r.Force,
 		Logger: hclog.New(&hclog.LoggerOptions{Name: r.NodeID, Level: hclog.Warn, Output: out.Err}),
 	})
 	if err != nil {
 		return err
 	}
-	view := recoveredView{done.OldClusterID, done.ClusterID, done.Members, done.Index, done.Term, done.LastToken, done.Floor, done.LeasesEnded}
+	view := recoveredView{
+		done.OldClusterID, done.ClusterID, done.Members, done.Index, done.Term,
+		done.LastToken, done.Floor, done.LeasesEnded,
+	}
 	return out.print(view, func(w io.Writer) {
 		if r.DryRun {
 			fmt.Fprintf(w, "%s has entries up to %d, term %d. Nothing was changed.\n", r.NodeID, done.Index, done.Term)
 			return
 		}
-		fmt.Fprintf(w, "Recovered %s as single-node cluster %s (previously %s in cluster %s).\n", r.NodeID, done.ClusterID, strings.Join(done.Members, ", "), done.OldClusterID)
+		fmt.Fprintf(w, "Recovered %s as single-node cluster %s (previously %s in cluster %s).\n",
+			r.NodeID, done.ClusterID, strings.Join(done.Members, ", "), done.OldClusterID)
 		fmt.Fprintf(w, "Kept entries up to %d, last token %d. Later writes are lost.\n", done.Index, done.LastToken)
-		fmt.Fprintf(w, "Leases ended: %d. Tokens continue above %d. Sequences with an explicit start are frozen.\n", done.LeasesEnded, done.Floor)
+		fmt.Fprintf(w, "Leases ended: %d. Tokens continue above %d. Sequences with an explicit start are frozen.\n",
+			done.LeasesEnded, done.Floor)
 		fmt.Fprintln(w, "Start this node as usual. Do not recover another: two clusters would issue the same tokens.")
 		fmt.Fprintln(w, "Keep the other nodes stopped: a majority of them could continue as the old cluster.")
 		fmt.Fprintln(w, "Empty their data directories, and start them with --join.")

@@ -18,7 +18,6 @@ type next struct {
 	Count    int    `default:"1" help:"Number of values, 1 to 100000."`
 }
 
-// Validate is called by kong.
 func (n *next) Validate() error {
 	if n.Count < 1 || n.Count > lease.MaxCount {
 		return lease.BadRequest("--count", "must be an integer from 1 to %d, not %d", lease.MaxCount, n.Count)
@@ -26,7 +25,6 @@ func (n *next) Validate() error {
 	return checkName("SEQUENCE", n.Sequence)
 }
 
-// Run takes values and prints one a line.
 func (n *next) Run(ctx context.Context, out *streams) error {
 	c, err := n.client()
 	if err != nil {
@@ -58,10 +56,8 @@ type sequenceStart struct {
 	Start    tokenArg `arg:"" help:"Its next value."`
 }
 
-// Validate is called by kong.
 func (s *sequenceStart) Validate() error { return checkName("SEQUENCE", s.Sequence) }
 
-// Run starts a sequence.
 func (s *sequenceStart) Run(ctx context.Context, out *streams) error {
 	c, err := s.client()
 	if err != nil {
@@ -80,10 +76,8 @@ type sequenceDelete struct {
 	Sequence string `arg:"" help:"Sequence name."`
 }
 
-// Validate is called by kong.
 func (s *sequenceDelete) Validate() error { return checkName("SEQUENCE", s.Sequence) }
 
-// Run deletes a sequence.
 func (s *sequenceDelete) Run(ctx context.Context, out *streams) error {
 	c, err := s.client()
 	if err != nil {
@@ -101,10 +95,8 @@ type sequenceList struct {
 	Prefix string `arg:"" optional:"" help:"Only names with this prefix."`
 }
 
-// Validate is called by kong.
 func (l *sequenceList) Validate() error { return lease.CheckPrefix("PREFIX", l.Prefix) }
 
-// Run lists sequences.
 func (l *sequenceList) Run(ctx context.Context, out *streams) error {
 	c, err := l.client()
 	if err != nil {

@@ -27,7 +27,6 @@ type sessionCreate struct {
 	Holder string        `help:"Holder name (informational). Default: USER@HOST."`
 }
 
-// Validate is called by kong.
 func (s *sessionCreate) Validate() error {
 	if s.Holder == "" {
 		s.Holder = defaultHolder()
@@ -38,20 +37,19 @@ func (s *sessionCreate) Validate() error {
 	return lease.CheckHolder("--holder", s.Holder)
 }
 
-// Run makes a session.
 func (s *sessionCreate) Run(ctx context.Context, out *streams) error {
 	c, err := s.client()
 	if err != nil {
 		return err
 	}
-	made, err := c.CreateSession(ctx, lease.CreateSessionRequest{Holder: s.Holder, TTL: s.TTL})
+	created, err := c.CreateSession(ctx, lease.CreateSessionRequest{Holder: s.Holder, TTL: s.TTL})
 	if err != nil {
 		return err
 	}
-	return out.print(wire.FromSession(made.Session), func(w io.Writer) { fmt.Fprintln(w, made.ID) })
+	return out.print(wire.FromSession(created.Session), func(w io.Writer) { fmt.Fprintln(w, created.ID) })
 }
 
-// sessionArg is the id of a session on the command line.
+// sessionArg is a session ID on the command line.
 type sessionArg lease.SessionID
 
 // UnmarshalText is called by kong, which adds the argument's name.
@@ -71,7 +69,6 @@ type sessionRenew struct {
 	TTL     time.Duration `name:"ttl" help:"New time to live, 1s to 24h. Default: the session's TTL."`
 }
 
-// Validate is called by kong.
 func (s *sessionRenew) Validate() error {
 	if s.TTL == 0 {
 		return nil
@@ -79,18 +76,17 @@ func (s *sessionRenew) Validate() error {
 	return checkTTL(s.TTL)
 }
 
-// Run renews.
 func (s *sessionRenew) Run(ctx context.Context, out *streams) error {
 	c, err := s.client()
 	if err != nil {
 		return err
 	}
-	kept, err := c.RenewSession(ctx, lease.RenewSessionRequest{Session: lease.SessionID(s.Session), TTL: s.TTL})
+	renewed, err := c.RenewSession(ctx, lease.RenewSessionRequest{Session: lease.SessionID(s.Session), TTL: s.TTL})
 	if err != nil {
 		return err
 	}
-	return out.print(wire.FromSession(kept.Session), func(w io.Writer) {
-		fmt.Fprintf(w, "renewed session %s (leases: %s), for %v from now\n", kept.ID, countLeases(kept.Session), time.Until(kept.Deadline).Truncate(time.Millisecond))
+	return out.print(wire.FromSession(renewed.Session), func(w io.Writer) {
+		fmt.Fprintf(w, "renewed session %s (leases: %s), for %v from now\n", renewed.ID, countLeases(renewed.Session), time.Until(renewed.Deadline).Truncate(time.Millisecond))
 	})
 }
 
@@ -100,7 +96,6 @@ type sessionEnd struct {
 	Session sessionArg `arg:"" help:"Session ID."`
 }
 
-// Run ends a session.
 func (s *sessionEnd) Run(ctx context.Context, out *streams) error {
 	c, err := s.client()
 	if err != nil {
@@ -118,7 +113,6 @@ type sessionGet struct {
 	Session sessionArg `arg:"" help:"Session ID."`
 }
 
-// Run shows a session.
 func (s *sessionGet) Run(ctx context.Context, out *streams) error {
 	c, err := s.client()
 	if err != nil {
@@ -143,7 +137,6 @@ type sessionList struct {
 	printFlags
 }
 
-// Run lists sessions.
 func (s *sessionList) Run(ctx context.Context, out *streams) error {
 	c, err := s.client()
 	if err != nil {
@@ -170,7 +163,7 @@ func sessionTable(w io.Writer, all []lease.Session) {
 	table.Flush()
 }
 
-// countLeases is how many leases a session has, as far as that is shown.
+// countLeases formats the number of a session's leases. A response lists only lease.MaxSessionLeases of them.
 func countLeases(s lease.Session) string {
 	if len(s.Leases) == lease.MaxSessionLeases {
 		return fmt.Sprintf("%d or more", len(s.Leases))

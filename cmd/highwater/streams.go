@@ -15,10 +15,10 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// streams is where a command prints: results to Out, words for people to Err.
+// streams is a command's output: results go to Out, and messages to Err.
 type streams struct {
 	Out, Err io.Writer
-	// JSON asks for one JSON value instead of text.
+	// JSON selects one JSON value instead of text.
 	JSON bool
 	// Target completes the fence commands that a result or a hint suggests.
 	Target guards.Target
@@ -37,7 +37,7 @@ func (p printFlags) AfterApply(out *streams) error {
 	return nil
 }
 
-// print writes a result: value as JSON, or what text writes.
+// print writes a result: value with --json, and otherwise the output of text.
 func (s *streams) print(value any, text func(io.Writer)) error {
 	if s.JSON {
 		return lost(writeJSON(s.Out, value))
@@ -48,7 +48,7 @@ func (s *streams) print(value any, text func(io.Writer)) error {
 	return lost(err)
 }
 
-// lost is for a result that nobody got: it must not look like success.
+// lost wraps a failure to print a result, which must not look like success.
 func lost(err error) error {
 	if err == nil {
 		return nil
@@ -56,17 +56,17 @@ func lost(err error) error {
 	return fmt.Errorf("cannot print the result: %w", err)
 }
 
-// note writes words for people, which --json leaves out.
+// note writes a message for the user, except with --json.
 func (s *streams) note(format string, args ...any) {
 	if !s.JSON {
 		fmt.Fprintln(s.Err, printable.Text(fmt.Sprintf(format, args...)))
 	}
 }
 
-// fail says why a command failed.
+// fail prints why a command failed.
 func (s *streams) fail(err error) {
 	if s.JSON {
-		// What no node has said has no type of ours: RFC 9457, section 4.2.1.
+		// An error that did not come from a node has no problem type (RFC 9457, section 4.2.1).
 		problem := wire.Problem{Type: "about:blank", Title: "The command failed", Detail: err.Error()}
 		var known *lease.Error
 		if errors.As(err, &known) {
@@ -104,7 +104,8 @@ func explain(err error) string {
 	case lease.CodeBadRequest:
 		return strings.TrimPrefix(known.Field+": "+known.Detail, ": ")
 	case lease.CodeLeaseHeld:
-		what := fmt.Sprintf("held by %s with token %d for another %v", known.Holder, known.CurrentToken, known.Remaining)
+		what := fmt.Sprintf("held by %s with token %d for another %v",
+			known.Holder, known.CurrentToken, known.Remaining)
 		if known.Holder == "" {
 			what = fmt.Sprintf("%s: %s", known.Reason, known.Detail)
 		}
@@ -142,8 +143,7 @@ func remedy(err error) string {
 	}
 }
 
-// writeJSON prints one value in a line. The members of maps are sorted: the same
-// value is the same text.
+// writeJSON prints a value on one line. It sorts map keys, so that equal values give equal text.
 func writeJSON(w io.Writer, value any) error {
 	text, err := json.Marshal(value, json.Deterministic(true))
 	if err != nil {

@@ -11,10 +11,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// transcript prints what to try. Every command can be copied as it stands: the
-// tokens are those that the cluster grants next, and the binary is called as it
-// was called here. What "go run" made is gone when it ends, so its binary is
-// built first.
+// transcript prints example commands that can be copied unchanged: they have the tokens that the cluster grants next,
+// and the path by which this binary was started. "go run" deletes its binary, so then they begin with a build.
 func (c *DevCluster) transcript(w io.Writer) {
 	first, other := c.members[0].URL, c.members[len(c.members)-1].URL
 	next := lease.Token(c.nodes[0].cluster.Status().LastToken) + 1
@@ -27,7 +25,7 @@ func (c *DevCluster) transcript(w io.Writer) {
 		"Members": c.members, "DataDir": c.dataDir, "Temporary": c.temporary,
 		"Any": first, "Other": other,
 		"First": next, "Second": next + 1,
-		// Names that an earlier try, on the same data, has not acquired.
+		// These names are unused even if the examples ran before on the same data.
 		"Name": fmt.Sprintf("invoices/%d", next+41), "OtherName": fmt.Sprintf("invoices/%d", next+42),
 		"Endpoints": strings.Join(c.endpoints(), ","),
 		"Initial":   initialCluster(c.members),
@@ -37,15 +35,13 @@ func (c *DevCluster) transcript(w io.Writer) {
 	}
 }
 
-// madeByGoRun says whether the go command made this binary for one run, in
-// its temporary folder go-build…/b001/exe.
+// madeByGoRun reports whether a binary is in the temporary directory of "go run", go-build…/b001/exe.
 func madeByGoRun(path string) bool {
 	exe := filepath.Dir(path)
 	return filepath.Base(exe) == "exe" && strings.HasPrefix(filepath.Base(filepath.Dir(filepath.Dir(exe))), "go-build")
 }
 
-// devTranscript: commands are indented by four spaces and nothing else is; the
-// tests run them.
+// In devTranscript, only commands are indented by four spaces. The tests run them.
 var devTranscript = template.Must(template.New("dev").Parse(`Highwater is ready, {{len .Members}} node{{if gt (len .Members) 1}}s{{end}} in this process.
 
 {{range .Members}}  {{.ID}}  {{.URL}}
