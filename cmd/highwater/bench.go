@@ -36,8 +36,8 @@ type bench struct {
 }
 
 func (b *bench) Validate() error {
-	if b.Clients < 1 || b.Clients > maxBenchClients {
-		return lease.BadRequest("--clients", "must be an integer from 1 to %d, not %d", maxBenchClients, b.Clients)
+	if err := checkRange("--clients", b.Clients, 1, maxBenchClients); err != nil {
+		return err
 	}
 	if b.Duration <= 0 || b.Duration > maxBenchDuration {
 		return lease.BadRequest("--duration", "must be above 0s and at most %v, not %v", maxBenchDuration, b.Duration)
@@ -72,8 +72,7 @@ func (b *bench) Run(ctx context.Context, out *streams) error {
 	}
 	out.note("%s, clients %d, over %s: %v to warm up, %v to measure",
 		b.Mode, b.Clients, strings.Join(b.Endpoints, ", "), b.WarmUp, b.Duration)
-	began := time.Now()
-	from := began.Add(b.WarmUp)
+	from := time.Now().Add(b.WarmUp)
 	until := from.Add(b.Duration)
 	var running sync.WaitGroup
 	for _, w := range workers {
@@ -132,16 +131,7 @@ func (b *bench) workers() ([]*worker, error) {
 		w := &worker{client: clients[i%len(clients)], prefix: prefix, number: i, errors: map[string]int{}}
 		w.holder = fmt.Sprintf("bench-%d", i)
 		w.nextName()
-		switch b.Mode {
-		case "cycle":
-			w.operation = w.cycle
-		case "renew":
-			w.operation = w.renew
-		case "next":
-			w.operation = w.next
-		case "handover":
-			w.operation, w.release = w.handover, &release
-		}
+		w.operation, w.release = benchModes[b.Mode], &release
 		workers[i] = w
 	}
 	return workers, nil
@@ -187,11 +177,17 @@ func (m measurement) print(w io.Writer) {
 	}
 }
 
+// benchOperation runs once, and returns the start and end of the part that is measured.
+type benchOperation func(*worker, context.Context) (began, ended time.Time, err error)
+
+var benchModes = map[string]benchOperation{
+	"cycle": (*worker).cycle, "renew": (*worker).renew, "next": (*worker).next, "handover": (*worker).handover,
+}
+
 // worker is one client of a run. It has one request in flight at a time.
 type worker struct {
-	client *client.Client
-	// operation runs once, and returns the start and end of the part that is measured.
-	operation func(context.Context) (began, ended time.Time, err error)
+	client    *client.Client
+	operation benchOperation
 	prefix    string
 	number    int
 	holder    string
@@ -206,11 +202,8 @@ type worker struct {
 }
 
 func (w *worker) run(ctx context.Context, from, until time.Time) {
-	for ctx.Err() == nil {
-		if !time.Now().Before(until) {
-			break
-		}
-		start, end, err := w.operation(ctx)
+	for ctx.Err() == nil && time.Now().Before(until) {
+		start, end, err := w.operation(w, ctx)
 		switch {
 		case end.Before(from) || ctx.Err() != nil:
 			// Outside the measured period.
@@ -226,7 +219,7 @@ func (w *worker) run(ctx context.Context, from, until time.Time) {
 		// Best effort, because the lease expires anyway.
 		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
-		w.client.Release(cleanup, lease.ReleaseRequest{Resource: w.held.Resource, Token: w.held.Token})
+		releaseGrant(cleanup, w.client, w.held)
 	}
 }
 
@@ -248,7 +241,7 @@ func (w *worker) cycle(ctx context.Context) (began, ended time.Time, err error) 
 	began = time.Now()
 	grant, err := w.acquire(ctx)
 	if err == nil {
-		if err = w.client.Release(ctx, lease.ReleaseRequest{Resource: grant.Resource, Token: grant.Token}); err != nil {
+		if err = releaseGrant(ctx, w.client, grant); err != nil {
 			w.nextName()
 		}
 	}
@@ -297,13 +290,12 @@ func (w *worker) handover(ctx context.Context) (began, ended time.Time, err erro
 	}
 	w.release.at = time.Now()
 	w.release.mu.Unlock()
-	return began, ended, w.client.Release(ctx, lease.ReleaseRequest{Resource: grant.Resource, Token: grant.Token})
+	return began, ended, releaseGrant(ctx, w.client, grant)
 }
 
 // errorName returns the label under which an error is counted.
 func errorName(err error) string {
-	var known *lease.Error
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*lease.Error](err); ok {
 		return string(known.Code)
 	}
 	return err.Error()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -11,7 +12,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math/big"
 	"net"
 	"net/url"
 	"os"
@@ -89,18 +89,10 @@ func (c *certClient) Validate() error {
 	if filepath.Base(c.Name) != c.Name || c.Name == "." || c.Name == "ca" {
 		return lease.BadRequest("--name", "must be a file name other than ca, not %q", c.Name)
 	}
-	if err := lease.CheckHolder("--name", c.Name); err != nil {
-		return err
-	}
-	return checkDays(c.Days)
+	return cmp.Or(lease.CheckHolder("--name", c.Name), checkDays(c.Days))
 }
 
-func checkDays(days int) error {
-	if days < 1 || days > 36500 {
-		return lease.BadRequest("--days", "must be an integer from 1 to 36500, not %d", days)
-	}
-	return nil
-}
+func checkDays(days int) error { return checkRange("--days", days, 1, 36500) }
 
 // isHostname reports whether a string is valid as a certificate's DNS name. The first label may be a wildcard.
 var isHostname = regexp.MustCompile(`^(\*\.)?([A-Za-z0-9_-]{1,63}\.)*[A-Za-z0-9_-]{1,63}$`).MatchString
@@ -143,12 +135,7 @@ func (c *certClient) Run(out *streams) error {
 // behind.
 func newTemplate(name string, days int) *x509.Certificate {
 	now := time.Now()
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
-	if err != nil {
-		panic(err) // crypto/rand never fails
-	}
-	return &x509.Certificate{
-		SerialNumber:          serial.Add(serial, big.NewInt(1)),
+	return &x509.Certificate{ // x509.CreateCertificate generates the serial number
 		Subject:               pkix.Name{CommonName: name},
 		NotBefore:             now.Add(-time.Hour),
 		NotAfter:              now.AddDate(0, 0, days),

@@ -5,12 +5,11 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
@@ -51,13 +50,12 @@ type chaosCommand struct {
 
 func (c *chaosCommand) Validate() error {
 	if c.Duration < minChaosDuration || c.Duration > maxChaosDuration {
-		return lease.BadRequest("--duration", "must be %v to %v, not %v", minChaosDuration, maxChaosDuration, c.Duration)
+		return lease.BadRequest("--duration", "must be %v to %v, not %v",
+			minChaosDuration, maxChaosDuration, c.Duration)
 	}
-	if c.Clients < 1 || c.Clients > maxChaosClients {
-		return lease.BadRequest("--clients", "must be an integer from 1 to %d, not %d", maxChaosClients, c.Clients)
-	}
-	if c.Nodes < 3 || c.Nodes > maxDevNodes {
-		return lease.BadRequest("--nodes", "must be an integer from 3 to %d, not %d", maxDevNodes, c.Nodes)
+	badClients := checkRange("--clients", c.Clients, 1, maxChaosClients)
+	if err := cmp.Or(badClients, checkRange("--nodes", c.Nodes, 3, maxDevNodes)); err != nil {
+		return err
 	}
 	if len(c.Endpoints) == 0 && len(c.Break) > 0 {
 		return hint.With(lease.BadRequest("--break", "requires --endpoints"), "use --faults for a local test cluster")
@@ -66,10 +64,8 @@ func (c *chaosCommand) Validate() error {
 		return hint.With(lease.BadRequest("--endpoints", "cannot be combined with --faults or --netns"),
 			"use --break to inject faults into an existing cluster")
 	}
-	if err := checkChoices("--faults", c.Faults, chaos.Faults()); err != nil {
-		return err
-	}
-	return checkChoices("--workloads", c.Workloads, chaos.Workloads())
+	return cmp.Or(checkChoices("--faults", c.Faults, chaos.Faults()),
+		checkChoices("--workloads", c.Workloads, chaos.Workloads()))
 }
 
 // rerunWithMounts runs the command again in a namespace where it may mount small disks, and reports whether it did. It
@@ -87,9 +83,7 @@ func checkChoices(flag string, given, known []string) error {
 
 func (c *chaosCommand) Run(ctx context.Context, out *streams) error {
 	if c.Seed == 0 {
-		var b [4]byte
-		rand.Read(b[:])
-		c.Seed = uint64(binary.BigEndian.Uint32(b[:]))
+		c.Seed = uint64(rand.Uint32())
 	}
 	trusted, err := c.load()
 	if err != nil {
@@ -121,8 +115,8 @@ func (c *chaosCommand) Run(ctx context.Context, out *streams) error {
 	}
 	fmt.Fprintf(out.Err, "seed %d\n", c.Seed)
 	result, err := chaos.Run(ctx, chaos.Config{
-		Duration: c.Duration, Seed: c.Seed, Dir: c.Dir, Clients: c.Clients, Workloads: c.Workloads, Postgres: c.Postgres,
-		Binary: self, Nodes: c.Nodes, LogStore: c.LogStore, Faults: c.Faults, Namespaces: c.Netns,
+		Duration: c.Duration, Seed: c.Seed, Dir: c.Dir, Clients: c.Clients, Workloads: c.Workloads,
+		Postgres: c.Postgres, Binary: self, Nodes: c.Nodes, LogStore: c.LogStore, Faults: c.Faults, Namespaces: c.Netns,
 		Endpoints: c.Endpoints, Commands: c.Break, APIKey: apiKey(), TLS: trusted,
 		Note: func(what string) { out.note("%s", what) },
 	})
@@ -150,7 +144,8 @@ func printChaos(w io.Writer, s chaos.Summary) {
 	worst := map[string]chaos.Recovery{}
 	for _, r := range s.Recoveries {
 		w := worst[r.Fault]
-		worst[r.Fault] = chaos.Recovery{OutageMS: max(w.OutageMS, r.OutageMS), RecoveryMS: max(w.RecoveryMS, r.RecoveryMS)}
+		w.OutageMS, w.RecoveryMS = max(w.OutageMS, r.OutageMS), max(w.RecoveryMS, r.RecoveryMS)
+		worst[r.Fault] = w
 	}
 	for _, kind := range slices.Sorted(maps.Keys(worst)) {
 		fmt.Fprintf(w, "%4d × %-20s longest outage %d ms", s.Faults[kind], kind, worst[kind].OutageMS)

@@ -135,7 +135,12 @@ func execute(ctx context.Context, args []string, out *streams) int {
 	for _, warning := range append(warnings, overrideWarnings(command)...) {
 		out.note("warning: %s", warning)
 	}
-	err = command.Run()
+	if flags, ok := command.Selected().Target.Interface().(interface{ bindClient(*kong.Context) error }); ok {
+		err = flags.bindClient(command)
+	}
+	if err == nil {
+		err = command.Run()
+	}
 	var status exitStatus
 	if errors.As(err, &status) {
 		return int(status)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,11 +45,10 @@ const (
 )
 
 func (d *Dev) Validate() error {
-	if d.Nodes < 1 || d.Nodes > maxDevNodes {
-		return lease.BadRequest("--nodes", "must be an integer from 1 to %d, not %d", maxDevNodes, d.Nodes)
-	}
-	if last := 65535 - devPortStep*(maxDevNodes-1) - 1; d.Port < 0 || d.Port > last {
-		return lease.BadRequest("--port", "must be an integer from 0 to %d, not %d", last, d.Port)
+	const maxPort = 65535 - devPortStep*(maxDevNodes-1) - 1
+	err := cmp.Or(checkRange("--nodes", d.Nodes, 1, maxDevNodes), checkRange("--port", d.Port, 0, maxPort))
+	if err != nil {
+		return err
 	}
 	if d.Port == 0 && d.DataDir != "" && d.Nodes > 1 {
 		return lease.BadRequest("--port", "must not be 0 with --data-dir, which stores the ports")
@@ -209,11 +209,7 @@ func (c *DevCluster) waitReady(ctx context.Context) error {
 	poll := time.NewTicker(20 * time.Millisecond)
 	defer poll.Stop()
 	for _, n := range c.nodes {
-		for {
-			err := n.cluster.Ready()
-			if err == nil {
-				break
-			}
+		for err := n.cluster.Ready(); err != nil; err = n.cluster.Ready() {
 			select {
 			case <-poll.C:
 			case <-n.cluster.Done():

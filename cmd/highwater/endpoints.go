@@ -3,6 +3,7 @@ package main
 import (
 	"crypto/tls"
 	"fmt"
+	"iter"
 	"strings"
 	"time"
 
@@ -23,6 +24,20 @@ type endpointFlags struct {
 	clientTLSFlags
 }
 
+// clientFlags is embedded by a command that only calls a cluster and prints the result. Its Run method can take the
+// *client.Client as a parameter.
+type clientFlags struct {
+	endpointFlags
+	printFlags
+}
+
+// bindClient is called by execute. A kong hook would turn its error into a usage error.
+func (f clientFlags) bindClient(command *kong.Context) error {
+	c, err := f.client()
+	command.Bind(c)
+	return err
+}
+
 // clientTLSFlags configure how a command verifies the nodes and authenticates itself.
 type clientTLSFlags struct {
 	TLSCA   string `name:"tls-ca" placeholder:"FILE" help:"CA bundle that verifies the nodes. Default: the system roots."`
@@ -38,12 +53,7 @@ func (f clientTLSFlags) load() (*tls.Config, error) {
 // config returns the client's configuration.
 func (f endpointFlags) config() (client.Config, error) {
 	config, err := f.load()
-	return client.Config{
-		Endpoints: f.Endpoints,
-		APIKey:    apiKey(),
-		TLS:       config,
-		RetryFor:  retryFor,
-	}, err
+	return client.Config{Endpoints: f.Endpoints, APIKey: apiKey(), TLS: config, RetryFor: retryFor}, err
 }
 
 func (f endpointFlags) client() (*client.Client, error) {
@@ -103,4 +113,23 @@ func checkName(argument, name string) error {
 		return nil
 	}
 	return lease.CheckName(argument, name)
+}
+
+// checkRange validates an integer flag.
+func checkRange(flag string, n, least, most int) error {
+	if n < least || n > most {
+		return lease.BadRequest(flag, "must be an integer from %d to %d, not %d", least, most, n)
+	}
+	return nil
+}
+
+// collect returns all elements of a listing.
+func collect[T any](listing iter.Seq2[T, error]) (all []T, _ error) {
+	for one, err := range listing {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, one)
+	}
+	return all, nil
 }

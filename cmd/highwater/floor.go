@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
 
 type floor struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	AtLeast tokenArg `placeholder:"N" help:"Raise the floor so that the next token exceeds N. 'fence floor' prints a resource's highest mark."`
 	Force   bool     `help:"Allow a floor more than 2^40 above the automatic floor. This cannot be undone."`
 }
@@ -23,12 +23,9 @@ func (f *floor) Validate() error {
 	return nil
 }
 
-func (f *floor) Run(ctx context.Context, out *streams) error {
-	c, err := f.client()
-	if err != nil {
-		return err
-	}
+func (f *floor) Run(ctx context.Context, c *client.Client, out *streams) error {
 	var now lease.Floor
+	var err error
 	if f.AtLeast == 0 {
 		now, err = c.Floor(ctx)
 	} else {

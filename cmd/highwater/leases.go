@@ -44,8 +44,7 @@ func (g grantFlags) applyTo(r lease.AcquireRequest) lease.AcquireRequest {
 }
 
 type acquire struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Name      string         `arg:"" help:"Resource name, such as invoices/42."`
 	TTL       *time.Duration `name:"ttl" help:"Time to live, 1s to 24h. Default: 15s, or the session's TTL."`
 	Holder    string         `help:"Holder name (informational). Default: USER@HOST."`
@@ -57,9 +56,7 @@ type acquire struct {
 }
 
 func (a *acquire) Validate() error {
-	if a.Holder == "" {
-		a.Holder = defaultHolder()
-	}
+	a.Holder = cmp.Or(a.Holder, defaultHolder())
 	if err := cmp.Or(checkWait(a.Wait), a.grantFlags.check()); err != nil {
 		return err
 	}
@@ -72,15 +69,14 @@ func (a *acquire) Validate() error {
 		}
 	}
 	if a.LockDelay < 0 || a.LockDelay > lease.MaxLockDelay || a.LockDelay%time.Millisecond != 0 {
-		return lease.BadRequest("--lock-delay", "must be whole milliseconds from 0s to %v, not %v", lease.MaxLockDelay, a.LockDelay)
+		return lease.BadRequest("--lock-delay", "must be whole milliseconds from 0s to %v, not %v",
+			lease.MaxLockDelay, a.LockDelay)
 	}
-	if m := jsontext.Value(a.Metadata); a.Metadata != "" && (len(m) > lease.MaxMetadata || !m.IsValid() || m.Kind() != '{') {
+	m := jsontext.Value(a.Metadata)
+	if len(m) > 0 && (len(m) > lease.MaxMetadata || !m.IsValid() || m.Kind() != '{') {
 		return lease.BadRequest("--metadata", "must be a JSON object of at most %d bytes", lease.MaxMetadata)
 	}
-	if err := lease.CheckHolder("--holder", a.Holder); err != nil {
-		return err
-	}
-	return checkName("NAME", a.Name)
+	return cmp.Or(lease.CheckHolder("--holder", a.Holder), checkName("NAME", a.Name))
 }
 
 func (a *acquire) request() lease.AcquireRequest {
@@ -96,11 +92,7 @@ func (a *acquire) request() lease.AcquireRequest {
 	return a.applyTo(r)
 }
 
-func (a *acquire) Run(ctx context.Context, out *streams) error {
-	c, err := a.client()
-	if err != nil {
-		return err
-	}
+func (a *acquire) Run(ctx context.Context, c *client.Client, out *streams) error {
 	grant, err := c.Acquire(ctx, a.request())
 	if err != nil {
 		return err
@@ -109,7 +101,7 @@ func (a *acquire) Run(ctx context.Context, out *streams) error {
 		// The user never saw the token, and so could not release the lease.
 		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), retryFor)
 		defer cancel()
-		return errors.Join(err, c.Release(cleanup, lease.ReleaseRequest{Resource: grant.Resource, Token: grant.Token}))
+		return errors.Join(err, releaseGrant(cleanup, c, grant))
 	}
 	if grant.Waited > 0 {
 		out.note("waited %v", grant.Waited)
@@ -123,27 +115,15 @@ func (a *acquire) Run(ctx context.Context, out *streams) error {
 }
 
 type renew struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Name  string        `arg:"" help:"Resource name."`
 	Token tokenArg      `required:"" placeholder:"N" help:"Token of the lease."`
 	TTL   time.Duration `name:"ttl" help:"New time to live, 1s to 24h. Default: the lease's TTL."`
 }
 
-func (r *renew) Validate() error {
-	if r.TTL != 0 {
-		if err := checkTTL(r.TTL); err != nil {
-			return err
-		}
-	}
-	return checkName("NAME", r.Name)
-}
+func (r *renew) Validate() error { return cmp.Or(checkOptionalTTL(r.TTL), checkName("NAME", r.Name)) }
 
-func (r *renew) Run(ctx context.Context, out *streams) error {
-	c, err := r.client()
-	if err != nil {
-		return err
-	}
+func (r *renew) Run(ctx context.Context, c *client.Client, out *streams) error {
 	grant, err := c.Renew(ctx, lease.RenewRequest{Resource: r.Name, Token: lease.Token(r.Token), TTL: r.TTL})
 	if err != nil {
 		return err
@@ -154,19 +134,14 @@ func (r *renew) Run(ctx context.Context, out *streams) error {
 }
 
 type release struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Name  string   `arg:"" help:"Resource name."`
 	Token tokenArg `required:"" placeholder:"N" help:"Token of the lease."`
 }
 
 func (r *release) Validate() error { return checkName("NAME", r.Name) }
 
-func (r *release) Run(ctx context.Context, out *streams) error {
-	c, err := r.client()
-	if err != nil {
-		return err
-	}
+func (r *release) Run(ctx context.Context, c *client.Client, out *streams) error {
 	if err := c.Release(ctx, lease.ReleaseRequest{Resource: r.Name, Token: lease.Token(r.Token)}); err != nil {
 		return err
 	}
@@ -174,8 +149,7 @@ func (r *release) Run(ctx context.Context, out *streams) error {
 }
 
 type revoke struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Name   string   `arg:"" help:"Resource name."`
 	Token  tokenArg `placeholder:"N" help:"Revoke only this token. Default: the current holder's."`
 	Reason string   `help:"Reason to record, up to 256 bytes."`
@@ -193,11 +167,7 @@ func (r *revoke) Validate() error {
 }
 
 // Run revokes exactly the lease or minimum hold that it has shown, or the one named.
-func (r *revoke) Run(ctx context.Context, out *streams) error {
-	c, err := r.client()
-	if err != nil {
-		return err
-	}
+func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error {
 	token := lease.Token(r.Token)
 	if token == 0 {
 		held, err := c.Get(ctx, r.Name)
@@ -216,12 +186,13 @@ func (r *revoke) Run(ctx context.Context, out *streams) error {
 	if err != nil {
 		return err
 	}
-	return out.print(revoked, func(w io.Writer) { fmt.Fprintf(w, "revoked token %d\n%s\n", revoked.Token, revoked.Note) })
+	return out.print(revoked, func(w io.Writer) {
+		fmt.Fprintf(w, "revoked token %d\n%s\n", revoked.Token, revoked.Note)
+	})
 }
 
 type watch struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Prefix string   `arg:"" optional:"" help:"Only resources with this prefix."`
 	Types  []string `placeholder:"TYPE" help:"Event types: granted, released, expired, revoked, restored, abandoned, session_ended, queued, left."`
 	After  string   `placeholder:"ID" help:"Resume after this event ID. Default: only new events."`
@@ -240,7 +211,8 @@ func (o *watch) request() (r client.EventsRequest, err error) {
 	}
 	for _, name := range o.Types {
 		if !slices.Contains(lease.EventTypes, lease.EventType(name)) {
-			return r, lease.BadRequest("--types", "must be one of %s, not %q", strings.Trim(fmt.Sprint(lease.EventTypes), "[]"), name)
+			return r, lease.BadRequest("--types", "must be one of %s, not %q",
+				strings.Trim(fmt.Sprint(lease.EventTypes), "[]"), name)
 		}
 		r.Types = append(r.Types, lease.EventType(name))
 	}
@@ -250,11 +222,7 @@ func (o *watch) request() (r client.EventsRequest, err error) {
 	return r, err
 }
 
-func (o *watch) Run(ctx context.Context, out *streams) error {
-	c, err := o.client()
-	if err != nil {
-		return err
-	}
+func (o *watch) Run(ctx context.Context, c *client.Client, out *streams) error {
 	r, err := o.request()
 	if err != nil {
 		return err
@@ -295,18 +263,13 @@ func (o *watch) Run(ctx context.Context, out *streams) error {
 }
 
 type get struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Name string `arg:"" help:"Resource name."`
 }
 
 func (g *get) Validate() error { return checkName("NAME", g.Name) }
 
-func (g *get) Run(ctx context.Context, out *streams) error {
-	c, err := g.client()
-	if err != nil {
-		return err
-	}
+func (g *get) Run(ctx context.Context, c *client.Client, out *streams) error {
 	held, err := c.Get(ctx, g.Name)
 	if err != nil {
 		return err
@@ -315,35 +278,25 @@ func (g *get) Run(ctx context.Context, out *streams) error {
 }
 
 type list struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Prefix string `arg:"" optional:"" help:"Only names with this prefix. POOL/ also shows the pool's waiters."`
 }
 
 func (l *list) Validate() error { return lease.CheckPrefix("PREFIX", l.Prefix) }
 
-func (l *list) Run(ctx context.Context, out *streams) error {
-	c, err := l.client()
+func (l *list) Run(ctx context.Context, c *client.Client, out *streams) error {
+	leases, err := collect(c.List(ctx, l.Prefix))
 	if err != nil {
 		return err
-	}
-	var leases []lease.Lease
-	view := struct {
-		Leases  []wire.Lease  `json:"leases"`
-		Waiters []wire.Waiter `json:"waiters,omitempty"`
-	}{}
-	for held, err := range c.List(ctx, l.Prefix) {
-		if err != nil {
-			return err
-		}
-		leases = append(leases, held)
-		view.Leases = append(view.Leases, wire.FromLease(held))
 	}
 	waiters, err := poolWaiters(ctx, c, l.Prefix)
 	if err != nil {
 		return err
 	}
-	view.Waiters = wire.FromWaiters(waiters).Waiters
+	view := struct {
+		Leases  []wire.Lease  `json:"leases"`
+		Waiters []wire.Waiter `json:"waiters,omitempty"`
+	}{wire.FromLeases(leases, "").Leases, wire.FromWaiters(waiters).Waiters}
 	return out.print(view, func(w io.Writer) {
 		leaseTable(w, leases)
 		if len(waiters) > 0 {
@@ -376,16 +329,11 @@ func waiterTable(w io.Writer, waiters []lease.Waiter) {
 }
 
 type token struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Token tokenArg `arg:"" help:"The token to look up."`
 }
 
-func (t *token) Run(ctx context.Context, out *streams) error {
-	c, err := t.client()
-	if err != nil {
-		return err
-	}
+func (t *token) Run(ctx context.Context, c *client.Client, out *streams) error {
 	info, err := c.Token(ctx, lease.Token(t.Token))
 	if err != nil {
 		return err
@@ -393,7 +341,8 @@ func (t *token) Run(ctx context.Context, out *streams) error {
 	return out.print(wire.FromToken(info), func(w io.Writer) {
 		fmt.Fprintf(w, "token %d: %s", info.Token, info.State)
 		if info.State != lease.StateForgotten {
-			fmt.Fprintf(w, ", %s, granted to %s at %s", strings.Join(info.Resources, ", "), info.Holder, wire.Time(info.GrantedAt))
+			fmt.Fprintf(w, ", %s, granted to %s at %s",
+				strings.Join(info.Resources, ", "), info.Holder, wire.Time(info.GrantedAt))
 		}
 		if !info.EndedAt.IsZero() {
 			fmt.Fprintf(w, ", ended at %s", wire.Time(info.EndedAt))
@@ -418,6 +367,10 @@ func leaseTable(w io.Writer, leases []lease.Lease) {
 	table.Flush()
 }
 
+func releaseGrant(ctx context.Context, c *client.Client, grant client.Grant) error {
+	return c.Release(ctx, lease.ReleaseRequest{Resource: grant.Resource, Token: grant.Token})
+}
+
 // timeLeft returns how long the holder can rely on a grant, rounded down.
 func timeLeft(grant client.Grant) time.Duration {
 	return time.Until(grant.Deadline).Truncate(time.Millisecond)
@@ -426,10 +379,14 @@ func timeLeft(grant client.Grant) time.Duration {
 // checkTTL is lease.CheckTTL with an error in the flag's units.
 func checkTTL(ttl time.Duration) error {
 	if lease.CheckTTL("--ttl", ttl) != nil {
-		return lease.BadRequest("--ttl", "must be %v to %v in whole milliseconds, not %v", lease.MinTTL, lease.MaxTTL, ttl)
+		return lease.BadRequest("--ttl", "must be %v to %v in whole milliseconds, not %v",
+			lease.MinTTL, lease.MaxTTL, ttl)
 	}
 	return nil
 }
+
+// checkOptionalTTL also accepts zero, which keeps the current TTL.
+func checkOptionalTTL(ttl time.Duration) error { return checkTTL(cmp.Or(ttl, lease.DefaultTTL)) }
 
 func checkWait(wait time.Duration) error {
 	if wait < 0 || wait > lease.MaxWait || wait%time.Millisecond != 0 {
@@ -440,13 +397,6 @@ func checkWait(wait time.Duration) error {
 
 // defaultHolder returns USER@HOST. It need not be unique, because only the token identifies a grant.
 func defaultHolder() string {
-	user := os.Getenv("USER")
-	if user == "" {
-		user = fmt.Sprintf("uid-%d", os.Getuid())
-	}
-	host, err := os.Hostname()
-	if err != nil {
-		host = "localhost"
-	}
-	return user + "@" + host
+	host, _ := os.Hostname()
+	return cmp.Or(os.Getenv("USER"), fmt.Sprintf("uid-%d", os.Getuid())) + "@" + cmp.Or(host, "localhost")
 }

@@ -1,35 +1,29 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
 	"io"
 	"text/tabwriter"
 
+	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
 
 type next struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Sequence string `arg:"" help:"Sequence name. Created on first use."`
 	Count    int    `default:"1" help:"Number of values, 1 to 100000."`
 }
 
 func (n *next) Validate() error {
-	if n.Count < 1 || n.Count > lease.MaxCount {
-		return lease.BadRequest("--count", "must be an integer from 1 to %d, not %d", lease.MaxCount, n.Count)
-	}
-	return checkName("SEQUENCE", n.Sequence)
+	return cmp.Or(checkRange("--count", n.Count, 1, lease.MaxCount), checkName("SEQUENCE", n.Sequence))
 }
 
-func (n *next) Run(ctx context.Context, out *streams) error {
-	c, err := n.client()
-	if err != nil {
-		return err
-	}
+func (n *next) Run(ctx context.Context, c *client.Client, out *streams) error {
 	request := lease.NextRequest{Name: n.Sequence, Count: n.Count}
 	request.Key.Text = rand.Text() // so that a retry skips no values
 	taken, err := c.Next(ctx, request)
@@ -50,39 +44,31 @@ type sequence struct {
 }
 
 type sequenceStart struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Sequence string   `arg:"" help:"Sequence name."`
 	Start    tokenArg `arg:"" help:"Its next value."`
 }
 
 func (s *sequenceStart) Validate() error { return checkName("SEQUENCE", s.Sequence) }
 
-func (s *sequenceStart) Run(ctx context.Context, out *streams) error {
-	c, err := s.client()
-	if err != nil {
-		return err
-	}
+func (s *sequenceStart) Run(ctx context.Context, c *client.Client, out *streams) error {
 	started, err := c.StartSequence(ctx, lease.StartRequest{Name: s.Sequence, Start: lease.Token(s.Start)})
 	if err != nil {
 		return err
 	}
-	return out.print(wire.FromSequence(started), func(w io.Writer) { fmt.Fprintf(w, "the next value of %s is %d\n", s.Sequence, s.Start) })
+	return out.print(wire.FromSequence(started), func(w io.Writer) {
+		fmt.Fprintf(w, "the next value of %s is %d\n", s.Sequence, s.Start)
+	})
 }
 
 type sequenceDelete struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Sequence string `arg:"" help:"Sequence name."`
 }
 
 func (s *sequenceDelete) Validate() error { return checkName("SEQUENCE", s.Sequence) }
 
-func (s *sequenceDelete) Run(ctx context.Context, out *streams) error {
-	c, err := s.client()
-	if err != nil {
-		return err
-	}
+func (s *sequenceDelete) Run(ctx context.Context, c *client.Client, out *streams) error {
 	if err := c.DeleteSequence(ctx, lease.DeleteSequenceRequest{Name: s.Sequence}); err != nil {
 		return err
 	}
@@ -90,28 +76,18 @@ func (s *sequenceDelete) Run(ctx context.Context, out *streams) error {
 }
 
 type sequenceList struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Prefix string `arg:"" optional:"" help:"Only names with this prefix."`
 }
 
 func (l *sequenceList) Validate() error { return lease.CheckPrefix("PREFIX", l.Prefix) }
 
-func (l *sequenceList) Run(ctx context.Context, out *streams) error {
-	c, err := l.client()
+func (l *sequenceList) Run(ctx context.Context, c *client.Client, out *streams) error {
+	sequences, err := collect(c.Sequences(ctx, l.Prefix))
 	if err != nil {
 		return err
 	}
-	var sequences []lease.Sequence
-	shown := wire.Sequences{Sequences: []wire.Sequence{}}
-	for s, err := range c.Sequences(ctx, l.Prefix) {
-		if err != nil {
-			return err
-		}
-		sequences = append(sequences, s)
-		shown.Sequences = append(shown.Sequences, wire.FromSequence(s))
-	}
-	return out.print(shown, func(w io.Writer) {
+	return out.print(wire.FromSequences(sequences, ""), func(w io.Writer) {
 		table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(table, "SEQUENCE\tLAST\tFROZEN")
 		for _, s := range sequences {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
@@ -21,27 +23,17 @@ type sessionCommands struct {
 }
 
 type sessionCreate struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	TTL    time.Duration `name:"ttl" default:"15s" help:"Time to live, 1s to 24h."`
 	Holder string        `help:"Holder name (informational). Default: USER@HOST."`
 }
 
 func (s *sessionCreate) Validate() error {
-	if s.Holder == "" {
-		s.Holder = defaultHolder()
-	}
-	if err := checkTTL(s.TTL); err != nil {
-		return err
-	}
-	return lease.CheckHolder("--holder", s.Holder)
+	s.Holder = cmp.Or(s.Holder, defaultHolder())
+	return cmp.Or(checkTTL(s.TTL), lease.CheckHolder("--holder", s.Holder))
 }
 
-func (s *sessionCreate) Run(ctx context.Context, out *streams) error {
-	c, err := s.client()
-	if err != nil {
-		return err
-	}
+func (s *sessionCreate) Run(ctx context.Context, c *client.Client, out *streams) error {
 	created, err := c.CreateSession(ctx, lease.CreateSessionRequest{Holder: s.Holder, TTL: s.TTL})
 	if err != nil {
 		return err
@@ -63,61 +55,44 @@ func (s *sessionArg) UnmarshalText(text []byte) error {
 }
 
 type sessionRenew struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Session sessionArg    `arg:"" help:"Session ID."`
 	TTL     time.Duration `name:"ttl" help:"New time to live, 1s to 24h. Default: the session's TTL."`
 }
 
-func (s *sessionRenew) Validate() error {
-	if s.TTL == 0 {
-		return nil
-	}
-	return checkTTL(s.TTL)
-}
+func (s *sessionRenew) Validate() error { return checkOptionalTTL(s.TTL) }
 
-func (s *sessionRenew) Run(ctx context.Context, out *streams) error {
-	c, err := s.client()
-	if err != nil {
-		return err
-	}
+func (s *sessionRenew) Run(ctx context.Context, c *client.Client, out *streams) error {
 	renewed, err := c.RenewSession(ctx, lease.RenewSessionRequest{Session: lease.SessionID(s.Session), TTL: s.TTL})
 	if err != nil {
 		return err
 	}
 	return out.print(wire.FromSession(renewed.Session), func(w io.Writer) {
-		fmt.Fprintf(w, "renewed session %s (leases: %s), for %v from now\n", renewed.ID, countLeases(renewed.Session), time.Until(renewed.Deadline).Truncate(time.Millisecond))
+		fmt.Fprintf(w, "renewed session %s (leases: %s), for %v from now\n",
+			renewed.ID, countLeases(renewed.Session), time.Until(renewed.Deadline).Truncate(time.Millisecond))
 	})
 }
 
 type sessionEnd struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Session sessionArg `arg:"" help:"Session ID."`
 }
 
-func (s *sessionEnd) Run(ctx context.Context, out *streams) error {
-	c, err := s.client()
-	if err != nil {
-		return err
-	}
+func (s *sessionEnd) Run(ctx context.Context, c *client.Client, out *streams) error {
 	if err := c.EndSession(ctx, lease.EndSessionRequest{Session: lease.SessionID(s.Session)}); err != nil {
 		return err
 	}
-	return out.print(wire.Ended{Ended: true}, func(w io.Writer) { fmt.Fprintln(w, "ended the session, its leases and waiters") })
+	return out.print(wire.Ended{Ended: true}, func(w io.Writer) {
+		fmt.Fprintln(w, "ended the session, its leases and waiters")
+	})
 }
 
 type sessionGet struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Session sessionArg `arg:"" help:"Session ID."`
 }
 
-func (s *sessionGet) Run(ctx context.Context, out *streams) error {
-	c, err := s.client()
-	if err != nil {
-		return err
-	}
+func (s *sessionGet) Run(ctx context.Context, c *client.Client, out *streams) error {
 	got, err := c.GetSession(ctx, lease.SessionID(s.Session))
 	if err != nil {
 		return err
@@ -132,26 +107,18 @@ func (s *sessionGet) Run(ctx context.Context, out *streams) error {
 	})
 }
 
-type sessionList struct {
-	endpointFlags
-	printFlags
-}
+type sessionList struct{ clientFlags }
 
-func (s *sessionList) Run(ctx context.Context, out *streams) error {
-	c, err := s.client()
+func (s *sessionList) Run(ctx context.Context, c *client.Client, out *streams) error {
+	all, err := collect(c.Sessions(ctx))
 	if err != nil {
 		return err
 	}
-	var all []lease.Session
-	shown := wire.Sessions{Sessions: []wire.Session{}}
-	for one, err := range c.Sessions(ctx) {
-		if err != nil {
-			return err
-		}
-		all = append(all, one)
-		shown.Sessions = append(shown.Sessions, wire.FromSession(one))
+	var view wire.Sessions
+	for _, one := range all {
+		view.Sessions = append(view.Sessions, wire.FromSession(one))
 	}
-	return out.print(shown, func(w io.Writer) { sessionTable(w, all) })
+	return out.print(view, func(w io.Writer) { sessionTable(w, all) })
 }
 
 func sessionTable(w io.Writer, all []lease.Session) {
