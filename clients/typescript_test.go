@@ -13,16 +13,18 @@ import (
 func TestTypeScript(t *testing.T) {
 	t.Parallel()
 	node := startCluster(t, 1).via(0)
-	for _, file := range []string{"client", "retries", "testing", "postgres"} {
+	for _, file := range []string{"client", "retries", "waits", "network", "testing", "postgres", "counter"} {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
 			script := nodeScript(t, file+".test.js")
 			env := []string{node, "NODE_PATH=/usr/share/nodejs:/usr/local/share/nodejs"} // for node-postgres
-			if file == "postgres" {
+			if file == "counter" {
+				env = append(env, guardedPostgres(t))
+			} else if file == "postgres" {
 				setting := guardedPostgres(t)
 				env = append(env, setting, "PGBOUNCER_URL="+pooled(t, strings.TrimPrefix(setting, "POSTGRES_URL=")))
 			}
-			run(t, env, "node", script)
+			run(t, env, "node", "--expose-gc", script)
 		})
 	}
 }

@@ -11,8 +11,8 @@ export interface Terms {
   ttlMs: number;
 }
 
-export interface AcquireOptions {
-  waitMs: number;
+/** What a caller asks for. `resource` is the pool's name if there is a limit. */
+export interface Acquisition extends Terms {
   metadata: unknown;
   limit?: number;
   minHoldMs: number;
@@ -59,7 +59,7 @@ export function candidates(name: string, limit?: number): string[] {
   return limit ? Array.from({ length: limit }, (_, slot) => `${name}/${slot}`) : [name];
 }
 
-export function acquire(terms: Terms, { waitMs, metadata, limit, minHoldMs }: AcquireOptions): Request<Grant> {
+export function acquire({ metadata, limit, minHoldMs, ...terms }: Acquisition, waitMs: number): Request<Grant> {
   return {
     method: "POST",
     path: `/v1/leases/${escapeName(terms.resource)}`,

@@ -1,19 +1,20 @@
 import { hostname } from "node:os";
-import { emitWarning, env, pid } from "node:process";
-import { offAbort, onAbort } from "./abort.js";
+import { env, pid } from "node:process";
+import { follow, offAbort, onAbort, pause } from "./abort.js";
+import { Acquirer, CLEANUP_TIMEOUT_MS, WaitLimit } from "./acquirer.js";
+import { AddressBook } from "./addresses.js";
 import * as api from "./api.js";
 import { Connections } from "./connections.js";
-import { HighwaterError, LeaseHeld, LeaseLost } from "./errors.js";
+import { ClientClosed, HighwaterError, LeaseHeld, LeaseLost, StaleToken, Unavailable } from "./errors.js";
 import { Cluster, type Sender } from "./failover.js";
 import { Fetcher } from "./fetch.js";
 import { type Request, Transport } from "./http.js";
 import { Lease } from "./lease.js";
-import { DUE, Renewer } from "./renewer.js";
+import { Renewer } from "./renewer.js";
+import { type Guard, seal, validateGuard } from "./seal.js";
 import * as settings from "./settings.js";
 import { secureContext } from "./tls.js";
 import * as validate from "./validate.js";
-
-const CLEANUP_TIMEOUT_MS = 3000; // after a cancellation or a loss, when the cluster may be unreachable
 
 export interface RequestOptions {
   /** Cancels the call, which then rejects with the signal's reason. */
@@ -33,15 +34,35 @@ export interface LeaseOptions extends RequestOptions {
   limit?: number;
   /** Keeps the resource unavailable until this long after the grant, even once released: up to 24 h. Default: 0. */
   minHoldMs?: number;
+  /** A guard that commits the token before the callback runs, so that no earlier holder can write after that. */
+  seal?: Guard;
 }
 
-/** A client of one cluster. It connects on first use and needs no closing. */
+/** One call of `withLease`. */
+interface Job<T> {
+  wanted: api.Acquisition;
+  limit: WaitLimit;
+  guard?: Guard;
+  work: (lease: Lease) => T | Promise<T>;
+  /** Aborts when the caller's signal does, or when the client is closed. */
+  signal: AbortSignal;
+}
+
+/** Why a try ended without running the callback, although nothing refused it. */
+class Unused {
+  constructor(readonly cause: unknown) {}
+}
+
+/** A client of one cluster. It connects on first use, and does not keep the process alive while it is idle. */
 export class Client {
   /** @internal */
   protected readonly cluster: Sender;
   /** @internal */
   protected readonly renewer: Renewer;
+  private readonly acquirer: Acquirer;
   private readonly timeoutMs: number;
+  private readonly closing = new AbortController();
+  private calls = 0;
 
   /** Takes options, or just the endpoints. */
   constructor(config: settings.ClientOptions | string | string[] = {}) {
@@ -50,35 +71,35 @@ export class Client {
     this.cluster = this.connect(options);
     this.renewer = new Renewer(this.cluster);
     this.timeoutMs = validate.milliseconds("timeoutMs", options.timeoutMs ?? 10_000, 100);
+    this.acquirer = new Acquirer(this.cluster, this.timeoutMs);
+    onAbort(this.closing.signal, () => this.stopIfIdle());
   }
 
   /**
    * Acquires a lease, renews it while `work` runs, releases it, and returns the result of `work`.
    *
    * Rejects with LeaseHeld if the resource is still taken after `waitMs`. If the lease is lost, `lease.signal` aborts,
-   * and the call rejects with LeaseLost once `work` has finished.
+   * and the call rejects with LeaseLost once `work` has finished. A lease that ends before `work` has started is
+   * not reported: the call queues again for the time that is left.
    */
   async withLease<T>(name: string, options: LeaseOptions, work: (lease: Lease) => T | Promise<T>): Promise<T> {
-    const request = acquireRequest(name, options);
+    const wanted = acquisition(name, options);
+    const waitMs = options.waitMs === Infinity ? Infinity : validate.milliseconds("waitMs", options.waitMs ?? 0, 0);
+    const limit = new WaitLimit(waitMs);
+    validateGuard(options.seal);
     validate.work(work);
-    const { signal } = options;
-    if (signal?.aborted) throw signal.reason;
 
-    // Only a cancellation or a wait leaves attempts to close.
-    const attempts = signal || request.waitMs ? new AbortController() : undefined;
-    let lease: Lease | undefined;
-    const cancel = (): void => lease ? lease.interrupt(signal?.reason) : attempts?.abort(signal?.reason);
-    onAbort(signal, cancel);
-    try {
-      lease = new Lease(await this.acquire(request, attempts?.signal));
-      if (signal?.aborted) cancel();
-      return await this.hold(lease, work);
-    } catch (error) {
-      throw !lease && error instanceof LeaseHeld ? explainHeld(name, error) : error;
-    } finally {
-      offAbort(signal, cancel);
-      attempts?.abort(null); // without a reason, it would create an exception
-    }
+    return this.call(options.signal, async (signal) => {
+      const job = { wanted, limit, guard: options.seal, work, signal };
+      for (let backoffMs = 0, leftMs = waitMs; ; backoffMs = Math.min(Math.max(2 * backoffMs, 25), 1000)) {
+        const result = await this.tryOnce(job, leftMs);
+        if (!(result instanceof Unused)) return result.value;
+        const { cause } = result;
+        if (!leftMs) throw new Unavailable(`the lease on ${name} ended before it could be used`, { cause });
+        await pause(Math.min(backoffMs, limit.leftMs()), signal);
+        leftMs = limit.leftMs();
+      }
+    });
   }
 
   /** Returns the current lease on a resource, or undefined if nobody holds it. */
@@ -86,7 +107,7 @@ export class Client {
     validate.options(options, ["signal"]);
     const request = api.get(validate.name("resource", name));
     try {
-      return await this.cluster.send(request, { timeoutMs: this.timeoutMs, signal: options.signal });
+      return await this.send(request, options);
     } catch (error) {
       if (error instanceof HighwaterError && error.code === "not-held") return undefined;
       throw error;
@@ -104,65 +125,106 @@ export class Client {
   ): Promise<{ first: number; last: number }> {
     validate.options(options, ["signal"]);
     const request = api.allocate(validate.name("sequence", sequence), validate.count("count", count, 100_000));
-    return this.cluster.send(request, { timeoutMs: this.timeoutMs, signal: options.signal });
+    return this.send(request, options);
+  }
+
+  /**
+   * Cancels all calls as their signals would, with ClientClosed, which later calls also get. Running callbacks keep their
+   * leases until they return. After the last one, the client has no timers or connections of its own.
+   */
+  close(): void {
+    this.closing.abort(new ClientClosed("the client is closed"));
   }
 
   /** @internal */
   protected connect(options: settings.ClientOptions): Sender {
-    const context = secureContext(options);
-    const useFetch = validate.flag("useFetch", options.useFetch ?? true);
-    const network = useFetch ? new Fetcher(context) : new Connections(context);
-    const transport = new Transport(network, settings.headers(options));
-    return new Cluster(settings.endpoints(options), transport);
+    const context = secureContext(options), endpoints = settings.endpoints(options);
+    const hostnames = endpoints.map((base) => new URL(base).hostname).filter((name) => !name.startsWith("["));
+    const network = validate.flag("useFetch", options.useFetch ?? true)
+      ? new Fetcher(context, hostnames)
+      : new Connections(context, new AddressBook(hostnames));
+    return new Cluster(endpoints, new Transport(network, settings.headers(options)));
   }
 
-  private async acquire(request: Request<api.Grant>, signal?: AbortSignal): Promise<api.Grant> {
-    const { cluster, timeoutMs } = this;
+  /** @internal Is called just before a lease's callback. */
+  protected starting?(lease: Lease): void;
+
+  private send<T>(request: Request<T>, options: RequestOptions): Promise<T> {
+    return this.call(options.signal, (signal) => this.cluster.send(request, { timeoutMs: this.timeoutMs, signal }));
+  }
+
+  /** Runs a call with a signal that follows both the caller's and `close`. */
+  private async call<T>(own: AbortSignal | undefined, run: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const closed = this.closing.signal;
+    for (const signal of [own, closed]) if (signal?.aborted) throw signal.reason;
+    const either = own && follow(own, closed);
+    this.calls++;
+    try {
+      return await run(either?.signal ?? closed);
+    } finally {
+      either?.end();
+      this.calls--;
+      this.stopIfIdle();
+    }
+  }
+
+  private stopIfIdle(): void {
+    if (this.calls || !this.closing.signal.aborted) return;
+    this.renewer.stop();
+    this.cluster.disconnect();
+  }
+
+  private async tryOnce<T>(job: Job<T>, waitMs: number): Promise<{ value: T } | Unused> {
+    const attempts = waitMs ? follow(job.signal) : undefined; // only a wait leaves attempts to close
     let grant: api.Grant | undefined;
     try {
-      grant = await cluster.send(request, { timeoutMs, signal });
-      // The expiry counts from the start of the attempt, so a long wait leaves little of it.
-      for (let tries = 0; tries < 3 && grant.left() <= DUE; tries++) {
-        const [result]: (api.Grant | HighwaterError)[] =
-          await cluster.send(api.renew([grant]), { timeoutMs, signal, lane: "firstRenewal" });
-        if (result instanceof HighwaterError) throw result;
-        grant = result;
-      }
-      return grant;
+      grant = await this.acquirer.acquire(job.wanted, waitMs, attempts?.signal ?? job.signal);
+      attempts?.unlink(); // a node gives up the grant of a waiter that disconnects
+      return await this.hold(job, new Lease(grant));
     } catch (error) {
-      if (!grant && signal?.aborted) {
-        // Repeating the request without a wait leaves the queue, or reveals a grant to release.
-        grant = await cluster.send({ ...request, waitMs: 0 }, { timeoutMs: CLEANUP_TIMEOUT_MS })
-          .catch(() => undefined);
-      }
-      if (grant) await this.release(grant, CLEANUP_TIMEOUT_MS);
-      throw error;
+      if (grant || job.signal.aborted) throw error;
+      if (error instanceof LeaseLost || job.limit.cutShortBy(error)) return new Unused(error);
+      throw error instanceof LeaseHeld ? explainHeld(job.wanted.resource, error) : error;
+    } finally {
+      attempts?.end();
     }
   }
 
-  private async hold<T>(lease: Lease, work: (lease: Lease) => T | Promise<T>): Promise<T> {
+  private async hold<T>({ guard, limit, work, signal }: Job<T>, lease: Lease): Promise<{ value: T } | Unused> {
+    const interrupt = (): void => lease.interrupt(signal.reason);
+    let started = false, released: Promise<boolean> | undefined;
+    const release = (): Promise<boolean> => {
+      const timeoutMs = lease.held() && !this.closing.signal.aborted ? this.timeoutMs : CLEANUP_TIMEOUT_MS;
+      lease.release();
+      return released ??= this.acquirer.release(lease.grant, timeoutMs);
+    };
     this.renewer.add(lease);
+    onAbort(signal, interrupt);
     try {
+      if (signal.aborted) interrupt();
+      if (guard) {
+        const timeout = new WaitLimit(this.timeoutMs);
+        lease.check();
+        await seal(guard, lease, () => limit.leftMs() > 0 || timeout.leftMs() > 0);
+      }
       lease.check();
-      const result = validate.finished(await work(lease));
+      started = true;
+      this.starting?.(lease);
+      const value = validate.finished(await work(lease));
       if (!lease.held()) lease.check();
-      return result;
+      return { value };
     } catch (error) {
-      if ((error as Error | undefined)?.name === "AbortError") lease.check(); // Node's APIs wrap the signal's reason
+      if (!started && !signal.aborted) {
+        // A guard also rejects a live lease if its mark is above the cluster's tokens. Queueing again would not help.
+        const ended = !lease.held() && !(error instanceof StaleToken);
+        if (!await release() || ended) return new Unused(error);
+      } else if ((error as Error | undefined)?.name === "AbortError") {
+        lease.check(); // Node's APIs wrap the signal's reason
+      }
       throw error;
     } finally {
-      const timeoutMs = lease.held() ? this.timeoutMs : CLEANUP_TIMEOUT_MS;
-      lease.release();
-      await this.release(lease.grant, timeoutMs);
-    }
-  }
-
-  private async release(grant: api.Grant, timeoutMs: number): Promise<void> {
-    try {
-      await this.cluster.send(api.release(grant), { timeoutMs });
-    } catch (error) {
-      if (error instanceof LeaseLost) return;
-      emitWarning(`cannot release ${grant.resource}, so it will expire: ${String(error)}`, "HighwaterWarning");
+      offAbort(signal, interrupt);
+      await release();
     }
   }
 }
@@ -172,15 +234,15 @@ function explainHeld(name: string, { message, problem }: LeaseHeld): LeaseHeld {
   return new LeaseHeld(`${name} ${why}`, { problem });
 }
 
-function acquireRequest(name: string, options: LeaseOptions): Request<api.Grant> {
-  validate.options(options, ["ttlMs", "waitMs", "holder", "metadata", "limit", "minHoldMs", "signal"]);
-  const limit = options.limit === undefined ? undefined : validate.count("limit", options.limit, 1024);
-  const terms = {
+function acquisition(name: string, options: LeaseOptions): api.Acquisition {
+  validate.options(options, ["ttlMs", "waitMs", "holder", "metadata", "limit", "minHoldMs", "seal", "signal"]);
+  const limit = options.limit === undefined ? undefined : validate.count("limit", options.limit, validate.MAX_LIMIT);
+  return {
     resource: validate.name("resource", name, limit ? validate.MAX_POOL_NAME : validate.MAX_NAME),
     holder: validate.text("holder", options.holder ?? (env.HIGHWATER_HOLDER?.trim() || `${hostname()}:${pid}`), 256),
     ttlMs: validate.milliseconds("ttlMs", options.ttlMs ?? 15_000, 1000),
+    minHoldMs: validate.milliseconds("minHoldMs", options.minHoldMs ?? 0, 0),
+    metadata: validate.metadata(options.metadata),
+    limit,
   };
-  const waitMs = options.waitMs === Infinity ? Infinity : validate.milliseconds("waitMs", options.waitMs ?? 0, 0);
-  const minHoldMs = validate.milliseconds("minHoldMs", options.minHoldMs ?? 0, 0);
-  return api.acquire(terms, { waitMs, metadata: validate.metadata(options.metadata), limit, minHoldMs });
 }

@@ -3,16 +3,33 @@
 import * as http from "node:http";
 import * as https from "node:https";
 import { urlToHttpOptions } from "node:url";
+import { createGunzip } from "node:zlib";
+import { AddressBook } from "./addresses.js";
 import { watched } from "./wire.js";
 
-const IDLE_MS = 4000; // limits connecting, and how long an unused connection is kept
+const IDLE_MS = 30_000; // limits connecting, and how long an unused connection is kept
+const MAX_IDLE = 64; // connections per pool
 
 /** The caller's handle on one request. */
 export class Attempt {
   /** Whether any of the request may have left this process. It is true unless a socket proves otherwise. */
   sent = true;
-  /** Abandons the request. The network sets it. */
-  close?: () => void;
+  closed = false;
+  /** Whether it has been counted in the Progress of its request. */
+  observed = false;
+  private abandon?: () => void;
+
+  /** Abandons the request. */
+  close(): void {
+    this.closed = true;
+    this.abandon?.();
+  }
+
+  /** The network sets how to abandon the request in its current state. */
+  onClose(abandon: () => void): void {
+    this.abandon = abandon;
+    if (this.closed) abandon();
+  }
 }
 
 export interface Message {
@@ -20,85 +37,147 @@ export interface Message {
   path: string;
   headers: Record<string, string>;
   body?: string;
+  /** The node may hold the request for long, so it must not take a connection that a renewal could use. */
+  waits?: boolean;
 }
 
 export interface Response {
   status: number;
   /** Takes a lower-case name. */
-  hasHeader(name: string): boolean;
+  header(name: string): string | undefined;
   body: string;
 }
 
 /** Carries requests to the nodes. */
 export interface Network {
   exchange(base: string, message: Message, attempt: Attempt): Promise<Response>;
+  /** Notes that the idle connections may all lead to a failed node behind a TCP balancer. */
+  suspect(): void;
   closeIdle(): void;
 }
 
-interface Endpoint {
-  secure: boolean;
-  hostname: string;
-  port?: number;
-  prefix: string;
-  agent: http.Agent;
+export class Connections implements Network {
+  private readonly pools = new Map<string, Pool>();
+
+  constructor(private readonly secureContext?: object, private readonly addresses = new AddressBook()) {}
+
+  exchange(base: string, message: Message, attempt: Attempt): Promise<Response> {
+    const key = message.waits ? `waits ${base}` : base;
+    const pool = this.pools.get(key) ?? new Pool(base, this.addresses, this.secureContext);
+    this.pools.set(key, pool);
+    return pool.exchange(message, attempt);
+  }
+
+  suspect(): void {
+    for (const pool of this.pools.values()) pool.suspect = true;
+  }
+
+  closeIdle(): void {
+    for (const pool of this.pools.values()) retire(pool.agent);
+    this.pools.clear();
+  }
 }
 
-export class Connections implements Network {
-  private readonly endpoints = new Map<string, Endpoint>();
+/** Connections to one endpoint. */
+class Pool {
+  agent: http.Agent;
+  suspect = false;
+  private replacing = false;
+  private readonly url: ReturnType<typeof urlToHttpOptions>;
+  private readonly secure: boolean;
 
-  constructor(private readonly secureContext?: object) {}
+  constructor(base: string, private readonly addresses: AddressBook, private readonly secureContext?: object) {
+    this.url = urlToHttpOptions(new URL(base));
+    this.secure = this.url.protocol === "https:";
+    this.agent = this.newAgent();
+  }
 
-  exchange(base: string, { method, path, headers, body }: Message, attempt: Attempt): Promise<Response> {
+  exchange(message: Message, attempt: Attempt): Promise<Response> {
+    const replace = this.suspect && !this.replacing && idle(this.agent).length;
+    this.suspect = false;
+    return replace ? this.replace(message, attempt) : this.send(this.agent, message, attempt);
+  }
+
+  /** Sends a request on a new connection, and gives up the others only once that is open. */
+  private async replace(message: Message, attempt: Attempt): Promise<Response> {
+    const fresh = this.newAgent();
+    this.replacing = true;
+    try {
+      return await this.send(fresh, message, attempt, () => {
+        retire(this.agent);
+        this.agent = fresh;
+        this.replacing = false;
+      });
+    } catch (error) {
+      if (this.agent === fresh) throw error;
+      this.replacing = false;
+      if (attempt.closed) throw error;
+      return this.send(this.agent, message, attempt);
+    }
+  }
+
+  private send(agent: http.Agent, message: Message, attempt: Attempt, connected?: () => void): Promise<Response> {
     return new Promise((resolve, reject) => {
-      const { secure, hostname, port, prefix, agent } = this.endpoint(base);
-      const request = (secure ? https : http).request({ hostname, port, agent, method, path: prefix + path, headers });
-      attempt.close = () => request.destroy();
+      const { method, path, headers, body } = message, { hostname, port, pathname } = this.url;
+      const request = (this.secure ? https : http)
+        .request({ hostname, port, agent, method, path: pathname.replace(/\/$/, "") + path, headers });
       const progress = watched.get(headers["Idempotency-Key"]);
-      if (progress) progress.observed++;
+      if (progress && !attempt.observed) progress.observed++;
+      attempt.observed = true;
       const written = (): void => {
         attempt.sent = true;
         if (progress) progress.written = true;
       };
       request.on("socket", (socket) => {
-        if (!socket.connecting) return written();
+        if (!socket.connecting && !socket.destroyed) return written();
         attempt.sent = false;
-        socket.once(secure ? "secureConnect" : "connect", written);
+        socket.once(this.secure ? "secureConnect" : "connect", () => {
+          written();
+          connected?.();
+        });
       });
       request.on("timeout", () => {
         if (!attempt.sent) request.destroy(new Error("timed out"));
       });
       request.on("response", (response) => {
-        let text = "";
-        const hasHeader = (name: string): boolean => name in response.headers;
         written();
-        response.setEncoding("utf8");
-        response.on("data", (chunk) => (text += chunk));
-        response.on("end", () => resolve({ status: response.statusCode, hasHeader, body: text }));
-        response.on("error", reject);
+        read(response).then(resolve, reject);
       });
       request.on("error", reject);
       request.end(body);
+      attempt.onClose(() => request.destroy());
     });
   }
 
-  closeIdle(): void {
-    for (const { agent } of this.endpoints.values()) {
-      for (const socket of Object.values(agent.freeSockets).flat()) socket.destroy();
-    }
+  private newAgent(): http.Agent {
+    const options = {
+      keepAlive: true, timeout: IDLE_MS, maxFreeSockets: MAX_IDLE, lookup: this.addresses.lookup,
+      autoSelectFamily: true, // tries every address
+    };
+    return this.secure ? new https.Agent({ ...options, secureContext: this.secureContext }) : new http.Agent(options);
   }
+}
 
-  private endpoint(base: string): Endpoint {
-    let endpoint = this.endpoints.get(base);
-    if (!endpoint) {
-      const { protocol, hostname, port, pathname } = urlToHttpOptions(new URL(base));
-      const secure = protocol === "https:";
-      const options = { keepAlive: true, timeout: IDLE_MS };
-      const agent = secure
-        ? new https.Agent({ ...options, secureContext: this.secureContext })
-        : new http.Agent(options);
-      endpoint = { secure, hostname, port, prefix: pathname.replace(/\/$/, ""), agent };
-      this.endpoints.set(base, endpoint);
-    }
-    return endpoint;
-  }
+function read(response: http.IncomingMessage): Promise<Response> {
+  return new Promise((resolve, reject) => {
+    const header = (name: string): string | undefined => response.headers[name];
+    // Some proxies compress without being asked.
+    const source = header("content-encoding") === "gzip" ? response.pipe(createGunzip()) : response;
+    let body = "";
+    source.setEncoding("utf8");
+    source.on("data", (chunk) => (body += chunk));
+    source.on("end", () => resolve({ status: response.statusCode, header, body }));
+    source.on("error", reject);
+    response.on("error", reject);
+  });
+}
+
+function idle(agent: http.Agent): http.Socket[] {
+  return Object.values(agent.freeSockets).flat();
+}
+
+/** Closes an agent's idle connections, and the others when their requests have finished. */
+function retire(agent: http.Agent): void {
+  agent.maxFreeSockets = 0;
+  for (const socket of idle(agent)) socket.destroy();
 }

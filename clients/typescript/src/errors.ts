@@ -105,6 +105,11 @@ export class Evicted extends HighwaterError {
   }
 }
 
+/** The client was closed before or during the call. */
+export class ClientClosed extends HighwaterError {
+  override readonly code = "closed";
+}
+
 /** The cluster is at a limit. The request was not applied. */
 export class TooBusy extends HighwaterError {
   override readonly code = "too-busy";

@@ -7,12 +7,14 @@ import { HighwaterError, OutcomeUnknown, TooBusy, Unavailable } from "./errors.j
 import { type Request, StillQueued, type Transport } from "./http.js";
 import { Lane } from "./lane.js";
 import { MAX_MS } from "./validate.js";
+import { refreshInterval } from "./waitroom.js";
 import { type Progress, watch, watched } from "./wire.js";
 
 const MIN_BACKOFF_MS = 25;
 const MAX_BACKOFF_MS = 1000;
 const MAX_WAIT_ATTEMPT_MS = 75_000; // longer than a node holds a waiting request
-const MAX_OPEN = 16; // attempts per request
+const MAX_OPEN = 8; // attempts per request
+const MAX_OPEN_WAITING = 4; // attempts per wait, of which there can be many more
 const MAX_ACTIVE = 32; // requests per lane
 const WAIT_SLOT_MS = 200; // how long a wait counts as active, which spreads out a burst of them
 
@@ -23,13 +25,15 @@ export interface SendOptions {
   timeoutMs: number;
   /** Cancels the request. A successful wait leaves its other attempts open until this aborts. */
   signal?: AbortSignal;
-  /** Lanes are paced separately, so that a granted lease does not expire behind a burst of acquires. */
-  lane?: "ordinary" | "firstRenewal" | "unpaced";
+  /** Lanes are paced separately, so that renewals and releases never queue behind acquires. */
+  lane?: "ordinary" | "holder" | "unpaced";
 }
 
 /** Serves a client's requests. */
 export interface Sender {
   send<T>(request: Request<T>, options: SendOptions): Promise<T>;
+  /** Closes the connections that are not in use. */
+  disconnect(): void;
 }
 
 /** The endpoints, and the state that requests share. */
@@ -37,7 +41,7 @@ export class Cluster implements Sender {
   preferred = 0;
   waits = 0;
   private readonly lanes = {
-    ordinary: new Lane(MAX_ACTIVE), firstRenewal: new Lane(MAX_ACTIVE), unpaced: new Lane(Infinity),
+    ordinary: new Lane(MAX_ACTIVE), holder: new Lane(MAX_ACTIVE), unpaced: new Lane(Infinity),
   };
 
   constructor(readonly endpoints: string[], readonly transport: Transport) {}
@@ -47,8 +51,9 @@ export class Cluster implements Sender {
     if (options.signal?.aborted) throw options.signal.reason;
     const call = new Call(this, request, options);
     const lane = this.lanes[options.lane ?? "ordinary"];
+    let slotTimer: number | undefined;
     const begin = (): void => {
-      if (request.waitMs) setTimeout(() => lane.leave(begin), WAIT_SLOT_MS);
+      if (request.waitMs) slotTimer = setTimeout(() => lane.leave(begin), WAIT_SLOT_MS);
       call.begin();
     };
     if (request.waitMs) this.waits++;
@@ -57,8 +62,13 @@ export class Cluster implements Sender {
       return await call.result;
     } finally {
       if (request.waitMs) this.waits--;
+      clearTimeout(slotTimer);
       lane.leave(begin);
     }
+  }
+
+  disconnect(): void {
+    this.transport.network.closeIdle();
   }
 }
 
@@ -106,7 +116,8 @@ class Call<T> {
 
   private async attempt(): Promise<void> {
     const { cluster, request, endpoint } = this;
-    if (this.open.size === MAX_OPEN) [...this.open][0].close?.();
+    // The oldest attempt stays open, in case the cluster is only slow.
+    if (this.open.size >= (request.waitMs ? MAX_OPEN_WAITING : MAX_OPEN)) [...this.open][1].close();
     if (!request.waitMs) this.failOverIn(Math.min(Math.max(500, 250 * this.failovers), this.maxDelayMs));
     else if (!this.refreshable) this.failOverIn(MAX_WAIT_ATTEMPT_MS);
     else if (!this.newest) this.refreshIn(this.refreshInterval());
@@ -169,8 +180,7 @@ class Call<T> {
       if (this.cluster.preferred === this.endpoint) this.cluster.preferred = next;
       this.endpoint = next;
       this.failovers++;
-      // Behind a TCP balancer, the idle connections may all lead to the failed node.
-      if (this.failovers >= this.cluster.endpoints.length) this.cluster.transport.network.closeIdle();
+      if (this.failovers >= this.cluster.endpoints.length) this.cluster.transport.network.suspect();
       void this.attempt();
     }, delayMs);
   }
@@ -183,9 +193,8 @@ class Call<T> {
     this.nextTimer = setTimeout(() => void this.attempt(), delayMs);
   }
 
-  /** Each refresh is a write, so the interval grows with the number of waiters. */
   private refreshInterval(position = 0): number {
-    return Math.min(Math.max(1000, 5 * position, 5 * this.cluster.waits), 30_000);
+    return refreshInterval(Math.max(position, this.cluster.waits));
   }
 
   private unschedule(): void {
@@ -220,6 +229,6 @@ class Call<T> {
 
   private disconnect(): void {
     offAbort(this.options.signal, this.cancel);
-    for (const attempt of this.open) attempt.close?.();
+    for (const attempt of this.open) attempt.close();
   }
 }

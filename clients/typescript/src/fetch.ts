@@ -1,29 +1,87 @@
 // HTTP through the global fetch, so that a program's dispatcher, proxy settings and instrumentation apply.
 
+import { Buffer } from "node:buffer";
+import { channel } from "node:diagnostics_channel";
+import { AddressBook } from "./addresses.js";
 import { type Attempt, Connections, type Message, type Network, type Response } from "./connections.js";
 
+/** The hosts to which fetch has connected without a proxy. Only their requests may bypass it. */
+const direct = new Set<string>();
+/** What to do when fetch begins to connect to the host of a request in progress. */
+const connecting = new Set<(hostname: string) => void>();
+const channels: object[] = []; // referenced, or they would be collected
+
+function observeConnections(): void {
+  const [before, after] = [channel("undici:client:beforeConnect"), channel("undici:client:connected")];
+  before.subscribe(({ connectParams }) => connecting.forEach((notify) => notify(connectParams.hostname)));
+  after.subscribe(({ connectParams: { protocol, hostname, port }, socket }) => {
+    const wanted = Number(port || (protocol === "https:" ? 443 : 80));
+    if (!connecting.size) return;
+    if (socket.remotePort === wanted) direct.add(hostname);
+    else direct.delete(hostname);
+  });
+  channels.push(before, after);
+}
+
 export class Fetcher implements Network {
-  private readonly secure?: Connections;
+  private readonly own: Connections;
+  private readonly addresses: AddressBook;
+  private active = 0;
 
   /** fetch has no option for TLS files, so with a context for them, HTTPS requests use node:https. */
-  constructor(secureContext?: object) {
-    this.secure = secureContext && new Connections(secureContext);
+  constructor(private readonly secureContext?: object, private readonly hostnames: string[] = []) {
+    this.addresses = new AddressBook([...hostnames]);
+    this.own = new Connections(secureContext, this.addresses);
+    if (!channels.length) observeConnections();
   }
 
   async exchange(base: string, message: Message, attempt: Attempt): Promise<Response> {
-    if (this.secure && base.startsWith("https:")) return this.secure.exchange(base, message, attempt);
-    const { method, path, headers, body } = message;
-    const controller = new AbortController();
-    attempt.close = () => controller.abort();
-    // With any other redirect and window, fetch copies each request and its body in case it has to be sent again.
-    const response = await fetch(base + path, {
-      method, headers: { ...headers }, body, signal: controller.signal, redirect: "error", window: null,
-    });
-    return { status: response.status, hasHeader: (name) => response.headers.has(name), body: await response.text() };
+    if (this.secureContext && base.startsWith("https:")) return this.own.exchange(base, message, attempt);
+    // fetch looks a name up for each new connection, and has no option to do otherwise.
+    if (this.hostnames.some((name) => direct.has(name)) && this.addresses.bypassesResolver(new URL(base).hostname)) {
+      // This can fail for lack of a CA or a credential that only the program's dispatcher has.
+      const response = await this.own.exchange(base, message, attempt).catch((error) => {
+        if (attempt.sent || attempt.closed) throw error;
+      });
+      if (response && response.status !== 401 && response.status !== 403) return response;
+      attempt.sent = true;
+    }
+    if (!this.active++) connecting.add(this.onConnecting);
+    try {
+      return await viaFetch(base, message, attempt);
+    } finally {
+      if (!--this.active) connecting.delete(this.onConnecting);
+    }
   }
 
   /** fetch cannot drop its own idle connections. */
-  closeIdle(): void {
-    this.secure?.closeIdle();
+  suspect(): void {
+    this.own.suspect();
   }
+
+  closeIdle(): void {
+    this.own.closeIdle();
+  }
+
+  private readonly onConnecting = (hostname: string): void => {
+    if (this.hostnames.includes(hostname)) this.addresses.refresh(hostname);
+  };
+}
+
+async function viaFetch(base: string, { method, path, headers, body }: Message, attempt: Attempt): Promise<Response> {
+  const controller = new AbortController();
+  attempt.onClose(() => controller.abort());
+  // With any other redirect and window, fetch copies each request and its body in case it has to be sent again.
+  const response = await fetch(base + path, {
+    method, headers: { ...headers }, body, signal: controller.signal, redirect: "error", window: null,
+  });
+  const header = (name: string): string | undefined => response.headers.get(name) ?? undefined;
+  const reader = response.body?.getReader?.(); // a replaced fetch may have none
+  if (!reader) return { status: response.status, header, body: await response.text() };
+
+  // With those options, the signal no longer reaches the body after a garbage collection (nodejs/undici#4627).
+  attempt.onClose(() => void reader.cancel().catch(() => undefined));
+  const chunks: Uint8Array[] = [];
+  for (let read = await reader.read(); !read.done; read = await reader.read()) chunks.push(read.value);
+  return { status: response.status, header, body: Buffer.concat(chunks).toString() };
 }

@@ -1,3 +1,4 @@
+import { emitWarning } from "node:process";
 import { Stopwatch } from "./clock.js";
 import type { Attempt, Network, Response } from "./connections.js";
 import { fromProblem, HighwaterError, OutcomeUnknown, Unavailable } from "./errors.js";
@@ -23,10 +24,13 @@ export class StillQueued extends HighwaterError {
 }
 
 /** Error codes that prove that no server read the request. */
-const NOT_SENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|CONNECT_TIMEOUT|CERT|UNABLE_TO_VERIFY|WRONG_VERSION_NUMBER/;
+const NOT_SENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EMFILE|ENFILE|CONNECT_TIMEOUT|CERT|UNABLE_TO_VERIFY|WRONG_VERSION_NUMBER/;
 
 /** Makes single attempts, and decides what their failures prove. */
 export class Transport {
+  private readonly clusterIds = new Map<string, string>(); // by endpoint
+  private readonly warned = new Set<string>();
+
   constructor(readonly network: Network, private readonly headers: Record<string, string>) {}
 
   async attempt<T>(base: string, request: Request<T>, attempt: Attempt): Promise<T | HighwaterError> {
@@ -36,7 +40,7 @@ export class Transport {
     const sent = new Stopwatch();
     let response: Response;
     try {
-      response = await this.network.exchange(base, { method, path, headers, body }, attempt);
+      response = await this.network.exchange(base, { method, path, headers, body, waits: !!waitMs }, attempt);
     } catch (error) {
       const cause = ((error as Error).cause ?? error) as Error & { code?: string; syscall?: string };
       if (cause.message === "unexpected redirect") {
@@ -48,12 +52,13 @@ export class Transport {
         : new OutcomeUnknown(`no response from ${base}: ${cause.message}`, { cause });
     }
     const { status, body: text } = response;
+    this.compareClusters(base, response.header("highwater-cluster"));
     try {
       if (status >= 200 && status < 300) return request.decode(JSON.parse(text), sent);
       const refusal = fromProblem(JSON.parse(text));
       const problem = refusal?.problem;
       if (problem?.reason === "wait-again") {
-        return new StillQueued(problem.queue_position ?? 0, response.hasHeader("highwater-wait-refresh"));
+        return new StillQueued(problem.queue_position ?? 0, !!response.header("highwater-wait-refresh"));
       }
       if (refusal) return refusal;
     } catch {
@@ -62,5 +67,21 @@ export class Transport {
     // A proxy may have forwarded the request before it failed.
     const kind = status >= 300 && status < 500 ? Unavailable : OutcomeUnknown;
     return new kind(`HTTP ${status} response from ${base} is not from a Highwater node`);
+  }
+
+  /** Only warns, because a recovery or a rebuild also changes the ID. Released nodes send none. */
+  private compareClusters(base: string, id?: string): void {
+    if (!id || this.clusterIds.get(base) === id) return;
+    this.clusterIds.set(base, id);
+    for (const [other, otherId] of this.clusterIds) {
+      const pair = JSON.stringify([id, otherId].sort());
+      if (id === otherId || this.warned.has(pair)) continue;
+      this.warned.add(pair);
+      emitWarning(
+        `endpoints ${other} and ${base} belong to different clusters (${otherId}, ${id}); unless the cluster was ` +
+          "just recovered or rebuilt, a resource can have a holder in each",
+        "HighwaterWarning",
+      );
+    }
   }
 }

@@ -1,6 +1,6 @@
 // import and require share one copy of the package, so that instanceof works in programs that use both.
 export {
-  BadRequest, Client, Evicted, fenced, Forbidden, GuardBusy, HighwaterError, Lease, LeaseHeld, LeaseLost, nameSegment,
-  OutcomeUnknown, present, StaleToken, TooBusy, Unauthenticated, Unavailable,
-  type ClientOptions, type LeaseInfo, type LeaseOptions, type Problem, type Queryable, type RequestOptions,
+  BadRequest, Client, ClientClosed, Evicted, fenced, Forbidden, GuardBusy, HighwaterError, Lease, LeaseHeld, LeaseLost,
+  nameSegment, OutcomeUnknown, present, StaleToken, TooBusy, Unauthenticated, Unavailable,
+  type ClientOptions, type Guard, type LeaseInfo, type LeaseOptions, type Problem, type Queryable, type RequestOptions,
 } from "./index.js";

@@ -22,23 +22,35 @@ interface Held extends Body {
 }
 
 interface Waiter {
+  name: string;
   resources: string[];
   body: Body;
   granted(lease: Held): void;
 }
 
 let lastToken = 0; // shared, because a process's test clients may share a database
+const lastValues = new Map<string, number>(); // of the sequences of all test clients, for the same reason
 
-/** The Unix time in units of 10 µs is above the tokens of earlier runs, and below any cluster's automatic floor. */
+/** The Unix time in units of 10 µs is above the numbers of earlier runs, and below any cluster's automatic floor. */
+function floor(): number {
+  return Math.floor(steadyUnixMs() * 100);
+}
+
 function nextToken(): number {
-  return lastToken = Math.max(lastToken + 1, Math.floor(steadyUnixMs() * 100));
+  return lastToken = Math.max(lastToken + 1, floor());
 }
 
-function problem(code: string, detail: string, fields?: object): Problem {
-  return { type: PREFIX + code, detail, ...fields };
+const KINDS = {
+  "not-held": { title: "The resource is not held", status: 404 },
+  "lease-held": { title: "The resource is held", status: 409 },
+  "lease-lost": { title: "The lease has ended", status: 410 },
+};
+
+function problem(code: keyof typeof KINDS, detail: string, fields?: object): Problem {
+  return { type: PREFIX + code, ...KINDS[code], detail, ...fields };
 }
 
-function refusal(code: string, detail: string, fields?: object): HighwaterError {
+function refusal(code: keyof typeof KINDS, detail: string, fields?: object): HighwaterError {
   return fromProblem(problem(code, detail, fields)) as HighwaterError;
 }
 
@@ -56,6 +68,10 @@ export class MemoryCluster implements Sender {
     if (signal?.aborted) throw signal.reason;
     const response = JSON.stringify(await this.route(request, signal));
     return request.decode(JSON.parse(response), new Stopwatch());
+  }
+
+  disconnect(): void {
+    // There are no connections.
   }
 
   private get(resource: string): Held {
@@ -103,15 +119,21 @@ export class MemoryCluster implements Sender {
     return free ? this.grant(free, body) : undefined;
   }
 
-  private unavailable(resources: string[], body: Body): HighwaterError {
-    const ends = resources.filter((name) => !this.leases.has(name)).map((name) => this.minHolds.get(name) ?? 0);
+  private unavailable(name: string, { limit }: Body, waitedMs: number): HighwaterError {
+    const queue = [...this.waiters].filter((waiter) => waiter.name === name && !waiter.body.limit === !limit);
+    const held = (detail: string, reason: string, remainingMs: number, fields?: object): HighwaterError =>
+      refusal("lease-held", detail, {
+        ...fields, remaining_ms: remainingMs, reason, queue_length: queue.length, waited_ms: waitedMs,
+        retry_after_ms: 1000 * Math.min(Math.max(Math.ceil(remainingMs / 1000), 1), 5),
+      });
+    const ends = candidates(name, limit).filter((one) => !this.leases.has(one)).map((one) => this.minHolds.get(one) ?? 0);
     if (ends.length) {
-      const left = Math.max(Math.ceil(Math.min(...ends) - monotonicMs()), 0);
-      return refusal("lease-held", "the resource is in its minimum hold", { reason: "min-hold", remaining_ms: left });
+      const leftMs = Math.max(Math.ceil(Math.min(...ends) - monotonicMs()), 0);
+      return held("the resource is in its minimum hold", "min-hold", leftMs);
     }
-    if (body.limit) return refusal("lease-held", "all slots of the pool are held", { reason: "held" });
-    const { holder, token } = this.get(resources[0]);
-    return refusal("lease-held", "the resource is held", { holder, current_token: token });
+    if (limit) return held("all slots of the pool are held", "held", 0);
+    const { holder, token, remaining_ms: remainingMs } = this.get(name);
+    return held("another holder has the lease", "held", remainingMs, { holder, current_token: token });
   }
 
   private route({ method, path, body, waitMs = 0 }: Request<unknown>, signal?: AbortSignal): unknown {
@@ -131,7 +153,7 @@ export class MemoryCluster implements Sender {
     return { released: true };
   }
 
-  private find(resource: string, token: number): Held | undefined {
+  find(resource: string, token: number): Held | undefined {
     const lease = this.leases.get(resource);
     return lease?.token === token ? lease : undefined;
   }
@@ -145,8 +167,9 @@ export class MemoryCluster implements Sender {
     const resources = candidates(name, body.limit);
     const lease = this.grantIfFree(resources, body);
     if (lease) return lease;
-    if (!waitMs) throw this.unavailable(resources, body);
+    if (!waitMs) throw this.unavailable(name, body, 0);
 
+    const began = monotonicMs();
     return new Promise((resolve, reject) => {
       const leave = (): void => {
         clearTimeout(timer);
@@ -154,11 +177,12 @@ export class MemoryCluster implements Sender {
       };
       const giveUp = (): void => {
         leave();
-        reject(signal?.aborted ? signal.reason : this.unavailable(resources, body));
         this.waiters.delete(waiter);
+        reject(signal?.aborted ? signal.reason : this.unavailable(name, body, Math.ceil(monotonicMs() - began)));
         this.serveWaiters();
       };
       const waiter: Waiter = {
+        name,
         resources,
         body,
         granted(granted) {
@@ -174,8 +198,9 @@ export class MemoryCluster implements Sender {
   }
 
   private allocate(name: string, count: number): object {
-    const previous = this.sequences.get(name) ?? 0;
+    const previous = this.sequences.get(name) ?? Math.max(lastValues.get(name) ?? 0, floor());
     this.sequences.set(name, previous + count);
+    lastValues.set(name, Math.max(lastValues.get(name) ?? 0, previous + count));
     return { name, first: previous + 1, last: previous + count };
   }
 }

@@ -6,7 +6,7 @@ declare module "node:process" {
   export function emitWarning(message: string, type: string): void;
 }
 declare module "node:buffer" {
-  export const Buffer: { byteLength(text: string): number };
+  export const Buffer: { byteLength(text: string): number; concat(chunks: Uint8Array[]): { toString(): string } };
 }
 declare module "node:os" {
   export function hostname(): string;
@@ -16,9 +16,34 @@ declare module "node:crypto" {
   export function createHash(algorithm: "sha256"): { update(data: Uint8Array): { digest(encoding: "hex"): string } };
 }
 declare module "node:diagnostics_channel" {
-  export function channel(name: string): {
-    subscribe(listener: (message: { request: { headers: unknown } }) => void): void;
-  };
+  /** Each of undici's channels has some of these fields. */
+  interface Message {
+    request: { headers: unknown };
+    connectParams: { protocol: string; hostname: string; port: string };
+    socket: { remotePort?: number };
+  }
+  export function channel(name: string): { subscribe(listener: (message: Message) => void): void };
+}
+declare module "node:dns" {
+  export interface Address {
+    address: string;
+    family: number;
+  }
+  export type LookupFunction = (
+    name: string,
+    options: { all?: boolean },
+    callback: (error: Error | null, result?: string | Address[], family?: number) => void,
+  ) => void;
+  export const ADDRCONFIG: number;
+  export function lookup(
+    name: string, options: { all: true; hints: number }, callback: (error: Error | null, addresses: Address[]) => void,
+  ): void;
+}
+declare module "node:net" {
+  export function isIP(text: string): number;
+}
+declare module "node:zlib" {
+  export function createGunzip(): import("node:http").Readable;
 }
 declare module "node:perf_hooks" {
   export const performance: Performance;
@@ -41,16 +66,20 @@ declare module "node:url" {
 declare module "node:http" {
   interface Socket {
     connecting: boolean;
+    destroyed: boolean;
     once(event: "connect" | "secureConnect", listener: () => void): void;
     destroy(): void;
   }
-  interface IncomingMessage {
-    statusCode: number;
-    headers: Record<string, unknown>;
+  interface Readable {
     setEncoding(encoding: "utf8"): void;
     on(event: "data", listener: (chunk: string) => void): void;
     on(event: "end", listener: () => void): void;
     on(event: "error", listener: (error: Error) => void): void;
+  }
+  interface IncomingMessage extends Readable {
+    statusCode: number;
+    headers: Record<string, string | undefined>;
+    pipe(to: Readable): Readable;
   }
   interface ClientRequest {
     on(event: "socket", listener: (socket: Socket) => void): void;
@@ -62,6 +91,7 @@ declare module "node:http" {
   }
   export class Agent {
     constructor(options: { keepAlive: boolean; timeout: number; secureContext?: object });
+    maxFreeSockets: number;
     freeSockets: Record<string, Socket[]>;
   }
   export function request(options: {

@@ -1,12 +1,14 @@
 import { BadRequest, Evicted, HighwaterError, OutcomeUnknown } from "./errors.js";
 import type { Lease } from "./lease.js";
-import { enter, inOrder, serverError } from "./present.js";
+import { type Emitter, enter, inOrder, serverError, surviveErrors } from "./present.js";
 import { IN_TRANSACTION, NOT_ONE_CONNECTION, type Outcome, type Queryable, Transaction } from "./transaction.js";
 import * as validate from "./validate.js";
 
-type Emitter = Partial<Record<"on" | "off", (event: "error", listener: (error: unknown) => void) => unknown>>;
+const MAX_BEGINS = 3; // per block
 
 const inUse = new WeakSet<Queryable>();
+/** The leases that each connection has sealed. A later snapshot contains every write of their predecessors. */
+const sealed = new WeakMap<Queryable, WeakSet<Lease>>();
 
 /**
  * Runs `work` in a transaction that presents the leases' tokens. It resolves only if the transaction has committed. If
@@ -18,20 +20,30 @@ const inUse = new WeakSet<Queryable>();
 export async function fenced<C extends Queryable, T>(
   connection: C, leases: Lease | readonly Lease[], work: (connection: C) => T | Promise<T>,
 ): Promise<T> {
-  // A pool would spread the transaction's statements over several connections.
-  if (typeof connection?.query !== "function" || "idleCount" in connection) throw new BadRequest(NOT_ONE_CONNECTION);
   const all = inOrder(leases);
   validate.work(work);
+  return withBlock(connection, all, (block) => block.run(() => work(connection)));
+}
+
+/** Commits the leases' tokens, whatever the connection's default isolation level. */
+export function sealOn(connection: Queryable, leases: Lease[]): Promise<void> {
+  return withBlock(connection, leases, (block) => block.seal());
+}
+
+async function withBlock<T>(connection: Queryable, leases: Lease[], use: (block: Block) => Promise<T>): Promise<T> {
+  // A pool would spread the transaction's statements over several connections.
+  if (typeof connection?.query !== "function" || "idleCount" in connection) throw new BadRequest(NOT_ONE_CONNECTION);
   if (inUse.has(connection)) throw new BadRequest(IN_TRANSACTION);
 
-  const block = new Block(connection, all);
+  const block = new Block(connection, leases);
   inUse.add(connection);
-  (connection as Emitter).on?.("error", block.onError); // without a listener, the end of the session ends the process
+  surviveErrors(connection);
+  (connection as Emitter).on?.("error", block.onError);
   try {
-    return await block.run(() => work(connection));
+    return await use(block);
   } finally {
     inUse.delete(connection);
-    if (!block.broken) (connection as Emitter).off?.("error", block.onError); // a broken client emits more errors
+    (connection as Emitter).off?.("error", block.onError);
   }
 }
 
@@ -46,15 +58,55 @@ class Block {
     this.transaction = new Transaction(connection);
   }
 
+  /**
+   * Above READ COMMITTED, a transaction takes its snapshot before it presents a token, and so can miss a predecessor's
+   * last commit. Such a transaction starts again after a seal, before `work` has run.
+   */
   async run<T>(work: () => T | Promise<T>): Promise<T> {
-    let result: T;
-    await this.transaction.begin().catch(async (error) => {
+    for (let begins = 1; ; begins++) {
+      await this.begin(false);
+      const known = sealed.get(this.connection);
+      if (this.transaction.keepsSnapshot && !this.leases.every((lease) => known?.has(lease))) {
+        await this.transaction.rollback();
+      } else if (await this.enter(begins < MAX_BEGINS)) {
+        return this.finish(work);
+      }
+      await this.seal();
+    }
+  }
+
+  async seal(): Promise<void> {
+    await this.begin(true);
+    await this.enter(false);
+    await this.finish(() => undefined);
+    const known = sealed.get(this.connection) ?? new WeakSet();
+    for (const lease of this.leases) known.add(lease);
+    sealed.set(this.connection, known);
+  }
+
+  private async begin(readCommitted: boolean): Promise<void> {
+    await this.transaction.begin(readCommitted).catch(async (error) => {
       const callersOwn = error instanceof BadRequest || serverError(error).state === "25P02";
       if (!callersOwn) await this.transaction.rollback();
       throw error;
     });
+  }
+
+  /** Returns false, having rolled back, if the mark has changed since the snapshot and the caller can begin again. */
+  private async enter(mayRestart: boolean): Promise<boolean> {
     try {
       await enter(this.connection, this.leases);
+      return true;
+    } catch (error) {
+      const outcome = await this.transaction.rollback();
+      if (mayRestart && outcome === "aborted" && serverError(error).state === "40001") return false;
+      throw this.explain(error, outcome);
+    }
+  }
+
+  private async finish<T>(work: () => T | Promise<T>): Promise<T> {
+    let result: T;
+    try {
       result = validate.finished(await work());
       if (this.broken) throw this.broken;
       for (const lease of this.leases) lease.check();

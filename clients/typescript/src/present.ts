@@ -23,12 +23,28 @@ export async function present(
   if (typeof queries?.query !== "function" || "idleCount" in queries) {
     throw new BadRequest("transaction must be one connection, or a function that runs SQL in the transaction");
   }
-  await enter(queries, inOrder(leases));
+  const all = inOrder(leases);
+  surviveErrors(queries);
+  await enter(queries, all);
   const result = await queries.query("SELECT pg_current_xact_id_if_assigned()::text AS id");
   const rows = ((result as { rows?: unknown })?.rows ?? result) as { id?: unknown }[] | undefined;
   if (rows?.[0]?.id === null) {
     throw new BadRequest("transaction must be an open transaction; the tokens were presented outside of one");
   }
+}
+
+export type Emitter = Partial<Record<"on" | "off", (event: "error", listener: (error: unknown) => void) => unknown>>;
+
+const surviving = new WeakSet<object>();
+
+/**
+ * A node-postgres client emits an error when its session ends, which ends the process if nothing listens. The listener
+ * stays, because an eviction can arrive after the transaction. Statements still reject.
+ */
+export function surviveErrors(connection: object): void {
+  if (surviving.has(connection)) return;
+  surviving.add(connection);
+  (connection as Emitter).on?.("error", () => undefined);
 }
 
 /** Validates leases and sorts them. A fixed order avoids deadlocks. */

@@ -1,6 +1,7 @@
 import { Buffer } from "node:buffer";
+import { pause } from "./abort.js";
 import * as api from "./api.js";
-import { clearInterval, setInterval, setTimeout } from "./clock.js";
+import { clearInterval, setInterval } from "./clock.js";
 import { HighwaterError } from "./errors.js";
 import type { Sender } from "./failover.js";
 import type { Lease } from "./lease.js";
@@ -32,20 +33,30 @@ export class Renewer {
   readonly leases = new Set<Lease>();
   private readonly renewing = new Set<Lease>();
   private timer?: number;
+  /** Cancels the renewals in progress once no lease is left. */
+  private needed?: AbortController;
 
   constructor(private readonly cluster: Sender) {}
 
   /** Renews the lease until it is lost or released. */
   add(lease: Lease): void {
-    if (!this.leases.size) this.timer = setInterval(() => this.tick(), TICK_MS);
+    this.timer ??= setInterval(() => this.tick(), TICK_MS);
     this.leases.add(lease);
+  }
+
+  /** Stops at once instead of at the next tick. No lease may be held. */
+  stop(): void {
+    this.leases.clear();
+    clearInterval(this.timer);
+    this.needed?.abort(null);
+    this.timer = this.needed = undefined;
   }
 
   private tick(): void {
     for (const lease of this.leases) {
       if (!lease.held()) this.leases.delete(lease);
     }
-    if (!this.leases.size) clearInterval(this.timer);
+    if (!this.leases.size) return this.stop();
     const ready = [...this.leases].filter((lease) => !this.renewing.has(lease) && lease.grant.left() <= NEARLY_DUE);
     if (ready.some((lease) => lease.grant.left() <= DUE)) {
       for (const batch of batches(ready)) void this.renew(batch);
@@ -56,11 +67,12 @@ export class Renewer {
     for (const lease of leases) this.renewing.add(lease);
     const grants = leases.map((lease) => lease.grant);
     const timeoutMs = Math.min(...grants.map((grant) => grant.ttlMs / 2), 10_000);
-    const results = await this.cluster.send(api.renew(grants), { timeoutMs, lane: "unpaced" })
+    const { signal } = this.needed ??= new AbortController();
+    const results = await this.cluster.send(api.renew(grants), { timeoutMs, signal, lane: "unpaced" })
       .catch((error: HighwaterError) => leases.map(() => error));
-    leases.forEach((lease, i) => lease.renewed(results[i]));
+    if (!signal.aborted) leases.forEach((lease, i) => lease.renewed(results[i]));
     if (results.some((result) => result instanceof HighwaterError)) {
-      await new Promise<void>((resolve) => setTimeout(resolve, timeoutMs / 16));
+      await pause(timeoutMs / 16, signal).catch(() => undefined);
     }
     for (const lease of leases) this.renewing.delete(lease);
   }

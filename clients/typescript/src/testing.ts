@@ -20,12 +20,15 @@ export class TestClient extends Client {
 
   /**
    * Ends the lease on a resource, if there is one, and grants it to the holder "rival" ahead of any waiters. The
-   * rival's lease works with `fenced` and `present`, and lasts until the next `revoke` or `takeOver`.
+   * rival's lease works with `fenced` and `present`, and lasts until the next `revoke` or `takeOver`. It has a
+   * `slot` if the name is that of one, such as ledger/0.
    */
   takeOver(name: string): Lease {
     const resource = validate.name("resource", name);
     const { holder, token, ttl_ms: ttlMs } = this.memory.grant(resource, { holder: "rival", ttl_ms: 86_400_000 });
-    const rival = new Lease({ resource, holder, token, ttlMs, left: () => 1 });
+    const number = Number(/\/(0|[1-9]\d{0,3})$/.exec(resource)?.[1]);
+    const slot = number < validate.MAX_LIMIT ? number : undefined;
+    const rival = new Lease({ resource, holder, token, ttlMs, slot, left: () => 1 });
     this.tell(resource, token - 1);
     this.rivals.set(resource, rival);
     return rival;
@@ -34,6 +37,11 @@ export class TestClient extends Client {
   /** @internal */
   protected override connect(): Sender {
     return new MemoryCluster();
+  }
+
+  /** @internal A lease can be taken between its grant and its callback, when `tell` does not know it yet. */
+  protected override starting({ resource, token }: Lease): void {
+    if (!this.memory.find(resource, token)) this.tell(resource, token);
   }
 
   private get memory(): MemoryCluster {

@@ -16,9 +16,15 @@ export type Outcome = "committed" | "aborted" | "open" | "disconnected";
 export const NOT_ONE_CONNECTION = "connection must be one client, such as the result of pool.connect()";
 export const IN_TRANSACTION = "connection must not be in a transaction already; use present() to join one";
 
-const CURRENT_ID = "pg_current_xact_id()::text AS id";
+const CURRENT_ID = "pg_current_xact_id()::text AS id, current_setting('transaction_isolation') AS isolation";
+
+function keepsSnapshot({ isolation }: Result["rows"][0]): boolean {
+  return isolation === "repeatable read" || isolation === "serializable";
+}
 
 export class Transaction {
+  /** Whether all statements read the snapshot of the first one. */
+  keepsSnapshot = false;
   private id?: string | null; // undefined on a stub, which returns no rows
   /** A node-postgres client is certainly one connection, and takes several statements in one round trip. */
   private readonly direct: boolean;
@@ -28,17 +34,25 @@ export class Transaction {
   }
 
   /** Refuses a connection that is in a transaction, and leaves that transaction open. */
-  async begin(): Promise<void> {
+  async begin(readCommitted: boolean): Promise<void> {
+    let row: Result["rows"][0];
     if (this.direct) {
-      const [, { rows: [row] }] =
+      // Asking for a level inside the caller's transaction could abort it, so the default comes first.
+      [, { rows: [row] }] =
         await this.several(`BEGIN; SELECT ${CURRENT_ID}, (now() = statement_timestamp())::text AS first`);
       if (row.first !== "true") throw new BadRequest(IN_TRANSACTION);
-      this.id = row.id;
     } else {
       await this.checkWrapper();
       await this.connection.query("BEGIN");
-      this.id = (await this.row(`SELECT ${CURRENT_ID}`)).id;
+      row = await this.row(`SELECT ${CURRENT_ID}`);
     }
+    if (readCommitted && keepsSnapshot(row)) {
+      await this.connection.query("ROLLBACK");
+      await this.connection.query("BEGIN ISOLATION LEVEL READ COMMITTED");
+      row = await this.row(`SELECT ${CURRENT_ID}`);
+    }
+    this.id = row.id;
+    this.keepsSnapshot = keepsSnapshot(row);
   }
 
   /** Returns "aborted" if a statement had failed, or if something else has rolled the transaction back. */

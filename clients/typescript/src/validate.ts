@@ -3,6 +3,9 @@ import { BadRequest } from "./errors.js";
 /** The longest TTL, and the longest wait that one request can ask for. */
 export const MAX_MS = 86_400_000;
 
+/** The most slots of a pool. */
+export const MAX_LIMIT = 1024;
+
 /** In bytes. A pool's name leaves room for "/1023". */
 export const MAX_NAME = 512, MAX_POOL_NAME = 507;
 

@@ -71,7 +71,7 @@ eitherWay("fenced commits or rolls back", async ({ connection, db, lease, write,
   await assert.rejects(fenced(connection, lease, () => write("x").catch(() => {})), /rolled back/);
   await assert.rejects(write(3), { code: "TF002" });
   await expectAmounts(1);
-  assert.equal(db.listenerCount("error"), 0);
+  assert.equal(db.listenerCount("error"), connection === db ? 1 : 0);
 });
 
 eitherWay("the result is true if the callback ends the transaction", async (s) => {
@@ -194,6 +194,41 @@ for (const [route, url] of Object.entries({ directly: POSTGRES_URL, "behind PgBo
     await assert.rejects(fenced(successor, s.lease, assert.fail), StaleToken);
   });
 }
+
+/** Writes, stalls until a successor has evicted it, and commits. */
+async function evictedTransaction(s, db, presentLease) {
+  await db.query("BEGIN");
+  await presentLease();
+  await s.write(1, db);
+  await Promise.all([ended(db), fenced(s.admin, kit.takeOver(s.resource), () => s.write(2, s.admin))]);
+  await db.query("COMMIT");
+}
+
+scenario("a holder that is evicted after present can catch the error", async (s) => {
+  await assert.rejects(evictedTransaction(s, s.db, () => present(s.db, s.lease)), /not queryable/);
+  await s.expectAmounts(2);
+});
+
+scenario("so can one whose ORM hides a connection of a pool that is set up as documented", async (s) => {
+  const pool = new pg.Pool({ connectionString: POSTGRES_URL });
+  pool.on("connect", (db) => db.on("error", () => {}));
+  const db = await pool.connect();
+  await assert.rejects(evictedTransaction(s, db, () => present((text) => db.query(text), s.lease)), /not queryable/);
+  db.release();
+  await pool.end();
+  await s.expectAmounts(2);
+});
+
+scenario("seal fences the predecessor before the callback runs, whatever it is given", async (s) => {
+  const pool = new pg.Pool({ connectionString: POSTGRES_URL, max: 1 });
+  for (const seal of [pool, s.db, wrap(s.db), (lease) => fenced(s.db, lease, () => {})]) {
+    const old = kit.takeOver(s.resource);
+    await new TestClient().withLease(s.resource, { seal }, async ({ token }) => {
+      await assert.rejects(fenced(s.admin, old, assert.fail), { name: "StaleToken", highWater: token });
+    });
+  }
+  await pool.end();
+});
 
 scenario("a blocker of another role makes the guard busy, and the lease stays good", async (s) => {
   await s.admin.query(`CREATE ROLE other LOGIN PASSWORD 'other'; GRANT INSERT ON payments TO other;

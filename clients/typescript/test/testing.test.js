@@ -23,6 +23,23 @@ test("a takeover tells the holder at once, and comes before the waiters", async 
   assert.throws(() => client.revoke("a"), { code: "not-held" });
 });
 
+test("a takeover in the statement after withLease ends its lease", async () => {
+  const client = new TestClient();
+  const job = client.withLease("a", {}, (lease) => assert.throws(() => lease.check(), LeaseLost));
+  client.takeOver("a");
+  await assert.rejects(job, LeaseLost);
+});
+
+test("a rival in a slot has its number", () => {
+  const slots = ["ledger/0", "ledger/1023", "ledger/1024", "ledger/01", "7"].map((n) => new TestClient().takeOver(n).slot);
+  assert.deepEqual(slots, [0, 1023, undefined, undefined, undefined]);
+});
+
+test("sequences start above those of earlier clients, and above a 32-bit column", async () => {
+  const { first, last } = await new TestClient().nextRange("ids", 100000);
+  assert.ok(first > 2 ** 32 && await new TestClient().next("ids") > last);
+});
+
 test("a cancelled wait leaves the queue", async () => {
   const client = new TestClient();
   const shutdown = new AbortController();

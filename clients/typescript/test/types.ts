@@ -6,7 +6,7 @@ import { TestClient } from "highwater/testing";
 export function bill(client: Client, db: Queryable): Promise<number> {
   // @ts-expect-error: the option is ttlMs
   void client.withLease("a", { ttl: 5 }, () => 0);
-  return client.withLease("a", { ttlMs: 5000 }, (lease) => fenced(db, lease, async () => lease.token));
+  return client.withLease("a", { ttlMs: 5000, seal: db }, (lease) => fenced(db, lease, async () => lease.token));
 }
 
 export async function join(client: TestClient, db: Queryable): Promise<void> {

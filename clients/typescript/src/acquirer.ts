@@ -1,0 +1,107 @@
+// Obtains grants and gives them back.
+
+import { emitWarning } from "node:process";
+import * as api from "./api.js";
+import { monotonicMs } from "./clock.js";
+import { HighwaterError, LeaseHeld, LeaseLost, TooBusy, Unavailable } from "./errors.js";
+import type { Sender } from "./failover.js";
+import { DUE } from "./renewer.js";
+import { WaitRoom } from "./waitroom.js";
+
+export const CLEANUP_TIMEOUT_MS = 3000; // after a cancellation or a loss, when the cluster may be unreachable
+const SLACK_MS = 100; // how much earlier than the client a node may consider a wait to be over
+
+/** The time that a caller is prepared to wait. */
+export class WaitLimit {
+  private readonly began = monotonicMs();
+
+  constructor(private readonly totalMs: number) {}
+
+  leftMs(): number {
+    return Math.max(this.totalMs - Math.floor(monotonicMs() - this.began), 0);
+  }
+
+  /** A node drops a waiter that it has not heard from, and reports that like a timeout. */
+  cutShortBy(error: unknown): boolean {
+    return error instanceof LeaseHeld && this.leftMs() > SLACK_MS;
+  }
+}
+
+export class Acquirer {
+  constructor(
+    private readonly cluster: Sender, private readonly timeoutMs: number, private readonly room = new WaitRoom(),
+  ) {}
+
+  /**
+   * Waits at the cluster once the wait room has a place, or tries without a wait once the limit has passed. Rejects
+   * with LeaseLost if the grant cannot be used. A successful wait leaves attempts open until the signal aborts.
+   */
+  async acquire(wanted: api.Acquisition, waitMs: number, signal: AbortSignal): Promise<api.Grant> {
+    if (!waitMs) return this.send(wanted, 0, signal);
+    const limit = new WaitLimit(waitMs);
+    const ticket = this.room.enter(`${wanted.limit ?? 0} ${wanted.resource}`);
+    try {
+      while (!ticket.admitted && limit.leftMs()) {
+        let delayMs = Infinity;
+        if (ticket.polls) {
+          const grant = await this.send(wanted, 0, signal).catch((error) => {
+            if (signal.aborted || !(error instanceof LeaseHeld || isTransient(error))) throw error;
+          });
+          if (grant) return grant;
+          delayMs = this.room.pollIntervalMs;
+        }
+        if (!ticket.admitted && !signal.aborted) await ticket.change(Math.min(delayMs, limit.leftMs()), signal);
+        if (signal.aborted) throw signal.reason;
+      }
+      return await this.send(wanted, limit.leftMs(), signal);
+    } finally {
+      this.room.leave(ticket);
+    }
+  }
+
+  /** Returns false if the cluster reports that the lease had already ended. A failure only emits a warning. */
+  async release(grant: api.Grant, timeoutMs: number): Promise<boolean> {
+    try {
+      await this.cluster.send(api.release(grant), { timeoutMs, lane: "holder" });
+    } catch (error) {
+      if (error instanceof LeaseLost) return false;
+      emitWarning(`cannot release ${grant.resource}, so it will expire: ${String(error)}`, "HighwaterWarning");
+    }
+    return true;
+  }
+
+  private async send(wanted: api.Acquisition, waitMs: number, signal: AbortSignal): Promise<api.Grant> {
+    const { cluster, timeoutMs } = this;
+    const request = api.acquire(wanted, waitMs), limit = new WaitLimit(waitMs);
+    let grant: api.Grant | undefined;
+    try {
+      grant = await cluster.send(request, { timeoutMs, signal });
+      // The expiry counts from the start of the attempt, so a long wait leaves little of it.
+      for (let tries = 0; tries < 3 && grant.left() <= DUE; tries++) grant = await this.renew(grant, signal);
+      return grant;
+    } catch (error) {
+      if (!grant && (signal.aborted || limit.cutShortBy(error))) {
+        // Repeating the request without a wait leaves the queue, or reveals a grant to release.
+        grant = await cluster.send({ ...request, waitMs: 0 }, { timeoutMs: CLEANUP_TIMEOUT_MS })
+          .catch(() => undefined);
+      }
+      if (grant) await this.release(grant, CLEANUP_TIMEOUT_MS);
+      throw error;
+    }
+  }
+
+  private async renew(grant: api.Grant, signal: AbortSignal): Promise<api.Grant> {
+    try {
+      const [result] = await this.cluster.send(api.renew([grant]), { timeoutMs: this.timeoutMs, signal, lane: "holder" });
+      if (result instanceof HighwaterError) throw result;
+      return result;
+    } catch (cause) {
+      if (signal.aborted || !isTransient(cause)) throw cause;
+      throw new LeaseLost(`the lease on ${grant.resource} was not renewed in time`, { cause });
+    }
+  }
+}
+
+function isTransient(error: unknown): boolean {
+  return error instanceof Unavailable || error instanceof TooBusy;
+}

@@ -1,0 +1,120 @@
+// Decides which of a client's waits are at the cluster. The others wait here, in order of arrival for each name.
+
+import { readFileSync } from "node:fs";
+import { offAbort, onAbort } from "./abort.js";
+import { clearTimeout, setTimeout } from "./clock.js";
+
+const MAX_PER_NAME = 32; // each wait at the cluster costs a connection and a write per second
+const FILES_PER_WAIT = 12; // it has several connections during a failover, and other requests need some too
+const DEFAULT_FILE_LIMIT = 8192;
+
+/** Each refresh of a wait, and each poll, is a write, so the interval grows with the number of waiters. */
+export function refreshInterval(waiters: number): number {
+  return Math.min(Math.max(1000, 5 * waiters), 30_000);
+}
+
+/** The waits that compete for the same resources. */
+interface Line {
+  key: string;
+  admitted: number;
+  waiting: Set<Ticket>;
+}
+
+/** One wait. */
+export class Ticket {
+  admitted = false;
+  /** Ends the current `change`. */
+  wake?: () => void;
+
+  constructor(readonly line: Line) {}
+
+  /** If other names have taken all places, the first wait of a line polls: its resource may be free. */
+  get polls(): boolean {
+    return !this.line.admitted && first(this.line.waiting) === this;
+  }
+
+  /** Resolves when `admitted` or `polls` may have changed, after the delay, or when the signal aborts. */
+  change(delayMs: number, signal: AbortSignal): Promise<void> {
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        clearTimeout(timer);
+        offAbort(signal, wake);
+        resolve();
+      };
+      const timer = delayMs < Infinity ? setTimeout(wake, delayMs) : undefined;
+      this.wake = wake;
+      onAbort(signal, wake);
+    });
+  }
+}
+
+export class WaitRoom {
+  private readonly lines = new Map<string, Line>();
+  /** The lines that lack only a free place, in the order in which they get one. */
+  private readonly turns = new Set<Line>();
+  private admitted = 0;
+
+  /** `places` is for all names together. The default depends on the process's limit on open files. */
+  constructor(private places?: number) {}
+
+  get pollIntervalMs(): number {
+    return refreshInterval(this.turns.size);
+  }
+
+  /** Adds a wait to the end of its line. The caller must call `leave`. */
+  enter(key: string): Ticket {
+    const line = this.lines.get(key) ?? { key, admitted: 0, waiting: new Set() };
+    const ticket = new Ticket(line);
+    this.lines.set(key, line);
+    line.waiting.add(ticket);
+    this.update(line);
+    return ticket;
+  }
+
+  leave(ticket: Ticket): void {
+    const { line } = ticket;
+    const wasFirst = ticket.admitted || ticket.polls;
+    line.waiting.delete(ticket);
+    if (ticket.admitted) {
+      line.admitted--;
+      this.admitted--;
+    }
+    this.update(line);
+    if (line.admitted) return;
+    if (!line.waiting.size) this.lines.delete(line.key);
+    else if (wasFirst) first(line.waiting).wake?.(); // it polls now
+  }
+
+  /** Gives out the free places after a change to a line. */
+  private update(changed: Line): void {
+    this.places ??= Math.max(Math.floor(fileLimit() / FILES_PER_WAIT), 2);
+    this.updateTurn(changed);
+    while (this.admitted < this.places && this.turns.size) {
+      const line = first(this.turns), ticket = first(line.waiting);
+      line.waiting.delete(ticket);
+      line.admitted++;
+      this.admitted++;
+      ticket.admitted = true;
+      ticket.wake?.();
+      this.turns.delete(line);
+      this.updateTurn(line);
+    }
+  }
+
+  private updateTurn(line: Line): void {
+    if (line.waiting.size && line.admitted < MAX_PER_NAME) this.turns.add(line);
+    else this.turns.delete(line);
+  }
+}
+
+function first<T>(set: Set<T>): T {
+  return set.values().next().value as T;
+}
+
+function fileLimit(): number {
+  try {
+    return Number(/^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1] ?? DEFAULT_FILE_LIMIT);
+  } catch {
+    return DEFAULT_FILE_LIMIT; // not Linux
+  }
+}
