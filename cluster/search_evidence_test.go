@@ -20,6 +20,7 @@ type evidence struct {
 	mu       sync.Mutex
 	records  []history.Record
 	violated map[string]bool
+	over     bool // simulated time has ended
 }
 
 // clockFormat shows minutes and seconds since simEpoch, from which the history counts too.
@@ -68,6 +69,8 @@ func (e *evidence) violate(check, format string, args ...any) {
 	e.violated[check] = true
 	text := check + ": " + fmt.Sprintf(format, args...)
 	fmt.Fprintln(e.violations, text)
-	e.note("VIOLATION %s", text)
+	if !e.over { // the clock would be the real one
+		e.note("VIOLATION %s", text)
+	}
 	e.t.Error(text)
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"time"
 
@@ -253,23 +252,6 @@ func (s *search) faultFirewall(slot *slot) func() {
 		}
 	}
 	return func() { s.eachLink(peers, node, func(l *memnet.Link) { l.Reject = false }) }
-}
-
-// faultDNS makes the lookups of one node, or of all, fail or hang.
-func (s *search) faultDNS(one *slot) func() {
-	slots, delay := pick(s.dice, s.slots, []*slot{one}), pick(s.dice, 0, 5*time.Second, time.Hour)
-	err := pick(s.dice, &net.DNSError{Err: "server misbehaving"}, &net.DNSError{Err: "no such host", IsNotFound: true})
-	s.note("  lookups of %d nodes fail after %v: %s", len(slots), delay, err.Err)
-	for _, slot := range slots {
-		slot.dns.change(func(d *simNames) { d.delay, d.err = delay, err })
-	}
-	return func() { repairDNS(slots) }
-}
-
-func repairDNS(slots []*slot) {
-	for _, slot := range slots {
-		slot.dns.change(func(d *simNames) { d.delay, d.err = 0, nil })
-	}
 }
 
 // administer makes an operator's request through a running node, in the background.

@@ -15,6 +15,7 @@ const expiryTolerance = 20 * time.Millisecond
 
 // checkHistory checks what the clients observed. It must run outside simulated time, for the checker's time limit.
 func (s *search) checkHistory() {
+	s.over = true
 	records, found := s.records, []history.Violation(nil)
 	if at := s.rolledBack.Load(); at != 0 {
 		records, found = historyUntil(records, at), history.CheckRising(records)
@@ -58,9 +59,9 @@ type stamping struct {
 }
 
 type tenure struct {
-	last     stamping
-	now      int64 // authority time of last
-	from, to int64
+	last       stamping
+	from, to   int64 // on the history's clock
+	first, now int64 // authority time of the first and the last entry, in ms
 }
 
 func (t *tenures) stamped(p *process, by *proposer) {
@@ -69,23 +70,35 @@ func (t *tenures) stamped(p *process, by *proposer) {
 	t.pending[p] = stamping{by, sinceEpoch()}
 }
 
-func (t *tenures) committed(p *process) {
+// committed extends a tenure, and returns by how much authority time has fallen behind the clock since it began.
+func (t *tenures) committed(p *process) (behind time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	entry, n := t.pending[p], p.node.Load()
 	delete(t.pending, p)
 	if entry.proposer == nil || entry.proposer != servingProposer(n) {
-		return // it was a term's first entry, or may have had no effect
+		return 0 // it was a term's first entry, or may have had no effect
 	}
 	now := n.machine.Info().Now
 	if len(t.all) == 0 || t.all[len(t.all)-1].last.proposer != entry.proposer {
-		t.all = append(t.all, tenure{entry, now, entry.at, entry.at})
+		t.all = append(t.all, tenure{entry, entry.at, entry.at, now, now})
 	}
 	current := &t.all[len(t.all)-1]
 	if current.to = entry.at; now == current.now {
 		current.to = current.last.at // the entry that abandons waiters does not advance time
 	}
 	current.last, current.now = entry, now
+	return time.Duration(current.to-current.from) - ms(now-current.first)
+}
+
+// checkClock checks that a leader's authority time passes at the rate of its clock. Few leases are seen to expire
+// during a storm, so the history alone would seldom show a wrong rate.
+func (s *search) checkClock(p *process) {
+	if behind := s.tenures.committed(p); behind > expiryTolerance {
+		s.violate("I5", "the authority time of %s has fallen %v behind its clock", p.name, behind)
+	} else if behind < -expiryTolerance {
+		s.violate("I4", "the authority time of %s has run %v ahead of its clock", p.name, -behind)
+	}
 }
 
 // servingProposer returns a node's proposer if that is confirmed and Raft is still in its term, and otherwise nil.

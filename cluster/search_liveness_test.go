@@ -17,6 +17,9 @@ const (
 	serveWithin = 5 * time.Second
 	// serveSyncs is how many fsyncs it may take in addition, if they are slow.
 	serveSyncs = 100
+	// floorTime is how long a leader may take to advance the automatic floor: it waits for a silent node's clock, and
+	// then pauses grants. A transfer that is still in progress can make that happen twice.
+	floorTime = floorTimeout + autoFloorDelay*time.Millisecond
 	// convergeWithin is how soon every member must be ready and current once there are no faults.
 	convergeWithin = 15 * time.Second
 )
@@ -63,6 +66,9 @@ func (s *search) quorumServes() bool {
 	}
 
 	limit := serveWithin + serveSyncs*s.CalmSync
+	if s.AutoFloor {
+		limit += 2 * floorTime
+	}
 	ctx, cancel := context.WithTimeout(s.ctx, limit)
 	defer cancel()
 	granted := make(chan struct{}, len(connected))
@@ -131,8 +137,14 @@ func (s *search) isQuorum(names []string) bool {
 	return true
 }
 
-// sound reports whether a node has neither a wrong state nor data that the others have lost.
-func (s *search) sound(name string) bool { return !s.corrupted(name) && !s.quarantined(name) }
+// sound reports whether a node has neither a wrong state nor, after a rollback, another history than the leader.
+func (s *search) sound(name string) bool {
+	onOtherBranch := func(n *Node) bool {
+		return n.leader.current().self && slices.Contains(n.divergence.differing(), name)
+	}
+	return !s.corrupted(name) && !s.quarantined(name) &&
+		(s.rolledBack.Load() == 0 || !slices.ContainsFunc(s.running(), onOtherBranch))
+}
 
 func (s *search) quarantined(name string) bool {
 	p := s.process(name)
@@ -187,6 +199,10 @@ func (s *search) converges() bool {
 		if !slices.ContainsFunc(members, lags) && slices.ContainsFunc(members, serves) {
 			return true
 		}
+	}
+	if s.rolledBack.Load() != 0 && !s.isQuorum(s.names) {
+		s.note("no history has a majority, so the cluster must wait for an operator")
+		return false
 	}
 	s.violate("recovery", "not every member is ready after %v without faults%s", convergeWithin, s.describe())
 	return false

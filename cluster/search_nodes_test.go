@@ -34,7 +34,7 @@ type slot struct {
 	id       atomic.Pointer[raft.ServerID]
 	wake     signal
 
-	dns       simNames
+	dns       nameServer
 	slowReads atomic.Bool // see faultSlowRead
 	readsDone broadcast   // ends the slow reads in progress
 }
@@ -66,7 +66,7 @@ func (s *search) configure(t *testing.T) {
 		terms:  map[raft.ServerID]uint64{}, leaders: map[uint64]raft.ServerID{}, states: map[uint64]seenState{},
 	}
 	s.tenures.pending = map[*process]stamping{}
-	s.sim.onWrite, s.sim.onCommit = s.invariants.checkRaft, s.tenures.committed
+	s.sim.onWrite, s.sim.onCommit = s.invariants.checkRaft, s.checkClock
 	s.sim.wrapLog = func(p *process, log raft.LogStore) raft.LogStore { return watchedLog{log, s, p} }
 	s.sim.onStamp = func(p *process, writes int) {
 		s.tenures.stamped(p, servingProposer(p.node.Load()))
