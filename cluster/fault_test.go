@@ -358,7 +358,7 @@ func testWallClocksDoNotMatter(t *testing.T) {
 			return errors.Is(err, lease.ErrNotHeld)
 		})
 		if err := c.leader().TransferLeadership(ctx); err != nil {
-			t.Log("no handover:", err)
+			t.Fatalf("leadership did not move to a node with another clock: %v", err)
 		}
 	}
 }
@@ -838,11 +838,16 @@ func testCanceledRequestsReturn(t *testing.T) {
 	var returned sync.WaitGroup
 	for _, n := range c.running() {
 		returned.Go(func() {
-			if _, err := n.Acquire(ctx, acquire("a", "h", time.Minute)); err != nil && !errors.Is(err, context.Canceled) && n != leader {
+			if _, err := n.Acquire(ctx, acquire("a", "h", time.Minute)); !errors.Is(err, context.Canceled) {
 				t.Errorf("%s: %v", n.cfg.NodeID, err)
 			}
 		})
 	}
+	time.Sleep(time.Millisecond) // in simulated time, this returns once every request is blocked
+	canceled := time.Now()
 	cancel()
 	returned.Wait()
+	if took := time.Since(canceled); took > 0 {
+		t.Errorf("the requests returned %v after they were canceled", took)
+	}
 }

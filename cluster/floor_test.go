@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/cluster/internal/nodetest"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -103,31 +102,34 @@ func TestChooseFloor(t *testing.T) {
 	}
 }
 
-// The floor is set in the end, however much waits for it.
-func TestFloorIsNotGivenUp(t *testing.T) {
-	t.Parallel()
-	e := newProposer(newNode(Config{TokenFloor: 5}), 1)
-	e.queue.weight = maxQueued
+// A queue that is full of requests waiting for the floor must not make the leader give up setting it.
+func TestFloorIsNotGivenUp(t *testing.T) { simulated(t, testFloorIsNotGivenUp) }
+func testFloorIsNotGivenUp(t *testing.T) {
+	p := newProposer(newNode(Config{TokenFloor: 5}), 1)
+	p.queue.weight = fullQueue
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		e.setFloor()
+		p.setFloor()
 	}()
-	<-e.queue.wake // it was refused
-	e.queue.mu.Lock()
-	e.queue.weight = 0
-	e.queue.mu.Unlock()
+	<-p.queue.wake
+	if calls := p.queue.take(); len(calls) != 0 {
+		t.Fatal("the full queue admitted the floor")
+	}
+	p.queue.mu.Lock()
+	p.queue.weight = 0
+	p.queue.mu.Unlock()
 	select {
-	case <-e.queue.wake:
+	case <-p.queue.wake:
 	case <-done:
-	case <-time.After(nodetest.Timeout):
+		t.Fatal("the leader gave up after one refusal")
 	}
-	if calls := e.queue.take(); len(calls) != 1 {
-		t.Errorf("%d calls wait, and the floor is not among them", len(calls))
-	} else {
-		calls[0].finish(outcomeDone)
-		<-done
+	calls := p.queue.take()
+	if len(calls) != 1 {
+		t.Fatalf("%d calls are queued, want only the floor", len(calls))
 	}
+	calls[0].finish(outcomeDone)
+	<-done
 }
 
 // A floor never falls, so that no node with a wrong clock may say how high it is to be.

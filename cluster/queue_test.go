@@ -7,6 +7,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
+// fullQueue is a weight at which the queue refuses calls of every size.
+const fullQueue = 1 << 30
+
 // An entry takes what waits up to its limit, and what is held until grants start
 // comes first then.
 func TestQueueBatchesHoldsAndRefuses(t *testing.T) {
@@ -33,11 +36,12 @@ func TestQueueBatchesHoldsAndRefuses(t *testing.T) {
 	if e.queue.weight != 0 {
 		t.Errorf("%d bytes wait", e.queue.weight)
 	}
-	// Beyond the limit of what waits: refused, and certainly not applied.
-	for range maxQueued / size {
-		e.queue.add(&call{kind: callWrite, data: make([]byte, 0, 1)[:0], done: make(chan struct{}, 1)})
+	// A call that would fit into an empty queue is refused because of those before it.
+	data := make([]byte, size)
+	for e.queue.weight+size <= maxQueued/2 {
+		e.queue.add(&call{kind: callWrite, data: data, done: make(chan struct{}, 1)})
 	}
-	full := &call{kind: callWrite, data: make([]byte, maxQueued+1), done: make(chan struct{}, 1)}
+	full := &call{kind: callWrite, data: make([]byte, maxQueued/2+size), done: make(chan struct{}, 1)}
 	e.queue.add(full)
 	<-full.done
 	if full.outcome != outcomeRefused || full.refused == nil || full.refused.Code != lease.CodeTooBusy || !strings.Contains(full.refused.Detail, "64 MiB") {

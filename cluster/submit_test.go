@@ -36,7 +36,7 @@ func testRefusalAfterALostAnswer(t *testing.T) {
 		default:
 		}
 		if leader.machine.Info().Leases == 1 {
-			fill(maxQueued)
+			fill(fullQueue)
 			follower.forwardClient.mu.Lock()
 			link := follower.forwardClient.conn
 			follower.forwardClient.mu.Unlock()
@@ -60,15 +60,12 @@ func testRefusalAfterALostAnswer(t *testing.T) {
 	case <-time.After(nodetest.Timeout):
 		t.Fatal("no answer")
 	}
-	fill(-maxQueued)
+	fill(-fullQueue)
 	held, _, err := leader.GetLease(c.context(), "a", false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	switch {
-	case got.err == nil && got.lease.Token == held.Token:
-	case errors.Is(got.err, lease.ErrOutcomeUnknown) && applied(got.err) == lease.AppliedUnknown:
-	default:
+	if !errors.Is(got.err, lease.ErrOutcomeUnknown) || applied(got.err) != lease.AppliedUnknown {
 		t.Errorf("%q is held with token %d, and its acquire was answered %+v, %v", "a", held.Token, got.lease, got.err)
 	}
 }
