@@ -103,6 +103,7 @@ func TestDevTranscript(t *testing.T) {
 // TestDevKeepsData: with a directory, a cluster is there again, and its
 // transcript goes on from where its tokens are.
 func TestDevKeepsData(t *testing.T) {
+	fullSuiteOnly(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	for _, want := range []string{"its token is 1:", "its token is 2:"} {
@@ -200,6 +201,7 @@ func (c cancelOnLog) Write(line []byte) (int, error) {
 }
 
 func TestDevStopsCleanlyBeforeItIsReady(t *testing.T) {
+	fullSuiteOnly(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -15,6 +15,7 @@ func runLine(t *testing.T, args ...string) (code int, output string) {
 }
 
 func TestPastedInputIsTrimmedAndOutputIsEscaped(t *testing.T) {
+	fullSuiteOnly(t)
 	dev := Dev{Nodes: 1, LogLevel: "off"}
 	cluster, err := dev.Start(t.Context(), io.Discard)
 	if err != nil {

@@ -22,6 +22,7 @@ func (full) Write([]byte) (int, error) { return 0, errors.New("no space left on 
 // A result that nobody got is no success, and a lease whose token nobody got is
 // given back.
 func TestLostOutput(t *testing.T) {
+	fullSuiteOnly(t)
 	t.Parallel()
 	dev := Dev{Nodes: 1, LogLevel: "off"}
 	cluster, err := dev.Start(t.Context(), io.Discard)
@@ -95,6 +96,7 @@ func TestUsageAsJSON(t *testing.T) {
 
 // A measurement counts what failed, and its exit code says why nothing succeeded.
 func TestBenchCountsErrors(t *testing.T) {
+	fullSuiteOnly(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var stdout, stderr bytes.Buffer
@@ -107,6 +109,7 @@ func TestBenchCountsErrors(t *testing.T) {
 
 // Endpoints of two clusters are no cluster: somebody has to know.
 func TestStatusOfTwoClusters(t *testing.T) {
+	fullSuiteOnly(t)
 	t.Parallel()
 	var endpoints []string
 	for range 2 {

@@ -14,6 +14,7 @@ import (
 // or argument and says what is allowed. DIR stands for a directory that does
 // not exist yet.
 func TestUsage(t *testing.T) {
+	fullSuiteOnly(t)
 	for _, test := range []struct{ args, says string }{
 		{"", `expected one of "serve", "dev"`},
 		{"unheard-of", "unexpected argument unheard-of"},
