@@ -5,6 +5,7 @@ import (
 	"os"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -32,27 +33,41 @@ func repositoryFiles(t *testing.T, suffix string) map[string]string {
 	return files
 }
 
-func TestManualLinksResolve(t *testing.T) {
-	pages := repositoryFiles(t, ".md")
-	link, punctuation := regexp.MustCompile(`\]\(([\w./-]*)(#[\w-]+)?\)`), regexp.MustCompile(`[^\w -]`)
-	anchors := map[string]bool{}
-	for name, text := range pages {
-		for line := range strings.Lines(text) {
-			if strings.HasPrefix(line, "#") {
-				title := strings.TrimSpace(punctuation.ReplaceAllString(strings.ToLower(line), ""))
-				anchors[name+"#"+strings.ReplaceAll(title, " ", "-")] = true
-			}
+// anchors returns the fragments, with their #, that lead to the headings of a page.
+func anchors(page string) (fragments []string) {
+	punctuation := regexp.MustCompile(`[^\w -]`)
+	for line := range strings.Lines(page) {
+		if strings.HasPrefix(line, "#") {
+			title := strings.TrimSpace(punctuation.ReplaceAllString(strings.ToLower(line), ""))
+			fragments = append(fragments, "#"+strings.ReplaceAll(title, " ", "-"))
 		}
 	}
+	return fragments
+}
+
+func TestManualLinksResolve(t *testing.T) {
+	pages := repositoryFiles(t, ".md")
+	link := regexp.MustCompile(`\]\(([\w./-]*)(#[\w-]+)?\)`)
 	for name, text := range pages {
 		for _, m := range link.FindAllStringSubmatch(text, -1) {
 			target := name
 			if m[1] != "" {
 				target = path.Join(path.Dir(name), m[1])
 			}
-			if _, err := os.Stat("../../" + target); err != nil || m[2] != "" && !anchors[target+m[2]] {
+			_, err := os.Stat("../../" + target)
+			if err != nil || m[2] != "" && !slices.Contains(anchors(pages[target]), m[2]) {
 				t.Errorf("%s: broken link %s%s", name, m[1], m[2])
 			}
+		}
+	}
+}
+
+func TestManualIndexListsEveryPage(t *testing.T) {
+	pages := repositoryFiles(t, ".md")
+	for name := range pages {
+		page, ok := strings.CutPrefix(name, "docs/")
+		if ok && page != "README.md" && !strings.Contains(pages["docs/README.md"], "]("+page+")") {
+			t.Errorf("docs/README.md does not link to %s", page)
 		}
 	}
 }

@@ -1,13 +1,10 @@
 package main
 
-import (
-	"regexp"
-	"testing"
-)
+import "testing"
 
 // TestDocsOfPools runs the page's console blocks. Package clients runs its other examples.
 func TestDocsOfPools(t *testing.T) {
 	t.Parallel()
 	fullSuiteOnly(t)
-	runDoc(t, "../../docs/pools.md", regexp.MustCompile(`^$`))
+	runDoc(t, "docs/pools.md")
 }

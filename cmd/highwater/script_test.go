@@ -22,7 +22,7 @@ import (
 func TestMain(m *testing.M) {
 	// Under -race, every child process would otherwise sleep for a second before it exits.
 	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
-	testscript.Main(m, map[string]func(){"highwater": main})
+	testscript.Main(m, map[string]func(){"highwater": main, "sabotage": sabotage})
 }
 
 // TestScripts runs the command line against one development cluster.
@@ -40,6 +40,7 @@ func fullSuiteOnly(t *testing.T) {
 }
 
 func runScripts(t *testing.T, dir string) {
+	fullSuiteOnly(t)
 	t.Parallel()
 	dev := Dev{Nodes: 3, LogLevel: "off", raftTimeout: time.Second}
 	if err := dev.Validate(); err != nil {

@@ -38,7 +38,7 @@ func TestServeReference(t *testing.T) {
 
 func flagTable(flags []*kong.Flag) string {
 	code := regexp.MustCompile(`--[a-z-]+|HIGHWATER_\w+|/debug/\S+`)
-	quoted := regexp.MustCompile(`'([^' ]+( \w+)?)'`)
+	quoted := regexp.MustCompile(`'([^' /]+( \w+)?)'`) // not a SQL string such as 'invoices/'
 	escape := strings.NewReplacer("|", `\|`)
 	table := "\n| Flag | Default | Meaning |\n|---|---|---|\n"
 	for _, flag := range flags {

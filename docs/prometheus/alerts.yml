@@ -10,7 +10,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: no node is ready"
-          description: Leases cannot be granted or renewed. Run `highwater status` and restore a quorum.
+          description: Leases cannot be granted or renewed. Run `highwater status`, and start the missing nodes.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#no-leader
       - alert: HighwaterNodeNotReady
         expr: up{job=~"highwater.*"} == 0 or highwater_ready == 0
         for: 1m
@@ -18,6 +19,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready"
           description: Its /readyz response gives the reason. Losing another node may stop the cluster.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-node-is-unhealthy
       - alert: HighwaterTooFewReady
         # Service discovery has no target for a pod that is Pending or deleted, so compare with the membership.
         expr: sum by (job) (highwater_ready) < max by (job) (highwater_members)
@@ -26,6 +28,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: only {{ $value }} of the members are ready and scraped"
           description: Run `highwater node list`. If all are healthy, Prometheus lacks a target.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#nodes-are-missing
       - alert: HighwaterEvenMembers
         # A member that was removed and never replaced leaves all the others ready.
         expr: max by (job) (highwater_members) % 2 == 0
@@ -34,6 +37,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has {{ $value }} members"
           description: An even number tolerates no more failures than one member fewer. Check for a pod that is Pending.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#nodes-are-missing
       - alert: HighwaterAbsent
         # The first part names a cluster that had targets in the last day. The second needs no history.
         expr: |
@@ -44,12 +48,14 @@ groups:
         annotations:
           summary: '{{ or $labels.job "highwater" }}: Prometheus has no node to scrape'
           description: All pods are Pending or gone, or service discovery is broken. No other alert can fire.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#nodes-are-missing
       - alert: HighwaterDiverged
         expr: highwater_diverged == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has diverged and stopped serving"
-          description: Replace the node. See Diverged state in docs/operations.md.
+          description: Keep its data. Follow the runbook, which needs its last token before it is replaced.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#diverged-state
       - alert: HighwaterStatesDiffer
         # A node that a majority contradicts is quarantined within seconds, which ends the mismatch.
         expr: max by (job) (highwater_digest_mismatches) > 0
@@ -57,13 +63,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: nodes disagree about the state"
-          description: Without a majority nothing is granted. See Diverged state in docs/operations.md.
+          description: Without a majority nothing is granted. Keep all data, and start the missing nodes.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#diverged-state
       - alert: HighwaterElections
         expr: sum by (job) (increase(highwater_elections_won_total[15m])) > 3
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: frequent leader elections"
           description: Check for slow disks, packet loss and CPU starvation. Requests are delayed during elections.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#the-cluster-is-slow
       - alert: HighwaterSlowCommits
         expr: histogram_quantile(0.99, sum by (job, le) (rate(highwater_commit_duration_seconds_bucket[5m]))) > 0.25
         for: 5m
@@ -73,6 +81,7 @@ groups:
           description: >-
             Check disk latency in highwater_raft_leader_dispatch_log_seconds
             and highwater_raft_rpc_append_entries_store_logs_seconds.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#the-cluster-is-slow
       - alert: HighwaterFailures
         # Nodes of v0.1.0 count failed readiness probes as no-leader.
         expr: |
@@ -83,6 +92,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanize }} failed requests per second"
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#requests-fail
       - alert: HighwaterLongQueue
         expr: max by (job) (highwater_longest_queue) > 1000
         for: 5m
@@ -90,6 +100,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} requests are waiting for one resource"
           description: Its holder may be stuck. The limit is 10,000 waiters per resource.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-lease-is-stuck
       - alert: HighwaterLimitNear
         expr: |
           highwater_leases > 9e6 or highwater_sessions > 9e4 or highwater_waiters > 9e4 or highwater_sequences > 9e4
@@ -99,6 +110,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} is within 10% of a limit"
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-limit-is-reached
       - alert: HighwaterMemoryNear
         expr: max by (job) (highwater_state_bytes / (highwater_state_limit_bytes > 0)) > 0.75
         for: 1m
@@ -106,30 +118,43 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the state uses {{ $value | humanizePercentage }} of its memory"
           description: Refusals can start at 90%. See highwater_api_key_usage, or give every node more memory.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-limit-is-reached
       - alert: HighwaterQuotaNear
         expr: max by (job, api_key, kind) (highwater_api_key_usage / highwater_api_key_quota) > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: API key {{ $labels.api_key }} is near its quota of {{ $labels.kind }}"
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-limit-is-reached
       - alert: HighwaterDiskSpace
         expr: highwater_disk_free_bytes < 2 * 1024^3
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B free in the data directory"
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#disk-problems
+      - alert: HighwaterSlowDisk
+        expr: highwater_disk_write_seconds >= 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a durable write takes {{ $value | humanizeDuration }}"
+          description: Requests and elections wait for the disks of a majority.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#disk-problems
       - alert: HighwaterAuditLost
         expr: increase(highwater_audit_lost_lines_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is dropping audit log lines"
           description: The node is still serving requests. Its log gives the cause.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#log-lines-are-dropped
       - alert: HighwaterLogLost
         expr: increase(highwater_log_lost_lines_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is dropping log lines"
           description: The node is still serving requests. Check the program or disk that takes its stderr.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#log-lines-are-dropped
       - alert: HighwaterOverloaded
         # The other limits are routine, or have alerts of their own.
         expr: |
@@ -140,6 +165,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps reaching its limit of {{ $labels.limit }}"
           description: Requests are delayed or refused. See docs/limits.md.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-limit-is-reached
       - alert: HighwaterOldKeys
         expr: highwater_old_api_keys == 1
         for: 1m
@@ -147,12 +173,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reload its auth file"
           description: Removed API keys are still accepted. The node's log gives the cause and the line.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#api-keys-are-refused
       - alert: HighwaterCertificateEnds
         expr: highwater_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.port }} certificate expires in {{ $value | humanizeDuration }}"
           description: Replace the certificate files. The node reloads them automatically.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-certificate-has-expired
       - alert: HighwaterRefusedKeys
         expr: |
           sum by (job) (rate(highwater_http_requests_total{result=~"unauthenticated|forbidden"}[5m])
@@ -162,3 +190,4 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanize }} unauthorized requests per second"
           description: The audit log names keys that lack a permission. The node's log shows sources of unknown keys.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#api-keys-are-refused

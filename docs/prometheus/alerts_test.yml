@@ -23,6 +23,7 @@ tests:
       - {series: 'highwater_longest_queue{job="highwater",instance="n1"}', values: "7x20 2000x60"}
       - {series: 'highwater_tokens_left{job="highwater",instance="n1"}', values: "5e14x20 5e13x60"}
       - {series: 'highwater_disk_free_bytes{job="highwater",instance="n1"}', values: "5e10x20 1073741824x60"}
+      - {series: 'highwater_disk_write_seconds{job="highwater",instance="n1"}', values: "0.002x20 0.08x60"}
       - {series: 'highwater_audit_lost_lines_total{job="highwater",instance="n1"}', values: "0x20 0+1x60"}
       - {series: 'highwater_log_lost_lines_total{job="highwater",instance="n1"}', values: "0x20 0+1x60"}
       - {series: 'highwater_state_bytes{job="highwater",instance="n1"}', values: "10x20 80x60"}
@@ -51,6 +52,7 @@ tests:
           - {labels: '{alertname="HighwaterMemoryNear"}', value: 1}
           - {labels: '{alertname="HighwaterQuotaNear"}', value: 1}
           - {labels: '{alertname="HighwaterDiskSpace"}', value: 1}
+          - {labels: '{alertname="HighwaterSlowDisk"}', value: 1}
           - {labels: '{alertname="HighwaterAuditLost"}', value: 1}
           - {labels: '{alertname="HighwaterLogLost"}', value: 1}
           - {labels: '{alertname="HighwaterOldKeys"}', value: 1}
@@ -129,3 +131,4 @@ tests:
             exp_annotations:
               summary: "highwater: Prometheus has no node to scrape"
               description: All pods are Pending or gone, or service discovery is broken. No other alert can fire.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#nodes-are-missing
