@@ -48,6 +48,7 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 	}
 	w := n.waits.add(command.Request)
 	begun, how := time.Now(), requestFor(boxed)
+	// uncertain means that submit has retried after an unknown outcome, so two attempts may have been applied.
 	result, uncertain, err := n.send(ctx, how, encode)
 	if result.Queued {
 		n.waits.markQueued(w)
@@ -61,10 +62,13 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 			result, err = n.abandonDuplicate(ctx, how, command.Request, result)
 		}
 	}
+	// Three cases remain. First, the state machine ended the wait without a grant, so there is nothing to give up.
 	if err == nil && result.Err != nil {
 		n.waits.remove(command.Request)
 		return lease.Lease{}, result.Err
 	}
+	// Second, the request may be queued or granted, but this response does not deliver a grant: the client has gone,
+	// must wait again, or gets an unknown outcome. Unless a retry takes over, the request must be abandoned.
 	var e *lease.Error
 	if ctx.Err() != nil ||
 		errors.As(err, &e) && (e.Reason == lease.ReasonWaitAgain || e.Applied == lease.AppliedUnknown) {
@@ -77,6 +81,7 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 		}
 		return lease.Lease{}, cmp.Or(err, ctx.Err())
 	}
+	// Third, the client gets the grant, or an error that proves that the request changed nothing.
 	n.waits.remove(command.Request)
 	if w.queued && err == nil {
 		n.metrics.waits.Observe(result.Lease.Waited.Seconds())

@@ -23,12 +23,19 @@ type request struct {
 	kind      callKind
 	grants    bool // see call.grants
 	retryable bool // safe to repeat after an unknown outcome
-	// unkeyed means that it has no idempotency key, so a retry finds an earlier attempt's lease only while that is live.
+	// unkeyed means that it has no idempotency key, so a retry finds an earlier attempt's lease only while it is live.
 	unkeyed bool
 }
 
-// submit sends c to the leader, retrying until there is a result, and returns the call that has it. It takes
-// at most LeaderWait plus responseTimeout.
+// submit sends c to the leader, retrying until there is a result, and returns the call that has it. It takes at most
+// LeaderWait plus responseTimeout. What follows an attempt depends on its outcome:
+//
+//   - Done: that is the result.
+//   - Refused before the log: that is the result, unless an earlier attempt may have been applied.
+//   - Not applied: retry, until no leader has accepted the request for LeaderWait.
+//   - Unknown: retry likewise if the request is retryable. From then on, any failure has an unknown outcome.
+//
+// A retry is immediate if the leader has changed, and otherwise follows a backoff.
 func (n *Node) submit(ctx context.Context, r request, c *call) (*call, error) {
 	w := deadline{node: n, ctx: ctx, end: time.Now().Add(n.cfg.LeaderWait + responseTimeout)}
 	defer w.stop()
@@ -53,13 +60,13 @@ func (n *Node) submit(ctx context.Context, r request, c *call) (*call, error) {
 			continue
 		}
 		if refused != nil && !refused.same(l) {
-			since, backoff = time.Time{}, minBackoff
+			since, backoff = time.Time{}, minBackoff // a new leader gets the full LeaderWait
 		}
 		sent := time.Now()
 		n.dispatch(l, c)
 		got, err := w.awaitOutcome(l, c, r.retryable)
 		switch {
-		case err != nil:
+		case err != nil: // the wait for an outcome was cut short; handled below
 		case got == outcomeDone, got == outcomeRefused && !unknown:
 			c.uncertain = unknown
 			return c, nil
@@ -67,9 +74,9 @@ func (n *Node) submit(ctx context.Context, r request, c *call) (*call, error) {
 			// An earlier attempt may have been applied, so this refusal is not the result.
 			c.refused, c.raw = nil, nil
 		}
-		unknown = unknown || got == outcomeUnknown && r.kind != callRead
+		unknown = unknown || got == outcomeUnknown && r.kind != callRead // a read applies nothing
 		if err == errLeaderChanged {
-			c = c.clone(r)
+			c = c.clone(r) // the request is retryable, or was never sent
 			continue
 		}
 		if err != nil {
@@ -79,7 +86,7 @@ func (n *Node) submit(ctx context.Context, r request, c *call) (*call, error) {
 			return nil, n.failure(ctx, errNoResponse, true)
 		}
 		if got == outcomeUnknown {
-			c = c.clone(r)
+			c = c.clone(r) // the failed attempt may still be using c
 		} else {
 			c.state.Store(callWaiting)
 		}
