@@ -16,8 +16,8 @@ import (
 	"github.com/highwater/highwater/cluster/internal/member"
 )
 
-// A node that is started under another address heals by itself: the leader hears of
-// it from the node, which nobody can dial any more. So does one that has to lead next.
+// A node that restarts at a new address reports it to the leader, which can no longer dial it. This also works if that
+// node must lead next.
 func TestNewAddress(t *testing.T) { simulated(t, testNewAddress) }
 func testNewAddress(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -45,11 +45,11 @@ func testNewAddress(t *testing.T) {
 	}
 }
 
-// The leader cannot ask at a member's new address at first, and the member, which hears
-// from it, has no reason to say that address again.
+// The leader's first check of a member's new address fails. The member hears from the leader, so it has no reason to
+// report the address again, and the leader must retry.
 func TestNewAddressIsTriedAgain(t *testing.T) { simulated(t, testNewAddressIsTriedAgain) }
 func testNewAddressIsTriedAgain(t *testing.T) {
-	var refuse atomic.Pointer[string] // status questions to this address
+	var refuse atomic.Pointer[string] // refuse status requests to this address
 	var refused atomic.Int64
 	c := startCluster(t, 3, func(_ int, config *Config) {
 		dial := config.Dial
@@ -80,7 +80,7 @@ func testNewAddressIsTriedAgain(t *testing.T) {
 	})
 }
 
-// refusingConn breaks connections of some kinds when they greet.
+// refusingConn breaks connections of some kinds during their handshake.
 type refusingConn struct {
 	net.Conn
 	refuse func(byte) bool
@@ -93,8 +93,8 @@ func (c refusingConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// All nodes are moved at once, under addresses that no name leads to. They find each
-// other by --initial-cluster, and need it no more afterwards.
+// All nodes move at once, to addresses that no name resolves to. They find each other through --initial-cluster, and do
+// not need it afterwards.
 func TestAllAddressesChange(t *testing.T) { simulated(t, testAllAddressesChange) }
 func testAllAddressesChange(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -120,12 +120,12 @@ func testAllAddressesChange(t *testing.T) {
 	}
 }
 
-// A node has heard of another one's former address, and only its own --initial-cluster
-// says where that one is now. The third node is gone.
-func TestListIsRightAndWhatWasHeardIsOld(t *testing.T) {
-	simulated(t, testListIsRightAndWhatWasHeardIsOld)
+// A node remembers another's former address, and only its own --initial-cluster has the current one. The third node is
+// down.
+func TestInitialClusterOverridesAnOutdatedAddress(t *testing.T) {
+	simulated(t, testInitialClusterOverridesAnOutdatedAddress)
 }
-func testListIsRightAndWhatWasHeardIsOld(t *testing.T) {
+func testInitialClusterOverridesAnOutdatedAddress(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	first := c.mustAcquire(c.leader(), "a", time.Minute)
 	moved, knows := c.names[0], c.names[1]
@@ -146,10 +146,12 @@ func testListIsRightAndWhatWasHeardIsOld(t *testing.T) {
 	})
 }
 
-// The nodes come back with each other's addresses, as after a power cut from a DHCP
-// server. Each address leads to a member, and to the wrong one.
-func TestAddressesChangeHands(t *testing.T) { simulated(t, testAddressesChangeHands) }
-func testAddressesChangeHands(t *testing.T) {
+// The nodes restart with each other's addresses, as DHCP can cause after a power cut. Each address leads to the wrong
+// member.
+func TestNodesRestartWithEachOthersAddresses(t *testing.T) {
+	simulated(t, testNodesRestartWithEachOthersAddresses)
+}
+func testNodesRestartWithEachOthersAddresses(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	first := c.mustAcquire(c.leader(), "a", time.Minute)
 	var before []string
@@ -174,8 +176,8 @@ func testAddressesChangeHands(t *testing.T) {
 	})
 }
 
-// Two nodes have swapped their addresses, and both follow the leader before that puts the
-// first one right. The second one has no reason to say again where it is.
+// Two nodes have swapped addresses, and both follow the leader before it corrects the first. The second then has no
+// reason to report its address again.
 func TestSwappedAddressesOfFollowers(t *testing.T) { simulated(t, testSwappedAddressesOfFollowers) }
 func testSwappedAddressesOfFollowers(t *testing.T) {
 	c := startCluster(t, 5, nil)
@@ -185,7 +187,7 @@ func testSwappedAddressesOfFollowers(t *testing.T) {
 		c.kill(name)
 	}
 	for _, n := range c.running() {
-		n.membership.changing <- struct{}{} // whoever leads waits
+		n.membership.changing <- struct{}{} // blocks membership changes on any leader
 	}
 	for i, name := range swapped {
 		c.moveTo(name, addrs[i])
@@ -200,15 +202,14 @@ func testSwappedAddressesOfFollowers(t *testing.T) {
 	})
 }
 
-// An address that is wrong is not taken, though it leads to the node, and keeps no other
-// node from its own.
-func TestWrongAddressIsNotTaken(t *testing.T) { simulated(t, testWrongAddressIsNotTaken) }
-func testWrongAddressIsNotTaken(t *testing.T) {
+// A wrong address is not adopted even if it leads to the node, and does not block another node's change.
+func TestWrongAddressIsNotAdopted(t *testing.T) { simulated(t, testWrongAddressIsNotAdopted) }
+func testWrongAddressIsNotAdopted(t *testing.T) {
 	c := startCluster(t, 3, nil)
-	wrong := "n1" // the first to be looked at
+	wrong := "n1" // the first to be checked
 	c.kill(wrong)
 	right := c.config(wrong).ClusterAdvertise
-	c.config(wrong).ClusterAdvertise = "127.0.0.1:1" // nobody answers there
+	c.config(wrong).ClusterAdvertise = "127.0.0.1:1" // nothing responds there
 	c.start(wrong)
 	c.waitReady(wrong)
 	if err := c.leader().MoveLeader(c.context(), wrong); err != nil {
@@ -237,7 +238,7 @@ func testWrongAddressIsNotTaken(t *testing.T) {
 	}
 }
 
-// move gives a node that does not run another address.
+// move gives a stopped node a new address.
 func (c *testCluster) move(name string) string {
 	c.Helper()
 	return c.moveTo(name, "")
@@ -252,10 +253,11 @@ func (c *testCluster) moveTo(name, to string) string {
 	return addr
 }
 
-// A node has moved, and its settings still have the old address to tell the others: it says
-// so, since nobody else can know.
-func TestOldAddressIsTold(t *testing.T) { simulated(t, testOldAddressIsTold) }
-func testOldAddressIsTold(t *testing.T) {
+// A node that has moved but still advertises its old address reports that itself, because no other node can know.
+func TestOutdatedAdvertisedAddressIsReported(t *testing.T) {
+	simulated(t, testOutdatedAdvertisedAddressIsReported)
+}
+func testOutdatedAdvertisedAddressIsReported(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	name := c.follower().cfg.NodeID
 	old := c.config(name).ClusterAdvertise
@@ -272,11 +274,11 @@ func testOldAddressIsTold(t *testing.T) {
 	c.waitReady(name)
 }
 
-// Two nodes have swapped their addresses, and every --initial-cluster is that of before. Each
-// finds the other one at its own entry, and tells where it listens.
+// Two nodes have swapped addresses, and every --initial-cluster is outdated. Each finds the other at its own entry, and
+// reports where it listens.
 func TestOldListAfterASwap(t *testing.T) { simulated(t, testOldListAfterASwap) }
 func testOldListAfterASwap(t *testing.T) {
-	for _, started := range []int{3, 2} { // they need nobody to find each other
+	for _, started := range []int{3, 2} { // they find each other without a third node
 		c := startCluster(t, 3, nil)
 		addrs := []string{c.config("n2").ClusterAdvertise, c.config("n1").ClusterAdvertise}
 		c.stopAll()
@@ -300,7 +302,7 @@ func testOldListAfterASwap(t *testing.T) {
 	}
 }
 
-// The third one was away meanwhile, has moved, and knows the old addresses alone.
+// The third node was down during the swap, has moved too, and knows only the old addresses.
 func TestMovedWhileOthersSwapped(t *testing.T) { simulated(t, testMovedWhileOthersSwapped) }
 func testMovedWhileOthersSwapped(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -317,9 +319,11 @@ func testMovedWhileOthersSwapped(t *testing.T) {
 	c.waitReady(c.names...)
 }
 
-// A node whose --cluster-advertise leads to another one says so, also while it follows.
-func TestAddressOfAnotherNodeIsTold(t *testing.T) { simulated(t, testAddressOfAnotherNodeIsTold) }
-func testAddressOfAnotherNodeIsTold(t *testing.T) {
+// A node whose --cluster-advertise leads to another node reports that, even as a follower.
+func TestAdvertisingAnotherNodeIsReported(t *testing.T) {
+	simulated(t, testAdvertisingAnotherNodeIsReported)
+}
+func testAdvertisingAnotherNodeIsReported(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	name := c.follower().cfg.NodeID
 	wrong := c.config(c.others(name)[0]).ClusterAdvertise
@@ -336,8 +340,7 @@ func testAddressOfAnotherNodeIsTold(t *testing.T) {
 	})
 }
 
-// A node with state takes the former address of another one, which its --initial-cluster
-// still has.
+// A node with state takes another's former address, which is still in its --initial-cluster.
 func TestFormerAddressIsListedTwice(t *testing.T) { simulated(t, testFormerAddressIsListedTwice) }
 func testFormerAddressIsListedTwice(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -357,7 +360,7 @@ func testFormerAddressIsListedTwice(t *testing.T) {
 	})
 }
 
-// copyOf copies the data directory of a node that does not run, for a process at another port.
+// copyOf copies a stopped node's data directory, for a process on another port.
 func (c *testCluster) copyOf(name string) Config {
 	c.Helper()
 	copied := *c.config(name)
@@ -369,8 +372,8 @@ func (c *testCluster) copyOf(name string) Config {
 	return copied
 }
 
-// endsAsCopy starts a process on a copy, and waits until it has ended and said why.
-func (c *testCluster) endsAsCopy(copied Config, meanwhile func(*Node)) {
+// exitsAsCopy starts a process on a copy, and waits until it has exited with the reason.
+func (c *testCluster) exitsAsCopy(copied Config, meanwhile func(*Node)) {
 	c.Helper()
 	n := c.openStray(copied)
 	defer n.Close(context.Background())
@@ -385,11 +388,11 @@ func (c *testCluster) endsAsCopy(copied Config, meanwhile func(*Node)) {
 	}
 }
 
-// A copy of a member's data directory that runs at another address does not take the member's
-// place: it ends, and says why.
+// A copy of a member's data directory that runs at another address exits with the reason, and does not replace the
+// member.
 func TestCopyOfAMember(t *testing.T) { simulated(t, testCopyOfAMember) }
 func testCopyOfAMember(t *testing.T) {
-	for _, nodes := range []int{1, 3} { // alone, both lead
+	for _, nodes := range []int{1, 3} { // in a cluster of one, both lead
 		c := startCluster(t, nodes, nil)
 		name := "n1"
 		if nodes > 1 {
@@ -401,9 +404,9 @@ func testCopyOfAMember(t *testing.T) {
 		if nodes > 1 {
 			c.start(name)
 		}
-		c.endsAsCopy(copied, func(n *Node) {
+		c.exitsAsCopy(copied, func(n *Node) {
 			if nodes == 1 {
-				n.membership.changing <- struct{}{} // else it has moved, and nobody can know
+				n.membership.changing <- struct{}{} // otherwise it looks exactly like a move
 				c.eventually("the copy leads", func() bool { return n.leader.current().self })
 				c.start(name)
 			}
@@ -416,8 +419,8 @@ func testCopyOfAMember(t *testing.T) {
 	}
 }
 
-// A copy that was there first has moved the node. The original ends, also if nobody leads but
-// its copy, which it does not meet.
+// A copy that started first has moved the node. The original exits, even if the leader is that copy, which it never
+// contacts.
 func TestOriginalOfANodeThatMoved(t *testing.T) { simulated(t, testOriginalOfANodeThatMoved) }
 func testOriginalOfANodeThatMoved(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -439,12 +442,11 @@ func testOriginalOfANodeThatMoved(t *testing.T) {
 	})
 	c.start(name)
 	c.ended(name, "this data directory is a copy")
-	// The others have greeted it anew, and may have elected meanwhile.
+	// The others have repeated their handshakes, and may have held an election.
 	c.eventually("the copy goes on", func() bool { return n.Ready() == nil })
 }
 
-// So does one that says the member's own address, also if it was there first, and if no other
-// node can tell it.
+// A copy that advertises the member's own address also exits, even if it started first and no other node can tell it.
 func TestCopyWithUnchangedFlags(t *testing.T) { simulated(t, testCopyWithUnchangedFlags) }
 func testCopyWithUnchangedFlags(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
@@ -453,9 +455,9 @@ func testCopyWithUnchangedFlags(t *testing.T) {
 		copied := c.copyOf("n1")
 		if nodes == 1 {
 			c.start("n1")
-			c.endsAsCopy(copied, func(*Node) {})
+			c.exitsAsCopy(copied, func(*Node) {})
 		} else {
-			c.endsAsCopy(copied, func(*Node) { c.start("n1") })
+			c.exitsAsCopy(copied, func(*Node) { c.start("n1") })
 		}
 		c.waitReady("n1")
 	}

@@ -26,9 +26,8 @@ func (c *testCluster) backup(n *Node, stale bool) []byte {
 	return b.Bytes()
 }
 
-// A backup is taken through a follower, and restored through another node after
-// more was granted; everything is larger afterwards, what lived has ended, and waiters are
-// told. A file that is not whole changes nothing.
+// A backup is taken through a follower, and restored through another node after further grants. Afterwards tokens and
+// values are larger, live leases have ended, and waiters have an error. A truncated file changes nothing.
 func TestBackupAndRestore(t *testing.T) { simulated(t, testBackupAndRestore) }
 func testBackupAndRestore(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -85,7 +84,7 @@ func testBackupAndRestore(t *testing.T) {
 			t.Errorf("%v are left", left)
 		}
 	}
-	// The cluster's nodes come to the same state from their logs.
+	// The nodes reach the same state from their logs.
 	for _, name := range c.names {
 		c.kill(name)
 	}
@@ -95,8 +94,7 @@ func testBackupAndRestore(t *testing.T) {
 	c.waitReady(c.names...)
 }
 
-// A backup of another cluster, or one that the clock cannot vouch for, is refused with the
-// procedure.
+// A backup of another cluster, or one whose floor the clock cannot guarantee, is refused with a remedy.
 func TestRestoreRefused(t *testing.T) { simulated(t, testRestoreRefused) }
 func testRestoreRefused(t *testing.T) {
 	other := startCluster(t, 1, func(_ int, config *Config) { config.TokenFloor = 600_000_000_000_000 })
@@ -120,8 +118,7 @@ func testRestoreRefused(t *testing.T) {
 	if err := restore(lease.RestoreRequest{OtherCluster: true, AtLeast: 700_000_000_000_000, Force: true}); err != nil {
 		t.Errorf("%+v", err)
 	}
-	// One of a later version is not called corrupt: the first byte behind the header's magic, and
-	// the one behind the state's, are versions.
+	// A backup from a later version is not reported as corrupt. The byte after each magic string is a version.
 	for _, at := range []int{len(backupMagic), bytes.Index(backup, []byte("HWFS")) + 4} {
 		later := bytes.Clone(backup)
 		later[at] += 100
@@ -134,7 +131,7 @@ func testRestoreRefused(t *testing.T) {
 	}
 }
 
-// A stale backup needs no quorum; another one is refused then.
+// Without a quorum, a stale backup succeeds and any other is refused.
 func TestStaleBackup(t *testing.T) { simulated(t, testStaleBackup) }
 func testStaleBackup(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, config *Config) { config.LeaderWait = 100 * time.Millisecond })
@@ -152,7 +149,7 @@ func testStaleBackup(t *testing.T) {
 	if h, _, err := InspectBackup(bytes.NewReader(c.backup(last, true))); err != nil || !h.Stale || h.LastToken != l.Token {
 		t.Errorf("%+v, %v", h, err)
 	}
-	// Started again it cannot know what of its log was committed, but its disk is not empty.
+	// After a restart it cannot know how much of its log was committed, although its disk is not empty.
 	c.kill(last.cfg.NodeID)
 	last = c.start(last.cfg.NodeID)
 	c.eventually("it says what it has", func() bool {
@@ -161,12 +158,12 @@ func testStaleBackup(t *testing.T) {
 	})
 }
 
-// The leader dies at each step of a restore, before the entry and behind its commit.
-// It is the old state everywhere, or the new one, and the response is true.
+// The leader dies at each step of a restore, both before the entry and after its commit. All nodes then have the old
+// state or all have the new one, and the response is true.
 func TestLeaderDiesDuringARestore(t *testing.T) { simulated(t, testLeaderDiesDuringARestore) }
 func testLeaderDiesDuringARestore(t *testing.T) {
 	type step struct {
-		entries   atomic.Int32 // yet to come before it
+		entries   atomic.Int32 // the number that may commit before the kill
 		committed bool
 		reached   chan struct{}
 		release   chan struct{}
@@ -179,7 +176,7 @@ func testLeaderDiesDuringARestore(t *testing.T) {
 		}
 	}
 	c := startCluster(t, 3, func(_ int, config *Config) {
-		var commands int // of the entry on its way: ticks and reads have none
+		var commands int // in the entry in flight; ticks and reads have none
 		config.hooks.stamped = func(n int) {
 			if commands = n; n > 0 {
 				stop(false)
@@ -249,12 +246,12 @@ func testLeaderDiesDuringARestore(t *testing.T) {
 	}
 }
 
-// A node that was started again without a quorum has not executed its log: a backup of it
-// would lack what was acknowledged, and look whole.
-func TestNoBackupBeforeTheLogIsExecuted(t *testing.T) {
-	simulated(t, testNoBackupBeforeTheLogIsExecuted)
+// A node that restarts without a quorum has not applied its log. Its backup would look intact but lack acknowledged
+// writes.
+func TestNoBackupBeforeTheLogIsApplied(t *testing.T) {
+	simulated(t, testNoBackupBeforeTheLogIsApplied)
 }
-func testNoBackupBeforeTheLogIsExecuted(t *testing.T) {
+func testNoBackupBeforeTheLogIsApplied(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	c.mustAcquire(c.leader(), "a", time.Hour)
 	for _, name := range c.names {

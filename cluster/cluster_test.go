@@ -112,7 +112,7 @@ type testCluster struct {
 	names   []string
 
 	mu    sync.Mutex
-	nodes map[string]*Node // those that run
+	nodes map[string]*Node // the running ones
 }
 
 // startCluster starts n nodes and waits until they are ready. At the end of the
@@ -189,7 +189,7 @@ func configureCluster(t testing.TB, n int, change func(i int, c *Config)) *testC
 func (c *testCluster) startAll() {
 	c.Helper()
 	for _, name := range c.names {
-		c.config(name).hooks.quietPeriod = time.Nanosecond // nobody has known them
+		c.config(name).hooks.quietPeriod = time.Nanosecond // no other cluster can know them
 		c.start(name)
 		c.config(name).hooks.quietPeriod = 0
 	}
@@ -205,7 +205,7 @@ func (c *testCluster) config(name string) *Config {
 	return nil
 }
 
-// start starts a node that does not run.
+// start starts a stopped node.
 func (c *testCluster) start(name string) *Node {
 	c.Helper()
 	n, err := c.open(name)
@@ -215,7 +215,7 @@ func (c *testCluster) start(name string) *Node {
 	return n
 }
 
-// open is start for a node that may refuse to.
+// open is start for a node that may refuse to start.
 func (c *testCluster) open(name string) (*Node, error) {
 	config := *c.config(name)
 	c.config(name).ClusterListener = nil // the next start listens on the same address
@@ -271,7 +271,7 @@ func (c *testCluster) running() []*Node {
 	return nodes
 }
 
-// others are the names of all nodes but one.
+// others returns the names of all nodes but one.
 func (c *testCluster) others(name string) (others []string) {
 	for _, o := range c.names {
 		if o != name {
@@ -281,8 +281,8 @@ func (c *testCluster) others(name string) (others []string) {
 	return others
 }
 
-// kill ends a node as kill -9 does, as far as that is possible in one process:
-// nothing is handed over, and every connection breaks.
+// kill stops a node like kill -9, as far as one process allows: there is no leadership transfer, and all connections
+// break.
 func (c *testCluster) kill(name string) {
 	c.Helper()
 	n := c.node(name)
@@ -309,8 +309,7 @@ func (c *testCluster) stopAll() {
 	}
 }
 
-// leader waits until a node leads and says so itself, and all that run and can
-// be ready know it.
+// leader waits until a node leads, and all running nodes that can be ready know it.
 func (c *testCluster) leader() *Node {
 	c.Helper()
 	var leads *Node
@@ -326,7 +325,7 @@ func (c *testCluster) leader() *Node {
 	return leads
 }
 
-// follower is a running node that is ready and does not lead.
+// follower returns a ready node that does not lead.
 func (c *testCluster) follower() *Node {
 	c.Helper()
 	var follows *Node
@@ -361,8 +360,7 @@ func (c *testCluster) eventually(what string, ok func() bool) {
 	nodetest.Eventually(c, what, ok)
 }
 
-// check is what must hold after every fault: all nodes that run come to the
-// same state, byte for byte as far as the digest tells.
+// check verifies what must hold after every fault: all running nodes reach the same digest.
 func (c *testCluster) check() {
 	nodes := c.running()
 	if len(nodes) <= len(c.names)/2 {

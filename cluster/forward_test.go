@@ -17,14 +17,14 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// quiet keeps a node from connecting to the leader by itself, in place of the
-// connections that a test makes in its name. It holds a mutex, which would stop simulated time.
+// quiet keeps a node from connecting to the leader, which would replace the connections that a test opens in its name.
+// It holds a mutex, which would stop simulated time.
 func (c *testCluster) quiet(n *Node) {
 	n.leader.mu.Lock()
 	c.Cleanup(n.leader.mu.Unlock)
 }
 
-// forwarder is the other end of a leader's connection, by hand.
+// forwarder opens a forwarding connection to the leader for the test to drive.
 func (c *testCluster) forwarder(from, to *Node) net.Conn {
 	c.Helper()
 	conn, err := from.network.DialForward(c.context(), to.serverID, to.network.Addr())
@@ -36,7 +36,7 @@ func (c *testCluster) forwarder(from, to *Node) net.Conn {
 	return conn
 }
 
-// outcome is one outcome in a frame.
+// frameOutcome is one outcome in a frame.
 type frameOutcome struct {
 	id      uint64
 	outcome outcome
@@ -63,8 +63,7 @@ func acquireBytes(resource string, id byte) []byte {
 	return fsm.AppendCommand(nil, fsm.Acquire{Resources: []string{resource}, Holder: "h", TTL: 60_000, Request: lease.RequestID{id}})
 }
 
-// What is forwarded is looked at before it can reach the log, where no node could
-// read it.
+// Forwarded requests are validated before they reach the log, where an undecodable one would stop every node.
 func TestForwardedRequestsAreDecodedBeforeTheLog(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, steady)
@@ -114,14 +113,14 @@ func TestForwardedRequestsAreDecodedBeforeTheLog(t *testing.T) {
 	if after := leader.machine.Info().Index; after != before {
 		t.Errorf("entries %d to %d were written", before+1, after)
 	}
-	// Of another term: dropped.
+	// Requests for another term are dropped.
 	for _, wrong := range []uint64{0, term - 1, term + 1, math.MaxUint64} {
 		conn.Write(appendRequests(nil, []*call{{kind: callWrite, id: 8, term: wrong, data: acquireBytes("a", 1)}}))
 		if o := readOutcomes(t, conn); len(o) != 1 || o[0].outcome != outcomeNotApplied {
 			t.Errorf("for term %d: %+v", wrong, o)
 		}
 	}
-	// And a good one.
+	// A valid request succeeds.
 	conn.Write(appendRequests(nil, []*call{{kind: callWrite, id: 9, term: term, data: acquireBytes("a", 1)}}))
 	if r, err := fsm.DecodeResult(readOutcomes(t, conn)[0].data); err != nil || r.Lease.Token != 1 {
 		t.Errorf("%+v, %v", r, err)
@@ -162,9 +161,8 @@ func withLength(body []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 }
 
-// A new connection of a node is served only when no request of its old one can
-// come any more.
-func TestNewConnectionEndsTheOldOne(t *testing.T) {
+// A node's new connection is served only once no more requests can arrive on its old one.
+func TestNewConnectionClosesTheOldOne(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, steady)
 	leader, follower := c.leader(), c.follower()
@@ -212,7 +210,7 @@ func TestBrokenConnection(t *testing.T) {
 	}
 }
 
-// One frame is for one term, and no longer than it has to be.
+// A frame has requests for one term only, and a bounded size.
 func TestFramesAreOfOneTermAndBounded(t *testing.T) {
 	t.Parallel()
 	o := &outbound{node: newNode(Config{}), wake: newSignal(), sent: make(map[uint64]*call)}
@@ -255,7 +253,7 @@ func FuzzRequestFrame(f *testing.F) {
 		if err != nil && !errors.Is(err, errFrame) {
 			t.Error(err)
 		}
-		// No leader: nothing can have been done, but for what was refused.
+		// Without a leader, nothing can have been applied, and only refusals are results.
 		for _, c := range in.settled {
 			if c.outcome != outcomeNotApplied && c.refused == nil {
 				t.Errorf("%+v", c)
@@ -280,7 +278,7 @@ func FuzzOutcomeFrame(f *testing.F) {
 		batch, _ := o.take(nil)
 		o.outcomes(frame)
 		o.close()
-		// Whatever it says, each call is finished once.
+		// Whatever the frame contains, each call is finished once.
 		for _, c := range batch[:3] {
 			select {
 			case <-c.done:
@@ -291,8 +289,8 @@ func FuzzOutcomeFrame(f *testing.F) {
 	})
 }
 
-// The largest answers there can be fit into a frame. One that did not would break the
-// connection to the leader, with every request on it.
+// The largest possible answers fit in a frame. A larger one would break the connection to the leader, and fail all its
+// requests.
 func TestLargestAnswersFit(t *testing.T) {
 	s := fsm.New()
 	apply := func(commands ...fsm.Command) {

@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// TestMetrics: what has happened is counted once over all nodes, and not again when nodes
-// execute their logs anew; what is, every node tells from its state.
+// Each event is counted once across all nodes, and not again when they replay their logs. Every node reports the gauges
+// from its own state.
 func TestMetrics(t *testing.T) { simulated(t, testMetrics) }
 func testMetrics(t *testing.T) {
 	c := startCluster(t, 3, nil)

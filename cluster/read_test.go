@@ -8,7 +8,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// What the leader had, this node has only when it has applied as much.
+// A node's state is as fresh as the leader's only after it has applied the same entry.
 func TestFreshnessWaitsForTheEntry(t *testing.T) {
 	t.Parallel()
 	var c freshness
@@ -17,12 +17,12 @@ func TestFreshnessWaitsForTheEntry(t *testing.T) {
 	}
 	start := time.Now()
 	c.mark(start.Add(-time.Hour))
-	c.mark(start.Add(-2 * time.Hour)) // older news
+	c.mark(start.Add(-2 * time.Hour)) // an older report
 	if age := c.age(0); age < time.Hour || age > 2*time.Hour {
 		t.Fatalf("age %v, want an hour", age)
 	}
 	c.markAt(start.Add(-time.Minute), 10, 9)
-	c.markAt(start.Add(-time.Second), 20, 9) // the first is met sooner
+	c.markAt(start.Add(-time.Second), 20, 9) // the earlier index is reached first
 	if age := c.age(9); age < time.Hour {
 		t.Fatalf("age %v before entry 10 was applied", age)
 	}
@@ -33,14 +33,14 @@ func TestFreshnessWaitsForTheEntry(t *testing.T) {
 	if age := c.age(20); age < time.Second || age > time.Minute {
 		t.Fatalf("age %v, want a second", age)
 	}
-	c.markAt(start.Add(-time.Minute), 5, 20) // an old answer that was late
+	c.markAt(start.Add(-time.Minute), 5, 20) // a delayed response
 	if age := c.age(20); age > time.Minute {
 		t.Fatalf("age %v after a late answer", age)
 	}
 }
 
-// A node that has heard from no leader since it started has not executed its
-// log: what it would say is not old but made up.
+// A node that has heard from no leader since its start has not applied its log, so it has no state that a stale read
+// could use.
 func TestStaleReadsNeedAnAge(t *testing.T) { simulated(t, testStaleReadsNeedAnAge) }
 func testStaleReadsNeedAnAge(t *testing.T) {
 	c := startCluster(t, 3, nil)

@@ -18,8 +18,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Two of three are lost for good. The survivor continues alone, with larger tokens; old
-// holders are told; new nodes join; one of the lost that comes back gets no part in it.
+// Two of three nodes are lost permanently. The survivor continues alone with larger tokens, and old holders lose their
+// leases. New nodes can join, but a lost one that returns cannot.
 func TestSurvivorIsRecovered(t *testing.T) {
 	slow(t)
 	c := startCluster(t, 3, nil)
@@ -79,7 +79,7 @@ func TestSurvivorIsRecovered(t *testing.T) {
 	if err := os.Remove(large); err != nil {
 		t.Fatal(err)
 	}
-	// The node runs as a user of its own, and root recovers it.
+	// The node runs as its own user, and root recovers it.
 	const user = 65534
 	if os.Geteuid() == 0 {
 		if err := os.Chown(recovery.DataDir, user, user); err != nil {
@@ -124,7 +124,7 @@ func TestSurvivorIsRecovered(t *testing.T) {
 	if _, err := n.Next(c.context(), lease.NextRequest{Name: "told", Count: 1}); !errors.Is(err, lease.ErrSequenceFrozen) {
 		t.Errorf("%v", err)
 	}
-	// The lost are found, disks and all, and could work without it. They are told, and end.
+	// The lost nodes return with their disks, and could form a quorum. They learn of the recovery and exit.
 	var found []*Node
 	for _, name := range lost {
 		found = append(found, c.openStray(*c.config(name)))
@@ -139,7 +139,7 @@ func TestSurvivorIsRecovered(t *testing.T) {
 			t.Fatalf("%s still runs", old.cfg.NodeID)
 		}
 	}
-	// New ones join, through the survivor.
+	// New nodes join through the survivor.
 	for _, name := range []string{"n4", "n5"} {
 		c.prepareJoinThrough(name, n)
 		c.start(name)
@@ -148,8 +148,7 @@ func TestSurvivorIsRecovered(t *testing.T) {
 	c.waitReady("n4", "n5")
 }
 
-// Two survivors are recovered, each for itself. The first to start says that it is alone, and the
-// other one finds it.
+// Two survivors are recovered separately. The first to start reports that it is alone, and the second finds it.
 func TestTwoSurvivorsAreRecovered(t *testing.T) {
 	slow(t)
 	c := startCluster(t, 3, nil)
@@ -169,8 +168,8 @@ func TestTwoSurvivorsAreRecovered(t *testing.T) {
 	c.kill("n2")
 }
 
-// The last survivor must not be told to be emptied, as a member of a cluster that works is.
-func TestRecoverDamagedSurvivor(t *testing.T) {
+// The hint for a corrupt survivor must not say to empty it, as it does for a member of a working cluster.
+func TestRecoverCorruptSurvivor(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, nil)
 	c.mustAcquire(c.node("n1"), "the/damaged/one", time.Hour)

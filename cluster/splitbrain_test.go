@@ -26,8 +26,7 @@ func statusOf(n *Node) (s peer.Status) {
 	return s
 }
 
-// A node of one cluster that is started with --join to another one ends, and says
-// what to do. In its own it may keep the flag.
+// A node that is started with --join to another cluster exits with a remedy. The flag is harmless if it names its own.
 func TestStateOfAnotherCluster(t *testing.T) { simulated(t, testStateOfAnotherCluster) }
 func testStateOfAnotherCluster(t *testing.T) {
 	const floor = lease.MaxToken / 2
@@ -52,7 +51,7 @@ func testStateOfAnotherCluster(t *testing.T) {
 		}
 	}
 	c.ended("n1", "belongs to single-node cluster "+own+", not another")
-	// The other one has to go on above what this one has issued, all of which is in its log.
+	// The other cluster must continue above every token in this node's log.
 	above := regexp.MustCompile(`--token-floor (\d+)`).FindStringSubmatch(hint.Of(n1.Err()))
 	if above == nil {
 		t.Fatal(n1.Err())
@@ -62,10 +61,10 @@ func testStateOfAnotherCluster(t *testing.T) {
 	}
 }
 
-// A member that has the state of another cluster gets no vote here.
+// A member with another cluster's state gets no vote.
 func TestMemberOfAnotherCluster(t *testing.T) { simulated(t, testMemberOfAnotherCluster) }
 func testMemberOfAnotherCluster(t *testing.T) {
-	// It is about one leader, which is to stay on a busy machine, too.
+	// The test needs the same leader throughout, even on a busy machine.
 	c := startCluster(t, 3, func(_ int, config *Config) { config.RaftTimeout = 2 * time.Second })
 	leader := c.leader()
 	config := c.prepareJoin("n4")
@@ -94,7 +93,7 @@ func testMemberOfAnotherCluster(t *testing.T) {
 	c.kill("n4")
 }
 
-// So does the leader say of one that has only the member's name and address.
+// The leader also reports a node that has only the member's name and address.
 func TestMemberReplacedByAnother(t *testing.T) { simulated(t, testMemberReplacedByAnother) }
 func testMemberReplacedByAnother(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -102,7 +101,7 @@ func testMemberReplacedByAnother(t *testing.T) {
 	c.kill(name)
 	config := c.config(name)
 	config.DataDir, config.InitialCluster = t.TempDir(), name+"="+config.ClusterAdvertise
-	c.net.isolate(name, c.others(name)...) // it would not make another cluster within their reach
+	c.net.isolate(name, c.others(name)...) // it would not form a cluster while they can reach it
 	other := c.start(name)
 	c.waitReady(name)
 	c.net.healAll()
@@ -124,10 +123,10 @@ func grownCluster(t *testing.T) *testCluster {
 	return c
 }
 
-// A cluster was grown from one node, whose --initial-cluster still names that one alone. With
-// an empty disk it has nobody to ask, and hears of its cluster by being called.
-func TestFirstOfAGrownCluster(t *testing.T) { simulated(t, testFirstOfAGrownCluster) }
-func testFirstOfAGrownCluster(t *testing.T) {
+// A cluster was grown from one node, whose --initial-cluster still lists only itself. With an empty disk it has no peer
+// to ask, and learns of its cluster when a member dials it.
+func TestEmptyFounderOfAGrownCluster(t *testing.T) { simulated(t, testEmptyFounderOfAGrownCluster) }
+func testEmptyFounderOfAGrownCluster(t *testing.T) {
 	c := grownCluster(t)
 	if healthy, warned := c.node("n1").health(); !healthy || !strings.Contains(warned, "its --initial-cluster lists 1 of 3 members") {
 		t.Errorf("n1: %v, %q", healthy, warned)
@@ -136,13 +135,13 @@ func testFirstOfAGrownCluster(t *testing.T) {
 	c.config("n1").DataDir = t.TempDir()
 	c.start("n1")
 	c.ended("n1", "knows n1 with another data directory")
-	// Nor does it make one when it was removed, and nobody calls it any more.
+	// It does not form a cluster after its removal either, when no member dials it.
 	if err := c.leader().RemoveNode(c.context(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	c.start("n1")
 	c.ended("n1", "knows n1 with another data directory")
-	// Had it made one all the same, those that once joined through it would stay in theirs.
+	// Even if it had formed one, the nodes that once joined through it would stay in theirs.
 	c.kill("n2")
 	c.config("n2").Joined = func(context.Context) (string, error) { return "another", nil }
 	decided := c.awaitLine("n2", "--join leads to another cluster; staying")
@@ -160,10 +159,12 @@ func testFirstOfAGrownCluster(t *testing.T) {
 	}
 }
 
-// The nodes that once made a cluster are listed by it still, but two of them were removed, and all
-// three have empty disks: they make no second one beside the others, who have joined since.
-func TestAllThatAreListedAreEmpty(t *testing.T) { simulated(t, testAllThatAreListedAreEmpty) }
-func testAllThatAreListedAreEmpty(t *testing.T) {
+// The three founders still list each other, but two were removed and all have empty disks. They do not form a second
+// cluster while the later members run the first.
+func TestEmptyFoundersFormNoSecondCluster(t *testing.T) {
+	simulated(t, testEmptyFoundersFormNoSecondCluster)
+}
+func testEmptyFoundersFormNoSecondCluster(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	for _, name := range []string{"n4", "n5"} {
 		c.prepareJoin(name)
@@ -184,7 +185,7 @@ func testAllThatAreListedAreEmpty(t *testing.T) {
 		c.config(name).DataDir = t.TempDir()
 		c.start(name)
 	}
-	for range 2 { // and when it is started again
+	for range 2 { // also after a restart
 		c.ended("n1", "knows n1 with another data directory")
 		c.start("n1")
 	}
@@ -198,8 +199,7 @@ func testAllThatAreListedAreEmpty(t *testing.T) {
 	c.mustAcquire(c.node("n4"), "a", time.Minute)
 }
 
-// A disk is replaced after another one was: who has joined since does not say with whom the
-// cluster was made, but calls for the node.
+// A second disk is replaced. The node that joined since does not know the founders, but dials the empty node.
 func TestAfterAnotherReplacement(t *testing.T) { simulated(t, testAfterAnotherReplacement) }
 func testAfterAnotherReplacement(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -218,8 +218,7 @@ func testAfterAnotherReplacement(t *testing.T) {
 	c.ended("n3", "knows n3 with another data directory")
 }
 
-// awaitLine returns what waits until a node, which is started after this, has logged a line
-// that begins so.
+// awaitLine returns a function that waits until a node, started later, logs a line with the given prefix.
 func (c *testCluster) awaitLine(name, begins string) func() {
 	line := awaitedLine{begins, make(chan struct{}, 1)}
 	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard})
@@ -238,10 +237,10 @@ func (c *testCluster) awaitLine(name, begins string) func() {
 	}
 }
 
-// awaitedLine is a sink of a logger's lines.
+// awaitedLine is a log sink that watches for one line.
 type awaitedLine struct {
 	begins string
-	logged chan struct{} // holds one
+	logged chan struct{} // buffered
 }
 
 func (l awaitedLine) Accept(_ string, _ hclog.Level, text string, _ ...any) {
@@ -253,8 +252,8 @@ func (l awaitedLine) Accept(_ string, _ hclog.Level, text string, _ ...any) {
 	}
 }
 
-// secondCluster is a cluster that was grown from n1 and is down, and another one that n1 has made
-// since, on an empty disk. The old one is in the directory.
+// secondCluster returns a cluster that was grown from n1 and is down, after n1 has formed another on an empty disk. It
+// also returns n1's old data directory.
 func secondCluster(t *testing.T) (c *testCluster, n1 *Node, old string) {
 	c = grownCluster(t)
 	c.stopAll()
@@ -266,13 +265,14 @@ func secondCluster(t *testing.T) (c *testCluster, n1 *Node, old string) {
 	return c, n1, old
 }
 
-// A cluster that was grown from one node loses power, and the disk of that one is replaced. It
-// is up first, and nobody calls it: it makes a cluster. That one takes no writes while the
-// others work, whoever leads it.
-func TestFirstOfAGrownClusterIsUpFirst(t *testing.T) { simulated(t, testFirstOfAGrownClusterIsUpFirst) }
-func testFirstOfAGrownClusterIsUpFirst(t *testing.T) {
+// A cluster that was grown from one node loses power, and that node's disk is replaced. It starts first, is dialled by
+// no member, and forms a new cluster. That accepts no writes while the old one works, whichever node leads it.
+func TestEmptyFounderStartsBeforeItsCluster(t *testing.T) {
+	simulated(t, testEmptyFounderStartsBeforeItsCluster)
+}
+func testEmptyFounderStartsBeforeItsCluster(t *testing.T) {
 	c, n1, _ := secondCluster(t)
-	// Another one has joined it by then, and leads.
+	// By then another node has joined it, and leads.
 	c.prepareJoinThrough("n4", n1)
 	c.start("n4")
 	c.eventually("n4 votes", func() bool {
@@ -286,8 +286,8 @@ func testFirstOfAGrownClusterIsUpFirst(t *testing.T) {
 		_, err := n1.Acquire(c.context(), acquire("b", "n1", time.Second))
 		return err != nil && strings.Contains(err.Error(), "split brain")
 	}
-	// What is left of a cluster that cannot work stops nobody. Nor does it end, though the node
-	// that it joined through is of the second one now: it may have the only good data.
+	// A remnant without a quorum does not stop the new cluster. It does not exit either, although the node it joined
+	// through is now in the new cluster: it may have the only good data.
 	c.config("n2").Joined = func(context.Context) (string, error) { return n1.store.Identity().ClusterID, nil }
 	stays := c.awaitLine("n2", "--join leads to a member that formed a new cluster")
 	if n2 := c.start("n2"); statusOf(n2).IsLeader() {
@@ -303,7 +303,7 @@ func testFirstOfAGrownClusterIsUpFirst(t *testing.T) {
 	if _, _, err := n1.GetLease(c.context(), "a", true); err != nil {
 		t.Errorf("it does not say what it has granted: %v", err)
 	}
-	// Who asks, or makes a backup, does so at the other one.
+	// Reads and backups are served by the old cluster.
 	if l, _, err := n1.GetLease(c.context(), "b", false); !errors.Is(err, lease.ErrNoLeader) {
 		t.Errorf("it says %v, %v of what it cannot know", l, err)
 	}
@@ -311,7 +311,7 @@ func testFirstOfAGrownClusterIsUpFirst(t *testing.T) {
 		t.Errorf("it makes a backup: %v", err)
 	}
 	c.mustAcquire(c.node("n2"), "b", time.Hour)
-	// Nobody joins it, or removes n1 from it, for it would go on then. And n1 stays called.
+	// Joining it or removing n1 is refused, because it would then resume. The old members keep dialling n1.
 	if _, err := n1.AddMember(c.context(), Joiner{ID: "n5", Instance: member.NewInstance(), ClusterAddr: "127.0.0.1:1"}); err == nil || !strings.Contains(err.Error(), "split brain") {
 		t.Errorf("n5 is let in: %v", err)
 	}
@@ -321,7 +321,7 @@ func testFirstOfAGrownClusterIsUpFirst(t *testing.T) {
 	if err := c.node("n2").RemoveNode(c.context(), "n1"); err == nil || !strings.Contains(err.Error(), "is running in another cluster") {
 		t.Errorf("n1 is removed: %v", err)
 	}
-	// People can have the second one go on.
+	// An operator can let the second cluster resume.
 	c.kill("n2")
 	c.kill("n3")
 	c.kill("n1")
@@ -332,8 +332,7 @@ func testFirstOfAGrownClusterIsUpFirst(t *testing.T) {
 	c.mustAcquire(n1, "c", time.Hour)
 }
 
-// It takes no writes whoever leads it, also without the node that is called, and when the others
-// are started again.
+// It accepts no writes under any leader, even without the node that is dialled and after the others restart.
 func TestSecondClusterStaysStopped(t *testing.T) { simulated(t, testSecondClusterStaysStopped) }
 func testSecondClusterStaysStopped(t *testing.T) {
 	c, n1, old := secondCluster(t)
@@ -371,12 +370,12 @@ func testSecondClusterStaysStopped(t *testing.T) {
 	c.kill("n1")
 	for _, name := range []string{"n4", "n5"} {
 		c.kill(name)
-		c.config(name).hooks.yieldWindow = time.Nanosecond // as when it is old by then
+		c.config(name).hooks.yieldWindow = time.Nanosecond // as if it were old by then
 		c.start(name)
 		stopped("n4", "n5")
 	}
-	// The right disk is back in its place. Nobody calls for another one any more, and n1 is
-	// called, but those who call have no say.
+	// The original disk is back. The old cluster no longer misses a member, and the new one's attempts to dial n1 have
+	// no effect.
 	c.config("n1").DataDir = old
 	back := time.Now()
 	n1 = c.start("n1")

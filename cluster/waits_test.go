@@ -29,8 +29,8 @@ type answered struct {
 	err   error
 }
 
-// join starts an acquire that waits, and returns when it is in the queue, where its
-// answer comes, and what ends its client.
+// join starts a waiting acquire, and returns once it is queued. It returns the channel of the result, and a function
+// that disconnects the client.
 func (c *testCluster) join(n *Node, r lease.AcquireRequest) (<-chan answered, context.CancelFunc) {
 	c.Helper()
 	before := c.queue(r.Resource)
@@ -48,7 +48,7 @@ func (c *testCluster) join(n *Node, r lease.AcquireRequest) (<-chan answered, co
 	return done, cancel
 }
 
-// queue are the holders that wait for a resource.
+// queue returns the holders that wait for a resource.
 func (c *testCluster) queue(resource string) []string {
 	c.Helper()
 	waiters, _, err := c.leader().GetQueue(c.context(), resource, false)
@@ -83,8 +83,7 @@ func (c *testCluster) granted(done <-chan answered) lease.Lease {
 	}
 }
 
-// First in, first out across all nodes, through a change of leaders; each release
-// wakes one.
+// Waiters are served in order across all nodes and a leader change. Each release wakes one.
 func TestQueueAcrossNodes(t *testing.T) { simulated(t, testQueueAcrossNodes) }
 func testQueueAcrossNodes(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -112,9 +111,9 @@ func testQueueAcrossNodes(t *testing.T) {
 	}
 }
 
-// A wait that is over is a refusal that says how long it was.
-func TestWaitIsOver(t *testing.T) { simulated(t, testWaitIsOver) }
-func testWaitIsOver(t *testing.T) {
+// A wait that times out is refused with its duration.
+func TestWaitTimesOut(t *testing.T) { simulated(t, testWaitTimesOut) }
+func testWaitTimesOut(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	c.mustAcquire(c.leader(), "a", time.Minute)
 	for _, key := range []string{"", "k"} {
@@ -129,10 +128,10 @@ func testWaitIsOver(t *testing.T) {
 	}
 }
 
-// A client that goes leaves its place at once, and the next is granted. One with a key
-// keeps its place for a while.
-func TestClientGoes(t *testing.T) { simulated(t, testClientGoes) }
-func testClientGoes(t *testing.T) {
+// A client that disconnects leaves the queue at once, and the next is granted. One with an idempotency key keeps its
+// position for a while.
+func TestClientDisconnects(t *testing.T) { simulated(t, testClientDisconnects) }
+func testClientDisconnects(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	from, err := c.leader().Position()
 	if err != nil {
@@ -158,9 +157,11 @@ func testClientGoes(t *testing.T) {
 	}
 }
 
-// Clients go in the moment of their grants. Nothing stays behind.
-func TestClientsGoWhileTheyAreGranted(t *testing.T) { simulated(t, testClientsGoWhileTheyAreGranted) }
-func testClientsGoWhileTheyAreGranted(t *testing.T) {
+// Clients that disconnect at the moment of their grants leave nothing behind.
+func TestClientsDisconnectDuringTheirGrants(t *testing.T) {
+	simulated(t, testClientsDisconnectDuringTheirGrants)
+}
+func testClientsDisconnectDuringTheirGrants(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	leader, follower := c.leader(), c.follower()
 	for i := range 40 {
@@ -184,10 +185,12 @@ func testClientsGoWhileTheyAreGranted(t *testing.T) {
 	})
 }
 
-// A client goes while its node knows no leader, and was granted meanwhile: the grant is given up
-// when there is one again, however long that takes.
-func TestClientGoesWithoutALeader(t *testing.T) { simulated(t, testClientGoesWithoutALeader) }
-func testClientGoesWithoutALeader(t *testing.T) {
+// A client disconnects while its node knows no leader, and is granted meanwhile. The grant is abandoned once there is a
+// leader, however long that takes.
+func TestClientDisconnectsWithoutALeader(t *testing.T) {
+	simulated(t, testClientDisconnectsWithoutALeader)
+}
+func testClientDisconnectsWithoutALeader(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, config *Config) { config.LeaderWait = 100 * time.Millisecond })
 	held := c.mustAcquire(c.leader(), "a", time.Hour)
 	away := c.follower()
@@ -200,7 +203,7 @@ func testClientGoesWithoutALeader(t *testing.T) {
 	c.eventually("it knows no leader", func() bool { return !away.leader.current().known() })
 	gone()
 	<-first
-	// It has tried by now.
+	// By now the node has tried to abandon it.
 	if _, err := away.Acquire(c.context(), acquire("b", "x", time.Minute)); !errors.Is(err, lease.ErrNoLeader) {
 		t.Errorf("%v", err)
 	}
@@ -211,10 +214,10 @@ func testClientGoesWithoutALeader(t *testing.T) {
 	})
 }
 
-// A client was granted while its node was cut off, and was told that the outcome is not known.
-// Without a key it cannot ask for the grant, which is given up when the node is back.
-func TestUnknownGrantIsGivenUp(t *testing.T) { simulated(t, testUnknownGrantIsGivenUp) }
-func testUnknownGrantIsGivenUp(t *testing.T) {
+// A client was granted while its node was partitioned, and got an unknown outcome. Without an idempotency key it cannot
+// retrieve the grant, so the node abandons that when it is back.
+func TestUnknownGrantIsAbandoned(t *testing.T) { simulated(t, testUnknownGrantIsAbandoned) }
+func testUnknownGrantIsAbandoned(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	held := c.mustAcquire(c.leader(), "a", time.Hour)
 	away := c.follower()
@@ -236,11 +239,10 @@ func testUnknownGrantIsGivenUp(t *testing.T) {
 	})
 }
 
-// The answer that a client is in the queue is lost, and its node is cut off until the wait is
-// over, or the lease that it led to. What it sends again makes another place, which must be
-// gone when the client is told.
-func TestSecondPlaceIsLeft(t *testing.T) { simulated(t, testSecondPlaceIsLeft) }
-func testSecondPlaceIsLeft(t *testing.T) {
+// The response that a request is queued is lost, and its node is partitioned until the wait or the resulting lease has
+// ended. The node's retry queues again, and that duplicate must be gone before the client gets a response.
+func TestDuplicateWaiterIsAbandoned(t *testing.T) { simulated(t, testDuplicateWaiterIsAbandoned) }
+func testDuplicateWaiterIsAbandoned(t *testing.T) {
 	for _, granted := range []bool{false, true} {
 		c := startCluster(t, 3, nil)
 		held := c.mustAcquire(c.leader(), "a", time.Hour)
@@ -287,10 +289,10 @@ func testSecondPlaceIsLeft(t *testing.T) {
 	}
 }
 
-// A client with a key that goes keeps its place for a repeat through any node, and
-// loses it if none comes; a word about the first request changes nothing after that.
-func TestPlaceIsKeptForARepeat(t *testing.T) { simulated(t, testPlaceIsKeptForARepeat) }
-func testPlaceIsKeptForARepeat(t *testing.T) {
+// A disconnected client with an idempotency key keeps its position for a retry through any node, and loses it without
+// one. After a retry, abandoning the first attempt changes nothing.
+func TestPositionIsKeptForARetry(t *testing.T) { simulated(t, testPositionIsKeptForARetry) }
+func testPositionIsKeptForARetry(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	held := c.mustAcquire(c.leader(), "a", time.Minute)
 	r := withKey(patient("a", "w", time.Minute), "k")
@@ -307,11 +309,11 @@ func testPlaceIsKeptForARepeat(t *testing.T) {
 		waiters, _, err := c.leader().GetQueue(c.context(), "a", false)
 		return err == nil && len(waiters) == 2 && waiters[0].Holder == "w" && waiters[0].Node == "n3"
 	})
-	// The first node speaks up after the time to come back is over.
+	// The first node abandons its attempt after the grace period.
 	c.eventually("the first node has forgotten it", func() bool { return len(c.node("n1").waits.ids()) == 0 })
 	c.released(c.leader(), held)
 	l := c.granted(second)
-	// The same again is the same grant; another payload is refused.
+	// The same request gets the same grant, and a different payload is refused.
 	again, err := c.node("n2").Acquire(c.context(), r)
 	if err != nil || again.Token != l.Token || !again.Replayed {
 		t.Errorf("%+v, %v", again, err)
@@ -321,7 +323,7 @@ func testPlaceIsKeptForARepeat(t *testing.T) {
 	if _, err := c.node("n2").Acquire(c.context(), other); !errors.Is(err, lease.ErrMismatch) {
 		t.Errorf("%v", err)
 	}
-	// When it has ended it is told how.
+	// After the lease has ended, a retry gets the reason.
 	c.released(c.leader(), l)
 	var lost *lease.Error
 	if _, err := c.node("n1").Acquire(c.context(), r); !errors.As(err, &lost) || lost.Code != lease.CodeLeaseLost || lost.Reason != lease.ReasonReleased {
@@ -329,14 +331,13 @@ func testPlaceIsKeptForARepeat(t *testing.T) {
 	}
 	c.granted(behind)
 
-	// Nobody comes back: the place goes.
+	// Without a retry, the position is lost.
 	_, gone = c.join(c.node("n1"), withKey(patient("a", "lost", time.Minute), "k2"))
 	gone()
 	c.eventually("the place is given up", func() bool { return len(c.queue("a")) == 0 })
 }
 
-// Unless told otherwise a wait is answered before a proxy's usual idle limit of a
-// minute.
+// By default, a wait gets a response before a proxy's usual idle timeout of one minute.
 func TestWaitsAreShorterThanIdleLimits(t *testing.T) {
 	t.Parallel()
 	if d := (Config{}).withDefaults().MaxWait; d <= 0 || d > 55*time.Second {
@@ -344,8 +345,8 @@ func TestWaitsAreShorterThanIdleLimits(t *testing.T) {
 	}
 }
 
-// A node answers a wait after --max-wait: with a key by wait-again, and the repeat goes
-// on in its place; without one as held.
+// After --max-wait, a request with an idempotency key gets wait-again, and its retry keeps the position. One without a
+// key gets lease-held.
 func TestWaitAgain(t *testing.T) { simulated(t, testWaitAgain) }
 func testWaitAgain(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, config *Config) { config.MaxWait = time.Second })
@@ -375,8 +376,8 @@ func testWaitAgain(t *testing.T) {
 	}
 }
 
-// The waiters of a node that dies leave, and the next is granted. Who was granted before
-// that keeps its lease: nobody saw its client go.
+// A dead node's waiters leave the queue, and the next is granted. A client that was granted earlier keeps its lease,
+// because no node saw it disconnect.
 func TestNodeDies(t *testing.T) { simulated(t, testNodeDies) }
 func testNodeDies(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -394,7 +395,7 @@ func testNodeDies(t *testing.T) {
 		t.Fatalf("%+v, %v", held, err)
 	}
 	c.eventually("the dead node's waiters leave", func() bool { return len(c.queue("a")) == 1 })
-	c.released(alive, held) // it is still there
+	c.released(alive, held) // it is still live
 	if l := c.granted(next); l.Holder != "next" {
 		t.Errorf("%+v", l)
 	}
@@ -402,7 +403,7 @@ func testNodeDies(t *testing.T) {
 	c.waitReady(c.names...)
 }
 
-// The leader dies while others wait at all nodes: those at the others keep their order.
+// The leader dies while all nodes have waiters. Those on the other nodes keep their order.
 func TestQueueSurvivesTheLeader(t *testing.T) { simulated(t, testQueueSurvivesTheLeader) }
 func testQueueSurvivesTheLeader(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -426,7 +427,7 @@ func testQueueSurvivesTheLeader(t *testing.T) {
 	c.waitReady(c.names...)
 }
 
-// A waiter's session ends while it queues, or in the instant of its grant.
+// A waiter's session ends while it is queued, or at the moment of its grant.
 func TestSessionEnds(t *testing.T) { simulated(t, testSessionEnds) }
 func testSessionEnds(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -451,7 +452,7 @@ func testSessionEnds(t *testing.T) {
 	}
 }
 
-// A revocation that is sent again with its key ends nobody else's lease.
+// Retrying a revocation with its idempotency key does not end the next holder's lease.
 func TestRevokedOnce(t *testing.T) { simulated(t, testRevokedOnce) }
 func testRevokedOnce(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -470,7 +471,7 @@ func testRevokedOnce(t *testing.T) {
 	}
 }
 
-// Authority time continues while only a lock delay is live, whoever leads, so that it ends.
+// Authority time continues under any leader while only a lock delay is live, so that the delay ends.
 func TestLockDelayEnds(t *testing.T) { simulated(t, testLockDelayEnds) }
 func testLockDelayEnds(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -488,7 +489,7 @@ func testLockDelayEnds(t *testing.T) {
 	if _, err := c.leader().Acquire(c.context(), acquire("a", "i", time.Minute)); !errors.As(err, &e) || e.Reason != lease.ReasonLockDelay || e.Remaining <= 0 || e.Remaining > 2*time.Second {
 		t.Errorf("%+v", err)
 	}
-	// From here on nobody asks for anything.
+	// From here on there are no requests.
 	for now := revoked; now <= revoked+2000; {
 		if err := c.leader().TransferLeadership(c.context()); err != nil {
 			t.Fatal(err)
@@ -502,8 +503,7 @@ func testLockDelayEnds(t *testing.T) {
 	c.mustAcquire(c.follower(), "a", time.Minute)
 }
 
-// A node that stops answers those who wait at it: those with a key keep their place
-// for another node.
+// A node that shuts down responds to its waiters. Those with an idempotency key keep their position for another node.
 func TestWaitsEndWithTheNode(t *testing.T) { simulated(t, testWaitsEndWithTheNode) }
 func testWaitsEndWithTheNode(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -524,8 +524,7 @@ func testWaitsEndWithTheNode(t *testing.T) {
 	}
 }
 
-// A node that stops gives up a wait that was granted in the same moment: nobody is told
-// of a lease that is over.
+// A node that shuts down abandons a wait that was granted at the same moment, and does not report that lease as held.
 func TestGrantWhileTheNodeStops(t *testing.T) { simulated(t, testGrantWhileTheNodeStops) }
 func testGrantWhileTheNodeStops(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -544,13 +543,13 @@ func testGrantWhileTheNodeStops(t *testing.T) {
 	c.mustAcquire(c.leader(), "a", time.Minute)
 }
 
-// A wait ends although its end was in entries that the node has got as a snapshot.
+// A wait gets its result even if the entry that settled it reaches the node in a snapshot.
 func TestWaitEndsInASnapshot(t *testing.T) {
 	t.Parallel()
 	n := newNode(Config{})
 	lost := n.waits.add(lease.RequestID{1})
 	lost.queued = true
-	under := n.waits.add(lease.RequestID{2}) // not known to be in the queue
+	under := n.waits.add(lease.RequestID{2}) // not known to be queued
 	n.waits.resync(n.machine)
 	if r := <-lost.ended; r.Err == nil || r.Err.Code != lease.CodeOutcomeUnknown {
 		t.Errorf("%+v", r)
@@ -560,8 +559,7 @@ func TestWaitEndsInASnapshot(t *testing.T) {
 	}
 }
 
-// Claims: rounds are counted, so that a leader which was stopped does not take its own
-// pause for everybody's silence.
+// Claims are counted in rounds, so that a paused leader does not mistake its own pause for the other nodes' silence.
 func TestClaims(t *testing.T) {
 	t.Parallel()
 	c := claims{seen: map[lease.RequestID]int{}}
@@ -580,7 +578,7 @@ func TestClaims(t *testing.T) {
 	}
 }
 
-// Events come from any node, are the same there, and go on from an id.
+// Every node serves the same events, and a stream can resume from an ID.
 func TestEvents(t *testing.T) { simulated(t, testEvents) }
 func testEvents(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -630,8 +628,8 @@ func testEvents(t *testing.T) {
 	}
 }
 
-// A node that was away gets what it missed as a snapshot: who follows the events there goes
-// on from the last one, and who waits there is told. Its configuration comes with it.
+// A node that was down catches up from a snapshot. Its event streams resume after their last event, its waiters get
+// their results, and it gets the new configuration.
 func TestEventsOverAnInstalledSnapshot(t *testing.T) { simulated(t, testEventsOverAnInstalledSnapshot) }
 func testEventsOverAnInstalledSnapshot(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -651,7 +649,7 @@ func testEventsOverAnInstalledSnapshot(t *testing.T) {
 		l := c.mustAcquire(leader, name, time.Hour)
 		want = append(want, fmt.Sprint(name, l.Token))
 	}
-	// So little of the log is kept that the other one cannot get it any more.
+	// Truncate the log so far that the other node needs a snapshot.
 	leader.snapshots.pending.Store(100 * snapshotBytes)
 	c.mustAcquire(leader, "c", time.Hour)
 	c.eventually("a snapshot", func() bool {
@@ -659,7 +657,7 @@ func testEventsOverAnInstalledSnapshot(t *testing.T) {
 		return err == nil && first > 10
 	})
 	configured := away.membership.committed().Index
-	away.membership.config.Store(nil) // it is to come with the snapshot
+	away.membership.config.Store(nil) // it must come from the snapshot
 	c.net.healAll()
 
 	var got []string
@@ -689,7 +687,7 @@ func testEventsOverAnInstalledSnapshot(t *testing.T) {
 	if away.membership.committed().Index != configured {
 		t.Errorf("the configuration is that of entry %d, want %d", away.membership.committed().Index, configured)
 	}
-	// Unclaimed for so long, or granted meanwhile and given up: told in any case.
+	// It was either unclaimed for too long, or granted and abandoned. Both give a result.
 	select {
 	case <-waiter:
 	case <-c.context().Done():
@@ -697,7 +695,7 @@ func testEventsOverAnInstalledSnapshot(t *testing.T) {
 	}
 }
 
-// A batch is one entry: all of it, in order, each by itself.
+// A batch is one entry. Its operations run in order, and succeed or fail separately.
 func TestBatch(t *testing.T) { simulated(t, testBatch) }
 func testBatch(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -728,7 +726,7 @@ func testBatch(t *testing.T) {
 	}
 }
 
-// A grant of several resources is renewed by the name of any, and the response is about that one.
+// A grant of several resources can be renewed under any of their names, and the response has that name.
 func TestRenewedByAnotherName(t *testing.T) { simulated(t, testRenewedByAnotherName) }
 func testRenewedByAnotherName(t *testing.T) {
 	c := startCluster(t, 1, nil)
@@ -744,7 +742,7 @@ func testRenewedByAnotherName(t *testing.T) {
 		t.Errorf("%+v, %v", l, err)
 	}
 	batch := lease.BatchRequest{Operations: []lease.Operation{{Renew: &renew}}, Key: lease.Key{Text: "k"}}
-	for range 2 { // repeated, too
+	for range 2 { // also on a retry
 		if all, err := n.Batch(c.context(), batch); err != nil || all[0].Lease.Resource != "b" || all[0].Lease.Token != held.Token {
 			t.Errorf("%+v, %v", all, err)
 		}

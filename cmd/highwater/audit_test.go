@@ -11,8 +11,7 @@ import (
 	"github.com/go-json-experiment/json"
 )
 
-// TestAuditFile: lines are added to what is there, after half a line as well, and a file that
-// is moved away is made anew.
+// Lines are appended to an existing file, even after a partial line, and a file that is moved away is recreated.
 func TestAuditFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit")
 	if err := os.WriteFile(path, []byte("before\nhalf a li"), 0o600); err != nil {
@@ -24,7 +23,7 @@ func TestAuditFile(t *testing.T) {
 	}
 	write := func(line string) {
 		t.Helper()
-		// What was looked at is taken for old, whatever the clock says.
+		// Make the last check look old, whatever the clock says.
 		to.(*auditFile).checked = time.Time{}
 		if _, err := to.Write([]byte(line + "\n")); err != nil {
 			t.Fatal(err)
@@ -46,8 +45,7 @@ func TestAuditFile(t *testing.T) {
 	}
 }
 
-// TestRefusedStartInJSON: who reads the log as JSON finds there why a node did not start,
-// and nothing else is written.
+// With a JSON log, the reason for a failed start is in the log, and nothing else is printed.
 func TestRefusedStartInJSON(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "file"), nil, 0o600); err != nil {
@@ -73,8 +71,7 @@ func TestRefusedStartInJSON(t *testing.T) {
 	}
 }
 
-// TestKeysOpenTheAPI: with keys the API may listen beyond loopback, and a file without good
-// ones is refused.
+// With API keys the API may listen beyond loopback. An auth file without valid keys is refused.
 func TestKeysOpenTheAPI(t *testing.T) {
 	dir := t.TempDir()
 	var made newKey

@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// TestCertificates: a node's certificate serves and asks, a client's asks only,
-// and only the node's names a node.
+// A node's certificate is valid for servers and clients, and a client's only for clients. Only the former names a node.
 func TestCertificates(t *testing.T) {
 	dir := t.TempDir()
 	for _, args := range [][]string{

@@ -21,7 +21,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// daemonCase is a command line of a long-running command, with the address where it answers.
+// daemonCase is the command line of a long-running command, with the address where it responds.
 type daemonCase struct {
 	args []string
 	addr string
@@ -57,8 +57,8 @@ func proxyCase(t *testing.T, flags ...string) daemonCase {
 	}, flags...), addr}
 }
 
-// awaitAnswer waits for any HTTP response.
-func (c daemonCase) awaitAnswer(t *testing.T) {
+// awaitResponse waits for any HTTP response.
+func (c daemonCase) awaitResponse(t *testing.T) {
 	t.Helper()
 	eventually(t, c.args[0]+" answers", func(ctx context.Context) error {
 		_, err := c.get(ctx, "/livez")
@@ -134,7 +134,7 @@ func TestDaemonsServeAndStopWithoutALogReader(t *testing.T) {
 				if reader == "exited" {
 					pipe.Close()
 				}
-				c.awaitAnswer(t)
+				c.awaitResponse(t)
 				if c.args[0] != "fence" {
 					c.acquire(t, "a")
 				}
@@ -218,13 +218,13 @@ func TestDaemonSignals(t *testing.T) {
 			t.Parallel()
 			// The tests may run under nohup, whose setting a child inherits.
 			p := start(t, "env", append([]string{"--default-signal=HUP", command(t)}, test.args...)...)
-			test.awaitAnswer(t)
+			test.awaitResponse(t)
 			for i, sig := range test.ignored {
 				p.signal(t, sig)
 				p.awaitOutput(t, "ignoring a signal", i+1)
 			}
 			p.signal(t, syscall.SIGPIPE)
-			test.awaitAnswer(t)
+			test.awaitResponse(t)
 			p.signal(t, test.stop)
 			if p.wait(t) != exitDone || !strings.Contains(p.output.String(), test.logs) {
 				t.Errorf("ended with %v; want 0, and %q in the log", p.cmd.ProcessState, test.logs)

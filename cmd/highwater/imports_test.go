@@ -24,10 +24,9 @@ const (
 	muxModule  = "github.com/gorilla/mux"
 )
 
-// house says for each package which of ours, and whether raft and mux, it may
-// import. Other libraries are free. A package that is not listed belongs to the
-// one that it is below; one that is below none may not be.
-var house = map[string][]string{
+// allowedImports lists, for each package, which of our packages it may import, and whether raft and mux. Other
+// libraries are unrestricted. An unlisted package follows the rule of its listed ancestor, and must have one.
+var allowedImports = map[string][]string{
 	"lease":             {},
 	"fsm":               {"lease", raftModule},
 	"cluster":           {"lease", "fsm", raftModule},
@@ -40,10 +39,10 @@ var house = map[string][]string{
 	"chaos":             {"lease", "client", "fence"},
 }
 
-// free packages may import every other.
+// These packages may import any other.
 var free = []string{"cmd/highwater", "examples", "clients", "internal/compat"}
 
-// fsmTypes is what the state machine may use of raft: what an FSM is made of.
+// fsmTypes lists the parts of raft that the state machine may use: only those of the FSM interface.
 var fsmTypes = []string{
 	"FSM", "FSMSnapshot", "SnapshotSink", "Log", "LogType", "LogCommand", "LogNoop", "LogConfiguration",
 }
@@ -53,17 +52,17 @@ type listedPackage struct {
 	Imports, GoFiles []string
 }
 
-// TestImports holds the packages to the house: who may know whom.
+// TestImports enforces allowedImports.
 func TestImports(t *testing.T) {
 	for _, p := range packages(t) {
 		name := strings.TrimPrefix(p.ImportPath, module)
 		if slices.ContainsFunc(free, func(dir string) bool { return strings.HasPrefix(name+"/", dir+"/") }) {
 			continue
 		}
-		own := room(name)
-		allowed, listed := house[own]
+		own := listedAncestor(name)
+		allowed, listed := allowedImports[own]
 		if !listed {
-			t.Errorf("package %s is not in the house: say what it may import", name)
+			t.Errorf("package %s is not in allowedImports: list what it may import", name)
 			continue
 		}
 		allowed = append([]string{own, "internal"}, allowed...)
@@ -75,24 +74,23 @@ func TestImports(t *testing.T) {
 	}
 }
 
-// room is the listed package that name is or is below; name if there is none.
-func room(name string) string {
+// listedAncestor returns the listed package that is name or above it, or name if there is none.
+func listedAncestor(name string) string {
 	for at := name; at != "."; at = path.Dir(at) {
-		if _, listed := house[at]; listed {
+		if _, listed := allowedImports[at]; listed {
 			return at
 		}
 	}
 	return name
 }
 
-// governed is an import path as the house writes it, if the house has a rule
-// for it.
+// governed returns an import path in the form of allowedImports, if a rule applies to it.
 func governed(imported string) (string, bool) {
 	if ours, ok := strings.CutPrefix(imported, module); ok {
-		return room(ours), true
+		return listedAncestor(ours), true
 	}
 	for _, m := range []string{raftModule, muxModule} {
-		// raft-boltdb and raft-wal are stores for raft, and raft's business.
+		// raft-boltdb and raft-wal count as raft.
 		if imported == m || strings.HasPrefix(imported, m+"/") || strings.HasPrefix(imported, m+"-") {
 			return m, true
 		}
@@ -100,8 +98,7 @@ func governed(imported string) (string, bool) {
 	return "", false
 }
 
-// TestDeterminism: what every replica must compute alike reads no clock and no
-// randomness, does no I/O and starts nothing.
+// Code whose results must be equal on every replica reads no clock or randomness, does no I/O and starts no goroutines.
 func TestDeterminism(t *testing.T) {
 	for _, p := range packages(t) {
 		name := strings.TrimPrefix(p.ImportPath, module)
@@ -138,7 +135,7 @@ var (
 )
 
 func determinism(file *ast.File) (found []violation) {
-	names := map[string]string{} // as the file says it -> import path
+	names := map[string]string{} // import paths by local name
 	for _, imported := range file.Imports {
 		to, _ := strconv.Unquote(imported.Path.Value)
 		if slices.Contains(bannedImports, to) {
@@ -174,7 +171,7 @@ func determinism(file *ast.File) (found []violation) {
 	return found
 }
 
-// TestDeterminismSeesViolations: the check above finds what it looks for.
+// The check above finds each kind of violation.
 func TestDeterminismSeesViolations(t *testing.T) {
 	for _, source := range []string{
 		`package p; import "time"; var x = time.Now()`,

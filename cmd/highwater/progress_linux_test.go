@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// terminal is a new one: what a program writes to the second end is read from the first.
+// terminal opens a pseudo-terminal. What a program writes to the second file is read from the first.
 func terminal(t *testing.T) (screen, program *os.File) {
 	t.Helper()
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
@@ -35,8 +35,7 @@ func terminal(t *testing.T) (screen, program *os.File) {
 	return screen, program
 }
 
-// TestProgress: on a terminal, backup and restore say how far they are, and take
-// that away at their end.
+// On a terminal, backup and restore show their progress, and erase it when they finish.
 func TestProgress(t *testing.T) {
 	t.Parallel()
 	n := newNodes(t)

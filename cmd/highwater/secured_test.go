@@ -26,12 +26,12 @@ import (
 // secured is a cluster with TLS on both ports, API keys and audit logs.
 type secured struct {
 	*nodes
-	dir  string            // of the certificates, the keys' file and the logs
+	dir  string            // has the certificates, the auth file and the logs
 	keys map[string]string // by name
 	http *http.Client
 }
 
-// startSecured starts three nodes for keys with these rights.
+// startSecured starts three nodes with API keys that have the given permissions.
 func startSecured(t *testing.T, rights map[string]string) *secured {
 	t.Helper()
 	dir := t.TempDir()
@@ -113,8 +113,7 @@ func (s *secured) ask(t *testing.T, i int, key, request, body string, headers ..
 	return resp.StatusCode, string(text)
 }
 
-// TestSecuredCluster attacks a cluster of three through every node, and looks at it as its
-// operators do.
+// TestSecuredCluster sends unauthorized and abusive requests to every node of three, and checks what operators see.
 func TestSecuredCluster(t *testing.T) {
 	s := startSecured(t, map[string]string{
 		"svc-a": "lease:a/ sequence:a/", "svc-twin": "lease:a/ sequence:a/", "svc-b": "lease:b/", "ops": "operate:* read:*", "prometheus": "read:metrics",
@@ -127,8 +126,8 @@ func TestSecuredCluster(t *testing.T) {
 	t.Run("revoked", func(t *testing.T) { s.revoked(t) })
 }
 
-// rights: who lacks a right gets nowhere, by no verb, through no node, in no batch; nor
-// does who has the right to a name get at what another key has made of it.
+// rights checks that a missing permission blocks every method on every node, also in a batch, and that permission for a
+// name gives no access to another API key's lease or session.
 func (s *secured) rights(t *testing.T) {
 	var session struct {
 		Session string `json:"session"`
@@ -144,7 +143,7 @@ func (s *secured) rights(t *testing.T) {
 	}
 	token := fmt.Sprint(held.Token)
 	const node = `{"id":"n9","instance":"00000000000000000000000000000001","cluster_addr":"127.0.0.1:1"}`
-	// Of the name, and of what svc-a has made of it.
+	// Requests for the name, and for svc-a's lease and session.
 	names := []string{
 		"POST /v1/leases/a/2 " + `{"holder":"w"}`, "POST /v1/leases " + `{"holder":"w","resources":["b/1","a/2"]}`,
 		"GET /v1/leases/a/1 ", "GET /v1/queues/a/1 ", "GET /v1/tokens/" + token + " ", "GET /v1/leases?prefix=a/ ", "GET /v1/events?prefix=a/ ",
@@ -165,7 +164,7 @@ func (s *secured) rights(t *testing.T) {
 				if r[:4] == "DELE" {
 					at = strings.Index(r[7:], " ") + 7
 				}
-				// Nobody's word but the key's says who it is.
+				// Only the API key identifies a caller.
 				if status, said := s.ask(t, i, key, r[:at], r[at+1:], "X-Forwarded-User", "svc-a", "Highwater-Caller", "svc-a", "Highwater-Node", "n1"); status != want {
 					t.Errorf("%s as %q through %s: %d %s", r, key, nodeID(i), status, said)
 				}
@@ -185,7 +184,7 @@ func (s *secured) rights(t *testing.T) {
 		if _, said := s.ask(t, i, "svc-twin", "GET /v1/leases/a/1", ""); !strings.Contains(said, token) || strings.Contains(said, session.Session) {
 			t.Errorf("svc-twin sees %s", said)
 		}
-		// A key of the same text is another one under another API key.
+		// The same idempotency key is a different one under another API key.
 		for _, key := range []string{"svc-a", "svc-twin"} {
 			if status, said := s.ask(t, i, key, "POST /v1/sequences/a/"+key, "", "Idempotency-Key", "k"+nodeID(i)); status != 200 || strings.Contains(said, "replayed") {
 				t.Errorf("%s: %d %s", key, status, said)
@@ -212,7 +211,7 @@ func (s *secured) rights(t *testing.T) {
 	}
 }
 
-// certificates: a client's opens no cluster port, and replaced files are in force on
+// certificates checks that a client's certificate cannot open the cluster port, and that replaced files take effect on
 // both ports without a restart.
 func (s *secured) certificates(t *testing.T) {
 	file := func(name string) string { return filepath.Join(s.dir, name) }
@@ -222,7 +221,7 @@ func (s *secured) certificates(t *testing.T) {
 	}
 	for _, sent := range []string{
 		"POST /v1/leases/a/9 HTTP/1.1\r\nHost: n1\r\n\r\n",
-		"HW\x01F\x00\x00\x00\x02{}", // a hello of nobody, for forwarded requests
+		"HW\x01F\x00\x00\x00\x02{}", // an anonymous handshake for forwarding
 	} {
 		conn, err := tls.Dial("tcp", s.cluster[0], client)
 		if err != nil {
@@ -261,8 +260,8 @@ func (s *secured) certificates(t *testing.T) {
 	}
 }
 
-// flood: connections that say nothing, bodies that do not end and bodies of 100 MB are
-// refused or bounded, and leases go on being renewed.
+// flood checks that silent connections, endless bodies and bodies of 100 MB are refused or bounded, while renewals
+// continue.
 func (s *secured) flood(t *testing.T) {
 	const idle, slow = 10_000, 100
 	var held struct {
@@ -317,7 +316,7 @@ func (s *secured) flood(t *testing.T) {
 		large.Go(func() {
 			resp, err := s.http.Do(must(http.NewRequest("POST", "https://"+s.nodes.http[0]+"/v1/leases/a/large", io.LimitReader(spaces{}, 100<<20))))
 			if err != nil {
-				return // the node has closed the connection in the middle of it
+				return // the node closed the connection during the upload
 			}
 			defer resp.Body.Close()
 			if resp.StatusCode != http.StatusUnauthorized {
@@ -351,7 +350,7 @@ func must(r *http.Request, err error) *http.Request {
 	return r
 }
 
-// spaces never end.
+// spaces is an endless reader.
 type spaces struct{}
 
 func (spaces) Read(b []byte) (int, error) {
@@ -361,8 +360,8 @@ func (spaces) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// revoked: a key that is taken out of the file is worth nothing on any node, and what it
-// has begun ends.
+// revoked checks that an API key which is removed from the file fails on every node, and that its requests in progress
+// end.
 func (s *secured) revoked(t *testing.T) {
 	var streams []*bufio.Scanner
 	for i := range s.running {

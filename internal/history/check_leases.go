@@ -34,7 +34,8 @@ func checkExclusive(x *index, f *findings) {
 			}
 			if longest != nil && g.known < longest.until {
 				f.add("I2", evidence{longest.acquire.first, g.acquire.first},
-					"%q had token %d until %d and token %d from %d", name, longest.token, longest.until, g.token, g.known)
+					"%q had token %d until %d and token %d from %d",
+					name, longest.token, longest.until, g.token, g.known)
 			}
 			if longest == nil || g.until > longest.until {
 				longest = g
@@ -124,7 +125,8 @@ func checkShown(g, largest *grant, r *Record, f *findings) {
 		f.add("I6", evidence{g.acquire.first, r}, "token %d ended by %d but was later shown as live", g.token, g.ended)
 	}
 	if largest != nil && largest.token > g.token {
-		f.add("I2", evidence{largest.acquire.first, r}, "token %d was shown as live after token %d", g.token, largest.token)
+		f.add("I2", evidence{largest.acquire.first, r}, "token %d was shown as live after token %d",
+			g.token, largest.token)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 // checkQueues checks that waiters are granted in order, that a free resource goes to its first waiter, and
 // (I6) that no completed request is still queued. Retries are exempt: they may have lost their place.
 func checkQueues(x *index, f *findings) {
-	together := map[string]bool{} // resources that were asked for with others, and their pools
+	together := map[string]bool{} // resources that were requested with others, and their pools
 	for i := range x.records {
 		if r := &x.records[i]; r.Op == OpAcquire && len(r.With) > 0 {
 			for _, name := range r.names() {
@@ -18,7 +18,7 @@ func checkQueues(x *index, f *findings) {
 			}
 		}
 	}
-	shown := map[string][]span{} // by resource, as what was known of its queue
+	shown := map[string][]span{} // by resource: the grants of waiters that were seen in its queue
 	for i := range x.records {
 		r := &x.records[i]
 		// A wait can time out just as the resource becomes free.

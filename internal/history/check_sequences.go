@@ -45,7 +45,7 @@ func checkSequences(records []Record, f *findings) {
 			if before := spans[i-1]; before.last >= spans[i].first {
 				f.add("I8", evidence{before.record, spans[i].record}, "%q issued a value twice: %d to %d, and %d to %d",
 					name, before.first, before.last, spans[i].first, spans[i].last)
-				// The longer of the two stays the one to compare with.
+				// Compare the next span with the one that reaches further.
 				if before.last > spans[i].last {
 					spans[i] = before
 				}

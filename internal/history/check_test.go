@@ -23,15 +23,13 @@ func TestGoodHistoriesPass(t *testing.T) {
 	}
 }
 
-// TestPlantedFaults breaks good histories in one place and wants the checker
-// of that promise to say so. Each fault is planted in a few places all over the
-// history, alone each time.
+// TestPlantedFaults breaks valid histories in one place, and expects a violation of the matching invariant. Each fault
+// is planted in several places across the history, one at a time.
 func TestPlantedFaults(t *testing.T) {
 	faults := []struct {
 		name      string
 		invariant string
-		// plant changes records[i] or those around it, and says whether it
-		// found what it needs there.
+		// plant changes records[i] or its neighbours, and reports whether the fault applies there.
 		plant func(records []Record, i int) ([]Record, bool)
 	}{
 		{"a token twice", "I1", func(rs []Record, i int) ([]Record, bool) {
@@ -257,8 +255,8 @@ func swapTokens(rs []Record, a, b lease.Token) {
 	}
 }
 
-// freshToken lets a planted grant break no other promise: it renumbers all
-// later tokens and returns the number that became free.
+// freshToken keeps a planted grant from breaking other invariants: it renumbers all later tokens, and returns the
+// number that became free.
 func freshToken(rs []Record, i int) lease.Token {
 	largest := lease.Token(0)
 	for _, r := range rs[:i] {
@@ -300,8 +298,8 @@ func renewed(rs []Record, t lease.Token) bool {
 	return slices.ContainsFunc(rs, func(r Record) bool { return r.Op == OpRenew && r.Token == t })
 }
 
-// TestUnknownExcuses has an unknown outcome stand for both of its fates.
-func TestUnknownExcuses(t *testing.T) {
+// An unknown outcome is consistent with both an applied and a lost request.
+func TestUnknownOutcomeAllowsBothResults(t *testing.T) {
 	grant := Record{Client: "a", Op: OpAcquire, Name: "r", Holder: "a-1", Token: 5, TTLMs: 10_000, RemainingMs: 10_000,
 		Invoke: 0, Return: 1, Status: 201, Outcome: OK}
 	release := Record{Client: "a", Op: OpRelease, Name: "r", Token: 5, Invoke: 2, Return: 3, Outcome: Unknown}
@@ -323,7 +321,7 @@ func TestUnknownExcuses(t *testing.T) {
 			t.Errorf("%s: %v", name, v)
 		}
 	}
-	// But what was seen once binds: the unheard grant cannot have two tokens.
+	// Once observed, a grant is fixed: the same request cannot have two tokens.
 	again := found
 	again.Client, again.Holder, again.HeldToken, again.Invoke, again.Return = "d", "d-1", 7, 10, 11
 	if got := Check([]Record{grant, release, free, lost, found, again}, Rules{}); len(got) == 0 || got[0].Invariant != "I1" {
@@ -331,8 +329,8 @@ func TestUnknownExcuses(t *testing.T) {
 	}
 }
 
-// TestOtherFaults holds the checkers of queues, sessions, restores, keys and guarded
-// writes to histories that are right but for one answer.
+// TestOtherFaults gives the checkers of queues, sessions, restores, idempotency keys and guarded writes histories with
+// exactly one wrong response.
 func TestOtherFaults(t *testing.T) {
 	at := func(invoke, ret int64, r Record) Record {
 		r.Client, r.Invoke, r.Return = "c", invoke*ms, ret*ms
@@ -391,7 +389,7 @@ func TestOtherFaults(t *testing.T) {
 		return all
 	}
 	for name, c := range map[string]struct {
-		broken string // empty: nothing is
+		broken string // empty if the history is valid
 		all    []Record
 	}{
 		"in the order of the queue": {"", []Record{queue(5, "a", "b"), grant(0, 10, "a", 5), release(11, 5), grant(1, 20, "b", 6)}},
@@ -446,14 +444,14 @@ func TestOtherFaults(t *testing.T) {
 	}
 }
 
-func TestNothingHappenedIsAFault(t *testing.T) {
+func TestEmptyHistoryIsAViolation(t *testing.T) {
 	got := Check(nil, someOfAll)
 	if len(got) != 5 || got[0].Invariant != "least" || !strings.Contains(got[0].Detail, "fewer than 50") {
 		t.Errorf("an empty history: found %v", got)
 	}
 }
 
-// BenchmarkCheck keeps the checker fit for a million records.
+// BenchmarkCheck shows whether the checker can handle a million records.
 func BenchmarkCheck(b *testing.B) {
 	records := simulate(1, 16, 1_000_000)
 	for b.Loop() {

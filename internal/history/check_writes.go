@@ -19,7 +19,7 @@ func checkWrites(records []Record, f *findings) {
 	}
 	for _, all := range writes {
 		sort.Slice(all, func(i, j int) bool { return all[i].Invoke < all[j].Invoke })
-		largest := make([]lease.Token, len(all)+1) // of the first writes
+		largest := make([]lease.Token, len(all)+1) // largest[i] is the largest token of the first i writes
 		var accepted, versions []span
 		for i, r := range all {
 			largest[i+1] = max(largest[i], r.Token)
@@ -29,7 +29,7 @@ func checkWrites(records []Record, f *findings) {
 			if r.Over > r.Token {
 				f.add("I7", evidence{r}, "token %d overwrote token %d", r.Token, r.Over)
 			}
-			// One holder may write often.
+			// The span ends below its token, because a holder may write with the same one again.
 			accepted = append(accepted, span{r.Invoke, r.Return, int64(r.Token), int64(r.Token) - 1, r})
 			versions = append(versions, span{r.Invoke, r.Return, r.Version, r.Version, r})
 		}
@@ -45,7 +45,8 @@ func checkWrites(records []Record, f *findings) {
 			}
 			begun := sort.Search(len(all), func(i int) bool { return all[i].Invoke > r.Return })
 			if r.Code == lease.CodeStaleToken && largest[begun] <= r.Token {
-				f.add("I7", evidence{r}, "token %d was rejected as stale before any larger token was presented", r.Token)
+				f.add("I7", evidence{r}, "token %d was rejected as stale before any larger token was presented",
+					r.Token)
 			}
 		}
 	}

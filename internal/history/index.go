@@ -136,7 +136,7 @@ func (x *index) file(r *Record, f *findings) {
 	switch r.Op {
 	case OpAcquire, OpRenew, OpRelease, OpGet:
 		names := r.names()
-		if r.HeldName != "" { // it says nothing of the others
+		if r.HeldName != "" { // the response says nothing about the other resources
 			names = []string{r.HeldName}
 		}
 		if r.Limit != 0 { // observe files it under its slot
@@ -184,7 +184,8 @@ func (x *index) file(r *Record, f *findings) {
 		a.granted = min(a.granted, r.Return)
 	}
 	// A retry fails with lease-lost if its grant has ended, and a grant can happen between two waits.
-	a.uncertain = a.uncertain || r.Outcome == Unknown || r.Code == lease.CodeLeaseLost || r.Reason == lease.ReasonWaitAgain
+	a.uncertain = a.uncertain || r.Outcome == Unknown || r.Code == lease.CodeLeaseLost ||
+		r.Reason == lease.ReasonWaitAgain
 }
 
 func (x *index) fileSession(r *Record) {

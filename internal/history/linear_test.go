@@ -7,8 +7,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Answers that no order explains are found, whatever the times say.
-func TestNoOrderExplains(t *testing.T) {
+// Responses that no order explains are found, whatever their times.
+func TestNonlinearizableHistoryIsFound(t *testing.T) {
 	grant := func(client string, token lease.Token, invoke, ret int64) Record {
 		return Record{Client: client, Op: OpAcquire, Name: "r", Holder: client + "-" + token.String(), Token: token, TTLMs: 1, RemainingMs: 1,
 			Invoke: invoke * ms, Return: ret * ms, Status: 201, Outcome: OK}

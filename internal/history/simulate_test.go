@@ -32,7 +32,7 @@ func simulate(seed uint64, clients, requests int) []Record {
 			}
 		}
 		a.answer(p)
-		// Another client may have been waiting at the network meanwhile.
+		// Another client's request may have been in flight meanwhile.
 		a.choose(p, p.pending.Return+1+a.random.Int64N(5*ms))
 	}
 	return a.records
@@ -58,14 +58,14 @@ type player struct {
 	attempts int
 	pending  Record
 	commit   int64
-	// What it believes to hold.
+	// The lease that it believes it holds.
 	resource string
 	token    lease.Token
 }
 
 const simulatedTTL = int64(1000)
 
-// choose makes the client's next request: Invoke, Return and commit between.
+// choose creates the client's next request, with a commit time between Invoke and Return.
 func (a *authority) choose(p *player, now int64) {
 	p.attempts++
 	r := Record{Client: p.name, Invoke: now, Endpoint: "http://n1"}
@@ -87,7 +87,7 @@ func (a *authority) choose(p *player, now int64) {
 	case kind < 8:
 		r.Op, r.Name, r.Token = OpRelease, p.resource, p.token
 		p.token = 0
-	default: // walks away from it
+	default: // lets the lease expire
 		p.token = 0
 		r.Op = OpGet
 	}
@@ -107,7 +107,7 @@ func (a *authority) answer(p *player) {
 	if luck != 1 || a.random.IntN(2) == 0 {
 		a.apply(r, p.commit)
 	}
-	if luck == 1 { // its answer was lost
+	if luck == 1 { // its response was lost
 		*r = sent
 		r.Outcome = Unknown
 	} else if r.Op == OpAcquire && r.Outcome == OK {
