@@ -65,6 +65,15 @@ groups:
           summary: "{{ $labels.job }}: nodes disagree about the state"
           description: Without a majority nothing is granted. Keep all data, and start the missing nodes.
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#diverged-state
+      - alert: HighwaterRollbackUnprotected
+        expr: max by (job) (highwater_rollback_unprotected) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: tokens can repeat if storage was restored from snapshots"
+          description: >-
+            A majority of the nodes restarted, and the token floor could not be raised.
+            `highwater status` gives the reason.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#volumes-or-machines-were-restored-from-snapshots
       - alert: HighwaterElections
         expr: sum by (job) (increase(highwater_elections_won_total[15m])) > 3
         labels: {severity: warning}

@@ -31,6 +31,7 @@ tests:
       - {series: 'highwater_api_key_usage{job="highwater",api_key="a",kind="leases"}', values: "10x20 95x60"}
       - {series: 'highwater_api_key_quota{job="highwater",api_key="a",kind="leases"}', values: "100x81"}
       - {series: 'highwater_diverged{job="highwater",instance="n1"}', values: "0x20 1x60"}
+      - {series: 'highwater_rollback_unprotected{job="highwater",instance="n1"}', values: "0x20 1x60"}
       - {series: 'highwater_digest_mismatches{job="highwater",instance="n2"}', values: "0x20 1x60"}
       - {series: 'highwater_old_api_keys{job="highwater",instance="n1"}', values: "0x20 1x60"}
       - {series: 'highwater_certificate_expiry_timestamp_seconds{job="highwater",instance="n1",port="api"}', values: "1e7x20 864600x60"}
@@ -44,6 +45,7 @@ tests:
           - {labels: '{alertname="HighwaterNodeNotReady"}', value: 4}
           - {labels: '{alertname="HighwaterDiverged"}', value: 1}
           - {labels: '{alertname="HighwaterStatesDiffer"}', value: 1}
+          - {labels: '{alertname="HighwaterRollbackUnprotected"}', value: 1}
           - {labels: '{alertname="HighwaterElections"}', value: 1}
           - {labels: '{alertname="HighwaterSlowCommits"}', value: 1}
           - {labels: '{alertname="HighwaterFailures"}', value: 1}
