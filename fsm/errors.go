@@ -24,8 +24,7 @@ func tooBusy(retry time.Duration, format string, args ...any) *lease.Error {
 
 // refusal converts the error of one of package lease's checks.
 func refusal(err error) *lease.Error {
-	var e *lease.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*lease.Error](err); ok {
 		return e
 	}
 	return refuse(lease.CodeBadRequest, "%v", err)

@@ -49,33 +49,24 @@ func ScanSnapshot(in io.Reader, each func(chunk []byte) error) (Contents, error)
 		chunk = chunk[:0]
 		return err
 	}
+	var counts [256]int // by kind
 	for n := uint64(0); ; n++ {
 		kind, body, err := r.record(n)
 		if err != nil {
 			return c, explainEOF(err)
 		}
+		counts[kind]++
 		switch kind {
 		case recordScalars:
 			var s scalars
 			s.read(body)
 			c.Index, c.Floor, c.LastToken = s.index, s.floor, s.counter
-		case recordSession:
-			c.Sessions++
-		case recordLease:
-			c.Leases++
-		case recordWaiter:
-			c.Waiters++
 		case recordSequence:
-			c.Sequences++
 			if name, q := body.namedSequence(); q.explicitStart {
 				c.Started = append(c.Started, q.describe(name))
 			}
-		case recordEnded:
-			c.Ended++
 		case recordCreator, recordTombstone:
 			body.check(c.Level >= LevelTenants, "kind %d at feature level %d", kind, c.Level)
-		case recordEvent:
-			c.Events++
 		case recordEnd:
 			if count := body.uvarint(); body.err != nil || count != n {
 				return c, fmt.Errorf("expected %d records, found %d", count, n)
@@ -83,6 +74,8 @@ func ScanSnapshot(in io.Reader, each func(chunk []byte) error) (Contents, error)
 			if err := r.end(); err != nil {
 				return c, explainEOF(err)
 			}
+			c.Leases, c.Sessions, c.Waiters = counts[recordLease], counts[recordSession], counts[recordWaiter]
+			c.Sequences, c.Ended, c.Events = counts[recordSequence], counts[recordEnded], counts[recordEvent]
 			c.Records, c.Sum = n, r.sum.Sum64()
 			return c, flush(1)
 		}

@@ -59,20 +59,19 @@ func (m *Machine) apply(l *raft.Log) (_ Outcome, first bool, _ error) {
 
 // Snapshot implements raft.FSM.
 func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
-	m.mu.Lock() // not RLock: sharing a tree's nodes counts as a write
-	defer m.mu.Unlock()
-	if m.stopped != nil {
-		return nil, fmt.Errorf("cannot snapshot a stopped state machine: %w", m.stopped)
+	snapshot, err := m.Freeze()
+	if err != nil {
+		return nil, err
 	}
-	return persister{m.state.Snapshot()}, nil
+	return persister{snapshot}, nil
 }
 
 // Freeze returns a snapshot of the current state.
 func (m *Machine) Freeze() (*Snapshot, error) {
-	m.mu.Lock()
+	m.mu.Lock() // not RLock: sharing a tree's nodes counts as a write
 	defer m.mu.Unlock()
 	if m.stopped != nil {
-		return nil, fmt.Errorf("cannot copy a stopped state machine: %w", m.stopped)
+		return nil, fmt.Errorf("cannot snapshot a stopped state machine: %w", m.stopped)
 	}
 	return m.state.Snapshot(), nil
 }

@@ -53,12 +53,11 @@ func (l Line) read() ([sha256.Size]byte, *Key, error) {
 	if err := lease.CheckHolder("name", l.Name); err != nil {
 		return sum, nil, err
 	}
-	if len(l.SHA256) != hex.EncodedLen(len(sum)) {
+	decoded, err := hex.DecodeString(l.SHA256)
+	if err != nil || len(decoded) != len(sum) {
 		return sum, nil, lease.BadRequest("sha256", "must be %d hexadecimal digits", hex.EncodedLen(len(sum)))
 	}
-	if _, err := hex.Decode(sum[:], []byte(l.SHA256)); err != nil {
-		return sum, nil, lease.BadRequest("sha256", "must be %d hexadecimal digits", hex.EncodedLen(len(sum)))
-	}
+	copy(sum[:], decoded)
 	k := &Key{Name: l.Name, limits: l.Quota}
 	k.revoked, k.revoke = context.WithCancel(context.Background())
 	for _, s := range l.Rights {
@@ -276,11 +275,8 @@ func (k *Keys) Watch(done <-chan struct{}, report func(changed bool, err error))
 		case <-ticker.C:
 		}
 		changed, err := k.Reload()
-		message := fmt.Sprint(err)
-		if changed || err != nil && message != last {
+		if message := fmt.Sprint(err); changed || err != nil && message != last {
 			report(changed, err)
-		}
-		if changed || err != nil {
 			last = message
 		}
 	}

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 	"time"
@@ -87,8 +88,8 @@ func FromAcquire(r lease.AcquireRequest) Acquire {
 }
 
 // ToAcquire converts the body to a request for the given resources, and validates it.
-func (a Acquire) ToAcquire(resources ...string) (lease.AcquireRequest, error) {
-	r := lease.AcquireRequest{
+func (a Acquire) ToAcquire(resources ...string) (r lease.AcquireRequest, err error) {
+	r = lease.AcquireRequest{
 		Holder: a.Holder, TTL: milliseconds(a.TTLMS), Wait: milliseconds(a.WaitMS), Metadata: a.Metadata,
 		LockDelay: milliseconds(a.LockDelayMS), Limit: a.Limit, MinHold: milliseconds(a.MinHoldMS),
 	}
@@ -96,11 +97,9 @@ func (a Acquire) ToAcquire(resources ...string) (lease.AcquireRequest, error) {
 		r.Resource, r.With = resources[0], resources[1:]
 	}
 	if a.Session != "" {
-		id, err := lease.ParseSessionID("session", a.Session)
-		if err != nil {
+		if r.Session, err = lease.ParseSessionID("session", a.Session); err != nil {
 			return r, err
 		}
-		r.Session = id
 	}
 	return r, r.Check()
 }
@@ -119,11 +118,8 @@ var renewFields = body(
 
 // ReadRenew parses the body of a renewal. An absent TTL is zero.
 func ReadRenew(body []byte) (Renew, error) {
-	parsed, err := renewFields.parse(body)
-	if err == nil {
-		err = lease.CheckToken("token", parsed.Token)
-	}
-	return parsed, err
+	r, err := renewFields.parse(body)
+	return r, cmp.Or(err, lease.CheckToken("token", r.Token))
 }
 
 // Released is the response to DELETE /v1/leases/{resource}?token=N.

@@ -132,10 +132,7 @@ func (r *reader) resources(name string) (all []string, err error) {
 		if value.Kind() != '"' || i >= most {
 			return lease.BadRequest(name, "must be a list of 1 to %d strings", most)
 		}
-		text, err := jsontext.AppendUnquote(nil, value)
-		if err != nil {
-			return malformedValue(name, err)
-		}
+		text, _ := jsontext.AppendUnquote(nil, value) // the decoder has validated it
 		all = append(all, string(text))
 		return nil
 	})
@@ -200,9 +197,9 @@ func depth(value jsontext.Value) int {
 }
 
 // malformed converts a decoder's error to a bad-request error, which names the field if the decoder knows it.
-func malformed(err error) error {
-	var syntax *jsontext.SyntacticError
-	if !errors.As(err, &syntax) {
+func malformed(err error) *lease.Error {
+	syntax, ok := errors.AsType[*jsontext.SyntacticError](err)
+	if !ok {
 		return lease.BadRequest("", "the body must be one JSON object")
 	}
 	field := ""
@@ -221,10 +218,7 @@ func malformed(err error) error {
 
 // malformedValue is malformed for the value of the named field.
 func malformedValue(name string, err error) error {
-	refusal := malformed(err)
-	var e *lease.Error
-	if errors.As(refusal, &e) {
-		e.Field = name
-	}
-	return refusal
+	e := malformed(err)
+	e.Field = name
+	return e
 }
