@@ -1,0 +1,106 @@
+//go:build linux
+
+// Package tiers tests scripts/test-all, whose slower stages CI never runs.
+package tiers
+
+import (
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const script = "../../scripts/test-all"
+
+func TestStagesThatNeedDockerAreLeftOutAndNamed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("requires Bash")
+	}
+	bin := t.TempDir()
+	if err := os.WriteFile(filepath.Join(bin, "docker"), []byte("#!/bin/sh\nexit 1\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	const omission = "no Docker engine is running: memory containers chart\n"
+	for _, c := range []struct {
+		args, want, unwanted string
+		fails                bool
+	}{
+		{"--list", omission, "\ncontainers", false},
+		{"--list", "\nbolt", "\nchart", false},
+		{"--list --strict", omission, "\nbolt", true},
+		{"--list lint chart", "running: chart\n", "\nlint", true},
+		{"--list --strict ci", "\ntests", "Docker", false},
+		{"--list lnit", "unknown argument lnit", "STAGE", true},
+	} {
+		cmd := exec.CommandContext(t.Context(), script, strings.Fields(c.args)...)
+		cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
+		out, err := cmd.CombinedOutput()
+		if (err != nil) != c.fails || !strings.Contains(string(out), c.want) || strings.Contains(string(out), c.unwanted) {
+			t.Errorf("%s: %v, want %q and no %q in:\n%s", c.args, err, c.want, c.unwanted, out)
+		}
+	}
+}
+
+func TestFailedStageIsReportedAndLaterOnesRun(t *testing.T) {
+	if testing.Short() {
+		t.Skip("requires Bash")
+	}
+	bin := t.TempDir()
+	fake := "#!/bin/sh\ncase $1 in env) echo " + bin + " ;; test) exit 1 ;; esac\n"
+	if err := os.WriteFile(filepath.Join(bin, "go"), []byte(fake), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), script, "quick", "compile")
+	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
+	out, err := cmd.CombinedOutput()
+	want := regexp.MustCompile(`(?s)summary.*quick +FAILED in +\d+ s, CPU.*compile +passed.*failed stages: quick\n`)
+	if err == nil || !want.Match(out) {
+		t.Errorf("%v:\n%s", err, out)
+	}
+}
+
+// A renamed test would otherwise drop out of its stage unnoticed.
+func TestStagesSelectExistingTests(t *testing.T) {
+	source, err := os.ReadFile(script)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := strings.ReplaceAll(string(source), "\\\n", "")
+	selections := regexp.MustCompile(`(?m)^  selected \./([\w/]+)\S* (.*)`).FindAllStringSubmatch(text, -1)
+	mysql := regexp.MustCompile(`local run='(.*)'\n +HIGHWATER_RUN="\$run(.*)"`).FindStringSubmatch(text)
+	if len(selections) == 0 || mysql == nil {
+		t.Fatal("the script no longer selects tests in the way that this test expects")
+	}
+	selections = append(selections,
+		[]string{"", "fence/internal/tests/mysql", strings.ReplaceAll(mysql[1]+mysql[2], "|", " ")})
+	for _, s := range selections {
+		names := testNames(t, "../../"+s[1])
+		for _, pattern := range strings.Fields(s[2]) {
+			if !regexp.MustCompile("(?m)" + pattern).MatchString(names) {
+				t.Errorf("no test in %s matches %s", s[1], pattern)
+			}
+		}
+	}
+}
+
+// testNames returns the names of the tests in and below a directory, one to a line.
+func testNames(t *testing.T, dir string) (names string) {
+	declaration := regexp.MustCompile(`(?m)^func (Test\w+)`)
+	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(path, "_test.go") {
+			return err
+		}
+		source, err := os.ReadFile(path)
+		for _, m := range declaration.FindAllSubmatch(source, -1) {
+			names += string(m[1]) + "\n"
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return names
+}
