@@ -212,6 +212,10 @@ func (n *Node) abandonDuplicate(ctx context.Context, how request, id lease.Reque
 		if _, err := n.write(ctx, fsm.Abandon{Request: id}); err != nil {
 			return fsm.Result{}, n.failure(ctx, errNoResponse, true)
 		}
+		// The grant had ended before the duplicate queued or, if this node's state is wrong, has just been abandoned.
+		if result.Err == nil {
+			return fsm.Result{}, n.failure(ctx, errUnconfirmedGrant, true)
+		}
 	}
 	// A duplicate can be granted until it is abandoned, so a refusal says nothing about it.
 	if result.Err != nil && (duplicate || how.unkeyed && !settles(how, result.Err)) {

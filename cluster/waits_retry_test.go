@@ -93,3 +93,31 @@ func TestIsolatedNodeSendsWaitElsewhere(t *testing.T) {
 		})
 	}
 }
+
+// A follower that has resent a wait looks for a duplicate in its own state. If that is wrong, it abandons the grant.
+func TestDivergedFollowerDeliversNoAbandonedGrant(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := startCluster(t, 3, nil)
+		l, f := c.leader(), c.follower()
+		held := c.mustAcquire(l, "a", time.Hour)
+		c.net.drop(l.cfg.NodeID, f.cfg.NodeID)
+		waited := make(chan error, 1)
+		go func() {
+			_, err := f.Acquire(c.context(), patient("a", "w", time.Hour))
+			waited <- err
+		}()
+		c.eventually("it waits", func() bool { return l.machine.Info().Waiters == 1 })
+		queuedAt := l.machine.Info().Index
+		c.net.sever(l.cfg.NodeID, f.cfg.NodeID)
+		c.net.heal(l.cfg.NodeID, f.cfg.NodeID)
+		c.eventually("it is sent again", func() bool { return f.machine.Info().Index > queuedAt })
+		corruptState(f, 1)
+		c.released(l, held)
+
+		err := <-waited
+		if _, _, gone := l.GetLease(c.context(), "a", false); gone != nil && applied(err) != lease.AppliedUnknown {
+			t.Errorf("the wait returned %v, but the leader says: %v", err, gone)
+		}
+		c.kill(f.cfg.NodeID)
+	})
+}
