@@ -51,7 +51,7 @@ func TestCases(t *testing.T) {
 func secondProcess(t *testing.T, c *Cluster, _ *History) {
 	spare, err := NewCluster(ClusterConfig{Binary: program(t), Dir: t.TempDir()})
 	must(t, err)
-	args := append(spare.args(0), "--data-dir", c.DataDir(0))
+	args := append(spare.args(0, spare.Addr(0)), "--data-dir", c.DataDir(0))
 	log := filepath.Join(t.TempDir(), "second.log")
 	p, err := StartProcess(program(t), log, args...)
 	must(t, err)

@@ -149,7 +149,7 @@ func (c *Cluster) Endpoints() []string {
 func (c *Cluster) DataDir(i int) string { return c.nodes[i].dataDir }
 
 // args returns the arguments of a node's process.
-func (c *Cluster) args(i int) []string {
+func (c *Cluster) args(i int, httpAddr string) []string {
 	var members, others []string
 	for k, m := range c.nodes {
 		m.mu.Lock()
@@ -164,7 +164,7 @@ func (c *Cluster) args(i int) []string {
 	defer n.mu.Unlock()
 	args := []string{
 		"serve", "--node-id", n.id, "--data-dir", n.dataDir,
-		"--http-addr", n.httpAddr, "--cluster-addr", n.listen, "--cluster-advertise", n.clusterAddr,
+		"--http-addr", httpAddr, "--cluster-addr", n.listen, "--cluster-advertise", n.clusterAddr,
 	}
 	if n.joins {
 		args = append(args, "--join", strings.Join(others, ","))
@@ -187,8 +187,11 @@ func (c *Cluster) args(i int) []string {
 }
 
 // Start runs a node's process. It does not wait until the node is ready.
-func (c *Cluster) Start(i int) error {
-	n, args := c.nodes[i], c.args(i)
+func (c *Cluster) Start(i int) error { return c.startAt(i, c.Addr(i)) }
+
+// startAt is Start with another address for the API.
+func (c *Cluster) startAt(i int, httpAddr string) error {
+	n, args := c.nodes[i], c.args(i, httpAddr)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.process != nil && n.process.Running() {

@@ -30,6 +30,8 @@ type fault struct {
 	available func(ClusterConfig) bool
 	// tolerated means that a connected quorum remains, so no managed lease may be lost.
 	tolerated bool
+	// alone means that no other fault may overlap it.
+	alone bool
 }
 
 // faults lists all kinds. A seed's schedule depends on their order, so add new ones at the end.
@@ -60,6 +62,7 @@ var faults = []fault{
 	{kind: "thin_link", target: links, inject: episode.thinLink, available: proxied},
 	{kind: "transfer_degraded", target: processes, inject: episode.transferDegraded, tolerated: true},
 	{kind: "blocked_stderr", target: processes, inject: episode.blockedStderr, tolerated: true},
+	{kind: "volume_rollback", target: processes, inject: episode.rollback, alone: true},
 }
 
 func proxied(c ClusterConfig) bool   { return c.Links != nil }
@@ -82,8 +85,7 @@ type injector struct {
 	// repairCtx is cancelled when the time for the last repairs has run out.
 	repairCtx context.Context
 	backups   [][]byte
-	// unexpected reports a violation of the check "process".
-	unexpected func(what string)
+	violated  func(invariant, detail string)
 }
 
 // episode is one injection of a fault. It has its own random numbers, so other faults do not affect its choices.

@@ -62,9 +62,9 @@ func (in *injector) stop(i int) error {
 	defer cancel()
 	code, err := in.cluster.Stop(ctx, i)
 	if err != nil {
-		in.unexpected(err.Error())
+		in.violated("process", err.Error())
 	} else if code != 0 {
-		in.unexpected(fmt.Sprintf("%s exited with code %d on SIGTERM", in.name(i), code))
+		in.violated("process", fmt.Sprintf("%s exited with code %d on SIGTERM", in.name(i), code))
 	}
 	return err
 }

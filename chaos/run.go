@@ -172,8 +172,7 @@ func (r *run) start() error {
 	if err != nil {
 		return err
 	}
-	unexpected := func(what string) { r.violated("process", what) }
-	r.injector = &injector{cluster: cluster, history: r.history, repairCtx: r.repairCtx, unexpected: unexpected}
+	r.injector = &injector{cluster: cluster, history: r.history, repairCtx: r.repairCtx, violated: r.violated}
 	if len(r.selectedFaults()) == 0 {
 		err := errors.Join(fmt.Errorf("faults not available here: %s", strings.Join(r.Faults, ",")), cluster.Close())
 		return hint.With(err, "docs/chaos.md lists what each fault requires")

@@ -28,7 +28,8 @@ func (r *run) injectFaults() {
 			}
 		}
 		together := left[:1]
-		if random.IntN(4) == 0 && len(left) > 1 && left[1].target != left[0].target {
+		if random.IntN(4) == 0 && len(left) > 1 && left[1].target != left[0].target &&
+			!left[0].alone && !left[1].alone {
 			together = left[:2]
 		}
 		left = left[len(together):]
