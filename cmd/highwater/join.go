@@ -28,32 +28,28 @@ const (
 
 // joinTarget is the cluster at --join. Some URLs may lead to empty nodes, including this one.
 type joinTarget struct {
-	all  *client.Client
 	urls []string
-	each []*client.Client // one for each URL
+	// tls reads the files for each attempt, because a CA can be rotated while the node waits.
+	tls func() (*tls.Config, error)
 }
 
-func (s *Serve) joinTarget() (t joinTarget, err error) {
-	config := client.Config{Endpoints: s.Join, APIKey: apiKey()}
-	if config.TLS, err = s.joinTLS(); err != nil {
+func (s *Serve) joinTarget() (joinTarget, error) {
+	t := joinTarget{urls: s.Join, tls: s.joinTLS}
+	if _, err := t.tls(); err != nil {
 		return t, err
 	}
 	if _, err := client.New(client.Config{Endpoints: s.Join}); err != nil {
 		return t, lease.BadRequest("--join", "must be URLs like http://10.0.0.1:8400, not %q", strings.Join(s.Join, ","))
 	}
-	if t.all, err = client.New(config); err != nil {
-		return t, err
-	}
-	t.urls, config.HTTP = s.Join, newSurveyClient(config.TLS)
-	for _, url := range s.Join {
-		config.Endpoints, config.OneAttempt = []string{url}, true
-		c, err := client.New(config)
-		if err != nil {
-			return t, err
-		}
-		t.each = append(t.each, c)
-	}
-	return t, nil
+	_, err := client.New(client.Config{Endpoints: s.Join, APIKey: apiKey()})
+	return t, err
+}
+
+// clientFor returns a client that makes one attempt at one URL.
+func (t joinTarget) clientFor(url string, config *tls.Config) (*client.Client, error) {
+	return client.New(client.Config{
+		Endpoints: []string{url}, APIKey: apiKey(), TLS: config, HTTP: newSurveyClient(config), OneAttempt: true,
+	})
 }
 
 // joinTLS offers both of the node's certificates, because the API may accept clients of either CA.
@@ -81,13 +77,19 @@ func (s *Serve) joinTLS() (*tls.Config, error) {
 
 // survey returns each URL's view of its cluster. The view is zero if the request failed. The error is that of the
 // first URL that leads to a server but gave no view.
-func (t joinTarget) survey(ctx context.Context) ([]wire.Cluster, error) {
+func (t joinTarget) survey(ctx context.Context, config *tls.Config) ([]wire.Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	views, errs := make([]wire.Cluster, len(t.each)), make([]error, len(t.each))
+	views, errs := make([]wire.Cluster, len(t.urls)), make([]error, len(t.urls))
 	var wg sync.WaitGroup
-	for i, c := range t.each {
+	for i, url := range t.urls {
 		wg.Go(func() {
+			c, err := t.clientFor(url, config)
+			if err != nil {
+				errs[i] = err
+				return
+			}
+			defer c.Close()
 			ctx, vacant := watchVacancy(ctx)
 			view, err := c.Cluster(ctx)
 			if err == nil && view.Node == "" {
@@ -96,7 +98,7 @@ func (t joinTarget) survey(ctx context.Context) ([]wire.Cluster, error) {
 			if err == nil {
 				views[i] = view
 			} else if !vacant.Load() {
-				errs[i] = fmt.Errorf("%s: %w", t.urls[i], err)
+				errs[i] = fmt.Errorf("%s: %w", url, err)
 			}
 		})
 	}
@@ -104,27 +106,65 @@ func (t joinTarget) survey(ctx context.Context) ([]wire.Cluster, error) {
 	return views, cmp.Or(errs...)
 }
 
-// clusterID returns the first cluster ID that a URL reports. It returns "" without an error only if every URL leads
+// clusters groups the URLs by the cluster that they report. ids has the one with the most URLs first.
+func (t joinTarget) clusters(views []wire.Cluster) (ids []string, urls map[string][]string) {
+	urls = map[string][]string{}
+	for i, v := range views {
+		if v.ClusterID == "" {
+			continue
+		}
+		if urls[v.ClusterID] == nil {
+			ids = append(ids, v.ClusterID)
+		}
+		urls[v.ClusterID] = append(urls[v.ClusterID], t.urls[i])
+	}
+	slices.SortStableFunc(ids, func(a, b string) int { return len(urls[b]) - len(urls[a]) })
+	return ids, urls
+}
+
+// clusterID returns the cluster ID that most URLs report. It returns "" without an error only if every URL leads
 // to an empty node or to no server.
 func (t joinTarget) clusterID(ctx context.Context) (string, error) {
-	views, err := t.survey(ctx)
-	for _, v := range views {
-		if v.ClusterID != "" {
-			return v.ClusterID, nil
-		}
+	config, err := t.tls()
+	if err != nil {
+		return "", err
+	}
+	views, err := t.survey(ctx, config)
+	if ids, _ := t.clusters(views); len(ids) > 0 {
+		return ids[0], nil
 	}
 	return "", cmp.Or(ctx.Err(), err)
 }
 
-// join first tries a URL that knows a leader. Any other would hold the request for its --leader-wait.
+// join asks for membership, unless the URLs lead to different clusters. It first tries a URL that knows a leader. Any
+// other would hold the request for its --leader-wait.
 func (t joinTarget) join(ctx context.Context, j cluster.Joiner) (string, error) {
-	add := wire.AddNode{ID: j.ID, Instance: j.Instance, ClusterAddr: j.ClusterAddr, HTTPAddr: j.HTTPAddr}
-	views, _ := t.survey(ctx) // the request below reports the error
+	config, err := t.tls()
+	if err != nil {
+		return "", errors.New(err.Error()) // not a refusal: the files may be in the middle of a rotation
+	}
+	views, _ := t.survey(ctx, config) // the request below reports the error
+	if ids, urls := t.clusters(views); len(ids) > 1 {
+		for i, id := range ids {
+			ids[i] = fmt.Sprintf("cluster %s at %s", id, strings.Join(urls[id], ", "))
+		}
+		return "", fmt.Errorf("the --join URLs disagree: %s; stop the stray node or remove its URL",
+			strings.Join(ids, "; "))
+	}
+	add := func(c *client.Client, err error) (string, error) {
+		if err != nil {
+			return "", err
+		}
+		defer c.Close()
+		return c.AddNode(ctx, wire.AddNode{
+			ID: j.ID, Instance: j.Instance, ClusterAddr: j.ClusterAddr, HTTPAddr: j.HTTPAddr,
+		})
+	}
 	if i := slices.IndexFunc(views, func(v wire.Cluster) bool { return v.Leader != "" }); i >= 0 {
-		id, err := t.each[i].AddNode(ctx, add)
+		id, err := add(t.clientFor(t.urls[i], config))
 		if e, ok := errors.AsType[*lease.Error](err); err == nil || ok && e.Code == lease.CodeRefused {
 			return id, err
 		}
 	}
-	return t.all.AddNode(ctx, add)
+	return add(client.New(client.Config{Endpoints: t.urls, APIKey: apiKey(), TLS: config}))
 }

@@ -1,13 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
+
+	"github.com/highwater/highwater/cluster"
 )
 
 // The API has its own CA and requires client certificates, and the first URL leads to an empty node.
@@ -104,5 +109,66 @@ func TestJoinFindsNoClusterOnlyWhereNoneCanBe(t *testing.T) {
 				return err
 			})
 		})
+	}
+}
+
+func TestJoinWaitsWhileItsURLsDisagree(t *testing.T) {
+	var s Serve
+	var added atomic.Int32
+	var stray *httptest.Server
+	for _, id := range []string{"stray", "own", "own"} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPost {
+				added.Add(1)
+			}
+			w.Header().Set("Content-Type", "application/json")
+			fmt.Fprintf(w, `{"cluster_id":%q,"node":"n1","leader":"n1"}`, id)
+		}))
+		defer server.Close()
+		s.Join, stray = append(s.Join, server.URL), cmp.Or(stray, server)
+	}
+	target, err := s.joinTarget()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = target.join(t.Context(), cluster.Joiner{ID: "n4"})
+	if err == nil || !strings.Contains(err.Error(), "cluster stray at "+stray.URL) || added.Load() != 0 {
+		t.Errorf("%d requests to join, and the error %v", added.Load(), err)
+	}
+	if id, err := target.clusterID(t.Context()); id != "own" {
+		t.Errorf("found cluster %q, %v", id, err)
+	}
+	stray.Close()
+	if id, err := target.join(t.Context(), cluster.Joiner{ID: "n4"}); id != "own" {
+		t.Errorf("joined cluster %q, %v", id, err)
+	}
+}
+
+func TestJoinTrustsARotatedCA(t *testing.T) {
+	old, rotated := t.TempDir(), t.TempDir()
+	pki(t, old, "init")
+	pki(t, rotated, "init", "node --id n1 --host 127.0.0.1")
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"cluster_id":"c1","node":"n1","leader":"n1"}`)
+	}))
+	var err error
+	if server.TLS, err = (tlsFiles{Cert: rotated + "/n1.crt", Key: rotated + "/n1.key"}).load(); err != nil {
+		t.Fatal(err)
+	}
+	server.StartTLS()
+	defer server.Close()
+	target, err := (&Serve{Join: []string{server.URL}, JoinTLSCA: old + "/ca.crt"}).joinTarget()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if id, err := target.clusterID(t.Context()); err == nil {
+		t.Fatalf("found cluster %q with the old CA", id)
+	}
+	if err := os.Rename(rotated+"/ca.crt", old+"/ca.crt"); err != nil {
+		t.Fatal(err)
+	}
+	if id, err := target.join(t.Context(), cluster.Joiner{ID: "n2"}); id != "c1" {
+		t.Errorf("joined cluster %q, %v", id, err)
 	}
 }
