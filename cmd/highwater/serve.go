@@ -290,6 +290,7 @@ func (s *Serve) startTLS(ctx context.Context, config *cluster.Config, api *apiCo
 		if err != nil {
 			return err
 		}
+		source.check = config.CheckCertificate
 		sources, config.TLS = append(sources, source), &cluster.TLS{Server: source.server(), Client: source.current}
 	}
 	if s.TLSCert != "" {

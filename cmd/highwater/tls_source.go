@@ -27,10 +27,12 @@ type tlsSource struct {
 	files  tlsFiles
 	logger hclog.Logger
 	loaded atomic.Pointer[loadedTLS]
+	// check, if set, returns why peers would reject a version of the files.
+	check func(*tls.Config) error
 
 	// Only the goroutine that calls reload and remind uses these.
 	stamps   [3]os.FileInfo // of the files at the last reload; nil for a missing one
-	retryAt  time.Time      // when a postponed certificate becomes valid
+	retryAt  time.Time      // when to reconsider a certificate that was not adopted
 	remindAt time.Time
 }
 
@@ -142,7 +144,7 @@ func (s *tlsSource) watch(ctx context.Context) {
 }
 
 // reload adopts the files if they have changed. It keeps the previous ones if the new ones cannot be read, as between
-// the replacement of a certificate and that of its key, or if only the previous ones are valid now.
+// the replacement of a certificate and that of its key, or if only the previous ones work now.
 func (s *tlsSource) reload(now time.Time) {
 	stamps := s.files.stamps()
 	if slices.EqualFunc(stamps[:], s.stamps[:], unchanged) && (s.retryAt.IsZero() || now.Before(s.retryAt)) {
@@ -159,6 +161,10 @@ func (s *tlsSource) reload(now time.Time) {
 		if now.Before(loaded.leaf.NotBefore) {
 			s.retryAt = loaded.leaf.NotBefore
 		}
+	case s.check != nil && s.check(loaded.Config) != nil && s.check(s.current()) == nil && s.loaded.Load().validAt(now):
+		s.logger.Error("other nodes would reject the new certificate; keeping the previous certificates",
+			"error", s.check(loaded.Config))
+		s.retryAt = s.loaded.Load().expiring.NotAfter // then there is nothing to lose
 	default:
 		s.loaded.Store(loaded)
 		s.remindAt = now

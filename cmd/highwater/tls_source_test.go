@@ -170,3 +170,35 @@ func TestStatusExplainsCertificatesAndUnreachableNodes(t *testing.T) {
 	n.running[0].awaitOutput(t, "cause=certificate-expired", 1)
 	n.running[2].awaitOutput(t, "the certificate has expired", 1)
 }
+
+func TestClusterCertificateThatPeersWouldRejectIsNotAdopted(t *testing.T) {
+	dir, stranger := t.TempDir(), t.TempDir()
+	pki(t, dir, "init", "node --id n1 --host 127.0.0.1", "node --id n2 --host 127.0.0.1", "node --id n* --host example.org")
+	pki(t, stranger, "init", "node --id n1 --host 127.0.0.1")
+	var log strings.Builder
+	files := tlsFiles{Cert: dir + "/n1.crt", Key: dir + "/n1.key", CA: dir + "/ca.crt"}
+	source, err := newTLSSource("cluster", files, hclog.New(&hclog.LoggerOptions{Output: &log}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	source.check = cluster.Config{NodeID: "n1", ClusterAdvertise: "127.0.0.1:8401"}.CheckCertificate
+	working := source.current()
+	for _, step := range []struct{ from, logs string }{
+		{dir + "/n2", "is for node n2"}, {dir + "/n", "127.0.0.1"}, {stranger + "/n1", "unknown authority"},
+	} {
+		log.Reset()
+		if err := errors.Join(os.Rename(step.from+".crt", files.Cert), os.Rename(step.from+".key", files.Key)); err != nil {
+			t.Fatal(err)
+		}
+		source.reload(time.Now())
+		if got := log.String(); source.current() != working || !strings.Contains(got, step.logs) {
+			t.Errorf("%s: the log has %q", step.from, got)
+		}
+	}
+	if err := os.Rename(stranger+"/ca.crt", files.CA); err != nil {
+		t.Fatal(err)
+	}
+	if source.reload(time.Now()); source.current() == working {
+		t.Errorf("a certificate with its CA was not adopted: %s", &log)
+	}
+}

@@ -1,14 +1,17 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -72,15 +75,48 @@ func (t *TLS) verify(conn net.Conn, id raft.ServerID) error {
 	if len(certificates) == 0 {
 		return errors.New("no certificate was presented")
 	}
+	return checkName(certificates[0], name)
+}
+
+// CheckOwnCertificate returns why a peer with the same CAs would reject the certificate in config for the node at addr.
+// It does not check the period of validity.
+func CheckOwnCertificate(config *tls.Config, nodeID, addr string) error {
+	pair := config.Certificates[0]
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		return err
+	}
+	options := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: x509.NewCertPool()}
+	for _, der := range pair.Certificate[1:] {
+		if c, err := x509.ParseCertificate(der); err == nil {
+			options.Intermediates.AddCert(c)
+		}
+	}
+	// Verify stops at a leaf that is not valid at CurrentTime.
+	if now := time.Now(); now.Before(pair.Leaf.NotBefore) {
+		options.CurrentTime = pair.Leaf.NotBefore
+	}
+	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
+		options.KeyUsages = []x509.ExtKeyUsage{usage}
+		_, err := pair.Leaf.Verify(options)
+		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); err != nil &&
+			(!ok || invalid.Reason != x509.Expired) {
+			return err
+		}
+	}
+	return cmp.Or(checkName(pair.Leaf, nodeID), pair.Leaf.VerifyHostname(host))
+}
+
+func checkName(leaf *x509.Certificate, name string) error {
 	var names []string
-	for _, uri := range certificates[0].URIs {
+	for _, uri := range leaf.URIs {
 		if id, ok := strings.CutPrefix(uri.String(), NodeURI("").String()); ok {
 			names = append(names, id)
 		}
 	}
 	if len(names) == 0 {
 		return nameError(fmt.Sprintf("of %q is not a node's: it has no URI %s",
-			certificates[0].Subject.CommonName, NodeURI("ID")))
+			leaf.Subject.CommonName, NodeURI("ID")))
 	}
 	if !slices.ContainsFunc(names, func(pattern string) bool { return matchNode(pattern, name) }) {
 		return nameError(fmt.Sprintf("is for node %s, not for %q", strings.Join(names, ", "), name))
