@@ -2,21 +2,17 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/mattn/go-isatty"
 
 	"github.com/highwater/highwater/cluster"
-	"github.com/highwater/highwater/internal/platform"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -26,7 +22,7 @@ type snapshotCommands struct {
 	Restore snapshotRestore `cmd:"" help:"Restore the token counter, sequences and history. Ends all live leases."`
 }
 
-// backupView is a backup for people and scripts.
+// backupView describes a backup file.
 type backupView struct {
 	File string `json:"file"`
 	cluster.BackupHeader
@@ -39,6 +35,8 @@ type backupView struct {
 	Sequences int      `json:"sequences"`
 	Ended     int      `json:"history"`
 	Frozen    []string `json:"would_freeze"`
+	// KeptAs is the new name of a file that snapshot save did not replace.
+	KeptAs string `json:"previous_kept_as,omitempty"`
 }
 
 func inspectFile(path string) (backupView, error) {
@@ -82,81 +80,6 @@ func (v backupView) print(w io.Writer) {
 	}
 }
 
-type snapshotSave struct {
-	endpointFlags
-	printFlags
-	File  string `arg:"" help:"Destination. An existing file is replaced once the new backup is verified."`
-	Stale bool   `help:"Save the first endpoint's local state, which may be stale. Needs no quorum."`
-}
-
-// Run saves a backup. The file has its name when it is whole and on the disk.
-func (s *snapshotSave) Run(ctx context.Context, out *streams) error {
-	c, err := s.client()
-	if err != nil {
-		return err
-	}
-	target, err := s.target()
-	if err != nil {
-		return err
-	}
-	dir, name := filepath.Split(target)
-	dir = cmp.Or(dir, ".")
-	f, err := os.CreateTemp(dir, name+".*.tmp")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	defer f.Close()
-	progress := newProgress(out, "saved", 0)
-	defer progress.end()
-	if err := c.Backup(ctx, io.MultiWriter(f, progress), s.Stale); err != nil {
-		return err
-	}
-	progress.say("; verifying")
-	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	view, err := inspectFile(f.Name())
-	if err != nil {
-		return err
-	}
-	progress.end()
-	if err := os.Rename(f.Name(), target); err != nil {
-		return err
-	}
-	if d, err := os.Open(dir); err == nil {
-		err = errors.Join(d.Sync(), d.Close())
-		if err != nil && platform.Unix { // Windows cannot fsync a directory
-			return err
-		}
-	}
-	view.File = s.File
-	return out.print(view, view.print)
-}
-
-// target is the file to replace or to make, behind symbolic links: a rename would replace those,
-// and devices and pipes as well.
-func (s *snapshotSave) target() (string, error) {
-	info, err := os.Stat(s.File)
-	if err == nil && !info.Mode().IsRegular() {
-		return "", lease.BadRequest("FILE", "must be a regular file or a new one, and %s is neither", s.File)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", err
-	}
-	for target := s.File; ; {
-		to, err := os.Readlink(target)
-		if err != nil {
-			return target, nil
-		}
-		if !filepath.IsAbs(to) {
-			dir, _ := filepath.Split(target)
-			to = dir + to
-		}
-		target = to
-	}
-}
-
 type snapshotInspect struct {
 	printFlags
 	File string `arg:"" help:"Backup file."`
@@ -181,7 +104,7 @@ type snapshotRestore struct {
 	Yes          bool     `help:"Do not ask for confirmation."`
 }
 
-// Run restores a backup, after a look at it and a question.
+// Run verifies the backup, asks for confirmation, and restores it.
 func (s *snapshotRestore) Run(ctx context.Context, out *streams) error {
 	c, err := s.client()
 	if err != nil {
@@ -197,8 +120,8 @@ func (s *snapshotRestore) Run(ctx context.Context, out *streams) error {
 			return lease.BadRequest("--yes", "is required without a terminal, because a restore ends all live leases")
 		}
 		fmt.Fprint(out.Err, "Restore this backup and end all live leases? [y/N] ")
-		answer, err := bufio.NewReader(os.Stdin).ReadString('\n')
-		if answer = strings.ToLower(strings.TrimSpace(answer)); err != nil || (answer != "y" && answer != "yes") {
+		reply, err := bufio.NewReader(os.Stdin).ReadString('\n')
+		if reply = strings.ToLower(strings.TrimSpace(reply)); err != nil || (reply != "y" && reply != "yes") {
 			return errors.New("not restored")
 		}
 	}
@@ -220,52 +143,4 @@ func (s *snapshotRestore) Run(ctx context.Context, out *streams) error {
 				name, "'"+strings.ReplaceAll(name, "'", `'\''`)+"'")
 		}
 	})
-}
-
-// progress says on a terminal, about once a second, how many bytes have passed.
-type progress struct {
-	out   io.Writer // nil: it says nothing
-	what  string
-	bytes int64
-	of    int64 // all bytes; zero: nobody knows
-	said  time.Time
-}
-
-func newProgress(out *streams, what string, of int64) *progress {
-	p := &progress{what: what, of: of}
-	if f, ok := out.Err.(*os.File); ok && isatty.IsTerminal(f.Fd()) && !out.JSON {
-		p.out = f
-	}
-	return p
-}
-
-func (p *progress) Write(b []byte) (int, error) {
-	p.bytes += int64(len(b))
-	switch {
-	case p.bytes == p.of:
-		p.say("; applying")
-	case time.Since(p.said) >= time.Second:
-		p.say("")
-	}
-	return len(b), nil
-}
-
-// say writes the line anew, with what is going on beside.
-func (p *progress) say(besides string) {
-	if p.out == nil {
-		return
-	}
-	p.said = time.Now()
-	of := ""
-	if p.of > 0 {
-		of = fmt.Sprintf(" of %.1f", float64(p.of)/(1<<20))
-	}
-	fmt.Fprintf(p.out, "\r\033[K%s %.1f%s MiB%s", p.what, float64(p.bytes)/(1<<20), of, besides)
-}
-
-// end takes the line away.
-func (p *progress) end() {
-	if p.out != nil {
-		fmt.Fprint(p.out, "\r\033[K")
-	}
 }
