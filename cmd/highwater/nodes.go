@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -39,21 +40,59 @@ func (n *nodeList) Run(ctx context.Context, out *streams) error {
 	return out.print(map[string][]wire.Node{"nodes": seen.Nodes}, func(w io.Writer) { printNodes(w, "", seen.Nodes) })
 }
 
-// membership prefers the view of an endpoint that knows a leader. A joining or partitioned node does not.
+// How far a node's list of members can be trusted, in rising order.
+const (
+	viewEmpty      = iota // it waits to join, or for its first snapshot
+	viewLeaderless        // it may be cut off
+	viewJoining           // it has not replayed the log up to its own entry
+	viewBehind            // it is a member, but unhealthy
+	viewCurrent
+)
+
+func rankView(v wire.Cluster) int {
+	self := slices.IndexFunc(v.Nodes, func(n wire.Node) bool { return n.ID == v.Node })
+	switch {
+	case len(v.Nodes) == 0:
+		return viewEmpty
+	case v.Leader == "":
+		return viewLeaderless
+	case self < 0:
+		return viewJoining
+	case !v.Nodes[self].Healthy:
+		return viewBehind
+	}
+	return viewCurrent
+}
+
+// membership returns the best view that the endpoints have. While that is a joining node's, it asks again for a short
+// time, because a load balancer may choose another node.
 func (f endpointFlags) membership(ctx context.Context, c *client.Client) (wire.Cluster, error) {
 	seen, err := c.Cluster(ctx)
 	if err != nil {
 		return seen, err
 	}
-	for _, endpoint := range f.Endpoints {
-		if seen.Leader != "" {
+	for end := time.Now().Add(retryFor); ctx.Err() == nil; time.Sleep(confirmInterval) {
+		for _, endpoint := range f.Endpoints {
+			if rankView(seen) == viewCurrent {
+				break
+			}
+			bounded, cancel := context.WithTimeout(ctx, statusTimeout)
+			if v := f.ask(bounded, endpoint); v.Cluster != nil && rankView(*v.Cluster) > rankView(seen) {
+				seen = *v.Cluster
+			}
+			cancel()
+		}
+		if rank := rankView(seen); rank != viewEmpty && rank != viewJoining {
+			return seen, nil
+		}
+		if time.Now().After(end) {
 			break
 		}
-		if v := f.ask(ctx, endpoint); v.Cluster != nil && (v.Cluster.Leader != "" || len(seen.Nodes) == 0) {
-			seen = *v.Cluster
-		}
 	}
-	return seen, nil
+	return seen, cmp.Or[error](ctx.Err(), &lease.Error{
+		Code: lease.CodeNoLeader, Detail: "no endpoint knows the current members",
+		Procedure: "add a member to --endpoints, or wait until the node has joined",
+	})
 }
 
 func printNodes(w io.Writer, indent string, nodes []wire.Node) {

@@ -171,19 +171,30 @@ func TestRecoverCommand(t *testing.T) {
 	}
 }
 
-// The first endpoint is a node that is about to join, and knows of no members yet.
-func TestNodeListAsksOneThatKnows(t *testing.T) {
+func TestNodeCommandsUseAMembersView(t *testing.T) {
+	t.Parallel()
+	const n1, n2 = `{"id":"n1","role":"leader","healthy":true}`, `{"id":"n2","role":"follower","healthy":%t}`
 	var endpoints []string
-	for _, nodes := range []string{"", `{"id":"n2","role":"leader","healthy":true}`} {
+	for _, view := range []string{
+		`{"node":"n3","leader":"n1","nodes":[]}`,           // receives its first snapshot
+		`{"node":"n3","leader":"n1","nodes":[` + n1 + `]}`, // replays the log
+		fmt.Sprintf(`{"node":"n2","leader":"n1","nodes":[`+n1+","+n2+`]}`, false),
+		fmt.Sprintf(`{"node":"n1","leader":"n1","nodes":[`+n1+","+n2+`,{"id":"n3"}]}`, true),
+	} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
-			fmt.Fprintf(w, `{"nodes":[%s]}`, nodes)
+			fmt.Fprint(w, view)
 		}))
 		defer s.Close()
 		endpoints = append(endpoints, s.URL)
 	}
-	var out, errs bytes.Buffer
-	if code := run(t.Context(), []string{"node", "list", "--endpoints", strings.Join(endpoints, ",")}, &out, &errs); code != 0 || !strings.Contains(out.String(), "n2") {
-		t.Errorf("code %d:\n%s%s", code, &out, &errs)
+	var out bytes.Buffer
+	code := run(t.Context(), []string{"node", "list", "--endpoints", strings.Join(endpoints, ",")}, &out, &out)
+	if code != 0 || !strings.Contains(out.String(), "n3") {
+		t.Errorf("exit code %d:\n%s", code, &out)
+	}
+	args := []string{"node", "prune", "--keep", "n1", "--endpoints", strings.Join(endpoints[:2], ",")}
+	if code := run(t.Context(), args, &out, &out); code != 69 {
+		t.Errorf("exit code %d without a member:\n%s", code, &out)
 	}
 }

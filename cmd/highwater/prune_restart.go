@@ -26,6 +26,10 @@ func checkRestart(seen wire.Cluster, pods []string, rollback bool) error {
 	if seen.Tolerance() > 0 {
 		return nil
 	}
+	if len(seen.BrokenLinks) > 0 && !rollback {
+		link := seen.BrokenLinks[0]
+		return fmt.Errorf("restarting a node could lose the quorum; %s cannot reach %s", link.From, link.To)
+	}
 	var unfit []string
 	safe := true
 	for _, id := range pods {

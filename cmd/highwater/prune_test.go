@@ -68,6 +68,17 @@ func TestRestartIsRefusedIfItCouldLoseTheQuorum(t *testing.T) {
 	}
 }
 
+func TestRestartIsRefusedWhileHealthyNodesCannotReachEachOther(t *testing.T) {
+	seen := wire.Cluster{
+		Leader: "a", BrokenLinks: []wire.Link{{From: "b", To: "c"}},
+		Nodes: []wire.Node{{ID: "a", Healthy: true}, {ID: "b", Healthy: true}, {ID: "c", Healthy: true}},
+	}
+	pods := []string{"a", "b", "c"}
+	if upgrade, rollback := checkRestart(seen, pods, false), checkRestart(seen, pods, true); upgrade == nil || rollback != nil {
+		t.Errorf("upgrade: %v; rollback: %v", upgrade, rollback)
+	}
+}
+
 // A dead node is still reported as healthy for a few seconds. The leader would allow these removals, because the
 // surplus nodes have no vote.
 func TestPruneStopsWhenAKeptNodeDies(t *testing.T) {
