@@ -21,7 +21,7 @@ const (
 	// compareInterval is how often the digests from the latest polls and probes are compared.
 	compareInterval = peer.PollInterval / 4
 
-	seeDivergence = "see Diverged state in docs/operations.md"
+	seeDivergence = "see Diverged state in docs/incidents.md"
 )
 
 // divergence compares this node's digests with those that the other voters report. Each node judges only itself: if

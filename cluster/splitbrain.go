@@ -56,7 +56,7 @@ func (s *splitBrain) refusal() *lease.Error {
 	}
 	e := unavailable(fmt.Sprintf("split brain: cluster %s has stopped serving because cluster %s also has node %s",
 		n.store.Identity().ClusterID, last.ClusterID, last.Node))
-	e.Procedure = "stop one of the two clusters; see Split brain in docs/operations.md"
+	e.Procedure = "stop one of the two clusters; see Split brain in docs/incidents.md"
 	return e
 }
 
