@@ -199,7 +199,7 @@ func (d *divergence) quarantine(reason string) {
 // refuseRequests makes every request fail with the reason for the quarantine.
 func (d *divergence) refuseRequests(reason string) {
 	e := unavailable(fmt.Sprintf("node %s has diverged: %s", d.node.cfg.NodeID, reason))
-	e.Procedure = "replace this node; " + seeDivergence
+	e.Procedure = "keep its data; " + seeDivergence
 	if strings.HasSuffix(reason, restoredMajority) {
 		e.Procedure = seeRollback
 	}
