@@ -29,7 +29,8 @@ func (s *clusterIDs) observe(endpoint, id string) {
 		if pair := [2]string{min(id, otherID), max(id, otherID)}; id != otherID && !s.warned[pair] {
 			s.warned[pair] = true
 			slog.Warn(fmt.Sprintf("highwater: endpoints %s and %s belong to different clusters (%q, %q); unless the "+
-				"cluster was just recovered or rebuilt, a resource can have a holder in each", other, endpoint, otherID, id))
+				"cluster was just recovered or rebuilt, a resource can have a holder in each",
+				other, endpoint, otherID, id))
 		}
 	}
 }

@@ -133,8 +133,9 @@ func (h *Held) Deadline() time.Time {
 func (h *Held) Renewed() <-chan struct{} { return h.keeper.nextRenewal() }
 
 // Close cancels the context and releases the lease, even if the context passed to Hold has ended. It gives up after
-// Config.RetryFor or 3 s, whichever is longer; the lease then expires, or in a session is released in the background.
-// It returns nil if the lease was already lost. Later calls return the same result.
+// Config.RetryFor or 3 s, whichever is longer, or after 3 s if the client is closed. The lease then expires, or in a
+// session is released in the background. It returns nil if the lease was already lost. Later calls return the same
+// result.
 func (h *Held) Close() error {
 	h.closeOnce.Do(func() {
 		h.stop()
@@ -170,7 +171,11 @@ func (h *Held) stop() {
 
 // giveUp calls release with a context that outlives ctx. Finding nothing to release is a success.
 func (c *Client) giveUp(ctx context.Context, release func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(forCleanup(ctx), max(c.config.RetryFor, withdrawTimeout))
+	limit := max(c.config.RetryFor, withdrawTimeout)
+	if c.closed() {
+		limit = withdrawTimeout
+	}
+	ctx, cancel := context.WithTimeout(forCleanup(ctx), limit)
 	defer cancel()
 	if err := release(ctx); !isLost(err) {
 		return err

@@ -25,7 +25,9 @@ func (c *Client) renew(ctx context.Context, r lease.RenewRequest, persistent boo
 		if err != nil {
 			return result{}, err
 		}
-		req := request{method: http.MethodPut, path: leasePath(r.Resource), body: body, persistent: persistent, urgent: true}
+		req := request{
+			method: http.MethodPut, path: leasePath(r.Resource), body: body, persistent: persistent, urgent: true,
+		}
 		return asResult(sendTimed(ctx, c, req, decodeLease(r.Resource, r.Token)))
 	}))
 }
@@ -37,8 +39,8 @@ func (c *Client) Release(ctx context.Context, r lease.ReleaseRequest) error {
 		return err
 	}
 	_, err := c.submit(ctx, &c.releases, lease.Operation{Release: &r}, func(ctx context.Context) (result, error) {
-		req := request{method: http.MethodDelete, path: leasePath(r.Resource) + "?token=" + r.Token.String(), urgent: true}
-		_, err := send(ctx, c, req, decodeReleased)
+		path := leasePath(r.Resource) + "?token=" + r.Token.String()
+		_, err := send(ctx, c, request{method: http.MethodDelete, path: path, urgent: true}, decodeReleased)
 		return result{}, err
 	})
 	return err

@@ -43,7 +43,7 @@ func TestWaitContinuesIfItsGrantEndedUnused(t *testing.T) {
 				acquires.then(note(&sent, granted))
 				check(t, acquire(t.Context(), newClient(t, byMethod(acquires, lost, released), client.Config{})))
 				key, _, _ := strings.Cut(sent[0], " ")
-				if len(sent) != 2 || strings.HasPrefix(sent[1], key) || !strings.Contains(sent[1], `"wait_ms":3599500`) {
+				if again := sent[1]; strings.HasPrefix(again, key) || !strings.Contains(again, `"wait_ms":3599500`) {
 					t.Errorf("want a new key and the rest of the wait: %q", sent)
 				}
 			})

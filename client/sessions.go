@@ -54,7 +54,9 @@ func (c *Client) renewSession(
 	if err != nil {
 		return timed[lease.Session]{}, err
 	}
-	req := request{method: http.MethodPut, path: sessionPath(r.Session), body: body, persistent: persistent, urgent: true}
+	req := request{
+		method: http.MethodPut, path: sessionPath(r.Session), body: body, persistent: persistent, urgent: true,
+	}
 	return sendTimed(ctx, c, req, decodeSession)
 }
 

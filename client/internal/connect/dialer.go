@@ -54,9 +54,7 @@ type lookup struct {
 func NewDialer(life context.Context, related []string) *Dialer {
 	return &Dialer{
 		life: life, related: related, hosts: map[string]*host{},
-		lookup: func(ctx context.Context, host string) ([]string, error) {
-			return net.DefaultResolver.LookupHost(ctx, host)
-		},
+		lookup:  net.DefaultResolver.LookupHost,
 		connect: (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext,
 	}
 }

@@ -92,7 +92,8 @@ export class Acquirer {
 
   private async renew(grant: api.Grant, signal: AbortSignal): Promise<api.Grant> {
     try {
-      const [result] = await this.cluster.send(api.renew([grant]), { timeoutMs: this.timeoutMs, signal, lane: "holder" });
+      const { cluster, timeoutMs } = this;
+      const [result] = await cluster.send(api.renew([grant]), { timeoutMs, signal, lane: "holder" });
       if (result instanceof HighwaterError) throw result;
       return result;
     } catch (cause) {

@@ -129,8 +129,8 @@ export class Client {
   }
 
   /**
-   * Cancels all calls as their signals would, with ClientClosed, which later calls also get. Running callbacks keep their
-   * leases until they return. After the last one, the client has no timers or connections of its own.
+   * Cancels all calls as their signals would, with ClientClosed, which later calls also get. Running callbacks keep
+   * their leases until they return. After the last one, the client has no timers or connections of its own.
    */
   close(): void {
     this.closing.abort(new ClientClosed("the client is closed"));

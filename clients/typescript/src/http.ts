@@ -24,7 +24,8 @@ export class StillQueued extends HighwaterError {
 }
 
 /** Error codes that prove that no server read the request. */
-const NOT_SENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EMFILE|ENFILE|CONNECT_TIMEOUT|CERT|UNABLE_TO_VERIFY|WRONG_VERSION_NUMBER/;
+const NOT_SENT =
+  /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EMFILE|ENFILE|CONNECT_TIMEOUT|CERT|UNABLE_TO_VERIFY|WRONG_VERSION_NUMBER/;
 
 /** Makes single attempts, and decides what their failures prove. */
 export class Transport {

@@ -84,7 +84,8 @@ test("a suspect connection is given up only for a new one", () => {
 });
 
 test("an abandoned body closes its socket after a garbage collection", () => {
-  return withServer((_, response) => response.writeHead(200, { "Content-Length": 9 }).write("{"), async (port, server) => {
+  const stall = (_, response) => response.writeHead(200, { "Content-Length": 9 }).write("{");
+  return withServer(stall, async (port, server) => {
     const attempt = new Attempt(), real = fetch;
     const responded = new Promise((resolve) => {
       global.fetch = (...args) => real(...args).finally(resolve);

@@ -31,7 +31,8 @@ test("a takeover in the statement after withLease ends its lease", async () => {
 });
 
 test("a rival in a slot has its number", () => {
-  const slots = ["ledger/0", "ledger/1023", "ledger/1024", "ledger/01", "7"].map((n) => new TestClient().takeOver(n).slot);
+  const names = ["ledger/0", "ledger/1023", "ledger/1024", "ledger/01", "7"];
+  const slots = names.map((name) => new TestClient().takeOver(name).slot);
   assert.deepEqual(slots, [0, 1023, undefined, undefined, undefined]);
 });
 
