@@ -38,6 +38,9 @@ func tell(t *testing.T, url, story string) {
 }
 
 func TestSQLiteRejectsTheLateWrite(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for a lease to expire")
+	}
 	t.Parallel()
 	tell(t, "", story)
 }

@@ -1,0 +1,40 @@
+package integration
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// go mod tidy records the checksum of each module that it downloads, including those that only tests need.
+func TestImportingTheClientNeedsFewModules(t *testing.T) {
+	skipIfShort(t, "runs the go command")
+	t.Parallel()
+	root, err := filepath.Abs("../../..")
+	check(t, err)
+	dir := t.TempDir()
+	const module = "github.com/highwater/highwater"
+	check(t, os.WriteFile(filepath.Join(dir, "app.go"), []byte(`package app; import _ "`+module+`/client"`), 0o600))
+	settings, err := exec.Command("go", "env", "GOMODCACHE", "GOPROXY").Output()
+	check(t, err)
+	cache, proxy, _ := strings.Cut(strings.TrimSpace(string(settings)), "\n")
+	for _, args := range [][]string{{"init", "example.com/app"}, {"edit", "-replace", module + "=" + root}, {"tidy"}} {
+		cmd := exec.CommandContext(t.Context(), "go", append([]string{"mod"}, args...)...)
+		cmd.Dir = dir
+		cmd.Env = append(os.Environ(), "GOPROXY=file://"+cache+"/cache/download,"+proxy, "GOSUMDB=off", "GOWORK=off")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", cmd, err, out)
+		}
+	}
+	sums, err := os.ReadFile(filepath.Join(dir, "go.sum"))
+	check(t, err)
+	others := slices.DeleteFunc(slices.Collect(strings.Lines(string(sums))), func(line string) bool {
+		return strings.Contains(line, "/go.mod ")
+	})
+	if len(others) == 0 || 1+len(others) > 4 {
+		t.Errorf("want Highwater and 1 to 3 other modules, got:\n%s", strings.Join(others, ""))
+	}
+}
