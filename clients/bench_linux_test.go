@@ -4,12 +4,16 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 )
 
-var holdFor = flag.Duration("hold", time.Minute, "how long BenchmarkThousandLeases holds its leases")
+var (
+	holdFor = flag.Duration("hold", time.Minute, "how long BenchmarkThousandLeases holds its leases")
+	tasks   = flag.Int("tasks", 5000, "how many tasks BenchmarkSharedPool runs")
+)
 
 // BenchmarkThousandLeases holds 1,000 leases with a 10 s TTL in one process, and kills the leader a third of the way
 // through. Run it with -benchtime 1x.
@@ -44,6 +48,39 @@ func BenchmarkThousandLeases(b *testing.B) {
 			b.ReportMetric(memory, "peak-MiB")
 			b.ReportMetric(threads, "threads")
 			b.ReportMetric((w.ProcessState.UserTime() + w.ProcessState.SystemTime()).Seconds(), "cpu-s")
+		})
+	}
+}
+
+// BenchmarkSharedPool runs 5,000 tasks of 50 ms on a pool of 10, through one client that may open 1,024 files. It fails
+// if a lease is lost, the slots are busy less than 80% of the time, or the process grows by more than 150 MiB.
+// Run it with -benchtime 1x.
+func BenchmarkSharedPool(b *testing.B) {
+	const slots, work = 10, 50 * time.Millisecond
+	j := job{TTLMS: 15_000, WaitMS: -1, Limit: slots, WorkMS: work.Milliseconds()}
+	c := startCluster(b, 3)
+	for _, l := range languages(b) {
+		b.Run(l.name, func(b *testing.B) {
+			l, j, env := l.after("ulimit -n 1024"), j, c.via(c.leader())
+			idle := l.start(b, j, env)
+			idle.expect("held")
+			before := idle.status("VmRSS")
+			idle.finish()
+
+			j.Tasks = slices.Repeat([]string{"pool"}, *tasks)
+			w := l.start(b, j, env)
+			w.expect("held")
+			began := time.Now()
+			w.expectTasks(*tasks)
+			busy := 100 * work.Seconds() * float64(*tasks) / slots / time.Since(began).Seconds()
+			growth := (w.status("VmHWM") - before) / 1024
+			w.finish()
+			if busy < 80 || growth > 150 {
+				b.Errorf("the slots were busy %.0f%% of the time, and the process grew by %.0f MiB", busy, growth)
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(busy, "busy-%")
+			b.ReportMetric(growth, "growth-MiB")
 		})
 	}
 }

@@ -12,25 +12,41 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"sync"
+	"syscall"
 	"time"
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/lease"
 )
 
-// goWorker runs a job with the Go client and returns the last line to print.
-func goWorker(argument string) string {
+// goWorker runs a job with the Go client, and prints how it ended.
+func goWorker(argument string) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+	finished := make(chan struct{})
+	go func() {
+		io.Copy(io.Discard, os.Stdin)
+		close(finished)
+	}()
 	var j job
 	err := json.Unmarshal([]byte(argument), &j)
 	if err == nil {
-		err = runJob(ctx, j)
+		err = runJob(ctx, j, finished)
 	}
+	fmt.Println(describe(err))
+	if errors.Is(err, client.ErrClosed) {
+		<-finished
+	}
+}
+
+func describe(err error) string {
 	refusal, refused := errors.AsType[*lease.Error](err)
 	switch {
 	case err == nil:
 		return "done"
+	case errors.Is(err, client.ErrClosed):
+		return "closed"
 	case errors.Is(err, context.Canceled):
 		return "cancelled"
 	case refused:
@@ -39,7 +55,7 @@ func goWorker(argument string) string {
 	return err.Error()
 }
 
-func runJob(ctx context.Context, j job) error {
+func runJob(ctx context.Context, j job, finished <-chan struct{}) error {
 	config, err := loadTLS()
 	if err != nil {
 		return err
@@ -51,6 +67,9 @@ func runJob(ctx context.Context, j job) error {
 	if err != nil {
 		return err
 	}
+	closing, stop := signal.NotifyContext(context.Background(), syscall.SIGUSR2)
+	defer stop()
+	context.AfterFunc(closing, func() { c.Close() })
 	if j.Sequence != "" {
 		values, err := c.Next(ctx, lease.NextRequest{Name: j.Sequence, Key: lease.Key{Text: rand.Text()}})
 		if err == nil {
@@ -60,10 +79,7 @@ func runJob(ctx context.Context, j job) error {
 	}
 	var leases []context.Context
 	for _, resource := range j.Resources {
-		held, err := c.Hold(ctx, lease.AcquireRequest{
-			Resource: resource, Holder: "go",
-			TTL: time.Duration(j.TTLMS) * time.Millisecond, Wait: time.Duration(j.WaitMS) * time.Millisecond,
-		})
+		held, err := c.Hold(ctx, j.request(resource, 0))
 		if err != nil {
 			return err
 		}
@@ -71,18 +87,45 @@ func runJob(ctx context.Context, j job) error {
 		leases = append(leases, held.Context())
 		fmt.Println("held", held.Token())
 	}
-	working, finish := context.WithCancel(leases[0])
-	go func() {
-		io.Copy(io.Discard, os.Stdin)
-		finish()
-	}()
-	<-working.Done()
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	for i := range j.Tasks {
+		tasks.Go(func() { runTask(ctx, c, j, i) })
+	}
+	select {
+	case <-finished:
+	case <-append(leases, ctx)[0].Done():
+	}
 	for _, held := range leases {
 		if held.Err() != nil {
 			return context.Cause(held)
 		}
 	}
 	return nil
+}
+
+func (j job) request(name string, limit int) lease.AcquireRequest {
+	r := lease.AcquireRequest{
+		Resource: name, Holder: "go", Limit: limit,
+		TTL: time.Duration(j.TTLMS) * time.Millisecond, Wait: time.Duration(j.WaitMS) * time.Millisecond,
+	}
+	if j.WaitMS < 0 {
+		r.Wait = client.WaitForever
+	}
+	return r
+}
+
+func runTask(ctx context.Context, c *client.Client, j job, index int) {
+	held, err := c.Hold(ctx, j.request(j.Tasks[index], j.Limit))
+	if err == nil {
+		time.Sleep(time.Duration(j.WorkMS) * time.Millisecond)
+		err = errors.Join(context.Cause(held.Context()), held.Close())
+	}
+	if err == nil {
+		fmt.Println("task", index)
+	} else if !errors.Is(err, client.ErrClosed) {
+		fmt.Println("task", index, "error", strings.TrimPrefix(describe(err), "error "))
+	}
 }
 
 func loadTLS() (*tls.Config, error) {

@@ -3,7 +3,6 @@ package clients
 
 import (
 	"context"
-	"fmt"
 	"log"
 	"os"
 	"os/exec"
@@ -27,7 +26,7 @@ var scratch string
 
 func TestMain(m *testing.M) {
 	if len(os.Args) == 3 && os.Args[1] == "worker" {
-		fmt.Println(goWorker(os.Args[2]))
+		goWorker(os.Args[2])
 		return
 	}
 	var err error

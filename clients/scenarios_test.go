@@ -26,16 +26,17 @@ const ttl = 8 * time.Second
 
 var renewing = job{TTLMS: ttl.Milliseconds()}
 
-func waitsForExpiry(t *testing.T) {
+// slow marks a scenario that takes seconds, usually because it waits for a lease to expire.
+func slow(t *testing.T) {
 	if testing.Short() {
-		t.Skip("waits for a lease to expire")
+		t.Skip("takes seconds")
 	}
 	t.Parallel()
 }
 
 // This scenario also shows that the clients work with the released server.
 func TestJobAndWaitOutlastTheTTL(t *testing.T) {
-	waitsForExpiry(t)
+	slow(t)
 	c := launch(t, testbin.Released(t), 1)
 	waiters := c.enqueue("queue", renewing, c.via(0))
 	holders := startAll(t, renewing, c.via(0)).expect("held")
@@ -49,7 +50,7 @@ func TestJobAndWaitOutlastTheTTL(t *testing.T) {
 }
 
 func TestLeaseSurvivesAKilledLeader(t *testing.T) {
-	waitsForExpiry(t)
+	slow(t)
 	c := startCluster(t, 3)
 	const ttl = ttl + 4*time.Second // an election must fit too
 	holders := startAll(t, job{TTLMS: ttl.Milliseconds()}, c.via(c.leader())).expect("held")
@@ -59,7 +60,7 @@ func TestLeaseSurvivesAKilledLeader(t *testing.T) {
 }
 
 func TestLeaseAndWaitSurviveAFrozenEndpoint(t *testing.T) {
-	waitsForExpiry(t)
+	slow(t)
 	c := startCluster(t, 3)
 	follower := (c.leader() + 1) % 3
 	waiters := c.enqueue("queue", job{}, c.via(follower))
@@ -139,7 +140,7 @@ func TestRequestThatWasNeverSentIsNotInDoubt(t *testing.T) {
 }
 
 func TestHolderPausedPastItsTTLKnowsOnWaking(t *testing.T) {
-	waitsForExpiry(t)
+	slow(t)
 	c := startCluster(t, 1)
 	holders := startAll(t, renewing, c.via(0)).expect("held")
 	holders.signal(syscall.SIGSTOP)
@@ -182,7 +183,7 @@ func TestCancelledWaitLeavesTheQueue(t *testing.T) {
 }
 
 func TestNoQuorumStopsHoldersAndGrantsNothing(t *testing.T) {
-	waitsForExpiry(t)
+	slow(t)
 	c := startCluster(t, 3)
 	holders := startAll(t, job{TTLMS: ttl.Milliseconds(), TimeoutMS: ttl.Milliseconds()}, c.via(0)).expect("held")
 	must(t, c.Kill(1))

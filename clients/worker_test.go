@@ -16,12 +16,22 @@ import (
 //
 // A worker prints "value N" for a sequence, or else "held TOKEN" for each resource, which it holds until its standard
 // input closes. SIGINT cancels it. It exits after printing "done", "cancelled" or "error CODE MESSAGE".
+//
+// Once the resources are held, it starts the tasks in order. Each holds its name for WorkMS, and then prints
+// "task INDEX", followed by "error CODE MESSAGE" if it failed.
+//
+// SIGUSR2 closes the client. The worker prints "closed" when all calls have returned, and exits when its standard input
+// closes.
 type job struct {
 	Resources []string `json:"resources"` // default: the language's name
 	Sequence  string   `json:"sequence"`
-	TTLMS     int64    `json:"ttl_ms"` // default: an hour
-	WaitMS    int64    `json:"wait_ms"`
+	TTLMS     int64    `json:"ttl_ms"`     // default: an hour
+	WaitMS    int64    `json:"wait_ms"`    // -1 is unlimited
 	TimeoutMS int64    `json:"timeout_ms"` // default: a minute
+
+	Tasks  []string `json:"tasks"`
+	Limit  int      `json:"limit"` // of the tasks' pools; 0 is none
+	WorkMS int64    `json:"work_ms"`
 }
 
 // language is a client under test, and the command that runs its worker.
@@ -56,6 +66,12 @@ func (l language) start(t testing.TB, j job, env ...string) *worker {
 	return startWorker(t, l.name, env, append(slices.Clone(l.command), string(argument))...)
 }
 
+// after returns a language whose worker is started by a shell, after the given commands.
+func (l language) after(commands string) language {
+	l.command = slices.Concat([]string{"sh", "-ec", commands + `; exec "$@"`, "sh"}, l.command)
+	return l
+}
+
 // worker is a process whose output is read line by line.
 type worker struct {
 	*exec.Cmd
@@ -88,6 +104,16 @@ func (w *worker) expect(prefixes ...string) string {
 	}
 	w.t.Fatalf("%s printed %q, want %q", w.name, w.lines.Text(), prefixes)
 	return ""
+}
+
+// expectTasks reads the lines of n tasks, none of which may have failed.
+func (w *worker) expectTasks(n int) {
+	w.t.Helper()
+	for range n {
+		if line := w.expect("task"); strings.Contains(line, "error") {
+			w.t.Fatalf("%s: task %s", w.name, line)
+		}
+	}
 }
 
 // finish ends the job, which must have kept its leases and must leave nothing running.

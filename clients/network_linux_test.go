@@ -1,0 +1,112 @@
+package clients
+
+import (
+	"compress/gzip"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func (c *cluster) proxy() http.Handler {
+	node := &url.URL{Scheme: "http", Host: c.Addr(0)}
+	return &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(node) }} // also sets Host
+}
+
+// dropSYNs listens on an address at which connecting gets no response.
+func dropSYNs(t *testing.T, address string) {
+	var config net.ListenConfig
+	config.SetMultipathTCP(false) // multipath sockets do not support filters
+	l, err := config.Listen(t.Context(), "tcp", address)
+	must(t, err)
+	t.Cleanup(func() { l.Close() })
+	raw, err := l.(*net.TCPListener).SyscallConn()
+	must(t, err)
+	dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	raw.Control(func(fd uintptr) {
+		err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll)
+	})
+	must(t, err)
+}
+
+// Each worker resolves names in a hosts file of the test's, through a mount namespace. Every request needs a new
+// connection, and the name's first address is silent.
+func TestLeaseSurvivesASilentAddressAndAFailedResolver(t *testing.T) {
+	slow(t)
+	requires(t, "unshare")
+	c := startCluster(t, 1)
+	l, err := net.Listen("tcp", "127.0.0.3:0")
+	must(t, err)
+	gateway := &http.Server{Handler: c.proxy()}
+	gateway.SetKeepAlivesEnabled(false)
+	go gateway.Serve(l)
+	defer gateway.Close()
+	_, port, _ := net.SplitHostPort(l.Addr().String())
+	dropSYNs(t, "127.0.0.2:"+port)
+
+	etc := t.TempDir()
+	for name, text := range map[string]string{
+		"hosts": "127.0.0.2 n1.test\n127.0.0.3 n1.test\n", "host.conf": "multi on\n", "nsswitch.conf": "hosts: files\n",
+	} {
+		must(t, os.WriteFile(filepath.Join(etc, name), []byte(text), 0o600))
+	}
+	var holders workers
+	for _, l := range languages(t) {
+		l = l.after(`for file in "$ETC"/*; do mount --bind "$file" "/etc/${file##*/}"; done`)
+		l.command = slices.Concat([]string{"unshare", "--map-root-user", "--mount"}, l.command)
+		holders = append(holders, l.start(t, renewing, "ETC="+etc, "NO_PROXY=*", endpoints("http://n1.test:"+port)))
+	}
+	holders.expect("held")
+	must(t, os.Truncate(filepath.Join(etc, "hosts"), 0))
+	c.outlast(2 * ttl) // Go reads the file again after 5 s
+	c.finish(holders)
+}
+
+func TestResponseThatAProxyCompressedIsRead(t *testing.T) {
+	slow(t)
+	c := startCluster(t, 1)
+	gateway := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		plain := httptest.NewRecorder()
+		c.proxy().ServeHTTP(plain, r)
+		maps.Copy(w.Header(), plain.Header())
+		w.Header().Del("Content-Length")
+		w.Header().Set("Content-Encoding", "gzip")
+		w.WriteHeader(plain.Code)
+		compressed := gzip.NewWriter(w)
+		compressed.Write(plain.Body.Bytes())
+		compressed.Close()
+	}))
+	c.finish(startAll(t, job{}, endpoints(gateway)).expect("held"))
+}
+
+func TestEndpointsOfDifferentClustersCauseOneWarning(t *testing.T) {
+	slow(t)
+	c := startCluster(t, 1)
+	stranger := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.Header().Set("Highwater-Cluster", "stranger")
+		w.WriteHeader(http.StatusServiceUnavailable)
+		io.WriteString(w, `{"type":"urn:highwater:problem:no-leader","status":503,"applied":"no"}`)
+	}))
+	for _, l := range languages(t) {
+		w := l.after("exec 2>&1 </dev/null").start(t, job{}, endpoints(stranger, c.Endpoints()[0]))
+		var output string
+		for w.lines.Scan() {
+			output += w.lines.Text() + "\n"
+		}
+		want := stranger + " and " + c.Endpoints()[0] + " belong to different clusters"
+		if strings.Count(output, want) != 1 || !strings.HasSuffix(output, "done\n") {
+			t.Errorf("%s printed:\n%s", l.name, output)
+		}
+	}
+}
