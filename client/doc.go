@@ -4,7 +4,9 @@
 //	c, err := client.New(client.Config{Endpoints: []string{"http://n1:8400", "http://n2:8400", "http://n3:8400"}})
 //	...
 //	defer c.Close()
-//	held, err := c.Hold(ctx, lease.AcquireRequest{Resource: "invoices/B-1042", Holder: "worker-7", Wait: time.Minute})
+//	held, err := c.Hold(ctx, lease.AcquireRequest{
+//		Resource: "invoices/B-1042", Holder: "worker-7", Wait: time.Minute, Seal: fence.Guard(db),
+//	})
 //	if err != nil {
 //		return err
 //	}
@@ -15,6 +17,9 @@
 // With a Limit in the request, either holds one slot of a pool. [Client.Election] elects a leader, and
 // [Client.Allocator] hands out unique numbers. The other methods each make one API call. Package clienttest provides a
 // client for tests.
+//
+// A guard rejects the previous holder only after it has seen the new token. So either read inside a fenced
+// transaction, or set Seal, which commits the token before Hold returns.
 //
 // # Errors
 //

@@ -20,6 +20,7 @@ func Example() {
 	}
 	held, err := c.Hold(context.Background(), lease.AcquireRequest{
 		Resource: "invoices/B-1042", Holder: "worker-7", TTL: 5 * time.Second, Wait: time.Minute,
+		Seal: fence.Guard(db), // from here on, the previous holder cannot write
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -40,7 +41,7 @@ func ExampleElection_Campaign() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	me := client.Candidate{ID: "web-1", Address: "web-1:9000"}
+	me := client.Candidate{ID: "web-1", Address: "web-1:9000", Seal: fence.Guard(db)}
 	leadership, err := c.Election("scheduler").Campaign(context.Background(), me)
 	if err != nil {
 		log.Fatal(err)

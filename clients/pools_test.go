@@ -43,22 +43,16 @@ func TestPoolsPageShowsTheTestedGoCode(t *testing.T) {
 	}
 }
 
-// exampleCommands returns a command for each of the page's shell, Python and TypeScript examples that contains word.
+// exampleCommands returns a command for each of the page's Python and TypeScript examples that contains word.
 // The jobs that they call print "ran", followed by the slot if they are given one.
-func exampleCommands(t *testing.T, shell, word string) map[string][]string {
+func exampleCommands(t *testing.T, word string) map[string][]string {
 	requires(t, python)
-	bin := t.TempDir()
-	for _, name := range []string{"report", "export-partition"} {
-		// Written by another process, because a concurrent fork would keep our descriptor open and the file busy.
-		run(t, nil, "sh", "-c", `printf '#!/bin/sh\necho ran "$@"\n' >"$0"; chmod +x "$0"`, filepath.Join(bin, name))
-	}
 	script := nodeScript(t, t.Name()+".js")
 	must(t, os.WriteFile(script, []byte(`import { Client, LeaseHeld } from "highwater";
 const client = new Client({ timeoutMs: 60000 });
 const report = () => console.log("ran"), exportPartition = (slot) => console.log("ran " + slot);
 `+example(t, "ts", word)), 0o600))
 	return map[string][]string{
-		"shell":      {"sh", "-c", `PATH=$0:$PATH; ` + strings.TrimPrefix(example(t, shell, word), "0 * * * * "), bin},
 		"typescript": {"node", script},
 		"python": {python, "-c", `import highwater
 client = highwater.Client(timeout=60)
@@ -69,7 +63,11 @@ report, export_partition = lambda _: print("ran"), lambda slot: print("ran", slo
 
 func TestPoolExamplesTakeTheLowestFreeSlot(t *testing.T) {
 	t.Parallel()
-	commands := exampleCommands(t, "sh", "exports")
+	commands := exampleCommands(t, "exports")
+	bin := t.TempDir()
+	// Written by another process, because a concurrent fork would keep our descriptor open and the file busy.
+	run(t, nil, "sh", "-c", `printf '#!/bin/sh\necho ran "$@"\n' >"$0"; chmod +x "$0"`, bin+"/export-partition")
+	commands["shell"] = []string{"sh", "-c", `PATH=$0:$PATH; ` + example(t, "sh", "exports"), bin}
 	c := startCluster(t, 1)
 	c.take("exports/0", lease.MaxTTL)
 	for language, args := range commands {
@@ -81,7 +79,7 @@ func TestPoolExamplesTakeTheLowestFreeSlot(t *testing.T) {
 
 func TestScheduledJobRunsOncePerPeriod(t *testing.T) {
 	t.Parallel()
-	commands := exampleCommands(t, "crontab", "cron/report")
+	commands := exampleCommands(t, "cron/report")
 	c := startCluster(t, 1)
 	hosts := map[string]func() (string, error){
 		"go": func() (out string, err error) {
@@ -114,11 +112,11 @@ func TestScheduledJobRunsOncePerPeriod(t *testing.T) {
 func TestNeitherReadersNorWritersStarve(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, admin: clienttest.New(t)}
-	type holdFunc = func(context.Context, *client.Client, string) (*client.Held, error)
+	type holdFunc = func(context.Context, *client.Client, string, fence.Sealer) (*client.Held, error)
 	granted := make(chan *client.Held, 5)
 	start := func(hold holdFunc, holder string) {
 		go func() {
-			held, err := hold(t.Context(), c.admin, holder)
+			held, err := hold(t.Context(), c.admin, holder, nil)
 			if err != nil && t.Context().Err() == nil {
 				t.Error(err)
 			}
@@ -196,16 +194,17 @@ func TestWhatAGuardFencesForReadersAndWriters(t *testing.T) {
 		}
 	}
 
-	writer := stalled(holdForWriting(ctx, c, "writer"))
-	reader := stalled(holdForReading(ctx, c, "reader"))
-	want("a late write before a reader seals", fenced(writer, write), nil)
-	must(t, fencesqlite.Seal(reader, db))
+	guard := fencesqlite.Guard(db)
+	writer := stalled(holdForWriting(ctx, c, "writer", guard))
+	stalled(holdForReading(ctx, c, "reader", nil))
+	want("a late write after a reader that does not seal", fenced(writer, write), nil)
+	reader := stalled(holdForReading(ctx, c, "reader", guard))
 	want("a late write after a reader has sealed", fenced(writer, write), fence.ErrFenced)
 	if fenced(reader, write) == nil {
 		t.Error("a reader wrote to the table")
 	}
 
-	second, third := stalled(holdForWriting(ctx, c, "second")), stalled(holdForWriting(ctx, c, "third"))
+	second, third := stalled(holdForWriting(ctx, c, "second", nil)), stalled(holdForWriting(ctx, c, "third", nil))
 	must(t, fenced(third, write))
 	want("a late write after the next writer's", fenced(second, write), fence.ErrFenced)
 	want("a late fenced read", fenced(reader, read), fence.ErrFenced)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -13,12 +14,13 @@ import (
 
 const maxReaders = 8
 
-func holdForReading(ctx context.Context, c *client.Client, holder string) (*client.Held, error) {
-	return c.Hold(ctx, lease.AcquireRequest{Resource: "catalog", Limit: maxReaders, Holder: holder, Wait: time.Hour})
+func holdForReading(ctx context.Context, c *client.Client, holder string, guard fence.Sealer) (*client.Held, error) {
+	r := lease.AcquireRequest{Resource: "catalog", Limit: maxReaders, Holder: holder, Wait: time.Hour, Seal: guard}
+	return c.Hold(ctx, r)
 }
 
-func holdForWriting(ctx context.Context, c *client.Client, holder string) (*client.Held, error) {
-	r := lease.AcquireRequest{Resource: "catalog/writer", Holder: holder, Wait: time.Hour}
+func holdForWriting(ctx context.Context, c *client.Client, holder string, guard fence.Sealer) (*client.Held, error) {
+	r := lease.AcquireRequest{Resource: "catalog/writer", Holder: holder, Wait: time.Hour, Seal: guard}
 	for slot := range maxReaders {
 		r.With = append(r.With, lease.SlotName("catalog", slot))
 	}
