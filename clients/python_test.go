@@ -37,6 +37,12 @@ func TestPythonWaits(t *testing.T) {
 	unittest(t, []string{startCluster(t, 1).via(0)}, "test_waits")
 }
 
+func TestPythonSchedulers(t *testing.T) {
+	requires(t, python)
+	t.Parallel()
+	unittest(t, []string{startCluster(t, 1).via(0)}, "test_schedulers")
+}
+
 func TestPythonRequests(t *testing.T) {
 	requires(t, python)
 	t.Parallel()
