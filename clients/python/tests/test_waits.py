@@ -150,7 +150,7 @@ class Processes(unittest.TestCase):
     def test_nothing_outlives_a_client_that_is_closed_during_an_outage(self) -> None:
         with socket.create_server(("127.0.0.1", 0)) as silent:
             self.assertEqual(script("""
-                import asyncio, math, os, sys, time, highwater
+                import asyncio, gc, math, os, sys, time, highwater
                 from concurrent.futures import ThreadPoolExecutor
                 from highwater import _background
 
@@ -163,6 +163,7 @@ class Processes(unittest.TestCase):
                     with client.hold("silent", wait=math.inf):
                         pass
 
+                gc.disable()
                 before = _background.Job(remains()).result()
                 with ThreadPoolExecutor(41) as pool, highwater.Client(sys.argv[1], timeout=3600) as client:
                     calls = [pool.submit(client.next, "ids"), *(pool.submit(wait) for _ in range(40))]

@@ -7,7 +7,6 @@ from collections.abc import Coroutine
 from typing import Any, Generic, TypeVar
 
 from . import _native
-from ._resolver import Name
 
 T = TypeVar("T")
 
@@ -16,7 +15,6 @@ class _Loop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:
         super().__init__(_native.selector())
         self.thread = 0
-        self._names: dict[tuple[Any, ...], Name] = {}
 
     def serve(self) -> None:
         self.thread = _native.thread_id()
@@ -24,16 +22,6 @@ class _Loop(asyncio.SelectorEventLoop):
 
     def time(self) -> float:
         return _native.now()
-
-    async def getaddrinfo(
-        self, host: Any, port: Any, *, family: int = 0, type: int = 0, proto: int = 0, flags: int = 0,
-    ) -> Any:
-        return await self.name(host, port, family, type, proto, flags).addresses()
-
-    def name(self, *query: Any) -> Name:
-        if query not in self._names:
-            self._names[query] = Name(self, query)
-        return self._names[query]
 
 
 _loops: dict[int, _Loop] = {}  # by process ID: the thread does not survive a fork

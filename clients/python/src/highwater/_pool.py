@@ -8,8 +8,6 @@ import asyncio
 import contextlib
 import errno
 import functools
-import ipaddress
-import os
 import socket
 import ssl
 from collections import deque
@@ -17,8 +15,9 @@ from urllib.parse import quote, urlsplit
 
 import h11
 
-from . import _background
+from . import _background, _resolver
 from ._connection import Connection
+from ._dial import dial
 from ._native import now
 from ._settings import ascii_host
 
@@ -26,7 +25,6 @@ MAX_IDLE = 32  # connections per endpoint, for urgent requests and for others
 IDLE_TIMEOUT = 5.0  # an older connection may have been dropped silently on the way
 CONNECT_TIMEOUT = 5.0
 MAX_HEADS = 128  # cached request heads per endpoint
-NEXT_ADDRESS_DELAY = 0.25  # before another of a name's addresses is tried concurrently
 FALLBACK_DELAY = 0.1  # before a doubtful connection is used instead of one that is still being opened
 RESERVE = 2  # file descriptors per endpoint
 
@@ -67,10 +65,7 @@ class Pool:
     def prepare(self) -> None:
         """Get what a failover to this endpoint needs, while the resolver and the process can still provide it."""
         self._fill_reserve()
-        try:
-            ipaddress.ip_address(self._host)
-        except ValueError:
-            _background.loop().name(self._host, self._port, 0, socket.SOCK_STREAM, 0, 0).refresh()
+        _resolver.name(self._host, self._port).refresh()
 
     def take(self, urgent: bool, doubtful: bool = False) -> Connection | None:
         """Return an idle connection, if there is one."""
@@ -132,21 +127,24 @@ class Pool:
     async def _open(self, urgent: bool) -> Connection:
         self._fill_reserve()
         async with asyncio.timeout(CONNECT_TIMEOUT):
-            while True:
-                try:
-                    _, connection = await asyncio.get_running_loop().create_connection(
-                        lambda: Connection(self, urgent), self._host, self._port, ssl=self._tls,
-                        happy_eyeballs_delay=NEXT_ADDRESS_DELAY,
-                    )
-                    break
-                except OSError as error:  # for several addresses, asyncio keeps only the text of their errors
-                    if not (urgent and self._reserve and os.strerror(errno.EMFILE) in str(error)):
-                        raise
-                    self._reserve.pop().close()
+            addresses = await _resolver.name(self._host, self._port).addresses()
+            _, connection = await asyncio.get_running_loop().create_connection(
+                lambda: Connection(self, urgent), sock=await dial(addresses, lambda kind: self._socket(kind, urgent)),
+                ssl=self._tls, server_hostname=self._host if self._tls else None,
+            )
         idle, since = self._idle[urgent], max(now() - IDLE_TIMEOUT, self._doubted)
         while idle and idle[0][1] <= since:
             idle.popleft()[0].close()
         return connection
+
+    def _socket(self, family: int, urgent: bool) -> socket.socket:
+        while True:
+            try:
+                return socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # the protocol enables TCP_NODELAY
+            except OSError as error:
+                if not (urgent and self._reserve and error.errno in (errno.EMFILE, errno.ENFILE)):
+                    raise
+                self._reserve.pop().close()
 
     def _fill_reserve(self) -> None:
         with contextlib.suppress(OSError):

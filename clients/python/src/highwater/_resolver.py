@@ -2,7 +2,10 @@
 
 import _socket
 import asyncio
+import contextlib
+import ipaddress
 import math
+import os
 import socket
 from typing import Any
 
@@ -13,11 +16,12 @@ MIN_INTERVAL = 0.25  # between lookups of one name
 
 
 class Name:
-    """The lookups of one set of arguments to getaddrinfo."""
+    """The lookups of one host and port."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, query: tuple[Any, ...]) -> None:
-        self._loop = loop
-        self._query = query
+    def __init__(self, host: str, port: int) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._query = host, port, 0, socket.SOCK_STREAM
+        self._numeric = _is_address(host)
         self._addresses: list[Any] = []
         self._lookup: asyncio.Future[Exception | None] | None = None
         self._started = -math.inf
@@ -35,10 +39,11 @@ class Name:
         """Resolve on a new thread. An executor stops with the main thread, and uses greenlets if patched."""
         if self._lookup is None or self._lookup.done() and _native.now() >= self._started + MIN_INTERVAL:
             self._lookup, self._started = self._loop.create_future(), _native.now()
-            try:
-                _native.start_thread(self._resolve)
-            except RuntimeError:  # no thread can start while the interpreter exits
-                self._resolve()
+            if not self._numeric:
+                with contextlib.suppress(RuntimeError):  # no thread can start while the interpreter exits
+                    _native.start_thread(self._resolve)
+                    return self._lookup
+            self._resolve()
         return self._lookup
 
     def _resolve(self) -> None:
@@ -49,3 +54,22 @@ class Name:
         except Exception as error:
             failure = error
         self._loop.call_soon_threadsafe(lookup.set_result, failure)
+
+
+def _is_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+_names: dict[tuple[int, str, int], Name] = {}  # by process, host and port
+
+
+def name(host: str, port: int) -> Name:
+    """Call it on the background thread. All clients share the results."""
+    key = os.getpid(), host, port
+    if key not in _names:
+        _names[key] = Name(host, port)
+    return _names[key]
