@@ -12,4 +12,5 @@ func init() {
 			k.record(k.renew(ctx))
 		}
 	}
+	testkit.MarkPooled = func(h any) { h.(*Held).pooled = true }
 }

@@ -24,7 +24,8 @@ import (
 //	next       "values FIRST LAST"
 //	segment    "segment RESULT"
 //	revoke     "revoked" (kits only)
-//	take_over  "held TOKEN" (kits only)
+//	take_over  "held TOKEN slot N" or "held TOKEN slot none" (kits only)
+//	problem    the fields of the latest error, as a JSON object
 type instruction struct {
 	Op       string          `json:"op"`
 	ID       string          `json:"id"` // of a hold

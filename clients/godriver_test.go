@@ -3,6 +3,7 @@ package clients
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/client/clienttest"
+	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -19,15 +21,17 @@ type goDriver struct {
 	t      *testing.T
 	client *client.Client
 	holds  map[string]func() (*client.Held, error)
+	last   *lease.Error // the latest error
 }
 
 func newGoDriver(t *testing.T, c *client.Client) goDriver {
-	return goDriver{t, c, map[string]func() (*client.Held, error){}}
+	return goDriver{t, c, map[string]func() (*client.Held, error){}, new(lease.Error)}
 }
 
 func (d goDriver) perform(i instruction) string {
 	line, err := d.call(d.t.Context(), i)
 	if refusal, ok := errors.AsType[*lease.Error](err); ok {
+		*d.last = *refusal
 		return fmt.Sprintf("error %s %v %s", refusal.Code, err, refusal.Reason)
 	} else if err != nil {
 		return err.Error()
@@ -64,7 +68,14 @@ func (d goDriver) call(ctx context.Context, i instruction) (string, error) {
 		clienttest.Revoke(d.t, d.client, i.Name)
 		return "revoked", nil
 	case "take_over":
-		return fmt.Sprint("held ", clienttest.TakeOver(d.t, d.client, i.Name).Token()), nil
+		rival := clienttest.TakeOver(d.t, d.client, i.Name)
+		if slot, ok := rival.Slot(); ok {
+			return fmt.Sprint("held ", rival.Token(), " slot ", slot), nil
+		}
+		return fmt.Sprint("held ", rival.Token(), " slot none"), nil
+	case "problem":
+		fields, err := json.Marshal(wire.FromError(d.last))
+		return string(fields), err
 	}
 	held, err := d.holds[i.ID]()
 	switch {

@@ -58,6 +58,7 @@ func Revoke(t testing.TB, c *client.Client, resource string) {
 
 // TakeOver ends the lease on resource like [Revoke], if there is one, and returns a new lease for the holder "rival".
 // That lease lasts until it is closed or revoked. The test fails if the resource has waiters, who would come first.
+// If the name is that of a slot, such as ledger/0, the lease's Slot method reports it.
 func TakeOver(t testing.TB, c *client.Client, resource string) *client.Held {
 	t.Helper()
 	ctx := context.Background()
@@ -76,5 +77,6 @@ func TakeOver(t testing.TB, c *client.Client, resource string) *client.Held {
 	if err != nil {
 		t.Fatalf("clienttest: cannot take over %q: %v", resource, err)
 	}
+	testkit.MarkPooled(rival)
 	return rival
 }

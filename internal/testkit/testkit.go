@@ -10,4 +10,6 @@ var (
 	SkipQuietPeriod func(config any)
 	// RenewNow renews everything that a *client.Client holds, so that its holders learn of any loss.
 	RenewNow func(ctx context.Context, client any)
+	// MarkPooled makes a *client.Held report the slot that its resource's name ends in, if any.
+	MarkPooled func(held any)
 )

@@ -58,6 +58,7 @@ class Hold:
 
 
 holds: dict[object, Hold] = {}
+problem: dict[str, Any] = {}  # of the latest error
 
 
 def perform(command: dict[str, Any]) -> str:
@@ -92,7 +93,10 @@ def perform(command: dict[str, Any]) -> str:
             client.revoke(name)
             return "revoked"
         case "take_over":
-            return f"held {client.take_over(name).token}"
+            rival = client.take_over(name)
+            return f"held {rival.token} slot {'none' if rival.slot is None else rival.slot}"
+        case "problem":
+            return json.dumps(problem)
     raise ValueError(command)
 
 
@@ -100,4 +104,5 @@ for line in sys.stdin.buffer:
     try:
         print(perform(json.loads(line)))
     except highwater.HighwaterError as error:
+        problem = error.problem
         print("error", error.code, error)

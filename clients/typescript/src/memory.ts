@@ -3,7 +3,7 @@
 import { offAbort, onAbort } from "./abort.js";
 import { candidates } from "./api.js";
 import { clearTimeout, monotonicMs, setTimeout, steadyUnixMs, Stopwatch } from "./clock.js";
-import { BadRequest, fromProblem, type HighwaterError, PREFIX, type Problem } from "./errors.js";
+import { fromProblem, type HighwaterError, PREFIX, type Problem } from "./errors.js";
 import type { Sender, SendOptions } from "./failover.js";
 import type { Request } from "./http.js";
 
@@ -41,6 +41,7 @@ function nextToken(): number {
 }
 
 const KINDS = {
+  "bad-request": { title: "Invalid request", status: 400 },
   "not-held": { title: "The resource is not held", status: 404 },
   "lease-held": { title: "The resource is held", status: 409 },
   "lease-lost": { title: "The lease has ended", status: 410 },
@@ -52,6 +53,18 @@ function problem(code: keyof typeof KINDS, detail: string, fields?: object): Pro
 
 function refusal(code: keyof typeof KINDS, detail: string, fields?: object): HighwaterError {
   return fromProblem(problem(code, detail, fields)) as HighwaterError;
+}
+
+function checkMetadata(metadata: unknown): void {
+  const invalid = (detail: string): HighwaterError => refusal("bad-request", detail, { field: "metadata" });
+  const text = JSON.stringify(metadata);
+  if (!text.startsWith("{")) throw invalid("must be a JSON object");
+  if (new TextEncoder().encode(text).length > 4096) throw invalid("must be at most 4096 bytes of JSON");
+  if (depth(metadata) > 32) throw invalid("must be nested at most 32 deep");
+}
+
+function depth(value: unknown): number {
+  return typeof value === "object" && value ? 1 + Math.max(0, ...Object.values(value).map(depth)) : 0;
 }
 
 export const REVOKED = problem("lease-lost", "the lease has ended", { reason: "revoked" });
@@ -126,7 +139,8 @@ export class MemoryCluster implements Sender {
         ...fields, remaining_ms: remainingMs, reason, queue_length: queue.length, waited_ms: waitedMs,
         retry_after_ms: 1000 * Math.min(Math.max(Math.ceil(remainingMs / 1000), 1), 5),
       });
-    const ends = candidates(name, limit).filter((one) => !this.leases.has(one)).map((one) => this.minHolds.get(one) ?? 0);
+    const unheld = candidates(name, limit).filter((one) => !this.leases.has(one));
+    const ends = unheld.map((one) => this.minHolds.get(one) ?? 0);
     if (ends.length) {
       const leftMs = Math.max(Math.ceil(Math.min(...ends) - monotonicMs()), 0);
       return held("the resource is in its minimum hold", "min-hold", leftMs);
@@ -159,10 +173,7 @@ export class MemoryCluster implements Sender {
   }
 
   private acquire(name: string, body: Body, waitMs: number, signal?: AbortSignal): Held | Promise<Held> {
-    const metadata = JSON.stringify(body.metadata ?? {});
-    if (!metadata.startsWith("{") || new TextEncoder().encode(metadata).length > 4096) {
-      throw new BadRequest("metadata must be a JSON object of at most 4096 bytes");
-    }
+    checkMetadata(body.metadata ?? {});
     this.serveWaiters();
     const resources = candidates(name, body.limit);
     const lease = this.grantIfFree(resources, body);

@@ -7,6 +7,7 @@ import { TestClient } from "highwater/testing";
 
 const client = process.argv[2] === "testing" ? new TestClient() : new Client({ timeoutMs: 60000 });
 const holds = new Map();
+let problem; // of the latest error
 
 const operations = {
   hold({ id, name, holder, ttl_ms: ttlMs, wait_ms: waitMs, metadata, limit, min_hold_ms: minHoldMs }) {
@@ -54,7 +55,11 @@ const operations = {
     client.revoke(name);
     return "revoked";
   },
-  take_over: ({ name }) => `held ${client.takeOver(name).token}`,
+  take_over({ name }) {
+    const { token, slot } = client.takeOver(name);
+    return `held ${token} slot ${slot ?? "none"}`;
+  },
+  problem: () => JSON.stringify(problem ?? {}),
 };
 
 async function serve() {
@@ -63,6 +68,7 @@ async function serve() {
     try {
       console.log(await operations[command.op](command));
     } catch (error) {
+      problem = error.problem;
       console.log(`error ${error.code} ${error.message}`);
     }
   }

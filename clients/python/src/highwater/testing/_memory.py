@@ -17,6 +17,7 @@ T = TypeVar("T")
 Body = dict[str, Any]
 
 MAX_METADATA = 4096  # bytes
+MAX_METADATA_DEPTH = 32
 MAX_SLOTS = 1024
 DAY_MS = 86_400_000
 
@@ -59,6 +60,12 @@ _REVOKED = _problem("lease-lost", "the lease has ended", reason="revoked")
 def _raise_problem(response: Body, name: str) -> None:
     if error := from_problem(response, name):
         raise error
+
+
+def _depth(value: object) -> int:
+    if isinstance(value, dict):
+        value = list(value.values())
+    return 1 + max(map(_depth, value), default=0) if isinstance(value, list) else 0
 
 
 def _is_pool(request: Request[Any]) -> bool:
@@ -136,6 +143,8 @@ class MemoryCluster:
     async def _acquire(self, request: Request[Any], body: Body) -> Body:
         if len(json.dumps(body.get("metadata"), ensure_ascii=False, separators=(",", ":")).encode()) > MAX_METADATA:
             return _problem("bad-request", f"must be at most {MAX_METADATA} bytes long", field="metadata")
+        if _depth(body.get("metadata")) > MAX_METADATA_DEPTH:
+            return _problem("bad-request", f"must be nested at most {MAX_METADATA_DEPTH} deep", field="metadata")
         resources = candidates(request.name, body)
         for resource in resources:
             if self._leases.get(resource, {}).get("key") == request.key:  # a cancelled wait asks whether it was granted
