@@ -14,8 +14,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// TestStartOrder starts three empty nodes in every order, the next one only
-// when the one before answers: one cluster.
+// Three empty nodes form one cluster in every start order, even if each starts only once the previous one responds.
 func TestStartOrder(t *testing.T) {
 	t.Parallel()
 	orders := [][]int{{2, 0, 1}, {1, 2, 0}}
@@ -46,9 +45,8 @@ func TestStartOrder(t *testing.T) {
 	}
 }
 
-// TestRebuild wipes all nodes and bootstraps anew, at once: with the automatic
-// floor every token and every value of a sequence is larger than those of the
-// earlier life.
+// TestRebuild wipes all nodes and forms a new cluster at once. With the automatic floor, every token and sequence value
+// exceeds those of the previous generation.
 func TestRebuild(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, ClusterConfig{})
@@ -56,7 +54,7 @@ func TestRebuild(t *testing.T) {
 	caller := newCaller(t, "rebuild", h)
 	for round := range size(2, 10) {
 		for n := range 50 {
-			// Names of the round's own: what was held is gone with the disks.
+			// Each round has its own names, because the leases were lost with the disks.
 			wantOK(t, caller.Acquire(t.Context(), c.Endpoint(n%3), fmt.Sprintf("rebuild/%d/%d", round, n), time.Hour))
 			wantOK(t, caller.Next(t.Context(), c.Endpoint(n%3), "rebuild", 1000))
 		}
@@ -72,8 +70,8 @@ func TestRebuild(t *testing.T) {
 	judge(t, h, Rules{Least: Least{OpAcquire: 100, OpNext: 100}})
 }
 
-// TestFastSequence asks a sequence for more than the rate rule allows, is told
-// too-busy, and rebuilds at once: it starts above all it ever issued.
+// TestFastSequence drives a sequence to the rate limit and rebuilds at once. The sequence restarts above all its
+// values.
 func TestFastSequence(t *testing.T) {
 	slowParallel(t)
 	c := startCluster(t, ClusterConfig{})
@@ -96,7 +94,7 @@ func TestFastSequence(t *testing.T) {
 		})
 	}
 	hurry()
-	// Time makes room again.
+	// The rate limit rises with time.
 	eventually(t, "there is room again", func() error {
 		if r := caller.Next(t.Context(), c.Endpoint(1), "fast", lease.MaxCount); r.Outcome != OK {
 			return errors.New(r.Detail)
@@ -114,9 +112,9 @@ func TestFastSequence(t *testing.T) {
 	judge(t, h, Rules{Least: Least{OpNext: 5}})
 }
 
-// TestWipedDisk wipes one disk of three and starts the node under its old name. A grant is committed on n1 and the old n2 only; the new n2 says
-// the procedure and does not vote, so that n1's death leaves no quorum; with
-// n1 back, no token is issued again.
+// TestWipedDisk wipes one of three disks and starts the node under its old name. A grant is committed only on n1 and
+// the old n2. The new n2 prints the procedure and does not vote, so n1's death leaves no quorum. Once n1 is back, no
+// token is issued twice.
 func TestWipedDisk(t *testing.T) {
 	slowParallel(t)
 	bothStores(t, func(t *testing.T, store string) {
@@ -135,8 +133,7 @@ func TestWipedDisk(t *testing.T) {
 		must(t, c.Start(behind))
 		must(t, c.Start(wiped))
 
-		// The new one has met the node behind once it says what to do. The two
-		// cannot form a quorum.
+		// The wiped node prints the procedure once it has met the lagging one. The two cannot form a quorum.
 		eventually(t, "the node behind is live", func() error { return c.Live(t.Context(), behind) })
 		procedure := regexp.MustCompile(`(?is)remove.*join`)
 		eventually(t, "the wiped node says what to do", func() error {
@@ -166,7 +163,7 @@ func TestWipedDisk(t *testing.T) {
 		}
 		wantOK(t, caller.Acquire(t.Context(), c.Endpoint(behind), "wiped/after", time.Hour))
 		judge(t, h, Rules{Least: Least{OpAcquire: 2}})
-		must(t, c.Kill(wiped)) // it is no member that could agree at the end
+		must(t, c.Kill(wiped)) // it is not a member, so it cannot agree at the end
 	})
 }
 
@@ -177,12 +174,10 @@ func view(t *testing.T, c *Cluster, i int) View {
 	return v
 }
 
-// TestNoQuorum kills two of three: every write is a 503 problem with
-// Retry-After within bounded time, and stale reads still answer.
+// TestNoQuorum kills two of three nodes. Every write gets a 503 with Retry-After in bounded time, and stale reads work.
 func TestNoQuorum(t *testing.T) {
 	slowParallel(t)
-	// A leader has its first requests in its log already when it finds out; a
-	// follower has none there.
+	// A leader has already logged the first requests when it notices the loss. A follower has not.
 	t.Run("the leader survives", func(t *testing.T) { noQuorum(t, true) })
 	t.Run("a follower survives", func(t *testing.T) { noQuorum(t, false) })
 }
@@ -206,7 +201,7 @@ func noQuorum(t *testing.T, leads bool) {
 	for _, i := range others(c, survivor) {
 		must(t, c.Kill(i))
 	}
-	// A node says that an outcome is unknown 10 s after a request's wait.
+	// A node reports an unknown outcome 10 s after a request's wait.
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	for _, first := range []bool{true, false} {
@@ -233,7 +228,7 @@ func noQuorum(t *testing.T, leads bool) {
 				!(kind == "no-leader" && p.Applied == "no" || kind == "outcome-unknown" && p.Applied == "unknown") {
 				t.Errorf("without a quorum: %d %v %s", resp.StatusCode, resp.Header, body)
 			}
-			// A second time there is no leader to begin with.
+			// The second time, there is no leader from the start.
 			if !first && kind != "no-leader" {
 				t.Errorf("with no leader known: %s", body)
 			}
@@ -252,9 +247,8 @@ func noQuorum(t *testing.T, leads bool) {
 	awaitReady(t, c, all(c)...)
 }
 
-// TestMovedWhileAnotherWasDown gives the leader a new address while another node is down,
-// which then comes back under a new one itself: neither of the two knows where the other
-// is, and the third has to help.
+// TestMovedWhileAnotherWasDown moves the leader while another node is down, which then returns at a new address too.
+// Neither knows the other's address, so the third node must help.
 func TestMovedWhileAnotherWasDown(t *testing.T) {
 	slowParallel(t)
 	c := startCluster(t, ClusterConfig{})
@@ -269,7 +263,7 @@ func TestMovedWhileAnotherWasDown(t *testing.T) {
 	must(t, err)
 	before := len(view(t, c, third).Nodes)
 	must(t, c.Move(down))
-	c.Joins(down) // it gets no list that has the others' addresses of now
+	c.Joins(down) // so that it has no list with the current addresses
 	must(t, c.Start(down))
 	awaitReady(t, c, down)
 	if now := len(view(t, c, third).Nodes); now != before {

@@ -16,8 +16,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// TestCases takes one cluster through the cases that need one, the quiet ones
-// first. Each leaves all nodes running.
+// TestCases runs several cases on one cluster, those without faults first. Each leaves all nodes running.
 func TestCases(t *testing.T) {
 	slowParallel(t)
 	bothStores(t, func(t *testing.T, store string) {
@@ -46,8 +45,7 @@ func TestCases(t *testing.T) {
 	})
 }
 
-// secondProcess starts a second process on a data directory in use: it is
-// refused within seconds, with the path.
+// secondProcess starts a process on a data directory that is in use. It is refused within seconds, with the path.
 func secondProcess(t *testing.T, c *Cluster, _ *History) {
 	spare, err := NewCluster(ClusterConfig{Binary: program(t), Dir: t.TempDir()})
 	must(t, err)
@@ -70,7 +68,7 @@ func secondProcess(t *testing.T, c *Cluster, _ *History) {
 	must(t, c.Ready(t.Context(), 0))
 }
 
-// renewAgain loses the answer to a renewal and renews again.
+// renewAgain loses the response to a renewal, and retries.
 func renewAgain(t *testing.T, c *Cluster, h *History) {
 	caller := newCaller(t, "renew", h)
 	for i := range c.Size() {
@@ -81,8 +79,7 @@ func renewAgain(t *testing.T, c *Cluster, h *History) {
 	}
 }
 
-// stale reads the leases of one node's own state below a prefix, which brings
-// no traffic to the log.
+// stale lists the leases below a prefix from one node's own state, which adds no entry to the log.
 func stale(t *testing.T, c *Cluster, i int, prefix string) map[string]bool {
 	t.Helper()
 	return list(t, c, i, prefix, "stale")
@@ -110,15 +107,14 @@ func list(t *testing.T, c *Cluster, i int, prefix, consistency string) map[strin
 	return names
 }
 
-// tick is the longest time between two entries while anything is live, and
-// latency allows for the disk and for the processor that all nodes share here.
+// tick is the longest time between two entries while anything is live. latency allows for the disk, and for the
+// processor that all nodes share.
 const (
 	tick    = 500 * time.Millisecond
 	latency = 500 * time.Millisecond
 )
 
-// expiryWithoutTraffic has a lease end with no client traffic: within one tick
-// of its deadline, in every node's state.
+// expiryWithoutTraffic checks that, without requests, a lease expires on every node within one tick of its deadline.
 func expiryWithoutTraffic(t *testing.T, c *Cluster, h *History) {
 	caller := newCaller(t, "idle", h)
 	grant := wantOK(t, caller.Acquire(t.Context(), c.Endpoint(0), "idle/a", time.Second))
@@ -133,15 +129,14 @@ func expiryWithoutTraffic(t *testing.T, c *Cluster, h *History) {
 			ended = sent
 			return nil
 		})
-		// The bound is on the first node only: the others were asked later.
+		// The bound applies only to the first node, because the others were asked later.
 		if late := time.Duration(ended - deadline); i == 0 && late > tick+latency {
 			t.Errorf("it was there %v after its deadline", late)
 		}
 	}
 }
 
-// measuredLives measures 200 unrenewed leases: each lives within
-// [TTL, TTL + 1 s].
+// measuredLives checks that 200 unrenewed leases each last between TTL and TTL + 1 s.
 func measuredLives(t *testing.T, c *Cluster, h *History) {
 	const leases, ttl = 200, time.Second
 	callers := 8
@@ -160,8 +155,8 @@ func measuredLives(t *testing.T, c *Cluster, h *History) {
 		close(grants)
 	}()
 
-	// While they are made, all that is read is one node's own state. A lease
-	// that a reading does not show has ended, if it was granted before.
+	// During the acquires, only one node's own state is read. A lease that was granted before a read and is missing
+	// from it has expired.
 	live := map[string]Record{}
 	lastSeen := map[string]int64{}
 	var shortest, longest time.Duration
@@ -214,8 +209,7 @@ func measuredLives(t *testing.T, c *Cluster, h *History) {
 	t.Logf("lives of %d leases of %v: shortest at most %v, longest at least %v", measured, ttl, shortest, longest)
 }
 
-// noExpiredInLists lists leases on every node while they end, and finds none
-// whose end has come.
+// noExpiredInLists lists leases on every node while they expire, and finds none that is past its deadline.
 func noExpiredInLists(t *testing.T, c *Cluster, h *History) {
 	caller := newCaller(t, "listed", h)
 	ends := map[string]int64{}
@@ -245,8 +239,7 @@ func noExpiredInLists(t *testing.T, c *Cluster, h *History) {
 	}
 }
 
-// grantThenKill kills the leader straight after a 201: the grant is there
-// after the election, with its token.
+// grantThenKill kills the leader right after a 201. The lease survives the election with its token.
 func grantThenKill(t *testing.T, c *Cluster, h *History) {
 	caller := newCaller(t, "durable", h)
 	leader := awaitLeader(t, c, -1)
@@ -262,8 +255,8 @@ func grantThenKill(t *testing.T, c *Cluster, h *History) {
 	awaitReady(t, c, leader)
 }
 
-// readAfterKill has the first read on a fresh leader see the last acknowledged
-// write, while writes go on through both of the others.
+// readAfterKill checks that the first read on a new leader sees the last acknowledged write, while writes continue
+// through both other nodes.
 func readAfterKill(t *testing.T, c *Cluster, h *History) {
 	caller := newCaller(t, "fresh", h)
 	for round := range size(2, 10) {
@@ -290,9 +283,8 @@ func readAfterKill(t *testing.T, c *Cluster, h *History) {
 	}
 }
 
-// oneNameManyClients has 32 clients acquire one free name while the leader is
-// killed: exactly one grant; the others are told that it is held, or that
-// their outcome is unknown.
+// oneNameManyClients has 32 clients acquire one free name while the leader is killed. Exactly one is granted, and the
+// others get lease-held or an unknown outcome.
 func oneNameManyClients(t *testing.T, c *Cluster, h *History) {
 	const clients = 32
 	for round, after := range []int{0, 1, 8} {
@@ -340,8 +332,7 @@ func oneNameManyClients(t *testing.T, c *Cluster, h *History) {
 	}
 }
 
-// forwardedThenKill has followers take writes that their leader never answers,
-// since it is stopped and then killed: each client sees one delayed answer.
+// forwardedThenKill forwards writes to a leader that is paused and then killed. Each client gets one delayed response.
 func forwardedThenKill(t *testing.T, c *Cluster, h *History) {
 	leader := awaitLeader(t, c, -1)
 	must(t, c.Pause(leader))
@@ -368,10 +359,8 @@ func forwardedThenKill(t *testing.T, c *Cluster, h *History) {
 	awaitReady(t, c, leader)
 }
 
-// readsOfAFrozenLeader stops the leader, has the resource change hands under
-// another, and wakes the first with requests in its socket: it answers with the
-// new holder or an error, never with the old one, and it grants, renews and
-// ends nothing.
+// readsOfAFrozenLeader pauses the leader, hands a resource over under the next one, and resumes the first with requests
+// in its socket. It responds with the new holder or an error, and grants, renews and ends nothing.
 func readsOfAFrozenLeader(t *testing.T, c *Cluster, h *History) {
 	caller := newCaller(t, "frozen", h)
 	for round := range size(3, 20) {
@@ -393,7 +382,7 @@ func readsOfAFrozenLeader(t *testing.T, c *Cluster, h *History) {
 			sendRaw(t, c.Addr(old), http.MethodDelete, LeasePath(name)+"?token="+(first.Token+1000).String(), ""),
 			sendRaw(t, c.Addr(old), http.MethodPost, LeasePath(name), `{"holder":"frozen-woken"}`),
 		)
-		// What was released before is released, whoever is asked, and stays so.
+		// A released lease stays released on every node.
 		again := sendRaw(t, c.Addr(old), http.MethodDelete, LeasePath(name)+"?token="+first.Token.String(), "")
 		must(t, c.Resume(old))
 		for _, r := range reads {
@@ -423,8 +412,8 @@ func readsOfAFrozenLeader(t *testing.T, c *Cluster, h *History) {
 	}
 }
 
-// renewalsThroughKills kills one node of three, a follower and then the leader,
-// while holders renew at a third of their TTL: nobody loses a lease.
+// renewalsThroughKills kills a follower and then the leader, while holders renew at a third of their TTL. No lease is
+// lost.
 func renewalsThroughKills(t *testing.T, c *Cluster, h *History) {
 	const holders, ttl = 8, 6 * time.Second
 	ctx, stop := context.WithCancel(context.WithoutCancel(t.Context()))
@@ -445,7 +434,7 @@ func renewalsThroughKills(t *testing.T, c *Cluster, h *History) {
 					return
 				case <-third.C:
 				}
-				// A renewal repeats by nature: on, until one is answered.
+				// A renewal is idempotent, so retry until one gets a response.
 				for {
 					r := caller.Renew(context.WithoutCancel(ctx), c.Endpoint(at%c.Size()), name, grant.Token, 0)
 					if r.Outcome == OK {
@@ -492,9 +481,8 @@ func awaitRenewals(t *testing.T, h *History, prefix string, n int) {
 	})
 }
 
-// electionsEndNothingLate has an election every half TTL while the holder is
-// dead: the lease still ends, later by no more than the time without a leader
-// and a tick for each election.
+// electionsEndNothingLate forces an election every half TTL while the holder is dead. The lease still expires, delayed
+// by at most the time without a leader and one tick per election.
 func electionsEndNothingLate(t *testing.T, c *Cluster, h *History) {
 	const ttl = 4 * time.Second
 	caller := newCaller(t, "elections", h)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestCommandRepairs: the end of the run does not keep a command from its repair.
+// The end of the run does not keep a command from finishing its repair.
 func TestCommandRepairs(t *testing.T) {
 	t.Chdir(t.TempDir())
 	breaking, stop := context.WithCancel(t.Context())
@@ -24,7 +24,7 @@ func TestCommandRepairs(t *testing.T) {
 	}
 }
 
-// TestTerminalsSignalsReachTheParentOnly: a terminal sends Ctrl-C to a process group.
+// A terminal sends Ctrl-C to a whole process group.
 func TestTerminalsSignalsReachTheParentOnly(t *testing.T) {
 	p, err := StartProcess("sleep", filepath.Join(t.TempDir(), "log"), "60")
 	if err != nil {

@@ -10,9 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Disk is a small file system of its own for a node's data, which can be full, stand
-// still and lose its power. It is ext4 in a file, which is in memory: that needs root,
-// e2fsprogs and util-linux. Without, it is memory alone, which can only be full.
+// Disk is a small file system for one node's data. It can be filled, stalled and cut from its power. It is ext4 in a
+// file in memory, which requires root, e2fsprogs and util-linux. Without those it is a tmpfs, which can only be filled.
 type Disk struct {
 	dir   string // where it is mounted
 	below string // where the file with ext4 is; empty without
@@ -21,7 +20,7 @@ type Disk struct {
 
 const diskMiB = 256
 
-// NewDisk makes a disk for a directory that does not exist.
+// NewDisk creates a disk at a directory that does not exist yet.
 func NewDisk(dir string) (*Disk, error) {
 	d, err := newExt4(dir, "has_journal")
 	if err == nil {
@@ -34,14 +33,13 @@ func NewDisk(dir string) (*Disk, error) {
 	return d, nil
 }
 
-// newExt4 makes a disk with a feature of ext4.
+// newExt4 creates a disk with the given ext4 feature.
 func newExt4(base, feature string) (*Disk, error) {
 	d := &Disk{dir: filepath.Join(base, "data"), below: filepath.Join(base, "below"), base: base}
 	if err := os.MkdirAll(base, 0o755); err != nil {
 		return nil, err
 	}
-	// Who copies this system's mounts, as ip netns exec does, has to let go of these
-	// when we do.
+	// A namespace that copies this system's mounts, as ip netns exec does, must lose these when they are unmounted.
 	if err := execute("mount", "--bind", "--make-shared", base, base); err != nil {
 		return nil, err
 	}
@@ -69,7 +67,7 @@ func (d *Disk) image() string { return filepath.Join(d.below, "image") }
 
 func (d *Disk) mount() error { return execute("mount", "-o", "loop", d.image(), d.dir) }
 
-// Forget drops what the system has in memory of the disk, which nothing may use.
+// Forget drops the disk's page cache. The disk must not be in use.
 func (d *Disk) Forget() error {
 	if err := execute("umount", d.dir); err != nil {
 		return err
@@ -77,8 +75,7 @@ func (d *Disk) Forget() error {
 	return d.mount()
 }
 
-// mounted fails where the disk is not: what is meant for it would meet the one below, which
-// is this machine's.
+// mounted fails if the disk is not mounted, because a fault would then hit the host's file system.
 func (d *Disk) mounted() error {
 	var here, above unix.Stat_t
 	if err := errors.Join(unix.Stat(d.dir, &here), unix.Stat(filepath.Dir(d.dir), &above)); err != nil {
@@ -90,7 +87,7 @@ func (d *Disk) mounted() error {
 	return nil
 }
 
-// CutPower takes back all that was not synced. Nothing may use the disk any more.
+// CutPower discards everything that was not synced. The disk must no longer be in use.
 func (d *Disk) CutPower() error {
 	if err := d.mounted(); err != nil {
 		return err
@@ -108,7 +105,7 @@ func (d *Disk) CutPower() error {
 	return d.Forget()
 }
 
-// Fill leaves so many MiB free. Release gives the rest back.
+// Fill leaves the given number of MiB free, until Release.
 func (d *Disk) Fill(leave int64) error {
 	if err := d.mounted(); err != nil {
 		return err
@@ -133,7 +130,7 @@ func (d *Disk) Release() error { return os.Remove(d.filling()) }
 
 func (d *Disk) filling() string { return filepath.Join(d.dir, "filling") }
 
-// Freeze has every write wait until Thaw.
+// Freeze blocks all writes until Thaw.
 func (d *Disk) Freeze() error {
 	if err := d.mounted(); err != nil {
 		return err
@@ -141,10 +138,10 @@ func (d *Disk) Freeze() error {
 	return execute("fsfreeze", "--freeze", d.dir)
 }
 
-// Thaw lets writes go on.
+// Thaw lets writes continue.
 func (d *Disk) Thaw() error { return execute("fsfreeze", "--unfreeze", d.dir) }
 
-// Close takes the disk away, with all that is on it.
+// Close removes the disk with its contents.
 func (d *Disk) Close() error {
 	err := execute("umount", d.dir)
 	if d.below != "" {

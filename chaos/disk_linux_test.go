@@ -17,8 +17,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// newDisks makes disks with ext4. On one without a journal a failed write is an error to
-// whom it belongs to, and not the end of all writing.
+// newDisks creates ext4 disks. Without a journal, a failed write is reported to its writer and does not stop all
+// others.
 func newDisks(t testing.TB, n int, feature string) (disks []*Disk) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -32,11 +32,10 @@ func newDisks(t testing.TB, n int, feature string) (disks []*Disk) {
 	return disks
 }
 
-// starve has writes of new places fail when they are synced; feed ends it.
+// starve makes writes to new blocks fail when they are synced, until feed is called.
 func (d *Disk) starve(t *testing.T) {
 	t.Helper()
-	// The loop device takes a write that was cut short for a whole one. A write of
-	// one page is never cut short.
+	// The loop device treats a short write as complete. A write of one page is never short.
 	loop, err := exec.Command("findmnt", "-no", "SOURCE", d.dir).Output()
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join("/sys/block", filepath.Base(strings.TrimSpace(string(loop))), "queue/max_sectors_kb"), []byte("4"), 0))
@@ -47,13 +46,13 @@ func (d *Disk) starve(t *testing.T) {
 
 func (d *Disk) feed(t *testing.T) { must(t, execute("mount", "-o", "remount,size=1g", d.below)) }
 
-// TestDiskNotMounted: no fault meets the file system below a disk that is gone.
+// No fault may hit the file system below a disk that is not mounted.
 func TestDiskNotMounted(t *testing.T) {
 	slow(t)
 	if os.Geteuid() != 0 {
 		t.Skip("mounting file systems needs root")
 	}
-	below := t.TempDir() // in memory, should one meet it after all
+	below := t.TempDir() // in memory, in case a fault does hit it
 	must(t, unix.Mount("highwater", below, "tmpfs", 0, "size=1m"))
 	defer unix.Unmount(below, 0)
 	disk := Disk{dir: filepath.Join(below, "data")}
@@ -76,8 +75,7 @@ func TestDiskClosesWhileItsImageIsOpen(t *testing.T) {
 	must(t, disk.Close())
 }
 
-// TestFullDisk fills the disk of the leader under load, at once and almost, and then all
-// disks.
+// TestFullDisk fills the leader's disk under load, completely and almost, and then all disks.
 func TestFullDisk(t *testing.T) {
 	slowParallel(t)
 	bothStores(t, func(t *testing.T, store string) {
@@ -135,7 +133,7 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// wantDiskTrouble waits until a node says that its disk is why it is not ready.
+// wantDiskTrouble waits until a node reports that it is unready because of its disk.
 func wantDiskTrouble(t *testing.T, c *Cluster, i int, why string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("n%d says what its disk lacks", i+1), func() error {
@@ -147,8 +145,8 @@ func wantDiskTrouble(t *testing.T, c *Cluster, i int, why string) {
 	})
 }
 
-// TestFrozenDisk has the leader's disk stand still under load: the others go on. With
-// all of them frozen a request is answered all the same, 10 s later.
+// TestFrozenDisk stalls the leader's disk under load, and the other nodes continue. With all disks stalled, a request
+// still gets a response after 10 s.
 func TestFrozenDisk(t *testing.T) {
 	slowParallel(t)
 	disks := newDisks(t, 3, "has_journal")
@@ -179,12 +177,11 @@ func TestFrozenDisk(t *testing.T) {
 		must(t, d.Thaw())
 	}
 	awaitReady(t, c, all(c)...)
-	caller.Get(t.Context(), c.Endpoint(leader), "frozen") // it has to fit the answer
+	caller.Get(t.Context(), c.Endpoint(leader), "frozen") // it must agree with the response
 	judge(t, h, somethingHappened(1))
 }
 
-// TestStartOnAFrozenDisk starts a node whose disk stands still: it says so, and goes on
-// when the disk does.
+// A node that starts on a stalled disk reports that, and continues when the disk does.
 func TestStartOnAFrozenDisk(t *testing.T) {
 	slowParallel(t)
 	disk := newDisks(t, 1, "has_journal")[0]
@@ -204,8 +201,7 @@ func TestStartOnAFrozenDisk(t *testing.T) {
 	awaitReady(t, c, 0)
 }
 
-// TestPowerCut takes the power from all nodes at once, under load: what was answered
-// was on two disks.
+// TestPowerCut cuts the power of all nodes under load. Every acknowledged write was on two disks, and survives.
 func TestPowerCut(t *testing.T) {
 	slowParallel(t)
 	bothStores(t, func(t *testing.T, store string) {
@@ -229,8 +225,8 @@ func TestPowerCut(t *testing.T) {
 	})
 }
 
-// TestLostSync has a sync fail once, which the system tells once. What it was about
-// still reads like written, and must not be taken for it by the next start.
+// TestLostSync makes one fsync fail, which the kernel reports only once. The data still reads as if it were written,
+// and the next start must not trust it.
 func TestLostSync(t *testing.T) {
 	slowParallel(t)
 	bothStores(t, func(t *testing.T, store string) {
@@ -252,7 +248,7 @@ func TestLostSync(t *testing.T) {
 			awaitReady(t, c, 0)
 			for _, r := range h.Records() {
 				if r.Op == OpAcquire {
-					caller.Get(t.Context(), c.Endpoint(0), r.Name) // a lease that is shown has to stay
+					caller.Get(t.Context(), c.Endpoint(0), r.Name) // a lease that is reported must persist
 				}
 			}
 			must(t, c.Kill(0))
@@ -262,8 +258,7 @@ func TestLostSync(t *testing.T) {
 	})
 }
 
-// TestUnsyncedLog has the log of a node that was killed in the system's memory only, and a
-// disk that does not take it. Nobody may count on what can be read there.
+// A killed node's log is only in the page cache, and the disk rejects it. The node must not rely on what it can read.
 func TestUnsyncedLog(t *testing.T) {
 	slowParallel(t)
 	bothStores(t, func(t *testing.T, store string) {
@@ -277,7 +272,7 @@ func TestUnsyncedLog(t *testing.T) {
 		for _, path := range written {
 			content, err := os.ReadFile(path)
 			must(t, err)
-			must(t, os.Rename(path, filepath.Join(disk.dir, "old-"+filepath.Base(path)))) // keeps its place on the disk
+			must(t, os.Rename(path, filepath.Join(disk.dir, "old-"+filepath.Base(path)))) // its blocks stay allocated
 			must(t, os.WriteFile(path, content, 0o600))
 		}
 		if err := output(program(t), "recover", "--dry-run", "--data-dir", c.DataDir(0), "--node-id", "n1", "--log-store", store); err == nil || !strings.Contains(err.Error(), "sync "+written[0]) {
@@ -286,9 +281,8 @@ func TestUnsyncedLog(t *testing.T) {
 	})
 }
 
-// BenchmarkStalls puts 256 clients on a cluster, and has one disk after the other stand
-// still for half a second, every five seconds: 24 times take two minutes. It counts
-// elections, of which there should be none.
+// BenchmarkStalls runs 256 clients, and stalls each disk in turn for half a second, every five seconds. 24 rounds take
+// two minutes. It counts elections, of which there should be none.
 func BenchmarkStalls(b *testing.B) {
 	disks := newDisks(b, 3, "has_journal")
 	c := startCluster(b, ClusterConfig{Disks: disks})

@@ -4,7 +4,7 @@ package chaos
 
 import "errors"
 
-// Disk is there on Linux only.
+// Disk exists only on Linux.
 type Disk struct{ dir, below string }
 
 // NewDisk fails.

@@ -12,8 +12,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// users acquire and release leases of their own over all endpoints, with the retries of
-// package client, until the context ends. They note the longest time without a success.
+// users acquire and release their own leases through all endpoints, with the Go client's retries, until the context is
+// cancelled. They record the longest time without a success.
 type users struct {
 	all sync.WaitGroup
 
@@ -55,7 +55,7 @@ func (u *users) success() {
 	u.count, u.last = u.count+1, now
 }
 
-// since returns the number of successes and the longest gap since it was asked last.
+// since returns the number of successes and the longest gap since the last call.
 func (u *users) since() (count int, gap time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -64,8 +64,7 @@ func (u *users) since() (count int, gap time.Duration) {
 	return count, gap
 }
 
-// BenchmarkFailover kills the leader under 16 clients, and measures from the last success
-// before to the first one after.
+// BenchmarkFailover kills the leader under 16 clients, and measures from the last success before to the first after.
 func BenchmarkFailover(b *testing.B) {
 	c := startCluster(b, ClusterConfig{})
 	ctx, stop := context.WithCancel(b.Context())
@@ -73,7 +72,7 @@ func BenchmarkFailover(b *testing.B) {
 	var gaps []time.Duration
 	for range b.N {
 		old := awaitLeader(b, c, -1)
-		time.Sleep(time.Second) // of work as usual
+		time.Sleep(time.Second) // of normal operation
 		u.since()
 		must(b, c.Kill(old))
 		awaitLeader(b, c, old)

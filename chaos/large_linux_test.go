@@ -13,14 +13,14 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// TestLargeState backs up and restores a state of a GiB (less outside of a soak): it
-// streams, and no node holds a second copy of it in memory.
+// TestLargeState backs up and restores a state of 1 GiB (less outside a soak). Both stream, so no node holds a second
+// copy in memory.
 func TestLargeState(t *testing.T) {
 	slow(t)
 	program(t) // now, so that the compiler does not inherit GOGC
-	// What a node needs shows only if it does not put off collecting garbage.
+	// A node's real need shows only if it collects garbage promptly.
 	t.Setenv("GOGC", "10")
-	// A machine that is busy with a GiB is no reason for an election: this is about memory.
+	// This test is about memory, so a machine that is busy with it must not cause an election.
 	c := startCluster(t, ClusterConfig{Args: []string{"--raft-timeout", "3s"}})
 	cl := clientOf(t, c, 0)
 	mib := size(64, 1024)
@@ -52,7 +52,7 @@ func TestLargeState(t *testing.T) {
 
 const leasesPerMiB = 256
 
-// fillState makes leases with about 4 KiB each.
+// fillState creates leases of about 4 KiB each.
 func fillState(t *testing.T, c *Cluster, mib int) {
 	t.Helper()
 	metadata := fmt.Appendf(nil, `{"note":%q}`, strings.Repeat("n", 4000))
@@ -83,13 +83,12 @@ func fillState(t *testing.T, c *Cluster, mib int) {
 	}
 }
 
-// grown fails the test if something makes any node need more than half of the state's
-// size on top of what it has.
+// grown fails the test if a step raises any node's memory by more than half of the state's size.
 func grown(t *testing.T, c *Cluster, what string, mib int, do func()) {
 	t.Helper()
 	before := make([]int, c.Size())
 	for i := range before {
-		must(t, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", c.Process(i).Pid()), []byte("5"), 0)) // the peak begins anew
+		must(t, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", c.Process(i).Pid()), []byte("5"), 0)) // resets the peak
 		before[i] = memory(t, c, i)
 	}
 	began := time.Now()
@@ -104,7 +103,7 @@ func grown(t *testing.T, c *Cluster, what string, mib int, do func()) {
 	}
 }
 
-// memory is a process's peak, in MiB.
+// memory returns a process's peak, in MiB.
 func memory(t *testing.T, c *Cluster, i int) int {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.Process(i).Pid()))

@@ -12,10 +12,9 @@ import (
 	"time"
 )
 
-// Links carry what the nodes of a cluster send each other, so that a test can cut
-// and slow them without any rights: each node advertises an address of Links, which
-// passes connections on to the node. What is sent over a cut link waits, as packets
-// that TCP sends again do, and arrives when the link is whole again.
+// Links proxy the traffic between nodes, so that a test can cut and delay it without privileges. Each node advertises
+// an address of Links, which forwards connections to it. Data on a cut link waits, as with TCP's retransmissions, and
+// arrives when the link heals.
 type Links struct {
 	working   sync.WaitGroup
 	mu        sync.Mutex
@@ -28,7 +27,7 @@ type Links struct {
 	changed   chan struct{}        // closed when cut or delay have
 }
 
-// NewLinks returns whole and fast ones.
+// NewLinks returns links without faults.
 func NewLinks() *Links {
 	return &Links{
 		conns: map[net.Conn]bool{}, cut: map[[2]string]bool{}, thin: map[string]*thinLink{},
@@ -67,7 +66,7 @@ func (l *Links) Cut(from, to string) {
 	l.change(func() { l.cut[[2]string{from, to}] = true })
 }
 
-// Delay has everything arrive later.
+// Delay adds latency to all links.
 func (l *Links) Delay(by time.Duration) {
 	l.change(func() { l.delay = by })
 }
@@ -104,7 +103,7 @@ func (l *Links) transmit(from, to string, size int) {
 	time.Sleep(time.Until(done))
 }
 
-// Heal makes all links whole and fast.
+// Heal removes all cuts, delays and bandwidth limits.
 func (l *Links) Heal() {
 	l.change(func() {
 		clear(l.cut)
@@ -121,7 +120,7 @@ func (l *Links) change(how func()) {
 	l.changed = make(chan struct{})
 }
 
-// Close ends all connections.
+// Close closes all connections.
 func (l *Links) Close() error {
 	l.mu.Lock()
 	var err error
@@ -138,7 +137,7 @@ func (l *Links) Close() error {
 	return err
 }
 
-// track has Close end a connection; false if there is nothing to track it for.
+// track registers a connection for Close. It returns false if the links are closed already.
 func (l *Links) track(conn net.Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -157,7 +156,7 @@ func (l *Links) drop(conn net.Conn) {
 	delete(l.conns, conn)
 }
 
-// carry passes on a connection to a node.
+// carry forwards a connection to a node.
 func (l *Links) carry(dialled net.Conn, node, target string) {
 	if !l.track(dialled) {
 		return
@@ -183,9 +182,8 @@ func (l *Links) carry(dialled net.Conn, node, target string) {
 	both.Wait()
 }
 
-// readHello reads how every connection between nodes begins: 'HW', two bytes, a
-// length and JSON, which names the node that dialled as ID.INSTANCE. It returns the
-// bytes, too.
+// readHello reads the start of a connection between nodes: 'HW', two bytes, a length, and JSON that names the dialling
+// node as ID.INSTANCE. It also returns those bytes.
 func readHello(r io.Reader) (hello []byte, server string, err error) {
 	hello = make([]byte, 8)
 	if _, err := io.ReadFull(r, hello); err != nil {
@@ -206,7 +204,7 @@ func readHello(r io.Reader) (hello []byte, server string, err error) {
 	return hello, who.ServerID, err
 }
 
-// copy passes on what one node sends to another, until one of them ends.
+// copy forwards what one node sends to another, until either side closes.
 func (l *Links) copy(to, from net.Conn, fromNode, toNode string) {
 	type piece struct {
 		data []byte
@@ -239,12 +237,12 @@ func (l *Links) copy(to, from net.Conn, fromNode, toNode string) {
 			_ = from.Close()
 		}
 	}
-	// An end travels over the link as well.
+	// A close travels over the link too.
 	l.pass(fromNode, toNode)
 	_ = to.Close()
 }
 
-// pass waits until a link is whole, and returns how slow it is.
+// pass waits until a link is not cut, and returns its delay.
 func (l *Links) pass(from, to string) time.Duration {
 	for {
 		l.mu.Lock()

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// TestLinks has n1 talk to n2 over links that are cut one way, and whole again.
+// TestLinks sends from n1 to n2 over links that are cut in one direction and then healed.
 func TestLinks(t *testing.T) {
 	l := NewLinks()
 	defer func() { must(t, l.Close()) }()

@@ -11,8 +11,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// TestMembers takes one cluster through the cases of its members, under load. Its nodes are
-// in network namespaces, and find each other by name.
+// TestMembers runs the membership cases on one cluster under load. Its nodes are in network namespaces, and find each
+// other by name.
 func TestMembers(t *testing.T) {
 	slowParallel(t)
 	if os.Geteuid() != 0 {
@@ -52,8 +52,7 @@ func TestMembers(t *testing.T) {
 	judge(t, h, somethingHappened(4))
 }
 
-// newAddresses starts one node after the other, and then all at once, under their old names
-// at new addresses.
+// newAddresses restarts the nodes at new addresses under their old names: one at a time, and then all at once.
 func newAddresses(t *testing.T, c *Cluster, h *History) {
 	for i := range size(1, c.Size()) {
 		stop(t, c, i)
@@ -70,7 +69,7 @@ func newAddresses(t *testing.T, c *Cluster, h *History) {
 	awaitReady(t, c, all(c)...)
 }
 
-// refused starts n1, which has to end and to say why, while the others go on.
+// refused starts n1, which must exit with a reason while the others continue.
 func refused(t *testing.T, c *Cluster, h *History, reason string) {
 	t.Helper()
 	must(t, c.Start(0))
@@ -86,14 +85,14 @@ func refused(t *testing.T, c *Cluster, h *History, reason string) {
 	awaitSuccesses(t, h, 100)
 }
 
-// wipedUnderItsName starts a node with an empty disk and the flags that it always had.
+// wipedUnderItsName starts a node with an empty disk and its usual flags.
 func wipedUnderItsName(t *testing.T, c *Cluster, h *History) {
 	must(t, c.Kill(0))
 	must(t, c.Wipe(0))
 	refused(t, c, h, "remove n1 from the cluster if it is still listed there, then start it with --join")
 }
 
-// stateOfAnother has a node join that has the state of another cluster.
+// stateOfAnother tries to join a node that has another cluster's state.
 func stateOfAnother(t *testing.T, c *Cluster, h *History) {
 	another := startCluster(t, ClusterConfig{Nodes: 1})
 	id := view(t, another, 0).ClusterID
@@ -105,8 +104,7 @@ func stateOfAnother(t *testing.T, c *Cluster, h *History) {
 	must(t, c.Wipe(0))
 }
 
-// removedAndAddedAgain removes a node and lets one in under its ID, which stays: it leads,
-// and follows again.
+// removedAndAddedAgain removes a node and adds one with the same ID, which then leads and follows again.
 func removedAndAddedAgain(t *testing.T, c *Cluster, h *History) {
 	cl := clientOf(t, c, 1)
 	must(t, cl.RemoveNode(t.Context(), "n1"))

@@ -12,11 +12,10 @@ import (
 	"strings"
 )
 
-// Network is a private network on this machine: one namespace for each node, on
-// addresses that nothing else here uses, joined by a bridge. The bridge has a
-// namespace, too, where no firewall of the machine's sees what passes. Links can
-// be cut one way, silently, as by a broken switch. Nodes find each other by name,
-// as n1. It needs root, iproute2 and iptables.
+// Network is a private network on this machine, with one namespace for each node, joined by a bridge. It uses otherwise
+// unused addresses. The bridge has its own namespace, so the host's firewall sees none of the traffic. Links can be cut
+// silently in one direction, as by a broken switch. Nodes find each other by name, such as n1. It requires root,
+// iproute2 and iptables.
 type Network struct {
 	subnet string   // "10.a.b."
 	center string   // the bridge's namespace
@@ -24,8 +23,7 @@ type Network struct {
 	hosts  []int    // the last numbers of the nodes' addresses; 0: none yet
 }
 
-// NewNetwork makes a network for so many nodes, which Move gives addresses. Close takes
-// it down.
+// NewNetwork creates a network for the given number of nodes. Move gives them addresses, and Close removes it.
 func NewNetwork(nodes int) (*Network, error) {
 	subnet, err := freeSubnet()
 	if err != nil {
@@ -61,7 +59,7 @@ func NewNetwork(nodes int) (*Network, error) {
 	return n, nil
 }
 
-// freeSubnet is a /24 of 10.64.0.0/10 that no address of this machine is in.
+// freeSubnet returns a /24 of 10.64.0.0/10 that contains no address of this machine.
 func freeSubnet() (string, error) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
@@ -83,8 +81,8 @@ func freeSubnet() (string, error) {
 // IP is a node's address.
 func (n *Network) IP(i int) string { return fmt.Sprintf("%s%d", n.subnet, n.hosts[i]) }
 
-// Move gives a node an address that none had before. Its name leads there from now on; who
-// keeps what a name led to, as programs do for seconds, still asks the old one.
+// Move gives a node an address that was never used, and points its name there. Programs that have cached the name still
+// dial the old address for some seconds.
 func (n *Network) Move(i int) error {
 	const first, last = 2, 254
 	next := max(first, slices.Max(n.hosts)+1)
@@ -101,7 +99,7 @@ func (n *Network) Move(i int) error {
 		fmt.Fprintf(&names, "%-15s n%d\n", n.IP(k), k+1)
 	}
 	for k := range n.spaces {
-		// In one write, and always as long: nobody reads half of it.
+		// One write of constant length, so that no reader sees half of it.
 		f, ferr := os.OpenFile(filepath.Join(n.etc(k), "hosts"), os.O_CREATE|os.O_WRONLY, 0o644)
 		if ferr == nil {
 			_, ferr = f.WriteString(names.String())
@@ -115,29 +113,28 @@ func (n *Network) Move(i int) error {
 // etc has the files that programs in a node's namespace find in /etc.
 func (n *Network) etc(i int) string { return filepath.Join("/etc/netns", n.spaces[i]) }
 
-// inside is the command line that runs a program as the node i.
+// inside returns the command line that runs a program in node i's namespace.
 func (n *Network) inside(i int, args ...string) []string {
 	return append([]string{"ip", "netns", "exec", n.spaces[i]}, args...)
 }
 
-// Cut drops what one node sends to another. The answers of the other still
-// arrive, which is of little use to a TCP connection and much to a fault.
+// Cut drops what one node sends to another. Packets in the other direction still arrive.
 func (n *Network) Cut(from, to int) error {
 	args := n.inside(from, "iptables", "-w", "-A", "OUTPUT", "-d", n.IP(to), "-j", "DROP")
 	return execute(args[0], args[1:]...)
 }
 
-// Lose drops so many of a hundred packets that nodes send each other.
+// Lose drops the given percentage of packets between nodes.
 func (n *Network) Lose(percent int) error {
 	return n.some(percent, "filter", func(int) []string { return []string{"DROP"} })
 }
 
-// Double sends so many of a hundred packets twice.
+// Double duplicates the given percentage of packets.
 func (n *Network) Double(percent int) error {
 	return n.some(percent, "mangle", func(to int) []string { return []string{"TEE", "--gateway", n.IP(to)} })
 }
 
-// some has a part of the packets between nodes meet a target of iptables.
+// some sends a percentage of the packets between nodes to an iptables target.
 func (n *Network) some(percent int, table string, target func(to int) []string) error {
 	var err error
 	for from := range n.spaces {
@@ -153,7 +150,7 @@ func (n *Network) some(percent int, table string, target func(to int) []string) 
 	return err
 }
 
-// Heal takes back all of that.
+// Heal removes all faults.
 func (n *Network) Heal() error {
 	var err error
 	for i := range n.spaces {
@@ -165,7 +162,7 @@ func (n *Network) Heal() error {
 	return err
 }
 
-// Close removes the network; links go with their namespaces.
+// Close removes the namespaces, and with them the links.
 func (n *Network) Close() error {
 	var err error
 	for i := range n.spaces {

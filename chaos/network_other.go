@@ -4,7 +4,7 @@ package chaos
 
 import "errors"
 
-// Network is there on Linux only.
+// Network exists only on Linux.
 type Network struct{}
 
 // NewNetwork fails.
@@ -12,7 +12,7 @@ func NewNetwork(int) (*Network, error) {
 	return nil, errors.New("network namespaces require Linux")
 }
 
-// IP is no address.
+// IP returns no address.
 func (*Network) IP(int) string { return "" }
 
 func (*Network) inside(int, ...string) []string { return nil }

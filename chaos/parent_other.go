@@ -4,5 +4,5 @@ package chaos
 
 import "syscall"
 
-// dieWithParent is known to Linux only. A terminal's Ctrl-C is for the parent alone.
+// dieWithParent only keeps a terminal's Ctrl-C from the child, because Pdeathsig is specific to Linux.
 func dieWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

@@ -15,16 +15,14 @@ import (
 	"syscall"
 )
 
-// Process is a child of this process. Its signals can reach no other: package
-// os sends none after the child was waited for.
+// Process is a child process. Its signals cannot hit a reused process ID, because package os sends none after Wait.
 type Process struct {
 	cmd    *exec.Cmd
 	done   chan struct{}
 	paused atomic.Bool
 }
 
-// spawn starts every child from one locked thread: the request to be killed
-// with the parent (Pdeathsig) is bound to the thread that made the child.
+// spawn starts every child from one locked thread, because Pdeathsig is bound to the thread that created the child.
 var spawn = sync.OnceValue(func() chan func() {
 	work := make(chan func())
 	go func() {
@@ -69,8 +67,7 @@ func startProcess(binary string, log *os.File, args ...string) (*Process, error)
 	return p, nil
 }
 
-// Signal sends a signal; to an ended process it sends nothing, which is no
-// error.
+// Signal sends a signal. It does nothing, without an error, if the process has exited.
 func (p *Process) Signal(s syscall.Signal) error {
 	err := p.cmd.Process.Signal(s)
 	if errors.Is(err, os.ErrProcessDone) {
@@ -88,10 +85,10 @@ func (p *Process) Signal(s syscall.Signal) error {
 	return nil
 }
 
-// Done is closed when the process has ended.
+// Done is closed when the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Running says whether the process has not ended.
+// Running reports whether the process has not exited.
 func (p *Process) Running() bool {
 	select {
 	case <-p.done:
@@ -101,12 +98,11 @@ func (p *Process) Running() bool {
 	}
 }
 
-// Paused says whether the process was stopped by Signal(SIGSTOP).
+// Paused reports whether the process was stopped by Signal(SIGSTOP).
 func (p *Process) Paused() bool { return p.paused.Load() }
 
 // Pid is the process ID.
 func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
-// ExitCode is the exit code of an ended process, -1 if a signal ended it. It
-// is only for use after Done.
+// ExitCode returns the exit code, or -1 if a signal killed the process. It is valid only after Done.
 func (p *Process) ExitCode() int { return p.cmd.ProcessState.ExitCode() }

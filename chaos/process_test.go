@@ -27,8 +27,7 @@ func size(small, full int) int {
 	return small
 }
 
-// longStop ends a wait for something that never comes. No test passes because
-// of it.
+// longStop bounds a wait for something that never happens. No test passes because of it.
 const longStop = 60 * time.Second
 
 var workDir string
@@ -75,8 +74,8 @@ func slowParallel(t *testing.T) {
 	t.Parallel()
 }
 
-// newCluster makes a cluster whose nodes do not run yet. At the end of the test
-// the nodes that run must agree; after a failure their logs are shown.
+// newCluster creates a cluster without starting it. At the end of the test, the running nodes must agree. After a
+// failure, their logs are printed.
 func newCluster(t testing.TB, config ClusterConfig) *Cluster {
 	t.Helper()
 	config.Dir = t.TempDir()
@@ -143,7 +142,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// eventually waits until a condition holds; the condition says why it does not.
+// eventually waits until a condition returns no error.
 func eventually(t testing.TB, what string, condition func() error) {
 	t.Helper()
 	stop := time.NewTimer(longStop)
@@ -189,7 +188,7 @@ func awaitLeader(t testing.TB, c *Cluster, not int) int {
 	return leader
 }
 
-// awaitSuccesses waits until n more requests of a history were answered ok.
+// awaitSuccesses waits until n more requests of a history have succeeded.
 func awaitSuccesses(t *testing.T, h *History, n int) {
 	t.Helper()
 	want := h.Succeeded() + n
@@ -209,7 +208,7 @@ func checkAgreement(t testing.TB, c *Cluster) {
 	}
 }
 
-// judge checks a history. A broken one is kept as a file.
+// judge checks a history, and saves it to a file if it has violations.
 func judge(t *testing.T, h *History, rules Rules) {
 	t.Helper()
 	records := h.Records()
@@ -237,7 +236,7 @@ func eightClients(c *Cluster) Load {
 	}
 }
 
-// somethingHappened is far below what the slowest machine does in one round.
+// somethingHappened requires far fewer successes than the slowest machine achieves in one round.
 func somethingHappened(rounds int) Rules {
 	return Rules{
 		Least: Least{OpAcquire: 20 * rounds, OpRenew: 10 * rounds, OpRelease: 10 * rounds, OpGet: 10 * rounds, OpNext: 20 * rounds},
@@ -245,7 +244,7 @@ func somethingHappened(rounds int) Rules {
 	}
 }
 
-// underLoad puts load on for as long as during takes.
+// underLoad applies load while during runs.
 func underLoad(t *testing.T, load Load, h *History, during func()) {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
@@ -261,14 +260,14 @@ func underLoad(t *testing.T, load Load, h *History, during func()) {
 	during()
 }
 
-// newCaller is a client whose connections end with the test.
+// newCaller returns a client whose connections close when the test ends.
 func newCaller(t *testing.T, name string, h *History) *Caller {
 	c := NewCaller(name, h)
 	t.Cleanup(c.Close)
 	return c
 }
 
-// wantOK fails the test unless a request was answered ok.
+// wantOK fails the test unless a request succeeded.
 func wantOK(t *testing.T, r Record) Record {
 	t.Helper()
 	if r.Outcome != OK {
@@ -286,7 +285,7 @@ func bothStores(t *testing.T, test func(t *testing.T, store string)) {
 	}
 }
 
-// stop ends a node as an upgrade does. It must end by itself, with code 0.
+// stop shuts a node down as an upgrade does. It must exit by itself, with code 0.
 func stop(t *testing.T, c *Cluster, i int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), longStop)

@@ -16,7 +16,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// clientOf is a client of all nodes that begins with node i.
+// clientOf returns a client of all nodes that starts with node i.
 func clientOf(t *testing.T, c *Cluster, i int) *client.Client {
 	t.Helper()
 	var endpoints []string
@@ -28,7 +28,7 @@ func clientOf(t *testing.T, c *Cluster, i int) *client.Client {
 	return cl
 }
 
-// waiters are the holders in a queue, the head first.
+// waiters returns the holders in a queue, in order.
 func waiters(t *testing.T, cl *client.Client, resource string) []string {
 	t.Helper()
 	queue, err := cl.Queue(t.Context(), resource)
@@ -52,9 +52,8 @@ func awaitWaiters(t *testing.T, cl *client.Client, resource string, n int) []str
 	return holders
 }
 
-// TestQueueThroughKills has 200 clients wait through all three nodes, and kills
-// leaders while the resource goes from hand to hand: the order of the queue is kept,
-// none is stuck, none is granted while another holds, and tokens rise.
+// TestQueueThroughKills queues 200 clients through all three nodes, and kills leaders during the handovers. The order
+// is kept, no client is stuck, no two hold at once, and tokens rise.
 func TestQueueThroughKills(t *testing.T) {
 	slowParallel(t)
 	bothStores(t, func(t *testing.T, store string) {
@@ -128,7 +127,7 @@ func TestQueueThroughKills(t *testing.T) {
 	})
 }
 
-// TestQueueCases takes one cluster through the cases of waiting.
+// TestQueueCases runs the cases of waiting on one cluster.
 func TestQueueCases(t *testing.T) {
 	slowParallel(t)
 	c := startCluster(t, ClusterConfig{})
@@ -137,9 +136,9 @@ func TestQueueCases(t *testing.T) {
 		test func(*testing.T, *Cluster)
 	}{
 		{"thousandWaiters", thousandWaiters},
-		{"waiterGoes", waiterGoes},
-		{"waitersGoAtTheirGrant", waitersGoAtTheirGrant},
-		{"doubtIsResolved", doubtIsResolved},
+		{"waiterDisconnects", waiterDisconnects},
+		{"waitersDisconnectAtTheirGrant", waitersDisconnectAtTheirGrant},
+		{"unknownIsResolved", unknownIsResolved},
 		{"sequenceThroughKills", sequenceThroughKills},
 		{"nodeOfWaitersDies", nodeOfWaitersDies},
 		{"Events", eventsThroughKills},
@@ -148,13 +147,13 @@ func TestQueueCases(t *testing.T) {
 	}
 }
 
-// waitRaw joins a queue on a connection of its own, without a key.
+// waitRaw joins a queue on its own connection, without an idempotency key.
 func waitRaw(t *testing.T, c *Cluster, i int, resource, holder string, ttl time.Duration) *rawRequest {
 	t.Helper()
 	return sendRaw(t, c.Addr(i), http.MethodPost, LeasePath(resource), fmt.Sprintf(`{"holder":%q,"ttl_ms":%d,"wait_ms":3600000}`, holder, ttl.Milliseconds()))
 }
 
-// thousandWaiters: of 1,000 waiters one release wakes one.
+// thousandWaiters checks that a release wakes only one of 1,000 waiters.
 func thousandWaiters(t *testing.T, c *Cluster) {
 	const n = 1000
 	cl := clientOf(t, c, 0)
@@ -185,7 +184,7 @@ func thousandWaiters(t *testing.T, c *Cluster) {
 			t.Errorf("release %d woke %+v, and %s heads the queue", i, woken, order[i])
 		}
 		token = woken.Token
-		// Everybody still in the queue is still asleep: an answer comes out of the queue.
+		// A waiter that got a response would have left the queue.
 		if left := waiters(t, cl, "herd"); len(left) != n-1-i || len(answers) != 0 {
 			t.Errorf("release %d woke %d more, and %d wait", i, len(answers), len(left))
 		}
@@ -197,7 +196,7 @@ func thousandWaiters(t *testing.T, c *Cluster) {
 	must(t, cl.Release(t.Context(), lease.ReleaseRequest{Resource: "herd", Token: token}))
 }
 
-// token is that of a grant, when it comes; false if the connection ends first.
+// token waits for a grant and returns its token, or false if the connection closes first.
 func (r *rawRequest) token() (lease.Token, bool) {
 	resp, err := r.response()
 	if err != nil {
@@ -213,9 +212,8 @@ func (r *rawRequest) token() (lease.Token, bool) {
 	return got.Token, true
 }
 
-// waiterGoes: the head's connection ends, then the holder releases: the next is
-// granted.
-func waiterGoes(t *testing.T, c *Cluster) {
+// waiterDisconnects closes the first waiter's connection before the release. The next waiter is granted.
+func waiterDisconnects(t *testing.T, c *Cluster) {
 	cl := clientOf(t, c, 0)
 	held, err := cl.Acquire(t.Context(), lease.AcquireRequest{Resource: "gone", Holder: "h", TTL: time.Hour})
 	must(t, err)
@@ -231,10 +229,9 @@ func waiterGoes(t *testing.T, c *Cluster) {
 	}
 }
 
-// waitersGoAtTheirGrant cuts a waiter's connection in the very moment of its
-// grant, again and again. The queue is empty at the end, and the resource free
-// within one TTL.
-func waitersGoAtTheirGrant(t *testing.T, c *Cluster) {
+// waitersDisconnectAtTheirGrant repeatedly closes a waiter's connection at the moment of its grant. Afterwards the
+// queue is empty, and the resource is free within one TTL.
+func waitersDisconnectAtTheirGrant(t *testing.T, c *Cluster) {
 	cl := clientOf(t, c, 0)
 	const ttl = 2 * time.Second
 	rounds := size(150, 1000)
@@ -266,10 +263,9 @@ func waitersGoAtTheirGrant(t *testing.T, c *Cluster) {
 	}
 }
 
-// doubtIsResolved kills the leader while it answers requests with keys. Whatever
-// the first sending came to, the same request with the same key then tells the
-// truth, and one grant was made for each.
-func doubtIsResolved(t *testing.T, c *Cluster) {
+// unknownIsResolved kills the leader during requests with idempotency keys. Whatever the first attempt's outcome, a
+// retry with the same key reports the truth, and each request has exactly one grant.
+func unknownIsResolved(t *testing.T, c *Cluster) {
 	all := int32(0)
 	for round := range size(2, 20) {
 		leader := awaitLeader(t, c, -1)
@@ -304,7 +300,7 @@ func doubtIsResolved(t *testing.T, c *Cluster) {
 				}
 			})
 		}
-		<-begun // while the others are under way
+		<-begun // while the others are in flight
 		must(t, c.Kill(leader))
 		calls.Wait()
 		must(t, c.Start(leader))
@@ -317,8 +313,8 @@ func doubtIsResolved(t *testing.T, c *Cluster) {
 	}
 }
 
-// sequenceThroughKills takes values of one sequence as fast as it goes, while leaders
-// are killed: all distinct, and rising in real time.
+// sequenceThroughKills takes values of one sequence at full speed while leaders are killed. They are distinct, and rise
+// in real time.
 func sequenceThroughKills(t *testing.T, c *Cluster) {
 	h := NewHistory()
 	ctx, stop := context.WithCancel(t.Context())
@@ -350,8 +346,7 @@ func sequenceThroughKills(t *testing.T, c *Cluster) {
 	judge(t, h, Rules{Least: Least{OpNext: 400 * rounds}})
 }
 
-// TestMassExpiry has very many leases end within one second while others are renewed:
-// no renewal is lost, and there is no election.
+// Very many leases expire within one second while others are renewed. No renewal is lost, and there is no election.
 func TestMassExpiry(t *testing.T) {
 	slow(t) // not parallel: it uses all cores
 	c := startCluster(t, ClusterConfig{})
@@ -421,8 +416,7 @@ func TestMassExpiry(t *testing.T) {
 	t.Logf("%d renewals while %d leases ended: median %v, p99 %v, longest %v", len(times), n, p(0.5), p(0.99), p(1))
 }
 
-// nodeOfWaitersDies: 50 wait through one node, which is killed; they leave, and the
-// 51st is granted.
+// nodeOfWaitersDies kills the node through which 50 clients wait. They leave the queue, and the 51st is granted.
 func nodeOfWaitersDies(t *testing.T, c *Cluster) {
 	leader := awaitLeader(t, c, -1)
 	dead, alive := others(c, leader)[0], others(c, leader)[1]
@@ -445,8 +439,7 @@ func nodeOfWaitersDies(t *testing.T, c *Cluster) {
 	awaitReady(t, c, dead)
 }
 
-// eventsThroughKills follows the events through all nodes while they are killed one
-// after the other: each once, in order, none missed.
+// eventsThroughKills follows the events while each node in turn is killed. Every event arrives once, in order.
 func eventsThroughKills(t *testing.T, c *Cluster) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*longStop)
 	defer cancel()
@@ -489,8 +482,8 @@ func eventsThroughKills(t *testing.T, c *Cluster) {
 	}
 }
 
-// TestLeadershipGoesRound hands leadership round under load: writes resume each time.
-func TestLeadershipGoesRound(t *testing.T) {
+// Writes resume after each transfer of leadership.
+func TestLeadershipRotatesUnderLoad(t *testing.T) {
 	slowParallel(t)
 	c := startCluster(t, ClusterConfig{})
 	h := NewHistory()

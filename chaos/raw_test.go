@@ -10,14 +10,13 @@ import (
 	"time"
 )
 
-// rawRequest is one HTTP request on a connection of its own, whose sending and
-// reading are two steps: a fault can be put between them.
+// rawRequest is one HTTP request on its own connection. Sending and reading are separate, so a fault can come between.
 type rawRequest struct {
 	conn net.Conn
 	req  *http.Request
 }
 
-// sendRaw writes a request and does not wait for its answer.
+// sendRaw writes a request without waiting for its response.
 func sendRaw(t *testing.T, addr, method, path, body string) *rawRequest {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
@@ -29,13 +28,13 @@ func sendRaw(t *testing.T, addr, method, path, body string) *rawRequest {
 	return &rawRequest{conn: conn, req: &http.Request{Method: method}}
 }
 
-// drop closes the connection without reading an answer.
+// drop closes the connection without reading the response.
 func (r *rawRequest) drop(t *testing.T) {
 	t.Helper()
 	must(t, r.conn.Close())
 }
 
-// read waits for the answer.
+// read waits for the response.
 func (r *rawRequest) read(t *testing.T) (*http.Response, []byte) {
 	t.Helper()
 	must(t, r.conn.SetReadDeadline(time.Now().Add(longStop)))
@@ -47,7 +46,7 @@ func (r *rawRequest) read(t *testing.T) (*http.Response, []byte) {
 	return resp, body
 }
 
-// response is the head of the answer, when it comes.
+// response waits for the response's headers.
 func (r *rawRequest) response() (*http.Response, error) {
 	return http.ReadResponse(bufio.NewReader(r.conn), r.req)
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// registerTable has one row for each resource: who wrote last, over whom.
+// registerTable has one row for each resource, with its last writer and the one that it overwrote.
 const registerTable = `CREATE TABLE IF NOT EXISTS highwater_chaos
 	(resource TEXT PRIMARY KEY, token BIGINT NOT NULL, version BIGINT NOT NULL, over BIGINT NOT NULL)`
 
@@ -36,7 +36,7 @@ func (r *Register) statement(first, second string) {
 		RETURNING version, over`, first, second)
 }
 
-// NewSQLite makes a register in a new file.
+// NewSQLite creates a register in a new file.
 func NewSQLite(ctx context.Context, file string) (*Register, error) {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o644)
 	if err != nil {
@@ -60,7 +60,7 @@ func NewSQLite(ctx context.Context, file string) (*Register, error) {
 	return r, nil
 }
 
-// NewPostgres makes a register in a database, or goes on with the one that is there.
+// NewPostgres creates a register in a database, or opens the existing one.
 func NewPostgres(ctx context.Context, url string) (*Register, error) {
 	config, err := pgx.ParseConfig(url)
 	if err != nil {
@@ -89,10 +89,10 @@ func NewPostgres(ctx context.Context, url string) (*Register, error) {
 	return r, nil
 }
 
-// Close lets go of the database, and leaves the table there.
+// Close disconnects from the database, and leaves the table in place.
 func (r *Register) Close() error { return r.db.Close() }
 
-// Write writes to a register as the holder of a lease, whether it still holds or not.
+// Write writes to a register with a lease's token, whether or not the lease is still live.
 func (c *Caller) Write(ctx context.Context, to *Register, resource, holder string, token lease.Token) Record {
 	r := Record{Client: c.Name, Op: OpWrite, Name: resource, Endpoint: to.kind, Holder: holder, Token: token, Invoke: c.history.Now()}
 	ctx = fence.WithToken(ctx, fence.Token{Resource: resource, Number: int64(token), Holder: holder})

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// TestWayBack takes the disk from under a member, under load, and damages another's log. Each time the node ends, with the way back in its last line. That is followed
-// to the letter, and the node votes again.
-func TestWayBack(t *testing.T) {
+// Under load, one member loses its disk and another's log is corrupted. Each exits with the recovery steps in its last
+// line. The test follows them literally, and the node votes again.
+func TestFailedNodeRejoinsByItsOwnHint(t *testing.T) {
 	slowParallel(t)
 	c := startCluster(t, ClusterConfig{LogStore: "wal"})
 	h := NewHistory()
@@ -27,7 +27,7 @@ func TestWayBack(t *testing.T) {
 			make func(node int) error
 		}{
 			{"its disk is empty", 1, c.Wipe},
-			{"its log is damaged", 2, c.damageLog},
+			{"its log is damaged", 2, c.corruptLog},
 			{"its disk is empty again, and it has --join now", 1, c.Wipe},
 		} {
 			awaitSuccesses(t, h, 100)
@@ -54,8 +54,8 @@ func TestWayBack(t *testing.T) {
 	judge(t, h, somethingHappened(3))
 }
 
-// damageLog changes some bytes in the middle of what a node that is down has in its log.
-func (c *Cluster) damageLog(i int) error {
+// corruptLog changes some bytes in the middle of a stopped node's log.
+func (c *Cluster) corruptLog(i int) error {
 	files, err := filepath.Glob(filepath.Join(c.DataDir(i), "wal", "*.wal"))
 	if err != nil || len(files) == 0 {
 		return fmt.Errorf("no log in %s: %w", c.DataDir(i), err)
@@ -71,7 +71,7 @@ func (c *Cluster) damageLog(i int) error {
 	return os.WriteFile(files[0], b, 0o600)
 }
 
-// follow does what a node says that is to be done, and nothing else.
+// follow carries out the steps that a node has printed, and nothing else.
 func (c *Cluster) follow(t *testing.T, i int, says string) {
 	t.Helper()
 	steps := regexp.MustCompile(`remove (?:node )?(\w+)(?: from the cluster)?(?: if it is still listed there)?(, empty (?:its data directory|` + regexp.QuoteMeta(c.DataDir(i)) + `))?,(?: and| then) start it with --join(?:;|$)`).FindStringSubmatch(says)

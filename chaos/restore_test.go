@@ -19,8 +19,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// numbersRise takes tokens and values of a sequence for as long as during takes, and checks
-// that they rise, in real time.
+// numbersRise takes tokens and sequence values while during runs, and checks that they rise in real time.
 func numbersRise(t *testing.T, c *Cluster, h *History, during func()) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
@@ -44,7 +43,7 @@ func numbersRise(t *testing.T, c *Cluster, h *History, during func()) {
 		during()
 		awaitSuccesses(t, h, 200)
 	}()
-	// Tokens and values, and nothing about how leases ended.
+	// Check only tokens and values, and not how leases ended.
 	var numbers []Record
 	for _, r := range h.Records() {
 		if r.Op == OpAcquire || r.Op == OpNext {
@@ -56,9 +55,8 @@ func numbersRise(t *testing.T, c *Cluster, h *History, during func()) {
 	}
 }
 
-// TestRestoreUnderLoad restores an older backup while clients take tokens and values:
-// everything rises, also if the leader dies meanwhile. A file that was cut
-// ends nothing.
+// TestRestoreUnderLoad restores an older backup while clients take tokens and values. They keep rising, even if the
+// leader dies meanwhile. A truncated file ends no lease.
 func TestRestoreUnderLoad(t *testing.T) {
 	slowParallel(t)
 	c := startCluster(t, ClusterConfig{})
@@ -107,9 +105,8 @@ func TestRestoreUnderLoad(t *testing.T) {
 	})
 }
 
-// TestRecoverUnderLoad loses two disks of three for good while clients take tokens and
-// values. What the survivor lacked is lost, and everything rises all the same; two new
-// nodes make a cluster of three of it again.
+// TestRecoverUnderLoad permanently loses two of three disks while clients take tokens and values. Entries that the
+// survivor lacks are lost, but tokens and values keep rising. Two new nodes then join.
 func TestRecoverUnderLoad(t *testing.T) {
 	slowParallel(t)
 	c := startCluster(t, ClusterConfig{})
@@ -118,7 +115,7 @@ func TestRecoverUnderLoad(t *testing.T) {
 		for round := range size(1, 10) {
 			awaitSuccesses(t, h, 200)
 			survivor := round % c.Size()
-			must(t, c.Kill(survivor)) // so that the others acknowledge what it has not got
+			must(t, c.Kill(survivor)) // so that the others acknowledge entries that it lacks
 			awaitSuccesses(t, h, 200)
 			for _, i := range others(c, survivor) {
 				must(t, c.Kill(i))
@@ -134,7 +131,7 @@ func TestRecoverUnderLoad(t *testing.T) {
 	})
 }
 
-// aged is a backup as the same cluster would write it after some years.
+// aged returns a backup as the same cluster would write it years later.
 func aged(t *testing.T, backup []byte, years int64) []byte {
 	t.Helper()
 	file := bytes.NewReader(backup)
@@ -157,8 +154,8 @@ func aged(t *testing.T, backup []byte, years int64) []byte {
 	return b.Bytes()
 }
 
-// TestOldBackup restores the backup of a cluster that is three years old, whose times are
-// far ahead, while clients take leases and lose them: leases end as they did.
+// TestOldBackup restores the backup of a three-year-old cluster, whose authority time is far ahead, under load. Leases
+// still expire on time.
 func TestOldBackup(t *testing.T) {
 	slowParallel(t)
 	c := startCluster(t, ClusterConfig{})
@@ -175,7 +172,7 @@ func TestOldBackup(t *testing.T) {
 		h.Add(restore)
 		for i := range c.Size() {
 			_, err := cl.Acquire(t.Context(), lease.AcquireRequest{Resource: "aged", Holder: fmt.Sprint(i), TTL: time.Second, Wait: longStop})
-			must(t, err) // the one before has ended
+			must(t, err) // the previous lease has expired
 			must(t, c.Kill(i))
 			must(t, c.Start(i))
 			awaitReady(t, c, i)

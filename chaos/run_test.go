@@ -14,7 +14,7 @@ import (
 	"github.com/go-json-experiment/json"
 )
 
-// broken runs a cluster that is broken and repaired, and fails if anything is violated.
+// broken runs a cluster under faults, and fails the test on any violation.
 func broken(t *testing.T, config Config) Summary {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "highwater-chaos-")
@@ -44,7 +44,7 @@ func starved(s Summary) bool {
 	return s.StalledMS > 0 && len(s.Violations) > 0 && !slices.ContainsFunc(s.Violations, unsafe)
 }
 
-// TestRun breaks real nodes in all ways.
+// TestRun injects every kind of fault into real nodes.
 func TestRun(t *testing.T) {
 	slowParallel(t)
 	s := broken(t, Config{Seed: 7, Duration: time.Duration(size(40, 600)) * time.Second})
@@ -58,15 +58,14 @@ func TestRun(t *testing.T) {
 	}
 }
 
-// TestRunOnBolt breaks what a log store can have a part in.
+// TestRunOnBolt injects the faults that involve the log store.
 func TestRunOnBolt(t *testing.T) {
 	slowParallel(t)
 	broken(t, Config{Seed: 7, Duration: time.Duration(size(20, 300)) * time.Second, LogStore: "bolt",
 		Faults: []string{"kill_leader", "kill_all", "pause", "restart", "corrupt_file", "replace_node"}})
 }
 
-// TestRunInNamespaces cuts, loses and doubles packets between nodes with addresses of
-// their own.
+// TestRunInNamespaces cuts, drops and duplicates packets between nodes with their own addresses.
 func TestRunInNamespaces(t *testing.T) {
 	slowParallel(t)
 	if os.Geteuid() != 0 {
@@ -76,9 +75,8 @@ func TestRunInNamespaces(t *testing.T) {
 		Faults: []string{"partition_halves", "partition_leader", "partition_one_way", "partition_bridge", "partition_flapping", "loss", "duplication"}})
 }
 
-// TestCommandOfAnybody runs the command as a user without rights, whose nodes have small
-// disks all the same.
-func TestCommandOfAnybody(t *testing.T) {
+// The command gives its nodes small disks even without root.
+func TestCommandAsAnUnprivilegedUser(t *testing.T) {
 	slow(t) // not parallel: its mount namespace would keep the disks of other tests mounted
 	dir := t.TempDir()
 	self := filepath.Join(dir, "highwater") // the build cache may be private

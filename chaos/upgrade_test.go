@@ -16,7 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/testbin"
 )
 
-// next is this program, but for a feature level more that it knows.
+// next is this program with one more feature level.
 var next = sync.OnceValues(func() (string, error) {
 	return build("next", "-ldflags=-w -X github.com/highwater/highwater/fsm.further=+")
 })
@@ -33,7 +33,7 @@ func output(name string, args ...string) error {
 	return nil
 }
 
-// replace ends a node as an upgrade does, and starts it with another program.
+// replace shuts a node down as an upgrade does, and starts it with another program.
 func replace(t *testing.T, c *Cluster, h *History, i int, binary string) {
 	t.Helper()
 	awaitSuccesses(t, h, 100)
@@ -76,12 +76,12 @@ func testUpgrade(t *testing.T, _, old string) {
 		})
 	}
 	steps("first/", replacement{0, program(t)}, replacement{1, program(t)}, replacement{0, old})
-	// Both versions have made the same of the same entries, also where it does not pass soon.
+	// Both versions must have applied the entries alike, including their lasting effects.
 	wantOK(t, holder.Renew(t.Context(), c.Endpoint(0), "long/held", held.Token, 2*time.Hour))
 	wantOK(t, holder.OpenSession(t.Context(), c.Endpoint(0), time.Hour))
 	checkAgreement(t, c)
 	steps("then/", replacement{2, program(t)})
-	// What the new ones send of their state is read by the old.
+	// The old version can read the state that the new one sends.
 	backup := filepath.Join(t.TempDir(), "backup")
 	f, err := os.Create(backup)
 	must(t, err)
@@ -95,7 +95,7 @@ func testUpgrade(t *testing.T, _, old string) {
 			return nil
 		})
 	}
-	// The upgrade has not made the nodes suspect each other.
+	// The upgrade has not made any node look diverged.
 	wantOK(t, holder.Acquire(t.Context(), c.Endpoint(0), "after/upgrade", time.Hour))
 	awaitReady(t, c, all(c)...)
 	if got := wantOK(t, holder.Get(t.Context(), c.Endpoint(0), "long/held")); got.Token != held.Token {
@@ -104,9 +104,8 @@ func testUpgrade(t *testing.T, _, old string) {
 	judge(t, h, somethingHappened(3))
 }
 
-// TestFeatureLevel upgrades to a program that knows a feature level more. The level rises
-// when every member runs it, and not before; then an earlier program does not take part
-// any more, and says why: a node that wants to join, and a member that goes back.
+// TestFeatureLevel upgrades to a program with one more feature level. The level rises only when every member runs it.
+// After that, an older program is refused with the reason, whether it joins or a member is downgraded.
 func TestFeatureLevel(t *testing.T) {
 	slowParallel(t)
 	newer, err := next()
@@ -129,13 +128,13 @@ func TestFeatureLevel(t *testing.T) {
 	underLoad(t, eightClients(c), h, func() {
 		replace(t, c, h, 0, newer)
 		replace(t, c, h, 1, newer)
-		// When one has joined, leaders have looked at what the members know many times.
+		// By the time a node has joined, leaders have checked the members' levels many times.
 		late, _ := join(t, c, "n4", program(t))
 		eventually(t, "n4 votes", voter(t, c, "n4", true))
 		stays()
 		replace(t, c, h, 2, newer)
 		stays()
-		// Nor does it rise because the last one of the earlier version does not answer.
+		// The level also stays while the last old node is unresponsive.
 		must(t, late.Signal(syscall.SIGKILL))
 		eventually(t, "n4 is missed", voter(t, c, "n4", false))
 		fifth, _ := join(t, c, "n5", newer)
@@ -167,14 +166,14 @@ func TestFeatureLevel(t *testing.T) {
 	c.Use(0, program(t))
 	must(t, c.Start(0))
 	ends(c.Process(0), func() string { return c.Log(0) }, fmt.Sprintf("feature level %d is not supported", level+1))
-	// It has done no harm.
+	// The attempt has done no harm.
 	c.Use(0, newer)
 	must(t, c.Start(0))
 	awaitReady(t, c, 0)
 	judge(t, h, somethingHappened(3))
 }
 
-// voter returns a condition: a member votes, and is healthy or not, as n1 sees it.
+// voter returns a condition: n1 sees the member as a voter with the given health.
 func voter(t *testing.T, c *Cluster, id string, healthy bool) func() error {
 	return func() error {
 		for _, n := range view(t, c, 0).Nodes {
@@ -186,7 +185,7 @@ func voter(t *testing.T, c *Cluster, id string, healthy bool) func() error {
 	}
 }
 
-// join starts a node that asks a cluster to let it in, and returns what it prints.
+// join starts a node that joins a cluster, and returns its output.
 func join(t *testing.T, c *Cluster, id, binary string) (*Process, func() string) {
 	t.Helper()
 	ports, err := freePorts(2)

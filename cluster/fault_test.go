@@ -41,7 +41,7 @@ func (c *testCluster) heal() {
 	})
 }
 
-// otherLeader waits until another node than the named one leads.
+// otherLeader waits until a node other than the named one leads.
 func (c *testCluster) otherLeader(name string) *Node {
 	c.Helper()
 	var leads *Node
@@ -57,8 +57,8 @@ func (c *testCluster) otherLeader(name string) *Node {
 	return leads
 }
 
-// A leader is killed while 32 clients acquire one name: one grant, and the
-// others are told so, or that they cannot know.
+// The leader is killed while 32 clients acquire one name. One is granted, and the others get lease-held or an unknown
+// outcome.
 func TestAcquireWhileTheLeaderIsKilled(t *testing.T) { simulated(t, testAcquireWhileTheLeaderIsKilled) }
 func testAcquireWhileTheLeaderIsKilled(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -110,8 +110,7 @@ func testGrantOutlivesTheLeader(t *testing.T) {
 	}
 }
 
-// A leader that is cut off ends nothing, renews nothing, grants nothing, and its
-// reads do not answer as current.
+// A partitioned leader expires, renews and grants nothing, and serves no linearizable read.
 func TestCutOffLeader(t *testing.T) { simulated(t, testCutOffLeader) }
 func testCutOffLeader(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, c *Config) { c.LeaderWait = time.Second })
@@ -163,12 +162,11 @@ func testCutOffLeader(t *testing.T) {
 	}
 }
 
-// The leader dies between commit and answer: a follower finds the next
-// leader and there the lease that its first attempt made, with one token; a
-// release is found done in the history.
-func TestLeaderDiesBeforeItAnswers(t *testing.T) { simulated(t, testLeaderDiesBeforeItAnswers) }
-func testLeaderDiesBeforeItAnswers(t *testing.T) {
-	var stuck atomic.Pointer[chan struct{}] // set: the leader stops behind the commit
+// The leader dies between commit and response. The follower retries with the next leader, and finds its first attempt's
+// lease with the same token. A retried release is found in the history.
+func TestLeaderDiesBeforeItResponds(t *testing.T) { simulated(t, testLeaderDiesBeforeItResponds) }
+func testLeaderDiesBeforeItResponds(t *testing.T) {
+	var stuck atomic.Pointer[chan struct{}] // if set, the leader blocks after the commit
 	reached := make(chan struct{}, 1)
 	c := startCluster(t, 3, func(_ int, config *Config) {
 		var tick atomic.Bool
@@ -208,7 +206,7 @@ func testLeaderDiesBeforeItAnswers(t *testing.T) {
 		c.isolate(old.cfg.NodeID)
 		o := <-done
 		if what == "acquire" {
-			// The commit was before the leader got stuck: token held+1, once.
+			// The commit preceded the block, so token held+1 was issued, once.
 			if o.err != nil || o.lease.Token != held.Token+1 {
 				t.Errorf("acquire: %+v, %v", o.lease, o.err)
 			}
@@ -220,8 +218,7 @@ func testLeaderDiesBeforeItAnswers(t *testing.T) {
 	}
 }
 
-// A release whose entry was lost with the leadership is sent again to the next
-// leader.
+// A release whose entry was lost in a leader change is retried with the next leader.
 func TestReleaseIsSentAgain(t *testing.T) { simulated(t, testReleaseIsSentAgain) }
 func testReleaseIsSentAgain(t *testing.T) {
 	stamped := make(chan struct{}, 1)
@@ -251,9 +248,9 @@ func testReleaseIsSentAgain(t *testing.T) {
 	}
 }
 
-// A lease ends although no leader lasts.
-func TestLeaseEndsInSpiteOfElections(t *testing.T) { simulated(t, testLeaseEndsInSpiteOfElections) }
-func testLeaseEndsInSpiteOfElections(t *testing.T) {
+// A lease expires even if no leader lasts.
+func TestLeaseExpiresDespiteElections(t *testing.T) { simulated(t, testLeaseExpiresDespiteElections) }
+func testLeaseExpiresDespiteElections(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	ctx := c.context()
 	c.mustAcquire(c.leader(), "a", 5*time.Second)
@@ -267,7 +264,7 @@ func testLeaseEndsInSpiteOfElections(t *testing.T) {
 		if ctx.Err() != nil {
 			t.Fatalf("the lease lives on after %d elections", elections)
 		}
-		// A few hundred milliseconds a leader: until time has gone on a little.
+		// Each leader stays for a few hundred milliseconds, until time has advanced a little.
 		from := leader.machine.Info().Now
 		c.eventually("time goes on", func() bool {
 			return leader.machine.Info().Now >= from+200 || leader.machine.Info().Leases == 0 || !leader.leader.current().self
@@ -299,9 +296,9 @@ func testRemainingAfterAnElection(t *testing.T) {
 	}
 }
 
-// A lease ends without any traffic, and not before its time.
-func TestLeaseEndsOnItsOwn(t *testing.T) { simulated(t, testLeaseEndsOnItsOwn) }
-func testLeaseEndsOnItsOwn(t *testing.T) {
+// A lease expires without any traffic, and not early.
+func TestLeaseExpiresWithoutTraffic(t *testing.T) { simulated(t, testLeaseExpiresWithoutTraffic) }
+func testLeaseExpiresWithoutTraffic(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	n := c.leader()
 	before := time.Now()
@@ -317,7 +314,7 @@ func testLeaseEndsOnItsOwn(t *testing.T) {
 	if lived := time.Since(before); lived < time.Second {
 		t.Errorf("it lived %v", lived)
 	}
-	// And then nothing is written any more.
+	// After that, no more entries are written.
 	index := n.machine.Info().Index
 	c.eventually("a status round has passed", func() bool {
 		_, ago, ok := n.peers.Latest(c.others(n.cfg.NodeID)[0])
@@ -328,7 +325,7 @@ func testLeaseEndsOnItsOwn(t *testing.T) {
 	}
 }
 
-// Wall clocks step; no lease ends early, none lives on, tokens go on by one.
+// When wall clocks jump, no lease expires early or late, and tokens still increase by one.
 func TestWallClocksDoNotMatter(t *testing.T) { simulated(t, testWallClocksDoNotMatter) }
 func testWallClocksDoNotMatter(t *testing.T) {
 	var offset [3]atomic.Int64
@@ -411,7 +408,7 @@ func testHoldersSurviveTheDeathOfANode(t *testing.T) {
 	}
 }
 
-// No list shows a lease that has ended.
+// No listing shows an expired lease.
 func TestListsShowNoEndedLease(t *testing.T) { simulated(t, testListsShowNoEndedLease) }
 func testListsShowNoEndedLease(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -446,7 +443,7 @@ func testListsShowNoEndedLease(t *testing.T) {
 	}
 }
 
-// Without a quorum every write is answered in bounded time, and stale reads work.
+// Without a quorum, every write gets a response in bounded time, and stale reads work.
 func TestNoQuorum(t *testing.T) { simulated(t, testNoQuorum) }
 func testNoQuorum(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, c *Config) { c.LeaderWait = 500 * time.Millisecond })
@@ -488,9 +485,9 @@ func testNoQuorum(t *testing.T) {
 	c.eventually("the node is not ready", func() bool { return left.Ready() != nil })
 }
 
-// A node that takes the wrong node for the leader is told so, sends nothing on a
-// second hop, does not spin, and ends in bounded time.
-func TestWrongIdeaOfTheLeader(t *testing.T) {
+// A node that forwards to a non-leader is refused. The request takes no second hop, does not spin, and fails in bounded
+// time.
+func TestForwardingToANonLeader(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, func(_ int, c *Config) { c.LeaderWait = 500 * time.Millisecond })
 	leader := c.leader()
@@ -501,7 +498,7 @@ func TestWrongIdeaOfTheLeader(t *testing.T) {
 		}
 	}
 	mistaken, other := followers[0], followers[1]
-	mistaken.leader.mu.Lock() // it looks no more; holding a mutex would stop simulated time
+	mistaken.leader.mu.Lock() // stops its updates; holding a mutex would stop simulated time
 	right := mistaken.leader.current()
 	before := leader.machine.Info().Index
 	for _, wrong := range []*leaderView{
@@ -518,7 +515,7 @@ func TestWrongIdeaOfTheLeader(t *testing.T) {
 	if after := leader.machine.Info().Index; after != before {
 		t.Errorf("entries %d to %d were written", before+1, after)
 	}
-	// The right node at a wrong address is looked for at the one that was listed.
+	// If the leader's address is wrong, the node dials the configured one.
 	mistaken.leader.view.Store(&leaderView{id: leader.serverID, node: leader.cfg.NodeID, addr: other.network.Addr(), term: right.term, changed: make(chan struct{})})
 	c.mustAcquire(mistaken, "a", time.Minute)
 	mistaken.leader.view.Store(right)
@@ -548,8 +545,8 @@ func testFirstReadOnAFreshLeader(t *testing.T) {
 	}
 }
 
-// The disk of a node is replaced under its old name, and the only other node with
-// the last grant dies: the new one does not vote, and nothing is issued twice.
+// A node's disk is replaced under its old name, and the only other node with the last grant dies. The new node does not
+// vote, so no token is issued twice.
 func TestDiskIsReplacedAndTheLeaderDies(t *testing.T) {
 	simulated(t, testDiskIsReplacedAndTheLeaderDies)
 }
@@ -586,9 +583,8 @@ func testDiskIsReplacedAndTheLeaderDies(t *testing.T) {
 	}
 }
 
-// The proposer is paused between stamping and proposing while its node loses and
-// regains the leadership: the entry is stored, changes nothing, not even
-// time, and its request is not applied.
+// The proposer is paused between stamping and proposing, while its node loses and regains leadership. The entry is
+// stored but changes nothing, not even the time, and its request is not applied.
 func TestPausedBetweenStampingAndProposing(t *testing.T) {
 	simulated(t, testPausedBetweenStampingAndProposing)
 }
@@ -615,7 +611,7 @@ func testPausedBetweenStampingAndProposing(t *testing.T) {
 		t.Fatal("the leader does not take it")
 	}
 	term := <-reached
-	// Away, and back.
+	// Lose leadership, and regain it.
 	other := c.isolate(n.cfg.NodeID)
 	if r, err := other.Next(ctx, lease.NextRequest{Name: "s", Count: 1}); err != nil || r.Last != 1 {
 		t.Fatal(r, err)
@@ -648,16 +644,15 @@ func testPausedBetweenStampingAndProposing(t *testing.T) {
 	}
 }
 
-// A follower's response waits in the socket of a leader that is stopped; another
-// leads, the resource changes hands, the old one gets a linearizable read: the
-// new holder, or an error.
-func TestAnswerFromBeforeTheRead(t *testing.T) { simulated(t, testAnswerFromBeforeTheRead) }
-func testAnswerFromBeforeTheRead(t *testing.T) {
+// A follower's response waits in the socket of a paused leader. Under another leader the resource changes holders. A
+// linearizable read on the old leader must then return the new holder or an error.
+func TestResponseFromBeforeTheRead(t *testing.T) { simulated(t, testResponseFromBeforeTheRead) }
+func testResponseFromBeforeTheRead(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, c *Config) { c.LeaderWait = 300 * time.Millisecond })
 	old := c.leader()
 	name := old.cfg.NodeID
 	l := c.mustAcquire(old, "a", time.Minute)
-	// What the others answer is held back from now on.
+	// Delay the other nodes' responses from now on.
 	for _, o := range c.others(name) {
 		c.net.drop(o, name)
 	}
@@ -676,7 +671,7 @@ func testAnswerFromBeforeTheRead(t *testing.T) {
 			}
 		})
 		if i == 25 {
-			c.net.healAll() // all that was held back arrives
+			c.net.healAll() // the delayed responses arrive
 		}
 	}
 	reads.Wait()
@@ -688,9 +683,8 @@ func testAnswerFromBeforeTheRead(t *testing.T) {
 	}
 }
 
-// Writers and readers on all nodes while leadership goes round: values of a
-// sequence are distinct and rise in real time, and a read sees every value that
-// was acknowledged before it began.
+// Writers and readers run on all nodes while leadership rotates. Sequence values are distinct and rise in real time,
+// and a read sees every value that was acknowledged before it began.
 func TestLinearizableUnderChangesOfLeader(t *testing.T) {
 	simulated(t, testLinearizableUnderChangesOfLeader)
 }
@@ -714,7 +708,7 @@ func testLinearizableUnderChangesOfLeader(t *testing.T) {
 	}
 	var mu sync.Mutex
 	seen := make(map[lease.Token]bool)
-	var acks []ack // in the order of their times
+	var acks []ack // in chronological order
 	var reads []staleRead
 	var traffic sync.WaitGroup
 	for i := range 6 {
@@ -751,7 +745,7 @@ func testLinearizableUnderChangesOfLeader(t *testing.T) {
 				if err == nil && int64(s.Last) < before || before > 0 && errors.Is(err, lease.ErrSequenceUnknown) {
 					t.Errorf("a read saw %+v, %v, when %d had been acknowledged", s, err, before)
 				}
-				// A stale one is at most as old as it says: looked at in the end.
+				// A stale read must be no older than it reports. That is checked at the end.
 				read := staleRead{began: time.Now()}
 				s, read.age, err = n.GetSequence(ctx, "s", true)
 				read.last = s.Last
@@ -781,7 +775,7 @@ func testLinearizableUnderChangesOfLeader(t *testing.T) {
 	}
 	cancel()
 	traffic.Wait()
-	highest := make([]lease.Token, len(acks)) // up to and with each
+	highest := make([]lease.Token, len(acks)) // the running maximum
 	for i, a := range acks {
 		highest[i] = a.value
 		if i > 0 {
@@ -798,7 +792,7 @@ func testLinearizableUnderChangesOfLeader(t *testing.T) {
 	t.Logf("%d values, %d stale reads", len(acks), len(reads))
 }
 
-// The ages of stale reads are honest: what was acknowledged before is seen.
+// A stale read sees everything that was acknowledged longer ago than its reported age.
 func TestStaleReadsKnowTheirAge(t *testing.T) { simulated(t, testStaleReadsKnowTheirAge) }
 func testStaleReadsKnowTheirAge(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -809,8 +803,7 @@ func testStaleReadsKnowTheirAge(t *testing.T) {
 			return err == nil && age < time.Second
 		})
 	}
-	// One that gets nothing any more grows old, and says so, though its leader
-	// was there a moment ago.
+	// A node that receives no more entries reports a growing age, although it heard from its leader recently.
 	follower := c.follower()
 	c.net.drop(leader.cfg.NodeID, follower.cfg.NodeID)
 	l := c.mustAcquire(leader, "a", time.Minute)
@@ -828,7 +821,7 @@ func testStaleReadsKnowTheirAge(t *testing.T) {
 	}
 }
 
-// A canceled request returns at once, wherever it is.
+// A cancelled request returns at once, wherever it waits.
 func TestCanceledRequestsReturn(t *testing.T) { simulated(t, testCanceledRequestsReturn) }
 func testCanceledRequestsReturn(t *testing.T) {
 	c := startCluster(t, 3, nil)

@@ -16,7 +16,7 @@ func testAutomaticFloor(t *testing.T) {
 	clock := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 	c := startCluster(t, 3, func(i int, c *Config) {
 		c.AutoFloor = true
-		// Within a minute of each other.
+		// The clocks are within a minute of each other.
 		c.Now = func() time.Time { return clock.Add(time.Duration(i) * 20 * time.Second) }
 	})
 	n := c.leader()
@@ -31,8 +31,8 @@ func testAutomaticFloor(t *testing.T) {
 	}
 }
 
-// Clocks that were right when the cluster was formed are not any more when the
-// first leader reads the floor: it waits for them to be set, and so do requests.
+// The clocks were correct when the cluster formed, but are wrong when the first leader computes the floor. It waits
+// until they are set, and so do requests.
 func TestNoFloorFromAWrongClock(t *testing.T) { simulated(t, testNoFloorFromAWrongClock) }
 func testNoFloorFromAWrongClock(t *testing.T) {
 	right := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
@@ -84,8 +84,7 @@ func testNoFloorFromAWrongClock(t *testing.T) {
 	c.waitReady(c.names...)
 }
 
-// The floor is not read from a clock that was never set, nor beyond the last
-// token.
+// The floor never comes from an unset clock, and never exceeds the last possible token.
 func TestChooseFloor(t *testing.T) {
 	t.Parallel()
 	n := newNode(Config{AutoFloor: true})
@@ -132,7 +131,7 @@ func testFloorIsNotGivenUp(t *testing.T) {
 	<-done
 }
 
-// A floor never falls, so that no node with a wrong clock may say how high it is to be.
+// A floor can never be lowered, so a node with a wrong clock must not choose it.
 func TestWrongClockRaisesNothing(t *testing.T) { simulated(t, testWrongClockRaisesNothing) }
 func testWrongClockRaisesNothing(t *testing.T) {
 	var ahead atomic.Int64
@@ -145,7 +144,7 @@ func testWrongClockRaisesNothing(t *testing.T) {
 	before := c.leader().machine.Info().Floor
 	for _, wrong := range []time.Duration{-365 * 24 * time.Hour, 57 * 365 * 24 * time.Hour} {
 		ahead.Store(int64(wrong))
-		for _, name := range c.names { // each sees that they differ
+		for _, name := range c.names { // each notices that the clocks differ
 			var e *lease.Error
 			if _, err := c.node(name).Restore(c.context(), bytes.NewReader(backup), lease.RestoreRequest{}); !errors.As(err, &e) || e.Code != lease.CodeRefused || !strings.Contains(e.Detail, "clock") {
 				t.Errorf("restore through %s: %v", name, err)
@@ -160,8 +159,8 @@ func testWrongClockRaisesNothing(t *testing.T) {
 	}
 }
 
-// A floor is raised through any node. What is asked meanwhile is held and not refused;
-// who waits is granted when grants start again; everything is above it then.
+// The floor can be raised through any node. Requests during the pause are held, not refused. Waiters are granted when
+// grants resume, with tokens above the floor.
 func TestRaiseFloor(t *testing.T) { simulated(t, testRaiseFloor) }
 func testRaiseFloor(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -192,12 +191,12 @@ func testRaiseFloor(t *testing.T) {
 	if l := c.granted(waiter); l.Token <= mark {
 		t.Errorf("%+v", l)
 	}
-	// What is there already changes nothing.
+	// A floor that is already reached changes nothing.
 	before := c.leader().machine.Info()
 	if f, err := c.leader().RaiseFloor(c.context(), lease.FloorRequest{AtLeast: mark - 1}); err != nil || f.Floor != mark || before.Floor != mark {
 		t.Errorf("%+v, %v", f, err)
 	}
-	// Far beyond is refused unless it is forced.
+	// A much higher floor is refused without force.
 	far := lease.AutoFloor(time.Now().Unix()) + lease.MaxRaise + lease.TokensPerSecond*60
 	var e *lease.Error
 	if _, err := c.leader().RaiseFloor(c.context(), lease.FloorRequest{AtLeast: far}); !errors.As(err, &e) || e.Field != "at_least" || !strings.Contains(e.Procedure, "never be lowered") {

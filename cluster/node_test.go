@@ -39,7 +39,7 @@ func TestEveryNodeTakesEveryRequest(t *testing.T) {
 				if err != nil || renewed.Token != l.Token || renewed.TTL != 2*time.Minute {
 					t.Fatalf("renew: %+v, %v", renewed, err)
 				}
-				// What one node has acknowledged every node sees.
+				// Every node sees what any node has acknowledged.
 				for _, o := range c.running() {
 					got, _, err := o.GetLease(ctx, name, false)
 					if err != nil || got.Token != l.Token || string(got.Metadata) != `{"a":1}` {
@@ -137,8 +137,7 @@ func TestRestartOfAll(t *testing.T) {
 	}
 }
 
-// A restarted node takes a snapshot from the leader, and snapshots are taken by
-// bytes too.
+// A restarted node catches up from the leader's snapshot. Log size triggers snapshots too.
 func TestSnapshots(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []LogStore{LogStoreWAL, LogStoreBolt} {
@@ -171,8 +170,8 @@ func TestSnapshots(t *testing.T) {
 	}
 }
 
-// The log is bounded in bytes as well as in entries, and with it what a node has to execute
-// again after a crash: of eighty entries of almost a MiB few are kept.
+// The log is bounded in bytes as well as entries, and so is the replay after a crash. Of eighty entries of almost 1
+// MiB, few are kept.
 func TestLogIsBoundedInBytes(t *testing.T) {
 	heavy(t)
 	c := startCluster(t, 1, nil)

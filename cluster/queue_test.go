@@ -10,8 +10,7 @@ import (
 // fullQueue is a weight at which the queue refuses calls of every size.
 const fullQueue = 1 << 30
 
-// An entry takes what waits up to its limit, and what is held until grants start
-// comes first then.
+// An entry takes queued calls up to its size limit. Calls that were held until grants start then come first.
 func TestQueueBatchesHoldsAndRefuses(t *testing.T) {
 	e := newProposer(newNode(Config{}), 1)
 	size := maxEntry / 4
@@ -36,7 +35,7 @@ func TestQueueBatchesHoldsAndRefuses(t *testing.T) {
 	if e.queue.weight != 0 {
 		t.Errorf("%d bytes wait", e.queue.weight)
 	}
-	// A call that would fit into an empty queue is refused because of those before it.
+	// A call that would fit in an empty queue is refused because of those before it.
 	data := make([]byte, size)
 	for e.queue.weight+size <= maxQueued/2 {
 		e.queue.add(&call{kind: callWrite, data: data, done: make(chan struct{}, 1)})
@@ -47,7 +46,7 @@ func TestQueueBatchesHoldsAndRefuses(t *testing.T) {
 	if full.outcome != outcomeRefused || full.refused == nil || full.refused.Code != lease.CodeTooBusy || !strings.Contains(full.refused.Detail, "64 MiB") {
 		t.Errorf("%d, %v", full.outcome, full.refused)
 	}
-	// The end: not applied.
+	// Closing the queue finishes its calls as not applied.
 	waits := &call{kind: callWrite, done: make(chan struct{}, 1)}
 	e.queue.add(waits)
 	e.stop()

@@ -15,9 +15,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// An acquire is granted, its response is lost, and its next attempt is refused
-// before the log, since too much waits there. The refusal must not become the
-// answer: 429 would say that nothing was changed.
+// An acquire is granted, its response is lost, and its retry is refused because the leader's queue is full. That
+// refusal must not be the result, because a 429 would say that nothing changed.
 func TestRefusalAfterALostAnswer(t *testing.T) { simulated(t, testRefusalAfterALostAnswer) }
 func testRefusalAfterALostAnswer(t *testing.T) {
 	c := startCluster(t, 3, func(i int, c *Config) { steady(i, c); c.LeaderWait = time.Second })

@@ -13,8 +13,7 @@ import (
 	"time"
 )
 
-// TestDevTranscript: what dev prints to try can be copied as it stands, and
-// does what is said there; Ctrl-C ends it and leaves nothing behind.
+// The example commands that dev prints work unchanged, as described. Ctrl-C stops it and leaves nothing behind.
 func TestDevTranscript(t *testing.T) {
 	fullSuiteOnly(t)
 	highwater := command(t)
@@ -26,7 +25,7 @@ func TestDevTranscript(t *testing.T) {
 	})
 	printed := strings.Split(text, "\n")
 	commands := indented(printed[:indexOf(t, printed, "These nodes share one process")])
-	// curl without -f ends with 0 for a refusal as well.
+	// Without -f, curl exits with 0 even after a refusal.
 	got, err := exec.Command("sh", "-e", "-c", strings.Join(commands, "\necho\n")).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, got)
@@ -67,8 +66,7 @@ func TestDevTranscript(t *testing.T) {
 		t.Error("it ends with errors")
 	}
 
-	// The second part, with processes of their own, on the ports that are free
-	// again.
+	// The second part runs separate processes, on the ports that are free again.
 	dir := t.TempDir()
 	var serves []*process
 	rest2 := indented(printed[indexOf(t, printed, "These nodes share one process"):])
@@ -100,8 +98,7 @@ func TestDevTranscript(t *testing.T) {
 	}
 }
 
-// TestDevKeepsData: with a directory, a cluster is there again, and its
-// transcript goes on from where its tokens are.
+// With --data-dir, the cluster survives a restart, and its transcript continues from its last token.
 func TestDevKeepsData(t *testing.T) {
 	fullSuiteOnly(t)
 	t.Parallel()
@@ -133,7 +130,7 @@ func TestDevKeepsData(t *testing.T) {
 	}
 }
 
-// indented is the commands of a transcript.
+// indented returns the commands of a transcript.
 func indented(lines []string) (commands []string) {
 	for _, line := range lines {
 		if command, ok := strings.CutPrefix(line, "    "); ok {
@@ -154,8 +151,7 @@ func indexOf(t *testing.T, lines []string, prefix string) int {
 	return -1
 }
 
-// waitFor polls until the condition holds, the process ends or a minute is
-// over.
+// waitFor polls until the condition holds, the process exits or a minute has passed.
 func waitFor(t *testing.T, what string, p *process, holds func() bool) {
 	t.Helper()
 	poll := time.NewTicker(20 * time.Millisecond)
@@ -172,7 +168,7 @@ func waitFor(t *testing.T, what string, p *process, holds func() bool) {
 	}
 }
 
-// What "go run" built is gone when it ends, so the transcript must not name it.
+// "go run" deletes its binary when it exits, so the transcript must not name it.
 func TestTranscriptKnowsGoRun(t *testing.T) {
 	for path, want := range map[string]bool{
 		"/tmp/go-build268997251/b001/exe/highwater": true,

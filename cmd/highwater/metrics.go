@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/logbuf"
 )
 
-// newRegistry has what a process tells of itself. Each node has one of its own.
+// newRegistry returns a registry with the process's metrics. Each node has its own.
 func newRegistry(logs io.Writer) *prometheus.Registry {
 	registry := prometheus.NewRegistry()
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
@@ -19,7 +19,8 @@ func newRegistry(logs io.Writer) *prometheus.Registry {
 		ConstLabels: prometheus.Labels{"version": buildVersion(), "go": runtime.Version()},
 	})
 	build.Set(1)
-	registry.MustRegister(build, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(build, collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	addDroppedLines(registry, logs)
 	return registry
 }
@@ -33,7 +34,7 @@ func addDroppedLines(registry *prometheus.Registry, logs io.Writer) {
 	}
 }
 
-// addKeys tells whether the keys in force are those of the file.
+// addKeys exports whether the loaded API keys are outdated.
 func addKeys(registry *prometheus.Registry, keys *auth.Keys) {
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "highwater_old_api_keys", Help: "1 if the last auth file reload failed and the previous keys are in use.",
@@ -45,7 +46,7 @@ func addKeys(registry *prometheus.Registry, keys *auth.Keys) {
 	}))
 }
 
-// addExpiry tells until when a port's certificate is valid.
+// addExpiry exports when a port's certificate expires.
 func (s *tlsSource) addExpiry(registry *prometheus.Registry) {
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name:        "highwater_certificate_expiry_timestamp_seconds",

@@ -27,7 +27,6 @@ type nodeList struct {
 	printFlags
 }
 
-// Run lists the nodes.
 func (n *nodeList) Run(ctx context.Context, out *streams) error {
 	c, err := n.client()
 	if err != nil {
@@ -131,10 +130,8 @@ type nodeAdd struct {
 	HTTPAddr    string `name:"http-addr" help:"The node's --http-advertise address."`
 }
 
-// Validate is called by kong.
 func (n *nodeAdd) Validate() error { return checkNodeArg(n.ID) }
 
-// Run adds a node.
 func (n *nodeAdd) Run(ctx context.Context, out *streams) error {
 	c, err := n.client()
 	if err != nil {
@@ -155,10 +152,8 @@ type nodeRemove struct {
 	ID string `arg:"" help:"The node's ID."`
 }
 
-// Validate is called by kong.
 func (n *nodeRemove) Validate() error { return checkNodeArg(n.ID) }
 
-// Run removes a node.
 func (n *nodeRemove) Run(ctx context.Context, out *streams) error {
 	if n.ID == "" {
 		return lease.BadRequest("ID", "must not be empty")
@@ -182,7 +177,7 @@ func (n *nodeRemove) Run(ctx context.Context, out *streams) error {
 
 func checkNodeArg(id string) error {
 	if id == "" {
-		return nil // kong says that it is missing
+		return nil // kong reports missing arguments after Validate
 	}
 	if err := cluster.CheckNodeID("ID", id); err != nil {
 		return lease.BadRequest("ID", "must be 1 to 64 letters, digits, '-' or '_', not %q", id)
@@ -200,10 +195,8 @@ type leaderTransfer struct {
 	To string `placeholder:"ID" help:"New leader. Default: the most up-to-date follower."`
 }
 
-// Validate is called by kong.
 func (l *leaderTransfer) Validate() error { return checkNodeArg(l.To) }
 
-// Run hands leadership over.
 func (l *leaderTransfer) Run(ctx context.Context, out *streams) error {
 	c, err := l.client()
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// highwater runs a command, and returns its exit code and what it printed.
+// run runs a command, and returns its exit code and output.
 func (n *nodes) run(t *testing.T, args ...string) (int, string) {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), n.highwater, args...).CombinedOutput()
@@ -31,10 +31,9 @@ func (n *nodes) run(t *testing.T, args ...string) (int, string) {
 	return 0, string(out)
 }
 
-// TestReplaceNode does what an operator does with a broken machine: a new node joins a
-// running cluster and votes when it has caught up, the old one is taken out and ends,
-// and a wiped one under its old ID is told the procedure, and comes back by it.
-// A lease is held all the while.
+// TestReplaceNode replaces a broken machine as an operator would, while a lease stays held. A new node joins and votes
+// once it has caught up. The old one is removed and exits. A wiped node with its old ID prints the procedure, which
+// brings it back.
 func TestReplaceNode(t *testing.T) {
 	t.Parallel()
 	const steady = "--raft-timeout=1s" // an election on a busy machine would undo the transfer
@@ -77,15 +76,14 @@ func TestReplaceNode(t *testing.T) {
 	}
 	is("n4", "leader")
 
-	// Out goes n1, which is asked to take itself out.
+	// Remove n1, through n1 itself.
 	if code, text := n.run(t, "node", "remove", "n1", "--endpoints=http://"+n.http[0]); code != 0 || text != "removed n1\n" {
 		t.Fatalf("%d %s", code, text)
 	}
 	if code := n.running[0].wait(t); code != exitFailed || !strings.Contains(n.running[0].output.String(), "was removed from the cluster") {
 		t.Errorf("n1 ended with %d: %s", code, n.running[0].output)
 	}
-	// Started again it says so again, and with another disk under its old ID and its old
-	// flags it is told what to do.
+	// After a restart it reports its removal again. With a new disk and its old ID and flags, it prints the procedure.
 	n.start(t, 0)
 	if code := n.running[0].wait(t); code != exitFailed || !strings.Contains(n.running[0].output.String(), "start it with --join") {
 		t.Errorf("n1 ended with %d: %s", code, n.running[0].output)
@@ -94,12 +92,12 @@ func TestReplaceNode(t *testing.T) {
 		"--cluster-addr", n.cluster[0], "--log-level", "warn", "--join", "http://"+n.http[1]+",http://"+http, steady)
 	is("n1", "follower")
 
-	// What is refused says what to do.
+	// A refusal includes a remedy.
 	if code, text := n.run(t, "node", "add", "n2", "--instance", strings.Repeat("0", 32), "--cluster-addr", "127.0.0.1:1", endpoints); code != exitFailed ||
 		!strings.Contains(text, "hint: run highwater node remove n2") {
 		t.Errorf("%d %s", code, text)
 	}
-	// Three of four are enough, also without the founders.
+	// Three of four nodes are a quorum, even without the founders.
 	code, text := n.run(t, "node", "remove", "n9", endpoints)
 	if code != exitFailed || !strings.Contains(text, "node n9 is not a member; the members are n1, ") {
 		t.Errorf("%d %s", code, text)
@@ -132,7 +130,7 @@ func TestReplaceNode(t *testing.T) {
 	}
 }
 
-// TestRecoverCommand: two disks of three are gone; the third becomes a cluster of one.
+// Two of three disks are lost, and the third node becomes a cluster of one.
 func TestRecoverCommand(t *testing.T) {
 	t.Parallel()
 	n := newNodes(t)

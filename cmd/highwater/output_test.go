@@ -14,13 +14,12 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// full is an output that takes nothing, like /dev/full.
+// full is an output that fails every write, like /dev/full.
 type full struct{}
 
 func (full) Write([]byte) (int, error) { return 0, errors.New("no space left on device") }
 
-// A result that nobody got is no success, and a lease whose token nobody got is
-// given back.
+// A result that cannot be printed is a failure, and a lease whose token cannot be printed is released.
 func TestLostOutput(t *testing.T) {
 	fullSuiteOnly(t)
 	t.Parallel()
@@ -48,8 +47,7 @@ func TestLostOutput(t *testing.T) {
 	}
 }
 
-// Arguments that are not UTF-8 are refused, never mended: two names would
-// become one.
+// Arguments that are not UTF-8 are refused. Repairing them could merge two names.
 func TestArgumentsAreUTF8(t *testing.T) {
 	for _, args := range [][]string{
 		{"acquire", "u8/\xffb"}, {"get", "\xfe"}, {"list", "\xfe"}, {"next", "u8/\xfd"},
@@ -80,7 +78,7 @@ func TestReasonIsLast(t *testing.T) {
 	}
 }
 
-// --json covers wrong command lines as well.
+// --json also applies to usage errors.
 func TestUsageAsJSON(t *testing.T) {
 	for _, args := range [][]string{
 		{"acquire", "a//b", "--json"}, {"acquire", "--json"}, {"token", "0", "--json"}, {"dev", "--json", "--nodes", "0"}, {"nonsense", "--json"},
@@ -94,7 +92,7 @@ func TestUsageAsJSON(t *testing.T) {
 	}
 }
 
-// A measurement counts what failed, and its exit code says why nothing succeeded.
+// bench counts failures, and its exit code says why nothing succeeded.
 func TestBenchCountsErrors(t *testing.T) {
 	fullSuiteOnly(t)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -107,7 +105,7 @@ func TestBenchCountsErrors(t *testing.T) {
 	}
 }
 
-// Endpoints of two clusters are no cluster: somebody has to know.
+// status warns if the endpoints belong to two clusters.
 func TestStatusOfTwoClusters(t *testing.T) {
 	fullSuiteOnly(t)
 	t.Parallel()
@@ -133,7 +131,7 @@ func TestStatusOfTwoClusters(t *testing.T) {
 	}
 }
 
-// A misspelled setting is named: the node runs without it.
+// A misspelled setting is reported, because the node runs without it.
 func TestUnknownSettings(t *testing.T) {
 	for name, told := range map[string]bool{
 		"HIGHWATER_AUDITLOG": true, "HIGHWATER_HTPP_ADDR": true,

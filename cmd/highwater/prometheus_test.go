@@ -19,7 +19,7 @@ import (
 
 const prometheusDocs = "../../docs/prometheus/"
 
-// installed is the path of a program of Debian's package prometheus.
+// installed returns the path of a program from Debian's package prometheus.
 func installed(t *testing.T, program string) string {
 	t.Helper()
 	fullSuiteOnly(t)
@@ -30,14 +30,14 @@ func installed(t *testing.T, program string) string {
 	return path
 }
 
-// TestAlerts: each alert is raised when it should be.
+// Each alert fires when it should.
 func TestAlerts(t *testing.T) {
 	if out, err := exec.Command(installed(t, "promtool"), "test", "rules", prometheusDocs+"alerts_test.yml").CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
-// documented: every metric that the docs name is there, and all are named by the conventions.
+// documented checks that every metric in the docs exists, and that all follow the naming conventions.
 func (s *secured) documented(t *testing.T) {
 	text, err := os.ReadFile("../../docs/observability.md")
 	if err != nil {
@@ -64,8 +64,8 @@ func (s *secured) documented(t *testing.T) {
 	}
 }
 
-// prometheus: a real one reads the nodes with the configuration of the docs, and has data
-// for every panel of the dashboard.
+// prometheus checks that a real server scrapes the nodes with the documented configuration, and has data for every
+// panel of the dashboard.
 func (s *secured) prometheus(t *testing.T) {
 	program := installed(t, "prometheus")
 	dir, web := t.TempDir(), freeAddr(t)

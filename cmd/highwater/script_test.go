@@ -17,8 +17,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// TestMain lets this test binary be the command: called by the name highwater,
-// it is highwater.
+// TestMain makes this test binary act as the command when it is started under the name highwater.
 func TestMain(m *testing.M) {
 	// Under -race, every child process would otherwise sleep for a second before it exits.
 	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
@@ -28,7 +27,7 @@ func TestMain(m *testing.M) {
 // TestScripts runs the command line against one development cluster.
 func TestScripts(t *testing.T) { runScripts(t, "testdata/script") }
 
-// TestOwnScripts runs what changes the cluster for everybody, against one of its own.
+// TestOwnScripts runs the scripts that affect a whole cluster, each against its own.
 func TestOwnScripts(t *testing.T) { runScripts(t, "testdata/own") }
 
 // fullSuiteOnly keeps a test that is slow or needs other programs out of the -short suite.
@@ -84,7 +83,7 @@ func runScripts(t *testing.T, dir string) {
 	})
 }
 
-// position is the end of the events for now.
+// position returns the position after the last event.
 func position(t *testing.T, c *client.Client) (at lease.EventID) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -96,7 +95,7 @@ func position(t *testing.T, c *client.Client) (at lease.EventID) {
 	return at
 }
 
-// await RESOURCE HOLDER: waits until the holder waits for the resource.
+// await RESOURCE HOLDER waits until the holder is queued for the resource.
 func await(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: await resource holder")
@@ -110,12 +109,12 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 				return
 			}
 		}
-		time.Sleep(20 * time.Millisecond) // a poll: a queue has no event for readers of it alone
+		time.Sleep(20 * time.Millisecond) // polls, because it reads only the queue
 	}
 	ts.Fatalf("%s does not wait for %s", args[1], args[0])
 }
 
-// code N CMD ARGS: CMD must end with exit code N.
+// code N CMD ARGS requires CMD to exit with code N.
 func code(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: code N command args...")
@@ -135,7 +134,7 @@ func code(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// keep VAR: the last standard output, without its newline, in a variable.
+// keep VAR stores the last standard output, without its newline, in a variable.
 func keep(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: keep variable")
@@ -143,8 +142,7 @@ func keep(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Setenv(args[0], strings.TrimSuffix(ts.ReadFile("stdout"), "\n"))
 }
 
-// eventually polls a condition until it holds; the states of processes have no
-// events to wait for.
+// eventually polls until a condition holds, because the states of processes have no events.
 func eventually(t *testing.T, what string, holds func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -19,7 +19,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Serve is the configuration of one node, and what runs it.
+// Serve configures and runs one node.
 type Serve struct {
 	NodeID  string `name:"node-id" required:"" placeholder:"ID" help:"Node name, such as n1: 1 to 64 letters, digits, '_' or '-'."`
 	DataDir string `required:"" placeholder:"DIR" help:"Directory for the node's log, snapshots and identity."`
@@ -61,19 +61,17 @@ type Serve struct {
 	InsecureHTTP    bool `name:"insecure-http" help:"Allow a non-loopback --http-addr without --auth-file."`
 	InsecureCluster bool `help:"Allow a non-loopback --cluster-addr without TLS."`
 
-	// WallClockOffset is how chaos steps the clock of a node, which nothing but notes
-	// for people and the automatic floor depends on.
+	// WallClockOffset lets chaos step a node's wall clock. Only timestamps and the automatic floor depend on that.
 	WallClockOffset string `hidden:"" env:"-" placeholder:"FILE" help:"Add the duration in this file to the wall clock; for tests."`
 
 	LogLevel  string `enum:"debug,info,warn,error" default:"info" help:"Log level: debug, info, warn or error."`
 	LogFormat string `enum:"text,json" default:"text" help:"Format of the log on stderr: text or json."`
 }
 
-// Validate checks the flags that only the process knows of, and then what the
-// node itself has to say. Each message names the flag. It is called by kong.
+// Validate checks the flags of the process, and then the node's configuration. Each error names its flag.
 func (s *Serve) Validate() error {
 	if s.NodeID == "" || s.DataDir == "" {
-		return nil // kong says that they are missing, after this
+		return nil // kong reports missing arguments after Validate
 	}
 	if err := checkListen("--http-addr", s.HTTPAddr, s.InsecureHTTP || s.AuthFile != "", "--insecure-http", "--auth-file"); err != nil {
 		return err
@@ -120,7 +118,7 @@ func (s *Serve) Validate() error {
 	return config.Validate()
 }
 
-// now is the wall clock.
+// now returns the wall clock, with any offset.
 func (s *Serve) now() time.Time {
 	if s.WallClockOffset == "" {
 		return time.Now()
@@ -133,7 +131,7 @@ func (s *Serve) now() time.Time {
 	return time.Now().Add(by)
 }
 
-// clusterTLS is what the node proves itself with to other nodes.
+// clusterTLS returns the TLS files of the cluster port.
 func (s *Serve) clusterTLS() tlsFiles {
 	return tlsFiles{
 		Cert: s.ClusterTLSCert, Key: s.ClusterTLSKey, CA: s.ClusterTLSCA,
@@ -141,13 +139,14 @@ func (s *Serve) clusterTLS() tlsFiles {
 	}
 }
 
-// tls is what the API shows and asks for.
+// tls returns the TLS files of the API.
 func (s *Serve) tls() tlsFiles {
-	return tlsFiles{Cert: s.TLSCert, Key: s.TLSKey, CA: s.TLSClientCA, flags: [3]string{"--tls-cert", "--tls-key", "--tls-client-ca"}}
+	flags := [3]string{"--tls-cert", "--tls-key", "--tls-client-ca"}
+	return tlsFiles{Cert: s.TLSCert, Key: s.TLSKey, CA: s.TLSClientCA, flags: flags}
 }
 
-// checkListen refuses what is no address, and one beyond loopback, unless another flag
-// protects it or a third says that nothing needs to.
+// checkListen validates a listen address. One beyond loopback must be allowed, either by the flag protects, which
+// secures the port, or by the flag insecure.
 func checkListen(flag, addr string, allowed bool, insecure, protects string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -171,7 +170,7 @@ func isLoopback(host string) bool {
 	return ip != nil && ip.IsLoopback()
 }
 
-// clusterConfig is the part that package cluster is configured by.
+// clusterConfig converts the flags to the node's configuration.
 func (s *Serve) clusterConfig() (cluster.Config, error) {
 	config := cluster.Config{
 		NodeID:           s.NodeID,
@@ -210,8 +209,7 @@ func (s *Serve) clusterConfig() (cluster.Config, error) {
 	return config, nil
 }
 
-// Run serves until ctx ends or the node must stop. It returns nil only if it
-// was asked to stop.
+// Run serves until ctx is cancelled or the node fails. It returns nil only in the first case.
 func (s *Serve) Run(ctx context.Context, out *streams) error {
 	if s.NodeID == "" {
 		return lease.BadRequest("--node-id", "must not be empty")
@@ -233,15 +231,14 @@ func (s *Serve) Run(ctx context.Context, out *streams) error {
 		}
 	}
 	if err != nil && s.LogFormat == "json" {
-		// Who reads the log reads nothing else of the process.
+		// A reader of the JSON log sees no other output of the process.
 		logger.Error("node exited", "error", explain(err), "hint", remedy(err))
 		return exitStatus(exitCode(err))
 	}
 	return err
 }
 
-// start opens the ports and the stores, and serves. The cluster need not be
-// formed when it returns; the API answers already.
+// start opens the ports and the stores, and serves the API. The cluster may not have formed when it returns.
 func (s *Serve) start(ctx context.Context, out *streams, logger hclog.Logger) (*Node, error) {
 	config, err := s.clusterConfig()
 	if err != nil {

@@ -21,14 +21,14 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// process is a highwater process: this test binary, called by that name.
+// process is this test binary, running under the name highwater.
 type process struct {
 	cmd    *exec.Cmd
 	output *output
-	ended  chan struct{} // closed when it has
+	ended  chan struct{} // closed when it exits
 }
 
-// output is what a process wrote; it can be read while the process runs.
+// output is a process's output. It can be read while the process runs.
 type output struct {
 	mu    sync.Mutex
 	bytes bytes.Buffer
@@ -61,7 +61,7 @@ func command(t *testing.T) string {
 	return link
 }
 
-// start runs a command line until it ends or the test does.
+// start runs a command line until it exits or the test ends.
 func start(t *testing.T, highwater string, args ...string) *process {
 	t.Helper()
 	return startIn(t, "", highwater, args...)
@@ -114,7 +114,7 @@ func (p *process) signal(t *testing.T, s os.Signal) {
 	}
 }
 
-// nodes is a cluster of serve processes to be.
+// nodes is a cluster of serve processes, which may not have started yet.
 type nodes struct {
 	highwater string
 	dir       string
@@ -133,13 +133,12 @@ func newNodes(t *testing.T, flags ...string) *nodes {
 	return n
 }
 
-// lastPort is the last port that freeAddr gave away. It begins anywhere in a
-// range below the ports that the system gives to outgoing connections.
+// lastPort is the last port that freeAddr returned. It starts at a random place below the ephemeral range.
 var lastPort atomic.Int32
 
 func init() { lastPort.Store(13_000 + rand.Int32N(4_000)) }
 
-// freeAddr is an address that was free a moment ago, and is never given twice.
+// freeAddr returns an address that was just free, and never the same one twice.
 func freeAddr(t *testing.T) string {
 	t.Helper()
 	for range 1000 {
@@ -154,7 +153,7 @@ func freeAddr(t *testing.T) string {
 }
 
 func (n *nodes) args(i int) []string {
-	// In the flags that all have, NODE stands for the node's ID.
+	// In the shared flags, NODE stands for the node's ID.
 	var flags []string
 	for _, f := range n.flags {
 		flags = append(flags, strings.ReplaceAll(f, "NODE", nodeID(i)))
@@ -173,7 +172,7 @@ func (n *nodes) start(t *testing.T, i int) {
 	n.running[i] = start(t, n.highwater, n.args(i)...)
 }
 
-// client asks node i alone.
+// client returns a client of node i only.
 func (n *nodes) client(t *testing.T, i int) *client.Client {
 	t.Helper()
 	c, err := client.New(client.Config{Endpoints: []string{"http://" + n.http[i]}, OneAttempt: true})
@@ -209,15 +208,13 @@ func (n *nodes) leader(t *testing.T, i int) (leader int) {
 	return leader
 }
 
-// TestServeInAnyOrder: three empty nodes, the last one started when the others
-// have been waiting for it, make one cluster, and come back after all
-// were killed.
+// Three empty nodes form one cluster even if the last starts much later, and return after all are killed.
 func TestServeInAnyOrder(t *testing.T) {
 	t.Parallel()
 	n := newNodes(t)
 	n.start(t, 2)
 	n.start(t, 0)
-	// The API is up before there is a cluster, and says so.
+	// The API is up before the cluster has formed, and reports that.
 	for _, i := range []int{0, 2} {
 		eventually(t, nodeID(i)+" answers", func(ctx context.Context) error {
 			cluster, err := n.client(t, i).Cluster(ctx)
@@ -267,8 +264,7 @@ func TestServeInAnyOrder(t *testing.T) {
 	}
 }
 
-// TestKillLeader: kill -9 of the leader straight after a grant. The grant
-// is there after the election, with the same token.
+// A lease survives kill -9 of the leader right after its grant, with the same token.
 func TestKillLeader(t *testing.T) {
 	t.Parallel()
 	n := newNodes(t)
@@ -294,10 +290,8 @@ func TestKillLeader(t *testing.T) {
 	}
 }
 
-// TestTerminateHandsOver: SIGTERM to the leader hands leadership over before it
-// ends, with exit code 0. Followers wait longer for a silent leader than a
-// request waits for a new one, so a request that is answered right after shows
-// that nobody waited for an election.
+// On SIGTERM, the leader transfers leadership and exits with code 0. The election timeout is longer than a request
+// waits for a leader, so a request that succeeds right afterwards shows that no election was needed.
 func TestTerminateHandsOver(t *testing.T) {
 	n := newNodes(t, "--raft-timeout", "4s", "--leader-wait", "1s")
 	for i := range n.http {
@@ -330,8 +324,7 @@ func TestTerminateHandsOver(t *testing.T) {
 	}
 }
 
-// TestSecondProcess: a second process on the same data directory is refused,
-// with the path, and the first goes on.
+// A second process on the same data directory is refused with the path, and the first continues.
 func TestSecondProcess(t *testing.T) {
 	t.Parallel()
 	n := newNodes(t)
@@ -353,7 +346,7 @@ func TestSecondProcess(t *testing.T) {
 	}
 }
 
-// TestBusyPorts: a port in use is named, with the flag that changes it.
+// The error for a port in use names the port and the flag that changes it.
 func TestBusyPorts(t *testing.T) {
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

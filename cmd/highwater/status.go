@@ -15,11 +15,10 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// errNoLeaderSeen: status has printed all there is to say.
+// errNoLeaderSeen has no details, because status has already printed each endpoint's view.
 var errNoLeaderSeen = &lease.Error{Code: lease.CodeNoLeader, Detail: "no endpoint knows a leader"}
 
-// statusTimeout bounds the question to each endpoint. A node answers it at
-// once, from what it knows.
+// statusTimeout bounds the request to each endpoint. A node responds at once, from its local view.
 const statusTimeout = 3 * time.Second
 
 type status struct {
@@ -27,17 +26,16 @@ type status struct {
 	printFlags
 }
 
-// view is what one endpoint said.
+// view is one endpoint's response.
 type view struct {
 	Endpoint string        `json:"endpoint"`
 	Error    string        `json:"error,omitempty"`
 	Cluster  *wire.Cluster `json:"cluster,omitempty"`
 }
 
-// Run asks every endpoint at once and prints the answers in the order of the
-// flag.
+// Run asks all endpoints concurrently, and prints their views in the order of the flag.
 func (s *status) Run(ctx context.Context, out *streams) error {
-	if _, err := s.client(); err != nil { // of an endpoint that is none, or a certificate
+	if _, err := s.client(); err != nil { // an invalid endpoint or certificate
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
@@ -64,7 +62,7 @@ func (s *status) Run(ctx context.Context, out *streams) error {
 			led = led || v.Cluster.Leader != ""
 		}
 	}
-	delete(clusters, "") // of a node that is about to join
+	delete(clusters, "") // a node that has not joined yet
 	if len(clusters) > 1 {
 		out.note("warning: split brain; the endpoints belong to %d clusters:", len(clusters))
 		for _, id := range slices.Sorted(maps.Keys(clusters)) {
@@ -77,7 +75,7 @@ func (s *status) Run(ctx context.Context, out *streams) error {
 	return nil
 }
 
-// ask asks one node, whatever the other endpoints are.
+// ask returns one endpoint's view, without failing over to another.
 func (f endpointFlags) ask(ctx context.Context, endpoint string) view {
 	config, err := f.config()
 	if err != nil {
@@ -126,8 +124,7 @@ type health struct {
 	printFlags
 }
 
-// Run asks only the first endpoint, so that the health check of one container
-// does not depend on another.
+// Run asks only the first endpoint, so that one container's health check does not depend on another.
 func (h *health) Run(ctx context.Context, out *streams) error {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()

@@ -7,16 +7,14 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// tlsFiles are a certificate with its key and a CA, in PEM files that may be
-// replaced while they are in use. Zero names are absent.
+// tlsFiles names the PEM files of a certificate, its TLS key and a CA. Each may be empty, or be replaced while in use.
 type tlsFiles struct {
 	Cert, Key, CA string
-	// flags name the three in errors.
+	// flags are the names of the three files in errors.
 	flags [3]string
 }
 
-// load reads the files into a configuration: what the process shows, and which
-// CA it believes, as a server and as a client.
+// load reads the files into a configuration that works for both a server and a client.
 func (f tlsFiles) load() (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if (f.Cert == "") != (f.Key == "") {

@@ -19,7 +19,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// pki makes certificates with the commands, in a directory.
+// pki generates certificates in a directory, using the commands.
 func pki(t *testing.T, dir string, commands ...string) {
 	t.Helper()
 	for _, c := range commands {
@@ -31,8 +31,7 @@ func pki(t *testing.T, dir string, commands ...string) {
 	}
 }
 
-// TestCertificateReload: a replaced certificate serves the next connection; a
-// broken one leaves the old one in force.
+// A replaced certificate serves the next connection, and an invalid one leaves the old one in effect.
 func TestCertificateReload(t *testing.T) {
 	dir, other := t.TempDir(), t.TempDir()
 	pki(t, dir, "init", "node --id n1 --host 127.0.0.1")
@@ -93,7 +92,7 @@ func TestCertificateReload(t *testing.T) {
 	if !connects(dir) || connects(other) {
 		t.Fatal("it does not show the certificate of the files")
 	}
-	replace("n1.crt", read("n1.crt")) // its key is the old one's
+	replace("n1.crt", read("n1.crt")) // its TLS key is the old certificate's
 	if !connects(dir) || connects(other) {
 		t.Error("a certificate without its key was taken")
 	}
@@ -107,8 +106,7 @@ func TestCertificateReload(t *testing.T) {
 	}
 }
 
-// TestTLS: a node that asks for certificates answers those who have one of its
-// clients' CA, over TLS, and nobody else.
+// A node that requires client certificates responds only over TLS, and only to certificates from its client CA.
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	dir, foreign := t.TempDir(), t.TempDir()
@@ -150,8 +148,7 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// TestClusterTLS: three nodes form a cluster over TLS, and one whose certificate
-// is a client's is not let in.
+// Three nodes form a cluster over TLS. A node with a client's certificate is refused.
 func TestClusterTLS(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -10,9 +10,8 @@ import (
 	"testing"
 )
 
-// TestUsage: wrong usage is 2 and touches nothing; the message names the flag
-// or argument and says what is allowed. DIR stands for a directory that does
-// not exist yet.
+// A usage error exits with 2 and changes nothing. Its message names the flag or argument, and what is allowed. DIR
+// stands for a directory that does not exist yet.
 func TestUsage(t *testing.T) {
 	fullSuiteOnly(t)
 	for _, test := range []struct{ args, says string }{
@@ -98,13 +97,13 @@ func TestUsage(t *testing.T) {
 		{"serve --node-id n1 --data-dir DIR --http-addr 8400", `--http-addr: must be HOST:PORT, not "8400"`},
 		{"serve --node-id n1 --data-dir DIR --cluster-addr 127.0.0.1:0", "--cluster-addr: must have a port from 1 to 65535"},
 
-		// Beyond loopback only if it is said.
+		// Listening beyond loopback must be requested explicitly.
 		{"serve --node-id n1 --data-dir DIR --http-addr 0.0.0.0:8400", "or pass --insecure-http"},
 		{"serve --node-id n1 --data-dir DIR --http-addr :8400", "--http-addr: must be on loopback"},
 		{"serve --node-id n1 --data-dir DIR --http-addr example.org:8400", "--http-addr: must be on loopback"},
 		{"serve --node-id n1 --data-dir DIR --cluster-addr 10.0.0.1:8401", "or pass --insecure-cluster"},
 
-		// What others cannot dial is not advertised.
+		// An address that peers cannot dial is not advertised.
 		{"serve --node-id n1 --data-dir DIR --http-addr 0.0.0.0:8400 --insecure-http", "--http-advertise: "},
 		{"serve --node-id n1 --data-dir DIR --cluster-addr [::]:8401 --insecure-cluster", "--cluster-advertise: "},
 		{"serve --node-id n1 --data-dir DIR --cluster-advertise 127.0.0.1:8401 --initial-cluster n1=10.0.0.1:8401,n2=10.0.0.2:8401", "--cluster-advertise: "},
@@ -133,8 +132,7 @@ func TestUsage(t *testing.T) {
 	}
 }
 
-// TestEnvironment: every flag has a variable, and it is named when it is at
-// fault.
+// Every flag has an environment variable, which errors name if the value came from it.
 func TestEnvironment(t *testing.T) {
 	t.Setenv("HIGHWATER_TTL", "soon")
 	var stdout, stderr bytes.Buffer
@@ -146,7 +144,7 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-// TestDeployedVariables: what the manifests set are flags of serve.
+// Every variable that the manifests set is a flag of serve.
 func TestDeployedVariables(t *testing.T) {
 	help, err := exec.Command(command(t), "serve", "--help").Output()
 	if err != nil {

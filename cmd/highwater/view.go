@@ -8,7 +8,7 @@ import (
 	"github.com/highwater/highwater/httpapi/wire"
 )
 
-// wireCluster is how the API shows a node's view of its cluster.
+// wireCluster converts a node's view of its cluster to the API's response.
 func wireCluster(s cluster.Status) wire.Cluster {
 	c := wire.Cluster{
 		ClusterID:    s.ClusterID,
