@@ -22,16 +22,9 @@ type nodeCommands struct {
 	Prune  nodePrune  `cmd:"" help:"Scale down: remove every node that is not listed."`
 }
 
-type nodeList struct {
-	endpointFlags
-	printFlags
-}
+type nodeList struct{ clientFlags }
 
-func (n *nodeList) Run(ctx context.Context, out *streams) error {
-	c, err := n.client()
-	if err != nil {
-		return err
-	}
+func (n *nodeList) Run(ctx context.Context, c *client.Client, out *streams) error {
 	seen, err := n.membership(ctx, c)
 	if err != nil {
 		return err
@@ -122,8 +115,7 @@ func printNodes(w io.Writer, indent string, nodes []wire.Node) {
 }
 
 type nodeAdd struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	ID          string `arg:"" help:"The node's ID, its --node-id."`
 	Instance    string `required:"" help:"Instance ID that the node logs at startup."`
 	ClusterAddr string `required:"" help:"The node's --cluster-advertise address."`
@@ -132,12 +124,9 @@ type nodeAdd struct {
 
 func (n *nodeAdd) Validate() error { return checkNodeArg(n.ID) }
 
-func (n *nodeAdd) Run(ctx context.Context, out *streams) error {
-	c, err := n.client()
-	if err != nil {
-		return err
-	}
-	id, err := c.AddNode(ctx, wire.AddNode{ID: n.ID, Instance: n.Instance, ClusterAddr: n.ClusterAddr, HTTPAddr: n.HTTPAddr})
+func (n *nodeAdd) Run(ctx context.Context, c *client.Client, out *streams) error {
+	node := wire.AddNode{ID: n.ID, Instance: n.Instance, ClusterAddr: n.ClusterAddr, HTTPAddr: n.HTTPAddr}
+	id, err := c.AddNode(ctx, node)
 	if err != nil {
 		return err
 	}
@@ -147,29 +136,25 @@ func (n *nodeAdd) Run(ctx context.Context, out *streams) error {
 }
 
 type nodeRemove struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	ID string `arg:"" help:"The node's ID."`
 }
 
 func (n *nodeRemove) Validate() error { return checkNodeArg(n.ID) }
 
-func (n *nodeRemove) Run(ctx context.Context, out *streams) error {
+func (n *nodeRemove) Run(ctx context.Context, c *client.Client, out *streams) error {
 	if n.ID == "" {
 		return lease.BadRequest("ID", "must not be empty")
-	}
-	c, err := n.client()
-	if err != nil {
-		return err
 	}
 	if err := c.RemoveNode(ctx, n.ID); err != nil {
 		return err
 	}
-	err = out.print(wire.Removed{Removed: true}, func(w io.Writer) { fmt.Fprintf(w, "removed %s\n", n.ID) })
+	err := out.print(wire.Removed{Removed: true}, func(w io.Writer) { fmt.Fprintf(w, "removed %s\n", n.ID) })
 	if left, unknown := c.Cluster(ctx); unknown == nil {
 		voters := slices.DeleteFunc(left.Nodes, func(n wire.Node) bool { return n.Role == wire.RoleNonvoter })
 		if len(voters) == 1 {
-			out.note("warning: %s is the only voter, so data is not replicated\nhint: add nodes with highwater serve --join", voters[0].ID)
+			out.note("warning: %s is the only voter, so data is not replicated\n"+
+				"hint: add nodes with highwater serve --join", voters[0].ID)
 		}
 	}
 	return err
@@ -190,18 +175,13 @@ type leaderCommands struct {
 }
 
 type leaderTransfer struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	To string `placeholder:"ID" help:"New leader. Default: the most up-to-date follower."`
 }
 
 func (l *leaderTransfer) Validate() error { return checkNodeArg(l.To) }
 
-func (l *leaderTransfer) Run(ctx context.Context, out *streams) error {
-	c, err := l.client()
-	if err != nil {
-		return err
-	}
+func (l *leaderTransfer) Run(ctx context.Context, c *client.Client, out *streams) error {
 	leader, err := c.MoveLeader(ctx, l.To)
 	if err != nil {
 		return err

@@ -22,22 +22,17 @@ const (
 )
 
 type nodePrune struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	Keep []string `required:"" env:"-" placeholder:"ID" help:"Nodes to keep. Each must be a healthy voter."`
 	// The chart sets this through the environment, which an older image ignores; it would refuse an unknown flag.
 	CheckRestart string `enum:"no,upgrade,rollback" default:"no" help:"Helm hook: fail if a restart risks the quorum."`
 }
 
 // Run removes the other nodes, one at a time. It can be repeated after a failure.
-func (n *nodePrune) Run(ctx context.Context, out *streams) error {
+func (n *nodePrune) Run(ctx context.Context, c *client.Client, out *streams) error {
 	keep := strings.Fields(strings.Join(n.Keep, " "))
 	if len(keep) == 0 {
 		return lease.BadRequest("--keep", "must name at least one node")
-	}
-	c, err := n.client()
-	if err != nil {
-		return err
 	}
 	removed, err := n.prune(ctx, c, keep)
 	if err != nil && n.CheckRestart != "no" {

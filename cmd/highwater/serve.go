@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -73,20 +74,24 @@ func (s *Serve) Validate() error {
 	if s.NodeID == "" || s.DataDir == "" {
 		return nil // kong reports missing arguments after Validate
 	}
-	if err := checkListen("--http-addr", s.HTTPAddr, s.InsecureHTTP || s.AuthFile != "", "--insecure-http", "--auth-file"); err != nil {
-		return err
-	}
-	if err := checkListen("--cluster-addr", s.ClusterAddr, s.InsecureCluster || s.ClusterTLSCert != "", "--insecure-cluster", "--cluster-tls-cert"); err != nil {
+	openAPI, openCluster := s.InsecureHTTP || s.AuthFile != "", s.InsecureCluster || s.ClusterTLSCert != ""
+	if err := cmp.Or(
+		checkListen("--http-addr", s.HTTPAddr, openAPI, "--insecure-http", "--auth-file"),
+		checkListen("--cluster-addr", s.ClusterAddr, openCluster, "--insecure-cluster", "--cluster-tls-cert"),
+	); err != nil {
 		return err
 	}
 	if s.RaftTimeout <= 0 {
-		return lease.BadRequest("--raft-timeout", "must be from %v to %v, not %v", cluster.MinRaftTimeout, cluster.MaxRaftTimeout, s.RaftTimeout)
+		return lease.BadRequest("--raft-timeout", "must be from %v to %v, not %v",
+			cluster.MinRaftTimeout, cluster.MaxRaftTimeout, s.RaftTimeout)
 	}
 	if s.LeaderWait <= 0 {
-		return lease.BadRequest("--leader-wait", "must be above 0s and at most %v, not %v", cluster.MaxLeaderWait, s.LeaderWait)
+		return lease.BadRequest("--leader-wait", "must be above 0s and at most %v, not %v",
+			cluster.MaxLeaderWait, s.LeaderWait)
 	}
 	if s.MaxWait <= 0 {
-		return lease.BadRequest("--max-wait", "must be from %v to %v, not %v", cluster.MinMaxWait, cluster.MaxMaxWait, s.MaxWait)
+		return lease.BadRequest("--max-wait", "must be from %v to %v, not %v",
+			cluster.MinMaxWait, cluster.MaxMaxWait, s.MaxWait)
 	}
 	if s.AuthFile != "" {
 		if _, err := auth.Open(s.AuthFile); err != nil {
@@ -120,15 +125,12 @@ func (s *Serve) Validate() error {
 
 // now returns the wall clock, with any offset.
 func (s *Serve) now() time.Time {
-	if s.WallClockOffset == "" {
-		return time.Now()
+	var offset time.Duration
+	if s.WallClockOffset != "" {
+		text, _ := os.ReadFile(s.WallClockOffset)
+		offset, _ = time.ParseDuration(string(text)) // zero if the file is missing or invalid
 	}
-	text, err := os.ReadFile(s.WallClockOffset)
-	if err != nil {
-		return time.Now()
-	}
-	by, _ := time.ParseDuration(string(text)) // else it is zero
-	return time.Now().Add(by)
+	return time.Now().Add(offset)
 }
 
 // clusterTLS returns the TLS files of the cluster port.
@@ -162,13 +164,7 @@ func checkListen(flag, addr string, allowed bool, insecure, protects string) err
 	return nil
 }
 
-func isLoopback(host string) bool {
-	if host == "localhost" {
-		return true
-	}
-	ip := net.ParseIP(host)
-	return ip != nil && ip.IsLoopback()
-}
+func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
 // clusterConfig converts the flags to the node's configuration.
 func (s *Serve) clusterConfig() (cluster.Config, error) {
@@ -177,7 +173,7 @@ func (s *Serve) clusterConfig() (cluster.Config, error) {
 		DataDir:          s.DataDir,
 		ClusterListen:    s.ClusterAddr,
 		ClusterAdvertise: s.ClusterAdvertise,
-		HTTPAdvertise:    s.HTTPAdvertise,
+		HTTPAdvertise:    cmp.Or(s.HTTPAdvertise, s.HTTPAddr),
 		InitialCluster:   s.InitialCluster,
 		AutoFloor:        s.TokenFloor == "auto",
 		LogStore:         cluster.LogStore(s.LogStore),
@@ -189,9 +185,6 @@ func (s *Serve) clusterConfig() (cluster.Config, error) {
 		Version:          buildVersion(),
 		Now:              s.now,
 	}
-	if config.HTTPAdvertise == "" {
-		config.HTTPAdvertise = s.HTTPAddr
-	}
 	if len(s.Join) > 0 {
 		target, err := s.joinTarget()
 		if err != nil {
@@ -202,7 +195,8 @@ func (s *Serve) clusterConfig() (cluster.Config, error) {
 	if !config.AutoFloor && s.TokenFloor != "0" {
 		floor, err := lease.ParseToken("--token-floor", s.TokenFloor)
 		if err != nil {
-			return config, lease.BadRequest("--token-floor", "must be auto or an integer from 0 to %d, not %q", lease.MaxToken, s.TokenFloor)
+			return config, lease.BadRequest("--token-floor", "must be auto or an integer from 0 to %d, not %q",
+				lease.MaxToken, s.TokenFloor)
 		}
 		config.TokenFloor = floor
 	}

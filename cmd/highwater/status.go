@@ -21,10 +21,7 @@ var errNoLeaderSeen = &lease.Error{Code: lease.CodeNoLeader, Detail: "no endpoin
 // statusTimeout bounds the request to each endpoint. A node responds at once, from its local view.
 const statusTimeout = 3 * time.Second
 
-type status struct {
-	endpointFlags
-	printFlags
-}
+type status struct{ clientFlags }
 
 // view is one endpoint's response.
 type view struct {
@@ -35,9 +32,6 @@ type view struct {
 
 // Run asks all endpoints concurrently, and prints their views in the order of the flag.
 func (s *status) Run(ctx context.Context, out *streams) error {
-	if _, err := s.client(); err != nil { // an invalid endpoint or certificate
-		return err
-	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	views := make([]view, len(s.Endpoints))
@@ -119,19 +113,12 @@ func (v view) print(w io.Writer) {
 	fmt.Fprintf(w, "  failure tolerance: %d\n", c.Tolerance())
 }
 
-type health struct {
-	endpointFlags
-	printFlags
-}
+type health struct{ clientFlags }
 
 // Run asks only the first endpoint, so that one container's health check does not depend on another.
-func (h *health) Run(ctx context.Context, out *streams) error {
+func (h *health) Run(ctx context.Context, c *client.Client, out *streams) error {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	c, err := h.client()
-	if err != nil {
-		return err
-	}
 	if err := c.Ready(ctx); err != nil {
 		return err
 	}

@@ -40,8 +40,7 @@ func wireCluster(s cluster.Status) wire.Cluster {
 			c.Nodes[i].CertificateExpiresAt = n.CertificateExpiry.UTC().Format(time.RFC3339)
 		}
 		if n.LastContact >= 0 {
-			ms := n.LastContact.Milliseconds()
-			c.Nodes[i].LastContactMS = &ms
+			c.Nodes[i].LastContactMS = new(n.LastContact.Milliseconds())
 		}
 	}
 	for _, link := range s.BrokenLinks {
