@@ -44,6 +44,9 @@ func TestFollowerRecoversFromAFailedInstallation(t *testing.T) {
 				t.Fatal(err)
 			}
 			received := c.corruptReceived(away, 3) // more than the store keeps
+
+			// Without a delay, endless resends would keep simulated time from advancing.
+			c.net.delay(l.cfg.NodeID, away, 100*time.Millisecond)
 			c.start(away)
 			if restart {
 				c.eventually("a copy is stored", func() bool { return received.Load() > 0 })
