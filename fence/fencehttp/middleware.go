@@ -22,36 +22,35 @@ import (
 // next should report the database's rejections with [Error].
 func Middleware(resource func(*http.Request) string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := checkLength(w, r); err != nil {
+		token, err := middlewareToken(w, r, resource)
+		if err != nil {
 			Error(w, err)
 			return
 		}
-		name := resource(r)
-		if name == "" {
-			if rules.IsRead(r.Method) {
-				next.ServeHTTP(w, r)
-				return
-			}
-			Error(w, &lease.Error{Code: lease.CodeNoRule, Detail: "this write maps to no resource"})
-			return
-		}
-		if err := lease.CheckName("resource", name); err != nil {
-			if rules.IsRead(r.Method) { // no lease has this name, and a read needs none
-				next.ServeHTTP(w, r)
-				return
-			}
-			Error(w, err)
-			return
-		}
-		token, err := requestToken(r, name)
-		switch {
-		case errors.Is(err, fence.ErrNoToken) && rules.IsRead(r.Method):
-		case err != nil:
-			Error(w, err)
-			return
-		default:
+		if token.Number != 0 {
 			r = r.WithContext(fence.WithToken(r.Context(), token))
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// middlewareToken returns a request's token, which is zero for a read that needs none.
+func middlewareToken(w http.ResponseWriter, r *http.Request, resource func(*http.Request) string) (fence.Token, error) {
+	if err := checkLength(w, r); err != nil {
+		return fence.Token{}, err
+	}
+	name, read := resource(r), rules.IsRead(r.Method)
+	switch err := lease.CheckName("resource", name); {
+	case err != nil && read: // no lease can have this name
+		return fence.Token{}, nil
+	case name == "":
+		return fence.Token{}, &lease.Error{Code: lease.CodeNoRule, Detail: "this write maps to no resource"}
+	case err != nil:
+		return fence.Token{}, err
+	}
+	token, err := requestToken(r, name)
+	if read && errors.Is(err, fence.ErrNoToken) {
+		err = nil
+	}
+	return token, err
 }

@@ -43,10 +43,6 @@ func SetResource(h http.Header, resource string) { h.Set(ResourceHeader, url.Pat
 
 // RoundTrip implements http.RoundTripper.
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
-	base := t.Base
-	if base == nil {
-		base = http.DefaultTransport
-	}
 	token, err := selectToken(r)
 	if err != nil {
 		if r.Body != nil {
@@ -58,7 +54,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		r = r.Clone(r.Context())
 		setToken(r.Header, token)
 	}
-	resp, err := base.RoundTrip(r)
+	resp, err := cmp.Or(t.Base, http.DefaultTransport).RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
@@ -80,20 +76,15 @@ func setToken(h http.Header, token fence.Token) {
 // selectToken returns the token to send with a request, which is zero if the context has none.
 func selectToken(r *http.Request) (fence.Token, error) {
 	tokens := fence.Tokens(r.Context())
-	name, err := url.PathUnescape(r.Header.Get(ResourceHeader))
-	if err != nil {
-		return fence.Token{}, lease.BadRequest(ResourceHeader, "has invalid percent-encoding")
-	}
-	if name == "" {
-		switch len(tokens) {
-		case 0:
-			return fence.Token{}, nil
-		case 1:
-			return tokens[0], nil
-		}
+	switch name, err := namedResource(r.Header); {
+	case err != nil, name == "" && len(tokens) == 0:
+		return fence.Token{}, err
+	case name != "":
+		return writer.TokenFor(r.Context(), name)
+	case len(tokens) > 1:
 		return fence.Token{}, fmt.Errorf("the context carries tokens of %d resources; call SetResource", len(tokens))
 	}
-	return writer.TokenFor(r.Context(), name)
+	return tokens[0], nil
 }
 
 // maxProblem is how many bytes of a response are read in search of a problem.

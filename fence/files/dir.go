@@ -5,7 +5,6 @@ package files
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -64,21 +63,17 @@ func Open(dir string) (*Dir, error) {
 }
 
 func (d *Dir) guard() (g guard, err error) {
-	text, err := os.ReadFile(filepath.Join(d.path, guardFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		if used(d.path) {
-			return g, lost.RaiseError(ErrNotInstalled,
-				filepath.Join(d.path, guardFile)+" is missing, which held the minimum mark")
-		}
+	path := filepath.Join(d.path, guardFile)
+	switch err := getJSON(path, &g); {
+	case errors.Is(err, fs.ErrNotExist) && used(d.path):
+		return g, lost.RaiseError(ErrNotInstalled, path+" is missing, which held the minimum mark")
+	case errors.Is(err, fs.ErrNotExist):
 		return g, ErrNotInstalled
+	case errors.Is(err, errCorrupt), err == nil && g.Version != 1:
+		return g, fmt.Errorf("%s is corrupt or has an unsupported version", path)
+	default:
+		return g, err
 	}
-	if err != nil {
-		return g, explainDenied(err)
-	}
-	if err := json.Unmarshal(text, &g); err != nil || g.Version != 1 {
-		return g, fmt.Errorf("%s is corrupt or has an unsupported version", filepath.Join(d.path, guardFile))
-	}
-	return g, nil
 }
 
 // File is a resource's file in the hands of a writer that was let in. It changes
@@ -161,10 +156,7 @@ func (d *Dir) Read(resource string) ([]byte, error) {
 
 func (d *Dir) read(name string) ([]byte, error) {
 	content, err := os.ReadFile(filepath.Join(d.path, dataDir, name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return content, err
+	return content, ignoreMissing(err)
 }
 
 func (d *Dir) update(ctx context.Context, t fence.Token, do func(*File) error) error {
@@ -181,15 +173,13 @@ func (d *Dir) update(ctx context.Context, t fence.Token, do func(*File) error) e
 	if err != nil {
 		return err
 	}
-	switch {
-	case t.Number < mark.Number:
-		return &fence.StaleTokenError{Resource: t.Resource, Token: t.Number, HighWater: mark.Number}
-	case t.Number == mark.Number && t.Holder != "" && mark.Holder != "" && t.Holder != mark.Holder:
-		return &fence.ConflictError{Resource: t.Resource, Token: t.Number}
-	case t.Number > mark.Number, mark.Holder == "" && (t.Holder != "" || !d.hasMark(name)):
-		if err := d.setMark(t.Resource, fence.Mark{Number: t.Number, Holder: t.Holder}); err != nil {
-			return err
-		}
+	next, err := writer.Admit(t, mark)
+	// A token that equals the minimum mark needs a file too: content without one looks like a lost mark.
+	if err == nil && (next != mark || mark.Holder == "" && !d.hasMark(name)) {
+		err = d.setMark(t.Resource, next)
+	}
+	if err != nil {
+		return err
 	}
 	f := &File{dir: d, name: name}
 	defer f.end()
@@ -206,20 +196,13 @@ type stored struct {
 // everybody: it is not taken for none.
 func (d *Dir) stored(name string) (m stored, err error) {
 	path := filepath.Join(d.path, markDir, name)
-	text, err := os.ReadFile(path)
-	if err == nil {
-		if err = json.Unmarshal(text, &m); err == nil && !lease.Token(m.Number).Valid() {
-			err = errors.New("it has no token")
-		}
-		if err != nil {
-			err = hint.With(fmt.Errorf("%s is corrupt: %w", path, err),
-				"run highwater fence raise TARGET --from-authority, then remove this file")
-		}
+	if err = getJSON(path, &m); err == nil && !lease.Token(m.Number).Valid() {
+		err = fmt.Errorf("%s %w: it has no token", path, errCorrupt)
 	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return m, nil
+	if errors.Is(err, errCorrupt) {
+		err = hint.With(err, "run highwater fence raise TARGET --from-authority, then remove this file")
 	}
-	return m, explainDenied(err)
+	return m, ignoreMissing(err)
 }
 
 // mark is the mark of a resource, or the least mark where that is larger.

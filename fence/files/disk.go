@@ -89,6 +89,19 @@ func replace(dir, name string, content io.Reader) error {
 	})
 }
 
+var errCorrupt = errors.New("is corrupt")
+
+func getJSON(path string, v any) error {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return explainDenied(err)
+	}
+	if err := json.Unmarshal(text, v); err != nil {
+		return fmt.Errorf("%s %w: %w", path, errCorrupt, err)
+	}
+	return nil
+}
+
 func putJSON(dir, name string, v any) error {
 	text, err := json.Marshal(v)
 	if err != nil {

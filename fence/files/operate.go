@@ -115,19 +115,17 @@ func Status(dir string) (State, error) {
 		return State{}, err
 	}
 	s.Least, s.Highest = g.Least, g.Least
-	names, err := d.marked()
-	if err != nil {
-		return State{}, err
-	}
-	for _, name := range names {
-		m, err := d.mark(name)
+	err = d.eachMark(func(name string, m stored, err error) error {
 		if err != nil {
 			s.Findings = append(s.Findings, fence.Finding{Effect: fence.Note, Subject: name,
 				Text: "rejects all writes because its mark is unreadable: " + err.Error()})
-			continue
+		} else {
+			s.Marks, s.Highest = s.Marks+1, max(s.Highest, lease.Token(m.Number))
 		}
-		s.Marks++
-		s.Highest = max(s.Highest, lease.Token(m.Number))
+		return nil
+	})
+	if err != nil {
+		return State{}, err
 	}
 	if gone, err := d.lostMarks(g); err != nil {
 		return State{}, err
@@ -135,12 +133,8 @@ func Status(dir string) (State, error) {
 		s.Findings = append(s.Findings, fence.Finding{Effect: fence.Broken, Subject: "marks", Text: lost.Finding})
 	}
 	records, err := d.resets()
-	if err != nil {
-		return State{}, err
-	}
-	s.Resets = resets.Recent(records)
-	s.Level = fence.LevelOf(fence.LevelEnforced, s.Findings)
-	return s, nil
+	s.Resets, s.Level = resets.Recent(records), fence.LevelOf(fence.LevelEnforced, s.Findings)
+	return s, err
 }
 
 // Floor is the highest mark, the least mark included: an authority that is built
@@ -150,19 +144,12 @@ func (d *Dir) Floor() (lease.Token, error) {
 	if err != nil {
 		return 0, err
 	}
-	names, err := d.marked()
-	if err != nil {
-		return 0, err
-	}
 	floor := g.Least
-	for _, name := range names {
-		m, err := d.mark(name)
-		if err != nil {
-			return 0, err
-		}
+	err = d.eachMark(func(_ string, m stored, err error) error {
 		floor = max(floor, lease.Token(m.Number))
-	}
-	return floor, nil
+		return err
+	})
+	return floor, err
 }
 
 // inspect finds what weakens or breaks the guard of a directory.
@@ -206,42 +193,33 @@ func inspect(dir string) ([]fence.Finding, error) {
 			broken("lets other users write to %s/ (mode %04o); chmod 700 both", name, mode)
 		}
 	}
-	if name, err := networked(dir); err != nil {
-		return nil, err
-	} else if name != "" {
+	var volume unix.Statfs_t
+	if err := unix.Statfs(dir, &volume); err != nil {
+		return nil, &fs.PathError{Op: "statfs", Path: dir, Err: err}
+	}
+	if name := networkName(&volume); name != "" {
 		broken("is on %s; network file systems are not supported", name)
 	}
-	if folded, err := foldsCase(dir); err == nil && folded {
+	if _, err := os.Stat(filepath.Join(dir, strings.ToUpper(guardFile))); err == nil {
 		broken("is on a case-insensitive file system")
 	}
 	return found, nil
 }
 
-// foldsCase asks for the guard's file in another case.
-func foldsCase(dir string) (bool, error) {
-	_, err := os.Stat(filepath.Join(dir, strings.ToUpper(guardFile)))
+// eachMark calls visit with the file name of each mark, and its content or the error from reading it.
+func (d *Dir) eachMark(visit func(name string, m stored, err error) error) error {
+	dir := filepath.Join(d.path, markDir)
+	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
+		return lost.RaiseError(fs.ErrNotExist, dir+" is missing")
 	}
-	return err == nil, err
-}
-
-// marked are the file names of all marks.
-func (d *Dir) marked() ([]string, error) {
-	entries, err := os.ReadDir(filepath.Join(d.path, markDir))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, lost.RaiseError(fs.ErrNotExist, filepath.Join(d.path, markDir)+" is missing")
-	}
-	if err != nil {
-		return nil, err
-	}
-	var names []string
 	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), ".") {
-			names = append(names, e.Name())
+		if err == nil && !strings.HasPrefix(e.Name(), ".") {
+			m, unreadable := d.stored(e.Name())
+			err = visit(e.Name(), m, unreadable)
 		}
 	}
-	return names, nil
+	return err
 }
 
 // Mark is the mark of a resource.
@@ -269,40 +247,32 @@ func (d *Dir) Raise(ctx context.Context, resource string, to lease.Token) (int64
 	if err := lease.CheckToken("to", to); err != nil {
 		return 0, err
 	}
-	if resource != "" {
-		if err := lease.CheckName("resource", resource); err != nil {
-			return 0, err
-		}
-		unlock, err := d.lock(ctx, writer.FileName(resource))
-		if err != nil {
-			return 0, err
-		}
-		defer unlock()
-		if m, err := d.Mark(resource); err != nil || m.Number >= int64(to) {
-			return 0, err
-		}
-		return 1, d.setMark(resource, fence.Mark{Number: int64(to)})
+	if resource == "" {
+		return d.raiseAll(ctx, to)
 	}
-	names, err := d.marked()
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := lease.CheckName("resource", resource); err != nil {
 		return 0, err
 	}
-	var risen int64
-	for _, name := range names {
-		// One that cannot be read lets nobody in, whatever the number.
-		if m, err := d.mark(name); err == nil && m.Number < int64(to) {
-			risen++
-		}
+	unlock, err := d.lock(ctx, writer.FileName(resource))
+	if err != nil {
+		return 0, err
 	}
-	// The least mark counts for those below it as well: there is nothing more to
-	// write, but writers to wait for.
+	defer unlock()
+	if m, err := d.Mark(resource); err != nil || m.Number >= int64(to) {
+		return 0, err
+	}
+	return 1, d.setMark(resource, fence.Mark{Number: int64(to)})
+}
+
+// raiseAll raises only the minimum mark, which also applies to every resource whose own mark is lower.
+func (d *Dir) raiseAll(ctx context.Context, to lease.Token) (raised int64, err error) {
 	unlock, err := d.lock(ctx, leastLock)
 	if err != nil {
 		return 0, err
 	}
 	defer unlock()
 	g, err := d.guard()
-	if err != nil && !errors.Is(err, ErrNotInstalled) { // the lock shows that there was a guard
+	if err != nil && !errors.Is(err, ErrNotInstalled) { // the lock directory shows that there was a guard
 		return 0, err
 	}
 	if g.Least < to {
@@ -313,28 +283,26 @@ func (d *Dir) Raise(ctx context.Context, resource string, to lease.Token) (int64
 	if err := makeDir(d.path, markDir); err != nil {
 		return 0, err
 	}
-	locks, err := os.ReadDir(filepath.Join(d.path, lockDir))
+	err = d.eachMark(func(_ string, m stored, err error) error {
+		if err == nil && max(lease.Token(m.Number), g.Least) < to { // an unreadable mark already rejects every token
+			raised++
+		}
+		return nil
+	})
 	if err != nil {
-		return risen, err
+		return 0, err
 	}
+	// Wait for the writers that were admitted before the raise.
+	locks, err := os.ReadDir(filepath.Join(d.path, lockDir))
 	for _, l := range locks {
 		if strings.HasPrefix(l.Name(), ".") { // leastLock, or a temporary file
 			continue
 		}
-		wait, err := d.lock(ctx, l.Name())
+		unlock, err := d.lock(ctx, l.Name())
 		if err != nil {
-			return risen, fmt.Errorf("%w; the marks are raised", err)
+			return raised, fmt.Errorf("%w; the marks are raised", err)
 		}
-		wait()
+		unlock()
 	}
-	return risen, nil
-}
-
-// networked names the network file system that a directory is on, or is empty.
-func networked(dir string) (string, error) {
-	var s unix.Statfs_t
-	if err := unix.Statfs(dir, &s); err != nil {
-		return "", &fs.PathError{Op: "statfs", Path: dir, Err: err}
-	}
-	return networkName(&s), nil
+	return raised, err
 }

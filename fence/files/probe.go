@@ -41,16 +41,10 @@ func (p *Prober) About(context.Context) (conform.About, error) {
 // Paths are the ways to write through the guard.
 func (p *Prober) Paths() []string { return []string{"replace", "read and replace"} }
 
-// holding is a context with the tokens of a write; a store takes them by
-// resource, so of one for another there is none here.
-func holding(ctx context.Context, tokens []fence.Token) context.Context {
-	return fence.WithToken(ctx, tokens...)
-}
-
 // Write implements conform.Target.
 func (p *Prober) Write(ctx context.Context, path, resource, value string, tokens ...fence.Token) error {
 	p.written.Store(resource, true)
-	return refused(p.dir.Update(holding(ctx, tokens), resource, func(f *File) error {
+	return refused(p.dir.Update(fence.WithToken(ctx, tokens...), resource, func(f *File) error {
 		if path == "read and replace" {
 			if _, err := f.Read(); err != nil {
 				return err
@@ -64,7 +58,7 @@ func (p *Prober) Write(ctx context.Context, path, resource, value string, tokens
 func (p *Prober) Open(ctx context.Context, resource, value string, tokens ...fence.Token) (conform.Pending, error) {
 	p.written.Store(resource, true)
 	return conform.Hold(func(inside func() error) error {
-		return refused(p.dir.Update(holding(ctx, tokens), resource, func(f *File) error {
+		return refused(p.dir.Update(fence.WithToken(ctx, tokens...), resource, func(f *File) error {
 			if err := inside(); err != nil {
 				return err
 			}
@@ -75,12 +69,12 @@ func (p *Prober) Open(ctx context.Context, resource, value string, tokens ...fen
 
 // Delete implements conform.Deleter.
 func (p *Prober) Delete(ctx context.Context, resource string, tokens ...fence.Token) error {
-	return refused(p.dir.Remove(holding(ctx, tokens), resource))
+	return refused(p.dir.Remove(fence.WithToken(ctx, tokens...), resource))
 }
 
 // Seal implements conform.Target.
 func (p *Prober) Seal(ctx context.Context, token fence.Token) error {
-	return refused(p.dir.Seal(holding(ctx, []fence.Token{token})))
+	return refused(p.dir.Seal(fence.WithToken(ctx, token)))
 }
 
 // Read implements conform.Target.

@@ -4,11 +4,7 @@ package files
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/highwater/highwater/fence"
@@ -29,20 +25,13 @@ func (d *Dir) Above(limit lease.Token) (all []fence.NamedMark, err error) {
 	if g.Least > limit {
 		all = append(all, fence.NamedMark{Token: g.Least})
 	}
-	names, err := d.marked()
-	if err != nil {
-		return nil, err
-	}
-	for _, name := range names {
-		m, err := d.stored(name)
-		if err != nil {
-			return nil, err
-		}
+	err = d.eachMark(func(name string, m stored, err error) error {
 		if lease.Token(m.Number) > limit && writer.FileName(m.Resource) == name {
 			all = append(all, fence.NamedMark{Resource: m.Resource, Token: lease.Token(m.Number)})
 		}
-	}
-	return all, nil
+		return err
+	})
+	return all, err
 }
 
 // Reset records a reset, lowers its marks, and returns those that it lowered, also with an error. It returns
@@ -91,16 +80,6 @@ func (d *Dir) lower(ctx context.Context, m fence.NamedMark, to lease.Token) (boo
 
 // resets returns all records, oldest first.
 func (d *Dir) resets() (all []fence.ResetRecord, err error) {
-	path := filepath.Join(d.path, resetsFile)
-	text, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	if err := json.Unmarshal(text, &all); err != nil {
-		return nil, fmt.Errorf("%s is corrupt: %w", path, err)
-	}
-	return all, nil
+	err = getJSON(filepath.Join(d.path, resetsFile), &all)
+	return all, ignoreMissing(err)
 }

@@ -66,7 +66,7 @@ type pointer struct {
 // Write replaces the content of a resource with the token that ctx carries for it
 // (fence.WithToken). It is Update without a look at the old content.
 func (s *Store) Write(ctx context.Context, resource string, content []byte) error {
-	return s.held(ctx, resource, func(p *pointer) error { return s.putData(ctx, p, content) })
+	return s.change(ctx, resource, func(p *pointer) error { return s.putData(ctx, p, content) })
 }
 
 // Update replaces the content by what do makes of the old one, nil where there is
@@ -75,7 +75,7 @@ func (s *Store) Write(ctx context.Context, resource string, content []byte) erro
 // token's context, fence.ErrNoToken, fence.ErrBusy after many lost races, what do
 // returns, or the store's. After one of the store's the write may have been done.
 func (s *Store) Update(ctx context.Context, resource string, do func(old []byte) ([]byte, error)) error {
-	return s.held(ctx, resource, func(p *pointer) error {
+	return s.change(ctx, resource, func(p *pointer) error {
 		old, err := s.data(ctx, *p)
 		if err != nil {
 			return err
@@ -90,7 +90,7 @@ func (s *Store) Update(ctx context.Context, resource string, do func(old []byte)
 
 // Remove leaves a resource without content. Its mark stays.
 func (s *Store) Remove(ctx context.Context, resource string) error {
-	return s.held(ctx, resource, func(p *pointer) error {
+	return s.change(ctx, resource, func(p *pointer) error {
 		p.Data = ""
 		return nil
 	})
@@ -147,8 +147,9 @@ func effectiveMark(guard, p pointer, resource string) fence.Mark {
 	return p.Mark
 }
 
-func (s *Store) held(ctx context.Context, resource string, change func(*pointer) error) error {
-	return writer.WithToken(ctx, resource, func(t fence.Token) error { return s.swap(ctx, t, change) })
+// change swaps a resource's pointer with the token that ctx carries for it.
+func (s *Store) change(ctx context.Context, resource string, edit func(*pointer) error) error {
+	return writer.WithToken(ctx, resource, func(t fence.Token) error { return s.swap(ctx, t, edit) })
 }
 
 // swap compares a token with the mark, changes a copy of the pointer, and puts it
@@ -167,14 +168,9 @@ func (s *Store) swap(ctx context.Context, t fence.Token, change func(*pointer) e
 		if err != nil {
 			return err
 		}
-		mark := effectiveMark(least, p, t.Resource)
-		switch {
-		case t.Number < mark.Number:
-			return &fence.StaleTokenError{Resource: t.Resource, Token: t.Number, HighWater: mark.Number}
-		case t.Number == mark.Number && t.Holder != "" && mark.Holder != "" && t.Holder != mark.Holder:
-			return &fence.ConflictError{Resource: t.Resource, Token: t.Number}
-		case t.Number > mark.Number || mark.Holder == "":
-			mark = fence.Mark{Number: t.Number, Holder: t.Holder}
+		mark, err := writer.Admit(t, effectiveMark(least, p, t.Resource))
+		if err != nil {
+			return err
 		}
 		if p.etag == "" {
 			// A raise of all marks must find this one, or else be seen at the next look.

@@ -30,3 +30,16 @@ func TokenFor(ctx context.Context, resource string) (fence.Token, error) {
 	return fence.Token{}, fmt.Errorf("%w: the context has one for %s, but none for %s",
 		fence.ErrNoToken, tokens[0].Resource, resource)
 }
+
+// Admit compares a token with a resource's mark. It returns the mark to store, or the error that rejects the token.
+func Admit(t fence.Token, mark fence.Mark) (fence.Mark, error) {
+	switch {
+	case t.Number < mark.Number:
+		return mark, &fence.StaleTokenError{Resource: t.Resource, Token: t.Number, HighWater: mark.Number}
+	case t.Number > mark.Number, mark.Holder == "":
+		return fence.Mark{Number: t.Number, Holder: t.Holder}, nil
+	case t.Holder != "" && t.Holder != mark.Holder:
+		return mark, &fence.ConflictError{Resource: t.Resource, Token: t.Number}
+	}
+	return mark, nil
+}

@@ -19,53 +19,44 @@ import (
 
 var filesKind = kind{
 	name: "a directory",
-	install: func(_ context.Context, target string, _ InstallOptions) (Report, error) {
+	install: func(ctx context.Context, target string, _ InstallOptions) (Report, error) {
 		dir, err := filesDir(target)
+		if err == nil {
+			err = files.Install(dir)
+		}
 		if err != nil {
 			return Report{}, err
 		}
-		if err := files.Install(dir); err != nil {
-			return Report{}, err
-		}
-		return filesReport(target)
+		return filesReport(ctx, target)
 	},
-	status: func(_ context.Context, target string) (Report, error) { return filesReport(target) },
-	verify: func(_ context.Context, target string) (Report, error) { return filesReport(target) },
+	status: filesReport,
+	verify: filesReport,
 	floor: func(_ context.Context, target string) (lease.Token, error) {
-		d, err := filesOpen(target)
+		return onFiles(target, (*files.Dir).Floor)
+	},
+	raise: func(ctx context.Context, target, resource string, to lease.Token) (int64, error) {
+		dir, err := filesDir(target)
 		if err != nil {
 			return 0, err
 		}
-		return d.Floor()
-	},
-	raise: func(ctx context.Context, target, resource string, to lease.Token) (int64, error) {
-		d, err := filesOpen(target)
+		d, err := files.Open(dir)
 		if lost := err != files.ErrNotInstalled && errors.Is(err, files.ErrNotInstalled); err != nil && !lost {
 			return 0, err
 		}
 		return d.Raise(ctx, resource, to)
 	},
 	above: func(_ context.Context, target string, limit lease.Token) ([]fence.NamedMark, error) {
-		d, err := filesOpen(target)
-		if err != nil {
-			return nil, err
-		}
-		return d.Above(limit)
+		return onFiles(target, func(d *files.Dir) ([]fence.NamedMark, error) { return d.Above(limit) })
 	},
 	reset: func(ctx context.Context, target string, r fence.Reset) ([]fence.NamedMark, error) {
-		d, err := filesOpen(target)
-		if err != nil {
-			return nil, err
-		}
-		return d.Reset(ctx, r)
+		return onFiles(target, func(d *files.Dir) ([]fence.NamedMark, error) { return d.Reset(ctx, r) })
 	},
-	mark: func(_ context.Context, target, resource string) (fence.Mark, string, error) {
-		d, err := filesOpen(target)
-		if err != nil {
-			return fence.Mark{}, "", err
-		}
-		mark, err := d.Mark(resource)
-		return mark, "file " + d.MarkFile(resource), err
+	mark: func(_ context.Context, target, resource string) (mark fence.Mark, where string, err error) {
+		mark, err = onFiles(target, func(d *files.Dir) (fence.Mark, error) {
+			where = "file " + d.MarkFile(resource)
+			return d.Mark(resource)
+		})
+		return mark, where, err
 	},
 	probe: func(_ context.Context, target string) (conform.Target, error) {
 		dir, err := filesDir(target)
@@ -77,22 +68,21 @@ var filesKind = kind{
 }
 
 func filesSealer(target string) (fence.SealFunc, error) {
-	dir, err := filesDir(target)
-	return func(ctx context.Context) error {
-		d, err := files.Open(dir)
-		if err != nil {
-			return err
-		}
-		return d.Seal(ctx)
-	}, err
+	_, err := filesDir(target)
+	return sealWith(target, onFiles, func(ctx context.Context, d *files.Dir) error { return d.Seal(ctx) }), err
 }
 
-func filesOpen(target string) (*files.Dir, error) {
+// onFiles calls do with a target's directory.
+func onFiles[T any](target string, do func(*files.Dir) (T, error)) (none T, err error) {
 	dir, err := filesDir(target)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
-	return files.Open(dir)
+	d, err := files.Open(dir)
+	if err != nil {
+		return none, err
+	}
+	return do(d)
 }
 
 // filesDir parses file:DIR or file:///DIR.
@@ -107,7 +97,7 @@ func filesDir(target string) (string, error) {
 	return dir, nil
 }
 
-func filesReport(target string) (Report, error) {
+func filesReport(_ context.Context, target string) (Report, error) {
 	dir, err := filesDir(target)
 	if err != nil {
 		return Report{}, err

@@ -15,11 +15,7 @@ import (
 var s3Kind = kind{
 	name: "an S3 bucket",
 	install: func(ctx context.Context, target string, _ InstallOptions) (Report, error) {
-		store, err := s3Store(ctx, target)
-		if err != nil {
-			return Report{}, err
-		}
-		if err := store.Install(ctx); err != nil {
+		if _, err := onS3(ctx, target, func(s *s3.Store) (any, error) { return nil, s.Install(ctx) }); err != nil {
 			return Report{}, err
 		}
 		return s3Report(ctx, target)
@@ -27,52 +23,44 @@ var s3Kind = kind{
 	status: s3Report,
 	verify: s3Report,
 	floor: func(ctx context.Context, target string) (lease.Token, error) {
-		store, err := s3Store(ctx, target)
-		if err != nil {
-			return 0, err
-		}
-		state, err := store.Status(ctx)
+		state, err := s3Status(ctx, target)
 		return state.Highest, err
 	},
 	raise: func(ctx context.Context, target, resource string, to lease.Token) (int64, error) {
-		store, err := s3Store(ctx, target)
-		if err != nil {
-			return 0, err
-		}
-		return store.Raise(ctx, resource, to)
+		return onS3(ctx, target, func(s *s3.Store) (int64, error) { return s.Raise(ctx, resource, to) })
 	},
 	above: func(ctx context.Context, target string, limit lease.Token) ([]fence.NamedMark, error) {
-		store, err := s3Store(ctx, target)
-		if err != nil {
-			return nil, err
-		}
-		return store.Above(ctx, limit)
+		return onS3(ctx, target, func(s *s3.Store) ([]fence.NamedMark, error) { return s.Above(ctx, limit) })
 	},
 	reset: func(ctx context.Context, target string, r fence.Reset) ([]fence.NamedMark, error) {
-		store, err := s3Store(ctx, target)
-		if err != nil {
-			return nil, err
-		}
-		return store.Reset(ctx, r)
+		return onS3(ctx, target, func(s *s3.Store) ([]fence.NamedMark, error) { return s.Reset(ctx, r) })
 	},
-	mark: func(ctx context.Context, target, resource string) (fence.Mark, string, error) {
-		store, err := s3Store(ctx, target)
-		if err == nil {
-			_, err = s3.Probe(ctx, store) // fails if there is no guard
-		}
-		if err != nil {
-			return fence.Mark{}, "", err
-		}
-		mark, err := store.Mark(ctx, resource)
-		return mark, "object " + store.MarkURL(resource), err
+	mark: func(ctx context.Context, target, resource string) (mark fence.Mark, where string, err error) {
+		mark, err = onS3(ctx, target, func(s *s3.Store) (fence.Mark, error) {
+			if _, err := s3.Probe(ctx, s); err != nil { // fails if there is no guard
+				return fence.Mark{}, err
+			}
+			where = "object " + s.MarkURL(resource)
+			return s.Mark(ctx, resource)
+		})
+		return mark, where, err
 	},
 	probe: func(ctx context.Context, target string) (conform.Target, error) {
-		store, err := s3Store(ctx, target)
-		if err != nil {
-			return nil, err
-		}
-		return s3.Probe(ctx, store)
+		return onS3(ctx, target, func(s *s3.Store) (conform.Target, error) { return s3.Probe(ctx, s) })
 	},
+}
+
+// onS3 calls do with a target's store.
+func onS3[T any](ctx context.Context, target string, do func(*s3.Store) (T, error)) (none T, err error) {
+	store, err := s3Store(ctx, target)
+	if err != nil {
+		return none, err
+	}
+	return do(store)
+}
+
+func s3Status(ctx context.Context, target string) (s3.State, error) {
+	return onS3(ctx, target, func(s *s3.Store) (s3.State, error) { return s.Status(ctx) })
 }
 
 // s3Store parses s3://BUCKET/PREFIX.
@@ -89,11 +77,7 @@ func s3Store(ctx context.Context, target string) (*s3.Store, error) {
 }
 
 func s3Report(ctx context.Context, target string) (Report, error) {
-	store, err := s3Store(ctx, target)
-	if err != nil {
-		return Report{}, err
-	}
-	got, err := store.Status(ctx)
+	got, err := s3Status(ctx, target)
 	return Report{got.Level, got.Findings, got, func(w io.Writer) {
 		fmt.Fprintf(w, "s3://%s/%s is guarded\n", got.Bucket, got.Prefix)
 		printMarks(w, got.Marks, got.Highest, got.Least)

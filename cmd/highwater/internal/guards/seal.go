@@ -1,8 +1,8 @@
 package guards
 
 import (
+	"cmp"
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
-	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencehttp"
@@ -36,7 +35,7 @@ func (t Target) Sealer(ctx context.Context) (fence.SealFunc, error) {
 		return store.Seal, err
 	}
 	// After an unencoded / or #, a driver takes the rest of a password for the database, and quotes it in errors.
-	if u, err := url.Parse(t.text); err == nil && (u.Opaque != "" || strings.Contains(rawPath(u)+u.Fragment, "@")) {
+	if u, err := url.Parse(t.text); err == nil && (u.Opaque != "" || strings.Contains(cmp.Or(u.RawPath, u.EscapedPath())+u.Fragment, "@")) {
 		return nil, hint.With(lease.BadRequest("TARGET", "must have the form %s://USER:PASSWORD@HOST:PORT/…", u.Scheme),
 			"in a password, write @ : / ? # and %% as %%40 %%3A %%2F %%3F %%23 and %%25")
 	}
@@ -62,16 +61,8 @@ func (t Target) Sealer(ctx context.Context) (fence.SealFunc, error) {
 	return nil, fmt.Errorf("sealing %s: %w", t.kind.name, errors.ErrUnsupported)
 }
 
-// rawPath returns a URL's path as it was written.
-func rawPath(u *url.URL) string {
-	if u.RawPath != "" {
-		return u.RawPath
-	}
-	return u.EscapedPath()
-}
-
 // sealWith combines a function that connects to a target with one that seals over the connection.
-func sealWith[Conn *sql.DB | *goredis.Client](
+func sealWith[Conn any](
 	target string, connect func(string, func(Conn) (any, error)) (any, error), seal func(context.Context, Conn) error,
 ) fence.SealFunc {
 	return func(ctx context.Context) error {

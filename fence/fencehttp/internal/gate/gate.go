@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/writer"
 	"github.com/highwater/highwater/internal/overload"
 	"github.com/highwater/highwater/lease"
 )
@@ -90,7 +91,8 @@ func (s *Set) Check(t fence.Token) error {
 	if err != nil {
 		return &lease.Error{Code: lease.CodeInternal, Applied: lease.AppliedNo, Detail: err.Error()}
 	}
-	return compare(t, mark)
+	_, err = writer.Admit(t, mark)
+	return err
 }
 
 // Seal is Enter without a request to forward.
@@ -129,14 +131,11 @@ func (s *Set) admit(ctx context.Context, g *gate, t fence.Token, forward bool) e
 		return &lease.Error{Code: lease.CodeInternal, Applied: lease.AppliedNo, Detail: err.Error()}
 	}
 	for {
-		if err := compare(t, s.effective(g.mark)); err != nil {
+		mark, err := writer.Admit(t, s.effective(g.mark))
+		if err != nil {
 			return err
 		}
-		mark, record := g.mark, int64(0)
-		if t.Number > mark.Number || t.Number == mark.Number && mark.Holder == "" {
-			mark = fence.Mark{Number: t.Number, Holder: t.Holder}
-		}
-		blocked := g.hasOlder(t.Number)
+		blocked, record := g.hasOlder(t.Number), int64(0)
 		if !blocked && forward && g.recorded != t.Number {
 			record = t.Number
 		}
@@ -148,17 +147,6 @@ func (s *Set) admit(ctx context.Context, g *gate, t fence.Token, forward bool) e
 			return err
 		}
 	}
-}
-
-// compare returns the error with which a mark rejects a token, or nil.
-func compare(t fence.Token, mark fence.Mark) error {
-	switch {
-	case t.Number < mark.Number:
-		return &fence.StaleTokenError{Resource: t.Resource, Token: t.Number, HighWater: mark.Number}
-	case t.Number == mark.Number && mark.Holder != "" && t.Holder != "" && t.Holder != mark.Holder:
-		return &fence.ConflictError{Resource: t.Resource, Token: t.Number}
-	}
-	return nil
 }
 
 // wait unlocks the gate until an older request may have finished. It aborts the requests in flight once they have
