@@ -26,7 +26,7 @@ type fenceProxy struct {
 
 // Validate is called by kong.
 func (p *fenceProxy) Validate() error {
-	// Zero would be the default, and not none.
+	// The library would take zero for the default.
 	if p.DrainTimeout <= 0 {
 		return lease.BadRequest("--drain-timeout", "must be above 0")
 	}

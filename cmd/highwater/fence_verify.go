@@ -54,11 +54,11 @@ func (v *fenceVerify) Validate() error {
 	return checkName("--resource", v.Resource)
 }
 
-// What verify ends with when it has printed all there is to say.
+// Errors that end verify after it has printed its report or plan.
 var (
 	errNotEnforced = errors.New("the guard is not enforced")
 	errNotConform  = errors.New("not all expectations hold")
-	errNotAgreed   = errors.New("nothing was written")
+	errNotConfirmed   = errors.New("nothing was written")
 )
 
 // Run checks a guard.
@@ -72,7 +72,7 @@ func (v *fenceVerify) Run(ctx context.Context, out *streams) error {
 	}
 	report, err := v.check(ctx, out, target)
 	err = errors.Join(err, target.Close())
-	if len(report.Tokens) > 0 { // also of a run that was broken off
+	if len(report.Tokens) > 0 { // an interrupted run has a report too
 		err = errors.Join(err, out.print(report, report.WriteText))
 	}
 	if err == nil && !report.Holds {
@@ -115,9 +115,8 @@ func (v *fenceVerify) check(ctx context.Context, out *streams, target conform.Ta
 			return report, err
 		}
 		options.Resource, options.Owners = v.Resource, true
-		// A terminal that is closed, or a reader of our output that is gone, must not
-		// end the process before the value is back. SIGPIPE comes for a connection, too,
-		// that a restart has ended, so it does not interrupt the check.
+		// A closed terminal or pipe must not kill the process before the value is restored. SIGPIPE does not
+		// interrupt the check, because a restart of the store can cause it too.
 		var stop context.CancelFunc
 		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
 		defer stop()
@@ -128,7 +127,7 @@ func (v *fenceVerify) check(ctx context.Context, out *streams, target conform.Ta
 		if v.Dev {
 			fmt.Fprintln(out.Err, "Tokens come from a temporary cluster: do not use a resource that another cluster leases.")
 		}
-		if err := agree(ctx, out.Err); err != nil {
+		if err := confirmPlan(ctx, out.Err); err != nil {
 			return report, err
 		}
 	}
@@ -139,14 +138,14 @@ func (v *fenceVerify) check(ctx context.Context, out *streams, target conform.Ta
 	if v.Dev {
 		dev := Dev{Nodes: 1, LogLevel: "off"}
 		if !options.Owners {
-			options.Resource += "/dev" // its tokens are none of the authority's whose probe has the other name
+			options.Resource += "/dev" // keep these tokens apart from a real cluster's
 		}
 		mark, markErr := target.Mark(ctx, options.Resource)
 		switch {
 		case markErr != nil:
 			return report, markErr
 		case !options.Owners:
-			dev.floor = lease.Token(mark.Number) // the least mark
+			dev.floor = lease.Token(mark.Number) // the minimum mark
 		case mark.Number > 0:
 			return report, hint.With(
 				lease.BadRequest("--dev", "tokens start at 1, but the mark of %s is %d", v.Resource, mark.Number),
@@ -165,7 +164,7 @@ func (v *fenceVerify) check(ctx context.Context, out *streams, target conform.Ta
 		return report, err
 	}
 	if !v.Dev {
-		if _, err := c.Floor(ctx); err != nil { // while it starts it has no ID yet
+		if _, err := c.Floor(ctx); err != nil { // waits for a leader: a starting cluster has no ID
 			return report, err
 		}
 		cluster, err := c.Cluster(ctx)
@@ -182,9 +181,9 @@ func (v *fenceVerify) check(ctx context.Context, out *streams, target conform.Ta
 // restart runs --restart to completion even if the check is interrupted, because cleaning up needs the store.
 func (v *fenceVerify) restart(w io.Writer) error {
 	cmd := exec.Command("/bin/sh", "-c", v.Restart)
-	platform.SetProcessGroup(cmd) // the terminal's Ctrl-C is not for it
+	platform.SetProcessGroup(cmd) // Ctrl-C must not reach it
 	cmd.Stdout, cmd.Stderr = w, w
-	cmd.WaitDelay = time.Second // what it has started may keep them open
+	cmd.WaitDelay = time.Second // a server that it starts may keep the pipes open
 	err := cmd.Run()
 	if errors.Is(err, exec.ErrWaitDelay) {
 		return nil
@@ -192,26 +191,26 @@ func (v *fenceVerify) restart(w io.Writer) error {
 	return err
 }
 
-// agree asks for confirmation if stdin is a terminal.
-func agree(ctx context.Context, w io.Writer) error {
+// confirmPlan asks for confirmation if stdin is a terminal.
+func confirmPlan(ctx context.Context, w io.Writer) error {
 	if !isatty.IsTerminal(os.Stdin.Fd()) {
 		return nil
 	}
 	fmt.Fprint(w, "Continue? [y/N] ")
-	answer := make(chan string, 1)
+	reply := make(chan string, 1)
 	go func() {
 		line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
-		answer <- strings.ToLower(strings.TrimSpace(line))
+		reply <- strings.ToLower(strings.TrimSpace(line))
 	}()
 	select {
-	case a := <-answer:
+	case a := <-reply:
 		if a == "y" || a == "yes" {
 			return nil
 		}
 	case <-ctx.Done():
 		fmt.Fprintln(w)
 	}
-	return errNotAgreed
+	return errNotConfirmed
 }
 
 // verifyLeases holds the latest lease of each resource that a check uses.

@@ -59,15 +59,15 @@ func (c Remote) Raise(ctx context.Context, resource string, to lease.Token) (int
 	return result.Raised, nil
 }
 
-// Above returns the marks that are larger than limit, including the least mark. It needs Key.
+// Above returns the marks that are larger than limit, including the minimum mark. It needs Key.
 func (c Remote) Above(ctx context.Context, limit lease.Token) ([]fence.NamedMark, error) {
 	var list markList
 	err := c.do(ctx, http.MethodGet, abovePath+"?limit="+limit.String(), nil, &list)
 	return list.Marks, err
 }
 
-// Reset records a reset, lowers its marks, and returns those that it lowered, also with fence.ErrBusy, which means
-// that a request with one of the marks is under way. It needs Key.
+// Reset records a reset and lowers its marks. It returns those that it lowered, even with fence.ErrBusy, which means
+// that a request with one of the marks is in flight. It needs Key.
 func (c Remote) Reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
 	var list markList
 	err := c.do(ctx, http.MethodPost, resetPath, resetBody(r), &list)

@@ -22,38 +22,36 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Dir is a guarded directory. It is safe for use by many goroutines and
-// processes at once.
+// Dir is a guarded directory. It is safe for concurrent use, also by several processes.
 type Dir struct{ path string }
 
-// What a guarded directory has.
+// The entries of a guarded directory.
 const (
 	guardFile = "fence.json"
 	dataDir   = "data"
 	markDir   = "marks"
 	lockDir   = "locks"
-	leastLock = ".least" // in lockDir; it guards guardFile
+	guardLock = ".least" // in lockDir, for changes to guardFile
 )
 
-// guard is what a guarded directory says of itself.
+// guard is the content of guardFile.
 type guard struct {
-	Version int `json:"version"` // the form of the directory
-	// Least is what names without a mark start at.
+	Version int `json:"version"` // of the directory's format
+	// Least is the minimum mark, which applies to every resource.
 	Least lease.Token `json:"least"`
 	// Lost keeps the evidence of lost marks across a reset, until all marks are raised.
 	Lost bool `json:"lost,omitempty"`
 }
 
-// ErrNotInstalled says that the directory has no guard.
+// ErrNotInstalled means that the directory has no guard.
 var ErrNotInstalled = hint.With(errors.New("the directory has no guard"), "run highwater fence install TARGET")
 
-// DefaultLockTimeout is how long a writer waits for one that is at work, unless
-// its context ends before.
+// DefaultLockTimeout is how long a writer waits for another, unless its context ends first.
 const DefaultLockTimeout = 3 * time.Second
 
-// Open opens a directory that Install has prepared.
+// Open opens a directory that [Install] has prepared.
 func Open(dir string) (*Dir, error) {
-	path, err := filepath.Abs(dir) // wherever the process goes
+	path, err := filepath.Abs(dir) // the working directory may change
 	if err != nil {
 		return nil, err
 	}
@@ -76,20 +74,20 @@ func (d *Dir) guard() (g guard, err error) {
 	}
 }
 
-// File is a resource's file in the hands of a writer that was let in. It changes
-// nothing after the function that it was given to has returned.
+// File gives an admitted writer access to a resource's file. It cannot change the file after the function that received
+// it has returned.
 type File struct {
 	dir  *Dir
 	name string
 
-	mu    sync.Mutex // held while the file is changed
-	ended bool
+	mu       sync.Mutex // held while the file is changed
+	finished bool
 }
 
-// Read returns the content; nil where there is none.
+// Read returns the content, or nil if the file does not exist.
 func (f *File) Read() ([]byte, error) { return f.dir.read(f.name) }
 
-// Replace replaces the content. When it returns nil, the new one is on the disk.
+// Replace atomically replaces the content. When it returns nil, the new content is durable.
 func (f *File) Replace(content io.Reader) error {
 	return f.change(func() error { return replace(filepath.Join(f.dir.path, dataDir), f.name, content) })
 }
@@ -99,29 +97,29 @@ func (f *File) Remove() error {
 	return f.change(func() error { return remove(filepath.Join(f.dir.path, dataDir), f.name) })
 }
 
-// change is for one goroutine at a time, and for none once the lock is to be let go.
+// change serializes changes, and rejects them once the update has finished.
 func (f *File) change(do func() error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.ended {
+	if f.finished {
 		return errors.New("the update of " + f.name + " has already finished")
 	}
 	return do()
 }
 
-func (f *File) end() {
+func (f *File) finish() {
 	f.mu.Lock()
-	f.ended = true
+	f.finished = true
 	f.mu.Unlock()
 }
 
-// Update lets do work on a resource's file with the token that ctx carries for it
-// (fence.WithToken). The mark is raised and durable before do is called, and
-// stays so whatever do returns. Errors are a *fence.StaleTokenError or a
-// *fence.ConflictError, which have cancelled the token's context, fence.ErrNoToken,
-// fence.ErrBusy if another writer is at work for longer than DefaultLockTimeout,
-// what do returns, or the file system's. If do has left a goroutine that is
-// replacing the file, Update waits for it.
+// Update presents the token that ctx carries for a resource (fence.WithToken), and calls do with the resource's file
+// locked. The raised mark is durable before do is called, and stays raised even if do fails. If do leaves a goroutine
+// that is replacing the file, Update waits for it.
+//
+// The error matches fence.ErrFenced if the token is rejected, which also cancels its context; fence.ErrNoToken if ctx
+// has none; and fence.ErrBusy if another writer keeps the lock for DefaultLockTimeout. Other errors are from do or the
+// file system.
 func (d *Dir) Update(ctx context.Context, resource string, do func(*File) error) error {
 	return writer.WithToken(ctx, resource, func(t fence.Token) error { return d.update(ctx, t, do) })
 }
@@ -136,17 +134,15 @@ func (d *Dir) Remove(ctx context.Context, resource string) error {
 	return d.Update(ctx, resource, (*File).Remove)
 }
 
-// Seal shows the tokens of ctx to the guard and writes nothing: from then on
-// older ones are refused. A holder calls it right after it has acquired a lease,
-// before it reads what it will work on.
+// Seal presents the tokens of ctx without writing data, so that older tokens are rejected from now on. Call it after
+// acquiring a lease and before reading the resource. It makes Dir a [fence.Sealer].
 func (d *Dir) Seal(ctx context.Context) error {
 	return writer.EachToken(ctx, func(t fence.Token) error {
 		return d.update(ctx, t, func(*File) error { return nil })
 	})
 }
 
-// Read returns the content of a resource's file as it is now; nil where there is
-// none.
+// Read returns the current content of a resource's file, or nil if there is none.
 func (d *Dir) Read(resource string) ([]byte, error) {
 	if err := lease.CheckName("resource", resource); err != nil {
 		return nil, err
@@ -182,19 +178,19 @@ func (d *Dir) update(ctx context.Context, t fence.Token, do func(*File) error) e
 		return err
 	}
 	f := &File{dir: d, name: name}
-	defer f.end()
+	defer f.finish()
 	return do(f)
 }
 
-// stored is a mark as its file has it.
-type stored struct {
+// markRecord is the content of a mark's file.
+type markRecord struct {
 	Resource string `json:"resource"`
 	fence.Mark
 }
 
-// stored reads a mark's file, if there is one. A mark that cannot be read refuses
-// everybody: it is not taken for none.
-func (d *Dir) stored(name string) (m stored, err error) {
+// readMark reads a mark's file, and returns zero if there is none. An unreadable mark is an error, so that it rejects
+// every token.
+func (d *Dir) readMark(name string) (m markRecord, err error) {
 	path := filepath.Join(d.path, markDir, name)
 	if err = getJSON(path, &m); err == nil && !lease.Token(m.Number).Valid() {
 		err = fmt.Errorf("%s %w: it has no token", path, errCorrupt)
@@ -205,9 +201,9 @@ func (d *Dir) stored(name string) (m stored, err error) {
 	return m, ignoreMissing(err)
 }
 
-// mark is the mark of a resource, or the least mark where that is larger.
+// mark returns a resource's mark, or the minimum mark if that is higher.
 func (d *Dir) mark(name string) (fence.Mark, error) {
-	m, err := d.stored(name)
+	m, err := d.readMark(name)
 	if err != nil {
 		return fence.Mark{}, err
 	}
@@ -223,15 +219,15 @@ func (d *Dir) mark(name string) (fence.Mark, error) {
 
 func (d *Dir) setMark(resource string, m fence.Mark) error {
 	dir := filepath.Join(d.path, markDir)
-	err := putJSON(dir, writer.FileName(resource), stored{resource, m})
+	err := putJSON(dir, writer.FileName(resource), markRecord{resource, m})
 	if errors.Is(err, fs.ErrNotExist) {
 		return lost.RaiseError(fs.ErrNotExist, dir+" is missing")
 	}
 	return err
 }
 
-// lock takes the lock of a resource, at most for DefaultLockTimeout. Lock files
-// are never removed nor replaced: two writers would hold two locks.
+// lock takes a lock, waiting for up to DefaultLockTimeout. Lock files are never removed or replaced, because two
+// writers could then lock different files.
 func (d *Dir) lock(ctx context.Context, name string) (unlock func(), err error) {
 	f, err := openLock(filepath.Join(d.path, lockDir), name)
 	if err != nil {

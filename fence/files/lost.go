@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// used reports whether a writer has ever worked in a directory: lock files are never removed.
+// used reports whether a directory has ever had a writer. Lock files are never removed.
 func used(dir string) bool {
 	locks, _ := os.ReadDir(filepath.Join(dir, lockDir))
 	data, err := os.Stat(filepath.Join(dir, dataDir))
@@ -22,8 +22,8 @@ func (d *Dir) hasMark(name string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// lostMarks reports whether marks were lost since all were last raised. A writer stores its mark before its
-// content, so content without a mark shows that, unless the least mark was raised after it was written.
+// lostMarks reports whether marks were lost since all were last raised. A writer stores its mark before its content, so
+// content without a mark is evidence, unless the minimum mark was raised after it was written.
 func (d *Dir) lostMarks(g guard) (bool, error) {
 	if g.Lost {
 		return true, nil

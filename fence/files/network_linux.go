@@ -2,8 +2,8 @@ package files
 
 import "golang.org/x/sys/unix"
 
-// networks are the file systems that several machines can have mounted, by what
-// statfs(2) calls them. FUSE is there because it may be one.
+// networks names the file systems that several machines can mount, by their statfs(2) type. FUSE is included because it
+// may be one.
 var networks = map[uint32]string{
 	unix.NFS_SUPER_MAGIC:   "NFS",
 	unix.CIFS_SUPER_MAGIC:  "SMB",
@@ -23,5 +23,5 @@ var networks = map[uint32]string{
 	0x786f4256:             "a folder shared with a virtual machine",
 }
 
-// networkName names the network file system, if it is one.
+// networkName returns the name of a network file system, or "" for a local one.
 func networkName(s *unix.Statfs_t) string { return networks[uint32(s.Type)] }

@@ -4,5 +4,5 @@ package files
 
 import "golang.org/x/sys/unix"
 
-// networkName cannot tell here.
+// networkName returns "": network file systems are detected only on Linux.
 func networkName(*unix.Statfs_t) string { return "" }

@@ -56,29 +56,29 @@ func install(dir string) error {
 	} else if fence.LevelOf(fence.LevelEnforced, found) == fence.LevelNone {
 		return lease.BadRequest("target", "%s %s", found[0].Subject, found[0].Text)
 	}
-	_, absent := Open(dir)
-	if !errors.Is(absent, ErrNotInstalled) {
-		return absent
+	_, openErr := Open(dir)
+	if !errors.Is(openErr, ErrNotInstalled) {
+		return openErr
 	}
-	own := []string{dataDir, markDir, lockDir}
-	left, err := os.ReadDir(dir)
+	layout := []string{dataDir, markDir, lockDir}
+	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
-	for _, e := range left {
+	for _, e := range entries {
 		if e.Name() == "lost+found" { // the root of a new volume
 			continue
 		}
 		// An interrupted install leaves empty directories.
 		inside, err := os.ReadDir(filepath.Join(dir, e.Name()))
-		if err != nil || len(inside) > 0 || !slices.Contains(own, e.Name()) {
-			if absent != ErrNotInstalled { // a new least mark of 0 would admit stale tokens
-				return hint.With(lease.BadRequest("target", "has %q, but %v", e.Name(), absent), "%s", hint.Of(absent))
+		if err != nil || len(inside) > 0 || !slices.Contains(layout, e.Name()) {
+			if openErr != ErrNotInstalled { // a new minimum mark of 0 would admit stale tokens
+				return hint.With(lease.BadRequest("target", "has %q, but %v", e.Name(), openErr), "%s", hint.Of(openErr))
 			}
 			return lease.BadRequest("target", "%s must be empty, or guarded already: it has %q", dir, e.Name())
 		}
 	}
-	for _, name := range own {
+	for _, name := range layout {
 		if err := makeDir(dir, name); err != nil {
 			return err
 		}
@@ -86,13 +86,13 @@ func install(dir string) error {
 	return putJSON(dir, guardFile, guard{Version: 1})
 }
 
-// State is how a guarded directory stands.
+// State describes a guarded directory.
 type State struct {
 	Directory string          `json:"directory"`
 	Level     fence.Level     `json:"level"`
 	Findings  []fence.Finding `json:"findings"`
-	// Marks is how many resources have one, Highest the highest of them and of
-	// Least, and Least what names without a mark start at.
+	// Marks is the number of resources that have a mark. Least is the minimum mark, and Highest the highest mark
+	// including Least.
 	Marks   int         `json:"marks"`
 	Highest lease.Token `json:"highest"`
 	Least   lease.Token `json:"least"`
@@ -115,7 +115,7 @@ func Status(dir string) (State, error) {
 		return State{}, err
 	}
 	s.Least, s.Highest = g.Least, g.Least
-	err = d.eachMark(func(name string, m stored, err error) error {
+	err = d.eachMark(func(name string, m markRecord, err error) error {
 		if err != nil {
 			s.Findings = append(s.Findings, fence.Finding{Effect: fence.Note, Subject: name,
 				Text: "rejects all writes because its mark is unreadable: " + err.Error()})
@@ -137,22 +137,22 @@ func Status(dir string) (State, error) {
 	return s, err
 }
 
-// Floor is the highest mark, the least mark included: an authority that is built
-// anew must issue only larger tokens. It is an error if a mark cannot be read.
+// Floor returns the highest mark, including the minimum mark. A rebuilt cluster must issue only larger tokens. An
+// unreadable mark is an error.
 func (d *Dir) Floor() (lease.Token, error) {
 	g, err := d.guard()
 	if err != nil {
 		return 0, err
 	}
 	floor := g.Least
-	err = d.eachMark(func(_ string, m stored, err error) error {
+	err = d.eachMark(func(_ string, m markRecord, err error) error {
 		floor = max(floor, lease.Token(m.Number))
 		return err
 	})
 	return floor, err
 }
 
-// inspect finds what weakens or breaks the guard of a directory.
+// inspect returns the findings about a directory's permissions and file system.
 func inspect(dir string) ([]fence.Finding, error) {
 	info, err := os.Stat(dir)
 	if err != nil {
@@ -207,7 +207,7 @@ func inspect(dir string) ([]fence.Finding, error) {
 }
 
 // eachMark calls visit with the file name of each mark, and its content or the error from reading it.
-func (d *Dir) eachMark(visit func(name string, m stored, err error) error) error {
+func (d *Dir) eachMark(visit func(name string, m markRecord, err error) error) error {
 	dir := filepath.Join(d.path, markDir)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -215,14 +215,14 @@ func (d *Dir) eachMark(visit func(name string, m stored, err error) error) error
 	}
 	for _, e := range entries {
 		if err == nil && !strings.HasPrefix(e.Name(), ".") {
-			m, unreadable := d.stored(e.Name())
+			m, unreadable := d.readMark(e.Name())
 			err = visit(e.Name(), m, unreadable)
 		}
 	}
 	return err
 }
 
-// Mark is the mark of a resource.
+// Mark returns a resource's mark, or the minimum mark if that is higher.
 func (d *Dir) Mark(resource string) (fence.Mark, error) {
 	if err := lease.CheckName("resource", resource); err != nil {
 		return fence.Mark{}, err
@@ -235,14 +235,14 @@ func (d *Dir) MarkFile(resource string) string {
 	return filepath.Join(d.path, markDir, writer.FileName(resource))
 }
 
-// Raise raises the mark of a resource, or with an empty name all marks and what
-// names without one start at. None is ever lowered. It returns how many marks
-// have risen, after the writers that were let in before have ended. One that is at
-// work for longer than DefaultLockTimeout is fence.ErrBusy: a single mark is as it
-// was then, and all marks are raised all the same. A raised mark has no holder until
-// its token is shown. A damaged mark is never replaced, for nobody knows whether that
-// would lower it. Raising all marks also repairs a directory that has lost the least mark or
-// its marks, which [Open] returns along with its error.
+// Raise raises a resource's mark, or all marks and the minimum mark if resource is empty. It never lowers one, and
+// returns how many it raised. A raised mark has no holder until its token is presented.
+//
+// Raise waits for the writers that were already admitted. If one takes longer than DefaultLockTimeout, the error is
+// fence.ErrBusy: a single mark is then unchanged, but a raise of all marks has taken effect.
+//
+// A corrupt mark is never replaced, because that might lower it. Raising all marks repairs a directory that has lost
+// its marks or its minimum mark; [Open] returns such a directory along with its error.
 func (d *Dir) Raise(ctx context.Context, resource string, to lease.Token) (int64, error) {
 	if err := lease.CheckToken("to", to); err != nil {
 		return 0, err
@@ -266,7 +266,7 @@ func (d *Dir) Raise(ctx context.Context, resource string, to lease.Token) (int64
 
 // raiseAll raises only the minimum mark, which also applies to every resource whose own mark is lower.
 func (d *Dir) raiseAll(ctx context.Context, to lease.Token) (raised int64, err error) {
-	unlock, err := d.lock(ctx, leastLock)
+	unlock, err := d.lock(ctx, guardLock)
 	if err != nil {
 		return 0, err
 	}
@@ -283,7 +283,7 @@ func (d *Dir) raiseAll(ctx context.Context, to lease.Token) (raised int64, err e
 	if err := makeDir(d.path, markDir); err != nil {
 		return 0, err
 	}
-	err = d.eachMark(func(_ string, m stored, err error) error {
+	err = d.eachMark(func(_ string, m markRecord, err error) error {
 		if err == nil && max(lease.Token(m.Number), g.Least) < to { // an unreadable mark already rejects every token
 			raised++
 		}
@@ -295,7 +295,7 @@ func (d *Dir) raiseAll(ctx context.Context, to lease.Token) (raised int64, err e
 	// Wait for the writers that were admitted before the raise.
 	locks, err := os.ReadDir(filepath.Join(d.path, lockDir))
 	for _, l := range locks {
-		if strings.HasPrefix(l.Name(), ".") { // leastLock, or a temporary file
+		if strings.HasPrefix(l.Name(), ".") { // guardLock, or a temporary file
 			continue
 		}
 		unlock, err := d.lock(ctx, l.Name())

@@ -15,14 +15,13 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Prober is the conformance check's way to a guarded directory: the files of the
-// resources that it is told to write to, which go with Close.
+// Prober is the conform.Target for a guarded directory. Close removes the files that it wrote.
 type Prober struct {
 	dir     *Dir
-	written sync.Map // the resources
+	written sync.Map // the names of resources, as keys
 }
 
-// Probe opens a guarded directory.
+// Probe opens a guarded directory for the conformance check.
 func Probe(dir string) (*Prober, error) {
 	d, err := Open(dir)
 	if err != nil {
@@ -31,14 +30,14 @@ func Probe(dir string) (*Prober, error) {
 	return &Prober{dir: d}, nil
 }
 
-// About describes the guard.
+// About implements conform.Target.
 func (p *Prober) About(context.Context) (conform.About, error) {
 	s, err := Status(p.dir.path)
 	return conform.About{Server: "files", Marks: "files in " + p.dir.path + "/" + markDir, Level: s.Level,
 		Findings: s.Findings}, err
 }
 
-// Paths are the ways to write through the guard.
+// Paths implements conform.Target.
 func (p *Prober) Paths() []string { return []string{"replace", "read and replace"} }
 
 // Write implements conform.Target.
@@ -102,7 +101,7 @@ func (p *Prober) Close() error {
 	return all
 }
 
-// refused marks what the guard refuses as no token or no name.
+// refused marks an invalid token or name as a rejection.
 func refused(err error) error {
 	if errors.Is(err, lease.ErrBadRequest) {
 		return errors.Join(conform.ErrRefused, err)

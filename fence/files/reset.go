@@ -15,8 +15,7 @@ import (
 
 const resetsFile = "resets.json"
 
-// Above returns the marks that are larger than limit, including the least mark. It is an error if a mark cannot
-// be read.
+// Above returns the marks that are larger than limit, including the minimum mark. An unreadable mark is an error.
 func (d *Dir) Above(limit lease.Token) (all []fence.NamedMark, err error) {
 	g, err := d.guard()
 	if err != nil {
@@ -25,7 +24,7 @@ func (d *Dir) Above(limit lease.Token) (all []fence.NamedMark, err error) {
 	if g.Least > limit {
 		all = append(all, fence.NamedMark{Token: g.Least})
 	}
-	err = d.eachMark(func(name string, m stored, err error) error {
+	err = d.eachMark(func(name string, m markRecord, err error) error {
 		if lease.Token(m.Number) > limit && writer.FileName(m.Resource) == name {
 			all = append(all, fence.NamedMark{Resource: m.Resource, Token: lease.Token(m.Number)})
 		}
@@ -34,10 +33,10 @@ func (d *Dir) Above(limit lease.Token) (all []fence.NamedMark, err error) {
 	return all, err
 }
 
-// Reset records a reset, lowers its marks, and returns those that it lowered, also with an error. It returns
-// fence.ErrBusy if a writer holds one of them for longer than DefaultLockTimeout.
+// Reset records a reset and lowers its marks. It returns those that it lowered, even with an error. The error is
+// fence.ErrBusy if a writer keeps the lock of one for DefaultLockTimeout.
 func (d *Dir) Reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
-	unlock, err := d.lock(ctx, leastLock)
+	unlock, err := d.lock(ctx, guardLock)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +71,7 @@ func (d *Dir) lower(ctx context.Context, m fence.NamedMark, to lease.Token) (boo
 		return false, fmt.Errorf("%s: %w", m.Resource, err)
 	}
 	defer unlock()
-	if now, err := d.stored(writer.FileName(m.Resource)); err != nil || now.Number != int64(m.Token) {
+	if now, err := d.readMark(writer.FileName(m.Resource)); err != nil || now.Number != int64(m.Token) {
 		return false, err
 	}
 	return true, d.setMark(m.Resource, fence.Mark{Number: int64(to)})

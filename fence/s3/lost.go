@@ -22,15 +22,15 @@ func (s *Store) used(ctx context.Context) bool {
 
 // lostMarks reports whether marks were lost since all were last raised. A writer creates the pointer before the
 // content, and the content's key holds its token. marked holds the key names of pointers that are known to exist.
-func (s *Store) lostMarks(ctx context.Context, least pointer, marked map[string]bool) (bool, error) {
-	if least.Lost {
+func (s *Store) lostMarks(ctx context.Context, guard pointer, marked map[string]bool) (bool, error) {
+	if guard.Lost {
 		return true, nil
 	}
 	err := s.list(ctx, dataPrefix, func(key string) error {
 		name, version, _ := strings.Cut(strings.TrimPrefix(key, dataPrefix), "/")
 		digits, _, _ := strings.Cut(version, "-")
 		token, err := lease.ParseToken("token", strings.TrimLeft(digits, "0"))
-		if marked[name] || len(digits) != 15 || err != nil || int64(token) <= least.Number {
+		if marked[name] || len(digits) != 15 || err != nil || int64(token) <= guard.Number {
 			return nil
 		}
 		if p, err := s.readPointer(ctx, markPrefix+name); err != nil || p.etag != "" { // created meanwhile

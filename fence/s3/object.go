@@ -58,7 +58,7 @@ func (s *Store) remove(ctx context.Context, key string) error {
 	return s.requires(err, key, "s3:DeleteObject")
 }
 
-// put writes an object if it has the given ETag or, for an empty ETag, does not exist. errLost means that the
+// put writes an object if it has the given ETag or, for an empty ETag, does not exist. errLostRace means that the
 // condition failed (412) or that another request interfered (409); it does not imply that the object exists.
 func (s *Store) put(ctx context.Context, key string, content io.Reader, size int, etag string) error {
 	// Conditions apply to single requests.
@@ -74,15 +74,15 @@ func (s *Store) put(ctx context.Context, key string, content io.Reader, size int
 		return nil
 	case status == http.StatusPreconditionFailed, status == http.StatusConflict,
 		status == http.StatusNotFound && etag != "" && minio.ToErrorResponse(err).Code == "NoSuchKey":
-		return errLost
+		return errLostRace
 	}
 	return s.requires(err, key, "s3:PutObject")
 }
 
-// get reads an object, and its ETag, which is empty if there is none. A limit of 0
-// is none.
+// get returns an object and its ETag, which is empty if the object does not exist. limit is the largest size in bytes,
+// or 0 for any.
 func (s *Store) get(ctx context.Context, key string, limit int64) ([]byte, string, error) {
-	// Core does it in one request, so that content and ETag are of one object.
+	// Core sends a single request, so the content and the ETag belong together.
 	object, info, _, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, s.prefix+key, minio.GetObjectOptions{})
 	if err != nil {
 		if minio.ToErrorResponse(err).Code == "NoSuchKey" {

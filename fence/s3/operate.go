@@ -17,17 +17,17 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// ErrNotInstalled says that the prefix has no guard.
+// ErrNotInstalled means that the prefix has no guard.
 var ErrNotInstalled = hint.With(errors.New("the prefix has no guard"), "run highwater fence install TARGET")
 
-// State is how a guarded prefix stands.
+// State describes a guarded prefix.
 type State struct {
 	Bucket   string          `json:"bucket"`
 	Prefix   string          `json:"prefix"`
 	Level    fence.Level     `json:"level"`
 	Findings []fence.Finding `json:"findings"`
-	// Marks is how many resources have one, Highest the highest of them and of
-	// Least, and Least what names without a mark start at.
+	// Marks is the number of resources that have a mark. Least is the minimum mark, and Highest the highest mark
+	// including Least.
 	Marks   int         `json:"marks"`
 	Highest lease.Token `json:"highest"`
 	Least   lease.Token `json:"least"`
@@ -35,8 +35,7 @@ type State struct {
 	Resets []fence.ResetRecord `json:"resets,omitempty"`
 }
 
-// Install tries out that the store honours conditions, and notes that the prefix
-// is guarded. Installed again it stays as it is.
+// Install tests that the service supports conditional writes, and creates the guard's object. It is idempotent.
 func (s *Store) Install(ctx context.Context) error {
 	broken, err := s.tryConditions(ctx)
 	if err != nil {
@@ -45,10 +44,10 @@ func (s *Store) Install(ctx context.Context) error {
 	if broken != "" {
 		return lease.BadRequest("target", "cannot be guarded: the store %s", broken)
 	}
-	if p, err := s.least(ctx); err != nil || p.etag != "" {
+	if p, err := s.readGuard(ctx); err != nil || p.etag != "" {
 		return err
 	}
-	if err := s.putAt(ctx, leastKey, &pointer{Lost: s.used(ctx)}); err != errLost {
+	if err := s.putAt(ctx, guardKey, &pointer{Lost: s.used(ctx)}); err != errLostRace {
 		return err
 	}
 	return nil
@@ -74,7 +73,7 @@ func (s *Store) tryConditions(ctx context.Context) (broken string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if err := s.putAt(ctx, key, &first); err == errLost || errors.Is(err, errCondition) {
+	if err := s.putAt(ctx, key, &first); err == errLostRace || errors.Is(err, errCondition) {
 		return "rejects If-Match with the current ETag", nil
 	} else if err != nil {
 		return "", err
@@ -82,39 +81,39 @@ func (s *Store) tryConditions(ctx context.Context) (broken string, err error) {
 	for _, c := range []struct{ header, etag string }{{"If-None-Match", ""}, {"If-Match", first.etag}} {
 		if err := s.put(ctx, key, strings.NewReader("{}"), 2, c.etag); err == nil {
 			return "ignores " + c.header, nil
-		} else if err != errLost {
+		} else if err != errLostRace {
 			return "", err
 		}
 	}
 	return "", nil
 }
 
-// installed refuses a prefix that is not guarded.
-func (s *Store) installed(ctx context.Context) (least pointer, err error) {
-	least, err = s.least(ctx)
-	if err == nil && least.etag == "" {
+// installed returns the guard's object, or an error that matches ErrNotInstalled.
+func (s *Store) installed(ctx context.Context) (guard pointer, err error) {
+	guard, err = s.readGuard(ctx)
+	if err == nil && guard.etag == "" {
 		if err = ErrNotInstalled; s.used(ctx) {
-			err = lost.Error(err, s.url(leastKey)+" is missing, which held the minimum mark")
+			err = lost.Error(err, s.url(guardKey)+" is missing, which held the minimum mark")
 		}
 	}
-	return least, err
+	return guard, err
 }
 
-// Status inspects a guarded prefix. It writes nothing, so it cannot tell whether
-// the store honours conditions: Install and a conformance check do.
+// Status inspects a guarded prefix without writing. Unlike Install and the conformance check, it therefore cannot test
+// conditional writes.
 func (s *Store) Status(ctx context.Context) (State, error) {
-	least, err := s.installed(ctx)
+	guard, err := s.installed(ctx)
 	if err != nil {
 		return State{}, err
 	}
 	state := State{
-		Bucket: s.bucket, Prefix: s.prefix, Least: lease.Token(least.Number), Highest: lease.Token(least.Number),
+		Bucket: s.bucket, Prefix: s.prefix, Least: lease.Token(guard.Number), Highest: lease.Token(guard.Number),
 		Findings: []fence.Finding{{
 			Effect: fence.Note, Subject: "the store",
 			Text: "compares ETags, not tokens; anyone with write access to the bucket can bypass the guard",
 		}},
 	}
-	for _, token := range least.Announced {
+	for _, token := range guard.Announced {
 		state.Highest = max(state.Highest, lease.Token(token))
 	}
 	marked := map[string]bool{}
@@ -127,7 +126,7 @@ func (s *Store) Status(ctx context.Context) (State, error) {
 	if err != nil {
 		return state, err
 	}
-	gone, err := s.lostMarks(ctx, least, marked)
+	gone, err := s.lostMarks(ctx, guard, marked)
 	if err != nil {
 		return state, err
 	}
@@ -166,9 +165,8 @@ func (s *Store) pointers(ctx context.Context, yield func(pointer) error) error {
 	})
 }
 
-// Raise raises the mark of a resource, or with an empty name all marks and what
-// names without one start at. None is ever lowered. It returns how many marks have
-// risen. A raised mark has no holder until its token is shown.
+// Raise raises a resource's mark, or all marks and the minimum mark if resource is empty. It never lowers one, and
+// returns how many it raised. A raised mark has no holder until its token is presented.
 func (s *Store) Raise(ctx context.Context, resource string, to lease.Token) (int64, error) {
 	if err := lease.CheckToken("to", to); err != nil {
 		return 0, err
@@ -182,16 +180,16 @@ func (s *Store) Raise(ctx context.Context, resource string, to lease.Token) (int
 		}
 		return s.raise(ctx, markPrefix+writer.FileName(resource), resource, to)
 	}
-	if _, err := s.raise(ctx, leastKey, "", to); err != nil {
+	if _, err := s.raise(ctx, guardKey, "", to); err != nil {
 		return 0, err
 	}
-	var risen int64
+	var raised int64
 	err := s.pointers(ctx, func(p pointer) error {
 		n, err := s.raise(ctx, markPrefix+writer.FileName(p.Resource), p.Resource, to)
-		risen += n
+		raised += n
 		return err
 	})
-	return risen, err
+	return raised, err
 }
 
 func (s *Store) raise(ctx context.Context, key, resource string, to lease.Token) (int64, error) {

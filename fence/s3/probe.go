@@ -12,14 +12,13 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Prober is the conformance check's way to a guarded prefix: the resources that
-// it is told to write to, whose content goes with Close.
+// Prober is the conform.Target for a guarded prefix. Close removes the content that it wrote.
 type Prober struct {
 	store   *Store
-	written sync.Map // the resources
+	written sync.Map // the names of resources, as keys
 }
 
-// Probe looks at a guarded prefix.
+// Probe opens a guarded prefix for the conformance check.
 func Probe(ctx context.Context, s *Store) (*Prober, error) {
 	if _, err := s.installed(ctx); err != nil {
 		return nil, err
@@ -27,7 +26,7 @@ func Probe(ctx context.Context, s *Store) (*Prober, error) {
 	return &Prober{store: s}, nil
 }
 
-// About describes the guard. It tries out whether the store honours conditions.
+// About implements conform.Target. It tests conditional writes on a scratch object.
 func (p *Prober) About(ctx context.Context) (conform.About, error) {
 	state, err := p.store.Status(ctx)
 	if err != nil {
@@ -44,7 +43,7 @@ func (p *Prober) About(ctx context.Context) (conform.About, error) {
 	}, err
 }
 
-// Paths are the ways to write through the guard.
+// Paths implements conform.Target.
 func (p *Prober) Paths() []string { return []string{"write", "update"} }
 
 // Write implements conform.Target.
@@ -57,8 +56,7 @@ func (p *Prober) Write(ctx context.Context, path, resource, value string, tokens
 	return refused(p.store.Write(ctx, resource, []byte(value)))
 }
 
-// Open implements conform.Opener. A write raises the mark at its end, so the token is
-// shown before, as a holder does.
+// Open implements conform.Opener. It seals first, as a holder would, because a write raises the mark only at its end.
 func (p *Prober) Open(ctx context.Context, resource, value string, tokens ...fence.Token) (conform.Pending, error) {
 	p.written.Store(resource, true)
 	ctx = fence.WithToken(ctx, tokens...)
@@ -118,7 +116,7 @@ func (p *Prober) Close() error {
 	return all
 }
 
-// refused marks what the guard refuses as no token or no name.
+// refused marks an invalid token or name as a rejection.
 func refused(err error) error {
 	if errors.Is(err, lease.ErrBadRequest) {
 		return errors.Join(conform.ErrRefused, err)

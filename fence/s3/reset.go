@@ -16,9 +16,9 @@ import (
 // resetPrefix has one object for each reset, named so that they are listed in order of time.
 const resetPrefix = "reset/"
 
-// Above returns the marks that are larger than limit, including the least mark.
+// Above returns the marks that are larger than limit, including the minimum mark.
 func (s *Store) Above(ctx context.Context, limit lease.Token) (all []fence.NamedMark, err error) {
-	least, err := s.installed(ctx)
+	guard, err := s.installed(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -28,9 +28,9 @@ func (s *Store) Above(ctx context.Context, limit lease.Token) (all []fence.Named
 		}
 		return nil
 	}
-	_ = add(least)
+	_ = add(guard)
 	err = s.pointers(ctx, add)
-	for resource, token := range least.Announced {
+	for resource, token := range guard.Announced {
 		m := fence.NamedMark{Resource: resource, Token: lease.Token(token)}
 		if m.Token > limit && !slices.Contains(all, m) {
 			all = append(all, m)
@@ -39,7 +39,8 @@ func (s *Store) Above(ctx context.Context, limit lease.Token) (all []fence.Named
 	return all, err
 }
 
-// Reset records a reset, lowers its marks, and returns those that it lowered, also with an error. Content is kept.
+// Reset records a reset and lowers its marks, keeping their content. It returns those that it lowered, even with an
+// error.
 func (s *Store) Reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
 	if _, err := s.installed(ctx); err != nil {
 		return nil, err
@@ -56,11 +57,11 @@ func (s *Store) Reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, er
 }
 
 func (s *Store) lower(ctx context.Context, m fence.NamedMark, to lease.Token) (bool, error) {
-	key := leastKey
+	key := guardKey
 	if m.Resource != "" {
 		key = markPrefix + writer.FileName(m.Resource)
 	}
-	announced, err := s.modify(ctx, leastKey, func(guard *pointer) bool {
+	announced, err := s.modify(ctx, guardKey, func(guard *pointer) bool {
 		if guard.Announced[m.Resource] != int64(m.Token) {
 			return false
 		}

@@ -19,27 +19,26 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Store is a guarded prefix of a bucket. It is safe for use by many goroutines.
+// Store is a guarded prefix of a bucket. It is safe for concurrent use.
 type Store struct {
 	client         *minio.Client
 	bucket, prefix string
 }
 
-// Below the prefix.
+// The keys below the prefix.
 const (
 	markPrefix = "mark/" // one pointer for each resource
-	dataPrefix = "data/" // what the pointers point to
-	leastKey   = "fence.json"
+	dataPrefix = "data/" // the content
+	guardKey   = "fence.json"
 )
 
-// tries bounds how often a writer starts over after losing a race.
-const tries = 20
+// maxRaces limits how often a writer starts over after another has replaced the pointer.
+const maxRaces = 20
 
-// maxPointer bounds the size of a pointer that is read.
+// maxPointer is the size of the largest pointer that is read, in bytes.
 const maxPointer = 64 << 10
 
-// New is the guarded prefix of a bucket; empty is all of it. It asks the store
-// nothing.
+// New returns the guarded prefix of a bucket, or the whole bucket if prefix is empty. It sends no request.
 func New(client *minio.Client, bucket, prefix string) *Store {
 	if prefix = strings.Trim(prefix, "/"); prefix != "" {
 		prefix += "/"
@@ -47,33 +46,34 @@ func New(client *minio.Client, bucket, prefix string) *Store {
 	return &Store{client, bucket, prefix}
 }
 
-// pointer is what a resource's pointer object says.
+// pointer is the content of a resource's pointer object. The guard's own object has the same form, and its mark is the
+// minimum mark.
 type pointer struct {
 	Resource string `json:"resource"`
 	fence.Mark
-	// Data is the key of the content below the prefix, empty without any.
+	// Data is the key of the content, relative to the prefix. It is empty if there is no content.
 	Data  string `json:"data,omitempty"`
 	Nonce string `json:"nonce"`
-	// Lost is set in the least mark's object if that had to be recreated, until all marks are raised.
+	// Lost is set in the guard's object if that had to be recreated, until all marks are raised.
 	Lost bool `json:"lost,omitempty"`
 	// Announced is set in the guard's object. It has the tokens that are waiting to replace a pointer, by resource.
 	Announced map[string]int64 `json:"announced,omitempty"`
 
-	etag    string // of the object it was read from; empty: there was none
-	changed bool   // it has other data than that one
+	etag    string // of the object that it was read from; empty if there was none
+	changed bool   // Data differs from that object's
 }
 
-// Write replaces the content of a resource with the token that ctx carries for it
-// (fence.WithToken). It is Update without a look at the old content.
+// Write replaces a resource's content. It is [Store.Update] without reading the old content.
 func (s *Store) Write(ctx context.Context, resource string, content []byte) error {
 	return s.change(ctx, resource, func(p *pointer) error { return s.putData(ctx, p, content) })
 }
 
-// Update replaces the content by what do makes of the old one, nil where there is
-// none. do is called again if somebody else has written meanwhile. Errors are a
-// *fence.StaleTokenError or a *fence.ConflictError, which have cancelled the
-// token's context, fence.ErrNoToken, fence.ErrBusy after many lost races, what do
-// returns, or the store's. After one of the store's the write may have been done.
+// Update presents the token that ctx carries for a resource (fence.WithToken), and replaces the content by the result
+// of do. do receives the old content, or nil, and is called again if another writer got there first.
+//
+// The error matches fence.ErrFenced if the token is rejected, which also cancels its context; fence.ErrNoToken if ctx
+// has none; and fence.ErrBusy after many lost races. Other errors are from do or the service. After an error from the
+// service, the write may have been applied.
 func (s *Store) Update(ctx context.Context, resource string, do func(old []byte) ([]byte, error)) error {
 	return s.change(ctx, resource, func(p *pointer) error {
 		old, err := s.data(ctx, *p)
@@ -88,7 +88,7 @@ func (s *Store) Update(ctx context.Context, resource string, do func(old []byte)
 	})
 }
 
-// Remove leaves a resource without content. Its mark stays.
+// Remove deletes a resource's content, and keeps its mark.
 func (s *Store) Remove(ctx context.Context, resource string) error {
 	return s.change(ctx, resource, func(p *pointer) error {
 		p.Data = ""
@@ -96,21 +96,20 @@ func (s *Store) Remove(ctx context.Context, resource string) error {
 	})
 }
 
-// Seal shows the tokens of ctx to the guard and writes nothing else: from then on
-// older ones are refused. A holder calls it right after it has acquired a lease,
-// before it reads what it will work on.
+// Seal presents the tokens of ctx without writing content, so that older tokens are rejected from now on. Call it after
+// acquiring a lease and before reading the resource. It makes Store a [fence.Sealer].
 func (s *Store) Seal(ctx context.Context) error {
 	return writer.EachToken(ctx, func(t fence.Token) error {
 		return s.swap(ctx, t, func(*pointer) error { return nil })
 	})
 }
 
-// Read returns the content of a resource as it is now; nil where there is none.
+// Read returns a resource's current content, or nil if there is none.
 func (s *Store) Read(ctx context.Context, resource string) ([]byte, error) {
 	if err := lease.CheckName("resource", resource); err != nil {
 		return nil, err
 	}
-	for range tries {
+	for range maxRaces {
 		p, err := s.pointer(ctx, resource)
 		if err != nil {
 			return nil, err
@@ -123,7 +122,7 @@ func (s *Store) Read(ctx context.Context, resource string) ([]byte, error) {
 	return nil, fmt.Errorf("%w: the content is replaced faster than it can be read", fence.ErrBusy)
 }
 
-// Mark is the mark of a resource.
+// Mark returns a resource's mark, or the minimum mark if that is higher.
 func (s *Store) Mark(ctx context.Context, resource string) (fence.Mark, error) {
 	if err := lease.CheckName("resource", resource); err != nil {
 		return fence.Mark{}, err
@@ -132,11 +131,11 @@ func (s *Store) Mark(ctx context.Context, resource string) (fence.Mark, error) {
 	if err != nil {
 		return fence.Mark{}, err
 	}
-	least, err := s.least(ctx)
+	guard, err := s.readGuard(ctx)
 	if err != nil {
 		return fence.Mark{}, err
 	}
-	return effectiveMark(least, p, resource), nil
+	return effectiveMark(guard, p, resource), nil
 }
 
 // effectiveMark applies the minimum mark and any announced token to a resource's pointer.
@@ -152,29 +151,29 @@ func (s *Store) change(ctx context.Context, resource string, edit func(*pointer)
 	return writer.WithToken(ctx, resource, func(t fence.Token) error { return s.swap(ctx, t, edit) })
 }
 
-// swap compares a token with the mark, changes a copy of the pointer, and puts it
-// in place of the one that was compared.
+// swap compares a token with the mark, applies change to a copy of the pointer, and stores that unless the pointer has
+// changed meanwhile. If it has, swap starts over.
 func (s *Store) swap(ctx context.Context, t fence.Token, change func(*pointer) error) error {
 	if err := writer.Check(t); err != nil {
 		return err
 	}
-	for range tries {
+	for range maxRaces {
 		// In this order, a raise of all marks either finds the pointer or is seen here.
 		p, err := s.pointer(ctx, t.Resource)
 		if err != nil {
 			return err
 		}
-		least, err := s.installed(ctx)
+		guard, err := s.installed(ctx)
 		if err != nil {
 			return err
 		}
-		mark, err := writer.Admit(t, effectiveMark(least, p, t.Resource))
+		mark, err := writer.Admit(t, effectiveMark(guard, p, t.Resource))
 		if err != nil {
 			return err
 		}
 		if p.etag == "" {
-			// A raise of all marks must find this one, or else be seen at the next look.
-			if err := s.putPointer(ctx, &pointer{Resource: t.Resource, Mark: mark}); err != nil && err != errLost {
+			// Create the pointer and start over, so that a concurrent raise of all marks cannot miss this writer.
+			if err := s.putPointer(ctx, &pointer{Resource: t.Resource, Mark: mark}); err != nil && err != errLostRace {
 				return err
 			}
 			continue
@@ -184,25 +183,25 @@ func (s *Store) swap(ctx context.Context, t fence.Token, change func(*pointer) e
 		if err = change(&next); err == nil {
 			err = s.replacePointer(ctx, p, next)
 		}
-		if err == nil && least.Announced[t.Resource] != 0 {
+		if err == nil && guard.Announced[t.Resource] != 0 {
 			s.withdraw(ctx, t.Resource, t.Number)
 		}
-		if err != errLost && err != errMoved {
+		if err != errLostRace && err != errMoved {
 			return err
 		}
-		if t.Number > max(p.Number, least.Announced[t.Resource]) {
+		if t.Number > max(p.Number, guard.Announced[t.Resource]) {
 			s.announce(ctx, t.Resource, t.Number)
 		}
 	}
 	return errContended
 }
 
-// replacePointer replaces old by next, and deletes the content that the winner of the two does not refer to.
+// replacePointer replaces old by next, and deletes the content that is no longer referenced.
 func (s *Store) replacePointer(ctx context.Context, old, next pointer) error {
 	next.changed = next.Data != old.Data
 	unused := old.Data
 	err := s.putPointer(ctx, &next)
-	if err == errLost {
+	if err == errLostRace {
 		unused = next.Data
 	} else if err != nil {
 		return err
@@ -216,12 +215,12 @@ func (s *Store) replacePointer(ctx context.Context, old, next pointer) error {
 // modify changes a pointer or the guard's object, starting over if another writer replaces it first. If change returns
 // false, modify writes nothing and reports false.
 func (s *Store) modify(ctx context.Context, key string, change func(*pointer) bool) (bool, error) {
-	for range tries {
+	for range maxRaces {
 		p, err := s.readPointer(ctx, key)
 		if err != nil || !change(&p) {
 			return false, err
 		}
-		if err := s.putAt(ctx, key, &p); err != errLost {
+		if err := s.putAt(ctx, key, &p); err != errLostRace {
 			return true, err
 		}
 	}
@@ -229,18 +228,16 @@ func (s *Store) modify(ctx context.Context, key string, change func(*pointer) bo
 }
 
 var (
-	// errLost: the pointer is not the one any more that was compared.
-	errLost = errors.New("the pointer has changed")
-	// errMoved: the content was replaced between the look at the pointer and the
-	// look at the content.
+	// errLostRace means that another writer has replaced the object since it was read.
+	errLostRace = errors.New("the pointer has changed")
+	// errMoved means that the content was replaced after its pointer was read.
 	errMoved = errors.New("the content has moved")
 	// errCondition means that conditional writes kept failing although nobody changed the object.
 	errCondition = fmt.Errorf("%w: the service keeps responding 409 or 412 although the ETag is current", fence.ErrBusy)
-	errContended = fmt.Errorf("%w: lost %d races with other writers", fence.ErrBusy, tries)
+	errContended = fmt.Errorf("%w: lost %d races with other writers", fence.ErrBusy, maxRaces)
 )
 
-// pointer reads a resource's pointer; without one it is that of a resource that
-// nobody has written.
+// pointer reads a resource's pointer. It is zero if the resource was never written.
 func (s *Store) pointer(ctx context.Context, resource string) (pointer, error) {
 	return s.readPointer(ctx, markPrefix+writer.FileName(resource))
 }
@@ -257,22 +254,23 @@ func (s *Store) readPointer(ctx context.Context, key string) (p pointer, err err
 	return p, nil
 }
 
-// least is what names without a mark start at, with the ETag of its object.
-func (s *Store) least(ctx context.Context) (pointer, error) { return s.readPointer(ctx, leastKey) }
+// readGuard reads the guard's object. Its ETag is empty if the guard is not installed.
+func (s *Store) readGuard(ctx context.Context) (pointer, error) { return s.readPointer(ctx, guardKey) }
 
-// putPointer puts p in place of what it was read from, errLost if that was replaced
-// before, and nobody points to p's data. After any other error it may be there.
+// putPointer stores a resource's pointer with putAt.
 func (s *Store) putPointer(ctx context.Context, p *pointer) error {
 	return s.putAt(ctx, markPrefix+writer.FileName(p.Resource), p)
 }
 
+// putAt replaces the object that p was read from. After errLostRace, p was not stored, and nothing refers to its data.
+// After any other error, it may have been stored.
 func (s *Store) putAt(ctx context.Context, key string, p *pointer) error {
 	p.Nonce = rand.Text()
 	text, err := json.Marshal(p)
 	if err != nil {
 		return err
 	}
-	var unanswered error
+	var inDoubt error
 	for n := 1; ; n++ {
 		// MultiReader hides Seek, which disables the client's own retries: after a lost response they would
 		// report this writer's success as a failed condition.
@@ -280,27 +278,27 @@ func (s *Store) putAt(ctx context.Context, key string, p *pointer) error {
 		if failure == nil || permanent(failure) {
 			return failure
 		}
-		if failure != errLost && !throttled(failure) {
-			unanswered = failure
+		if failure != errLostRace && !throttled(failure) {
+			inDoubt = failure
 		}
 		now, err := s.readPointer(ctx, key)
 		switch {
 		case err != nil:
-			return errors.Join(unanswered, err)
-		case now.Nonce == p.Nonce, p.changed && p.Data != "" && p.Data == now.Data: // the next one has found it
+			return errors.Join(inDoubt, err)
+		case now.Nonce == p.Nonce, p.changed && p.Data != "" && p.Data == now.Data: // the next writer kept our data
 			return nil
-		case now.etag != p.etag && p.changed && unanswered != nil: // what has replaced it may have replaced p
-			return unanswered
+		case now.etag != p.etag && p.changed && inDoubt != nil: // p may have been stored, and replaced since
+			return inDoubt
 		case now.etag != p.etag:
-			return errLost
+			return errLostRace
 		case n == putAttempts:
-			if failure == errLost {
+			if failure == errLostRace {
 				failure = fmt.Errorf("%s: %w", s.url(key), errCondition)
 			}
-			return cmp.Or(unanswered, failure)
+			return cmp.Or(inDoubt, failure)
 		}
 		if err := backoff(ctx, n); err != nil {
-			return errors.Join(unanswered, err)
+			return errors.Join(inDoubt, err)
 		}
 	}
 }
@@ -310,7 +308,7 @@ func (s *Store) putAt(ctx context.Context, key string, p *pointer) error {
 func (s *Store) putData(ctx context.Context, p *pointer, content []byte) error {
 	p.Data = fmt.Sprintf("%s%s/%015d-%s", dataPrefix, writer.FileName(p.Resource), p.Number, rand.Text())
 	for n := 1; ; n++ {
-		if err := s.put(ctx, p.Data, bytes.NewReader(content), len(content), ""); err != errLost {
+		if err := s.put(ctx, p.Data, bytes.NewReader(content), len(content), ""); err != errLostRace {
 			return err
 		}
 		// The key is random, so only an earlier attempt can have created the object.

@@ -17,7 +17,7 @@ const maxAnnounced = 16
 // announce rejects tokens below the given one until the resource's pointer has it. If it fails, the caller only has to
 // keep racing.
 func (s *Store) announce(ctx context.Context, resource string, token int64) {
-	_, _ = s.modify(ctx, leastKey, func(guard *pointer) bool {
+	_, _ = s.modify(ctx, guardKey, func(guard *pointer) bool {
 		if guard.etag == "" || guard.Announced[resource] >= token {
 			return false
 		}
@@ -38,7 +38,7 @@ func (s *Store) announce(ctx context.Context, resource string, token int64) {
 // withdraw removes a resource's announcement once its pointer has at least that token. If it fails, the next write
 // tries again.
 func (s *Store) withdraw(ctx context.Context, resource string, reached int64) {
-	_, _ = s.modify(ctx, leastKey, func(guard *pointer) bool {
+	_, _ = s.modify(ctx, guardKey, func(guard *pointer) bool {
 		token, ok := guard.Announced[resource]
 		delete(guard.Announced, resource)
 		return ok && token <= reached

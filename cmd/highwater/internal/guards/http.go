@@ -49,7 +49,7 @@ var httpKind = kind{
 	},
 }
 
-// errUnlisted is returned by a proxy that may still tell its highest mark.
+// errUnlisted means that a proxy did not list its marks. It may still report the highest one.
 var errUnlisted = errors.New("cannot list the marks")
 
 // asAdmin runs an operation that needs the admin key.

@@ -78,7 +78,7 @@ func redisOptions(target string) (*goredis.Options, error) {
 		return nil, hint.With(lease.BadRequest("TARGET", "must be redis://USER:PASSWORD@HOST:PORT/DATABASE"),
 			"percent-encode @ : / ? and %% in the password")
 	}
-	options.MaxRetries = -1 // nothing is sent twice
+	options.MaxRetries = -1 // no command may run twice
 	return options, nil
 }
 
