@@ -20,7 +20,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -74,12 +73,11 @@ func ParseMarkKey(key string) (resource string, ok bool) {
 // command that fails by itself, as with WRONGTYPE, has raised the mark all the
 // same. A lost connection leaves open whether the command was carried out.
 func Exec(ctx context.Context, db DB, resource, key, command string, args ...any) *redis.Cmd {
-	tokens := fence.Tokens(ctx)
-	at := slices.IndexFunc(tokens, func(t fence.Token) bool { return t.Resource == resource })
-	if at < 0 {
-		return noToken(ctx, resource)
+	t, err := writer.TokenFor(ctx, resource)
+	if err != nil {
+		return failed(ctx, err)
 	}
-	shown := []any{strconv.FormatInt(tokens[at].Number, 10), tokens[at].Holder, command}
+	shown := []any{strconv.FormatInt(t.Number, 10), t.Holder, command}
 	cmd := db.FCall(ctx, "fence_exec", []string{MarkKey(resource), key}, append(shown, args...)...)
 	cmd.SetErr(fence.Check(ctx, Translate(cmd.Err())))
 	return cmd
@@ -99,16 +97,15 @@ type Write struct {
 // missing argument, does not hold up the others; its error is the reply's, and the first of
 // them is that of the whole. In a cluster all keys must be in one slot, as those of one resource are.
 func ExecAll(ctx context.Context, db DB, writes ...Write) *redis.Cmd {
-	tokens := fence.Tokens(ctx)
 	var keys []string
 	var args []any
 	for _, w := range writes {
-		at := slices.IndexFunc(tokens, func(t fence.Token) bool { return t.Resource == w.Resource })
-		if at < 0 {
-			return noToken(ctx, w.Resource)
+		t, err := writer.TokenFor(ctx, w.Resource)
+		if err != nil {
+			return failed(ctx, err)
 		}
 		keys = append(keys, MarkKey(w.Resource), w.Key)
-		args = append(args, strconv.FormatInt(tokens[at].Number, 10), tokens[at].Holder, 1+len(w.Args), w.Command)
+		args = append(args, strconv.FormatInt(t.Number, 10), t.Holder, 1+len(w.Args), w.Command)
 		args = append(args, w.Args...)
 	}
 	cmd := db.FCall(ctx, "fence_exec_all", keys, args...)
@@ -120,9 +117,9 @@ func ExecAll(ctx context.Context, db DB, writes ...Write) *redis.Cmd {
 	return cmd
 }
 
-func noToken(ctx context.Context, resource string) *redis.Cmd {
+func failed(ctx context.Context, err error) *redis.Cmd {
 	cmd := redis.NewCmd(ctx)
-	cmd.SetErr(fmt.Errorf("%w: none for %s", fence.ErrNoToken, resource))
+	cmd.SetErr(err)
 	return cmd
 }
 

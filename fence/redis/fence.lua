@@ -67,7 +67,8 @@ local function below(a, b) return #a < #b or #a == #b and a < b end
 
 -- stored_of is the token and the holder that a mark was stored with, '0' for none.
 local function stored_of(key)
-  local m = redis.call('HMGET', key, 'token', 'holder')
+  local m = redis.pcall('HMGET', key, 'token', 'holder')
+  if m.err then return nil, nil, m.err:find('^WRONGTYPE') and bad('mark', 'is damaged: its key is not a hash') or m end
   local token, holder = m[1] or '0', m[2] or ''
   if token ~= '0' and not is_token(token) then
     return nil, nil, bad('mark', 'is damaged: its token is no number')
@@ -103,6 +104,57 @@ local function admit(key, resource, token, holder, looks)
   redis.call('PERSIST', key)
 end
 
+-- Lua keeps an integer reply in a double, which rounds it from 2^53 on. Such replies are returned as decimal strings.
+local function is_rounded(reply) return type(reply) == 'number' and math.abs(reply) >= 2 ^ 53 end
+
+-- decimal formats a 64-bit integer, given its rounded value and its low 32 bits. 2^32 is 4294 * 10^6 + 967296.
+local function decimal(rounded, low)
+  local sign = rounded < 0 and -1 or 1
+  local high = sign * math.floor((rounded - low) / 2 ^ 32 + 0.5)
+  local rest = high * 967296 + sign * low
+  return ('%s%.0f%06d'):format(sign < 0 and '-' or '', high * 4294 + math.floor(rest / 1e6), rest % 1e6)
+end
+
+local bitfield_arguments = { GET = 2, SET = 3, INCRBY = 3, OVERFLOW = 1 }
+
+-- bitfield runs BITFIELD. It adds a read of the low 32 bits to each operation on a field that can be rounded: after
+-- INCRBY, which returns the new value, and before the others.
+local function bitfield(key, command)
+  local words, results, count, i = {}, {}, 0, 2
+  local function add(...)
+    for _, word in ipairs({ ... }) do words[#words + 1] = word end
+    if (...):upper() ~= 'OVERFLOW' then count = count + 1 end
+    return count
+  end
+  while i <= #command do
+    local op = command[i]:upper()
+    local last = math.min(i + (bitfield_arguments[op] or 0), #command)
+    local width = tonumber((command[i + 1] or ''):match('^%a(%d+)$') or 0)
+    local scaled, offset = (command[i + 2] or ''):match('^(#?)(%d+)$')
+    local low_at = width > 53 and offset and ('%.0f'):format(offset * (scaled == '#' and width or 1) + width - 32)
+    local low = low_at and op ~= 'INCRBY' and add('GET', 'u32', low_at)
+    local value = add(unpack(command, i, last))
+    if op ~= 'OVERFLOW' then results[#results + 1] = { value, low or low_at and add('GET', 'u32', low_at) } end
+    i = last + 1
+  end
+  local reply = redis.pcall('BITFIELD', key, unpack(words))
+  if reply.err then return reply end
+  for n, at in ipairs(results) do
+    results[n] = is_rounded(reply[at[1]]) and decimal(reply[at[1]], reply[at[2]]) or reply[at[1]]
+  end
+  return results
+end
+
+-- run runs a command and returns its exact reply. Apart from BITFIELD, only counters can have one that is rounded.
+local function run(name, key, command)
+  if name == 'BITFIELD' then return bitfield(key, command) end
+  local reply = redis.pcall(name, key, unpack(command, 2))
+  if not is_rounded(reply) then return reply end
+  local exact = name == 'HINCRBY' and redis.pcall('HGET', key, command[2]) or redis.pcall('GET', key)
+  if type(exact) == 'string' then return exact end
+  return redis.error_reply('ERR the command was applied, but its reply is at least 2^53 and needs GET or HGET permission')
+end
+
 -- write_of is what one command is to do, or nil and an error.
 local function write_of(mark, key, token, holder, command)
   local resource, err = resource_of(mark)
@@ -121,7 +173,7 @@ local function write_of(mark, key, token, holder, command)
   end
   if #command > 5000 then return nil, bad('command', 'must not have more than 5000 arguments') end
   return { mark = mark, resource = resource, token = token, holder = holder, run = function()
-    return redis.pcall(command[1], key, unpack(command, 2))
+    return run(name, key, command)
   end }
 end
 

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"crypto/sha256"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -14,10 +15,16 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// fenceLua is a stored format: Verify compares it byte for byte, so any edit makes installed guards fail verification.
+// fenceLua is a stored format: Verify compares it byte for byte. Before editing a released version, add its checksum
+// to releasedCode.
 //
 //go:embed fence.lua
 var fenceLua string
+
+// releasedCode has the SHA-256 of each earlier fence.lua that still rejects late writes, and what it lacks.
+var releasedCode = map[string]string{
+	"f28a89ce914c20fddf31fb107dc15a3f6a3f7d80d20a73309ff741cb22957902": "rounds integer replies of 2^53 and above",
+}
 
 // ErrNotInstalled says that the server has no guard.
 var ErrNotInstalled = hint.With(errors.New("the server has no guard"), "run highwater fence install TARGET")
@@ -40,6 +47,16 @@ type library struct {
 func code(least lease.Token) string {
 	return strings.NewReplacer("name=fence_0", "name="+libraryPrefix+least.String(),
 		"local least = '0'", "local least = '"+least.String()+"'").Replace(fenceLua)
+}
+
+// shortcoming returns what a library of an earlier release lacks, or "" for any other code.
+func (l *library) shortcoming() string {
+	least, name := "local least = '"+l.least.String()+"'", "name="+l.name
+	if !strings.Contains(l.code, least) { // it enforces another minimum mark than its name says
+		return ""
+	}
+	source := strings.NewReplacer(name, "name=fence_0", least, "local least = '0'").Replace(l.code)
+	return releasedCode[fmt.Sprintf("%x", sha256.Sum256([]byte(source)))]
 }
 
 // codeOff is a library that only keeps the least mark.

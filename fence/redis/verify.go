@@ -74,6 +74,9 @@ func (d *deployment) inspect(ctx context.Context, n node, r *Inspection) error {
 		r.Least = min(r.Least, is.least)
 		find(fence.Broken, "guard", "has the minimum mark %d, not %d; run highwater fence install TARGET",
 			is.least, d.least)
+	case is.shortcoming() != "":
+		find(fence.Note, "guard", "warning: is from an earlier release, which %s; run highwater fence install TARGET",
+			is.shortcoming())
 	case is.code != code(is.least):
 		find(fence.Broken, "guard", "the library %s differs from this version's; reinstall it", is.name)
 	}

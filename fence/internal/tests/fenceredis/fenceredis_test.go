@@ -53,8 +53,8 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-// BenchmarkExec compares a guarded SET with a plain one.
-func BenchmarkExec(b *testing.B) {
+// BenchmarkCostRedis compares a guarded SET with a plain one.
+func BenchmarkCostRedis(b *testing.B) {
 	open(b)
 	ctx := fence.WithToken(b.Context(), fence.Token{Resource: resource, Number: 42, Holder: "b"})
 	key := fenceredis.Key(resource, "amount")

@@ -351,7 +351,7 @@ func TestDamagedMark(t *testing.T) {
 	g.fails(err, "the mark {invoices/B-1042}:fence is corrupt")
 	g.ok(g.rdb.Del(t.Context(), fenceredis.MarkKey(resource)).Err())
 	g.ok(g.rdb.Set(t.Context(), fenceredis.MarkKey(resource), "text", 0).Err())
-	g.fails(g.exec(43, "b", "SET", "x"), "WRONGTYPE")
+	g.fails(g.exec(43, "b", "SET", "x"), "FENCEBAD field=mark is damaged: its key is not a hash")
 	_, err = redis.Floor(t.Context(), g.rdb)
 	g.fails(err, "the mark {invoices/B-1042}:fence cannot be read: WRONGTYPE")
 	if got := g.rdb.Get(t.Context(), fenceredis.Key(resource, "doc")).Val(); got != "v42" {

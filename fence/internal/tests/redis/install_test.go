@@ -1,9 +1,10 @@
 package redis_test
 
 import (
-	"context"
 	"errors"
+	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -13,7 +14,6 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fenceredis"
 	"github.com/highwater/highwater/fence/internal/redistest"
-	"github.com/highwater/highwater/fence/internal/upgradetest"
 	"github.com/highwater/highwater/fence/redis"
 	"github.com/highwater/highwater/internal/testbin"
 	"github.com/highwater/highwater/lease"
@@ -272,10 +272,39 @@ func TestUpgradeKeepsMarks(t *testing.T) { testbin.EachRelease(t, upgradeFrom) }
 
 func upgradeFrom(t *testing.T, _, released string) {
 	server := redistest.Start(t, redistest.Durable...)
-	rdb := server.Client(t)
-	upgradetest.Run(t, released, "redis://"+server.Addr(), nil, func(ctx context.Context, resource string) error {
-		return fenceredis.Exec(ctx, rdb, resource, fenceredis.Key(resource, "doc"), "SET", "paid").Err()
-	})
+	g := guard{t, server.Client(t)}
+	runReleased := func(args ...string) {
+		t.Helper()
+		cmd := exec.Command(released, slices.Concat([]string{"fence"}, args, []string{"redis://" + server.Addr()})...)
+		cmd.Env = []string{"HOME=" + t.TempDir()}
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", cmd, err, out)
+		}
+	}
+	runReleased("install")
+	runReleased("raise", "--to=30")
+	runReleased("raise", "--to=42", "--resource", resource)
+	for _, upgraded := range []bool{false, true} {
+		inspect := redis.Verify
+		if upgraded {
+			inspect = redis.Install
+		}
+		got, err := inspect(t.Context(), g.rdb)
+		warned := slices.ContainsFunc(got.Findings, func(f fence.Finding) bool { return strings.Contains(f.Text, "rounds") })
+		if err != nil || got.Level != fence.LevelCooperative || got.Highest != 42 || got.Least != 30 || warned == upgraded {
+			t.Errorf("upgraded %t: %+v, %v", upgraded, got, err)
+		}
+		g.fails(g.exec(41, "a", "SET", "late"), "FENCESTALE")
+		g.fails(g.call("{unclaimed}:fence", "{unclaimed}:doc", 29, "a", "SET", "late"), "FENCESTALE")
+		g.ok(g.exec(42, "b", "SET", 1<<53))
+		g.fails(g.exec(42, "c", "SET", "late"), "FENCECONFLICT")
+		ctx := fence.WithToken(t.Context(), fence.Token{Resource: resource, Number: 42})
+		n, err := fenceredis.Exec(ctx, g.rdb, resource, fenceredis.Key(resource, "doc"), "INCR").Int64()
+		if err != nil || (n == 1<<53+1) != upgraded {
+			t.Errorf("upgraded %t: INCR returned %d, %v", upgraded, n, err)
+		}
+		runReleased("floor")
+	}
 }
 
 // The commands are those in the permission table of docs/guards/redis.md.
