@@ -19,6 +19,7 @@ import (
 // deployment is the servers that hold marks: one standalone server, or all primaries of a Redis Cluster.
 type deployment struct {
 	seed      *goredis.Client
+	keys      goredis.UniversalClient // sends each key to its server
 	nodes     []node
 	clustered bool
 	least     lease.Token // the highest minimum mark of any node
@@ -42,7 +43,7 @@ func discover(ctx context.Context, seed *goredis.Client) (*deployment, error) {
 	if s.major() < 7 {
 		return nil, fmt.Errorf("the guard requires Redis 7.0 or later, not %s", s["redis_version"])
 	}
-	d := &deployment{seed: seed, clustered: s["cluster_enabled"] == "1"}
+	d := &deployment{seed: seed, keys: seed, clustered: s["cluster_enabled"] == "1"}
 	if !d.clustered {
 		return d, d.add(ctx, seed)
 	}
@@ -54,6 +55,7 @@ func discover(ctx context.Context, seed *goredis.Client) (*deployment, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.keys = clusterClient(seed)
 	for _, addr := range addrs {
 		rdb := connect(seed.Options(), addr)
 		if err := d.add(ctx, rdb); err != nil {
@@ -65,14 +67,17 @@ func discover(ctx context.Context, seed *goredis.Client) (*deployment, error) {
 	return d, nil
 }
 
-// discoverGuarded is discover, but returns ErrNotInstalled if no node has the guard.
-func discoverGuarded(ctx context.Context, seed *goredis.Client) (*deployment, error) {
+// onGuard calls do with the deployment of a server. It returns ErrNotInstalled if no node has the guard.
+func onGuard(ctx context.Context, seed *goredis.Client, do func(*deployment) error) error {
 	d, err := discover(ctx, seed)
-	if err == nil && !slices.ContainsFunc(d.nodes, node.guarded) {
-		defer d.close()
-		return nil, d.missing(ctx)
+	if err != nil {
+		return err
 	}
-	return d, err
+	defer d.close()
+	if !slices.ContainsFunc(d.nodes, node.guarded) {
+		return d.missing(ctx)
+	}
+	return do(d)
 }
 
 func (d *deployment) add(ctx context.Context, rdb *goredis.Client) (err error) {
@@ -152,6 +157,7 @@ func connect(seed *goredis.Options, addr string) *goredis.Client {
 
 func (d *deployment) close() {
 	if d.clustered {
+		d.keys.Close()
 		for _, n := range d.nodes {
 			n.Close()
 		}
@@ -182,16 +188,6 @@ func (d *deployment) change(do func(node) error) error {
 		done = append(done, n.Options().Addr)
 		return err
 	})
-}
-
-// routed returns a client that sends each key to its server, and a function that releases it.
-func routed(ctx context.Context, rdb *goredis.Client) (all goredis.UniversalClient, done func() error, err error) {
-	s, err := settings(ctx, rdb)
-	if err != nil || s["cluster_enabled"] != "1" {
-		return rdb, func() error { return nil }, err
-	}
-	cluster := clusterClient(rdb)
-	return cluster, cluster.Close, nil
 }
 
 func clusterClient(seed *goredis.Client) *goredis.ClusterClient {

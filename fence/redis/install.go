@@ -29,15 +29,13 @@ func Install(ctx context.Context, rdb *goredis.Client) (Inspection, error) {
 	if err := d.each(func(n node) error { return n.info.suitable() }); err != nil {
 		return Inspection{}, err
 	}
-	load := func(n node) error {
-		return replace(ctx, n.Client, func(is *library) (string, error) {
-			if is == nil {
-				return code(d.least), nil
-			}
-			return code(max(is.least, d.least)), nil
-		})
+	upgrade := func(old *library) (string, error) {
+		if old == nil {
+			return code(d.least), nil
+		}
+		return code(max(old.least, d.least)), nil
 	}
-	if err := d.witnessed(ctx, func() error { return d.change(load) }); err != nil {
+	if err := d.witnessed(ctx, func() error { return d.replaceLibraries(ctx, upgrade) }); err != nil {
 		return Inspection{}, err
 	}
 	got, err := Verify(ctx, rdb)
@@ -50,31 +48,26 @@ func Install(ctx context.Context, rdb *goredis.Client) (Inspection, error) {
 // Uninstall removes the guard, so that writers that call it get an error. The marks are kept for a later Install.
 // With dropMarks, it deletes the minimum mark and the marks in the client's database.
 func Uninstall(ctx context.Context, rdb *goredis.Client, dropMarks bool) error {
-	d, err := discoverGuarded(ctx, rdb)
-	if err != nil {
-		return err
-	}
-	defer d.close()
-	if dropMarks {
+	return onGuard(ctx, rdb, func(d *deployment) error {
+		if !dropMarks {
+			return d.replaceLibraries(ctx, func(old *library) (string, error) {
+				if old == nil {
+					return "", nil
+				}
+				return codeOff(old.least), nil
+			})
+		}
 		if err := d.removeWitnesses(ctx); err != nil {
 			return err
 		}
-	}
-	return d.change(func(n node) error {
-		if !dropMarks {
-			return replace(ctx, n.Client, func(is *library) (string, error) {
-				if is == nil {
-					return "", nil
+		return d.change(func(n node) error {
+			if n.library != nil {
+				if err := n.FunctionDelete(ctx, n.library.name).Err(); err != nil {
+					return err
 				}
-				return codeOff(is.least), nil
-			})
-		}
-		if n.library != nil {
-			if err := n.FunctionDelete(ctx, n.library.name).Err(); err != nil {
-				return err
 			}
-		}
-		return scan(ctx, n.Client, func(m mark) error { return n.Unlink(ctx, m.key).Err() })
+			return scan(ctx, n.Client, func(m mark) error { return n.Unlink(ctx, m.key).Err() })
+		})
 	})
 }
 

@@ -85,13 +85,9 @@ func current(ctx context.Context, rdb *goredis.Client) (*library, error) {
 	return nil, nil
 }
 
-// installed is the library of a server that has the guard.
-func installed(ctx context.Context, rdb *goredis.Client) (*library, error) {
-	is, err := current(ctx, rdb)
-	if err == nil && (is == nil || is.off) {
-		err = ErrNotInstalled
-	}
-	return is, err
+// replaceLibraries calls replace on every node.
+func (d *deployment) replaceLibraries(ctx context.Context, next func(old *library) (string, error)) error {
+	return d.change(func(n node) error { return replace(ctx, n.Client, next) })
 }
 
 // replaceTries bounds how often a library is replaced that another changes at the

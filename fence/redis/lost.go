@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -24,8 +25,8 @@ type traces struct {
 	denied       bool // the key could not be read
 }
 
-func (d *deployment) traces(ctx context.Context, keys goredis.UniversalClient) (t traces, err error) {
-	n, err := keys.Exists(ctx, intactKey).Result()
+func (d *deployment) traces(ctx context.Context) (t traces, err error) {
+	n, err := d.keys.Exists(ctx, intactKey).Result()
 	if t.key, t.denied = n > 0, isRefusal(err); err != nil && !t.denied {
 		return t, err
 	}
@@ -44,28 +45,13 @@ func (d *deployment) lostLibrary(t traces) bool {
 	return (t.key || t.library) && !slices.ContainsFunc(d.nodes, func(n node) bool { return n.library != nil })
 }
 
-// withKeys calls do with a client that reaches every key.
-func (d *deployment) withKeys(ctx context.Context, do func(goredis.UniversalClient, traces) error) error {
-	keys, done, err := routed(ctx, d.seed)
-	if err != nil {
-		return err
-	}
-	defer done()
-	t, err := d.traces(ctx, keys)
-	if err != nil {
-		return err
-	}
-	return do(keys, t)
-}
-
 // missing returns the error for a deployment without the guard.
 func (d *deployment) missing(ctx context.Context) error {
-	return d.withKeys(ctx, func(_ goredis.UniversalClient, t traces) error {
-		if d.lostLibrary(t) {
-			return lost.Error(ErrNotInstalled, "its functions were removed, and the minimum mark with them")
-		}
-		return ErrNotInstalled
-	})
+	t, err := d.traces(ctx)
+	if err == nil && d.lostLibrary(t) {
+		return lost.Error(ErrNotInstalled, "its functions were removed, and the minimum mark with them")
+	}
+	return cmp.Or(err, ErrNotInstalled)
 }
 
 // witnessed calls install and leaves the witnesses. After a loss the key stays absent until Raise sets it. A loss is
@@ -73,48 +59,43 @@ func (d *deployment) missing(ctx context.Context) error {
 func (d *deployment) witnessed(ctx context.Context, install func() error) error {
 	code := fmt.Sprintf("#!lua name=%s\nredis.register_function('%[1]s', function() return 1 end)\n", witness(d.seed))
 	load := func(n node) error { return n.FunctionLoadReplace(ctx, code).Err() }
-	return d.withKeys(ctx, func(keys goredis.UniversalClient, t traces) error {
-		if d.lostLibrary(t) && t.key {
-			if err := d.each(load); err != nil {
-				return err
-			}
-			if err := keys.Unlink(ctx, intactKey).Err(); err != nil {
-				return err
-			}
+	t, err := d.traces(ctx)
+	if err == nil && d.lostLibrary(t) && t.key {
+		if err = d.each(load); err == nil {
+			err = d.keys.Unlink(ctx, intactKey).Err()
 		}
-		if err := install(); err != nil || t.denied {
-			return err
+	}
+	if err != nil {
+		return err
+	}
+	if err := install(); err != nil || t.denied {
+		return err
+	}
+	if !t.key && !t.library {
+		if err := d.keys.Set(ctx, intactKey, 1, 0).Err(); err != nil {
+			return unlessRefusal(err)
 		}
-		if !t.key && !t.library {
-			if err := keys.Set(ctx, intactKey, 1, 0).Err(); err != nil {
-				return unlessRefusal(err)
-			}
-		}
-		return d.each(load)
-	})
+	}
+	return d.each(load)
 }
 
 // markIntact ends the report of lost marks.
 func (d *deployment) markIntact(ctx context.Context) error {
-	return d.withKeys(ctx, func(keys goredis.UniversalClient, t traces) error {
-		if !t.lostMarks() {
-			return nil
-		}
-		return keys.Set(ctx, intactKey, 1, 0).Err()
-	})
+	if t, err := d.traces(ctx); err != nil || !t.lostMarks() {
+		return err
+	}
+	return d.keys.Set(ctx, intactKey, 1, 0).Err()
 }
 
 // removeWitnesses also removes the record of resets.
 func (d *deployment) removeWitnesses(ctx context.Context) error {
-	return d.withKeys(ctx, func(keys goredis.UniversalClient, _ traces) error {
-		err := d.each(func(n node) error { return unlessRefusal(n.FunctionDelete(ctx, witness(d.seed)).Err()) })
-		for _, key := range []string{intactKey, resetsKey} {
-			if err == nil {
-				err = unlessRefusal(keys.Unlink(ctx, key).Err())
-			}
+	err := d.each(func(n node) error { return unlessRefusal(n.FunctionDelete(ctx, witness(d.seed)).Err()) })
+	for _, key := range []string{intactKey, resetsKey} {
+		if err == nil {
+			err = unlessRefusal(d.keys.Unlink(ctx, key).Err())
 		}
-		return err
-	})
+	}
+	return err
 }
 
 func unlessRefusal(err error) error {

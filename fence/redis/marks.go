@@ -46,6 +46,11 @@ func scan(ctx context.Context, rdb *goredis.Client, do func(mark) error) error {
 	}
 }
 
+// eachMark scans every node.
+func (d *deployment) eachMark(ctx context.Context, do func(node, mark) error) error {
+	return d.each(func(n node) error { return scan(ctx, n.Client, func(m mark) error { return do(n, m) }) })
+}
+
 func read(ctx context.Context, rdb *goredis.Client, keys []string) ([]mark, error) {
 	var marks []mark
 	var tokens []*goredis.StringCmd
@@ -80,15 +85,10 @@ func read(ctx context.Context, rdb *goredis.Client, keys []string) ([]mark, erro
 // Floor is the highest mark, the least mark included: an authority that is built
 // anew must issue only larger tokens. Zero if nothing was ever admitted. It is of
 // the client's database.
-func Floor(ctx context.Context, rdb *goredis.Client) (lease.Token, error) {
-	d, err := discoverGuarded(ctx, rdb)
-	if err != nil {
-		return 0, err
-	}
-	defer d.close()
-	floor := d.least
-	err = d.each(func(n node) error {
-		return scan(ctx, n.Client, func(m mark) error {
+func Floor(ctx context.Context, rdb *goredis.Client) (floor lease.Token, err error) {
+	err = onGuard(ctx, rdb, func(d *deployment) error {
+		floor = d.least
+		return d.eachMark(ctx, func(_ node, m mark) error {
 			floor = max(floor, m.token)
 			return nil
 		})
@@ -123,12 +123,16 @@ func Seal(ctx context.Context, rdb *goredis.Client) error {
 // databases: tokens below to are rejected from now on. It never lowers one. It
 // returns how many marks it raised. An error may leave some raised: call it
 // again.
-func Raise(ctx context.Context, rdb *goredis.Client, resource string, to lease.Token) (int64, error) {
+func Raise(ctx context.Context, rdb *goredis.Client, resource string, to lease.Token) (raised int64, err error) {
 	if err := lease.CheckToken("to", to); err != nil {
 		return 0, err
 	}
 	if resource == "" {
-		return raiseAll(ctx, rdb, to)
+		err = onGuard(ctx, rdb, func(d *deployment) (err error) {
+			raised, err = d.raiseAll(ctx, to)
+			return err
+		})
+		return raised, err
 	}
 	if err := lease.CheckName("resource", resource); err != nil {
 		return 0, err
@@ -141,33 +145,24 @@ func Raise(ctx context.Context, rdb *goredis.Client, resource string, to lease.T
 	return raise(ctx, p.rdb, fenceredis.MarkKey(resource), to)
 }
 
-func raiseAll(ctx context.Context, rdb *goredis.Client, to lease.Token) (raised int64, err error) {
-	d, err := discoverGuarded(ctx, rdb)
-	if err != nil {
-		return 0, err
-	}
-	defer d.close()
+func (d *deployment) raiseAll(ctx context.Context, to lease.Token) (raised int64, err error) {
 	// The minimum mark comes first: it also covers keys that are created or migrated during the scan.
-	err = d.change(func(n node) error {
-		return replace(ctx, n.Client, func(is *library) (string, error) {
-			switch {
-			case is == nil || is.off:
-				return "", ErrNotInstalled
-			case is.least >= to:
-				return "", nil
-			}
-			return code(to), nil
-		})
+	err = d.replaceLibraries(ctx, func(old *library) (string, error) {
+		switch {
+		case old == nil || old.off:
+			return "", ErrNotInstalled
+		case old.least >= to:
+			return "", nil
+		}
+		return code(to), nil
 	})
 	if err != nil {
 		return 0, err
 	}
-	err = d.each(func(n node) error {
-		return scan(ctx, n.Client, func(m mark) error {
-			count, err := raise(ctx, n, m.key, to)
-			raised += count
-			return err
-		})
+	err = d.eachMark(ctx, func(n node, m mark) error {
+		count, err := raise(ctx, n, m.key, to)
+		raised += count
+		return err
 	})
 	if err != nil {
 		return raised, err

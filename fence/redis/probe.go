@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,11 +27,16 @@ type Prober struct {
 
 // Probe looks at a server that has a guard. Close closes the client.
 func Probe(ctx context.Context, rdb *goredis.Client) (*Prober, error) {
-	if _, err := installed(ctx, rdb); err != nil {
-		return nil, err
+	if lib, err := current(ctx, rdb); err != nil || lib == nil || lib.off {
+		return nil, cmp.Or(err, ErrNotInstalled)
 	}
-	all, done, err := routed(ctx, rdb)
-	return &Prober{node: rdb, rdb: all, done: done}, err
+	p := &Prober{node: rdb, rdb: rdb, done: func() error { return nil }}
+	s, err := settings(ctx, rdb)
+	if s["cluster_enabled"] == "1" {
+		p.rdb = clusterClient(rdb)
+		p.done = p.rdb.Close
+	}
+	return p, err
 }
 
 // About describes the guard and who has other ways to what it guards.

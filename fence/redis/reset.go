@@ -21,16 +21,13 @@ const resetsKey = "fence:resets"
 // Above returns the marks of the client's database that are larger than limit, and each such least mark of a
 // server. It can return a mark twice.
 func Above(ctx context.Context, rdb *goredis.Client, limit lease.Token) (all []fence.NamedMark, err error) {
-	d, err := discoverGuarded(ctx, rdb)
-	if err != nil {
-		return nil, err
-	}
-	defer d.close()
-	err = d.each(func(n node) error {
-		if n.library != nil && n.library.least > limit {
-			all = append(all, fence.NamedMark{Token: n.library.least})
+	err = onGuard(ctx, rdb, func(d *deployment) error {
+		for _, n := range d.nodes {
+			if n.library != nil && n.library.least > limit {
+				all = append(all, fence.NamedMark{Token: n.library.least})
+			}
 		}
-		return scan(ctx, n.Client, func(m mark) error {
+		return d.eachMark(ctx, func(_ node, m mark) error {
 			if resource, _ := fenceredis.ParseMarkKey(m.key); m.token > limit {
 				all = append(all, fence.NamedMark{Resource: resource, Token: m.token})
 			}
@@ -42,41 +39,34 @@ func Above(ctx context.Context, rdb *goredis.Client, limit lease.Token) (all []f
 
 // Reset records a reset, lowers its marks, and returns those that it lowered, also with an error. The least mark
 // applies to all databases of a server.
-func Reset(ctx context.Context, rdb *goredis.Client, r fence.Reset) ([]fence.NamedMark, error) {
-	d, err := discoverGuarded(ctx, rdb)
-	if err != nil {
-		return nil, err
-	}
-	defer d.close()
-	keys, done, err := routed(ctx, rdb)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	record := func(entry fence.ResetRecord) error {
-		text, err := json.Marshal(entry)
-		if err != nil {
-			return err
+func Reset(ctx context.Context, rdb *goredis.Client, r fence.Reset) (lowered []fence.NamedMark, err error) {
+	err = onGuard(ctx, rdb, func(d *deployment) (err error) {
+		record := func(entry fence.ResetRecord) error {
+			text, err := json.Marshal(entry)
+			if err != nil {
+				return err
+			}
+			return d.keys.LPush(ctx, resetsKey, text).Err()
 		}
-		return keys.LPush(ctx, resetsKey, text).Err()
-	}
-	return resets.Run(r, cmp.Or(rdb.Options().Username, "default"), record, func(m fence.NamedMark) (bool, error) {
-		if m.Resource == "" {
-			return d.lowerLeast(ctx, m.Token, r.To)
-		}
-		return lower(ctx, keys, m, r.To)
+		user := cmp.Or(rdb.Options().Username, "default")
+		lowered, err = resets.Run(r, user, record, func(m fence.NamedMark) (bool, error) {
+			if m.Resource == "" {
+				return d.lowerLeast(ctx, m.Token, r.To)
+			}
+			return lower(ctx, d.keys, m, r.To)
+		})
+		return err
 	})
+	return lowered, err
 }
 
 func (d *deployment) lowerLeast(ctx context.Context, from, to lease.Token) (lowered bool, err error) {
-	err = d.change(func(n node) error {
-		return replace(ctx, n.Client, func(is *library) (string, error) {
-			if is == nil || is.off || is.least != from {
-				return "", nil
-			}
-			lowered = true
-			return code(to), nil
-		})
+	err = d.replaceLibraries(ctx, func(old *library) (string, error) {
+		if old == nil || old.off || old.least != from {
+			return "", nil
+		}
+		lowered = true
+		return code(to), nil
 	})
 	return lowered, err
 }

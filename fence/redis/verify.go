@@ -28,12 +28,16 @@ type Inspection struct {
 // Verify inspects the guard without writing anything: whether it is this
 // version's, and whether the server's settings keep marks. It looks at every key
 // of the client's database, in steps that hold nobody up.
-func Verify(ctx context.Context, rdb *goredis.Client) (Inspection, error) {
-	d, err := discoverGuarded(ctx, rdb)
-	if err != nil {
-		return Inspection{}, err
-	}
-	defer d.close()
+func Verify(ctx context.Context, rdb *goredis.Client) (r Inspection, err error) {
+	err = onGuard(ctx, rdb, func(d *deployment) (err error) {
+		r, err = d.verify(ctx)
+		r.Level = fence.LevelOf(fence.LevelCooperative, r.Findings)
+		return err
+	})
+	return r, err
+}
+
+func (d *deployment) verify(ctx context.Context) (Inspection, error) {
 	r := Inspection{Server: d.nodes[0].info.server(), Least: d.least, Highest: d.least, Findings: []fence.Finding{{
 		Effect: fence.Weakens, Subject: "Redis",
 		Text: "runs functions with the caller's permissions, so writers can bypass the guard",
@@ -43,17 +47,17 @@ func Verify(ctx context.Context, rdb *goredis.Client) (Inspection, error) {
 			Effect: fence.Note, Subject: "cluster", Text: fmt.Sprint("primaries checked: ", len(d.nodes)),
 		})
 	}
-	err = d.each(func(n node) error { return d.inspect(ctx, n, &r) })
-	if err == nil {
-		err = d.withKeys(ctx, func(keys goredis.UniversalClient, t traces) (err error) {
-			if t.lostMarks() {
-				r.Findings = append(r.Findings, fence.Finding{Effect: fence.Broken, Subject: "marks", Text: lost.Finding})
-			}
-			r.Resets, err = recentResets(ctx, keys)
-			return err
-		})
+	if err := d.each(func(n node) error { return d.inspect(ctx, n, &r) }); err != nil {
+		return r, err
 	}
-	r.Level = fence.LevelOf(fence.LevelCooperative, r.Findings)
+	t, err := d.traces(ctx)
+	if err != nil {
+		return r, err
+	}
+	if t.lostMarks() {
+		r.Findings = append(r.Findings, fence.Finding{Effect: fence.Broken, Subject: "marks", Text: lost.Finding})
+	}
+	r.Resets, err = recentResets(ctx, d.keys)
 	return r, err
 }
 
@@ -118,13 +122,10 @@ func (d *deployment) inspect(ctx context.Context, n node, r *Inspection) error {
 		}
 		return nil
 	})
-	if err != nil {
-		return err
-	}
 	if len(expiring) > 0 {
 		find(fence.Broken, "marks", "%d will expire, such as %s: PERSIST them", len(expiring), expiring[0])
 	}
-	return nil
+	return err
 }
 
 // server is the kind and the version.
@@ -145,11 +146,8 @@ func isRefusal(err error) bool {
 // well.
 func access(ctx context.Context, rdb *goredis.Client) ([]conform.Access, error) {
 	users, err := rdb.ACLList(ctx).Result()
-	if err != nil {
-		if isRefusal(err) {
-			return []conform.Access{{Who: "users", What: "the server", May: "not known: ACL LIST is refused"}}, nil
-		}
-		return nil, err
+	if isRefusal(err) {
+		return []conform.Access{{Who: "users", What: "the server", May: "not known: ACL LIST is refused"}}, nil
 	}
 	var all []conform.Access
 	for _, line := range users { // user NAME on #password ~key-pattern +command …
@@ -171,5 +169,5 @@ func access(ctx context.Context, rdb *goredis.Client) ([]conform.Access, error) 
 			May: strings.Join(commands, " ") + ", also bypassing the guard",
 		})
 	}
-	return all, nil
+	return all, err
 }
