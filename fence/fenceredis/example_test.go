@@ -28,6 +28,6 @@ func Example() {
 		panic(err)
 	}
 	if err := fenceredis.Exec(late, rdb, resource, key, "SET", "105").Err(); !errors.Is(err, fence.ErrFenced) {
-		panic(fmt.Sprint("a late write was let in: ", err))
+		panic(fmt.Sprint("a late write was accepted: ", err))
 	}
 }

@@ -30,8 +30,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// DB calls functions: a *redis.Client, a *redis.ClusterClient or a *redis.Conn. A
-// pipeline is none, for its answers come later.
+// DB is a *redis.Client, a *redis.ClusterClient or a *redis.Conn. Do not pass a pipeline: its replies arrive too late
+// to be translated.
 type DB interface {
 	FCall(ctx context.Context, function string, keys []string, args ...any) *redis.Cmd
 }
@@ -41,16 +41,15 @@ var (
 	unescaper = strings.NewReplacer("%25", "%", "%7B", "{", "%7D", "}")
 )
 
-// Key is the name of a key that belongs to a resource: {invoices/B-1042}:doc. The
-// guard lets the resource's tokens write to such keys and to no others. In a
-// cluster they are all in one slot. In the braces, {, } and % of the resource are
-// written %7B, %7D and %25. The name "fence" is the mark's.
+// Key returns the name of a key that belongs to a resource, such as {invoices/B-1042}:doc. A resource's tokens can
+// write only to such keys, which in a cluster share a slot. The characters {, } and % in the resource are encoded as
+// %7B, %7D and %25. The name "fence" is reserved for the mark.
 func Key(resource, name string) string { return "{" + escaper.Replace(resource) + "}:" + name }
 
-// MarkKey is the key of a resource's mark, a hash of token and holder.
+// MarkKey returns the key of a resource's mark, which is a hash with the fields token and holder.
 func MarkKey(resource string) string { return Key(resource, "fence") }
 
-// ParseMarkKey is the resource of a mark's key. It is false for every other key.
+// ParseMarkKey returns the resource of a mark's key. It reports false for any other key.
 func ParseMarkKey(key string) (resource string, ok bool) {
 	tag, ok := strings.CutPrefix(key, "{")
 	if !ok {
@@ -63,39 +62,37 @@ func ParseMarkKey(key string) (resource string, ok bool) {
 	return resource, MarkKey(resource) == key && lease.CheckName("resource", resource) == nil
 }
 
-// Exec runs one command that writes to one key of a resource, with the token of
-// ctx for that resource shown before, both as one step. args are what follows
-// the key. Commands are those that write to a single key, their first argument:
-// SET, INCR, HSET, DEL, XADD and the like; every other one is refused.
+// Exec presents the token that ctx carries for a resource and runs a command on one of its keys, atomically. args are
+// the arguments after the key. The command must write only to the key in its first argument, as SET, INCR, HSET, DEL
+// and XADD do; the guard rejects others. An integer reply of 2^53 or more in magnitude is a string, which the result's
+// Int64 method parses.
 //
-// The error of what it returns is the command's, or as Translate makes it; without
-// a token in ctx for the resource it is fence.ErrNoToken, and nothing was sent. A
-// command that fails by itself, as with WRONGTYPE, has raised the mark all the
-// same. A lost connection leaves open whether the command was carried out.
+// The result's error passes through [Translate]. If ctx has no token for the resource, it matches fence.ErrNoToken and
+// nothing is sent. A command that fails, as with WRONGTYPE, has still raised the mark. After a connection failure, the
+// command may have run.
 func Exec(ctx context.Context, db DB, resource, key, command string, args ...any) *redis.Cmd {
 	t, err := writer.TokenFor(ctx, resource)
 	if err != nil {
 		return failed(ctx, err)
 	}
-	shown := []any{strconv.FormatInt(t.Number, 10), t.Holder, command}
-	cmd := db.FCall(ctx, "fence_exec", []string{MarkKey(resource), key}, append(shown, args...)...)
+	header := []any{strconv.FormatInt(t.Number, 10), t.Holder, command}
+	cmd := db.FCall(ctx, "fence_exec", []string{MarkKey(resource), key}, append(header, args...)...)
 	cmd.SetErr(fence.Check(ctx, Translate(cmd.Err())))
 	return cmd
 }
 
-// Write is one command that writes to one key of a resource, as Exec takes it.
+// Write is one command for [ExecAll]. The fields are the arguments of [Exec].
 type Write struct {
 	Resource, Key, Command string
-	Args                   []any // that follow the key
+	Args                   []any // the arguments after the key
 }
 
-// ExecAll runs several writes, to one resource or to several, as one step: if one of
-// their tokens is refused, no mark is raised and nothing is written. ctx must have a
-// token for each resource.
+// ExecAll runs several writes atomically, to one resource or several. ctx must have a token for each. If any token is
+// rejected, no mark is raised and nothing is written. In a cluster, all keys must share a slot, as those of one
+// resource do.
 //
-// What it returns has one reply for each write. A command that fails by itself, even by a
-// missing argument, does not hold up the others; its error is the reply's, and the first of
-// them is that of the whole. In a cluster all keys must be in one slot, as those of one resource are.
+// The result has one reply for each write. A command that fails, even for a missing argument, does not stop the others.
+// Its reply is the error, and the first such error is also the result's.
 func ExecAll(ctx context.Context, db DB, writes ...Write) *redis.Cmd {
 	var keys []string
 	var args []any
@@ -141,16 +138,15 @@ func Guard(db DB) fence.Sealer {
 	return fence.SealFunc(func(ctx context.Context) error { return Seal(ctx, db) })
 }
 
-// Translate turns an error of the guard's functions into one of package fence,
-// with the driver's as its cause, or, for what is no token, name, key or
-// command, into a *lease.Error of code lease.CodeBadRequest that names the field.
-// It explains a missing function. Every other error, and nil, is returned as it is.
+// Translate wraps a rejection by the guard in the matching error of package fence. An invalid token, name, key or
+// command becomes a *lease.Error with the code lease.CodeBadRequest, and a missing function gets an explanation. Other
+// errors, and nil, are returned unchanged.
 func Translate(err error) error {
-	var said redis.Error
-	if !errors.As(err, &said) {
+	var reply redis.Error
+	if !errors.As(err, &reply) {
 		return err
 	}
-	code, text, _ := strings.Cut(said.Error(), " ")
+	code, text, _ := strings.Cut(reply.Error(), " ")
 	switch code {
 	case "FENCESTALE":
 		stale := &fence.StaleTokenError{Cause: err}

@@ -36,7 +36,7 @@ func (n node) guarded() bool { return n.library != nil && !n.library.off }
 
 // discover fails unless it reaches every primary, because a result for some shards would be wrong.
 func discover(ctx context.Context, seed *goredis.Client) (*deployment, error) {
-	s, err := settings(ctx, seed)
+	s, err := readInfo(ctx, seed)
 	if err != nil {
 		return nil, err
 	}
@@ -82,13 +82,13 @@ func onGuard(ctx context.Context, seed *goredis.Client, do func(*deployment) err
 
 func (d *deployment) add(ctx context.Context, rdb *goredis.Client) (err error) {
 	n := node{Client: rdb}
-	if n.info, err = settings(ctx, rdb); err != nil {
+	if n.info, err = readInfo(ctx, rdb); err != nil {
 		return err
 	}
 	if d.clustered && n.info["role"] != "master" {
 		return hint.With(errors.New("it has become a replica"), "retry after the failover")
 	}
-	if n.library, err = current(ctx, rdb); err != nil {
+	if n.library, err = currentLibrary(ctx, rdb); err != nil {
 		return err
 	}
 	if n.library != nil {

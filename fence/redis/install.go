@@ -12,8 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// Plan is the library that Install loads into a server that has none, for those
-// who install by their own means: redis-cli -x FUNCTION LOAD < FILE.
+// Plan returns the library that Install loads into a server that has none, for redis-cli -x FUNCTION LOAD.
 func Plan() string { return code(0) }
 
 // Install loads or upgrades the guard, for all databases of the server, and keeps the marks. It rejects a replica,
@@ -71,7 +70,7 @@ func Uninstall(ctx context.Context, rdb *goredis.Client, dropMarks bool) error {
 	})
 }
 
-// info is what INFO tells.
+// info has the fields of an INFO reply.
 type info map[string]string
 
 func (i info) major() int {
@@ -96,7 +95,7 @@ func (i info) suitable() error {
 	return nil
 }
 
-func settings(ctx context.Context, rdb *goredis.Client) (info, error) {
+func readInfo(ctx context.Context, rdb *goredis.Client) (info, error) {
 	text, err := rdb.Info(ctx).Result()
 	if err != nil {
 		return nil, err

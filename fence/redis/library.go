@@ -26,24 +26,22 @@ var releasedCode = map[string]string{
 	"f28a89ce914c20fddf31fb107dc15a3f6a3f7d80d20a73309ff741cb22957902": "rounds integer replies of 2^53 and above",
 }
 
-// ErrNotInstalled says that the server has no guard.
+// ErrNotInstalled means that the server has no guard.
 var ErrNotInstalled = hint.With(errors.New("the server has no guard"), "run highwater fence install TARGET")
 
 const libraryPrefix = "fence_"
 
-// library is the guard's library as a server has it. The least mark is part of its
-// name: two libraries cannot have functions of the same names, so a library
-// with one least mark takes the place of one with another only if that is still
-// there.
+// library is the guard's function library on a server. Its name contains the minimum mark. Since two libraries cannot
+// define the same function, deleting one by name and loading another is a compare-and-swap on that mark.
 type library struct {
 	name  string
 	least lease.Token
 	code  string
-	// off says that it only keeps the least mark, after Uninstall.
+	// off is set after Uninstall, when the library only stores the minimum mark.
 	off bool
 }
 
-// code is a library with a least mark.
+// code returns the library's source for a minimum mark.
 func code(least lease.Token) string {
 	return strings.NewReplacer("name=fence_0", "name="+libraryPrefix+least.String(),
 		"local least = '0'", "local least = '"+least.String()+"'").Replace(fenceLua)
@@ -59,13 +57,14 @@ func (l *library) shortcoming() string {
 	return releasedCode[fmt.Sprintf("%x", sha256.Sum256([]byte(source)))]
 }
 
-// codeOff is a library that only keeps the least mark.
+// codeOff returns the source of a library that only stores the minimum mark.
 func codeOff(least lease.Token) string {
-	return fmt.Sprintf("#!lua name=%s%d\nredis.register_function('fence_off', function() return redis.status_reply('%[2]d') end)\n", libraryPrefix, least)
+	return fmt.Sprintf("#!lua name=%s%d\n"+
+		"redis.register_function('fence_off', function() return redis.status_reply('%[2]d') end)\n", libraryPrefix, least)
 }
 
-// current is the library of a server, nil where there is none.
-func current(ctx context.Context, rdb *goredis.Client) (*library, error) {
+// currentLibrary returns the guard's library on a server, or nil.
+func currentLibrary(ctx context.Context, rdb *goredis.Client) (*library, error) {
 	found, err := rdb.FunctionList(ctx, goredis.FunctionListQuery{LibraryNamePattern: libraryPrefix + "*",
 		WithCode: true}).Result()
 	if err != nil {
@@ -75,7 +74,7 @@ func current(ctx context.Context, rdb *goredis.Client) (*library, error) {
 		number := strings.TrimPrefix(f.Name, libraryPrefix)
 		least, err := lease.ParseToken("least", number)
 		if err != nil && number != "0" {
-			continue // a library of somebody else
+			continue // an unrelated library
 		}
 		return &library{
 			name: f.Name, least: least, code: f.Code,
@@ -90,29 +89,27 @@ func (d *deployment) replaceLibraries(ctx context.Context, next func(old *librar
 	return d.change(func(n node) error { return replace(ctx, n.Client, next) })
 }
 
-// replaceTries bounds how often a library is replaced that another changes at the
-// same time.
-const replaceTries = 10
+// maxRaces limits the attempts at a change that conflicts with another client's.
+const maxRaces = 10
 
-// replace puts a library in the place of what is there, which next is told, nil
-// for none; next returns an empty string to leave it.
-func replace(ctx context.Context, rdb *goredis.Client, next func(is *library) (string, error)) error {
+// replace swaps a server's library for the source that next returns. next receives the current library, or nil, and
+// returns "" to keep it.
+func replace(ctx context.Context, rdb *goredis.Client, next func(old *library) (string, error)) error {
 	var failed error
-	for range replaceTries {
-		is, err := current(ctx, rdb)
+	for range maxRaces {
+		lib, err := currentLibrary(ctx, rdb)
 		if err != nil {
 			return err
 		}
-		code, err := next(is)
-		if err != nil || code == "" || is != nil && is.code == code {
+		code, err := next(lib)
+		if err != nil || code == "" || lib != nil && lib.code == code {
 			return err
 		}
-		// If somebody has replaced the library since, it has another name: there
-		// is none to delete, and the names of the functions are taken.
+		// If another client has replaced the library meanwhile, its name has changed, so both commands fail.
 		var commands []goredis.Cmder
 		commands, failed = rdb.TxPipelined(ctx, func(p goredis.Pipeliner) error {
-			if is != nil {
-				p.FunctionDelete(ctx, is.name)
+			if lib != nil {
+				p.FunctionDelete(ctx, lib.name)
 			}
 			p.FunctionLoad(ctx, code)
 			return nil

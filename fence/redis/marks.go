@@ -13,25 +13,25 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// mark is one mark as the server keeps it.
+// mark is a mark as it is stored.
 type mark struct {
 	key    string
 	token  lease.Token
-	expiry bool // it has one
+	hasTTL bool
 }
 
-// scanCount is how many keys the server is asked to look at in one step.
+// scanCount is how many keys one SCAN examines.
 const scanCount = 1000
 
-// scan calls do with each mark in the database that the client has selected, some
-// perhaps twice. It looks at every key there, in steps that hold nobody up.
+// scan calls do for each mark in the client's database, possibly more than once. It examines every key, in batches that
+// do not block the server.
 func scan(ctx context.Context, rdb *goredis.Client, do func(mark) error) error {
 	for cursor := uint64(0); ; {
 		keys, next, err := rdb.Scan(ctx, cursor, "{*}:fence", scanCount).Result()
 		if err != nil {
 			return err
 		}
-		marks, err := read(ctx, rdb, keys)
+		marks, err := readMarks(ctx, rdb, keys)
 		if err != nil {
 			return err
 		}
@@ -51,7 +51,7 @@ func (d *deployment) eachMark(ctx context.Context, do func(node, mark) error) er
 	return d.each(func(n node) error { return scan(ctx, n.Client, func(m mark) error { return do(n, m) }) })
 }
 
-func read(ctx context.Context, rdb *goredis.Client, keys []string) ([]mark, error) {
+func readMarks(ctx context.Context, rdb *goredis.Client, keys []string) ([]mark, error) {
 	var marks []mark
 	var tokens []*goredis.StringCmd
 	var expiries []*goredis.DurationCmd
@@ -68,7 +68,7 @@ func read(ctx context.Context, rdb *goredis.Client, keys []string) ([]mark, erro
 	}
 	_, _ = pipe.Exec(ctx) // each command has its own error
 	for i := range marks {
-		// Another type than a hash is one: what has replaced a mark is not taken for none.
+		// A key of another type is an error, not a missing mark.
 		err := errors.Join(tokens[i].Err(), expiries[i].Err())
 		if err != nil && !errors.Is(err, goredis.Nil) {
 			return nil, fmt.Errorf("the mark %s cannot be read: %w", marks[i].key, err)
@@ -77,14 +77,13 @@ func read(ctx context.Context, rdb *goredis.Client, keys []string) ([]mark, erro
 			return nil, hint.With(fmt.Errorf("the mark %s is corrupt: its token is %q", marks[i].key, tokens[i].Val()),
 				"stop its writers, delete the key, and run highwater fence raise TARGET --from-authority")
 		}
-		marks[i].expiry = expiries[i].Val() >= 0
+		marks[i].hasTTL = expiries[i].Val() >= 0
 	}
 	return marks, nil
 }
 
-// Floor is the highest mark, the least mark included: an authority that is built
-// anew must issue only larger tokens. Zero if nothing was ever admitted. It is of
-// the client's database.
+// Floor returns the highest mark in the client's database, including the minimum mark, or 0 if there is none. A rebuilt
+// cluster must issue only larger tokens.
 func Floor(ctx context.Context, rdb *goredis.Client) (floor lease.Token, err error) {
 	err = onGuard(ctx, rdb, func(d *deployment) error {
 		floor = d.least
@@ -118,11 +117,9 @@ func Seal(ctx context.Context, rdb *goredis.Client) error {
 	return fenceredis.Seal(ctx, cluster)
 }
 
-// Raise raises the mark of a resource, or with an empty name every mark of the
-// client's database and the least mark that names without one have, in all
-// databases: tokens below to are rejected from now on. It never lowers one. It
-// returns how many marks it raised. An error may leave some raised: call it
-// again.
+// Raise makes the guard reject tokens below to for a resource. If resource is empty, it raises every mark in the
+// client's database, and the minimum mark, which applies to all databases. It never lowers a mark, and returns how many
+// it raised. After an error some may be raised; call it again.
 func Raise(ctx context.Context, rdb *goredis.Client, resource string, to lease.Token) (raised int64, err error) {
 	if err := lease.CheckToken("to", to); err != nil {
 		return 0, err

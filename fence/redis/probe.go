@@ -16,22 +16,21 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Prober is the conformance check's way to a server: for each resource that it is
-// told to write to, a key of its own beside the mark, which goes with Close.
+// Prober is the conform.Target for Redis. It writes to one scratch key for each resource, which Close removes.
 type Prober struct {
-	node    *goredis.Client // that it was given
+	node    *goredis.Client // as passed to Probe
 	rdb     goredis.UniversalClient
 	done    func() error
-	written sync.Map // the resources
+	written sync.Map // the names of resources, as keys
 }
 
-// Probe looks at a server that has a guard. Close closes the client.
+// Probe opens a guarded server for the conformance check. Close closes the client.
 func Probe(ctx context.Context, rdb *goredis.Client) (*Prober, error) {
-	if lib, err := current(ctx, rdb); err != nil || lib == nil || lib.off {
+	if lib, err := currentLibrary(ctx, rdb); err != nil || lib == nil || lib.off {
 		return nil, cmp.Or(err, ErrNotInstalled)
 	}
 	p := &Prober{node: rdb, rdb: rdb, done: func() error { return nil }}
-	s, err := settings(ctx, rdb)
+	s, err := readInfo(ctx, rdb)
 	if s["cluster_enabled"] == "1" {
 		p.rdb = clusterClient(rdb)
 		p.done = p.rdb.Close
@@ -39,7 +38,7 @@ func Probe(ctx context.Context, rdb *goredis.Client) (*Prober, error) {
 	return p, err
 }
 
-// About describes the guard and who has other ways to what it guards.
+// About implements conform.Target.
 func (p *Prober) About(ctx context.Context) (conform.About, error) {
 	got, err := Verify(ctx, p.node)
 	if err != nil {
@@ -52,8 +51,7 @@ func (p *Prober) About(ctx context.Context) (conform.About, error) {
 	}, err
 }
 
-// attempt is one write as it is asked of the guard: keys are the mark and the key
-// to write.
+// attempt has the arguments of one call of the guard. keys are the mark and the key to write.
 type attempt struct {
 	keys           []string
 	number, holder string
@@ -63,7 +61,7 @@ func (a attempt) exec(ctx context.Context, db fenceredis.DB, command ...any) err
 	return db.FCall(ctx, "fence_exec", a.keys, append([]any{a.number, a.holder}, command...)...).Err()
 }
 
-// writePaths are ways to write a value through the guard.
+// writePaths are the ways to write a value through the guard.
 var writePaths = []struct {
 	name  string
 	write func(ctx context.Context, rdb goredis.UniversalClient, a attempt, value string) error
@@ -86,7 +84,7 @@ var writePaths = []struct {
 	}},
 }
 
-// Paths are ways to write through the guard. Redis has others, past it.
+// Paths implements conform.Target. It omits plain commands, which bypass the guard.
 func (p *Prober) Paths() []string {
 	var names []string
 	for _, w := range writePaths {
@@ -95,8 +93,7 @@ func (p *Prober) Paths() []string {
 	return names
 }
 
-// attempt is a write to the probe's key of a resource, with a token shown; without
-// one, with an empty number.
+// attempt prepares a write to a resource's scratch key. Without a token, the number is empty.
 func (p *Prober) attempt(resource string, tokens []fence.Token) attempt {
 	p.written.Store(resource, true)
 	key := fenceredis.Key(resource, "fence-verify")
@@ -107,7 +104,7 @@ func (p *Prober) attempt(resource string, tokens []fence.Token) attempt {
 	return attempt{[]string{fenceredis.MarkKey(t.Resource), key}, strconv.FormatInt(t.Number, 10), t.Holder}
 }
 
-// Write writes a value along one of the paths. It shows one token at most.
+// Write implements conform.Target, for at most one token.
 func (p *Prober) Write(ctx context.Context, path, resource, value string, tokens ...fence.Token) error {
 	for _, w := range writePaths {
 		if w.name == path && len(tokens) <= 1 {
@@ -117,17 +114,17 @@ func (p *Prober) Write(ctx context.Context, path, resource, value string, tokens
 	return fmt.Errorf("%w: path %q with %d tokens", errors.ErrUnsupported, path, len(tokens))
 }
 
-// Delete deletes the key.
+// Delete implements conform.Deleter.
 func (p *Prober) Delete(ctx context.Context, resource string, tokens ...fence.Token) error {
 	return refused(p.attempt(resource, tokens).exec(ctx, p.rdb, "DEL"))
 }
 
-// Seal shows a token and writes nothing else.
+// Seal implements conform.Target.
 func (p *Prober) Seal(ctx context.Context, token fence.Token) error {
 	return refused(fenceredis.Seal(fence.WithToken(ctx, token), p.rdb))
 }
 
-// refused is an error as a conform.Target says it.
+// refused translates an error as conform.Target requires.
 func refused(err error) error {
 	if err = fenceredis.Translate(err); err == goredis.Nil {
 		return nil
@@ -139,7 +136,7 @@ func refused(err error) error {
 	return err
 }
 
-// Read returns the value of a resource.
+// Read implements conform.Target.
 func (p *Prober) Read(ctx context.Context, resource string) (string, error) {
 	value, err := p.rdb.Get(ctx, fenceredis.Key(resource, "fence-verify")).Result()
 	if err == goredis.Nil {
@@ -148,7 +145,7 @@ func (p *Prober) Read(ctx context.Context, resource string) (string, error) {
 	return value, err
 }
 
-// Mark returns the mark of a resource; the least mark where it has none.
+// Mark implements conform.Target. It returns the minimum mark if that is higher.
 func (p *Prober) Mark(ctx context.Context, resource string) (fence.Mark, error) {
 	got, err := p.rdb.FCallRO(ctx, "fence_mark", []string{fenceredis.MarkKey(resource)}).StringSlice()
 	if err != nil {
@@ -158,8 +155,7 @@ func (p *Prober) Mark(ctx context.Context, resource string) (fence.Mark, error) 
 	return fence.Mark{Number: number, Holder: got[1]}, err
 }
 
-// Close deletes the keys that were written, and their marks if the names are the
-// check's own.
+// Close deletes the scratch keys, and the marks of the check's reserved names.
 func (p *Prober) Close() error {
 	ctx := context.Background()
 	var err error

@@ -18,8 +18,8 @@ import (
 // resetsKey is a list of JSON records, newest first.
 const resetsKey = "fence:resets"
 
-// Above returns the marks of the client's database that are larger than limit, and each such least mark of a
-// server. It can return a mark twice.
+// Above returns the marks in the client's database that are larger than limit, including each server's minimum mark. It
+// can return a mark twice.
 func Above(ctx context.Context, rdb *goredis.Client, limit lease.Token) (all []fence.NamedMark, err error) {
 	err = onGuard(ctx, rdb, func(d *deployment) error {
 		for _, n := range d.nodes {
@@ -37,7 +37,7 @@ func Above(ctx context.Context, rdb *goredis.Client, limit lease.Token) (all []f
 	return all, err
 }
 
-// Reset records a reset, lowers its marks, and returns those that it lowered, also with an error. The least mark
+// Reset records a reset and lowers its marks. It returns those that it lowered, even with an error. The minimum mark
 // applies to all databases of a server.
 func Reset(ctx context.Context, rdb *goredis.Client, r fence.Reset) (lowered []fence.NamedMark, err error) {
 	err = onGuard(ctx, rdb, func(d *deployment) (err error) {
@@ -73,7 +73,7 @@ func (d *deployment) lowerLeast(ctx context.Context, from, to lease.Token) (lowe
 
 func lower(ctx context.Context, keys goredis.UniversalClient, m fence.NamedMark, to lease.Token) (bool, error) {
 	key := fenceredis.MarkKey(m.Resource)
-	for range replaceTries {
+	for range maxRaces {
 		var lowered bool
 		err := keys.Watch(ctx, func(tx *goredis.Tx) error {
 			token, err := tx.HGet(ctx, key, "token").Result()
@@ -97,7 +97,7 @@ func lower(ctx context.Context, keys goredis.UniversalClient, m fence.NamedMark,
 // recentResets returns none if the user may not read them.
 func recentResets(ctx context.Context, keys goredis.UniversalClient) (all []fence.ResetRecord, err error) {
 	texts, err := keys.LRange(ctx, resetsKey, 0, resets.Shown-1).Result()
-	if err != nil && !isRefusal(err) {
+	if err != nil && !isErrorReply(err) {
 		return nil, err
 	}
 	for _, text := range texts {

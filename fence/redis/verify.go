@@ -13,21 +13,20 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Inspection is how the guard of a server stands.
+// Inspection describes a server's guard.
 type Inspection struct {
 	Server   string          `json:"server"`
 	Level    fence.Level     `json:"level"`
 	Findings []fence.Finding `json:"findings"`
-	Marks    int64           `json:"marks"`   // of the client's database
+	Marks    int64           `json:"marks"`   // in the client's database
 	Highest  lease.Token     `json:"highest"` // see Floor
-	Least    lease.Token     `json:"least"`   // the mark of names that have none
+	Least    lease.Token     `json:"least"`   // the minimum mark
 	// Resets holds the latest 20 resets of the client's database, newest first.
 	Resets []fence.ResetRecord `json:"resets,omitempty"`
 }
 
-// Verify inspects the guard without writing anything: whether it is this
-// version's, and whether the server's settings keep marks. It looks at every key
-// of the client's database, in steps that hold nobody up.
+// Verify checks, without writing, that the library is intact and that the server's settings keep marks durable. It
+// scans every key in the client's database, in batches that do not block the server.
 func Verify(ctx context.Context, rdb *goredis.Client) (r Inspection, err error) {
 	err = onGuard(ctx, rdb, func(d *deployment) (err error) {
 		r, err = d.verify(ctx)
@@ -50,7 +49,7 @@ func (d *deployment) verify(ctx context.Context) (Inspection, error) {
 	if err := d.each(func(n node) error { return d.inspect(ctx, n, &r) }); err != nil {
 		return r, err
 	}
-	t, err := d.traces(ctx)
+	t, err := d.witnesses(ctx)
 	if err != nil {
 		return r, err
 	}
@@ -70,19 +69,19 @@ func (d *deployment) inspect(ctx context.Context, n node, r *Inspection) error {
 		}
 		r.Findings = append(r.Findings, fence.Finding{Effect: effect, Subject: subject, Text: text})
 	}
-	s, is := n.info, n.library
+	s, lib := n.info, n.library
 	switch {
 	case !n.guarded():
 		find(fence.Broken, "guard", "is missing; run highwater fence install TARGET")
-	case is.least < d.least:
-		r.Least = min(r.Least, is.least)
+	case lib.least < d.least:
+		r.Least = min(r.Least, lib.least)
 		find(fence.Broken, "guard", "has the minimum mark %d, not %d; run highwater fence install TARGET",
-			is.least, d.least)
-	case is.shortcoming() != "":
+			lib.least, d.least)
+	case lib.shortcoming() != "":
 		find(fence.Note, "guard", "warning: is from an earlier release, which %s; run highwater fence install TARGET",
-			is.shortcoming())
-	case is.code != code(is.least):
-		find(fence.Broken, "guard", "the library %s differs from this version's; reinstall it", is.name)
+			lib.shortcoming())
+	case lib.code != code(lib.least):
+		find(fence.Broken, "guard", "the library %s differs from this version's; reinstall it", lib.name)
 	}
 	if s["role"] != "master" {
 		find(fence.Broken, "role", "the server is a replica; writes are checked on its primary")
@@ -102,10 +101,10 @@ func (d *deployment) inspect(ctx context.Context, n node, r *Inspection) error {
 		{"appendfsync", "always", "a power failure loses acknowledged marks"},
 		{"no-appendfsync-on-rewrite", "no", "a power failure during a rewrite loses acknowledged marks"},
 	} {
-		// It cannot be read where CONFIG is denied, as by some hosters.
+		// Some managed services deny CONFIG.
 		got, err := n.ConfigGet(ctx, setting.name).Result()
 		switch value, ok := got[setting.name]; {
-		case err != nil && !isRefusal(err):
+		case err != nil && !isErrorReply(err):
 			return err
 		case !ok:
 			find(fence.Weakens, setting.name, "cannot be read by this user: it must be %s", setting.want)
@@ -117,7 +116,7 @@ func (d *deployment) inspect(ctx context.Context, n node, r *Inspection) error {
 	err := scan(ctx, n.Client, func(m mark) error {
 		r.Marks++
 		r.Highest = max(r.Highest, m.token)
-		if m.expiry {
+		if m.hasTTL {
 			expiring = append(expiring, m.key)
 		}
 		return nil
@@ -128,7 +127,7 @@ func (d *deployment) inspect(ctx context.Context, n node, r *Inspection) error {
 	return err
 }
 
-// server is the kind and the version.
+// server returns the product and its version.
 func (i info) server() string {
 	if v := i["valkey_version"]; v != "" {
 		return "Valkey " + v
@@ -136,17 +135,16 @@ func (i info) server() string {
 	return "Redis " + i["redis_version"]
 }
 
-// isRefusal says whether the server has answered, with an error.
-func isRefusal(err error) bool {
+// isErrorReply reports whether err is a reply from the server, as opposed to a connection failure.
+func isErrorReply(err error) bool {
 	_, ok := err.(goredis.Error)
 	return ok
 }
 
-// access lists the users of the server and what they may do, past the guard as
-// well.
+// access lists the server's enabled users and their permissions.
 func access(ctx context.Context, rdb *goredis.Client) ([]conform.Access, error) {
 	users, err := rdb.ACLList(ctx).Result()
-	if isRefusal(err) {
+	if isErrorReply(err) {
 		return []conform.Access{{Who: "users", What: "the server", May: "not known: ACL LIST is refused"}}, nil
 	}
 	var all []conform.Access
