@@ -19,18 +19,15 @@ import (
 	"time"
 )
 
-// The proxy is killed while a request of an older token is at work in the
-// service: the next proxy lets no newer one overtake it, and other resources are
-// not held up.
-func TestFenceProxyIsKilled(t *testing.T) {
+func TestRequestInFlightAtACrashIsNotOvertaken(t *testing.T) {
 	var mu sync.Mutex
 	documents := map[string]string{}
-	arrived, goOn := make(chan struct{}), make(chan struct{})
+	arrived, resume := make(chan struct{}), make(chan struct{})
 	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		if string(body) == "slow" {
 			close(arrived)
-			<-goOn // whatever becomes of its caller
+			<-resume // even if the proxy dies
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -87,10 +84,10 @@ func TestFenceProxyIsKilled(t *testing.T) {
 
 	up()
 	want(412, "B", "late", 55)
-	want(503, "B", "newer", 57) // the service may be at work for 56
-	want(412, "B", "equal", 56) // its mark was raised all the same
+	want(503, "B", "newer", 57) // the service may still be running 56
+	want(412, "B", "equal", 56) // 57 has still raised the mark
 	want(200, "C", "other", 7)
-	close(goOn)
+	close(resume)
 	mu.Lock()
 	defer mu.Unlock()
 	if got := documents["/invoices/B"]; got != "first" && got != "slow" {
@@ -101,10 +98,8 @@ func TestFenceProxyIsKilled(t *testing.T) {
 	}
 }
 
-// The proxy is killed at any moment under load, many times: the service never carries
-// out a write of an older token after one of a newer, though it goes on with what
-// it has when its caller is dead.
-func TestFenceProxyIsKilledAtAnyMoment(t *testing.T) {
+// The service finishes the requests that it has received even after the proxy is killed.
+func TestRepeatedProxyCrashesReorderNoWrite(t *testing.T) {
 	fullSuiteOnly(t)
 	const longest = 30 * time.Millisecond // the service's longest run
 	var mu sync.Mutex
@@ -130,7 +125,7 @@ func TestFenceProxyIsKilledAtAnyMoment(t *testing.T) {
 	for range 4 {
 		writers.Go(func() {
 			for ctx.Err() == nil {
-				// Each goes on with its token for a while, and is late in the end.
+				// Each writer keeps its token until it is stale.
 				number := last.Add(1)
 				for range 5 {
 					r, err := http.NewRequestWithContext(ctx, http.MethodDelete, "http://"+addr+"/invoices/B", nil)

@@ -23,8 +23,7 @@ import (
 	"github.com/highwater/highwater/internal/testbin"
 )
 
-// service keeps one document at each path, as a service does that knows nothing
-// of tokens.
+// service stores one document at each path, and is unaware of tokens.
 func service(t *testing.T) *httptest.Server {
 	var mu sync.Mutex
 	documents := map[string]string{"/invoices/1": "7", "/hidden/1": "7"}
@@ -42,8 +41,7 @@ func service(t *testing.T) *httptest.Server {
 	return s
 }
 
-// TestFenceProxy: the proxy command guards a service, the other fence commands
-// look at it while it runs, and the check finds a path around it.
+// The proxy guards a service, the other fence commands inspect it, and verify finds a path that bypasses it.
 func TestFenceProxy(t *testing.T) {
 	fullSuiteOnly(t)
 	backend := service(t)
@@ -100,7 +98,7 @@ func TestFenceProxy(t *testing.T) {
 		t.Errorf("%v: %s", err, out)
 	}
 
-	// A second way to the service, past the proxy.
+	// A second path, which bypasses the proxy.
 	paths("/{resource}", path("PUT", proxy+"/{resource}"), path("PUT", backend.URL+"/{resource}"))
 	out, _ = fence(exitFailed, "verify", proxy, "--paths", file, "--resource", "invoices/1", "--json")
 	report = conform.Report{}

@@ -16,33 +16,31 @@ import (
 	"github.com/highwater/highwater/fence/fencehttp"
 )
 
-// The terminal of a check is closed, or whoever reads what it says goes away, while
-// its own value is in the owner's resource: the owner's comes back.
-func TestVerifyOutlivesItsTerminal(t *testing.T) {
+func TestVerifyRestoresTheValueAfterItsTerminalCloses(t *testing.T) {
 	fullSuiteOnly(t)
 	const value = "two\nlines\n"
-	for name, breakOff := range map[string]func(process *os.Process, reader io.Closer){
-		"hang-up":            func(p *os.Process, _ io.Closer) { p.Signal(syscall.SIGHUP) },
-		"a reader that goes": func(_ *os.Process, r io.Closer) { r.Close() },
+	for name, interrupt := range map[string]func(process *os.Process, reader io.Closer){
+		"hang-up":     func(p *os.Process, _ io.Closer) { p.Signal(syscall.SIGHUP) },
+		"closed pipe": func(_ *os.Process, r io.Closer) { r.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			var mu sync.Mutex
 			document, busy := value, false
 			wrote := make(chan struct{})
 			first := sync.OnceFunc(func() { close(wrote) })
-			goOn := make(chan struct{})
+			resume := make(chan struct{})
 			service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				body, _ := io.ReadAll(r.Body)
 				if string(body) == "1002" {
 					first()
-					<-goOn
+					<-resume
 				}
 				mu.Lock()
 				defer mu.Unlock()
 				switch {
 				case r.Method == http.MethodGet:
 					io.WriteString(w, document)
-				case string(body) == "1002" && !busy: // so that the check says something
+				case string(body) == "1002" && !busy: // makes the check print a note
 					busy = true
 					document = "1002"
 					w.Header().Set("Retry-After", "1")
@@ -77,8 +75,8 @@ func TestVerifyOutlivesItsTerminal(t *testing.T) {
 				t.Fatal(err)
 			}
 			<-wrote
-			breakOff(cmd.Process, reader)
-			close(goOn)
+			interrupt(cmd.Process, reader)
+			close(resume)
 			if err := cmd.Wait(); err == nil && name == "hang-up" {
 				t.Error("it says that the guard holds")
 			}

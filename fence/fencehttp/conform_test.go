@@ -21,7 +21,7 @@ import (
 type target struct {
 	*proxy
 	service *service
-	direct  bool // writes go past the proxy
+	direct  bool // writes bypass the proxy
 }
 
 func (g target) About(context.Context) (conform.About, error) {
@@ -96,7 +96,7 @@ func (g target) Open(ctx context.Context, resource, value string, tokens ...fenc
 	p := pending{make(chan error, 1), nil}
 	go func() { p.ended <- g.send(ctx, http.MethodPut, resource, value, tokens) }()
 	select {
-	case p.goOn = <-at:
+	case p.resume = <-at:
 		return p, nil
 	case err := <-p.ended:
 		return nil, err
@@ -104,16 +104,16 @@ func (g target) Open(ctx context.Context, resource, value string, tokens ...fenc
 }
 
 type pending struct {
-	ended chan error
-	goOn  chan struct{}
+	ended  chan error
+	resume chan struct{}
 }
 
 func (p pending) Commit(context.Context) error {
-	close(p.goOn)
+	close(p.resume)
 	return <-p.ended
 }
 
-// Abort cannot take a request back: it goes on, as one does whose client hangs up.
+// Abort cannot recall a request. It completes, as one does whose client disconnects.
 func (p pending) Abort(ctx context.Context) error {
 	return errors.Join(p.Commit(ctx), errors.ErrUnsupported)
 }
@@ -125,7 +125,7 @@ func (a *authority) Acquire(_ context.Context, resource, holder string) (lease.L
 	return lease.Lease{Resource: resource, Token: a.last, Holder: holder}, nil
 }
 
-// All cases that a proxy can have, with a crash in between; and a way past it.
+// The check includes a crash of the proxy, and must find writes that bypass it.
 func TestConformance(t *testing.T) {
 	s := newService(t)
 	p := start(t, s, func(c *fencehttp.Config) { c.Rules = []string{"* /{x...} => {x}"}; c.Quarantine = 3 * time.Second })
@@ -145,14 +145,13 @@ func TestConformance(t *testing.T) {
 		return r
 	}
 	for _, failed := range check(false).Failed() {
-		// A path with \ or % in it is refused, as one that could be read in two ways.
+		// A path that contains \ or % is rejected as ambiguous.
 		if failed.Case != 24 || !strings.Contains(failed.Seen, "400") {
 			t.Errorf("%+v", failed)
 		}
 	}
-	// 54
 	late := slices.ContainsFunc(check(true).Failed(), func(x conform.Result) bool { return x.Case == 5 })
 	if !late {
-		t.Error("late writes past the proxy were not found")
+		t.Error("late writes that bypass the proxy were not found")
 	}
 }

@@ -13,12 +13,10 @@ import (
 	"github.com/highwater/highwater/fence/fencehttp"
 )
 
-// db is the service's own database, where highwater fence install has guarded
-// the table of invoices.
+// db is the service's database, in which highwater fence install has guarded the table invoices.
 var db *sql.DB
 
-// The service: its handler writes in a transaction of its own, and the database
-// checks the token that came with the request.
+// The handler writes in a transaction, and the database checks the request's token.
 func ExampleMiddleware() {
 	save := func(w http.ResponseWriter, r *http.Request) {
 		err := fence.InTx(r.Context(), db, nil, func(tx *sql.Tx) error {
@@ -48,8 +46,7 @@ func ExampleMiddleware() {
 	//	41 fence stale token=41 high_water=42 resource=invoices/B-1042
 }
 
-// write is the writer: the token travels with the request, and a refusal comes
-// back as an error that has ended the holder's context.
+// write sends a request with a token. A rejection is returned as an error, and cancels the token's context.
 func write(service string, number int64) error {
 	// The token comes with the lease: fence.FromLease(grant.Lease).
 	ctx := fence.WithToken(context.Background(), fence.Token{Resource: "invoices/B-1042", Number: number, Holder: fmt.Sprint("worker-", number)})

@@ -22,39 +22,39 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// brief lets nobody wait for long.
+// brief shortens the drain timeout.
 func brief(c *fencehttp.Config) { c.DrainTimeout = 20 * time.Millisecond }
 
-func TestClientHangsUp(t *testing.T) {
-	for _, name := range []string{"before the answer", "within the answer"} {
+func TestRequestRunsToItsEndAfterADisconnect(t *testing.T) {
+	for _, name := range []string{"before the response", "within the response"} {
 		t.Run(name, func(t *testing.T) {
 			s := newService(t)
 			p := start(t, s, brief)
-			at, goOn, canceled := make(chan struct{}), make(chan struct{}), make(chan bool, 1)
-			s.answer = func(w http.ResponseWriter, r *http.Request) {
+			at, resume, canceled := make(chan struct{}), make(chan struct{}), make(chan bool, 1)
+			s.handler = func(w http.ResponseWriter, r *http.Request) {
 				io.Copy(io.Discard, r.Body)
 				if r.Header.Get("Fencing-Token") != "52" {
 					return
 				}
-				if name == "within the answer" {
+				if name == "within the response" {
 					w.Write(make([]byte, 64<<10))
 					http.NewResponseController(w).Flush()
 				}
 				close(at)
-				<-goOn
+				<-resume
 				canceled <- r.Context().Err() != nil
-				w.Write(make([]byte, 1<<20)) // more than what fits in between
+				w.Write(make([]byte, 1<<20)) // more than the buffers hold
 			}
 			old := p.begin("PUT", "/invoices/B", "x", token(52))
 			receive(t, at)
 			old.cancel()
 			receive(t, old.err)
-			// Whoever comes, and however often, waits for the service.
+			// Every attempt with a larger token waits for the service.
 			for range 5 {
 				p.put("503 draining", "next", 53)
 			}
 			p.put("412 stale-token", "late", 52)
-			close(goOn)
+			close(resume)
 			if receive(t, canceled) {
 				t.Error("the client's hanging up has reached the service")
 			}
@@ -63,18 +63,17 @@ func TestClientHangsUp(t *testing.T) {
 	}
 }
 
-// A client that goes while it waits has raised the mark and written nothing.
-func TestWaiterHangsUp(t *testing.T) {
+func TestDisconnectedWaiterRaisesTheMarkAndWritesNothing(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
 	slow := s.hold("slow")
 	old := p.begin("PUT", "/invoices/B", "slow", token(50))
-	goOn := receive(t, slow)
-	waiter := p.begin("DELETE", "/invoices/B", "", token(51)) // with a body it would be read to its end first
+	resume := receive(t, slow)
+	waiter := p.begin("DELETE", "/invoices/B", "", token(51)) // a body would be read before the request waits
 	p.marked("invoices/B", 51)
 	waiter.cancel()
 	receive(t, waiter.err)
-	close(goOn)
+	close(resume)
 	old.want("200")
 	p.put("200", "next", 51)
 	if n := s.requests(); n > 3 {
@@ -83,14 +82,13 @@ func TestWaiterHangsUp(t *testing.T) {
 	p.put("412 stale-token", "late", 50)
 }
 
-// What a broken connection leaves behind is not known to have ended.
-func TestServiceBreaksOff(t *testing.T) {
+func TestUnknownOutcomeCausesQuarantine(t *testing.T) {
 	for name, c := range map[string]struct {
-		answer http.HandlerFunc
-		want   string
+		handler http.HandlerFunc
+		want    string
 	}{
-		"before the answer": {func(w http.ResponseWriter, r *http.Request) { panic(http.ErrAbortHandler) }, "502 backend-failed"},
-		"within the answer": {func(w http.ResponseWriter, r *http.Request) {
+		"before the response": {func(w http.ResponseWriter, r *http.Request) { panic(http.ErrAbortHandler) }, "502 backend-failed"},
+		"within the response": {func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Length", "100000")
 			w.Write(make([]byte, 50_000))
 			http.NewResponseController(w).Flush()
@@ -104,25 +102,25 @@ func TestServiceBreaksOff(t *testing.T) {
 		"another protocol": {func(w http.ResponseWriter, r *http.Request) {
 			hijacked(w, "HTTP/1.1 101 Go\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n")
 		}, "502 backend-failed"},
-		"an answer that ends": {func(w http.ResponseWriter, r *http.Request) {
+		"a response that ends": {func(w http.ResponseWriter, r *http.Request) {
 			hijacked(w, "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc")
 		}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newService(t)
 			p := start(t, s, brief)
-			s.answer = c.answer
+			s.handler = c.handler
 			a, err := send(t.Context(), "PUT", p.url+"/invoices/B", "x", token(50))
 			switch {
 			case c.want == "" && err == nil:
-				t.Errorf("an answer that was cut off came as %v", a)
+				t.Errorf("a response that was cut off came as %v", a)
 			case c.want != "" && !a.is(c.want):
 				t.Errorf("%v, %v, want %s", a, err, c.want)
 			case a.problem.Type != "" && a.problem.Applied != "unknown":
 				t.Errorf("it says %+v", a.problem)
 			}
 			s.mu.Lock()
-			s.answer = nil
+			s.handler = nil
 			s.mu.Unlock()
 			n := s.requests()
 			busy := p.put("503 draining", "next", 51)
@@ -136,7 +134,7 @@ func TestServiceBreaksOff(t *testing.T) {
 			if s.requests() != n {
 				t.Error("it has reached the service")
 			}
-			p.want("200", "PUT", "/invoices/C", "c", token(7)) // 56
+			p.want("200", "PUT", "/invoices/C", "c", token(7)) // other resources are not affected
 			if c, err := p.Status(); err != nil || c.Quarantined != 1 {
 				t.Errorf("%+v, %v", c, err)
 			}
@@ -147,7 +145,7 @@ func TestServiceBreaksOff(t *testing.T) {
 func TestFailedRequestNamesItsCause(t *testing.T) {
 	s := newService(t)
 	p := start(t, s, func(c *fencehttp.Config) { c.Quarantine = 10 * time.Millisecond })
-	expect := func(got answer, applied lease.Applied, cause string) {
+	expect := func(got response, applied lease.Applied, cause string) {
 		t.Helper()
 		if got.problem.ToError().Applied != applied || !strings.Contains(got.problem.Detail, cause) {
 			t.Errorf("%v, want applied %s and %q", got, applied, cause)
@@ -174,26 +172,25 @@ func TestFailedRequestNamesItsCause(t *testing.T) {
 	}
 
 	s.mu.Lock()
-	s.answer = func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+	s.handler = func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 	s.mu.Unlock()
 	expect(p.request("GET", "/invoices/B", "", nil), lease.AppliedNo, "incomplete response")
 	expect(p.request("GET", "/invoices/B/send", "", token(51)), lease.AppliedUnknown, "incomplete response")
 }
 
-func hijacked(w http.ResponseWriter, answer string) {
+func hijacked(w http.ResponseWriter, response string) {
 	conn, _, err := w.(http.Hijacker).Hijack()
 	if err != nil {
 		panic(err)
 	}
-	io.WriteString(conn, answer)
+	io.WriteString(conn, response)
 	conn.Close()
 }
 
-// The quarantine ends, and the same token need not wait for it.
-func TestQuarantineEnds(t *testing.T) {
+func TestQuarantineEndsAndSparesTheSameToken(t *testing.T) {
 	s := newService(t)
 	p := start(t, s, func(c *fencehttp.Config) { c.Quarantine = 50 * time.Millisecond })
-	s.answer = func(w http.ResponseWriter, r *http.Request) {
+	s.handler = func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("X-Break") != "" {
 			panic(http.ErrAbortHandler)
 		}
@@ -206,8 +203,7 @@ func TestQuarantineEnds(t *testing.T) {
 	}
 }
 
-// A service that is down has got nothing, so nobody waits for it.
-func TestServiceIsDown(t *testing.T) {
+func TestUnreachableServiceCausesNoQuarantine(t *testing.T) {
 	s := newService(t)
 	p := start(t, s, brief)
 	s.Close()
@@ -222,9 +218,9 @@ func TestServiceIsDown(t *testing.T) {
 	}
 }
 
-// The transport sends some requests again by itself when a connection breaks: the
-// first may be at work then, although the second was answered.
-func TestRequestThatIsSentTwice(t *testing.T) {
+// The transport resends some requests after a connection breaks. The service may still be running the first when it
+// responds to the second.
+func TestResentRequestCausesQuarantine(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -246,7 +242,7 @@ func TestRequestThatIsSentTwice(t *testing.T) {
 					}
 					io.Copy(io.Discard, r.Body)
 					if r.Header.Get("Fencing-Token") == "50" && requests.Add(1) == 1 {
-						return // it works on it, and breaks the connection off
+						return // it handles the request, and closes the connection
 					}
 					io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 				}
@@ -254,7 +250,7 @@ func TestRequestThatIsSentTwice(t *testing.T) {
 		}
 	}()
 	p := start(t, &service{Server: &httptest.Server{URL: "http://" + l.Addr().String()}}, brief)
-	p.want("200", "GET", "/warm", "", nil) // the transport repeats on a connection that was used before
+	p.want("200", "GET", "/warm", "", nil) // the transport resends only on a reused connection
 	a := p.want("200", "DELETE", "/invoices/B", "", token(50, "Idempotency-Key", "k"))
 	if n := requests.Load(); n != 2 {
 		t.Fatalf("%v: sent %d times; this test needs 2", a, n)
@@ -262,7 +258,7 @@ func TestRequestThatIsSentTwice(t *testing.T) {
 	p.put("503 draining", "next", 51)
 }
 
-func TestEqualTokensRunBesideEachOther(t *testing.T) {
+func TestEqualTokensRunConcurrently(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
 	slow := s.hold("slow")
@@ -270,13 +266,13 @@ func TestEqualTokensRunBesideEachOther(t *testing.T) {
 	for range 3 {
 		all = append(all, p.begin("PUT", "/invoices/B", "slow", token(50)))
 	}
-	var goOn []chan struct{}
+	var resume []chan struct{}
 	for range all {
-		goOn = append(goOn, receive(t, slow))
+		resume = append(resume, receive(t, slow))
 	}
 	next := p.begin("PUT", "/invoices/B", "next", token(51))
 	p.marked("invoices/B", 51)
-	for _, c := range goOn { // in the order in which they came to the service
+	for _, c := range resume { // in the order of arrival
 		next.waiting()
 		close(c)
 	}
@@ -289,27 +285,26 @@ func TestEqualTokensRunBesideEachOther(t *testing.T) {
 	}
 }
 
-// A waiting token is overtaken by a larger one, and is stale then.
-func TestWaiterIsOvertaken(t *testing.T) {
+func TestWaiterOvertakenByALargerTokenIsStale(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
 	slow := s.hold("slow")
 	p.begin("PUT", "/invoices/B", "slow", token(50))
-	goOn := receive(t, slow)
+	resume := receive(t, slow)
 	second := p.begin("PUT", "/invoices/B", "second", token(51))
 	p.marked("invoices/B", 51)
 	third := p.begin("PUT", "/invoices/B", "third", token(52))
 	p.marked("invoices/B", 52)
-	close(goOn)
+	close(resume)
 	second.want("412 stale-token")
 	third.want("200")
 }
 
-func TestManyWriters(t *testing.T) {
+func TestConcurrentWritersAreOrderedByToken(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
 	var under, broken atomic.Int64
-	s.answer = func(w http.ResponseWriter, r *http.Request) {
+	s.handler = func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		n, _ := strconv.ParseInt(r.Header.Get("Fencing-Token"), 10, 64)
 		if before := under.Swap(n); before != 0 && before != n {
@@ -338,15 +333,13 @@ func TestManyWriters(t *testing.T) {
 	p.wantMark("invoices/B", 60)
 }
 
-// Bodies and answers of any size pass as a stream, with what comes before and after
-// them.
-func TestStreams(t *testing.T) {
+func TestBodiesAndTrailersAreStreamed(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
-	s.answer = func(w http.ResponseWriter, r *http.Request) {
+	s.handler = func(w http.ResponseWriter, r *http.Request) {
 		c := http.NewResponseController(w)
 		c.EnableFullDuplex()
-		w.Header().Set("Connection", "close") // a connection is of no use after such a stream
+		w.Header().Set("Connection", "close") // the connection cannot be reused after such a stream
 		w.Header().Set("Trailer", "X-Sum")
 		w.Header().Set("Link", "</style>")
 		w.WriteHeader(http.StatusEarlyHints)
@@ -373,7 +366,7 @@ func TestStreams(t *testing.T) {
 	}
 	r.Header = token(42)
 	r.Trailer = http.Header{"X-Length": nil}
-	resp, err := http.DefaultTransport.RoundTrip(r) // it is answered before the body has ended
+	resp, err := http.DefaultTransport.RoundTrip(r) // the response precedes the end of the body
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -399,14 +392,12 @@ func TestStreams(t *testing.T) {
 		t.Errorf("trailer %q, status %d", got, resp.StatusCode)
 	}
 	s.mu.Lock()
-	s.answer = nil
+	s.handler = nil
 	s.mu.Unlock()
 	p.put("200", "next", 43)
 }
 
-// A writer that waits for "100 Continue" sends its body when it has passed the gate,
-// and not at all when it has not.
-func TestContinue(t *testing.T) {
+func TestContinueIsSentOnlyForAnAdmittedToken(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
 	p.put("200", "b", 42)
@@ -437,9 +428,7 @@ func TestContinue(t *testing.T) {
 	}
 }
 
-// A writer that stops in the middle of its body, or does not take the answer, does
-// not hold its successor up for ever.
-func TestStalledWriters(t *testing.T) {
+func TestStalledClientDoesNotBlockItsSuccessorForever(t *testing.T) {
 	t.Run("body", func(t *testing.T) {
 		s := newService(t)
 		p := start(t, s, func(c *fencehttp.Config) { c.Quarantine = time.Millisecond })
@@ -456,11 +445,11 @@ func TestStalledWriters(t *testing.T) {
 			t.Errorf("the value is %q", got)
 		}
 	})
-	t.Run("answer", func(t *testing.T) {
+	t.Run("response", func(t *testing.T) {
 		s := newService(t)
 		p := start(t, s)
 		fencehttp.SetStall(p.Proxy, 50*time.Millisecond)
-		s.answer = func(w http.ResponseWriter, r *http.Request) {
+		s.handler = func(w http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)
 			if r.Header.Get("Fencing-Token") == "50" {
 				w.Write(make([]byte, 32<<20))
@@ -475,24 +464,22 @@ func TestStalledWriters(t *testing.T) {
 		p.marked("invoices/B", 50)
 		p.put("200", "next", 51)
 	})
-	// A connection on which nothing stalled has no deadline left.
+	// No deadline remains on a connection that did not stall.
 	t.Run("none", func(t *testing.T) {
 		s := newService(t)
 		p := start(t, s)
 		fencehttp.SetStall(p.Proxy, time.Millisecond)
 		slow := s.hold("slow")
 		r := p.begin("PUT", "/invoices/B", "slow", token(50))
-		goOn := receive(t, slow)
-		<-time.After(20 * time.Millisecond) // many times what may stall: the service may take its time
-		close(goOn)
+		resume := receive(t, slow)
+		<-time.After(20 * time.Millisecond) // far above the stall timeout, which applies only to the client
+		close(resume)
 		r.want("200")
 		p.put("200", "again", 50)
 	})
 }
 
-// An older request that never ends, because its client trickles or the service hangs,
-// is cut off when a newer one has waited for a quarantine.
-func TestRequestsThatNeverEnd(t *testing.T) {
+func TestEndlessRequestIsAbortedForALargerToken(t *testing.T) {
 	trickle := func(t *testing.T, p *proxy, header, piece string) {
 		conn, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 		if err != nil {
@@ -530,8 +517,7 @@ func TestRequestsThatNeverEnd(t *testing.T) {
 	}
 }
 
-// Who was cut off and has an answer can send the next request on the same connection.
-func TestConnectionAfterACut(t *testing.T) {
+func TestConnectionIsReusableAfterAnAbort(t *testing.T) {
 	s := newService(t)
 	p := start(t, s, brief, func(c *fencehttp.Config) { c.Quarantine = 10 * time.Millisecond })
 	for i := range 5 {
@@ -555,11 +541,10 @@ func TestConnectionAfterACut(t *testing.T) {
 	}
 }
 
-// Upgrades pass by a rule that lets pass what it matches, and only so.
-func TestUpgrade(t *testing.T) {
+func TestProtocolUpgradeNeedsAnExemption(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
-	s.answer = func(w http.ResponseWriter, r *http.Request) {
+	s.handler = func(w http.ResponseWriter, r *http.Request) {
 		conn, rw, err := w.(http.Hijacker).Hijack()
 		if err != nil {
 			t.Error(err)
@@ -588,8 +573,7 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-// A service that speaks HTTP/2 over TLS.
-func TestHTTP2Service(t *testing.T) {
+func TestServiceMayUseHTTP2OverTLS(t *testing.T) {
 	s := newService(t)
 	tls := httptest.NewUnstartedServer(s)
 	tls.EnableHTTP2 = true
@@ -598,14 +582,14 @@ func TestHTTP2Service(t *testing.T) {
 	p := start(t, s, brief, func(c *fencehttp.Config) { c.Target, c.Transport = tls.URL, tls.Client().Transport })
 	slow := s.hold("slow")
 	old := p.begin("PUT", "/invoices/B", "slow", token(50))
-	goOn := receive(t, slow)
+	resume := receive(t, slow)
 	if s.last(t).ProtoMajor != 2 {
 		t.Fatalf("the service was asked by %s", s.last(t).Proto)
 	}
 	old.cancel()
 	receive(t, old.err)
 	p.put("503 draining", "next", 51)
-	close(goOn)
+	close(resume)
 	until(t, "51 passes", func() bool { return p.request("PUT", "/invoices/B", "next", token(51)).is("200") })
 	p.put("412 stale-token", "late", 50)
 	if s.value("/invoices/B") != "next" {
@@ -613,12 +597,11 @@ func TestHTTP2Service(t *testing.T) {
 	}
 }
 
-// Reads are cancelled with their client: nobody waits for their end.
-func TestReadIsCancelled(t *testing.T) {
+func TestReadIsCancelledWithItsClient(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
 	at, gone := make(chan struct{}), make(chan struct{})
-	s.answer = func(w http.ResponseWriter, r *http.Request) {
+	s.handler = func(w http.ResponseWriter, r *http.Request) {
 		close(at)
 		<-r.Context().Done()
 		close(gone)
@@ -629,7 +612,7 @@ func TestReadIsCancelled(t *testing.T) {
 		cancel()
 	}()
 	if _, err := send(ctx, "GET", p.url+"/invoices/B", "", nil); err == nil {
-		t.Error("an answer came")
+		t.Error("a response came")
 	}
 	receive(t, gone)
 }

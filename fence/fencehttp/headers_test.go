@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/fence/fencehttp"
 )
 
-func TestTokensThatAreNone(t *testing.T) {
+func TestInvalidTokensAreRejected(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
 	p.want("200", "PUT", "/invoices/B", "b", token(42, "Fencing-Holder", "worker-b"))
@@ -50,15 +50,15 @@ func TestTokensThatAreNone(t *testing.T) {
 	}
 	p.want("200", "PUT", "/invoices/B", "x", token(42, "Fencing-Holder", "worker-b", "Fencing-Resource", "invoices%2FB"))
 	p.want("200", "PUT", "/invoices/B", "x", token(42, "Fencing-Resource", "%69nvoices/B"))
-	p.want("200", "PUT", "/invoices/B", "x", token(42)) // who does not say is not compared
+	p.want("200", "PUT", "/invoices/B", "x", token(42)) // a missing holder is not compared
 
-	// Neighbours that are one number in single precision, or beyond 2^53.
+	// Adjacent tokens that are equal in single precision, and numbers beyond 2^53.
 	p.want("200", "PUT", "/invoices/N", "x", token(999_999_999_999_999))
 	p.want("412 stale-token", "PUT", "/invoices/N", "x", token(999_999_999_999_998))
 	p.want("200", "PUT", "/invoices/M", "x", token(16_777_217))
 	p.want("412 stale-token", "PUT", "/invoices/M", "x", token(16_777_216))
 
-	// A mark without a holder gets that of its first claim, durably.
+	// A mark without a holder durably takes the first that is given.
 	p.want("200", "PUT", "/invoices/H", "x", token(7))
 	p.want("200", "PUT", "/invoices/H", "x", token(7, "Fencing-Holder", "a"))
 	p.want("409 token-conflict", "PUT", "/invoices/H", "x", token(7, "Fencing-Holder", "b"))
@@ -68,8 +68,7 @@ func TestTokensThatAreNone(t *testing.T) {
 	p.want("200", "PUT", "/invoices/H", "x", token(8, "Fencing-Holder", "b"))
 }
 
-// Headers that say to the service what they do not say to the guard.
-func TestHeadersThatMislead(t *testing.T) {
+func TestAmbiguousHeadersAreRejected(t *testing.T) {
 	s := newService(t)
 	p := start(t, s, func(c *fencehttp.Config) { c.BackendHeader = "X-From-Guard: s3cret" })
 	p.put("200", "b", 42)
@@ -126,7 +125,7 @@ func TestHeadersThatMislead(t *testing.T) {
 			t.Errorf("%s %s %q: %v, want %s", c.method, c.path, c.more, a, c.want)
 		}
 	}
-	// A token in a trailer comes when all is decided.
+	// A token in a trailer arrives too late to be checked.
 	a := raw(t, p.url, line("PUT", "/invoices/B", "Transfer-Encoding: chunked", "Trailer: Fencing-Token", "", "1", "x", "0", "Fencing-Token: 42"))
 	if !a.is("400 bad-request") {
 		t.Errorf("a token in a trailer: %v", a)
@@ -136,7 +135,7 @@ func TestHeadersThatMislead(t *testing.T) {
 	}
 	p.wantMark("invoices/B", 42)
 
-	// The guard's header is the guard's.
+	// A client cannot set the backend header.
 	for _, forged := range []string{"X-From-Guard: forged", "x-from-guard: s3cret\r\nX-From-Guard: other"} {
 		if a := raw(t, p.url, line("GET", "/invoices/B", "Content-Length: 0", forged)); !a.is("200") {
 			t.Errorf("%v", a)
@@ -145,20 +144,20 @@ func TestHeadersThatMislead(t *testing.T) {
 			t.Errorf("the service got %q", got)
 		}
 	}
-	// An offer of h2c is not taken.
+	// An offer of h2c is ignored.
 	if a := raw(t, p.url, line("GET", "/invoices/B", "Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c", "HTTP2-Settings: AAMAAABkAAQAoAAAAAIAAAAA")); !a.is("200") {
 		t.Errorf("an offer of h2c: %v", a)
 	}
 	if h := s.last(t).Header; h.Get("Upgrade") != "" || h.Get("Http2-Settings") != "" {
 		t.Errorf("the service got %v", h)
 	}
-	// Nor does a trailer pass that was not announced, and so not judged.
+	// A trailer that was not announced has not been checked, and is dropped.
 	raw(t, p.url, line("PUT", "/invoices/C", "Fencing-Token: 42", "Transfer-Encoding: chunked", "Trailer: X-Sum", "", "1", "x", "0",
 		"X-Sum: 7", "Fencing-Token: 99", "Fencing_Token: 99", "X-From-Guard: forged"))
 	if got := s.last(t).Trailer; len(got) != 1 || got.Get("X-Sum") != "7" {
 		t.Errorf("the service got the trailer %v", got)
 	}
-	// What the proxy forwards is what it judged, and says for whom.
+	// The proxy forwards the request that it checked, and identifies the client.
 	p.want("200", "PUT", "/invoices/a%2Bb?q=1;2&%zz", "v", token(42, "X-Forwarded-For", "192.0.2.7", "Forwarded", "for=x", "Accept-Encoding", "zstd"))
 	got := s.last(t)
 	if got.RequestURI != "/invoices/a%2Bb?q=1;2&%zz" || got.Host != strings.TrimPrefix(s.URL, "http://") ||
@@ -168,8 +167,7 @@ func TestHeadersThatMislead(t *testing.T) {
 	}
 }
 
-// Requests that are framed in two ways are one request, or none.
-func TestSmuggledRequests(t *testing.T) {
+func TestAmbiguousFramingSmugglesNoRequest(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
 	p.put("200", "b", 42)
@@ -219,8 +217,7 @@ func TestSmuggledRequests(t *testing.T) {
 	}
 }
 
-// A service that leaves a body where it is, which it does not expect, must not find a write in it.
-func TestBodyThatIsNotExpected(t *testing.T) {
+func TestUnreadBodyCannotBecomeARequest(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -259,8 +256,7 @@ func TestBodyThatIsNotExpected(t *testing.T) {
 	}
 }
 
-// A writer of HTTP/1.0 is guarded like others.
-func TestOldWriter(t *testing.T) {
+func TestHTTP10WritesAreGuarded(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
 	if a := raw(t, p.url, "PUT /invoices/B HTTP/1.0\r\nFencing-Token: 42\r\nContent-Length: 3\r\n\r\nold"); !a.is("200") {
@@ -269,7 +265,7 @@ func TestOldWriter(t *testing.T) {
 	if a := raw(t, p.url, "PUT /invoices/B HTTP/1.0\r\nFencing-Token: 41\r\nContent-Length: 3\r\n\r\nold"); !a.is("412 stale-token") {
 		t.Errorf("%v", a)
 	}
-	// Chunks are unknown there: net/http would take this for a write of nothing.
+	// HTTP/1.0 has no chunked encoding, so net/http would see an empty body.
 	chunked := "PUT /invoices/B HTTP/1.0\r\nConnection: keep-alive\r\nFencing-Token: 42\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nnew\r\n0\r\n\r\n"
 	called := false
 	behind := httptest.NewServer(fencehttp.Middleware(func(*http.Request) string { return "invoices/B" },
@@ -291,8 +287,7 @@ func TestOldWriter(t *testing.T) {
 	}
 }
 
-// Whoever follows the service's answer comes to the proxy again.
-func TestLocation(t *testing.T) {
+func TestLocationPointsAtTheProxy(t *testing.T) {
 	s := newService(t)
 	p := start(t, s, func(c *fencehttp.Config) {
 		c.Target = "http://Service"
@@ -316,7 +311,7 @@ func TestLocation(t *testing.T) {
 		"":                                    "",
 	} {
 		s.mu.Lock()
-		s.answer = func(w http.ResponseWriter, _ *http.Request) {
+		s.handler = func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Location", location)
 			w.Header().Set("Content-Location", location)
 			w.WriteHeader(http.StatusTemporaryRedirect)

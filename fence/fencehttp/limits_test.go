@@ -109,7 +109,7 @@ func TestWaitingRequestsLeaveRoomForTheStatus(t *testing.T) {
 	s := newService(t)
 	p := start(t, s, smallMemory)
 	p.serve()
-	s.answer = func(http.ResponseWriter, *http.Request) { <-s.over }
+	s.handler = func(http.ResponseWriter, *http.Request) { <-s.over }
 	for range 224 {
 		p.dial(line("GET", "/feed"))
 	}
@@ -131,7 +131,7 @@ func TestLimitsOfTheGateAreCountedAndLogged(t *testing.T) {
 	p := start(t, s, brief, func(c *fencehttp.Config) {
 		c.Quarantine, c.Logger = time.Hour, hclog.New(&hclog.LoggerOptions{Output: log})
 	})
-	s.answer = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusGatewayTimeout) }
+	s.handler = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusGatewayTimeout) }
 	p.put("504", "unknown", 50)
 	p.awaitLimit("quarantine")
 	for range 3 {

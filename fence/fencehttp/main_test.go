@@ -23,7 +23,7 @@ import (
 
 const long = 30 * time.Second
 
-// invoices is how most tests guard their service.
+// invoices are the rules of most tests.
 var invoices = []string{
 	"* /invoices/{id} => invoices/{id}",
 	"* /invoices/{id}/lines/{n} => invoices/{id}",
@@ -32,8 +32,7 @@ var invoices = []string{
 	"GET /feed => -",
 }
 
-// service is what is guarded: it keeps what is written to a path, and holds a request
-// whose body asks for it until it is told to go on.
+// service is the guarded service. It stores what is written to each path, and can hold a request until it is resumed.
 type service struct {
 	*httptest.Server
 	mu     sync.Mutex
@@ -41,8 +40,8 @@ type service struct {
 	got    []*http.Request
 	held   map[string]chan chan struct{} // body → where its request waits
 	over   chan struct{}                 // closed at the test's end
-	// answer replaces what it does, where set.
-	answer http.HandlerFunc
+	// handler, if set, replaces the default behaviour.
+	handler http.HandlerFunc
 }
 
 func newService(t testing.TB) *service {
@@ -59,10 +58,10 @@ func newService(t testing.TB) *service {
 func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	s.got = append(s.got, r)
-	answer := s.answer
+	handler := s.handler
 	s.mu.Unlock()
-	if answer != nil {
-		answer(w, r)
+	if handler != nil {
+		handler(w, r)
 		return
 	}
 	body, err := io.ReadAll(r.Body)
@@ -73,10 +72,10 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	held := s.held[string(body)]
 	s.mu.Unlock()
 	if held != nil {
-		goOn := make(chan struct{})
-		held <- goOn
+		resume := make(chan struct{})
+		held <- resume
 		select {
-		case <-goOn:
+		case <-resume:
 		case <-s.over:
 		}
 	}
@@ -92,8 +91,7 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// hold makes the request with this body wait. What is received from the channel is
-// closed to let it go on.
+// hold makes requests with this body wait. Closing the channel that each sends resumes it.
 func (s *service) hold(body string) chan chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,7 +106,7 @@ func (s *service) value(path string) string {
 	return s.values[path]
 }
 
-// requests is how many have come.
+// requests returns how many have arrived.
 func (s *service) requests() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +118,7 @@ func (s *service) last(t testing.TB) *http.Request {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.got) == 0 {
-		t.Fatal("nothing has come")
+		t.Fatal("no request has arrived")
 	}
 	return s.got[len(s.got)-1]
 }
@@ -156,7 +154,7 @@ func (p *proxy) up() {
 	p.url = p.server.URL
 }
 
-// down ends it as a crash does, as far as one process can.
+// down stops the proxy abruptly, like a crash.
 func (p *proxy) down() {
 	if p.Proxy == nil {
 		return
@@ -186,18 +184,18 @@ func (p *proxy) wantMark(resource string, want int64) {
 	}
 }
 
-// answer is what came back.
-type answer struct {
+// response is a response, read completely.
+type response struct {
 	status  int
 	header  http.Header
 	body    string
 	problem wire.Problem
 }
 
-func (a answer) String() string { return fmt.Sprintf("%d %s", a.status, a.body) }
+func (a response) String() string { return fmt.Sprintf("%d %s", a.status, a.body) }
 
 // is compares with a status and, for a problem, its code.
-func (a answer) is(want string) bool {
+func (a response) is(want string) bool {
 	got := fmt.Sprint(a.status)
 	if a.problem.Type != "" {
 		got += " " + strings.TrimPrefix(a.problem.Type, "urn:highwater:problem:")
@@ -221,29 +219,29 @@ func token(number any, more ...string) http.Header {
 }
 
 // send sends one request to a URL.
-func send(ctx context.Context, method, url, body string, h http.Header) (answer, error) {
+func send(ctx context.Context, method, url, body string, h http.Header) (response, error) {
 	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	maps.Copy(r.Header, h)
 	resp, err := http.DefaultTransport.RoundTrip(r)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	defer resp.Body.Close()
 	return read(resp)
 }
 
-func read(resp *http.Response) (answer, error) {
+func read(resp *http.Response) (response, error) {
 	text, err := io.ReadAll(resp.Body)
-	a := answer{status: resp.StatusCode, header: resp.Header, body: string(text)}
+	a := response{status: resp.StatusCode, header: resp.Header, body: string(text)}
 	if resp.Header.Get("Content-Type") == wire.ProblemType && len(text) > 0 {
 		if err := json.Unmarshal(text, &a.problem); err != nil {
 			return a, err
 		}
 		if bytes.Contains(text, []byte(`"token"`)) {
-			return a, fmt.Errorf("a refusal has a member token: %s", text)
+			return a, fmt.Errorf("a rejection has a field named token: %s", text)
 		}
 		if a.problem.Status != a.status {
 			return a, fmt.Errorf("the problem says another status: %s", text)
@@ -252,8 +250,8 @@ func read(resp *http.Response) (answer, error) {
 	return a, err
 }
 
-// request sends one to the proxy and waits for the answer.
-func (p *proxy) request(method, path, body string, h http.Header) answer {
+// request sends a request to the proxy and waits for the response.
+func (p *proxy) request(method, path, body string, h http.Header) response {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), long)
 	defer cancel()
@@ -264,8 +262,8 @@ func (p *proxy) request(method, path, body string, h http.Header) answer {
 	return a
 }
 
-// want sends a request, and compares the answer.
-func (p *proxy) want(want, method, path, body string, h http.Header) answer {
+// want sends a request and checks the response.
+func (p *proxy) want(want, method, path, body string, h http.Header) response {
 	p.t.Helper()
 	a := p.request(method, path, body, h)
 	if !a.is(want) {
@@ -274,7 +272,7 @@ func (p *proxy) want(want, method, path, body string, h http.Header) answer {
 	return a
 }
 
-func (p *proxy) put(want, body string, number any) answer {
+func (p *proxy) put(want, body string, number any) response {
 	p.t.Helper()
 	return p.want(want, http.MethodPut, "/invoices/B", body, token(number))
 }
@@ -284,13 +282,13 @@ type running struct {
 	t      testing.TB
 	what   string
 	cancel context.CancelFunc
-	done   chan answer
+	done   chan response
 	err    chan error
 }
 
 func (p *proxy) begin(method, path, body string, h http.Header) *running {
 	ctx, cancel := context.WithTimeout(context.Background(), long)
-	r := &running{p.t, method + " " + path + " " + body, cancel, make(chan answer, 1), make(chan error, 1)}
+	r := &running{p.t, method + " " + path + " " + body, cancel, make(chan response, 1), make(chan error, 1)}
 	p.t.Cleanup(cancel)
 	url := p.url
 	go func() {
@@ -304,7 +302,7 @@ func (p *proxy) begin(method, path, body string, h http.Header) *running {
 	return r
 }
 
-func (r *running) want(want string) answer {
+func (r *running) want(want string) response {
 	r.t.Helper()
 	select {
 	case a := <-r.done:
@@ -315,12 +313,12 @@ func (r *running) want(want string) answer {
 	case err := <-r.err:
 		r.t.Fatalf("%s: %v", r.what, err)
 	case <-time.After(long):
-		r.t.Fatalf("%s: no answer", r.what)
+		r.t.Fatalf("%s: no response", r.what)
 	}
-	return answer{}
+	return response{}
 }
 
-// waiting checks that there is no answer yet.
+// waiting checks that there is no response yet.
 func (r *running) waiting() {
 	r.t.Helper()
 	select {
@@ -338,7 +336,7 @@ func receive[T any](t testing.TB, c <-chan T) T {
 	case v := <-c:
 		return v
 	case <-time.After(long):
-		t.Fatal("it does not happen")
+		t.Fatal("timed out")
 		panic("unreachable")
 	}
 }
@@ -357,7 +355,7 @@ func until(t testing.TB, what string, is func() bool) {
 	}
 }
 
-// marked waits for a mark: the raise comes before the wait for older requests.
+// marked waits for a mark, which is raised before the wait for older requests.
 func (p *proxy) marked(resource string, want int64) {
 	p.t.Helper()
 	until(p.t, fmt.Sprintf("the mark of %s is %d", resource, want), func() bool {

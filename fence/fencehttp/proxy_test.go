@@ -17,7 +17,7 @@ func TestTokensOnEveryPath(t *testing.T) {
 			t.Run(method+path, func(t *testing.T) {
 				s := newService(t)
 				p := start(t, s)
-				write := func(want, body string, h http.Header) answer {
+				write := func(want, body string, h http.Header) response {
 					t.Helper()
 					return p.want(want, method, path, body, h)
 				}
@@ -42,7 +42,7 @@ func TestTokensOnEveryPath(t *testing.T) {
 				for i := range 3 {
 					write("200", fmt.Sprint(i), token(42))
 				}
-				// 9: after a restart, too
+				// The mark survives a restart.
 				p.down()
 				p.up()
 				write("412 stale-token", "late", token(41))
@@ -58,7 +58,7 @@ func TestNewerWaitsForOlder(t *testing.T) {
 	p := start(t, s)
 	slow := s.hold("slow")
 	old := p.begin("PUT", "/invoices/B", "slow", token(50))
-	goOn := receive(t, slow)
+	resume := receive(t, slow)
 	next := p.begin("PUT", "/invoices/B", "next", token(51))
 	p.marked("invoices/B", 51)
 	p.put("412 stale-token", "late", 50)
@@ -66,9 +66,9 @@ func TestNewerWaitsForOlder(t *testing.T) {
 	if s.requests() != 1 {
 		t.Fatal("the newer write has overtaken the older")
 	}
-	// 56: others are not held up.
+	// Other resources are not affected.
 	p.want("200", "PUT", "/invoices/C", "c", token(7))
-	close(goOn)
+	close(resume)
 	old.want("200")
 	next.want("200")
 	if got := s.value("/invoices/B"); got != "next" {
@@ -76,28 +76,28 @@ func TestNewerWaitsForOlder(t *testing.T) {
 	}
 }
 
-func TestDrainTimeout(t *testing.T) {
+func TestWaitForOlderRequestsTimesOut(t *testing.T) {
 	s := newService(t)
 	p := start(t, s, func(c *fencehttp.Config) { c.DrainTimeout = 20 * time.Millisecond })
 	slow := s.hold("slow")
 	old := p.begin("PUT", "/invoices/B", "slow", token(50))
-	goOn := receive(t, slow)
+	resume := receive(t, slow)
 	busy := p.put("503 draining", "next", 51)
 	if busy.problem.Applied != "no" || busy.header.Get("Retry-After") != "1" {
 		t.Errorf("it says %+v", busy)
 	}
 	p.wantMark("invoices/B", 51)
 	p.put("412 stale-token", "late", 50)
-	close(goOn)
+	close(resume)
 	old.want("200")
 	p.put("200", "next", 51)
 }
 
-// BenchmarkCostProxy compares a request through the proxy with one to the service itself,
-// which does nothing. The first of each token costs a sync, and is apart.
+// BenchmarkCostProxy compares a request through the proxy with a direct one, to a service that does nothing. A new
+// token costs an fsync, so it is measured separately.
 func BenchmarkCostProxy(b *testing.B) {
 	s := newService(b)
-	s.answer = func(http.ResponseWriter, *http.Request) {}
+	s.handler = func(http.ResponseWriter, *http.Request) {}
 	p := start(b, s)
 	number := 42
 	put := func(url string) error {

@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-func TestRulesThatAreRefused(t *testing.T) {
+func TestInvalidRulesAreRejected(t *testing.T) {
 	for _, c := range []struct{ rule, says string }{
 		{"", "must have the form"},
 		{"PUT /a/{x}", "must have the form"},
@@ -61,8 +61,7 @@ func TestRulesThatAreRefused(t *testing.T) {
 	}
 }
 
-// A rule that another one before it makes useless is a resource that nobody guards.
-func TestRulesThatNeverDecide(t *testing.T) {
+func TestShadowedRulesAreRejected(t *testing.T) {
 	for _, c := range []struct {
 		first, second string
 		never         bool
@@ -91,7 +90,7 @@ func TestRulesThatNeverDecide(t *testing.T) {
 	}
 }
 
-func TestConfigsThatAreRefused(t *testing.T) {
+func TestInvalidConfigsAreRejected(t *testing.T) {
 	good := func() fencehttp.Config {
 		return fencehttp.Config{Target: "http://127.0.0.1:1", Rules: invoices, StateDir: filepath.Join(t.TempDir(), "state")}
 	}
@@ -126,8 +125,8 @@ func TestConfigsThatAreRefused(t *testing.T) {
 	p.Close()
 }
 
-// raw sends bytes and reads one answer.
-func raw(t testing.TB, url, request string) answer {
+// raw sends bytes and reads one response.
+func raw(t testing.TB, url, request string) response {
 	t.Helper()
 	conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 	if err != nil {
@@ -155,10 +154,9 @@ func line(method, path string, more ...string) string {
 	return fmt.Sprintf("%s %s HTTP/1.1\r\nHost: h\r\n%s\r\n\r\n", method, path, strings.Join(more, "\r\n"))
 }
 
-// Every spelling of a path that a service could read as /invoices/B is guarded as
-// invoices/B, or refused. Each is sent with the token of another resource, as a
-// writer would who wants to get past, and without one.
-func TestPathsThatCouldBeReadTwice(t *testing.T) {
+// Any spelling that a service could read as /invoices/B must be guarded as invoices/B, or rejected. Each is sent with
+// another resource's token, and without a token.
+func TestAmbiguousPathsAreGuardedOrRejected(t *testing.T) {
 	s := newService(t)
 	p := start(t, s, func(c *fencehttp.Config) {
 		c.Rules = append(c.Rules, "* /files/{path...} => files/{path}", "GET /jobs/{id}/run => jobs/{id}", "POST /shop/{id}/ => shop/{id}")
@@ -194,7 +192,7 @@ func TestPathsThatCouldBeReadTwice(t *testing.T) {
 	}
 	p.wantMark("invoices/B", 42)
 
-	// What has one meaning is guarded under it.
+	// An unambiguous path is guarded under its decoded name.
 	for path, resource := range map[string]string{
 		"/invoices/%42": "invoices/B", "/%69nvoices/B": "invoices/B", "/invoices/B?x=1": "invoices/B", "/invoices/B?": "invoices/B",
 		"http://other/invoices/B": "invoices/B", "/invoices/b": "invoices/b", "/invoices/B-1%2D2": "invoices/B-1-2",
@@ -224,7 +222,7 @@ func TestPathsThatCouldBeReadTwice(t *testing.T) {
 	p.wantMark("shop/B", 5)
 }
 
-func TestReads(t *testing.T) {
+func TestReadsPassUnlessARuleGuardsThem(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
 	for _, c := range []struct{ method, path, want string }{

@@ -17,8 +17,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// A state that has lost something is refused, and not taken for a new one.
-func TestDamagedState(t *testing.T) {
+func TestCorruptStateIsRejected(t *testing.T) {
 	s := newService(t)
 	for name, damage := range map[string]func(file string) error{
 		"lost":       os.Remove,
@@ -60,7 +59,7 @@ func flip(at int) func(string) error {
 	}
 }
 
-// flipText changes a bit right behind each place that has a text.
+// flipText changes a bit after each occurrence of a text.
 func flipText(text string) func(string) error {
 	return func(file string) error {
 		b, err := os.ReadFile(file)
@@ -76,14 +75,13 @@ func flipText(text string) func(string) error {
 	}
 }
 
-// While the state cannot be written, nothing passes that would change it. The limit is of
-// a process, so this has one of its own: go test writes a log from the tests' process.
-func TestFullDisk(t *testing.T) {
+// The file size limit applies to a whole process, so this test runs in one of its own.
+func TestFullDiskRejectsWhatWouldChangeTheState(t *testing.T) {
 	if testing.Short() {
 		t.Skip("part of the full suite")
 	}
 	if own := "HIGHWATER_TEST_FULL_DISK"; os.Getenv(own) == "" {
-		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFullDisk$")
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFullDiskRejectsWhatWouldChangeTheState$")
 		cmd.Env = append(os.Environ(), own+"=1")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
@@ -93,7 +91,7 @@ func TestFullDisk(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
 	p.put("200", "b", 42)
-	// As good as a full disk, for this process: no file may grow, nor be written to.
+	// A file size limit of zero acts like a full disk.
 	caught := make(chan os.Signal, 1)
 	signal.Notify(caught, syscall.SIGXFSZ)
 	defer signal.Stop(caught)
@@ -105,7 +103,7 @@ func TestFullDisk(t *testing.T) {
 	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &none); err != nil {
 		t.Fatal(err)
 	}
-	// One that starts for the first time leaves nothing in the way of the next start.
+	// A failed first start leaves nothing that would block the next.
 	first := p.config
 	first.StateDir = t.TempDir()
 	if _, err := fencehttp.New(first); err == nil {
@@ -132,7 +130,7 @@ func TestFullDisk(t *testing.T) {
 	p.put("412 stale-token", "late", 42)
 }
 
-func TestRaise(t *testing.T) {
+func TestRaiseRejectsLowerTokens(t *testing.T) {
 	s := newService(t)
 	p := start(t, s, brief)
 	p.want("200", "PUT", "/invoices/B", "b", token(42, "Fencing-Holder", "b"))
@@ -150,16 +148,16 @@ func TestRaise(t *testing.T) {
 	raise("", 55, 0, false)
 	p.put("412 stale-token", "late", 59)
 	p.want("412 stale-token", "PUT", "/invoices/new", "late", token(59))
-	p.want("200", "PUT", "/invoices/B", "c", token(60, "Fencing-Holder", "c")) // whoever comes with it first has it
+	p.want("200", "PUT", "/invoices/B", "c", token(60, "Fencing-Holder", "c")) // the first holder to present it owns it
 	p.want("409 token-conflict", "PUT", "/invoices/B", "d", token(60, "Fencing-Holder", "d"))
 
 	slow := s.hold("slow")
 	old := p.begin("PUT", "/invoices/B", "slow", token(61))
-	goOn := receive(t, slow)
+	resume := receive(t, slow)
 	raise("invoices/B", 70, 1, true)
 	raise("", 80, 1, true)
 	p.put("412 stale-token", "late", 79)
-	close(goOn)
+	close(resume)
 	old.want("200")
 	p.down()
 	p.up()
@@ -181,8 +179,7 @@ func TestRaise(t *testing.T) {
 	}
 }
 
-// One proxy at a time has a state.
-func TestStateIsLocked(t *testing.T) {
+func TestOnlyOneProxyCanUseAState(t *testing.T) {
 	if testing.Short() {
 		t.Skip("part of the full suite")
 	}

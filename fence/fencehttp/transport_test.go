@@ -12,11 +12,9 @@ import (
 	"github.com/highwater/highwater/fence/fencehttp"
 )
 
-// What guards answer becomes an error; what others answer with the same status
-// does not.
-func TestTransport(t *testing.T) {
-	var answer http.HandlerFunc
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { answer(w, r) }))
+func TestTransportTranslatesOnlyTheGuardsRejections(t *testing.T) {
+	var handler http.HandlerFunc
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handler(w, r) }))
 	defer s.Close()
 	client := http.Client{Transport: &fencehttp.Transport{}}
 	put := func(ctx context.Context, resource string) (*http.Response, error) {
@@ -43,15 +41,15 @@ func TestTransport(t *testing.T) {
 		{fence.ErrNoToken, fence.ErrNoToken, false},
 		{fence.ErrBusy, fence.ErrBusy, false},
 	} {
-		answer = func(w http.ResponseWriter, _ *http.Request) { fencehttp.Error(w, c.with) }
+		handler = func(w http.ResponseWriter, _ *http.Request) { fencehttp.Error(w, c.with) }
 		ctx := fence.WithToken(t.Context(), fence.Token{Resource: "r", Number: 41})
 		if _, err := put(ctx, ""); !errors.Is(err, c.is) || (ctx.Err() != nil) != c.ends {
 			t.Errorf("%v: %v, context %v", c.with, err, ctx.Err())
 		}
 	}
-	answer = func(w http.ResponseWriter, r *http.Request) {
+	handler = func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Token", strings.Join(r.Header.Values("Fencing-Token"), ","))
-		w.WriteHeader(http.StatusPreconditionFailed) // of the service's own
+		w.WriteHeader(http.StatusPreconditionFailed) // the service's own response
 	}
 	ctx := fence.WithToken(t.Context(), fence.Token{Resource: "r", Number: 41}, fence.Token{Resource: "s/ü", Number: 7})
 	if resp, err := put(ctx, "s/ü"); err != nil || resp.StatusCode != http.StatusPreconditionFailed || resp.Header.Get("X-Token") != "7" || ctx.Err() != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/fence/s3"
 )
 
-// client is what minio.New returns.
+// client is the result of minio.New.
 var client *minio.Client
 
 func Example() {
@@ -26,6 +26,6 @@ func Example() {
 		panic(err)
 	}
 	if err := store.Write(late, "invoices/B-1042", []byte("105")); !errors.Is(err, fence.ErrFenced) {
-		panic(fmt.Sprint("a late write was let in: ", err))
+		panic(fmt.Sprint("a late write was accepted: ", err))
 	}
 }

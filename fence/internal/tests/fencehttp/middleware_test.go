@@ -37,9 +37,7 @@ func openInvoices(t *testing.T) {
 	db = server.Open(t, "app", name)
 }
 
-// What a handler behind the middleware is asked, and what is not let through to
-// it.
-func TestMiddleware(t *testing.T) {
+func TestMiddlewarePassesValidTokensToTheHandler(t *testing.T) {
 	openInvoices(t)
 	calls := 0
 	s := httptest.NewServer(fencehttp.Middleware(func(r *http.Request) string { return strings.TrimPrefix(r.URL.Path, "/") },
@@ -76,7 +74,7 @@ func TestMiddleware(t *testing.T) {
 		{"PUT", "/invoices/B-1042", token("1000000000000000"), "400 bad-request", false},
 		{"PUT", "/invoices/B-1042", token(43, "Fencing-Token", "44"), "400 bad-request", false},
 		{"PUT", "/", token(43), "403 no-rule", false},
-		{"PUT", "/invoices/C-1", token(99), "200", true}, // no row of the other resource is touched
+		{"PUT", "/invoices/C-1", token(99), "200", true}, // the handler's row belongs to another resource
 		{"GET", "/invoices/B-1042", nil, "200", true},
 		{"GET", "/invoices/B-1042", token(1), "200", true},
 		{"GET", "/", nil, "200", true},
@@ -87,7 +85,7 @@ func TestMiddleware(t *testing.T) {
 		got := send(t, c.method, s.URL+c.path, c.header)
 		want := c.want
 		if c.path == "/invoices/C-1" {
-			want = "428 token-required" // the row is of another resource than the token
+			want = "428 token-required"
 		}
 		if got != want || (calls > before) != c.called {
 			t.Errorf("%s %s %v: %v, called %t; want %s, %t", c.method, c.path, c.header, got, calls > before, want, c.called)

@@ -27,7 +27,7 @@ func TestExample(t *testing.T) {
 	}
 }
 
-func TestErrors(t *testing.T) {
+func TestRejectionsAreTranslated(t *testing.T) {
 	open(t)
 	key := fenceredis.Key(resource, "amount")
 	ctx := fence.WithToken(t.Context(), fence.Token{Resource: resource, Number: 42, Holder: "b"})

@@ -31,8 +31,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// writer is a process that is let in with the token of its arguments, says so,
-// and replaces the file when it is told to.
+// writer is a child process. It prints a line once the guard has admitted its token, and writes when it reads a line.
 func writer() {
 	ctx, resource := context.Background(), os.Args[2]
 	d, err := files.Open(os.Args[1])
@@ -74,7 +73,7 @@ func startWriter(t *testing.T, dir, resource, number string) process {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		in.Close() // a writer that waits ends with it
+		in.Close() // makes a waiting writer exit
 		cmd.Wait()
 	})
 	return process{cmd, in, bufio.NewReader(out)}
@@ -119,7 +118,7 @@ func want(t *testing.T, d *files.Dir, content string, mark int64) {
 	}
 }
 
-func TestLateWriter(t *testing.T) {
+func TestLateWritesAreRejected(t *testing.T) {
 	d, dir := guarded(t)
 	a, b := with(41, "a"), with(42, "b")
 	must(t, d.Write(a, invoice, []byte("a")))
@@ -147,7 +146,7 @@ func TestLateWriter(t *testing.T) {
 	if err := d.Write(with(41, "a"), invoice, []byte("late")); !errors.Is(err, fence.ErrFenced) {
 		t.Errorf("late, after the file was removed: %v", err)
 	}
-	// What is on the disk decides, for a process that starts anew as well.
+	// The mark is on disk, so it also applies to a new process.
 	again, err := files.Open(dir)
 	must(t, err)
 	if err := again.Write(with(41, "a"), invoice, []byte("late")); !errors.Is(err, fence.ErrFenced) {
@@ -178,9 +177,8 @@ func TestNewerWaitsForOlder(t *testing.T) {
 	want(t, d, "b", 42)
 }
 
-// What a writer has left running, as one that gave up waiting for it, changes nothing
-// once a newer token can be let in.
-func TestFileThatIsKept(t *testing.T) {
+// A goroutine that outlives the update's function must not write once a newer token can be admitted.
+func TestFileCannotBeChangedAfterItsUpdate(t *testing.T) {
 	d, _ := guarded(t)
 	var kept *files.File
 	content, source := io.Pipe()
@@ -190,7 +188,7 @@ func TestFileThatIsKept(t *testing.T) {
 			kept = f
 			go func() { replaced <- f.Replace(content) }()
 			defer close(begun)
-			_, err := io.WriteString(source, "a") // returns when it is read
+			_, err := io.WriteString(source, "a") // returns once Replace has read it
 			return err
 		})
 	}()
@@ -198,7 +196,7 @@ func TestFileThatIsKept(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(with(42, "b"))
 	cancel(fence.ErrBusy)
 	if err := d.Seal(ctx); !errors.Is(err, fence.ErrBusy) {
-		t.Errorf("while an older writer is at work: %v", err)
+		t.Errorf("while an older writer is writing: %v", err)
 	}
 	source.Close()
 	must(t, errors.Join(<-replaced, <-updated))
@@ -209,16 +207,16 @@ func TestFileThatIsKept(t *testing.T) {
 	want(t, d, "a", 42)
 }
 
-func TestBusy(t *testing.T) {
+func TestOpenOlderWriteMakesTheGuardBusy(t *testing.T) {
 	d, dir := guarded(t)
 	older := startWriter(t, dir, invoice, "41")
 	if got := older.line(t); got != "in" {
 		t.Fatal(got)
 	}
 	ctx, cancel := context.WithCancelCause(with(42, "b"))
-	cancel(fence.ErrBusy) // as the time that a writer waits does
+	cancel(fence.ErrBusy) // as the lock timeout does
 	if err := d.Write(ctx, invoice, []byte("b")); !errors.Is(err, fence.ErrBusy) {
-		t.Errorf("beside an older writer: %v", err)
+		t.Errorf("during an older write: %v", err)
 	}
 	want(t, d, "", 41)
 }
@@ -240,9 +238,7 @@ func TestCrashBetweenMarkAndData(t *testing.T) {
 	want(t, d, "42", 42)
 }
 
-// Many writers of rising tokens end with the largest one's value, and none gets
-// in below a mark that it could have seen.
-func TestMany(t *testing.T) {
+func TestConcurrentWritersAreOrderedByToken(t *testing.T) {
 	d, _ := guarded(t)
 	var all sync.WaitGroup
 	for n := int64(1); n <= 30; n++ {
@@ -256,7 +252,7 @@ func TestMany(t *testing.T) {
 					var last int64
 					fmt.Sscan(string(before), &last)
 					if last > n {
-						t.Errorf("%d was let in after %d had written", n, last)
+						t.Errorf("%d was admitted after %d had written", n, last)
 					}
 					return f.Replace(strings.NewReader(fmt.Sprint(n)))
 				})
@@ -270,7 +266,7 @@ func TestMany(t *testing.T) {
 	want(t, d, "30", 30)
 }
 
-func TestBadInput(t *testing.T) {
+func TestInvalidTokensAndNamesAreRejected(t *testing.T) {
 	d, _ := guarded(t)
 	for _, n := range []int64{0, -1, int64(lease.MaxToken) + 1, 1<<63 - 1} {
 		if err := d.Write(with(n, ""), invoice, nil); !errors.Is(err, lease.ErrBadRequest) || !strings.Contains(err.Error(), "token") {
@@ -300,7 +296,7 @@ func TestBadInput(t *testing.T) {
 	}
 }
 
-func TestRaise(t *testing.T) {
+func TestRaiseRejectsLowerTokens(t *testing.T) {
 	d, dir := guarded(t)
 	must(t, d.Write(with(41, "a"), invoice, []byte("a")))
 	n, err := d.Raise(context.Background(), "", 50)
@@ -316,7 +312,7 @@ func TestRaise(t *testing.T) {
 			t.Errorf("%s below the raised mark: %v", name, err)
 		}
 	}
-	// Whoever comes with the number first has it.
+	// The first holder to present a raised mark's token owns it.
 	must(t, d.Write(with(50, "b"), invoice, []byte("b")))
 	if err := d.Write(with(50, "c"), invoice, nil); !errors.Is(err, fence.ErrFenced) {
 		t.Errorf("a second holder of a raised mark: %v", err)
@@ -335,7 +331,7 @@ func TestRaise(t *testing.T) {
 	}
 }
 
-func TestInstall(t *testing.T) {
+func TestInstallRejectsUnsafeDirectories(t *testing.T) {
 	_, dir := guarded(t)
 	must(t, files.Install(dir))
 	must(t, os.Chmod(dir, 0o777))
@@ -356,9 +352,7 @@ func TestInstall(t *testing.T) {
 	}
 }
 
-// An installation that was broken off is finished by the next; nothing else is taken
-// for one.
-func TestInstallAgain(t *testing.T) {
+func TestInstallCompletesOnlyAnInterruptedInstall(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.Chmod(dir, 0o700))
 	must(t, os.Mkdir(filepath.Join(dir, "data"), 0o700))
@@ -367,19 +361,17 @@ func TestInstallAgain(t *testing.T) {
 	d, err := files.Open(dir)
 	must(t, err)
 	must(t, d.Write(with(41, "a"), invoice, []byte("a")))
-	// What is left without the least mark is not guarded, and not installed anew.
+	// Without the minimum mark, the directory accepts neither writes nor an install.
 	must(t, os.Remove(filepath.Join(dir, "fence.json")))
 	if err := d.Write(with(42, "a"), invoice, []byte("b")); !errors.Is(err, files.ErrNotInstalled) {
-		t.Errorf("written without a least mark: %v", err)
+		t.Errorf("written without a minimum mark: %v", err)
 	}
 	if err := files.Install(dir); !errors.Is(err, lease.ErrBadRequest) || !strings.Contains(err.Error(), `"data"`) {
 		t.Errorf("installed over marks: %v", err)
 	}
 }
 
-// Nobody but the owner gets at anything. A copy of the directory
-// has the marks.
-func TestCopyAndModes(t *testing.T) {
+func TestFilesArePrivateAndACopyKeepsTheMarks(t *testing.T) {
 	d, dir := guarded(t)
 	if _, err := d.Raise(t.Context(), "", 40); err != nil {
 		t.Fatal(err)
@@ -404,13 +396,12 @@ func TestCopyAndModes(t *testing.T) {
 	}
 	late := fence.WithToken(t.Context(), fence.Token{Resource: "new", Number: 39})
 	if err := again.Write(late, "new", nil); !errors.Is(err, fence.ErrFenced) {
-		t.Errorf("below the least mark, in the copy: %v", err)
+		t.Errorf("below the minimum mark, in the copy: %v", err)
 	}
 	want(t, again, "b", 42)
 }
 
-// A directory that others may enter is no better closed than what is in it.
-func TestFoldersOpenToOthers(t *testing.T) {
+func TestWritableSubdirectoryBreaksTheGuard(t *testing.T) {
 	_, dir := guarded(t)
 	data := filepath.Join(dir, "data")
 	for _, c := range []struct {
@@ -426,13 +417,12 @@ func TestFoldersOpenToOthers(t *testing.T) {
 	}
 }
 
-// What a crash has left beside a file, and a backup has linked, is not written to.
-func TestBackupsOfHardLinks(t *testing.T) {
+func TestHardLinkedTemporaryFileIsNotOverwritten(t *testing.T) {
 	d, dir := guarded(t)
-	beside := filepath.Join(dir, "data", ".new-invoices%2FB-1042")
+	temp := filepath.Join(dir, "data", ".new-invoices%2FB-1042")
 	backup := filepath.Join(t.TempDir(), "backup")
-	must(t, os.WriteFile(beside, []byte("half"), 0o600))
-	must(t, os.Link(beside, backup))
+	must(t, os.WriteFile(temp, []byte("half"), 0o600))
+	must(t, os.Link(temp, backup))
 	must(t, d.Write(with(41, "a"), invoice, []byte("a")))
 	if got, err := os.ReadFile(backup); err != nil || string(got) != "half" {
 		t.Errorf("the backup is %q, %v", got, err)
@@ -440,8 +430,7 @@ func TestBackupsOfHardLinks(t *testing.T) {
 	want(t, d, "a", 41)
 }
 
-// A mark that cannot be read is not taken for none.
-func TestDamagedMark(t *testing.T) {
+func TestCorruptMarkRejectsEveryToken(t *testing.T) {
 	d, dir := guarded(t)
 	must(t, d.Write(with(42, "b"), invoice, []byte("b")))
 	marks, err := filepath.Glob(filepath.Join(dir, "marks", "*"))
@@ -450,30 +439,30 @@ func TestDamagedMark(t *testing.T) {
 	}
 	_, err = d.Raise(context.Background(), "other", 7)
 	must(t, err)
-	for _, damaged := range []string{`{"token":`, `{"resource":"invoices/B-1042","tokem":42}`, ""} {
-		must(t, os.WriteFile(marks[0], []byte(damaged), 0o600))
+	for _, corrupt := range []string{`{"token":`, `{"resource":"invoices/B-1042","tokem":42}`, ""} {
+		must(t, os.WriteFile(marks[0], []byte(corrupt), 0o600))
 		if err := d.Write(with(41, "a"), invoice, []byte("late")); err == nil {
-			t.Errorf("%q: a write passed a damaged mark", damaged)
+			t.Errorf("%q: a write passed a corrupt mark", corrupt)
 		}
 		if s, err := files.Status(dir); err != nil || len(s.Findings) != 2 {
-			t.Errorf("%q: %+v, %v", damaged, s, err)
+			t.Errorf("%q: %+v, %v", corrupt, s, err)
 		}
-		// The authority would be set by a floor that lacks it.
+		// A floor that omitted this mark would be too low.
 		if floor, err := d.Floor(); err == nil {
-			t.Errorf("%q: the floor is %d", damaged, floor)
+			t.Errorf("%q: the floor is %d", corrupt, floor)
 		}
-		// Nobody knows whether that would lower it.
+		// Replacing the mark might lower it.
 		if n, err := d.Raise(context.Background(), invoice, 41); err == nil {
-			t.Errorf("%q: raised %d damaged marks", damaged, n)
+			t.Errorf("%q: raised %d corrupt marks", corrupt, n)
 		}
 	}
-	// The way out.
+	// The documented repair.
 	if n, err := d.Raise(context.Background(), "", 43); err != nil || n != 1 {
 		t.Errorf("raised %d, %v", n, err)
 	}
 	must(t, os.Remove(marks[0]))
 	if err := d.Write(with(42, "b"), invoice, []byte("late")); !errors.Is(err, fence.ErrFenced) {
-		t.Errorf("a token from before the damage: %v", err)
+		t.Errorf("a token from before the corruption: %v", err)
 	}
 	must(t, d.Write(with(43, "c"), invoice, []byte("c")))
 	if floor, err := d.Floor(); err != nil || floor != 43 {
@@ -508,7 +497,7 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// BenchmarkCostFiles compares a guarded write with one that replaces a file as durably.
+// BenchmarkCostFiles compares a guarded write with an equally durable replacement of a file.
 func BenchmarkCostFiles(b *testing.B) {
 	dir := filepath.Join(b.TempDir(), "guarded")
 	if err := files.Install(dir); err != nil {
@@ -520,13 +509,13 @@ func BenchmarkCostFiles(b *testing.B) {
 	}
 	ctx, plain := with(42, "b"), b.TempDir()
 	cost.Compare(b, 1, func() error {
-		beside := filepath.Join(plain, ".new")
-		f, err := os.Create(beside)
+		temp := filepath.Join(plain, ".new")
+		f, err := os.Create(temp)
 		if err != nil {
 			return err
 		}
 		_, err = f.WriteString("107")
-		if err = errors.Join(err, f.Sync(), f.Close(), os.Rename(beside, filepath.Join(plain, "invoice"))); err != nil {
+		if err = errors.Join(err, f.Sync(), f.Close(), os.Rename(temp, filepath.Join(plain, "invoice"))); err != nil {
 			return err
 		}
 		parent, err := os.Open(plain)

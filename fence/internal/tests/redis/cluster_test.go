@@ -13,8 +13,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// One slot: in a cluster, the mark and the data are on one node.
-func TestCluster(t *testing.T) {
+func TestMarkAndDataShareASlot(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, append(redistest.Durable, "--cluster-enabled", "yes")...)
 	g := guard{t, server.Client(t)}

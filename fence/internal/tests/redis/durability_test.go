@@ -19,7 +19,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// numbers grants as an authority does.
+// numbers issues increasing tokens.
 type numbers struct{ last lease.Token }
 
 func (n *numbers) Acquire(_ context.Context, resource, holder string) (lease.Lease, error) {
@@ -27,7 +27,7 @@ func (n *numbers) Acquire(_ context.Context, resource, holder string) (lease.Lea
 	return lease.Lease{Resource: resource, Token: n.last, Holder: holder}, nil
 }
 
-// check runs the conformance check; n is where its tokens go on.
+// check runs the conformance check with tokens from n.
 func check(t *testing.T, server *redistest.Server, n *numbers, restart func(testing.TB)) (conform.Report, error) {
 	t.Helper()
 	p, err := redis.Probe(t.Context(), goredis.NewClient(&goredis.Options{Addr: server.Addr(), MaxRetries: -1}))
@@ -42,8 +42,7 @@ func check(t *testing.T, server *redistest.Server, n *numbers, restart func(test
 	return conform.Run(t.Context(), p, n, conform.Options{Resource: "fence-verify", Restart: func(context.Context) error { restart(t); return nil }})
 }
 
-// An orderly restart, and kill -9.
-func TestConformance(t *testing.T) {
+func TestConformanceAcrossRestartAndCrash(t *testing.T) {
 	_, server := guarded(t)
 	n := &numbers{470834948341760}
 	for name, restart := range map[string]func(testing.TB){"restart": server.Restart, "kill -9": server.Crash} {
@@ -63,8 +62,7 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// What was acknowledged is there after kill -9.
-func TestCrash(t *testing.T) {
+func TestAcknowledgedMarkSurvivesACrash(t *testing.T) {
 	g, server := guarded(t)
 	g.ok(g.exec(42, "b", "SET", "v42"))
 	server.Crash(t)
@@ -73,8 +71,7 @@ func TestCrash(t *testing.T) {
 	g.fails(g.exec(41, "a", "SET", "late"), "FENCESTALE")
 }
 
-// A dump, read by a new server, has the marks, the least mark and the guard.
-func TestDump(t *testing.T) {
+func TestDumpContainsMarksAndLibrary(t *testing.T) {
 	g, server := guarded(t)
 	ctx := t.Context()
 	if _, err := redis.Raise(ctx, g.rdb, "", 40); err != nil {
@@ -92,14 +89,14 @@ func TestDump(t *testing.T) {
 	restored.fails(restored.call(fenceredis.MarkKey("new"), fenceredis.Key("new", "doc"), 39, "a", "SET", "late"), "high_water=40")
 }
 
-// A script cannot swallow what the guard refuses, for it cannot ask it.
+// A script therefore cannot hide a rejection.
 func TestScriptsCannotCallTheGuard(t *testing.T) {
 	g, _ := guarded(t)
 	g.ok(g.exec(42, "b", "SET", "v42"))
 	mark, key := fenceredis.MarkKey(resource), fenceredis.Key(resource, "doc")
 	_ = g.rdb.Eval(t.Context(), `redis.pcall('FCALL', 'fence_exec', 2, KEYS[1], KEYS[2], 41, 'a', 'SET', 'late') return 'fine'`, []string{mark, key}).Err()
 	g.want("v42", "42", "b")
-	// In MULTI, what is refused is refused alone: the others are of their own tokens.
+	// In MULTI, a rejection does not affect the other commands.
 	_, err := g.rdb.TxPipelined(t.Context(), func(tx goredis.Pipeliner) error {
 		tx.Do(t.Context(), "FCALL", "fence_exec", 2, mark, key, 41, "a", "SET", "late")
 		tx.Do(t.Context(), "FCALL", "fence_exec", 2, fenceredis.MarkKey("other"), fenceredis.Key("other", "doc"), 43, "a", "SET", "v43")
@@ -109,9 +106,7 @@ func TestScriptsCannotCallTheGuard(t *testing.T) {
 	g.want("v42", "42", "b")
 }
 
-// With snapshots alone a crash takes marks away. The inspection says so, and the
-// check finds it.
-func TestSnapshotsOnly(t *testing.T) {
+func TestLossWithoutAppendOnlyFileIsDetected(t *testing.T) {
 	server := redistest.Start(t, "--appendonly", "no")
 	g := guard{t, server.Client(t)}
 	got, err := redis.Install(t.Context(), g.rdb)
@@ -142,8 +137,8 @@ func failed(r conform.Report, number int, what string) bool {
 	})
 }
 
-// An eviction policy takes marks away; that is why installing refuses it.
-func TestEviction(t *testing.T) {
+// This is why Install rejects such a policy.
+func TestKeyEvictionCanRemoveMarks(t *testing.T) {
 	g, _ := guarded(t)
 	ctx := t.Context()
 	g.ok(g.exec(42, "b", "SET", "v42"))
@@ -158,7 +153,7 @@ func TestEviction(t *testing.T) {
 	}
 	g.ok(g.exec(41, "a", "SET", "late"))
 
-	// With noeviction a full server refuses, before it has admitted anything.
+	// With noeviction, a full server rejects the call before the mark is raised.
 	g.ok(g.rdb.ConfigSet(ctx, "maxmemory-policy", "noeviction").Err())
 	g.ok(g.rdb.ConfigSet(ctx, "maxmemory", "1mb").Err())
 	g.fails(g.exec(43, "b", "SET", "x"), "OOM")
@@ -167,15 +162,14 @@ func TestEviction(t *testing.T) {
 	}
 }
 
-// What the guard cannot do, as its documentation says: why it is cooperative.
-func TestWhatIsNotStopped(t *testing.T) {
+// These are the reasons why the guard is cooperative.
+func TestDocumentedBypassesExist(t *testing.T) {
 	g, server := guarded(t)
 	ctx := t.Context()
 	key := fenceredis.Key(resource, "doc")
 	g.ok(g.exec(42, "b", "SET", "v42"))
 
-	// A user who may not SET cannot have the guard do it; one who may can do it past
-	// the guard.
+	// A guarded SET needs the SET permission, which also allows a plain one.
 	user := func(rules ...any) guard {
 		g.ok(g.rdb.Do(ctx, append([]any{"ACL", "SETUSER", "app", "reset", "on", ">s3cret"}, rules...)...).Err())
 		app := goredis.NewClient(&goredis.Options{Addr: server.Addr(), Username: "app", Password: "s3cret"})
@@ -183,21 +177,21 @@ func TestWhatIsNotStopped(t *testing.T) {
 		return guard{t, app}
 	}
 	app := user("~*", "+fcall", "+hmget", "+hset", "+persist")
-	app.fails(app.exec(42, "b", "SET", "x"), "script") // servers say it each in their own words
+	app.fails(app.exec(42, "b", "SET", "x"), "script") // the wording varies by server
 	app = user("~*", "+fcall", "+hmget", "+hset", "+persist", "(+set ~*)")
 	app.fails(app.rdb.Get(ctx, key).Err(), "NOPERM")
 	app.ok(app.exec(42, "b", "SET", "v42 again"))
 	app.ok(app.rdb.Set(ctx, key, "past the guard", 0).Err())
 	g.want("past the guard", "42", "b")
 
-	// 39: whoever may write the mark can lower or delete it.
+	// A user who may write the mark can lower or delete it.
 	app.ok(app.rdb.HSet(ctx, fenceredis.MarkKey(resource), "token", 1).Err())
 	g.ok(g.exec(41, "a", "SET", "late"))
 	g.ok(g.exec(42, "b", "SET", "v42"))
 	g.ok(g.rdb.Del(ctx, fenceredis.MarkKey(resource)).Err())
 	g.ok(g.exec(41, "a", "SET", "late"))
 
-	// 17, 51: FLUSHALL, or an older backup. Raising the marks closes the door again.
+	// FLUSHALL or an older backup admits late writes until the marks are raised.
 	g.ok(g.exec(42, "b", "SET", "v42"))
 	g.ok(g.rdb.FlushAll(ctx).Err())
 	if _, err := redis.Raise(ctx, g.rdb, "", 43); err != nil {

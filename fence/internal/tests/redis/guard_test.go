@@ -20,7 +20,7 @@ import (
 
 const resource = "invoices/B-1042"
 
-// guard is a server with a guard, and a client of it.
+// guard is a client of a guarded server.
 type guard struct {
 	t   testing.TB
 	rdb *goredis.Client
@@ -36,7 +36,7 @@ func guarded(t testing.TB, args ...string) (guard, *redistest.Server) {
 	return g, server
 }
 
-// exec sends one write as a program without this module would.
+// exec sends one write without the Go helpers.
 func (g guard) exec(token any, holder string, command ...any) error {
 	return g.call(fenceredis.MarkKey(resource), fenceredis.Key(resource, "doc"), token, holder, command...)
 }
@@ -77,7 +77,7 @@ func (g guard) want(value, mark, holder string) {
 	}
 }
 
-func TestLateWriters(t *testing.T) {
+func TestLateWritesAreRejected(t *testing.T) {
 	g, _ := guarded(t)
 	g.ok(g.exec(41, "a", "SET", "v41"))
 	g.want("v41", "41", "a")
@@ -95,24 +95,22 @@ func TestLateWriters(t *testing.T) {
 		g.ok(g.exec(42, "", "SET", "v42 again"))
 	}
 	g.want("v42 again", "42", "b")
-	// 16: the mark outlives the key.
+	// The mark outlives the key.
 	g.ok(g.exec(42, "b", "DEL"))
 	g.fails(g.exec(41, "a", "SET", "late"), stale)
 	g.want("", "42", "b")
-	// 11: a mark without data.
+	// A seal raises the mark without data.
 	g.ok(g.rdb.Do(t.Context(), "FCALL", "fence_enter", 1, fenceredis.MarkKey(resource), 43, "c").Err())
 	g.fails(g.exec(42, "b", "SET", "late"), "FENCESTALE fence stale token=42 high_water=43")
 	g.want("", "43", "c")
-	// A holder that was not said at first, and is then.
+	// A mark without a holder takes the first that is given.
 	g.ok(g.exec(44, "", "SET", "v44"))
 	g.ok(g.exec(44, "d", "SET", "v44"))
 	g.fails(g.exec(44, "e", "SET", "late"), "FENCECONFLICT")
 	g.want("v44", "44", "d")
 }
 
-// What is no token, holder, name, key or command is
-// refused with the field named, and changes nothing.
-func TestBadInput(t *testing.T) {
+func TestInvalidArgumentsAreNamedAndChangeNothing(t *testing.T) {
 	g, _ := guarded(t)
 	g.ok(g.exec(42, "b", "SET", "v42"))
 	for _, token := range []string{"0", "-1", "042", "4e1", "42.0", " 43", "43 ", "43\n", "+43", "0x2b", "٤٣", "1000000000000000", "9223372036854775807", "9223372036854775808", "nan"} {
@@ -128,7 +126,7 @@ func TestBadInput(t *testing.T) {
 	for _, name := range []string{"/a", "a/", "a//b", "a/../b", ".", "a\nb", "a\x7f", "\xff", "\xc0\x80", "\xed\xa0\x80", "\xf4\x90\x80\x80", "\u0085", strings.Repeat("x", 513)} {
 		g.fails(g.call(fenceredis.MarkKey(name), fenceredis.Key(name, "doc"), 43, "b", "SET", "x"), "FENCEBAD field=resource ")
 	}
-	// 12: a key of another resource, of none, or the mark itself.
+	// A key of another resource, of none, or the mark itself.
 	for _, k := range []string{fenceredis.Key("invoices/B-1043", "doc"), "doc", "", mark, "{invoices/B-1042}:", "{invoices/B-1042}", "{invoices/B-1042}doc", "{invoices/b-1042}:doc", "x{invoices/B-1042}:doc"} {
 		g.fails(g.call(mark, k, 43, "b", "SET", "x"), "FENCEBAD field=key ")
 	}
@@ -147,16 +145,14 @@ func TestBadInput(t *testing.T) {
 	if n := g.rdb.DBSize(t.Context()).Val(); n != 3 {
 		t.Errorf("%d keys, want the witness, the mark and the document", n)
 	}
-	// 21: neighbours near the cap.
+	// Adjacent tokens near the maximum.
 	g.ok(g.exec("999999999999998", "b", "SET", "v"))
 	g.fails(g.exec("999999999999997", "b", "SET", "x"), "FENCESTALE")
 	g.ok(g.exec("999999999999999", "b", "SET", "v"))
 	g.fails(g.exec("999999999999998", "b", "SET", "x"), "FENCESTALE")
 }
 
-// Names are told apart byte for byte, and are no pattern and no
-// part of a key.
-func TestNames(t *testing.T) {
+func TestNamesAreComparedByteForByte(t *testing.T) {
 	g, _ := guarded(t)
 	names := []string{
 		"B-1042", "b-1042", "B-1042 ", "B%2D1042", "caf\u00e9", "cafe\u0301", "a", "a}b", "a}:x", "{a", "{a}", "a%7Db", "%", "%25", "100% {y}", `it's "x" $(z) \ ; --`,
@@ -188,13 +184,12 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// Several resources in one step, all or none.
-func TestSeveralResources(t *testing.T) {
+func TestExecAllWritesAllOrNothing(t *testing.T) {
 	g, _ := guarded(t)
 	set := func(resource, value string) fenceredis.Write {
 		return fenceredis.Write{Resource: resource, Key: fenceredis.Key(resource, "doc"), Command: "SET", Args: []any{value}}
 	}
-	// want compares what x and y have, each its value and its token.
+	// want compares the values and marks of x and y.
 	want := func(x, xToken, y, yToken string) {
 		t.Helper()
 		for _, w := range [][3]string{{"x", x, xToken}, {"y", y, yToken}} {
@@ -209,7 +204,7 @@ func TestSeveralResources(t *testing.T) {
 	}
 	g.ok(fenceredis.ExecAll(holding(42, 43), g.rdb, set("x", "1"), set("y", "1")).Err())
 	want("1", "42", "1", "43")
-	// The first token would be let in, and the second is late.
+	// The first token is current, and the second is late.
 	var stale *fence.StaleTokenError
 	if err := fenceredis.ExecAll(holding(44, 41), g.rdb, set("x", "late"), set("y", "late")).Err(); !errors.As(err, &stale) || stale.Resource != "y" || stale.HighWater != 43 {
 		t.Errorf("a late token: %v", err)
@@ -245,21 +240,21 @@ func TestSeveralResources(t *testing.T) {
 		g.fails(all(c.keys, c.args...), c.says)
 	}
 	want("1", "42", "1", "43")
-	// What fails by itself holds up no other, and is told.
+	// A failed command is reported, and does not stop the others.
 	push := fenceredis.Write{Resource: "x", Key: x, Command: "LPUSH", Args: []any{"2"}}
 	cmd := fenceredis.ExecAll(holding(46, 46), g.rdb, push, set("y", "3"))
 	g.fails(cmd.Err(), "WRONGTYPE")
 	want("1", "46", "3", "46")
 }
 
-// listed are the commands that the guard takes.
+// listed returns the commands that the guard accepts.
 func listed() []string {
 	_, after, _ := strings.Cut(redis.Plan(), "[[")
 	list, _, _ := strings.Cut(after, "]]")
 	return strings.Fields(list)
 }
 
-// known are the commands of the server, by their names in capitals.
+// known returns the server's commands, by their names in capitals.
 func (g guard) known() map[string]*goredis.CommandInfo {
 	g.t.Helper()
 	all, err := g.rdb.Command(context.Background()).Result()
@@ -271,8 +266,7 @@ func (g guard) known() map[string]*goredis.CommandInfo {
 	return known
 }
 
-// Every command in the list can be called as the guard calls it.
-func TestCommands(t *testing.T) {
+func TestEveryListedCommandWorks(t *testing.T) {
 	g, _ := guarded(t)
 	known := g.known()
 	n := 0
@@ -307,9 +301,8 @@ func TestCommands(t *testing.T) {
 	}
 }
 
-// A command that could take further keys gets none: they may be another resource's,
-// or a mark.
-func TestFurtherKeys(t *testing.T) {
+// A further key could be a mark, or belong to another resource.
+func TestCommandsCannotNameFurtherKeys(t *testing.T) {
 	g, _ := guarded(t)
 	g.ok(g.exec(42, "b", "SET", "v42"))
 	known := g.known()
@@ -328,9 +321,7 @@ func TestFurtherKeys(t *testing.T) {
 	g.want("v42", "42", "b")
 }
 
-// A command that fails by itself leaves the mark raised: the token was accepted,
-// whatever it was for.
-func TestCommandFailsAfterAdmission(t *testing.T) {
+func TestFailedCommandStillRaisesTheMark(t *testing.T) {
 	g, _ := guarded(t)
 	g.ok(g.exec(41, "a", "SET", "v41"))
 	g.fails(g.exec(42, "b", "LPUSH", "x"), "WRONGTYPE")
@@ -341,8 +332,7 @@ func TestCommandFailsAfterAdmission(t *testing.T) {
 	g.want("v41", "42", "b")
 }
 
-// A mark that somebody has damaged lets nothing through.
-func TestDamagedMark(t *testing.T) {
+func TestCorruptMarkRejectsEveryToken(t *testing.T) {
 	g, _ := guarded(t)
 	g.ok(g.exec(42, "b", "SET", "v42"))
 	g.ok(g.rdb.HSet(t.Context(), fenceredis.MarkKey(resource), "token", "4e9").Err())
@@ -359,9 +349,7 @@ func TestDamagedMark(t *testing.T) {
 	}
 }
 
-// Many writers at once. After a larger token no smaller one is
-// accepted.
-func TestRace(t *testing.T) {
+func TestConcurrentWritersAreOrderedByToken(t *testing.T) {
 	g, _ := guarded(t)
 	const writers, writes = 8, 100
 	var all sync.WaitGroup

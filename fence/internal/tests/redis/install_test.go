@@ -28,7 +28,7 @@ func broken(r redis.Inspection) (subjects []string) {
 	return subjects
 }
 
-func TestInstall(t *testing.T) {
+func TestInstallUpgradeAndUninstallKeepMarks(t *testing.T) {
 	server := redistest.Start(t, redistest.Durable...)
 	g := guard{t, server.Client(t)}
 	ctx := t.Context()
@@ -49,7 +49,7 @@ func TestInstall(t *testing.T) {
 	}
 	g.ok(g.exec(41, "a", "SET", "v"))
 
-	// Again, over the library of another version, with the marks kept.
+	// Installing over another version keeps the marks.
 	if n, err := redis.Raise(ctx, g.rdb, "", 40); err != nil || n != 0 {
 		t.Errorf("raised %d, %v", n, err)
 	}
@@ -62,7 +62,7 @@ func TestInstall(t *testing.T) {
 		t.Errorf("%+v, %v", got, err)
 	}
 
-	// Uninstalled, writers are refused, and the marks are there afterwards.
+	// Uninstalling stops writers, and keeps the marks.
 	g.ok(redis.Uninstall(ctx, g.rdb, false))
 	g.fails(g.exec(42, "b", "SET", "x"), "ERR Function not found")
 	g.fails(second(redis.Floor(ctx, g.rdb)), "no guard")
@@ -83,8 +83,7 @@ func TestInstall(t *testing.T) {
 
 func second[T any](_ T, err error) error { return err }
 
-// By redis-cli, for those who install by their own means.
-func TestPlan(t *testing.T) {
+func TestPrintedLibraryWorksAndCannotLowerMarks(t *testing.T) {
 	server := redistest.Start(t, redistest.Durable...)
 	g := guard{t, server.Client(t)}
 	g.ok(g.rdb.FunctionLoad(t.Context(), redis.Plan()).Err())
@@ -93,7 +92,7 @@ func TestPlan(t *testing.T) {
 	if err != nil || got.Level != fence.LevelCooperative {
 		t.Errorf("%+v, %v", got, err)
 	}
-	// Over a raised least mark it is refused, and nothing is lowered.
+	// Loading it over a raised minimum mark fails.
 	if _, err := redis.Raise(t.Context(), g.rdb, "", 60); err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +100,7 @@ func TestPlan(t *testing.T) {
 	g.fails(g.exec(59, "b", "SET", "x"), "FENCESTALE")
 }
 
-func TestRaise(t *testing.T) {
+func TestRaiseRejectsLowerTokens(t *testing.T) {
 	g, server := guarded(t)
 	ctx := t.Context()
 	g.ok(g.exec(42, "b", "SET", "v42"))
@@ -129,7 +128,7 @@ func TestRaise(t *testing.T) {
 	raise("other", 7, 1)
 	floor(45)
 
-	// All marks, and those that are to come.
+	// All marks, and the minimum mark.
 	raise("", 50, 2)
 	raise("", 50, 0)
 	raise("", 49, 0)
@@ -155,8 +154,7 @@ func TestRaise(t *testing.T) {
 	}
 }
 
-// Two who raise at the same time never lower each other's mark.
-func TestRaiseRace(t *testing.T) {
+func TestConcurrentRaisesNeverLowerAMark(t *testing.T) {
 	g, _ := guarded(t)
 	var all sync.WaitGroup
 	for to := range lease.Token(40) {
@@ -183,8 +181,7 @@ func TestRaiseRace(t *testing.T) {
 	}
 }
 
-// What could take marks away is refused, or found.
-func TestSettings(t *testing.T) {
+func TestSettingsThatLoseMarksAreReported(t *testing.T) {
 	g, _ := guarded(t)
 	ctx := t.Context()
 	g.ok(g.exec(42, "b", "SET", "v42"))
@@ -210,7 +207,7 @@ func TestSettings(t *testing.T) {
 		}
 		set(c.name, c.good)
 	}
-	// An expiry on a mark is found, and taken off by the next write.
+	// A TTL on a mark is reported, and the next write removes it.
 	g.ok(g.rdb.Expire(ctx, fenceredis.MarkKey(resource), 1<<40).Err())
 	if got, err := redis.Verify(ctx, g.rdb); err != nil || strings.Join(broken(got), "") != "marks" {
 		t.Errorf("expiry: %v, %v", broken(got), err)
@@ -221,8 +218,7 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// A user who may not read the settings is told so.
-func TestLesserUser(t *testing.T) {
+func TestUnreadableSettingsAreReported(t *testing.T) {
 	g, server := guarded(t)
 	ctx := t.Context()
 	g.ok(g.rdb.Do(ctx, "ACL", "SETUSER", "app", "on", ">s3cret", "~*", "+@all", "-config", "-acl").Err())
@@ -243,8 +239,7 @@ func TestLesserUser(t *testing.T) {
 	}
 }
 
-// A replica has the marks, and takes no write of its own.
-func TestReplica(t *testing.T) {
+func TestReplicaKeepsMarksAndRejectsWrites(t *testing.T) {
 	t.Parallel()
 	g, server := guarded(t)
 	ctx := t.Context()
@@ -262,7 +257,7 @@ func TestReplica(t *testing.T) {
 	if err != nil || got.Level != fence.LevelCooperative || !strings.Contains(got.Findings[1].Text, "one that is promoted") {
 		t.Errorf("%+v, %v", got, err)
 	}
-	// 50: promoted with all marks, it refuses late writers.
+	// After a promotion, it rejects late writers.
 	g.ok(g.rdb.Do(ctx, "WAIT", 1, 0).Err())
 	g.ok(replica.rdb.Do(ctx, "REPLICAOF", "NO", "ONE").Err())
 	replica.fails(replica.exec(41, "a", "SET", "late"), "FENCESTALE")

@@ -58,7 +58,7 @@ func TestExample(t *testing.T) {
 	want(t, s3.New(client, bucket, "guarded"), "107", 42)
 }
 
-func TestLateWriter(t *testing.T) {
+func TestLateWritesAreRejected(t *testing.T) {
 	s, server := guarded(t)
 	must(t, s.Install(t.Context())) // again
 	a, b := with(41, "a"), with(42, "b")
@@ -89,7 +89,7 @@ func TestLateWriter(t *testing.T) {
 		t.Errorf("late, after the content was removed: %v", err)
 	}
 	want(t, s, "", 42)
-	// Nothing is left of content that nobody points to.
+	// No unreferenced content remains.
 	for o := range server.Client(t).ListObjects(t.Context(), bucket, minio.ListObjectsOptions{Prefix: "guarded/data/", Recursive: true}) {
 		if o.Err != nil || !strings.HasSuffix(o.Key, "/") {
 			t.Errorf("left behind: %s, %v", o.Key, o.Err)
@@ -97,12 +97,11 @@ func TestLateWriter(t *testing.T) {
 	}
 }
 
-// 42 comes between 41's comparison and its write.
-func TestOvertaken(t *testing.T) {
+func TestWriterOvertakenBeforeItsSwapIsRejected(t *testing.T) {
 	s, _ := guarded(t)
 	calls := 0
 	err := s.Update(with(41, "a"), invoice, func([]byte) ([]byte, error) {
-		if calls++; calls == 1 { // the first mark of all
+		if calls++; calls == 1 { // the resource's first mark
 			must(t, s.Write(with(42, "b"), invoice, []byte("b")))
 		}
 		return []byte("late"), nil
@@ -111,7 +110,7 @@ func TestOvertaken(t *testing.T) {
 		t.Errorf("%v, after %d calls", err, calls)
 	}
 	want(t, s, "b", 42)
-	// The same content again does not bring the same ETag again.
+	// Writing the same content again must not restore the old ETag.
 	calls = 0
 	err = s.Update(with(42, "b"), invoice, func([]byte) ([]byte, error) {
 		if calls++; calls == 1 {
@@ -126,8 +125,7 @@ func TestOvertaken(t *testing.T) {
 	want(t, s, "b", 43)
 }
 
-// Content that is gone, as by a rule of the bucket that removes old objects, is called so.
-func TestContentIsGone(t *testing.T) {
+func TestMissingContentIsReported(t *testing.T) {
 	s, server := guarded(t)
 	must(t, s.Write(with(42, "b"), invoice, []byte("b")))
 	client := server.Client(t)
@@ -144,8 +142,8 @@ func TestContentIsGone(t *testing.T) {
 	want(t, s, "anew", 42)
 }
 
-// What looks right, and is not: the ETag of the data as the condition.
-func TestPlainETagsLetLateWritersIn(t *testing.T) {
+// This shows why the guard needs a pointer: the content's own ETag is not enough.
+func TestPlainETagsAdmitLateWriters(t *testing.T) {
 	server := s3test.Start(t)
 	server.Bucket(t, bucket)
 	c := server.Client(t)
@@ -157,21 +155,21 @@ func TestPlainETagsLetLateWritersIn(t *testing.T) {
 		info, err := c.PutObject(t.Context(), bucket, "plain", strings.NewReader(content), int64(len(content)), o)
 		return info.ETag, err
 	}
-	old, err := put("draft", "") // A has read this, and sleeps
+	old, err := put("draft", "") // A reads this and stalls
 	must(t, err)
 	next, err := put("final", old) // B
 	must(t, err)
 	if _, err := put("late", old); minio.ToErrorResponse(err).StatusCode != http.StatusPreconditionFailed {
 		t.Fatalf("a plain condition does not even hold: %v", err)
 	}
-	_, err = put("draft", next) // B takes it back
+	_, err = put("draft", next) // B restores the old content
 	must(t, err)
 	if _, err := put("late", old); err != nil {
 		t.Errorf("the store tells equal contents apart, which none here did: %v", err)
 	}
 }
 
-func TestMany(t *testing.T) {
+func TestConcurrentWritersAreOrderedByToken(t *testing.T) {
 	s, _ := guarded(t)
 	var all sync.WaitGroup
 	for n := int64(1); n <= 12; n++ {
@@ -180,7 +178,7 @@ func TestMany(t *testing.T) {
 				var last int64
 				fmt.Sscan(string(old), &last)
 				if last > n {
-					t.Errorf("%d was let in after %d had written", n, last)
+					t.Errorf("%d was admitted after %d had written", n, last)
 				}
 				return fmt.Append(nil, n), nil
 			})
@@ -195,7 +193,7 @@ func TestMany(t *testing.T) {
 	want(t, s, fmt.Sprint(m.Number), m.Number)
 }
 
-func TestBadInput(t *testing.T) {
+func TestInvalidTokensAndNamesAreRejected(t *testing.T) {
 	s, _ := guarded(t)
 	for _, n := range []int64{0, -1, int64(lease.MaxToken) + 1, 1<<63 - 1} {
 		if err := s.Write(with(n, ""), invoice, nil); !errors.Is(err, lease.ErrBadRequest) || !strings.Contains(err.Error(), "token") {
@@ -222,7 +220,7 @@ func TestBadInput(t *testing.T) {
 	}
 }
 
-func TestRaise(t *testing.T) {
+func TestRaiseRejectsLowerTokens(t *testing.T) {
 	s, _ := guarded(t)
 	must(t, s.Write(with(41, "a"), invoice, []byte("a")))
 	if n, err := s.Raise(t.Context(), "", 50); err != nil || n != 1 {
@@ -246,7 +244,7 @@ func TestRaise(t *testing.T) {
 	}
 }
 
-// before does something before the PUT of a pointer is sent.
+// before calls do before each PUT of a pointer.
 type before struct {
 	http.RoundTripper
 	do func()
@@ -259,9 +257,7 @@ func (b before) RoundTrip(r *http.Request) (*http.Response, error) {
 	return b.RoundTripper.RoundTrip(r)
 }
 
-// A raise of all marks stops a writer, too, that has found nothing when it looked,
-// and makes the very first mark of its name now.
-func TestRaiseBesideAFirstWrite(t *testing.T) {
+func TestRaiseStopsAConcurrentFirstWrite(t *testing.T) {
 	direct, server := guarded(t)
 	s := through(t, server, before{http.DefaultTransport, sync.OnceFunc(func() {
 		if n, err := direct.Raise(t.Context(), "", 50); err != nil || n != 0 {
@@ -274,10 +270,10 @@ func TestRaiseBesideAFirstWrite(t *testing.T) {
 	want(t, direct, "", 50)
 }
 
-// deaf says done of what its condition forbids, as a store that knows none.
-type deaf struct{ http.RoundTripper }
+// unconditional reports success for failed conditions, like a service that ignores them.
+type unconditional struct{ http.RoundTripper }
 
-func (d deaf) RoundTrip(r *http.Request) (*http.Response, error) {
+func (d unconditional) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := d.RoundTripper.RoundTrip(r)
 	if err == nil && resp.StatusCode == http.StatusPreconditionFailed {
 		resp.Body.Close()
@@ -288,7 +284,7 @@ func (d deaf) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// lossy loses the answer to the first PUT of each key.
+// lossy loses the response to the first PUT of each key.
 type lossy struct {
 	http.RoundTripper
 	mu   *sync.Mutex
@@ -308,16 +304,15 @@ func (l lossy) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// through is the guarded prefix as seen through a transport.
+// through returns the guarded prefix for a client with the given transport.
 func through(t *testing.T, server *s3test.Server, transport http.RoundTripper) *s3.Store {
 	t.Helper()
 	return s3.New(server.ClientThrough(t, transport), bucket, "guarded")
 }
 
-// A store that does not honour conditions is found.
-func TestStoreWithoutConditions(t *testing.T) {
+func TestServiceThatIgnoresConditionsIsDetected(t *testing.T) {
 	_, server := guarded(t)
-	s := through(t, server, deaf{http.DefaultTransport})
+	s := through(t, server, unconditional{http.DefaultTransport})
 	if err := s.Install(t.Context()); !errors.Is(err, lease.ErrBadRequest) || !strings.Contains(err.Error(), "If-None-Match") {
 		t.Errorf("installed: %v", err)
 	}
@@ -328,17 +323,14 @@ func TestStoreWithoutConditions(t *testing.T) {
 	}
 }
 
-// A write whose answer was lost is sent again by the client, and is not taken for
-// somebody else's.
-func TestLostAnswers(t *testing.T) {
+func TestLostResponseIsNotMistakenForALostRace(t *testing.T) {
 	_, server := guarded(t)
 	s := through(t, server, lossy{http.DefaultTransport, &sync.Mutex{}, map[string]bool{}})
 	must(t, s.Write(with(41, "a"), invoice, []byte("a")))
 	want(t, s, "a", 41)
 }
 
-// overtaking loses the answer to the PUT of a pointer, after somebody else has come
-// on top of it.
+// overtaking loses the response to a pointer's PUT, after letting another writer replace the pointer.
 type overtaking struct {
 	http.RoundTripper
 	puts *int
@@ -357,9 +349,7 @@ func (o overtaking) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// A write that was done, and whose answer was lost, is never called late, and the
-// next holder keeps what it has found.
-func TestLostAnswerAndTheNextHolder(t *testing.T) {
+func TestAppliedWriteWithALostResponseIsNotCalledLate(t *testing.T) {
 	direct, server := guarded(t)
 	number := int64(40)
 	for _, next := range []struct {
@@ -385,7 +375,7 @@ func TestLostAnswerAndTheNextHolder(t *testing.T) {
 	}
 }
 
-func TestNotInstalled(t *testing.T) {
+func TestPrefixWithoutAGuardRejectsEverything(t *testing.T) {
 	server := s3test.Start(t)
 	server.Bucket(t, bucket)
 	s := s3.New(server.Client(t), bucket, "none")
@@ -395,7 +385,7 @@ func TestNotInstalled(t *testing.T) {
 	if _, err := s3.Probe(t.Context(), s); !errors.Is(err, s3.ErrNotInstalled) {
 		t.Error(err)
 	}
-	// Nobody writes where the least mark is not, or not any more.
+	// Writes need the minimum mark.
 	if err := s.Write(with(41, "a"), invoice, nil); !errors.Is(err, s3.ErrNotInstalled) {
 		t.Error(err)
 	}
@@ -427,11 +417,11 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// naive is what people do: it writes the data object itself.
+// naive writes the data object directly, without a pointer.
 type naive struct {
 	*s3.Prober
 	client *minio.Client
-	reread bool // with the ETag as it is now; else without a condition
+	reread bool // use the current ETag as the condition, instead of none
 }
 
 func (n naive) Write(ctx context.Context, _, resource, value string, _ ...fence.Token) error {
@@ -461,12 +451,12 @@ func (n naive) Read(ctx context.Context, resource string) (string, error) {
 
 func (n naive) Paths() []string { return []string{"put"} }
 
-func TestCheckCatches(t *testing.T) {
+func TestCheckFindsUnguardedWriters(t *testing.T) {
 	s, server := guarded(t)
 	p, err := s3.Probe(t.Context(), s)
 	must(t, err)
 	grants := &authority{1 << 48}
-	for name, reread := range map[string]bool{"unconditional": false, "with the ETag read anew": true} {
+	for name, reread := range map[string]bool{"unconditional": false, "with the ETag read again": true} {
 		report, err := conform.Run(t.Context(), naive{p, server.Client(t), reread}, grants, conform.Options{Target: "naive", Resource: "fence-verify"})
 		late := 0
 		for _, r := range report.Failed() {
