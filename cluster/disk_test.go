@@ -46,7 +46,7 @@ func (g *gate) write() error {
 	return nil
 }
 
-// freeze returns what lets the disk go on.
+// freeze stalls the disk, and returns the function that resumes it.
 func (g *gate) freeze() (thaw func()) {
 	shut := make(chan struct{})
 	g.shut.Store(&shut)
@@ -57,8 +57,8 @@ func (g *gate) freeze() (thaw func()) {
 	}
 }
 
-// The disk of the leader stalls: another leads, and the node says why it is not
-// ready. What the old leader has in its hands gets a true response, and it comes back.
+// The leader's disk stalls. Another node leads, and the old leader reports why it is unready. Its requests in flight
+// get true responses, and it recovers.
 func TestLeaderWhoseDiskStandsStill(t *testing.T) { simulated(t, testLeaderWhoseDiskStandsStill) }
 func testLeaderWhoseDiskStandsStill(t *testing.T) {
 	c, gates := gated(t, 3)
@@ -97,14 +97,14 @@ func testLeaderWhoseDiskStandsStill(t *testing.T) {
 	}
 }
 
-// A follower whose disk stalls does not count for the leader, though Raft would
-// answer heartbeats: with the third node gone nobody may think that there is a quorum.
+// A follower with a stalled disk does not count for the leader, although Raft would acknowledge heartbeats. With the
+// third node down, no node may assume a quorum.
 func TestFollowerWhoseDiskStandsStill(t *testing.T) { simulated(t, testFollowerWhoseDiskStandsStill) }
 func testFollowerWhoseDiskStandsStill(t *testing.T) {
 	c, gates := gated(t, 3)
 	leader, frozen := c.leader(), c.follower()
 	defer gates[frozen.cfg.NodeID].freeze()()
-	c.mustAcquire(leader, "a", time.Hour) // by the other two; the third has it to write
+	c.mustAcquire(leader, "a", time.Hour) // committed by the other two; the third blocks on it
 	c.eventually("it says so", func() bool { return frozen.store.Stalled() })
 	for _, name := range c.others(leader.cfg.NodeID) {
 		if name != frozen.cfg.NodeID {
@@ -118,8 +118,8 @@ func testFollowerWhoseDiskStandsStill(t *testing.T) {
 	}
 }
 
-// A write fails once, and the next one would succeed: the node ends and writes nothing
-// more, neither behind what is lost nor a vote. It starts again with all that it had.
+// A write fails once, and the next would succeed. The node exits and writes nothing more, neither later entries nor a
+// vote. It restarts with all that it had.
 func TestFailedWriteEndsTheNode(t *testing.T) { simulated(t, testFailedWriteEndsTheNode) }
 func testFailedWriteEndsTheNode(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
@@ -152,8 +152,8 @@ func testFailedWriteEndsTheNode(t *testing.T) {
 	}
 }
 
-// The leader's directory is taken away under it: another leads, and the node says what to do. When
-// all are gone nothing is acknowledged that would go with the processes, and a backup can be had.
+// The leader's data directory is deleted. Another node leads, and the old leader prints a remedy. Once all directories
+// are gone, no write is acknowledged, because it would be lost with the processes. A backup still works.
 func TestDirectoriesAreGone(t *testing.T) { simulated(t, testDirectoriesAreGone) }
 func testDirectoriesAreGone(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, config *Config) { config.LeaderWait = 500 * time.Millisecond })
@@ -171,7 +171,7 @@ func testDirectoriesAreGone(t *testing.T) {
 		})
 	}
 	take(old)
-	c.leader() // another one: it is ready
+	c.leader() // a different one, which is ready
 	c.mustAcquire(old, "b", time.Hour)
 	for _, name := range c.others(old.cfg.NodeID) {
 		take(c.node(name))
@@ -222,8 +222,8 @@ func TestDeletedPartsStopWrites(t *testing.T) {
 	}
 }
 
-// In a node that runs: what it has on its disk is corrupt, and another one needs it. It
-// has all of that in its state, and takes a new snapshot.
+// A running node's data is corrupt on disk when another node needs it. Its state in memory is intact, so it takes a new
+// snapshot.
 func TestDamageThatAnotherNodeMeets(t *testing.T) {
 	t.Parallel()
 	for name, files := range map[string]string{"the log": filepath.Join("wal", "*.wal"), "the snapshot": filepath.Join("snapshots", "*", "state.bin")} {

@@ -19,7 +19,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// prepareJoin makes the configuration of a node that joins through another one.
+// prepareJoin returns the configuration of a node that joins through another.
 func (c *testCluster) prepareJoin(name string) *Config {
 	c.Helper()
 	return c.prepareJoinThrough(name, c.follower())
@@ -50,7 +50,7 @@ func (c *testCluster) votes(name string) {
 	})
 }
 
-// ended waits until a node has ended by itself, and forgets it.
+// ended waits until a node has exited by itself, and forgets it.
 func (c *testCluster) ended(name, reason string) {
 	c.Helper()
 	n := c.node(name)
@@ -64,8 +64,8 @@ func (c *testCluster) ended(name, reason string) {
 	c.names = slices.DeleteFunc(c.names, func(o string) bool { return o == name })
 }
 
-// A cluster grows from three to five, one node after the other, is asked through the
-// new ones, and continues without two of the old ones.
+// A cluster grows from three to five nodes, one at a time. It serves requests through the new ones, and continues
+// without two of the old ones.
 func TestJoin(t *testing.T) { simulated(t, testJoin) }
 func testJoin(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -80,7 +80,7 @@ func testJoin(t *testing.T) {
 		}
 	}
 	before := c.leader().membership.committed()
-	// Nobody is called a voter before that is committed.
+	// No node is reported as a voter before its promotion is committed.
 	leads, promoting := c.leader(), slices.Clone(before.Members)
 	for i := range promoting {
 		promoting[i].Voter = promoting[i].ID != "n5"
@@ -92,7 +92,7 @@ func testJoin(t *testing.T) {
 		}
 	}
 	leads.membership.config.Store(&before)
-	// An equal join succeeds again, and changes nothing.
+	// Repeating the join succeeds, and changes nothing.
 	id := c.node("n4").store.Identity()
 	j := Joiner{ID: "n4", Instance: id.Instance, ClusterAddr: c.config("n4").ClusterAdvertise, HTTPAddr: "127.0.0.1:9999"}
 	if cluster, err := c.follower().AddMember(c.context(), j); err != nil || cluster != c.leader().store.Identity().ClusterID {
@@ -101,7 +101,7 @@ func testJoin(t *testing.T) {
 	if after := c.leader().membership.committed(); after.Index != before.Index || !slices.Equal(before.Members, after.Members) {
 		t.Errorf("the configuration is %v, was %v", after, before)
 	}
-	// A restart needs no --join any more, and ignores it.
+	// A restart no longer needs --join, and ignores it.
 	c.kill("n4")
 	c.config("n4").Join = func(context.Context, Joiner) (string, error) { return "", errors.New("asked again") }
 	c.start("n4")
@@ -114,7 +114,7 @@ func testJoin(t *testing.T) {
 	}
 }
 
-// What cannot join is told why, and what to do.
+// A node that cannot join gets the reason and a remedy.
 func TestJoinRefused(t *testing.T) { simulated(t, testJoinRefused) }
 func testJoinRefused(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -128,7 +128,7 @@ func testJoinRefused(t *testing.T) {
 			return "empty the data directory"
 		},
 		"refused: node n3 has the address": func(j *Joiner) string { j.ClusterAddr = members[2].ClusterAddr; return "an address of its own" },
-		// The members of a cluster that was made for one machine are not reached from another one.
+		// The loopback addresses of a single-machine cluster are unreachable from another machine.
 		"refused: node n1 has the loopback address": func(j *Joiner) string { j.ClusterAddr = "10.0.0.4:4444"; return "--cluster-addr" },
 		"bad-request: id":           func(j *Joiner) string { j.ID = "n.4"; return "" },
 		"bad-request: instance":     func(j *Joiner) string { j.Instance = "x"; return "" },
@@ -146,7 +146,7 @@ func testJoinRefused(t *testing.T) {
 	if got := c.leader().members(); len(got) != 3 {
 		t.Errorf("%v", got)
 	}
-	// A node whose ID is taken ends, with the procedure.
+	// A node whose ID is taken exits with the procedure.
 	config := c.prepareJoin("n9")
 	config.NodeID = "n2"
 	n := c.openStray(*config)
@@ -163,8 +163,7 @@ func testJoinRefused(t *testing.T) {
 	c.ended("n9", "--cluster-advertise: is wrong")
 }
 
-// A node that was let in under an address that does not lead to it is reached when it is
-// started again with the right one.
+// A node that joined with a wrong address becomes reachable once it restarts with the right one.
 func TestJoinedUnderAWrongAddress(t *testing.T) { simulated(t, testJoinedUnderAWrongAddress) }
 func testJoinedUnderAWrongAddress(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -179,9 +178,8 @@ func testJoinedUnderAWrongAddress(t *testing.T) {
 	c.votes("n4")
 }
 
-// A node is removed, and ends when it hears of it, though it was cut off. Under its
-// old ID and with an empty disk it is let in again, and stays; with its old disk it is
-// told.
+// A node is removed during a partition, and exits when it learns of that. It can rejoin under its old ID with an empty
+// disk. With its old disk, it is refused.
 func TestRemovedAndAddedAgain(t *testing.T) { simulated(t, testRemovedAndAddedAgain) }
 func testRemovedAndAddedAgain(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -201,7 +199,7 @@ func testRemovedAndAddedAgain(t *testing.T) {
 	c.start(gone)
 	c.votes(gone)
 	c.waitReady(gone)
-	// The old disk comes back beside it.
+	// A process on the old disk starts too.
 	old.ClusterListener, old.ClusterListen, old.ClusterAdvertise = c.net.listen(gone, ""), "127.0.0.1:0", ""
 	old.InitialCluster = ""
 	old.ClusterAdvertise = c.config(gone).ClusterAdvertise
@@ -217,7 +215,7 @@ func testRemovedAndAddedAgain(t *testing.T) {
 	if got := c.leader().members(); len(got) != 3 {
 		t.Errorf("%v", got)
 	}
-	// It stays through a change of leaders.
+	// It stays through a leader change.
 	if err := c.leader().TransferLeadership(c.context()); err != nil {
 		t.Fatal(err)
 	}
@@ -225,10 +223,10 @@ func testRemovedAndAddedAgain(t *testing.T) {
 	c.mustAcquire(c.node(gone), "a", time.Minute)
 }
 
-// A node that joins has seen only configurations from before it was let in, and meets
-// one that knows no later ones either. It was not removed.
-func TestJoinerMeetsOneThatIsBehind(t *testing.T) { simulated(t, testJoinerMeetsOneThatIsBehind) }
-func testJoinerMeetsOneThatIsBehind(t *testing.T) {
+// A joining node has seen only configurations from before its addition, and meets a node that knows no later ones
+// either. It must not conclude that it was removed.
+func TestJoinerMeetsALaggingNode(t *testing.T) { simulated(t, testJoinerMeetsALaggingNode) }
+func testJoinerMeetsALaggingNode(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	for i := range 3 * maxAppendEntries { // more than are sent at once
 		c.mustAcquire(c.leader(), fmt.Sprint("a/", i), time.Hour)
@@ -254,8 +252,8 @@ func testJoinerMeetsOneThatIsBehind(t *testing.T) {
 	c.votes("n4")
 }
 
-// Removing is refused where the rest would stall, also if one has just died, and the last
-// one stays.
+// A removal is refused if the rest would lack a quorum, even if a node has only just died. The last node cannot be
+// removed.
 func TestRemoveRefused(t *testing.T) { simulated(t, testRemoveRefused) }
 func testRemoveRefused(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -275,7 +273,7 @@ func testRemoveRefused(t *testing.T) {
 	if err := leader.RemoveNode(c.context(), others[0]); err != nil {
 		t.Error(err)
 	}
-	// The leader itself hands over first.
+	// The leader transfers leadership before it removes itself.
 	if err := leader.RemoveNode(c.context(), leader.cfg.NodeID); err != nil {
 		t.Error(err)
 	}
@@ -288,7 +286,7 @@ func testRemoveRefused(t *testing.T) {
 	c.names = []string{others[1]}
 }
 
-// Leadership goes where it is told.
+// Leadership moves to the requested node.
 func TestMoveLeader(t *testing.T) { simulated(t, testMoveLeader) }
 func testMoveLeader(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -307,7 +305,7 @@ func testMoveLeader(t *testing.T) {
 	for range 10 {
 		before, asked := "", c.follower()
 		c.eventually("another one leads", func() bool {
-			before = c.leader().cfg.NodeID // one that was refused may have moved it all the same
+			before = c.leader().cfg.NodeID // a refused transfer may still have moved it
 			return asked.MoveLeader(c.context(), "") == nil
 		})
 		if _, now := asked.Names(); now == "" || now == before {
@@ -330,11 +328,13 @@ func testMoveLeader(t *testing.T) {
 	}
 }
 
-// Of two nodes that are left and stop at the same time, the one hands leadership over to the
-// other, which is gone before it leads. Nobody leads then, and the first stops all the same.
-func TestHandOverToNobody(t *testing.T) { simulated(t, testHandOverToNobody) }
-func testHandOverToNobody(t *testing.T) {
-	var mute atomic.Value // the node that is heard by nobody
+// The last two nodes shut down together. One transfers leadership to the other, which is gone before it leads. The
+// first still completes its shutdown.
+func TestShutdownWhileTheSuccessorStops(t *testing.T) {
+	simulated(t, testShutdownWhileTheSuccessorStops)
+}
+func testShutdownWhileTheSuccessorStops(t *testing.T) {
+	var mute atomic.Value // the node whose messages are dropped
 	c := startCluster(t, 3, func(_ int, c *Config) {
 		name, dial := c.NodeID, c.Dial
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
@@ -364,8 +364,7 @@ func testHandOverToNobody(t *testing.T) {
 	}
 }
 
-// A new node votes also where so much is written that what it says of itself is always of
-// hundreds of entries ago.
+// A new node becomes a voter even under a load at which its status is always hundreds of entries behind.
 func TestJoinerVotesUnderLoad(t *testing.T) { simulated(t, testJoinerVotesUnderLoad) }
 func testJoinerVotesUnderLoad(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -388,9 +387,8 @@ func testJoinerVotesUnderLoad(t *testing.T) {
 	c.votes("n4")
 }
 
-// While one of three is cut off the others are replaced, one of them under its old
-// ID. When it comes back just as the leader dies, the two that are left elect: it votes
-// for a node that its own configuration does not have.
+// While one of three nodes is partitioned, the others are replaced, one under its old ID. It returns just as the leader
+// dies. The remaining two elect a leader, so it votes for a node that its own configuration lacks.
 func TestUnknownToOneThatWasCutOff(t *testing.T) { simulated(t, testUnknownToOneThatWasCutOff) }
 func testUnknownToOneThatWasCutOff(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -425,9 +423,8 @@ func testUnknownToOneThatWasCutOff(t *testing.T) {
 	c.mustAcquire(c.node(old), "a", time.Minute)
 }
 
-// A node that wants to join dies at every step: when it has been let in and does not know,
-// when it knows and has no log, and while it takes the state over. Started again it continues
-// from there.
+// A joining node dies at each step: after it was added but before it knows, when it knows but has no log, and while it
+// receives the state. Each restart continues from there.
 func TestJoinerDies(t *testing.T) { simulated(t, testJoinerDies) }
 func testJoinerDies(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -463,14 +460,14 @@ func testJoinerDies(t *testing.T) {
 	if got := c.leader().members(); len(got) != 4 {
 		t.Errorf("%v", got)
 	}
-	// With another disk it is another node, which its place is not for.
+	// With a different disk it is a different node, and cannot take the member's place.
 	c.kill("n4")
 	c.prepareJoin("n4").DataDir += "-new"
 	c.start("n4")
 	c.ended("n4", "highwater node remove n4")
 }
 
-// A node that hears from the leader and cannot dial it says so, for its log is complete.
+// A node that hears from the leader but cannot dial it reports that, although its log is complete.
 func TestLeaderIsNotReached(t *testing.T) { simulated(t, testLeaderIsNotReached) }
 func testLeaderIsNotReached(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -482,7 +479,7 @@ func testLeaderIsNotReached(t *testing.T) {
 	})
 }
 
-// An idle cluster has nothing to apply, though the last entries of its log are about members.
+// An idle cluster reports no lag, although its last entries are membership changes.
 func TestNoLagAfterAChangeOfMembers(t *testing.T) { simulated(t, testNoLagAfterAChangeOfMembers) }
 func testNoLagAfterAChangeOfMembers(t *testing.T) {
 	c := startCluster(t, 3, nil)

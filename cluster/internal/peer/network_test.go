@@ -47,7 +47,7 @@ func newPort(t testing.TB, nodeID, cluster string, change ...func(*Config)) *tes
 	return p
 }
 
-// echo serves forwarded connections with what they send.
+// echo sends a forwarding connection's data back.
 func echo(conn net.Conn, _ raft.ServerID) { io.Copy(conn, conn) }
 
 func wantEcho(t *testing.T, conn net.Conn) {
@@ -63,9 +63,8 @@ func wantEcho(t *testing.T, conn net.Conn) {
 	conn.SetDeadline(time.Time{})
 }
 
-// TestSilentConnectionsMakeRoomForMembers: who opens connections to the cluster port and says nothing gets
-// so many and no more, and nodes that are connected notice nothing.
-func TestStrangersAreBounded(t *testing.T) {
+// Connections to the cluster port that send nothing are bounded, and do not disturb the members' connections.
+func TestSilentConnectionsAreBounded(t *testing.T) {
 	a, b := newPort(t, "n1", "c"), newPort(t, "n2", "c")
 	b.HandleForward(echo)
 	conn, err := a.DialForward(t.Context(), b.id.ServerID(), b.Addr())
@@ -114,7 +113,7 @@ func TestForwardConnection(t *testing.T) {
 	if id := <-from; id != a.id.ServerID() {
 		t.Fatalf("the acceptor was told %s", id)
 	}
-	// Close of a network breaks what is open, at both ends.
+	// Closing a network breaks its open connections at both ends.
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -186,9 +185,8 @@ func TestConnectionsAreRefused(t *testing.T) {
 	})
 }
 
-// TestDiallerChecksWhoAnswers has an acceptor that takes everybody, as one of a
-// broken version would.
-func TestDiallerChecksWhoAnswers(t *testing.T) {
+// The acceptor here admits every peer, as a broken version might.
+func TestDiallerChecksTheResponder(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -227,7 +225,7 @@ func TestDiallerChecksWhoAnswers(t *testing.T) {
 	nodetest.WantError(t, err, "nonsense")
 }
 
-// rawDial opens a connection that says nothing yet.
+// rawDial opens a connection without sending anything.
 func rawDial(t *testing.T, n *testPort) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", n.Addr())
@@ -251,7 +249,7 @@ func TestBadHellos(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		send []byte
-		want string // of the refusal; empty: closed without a word
+		want string // in the refusal; empty if it closes without one
 	}{
 		{"HTTP", []byte("GET / HTTP/1.1\r\n\r\n"), ""},
 		{"newer version", frame(2, 'F', 2, "{}"), "unsupported cluster protocol version 2"},
@@ -322,8 +320,8 @@ func TestBadHellos(t *testing.T) {
 	wantEcho(t, conn)
 }
 
-// TestHelloTakesNoByteTooMany sends requests in one piece with the hello.
-func TestHelloTakesNoByteTooMany(t *testing.T) {
+// Requests arrive in the same write as the hello.
+func TestHelloReadsNoFurtherThanItsEnd(t *testing.T) {
 	b := newPort(t, "n2", "c")
 	b.HandleForward(echo)
 	var out bytes.Buffer

@@ -29,7 +29,7 @@ func TestRaftOverTheClusterPort(t *testing.T) {
 			t.Error("pre-vote is lost")
 		}
 	}
-	// The leader dies; the two others go on, and it comes back.
+	// The leader dies, the other two continue, and it returns.
 	leader.halt()
 	rest := others(nodes, leader)
 	next := waitLeader(t, rest...)
@@ -39,8 +39,7 @@ func TestRaftOverTheClusterPort(t *testing.T) {
 	back.kept.wait(t, "e60")
 }
 
-// TestNewAddressesUnderOldNames restarts all nodes at new addresses. The
-// names that the configuration holds lead to them.
+// All nodes restart at new addresses, to which the names in the configuration resolve.
 func TestNewAddressesUnderOldNames(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
@@ -103,7 +102,7 @@ func TestReplacedDiskDoesNotVote(t *testing.T) {
 	leader.halt()
 	replaced.wipe()
 	replaced.start()
-	// Even one that has got the cluster's ID somehow, and runs Raft.
+	// That holds even if it has somehow got the cluster's ID, and runs Raft.
 	id := replaced.st.Identity()
 	id.ClusterID, id.Initial = cluster.ClusterID, cluster.Initial
 	if err := replaced.st.Initialize(id); err != nil {
@@ -112,7 +111,7 @@ func TestReplacedDiskDoesNotVote(t *testing.T) {
 	startRaft(t, replaced.seed)
 	behind.start()
 	again := startRaft(t, behind.seed)
-	// It asks for votes, and is told who is there instead.
+	// It requests votes, and the refusal names the node that is there instead.
 	again.raftLog.Wait(t, "this is "+string(id.ServerID()))
 	again.raftLog.Wait(t, "entering candidate state")
 	if again.raft.State() == raft.Leader || again.raft.LastIndex() > 3 {
@@ -120,8 +119,7 @@ func TestReplacedDiskDoesNotVote(t *testing.T) {
 	}
 }
 
-// TestDeadBetweenSnapshotAndLog has a follower die when it had stored a
-// received snapshot and not yet emptied its log. It catches up.
+// A follower dies after storing a received snapshot but before emptying its log. It still catches up.
 func TestDeadBetweenSnapshotAndLog(t *testing.T) {
 	t.Parallel()
 	eachKind(t, func(t *testing.T, kind storage.Kind) {
@@ -171,9 +169,8 @@ func TestDeadBetweenSnapshotAndLog(t *testing.T) {
 	})
 }
 
-// TestCoveredSnapshotIsNotInstalled sends a follower a snapshot of what its log
-// has, as a leader does that was misled, or whose sending was slow. The entries
-// behind it were acknowledged, and must stay.
+// A follower receives a snapshot that its log already covers, as from a misled or slow leader. The entries after it
+// were acknowledged, and must stay.
 func TestCoveredSnapshotIsNotInstalled(t *testing.T) {
 	t.Parallel()
 	eachKind(t, func(t *testing.T, kind storage.Kind) {
@@ -192,7 +189,7 @@ func TestCoveredSnapshotIsNotInstalled(t *testing.T) {
 		if f.kept.restored != 0 {
 			t.Fatal("the state machine was set back")
 		}
-		// Its own snapshot covers older ones, when the log no longer has them.
+		// Its own snapshot covers older ones once the log is truncated.
 		if err := f.raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
@@ -202,8 +199,7 @@ func TestCoveredSnapshotIsNotInstalled(t *testing.T) {
 		if f.kept.restored != 0 || f.kept.last() != "e22" {
 			t.Fatal("the state machine was set back")
 		}
-		// One of an older term is refused as ever, one that reaches further is
-		// installed.
+		// A snapshot from an older term is still refused, and one that reaches further is installed.
 		if resp, err := leader.snapshot(40, 4, 4); err != nil || resp.Success {
 			t.Fatalf("of an older term: %+v, %v", resp, err)
 		}
@@ -222,8 +218,7 @@ func TestCoveredSnapshotIsNotInstalled(t *testing.T) {
 	})
 }
 
-// TestAppendBehindASnapshotIsSentAgain has the leader miss the responses to what
-// followed a snapshot. Raft alone refuses to take it again, for good.
+// The leader misses the responses to the entries after a snapshot. Raft alone would reject the retry forever.
 func TestAppendBehindASnapshotIsSentAgain(t *testing.T) {
 	t.Parallel()
 	eachKind(t, func(t *testing.T, kind storage.Kind) {
@@ -254,8 +249,7 @@ func TestAppendBehindASnapshotIsSentAgain(t *testing.T) {
 	})
 }
 
-// TestDivergedLogIsReplaced sends a follower a snapshot that conflicts with its
-// log, which reaches further. It must be started again, and then continues.
+// A follower receives a snapshot that conflicts with its longer log. It must restart, and then continues.
 func TestDivergedLogIsReplaced(t *testing.T) {
 	t.Parallel()
 	eachKind(t, func(t *testing.T, kind storage.Kind) {
@@ -288,8 +282,7 @@ func TestDivergedLogIsReplaced(t *testing.T) {
 	})
 }
 
-// A leader's first vote request after another node was restarted reaches it, though the
-// connections are gone that were kept.
+// The first vote request after another node's restart reaches it, although the pooled connections are dead.
 func TestKeptConnectionsToANodeThatWasStartedAnew(t *testing.T) {
 	t.Parallel()
 	f, leader := newFollower(t, storage.WAL)
@@ -315,8 +308,8 @@ func TestKeptConnectionsToANodeThatWasStartedAnew(t *testing.T) {
 	}
 }
 
-// Two processes run as n2, one on a copy of the other's data, and both say the same address.
-// Only the one that is reached there can be elected, and no voter votes for both in one term.
+// Two processes run as n2, one on a copy of the other's data, and advertise the same address. Only the one that is
+// reachable there can be elected, and no voter votes for both in one term.
 func TestNoVoteForACopy(t *testing.T) {
 	t.Parallel()
 	f, n2 := newFollower(t, storage.WAL)
@@ -355,8 +348,8 @@ func TestNoVoteForACopy(t *testing.T) {
 	nodetest.WantError(t, preVote(copied), "unreachable")
 }
 
-// A node that was away for long gets entries as soon as it answers again: Raft is told of
-// few failures, and does not pause for longer after each of many.
+// A node that was down for long gets entries as soon as it responds again. Raft sees only a few of the failures, so its
+// backoff stays short.
 func TestEntriesForANodeThatIsBack(t *testing.T) {
 	t.Parallel()
 	nodes := formRaft(t, newSeeds(t, "n1", "n2", "n3")...)
@@ -373,8 +366,8 @@ func TestEntriesForANodeThatIsBack(t *testing.T) {
 	startRaft(t, away.seed).kept.wait(t, "e6")
 }
 
-// A follower votes against a leader that has been silent for the timeout, though Raft's own
-// timer has not looked yet; and not against one that it hears.
+// A follower votes against a leader that has been silent for the timeout, even before Raft's own timer fires. It does
+// not vote against one that it hears.
 func TestCandidateAgainstASilentLeader(t *testing.T) {
 	t.Parallel()
 	nodes := formRaft(t, newSeeds(t, "n1", "n2", "n3")...)
@@ -393,8 +386,8 @@ func TestCandidateAgainstASilentLeader(t *testing.T) {
 	}
 }
 
-// A snapshot that is received while the node takes one of its own is sent
-// again; were both made at once, Raft would go back to the older one.
+// A snapshot that arrives while the node takes its own is sent again later. If they overlapped, Raft would go back to
+// the older one.
 func TestSnapshotsAreMadeOneAtATime(t *testing.T) {
 	t.Parallel()
 	eachKind(t, func(t *testing.T, kind storage.Kind) {
@@ -409,12 +402,12 @@ func TestSnapshotsAreMadeOneAtATime(t *testing.T) {
 			resp, err := leader.snapshot(100, 5, 5)
 			return err == nil && resp.Success
 		})
-		nodetest.Eventually(t, "the next can be made", f.st.Snapshots.Exclusive.TryLock) // soon after the answer
+		nodetest.Eventually(t, "the next can be made", f.st.Snapshots.Exclusive.TryLock) // soon after the response
 	})
 }
 
-// Raft says several times a second that a member is down. Once a minute is enough to know.
-func TestRaftRepeatsItself(t *testing.T) {
+// Raft logs several times a second that a member is down. Once a minute is enough.
+func TestRepeatedRaftMessagesAreSuppressed(t *testing.T) {
 	t.Parallel()
 	var text strings.Builder
 	logger := Logger(t.Context(), hclog.New(&hclog.LoggerOptions{Output: &text, Level: hclog.Info}))
