@@ -59,8 +59,8 @@ func (g *gate) freeze() (thaw func()) {
 
 // The leader's disk stalls. Another node leads, and the old leader reports why it is unready. Its requests in flight
 // get true responses, and it recovers.
-func TestLeaderWhoseDiskStandsStill(t *testing.T) { simulated(t, testLeaderWhoseDiskStandsStill) }
-func testLeaderWhoseDiskStandsStill(t *testing.T) {
+func TestLeaderWhoseDiskStalls(t *testing.T) { simulated(t, testLeaderWhoseDiskStalls) }
+func testLeaderWhoseDiskStalls(t *testing.T) {
 	c, gates := gated(t, 3)
 	old := c.leader()
 	before := c.mustAcquire(old, "a", time.Hour)
@@ -99,8 +99,8 @@ func testLeaderWhoseDiskStandsStill(t *testing.T) {
 
 // A follower with a stalled disk does not count for the leader, although Raft would acknowledge heartbeats. With the
 // third node down, no node may assume a quorum.
-func TestFollowerWhoseDiskStandsStill(t *testing.T) { simulated(t, testFollowerWhoseDiskStandsStill) }
-func testFollowerWhoseDiskStandsStill(t *testing.T) {
+func TestFollowerWhoseDiskStalls(t *testing.T) { simulated(t, testFollowerWhoseDiskStalls) }
+func testFollowerWhoseDiskStalls(t *testing.T) {
 	c, gates := gated(t, 3)
 	leader, frozen := c.leader(), c.follower()
 	defer gates[frozen.cfg.NodeID].freeze()()
@@ -224,7 +224,7 @@ func TestDeletedPartsStopWrites(t *testing.T) {
 
 // A running node's data is corrupt on disk when another node needs it. Its state in memory is intact, so it takes a new
 // snapshot.
-func TestDamageThatAnotherNodeMeets(t *testing.T) {
+func TestCorruptionThatAFollowerNeeds(t *testing.T) {
 	t.Parallel()
 	for name, files := range map[string]string{"the log": filepath.Join("wal", "*.wal"), "the snapshot": filepath.Join("snapshots", "*", "state.bin")} {
 		runSimulated(t, name, func(t *testing.T) {

@@ -283,7 +283,7 @@ func TestDivergedLogIsReplaced(t *testing.T) {
 }
 
 // The first vote request after another node's restart reaches it, although the pooled connections are dead.
-func TestKeptConnectionsToANodeThatWasStartedAnew(t *testing.T) {
+func TestVoteRequestAfterAPeerRestarts(t *testing.T) {
 	t.Parallel()
 	f, leader := newFollower(t, storage.WAL)
 	id, addr := f.st.Identity().ServerID(), raft.ServerAddress(f.addr)
