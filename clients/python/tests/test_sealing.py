@@ -1,6 +1,7 @@
 """A hold hands over its lease only after its seal has committed. TestPython provides the cluster and databases."""
 
 import json
+import math
 import socket
 import subprocess
 import tempfile
@@ -21,15 +22,21 @@ from sqlalchemy.orm import scoped_session, sessionmaker
 import highwater
 import highwater.testing
 from counters import ASYNCPG, LEVELS, dbapi, engine, helpers, psycopg3, unaware
+from highwater import _proxy
+from highwater._api import Grant
 from test_fenced import revoke
 
 client, async_client = highwater.Client(timeout=60), highwater.AsyncClient(timeout=60)
-kit = highwater.testing.Client()  # its tokens are above the cluster's
 
 
 def earlier(resource: str) -> highwater.Lease:
     with client.hold(resource, ttl=3600) as lease:
         return unaware(lease)
+
+
+def highest(resource: str) -> highwater.Lease:
+    """Return a lease whose token is above all of the cluster's."""
+    return highwater.Lease(Grant(resource, "rival", 10**15 - 1, 3600, math.inf))
 
 
 def is_rejected(database: str, lease: highwater.Lease) -> bool:
@@ -60,7 +67,7 @@ class Blocking(unittest.TestCase):
 
     def test_a_failed_seal_releases_the_lease(self) -> None:
         holder = dbapi(self.stack, "postgresql")
-        with holder.fenced(kit.take_over(self.resource)):
+        with holder.fenced(highest(self.resource)):
             pass
         for seal, error in (holder.seal, highwater.StaleToken), (lambda _: 1 / 0, ZeroDivisionError):
             with self.assertRaises(error), self.hold(seal=seal, wait=60):
@@ -128,8 +135,8 @@ class Blocking(unittest.TestCase):
         with self.hold(seal=url, holder="Zoë 李") as lease, self.assertRaises(urllib.error.HTTPError) as caught:
             urllib.request.build_opener(urllib.request.ProxyHandler({})).open(late)
         self.assertEqual(json.load(caught.exception)["high_water"], lease.token)
-        with kit.hold(self.resource, seal=url):
-            self.assertRaises(highwater.StaleToken, self.hold(seal=url).__enter__)
+        _proxy.seal(_proxy.seal_url(url), highest(self.resource))
+        self.assertRaises(highwater.StaleToken, self.hold(seal=url).__enter__)
 
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):

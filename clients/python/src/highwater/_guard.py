@@ -242,7 +242,7 @@ def guard_for(database: str, query: Query, origin: Origin) -> Guard:
 def _outdated(origin: Origin) -> BadRequest:
     why, remedy = (
         ("belongs to an outer block", "make the fenced block the outermost one") if origin.joined
-        else ("has uncommitted writes or locks", "commit before the block, or move that work into it")
+        else ("may have uncommitted writes or locks", "commit before the block, or move that work into it")
     )
     return BadRequest(
         f"the fenced block could miss an earlier holder's writes: the open transaction may have an older snapshot, and "

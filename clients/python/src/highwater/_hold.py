@@ -6,10 +6,10 @@ import os
 import secrets
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Generic, TypeVar
+from typing import Generic, Literal, TypeVar
 
 from . import _api
-from ._background import Job, spawn
+from ._background import Job
 from ._errors import GuardBusy, HighwaterError, LeaseHeld, LeaseLost, TooBusy, Unavailable
 from ._http import Request
 from ._lease import BaseLease
@@ -42,8 +42,8 @@ class Hold(Generic[L]):
         self._new_lease = new_lease
         self._pid = os.getpid()
         self._task: asyncio.Task[L] | None = None
-        self._ending: asyncio.Task[HighwaterError | None] | None = None
-        self._unanswered = False  # whether the request's key may have a waiter or a grant
+        self._ending, self._ended = asyncio.Lock(), False
+        self._key: Literal["unused", "unanswered", "answered"] = "unused"  # the state of the idempotency key
         self._last_try = False  # whether the latest try began with no time left
         self._granted_at = 0.0
         self._grant: _api.Grant | None = None
@@ -108,7 +108,7 @@ class Hold(Generic[L]):
         while True:
             self._last_try = not self._left()
             try:
-                return await self._try(replace(self._request, wait=self._left(), began=now()))
+                return await self._try(self._left())
             except LeaseHeld:
                 if self._left() < PAUSE:
                     raise
@@ -118,7 +118,7 @@ class Hold(Generic[L]):
 
     async def _poll(self) -> L | None:
         with contextlib.suppress(LeaseHeld, LeaseLost, TooBusy, Unavailable):
-            return await self._try(replace(self._request, wait=0), polling=True)
+            return await self._try(0, polling=True)
         return None
 
     async def _start_over(self, cause: Exception) -> None:
@@ -126,16 +126,18 @@ class Hold(Generic[L]):
             raise Unavailable(f"{self._request.name!r}: the lease ended before it could be used: {cause}") from cause
         await asyncio.sleep(min(PAUSE, self._left()))
 
-    async def _try(self, request: Request[_api.Grant], polling: bool = False) -> L:
+    async def _try(self, wait: float, polling: bool = False) -> L:
         """Raises LeaseLost if the grant cannot be used."""
-        self._unanswered = True
+        if self._key == "answered":  # the cluster would replay that response
+            self._request = replace(self._request, key=secrets.token_hex(16))
+        request = replace(self._request, wait=wait, began=now()) if self._request.wait else self._request
+        self._key = "unanswered"
         try:
-            grant = await self._send(request, self._timeout, "poll" if polling else "wait" if request.wait else "other")
+            grant = await self._send(request, self._timeout, "poll" if polling else "wait" if wait else "other")
         except (LeaseHeld, LeaseLost):
-            self._answered()
+            self._key = "answered"
             raise
-        self._answered()
-        self._grant = grant
+        self._key, self._grant = "answered", grant
         try:
             await self._extend(grant)
         except (LeaseLost, TooBusy, Unavailable) as error:
@@ -144,10 +146,6 @@ class Hold(Generic[L]):
         self._lease, self._granted_at = self._new_lease(grant), now()
         self._runtime.renewer.add(self._lease)
         return self._lease
-
-    def _answered(self) -> None:
-        """The cluster would replay its response for the same idempotency key."""
-        self._unanswered, self._request = False, replace(self._request, key=secrets.token_hex(16))
 
     async def _extend(self, grant: _api.Grant) -> None:
         """The expiry counts from the start of the attempt, so a long wait leaves little of it."""
@@ -174,15 +172,18 @@ class Hold(Generic[L]):
 
     async def _end(self, timeout: float) -> HighwaterError | None:
         """Both the holder and a closing client can call this."""
-        self._ending = self._ending or spawn(self._release(CLOSED_TIMEOUT if self._runtime.closed else timeout))
-        return await asyncio.shield(self._ending)
+        async with self._ending:
+            if self._ended:
+                return None
+            self._ended = True
+            return await self._release(CLOSED_TIMEOUT if self._runtime.closed else timeout)
 
     async def _release(self, timeout: float) -> HighwaterError | None:
         if self._task is None:
             return None
         if self._task.cancel():
             await asyncio.wait([self._task])
-        if self._unanswered and (self._task.cancelled() or self._runtime.closed):
+        if self._key == "unanswered" and (self._task.cancelled() or self._runtime.closed):
             # Repeating the request without a wait leaves the queue, or reveals a grant to release.
             with contextlib.suppress(HighwaterError):
                 self._grant = await self._send(replace(self._request, wait=0), min(timeout, CLEANUP_TIMEOUT))

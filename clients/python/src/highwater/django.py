@@ -81,7 +81,7 @@ class _ReadFromWriter:
     """A router that precedes the application's, so that a fenced block does not read from a lagging replica."""
 
     def db_for_read(self, model: Any, **hints: Any) -> str | None:
-        if not any(connection in _fenced for connection in connections.all()):
+        if not _fenced or not any(connection in _fenced for connection in connections.all()):
             return None
         alias: str = router.db_for_write(model, **hints)
         return alias if connections[alias] in _fenced else None

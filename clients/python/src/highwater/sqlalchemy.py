@@ -130,7 +130,7 @@ def _guard(target: Any, connection: Any) -> Guard:
 
     joined = connection.in_nested_transaction() or _is_in_outer_transaction(target)
     flushed = isinstance(target, Session) and _identity_map.has_flushed(target)
-    origin = Origin(target, connection.connection.driver_connection, joined=joined, flushed=flushed)
+    origin = Origin(target, getattr(connection.connection, "driver_connection", None), joined=joined, flushed=flushed)
     guard = guard_for(connection.dialect.name, query, origin)
     if connection.dialect.name == "postgresql" and getattr(connection.connection, "autocommit", False):
         raise BadRequest("target must not use the isolation level AUTOCOMMIT: a fenced block is one transaction")
