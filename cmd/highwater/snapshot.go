@@ -12,6 +12,7 @@ import (
 
 	"github.com/mattn/go-isatty"
 
+	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/lease"
 )
@@ -85,7 +86,6 @@ type snapshotInspect struct {
 	File string `arg:"" help:"Backup file."`
 }
 
-// Run inspects a backup.
 func (s *snapshotInspect) Run(_ context.Context, out *streams) error {
 	view, err := inspectFile(s.File)
 	if err != nil {
@@ -95,8 +95,7 @@ func (s *snapshotInspect) Run(_ context.Context, out *streams) error {
 }
 
 type snapshotRestore struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	File         string   `arg:"" help:"Backup file."`
 	TokenFloor   floorArg `default:"auto" placeholder:"auto|N" help:"Issue tokens above N, as well as above the automatic floor and all known tokens."`
 	Force        bool     `help:"Allow a --token-floor more than 2^40 above the automatic floor. This cannot be undone."`
@@ -105,11 +104,7 @@ type snapshotRestore struct {
 }
 
 // Run verifies the backup, asks for confirmation, and restores it.
-func (s *snapshotRestore) Run(ctx context.Context, out *streams) error {
-	c, err := s.client()
-	if err != nil {
-		return err
-	}
+func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *streams) error {
 	view, err := inspectFile(s.File)
 	if err != nil {
 		return err
@@ -131,7 +126,8 @@ func (s *snapshotRestore) Run(ctx context.Context, out *streams) error {
 	}
 	defer f.Close()
 	progress := newProgress(out, "sent", view.Bytes)
-	done, err := c.Restore(ctx, io.TeeReader(f, progress), lease.RestoreRequest{AtLeast: lease.Token(s.TokenFloor), OtherCluster: s.OtherCluster, Force: s.Force})
+	request := lease.RestoreRequest{AtLeast: lease.Token(s.TokenFloor), OtherCluster: s.OtherCluster, Force: s.Force}
+	done, err := c.Restore(ctx, io.TeeReader(f, progress), request)
 	progress.end()
 	if err != nil {
 		return err

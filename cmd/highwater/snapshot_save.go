@@ -18,17 +18,13 @@ import (
 )
 
 type snapshotSave struct {
-	endpointFlags
-	printFlags
+	clientFlags
 	File  string `arg:"" help:"Destination. An existing file is replaced once the new backup is verified."`
 	Stale bool   `help:"Save the first endpoint's local state, which may be stale. Needs no quorum."`
 }
 
 // Run saves a backup. The file gets its name only after it has been synced and verified.
 func (s *snapshotSave) Run(ctx context.Context, out *streams) error {
-	if _, err := s.client(); err != nil {
-		return err
-	}
 	target, err := s.target()
 	if err != nil {
 		return err
