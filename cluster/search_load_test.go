@@ -39,13 +39,19 @@ func (s *search) startLoad() {
 		s.goroutines.Go(func() { s.sendBulk(r) })
 	}
 	shared := &register{values: map[string]history.Record{}}
-	for i := range s.Clients {
-		c := &searchClient{search: s, name: fmt.Sprint("c", i), dice: s.dice.fork(), register: shared}
+	start := func(name string, turns ...searchWorkload) {
+		c := &searchClient{search: s, name: name, dice: s.dice.fork(), register: shared}
 		s.goroutines.Go(func() {
 			for s.ctx.Err() == nil {
 				pick(c.dice, turns...).turn(c)
 			}
 		})
+	}
+	for i := range s.Clients {
+		start(fmt.Sprint("c", i), turns...)
+	}
+	for i := 0; s.Long && i < 5; i++ {
+		start(fmt.Sprint("p", i), searchWorkload{turn: (*searchClient).longWaits})
 	}
 }
 
@@ -117,6 +123,15 @@ func (c *searchClient) queues() {
 	c.use(c.send(r))
 }
 
+// longWaits queues for leases that nobody releases, so that a waiter can outlive its node's claims.
+func (c *searchClient) longWaits() {
+	r := c.request("long")
+	r.Name, r.TTLMs, r.WaitMs = "long", pick[int64](c.dice, 3000, 6000), 20_000
+	if r = c.send(r); r.Outcome == history.OK {
+		c.write(r)
+	}
+}
+
 func (c *searchClient) groups() {
 	r := c.request("groups")
 	r.With, r.WaitMs = []string{fmt.Sprint("groups/", 2+c.dice.IntN(2))}, pick[int64](c.dice, 0, 1000)
@@ -163,14 +178,17 @@ func (c *searchClient) sessions() {
 func (c *searchClient) sequences() { c.send(c.next()) }
 
 func (c *searchClient) batches() {
-	var then []history.Record
-	for _, r := range c.batch(c.request("batches"), c.next(), c.request("batches/"+c.name)) {
+	var next, then []history.Record
+	if c.dice.chance(0.5) { // a node never resends a batch that allocates values
+		next = append(next, c.next())
+	}
+	for _, r := range c.batch(append(next, c.request("batches"), c.request("batches/"+c.name))...) {
 		if r.Op == history.OpAcquire && r.Outcome == history.OK {
 			then = append(then, about(pick(c.dice, history.OpRenew, history.OpRelease), r))
 		}
 	}
 	if len(then) > 0 {
-		c.batch(append(then, c.next())...)
+		c.batch(append(then, next...)...)
 	}
 }
 

@@ -120,7 +120,9 @@ func (s *search) inject(node string) {
 		return
 	}
 	fix := repair{what: name + " " + node, do: do}
-	if r.chance(0.4) {
+	if s.Long && r.chance(0.7) {
+		fix.at = time.Now().Add(s.FaultTime)
+	} else if r.chance(0.4) {
 		fix.at = time.Now().Add(r.between(pick(r, time.Millisecond, DefaultRaftTimeout), s.FaultTime))
 	} else {
 		fix.at = time.Now().Add(s.FaultTime)

@@ -54,6 +54,7 @@ type mix struct {
 	AutoFloor     bool
 
 	Storms []time.Duration // the length of each
+	Long   bool            // faults, leases and waits outlast the product's timeouts of 5 s
 	// CalmSync is how long an fsync takes after each storm, when a quorum must serve.
 	CalmSync time.Duration
 
@@ -93,8 +94,9 @@ func drawMix(r dice, with string) mix {
 	// Long storms and slow calms take several times the usual work, so few runs have them.
 	if r.chance(0.07) {
 		m.Storms = []time.Duration{r.between(8*time.Second, 16*time.Second)}
-		m.FaultGap, m.FaultTime = 3*m.FaultGap, r.between(6*time.Second, 12*time.Second)
-		m.Bulk = r.chance(0.4)
+		// Few faults that last, because the timeouts that these runs must reach start anew with each leader.
+		m.FaultGap, m.FaultTime = r.between(2*time.Second, 6*time.Second), r.between(6*time.Second, 12*time.Second)
+		m.Long, m.Bulk, m.Reactions = true, r.chance(0.4), min(m.Reactions, 0.1)
 	} else {
 		m.Storms = []time.Duration{r.between(2*time.Second, 5*time.Second), r.between(2*time.Second, 5*time.Second)}
 	}
