@@ -29,6 +29,7 @@ var Simulation = map[string][]Edit{
 		$0`}},
 	"floor-advance":         {{cluster, "protect := followsClock(p.info)", "$0 && !BUG"}},
 	"snapshot-confirmation": {{cluster, "if !s.confirmed()", "$0 && !BUG"}},
+	"batch-retry":           {{fsm, "roles&acquires != 0 || roles == renews|releases", "!BUG && ($0)"}},
 	"heartbeat-handler": {
 		{raftnet, "SetHeartbeatHandler(func(raft.RPC))", "SetHeartbeatHandler(own func(raft.RPC))"},
 		{raftnet, "SetHeartbeatHandler(t.heartbeat)", "$0; if BUG { t.NetworkTransport.SetHeartbeatHandler(own) }"},

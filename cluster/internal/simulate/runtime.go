@@ -55,9 +55,10 @@ func unseededAlginit() {
 		New: "$0 if spanOfHeap(r8(p)) != nil { return seed }\n",
 	},
 
-	// Without garbage collection all memory is new, and small pages would cost many faults.
-	{
-		Files: "mem_linux.go", Old: "	if debug.disablethp != 0 {\n",
-		New: "	sysHugePageOS(v, n)\n$0",
-	},
+	// The rest only saves time. Without garbage collection all memory is new, so small pages would cost many faults,
+	// each of Raft's connections would clear half a megabyte, and stacks would never start at their usual size.
+	{Files: "mem_linux.go", Old: "	if debug.disablethp != 0 {\n", New: "	sysHugePageOS(v, n)\n$0"},
+	{Files: "../bufio/bufio.go", Old: "max(size, minReadBufferSize)", New: "min($0, 16<<10)"},
+	{Files: "../bufio/bufio.go", Old: "buf: make([]byte, size),", New: "buf: make([]byte, min(size, 16<<10)),"},
+	{Files: "stack.go", Old: "var startingStackSize uint32 = fixedStack", New: "var startingStackSize uint32 = 16 << 10"},
 }
