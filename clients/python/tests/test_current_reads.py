@@ -4,6 +4,7 @@ import unittest
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from typing import Any
+from unittest import mock
 
 import django as framework
 import sqlalchemy
@@ -16,6 +17,8 @@ import highwater
 import highwater.testing
 from counters import ASYNCPG, Base, Count, Helper, core, dbapi, django, engine, latest, new_counter, orm, run, unaware
 from writers import SERVERS
+
+OUTDATED = "fence outdated snapshot|could not serialize"  # from PostgreSQL
 
 framework.setup()
 client = highwater.testing.Client()
@@ -57,7 +60,7 @@ class Snapshots(unittest.TestCase):
                     holder.query(f"INSERT INTO notes VALUES ('{name}')")
                     rival_adds(database, name, 5)
                     lease = client.take_over(f"counts/{name}")
-                    self.assertRaisesRegex(highwater.BadRequest, "commit before the block", holder.add, lease, 7)
+                    self.assertRaisesRegex(Exception, f"commit before the block|{OUTDATED}", holder.add, lease, 7)
                     holder.add(lease, 7)
                     self.assertEqual((run(database, latest(name)), has_note(database, name)), (112, False))
 
@@ -90,6 +93,14 @@ class Snapshots(unittest.TestCase):
                 second.add(lease, 7, serial=2)
                 self.assertEqual(run(database, latest(name)), 112)
 
+    def test_an_earlier_postgresql_guard_needs_a_seal_before_pending_writes(self) -> None:
+        self.enterContext(mock.patch("highwater._guard._PostgreSQL._FINDS_MISSED_WRITES", "SELECT 1 WHERE false"))
+        with ExitStack() as stack:
+            holder, name = dbapi(stack, "postgresql", "REPEATABLE READ"), new_counter("postgresql")
+            holder.query(f"INSERT INTO notes VALUES ('{name}')")
+            with self.assertRaisesRegex(highwater.BadRequest, "seal first"):
+                holder.add(client.take_over(f"counts/{name}"), 7)
+
     def test_a_restart_keeps_the_isolation_level(self) -> None:
         with ExitStack() as stack:
             holder = dbapi(stack, "postgresql")
@@ -101,7 +112,7 @@ class Snapshots(unittest.TestCase):
         for database in SERVERS:
             with self.subTest(database), ExitStack() as stack:
                 holder, name = django(stack, database, "REPEATABLE READ"), new_counter(database)
-                with self.assertRaisesRegex(highwater.BadRequest, "outermost"), transaction.atomic(database):
+                with self.assertRaisesRegex(Exception, f"outermost|{OUTDATED}"), transaction.atomic(database):
                     holder.read(name)
                     rival_adds(database, name, 5, serial=1)
                     holder.add(client.take_over(f"counts/{name}"), 7, serial=2)

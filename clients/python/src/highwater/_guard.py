@@ -84,6 +84,9 @@ class _PostgreSQL(Guard):
         "AS serializable, pg_current_snapshot()::text, date_part('epoch', pg_postmaster_start_time()), "
         "hashtext(current_database())"
     )
+    _FINDS_MISSED_WRITES = (
+        "SELECT 1 FROM pg_proc WHERE proname = '_missed_locker' AND pronamespace = 'fence'::regnamespace"
+    )
     _checked = False
 
     def present(self, leases: Sequence[BaseLease], enter_all: Callable[[], None]) -> None:
@@ -93,7 +96,8 @@ class _PostgreSQL(Guard):
         self._checked = True
         commits = [lease._last_commits.get(self._database) for lease in leases if lease not in self.origin.covered]
         if self.origin.joined or self._id:  # it has an ID once it has written or locked a row
-            if not all(commits):  # otherwise the guard refuses a snapshot that predates the seal
+            # Every guard refuses a snapshot that predates a seal. Since v0.4.0 it needs no seal to find a missed write.
+            if not all(commits) and not self.query(self._FINDS_MISSED_WRITES, ()):
                 raise _outdated(self.origin)
         elif not all(commit and self._sees(commit) for commit in commits):
             level = "SERIALIZABLE" if self._serializable else "REPEATABLE READ"
