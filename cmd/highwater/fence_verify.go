@@ -95,7 +95,9 @@ func (v *fenceVerify) static(ctx context.Context, out *streams) error {
 	return nil
 }
 
-func (v *fenceVerify) check(ctx context.Context, out *streams, target conform.Target) (report conform.Report, err error) {
+func (v *fenceVerify) check(
+	ctx context.Context, out *streams, target conform.Target,
+) (report conform.Report, err error) {
 	if v.Paths == "" && len(target.Paths()) == 0 {
 		return report, lease.BadRequest("--paths", "is required for %s", v.Target.Kind())
 	}

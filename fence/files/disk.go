@@ -51,7 +51,8 @@ func inheritOwner(dir *os.Root, created *os.File) error {
 	if owner.Uid == 0 {
 		return nil
 	}
-	return hint.With(created.Chown(int(owner.Uid), int(owner.Gid)), "run this as the directory's owner, user %d", owner.Uid)
+	err = created.Chown(int(owner.Uid), int(owner.Gid))
+	return hint.With(err, "run this as the directory's owner, user %d", owner.Uid)
 }
 
 // writeTemp creates a temporary file, calls fill, and then calls publish to give the file its final name.

@@ -57,7 +57,8 @@ func (d *deployment) missing(ctx context.Context) error {
 // witnessed calls install and leaves the witnesses. After a loss the key stays absent until Raise sets it. A loss is
 // noted before install and a new guard after it, so that a failure neither hides a loss nor invents one.
 func (d *deployment) witnessed(ctx context.Context, install func() error) error {
-	code := fmt.Sprintf("#!lua name=%s\nredis.register_function('%[1]s', function() return 1 end)\n", witnessLibrary(d.seed))
+	code := fmt.Sprintf("#!lua name=%s\nredis.register_function('%[1]s', function() return 1 end)\n",
+		witnessLibrary(d.seed))
 	load := func(n node) error { return n.FunctionLoadReplace(ctx, code).Err() }
 	t, err := d.witnesses(ctx)
 	if err == nil && d.lostLibrary(t) && t.key {

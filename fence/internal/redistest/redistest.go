@@ -1,6 +1,5 @@
-// Package redistest runs Redis servers for tests, from the program that is
-// installed, each in a directory and on a port of its own. A crash of the test
-// binary takes them with it.
+// Package redistest runs the installed Redis or Valkey server for tests, each with its own directory and port. The
+// servers exit with the test process.
 package redistest
 
 import (
@@ -22,7 +21,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/daemon"
 )
 
-// long is when a test gives up on something that should have happened.
+// long limits the wait in Await.
 const long = 30 * time.Second
 
 // Durable are the settings that a guard needs.
@@ -37,17 +36,16 @@ type Server struct {
 	process *daemon.Process
 }
 
-// lastPort is the last port that was tried. A member of a Redis Cluster listens at
-// busOffset above its port as well, and both are below the ports that the system gives to
-// outgoing connections.
+// lastPort is the last port that was tried. A cluster node also listens busOffset above its port. Both are below the
+// system's ephemeral ports.
 var lastPort atomic.Int64
 
 const busOffset = 10_000
 
 func init() { lastPort.Store(10_000 + rand.Int64N(busOffset-1000)) }
 
-// Start starts a server that ends with the test. args are more arguments of
-// redis-server, such as Durable; without them it keeps nothing over a crash.
+// Start runs a server until the test ends. args are further arguments of redis-server. Without Durable, a crash loses
+// all data.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
 	if testing.Short() {
@@ -65,7 +63,7 @@ func Start(t testing.TB, args ...string) *Server {
 		t.Skip(why)
 	}
 	s := &Server{program: program, dir: t.TempDir(), args: args}
-	// A server that writes its first append-only file does not end on SIGTERM.
+	// A server ignores SIGTERM while it writes its first append-only file.
 	t.Cleanup(func() { s.Kill(t) })
 	for range 1000 {
 		s.port = int(lastPort.Add(1))
@@ -108,21 +106,20 @@ func (s *Server) start(t testing.TB) {
 	}
 }
 
-// Addr is its address.
+// Addr returns the server's host and port.
 func (s *Server) Addr() string { return fmt.Sprintf("127.0.0.1:%d", s.port) }
 
-// Dir is its directory.
+// Dir returns the server's data directory.
 func (s *Server) Dir() string { return s.dir }
 
-// Client is a client that is closed when the test ends. It sends no command
-// twice.
+// Client returns a client that never retries, and is closed when the test ends.
 func (s *Server) Client(t testing.TB) *redis.Client {
 	rdb := redis.NewClient(&redis.Options{Addr: s.Addr(), MaxRetries: -1})
 	t.Cleanup(func() { rdb.Close() })
 	return rdb
 }
 
-// Restart ends the server in order and starts it again.
+// Restart shuts the server down and starts it again.
 func (s *Server) Restart(t testing.TB) {
 	t.Helper()
 	s.process.Stop()
@@ -144,7 +141,7 @@ func (s *Server) Kill(t testing.TB) {
 	}
 }
 
-// Await waits until a command's answer has text in it.
+// Await waits until a command's reply contains text.
 func Await(t testing.TB, rdb *redis.Client, command, text string) {
 	t.Helper()
 	var args []any

@@ -1,6 +1,5 @@
-// Package s3test runs an S3 server for the tests of one package: Versity's
-// gateway to a directory of its own, on a port of 127.0.0.1. A crash of the test
-// binary takes it with it.
+// Package s3test runs an S3 server for tests: Versity Gateway, on a temporary directory and a loopback port. It exits
+// with the test process.
 package s3test
 
 import (
@@ -21,15 +20,15 @@ import (
 )
 
 const (
-	// Program is what is run; Get is how to have it.
+	// Program is the server's executable, and Get the command that installs it.
 	Program = "versitygw"
 	Get     = "go install github.com/versity/versitygw/cmd/versitygw@v1.8.0"
 
-	// AccessKey and SecretKey are the server's.
+	// AccessKey and SecretKey are the server's credentials.
 	AccessKey = "fence-test"
 	SecretKey = "fence-test-secret"
 
-	// long is when a test gives up on something that should have happened.
+	// long limits the wait for the server to start.
 	long = 30 * time.Second
 )
 
@@ -71,7 +70,7 @@ func Start(t testing.TB, args ...string) *Server {
 	return s
 }
 
-// find looks where go install puts programs, too.
+// find also searches the directories of go install.
 func find() (string, error) {
 	if path, err := exec.LookPath(Program); err == nil {
 		return path, nil
@@ -107,13 +106,13 @@ func (s *Server) run() error {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("%s does not answer: %w", Program, err)
+			return fmt.Errorf("%s does not respond: %w", Program, err)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
 }
 
-// Kill ends the server as a power cut would.
+// Kill sends SIGKILL to the server and waits for it to exit.
 func (s *Server) Kill() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,16 +123,16 @@ func (s *Server) Kill() {
 	}
 }
 
-// Restart kills the server and runs it again on what it has stored.
+// Restart kills the server and starts it again with its data.
 func (s *Server) Restart(context.Context) error {
 	s.Kill()
 	return s.run()
 }
 
-// Client is a client of the server.
+// Client returns a client of the server.
 func (s *Server) Client(t testing.TB) *minio.Client { return s.ClientThrough(t, nil) }
 
-// ClientThrough is a client whose requests take a transport; nil is the usual one.
+// ClientThrough returns a client that uses a transport, or the default one if that is nil.
 func (s *Server) ClientThrough(t testing.TB, transport http.RoundTripper) *minio.Client {
 	t.Helper()
 	c, err := minio.New(s.Endpoint, &minio.Options{
@@ -145,7 +144,7 @@ func (s *Server) ClientThrough(t testing.TB, transport http.RoundTripper) *minio
 	return c
 }
 
-// Bucket makes a bucket.
+// Bucket creates a bucket.
 func (s *Server) Bucket(t testing.TB, name string) {
 	t.Helper()
 	if err := s.Client(t).MakeBucket(t.Context(), name, minio.MakeBucketOptions{}); err != nil {

@@ -35,7 +35,8 @@ func (t Target) Sealer(ctx context.Context) (fence.SealFunc, error) {
 		return store.Seal, err
 	}
 	// After an unencoded / or #, a driver takes the rest of a password for the database, and quotes it in errors.
-	if u, err := url.Parse(t.text); err == nil && (u.Opaque != "" || strings.Contains(cmp.Or(u.RawPath, u.EscapedPath())+u.Fragment, "@")) {
+	u, invalid := url.Parse(t.text)
+	if invalid == nil && (u.Opaque != "" || strings.Contains(cmp.Or(u.RawPath, u.EscapedPath())+u.Fragment, "@")) {
 		return nil, hint.With(lease.BadRequest("TARGET", "must have the form %s://USER:PASSWORD@HOST:PORT/…", u.Scheme),
 			"in a password, write @ : / ? # and %% as %%40 %%3A %%2F %%3F %%23 and %%25")
 	}
@@ -53,7 +54,7 @@ func (t Target) Sealer(ctx context.Context) (fence.SealFunc, error) {
 		_, err := redisOptions(t.text)
 		return sealWith(t.text, onRedis, redis.Seal), err
 	case httpKind.name:
-		if u, err := url.Parse(t.text); err != nil || u.Host == "" || strings.Trim(u.Path, "/") != "" {
+		if invalid != nil || u.Host == "" || strings.Trim(u.Path, "/") != "" {
 			return nil, lease.BadRequest("TARGET", "must be http://HOST:PORT or https://HOST:PORT, without a path")
 		}
 		return fencehttp.Guard(http.DefaultClient, t.text).Seal, nil
