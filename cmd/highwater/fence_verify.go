@@ -56,9 +56,9 @@ func (v *fenceVerify) Validate() error {
 
 // Errors that end verify after it has printed its report or plan.
 var (
-	errNotEnforced = errors.New("the guard is not enforced")
-	errNotConform  = errors.New("not all expectations hold")
-	errNotConfirmed   = errors.New("nothing was written")
+	errNotEnforced  = errors.New("the guard is not enforced")
+	errNotConform   = errors.New("not all expectations hold")
+	errNotConfirmed = errors.New("nothing was written")
 )
 
 // Run checks a guard.
