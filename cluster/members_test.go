@@ -389,7 +389,9 @@ func testJoinerVotesUnderLoad(t *testing.T) {
 
 // While one of three nodes is partitioned, the others are replaced, one under its old ID. It returns just as the leader
 // dies. The remaining two elect a leader, so it votes for a node that its own configuration lacks.
-func TestVoteForANodeOutsideTheConfiguration(t *testing.T) { simulated(t, testVoteForANodeOutsideTheConfiguration) }
+func TestVoteForANodeOutsideTheConfiguration(t *testing.T) {
+	simulated(t, testVoteForANodeOutsideTheConfiguration)
+}
 func testVoteForANodeOutsideTheConfiguration(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	old := c.follower().cfg.NodeID
