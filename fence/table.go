@@ -21,6 +21,9 @@ type TableOptions struct {
 	// NoEvict turns eviction off: a newer token only waits for an older token's transaction, and never ends its
 	// session. Resources span tables, so this applies to all tables that share marks while any of them has it.
 	NoEvict bool
+	// Evict turns eviction on for a guard that was upgraded from before v0.3.0. Such an upgrade leaves it off, because
+	// older writers may not survive an eviction. Other guards evict by default. It excludes NoEvict.
+	Evict bool
 
 	// Columns, AllowInsert and Maintainers are the table's [Exemptions].
 	Columns     []string

@@ -49,6 +49,23 @@ func changedFunctions(ctx context.Context, tx pgx.Tx, installed int) (findings [
 	return findings, nil
 }
 
+// lexeme matches the parts of a function's body that normalize must tell apart: quoted text, the template of the
+// trigger functions, and runs of comments and white space.
+var lexeme = regexp.MustCompile(`(?s)'[^']*'|"[^"]*"|\$body\$.*?\$body\$|(?:--[^\r\n]*|\s)+`)
+
+// normalize removes what migration tools and editors change without effect: comments, indentation and line endings.
+func normalize(body string) string {
+	return strings.Trim(lexeme.ReplaceAllStringFunc(body, func(text string) string {
+		switch text[0] {
+		case '\'', '"':
+			return text
+		case '$': // a comment here could hold a format directive
+			return strings.Join(strings.Fields(text), " ")
+		}
+		return " "
+	}), " ")
+}
+
 // checksum identifies a function's definition. Settings are name=value, in any order and letter case.
 func checksum(definer bool, settings []string, body string) string {
 	lines := []string{fmt.Sprint(definer)}
@@ -56,7 +73,7 @@ func checksum(definer bool, settings []string, body string) string {
 		lines = append(lines, strings.NewReplacer(" = ", "=", `"`, "").Replace(strings.ToLower(s)))
 	}
 	slices.Sort(lines[1:])
-	return fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(append(lines, body), "\n"))))
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(append(lines, normalize(body)), "\n"))))
 }
 
 var currentChecksums = sync.OnceValue(func() map[string]string {

@@ -29,6 +29,9 @@ func (o *InstallOptions) check() error {
 	if err := o.Mode.Check(); err != nil {
 		return err
 	}
+	if o.Evict && o.NoEvict {
+		return lease.BadRequest("evict", "cannot be combined with no-evict")
+	}
 	if o.LockTimeout == 0 {
 		o.LockTimeout = DefaultLockTimeout
 	}
@@ -114,8 +117,8 @@ func (o InstallOptions) protectSQL() string {
 	if len(o.Maintainers) > 0 {
 		args = append(args, "maintainers => "+array(o.Maintainers))
 	}
-	if o.NoEvict {
-		args = append(args, "evict => false")
+	if o.Evict || o.NoEvict {
+		args = append(args, fmt.Sprint("evict => ", o.Evict))
 	}
 	return "SELECT fence.protect(" + strings.Join(args, ", ") + ")"
 }

@@ -37,7 +37,7 @@ func rowsOf(ctx context.Context, config *pgx.ConnConfig, table, query string, wi
 	var resource, owner string
 	var settings []string
 	err = tx.QueryRow(ctx, `
-		select substring(f.prosrc from E'fence_is := (.*?);\n    IF '), c.relowner::regrole::text, f.proconfig
+		select substring(f.prosrc from 'fence_is := (.*?);[[:space:]]+IF '), c.relowner::regrole::text, f.proconfig
 		from fence.protected p join pg_class c on c.oid = p.rel join pg_proc f on f.oid = to_regprocedure(p.fn || '()')
 		where fence._name(p.rel) = $1 and not exists (
 			select from fence.protected q join pg_class d on d.oid = q.rel

@@ -3,14 +3,18 @@ package postgres
 import (
 	"embed"
 	"fmt"
+	"regexp"
 	"strings"
 )
 
 // version is the value of fence.settings.version that the scripts install.
-const version = 4
+const version = 5
 
 //go:embed sql
 var scripts embed.FS
+
+// include matches a comment that stands for the text of another file.
+var include = regexp.MustCompile(`/\* (\w+)\.sql \*/`)
 
 // script concatenates files of the sql directory.
 func script(names ...string) string {
@@ -20,18 +24,16 @@ func script(names ...string) string {
 		if err != nil {
 			panic(err)
 		}
-		before, after, includes := strings.Cut(string(text), "/* foreign.sql */")
-		if includes {
-			before += script("foreign")
-		}
-		all.WriteString(before + after + "\n")
+		all.WriteString(include.ReplaceAllStringFunc(string(text), func(comment string) string {
+			return script(include.FindStringSubmatch(comment)[1])
+		}) + "\n")
 	}
 	return all.String()
 }
 
 // schemaSQL creates or upgrades the schema fence. Each file builds on those before it.
 func schemaSQL() string {
-	return script("tables", "partitions", "integrity", "errors", "announce", "admit", "evict", "marks",
+	return script("tables", "partitions", "integrity", "errors", "announce", "snapshot", "admit", "evict", "marks",
 		"maintenance", "report", "check", "catalog", "compile", "problems", "grants", "protect", "ddl", "ownership")
 }
 

@@ -79,9 +79,9 @@ const tablesSQL = `
 
 // evictsSQL is fence._evicts, for every version and for readers.
 const evictsSQL = `
-	select version >= 4
+	select version >= 4 and not to_jsonb(s) @> '{"no_evict": true}'
 	   and not exists (select from fence.protected p where to_jsonb(p) @> '{"evict": false}')
-	from fence.settings`
+	from fence.settings s`
 
 func inspect(ctx context.Context, tx pgx.Tx) (report Inspection, err error) {
 	if err := tx.QueryRow(ctx, "select version from fence.settings").Scan(&report.Version); err != nil {

@@ -31,7 +31,10 @@ DECLARE
   v_holder text COLLATE "C" := nullif(p_holder, '');
   v_mark   record;
   v_least  bigint;
-  v_late   boolean := false;
+  v_fixed  boolean;            -- whether the snapshot predates this call; see snapshot.sql
+  v_free   boolean := true;
+  v_locker xid;
+  v_late   boolean := false;   -- whether the snapshot may miss an earlier write
   v_unused text;
 BEGIN
   IF p_token IS NULL OR p_token < 1 OR p_token > 999999999999999 THEN
@@ -52,7 +55,8 @@ BEGIN
       IF v_holder <> v_mark.holder THEN
         PERFORM fence._raise('TF003', format('fence conflict token=%s resource=%s', p_token, p_resource),
           'Stop using this token: it was also issued to another holder. '
-          'The authority was restored, or "highwater dev" restarted without --data-dir.',
+          'The authority was restored, "highwater dev" restarted without --data-dir, '
+          'or one holder presents its token under two names.',
           p_resource, p_token, v_mark.token);
       END IF;
       RETURN true;
@@ -62,16 +66,31 @@ BEGIN
         PERFORM fence._raise('TF004', 'fence unacceptable resource: must be a valid lease name',
           'Use 1 to 512 bytes, without control characters or empty, "." or ".." segments.', p_resource, p_token);
       END IF;
-      IF NOT p_wait THEN RETURN fence._try_first_mark(p_resource, p_token, v_holder); END IF;
-      SELECT s.least INTO v_least FROM fence.settings s FOR SHARE;
-      IF NOT FOUND THEN PERFORM fence._forgot(); END IF;
-      IF p_token < v_least THEN PERFORM fence._stale(p_resource, p_token, v_least, NULL); END IF;
-      -- This also waits for open inserts without a token, see fence._unclaimed.
-      INSERT INTO fence.high_water (resource, token, holder) VALUES (p_resource, p_token, v_holder)
-      ON CONFLICT (resource) DO NOTHING;
+      IF p_wait THEN
+        SELECT s.least INTO v_least FROM fence.settings s FOR SHARE;
+        IF NOT FOUND THEN PERFORM fence._forgot(); END IF;
+        IF p_token < v_least THEN PERFORM fence._stale(p_resource, p_token, v_least, NULL); END IF;
+        -- This also waits for open inserts without a token, see fence._unclaimed.
+        INSERT INTO fence.high_water (resource, token, holder) VALUES (p_resource, p_token, v_holder)
+        ON CONFLICT (resource) DO NOTHING;
+        CONTINUE WHEN NOT FOUND;   -- another transaction came first
+      ELSIF NOT fence._try_first_mark(p_resource, p_token, v_holder) THEN
+        RETURN false;
+      END IF;
+      IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        v_late := fence._missed_insert(p_resource);
+      END IF;
+      EXIT;
     ELSE   -- a higher token, or the first holder of a mark that was raised without one
-      PERFORM FROM fence.high_water h WHERE h.resource = p_resource COLLATE "C" FOR UPDATE SKIP LOCKED;
-      IF NOT FOUND THEN
+      v_fixed := v_mark.token < p_token
+        AND current_setting('transaction_isolation') IN ('repeatable read', 'serializable');
+      -- Keep older tokens from locking the mark between the read of xmax and the lock that overwrites it.
+      IF v_fixed AND p_queue THEN v_free := pg_try_advisory_xact_lock(fence._lock_key(p_resource, 0)); END IF;
+      SELECT h.xmax INTO v_locker FROM fence.high_water h WHERE h.resource = p_resource COLLATE "C" AND v_free
+         FOR UPDATE SKIP LOCKED;
+      IF FOUND THEN
+        IF v_fixed THEN v_late := fence._missed_locker(v_locker); END IF;
+      ELSE
         IF NOT p_wait THEN RETURN false; END IF;
         BEGIN
           PERFORM pg_advisory_xact_lock(fence._lock_key(p_resource, 0));
@@ -83,20 +102,16 @@ BEGIN
           IF NOT FOUND THEN RAISE SQLSTATE 'TF000'; END IF;
         EXCEPTION WHEN SQLSTATE 'TF000' THEN CONTINUE;
         END;
-        v_late := v_mark.token < p_token
-          AND current_setting('transaction_isolation') IN ('repeatable read', 'serializable');
+        v_late := v_fixed;
       END IF;
       UPDATE fence.high_water h
          SET token = p_token, holder = v_holder, raised_at = clock_timestamp(), raised_by = session_user
        WHERE h.resource = p_resource COLLATE "C" AND (h.token < p_token OR h.token = p_token AND h.holder IS NULL);
-    END IF;
-    IF FOUND THEN   -- otherwise another transaction came first: retry
-      -- The snapshot lacks what the older token wrote during the wait. Those writers left the mark unchanged, so
-      -- the server reports no conflict itself.
-      IF v_late THEN PERFORM fence._outdated(p_resource, p_token, v_mark.token); END IF;
-      RETURN true;
+      EXIT WHEN FOUND;   -- otherwise another transaction came first
     END IF;
   END LOOP;
+  IF v_late THEN PERFORM fence._outdated(p_resource, p_token, v_mark.token); END IF;
+  RETURN true;
 END $$;
 
 -- Claims live in 64 transaction-local settings, chosen by hash, so that a row check parses few of them. Each names

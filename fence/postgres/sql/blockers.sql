@@ -1,5 +1,5 @@
 -- The transactions that can keep a newer token waiting, oldest first: session, role, resource, age in seconds, and
--- the command that ends it. Read-only, and valid for versions 2 to 4 of the schema.
+-- the command that ends it. Read-only, and valid for versions 2 to 5 of the schema.
 WITH locks AS MATERIALIZED (
   SELECT * FROM pg_locks
    WHERE pid IS DISTINCT FROM pg_backend_pid()
@@ -14,7 +14,7 @@ WITH locks AS MATERIALIZED (
   SELECT least(interval '2s', min(substring(c FROM '^lock_timeout=(.*)')::interval)) AS length
     FROM pg_proc, unnest(proconfig) c WHERE oid = to_regprocedure('fence.enter(text,bigint,text)')
 ), listed AS (
-  SELECT o.pid, o.keys, x.gid, coalesce(a.usename, x.owner, '') AS role,
+  SELECT o.pid, o.keys, x.gid, coalesce(a.usename, x.owner, '') AS role, /* committing.sql */ AS committing,
          clock_timestamp() - coalesce(a.xact_start, x.prepared) AS age
     FROM open o LEFT JOIN pg_stat_activity a ON a.pid = o.pid
     LEFT JOIN pg_prepared_xacts x ON o.pid IS NULL AND x.transaction = ANY (o.xids)
@@ -30,6 +30,7 @@ SELECT coalesce(l.gid, l.pid::text), l.role::text,
                   WHERE k BETWEEN 7378000000000000001 AND 7378999999999999999
                     AND hashtextextended(h.resource, greatest(k, 0) - 7378000000000000000) = ANY (l.keys) LIMIT 1), ''),
        coalesce(floor(extract(epoch FROM l.age)), 0)::bigint,
-       CASE WHEN l.gid IS NULL THEN format('SELECT pg_terminate_backend(%s)', l.pid)
+       CASE WHEN l.committing THEN '(do not end it: it is committing, and may be waiting for a standby)'
+            WHEN l.gid IS NULL THEN format('SELECT pg_terminate_backend(%s)', l.pid)
             ELSE format('ROLLBACK PREPARED %L', l.gid) END
   FROM listed l

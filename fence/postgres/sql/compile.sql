@@ -64,7 +64,7 @@ BEGIN
      SELECT refobjsubid FROM pg_depend
       WHERE classid = 'pg_rewrite'::regclass AND objid = ANY (v_rules) AND refobjid = a.attrelid);
   EXECUTE format('CREATE INDEX ON pg_temp.fence_new ((%s))', new_name);
-  IF columns IS NULL THEN RAISE 'it reads no column'; END IF;
+  columns := coalesce(columns, '{}');   -- a constant: one lease guards the whole table
   IF EXISTS (SELECT FROM pg_attribute WHERE attrelid = p_tab AND attname = ANY (columns) AND attgenerated = 'v') THEN
     RAISE 'it reads a virtual generated column, which triggers cannot see';
   END IF;
@@ -120,8 +120,8 @@ BEGIN
     SELECT CASE WHEN atttypid = ANY ('{numeric,_numeric,jsonb}'::regtype[]) THEN 'record_ne' ELSE 'record_image_ne' END,
            array_agg(attname::text)
       FROM pg_attribute WHERE attrelid = p.root AND attname = ANY (p.guarded_columns) GROUP BY 1) c (how, names);
-  RETURN format($body$
--- made by fence.protect version 3
+  -- The marker is a literal, because migration tools drop lines that begin a comment.
+  RETURN chr(10) || '-- made by fence.protect version 3' || format($body$
 DECLARE
   fence_old ALIAS FOR OLD;
   fence_new ALIAS FOR NEW;
@@ -151,8 +151,8 @@ BEGIN
     fence_ok := fence._check(fence_was, TG_RELID, %3$s);
   END IF;
   RETURN NULL;
-END $body$, format(v_tied, p_old), format(v_tied, p_new), v_report, format(v_tied, v_typed),
-    format(v_tied, coalesce(v_changed, 'true')), p.allow_insert::text);
+END $body$, format(v_tied, p_old), format(v_tied, p_new), v_report,
+    format(v_tied, coalesce(v_typed, 'true')), format(v_tied, coalesce(v_changed, 'true')), p.allow_insert::text);
 END $$;
 
 -- The SET clauses of a row trigger function. Even immutable expressions depend on settings, and a row must have the

@@ -25,7 +25,8 @@ $$;
 CREATE OR REPLACE FUNCTION fence._outdated(p_resource text, p_token bigint, p_mark bigint)
 RETURNS boolean LANGUAGE sql AS $$
   SELECT fence._raise('40001', format('fence outdated snapshot token=%s resource=%s', p_token, p_resource),
-    'Call fence.enter in a READ COMMITTED transaction of its own, then retry.', p_resource, p_token, p_mark)
+    'This transaction''s snapshot may miss a write from before its claim. Roll back, seal by calling fence.enter in a '
+    'READ COMMITTED transaction of its own, then retry.', p_resource, p_token, p_mark)
 $$;
 
 CREATE OR REPLACE FUNCTION fence._bad_token(p_resource text, p_given text, p_token bigint)

@@ -5,7 +5,25 @@
 
 CREATE OR REPLACE FUNCTION fence._evicts() RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS
-$$ SELECT NOT EXISTS (SELECT FROM fence.protected WHERE NOT evict) $$;
+$$ SELECT NOT EXISTS (SELECT FROM fence.protected WHERE NOT evict UNION ALL SELECT FROM fence.settings WHERE no_evict) $$;
+
+-- Whether a session is committing; null if the caller may not see that. Ending a session that waits for a synchronous
+-- standby rolls nothing back: it exposes a commit that a failover can lose.
+CREATE OR REPLACE FUNCTION fence._sees_commit(p_pid int) RETURNS boolean
+LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+  SELECT pg_stat_clear_snapshot();
+  SELECT /* committing.sql */ FROM pg_stat_get_activity(p_pid) a WHERE a.query <> '<insufficient privilege>'
+$$;
+
+CREATE OR REPLACE FUNCTION fence._owner_sees_commit(p_pid int) RETURNS boolean
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ SELECT fence._sees_commit(p_pid) $$;
+
+-- Null if neither the caller nor the guard's owner can tell, and commits can wait for a standby.
+CREATE OR REPLACE FUNCTION fence._committing(p_pid int) RETURNS boolean
+LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+  SELECT coalesce(fence._sees_commit(p_pid), fence._owner_sees_commit(p_pid),
+                  CASE WHEN current_setting('synchronous_standby_names') = '' THEN false END)
+$$;
 
 -- A sequence keeps the count even if the successor rolls back. nextval logs 32 values ahead, which a crash would add
 -- to the count; setval logs the exact one. Aborting the subtransaction releases the lock.
@@ -18,7 +36,8 @@ BEGIN
 EXCEPTION WHEN SQLSTATE 'TF000' THEN NULL;
 END $$;
 
--- Ends the session that runs a transaction. Returns false if the transaction is over or the caller may not end it.
+-- Ends the session that runs a transaction. Returns false if the transaction is over or committing, or if the caller
+-- may not end it.
 CREATE OR REPLACE FUNCTION fence._evict(p_xid xid, p_resource text, p_token bigint) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE v_pid int;
@@ -28,27 +47,40 @@ BEGIN
   -- Look up and signal in one statement: the session may have moved on to another transaction, or another client.
   SELECT l.pid INTO v_pid FROM pg_locks l
    WHERE CASE WHEN l.transactionid = p_xid AND l.mode = 'ExclusiveLock' AND l.granted
-              THEN pg_terminate_backend(l.pid) END;
-  IF NOT FOUND THEN RETURN false; END IF;
+              THEN CASE WHEN NOT fence._committing(l.pid) THEN pg_terminate_backend(l.pid) END END;
+  IF NOT FOUND THEN RAISE SQLSTATE 'TF000'; END IF;   -- releases the lock
   PERFORM fence._count_eviction();
   RAISE LOG 'fence evicted session % for token=% resource=%', v_pid, p_token, coalesce(p_resource, '(all)');
   RETURN true;
-EXCEPTION WHEN insufficient_privilege THEN RETURN false;
+EXCEPTION WHEN insufficient_privilege OR SQLSTATE 'TF000' THEN RETURN false;
 END $$;
 
 CREATE OR REPLACE FUNCTION fence._busy(p_resource text, p_token bigint) RETURNS boolean
-LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-  SELECT fence._raise('55P03', format('fence busy token=%s resource=%s', p_token, coalesce(p_resource, '(all)')),
-    'Retry with the same token. ' || coalesce(string_agg(CASE
-      WHEN x.gid IS NULL THEN format('Session %s of role %I has an older token; that role or a superuser can run '
-                                     'SELECT pg_terminate_backend(%1$s).', o.pid, coalesce(a.usename, '?'))
-      ELSE format('A prepared transaction has an older token; role %I or a superuser can run ROLLBACK PREPARED %L.',
-                  x.owner, x.gid) END, ' '),
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE v_who text;
+BEGIN
+  BEGIN
+    SELECT string_agg(CASE
+      WHEN x.gid IS NOT NULL THEN
+        format('A prepared transaction has an older token; role %I or a superuser can run ROLLBACK PREPARED %L.',
+               x.owner, x.gid)
+      WHEN c.committing THEN
+        format('Session %s has an older token and is committing. Do not end it; check the synchronous standbys.', o.pid)
+      WHEN c.committing IS NULL THEN
+        format('Session %s of role %I has an older token, and may be committing: that takes pg_read_all_stats to see.',
+               o.pid, coalesce(a.usename, '?'))
+      ELSE format('Session %s of role %I has an older token; that role or a superuser can run '
+                  'SELECT pg_terminate_backend(%1$s).', o.pid, coalesce(a.usename, '?')) END, ' ') INTO v_who
+      FROM (SELECT * FROM fence._older(p_resource, p_token) LIMIT 3) o
+      LEFT JOIN pg_stat_activity a ON a.pid = o.pid LEFT JOIN pg_prepared_xacts x ON x.transaction = o.xid,
+      fence._committing(coalesce(o.pid, 0)) c (committing);
+  EXCEPTION WHEN insufficient_privilege THEN NULL;   -- a hardened server can hide its sessions and locks
+  END;
+  RETURN fence._raise('55P03', format('fence busy token=%s resource=%s', p_token, coalesce(p_resource, '(all)')),
+    'Retry with the same token. ' || coalesce(v_who,
       'Another transaction has locked the mark; "highwater fence status" lists those that stay open.'),
-    p_resource, p_token)
-    FROM (SELECT * FROM fence._older(p_resource, p_token) LIMIT 3) o
-    LEFT JOIN pg_stat_activity a ON a.pid = o.pid LEFT JOIN pg_prepared_xacts x ON x.transaction = o.xid
-$$;
+    p_resource, p_token);
+END $$;
 
 -- Claims the resources or, with p_raise, raises the mark of one and returns the number of marks raised. It waits up
 -- to lock_timeout, in slices, because a session cannot act while it waits. After each slice it evicts the older
@@ -85,12 +117,13 @@ BEGIN
     IF c.resource IS DISTINCT FROM v_for THEN v_for := c.resource; v_since := v_waited; END IF;
     v_waited := v_waited + v_slice;
     v_slice := 2 * v_slice;
+    IF NOT v_evicts THEN PERFORM fence._busy(c.resource, c.token); END IF;
     PERFORM pg_stat_clear_snapshot();
     -- A transaction's age counts as grace too, or a short lock_timeout would never evict. Raising every mark goes by
     -- age where it is visible, because most transactions of older tokens are not what it waits for.
     FOR s IN SELECT o.xid, a.xact_start <= clock_timestamp() - v_grace * interval '1ms' AS aged
                FROM fence._older(c.resource, c.token) o LEFT JOIN pg_stat_activity a ON a.pid = o.pid
-              WHERE v_evicts AND o.pid IS NOT NULL AND NOT o.maintenance AND o.xid <> ALL (v_ended) LOOP
+              WHERE o.pid IS NOT NULL AND NOT o.maintenance AND o.xid <> ALL (v_ended) LOOP
       CONTINUE WHEN (s.aged OR v_waited - v_since >= v_grace AND (s.aged IS NULL OR c.resource IS NOT NULL))
         IS NOT TRUE;
       CONTINUE WHEN NOT fence._evict(s.xid, c.resource, c.token);

@@ -1,4 +1,4 @@
--- The findings of Verify: effect, subject, text. Read-only, and valid for versions 2 to 4 of the schema.
+-- The findings of Verify: effect, subject, text. Read-only, and valid for versions 2 to 5 of the schema.
 WITH guard AS (
   -- The role that the guard runs as.
   SELECT f.proowner AS owner, r.rolname, r.rolsuper, r.rolcanlogin
@@ -119,6 +119,10 @@ SELECT effect, regexp_replace(subject, '[\x01-\x1f\x7f]', '?', 'g'),
         ('pg_execute_server_program', 'access the server''s files'),
       ('pg_create_subscription', 'apply unchecked rows')) x (name, may) JOIN pg_roles f ON f.rolname = x.name, people r
    WHERE r.rolcanlogin AND pg_has_role(r.oid, f.oid, 'MEMBER')
+  UNION ALL
+  SELECT 3, 'note', 'guard', 'warning: eviction is off, because the guard was upgraded from before v0.3.0; '
+      'upgrade its writers, then run highwater fence install with --evict'
+    FROM fence.settings s WHERE to_jsonb(s) @> '{"no_evict": true}'
   UNION ALL
   -- The trigger function contains the OID that the table had at installation.
   SELECT 3, 'note', relname, 'warning: was restored from a dump, with marks as old as the dump: '

@@ -25,12 +25,20 @@ $$;
 CREATE OR REPLACE FUNCTION fence._grant_writers(p_dropped text[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   v_enter   text := 'fence.enter(text, bigint, text), fence.enter_many(jsonb, text), '
-                    'fence._claim, fence._evicts, fence._older, fence._count_eviction';
+                    'fence._claim, fence._evicts, fence._older, fence._count_eviction, '
+                    'fence._owner_sees_commit';
   v_tables  text := 'fence.settings, fence.protected, fence.protecting, fence.report, fence.report_queue, '
                     'fence.maintenance_log, fence.resets, fence.bulk_claims, fence.evictions';
   v_writers text[] := ARRAY(SELECT DISTINCT unnest(writers) FROM fence.protected);
   v_owners  text[] := ARRAY(SELECT DISTINCT pg_get_userbyid(c.relowner)
                               FROM fence.protected p JOIN pg_class c ON c.oid = p.rel);
+  -- Roles that an administrator has let read the guard's tables, as for change data capture. Their access is kept.
+  v_readers oid[] := ARRAY(
+    SELECT x.grantee FROM pg_namespace, aclexplode(nspacl) x WHERE nspname = 'fence' AND x.grantee <> 0
+    INTERSECT SELECT x.grantee FROM pg_class, aclexplode(relacl) x WHERE relnamespace = 'fence'::regnamespace
+    EXCEPT SELECT x.grantee FROM pg_proc f, aclexplode(f.proacl) x
+            WHERE f.oid = 'fence.enter(text,bigint,text)'::regprocedure
+    EXCEPT SELECT x.grantee FROM pg_attribute, aclexplode(attacl) x WHERE attrelid = 'fence.settings'::regclass);
   v_role    text;
   v_guard   record;
 BEGIN
@@ -73,10 +81,11 @@ BEGIN
   IF v_role IS NOT NULL THEN EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %s', v_enter, v_role); END IF;
 
   -- Table owners read the guard's tables for pg_dump. A former owner that kept the grant could not be dropped.
+  -- The redundant grant on a column tells an owner's grants from a reader's.
   FOR v_role IN
     SELECT r.rolname FROM pg_class c, aclexplode(c.relacl) x JOIN pg_roles r ON r.oid = x.grantee
      WHERE c.oid = 'fence.settings'::regclass AND x.grantee <> c.relowner
-       AND r.rolname NOT IN ('fence_owner', 'pg_monitor') AND r.rolname <> ALL (v_owners)
+       AND r.rolname NOT IN ('fence_owner', 'pg_monitor') AND r.rolname <> ALL (v_owners) AND r.oid <> ALL (v_readers)
   LOOP
     EXECUTE format('REVOKE SELECT ON %s FROM %I CASCADE', v_tables, v_role);
     IF v_role <> ALL (v_writers) THEN
@@ -85,6 +94,7 @@ BEGIN
   END LOOP;
   FOREACH v_role IN ARRAY v_owners LOOP
     EXECUTE format('GRANT SELECT ON %s, fence.high_water TO %I', v_tables, v_role);
+    EXECUTE format('GRANT SELECT (one) ON fence.settings TO %I', v_role);
   END LOOP;
 
   -- No other role may use the schema, because a dependent object would block uninstalling. No role may create in
@@ -94,5 +104,6 @@ BEGIN
   EXECUTE concat_ws(', ', 'GRANT USAGE ON SCHEMA fence TO pg_monitor',
     (SELECT fence._others(proacl, '{}') FROM pg_proc WHERE oid = 'fence.enter(text,bigint,text)'::regprocedure),
     (SELECT string_agg(quote_ident(rolname), ', ') FROM pg_roles
-      WHERE rolname = ANY (v_owners) OR rolname IN (SELECT unnest(maintainers) FROM fence.protected)));
+      WHERE rolname = ANY (v_owners) OR oid = ANY (v_readers)
+         OR rolname IN (SELECT unnest(maintainers) FROM fence.protected)));
 END $$;

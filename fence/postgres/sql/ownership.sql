@@ -28,6 +28,10 @@ BEGIN
   END IF;
 
   -- Undo ALTER DEFAULT PRIVILEGES.
+  FOR r IN SELECT fence._others(nspacl, ARRAY[nspowner]) AS others FROM pg_namespace
+            WHERE nspname = 'fence' AND NOT current_setting('fence.there')::boolean LOOP
+    IF r.others IS NOT NULL THEN EXECUTE format('REVOKE ALL ON SCHEMA fence FROM %s CASCADE', r.others); END IF;
+  END LOOP;
   FOR r IN SELECT oid::regclass AS rel,
                   fence._others(relacl, ARRAY[relowner, coalesce(to_regrole('fence_owner'), relowner)]) AS others
              FROM pg_class WHERE relnamespace = 'fence'::regnamespace AND relkind = 'r' LOOP
@@ -56,12 +60,13 @@ BEGIN
   GRANT EXECUTE ON FUNCTION fence._no_truncate, fence._same_columns, fence.maintenance TO PUBLIC;
   -- fence.enter calls these as the writer. They can do nothing that their caller cannot.
   GRANT EXECUTE ON FUNCTION fence._contend, fence._evict, fence._busy, fence._lock_key, fence._raise,
-    fence._bad_token, fence._outdated TO PUBLIC;
+    fence._bad_token, fence._outdated, fence._committing, fence._sees_commit TO PUBLIC;
   IF NOT EXISTS (SELECT FROM fence.protected) THEN
     REVOKE ALL ON FUNCTION fence.enter(text, bigint, text), fence.enter_many(jsonb, text) FROM PUBLIC;
   END IF;
 END $$;
 
 -- Last, because it queues a deferred trigger, and a table with one pending cannot be altered.
-UPDATE fence.settings SET version = 4, lost = lost OR current_setting('fence.lost')::boolean
- WHERE version <> 4 OR current_setting('fence.lost')::boolean;
+UPDATE fence.settings
+   SET version = 5, lost = lost OR current_setting('fence.lost')::boolean, no_evict = no_evict OR version < 4
+ WHERE version <> 5 OR current_setting('fence.lost')::boolean;

@@ -75,9 +75,10 @@ BEGIN
 END $$;
 
 -- Guards a table, or replaces its options. Waits for open writers and blocks new ones until the transaction ends.
+-- Only an explicit evict => true turns on the eviction that an upgrade left off.
 CREATE OR REPLACE FUNCTION fence.protect(tab regclass, resource text, mode text DEFAULT 'enforce',
   writers text[] DEFAULT NULL, columns text[] DEFAULT NULL, allow_insert boolean DEFAULT false,
-  maintainers text[] DEFAULT NULL, evict boolean DEFAULT true) RETURNS void LANGUAGE plpgsql
+  maintainers text[] DEFAULT NULL, evict boolean DEFAULT NULL) RETURNS void LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET quote_all_identifiers = off
 SET client_min_messages = warning SET jit = off AS $$
 DECLARE
@@ -109,7 +110,7 @@ BEGIN
     SELECT fence._column(tab, c), min(n) FROM unnest(columns) WITH ORDINALITY u (c, n) GROUP BY 1) x (name, n));
   v_new.guarded_attnums := fence._attnums(tab, v_new.guarded_columns);
   v_new.allow_insert := allow_insert;
-  v_new.evict := evict;
+  v_new.evict := evict IS NOT FALSE;
   v_new.maintainers := ARRAY(SELECT DISTINCT unnest(maintainers) ORDER BY 1);
   v_new := fence._compile(v_new);
 
@@ -135,6 +136,7 @@ BEGIN
   PERFORM fence._register(v_new, tab);
   PERFORM fence._register(v_new, relid) FROM pg_partition_tree(tab) WHERE relid <> tab;
   PERFORM fence._grant_writers(v_old.writers);
+  IF evict THEN UPDATE fence.settings SET no_evict = false WHERE no_evict; END IF;
   DELETE FROM fence.protecting WHERE xid = pg_current_xact_id();
 END $$;
 

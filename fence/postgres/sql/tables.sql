@@ -33,8 +33,8 @@ BEGIN
       USING ERRCODE = '42501', HINT = 'Ask a member of that role to install the guard.';
   ELSE
     IF to_regclass('fence.settings') IS NOT NULL THEN EXECUTE 'SELECT version FROM fence.settings' INTO have; END IF;
-    IF have > 4 THEN
-      RAISE 'fence: the installed guard has version %, newer than this installer''s 4', have
+    IF have > 5 THEN
+      RAISE 'fence: the installed guard has version %, newer than this installer''s 5', have
         USING ERRCODE = 'TF005', HINT = 'Upgrade highwater.';
     END IF;
   END IF;
@@ -55,8 +55,13 @@ BEGIN
     -- Added in version 4: marks were lost, and fence.raise has not raised them all since.
     ALTER TABLE fence.settings ADD lost boolean NOT NULL DEFAULT false;
   END IF;
+  IF NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = 'fence.settings'::regclass AND attname = 'no_evict') THEN
+    -- Added in version 5: the guard was upgraded from a version without eviction, whose writers may not survive one,
+    -- and no installation has asked for it since.
+    ALTER TABLE fence.settings ADD no_evict boolean NOT NULL DEFAULT false;
+  END IF;
 END $$;
-INSERT INTO fence.settings (version) VALUES (4) ON CONFLICT DO NOTHING;
+INSERT INTO fence.settings (version) VALUES (5) ON CONFLICT DO NOTHING;
 
 -- The high-water marks. Names compare byte for byte, hence COLLATE "C" here and in every comparison. Marks are kept
 -- forever: deleting one would readmit every old token.

@@ -23,6 +23,7 @@ type InstallOptions struct {
 	Mode          string        `default:"enforce" enum:"enforce,report" help:"enforce rejects writes without a token; report counts them."`
 	LockTimeout   time.Duration `default:"3s" help:"How long a new token waits for older transactions: 1ms to 24h (MySQL, MariaDB: whole seconds)."`
 	NoEvict       bool          `help:"Never end the session of a stalled holder; a new token fails after --lock-timeout instead."`
+	Evict         bool          `help:"Turn eviction on for a guard that was upgraded from before v0.3.0. Other guards evict by default."`
 	NoTransaction bool          `help:"With --print: omit BEGIN and COMMIT, for a migration tool's transaction."`
 }
 
@@ -43,6 +44,9 @@ func (o *InstallOptions) check(k kind) error {
 	if o.NoEvict && !k.evicts {
 		return lease.BadRequest("no-evict", "applies to PostgreSQL, MariaDB and MySQL, not to %s", k.name)
 	}
+	if o.Evict && !k.evicts {
+		return lease.BadRequest("evict", "applies to PostgreSQL, MariaDB and MySQL, not to %s", k.name)
+	}
 	for i, column := range o.Columns {
 		if o.Columns[i] = strings.TrimSpace(column); o.Columns[i] == "" {
 			return lease.BadRequest("columns", "must be column names separated by commas")
@@ -55,7 +59,7 @@ func (o *InstallOptions) tableOptions() fence.TableOptions {
 	return fence.TableOptions{
 		Table: o.Table, Resource: o.Resource, Writers: o.Writer, Mode: fence.Mode(o.Mode), LockTimeout: o.LockTimeout,
 		Columns: o.Columns, AllowInsert: o.AllowInsert, Maintainers: o.Maintainer, NoTransaction: o.NoTransaction,
-		NoEvict: o.NoEvict,
+		NoEvict: o.NoEvict, Evict: o.Evict,
 	}
 }
 

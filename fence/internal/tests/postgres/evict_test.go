@@ -331,3 +331,63 @@ func TestOwnerCannotEvictAnotherRoleByRaising(t *testing.T) {
 	}
 	old.ok("commit")
 }
+
+// The standby is absent, so a commit waits until it is cancelled. It has its own server, because that is a setting of
+// the whole server.
+func TestCommittingSessionIsNotEvicted(t *testing.T) {
+	t.Parallel()
+	superusers, owners := evicting(t, "postgres", 2100*time.Millisecond), evicting(t, "tabowner", 2100*time.Millisecond)
+	signaller := "signaller_" + owners.name
+	superusers.exec("create role " + signaller + " login in role pg_signal_backend")
+	for _, d := range []*database{superusers, owners} {
+		d.install(t, postgres.InstallOptions{Table: "invoices", Resource: "'invoices/' || id",
+			LockTimeout: 2100 * time.Millisecond, Writers: []string{"app", signaller}})
+	}
+	primary := server.Standby(t)
+	admin := primary.Connect(t, "postgres", "postgres")
+	exec(t, admin, "select pg_promote()")
+	exec(t, admin, "alter system set synchronous_standby_names = 'absent'")
+	primary.Restart(t)
+
+	for i, c := range []struct {
+		d                     *database
+		successor, sql, cause string
+	}{
+		{superusers, "app", "begin; %s; commit", "is committing"},
+		{superusers, signaller, "%s", "is committing"},
+		{owners, "app", "%s", "is committing"},
+		{owners, signaller, "begin; %s; commit", "may be committing.*pg_read_all_stats"},
+	} {
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			t.Parallel()
+			d := &database{t, c.d.name, primary.Connect(t, "postgres", c.d.name)}
+			as := func(role string) *session { return &session{d, primary.Connect(t, role, d.name)} }
+			id, old := fmt.Sprint("S", i), as("app")
+			pid := itoa(old.conn.PgConn().PID())
+			commit := old.start(fmt.Sprintf(c.sql, claim("invoices/"+id, 41)+"insert into invoices values ('"+id+"')"))
+			d.until("select wait_event from pg_stat_activity where pid = "+pid, "SyncRep")
+
+			busy := as(c.successor).fails("begin; "+claim("invoices/"+id, 42), "55P03")
+			wantText(t, busy.Hint, "Session "+pid+" .*"+c.cause)
+			d.want("select count(*)::text from invoices where id = '"+id+"'", "0")
+			if b := as("postgres"); c.d == superusers && !slices.ContainsFunc((&database{t, d.name, b.conn}).status().Blockers,
+				func(b fence.Blocker) bool { return b.Session == pid && strings.Contains(b.End, "committing") }) {
+				t.Error("status does not say that the session is committing")
+			}
+			d.exec("select pg_cancel_backend(" + pid + ")")
+			commit.ok()
+		})
+	}
+}
+
+func TestGuardThatDoesNotEvictNeedsNoAccessToSessions(t *testing.T) {
+	t.Parallel()
+	d := unguarded(t)
+	d.install(t, postgres.InstallOptions{Table: "invoices", Resource: "'invoices/' || id", NoEvict: true,
+		LockTimeout: 100 * time.Millisecond})
+	d.exec("revoke all on pg_stat_activity, pg_locks from public; " +
+		"revoke all on function pg_stat_clear_snapshot, pg_terminate_backend from public")
+	old := d.stall(enter(41) + set(41))
+	wantText(t, d.app().fails(enter(42), "55P03").Message, "^fence busy")
+	old.ok("commit")
+}

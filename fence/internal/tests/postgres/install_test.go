@@ -118,7 +118,6 @@ level: enforced" (id text);
 		{"\"x\nlevel: enforced\"", "id", "TF005", "control characters in its name"},
 		{"nowhere", "id", "42P01", `"nowhere" does not exist`},
 		{"invoices", "ident", "TF005", `column "ident" does not exist`},
-		{"invoices", "'constant'", "TF005", "reads no column"},
 		{"invoices", "public.loose(id)", "TF005", "needs the function public.loose(text), which is not built in"},
 		{"invoices", "(select max(id) from public.lines)", "TF005", "cannot use subquery"},
 		{"invoices", "max(id)", "TF005", "aggregate functions are not allowed"},
@@ -464,8 +463,8 @@ func TestInstallIsRefused(t *testing.T) {
 	})
 	t.Run("over a newer one", func(t *testing.T) {
 		d := guarded(t)
-		d.exec("update fence.settings set version = 5")
-		if _, err := postgres.Install(ctx, d.admin, guards[0]); err == nil || !strings.Contains(err.Error(), "version 5") {
+		d.exec("update fence.settings set version = 6")
+		if _, err := postgres.Install(ctx, d.admin, guards[0]); err == nil || !strings.Contains(err.Error(), "version 6") {
 			t.Error(err)
 		}
 		d.wantSound(fence.LevelEnforced)
@@ -1077,7 +1076,7 @@ func TestStatusAndFloor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.Marks != 2 || s.Highest != 9 || s.Least != 0 || s.Version != 4 || len(s.Tables) != 3 || s.Level != fence.LevelEnforced {
+	if s.Marks != 2 || s.Highest != 9 || s.Least != 0 || s.Version != 5 || len(s.Tables) != 3 || s.Level != fence.LevelEnforced {
 		t.Errorf("%+v", s)
 	}
 	if _, err := postgres.Raise(ctx, d.admin, "", 100); err != nil {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/scripttest"
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/testbin"
@@ -135,7 +136,7 @@ func TestReleasedGuardWorksAndUpgradesInPlace(t *testing.T) {
 }
 
 func upgradeInPlace(t *testing.T, commit, released string) {
-	from := map[string]int{"f211aba": 2, "3592315": 3}[commit]
+	from := map[string]int{"f211aba": 2, "3592315": 3, "05ffddf": 4}[commit]
 	for role, level := range installers {
 		d := owned(t)
 		d.admin = d.as(role).conn
@@ -169,8 +170,10 @@ func upgradeInPlace(t *testing.T, commit, released string) {
 		if err != nil || len(high) != 1 {
 			t.Fatal(high, err)
 		}
-		_, err = postgres.Reset(t.Context(), d.admin, fence.Reset{Marks: high, To: 41})
-		wantText(t, hint.Of(err), "fence install")
+		if from < 4 {
+			_, err = postgres.Reset(t.Context(), d.admin, fence.Reset{Marks: high, To: 41})
+			wantText(t, hint.Of(err), "fence install")
+		}
 		const marks = "select json_agg(h order by resource)::text from fence.high_water h"
 		before := d.text(marks)
 
@@ -179,16 +182,62 @@ func upgradeInPlace(t *testing.T, commit, released string) {
 			t.Errorf("findings %v", r.Findings)
 		}
 		d.want(marks, before)
-		works(4)
+		works(5)
 		app.ok("update invoices set note = 'x'; insert into invoices values ('N')")
 		wantText(t, fenceCommand(t, released, "floor", url), "^42\n")
 		wantText(t, fenceCommand(t, released, "raise", url, "--resource=invoices/B", "--to=43"), "raised 1 mark")
 		stalled := d.stall(enter(42) + "update parts set v = 2 where id = 'A'")
+		if from < 4 {
+			d.wantEvictionLeftOff(url, r)
+			app.fails(enter(43), "55P03")
+			stalled.ok("commit")
+			wantText(t, fenceCommand(t, testbin.Current(t), "install", url, "--evict", "--table=invoices",
+				"--resource='invoices/' || id"), "is guarded")
+			d.install(t, shared("invoices", "amount")) // it stays on
+			stalled = d.stall(enter(42))
+		}
+		if s := d.status(); !s.Evict || finds(s.Inspection, fence.Note, "guard", "--evict") {
+			t.Errorf("eviction is off: %+v", s)
+		}
 		app.ok(enter(43)) // what released clients send
 		stalled.wantEnded("42")
 		d.as("tabowner").ok("create table parts_9 partition of parts for values in (9)")
 		if r := d.install(t, guards[2]); r.Level != level || finds(r, fence.Note, "public.parts", "another version") {
 			t.Errorf("findings %v", r.Findings)
 		}
+	}
+}
+
+// wantEvictionLeftOff checks that an upgrade and the commands after it say that eviction is off, and leave it so.
+func (d *database) wantEvictionLeftOff(url string, upgrade postgres.Inspection) {
+	d.t.Helper()
+	if !finds(upgrade, fence.Note, "guard", "--evict") {
+		d.t.Errorf("findings %v", upgrade.Findings)
+	}
+	binary := testbin.Current(d.t)
+	wantText(d.t, fenceCommand(d.t, binary, "install", url, "--table=lines", "--resource=invoice"),
+		"eviction is off.*--evict")
+	wantText(d.t, fenceCommand(d.t, binary, "status", url), "eviction: off", "eviction is off.*--evict")
+}
+
+func TestScriptSurvivesMigrationToolsAndLineEndings(t *testing.T) {
+	t.Parallel()
+	for name, rewrite := range scripttest.Rewrites {
+		d := unguarded(t)
+		d.exec(rewrite(migration(t, shared("invoices", "amount"))))
+		d.app().fails(set(1), "TF002")
+		d.app().ok(enter(42) + set(1))
+		if r := d.wantSound(fence.LevelEnforced); finds(r, fence.Note, "public.invoices", "another version") {
+			t.Errorf("%s: findings %v", name, r.Findings)
+		}
+	}
+}
+
+func TestCommentedOutCodeIsAChange(t *testing.T) {
+	t.Parallel()
+	d := owned(t)
+	d.exec(strings.Replace(migration(t, guards[0]), "IF v_late THEN", "-- IF v_late THEN", 1))
+	if r := d.wantSound(fence.LevelNone); !finds(r, fence.Broken, "fence._admit", "was changed") {
+		t.Errorf("findings %v", r.Findings)
 	}
 }

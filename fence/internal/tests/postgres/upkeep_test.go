@@ -187,3 +187,44 @@ func TestHintForRefusedDDLWorksAsTyped(t *testing.T) {
 		admin.ok(unprotect + "; " + sql)
 	}
 }
+
+func TestConstantResourceGuardsTheWholeTable(t *testing.T) {
+	t.Parallel()
+	for _, columns := range [][]string{nil, {"amount"}} {
+		d := unguarded(t)
+		r := d.install(t, postgres.InstallOptions{Table: "invoices", Resource: "'catalog/writer'", Columns: columns})
+		if r.Level != fence.LevelEnforced || len(r.Samples) != 3 || r.Samples[0] != "catalog/writer" {
+			t.Errorf("%+v", r)
+		}
+		app := d.app()
+		app.fails(set(1), "TF002")
+		app.ok(claim("catalog/writer", 42) + "update invoices set amount = 1; insert into invoices values ('N'); " +
+			"delete from invoices where id = 'B'")
+		app.fails(claim("catalog/writer", 41), "TF001")
+	}
+}
+
+func TestRejectedInsertShowsTheMarkOfItsName(t *testing.T) {
+	t.Parallel()
+	d := evicting(t, "postgres", long)
+	app := d.app()
+	app.ok(enter(8642) + "delete from invoices where id = 'A'")
+	e := app.fails("insert into invoices values ('A')", "TF002")
+	wantText(t, e.Message+e.Detail, "has a mark, high_water=8642 resource=invoices/A", `"high_water" : 8642`)
+}
+
+func TestReinstallKeepsReadersButNotFormerOwners(t *testing.T) {
+	t.Parallel()
+	d := unguarded(t)
+	reader, former := "capture_"+d.name, "former_"+d.name
+	d.exec("create role " + reader + " login; create role " + former + "; alter table invoices owner to " + former)
+	o := postgres.InstallOptions{Table: "invoices", Resource: "id", Writers: []string{"app"}}
+	d.install(t, o)
+	d.exec("grant usage on schema fence to " + reader + "; grant select on all tables in schema fence to " + reader +
+		"; alter table invoices owner to tabowner")
+	d.install(t, o)
+	d.install(t, guards[1])
+	d.exec("select fence.unprotect('public.lines')")
+	d.as(reader).ok("table fence.high_water; table fence.settings")
+	d.exec("drop role " + former) // fails while it has a grant
+}

@@ -1,0 +1,53 @@
+-- Detecting a snapshot that predates a takeover.
+--
+-- REPEATABLE READ and SERIALIZABLE take their snapshot before fence.enter runs. If the snapshot shows the token as the
+-- mark, it includes every older write, because the raise waited for them. Otherwise an older token may have committed
+-- since. It only locked the mark, so the server reports no conflict, and these functions look for its traces.
+
+-- The lowest ID of a transaction that has committed, in any database, but is not in the snapshot. Null if none has.
+CREATE OR REPLACE FUNCTION fence._first_unseen_commit() RETURNS xid8 LANGUAGE plpgsql AS $$
+DECLARE v_xid xid8;
+BEGIN
+  SELECT x INTO v_xid FROM pg_snapshot_xip(pg_current_snapshot()) x WHERE pg_xact_status(x) = 'committed' ORDER BY x;
+  IF FOUND THEN RETURN v_xid; END IF;
+  v_xid := pg_snapshot_xmax(pg_current_snapshot());
+  WHILE pg_xact_status(v_xid) IS DISTINCT FROM 'committed' LOOP
+    v_xid := (v_xid::text::bigint + 1)::text::xid8;
+  END LOOP;
+  RETURN v_xid;
+EXCEPTION WHEN invalid_parameter_value THEN RETURN NULL;   -- that ID has not been assigned yet
+END $$;
+
+-- Whether the snapshot may miss a transaction that had locked a mark. p_xmax is the row's xmax before this transaction
+-- locked it: the last locker, or a multixact of lockers. SQL cannot tell which, so both readings are tried. A locker
+-- that replaced a missed one is itself not in the snapshot. Snapshots omit subtransactions, whose IDs follow their
+-- parent's, so every locker from the first unseen commit on counts.
+CREATE OR REPLACE FUNCTION fence._missed_locker(p_xmax xid) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  v_first   xid8 := fence._first_unseen_commit();
+  v_lockers xid[] := ARRAY[p_xmax];
+BEGIN
+  IF v_first IS NULL OR p_xmax = '0' THEN RETURN false; END IF;
+  BEGIN
+    v_lockers := v_lockers || ARRAY(SELECT m.xid FROM pg_get_multixact_members(p_xmax) m);
+  EXCEPTION WHEN internal_error THEN NULL;   -- there is no such multixact
+  END;
+  RETURN EXISTS (
+    SELECT FROM unnest(v_lockers) l
+     WHERE l <> pg_current_xact_id()::xid
+       AND (age(l) <= greatest(age(v_first::xid), age(pg_snapshot_xmax(pg_current_snapshot())::xid))
+         OR l IN (SELECT x::xid FROM pg_snapshot_xip(pg_current_snapshot()) x)));
+END $$;
+
+-- Whether the snapshot may miss a row that was inserted without a token, before this transaction gave the resource its
+-- first mark. The placeholder of fence._unclaimed is invisible, but its index entry stays while a snapshot can miss it,
+-- and the statistics count the entries that a scan visits. The new mark accounts for one.
+CREATE OR REPLACE FUNCTION fence._missed_insert(p_resource text) RETURNS boolean
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE v_before bigint := pg_stat_get_xact_tuples_returned('fence.high_water_pkey'::regclass);
+BEGIN
+  IF NOT EXISTS (SELECT FROM fence.protected WHERE allow_insert) THEN RETURN false; END IF;
+  PERFORM count(*) FROM fence.high_water h WHERE h.resource = p_resource COLLATE "C";
+  RETURN pg_stat_get_xact_tuples_returned('fence.high_water_pkey'::regclass) <> v_before + 1
+    AND fence._first_unseen_commit() IS NOT NULL;
+END $$;
