@@ -62,7 +62,8 @@ func (c openClaim) lowestResource(ctx context.Context, conn *sql.Conn) (string, 
 }
 
 // blockers lists the transactions that have outlasted the grace period and have an announced claim or keep
-// another waiting for a mark, and all prepared transactions. With an error, it returns what it has found so far.
+// another waiting for a mark, and all prepared transactions. While eviction is off no claim is announced, so it lists
+// all that have locked rows. With an error, it returns what it has found so far.
 func blockers(ctx context.Context, conn *sql.Conn) (all []fence.Blocker, err error) {
 	claims, err := openClaims(ctx, conn)
 	if ignore(err, errNoTable) != nil { // before version 3
@@ -85,6 +86,10 @@ func blockers(ctx context.Context, conn *sql.Conn) (all []fence.Blocker, err err
 	if ignore(err, 1142) != nil { // MySQL needs SELECT on performance_schema
 		return nil, err
 	}
+	off, err := noEvictTables(ctx, conn)
+	if ignore(err, errNoTable) != nil {
+		return nil, err
+	}
 	long, err := longTransactions(ctx, conn)
 	if err != nil {
 		return nil, err
@@ -96,7 +101,7 @@ func blockers(ctx context.Context, conn *sql.Conn) (all []fence.Blocker, err err
 				return all, err
 			}
 		}
-		if i >= 0 || slices.Contains(waitedFor, b.Session) {
+		if i >= 0 || len(off) > 0 || slices.Contains(waitedFor, b.Session) {
 			all = append(all, b)
 		}
 	}
@@ -104,24 +109,35 @@ func blockers(ctx context.Context, conn *sql.Conn) (all []fence.Blocker, err err
 	return append(all, prepared...), err
 }
 
+// committingSQL tests whether the session in a row of PROCESSLIST is committing.
+const committingSQL = "(STATE LIKE '%semi-sync%' OR STATE LIKE '%commit%' OR TRIM(INFO) LIKE 'COMMIT%') IS TRUE"
+
+// endCommitting replaces the command that ends a blocker, which would do harm; see fence.evict.
+const endCommitting = "(do not end it: it is committing, and may be waiting for a replica)"
+
+// longTransactions lists the transactions that hold locks and have outlasted the grace period.
 func longTransactions(ctx context.Context, conn *sql.Conn) (all []fence.Blocker, err error) {
 	// InnoDB gives trx_started in the system's time zone.
 	if err := run(ctx, conn, "SET SESSION time_zone = 'SYSTEM'"); err != nil {
 		return nil, err
 	}
-	rows, err := conn.QueryContext(ctx, `SELECT p.ID, p.USER, TIMESTAMPDIFF(SECOND, t.trx_started, NOW()) AS age
+	rows, err := conn.QueryContext(ctx, `SELECT p.ID, p.USER, TIMESTAMPDIFF(SECOND, t.trx_started, NOW()) AS age,
+		`+committingSQL+`
 		FROM information_schema.INNODB_TRX t JOIN information_schema.PROCESSLIST p ON p.ID = t.trx_mysql_thread_id
-		HAVING age >= ? ORDER BY age DESC, 1`, graceSeconds)
+		WHERE t.trx_lock_structs > 0 HAVING age >= ? ORDER BY age DESC, 1`, graceSeconds)
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
 	for rows.Next() {
 		var b fence.Blocker
-		if err := rows.Scan(&b.Session, &b.Role, &b.Seconds); err != nil {
+		var committing bool
+		if err := rows.Scan(&b.Session, &b.Role, &b.Seconds, &committing); err != nil {
 			return nil, err
 		}
-		b.End = "KILL " + b.Session + ";"
+		if b.End = "KILL " + b.Session + ";"; committing {
+			b.End = endCommitting
+		}
 		all = append(all, b)
 	}
 	return all, rows.Err()

@@ -1,11 +1,15 @@
 package mysql
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
+	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/shell"
 )
 
@@ -73,6 +77,63 @@ func (v *inspection) sharedNames() error {
 	return nil
 }
 
+// markUsers holds the guarded tables, by whether they are in the connection's database. Both
+// lists are empty for a connection without one, which stands for the whole server.
+type markUsers struct{ own, others []guarded }
+
+func readMarkUsers(ctx context.Context, q sqlrows.Querier) (u markUsers, err error) {
+	var database string
+	if err := q.QueryRowContext(ctx, "SELECT IFNULL(DATABASE(), '')").Scan(&database); err != nil || database == "" {
+		return u, err
+	}
+	fields := func(g *guarded) []any { return []any{&g.schema, &g.name, &g.resource} }
+	tables, err := sqlrows.Collect(ctx, q, fields,
+		"SELECT table_schema, table_name, resource FROM fence.protected WHERE table_schema <> ?", probed.schema)
+	if err != nil {
+		return u, err
+	}
+	// A table that was copied with its triggers is not registered, so its expression is unknown.
+	copies, err := sqlrows.Collect(ctx, q, fields, `SELECT DISTINCT EVENT_OBJECT_SCHEMA, EVENT_OBJECT_TABLE, ''
+		  FROM information_schema.TRIGGERS WHERE DEFINER = ? AND TRIGGER_SCHEMA <> 'fence' AND NOT EXISTS (
+			SELECT 1 FROM fence.protected WHERE table_schema = EVENT_OBJECT_SCHEMA AND table_name = EVENT_OBJECT_TABLE)`,
+		owner)
+	for _, g := range append(tables, copies...) {
+		if g.schema == database {
+			u.own = append(u.own, g)
+		} else {
+			u.others = append(u.others, g)
+		}
+	}
+	return u, err
+}
+
+// usersOf returns the names of the tables that can use a resource's mark. All use the minimum mark, whose name is "".
+func usersOf(tables []guarded, resource string) (names []string) {
+	for _, g := range tables {
+		if resource == "" || strings.HasPrefix(resource, leadingLiteral(g.resource)) {
+			names = append(names, g.String())
+		}
+	}
+	return names
+}
+
+func (u markUsers) onlyOthers(resource string) bool {
+	return len(u.own) > 0 && usersOf(u.own, resource) == nil && usersOf(u.others, resource) != nil
+}
+
+// checkReset refuses marks that other databases can use. Their writers may get tokens from another cluster.
+func (u markUsers) checkReset(marks []fence.NamedMark) error {
+	for _, m := range marks {
+		if others := usersOf(u.others, m.Resource); others != nil {
+			return hint.With(fmt.Errorf("nothing was lowered: the mark of %s also guards %s, where a reset could let "+
+				"late writes through", cmp.Or(m.Resource, "names without a mark"), strings.Join(others, ", ")),
+				"reinstall with a --resource prefix that no other database uses; if all databases of this server "+
+					"use the same cluster, leave the database out of the URL to reset them all")
+		}
+	}
+	return nil
+}
+
 // mayOverlap reports whether two expressions are the same, or begin with literals of which one is a prefix of
 // the other.
 func mayOverlap(a, b string) bool {
@@ -93,5 +154,5 @@ func leadingLiteral(expression string) string {
 	if !strings.HasPrefix(rest, "'") || quoted(rest) < 0 {
 		return ""
 	}
-	return rest[1 : quoted(rest)-1]
+	return rest[1 : 1+strings.IndexAny(rest[1:], `'\`)] // up to the first escape
 }

@@ -85,7 +85,7 @@ func whoBlocks(ctx context.Context, conn *sql.Conn, resource string) string {
 	all, _ := blockers(ctx, conn) // without them the hint is less precise
 	var commands []string
 	for _, b := range all {
-		if resource == "" || b.Resource == "" || b.Resource == resource {
+		if b.End != endCommitting && (resource == "" || b.Resource == "" || b.Resource == resource) {
 			commands = append(commands, b.End)
 		}
 	}
@@ -102,23 +102,41 @@ func (v *inspection) eviction() error {
 		v.find(fence.Note, "guard", "version %d cannot evict a stalled holder; reinstall to upgrade", v.to.Version)
 		return nil
 	}
-	galera, err := sqlrows.Texts(v.ctx, v.conn, `SELECT 1 FROM DUAL WHERE FALSE /*M! OR EXISTS (
-		SELECT 1 FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON' AND VARIABLE_VALUE = 'ON') */`)
+	galera, err := isGalera(v.ctx, v.conn)
 	if err != nil {
 		return err
 	}
-	if len(galera) > 0 {
+	if galera {
 		v.find(fence.Note, "server", "warning: eviction is off, because Galera commits the transaction that runs "+
 			"KILL: a stalled holder blocks its successor")
 		return nil
 	}
-	tables, err := sqlrows.Texts(v.ctx, v.conn,
-		"SELECT CONCAT(table_schema, '.', table_name) FROM fence.no_evict ORDER BY 1")
-	if v.to.Evict = err == nil && len(tables) == 0; len(tables) > 0 {
+	tables, err := noEvictTables(v.ctx, v.conn)
+	v.to.Evict = err == nil && len(tables) == 0
+	if len(tables) > 0 && tables[0] == "" {
+		v.find(fence.Note, "guard", "warning: eviction is off, because the guard was upgraded from before v0.3.0; "+
+			"upgrade its writers, then run highwater fence install with --evict")
+		tables = tables[1:]
+	}
+	if len(tables) > 0 {
 		v.find(fence.Note, strings.Join(tables, ", "),
 			"installed with --no-evict: a stalled holder blocks its successor, in every table of this server")
 	}
 	return ignore(err, errNoTable)
+}
+
+// isGalera reports whether the server is a node of MariaDB Galera Cluster or Percona XtraDB Cluster.
+func isGalera(ctx context.Context, q sqlrows.Querier) (bool, error) {
+	rows, err := sqlrows.Texts(ctx, q, `SELECT 1
+		FROM /*M! information_schema.GLOBAL_VARIABLES */ /*!80000 performance_schema.global_variables */
+		WHERE VARIABLE_NAME = 'wsrep_on' AND VARIABLE_VALUE = 'ON' OR VARIABLE_NAME = 'pxc_strict_mode'`)
+	return len(rows) > 0, err
+}
+
+// noEvictTables lists the tables that turn eviction off. It begins with "" if an upgrade has left eviction off.
+func noEvictTables(ctx context.Context, q sqlrows.Querier) ([]string, error) {
+	return sqlrows.Texts(ctx, q,
+		"SELECT IF(table_name = '', '', CONCAT(table_schema, '.', table_name)) FROM fence.no_evict ORDER BY 1")
 }
 
 // readEvictions adds the count of evictions and the blockers.

@@ -23,7 +23,7 @@ const DefaultLockTimeout = 3 * time.Second
 type InstallOptions fence.TableOptions
 
 func (o *InstallOptions) guarded(t table) guarded {
-	return guarded{t, o.Resource, o.Mode, o.NoEvict, Exemptions{o.Columns, o.AllowInsert, o.Maintainers}}
+	return guarded{t, o.Resource, o.Mode, o.Evict, o.NoEvict, Exemptions{o.Columns, o.AllowInsert, o.Maintainers}}
 }
 
 func (o *InstallOptions) check() error {
@@ -35,6 +35,9 @@ func (o *InstallOptions) check() error {
 	}
 	if err := o.Mode.Check(); err != nil {
 		return err
+	}
+	if o.Evict && o.NoEvict {
+		return lease.BadRequest("evict", "cannot be combined with no-evict")
 	}
 	if o.LockTimeout == 0 {
 		o.LockTimeout = DefaultLockTimeout

@@ -99,6 +99,9 @@ func (g guarded) activate(triggers []statement) (all []statement) {
 		all = append(all, statement{
 			sql: "DELETE FROM fence.no_evict WHERE table_schema = DATABASE() AND table_name = " + literal(g.name)})
 	}
+	if g.evict { // see sql/tables.sql
+		all = append(all, statement{sql: "DELETE FROM fence.no_evict WHERE table_schema = '' AND table_name = ''"})
+	}
 	return append(all, statement{sql: g.storeExemptions()},
 		statement{sql: "UPDATE fence.protected SET resource = " + literal(g.resource) +
 			" WHERE table_schema = DATABASE() AND table_name = " + literal(g.name)})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"slices"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
@@ -11,19 +12,27 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Above returns the marks that are larger than limit, including the least mark.
+// Above returns the marks that are larger than limit, including the minimum mark. If db has a default database, it
+// omits the marks that only the tables of other databases can use.
 func Above(ctx context.Context, db *sql.DB, limit lease.Token) (all []fence.NamedMark, err error) {
 	if err := installed(ctx, db); err != nil {
 		return nil, explain(err)
 	}
 	all, err = sqlrows.Marks(ctx, db, `SELECT resource, token FROM fence.high_water WHERE token > ?
 		UNION ALL SELECT '', least FROM fence.settings WHERE least > ?`, int64(limit), int64(limit))
-	return all, explain(err)
+	if err != nil {
+		return nil, explain(err)
+	}
+	users, err := readMarkUsers(ctx, db)
+	return slices.DeleteFunc(all, func(m fence.NamedMark) bool { return users.onlyOthers(m.Resource) }), explain(err)
 }
 
 // Reset lowers marks in one transaction, records that, and returns those that it lowered. It needs UPDATE and
 // INSERT on the database fence. It evicts nobody, and returns fence.ErrBusy if a transaction holds one of the marks
 // for longer than DefaultLockTimeout.
+//
+// Marks belong to the server. If db has a default database, Reset refuses to lower a mark that a table of another
+// database can use.
 func Reset(ctx context.Context, db *sql.DB, r fence.Reset) (lowered []fence.NamedMark, err error) {
 	if err := r.Check(); err != nil {
 		return nil, err
@@ -39,6 +48,13 @@ func Reset(ctx context.Context, db *sql.DB, r fence.Reset) (lowered []fence.Name
 		if len(current) == 0 {
 			return hint.With(errors.New("the installed guard is too old to be reset"),
 				"upgrade it: run highwater fence install again with all its options")
+		}
+		users, err := readMarkUsers(ctx, conn)
+		if err != nil {
+			return err
+		}
+		if err := users.checkReset(r.Marks); err != nil {
+			return err
 		}
 		for n := 1; ; n++ {
 			if lowered, err = reset(ctx, conn, r); n == 10 || number(err) != errDeadlock {

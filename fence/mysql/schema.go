@@ -14,8 +14,9 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// version identifies the guard's SQL. Version 2 added exemptions, and version 3 eviction and resets.
-const version = 3
+// version identifies the guard's SQL. Version 2 added exemptions, and version 3 eviction and resets. Version 4
+// spares committing sessions, and takes no named locks unless it evicts.
+const version = 4
 
 // sqlMode is what the guard's procedures and triggers run with, as the server
 // writes it.
@@ -112,7 +113,8 @@ func (d dialect) schema(lockTimeout time.Duration) []statement {
 
 func (d dialect) parse(lockTimeout time.Duration, files ...string) (all []statement) {
 	script := strings.NewReplacer("{version}", fmt.Sprint(version), "{unfit}", strings.TrimSpace(unfitSQL),
-		"{leftovers}", leftoversSQL, "{lock_timeout}", fmt.Sprint(int(lockTimeout.Seconds())),
+		"{leftovers}", leftoversSQL, "{committing}", committingSQL,
+		"{lock_timeout}", fmt.Sprint(int(lockTimeout.Seconds())),
 	).Replace(strings.Join(files, "\n"))
 	isComment := func(line string) bool { return strings.HasPrefix(line, "--") }
 	for text := range strings.SplitSeq(d(script), "\n\n") {

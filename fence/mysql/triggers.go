@@ -16,6 +16,7 @@ type guarded struct {
 	table
 	resource string
 	mode     fence.Mode
+	evict    bool // see InstallOptions
 	noEvict  bool
 	Exemptions
 }

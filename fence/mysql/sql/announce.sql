@@ -34,17 +34,21 @@ BEGIN
   END WHILE;
 END;
 
--- Gives the session another slot and locks its row. @fence_slot is NULL if none was free.
+-- Gives the session another slot and locks its row. @fence_slot is NULL if none was free, if eviction is off, or if
+-- the server refuses named locks, as Percona XtraDB Cluster (1105) and some Galera versions (1235) do. A session
+-- without a slot announces nothing.
 CREATE DEFINER='fence_owner'@'localhost' PROCEDURE fence.take_slot() READS SQL DATA SQL SECURITY DEFINER
 BEGIN
-  DECLARE v_try, v_locked INT DEFAULT 0;
+  DECLARE v_try, v_locked, v_off INT DEFAULT 0;
   DECLARE v_slot INT;
   DECLARE v_name VARBINARY(9);
+  DECLARE EXIT HANDLER FOR 1105, 1235 SET @fence_slot = NULL, @fence_announced = '';
   CALL fence.withdraw(@fence_announced);
   IF @fence_slot IS NOT NULL THEN
     DO RELEASE_LOCK(@fence_slot);
   END IF;
-  WHILE NOT v_locked AND v_try < 64 DO
+  SELECT COUNT(*) INTO v_off FROM fence.no_evict PARTITION (p0) LOCK IN SHARE MODE;
+  WHILE NOT v_off AND NOT v_locked AND v_try < 64 DO
     SET v_slot = (CONNECTION_ID() + 61 * v_try) MOD 4096, v_name = CONCAT('fence', LPAD(v_slot, 4, '0')),
       v_try = v_try + 1;
     IF GET_LOCK(v_name, 0) THEN
@@ -73,7 +77,7 @@ BEGIN
     SET @fence_announced = '';
   END IF;
   SET @fence_first = FALSE;
-  IF IS_USED_LOCK(IFNULL(@fence_slot, 'fence0000')) = CONNECTION_ID() THEN
+  IF @fence_slot IS NOT NULL AND IS_USED_LOCK(@fence_slot) = CONNECTION_ID() THEN
     SELECT COUNT(*) INTO v_locked FROM fence.slots WHERE slot = v_slot FOR UPDATE SKIP LOCKED;
   END IF;
   IF NOT v_locked THEN

@@ -1,12 +1,5 @@
 -- Ending the session of a stalled holder. See announce.sql for how it is found.
 
--- The tables that were installed with --no-evict. Marks are shared, so one row turns eviction off for all.
-CREATE TABLE IF NOT EXISTS fence.no_evict (
-  table_schema VARCHAR(64) NOT NULL,
-  table_name   VARCHAR(64) NOT NULL,
-  PRIMARY KEY (table_schema, table_name)
-) ENGINE=InnoDB PARTITION BY KEY (table_name) PARTITIONS 1;
-
 -- token and role are the successor's. A session that is slow to roll back can have several rows.
 CREATE TABLE IF NOT EXISTS fence.evictions (
   id       VARBINARY(36)   NOT NULL PRIMARY KEY,
@@ -67,19 +60,32 @@ END;
 
 -- Ends the sessions that fence.blocker finds, as far as the caller's own privileges allow (1095), unless they
 -- have just ended (1094).
+--
+-- A session that is committing is spared: ending its wait for a semi-synchronous replica rolls nothing back, and
+-- exposes a commit that a failover can lose. A caller without PROCESS cannot see what another user's session does, and
+-- spares it if commits can wait like that. Percona XtraDB Cluster is treated as Galera is in fence.blocker.
 CREATE DEFINER='fence_owner'@'localhost' PROCEDURE fence.evict(p_resource VARBINARY(512), p_token BIGINT,
   OUT p_evicted BOOLEAN) MODIFIES SQL DATA SQL SECURITY INVOKER
 BEGIN
   DECLARE v_slot INT DEFAULT -1;
   DECLARE v_session BIGINT UNSIGNED;
+  DECLARE v_semisync, v_cluster, v_spared INT;
   SET p_evicted = FALSE;
+  SELECT COUNT(IF(VARIABLE_VALUE = 'ON', 1, NULL)), COUNT(IF(VARIABLE_NAME = 'pxc_strict_mode', 1, NULL))
+    INTO v_semisync, v_cluster
+    FROM /*M! information_schema.GLOBAL_VARIABLES */ /*!80000 performance_schema.global_variables */
+   WHERE VARIABLE_NAME IN ('rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_enabled', 'pxc_strict_mode');
   CALL fence.blocker(p_resource, p_token, v_slot, v_session);
-  WHILE v_session IS NOT NULL DO
+  WHILE v_session IS NOT NULL AND NOT v_cluster DO
     BEGIN
       DECLARE EXIT HANDLER FOR 1094, 1095 BEGIN END;
-      KILL CONNECTION v_session;
-      CALL fence.count_eviction(p_resource, p_token, v_session);
-      SET p_evicted = TRUE;
+      SELECT IFNULL(MAX({committing}), v_semisync) INTO v_spared
+        FROM information_schema.PROCESSLIST WHERE ID = v_session;
+      IF NOT v_spared THEN
+        KILL CONNECTION v_session;
+        CALL fence.count_eviction(p_resource, p_token, v_session);
+        SET p_evicted = TRUE;
+      END IF;
     END;
     CALL fence.blocker(p_resource, p_token, v_slot, v_session);
   END WHILE;

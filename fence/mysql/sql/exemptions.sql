@@ -27,7 +27,7 @@ CREATE TABLE IF NOT EXISTS fence.maintenance_log (
 ) ENGINE=InnoDB PARTITION BY KEY (id) PARTITIONS 1;
 
 -- Whether a row may be inserted under --allow-insert: with a valid claim, or if its resource
--- has no mark.
+-- has no mark. Otherwise it leaves the mark in @fence_marked_token, for the error of fence.check_row.
 --
 -- The first claim must wait for such an insert, or the row could appear after the holder has
 -- read. READ COMMITTED has no gap locks, so reading the missing mark would lock nothing.
@@ -45,7 +45,8 @@ BEGIN
   IF NOT p_allowed AND LENGTH(v_resource) BETWEEN 1 AND 512 THEN
     INSERT INTO fence.high_water PARTITION (p0) (resource, token, xa) VALUES (v_resource, 1, -1)
       ON DUPLICATE KEY UPDATE xa = xa;
-    SELECT xa = -1 INTO p_allowed FROM fence.high_water PARTITION (p0) WHERE resource = v_resource FOR UPDATE;
+    SELECT xa = -1, IF(xa = -1, NULL, resource), token INTO p_allowed, @fence_marked, @fence_marked_token
+      FROM fence.high_water PARTITION (p0) WHERE resource = v_resource FOR UPDATE;
     IF p_allowed THEN
       DELETE FROM fence.high_water PARTITION (p0) WHERE resource = v_resource;
     END IF;

@@ -52,6 +52,7 @@ BEGIN
   DECLARE v_xa BIGINT;
   DECLARE v_token BIGINT;
   DECLARE v_mark BIGINT;
+  DECLARE v_why VARCHAR(100) DEFAULT '';
   IF p_resource IS NULL THEN
     CALL fence.refuse(2, 'fence unclaimed: the row has no resource name');
   END IF;
@@ -61,12 +62,15 @@ BEGIN
       SELECT IF(@fence_entered < NOW(6) AND NOW(6) < SYSDATE(6), CONCAT(NOW(6)), NULL), SYSDATE(6) + INTERVAL 10000 MICROSECOND, v_xa > 0
         INTO @fence_checked, @fence_checked_until, @fence_xa;
     ELSE
-      SET v_at = 0;
+      SET v_at = 0, v_why = ': the claim has ended,';
     END IF;
   END IF;
   IF v_at = 0 THEN
     IF USER() NOT IN ('<replication_slave>@', '') THEN
-      CALL fence.refuse(2, CONCAT('fence unclaimed resource=', p_resource));
+      IF @fence_marked = CAST(p_resource AS BINARY) THEN
+        SELECT CONCAT(': the name has a mark, high_water=', @fence_marked_token), NULL INTO v_why, @fence_marked;
+      END IF;
+      CALL fence.refuse(2, CONCAT('fence unclaimed', v_why, ' resource=', p_resource));
     END IF;
   ELSE
     IF @fence_xa THEN

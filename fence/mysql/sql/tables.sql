@@ -78,6 +78,17 @@ CREATE TABLE IF NOT EXISTS fence.report (
   PRIMARY KEY (table_schema, table_name, account, code, slot)
 ) ENGINE=InnoDB;
 
+-- The tables that were installed with --no-evict. Marks are shared, so one row turns eviction off for all.
+CREATE TABLE IF NOT EXISTS fence.no_evict (
+  table_schema VARCHAR(64) NOT NULL,
+  table_name   VARCHAR(64) NOT NULL,
+  PRIMARY KEY (table_schema, table_name)
+) ENGINE=InnoDB PARTITION BY KEY (table_name) PARTITIONS 1;
+
+-- An upgrade from a version without eviction leaves it off, because the writers may not survive one. The row without
+-- a name records that, until an installation with --evict.
+INSERT IGNORE INTO fence.no_evict SELECT '', '' FROM fence.settings WHERE version < 3;
+
 -- One row for each run of highwater fence reset.
 CREATE TABLE IF NOT EXISTS fence.resets (
   id        BIGINT       NOT NULL AUTO_INCREMENT PRIMARY KEY,

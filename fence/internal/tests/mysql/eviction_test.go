@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -292,7 +293,7 @@ func TestNoEvictLeavesTheBlockerToAnOperator(t *testing.T) {
 		t.Errorf("raise: %v, hint %q", err, hint.Of(err))
 	}
 	s := d.status(func(s mysql.State) bool { return len(s.Blockers) == 2 })
-	if b := s.Blockers[0]; s.Evict || s.Evictions != 0 || b.End != kill || b.Role != d.app || b.Resource != d.name+"/A" {
+	if b := s.Blockers[0]; s.Evict || s.Evictions != 0 || b.End != kill || b.Role != d.app {
 		t.Errorf("status %+v", s)
 	}
 	d.exec(s.Blockers[0].End + s.Blockers[1].End)
@@ -333,4 +334,60 @@ func TestEvictionWithRollbackOnTimeout(t *testing.T) {
 	successor.fails("HY000", "fence busy", begin+"UPDATE plain SET amount = 1; "+d.takeOver(42, "A"))
 	successor.ok(begin + d.takeOver(42, "A") + write + "; COMMIT")
 	d.want("SELECT amount FROM plain", "0")
+}
+
+// No replica is connected, so a commit waits until semi-synchronous replication is turned off.
+func TestCommittingSessionIsNotEvicted(t *testing.T) {
+	t.Parallel()
+	d := impatient(t, "--log-bin", "--server-id=1", "--log-bin-trust-function-creators")
+	d.exec("GRANT /*M! CONNECTION ADMIN */ /*!80000 CONNECTION_ADMIN */ ON *.* TO " + d.app + "@localhost")
+	d.account("other", "SELECT, UPDATE")
+	d.exec("GRANT EXECUTE ON PROCEDURE fence.enter TO other@localhost")
+	semisync := "SET GLOBAL rpl_semi_sync_master_"
+	if !d.server.MariaDB() {
+		d.exec("INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'")
+		semisync = "SET GLOBAL rpl_semi_sync_source_"
+	}
+	for i, account := range []string{d.app, "other"} { // the successor cannot see what the second does
+		old, token := d.as(account), 41+2*i
+		id := old.id()
+		d.exec(semisync + "wait_point = AFTER_SYNC; " + semisync + "timeout = 600000; " + semisync + "enabled = ON")
+		commit := old.start(begin + d.enter(token, "A") + "UPDATE invoices SET amount = amount + 1 WHERE id = 'A'; COMMIT")
+		d.status(func(s mysql.State) bool {
+			return slices.ContainsFunc(s.Blockers, func(b fence.Blocker) bool {
+				return b.Session == id && strings.Contains(b.End, "committing")
+			})
+		})
+		successor := d.as(d.app)
+		successor.fails("HY000", "fence busy", begin+d.takeOver(token+1, "A"))
+		successor.ok("ROLLBACK")
+		d.want("SELECT amount FROM invoices WHERE id = 'A'", fmt.Sprint(i))
+		d.exec(semisync + "enabled = OFF")
+		if err := <-commit; err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// Percona XtraDB Cluster refuses named locks with error 1105. Here a function takes their place, and fails with that
+// error, which an evicting guard must survive, or with another, which shows that it was called at all.
+func TestWritesNeedNoNamedLocks(t *testing.T) {
+	t.Parallel()
+	d := unguardedOn(t, server.Another(t))
+	for number, noEvict := range map[int]bool{1105: false, 30000: true} {
+		o := d.options("invoices", "id")
+		o.Writers, o.NoTransaction, o.NoEvict = []string{d.app + "@localhost"}, true, noEvict
+		script, err := mysql.Plan(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.exec(regexp.MustCompile(`(GET_LOCK|RELEASE_LOCK|IS_USED_LOCK)\(([^'])`).ReplaceAllString(script,
+			"fence.refused() + $1($2"))
+		d.exec(fmt.Sprintf(`DROP FUNCTION IF EXISTS fence.refused; CREATE FUNCTION fence.refused() RETURNS INT NO SQL
+			BEGIN SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = %d; RETURN 0; END`, number))
+		app := d.as(d.app)
+		for _, start := range []string{begin, begin, "SET autocommit = 0; "} {
+			app.ok(start + d.takeOver(42, "A") + d.enter(42, "B") + write + "; COMMIT")
+		}
+	}
 }

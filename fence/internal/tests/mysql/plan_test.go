@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/scripttest"
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/lease"
 )
@@ -63,4 +64,27 @@ func TestInstallOnAMigrationToolsConnection(t *testing.T) {
 	}
 	d.wantLevel(fence.LevelEnforced)
 	d.as(d.app).fails("TF002", "", write)
+}
+
+func TestScriptSurvivesMigrationToolsAndLineEndings(t *testing.T) {
+	t.Parallel()
+	d := unguardedOn(t, server.Another(t))
+	o := d.options("invoices", "id")
+	o.Writers, o.Columns, o.AllowInsert = []string{d.app + "@localhost"}, []string{"amount"}, true
+	for name, rewrite := range scripttest.Rewrites {
+		for _, o.NoTransaction = range []bool{true, false} {
+			script, err := mysql.Plan(o)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if o.NoTransaction {
+				d.exec(rewrite(script))
+			} else {
+				d.server.Run(t, rewrite(script), d.name)
+			}
+			if r := d.verify(); r.Level != fence.LevelEnforced {
+				t.Errorf("%s: findings %v", name, r.Findings)
+			}
+		}
+	}
 }

@@ -2,6 +2,7 @@ package mysql_test
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"slices"
 	"strings"
@@ -70,4 +71,34 @@ func TestTwoDatabasesOnOneServer(t *testing.T) {
 	live.wantLevel(fence.LevelEnforced)
 	live.wantFinding(fence.Note, clone.name+".invoices", "fence uninstall TARGET --table "+clone.name+".invoices")
 	live.uninstallTable(clone.name + ".invoices")
+}
+
+func TestResetLeavesOtherDatabasesMarks(t *testing.T) {
+	t.Parallel()
+	live := impatient(t)
+	clone := unguardedOn(t, live.server)
+	clone.install(clone.options("invoices", "id"))
+	live.exec(begin + live.enter(5000, "A") + clone.enter(5000, "A") + "COMMIT")
+	reset := func(db *sql.DB) ([]fence.NamedMark, error) {
+		high, err := mysql.Above(t.Context(), db, 10)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return mysql.Reset(t.Context(), db, fence.Reset{Marks: high, To: 10})
+	}
+	if lowered, err := reset(clone.root); err != nil || len(lowered) != 1 {
+		t.Errorf("different prefixes: lowered %v, %v", lowered, err)
+	}
+	clone.wantMark("A", "10")
+
+	clone.install(live.options("invoices", "id"))
+	if _, err := reset(clone.root); err == nil || !strings.Contains(err.Error(), live.name+".invoices") {
+		t.Errorf("the same names: %v", err)
+	}
+	live.wantMark("A", "5000")
+
+	if _, err := reset(live.server.Open(t, "root", "")); err != nil {
+		t.Errorf("the whole server: %v", err)
+	}
+	live.wantMark("A", "10")
 }

@@ -69,21 +69,38 @@ func upgradeFrom(t *testing.T, commit, released string) {
 		}
 	}
 	run(testbin.Current(t), "fence", "verify", target, "--dev")
-	works(1 + slices.Index(testbin.Releases, commit))
-	// A helper falls back to fence.enter in the same transaction, which must keep its claims.
+	from := 1 + slices.Index(testbin.Releases, commit)
+	works(from)
 	manual := d.as(d.app)
-	manual.ok("SET autocommit = 0; " + d.enter(42, "A"))
-	manual.fails("42000", "take_over", d.takeOver(42, "B"))
-	manual.ok(d.enter(42, "B") + write + "; ROLLBACK")
-	if _, err := mysql.Reset(t.Context(), d.root, fence.Reset{To: 1}); !strings.Contains(hint.Of(err), "upgrade") {
-		t.Errorf("reset: %v", err)
+	manual.ok("SET autocommit = 0")
+	if from < 3 {
+		// A helper falls back to fence.enter in the same transaction, which must keep its claims.
+		manual.ok(d.enter(42, "A"))
+		manual.fails("42000", "take_over", d.takeOver(42, "B"))
+		manual.ok(d.enter(42, "B") + write + "; ROLLBACK")
+		if _, err := mysql.Reset(t.Context(), d.root, fence.Reset{To: 1}); !strings.Contains(hint.Of(err), "upgrade") {
+			t.Errorf("reset: %v", err)
+		}
 	}
 
 	o.LockTimeout, o.Writers = time.Second, []string{"root@localhost"} // existing writers get the new procedures too
 	o.Columns, o.AllowInsert = []string{"amount"}, true
 	d.unchanged(func() { d.install(o) })
-	works(3)
+	works(4)
 	app.ok("UPDATE invoices SET customer = 'c2'; INSERT INTO invoices (id) VALUES ('new')")
+
+	if from < 3 {
+		d.install(o)
+		d.wantFinding(fence.Note, "guard", "warning: eviction is off")
+		app.ok(begin + d.enter(42, "A") + write)
+		manual.fails("HY000", "fence busy", d.takeOver(43, "A"))
+		manual.ok("ROLLBACK")
+		app.ok("COMMIT")
+		run(testbin.Current(t), "fence", "install", target, "--evict", "--table=plain", "--resource", o.Resource)
+	}
+	if r := d.install(o); !r.Evict {
+		t.Errorf("eviction is off: %v", r.Findings)
+	}
 
 	// A released client calls only fence.enter, and can be evicted.
 	app.ok(begin + d.enter(42, "A") + write)
