@@ -118,15 +118,18 @@ const (
 	stateNotAccepting  = "57P03"
 )
 
-// driverError is what PostgreSQL drivers tell of an error. SQLState is a method
-// in pgx and lib/pq; Detail and Where are fields of both, read by reflection so
-// that this package needs neither.
+// driverError holds the fields of a PostgreSQL error. In pgx and lib/pq, SQLState is a method, and Detail and Where are
+// fields, read by reflection so that this package needs neither. Bun's pgdriver has one method for all.
 type driverError struct{ state, detail, where string }
 
 // inGuard says whether the error occurred inside the guard.
 func (e driverError) inGuard() bool { return strings.Contains(e.where, "function fence.") }
 
 func readDriverError(err error) driverError {
+	var bun interface{ Field(code byte) string }
+	if errors.As(err, &bun) {
+		return driverError{bun.Field('C'), bun.Field('D'), bun.Field('W')}
+	}
 	var s interface{ SQLState() string }
 	if !errors.As(err, &s) {
 		return driverError{}
@@ -156,8 +159,7 @@ func Translate(err error) error {
 		Token     int64  `json:"token"`
 		HighWater int64  `json:"high_water"`
 	}
-	// A detail that cannot be read leaves the members zero; the kind of the
-	// refusal is in the state alone.
+	// An unreadable detail leaves the fields zero; the SQLSTATE alone decides the kind of error.
 	_ = json.Unmarshal([]byte(d.detail), &at)
 	switch {
 	case d.state == stateStale:

@@ -20,7 +20,7 @@ type Tx interface {
 const attempts = 10
 
 // Run is [InTx] for any PostgreSQL driver. It calls begin, presents the tokens of ctx in resource order to avoid
-// deadlocks, calls fn and commits.
+// deadlocks, calls fn and commits. begin must return a new transaction that has run no query.
 func Run[T Tx](ctx context.Context, begin func(context.Context) (T, error), fn func(T) error) error {
 	tokens := Tokens(ctx)
 	if len(tokens) == 0 {
@@ -30,8 +30,8 @@ func Run[T Tx](ctx context.Context, begin func(context.Context) (T, error), fn f
 		err := once(ctx, tokens, begin, fn)
 		d := readDriverError(err)
 		if d.state == stateSerialization && d.inGuard() {
-			// The snapshot was older than a writer that the token had to wait for, and would be
-			// again as long as such writers follow one another. A seal only has to wait.
+			// The snapshot may miss an older token's write, and would again for as long as such writes
+			// follow one another. A seal stops them.
 			if sealed := once(ctx, tokens, begin, nil); sealed != nil {
 				err, d = sealed, readDriverError(sealed)
 			}

@@ -45,7 +45,7 @@ func InTx(ctx context.Context, db *sql.DB, options *sql.TxOptions, fn func(*sql.
 		if n == attempts || !repeatable(err) {
 			return fence.Check(ctx, Translate(err))
 		}
-		// Those who met once would meet again if they came back in step.
+		// Jitter keeps conflicting transactions from colliding again.
 		select {
 		case <-ctx.Done():
 			return err
@@ -64,8 +64,7 @@ func once(ctx context.Context, db *sql.DB, tokens []fence.Token, options *sql.Tx
 		return err
 	}
 	if err = fn(tx); err == nil {
-		// A claim that is left in the session is none for the next transaction, but it
-		// is taken back all the same: the connection goes back to the pool.
+		// A leftover claim is void in the next transaction, but clear it before the connection returns to the pool.
 		_, err = tx.ExecContext(ctx, "CALL fence.leave()")
 	}
 	committing := err == nil
@@ -114,6 +113,10 @@ func Guard(db *sql.DB) fence.Sealer {
 }
 
 // Enter presents tokens in a transaction that the caller manages. They are valid until it ends.
+//
+// Present all tokens before the transaction's first read, unless [Seal] returned before it began. Under REPEATABLE
+// READ, the default, the first read fixes a snapshot that can miss the previous holder's last write, and neither Enter
+// nor the guard can detect that. [InTx] has no such risk.
 //
 // If an older token's transaction is still open after 2 seconds, Enter ends its session, provided that the account
 // may. Otherwise it returns a *fence.BusyError after the guard's lock timeout.

@@ -139,6 +139,10 @@ func Translate(err error) error {
 	case strings.Contains(text, "TF002 fence"):
 		return fmt.Errorf("%w: %w", fence.ErrNoToken, err)
 	case strings.Contains(text, "database is locked"):
+		if strings.Contains(text, "(517)") { // SQLITE_BUSY_SNAPSHOT
+			err = fmt.Errorf("another has committed since this transaction's first read; roll back, and present "+
+				"tokens before reading: %w", err)
+		}
 		return &fence.BusyError{Cause: err}
 	}
 	return err

@@ -15,8 +15,11 @@ func isComment(token string) bool {
 }
 
 // sameSQL compares two statements without their comments and white space, which migration tools alter.
+// It also ignores markedCause.
 func sameSQL(a, b string) bool {
-	tokens := func(s string) []string { return slices.DeleteFunc(lexeme.FindAllString(s, -1), isComment) }
+	tokens := func(s string) []string {
+		return slices.DeleteFunc(lexeme.FindAllString(strings.Replace(s, markedCause, "", 1), -1), isComment)
+	}
 	return a == b || slices.Equal(tokens(a), tokens(b))
 }
 

@@ -19,6 +19,9 @@ type guarded struct {
 // rowid is the key of all tables but those WITHOUT ROWID.
 const rowid = "_rowid_"
 
+// markedCause explains why --allow-insert did not cover a row. Triggers from before v0.4.0 lack it, and are valid.
+const markedCause = "; its name has a mark in fence_high_water, or is null"
+
 // triggers of a guarded table. Those before a change also keep it from beginning
 // where it could not be undone; those after it see what has become of the row,
 // whatever default or other trigger had a part in it.
@@ -26,7 +29,7 @@ const rowid = "_rowid_"
 // The expression is evaluated on the row in the table, and in a query of its own,
 // so that no name in it can mean anything but a column.
 func (g guarded) triggers() []object {
-	row := func(version, condition string) string {
+	row := func(version, condition, cause string) string {
 		var same []string
 		for _, k := range g.key {
 			if k != rowid {
@@ -34,7 +37,7 @@ func (g guarded) triggers() []object {
 			}
 			same = append(same, k+" = "+version+"."+k)
 		}
-		return g.unless("TF002 fence: this transaction has shown no current token of the row's resource", fmt.Sprintf(`
+		return g.unless("TF002 fence: this transaction has shown no current token of the row's resource"+cause, fmt.Sprintf(`
     FROM (SELECT (SELECT CAST((%s
       ) AS TEXT) FROM %s WHERE %s) AS resource) AS r
    WHERE NOT EXISTS (SELECT 1 FROM fence_claim AS c, fence_high_water AS h
@@ -51,12 +54,12 @@ func (g guarded) triggers() []object {
 		}
 	}
 	replaced := g.unless("TF005 fence: PRAGMA recursive_triggers must be ON", setting)
-	changed, claimed := "", ""
+	changed, claimed, cause := "", "", ""
 	if len(g.Columns) > 0 {
 		changed = "\n     AND (" + g.changed() + ")"
 	}
 	if g.AllowInsert {
-		any = ""
+		any, cause = "", markedCause
 		claimed = `
      AND (r.resource IS NULL OR EXISTS (SELECT 1 FROM fence_high_water WHERE resource COLLATE BINARY = r.resource))`
 	}
@@ -67,10 +70,10 @@ func (g guarded) triggers() []object {
 	var all []object
 	for _, t := range []struct{ name, event, body string }{
 		{"insert", "BEFORE INSERT", any + replaced},
-		{"inserted", "AFTER INSERT", row("NEW", claimed)},
-		{"update", "BEFORE UPDATE", replaced + row("OLD", changed)},
-		{"updated", "AFTER UPDATE", row("NEW", changed)},
-		{"delete", "BEFORE DELETE", row("OLD", "")},
+		{"inserted", "AFTER INSERT", row("NEW", claimed, cause)},
+		{"update", "BEFORE UPDATE", replaced + row("OLD", changed, "")},
+		{"updated", "AFTER UPDATE", row("NEW", changed, "")},
+		{"delete", "BEFORE DELETE", row("OLD", "", "")},
 	} {
 		name := "fence_" + g.name + "_" + t.name
 		all = append(all, object{"TRIGGER", name,
