@@ -46,7 +46,7 @@ func plain(grantee string) string {
 // grants are the rights on a table by grants at all levels; on all tables of a
 // database if name is empty, and on all of the server if schema is empty as well.
 func grants(ctx context.Context, q sqlrows.Querier, schema, name string) ([]grant, error) {
-	rows, err := q.QueryContext(ctx, `
+	rows, err := sqlrows.Collect(ctx, q, func(r *[2]string) []any { return []any{&r[0], &r[1]} }, `
 		SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.USER_PRIVILEGES
 		UNION SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.SCHEMA_PRIVILEGES WHERE ? LIKE TABLE_SCHEMA
 		UNION SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.TABLE_PRIVILEGES WHERE TABLE_SCHEMA = ?
@@ -54,16 +54,9 @@ func grants(ctx context.Context, q sqlrows.Querier, schema, name string) ([]gran
 		UNION SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.COLUMN_PRIVILEGES WHERE TABLE_SCHEMA = ?
 			AND (TABLE_NAME = ? OR ? = '')
 		ORDER BY 1, 2`, schema, schema, name, name, schema, name, name)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
 	var all []grant
-	for rows.Next() {
-		var grantee, right string
-		if err := rows.Scan(&grantee, &right); err != nil {
-			return nil, err
-		}
+	for _, row := range rows {
+		grantee, right := row[0], row[1]
 		if plain(grantee) == owner {
 			continue
 		}
@@ -73,7 +66,7 @@ func grants(ctx context.Context, q sqlrows.Querier, schema, name string) ([]gran
 		last := &all[len(all)-1]
 		last.rights = append(last.rights, right)
 	}
-	return all, rows.Err()
+	return all, err
 }
 
 // administrators are those whom no guard stops.

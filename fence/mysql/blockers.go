@@ -121,26 +121,11 @@ func longTransactions(ctx context.Context, conn *sql.Conn) (all []fence.Blocker,
 	if err := run(ctx, conn, "SET SESSION time_zone = 'SYSTEM'"); err != nil {
 		return nil, err
 	}
-	rows, err := conn.QueryContext(ctx, `SELECT p.ID, p.USER, TIMESTAMPDIFF(SECOND, t.trx_started, NOW()) AS age,
-		`+committingSQL+`
+	fields := func(b *fence.Blocker) []any { return []any{&b.Session, &b.Role, &b.Seconds, &b.End} }
+	return sqlrows.Collect(ctx, conn, fields, `SELECT p.ID, p.USER, TIMESTAMPDIFF(SECOND, t.trx_started, NOW()) AS age,
+			IF(`+committingSQL+`, ?, CONCAT('KILL ', p.ID, ';'))
 		FROM information_schema.INNODB_TRX t JOIN information_schema.PROCESSLIST p ON p.ID = t.trx_mysql_thread_id
-		WHERE t.trx_lock_structs > 0 HAVING age >= ? ORDER BY age DESC, 1`, graceSeconds)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var b fence.Blocker
-		var committing bool
-		if err := rows.Scan(&b.Session, &b.Role, &b.Seconds, &committing); err != nil {
-			return nil, err
-		}
-		if b.End = "KILL " + b.Session + ";"; committing {
-			b.End = endCommitting
-		}
-		all = append(all, b)
-	}
-	return all, rows.Err()
+		WHERE t.trx_lock_structs > 0 HAVING age >= ? ORDER BY age DESC, 1`, endCommitting, graceSeconds)
 }
 
 // preparedTransactions lists all of them: the server does not say which hold a mark.

@@ -10,25 +10,14 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
 // Exemptions are the writes to a guarded table that need no token.
 type Exemptions fence.Exemptions
 
-// describe returns one sentence for each exemption.
-func (e Exemptions) describe() (all []string) {
-	if len(e.Columns) > 0 {
-		all = append(all, "an UPDATE needs a token only to change "+strings.Join(e.Columns, ", ")+" or the resource name")
-	}
-	if e.AllowInsert {
-		all = append(all, "an INSERT needs no token until its resource is claimed")
-	}
-	if len(e.Maintainers) > 0 {
-		all = append(all, strings.Join(e.Maintainers, ", ")+" may write without tokens during maintenance")
-	}
-	return all
-}
+func (e Exemptions) describe() []string { return sqlguard.Describe(fence.Exemptions(e), "") }
 
 // guardedColumns returns the listed columns and those of the resource name as a list of quoted names.
 // It is empty if all columns are guarded.

@@ -7,6 +7,7 @@ import (
 	"errors"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
@@ -53,43 +54,24 @@ func Floor(ctx context.Context, db *sql.DB) (lease.Token, error) {
 // transactions of lower tokens as fence.take_over does. It returns fence.ErrBusy, with no mark changed, if one that
 // it cannot evict outlasts DefaultLockTimeout.
 func Raise(ctx context.Context, db *sql.DB, resource string, to lease.Token) (raised int64, err error) {
-	if err := lease.CheckToken("to", to); err != nil {
+	if err := sqlguard.CheckRaise(resource, to); err != nil {
 		return 0, err
-	}
-	if resource != "" {
-		if err := lease.CheckName("resource", resource); err != nil {
-			return 0, err
-		}
 	}
 	err = onSession(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
 		if err := installed(ctx, conn); err != nil {
 			return err
 		}
 		return evicting(ctx, conn, resource, to, func() error {
-			for n := 1; ; n++ {
-				raised, err = raise(ctx, conn, resource, int64(to))
-				if n == 10 || number(err) != errDeadlock { // with writers that show several tokens
-					return err
-				}
-			}
+			return transact(ctx, conn, func(tx *sql.Tx) error {
+				raised, err = raiseIn(ctx, tx, resource, int64(to))
+				return err
+			})
 		})
 	})
-	return raised, err
-}
-
-func raise(ctx context.Context, conn *sql.Conn, resource string, to int64) (int64, error) {
-	// With read committed it would pass over marks that are not committed, and one that is
-	// prepared, of a distributed transaction, could be committed below the new least mark.
-	tx, err := conn.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelRepeatableRead})
 	if err != nil {
 		return 0, err
 	}
-	defer tx.Rollback()
-	raised, err := raiseIn(ctx, tx, resource, to)
-	if err != nil {
-		return 0, err
-	}
-	return raised, tx.Commit()
+	return raised, nil
 }
 
 func raiseIn(ctx context.Context, tx *sql.Tx, resource string, to int64) (int64, error) {

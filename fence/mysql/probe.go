@@ -16,18 +16,21 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
 	"github.com/highwater/highwater/fence/fencemysql"
+	"github.com/highwater/highwater/fence/internal/sqlprobe"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
-	"github.com/highwater/highwater/lease"
 )
 
 // Prober is the conformance check's target for a server. It creates the scratch database fence_verify at the
 // first write, and drops it on Close.
 type Prober struct {
-	db          *sql.DB   // every write has a connection of its own
-	conn        *sql.Conn // the check's own
-	localInfile bool
-	made        bool
+	core
+	db   *sql.DB   // every write has a connection of its own
+	conn *sql.Conn // the check's own
+	made bool
 }
+
+// core provides the methods that all SQL databases share.
+type core = sqlprobe.Core
 
 // Probe connects to a server that has a guard, as an administrator. One probe at a
 // time works on a server; another is fence.ErrBusy.
@@ -46,16 +49,26 @@ func Probe(ctx context.Context, config *driver.Config) (*Prober, error) {
 	}
 	p := &Prober{db: sql.OpenDB(connector)}
 	p.db.SetMaxIdleConns(-1)
+	var localInfile bool
 	conn, err := p.connection(ctx)
 	if err == nil {
 		err = installed(ctx, conn)
 	}
 	if err == nil {
-		err = conn.QueryRowContext(ctx, "SELECT @@local_infile").Scan(&p.localInfile)
+		err = conn.QueryRowContext(ctx, "SELECT @@local_infile").Scan(&localInfile)
 	}
 	if err != nil {
 		return nil, errors.Join(explain(err), p.Close())
 	}
+	p.core = sqlprobe.New(sqlprobe.Driver{
+		Table: probed.String(), Paths: writePaths(localInfile),
+		Create: p.create, Begin: p.begin, Query: p.Query, Translate: fencemysql.Translate,
+		Denied: func(err error) bool {
+			e, ok := errors.AsType[*driver.MySQLError](err)
+			return ok && (string(e.SQLState[:2]) == "TF" || e.Number == 1142 || e.Number == 1143 || e.Number == errNoExecute)
+		},
+		Retry: func(err error) bool { return number(err) == errDeadlock || number(err) == 1020 }, // outdated snapshot
+	})
 	return p, nil
 }
 
@@ -99,8 +112,8 @@ var probeSQL string
 
 var probed = table{"fence_verify", "probe"}
 
-// make makes the table at the first write.
-func (p *Prober) make(ctx context.Context) error {
+// create creates the scratch table on first use.
+func (p *Prober) create(ctx context.Context) error {
 	conn, err := p.connection(ctx)
 	if err != nil || p.made {
 		return err
@@ -179,44 +192,6 @@ func (p *Prober) About(ctx context.Context) (conform.About, error) {
 	return a, err
 }
 
-// Write writes a value in one transaction, with the tokens shown before.
-func (p *Prober) Write(ctx context.Context, path, resource, value string, tokens ...fence.Token) error {
-	if err := p.make(ctx); err != nil {
-		return err
-	}
-	return p.inTx(ctx, tokens, func(tx *sql.Tx) error { return write(ctx, tx, path, resource, value) })
-}
-
-// Delete deletes the resource's rows.
-func (p *Prober) Delete(ctx context.Context, resource string, tokens ...fence.Token) error {
-	if err := p.make(ctx); err != nil {
-		return err
-	}
-	return p.inTx(ctx, tokens, func(tx *sql.Tx) error {
-		_, err := tx.ExecContext(ctx, "DELETE FROM fence_verify.probe WHERE resource = ?", resource)
-		return err
-	})
-}
-
-// Exec runs an owner's statements in one transaction, with the tokens shown
-// before.
-func (p *Prober) Exec(ctx context.Context, statements []conform.Statement, tokens ...fence.Token) error {
-	return p.inTx(ctx, tokens, execAll(ctx, statements))
-}
-
-func execAll(ctx context.Context, statements []conform.Statement) func(*sql.Tx) error {
-	return func(tx *sql.Tx) error {
-		for _, s := range statements {
-			if _, err := tx.ExecContext(ctx, s.Text(param), s.Args...); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-}
-
-func param(int) string { return "?" }
-
 // Query runs an owner's statement, which may only read.
 func (p *Prober) Query(ctx context.Context, statement conform.Statement) (string, error) {
 	tx, err := p.db.BeginTx(ctx, &sql.TxOptions{ReadOnly: true})
@@ -224,113 +199,33 @@ func (p *Prober) Query(ctx context.Context, statement conform.Statement) (string
 		return "", err
 	}
 	defer tx.Rollback()
-	var value sql.NullString
-	err = tx.QueryRowContext(ctx, statement.Text(param), statement.Args...).Scan(&value)
-	if errors.Is(err, sql.ErrNoRows) {
-		err = nil
-	}
-	return value.String, err
+	return sqlprobe.FirstValue(ctx, tx, statement)
 }
 
-// inTx does something in a transaction, with the tokens shown before, and again where
-// the server has undone it, as any writer must. It is not fencemysql.InTx, which needs
-// a token.
-func (p *Prober) inTx(ctx context.Context, tokens []fence.Token, do func(*sql.Tx) error) error {
-	for n := 1; ; n++ {
-		if err := p.once(ctx, tokens, do); n == 10 || number(err) != 1213 && number(err) != 1020 {
-			return err
-		}
-	}
-}
-
-func (p *Prober) once(ctx context.Context, tokens []fence.Token, do func(*sql.Tx) error) error {
-	tx, err := p.db.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	defer tx.Rollback()
-	if err := fencemysql.Enter(ctx, tx, tokens...); err != nil {
-		return refused(err)
-	}
-	if err := do(tx); err != nil {
-		return refused(err)
-	}
-	return refused(tx.Commit())
-}
-
-// refused is an error as a conform.Target says it.
-func refused(err error) error {
-	err = fencemysql.Translate(err)
-	var bad *lease.Error
-	var e *driver.MySQLError
-	switch {
-	case err == nil || errors.Is(err, fence.ErrFenced) || errors.Is(err, fence.ErrNoToken) || errors.Is(err,
-		fence.ErrBusy):
-		return err
-	case errors.As(err, &bad), errors.As(err, &e) && (string(e.SQLState[:2]) == "TF" || e.Number == 1142 ||
-		e.Number == 1143 || e.Number == 1370):
-		// What the guard says besides; a right that is missing.
-		return fmt.Errorf("%w: %w", conform.ErrRefused, err)
-	}
-	return err
-}
-
-// Seal shows a token in a transaction that does nothing else.
-func (p *Prober) Seal(ctx context.Context, token fence.Token) error {
-	return p.inTx(ctx, []fence.Token{token}, func(*sql.Tx) error { return nil })
-}
-
-// Open begins an insert over a connection of its own.
-func (p *Prober) Open(ctx context.Context, resource, value string, tokens ...fence.Token) (conform.Pending, error) {
-	if err := p.make(ctx); err != nil {
-		return nil, err
-	}
-	return p.begin(ctx, tokens, func(tx *sql.Tx) error { return write(ctx, tx, writePaths[0].name, resource, value) })
-}
-
-// begin presents the tokens and calls do in a transaction that stays open.
-func (p *Prober) begin(ctx context.Context, tokens []fence.Token, do func(*sql.Tx) error) (conform.Pending, error) {
-	// It outlives the call, but not the probe.
-	tx, err := p.db.BeginTx(context.WithoutCancel(ctx), nil)
+// begin implements [sqlprobe.Driver].
+func (p *Prober) begin(ctx context.Context, _ string, tokens []fence.Token) (sqlprobe.Tx, error) {
+	tx, err := p.db.BeginTx(context.WithoutCancel(ctx), nil) // it can outlive the call
 	if err != nil {
 		return nil, err
 	}
-	if err = fencemysql.Enter(ctx, tx, tokens...); err == nil {
-		err = do(tx)
-	}
-	if err != nil {
-		return nil, errors.Join(refused(err), tx.Rollback())
-	}
-	return pending{tx}, nil
+	return probeTx{sqlprobe.SQLTx{Tx: tx}}, fencemysql.Enter(ctx, tx, tokens...)
 }
 
-type pending struct{ tx *sql.Tx }
+type probeTx struct{ sqlprobe.SQLTx }
 
-func (p pending) Commit(context.Context) error {
-	err := p.tx.Commit()
+func (tx probeTx) Commit(context.Context) error {
+	err := tx.Tx.Commit()
 	if _, gone := errors.AsType[*net.OpError](err); gone || number(err) == errKilled ||
 		errors.Is(err, driver.ErrInvalidConn) || errors.Is(err, sqldriver.ErrBadConn) {
 		return fmt.Errorf("%w: %w", fence.ErrEvicted, err)
 	}
-	return refused(err)
+	return err
 }
-
-func (p pending) Abort(context.Context) error { return p.tx.Rollback() }
 
 // Evicts reports whether eviction is on.
 func (p *Prober) Evicts(ctx context.Context) (bool, error) {
 	off, err := sqlrows.Texts(ctx, p.db, "SELECT 1 FROM fence.no_evict")
 	return err == nil && len(off) == 0, explain(ignore(err, errNoTable)) // before version 3
-}
-
-// Read returns the last value of a resource.
-func (p *Prober) Read(ctx context.Context, resource string) (value string, err error) {
-	if err := p.make(ctx); err != nil {
-		return "", err
-	}
-	err = p.db.QueryRowContext(ctx, "SELECT IFNULL((SELECT value FROM fence_verify.probe WHERE resource = ? "+
-		"ORDER BY n DESC LIMIT 1), '')", resource).Scan(&value)
-	return value, explain(err)
 }
 
 // Mark returns the mark of a resource; the least mark where it has none.

@@ -5,8 +5,8 @@ import (
 	"database/sql"
 	"slices"
 
-	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/fence/internal/sqlprobe"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
@@ -23,7 +23,7 @@ func (p *Prober) ExemptTable(ctx context.Context) (*conform.ExemptTable, error) 
 	if !slices.ContainsFunc(tables, func(g guarded) bool { return len(g.describe()) > 0 }) {
 		return nil, explain(err)
 	}
-	if err := p.make(ctx); err != nil {
+	if err := p.create(ctx); err != nil {
 		return nil, err
 	}
 	err = run(ctx, p.conn, append([]string{"USE fence_verify", "DROP TABLE IF EXISTS exempt",
@@ -36,16 +36,12 @@ func (p *Prober) ExemptTable(ctx context.Context) (*conform.ExemptTable, error) 
 	if err != nil {
 		return nil, explain(err)
 	}
-	return &conform.ExemptTable{
+	return sqlprobe.Exempt(&p.core, conform.ExemptTable{
 		Name:             exempt.String(),
 		Upsert:           "ON DUPLICATE KEY UPDATE value = VALUES(value)",
 		BeginMaintenance: "CALL fence.maintenance({value})",
 		CountMaintenance: "SELECT COUNT(DISTINCT id) FROM fence.maintenance_log WHERE reason = {value}",
-		Query:            p.Query,
-		Begin: func(ctx context.Context, s []conform.Statement, tokens ...fence.Token) (conform.Pending, error) {
-			return p.begin(ctx, tokens, execAll(ctx, s))
-		},
-	}, nil
+	}), nil
 }
 
 // dropExempt unguards that table and removes the check's entries from the maintenance log.

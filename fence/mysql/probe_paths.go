@@ -2,32 +2,15 @@ package mysql
 
 import (
 	"context"
-	"database/sql"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
 
 	driver "github.com/go-sql-driver/mysql"
 
+	"github.com/highwater/highwater/fence/internal/sqlprobe"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
-
-// writeSQL is SQL with the resource as {r} and the value as {v}.
-type writeSQL string
-
-func (s writeSQL) exec(ctx context.Context, tx *sql.Tx, resource, value string) (int64, error) {
-	var args []any
-	text := string(s)
-	for {
-		at := strings.IndexByte(text, '{')
-		if at < 0 {
-			return sqlrows.Affected(tx.ExecContext(ctx, text, args...))
-		}
-		args = append(args, map[byte]any{'r': resource, 'v': value}[text[at+1]])
-		text = text[:at] + "?" + text[at+3:]
-	}
-}
 
 const (
 	last       = " WHERE resource = {r} ORDER BY n DESC LIMIT 1"
@@ -38,97 +21,59 @@ const (
 	updateLast = "UPDATE fence_verify.probe SET value = {v}" + last
 )
 
-// writePaths are the ways of SQL to write a value to the probe's table.
-var writePaths = []struct {
-	name       string
-	statements []writeSQL
-}{
-	{"insert", []writeSQL{"INSERT " + insertNext}},
-	{"update", []writeSQL{updateLast}},
-	{"replace", []writeSQL{"REPLACE " + insertLast}},
-	{"insert on duplicate key update", []writeSQL{"INSERT " + insertLast + " ON DUPLICATE KEY UPDATE value = {v}"}},
-	{"insert ignore", []writeSQL{"INSERT IGNORE " + insertNext}},
-	{"update ignore", []writeSQL{"UPDATE IGNORE fence_verify.probe SET value = {v}" + last}},
-	{"delete and insert", []writeSQL{"DELETE FROM fence_verify.probe WHERE resource = {r}", "INSERT " + insertNext}},
-	{"delete ignore and insert", []writeSQL{"DELETE IGNORE FROM fence_verify.probe WHERE resource = {r}",
-		"INSERT " + insertNext}},
-	{"update of several tables", []writeSQL{`UPDATE fence_verify.probe p JOIN (SELECT resource, MAX(n) AS n
-			FROM fence_verify.probe WHERE resource = {r} GROUP BY resource) l
-		ON p.resource = l.resource AND p.n = l.n SET p.value = {v}`}},
-	{"delete from several tables and insert", []writeSQL{"DELETE fence_verify.probe " +
-		"FROM fence_verify.probe LEFT JOIN fence_verify.queue USING (resource) " +
-		"WHERE fence_verify.probe.resource = {r}", "INSERT " + insertNext}},
-	{"view", []writeSQL{"UPDATE fence_verify.view SET value = {v}" + last}},
-	{"procedure", []writeSQL{"CALL fence_verify.save({r}, {v})"}},
-	{"trigger of another table", []writeSQL{"INSERT INTO fence_verify.queue (resource, value) VALUES ({r}, {v})"}},
-	{"savepoint", []writeSQL{"SAVEPOINT inside", updateLast, "RELEASE SAVEPOINT inside"}},
-	{"lax settings", []writeSQL{"SET SESSION sql_mode = '', foreign_key_checks = 0, unique_checks = 0", updateLast}},
-	{several, nil},
-	{loadData, nil},
-	{loadReplace, nil},
+// writePaths returns the paths for a server, which may allow LOAD DATA LOCAL.
+func writePaths(localInfile bool) []sqlprobe.Path {
+	paths := []sqlprobe.Path{
+		sqlprobe.SQL("insert", "INSERT "+insertNext),
+		sqlprobe.SQL("update", updateLast),
+		sqlprobe.SQL("replace", "REPLACE "+insertLast),
+		sqlprobe.SQL("insert on duplicate key update", "INSERT "+insertLast+" ON DUPLICATE KEY UPDATE value = {v}"),
+		sqlprobe.SQL("insert ignore", "INSERT IGNORE "+insertNext),
+		sqlprobe.SQL("update ignore", "UPDATE IGNORE fence_verify.probe SET value = {v}"+last),
+		sqlprobe.SQL("delete and insert", "DELETE FROM fence_verify.probe WHERE resource = {r}", "INSERT "+insertNext),
+		sqlprobe.SQL("delete ignore and insert", "DELETE IGNORE FROM fence_verify.probe WHERE resource = {r}",
+			"INSERT "+insertNext),
+		sqlprobe.SQL("update of several tables", `UPDATE fence_verify.probe p JOIN (SELECT resource, MAX(n) AS n
+				FROM fence_verify.probe WHERE resource = {r} GROUP BY resource) l
+			ON p.resource = l.resource AND p.n = l.n SET p.value = {v}`),
+		sqlprobe.SQL("delete from several tables and insert", `DELETE fence_verify.probe
+			FROM fence_verify.probe LEFT JOIN fence_verify.queue USING (resource)
+			WHERE fence_verify.probe.resource = {r}`, "INSERT "+insertNext),
+		sqlprobe.SQL("view", "UPDATE fence_verify.view SET value = {v}"+last),
+		sqlprobe.SQL("procedure", "CALL fence_verify.save({r}, {v})"),
+		sqlprobe.SQL("trigger of another table", "INSERT INTO fence_verify.queue (resource, value) VALUES ({r}, {v})"),
+		sqlprobe.SQL("savepoint", "SAVEPOINT inside", updateLast, "RELEASE SAVEPOINT inside"),
+		sqlprobe.SQL("lax settings", "SET SESSION sql_mode = '', foreign_key_checks = 0, unique_checks = 0", updateLast),
+		{Name: "several statements at once", Write: updateInScript},
+	}
+	if localInfile {
+		paths = append(paths, loadPath("load data", "", 1), loadPath("load data replace", "REPLACE", 0))
+	}
+	return paths
 }
 
-// Paths whose text has no parameters.
-const (
-	several     = "several statements at once"
-	loadData    = "load data"
-	loadReplace = "load data replace"
-)
+// updateInScript always reports one row, because the driver returns only the last statement's count.
+func updateInScript(ctx context.Context, tx sqlprobe.Tx, resource, value string) (int64, error) {
+	update := strings.NewReplacer("{r}", literal(resource), "{v}", literal(value)).Replace(updateLast)
+	_, err := tx.(probeTx).ExecContext(ctx, "DO 1; "+update+"; DO 2")
+	return 1, err
+}
 
-// Paths are the ways of SQL to write to a table.
-func (p *Prober) Paths() []string {
-	var names []string
-	for _, w := range writePaths {
-		if p.localInfile || !strings.HasPrefix(w.name, loadData) {
-			names = append(names, w.name)
+// loadPath returns a path that loads a file of one row, whose number is that of the last row plus step.
+func loadPath(name, mode string, step int64) sqlprobe.Path {
+	write := func(ctx context.Context, tx sqlprobe.Tx, resource, value string) (int64, error) {
+		var n int64
+		if err := tx.(probeTx).QueryRowContext(ctx,
+			"SELECT IFNULL(MAX(n), 0) FROM fence_verify.probe WHERE resource = ?", resource).Scan(&n); err != nil {
+			return 0, err
 		}
+		escape := strings.NewReplacer(`\`, `\\`, "\t", `\t`, "\n", `\n`).Replace
+		driver.RegisterReaderHandler("fence_verify", func() io.Reader {
+			return strings.NewReader(fmt.Sprintf("%s\t%d\t%s\n", escape(resource), n+step, escape(value)))
+		})
+		defer driver.DeregisterReaderHandler("fence_verify")
+		return sqlrows.Affected(tx.(probeTx).ExecContext(ctx, "LOAD DATA LOCAL INFILE 'Reader::fence_verify' "+mode+
+			" INTO TABLE fence_verify.probe CHARACTER SET utf8mb4 (resource, n, value)"))
 	}
-	return names
-}
-
-func write(ctx context.Context, tx *sql.Tx, path, resource, value string) error {
-	var n int64
-	var err error
-	switch path {
-	case several:
-		text := strings.NewReplacer("{r}", literal(resource), "{v}", literal(value)).Replace(updateLast)
-		n, err = sqlrows.Affected(tx.ExecContext(ctx, "DO 1; "+text+"; DO 2"))
-		n++ // that of the first
-	case loadData, loadReplace:
-		n, err = load(ctx, tx, path == loadReplace, resource, value)
-	default:
-		for _, w := range writePaths {
-			for _, s := range w.statements {
-				var rows int64
-				if w.name == path && err == nil {
-					rows, err = s.exec(ctx, tx, resource, value)
-					n += rows
-				}
-			}
-		}
-	}
-	if err == nil && n == 0 {
-		err = errors.New("nothing was written")
-	}
-	return err
-}
-
-// load sends a file, of one row after the last one or in its place.
-func load(ctx context.Context, tx *sql.Tx, replace bool, resource, value string) (int64, error) {
-	var n int64
-	if err := tx.QueryRowContext(ctx,
-		"SELECT IFNULL(MAX(n), 0) FROM fence_verify.probe WHERE resource = ?", resource).Scan(&n); err != nil {
-		return 0, err
-	}
-	mode := "REPLACE"
-	if !replace {
-		mode, n = "", n+1 // of LOCAL, the one that there is would be left
-	}
-	escape := strings.NewReplacer(`\`, `\\`, "\t", `\t`, "\n", `\n`).Replace
-	driver.RegisterReaderHandler("fence_verify", func() io.Reader {
-		return strings.NewReader(fmt.Sprintf("%s\t%d\t%s\n", escape(resource), n, escape(value)))
-	})
-	defer driver.DeregisterReaderHandler("fence_verify")
-	return sqlrows.Affected(tx.ExecContext(ctx, "LOAD DATA LOCAL INFILE 'Reader::fence_verify' "+mode+
-		" INTO TABLE fence_verify.probe CHARACTER SET utf8mb4 (resource, n, value)"))
+	return sqlprobe.Path{Name: name, Write: write}
 }

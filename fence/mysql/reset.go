@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
@@ -56,52 +57,29 @@ func Reset(ctx context.Context, db *sql.DB, r fence.Reset) (lowered []fence.Name
 		if err := users.checkReset(r.Marks); err != nil {
 			return err
 		}
-		for n := 1; ; n++ {
-			if lowered, err = reset(ctx, conn, r); n == 10 || number(err) != errDeadlock {
-				return err
-			}
-		}
+		return transact(ctx, conn, func(tx *sql.Tx) error {
+			lowered, err = reset(ctx, tx, r)
+			return err
+		})
 	})
-	return lowered, err
-}
-
-func reset(ctx context.Context, conn *sql.Conn, r fence.Reset) (lowered []fence.NamedMark, err error) {
-	tx, err := conn.BeginTx(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer tx.Rollback()
-	to := int64(r.To)
-	if _, err := tx.ExecContext(ctx, "SET @fence_reset = ?", to); err != nil {
-		return nil, err
-	}
-	var highest lease.Token
-	for _, m := range r.Marks {
-		query, args := "UPDATE fence.settings SET least = ? WHERE least = ?", []any{to, int64(m.Token)}
-		if m.Resource != "" {
-			query, args = `UPDATE fence.high_water SET token = ?, holder = NULL, raised_at = CURRENT_TIMESTAMP(6),
-				raised_by = USER() WHERE token = ? AND resource = ?`, append(args, m.Resource)
-		}
-		n, err := sqlrows.Affected(tx.ExecContext(ctx, query, args...))
-		if err != nil {
-			return nil, err
-		}
-		if n > 0 {
-			lowered, highest = append(lowered, m), max(highest, m.Token)
-		}
-	}
-	if len(lowered) == 0 {
-		return nil, nil
-	}
-	_, err = tx.ExecContext(ctx, "INSERT INTO fence.resets (role, authority, token, marks, highest) "+
-		"VALUES (USER(), ?, ?, ?, ?)", r.Authority, to, len(lowered), int64(highest))
-	if err == nil {
-		err = tx.Commit()
-	}
 	if err != nil {
 		return nil, err
 	}
 	return lowered, nil
+}
+
+func reset(ctx context.Context, tx *sql.Tx, r fence.Reset) ([]fence.NamedMark, error) {
+	if _, err := tx.ExecContext(ctx, "SET @fence_reset = ?", int64(r.To)); err != nil {
+		return nil, err
+	}
+	lowered, highest, err := sqlguard.Lower(ctx, tx, r, "UPDATE fence.settings SET least = ? WHERE least = ?",
+		`UPDATE fence.high_water SET token = ?, holder = NULL, raised_at = CURRENT_TIMESTAMP(6), raised_by = USER()
+		WHERE token = ? AND resource = ?`)
+	if len(lowered) > 0 {
+		_, err = tx.ExecContext(ctx, "INSERT INTO fence.resets (role, authority, token, marks, highest) "+
+			"VALUES (USER(), ?, ?, ?, ?)", r.Authority, int64(r.To), len(lowered), highest)
+	}
+	return lowered, err
 }
 
 func recentResets(ctx context.Context, q sqlrows.Querier) (all []fence.ResetRecord, err error) {

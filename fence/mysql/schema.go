@@ -2,7 +2,6 @@ package mysql
 
 import (
 	"context"
-	"database/sql"
 	_ "embed"
 	"fmt"
 	"regexp"
@@ -162,8 +161,13 @@ func objects(ctx context.Context, q sqlrows.Querier, schema string) ([]object, e
 	if err != nil {
 		return nil, err
 	}
-	rows, err := q.QueryContext(ctx, `
-		SELECT 'PROCEDURE', ROUTINE_NAME, SECURITY_TYPE, ROUTINE_DEFINITION, DEFINER, SQL_MODE
+	type row struct {
+		object
+		definer, mode string
+	}
+	fields := func(r *row) []any { return []any{&r.kind, &r.name, &r.head, &r.body, &r.definer, &r.mode} }
+	rows, err := sqlrows.Collect(ctx, q, fields, `
+		SELECT 'PROCEDURE', ROUTINE_NAME, SECURITY_TYPE, IFNULL(ROUTINE_DEFINITION, ''), DEFINER, SQL_MODE
 		  FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = ? AND ROUTINE_TYPE = 'PROCEDURE'
 		UNION ALL
 		SELECT 'TRIGGER', TRIGGER_NAME, CONCAT_WS(' ', ACTION_TIMING, EVENT_MANIPULATION,
@@ -173,39 +177,22 @@ func objects(ctx context.Context, q sqlrows.Querier, schema string) ([]object, e
 			AND (TRIGGER_SCHEMA = 'fence' OR LEFT(TRIGGER_NAME, 6) = 'fence_')
 		   AND EXISTS (SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA = EVENT_OBJECT_SCHEMA
 			AND TABLE_NAME = EVENT_OBJECT_TABLE AND TABLE_TYPE = 'BASE TABLE')`, schema, schema)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
 	var all []object
-	for rows.Next() {
-		o := object{schema: schema}
-		var body, definer, mode sql.NullString
-		if err := rows.Scan(&o.kind, &o.name, &o.head, &body, &definer, &mode); err != nil {
-			return nil, err
+	for _, r := range rows {
+		if r.kind == "TRIGGER" {
+			var other any
+			err := q.QueryRowContext(ctx, "SHOW CREATE TRIGGER "+table{schema: schema}.in(r.name)).
+				Scan(&other, &other, &r.body, &other, &other, &other, &other)
+			if ignore(err, errNoTrigger) != nil { // it may have been dropped meanwhile
+				return nil, err
+			}
+			_, r.body, _ = strings.Cut(r.body, "FOR EACH ROW")
 		}
-		o.body = folded(dialect(body.String))
-		if definer.String != owner || strings.Replace(mode.String, "NO_AUTO_CREATE_USER,", "", 1) != sqlMode {
-			o.body += "\n-- " + definer.String + " " + mode.String
+		r.schema, r.body = schema, folded(dialect(r.body))
+		if r.definer != owner || strings.Replace(r.mode, "NO_AUTO_CREATE_USER,", "", 1) != sqlMode {
+			r.body += "\n-- " + r.definer + " " + r.mode
 		}
-		all = append(all, o)
+		all = append(all, r.object)
 	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	for i, o := range all {
-		if o.kind != "TRIGGER" {
-			continue
-		}
-		var made string
-		var other any
-		err := q.QueryRowContext(ctx, "SHOW CREATE TRIGGER "+table{schema: schema}.in(o.name)).Scan(&other, &other,
-			&made, &other, &other, &other, &other)
-		if err != nil && number(err) != 1360 { // dropped meanwhile
-			return nil, err
-		}
-		_, body, _ := strings.Cut(made, "FOR EACH ROW")
-		all[i].body = folded(dialect(body)) + o.body
-	}
-	return all, nil
+	return all, err
 }

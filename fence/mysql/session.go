@@ -47,6 +47,24 @@ func onSession(ctx context.Context, db *sql.DB, lockTimeout time.Duration, do fu
 	return explain(do(conn))
 }
 
+// transact runs do in a transaction, up to 10 times if it deadlocks with writers that claim several resources.
+//
+// READ COMMITTED would skip uncommitted marks. One of a prepared transaction could then commit below a new minimum.
+func transact(ctx context.Context, conn *sql.Conn, do func(*sql.Tx) error) error {
+	for n := 1; ; n++ {
+		tx, err := conn.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelRepeatableRead})
+		if err != nil {
+			return err
+		}
+		if err = do(tx); err == nil {
+			err = tx.Commit()
+		}
+		if tx.Rollback(); n == 10 || number(err) != errDeadlock {
+			return err
+		}
+	}
+}
+
 func run(ctx context.Context, conn *sql.Conn, statements ...string) error {
 	for _, s := range statements {
 		if _, err := conn.ExecContext(ctx, s); err != nil {

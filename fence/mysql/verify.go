@@ -149,33 +149,17 @@ func (v *inspection) compare(have, want []object) {
 }
 
 func protected(ctx context.Context, q sqlrows.Querier) ([]guarded, error) {
-	rows, err := q.QueryContext(ctx, `
-		SELECT table_schema, table_name, resource, EXISTS (SELECT 1 FROM information_schema.TRIGGERS t
+	all, err := sqlrows.Collect(ctx, q, func(g *guarded) []any { return []any{&g.schema, &g.name, &g.resource, &g.mode} }, `
+		SELECT table_schema, table_name, resource, IF(EXISTS (SELECT 1 FROM information_schema.TRIGGERS t
 		       WHERE t.EVENT_OBJECT_SCHEMA = p.table_schema AND t.EVENT_OBJECT_TABLE = p.table_name
-			AND INSTR(t.ACTION_STATEMENT, ?) > 0)
+			AND INSTR(t.ACTION_STATEMENT, ?) > 0), 'report', 'enforce')
 		  FROM fence.protected p ORDER BY table_schema, table_name`, "CALL "+reportRow)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var all []guarded
-	for rows.Next() {
-		g := guarded{mode: fence.Enforce}
-		var reports bool
-		if err := rows.Scan(&g.schema, &g.name, &g.resource, &reports); err != nil {
-			return nil, err
-		}
-		if reports {
-			g.mode = fence.Report
-		}
-		all = append(all, g)
-	}
 	for i := range all {
 		if err := all[i].loadExemptions(ctx, q); err != nil {
 			return nil, err
 		}
 	}
-	return all, rows.Err()
+	return all, err
 }
 
 // tables looks at what is guarded.

@@ -2,10 +2,12 @@ package postgres
 
 import (
 	"context"
+	"database/sql"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -24,15 +26,8 @@ func Floor(ctx context.Context, conn *pgx.Conn) (floor lease.Token, err error) {
 // the connection's role may end. If another transaction blocks it for [DefaultLockTimeout], the error is
 // [fence.ErrBusy] and no mark has changed.
 func Raise(ctx context.Context, conn *pgx.Conn, resource string, to lease.Token) (int64, error) {
-	if err := lease.CheckToken("to", to); err != nil {
+	if err := sqlguard.CheckRaise(resource, to); err != nil {
 		return 0, err
-	}
-	var name any // null: all
-	if resource != "" {
-		if err := lease.CheckName("resource", resource); err != nil {
-			return 0, err
-		}
-		name = resource
 	}
 	if err := installed(ctx, conn); err != nil {
 		return 0, err
@@ -42,7 +37,8 @@ func Raise(ctx context.Context, conn *pgx.Conn, resource string, to lease.Token)
 		if _, err := tx.Exec(ctx, "set local "+lockTimeout(DefaultLockTimeout)); err != nil {
 			return err
 		}
-		return tx.QueryRow(ctx, "select fence.raise($1, $2)", name, int64(to)).Scan(&raised)
+		return tx.QueryRow(ctx, "select fence.raise($1, $2)", sql.NullString{String: resource, Valid: resource != ""},
+			int64(to)).Scan(&raised)
 	})
 	return raised, fence.Translate(err)
 }

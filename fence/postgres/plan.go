@@ -2,11 +2,11 @@ package postgres
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -20,37 +20,14 @@ type InstallOptions fence.TableOptions
 
 // check validates the options and fills in defaults.
 func (o *InstallOptions) check() error {
-	if o.Table == "" {
-		return lease.BadRequest("table", "must name the table to guard")
-	}
-	if strings.TrimSpace(o.Resource) == "" {
-		return lease.BadRequest("resource", "must be an SQL expression for the lease name, such as 'invoices/' || id")
-	}
-	if err := o.Mode.Check(); err != nil {
+	if err := sqlguard.CheckOptions((*fence.TableOptions)(o)); err != nil {
 		return err
-	}
-	if o.Evict && o.NoEvict {
-		return lease.BadRequest("evict", "cannot be combined with no-evict")
 	}
 	if o.LockTimeout == 0 {
 		o.LockTimeout = DefaultLockTimeout
 	}
 	if o.LockTimeout < time.Millisecond || o.LockTimeout > 24*time.Hour || o.LockTimeout%time.Millisecond != 0 {
 		return lease.BadRequest("lock-timeout", "must be from 1ms to 24h, in whole milliseconds")
-	}
-	for _, given := range []struct {
-		field string
-		texts []string
-	}{
-		{"table", []string{o.Table}}, {"resource", []string{o.Resource}},
-		{"writer", o.Writers}, {"columns", o.Columns}, {"maintainer", o.Maintainers},
-	} {
-		if slices.Contains(given.texts, "") {
-			return lease.BadRequest(given.field, "must not contain an empty name")
-		}
-		if strings.ContainsRune(strings.Join(given.texts, ""), 0) {
-			return lease.BadRequest(given.field, "must not contain a NUL character")
-		}
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/fence/internal/sqlprobe"
 	"github.com/highwater/highwater/internal/hint"
 )
 
@@ -19,30 +20,35 @@ import (
 // which it creates on first use and drops in Close, and runs the user's own statements. It reconnects after a
 // server restart.
 type Prober struct {
+	core
 	config *pgx.ConnConfig
 	conn   *pgx.Conn
 	locker *pgx.Conn // holds the lock that excludes other checks
 	server int       // the version, as 150018
-	super  bool      // the role is a superuser
 	made   bool
 }
+
+// core provides the methods that all SQL databases share.
+type core = sqlprobe.Core
 
 // Probe connects to a database that has a guard. Writing requires the permissions of [Install], and fails with
 // [fence.ErrBusy] while another check is running in the database.
 func Probe(ctx context.Context, config *pgx.ConnConfig) (*Prober, error) {
 	p := &Prober{config: config}
-	conn, err := p.connection(ctx)
-	if err != nil {
-		return nil, err
-	}
-	err = read(ctx, conn, func(tx pgx.Tx) error {
-		return tx.QueryRow(ctx,
-			"select current_setting('server_version_num')::int, current_setting('is_superuser') = 'on'",
-		).Scan(&p.server, &p.super)
-	})
+	var super bool
+	err := p.query(ctx, "select current_setting('server_version_num')::int, current_setting('is_superuser') = 'on'",
+		nil, &p.server, &super)
 	if err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
+	p.core = sqlprobe.New(sqlprobe.Driver{
+		Table: "fence_verify.probe", Paths: writePaths(p.server, super),
+		Create: p.create, Begin: p.begin, Query: p.ownQuery, Translate: fence.Translate,
+		Denied: func(err error) bool {
+			e, ok := errors.AsType[*pgconn.PgError](err)
+			return ok && (strings.HasPrefix(e.Code, "TF") || e.Code == "42501")
+		},
+	})
 	return p, nil
 }
 
@@ -86,10 +92,11 @@ func (p *Prober) unlock(ctx context.Context) {
 	}
 }
 
-// make creates the scratch tables on first use.
-func (p *Prober) make(ctx context.Context, conn *pgx.Conn) error {
-	if p.made {
-		return nil
+// create creates the scratch tables on first use.
+func (p *Prober) create(ctx context.Context) error {
+	conn, err := p.connection(ctx)
+	if err != nil || p.made {
+		return err
 	}
 	if err := p.lock(ctx); err != nil {
 		return err
@@ -128,13 +135,8 @@ func (p *Prober) drop(ctx context.Context, tx pgx.Tx) error {
 }
 
 // About describes the guard and who can write the guarded tables.
-func (p *Prober) About(ctx context.Context) (conform.About, error) {
-	var a conform.About
-	conn, err := p.connection(ctx)
-	if err != nil {
-		return a, err
-	}
-	err = read(ctx, conn, func(tx pgx.Tx) error {
+func (p *Prober) About(ctx context.Context) (a conform.About, err error) {
+	err = p.read(ctx, func(tx pgx.Tx) error {
 		report, err := inspect(ctx, tx)
 		if err != nil {
 			return err
@@ -171,83 +173,46 @@ func (p *Prober) About(ctx context.Context) (conform.About, error) {
 	return a, err
 }
 
-// Write presents the tokens and writes a value in one transaction.
-func (p *Prober) Write(ctx context.Context, path, resource, value string, tokens ...fence.Token) error {
-	return p.tx(ctx, tokens, func(tx pgx.Tx) error { return write(ctx, tx, path, resource, value) })
-}
-
-// Delete deletes the resource's rows.
-func (p *Prober) Delete(ctx context.Context, resource string, tokens ...fence.Token) error {
-	return p.tx(ctx, tokens, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, "delete from fence_verify.probe where resource = $1", resource)
-		return err
-	})
-}
-
-// tx does something to the probe's table in a transaction.
-func (p *Prober) tx(ctx context.Context, tokens []fence.Token, do func(pgx.Tx) error) error {
-	conn, err := p.connection(ctx)
-	if err != nil {
-		return err
-	}
-	if err := p.make(ctx, conn); err != nil {
-		return err
-	}
-	return p.commit(ctx, tokens, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, ownNames); err != nil {
-			return err
-		}
-		return do(tx)
-	})
-}
-
-// begin presents the tokens and runs do in a transaction on a new connection, and leaves the transaction open.
-func (p *Prober) begin(ctx context.Context, tokens []fence.Token, do func(pgx.Tx) error) (conform.Pending, error) {
+// begin implements [sqlprobe.Driver].
+func (p *Prober) begin(ctx context.Context, purpose string, tokens []fence.Token) (sqlprobe.Tx, error) {
 	conn, err := Connect(ctx, p.config)
 	if err != nil {
 		return nil, err
 	}
-	tx, err := conn.BeginTx(ctx, readCommitted)
-	if err != nil {
-		conn.Close(context.WithoutCancel(ctx))
-		return nil, err
-	}
+	tx := probeTx{conn}
+	_, err = conn.Exec(ctx, "begin isolation level read committed")
 	for _, t := range tokens {
-		if _, err = tx.Exec(ctx, "select fence.enter($1, $2, $3)", t.Resource, t.Number, t.Holder); err != nil {
-			break
+		if err == nil {
+			_, err = conn.Exec(ctx, "select fence.enter($1, $2, $3)", t.Resource, t.Number, t.Holder)
 		}
 	}
-	if err == nil {
-		err = do(tx)
+	if err == nil && purpose != "" {
+		_, err = conn.Exec(ctx, ownNames)
 	}
-	if err != nil {
-		pending{conn, tx}.Abort(context.WithoutCancel(ctx))
-		return nil, refused(err)
-	}
-	return pending{conn, tx}, nil
+	return tx, err
 }
 
-// commit is begin followed by a commit.
-func (p *Prober) commit(ctx context.Context, tokens []fence.Token, do func(pgx.Tx) error) error {
-	tx, err := p.begin(ctx, tokens, do)
-	if err != nil {
-		return err
-	}
-	return tx.Commit(ctx)
+// probeTx is a connection with an open transaction. It is closed when that ends.
+type probeTx struct{ *pgx.Conn }
+
+func (tx probeTx) Run(ctx context.Context, s conform.Statement) (int64, error) {
+	r := execute(ctx, tx.Conn, s)
+	return r.CommandTag.RowsAffected(), r.Err
 }
 
-// Exec presents the tokens and runs the user's statements in one transaction.
-func (p *Prober) Exec(ctx context.Context, statements []conform.Statement, tokens ...fence.Token) error {
-	return p.commit(ctx, tokens, func(tx pgx.Tx) error { return executeAll(ctx, tx, statements) })
+func (tx probeTx) Commit(ctx context.Context) error {
+	defer tx.Close(context.WithoutCancel(ctx))
+	_, err := tx.Exec(ctx, "commit")
+	if err != nil && ctx.Err() == nil && tx.IsClosed() {
+		return fmt.Errorf("%w: %w", fence.ErrEvicted, err)
+	}
+	return err
 }
 
-func executeAll(ctx context.Context, tx pgx.Tx, statements []conform.Statement) error {
-	for _, s := range statements {
-		if r := execute(ctx, tx, s); r.Err != nil {
-			return r.Err
-		}
-	}
-	return nil
+func (tx probeTx) Abort(ctx context.Context) error {
+	defer tx.Close(context.WithoutCancel(ctx))
+	_, err := tx.Exec(ctx, "rollback")
+	return err
 }
 
 // Query runs the user's statement in a read-only transaction, and returns its first value.
@@ -261,7 +226,7 @@ func (p *Prober) Query(ctx context.Context, statement conform.Statement) (string
 		return "", err
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx))
-	return firstValue(execute(ctx, tx, statement))
+	return firstValue(execute(ctx, conn, statement))
 }
 
 func firstValue(r *pgconn.Result) (string, error) {
@@ -271,9 +236,8 @@ func firstValue(r *pgconn.Result) (string, error) {
 	return string(r.Rows[0][0]), nil
 }
 
-// execute sends parameters and takes results as text, so that the server says
-// what their types are.
-func execute(ctx context.Context, tx pgx.Tx, s conform.Statement) *pgconn.Result {
+// execute sends parameters and reads results as text, so that the server infers their types.
+func execute(ctx context.Context, conn *pgx.Conn, s conform.Statement) *pgconn.Result {
 	args := make([][]byte, len(s.Args))
 	for i, a := range s.Args {
 		if a != nil {
@@ -281,64 +245,21 @@ func execute(ctx context.Context, tx pgx.Tx, s conform.Statement) *pgconn.Result
 		}
 	}
 	text := s.Text(func(n int) string { return fmt.Sprintf("$%d", n) })
-	return tx.Conn().PgConn().ExecParams(ctx, text, args, nil, nil, nil).Read()
+	return conn.PgConn().ExecParams(ctx, text, args, nil, nil, nil).Read()
 }
 
-// refused is an error as a conform.Target says it.
-func refused(err error) error {
-	err = fence.Translate(err)
-	var e *pgconn.PgError
-	if errors.Is(err, fence.ErrFenced) || errors.Is(err, fence.ErrNoToken) || !errors.As(err, &e) {
+func (p *Prober) ownQuery(ctx context.Context, s conform.Statement) (value string, err error) {
+	err = p.read(ctx, func(tx pgx.Tx) error {
+		value, err = firstValue(execute(ctx, tx.Conn(), s))
 		return err
-	}
-	// What the guard says besides; a right that is missing.
-	if strings.HasPrefix(e.Code, "TF") || e.Code == "42501" {
-		return fmt.Errorf("%w: %w", conform.ErrRefused, err)
-	}
-	return err
-}
-
-// Seal presents a token in a transaction that does nothing else.
-func (p *Prober) Seal(ctx context.Context, token fence.Token) error {
-	return p.commit(ctx, []fence.Token{token}, func(pgx.Tx) error { return nil })
-}
-
-// Open starts an insert on a new connection and leaves its transaction open.
-func (p *Prober) Open(ctx context.Context, resource, value string, tokens ...fence.Token) (conform.Pending, error) {
-	return p.begin(ctx, tokens, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, ownNames); err != nil {
-			return err
-		}
-		return write(ctx, tx, writePaths[0].name, resource, value)
 	})
-}
-
-type pending struct {
-	conn *pgx.Conn
-	tx   pgx.Tx
-}
-
-func (p pending) Commit(ctx context.Context) error {
-	defer p.conn.Close(context.WithoutCancel(ctx))
-	err := p.tx.Commit(ctx)
-	if err != nil && ctx.Err() == nil && p.conn.IsClosed() {
-		return fmt.Errorf("%w: %w", fence.ErrEvicted, err)
-	}
-	return refused(err)
-}
-
-func (p pending) Abort(ctx context.Context) error {
-	defer p.conn.Close(context.WithoutCancel(ctx))
-	return p.tx.Rollback(ctx)
-}
-
-// Read returns the last value of a resource.
-func (p *Prober) Read(ctx context.Context, resource string) (string, error) {
-	var value string
-	err := p.query(ctx,
-		"select coalesce((select value from fence_verify.probe where resource = $1 order by n desc limit 1), '')",
-		[]any{resource}, &value)
 	return value, err
+}
+
+// Evicts implements [conform.Evicter].
+func (p *Prober) Evicts(ctx context.Context) (evicts bool, err error) {
+	err = p.query(ctx, evictsSQL, nil, &evicts)
+	return evicts, err
 }
 
 // Mark returns the mark of a resource; the least mark where it has none.
@@ -384,16 +305,15 @@ func (p *Prober) RaisedBy(ctx context.Context, resource string) (role string, wr
 }
 
 func (p *Prober) query(ctx context.Context, sql string, args []any, into ...any) error {
+	return p.read(ctx, func(tx pgx.Tx) error { return tx.QueryRow(ctx, sql, args...).Scan(into...) })
+}
+
+func (p *Prober) read(ctx context.Context, do func(pgx.Tx) error) error {
 	conn, err := p.connection(ctx)
 	if err != nil {
 		return err
 	}
-	if strings.Contains(sql, "fence_verify") {
-		if err := p.make(ctx, conn); err != nil {
-			return err
-		}
-	}
-	return read(ctx, conn, func(tx pgx.Tx) error { return tx.QueryRow(ctx, sql, args...).Scan(into...) })
+	return read(ctx, conn, do)
 }
 
 // Close drops what the probe has made, and the marks of the check's own names.

@@ -3,10 +3,10 @@ package sqlite
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
@@ -19,31 +19,8 @@ import (
 // caller states; it is not authenticated.
 type Exemptions fence.Exemptions
 
-func (e Exemptions) check() error {
-	invalid := func(name string) bool { return name == "" || strings.ContainsRune(name, 0) }
-	if slices.ContainsFunc(e.Columns, invalid) {
-		return lease.BadRequest("columns", "must not contain an empty name or a NUL character")
-	}
-	if slices.ContainsFunc(e.Maintainers, invalid) {
-		return lease.BadRequest("maintainer", "must not be empty or contain a NUL character")
-	}
-	return nil
-}
-
-// describe returns one sentence for each exemption.
-func (e Exemptions) describe() (all []string) {
-	const setting = " (requires PRAGMA recursive_triggers = ON)"
-	if len(e.Columns) > 0 {
-		all = append(all, "an UPDATE needs a token only to change "+strings.Join(e.Columns, ", ")+
-			" or the resource name"+setting)
-	}
-	if e.AllowInsert {
-		all = append(all, "an INSERT needs no token until its resource is claimed"+setting)
-	}
-	if len(e.Maintainers) > 0 {
-		all = append(all, strings.Join(e.Maintainers, ", ")+" may write without tokens during maintenance")
-	}
-	return all
+func (e Exemptions) describe() []string {
+	return sqlguard.Describe(fence.Exemptions(e), " (requires PRAGMA recursive_triggers = ON)")
 }
 
 // store returns the SQL that replaces a table's rows in fence_exemptions.

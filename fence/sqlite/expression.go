@@ -51,7 +51,7 @@ func bind(expression, row string) binding {
 	typeName := false // whether this token is in the type of a CAST
 	for i, span := range spans {
 		token := expression[span[0]:span[1]]
-		word := lower(token)
+		word := strings.ToLower(token)
 		call := i+1 < len(spans) && expression[spans[i+1][0]] == '('
 		b.compares = b.compares || slices.Contains(comparisons, word)
 		switch {
@@ -96,15 +96,4 @@ func literals(values []string, separator string) string {
 		all = append(all, literal(v))
 	}
 	return strings.Join(all, separator)
-}
-
-// lower is what SQLite takes for the same name: only the letters of ASCII have two
-// forms.
-func lower(name string) string {
-	return strings.Map(func(c rune) rune {
-		if 'A' <= c && c <= 'Z' {
-			c += 'a' - 'A'
-		}
-		return c
-	}, name)
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
@@ -39,27 +40,20 @@ func (o *InstallOptions) guarded() guarded {
 }
 
 func (o *InstallOptions) check() error {
-	if o.Table == "" {
-		return lease.BadRequest("table", "must name the table to guard")
-	}
-	if strings.TrimSpace(o.Resource) == "" {
-		return lease.BadRequest("resource", "must be an SQL expression for the lease name, like 'invoices/' || id")
-	}
-	for _, f := range [][2]string{{"table", o.Table}, {"resource", o.Resource}} {
-		if strings.ContainsRune(f[1], 0) {
-			return lease.BadRequest(f[0], "must not contain a NUL character")
-		}
+	g := o.guarded()
+	err := sqlguard.CheckOptions(&fence.TableOptions{
+		Table: o.Table, Resource: o.Resource, Columns: g.Columns, Maintainers: g.Maintainers,
+	})
+	if err != nil {
+		return err
 	}
 	if zones.MatchString(o.Resource) {
 		return lease.BadRequest("resource", "must not use 'localtime' or 'utc', which depend on the time zone")
 	}
-	if err := o.Mode.Check(); err != nil {
-		return err
-	}
 	if own(o.Table) || strings.HasPrefix(strings.ToLower(o.Table), "sqlite_") {
 		return lease.BadRequest("table", "%s cannot be guarded: the prefixes fence_ and sqlite_ are reserved", o.Table)
 	}
-	return o.guarded().check()
+	return o.Mode.Check()
 }
 
 // zones are modifiers of dates that SQLite takes in an index as long as no row has a date.

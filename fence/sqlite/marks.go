@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencesqlite"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
@@ -54,13 +55,8 @@ func Floor(ctx context.Context, db *sql.DB) (lease.Token, error) {
 // including the least mark. It never lowers a mark, and returns how many it raised. It returns fence.ErrBusy,
 // with nothing changed, if another writer does not finish in time.
 func Raise(ctx context.Context, db *sql.DB, resource string, to lease.Token) (raised int64, err error) {
-	if err := lease.CheckToken("to", to); err != nil {
+	if err := sqlguard.CheckRaise(resource, to); err != nil {
 		return 0, err
-	}
-	if resource != "" {
-		if err := lease.CheckName("resource", resource); err != nil {
-			return 0, err
-		}
 	}
 	err = write(ctx, db, func(tx *sql.Tx) error {
 		if err := installed(ctx, tx); err != nil {

@@ -5,8 +5,8 @@ import (
 	"database/sql"
 	"slices"
 
-	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/fence/internal/sqlprobe"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
@@ -15,7 +15,7 @@ func (p *Prober) ExemptTable(ctx context.Context) (*conform.ExemptTable, error) 
 	if exists, err := hasTable(ctx, p.db, "fence_exemptions"); !exists {
 		return nil, err
 	}
-	if err := p.make(ctx); err != nil {
+	if err := p.create(ctx); err != nil {
 		return nil, err
 	}
 	kinds, err := sqlrows.Texts(ctx, p.db, "SELECT DISTINCT kind FROM fence_exemptions")
@@ -24,14 +24,10 @@ func (p *Prober) ExemptTable(ctx context.Context) (*conform.ExemptTable, error) 
 	}
 	g := guarded{name: "highwater_verify_exempt", resource: "resource", key: []string{rowid},
 		Exemptions: Exemptions{Columns: []string{"value"}, AllowInsert: true}}
-	table := &conform.ExemptTable{
+	table := sqlprobe.Exempt(&p.core, conform.ExemptTable{
 		Name:   g.name,
 		Upsert: "ON CONFLICT (resource, n) DO UPDATE SET value = excluded.value",
-		Query:  p.Query,
-		Begin: func(ctx context.Context, s []conform.Statement, tokens ...fence.Token) (conform.Pending, error) {
-			return p.begin(ctx, tokens, execAll(ctx, s))
-		},
-	}
+	})
 	if slices.Contains(kinds, "maintainer") {
 		g.Maintainers = []string{"highwater_verify"}
 		table.BeginMaintenance = "INSERT INTO fence_maintenance (role, reason) VALUES ('highwater_verify', {value})"

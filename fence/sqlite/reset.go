@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencesqlite"
 	"github.com/highwater/highwater/fence/internal/resets"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/lease"
 )
@@ -68,25 +69,13 @@ func Reset(ctx context.Context, db *sql.DB, r fence.Reset) (lowered []fence.Name
 	return lowered, nil
 }
 
-func lowerMarks(ctx context.Context, tx *sql.Tx, r fence.Reset) (lowered []fence.NamedMark, err error) {
-	var highest lease.Token
-	for _, m := range r.Marks {
-		query, args := "UPDATE fence_settings SET least = ? WHERE least = ?", []any{int64(r.To), int64(m.Token)}
-		if m.Resource != "" {
-			query, args = `UPDATE fence_high_water SET token = ?, holder = NULL,
-				raised_at = strftime('%Y-%m-%dT%H:%M:%fZ', 'now') WHERE token = ? AND resource = ?`, append(args, m.Resource)
-		}
-		n, err := sqlrows.Affected(tx.ExecContext(ctx, query, args...))
-		if err != nil {
-			return nil, err
-		}
-		if n > 0 {
-			lowered, highest = append(lowered, m), max(highest, m.Token)
-		}
-	}
+func lowerMarks(ctx context.Context, tx *sql.Tx, r fence.Reset) ([]fence.NamedMark, error) {
+	lowered, highest, err := sqlguard.Lower(ctx, tx, r, "UPDATE fence_settings SET least = ? WHERE least = ?",
+		`UPDATE fence_high_water SET token = ?, holder = NULL, raised_at = strftime('%Y-%m-%dT%H:%M:%fZ', 'now')
+		WHERE token = ? AND resource = ?`)
 	if len(lowered) > 0 {
 		_, err = tx.ExecContext(ctx, "INSERT INTO fence_resets (role, authority, token, marks, highest) "+
-			"VALUES (?, ?, ?, ?, ?)", resets.User(), r.Authority, int64(r.To), len(lowered), int64(highest))
+			"VALUES (?, ?, ?, ?, ?)", resets.User(), r.Authority, int64(r.To), len(lowered), highest)
 	}
 	return lowered, err
 }

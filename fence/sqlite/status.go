@@ -3,7 +3,6 @@ package sqlite
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"time"
 
 	"github.com/highwater/highwater/fence"
@@ -49,18 +48,18 @@ func Status(ctx context.Context, db *sql.DB) (State, error) {
 	}
 	err = db.QueryRowContext(ctx, "SELECT (SELECT count(*) FROM fence_high_water), ("+floorSQL+"), least "+
 		"FROM fence_settings").Scan(&s.Marks, &s.Highest, &s.Least)
-	for _, t := range s.Tables {
-		if t.Mode != fence.Report || err != nil {
-			continue
-		}
-		r := Reported{Table: t.Name}
-		err = db.QueryRowContext(ctx, "SELECT counted, first_at, last_at FROM fence_report WHERE name = ? "+
-			"AND counted > 0", t.Name).Scan(&r.Rows, (*sqlrows.RFC3339)(&r.FirstAt), (*sqlrows.RFC3339)(&r.LastAt))
-		if errors.Is(err, sql.ErrNoRows) {
-			err = nil
-			continue
-		}
-		s.Reported = append(s.Reported, r)
+	if err != nil {
+		return s, err
 	}
-	return s, err
+	for _, t := range s.Tables {
+		if t.Mode == fence.Report {
+			r, err := sqlrows.Collect(ctx, db, func(r *Reported) []any {
+				return []any{&r.Table, &r.Rows, (*sqlrows.RFC3339)(&r.FirstAt), (*sqlrows.RFC3339)(&r.LastAt)}
+			}, "SELECT ?1, counted, first_at, last_at FROM fence_report WHERE name = ?1 AND counted > 0", t.Name)
+			if s.Reported = append(s.Reported, r...); err != nil {
+				return s, err
+			}
+		}
+	}
+	return s, nil
 }

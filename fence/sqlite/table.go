@@ -71,7 +71,12 @@ type skip struct {
 // the guard's, so one that a constraint stops does it as well, where the statement says OR
 // FAIL. A text that could be one is taken for one.
 func skipping(ctx context.Context, q sqlrows.Querier, table string) (all []skip, err error) {
-	rows, err := q.QueryContext(ctx, `WITH RECURSIVE below (name) AS (SELECT ?1 UNION
+	type trigger struct {
+		name, text  string
+		here, newer bool
+	}
+	fields := func(t *trigger) []any { return []any{&t.name, &t.text, &t.here, &t.newer} }
+	triggers, err := sqlrows.Collect(ctx, q, fields, `WITH RECURSIVE below (name) AS (SELECT ?1 UNION
 			SELECT t.name FROM below JOIN sqlite_schema t ON t.type = 'table'
 			JOIN pragma_foreign_key_list(t.name) k ON k."table" = below.name COLLATE NOCASE)
 		SELECT name, sql, tbl_name = ?1 COLLATE NOCASE,
@@ -79,27 +84,18 @@ func skipping(ctx context.Context, q sqlrows.Querier, table string) (all []skip,
 			AND name = 'fence_' || ?1 || '_inserted'), 0)
 		FROM sqlite_schema WHERE type = 'trigger' AND tbl_name COLLATE NOCASE IN (SELECT name FROM below)
 			ORDER BY name`, table)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var name, text string
-		var here, newer bool
-		if err := rows.Scan(&name, &text, &here, &newer); err != nil {
-			return nil, err
-		}
-		here = here && !before.MatchString(text)
+	for _, t := range triggers {
+		name, text, here := t.name, t.text, t.here && !before.MatchString(t.text)
 		switch {
 		case own(name) && strings.Contains(text, "fence_claim"):
 		case here && ignores.MatchString(text):
 			all = append(all, skip{name, "has RAISE(IGNORE), which skips the guard's triggers", fence.Broken})
 		case fails.MatchString(text):
 			all = append(all, skip{name, "has FAIL, which keeps unchecked changes; use ABORT", fence.Broken})
-		case here && newer:
+		case here && t.newer:
 			all = append(all, skip{name,
 				"is newer than the guard, so OR FAIL can keep an unchecked row; reinstall", fence.Note})
 		}
 	}
-	return all, rows.Err()
+	return all, err
 }

@@ -132,61 +132,34 @@ func (v inspection) objects() error {
 
 // compare finds objects that are missing or changed.
 func (v inspection) compare(objects []object) error {
-	rows, err := v.tx.QueryContext(v.ctx,
-		"SELECT upper(type) || ' ' || lower(name), sql FROM sqlite_schema WHERE type IN ('table', 'trigger')")
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	have := map[string]string{}
-	for rows.Next() {
-		var name, text string
-		if err := rows.Scan(&name, &text); err != nil {
-			return err
-		}
-		have[name] = text
-	}
 	for _, o := range objects {
-		text, there := have[o.kind+" "+lower(o.name)]
+		have, err := sqlrows.Texts(v.ctx, v.tx,
+			"SELECT sql FROM sqlite_schema WHERE type = lower(?) AND name = ? COLLATE NOCASE", o.kind, o.name)
 		switch {
-		case !there:
+		case err != nil:
+			return err
+		case len(have) == 0:
 			v.find(fence.Broken, o.name, "the %s is missing; reinstall", strings.ToLower(o.kind))
-		case !sameSQL(text, o.sql):
+		case !sameSQL(have[0], o.sql):
 			v.find(fence.Broken, o.name, "the %s was modified, possibly by a rename; reinstall", strings.ToLower(o.kind))
 		}
 	}
-	return rows.Err()
+	return nil
 }
 
 func (v inspection) tables() error {
 	if exists, err := hasTable(v.ctx, v.tx, "fence_protected"); !exists { // already reported
 		return err
 	}
-	rows, err := v.tx.QueryContext(v.ctx, `SELECT name, resource, key, EXISTS (SELECT 1 FROM sqlite_schema AS s
-		WHERE s.type = 'trigger' AND s.tbl_name = p.name COLLATE NOCASE AND s.sql LIKE '%'||?||'%')
-			FROM fence_protected AS p ORDER BY name`, counts)
+	type row struct {
+		guarded
+		keyJSON []byte
+	}
+	all, err := sqlrows.Collect(v.ctx, v.tx, func(r *row) []any { return []any{&r.name, &r.resource, &r.keyJSON, &r.mode} },
+		`SELECT name, resource, key, CASE WHEN EXISTS (SELECT 1 FROM sqlite_schema AS s
+			WHERE s.type = 'trigger' AND s.tbl_name = p.name COLLATE NOCASE AND s.sql LIKE '%'||?||'%')
+			THEN 'report' ELSE 'enforce' END FROM fence_protected AS p ORDER BY name`, counts)
 	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	var all []guarded
-	for rows.Next() {
-		g := guarded{mode: fence.Enforce}
-		var key string
-		var reports bool
-		if err := rows.Scan(&g.name, &g.resource, &key, &reports); err != nil {
-			return err
-		}
-		if reports {
-			g.mode = fence.Report
-			v.find(fence.Broken, g.name, "the mode is report: late writes are counted, not rejected")
-		}
-		if err := json.Unmarshal([]byte(key), &g.key); err != nil {
-			v.find(fence.Broken, g.name, "its key in fence_protected is corrupt; reinstall")
-		}
-		all = append(all, g)
-	}
-	if err := rows.Err(); err != nil {
 		return err
 	}
 	if len(all) == 0 {
@@ -194,6 +167,12 @@ func (v inspection) tables() error {
 	}
 	maintained := false
 	for _, g := range all {
+		if g.mode == fence.Report {
+			v.find(fence.Broken, g.name, "the mode is report: late writes are counted, not rejected")
+		}
+		if err := json.Unmarshal(g.keyJSON, &g.key); err != nil {
+			v.find(fence.Broken, g.name, "its key in fence_protected is corrupt; reinstall")
+		}
 		if g.Exemptions, err = loadExemptions(v.ctx, v.tx, g.name); err != nil {
 			return err
 		}

@@ -1,0 +1,84 @@
+// Package sqlguard holds the validation and the logic that the installers of the SQL guards share.
+package sqlguard
+
+import (
+	"context"
+	"database/sql"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlrows"
+	"github.com/highwater/highwater/lease"
+)
+
+// CheckOptions validates the options that mean the same in every database, and fills in the default mode.
+func CheckOptions(o *fence.TableOptions) error {
+	switch {
+	case o.Table == "":
+		return lease.BadRequest("table", "must name the table to guard")
+	case strings.TrimSpace(o.Resource) == "":
+		return lease.BadRequest("resource", "must be an SQL expression for the lease name, such as 'invoices/' || id")
+	case o.Evict && o.NoEvict:
+		return lease.BadRequest("evict", "cannot be combined with no-evict")
+	}
+	for _, given := range []struct {
+		field string
+		texts []string
+	}{
+		{"table", []string{o.Table}}, {"resource", []string{o.Resource}},
+		{"writer", o.Writers}, {"columns", o.Columns}, {"maintainer", o.Maintainers},
+	} {
+		if slices.Contains(given.texts, "") {
+			return lease.BadRequest(given.field, "must not contain an empty name")
+		}
+		if strings.ContainsRune(strings.Join(given.texts, ""), 0) {
+			return lease.BadRequest(given.field, "must not contain a NUL character")
+		}
+	}
+	return o.Mode.Check()
+}
+
+// CheckRaise validates the arguments of a raise. An empty resource stands for all.
+func CheckRaise(resource string, to lease.Token) error {
+	if err := lease.CheckToken("to", to); err != nil || resource == "" {
+		return err
+	}
+	return lease.CheckName("resource", resource)
+}
+
+// Describe returns one sentence for each exemption. condition is appended to those about updates and inserts.
+func Describe(e fence.Exemptions, condition string) (all []string) {
+	if len(e.Columns) > 0 {
+		all = append(all, "an UPDATE needs a token only to change "+strings.Join(e.Columns, ", ")+
+			" or the resource name"+condition)
+	}
+	if e.AllowInsert {
+		all = append(all, "an INSERT needs no token until its resource is claimed"+condition)
+	}
+	if len(e.Maintainers) > 0 {
+		all = append(all, strings.Join(e.Maintainers, ", ")+" may write without tokens during maintenance")
+	}
+	return all
+}
+
+// Lower lowers the marks of r that still have the listed token, and returns those and the highest of them. The
+// statement minimum takes the new and the old token; named also takes the resource.
+func Lower(ctx context.Context, tx *sql.Tx, r fence.Reset, minimum, named string) (
+	lowered []fence.NamedMark, highest int64, err error,
+) {
+	for _, m := range r.Marks {
+		query, args := minimum, []any{int64(r.To), int64(m.Token)}
+		if m.Resource != "" {
+			query, args = named, append(args, m.Resource)
+		}
+		n, err := sqlrows.Affected(tx.ExecContext(ctx, query, args...))
+		if err != nil {
+			return nil, 0, err
+		}
+		if n > 0 {
+			lowered, highest = append(lowered, m), max(highest, int64(m.Token))
+		}
+	}
+	return lowered, highest, nil
+}
