@@ -62,6 +62,13 @@ func Main(m *testing.M, server **Server) {
 	os.Exit(code)
 }
 
+// Start returns a server for the length of one test.
+func Start(t testing.TB) *Server {
+	s := find()
+	t.Cleanup(s.end)
+	return s
+}
+
 func (s *Server) end() {
 	s.Stop()
 	if s.dir != "" {
