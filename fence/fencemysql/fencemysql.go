@@ -19,8 +19,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/writer"
 )
 
-// attempts bounds how often a transaction is run that the database rolled back as
-// part of a deadlock, or because its snapshot was outdated.
+// attempts bounds how often a transaction is run after a deadlock or an outdated snapshot.
 const attempts = 10
 
 // InTx presents every token of ctx, runs fn and commits, in one transaction; options may be nil. Tokens are
@@ -42,7 +41,7 @@ func InTx(ctx context.Context, db *sql.DB, options *sql.TxOptions, fn func(*sql.
 		if evicted, ok := errors.AsType[*fence.EvictedError](err); ok && !errors.Is(err, fence.ErrFenced) {
 			confirm(ctx, db, tokens, evicted)
 		}
-		if n == attempts || !repeatable(err) {
+		if n == attempts || !retryable(err) {
 			return fence.Check(ctx, Translate(err))
 		}
 		// Jitter keeps conflicting transactions from colliding again.
@@ -71,7 +70,7 @@ func once(ctx context.Context, db *sql.DB, tokens []fence.Token, options *sql.Tx
 	if committing {
 		err = tx.Commit()
 	}
-	// The rollback tells this connection's failure from that of another one, which fn may have used.
+	// fn may have lost a connection of its own; then the rollback works.
 	if !disconnected(err) || ctx.Err() != nil && !committing || tx.Rollback() == nil {
 		return err
 	}
@@ -140,11 +139,11 @@ func Enter(ctx context.Context, tx *sql.Tx, tokens ...fence.Token) error {
 func present(ctx context.Context, tx *sql.Tx, procedure string, t fence.Token) error {
 	_, err := tx.ExecContext(ctx,
 		fmt.Sprintf("CALL fence.%s(_utf8mb4 X'%x', %d, _utf8mb4 X'%x')", procedure, t.Resource, t.Number, t.Holder))
-	return whole(Translate(err), t.Resource)
+	return withResource(Translate(err), t.Resource)
 }
 
-// whole gives a refusal the whole name of its resource.
-func whole(err error, resource string) error {
+// withResource restores the full resource name in a rejection.
+func withResource(err error, resource string) error {
 	var stale *fence.StaleTokenError
 	var conflict *fence.ConflictError
 	var busy *fence.BusyError
@@ -159,9 +158,8 @@ func whole(err error, resource string) error {
 	return err
 }
 
-// repeatable says whether the database has rolled a transaction back that may
-// succeed when it is run anew.
-func repeatable(err error) bool {
+// retryable reports whether the database has rolled back a transaction that can succeed when run again.
+func retryable(err error) bool {
 	return errorNumber(err) == errDeadlock || errorNumber(err) == errOutdated
 }
 

@@ -49,8 +49,7 @@ func inTx(ctx context.Context, db *sql.DB, tokens []fence.Token, fn func(*sql.Tx
 	if _, err := conn.ExecContext(ctx, Settings); err != nil {
 		return err
 	}
-	// A transaction whose first statement writes has the write lock from then on,
-	// as after BEGIN IMMEDIATE.
+	// The claim is the first statement and a write, so it takes the write lock, as BEGIN IMMEDIATE would.
 	tx, err := conn.BeginTx(ctx, nil)
 	if err != nil {
 		return err
@@ -101,8 +100,8 @@ func Leave(ctx context.Context, tx *sql.Tx) error {
 	return err
 }
 
-// explain adds what the guard's triggers cannot say. The transaction is the only
-// writer, so the mark that refused the token is still there.
+// explain adds the details that a trigger's fixed message lacks. The transaction is the only writer, so the mark that
+// rejected the token is unchanged.
 func explain(ctx context.Context, tx *sql.Tx, t fence.Token, err error) error {
 	var stale *fence.StaleTokenError
 	var conflict *fence.ConflictError

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
-// account writes a writer as SQL does.
+// account quotes an account or a role for SQL.
 func account(writer string) string {
 	if strings.EqualFold(writer, "public") {
 		return "PUBLIC"
@@ -21,20 +21,20 @@ func account(writer string) string {
 	return literal(writer)
 }
 
-// grant is what an account or a role may do, as far as it is asked for.
+// grant lists the privileges of an account or a role on one object.
 type grant struct {
-	grantee string // as SQL writes it
-	rights  []string
+	grantee    string // quoted, as in 'app'@'%'
+	privileges []string
 }
 
-func (g grant) may(rights ...string) []string {
-	return slices.DeleteFunc(slices.Clone(g.rights), func(r string) bool { return !slices.Contains(rights, r) })
+func (g grant) may(privileges ...string) []string {
+	return slices.DeleteFunc(slices.Clone(g.privileges), func(r string) bool { return !slices.Contains(privileges, r) })
 }
 
-// who is a grantee as people write it.
-func (g grant) who() string { return plain(g.grantee) }
+// who returns the grantee without quotes.
+func (g grant) who() string { return unquoteAccount(g.grantee) }
 
-func plain(grantee string) string {
+func unquoteAccount(grantee string) string {
 	name, host, _ := strings.Cut(grantee, "'@'")
 	name, host = strings.TrimPrefix(name, "'"), strings.TrimSuffix(host, "'")
 	if host == "" {
@@ -43,8 +43,8 @@ func plain(grantee string) string {
 	return name + "@" + host
 }
 
-// grants are the rights on a table by grants at all levels; on all tables of a
-// database if name is empty, and on all of the server if schema is empty as well.
+// grants returns the privileges on a table, granted at any level. An empty name stands for all tables of the database,
+// and an empty schema for the whole server.
 func grants(ctx context.Context, q sqlrows.Querier, schema, name string) ([]grant, error) {
 	rows, err := sqlrows.Collect(ctx, q, func(r *[2]string) []any { return []any{&r[0], &r[1]} }, `
 		SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.USER_PRIVILEGES
@@ -56,20 +56,20 @@ func grants(ctx context.Context, q sqlrows.Querier, schema, name string) ([]gran
 		ORDER BY 1, 2`, schema, schema, name, name, schema, name, name)
 	var all []grant
 	for _, row := range rows {
-		grantee, right := row[0], row[1]
-		if plain(grantee) == owner {
+		grantee, privilege := row[0], row[1]
+		if unquoteAccount(grantee) == owner {
 			continue
 		}
 		if n := len(all); n == 0 || all[n-1].grantee != grantee {
 			all = append(all, grant{grantee: grantee})
 		}
 		last := &all[len(all)-1]
-		last.rights = append(last.rights, right)
+		last.privileges = append(last.privileges, privilege)
 	}
 	return all, err
 }
 
-// administrators are those whom no guard stops.
+// administrators returns the accounts with SUPER, which no guard can stop.
 func administrators(ctx context.Context, q sqlrows.Querier) (names []string, err error) {
 	return sqlrows.Texts(ctx, q, "SELECT GRANTEE FROM information_schema.USER_PRIVILEGES WHERE PRIVILEGE_TYPE = 'SUPER' "+
 		"ORDER BY 1")
@@ -81,11 +81,10 @@ func grantees(ctx context.Context, q sqlrows.Querier, procedure string) ([]strin
 		WHERE Db = 'fence' AND Routine_name = ? ORDER BY 1`, procedure)
 }
 
-// writing are the rights to change rows.
-var writing = []string{"INSERT", "UPDATE", "DELETE"}
+// writePrivileges allow changing rows.
+var writePrivileges = []string{"INSERT", "UPDATE", "DELETE"}
 
-// writersOf are the writers of a table: those that are named, or
-// all that may write to it.
+// writersOf returns the named writers or, if there are none, all accounts that may write to the table.
 func writersOf(ctx context.Context, q sqlrows.Querier, t table, named []string) (writers []string, err error) {
 	if len(named) > 0 {
 		return named, nil
@@ -96,24 +95,23 @@ func writersOf(ctx context.Context, q sqlrows.Querier, t table, named []string) 
 	}
 	all, err := grants(ctx, q, t.schema, t.name)
 	for _, g := range all {
-		if len(g.may(writing...)) > 0 && !slices.Contains(admins, g.grantee) {
+		if len(g.may(writePrivileges...)) > 0 && !slices.Contains(admins, g.grantee) {
 			writers = append(writers, g.who())
 		}
 	}
 	return writers, err
 }
 
-// acting are the rights to act as others, or to write rows without their triggers, as
-// MariaDB and as MySQL call them.
-var acting = []string{
+// impersonationPrivileges allow acting as another account or writing rows without triggers, in MariaDB or MySQL.
+var impersonationPrivileges = []string{
 	"CREATE USER", "BINLOG REPLAY", "REPLICATION SLAVE ADMIN", "SET USER",
 	"BINLOG_ADMIN", "CLONE_ADMIN", "REPLICATION_APPLIER", "REPLICATION_SLAVE_ADMIN", "ROLE_ADMIN",
 	"SET_ANY_DEFINER", "SET_USER_ID", "FILE",
 }
 
-// past are the rights to a table by which it can be emptied or changed past its triggers. MariaDB
-// lets who may make a table take its rows as a partition of another one.
-func past(ctx context.Context, q sqlrows.Querier) ([]string, error) {
+// bypassPrivileges returns the table privileges that allow emptying or changing it without firing its triggers. In
+// MariaDB, CREATE allows turning its rows into a partition of another table.
+func bypassPrivileges(ctx context.Context, q sqlrows.Querier) ([]string, error) {
 	var mariaDB bool
 	err := q.QueryRowContext(ctx, "SELECT VERSION() LIKE '%MariaDB%'").Scan(&mariaDB)
 	if mariaDB {
@@ -122,7 +120,7 @@ func past(ctx context.Context, q sqlrows.Querier) ([]string, error) {
 	return []string{"ALTER", "DROP", "TRIGGER"}, err
 }
 
-// accounts looks at who could write past the guard, and who could not write at all.
+// accounts reports who can bypass the guard, and who cannot present tokens.
 func (v *inspection) accounts() error {
 	admins, err := administrators(v.ctx, v.conn)
 	if err != nil {
@@ -150,25 +148,27 @@ func (v *inspection) accounts() error {
 				v.find(fence.Weakens, "fence", "%s can start maintenance: it has EXECUTE on every procedure", a.who())
 			}
 		}
-		if rights := a.may("ALTER", "ALTER ROUTINE", "CREATE ROUTINE", "DELETE", "DROP", "INSERT", "TRIGGER",
-			"UPDATE"); len(rights) > 0 {
-			v.find(fence.Weakens, "fence", "%s can modify the guard's database: it has %s", a.who(), strings.Join(rights, ", "))
+		if privileges := a.may("ALTER", "ALTER ROUTINE", "CREATE ROUTINE", "DELETE", "DROP", "INSERT", "TRIGGER",
+			"UPDATE"); len(privileges) > 0 {
+			v.find(fence.Weakens, "fence", "%s can modify the guard's database: it has %s",
+				a.who(), strings.Join(privileges, ", "))
 		}
 	})
 	if err != nil {
 		return err
 	}
-	rights, err := past(v.ctx, v.conn)
+	privileges, err := bypassPrivileges(v.ctx, v.conn)
 	if err != nil {
 		return err
 	}
 	for _, g := range v.guards {
 		err := each(g.schema, g.name, func(a grant) {
-			if rights := a.may(rights...); len(rights) > 0 {
+			if privileges := a.may(privileges...); len(privileges) > 0 {
 				v.find(fence.Weakens, g.String(),
-					"%s can bypass or remove the guard: it has %s", a.who(), strings.Join(rights, ", "))
+					"%s can bypass or remove the guard: it has %s", a.who(), strings.Join(privileges, ", "))
 			}
-			if len(a.may(writing...)) > 0 && !slices.Contains(entering, a.who()) && !slices.Contains(entering, "PUBLIC") {
+			if len(a.may(writePrivileges...)) > 0 && !slices.Contains(entering, a.who()) &&
+				!slices.Contains(entering, "PUBLIC") {
 				v.find(fence.Note, g.String(), "%s can write to it but cannot call fence.enter; reinstall", a.who())
 			}
 		})
@@ -177,17 +177,18 @@ func (v *inspection) accounts() error {
 		}
 	}
 	err = each("mysql", "", func(a grant) {
-		if rights := a.may("INSERT", "UPDATE"); len(rights) > 0 {
-			v.find(fence.Weakens, "mysql", "%s can grant itself any privilege: it has %s", a.who(), strings.Join(rights, ", "))
+		if privileges := a.may("INSERT", "UPDATE"); len(privileges) > 0 {
+			v.find(fence.Weakens, "mysql", "%s can grant itself any privilege: it has %s",
+				a.who(), strings.Join(privileges, ", "))
 		}
 	})
 	if err != nil {
 		return err
 	}
 	err = each("", "", func(a grant) {
-		if rights := a.may(acting...); len(rights) > 0 {
+		if privileges := a.may(impersonationPrivileges...); len(privileges) > 0 {
 			v.find(fence.Weakens, "server",
-				"%s can impersonate accounts or bypass triggers: it has %s", a.who(), strings.Join(rights, ", "))
+				"%s can impersonate accounts or bypass triggers: it has %s", a.who(), strings.Join(privileges, ", "))
 		}
 	})
 	if err != nil || len(admins) == 0 {
@@ -195,14 +196,13 @@ func (v *inspection) accounts() error {
 	}
 	var names []string
 	for _, a := range admins {
-		names = append(names, plain(a))
+		names = append(names, unquoteAccount(a))
 	}
 	v.find(fence.Note, "administrators", "can remove the guard: %s", strings.Join(names, ", "))
 	return nil
 }
 
-// access is who can write what is guarded, by which right: what a list of paths is
-// held against.
+// access lists who can write the guarded tables and with which privileges, for comparison with the checked paths.
 func access(ctx context.Context, q sqlrows.Querier) (all []conform.Access, err error) {
 	admins, err := administrators(ctx, q)
 	if err != nil {
@@ -212,7 +212,7 @@ func access(ctx context.Context, q sqlrows.Querier) (all []conform.Access, err e
 	if err != nil {
 		return nil, err
 	}
-	changing, err := past(ctx, q)
+	changing, err := bypassPrivileges(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -220,12 +220,12 @@ func access(ctx context.Context, q sqlrows.Querier) (all []conform.Access, err e
 		if g.table == probed {
 			continue
 		}
-		rights, err := grants(ctx, q, g.schema, g.name)
+		privileges, err := grants(ctx, q, g.schema, g.name)
 		if err != nil {
 			return nil, err
 		}
-		for _, r := range rights {
-			if may := r.may(append(changing, writing...)...); len(may) > 0 && !slices.Contains(admins, r.grantee) {
+		for _, r := range privileges {
+			if may := r.may(append(changing, writePrivileges...)...); len(may) > 0 && !slices.Contains(admins, r.grantee) {
 				all = append(all, conform.Access{Who: r.who(), What: g.String(), May: strings.Join(may, ", ")})
 			}
 		}
@@ -241,7 +241,7 @@ func access(ctx context.Context, q sqlrows.Querier) (all []conform.Access, err e
 		}
 	}
 	for _, a := range admins {
-		all = append(all, conform.Access{Who: plain(a), What: "every table",
+		all = append(all, conform.Access{Who: unquoteAccount(a), What: "every table",
 			May: "is an administrator and can remove the guard"})
 	}
 	return all, nil

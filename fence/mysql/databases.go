@@ -40,7 +40,7 @@ func (v *inspection) skipDropped() error {
 func (t table) uninstallCommand() string {
 	name := t.String()
 	if strings.ContainsAny(t.schema+t.name, ".`") {
-		name = t.in(t.name)
+		name = t.qualify(t.name)
 	}
 	return "highwater fence uninstall TARGET --table " + shell.Quote(name)
 }

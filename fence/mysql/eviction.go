@@ -26,7 +26,7 @@ func evicting(ctx context.Context, conn *sql.Conn, resource string, to lease.Tok
 			return err
 		}
 		timedOut := raise()
-		if number(timedOut) != errLockTimeout {
+		if errorNumber(timedOut) != errLockTimeout {
 			return timedOut
 		}
 		evicted, err := evict(ctx, conn, resource, to)
@@ -147,7 +147,7 @@ func (s *State) readEvictions(ctx context.Context, db *sql.DB) error {
 		if ignore(err, errNoTable) != nil {
 			return err
 		}
-		if s.Blockers, err = blockers(ctx, conn); number(err) == errNoPrivilege {
+		if s.Blockers, err = blockers(ctx, conn); errorNumber(err) == errNoPrivilege {
 			s.Findings = append(s.Findings, fence.Finding{Effect: fence.Note, Subject: "sessions", Text: "blocking " +
 				"transactions may be missing here: listing them needs PROCESS and, on MySQL, XA_RECOVER_ADMIN"})
 			return nil

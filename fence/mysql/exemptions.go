@@ -35,7 +35,7 @@ func (g guarded) guardedColumns() string {
 
 // selectColumns returns a query that fails if a guarded column is missing.
 func (g guarded) selectColumns() string {
-	return "SELECT " + cmp.Or(g.guardedColumns(), "1") + " FROM " + g.in(g.name) + ofTable + " LIMIT 0"
+	return "SELECT " + cmp.Or(g.guardedColumns(), "1") + " FROM " + g.qualify(g.name) + notAView + " LIMIT 0"
 }
 
 // maintainedBy names the procedure on which the maintainers have EXECUTE, or is empty if there are none.

@@ -8,14 +8,13 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// syntax are the words of SQL that may stand in an expression and are no columns.
-// A column with such a name is written in backquotes.
-var syntax = words(`AND AS ASC BETWEEN BINARY BOTH CASE CHAR CHARACTER COLLATE DECIMAL DESC DIV ELSE
+// reserved holds the keywords that can occur in an expression. A column with such a name needs backquotes.
+var reserved = words(`AND AS ASC BETWEEN BINARY BOTH CASE CHAR CHARACTER COLLATE DECIMAL DESC DIV ELSE
 	EXISTS FALSE FOR FROM IN INTEGER INTERVAL IS LEADING LIKE MOD NOT NULL OR SELECT SEPARATOR SET THEN
 	TRAILING TRUE UNSIGNED USING WHEN XOR`)
 
-// unreserved are those that can also be the name of a column. They are none where they
-// follow an operand, as in INTERVAL 1 DAY, or begin what a function of takesUnit takes.
+// unreserved holds the keywords that can also name a column. They are keywords after an operand, as in INTERVAL 1 DAY,
+// and as the first argument of a function in takesUnit.
 var (
 	unreserved = words(`END ESCAPE SIGNED MICROSECOND DAY HOUR MINUTE MONTH QUARTER SECOND WEEK YEAR
 		YEAR_MONTH DAY_HOUR DAY_MINUTE DAY_SECOND
@@ -31,19 +30,17 @@ func words(text string) map[string]bool {
 	return all
 }
 
-// unsettled are what depends on the session's time_zone, lc_time_names,
-// default_week_format, default_regex_flags or old_passwords, and what gives a TIME, which gets the date of
-// the day where it becomes a DATETIME. Each server refuses only some of them in a stored
-// column.
-var unsettled = regexp.MustCompile(`^(PASSWORD|UNIX_TIMESTAMP|FROM_UNIXTIME|DAYNAME|MONTHNAME|WEEK|TIME|` +
+// sessionDependent matches the functions and operators that depend on time_zone, lc_time_names, default_week_format,
+// default_regex_flags or old_passwords. It includes those that return a TIME, which gets the current date when
+// converted to DATETIME. Each server refuses only some of them in a stored column.
+var sessionDependent = regexp.MustCompile(`^(PASSWORD|UNIX_TIMESTAMP|FROM_UNIXTIME|DAYNAME|MONTHNAME|WEEK|TIME|` +
 	`MAKETIME|SEC_TO_TIME|TIMEDIFF|ADDTIME|SUBTIME|STR_TO_DATE|REGEXP|RLIKE|REGEXP_(LIKE|INSTR|REPLACE|SUBSTR))$`)
 
-// named are the parts of a DATE_FORMAT that are such names.
-var named = regexp.MustCompile(`(?i:date_format).*%[abMW]`)
+// localizedFormat matches a DATE_FORMAT with a day or month name.
+var localizedFormat = regexp.MustCompile(`(?i:date_format).*%[abMW]`)
 
-// bind writes an expression over columns as one over those of a trigger's row,
-// which is OLD or NEW: 'invoices/' || id becomes 'invoices/' || NEW.`id`. What it
-// takes for a column and is none, the server refuses.
+// bind qualifies the columns of an expression with a trigger's row, OLD or NEW: 'invoices/' || id becomes 'invoices/'
+// || NEW.`id`. If it mistakes a word for a column, the server rejects the trigger.
 func bind(expression, row string) (bound string, columns []string, err error) {
 	refuse := func(format string, args ...any) (string, []string, error) {
 		return "", nil, lease.BadRequest("resource", format, args...)
@@ -56,13 +53,13 @@ func bind(expression, row string) (bound string, columns []string, err error) {
 		}
 	}
 	const settings = "must not contain %s, which depends on session settings"
-	if named.MatchString(expression) {
+	if localizedFormat.MatchString(expression) {
 		return refuse(settings, "a day or month name")
 	}
 	depth := 0
-	kind := false    // the next word is that of a character set, a collation or a type
-	operand := false // one ends here
-	last := ""       // word
+	kind := false    // the next word names a character set, a collation or a type
+	operand := false // the previous token completed an operand
+	last := ""       // the previous word
 	for rest := expression; rest != ""; {
 		c := rest[0]
 		n := 1
@@ -105,12 +102,12 @@ func bind(expression, row string) (bound string, columns []string, err error) {
 			if call && word == "DEFAULT" {
 				return refuse("must not contain DEFAULT(), which crashes MariaDB in a trigger")
 			}
-			if (call || kind || word == "REGEXP" || word == "RLIKE") && unsettled.MatchString(word) {
+			if (call || kind || word == "REGEXP" || word == "RLIKE") && sessionDependent.MatchString(word) {
 				return refuse(settings, word)
 			}
 			last = word
-			if digit(c) || kind || literal || syntax[word] || unreserved[word] && operand || call {
-				operand = !syntax[word] || word == "NULL" || word == "TRUE" || word == "FALSE"
+			if digit(c) || kind || literal || reserved[word] || unreserved[word] && operand || call {
+				operand = !reserved[word] || word == "NULL" || word == "TRUE" || word == "FALSE"
 				kind = word == "COLLATE" || word == "USING" || word == "SET" || word == "AS"
 				break
 			}
@@ -132,7 +129,7 @@ func letter(c byte) bool {
 	return digit(c) || c == '_' || c == '$' || 'a' <= c|0x20 && c|0x20 <= 'z' || c >= 0x80
 }
 
-// quoted is the length of the quoted thing that text begins with, or -1.
+// quoted returns the length of the quoted string or name at the start of text, or -1 if it is not closed.
 func quoted(text string) int {
 	for i := 1; i < len(text); i++ {
 		switch {
@@ -150,7 +147,7 @@ func quoted(text string) int {
 
 func quote(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
 
-// literal writes s as a string of SQL, without NO_BACKSLASH_ESCAPES.
+// literal quotes s as an SQL string, assuming that NO_BACKSLASH_ESCAPES is off.
 func literal(s string) string {
 	return "'" + strings.NewReplacer(`\`, `\\`, "'", "''", "\x00", `\0`).Replace(s) + "'"
 }

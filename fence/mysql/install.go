@@ -26,7 +26,7 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 	var g guarded
 	var samples []string
 	err := onSession(ctx, db, o.LockTimeout, func(conn *sql.Conn) (err error) {
-		if err := run(ctx, conn, alone); err != nil {
+		if err := run(ctx, conn, lockInstallers); err != nil {
 			return err
 		}
 		if g, err = preflight(ctx, conn, o); err != nil {
@@ -38,7 +38,7 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		}
 		if err = g.install(ctx, conn, o); err == nil {
 			samples, err = sqlrows.Texts(ctx, conn,
-				"SELECT IFNULL(CAST(("+g.resource+"\n) AS CHAR), '') FROM "+g.in(g.name)+ofTable+" LIMIT 3")
+				"SELECT IFNULL(CAST(("+g.resource+"\n) AS CHAR), '') FROM "+g.qualify(g.name)+notAView+" LIMIT 3")
 		}
 		if err != nil {
 			return before.restore(ctx, conn, explain(err))
@@ -77,7 +77,7 @@ func preflight(ctx context.Context, conn *sql.Conn, o InstallOptions) (g guarded
 	if err != nil {
 		return g, err
 	}
-	if why, err = unsteady(ctx, conn, t, o.Resource); why != "" {
+	if why, err = sessionDependentColumn(ctx, conn, t, o.Resource); why != "" {
 		err = lease.BadRequest("resource", "must not read %s", why)
 	}
 	return g, err
@@ -93,7 +93,7 @@ func checkPrivileges(ctx context.Context, q sqlrows.Querier) error {
 	var have grant
 	for _, line := range lines {
 		if list, _, global := strings.Cut(strings.TrimPrefix(line, "GRANT "), " ON *.* TO "); global {
-			have.rights = append(have.rights, strings.Split(strings.ReplaceAll(list, ", ", ","), ",")...)
+			have.privileges = append(have.privileges, strings.Split(strings.ReplaceAll(list, ", ", ","), ",")...)
 		}
 	}
 	var missing []string
@@ -112,7 +112,7 @@ func checkPrivileges(ctx context.Context, q sqlrows.Querier) error {
 		"ask an administrator to grant %s ON *.*, or to run the output of --print", list)
 }
 
-// installable refuses a server with a later guard, or with a database of its name.
+// installable refuses a server with a newer guard, or with an unrelated database named fence.
 func installable(ctx context.Context, conn *sql.Conn) error {
 	there, err := sqlrows.Texts(ctx, conn, "SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_SCHEMA = 'fence'")
 	if err != nil || len(there) == 0 {
@@ -159,14 +159,14 @@ func (g guarded) install(ctx context.Context, conn *sql.Conn, o InstallOptions) 
 		return err
 	}
 	// Recreating an object would fail the writers that use it meanwhile.
-	exists := func(s statement) bool { return s.made != nil && slices.Contains(existing, *s.made) }
+	exists := func(s statement) bool { return s.creates != nil && slices.Contains(existing, *s.creates) }
 	all := slices.DeleteFunc(append(dialect.schema(o.LockTimeout), g.prepare(writers)...), exists)
 	for _, s := range append(all, g.activate(slices.DeleteFunc(triggers, exists))...) {
 		err := run(ctx, conn, s.all()...)
-		switch n := number(err); {
-		case s.tries != "" && n > 0 && n != errLockTimeout:
-			return lease.BadRequest(s.tries, "%s: %v", s.must, err)
-		case s.cover != nil && n > 0 && explain(err) == err: // neither a lock nor a privilege
+		switch n := errorNumber(err); {
+		case s.option != "" && n > 0 && n != errLockTimeout:
+			return lease.BadRequest(s.option, "%s: %v", s.requirement, err)
+		case s.standIn != nil && n > 0 && explain(err) == err: // neither a lock nor a privilege
 			return lease.BadRequest("resource", "must have types only in CAST(), and no unknown columns: %v", err)
 		case err != nil:
 			return err
@@ -178,7 +178,7 @@ func (g guarded) install(ctx context.Context, conn *sql.Conn, o InstallOptions) 
 		return err
 	}
 	for _, other := range tables {
-		if err := run(ctx, conn, other.rights()); ignore(err, errNoTable) != nil {
+		if err := run(ctx, conn, other.grantToOwner()); ignore(err, errNoTable) != nil {
 			return err
 		}
 	}
@@ -191,7 +191,7 @@ func (t table) dropMovedTriggers(ctx context.Context, conn *sql.Conn) error {
 		WHERE TRIGGER_SCHEMA = ? AND EVENT_OBJECT_TABLE <> ?`, t.schema, t.name)
 	for _, name := range names {
 		if err == nil && t.ownsTrigger(name) {
-			err = run(ctx, conn, "DROP TRIGGER "+t.in(name))
+			err = run(ctx, conn, "DROP TRIGGER "+t.qualify(name))
 		}
 	}
 	return err
@@ -204,10 +204,10 @@ func (t table) reusableObjects(ctx context.Context, q sqlrows.Querier) ([]object
 	if err != nil {
 		return nil, err
 	}
-	if later, err := t.later(ctx, q); err != nil || len(later) > 0 {
+	if later, err := t.laterTriggers(ctx, q); err != nil || len(later) > 0 {
 		return shared, err
 	}
-	if covers, err := t.covers(ctx, q); err != nil || len(covers) > 0 {
+	if standIns, err := t.standIns(ctx, q); err != nil || len(standIns) > 0 {
 		return shared, err
 	}
 	triggers, err := objects(ctx, q, t.schema)

@@ -13,13 +13,13 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// ErrNotInstalled says that the server has no guard.
+// ErrNotInstalled means that the server has no guard.
 var ErrNotInstalled = hint.With(errors.New("the server has no guard"),
 	"run highwater fence install TARGET --table TABLE --resource EXPRESSION")
 
 func installed(ctx context.Context, q sqlrows.Querier) error {
 	_, err := sqlrows.Texts(ctx, q, "SELECT 1 FROM fence.settings, fence.high_water LIMIT 0")
-	if n := number(err); n == errNoDatabase || n == errNoTable {
+	if n := errorNumber(err); n == errNoDatabase || n == errNoTable {
 		return missing(ctx, q)
 	}
 	return err
@@ -28,7 +28,7 @@ func installed(ctx context.Context, q sqlrows.Querier) error {
 const floorSQL = "SELECT GREATEST(IFNULL(MAX(least), 0), (SELECT IFNULL(MAX(token), 0) " +
 	"FROM fence.high_water)) FROM fence.settings"
 
-// Mark returns a resource's mark. A resource that was never claimed has the least mark and no holder.
+// Mark returns a resource's mark. A resource that was never claimed has the minimum mark and no holder.
 func Mark(ctx context.Context, db *sql.DB, resource string) (m fence.Mark, err error) {
 	err = db.QueryRowContext(ctx, `SELECT IFNULL(h.token, s.least), IFNULL(h.holder, '') FROM fence.settings s
 		LEFT JOIN fence.high_water h ON h.resource = ?`, resource).Scan(&m.Number, &m.Holder)
@@ -38,7 +38,7 @@ func Mark(ctx context.Context, db *sql.DB, resource string) (m fence.Mark, err e
 	return m, explain(err)
 }
 
-// Floor returns the highest mark, including the least mark, or zero if there is none.
+// Floor returns the highest mark, including the minimum mark, or zero if there is none.
 // A rebuilt authority must issue only larger tokens.
 func Floor(ctx context.Context, db *sql.DB) (lease.Token, error) {
 	if err := installed(ctx, db); err != nil {
@@ -50,7 +50,7 @@ func Floor(ctx context.Context, db *sql.DB) (lease.Token, error) {
 }
 
 // Raise raises a resource's mark, so that tokens below to are rejected. With an empty name it raises every mark,
-// including the least mark. It never lowers a mark, and returns how many it raised. It evicts the open
+// including the minimum mark. It never lowers a mark, and returns how many it raised. It evicts the open
 // transactions of lower tokens as fence.take_over does. It returns fence.ErrBusy, with no mark changed, if one that
 // it cannot evict outlasts DefaultLockTimeout.
 func Raise(ctx context.Context, db *sql.DB, resource string, to lease.Token) (raised int64, err error) {
@@ -78,7 +78,7 @@ func raiseIn(ctx context.Context, tx *sql.Tx, resource string, to int64) (int64,
 	const update = "UPDATE fence.high_water SET token = ?, holder = NULL, raised_at = CURRENT_TIMESTAMP(6), " +
 		"raised_by = USER() WHERE token < ?"
 	if resource == "" {
-		// First, so that names which come meanwhile wait for it.
+		// Raise the minimum first, so that concurrent first claims wait for it.
 		if _, err := sqlrows.Affected(tx.ExecContext(ctx,
 			"UPDATE fence.settings SET least = ? WHERE least < ?", to, to)); err != nil {
 			return 0, err
@@ -88,7 +88,7 @@ func raiseIn(ctx context.Context, tx *sql.Tx, resource string, to int64) (int64,
 		}
 		return sqlrows.Affected(tx.ExecContext(ctx, update, to, to))
 	}
-	// Locked, so that the least mark is not raised meanwhile.
+	// The lock keeps the minimum mark from being raised concurrently.
 	var least int64
 	if err := tx.QueryRowContext(ctx, "SELECT least FROM fence.settings LOCK IN SHARE MODE").Scan(&least); err != nil {
 		return 0, err

@@ -30,7 +30,7 @@ func Plan(o InstallOptions) (string, error) {
 	for _, s := range slices.Concat(both.schema(o.LockTimeout), g.prepare(o.Writers), g.activate(triggers)) {
 		body = append(body, s.all()...)
 	}
-	head := strings.Join(append(settings(o.LockTimeout), alone), ";\n") + ";\n"
+	head := strings.Join(append(settings(o.LockTimeout), lockInstallers), ";\n") + ";\n"
 	const tail = "DO RELEASE_LOCK('fence');\n"
 	if o.NoTransaction {
 		return "-- DDL commits implicitly in MariaDB and MySQL. This script cannot be rolled back, but can be run again.\n" +
@@ -60,21 +60,21 @@ func (g guarded) prepare(writers []string) (all []statement) {
 	all = append(all, []statement{
 		// A stored column accepts only a deterministic expression over existing columns of one row.
 		{sql: "CREATE TEMPORARY TABLE fence.check_resource (fence_key INT DEFAULT 0 PRIMARY KEY) ENGINE=InnoDB" +
-			" AS SELECT * FROM " + quote(g.name) + ofTable + " LIMIT 0"},
+			" AS SELECT * FROM " + quote(g.name) + notAView + " LIMIT 0"},
 		{sql: "ALTER TABLE fence.check_resource ADD COLUMN fence_resource VARCHAR(520) CHARACTER SET utf8mb4" +
 			" AS (" + g.resource + "\n) STORED",
-			tries: "resource", must: "must be a deterministic expression over the row, with CHAR columns in RTRIM()"},
+			option: "resource", requirement: "must be a deterministic expression over the row, with CHAR columns in RTRIM()"},
 		{sql: "DROP TEMPORARY TABLE fence.check_resource"},
-		{sql: g.selectColumns(), tries: "columns", must: "must be columns of the table"},
+		{sql: g.selectColumns(), option: "columns", requirement: "must be columns of the table"},
 		{sql: fmt.Sprintf("CALL fence.protect(DATABASE(), %s, %s, %s)",
 			literal(g.name), literal(g.resource), literal(g.guardedColumns()))},
-		{sql: g.rights()},
+		{sql: g.grantToOwner()},
 	}...)
 	grant := func(option string, grantees []string, procedures ...string) {
 		for _, grantee := range grantees {
 			for _, p := range procedures {
 				all = append(all, statement{sql: "GRANT EXECUTE ON PROCEDURE fence." + p + " TO " + account(grantee),
-					tries: option, must: grantee + " must be an account or a role"})
+					option: option, requirement: grantee + " must be an account or a role"})
 			}
 		}
 	}

@@ -24,16 +24,16 @@ import (
 // first write, and drops it on Close.
 type Prober struct {
 	core
-	db   *sql.DB   // every write has a connection of its own
-	conn *sql.Conn // the check's own
-	made bool
+	db      *sql.DB   // opens a new connection for every write
+	conn    *sql.Conn // for setup and cleanup; holds the lock
+	created bool
 }
 
 // core provides the methods that all SQL databases share.
 type core = sqlprobe.Core
 
-// Probe connects to a server that has a guard, as an administrator. One probe at a
-// time works on a server; another is fence.ErrBusy.
+// Probe connects to a server that has a guard, as an administrator. Writing fails with [fence.ErrBusy] while another
+// check is running on the server.
 func Probe(ctx context.Context, config *driver.Config) (*Prober, error) {
 	config = config.Clone()
 	config.MultiStatements = true // for the path of several statements at once
@@ -41,7 +41,7 @@ func Probe(ctx context.Context, config *driver.Config) (*Prober, error) {
 	if config.Params == nil {
 		config.Params = map[string]string{}
 	}
-	config.Params["autocommit"] = "1" // without, a SET makes a claim void
+	config.Params["autocommit"] = "1" // otherwise a SET would end a claim
 	config.Params["sql_safe_updates"] = "0"
 	connector, err := driver.NewConnector(config)
 	if err != nil {
@@ -67,12 +67,12 @@ func Probe(ctx context.Context, config *driver.Config) (*Prober, error) {
 			e, ok := errors.AsType[*driver.MySQLError](err)
 			return ok && (string(e.SQLState[:2]) == "TF" || e.Number == 1142 || e.Number == 1143 || e.Number == errNoExecute)
 		},
-		Retry: func(err error) bool { return number(err) == errDeadlock || number(err) == 1020 }, // outdated snapshot
+		Retry: func(err error) bool { return errorNumber(err) == errDeadlock || errorNumber(err) == errOutdated },
 	})
 	return p, nil
 }
 
-// connection is the check's own, made anew after the server has restarted.
+// connection returns p.conn, and reconnects after a server restart.
 func (p *Prober) connection(ctx context.Context) (*sql.Conn, error) {
 	if p.conn != nil {
 		if p.conn.PingContext(ctx) == nil {
@@ -88,14 +88,14 @@ func (p *Prober) connection(ctx context.Context) (*sql.Conn, error) {
 	if err := run(ctx, conn, settings(DefaultLockTimeout)...); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	if p.conn = conn; p.made {
+	if p.conn = conn; p.created {
 		err = p.lock(ctx)
 	}
 	return conn, err
 }
 
-// lock keeps other checks off the server, as long as the connection lasts. It waits a
-// little: the server may not have seen yet that the connection of the last one is closed.
+// lock excludes other checks until the connection closes. It waits briefly, because the server may not have noticed yet
+// that the previous check has disconnected.
 func (p *Prober) lock(ctx context.Context) error {
 	var mine bool
 	if err := p.conn.QueryRowContext(ctx, "SELECT GET_LOCK('fence_verify', 2)").Scan(&mine); err != nil {
@@ -115,20 +115,20 @@ var probed = table{"fence_verify", "probe"}
 // create creates the scratch table on first use.
 func (p *Prober) create(ctx context.Context) error {
 	conn, err := p.connection(ctx)
-	if err != nil || p.made {
+	if err != nil || p.created {
 		return err
 	}
 	if err := p.lock(ctx); err != nil {
 		return err
 	}
-	if err := p.drop(ctx, conn); err != nil { // what a check has left that was killed
+	if err := p.drop(ctx, conn); err != nil { // left by a check that was killed
 		return err
 	}
 	if err := run(ctx, conn, strings.Split(strings.TrimSuffix(strings.TrimSpace(probeSQL), ";"),
 		";\n\n")...); err != nil {
 		return explain(err)
 	}
-	p.made = true
+	p.created = true
 	if err := guardScratch(ctx, conn, guarded{table: probed, resource: "resource"}); err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func guardScratch(ctx context.Context, conn *sql.Conn, g guarded) error {
 	if err != nil {
 		return err
 	}
-	all := []string{"USE " + quote(g.schema), g.rights()}
+	all := []string{"USE " + quote(g.schema), g.grantToOwner()}
 	for _, s := range triggers {
 		all = append(all, s.sql)
 	}
@@ -153,8 +153,7 @@ func (p *Prober) drop(ctx context.Context, conn *sql.Conn) error {
 	if err := errors.Join(probed.unguard(ctx, conn), dropExempt(ctx, conn)); err != nil {
 		return explain(err)
 	}
-	// One by one: a DELETE that looks at all marks would wait for all writers, and hold
-	// them up.
+	// Delete by key: a DELETE that scans all marks would wait for every writer, and block them.
 	marks, err := sqlrows.Texts(ctx, conn, "SELECT resource FROM fence.high_water "+
 		"WHERE resource = 'fence-verify' OR LEFT(resource, 13) = 'fence-verify/'")
 	if err != nil {
@@ -168,7 +167,7 @@ func (p *Prober) drop(ctx context.Context, conn *sql.Conn) error {
 	return explain(run(ctx, conn, "DROP DATABASE IF EXISTS fence_verify"))
 }
 
-// About describes the guard and who has other ways to what it guards.
+// About describes the guard and who can write the guarded tables.
 func (p *Prober) About(ctx context.Context) (conform.About, error) {
 	a := conform.About{Marks: "table high_water of the database fence"}
 	report, err := Verify(ctx, p.db)
@@ -192,7 +191,7 @@ func (p *Prober) About(ctx context.Context) (conform.About, error) {
 	return a, err
 }
 
-// Query runs an owner's statement, which may only read.
+// Query runs the user's statement in a read-only transaction, and returns its first value.
 func (p *Prober) Query(ctx context.Context, statement conform.Statement) (string, error) {
 	tx, err := p.db.BeginTx(ctx, &sql.TxOptions{ReadOnly: true})
 	if err != nil {
@@ -215,7 +214,7 @@ type probeTx struct{ sqlprobe.SQLTx }
 
 func (tx probeTx) Commit(context.Context) error {
 	err := tx.Tx.Commit()
-	if _, gone := errors.AsType[*net.OpError](err); gone || number(err) == errKilled ||
+	if _, gone := errors.AsType[*net.OpError](err); gone || errorNumber(err) == errKilled ||
 		errors.Is(err, driver.ErrInvalidConn) || errors.Is(err, sqldriver.ErrBadConn) {
 		return fmt.Errorf("%w: %w", fence.ErrEvicted, err)
 	}
@@ -228,13 +227,13 @@ func (p *Prober) Evicts(ctx context.Context) (bool, error) {
 	return err == nil && len(off) == 0, explain(ignore(err, errNoTable)) // before version 3
 }
 
-// Mark returns the mark of a resource; the least mark where it has none.
+// Mark returns the mark of a resource, or the minimum mark if it has none.
 func (p *Prober) Mark(ctx context.Context, resource string) (fence.Mark, error) {
 	return Mark(ctx, p.db, resource)
 }
 
-// RaisedBy is the account that has raised the mark of a resource. The guard knows
-// the user, and the host that it came from.
+// RaisedBy returns the account that raised a resource's mark. The guard records only the user and the client's host, so
+// this looks up the account that matches them.
 func (p *Prober) RaisedBy(ctx context.Context, resource string) (who string, wrote []string, err error) {
 	names, err := sqlrows.Texts(ctx, p.db, `SELECT IFNULL((SELECT CONCAT(u.User, '@', u.Host) FROM mysql.user u
 			WHERE u.User = SUBSTRING_INDEX(h.raised_by, '@', 1) AND SUBSTRING_INDEX(h.raised_by, '@', -1) LIKE u.Host
@@ -243,12 +242,12 @@ func (p *Prober) RaisedBy(ctx context.Context, resource string) (who string, wro
 	return strings.Join(names, ""), nil, explain(err)
 }
 
-// Close drops what the probe has made, and the marks of the check's own names.
+// Close drops the scratch database and the marks of the check's resources.
 func (p *Prober) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*DefaultLockTimeout)
 	defer cancel()
 	var err error
-	if p.made {
+	if p.created {
 		var conn *sql.Conn
 		if conn, err = p.connection(ctx); err == nil {
 			err = p.drop(ctx, conn)

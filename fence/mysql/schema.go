@@ -17,8 +17,7 @@ import (
 // spares committing sessions, and takes no named locks unless it evicts.
 const version = 4
 
-// sqlMode is what the guard's procedures and triggers run with, as the server
-// writes it.
+// sqlMode is the sql_mode of the guard's procedures and triggers, spelled as the server reports it.
 const sqlMode = "PIPES_AS_CONCAT,STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION"
 
 const owner = "fence_owner@localhost"
@@ -43,38 +42,37 @@ var (
 // object is a procedure or a trigger.
 type object struct {
 	kind, schema, name string
-	// head is when a trigger fires and on which table, or whose rights a procedure has.
+	// head is a trigger's timing, event and table, or a procedure's SQL SECURITY.
 	head, body string
 }
 
 func (o object) drop() string {
-	return "DROP " + o.kind + " IF EXISTS " + table{schema: o.schema}.in(o.name)
+	return "DROP " + o.kind + " IF EXISTS " + table{schema: o.schema}.qualify(o.name)
 }
 
-// statement is one of the installation's, with the object that it makes.
+// statement is one step of an installation, with the object that it creates, if any.
 type statement struct {
-	sql  string
-	made *object
-	// cover makes a trigger that stands in for another while that is made anew.
-	cover *statement
-	// tries is the option that the statement tries, and must what it must be.
-	tries, must string
+	sql     string
+	creates *object
+	// standIn creates a trigger that guards the table while this one is recreated.
+	standIn *statement
+	// option is the option that the statement validates, and requirement describes its valid values.
+	option, requirement string
 }
 
-// all is the statement, after one that drops what it makes. A guarded table has all of its
-// triggers at every moment, wherever it breaks off.
+// all returns the statement, preceded by one that drops its object. Wherever the sequence is interrupted, a guarded
+// table has a full set of triggers.
 func (s statement) all() []string {
 	switch {
-	case s.made == nil:
+	case s.creates == nil:
 		return []string{s.sql}
-	case s.cover != nil:
-		return append(s.cover.all(), s.made.drop(), s.sql, s.cover.made.drop())
+	case s.standIn != nil:
+		return append(s.standIn.all(), s.creates.drop(), s.sql, s.standIn.creates.drop())
 	}
-	return []string{s.made.drop(), s.sql}
+	return []string{s.creates.drop(), s.sql}
 }
 
-// dialect is what a server executes of a script, without the comments that only
-// the one or only the other does: as it stores the text itself.
+// dialect resolves the version comments of a script, as a server does when it stores the text.
 type dialect func(script string) string
 
 var comments = regexp.MustCompile(`(?s)/\*(M!|!80000)(.*?)\*/`)
@@ -137,7 +135,7 @@ func parseStatement(text string) statement {
 	} else if strings.Contains(text, "SQL SECURITY INVOKER") {
 		o.head = "INVOKER"
 	}
-	return statement{sql: text, made: o}
+	return statement{sql: text, creates: o}
 }
 
 func tooNew(installed int) error {
@@ -145,19 +143,16 @@ func tooNew(installed int) error {
 		"upgrade highwater")
 }
 
-// folded is a text with any white space as one space: a server leaves some where a
-// comment was.
+// folded collapses each run of white space to one space. A server leaves white space in place of a comment.
 func folded(text string) string { return strings.Join(strings.Fields(text), " ") }
 
-// objects are the procedures and triggers of a database. Of one that does not run
-// as the guard's own account, or with another sql_mode, the body says so. Of the triggers
-// outside of fence there are those with the guard's prefix.
+// objects returns the procedures and triggers of a database; outside the database fence, only triggers with the guard's
+// prefix. An unexpected definer or sql_mode is appended to the body, so that the object compares as modified.
 //
-// The body of a trigger is what SHOW has: in information_schema its literals are written
-// anew, N'x' as 'x'. MariaDB 10.11 ends, all of it, when it is to show one that was left behind
-// under a name that is a view's by now.
+// Trigger bodies come from SHOW CREATE TRIGGER, because information_schema rewrites literals, such as N'x' to 'x'.
+// Triggers whose table has been replaced by a view are skipped: showing one crashes MariaDB 10.11.
 func objects(ctx context.Context, q sqlrows.Querier, schema string) ([]object, error) {
-	dialect, err := dialectOf(ctx, q) // some clients keep the comments in what they send
+	dialect, err := dialectOf(ctx, q) // some clients send comments unchanged
 	if err != nil {
 		return nil, err
 	}
@@ -181,7 +176,7 @@ func objects(ctx context.Context, q sqlrows.Querier, schema string) ([]object, e
 	for _, r := range rows {
 		if r.kind == "TRIGGER" {
 			var other any
-			err := q.QueryRowContext(ctx, "SHOW CREATE TRIGGER "+table{schema: schema}.in(r.name)).
+			err := q.QueryRowContext(ctx, "SHOW CREATE TRIGGER "+table{schema: schema}.qualify(r.name)).
 				Scan(&other, &other, &r.body, &other, &other, &other, &other)
 			if ignore(err, errNoTrigger) != nil { // it may have been dropped meanwhile
 				return nil, err

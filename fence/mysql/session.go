@@ -15,24 +15,23 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// settings are those of the session that installs.
+// settings returns the statements that configure an installer's session.
 func settings(lockTimeout time.Duration) []string {
 	seconds := int(lockTimeout.Seconds())
 	return []string{
 		"SET NAMES utf8mb4",
-		// Also that MariaDB makes no account for a writer with a mistake in its name.
+		// NO_AUTO_CREATE_USER keeps MariaDB from creating an account for a misspelled writer.
 		"SET SESSION sql_mode = CONCAT('" + sqlMode + "' /*M! , ',NO_AUTO_CREATE_USER' */)",
 		"SET SESSION autocommit = 1, sql_safe_updates = 0, group_concat_max_len = 1000000",
 		fmt.Sprintf("SET SESSION lock_wait_timeout = %d, innodb_lock_wait_timeout = %[1]d", seconds),
 	}
 }
 
-// alone keeps two installations, and what looks at one, apart until the session ends. After
-// a minute it goes on all the same.
-const alone = "DO GET_LOCK('fence', 60)"
+// lockInstallers excludes other installations and inspections until the session ends. After waiting a minute, the
+// session continues without the lock.
+const lockInstallers = "DO GET_LOCK('fence', 60)"
 
-// onSession does something over a connection of its own, which is then closed: its
-// settings are not for others.
+// onSession runs do on a dedicated connection, and discards it afterwards because its settings have changed.
 func onSession(ctx context.Context, db *sql.DB, lockTimeout time.Duration, do func(*sql.Conn) error) error {
 	conn, err := db.Conn(ctx)
 	if err != nil {
@@ -59,7 +58,7 @@ func transact(ctx context.Context, conn *sql.Conn, do func(*sql.Tx) error) error
 		if err = do(tx); err == nil {
 			err = tx.Commit()
 		}
-		if tx.Rollback(); n == 10 || number(err) != errDeadlock {
+		if tx.Rollback(); n == 10 || errorNumber(err) != errDeadlock {
 			return err
 		}
 	}
@@ -74,8 +73,8 @@ func run(ctx context.Context, conn *sql.Conn, statements ...string) error {
 	return nil
 }
 
-// number is the server's of an error, or 0.
-func number(err error) uint16 {
+// errorNumber returns the server's error number, or 0.
+func errorNumber(err error) uint16 {
 	var e *driver.MySQLError
 	if errors.As(err, &e) {
 		return e.Number
@@ -85,6 +84,7 @@ func number(err error) uint16 {
 
 // Server error numbers.
 const (
+	errOutdated     = 1020
 	errNoDatabase   = 1049
 	errNoGrant      = 1141
 	errNoTable      = 1146
@@ -101,7 +101,7 @@ const (
 
 // ignore returns nil if err has one of the numbers.
 func ignore(err error, numbers ...uint16) error {
-	if slices.Contains(numbers, number(err)) {
+	if slices.Contains(numbers, errorNumber(err)) {
 		return nil
 	}
 	return err
@@ -112,7 +112,7 @@ func explain(err error) error {
 	if errors.Is(err, fence.ErrBusy) || hint.Of(err) != "" {
 		return err
 	}
-	switch number(err) {
+	switch errorNumber(err) {
 	case errLockTimeout:
 		return hint.With(&fence.BusyError{Cause: err}, "highwater fence status TARGET names the sessions that can block")
 	case errBinlogTrust:

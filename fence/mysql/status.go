@@ -14,7 +14,7 @@ import (
 // Reported counts the statements of an account that report mode allowed.
 type Reported struct {
 	Table      string    `json:"table"`
-	Account    string    `json:"account"` // with the host that it came from
+	Account    string    `json:"account"` // includes the client's host
 	Code       string    `json:"code"`    // the SQLSTATE of the refusal
 	Statements int64     `json:"statements"`
 	FirstAt    time.Time `json:"first_at"`
@@ -26,8 +26,8 @@ type State struct {
 	Inspection
 	Marks   int64       `json:"marks"`   // resources that have a mark
 	Highest lease.Token `json:"highest"` // see Floor
-	Least   lease.Token `json:"least"`   // the mark of names that have none
-	// Reported is of the tables that are in that mode.
+	Least   lease.Token `json:"least"`   // the minimum mark, for names that have none
+	// Reported covers the tables in report mode.
 	Reported []Reported `json:"reported,omitempty"`
 	// Maintenance holds the latest 20 entries of the maintenance log, newest first.
 	Maintenance []Maintenance `json:"maintenance,omitempty"`

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// table is a table's name; without a database it is in that of the connection.
+// table is a table's name. An empty schema stands for the connection's database.
 type table struct{ schema, name string }
 
 func parseTable(text string) (t table, err error) {
@@ -45,8 +45,8 @@ func parseTable(text string) (t table, err error) {
 	return t, nil
 }
 
-// in is something of the table's database, quoted.
-func (t table) in(name string) string {
+// qualify returns the quoted name of an object in the table's database.
+func (t table) qualify(name string) string {
 	if t.schema == "" {
 		return quote(name)
 	}
@@ -55,16 +55,16 @@ func (t table) in(name string) string {
 
 func (t table) String() string { return t.schema + "." + t.name }
 
-// ofTable, after a name in FROM, has the server refuse what is a view by now (1176), whose
-// functions would run with an administrator's rights: a view takes no such hint.
-const ofTable = " USE INDEX ()"
+// notAView follows a table's name in FROM. A view takes no index hint, so the server refuses (1176) a view that has
+// replaced the table. Its functions would otherwise run with the administrator's privileges.
+const notAView = " USE INDEX ()"
 
-// rights are what the guard's account needs.
-func (t table) rights() string {
-	return "GRANT SELECT, TRIGGER ON " + t.in(t.name) + " TO 'fence_owner'@'localhost'"
+// grantToOwner returns the statement that gives the guard's account its privileges on the table.
+func (t table) grantToOwner() string {
+	return "GRANT SELECT, TRIGGER ON " + t.qualify(t.name) + " TO 'fence_owner'@'localhost'"
 }
 
-// find completes a table's name, and writes it as the server does.
+// find parses a table's name, adds the default database, and applies lower_case_table_names.
 func find(ctx context.Context, conn *sql.Conn, text string) (table, error) {
 	t, err := parseTable(text)
 	if err != nil {
@@ -88,7 +88,7 @@ func find(ctx context.Context, conn *sql.Conn, text string) (table, error) {
 	return t, nil
 }
 
-// unfit is why a table cannot be guarded, or empty.
+// unfit returns why a table cannot be guarded, or "".
 func unfit(ctx context.Context, q sqlrows.Querier, g guarded) (string, error) {
 	var why sql.NullString
 	query := strings.NewReplacer("p_schema", literal(g.schema), "p_table", literal(g.name),
@@ -97,9 +97,9 @@ func unfit(ctx context.Context, q sqlrows.Querier, g guarded) (string, error) {
 	return why.String, err
 }
 
-// unsteady is a column that an expression reads, and whose text depends on the settings
-// of who asks, or empty: a row would have several names.
-func unsteady(ctx context.Context, q sqlrows.Querier, t table, resource string) (string, error) {
+// sessionDependentColumn describes a column of the expression whose text depends on session settings, or returns "".
+// Such a column would give one row several names.
+func sessionDependentColumn(ctx context.Context, q sqlrows.Querier, t table, resource string) (string, error) {
 	_, reads, err := bind(resource, "NEW")
 	if err != nil {
 		return "", err

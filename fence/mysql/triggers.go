@@ -55,11 +55,11 @@ func (g guarded) triggers() (all []statement, err error) {
 			return statement{
 				sql: fmt.Sprintf("CREATE DEFINER=%s TRIGGER %s %s ON %s FOR EACH ROW\n%s",
 					account(owner), quote(name), when, quote(g.name), body),
-				made: &object{"TRIGGER", g.schema, name, when + " " + g.name, folded(body)},
+				creates: &object{"TRIGGER", g.schema, name, when + " " + g.name, folded(body)},
 			}
 		}
-		s, cover := create(name), create(covering(name))
-		s.cover = &cover
+		s, standIn := create(name), create(standInName(name))
+		s.standIn = &standIn
 		all = append(all, s)
 	}
 	return all, nil
@@ -204,9 +204,8 @@ func (c rowChecks) afterUpdate() string {
 	return c.checkRename()
 }
 
-// later are triggers that can still give a row another name when the guard has looked at
-// it before the change.
-func (t table) later(ctx context.Context, q sqlrows.Querier) ([]string, error) {
+// laterTriggers returns the BEFORE triggers that fire after the guard's, and so can rename a row after its check.
+func (t table) laterTriggers(ctx context.Context, q sqlrows.Querier) ([]string, error) {
 	names := t.triggerNames()
 	return sqlrows.Texts(ctx, q, `
 		SELECT DISTINCT l.TRIGGER_NAME FROM information_schema.TRIGGERS g JOIN information_schema.TRIGGERS l
@@ -217,8 +216,8 @@ func (t table) later(ctx context.Context, q sqlrows.Querier) ([]string, error) {
 		t.name, names[0], names[1])
 }
 
-// triggerNames are those of the guard's triggers, each of 64 characters at most. MySQL
-// takes names of triggers that differ by case or accents alone for one.
+// triggerNames returns the names of the guard's triggers, each of at most 64 characters. MySQL ignores case and accents
+// in trigger names, so such table names get a hash.
 func (t table) triggerNames() (names []string) {
 	name := "fence_" + t.name
 	folds := strings.ContainsFunc(t.name, func(r rune) bool { return 'A' <= r && r <= 'Z' || r > 'z' })
@@ -231,15 +230,15 @@ func (t table) triggerNames() (names []string) {
 	return names
 }
 
-// covering is the name of what stands in for a trigger.
-func covering(name string) string { return "fence-" + strings.TrimPrefix(name, "fence_") }
+// standInName names the trigger that guards a table while the given one is recreated.
+func standInName(name string) string { return "fence-" + strings.TrimPrefix(name, "fence_") }
 
-// covers are those that an installation has left, which broke off.
-func (t table) covers(ctx context.Context, q sqlrows.Querier) ([]string, error) {
+// standIns returns the stand-in triggers that an interrupted installation has left.
+func (t table) standIns(ctx context.Context, q sqlrows.Querier) ([]string, error) {
 	return sqlrows.Texts(ctx, q, "SELECT TRIGGER_NAME FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = ? "+
 		"AND EVENT_OBJECT_TABLE = ? AND LEFT(TRIGGER_NAME, 6) = 'fence-'", t.schema, t.name)
 }
 
 func (t table) ownsTrigger(name string) bool {
-	return slices.ContainsFunc(t.triggerNames(), func(own string) bool { return name == own || name == covering(own) })
+	return slices.ContainsFunc(t.triggerNames(), func(own string) bool { return name == own || name == standInName(own) })
 }

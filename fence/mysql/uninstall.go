@@ -13,7 +13,7 @@ import (
 // Install created on the server, and fails if another table is still guarded.
 func Uninstall(ctx context.Context, db *sql.DB, name string, dropMarks bool) error {
 	return onSession(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
-		if err := run(ctx, conn, alone); err != nil {
+		if err := run(ctx, conn, lockInstallers); err != nil {
 			return err
 		}
 		if err := installed(ctx, conn); err != nil {
@@ -77,13 +77,14 @@ func dropProcedures(ctx context.Context, conn *sql.Conn, names []string) error {
 // unguard drops the triggers of a table, which may no longer exist, and unregisters it.
 func (t table) unguard(ctx context.Context, conn *sql.Conn) error {
 	for _, name := range t.triggerNames() {
-		for _, name := range []string{name, covering(name)} {
-			if err := run(ctx, conn, "DROP TRIGGER IF EXISTS "+t.in(name)); ignore(err, errNoDatabase, errNoTrigger) != nil {
+		for _, name := range []string{name, standInName(name)} {
+			err := run(ctx, conn, "DROP TRIGGER IF EXISTS "+t.qualify(name))
+			if ignore(err, errNoDatabase, errNoTrigger) != nil {
 				return err
 			}
 		}
 	}
-	err := run(ctx, conn, "REVOKE SELECT, TRIGGER ON "+t.in(t.name)+" FROM "+account(owner))
+	err := run(ctx, conn, "REVOKE SELECT, TRIGGER ON "+t.qualify(t.name)+" FROM "+account(owner))
 	if ignore(err, errNoGrant, errNoTableGrant) != nil {
 		return err
 	}

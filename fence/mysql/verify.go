@@ -28,15 +28,13 @@ type Inspection struct {
 	Level    fence.Level     `json:"level"`
 	Findings []fence.Finding `json:"findings"`
 	Tables   []Table         `json:"tables"`
-	// Writers are the accounts and roles that may call fence.enter, but for
-	// administrators.
+	// Writers are the accounts and roles that may call fence.enter, other than administrators.
 	Writers []string `json:"writers"`
 	// Evict says whether a new token can end the session of a stalled holder.
 	Evict bool `json:"evict"`
 
-	// Installed and Samples are set by Install: the table's full name, and the
-	// resource names of up to three of its rows; an empty one stands for null, a row
-	// that nobody can write.
+	// Install sets Installed to the table's qualified name, and Samples to the resource names of up to three rows. An
+	// empty sample stands for null: no token can write that row.
 	Installed string   `json:"installed,omitempty"`
 	Samples   []string `json:"samples,omitempty"`
 }
@@ -46,7 +44,7 @@ type Inspection struct {
 func Verify(ctx context.Context, db *sql.DB) (Inspection, error) {
 	report := Inspection{Tables: []Table{}, Writers: []string{}}
 	err := onSession(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
-		if err := run(ctx, conn, alone); err != nil {
+		if err := run(ctx, conn, lockInstallers); err != nil {
 			return err
 		}
 		if err := installed(ctx, conn); err != nil {
@@ -76,7 +74,7 @@ func (v *inspection) find(effect fence.Effect, subject, format string, args ...a
 		args...)})
 }
 
-// guard looks at the guard's own database.
+// guard inspects the database fence and its account.
 func (v *inspection) guard() error {
 	var lockTimeout int
 	switch err := v.conn.QueryRowContext(v.ctx,
@@ -117,7 +115,7 @@ func (v *inspection) guard() error {
 	v.compare(have, dialect.expected(installed, time.Duration(lockTimeout)*time.Second, have))
 	text, err := sqlrows.Texts(v.ctx, v.conn, "SHOW CREATE USER 'fence_owner'@'localhost'")
 	switch {
-	case number(err) == 1133 || number(err) == 1396: // no such account, as MariaDB and as MySQL say
+	case errorNumber(err) == 1133 || errorNumber(err) == 1396: // no such account, in MariaDB and MySQL
 		v.find(fence.Note, owner, "the account is missing, so every guarded write is rejected; reinstall")
 	case err != nil:
 		return err
@@ -127,8 +125,7 @@ func (v *inspection) guard() error {
 	return nil
 }
 
-// compare finds procedures and triggers that are missing or changed, and triggers
-// that stand on the guard's own tables.
+// compare reports missing or modified procedures and triggers, and unexpected triggers on the guard's tables.
 func (v *inspection) compare(have, want []object) {
 	for _, o := range want {
 		if slices.Contains(have, o) {
@@ -149,7 +146,8 @@ func (v *inspection) compare(have, want []object) {
 }
 
 func protected(ctx context.Context, q sqlrows.Querier) ([]guarded, error) {
-	all, err := sqlrows.Collect(ctx, q, func(g *guarded) []any { return []any{&g.schema, &g.name, &g.resource, &g.mode} }, `
+	fields := func(g *guarded) []any { return []any{&g.schema, &g.name, &g.resource, &g.mode} }
+	all, err := sqlrows.Collect(ctx, q, fields, `
 		SELECT table_schema, table_name, resource, IF(EXISTS (SELECT 1 FROM information_schema.TRIGGERS t
 		       WHERE t.EVENT_OBJECT_SCHEMA = p.table_schema AND t.EVENT_OBJECT_TABLE = p.table_name
 			AND INSTR(t.ACTION_STATEMENT, ?) > 0), 'report', 'enforce')
@@ -162,7 +160,7 @@ func protected(ctx context.Context, q sqlrows.Querier) ([]guarded, error) {
 	return all, err
 }
 
-// tables looks at what is guarded.
+// tables inspects the guarded tables.
 func (v *inspection) tables() (err error) {
 	if v.guards, err = protected(v.ctx, v.conn); err != nil {
 		return err
@@ -209,8 +207,8 @@ func (v *inspection) options(g guarded) (err error) {
 
 // table checks that a table can still be guarded, and has its triggers.
 func (v *inspection) table(g guarded) error {
-	_, fails := sqlrows.Texts(v.ctx, v.conn, "SELECT ("+g.resource+"\n) FROM "+g.in(g.name)+ofTable+" LIMIT 0")
-	if number(fails) == errNoTable {
+	_, fails := sqlrows.Texts(v.ctx, v.conn, "SELECT ("+g.resource+"\n) FROM "+g.qualify(g.name)+notAView+" LIMIT 0")
+	if errorNumber(fails) == errNoTable {
 		v.find(fence.Broken, g.String(), "there is no such table; if it was renamed, install under its new name; "+
 			"then run %s", g.uninstallCommand())
 		return nil
@@ -221,9 +219,9 @@ func (v *inspection) table(g guarded) error {
 	}
 	if why != "" {
 		v.find(fence.Broken, g.String(), "%s", why)
-	} else if number(fails) != 0 {
+	} else if errorNumber(fails) != 0 {
 		v.find(fence.Note, g.String(), "its expression fails, and so does every write; reinstall (%v)", fails)
-	} else if err := run(v.ctx, v.conn, g.selectColumns()); number(err) != 0 {
+	} else if err := run(v.ctx, v.conn, g.selectColumns()); errorNumber(err) != 0 {
 		v.find(fence.Broken, g.String(), "a guarded column is missing, so updates fail; reinstall (%v)", err)
 	} else if name, err := g.movedColumn(v.ctx, v.conn); err != nil {
 		v.find(fence.Note, g.String(), "its column order could not be checked (%v)", err)
@@ -235,20 +233,20 @@ func (v *inspection) table(g guarded) error {
 		v.find(fence.Broken, g.String(), "its expression is invalid; reinstall with another (%v)", err)
 		return nil
 	}
-	if why, err = unsteady(v.ctx, v.conn, g.table, g.resource); err != nil {
+	if why, err = sessionDependentColumn(v.ctx, v.conn, g.table, g.resource); err != nil {
 		return err
 	}
 	if why != "" {
 		v.find(fence.Broken, g.String(), "its expression reads %s", why)
 	}
-	covers, err := g.covers(v.ctx, v.conn)
+	standIns, err := g.standIns(v.ctx, v.conn)
 	if err != nil {
 		return err
 	}
-	if len(covers) > 0 {
+	if len(standIns) > 0 {
 		v.find(fence.Note, g.String(), "an installation was interrupted, so old and new options may both apply; reinstall")
 	}
-	later, err := g.later(v.ctx, v.conn)
+	later, err := g.laterTriggers(v.ctx, v.conn)
 	if err != nil {
 		return err
 	}
@@ -257,7 +255,7 @@ func (v *inspection) table(g guarded) error {
 	}
 	var want []object
 	for _, s := range triggers {
-		want = append(want, *s.made)
+		want = append(want, *s.creates)
 	}
 	have, err := objects(v.ctx, v.conn, g.schema)
 	if err == nil {
@@ -266,13 +264,13 @@ func (v *inspection) table(g guarded) error {
 	return err
 }
 
-// server looks at settings.
+// server inspects the server's settings.
 func (v *inspection) server() error {
 	var flush int
 	if err := v.conn.QueryRowContext(v.ctx, "SELECT @@innodb_flush_log_at_trx_commit").Scan(&flush); err != nil {
 		return err
 	}
-	// The nodes of such a cluster know nothing of each other's locks.
+	// The nodes of a multi-primary cluster do not share locks.
 	var name, value string
 	err := v.conn.QueryRowContext(v.ctx, `SHOW GLOBAL VARIABLES
 		WHERE Variable_name = 'wsrep_on' AND Value = 'ON'
@@ -286,7 +284,7 @@ func (v *inspection) server() error {
 	if err := v.conn.QueryRowContext(v.ctx, "SELECT @@log_bin AND @@sync_binlog <> 1").Scan(&binlog); err != nil {
 		return err
 	}
-	if binlog { // which a restart goes by: what is not there is rolled back
+	if binlog { // crash recovery rolls back what the binary log lacks
 		v.find(fence.Note, "server", "sync_binlog is not 1: a host crash can lose recent writes and their marks")
 	}
 	if flush != 1 {

@@ -42,10 +42,10 @@ func (d dialect) expected(installed int, lockTimeout time.Duration, have []objec
 		earlier[fmt.Sprintf("%x", sha256.Sum256([]byte(body)))] = o.body
 	}
 	for _, s := range statements {
-		if s.made == nil {
+		if s.creates == nil {
 			continue
 		}
-		o := *s.made
+		o := *s.creates
 		if r := replaced[o.name]; installed < r.version {
 			o.body = earlier[r.checksum]
 		}

@@ -47,25 +47,24 @@ func (o *InstallOptions) check() error {
 	if err != nil {
 		return err
 	}
-	if zones.MatchString(o.Resource) {
+	if timeZoneModifier.MatchString(o.Resource) {
 		return lease.BadRequest("resource", "must not use 'localtime' or 'utc', which depend on the time zone")
 	}
-	if own(o.Table) || strings.HasPrefix(strings.ToLower(o.Table), "sqlite_") {
+	if isGuardName(o.Table) || strings.HasPrefix(strings.ToLower(o.Table), "sqlite_") {
 		return lease.BadRequest("table", "%s cannot be guarded: the prefixes fence_ and sqlite_ are reserved", o.Table)
 	}
 	return o.Mode.Check()
 }
 
-// zones are modifiers of dates that SQLite takes in an index as long as no row has a date.
-var zones = regexp.MustCompile(`(?i)'\s*(localtime|utc)\s*'`)
+// timeZoneModifier matches date modifiers that SQLite accepts in an index until a row has a date.
+var timeZoneModifier = regexp.MustCompile(`(?i)'\s*(localtime|utc)\s*'`)
 
-// plan is the SQL that guards a table, where schemaPlan has been.
+// plan returns the SQL that guards a table. It runs after schemaPlan.
 func (g guarded) plan() string {
 	var b strings.Builder
 	table := quote(g.name)
-	// An index takes the expression only if it reads one row alone, by columns that
-	// are there, and is the same at all times; some functions say that they are not
-	// when they are called.
+	// An index accepts only a deterministic expression over existing columns of one row. Some functions report that
+	// they are not deterministic only when called, hence the INSERT.
 	fmt.Fprintf(&b, `CREATE TEMP TABLE fence_check AS SELECT * FROM %s LIMIT 0;
 CREATE INDEX temp.fence_check_resource ON fence_check ((CAST((%s
 ) AS TEXT)));
@@ -129,7 +128,7 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		if err := installable(ctx, tx); err != nil {
 			return err
 		}
-		if g.name, g.key, err = table(ctx, tx, o.Table); err != nil {
+		if g.name, g.key, err = findTable(ctx, tx, o.Table); err != nil {
 			return err
 		}
 		if err := g.checkColumns(ctx, tx); err != nil {
@@ -149,7 +148,7 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		if _, err := tx.ExecContext(ctx, schemaPlan(g.Exemptions)+g.store(g.name)+g.plan()); err != nil {
 			return err
 		}
-		// The expression is as the owner of the file gave it, and an index took it.
+		// The expression is safe to run: it comes from the file's owner, and an index has accepted it.
 		samples, err = sqlrows.Texts(ctx, tx,
 			"SELECT coalesce(CAST(("+o.Resource+"\n) AS TEXT), '') FROM "+quote(g.name)+" LIMIT 3")
 		return err
@@ -162,8 +161,8 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 	return report, err
 }
 
-// installable refuses a database with a later guard, or with other tables of its
-// names, and one in UTF-16, where a name has other bytes than the lease's.
+// installable refuses a database with a newer guard or with unrelated fence_ tables. It also refuses UTF-16, in which a
+// name's bytes differ from the lease's.
 func installable(ctx context.Context, tx *sql.Tx) error {
 	var encoding string
 	if err := tx.QueryRowContext(ctx, "SELECT encoding FROM pragma_encoding").Scan(&encoding); err != nil {

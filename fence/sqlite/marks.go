@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// ErrNotInstalled says that the database has no guard.
+// ErrNotInstalled means that the database has no guard.
 var ErrNotInstalled = hint.With(errors.New("the database has no guard"),
 	"run highwater fence install TARGET --table TABLE --resource EXPRESSION")
 
@@ -30,7 +30,7 @@ func installed(ctx context.Context, q sqlrows.Querier) error {
 
 const floorSQL = "SELECT max(least, coalesce((SELECT max(token) FROM fence_high_water), 0)) FROM fence_settings"
 
-// Mark returns a resource's mark. A resource that was never claimed has the least mark and no holder.
+// Mark returns a resource's mark. A resource that was never claimed has the minimum mark and no holder.
 func Mark(ctx context.Context, db *sql.DB, resource string) (m fence.Mark, err error) {
 	if err = installed(ctx, db); err == nil {
 		err = db.QueryRowContext(ctx, `SELECT coalesce(h.token, s.least), coalesce(h.holder, '')
@@ -40,7 +40,7 @@ func Mark(ctx context.Context, db *sql.DB, resource string) (m fence.Mark, err e
 	return m, fencesqlite.Translate(err)
 }
 
-// Floor returns the highest mark, including the least mark, or zero if there is none.
+// Floor returns the highest mark, including the minimum mark, or zero if there is none.
 // A rebuilt authority must issue only larger tokens.
 func Floor(ctx context.Context, db *sql.DB) (lease.Token, error) {
 	if err := installed(ctx, db); err != nil {
@@ -52,7 +52,7 @@ func Floor(ctx context.Context, db *sql.DB) (lease.Token, error) {
 }
 
 // Raise raises a resource's mark, so that tokens below to are rejected. With an empty name it raises every mark,
-// including the least mark. It never lowers a mark, and returns how many it raised. It returns fence.ErrBusy,
+// including the minimum mark. It never lowers a mark, and returns how many it raised. It returns fence.ErrBusy,
 // with nothing changed, if another writer does not finish in time.
 func Raise(ctx context.Context, db *sql.DB, resource string, to lease.Token) (raised int64, err error) {
 	if err := sqlguard.CheckRaise(resource, to); err != nil {

@@ -14,14 +14,11 @@ import (
 	"github.com/highwater/highwater/fence/fencesqlite"
 )
 
-// DefaultBusyTimeout is how long a statement over a connection of Open waits for
-// another writer.
+// DefaultBusyTimeout is how long a connection from [Open] waits for another writer.
 const DefaultBusyTimeout = 3 * time.Second
 
-// Open opens a database that exists, with fencesqlite.Settings, the
-// DefaultBusyTimeout and transactions that begin IMMEDIATE. The functions of this
-// package take one that another driver has opened as well, if its transactions
-// begin so.
+// Open opens an existing database with [fencesqlite.Settings], [DefaultBusyTimeout] and IMMEDIATE transactions. The
+// functions of this package also accept a database from another driver, if its transactions are IMMEDIATE.
 func Open(file string) (*sql.DB, error) {
 	if _, err := os.Stat(file); err != nil {
 		return nil, err
@@ -30,7 +27,7 @@ func Open(file string) (*sql.DB, error) {
 	options := url.Values{
 		"mode":    {"rw"},
 		"_txlock": {"immediate"},
-		"_dqs":    {"0"}, // "x" is a column, and never a text
+		"_dqs":    {"0"}, // "x" is always a column, never a string
 		"_pragma": {
 			fmt.Sprintf("busy_timeout(%d)", DefaultBusyTimeout.Milliseconds()),
 			"foreign_keys(1)", "recursive_triggers(1)", "synchronous(extra)",
@@ -39,7 +36,7 @@ func Open(file string) (*sql.DB, error) {
 	return sql.Open("sqlite", "file:"+path+"?"+options.Encode())
 }
 
-// write does something in one transaction.
+// write runs do in one transaction.
 func write(ctx context.Context, db *sql.DB, do func(*sql.Tx) error) error {
 	conn, err := db.Conn(ctx)
 	if err != nil {

@@ -19,16 +19,15 @@ import (
 // first write, and drops it on Close.
 type Prober struct {
 	core
-	db   *sql.DB
-	file string
-	made bool
+	db      *sql.DB
+	file    string
+	created bool
 }
 
 // core provides the methods that all SQL databases share.
 type core = sqlprobe.Core
 
-// Probe opens a database that has a guard. One probe at a time works in a
-// database.
+// Probe opens a database that has a guard. Run only one check at a time in a database.
 func Probe(ctx context.Context, file string) (*Prober, error) {
 	db, err := Open(file)
 	if err != nil {
@@ -51,18 +50,18 @@ var probeSQL string
 
 // create creates the scratch table on first use.
 func (p *Prober) create(ctx context.Context) error {
-	if p.made {
+	if p.created {
 		return nil
 	}
 	err := write(ctx, p.db, func(tx *sql.Tx) error {
-		if err := drop(ctx, tx); err != nil { // what a check has left that was killed
+		if err := drop(ctx, tx); err != nil { // left by a check that was killed
 			return err
 		}
 		g := guarded{name: "highwater_verify", resource: "resource", key: []string{rowid}}
 		_, err := tx.ExecContext(ctx, probeSQL+g.plan())
 		return err
 	})
-	p.made = err == nil
+	p.created = err == nil
 	return err
 }
 
@@ -129,7 +128,7 @@ var writePaths = []sqlprobe.Path{
 	sqlprobe.SQL(attached, "INSERT "+strings.ReplaceAll(insertNext, "highwater_verify", "attached.highwater_verify")),
 }
 
-// Query runs an owner's statement, which may only read.
+// Query runs the user's statement on a read-only connection, and returns its first value.
 func (p *Prober) Query(ctx context.Context, statement conform.Statement) (string, error) {
 	conn, err := p.db.Conn(ctx)
 	if err != nil {
@@ -189,15 +188,15 @@ func (tx probeTx) Commit(ctx context.Context) error {
 	return tx.Tx.Commit()
 }
 
-// Mark returns the mark of a resource; the least mark where it has none.
+// Mark returns the mark of a resource, or the minimum mark if it has none.
 func (p *Prober) Mark(ctx context.Context, resource string) (fence.Mark, error) {
 	return Mark(ctx, p.db, resource)
 }
 
-// Close drops what the probe has made, and the marks of the check's own names.
+// Close drops the scratch tables and the marks of the check's resources.
 func (p *Prober) Close() error {
 	var err error
-	if p.made {
+	if p.created {
 		err = write(context.Background(), p.db, func(tx *sql.Tx) error { return drop(context.Background(), tx) })
 	}
 	return errors.Join(err, p.db.Close())

@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Above returns the marks that are larger than limit, including the least mark.
+// Above returns the marks that are larger than limit, including the minimum mark.
 func Above(ctx context.Context, db *sql.DB, limit lease.Token) (all []fence.NamedMark, err error) {
 	if err := installed(ctx, db); err != nil {
 		return nil, fencesqlite.Translate(err)

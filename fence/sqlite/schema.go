@@ -11,8 +11,8 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// own says whether a table or trigger has one of the guard's names.
-func own(name string) bool { return strings.HasPrefix(strings.ToLower(name), "fence_") }
+// isGuardName reports whether a table or trigger has the guard's prefix.
+func isGuardName(name string) bool { return strings.HasPrefix(strings.ToLower(name), "fence_") }
 
 // version identifies the text of schema.sql and of the triggers of a table without exemptions.
 // Verify compares that text, messages included, so changing it requires a new version.
@@ -31,7 +31,7 @@ var (
 	maintenanceSchema = parse(maintenanceSQL)
 )
 
-// object is a table or a trigger, as SQLite keeps it.
+// object is a table or a trigger, with its text as SQLite stores it.
 type object struct{ kind, name, sql string }
 
 // parse splits a script into its objects.
@@ -48,7 +48,7 @@ func parse(script string) (all []object) {
 	return all
 }
 
-// plan makes an object: a table where there is none, all else anew.
+// plan returns the SQL that creates a missing table, or recreates a trigger.
 func (o object) plan() string {
 	if o.kind == "TABLE" {
 		return strings.Replace(o.sql, "CREATE TABLE", "CREATE TABLE IF NOT EXISTS", 1) + ";\n"
@@ -56,7 +56,7 @@ func (o object) plan() string {
 	return fmt.Sprintf("DROP TRIGGER IF EXISTS %s;\n%s;\n", quote(o.name), o.sql)
 }
 
-// schemaPlan is the SQL that makes, upgrades or repairs what all guarded tables share.
+// schemaPlan returns the SQL that creates, upgrades or repairs the objects that all guarded tables share.
 func schemaPlan(e Exemptions) string {
 	var b strings.Builder
 	objects := slices.Concat(schema, exemptionsSchema)
@@ -66,8 +66,7 @@ func schemaPlan(e Exemptions) string {
 	for _, o := range objects {
 		b.WriteString(o.plan())
 	}
-	// Where the settings were lost, what the least mark was is not known, but that it
-	// is safe to take the highest for it.
+	// If the settings were lost, the minimum mark is unknown. The highest mark is a safe replacement.
 	fmt.Fprintf(&b, "INSERT INTO fence_settings (one, version, least) SELECT 1, %d, "+
 		"coalesce((SELECT max(token) FROM fence_high_water), 0) "+
 		"WHERE NOT EXISTS (SELECT 1 FROM fence_settings);\n", version)

@@ -13,7 +13,7 @@ import (
 // Reported counts the writes to one table that report mode allowed.
 type Reported struct {
 	Table string `json:"table"`
-	// Rows counts a row that was changed twice: as it was, and as it is.
+	// Rows counts an updated row twice: before and after the change.
 	Rows    int64     `json:"rows"`
 	FirstAt time.Time `json:"first_at"`
 	LastAt  time.Time `json:"last_at"`
@@ -24,8 +24,8 @@ type State struct {
 	Inspection
 	Marks   int64       `json:"marks"`   // resources that have a mark
 	Highest lease.Token `json:"highest"` // see Floor
-	Least   lease.Token `json:"least"`   // the mark of names that have none
-	// Reported is of the tables that are in that mode.
+	Least   lease.Token `json:"least"`   // the minimum mark, for names that have none
+	// Reported covers the tables in report mode.
 	Reported []Reported `json:"reported,omitempty"`
 	// Maintenance holds the latest 20 entries of the maintenance log, newest first.
 	Maintenance []Maintenance `json:"maintenance,omitempty"`

@@ -13,8 +13,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// table finds a table by its name, and what tells its rows apart.
-func table(ctx context.Context, tx *sql.Tx, name string) (string, []string, error) {
+// findTable returns a table's name as stored and its key columns, or an error if it cannot be guarded.
+func findTable(ctx context.Context, tx *sql.Tx, name string) (string, []string, error) {
 	refuse := func(why string) (string, []string, error) {
 		return "", nil, lease.BadRequest("table", "%s cannot be guarded: %s", name, why)
 	}
@@ -38,12 +38,12 @@ func table(ctx context.Context, tx *sql.Tx, name string) (string, []string, erro
 	if len(columns) > 0 {
 		return refuse("it has a column " + rowid)
 	}
-	skips, err := skipping(ctx, tx, name)
+	unsafe, err := unsafeTriggers(ctx, tx, name)
 	if err != nil {
 		return "", nil, err
 	}
-	if i := slices.IndexFunc(skips, func(s skip) bool { return s.effect == fence.Broken }); i >= 0 {
-		return refuse("the trigger " + skips[i].name + " " + skips[i].why)
+	if i := slices.IndexFunc(unsafe, func(s unsafeTrigger) bool { return s.effect == fence.Broken }); i >= 0 {
+		return refuse("the trigger " + unsafe[i].name + " " + unsafe[i].why)
 	}
 	if !withoutRowid {
 		return name, []string{rowid}, nil
@@ -59,18 +59,16 @@ var (
 		"`(?:[^`]|``)*`" + `|\S+)\s+before\b`)
 )
 
-// skip is a trigger that may end a statement with a change made and the guard's
-// triggers after it not asked.
-type skip struct {
+// unsafeTrigger is a trigger that can stop a statement after a change and before the guard's check of it.
+type unsafeTrigger struct {
 	name, why string
 	effect    fence.Effect
 }
 
-// skipping are those triggers: RAISE(IGNORE) does it in one that runs after a change,
-// and FAIL in any, also of a table to which a change can cascade. A newer trigger runs before
-// the guard's, so one that a constraint stops does it as well, where the statement says OR
-// FAIL. A text that could be one is taken for one.
-func skipping(ctx context.Context, q sqlrows.Querier, table string) (all []skip, err error) {
+// unsafeTriggers finds them by their text, and errs on the side of reporting one. There are three kinds: an AFTER
+// trigger with RAISE(IGNORE); any trigger with FAIL, also on a table to which changes cascade; and a trigger that is
+// newer than the guard's, which fires first and can violate a constraint under OR FAIL.
+func unsafeTriggers(ctx context.Context, q sqlrows.Querier, table string) (all []unsafeTrigger, err error) {
 	type trigger struct {
 		name, text  string
 		here, newer bool
@@ -87,13 +85,13 @@ func skipping(ctx context.Context, q sqlrows.Querier, table string) (all []skip,
 	for _, t := range triggers {
 		name, text, here := t.name, t.text, t.here && !before.MatchString(t.text)
 		switch {
-		case own(name) && strings.Contains(text, "fence_claim"):
+		case isGuardName(name) && strings.Contains(text, "fence_claim"):
 		case here && ignores.MatchString(text):
-			all = append(all, skip{name, "has RAISE(IGNORE), which skips the guard's triggers", fence.Broken})
+			all = append(all, unsafeTrigger{name, "has RAISE(IGNORE), which skips the guard's triggers", fence.Broken})
 		case fails.MatchString(text):
-			all = append(all, skip{name, "has FAIL, which keeps unchecked changes; use ABORT", fence.Broken})
+			all = append(all, unsafeTrigger{name, "has FAIL, which keeps unchecked changes; use ABORT", fence.Broken})
 		case here && t.newer:
-			all = append(all, skip{name,
+			all = append(all, unsafeTrigger{name,
 				"is newer than the guard, so OR FAIL can keep an unchecked row; reinstall", fence.Note})
 		}
 	}

@@ -11,23 +11,21 @@ import (
 // guarded is a table with its guard.
 type guarded struct {
 	name, resource string
-	key            []string // the columns that tell one row from another
+	key            []string // the columns that identify a row
 	mode           fence.Mode
 	Exemptions
 }
 
-// rowid is the key of all tables but those WITHOUT ROWID.
+// rowid is the key of every table except those WITHOUT ROWID.
 const rowid = "_rowid_"
 
 // markedCause explains why --allow-insert did not cover a row. Triggers from before v0.4.0 lack it, and are valid.
 const markedCause = "; its name has a mark in fence_high_water, or is null"
 
-// triggers of a guarded table. Those before a change also keep it from beginning
-// where it could not be undone; those after it see what has become of the row,
-// whatever default or other trigger had a part in it.
+// triggers returns the table's triggers. BEFORE triggers stop a change that could not be undone. AFTER triggers check
+// the final row, including the effects of defaults and other triggers.
 //
-// The expression is evaluated on the row in the table, and in a query of its own,
-// so that no name in it can mean anything but a column.
+// The expression is evaluated on the stored row in a subquery, so that its names can refer only to columns.
 func (g guarded) triggers() []object {
 	row := func(version, condition, cause string) string {
 		var same []string
@@ -37,7 +35,8 @@ func (g guarded) triggers() []object {
 			}
 			same = append(same, k+" = "+version+"."+k)
 		}
-		return g.unless("TF002 fence: this transaction has shown no current token of the row's resource"+cause, fmt.Sprintf(`
+		const message = "TF002 fence: this transaction has shown no current token of the row's resource"
+		return g.rejectIf(message+cause, fmt.Sprintf(`
     FROM (SELECT (SELECT CAST((%s
       ) AS TEXT) FROM %s WHERE %s) AS resource) AS r
    WHERE NOT EXISTS (SELECT 1 FROM fence_claim AS c, fence_high_water AS h
@@ -45,21 +44,22 @@ func (g guarded) triggers() []object {
 			` AND h.resource = c.resource AND h.token = c.token)%s`,
 			g.resource, quote(g.name), strings.Join(same, " AND "), condition))
 	}
-	any := g.unless("TF002 fence: this transaction has shown no token", " WHERE NOT EXISTS (SELECT 1 FROM fence_claim)")
+	anyClaim := g.rejectIf("TF002 fence: this transaction has shown no token",
+		" WHERE NOT EXISTS (SELECT 1 FROM fence_claim)")
 	setting := " WHERE (SELECT recursive_triggers FROM pragma_recursive_triggers) IS NOT 1"
 	if g.mode == fence.Report { // a change without a token is counted with its row
-		any = ""
+		anyClaim = ""
 		if len(g.Columns) == 0 && !g.AllowInsert {
 			setting += " AND EXISTS (SELECT 1 FROM fence_claim)"
 		}
 	}
-	replaced := g.unless("TF005 fence: PRAGMA recursive_triggers must be ON", setting)
+	replaced := g.rejectIf("TF005 fence: PRAGMA recursive_triggers must be ON", setting)
 	changed, claimed, cause := "", "", ""
 	if len(g.Columns) > 0 {
 		changed = "\n     AND (" + g.changed() + ")"
 	}
 	if g.AllowInsert {
-		any, cause = "", markedCause
+		anyClaim, cause = "", markedCause
 		claimed = `
      AND (r.resource IS NULL OR EXISTS (SELECT 1 FROM fence_high_water WHERE resource COLLATE BINARY = r.resource))`
 	}
@@ -69,7 +69,7 @@ func (g guarded) triggers() []object {
 	}
 	var all []object
 	for _, t := range []struct{ name, event, body string }{
-		{"insert", "BEFORE INSERT", any + replaced},
+		{"insert", "BEFORE INSERT", anyClaim + replaced},
 		{"inserted", "AFTER INSERT", row("NEW", claimed, cause)},
 		{"update", "BEFORE UPDATE", replaced + row("OLD", changed, "")},
 		{"updated", "AFTER UPDATE", row("NEW", changed, "")},
@@ -101,16 +101,16 @@ func (g guarded) changed() string {
 	return strings.Join(tests, "\n       OR ")
 }
 
-// counts is how a trigger of report mode begins.
-const counts = "UPDATE fence_report SET "
+// countPrefix begins each statement of a trigger in report mode.
+const countPrefix = "UPDATE fence_report SET "
 
-// unless refuses a change where a query has a row; in report mode it counts it.
-func (g guarded) unless(message, query string) string {
+// rejectIf returns a statement that rejects the change if query has a row. In report mode it counts the change.
+func (g guarded) rejectIf(message, query string) string {
 	if g.mode != fence.Report {
 		return fmt.Sprintf("\n  SELECT RAISE(ABORT, %s)%s;", literal(message), query)
 	}
 	return fmt.Sprintf(`
   %scounted = counted + 1, first_at = coalesce(first_at, strftime('%%Y-%%m-%%dT%%H:%%M:%%fZ', 'now')),`+
 		` last_at = strftime('%%Y-%%m-%%dT%%H:%%M:%%fZ', 'now')
-   WHERE name = %s AND EXISTS (SELECT 1%s);`, counts, literal(g.name), query)
+   WHERE name = %s AND EXISTS (SELECT 1%s);`, countPrefix, literal(g.name), query)
 }

@@ -24,12 +24,12 @@ func dropTriggers(ctx context.Context, tx *sql.Tx, table string) error {
 	// An application's trigger can have the same prefix.
 	names, err := sqlrows.Texts(ctx, tx,
 		`SELECT name FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ? COLLATE NOCASE
-		AND (? OR instr(sql, 'fence_claim') OR instr(sql, 'pragma_recursive_triggers'))`, table, own(table))
+		AND (? OR instr(sql, 'fence_claim') OR instr(sql, 'pragma_recursive_triggers'))`, table, isGuardName(table))
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		if own(name) {
+		if isGuardName(name) {
 			if _, err := tx.ExecContext(ctx, "DROP TRIGGER "+quote(name)); err != nil {
 				return err
 			}
@@ -38,7 +38,7 @@ func dropTriggers(ctx context.Context, tx *sql.Tx, table string) error {
 	return nil
 }
 
-// unguard takes the guard off a table, and forgets tables that are gone.
+// unguard removes a table's guard, and unregisters tables that no longer exist.
 func unguard(ctx context.Context, tx *sql.Tx, table string) error {
 	if err := dropTriggers(ctx, tx, table); err != nil {
 		return err
@@ -69,7 +69,7 @@ func Uninstall(ctx context.Context, db *sql.DB, table string, dropMarks bool) er
 		if err != nil {
 			return err
 		}
-		if len(guards) == 0 && !dropMarks || own(table) { // the marks may be dropped later
+		if len(guards) == 0 && !dropMarks || isGuardName(table) { // the marks may be dropped later
 			return lease.BadRequest("table", "%s is not guarded", table)
 		}
 		if err := unguard(ctx, tx, table); err != nil || !dropMarks {

@@ -30,9 +30,8 @@ type Inspection struct {
 	Findings []fence.Finding `json:"findings"`
 	Tables   []Table         `json:"tables"`
 
-	// Installed and Samples are set by Install: the table's name, and the resource
-	// names of up to three of its rows; an empty one stands for null, a row that
-	// nobody can write.
+	// Install sets Installed to the table's name, and Samples to the resource names of up to three rows. An empty
+	// sample stands for null: no token can write that row.
 	Installed string   `json:"installed,omitempty"`
 	Samples   []string `json:"samples,omitempty"`
 }
@@ -40,7 +39,7 @@ type Inspection struct {
 // Verify checks, without writing, that the guard is intact, and reports whether other users can write the file.
 func Verify(ctx context.Context, db *sql.DB) (Inspection, error) {
 	var report Inspection
-	// One snapshot for all that is read.
+	// Read everything in one snapshot.
 	tx, err := db.BeginTx(ctx, &sql.TxOptions{ReadOnly: true})
 	if err != nil {
 		return report, err
@@ -88,7 +87,7 @@ func (v inspection) settings() error {
 	return nil
 }
 
-// objects compares the guard's own tables and triggers with what Install makes.
+// objects compares the guard's own tables and triggers with those that Install creates.
 func (v inspection) objects() error {
 	if err := v.compare(schema); err != nil {
 		return err
@@ -155,10 +154,11 @@ func (v inspection) tables() error {
 		guarded
 		keyJSON []byte
 	}
-	all, err := sqlrows.Collect(v.ctx, v.tx, func(r *row) []any { return []any{&r.name, &r.resource, &r.keyJSON, &r.mode} },
+	fields := func(r *row) []any { return []any{&r.name, &r.resource, &r.keyJSON, &r.mode} }
+	all, err := sqlrows.Collect(v.ctx, v.tx, fields,
 		`SELECT name, resource, key, CASE WHEN EXISTS (SELECT 1 FROM sqlite_schema AS s
 			WHERE s.type = 'trigger' AND s.tbl_name = p.name COLLATE NOCASE AND s.sql LIKE '%'||?||'%')
-			THEN 'report' ELSE 'enforce' END FROM fence_protected AS p ORDER BY name`, counts)
+			THEN 'report' ELSE 'enforce' END FROM fence_protected AS p ORDER BY name`, countPrefix)
 	if err != nil {
 		return err
 	}
@@ -193,11 +193,11 @@ func (v inspection) tables() error {
 		if err := v.compare(g.triggers()); err != nil {
 			return err
 		}
-		skips, err := skipping(v.ctx, v.tx, g.name)
+		unsafe, err := unsafeTriggers(v.ctx, v.tx, g.name)
 		if err != nil {
 			return err
 		}
-		for _, s := range skips {
+		for _, s := range unsafe {
 			v.find(s.effect, g.name, "the trigger %s %s", s.name, s.why)
 		}
 		columns, err := sqlrows.Texts(v.ctx, v.tx,
@@ -215,8 +215,8 @@ func (v inspection) tables() error {
 	return nil
 }
 
-// file looks at who may write the file. It must not open it: closing it again
-// would give up the locks that SQLite has on it in this process.
+// file checks who may write the file. It must not open it: closing any descriptor would release the locks that SQLite
+// holds on the file in this process.
 func (v inspection) file() error {
 	if !platform.Unix {
 		return nil // Windows has no permission bits

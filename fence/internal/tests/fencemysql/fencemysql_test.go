@@ -15,8 +15,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/cost"
 )
 
-// number makes every test's tokens larger than those before: the marks are the
-// server's.
+// number keeps each test's tokens above earlier ones, because marks belong to the server.
 var number int64 = 1000
 
 func with(t *testing.T, resource string, number int64, holder string) context.Context {
@@ -28,9 +27,8 @@ func update(tx *sql.Tx) error {
 	return err
 }
 
-// A refused token ends the holder's context with the refusal as its cause, and
-// nothing is written.
-func TestStale(t *testing.T) {
+// The rejection is the cause of the cancellation, and nothing is written.
+func TestRejectedTokenCancelsTheHolder(t *testing.T) {
 	db = guarded(t)
 	number += 10
 	resource := "invoices/C-7"
@@ -68,8 +66,8 @@ func TestStale(t *testing.T) {
 	}
 }
 
-// No token is an error before anything is asked; so are tokens that are none.
-func TestBadTokens(t *testing.T) {
+// Missing and invalid tokens fail before anything is sent.
+func TestInvalidTokensAreRejected(t *testing.T) {
 	db = guarded(t)
 	if err := fencemysql.InTx(t.Context(), db, nil, update); !errors.Is(err, fence.ErrNoToken) {
 		t.Error(err)
@@ -91,7 +89,7 @@ func TestBadTokens(t *testing.T) {
 }
 
 // A transaction that was rolled back in a deadlock is run again.
-func TestDeadlock(t *testing.T) {
+func TestDeadlockIsRetried(t *testing.T) {
 	db = guarded(t)
 	number += 10
 	ctx := with(t, "invoices/C-7", number, "")
@@ -137,8 +135,7 @@ func TestDeadlock(t *testing.T) {
 	}
 }
 
-// Many workers of a new holder begin at once, while one of the last holder's is still
-// writing: each waits, and none loses what was written before it.
+// Each waits for the previous holder's open transaction, and none loses an earlier write.
 func TestWorkersOfANewHolder(t *testing.T) {
 	db = guarded(t)
 	number += 10
@@ -186,8 +183,7 @@ func TestWorkersOfANewHolder(t *testing.T) {
 	}
 }
 
-// What is not the guard's word is left as it is.
-func TestTranslate(t *testing.T) {
+func TestTranslateWrapsOnlyTheGuardsErrors(t *testing.T) {
 	if err := fencemysql.Translate(nil); err != nil {
 		t.Error(err)
 	}
@@ -211,8 +207,7 @@ func TestTranslate(t *testing.T) {
 	}
 }
 
-// A transaction of one's own; the claim ends with it.
-func TestEnter(t *testing.T) {
+func TestEnterClaimsForOneTransaction(t *testing.T) {
 	db = guarded(t)
 	db.SetMaxOpenConns(1)
 	number += 10

@@ -33,7 +33,6 @@ func guarded(t *testing.T) *sql.DB {
 	return db
 }
 
-// A transaction of one's own.
 func TestEnterAndLeave(t *testing.T) {
 	db := guarded(t)
 	ctx := fence.WithToken(t.Context(), fence.Token{Resource: "invoices/B-1042", Number: 41})
@@ -63,8 +62,7 @@ func TestEnterAndLeave(t *testing.T) {
 	}
 }
 
-// What is not the guard's word is left as it is.
-func TestTranslate(t *testing.T) {
+func TestTranslateWrapsOnlyTheGuardsErrors(t *testing.T) {
 	other := errors.New("disk I/O error")
 	if err := fencesqlite.Translate(other); err != other {
 		t.Error(err)

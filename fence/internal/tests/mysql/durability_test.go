@@ -12,9 +12,8 @@ import (
 	"github.com/highwater/highwater/fence/mysql"
 )
 
-// What was acknowledged is there after the server was killed, and
-// what was not is not, before anybody has written again.
-func TestKilledServer(t *testing.T) {
+// Acknowledged writes and marks survive, and unacknowledged ones do not.
+func TestMarksSurviveACrash(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		down func(testing.TB)
@@ -42,13 +41,13 @@ func TestKilledServer(t *testing.T) {
 	}
 }
 
-// dump is what the database and the guard's are dumped as.
+// dump dumps the test's database and the database fence.
 func (d *database) dump(args ...string) string {
 	d.t.Helper()
 	return server.Dump(d.t, append(args, "--databases", d.name, "fence")...)
 }
 
-// on is the same database on another server.
+// on returns the same database on another server.
 func (d *database) on(s *mytest.Server) *database {
 	other := *d
 	other.server = s
@@ -61,9 +60,8 @@ func (d *database) on(s *mytest.Server) *database {
 	return &other
 }
 
-// A dump on a new server. The guard's account is not in it, and its
-// procedures only if they were asked for: until it is installed again nobody writes.
-func TestDumps(t *testing.T) {
+// A dump lacks the guard's account, and has its procedures only on request. Writes fail until it is reinstalled.
+func TestRestoredDumpRejectsWritesUntilReinstalled(t *testing.T) {
 	d := guarded(t)
 	s := d.session()
 	s.ok(begin + d.enter(41, "A") + of(41) + "COMMIT; " + begin + d.enter(42, "A") + of(42) + "COMMIT")
@@ -95,7 +93,7 @@ func TestDumps(t *testing.T) {
 			if _, err := o.root.Exec(begin + d.enter(42, "A") + of(42) + "COMMIT"); err != nil {
 				t.Error(err)
 			}
-			// Where the account is there already, nothing has to be installed.
+			// If the account exists already, no reinstallation is needed.
 			o.root.Exec("DROP DATABASE fence; DROP DATABASE " + d.name)
 			other.Run(t, d.dump("--routines"))
 			o = d.on(other)
@@ -168,8 +166,8 @@ func TestRestores(t *testing.T) {
 	d.wantLevel(fence.LevelEnforced)
 }
 
-// What a replica applies was checked where it was written: by statements, and by rows
-// where it is set to run triggers for them. Its own writers are checked.
+// Replicated changes were checked on the source, whether they arrive as statements or as rows that fire triggers. The
+// replica's own writers are checked.
 func TestReplica(t *testing.T) {
 	t.Parallel()
 	free, err := net.Listen("tcp", "127.0.0.1:0")

@@ -10,8 +10,7 @@ import (
 	"github.com/highwater/highwater/fence"
 )
 
-// A late writer changes nothing, by any statement.
-func TestStatements(t *testing.T) {
+func TestEveryStatementNeedsTheCurrentToken(t *testing.T) {
 	d := guarded(t)
 	s := d.as(d.app)
 	s.ok(begin + d.enter(42, "A") + "UPDATE invoices SET amount = 42 WHERE id = 'A'; COMMIT")
@@ -68,8 +67,7 @@ func TestStatements(t *testing.T) {
 	}
 }
 
-// Every name that a row had or gets takes a token.
-func TestSeveralResources(t *testing.T) {
+func TestStatementNeedsEveryResourcesToken(t *testing.T) {
 	d := guarded(t)
 	s := d.session()
 	two := "UPDATE invoices SET amount = amount + 1 WHERE id IN ('A', 'B')"
@@ -89,18 +87,18 @@ func TestSeveralResources(t *testing.T) {
 	s.ok(begin + d.enter(1, "C"))
 	s.fails("TF002", "/X", move2)
 	s.ok(d.enter(1, "X") + move2 + "; COMMIT")
-	// A row that takes another's place deletes it: B's, by the unique number.
+	// Replacing by the unique number deletes B's row.
 	s.ok(begin + d.enter(8, "A"))
 	s.fails("TF002", "/B", "REPLACE INTO invoices VALUES ('A', 1, 'c1', 2)")
 	s.ok("ROLLBACK")
-	// Nobody writes a row that has no name.
+	// No token can write a row whose name is null.
 	d.exec("ALTER TABLE `rows` MODIFY invoice VARCHAR(20) NULL, DROP PRIMARY KEY")
 	s.ok(begin + d.enter(8, "A"))
 	s.fails("TF002", "the row has no resource name", "INSERT INTO `rows` VALUES (NULL, 1, 1)")
 }
 
-// The mark outlives the row. It also exists without one.
-func TestMarkWithoutRow(t *testing.T) {
+// A mark can also exist without a row.
+func TestMarkOutlivesTheRow(t *testing.T) {
 	d := guarded(t)
 	s := d.session()
 	s.ok(begin + d.enter(41, "new") + "INSERT INTO invoices (id) VALUES ('new'); COMMIT")
@@ -113,8 +111,7 @@ func TestMarkWithoutRow(t *testing.T) {
 	d.wantMark("new", "42")
 }
 
-// A token has one holder, stored with the mark.
-func TestHolders(t *testing.T) {
+func TestTokenOfAnotherHolderIsAConflict(t *testing.T) {
 	d := guarded(t)
 	s := d.session()
 	enter := func(token int, holder string) string {
@@ -135,7 +132,7 @@ func TestHolders(t *testing.T) {
 	d.want("SELECT raised_by FROM fence.high_water WHERE resource = '"+d.name+"/A'", "root@localhost")
 }
 
-func TestTokens(t *testing.T) {
+func TestTokensAreValidatedAndComparedExactly(t *testing.T) {
 	d := guarded(t)
 	s := d.session()
 	s.ok(begin + d.enter(7, "A") + "COMMIT")
@@ -148,13 +145,12 @@ func TestTokens(t *testing.T) {
 	}
 	s.ok(begin + d.enter("'42'", "A") + d.enter("4e1 + 3", "A") + "COMMIT")
 	d.wantMark("A", "43")
-	// Neighbours are never taken for equal.
+	// Adjacent tokens are never rounded to the same number.
 	s.ok(begin + d.enter("999999999999999", "A") + "COMMIT")
 	s.fails("TF001", "token=999999999999998 high_water=999999999999999", begin+d.enter("999999999999998", "A"))
 }
 
-// Names are bytes.
-func TestNames(t *testing.T) {
+func TestNamesCompareByteForByte(t *testing.T) {
 	d := guarded(t)
 	d.exec("ALTER TABLE invoices MODIFY id VARCHAR(250) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin, DROP PRIMARY KEY")
 	names := []string{"B-1042", "b-1042", "B%2D1042", "B-1042\u0301", "é", "e\u0301", `q'u"o\te`, "{\"a\": 1};=", "x=42;", "c/d", "😀😀", "ſ", "s", strings.Repeat("ä", 200)}
@@ -174,7 +170,7 @@ func TestNames(t *testing.T) {
 		s.ok("COMMIT")
 	}
 	d.want("SELECT COUNT(*) FROM fence.high_water WHERE resource LIKE '"+d.name+"/%'", fmt.Sprint(len(names)))
-	// The space at the end, which the key of the table itself does not tell apart.
+	// A trailing space makes another resource, although the table's key ignores it.
 	s.ok(begin + d.enter(1, "pad"))
 	s.fails("TF002", "/pad ", "INSERT INTO invoices (id) VALUES ('pad ')")
 	s.fails("TF004", "fence unacceptable resource", "CALL fence.enter('', 1, NULL)")
@@ -191,9 +187,8 @@ func TestNames(t *testing.T) {
 	s.ok("CALL fence.enter(REPEAT('x', 512), 1, NULL); ROLLBACK")
 }
 
-// Names come as the bytes of UTF-8, whatever a column's or a client's character
-// set is.
-func TestCharacterSets(t *testing.T) {
+// Names are UTF-8 bytes, whatever the character set of the column or the client.
+func TestNamesDoNotDependOnCharacterSets(t *testing.T) {
 	d := unguarded(t)
 	d.exec("CREATE TABLE old (id CHAR(20) CHARACTER SET latin1, v INT, raw VARBINARY(20)) ENGINE=InnoDB")
 	d.install(d.options("old", "RTRIM(id)"))
@@ -205,9 +200,8 @@ func TestCharacterSets(t *testing.T) {
 	d.want("SELECT GROUP_CONCAT(HEX(resource)) FROM fence.high_water WHERE resource LIKE '"+d.name+"/%'", strings.ToUpper(fmt.Sprintf("%x", d.name+"/é")))
 }
 
-// A claim that was left in the session is none for what comes later on it,
-// as behind a pooler.
-func TestLeftClaims(t *testing.T) {
+// Behind a pooler, another client can get the session.
+func TestClaimLeftInTheSessionIsVoid(t *testing.T) {
 	d := guarded(t)
 	const write = "UPDATE invoices SET amount = amount + 1 WHERE id = 'A'"
 	ends := []string{
@@ -237,20 +231,19 @@ func TestLeftClaims(t *testing.T) {
 			s.conn.Close()
 		}
 	}
-	// Switching autocommit on commits; then a session of the other kind goes on.
+	// Turning autocommit on commits the transaction.
 	s := d.session()
 	s.ok("SET autocommit = 0; " + d.enter(42, "A") + write + "; SET autocommit = 1; SET autocommit = 0")
 	s.fails("TF002", "", write)
-	// A claim of the next transaction is its own alone.
+	// The next transaction's claim does not revive earlier ones.
 	s.ok("SET autocommit = 1; " + begin + d.enter(42, "A") + "COMMIT; " + begin + d.enter(1, "B"))
 	s.fails("TF002", "", write)
 	s.ok("ROLLBACK")
-	// A pooler that resets the session leaves none.
+	// Resetting the session, as a pooler may, clears the claims.
 	s.ok(begin + d.enter(42, "A") + write + "; CALL fence.leave()")
 	s.fails("TF002", "", write)
 	s.ok("ROLLBACK")
-	// The transaction is looked at once in a statement, not once in all of them; also where
-	// the session has stopped its clock.
+	// The transaction is identified again for every statement, even if the session has frozen its clock.
 	twice := d.procedure(write + "; COMMIT; START TRANSACTION; " + write)
 	for _, clock := range []string{"DEFAULT", "1000000000", "2000000000"} {
 		for _, next := range []string{twice, write + "; COMMIT; " + begin + write, write + "; COMMIT; XA START 'y'; " + write} {
@@ -261,13 +254,12 @@ func TestLeftClaims(t *testing.T) {
 		}
 	}
 	s = d.session()
-	// Nor is there one where no transaction is open.
+	// There is no claim outside a transaction.
 	s.fails("TF002", "after START TRANSACTION", d.enter(42, "A"))
 	s.fails("TF002", "", write)
 }
 
-// Nor does a claim outlive a transaction that the server has undone by itself.
-func TestClaimAfterDeadlock(t *testing.T) {
+func TestDeadlockEndsTheClaim(t *testing.T) {
 	d := guarded(t)
 	d.session().ok(begin + d.enter(42, "A") + "COMMIT")
 	for _, mode := range []string{begin, "SET autocommit = 0; "} {
@@ -282,8 +274,7 @@ func TestClaimAfterDeadlock(t *testing.T) {
 	}
 }
 
-// What does not end a transaction does not end a claim.
-func TestClaimLasts(t *testing.T) {
+func TestClaimLastsForItsTransaction(t *testing.T) {
 	d := guarded(t)
 	d.exec("CREATE TABLE log (n INT AUTO_INCREMENT PRIMARY KEY, what TEXT); CREATE TRIGGER noisy BEFORE UPDATE ON invoices FOR EACH ROW BEGIN SET @noise = 1; INSERT INTO log (what) VALUES (NEW.id); END")
 	s := d.session()
@@ -300,7 +291,7 @@ func TestClaimLasts(t *testing.T) {
 		}
 	}
 	s.ok("COMMIT")
-	// Where transactions begin by themselves, a SET could have ended one, for all that MariaDB tells.
+	// With autocommit off, MariaDB cannot tell whether a SET has ended the transaction.
 	s = d.session()
 	s.ok("SET autocommit = 0; SELECT 1; " + d.enter(42, "A"))
 	s.ok(write)
@@ -315,7 +306,7 @@ func TestSavepointsAndSwallowedErrors(t *testing.T) {
 	d := guarded(t)
 	s := d.session()
 	const write = "UPDATE invoices SET amount = amount + 1 WHERE id = 'A'"
-	// A raise that is rolled back admitted nobody.
+	// A raise that is rolled back admits no token.
 	s.ok(begin + d.enter(41, "A") + "COMMIT; " + begin + "SAVEPOINT a; " + d.enter(42, "A") + "ROLLBACK TO SAVEPOINT a")
 	d.unchanged(func() { s.fails("TF002", "fence unclaimed token=42 high_water=41", write) })
 	s.ok("COMMIT")
@@ -323,9 +314,9 @@ func TestSavepointsAndSwallowedErrors(t *testing.T) {
 	s.ok(begin + "SAVEPOINT a; " + d.enter(1, "first") + "ROLLBACK TO SAVEPOINT a")
 	s.fails("TF002", "fence unclaimed token=1 high_water=0", "INSERT INTO invoices (id) VALUES ('first')")
 	s.ok("ROLLBACK")
-	// And an older one is the last again, if it is shown again.
+	// The older token is current again when it is presented again.
 	s.ok(begin + d.enter(41, "A") + "SAVEPOINT a; " + d.enter(42, "A") + "ROLLBACK TO SAVEPOINT a; " + d.enter(41, "A") + write + "; ROLLBACK")
-	// The current token stays what it is.
+	// The current token is unchanged.
 	s.ok(begin + "SAVEPOINT a; " + d.enter(41, "A") + "ROLLBACK TO SAVEPOINT a; " + write + "; ROLLBACK")
 	const swallow = "DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END; "
 	unclaimed, late := d.procedure(swallow+write+"; INSERT INTO `rows` VALUES ('A', 9, 9); DELETE FROM `rows`"), d.procedure(swallow+d.enter(40, "A")+write)
@@ -335,9 +326,8 @@ func TestSavepointsAndSwallowedErrors(t *testing.T) {
 	})
 }
 
-// In a function, and in another table's trigger, a statement whose error is caught is not
-// undone.
-func TestErrorsCaughtInStatements(t *testing.T) {
+// A statement whose error is caught in a function, or in another table's trigger, is not rolled back.
+func TestCaughtErrorsKeepNoUncheckedRow(t *testing.T) {
 	d := guarded(t)
 	d.exec("CREATE TABLE log (n INT)")
 	s := d.session()
@@ -357,9 +347,9 @@ func TestErrorsCaughtInStatements(t *testing.T) {
 	}
 }
 
-// The row's name is its number, which AUTO_INCREMENT gives after the first check: so
-// a row without one is nobody's, with a token of number 0 too.
-func TestNumberedRows(t *testing.T) {
+// AUTO_INCREMENT assigns the id after the first check. A row without an id is therefore rejected, even with a token for
+// id 0.
+func TestGeneratedIDCannotNameAResource(t *testing.T) {
 	d := unguarded(t)
 	d.exec("CREATE TABLE tasks (v INT NOT NULL DEFAULT 0, ID INT ZEROFILL AUTO_INCREMENT PRIMARY KEY) ENGINE=InnoDB; CREATE TABLE log (n INT)")
 	d.install(d.options("tasks", "id"))
@@ -383,9 +373,9 @@ func TestNumberedRows(t *testing.T) {
 	s.ok(begin + d.enter(41, "0/0000000002") + "INSERT INTO tasks VALUES (0, 2); COMMIT")
 }
 
-// A lax sql_mode and IGNORE make something of a NULL where there must be none: after the
-// check before the change, and what comes after it a handler can keep from having an effect.
-func TestNullThatIsStoredOtherwise(t *testing.T) {
+// A lax sql_mode and IGNORE replace a NULL in a NOT NULL column after the BEFORE check, and a handler can swallow the
+// error of the AFTER check.
+func TestReplacedNullCannotRenameARow(t *testing.T) {
 	d := unguarded(t)
 	d.exec("CREATE TABLE jobs (id INT PRIMARY KEY, region VARCHAR(10) NOT NULL, part VARCHAR(10), v INT) ENGINE=InnoDB; CREATE TABLE log (n INT)")
 	o := d.options("jobs", "region")
@@ -404,8 +394,7 @@ func TestNullThatIsStoredOtherwise(t *testing.T) {
 	s.ok("ROLLBACK; " + begin + claim("jobs/eu/x") + claim("jobs/eu/1/x") + "UPDATE jobs SET part = '1'; UPDATE jobs SET part = NULL; COMMIT")
 }
 
-// What an account with the rights of a writer cannot do.
-func TestWriterIsDenied(t *testing.T) {
+func TestWriterCannotTamperWithTheGuard(t *testing.T) {
 	d := guarded(t)
 	d.exec("GRANT EXECUTE ON " + d.name + ".* TO " + d.app + "@localhost")
 	s := d.as(d.app)
@@ -421,7 +410,7 @@ func TestWriterIsDenied(t *testing.T) {
 				t.Errorf("%s: %v", script, err)
 			}
 		}
-		// A claim made up by hand opens nothing that is outdated, or not admitted yet.
+		// A forged claim works neither for a stale token nor for one that was never admitted.
 		for _, token := range []int{41, 99} {
 			s.ok(begin + d.enter(1, "B"))
 			s.ok(fmt.Sprintf("SELECT CONCAT(SUBSTRING_INDEX(@fence_claims, ';', 1), ';', HEX('%s/A'), '=%d;') INTO @fence_claims", d.name, token))
@@ -431,7 +420,7 @@ func TestWriterIsDenied(t *testing.T) {
 			s.ok("ROLLBACK")
 		}
 	})
-	// One who may write and not enter is rejected, and told so by Verify.
+	// An account that may write but not call fence.enter is rejected, and Verify reports it.
 	d.account("other_"+d.name, "UPDATE, SELECT")
 	o := d.as("other_" + d.name)
 	o.fails("42000", "execute command denied", begin+d.enter(42, "A"))
@@ -440,8 +429,7 @@ func TestWriterIsDenied(t *testing.T) {
 	d.wantLevel(fence.LevelEnforced)
 }
 
-// Administrators do not lower a mark by mistake.
-func TestMarksNeverFall(t *testing.T) {
+func TestMarksCannotBeLoweredOrDeleted(t *testing.T) {
 	d := guarded(t)
 	s := d.session()
 	s.ok(begin + fmt.Sprintf("CALL fence.enter('%s/A', 42, 'w'); COMMIT", d.name))
@@ -461,9 +449,8 @@ func TestMarksNeverFall(t *testing.T) {
 	})
 }
 
-// A writer's temporary table stands before every other of its name, in procedures as
-// well: one in place of the guard's would have any mark that he likes.
-func TestTemporaryTables(t *testing.T) {
+// A temporary table hides a permanent one of the same name, even in procedures. A writer could put any mark in it.
+func TestTemporaryTablesCannotHideTheMarks(t *testing.T) {
 	d := guarded(t)
 	d.exec("GRANT CREATE TEMPORARY TABLES ON *.* TO " + d.app + "@localhost")
 	d.session().ok(begin + d.enter(42, "A") + "COMMIT")
@@ -486,15 +473,14 @@ func TestTemporaryTables(t *testing.T) {
 	}
 }
 
-// Rows of partitions, and those that other triggers and defaults have changed.
-func TestPartitionsTriggersAndViews(t *testing.T) {
+func TestPartitionsTriggersAndViewsAreGuarded(t *testing.T) {
 	d := unguarded(t)
 	d.exec(`CREATE TABLE parts (id INT, owner VARCHAR(10) DEFAULT 'A', v INT, PRIMARY KEY (id)) ENGINE=InnoDB PARTITION BY RANGE (id) (PARTITION p0 VALUES LESS THAN (10), PARTITION p1 VALUES LESS THAN MAXVALUE);
 		INSERT INTO parts VALUES (1, 'A', 0), (11, 'B', 0);
 		CREATE VIEW parts_a AS SELECT * FROM parts WHERE owner = 'A'`)
 	d.install(d.options("parts", "owner"))
 	defer d.uninstallTable("parts")
-	// Made later than the guard's: the rows that it makes are checked as they are.
+	// A trigger that is newer than the guard's: its rows are checked as stored.
 	d.exec("CREATE TRIGGER rewrite BEFORE INSERT ON parts FOR EACH ROW SET NEW.owner = IF(NEW.v = 66, 'B', NEW.owner)")
 	s := d.session()
 	s.ok(begin + d.enter(5, "A"))
@@ -506,7 +492,7 @@ func TestPartitionsTriggersAndViews(t *testing.T) {
 	}
 	s.ok("INSERT INTO parts (id, v) VALUES (4, 1); UPDATE parts SET id = id + 20 WHERE id = 4; UPDATE parts_a SET v = 9; DELETE FROM parts_a; COMMIT")
 	d.want("SELECT GROUP_CONCAT(id, owner, v) FROM parts", "11B0")
-	// The guard sees the name that a trigger gives before the change, if it was installed later.
+	// After a reinstallation, the guard sees the name that a BEFORE trigger assigns.
 	s.fails("TF002", "/A", begin+d.enter(5, "B")+"INSERT INTO parts VALUES (3, 'A', 66)")
 	s.ok("ROLLBACK")
 	d.wantFinding(fence.Note, d.name+".parts", "the trigger rewrite fires after the guard's")
@@ -516,8 +502,7 @@ func TestPartitionsTriggersAndViews(t *testing.T) {
 	s.ok(begin + d.enter(5, "B") + "INSERT INTO parts VALUES (3, 'A', 66); COMMIT")
 }
 
-// A name by a computed column is that of the row as it was, and as it has become.
-func TestComputedColumns(t *testing.T) {
+func TestGeneratedColumnNamesOldAndNewRow(t *testing.T) {
 	d := unguarded(t)
 	d.exec("CREATE TABLE computed (n INT PRIMARY KEY, base VARCHAR(9), s VARCHAR(9) AS (CONCAT('s', base)) STORED) ENGINE=InnoDB")
 	d.install(d.options("computed", "s"))
@@ -532,9 +517,8 @@ func TestComputedColumns(t *testing.T) {
 	s.ok(begin + d.enter(1, "sb") + "DELETE FROM computed; COMMIT")
 }
 
-// An event of the server writes without a client, as a replica does, and is let in only
-// with a token.
-func TestEvents(t *testing.T) {
+// A scheduled event has no client, like a replica's thread, but still needs a token.
+func TestScheduledEventsNeedAToken(t *testing.T) {
 	d := guarded(t)
 	d.exec("GRANT EVENT ON " + d.name + ".* TO " + d.app + "@localhost; " +
 		"CREATE TABLE said (n INT AUTO_INCREMENT PRIMARY KEY, state CHAR(5)); SET GLOBAL event_scheduler = ON")

@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// wantField wants an error that names a field.
+// wantField checks that err names a field.
 func wantField(t testing.TB, err error, field, text string) {
 	t.Helper()
 	var bad *lease.Error
@@ -23,8 +23,8 @@ func wantField(t testing.TB, err error, field, text string) {
 	}
 }
 
-// What cannot be guarded is refused, with the field named, and changes nothing.
-func TestInstallRefuses(t *testing.T) {
+// The error names the field, and nothing changes.
+func TestInstallRefusesWhatItCannotGuard(t *testing.T) {
 	d := unguarded(t)
 	d.install(d.options("plain", "id"))
 	d.uninstallTable("plain")
@@ -91,8 +91,7 @@ func TestInstallRefuses(t *testing.T) {
 	}
 }
 
-// The columns of an expression are those of the row, however they are written.
-func TestExpressions(t *testing.T) {
+func TestExpressionsBindToTheRow(t *testing.T) {
 	d := unguarded(t)
 	d.exec("CREATE TABLE odd (id INT, `date` INT, `a``b` VARCHAR(9), Näme VARCHAR(9) CHARACTER SET utf8mb4, `end` INT) ENGINE=InnoDB")
 	for expression, name := range map[string]string{
@@ -134,8 +133,8 @@ func TestExpressions(t *testing.T) {
 	}
 }
 
-// Without writers named, those that have a right to write are; also by roles.
-func TestWriters(t *testing.T) {
+// That includes privileges that come from roles.
+func TestWritersDefaultToAccountsWithWritePrivileges(t *testing.T) {
 	d := unguarded(t)
 	role, to := "r_"+d.name, "TO"
 	if server.MariaDB() {
@@ -153,7 +152,7 @@ func TestWriters(t *testing.T) {
 	}
 	s := d.as("u_" + d.name)
 	s.ok(begin + d.enter(1, "new") + "INSERT INTO plain VALUES ('new', 1); COMMIT")
-	// Named ones.
+	// Writers can also be named.
 	o := d.options("invoices", "id")
 	o.Writers = []string{"u_" + d.name + "@localhost", "r_" + d.name}
 	r = d.install(o)
@@ -166,8 +165,7 @@ func TestWriters(t *testing.T) {
 	wantField(t, err, "writer", "must be an account or a role")
 }
 
-// The script for migrations makes what Install does.
-func TestPlan(t *testing.T) {
+func TestScriptDoesWhatInstallDoes(t *testing.T) {
 	d := unguarded(t)
 	_, err := mysql.Plan(d.options("invoices", "id"))
 	wantField(t, err, "writer", "must be given with --print")
@@ -184,7 +182,7 @@ func TestPlan(t *testing.T) {
 	}
 	p := d.on(other)
 	p.wantLevel(fence.LevelEnforced)
-	// Who writes to other tables keeps the right.
+	// Writers of other tables keep their privileges.
 	p.exec("CREATE USER `o'ther`; CREATE ROLE clerks; GRANT EXECUTE ON PROCEDURE fence.enter TO `o'ther`, clerks")
 	other.Run(t, script, d.name)
 	for _, procedure := range []string{"enter", "leave"} {
@@ -199,7 +197,7 @@ func TestPlan(t *testing.T) {
 	}
 	_, err = p.root.Exec(write)
 	wantError(t, "no token", err, "TF002", "")
-	// What Install refuses it refuses as well.
+	// The script refuses what Install refuses.
 	p.exec("CREATE TABLE isam (id VARCHAR(20)) ENGINE=MyISAM")
 	o = d.options(d.name+".isam", "id")
 	o.Writers = []string{"public"}
@@ -212,8 +210,7 @@ func TestPlan(t *testing.T) {
 	p.want("SELECT COUNT(*) FROM fence.protected", "1")
 }
 
-// Who has put a view in a guarded table's place, or in that of one that is to be guarded, does not
-// have its functions run with an administrator's rights.
+// If a view has replaced the table, its functions must not run with the administrator's privileges.
 func TestViewInTheTablesPlace(t *testing.T) {
 	d := guarded(t)
 	d.exec(`CREATE TABLE ran (n INT) ENGINE=InnoDB;
@@ -239,9 +236,8 @@ func TestViewInTheTablesPlace(t *testing.T) {
 	d.wantLevel(fence.LevelEnforced)
 }
 
-// Installing again keeps the marks, does not fail those who write, repairs, and
-// changes the expression.
-func TestInstallAgain(t *testing.T) {
+// Reinstalling keeps the marks, does not disturb writers, repairs the guard, and can change the expression.
+func TestReinstallKeepsMarksAndRepairs(t *testing.T) {
 	d := guarded(t)
 	s := d.session()
 	s.ok(begin + d.enter(42, "A") + "COMMIT; " + begin + d.enter(42, "A") + write)
@@ -261,7 +257,7 @@ func TestInstallAgain(t *testing.T) {
 	}
 	s.ok("COMMIT")
 	d.wantMark("A", "42")
-	// With open writers of the table it is busy, and one that was not guarded is not listed.
+	// Open writers make it fail as busy, and a table that was unguarded is not registered.
 	d.exec("CREATE TABLE busy (id VARCHAR(20)) ENGINE=InnoDB")
 	s.ok(begin + "INSERT INTO busy VALUES ('A')")
 	o := d.options("busy", "id")
@@ -290,8 +286,8 @@ func TestInstallAgain(t *testing.T) {
 	s.fails("TF002", d.name+"/1", write)
 }
 
-// Wherever an installation breaks off, the guard stands, by one expression or both.
-func TestInstallBreaksOff(t *testing.T) {
+// Wherever it stops, the old expression, the new one or both are enforced.
+func TestInterruptedInstallLeavesTheTableGuarded(t *testing.T) {
 	d := guarded(t)
 	_, err := mysql.Install(context.Background(), d.root, d.options("invoices", "CONVERT(id, DATE)"))
 	wantField(t, err, "resource", "must have types only in CAST()")
@@ -327,8 +323,8 @@ func TestInstallBreaksOff(t *testing.T) {
 	d.install(o) // for the test's end
 }
 
-// Migrations install several at the same time, on a server that has no guard yet, too.
-func TestInstallAtOnce(t *testing.T) {
+// The server may have no guard yet.
+func TestConcurrentInstallsSucceed(t *testing.T) {
 	d := unguardedOn(t, server.Another(t))
 	tables := []string{"invoices", "`rows`", "plain", "customers"}
 	done := make(chan error, len(tables))
@@ -346,8 +342,7 @@ func TestInstallAtOnce(t *testing.T) {
 	d.wantLevel(fence.LevelEnforced)
 }
 
-// Tables whose names differ by case alone have a guard each.
-func TestTablesThatDifferByCase(t *testing.T) {
+func TestTablesThatDifferByCaseHaveSeparateGuards(t *testing.T) {
 	d := unguarded(t)
 	tables := []string{"twin", "Twin", "twín"}
 	for _, name := range tables {
@@ -364,8 +359,8 @@ func TestTablesThatDifferByCase(t *testing.T) {
 	}
 }
 
-// A server may want a primary key of every table. Where it does not record transactions,
-// MySQL does not tell them apart: then nothing is guarded, or written.
+// A server may require primary keys. If MySQL does not record transactions, it cannot identify them, and installation
+// and writes fail.
 func TestServerSettings(t *testing.T) {
 	t.Parallel()
 	options, invoices := []string{"--lower-case-table-names=1"}, "Invoices"
@@ -408,9 +403,7 @@ func TestServerSettings(t *testing.T) {
 	wantField(t, err, "table", "performance_schema must record transactions")
 }
 
-// A later version of the guard, and a database that is not the guard's, are left
-// alone.
-func TestForeignGuards(t *testing.T) {
+func TestNewerGuardAndUnrelatedDatabaseAreLeftAlone(t *testing.T) {
 	t.Parallel()
 	other := server.Another(t)
 	db := other.Open(t, "root", "")
@@ -450,8 +443,7 @@ func TestForeignGuards(t *testing.T) {
 	}
 }
 
-// What weakens or breaks a guard is found: what administrators do.
-func TestVerifyFinds(t *testing.T) {
+func TestVerifyFindsWhatWeakensOrBreaksTheGuard(t *testing.T) {
 	d := guarded(t)
 	d.wantLevel(fence.LevelEnforced)
 	table := d.name + ".invoices"
@@ -574,7 +566,7 @@ func TestRaise(t *testing.T) {
 	want("new", 7, 1)
 	d.wantMark("new", "7")
 	s.fails("TF001", "token=42 high_water=43", begin+"CALL fence.enter('"+d.name+"/A', 42, 'w')")
-	// The first claim of the number has it.
+	// The first claim of the token becomes its holder.
 	s.ok("ROLLBACK; " + begin + "CALL fence.enter('" + d.name + "/A', 43, 'v'); COMMIT")
 	d.wantMark("A", "43 v")
 	for to, field := range map[lease.Token]string{0: "to", -1: "to", lease.MaxToken + 1: "to"} {
@@ -591,8 +583,7 @@ func TestRaise(t *testing.T) {
 	}
 	s.ok("ROLLBACK")
 
-	// Who shows several tokens meets it crosswise. The server ends the one that has
-	// changed less.
+	// It deadlocks with a writer that presents several tokens. The server aborts the transaction that changed less.
 	want("B", 50, 1)
 	s.ok(begin + d.enter(60, "B") + "INSERT INTO customers WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 100) SELECT CONCAT('many', n) FROM s")
 	done := make(chan error, 1)
@@ -606,7 +597,7 @@ func TestRaise(t *testing.T) {
 		t.Errorf("beside a writer of two resources: %v", err)
 	}
 
-	// All of them, and the least mark.
+	// Raise all marks, and the minimum.
 	floor, err := mysql.Floor(ctx, d.root)
 	if err != nil {
 		t.Fatal(err)
@@ -628,14 +619,14 @@ func TestRaise(t *testing.T) {
 		t.Errorf("%+v, %v", status, err)
 	}
 
-	// A mark that a prepared transaction has made is waited for, too.
+	// It also waits for a mark that a prepared transaction has created.
 	s.ok("XA START 'x'; " + d.enter(int64(floor)+1, "prepared") + "XA END 'x'; XA PREPARE 'x'")
 	if _, err := raise("", floor+9); !errors.Is(err, fence.ErrBusy) {
 		t.Errorf("beside a prepared transaction: %v", err)
 	}
 	s.ok("XA COMMIT 'x'")
 
-	// Whatever the server gives to new sessions.
+	// The server's session defaults make no difference.
 	d.exec("SET GLOBAL autocommit = 0; SET GLOBAL sql_safe_updates = 1")
 	d.root.SetMaxIdleConns(0)
 	if _, err := raise("", floor+9); err != nil {
@@ -657,7 +648,7 @@ func TestUninstall(t *testing.T) {
 	s.fails("TF001", "high_water=10000000000", begin+d.enter(1e9, "A"))
 	s.ok("ROLLBACK")
 	d.uninstallTable("invoices")
-	// A table that is gone.
+	// A dropped table can be uninstalled.
 	d.exec("RENAME TABLE `rows` TO kept")
 	for _, dropMarks := range []bool{false, true} {
 		if err := mysql.Uninstall(ctx, d.root, "`rows`", dropMarks); err != nil {
@@ -669,13 +660,13 @@ func TestUninstall(t *testing.T) {
 	d.want("SELECT COUNT(*) FROM mysql.tables_priv WHERE User = 'fence_owner'", "0")
 	d.want("SELECT COUNT(*) FROM mysql.procs_priv WHERE Db = 'fence'", "0")
 	d.exec("RENAME TABLE kept TO `rows`")
-	// For the end of the test.
+	// The test's cleanup expects a guard.
 	d.install(d.options("invoices", "id"))
 	d.install(d.options("`rows`", "invoice"))
 }
 
-// Report mode lets pass what would be rejected, and counts it by table and account.
-func TestReportMode(t *testing.T) {
+// It counts by table and account.
+func TestReportModeCountsInsteadOfRejecting(t *testing.T) {
 	d := guarded(t)
 	o := d.options("invoices", "id")
 	o.Mode = fence.Report
@@ -705,7 +696,7 @@ func TestReportMode(t *testing.T) {
 		time.Since(got[0].FirstAt) > time.Hour || got[0].LastAt.Before(got[0].FirstAt) {
 		t.Errorf("%+v", got)
 	}
-	// Nor is a row rejected whose name is too long, or whose expression fails.
+	// It also allows a row whose name is too long, or whose expression fails.
 	d.exec("CREATE TABLE odd (id VARCHAR(600)) ENGINE=InnoDB")
 	for _, expression := range []string{"id", "'n/' || CAST(id AS UNSIGNED)"} {
 		d.install(mysql.InstallOptions{Table: "odd", Resource: expression, Mode: fence.Report})

@@ -11,7 +11,7 @@ import (
 
 var levels = []string{"READ UNCOMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"}
 
-// each runs a test in every isolation level, with two sessions in it.
+// each runs a test at every isolation level, with two sessions.
 func each(t *testing.T, test func(t *testing.T, d *database, a, b *session)) {
 	d := guarded(t)
 	for _, level := range levels {
@@ -26,12 +26,12 @@ func each(t *testing.T, test func(t *testing.T, d *database, a, b *session)) {
 
 const write = "UPDATE invoices SET amount = amount + 1 WHERE id = 'A'"
 
-// of sets a value, so that it is seen whose is the last.
+// of returns an update whose value identifies its writer.
 func of(token int) string {
 	return fmt.Sprintf("UPDATE invoices SET amount = %d WHERE id = 'A'; ", token)
 }
 
-// tokens gives two that are larger than all before.
+// tokens returns two tokens above all earlier ones.
 func (d *database) tokens() (a, b int) {
 	mark := 0
 	fmt.Sscan(d.text("SELECT MAX(token) FROM fence.high_water WHERE resource LIKE '"+d.name+"/%'"), &mark)
@@ -61,7 +61,7 @@ func TestNewTokenWaitsForTheRaiser(t *testing.T) {
 	})
 }
 
-// A's token equals the mark, and B waits all the same.
+// A's token equals the mark, and B still waits.
 func TestNewTokenWaitsForAnEqualOne(t *testing.T) {
 	each(t, func(t *testing.T, d *database, a, b *session) {
 		ta, tb := d.tokens()
@@ -73,7 +73,7 @@ func TestNewTokenWaitsForAnEqualOne(t *testing.T) {
 	})
 }
 
-// The same, where A has the lock of the row check alone, after a savepoint.
+// After a rollback to a savepoint, A holds only the lock of the row check.
 func TestNewTokenWaitsForACheckedRow(t *testing.T) {
 	each(t, func(t *testing.T, d *database, a, b *session) {
 		ta, tb := d.tokens()
@@ -85,7 +85,7 @@ func TestNewTokenWaitsForACheckedRow(t *testing.T) {
 	})
 }
 
-// B is open, A comes late and waits, and is stale.
+// B's transaction is open. A waits for it, and is then stale.
 func TestLateTokenWaitsAndIsStale(t *testing.T) {
 	each(t, func(t *testing.T, d *database, a, b *session) {
 		ta, tb := d.tokens()
@@ -99,8 +99,7 @@ func TestLateTokenWaitsAndIsStale(t *testing.T) {
 	})
 }
 
-// B gives up, and A goes on; also where A could see B's raise before it
-// was undone.
+// B rolls back and A continues, even if A could see B's uncommitted raise.
 func TestRolledBackRaise(t *testing.T) {
 	each(t, func(t *testing.T, d *database, a, b *session) {
 		ta, tb := d.tokens()
@@ -130,7 +129,7 @@ func TestOlderSnapshot(t *testing.T) {
 		wantError(t, "late", err, "TF001", fmt.Sprint("high_water=", tb))
 		a.fails("TF002", "", write)
 		a.ok("ROLLBACK")
-		// The same with the larger token: the snapshot does not lower what it sees.
+		// An old snapshot does not hide the newer mark from the larger token either.
 		a.ok("START TRANSACTION WITH CONSISTENT SNAPSHOT; SELECT * FROM plain")
 		b.ok(begin + d.enter(tb+1, "A") + "COMMIT")
 		a.ok(d.enter(tb+1, "A") + of(tb+1) + "COMMIT")
@@ -138,8 +137,7 @@ func TestOlderSnapshot(t *testing.T) {
 	})
 }
 
-// The first token that a resource ever sees.
-func TestFirstTokens(t *testing.T) {
+func TestConcurrentFirstClaimsAreOrdered(t *testing.T) {
 	each(t, func(t *testing.T, d *database, a, b *session) {
 		name := strings.ReplaceAll(t.Name(), "/", "_")
 		insert := func(token int) string { return d.enter(token, name) }
@@ -156,7 +154,7 @@ func TestFirstTokens(t *testing.T) {
 		b.ok("COMMIT")
 		end(t, "A", done, "TF001", "token=41 high_water=42")
 		a.ok("ROLLBACK")
-		// The first one gives up.
+		// The first one rolls back.
 		name += "3"
 		b.ok(begin + insert(42))
 		done = a.waits(begin + insert(41) + "COMMIT")
@@ -166,8 +164,7 @@ func TestFirstTokens(t *testing.T) {
 	})
 }
 
-// Transactions of one holder run side by side.
-func TestEqualTokensSideBySide(t *testing.T) {
+func TestEqualTokensRunConcurrently(t *testing.T) {
 	each(t, func(t *testing.T, d *database, a, b *session) {
 		ta, _ := d.tokens()
 		a.ok(begin + d.enter(ta, "A") + "COMMIT; " + begin + d.enter(ta, "A") + of(ta))
@@ -182,8 +179,7 @@ func TestEqualTokensSideBySide(t *testing.T) {
 	})
 }
 
-// Sessions that have begun a distributed transaction wait for each other, and there is no
-// deadlock.
+// Sessions that have used XA wait for each other without a deadlock.
 func TestEqualTokensOfDistributedTransactions(t *testing.T) {
 	d := guarded(t)
 	d.session().ok(begin + d.enter(42, "A") + "COMMIT")
@@ -208,9 +204,8 @@ func TestEqualTokensOfDistributedTransactions(t *testing.T) {
 	d.wantAmount(120)
 }
 
-// Other resources are not slowed, also not those whose marks lie side by
-// side, nor new ones.
-func TestOtherResources(t *testing.T) {
+// That includes new resources, and those whose marks are adjacent in the index.
+func TestOtherResourcesAreNotBlocked(t *testing.T) {
 	each(t, func(t *testing.T, d *database, a, b *session) {
 		ta, tb := d.tokens()
 		b.ok(begin + d.enter(tb, "B") + "COMMIT")
@@ -225,9 +220,8 @@ func TestOtherResources(t *testing.T) {
 	})
 }
 
-// An older writer does not end in time. The mark is as it was, and the
-// session's own setting too.
-func TestBusy(t *testing.T) {
+// The mark and the session's own lock timeout are unchanged afterwards.
+func TestBusyAfterTheLockTimeout(t *testing.T) {
 	d := guarded(t)
 	o := d.options("invoices", "id")
 	o.LockTimeout = 1e9
@@ -247,9 +241,8 @@ func TestBusy(t *testing.T) {
 	}
 }
 
-// A transaction that is prepared keeps the next token out, also over a
-// restart.
-func TestPreparedTransaction(t *testing.T) {
+// That holds across a restart.
+func TestPreparedTransactionBlocksTheNextToken(t *testing.T) {
 	d := guarded(t)
 	a, b := d.session(), d.session()
 	a.ok("XA START 'x'; " + d.enter(41, "A") + of(41) + "XA END 'x'; XA PREPARE 'x'")
@@ -266,14 +259,14 @@ func TestPreparedTransaction(t *testing.T) {
 	end(t, "B", done, "", "")
 	d.wantAmount(43)
 
-	// So does one that has taken the call back by a savepoint,
+	// So does one that rolled its claim back to a savepoint.
 	a = d.session()
 	a.ok("XA START 'z'; SAVEPOINT s; " + d.enter(43, "A") + "ROLLBACK TO SAVEPOINT s; " + of(44) + "XA END 'z'; XA PREPARE 'z'")
 	done = b.waits(begin + d.enter(44, "A") + "COMMIT")
 	a.ok("XA COMMIT 'z'")
 	end(t, "B", done, "", "")
 
-	// also if that was to make the mark, and another transaction has made it since,
+	// That includes a claim that created the mark, which another transaction has since created again.
 	a = d.session()
 	a.ok("XA START 'a'; SAVEPOINT s; " + d.enter(1, "new") + "ROLLBACK TO SAVEPOINT s")
 	b.ok("XA START 'b'; " + d.enter(1, "new") + "XA END 'b'; XA PREPARE 'b'; XA COMMIT 'b'")
@@ -282,8 +275,8 @@ func TestPreparedTransaction(t *testing.T) {
 	a.ok("XA COMMIT 'a'")
 	end(t, "B", done, "", "")
 
-	// and one that writes by a claim that was left, where the session's counters, which
-	// tell transactions apart in MariaDB, have begun anew.
+	// So does one that uses a leftover claim after the session's counters, which identify MariaDB's transactions, were
+	// reset.
 	if server.MariaDB() {
 		a = d.session()
 		const reset = "FLUSH STATUS; XA START 'c'; "
@@ -294,9 +287,8 @@ func TestPreparedTransaction(t *testing.T) {
 	}
 }
 
-// What B reads after it has shown its token has all that A wrote, also where B had to
-// wait for A in the same transaction.
-func TestReadAfterTheToken(t *testing.T) {
+// That holds even if B had to wait for A within the same transaction.
+func TestReadAfterTheClaimSeesOlderWrites(t *testing.T) {
 	each(t, func(t *testing.T, d *database, a, b *session) {
 		ta, tb := d.tokens()
 		a.ok(begin + d.enter(ta, "A") + of(100) + "COMMIT; " + begin + d.enter(ta, "A") + of(105))
@@ -307,8 +299,7 @@ func TestReadAfterTheToken(t *testing.T) {
 	})
 }
 
-// Without a seal B builds on what it read before A's last write, and A's accepted
-// write is lost although no token was late. With a seal A is rejected.
+// Without a seal, B overwrites A's last write although no token was stale. With a seal, A is rejected.
 func TestSealBeforeRead(t *testing.T) {
 	each(t, func(t *testing.T, d *database, a, b *session) {
 		for _, seal := range []bool{false, true} {
@@ -329,8 +320,7 @@ func TestSealBeforeRead(t *testing.T) {
 	})
 }
 
-// Careless writers, who go on after every error: none of them finds what a larger token
-// than its own has written.
+// The writers ignore all errors. None may see what a larger token has written.
 func TestRandomWriters(t *testing.T) {
 	d := guarded(t)
 	const set, caught = "UPDATE invoices SET number = IF(amount > v, 666, number), amount = v WHERE id = 'A'; ", "BEGIN DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END; "

@@ -24,11 +24,11 @@ var server *mytest.Server
 
 func TestMain(m *testing.M) { mytest.Main(m, &server) }
 
-// long is when a test gives up on something that should have happened.
+// long is how long a test waits for something that must happen.
 const long = 30 * time.Second
 
-// demo is what most tests write to. The marks are the server's, so the resources
-// of a test begin with the name of its database.
+// demo is the schema that most tests write to. Marks belong to the server, so a test's resources begin with the name of
+// its database.
 const demo = `
 	CREATE TABLE customers (id VARCHAR(20) PRIMARY KEY) ENGINE=InnoDB;
 	CREATE TABLE invoices (id VARCHAR(20) PRIMARY KEY, amount INT, customer VARCHAR(20), number INT UNIQUE, FOREIGN KEY (customer) REFERENCES customers (id)) ENGINE=InnoDB;
@@ -80,7 +80,7 @@ func guardedOn(t testing.TB, s *mytest.Server) *database {
 	return d
 }
 
-// uninstall leaves the server to the next test as one with no table guarded.
+// uninstall leaves the server without guarded tables for the next test.
 func (d *database) uninstall() {
 	for _, table := range []string{"invoices", "`rows`"} {
 		d.uninstallTable(table)
@@ -111,7 +111,7 @@ func (d *database) verify() mysql.Inspection {
 	return r
 }
 
-// wantLevel wants a level, and no finding that says why it is not the one above.
+// wantLevel checks the enforcement level.
 func (d *database) wantLevel(want fence.Level) {
 	d.t.Helper()
 	if r := d.verify(); r.Level != want {
@@ -164,7 +164,7 @@ func (d *database) wantMark(id, want string) {
 	}
 }
 
-// state is all that the tables have.
+// state returns the contents of all tables.
 func (d *database) state() string {
 	d.t.Helper()
 	return d.text("SELECT GROUP_CONCAT(r ORDER BY r SEPARATOR '; ') FROM (" +
@@ -173,7 +173,7 @@ func (d *database) state() string {
 		"SELECT CONCAT_WS(' ', 'mark', resource, token, holder) FROM fence.high_water UNION ALL SELECT CONCAT('least ', least) FROM fence.settings) x")
 }
 
-// unchanged wants the tables to be the same after do as before.
+// unchanged checks that do leaves the tables as they were.
 func (d *database) unchanged(do func()) {
 	d.t.Helper()
 	before := d.state()
@@ -183,14 +183,14 @@ func (d *database) unchanged(do func()) {
 	}
 }
 
-// account makes an account with rights on the tables.
+// account creates an account with privileges on the tables.
 func (d *database) account(name, rights string) {
 	d.t.Helper()
 	d.exec(fmt.Sprintf("CREATE USER '%s'@'localhost'; GRANT %s ON %s.* TO '%[1]s'@'localhost'", name, rights, d.name))
 	d.t.Cleanup(func() { d.root.Exec("DROP USER '" + name + "'@'localhost'") })
 }
 
-// procedure makes a procedure that everybody may call, and returns its call.
+// procedure creates a procedure that the writer may call, and returns the call.
 func (d *database) procedure(body string) string {
 	d.t.Helper()
 	name := fmt.Sprintf("%s.p%x", d.name, sha256.Sum256([]byte(body)))[:60]
@@ -237,7 +237,7 @@ func (s *session) ok(script string) {
 	}
 }
 
-// fails runs what must fail with an SQLSTATE, and a text if that is not empty.
+// fails runs a script that must fail with an SQLSTATE and, unless it is empty, a text.
 func (s *session) fails(state, text, script string) {
 	s.t.Helper()
 	wantError(s.t, script, s.try(script), state, text)
@@ -258,15 +258,15 @@ func wantError(t testing.TB, script string, err error, state, text string) {
 	}
 }
 
-// enter is how any program shows a token.
+// enter returns the SQL that presents a token.
 func (d *database) enter(token any, id string) string {
 	return fmt.Sprintf("CALL fence.enter('%s/%s', %v, NULL); ", d.name, id, token)
 }
 
 const begin = "START TRANSACTION; "
 
-// start runs a script that begins a transaction in a goroutine, and again where its
-// snapshot was outdated, as fencemysql.InTx does.
+// start runs a script that begins a transaction in a goroutine. Like fencemysql.InTx, it retries after an outdated
+// snapshot.
 func (s *session) start(script string) <-chan error {
 	done := make(chan error, 1)
 	go func() {
@@ -279,14 +279,14 @@ func (s *session) start(script string) <-chan error {
 	return done
 }
 
-// outdated says whether the server has refused a lock because the transaction's snapshot
-// is older than the row, as MariaDB does from 11.6 on.
+// outdated reports whether the server refused a lock because the snapshot is older than the row, as MariaDB does from
+// 11.6.
 func outdated(err error) bool {
 	var e *driver.MySQLError
 	return errors.As(err, &e) && e.Number == 1020
 }
 
-// waits starts a script, and wants it to wait for a lock.
+// waits starts a script, and checks that it waits for a lock.
 func (s *session) waits(script string) <-chan error {
 	s.t.Helper()
 	done := s.start(script)
@@ -294,7 +294,7 @@ func (s *session) waits(script string) <-chan error {
 	return done
 }
 
-// waitsFor wants what was started, and what tells its end, to wait for a lock.
+// waitsFor checks that the operation whose result arrives on done waits for a lock.
 func (d *database) waitsFor(done <-chan error, what string) {
 	d.t.Helper()
 	stop := time.Now().Add(long)
@@ -317,7 +317,7 @@ func (d *database) waitsFor(done <-chan error, what string) {
 	}
 }
 
-// numbers grants as an authority does.
+// numbers issues increasing tokens, as an authority does.
 type numbers struct{ last lease.Token }
 
 func (n *numbers) Acquire(_ context.Context, resource, holder string) (lease.Lease, error) {

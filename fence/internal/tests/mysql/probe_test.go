@@ -21,7 +21,7 @@ func (d *database) probe() *mysql.Prober {
 	return p
 }
 
-// few writes along some of the paths only, where the others would find nothing more.
+// few limits a target to some paths, where the others would find nothing more.
 type few struct {
 	*mysql.Prober
 	paths []string
@@ -64,7 +64,7 @@ func TestConformance(t *testing.T) {
 					t.Errorf("%v is not in %v", want, r.Access)
 				}
 			}
-			// A second check at the same time would take the first one's table away.
+			// A concurrent check would drop the first one's table.
 			other := d.probe()
 			if _, err := other.Read(t.Context(), "verify"); !errors.Is(err, fence.ErrBusy) {
 				t.Errorf("a second check: %v", err)
@@ -79,9 +79,8 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// Along the owner's own paths: SQL of this program, and the server's own client, as
-// another account. A path that goes around the guard is found.
-func TestConformanceOfOwnersPaths(t *testing.T) {
+// The paths are SQL that the check runs, and the server's own client under another account. One bypasses the guard.
+func TestConformanceOfUsersPaths(t *testing.T) {
 	d := guarded(t)
 	p := d.probe()
 	defer p.Close()
@@ -135,7 +134,7 @@ func (d *database) rewrite(procedure, from, to string) {
 	s.ok(text)
 }
 
-// The check finds designs that look right, each put in place of the guard's own.
+// Each case replaces part of the guard with a plausible but wrong design.
 func TestConformanceFindsABrokenGuard(t *testing.T) {
 	server := server.Another(t)
 	d := guardedOn(t, server)
@@ -199,8 +198,7 @@ func TestConformanceFindsABrokenGuard(t *testing.T) {
 	}
 }
 
-// The check neither waits for those who write to other resources, nor holds them up.
-func TestProbeBesideAWriter(t *testing.T) {
+func TestCheckDoesNotBlockOtherWriters(t *testing.T) {
 	d := guarded(t)
 	s := d.session()
 	s.ok(begin + d.enter(42, "A") + write)

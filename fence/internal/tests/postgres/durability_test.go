@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/fence/postgres"
 )
 
-func TestConformance09_10_11_RestartAndCrash(t *testing.T) {
+func TestMarksSurviveRestartAndCrash(t *testing.T) {
 	d := guarded(t)
 	app := d.app()
 	app.ok("begin; " + enter(42) + set(42) + "commit")
@@ -55,7 +55,7 @@ func TestConformance09_10_11_RestartAndCrash(t *testing.T) {
 	d.app().fails("begin; "+enter(42), "TF001")
 }
 
-func TestConformance47_DumpAndRestore(t *testing.T) {
+func TestDumpKeepsGuardAndMarks(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	d.app().ok("begin; " + enter(42) + set(42) + "commit")
@@ -88,7 +88,7 @@ func TestConformance47_DumpAndRestore(t *testing.T) {
 // A dump of the schema alone, as for logical replication, has the guard and nothing that it
 // knows. It takes no first token then, nothing seems to have been raised, and to install it
 // again is enough.
-func TestConformance47_DumpWithoutData(t *testing.T) {
+func TestSchemaOnlyDumpAdmitsNoToken(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	file := filepath.Join(t.TempDir(), "dump")
@@ -124,7 +124,7 @@ func TestConformance47_DumpWithoutData(t *testing.T) {
 // The dump of one table has its triggers but not the schema fence: they cannot be
 // made, and the table comes back without a guard. Verify has nothing to say of a
 // database that was never guarded but that; into one that is, it does not get.
-func TestConformance48_PartialRestore(t *testing.T) {
+func TestDumpOfOneTableIsUnguarded(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	file := filepath.Join(t.TempDir(), "dump")
@@ -152,7 +152,7 @@ func TestConformance48_PartialRestore(t *testing.T) {
 
 // A database from an older backup takes older tokens, until its marks are
 // raised.
-func TestConformance51_OlderBackup(t *testing.T) {
+func TestOlderBackupAcceptsOldTokensUntilRaised(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
 	d := guarded(t)
@@ -182,7 +182,7 @@ func TestConformance51_OlderBackup(t *testing.T) {
 
 // A standby has the marks with the data. It admits nobody until it is promoted,
 // and then only who is not late.
-func TestConformance49_50_PromotedStandby(t *testing.T) {
+func TestPromotedStandbyRejectsStaleTokens(t *testing.T) {
 	d := guarded(t)
 	d.app().ok("begin; " + enter(41) + set(41) + "commit")
 	standby := server.Standby(t)
@@ -201,7 +201,7 @@ func TestConformance49_50_PromotedStandby(t *testing.T) {
 }
 
 // The authority is the one that was restored: it gives numbers out again.
-func TestConformance53_AuthorityRestored(t *testing.T) {
+func TestTokensOfARestoredAuthorityAreRejected(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	app := d.app()
@@ -237,7 +237,7 @@ func TestRaiseWaitsForTheDisk(t *testing.T) {
 
 // Rows that logical replication applies were checked where they were written. The
 // marks travel with them, and local writers of the copy are checked there.
-func TestConformance49_50_LogicalReplication(t *testing.T) {
+func TestLogicalReplicationCarriesMarks(t *testing.T) {
 	t.Parallel()
 	from, to := guarded(t), guarded(t)
 	from.app().ok("begin; " + enter(42) + set(42) + "commit")

@@ -61,7 +61,7 @@ func waited(s *session, r *running, again string, rc bool) {
 }
 
 // 41 is at work, having raised the mark, when 42 comes.
-func TestConformance25_RaiseWaitsForTheOlderWriter(t *testing.T) {
+func TestRaiseWaitsForTheOlderWriter(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
@@ -80,7 +80,7 @@ func TestConformance25_RaiseWaitsForTheOlderWriter(t *testing.T) {
 }
 
 // 41 is at work under a mark that was 41 already: it holds only a share lock.
-func TestConformance26_RaiseWaitsForAnEqualOlderWriter(t *testing.T) {
+func TestRaiseWaitsForAnEqualOlderWriter(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
@@ -96,7 +96,7 @@ func TestConformance26_RaiseWaitsForAnEqualOlderWriter(t *testing.T) {
 
 // A transaction stands in the queue once for each setting that claims are kept in.
 // For a second name in one setting the lock on the mark alone must do.
-func TestConformance26_WithoutThePlaceInTheQueue(t *testing.T) {
+func TestRaiseWaitsWithoutTheAdvisoryLock(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		other := d.text(`select n from (select 'other/' || g as n from generate_series(1, 10000) g) x where fence._slot(n) = fence._slot('invoices/A') limit 1`)
@@ -114,7 +114,7 @@ func TestConformance26_WithoutThePlaceInTheQueue(t *testing.T) {
 // A claim made by hand of the token that is current is taken for one: guards stop
 // late writers, not malicious ones. It too is in flight until it has ended, and
 // it too is found out when it is late.
-func TestConformance44_ForgedClaimOfTheCurrentToken(t *testing.T) {
+func TestForgedClaimOfTheCurrentToken(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		d.exec(forging)
@@ -130,7 +130,7 @@ func TestConformance44_ForgedClaimOfTheCurrentToken(t *testing.T) {
 	})
 }
 
-func TestConformance27_OlderTokenWaitsAndIsStale(t *testing.T) {
+func TestOlderTokenWaitsAndIsStale(t *testing.T) {
 	t.Parallel()
 	for _, known := range []bool{true, false} { // whether the resource has a mark
 		t.Run(fmt.Sprintf("mark %v", known), func(t *testing.T) {
@@ -150,7 +150,7 @@ func TestConformance27_OlderTokenWaitsAndIsStale(t *testing.T) {
 	}
 }
 
-func TestConformance28_RolledBackRaiseNeverWas(t *testing.T) {
+func TestRolledBackRaiseLeavesNoMark(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
@@ -166,7 +166,7 @@ func TestConformance28_RolledBackRaiseNeverWas(t *testing.T) {
 }
 
 // 42 came and went without a write, and the snapshot of 41 is from before.
-func TestConformance29_OldSnapshotIsStale(t *testing.T) {
+func TestOldSnapshotIsStale(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
@@ -181,7 +181,7 @@ func TestConformance29_OldSnapshotIsStale(t *testing.T) {
 
 // The same, and 41 was admitted before its statement that writes began; then 42
 // cannot have come.
-func TestConformance32_NobodyComesBetweenCheckAndCommit(t *testing.T) {
+func TestNobodyComesBetweenCheckAndCommit(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
@@ -196,7 +196,7 @@ func TestConformance32_NobodyComesBetweenCheckAndCommit(t *testing.T) {
 	})
 }
 
-func TestConformance30_FirstMarkRace(t *testing.T) {
+func TestFirstMarkRace(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
@@ -213,7 +213,7 @@ func TestConformance30_FirstMarkRace(t *testing.T) {
 	})
 }
 
-func TestConformance31_OneHolderInParallel(t *testing.T) {
+func TestOneHoldersTransactionsRunConcurrently(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
@@ -229,7 +229,7 @@ func TestConformance31_OneHolderInParallel(t *testing.T) {
 // Two transactions of the new holder that both find the older mark: one raises,
 // the other follows. A share lock that is upgraded would deadlock here.
 // Those that have waited for an older token together run side by side as well.
-func TestConformance31_AfterAWait(t *testing.T) {
+func TestEqualTokensRunConcurrentlyAfterAWait(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	late := d.app()
@@ -246,7 +246,7 @@ func TestConformance31_AfterAWait(t *testing.T) {
 	}
 }
 
-func TestConformance31_BothRaise(t *testing.T) {
+func TestConcurrentRaisesDoNotDeadlock(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
@@ -265,7 +265,7 @@ func TestConformance31_BothRaise(t *testing.T) {
 	})
 }
 
-func TestConformance36_BusyAfterTheTimeout(t *testing.T) {
+func TestBusyAfterTheTimeout(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	d.exec("alter function fence.enter(text, bigint, text) set lock_timeout = '50ms'")
@@ -282,7 +282,7 @@ func TestConformance36_BusyAfterTheTimeout(t *testing.T) {
 	b.ok("begin; " + enter(42) + set(42) + "commit")
 }
 
-func TestConformance37_PreparedTransactionIsInFlight(t *testing.T) {
+func TestPreparedTransactionIsInFlight(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	a, b := d.app(), d.app()
@@ -295,7 +295,7 @@ func TestConformance37_PreparedTransactionIsInFlight(t *testing.T) {
 
 // Without a seal B builds on what it read before A's last write, and A's
 // accepted write is lost although no token was stale. With a seal A is rejected.
-func TestConformance38_SealBeforeRead(t *testing.T) {
+func TestSealBeforeRead(t *testing.T) {
 	t.Parallel()
 	for _, seal := range []bool{false, true} {
 		t.Run(fmt.Sprintf("seal %v", seal), func(t *testing.T) {
@@ -318,7 +318,7 @@ func TestConformance38_SealBeforeRead(t *testing.T) {
 
 // What B reads after it has shown its token has all that A wrote, also where B had to
 // wait for A in the same transaction.
-func TestConformance38_ReadAfterTheToken(t *testing.T) {
+func TestReadAfterTheClaimSeesOlderWrites(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
@@ -360,7 +360,7 @@ func TestARaiseWithASnapshotIsNotStarved(t *testing.T) {
 	d.want("select amount::text from invoices where id = 'A'", "42")
 }
 
-func TestConformance56_AThirdResourceIsNotHeldUp(t *testing.T) {
+func TestAThirdResourceIsNotHeldUp(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	a, b, c := d.app(), d.app(), d.app()

@@ -96,8 +96,7 @@ func forge(resource string, token int) string {
 // forging lets app find out under which setting a claim is kept.
 const forging = `create or replace function public.fence_slot(text) returns text language sql security definer as $$ select fence._slot($1) $$;`
 
-// Conformance 3 to 8, 12, 15, 18, 40 and 44, on every path.
-func TestConformance03_EveryPath(t *testing.T) {
+func TestEveryWritePathIsGuarded(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	d.exec(pathObjects + forging)
@@ -147,7 +146,7 @@ func TestOneStatementForm(t *testing.T) {
 	d.want("select amount::text from invoices where id = 'A'", "42")
 }
 
-func TestConformance06_EqualTokenAgain(t *testing.T) {
+func TestEqualTokenIsAcceptedAgain(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	app := d.app()
@@ -157,7 +156,7 @@ func TestConformance06_EqualTokenAgain(t *testing.T) {
 	d.wantMark("invoices/A", "42")
 }
 
-func TestConformance13_EveryResourceOfAStatement(t *testing.T) {
+func TestStatementNeedsEveryResourcesToken(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	app := d.app()
@@ -170,7 +169,7 @@ func TestConformance13_EveryResourceOfAStatement(t *testing.T) {
 	d.wantMark("invoices/B", "43")
 }
 
-func TestConformance14_MoveNeedsBothTokens(t *testing.T) {
+func TestMoveNeedsBothTokens(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	app := d.app()
@@ -181,7 +180,7 @@ func TestConformance14_MoveNeedsBothTokens(t *testing.T) {
 	d.want("select count(*)::text from lines where invoice = 'C'", "3")
 }
 
-func TestConformance16_MarkOutlivesTheRow(t *testing.T) {
+func TestMarkOutlivesTheRow(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	app := d.app()
@@ -190,7 +189,7 @@ func TestConformance16_MarkOutlivesTheRow(t *testing.T) {
 	d.want("select count(*)::text from invoices where id = 'A'", "0")
 }
 
-func TestConformance17_Truncate(t *testing.T) {
+func TestTruncateIsRefused(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	d.exec("grant truncate on invoices, lines, parts, parts_1, customers to app")
@@ -202,7 +201,7 @@ func TestConformance17_Truncate(t *testing.T) {
 	d.want("select count(*)::text from invoices", "3")
 }
 
-func TestConformance19_OneNumberTwoHolders(t *testing.T) {
+func TestTokenOfAnotherHolderIsAConflict(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	app := d.app()
@@ -220,7 +219,7 @@ func TestConformance19_OneNumberTwoHolders(t *testing.T) {
 	d.want("select holder from fence.high_water where resource = 'invoices/A'", "c")
 }
 
-func TestConformance20_MalformedTokens(t *testing.T) {
+func TestMalformedTokensAreRejected(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	app := d.app()
@@ -253,7 +252,7 @@ func TestConformance20_MalformedTokens(t *testing.T) {
 	d.wantMark("invoices/A", "42")
 }
 
-func TestConformance21_NeighboursNearTheEnd(t *testing.T) {
+func TestLargestTokensCompareExactly(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	app := d.app()
@@ -264,7 +263,7 @@ func TestConformance21_NeighboursNearTheEnd(t *testing.T) {
 }
 
 // A token may jump as far as it likes: a restored authority's floor does.
-func TestConformance22_NoLimitOnJumps(t *testing.T) {
+func TestNoLimitOnJumps(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	app := d.app()
@@ -277,7 +276,7 @@ func TestConformance22_NoLimitOnJumps(t *testing.T) {
 var names = []string{"B-1042", "b-1042", "B-1042 ", " B-1042", "\u00e9", "e\u0301", "B%2D1042", "b'q", `b"q`, `b\q`, "{}", `{"x":1}`, "$$", "a,b", "a/b",
 	"x", "c", "\U0001F600", "'; drop table invoices; --", strings.Repeat("n", 500)}
 
-func TestConformance23_24_NamesByteForByte(t *testing.T) {
+func TestNamesCompareByteForByte(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	ctx := context.Background()
@@ -313,7 +312,7 @@ func TestConformance23_24_NamesByteForByte(t *testing.T) {
 }
 
 // A collation that holds two names to be equal does not make them one resource.
-func TestConformance23_NondeterministicCollation(t *testing.T) {
+func TestCollationDoesNotMergeResources(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	d.exec(`create collation nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
@@ -329,7 +328,7 @@ func TestConformance23_NondeterministicCollation(t *testing.T) {
 	app.fails(`begin; select fence.enter('a' collate "de-x-icu", 41)`, "TF001")
 }
 
-func TestConformance45_SavepointTakesTheClaimBack(t *testing.T) {
+func TestSavepointTakesTheClaimBack(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	app := d.app()
@@ -345,7 +344,7 @@ func TestConformance45_SavepointTakesTheClaimBack(t *testing.T) {
 	r.ok()
 }
 
-func TestConformance46_SwallowedErrors(t *testing.T) {
+func TestSwallowedErrorsWriteNothing(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	app := d.app()
@@ -359,7 +358,7 @@ func TestConformance46_SwallowedErrors(t *testing.T) {
 
 // A claim that was put into the session, and not into a transaction, meets
 // another client behind a pooler.
-func TestConformance43_ClaimLeftInTheSession(t *testing.T) {
+func TestClaimLeftInTheSessionIsVoid(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	d.exec(forging)
@@ -378,7 +377,7 @@ func TestConformance43_ClaimLeftInTheSession(t *testing.T) {
 	other.fails(set(9), "TF002")
 }
 
-func TestConformance55_EveryRefusalSaysWhat(t *testing.T) {
+func TestEveryRejectionHasDetails(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	d.exec(forging)

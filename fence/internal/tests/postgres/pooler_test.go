@@ -45,7 +45,7 @@ func TestCommandsWorkThroughAPooler(t *testing.T) {
 // Behind pgbouncer in transaction mode two clients share one connection to the
 // server. What the first one leaves in its session, the second one finds; it is
 // no claim there.
-func TestConformance43_Pooler(t *testing.T) {
+func TestPoolerPassesNoClaimOn(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	d.exec(forging)

@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/fence/postgres"
 )
 
-func TestConformance39_40_WritersCannotTouchTheGuard(t *testing.T) {
+func TestWritersCannotTouchTheGuard(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	app := d.app()
@@ -58,9 +58,8 @@ func (d *database) wantSound(level fence.Level) postgres.Inspection {
 	return r
 }
 
-// Conformance 41 and 42: the owner of the tables, who may do anything to them,
-// cannot take a guard off, nor lead writes around it.
-func TestConformance41_TheTablesOwner(t *testing.T) {
+// The owner may do anything else to the tables.
+func TestTableOwnerCannotBypassTheGuard(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	d.exec("create schema mine authorization tabowner")
@@ -192,7 +191,7 @@ func TestOwnersTricks(t *testing.T) {
 	d.wantSound(fence.LevelEnforced)
 }
 
-func TestConformance42_NewPartitions(t *testing.T) {
+func TestNewPartitionsAreGuarded(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	owner, app := d.as("tabowner"), d.app()

@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/fence/sqlite"
 )
 
-// transaction is one that is open, with invoice A claimed.
+// transaction is an open transaction that has claimed invoice A.
 type transaction struct {
 	t  *testing.T
 	tx *sql.Tx
@@ -49,9 +49,8 @@ func set(token string) string {
 	return begin + claim(token, "A") + "update invoices set amount = " + token + " where id = 'A'" + end
 }
 
-// While a writer is open, no other comes in, be it
-// older or newer; when it has ended, its mark counts, or nothing of it.
-func TestConformance25to32_Overlaps(t *testing.T) {
+// Its mark counts only if it commits.
+func TestOpenWriterExcludesOthers(t *testing.T) {
 	crossed(t, func(t *testing.T, d *database, run func(string) error) {
 		const write = "update invoices set amount = 1 where id = 'A'"
 		const busy = "pragma busy_timeout = 1; "
@@ -84,7 +83,7 @@ func TestConformance25to32_Overlaps(t *testing.T) {
 					}
 				}
 			})
-			// One that waits comes in when the first has ended.
+			// A waiting writer continues when the first has finished.
 			waits := make(chan error, 1)
 			go func() { waits <- run(set("43")) }()
 			if !c.commit {
@@ -103,9 +102,7 @@ func TestConformance25to32_Overlaps(t *testing.T) {
 	})
 }
 
-// What a rolled back token leaves, and a reader with an
-// older snapshot.
-func TestConformance28_29(t *testing.T) {
+func TestRolledBackTokenAndOldSnapshotAdmitNoLateWrite(t *testing.T) {
 	for _, mode := range modes {
 		t.Run(mode, func(t *testing.T) {
 			d := guarded(t, mode)
@@ -137,9 +134,8 @@ func TestConformance28_29(t *testing.T) {
 	}
 }
 
-// Writers of two tokens, over both libraries, at once. A value
-// of 41 is never written after one of 42.
-func TestConformance30_31_Races(t *testing.T) {
+// Two tokens write concurrently through both libraries.
+func TestOlderTokenNeverWritesAfterNewer(t *testing.T) {
 	crossed(t, func(t *testing.T, d *database, run func(string) error) {
 		d.ok("create table log (n integer primary key, token int)")
 		write := func(token string) error {
@@ -162,9 +158,8 @@ func TestConformance30_31_Races(t *testing.T) {
 	})
 }
 
-// Without a seal, a write of the previous holder falls between the new
-// one's read and its write; with it, it does not.
-func TestConformance38_SealBeforeRead(t *testing.T) {
+// Without a seal, the previous holder can write between its successor's read and write.
+func TestSealBeforeRead(t *testing.T) {
 	d := guarded(t, "wal")
 	d.ok(begin + claim("41", "A") + "update invoices set amount = 100 where id = 'A'" + end)
 	read := d.text("select amount from invoices where id = 'A'") // as 42
@@ -178,13 +173,12 @@ func TestConformance38_SealBeforeRead(t *testing.T) {
 	d.fails(begin+claim("42", "A")+"update invoices set amount = amount + 5 where id = 'A'"+end, "TF001")
 }
 
-// as is a context with a token of invoice A.
+// as returns a context with a token for invoice A.
 func as(t testing.TB, token int64) context.Context {
 	return fence.WithToken(t.Context(), fence.Token{Resource: "invoices/A", Number: token, Holder: fmt.Sprint("holder of ", token)})
 }
 
-// The holder's half: what its errors say, and what they do to its context.
-func TestConformance55_InTx(t *testing.T) {
+func TestInTxReportsRejectionsAndCancelsTheHolder(t *testing.T) {
 	for _, mode := range modes {
 		t.Run(mode, func(t *testing.T) {
 			d := guarded(t, mode)
@@ -236,7 +230,7 @@ func TestConformance55_InTx(t *testing.T) {
 				}
 			})
 
-			// A writer that does not end in time is busy; the token is good.
+			// A writer that does not finish in time causes a busy error, and the token stays valid.
 			db, err := sqlite.Open(d.file)
 			if err != nil {
 				t.Fatal(err)
@@ -250,7 +244,7 @@ func TestConformance55_InTx(t *testing.T) {
 				t.Errorf("beside an open one: %v", err)
 			}
 			x.commit()
-			// In a transaction that begins like any, and ends with its context.
+			// The same holds for a deferred transaction, which ends with its context.
 			plain, err := sql.Open("sqlite", "file:"+d.file)
 			if err != nil {
 				t.Fatal(err)
@@ -267,7 +261,7 @@ func TestConformance55_InTx(t *testing.T) {
 			}
 			d.want("select amount from invoices where id = 'A'", "43")
 
-			// The least mark is told as well.
+			// The error also reports the minimum mark.
 			if _, err := sqlite.Raise(t.Context(), d.db, "", 50); err != nil {
 				t.Fatal(err)
 			}
@@ -277,8 +271,7 @@ func TestConformance55_InTx(t *testing.T) {
 	}
 }
 
-// A claim of one resource raises no other, and many go together.
-func TestConformance56_ManyResources(t *testing.T) {
+func TestClaimsAreIndependent(t *testing.T) {
 	d := guarded(t, "wal")
 	var tokens []fence.Token
 	for i := range 200 {

@@ -18,8 +18,7 @@ import (
 	"github.com/highwater/highwater/fence/sqlite"
 )
 
-// writerEnv makes this binary a writer of its own: the file, and whether it stops
-// before or after its commit.
+// writerEnv makes the test binary run as a writer. It names the file, and whether to stall before or after the commit.
 const writerEnv = "FENCE_SQLITE_WRITER"
 
 func TestMain(m *testing.M) {
@@ -35,7 +34,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// writer writes as B, says when it has come where it stops, and waits for its end.
+// writer writes as B, reports that it has reached the point where it stalls, and waits to be killed.
 func writer(file, stop string) error {
 	db, err := sqlite.Open(file)
 	if err != nil {
@@ -62,7 +61,7 @@ func writer(file, stop string) error {
 	return err
 }
 
-// start starts a writer in a process of its own, and waits until it has stopped.
+// start starts a writer process, and waits until it stalls.
 func start(t *testing.T, file, stop string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
@@ -88,15 +87,15 @@ func start(t *testing.T, file, stop string) *exec.Cmd {
 
 func kill(cmd *exec.Cmd) { cmd.Process.Kill(); cmd.Wait() }
 
-// A writer is killed, in the middle and after its commit.
-func TestConformance10_Killed(t *testing.T) {
+// It is killed before and after its commit.
+func TestKilledWriterKeepsOnlyWhatItCommitted(t *testing.T) {
 	for _, mode := range modes {
 		t.Run(mode, func(t *testing.T) {
 			d := guarded(t, mode)
 			d.ok(begin + claim("41", "A") + end)
 			before := d.state()
 			w := start(t, d.file, "before")
-			// Beside it nobody writes, and nothing of it is seen.
+			// While it is stalled, nobody else can write or see its changes.
 			d.fails("pragma busy_timeout = 10; "+begin+claim("41", "A")+end, "database is locked")
 			kill(w)
 			if after := d.state(); after != before {
@@ -116,7 +115,7 @@ func TestConformance10_Killed(t *testing.T) {
 	}
 }
 
-// copied is a copy of the database as a backup makes it: without its journals.
+// copied returns a copy of the database without its journals, as a backup would make it.
 func (d *database) copied() *database {
 	d.t.Helper()
 	d.ok("pragma wal_checkpoint(truncate)")
@@ -133,8 +132,7 @@ func (d *database) copied() *database {
 	return open(d.t, file)
 }
 
-// A copy has the marks of its time, until they are raised.
-func TestConformance51_OlderCopy(t *testing.T) {
+func TestOlderCopyAcceptsOldTokensUntilRaised(t *testing.T) {
 	for _, mode := range modes {
 		t.Run(mode, func(t *testing.T) {
 			d := guarded(t, mode)
@@ -156,9 +154,8 @@ func TestConformance51_OlderCopy(t *testing.T) {
 	}
 }
 
-// What .dump writes makes the same database, guard and marks included;
-// also VACUUM INTO.
-func TestConformance47_Dump(t *testing.T) {
+// So does VACUUM INTO.
+func TestDumpKeepsGuardAndMarks(t *testing.T) {
 	d := guarded(t, "delete")
 	d.ok(begin + claim("42", "A") + "update invoices set amount = 42 where id = 'A'" + end)
 	dump, err := cli(t, d.file, ".dump")
@@ -188,9 +185,8 @@ func TestConformance47_Dump(t *testing.T) {
 	}
 }
 
-// The dump of one table, in sqlite3, lacks its triggers: the copy is not
-// guarded, and Verify says so. Data alone does not get into a guarded table.
-func TestConformance48_PartialDump(t *testing.T) {
+// The dump of one table lacks its triggers, and Verify reports that. Data alone cannot be loaded into a guarded table.
+func TestDumpOfOneTableIsUnguarded(t *testing.T) {
 	d := guarded(t, "delete")
 	dump, err := cli(t, d.file, ".dump invoices")
 	if err != nil {
@@ -223,8 +219,7 @@ func TestConformance48_PartialDump(t *testing.T) {
 	d.want("select count(*) from invoices", "0")
 }
 
-// The mark alone is durable as well.
-func TestConformance11_MarkWithoutData(t *testing.T) {
+func TestSealIsDurable(t *testing.T) {
 	for _, mode := range modes {
 		d := guarded(t, mode)
 		ctx := fence.WithToken(t.Context(), fence.Token{Resource: "invoices/A", Number: 42, Holder: "b"})

@@ -8,9 +8,8 @@ import (
 	"github.com/highwater/highwater/fence/sqlite"
 )
 
-// Every statement that writes invoice A is refused without a token, with a late
-// one, and with that of another resource, and accepted with the current one.
-func TestConformance3to8_Statements(t *testing.T) {
+// Each is rejected without a token, with a stale one, and with another resource's.
+func TestEveryStatementNeedsTheCurrentToken(t *testing.T) {
 	statements := []string{
 		"update invoices set amount = amount + 1 where id = 'A'",
 		"update or ignore invoices set amount = amount + 1 where id = 'A'",
@@ -62,8 +61,7 @@ func TestConformance3to8_Statements(t *testing.T) {
 	})
 }
 
-// A statement needs the tokens of all resources that it touches.
-func TestConformance13_14_SeveralResources(t *testing.T) {
+func TestStatementNeedsEveryResourcesToken(t *testing.T) {
 	each(t, func(t *testing.T, d *database, run func(string) error) {
 		a, b := claim("42", "A"), claim("42", "B")
 		for _, s := range []string{
@@ -85,8 +83,7 @@ func TestConformance13_14_SeveralResources(t *testing.T) {
 	})
 }
 
-// The mark outlives the row.
-func TestConformance16_DeletedRow(t *testing.T) {
+func TestMarkOutlivesTheRow(t *testing.T) {
 	each(t, func(t *testing.T, d *database, run func(string) error) {
 		if err := run(begin + claim("42", "A") + "delete from invoices where id = 'A'" + end); err != nil {
 			t.Fatal(err)
@@ -97,9 +94,8 @@ func TestConformance16_DeletedRow(t *testing.T) {
 	})
 }
 
-// What another table's rows take along is guarded as well, by DROP TABLE
-// too.
-func TestConformance18_Cascade(t *testing.T) {
+// That includes the cascade of DROP TABLE.
+func TestCascadesAreGuarded(t *testing.T) {
 	each(t, func(t *testing.T, d *database, run func(string) error) {
 		for _, s := range []string{"delete from customers", "update customers set id = id || 'x'", "drop table customers"} {
 			d.unchanged(func() {
@@ -110,7 +106,7 @@ func TestConformance18_Cascade(t *testing.T) {
 	})
 }
 
-func TestConformance19_OtherHolder(t *testing.T) {
+func TestTokenOfAnotherHolderIsAConflict(t *testing.T) {
 	each(t, func(t *testing.T, d *database, run func(string) error) {
 		as := func(holder string) string {
 			return begin + "insert into fence_claim (resource, token, holder) values ('invoices/A', 42, " + holder + ")" + end
@@ -125,8 +121,7 @@ func TestConformance19_OtherHolder(t *testing.T) {
 	})
 }
 
-// What is no token, no name and no holder changes nothing.
-func TestConformance20_Unacceptable(t *testing.T) {
+func TestInvalidClaimsChangeNothing(t *testing.T) {
 	each(t, func(t *testing.T, d *database, run func(string) error) {
 		if err := run(begin + claim("9007199254740", "A") + end); err != nil {
 			t.Fatal(err)
@@ -149,7 +144,7 @@ func TestConformance20_Unacceptable(t *testing.T) {
 				wantText(t, v, run(script), "TF004 fence unacceptable "+field)
 			})
 		}
-		// A program that keeps the token as text shows it as text.
+		// A token can be presented as text.
 		for _, s := range []string{claim("'9007199254741'", "A"), claim("999999999999999", "A")} {
 			if err := run(begin + s + "update invoices set amount = amount + 1 where id = 'A'" + end); err != nil {
 				t.Errorf("%s: %v", s, err)
@@ -162,7 +157,7 @@ func TestConformance20_Unacceptable(t *testing.T) {
 }
 
 // Names are compared byte for byte, whatever the column's collation.
-func TestConformance23_Names(t *testing.T) {
+func TestNamesCompareByteForByte(t *testing.T) {
 	d := unguarded(t, "delete")
 	d.ok("create table n (id text collate nocase primary key, v int); insert into n values ('caf\u00e9-1', 0)")
 	for _, expression := range []string{"id", "id collate nocase", "(id) collate rtrim", "n.id"} {
@@ -174,12 +169,12 @@ func TestConformance23_Names(t *testing.T) {
 		d.install(sqlite.InstallOptions{Table: "n", Resource: expression})
 		for _, variant := range []string{"CAF\u00c9-1", "Caf\u00e9-1", "caf\u00e9-1 ", "cafe\u0301-1", "caf\u00e9%2D1"} {
 			d.fails(begin+"insert into fence_claim (resource, token) values ('"+variant+"', 42); update n set v = 1", "TF002")
-			// The same key to the table, another resource to the guard.
+			// The table's key treats the names as equal, but the guard does not.
 			d.fails(begin+"insert into fence_claim (resource, token) values ('"+variant+"', 42); replace into n values ('"+variant+"', 1); update n set v = 2 where id = 'caf\u00e9-1'", "")
 		}
 		d.ok(begin + "insert into fence_claim (resource, token) values ('caf\u00e9-1', 42); update n set v = 1" + end)
 	}
-	// A number is its text, and not every text that has its value.
+	// A number's name is its canonical text, not any text with that value.
 	d.ok("create table i (id integer primary key, v int); insert into i values (5, 0)")
 	d.install(sqlite.InstallOptions{Table: "i", Resource: "id"})
 	for _, name := range []string{"05", "5.0", " 5", "5e0"} {
@@ -189,9 +184,8 @@ func TestConformance23_Names(t *testing.T) {
 	d.want("select max(id) from i", "6")
 }
 
-// The resource is that of the row as it is stored: with its default in place of a
-// null, and its number given by SQLite.
-func TestStoredRow(t *testing.T) {
+// Defaults and generated ids count.
+func TestResourceIsThatOfTheStoredRow(t *testing.T) {
 	d := unguarded(t, "delete")
 	d.ok("create table s (r text not null default 'other', v int, g text generated always as ('g/' || r))")
 	d.install(sqlite.InstallOptions{Table: "s", Resource: "g"})
@@ -200,7 +194,7 @@ func TestStoredRow(t *testing.T) {
 	d.fails(mine+"insert or replace into s (r, v) values (null, 1)", "TF002")
 	d.fails(mine+"update or replace s set r = null", "TF002")
 	d.fails(mine+"insert into s (v) values (1)", "TF002")
-	// A trigger of the table's own that changes the row is asked like any statement.
+	// Changes made by the table's own triggers are checked like any other.
 	d.ok("create trigger moves after insert on s begin update s set r = 'moved' where rowid = new.rowid; end")
 	d.fails(mine+"insert into s (r, v) values ('mine', 1)", "TF002")
 	d.ok(mine + "insert into fence_claim (resource, token) values ('g/moved', 1); insert into s (r, v) values ('mine', 1)" + end)
@@ -208,8 +202,7 @@ func TestStoredRow(t *testing.T) {
 	d.sound()
 }
 
-// Claims live as long as their transaction, and not longer.
-func TestConformance45_Claims(t *testing.T) {
+func TestClaimEndsWithItsTransaction(t *testing.T) {
 	each(t, func(t *testing.T, d *database, run func(string) error) {
 		d.unchanged(func() {
 			const left = "FOREIGN KEY constraint failed"
@@ -222,7 +215,7 @@ func TestConformance45_Claims(t *testing.T) {
 			wantText(t, "rolled back", run(begin+"savepoint s; "+claim("42", "A")+"rollback to s; update invoices set amount = 9 where id = 'A'; commit"), "TF002")
 			wantText(t, "settings within", run(begin+claim("42", "A")+"pragma foreign_keys = off; commit"), left)
 		})
-		// A second claim takes the place of the first, and is checked like it.
+		// A second claim replaces the first, and is checked in the same way.
 		if err := run(begin + claim("42", "A") + claim("42", "A") + claim("43", "A") + "update invoices set amount = 1 where id = 'A'" + end); err != nil {
 			t.Error(err)
 		}
@@ -232,9 +225,8 @@ func TestConformance45_Claims(t *testing.T) {
 	})
 }
 
-// The conflict clause of a statement holds within the triggers that it fires, and
-// makes no difference.
-func TestConformance46_ConflictClauses(t *testing.T) {
+// A statement's conflict clause also applies inside the triggers that it fires.
+func TestConflictClausesDoNotBypassTheGuard(t *testing.T) {
 	each(t, func(t *testing.T, d *database, run func(string) error) {
 		for i, or := range []string{"ignore", "replace", "fail", "abort", "rollback"} {
 			token := string(rune('3' + i))
@@ -248,8 +240,7 @@ func TestConformance46_ConflictClauses(t *testing.T) {
 	})
 }
 
-// The marks, by every statement that could lower or lose one.
-func TestConformance39_Marks(t *testing.T) {
+func TestMarksCannotBeLoweredOrDeleted(t *testing.T) {
 	each(t, func(t *testing.T, d *database, run func(string) error) {
 		if err := run(begin + "insert into fence_claim (resource, token, holder) values ('invoices/A', 42, 'b')" + end); err != nil {
 			t.Fatal(err)
@@ -278,7 +269,7 @@ func TestConformance39_Marks(t *testing.T) {
 				d.unchanged(func() { wantText(t, s, run(settings+s), "TF00") })
 			}
 		}
-		// By hand, upwards, as the page of the guard says.
+		// Raising a mark by hand is allowed.
 		if err := run("update fence_high_water set token = 50, holder = null where resource = 'invoices/A' and token < 50"); err != nil {
 			t.Error(err)
 		}
@@ -290,8 +281,7 @@ func TestConformance39_Marks(t *testing.T) {
 	})
 }
 
-// A connection with settings that would make a hole is refused.
-func TestSettings(t *testing.T) {
+func TestUnsafeSettingsAreRefused(t *testing.T) {
 	crossed(t, func(t *testing.T, d *database, run func(string) error) {
 		if err := run(begin + claim("42", "B") + end); err != nil {
 			t.Fatal(err)
@@ -309,7 +299,7 @@ func TestSettings(t *testing.T) {
 			if !wal { // what cannot be left by a word
 				for _, mode := range []string{"off", "memory"} {
 					wantText(t, mode, run("pragma journal_mode = "+mode+"; "+begin+claim("43", "A")+end), "PRAGMA journal_mode must not be")
-					// Without a journal nothing could be undone: so nothing is begun.
+					// Without a journal there is no rollback, so the claim is refused.
 					for _, s := range []string{
 						"update invoices set amount = 9",
 						"insert into invoices values ('N', 1, 'c1', 9)",
@@ -322,12 +312,12 @@ func TestSettings(t *testing.T) {
 					} {
 						wantText(t, mode+" "+s, run("pragma journal_mode = "+mode+"; "+s), "TF00")
 					}
-					// A claim fixes the mode.
+					// The journal mode cannot change after a claim.
 					wantText(t, mode, run("pragma journal_mode = delete; "+begin+claim("42", "B")+"pragma journal_mode = "+mode+"; update invoices set amount = 9 where id in ('A', 'B') order by id desc; commit"), "")
 					wantText(t, mode, run("pragma journal_mode = delete; "+begin+claim("42", "B")+"pragma journal_mode = "+mode+"; update invoices set amount = 9; commit"), "TF002")
 				}
 			}
-			// INSERT OR REPLACE would delete B's row with no trigger asked.
+			// INSERT OR REPLACE would delete B's row without firing a trigger.
 			off := "pragma recursive_triggers = off; "
 			for _, s := range []string{
 				"insert or replace into invoices values ('A', 9, 'c1', 2)",
@@ -341,8 +331,7 @@ func TestSettings(t *testing.T) {
 	})
 }
 
-// A command line with SQLite's defaults is refused, whatever it tries.
-func TestDefaults(t *testing.T) {
+func TestDefaultCommandLineIsRefused(t *testing.T) {
 	d := guarded(t, "delete")
 	d.unchanged(func() {
 		_, err := cli(t, d.file, begin+claim("42", "A")+"update invoices set amount = 9 where id = 'A'"+end+";")
@@ -354,9 +343,7 @@ func TestDefaults(t *testing.T) {
 	})
 }
 
-// From another database that has this one attached: the settings of the attached
-// one count.
-func TestAttached(t *testing.T) {
+func TestAttachedDatabaseNeedsItsOwnSettings(t *testing.T) {
 	for _, w := range writers {
 		t.Run(w.name, func(t *testing.T) {
 			d := guarded(t, "delete")
@@ -370,7 +357,7 @@ func TestAttached(t *testing.T) {
 				wantText(t, "off", run("pragma g.journal_mode = off; update g.invoices set amount = 9 where id = 'A'"), "TF002")
 				wantText(t, "off", run("pragma g.journal_mode = off; "+begin+write), "PRAGMA journal_mode")
 				wantText(t, "normal", run("pragma g.synchronous = normal; "+begin+write), "PRAGMA synchronous")
-				// A table of the same name before the guard's own is not asked.
+				// A table of the same name earlier in the search order does not hide the guard's.
 				wantText(t, "shadow", run("create temp table fence_claim (resource, token); create temp table fence_high_water (resource, token); insert into fence_claim values ('invoices/A', 1); insert into fence_high_water values ('invoices/A', 1); update g.invoices set amount = 9 where id = 'A'"), "TF002")
 			})
 			if err := run("pragma g.synchronous = full; " + begin + write); err != nil {
@@ -381,9 +368,8 @@ func TestAttached(t *testing.T) {
 	}
 }
 
-// Refused is what cannot be guarded, with the field named, and nothing is left of
-// the attempt.
-func TestRefused(t *testing.T) {
+// The error names the field, and nothing changes.
+func TestInstallRefusesWhatItCannotGuard(t *testing.T) {
 	d := unguarded(t, "delete")
 	d.ok(`create view w as select * from invoices; create virtual table f using fts5(x);
 		create table odd (_rowid_ text, v int);
@@ -428,10 +414,10 @@ func TestRefused(t *testing.T) {
 	if after := d.text("select count(*) from sqlite_schema"); after != before {
 		t.Errorf("%s objects, before %s", after, before)
 	}
-	// A trigger that lets rows go before they change does no harm.
+	// A BEFORE trigger that skips rows does no harm.
 	d.install(sqlite.InstallOptions{Table: "filters", Resource: "id -- the name\n"})
 	d.sound()
-	// Names are as they are.
+	// Unusual names are quoted correctly.
 	d.ok(`create table "it's ""odd"" 100%" ("a ""key" text, " b" int, primary key ("a ""key", " b")) without rowid`)
 	r := d.install(sqlite.InstallOptions{Table: `IT'S "odd" 100%`, Resource: `'x/' || "a ""key"`})
 	if r.Installed != `it's "odd" 100%` {
@@ -442,7 +428,7 @@ func TestRefused(t *testing.T) {
 	d.sound()
 }
 
-// A table of the owner's may be called as one of the guard's own without fence_.
+// A user's table may have the name of a guard's table without the prefix fence_.
 func TestTablesNamedLikeTheGuards(t *testing.T) {
 	d := guarded(t, "delete")
 	for _, name := range []string{"settings", "high_water", "never", "claim", "insert", "raise"} {
@@ -454,8 +440,8 @@ func TestTablesNamedLikeTheGuards(t *testing.T) {
 	d.sound()
 }
 
-// In UTF-16 a name has other bytes than the lease's.
-func TestEncoding(t *testing.T) {
+// In UTF-16, a name's bytes differ from the lease's.
+func TestInstallRefusesUTF16(t *testing.T) {
 	d := open(t, place(t, nil))
 	d.ok("pragma encoding = 'UTF-16le'; create table invoices (id text, amount int)")
 	_, err := sqlite.Install(t.Context(), d.db, guards[0])
@@ -469,8 +455,7 @@ func TestEncoding(t *testing.T) {
 	d.want("select count(*) from sqlite_schema", "1")
 }
 
-// The SQL for migrations does what Install does.
-func TestPlan(t *testing.T) {
+func TestScriptDoesWhatInstallDoes(t *testing.T) {
 	d := unguarded(t, "delete")
 	plan, err := sqlite.Plan(guards[0])
 	if err != nil {
@@ -487,7 +472,7 @@ func TestPlan(t *testing.T) {
 	d.want("select group_concat(sql) from (select sql from sqlite_schema order by name)", before)
 	d.fails("update invoices set amount = 1", "TF002")
 
-	// What it cannot guard is refused by the database, and nothing is left.
+	// The script refuses what it cannot guard, and leaves nothing behind.
 	d = unguarded(t, "delete")
 	d.ok("create table odd (id text, _rowid_ int)")
 	for _, o := range []sqlite.InstallOptions{
@@ -507,8 +492,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// Report mode lets pass what would be rejected, and counts it.
-func TestReportMode(t *testing.T) {
+func TestReportModeCountsInsteadOfRejecting(t *testing.T) {
 	d := guarded(t, "wal")
 	o := guards[0]
 	o.Mode = fence.Report
@@ -544,7 +528,7 @@ func TestReportMode(t *testing.T) {
 	d.fails(begin+claim("41", "A"), "TF001") // who shows a token is told, also now
 	d.fails("update lines set v = 1", "TF002")
 	reported(5)
-	// Its token is right, and its settings would be refused.
+	// The token is current, but the connection's settings would be refused.
 	if _, err := cli(t, d.file, "pragma foreign_keys = on; "+begin+claim("42", "M")+"insert into invoices (id) values ('M'); delete from invoices where id = 'M'"+end); err != nil {
 		t.Error(err)
 	}

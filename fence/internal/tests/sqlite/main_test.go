@@ -36,7 +36,7 @@ var guards = []sqlite.InstallOptions{
 	{Table: "lines", Resource: "'invoices/' || invoice"},
 }
 
-// modes are the journals that a file can have.
+// modes are the journal modes under test.
 var modes = []string{"delete", "wal"}
 
 // database is one test's own file.
@@ -46,13 +46,11 @@ type database struct {
 	db   *sql.DB
 }
 
-// unguarded is a database with demo in it, and guarded one whose guards are
-// installed: copies, for to make them takes long.
+// unguarded and guarded return copies of the demo database, without and with guards. Creating one is slow.
 func unguarded(t testing.TB, mode string) *database { return open(t, place(t, made(t, mode)[0])) }
 func guarded(t testing.TB, mode string) *database   { return open(t, place(t, made(t, mode)[1])) }
 
-// place writes a database to a directory of the test's own, which others cannot
-// reach.
+// place writes a database to a private directory.
 func place(t testing.TB, content []byte) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -71,7 +69,7 @@ var templates = struct {
 	of map[string][2][]byte
 }{of: map[string][2][]byte{}}
 
-// made are an unguarded and a guarded database.
+// made holds an unguarded and a guarded database.
 func made(t testing.TB, mode string) [2][]byte {
 	t.Helper()
 	templates.Lock()
@@ -83,7 +81,7 @@ func made(t testing.TB, mode string) [2][]byte {
 	d.ok("pragma journal_mode = " + mode + ";" + demo)
 	var both [2][]byte
 	for i := range both {
-		// The last connection to close leaves one file.
+		// Closing the last connection leaves a single file.
 		if err := d.db.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -128,7 +126,7 @@ func (d *database) verify() sqlite.Inspection {
 	return r
 }
 
-// sound wants a guard that enforces all that it can, with nothing found but that.
+// sound checks that the guard is intact, with no finding beyond its inherent limit.
 func (d *database) sound() {
 	d.t.Helper()
 	if r := d.verify(); r.Level != fence.LevelWhilePrivileges || len(r.Findings) != 1 {
@@ -136,7 +134,7 @@ func (d *database) sound() {
 	}
 }
 
-// broken wants a finding that a guard is broken.
+// broken checks for a finding that the guard is broken.
 func (d *database) broken(subject, text string) {
 	d.t.Helper()
 	r := d.verify()
@@ -147,11 +145,10 @@ func (d *database) broken(subject, text string) {
 	}
 }
 
-// lasting is in scripts that leave something behind in their connection.
+// lasting matches scripts that change their connection's state.
 var lasting = regexp.MustCompile("(?i)pragma|attach|temp ")
 
-// try runs statements over one connection, which others use before and after: to open
-// one takes longer than most scripts.
+// try runs statements on a shared connection, because opening one takes longer than most scripts.
 func (d *database) try(script string) error {
 	ctx := context.Background()
 	conn, err := d.db.Conn(ctx)
@@ -209,7 +206,7 @@ func (d *database) wantMark(resource, want string) {
 	d.want("select coalesce((select token || coalesce(' ' || holder, '') from fence_high_water where resource = '"+resource+"'), '')", want)
 }
 
-// state is all that the tables have.
+// state returns the contents of all tables.
 func (d *database) state() string {
 	d.t.Helper()
 	return d.text(`select group_concat(row, '; ') from (
@@ -220,7 +217,7 @@ func (d *database) state() string {
 		select 'least ' || least from fence_settings order by 1)`)
 }
 
-// unchanged wants the tables to be the same after do as before.
+// unchanged checks that do leaves the tables as they were.
 func (d *database) unchanged(do func()) {
 	d.t.Helper()
 	before := d.state()
@@ -230,7 +227,7 @@ func (d *database) unchanged(do func()) {
 	}
 }
 
-// claim is how any program shows a token of invoices.
+// claim returns the SQL that presents a token for an invoice.
 func claim(token, id string) string {
 	return "insert into fence_claim (resource, token) values ('invoices/" + id + "', " + token + "); "
 }
@@ -270,15 +267,14 @@ func cli(t testing.TB, file, script string) (string, error) {
 	return strings.TrimSpace(stdout.String()), err
 }
 
-// foreign runs statements as a writer that has nothing of Highwater does.
+// foreign runs statements as a writer that uses no Highwater code.
 func (d *database) foreign(script string) error {
 	d.t.Helper()
 	_, err := cli(d.t, d.file, ".timeout 3000\n"+fencesqlite.Settings+";\n"+script+";\n")
 	return err
 }
 
-// writers are the two libraries that run every script: this program's, and the
-// one of the system.
+// writers are the two SQLite libraries that run every script: the linked one and the system's.
 var writers = []struct {
 	name string
 	run  func(*database, string) error
@@ -287,9 +283,8 @@ var writers = []struct {
 	{"sqlite3", (*database).foreign},
 }
 
-// each runs a test with both journals and both writers, and crossed with every pair
-// of them: what one statement does is the same with either journal, what two
-// writers do is not.
+// each runs a test with both journal modes and both writers, and crossed with every pair of them. The journal mode
+// matters only when two writers meet.
 func each(t *testing.T, test func(t *testing.T, d *database, run func(string) error)) {
 	for i, mode := range modes {
 		pair(t, mode, i, test)

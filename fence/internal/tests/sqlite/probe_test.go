@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// numbers grants as an authority does.
+// numbers issues increasing tokens, as an authority does.
 type numbers struct{ last lease.Token }
 
 func (n *numbers) Acquire(_ context.Context, resource, holder string) (lease.Lease, error) {
@@ -29,8 +29,7 @@ func (d *database) probe() *sqlite.Prober {
 	return p
 }
 
-// few writes along some of the paths only. SQLite takes ten times as long where the
-// race detector looks at it.
+// few limits a target to some paths, because SQLite is ten times slower under the race detector.
 type few struct {
 	*sqlite.Prober
 	paths []string
@@ -38,9 +37,8 @@ type few struct {
 
 func (f few) Paths() []string { return f.paths }
 
-// There is no server to restart; instead a writer is killed, whose journal the
-// next one to open the file recovers. What a path of SQL does is the same with either
-// journal.
+// In place of a server restart, a writer is killed and the next connection recovers its journal. The write paths do not
+// depend on the journal mode.
 func TestConformance(t *testing.T) {
 	for _, mode := range modes {
 		t.Run(mode, func(t *testing.T) {
@@ -70,7 +68,7 @@ func TestConformance(t *testing.T) {
 			d.wantMark("invoices/A", "")
 			d.sound()
 
-			// Again, with the marks of the first time.
+			// Run again, with the marks of the first run.
 			p = d.probe()
 			defer p.Close()
 			if r, err = conform.Run(t.Context(), few{p, p.Paths()[:1]}, n, conform.Options{Resource: "verify"}); err != nil || !r.Holds {
@@ -80,8 +78,8 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// Along the owner's own paths: SQL of this program, and the command line.
-func TestConformanceOfOwnersPaths(t *testing.T) {
+// The paths are SQL that the check runs, and the sqlite3 command.
+func TestConformanceOfUsersPaths(t *testing.T) {
 	d := guarded(t, "wal")
 	p := d.probe()
 	defer p.Close()
@@ -103,7 +101,7 @@ func TestConformanceOfOwnersPaths(t *testing.T) {
 	if err != nil || !r.Holds {
 		t.Errorf("%v, failed: %v", err, r.Failed())
 	}
-	// One of them goes around the guard.
+	// One of them bypasses the guard.
 	d.ok("create table copies (id text primary key, amount int); insert into copies values ('A', 0)")
 	paths = `{"read": "SELECT amount FROM copies", "paths": [{"name": "copy", "sql": "UPDATE copies SET amount = {value}"}]}`
 	if target, err = conform.OwnersPaths([]byte(paths), "invoices/A", p); err != nil {
@@ -117,7 +115,6 @@ func TestConformanceOfOwnersPaths(t *testing.T) {
 	}
 }
 
-// The check tries the guard as it stands, and leaves it so.
 func TestConformanceRepairsNothing(t *testing.T) {
 	d := guarded(t, "wal")
 	d.ok("drop trigger fence_insert_claim")
@@ -132,7 +129,7 @@ func TestConformanceRepairsNothing(t *testing.T) {
 	d.want("select count(*) from sqlite_schema where name = 'fence_insert_claim'", "0")
 }
 
-// The check finds designs that look right, put in the place of the guard.
+// Each case replaces part of the guard with a plausible but wrong design.
 func TestConformanceFindsABrokenGuard(t *testing.T) {
 	for _, c := range []struct{ name, sql, path string }{
 		{"a trigger is gone", "drop trigger fence_highwater_verify_inserted; drop trigger fence_highwater_verify_insert", "insert"},

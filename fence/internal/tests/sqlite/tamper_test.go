@@ -12,9 +12,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// What opens the file can take the guard off, and Verify says
-// so. Installing again repairs it.
-func TestConformance40_41_Tampering(t *testing.T) {
+// Anyone who can write the file can remove the guard.
+func TestTamperingIsFoundAndRepaired(t *testing.T) {
 	d := guarded(t, "delete")
 	names := strings.Fields(d.text("select group_concat(name, ' ') from sqlite_schema where type = 'trigger'"))
 	if len(names) != 10+2*5 {
@@ -79,7 +78,7 @@ func TestConformance40_41_Tampering(t *testing.T) {
 	repair()
 }
 
-// unchangedAmount wants a statement to fail and change no invoice.
+// unchangedAmount checks that a statement fails and changes no invoice.
 func (d *database) unchangedAmount(script string) {
 	d.t.Helper()
 	if err := d.try(script); err == nil {
@@ -88,9 +87,7 @@ func (d *database) unchangedAmount(script string) {
 	d.want("select sum(amount) from invoices", "0")
 }
 
-// Changes of a guarded table that have to do with the guard, and such that have
-// not.
-func TestAlter(t *testing.T) {
+func TestAlteredTableStaysGuarded(t *testing.T) {
 	d := guarded(t, "delete")
 	d.ok("alter table invoices add column note text; alter table invoices rename column amount to total; create index i on invoices (total); create unique index u on invoices (note)")
 	d.sound()
@@ -98,8 +95,7 @@ func TestAlter(t *testing.T) {
 	d.sound()
 	d.ok("create table t (name text, v int); insert into t values ('A', 0)")
 	d.install(sqlite.InstallOptions{Table: "t", Resource: "name"})
-	// Without its column the expression has nothing to mean, though tables of the
-	// guard have columns of some of these names.
+	// Without its column the expression fails, although the guard's tables have columns with some of these names.
 	for _, column := range []string{"resource", "token", "holder"} {
 		d.ok("drop table t; create table t (" + column + " text, v int); insert into t values ('A', 0)")
 		d.install(sqlite.InstallOptions{Table: "t", Resource: column})
@@ -109,7 +105,7 @@ func TestAlter(t *testing.T) {
 	}
 	d.sound()
 
-	// A table under another name is guarded as before, and installed by it.
+	// A renamed table stays guarded, and is reinstalled under its new name.
 	d.ok("alter table t rename to u")
 	d.fails("update u set v = 1", "TF002")
 	d.broken("t", "dropped or renamed")
@@ -117,10 +113,9 @@ func TestAlter(t *testing.T) {
 	d.sound()
 }
 
-// A trigger with RAISE(IGNORE) that runs before the guard's leaves a change
-// standing that the guard was not asked about. Verify finds it; deletions and
-// updates are asked about before.
-func TestRaiseIgnore(t *testing.T) {
+// A trigger with RAISE(IGNORE) that fires before the guard's can keep an unchecked insert. Deletes and updates are
+// checked beforehand.
+func TestTriggerWithRaiseIgnoreIsFound(t *testing.T) {
 	d := guarded(t, "delete")
 	d.ok("create trigger skip after insert on invoices begin select raise(ignore); end; create trigger skip2 after update on invoices begin select raise(ignore); end; create trigger skip3 after delete on invoices begin select raise(ignore); end")
 	d.broken("invoices", "the trigger skip has RAISE(IGNORE)")
@@ -138,15 +133,15 @@ func TestRaiseIgnore(t *testing.T) {
 	}
 }
 
-// FAIL ends a statement and keeps what it has changed, past the guard's triggers.
-func TestFail(t *testing.T) {
+// FAIL stops a statement and keeps its changes, without firing the guard's triggers.
+func TestTriggerWithFailIsFound(t *testing.T) {
 	d := guarded(t, "delete")
 	d.ok("create table log (id text unique); insert into log values ('N'); create trigger fence_price after insert on invoices begin insert into log values (new.id); end")
 	r, err := sqlite.Verify(t.Context(), d.db)
 	if err != nil || !slices.ContainsFunc(r.Findings, func(f fence.Finding) bool { return strings.Contains(f.Text, "fence_price is newer") }) {
 		t.Fatalf("%v, %v", r.Findings, err)
 	}
-	// Installed again the guard is asked first, and nobody else's trigger is gone.
+	// After a reinstallation the guard fires first, and other triggers remain.
 	d.install(guards[0])
 	d.sound()
 	d.want("select count(*) from sqlite_schema where name = 'fence_price'", "1")
@@ -162,8 +157,7 @@ func TestFail(t *testing.T) {
 	}
 }
 
-// Who else may write the file.
-func TestFile(t *testing.T) {
+func TestLooseFilePermissionsAreFound(t *testing.T) {
 	d := guarded(t, "delete")
 	finds := func(subject string) bool {
 		return slices.ContainsFunc(d.verify().Findings[1:], func(f fence.Finding) bool { return f.Effect == fence.Weakens && f.Subject == subject })
@@ -184,7 +178,7 @@ func TestFile(t *testing.T) {
 			t.Errorf("directory's mode %#o: %v", mode, d.verify().Findings)
 		}
 	}
-	// Verify must not have given up SQLite's locks on the file.
+	// Verify must not have released SQLite's locks on the file.
 	x := d.open(t, "42", "")
 	d.verify()
 	if err := d.foreign(".timeout 1\n" + set("43")); err == nil {
@@ -193,8 +187,7 @@ func TestFile(t *testing.T) {
 	x.commit()
 }
 
-// The operator's commands.
-func TestConformance53_RaiseAndFloor(t *testing.T) {
+func TestRaiseRejectsLowerTokensAndLiftsTheFloor(t *testing.T) {
 	ctx := t.Context()
 	d := unguarded(t, "wal")
 	if _, err := sqlite.Floor(ctx, d.db); err != sqlite.ErrNotInstalled {
@@ -253,7 +246,7 @@ func TestConformance53_RaiseAndFloor(t *testing.T) {
 		t.Errorf("%+v, %v", s, err)
 	}
 
-	// Off and on again: the marks stay, until they are dropped.
+	// Marks survive uninstalling and reinstalling, until they are dropped.
 	if err := sqlite.Uninstall(ctx, d.db, "plain", false); err == nil {
 		t.Error("a table that is not guarded was taken off")
 	}
@@ -280,7 +273,7 @@ func TestConformance53_RaiseAndFloor(t *testing.T) {
 	}
 	d.want("select count(*) from sqlite_schema where name like 'fence%'", "0")
 
-	// What a later program has made is left alone.
+	// A newer guard is left alone.
 	d.install(guards[0])
 	d.ok("update fence_settings set version = 2")
 	_, err = sqlite.Install(ctx, d.db, guards[0])
