@@ -4,8 +4,9 @@
 -- writes are stopped by the lock on the mark alone: nothing here admits a token.
 
 CREATE OR REPLACE FUNCTION fence._evicts() RETURNS boolean
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS
-$$ SELECT NOT EXISTS (SELECT FROM fence.protected WHERE NOT evict UNION ALL SELECT FROM fence.settings WHERE no_evict) $$;
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+  SELECT NOT EXISTS (SELECT FROM fence.protected WHERE NOT evict UNION ALL SELECT FROM fence.settings WHERE no_evict)
+$$;
 
 -- Whether a session is committing; null if the caller may not see that. Ending a session that waits for a synchronous
 -- standby rolls nothing back: it exposes a commit that a failover can lose.
