@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"io"
+	"slices"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
@@ -30,5 +31,27 @@ func TestCommitWithoutAResponseHasAnUnknownOutcome(t *testing.T) {
 			errors.Is(err, fence.ErrEvicted) || ctx.Err() != nil {
 			t.Errorf("%v: %v", cause, err)
 		}
+	}
+}
+
+// recorder is a transaction that records the resources that it claims.
+type recorder struct {
+	failingCommit
+	claimed []any
+}
+
+func (tx *recorder) Exec(_ context.Context, _ string, args ...any) error {
+	tx.claimed = append(tx.claimed, args[0])
+	return nil
+}
+
+// Two transactions that claim the same resources in different orders could deadlock.
+func TestRunClaimsInResourceOrder(t *testing.T) {
+	ctx := fence.WithToken(t.Context(), fence.Token{Resource: "b", Number: 1}, fence.Token{Resource: "a", Number: 2},
+		fence.Token{Resource: "c", Number: 3})
+	tx := &recorder{}
+	err := fence.Run(ctx, func(context.Context) (*recorder, error) { return tx, nil }, func(*recorder) error { return nil })
+	if err != nil || !slices.Equal(tx.claimed, []any{"a", "b", "c"}) {
+		t.Errorf("claimed %v, %v", tx.claimed, err)
 	}
 }

@@ -216,8 +216,7 @@ func TestInTxRepeatsWhatIsNotSerializable(t *testing.T) {
 	}
 }
 
-// What is never serializable is given up, with the driver's word for it; what was
-// refused is not tried twice.
+// InTx gives up after 10 attempts with the driver's error, and never retries a rejection.
 func TestInTxGivesUp(t *testing.T) {
 	open(t, 0)
 	ctx := fence.WithToken(context.Background(), token(42))
@@ -235,26 +234,4 @@ func TestInTxGivesUp(t *testing.T) {
 	if calls != 1 || err == nil {
 		t.Errorf("after the context's end: %d calls, %v", calls, err)
 	}
-}
-
-// Many resources, named in any order, by two holders of a shared grant: never a
-// deadlock.
-func TestInTxEntersInOneOrder(t *testing.T) {
-	open(t, 0)
-	a, b := token(42), fence.Token{Resource: "invoices/B-1043", Number: 42, Holder: "w"}
-	var wg sync.WaitGroup
-	for i, tokens := range [][]fence.Token{{a, b}, {b, a}} {
-		wg.Go(func() {
-			for n := range 20 {
-				for j := range tokens {
-					tokens[j].Number = int64(100 + n)
-				}
-				ctx := fence.WithToken(context.Background(), tokens...)
-				if err := fence.Seal(ctx, db); err != nil && !errors.Is(err, fence.ErrFenced) {
-					t.Errorf("%d: %v", i, err)
-				}
-			}
-		})
-	}
-	wg.Wait()
 }
