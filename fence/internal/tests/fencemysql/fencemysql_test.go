@@ -230,7 +230,7 @@ func TestEnterClaimsForOneTransaction(t *testing.T) {
 	}
 }
 
-func BenchmarkTransaction(b *testing.B) {
+func BenchmarkCostTransaction(b *testing.B) {
 	db = guarded(b)
 	ctx := fence.WithToken(b.Context(), fence.Token{Resource: "invoices/C-7", Number: 900_000_000_000_000})
 	for _, c := range []struct{ name, flush string }{{"durable", "1"}, {"not durable", "2"}} {
@@ -254,7 +254,7 @@ func BenchmarkTransaction(b *testing.B) {
 }
 
 // Many statements of one row each in one transaction; the figures are for one statement.
-func BenchmarkStatements(b *testing.B) {
+func BenchmarkCostStatements(b *testing.B) {
 	const statements = 100
 	db = guarded(b)
 	ctx := fence.WithToken(b.Context(), fence.Token{Resource: "invoices/C-7", Number: 900_000_000_000_000})
@@ -274,7 +274,7 @@ func BenchmarkStatements(b *testing.B) {
 }
 
 // Many rows in one statement; the figures are for one row.
-func BenchmarkRows(b *testing.B) {
+func BenchmarkCostRows(b *testing.B) {
 	const rows = 10_000
 	db = guarded(b)
 	ctx := fence.WithToken(b.Context(), fence.Token{Resource: "invoices/C-7", Number: 900_000_000_000_000})

@@ -18,7 +18,7 @@ const twin = `
 
 // One short transaction: a client that sends its statements one by one, and one
 // that sends them together.
-func BenchmarkTransaction(b *testing.B) {
+func BenchmarkCostTransaction(b *testing.B) {
 	for _, c := range []struct{ name, commit string }{{"durable", "on"}, {"not durable", "off"}} {
 		b.Run(c.name, func(b *testing.B) {
 			d := guarded(b)
@@ -48,7 +48,7 @@ func BenchmarkTransaction(b *testing.B) {
 }
 
 // Many rows in one statement; the figures are for one row.
-func BenchmarkRows(b *testing.B) {
+func BenchmarkCostRows(b *testing.B) {
 	const rows = 10_000
 	d := guarded(b)
 	d.exec(twin)
@@ -68,7 +68,7 @@ func BenchmarkRows(b *testing.B) {
 }
 
 // Writes that need no token, against the same writes to an unguarded copy of the shop.
-func BenchmarkExempt(b *testing.B) {
+func BenchmarkCostExempt(b *testing.B) {
 	sessions := [2]*session{}
 	for i := range sessions {
 		d := newDatabase(b, "")
@@ -86,7 +86,7 @@ func BenchmarkExempt(b *testing.B) {
 
 // Uncontended guarded writes, against the same writes under the guard of the latest release. They do not wait for
 // fsync unless they raise a mark, so that the disk does not hide the guard's cost.
-func BenchmarkAgainstRelease(b *testing.B) {
+func BenchmarkCostAgainstRelease(b *testing.B) {
 	sessions := [2]*session{}
 	latest := testbin.ReleasedAt(b, testbin.Releases[len(testbin.Releases)-1])
 	for i, binary := range []string{latest, testbin.Current(b)} {

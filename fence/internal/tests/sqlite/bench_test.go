@@ -23,7 +23,7 @@ func (d *database) runner() func(...string) error {
 }
 
 // One short transaction.
-func BenchmarkTransaction(b *testing.B) {
+func BenchmarkCostTransaction(b *testing.B) {
 	for _, mode := range modes {
 		b.Run(mode, func(b *testing.B) {
 			d := guarded(b, mode)
@@ -40,7 +40,7 @@ func BenchmarkTransaction(b *testing.B) {
 }
 
 // Many rows in one statement; the figures are for one row.
-func BenchmarkRows(b *testing.B) {
+func BenchmarkCostRows(b *testing.B) {
 	const rows = 10_000
 	d := guarded(b, "wal")
 	run := d.runner()
