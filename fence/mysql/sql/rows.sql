@@ -62,7 +62,7 @@ BEGIN
       SELECT IF(@fence_entered < NOW(6) AND NOW(6) < SYSDATE(6), CONCAT(NOW(6)), NULL), SYSDATE(6) + INTERVAL 10000 MICROSECOND, v_xa > 0
         INTO @fence_checked, @fence_checked_until, @fence_xa;
     ELSE
-      SET v_at = 0, v_why = ': the claim has ended,';
+      SET v_at = 0;
     END IF;
   END IF;
   IF v_at = 0 THEN

@@ -41,12 +41,15 @@ BEGIN
     v_hint := fence._owner_hint(format('reinstall the guard with %I among its writers', fence._caller()))
       || ' Then call fence.enter(resource, token) before the write.';
   END IF;
-  SELECT h.token INTO v_mark FROM fence.high_water h WHERE h.resource = p_resource COLLATE "C";
   IF v_token IS NOT NULL THEN
     v_facts := format(' token=%s high_water=%s', v_token, v_mark);
-  ELSIF FOUND AND EXISTS (SELECT FROM fence.protected p WHERE p.rel = p_rel::regclass AND p.allow_insert) THEN
-    v_facts := format(': the name has a mark, high_water=%s', v_mark);
-    v_hint := 'Once a name has a mark, even an INSERT needs a token: marks outlive rows. ' || v_hint;
+  ELSE
+    SELECT h.token INTO v_mark FROM fence.high_water h, fence.protected p
+     WHERE h.resource = p_resource COLLATE "C" AND p.rel = p_rel::regclass AND p.allow_insert;
+    IF FOUND THEN
+      v_facts := format(': the name has a mark, high_water=%s', v_mark);
+      v_hint := v_hint || ' Once a name has a mark, even an INSERT needs a token: marks outlive rows.';
+    END IF;
   END IF;
   RETURN fence._raise('TF002', format('fence unclaimed%s resource=%s', v_facts, p_resource),
     v_hint, p_resource, v_token, v_mark, p_rel::regclass::text);

@@ -44,10 +44,13 @@ END $$;
 -- and the statistics count the entries that a scan visits. The new mark accounts for one.
 CREATE OR REPLACE FUNCTION fence._missed_insert(p_resource text) RETURNS boolean
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
-DECLARE v_before bigint := pg_stat_get_xact_tuples_returned('fence.high_water_pkey'::regclass);
+DECLARE v_expected bigint := pg_stat_get_xact_tuples_returned('fence.high_water_pkey'::regclass) + 1;
 BEGIN
   IF NOT EXISTS (SELECT FROM fence.protected WHERE allow_insert) THEN RETURN false; END IF;
+  IF strpos(current_setting(fence._slot(p_resource) || '_inserted', true), chr(1) || p_resource || chr(2)) > 0 THEN
+    v_expected := v_expected + 1;   -- this transaction's own placeholder
+  END IF;
   PERFORM count(*) FROM fence.high_water h WHERE h.resource = p_resource COLLATE "C";
-  RETURN pg_stat_get_xact_tuples_returned('fence.high_water_pkey'::regclass) <> v_before + 1
+  RETURN pg_stat_get_xact_tuples_returned('fence.high_water_pkey'::regclass) <> v_expected
     AND fence._first_unseen_commit() IS NOT NULL;
 END $$;
