@@ -122,7 +122,7 @@ func TestConformanceFindsABrokenGuard(t *testing.T) {
 		{"FOR KEY SHARE", rewrite("FOR SHARE", "FOR KEY SHARE", "_admit", "_check") + rewrite("IF p_queue", "IF false", "_admit"), 26, ""},
 		{"no token, no check", rewrite("IF fence._applied(p_rel)", "IF v_token IS NULL", "_check"), 8, "merge"},
 		{"holders are not compared", rewrite("IF v_holder <> v_mark.holder", "IF false", "_admit"), 19, ""},
-		{"nobody is evicted", rewrite("WHERE v_evicts", "WHERE false", "_contend") +
+		{"nobody is evicted", rewrite("WHERE o.pid IS NOT NULL", "WHERE false", "_contend") +
 			"update fence.protected set evict = true; alter function fence.enter set lock_timeout = '100ms'", 60, ""},
 		{"the mark goes with the row", `alter table fence.high_water disable trigger fence_never_lower;
 			create function fence_verify.forget() returns trigger language plpgsql as $$ begin delete from fence.high_water where resource = old.resource; return null; end $$;
