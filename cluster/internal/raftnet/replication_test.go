@@ -2,6 +2,7 @@ package raftnet
 
 import (
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -54,7 +55,8 @@ func TestEarlyResponseCountsOnlyForTheSameRequest(t *testing.T) {
 	}
 }
 
-// pausingLog blocks the readers of one index, as the scheduler or a disk can.
+// pausingLog blocks replication when it reads one index, as the scheduler or a disk can. The transport also reads the
+// log, to check requests that it receives.
 type pausingLog struct {
 	raft.LogStore
 	index          uint64
@@ -62,7 +64,7 @@ type pausingLog struct {
 }
 
 func (l pausingLog) GetLog(index uint64, entry *raft.Log) error {
-	if index == l.index {
+	if index == l.index && strings.Contains(string(debug.Stack()), "replicateTo") {
 		l.paused <- struct{}{}
 		<-l.resume
 	}
