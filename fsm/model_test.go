@@ -66,9 +66,9 @@ type modelDelay struct {
 }
 
 type modelSequence struct {
-	last         int64
+	last             int64
 	explicit, issued bool
-	creator      string
+	creator          string
 }
 
 type modelKey struct {
