@@ -70,12 +70,12 @@ func TestStagesSelectExistingTests(t *testing.T) {
 	}
 	text := strings.ReplaceAll(string(source), "\\\n", "")
 	selections := regexp.MustCompile(`(?m)^  selected \./([\w/]+)\S* (.*)`).FindAllStringSubmatch(text, -1)
-	mysql := regexp.MustCompile(`local run='(.*)'\n +HIGHWATER_RUN="\$run(.*)"`).FindStringSubmatch(text)
+	mysql := regexp.MustCompile(`local run='(.*)'\n +run\+='(.*)'\n +HIGHWATER_RUN="\$run(.*)"`).FindStringSubmatch(text)
 	if len(selections) == 0 || mysql == nil {
 		t.Fatal("the script no longer selects tests in the way that this test expects")
 	}
 	selections = append(selections,
-		[]string{"", "fence/internal/tests/mysql", strings.ReplaceAll(mysql[1]+mysql[2], "|", " ")})
+		[]string{"", "fence/internal/tests/mysql", strings.ReplaceAll(strings.Join(mysql[1:], ""), "|", " ")})
 	for _, s := range selections {
 		names := testNames(t, "../../"+s[1])
 		for _, pattern := range strings.Fields(s[2]) {
