@@ -100,14 +100,14 @@ async function turn({ admin, db, old }, name, holder, wakeAt, stallsInside) {
 
 /** Returns how many acknowledged increments are missing after the predecessor has woken at every moment. */
 async function lostUpdates(name, isolation, holder) {
-  const sessions = { admin: await connect("read committed"), db: await connect(isolation) };
+  const sessions = { admin: await connect("read committed"), db: await connect(isolation), old: await connect(isolation) };
   let total = 0;
   try {
     for (const stallsInside of [false, true]) {
       for (let wakeAt = 0, last = 0; wakeAt <= last; wakeAt++) {
-        const old = await connect(isolation); // a slow machine may let the successor evict it
-        const { acknowledged, statements } =
-          await turn({ ...sessions, old }, name, holder, wakeAt, stallsInside).finally(() => old.end());
+        const { acknowledged, statements } = await turn(sessions, name, holder, wakeAt, stallsInside);
+        // On a slow machine, the successor may have evicted it.
+        await sessions.old.query("SELECT").catch(async () => (sessions.old = await connect(isolation)));
         total += acknowledged;
         last = statements;
       }
