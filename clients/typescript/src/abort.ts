@@ -1,21 +1,55 @@
-// Many calls can share one shutdown signal. Node.js warns about more than ten listeners, so they share a listener too.
+// Cancellation inside the client.
 
 import { clearTimeout, setTimeout } from "./clock.js";
 
+/** A caller's AbortSignal, or the client's own. */
+export type Signal = AbortSignal | Cancellation;
+
+/** A signal that takes a fraction of an AbortSignal's memory, which matters when thousands of calls wait. */
+export class Cancellation {
+  aborted = false;
+  reason: unknown;
+  callbacks?: Set<() => void>;
+  private readonly sources: Signal[];
+  private readonly follow = (): void => this.abort(this.sources.find((source) => source.aborted)?.reason);
+
+  /** It aborts with any of the sources, until `unlink` or `abort` is called. */
+  constructor(...sources: Signal[]) {
+    this.sources = sources;
+    if (sources.some((source) => source.aborted)) this.follow();
+    else for (const source of sources) onAbort(source, this.follow);
+  }
+
+  unlink(): void {
+    for (const source of this.sources) offAbort(source, this.follow);
+  }
+
+  abort(reason?: unknown): void {
+    if (this.aborted) return;
+    this.aborted = true;
+    this.reason = reason;
+    this.unlink();
+    this.callbacks?.forEach((callback) => callback());
+  }
+}
+
+// Many calls can share one shutdown signal. Node.js warns about more than ten listeners, so they share a listener too.
 const callbacks = new WeakMap<AbortSignal, Set<() => void>>();
 
 function notify(this: AbortSignal): void {
   callbacks.get(this)?.forEach((callback) => callback());
 }
 
-export function onAbort(signal: AbortSignal | undefined, callback: () => void): void {
+export function onAbort(signal: Signal | undefined, callback: () => void): void {
   if (!signal) return;
+  if (signal instanceof Cancellation) return void (signal.callbacks ??= new Set()).add(callback);
   const set = callbacks.get(signal) ?? new Set();
   if (!set.size) signal.addEventListener("abort", notify);
   callbacks.set(signal, set.add(callback));
 }
 
-export function offAbort(signal: AbortSignal | undefined, callback: () => void): void {
+export function offAbort(signal: Signal | undefined, callback: () => void): void {
+  if (signal instanceof Cancellation) return void signal.callbacks?.delete(callback);
   const set = signal && callbacks.get(signal);
   if (!signal || !set?.delete(callback) || set.size) return;
   callbacks.delete(signal);
@@ -23,7 +57,7 @@ export function offAbort(signal: AbortSignal | undefined, callback: () => void):
 }
 
 /** Resolves after the delay, or rejects with the signal's reason. */
-export function pause(delayMs: number, signal: AbortSignal): Promise<void> {
+export function pause(delayMs: number, signal: Signal): Promise<void> {
   return new Promise((resolve, reject) => {
     if (signal.aborted) return reject(signal.reason);
     const finish = (): void => {
@@ -35,23 +69,4 @@ export function pause(delayMs: number, signal: AbortSignal): Promise<void> {
     const timer = setTimeout(finish, delayMs);
     onAbort(signal, finish);
   });
-}
-
-/** A signal that aborts with any of its sources until it is unlinked, and at the latest when it is ended. */
-export function follow(...sources: AbortSignal[]): { signal: AbortSignal; unlink(): void; end(): void } {
-  const controller = new AbortController();
-  const abort = (): void => controller.abort(sources.find((source) => source.aborted)?.reason);
-  const unlink = (): void => sources.forEach((source) => offAbort(source, abort));
-  for (const source of sources) {
-    if (source.aborted) abort();
-    onAbort(source, abort);
-  }
-  return {
-    signal: controller.signal,
-    unlink,
-    end(): void {
-      unlink();
-      controller.abort(null); // without a reason, it would create an exception
-    },
-  };
 }

@@ -1,12 +1,13 @@
 // Obtains grants and gives them back.
 
 import { emitWarning } from "node:process";
+import type { Signal } from "./abort.js";
 import * as api from "./api.js";
 import { monotonicMs } from "./clock.js";
 import { HighwaterError, LeaseHeld, LeaseLost, TooBusy, Unavailable } from "./errors.js";
 import type { Sender } from "./failover.js";
 import { DUE } from "./renewer.js";
-import { WaitRoom } from "./waitroom.js";
+import { type Ticket, WaitRoom } from "./waitroom.js";
 
 export const CLEANUP_TIMEOUT_MS = 3000; // after a cancellation or a loss, when the cluster may be unreachable
 const SLACK_MS = 100; // how much earlier than the client a node may consider a wait to be over
@@ -32,28 +33,27 @@ export class Acquirer {
     private readonly cluster: Sender, private readonly timeoutMs: number, private readonly room = new WaitRoom(),
   ) {}
 
-  /**
-   * Waits at the cluster once the wait room has a place, or tries without a wait once the limit has passed. Rejects
-   * with LeaseLost if the grant cannot be used. A successful wait leaves attempts open until the signal aborts.
-   */
-  async acquire(wanted: api.Acquisition, waitMs: number, signal: AbortSignal): Promise<api.Grant> {
-    if (!waitMs) return this.send(wanted, 0, signal);
-    const limit = new WaitLimit(waitMs);
-    const ticket = this.room.enter(`${wanted.limit ?? 0} ${wanted.resource}`);
+  /** Adds a wait to the wait room. The caller must pass the ticket to `waitInTurn`. */
+  enqueue({ resource, limit = 0 }: api.Acquisition): Ticket {
+    return this.room.enter(`${limit} ${resource}`);
+  }
+
+  /** Waits at the cluster once the wait room has a place, or tries without a wait once the limit has passed. */
+  async waitInTurn(wanted: api.Acquisition, ticket: Ticket, limit: WaitLimit, signal: Signal): Promise<api.Grant> {
     try {
-      while (!ticket.admitted && limit.leftMs()) {
+      while (!ticket.admitted && limit.leftMs() && !signal.aborted) {
         let delayMs = Infinity;
         if (ticket.polls) {
-          const grant = await this.send(wanted, 0, signal).catch((error) => {
+          const grant = await this.acquire(wanted, 0, signal).catch((error) => {
             if (signal.aborted || !(error instanceof LeaseHeld || isTransient(error))) throw error;
           });
           if (grant) return grant;
           delayMs = this.room.pollIntervalMs;
         }
         if (!ticket.admitted && !signal.aborted) await ticket.change(Math.min(delayMs, limit.leftMs()), signal);
-        if (signal.aborted) throw signal.reason;
       }
-      return await this.send(wanted, limit.leftMs(), signal);
+      if (signal.aborted) throw signal.reason;
+      return await this.acquire(wanted, limit.leftMs(), signal);
     } finally {
       this.room.leave(ticket);
     }
@@ -70,7 +70,8 @@ export class Acquirer {
     return true;
   }
 
-  private async send(wanted: api.Acquisition, waitMs: number, signal: AbortSignal): Promise<api.Grant> {
+  /** Rejects with LeaseLost if the grant cannot be used. A wait leaves attempts open until the signal aborts. */
+  async acquire(wanted: api.Acquisition, waitMs: number, signal: Signal): Promise<api.Grant> {
     const { cluster, timeoutMs } = this;
     const request = api.acquire(wanted, waitMs), limit = new WaitLimit(waitMs);
     let grant: api.Grant | undefined;
@@ -90,7 +91,7 @@ export class Acquirer {
     }
   }
 
-  private async renew(grant: api.Grant, signal: AbortSignal): Promise<api.Grant> {
+  private async renew(grant: api.Grant, signal: Signal): Promise<api.Grant> {
     try {
       const { cluster, timeoutMs } = this;
       const [result] = await cluster.send(api.renew([grant]), { timeoutMs, signal, lane: "holder" });

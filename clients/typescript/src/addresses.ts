@@ -8,9 +8,16 @@ const GRACE_MS = 50; // how long a lookup may delay a connection if earlier addr
 const SLOW_MS = 250; // a resolver that took this long is avoided
 const RECHECK_MS = 1000; // how often a failing resolver is tried for a name
 
+interface Address {
+  address: string;
+  family: number;
+}
+
+type LookupCallback = (error: Error | null, result?: string | Address[], family?: number) => void;
+
 interface Entry {
   /** From the last lookup that succeeded. */
-  addresses?: dns.Address[];
+  addresses?: Address[];
   /** Why the last lookup failed. */
   error?: Error | null;
   began: number;
@@ -25,7 +32,7 @@ export class AddressBook {
   constructor(private related: string[] = []) {}
 
   /** For the lookup option of a socket. */
-  readonly lookup: dns.LookupFunction = (name, options, callback) => {
+  readonly lookup = (name: string, options: { all?: boolean }, callback: LookupCallback): void => {
     const entry = this.refresh(name);
     let timer: number | undefined;
     const overdue = new Promise<void>((resolve) => {
@@ -46,7 +53,7 @@ export class AddressBook {
     if (entry.running || isIP(name)) return entry;
     this.entries.set(name, entry);
     entry.began = monotonicMs();
-    entry.running = new Promise<[Error | null, dns.Address[]]>((resolve) => {
+    entry.running = new Promise<[Error | null, Address[]]>((resolve) => {
       dns.lookup(name, { all: true, hints: dns.ADDRCONFIG }, (...result) => resolve(result));
     }).then(([error, addresses]) => {
       this.slow = monotonicMs() - entry.began > SLOW_MS;
@@ -54,6 +61,10 @@ export class AddressBook {
     });
     for (const other of this.related.splice(0)) this.refresh(other);
     return entry;
+  }
+
+  includes(name: string, address?: string): boolean {
+    return this.entries.get(name)?.addresses?.some((known) => known.address === address) ?? false;
   }
 
   /** Reports whether the name's addresses are known, but a new lookup would be slow or fail. */

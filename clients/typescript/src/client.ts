@@ -1,6 +1,6 @@
 import { hostname } from "node:os";
 import { env, pid } from "node:process";
-import { follow, offAbort, onAbort, pause } from "./abort.js";
+import { Cancellation, offAbort, onAbort, pause, type Signal } from "./abort.js";
 import { Acquirer, CLEANUP_TIMEOUT_MS, WaitLimit } from "./acquirer.js";
 import { AddressBook } from "./addresses.js";
 import * as api from "./api.js";
@@ -15,6 +15,7 @@ import { type Guard, seal, validateGuard } from "./seal.js";
 import * as settings from "./settings.js";
 import { secureContext } from "./tls.js";
 import * as validate from "./validate.js";
+import type { Ticket } from "./waitroom.js";
 
 export interface RequestOptions {
   /** Cancels the call, which then rejects with the signal's reason. */
@@ -45,7 +46,7 @@ interface Job<T> {
   guard?: Guard;
   work: (lease: Lease) => T | Promise<T>;
   /** Aborts when the caller's signal does, or when the client is closed. */
-  signal: AbortSignal;
+  signal: Signal;
 }
 
 /** Why a try ended without running the callback, although nothing refused it. */
@@ -61,7 +62,7 @@ export class Client {
   protected readonly renewer: Renewer;
   private readonly acquirer: Acquirer;
   private readonly timeoutMs: number;
-  private readonly closing = new AbortController();
+  private readonly closing = new Cancellation();
   private calls = 0;
 
   /** Takes options, or just the endpoints. */
@@ -72,7 +73,7 @@ export class Client {
     this.renewer = new Renewer(this.cluster);
     this.timeoutMs = validate.milliseconds("timeoutMs", options.timeoutMs ?? 10_000, 100);
     this.acquirer = new Acquirer(this.cluster, this.timeoutMs);
-    onAbort(this.closing.signal, () => this.stopIfIdle());
+    onAbort(this.closing, () => this.stopIfIdle());
   }
 
   /**
@@ -89,17 +90,22 @@ export class Client {
     validateGuard(options.seal);
     validate.work(work);
 
-    return this.call(options.signal, async (signal) => {
-      const job = { wanted, limit, guard: options.seal, work, signal };
-      for (let backoffMs = 0, leftMs = waitMs; ; backoffMs = Math.min(Math.max(2 * backoffMs, 25), 1000)) {
-        const result = await this.tryOnce(job, leftMs);
+    const signal = this.beginCall(options.signal), job = { wanted, limit, guard: options.seal, work, signal };
+    try {
+      for (let backoffMs = 0, waits = waitMs > 0; ; backoffMs = Math.min(Math.max(2 * backoffMs, 25), 1000)) {
+        const ticket = waits ? this.acquirer.enqueue(wanted) : undefined;
+        // Thousands of calls may be here, so they wait before they need any more memory.
+        if (ticket && !ticket.admitted && !ticket.polls) await ticket.change(limit.leftMs(), signal);
+        const result = await this.tryOnce(job, ticket);
         if (!(result instanceof Unused)) return result.value;
         const { cause } = result;
-        if (!leftMs) throw new Unavailable(`the lease on ${name} ended before it could be used`, { cause });
+        if (!waits) throw new Unavailable(`the lease on ${name} ended before it could be used`, { cause });
         await pause(Math.min(backoffMs, limit.leftMs()), signal);
-        leftMs = limit.leftMs();
+        waits = limit.leftMs() > 0;
       }
-    });
+    } finally {
+      this.endCall(signal);
+    }
   }
 
   /** Returns the current lease on a resource, or undefined if nobody holds it. */
@@ -149,36 +155,42 @@ export class Client {
   /** @internal Is called just before a lease's callback. */
   protected starting?(lease: Lease): void;
 
-  private send<T>(request: Request<T>, options: RequestOptions): Promise<T> {
-    return this.call(options.signal, (signal) => this.cluster.send(request, { timeoutMs: this.timeoutMs, signal }));
-  }
-
-  /** Runs a call with a signal that follows both the caller's and `close`. */
-  private async call<T>(own: AbortSignal | undefined, run: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    const closed = this.closing.signal;
-    for (const signal of [own, closed]) if (signal?.aborted) throw signal.reason;
-    const either = own && follow(own, closed);
-    this.calls++;
+  private async send<T>(request: Request<T>, options: RequestOptions): Promise<T> {
+    const signal = this.beginCall(options.signal);
     try {
-      return await run(either?.signal ?? closed);
+      return await this.cluster.send(request, { timeoutMs: this.timeoutMs, signal });
     } finally {
-      either?.end();
-      this.calls--;
-      this.stopIfIdle();
+      this.endCall(signal);
     }
   }
 
+  /** Returns a signal that follows both the caller's and `close`. The caller must pass it to `endCall`. */
+  private beginCall(own?: AbortSignal): Cancellation {
+    const signal = own ? new Cancellation(own, this.closing) : this.closing;
+    if (signal.aborted) throw signal.reason;
+    this.calls++;
+    return signal;
+  }
+
+  private endCall(signal: Cancellation): void {
+    signal.unlink();
+    this.calls--;
+    this.stopIfIdle();
+  }
+
   private stopIfIdle(): void {
-    if (this.calls || !this.closing.signal.aborted) return;
+    if (this.calls || !this.closing.aborted) return;
     this.renewer.stop();
     this.cluster.disconnect();
   }
 
-  private async tryOnce<T>(job: Job<T>, waitMs: number): Promise<{ value: T } | Unused> {
-    const attempts = waitMs ? follow(job.signal) : undefined; // only a wait leaves attempts to close
+  private async tryOnce<T>(job: Job<T>, ticket?: Ticket): Promise<{ value: T } | Unused> {
+    const attempts = ticket ? new Cancellation(job.signal) : undefined; // only a wait leaves attempts to close
     let grant: api.Grant | undefined;
     try {
-      grant = await this.acquirer.acquire(job.wanted, waitMs, attempts?.signal ?? job.signal);
+      grant = await (ticket && attempts
+        ? this.acquirer.waitInTurn(job.wanted, ticket, job.limit, attempts)
+        : this.acquirer.acquire(job.wanted, 0, job.signal));
       attempts?.unlink(); // a node gives up the grant of a waiter that disconnects
       return await this.hold(job, new Lease(grant));
     } catch (error) {
@@ -186,7 +198,7 @@ export class Client {
       if (error instanceof LeaseLost || job.limit.cutShortBy(error)) return new Unused(error);
       throw error instanceof LeaseHeld ? explainHeld(job.wanted.resource, error) : error;
     } finally {
-      attempts?.end();
+      attempts?.abort();
     }
   }
 
@@ -194,7 +206,7 @@ export class Client {
     const interrupt = (): void => lease.interrupt(signal.reason);
     let started = false, released: Promise<boolean> | undefined;
     const release = (): Promise<boolean> => {
-      const timeoutMs = lease.held() && !this.closing.signal.aborted ? this.timeoutMs : CLEANUP_TIMEOUT_MS;
+      const timeoutMs = lease.held() && !this.closing.aborted ? this.timeoutMs : CLEANUP_TIMEOUT_MS;
       lease.release();
       return released ??= this.acquirer.release(lease.grant, timeoutMs);
     };

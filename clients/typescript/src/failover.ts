@@ -1,6 +1,6 @@
 // When and where a request is retried. docs/writing-a-client.md explains the rules.
 
-import { offAbort, onAbort } from "./abort.js";
+import { offAbort, onAbort, type Signal } from "./abort.js";
 import { clearTimeout, monotonicMs, setTimeout } from "./clock.js";
 import { Attempt } from "./connections.js";
 import { HighwaterError, OutcomeUnknown, TooBusy, Unavailable } from "./errors.js";
@@ -24,7 +24,7 @@ const DECIDED = ["lease-held", "lease-lost", "not-held", "sequence-frozen", "ide
 export interface SendOptions {
   timeoutMs: number;
   /** Cancels the request. A successful wait leaves its other attempts open until this aborts. */
-  signal?: AbortSignal;
+  signal?: Signal;
   /** Lanes are paced separately, so that renewals and releases never queue behind acquires. */
   lane?: "ordinary" | "holder" | "unpaced";
 }

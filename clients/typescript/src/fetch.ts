@@ -5,8 +5,8 @@ import { channel } from "node:diagnostics_channel";
 import { AddressBook } from "./addresses.js";
 import { type Attempt, Connections, type Message, type Network, type Response } from "./connections.js";
 
-/** The hosts to which fetch has connected without a proxy. Only their requests may bypass it. */
-const direct = new Set<string>();
+/** Where fetch last connected for each endpoint's host name. That shows whether it uses a proxy. */
+const peers = new Map<string, string | undefined>();
 /** What to do when fetch begins to connect to the host of a request in progress. */
 const connecting = new Set<(hostname: string) => void>();
 const channels: object[] = []; // referenced, or they would be collected
@@ -15,10 +15,8 @@ function observeConnections(): void {
   const [before, after] = [channel("undici:client:beforeConnect"), channel("undici:client:connected")];
   before.subscribe(({ connectParams }) => connecting.forEach((notify) => notify(connectParams.hostname)));
   after.subscribe(({ connectParams: { protocol, hostname, port }, socket }) => {
-    const wanted = Number(port || (protocol === "https:" ? 443 : 80));
-    if (!connecting.size) return;
-    if (socket.remotePort === wanted) direct.add(hostname);
-    else direct.delete(hostname);
+    const samePort = socket.remotePort === Number(port || (protocol === "https:" ? 443 : 80));
+    if (peers.has(hostname)) peers.set(hostname, samePort ? socket.remoteAddress : undefined);
   });
   channels.push(before, after);
 }
@@ -32,13 +30,14 @@ export class Fetcher implements Network {
   constructor(private readonly secureContext?: object, private readonly hostnames: string[] = []) {
     this.addresses = new AddressBook([...hostnames]);
     this.own = new Connections(secureContext, this.addresses);
+    for (const name of hostnames) peers.set(name, peers.get(name));
     if (!channels.length) observeConnections();
   }
 
   async exchange(base: string, message: Message, attempt: Attempt): Promise<Response> {
     if (this.secureContext && base.startsWith("https:")) return this.own.exchange(base, message, attempt);
     // fetch looks a name up for each new connection, and has no option to do otherwise.
-    if (this.hostnames.some((name) => direct.has(name)) && this.addresses.bypassesResolver(new URL(base).hostname)) {
+    if (this.isDirect() && this.addresses.bypassesResolver(new URL(base).hostname)) {
       // This can fail for lack of a CA or a credential that only the program's dispatcher has.
       const response = await this.own.exchange(base, message, attempt).catch((error) => {
         if (attempt.sent || attempt.closed) throw error;
@@ -61,6 +60,11 @@ export class Fetcher implements Network {
 
   closeIdle(): void {
     this.own.closeIdle();
+  }
+
+  /** Only requests that fetch sends straight to the nodes may bypass it. */
+  private isDirect(): boolean {
+    return this.hostnames.some((name) => this.addresses.includes(name, peers.get(name)));
   }
 
   private readonly onConnecting = (hostname: string): void => {

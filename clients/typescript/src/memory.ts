@@ -1,6 +1,6 @@
 // The part of the HTTP API that Client uses, served from memory. Leases never expire, because Client releases them.
 
-import { offAbort, onAbort } from "./abort.js";
+import { offAbort, onAbort, type Signal } from "./abort.js";
 import { candidates } from "./api.js";
 import { clearTimeout, monotonicMs, setTimeout, steadyUnixMs, Stopwatch } from "./clock.js";
 import { fromProblem, type HighwaterError, PREFIX, type Problem } from "./errors.js";
@@ -150,7 +150,7 @@ export class MemoryCluster implements Sender {
     return held("another holder has the lease", "held", remainingMs, { holder, current_token: token });
   }
 
-  private route({ method, path, body, waitMs = 0 }: Request<unknown>, signal?: AbortSignal): unknown {
+  private route({ method, path, body, waitMs = 0 }: Request<unknown>, signal?: Signal): unknown {
     const [route, token] = path.split("?token=");
     const [, , collection, ...segments] = route.split("/");
     const name = decodeURIComponent(segments.join("/"));
@@ -172,7 +172,7 @@ export class MemoryCluster implements Sender {
     return lease?.token === token ? lease : undefined;
   }
 
-  private acquire(name: string, body: Body, waitMs: number, signal?: AbortSignal): Held | Promise<Held> {
+  private acquire(name: string, body: Body, waitMs: number, signal?: Signal): Held | Promise<Held> {
     checkMetadata(body.metadata ?? {});
     this.serveWaiters();
     const resources = candidates(name, body.limit);

@@ -20,7 +20,7 @@ declare module "node:diagnostics_channel" {
   interface Message {
     request: { headers: unknown };
     connectParams: { protocol: string; hostname: string; port: string };
-    socket: { remotePort?: number };
+    socket: { remoteAddress?: string; remotePort?: number };
   }
   export function channel(name: string): { subscribe(listener: (message: Message) => void): void };
 }
@@ -29,11 +29,6 @@ declare module "node:dns" {
     address: string;
     family: number;
   }
-  export type LookupFunction = (
-    name: string,
-    options: { all?: boolean },
-    callback: (error: Error | null, result?: string | Address[], family?: number) => void,
-  ) => void;
   export const ADDRCONFIG: number;
   export function lookup(
     name: string, options: { all: true; hints: number }, callback: (error: Error | null, addresses: Address[]) => void,

@@ -1,5 +1,5 @@
 import { Buffer } from "node:buffer";
-import { pause } from "./abort.js";
+import { Cancellation, pause } from "./abort.js";
 import * as api from "./api.js";
 import { clearInterval, setInterval } from "./clock.js";
 import { HighwaterError } from "./errors.js";
@@ -34,7 +34,7 @@ export class Renewer {
   private readonly renewing = new Set<Lease>();
   private timer?: number;
   /** Cancels the renewals in progress once no lease is left. */
-  private needed?: AbortController;
+  private needed?: Cancellation;
 
   constructor(private readonly cluster: Sender) {}
 
@@ -48,7 +48,7 @@ export class Renewer {
   stop(): void {
     this.leases.clear();
     clearInterval(this.timer);
-    this.needed?.abort(null);
+    this.needed?.abort();
     this.timer = this.needed = undefined;
   }
 
@@ -67,7 +67,7 @@ export class Renewer {
     for (const lease of leases) this.renewing.add(lease);
     const grants = leases.map((lease) => lease.grant);
     const timeoutMs = Math.min(...grants.map((grant) => grant.ttlMs / 2), 10_000);
-    const { signal } = this.needed ??= new AbortController();
+    const signal = this.needed ??= new Cancellation();
     const results = await this.cluster.send(api.renew(grants), { timeoutMs, signal, lane: "unpaced" })
       .catch((error: HighwaterError) => leases.map(() => error));
     if (!signal.aborted) leases.forEach((lease, i) => lease.renewed(results[i]));

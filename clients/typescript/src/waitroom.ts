@@ -1,7 +1,7 @@
 // Decides which of a client's waits are at the cluster. The others wait here, in order of arrival for each name.
 
 import { readFileSync } from "node:fs";
-import { offAbort, onAbort } from "./abort.js";
+import { offAbort, onAbort, type Signal } from "./abort.js";
 import { clearTimeout, setTimeout } from "./clock.js";
 
 const MAX_PER_NAME = 32; // each wait at the cluster costs a connection and a write per second
@@ -34,7 +34,7 @@ export class Ticket {
   }
 
   /** Resolves when `admitted` or `polls` may have changed, after the delay, or when the signal aborts. */
-  change(delayMs: number, signal: AbortSignal): Promise<void> {
+  change(delayMs: number, signal: Signal): Promise<void> {
     return new Promise((resolve) => {
       const wake = (): void => {
         clearTimeout(timer);

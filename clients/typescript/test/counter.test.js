@@ -53,6 +53,7 @@ const HOLDERS = {
     hold(name, {}, (lease) => fenced({ query: (...args) => db.query(...args) }, lease, () => increment(db, name))),
   present: (db, name) => hold(name, {}, (lease) => joined(db, lease, db)),
   "present through a function": (db, name) => hold(name, {}, (lease) => joined(db, lease, (text) => db.query(text))),
+  "present after a read": (db, name) => hold(name, {}, (lease) => joined(db, lease, db, "BEGIN; SELECT 1")),
   "present after a read, with the seal option": (db, name) =>
     hold(name, { seal: db }, (lease) => joined(db, lease, db, "BEGIN; SELECT 1")),
   "a read after the seal option": (db, name) => readOutside(db, name, { seal: db }),
