@@ -75,9 +75,13 @@ func TestStagesSelectExistingTests(t *testing.T) {
 		t.Fatal("the script no longer selects tests in the way that this test expects")
 	}
 	selections = append(selections,
-		[]string{"", "fence/internal/tests/mysql", strings.ReplaceAll(strings.Join(mysql[1:], ""), "|", " ")})
+		[]string{"", "fence/internal/tests/*mysql", strings.ReplaceAll(strings.Join(mysql[1:], ""), "|", " ")})
 	for _, s := range selections {
-		names := testNames(t, "../../"+s[1])
+		names := ""
+		dirs, _ := filepath.Glob("../../" + s[1]) // fails only for a malformed pattern
+		for _, dir := range dirs {
+			names += testNames(t, dir)
+		}
 		for _, pattern := range strings.Fields(s[2]) {
 			if !regexp.MustCompile("(?m)" + pattern).MatchString(names) {
 				t.Errorf("no test in %s matches %s", s[1], pattern)
