@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -77,8 +78,11 @@ func Recover(r Recovery) (done Recovered, err error) {
 	}
 	done.OldClusterID = id.ClusterID
 	if reason := st.Diverged(); reason != "" && !r.DryRun && !r.Force {
-		return done, hint.With(fmt.Errorf("node %s has diverged: %s", id.NodeID, reason),
-			"recover another node; if all have diverged, use --force")
+		advice := "recover another node; if all have diverged, use --force"
+		if strings.HasSuffix(reason, restoredMajority) {
+			advice = "to continue from its data, stop all nodes and use --force; " + seeRollback
+		}
+		return done, hint.With(fmt.Errorf("node %s has diverged: %s", id.NodeID, reason), "%s", advice)
 	}
 
 	machine := offlineMachine()

@@ -12,7 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/fsm"
+	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -329,8 +331,17 @@ func testNewerDataIsKept(t *testing.T, elections int, compacted, restarts bool) 
 	if l, _, err := c.leader().GetLease(c.context(), "after", false); l.Token != after.Token {
 		t.Errorf("the restored majority has lost its lease: %+v, %v", l, err)
 	}
+	time.Sleep(3 * peer.PollInterval) // simulated: the others poll it and compare
+	if ids := c.otherLeader("n3").divergence.differing(); len(ids) > 0 {
+		t.Errorf("the leader still refers to the runbook for a wrong state, because of %v", ids)
+	}
 	c.kill("n3")
-	kept, err := Recover(Recovery{NodeID: "n3", DataDir: newer.cfg.DataDir, LogStore: newer.cfg.LogStore, DryRun: true})
+	recovery := Recovery{NodeID: "n3", DataDir: newer.cfg.DataDir, LogStore: newer.cfg.LogStore}
+	if _, err := Recover(recovery); !strings.Contains(hint.Of(err), seeRollback) {
+		t.Errorf("recovery without Force: %v, with the hint %q", err, hint.Of(err))
+	}
+	recovery.DryRun = true
+	kept, err := Recover(recovery)
 	if err != nil || kept.LeasesEnded != 21 {
 		t.Errorf("its data directory has %+v, %v", kept, err)
 	}

@@ -186,7 +186,10 @@ func (n *Node) addStatus(s *peer.Status) {
 		return
 	}
 	s.Term, s.LastIndex, s.CommitIndex = r.CurrentTerm(), r.LastIndex(), r.CommitIndex()
-	s.CaughtUpIn, s.ConflictTerm = n.caughtUpIn(), n.transport.ConflictTerm()
+	s.CaughtUpIn = n.caughtUpIn()
+	if n.divergence.err() == nil { // a quarantine settles the conflict
+		s.ConflictTerm = n.transport.ConflictTerm()
+	}
 	if l.self {
 		s.Role = peer.RoleLeader
 	}
