@@ -101,7 +101,9 @@ async function turn({ admin, db, old }, name, holder, wakeAt, stallsInside) {
 
 /** Returns how many acknowledged increments are missing after the predecessor has woken at every moment. */
 async function lostUpdates(name, isolation, holder) {
-  const sessions = { admin: await connect("read committed"), db: await connect(isolation), old: await connect(isolation) };
+  const sessions = {
+    admin: await connect("read committed"), db: await connect(isolation), old: await connect(isolation),
+  };
   let total = 0;
   try {
     for (const stallsInside of [false, true]) {
