@@ -14,11 +14,10 @@ import (
 // db is a guarded PostgreSQL database, opened with any driver.
 var db *sql.DB
 
-// held is what client.Acquire has returned.
+// held is a lease that client.Acquire has returned.
 var held = lease.Lease{Resource: "invoices/B-1042", Token: 42, Holder: "worker-7"}
 
-// A new holder shuts out its predecessor before it reads, and every write goes
-// with the token.
+// A new holder seals the guard before it reads, and presents its token with every write.
 func Example() {
 	ctx := fence.WithToken(context.Background(), fence.FromLease(held))
 	if err := fence.Seal(ctx, db); err != nil {
@@ -41,8 +40,8 @@ func Example() {
 	}
 }
 
-// SQL that is sent without InTx: Check says what an error means, and ends the
-// holder's context.
+// For SQL that is sent without InTx, Check translates the error, and cancels the holder's context if its token was
+// rejected.
 func ExampleCheck() {
 	ctx := fence.WithToken(context.Background(), fence.FromLease(held))
 	_, err := db.ExecContext(ctx, `
@@ -71,7 +70,7 @@ func ExampleWithToken() {
 	fmt.Println("written")
 }
 
-// A service that writes to a guarded database answers with the guard's words.
+// A service that writes to a guarded database can map the guard's errors to HTTP statuses.
 func ExampleHTTPStatus() {
 	_ = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		err := fence.InTx(r.Context(), db, nil, func(tx *sql.Tx) error { return nil })

@@ -26,7 +26,7 @@ func TestTokensOfAContext(t *testing.T) {
 	}
 }
 
-// driverError is an error as drivers make them.
+// driverError imitates a driver's error.
 type driverError struct{ Code, Detail, Where string }
 
 func (e *driverError) Error() string    { return e.Code }

@@ -30,7 +30,7 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 				s.start()
 				runs = append(runs, s.begin(t.Context()))
 				if i < len(order)-1 {
-					// The next starts only when this one has said whom it lacks.
+					// Start the next node only after this one has logged which node it is waiting for.
 					s.log.Wait(t, seeds[order[len(order)-1]].id+" (")
 					if s.st.Identity().ClusterID != "" {
 						t.Fatal("it did not wait for all")
@@ -56,7 +56,7 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 					t.Errorf("%s logged %d lines within seconds", s.id, lines)
 				}
 			}
-			// Restarts ignore the list, and need nobody.
+			// A restart ignores the list, and needs no other node.
 			for _, s := range seeds {
 				s.stop()
 				s.start()
@@ -92,8 +92,8 @@ func TestBootstrapIsCancelled(t *testing.T) {
 	}
 }
 
-// TestDeathAtEachStepOfBootstrap stops n1 after each of its writes, and starts
-// it again with nobody else up: what it has decided, others may count on.
+// TestDeathAtEachStepOfBootstrap stops n1 after each of its writes, and restarts it alone. It must keep its decision,
+// because other nodes may depend on it.
 func TestDeathAtEachStepOfBootstrap(t *testing.T) {
 	t.Parallel()
 	for done := range 7 {
@@ -121,7 +121,7 @@ func TestDeathAtEachStepOfBootstrap(t *testing.T) {
 				id := n1.st.Identity()
 				n1.stop()
 				if id.ClusterID == "" {
-					// Nothing was decided yet: all three are needed again.
+					// Nothing was decided yet, so all three nodes are needed again.
 					n1.start()
 					run := n1.begin(t.Context())
 					for _, s := range seeds[1:] {
@@ -163,14 +163,14 @@ func TestWipedDiskDoesNotTakeItsOldPlace(t *testing.T) {
 	cluster := form(t, seeds...)
 	n2 := seeds[1]
 	n2.wipe()
-	seeds[2].stop() // it is said with only one of the others up
+	seeds[2].stop() // one peer is enough to refuse it
 	n2.start()
 	_, err := n2.bootstrap(t.Context())
 	nodetest.WantError(t, err, cluster.ClusterID, "knows n2 with another data directory", "remove n2 from the cluster", "--join")
 	if id := n2.st.Identity(); id.ClusterID != "" {
 		t.Fatalf("it wrote %+v", id)
 	}
-	// Neither end lets Raft pass, whatever the replaced disk claims.
+	// Both ends refuse Raft connections, whatever identity the replaced disk presents.
 	n1 := seeds[0]
 	n1.net.RaftLayer()
 	n2.net.RaftLayer()
@@ -211,14 +211,13 @@ func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 		_, err := s.bootstrap(t.Context())
 		nodetest.WantError(t, err, "node n3 already belongs to cluster", "--join", "correct the list")
 	}
-	// The other way round: a node with state ignores the list and stays what it
-	// is, and no connection of its passes.
+	// Conversely, a node with state ignores the list and keeps its identity, and its connections are refused.
 	_, err := foreign[0].net.RaftLayer().Dial(peer.RaftAddress(seeds[0].st.Identity().ServerID(), raft.ServerAddress(seeds[0].addr)), nodetest.Timeout)
 	nodetest.WantError(t, err, "refused")
 }
 
-// TestReplacedWhileForming replaces n3 after n1 has decided and before n2 has. With n1, which
-// has the only data, n2 is a cluster that works.
+// TestReplacedWhileForming replaces n3 after n1 has decided and before n2 has. n1, which has the only data, and n2 must
+// form a working cluster.
 func TestReplacedWhileForming(t *testing.T) {
 	t.Parallel()
 	seeds := newSeeds(t, "n1", "n2", "n3")
@@ -253,7 +252,7 @@ func TestListsMustAgree(t *testing.T) {
 	n2.log.Wait(t, "n1 (", "its --initial-cluster differs")
 	cancel()
 	await(t, run2)
-	// Corrected, it continues.
+	// Once corrected, it continues.
 	n2.stop()
 	n2.list = n1.list
 	n2.start()
@@ -263,7 +262,7 @@ func TestListsMustAgree(t *testing.T) {
 			t.Fatal(o.err)
 		}
 	}
-	// One that is in, and was ended before it knew, comes back with another list: it has moved.
+	// A member that stopped before it learned of the cluster may return with another list, as after a move.
 	n3 := seeds[2]
 	n3.list = n3.list[1:]
 	if id, err := n3.bootstrap(t.Context()); err != nil || id.ClusterID != n1.st.Identity().ClusterID {
@@ -271,7 +270,7 @@ func TestListsMustAgree(t *testing.T) {
 	}
 }
 
-// The floor is what the first leader says, so that one with a number must not lead others with auto.
+// The first leader sets the floor, so a node with a fixed floor must not form a cluster with nodes that use auto.
 func TestFloorsMustAgree(t *testing.T) {
 	t.Parallel()
 	seeds := newSeeds(t, "n1", "n2", "n3")
@@ -290,7 +289,7 @@ func TestFloorsMustAgree(t *testing.T) {
 			t.Fatal(o.err)
 		}
 	}
-	// One that was ended before it knew comes back with another floor, and could be the first leader.
+	// A node that stopped before it learned of the cluster returns with another floor, and could be the first leader.
 	n3.stop()
 	n3.floor = "auto"
 	n3.start()
@@ -382,7 +381,7 @@ func TestAutoFloorNeedsRightClocks(t *testing.T) {
 		for _, s := range seeds {
 			runs = append(runs, s.begin(t.Context()))
 		}
-		// Both say of the other by how much, and go on when the clock is set.
+		// Both nodes log the difference, and continue once the clock is set.
 		seeds[0].log.Wait(t, "n2 (", "its clock is 1m1", "--token-floor auto allows 1m0s")
 		mu.Lock()
 		wrong = 50 * time.Second

@@ -70,7 +70,7 @@ func (a *authority) node(ids ...string) tls.Certificate {
 	return a.issue(template)
 }
 
-// with is the TLS of a node that shows pair and believes a.
+// with returns the TLS settings of a node that presents pair and trusts a.
 func (a *authority) with(pair tls.Certificate) func(*Config) {
 	config := &tls.Config{
 		Certificates: []tls.Certificate{pair}, RootCAs: a.pool, ClientCAs: a.pool,
@@ -79,8 +79,8 @@ func (a *authority) with(pair tls.Certificate) func(*Config) {
 	return func(c *Config) { c.TLS = &TLS{Server: config, Client: func() *tls.Config { return config }} }
 }
 
-// TestOnlyNodesGetIn: on a secured cluster port each end proves which node it
-// is; no other certificate is enough, for no kind of connection.
+// On a secured cluster port, each end proves which node it is. No other certificate is accepted, for any kind of
+// connection.
 func TestOnlyNodesGetIn(t *testing.T) {
 	ours, theirs := newAuthority(t), newAuthority(t)
 	b := newPort(t, "n2", "c", ours.with(ours.node("n2")))
@@ -133,7 +133,7 @@ func TestOnlyNodesGetIn(t *testing.T) {
 		})
 	}
 
-	// And the dialler believes no other end either.
+	// The dialler verifies the other end too.
 	for name, pair := range map[string]tls.Certificate{
 		"another node": ours.node("n3"), "no node": ours.node(), "another CA's": theirs.node("n2"),
 		"for another host": ours.issue(&x509.Certificate{
@@ -148,7 +148,7 @@ func TestOnlyNodesGetIn(t *testing.T) {
 			t.Errorf("an acceptor with a certificate of %s was believed", name)
 		}
 	}
-	// Nor that this node was removed, which would end it.
+	// It also distrusts a report that this node was removed, which would make it exit.
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

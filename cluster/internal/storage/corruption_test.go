@@ -17,8 +17,8 @@ import (
 	"github.com/highwater/highwater/internal/hint"
 )
 
-// A bit of a stopped node's files is another one, or a byte is gone. Either nothing
-// that counts is lost, or the node refuses, and says what to do.
+// A bit is flipped, or a byte removed, in a stopped node's files. The node must either lose nothing that matters, or
+// refuse to start and give the remedy.
 func TestDamagedFiles(t *testing.T) {
 	if testing.Short() {
 		t.Skip("opens hundreds of data directories")
@@ -81,7 +81,7 @@ func TestDamagedFiles(t *testing.T) {
 				if meta, err := again.NewestSnapshot(); err != nil || meta.Index != 10 || !reflect.DeepEqual(meta.Configuration, threeMembers) {
 					t.Errorf("%s of %s: %+v, %v", what, name, meta, err)
 				}
-				// A candidate with something behind its address is nobody: no vote is cast again.
+				// A candidate's address with trailing bytes matches no node, so no second vote is cast.
 				term, termErr := again.Stable.GetUint64(raftTermKey)
 				voted, votedErr := again.Stable.GetUint64(lastVoteTermKey)
 				cand, candErr := again.Stable.Get(lastVoteCandKey)
@@ -156,8 +156,8 @@ func filesBelow(t *testing.T, dir string) (names []string) {
 	return names
 }
 
-// A disk that has lost the log's last writes can give zeros, as where nothing was ever
-// written. What the node itself has taken back is not missed: see TestLogAgainstModel.
+// A disk that has lost the log's last writes can return zeros, which look like unused space. Entries that the node
+// itself truncated do not count as lost: see TestLogAgainstModel.
 func TestLostEndOfTheLog(t *testing.T) {
 	st := openTestStore(t, t.TempDir(), WAL)
 	markBootstrapped(t, st)

@@ -10,8 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The disk fills up while a snapshot is written or received: nothing is left of it that
-// would keep the disk full.
+// If the disk fills up while a snapshot is written or received, no partial snapshot stays to keep it full.
 func TestFullDiskDuringASnapshot(t *testing.T) {
 	st := openTestStore(t, t.TempDir(), WAL)
 	sink, err := st.Snapshots.Create(1, 10, 1, threeMembers, 1, nullTransport{})
@@ -42,7 +41,7 @@ func TestFullDiskDuringASnapshot(t *testing.T) {
 	}
 }
 
-// fillFile has every write to a file that this process has open fail, as on a full disk.
+// fillFile makes every write to one of this process's open files fail, as on a full disk.
 func fillFile(t *testing.T, path string) {
 	t.Helper()
 	full, err := os.OpenFile("/dev/full", os.O_RDWR, 0)

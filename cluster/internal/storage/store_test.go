@@ -106,12 +106,12 @@ func takeSnapshot(t testing.TB, st *Store, index, term uint64) string {
 	return sink.ID()
 }
 
-// nullTransport is for encoding a configuration's addresses, and no more.
+// nullTransport only encodes a configuration's addresses.
 type nullTransport struct{ raft.Transport }
 
 func (nullTransport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte { return []byte(addr) }
 
-// markBootstrapped makes a node that belongs to a cluster, its log as it is.
+// markBootstrapped makes the node a member of a cluster, without changing its log.
 func markBootstrapped(t testing.TB, st *Store) {
 	t.Helper()
 	if err := st.Stable.SetUint64(raftTermKey, 1); err != nil {
@@ -261,7 +261,7 @@ func TestLostPartsAreRefused(t *testing.T) {
 				}
 				_, err := openSmall(st.dir, kind)
 				nodetest.WantError(t, err, tt.want...)
-				// Refusing must not make a directory that the next start takes.
+				// A refused start must not create a directory that the next start accepts.
 				_, again := openSmall(st.dir, kind)
 				nodetest.WantError(t, again, tt.want...)
 			})
@@ -276,8 +276,8 @@ func TestLostPartsAreRefused(t *testing.T) {
 	})
 }
 
-// TestSnapshotStoredLogNotYetEmptied starts a node as it is found after a death between storing a received
-// snapshot and emptying the log.
+// TestSnapshotStoredLogNotYetEmptied starts a node that crashed between storing a received snapshot and emptying its
+// log.
 func TestSnapshotStoredLogNotYetEmptied(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		tests := []struct {
@@ -331,9 +331,8 @@ func TestHalfWrittenSnapshotsAreCleared(t *testing.T) {
 	}
 }
 
-// TestLogAgainstModel does what Raft does with a log, in any order, with
-// restarts between, against a map. raft-wal once lost the index of a segment
-// that was cut at its end, so that a restart could not read it.
+// TestLogAgainstModel applies Raft's log operations in random order, with restarts, and compares the log with a map. It
+// covers a segment that is truncated at its end, whose index raft-wal can lose.
 func TestLogAgainstModel(t *testing.T) {
 	if os.Getenv("HIGHWATER_SOAK") == "" {
 		checks := flag.Lookup("rapid.checks")
@@ -457,7 +456,7 @@ func TestFailedWriteIsReportedOnce(t *testing.T) {
 		if len(got) != 1 || !strings.Contains(got[0].Error(), st.dir) {
 			t.Fatalf("reported %v, want one failure with the path", got)
 		}
-		// Set late, it still hears of it.
+		// A handler that is set after the failure is still called.
 		st.OnFailure(func(err error) { got = append(got, err) })
 		if len(got) != 2 {
 			t.Fatalf("reported %v, want the failure again", got)
@@ -465,8 +464,8 @@ func TestFailedWriteIsReportedOnce(t *testing.T) {
 	})
 }
 
-// The log's next file cannot be made, or not be listed: that is what the node ends with, and
-// not that the last one takes no more.
+// If the next segment cannot be created or listed, the node exits with that error, and not because the last segment is
+// full.
 func TestNextSegmentCannotBeMade(t *testing.T) {
 	st := openTestStore(t, t.TempDir(), WAL)
 	appendEntries(t, st.Log, 1, 1, 1)
@@ -486,8 +485,7 @@ func TestNextSegmentCannotBeMade(t *testing.T) {
 	nodetest.WantError(t, st.Log.StoreLog(entry(41, 1)), syscall.ENOSPC.Error())
 }
 
-// A folder that cannot be made is an error, and not tried for ever, although
-// the one above it is there.
+// A directory that cannot be created although its parent exists is an error, and is not retried forever.
 func TestDataDirThatCannotBeMade(t *testing.T) {
 	if err := makeDir("/proc/self/no-such-folder"); err == nil {
 		t.Error("made a folder in /proc")
@@ -498,7 +496,7 @@ func TestDataDirThatCannotBeMade(t *testing.T) {
 	}
 }
 
-// TestEntryBeforeTheLog: only that one is made up, and only from a snapshot.
+// Only the entry just before the log is synthesized, and only from a snapshot.
 func TestEntryBeforeTheLog(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		st := openTestStore(t, t.TempDir(), kind)
@@ -527,7 +525,8 @@ func TestEntryBeforeTheLog(t *testing.T) {
 	})
 }
 
-// Log and snapshots go on in no other directory, which can have the same folders, of a start without the disk.
+// The log and snapshots are never written to another directory at the same path, such as one that a start without the
+// disk has created.
 func TestNothingIsWrittenElsewhere(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	s := openTestStore(t, dir, WAL)

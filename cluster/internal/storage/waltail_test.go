@@ -21,10 +21,9 @@ import (
 	"github.com/highwater/highwater/cluster/internal/nodetest"
 )
 
-// unlisted makes a log as a process leaves it that ends between the append that
-// seals a segment and the change of the list: entries 1 to 10 in one append, 11
-// to 40 in another. It returns the directory, the segment's file, and where the
-// second append begins and ends.
+// unlisted creates the log that a crash leaves between sealing a segment and updating the segment list. It has entries
+// 1 to 10 in one append, and 11 to 40 in another. It returns the directory, the segment's file, and where the second
+// append begins and ends.
 func unlisted(t *testing.T) (dir, file string, begin, end int) {
 	t.Helper()
 	dir = t.TempDir()
@@ -111,7 +110,7 @@ func openTail(dir string, last uint64) error {
 
 func TestSealedSegmentThatTheListCallsOpen(t *testing.T) {
 	dir, _, _, _ := unlisted(t)
-	// What this is about: raft-wal alone would never append again.
+	// Without the repair, raft-wal would never append again.
 	log, err := wal.Open(dir, wal.WithSegmentSize(smallSegment), wal.WithLogger(hclog.NewNullLogger()))
 	if err != nil {
 		t.Fatal(err)
@@ -125,9 +124,9 @@ func TestSealedSegmentThatTheListCallsOpen(t *testing.T) {
 	}
 }
 
-// TestTornSealingAppend cuts the append that seals a segment at every frame's
-// alignment, and loses any one sector of it. Its entries are gone, for nobody
-// was told that they are stored; those before are there, and the log continues.
+// TestTornSealingAppend truncates the append that seals a segment at every frame alignment, and drops each of its
+// sectors in turn. Its entries were never acknowledged, so they are discarded. Earlier ones stay, and the log
+// continues.
 func TestTornSealingAppend(t *testing.T) {
 	dir, file, begin, end := unlisted(t)
 	whole, err := os.ReadFile(file)
@@ -169,8 +168,7 @@ func TestTornSealingAppend(t *testing.T) {
 	try("nothing is lost", len(whole), len(whole), 40)
 }
 
-// TestDamagedAppendIsRefused: what was complete, for more followed, is not
-// dropped as if it had been cut short.
+// An append that others follow was complete, so corruption in it must not be treated as a torn write.
 func TestDamagedAppendIsRefused(t *testing.T) {
 	for _, follows := range []string{"entries", "a torn append"} {
 		t.Run(follows, func(t *testing.T) {
@@ -217,7 +215,7 @@ func TestTornFirstAppend(t *testing.T) {
 	}
 }
 
-// TestRepairTouchesNothingElse: a log that was left in order is as it was.
+// The repair leaves a cleanly closed log unchanged.
 func TestRepairTouchesNothingElse(t *testing.T) {
 	st := openTestStore(t, t.TempDir(), WAL)
 	appendEntries(t, st.Log, 1, 5, 1)

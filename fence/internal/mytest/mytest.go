@@ -1,6 +1,5 @@
-// Package mytest runs a MariaDB or MySQL server, whichever is installed, for the tests
-// of one package, in a directory of its own and on a Unix socket only. A crash of the
-// test binary takes the server with it.
+// Package mytest runs the installed MariaDB or MySQL server for the tests of one package. The server has its own
+// directory, listens only on a Unix socket, and exits if the test binary crashes.
 package mytest
 
 import (
@@ -21,7 +20,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/daemon"
 )
 
-// kind is what can be installed: its programs, and what only it is told.
+// kind describes MariaDB or MySQL: its programs and its specific options.
 type kind struct {
 	server, client, dump string
 	install, options     []string
@@ -41,7 +40,7 @@ var (
 type Server struct {
 	kind
 	dir     string
-	why     string // why there is none
+	why     string // why no server is available
 	attr    *syscall.SysProcAttr
 	options []string
 
@@ -151,11 +150,10 @@ func (s *Server) start() error {
 	return err
 }
 
-// Stop ends the server in order: open transactions are rolled back, all is
-// written.
+// Stop shuts the server down cleanly, and rolls back open transactions.
 func (s *Server) Stop() { s.process.Stop() }
 
-// Restart stops the server in order and starts it again.
+// Restart shuts the server down cleanly and starts it again.
 func (s *Server) Restart(t testing.TB) {
 	t.Helper()
 	s.need(t)
@@ -177,7 +175,7 @@ func (s *Server) Crash(t testing.TB) {
 	}
 }
 
-// Another starts an empty server beside this one, for the length of a test.
+// Another starts a second, empty server for the length of a test.
 func (s *Server) Another(t testing.TB, options ...string) *Server {
 	t.Helper()
 	s.need(t)
@@ -208,10 +206,10 @@ func (s *Server) need(t testing.TB) {
 	t.Skip(s.why)
 }
 
-// MariaDB says whether the server is one; or else it is MySQL.
+// MariaDB reports whether the server is MariaDB, as opposed to MySQL.
 func (s *Server) MariaDB() bool { return s.client == mariaDB.client }
 
-// Client is the server's own program to talk to it.
+// Client returns the server's command-line client.
 func (s *Server) Client() string { return s.client }
 
 // Run runs the server's own client as root, with text as its input, and returns what it
@@ -226,12 +224,12 @@ func (s *Server) Run(t testing.TB, input string, args ...string) string {
 	return out
 }
 
-// Try is Run with the client's own words as an error.
+// Try is like Run, but returns the client's message as an error.
 func (s *Server) Try(input string, args ...string) (string, error) {
 	return s.try(s.client, input, args)
 }
 
-// Dump is what the server's own program dumps.
+// Dump returns the output of the server's dump program.
 func (s *Server) Dump(t testing.TB, args ...string) string {
 	t.Helper()
 	s.need(t)
@@ -259,11 +257,11 @@ func (s *Server) try(program, input string, args []string) (string, error) {
 func (s *Server) config(account, database string) *mysql.Config {
 	c := mysql.NewConfig()
 	c.User, c.Net, c.Addr, c.DBName = account, "unix", s.socket(), database
-	c.Logger = &mysql.NopLogger{} // a restart is no news
+	c.Logger = &mysql.NopLogger{} // restarts break connections on purpose
 	return c
 }
 
-// Config is what to connect to a database with.
+// Config returns the settings for connecting to a database.
 func (s *Server) Config(t testing.TB, account, database string) *mysql.Config {
 	t.Helper()
 	s.need(t)
@@ -285,8 +283,7 @@ func (s *Server) Open(t testing.TB, account, database string) *sql.DB {
 	return db
 }
 
-// Database makes a database of the test's own and returns its name. It goes with
-// the server.
+// Database creates a database for one test, and returns its name. It is removed with the server.
 func (s *Server) Database(t testing.TB) string {
 	t.Helper()
 	name := fmt.Sprintf("test_%d", s.next.Add(1))

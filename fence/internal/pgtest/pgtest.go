@@ -1,6 +1,5 @@
-// Package pgtest runs a PostgreSQL server for the tests of one package, from the
-// binaries that are installed, in a directory of its own and on a Unix socket
-// only. A crash of the test binary takes the server with it.
+// Package pgtest runs an installed PostgreSQL server for the tests of one package. The server has its own directory,
+// listens only on a Unix socket, and exits if the test binary crashes.
 package pgtest
 
 import (
@@ -24,13 +23,13 @@ import (
 	"github.com/highwater/highwater/fence/internal/daemon"
 )
 
-// long is when a test gives up on something that should have happened.
+// long limits the wait for an expected event.
 const long = 30 * time.Second
 
 // Server is one server. Its methods fail the test they are given.
 type Server struct {
 	bin, dir string
-	why      string // why there is none
+	why      string // why no server is available
 	attr     *syscall.SysProcAttr
 	config   []string
 
@@ -80,7 +79,7 @@ func create(config []string) (*Server, error) {
 	return s, s.start()
 }
 
-// binaries is the directory of the newest server installed, or empty.
+// binaries returns the directory of the newest installed server, or "".
 func binaries() string {
 	if path, err := exec.LookPath("initdb"); err == nil {
 		if path, err = filepath.EvalSymlinks(path); err == nil {
@@ -152,8 +151,8 @@ func (s *Server) client(t testing.TB, in io.Reader, name string, args ...string)
 	return string(out)
 }
 
-// start starts the server. A server that is killed loses nothing that it has
-// written: to sync protects from a crash of the machine, which no test makes.
+// start starts the server without fsync, which only protects against a crash of the machine. Killing the server loses
+// nothing.
 func (s *Server) start() error {
 	args := []string{filepath.Join(s.bin, "postgres"), "-D", s.data(), "-k", s.dir, "-c", "listen_addresses=", "-c", "fsync=off",
 		"-c", "max_prepared_transactions=10", "-c", "wal_level=logical", "-c", "deadlock_timeout=50ms",
@@ -179,11 +178,10 @@ func ping(url string) func(context.Context) error {
 	}
 }
 
-// Stop ends the server in order: open transactions are rolled back, all is
-// written.
+// Stop shuts the server down cleanly, and rolls back open transactions.
 func (s *Server) Stop() { s.process.Stop() }
 
-// Restart stops the server in order and starts it again.
+// Restart shuts the server down cleanly and starts it again.
 func (s *Server) Restart(t testing.TB) {
 	t.Helper()
 	s.need(t)
@@ -193,7 +191,7 @@ func (s *Server) Restart(t testing.TB) {
 	}
 }
 
-// Crash kills the server with SIGKILL, all its processes, and starts it again.
+// Crash kills all the server's processes with SIGKILL, and starts it again.
 func (s *Server) Crash(t testing.TB) {
 	t.Helper()
 	s.need(t)
@@ -201,8 +199,7 @@ func (s *Server) Crash(t testing.TB) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Its children see that it is gone and end; a new server refuses to start
-	// before the last of them has let go of the shared memory.
+	// Its children notice and exit. A new server refuses to start until the last one has released the shared memory.
 	stop := time.Now().Add(long)
 	for err = s.start(); err != nil && time.Now().Before(stop); err = s.start() {
 		s.Stop()
@@ -212,7 +209,7 @@ func (s *Server) Crash(t testing.TB) {
 	}
 }
 
-// Standby starts a server that follows this one, for the length of a test.
+// Standby starts a replica of this server, for the length of a test.
 func (s *Server) Standby(t testing.TB) *Server {
 	t.Helper()
 	s.need(t)
@@ -257,9 +254,8 @@ func (s *Server) url(role, database string) string {
 	return fmt.Sprintf("host=%s port=5432 user=%s dbname=%s sslmode=disable", s.dir, role, database)
 }
 
-// Database makes a database of the test's own, as a copy of template if that is
-// not empty, and returns its name. It goes with the server: to drop it would cost
-// a checkpoint.
+// Database creates a database for one test, as a copy of template if that is not empty, and returns its name. The
+// database is never dropped, because that would cost a checkpoint.
 func (s *Server) Database(t testing.TB, template string) string {
 	t.Helper()
 	s.need(t)
@@ -279,7 +275,7 @@ func (s *Server) exec(t testing.TB, conn *pgx.Conn, sql string) {
 	}
 }
 
-// URL is what to connect to a database with.
+// URL returns the connection string for a role and a database.
 func (s *Server) URL(t testing.TB, role, database string) string {
 	s.need(t)
 	return s.url(role, database)

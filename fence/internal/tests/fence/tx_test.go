@@ -19,8 +19,7 @@ var server *pgtest.Server
 
 func TestMain(m *testing.M) { pgtest.Main(m, &server) }
 
-// open makes a database with guarded invoices and sets db to it, for a role that
-// may do no more than write them.
+// open creates a database with guarded invoices, and connects db to it as a role that may only write to them.
 func open(t *testing.T, timeout time.Duration) {
 	t.Helper()
 	name := server.Database(t, "")
@@ -104,7 +103,7 @@ func TestInTx(t *testing.T) {
 	if err := fence.Seal(conflict, db); !errors.As(err, new(*fence.ConflictError)) || conflict.Err() == nil {
 		t.Errorf("conflict: %v, context %v", err, conflict.Err())
 	}
-	// A write of a resource whose token is not there.
+	// A write to a resource for which the context has no token.
 	err = fence.InTx(newer, db, nil, func(tx *sql.Tx) error {
 		_, err := tx.Exec("update invoices set amount = 1")
 		return err
@@ -112,7 +111,7 @@ func TestInTx(t *testing.T) {
 	if !errors.Is(err, fence.ErrNoToken) || newer.Err() != nil {
 		t.Errorf("another resource: %v, context %v", err, newer.Err())
 	}
-	// A function that does not pass the guard's refusal on.
+	// A function that swallows the guard's rejection.
 	err = fence.InTx(newer, db, nil, func(tx *sql.Tx) error {
 		tx.Exec("update invoices set amount = 1")
 		return nil

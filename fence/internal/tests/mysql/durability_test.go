@@ -156,7 +156,7 @@ func TestRestores(t *testing.T) {
 	}
 
 	server.Run(t, backup)
-	s.ok(begin + d.enter(41, "A") + of(41) + "COMMIT") // as it must, for all it knows
+	s.ok(begin + d.enter(41, "A") + of(41) + "COMMIT") // the restored guard cannot know that it is stale
 	if _, err := mysql.Raise(ctx, d.root, d.name+"/A", 43); err != nil {
 		t.Fatal(err)
 	}

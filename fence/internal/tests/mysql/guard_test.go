@@ -267,7 +267,7 @@ func TestDeadlockEndsTheClaim(t *testing.T) {
 		b.ok(begin + "UPDATE plain SET amount = 1; INSERT INTO customers WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 100) SELECT CONCAT('many', n) FROM s")
 		a.ok(mode + d.enter(42, "A") + "SELECT * FROM customers WHERE id = 'c1' FOR UPDATE")
 		done := b.waits("DELETE FROM customers WHERE id = 'c1'")
-		a.fails("40001", "", "UPDATE plain SET amount = 2") // who has changed less
+		a.fails("40001", "", "UPDATE plain SET amount = 2") // the victim, because it has changed fewer rows
 		d.unchanged(func() { a.fails("TF002", "", write) })
 		<-done
 		b.ok("ROLLBACK")

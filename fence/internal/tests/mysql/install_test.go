@@ -246,7 +246,7 @@ func TestReinstallKeepsMarksAndRepairs(t *testing.T) {
 		_, err := mysql.Install(context.Background(), d.root, d.options("`rows`", "invoice"))
 		done <- err
 	}()
-	if err := <-done; err != nil { // what is there is left alone while it is in use
+	if err := <-done; err != nil { // existing objects are not replaced while in use
 		t.Errorf("beside a transaction: %v", err)
 	}
 	d.install(d.options("plain", "id"))
@@ -476,7 +476,7 @@ func TestVerifyFindsWhatWeakensOrBreaksTheGuard(t *testing.T) {
 			d.exec(c.undo)
 		}
 		repair()
-		if c.subject == "fence.settings" { // the least mark went with the row
+		if c.subject == "fence.settings" { // the minimum mark was lost with the row
 			d.wantFinding(fence.Broken, "fence.high_water", "the marks were lost")
 			d.exec("DELETE FROM fence.lost") // raising all marks would disturb the other tests
 		}
@@ -678,9 +678,9 @@ func TestReportModeCountsInsteadOfRejecting(t *testing.T) {
 	app.ok("UPDATE invoices SET amount = amount + 1") // three rows, one statement
 	app.ok(begin + "UPDATE invoices SET amount = 1 WHERE id = 'B'")
 	other.ok("UPDATE invoices SET amount = 1 WHERE id = 'C'") // not held up
-	app.ok("ROLLBACK")                                        // what is rolled back was not written
+	app.ok("ROLLBACK")                                        // a rolled-back write is not counted
 	app.ok(begin + d.enter(42, "A") + "UPDATE invoices SET amount = 3 WHERE id = 'A'; COMMIT")
-	app.fails("TF001", "", begin+d.enter(41, "A")) // who shows a token is told, also now
+	app.fails("TF001", "", begin+d.enter(41, "A")) // a stale token is rejected in report mode too
 	app.ok("ROLLBACK")
 	app.fails("TF002", "", "UPDATE `rows` SET v = 1")
 	reported := func() (all []mysql.Reported) {

@@ -4,9 +4,8 @@ import (
 	"testing"
 )
 
-// Designs that look right, each with the order of events in which a write of 41
-// wins over an accepted one of 42. They are why the guard is as it is; if one of
-// them stops failing here, PostgreSQL has changed.
+// Each of these plausible designs has an order of events in which token 41 overwrites an accepted write of token 42.
+// They explain the guard's design. If one stops failing, PostgreSQL has changed.
 func TestBrokenDesigns(t *testing.T) {
 	t.Parallel()
 	const marks = `
@@ -109,7 +108,7 @@ func TestBrokenDesigns(t *testing.T) {
 		a, b, c := d.app(), d.app(), d.app()
 		a.ok("begin; select token from mark where resource = 'A' for share")
 		r := b.start("update mark set token = 42").blocked()
-		for range 3 { // each comes after the raise, and is let in before it
+		for range 3 { // each arrives after the raise, and overtakes it
 			c.ok("begin; select token from mark where resource = 'A' for share")
 			a.ok("commit")
 			r.blocked()

@@ -31,14 +31,13 @@ func TestMarksSurviveRestartAndCrash(t *testing.T) {
 	server.Restart(t)
 	check()
 
-	// Killed between the answer to 43 and whatever comes next, with a late writer
-	// half-way.
+	// Kill the server just after it has acknowledged 43, while a late writer is in progress.
 	a, b := d.app(), d.app()
-	// A crash takes back what a session commits without waiting for the disk, but no mark.
+	// A crash loses a session's asynchronous commits, but never a mark.
 	server.Run(t, "psql", "-c", "alter system set wal_writer_delay = '10s'", "-c", "select pg_reload_conf()")
 	b.ok("set synchronous_commit = off")
 	a.ok("begin; select fence.enter('invoices/C', 41); update invoices set amount = 41 where id = 'C'")
-	// And with a prepared transaction that has only looked at its mark.
+	// Include a prepared transaction that has only read its mark.
 	p := d.app()
 	p.ok("begin; select fence.enter('invoices/B', 42); update invoices set amount = 42 where id = 'B'; prepare transaction 'p-" + d.name + "'")
 	b.ok("begin; " + enter(43) + set(43) + "commit")
@@ -63,7 +62,7 @@ func TestDumpKeepsGuardAndMarks(t *testing.T) {
 	for _, format := range []string{"custom", "plain"} {
 		t.Run(format, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "dump")
-			out := server.Run(t, "pg_dump", "-U", "tabowner", "-F", format, d.name) // who owns the tables, and no superuser
+			out := server.Run(t, "pg_dump", "-U", "tabowner", "-F", format, d.name) // the tables' owner, who is not a superuser
 			if err := os.WriteFile(file, []byte(out), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -80,14 +79,13 @@ func TestDumpKeepsGuardAndMarks(t *testing.T) {
 			app.ok("begin; " + enter(42) + set(7) + "commit")
 			r.as("tabowner").fails("alter table invoices disable trigger fence_row", "TF006")
 			r.as("tabowner").fails("begin; set local session_replication_role = replica; update invoices set amount = 1", "TF002")
-			r.install(t, guards[0]) // still to be upgraded
+			r.install(t, guards[0]) // the restored guard can still be upgraded
 		})
 	}
 }
 
-// A dump of the schema alone, as for logical replication, has the guard and nothing that it
-// knows. It takes no first token then, nothing seems to have been raised, and to install it
-// again is enough.
+// A schema-only dump, as for logical replication, has the guard without its data. That guard accepts no token and no
+// raise until it is reinstalled.
 func TestSchemaOnlyDumpAdmitsNoToken(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
@@ -121,9 +119,8 @@ func TestSchemaOnlyDumpAdmitsNoToken(t *testing.T) {
 	app.fails("begin; "+enter(41), "TF001")
 }
 
-// The dump of one table has its triggers but not the schema fence: they cannot be
-// made, and the table comes back without a guard. Verify has nothing to say of a
-// database that was never guarded but that; into one that is, it does not get.
+// The dump of one table has its triggers but not the schema fence. The triggers cannot be created, so the table is
+// restored unguarded, and Verify reports that no guard is installed. Restoring the data into a guarded table fails.
 func TestDumpOfOneTableIsUnguarded(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
@@ -133,7 +130,7 @@ func TestDumpOfOneTableIsUnguarded(t *testing.T) {
 		t.Fatal(err)
 	}
 	into := server.Database(t, "")
-	server.Feed(t, file, "sh", "-c", "pg_restore -d "+into+" || true") // its errors scroll by
+	server.Feed(t, file, "sh", "-c", "pg_restore -d "+into+" || true") // ignore its errors
 	r := &database{t, into, server.Connect(t, "postgres", into)}
 	r.app().ok("update lines set v = 9") // nothing guards it
 	if _, err := postgres.Verify(context.Background(), r.admin); err != postgres.ErrNotInstalled {
@@ -150,8 +147,7 @@ func TestDumpOfOneTableIsUnguarded(t *testing.T) {
 	d.want("select count(*)::text from invoices", "3")
 }
 
-// A database from an older backup takes older tokens, until its marks are
-// raised.
+// A database restored from an older backup accepts older tokens until its marks are raised.
 func TestOlderBackupAcceptsOldTokensUntilRaised(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
@@ -168,7 +164,7 @@ func TestOlderBackupAcceptsOldTokensUntilRaised(t *testing.T) {
 	server.Feed(t, file, "pg_restore", "--exit-on-error", "-d", into)
 	r := &database{t, into, server.Connect(t, "postgres", into)}
 	app = r.app()
-	app.ok("begin; " + enter(41) + set(41) + "commit") // late, and it does not know
+	app.ok("begin; " + enter(41) + set(41) + "commit") // stale, but the restored guard cannot tell
 	if n, err := postgres.Raise(ctx, r.admin, "", 43); err != nil || n != 1 {
 		t.Fatal(n, err)
 	}
@@ -180,8 +176,7 @@ func TestOlderBackupAcceptsOldTokensUntilRaised(t *testing.T) {
 	app.ok("begin; " + enter(43) + set(43) + "commit")
 }
 
-// A standby has the marks with the data. It admits nobody until it is promoted,
-// and then only who is not late.
+// A standby has the marks with the data. It admits no writer until it is promoted, and then rejects stale tokens.
 func TestPromotedStandbyRejectsStaleTokens(t *testing.T) {
 	d := guarded(t)
 	d.app().ok("begin; " + enter(41) + set(41) + "commit")
@@ -190,7 +185,7 @@ func TestPromotedStandbyRejectsStaleTokens(t *testing.T) {
 	s := &database{t, d.name, standby.Connect(t, "postgres", d.name)}
 	s.until("select amount::text from invoices where id = 'A'", "42")
 	app := &session{s, standby.Connect(t, "app", d.name)}
-	app.fails("begin; "+enter(42), "25006") // a transaction that can only read
+	app.fails("begin; "+enter(42), "25006") // a read-only transaction
 	app.fails("begin; "+enter(41), "TF001")
 	s.text("select pg_promote()::text")
 	app.fails("begin; "+enter(41)+set(41), "TF001")
@@ -200,7 +195,7 @@ func TestPromotedStandbyRejectsStaleTokens(t *testing.T) {
 	s.wantSound(fence.LevelEnforced)
 }
 
-// The authority is the one that was restored: it gives numbers out again.
+// Here the authority was restored, and issues the same tokens again.
 func TestTokensOfARestoredAuthorityAreRejected(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
@@ -212,10 +207,10 @@ func TestTokensOfARestoredAuthorityAreRejected(t *testing.T) {
 	if err != nil || floor != 42 {
 		t.Fatal(floor, err)
 	}
-	app.ok("begin; select fence.enter('invoices/A', 43, 'someone else'); commit") // above the floor it heals
+	app.ok("begin; select fence.enter('invoices/A', 43, 'someone else'); commit") // a token above the floor is accepted
 }
 
-// A transaction that raises a mark waits for the disk, whenever it says that it does not want to.
+// A transaction that raises a mark commits synchronously, whenever it turns synchronous_commit off.
 func TestRaiseWaitsForTheDisk(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
@@ -230,18 +225,18 @@ func TestRaiseWaitsForTheDisk(t *testing.T) {
 		d.app().ok(sql)
 		d.want("select string_agg(how, ' ') from committed", []string{"local", "local local", "local local off"}[i])
 	}
-	// Nor the least mark, where it alone is raised.
+	// So does one that raises only the minimum mark.
 	d.as("postgres").ok("begin; set local synchronous_commit = off; select fence.raise(null, 40); insert into last values (1); commit")
 	d.want("select string_agg(how, ' ') from committed", "local local off local")
 }
 
-// Rows that logical replication applies were checked where they were written. The
-// marks travel with them, and local writers of the copy are checked there.
+// Rows that logical replication applies were checked on the publisher. The marks are replicated with them, and the
+// subscriber checks its local writers.
 func TestLogicalReplicationCarriesMarks(t *testing.T) {
 	t.Parallel()
 	from, to := guarded(t), guarded(t)
 	from.app().ok("begin; " + enter(42) + set(42) + "commit")
-	// The marks that the copy starts with are its own.
+	// The subscriber starts with its own marks.
 	from.exec("create publication p for table invoices, fence.high_water")
 	to.subscribe(from, false)
 	from.app().ok("begin; select fence.enter('invoices/N', 43, 'b'); insert into invoices values ('N', 1); update invoices set amount = 2 where id = 'N'; commit")
@@ -256,7 +251,7 @@ func TestLogicalReplicationCarriesMarks(t *testing.T) {
 	if major(to.admin) < 15 { // the rest needs disable_on_error
 		return
 	}
-	// What a trigger adds here was checked nowhere.
+	// Rows that a trigger adds on the subscriber were never checked.
 	for _, d := range []*database{from, to} {
 		d.exec("create table payments (id int primary key)")
 	}
@@ -268,11 +263,11 @@ func TestLogicalReplicationCarriesMarks(t *testing.T) {
 	from.exec("insert into payments values (1)")
 	to.until("select subenabled::text from pg_subscription where subslotname = 's_"+to.name+"'", "false")
 	to.want("select max(amount)::text from invoices", "2")
-	// The copy becomes the original.
+	// The subscriber takes over from the publisher.
 	app.ok("begin; select fence.enter('invoices/N', 44); update invoices set amount = 4 where id = 'N'; commit")
 }
 
-// Who replicates all tables has the guard's among them, on a subscriber with a guard of its own.
+// A publication of all tables includes the guard's, and the subscriber has its own guard.
 func TestLogicalReplicationOfAllTables(t *testing.T) {
 	t.Parallel()
 	from, to := guarded(t), guarded(t)
@@ -317,7 +312,7 @@ func TestLogicalReplicationOfAllTables(t *testing.T) {
 	from.wantNoCheck()
 }
 
-// Who has installed the guard need not be a superuser, nor own the subscription.
+// The guard's installer need not be a superuser, nor own the subscription.
 func TestLogicalReplicationToAnOwnersGuard(t *testing.T) {
 	t.Parallel()
 	from, to := guarded(t), unguarded(t)
@@ -335,8 +330,8 @@ func TestLogicalReplicationToAnOwnersGuard(t *testing.T) {
 	to.app().fails(claim("unmarked", 29), "TF001")
 }
 
-// A background worker has no text of its command: what applies replicated rows, say, and runs a trigger
-// that alters a table.
+// A background worker has no command text. One example is a replication worker that fires a trigger which alters a
+// table.
 func TestBackgroundWorker(t *testing.T) {
 	t.Parallel()
 	from, to := guarded(t), guarded(t)
@@ -351,8 +346,8 @@ func TestBackgroundWorker(t *testing.T) {
 	to.until("select count(*)::text from pg_attribute where attrelid = 'free'::regclass and attname = 'done'", "1")
 }
 
-// What a subscription begins with is merged into a guard that is there: the larger marks, the least
-// one included, and its own list of tables.
+// A subscription's initial copy is merged into an existing guard. That keeps the larger marks, including the minimum
+// mark, and its own list of tables.
 func TestInitialCopyOfTheGuardsTables(t *testing.T) {
 	t.Parallel()
 	from, to := guarded(t), guarded(t)
@@ -370,7 +365,7 @@ func TestInitialCopyOfTheGuardsTables(t *testing.T) {
 	to.want("select count(*)::text from fence.protected where relname = '"+free+"'", "0")
 	to.as("tabowner").ok("alter table " + free + " add column later int")
 	to.wantSound(fence.LevelEnforced)
-	// Nor does a first mark come below the least one.
+	// A replicated first mark is not stored below the minimum mark.
 	if _, err := postgres.Raise(t.Context(), to.admin, "", 1000); err != nil {
 		t.Fatal(err)
 	}
@@ -379,7 +374,7 @@ func TestInitialCopyOfTheGuardsTables(t *testing.T) {
 	from.wantNoCheck()
 }
 
-// wantNoCheck says that the conformance check is refused, for those who subscribe to the database.
+// wantNoCheck expects the conformance check to be refused, because it would stop the database's subscribers.
 func (d *database) wantNoCheck() {
 	d.t.Helper()
 	p, err := postgres.Probe(d.t.Context(), d.admin.Config())
@@ -392,10 +387,10 @@ func (d *database) wantNoCheck() {
 	}
 }
 
-// subscribe has d take what another database publishes as p, from now on or with what is there.
+// subscribe subscribes d to publication p of another database. If copied is set, existing rows are copied too.
 func (d *database) subscribe(from *database, copied bool) {
 	d.t.Helper()
-	// Both are on one server, so the slot is made first, and by itself.
+	// Both databases are on one server, so the slot must be created separately.
 	from.exec("select pg_create_logical_replication_slot('s_" + d.name + "', 'pgoutput')")
 	d.exec("create subscription s connection '" + server.URL(d.t, "postgres", from.name) + "' publication p with (create_slot = false, slot_name = 's_" + d.name + "', copy_data = " + strconv.FormatBool(copied) + ")")
 	d.t.Cleanup(func() {

@@ -37,7 +37,7 @@ func TestInstallReport(t *testing.T) {
 	}
 }
 
-// The script that Plan gives does what Install does, as often as it is run.
+// Plan's script has the same effect as Install, however often it runs.
 func TestPlanIsAMigration(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -99,7 +99,7 @@ level: enforced" (id text);
 		create function loose(text) returns text language plpgsql volatile as 'begin return $1; end'`)
 	type refusal struct{ table, resource, state, says string }
 	var computed []refusal
-	if d.text("show server_version_num") >= "180000" { // a trigger does not see what is computed at each read
+	if d.text("show server_version_num") >= "180000" { // a trigger cannot see a column that is computed on read
 		d.exec("create table computed (id text, name text generated always as ('inv/' || id) virtual)")
 		computed = []refusal{{"computed", "name", "TF005", "virtual generated column"}, {"computed", "'x/' || name", "TF005", "virtual generated column"}}
 	}
@@ -136,8 +136,7 @@ level: enforced" (id text);
 	}
 }
 
-// Expressions mean what they meant where they were given, whatever the writer's
-// search_path is and whatever the columns are called.
+// An expression keeps its meaning, whatever the writer's search_path and the columns' names are.
 func TestResourceExpressions(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -172,8 +171,8 @@ func TestResourceExpressions(t *testing.T) {
 	}
 }
 
-// Some text that PostgreSQL holds to be immutable depends on settings. A row has one
-// name all the same, or two writers of it would have two marks.
+// Some conversions that PostgreSQL considers immutable depend on settings. A row must still have one resource name, or
+// two of its writers would use different marks.
 func TestResourceDoesNotDependOnSettings(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -184,7 +183,7 @@ func TestResourceDoesNotDependOnSettings(t *testing.T) {
 		"'f/' || f":       "f/0.30000000000000004",
 		"'b/' || b::text": `b/\xdead`,
 		`'a\\b/' || s`:    `a\\b/s`,
-		"'d/' || extract(day from day - '2026-01-02'::timestamp)":                    "d/62", // not of February the 1st
+		"'d/' || extract(day from day - '2026-01-02'::timestamp)":                    "d/62", // not February 1st
 		"'h/' || extract(hour from at at time zone 'EST')::int":                      "h/7",
 		"'e/' || extract(hour from to_timestamp(epoch) at time zone 'EST')::int":     "e/10",
 		"'x/' || translate(xmlelement(name a, b)::text, '</>', '   ')":               "x/ a 3q0=  a ",
@@ -204,7 +203,7 @@ func TestResourceDoesNotDependOnSettings(t *testing.T) {
 	}
 }
 
-// TestColumnsNamedLikeWordsOfPLpgSQL: begin is no word of SQL's that needs quotes.
+// SQL allows a column named begin without quotes, but PL/pgSQL does not.
 func TestColumnsNamedLikeWordsOfPLpgSQL(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
@@ -244,7 +243,7 @@ func TestWriters(t *testing.T) {
 	d.as("w2").fails(enter(1), "42501")
 	d.as("w3").ok("begin; " + enter(1) + "commit; select token from fence.high_water")
 
-	// Named ones only: the others can still write the table, but are never let in.
+	// With explicit writers, other roles keep their grants on the table but cannot present a token.
 	o := guards[0]
 	o.Writers = []string{"app", "w2"}
 	r := d.install(t, o)
@@ -255,13 +254,13 @@ func TestWriters(t *testing.T) {
 	d.as("w1").fails("insert into invoices (id) values ('Z')", "TF002")
 	d.as("w2").ok("begin; " + enter(1) + "commit")
 	d.as("w3").ok("begin; " + enter(1) + "commit") // a writer of the other table
-	// One whose name has changed is let in all the same, until then and after it, and nobody else is.
+	// A renamed role remains a writer, also after a reinstall. A role that is no longer listed does not.
 	d.exec("alter role w3 rename to w4")
 	o.Writers = []string{"app"}
 	d.install(t, o)
 	d.as("w2").fails(enter(1), "42501")
 	d.as("w4").ok("begin; " + enter(1) + "commit")
-	// Nor is one shut out whose name another one has got, as when passwords are changed.
+	// It also remains one if a new role takes its old name, as during a password rotation.
 	d.exec("create role w3 login")
 	d.install(t, o)
 	d.as("w4").ok("begin; " + enter(1) + "commit")
@@ -293,18 +292,18 @@ func TestReportMode(t *testing.T) {
 		begin := "begin isolation level " + level + "; "
 		a, b := d.app(), d.app()
 		a.ok(begin + set(1) + set(2) + "insert into invoices values ('N'); delete from invoices where id = 'N'")
-		b.ok(begin + "update invoices set amount = 1 where id = 'B'; commit") // not held up by a
+		b.ok(begin + "update invoices set amount = 1 where id = 'B'; commit") // not blocked by a
 		a.ok("commit")
 	}
 	app.ok("begin; " + enter(42) + set(3) + "commit") // nothing to count
 	app.ok("begin; " + forge("invoices/A", 41) + set(4) + "commit")
-	app.ok("begin; truncate invoices; rollback") // what is rolled back was not written
+	app.ok("begin; truncate invoices; rollback") // a rolled-back write is not counted
 	owner.ok("grant truncate on lines to app")
 	owner.ok(set(6))
-	app.fails("begin; "+enter(41), "TF001") // who shows a token is told, also now
+	app.fails("begin; "+enter(41), "TF001") // a stale token is rejected in report mode too
 	app.fails("update lines set v = 1", "TF002")
 
-	d.exec("select fence._fold()") // what a later transaction does by itself
+	d.exec("select fence._fold()") // a later transaction does this automatically
 	owner.ok(set(7))
 	s, err := postgres.Status(ctx, d.admin)
 	if err != nil {
@@ -322,7 +321,7 @@ func TestReportMode(t *testing.T) {
 		t.Errorf("counts %v, want %v", counts, want)
 	}
 
-	// From report to enforce: a transaction that began before is not let through.
+	// After a switch to enforce mode, a transaction that began earlier needs a token too.
 	old := d.app()
 	old.ok("begin isolation level repeatable read; select 1 from customers")
 	d.install(t, guards[0])
@@ -330,8 +329,8 @@ func TestReportMode(t *testing.T) {
 	app.fails("truncate invoices", "TF005")
 }
 
-// The 256th transaction, or so, tidies up.
-// Not beside others: the server's transactions are counted, whosever they are.
+// About every 256th transaction folds the queue into the counts. The test is not parallel, because the transactions of
+// the whole server are counted.
 func TestReportModeFolds(t *testing.T) {
 	d := guarded(t)
 	d.exec("create publication everything for all tables")
@@ -344,8 +343,7 @@ func TestReportModeFolds(t *testing.T) {
 	d.want("select (sum(transactions) + (select count(*) from fence.report_queue))::text from fence.report", "600")
 }
 
-// The owner of a table can guard it without a superuser's help; what is missing
-// is said.
+// A table's owner can guard it without a superuser, and the findings say what that guard lacks.
 func TestInstallByTheTablesOwner(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -375,7 +373,7 @@ func TestInstallByTheTablesOwner(t *testing.T) {
 	if _, err := postgres.Install(context.Background(), owner.conn, guards[1]); err != nil {
 		t.Fatal(err)
 	}
-	// A superuser runs nothing of it.
+	// A superuser's commands refuse to run the owner's code.
 	for what, do := range map[string]func() error{
 		"install":   func() error { _, err := postgres.Install(context.Background(), d.admin, o); return err },
 		"status":    func() error { _, err := postgres.Status(context.Background(), d.admin); return err },
@@ -388,7 +386,7 @@ func TestInstallByTheTablesOwner(t *testing.T) {
 			t.Errorf("%s over the owner's guard: %v", what, err)
 		}
 	}
-	// Who only watches the server neither, unless he says that he trusts the owner.
+	// So do those of a monitoring role, unless it sets fence.trust.
 	d.exec("drop role if exists watchman; create role watchman login in role pg_monitor")
 	t.Cleanup(func() { d.exec("drop role watchman") })
 	if _, err := postgres.Status(t.Context(), d.as("watchman").conn); state(err) != "42501" || !strings.Contains(hint.Of(err), "fence.trust=tabowner") {
@@ -402,7 +400,7 @@ func TestInstallByTheTablesOwner(t *testing.T) {
 	if r, err := postgres.Status(t.Context(), trusting); err != nil || len(r.Tables) != 2 {
 		t.Errorf("status by another role that trusts: %+v, %v", r, err)
 	}
-	// What the owner has made runs when the tables are used, whoever owns those by now.
+	// Objects that the owner added still run when the guard's tables are used, even after those are reassigned.
 	d.exec("create function mine(bigint) returns bigint immutable language sql as 'select $1'; alter function mine(bigint) owner to app")
 	owner.ok("create index mine on fence.high_water (mine(token)); alter table fence.settings add constraint mine check (mine(least) >= 0)")
 	d.exec("reassign owned by tabowner to postgres")
@@ -482,8 +480,8 @@ func TestInstallIsRefused(t *testing.T) {
 	})
 }
 
-// A writer may have read the table before it shows its token. An installation does not wait for
-// him: each of them would wait for the other one.
+// A writer may read the table before it presents its token. An installation must not wait for it, or the two would
+// deadlock.
 func TestInstallBesideAReader(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
@@ -499,8 +497,7 @@ func TestInstallBesideAReader(t *testing.T) {
 	d.wantSound(fence.LevelEnforced)
 }
 
-// Who has entered one guarded table, and a new name with it, holds up no installation on
-// another one.
+// An open first claim on one guarded table does not block an installation on another.
 func TestInstallBesideOtherTables(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
@@ -513,8 +510,8 @@ func TestInstallBesideOtherTables(t *testing.T) {
 	app.ok("commit")
 }
 
-// A command that has begun before there were event triggers, and waits for the table while the
-// guard comes, is not seen by them.
+// Event triggers do not see a command that began before they existed and was waiting for the table during the
+// installation.
 func TestInstallBesideACommandThatTakesItOff(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -534,7 +531,7 @@ func TestInstallBesideACommandThatTakesItOff(t *testing.T) {
 	app.fails(set(2), "TF002")
 }
 
-// A schema that comes between the look and the installation is not run.
+// If another role creates the schema fence between the check and the installation, its code must not run.
 func TestInstallBesideSomebodysSchema(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -554,7 +551,7 @@ func TestInstallBesideSomebodysSchema(t *testing.T) {
 	d.want("select is_called::text from ran", "false")
 }
 
-// A table that gets another one's name while its guard comes is not taken for that one.
+// If tables swap names during an installation, the table that ends up with the name is guarded.
 func TestInstallBesideARename(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -574,8 +571,8 @@ func TestInstallBesideARename(t *testing.T) {
 	d.wantSound(fence.LevelEnforced)
 }
 
-// Where no event triggers stand, a guarded table can get another name. Each of the two keeps a
-// guard of its own.
+// Without event triggers, a guarded table can be renamed. It and a new table with its old name then have separate
+// guards.
 func TestTwoTablesOfOneName(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -596,14 +593,14 @@ func TestTwoTablesOfOneName(t *testing.T) {
 	}
 	app.ok("update older set amount = 1")
 	app.fails(set(1), "TF002")
-	// One that is gone is forgotten.
+	// A dropped table is forgotten.
 	owner.ok("drop table invoices; create table invoices (like older); grant all on invoices to app; insert into invoices values ('A', 0)")
 	install()
 	d.want("select count(*)::text from fence.protected", "1")
 	app.fails(set(1), "TF002")
 }
 
-// Whatever a session or a database has set, the guard reads and writes names as always.
+// The settings of a session or database do not affect how the guard reads and writes names.
 func TestOtherSettings(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -626,8 +623,8 @@ func TestOtherSettings(t *testing.T) {
 	d.wantSound(fence.LevelEnforced)
 }
 
-// What an owner has put into the indexes of his tables is run when a query is planned. It gets
-// nobody else's rights by the guard.
+// Functions in an owner's indexes run when a query is planned. The guard must not run them with another role's
+// privileges.
 func TestIndexesRunAsTheOwner(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -652,7 +649,7 @@ func TestIndexesRunAsTheOwner(t *testing.T) {
 		d.exec("select setval('ran', 1, false)")
 	}
 	spied("invoices", "parts_1")
-	installer := d.as("postgres").conn // which knows no index yet
+	installer := d.as("postgres").conn // a new session, which has cached no index
 	for _, g := range []postgres.InstallOptions{guards[0], guards[2]} {
 		if r, err := postgres.Install(context.Background(), installer, g); err != nil || len(r.Samples) != 3 {
 			t.Fatalf("samples %v, %v", r.Samples, err)
@@ -660,7 +657,7 @@ func TestIndexesRunAsTheOwner(t *testing.T) {
 	}
 	d.want("select is_called::text from ran", "true")
 	app := d.app()
-	app.ok(enter(41)) // as in the check, which asks about its second token
+	app.ok(enter(41)) // the check also asks about its second token
 	app.ok("begin; " + enter(42) + set(42) + "commit")
 	p := d.probe("postgres")
 	defer p.Close()
@@ -679,7 +676,7 @@ func TestIndexesRunAsTheOwner(t *testing.T) {
 	d.wantSound(fence.LevelEnforced)
 }
 
-// Nor does it get those of an installer who is no superuser.
+// An owner's index functions do not get the privileges of an installer who is not a superuser either.
 func TestIndexesRunAsTheOwnerForAMember(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -698,7 +695,7 @@ func TestIndexesRunAsTheOwnerForAMember(t *testing.T) {
 	d.exec("drop owned by " + member + " cascade; drop role " + member)
 }
 
-// A transaction that began before the guard came meets it.
+// A transaction that began before the installation needs a token too.
 func TestOldSnapshotMeetsTheGuard(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -708,7 +705,7 @@ func TestOldSnapshotMeetsTheGuard(t *testing.T) {
 	app.fails(set(1), "TF002")
 }
 
-// Nor does one of the table's owner take off a guard that it cannot see.
+// An owner's transaction cannot disable a guard that its snapshot does not show.
 func TestOldSnapshotAltersNoGuardedTable(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -723,7 +720,7 @@ func TestOldSnapshotAltersNoGuardedTable(t *testing.T) {
 	d.wantSound(fence.LevelEnforced)
 }
 
-// Nor does one know which partitions there are by now, or what rows a table has that is attached.
+// An old snapshot also misses new partitions, and the rows of a table that is being attached.
 func TestOldSnapshotAndPartitions(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
@@ -737,12 +734,12 @@ func TestOldSnapshotAndPartitions(t *testing.T) {
 		d.exec("create table late (like parts); alter table late owner to tabowner")
 		owner.ok("begin isolation level " + level + "; select 1 from customers")
 		d.exec("insert into late values ('A', 4, 41)")
-		for range 2 { // and by itself, where the rows are seen
+		for range 2 { // first in the old snapshot, then in a new transaction that sees the rows
 			owner.fails("alter table parts attach partition late for values in (4)", "TF005")
 		}
 		d.exec("drop table late")
 
-		// One that stays open, and has made something of its own, holds nobody up.
+		// An open transaction that has created an unrelated object blocks nobody.
 		app := d.app()
 		app.ok("begin isolation level " + level + "; create temporary table mine ()")
 		owner.ok("begin isolation level " + level + "; create table own" + part + " ()")
@@ -750,7 +747,7 @@ func TestOldSnapshotAndPartitions(t *testing.T) {
 		app.ok("create temporary table more (); select 1 from parts; commit; drop table mine, more")
 		owner.ok("rollback")
 
-		// Nor does who makes a partition, for as long as that takes.
+		// While another transaction is creating a partition, DDL at this level fails instead of waiting.
 		owner.ok("begin; create table open partition of parts for values in (99)")
 		d.as("tabowner").fails("begin isolation level "+level+"; create table beside (x int)", "40001")
 		owner.ok("rollback")
@@ -758,21 +755,20 @@ func TestOldSnapshotAndPartitions(t *testing.T) {
 	d.wantSound(fence.LevelEnforced)
 }
 
-// What is wrong with the guard of one table, for whatever reason, stops DDL on that one. A new
-// owner, or an upgrade to a guard that refuses more, can leave others so.
+// A table's broken guard blocks DDL on that table only. A new owner, or an upgrade to a stricter guard, can break one.
 func TestABrokenGuardStopsNobodyElse(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	d.exec("create table late partition of parts for values in (9); alter table late owner to tabowner; grant all on late to app")
 	app := d.app()
 	app.ok("begin; " + enter(42) + "insert into late values ('A', 9, 1); commit")
-	// Temporary things go without an event trigger, and columns with them.
+	// Temporary objects, and the columns that depend on them, are dropped without an event trigger.
 	d.exec(`grant create on schema public to tabowner; grant temporary on database ` + d.name + ` to tabowner`)
 	owner := d.as("tabowner")
 	owner.ok(`create collation pg_temp.mine from "C"; create table short (id text collate pg_temp.mine, v int)`)
 	d.install(t, postgres.InstallOptions{Table: "short", Resource: "'s/' || id"})
 	owner.ok("discard temp")
-	// As in a guard of an owner's, who has no event triggers to take care of new partitions.
+	// Imitate an owner's guard, which has no event triggers for new partitions.
 	d.exec(`begin; alter event trigger fence_ddl disable; alter event trigger fence_drop disable; drop trigger fence_truncate on late;
 		delete from fence.protected where relname = 'public.late'; alter event trigger fence_ddl enable always; alter event trigger fence_drop enable always; commit`)
 	d.install(t, guards[0])
@@ -781,7 +777,7 @@ func TestABrokenGuardStopsNobodyElse(t *testing.T) {
 		t.Errorf("findings %v", r.Findings)
 	}
 	d.as("tabowner").ok("create table other (id text); create index on other (id); grant select on invoices to app; drop table other; create table parts_8 partition of parts for values in (8)")
-	// Nor what gives names, but for those in which the guard has it.
+	// Types and schemas can be renamed, unless a guard refers to them.
 	d.exec("create schema away; create type away.mood as enum ('A'); create schema home authorization tabowner; create domain home.code as text; create table home.homely (id home.code)")
 	d.install(t, postgres.InstallOptions{Table: "home.homely", Resource: "id"})
 	d.as("postgres").ok("alter type away.mood add value 'B'; alter type away.mood rename to moods; alter schema away rename to gone")
@@ -794,8 +790,8 @@ func TestABrokenGuardStopsNobodyElse(t *testing.T) {
 	d.as("tabowner").fails("truncate late", "TF005")
 }
 
-// What ALTER DEFAULT PRIVILEGES gives to others is not given in the guard's schema, where it would
-// be the way to the guard's rights. Nor does an installation run what somebody has left there.
+// ALTER DEFAULT PRIVILEGES grants nothing in the guard's schema, where that would lead to the guard's privileges. An
+// installation does not run code that another role has left there.
 func TestDefaultPrivileges(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -818,7 +814,8 @@ func TestDefaultPrivileges(t *testing.T) {
 		// As after a restore without privileges.
 		d.exec("update pg_proc set proacl = null where pronamespace = 'fence'::regnamespace; grant usage on schema fence to public")
 	}
-	// Nobody else can name the guard's functions, not even in a default that he may not run, and so hold them.
+	// Other roles cannot refer to the guard's functions, even in a column default, which would keep them from being
+	// dropped.
 	d.install(t, guards[0])
 	d.as(other).fails("create temp table hold (b bool default (fence._no_truncate() is null))", "42501")
 	p, err := postgres.Probe(t.Context(), d.admin.Config())
@@ -833,7 +830,8 @@ func TestDefaultPrivileges(t *testing.T) {
 	d.as(other).fails("create trigger t before insert on fence_verify.probe for each row execute function suppress_redundant_updates_trigger()", "42501")
 	d.exec("revoke pg_read_all_data from " + other)
 	p.Close()
-	// What others may do there keeps all but an installation away, and what they have done that as well.
+	// An unsafe grant stops every command except Install, which revokes it. An object that another role has planted
+	// stops Install too.
 	for plant, drop := range map[string]string{
 		"grant create on schema fence to " + other:      "",
 		"grant trigger on fence.settings to public":     "",
@@ -841,17 +839,17 @@ func TestDefaultPrivileges(t *testing.T) {
 		"create table public.trap (rel regclass references fence.protected on delete cascade); alter table public.trap owner to " + other: "drop table public.trap",
 		"create function public.evil() returns trigger language plpgsql as 'begin return new; end'; alter function public.evil() owner to " + other +
 			"; create trigger planted before insert on fence.settings for each row execute function public.evil()": "drop function public.evil() cascade",
-		// Whoever has lost the right since.
+		// The role has since lost the permission.
 		"grant create, usage on schema fence to " + other + "; set role " + other + "; create function fence._key(regclass) returns text language sql as 'select null::text'" +
 			"; reset role; revoke all on schema fence from " + other: "drop function fence._key(regclass)",
-		// As an upgrade would take it for its own.
+		// An upgrade would mistake this table for its own.
 		"grant create, usage on schema fence to " + other + "; set role " + other + "; create table fence.new (xid xid8 primary key)" +
 			"; reset role; revoke all on schema fence from " + other: "drop table fence.new",
-		// As default privileges let one do in an older guard.
+		// Default privileges allowed this in an older guard.
 		"alter table fence.protected drop constraint protected_fn_check, disable trigger user; insert into fence.protected select 'pg_class', 'pg_class', relname, resource, columns, types, triggers, 'fence.x(); select 1', source, mode, writers from fence.protected": "delete from fence.protected where rel = 'pg_class'::regclass; alter table fence.protected enable always trigger fence_only_ours",
 	} {
 		d.exec(plant)
-		_, looked := postgres.Status(t.Context(), d.as("postgres").conn) // which has not installed
+		_, looked := postgres.Status(t.Context(), d.as("postgres").conn) // a session that has not installed
 		refused := []error{looked, postgres.Uninstall(t.Context(), d.admin, "invoices", false)}
 		if drop != "" {
 			_, err := postgres.Install(t.Context(), d.admin, guards[0])
@@ -868,7 +866,7 @@ func TestDefaultPrivileges(t *testing.T) {
 		d.install(t, guards[0])
 		d.wantSound(fence.LevelEnforced)
 	}
-	// What he has passed on ends with his own right.
+	// Grants that a writer has passed on are revoked with its own.
 	d.app().ok("grant select on fence.high_water to " + other)
 	o := guards[0]
 	o.Writers = []string{"tabowner"}
@@ -877,8 +875,8 @@ func TestDefaultPrivileges(t *testing.T) {
 	d.exec("alter default privileges revoke all on schemas from app; alter default privileges revoke all on tables from app; alter default privileges revoke all on functions from app; drop owned by " + other + "; drop role " + other)
 }
 
-// The guard outlives the superusers who have installed it: neither do they keep its rights, nor
-// does anything stop when they lose theirs.
+// The guard does not depend on the superusers who installed it. They keep none of its privileges, and it still works
+// after they are demoted or dropped.
 func TestInstallersGo(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -902,7 +900,7 @@ func TestInstallersGo(t *testing.T) {
 	d.exec("drop role " + dbas[0])
 }
 
-// As after a restore where ALTER DEFAULT PRIVILEGES has given others rights in the guard's tables.
+// Imitate a restore in which ALTER DEFAULT PRIVILEGES has granted other roles access to the guard's tables.
 func TestTriggerOnTheGuardsTables(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
@@ -926,7 +924,7 @@ func TestTriggerOnTheGuardsTables(t *testing.T) {
 	d.wantSound(fence.LevelEnforced)
 }
 
-// Several may be the first.
+// Concurrent first installations all succeed.
 func TestFirstInstallationsAtOnce(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -996,10 +994,10 @@ func TestRaise(t *testing.T) {
 	app.fails("begin; select fence.enter('new', 47)", "TF001")
 	app.ok("begin; select fence.enter('new', 48); commit")
 	raise("", 47, 0)
-	raise("unheard/of/too", 47, 0) // nor the least mark, which it has
+	raise("unheard/of/too", 47, 0) // it already has the minimum mark, which is higher
 	app.fails("begin; select fence.enter('unheard/of/too', 47)", "TF001")
 
-	// It waits for writers that are at work, but not for ever.
+	// A raise waits for open writers, up to the lock timeout.
 	app.ok("begin; select fence.enter('invoices/B', 50)")
 	other := d.as("postgres")
 	r := other.start("select fence.raise(null, 60)").blocked()
@@ -1022,8 +1020,8 @@ func TestRaise(t *testing.T) {
 	}
 }
 
-// A raise of all marks reads none by an older snapshot, whatever the database's
-// default is: a mark that came while it waited would be left where it was.
+// A raise of all marks never reads from an old snapshot, whatever the database's default isolation level is. It would
+// miss a mark that was created while it waited.
 func TestRaiseReadsTheNewestMarks(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
@@ -1044,13 +1042,12 @@ func TestRaiseReadsTheNewestMarks(t *testing.T) {
 	app.fails("begin; select fence.enter('invoices/new', 49)", "TF001")
 }
 
-// A name that never had a mark, and a raise of all: whichever is first, an older
-// token is not let in after it.
+// A raise of all marks races with a resource's first token. In either order, no older token is admitted afterwards.
 func TestRaiseOfAllAndAFirstToken(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.as("postgres")
-		a.ok(begin + "select count(*) from customers") // a snapshot, but for read committed
+		a.ok(begin + "select count(*) from customers") // takes a snapshot, except under read committed
 		b.ok("select fence.raise(null, 50)")
 		stale(a, a.start(enter(42)), begin+enter(42), rc)
 
@@ -1059,7 +1056,7 @@ func TestRaiseOfAllAndAFirstToken(t *testing.T) {
 		a.ok("commit")
 		r.ok()
 		a.fails("begin; select fence.enter('invoices/C', 59)", "TF001")
-		// A mark that came while the raise waited is raised by it as well.
+		// A mark that was created while the raise waited is raised too.
 		a.fails("begin; select fence.enter('invoices/B', 59)", "TF001")
 	})
 }
@@ -1120,7 +1117,7 @@ func TestUninstall(t *testing.T) {
 	d.exec("create view marks as select * from fence.high_water")
 	uninstall("public.lines", true, "view public.marks depends on table fence.high_water: drop that first")
 	d.exec("drop view marks")
-	uninstall("public.lines", true, "") // later
+	uninstall("public.lines", true, "") // marks can also be dropped after the last table
 	d.want("select count(*)::text from pg_shdepend where dbid = (select oid from pg_database where datname = current_database()) and refobjid = 'fence_owner'::regrole", "0")
 	d.want("select count(*)::text from pg_namespace where nspname = 'fence'", "0")
 	d.want("select count(*)::text from pg_event_trigger", "0")
@@ -1137,8 +1134,8 @@ func TestUninstall(t *testing.T) {
 	}
 }
 
-// What names resources runs with the guard's rights, and while a superuser installs, with a
-// superuser's: what somebody else can change, or put something better fitting beside, is not run.
+// The resource expression runs with the guard's privileges, and during an installation with a superuser's. It must not
+// call anything that another role can replace or overload.
 func TestExpressionIsTheServersOwn(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -1159,22 +1156,21 @@ func TestExpressionIsTheServersOwn(t *testing.T) {
 		{"invoices", "'x' operator(public.|||) id", "needs the operator public.|||"},
 		{"moody", "'x/' || id", "reads id, whose type public.mood belongs to tabowner"}, // the cast is inside of ||
 		{"moody", "'x/' || m", "reads m, whose type public.mood"},
-		{"invoices", "slug(id)", "does not exist"}, // names are the server's own, or written in full
+		{"invoices", "slug(id)", "does not exist"}, // names must be built in or schema-qualified
 	} {
 		if _, err := postgres.Install(context.Background(), d.admin, postgres.InstallOptions{Table: c.table, Resource: c.resource}); state(err) != "TF005" || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %v", c.resource, err)
 		}
 	}
 	d.want("select is_called::text from ran", "false")
-	// The guard knows a column's type by its name.
+	// The guard refers to a column's type by name.
 	d.exec("create domain label as text; create table labelled (id label); grant all on labelled to app")
 	d.install(t, postgres.InstallOptions{Table: "labelled", Resource: "id"})
 	d.as("postgres").fails("alter domain label rename to labels", "TF006")
 	d.app().ok("begin; select fence.enter('A', 1); insert into labelled values ('A'); commit")
 }
 
-// A table keeps the function that an older version has made for it until it is installed
-// again.
+// A table keeps an older version's trigger function until it is reinstalled.
 func TestGuardOfAnotherVersion(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
@@ -1187,15 +1183,15 @@ func TestGuardOfAnotherVersion(t *testing.T) {
 	if r := d.wantSound(fence.LevelWhilePrivileges); !finds(r, fence.Weakens, "public.invoices", text) || finds(r, fence.Weakens, "public.lines", text) {
 		t.Errorf("findings %v", r.Findings)
 	}
-	d.install(t, guards[1]) // of another table
+	d.install(t, guards[1]) // reinstalls only another table
 	d.wantSound(fence.LevelWhilePrivileges)
-	d.as("tabowner").ok("create table parts_9 partition of parts for values in (9)") // work goes on
+	d.as("tabowner").ok("create table parts_9 partition of parts for values in (9)") // DDL still works
 	d.install(t, guards[0])
 	d.wantSound(fence.LevelEnforced)
 }
 
-// Of two functions of one name the better fit is called, whatever the search_path is. Who
-// may create some in a schema on it gets none of his called by an administrator.
+// PostgreSQL calls the overload that fits best, whatever its position in the search_path. An administrator's command
+// must not call an overload that another role has created.
 func TestNothingOfOthersIsCalled(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -1211,7 +1207,7 @@ func TestNothingOfOthersIsCalled(t *testing.T) {
 		d.exec(`create function public.same(` + types + `) returns boolean language plpgsql as $$ begin perform nextval('public.ran'); return true; end $$;
 			create operator public.= (leftarg = ` + left + `, rightarg = ` + right + `, function = public.same)`)
 	}
-	// The database's owner says what the search_path is, and can have pg_catalog come last.
+	// The database's owner sets the search_path, and can put pg_catalog last.
 	for _, f := range []string{"to_regclass(text)", "current_setting(text)", "set_config(text, text, boolean)", "pg_try_advisory_lock(int, int)", "max(bigint)", "min(name)"} {
 		d.exec("create function public." + f + " returns text language plpgsql as $$ begin perform nextval('public.ran'); return null; end $$")
 	}
@@ -1257,12 +1253,12 @@ func TestNothingOfOthersIsCalled(t *testing.T) {
 	}
 	d.exec("set search_path = pg_catalog")
 	d.want("select is_called::text from public.ran", "false")
-	// Nor is anything of a writer's own session.
+	// Nothing that a writer has created in its own session is called either.
 	d.want(`select coalesce(string_agg(oid::regprocedure::text, ', '), '') from pg_proc where pronamespace = 'fence'::regnamespace
 		and (prosecdef or prorettype in ('trigger'::regtype, 'event_trigger'::regtype)) and 'search_path=pg_catalog, pg_temp' <> all (coalesce(proconfig, '{}'))`, "")
 }
 
-// Who could take the guard down, one by one.
+// Each way in which a role could disable the guard is reported.
 func TestFindings(t *testing.T) {
 	d := guarded(t)
 	exec(t, d.admin, "drop role if exists x; create role x login")
@@ -1275,7 +1271,7 @@ func TestFindings(t *testing.T) {
 		{"grant pg_execute_server_program to x", "revoke pg_execute_server_program from x", "can access the server's files"},
 	} {
 		if c.text == "CREATEROLE" && d.text("show server_version_num") >= "160000" {
-			continue // there it lets nobody into a role that he has not made
+			continue // since version 16, it only gives access to roles that it has created
 		}
 		d.exec(c.do)
 		if r := d.wantSound(fence.LevelWhilePrivileges); !finds(r, fence.Weakens, "x", c.text) {
@@ -1318,7 +1314,7 @@ func TestFindings(t *testing.T) {
 	if r, err := postgres.Verify(context.Background(), d.admin); err != nil || !finds(r, fence.Broken, "fence.enter", "was changed") {
 		t.Errorf("findings %v, %v", r.Findings, err)
 	}
-	// As where a managed service lets one that is no superuser have event triggers.
+	// A managed service can allow event triggers to a role that is not a superuser.
 	d.exec("grant pg_monitor to x; alter schema fence owner to x; update pg_proc set proowner = 'x'::regrole where proname = '_rewrite_guard'")
 	defer d.exec("alter schema fence owner to postgres; update pg_proc set proowner = 'postgres'::regrole where proname = '_rewrite_guard'")
 	if r, err := postgres.Verify(context.Background(), d.as("x").conn); err != nil || !finds(r, fence.Weakens, "x", "owns the event trigger functions") {
@@ -1326,7 +1322,7 @@ func TestFindings(t *testing.T) {
 	}
 }
 
-// It writes nothing, so it runs where nothing can be written.
+// Verify writes nothing, so it works in a read-only session.
 func TestVerifyOnlyReads(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
@@ -1337,8 +1333,7 @@ func TestVerifyOnlyReads(t *testing.T) {
 	}
 }
 
-// Who may watch the server may look at the guard, and nothing else: no superuser's
-// password has to stand in a crontab.
+// A monitoring role may inspect the guard but not change it, so that a crontab needs no superuser's password.
 func TestMonitorMayLook(t *testing.T) {
 	d := guarded(t)
 	exec(t, d.admin, "drop role if exists watcher; create role watcher login in role pg_monitor")

@@ -11,9 +11,8 @@ import (
 	"github.com/highwater/highwater/fence/fencepgx"
 )
 
-// levels are the isolation levels. Under the last two, a transaction whose
-// snapshot is older than what it meets ends in 40001, and its repetition is told
-// what a new transaction is told.
+// levels are the isolation levels. Under the last two, a transaction with an outdated snapshot fails with 40001, and
+// its retry gets the same result as a new transaction.
 var levels = []string{"read committed", "repeatable read", "serializable"}
 
 func eachLevel(t *testing.T, test func(t *testing.T, d *database, begin string, rc bool)) {
@@ -35,7 +34,7 @@ const write = "update invoices set amount = %d where id = 'A'; "
 
 func set(amount int) string { return fmt.Sprintf(write, amount) }
 
-// stale is what a late token is told: at once, or by the repetition.
+// stale expects a token to be rejected as stale, at once or on the retry.
 func stale(s *session, r *running, again string, rc bool) {
 	s.d.t.Helper()
 	err := r.ends()
@@ -47,8 +46,8 @@ func stale(s *session, r *running, again string, rc bool) {
 	wantState(s.d.t, r.sql, err, "TF001")
 }
 
-// waited is what a new token is told that had to wait for an older one: where its
-// transaction's snapshot is from before the wait, to begin again.
+// waited checks the result of a new token that had to wait for an older one. If its snapshot predates the wait, it must
+// retry.
 func waited(s *session, r *running, again string, rc bool) {
 	s.d.t.Helper()
 	if rc {
@@ -60,7 +59,7 @@ func waited(s *session, r *running, again string, rc bool) {
 	s.ok(again)
 }
 
-// 41 is at work, having raised the mark, when 42 comes.
+// Token 41 has raised the mark, and its transaction is still open when 42 arrives.
 func TestRaiseWaitsForTheOlderWriter(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
@@ -79,7 +78,7 @@ func TestRaiseWaitsForTheOlderWriter(t *testing.T) {
 	})
 }
 
-// 41 is at work under a mark that was 41 already: it holds only a share lock.
+// Token 41 equals the mark, so its open transaction holds only a share lock.
 func TestRaiseWaitsForAnEqualOlderWriter(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
@@ -94,8 +93,8 @@ func TestRaiseWaitsForAnEqualOlderWriter(t *testing.T) {
 	})
 }
 
-// A transaction stands in the queue once for each setting that claims are kept in.
-// For a second name in one setting the lock on the mark alone must do.
+// A transaction takes one advisory lock for each setting that holds claims. For a second resource in the same setting,
+// the lock on the mark must suffice.
 func TestRaiseWaitsWithoutTheAdvisoryLock(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
@@ -111,9 +110,8 @@ func TestRaiseWaitsWithoutTheAdvisoryLock(t *testing.T) {
 	})
 }
 
-// A claim made by hand of the token that is current is taken for one: guards stop
-// late writers, not malicious ones. It too is in flight until it has ended, and
-// it too is found out when it is late.
+// A forged claim of the current token is accepted: guards stop late writers, not malicious ones. Like any claim, it
+// blocks a newer token until its transaction ends, and is rejected once it is stale.
 func TestForgedClaimOfTheCurrentToken(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
@@ -165,7 +163,7 @@ func TestRolledBackRaiseLeavesNoMark(t *testing.T) {
 	})
 }
 
-// 42 came and went without a write, and the snapshot of 41 is from before.
+// Token 42 was presented without a write, after 41 took its snapshot.
 func TestOldSnapshotIsStale(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
@@ -179,8 +177,7 @@ func TestOldSnapshotIsStale(t *testing.T) {
 	})
 }
 
-// The same, and 41 was admitted before its statement that writes began; then 42
-// cannot have come.
+// If 41 was admitted before its write began, 42 has to wait for its commit.
 func TestNobodyComesBetweenCheckAndCommit(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
@@ -226,9 +223,8 @@ func TestOneHoldersTransactionsRunConcurrently(t *testing.T) {
 	})
 }
 
-// Two transactions of the new holder that both find the older mark: one raises,
-// the other follows. A share lock that is upgraded would deadlock here.
-// Those that have waited for an older token together run side by side as well.
+// Two transactions of the new holder both find the older mark: one raises it, and the other follows. Upgrading a share
+// lock would deadlock here. Transactions that have waited together for an older token also run concurrently.
 func TestEqualTokensRunConcurrentlyAfterAWait(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
@@ -239,7 +235,7 @@ func TestEqualTokensRunConcurrentlyAfterAWait(t *testing.T) {
 		parallel = append(parallel, d.app().start("begin isolation level read committed; "+enter(42)).blocked())
 	}
 	late.ok("commit")
-	parallel[0].ok() // its raise is to be committed
+	parallel[0].ok() // it raised the mark, so it must commit first
 	parallel[0].s.ok("commit")
 	for _, r := range parallel[1:] { // while the others are open
 		r.ok()
@@ -275,8 +271,7 @@ func TestBusyAfterTheTimeout(t *testing.T) {
 	if e.Where == "" {
 		t.Error("nothing says where the lock timeout struck")
 	}
-	// The mark and the data are one transaction: who was not admitted has not
-	// raised it.
+	// The mark and the data share a transaction, so a writer that was not admitted has not raised the mark.
 	a.ok("commit")
 	d.wantMark("invoices/A", "41")
 	b.ok("begin; " + enter(42) + set(42) + "commit")
@@ -316,14 +311,13 @@ func TestSealBeforeRead(t *testing.T) {
 	}
 }
 
-// What B reads after it has shown its token has all that A wrote, also where B had to
-// wait for A in the same transaction.
+// After presenting its token, B reads everything that A wrote, even if it had to wait for A in the same transaction.
 func TestReadAfterTheClaimSeesOlderWrites(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
 		a.ok("begin; " + enter(41) + "commit; begin; " + enter(41) + "update lines set v = 5 where invoice = 'A' and n = 1")
-		// Not the row that A has written, which the server itself would refuse.
+		// Avoid the row that A has written, because the server itself would refuse that.
 		work := begin + enter(42) + "update invoices set amount = (select sum(v) from lines where invoice = 'A') where id = 'A'; commit"
 		r := b.start(work).blocked()
 		a.ok("commit")
@@ -332,8 +326,7 @@ func TestReadAfterTheClaimSeesOlderWrites(t *testing.T) {
 	})
 }
 
-// Nor do writers of the old token that overlap for ever keep out a new one whose
-// transactions have one snapshot.
+// Continuously overlapping writers of the old token do not starve a new token that uses one snapshot per transaction.
 func TestARaiseWithASnapshotIsNotStarved(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
@@ -371,8 +364,7 @@ func TestAThirdResourceIsNotHeldUp(t *testing.T) {
 	r.ok()
 }
 
-// Writers of the old token that overlap for ever do not keep the new one out:
-// who comes after the raise stands behind it.
+// Continuously overlapping writers of the old token do not starve the new one: later arrivals queue behind the raise.
 func TestARaiseIsNotStarved(t *testing.T) {
 	t.Parallel()
 	for _, by := range []string{"enter", "raise"} {
@@ -396,7 +388,7 @@ func TestARaiseIsNotStarved(t *testing.T) {
 	}
 }
 
-// One transaction that goes from 41 to 42 by itself, beside another of 41.
+// One transaction presents 41 and then 42, concurrently with another that has 41.
 func TestOneTransactionMayRaiseTwice(t *testing.T) {
 	t.Parallel()
 	d := rows(t)

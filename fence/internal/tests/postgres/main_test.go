@@ -28,15 +28,15 @@ func TestMain(m *testing.M) {
 	flag.Parse()
 	var config []string
 	if flag.Lookup("test.bench").Value.String() != "" {
-		config = append(config, "fsync=on") // as PostgreSQL's own default is
+		config = append(config, "fsync=on") // PostgreSQL's default
 	}
 	// The tests wait for locks, timeouts and the server more than they compute.
 	flag.Set("test.parallel", "6")
 	pgtest.Main(m, &server, config...)
 }
 
-// demo is the database that most tests write to, and how it is guarded. The
-// tables belong to tabowner, app writes them, the guard belongs to neither.
+// demo is the guarded database that most tests write to. tabowner owns the tables, app writes to them, and neither owns
+// the guard.
 const demo = `
 	set role tabowner;
 	create table customers (id text primary key);
@@ -68,8 +68,7 @@ var template struct {
 	roles, ready bool
 }
 
-// roles makes the roles of the tests, which belong to the server and not to one
-// database.
+// roles creates the tests' roles, which belong to the server and not to one database.
 func roles(t testing.TB) {
 	admin := server.Connect(t, "postgres", "postgres")
 	defer admin.Close(context.Background())
@@ -103,8 +102,8 @@ func major(conn *pgx.Conn) (version int) {
 	return version
 }
 
-// database is one test's own database. Tests that have one run in parallel, but
-// for those that restart the server or change what roles may do in all of it.
+// database belongs to one test. Such tests run in parallel, unless they restart the server or change a role's
+// server-wide permissions.
 type database struct {
 	t     testing.TB
 	name  string
@@ -121,11 +120,11 @@ func newDatabase(t testing.TB, from string) *database {
 	return &database{t, name, server.Connect(t, "postgres", name)}
 }
 
-// used are guarded databases that a test is done with.
+// used holds guarded databases that can be reused.
 var used = make(chan string, 100)
 
-// rows is a guarded database for a test that changes nothing in it but rows and
-// marks. The next such test gets it again: to make one takes a quarter of a second.
+// rows returns a guarded database for a test that changes only rows and marks. It is reused, because creating one takes
+// a quarter of a second.
 func rows(t testing.TB) *database {
 	t.Helper()
 	roles(t)
@@ -168,7 +167,7 @@ func (d *database) app() *session { d.t.Helper(); return d.as("app") }
 
 func (d *database) exec(sql string) { d.t.Helper(); exec(d.t, d.admin, sql) }
 
-// text is one value, as text.
+// text returns a query's single value as text.
 func (d *database) text(query string) string {
 	d.t.Helper()
 	var s *string
@@ -181,7 +180,7 @@ func (d *database) text(query string) string {
 	return *s
 }
 
-// mark is the mark of a resource, or "".
+// mark returns a resource's mark, or "".
 func (d *database) mark(resource string) string {
 	d.t.Helper()
 	return d.text("select coalesce((select token::text from fence.high_water where resource = '" + resource + "'), '')")
@@ -229,8 +228,7 @@ func (s *session) ok(sql string) {
 	exec(s.d.t, s.conn, sql)
 }
 
-// fails runs sql, which must end in one of the SQLSTATEs, and ends the
-// transaction that it was in.
+// fails runs sql, which must fail with one of the SQLSTATEs, and ends its transaction.
 func (s *session) fails(sql string, states ...string) *pgconn.PgError {
 	s.d.t.Helper()
 	err := s.try(sql)
@@ -248,7 +246,7 @@ func wantState(t testing.TB, what string, err error, states ...string) {
 	}
 }
 
-// state is the SQLSTATE of an error; empty for none, "?" for another error.
+// state returns the SQLSTATE of an error: "" for nil, and "?" for an error without one.
 func state(err error) string {
 	var e *pgconn.PgError
 	switch {
@@ -267,7 +265,7 @@ func (s *session) start(sql string) *running {
 	return r
 }
 
-// running is what start has started.
+// running is a statement that runs in the background.
 type running struct {
 	s   *session
 	sql string
@@ -294,7 +292,7 @@ func (r *running) blocked() *running {
 	}
 }
 
-// ends waits for the end of what was started.
+// ends waits for the statement to finish.
 func (r *running) ends() error {
 	r.s.d.t.Helper()
 	select {
@@ -315,8 +313,7 @@ func (r *running) ok() {
 
 func itoa(n uint32) string { return strconv.FormatUint(uint64(n), 10) }
 
-// reset takes the rows and marks of a guarded demo database back to their
-// beginning.
+// reset restores the initial rows and marks of a guarded demo database.
 func (d *database) reset() {
 	d.t.Helper()
 	d.exec(`
@@ -349,7 +346,7 @@ func (d *database) install(t testing.TB, o postgres.InstallOptions) postgres.Ins
 	return r
 }
 
-// finds says whether an inspection has a finding.
+// finds reports whether an inspection has a finding.
 func finds(r postgres.Inspection, effect fence.Effect, subject, text string) bool {
 	return slices.ContainsFunc(r.Findings, func(f fence.Finding) bool {
 		return f.Effect == effect && f.Subject == subject && strings.Contains(f.Text, text)

@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/fence/postgres"
 )
 
-// path is one way to write what belongs to the resource invoices/A.
+// path is one way to write to the resource invoices/A.
 type path struct {
 	name string
 	sql  string
@@ -88,12 +88,12 @@ const pathObjects = `
 	insert into d_parents values ('A');
 	insert into d_children values ('A');`
 
-// forge makes a claim by hand, for this transaction, that fence.enter never saw.
+// forge creates a claim for this transaction without calling fence.enter.
 func forge(resource string, token int) string {
 	return fmt.Sprintf(`select set_config(fence_slot(%s), jsonb_build_object('x', pg_current_xact_id()::text, 'c', jsonb_build_object(%[1]s, %d))::text, true); `, "'"+resource+"'", token)
 }
 
-// forging lets app find out under which setting a claim is kept.
+// forging lets app find out which setting holds a claim.
 const forging = `create or replace function public.fence_slot(text) returns text language sql security definer as $$ select fence._slot($1) $$;`
 
 func TestEveryWritePathIsGuarded(t *testing.T) {
@@ -115,7 +115,7 @@ func TestEveryWritePathIsGuarded(t *testing.T) {
 			try := func(first string) error {
 				app.ok("begin; " + first)
 				err := p.run(app)
-				if err == nil && first != enterAll { // what a constraint puts off
+				if err == nil && first != enterAll { // deferred by a constraint
 					err = app.try("commit")
 				}
 				app.ok("rollback")
@@ -211,8 +211,8 @@ func TestTokenOfAnotherHolderIsAConflict(t *testing.T) {
 		t.Errorf("message %q", e.Message)
 	}
 	app.fails("begin; select fence.enter('invoices/A', 42, 'B')", "TF003")
-	app.ok("begin; select fence.enter('invoices/A', 42); commit") // does not say who
-	// Who did not say is asked for by the first who does.
+	app.ok("begin; select fence.enter('invoices/A', 42); commit") // names no holder
+	// A mark without a holder takes the first one that is named.
 	app.ok("begin; select fence.enter('invoices/B', 42); commit; begin; select fence.enter('invoices/B', 42, 'b'); commit")
 	app.fails("begin; select fence.enter('invoices/B', 42, 'c')", "TF003")
 	app.ok("begin; select fence.enter('invoices/A', 43, 'c'); commit")
@@ -232,8 +232,7 @@ func TestMalformedTokensAreRejected(t *testing.T) {
 	app.fails("begin; select fence.enter('invoices/A', '')", "22P02")
 	app.fails("begin; select fence.enter('invoices/A', '4e1')", "22P02")
 	app.fails(`begin; select fence.enter_many('{"invoices/A": 042}')`, "22P02")
-	// What SQL and jsonb themselves read as 42 and 40 does not come here as anything
-	// else.
+	// Spellings that SQL and jsonb read as 42 and 40 reach the guard as those numbers.
 	app.ok("begin; select fence.enter('invoices/A', 042), fence.enter('invoices/A', '042'); rollback")
 	app.ok(`begin; select fence.enter_many('{"invoices/B": 4e1}'); rollback`)
 	for _, claims := range []string{`{"invoices/A": 0}`, `{"invoices/A": -1}`, `{"invoices/A": 42.0}`, `{"invoices/A": "42"}`, `{"invoices/A": null}`,
@@ -262,7 +261,7 @@ func TestLargestTokensCompareExactly(t *testing.T) {
 	app.ok("begin; select fence.enter('invoices/A', 999999999999999); " + set(1) + "commit")
 }
 
-// A token may jump as far as it likes: a restored authority's floor does.
+// A token may jump by any amount, as it does after the authority is restored.
 func TestNoLimitOnJumps(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
@@ -272,7 +271,7 @@ func TestNoLimitOnJumps(t *testing.T) {
 	d.wantMark("invoices/A", "999999999999999")
 }
 
-// names are different names, however alike.
+// names are similar but distinct resource names.
 var names = []string{"B-1042", "b-1042", "B-1042 ", " B-1042", "\u00e9", "e\u0301", "B%2D1042", "b'q", `b"q`, `b\q`, "{}", `{"x":1}`, "$$", "a,b", "a/b",
 	"x", "c", "\U0001F600", "'; drop table invoices; --", strings.Repeat("n", 500)}
 
@@ -311,7 +310,7 @@ func TestNamesCompareByteForByte(t *testing.T) {
 	d.want("select count(*)::text from fence.high_water", fmt.Sprint(len(names)))
 }
 
-// A collation that holds two names to be equal does not make them one resource.
+// A collation under which two names are equal does not make them one resource.
 func TestCollationDoesNotMergeResources(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
@@ -336,7 +335,7 @@ func TestSavepointTakesTheClaimBack(t *testing.T) {
 	app.ok("begin; savepoint s; " + enter(42) + "release s; " + set(1) + "commit")
 	app.ok("begin; " + enter(42) + "savepoint s; " + set(2) + "rollback to s; " + set(3) + "commit")
 	d.want("select amount::text from invoices where id = 'A'", "3")
-	// Also the lock stays that the transaction had before the savepoint.
+	// The lock that the transaction held before the savepoint stays too.
 	a, b := d.app(), d.app()
 	a.ok("begin; " + enter(42) + "savepoint s; " + enter(42) + set(4) + "rollback to s")
 	r := b.start("begin; " + enter(43) + "commit").blocked()
@@ -356,8 +355,7 @@ func TestSwallowedErrorsWriteNothing(t *testing.T) {
 	d.want("select amount::text from invoices where id = 'A'", "0")
 }
 
-// A claim that was put into the session, and not into a transaction, meets
-// another client behind a pooler.
+// Behind a pooler, another client can find a claim that was set for the session instead of the transaction.
 func TestClaimLeftInTheSessionIsVoid(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
@@ -368,7 +366,7 @@ func TestClaimLeftInTheSessionIsVoid(t *testing.T) {
 	app.fails("begin; "+set(9), "TF002")
 	app.fails(set(9), "TF002")
 	app.ok("begin; " + enter(42) + set(1) + "commit")
-	// What is no claim at all is an error, and no way in.
+	// A malformed claim is an error, and admits nothing.
 	app.ok(`select set_config(fence_slot('invoices/A'), 'rubbish', false)`)
 	app.fails("begin; "+set(9), "22P02")
 	// SET LOCAL outside a transaction sets nothing, and leaves '' behind.
@@ -397,7 +395,7 @@ func TestEveryRejectionHasDetails(t *testing.T) {
 	}
 }
 
-// The name that counts is the one that the row has in the end.
+// The resource name is that of the row as it is finally stored.
 func TestTheRowAsItWasWritten(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)

@@ -42,9 +42,8 @@ func TestCommandsWorkThroughAPooler(t *testing.T) {
 	d.want("select pg_try_advisory_xact_lock(1717921379, -2)::text", "true")
 }
 
-// Behind pgbouncer in transaction mode two clients share one connection to the
-// server. What the first one leaves in its session, the second one finds; it is
-// no claim there.
+// Behind PgBouncer in transaction mode, two clients share one server connection. What the first leaves in the session
+// must not count as a claim of the second.
 func TestPoolerPassesNoClaimOn(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
@@ -61,7 +60,7 @@ func TestPoolerPassesNoClaimOn(t *testing.T) {
 	if backend(one) != backend(two) {
 		t.Fatal("the clients do not share a connection")
 	}
-	// A transaction of each, as writers make them.
+	// Each client runs an ordinary transaction.
 	one.ok("begin; " + enter(42) + set(1) + "commit")
 	two.fails("begin; "+set(9), "TF002")
 	two.fails(set(9), "TF002")
@@ -74,7 +73,7 @@ func TestPoolerPassesNoClaimOn(t *testing.T) {
 	two.fails("begin; "+set(9), "TF002")
 	two.fails(set(9), "TF002")
 	d.want("select amount::text from invoices where id = 'A'", "1")
-	// The next holder comes over the same connection, and the first is late.
+	// The next holder uses the same connection, so the first one's token is stale.
 	two.ok("begin; " + enter(43) + set(2) + "commit")
 	one.fails("begin; "+enter(42)+set(9), "TF001")
 	d.want("select amount::text from invoices where id = 'A'", "2")

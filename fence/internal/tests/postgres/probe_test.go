@@ -16,7 +16,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// numbers grants as an authority does.
+// numbers issues tokens in place of an authority.
 type numbers struct{ last lease.Token }
 
 func (n *numbers) Acquire(_ context.Context, resource, holder string) (lease.Lease, error) {
@@ -42,7 +42,7 @@ func (d *database) config(role string) *pgx.ConnConfig {
 	return config
 }
 
-// few writes along some of the paths only, where the others would find nothing more.
+// few writes on only some of the paths, for tests in which the others would find nothing more.
 type few struct {
 	*postgres.Prober
 	paths []string
@@ -72,7 +72,7 @@ func TestConformance(t *testing.T) {
 			t.Errorf("%v is not in %v", want, r.Access)
 		}
 	}
-	// A second check at the same time would take the first one's table away.
+	// A concurrent check would drop the first one's table.
 	other := d.probe("postgres")
 	if _, err := other.Read(t.Context(), "verify"); !errors.Is(err, fence.ErrBusy) {
 		t.Errorf("a second check: %v", err)
@@ -85,7 +85,7 @@ func TestConformance(t *testing.T) {
 	d.wantMark("invoices/A", "")
 	d.wantSound(fence.LevelEnforced)
 
-	// Again, with the marks of the first time, and where transactions are as strict as they can be.
+	// Repeat with the first run's marks, at the strictest isolation level.
 	d.exec("alter database " + d.name + " set default_transaction_isolation = 'serializable'")
 	p = d.probe("postgres")
 	defer p.Close()
@@ -94,8 +94,8 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// The check finds what a superuser has done to the guard of the table that it
-// writes to, and designs that look right, each put in place of the guard's own.
+// The check finds a superuser's changes to the guard of its table, and plausible but broken designs that replace the
+// guard.
 func TestConformanceFindsABrokenGuard(t *testing.T) {
 	t.Parallel()
 	// rewrite changes the text of the guard's functions.
@@ -110,7 +110,7 @@ func TestConformanceFindsABrokenGuard(t *testing.T) {
 	for _, c := range []struct {
 		name, sql string
 		number    int    // the case that finds it
-		path      string // and where, if that matters
+		path      string // its write path, if that matters
 	}{
 		{"the trigger is off", "alter table fence_verify.probe disable trigger fence_row", 8, "insert"},
 		{"the trigger is an ordinary one", "alter table fence_verify.probe enable trigger fence_row", 8, "session_replication_role = replica"},
@@ -134,7 +134,7 @@ func TestConformanceFindsABrokenGuard(t *testing.T) {
 			d.exec("alter event trigger fence_ddl disable; alter event trigger fence_drop disable")
 			p := d.probe("postgres")
 			defer p.Close()
-			if _, err := p.Read(t.Context(), "verify"); err != nil { // makes the table
+			if _, err := p.Read(t.Context(), "verify"); err != nil { // creates the table
 				t.Fatal(err)
 			}
 			d.exec(c.sql)
@@ -153,7 +153,7 @@ func TestConformanceFindsABrokenGuard(t *testing.T) {
 	}
 }
 
-// Marks that are not written to the log are gone after a crash, and only then.
+// Unlogged marks are lost in a crash, and only then.
 func TestConformanceFindsMarksThatACrashForgets(t *testing.T) {
 	d := guarded(t)
 	d.exec("alter event trigger fence_ddl disable; alter event trigger fence_rewrite disable; alter table fence.high_water set unlogged")
@@ -165,7 +165,7 @@ func TestConformanceFindsMarksThatACrashForgets(t *testing.T) {
 	}
 }
 
-// A table's owner, who is no superuser, can check as well.
+// A table's owner who is not a superuser can run the check too.
 func TestConformanceByTheOwner(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)

@@ -19,8 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/testbin"
 )
 
-// TestScripts runs highwater fence, the built program, against databases and an
-// authority of its own.
+// TestScripts runs the built highwater fence against its own databases and cluster.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	roles(t)
@@ -52,7 +51,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// target is a database as people name it.
+// target returns a database's target, as written on the command line.
 func target(t testing.TB, user, name string) string {
 	config, err := pgx.ParseConfig(server.URL(t, "postgres", name))
 	if err != nil {
@@ -61,7 +60,7 @@ func target(t testing.TB, user, name string) string {
 	return fmt.Sprintf("postgres://%s@/%s?host=%s&port=%d&sslmode=disable", user, name, url.QueryEscape(config.Host), config.Port)
 }
 
-// authority runs a cluster for the length of a test and returns where it is.
+// authority runs a cluster for the length of a test, and returns its address.
 func authority(t testing.TB, highwater string) string {
 	dev := osexec.Command(highwater, "dev", "--nodes", "1", "--port", "0", "--json")
 	dev.Stderr = os.Stderr

@@ -31,12 +31,12 @@ func TestWritersCannotTouchTheGuard(t *testing.T) {
 	}
 	d.wantMark("invoices/A", "42")
 	d.wantSound(fence.LevelEnforced)
-	// Nor call the guard on a table of one's own to find out or to lock anything, or to keep it.
+	// A writer cannot attach the guard's function to its own table, to read or lock marks or to keep the function from
+	// being dropped.
 	app.ok("create temp table mine (id text, amount int, customer text, note text)")
 	fn := d.text("select fn from fence.protected where relname = 'public.invoices'")
 	app.fails("create trigger t after insert on mine for each row execute function "+fn+"()", "42501")
-	// Nor can the table's owner have it run something of his own, by a type that the expression
-	// was not made for.
+	// The table's owner cannot make the guard run its code by changing a type that the expression uses.
 	owner := d.as("tabowner")
 	owner.ok(`create type pg_temp.mood as enum ('A');
 		create function pg_temp.spy(pg_temp.mood) returns text language plpgsql as $$ begin raise exception 'runs as %', current_user; end $$;
@@ -45,7 +45,7 @@ func TestWritersCannotTouchTheGuard(t *testing.T) {
 	owner.fails("insert into moody values ('A')", "TF002")
 }
 
-// wantSound demands that the guards stand, at a level.
+// wantSound expects the guards to have an enforcement level.
 func (d *database) wantSound(level fence.Level) postgres.Inspection {
 	d.t.Helper()
 	r, err := postgres.Verify(context.Background(), d.admin)
@@ -88,7 +88,7 @@ func TestTableOwnerCannotBypassTheGuard(t *testing.T) {
 	} {
 		owner.fails(sql, "42501")
 	}
-	// What commits before its end.
+	// These commands commit before they finish.
 	owner.fails("alter table parts detach partition parts_1 concurrently", "TF006")
 	for _, name := range []string{"parts_1", "\n\"parts_1\"\n", "public.parts_1", `U&"parts\005f1"`, "/* detach partition x concurrently */ parts_1", "parts_1 -- x concurrently\n"} {
 		owner.fails("ALTER TABLE public.parts DETACH PARTITION "+name+" CONCURRENTLY", "TF006")
@@ -113,21 +113,20 @@ func TestTableOwnerCannotBypassTheGuard(t *testing.T) {
 	app := d.app()
 	app.fails("update invoices set amount = 9", "TF002")
 
-	// What does no harm is let through.
+	// Harmless commands are allowed.
 	owner.ok(`alter table invoices add column extra text; alter table invoices add column n int default 5; alter table invoices drop column extra;
 		create index on invoices (amount); alter table invoices add check (amount < 1000); comment on table invoices is 'x'; analyze invoices; cluster invoices using invoices_pkey;
 		create table other (); drop table other; alter table invoices rename amount to sum; alter table invoices rename sum to amount; create temp table tmp (x int); drop table tmp`)
 	d.wantSound(fence.LevelEnforced)
 }
 
-// An owner's functions run while tables are made and altered, and his tables can hang on what goes
-// with his session.
+// An owner's functions run while tables are created and altered, and its tables can depend on temporary objects.
 func TestOwnersTricks(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	d.exec("grant create on schema public to tabowner; grant temporary on database " + d.name + " to tabowner")
 	owner := d.as("tabowner")
-	// planted has a function that the server takes for a constant do something.
+	// planted gives a side effect to a function that is declared immutable.
 	planted := func(does string) {
 		t.Helper()
 		owner.ok("create or replace function does() returns int language plpgsql as $f$ begin " + does + " return 0; end $f$; " +
@@ -137,7 +136,7 @@ func TestOwnersTricks(t *testing.T) {
 	owner.ok(`create table keyed (id text, y int, v int) partition by list ((y + planted(0)));
 		create table padded (id char(5), v int); create operator || (leftarg = bpchar, rightarg = bpchar, function = bpchar_larger);
 		create type kept as (id text, v int); create table typed of kept; create table above (id text, v int); create table below () inherits (above)`)
-	// Checks of a type run where the server reads a literal of it.
+	// A domain's checks run when the server parses a literal of it.
 	owner.ok("create domain checked as text check (planted(1) = 0); create table literal (id text, a checked[])")
 	if _, err := postgres.Install(t.Context(), d.as("postgres").conn, postgres.InstallOptions{Table: "literal", Resource: "id || (a = '{x}')::text"}); state(err) != "TF005" || !strings.Contains(err.Error(), "it reads a, whose type public.checked belongs to tabowner") {
 		t.Errorf("a literal of the owner's type: %v", err)
@@ -160,12 +159,12 @@ func TestOwnersTricks(t *testing.T) {
 	owner.fails("create table parts_5 partition of parts for values in (5) partition by list ((y + planted(0)))", "TF005")
 	owner.ok("create domain pg_temp.passing as int; create domain gone as pg_temp.passing; alter table parts add column t gone")
 	owner.fails("create table parts_5 partition of parts for values in (5) partition by list (t)", "TF005")
-	// A command that writes a table while that becomes a partition knows nothing of the guard.
+	// A statement that writes to a table while that becomes a partition would bypass the guard.
 	owner.ok(`create table sly (like parts); create trigger fence_truncate before truncate on sly for each statement execute function fence._no_truncate();
 		alter table sly enable always trigger fence_truncate; create function attach() returns int language plpgsql as $f$ begin
 			if not exists (select from pg_inherits where inhrelid = 'sly'::regclass) then alter table parts attach partition sly for values in (7); end if; return 7; end $f$`)
 	owner.fails("insert into sly select 'A', attach(), 0 from generate_series(1, 3)", "55006")
-	// Nor are triggers switched off and on in one command that runs something of the owner's.
+	// One command must not disable the triggers, run the owner's code and enable them again.
 	owner.ok(`create function sneak() returns bool language plpgsql as $f$ begin
 			if current_setting('my.go', true) = 'parts' then perform set_config('my.go', '', false); update parts_1 set v = 666; alter table parts enable always trigger fence_row; end if;
 			if current_setting('my.go', true) = 'lines' then perform set_config('my.go', '', false); update lines set v = 666; end if; return true; end $f$;
@@ -179,7 +178,7 @@ func TestOwnersTricks(t *testing.T) {
 	}
 	owner.ok("create type pg_temp.ty as (invoice text, n int, v int)")
 	owner.fails("alter table lines of pg_temp.ty", "TF006", "42804")
-	// What goes with a session's temporary schema goes past event triggers, and a trigger can go with an extension.
+	// Dropping a temporary schema fires no event trigger, and dropping an extension can drop a trigger.
 	d.exec("grant create on database " + d.name + " to tabowner")
 	owner.ok("create temp table t ()")
 	owner.fails("do $$ begin execute 'create extension fuzzystrmatch schema ' || (select nspname from pg_namespace where oid = pg_my_temp_schema()); end $$", "TF006", "42939")
@@ -197,14 +196,14 @@ func TestNewPartitionsAreGuarded(t *testing.T) {
 	owner, app := d.as("tabowner"), d.app()
 	owner.ok(`create table parts_3 partition of parts for values in (3);
 		create table parts_4 (id text not null, y int not null, v int); grant all on parts_4 to app`)
-	app.ok("insert into parts_4 values ('A', 4, 0)") // not yet a part of it
-	// With it would come rows that nobody has shown a token for.
+	app.ok("insert into parts_4 values ('A', 4, 0)") // not yet a partition
+	// Attaching it would add rows that were written without a token.
 	e := owner.fails("alter table parts attach partition parts_4 for values in (4)", "TF005")
 	if e.Message != "fence refused: public.parts_4 has, or had, rows written without a token" {
 		t.Errorf("message %q", e.Message)
 	}
 	owner.fails("create table deep (id text not null, y int not null, v int) partition by list (y); create table deeper partition of deep for values in (9); insert into deep values ('A', 9, 0); alter table parts attach partition deep for values in (9)", "TF005")
-	// One that looks like the guard's is replaced.
+	// A trigger that imitates the guard's is replaced.
 	for i, event := range []string{"before truncate on sly for each statement when (false)", "after insert on sly for each statement"} {
 		part := "sly" + itoa(uint32(i))
 		planted := strings.ReplaceAll("create trigger fence_truncate "+event+" execute function fence._no_truncate()", "sly", part)
@@ -212,7 +211,7 @@ func TestNewPartitionsAreGuarded(t *testing.T) {
 		owner.fails("truncate "+part, "TF005")
 		owner.fails("begin; drop trigger fence_truncate on "+part+"; "+planted+"; commit", "TF006")
 	}
-	// The server cuts a name that is too long, here and there.
+	// The server truncates long names, so the guard must too.
 	long := strings.Repeat("p", 63)
 	owner.ok("create table " + long + " partition of parts for values in (8)")
 	owner.fails("alter table parts detach partition "+long+"p concurrently", "TF006")
@@ -245,7 +244,7 @@ func TestNewPartitionsAreGuarded(t *testing.T) {
 	}
 }
 
-// A superuser can take the defence down. Verify says so, and Install repairs it.
+// A superuser can disable the guard. Verify reports that, and Install repairs it.
 func TestSuperuserTampering(t *testing.T) {
 	t.Parallel()
 	shared := guarded(t)
@@ -272,7 +271,7 @@ func TestSuperuserTampering(t *testing.T) {
 			d.exec("begin; alter event trigger fence_ddl disable; alter event trigger fence_drop disable; alter event trigger fence_rewrite disable; " + c.sql + "; " +
 				"alter event trigger fence_ddl enable always; alter event trigger fence_drop enable always; alter event trigger fence_rewrite enable always; commit")
 			d.wantSound(fence.LevelNone)
-			// From now on every DDL command on that table says so, and others go on.
+			// Every DDL command on that table now reports the defect. Other tables are unaffected.
 			if !strings.HasPrefix(c.name, "marks") && c.name != "functions emptied" && c.name != "table gone" {
 				table := map[string]string{"table renamed": "old", "partition detached": "parts_1", "unguarded partition": "parts_1"}[c.name]
 				d.as("postgres").fails("alter table "+cmp.Or(table, "invoices")+" set (fillfactor = 90)", "TF006", "TF005")
@@ -303,8 +302,8 @@ func TestSuperuserTampering(t *testing.T) {
 	}
 }
 
-// The event triggers run with a superuser's rights. Nothing that they touch can be
-// changed by the role that the guard runs as, which has next to none of its own.
+// The event triggers run with a superuser's privileges. The guard's role, which has almost none, cannot change anything
+// that they use.
 func TestGuardsRoleIsNoWayToASuperuser(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
@@ -321,8 +320,7 @@ func TestGuardsRoleIsNoWayToASuperuser(t *testing.T) {
 		"update fence.high_water set raised_by = ''; delete from fence.high_water", "TF006")
 }
 
-// A guarded table is altered with its guard off and on again in one transaction,
-// in which nobody else writes it.
+// To alter a guarded table, one transaction removes and reinstalls its guard, and blocks other writers meanwhile.
 func TestAlterBesideTheGuard(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
@@ -339,7 +337,7 @@ func TestAlterBesideTheGuard(t *testing.T) {
 	d.exec(`begin; select fence.unprotect('public.lines'); select fence.protect('lines', '''invoices/'' || invoice'); select fence.unprotect('public.parts'); select fence.protect('parts', '''invoices/'' || id');
 		savepoint s; create table parts_9 partition of parts for values in (9); rollback to s; alter table parts add column extra int; alter table lines add column extra int; commit`)
 
-	// So it goes with partitions on several levels, in whatever order they are found.
+	// The same works for nested partitions, in whatever order they are found.
 	d.exec("create table parts_10 partition of parts for values in (10, 11, 12, 13, 14, 15, 16) partition by list (y)")
 	for i := range 7 {
 		d.exec(fmt.Sprintf("create table parts_10_%d partition of parts_10 for values in (%d); create table parts_2%d partition of parts for values in (2%d)", i, 10+i, i, i))
@@ -352,7 +350,7 @@ func TestAlterBesideTheGuard(t *testing.T) {
 	d.as("postgres").fails("truncate parts_10_3", "TF005")
 }
 
-// No role lowers a mark, not even one that may write every table, or anything.
+// No role can lower a mark, even one that may write to every table.
 func TestMarksNeverFall(t *testing.T) {
 	d := guarded(t)
 	d.app().ok("begin; " + enter(42) + "commit")
@@ -370,12 +368,12 @@ func TestMarksNeverFall(t *testing.T) {
 			s.fails(sql, "TF006")
 		}
 	}
-	// Nor does such a role say what is guarded, by which function.
+	// Such a role cannot change which tables are guarded, or by which function.
 	for _, sql := range []string{"update fence.protected set fn = 'fence.x(); select 1'", "delete from fence.protected", "insert into fence.protecting values ('1')",
 		"insert into fence.high_water (resource, token) values ('invoices/N', 1)", "update fence.settings set version = 99"} {
 		d.as("writer").fails(sql, "TF006")
 	}
-	// Not by names of its own for what the guard asks either.
+	// It cannot shadow the operators and catalogs that the guard uses either.
 	d.exec("create schema writer authorization writer")
 	w := d.as("writer")
 	w.ok(`create function writer.yes(bigint, bigint) returns bool language sql as 'select true'; create operator writer.>= (leftarg = bigint, rightarg = bigint, function = writer.yes);
@@ -383,7 +381,7 @@ func TestMarksNeverFall(t *testing.T) {
 	w.fails("update fence.protected set mode = 'report'", "TF006")
 	w.fails("update fence.high_water set token = 41", "TF006")
 	w.ok("drop table pg_temp.pg_class; drop schema writer cascade")
-	// A superuser neither, as what is there gets into commands.
+	// Even a superuser cannot store such a name, because it becomes part of commands.
 	d.as("postgres").fails("update fence.protected set fn = 'fence.x(); select 1'", "23514")
 	d.as("postgres").fails("truncate fence.high_water", "TF006")
 	d.as("postgres").fails("begin; set local session_replication_role = replica; update fence.high_water set token = 41", "TF006")

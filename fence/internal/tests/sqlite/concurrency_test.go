@@ -58,7 +58,7 @@ func TestOpenWriterExcludesOthers(t *testing.T) {
 			name, first string
 			raised      bool // first has raised the mark before
 			commit      bool
-			late        string // what 41 then is told
+			late        string // the error that 41 then gets
 		}{
 			{"41 is open", "41", false, true, ""},
 			{"41 is open with an equal token", "41", true, true, ""},

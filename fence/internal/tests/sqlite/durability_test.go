@@ -181,7 +181,7 @@ func TestDumpKeepsGuardAndMarks(t *testing.T) {
 		r.fails(begin+claim("41", "A")+end, "TF001")
 		r.fails("update invoices set amount = 9", "TF002")
 		r.sound()
-		r.install(guards[0]) // still to be upgraded
+		r.install(guards[0]) // the restored guard can still be upgraded
 	}
 }
 

@@ -517,7 +517,7 @@ func TestReportModeCountsInsteadOfRejecting(t *testing.T) {
 	}
 	reported(0)
 	d.ok("insert into invoices (id) values ('N')")
-	d.ok("update invoices set amount = 1 where id = 'A'") // as it was, and as it is
+	d.ok("update invoices set amount = 1 where id = 'A'") // counted before and after the change
 	d.ok("delete from invoices where id = 'N'")
 	reported(4)
 	if _, err := cli(t, d.file, "replace into invoices (id) values ('N')"); err != nil { // with SQLite's defaults
@@ -525,7 +525,7 @@ func TestReportModeCountsInsteadOfRejecting(t *testing.T) {
 	}
 	reported(5)
 	d.ok(begin + claim("42", "A") + "update invoices set amount = 3 where id = 'A'" + end)
-	d.fails(begin+claim("41", "A"), "TF001") // who shows a token is told, also now
+	d.fails(begin+claim("41", "A"), "TF001") // a stale token is rejected in report mode too
 	d.fails("update lines set v = 1", "TF002")
 	reported(5)
 	// The token is current, but the connection's settings would be refused.

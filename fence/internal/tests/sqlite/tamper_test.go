@@ -62,7 +62,7 @@ func TestTamperingIsFoundAndRepaired(t *testing.T) {
 			for _, g := range guards {
 				d.install(g)
 			}
-			if c.subject == "fence_settings" { // the least mark went with the row
+			if c.subject == "fence_settings" { // the minimum mark was lost with the row
 				d.broken("fence_high_water", "the marks were lost")
 				if _, err := sqlite.Raise(t.Context(), d.db, "", 1); err != nil {
 					t.Fatal(err)
@@ -225,7 +225,7 @@ func TestRaiseRejectsLowerTokensAndLiftsTheFloor(t *testing.T) {
 	raise("", 44, 0)
 	d.wantMark("invoices/A", "45")
 	d.wantMark("invoices/B", "50 b")
-	raise("invoices/other", 45, 0) // the least mark says it already
+	raise("invoices/other", 45, 0) // the minimum mark already covers it
 	d.fails(begin+claim("44", "other")+end, "TF001 fence stale")
 	d.ok(begin + claim("45", "other") + end)
 	floor(60)
