@@ -81,7 +81,7 @@ func (a *authority) with(pair tls.Certificate) func(*Config) {
 
 // On a secured cluster port, each end proves which node it is. No other certificate is accepted, for any kind of
 // connection.
-func TestOnlyNodesGetIn(t *testing.T) {
+func TestClusterPortAcceptsOnlyNodeCertificates(t *testing.T) {
 	ours, theirs := newAuthority(t), newAuthority(t)
 	b := newPort(t, "n2", "c", ours.with(ours.node("n2")))
 	b.HandleForward(echo)

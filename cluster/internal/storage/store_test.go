@@ -124,7 +124,7 @@ func markBootstrapped(t testing.TB, st *Store) {
 	}
 }
 
-func TestIdentityIsDrawnOnceAndKept(t *testing.T) {
+func TestIdentityIsGeneratedOnceAndKept(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		dir := filepath.Join(t.TempDir(), "a", "b")
 		st := openTestStore(t, dir, kind)

@@ -169,7 +169,7 @@ func TestTornSealingAppend(t *testing.T) {
 }
 
 // An append that others follow was complete, so corruption in it must not be treated as a torn write.
-func TestDamagedAppendIsRefused(t *testing.T) {
+func TestCorruptAppendIsRefused(t *testing.T) {
 	for _, follows := range []string{"entries", "a torn append"} {
 		t.Run(follows, func(t *testing.T) {
 			dir, file, begin, end := unlisted(t)
@@ -256,7 +256,7 @@ func TestRepairTouchesNothingElse(t *testing.T) {
 }
 
 // A corrupt frame is not the end of the log: what was acknowledged follows it.
-func TestDamagedFrameIsNotTheEnd(t *testing.T) {
+func TestCorruptFrameIsNotTheEnd(t *testing.T) {
 	for _, damage := range []struct {
 		name string
 		byte int64 // of the frame's header

@@ -149,7 +149,7 @@ func TestInTxRollsBack(t *testing.T) {
 	}
 }
 
-func TestInTxIsBusyBesideAnOlderWriter(t *testing.T) {
+func TestInTxIsBusyWhileAnOlderWriterIsOpen(t *testing.T) {
 	open(t, 20*time.Millisecond)
 	older := fence.WithToken(context.Background(), token(41))
 	newer := fence.WithToken(context.Background(), token(42))
@@ -170,7 +170,7 @@ func TestInTxIsBusyBesideAnOlderWriter(t *testing.T) {
 	}
 }
 
-func TestInTxRepeatsWhatIsNotSerializable(t *testing.T) {
+func TestInTxRetriesSerializationFailures(t *testing.T) {
 	open(t, 0)
 	ctx := fence.WithToken(context.Background(), token(42))
 	if err := fence.Seal(ctx, db); err != nil {

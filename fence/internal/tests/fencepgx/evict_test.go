@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/fence/postgres"
 )
 
-func TestEvictedHolderWithOneConnectionIsTold(t *testing.T) {
+func TestEvictionIsReportedWithOneConnection(t *testing.T) {
 	name := server.Database(t, "")
 	first, second := server.Connect(t, "postgres", name), server.Connect(t, "postgres", name)
 	if _, err := first.Exec(t.Context(), "create table jobs (id text)"); err != nil {

@@ -482,7 +482,7 @@ func TestInstallIsRefused(t *testing.T) {
 
 // A writer may read the table before it presents its token. An installation must not wait for it, or the two would
 // deadlock.
-func TestInstallBesideAReader(t *testing.T) {
+func TestInstallDoesNotWaitForAReader(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	writer := d.app()
@@ -498,7 +498,7 @@ func TestInstallBesideAReader(t *testing.T) {
 }
 
 // An open first claim on one guarded table does not block an installation on another.
-func TestInstallBesideOtherTables(t *testing.T) {
+func TestInstallDoesNotWaitForOtherTablesWriters(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	app := d.app()
@@ -512,7 +512,7 @@ func TestInstallBesideOtherTables(t *testing.T) {
 
 // Event triggers do not see a command that began before they existed and was waiting for the table during the
 // installation.
-func TestInstallBesideACommandThatTakesItOff(t *testing.T) {
+func TestConcurrentDisableTriggerLeavesTheNewGuardOn(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	app, owner, installer := d.app(), d.as("tabowner"), d.as("postgres")
@@ -532,7 +532,7 @@ func TestInstallBesideACommandThatTakesItOff(t *testing.T) {
 }
 
 // If another role creates the schema fence between the check and the installation, its code must not run.
-func TestInstallBesideSomebodysSchema(t *testing.T) {
+func TestInstallRunsNothingFromAConcurrentlyCreatedSchema(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	d.exec("grant create on database " + d.name + " to tabowner")
@@ -552,7 +552,7 @@ func TestInstallBesideSomebodysSchema(t *testing.T) {
 }
 
 // If tables swap names during an installation, the table that ends up with the name is guarded.
-func TestInstallBesideARename(t *testing.T) {
+func TestInstallFollowsAConcurrentRename(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	d.install(t, guards[1])
@@ -573,7 +573,7 @@ func TestInstallBesideARename(t *testing.T) {
 
 // Without event triggers, a guarded table can be renamed. It and a new table with its old name then have separate
 // guards.
-func TestTwoTablesOfOneName(t *testing.T) {
+func TestRenamedTableKeepsItsOwnGuard(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	d.exec("grant create on database " + d.name + " to tabowner")
@@ -601,7 +601,7 @@ func TestTwoTablesOfOneName(t *testing.T) {
 }
 
 // The settings of a session or database do not affect how the guard reads and writes names.
-func TestOtherSettings(t *testing.T) {
+func TestQuotingSettingsDoNotAffectNames(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	d.exec("alter database " + d.name + " set standard_conforming_strings = off; alter database " + d.name + " set quote_all_identifiers = on; alter database " + d.name + " set escape_string_warning = off")
@@ -696,7 +696,7 @@ func TestIndexesRunAsTheOwnerForAMember(t *testing.T) {
 }
 
 // A transaction that began before the installation needs a token too.
-func TestOldSnapshotMeetsTheGuard(t *testing.T) {
+func TestGuardAppliesToOlderTransactions(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	app := d.app()
@@ -756,7 +756,7 @@ func TestOldSnapshotAndPartitions(t *testing.T) {
 }
 
 // A table's broken guard blocks DDL on that table only. A new owner, or an upgrade to a stricter guard, can break one.
-func TestABrokenGuardStopsNobodyElse(t *testing.T) {
+func TestBrokenGuardBlocksDDLOnlyOnItsTable(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	d.exec("create table late partition of parts for values in (9); alter table late owner to tabowner; grant all on late to app")
@@ -877,7 +877,7 @@ func TestDefaultPrivileges(t *testing.T) {
 
 // The guard does not depend on the superusers who installed it. They keep none of its privileges, and it still works
 // after they are demoted or dropped.
-func TestInstallersGo(t *testing.T) {
+func TestGuardOutlivesItsInstallers(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	dbas := []string{"dba1_" + d.name, "dba2_" + d.name}
@@ -925,7 +925,7 @@ func TestTriggerOnTheGuardsTables(t *testing.T) {
 }
 
 // Concurrent first installations all succeed.
-func TestFirstInstallationsAtOnce(t *testing.T) {
+func TestConcurrentFirstInstallsSucceed(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	var group sync.WaitGroup
@@ -1043,7 +1043,7 @@ func TestRaiseReadsTheNewestMarks(t *testing.T) {
 }
 
 // A raise of all marks races with a resource's first token. In either order, no older token is admitted afterwards.
-func TestRaiseOfAllAndAFirstToken(t *testing.T) {
+func TestRaiseOfAllMarksCoversAConcurrentFirstToken(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.as("postgres")
@@ -1136,7 +1136,7 @@ func TestUninstall(t *testing.T) {
 
 // The resource expression runs with the guard's privileges, and during an installation with a superuser's. It must not
 // call anything that another role can replace or overload.
-func TestExpressionIsTheServersOwn(t *testing.T) {
+func TestExpressionRunsNoUntrustedCode(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	d.exec(`create sequence ran; grant all on ran to public;
@@ -1192,7 +1192,7 @@ func TestGuardOfAnotherVersion(t *testing.T) {
 
 // PostgreSQL calls the overload that fits best, whatever its position in the search_path. An administrator's command
 // must not call an overload that another role has created.
-func TestNothingOfOthersIsCalled(t *testing.T) {
+func TestOverloadsOfOtherRolesAreNeverCalled(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	d.exec("grant create on schema public to tabowner; set role tabowner; create sequence ran")
@@ -1334,7 +1334,7 @@ func TestVerifyOnlyReads(t *testing.T) {
 }
 
 // A monitoring role may inspect the guard but not change it, so that a crontab needs no superuser's password.
-func TestMonitorMayLook(t *testing.T) {
+func TestMonitorCanInspectButNotChangeTheGuard(t *testing.T) {
 	d := guarded(t)
 	exec(t, d.admin, "drop role if exists watcher; create role watcher login in role pg_monitor")
 	t.Cleanup(func() { exec(t, d.admin, "drop role watcher") })

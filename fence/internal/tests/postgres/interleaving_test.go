@@ -178,7 +178,7 @@ func TestOldSnapshotIsStale(t *testing.T) {
 }
 
 // If 41 was admitted before its write began, 42 has to wait for its commit.
-func TestNobodyComesBetweenCheckAndCommit(t *testing.T) {
+func TestRaiseWaitsBetweenClaimAndCommit(t *testing.T) {
 	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
@@ -327,7 +327,7 @@ func TestReadAfterTheClaimSeesOlderWrites(t *testing.T) {
 }
 
 // Continuously overlapping writers of the old token do not starve a new token that uses one snapshot per transaction.
-func TestARaiseWithASnapshotIsNotStarved(t *testing.T) {
+func TestRaiseWithASnapshotIsNotStarved(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	one, two, b := d.app(), d.app(), d.app()
@@ -353,7 +353,7 @@ func TestARaiseWithASnapshotIsNotStarved(t *testing.T) {
 	d.want("select amount::text from invoices where id = 'A'", "42")
 }
 
-func TestAThirdResourceIsNotHeldUp(t *testing.T) {
+func TestOtherResourcesAreNotBlocked(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	a, b, c := d.app(), d.app(), d.app()
@@ -365,7 +365,7 @@ func TestAThirdResourceIsNotHeldUp(t *testing.T) {
 }
 
 // Continuously overlapping writers of the old token do not starve the new one: later arrivals queue behind the raise.
-func TestARaiseIsNotStarved(t *testing.T) {
+func TestRaiseIsNotStarved(t *testing.T) {
 	t.Parallel()
 	for _, by := range []string{"enter", "raise"} {
 		t.Run(by, func(t *testing.T) {

@@ -327,7 +327,7 @@ func TestCollationDoesNotMergeResources(t *testing.T) {
 	app.fails(`begin; select fence.enter('a' collate "de-x-icu", 41)`, "TF001")
 }
 
-func TestSavepointTakesTheClaimBack(t *testing.T) {
+func TestRollbackToSavepointEndsTheClaim(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
 	app := d.app()
@@ -396,7 +396,7 @@ func TestEveryRejectionHasDetails(t *testing.T) {
 }
 
 // The resource name is that of the row as it is finally stored.
-func TestTheRowAsItWasWritten(t *testing.T) {
+func TestResourceIsThatOfTheStoredRow(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	d.exec(`

@@ -44,7 +44,7 @@ func TestCommandsWorkThroughAPooler(t *testing.T) {
 
 // Behind PgBouncer in transaction mode, two clients share one server connection. What the first leaves in the session
 // must not count as a claim of the second.
-func TestPoolerPassesNoClaimOn(t *testing.T) {
+func TestPoolerLeaksNoClaim(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	d.exec(forging)

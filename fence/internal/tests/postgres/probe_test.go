@@ -154,7 +154,7 @@ func TestConformanceFindsABrokenGuard(t *testing.T) {
 }
 
 // Unlogged marks are lost in a crash, and only then.
-func TestConformanceFindsMarksThatACrashForgets(t *testing.T) {
+func TestConformanceFindsMarksLostInACrash(t *testing.T) {
 	d := guarded(t)
 	d.exec("alter event trigger fence_ddl disable; alter event trigger fence_rewrite disable; alter table fence.high_water set unlogged")
 	p := d.probe("postgres")

@@ -121,7 +121,7 @@ func TestTableOwnerCannotBypassTheGuard(t *testing.T) {
 }
 
 // An owner's functions run while tables are created and altered, and its tables can depend on temporary objects.
-func TestOwnersTricks(t *testing.T) {
+func TestOwnersCodeAndTemporaryObjectsCannotBypassTheGuard(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
 	d.exec("grant create on schema public to tabowner; grant temporary on database " + d.name + " to tabowner")
@@ -304,7 +304,7 @@ func TestSuperuserTampering(t *testing.T) {
 
 // The event triggers run with a superuser's privileges. The guard's role, which has almost none, cannot change anything
 // that they use.
-func TestGuardsRoleIsNoWayToASuperuser(t *testing.T) {
+func TestGuardsRoleCannotEscalateToSuperuser(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	s := d.as("postgres")
@@ -321,7 +321,7 @@ func TestGuardsRoleIsNoWayToASuperuser(t *testing.T) {
 }
 
 // To alter a guarded table, one transaction removes and reinstalls its guard, and blocks other writers meanwhile.
-func TestAlterBesideTheGuard(t *testing.T) {
+func TestAlterBetweenUnprotectAndProtectKeepsMarks(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
 	d.app().ok("begin; " + enter(42) + "commit")
