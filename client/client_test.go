@@ -30,13 +30,12 @@ func bubble(t *testing.T, name string, test func(*testing.T)) {
 	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 }
 
-// script is an http.RoundTripper that answers each attempt by the next step,
-// and the last step again and again.
+// script is an http.RoundTripper that handles each attempt with the next step, and repeats the last step.
 type script struct {
 	mu    sync.Mutex
 	steps []step
 	sent  []string    // host and method of each attempt
-	at    []time.Time // when
+	at    []time.Time // start of each attempt
 
 	suspended atomic.Int64 // nanoseconds of system suspend
 }
@@ -114,7 +113,7 @@ func newClient(t *testing.T, s *script, config client.Config) *client.Client {
 	return c
 }
 
-// The calls under test, each with what became of it.
+// The calls under test. Each returns its outcome.
 var calls = map[string]func(context.Context, *client.Client) error{
 	"acquire": func(ctx context.Context, c *client.Client) error {
 		_, err := c.Acquire(ctx, lease.AcquireRequest{Resource: "a/b", Holder: "A"})
@@ -141,8 +140,7 @@ var calls = map[string]func(context.Context, *client.Client) error{
 	},
 }
 
-// TestOutcomes: what is sent again, and what the caller is told, by what the
-// attempts came to.
+// The results of the attempts decide what is retried, and which error the caller gets.
 func TestOutcomes(t *testing.T) {
 	type steps = []step
 	const many = -1
@@ -218,8 +216,7 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// TestEndpoints: another endpoint is asked before the same one again, and the
-// one that answered is asked first the next time.
+// A retry tries another endpoint first, and the next call starts at the one that responded.
 func TestEndpoints(t *testing.T) {
 	s := new(script).then(noLeader, notDialled, granted, granted)
 	c := newClient(t, s, client.Config{})
@@ -233,8 +230,7 @@ func TestEndpoints(t *testing.T) {
 	}
 }
 
-// TestRetryAfter: when all endpoints have said to come back in a second, the
-// next round begins no earlier, and there is none after RetryFor.
+// If all endpoints ask for a delay of a second, the next round begins no earlier. None begins after RetryFor.
 func TestRetryAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := new(script).then(noLeader)
@@ -253,8 +249,7 @@ func TestRetryAfter(t *testing.T) {
 	})
 }
 
-// TestDoubtStays: a request that may have been applied once is never reported
-// as not applied because of a later attempt.
+// If one attempt may have been applied, no later attempt makes the client report the request as not applied.
 func TestDoubtStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, call := range []string{"renew", "next"} {
@@ -266,7 +261,7 @@ func TestDoubtStays(t *testing.T) {
 				t.Errorf("%s: err = %v, want outcome-unknown", call, err)
 			}
 		}
-		// A read has no outcome to be in doubt of.
+		// A read never has an unknown outcome.
 		s := new(script).then(cut, noLeader)
 		if err := calls["get"](t.Context(), newClient(t, s, client.Config{})); !errors.Is(err, lease.ErrNoLeader) {
 			t.Errorf("get: err = %v, want no-leader", err)
@@ -274,8 +269,7 @@ func TestDoubtStays(t *testing.T) {
 	})
 }
 
-// TestToldMore: that a node has no leader says more than that another one does
-// not answer, whichever comes last.
+// A node's no-leader response is reported in preference to another node's silence, in either order.
 func TestToldMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, step := range []int{0, 1} {
@@ -295,8 +289,8 @@ func TestToldMore(t *testing.T) {
 	})
 }
 
-// TestRestoreFindsANode: a file can be read only once, so it goes to a node that has
-// just answered, past one that is dead and one that has no leader.
+// A restore can read its file only once, so it selects a node that has just responded. It skips a dead node and one
+// without a leader.
 func TestRestoreFindsANode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		read := func(r *http.Request) (*http.Response, error) {
@@ -314,8 +308,8 @@ func TestRestoreFindsANode(t *testing.T) {
 	})
 }
 
-// TestFirstEndpointHangs: what is sent once, or is of any length, gets past a node that takes
-// connections and says nothing, as a frozen one does.
+// A request that cannot be retried, or has no time limit, skips a frozen node that accepts connections but never
+// responds.
 func TestFirstEndpointHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := new(script).then(hang, say(200, "backup"))
@@ -332,8 +326,7 @@ func TestFirstEndpointHangs(t *testing.T) {
 	})
 }
 
-// TestContext: a context that ends is found in the error, next to what is known
-// of the request.
+// The error of a cancelled call matches the context's error, and also gives the request's outcome.
 func TestContext(t *testing.T) {
 	for name, test := range map[string]struct {
 		step step
@@ -374,7 +367,7 @@ func TestOneAttempt(t *testing.T) {
 	}
 }
 
-// TestDeadline: counted from the start of the attempt that succeeded.
+// A lease's deadline counts from the start of the attempt that succeeded.
 func TestDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
@@ -393,8 +386,7 @@ func TestDeadline(t *testing.T) {
 	})
 }
 
-// TestDeadlineOfShortRenewal: a renewal that moved nothing leaves the TTL and
-// says what remains.
+// A renewal that does not move the deadline keeps the TTL, and reports the remaining time.
 func TestDeadlineOfShortRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, new(script).then(lasting(time.Minute, 20*time.Second)), client.Config{})
@@ -408,7 +400,7 @@ func TestDeadlineOfShortRenewal(t *testing.T) {
 	})
 }
 
-// TestAnswerTooLate: a grant whose time was over when its answer came is lost.
+// A grant that expires before its response arrives is reported as lost.
 func TestAnswerTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		late := after(2*time.Second, say(201, `{"resource":"a/b","token":8,"ttl_ms":2000,"remaining_ms":2000}`))
@@ -420,7 +412,7 @@ func TestAnswerTooLate(t *testing.T) {
 	})
 }
 
-// TestMembers: a refusal keeps what it said.
+// An error keeps the fields of the response.
 func TestMembers(t *testing.T) {
 	_, err := newClient(t, new(script).then(held), client.Config{}).
 		Acquire(t.Context(), lease.AcquireRequest{Resource: "a/b", Holder: "A"})
@@ -434,7 +426,7 @@ func TestMembers(t *testing.T) {
 	}
 }
 
-// TestNothingSent: what breaks a limit is refused before it is sent.
+// A request that exceeds a limit is refused before it is sent.
 func TestNothingSent(t *testing.T) {
 	s := new(script).then(granted)
 	c := newClient(t, s, client.Config{})
@@ -466,7 +458,7 @@ func TestNewRefuses(t *testing.T) {
 	}
 }
 
-// TestNames: a name arrives as it was given.
+// A name reaches the server unchanged.
 func TestNames(t *testing.T) {
 	var got string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -488,7 +480,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// TestPages: all pages, each from where the one before ended.
+// A listing reads all pages, each from where the previous one ended.
 func TestPages(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		one := func(name string) string {
@@ -527,7 +519,7 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// TestAnswerIsBounded: an endless answer is not read to its end.
+// The client stops reading an endless response.
 func TestAnswerIsBounded(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		chunk := []byte(strings.Repeat(" ", 1<<20))
@@ -544,7 +536,7 @@ func TestAnswerIsBounded(t *testing.T) {
 	}
 }
 
-// TestConnectionsAreKept: as many connections as requests at once, not more.
+// The client opens no more connections than it has concurrent requests.
 func TestConnectionsAreKept(t *testing.T) {
 	const atOnce = 8
 	var opened atomic.Int32
@@ -576,9 +568,8 @@ func TestConnectionsAreKept(t *testing.T) {
 	}
 }
 
-// TestLostWithAKey: net/http sends a request again by itself if its header has an
-// Idempotency-Key and its connection broke. When that one cannot be sent, the first may
-// have been applied all the same.
+// net/http retries a request by itself if it has an Idempotency-Key header and its connection broke. If that retry
+// cannot be sent, the first attempt may still have been applied.
 func TestLostWithAKey(t *testing.T) {
 	t.Run("default", func(t *testing.T) { testLostWithAKey(t, nil) })
 	t.Run("net/http", func(t *testing.T) { testLostWithAKey(t, &http.Client{Transport: new(http.Transport)}) })

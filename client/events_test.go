@@ -20,7 +20,7 @@ func eventText(n int) string {
 	return fmt.Sprintf("event: granted\nid: "+eventAt+"\ndata: {\"resource\":\"a\",\"token\":%d}\n\n", n, n)
 }
 
-// stream answers with a stream that ends there.
+// stream responds with a stream that then ends.
 func stream(from *[]string, text string) step {
 	return func(r *http.Request) (*http.Response, error) {
 		*from = append(*from, r.Header.Get("Last-Event-ID"))
@@ -28,8 +28,8 @@ func stream(from *[]string, text string) step {
 	}
 }
 
-// Events go on over nodes that stop, cut, lag behind or die, each once; what is gone
-// is said.
+// A subscription delivers each event once, across nodes that stop, cut the stream, lag or die. It reports events that
+// are no longer available.
 func TestEventsGoOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var from []string
@@ -65,7 +65,7 @@ func TestEventsGoOn(t *testing.T) {
 	})
 }
 
-// A silent stream is left, and the end of the context or of the wish ends it.
+// The client abandons a silent stream. A subscription ends with its context, or when the caller stops reading.
 func TestEventsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var from []string
@@ -100,7 +100,7 @@ func TestEventsEnd(t *testing.T) {
 		if !errors.Is(last, context.DeadlineExceeded) {
 			t.Errorf("%v", last)
 		}
-		// Who has named the wrong nodes is told so.
+		// A caller with the wrong endpoints gets an error.
 		c = newClient(t, (&script{}).then(notDialled), client.Config{RetryFor: 5 * time.Second})
 		begun := time.Now()
 		for _, err := range c.Events(t.Context(), client.EventsRequest{}, nil) {
