@@ -250,7 +250,7 @@ func TestRetryAfter(t *testing.T) {
 }
 
 // If one attempt may have been applied, no later attempt makes the client report the request as not applied.
-func TestDoubtStays(t *testing.T) {
+func TestUnknownOutcomeSurvivesLaterAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, call := range []string{"renew", "next"} {
 			s := new(script).then(cut, noLeader)
@@ -270,7 +270,7 @@ func TestDoubtStays(t *testing.T) {
 }
 
 // A node's no-leader response is reported in preference to another node's silence, in either order.
-func TestToldMore(t *testing.T) {
+func TestNoLeaderIsReportedOverSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, step := range []int{0, 1} {
 			s := new(script)
@@ -401,7 +401,7 @@ func TestDeadlineOfShortRenewal(t *testing.T) {
 }
 
 // A grant that expires before its response arrives is reported as lost.
-func TestAnswerTooLate(t *testing.T) {
+func TestGrantThatArrivesExpiredIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		late := after(2*time.Second, say(201, `{"resource":"a/b","token":8,"ttl_ms":2000,"remaining_ms":2000}`))
 		c := newClient(t, new(script).then(late), client.Config{})
@@ -413,7 +413,7 @@ func TestAnswerTooLate(t *testing.T) {
 }
 
 // An error keeps the fields of the response.
-func TestMembers(t *testing.T) {
+func TestErrorKeepsTheResponsesFields(t *testing.T) {
 	_, err := newClient(t, new(script).then(held), client.Config{}).
 		Acquire(t.Context(), lease.AcquireRequest{Resource: "a/b", Holder: "A"})
 	var known *lease.Error
@@ -427,7 +427,7 @@ func TestMembers(t *testing.T) {
 }
 
 // A request that exceeds a limit is refused before it is sent.
-func TestNothingSent(t *testing.T) {
+func TestInvalidRequestIsNotSent(t *testing.T) {
 	s := new(script).then(granted)
 	c := newClient(t, s, client.Config{})
 	ctx := t.Context()
@@ -520,7 +520,7 @@ func TestPages(t *testing.T) {
 }
 
 // The client stops reading an endless response.
-func TestAnswerIsBounded(t *testing.T) {
+func TestResponseSizeIsBounded(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		chunk := []byte(strings.Repeat(" ", 1<<20))
 		for {

@@ -30,7 +30,7 @@ func stream(from *[]string, text string) step {
 
 // A subscription delivers each event once, across nodes that stop, cut the stream, lag or die. It reports events that
 // are no longer available.
-func TestEventsGoOn(t *testing.T) {
+func TestEventsResumeAcrossNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var from []string
 		begin := ": from " + fmt.Sprintf(eventAt, 1) + "\n\n"
