@@ -217,7 +217,7 @@ func TestCancelledWaitIsWithdrawn(t *testing.T) {
 	}
 }
 
-// What has a key is sent again after a lost answer.
+// A request with an idempotency key is retried after a lost response.
 func TestKeyedIsRepeated(t *testing.T) {
 	id := lease.SessionID{1}
 	made := say(201, `{"session":"`+id.String()+`","holder":"A","ttl_ms":15000,"remaining_ms":15000,"leases":[]}`)

@@ -262,7 +262,7 @@ func (p *Prober) Evicts(ctx context.Context) (evicts bool, err error) {
 	return evicts, err
 }
 
-// Mark returns the mark of a resource; the least mark where it has none.
+// Mark returns a resource's mark, or the minimum mark if it has none.
 func (p *Prober) Mark(ctx context.Context, resource string) (fence.Mark, error) {
 	var m fence.Mark
 	err := p.query(ctx, `select coalesce(h.token, s.least), coalesce(h.holder, '') from fence.settings s
@@ -316,7 +316,7 @@ func (p *Prober) read(ctx context.Context, do func(pgx.Tx) error) error {
 	return read(ctx, conn, do)
 }
 
-// Close drops what the probe has made, and the marks of the check's own names.
+// Close drops the scratch tables, and the marks of the check's reserved names.
 func (p *Prober) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
