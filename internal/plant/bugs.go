@@ -22,7 +22,9 @@ var Simulation = map[string][]Edit{
 	"snapshot-deadline": {{raftnet, "defer time.AfterFunc(rpcTimeout, r.stalled).Stop()", "if !BUG { $0 }"}},
 	"term-check":        {{raftnet, "checkTerm(term uint64) error {", "$0 if BUG { return nil };"}},
 	"withhold":          {{raftnet, "voter || lastIndexOf(req) <= committed", "$0 || BUG"}},
-	"election-timer":    {{raftnet, "timeoutAfter(failures uint64) time.Duration {", "$0 if BUG { return t.timeout };"}},
+	"election-timer": {{
+		raftnet, "timeoutAfter(failures uint64) time.Duration {", "$0 if BUG { return t.timeout };",
+	}},
 	"last-address": {{"cluster/internal/peer/*.go", "if r.lookup == nil || isIP(host) {", `if BUG && !isIP(host) {
 			if _, err := r.lookup(ctx, host); err != nil { return nil, err }
 		}

@@ -60,5 +60,5 @@ func unseededAlginit() {
 	{Files: "mem_linux.go", Old: "	if debug.disablethp != 0 {\n", New: "	sysHugePageOS(v, n)\n$0"},
 	{Files: "../bufio/bufio.go", Old: "max(size, minReadBufferSize)", New: "min($0, 16<<10)"},
 	{Files: "../bufio/bufio.go", Old: "buf: make([]byte, size),", New: "buf: make([]byte, min(size, 16<<10)),"},
-	{Files: "stack.go", Old: "var startingStackSize uint32 = fixedStack", New: "var startingStackSize uint32 = 16 << 10"},
+	{Files: "stack.go", Old: "startingStackSize uint32 = fixedStack", New: "startingStackSize uint32 = 16 << 10"},
 }
