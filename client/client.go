@@ -89,7 +89,7 @@ func New(config Config) (*Client, error) {
 	}
 	c.open, c.close = context.WithCancel(context.Background())
 	limits := newBudget(fileLimit(), len(c.endpoints))
-	c.room.free, c.room.lines = limits.waits, map[lineKey]*line{}
+	c.room.places, c.room.lines = limits.waits, map[lineKey]*line{}
 	if config.HTTP == nil {
 		c.useDefaultTransport(limits)
 	}

@@ -15,10 +15,11 @@ const maxWaitsPerName = 32
 
 // waitRoom decides which waits are sent to the cluster. The others wait here, in order of arrival for each name.
 type waitRoom struct {
-	mu    sync.Mutex
-	free  int // places at the cluster, for all names together
-	lines map[lineKey]*line
-	turns list.List // of *line: those that lack only a free place, in the order in which they get one
+	mu     sync.Mutex
+	places int // at the cluster, for all names together
+	taken  int
+	lines  map[lineKey]*line
+	turns  list.List // of *line: those that lack only a free place, in the order in which they get one
 }
 
 // lineKey identifies the waits that compete for the same resources.
@@ -82,7 +83,7 @@ func (w *waitRoom) leave(t *ticket) {
 		l.waiting.Remove(t.waiting)
 	} else {
 		l.admitted--
-		w.free++
+		w.taken--
 	}
 	w.update(l)
 	switch first := l.waiting.Front(); {
@@ -96,20 +97,22 @@ func (w *waitRoom) leave(t *ticket) {
 // update gives out the free places after a change to l.
 func (w *waitRoom) update(l *line) {
 	w.updateTurn(l)
-	for w.free > 0 && w.turns.Len() > 0 {
+	for w.taken < w.places && w.turns.Len() > 0 {
 		next := w.turns.Front().Value.(*line)
 		t := next.waiting.Remove(next.waiting.Front()).(*ticket)
 		t.waiting = nil
 		t.notify()
 		next.admitted++
-		w.free--
+		w.taken++
 		w.turns.MoveToBack(next.turn)
 		w.updateTurn(next)
 	}
 }
 
 func (w *waitRoom) updateTurn(l *line) {
-	switch wanted := l.waiting.Len() > 0 && l.admitted < maxWaitsPerName; {
+	// A quarter is kept for names that have no place. Otherwise a few long lines would leave all others to poll.
+	mayGrow := l.admitted < maxWaitsPerName && 4*w.taken < 3*w.places
+	switch wanted := l.waiting.Len() > 0 && (mayGrow || l.admitted == 0); {
 	case wanted && l.turn == nil:
 		l.turn = w.turns.PushBack(l)
 	case !wanted && l.turn != nil:

@@ -112,7 +112,21 @@ func TestNamesTakeTurnsWhenPlacesAreShort(t *testing.T) {
 		for range 5 {
 			l.grantOne()
 		}
-		if want := []string{"a1", "a2", "b1", "a3", "b2"}; !slices.Equal(l.holders, want) {
+		if want := []string{"a1", "b1", "a2", "b2", "a3"}; !slices.Equal(l.holders, want) {
+			t.Errorf("waits at the cluster: %q, want %q", l.holders, want)
+		}
+	})
+}
+
+func TestLongLineLeavesPlacesForOtherNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &lobby{grant: make(chan struct{})}
+		c := newClient(t, new(script).then(l.serve), client.Config{})
+		c.LimitWaits(4)
+		for _, holder := range []string{"a1", "a2", "a3", "a4", "a5", "b1"} {
+			wait(t.Context(), c, holder[:1], holder, time.Hour)
+		}
+		if want := []string{"a1", "a2", "a3", "b1"}; !slices.Equal(l.holders, want) {
 			t.Errorf("waits at the cluster: %q, want %q", l.holders, want)
 		}
 	})

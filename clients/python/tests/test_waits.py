@@ -95,6 +95,17 @@ class Waits(unittest.IsolatedAsyncioTestCase):
         await placed
         self.assertEqual(self.order, ["a", "b", "placed"])
 
+    async def test_a_long_line_leaves_places_for_other_names(self) -> None:
+        self.enterContext(mock.patch("highwater._places._capacity", return_value=4))
+        second = f"{self.name}/second"
+        await self.take(self.name)
+        await self.take(second)
+        tasks = [self.start(str(i)) for i in range(6)] + [self.start("other", second)]
+        await until(lambda: len(queued(self.name)) + len(queued(second)) == 4)
+        self.assertEqual(queued(second), ["other"])
+        await self.holder.aclose()
+        await asyncio.gather(*tasks)
+
     async def test_a_grant_that_ended_before_the_block_is_awaited_again(self) -> None:
         kit = highwater.testing.AsyncClient()
         send, tokens = kit._cluster.send, []

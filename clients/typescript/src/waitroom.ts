@@ -87,9 +87,9 @@ export class WaitRoom {
 
   /** Gives out the free places after a change to a line. */
   private update(changed: Line): void {
-    this.places ??= Math.max(Math.floor(fileLimit() / FILES_PER_WAIT), 2);
-    this.updateTurn(changed);
-    while (this.admitted < this.places && this.turns.size) {
+    const places = this.places ??= Math.max(Math.floor(fileLimit() / FILES_PER_WAIT), 2);
+    this.updateTurn(changed, places);
+    while (this.admitted < places && this.turns.size) {
       const line = first(this.turns), ticket = first(line.waiting);
       line.waiting.delete(ticket);
       line.admitted++;
@@ -97,12 +97,14 @@ export class WaitRoom {
       ticket.admitted = true;
       ticket.wake?.();
       this.turns.delete(line);
-      this.updateTurn(line);
+      this.updateTurn(line, places);
     }
   }
 
-  private updateTurn(line: Line): void {
-    if (line.waiting.size && line.admitted < MAX_PER_NAME) this.turns.add(line);
+  private updateTurn(line: Line, places: number): void {
+    // A quarter is kept for names that have no place. Otherwise a few long lines would leave all others to poll.
+    const mayGrow = line.admitted < MAX_PER_NAME && this.admitted < 0.75 * places;
+    if (line.waiting.size && (mayGrow || !line.admitted)) this.turns.add(line);
     else this.turns.delete(line);
   }
 }

@@ -98,6 +98,21 @@ test("a free name is granted while other names have all places", async () => {
   assert.equal(await a, "a");
 });
 
+test("a long line leaves places for other names", async () => {
+  const client = new TestClient(), queued = (name) =>
+    client.withLease(name, {}, assert.fail).catch(({ problem }) => problem.queue_length);
+  client.acquirer.room.places = 4;
+  client.takeOver("a");
+  client.takeOver("b");
+  const waits = [..."aaaaab"].map((name) => client.withLease(name, FOREVER, () => name));
+  await settle();
+  const lengths = [await queued("a"), await queued("b")];
+  client.revoke("a");
+  client.revoke("b");
+  await Promise.all(waits);
+  assert.deepEqual(lengths, [3, 1]);
+});
+
 test("close ends waits and later calls, interrupts callbacks, and leaves no timer", async () => {
   const client = new TestClient(), closed = { name: "ClientClosed", code: "closed" };
   const holder = client.withLease("a", {}, ({ signal }) => once(signal, "abort").then(() => "stopped"));

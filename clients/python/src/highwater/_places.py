@@ -102,7 +102,9 @@ class Places:
             self._mark(line)
 
     def _mark(self, line: _Line) -> None:
-        if line.waiting and line.placed < PER_NAME:
+        # A quarter is kept for names that have no place. Otherwise a few long lines would leave all others to poll.
+        may_grow = line.placed < PER_NAME and self._taken < 0.75 * _capacity()
+        if line.waiting and (may_grow or not line.placed):
             self._ready[line] = None
         else:
             self._ready.pop(line, None)
