@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"math"
 	"time"
@@ -102,8 +103,7 @@ func (c *Client) waitInTurn(ctx context.Context, r lease.AcquireRequest, acquire
 	defer cancel()
 	t := c.room.enter(r)
 	defer c.room.leave(t)
-	limit, poll := waitLimit{time.Now(), r.Wait}, r
-	poll.Wait = 0
+	limit := waitLimit{time.Now(), r.Wait}
 	for {
 		admitted, pollAfter := c.room.status(t)
 		if r.Wait = limit.left(); admitted || r.Wait == 0 {
@@ -111,7 +111,7 @@ func (c *Client) waitInTurn(ctx context.Context, r lease.AcquireRequest, acquire
 		}
 		delay := r.Wait
 		if pollAfter > 0 {
-			got, err := acquire(ctx, poll)
+			got, err := c.poll(ctx, r, acquire)
 			if !errors.Is(err, lease.ErrLeaseHeld) && !isTransient(err) || ctx.Err() != nil {
 				return got, err
 			}
@@ -124,4 +124,16 @@ func (c *Client) waitInTurn(ctx context.Context, r lease.AcquireRequest, acquire
 			return timed[lease.Lease]{}, interruptedWait(ctx)
 		}
 	}
+}
+
+// poll tries r without a wait. Like a wait, it is withdrawn if it is cancelled, because it may have been granted.
+func (c *Client) poll(ctx context.Context, r lease.AcquireRequest, acquire acquirer) (timed[lease.Lease], error) {
+	r.Wait, r.Key.Text = 0, rand.Text()
+	got, err := acquire(ctx, r)
+	if errors.Is(err, lease.ErrOutcomeUnknown) && ctx.Err() != nil {
+		cleanup, cancel := context.WithTimeout(forCleanup(ctx), withdrawTimeout)
+		defer cancel()
+		err = withContext(ctx, c.withdraw(cleanup, r))
+	}
+	return got, err
 }

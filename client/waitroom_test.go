@@ -131,3 +131,19 @@ func TestLongLineLeavesPlacesForOtherNames(t *testing.T) {
 		}
 	})
 }
+
+func TestCancelledPollReleasesItsGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sent []string
+		s := byMethod(new(script).then(note(&sent, hang), note(&sent, granted)), renewed, released)
+		c := newClient(t, s, client.Config{})
+		c.LimitWaits(0)
+		ctx, cancel := context.WithCancel(t.Context())
+		result := wait(ctx, c, "a/b", "A", time.Hour)
+		cancel()
+		wantError(t, <-result, context.Canceled)
+		if len(sent) != 2 || sent[0] != sent[1] || s.count("DELETE") != 1 {
+			t.Errorf("want a replay and a release: %q, %q", sent, s.sent)
+		}
+	})
+}
