@@ -1,6 +1,7 @@
 """Nothing that a fenced block reads predates its claim. TestPython provides the databases."""
 
 import unittest
+import uuid
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from typing import Any
@@ -14,6 +15,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, relationship, selectinload
 
 import highwater
+import highwater.sqlalchemy
 import highwater.testing
 from counters import ASYNCPG, Base, Count, Helper, core, dbapi, django, engine, latest, new_counter, orm, run, unaware
 from writers import SERVERS
@@ -81,6 +83,56 @@ class Snapshots(unittest.TestCase):
                                 raise KeyError
                         outcome = run(database, latest(name)), has_note(database, name)
                         self.assertEqual(outcome, (100, False) if fails else (107, True))
+
+    def test_a_write_that_returns_rows_is_rolled_back_with_the_block(self) -> None:
+        for helper in core, orm:
+            with self.subTest(helper), ExitStack() as stack:
+                holder, name = helper(stack, "mysql"), new_counter("mysql")
+                rival_adds("mysql", name, 0)
+                holder.query(f"INSERT INTO notes VALUES ('{name}') RETURNING note")
+                with suppress(KeyError), holder.fenced(client.take_over(f"counts/{name}")):
+                    raise KeyError
+                self.assertFalse(has_note("mysql", name))
+
+    def test_a_rejected_token_commits_no_pending_write(self) -> None:
+        for helper in dbapi, core, orm:
+            with self.subTest(helper), ExitStack() as stack:
+                holder, name = helper(stack, "mysql"), new_counter("mysql")
+                stalled = unaware(client.take_over(f"counts/{name}"))
+                rival_adds("mysql", name, 5)
+                holder.query(f"INSERT INTO notes VALUES ('{name}') RETURNING note")
+                self.assertRaises(highwater.StaleToken, holder.add, stalled, 7)
+                self.assertFalse(has_note("mysql", name))
+
+    def test_a_row_lock_from_before_the_block_is_kept(self) -> None:
+        with ExitStack() as stack:
+            holder, name, other = orm(stack, "mysql"), new_counter("mysql"), new_counter("mysql")
+            lock = f"SELECT amount FROM counts WHERE name = '{other}' FOR UPDATE"
+            holder.query(lock)
+            with holder.fenced(client.take_over(f"counts/{name}")):
+                self.assertRaisesRegex(Exception, "Lock wait timeout", run, "mysql", f"{lock} NOWAIT")
+
+    def test_a_transaction_can_insert_a_resource_and_then_claim_it(self) -> None:
+        for helper in dbapi, core, orm:
+            with self.subTest(helper), ExitStack() as stack:
+                holder, name = helper(stack, "mysql"), uuid.uuid4().hex
+                holder.read(new_counter("mysql"))
+                holder.query(f"INSERT INTO counts VALUES ('{name}', 0, 100)")
+                holder.add(client.take_over(f"counts/{name}"), 7)
+                self.assertEqual(run("mysql", latest(name)), 107)
+
+    def test_a_refused_insert_does_not_excuse_an_older_snapshot(self) -> None:
+        for sealed in False, True:
+            with self.subTest(sealed=sealed), ExitStack() as stack:
+                holder, name = dbapi(stack, "mysql"), new_counter("mysql")
+                holder.query(f"INSERT INTO notes VALUES ('{name}')")
+                holder.read(name)
+                rival_adds("mysql", name, 5)
+                lease = client.take_over(f"counts/{name}")
+                if sealed:
+                    dbapi(stack, "mysql").add(lease, 0)
+                self.assertRaisesRegex(Exception, "fence unclaimed", holder.write, name, 0, serial=1)
+                self.assertRaisesRegex(highwater.BadRequest, "older snapshot", holder.add, lease, 7)
 
     def test_a_block_sees_what_its_lease_wrote_on_another_connection(self) -> None:
         for database in SERVERS:

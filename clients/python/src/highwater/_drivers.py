@@ -2,6 +2,7 @@
 
 import copy
 from collections.abc import Iterator
+from contextlib import closing
 from typing import Any
 
 from ._errors import HighwaterError
@@ -54,22 +55,20 @@ def is_closed(connection: Any) -> bool:
     return bool(getattr(connection, "closed", False) or not getattr(connection, "open", True))
 
 
-def has_mysql_work(connection: Any) -> bool:
-    """Report whether the open transaction has run more than queries, as far as the driver shows it.
+def has_mysql_work(connection: Any) -> bool | None:
+    """Report whether the open transaction has run a statement without rows, or None if the driver does not show it.
 
     PyMySQL and aiomysql copy the server's "in transaction" flag only from responses without rows.
     """
-    return bool(getattr(connection, "server_status", 0) & 1)
+    return bool(connection.server_status & 1) if hasattr(connection, "server_status") else None
 
 
 def second_pymysql_connection(connection: Any) -> Any:
-    """Connect again with the same settings. Raises TypeError for another driver."""
-    if not any(kind.__module__ == "pymysql.connections" for kind in type(connection).__mro__):
-        raise TypeError("only a PyMySQL connection can be checked for an older snapshot")
+    """Connect again with the same settings."""
     other = copy.copy(connection)
     other._sock = other._rfile = other._result = None  # they belong to the original
     other.connect()
-    return other
+    return closing(other)
 
 
 def _causes(error: BaseException | None) -> Iterator[BaseException]:

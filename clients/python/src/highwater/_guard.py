@@ -1,9 +1,10 @@
 """The SQL that presents tokens to each database's guard."""
 
 import re
-from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Literal, TypeAlias
 
 from . import _drivers
@@ -24,7 +25,8 @@ class Origin:
     driver: Any  # the driver's connection
     fresh: bool = False  # the helper has just begun it
     joined: bool = False  # an outer block will end it
-    flushed: bool = False  # an ORM has written in it
+    has_work: bool | None = None  # it has written or locked rows; None if the helper has not seen its statements
+    connect: Callable[[], AbstractContextManager[Any]] | None = None  # opens another DB-API connection
     covered: Collection[BaseLease] = ()  # leases for which its snapshot needs no check
 
 
@@ -146,43 +148,83 @@ class _MySQL(Guard):
     _MAY_HAVE_SNAPSHOT = (
         "SELECT /*M! @@in_transaction AND @@tx_isolation */ /*!80000 @@transaction_isolation */ = 'REPEATABLE-READ'"
     )
+    # MariaDB can refuse to lock a row that has changed since the snapshot, and does so by default from 11.6.
+    _CHECK_SNAPSHOT = "SET STATEMENT innodb_snapshot_isolation = ON FOR "
+    _IGNORE_SNAPSHOT = "/*M!110402 SET STATEMENT innodb_snapshot_isolation = OFF FOR */ "
+    _prefix = ""  # of the statement that makes a claim
 
     def present(self, leases: Sequence[BaseLease], enter_all: Callable[[], None]) -> None:
         origin = self.origin
         if not origin.fresh and self.query(self._MAY_HAVE_SNAPSHOT, ())[0]:
-            if origin.joined or origin.flushed or _drivers.has_mysql_work(origin.driver):
+            if origin.joined or self._has_work():
                 for lease in leases:
                     if lease not in origin.covered and origin.target not in lease._sealed_through:
-                        self._require_no_snapshot(lease)
+                        self._require_current_snapshot(lease)
             else:
+                if origin.has_work is None:  # a rejected token must not commit writes that the driver does not show
+                    with self._prefixed(self._IGNORE_SNAPSHOT):
+                        enter_all()
                 self.query("COMMIT AND CHAIN", ())
         enter_all()
 
-    def _require_no_snapshot(self, lease: BaseLease) -> None:
-        """Seal on a second connection. MariaDB can then refuse to lock the mark if a snapshot predates that."""
+    def _has_work(self) -> bool:
+        """Report whether a restart of the transaction could commit writes or release locks."""
+        reports = self.origin.has_work, _drivers.has_mysql_work(self.origin.driver)
+        if reports != (None, None):
+            return any(reports)
+        return any(self._count(f"Handler_{kind}") for kind in ("write", "update", "delete"))
+
+    def _require_current_snapshot(self, lease: BaseLease) -> None:
+        """Make a claim that leaves the mark as the snapshot shows it, or that creates the first mark.
+
+        Either way, no earlier holder has written since the snapshot, if there is one.
+        """
+        updates = None
         try:
-            with _drivers.second_pymysql_connection(self.origin.driver) as other, other.cursor() as cursor:
-                other.begin()
-                cursor.execute("CALL fence.take_over(%s, %s, %s)", _claim(lease))
-                other.commit()
-            self.query("SET STATEMENT innodb_snapshot_isolation = ON FOR CALL fence.enter(%s, %s, %s)", _claim(lease))
+            self._seal_on_second_connection(lease)
+        except BadRequest:
+            raise
+        except Exception:  # this transaction may have locked the mark; its own claim must then not raise it
+            updates = self._count("Handler_update")
+        try:
+            with self._prefixed(self._CHECK_SNAPSHOT):
+                self.enter(lease)
         except Exception as error:
-            if _drivers.code(error) not in ("30401", "30403"):  # enter reports a rejected token
+            if _drivers.code(error) in ("30401", "30403"):
+                return  # enter_all reports a rejected token
+            if _drivers.code(error) in ("1020", "1064", "1193"):  # outdated, or the server cannot check
                 raise _outdated(self.origin) from error
+            raise
+        if updates is not None and self._count("Handler_update") != updates:
+            raise _outdated(self.origin)
+
+    def _seal_on_second_connection(self, lease: BaseLease) -> None:
+        # The guard sets this variable for an insert without a token, whose transaction keeps the mark locked.
+        may_block_itself = self.query("SELECT @fence_marked_token IS NOT NULL", ())[0]
+        connect = self.origin.connect or partial(_drivers.second_pymysql_connection, self.origin.driver)
+        with connect() as other, closing(other.cursor()) as cursor:
+            cursor.execute("BEGIN")
+            if may_block_itself:
+                cursor.execute("SET @fence_wait = 0")
+            _claim_mysql(cursor.execute, lease, evict=not may_block_itself)
+            cursor.execute("COMMIT")
+
+    @contextmanager
+    def _prefixed(self, prefix: str) -> Iterator[None]:
+        self._prefix = prefix
+        try:
+            yield
+        finally:
+            self._prefix = ""
 
     def committed(self, lease: BaseLease) -> None:
         lease._sealed_through.add(self.origin.target)
 
     def enter(self, lease: BaseLease) -> None:
-        try:
-            self.query("CALL fence.take_over(%s, %s, %s)", _claim(lease))
-        except Exception as error:
-            if _drivers.code(error) not in ("1305", "1370"):  # a guard that predates eviction
-                raise
-            self.query("CALL fence.enter(%s, %s, %s)", _claim(lease))
+        _claim_mysql(lambda sql, parameters: self.query(self._prefix + sql, parameters), lease, evict=True)
 
     def watch(self) -> None:
-        self._commits = self._count_commits()
+        self._commits = self._count("Com_commit")
         self.query(f"SAVEPOINT highwater_{id(self)}", ())
 
     def outcome(self) -> Outcome:
@@ -192,17 +234,28 @@ class _MySQL(Guard):
             if _drivers.code(error) != "1305":  # no such savepoint
                 raise
             # A deadlock rolls back and DDL commits, and neither is counted.
-            return "unknown" if self._count_commits() == self._commits else "committed"
+            return "unknown" if self._count("Com_commit") == self._commits else "committed"
         return "open"
 
     def was_committed(self) -> bool:
-        return self._count_commits() != self._commits
+        return self._count("Com_commit") != self._commits
 
     def leave(self) -> None:
         self.query("CALL fence.leave()", ())
 
-    def _count_commits(self) -> int:
-        return int(self.query("SHOW SESSION STATUS LIKE 'Com_commit'", ())[1])
+    def _count(self, counter: str) -> int:
+        return int(self.query(f"SHOW SESSION STATUS LIKE '{counter}'", ())[1])
+
+
+def _claim_mysql(execute: Callable[[str, tuple[Any, ...]], object], lease: BaseLease, evict: bool) -> None:
+    if evict:
+        try:
+            execute("CALL fence.take_over(%s, %s, %s)", _claim(lease))
+            return
+        except Exception as error:
+            if _drivers.code(error) not in ("1305", "1370"):  # a guard that predates eviction
+                raise
+    execute("CALL fence.enter(%s, %s, %s)", _claim(lease))
 
 
 class _SQLite(Guard):

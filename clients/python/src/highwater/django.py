@@ -1,7 +1,7 @@
 """Fenced transactions in Django."""
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from functools import partial
 from typing import Any
 
@@ -40,7 +40,10 @@ def fenced(*leases: BaseLease, using: str = "default") -> Iterator[None]:
     outer = _fenced.get(connection, ())
     nested = bool(outer)  # leaving would also withdraw the outer block's tokens
     in_test = not commits and is_test_database(connection)  # a TestCase never commits, so it cannot seal
-    origin = Origin(connection, session, fresh=commits, joined=not commits, covered=leases if in_test else outer)
+    origin = Origin(
+        connection, session, fresh=commits, joined=not commits, covered=leases if in_test else outer,
+        connect=lambda: closing(connection.get_new_connection(connection.get_connection_params())),
+    )
     guard = guard_for(connection.vendor, query, origin)
     if router.routers and not isinstance(router.routers[0], _ReadFromWriter):
         router.routers = [_ReadFromWriter(), *router.routers]

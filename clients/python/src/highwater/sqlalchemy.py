@@ -1,14 +1,15 @@
 """Fenced transactions in SQLAlchemy."""
 
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, closing, contextmanager, suppress
+from functools import partial
 from typing import Any
 
 from sqlalchemy import event, text
 from sqlalchemy.engine import Connection, Engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from . import _identity_map
+from . import _identity_map, _statements
 from ._block import Block, ended_inside, exclusive
 from ._errors import BadRequest
 from ._guard import Guard, Origin, guard_for
@@ -130,12 +131,27 @@ def _guard(target: Any, connection: Any) -> Guard:
 
     joined = connection.in_nested_transaction() or _is_in_outer_transaction(target)
     flushed = isinstance(target, Session) and _identity_map.has_flushed(target)
-    origin = Origin(target, getattr(connection.connection, "driver_connection", None), joined=joined, flushed=flushed)
+    origin = Origin(
+        target, getattr(connection.connection, "driver_connection", None), joined=joined,
+        has_work=flushed or _statements.has_work(connection), connect=partial(_second_connection, connection),
+    )
     guard = guard_for(connection.dialect.name, query, origin)
     if connection.dialect.name == "postgresql" and getattr(connection.connection, "autocommit", False):
         raise BadRequest("target must not use the isolation level AUTOCOMMIT: a fenced block is one transaction")
     guard.configure(getattr(connection.connection, "in_transaction", False))  # sqlite3 begins at the first write
     return guard
+
+
+@contextmanager
+def _second_connection(connection: Any) -> Iterator[Any]:
+    """Connect through a new pool, because the application's may be exhausted."""
+    pool = connection.engine.pool.recreate()
+    with ExitStack() as stack:
+        stack.callback(pool.dispose)
+        other = stack.enter_context(closing(pool.connect()))
+        if other.driver_connection is connection.connection.driver_connection:
+            raise BadRequest("the engine's creator must return a new connection; or commit before the fenced block")
+        yield other
 
 
 def _is_in_outer_transaction(target: Any) -> bool:
