@@ -114,3 +114,15 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                 session.add(Payment(invoice=invoice, amount=1))  # flushed at the end
                 await asyncio.to_thread(succeed, "postgresql", invoice, 2)
         self.assertEqual(committed("postgresql", invoice), [2])
+
+    async def test_an_evicted_holder_is_told_before_its_socket_closes(self) -> None:
+        engine = create_async_engine(POSTGRES.replace("postgres:", "postgresql+asyncpg:", 1))
+        self.addAsyncCleanup(engine.dispose)
+        session, invoice = await self.enterAsyncContext(AsyncSession(engine)), uuid.uuid4().hex
+        fatal = b"SFATAL\0C57P01\0Mterminating connection due to administrator command\0\0"
+        with self.assertRaises(highwater.Evicted):
+            async with highwater.sqlalchemy.fenced_async(session, client.take_over(f"invoices/{invoice}")):
+                session.add(Payment(invoice=invoice, amount=1))
+                raw = await (await session.connection()).get_raw_connection()
+                raw.driver_connection._protocol.data_received(b"E" + (len(fatal) + 4).to_bytes(4) + fatal)
+        self.assertEqual(committed("postgresql", invoice), [])

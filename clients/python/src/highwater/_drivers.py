@@ -10,7 +10,16 @@ from ._errors import HighwaterError
 
 def is_database_error(error: BaseException) -> bool:
     """Drivers share no base class, but they and the frameworks use the same names."""
-    return any(kind.__name__ in ("DatabaseError", "InterfaceError", "DBAPIError") for kind in type(error).__mro__)
+    names = "DatabaseError", "InterfaceError", "DBAPIError"
+    return any(kind.__name__ in names for kind in type(error).__mro__) or is_ending_asyncpg_session(error)
+
+
+def is_ending_asyncpg_session(error: BaseException) -> bool:
+    """Between the server's fatal error and the end of the socket, asyncpg fails every statement in this way."""
+    return any(
+        type(cause).__name__ == "InternalClientError" and "another operation (2) is in progress" in str(cause)
+        for cause in _causes(error)
+    )
 
 
 def code(error: BaseException) -> str:

@@ -9,7 +9,7 @@ from sqlalchemy import event, text
 from sqlalchemy.engine import Connection, Engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from . import _identity_map, _statements
+from . import _drivers, _identity_map, _statements
 from ._block import Block, ended_inside, exclusive
 from ._errors import BadRequest
 from ._guard import Guard, Origin, guard_for
@@ -164,4 +164,4 @@ def _is_in_outer_transaction(target: Any) -> bool:
 
 
 def _disconnected(error: BaseException) -> bool:
-    return getattr(error, "connection_invalidated", False)
+    return getattr(error, "connection_invalidated", False) or _drivers.is_ending_asyncpg_session(error)
