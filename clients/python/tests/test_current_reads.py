@@ -21,6 +21,7 @@ from counters import ASYNCPG, Base, Count, Helper, core, dbapi, django, engine, 
 from writers import SERVERS
 
 OUTDATED = "fence outdated snapshot|could not serialize"  # from PostgreSQL
+OWNERS: list[Helper] = [dbapi, core, orm]  # these end a transaction that they find open
 
 framework.setup()
 client = highwater.testing.Client()
@@ -52,9 +53,8 @@ def has_note(database: str, name: str) -> bool:
 
 class Snapshots(unittest.TestCase):
     def test_an_older_snapshot_with_pending_writes_is_refused_with_a_remedy(self) -> None:
-        owners: list[Helper] = [dbapi, core, orm]
         for database in SERVERS:
-            for helper in owners:
+            for helper in OWNERS:
                 with self.subTest((database, helper)), ExitStack() as stack:
                     holder, name = helper(stack, database, "REPEATABLE READ"), new_counter(database)
                     rival_adds(database, name, 0)
@@ -85,7 +85,7 @@ class Snapshots(unittest.TestCase):
                         self.assertEqual(outcome, (100, False) if fails else (107, True))
 
     def test_a_write_that_returns_rows_is_rolled_back_with_the_block(self) -> None:
-        for helper in core, orm:
+        for helper in OWNERS[1:]:
             with self.subTest(helper), ExitStack() as stack:
                 holder, name = helper(stack, "mysql"), new_counter("mysql")
                 rival_adds("mysql", name, 0)
@@ -95,7 +95,7 @@ class Snapshots(unittest.TestCase):
                 self.assertFalse(has_note("mysql", name))
 
     def test_a_rejected_token_commits_no_pending_write(self) -> None:
-        for helper in dbapi, core, orm:
+        for helper in OWNERS:
             with self.subTest(helper), ExitStack() as stack:
                 holder, name = helper(stack, "mysql"), new_counter("mysql")
                 stalled = unaware(client.take_over(f"counts/{name}"))
@@ -113,7 +113,7 @@ class Snapshots(unittest.TestCase):
                 self.assertRaisesRegex(Exception, "Lock wait timeout", run, "mysql", f"{lock} NOWAIT")
 
     def test_a_transaction_can_insert_a_resource_and_then_claim_it(self) -> None:
-        for helper in dbapi, core, orm:
+        for helper in OWNERS:
             with self.subTest(helper), ExitStack() as stack:
                 holder, name = helper(stack, "mysql"), uuid.uuid4().hex
                 holder.read(new_counter("mysql"))
