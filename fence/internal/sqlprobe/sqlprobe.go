@@ -71,10 +71,10 @@ type Driver struct {
 }
 
 // Core implements the reads and writes of [conform.Target] and its optional interfaces.
-type Core struct{ driver Driver }
+type Core struct{ driver *Driver } // a pointer, because the probers were released as comparable types
 
 // New returns the core for a database.
-func New(d Driver) Core { return Core{d} }
+func New(d Driver) Core { return Core{&d} }
 
 // Paths lists the kinds of SQL write that the server and the account support.
 func (c *Core) Paths() (names []string) {
