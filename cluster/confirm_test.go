@@ -75,6 +75,7 @@ func TestDivergedLeaderStopsWithoutNewConnections(t *testing.T) {
 }
 
 func TestSoundClusterServesAndCompactsWithoutNewConnections(t *testing.T) {
+	heavy(t)
 	simulated(t, func(t *testing.T) {
 		c, allow := startWithoutDials(t)
 		defer allow()

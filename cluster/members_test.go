@@ -365,7 +365,11 @@ func testShutdownWhileTheSuccessorStops(t *testing.T) {
 }
 
 // A new node becomes a voter even under a load at which its status is always hundreds of entries behind.
-func TestJoinerVotesUnderLoad(t *testing.T) { simulated(t, testJoinerVotesUnderLoad) }
+func TestJoinerVotesUnderLoad(t *testing.T) {
+	heavy(t)
+	simulated(t, testJoinerVotesUnderLoad)
+}
+
 func testJoinerVotesUnderLoad(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	leader := c.leader()

@@ -38,7 +38,7 @@ func TestRandomFaultsBreakNoInvariant(t *testing.T) {
 		}
 		return
 	}
-	t.Parallel()
+	slow(t)
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runSearch(t, seed, "", t.TempDir()) })
 	}
