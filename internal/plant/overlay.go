@@ -47,7 +47,8 @@ func (o Overlay) Edit(root string, edits ...Edit) error {
 }
 
 // Variable is the environment variable that names the one planted bug that is active.
-const Variable = "HIGHWATER_BUG"
+// It lacks the prefix HIGHWATER_, because chaos hides such variables from its nodes.
+const Variable = "PLANTED_BUG"
 
 var packageClause = regexp.MustCompile(`(?m)^package \w+$`)
 
