@@ -220,6 +220,8 @@ func TestPowerCut(t *testing.T) {
 				must(t, c.StartAll())
 				awaitReady(t, c, all(c)...)
 			}
+			awaitSuccesses(t, h, 200)
+			awaitLeast(t, h, somethingHappened(3))
 		})
 		judge(t, h, somethingHappened(3))
 	})

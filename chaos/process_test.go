@@ -200,6 +200,19 @@ func awaitSuccesses(t *testing.T, h *History, n int) {
 	})
 }
 
+// awaitLeast waits until the history has as many successes of each kind as the rules require.
+func awaitLeast(t *testing.T, h *History, rules Rules) {
+	t.Helper()
+	eventually(t, "enough requests succeed", func() error {
+		for _, v := range Check(h.Records(), Rules{Least: rules.Least}) {
+			if v.Invariant == "least" {
+				return errors.New(v.Detail)
+			}
+		}
+		return nil
+	})
+}
+
 func checkAgreement(t testing.TB, c *Cluster) {
 	ctx, cancel := context.WithTimeout(context.Background(), longStop)
 	defer cancel()

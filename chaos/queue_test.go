@@ -73,11 +73,14 @@ func TestQueueThroughKills(t *testing.T) {
 			holding atomic.Int32
 			turns   = make(chan int, n)
 		)
-		clients := []*client.Client{clientOf(t, c, 0), clientOf(t, c, 1), clientOf(t, c, 2)}
+		var clients []*client.Client // each keeps at most 32 waits at the cluster
+		for i := range 9 {
+			clients = append(clients, clientOf(t, c, i%3))
+		}
 		for i := range n {
 			all.Go(func() {
 				name := fmt.Sprint("w", i)
-				g, err := clients[i%3].Acquire(ctx, lease.AcquireRequest{Resource: "q", Holder: name, TTL: time.Hour, Wait: time.Hour})
+				g, err := clients[i%len(clients)].Acquire(ctx, lease.AcquireRequest{Resource: "q", Holder: name, TTL: time.Hour, Wait: time.Hour})
 				if err != nil {
 					t.Errorf("%s: %v", name, err)
 					return
@@ -94,7 +97,7 @@ func TestQueueThroughKills(t *testing.T) {
 				turns <- len(got)
 				mu.Unlock()
 				holding.Add(-1)
-				if err := clients[i%3].Release(ctx, lease.ReleaseRequest{Resource: "q", Token: g.Token}); err != nil {
+				if err := clients[i%len(clients)].Release(ctx, lease.ReleaseRequest{Resource: "q", Token: g.Token}); err != nil {
 					t.Errorf("%s: %v", name, err)
 				}
 			})
