@@ -38,7 +38,7 @@ func TestPythonWaits(t *testing.T) {
 }
 
 func TestPythonSchedulers(t *testing.T) {
-	requires(t, python)
+	requires(t, python, "redis-server")
 	t.Parallel()
 	unittest(t, []string{startCluster(t, 1).via(0)}, "test_schedulers")
 }

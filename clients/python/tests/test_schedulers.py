@@ -34,7 +34,8 @@ class Schedulers(unittest.TestCase):
             """Wait until every host has started the job three more times, and return the tokens of all runs."""
             seen, deadline = len(events.read_text()), time.monotonic() + PATIENCE
             while any(events.read_text()[seen:].count(f"{host} True") < 3 for host in HOSTS):
-                if time.monotonic() > deadline or "False" in events.read_text() or any(p.poll() for p in hosts):
+                exited = any(p.poll() is not None for p in hosts)
+                if time.monotonic() > deadline or "False" in events.read_text() or exited:
                     self.fail(Path(output.name).read_text())
                 time.sleep(0.05)
             return [int(line.split()[1]) for line in events.read_text().splitlines() if line.startswith("run")]

@@ -1,7 +1,9 @@
 """One host that runs a recipe of docs/python-client.md ten times a second. It logs each start and run to a file."""
 
 import re
+import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -24,13 +26,12 @@ def run_recipe(marker: str) -> None:
 def celery() -> None:
     from celery import Celery, signals
 
-    app = names["app"] = Celery(broker="filesystem://")
-    broker = directory / host  # its own, so that every host's worker gets messages
-    broker.mkdir()
+    broker = directory / f"{host}.sock"  # its own, so that every host's worker gets messages
+    subprocess.Popen(["redis-server", "--port", "0", "--unixsocket", str(broker), "--save", ""], cwd=directory)
+    while not broker.exists():
+        time.sleep(0.01)
+    app = names["app"] = Celery(broker=f"redis+socket://{broker}")
     app.conf.worker_enable_remote_control = False
-    app.conf.broker_transport_options = {
-        "polling_interval": 0.05, **dict.fromkeys(("data_folder_in", "data_folder_out", "control_folder"), str(broker)),
-    }
     run_recipe("beat_schedule")
     app.conf.beat_schedule["report"]["schedule"] = 0.1
     signals.task_postrun.connect(lambda state, **_: log(f"{host} {state == 'SUCCESS'}"), weak=False)
