@@ -15,7 +15,6 @@ mode, job = sys.argv[1], json.loads(sys.argv[2])
 terms = {"ttl": job["ttl_ms"] / 1000, "wait": math.inf if job["wait_ms"] < 0 else job["wait_ms"] / 1000}
 resources, tasks = job["resources"] or [], job.get("tasks") or []
 limit, work = job.get("limit") or None, job.get("work_ms", 0) / 1000
-client = (highwater.AsyncClient if mode == "asyncio" else highwater.Client)(timeout=job["timeout_ms"] / 1000)
 
 
 def close():
@@ -94,6 +93,7 @@ signal.signal(signal.SIGUSR2, lambda *_: closer.start())
 stdin = threading.Thread(target=sys.stdin.buffer.raw.read, daemon=True)
 stdin.start()
 try:
+    client = (highwater.AsyncClient if mode == "asyncio" else highwater.Client)(timeout=job["timeout_ms"] / 1000)
     if mode == "asyncio":
         asyncio.run(run_asyncio())
     else:
