@@ -216,8 +216,8 @@ func TestWhatAGuardFencesForReadersAndWriters(t *testing.T) {
 func TestReleasedNodeRefusesPoolsAndMinimumHolds(t *testing.T) {
 	t.Parallel()
 	requires(t, python)
-	testbin.EachRelease(t, func(t *testing.T, _, binary string) {
-		c := launch(t, binary, 1)
+	for _, commit := range testbin.Releases[:2] { // v0.3.0 has both
+		c := launch(t, testbin.ReleasedAt(t, commit), 1)
 		eventually(t, "a ready node", func() bool { return c.Ready(t.Context(), 0) == nil })
 		for _, args := range [][]string{
 			{python, "python/tests/driver.py", "blocking"}, {"node", nodeScript(t, "driver.js"), "real"},
@@ -232,5 +232,5 @@ func TestReleasedNodeRefusesPoolsAndMinimumHolds(t *testing.T) {
 				}
 			}
 		}
-	})
+	}
 }

@@ -15,7 +15,9 @@ import (
 
 func TestPoolsAndMinimumHoldsBelowTheirLevel(t *testing.T) {
 	t.Parallel()
-	testbin.EachRelease(t, func(t *testing.T, _, binary string) { testBelowLevel3(t, serve(t, binary)) })
+	for _, commit := range testbin.Releases[:2] { // v0.3.0 has level 3
+		t.Run(commit, func(t *testing.T) { testBelowLevel3(t, serve(t, testbin.ReleasedAt(t, commit))) })
+	}
 	t.Run("during an upgrade", func(t *testing.T) {
 		t.Parallel()
 		binary := testbin.ReleasedAt(t, "3592315") // v0.2.0, which keeps the cluster at level 2
