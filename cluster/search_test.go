@@ -94,7 +94,7 @@ func drawMix(r dice, with string) mix {
 	// Long storms and slow calms take several times the usual work, so few runs have them.
 	if r.chance(0.07) {
 		m.Storms = []time.Duration{r.between(8*time.Second, 16*time.Second)}
-		// Few faults that last, because the timeouts that these runs must reach start anew with each leader.
+		// Few faults that last, because the timeouts that these runs must reach restart with each leader.
 		m.FaultGap, m.FaultTime = r.between(2*time.Second, 6*time.Second), r.between(6*time.Second, 12*time.Second)
 		m.Long, m.Bulk, m.Reactions = true, r.chance(0.4), min(m.Reactions, 0.1)
 	} else {

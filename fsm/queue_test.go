@@ -264,7 +264,7 @@ func TestStalledWaiter(t *testing.T) {
 }
 
 // A session lists only its first leases, and a page of large sessions ends early. That bounds the cost of a heartbeat
-// and the size of an answer.
+// and the size of a response.
 func TestSessionsOfManyLeases(t *testing.T) {
 	l := newLog(t, 0)
 	const sessions = maxPageLeases/lease.MaxSessionLeases + 1
