@@ -1,0 +1,150 @@
+// Package controlplane runs a real Kubernetes control plane on loopback, for tests. It has no nodes.
+//
+// The first use compiles Kubernetes, which takes more than 20 minutes of CPU time. Tests that call Start therefore
+// carry the build tag kubernetes. They need Linux and a checkout of this repository.
+package controlplane
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Issuer is the iss claim of service-account tokens. It is kubeadm's default, and does not resolve outside a cluster.
+const Issuer = "https://kubernetes.default.svc.cluster.local"
+
+// Options selects the parts of a control plane. The zero value is etcd and one API server.
+type Options struct {
+	// APIServers is the number of API servers, which share one etcd. The default is 1.
+	APIServers int
+	// APIServerFlags follow the default flags, and so override them.
+	APIServerFlags []string
+	// Controllers adds the controller manager and the scheduler.
+	Controllers bool
+	// ControllerManagerFlags follow the controller manager's default flags.
+	ControllerManagerFlags []string
+}
+
+// Plane is a running control plane. It authorizes requests with RBAC.
+type Plane struct {
+	Servers []*Server
+	// CAFile is the PEM certificate that signed the API servers' certificate.
+	CAFile string
+	// Bin is the directory of the programs, including kubectl.
+	Bin string
+
+	dir    string
+	client *http.Client // acts as the administrator
+}
+
+// Server is one API server.
+type Server struct {
+	URL string
+	// Kubeconfig is the path of a kubeconfig file for a member of system:masters.
+	Kubeconfig string
+	// Process lets a test send signals to the server.
+	Process *os.Process
+
+	plane *Plane
+}
+
+// Start returns when every API server is ready. The programs are killed when the test ends; if it failed, the ends of
+// their logs are printed.
+func Start(t testing.TB, options Options) *Plane {
+	t.Helper()
+	programs := []string{"etcd", "kube-apiserver", "kubectl"}
+	if options.Controllers {
+		programs = append(programs, "kube-controller-manager", "kube-scheduler")
+	}
+	p := &Plane{Bin: Build(t, programs...), dir: t.TempDir()}
+	p.CAFile = p.file("ca.crt")
+	p.writeCredentials(t)
+	etcd := p.startEtcd(t)
+	for range max(options.APIServers, 1) {
+		p.Servers = append(p.Servers, p.startAPIServer(t, etcd, options.APIServerFlags))
+	}
+	if options.Controllers {
+		p.startControllers(t, options.ControllerManagerFlags)
+	}
+	return p
+}
+
+func (p *Plane) file(name string) string { return filepath.Join(p.dir, name) }
+
+func (p *Plane) startEtcd(t testing.TB) (url string) {
+	url, peer := fmt.Sprintf("http://127.0.0.1:%d", freePort(t)), fmt.Sprintf("http://127.0.0.1:%d", freePort(t))
+	p.start(t, "etcd", "--data-dir="+p.file("etcd"), "--unsafe-no-fsync", "--log-level=warn",
+		"--listen-client-urls="+url, "--advertise-client-urls="+url,
+		"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer, "--initial-cluster=default="+peer,
+	).await(t, p.client, url+"/readyz")
+	return url
+}
+
+func (p *Plane) startAPIServer(t testing.TB, etcd string, extra []string) *Server {
+	port := freePort(t)
+	server := p.start(t, "kube-apiserver", append([]string{
+		"--etcd-servers=" + etcd,
+		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprintf("--secure-port=%d", port),
+		"--endpoint-reconciler-type=none", // endpoints cannot be on loopback
+		"--service-cluster-ip-range=10.96.0.0/24",
+		"--tls-cert-file=" + p.file("server.crt"), "--tls-private-key-file=" + p.file("server.key"),
+		"--client-ca-file=" + p.CAFile, "--authorization-mode=RBAC",
+		"--service-account-issuer=" + Issuer,
+		"--service-account-key-file=" + p.file("tokens.key"),
+		"--service-account-signing-key-file=" + p.file("tokens.key"),
+	}, extra...)...)
+	s := &Server{URL: fmt.Sprintf("https://127.0.0.1:%d", port), Process: server.Process, plane: p}
+	s.Kubeconfig = s.kubeconfig(t, map[string]string{
+		"client-certificate": p.file("admin.crt"), "client-key": p.file("admin.key"),
+	})
+	server.await(t, p.client, s.URL+"/readyz")
+	server.await(t, p.client, s.URL+"/api/v1/namespaces/default")
+	return s
+}
+
+func (p *Plane) startControllers(t testing.TB, extra []string) {
+	s := p.Servers[0]
+	common := []string{"--kubeconfig=" + s.Kubeconfig, "--leader-elect=false", "--secure-port=0"}
+	p.start(t, "kube-scheduler", common...)
+	p.start(t, "kube-controller-manager", slices.Concat(common, []string{
+		// The lifecycle controller would evict the pods of nodes that send no heartbeats.
+		"--controllers=*,-node-lifecycle-controller",
+		"--root-ca-file=" + p.CAFile, "--service-account-private-key-file=" + p.file("tokens.key"),
+		"--flex-volume-plugin-dir=" + p.file("flex"),
+	}, extra)...).await(t, p.client, s.URL+"/api/v1/namespaces/default/serviceaccounts/default")
+}
+
+// Kubectl runs kubectl as the administrator on the first server, and returns its output without surrounding space.
+// It fails the test if kubectl fails.
+func (p *Plane) Kubectl(t testing.TB, args ...string) string {
+	t.Helper()
+	return p.kubectl(t, "", args...)
+}
+
+// Apply creates or updates the objects in a YAML or JSON manifest.
+func (p *Plane) Apply(t testing.TB, manifest string) {
+	t.Helper()
+	p.kubectl(t, manifest, "apply", "--filename=-")
+}
+
+// Token returns a token of an existing service account, valid for an hour. The default audience is the API server.
+func (p *Plane) Token(t testing.TB, namespace, serviceAccount string, audiences ...string) string {
+	t.Helper()
+	args := []string{"create", "token", serviceAccount, "--namespace=" + namespace}
+	for _, audience := range audiences {
+		args = append(args, "--audience="+audience)
+	}
+	return p.Kubectl(t, args...)
+}
+
+func (p *Plane) kubectl(t testing.TB, input string, args ...string) string {
+	t.Helper()
+	cmd := Command(filepath.Join(p.Bin, "kubectl"), args...)
+	cmd.Env = append(os.Environ(), "KUBECONFIG="+p.Servers[0].Kubeconfig, "KUBECACHEDIR="+p.file("cache"))
+	cmd.Stdin = strings.NewReader(input)
+	return output(t, cmd)
+}

@@ -1,0 +1,3 @@
+module github.com/highwater/highwater/deploy/kubetest
+
+go 1.26.0
