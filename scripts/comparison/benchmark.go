@@ -26,6 +26,8 @@ var sections = map[string]func(*benchmark, context.Context) error{
 	"costs":      (*benchmark).costs,
 	"memory":     (*benchmark).memory,
 	"failover":   (*benchmark).failover,
+	"distant":    (*benchmark).distant,
+	"latency":    (*benchmark).latency,
 	"soak":       (*benchmark).soak,
 }
 

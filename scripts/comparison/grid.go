@@ -20,6 +20,14 @@ type grid struct {
 // print writes every table, starting with the rates under title. The reference is what ratios are relative to.
 func (g grid) print(title, reference string) {
 	fmt.Println(g.table(title, func(s series) string { return whole(median(s.of(rate))) }))
+	g.printDetails(reference)
+	fmt.Println(g.table("Server CPU per operation, µs", func(s series) string { return whole(median(s.of(cpu))) }))
+	fmt.Println(g.table("Largest node's RSS, MiB", func(s series) string { return whole(median(s.of(rss))) }))
+	g.printElections()
+}
+
+// printDetails writes the ratios, the spread of the rates, and the latencies.
+func (g grid) printDetails(reference string) {
 	if ratios := g.ratios(reference); len(ratios) > 1 && len(ratios[0]) > 1 {
 		fmt.Println(ratios)
 	}
@@ -29,9 +37,9 @@ func (g grid) print(title, reference string) {
 	fmt.Println(g.table("Latency p50 / p99, ms", func(s series) string {
 		return fmt.Sprintf("%.1f / %.1f", median(s.of(p50)), median(s.of(p99)))
 	}))
-	fmt.Println(g.table("Server CPU per operation, µs", func(s series) string { return whole(median(s.of(cpu))) }))
-	fmt.Println(g.table("Largest node's RSS, MiB", func(s series) string { return whole(median(s.of(rss))) }))
+}
 
+func (g grid) printElections() {
 	var elections []string
 	for _, c := range g.contenders {
 		elections = append(elections, fmt.Sprintf("%d (%s)", c.elections, c.name))

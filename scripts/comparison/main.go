@@ -14,15 +14,17 @@ import (
 
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/scripts/comparison/delay"
 )
 
-const description = `Measure Highwater on loopback and print Markdown tables. Run it on an idle machine.
+const description = `Measure Highwater on one machine and print Markdown tables. Run it on an idle machine.
 
 Examples:
 
 	scripts/compare
 	scripts/compare throughput --systems highwater,baseline --rows cycle-64
 	scripts/compare failover --systems go-client --nodes 3
+	scripts/compare distant --round-trips 4ms --fsync-delay 0 --rows leader-16
 	scripts/compare chart docs/performance.md > docs/performance.svg`
 
 type commands struct {
@@ -32,6 +34,7 @@ type commands struct {
 
 func main() {
 	log.SetFlags(0)
+	delay.Main()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	signal.Ignore(syscall.SIGPIPE) // Ctrl-C also kills a pipe's reader, which must not prevent cleaning up
@@ -39,9 +42,10 @@ func main() {
 	err := kong.Parse(new(commands), kong.Name("scripts/compare"), kong.Description(description),
 		kong.BindTo(ctx, (*context.Context)(nil)),
 		kong.Vars{
-			"sections": "throughput, clients, costs, memory, failover, soak",
+			"sections": "throughput, clients, costs, memory, failover, distant, latency, soak",
 			"systems":  "go-client,highwater,etcd,zookeeper",
-			"rows":     strings.Join(rowIDs(), ", "),
+			"rows":     strings.Join(rowIDs(allRows), ", "),
+			"distant":  strings.Join(rowIDs(distantRows), ", "),
 			"release":  testbin.Release,
 		},
 	).Run()

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/testbin"
 	"github.com/highwater/highwater/scripts/comparison/system"
+	"github.com/highwater/highwater/scripts/comparison/table"
 )
 
 var checkout, _ = filepath.Abs("../..")
@@ -63,13 +65,14 @@ func TestSectionsReportFigures(t *testing.T) {
 	expectRows(t, "costs --rows cycle-16", "| acquire + release, 16 clients | # | # | # | # | # |")
 	expectRows(t, "memory --churn 100 --leases 1500 --load-time 50ms",
 		"| RSS, churn, MiB | # | # |", "| Restart to ready, 1,500 leases, ms | # | # |")
-	expectRows(t, "failover --kills 1 --nodes 5 --systems highwater,baseline",
-		"| Highwater | Baseline | Times shorter than the baseline |", "| 5 nodes, median | # | # |")
+	expectRows(t, "failover --kills 1 --freezes 1 --nodes 5 --systems highwater,baseline",
+		"| Highwater | Baseline | Times shorter than the baseline |", "| 5 nodes, median | # | # |",
+		"| 5 nodes, frozen, median | # | # |")
 	expectRows(t, "soak --soak-time 200ms", "s | # | # | # | # | # |")
 }
 
 func TestEverySystemIsMeasuredAndCharted(t *testing.T) {
-	output := expectRows(t, "throughput failover --kills 1 --nodes 3 "+
+	output := expectRows(t, "throughput failover --kills 1 --freezes 0 --nodes 3 "+
 		"--rows cycle-16,handover-64,renew-64,renew-stream-64,shared-sequence-256",
 		"| Operations/s | Highwater, Go client | Highwater, minimal client | etcd | ZooKeeper |",
 		"| Failover, ms | Highwater | etcd | ZooKeeper | Times shorter than the best peer |",
@@ -84,6 +87,24 @@ func TestEverySystemIsMeasuredAndCharted(t *testing.T) {
 	if svg, err := chart.CombinedOutput(); err != nil || !strings.Contains(string(svg), ">ZooKeeper</text><rect") ||
 		!strings.Contains(string(svg), ">3 nodes, median<") {
 		t.Errorf("%v\n%s", err, svg)
+	}
+}
+
+// An acquire + release is two writes, so it takes at least twice the delay unless a system bypasses it.
+func TestDelaysApplyToEverySystem(t *testing.T) {
+	output := expectRows(t, "distant latency --rows leader-1 --round-trips 1ms,40ms --fsync-delay 40ms "+
+		"--long-round-trips 20ms --freezes 1", "| 20 | # | # | # | ", " | # (#) | ")
+	results, err := table.Find(output, "Operations/s (median latency, ms)")
+	if err != nil || len(results) != 4 || len(results[0]) != 5 {
+		t.Fatalf("%v\n%s", err, output)
+	}
+	for _, row := range results[2:] {
+		for i, cell := range row[1:] {
+			var rate, latency float64
+			if _, err := fmt.Sscanf(cell, "%f (%f)", &rate, &latency); err != nil || latency < 79 {
+				t.Errorf("%s, %s: got %q, want a latency of at least 80 ms", results[0][i+1], row[0], cell)
+			}
+		}
 	}
 }
 
@@ -114,12 +135,14 @@ func TestInterruptCleansUp(t *testing.T) {
 
 func TestFailuresAreExplained(t *testing.T) {
 	for args, want := range map[string]string{
-		"--dir /dev/shm":               "fsync does nothing",
-		"--zookeeper-jar missing.jar":  "apt-get install zookeeper",
-		"costs --highwater /bin/false": "n1 exited",
-		"--rows cycle":                 "cycle-16",
-		"--nodes 2":                    "--nodes must be",
-		"--repeats 0":                  "--repeats must be positive",
+		"--dir /dev/shm":                             "fsync does nothing",
+		"--zookeeper-jar missing.jar":                "apt-get install zookeeper",
+		"costs --highwater /bin/false":               "n1 exited",
+		"--rows cycle":                               "cycle-16",
+		"--nodes 2":                                  "--nodes must be",
+		"distant --systems highwater --rows cycle-1": "--rows must include one of leader-1",
+		"--round-trips=-1ms":                         "must not be negative",
+		"--repeats 0":                                "--repeats must be positive",
 	} {
 		if output, err := command(t, args).CombinedOutput(); err == nil || !strings.Contains(string(output), want) {
 			t.Errorf("%s: got %v, want %q in\n%s", args, err, want, output)
@@ -135,7 +158,7 @@ func TestKilledLeaderCountsAsAnElection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cluster.Close()
-	killed, _, err := killLeader(t.Context(), cluster)
+	killed, _, err := loseLeader(t.Context(), cluster, (*system.Node).Kill)
 	if err != nil {
 		t.Fatal(err)
 	}

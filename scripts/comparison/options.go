@@ -8,10 +8,10 @@ import (
 )
 
 type options struct {
-	Sections []string `arg:"" optional:"" enum:"${sections}" help:"Any of ${sections}. Default: all but soak."`
+	Sections []string `arg:"" optional:"" enum:"${sections}" help:"Any of ${sections}. Default: the first five."`
 
 	Systems  []string      `enum:"${systems},go-pinned,baseline" default:"${systems}" help:"Also go-pinned, baseline."`
-	Rows     []string      `enum:"${rows}" help:"For throughput and costs: ${rows}."`
+	Rows     []string      `enum:"${rows},${distant}" help:"For throughput and costs: ${rows}. For distant: ${distant}."`
 	Duration time.Duration `default:"5s" help:"Length of one run."`
 	Repeats  int           `default:"3" help:"Runs, or restarts, behind each median."`
 	WarmUp   time.Duration `default:"2s" help:"Load on a new cluster; ZooKeeper's JVM gets 30 times as much."`
@@ -20,14 +20,20 @@ type options struct {
 	Leases   []int         `default:"100000,1000000" help:"memory: numbers of live leases, ascending."`
 	LoadTime time.Duration `default:"12s" help:"memory: length of the load at each number."`
 	Kills    int           `default:"9" help:"failover: leaders to kill per repeat; a third as many for a peer."`
+	Freezes  int           `default:"3" help:"failover, latency: leaders to freeze, counted like --kills."`
 	Nodes    []int         `default:"3,5" help:"failover: cluster sizes."`
 	SoakTime time.Duration `default:"10m" help:"soak: total length, reported in ten parts."`
 
-	Highwater    string `type:"path" placeholder:"FILE" help:"Binary to measure. Default: build the checkout."`
-	Baseline     string `type:"path" placeholder:"FILE" help:"Baseline binary. Default: build ${release}."`
-	ZookeeperJar string `type:"path" default:"/usr/share/java/zookeeper.jar" help:"ZooKeeper's server."`
-	Dir          string `type:"path" default:"/var/tmp" help:"Directory on the disk to measure."`
-	Checkout     string `hidden:"" type:"path" env:"COMPARE_CHECKOUT" default:"../.."`
+	RoundTrips     []time.Duration `default:"2ms,4ms,30ms" help:"distant: between the nodes; 0 is plain loopback."`
+	FsyncDelay     time.Duration   `default:"2ms" help:"distant: added to each fsync, in rows of their own; 0 omits them."`
+	LongRoundTrips []time.Duration `default:"30ms,75ms,150ms" help:"latency: round trips between the nodes."`
+
+	Highwater      string `type:"path" placeholder:"FILE" help:"Binary to measure. Default: build the checkout."`
+	Baseline       string `type:"path" placeholder:"FILE" help:"Baseline binary. Default: build --baseline-commit."`
+	BaselineCommit string `default:"${release}" placeholder:"COMMIT" help:"Default: ${release}, the first release."`
+	ZookeeperJar   string `type:"path" default:"/usr/share/java/zookeeper.jar" help:"ZooKeeper's server."`
+	Dir            string `type:"path" default:"/var/tmp" help:"Directory on the disk to measure."`
+	Checkout       string `hidden:"" type:"path" env:"COMPARE_CHECKOUT" default:"../.."`
 }
 
 // Validate is called by kong.
@@ -41,10 +47,16 @@ func (o *options) Validate() error {
 	if len(o.Nodes) == 0 || slices.Min(o.Nodes) < 3 {
 		return errors.New("--nodes must be numbers of at least 3")
 	}
+	if min(o.Kills, o.Freezes) < 0 || o.Kills+o.Freezes == 0 {
+		return errors.New("--kills and --freezes must not be negative, or both 0")
+	}
+	if slices.Min(slices.Concat(o.RoundTrips, o.LongRoundTrips, []time.Duration{o.FsyncDelay})) < 0 {
+		return errors.New("--round-trips, --long-round-trips and --fsync-delay must not be negative")
+	}
 	return errors.Join(
 		positive("duration", o.Duration), positive("repeats", o.Repeats), positive("warm-up", o.WarmUp),
 		positive("churn", o.Churn), positive("leases", o.Leases[0]), positive("load-time", o.LoadTime),
-		positive("kills", o.Kills), positive("soak-time", o.SoakTime),
+		positive("soak-time", o.SoakTime),
 	)
 }
 
@@ -59,6 +71,7 @@ func (o *options) runs(section string) bool { return slices.Contains(o.Sections,
 
 // compares reports whether a section that runs will measure the system.
 func (o *options) compares(system string) bool {
-	offered := o.runs("throughput") || o.runs("failover") || o.runs("clients") && system == "zookeeper"
+	offered := o.runs("throughput") || o.runs("failover") || o.runs("distant") ||
+		o.runs("clients") && system == "zookeeper"
 	return offered && slices.Contains(o.Systems, system)
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/hint"
-	"github.com/highwater/highwater/internal/testbin"
 	"github.com/highwater/highwater/scripts/comparison/system"
 	"github.com/highwater/highwater/scripts/comparison/table"
 )
@@ -80,15 +79,15 @@ func (b *benchmark) buildBaseline(ctx context.Context) (string, error) {
 	}
 	b.Baseline = filepath.Join(b.work, "baseline")
 	archive := filepath.Join(b.work, "source.tar")
-	_, err := system.Output(ctx, b.Checkout, "git", "archive", "--prefix=source/", "-o", archive, testbin.Release)
+	_, err := system.Output(ctx, b.Checkout, "git", "archive", "--prefix=source/", "-o", archive, b.BaselineCommit)
 	if err != nil {
-		return "", hint.With(err, "run 'git fetch --unshallow', or set --baseline")
+		return "", hint.With(err, "check --baseline-commit, run 'git fetch --unshallow', or set --baseline")
 	}
 	if _, err := system.Output(ctx, b.work, "tar", "-xf", archive); err != nil {
 		return "", err
 	}
 	_, err = system.Output(ctx, b.work, "go", "-C", "source", "build", "-o", b.Baseline, "./cmd/highwater")
-	return testbin.Release, err
+	return b.BaselineCommit, err
 }
 
 func firstLine(text string) string {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/scripts/comparison/load"
+	"github.com/highwater/highwater/scripts/comparison/system"
 )
 
 // row is a workload at one level of concurrency.
@@ -17,6 +18,8 @@ type row struct {
 	streaming string
 	// language, if set, selects the contender's worker program, which is measured instead of work.
 	language string
+	// placement is set in the rows that are measured with delays.
+	placement system.Placement
 }
 
 var allRows = []row{
@@ -35,11 +38,33 @@ var allRows = []row{
 		sharing: "sequence-256"},
 }
 
-func rowIDs() (ids []string) {
-	for _, r := range allRows {
+// distantRows are measured at each delay.
+var distantRows = []row{
+	{id: "leader-1", label: "acquire + release, 1 client at the leader", work: load.Cycle, workers: 1,
+		placement: system.AtLeader},
+	{id: "leader-16", label: "acquire + release, 16 clients at the leader", work: load.Cycle, workers: 16,
+		placement: system.AtLeader},
+	{id: "spread-16", label: "acquire + release, 16 clients on all nodes", work: load.Cycle, workers: 16,
+		placement: system.Spread},
+	{id: "spread-256", label: "acquire + release, 256 clients on all nodes", work: load.Cycle, workers: 256,
+		placement: system.Spread},
+	{id: "handover-16", label: "contended handover, 16 waiters", work: load.Handover, workers: 16,
+		placement: system.Spread},
+}
+
+func rowIDs(rows []row) (ids []string) {
+	for _, r := range rows {
 		ids = append(ids, r.id)
 	}
 	return ids
+}
+
+// selectRows returns those of the rows that --rows selects, by default all.
+func (o *options) selectRows(rows []row) []row {
+	if len(o.Rows) == 0 {
+		return rows
+	}
+	return filterRows(rows, o.Rows)
 }
 
 // rowsOr returns the rows that --rows selects, or else those with the given IDs.
@@ -47,5 +72,9 @@ func (o *options) rowsOr(ids ...string) []row {
 	if len(o.Rows) > 0 {
 		ids = o.Rows
 	}
-	return slices.DeleteFunc(slices.Clone(allRows), func(r row) bool { return !slices.Contains(ids, r.id) })
+	return filterRows(allRows, ids)
+}
+
+func filterRows(rows []row, ids []string) []row {
+	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !slices.Contains(ids, r.id) })
 }

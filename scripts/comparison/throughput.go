@@ -28,7 +28,7 @@ Each cluster differs from three plain nodes in one way. Minimal client; medians 
 func (b *benchmark) throughput(ctx context.Context) error {
 	fmt.Printf(throughputMethod, b.Repeats, b.Duration)
 	contenders, reference := b.choose(b.systems())
-	return b.compare(ctx, rateTitle, grid{b.rowsOr(rowIDs()...), contenders}, reference)
+	return b.compare(ctx, rateTitle, grid{b.selectRows(allRows), contenders}, reference)
 }
 
 func (b *benchmark) costs(ctx context.Context) error {

@@ -97,9 +97,29 @@ func TestOutageIgnoresStartupAndGrantsInFlight(t *testing.T) {
 			}
 			return n, nil
 		})
-		gap, err := Outage(t.Context(), clients, 10500*time.Microsecond, func() {})
+		gap, err := Outage(t.Context(), clients, 10500*time.Microsecond, Fault{Inject: func() {}})
 		if err != nil || !near(gap, time.Second) {
 			t.Errorf("got %v, %v; want 1s", gap, err)
+		}
+	})
+}
+
+func TestAlignedRateOfSlowOperationsIsExact(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const each = 300 * time.Millisecond
+		r := Start(t.Context(), func(_ context.Context, r *Run, _ Client) error {
+			return r.repeat(func(int) error {
+				time.Sleep(each)
+				return nil
+			})
+		}, 1, []Client{nil})
+		r.Settle(time.Millisecond, 2)
+		if got := r.completed.Load(); got != 2 {
+			t.Errorf("settled after %d operations, want 2", got)
+		}
+		sample := r.MeasureAligned(time.Second)
+		if err := r.Stop(); err != nil || !near(time.Duration(float64(time.Second)/sample.Rate), each) {
+			t.Errorf("got %+v, %v; want one operation in %v", sample, err, each)
 		}
 	})
 }
@@ -122,9 +142,9 @@ func TestOutageIsNotRoundedUpToTheAttemptLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const outage = 5*attemptLimit + 10*time.Millisecond
 		c := deaf{&simulated{token: func(n int64) (int64, error) { return n, nil }}, new(atomic.Pointer[time.Time])}
-		gap, err := Outage(t.Context(), slices.Repeat([]Client{c}, 64), 10*time.Millisecond, func() {
+		gap, err := Outage(t.Context(), slices.Repeat([]Client{c}, 64), 10*time.Millisecond, Fault{Inject: func() {
 			c.until.Store(new(time.Now().Add(outage)))
-		})
+		}})
 		if err != nil || gap < outage || gap > outage+attemptLimit/2 {
 			t.Errorf("got %v, %v; want about %v", gap, err, outage)
 		}

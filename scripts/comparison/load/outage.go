@@ -12,17 +12,26 @@ import (
 // workers whose requests the fault lost would retry in step, and round the outage up to a multiple of the limit.
 const attemptLimit = 200 * time.Millisecond
 
-// Outage runs a worker per client, and calls fault once grants have run for lead. It returns the time from that call
-// until the first grant that was requested after fault returned, which no response already on its way can be.
+// Fault is what [Outage] does to a cluster.
+type Fault struct {
+	Inject func()
+	// Clear, if set, is called after the outage, and must release the clients that wait for a frozen node.
+	Clear func()
+	// Allowance is added to the limit of each operation, on a network that needs it.
+	Allowance time.Duration
+}
+
+// Outage runs a worker per client, and injects the fault once grants have run for lead. It returns the time from then
+// until the first grant that was requested after Inject returned, which no response already on its way can be.
 // Failed requests are expected, but tokens must increase. It closes the clients.
-func Outage(ctx context.Context, clients []Client, lead time.Duration, fault func()) (time.Duration, error) {
+func Outage(ctx context.Context, clients []Client, lead time.Duration, fault Fault) (time.Duration, error) {
 	var injected atomic.Bool
 	recovered := make(chan time.Time, 1)
 	markRecovered := sync.OnceFunc(func() { recovered <- time.Now() })
 	serving := make(chan struct{})
 	markServing := sync.OnceFunc(func() { close(serving) })
 	cycle := func(ctx context.Context, r *Run, c Client) error {
-		ctx, cancel := context.WithTimeout(ctx, attemptLimit-rand.N(attemptLimit/2))
+		ctx, cancel := context.WithTimeout(ctx, fault.Allowance+attemptLimit-rand.N(attemptLimit/2))
 		defer cancel()
 		afterFault, floor := injected.Load(), r.highest.Load()
 		l, err := c.Acquire(ctx, newName())
@@ -56,14 +65,18 @@ func Outage(ctx context.Context, clients []Client, lead time.Duration, fault fun
 	}
 	r.sleep(lead)
 	began := time.Now()
-	fault()
+	fault.Inject()
 	injected.Store(true)
+	var outage time.Duration
 	select {
 	case granted := <-recovered:
-		return granted.Sub(began), r.Stop()
+		outage = granted.Sub(began)
 	case <-time.After(patience):
 		r.fail(errSilent)
 	case <-r.ctx.Done():
 	}
-	return 0, r.Stop()
+	if fault.Clear != nil {
+		fault.Clear()
+	}
+	return outage, r.Stop()
 }

@@ -21,6 +21,8 @@ type Run struct {
 	name      string // of the lease or sequence that the workers share
 	highest   mark
 	latencies atomic.Pointer[histogram]
+	completed atomic.Int64
+	onNext    atomic.Pointer[func()] // called once, by the worker that next completes an operation
 	stopping  atomic.Bool
 	workers   sync.WaitGroup
 }
@@ -54,6 +56,10 @@ func (r *Run) repeat(operation func(i int) error) error {
 			return err
 		}
 		r.latencies.Load().add(time.Since(began))
+		r.completed.Add(1)
+		if f := r.onNext.Load(); f != nil && r.onNext.CompareAndSwap(f, nil) {
+			(*f)()
+		}
 	}
 	return nil
 }
@@ -70,6 +76,40 @@ func (r *Run) Measure(d time.Duration) Sample {
 	}
 	r.latencies.Store(new(histogram))
 	return h.sample(time.Since(began).Seconds())
+}
+
+// Settle waits for d, and until the run has completed a number of operations.
+func (r *Run) Settle(d time.Duration, operations int64) {
+	r.sleep(d)
+	for r.completed.Load() < operations && !r.Failed() {
+		r.switchHistogram(new(histogram))
+	}
+}
+
+// MeasureAligned is like [Run.Measure], but the interval begins and ends when an operation completes. A few slow
+// operations then give an exact rate, where a fixed interval would round their number.
+func (r *Run) MeasureAligned(d time.Duration) Sample {
+	h := new(histogram)
+	began := r.switchHistogram(h)
+	r.sleep(d)
+	return h.sample(r.switchHistogram(new(histogram)).Sub(began).Seconds())
+}
+
+// switchHistogram waits for an operation to complete, returns that time, and has the later ones recorded in h.
+func (r *Run) switchHistogram(h *histogram) time.Time {
+	switched := make(chan time.Time, 1)
+	r.onNext.Store(new(func() {
+		r.latencies.Store(h)
+		switched <- time.Now()
+	}))
+	select {
+	case at := <-switched:
+		return at
+	case <-time.After(patience):
+		r.fail(errSilent)
+	case <-r.ctx.Done():
+	}
+	return time.Now()
 }
 
 // Summarize describes operations that were timed elsewhere. The latencies and their interval are in seconds.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/scripts/comparison/delay"
 	"github.com/highwater/highwater/scripts/comparison/load"
 )
 
@@ -34,16 +35,23 @@ type Cluster struct {
 	service Service
 	dir     string
 	nodes   []*Node
-	term    int // up to which elections were counted
+	delays  Delays
+	network *delay.Network // nil on plain loopback
+	term    int            // up to which elections were counted
 }
 
 // Start returns a ready cluster whose files are in a new directory under parent.
 func Start(ctx context.Context, service Service, size int, parent string) (*Cluster, error) {
+	return StartDelayed(ctx, service, size, parent, Delays{})
+}
+
+// StartDelayed is like [Start], with a slower network or disk. The program must have called [delay.Main].
+func StartDelayed(ctx context.Context, service Service, size int, parent string, delays Delays) (*Cluster, error) {
 	dir, err := os.MkdirTemp(parent, "cluster-")
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{service: service, dir: dir}
+	c := &Cluster{service: service, dir: dir, delays: delays}
 	if err := c.start(ctx, size); err != nil {
 		c.Close()
 		return nil, err
@@ -58,6 +66,9 @@ func (c *Cluster) start(ctx context.Context, size int) (err error) {
 			return err
 		}
 		c.nodes = append(c.nodes, n)
+	}
+	if err := c.applyDelays(); err != nil {
+		return err
 	}
 	if err := c.service.configure(ctx, c.dir, c.nodes); err != nil {
 		return err
@@ -75,6 +86,9 @@ func (c *Cluster) start(ctx context.Context, size int) (err error) {
 func (c *Cluster) Close() {
 	for _, n := range c.nodes {
 		n.Kill()
+	}
+	if c.network != nil {
+		c.network.Close()
 	}
 	_ = os.RemoveAll(c.dir)
 }
@@ -133,7 +147,7 @@ func (c *Cluster) Elections(ctx context.Context) (int, error) {
 func initialCluster(nodes []*Node, scheme string) string {
 	var members []string
 	for _, n := range nodes {
-		members = append(members, n.name()+"="+scheme+n.peerAddr)
+		members = append(members, n.name()+"="+scheme+n.advertised)
 	}
 	return strings.Join(members, ",")
 }

@@ -22,11 +22,11 @@ func (Etcd) SharedPlacements() []Placement {
 
 func (e Etcd) configure(_ context.Context, _ string, nodes []*Node) error {
 	for _, n := range nodes {
-		clientURL, peerURL := "http://"+n.addr, "http://"+n.peerAddr
+		clientURL := "http://" + n.addr
 		n.command = []string{
 			e.Binary, "--name", n.name(), "--data-dir", n.dir,
 			"--listen-client-urls", clientURL, "--advertise-client-urls", clientURL,
-			"--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL,
+			"--listen-peer-urls", "http://" + n.peerAddr, "--initial-advertise-peer-urls", "http://" + n.advertised,
 			"--initial-cluster", initialCluster(nodes, "http://"),
 			"--log-level", "error", "--quota-backend-bytes", "8589934592",
 		}

@@ -13,18 +13,22 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Node is one server process.
 type Node struct {
-	id       int // from 1
-	dir      string
-	addr     string // for clients
-	peerAddr string
-	voteAddr string // ZooKeeper elects on a port of its own
-	command  []string
-	process  *os.Process
-	exited   chan struct{}
+	id         int // from 1
+	dir        string
+	addr       string // for clients
+	peerAddr   string
+	advertised string // where the other nodes reach peerAddr
+	voteAddr   string // ZooKeeper elects on a port of its own
+	command    []string
+	fsyncDelay time.Duration
+	process    *os.Process
+	exited     chan struct{}
 }
 
 func newNode(id int, clusterDir string) (n *Node, err error) {
@@ -62,14 +66,22 @@ func (n *Node) start() error {
 	cmd := exec.Command(n.command[0], n.command[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = filepath.Dir(n.dir), environment(), log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	started, exited := make(chan error), make(chan struct{})
+	go func() {
+		defer close(exited)
+		stop, err := delayFsync(n.fsyncDelay)
+		if err == nil {
+			defer stop()
+			err = cmd.Start()
+		}
+		if started <- err; err == nil {
+			_ = cmd.Wait()
+		}
+	}()
+	if err := <-started; err != nil {
 		return err
 	}
-	n.process, n.exited = cmd.Process, make(chan struct{})
-	go func() {
-		_ = cmd.Wait()
-		close(n.exited)
-	}()
+	n.process, n.exited = cmd.Process, exited
 	return nil
 }
 
@@ -85,6 +97,14 @@ func (n *Node) Kill() {
 	if n.process != nil {
 		_ = n.process.Kill()
 		<-n.exited
+	}
+}
+
+// Freeze sends SIGSTOP and waits until every thread has stopped.
+func (n *Node) Freeze() {
+	_ = n.process.Signal(syscall.SIGSTOP)
+	const events = unix.WSTOPPED | unix.WEXITED | unix.WNOWAIT
+	for unix.Waitid(unix.P_PID, n.process.Pid, new(unix.Siginfo), events, nil) == unix.EINTR {
 	}
 }
 

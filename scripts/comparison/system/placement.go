@@ -14,8 +14,10 @@ type Placement string
 
 // These give each worker its own client.
 const (
-	Spread  Placement = "spread"  // one node each: round robin, starting at the leader
-	Roaming Placement = "roaming" // every node, listed from the one that Spread would choose
+	Spread     Placement = "spread"  // one node each: round robin, starting at the leader
+	Roaming    Placement = "roaming" // every node, listed from the one that Spread would choose
+	AtLeader   Placement = "at the leader"
+	AtFollower Placement = "at a follower"
 )
 
 // These give all workers one client.
@@ -55,6 +57,10 @@ func (p Placement) endpoints(nodes []*Node, workers int) (clients [][]string) {
 		addrs = append(addrs, n.addr)
 	}
 	switch p {
+	case AtLeader:
+		return slices.Repeat([][]string{addrs[:1]}, workers)
+	case AtFollower:
+		return slices.Repeat([][]string{addrs[1:2]}, workers)
 	case SharedLeader:
 		return [][]string{addrs[:1]}
 	case SharedFollower:

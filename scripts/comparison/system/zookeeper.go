@@ -31,12 +31,16 @@ admin.enableServer=false
 func (ZooKeeper) SharedPlacements() []Placement { return []Placement{SharedLeader, SharedFollower} }
 
 func (z ZooKeeper) configure(_ context.Context, _ string, nodes []*Node) error {
-	config := zooKeeperConfig
 	for _, n := range nodes {
-		_, votePort, _ := net.SplitHostPort(n.voteAddr)
-		config += fmt.Sprintf("server.%d=%s:%s;%s\n", n.id, n.peerAddr, votePort, n.addr)
-	}
-	for _, n := range nodes {
+		config := zooKeeperConfig
+		for _, member := range nodes {
+			peerAddr := member.advertised
+			if member == n { // it listens at its own entry
+				peerAddr = n.peerAddr
+			}
+			_, votePort, _ := net.SplitHostPort(member.voteAddr)
+			config += fmt.Sprintf("server.%d=%s:%s;%s\n", member.id, peerAddr, votePort, member.addr)
+		}
 		n.command = []string{
 			"java", "-Xmx1000m", "-XX:-UsePerfData", "-cp", z.Jar,
 			"org.apache.zookeeper.server.quorum.QuorumPeerMain", n.dir + ".cfg",

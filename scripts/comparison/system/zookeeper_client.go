@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log"
+	"net"
 	"path"
 	"slices"
 	"strconv"
@@ -35,9 +36,36 @@ func (h *eagerHosts) Next() (addr string, pause bool) {
 	return addr, pause
 }
 
+// handshakeLimit is how long a client that knows other nodes waits for a new connection's first response. The library
+// would wait for minutes, and every client of a cluster without a leader soon tries the frozen one.
+const handshakeLimit = 500 * time.Millisecond
+
+// impatientConn is closed when its timer fires before the first response.
+type impatientConn struct {
+	net.Conn
+	silence *time.Timer
+}
+
+func dialImpatiently(network, addr string, timeout time.Duration) (net.Conn, error) {
+	conn, err := net.DialTimeout(network, addr, timeout)
+	if err != nil {
+		return nil, err
+	}
+	return impatientConn{conn, time.AfterFunc(handshakeLimit, func() { _ = conn.Close() })}, nil
+}
+
+func (c impatientConn) Read(p []byte) (int, error) {
+	defer c.silence.Stop()
+	return c.Conn.Read(p)
+}
+
 func (ZooKeeper) dial(_ context.Context, addrs []string) (load.Client, error) {
 	const bufferSize = 64 << 10 // the default would allocate 3 MiB per client
-	conn, _, err := zk.Connect(addrs, 30*time.Second, zk.WithLogger(log.New(io.Discard, "", 0)),
+	dial := net.DialTimeout
+	if len(addrs) > 1 {
+		dial = dialImpatiently
+	}
+	conn, _, err := zk.Connect(addrs, 30*time.Second, zk.WithDialer(dial), zk.WithLogger(log.New(io.Discard, "", 0)),
 		zk.WithMaxBufferSize(bufferSize), zk.WithMaxConnBufferSize(bufferSize),
 		zk.WithHostProvider(&eagerHosts{zk.NewDNSHostProvider(), 250}))
 	if err != nil {

@@ -1,0 +1,73 @@
+package delay
+
+import (
+	"bytes"
+	"crypto/rand"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"testing"
+	"time"
+)
+
+func TestMain(m *testing.M) {
+	Main()
+	os.Exit(m.Run())
+}
+
+func TestEchoTakesTheRoundTrip(t *testing.T) {
+	const roundTrip = 20 * time.Millisecond
+	if got, err := MeasureRoundTrip(roundTrip); err != nil || got < roundTrip {
+		t.Errorf("got %v, %v", got, err)
+	}
+}
+
+// A proxy that delayed one read at a time would need over two minutes.
+func TestStreamArrivesIntactAfterAHandshakeAtFullBandwidth(t *testing.T) {
+	const roundTrip = 500 * time.Millisecond
+	sent := make([]byte, 32<<20)
+	rand.Read(sent)
+	began := time.Now()
+	conn, stop, err := dialEcho(roundTrip)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stop()
+	_ = conn.SetDeadline(began.Add(time.Minute))
+	go func() {
+		_, _ = conn.Write(sent) // the comparison below reports a failure
+		_ = conn.(*net.TCPConn).CloseWrite()
+	}()
+	first := make([]byte, 1)
+	if _, err := conn.Read(first); err != nil || time.Since(began) < 2*roundTrip {
+		t.Errorf("the first byte came after %v, %v", time.Since(began), err)
+	}
+	if rest, err := io.ReadAll(conn); err != nil || !bytes.Equal(append(first, rest...), sent) {
+		t.Errorf("got %d bytes that differ from the %d sent, %v", len(rest)+1, len(sent), err)
+	}
+}
+
+func TestFsyncOfAChildIsDelayed(t *testing.T) {
+	const delay = 300 * time.Millisecond
+	runtime.LockOSThread() // the thread exits with the test
+	calls, err := InterceptFsync()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer calls.Close()
+	server, err := StartFsync(calls, delay)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Close()
+	for _, call := range []string{"fsync", "fdatasync"} {
+		began := time.Now()
+		output, err := exec.Command("dd", "count=0", "of="+filepath.Join(t.TempDir(), "file"), "conv="+call).CombinedOutput()
+		if took := time.Since(began); err != nil || took < delay {
+			t.Errorf("%s took %v: %v\n%s", call, took, err, output)
+		}
+	}
+}

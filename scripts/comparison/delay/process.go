@@ -1,0 +1,145 @@
+package delay
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"os"
+	"os/exec"
+	"runtime"
+	"syscall"
+	"time"
+)
+
+// The first argument of a process that serves a delay.
+const (
+	proxyRole = "delay-network"
+	fsyncRole = "delay-fsync"
+)
+
+// Main does not return if this package started the process. A program that starts delays must call it first.
+func Main() {
+	if len(os.Args) < 3 {
+		return
+	}
+	switch os.Args[1] {
+	case proxyRole:
+		log.Fatal("proxy: ", runProxy(os.Args[2:]))
+	case fsyncRole:
+		d, err := time.ParseDuration(os.Args[2])
+		if err == nil {
+			runtime.GOMAXPROCS(ConcurrentFsyncs + 1) // no thread waits for the scheduler after a system call
+			err = ServeFsync(inherited(0), d)
+		}
+		log.Fatal("delaying fsync: ", err)
+	}
+}
+
+func inherited(i int) *os.File { return os.NewFile(uintptr(3+i), "inherited") }
+
+// runProxy serves an inherited listener for each target. It reads round trips from stdin, and confirms each on stdout.
+func runProxy(targets []string) error {
+	runtime.GOMAXPROCS(1) // it only makes system calls that do not block, and a second thread would spin
+	var p Proxy
+	for i, target := range targets {
+		l, err := net.FileListener(inherited(i))
+		if err != nil {
+			return err
+		}
+		go func() { log.Fatal("proxy: ", p.Serve(l, target)) }()
+	}
+	if err := syscall.SetNonblock(0, true); err != nil {
+		return err
+	}
+	for stdin := os.NewFile(0, "stdin"); ; fmt.Println() {
+		var roundTrip time.Duration
+		if _, err := fmt.Fscanln(stdin, &roundTrip); err != nil {
+			return err
+		}
+		p.SetRoundTrip(roundTrip)
+	}
+}
+
+// Process serves a delay.
+type Process struct{ cmd *exec.Cmd }
+
+func command(files []*os.File, args ...string) *exec.Cmd {
+	cmd := exec.Command("/proc/self/exe", args...)
+	cmd.ExtraFiles, cmd.Stderr = files, os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	return cmd
+}
+
+func start(cmd *exec.Cmd) (Process, error) {
+	if err := cmd.Start(); err != nil {
+		return Process{}, err
+	}
+	// If permitted, it runs ahead of the nodes: a network or a disk does not wait for a core.
+	_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, -15)
+	return Process{cmd}, nil
+}
+
+// Close kills the process.
+func (p Process) Close() {
+	_ = p.cmd.Process.Kill()
+	_ = p.cmd.Wait()
+}
+
+// StartFsync starts the process that serves the file from [InterceptFsync].
+func StartFsync(calls *os.File, d time.Duration) (Process, error) {
+	return start(command([]*os.File{calls}, fsyncRole, d.String()))
+}
+
+// Network is a process that runs a [Proxy] in front of several addresses.
+type Network struct {
+	Process
+	Addrs []string // of the proxy, in the order of the targets
+
+	stdin  io.Writer
+	stdout io.Reader
+}
+
+// StartNetwork listens on loopback.
+func StartNetwork(roundTrip time.Duration, targets ...string) (n *Network, err error) {
+	n = new(Network)
+	var listeners []*os.File
+	for range targets {
+		l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		if err != nil {
+			return nil, err
+		}
+		defer l.Close()
+		file, err := l.File()
+		if err != nil {
+			return nil, err
+		}
+		defer file.Close()
+		listeners, n.Addrs = append(listeners, file), append(n.Addrs, l.Addr().String())
+	}
+	cmd := command(listeners, append([]string{proxyRole}, targets...)...)
+	stdin, errIn := cmd.StdinPipe()
+	stdout, errOut := cmd.StdoutPipe()
+	if err := errors.Join(errIn, errOut); err != nil {
+		return nil, err
+	}
+	n.stdin, n.stdout = stdin, stdout
+	if n.Process, err = start(cmd); err != nil {
+		return nil, err
+	}
+	if err := n.SetRoundTrip(roundTrip); err != nil {
+		n.Close()
+		return nil, err
+	}
+	return n, nil
+}
+
+// SetRoundTrip returns once the proxy applies d.
+func (n *Network) SetRoundTrip(d time.Duration) error {
+	if _, err := fmt.Fprintln(n.stdin, int64(d)); err != nil {
+		return err
+	}
+	_, err := n.stdout.Read(make([]byte, 1))
+	return err
+}

@@ -1,0 +1,73 @@
+package system
+
+import (
+	"fmt"
+	"runtime"
+	"time"
+
+	"github.com/highwater/highwater/scripts/comparison/delay"
+)
+
+// Delays are added to those of the machine. Traffic between clients and nodes is never delayed.
+type Delays struct {
+	RoundTrip time.Duration // between any two nodes
+	Fsync     time.Duration
+}
+
+func (d Delays) String() string {
+	switch {
+	case d.Fsync > 0:
+		return fmt.Sprintf("fsync + %g ms", d.Fsync.Seconds()*1000)
+	case d.RoundTrip > 0:
+		return fmt.Sprintf("%g ms round trip", d.RoundTrip.Seconds()*1000)
+	}
+	return "loopback"
+}
+
+// applyDelays prepares nodes that are not configured yet.
+func (c *Cluster) applyDelays() (err error) {
+	var targets []string
+	for _, n := range c.nodes {
+		n.fsyncDelay, n.advertised = c.delays.Fsync, n.peerAddr
+		targets = append(targets, n.peerAddr)
+	}
+	if c.delays.RoundTrip == 0 {
+		return nil
+	}
+	if c.network, err = delay.StartNetwork(c.delays.RoundTrip, targets...); err != nil {
+		return err
+	}
+	for i, n := range c.nodes {
+		n.advertised = c.network.Addrs[i]
+	}
+	return nil
+}
+
+// RoundTrip returns the delay between the nodes.
+func (c *Cluster) RoundTrip() time.Duration { return c.delays.RoundTrip }
+
+// SetRoundTrip changes the delay between the nodes. It has no effect on a cluster that was started without one.
+func (c *Cluster) SetRoundTrip(d time.Duration) error {
+	if c.network == nil {
+		return nil
+	}
+	c.delays.RoundTrip = d
+	return c.network.SetRoundTrip(d)
+}
+
+// delayFsync applies d to the processes that the calling goroutine starts, which must exit after calling stop.
+// Its thread exits too, and Pdeathsig then kills what that thread started earlier: so no cluster without the delay may
+// outlive one with it.
+func delayFsync(d time.Duration) (stop func(), err error) {
+	if d == 0 {
+		return func() {}, nil
+	}
+	runtime.LockOSThread() // the thread exits with the goroutine
+	calls, err := delay.InterceptFsync()
+	if err != nil {
+		return nil, err
+	}
+	defer calls.Close()
+	server, err := delay.StartFsync(calls, d)
+	return server.Close, err
+}
