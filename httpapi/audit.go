@@ -20,6 +20,8 @@ type Change struct {
 	Node   string `json:"node"`
 	Client string `json:"client"`
 	Key    string `json:"key,omitzero"`
+	// Subject is that of the token, if the request had one instead of an API key.
+	Subject string `json:"subject,omitzero"`
 	// Action is acquire, release, revoke and so on, or read for a forbidden GET.
 	Action    string      `json:"action"`
 	Outcome   Outcome     `json:"outcome"`
@@ -83,6 +85,7 @@ func (q *request) audit(c Change, err error) {
 		return
 	}
 	c.Time, c.Node, c.Client, c.Key = wire.Time(time.Now()), q.api.audit.node, q.RemoteAddr, q.key.Name
+	c.Subject = q.subject
 	// A holder's name can contain U+2028, which ends a line for many readers. With these options, Marshal cannot fail.
 	line, _ := json.Marshal(&c, jsontext.EscapeForJS(true), jsontext.AllowInvalidUTF8(true))
 	q.auditLines = append(append(q.auditLines, line...), '\n')

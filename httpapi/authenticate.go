@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"net/http"
 	"strings"
 	"sync"
 	"time"
@@ -8,39 +9,41 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/highwater/highwater/httpapi/auth"
-	"github.com/highwater/highwater/lease"
 )
 
-var errRevoked = unauthenticated("the API key was revoked or changed during the request")
+var errRevoked = auth.Unauthenticated("the API key was revoked or changed during the request")
 
-// authenticate sets q.key. Without an auth file, every request has all permissions.
+// authenticate sets q.key and q.subject. Without an auth file, every request has all permissions.
 func (q *request) authenticate() (err error) {
 	if q.api.keys == nil {
 		q.key = auth.Everybody
-	} else if q.key, err = findKey(q.api.keys, q.Header["Authorization"]); err != nil {
-		q.api.authFailures.add(q.api.logger, q.RemoteAddr)
+	} else if q.key, q.subject, err = findKey(q.api.keys, q.Request); err != nil {
+		q.api.authFailures.add(q.api.logger, q.RemoteAddr, err)
 	}
 	return err
 }
 
-// findKey returns the API key that the Authorization header presents.
-func findKey(keys *auth.Keys, header []string) (*auth.Key, error) {
+// findKey returns the key for the API key or token in the Authorization header, and the token's subject.
+func findKey(keys *auth.Keys, r *http.Request) (_ *auth.Key, subject string, _ error) {
+	header := r.Header["Authorization"]
 	if len(header) != 1 {
-		return nil, unauthenticated("must be given once: Bearer KEY")
+		return nil, "", auth.Unauthenticated("must be given once: Bearer KEY")
 	}
 	scheme, secret, _ := strings.Cut(header[0], " ")
 	if !strings.EqualFold(scheme, "Bearer") {
-		return nil, unauthenticated("must be Bearer KEY")
+		return nil, "", auth.Unauthenticated("must be Bearer KEY")
 	}
-	key := keys.Find(strings.TrimSpace(secret))
-	if key == nil {
-		return nil, unauthenticated("unknown API key")
-	}
-	return key, nil
+	return keys.Authenticate(r.Context(), strings.TrimSpace(secret))
 }
 
-func unauthenticated(detail string) error {
-	return &lease.Error{Code: lease.CodeUnauthenticated, Field: "Authorization", Detail: detail}
+// tokenLapsed reports whether the request has a token that no longer stands for q.key: it has expired, its issuer has
+// withdrawn the signing key, or a more specific line now applies.
+func (q *request) tokenLapsed() bool {
+	if q.subject == "" {
+		return false
+	}
+	key, _, err := findKey(q.api.keys, q.Request)
+	return err != nil || key.Revoked() != q.key.Revoked()
 }
 
 // authFailures counts unauthenticated requests, and logs them at most once a minute.
@@ -50,11 +53,12 @@ type authFailures struct {
 	count    int // since loggedAt
 }
 
-func (f *authFailures) add(logger hclog.Logger, client string) {
+func (f *authFailures) add(logger hclog.Logger, client string, reason error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.count++; time.Since(f.loggedAt) >= time.Minute {
-		logger.Warn("rejected requests with a missing or unknown API key", "requests", f.count, "last_client", client)
+		logger.Warn("rejected requests with a missing or unknown API key", "requests", f.count, "last_client", client,
+			"last_error", reason)
 		f.loggedAt, f.count = time.Now(), 0
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highwater/highwater/httpapi/auth"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
@@ -42,7 +41,7 @@ var eventRoutes = []route{newRoute("GET /v1/events", mayReadPrefix, operation[ev
 	query: []string{"prefix", "types", "after"},
 	parse: func(q *request) (eventsQuery, error) { return parseEventsQuery(q.Request, q.query) },
 	call: func(q *request, query eventsQuery) (none, error) {
-		return none{}, q.api.streamEvents(q.w, q.Request, q.key, query)
+		return none{}, q.api.streamEvents(q, query)
 	},
 })}
 
@@ -81,8 +80,9 @@ func parseEventsQuery(r *http.Request, values url.Values) (q eventsQuery, err er
 }
 
 // streamEvents sends server-sent events from this node's state, until the client disconnects or is too slow, its API
-// key is revoked, or the node stops or stays unready.
-func (a *api) streamEvents(w http.ResponseWriter, r *http.Request, key *auth.Key, q eventsQuery) error {
+// key is revoked or its token lapses, or the node stops or stays unready.
+func (a *api) streamEvents(caller *request, q eventsQuery) error {
+	w, r := caller.w, caller.Request
 	if n := a.subscribers.Add(1); n > a.maxSubscribers {
 		a.subscribers.Add(-1)
 		return a.limits.Refuse(limitEventStreams,
@@ -136,13 +136,17 @@ func (a *api) streamEvents(w http.ResponseWriter, r *http.Request, key *auth.Key
 		case <-beat.C:
 			s.heartbeat()
 		case <-check.C:
+			if caller.tokenLapsed() {
+				s.cut("the token is no longer valid; reconnect with a current one")
+				return nil
+			}
 			if a.authority.Ready() == nil {
 				unready = 0
 			} else if unready++; unready >= unreadyChecks {
 				s.cut(cutUnready)
 				return nil
 			}
-		case <-key.Revoked().Done():
+		case <-caller.key.Revoked().Done():
 			s.cut("the API key was revoked or its permissions changed")
 			return nil
 		case <-a.stopping:

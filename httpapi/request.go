@@ -26,6 +26,7 @@ type request struct {
 	w          http.ResponseWriter
 	api        *api
 	key        *auth.Key // nil on a public route
+	subject    string    // of the token, if the request has one
 	query      url.Values
 	stale      bool    // the query has consistency=stale
 	body       *buffer // set during parse, for POST and PUT

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 
@@ -11,7 +12,7 @@ import (
 )
 
 type key struct {
-	New keyNew `cmd:"" help:"Generate an API key and its line for --auth-file."`
+	New keyNew `cmd:"" help:"Print a line for --auth-file: for a new API key, or for the tokens of an issuer."`
 }
 
 type keyNew struct {
@@ -20,6 +21,18 @@ type keyNew struct {
 	Right []string `required:"" sep:"none" placeholder:"VERB:PREFIX" help:"Permission, such as lease:invoices/. Repeatable. Verbs: read, lease, sequence, operate, admin."`
 
 	Quota map[string]int `mapsep:"," placeholder:"KIND=N" help:"Limit leases, sessions, waiters or sequences."`
+
+	Issuer   string `placeholder:"URL" help:"Accept tokens (JWTs) of this OpenID Connect issuer, and generate no API key."`
+	Subject  string `help:"Subject of those tokens, such as system:serviceaccount:billing:worker. It may end in *."`
+	Audience string `help:"Audience of those tokens. Default: highwater."`
+}
+
+// identity returns the line that accepts tokens, and whether the flags ask for one.
+func (k *keyNew) identity() (_ auth.Line, ok bool) {
+	return auth.Line{
+		Name: k.Name, Issuer: k.Issuer, Subject: k.Subject, Audience: cmp.Or(k.Audience, auth.DefaultAudience),
+		Rights: k.Right, Quota: k.Quota,
+	}, k.Issuer != "" || k.Subject != "" || k.Audience != ""
 }
 
 func (k *keyNew) Validate() error {
@@ -34,17 +47,25 @@ func (k *keyNew) Validate() error {
 			return err
 		}
 	}
+	if line, ok := k.identity(); ok {
+		if err := line.CheckIdentity("--"); err != nil {
+			return err
+		}
+	}
 	_, err := auth.ParseQuota("--quota", k.Quota)
 	return err
 }
 
 // newKey is the JSON output of "key new".
 type newKey struct {
-	Key  string    `json:"key"`
+	Key  string    `json:"key,omitempty"`
 	Line auth.Line `json:"line"`
 }
 
 func (k *keyNew) Run(out *streams) error {
+	if line, ok := k.identity(); ok {
+		return printIdentity(out, line)
+	}
 	secret, line, err := auth.New(k.Name, k.Right)
 	if err != nil {
 		return err
@@ -59,4 +80,18 @@ func (k *keyNew) Run(out *streams) error {
 	return out.print(newKey{secret, line}, func(w io.Writer) {
 		fmt.Fprintf(w, "%s\n\nAdd this line to --auth-file on every node:\n\n%s\n", secret, text)
 	})
+}
+
+// printIdentity writes only the line to stdout, so that it can be appended to the auth file.
+func printIdentity(out *streams, line auth.Line) error {
+	text, err := json.Marshal(line, json.Deterministic(true))
+	if err != nil {
+		return err
+	}
+	if line.Subject == "*" {
+		out.note("warning: --subject * admits everyone who can get a token from this issuer")
+	}
+	out.note("Add this line to --auth-file on every node:")
+	out.note("")
+	return out.print(newKey{Line: line}, func(w io.Writer) { fmt.Fprintf(w, "%s\n", text) })
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/highwater/highwater/cluster"
+	"github.com/highwater/highwater/cmd/highwater/internal/oidc"
 	"github.com/highwater/highwater/httpapi"
 	"github.com/highwater/highwater/httpapi/auth"
 	"github.com/highwater/highwater/httpapi/wire"
@@ -26,6 +27,7 @@ const stopTimeout = 10 * time.Second
 type Node struct {
 	cluster *cluster.Node
 	server  *httpapi.Server
+	tokens  *oidc.Verifier // nil without an auth file
 	logger  hclog.Logger
 	// failed receives the error with which the API stopped.
 	failed chan error
@@ -39,9 +41,10 @@ type Node struct {
 // apiConfig configures a node's HTTP API.
 type apiConfig struct {
 	Listener        net.Listener
-	TLS             *tls.Config // nil: plain HTTP
-	Keys            *auth.Keys  // nil: no authentication
-	Audit           io.Writer   // nil: none
+	TLS             *tls.Config   // nil: plain HTTP
+	Keys            *auth.Keys    // nil: no authentication
+	Issuers         *oidc.Fetcher // required with Keys
+	Audit           io.Writer     // nil: none
 	NoAuditRenewals bool
 	Profiling       bool
 	MaxConnections  int // zero: as many as fit in the process
@@ -59,6 +62,11 @@ func StartNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 	}
 	api.Metrics.MustRegister(opened)
 	n := &Node{cluster: opened, logger: config.Logger, failed: make(chan error, 1), stopping: make(chan struct{})}
+	if api.Keys != nil { // only now is the data directory locked
+		n.tokens = oidc.New(oidc.Config{Dir: config.DataDir, Fetcher: api.Issuers, Now: config.Now, Logger: config.Logger})
+		api.Metrics.MustRegister(n.tokens)
+		api.Keys.UseVerifier(n.tokens)
+	}
 	n.server = httpapi.NewServer(httpapi.Config{
 		Authority:       authority{opened},
 		Keys:            api.Keys,
@@ -126,7 +134,11 @@ func (n *Node) stop(handOver bool) error {
 				n.logger.Warn("leadership transfer failed", "error", err)
 			}
 		}
-		n.closeErr = errors.Join(n.stopServer(ctx), n.cluster.Close(ctx))
+		err := n.stopServer(ctx)
+		if n.tokens != nil {
+			n.tokens.Close()
+		}
+		n.closeErr = errors.Join(err, n.cluster.Close(ctx))
 		n.logger.Info("stopped")
 	})
 	return n.closeErr

@@ -51,7 +51,12 @@ type Serve struct {
 	ClusterTLSKey  string `name:"cluster-tls-key" placeholder:"FILE" help:"TLS key of that certificate."`
 	ClusterTLSCA   string `name:"cluster-tls-ca" placeholder:"FILE" help:"CA bundle that verifies peers."`
 
-	AuthFile string `placeholder:"FILE" help:"API keys and permissions, one JSON object per line (see 'key new'). Reloaded when it changes. Without it, every caller has full access."`
+	AuthFile string `placeholder:"FILE" help:"API keys, workload identities and their permissions, one JSON object per line (see 'key new'). Reloaded when it changes. Without it, every caller has full access."`
+
+	IssuerCA            string `name:"issuer-ca" placeholder:"FILE" help:"CA bundle that verifies the issuers in --auth-file, in addition to the system roots."`
+	KubernetesAPI       string `name:"kubernetes-api" placeholder:"URL" help:"API server from which to fetch the signing keys of Kubernetes service-account tokens, such as https://kubernetes.default.svc."`
+	KubernetesTokenFile string `placeholder:"FILE" help:"The node's own service-account token, which is sent only to --kubernetes-api. Default: the pod's."`
+	KubernetesCA        string `name:"kubernetes-ca" placeholder:"FILE" help:"CA bundle that verifies --kubernetes-api. Default: the pod's."`
 
 	AuditLog string `placeholder:"FILE|-" help:"Append a JSON line for each write and each denied request; - is stderr. Recreated after rotation."`
 
@@ -97,6 +102,9 @@ func (s *Serve) Validate() error {
 		if _, err := auth.Open(s.AuthFile); err != nil {
 			return err
 		}
+	}
+	if _, err := s.issuerFetcher(); err != nil {
+		return err
 	}
 	if _, err := s.tls().load(); err != nil {
 		return err
@@ -249,6 +257,12 @@ func (s *Serve) start(ctx context.Context, out *streams, logger hclog.Logger) (*
 	if s.AuthFile != "" {
 		if api.Keys, err = auth.Open(s.AuthFile); err != nil {
 			return nil, err
+		}
+		if api.Issuers, err = s.issuerFetcher(); err != nil {
+			return nil, err
+		}
+		if k := api.Issuers.Kubernetes; k != nil {
+			logger.Info("using the Kubernetes API server for one issuer, if the auth file names it", "issuer", k.Issuer())
 		}
 		addKeys(api.Metrics, api.Keys)
 		if host, _, err := net.SplitHostPort(s.HTTPAddr); err == nil && s.TLSCert == "" && !isLoopback(host) {

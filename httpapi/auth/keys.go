@@ -23,12 +23,18 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Line is one API key in the auth file: a JSON object on a line of its own. Several lines may share a name, so that a
-// key can be rotated without downtime.
+// Line is one API key or workload identity in the auth file: a JSON object on a line of its own. Several lines may
+// share a name, so that a key can be rotated without downtime.
 type Line struct {
 	Name string `json:"name"`
 	// SHA256 is the hexadecimal hash of the key as clients send it.
-	SHA256 string   `json:"sha256"`
+	SHA256 string `json:"sha256,omitempty"`
+	// Issuer, Subject and Audience replace SHA256 in a line that accepts the tokens of an OpenID Connect issuer.
+	// Subject may end in "*". An empty Audience means [DefaultAudience].
+	Issuer   string `json:"issuer,omitempty"`
+	Subject  string `json:"subject,omitempty"`
+	Audience string `json:"audience,omitempty"`
+
 	Rights []string `json:"rights"`
 	// Quota limits "leases", "sessions", "waiters" and "sequences". Keys with one name share their usage.
 	Quota map[string]int `json:"quota,omitempty"`
@@ -48,31 +54,51 @@ func New(name string, rights []string) (key string, line Line, err error) {
 	return key, line, err
 }
 
-func (l Line) read() ([sha256.Size]byte, *Key, error) {
-	var sum [sha256.Size]byte
-	if err := lease.CheckHolder("name", l.Name); err != nil {
-		return sum, nil, err
+// credential is what a line accepts: the API key with a hash, or the tokens with some claims.
+type credential struct {
+	sum                       [sha256.Size]byte
+	issuer, subject, audience string
+}
+
+func (l Line) credential() (c credential, err error) {
+	if l.Issuer != "" || l.Subject != "" || l.Audience != "" {
+		if l.SHA256 != "" {
+			return c, lease.BadRequest("sha256", "must be omitted from a line with an issuer, subject or audience")
+		}
+		c = credential{issuer: l.Issuer, subject: l.Subject, audience: cmp.Or(l.Audience, DefaultAudience)}
+		return c, l.CheckIdentity("")
 	}
 	decoded, err := hex.DecodeString(l.SHA256)
-	if err != nil || len(decoded) != len(sum) {
-		return sum, nil, lease.BadRequest("sha256", "must be %d hexadecimal digits", hex.EncodedLen(len(sum)))
+	if err != nil || len(decoded) != len(c.sum) {
+		return c, lease.BadRequest("sha256", "must be %d hexadecimal digits", hex.EncodedLen(len(c.sum)))
 	}
-	copy(sum[:], decoded)
+	copy(c.sum[:], decoded)
+	return c, nil
+}
+
+func (l Line) read() (credential, *Key, error) {
+	if err := lease.CheckHolder("name", l.Name); err != nil {
+		return credential{}, nil, err
+	}
+	c, err := l.credential()
+	if err != nil {
+		return c, nil, err
+	}
 	k := &Key{Name: l.Name, limits: l.Quota}
 	k.revoked, k.revoke = context.WithCancel(context.Background())
 	for _, s := range l.Rights {
 		r, err := ParseRight("rights", s)
 		if err != nil {
-			return sum, nil, err
+			return c, nil, err
 		}
 		k.rights = append(k.rights, r)
 	}
 	if len(k.rights) == 0 {
-		return sum, nil, lease.BadRequest("rights", "must list at least one permission")
+		return c, nil, lease.BadRequest("rights", "must list at least one permission")
 	}
 	quota, err := ParseQuota("quota", l.Quota)
 	if err != nil {
-		return sum, nil, err
+		return c, nil, err
 	}
 	k.caller = lease.Caller{Name: k.Name, Quota: quota, Operate: k.May(Operate, "*")}
 	for _, r := range k.rights {
@@ -81,13 +107,13 @@ func (l Line) read() ([sha256.Size]byte, *Key, error) {
 		}
 	}
 	if len(k.caller.OperateOn) > lease.MaxOperateOn {
-		return sum, nil, lease.BadRequest("rights",
+		return c, nil, lease.BadRequest("rights",
 			"must have at most %d operate permissions, or operate:*", lease.MaxOperateOn)
 	}
-	return sum, k, nil
+	return c, k, nil
 }
 
-// Key is a loaded API key. The zero Key has no permissions.
+// Key is a loaded line of the auth file. The zero Key has no permissions.
 type Key struct {
 	Name    string
 	rights  []Right
@@ -132,7 +158,13 @@ func (r Right) includes(verb Verb) bool {
 	return r.Verb == verb || verb == Read && (r.Verb == Lease || r.Verb == Sequence || r.Verb == Operate)
 }
 
-type table map[[sha256.Size]byte]*Key
+type table map[credential]*Key
+
+// contents is one version of the auth file. It is immutable.
+type contents struct {
+	keys    table
+	issuers map[string]*subjects
+}
 
 // Keys holds the API keys of an auth file. Only one goroutine may reload it; the other methods are safe for
 // concurrent use.
@@ -141,7 +173,9 @@ type Keys struct {
 	seen []byte // the file's contents at the last read
 	bad  bool   // those contents were invalid
 	old  atomic.Bool
-	keys atomic.Pointer[table]
+
+	loaded   atomic.Pointer[contents]
+	verifier Verifier // nil: no token is accepted
 }
 
 // Old reports whether the loaded keys are outdated, because the file is invalid or unreadable. A key that was removed
@@ -151,7 +185,7 @@ func (k *Keys) Old() bool { return k.old.Load() }
 // Open loads an auth file.
 func Open(path string) (*Keys, error) {
 	k := &Keys{path: path}
-	k.keys.Store(&table{})
+	k.loaded.Store(&contents{})
 	_, err := k.Reload()
 	return k, err
 }
@@ -172,21 +206,22 @@ func (k *Keys) Reload() (changed bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("auth-file: %s: %w", k.path, err)
 	}
-	old := *k.keys.Load()
-	for sum, key := range read {
-		if was := old[sum]; was != nil && was.Name == key.Name && slices.Equal(was.rights, key.rights) {
+	old := k.loaded.Load().keys
+	for c, key := range read {
+		if was := old[c]; was != nil && was.Name == key.Name && slices.Equal(was.rights, key.rights) {
 			if was.caller.Quota == key.caller.Quota {
-				read[sum] = was
+				read[c] = was
 			}
 			key.revoked, key.revoke = was.revoked, was.revoke // a new quota interrupts nothing
 		}
 	}
-	k.keys.Store(&read)
-	for sum, was := range old {
-		if key := read[sum]; key == nil || key.revoked != was.revoked {
+	k.loaded.Store(&contents{read, indexIdentities(read)})
+	for c, was := range old {
+		if key := read[c]; key == nil || key.revoked != was.revoked {
 			was.revoke()
 		}
 	}
+	k.announceIssuers()
 	return true, nil
 }
 
@@ -217,14 +252,16 @@ func parse(data []byte) (table, error) {
 		if err := json.Unmarshal(text, &line, json.RejectUnknownMembers(true), wholeNumbers); err != nil {
 			return nil, lineError(n, err)
 		}
-		sum, key, err := line.read()
+		c, key, err := line.read()
 		if err != nil {
 			return nil, lineError(n, err)
 		}
-		if read[sum] != nil {
+		if read[c] != nil && c.issuer != "" {
+			return nil, fmt.Errorf("line %d: subject: an earlier line has the same issuer, subject and audience", n)
+		} else if read[c] != nil {
 			return nil, fmt.Errorf("line %d: sha256: duplicate key", n)
 		}
-		read[sum] = key
+		read[c] = key
 	}
 	if len(read) == 0 {
 		return nil, hint.With(errors.New("the file contains no keys"), "create one with: highwater key new")
@@ -253,11 +290,14 @@ func lineError(n int, err error) error {
 	return hint.With(fmt.Errorf("line %d: %w", n, err), lineFormat)
 }
 
-const lineFormat = `write one key per line: {"name":"NAME","sha256":"HASH","rights":["VERB:PREFIX"]}`
+const lineFormat = `write one key per line: {"name":"NAME","sha256":"HASH","rights":["VERB:PREFIX"]}; ` +
+	`for tokens, replace sha256 with "issuer":"URL","subject":"SUBJECT"`
 
 // Find returns the key that a client has presented, or nil. It compares only hashes, so its timing reveals nothing
 // about valid keys.
-func (k *Keys) Find(sent string) *Key { return (*k.keys.Load())[sha256.Sum256([]byte(sent))] }
+func (k *Keys) Find(sent string) *Key {
+	return k.loaded.Load().keys[credential{sum: sha256.Sum256([]byte(sent))}]
+}
 
 // reloadEvery is the polling interval of Watch.
 const reloadEvery = time.Second

@@ -1,4 +1,4 @@
-// Package auth implements API keys, their permissions and the auth file.
+// Package auth implements API keys, workload identities, their permissions and the auth file.
 //
 // This package is machinery. It stays compatible, but is not meant for users: use the command highwater key instead.
 package auth

@@ -29,7 +29,7 @@ func ParseQuota(field string, limits map[string]int) (lease.Quota, error) {
 // Quotas returns the limits in force by key name and kind. Of keys that share a name, it reports the lowest.
 func (k *Keys) Quotas() map[string]map[string]int {
 	all := map[string]map[string]int{}
-	for _, key := range *k.keys.Load() {
+	for _, key := range k.loaded.Load().keys {
 		for kind, n := range key.limits {
 			if all[key.Name] == nil {
 				all[key.Name] = map[string]int{}

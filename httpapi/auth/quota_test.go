@@ -26,7 +26,7 @@ func TestInvalidQuotaNamesTheField(t *testing.T) {
 
 func TestChangingAQuotaDoesNotInterruptRequests(t *testing.T) {
 	keys := &Keys{path: filepath.Join(t.TempDir(), "keys")}
-	keys.keys.Store(&table{})
+	keys.loaded.Store(&contents{})
 	load := func(text []byte) *Key {
 		if err := os.WriteFile(keys.path, text, 0o600); err != nil {
 			t.Fatal(err)
@@ -53,7 +53,7 @@ func TestQuotaMayBeAnyWholeNumber(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := keys[sha256.Sum256([]byte("secret"))].Caller().Quota; got != (lease.Quota{Leases: 3, Waiters: 1000}) {
+	if got := keys[credential{sum: sha256.Sum256([]byte("secret"))}].Caller().Quota; got != (lease.Quota{Leases: 3, Waiters: 1000}) {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -63,12 +63,22 @@ func FuzzAuthFile(f *testing.F) {
 	f.Add(lineWithQuota(`{"leases":3.0,"sessions":1e3}`))
 	f.Add(fmt.Appendf(nil, "\ufeff# comment\r\n%s\r\n", lineWithQuota(`null`)))
 	f.Add([]byte(strings.Replace(string(lineWithQuota(`{}`)), "lease:*", `operate:a/","read:b`, 1)))
+	f.Add([]byte(identityLine("a", "system:*", "") + identityLine("b", "system:x", "other")))
 	f.Fuzz(func(t *testing.T, file []byte) {
 		keys, err := parse(file)
 		if (err == nil) != (len(keys) > 0) {
 			t.Fatalf("%d keys, error %v", len(keys), err)
 		}
-		for _, key := range keys {
+		issuers := indexIdentities(keys)
+		for c, key := range keys {
+			if c.issuer != "" {
+				// No other line can be more specific for a subject that continues with a control character.
+				subject := strings.Replace(c.subject, "*", "\x00", 1)
+				found, err := issuers[c.issuer].match(Claims{c.issuer, subject, []string{c.audience}})
+				if found != key || CheckURL("issuer", c.issuer) != nil || c.sum != [sha256.Size]byte{} {
+					t.Errorf("accepted %+v, which finds %+v, %v", c, found, err)
+				}
+			}
 			if _, err := ParseQuota("quota", key.limits); err != nil || len(key.rights) == 0 ||
 				lease.CheckHolder("name", key.Name) != nil || len(key.caller.OperateOn) > lease.MaxOperateOn {
 				t.Errorf("accepted %+v", key)

@@ -1,0 +1,150 @@
+package oidc
+
+import (
+	"bytes"
+	"context"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/highwater/highwater/internal/hint"
+)
+
+// timing bounds the rate of an issuer's fetches.
+type timing struct {
+	refresh            time.Duration // between fetches that succeed
+	minRetry, maxRetry time.Duration // after a failure
+	demand             time.Duration // between fetches that tokens cause
+	patience           time.Duration // how long after the start of a fetch requests wait for it
+}
+
+var defaultTiming = timing{
+	refresh: 5 * time.Minute, minRetry: time.Second, maxRetry: time.Minute,
+	demand: 5 * time.Second, patience: 2 * time.Second,
+}
+
+// issuer keeps the signing keys of one issuer up to date. Only its goroutine fetches them.
+type issuer struct {
+	url    string
+	timing timing
+	keys   atomic.Pointer[keySet] // never nil, and replaced only when the keys change
+	stop   context.CancelFunc
+	wake   chan struct{} // signals that due has moved
+
+	mu          sync.Mutex
+	due         time.Time     // when the next fetch starts, or the current one started
+	done        chan struct{} // closed when that fetch ends
+	demanded    time.Time     // the start of the last fetch that a token caused
+	failing     bool
+	failures    int
+	lastSuccess time.Time
+}
+
+func (v *Verifier) startIssuer(url string) *issuer {
+	ctx, stop := context.WithCancel(context.Background())
+	i := &issuer{
+		url: url, timing: v.timing, stop: stop, wake: make(chan struct{}, 1), due: time.Now(), done: make(chan struct{}),
+	}
+	i.keys.Store(v.store.load(url))
+	v.refreshers.Go(func() { v.keepFresh(ctx, i) })
+	return i
+}
+
+// keepFresh fetches the issuer's keys whenever that is due, until ctx ends. A failure leaves the keys as they are.
+func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
+	logger := v.config.Logger.With("issuer", i.url)
+	var backoff time.Duration // zero after a success
+	var logged time.Time
+	for i.awaitDue(ctx) {
+		keys, err := v.config.Fetcher.fetch(ctx, i.url)
+		if ctx.Err() != nil {
+			return
+		}
+		if err != nil {
+			if backoff == 0 || time.Since(logged) >= time.Minute {
+				logged = time.Now()
+				details := []any{"error", err, "known_keys", len(i.keys.Load().keys)}
+				if h := hint.Of(err); h != "" {
+					details = append(details, "hint", h)
+				}
+				logger.Warn("cannot fetch an issuer's signing keys; keeping those that are known", details...)
+			}
+			backoff = min(max(2*backoff, i.timing.minRetry), i.timing.maxRetry)
+			i.finish(false, backoff)
+			continue
+		}
+		changed := !bytes.Equal(keys.encoded, i.keys.Load().encoded)
+		// Saving comes first, so that a token that was accepted is also accepted after a crash.
+		v.store.save(i.url, keys)
+		if changed {
+			i.keys.Store(keys)
+		}
+		if changed || backoff > 0 {
+			logger.Info("fetched an issuer's signing keys", "keys", len(keys.keys))
+		}
+		backoff = 0
+		i.finish(true, i.timing.refresh)
+	}
+}
+
+// awaitDue returns false if ctx ends before the next fetch is due.
+func (i *issuer) awaitDue(ctx context.Context) bool {
+	for {
+		i.mu.Lock()
+		wait := time.Until(i.due)
+		i.mu.Unlock()
+		select {
+		case <-ctx.Done():
+			return false
+		case <-i.wake:
+		case <-time.After(wait):
+			return true
+		}
+	}
+}
+
+// finish records the result of a fetch, and schedules the next. Jitter keeps the nodes from fetching together.
+func (i *issuer) finish(ok bool, next time.Duration) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.failing = !ok; ok {
+		i.lastSuccess = time.Now()
+	} else {
+		i.failures++
+	}
+	close(i.done)
+	i.due, i.done = time.Now().Add(next-rand.N(next/10)), make(chan struct{})
+}
+
+// refreshNow brings the next fetch forward as far as the rate limit allows, and waits for it if it has begun. It
+// reports whether the latest fetch has succeeded.
+func (i *issuer) refreshNow(ctx context.Context) (upToDate bool) {
+	i.mu.Lock()
+	now := time.Now()
+	allowed := i.demanded.Add(i.timing.demand)
+	if allowed.Before(now) {
+		allowed = now
+	}
+	if i.demanded.Before(now) && allowed.Before(i.due) {
+		i.due, i.demanded = allowed, allowed
+		select {
+		case i.wake <- struct{}{}:
+		default:
+		}
+	}
+	due, done, failing := i.due, i.done, i.failing
+	i.mu.Unlock()
+	if due.After(now) {
+		return !failing
+	}
+	select {
+	case <-done:
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		return !i.failing
+	case <-time.After(time.Until(due.Add(i.timing.patience))):
+	case <-ctx.Done():
+	}
+	return false
+}
