@@ -542,7 +542,7 @@ paths:
       operationId: ready
       security: []
       summary: Readiness probe
-      description: Returns 503 unless the node knows a leader, has caught up and has a healthy disk.
+      description: Returns 503 unless the node is a voter, knows a leader, has caught up and has a healthy disk.
       responses:
         "200": {description: The node is ready., content: {application/json: {schema: {$ref: "#/components/schemas/Ready"}}}}
         default: {$ref: "#/components/responses/Problem"}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -68,7 +69,7 @@ func StartNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 		api.Keys.UseVerifier(n.tokens)
 	}
 	n.server = httpapi.NewServer(httpapi.Config{
-		Authority:       authority{opened},
+		Authority:       authority{Node: opened, voter: new(atomic.Bool)},
 		Keys:            api.Keys,
 		Audit:           api.Audit,
 		NoAuditRenewals: api.NoAuditRenewals,
@@ -95,7 +96,10 @@ func StartNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 }
 
 // authority adapts a node to httpapi.Authority.
-type authority struct{ *cluster.Node }
+type authority struct {
+	*cluster.Node
+	voter *atomic.Bool // see Ready
+}
 
 // httpapi looks for these interfaces at run time, so a mismatch would otherwise compile.
 var _ httpapi.SequenceDeleter = authority{}
