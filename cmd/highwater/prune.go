@@ -19,13 +19,18 @@ const (
 	// confirmTimeout bounds the wait for new health reports. Nodes poll each other every second.
 	confirmTimeout  = 10 * time.Second
 	confirmInterval = 100 * time.Millisecond
+
+	// With --best-effort, the command gives up well before Helm and the hook's Job do.
+	bestEffortTimeout  = time.Minute
+	bestEffortAttempts = 3
 )
 
 type nodePrune struct {
 	clientFlags
 	Keep []string `required:"" env:"-" placeholder:"ID" help:"Nodes to keep. Each must be a healthy voter."`
-	// The chart sets this through the environment, which an older image ignores; it would refuse an unknown flag.
+	// The chart sets these through the environment, which an older image ignores; it would refuse an unknown flag.
 	CheckRestart string `enum:"no,upgrade,rollback" default:"no" help:"Helm hook: fail if a restart risks the quorum."`
+	BestEffort   bool   `help:"Helm hook: remove nodes even if a kept one is unhealthy, and only warn about failures. Removals still keep a quorum."`
 }
 
 // Run removes the other nodes, one at a time. It can be repeated after a failure.
@@ -34,8 +39,18 @@ func (n *nodePrune) Run(ctx context.Context, c *client.Client, out *streams) err
 	if len(keep) == 0 {
 		return lease.BadRequest("--keep", "must name at least one node")
 	}
-	removed, err := n.prune(ctx, c, keep)
-	if err != nil && n.CheckRestart != "no" {
+	prune := n.prune
+	if n.BestEffort {
+		prune = n.pruneWhatIsPossible
+	}
+	removed, err := prune(ctx, c, keep)
+	if err != nil && n.BestEffort {
+		out.note("warning: surplus nodes may remain: %v\nhint: once the cluster is healthy, run "+
+			"highwater node prune --keep %s", err, strings.Join(keep, ","))
+		if len(removed) == 0 && !out.JSON {
+			return nil
+		}
+	} else if err != nil && n.CheckRestart != "no" {
 		return hint.With(err, restartOverride)
 	} else if err != nil {
 		return err
@@ -81,6 +96,31 @@ func (n *nodePrune) prune(ctx context.Context, c *client.Client, keep []string) 
 	return surplus, nil
 }
 
+// pruneWhatIsPossible is for nodes that are about to stop whatever happens. Each one that stays a member then counts
+// against the quorum, so an unhealthy kept node is no reason to leave it.
+func (n *nodePrune) pruneWhatIsPossible(ctx context.Context, c *client.Client, keep []string) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, bestEffortTimeout)
+	defer cancel()
+	var removed []string
+	for failures := 0; ; {
+		seen, err := n.membership(ctx, c)
+		surplus := slices.DeleteFunc(surplusNodes(seen, keep), func(id string) bool {
+			return slices.Contains(removed, id) // the view may lag
+		})
+		if err == nil && len(surplus) == 0 {
+			return removed, nil
+		}
+		if err == nil {
+			err = c.RemoveNode(ctx, surplus[0])
+		}
+		if err == nil {
+			removed = append(removed, surplus[0])
+		} else if failures++; failures == bestEffortAttempts {
+			return removed, err
+		}
+	}
+}
+
 // freshMembership returns a view in which a node is healthy only if it has reported so since the call began. An older
 // report proves nothing: a dead node stays listed as healthy for a few seconds.
 func (n *nodePrune) freshMembership(ctx context.Context, c *client.Client) (wire.Cluster, error) {
@@ -107,18 +147,28 @@ func (n *nodePrune) freshMembership(ctx context.Context, c *client.Client) (wire
 	}
 }
 
-// planPrune returns the nodes to remove. Unhealthy ones go first, which preserves the quorum, and the leader last,
-// so that leadership moves only once.
+// planPrune returns the nodes to remove, or an error if there are any and a kept node is not a healthy voter.
 func planPrune(seen wire.Cluster, keep []string) ([]string, error) {
 	if seen.Leader == "" {
 		return nil, hint.With(errors.New("no leader is known"), "run highwater status")
 	}
+	surplus := surplusNodes(seen, keep)
+	for _, id := range keep {
+		fit := func(n wire.Node) bool { return n.ID == id && n.Healthy && n.Role != wire.RoleNonvoter }
+		if len(surplus) > 0 && !slices.ContainsFunc(seen.Nodes, fit) {
+			return nil, hint.With(fmt.Errorf("--keep: %q is not a healthy voter", id), "run highwater node list")
+		}
+	}
+	return surplus, nil
+}
+
+// surplusNodes returns the members that are not kept. Unhealthy ones go first, which preserves the quorum, and the
+// leader last, so that leadership moves only once.
+func surplusNodes(seen wire.Cluster, keep []string) []string {
 	var unhealthy, healthy, leader []string
-	fit := map[string]bool{}
 	for _, n := range seen.Nodes {
 		switch {
 		case slices.Contains(keep, n.ID):
-			fit[n.ID] = n.Healthy && n.Role != wire.RoleNonvoter
 		case n.ID == seen.Leader:
 			leader = append(leader, n.ID)
 		case n.Healthy:
@@ -127,11 +177,5 @@ func planPrune(seen wire.Cluster, keep []string) ([]string, error) {
 			unhealthy = append(unhealthy, n.ID)
 		}
 	}
-	surplus := slices.Concat(unhealthy, healthy, leader)
-	for _, id := range keep {
-		if len(surplus) > 0 && !fit[id] {
-			return nil, hint.With(fmt.Errorf("--keep: %q is not a healthy voter", id), "run highwater node list")
-		}
-	}
-	return surplus, nil
+	return slices.Concat(unhealthy, healthy, leader)
 }

@@ -8,18 +8,17 @@ import (
 	"github.com/highwater/highwater/httpapi/wire"
 )
 
-// restartOverride is the remedy for every failure of the Helm hook that runs before an upgrade or rollback.
-const restartOverride = "repair the cluster first; to override this check, run helm with --no-hooks and do not " +
-	"lower replicas (see Upgrade in docs/deploy.md)"
+// restartOverride is the remedy for every failure of --check-restart.
+const restartOverride = "repair the cluster first; to override this check, set scaleDownHook.enabled=false or pass " +
+	"--no-hooks, and do not lower replicas (see Upgrade in docs/deploy.md)"
 
 // checkRestart returns an error if a StatefulSet's rolling update could lose the quorum. pods lists the node IDs by
-// ordinal. The controller restarts pods from the last to the first and waits for each, but it ignores the state of the
-// pods that it has not reached.
+// ordinal. The controller restarts pods from the last to the first and waits for each, but before Kubernetes 1.37 it
+// ignores the state of the pods that it has not reached. The chart's check.yaml applies the same rule to readiness.
 //
 // The update is safe if one more voter may fail. Otherwise it can proceed only if the controller reaches every pod
-// that is not a healthy voter before any that is, and those pods are:
-//   - about to join, as in a scale-up from one node; or
-//   - being rolled back, which repairs the pod that a failed upgrade stopped at.
+// that is not a healthy voter before any that is. Such a pod is about to join, or is the one that a failed upgrade
+// stopped at.
 //
 // A healthy cluster of one or two nodes therefore passes, although no restart of it can keep the quorum.
 func checkRestart(seen wire.Cluster, pods []string, rollback bool) error {
@@ -40,7 +39,6 @@ func checkRestart(seen wire.Cluster, pods []string, rollback bool) error {
 			continue
 		}
 		unfit = append(unfit, id)
-		safe = safe && (!voter || rollback)
 	}
 	if safe {
 		return nil

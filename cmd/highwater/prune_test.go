@@ -45,7 +45,7 @@ func TestRestartIsRefusedIfItCouldLoseTheQuorum(t *testing.T) {
 		"vvv": "upgrade rollback", "dvvvv": "upgrade rollback", "vv-vv": "upgrade rollback",
 		"v": "upgrade rollback", "vv": "upgrade rollback", // no restart of these keeps a quorum
 		"v--": "upgrade rollback", "vn-": "upgrade rollback", "vvv--": "upgrade rollback",
-		"vvd": "rollback", "vvvdd": "rollback", "vvd--": "rollback",
+		"vvd": "upgrade rollback", "vvvdd": "upgrade rollback", "vvd--": "upgrade rollback",
 		"dvv": "", "vdv": "", "-vv": "", "vnv": "", "dvv--": "", "vvdvd": "", "dvvv": "",
 	} {
 		seen := wire.Cluster{Leader: "known"}
@@ -146,8 +146,39 @@ func TestPruneStopsWhenAKeptNodeDies(t *testing.T) {
 	}
 
 	kill(n.running[victim])
-	code, text := n.run(t, "node", "prune", "--keep=n1,n2,n3", "--check-restart=upgrade", "--endpoints", direct)
+	lastToRestart := fmt.Sprintf("--keep=%s,%s,%s", nodeID(victim), nodeID(leader), nodeID((leader+2)%3))
+	code, text := n.run(t, "node", "prune", lastToRestart, "--check-restart=upgrade", "--endpoints", direct)
 	if code == exitDone || !strings.Contains(text, "--no-hooks") {
 		t.Errorf("an upgrade just after a voter died: exit code %d: %s", code, text)
+	}
+}
+
+// A failed rollback hook would leave a Helm release pending.
+func TestBestEffortPruneRemovesWhatItCanAndNeverFails(t *testing.T) {
+	t.Parallel()
+	n := newNodes(t, "--token-floor", "0", "--raft-timeout", "1s", "--leader-wait", "1s")
+	for i := range n.http {
+		n.start(t, i)
+	}
+	n.ready(t, 0, 1, 2)
+	leader := n.leader(t, 0)
+	absent := wire.AddNode{ID: "n4", Instance: strings.Repeat("4", 32), ClusterAddr: freeAddr(t)}
+	if _, err := n.client(t, leader).AddNode(t.Context(), absent); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		kill       int
+		keep, want string
+	}{
+		{(leader + 1) % 3, "n1,n2,n3", "removed n4"},
+		{(leader + 2) % 3, nodeID(leader), "surplus nodes may remain"}, // no quorum
+		{leader, nodeID(leader), "surplus nodes may remain"},           // no node
+	} {
+		n.running[step.kill].cmd.Process.Kill()
+		n.running[step.kill].wait(t)
+		code, text := n.run(t, "node", "prune", "--best-effort", "--keep", step.keep, "--endpoints=http://"+n.http[leader])
+		if code != exitDone || !strings.Contains(text, step.want) {
+			t.Errorf("exit code %d, want 0 and %q: %s", code, step.want, text)
+		}
 	}
 }
