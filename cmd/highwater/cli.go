@@ -58,7 +58,7 @@ type cli struct {
 
 	Fence fenceCommands `cmd:"" group:"guards" help:"Install, inspect and check guards, which make a resource reject late writes."`
 
-	Recover recoverCommand `cmd:"" group:"cluster" help:"Rebuild a cluster from one survivor after quorum loss (offline)."`
+	Recover recoverCommand `cmd:"" group:"cluster" help:"Rebuild a cluster from one survivor or a backup after quorum loss (offline)."`
 
 	Key  key  `cmd:"" group:"security" help:"Generate API keys."`
 	Cert cert `cmd:"" group:"security" help:"Generate a CA and TLS certificates."`

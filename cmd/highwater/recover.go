@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/highwater/highwater/cluster"
+	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -20,6 +21,15 @@ type recoverCommand struct {
 	DryRun     bool     `help:"Only print the last log entry. Choose the survivor with the highest term, then the highest index."`
 	Force      bool     `help:"Continue even if something is listening at another member's address, or the node has diverged."`
 	LogStore   string   `enum:"wal,bolt" default:"wal" help:"The survivor's --log-store: wal or bolt."`
+	FromBackup string   `env:"-" placeholder:"FILE" help:"If no node survives: create one from this backup, in an empty --data-dir."`
+}
+
+func (r *recoverCommand) Validate() error {
+	if r.FromBackup != "" && r.DryRun {
+		return hint.With(lease.BadRequest("--dry-run", "cannot be combined with --from-backup"),
+			"run highwater snapshot inspect to see what the backup contains")
+	}
+	return nil
 }
 
 // recoveredView is the JSON output of recover.
@@ -34,11 +44,15 @@ type recoveredView struct {
 	LeasesEnded  int         `json:"leases_ended"`
 }
 
-func (r *recoverCommand) Run(_ context.Context, out *streams) error {
+func (r *recoverCommand) Run(ctx context.Context, out *streams) error {
+	logger := hclog.New(&hclog.LoggerOptions{Name: r.NodeID, Level: hclog.Warn, Output: out.Err})
+	if r.FromBackup != "" {
+		logger.SetLevel(hclog.Error) // Raft warns about the temporary node's election
+		return r.rebuild(ctx, out, logger)
+	}
 	done, err := cluster.Recover(cluster.Recovery{
 		NodeID: r.NodeID, DataDir: r.DataDir, LogStore: cluster.LogStore(r.LogStore),
-		TokenFloor: lease.Token(r.TokenFloor), DryRun: r.DryRun, Force: r.Force,
-		Logger: hclog.New(&hclog.LoggerOptions{Name: r.NodeID, Level: hclog.Warn, Output: out.Err}),
+		TokenFloor: lease.Token(r.TokenFloor), DryRun: r.DryRun, Force: r.Force, Logger: logger,
 	})
 	if err != nil {
 		return err

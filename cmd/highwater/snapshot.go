@@ -134,9 +134,13 @@ func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *stream
 	}
 	return out.print(done, func(w io.Writer) {
 		fmt.Fprintf(w, "restored: floor %d, last token %d, leases ended %d\n", done.Floor, done.LastToken, done.LeasesEnded)
-		for _, name := range done.Frozen {
-			fmt.Fprintf(w, "frozen: %s; restart it above every value it may have issued: highwater sequence start %s N\n",
-				name, "'"+strings.ReplaceAll(name, "'", `'\''`)+"'")
-		}
+		printFrozen(w, done.Frozen)
 	})
+}
+
+func printFrozen(w io.Writer, sequences []string) {
+	for _, name := range sequences {
+		fmt.Fprintf(w, "frozen: %s; restart it above every value it may have issued: highwater sequence start %s N\n",
+			name, "'"+strings.ReplaceAll(name, "'", `'\''`)+"'")
+	}
 }
