@@ -19,6 +19,11 @@ tls:
 auth:
   secretName: "" # has keys (the auth file), and the API keys admin and metrics; default: NAME-keys
 
+# Accept signed tokens in place of API keys, from the issuers that the auth file names.
+workloadIdentity:
+  enabled: false # let the nodes fetch this Kubernetes cluster's signing keys from its API server
+  issuerCA: "" # PEM certificates, for another issuer that has a private CA
+
 persistence:
   size: 10Gi # to raise it later, see "Grow the volumes" in docs/deploy.md
   storageClass: "" # default: the cluster's default class
@@ -31,8 +36,8 @@ resources:
 removeDeadAfter: ""
 minVoters: 3
 
-# Refuse an upgrade or rollback that could lose the quorum, and remove surplus members before their pods are deleted.
-# If disabled, check highwater node list and run highwater node prune yourself. To skip it once, use helm's --no-hooks.
+# Refuse an upgrade that could lose the quorum, and remove surplus members before their pods are deleted.
+# If disabled, check highwater node list and run highwater node prune yourself.
 scaleDownHook:
   enabled: true
 
@@ -56,6 +61,10 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
+
+# For the pods of hooks and backups. A service mesh's sidecar can keep them from finishing, so opt out of it here.
+jobPodLabels: {} # such as {sidecar.istio.io/inject: "false"}
+jobPodAnnotations: {} # such as {linkerd.io/inject: disabled}
 
 # Other settings of highwater serve, such as {name: HIGHWATER_AUDIT_LOG, value: "-"}.
 extraEnv: []

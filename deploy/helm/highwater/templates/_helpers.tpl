@@ -1,3 +1,8 @@
+{{/*
+helm upgrade --reuse-values also reuses the previous chart's defaults. Any value that was added after v0.2.0 can
+therefore be missing.
+*/}}
+
 {{/* The length leaves room for the CronJobs' suffixes. */}}
 {{- define "highwater.name" -}}
 {{- $name := .Values.fullnameOverride | default .Release.Name -}}
@@ -39,10 +44,47 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: node
 {{- end }}
 
+{{/* Takes labels or annotations. They must be strings, but --set and YAML turn false and 8400 into other types. */}}
+{{- define "highwater.strings" -}}
+{{- $strings := dict -}}
+{{- range $key, $value := . -}}
+{{- if not (kindIs "invalid" $value) -}}
+{{- $_ := set $strings $key (kindIs "string" $value | ternary $value (toJson $value)) -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $strings -}}
+{{- end }}
+
+{{/* The chart's own labels win, so that no Service selects a Job's pod. */}}
+{{- define "highwater.jobPodMetadata" -}}
+{{- $own := set (include "highwater.labels" . | fromYaml) "app.kubernetes.io/component" "job" -}}
+labels: {{ include "highwater.strings" (merge $own (.Values.jobPodLabels | default dict)) }}
+annotations: {{ include "highwater.strings" .Values.jobPodAnnotations }}
+{{- end }}
+
+{{/*
+The number of nodes before this upgrade, or 0 without access to a cluster. The StatefulSet may have been deleted or
+scaled with kubectl, so the list of members counts too.
+*/}}
+{{- define "highwater.currentReplicas" -}}
+{{- $name := include "highwater.name" . -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- $members := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-members" $name) -}}
+{{- max (dig "spec" "replicas" 0 $set) (dig "data" "HIGHWATER_JOIN" "" $members | splitList "," | compact | len) -}}
+{{- end }}
+
+{{/* Takes a pod, or an empty map. The result is empty unless the pod is ready and is not being deleted. */}}
+{{- define "highwater.isReady" -}}
+{{- if not (dig "metadata" "deletionTimestamp" "" .) -}}
+{{- range dig "status" "conditions" list . -}}
+{{- if and (eq .type "Ready") (eq .status "True") }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
 {{/* Fields that all pods share. */}}
 {{- define "highwater.pod" -}}
 enableServiceLinks: false
-automountServiceAccountToken: false
 imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}

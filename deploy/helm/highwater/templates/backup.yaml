@@ -15,10 +15,10 @@ spec:
       backoffLimit: 3
       activeDeadlineSeconds: 1800
       template:
-        metadata:
-          labels: {{- include "highwater.labels" $ | nindent 12 }}
+        metadata: {{- include "highwater.jobPodMetadata" $ | nindent 10 }}
         spec:
           {{- include "highwater.pod" $ | nindent 10 }}
+          automountServiceAccountToken: false
           restartPolicy: Never
           containers:
             - name: backup

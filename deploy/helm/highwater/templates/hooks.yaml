@@ -1,31 +1,39 @@
 {{- if .Values.scaleDownHook.enabled }}
 {{- /*
-Before an upgrade or rollback, a Job checks that restarting the pods keeps the quorum, and removes surplus members while
-their pods still run. If either is unsafe, Helm stops before it changes anything.
-Afterwards, a Job removes a pod that restarted and rejoined in between. It must not check the quorum's margin, because
-the pods are restarting by then.
+These Jobs remove surplus members: before a change while their pods still run, and after it in case such a pod restarted
+and rejoined in between. check.yaml decides whether an upgrade may proceed.
+
+- A rollback uses the hooks that were stored with its target, so every revision needs them. They never refuse, because
+  Helm leaves the release pending after a failed rollback hook.
+- An upgrade needs them only if it lowers replicas.
+- Tools that use helm template render every change as an install, and check.yaml sees no pods. The Job then does that
+  check too. Helm itself never runs the upgrade hooks of an install.
 */}}
-{{- range $check := list "upgrade" "rollback" "" }}
+{{- $hooks := list "pre-rollback" "post-rollback" }}
+{{- if or .Release.IsInstall (lt (int .Values.replicas) (include "highwater.currentReplicas" . | int)) }}
+{{- $hooks = concat $hooks (list "pre-upgrade" "post-upgrade") }}
+{{- end }}
+{{- range $hook := $hooks }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "highwater.name" $ }}-{{ if $check }}pre-{{ $check }}{{ else }}scale-down{{ end }}
+  name: {{ include "highwater.name" $ }}-{{ $hook }}
   namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "highwater.labels" $ | nindent 4 }}
   annotations:
-    helm.sh/hook: {{ if $check }}pre-{{ $check }}{{ else }}post-upgrade,post-rollback{{ end }}
+    helm.sh/hook: {{ $hook }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    helm.sh/hook-output-log-policy: hook-failed
+    helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
 spec:
   backoffLimit: 3
   # A Job that outlived Helm's timeout could remove nodes long after the upgrade failed.
   activeDeadlineSeconds: 240
   template:
-    metadata:
-      labels: {{- include "highwater.labels" $ | nindent 8 }}
+    metadata: {{- include "highwater.jobPodMetadata" $ | nindent 6 }}
     spec:
       {{- include "highwater.pod" $ | nindent 6 }}
+      automountServiceAccountToken: false
       restartPolicy: Never
       containers:
         - name: prune
@@ -36,8 +44,10 @@ spec:
             - --keep={{ include "highwater.eachNode" (list $ "ID") }}
             - --endpoints={{ include "highwater.eachNode" (list $ "https://ID.DOMAIN:8400") }}
           env: {{- include "highwater.clientEnv" $ | nindent 12 }}
-            {{- with $check }}
-            - {name: HIGHWATER_CHECK_RESTART, value: {{ . }}}
+            {{- if ne $hook "pre-upgrade" }}
+            - {name: HIGHWATER_BEST_EFFORT, value: "true"}
+            {{- else if $.Release.IsInstall }}
+            - {name: HIGHWATER_CHECK_RESTART, value: upgrade}
             {{- end }}
           resources:
             requests: {cpu: 50m, memory: 64Mi}

@@ -4,96 +4,19 @@ metadata:
   name: {{ include "highwater.name" $ }}
   namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "highwater.labels" $ | nindent 4 }}
+  annotations:
+    # Tells the next upgrade whether it restarts the pods.
+    checksum/pod-template: {{ include "highwater.nodePod" . | sha256sum | quote }}
 spec:
   serviceName: {{ include "highwater.name" . }}-nodes
   replicas: {{ .Values.replicas }}
   # No node becomes ready alone, so they must start together.
   podManagementPolicy: Parallel
-  # Before the next pod restarts, give a pod that has just joined the time to become a voter.
+  # Stops a rollout at a pod that fails soon after its start. Images before v0.4.0 also need this time to become voters.
   minReadySeconds: 10
   selector:
     matchLabels: {{- include "highwater.selector" . | nindent 6 }}
-  template:
-    metadata:
-      labels: {{- include "highwater.selector" . | nindent 8 }}
-      annotations: {{ toJson .Values.podAnnotations }}
-    spec:
-      {{- include "highwater.pod" . | nindent 6 }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ quote . }}
-      {{- end }}
-      {{- with .Values.topologyKey }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: {{ quote . }}
-              labelSelector:
-                matchLabels: {{- include "highwater.selector" $ | nindent 18 }}
-      {{- end }}
-      containers:
-        - name: highwater
-          {{- include "highwater.container" . | nindent 10 }}
-          args: [serve]
-          envFrom:
-            - configMapRef: {name: {{ include "highwater.name" . }}-members}
-          env:
-            - name: HIGHWATER_NODE_ID
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            {{- $host := printf "$(HIGHWATER_NODE_ID).%s" (include "highwater.domain" .) }}
-            - {name: HIGHWATER_HTTP_ADDR, value: "0.0.0.0:8400"}
-            - {name: HIGHWATER_HTTP_ADVERTISE, value: "{{ $host }}:8400"}
-            - {name: HIGHWATER_CLUSTER_ADDR, value: "0.0.0.0:8401"}
-            - {name: HIGHWATER_CLUSTER_ADVERTISE, value: "{{ $host }}:8401"}
-            - {name: HIGHWATER_TLS_CERT, value: /tls/tls.crt}
-            - {name: HIGHWATER_TLS_KEY, value: /tls/tls.key}
-            - {name: HIGHWATER_CLUSTER_TLS_CERT, value: /tls/tls.crt}
-            - {name: HIGHWATER_CLUSTER_TLS_KEY, value: /tls/tls.key}
-            - {name: HIGHWATER_CLUSTER_TLS_CA, value: /tls/ca.crt}
-            - {name: HIGHWATER_AUTH_FILE, value: /keys/keys}
-            - {name: HIGHWATER_LOG_FORMAT, value: json}
-            {{- with .Values.removeDeadAfter }}
-            - {name: HIGHWATER_REMOVE_DEAD_AFTER, value: {{ quote . }}}
-            - {name: HIGHWATER_MIN_VOTERS, value: {{ quote $.Values.minVoters }}}
-            {{- end }}
-            # For joining, and for commands run with kubectl exec.
-            - {name: HIGHWATER_ENDPOINTS, value: "https://{{ $host }}:8400"}
-            {{- include "highwater.clientEnv" . | nindent 12 }}
-            {{- range .Values.extraEnv }}
-            - {{ toJson . }}
-            {{- end }}
-          ports:
-            - {name: api, containerPort: 8400}
-            - {name: cluster, containerPort: 8401}
-          # Loading a large state can take minutes.
-          startupProbe:
-            httpGet: {path: /livez, port: api, scheme: HTTPS}
-            periodSeconds: 1
-            failureThreshold: 300
-          # A removed node fails this probe, and rejoins when restarted. The delay lets a scale-down delete it first.
-          livenessProbe:
-            httpGet: {path: /livez, port: api, scheme: HTTPS}
-            periodSeconds: 10
-            failureThreshold: 12
-          readinessProbe:
-            httpGet: {path: /readyz, port: api, scheme: HTTPS}
-            periodSeconds: 2
-            failureThreshold: 2
-          resources: {{ toJson .Values.resources }}
-          volumeMounts:
-            - {name: data, mountPath: /data}
-            - {name: tmp, mountPath: /tmp}
-            - {name: tls, mountPath: /tls, readOnly: true}
-            - {name: keys, mountPath: /keys, readOnly: true}
-      volumes:
-        - name: tmp
-          emptyDir: {}
-        - name: tls
-          secret: {secretName: {{ include "highwater.tlsSecret" . }}, defaultMode: 0440}
-        - name: keys
-          secret:
-            secretName: {{ include "highwater.keysSecret" . }}
-            defaultMode: 0440
-            items: [{key: keys, path: keys}]
+  template: {{- include "highwater.nodePod" . | nindent 4 }}
   volumeClaimTemplates:
     - metadata:
         name: data
