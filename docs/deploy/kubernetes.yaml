@@ -18,11 +18,14 @@
 # Keep ca.key and operator private. Clients use https://highwater:8400; for other namespaces, add
 # --host highwater.NAMESPACE to the certificates.
 #
-# Upgrade:        first check that highwater node list shows every node as healthy. The controller restarts a pod
-#                 even while another is down, which loses the quorum.
+# Upgrade:        first check that highwater node list shows every node as healthy. Before Kubernetes 1.37, the
+#                 controller restarts a pod even while another is down, which loses the quorum.
 # Scale up:       raise replicas, up to the number of certificates.
 # Scale down:     first run highwater node prune --keep highwater-0,highwater-1,highwater-2, then lower replicas.
 # Lost volume:    run highwater node remove POD. The empty pod then joins.
+# Lost quorum:    run deploy/helm/recover highwater NAMESPACE, which also works without Helm. See docs/deploy.md.
+# Pod identity:   set automountServiceAccountToken to true and HIGHWATER_KUBERNETES_API to
+#                 https://kubernetes.default.svc, then follow Workload identity in docs/deploy.md.
 # Prometheus:     see docs/deploy.md. Scrape annotations cannot supply the API key and CA.
 apiVersion: v1
 kind: Service
@@ -69,7 +72,7 @@ spec:
   replicas: 3
   # No node becomes ready alone, so they must start together.
   podManagementPolicy: Parallel
-  # Before the next pod restarts, give a pod that has just joined the time to become a voter.
+  # Stops a rollout at a pod that fails soon after its start. Images before v0.4.0 also need this time to become voters.
   minReadySeconds: 10
   selector:
     matchLabels: {app.kubernetes.io/name: highwater}
