@@ -31,7 +31,7 @@ type Caller struct {
 
 	history *History
 	http    *http.Client
-	apiKey  string
+	apiKey  func() string
 	run     int64
 	sent    int
 }
@@ -42,12 +42,12 @@ var callers atomic.Int64
 // among all callers of this process.
 func NewCaller(name string, history *History) *Caller {
 	c := &Caller{Name: name, history: history, run: callers.Add(1)}
-	c.setCredentials("", nil)
+	c.setCredentials(func() string { return "" }, nil)
 	return c
 }
 
 // setCredentials sets the API key and TLS configuration.
-func (c *Caller) setCredentials(apiKey string, config *tls.Config) {
+func (c *Caller) setCredentials(apiKey func() string, config *tls.Config) {
 	c.apiKey = apiKey
 	c.http = &http.Client{
 		Transport: &http.Transport{
@@ -297,8 +297,8 @@ func (c *Caller) roundTrip(ctx context.Context, method, target, key string, body
 	if key != "" {
 		req.Header["idempotency-key"] = []string{key} // with the canonical spelling, net/http would retry
 	}
-	if c.apiKey != "" {
-		req.Header.Set("Authorization", "Bearer "+c.apiKey)
+	if apiKey := c.apiKey(); apiKey != "" {
+		req.Header.Set("Authorization", "Bearer "+apiKey)
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/history"
+	"github.com/highwater/highwater/internal/keyfile"
 )
 
 // Load is a set of clients that run workloads against a cluster.
@@ -36,7 +37,7 @@ type Load struct {
 	Registers []*Register
 	// Pause is a client's average delay between turns.
 	Pause time.Duration
-	// APIKey and TLS are the clients' credentials.
+	// APIKey and TLS are the clients' credentials. Without APIKey, the clients use HIGHWATER_API_KEY_FILE.
 	APIKey string
 	TLS    *tls.Config
 }
@@ -66,6 +67,16 @@ func (l Load) least(in time.Duration) Least {
 	return least
 }
 
+// apiKey returns the source of the key that package client would use.
+func (l Load) apiKey() func() string {
+	if path := keyfile.FromEnvironment(); l.APIKey == "" && path != "" {
+		if file, err := keyfile.Open(keyfile.Variable, path); err == nil { // otherwise the nodes refuse every request
+			return file.Key
+		}
+	}
+	return func() string { return l.APIKey }
+}
+
 // failureDelay keeps a client from spinning on endpoints that refuse connections.
 const failureDelay = 20 * time.Millisecond
 
@@ -74,6 +85,7 @@ func (l Load) Run(ctx context.Context, history *History) {
 	defer recordStalls(history, "cpu", stallProbeInterval, cpuOverloaded)()
 	var all sync.WaitGroup
 	defer all.Wait()
+	apiKey := l.apiKey()
 	var started uint64
 	start := func(name string, n int, run func(*worker, context.Context)) {
 		for i := range n {
@@ -86,7 +98,7 @@ func (l Load) Run(ctx context.Context, history *History) {
 			}
 			started++
 			w.caller.Timeout = l.Timeout
-			w.caller.setCredentials(l.APIKey, l.TLS)
+			w.caller.setCredentials(apiKey, l.TLS)
 			all.Go(func() {
 				defer w.caller.Close()
 				run(w, ctx)

@@ -34,6 +34,8 @@ type failure struct {
 	err      *lease.Error
 	fromNode bool // err was reported by a node
 	blocked  bool // something else refused the request, such as a proxy
+	// keyRefused marks a 401 for a key that came from a file.
+	keyRefused bool
 	// noRefresh marks the wait-again of a v0.1.0 node. If such a node freezes, and reads an attempt after its
 	// connection has closed, it ends the lease that another attempt has delivered.
 	noRefresh bool
@@ -69,7 +71,7 @@ func (c *Client) roundTrip(ctx context.Context, base string, r request) (*http.R
 	case err != nil:
 		return nil, r.inDoubt("no response: " + err.Error())
 	case resp.StatusCode/100 != 2:
-		return nil, r.refused(resp)
+		return nil, c.reconsider(r.refused(resp))
 	case r.method != http.MethodGet:
 		c.followLeader(ctx, base, resp.Header)
 	}

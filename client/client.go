@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/highwater/highwater/internal/keyfile"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -22,6 +23,10 @@ type Config struct {
 	Endpoints []string
 	// APIKey, if set, is sent as a bearer token. Surrounding white space is ignored.
 	APIKey string
+	// APIKeyFile names a file that holds the API key or a token, such as a Kubernetes service-account token. It is read
+	// again every second while the client is in use, and after a 401. If neither field is set, it defaults to the
+	// environment variable HIGHWATER_API_KEY_FILE.
+	APIKeyFile string
 	// TLS configures https endpoints, unless HTTP is set. Nil trusts the system's CAs.
 	TLS *tls.Config
 	// HTTP sends the requests. The default uses HTTP/1.1, follows no redirects, remembers addresses, and keeps
@@ -48,6 +53,7 @@ const defaultRetryFor = 10 * time.Second
 // Client sends requests to a cluster. It is safe for concurrent use. [Client.Close] frees its connections.
 type Client struct {
 	config    Config
+	keyFile   *keyfile.File // nil without one
 	endpoints []string
 	pools     map[string]*pools // by base URL; empty with Config.HTTP
 	inline    bool              // an attempt is known to return when it is cancelled; see retry
@@ -66,13 +72,10 @@ type Client struct {
 	acquires, renewals, releases, nexts batcher
 }
 
-// New returns a client without connecting. It fails if an endpoint or the API key is malformed.
+// New returns a client without connecting. It fails if an endpoint or the API key is malformed, or if the
+// key file is unreadable.
 func New(config Config) (*Client, error) {
 	config.RetryFor = cmp.Or(config.RetryFor, defaultRetryFor)
-	config.APIKey = trim(config.APIKey)
-	if strings.ContainsFunc(config.APIKey, unicode.IsControl) {
-		return nil, lease.BadRequest("API key", "must be one line without control characters")
-	}
 	c := &Client{config: config, clock: systemClock}
 	for _, endpoint := range config.Endpoints {
 		if endpoint = trim(endpoint); endpoint == "" {
@@ -86,6 +89,9 @@ func New(config Config) (*Client, error) {
 	}
 	if len(c.endpoints) == 0 {
 		return nil, lease.BadRequest("endpoints", "must name at least one URL like http://127.0.0.1:8400")
+	}
+	if err := c.loadAPIKey(); err != nil {
+		return nil, err
 	}
 	c.open, c.close = context.WithCancel(context.Background())
 	limits := newBudget(fileLimit(), len(c.endpoints))

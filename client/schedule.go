@@ -51,6 +51,7 @@ type schedule struct {
 	// These restart when a node confirms that the request is queued.
 	since      time.Time
 	failovers  int
+	refusals   int // of a key that came from a file
 	backoff    time.Duration
 	retryAfter time.Duration
 
@@ -107,6 +108,9 @@ func (s *schedule) failed(number int, f *failure) {
 	if f.outcome != unknown { // that node lost its leader, and holds the next attempt until there is another
 		s.retryAfter = max(s.retryAfter, f.err.RetryAfter)
 	}
+	if f.keyRefused {
+		s.refusals++
+	}
 	// An overload passes, so it is worth waiting out to learn what became of another attempt.
 	resolvable := f.err.Code == lease.CodeTooBusy && (s.inDoubt || s.open > 0)
 
@@ -118,6 +122,8 @@ func (s *schedule) failed(number int, f *failure) {
 	case f.outcome == queued:
 		s.refreshIn(minBackoff)
 	case s.client.config.OneAttempt, s.request.once && s.inDoubt, f.outcome == rejected && !resolvable:
+		s.stop()
+	case s.refusals > len(s.client.endpoints): // every endpoint has had a key that was read after the first refusal
 		s.stop()
 	case number != s.attempts: // already hedged
 	case !s.endOfRound():
@@ -143,7 +149,7 @@ func (s *schedule) failOverIn(d time.Duration) {
 
 func (s *schedule) refreshIn(d time.Duration) {
 	s.next, s.failOver = time.Now().Add(d), false
-	s.since, s.failovers, s.backoff, s.retryAfter = s.next, 0, 0, 0
+	s.since, s.failovers, s.refusals, s.backoff, s.retryAfter = s.next, 0, 0, 0, 0
 }
 
 func (s *schedule) stop() { s.next = time.Time{} }

@@ -38,10 +38,10 @@ func (s *Serve) joinTarget() (joinTarget, error) {
 	if _, err := t.tls(); err != nil {
 		return t, err
 	}
-	if _, err := client.New(client.Config{Endpoints: s.Join}); err != nil {
+	_, err := client.New(client.Config{Endpoints: s.Join, APIKey: apiKey()})
+	if e, ok := errors.AsType[*lease.Error](err); ok && e.Field == "endpoints" {
 		return t, lease.BadRequest("--join", "must be URLs like http://10.0.0.1:8400, not %q", strings.Join(s.Join, ","))
 	}
-	_, err := client.New(client.Config{Endpoints: s.Join, APIKey: apiKey()})
 	return t, err
 }
 
@@ -153,7 +153,7 @@ func (t joinTarget) join(ctx context.Context, j cluster.Joiner) (string, error) 
 	}
 	add := func(c *client.Client, err error) (string, error) {
 		if err != nil {
-			return "", err
+			return "", errors.New(err.Error()) // the same holds for the key file
 		}
 		defer c.Close()
 		return c.AddNode(ctx, wire.AddNode{

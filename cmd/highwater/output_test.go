@@ -135,7 +135,7 @@ func TestStatusOfTwoClusters(t *testing.T) {
 func TestUnknownSettings(t *testing.T) {
 	for name, told := range map[string]bool{
 		"HIGHWATER_AUDITLOG": true, "HIGHWATER_HTPP_ADDR": true,
-		"HIGHWATER_AUDIT_LOG": false, "HIGHWATER_API_KEY": false, "HIGHWATER_ENDPOINTS": false,
+		"HIGHWATER_AUDIT_LOG": false, "HIGHWATER_API_KEY": false, "HIGHWATER_API_KEY_FILE": false, "HIGHWATER_ENDPOINTS": false,
 		"HIGHWATER_SERVICE_HOST": false, "HIGHWATER_PORT": false, "HIGHWATER_PORT_8400_TCP_ADDR": false,
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -31,7 +31,7 @@ type Serve struct {
 	ClusterAdvertise string `placeholder:"HOST:PORT" help:"Address that peers connect to. Default: this node's entry in --initial-cluster, or --cluster-addr."`
 
 	InitialCluster string  `placeholder:"ID=HOST:PORT,..." help:"Members of a new cluster and their cluster addresses; identical on every node. After the first start, only used to find nodes that moved."`
-	Join           urlList `placeholder:"URL" help:"API URLs of the cluster to join when --data-dir is empty. With --initial-cluster, the listed nodes form the cluster if none exists, and a removed node rejoins when restarted. Uses HIGHWATER_API_KEY."`
+	Join           urlList `placeholder:"URL" help:"API URLs of the cluster to join when --data-dir is empty. With --initial-cluster, the listed nodes form the cluster if none exists, and a removed node rejoins when restarted. Uses HIGHWATER_API_KEY or HIGHWATER_API_KEY_FILE."`
 	JoinTLSCA      string  `name:"join-tls-ca" placeholder:"FILE" help:"CA bundle that verifies the --join URLs. Default: --cluster-tls-ca and the system roots."`
 	TokenFloor     string  `default:"auto" placeholder:"auto|N" help:"A new cluster issues tokens above this value; identical on every node. auto derives it from the clock. Remove a fixed value after the first start, or a rebuilt cluster repeats tokens. Default: ${default}."`
 

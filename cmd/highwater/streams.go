@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/guards"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/keyfile"
 	"github.com/highwater/highwater/internal/printable"
 	"github.com/highwater/highwater/lease"
 )
@@ -135,7 +136,13 @@ func remedy(err error) string {
 	}
 	switch known.Code {
 	case lease.CodeUnauthenticated:
-		return "set HIGHWATER_API_KEY to a valid API key"
+		switch {
+		case keyfile.FromEnvironment() == "":
+			return "set HIGHWATER_API_KEY to a valid API key"
+		case apiKey() != "":
+			return "HIGHWATER_API_KEY takes precedence; unset it to use HIGHWATER_API_KEY_FILE"
+		}
+		return "put a valid API key or token into the file that HIGHWATER_API_KEY_FILE names"
 	case lease.CodeOutcomeUnknown:
 		return "the request may have been applied, or may still be; check before you retry"
 	default:

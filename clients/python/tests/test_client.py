@@ -75,6 +75,7 @@ class Blocking(unittest.TestCase):
                 pass
         for name, value in [
             ("endpoints", []), ("endpoints", "http://127.0.0.1/v1"), ("endpoints", "http://127.0.0.1:port"),
+            ("api_key_file", "missing"), ("api_key_file", __file__),
             ("endpoints", "http://a:b@127.0.0.1"), ("api_key", "a\nb"), ("tls_ca", __file__), ("tls_key", __file__),
         ]:
             self.assertRaisesRegex(highwater.BadRequest, name, highwater.Client, **{name: value})

@@ -9,6 +9,7 @@ import { ClientClosed, HighwaterError, LeaseHeld, LeaseLost, StaleToken, Unavail
 import { Cluster, type Sender } from "./failover.js";
 import { Fetcher } from "./fetch.js";
 import { type Request, Transport } from "./http.js";
+import { Key } from "./key.js";
 import { Lease } from "./lease.js";
 import { Renewer } from "./renewer.js";
 import { type Guard, seal, validateGuard } from "./seal.js";
@@ -68,7 +69,9 @@ export class Client {
   /** Takes options, or just the endpoints. */
   constructor(config: settings.ClientOptions | string | string[] = {}) {
     const options = typeof config === "string" || Array.isArray(config) ? { endpoints: config } : config;
-    validate.options(options, ["endpoints", "apiKey", "tlsCa", "tlsCert", "tlsKey", "timeoutMs", "useFetch"]);
+    validate.options(options, [
+      "endpoints", "apiKey", "apiKeyFile", "tlsCa", "tlsCert", "tlsKey", "timeoutMs", "useFetch",
+    ]);
     this.cluster = this.connect(options);
     this.renewer = new Renewer(this.cluster);
     this.timeoutMs = validate.milliseconds("timeoutMs", options.timeoutMs ?? 10_000, 100);
@@ -149,7 +152,7 @@ export class Client {
     const network = validate.flag("useFetch", options.useFetch ?? true)
       ? new Fetcher(context, hostnames)
       : new Connections(context, new AddressBook(hostnames));
-    return new Cluster(endpoints, new Transport(network, settings.headers(options)));
+    return new Cluster(endpoints, new Transport(network, new Key(options)));
   }
 
   /** @internal Is called just before a lease's callback. */

@@ -3,7 +3,7 @@
 import { offAbort, onAbort, type Signal } from "./abort.js";
 import { clearTimeout, monotonicMs, setTimeout } from "./clock.js";
 import { Attempt } from "./connections.js";
-import { HighwaterError, OutcomeUnknown, TooBusy, Unavailable } from "./errors.js";
+import { HighwaterError, OutcomeUnknown, TooBusy, Unauthenticated, Unavailable } from "./errors.js";
 import { type Request, StillQueued, type Transport } from "./http.js";
 import { Lane } from "./lane.js";
 import { MAX_MS } from "./validate.js";
@@ -90,6 +90,7 @@ class Call<T> {
   private attempts = 0;
   private readonly progress?: Progress;
   private failovers = 0;
+  private refusals = 0; // of a key that came from a file
   private backoffMs = 0; // after this round; a crashed leader is replaced at once, so the first has none
   private refreshable = true;
   private inDoubt = false;
@@ -157,7 +158,12 @@ class Call<T> {
     if (error instanceof OutcomeUnknown) this.inDoubt = true;
     if (problem || !this.last?.problem) this.last = error; // a node's explanation beats a network error
 
-    const transient = error instanceof Unavailable || problem?.status === 503;
+    let transient = error instanceof Unavailable || problem?.status === 503;
+    if (error instanceof Unauthenticated && this.cluster.transport.key.path) {
+      // The file may have been replaced, and a token can be refused by one node alone.
+      this.cluster.transport.key.expire();
+      transient = ++this.refusals <= this.cluster.endpoints.length;
+    }
     // An overload is worth waiting out to learn the outcome of another attempt.
     if (!transient && !(error instanceof TooBusy && (this.inDoubt || this.open.size))) {
       this.unschedule();
@@ -189,6 +195,7 @@ class Call<T> {
   private refreshIn(delayMs: number): void {
     this.unschedule();
     this.failovers = 0;
+    this.refusals = 0;
     this.backoffMs = 0;
     this.nextTimer = setTimeout(() => void this.attempt(), delayMs);
   }

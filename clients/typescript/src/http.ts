@@ -2,6 +2,7 @@ import { emitWarning } from "node:process";
 import { Stopwatch } from "./clock.js";
 import type { Attempt, Network, Response } from "./connections.js";
 import { fromProblem, HighwaterError, OutcomeUnknown, Unavailable } from "./errors.js";
+import type { Key } from "./key.js";
 
 export interface Request<T> {
   method: string;
@@ -32,11 +33,13 @@ export class Transport {
   private readonly clusterIds = new Map<string, string>(); // by endpoint
   private readonly warned = new Set<string>();
 
-  constructor(readonly network: Network, private readonly headers: Record<string, string>) {}
+  constructor(readonly network: Network, readonly key: Key) {}
 
   async attempt<T>(base: string, request: Request<T>, attempt: Attempt): Promise<T | HighwaterError> {
     const { method, path, idempotencyKey, waitMs } = request;
-    const headers = idempotencyKey ? { ...this.headers, "Idempotency-Key": idempotencyKey } : this.headers;
+    const headers: Record<string, string> = { "Content-Type": "application/json" }, key = this.key.current();
+    if (key) headers.Authorization = `Bearer ${key}`;
+    if (idempotencyKey) headers["Idempotency-Key"] = idempotencyKey;
     const body = request.body && JSON.stringify(waitMs ? { ...request.body, wait_ms: waitMs } : request.body);
     const sent = new Stopwatch();
     let response: Response;

@@ -50,7 +50,11 @@ declare module "node:timers" {
   export function clearInterval(timer: number | undefined): void;
 }
 declare module "node:fs" {
-  export function readFileSync(path: string, encoding: "utf8"): string;
+  export function readFileSync(path: string, encoding: "utf8" | "latin1"): string;
+  export function statSync(path: string): { isFile(): boolean };
+}
+declare module "node:path" {
+  export function resolve(path: string): string;
 }
 declare module "node:tls" {
   export function createSecureContext(options: { ca?: string; cert?: string; key?: string }): object;

@@ -6,6 +6,8 @@ export interface ClientOptions {
   endpoints?: string | readonly string[];
   /** Default: HIGHWATER_API_KEY. */
   apiKey?: string;
+  /** Path of a file with an API key or a token, which is read again when it changes. Default: HIGHWATER_API_KEY_FILE. */
+  apiKeyFile?: string;
   /** Path of the CA bundle that verifies the nodes. Default: HIGHWATER_TLS_CA, or Node's roots. */
   tlsCa?: string;
   /** Path of the client certificate. Default: HIGHWATER_TLS_CERT. */
@@ -36,10 +38,4 @@ function baseUrl(endpoint: string): string {
     // Reported below.
   }
   throw new BadRequest(`endpoints must be base URLs like http://127.0.0.1:8400, not ${JSON.stringify(endpoint)}`);
-}
-
-export function headers(options: ClientOptions): Record<string, string> {
-  const key = String(options.apiKey ?? env.HIGHWATER_API_KEY ?? "").trim();
-  if (/[^!-~]/.test(key)) throw new BadRequest("apiKey must be an ASCII string without spaces or control characters");
-  return { "Content-Type": "application/json", ...(key && { Authorization: `Bearer ${key}` }) };
 }

@@ -12,10 +12,11 @@ import { BadRequest, Client, LeaseHeld, LeaseLost, nameSegment } from "highwater
 import { Attempt, Connections } from "../dist/connections.js";
 import { Fetcher } from "../dist/fetch.js";
 import { Transport } from "../dist/http.js";
+import { Key } from "../dist/key.js";
 
 const useFetch = process.argv[2] === "no-fetch" ? false : undefined;
 const client = new Client({ timeoutMs: 60000, useFetch });
-const transport = new Transport(useFetch === false ? new Connections() : new Fetcher(), {});
+const transport = new Transport(useFetch === false ? new Connections() : new Fetcher(), new Key({}));
 const HOUR = { ttlMs: 3600000 };
 
 const highwater = (...args) => execFileSync("highwater", args, { stdio: "pipe" });
@@ -177,6 +178,7 @@ test("errors name the invalid option", async () => {
   }
   for (const options of [
     { endpoints: [] }, { endpoints: "http://127.0.0.1/v1" }, { endpoints: "http://a:b@127.0.0.1" },
+    { apiKeyFile: "missing" },
     { apiKey: "a\nb" }, { tlsCa: "missing.crt" }, { timeoutMs: 0 }, { useFetch: "false" },
   ]) {
     assert.throws(() => new Client(options), names(options));

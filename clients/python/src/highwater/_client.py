@@ -17,6 +17,7 @@ from ._errors import GuardBusy, HighwaterError
 from ._failover import Cluster, Sender
 from ._hold import Hold
 from ._http import Request
+from ._key import Key
 from ._lease import AsyncLease, Lease
 from ._pool import Pool
 from ._runtime import Runtime
@@ -32,20 +33,22 @@ class _BaseClient:
     def __init__(
         self, endpoints: str | Iterable[str] | None = None, *, api_key: str | None = None,
         tls_ca: File | None = None, tls_cert: File | None = None, tls_key: File | None = None, timeout: Duration = 10,
+        api_key_file: File | None = None,
     ) -> None:
         """Validate the settings without connecting.
 
         `endpoints` are base URLs, as a list or separated by commas. `timeout` limits each request with its retries,
         not counting a wait. The other arguments default to HIGHWATER_ENDPOINTS, HIGHWATER_API_KEY and so on.
+        `api_key_file` holds an API key or a token, and is read again when it changes.
         """
         self._endpoints = _settings.endpoints(endpoints)
-        self._headers = _settings.headers(api_key)
+        self._key = Key(api_key, api_key_file)
         self._tls = _settings.TLS(self._endpoints, tls_ca, tls_cert, tls_key)
         self._timeout = _arguments.seconds("timeout", timeout, 0.1)
         self._runtimes = _Runtimes()
 
     def _connect(self) -> Sender:
-        return Cluster([Pool(base, self._headers, self._tls.context) for base in self._endpoints])
+        return Cluster([Pool(base, self._key, self._tls.context) for base in self._endpoints], self._key)
 
     def _runtime(self) -> Runtime:
         runtimes, pid = self._runtimes.by_process, os.getpid()

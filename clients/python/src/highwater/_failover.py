@@ -6,8 +6,9 @@ from collections import defaultdict, deque
 from contextlib import ExitStack
 from typing import Any, Generic, Literal, Protocol, TypeVar
 
-from ._errors import HighwaterError, OutcomeUnknown, TooBusy, Unavailable
+from ._errors import HighwaterError, OutcomeUnknown, TooBusy, Unauthenticated, Unavailable
 from ._http import Attempt, Request, StillQueued
+from ._key import Key
 from ._native import now
 from ._pool import Pool
 
@@ -43,8 +44,9 @@ class Sender(Protocol):
 class Cluster:
     """The endpoints, and the state that requests share."""
 
-    def __init__(self, endpoints: list[Pool]) -> None:
+    def __init__(self, endpoints: list[Pool], api_key: Key) -> None:
         self.endpoints = endpoints
+        self.api_key = api_key
         self.preferred = 0
         self.calls = 0
         self.waits = 0
@@ -130,6 +132,7 @@ class _Call(Generic[T]):
         self.due = 0.0  # when the next attempt starts
         self.fail_over = False  # whether it goes to the next endpoint
         self.failovers = 0
+        self.refusals = 0  # of a key that came from a file
         self.backoff = 0.0  # after this round; a crashed leader is replaced at once, so the first has none
         self.refreshable = True
         self.in_doubt = False
@@ -231,6 +234,11 @@ class _Call(Generic[T]):
         if error.problem or not (self.last and self.last.problem):  # a node's explanation beats a network error
             self.last = error
         transient = isinstance(error, Unavailable) or error.problem.get("status") == 503
+        if isinstance(error, Unauthenticated) and self.cluster.api_key.path:
+            # The file may have been replaced, and a token can be refused by one node alone.
+            self.cluster.api_key.expire()
+            self.refusals += 1
+            transient = self.refusals <= len(self.cluster.endpoints)
         # An overload is worth waiting out to learn the outcome of another attempt.
         if not transient and not (isinstance(error, TooBusy) and (self.in_doubt or self.open)):
             self.due = self.end = min(self.end, now() + MAX_WAIT_ATTEMPT)
@@ -248,6 +256,7 @@ class _Call(Generic[T]):
     def refresh_in(self, delay: float) -> None:
         """Repeat a wait on the same node. Unless it is frozen, the previous attempt then returns wait-again."""
         self.due, self.fail_over, self.failovers, self.backoff = now() + delay, False, 0, 0
+        self.refusals = 0
 
     def refresh_interval(self, position: int = 0) -> float:
         """Each refresh is a write, so the interval grows with the number of waiters."""

@@ -18,6 +18,7 @@ import h11
 from . import _background, _resolver
 from ._connection import Connection
 from ._dial import dial
+from ._key import Key
 from ._native import now
 from ._settings import ascii_host
 
@@ -30,7 +31,7 @@ RESERVE = 2  # file descriptors per endpoint
 
 
 class Pool:
-    def __init__(self, base: str, headers: dict[str, str], tls: ssl.SSLContext) -> None:
+    def __init__(self, base: str, api_key: Key, tls: ssl.SSLContext) -> None:
         url = urlsplit(base)
         self.base = base
         self._tls = tls if url.scheme == "https" else None
@@ -38,7 +39,8 @@ class Pool:
         self._port = url.port or (443 if self._tls else 80)
         authority = (f"[{self._host}]" if ":" in self._host else self._host) + (f":{url.port}" if url.port else "")
         self._prefix = quote(url.path, safe="/%!$&'()*+,;=:")
-        self._headers = [(name.encode(), value.encode()) for name, value in {"Host": authority, **headers}.items()]
+        self._api_key = api_key
+        self._headers = [(b"Host", authority.encode()), (b"Content-Type", b"application/json")]
         # h11 validates every header of a new head. Those of renewals and releases have no key, so they repeat.
         self._cached_head = functools.lru_cache(MAX_HEADS)(self._new_head)
         # By urgency, oldest first, each with its time of last use.
@@ -51,11 +53,13 @@ class Pool:
     def head(self, method: str, path: str, key: str, length: int) -> h11.Request:
         """`path` is already percent-encoded, and `key` is the Idempotency-Key, if any."""
         if key:
-            return self._new_head(method, path, key, length)
-        return self._cached_head(method, path, key, length)
+            return self._new_head(method, path, key, length, self._api_key.current())
+        return self._cached_head(method, path, key, length, self._api_key.current())
 
-    def _new_head(self, method: str, path: str, key: str, length: int) -> h11.Request:
+    def _new_head(self, method: str, path: str, key: str, length: int, api_key: str) -> h11.Request:
         headers = self._headers.copy()
+        if api_key:
+            headers.append((b"Authorization", b"Bearer " + api_key.encode()))
         if key:
             headers.append((b"Idempotency-Key", key.encode()))
         if length:

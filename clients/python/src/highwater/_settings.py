@@ -47,15 +47,6 @@ def ascii_host(host: str) -> str:
     ).encode("idna").decode()
 
 
-def headers(api_key: str | None) -> dict[str, str]:
-    if api_key is None:
-        api_key = os.environ.get("HIGHWATER_API_KEY", "")
-    key = re.fullmatch(r"[\s\ufeff]*([!-~]*)\s*", api_key) if isinstance(api_key, str) else None
-    if key is None:
-        raise BadRequest("api_key must be an ASCII string without spaces or control characters")
-    return {"Content-Type": "application/json"} | ({"Authorization": f"Bearer {key[1]}"} if key[1] else {})
-
-
 class TLS:
     """An SSLContext that can be pickled: the receiving process reads the files again."""
 

@@ -1,0 +1,64 @@
+import { readFileSync, statSync } from "node:fs";
+import { resolve } from "node:path";
+import { env } from "node:process";
+import { monotonicMs } from "./clock.js";
+import { BadRequest } from "./errors.js";
+import type { ClientOptions } from "./settings.js";
+
+const MAX_AGE_MS = 1000; // how long a key is used without reading its file again
+const MAX_SIZE = 64 << 10;
+
+/** The API key or token that requests present: a fixed one, or the last valid content of a file. */
+export class Key {
+  readonly path?: string;
+  private value: string;
+  private readAt = monotonicMs();
+
+  constructor({ apiKey, apiKeyFile }: ClientOptions) {
+    if (apiKey && apiKeyFile) throw new BadRequest("apiKey and apiKeyFile must not both be set");
+    this.value = String(apiKey ?? env.HIGHWATER_API_KEY ?? "").trim();
+    const path = apiKeyFile || ((apiKey ?? null) === null && !this.value && env.HIGHWATER_API_KEY_FILE?.trim());
+    if (path) {
+      try {
+        this.path = resolve(path); // keeps symbolic links, which Kubernetes redirects
+        this.value = read(this.path);
+      } catch (error) {
+        // The path is left out, in case it is the key itself.
+        const { code, message } = error as Error & { code?: string };
+        const field = apiKeyFile ? "apiKeyFile" : "HIGHWATER_API_KEY_FILE";
+        throw new BadRequest(`${field} must name a file with an API key or a token: ${code ?? message}`);
+      }
+    } else if (/[^!-~]/.test(this.value)) {
+      throw new BadRequest("apiKey must be an ASCII string without spaces or control characters");
+    }
+  }
+
+  /** Returns the key, or "". While its file is unreadable, empty or invalid, that is the previous one. */
+  current(): string {
+    if (this.path && monotonicMs() - this.readAt >= MAX_AGE_MS) {
+      this.readAt = monotonicMs();
+      try {
+        if (statSync(this.path).isFile()) this.value = read(this.path); // a pipe would block
+      } catch {
+        // The next read may succeed.
+      }
+    }
+    return this.value;
+  }
+
+  /** Makes the next request read the file. */
+  expire(): void {
+    this.readAt = -Infinity;
+  }
+}
+
+function read(path: string): string {
+  const bytes = readFileSync(path, "latin1");
+  // A key is ASCII, so UTF-16 only adds zero bytes to it.
+  const text = /^(\xFF\xFE|\xFE\xFF)/.test(bytes) ? bytes.slice(2).split("\0").join("") : bytes;
+  const key = text.replace(/^\xEF\xBB\xBF/, "").trim().replace(/^(["'])(.*)\1$/, "$2");
+  if (bytes.length > MAX_SIZE || !/^[!-~]+$/.test(key)) {
+    throw new Error("the file must have one line of ASCII without spaces, of at most 64 KiB");
+  }
+  return key;
+}
