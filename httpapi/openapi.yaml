@@ -580,7 +580,7 @@ paths:
 
 components:
   securitySchemes:
-    apiKey: {type: http, scheme: bearer, description: Create one with `highwater key new`.}
+    apiKey: {type: http, scheme: bearer, description: "An API key from `highwater key new`, or a JWT of an issuer that the auth file names."}
   headers:
     Age: {description: "With consistency=stale, the maximum age of the data in milliseconds.", schema: {type: integer, minimum: 0}}
     RetryAfter: {description: "Seconds to wait before retrying. Sent with lease-held (at most 5), 429 and 503.", schema: {type: integer, minimum: 1}}

@@ -21,6 +21,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/httpapi"
+	"github.com/highwater/highwater/internal/oidctest"
 )
 
 // secured is a cluster with TLS on both ports, API keys and audit logs.
@@ -38,7 +39,9 @@ func startSecured(t *testing.T, rights map[string]string) *secured {
 	file := func(name string) string { return filepath.Join(dir, name) }
 	pki(t, dir, "init", "node --id n1 --host 127.0.0.1", "node --id n2 --host 127.0.0.1", "node --id n3 --host 127.0.0.1", "client --name svc-a")
 	s := &secured{dir: dir, keys: map[string]string{}}
-	var lines []byte
+	issuer := oidctest.Start(t) // for its metrics
+	identity, _ := authLine(t, "--name=pod", "--right=read:pod", "--issuer", issuer.URL, "--subject=pod")
+	lines := []byte(identity)
 	for name, rights := range rights {
 		args := []string{"key", "new", "--json", "--name", name}
 		for right := range strings.FieldsSeq(rights) {
@@ -60,6 +63,7 @@ func startSecured(t *testing.T, rights map[string]string) *secured {
 		t.Fatal(err)
 	}
 	s.nodes = newNodes(t, "--auth-file", file("keys"), "--audit-log", file("NODE.audit"), "--log-format", "json",
+		"--issuer-ca", issuer.CAFile,
 		"--tls-cert", file("NODE.crt"), "--tls-key", file("NODE.key"),
 		"--cluster-tls-cert", file("NODE.crt"), "--cluster-tls-key", file("NODE.key"), "--cluster-tls-ca", file("ca.crt"))
 	ca, err := tlsFiles{CA: file("ca.crt")}.load()

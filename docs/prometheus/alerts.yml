@@ -183,6 +183,14 @@ groups:
           summary: "{{ $labels.instance }} cannot reload its auth file"
           description: Removed API keys are still accepted. The node's log gives the cause and the line.
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#api-keys-are-refused
+      - alert: HighwaterIssuerUnreachable
+        expr: time() - highwater_issuer_last_success_timestamp_seconds > 360
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot fetch the signing keys of {{ $labels.issuer }}"
+          description: Tokens signed with a new key fail, and withdrawn keys are still accepted. The node's log gives the cause.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#api-keys-are-refused
       - alert: HighwaterCertificateEnds
         expr: highwater_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

@@ -34,6 +34,7 @@ tests:
       - {series: 'highwater_rollback_unprotected{job="highwater",instance="n1"}', values: "0x20 1x60"}
       - {series: 'highwater_digest_mismatches{job="highwater",instance="n2"}', values: "0x20 1x60"}
       - {series: 'highwater_old_api_keys{job="highwater",instance="n1"}', values: "0x20 1x60"}
+      - {series: 'highwater_issuer_last_success_timestamp_seconds{job="highwater",instance="n1",issuer="https://a"}', values: "0x80"}
       - {series: 'highwater_certificate_expiry_timestamp_seconds{job="highwater",instance="n1",port="api"}', values: "1e7x20 864600x60"}
     promql_expr_test:
       # No alert fires in the first five minutes; then each of these does.
@@ -58,6 +59,7 @@ tests:
           - {labels: '{alertname="HighwaterAuditLost"}', value: 1}
           - {labels: '{alertname="HighwaterLogLost"}', value: 1}
           - {labels: '{alertname="HighwaterOldKeys"}', value: 1}
+          - {labels: '{alertname="HighwaterIssuerUnreachable"}', value: 1}
           - {labels: '{alertname="HighwaterCertificateEnds"}', value: 1}
           - {labels: '{alertname="HighwaterRefusedKeys"}', value: 1}
 
