@@ -66,7 +66,7 @@ func (s *search) quorumServes() bool {
 	}
 
 	limit := serveWithin + serveSyncs*s.CalmSync
-	if s.AutoFloor {
+	if s.AutoFloor || s.has("restore") { // a restore raises a small floor to the automatic one
 		limit += 2 * floorTime
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, limit)
