@@ -182,7 +182,7 @@ func testLeaderDiesDuringARestore(t *testing.T) {
 				stop(false)
 			}
 		}
-		config.hooks.committed = func() {
+		config.hooks.committed = func(*flight) {
 			if commands > 0 {
 				stop(true)
 			}

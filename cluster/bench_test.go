@@ -134,7 +134,7 @@ func BenchmarkConfirmation(b *testing.B) {
 	b.ResetTimer()
 	b.StopTimer()
 	for range b.N {
-		if _, err := p.apply(p.leadEntry); err != nil {
+		if _, err := p.commitLead(); err != nil {
 			b.Fatal(err)
 		}
 		b.StartTimer()

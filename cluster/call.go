@@ -59,7 +59,9 @@ type call struct {
 	kind callKind
 	// grants means that it issues tokens or values, and is held until grants may start.
 	grants bool
-	data   []byte
+	// pausesGrants means that later grants may have to be held, so no entry may follow until it is applied.
+	pausesGrants bool
+	data         []byte
 	// state settles the race between take and withdraw.
 	state atomic.Int32
 
@@ -83,7 +85,7 @@ type call struct {
 }
 
 func newCall(r request) *call {
-	return &call{kind: r.kind, grants: r.grants, done: make(chan struct{}, 1)}
+	return &call{kind: r.kind, grants: r.grants, pausesGrants: r.pausesGrants, done: make(chan struct{}, 1)}
 }
 
 // pools recycle what each request needs. Every node has its own, because a channel or timer that was created
@@ -96,7 +98,7 @@ func (p *pools) call(r request) *call {
 	if !ok {
 		return newCall(r)
 	}
-	c.kind, c.grants = r.kind, r.grants
+	c.kind, c.grants, c.pausesGrants = r.kind, r.grants, r.pausesGrants
 	return c
 }
 

@@ -117,19 +117,19 @@ func (p *proposer) sweepUnclaimed() {
 // abandon removes unclaimed waiters from their queues. It returns false if the proposer must stop.
 //
 // An Abandon would also end a grant, which the waiter's node may be alive to deliver. So nothing may grant a waiter
-// between the check that it still waits and its Abandon. The entry therefore has no other commands, does not
-// advance time, and starts with the last arrival, because a waiter that leaves unblocks only later ones.
+// between the check that it still waits and its Abandon. The entry is therefore alone in flight, has no other
+// commands, does not advance time, and starts with the last arrival, because a waiter that leaves unblocks only later
+// ones.
 func (p *proposer) abandon(unclaimed map[lease.RequestID]bool) bool {
-	if !p.propose(nil, p.at) { // so that grants to the next waiters do not start in the past
+	if !p.drain() || !p.commit(nil, p.at) { // so that grants to the next waiters do not start in the past
 		return false
 	}
 	var calls []*call
 	for _, w := range slices.Backward(p.node.machine.Query(fsm.Waiting{}).Requests) {
 		if unclaimed[w.ID] && len(calls) < maxAbandoned {
 			p.node.logger.Info("removing unclaimed waiter from queue", "request", w.ID)
-			data := fsm.AppendCommand(nil, fsm.Abandon{Request: w.ID})
-			calls = append(calls, &call{kind: callWrite, data: data, done: make(chan struct{}, 1)})
+			calls = append(calls, ownCall(fsm.Abandon{Request: w.ID}))
 		}
 	}
-	return len(calls) == 0 || p.propose(calls, func(time.Time) int64 { return p.info.Now })
+	return len(calls) == 0 || p.commit(calls, func(time.Time) int64 { return p.info.Now })
 }

@@ -124,7 +124,7 @@ type Config struct {
 // hooks let tests observe or pause a node, or shorten its waits.
 type hooks struct {
 	stamped   func(commands int) // between stamping an entry and proposing it
-	committed func()             // between an entry's commit and its responses
+	committed func(*flight)      // between an entry's commit and its responses
 	write     func() error       // see storage.Options.BeforeWrite
 	applied   func(fsm.Info)     // after each entry and each snapshot that changes the state
 	awaiting  func(raft.Future)  // before waiting for a future
@@ -134,6 +134,7 @@ type hooks struct {
 
 	quietPeriod, yieldWindow time.Duration // override the constants if not zero
 	segmentBytes             int           // see storage.Options
+	window                   int           // limits the entries in flight if not zero
 }
 
 // Validate checks everything that does not require opening the node.

@@ -22,7 +22,7 @@ func (p *proposer) confirm(index uint64, askCaughtUp bool) (confirmed, caughtUp 
 	n := p.node
 	if voters := n.members().Voters(); len(voters) > 1 {
 		// Followers learn of a commit with the next entry. This one has no effect, and saves waiting for commitTimeout.
-		if applied, err := p.apply(p.leadEntry); err != nil || applied.Term != p.term {
+		if applied, err := p.commitLead(); err != nil || applied.Term != p.term {
 			return false, false
 		}
 	}

@@ -10,8 +10,9 @@
 //	call.go                         one such attempt
 //	leader.go                       which node leads
 //	forward_*.go, frame.go          carry attempts from a follower to the leader
-//	queue.go                        hold attempts while the previous entry commits
-//	proposer.go                     batch them into one entry, stamp it with authority time, commit it
+//	queue.go                        hold attempts until the next entry may start
+//	proposer.go                     batch them into one entry, stamp it with authority time, respond
+//	window.go                       the entries in flight
 //	raft.go                         apply committed entries on every node
 //	waits.go                        wake the clients whose queued requests an entry has settled
 //	claims.go                       remove the queued requests of dead nodes

@@ -171,7 +171,7 @@ func testLeaderDiesBeforeItResponds(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, config *Config) {
 		var tick atomic.Bool
 		config.hooks.stamped = func(commands int) { tick.Store(commands == 0) }
-		config.hooks.committed = func() {
+		config.hooks.committed = func(*flight) {
 			if release := stuck.Load(); release != nil && !tick.Load() {
 				select {
 				case reached <- struct{}{}:
@@ -622,6 +622,9 @@ func testPausedBetweenStampingAndProposing(t *testing.T) {
 	}
 	if now := n.raft.Load().CurrentTerm(); now <= term {
 		t.Fatalf("term %d after term %d", now, term)
+	}
+	if err := n.await(ctx, n.raft.Load().Barrier(0)); err != nil { // it may lack the commit of the other's last entry
+		t.Fatal(err)
 	}
 	// The paused entry goes first. Nothing is alive, so only the new term's two lead entries follow it.
 	before, last := n.machine.Info(), n.raft.Load().LastIndex()

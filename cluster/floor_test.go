@@ -45,7 +45,7 @@ func testNoFloorFromAWrongClock(t *testing.T) {
 			}
 			return right.Add(time.Duration(i) * time.Hour)
 		}
-		c.hooks.committed = func() { wrong.CompareAndSwap(false, true) } // the lead entry
+		c.hooks.committed = func(*flight) { wrong.CompareAndSwap(false, true) } // the lead entry
 	})
 	var asked *Node
 	c.eventually("a node lacks nothing but the floor", func() bool {

@@ -165,7 +165,7 @@ func (c *call) decode() *lease.Error {
 			break
 		}
 		traits := fsm.TraitsOf(command)
-		if c.grants = traits.Grants(); !traits.Forwardable() {
+		if c.grants, c.pausesGrants = traits.Grants(), traits.PausesGrants(); !traits.Forwardable() {
 			err = fmt.Errorf("%T cannot be forwarded", command)
 		}
 	case callRead:

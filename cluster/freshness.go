@@ -2,13 +2,10 @@ package cluster
 
 import (
 	"math"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/highwater/highwater/cluster/internal/member"
 )
 
 // unknownAge is the age of the state until the node has heard from a leader.
@@ -89,29 +86,13 @@ func (c *freshness) age(applied uint64) time.Duration {
 // verifyInterval is how often an idle leader confirms that it still leads.
 const verifyInterval = 100 * time.Millisecond
 
-// verifyLeadership keeps an idle leader's age low. VerifyLeader can count a response that was sent before it
-// was called, so each success vouches only for the start of the previous one.
+// verifyLeadership keeps an idle leader's age low.
 func (p *proposer) verifyLeadership() {
 	n := p.node
-	var previous time.Time
 	for p.pause(verifyInterval) {
-		started := time.Now()
-		switch age := n.freshness.age(0); {
-		case age < verifyInterval:
-		case n.hasNonvoter():
-			// VerifyLeader would count its response (raft v1.7.3, verifyLeader). A read commits an entry instead.
-			if age >= tickInterval {
-				_, _ = n.GetFloor(p.ctx) // after a failure, the age grows
-			}
-		case n.await(p.ctx, n.raft.Load().VerifyLeader()) == nil && !n.hasNonvoter():
-			n.freshness.mark(previous)
-			previous = started
-			continue
+		if n.freshness.age(0) >= verifyInterval {
+			_ = n.await(p.ctx, n.raft.Load().VerifyLeader()) // only to send heartbeats now
+			n.freshness.mark(n.transport.LedAt(p.term))
 		}
-		previous = time.Time{}
 	}
-}
-
-func (n *Node) hasNonvoter() bool {
-	return slices.ContainsFunc(n.members(), func(m member.Member) bool { return !m.Voter })
 }

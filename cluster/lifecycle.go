@@ -90,17 +90,22 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // await waits for a Raft future, ctx or the node's end. Never wait for a future directly: Raft leaves some
 // unresolved at shutdown.
 func (l *lifecycle) await(ctx context.Context, f raft.Future) error {
-	if l.awaiting != nil {
-		l.awaiting(f)
-	}
-	resolved := make(chan error, 1)
-	go func() { resolved <- f.Error() }()
 	select {
-	case err := <-resolved:
+	case err := <-l.resolve(f):
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-l.ctx.Done():
 		return errStopping
 	}
+}
+
+// resolve returns a channel that gets a future's result, unless the node stops first.
+func (l *lifecycle) resolve(f raft.Future) <-chan error {
+	if l.awaiting != nil {
+		l.awaiting(f)
+	}
+	resolved := make(chan error, 1)
+	go func() { resolved <- f.Error() }()
+	return resolved
 }

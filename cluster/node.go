@@ -37,7 +37,8 @@ type Node struct {
 
 	// The request path.
 	leader        leaderWatch
-	appending     semaphore // held for each entry, and during a leadership transfer
+	appending     semaphore    // held while entries are in flight, and during a leadership transfer
+	transfers     atomic.Int32 // how many wait for appending; the window then empties
 	forwardClient forwardClient
 	forwardServer forwardServer
 	waits         waits

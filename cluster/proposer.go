@@ -29,8 +29,8 @@ const (
 
 var errDisk = unavailable("the leader's disk is almost full or missing, and no other node can lead")
 
-// proposer turns calls into log entries, one entry at a time, within one term. It stops at the first entry
-// that fails. If the node still leads, leaderWatch starts another.
+// proposer turns calls into log entries, within one term. It stops at the first entry that
+// fails. If the node still leads, leaderWatch starts another.
 type proposer struct {
 	node   *Node
 	term   uint64
@@ -51,15 +51,16 @@ type proposer struct {
 	baseAt      time.Time // the monotonic clock just after that
 	info        fsm.Info  // as of the last entry
 	lastEntry   time.Time
-	lastStamp   time.Time
+	window      window
 	holdUntil   time.Time
-	commands    [][]byte   // reused by commit
+	commands    [][]byte   // reused by propose
 	followers   []*inbound // reused by respond
 }
 
 func newProposer(n *Node, term uint64) *proposer {
 	p := &proposer{node: n, term: term, claims: claims{seen: make(map[lease.RequestID]int)}}
 	p.ctx, p.cancel = context.WithCancel(n.ctx)
+	p.window.proposer = p
 	p.queue = callQueue{admit: p.admit, wake: newSignal()}
 	return p
 }
@@ -71,7 +72,7 @@ func (p *proposer) admit(c *call) *lease.Error {
 	return cmp.Or(p.noMajority(), p.node.splitBrain.refusal())
 }
 
-// stop finishes queued calls as not applied. An entry already on its way to Raft is fenced by its term.
+// stop finishes queued calls as not applied. Entries already on their way to Raft are fenced by their term.
 func (p *proposer) stop() {
 	p.cancel()
 	p.queue.close()
@@ -90,6 +91,7 @@ func (p *proposer) until(now int64, t time.Time) time.Duration {
 
 func (p *proposer) run() {
 	defer p.node.leader.wake.notify()
+	defer p.drain()
 	defer p.stop()
 	if !p.lead() {
 		return
@@ -104,7 +106,7 @@ func (p *proposer) run() {
 	p.node.spawn(p.verifyLeadership)
 	p.node.spawn(p.sweepUnclaimed)
 	p.node.spawn(func() { p.node.membership.reconcile(p) })
-	timer := time.NewTimer(time.Hour)
+	timer := time.NewTimer(never)
 	defer timer.Stop()
 	for p.ctx.Err() == nil && p.reconfirm() {
 		now := time.Now()
@@ -114,20 +116,29 @@ func (p *proposer) run() {
 		if ids := p.claims.takeUnclaimed(); len(ids) > 0 && !p.abandon(ids) {
 			return
 		}
-		calls := p.queue.take()
-		next := p.nextTick(now)
-		if len(calls) > 0 || next <= 0 {
-			if !p.propose(calls, p.at) {
-				return
+		wake, next := p.queue.wake, p.window.opensIn(now)
+		switch next {
+		case never:
+			wake = nil
+		case 0:
+			calls := p.queue.take()
+			if next = p.nextTick(now); len(calls) > 0 || next <= 0 {
+				if !p.propose(calls, p.at) {
+					return
+				}
+				continue
 			}
-			continue
-		}
-		if !p.queue.granting {
-			next = min(next, p.holdUntil.Sub(now))
+			if !p.queue.granting {
+				next = min(next, p.holdUntil.Sub(now))
+			}
 		}
 		timer.Reset(next)
 		select {
-		case <-p.queue.wake:
+		case err := <-p.window.oldest():
+			if !p.complete(err) {
+				return
+			}
+		case <-wake:
 		case <-timer.C:
 		case <-p.ctx.Done():
 		}
@@ -140,7 +151,7 @@ func (p *proposer) lead() bool {
 	n := p.node
 	for {
 		asked := time.Now()
-		applied, err := p.apply(p.leadEntry)
+		applied, err := p.commitLead()
 		switch {
 		case outcomeOf(err) == outcomeNotApplied && p.pause(minBackoff):
 			continue
@@ -166,7 +177,14 @@ func (p *proposer) lead() bool {
 	}
 }
 
-func (p *proposer) leadEntry() []byte { return fsm.LeadEntry(p.node.cfg.Now().UnixMilli()) }
+// commitLead commits an entry without commands or a stamp. The window must be empty.
+func (p *proposer) commitLead() (fsm.Outcome, error) {
+	if !p.window.add(&flight{}, func() []byte { return fsm.LeadEntry(p.node.cfg.Now().UnixMilli()) }) {
+		return fsm.Outcome{}, raft.ErrNotLeader
+	}
+	f, err := p.window.remove(p.window.await())
+	return f.applied, err
+}
 
 // reconfirm suspends all requests until a quorum confirms the digest again, if it has come into doubt since the last
 // confirmation. It returns false if the proposer must stop.
@@ -175,14 +193,17 @@ func (p *proposer) reconfirm() bool {
 	if n.divergence.doubtedAt.Load() <= p.confirmedAt {
 		return true
 	}
+	if !p.drain() {
+		return false
+	}
 	confirmed, _ := p.confirm(n.machine.Info().Index, false)
 	return confirmed
 }
 
 // nextTick returns how long the proposer may idle before an empty entry must advance time.
 func (p *proposer) nextTick(now time.Time) time.Duration {
-	if !p.info.Live {
-		return time.Hour
+	if !p.info.Live || !p.window.empty() { // an entry in flight may change the next deadline
+		return never
 	}
 	interval := tickInterval
 	if now.Sub(p.baseAt) < earlyTicks {
@@ -191,25 +212,66 @@ func (p *proposer) nextTick(now time.Time) time.Duration {
 	return min(p.lastEntry.Add(interval).Sub(now), p.until(p.info.Deadline, now))
 }
 
-// propose commits one entry for the calls, or a tick if there are none, and finishes them. stamp gives the entry's
-// authority time. It returns false if the proposer must stop.
+// propose adds one entry for the calls to the window, or a tick if there are none. stamp gives the entry's authority
+// time. It returns false if the proposer must stop.
 func (p *proposer) propose(calls []*call, stamp func(time.Time) int64) bool {
-	n := p.node
-	live := calls[:0]
+	f, size := &flight{calls: make([]*call, 0, len(calls))}, 0
+	p.commands = p.commands[:0]
 	for _, c := range calls {
-		if c.take() {
-			live = append(live, c)
+		if !c.take() {
+			continue
+		}
+		f.calls, f.barrier = append(f.calls, c), f.barrier || c.pausesGrants
+		if c.kind == callWrite {
+			p.commands = append(p.commands, c.data)
+			size += len(c.data)
 		}
 	}
-	if len(live) == 0 && len(calls) > 0 {
+	if len(f.calls) == 0 && len(calls) > 0 {
 		return true
 	}
-	applied, got := p.commit(live, stamp)
+	added := p.window.add(f, func() []byte {
+		// Raft keeps this slice, so it cannot be reused.
+		entry := make([]byte, 0, size+3*len(p.commands)+entryOverhead)
+		// Read the clock after taking the calls, so that no lease starts before its request arrived.
+		f.stamped = time.Now()
+		entry = fsm.AppendEntry(entry, p.term, stamp(f.stamped), p.node.cfg.Now().UnixMilli(), p.commands...)
+		if hook := p.node.cfg.hooks.stamped; hook != nil {
+			hook(len(p.commands))
+		}
+		return entry
+	})
+	if !added {
+		finishAll(f.calls, outcomeNotApplied)
+	}
+	return added
+}
+
+// commit is propose, but also waits until the window is empty.
+func (p *proposer) commit(calls []*call, stamp func(time.Time) int64) bool {
+	return p.propose(calls, stamp) && p.drain()
+}
+
+// drain completes the entries in flight. Each has its own outcome: one that follows a failed entry may have been stored
+// too. It returns false if the proposer must stop.
+func (p *proposer) drain() bool {
+	ok := true
+	for !p.window.empty() {
+		ok = p.complete(p.window.await()) && ok
+	}
+	return ok
+}
+
+// complete finishes the calls of the oldest entry, given Raft's result. It returns false if the proposer must stop.
+func (p *proposer) complete(err error) bool {
+	n := p.node
+	f, err := p.window.remove(err)
+	applied, got := f.applied, outcomeOf(err)
 	if got == outcomeDone && applied.Void {
 		got = outcomeNotApplied
 	}
 	writes := 0
-	for _, c := range live {
+	for _, c := range f.calls {
 		if c.kind == callWrite {
 			writes++
 		}
@@ -219,22 +281,26 @@ func (p *proposer) propose(calls []*call, stamp func(time.Time) int64) bool {
 		got = outcomeUnknown
 	}
 	if got != outcomeDone {
-		for _, c := range live {
-			c.finish(got)
-		}
+		finishAll(f.calls, got)
 		return false
 	}
-	n.freshness.mark(p.lastStamp)
+	n.freshness.mark(f.stamped)
 	p.lastEntry = time.Now()
-	n.metrics.committed(applied, len(live), p.lastEntry.Sub(p.lastStamp))
+	n.metrics.committed(applied, len(f.calls), p.lastEntry.Sub(f.stamped))
 	p.info = n.machine.Info()
 	if p.queue.granting && p.at(p.lastEntry) < p.info.GrantsFrom {
 		// The floor was raised.
 		p.holdUntil = p.lastEntry.Add(holdTime)
 		p.queue.hold()
 	}
-	p.respond(live, applied)
+	p.respond(f.calls, applied)
 	return true
+}
+
+func finishAll(calls []*call, o outcome) {
+	for _, c := range calls {
+		c.finish(o)
+	}
 }
 
 // respond finishes the calls of a committed entry, and notifies followers of the waits that it settled. They
@@ -272,43 +338,11 @@ func (p *proposer) reply(c *call) {
 	c.from.add(c)
 }
 
-// commit stamps an entry, proposes it and waits.
-func (p *proposer) commit(calls []*call, stamp func(time.Time) int64) (fsm.Outcome, outcome) {
-	size := 0
-	p.commands = p.commands[:0]
-	for _, c := range calls {
-		if c.kind == callWrite {
-			p.commands = append(p.commands, c.data)
-			size += len(c.data)
-		}
-	}
-	applied, err := p.apply(func() []byte {
-		// Raft keeps this slice, so it cannot be reused.
-		entry := make([]byte, 0, size+3*len(p.commands)+entryOverhead)
-		// Read the clock after taking the calls, so that no lease starts before its request arrived.
-		p.lastStamp = time.Now()
-		entry = fsm.AppendEntry(entry, p.term, stamp(p.lastStamp), p.node.cfg.Now().UnixMilli(), p.commands...)
-		if hook := p.node.cfg.hooks.stamped; hook != nil {
-			hook(len(p.commands))
-		}
-		return entry
-	})
-	return applied, outcomeOf(err)
-}
-
-// apply waits for a leadership transfer in progress, which may fail, then builds an entry and has it applied.
-func (p *proposer) apply(build func() []byte) (fsm.Outcome, error) {
-	if !p.node.appending.acquire(p.ctx) {
-		return fsm.Outcome{}, raft.ErrNotLeader
-	}
-	defer p.node.appending.release()
-	defer p.watchStall()()
-	return p.node.apply(build())
-}
-
 // ownCall returns the call for one of the leader's own commands.
 func ownCall(command fsm.Command) *call {
-	return &call{kind: callWrite, data: fsm.AppendCommand(nil, command), done: make(chan struct{}, 1)}
+	c := newCall(request{kind: callWrite, pausesGrants: fsm.TraitsOf(command).PausesGrants()})
+	c.data = fsm.AppendCommand(nil, command)
+	return c
 }
 
 // command proposes one of the leader's own commands and waits for it.

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
 	"math"
 	"time"
@@ -16,7 +15,7 @@ import (
 const (
 	// commitTimeout is how soon an idle leader tells followers what is committed.
 	commitTimeout = 20 * time.Millisecond
-	// maxAppendEntries is how many entries, of up to a MiB each, a follower can receive per round trip.
+	// maxAppendEntries is how many entries, of up to a MiB each, Raft reads for one request.
 	maxAppendEntries = 128
 	// enqueueTimeout bounds handing an entry to Raft, which blocks while a log write does.
 	enqueueTimeout = 5 * time.Second
@@ -29,10 +28,6 @@ func (n *Node) startRaft() error {
 		return err
 	}
 	n.membership.includedAt.Store(index)
-	committed, err := n.committedAtStart()
-	if err != nil {
-		return err
-	}
 	n.store.OnCorrupt(func() { n.snapshots.add(snapshotBytes) })
 	logger := raftnet.Logger(n.ctx, n.logger.Named("raft"))
 	conf := raft.DefaultConfig()
@@ -48,7 +43,7 @@ func (n *Node) startRaft() error {
 	conf.NoLegacyTelemetry = true
 	conf.Logger = logger
 	transport := raftnet.New(n.network, n.store, n.raft.Load, n.cfg.RaftTimeout, logger)
-	transport.SetCommitted(committed)
+	transport.LimitAppends(conf.MaxAppendEntries * maxEntry)
 	defer func() {
 		if n.transport == nil { // also if NewRaft ends this goroutine; see storage.Store.RaftStable
 			transport.Close()
@@ -76,25 +71,6 @@ func (n *Node) members() member.List {
 		return nil
 	}
 	return member.FromRaft(r.GetConfiguration().Configuration())
-}
-
-// apply proposes an entry and waits until the state machine has applied it.
-func (n *Node) apply(entry []byte) (fsm.Outcome, error) {
-	future := n.raft.Load().Apply(entry, enqueueTimeout)
-	if err := n.await(context.Background(), future); err != nil {
-		return fsm.Outcome{}, err
-	}
-	if hook := n.cfg.hooks.committed; hook != nil {
-		hook()
-	}
-	switch response := future.Response().(type) {
-	case fsm.Outcome:
-		return response, nil
-	case error: // the state machine has failed, and the node with it
-		return fsm.Outcome{}, response
-	default:
-		return fsm.Outcome{}, fmt.Errorf("the state machine returned a %T", response)
-	}
 }
 
 // applied runs on Raft's goroutine after each entry, on every node.

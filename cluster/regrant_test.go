@@ -25,7 +25,7 @@ func TestRetryAfterAnEndedGrantReportsAnUnknownOutcome(t *testing.T) {
 		runSimulated(t, name, func(t *testing.T) {
 			var once atomic.Pointer[func()]
 			c := startCluster(t, 3, func(_ int, c *Config) {
-				c.hooks.committed = func() {
+				c.hooks.committed = func(*flight) {
 					if f := once.Swap(nil); f != nil {
 						(*f)()
 					}
@@ -62,7 +62,7 @@ func TestWaitWhoseRetryWasGrantedReportsAnUnknownOutcome(t *testing.T) {
 		var onQueued atomic.Pointer[func()]
 		var leader atomic.Pointer[Node]
 		c := startCluster(t, 3, func(_ int, c *Config) {
-			c.hooks.committed = func() {
+			c.hooks.committed = func(*flight) {
 				if l := leader.Load(); l != nil && l.machine.Info().Waiters == 1 {
 					if f := onQueued.Swap(nil); f != nil {
 						(*f)()

@@ -102,7 +102,7 @@ func (p *proposer) protectTokens() bool {
 		p.unprotected.Store(new(err.Error())) // the log cannot hold it yet
 	}
 	// Time must not advance in this entry, or an expiry could grant an old token to a waiter first.
-	if command != nil && !p.propose([]*call{ownCall(command)}, func(time.Time) int64 { return p.info.Now }) {
+	if command != nil && !p.commit([]*call{ownCall(command)}, func(time.Time) int64 { return p.info.Now }) {
 		return false
 	}
 	if err != nil {

@@ -18,6 +18,8 @@ type searchClient struct {
 	name     string
 	dice     dice
 	sent     int
+	think    time.Duration // between its requests, on average
+	via      *process      // is preferred, if set
 	register *register
 }
 
@@ -45,10 +47,13 @@ func (c *searchClient) unique() string {
 // records, unless the call has set an outcome, and adds them to the history.
 func (c *searchClient) exchange(records []history.Record, call func(context.Context, *Node) error) {
 	s := c.search
-	if !sleep(s.ctx, memnet.Latency+time.Duration(c.dice.ExpFloat64()*float64(s.Think))) {
+	if !sleep(s.ctx, memnet.Latency+time.Duration(c.dice.ExpFloat64()*float64(c.think))) {
 		return
 	}
-	p := s.reach(c.dice)
+	p := c.via
+	if p == nil || !p.responsive() {
+		p = s.reach(c.dice)
+	}
 	if p == nil {
 		return
 	}

@@ -49,8 +49,13 @@ func historyUntil(records []history.Record, at int64) (until []history.Record) {
 // that one proposer stamped. Clients could only guess that from the gaps between their responses.
 type tenures struct {
 	mu      sync.Mutex
-	pending map[*process]stamping // the entry in flight
+	serving map[stampKey]*proposer // of each stamp, if it was serving
 	all     []tenure
+}
+
+type stampKey struct {
+	process *process
+	at      int64
 }
 
 type stamping struct {
@@ -67,19 +72,19 @@ type tenure struct {
 func (t *tenures) stamped(p *process, by *proposer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.pending[p] = stamping{by, sinceEpoch()}
+	t.serving[stampKey{p, sinceEpoch()}] = by
 }
 
 // committed extends a tenure, and returns by how much authority time has fallen behind the clock since it began.
-func (t *tenures) committed(p *process) (behind time.Duration) {
+func (t *tenures) committed(p *process, f *flight) (behind time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	entry, n := t.pending[p], p.node.Load()
-	delete(t.pending, p)
-	if entry.proposer == nil || entry.proposer != servingProposer(n) {
+	at := int64(f.stamped.Sub(simEpoch))
+	entry := stamping{t.serving[stampKey{p, at}], at}
+	if entry.proposer == nil || entry.proposer != servingProposer(p.node.Load()) {
 		return 0 // it was a term's first entry, or may have had no effect
 	}
-	now := n.machine.Info().Now
+	now := f.applied.Now
 	if len(t.all) == 0 || t.all[len(t.all)-1].last.proposer != entry.proposer {
 		t.all = append(t.all, tenure{entry, entry.at, entry.at, now, now})
 	}
@@ -93,8 +98,8 @@ func (t *tenures) committed(p *process) (behind time.Duration) {
 
 // checkClock checks that a leader's authority time passes at the rate of its clock. Few leases are seen to expire
 // during a storm, so the history alone would seldom show a wrong rate.
-func (s *search) checkClock(p *process) {
-	if behind := s.tenures.committed(p); behind > expiryTolerance {
+func (s *search) checkClock(p *process, f *flight) {
+	if behind := s.tenures.committed(p, f); behind > expiryTolerance {
 		s.violate("I5", "the authority time of %s has fallen %v behind its clock", p.name, behind)
 	} else if behind < -expiryTolerance {
 		s.violate("I4", "the authority time of %s has run %v ahead of its clock", p.name, -behind)

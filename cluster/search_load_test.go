@@ -40,7 +40,7 @@ func (s *search) startLoad() {
 	}
 	shared := &register{values: map[string]history.Record{}}
 	start := func(name string, turns ...searchWorkload) {
-		c := &searchClient{search: s, name: name, dice: s.dice.fork(), register: shared}
+		c := &searchClient{search: s, name: name, dice: s.dice.fork(), think: s.Think, register: shared}
 		s.goroutines.Go(func() {
 			for s.ctx.Err() == nil {
 				pick(c.dice, turns...).turn(c)

@@ -49,7 +49,7 @@ func (s *search) configure(t *testing.T) {
 		c.LogStore, c.RaftTimeout, c.LeaderWait = s.LogStore, DefaultRaftTimeout, DefaultLeaderWait
 		c.AutoFloor = s.AutoFloor
 		c.InitialCluster = strings.Join(strings.Split(c.InitialCluster, ",")[:s.Nodes], ",")
-		c.hooks = hooks{segmentBytes: s.SegmentBytes, quietPeriod: time.Nanosecond}
+		c.hooks = hooks{segmentBytes: s.SegmentBytes, quietPeriod: time.Nanosecond, window: s.Window}
 		c.Logger = hclog.New(&hclog.LoggerOptions{
 			Name: c.NodeID, Level: hclog.Debug, TimeFormat: clockFormat, Output: eventLog{s, c.NodeID},
 		})
@@ -65,11 +65,13 @@ func (s *search) configure(t *testing.T) {
 		search: s,
 		terms:  map[raft.ServerID]uint64{}, leaders: map[uint64]raft.ServerID{}, states: map[uint64]seenState{},
 	}
-	s.tenures.pending = map[*process]stamping{}
+	s.tenures.serving = map[stampKey]*proposer{}
 	s.sim.onWrite, s.sim.onCommit = s.invariants.checkRaft, s.checkClock
 	s.sim.wrapLog = func(p *process, log raft.LogStore) raft.LogStore { return watchedLog{log, s, p} }
 	s.sim.onStamp = func(p *process, writes int) {
-		s.tenures.stamped(p, servingProposer(p.node.Load()))
+		by := servingProposer(p.node.Load())
+		s.tenures.stamped(p, by)
+		s.noteFullWindow(by)
 		if c := s.wrongLeader(p); c != nil && writes > 0 && time.Since(c.at) > wrongServiceLimit {
 			s.violate("diverged", "%s still serves %v after its state became wrong", p.name, time.Since(c.at))
 		}

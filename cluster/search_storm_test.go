@@ -114,6 +114,9 @@ func (s *search) within(d time.Duration) time.Time {
 func (s *search) inject(node string) {
 	r := s.dice
 	name := pick(r, s.Faults...)
+	if s.Window > 0 && r.chance(0.4) {
+		s.burst()
+	}
 	s.note("%s %s", name, node)
 	do := findFault(name).inject(s, s.slot(node))
 	if do == nil {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/memnet"
+	"github.com/highwater/highwater/cluster/internal/raftnet"
 )
 
 // TestRandomFaultsBreakNoInvariant is the random search that docs/chaos.md describes. As a worker of scripts/simulate,
@@ -58,8 +59,10 @@ type mix struct {
 	// CalmSync is how long an fsync takes after each storm, when a quorum must serve.
 	CalmSync time.Duration
 
-	Link      memnet.Link   // of every link without a fault
-	Write     time.Duration // the longest write of a disk without a fault
+	Link  memnet.Link   // of every link without a fault
+	Write time.Duration // the longest write of a disk without a fault
+	// Window limits the entries in flight, so that small bursts fill it. It is 0 unless the links have a delay.
+	Window    int
 	Faults    []string      // a name that is repeated is more likely
 	FaultGap  time.Duration // on average
 	FaultTime time.Duration // the longest
@@ -111,6 +114,12 @@ func drawMix(r dice, with string) mix {
 	if !fast && r.chance(0.6) {
 		m.Link.Spread = r.between(time.Millisecond, 100*time.Millisecond)
 		m.Link.Loss = pick(r, 0, 0, 0.005, 0.03)
+	}
+	if r.chance(0.35) {
+		m.Link.Delay, m.Window = r.between(time.Millisecond, 40*time.Millisecond), pick(r, 2, 3, 3, 5, 5, 8)
+		if r.chance(0.1) {
+			m.Link.Delay, m.Window = r.between(16*time.Millisecond, 75*time.Millisecond), raftnet.MaxWindow
+		}
 	}
 	if !fast && r.chance(0.6) {
 		m.Link.Rate = pick(r, 20<<10, 100<<10, 1<<20)
@@ -173,7 +182,8 @@ type search struct {
 	repairs    []repair
 	tenures    tenures
 	corruption atomic.Pointer[corruption] // nil until a state is made wrong
-	rolledBack atomic.Int64               // when a volume first went back, or 0
+	bursts     int
+	rolledBack atomic.Int64 // when a volume first went back, or 0
 
 	ctx        context.Context // done when the run ends
 	goroutines sync.WaitGroup

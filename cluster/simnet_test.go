@@ -59,7 +59,7 @@ type simCluster struct {
 	onWrite  func(*process)               // before each write
 	onApply  func(*process, fsm.Info)     // after each change of its state
 	onStamp  func(p *process, writes int) // before it proposes an entry, other than a term's first
-	onCommit func(*process)               // after any entry that it proposed
+	onCommit func(*process, *flight)      // after any entry that it proposed
 	// If set, wrapLog returns the log that a process's Raft uses.
 	wrapLog func(*process, raft.LogStore) raft.LogStore
 

@@ -140,12 +140,12 @@ func (p *process) intercept(config *Config) {
 			own.stamped(writes)
 		}
 	}
-	config.hooks.committed = func() {
+	config.hooks.committed = func(f *flight) {
 		if sim.onCommit != nil && p.alive() {
-			sim.onCommit(p)
+			sim.onCommit(p, f)
 		}
 		if own.committed != nil {
-			own.committed()
+			own.committed(f)
 		}
 	}
 	if sim.wrapLog != nil {

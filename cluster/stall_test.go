@@ -54,7 +54,7 @@ func TestOnlyNodeIsUnreadyWhileItCannotCommit(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		var hold atomic.Pointer[chan struct{}]
 		c := startCluster(t, 1, func(_ int, c *Config) {
-			c.hooks.committed = func() {
+			c.hooks.committed = func(*flight) {
 				if resume := hold.Load(); resume != nil {
 					<-*resume
 				}

@@ -28,7 +28,7 @@ func testRefusalAfterALostAnswer(t *testing.T) {
 		e.queue.weight += bytes
 	}
 	broken := make(chan struct{})
-	leader.cfg.hooks.committed = func() {
+	leader.cfg.hooks.committed = func(*flight) {
 		select {
 		case <-broken:
 			return

@@ -131,7 +131,10 @@ func (n *Node) transferTarget(ctx context.Context, name string) (member.Member, 
 // handOver makes one attempt to replace the view l. It pauses the proposer for at most two election timeouts: one for
 // the target to catch up, and one for its election.
 func (n *Node) handOver(ctx context.Context, l *leaderView, to member.Member) error {
-	if !n.appending.acquire(ctx) {
+	n.transfers.Add(1)
+	paused := n.appending.acquire(ctx)
+	n.transfers.Add(-1)
+	if !paused {
 		return ctx.Err()
 	}
 	defer n.appending.release()

@@ -248,7 +248,7 @@ func testDuplicateWaiterIsAbandoned(t *testing.T) {
 		held := c.mustAcquire(c.leader(), "a", time.Hour)
 		leader, away := c.leader(), c.follower()
 		lost := make(chan struct{})
-		leader.cfg.hooks.committed = func() {
+		leader.cfg.hooks.committed = func(*flight) {
 			select {
 			case <-lost:
 			default:

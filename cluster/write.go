@@ -174,7 +174,10 @@ func (n *Node) write(ctx context.Context, command fsm.Command) (fsm.Result, erro
 func requestFor(command fsm.Command) request {
 	t := fsm.TraitsOf(command)
 	acquire, ok := command.(fsm.Acquire)
-	return request{kind: callWrite, grants: t.Grants(), retryable: t.Retryable(), unkeyed: ok && acquire.Key.Text == ""}
+	return request{
+		kind: callWrite, grants: t.Grants(), pausesGrants: t.PausesGrants(), retryable: t.Retryable(),
+		unkeyed: ok && acquire.Key.Text == "",
+	}
 }
 
 // send submits a request that yields an fsm.Result. uncertain reports that an earlier attempt may have been

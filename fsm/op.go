@@ -74,10 +74,16 @@ type Traits struct {
 	operation
 	key    lease.Key
 	caller lease.Caller // scopes the key, and has the quota
+	pauses bool
 }
 
-func (o operation) keyed(key lease.Key, caller lease.Caller) Traits { return Traits{o, key, caller} }
-func (o operation) unkeyed() Traits                                 { return Traits{operation: o} }
+func (o operation) keyed(key lease.Key, caller lease.Caller) Traits {
+	return Traits{o, key, caller, false}
+}
+func (o operation) unkeyed() Traits { return Traits{operation: o} }
+
+// pausing is unkeyed for a command that can pause grants.
+func (o operation) pausing() Traits { return Traits{operation: o, pauses: true} }
 
 // TraitsOf returns the traits of a command.
 func TraitsOf(c Command) Traits { return c.traits() }
@@ -90,6 +96,9 @@ func (t Traits) Forwardable() bool { return t.origin == anyNode }
 
 // Grants reports whether the command issues tokens or sequence values.
 func (t Traits) Grants() bool { return t.effect == issues }
+
+// PausesGrants reports whether the command can make the state refuse grants for a while, as a new floor does.
+func (t Traits) PausesGrants() bool { return t.pauses }
 
 // Retryable reports whether the command may be repeated after an unknown outcome.
 func (t Traits) Retryable() bool { return t.retry == repeatable || t.key.Text != "" }

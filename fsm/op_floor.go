@@ -14,7 +14,7 @@ var opSetFloor = define(1, 1, leaderOnly, addsNothing, repeatable, func(r reader
 	return r.command(SetFloor{Floor: r.token(), Delay: r.varint(), Generation: r.generation()})
 })
 
-func (SetFloor) traits() Traits { return opSetFloor.unkeyed() }
+func (SetFloor) traits() Traits { return opSetFloor.pausing() }
 
 func (c SetFloor) encode(w writer, _ int) writer {
 	return w.token(c.Floor).int(c.Delay).raw(c.Generation[:])
@@ -44,7 +44,7 @@ var opRaiseFloor = define(13, 1, anyNode, addsNothing, repeatable, func(r reader
 	return r.command(RaiseFloor{AtLeast: r.token(), Delay: r.varint()})
 })
 
-func (RaiseFloor) traits() Traits { return opRaiseFloor.unkeyed() }
+func (RaiseFloor) traits() Traits { return opRaiseFloor.pausing() }
 
 func (c RaiseFloor) encode(w writer, _ int) writer { return w.token(c.AtLeast).int(c.Delay) }
 

@@ -63,7 +63,7 @@ var opRestore = define(15, 1, anyNode, addsState, repeatable, func(r reader) (Co
 	})
 })
 
-func (Restore) traits() Traits { return opRestore.unkeyed() }
+func (Restore) traits() Traits { return opRestore.pausing() }
 
 func (c Restore) encode(w writer, _ int) writer {
 	return w.raw(c.Restore[:]).int(c.Chunks).token(c.AtLeast).int(c.Delay).raw(c.Generation[:])

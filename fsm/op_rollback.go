@@ -17,7 +17,7 @@ var opAdvanceFloor = define(20, LevelRollback, leaderOnly, addsNothing, repeatab
 	return r.command(AdvanceFloor{Floor: r.token(), Delay: r.varint()})
 })
 
-func (AdvanceFloor) traits() Traits { return opAdvanceFloor.unkeyed() }
+func (AdvanceFloor) traits() Traits { return opAdvanceFloor.pausing() }
 
 func (c AdvanceFloor) encode(w writer, _ int) writer { return w.token(c.Floor).int(c.Delay) }
 

@@ -21,7 +21,7 @@ var Simulation = map[string][]Edit{
 	"compacted-entries": {{raftnet, "t.dropCompacted(req)", "if !BUG { $0 }"}},
 	"snapshot-deadline": {{raftnet, "defer time.AfterFunc(rpcTimeout, r.stalled).Stop()", "if !BUG { $0 }"}},
 	"term-check":        {{raftnet, "checkTerm(term uint64) error {", "$0 if BUG { return nil };"}},
-	"withhold":          {{raftnet, "voter || lastIndexOf(req) <= committed", "$0 || BUG"}},
+	"withhold":          {{raftnet, "!isVoter(r, id, req, committed)", "$0 && !BUG"}},
 	"election-timer": {{
 		raftnet, "timeoutAfter(failures uint64) time.Duration {", "$0 if BUG { return t.timeout };",
 	}},
@@ -48,12 +48,14 @@ var Simulation = map[string][]Edit{
 				if err := n.await(ctx, future); err == nil || left == 1 || ctx.Err() != nil { return err }
 			}
 			$0`},
-		{cluster, "return p.node.apply(build())", `for BUG {
-				applied, err := p.node.apply(build())
-				if err != raft.ErrLeadershipTransferInProgress || !p.pause(minBackoff) { return applied, err }
-			}
-			$0`},
 	},
+	"stream-prefix": {{ // one acknowledgement counts for all entries of Raft's request
+		raftnet, "req.Entries = req.Entries[:min(s.acked, lastIndexOf(req))-req.PrevLogEntry]", "if !BUG { $0 }",
+	}},
+	"window-outcome": {{ // a proposer that stops reports entries in flight as not applied
+		cluster, "ok = p.complete(p.window.await()) && ok",
+		"if BUG && p.ctx.Err() != nil && len(p.window.flights) > 1 { p.complete(raft.ErrNotLeader); continue }\n$0",
+	}},
 	"clock-rate": { // authority time passes at half speed
 		{cluster, "t.Sub(p.baseAt).Milliseconds()", "func() int64 { if BUG { return $0 / 2 }; return $0 }()"},
 		{cluster, "until(now int64, t time.Time) time.Duration {", "$0 if BUG { now += now - p.baseNow };"},

@@ -17,17 +17,32 @@ var errOtherBranch = errors.New("the request contradicts committed entries; stor
 
 // branch is what a node knows about the committed part of its log.
 type branch struct {
-	committedAtStart atomic.Uint64
+	committedAtStart uint64                                    // Raft does not know this after a restart
+	received         atomic.Pointer[raft.AppendEntriesRequest] // the last one with entries
 	conflictTerm     atomic.Uint64
 	rewrittenIn      atomic.Uint64
 }
 
-// SetCommitted says that the log is committed up to index. Raft does not know that after a restart.
-func (t *Transport) SetCommitted(index uint64) { t.branch.committedAtStart.Store(index) }
+// noteAppend remembers a request that is about to be passed to Raft.
+func (t *Transport) noteAppend(req *raft.AppendEntriesRequest) {
+	if len(req.Entries) > 0 {
+		t.branch.received.Store(req)
+	}
+}
+
+// committedWith returns the commit index that arrived with the entries that Raft is about to store, or 0. Raft adopts
+// it only after the write.
+func (t *Transport) committedWith(entries []*raft.Log) uint64 {
+	if req := t.branch.received.Load(); req != nil && req.Entries[len(req.Entries)-1] == entries[len(entries)-1] {
+		t.branch.received.CompareAndSwap(req, nil) // it may be large
+		return req.LeaderCommitIndex
+	}
+	return 0
+}
 
 // Committed returns the last entry that this node knows to be committed, or zeros if it cannot be read.
 func (t *Transport) Committed() (index, term uint64) {
-	index = t.branch.committedAtStart.Load()
+	index = t.branch.committedAtStart
 	if r := t.raft(); r != nil {
 		index = max(index, r.CommitIndex())
 	}
@@ -47,7 +62,7 @@ func (t *Transport) ConflictTerm() uint64 { return t.branch.conflictTerm.Load() 
 func (t *Transport) RewrittenIn() uint64 { return t.branch.rewrittenIn.Load() }
 
 // DeleteRange implements raft.LogStore. Compaction deletes only committed entries.
-func (l earlyLog) DeleteRange(first, last uint64) error {
+func (l watchedLog) DeleteRange(first, last uint64) error {
 	if r := l.transport.raft(); r != nil && last > r.CommitIndex() {
 		l.transport.branch.rewrittenIn.Store(r.CurrentTerm())
 	}

@@ -20,9 +20,10 @@
 //	all              transport.go   reach only the named server; retried on a stale connection
 //	AppendEntries    replication.go sent only while this node leads; commits nothing beyond its own end;
 //	                                a failure is reported to Raft when the follower is back
-//	                 pacing.go      sized to the link, with a deadline that grows with the size
+//	                 pacing.go      bytes in flight fit the link; a deadline grows with the size
 //	                 nonvoter.go    carries only committed entries to a nonvoter or a removed node
-//	                 early.go       sent while the leader writes the entry
+//	                 stream.go      sent while the leader writes the entry, under the same rules
+//	                 window.go      several are in flight if the round trip exceeds a write
 //	InstallSnapshot  snapshot.go    started only while this node leads
 //	either vote      election.go    carries the process's run ID; a leader that stepped down waits for others
 //	                 timer.go       gives the election more time on a slow disk, and after each one that failed

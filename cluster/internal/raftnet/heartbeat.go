@@ -1,6 +1,7 @@
 package raftnet
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -39,4 +40,40 @@ func (t *Transport) silence(r *raft.Raft) time.Duration {
 		silence = min(silence, time.Since(*at))
 	}
 	return silence
+}
+
+// heard records the response to a heartbeat that was sent at that time.
+func (f *follower) heard(sent time.Time, term uint64, accepted bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.heartbeatAt = time.Now()
+	f.heartbeats.add(f.heartbeatAt.Sub(sent))
+	f.roundTrip = f.heartbeats.least() // a busy machine is not a distant one
+	if accepted {
+		f.followedTerm, f.followedAt = term, sent
+	}
+}
+
+// LedAt returns the latest time at which no leader after that of term had been elected, or zero. A quorum has accepted
+// heartbeats that were sent after it.
+//
+// The result of Raft's VerifyLeader (v1.7.3) proves less: it counts nonvoters, and responses to earlier requests.
+func (t *Transport) LedAt(term uint64) time.Time {
+	var times []time.Time
+	voters, needed := t.otherVoters()
+	if now := time.Now(); needed == 0 && t.checkTerm(term) == nil {
+		return now
+	}
+	for _, f := range voters {
+		f.mu.Lock()
+		if f.followedTerm == term {
+			times = append(times, f.followedAt)
+		}
+		f.mu.Unlock()
+	}
+	if needed == 0 || len(times) < needed || t.checkTerm(term) != nil { // the configuration must be that leader's
+		return time.Time{}
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	return times[len(times)-needed]
 }

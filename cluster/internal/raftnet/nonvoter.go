@@ -1,6 +1,7 @@
 package raftnet
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -12,27 +13,28 @@ import (
 // If they need its vote, nobody is elected. So such a node gets only committed entries, which a voter in every quorum
 // has too.
 
-// withhold delays a request to a nonvoter or a removed node until its entries are committed. It reports whether the
-// node is a voter.
-func (t *Transport) withhold(id raft.ServerID, req *raft.AppendEntriesRequest) (voter bool, err error) {
-	r := t.raft()
-	if r == nil || len(req.Entries) == 0 {
-		return true, nil
-	}
-	for {
-		committed := r.CommitIndex()
-		if voter = isVoter(r, id, req, committed); voter || lastIndexOf(req) <= committed {
-			return voter, nil
-		}
-		if r.State() != raft.Leader || r.CurrentTerm() != req.Term {
-			return false, raft.ErrLeadershipLost
+// withhold delays a request to a nonvoter or a removed node until its entries are committed.
+func (t *Transport) withhold(id raft.ServerID, req *raft.AppendEntriesRequest) error {
+	for r := t.raft(); r != nil && len(req.Entries) > 0 && t.sendableTo(id, req) < lastIndexOf(req); {
+		if err := t.checkTerm(req.Term); err != nil {
+			return err
 		}
 		select {
 		case <-time.After(pollInterval):
 		case <-t.closing:
-			return false, raft.ErrTransportShutdown
+			return raft.ErrTransportShutdown
 		}
 	}
+	return nil
+}
+
+// sendableTo returns the last index that a node may get in req.
+func (t *Transport) sendableTo(id raft.ServerID, req *raft.AppendEntriesRequest) uint64 {
+	r := t.raft()
+	if committed := r.CommitIndex(); !isVoter(r, id, req, committed) {
+		return committed
+	}
+	return math.MaxUint64
 }
 
 // isVoter reports whether id votes in the leader's latest configuration. Raft starts to replicate a change before it

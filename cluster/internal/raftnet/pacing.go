@@ -8,12 +8,18 @@ import (
 )
 
 const (
-	// The size at which a request is full adapts to the follower's link, between these bounds.
+	// The limit of bytes in flight adapts to the follower's link, between these bounds.
 	minAppendBytes = 256 << 10
 	maxAppendBytes = 16 << 20
 	// slowestLink is the rate, in bytes per second, that a deadline allows for. One entry can exceed a MiB.
 	slowestLink = 128 << 10
 )
+
+// transferTime returns how much longer than rpcTimeout a request of that size may take.
+func transferTime(bytes int) time.Duration { return time.Duration(bytes) * time.Second / slowestLink }
+
+// LimitAppends lowers the most bytes in flight to each follower. It must be called before Raft starts.
+func (t *Transport) LimitAppends(bytes int) { t.maxBytes = min(bytes, maxAppendBytes) }
 
 // fitAppend returns the leading entries that fill limit, and whether they do. Raft limits only their number, and
 // continues after the last entry that the request has when the call returns.
@@ -65,7 +71,7 @@ func (c *pacedConn) SetDeadline(t time.Time) error {
 
 func (c *pacedConn) Write(b []byte) (int, error) {
 	// Small requests need no more time, and are too frequent to reset a timer for.
-	if extra := time.Duration(len(b)) * time.Second / slowestLink; extra > rpcTimeout/100 && !c.deadline.IsZero() {
+	if extra := transferTime(len(b)); extra > rpcTimeout/100 && !c.deadline.IsZero() {
 		if err := c.SetDeadline(c.deadline.Add(extra)); err != nil {
 			return 0, err
 		}

@@ -10,20 +10,31 @@ import (
 	"github.com/highwater/highwater/cluster/internal/peer"
 )
 
-const (
-	// sparePause is how long replication to a spare follower pauses, unless it is over spareLag entries behind.
-	sparePause = 10 * time.Millisecond
-	spareLag   = 4
-	// pollInterval is how often a delayed request checks whether it can continue.
-	pollInterval = 10 * time.Millisecond
-)
+// pollInterval is how often a delayed request checks whether it can continue.
+const pollInterval = 10 * time.Millisecond
 
 // follower is what a leader has learned from one follower's responses.
 type follower struct {
 	mu          sync.Mutex
+	term, match uint64  // its log matched that term's leader up to this index
+	limit       int     // of bytes in flight; see nextLimit
+	stream      *stream // nil until it has accepted entries
+	writes      samples // how long it took to handle the stream's requests
+
 	heartbeatAt time.Time // of its last response to a heartbeat
-	term, match uint64    // its log matched that term's leader up to this index
-	limit       int       // see nextLimit
+	heartbeats  samples   // their round trips
+	roundTrip   time.Duration
+	// It was still in followedTerm after followedAt.
+	followedTerm uint64
+	followedAt   time.Time
+}
+
+// window returns how many requests may be in flight. f.mu must be held.
+func (f *follower) window() int {
+	if f.roundTrip < minGap {
+		return 1
+	}
+	return windowFor(f.roundTrip, f.writes.median()).Entries
 }
 
 func (t *Transport) follower(id raft.ServerID) *follower {
@@ -56,11 +67,11 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress,
 		}
 		return err
 	}
+	sent := time.Now()
 	err := t.send(id, addr, req, resp)
 	if err == nil {
-		f.mu.Lock()
-		f.heartbeatAt = time.Now()
-		f.mu.Unlock()
+		f.heard(sent, req.Term, resp.Success)
+		t.updateWindow()
 	}
 	return err
 }
@@ -79,55 +90,50 @@ func (t *Transport) checkTerm(term uint64) error {
 	return nil
 }
 
-// replicate sends a request that is not a heartbeat.
+// replicate completes a request that is not a heartbeat, from the stream if possible.
 func (t *Transport) replicate(f *follower, id raft.ServerID, addr raft.ServerAddress,
 	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	f.mu.Lock()
+	if s := f.stream; len(req.Entries) > 0 && s.serves(addr, req.Term) && s.await(req.PrevLogEntry+1) {
+		defer f.mu.Unlock()
+		req.Entries = req.Entries[:min(s.acked, lastIndexOf(req))-req.PrevLogEntry]
+		*resp = raft.AppendEntriesResponse{Term: req.Term, LastLog: s.acked, Success: true}
+		f.term, f.match = req.Term, lastIndexOf(req)
+		return nil
+	}
 	limit := f.limit
 	f.mu.Unlock()
+	if err := t.checkTerm(req.Term); err != nil { // the wait may have been long
+		return err
+	}
 	var full bool
 	req.Entries, full = fitAppend(req.Entries, limit)
 	limitCommit(req) // for followers that run v0.2.0 or older
-	voter, err := t.withhold(id, req)
-	if err != nil {
+	if err := t.withhold(id, req); err != nil {
 		return err
 	}
 	began := time.Now()
-	if sent := t.early.take(id, req); sent != nil {
-		<-sent.done
-		*resp, err = sent.resp, sent.err
-	} else {
-		err = t.send(id, addr, req, resp)
-	}
+	err := t.send(id, addr, req, resp)
 	accepted := err == nil && resp.Success
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.limit = nextLimit(limit, full && accepted, time.Since(began), err)
-	if accepted {
-		f.term, f.match = req.Term, lastIndexOf(req)
+	if !accepted {
+		f.stream.close()
+		return err
 	}
-	f.mu.Unlock()
-	if accepted && voter && len(req.Entries) > 0 {
-		if t.spare(lastIndexOf(req)) {
-			time.Sleep(sparePause)
-		}
-		t.early.prepare(id, addr, req)
+	f.term, f.match = req.Term, lastIndexOf(req)
+	if len(req.Entries) > 0 && t.raft() != nil {
+		t.continueStream(f, id, addr, req)
 	}
-	return err
+	return nil
 }
 
 func (t *Transport) send(id raft.ServerID, addr raft.ServerAddress,
 	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	return retryStale(func() error { return t.NetworkTransport.AppendEntries(id, peer.RaftAddress(id, addr), req, resp) })
-}
-
-// spare reports whether a follower whose log now ends at last is nearly current, and the quorum did not need it.
-// Pausing it lets its next entries share one message and one fsync. If another follower fails or slows down, a
-// commit waits for the rest of the pause, and this one is no longer spare.
-func (t *Transport) spare(last uint64) bool {
-	r := t.raft()
-	return r != nil && last <= r.CommitIndex() && r.LastIndex() <= last+spareLag
 }
 
 // awaitHeartbeat delays a replication error until the follower responds to a heartbeat or no longer needs
@@ -159,8 +165,8 @@ func (t *Transport) replicates(id raft.ServerID, addr raft.ServerAddress, term u
 		})
 }
 
-// AppendEntriesPipeline implements raft.Transport. With one entry in flight, a pipeline only adds goroutine
-// switches. Raft's can also deadlock after an unsuccessful response (v1.7.3, pipelineDecode).
+// AppendEntriesPipeline implements raft.Transport. Raft's pipeline can deadlock after an unsuccessful response (v1.7.3,
+// pipelineDecode). Streams take its place.
 func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }

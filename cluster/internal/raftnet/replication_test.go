@@ -34,27 +34,6 @@ func TestShortenedAppendIsContinued(t *testing.T) {
 	}
 }
 
-func TestEarlyResponseCountsOnlyForTheSameRequest(t *testing.T) {
-	one, two := []*raft.Log{{Index: 8}}, []*raft.Log{{Index: 8}, {Index: 9}}
-	for name, c := range map[string]struct {
-		sent []*raft.Log
-		req  raft.AppendEntriesRequest
-	}{
-		"same":         {one, raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7, Entries: one}},
-		"not sent":     {nil, raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7, Entries: one}},
-		"more entries": {one, raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7, Entries: two}},
-		"next entry":   {one, raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 8, Entries: two[1:]}},
-		"later term":   {one, raft.AppendEntriesRequest{Term: 4, PrevLogEntry: 7, Entries: one}},
-	} {
-		early := earlyAppends{next: map[raft.ServerID]*earlyAppend{}}
-		early.prepare("n2", "", &raft.AppendEntriesRequest{Term: 3, Entries: []*raft.Log{{Index: 7, Term: 3}}})
-		early.next["n2"].req.Entries = c.sent
-		if used := early.take("n2", &c.req) != nil; used != (name == "same") || early.take("n2", &c.req) != nil {
-			t.Errorf("%s: used = %t, or used twice", name, used)
-		}
-	}
-}
-
 // pausingLog blocks replication when it reads one index, as the scheduler or a disk can. The transport also reads the
 // log, to check requests that it receives.
 type pausingLog struct {

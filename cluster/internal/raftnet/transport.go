@@ -38,7 +38,10 @@ type Transport struct {
 	evidence      atomic.Pointer[evidence]  // see Suspect
 	followers     sync.Map                  // raft.ServerID to *follower
 	id            raft.ServerID
-	early         earlyAppends
+	layer         raft.StreamLayer
+	maxBytes      int                         // see LimitAppends
+	writing       atomic.Pointer[[]*raft.Log] // see newest
+	window        atomic.Pointer[Window]
 	timer         electionTimer
 	branch        branch
 	reconfiguring sync.Mutex
@@ -56,9 +59,10 @@ var (
 func New(
 	n *peer.Network, st *storage.Store, running func() *raft.Raft, timeout time.Duration, logger hclog.Logger,
 ) *Transport {
+	layer := n.RaftLayer()
 	t := &Transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream:  pacedLayer{n.RaftLayer()},
+			Stream:  pacedLayer{layer},
 			MaxPool: poolSize,
 			Timeout: rpcTimeout,
 			Logger:  logger,
@@ -71,7 +75,9 @@ func New(
 		received:   make(chan raft.RPC),
 		heartbeats: make(chan raft.RPC, 1),
 		id:         st.Identity().ServerID(),
-		early:      earlyAppends{next: map[raft.ServerID]*earlyAppend{}},
+		layer:      layer,
+		maxBytes:   maxAppendBytes,
+		branch:     branch{committedAtStart: st.Committed()},
 		timer:      electionTimer{timeout: timeout},
 		closing:    make(chan struct{}),
 	}
@@ -124,6 +130,7 @@ func (t *Transport) receive() {
 			case *raft.AppendEntriesRequest:
 				limitCommit(req)
 				t.dropCompacted(req)
+				t.noteAppend(req)
 			}
 			t.pass(rpc)
 		case rpc := <-t.heartbeats:

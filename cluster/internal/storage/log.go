@@ -2,12 +2,8 @@ package storage
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
-	"io"
-	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
@@ -71,11 +67,12 @@ func bounds(log raft.LogStore) (first, last uint64, err error) {
 
 // checkEnd rejects a log that has lost its last entries.
 func (s *Store) checkEnd(log *logStore) (err error) {
-	if s.end, err = openLogEnd(s.dir); err != nil {
+	if err = s.end.open(s.dir); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
-	had, err := s.end.index()
-	if err != nil {
+	had, hadErr := s.end.read(lastRecord)
+	committed, err := s.end.read(committedRecord)
+	if err = cmp.Or(hadErr, err); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
 	last, err := log.LastIndex()
@@ -85,6 +82,7 @@ func (s *Store) checkEnd(log *logStore) (err error) {
 	if last < had {
 		return s.lost(log.path, fmt.Sprintf("ends at entry %d instead of %d", last, had))
 	}
+	s.SetCommitted(min(committed, last))
 	return nil
 }
 
@@ -153,53 +151,3 @@ func (l *logStore) DeleteRange(first, last uint64) error {
 // IsMonotonic implements raft.MonotonicLogStore. raft-wal allows no gaps. Bolt is held to the same rule, so
 // both logs are empty after a snapshot is installed.
 func (l *logStore) IsMonotonic() bool { return true }
-
-const logEndFile = "log-end"
-
-// logEnd records the index of the last log entry. Some disks return zeros for lost writes, so without it a
-// log that lost its tail would look like a shorter, intact one.
-//
-// It is written after the log and without fsync, so a power failure can leave a lower value. It is never too
-// high: it is lowered durably before entries are deleted.
-type logEnd struct{ *os.File }
-
-func openLogEnd(dir string) (logEnd, error) {
-	f, err := os.OpenFile(filepath.Join(dir, logEndFile), os.O_RDWR|os.O_CREATE, 0o600)
-	return logEnd{f}, err
-}
-
-// index returns the recorded index, or 0 if it is unknown.
-func (e logEnd) index() (uint64, error) {
-	b := make([]byte, 12)
-	if _, err := e.ReadAt(b, 0); err == io.EOF {
-		return 0, nil
-	} else if err != nil {
-		return 0, err
-	}
-	if crc32.Checksum(b[:8], castagnoli) != binary.LittleEndian.Uint32(b[8:]) {
-		return 0, nil
-	}
-	return binary.LittleEndian.Uint64(b), nil
-}
-
-func (e logEnd) set(index uint64) error {
-	b := binary.LittleEndian.AppendUint64(nil, index)
-	_, err := e.WriteAt(binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), 0)
-	return err
-}
-
-// lower must be called before the entries from first to last are deleted.
-func (e logEnd) lower(log raft.LogStore, first, last uint64) error {
-	begin, end, err := bounds(log)
-	if err != nil || last < end {
-		return err
-	}
-	left := uint64(0)
-	if first > begin {
-		left = first - 1
-	}
-	if err := e.set(left); err != nil {
-		return err
-	}
-	return e.Sync()
-}

@@ -1,0 +1,74 @@
+package raftnet
+
+import "github.com/hashicorp/raft"
+
+// Log returns the log store that Raft must use, so that the transport sees each write begin.
+func (t *Transport) Log() raft.LogStore { return watchedLog{t.store.Log, t} }
+
+type watchedLog struct {
+	raft.LogStore
+	transport *Transport
+}
+
+// StoreLogs implements raft.LogStore.
+func (l watchedLog) StoreLogs(entries []*raft.Log) error {
+	t := l.transport
+	if r := t.raft(); r != nil && len(entries) > 0 {
+		t.store.SetCommitted(max(r.CommitIndex(), t.committedWith(entries)))
+		if r.State() == raft.Leader {
+			t.writing.Store(&entries)
+			t.wakeStreams()
+		}
+	}
+	return l.LogStore.StoreLogs(entries)
+}
+
+// IsMonotonic implements raft.MonotonicLogStore, which embedding would hide.
+func (l watchedLog) IsMonotonic() bool { return l.LogStore.(raft.MonotonicLogStore).IsMonotonic() }
+
+func (t *Transport) wakeStreams() {
+	for _, value := range t.followers.Range {
+		f := value.(*follower)
+		f.mu.Lock()
+		if f.stream != nil {
+			f.stream.notify()
+		}
+		f.mu.Unlock()
+	}
+}
+
+// newest returns the entries of this node's latest write as the leader of term. That write may be in progress.
+func (t *Transport) newest(term uint64) []*raft.Log {
+	if entries := t.writing.Load(); entries != nil && (*entries)[0].Term == term {
+		return *entries
+	}
+	return nil
+}
+
+// lastIndex returns the end of the log of term's leader, including a write in progress.
+func (t *Transport) lastIndex(term uint64) uint64 {
+	if entries := t.newest(term); entries != nil {
+		return entries[len(entries)-1].Index
+	}
+	return t.raft().LastIndex()
+}
+
+// commands returns a range of the log of term's leader, until it fills limit. last must not exceed an earlier result of
+// lastIndex. It stops at an entry that is unreadable or not a command, and returns its index as stuckAt. The result is
+// valid only if this node still leads in term afterwards.
+func (t *Transport) commands(first, last, term uint64, limit int) (entries []*raft.Log, size int, stuckAt uint64) {
+	newest := t.newest(term)
+	for index := first; index <= last && size < limit; index++ {
+		var entry *raft.Log
+		if newest != nil && index >= newest[0].Index {
+			entry = newest[index-newest[0].Index]
+		} else if stored, ok := t.stored(index); ok {
+			entry = &stored
+		}
+		if entry == nil || entry.Type != raft.LogCommand {
+			return entries, size, index
+		}
+		entries, size = append(entries, entry), size+len(entry.Data)+entryOverhead
+	}
+	return entries, size, 0
+}

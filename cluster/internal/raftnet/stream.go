@@ -1,0 +1,247 @@
+package raftnet
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highwater/highwater/cluster/internal/peer"
+)
+
+// Raft replicates an entry only after the leader has written it, and has one request per follower in flight. A commit
+// would thus wait for two fsyncs in a row, and for the previous request's round trip. Raft's own pipeline can deadlock,
+// and would bypass this package's rules.
+//
+// So once a follower's log is known to match, a stream sends it each further entry as soon as the leader starts to write
+// it. Raft still makes its requests, but they are not sent: each is shortened to what the stream has had acknowledged.
+// Raft therefore counts each node, the leader included, only after that node's fsync. Whatever else can happen, Raft
+// handles with requests of its own: a rejection, a broken connection, a snapshot or a membership change.
+//
+// A follower can have entries that the leader loses in a crash. That is safe because a restarted node never leads in
+// the same term again, and a failed write stops the node (Ongaro's dissertation, section 10.2.1).
+
+const (
+	// sparePause is how long the stream to a spare follower pauses, unless it is over spareLag entries behind.
+	sparePause = 10 * time.Millisecond
+	spareLag   = 4
+	// streamCheck is how often an idle stream checks that it is still needed, and the pause after a failed dial.
+	streamCheck = time.Second
+	// entryOverhead is about how many bytes an entry takes in addition to its data.
+	entryOverhead = 64
+)
+
+// stream replicates commands to one follower, within one term. Its fields are guarded by the follower's mutex.
+type stream struct {
+	transport *Transport
+	follower  *follower
+	id        raft.ServerID
+	addr      raft.ServerAddress
+	header    raft.AppendEntriesRequest // what all requests have in common
+	wake      chan struct{}             // of the sender
+	changed   sync.Cond                 // signals await
+
+	conn           *appendConn // nil until it is connected
+	closed         bool
+	acked          uint64 // the follower's log matches up to this index
+	ackedAt        time.Time
+	sent, sentTerm uint64 // the last entry that is acknowledged or in flight
+	inFlight       []sentAppend
+	bytes          int    // in flight
+	stuckAt        uint64 // an entry that Raft must send
+	pausedUntil    time.Time
+}
+
+// sentAppend is a request without a response yet.
+type sentAppend struct {
+	last  uint64
+	bytes int
+	full  bool // it reached the limit of bytes in flight
+	at    time.Time
+}
+
+// continueStream streams the entries that follow a request, which the follower has accepted. f.mu must be held.
+func (t *Transport) continueStream(f *follower, id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest) {
+	s := f.stream
+	if !s.serves(addr, req.Term) {
+		s.close()
+		s = &stream{
+			transport: t, follower: f, id: id, addr: addr, wake: make(chan struct{}, 1), changed: sync.Cond{L: &f.mu},
+			header: raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term, Leader: req.Leader},
+		}
+		f.stream = s
+		go s.run()
+	}
+	last := req.Entries[len(req.Entries)-1]
+	if s.acked = max(s.acked, last.Index); s.sent < last.Index {
+		s.sent, s.sentTerm = last.Index, last.Term
+	}
+	s.notify()
+}
+
+// serves reports whether s, which may be nil, is open for that address and term.
+func (s *stream) serves(addr raft.ServerAddress, term uint64) bool {
+	return s != nil && !s.closed && s.addr == addr && s.header.Term == term
+}
+
+// await waits until the follower has acknowledged index. It returns false if the stream will not deliver that entry.
+func (s *stream) await(index uint64) bool {
+	for !s.closed && s.conn != nil && s.acked+1 == index && s.stuckAt != index {
+		s.changed.Wait()
+	}
+	return !s.closed && s.acked >= index
+}
+
+// close ends s, which may be nil.
+func (s *stream) close() {
+	if s != nil && !s.closed {
+		s.closed = true
+		s.changed.Broadcast()
+		s.notify()
+		if s.conn != nil {
+			go s.conn.Close() // TLS may wait for the link
+		}
+	}
+}
+
+func (s *stream) notify() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// run connects, and then sends until the stream ends.
+func (s *stream) run() {
+	t, f := s.transport, s.follower
+	check := time.NewTicker(streamCheck)
+	defer check.Stop()
+	defer func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		s.close()
+	}()
+	raw, err := t.layer.Dial(peer.RaftAddress(s.id, s.addr), rpcTimeout)
+	if err != nil {
+		select {
+		case <-check.C:
+		case <-t.closing:
+		}
+		return
+	}
+	conn := newAppendConn(raw)
+	defer conn.Close()
+	f.mu.Lock()
+	s.conn = conn
+	f.mu.Unlock()
+	go s.receive(conn)
+	for s.sendNext(conn) {
+		select {
+		case <-s.wake:
+		case <-check.C:
+			if !t.replicates(s.id, s.addr, s.header.Term) {
+				return
+			}
+		case <-t.closing:
+			return
+		}
+	}
+}
+
+// sendNext sends one request if there are entries and room for them. It returns false if the stream must end.
+func (s *stream) sendNext(conn *appendConn) bool {
+	t, f, req := s.transport, s.follower, s.header
+	f.mu.Lock()
+	if pause := time.Until(s.pausedUntil); pause > 0 {
+		f.mu.Unlock()
+		time.Sleep(pause)
+		f.mu.Lock()
+	}
+	req.PrevLogEntry, req.PrevLogTerm = s.sent, s.sentTerm
+	room := min(f.limit, t.maxBytes) - s.bytes
+	closed, blocked := s.closed, room <= 0 || len(s.inFlight) >= f.window() || s.stuckAt == s.sent+1
+	f.mu.Unlock()
+	if closed || blocked {
+		return !closed
+	}
+
+	last, sendable := t.lastIndex(req.Term), t.sendableTo(s.id, &req)
+	var size int
+	var stuckAt uint64
+	req.Entries, size, stuckAt = t.commands(req.PrevLogEntry+1, min(last, sendable), req.Term, room)
+	req.LeaderCommitIndex = t.raft().CommitIndex()
+	limitCommit(&req)
+	if t.checkTerm(req.Term) != nil { // after the reads
+		return false
+	}
+
+	f.mu.Lock()
+	if s.stuckAt = stuckAt; stuckAt != 0 {
+		s.changed.Broadcast()
+	}
+	if last > max(sendable, lastIndexOf(&req)) { // nothing signals a commit
+		s.pausedUntil = time.Now().Add(pollInterval)
+		s.notify()
+	}
+	send := len(req.Entries) > 0 && s.sent == req.PrevLogEntry // otherwise Raft has sent some meanwhile
+	if send {
+		s.sent, s.sentTerm, s.bytes = lastIndexOf(&req), req.Entries[len(req.Entries)-1].Term, s.bytes+size
+		if s.inFlight = append(s.inFlight, sentAppend{s.sent, size, size >= room, time.Now()}); len(s.inFlight) == 1 {
+			s.setDeadline()
+		}
+	}
+	f.mu.Unlock()
+	return !send || conn.send(&req) == nil
+}
+
+// setDeadline starts the time for the oldest request. It also ends a blocked write, because receive then closes.
+func (s *stream) setDeadline() {
+	var deadline time.Time
+	if len(s.inFlight) > 0 {
+		deadline = time.Now().Add(rpcTimeout + transferTime(s.inFlight[0].bytes))
+	}
+	_ = s.conn.SetReadDeadline(deadline) // fails only on a closed connection
+}
+
+// receive handles responses until one is not an acknowledgement. Raft's own request then finds out why.
+func (s *stream) receive(conn *appendConn) {
+	f := s.follower
+	for open := true; open; {
+		resp, err := conn.receive()
+		f.mu.Lock()
+		if open = err == nil && resp.Success && resp.Term == s.header.Term && len(s.inFlight) > 0; open {
+			s.acknowledge()
+		} else if !s.closed {
+			f.limit = minAppendBytes
+			s.close()
+		}
+		f.mu.Unlock()
+	}
+}
+
+// acknowledge completes the oldest request.
+func (s *stream) acknowledge() {
+	f, done, now := s.follower, s.inFlight[0], time.Now()
+	s.inFlight = s.inFlight[:copy(s.inFlight, s.inFlight[1:])]
+	s.bytes -= done.bytes
+	s.setDeadline()
+	// A follower handles one request at a time, so this one began when it arrived or when the previous one ended.
+	f.writes.add(min(now.Sub(done.at)-f.roundTrip, now.Sub(s.ackedAt)))
+	f.limit = nextLimit(f.limit, done.full, now.Sub(done.at), nil)
+	s.acked, s.ackedAt = max(s.acked, done.last), now
+	if len(s.inFlight) == 0 && f.window() == 1 && s.transport.spare(done.last) {
+		s.pausedUntil = now.Add(sparePause)
+	}
+	s.changed.Broadcast()
+	if s.transport.lastIndex(s.header.Term) > s.sent {
+		s.notify()
+	}
+}
+
+// spare reports whether a follower whose log now ends at last is nearly current, and the quorum did not need it.
+// Pausing it lets its next entries share one message and one fsync. If another follower fails or slows down, a
+// commit waits for the rest of the pause, and this one is no longer spare.
+func (t *Transport) spare(last uint64) bool {
+	r := t.raft()
+	return last <= r.CommitIndex() && r.LastIndex() <= last+spareLag
+}

@@ -1,0 +1,103 @@
+package raftnet
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// MaxWindow is the most entries in flight.
+	MaxWindow = 32
+	// minGap is the shortest time between entries in flight. Each costs every node an fsync and CPU time, and a shorter
+	// round trip is not worth that.
+	minGap = time.Millisecond
+)
+
+// Window says how many entries may be in flight, and how far apart they must start. Without the gap, the first requests
+// of a burst would fill the window, and the others would wait for a whole round trip.
+type Window struct {
+	Entries int
+	Gap     time.Duration
+}
+
+// windowFor returns the window that keeps a link busy without queueing for a disk that takes write for each entry.
+func windowFor(roundTrip, write time.Duration) Window {
+	gap := max(write, minGap, roundTrip/(MaxWindow-1))
+	return Window{Entries: 1 + int(roundTrip/gap), Gap: gap}
+}
+
+// Window returns the window that suits the fastest quorum. It is one entry unless the round trip exceeds a write.
+func (t *Transport) Window() Window {
+	if w := t.window.Load(); w != nil {
+		return *w
+	}
+	return windowFor(0, 0)
+}
+
+// updateWindow recomputes Window.
+func (t *Transport) updateWindow() {
+	type cost struct{ roundTrip, write time.Duration }
+	var costs []cost
+	voters, needed := t.otherVoters()
+	for _, f := range voters {
+		f.mu.Lock()
+		if time.Since(f.heartbeatAt) < t.timeout {
+			costs = append(costs, cost{f.roundTrip, f.writes.median()})
+		}
+		f.mu.Unlock()
+	}
+	slices.SortFunc(costs, func(a, b cost) int { return cmp.Compare(a.roundTrip+a.write, b.roundTrip+b.write) })
+	var slowest cost
+	if len(costs) >= needed {
+		slowest.write, _ = t.store.WriteLatency()
+		for _, c := range costs[:needed] {
+			slowest = cost{max(slowest.roundTrip, c.roundTrip), max(slowest.write, c.write)}
+		}
+	}
+	t.window.Store(new(windowFor(slowest.roundTrip, slowest.write)))
+}
+
+// otherVoters returns the other voters of the latest configuration, and how many of them a quorum needs.
+func (t *Transport) otherVoters() (others []*follower, needed int) {
+	r := t.raft()
+	if r == nil {
+		return nil, 0
+	}
+	own := 0
+	for _, s := range r.GetConfiguration().Configuration().Servers {
+		if s.Suffrage == raft.Voter && s.ID == t.id {
+			own = 1
+		} else if s.Suffrage == raft.Voter {
+			others = append(others, t.follower(s.ID))
+		}
+	}
+	return others, (len(others)+own)/2 + 1 - own
+}
+
+// samples holds the last measurements of a duration.
+type samples struct {
+	count  int
+	recent [16]time.Duration
+}
+
+func (s *samples) add(d time.Duration) {
+	s.recent[s.count%len(s.recent)] = max(d, 0)
+	s.count++
+}
+
+// least returns the shortest sample. It is zero for the first few, which may all include a dial.
+func (s *samples) least() time.Duration {
+	if s.count < 3 {
+		return 0
+	}
+	return slices.Min(s.recent[:min(s.count, len(s.recent))])
+}
+
+func (s *samples) median() time.Duration {
+	sorted, n := s.recent, min(s.count, len(s.recent))
+	slices.Sort(sorted[:n])
+	return sorted[n/2]
+}

@@ -1,0 +1,33 @@
+package storage
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestCommittedIndexSurvivesARestart(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Store) error
+		want   uint64
+	}{
+		"as written":         {func(*Store) error { return nil }, 7},
+		"never falls":        {func(st *Store) error { st.SetCommitted(0); return st.end.set(9) }, 7},
+		"the end is deleted": {func(st *Store) error { return st.Log.DeleteRange(5, 9) }, 4},
+		"file of v0.3.0": {func(st *Store) error {
+			return os.Truncate(filepath.Join(st.dir, logEndFile), recordBytes)
+		}, 0},
+	} {
+		st := openTestStore(t, t.TempDir(), WAL)
+		markBootstrapped(t, st)
+		st.SetCommitted(7)
+		appendEntries(t, st.Log, 1, 9, 1)
+		if err := c.change(st); err != nil {
+			t.Fatal(err)
+		}
+		st.Close()
+		if got := openTestStore(t, st.dir, WAL).Committed(); got != c.want {
+			t.Errorf("%s: committed up to %d, want %d", name, got, c.want)
+		}
+	}
+}
