@@ -33,11 +33,16 @@ func (s *search) storm(d time.Duration) {
 		s.ordinaryDisk(slot.name)
 		s.eachLink([]string{slot.name}, s.names, func(l *memnet.Link) { *l = s.Link })
 	}
+	if s.Window > 0 {
+		s.awaitWindow()
+		s.burst() // the first fault follows at once
+	}
 	for len(s.events) > 0 {
 		<-s.events
 	}
 	end, endAfter := time.Now().Add(d), pick(r, "", eventElected, eventInstall, eventInstall, eventMembers)
 	earliestEnd, next := time.Now().Add(d/3), time.Now()
+	began := next
 	var strikes []strike
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -64,6 +69,9 @@ func (s *search) storm(d time.Duration) {
 		if i := slices.IndexFunc(strikes, func(k strike) bool { return !k.at.After(now) }); i >= 0 {
 			node := strikes[i].node
 			strikes = slices.Delete(strikes, i, i+1)
+			if s.Window > 0 && now.Sub(began) > time.Millisecond && r.chance(0.25) {
+				s.burst()
+			}
 			s.inject(node)
 			if r.chance(0.3) {
 				strikes = append(strikes, strike{s.soon(), pick(r, node, node, s.anyName())})
@@ -114,9 +122,6 @@ func (s *search) within(d time.Duration) time.Time {
 func (s *search) inject(node string) {
 	r := s.dice
 	name := pick(r, s.Faults...)
-	if s.Window > 0 && r.chance(0.4) {
-		s.burst()
-	}
 	s.note("%s %s", name, node)
 	do := findFault(name).inject(s, s.slot(node))
 	if do == nil {

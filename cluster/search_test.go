@@ -115,10 +115,10 @@ func drawMix(r dice, with string) mix {
 		m.Link.Spread = r.between(time.Millisecond, 100*time.Millisecond)
 		m.Link.Loss = pick(r, 0, 0, 0.005, 0.03)
 	}
-	if r.chance(0.35) {
+	if r.chance(0.3) {
 		m.Link.Delay, m.Window = r.between(time.Millisecond, 40*time.Millisecond), pick(r, 2, 3, 3, 5, 5, 8)
 		if r.chance(0.1) {
-			m.Link.Delay, m.Window = r.between(16*time.Millisecond, 75*time.Millisecond), raftnet.MaxWindow
+			m.Link.Delay, m.Window = r.between(16*time.Millisecond, 40*time.Millisecond), raftnet.MaxWindow
 		}
 	}
 	if !fast && r.chance(0.6) {
@@ -126,6 +126,9 @@ func drawMix(r dice, with string) mix {
 	}
 	if !fast && r.chance(0.6) {
 		m.Write = r.between(5*time.Millisecond, maxWrite)
+	}
+	if m.Window > 0 && r.chance(0.8) { // a slower disk would shrink the window
+		m.Write = min(m.Write, m.Link.Delay/time.Duration(m.Window))
 	}
 	for len(m.Faults) == 0 {
 		for _, f := range searchFaults {

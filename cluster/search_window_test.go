@@ -1,11 +1,25 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"time"
 
 	"github.com/highwater/highwater/internal/history"
 )
+
+// awaitWindow gives the leader time to measure links that have just been given their delay.
+func (s *search) awaitWindow() {
+	ctx, cancel := context.WithTimeout(s.ctx, 3*time.Second)
+	defer cancel()
+	for sleep(ctx, heartbeatSpan) {
+		for _, n := range s.running() {
+			if p := servingProposer(n); p != nil && p.window.capacity() > 1 {
+				return
+			}
+		}
+	}
+}
 
 // burst starts enough requests to fill the leader's window, and returns while they are in flight.
 func (s *search) burst() {
@@ -32,7 +46,7 @@ func (s *search) burst() {
 			}
 		})
 	}
-	time.Sleep(time.Duration(s.dice.Int64N(int64(time.Duration(count)*gap + roundTrip))))
+	time.Sleep(time.Duration(s.Window)*gap + time.Duration(s.dice.Int64N(int64(roundTrip))))
 }
 
 // noteFullWindow adds to the schedule that the entry which p is stamping fills its window. p may be nil.
