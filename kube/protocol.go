@@ -1,0 +1,82 @@
+package kube
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net/http"
+	"regexp"
+	"strconv"
+
+	"github.com/highwater/highwater/fence"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/transport"
+)
+
+// claim is what a request tells the policies in guard.yaml. Admission sees no headers, and a delete has no object to
+// annotate, so the claim travels as an extra field of the user, who impersonates itself.
+type claim struct {
+	user    string
+	token   fence.Token
+	version string // the resource version that a seal of the object returned, if any
+}
+
+func (c claim) present(header http.Header) {
+	// A request that acts as someone else must not gain the controller's permissions.
+	if header.Get(transport.ImpersonateUserHeader) == "" {
+		header.Set(transport.ImpersonateUserHeader, c.user)
+	}
+	value := strconv.FormatInt(c.token.Number, 10)
+	if c.version != "" {
+		value += "/" + c.version
+	}
+	header.Set(transport.ImpersonateUserExtraHeaderPrefix+"highwater-token", value)
+}
+
+// The kinds of denial.
+const (
+	stale      = "stale"          // the mark is above the token
+	tokenless  = "token required" // stale, for token 0
+	unsealed   = "unsealed"       // the request would leave an older mark on its object
+	restricted = "restricted"     // the request would change more than the shared mark
+)
+
+// denial is a refusal by one of the guard's policies. The zero value means that there was none.
+type denial struct {
+	kind, message string
+	highWater     int64
+	subresource   string
+}
+
+// denialText finds the message in a Status, which holds it verbatim in JSON, CBOR and Protobuf alike.
+var denialText = regexp.MustCompile(`ValidatingAdmissionPolicy '[^' ]+' with binding '[^' ]+' denied request: ` +
+	`fence (stale|token required|unsealed|restricted) token=(\d{1,18})(?: high_water=(\d{1,18}))?(?: subresource=([\w-]*))?;`)
+
+func parseDenial(status []byte, token int64) denial {
+	m := denialText.FindSubmatch(status)
+	if m == nil || string(m[2]) != strconv.FormatInt(token, 10) {
+		return denial{}
+	}
+	highWater, _ := strconv.ParseInt(string(m[3]), 10, 64) // 0 if absent
+	return denial{kind: string(m[1]), message: string(m[0]), highWater: highWater, subresource: string(m[4])}
+}
+
+// readDenial returns the guard's refusal of token, and leaves the response's body readable.
+func readDenial(response *http.Response, token fence.Token) (denial, error) {
+	if response.StatusCode != http.StatusForbidden {
+		return denial{}, nil
+	}
+	status, err := io.ReadAll(response.Body)
+	response.Body.Close()
+	response.Body = io.NopCloser(bytes.NewReader(status))
+	return parseDenial(status, token.Number), err
+}
+
+// staleError matches both fence.ErrFenced and apierrors.IsForbidden.
+func (d denial) staleError(token fence.Token) error {
+	return &fence.StaleTokenError{
+		Resource: token.Resource, Token: token.Number, HighWater: d.highWater,
+		Cause: apierrors.NewForbidden(schema.GroupResource{}, "", errors.New(d.message)),
+	}
+}
