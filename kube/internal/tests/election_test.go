@@ -1,0 +1,176 @@
+//go:build kubernetes
+
+package tests
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/files"
+	"github.com/highwater/highwater/kube"
+	"github.com/highwater/highwater/lease"
+	"k8s.io/client-go/tools/leaderelection"
+	"k8s.io/client-go/tools/leaderelection/resourcelock"
+)
+
+func testACleanShutdownHandsOverAtOnce(t *testing.T, s *site) {
+	s.install(t)
+	// Neither a second attempt nor an expiry happens within the test's patience.
+	slow := leaderelection.LeaderElectionConfig{
+		LeaseDuration: time.Hour, RenewDeadline: 30 * time.Minute, RetryPeriod: 10 * time.Minute, ReleaseOnCancel: true,
+	}
+	first := s.replica(t, kube.Config{})
+	leader := campaign(t, first, slow)
+	await(t, "a leader", leader.elected)
+
+	quitter := campaign(t, s.replica(t, kube.Config{}), slow)
+	s.hw.awaitStandby(t, s.name)
+	quitter.cancel()
+	await(t, "a standby to stop", quitter.stopped)
+
+	standby := campaign(t, s.replica(t, kube.Config{}), slow)
+	s.hw.awaitStandby(t, s.name)
+	began := time.Now()
+	leader.cancel()
+	await(t, "the successor", standby.elected)
+	t.Logf("the handover took %v", time.Since(began))
+	wantError(t, s.create(t.Context(), first.config, "late"), kube.ErrNotLeader)
+}
+
+func testALostLeaseStopsTheElector(t *testing.T, s *site) {
+	s.install(t)
+	quick := leaderelection.LeaderElectionConfig{LeaseDuration: 8 * time.Second, RenewDeadline: time.Second, RetryPeriod: 100 * time.Millisecond}
+	r := s.replica(t, kube.Config{})
+	e := campaign(t, r, quick)
+	await(t, "a leader", e.elected)
+	work, done := r.Context(t.Context())
+	defer done()
+	s.revoke(t)
+	await(t, "the elector to stop although the lease is free", e.stopped)
+	await(t, "the work's context to end", work.Done())
+	err := s.create(t.Context(), r.config, "late")
+	wantError(t, err, kube.ErrNotLeader)
+	wantError(t, err, lease.ErrLeaseLost)
+
+	e = campaign(t, r, quick)
+	await(t, "a second leadership", e.elected)
+	wantError(t, s.create(context.WithoutCancel(work), r.config, "late"), kube.ErrNotLeader)
+	must(t, s.create(t.Context(), r.config, "new"))
+
+	// Without ReleaseOnCancel, the lease of a stopped elector must not be renewed.
+	e.cancel()
+	await(t, "the elector to stop", e.stopped)
+	wantError(t, r.ended(), kube.ErrNotLeader)
+	await(t, "a successor", campaign(t, s.replica(t, kube.Config{}), usual).elected)
+}
+
+type reconcileFunc func(context.Context, string) (int, error)
+
+func (f reconcileFunc) Reconcile(ctx context.Context, request string) (int, error) {
+	return f(ctx, request)
+}
+
+func testAReconcilersContextFencesOtherStores(t *testing.T, s *site) {
+	s.install(t)
+	path := filepath.Join(t.TempDir(), "guarded")
+	must(t, files.Install(path))
+	dir, err := files.Open(path)
+	must(t, err)
+	resource := "controllers/" + s.name
+	save := reconcileFunc(func(ctx context.Context, text string) (int, error) { return 0, dir.Write(ctx, resource, []byte(text)) })
+
+	old, successor := s.takeOver(t), s.replica(t, kube.Config{Seal: dir})
+	wantError(t, errorOf(kube.Reconciler(successor.Lock, save).Reconcile(t.Context(), "standby")), kube.ErrNotLeader)
+	must(t, errorOf(kube.Reconciler(old.Lock, save).Reconcile(t.Context(), "first")))
+	must(t, old.ended())
+	s.revoke(t)
+	must(t, successor.acquire(t, 60))
+	wantError(t, errorOf(kube.Reconciler(old.Lock, save).Reconcile(t.Context(), "stale")), fence.ErrFenced)
+	wantError(t, old.ended(), fence.ErrFenced)
+	if content, err := dir.Read(resource); string(content) != "first" {
+		t.Errorf("the file has %q, %v", content, err)
+	}
+}
+
+// watchedLock counts the reads that find a holder.
+type watchedLock struct {
+	resourcelock.Interface
+	refusals atomic.Int32
+}
+
+func (l *watchedLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
+	record, raw, err := l.Interface.Get(ctx)
+	if err == nil && record.HolderIdentity != "" {
+		l.refusals.Add(1)
+	}
+	return record, raw, err
+}
+
+func (l *watchedLock) awaitRefusals(t *testing.T) {
+	eventually(t, func() error {
+		if l.refusals.Load() < 3 {
+			return errors.New("the candidate does not wait for the Lease")
+		}
+		return nil
+	})
+}
+
+func testMigrationNeverHasTwoLeaders(t *testing.T, s *site) {
+	timing := usual
+	timing.RetryPeriod = 200 * time.Millisecond
+	onLease := func(identity string) *watchedLock {
+		return &watchedLock{Interface: leaseLock(s.account, s.namespace, identity)}
+	}
+	waits := func(e elector, what string) {
+		select {
+		case <-e.elected:
+			t.Fatalf("%s leads too", what)
+		default:
+		}
+	}
+
+	v1 := campaign(t, onLease("v1"), timing)
+	await(t, "the version with a Lease", v1.elected)
+	s.install(t)
+	s.dropSharedMark(t) // as if no leader had tested the guard
+	previous := onLease("v2")
+	both := s.replica(t, kube.Config{MigrateFrom: previous})
+	v2 := campaign(t, both, timing)
+	previous.awaitRefusals(t)
+	waits(v2, "the version with both locks")
+	must(t, s.create(t.Context(), s.account, "object"))
+
+	v1.cancel()
+	await(t, "the version with both locks", v2.elected)
+	must(t, s.write(t.Context(), both.config, "object", "v2"))
+	must(t, mentions(s.write(t.Context(), s.account, "object", "v1"), "fence token required"))
+	straggler := onLease("straggler")
+	v1 = campaign(t, straggler, timing)
+	straggler.awaitRefusals(t)
+	waits(v1, "the version with a Lease")
+	v1.cancel()
+	await(t, "the rollout", v1.stopped)
+
+	v3 := campaign(t, s.replica(t, kube.Config{}), timing)
+	s.hw.awaitStandby(t, s.name)
+	waits(v3, "the version without a Lease")
+	v2.cancel()
+	await(t, "the version without a Lease", v3.elected)
+	await(t, "the version with both locks to stop", v2.stopped)
+
+	// With no Lease at all, the version with both locks waits for Highwater, and then creates one.
+	s.Kubectl(t, "-n", s.namespace, "delete", "lease/leader")
+	v2 = campaign(t, s.replica(t, kube.Config{MigrateFrom: onLease("rollback")}), timing)
+	s.hw.awaitStandby(t, s.name)
+	waits(v2, "the version with both locks")
+	v3.cancel()
+	await(t, "the rollback", v2.elected)
+	if record, _, err := onLease("").Get(t.Context()); err != nil || record.HolderIdentity != "rollback" {
+		t.Errorf("the Lease is %v, %v", record, err)
+	}
+}
