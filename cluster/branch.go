@@ -50,3 +50,21 @@ func (b *branchWatch) check(voters member.List) (opposed []string, reason string
 	}
 	return opposed, reason
 }
+
+// syncInterval bounds how much of the log a node can have seen committed without knowing that after a power failure.
+const syncInterval = time.Second
+
+// syncCommitted makes the commit index durable while the node runs. A write of the log stores only the index that was
+// known before it, and without an fsync.
+func (n *Node) syncCommitted() {
+	var synced uint64
+	for running := true; running; {
+		running = n.sleep(syncInterval)
+		// After a failure, it tries again. The next write of the log stops the node if the disk is broken.
+		if r := n.raft.Load(); r != nil && r.CommitIndex() > synced && !n.store.Stalled() {
+			if index := r.CommitIndex(); n.store.SyncCommitted(index) == nil {
+				synced = index
+			}
+		}
+	}
+}

@@ -191,6 +191,7 @@ func (n *Node) run() {
 	n.spawn(n.snapshots.run)
 	n.spawn(n.disk.run)
 	n.spawn(n.divergence.run)
+	n.spawn(n.syncCommitted)
 	n.spawn(n.sendClaims)
 	n.spawn(n.rejoin.run)
 	if n.cfg.Joined != nil {

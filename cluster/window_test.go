@@ -114,6 +114,53 @@ func TestSlowDisksShrinkTheWindow(t *testing.T) {
 	}
 }
 
+// Each request that a follower already has would take an fsync of its own, and the last would time out.
+func TestDiskThatSlowsDownDoesNotWriteTheWindowEntryByEntry(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c, leader, followers := distantCluster(t, 100*time.Millisecond)
+		var writes atomic.Int32
+		for _, name := range followers {
+			c.slowDisk(name, func() time.Duration {
+				writes.Add(1)
+				return 400 * time.Millisecond
+			})
+		}
+		for i, err := range spread(50, c.acquireNumbered(leader))() {
+			if err != nil {
+				t.Errorf("request %d: %v", i, err)
+			}
+		}
+		if each := writes.Load() / 2; each > 8 {
+			t.Errorf("each follower wrote %d times", each)
+		}
+	})
+}
+
+// No entry follows the last window, so no write of the log records its commit.
+func TestNewerDataOfTheLastWindowIsKept(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c, leader, _ := distantCluster(t, 60*time.Millisecond)
+		restore := c.snapshotVolumes("n1", "n2")
+		spread(25, func(int) error {
+			_, err := leader.Next(c.context(), lease.NextRequest{Name: "s", Count: 1})
+			return err
+		})()
+		time.Sleep(3 * syncInterval)
+		c.isolate("n3")
+		c.process("n3").crash()
+		restore()
+		c.start("n1")
+		c.start("n2")
+		c.issue(c.otherLeader("n3"), 1)
+		kept := c.start("n3")
+		c.net.healAll()
+		c.eventually("n3 is quarantined", func() bool { return strings.Contains(kept.store.Diverged(), restoredMajority) })
+		c.kill("n3")
+	})
+}
+
 func TestWindowIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {

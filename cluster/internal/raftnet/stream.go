@@ -27,6 +27,8 @@ const (
 	spareLag   = 4
 	// streamCheck is how often an idle stream checks that it is still needed, and the pause after a failed dial.
 	streamCheck = time.Second
+	// maxBacklog is by how much the requests that queue for a follower's disk may outlast two round trips.
+	maxBacklog = 100 * time.Millisecond
 	// entryOverhead is about how many bytes an entry takes in addition to its data.
 	entryOverhead = 64
 )
@@ -45,7 +47,8 @@ type stream struct {
 	closed         bool
 	acked          uint64 // the follower's log matches up to this index
 	ackedAt        time.Time
-	sent, sentTerm uint64 // the last entry that is acknowledged or in flight
+	lastWrite      time.Duration // how long the follower took for that request
+	sent, sentTerm uint64        // the last entry that is acknowledged or in flight
 	inFlight       []sentAppend
 	bytes          int    // in flight
 	stuckAt        uint64 // an entry that Raft must send
@@ -226,7 +229,15 @@ func (s *stream) acknowledge() {
 	s.bytes -= done.bytes
 	s.setDeadline()
 	// A follower handles one request at a time, so this one began when it arrived or when the previous one ended.
-	f.writes.add(min(now.Sub(done.at)-f.roundTrip, now.Sub(s.ackedAt)))
+	took := min(now.Sub(done.at)-f.roundTrip, now.Sub(s.ackedAt))
+	f.writes.add(took)
+	if s.backlogged(took - transferTime(done.bytes)) {
+		// Raft's own request overtakes the queue with a single write, and leaves it only duplicates.
+		f.writes = samples{}
+		f.writes.add(took)
+		s.close()
+		return
+	}
 	f.limit = nextLimit(f.limit, done.full, now.Sub(done.at), nil)
 	s.acked, s.ackedAt = max(s.acked, done.last), now
 	if len(s.inFlight) == 0 && f.window() == 1 && s.transport.spare(done.last) {
@@ -236,6 +247,14 @@ func (s *stream) acknowledge() {
 	if s.transport.lastIndex(s.header.Term) > s.sent {
 		s.notify()
 	}
+}
+
+// backlogged records the time of a write, and reports whether the follower's disk has become too slow for the requests
+// that it already has. One slow write says nothing about the next.
+func (s *stream) backlogged(write time.Duration) bool {
+	each := min(write, s.lastWrite)
+	s.lastWrite = write
+	return len(s.inFlight) > 2 && time.Duration(len(s.inFlight))*each > 2*s.follower.roundTrip+maxBacklog
 }
 
 // spare reports whether a follower whose log now ends at last is nearly current, and the quorum did not need it.

@@ -82,7 +82,7 @@ func (s *Store) checkEnd(log *logStore) (err error) {
 	if last < had {
 		return s.lost(log.path, fmt.Sprintf("ends at entry %d instead of %d", last, had))
 	}
-	s.SetCommitted(min(committed, last))
+	s.end.last, s.end.committed = last, min(committed, last)
 	return nil
 }
 

@@ -1,12 +1,13 @@
 package storage
 
 import (
+	"cmp"
 	"encoding/binary"
 	"hash/crc32"
 	"io"
 	"os"
 	"path/filepath"
-	"sync/atomic"
+	"sync"
 
 	"github.com/hashicorp/raft"
 )
@@ -24,18 +25,38 @@ const (
 // log that lost its tail would look like a shorter, intact one. It also records how far the log is known to be
 // committed, which Raft forgets at a restart.
 //
-// It is written after the log and without fsync, so a power failure can leave lower values. They are never too
+// It is written after the log and mostly without fsync, so a power failure can leave lower values. They are never too
 // high: they are lowered durably before entries are deleted.
 type logEnd struct {
 	*os.File
-	committed atomic.Uint64
+
+	mu              sync.Mutex
+	last, committed uint64
 }
 
 // Committed returns an index up to which the log is committed, or 0.
-func (s *Store) Committed() uint64 { return s.end.committed.Load() }
+func (s *Store) Committed() uint64 {
+	s.end.mu.Lock()
+	defer s.end.mu.Unlock()
+	return s.end.committed
+}
 
-// SetCommitted raises Committed. The next write of the log stores it, and must not be concurrent with this call.
-func (s *Store) SetCommitted(index uint64) { s.end.committed.Store(max(index, s.Committed())) }
+// SetCommitted raises Committed. The next write of the log stores it.
+func (s *Store) SetCommitted(index uint64) {
+	s.end.mu.Lock()
+	defer s.end.mu.Unlock()
+	s.end.committed = max(s.end.committed, index)
+}
+
+// SyncCommitted is SetCommitted, but stores the index durably. The log must already have that entry.
+func (s *Store) SyncCommitted(index uint64) error {
+	e := &s.end
+	e.mu.Lock()
+	e.committed = max(e.committed, min(index, e.last))
+	_, err := e.WriteAt(appendRecord(nil, min(e.committed, e.last)), committedRecord)
+	e.mu.Unlock()
+	return cmp.Or(err, e.Sync())
+}
 
 func (e *logEnd) open(dir string) (err error) {
 	e.File, err = os.OpenFile(filepath.Join(dir, logEndFile), os.O_RDWR|os.O_CREATE, 0o600)
@@ -57,15 +78,16 @@ func (e *logEnd) read(record int64) (uint64, error) {
 }
 
 func (e *logEnd) set(last uint64) error {
-	committed := min(e.committed.Load(), last)
-	e.committed.Store(committed)
-	b := make([]byte, 0, 2*recordBytes)
-	for _, index := range [...]uint64{last, committed} {
-		b = binary.LittleEndian.AppendUint64(b, index)
-		b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[len(b)-8:], castagnoli))
-	}
-	_, err := e.WriteAt(b, 0)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.last, e.committed = last, min(e.committed, last)
+	_, err := e.WriteAt(appendRecord(appendRecord(make([]byte, 0, 2*recordBytes), last), e.committed), 0)
 	return err
+}
+
+func appendRecord(b []byte, index uint64) []byte {
+	b = binary.LittleEndian.AppendUint64(b, index)
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[len(b)-8:], castagnoli))
 }
 
 // lower must be called before the entries from first to last are deleted.

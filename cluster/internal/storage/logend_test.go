@@ -11,9 +11,11 @@ func TestCommittedIndexSurvivesARestart(t *testing.T) {
 		change func(*Store) error
 		want   uint64
 	}{
-		"as written":         {func(*Store) error { return nil }, 7},
-		"never falls":        {func(st *Store) error { st.SetCommitted(0); return st.end.set(9) }, 7},
-		"the end is deleted": {func(st *Store) error { return st.Log.DeleteRange(5, 9) }, 4},
+		"as written":            {func(*Store) error { return nil }, 7},
+		"never falls":           {func(st *Store) error { st.SetCommitted(0); return st.end.set(9) }, 7},
+		"synced later":          {func(st *Store) error { return st.SyncCommitted(8) }, 8},
+		"synced beyond the end": {func(st *Store) error { return st.SyncCommitted(12) }, 9},
+		"the end is deleted":    {func(st *Store) error { return st.Log.DeleteRange(5, 9) }, 4},
 		"file of v0.3.0": {func(st *Store) error {
 			return os.Truncate(filepath.Join(st.dir, logEndFile), recordBytes)
 		}, 0},
