@@ -40,7 +40,8 @@ func (s *Serve) joinTarget() (joinTarget, error) {
 	}
 	_, err := client.New(client.Config{Endpoints: s.Join, APIKey: apiKey()})
 	if e, ok := errors.AsType[*lease.Error](err); ok && e.Field == "endpoints" {
-		return t, lease.BadRequest("--join", "must be URLs like http://10.0.0.1:8400, not %q", strings.Join(s.Join, ","))
+		return t, lease.BadRequest("--join", "must be URLs like http://10.0.0.1:8400, not %q",
+			strings.Join(s.Join, ","))
 	}
 	return t, err
 }

@@ -64,7 +64,9 @@ func StartNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 	api.Metrics.MustRegister(opened)
 	n := &Node{cluster: opened, logger: config.Logger, failed: make(chan error, 1), stopping: make(chan struct{})}
 	if api.Keys != nil { // only now is the data directory locked
-		n.tokens = oidc.New(oidc.Config{Dir: config.DataDir, Fetcher: api.Issuers, Now: config.Now, Logger: config.Logger})
+		n.tokens = oidc.New(oidc.Config{
+			Dir: config.DataDir, Fetcher: api.Issuers, Now: config.Now, Logger: config.Logger,
+		})
 		api.Metrics.MustRegister(n.tokens)
 		api.Keys.UseVerifier(n.tokens)
 	}

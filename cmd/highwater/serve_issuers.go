@@ -36,7 +36,8 @@ func (s *Serve) issuerFetcher() (*oidc.Fetcher, error) {
 	if err != nil {
 		return nil, err
 	}
-	token, ca := cmp.Or(s.KubernetesTokenFile, serviceAccountDir+"token"), cmp.Or(s.KubernetesCA, serviceAccountDir+"ca.crt")
+	token := cmp.Or(s.KubernetesTokenFile, serviceAccountDir+"token")
+	ca := cmp.Or(s.KubernetesCA, serviceAccountDir+"ca.crt")
 	if fetcher.Kubernetes, err = oidc.NewKubernetes(s.KubernetesAPI, token, ca); err != nil {
 		return nil, hint.With(lease.BadRequest("--kubernetes-token-file", "must hold a service-account token: %v", err),
 			"set automountServiceAccountToken for the pod, or mount a projected token without an audience")

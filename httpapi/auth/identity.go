@@ -43,7 +43,8 @@ func CheckURL(field, text string) error {
 		return lease.BadRequest(field, "must not contain a user name or password")
 	case err != nil, u.Hostname() == "", len(text) > maxClaim,
 		strings.ContainsAny(text, "?#*"), strings.ContainsFunc(text, textfile.IsPadding):
-		return lease.BadRequest(field, "must be a URL like https://issuer.example.org, without a query, not %.100q", text)
+		return lease.BadRequest(field, "must be a URL like https://issuer.example.org, without a query, not %.100q",
+			text)
 	case u.Scheme != "https" && (u.Scheme != "http" || !IsLoopback(u)):
 		return lease.BadRequest(field, "must use https, or http on loopback, not %.100q", text)
 	}

@@ -47,7 +47,9 @@ func NewRSAKey(bits int) Key {
 // JWK returns the public key.
 func (k Key) JWK() Fields {
 	if k.rsa != nil {
-		return Fields{"kty": "RSA", "kid": k.ID, "use": "sig", "alg": "RS256", "n": encode(k.rsa.N.Bytes()), "e": "AQAB"}
+		return Fields{
+			"kty": "RSA", "kid": k.ID, "use": "sig", "alg": "RS256", "n": encode(k.rsa.N.Bytes()), "e": "AQAB",
+		}
 	}
 	point := must(k.ec.PublicKey.Bytes())
 	return Fields{"kty": "EC", "kid": k.ID, "crv": "P-256", "x": encode(point[1:33]), "y": encode(point[33:])}

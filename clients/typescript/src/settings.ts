@@ -6,7 +6,7 @@ export interface ClientOptions {
   endpoints?: string | readonly string[];
   /** Default: HIGHWATER_API_KEY. */
   apiKey?: string;
-  /** Path of a file with an API key or a token, which is read again when it changes. Default: HIGHWATER_API_KEY_FILE. */
+  /** Path of a file with an API key or a token, read again when it changes. Default: HIGHWATER_API_KEY_FILE. */
   apiKeyFile?: string;
   /** Path of the CA bundle that verifies the nodes. Default: HIGHWATER_TLS_CA, or Node's roots. */
   tlsCa?: string;

@@ -70,8 +70,9 @@ func (f *Fetcher) fetch(ctx context.Context, issuer string) (*keySet, error) {
 	defer s.client.CloseIdleConnections()
 	keysURL, err := s.discover(ctx, issuer, issuer)
 	if err != nil {
-		if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted || errors.Is(err, errDenied) {
-			err = hint.With(err, "for a private CA, set --issuer-ca; for the issuer of a Kubernetes cluster, --kubernetes-api")
+		_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+		if untrusted || errors.Is(err, errDenied) {
+			err = hint.With(err, "for a private CA, set --issuer-ca; for a Kubernetes cluster, --kubernetes-api")
 		}
 		return nil, err
 	}
@@ -110,7 +111,8 @@ func newSession(roots *x509.CertPool, bearer string) session {
 	return session{bearer: bearer, client: &http.Client{
 		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: roots}},
 		CheckRedirect: func(r *http.Request, via []*http.Request) error {
-			if first := via[0].URL; len(via) > maxRedirects || r.URL.Scheme != first.Scheme || r.URL.Host != first.Host {
+			first := via[0].URL
+			if len(via) > maxRedirects || r.URL.Scheme != first.Scheme || r.URL.Host != first.Host {
 				return errors.New("redirected to another server, or too often")
 			}
 			return nil

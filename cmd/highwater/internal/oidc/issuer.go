@@ -44,7 +44,8 @@ type issuer struct {
 func (v *Verifier) startIssuer(url string) *issuer {
 	ctx, stop := context.WithCancel(context.Background())
 	i := &issuer{
-		url: url, timing: v.timing, stop: stop, wake: make(chan struct{}, 1), due: time.Now(), done: make(chan struct{}),
+		url: url, timing: v.timing, stop: stop, due: time.Now(),
+		wake: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 	i.keys.Store(v.store.load(url))
 	v.refreshers.Go(func() { v.keepFresh(ctx, i) })

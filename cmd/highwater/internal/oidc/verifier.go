@@ -145,7 +145,8 @@ func (v *Verifier) verify(ctx context.Context, text string) (*verifiedToken, err
 	case keys.has(id), upToDate && id == "":
 		return nil, auth.Unauthenticated("the token's signature is invalid")
 	case upToDate:
-		return nil, auth.Unauthenticated("the token's signature is from the key %.100q, which its issuer does not publish", id)
+		return nil, auth.Unauthenticated(
+			"the token's signature is from the key %.100q, which its issuer does not publish", id)
 	}
 	return nil, &lease.Error{
 		Code: lease.CodeNoLeader, Applied: lease.AppliedNo, RetryAfter: time.Second,
@@ -158,7 +159,8 @@ func (v *Verifier) verify(ctx context.Context, text string) (*verifiedToken, err
 func parseToken(text string) (*jwt.JSONWebToken, jwt.Claims, error) {
 	var claims jwt.Claims
 	if len(text) > maxToken {
-		return nil, claims, auth.Unauthenticated("the token is too large: %d bytes, and the limit is %d", len(text), maxToken)
+		return nil, claims, auth.Unauthenticated("the token is too large: %d bytes, and the limit is %d",
+			len(text), maxToken)
 	}
 	token, err := jwt.ParseSigned(text, algorithms)
 	unexpected, _ := errors.AsType[*jose.ErrUnexpectedSignatureAlgorithm](err)
@@ -166,7 +168,8 @@ func parseToken(text string) (*jwt.JSONWebToken, jwt.Claims, error) {
 	case unexpected != nil && unexpected.Got == "none", err == nil && text[len(text)-1] == '.':
 		err = auth.Unauthenticated("the token is unsigned")
 	case unexpected != nil:
-		err = auth.Unauthenticated("the token's signature algorithm must be one of %s, not %.20q", algorithms, unexpected.Got)
+		err = auth.Unauthenticated("the token's signature algorithm must be one of %s, not %.20q",
+			algorithms, unexpected.Got)
 	case err != nil, token.UnsafeClaimsWithoutVerification(&claims) != nil:
 		err = auth.Unauthenticated("neither a known API key nor a well-formed JWT")
 	case claims.Expiry == nil:
