@@ -4,7 +4,9 @@ package testbin
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -80,24 +82,42 @@ func released(commit string) (string, error) {
 		if _, err := run(path, "version"); err == nil {
 			return nil
 		}
-		root, err := moduleRoot()
+		source, err := unpack(commit, filepath.Dir(filepath.Dir(path)))
 		if err != nil {
-			return err
-		}
-		source, err := os.MkdirTemp("", "highwater-release")
-		if err != nil {
-			return err
-		}
-		defer os.RemoveAll(source)
-		archive := filepath.Join(source, "source.tar")
-		if _, err := run("git", "-C", root, "archive", "-o", archive, commit); err != nil {
-			return fmt.Errorf("%w\nin a shallow clone, run git fetch --unshallow", err)
-		}
-		if _, err := run("tar", "-xf", archive, "-C", source); err != nil {
 			return err
 		}
 		return build(source, path, "-X main.releaseVersion="+commit)
 	})
+}
+
+// unpack returns the directory under parent that holds a commit's source. scripts/apidiff uses the same one, so that
+// Go compiles a release once for both.
+func unpack(commit, parent string) (string, error) {
+	root, err := moduleRoot()
+	if err != nil {
+		return "", err
+	}
+	hash, err := run("git", "-C", root, "rev-parse", "--verify", commit+"^{commit}")
+	if err != nil {
+		return "", fmt.Errorf("%w\nin a shallow clone, run git fetch --unshallow", err)
+	}
+	source := filepath.Join(parent, "source-"+hash)
+	partial, err := os.MkdirTemp(parent, "partial-")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(partial)
+	archive := filepath.Join(partial, "source.tar")
+	if _, err := run("git", "-C", root, "archive", "--prefix=source/", "-o", archive, hash); err != nil {
+		return "", err
+	}
+	if _, err := run("tar", "-xf", archive, "-C", partial); err != nil {
+		return "", err
+	}
+	if err := os.Rename(filepath.Join(partial, "source"), source); err != nil && !errors.Is(err, fs.ErrExist) {
+		return "", err
+	}
+	return source, nil
 }
 
 // locked calls update with the path of the named binary, in one process at a time.

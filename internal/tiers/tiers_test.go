@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -59,6 +60,55 @@ func TestFailedStageIsReportedAndLaterOnesRun(t *testing.T) {
 	want := regexp.MustCompile(`(?s)summary.*quick +FAILED in +\d+ s, CPU.*compile +passed.*failed stages: quick\n`)
 	if err == nil || !want.Match(out) {
 		t.Errorf("%v:\n%s", err, out)
+	}
+}
+
+func TestEveryPackageIsTestedOnceInCIAndOnceWithTheRaceDetector(t *testing.T) {
+	if testing.Short() {
+		t.Skip("requires Bash")
+	}
+	list := exec.CommandContext(t.Context(), "go", "list", "./...")
+	list.Dir = "../.."
+	all, err := list.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	source, err := os.ReadFile(script)
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The stages themselves would first install their tools.
+	definitions, _, found := strings.Cut(string(source), "\n# run STAGE...")
+	if !found {
+		t.Fatal("the script no longer defines its stages in the way that this test expects")
+	}
+	tested := func(stages string) []string {
+		const record = "\ngo_test() { echo \"$*\"; }\n"
+		out, err := exec.CommandContext(t.Context(), "bash", "-c", definitions+record+stages, script, "quick").Output()
+		if err != nil {
+			t.Fatalf("%s: %v", stages, err)
+		}
+		return strings.Split(strings.TrimSpace(string(out)), "\n")
+	}
+	ci, rest := tested("faults; tests; race"), tested("racerest")
+	count := func(commands []string, name, flag string) (n int) {
+		for _, command := range commands {
+			if words := strings.Fields(command); slices.Contains(words, name) && slices.Contains(words, flag) {
+				n++
+			}
+		}
+		return n
+	}
+	const module = "github.com/highwater/highwater/"
+	for _, name := range strings.Fields(string(all)) {
+		if runs, raced := count(ci, name, "-p"), count(slices.Concat(ci, rest), name, "-race"); runs != 1 || raced != 1 {
+			t.Errorf("%s runs %d times in CI, and %d times with -race", name, runs, raced)
+		}
+	}
+	for _, name := range []string{"cluster", "fsm", "httpapi", "client", "fence", "fence/fencehttp"} {
+		if count(ci, module+name, "-race") != 1 {
+			t.Errorf("CI does not test %s with -race", name)
+		}
 	}
 }
 
