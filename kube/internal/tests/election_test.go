@@ -7,6 +7,7 @@ import (
 	"errors"
 	"path/filepath"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -173,4 +174,17 @@ func testMigrationNeverHasTwoLeaders(t *testing.T, s *site) {
 	if record, _, err := onLease("").Get(t.Context()); err != nil || record.HolderIdentity != "rollback" {
 		t.Errorf("the Lease is %v, %v", record, err)
 	}
+}
+
+func testWritesStopAtTheDeadline(t *testing.T, s *site) {
+	r := s.replica(t, kube.Config{Unguarded: true})
+	must(t, r.acquire(t, 5))
+	must(t, s.create(t.Context(), r.config, "object"))
+	node := s.hw.nodes["n0"].Process
+	must(t, node.Signal(syscall.SIGSTOP))
+	defer node.Signal(syscall.SIGCONT)
+	time.Sleep(5 * time.Second) // the TTL: no renewal that was sent before the stop lasts longer
+	err := s.write(t.Context(), r.config, "object", "late")
+	wantError(t, err, kube.ErrNotLeader)
+	wantError(t, err, lease.ErrLeaseLost)
 }

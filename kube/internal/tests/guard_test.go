@@ -12,10 +12,12 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/kube"
 	corev1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
+	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 )
 
@@ -189,4 +191,32 @@ func testAStandbyOnlyReads(t *testing.T, s *site) {
 	if err := s.write(ctx, standby.config, "missing", "leader"); !apierrors.IsNotFound(err) {
 		t.Errorf("got %v, want NotFound", err)
 	}
+}
+
+func testPodsAndClusterScopedObjectsAreFenced(t *testing.T, s *site) {
+	s.Kubectl(t, "create", "clusterrole", s.name, "--verb=*", "--resource=pods,pods/eviction,nodes,nodes/status")
+	s.Kubectl(t, "create", "clusterrolebinding", s.name, "--clusterrole", s.name, "--serviceaccount", s.namespace+":"+s.name)
+	s.Apply(t, strings.Replace(s.manifest(t), "[configmaps,", "[pods, pods/*, nodes, nodes/*, configmaps,", 1))
+	eventually(t, func() error { return s.tryToLead(t, 60) })
+	ctx := t.Context()
+	core := func(r replica) typedcorev1.CoreV1Interface { return kubernetes.NewForConfigOrDie(r.config).CoreV1() }
+	evicter, podWriter, nodeWriter, leader := core(s.takeOver(t)), core(s.takeOver(t)), core(s.takeOver(t)), core(s.takeOver(t))
+
+	must(t, errorOf(leader.Nodes().Create(ctx, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: s.name}}, metav1.CreateOptions{})))
+	pod, err := leader.Pods(s.namespace).Create(ctx, &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{GenerateName: "pod-"},
+		Spec:       corev1.PodSpec{NodeName: s.name, ServiceAccountName: s.name, Containers: []corev1.Container{{Name: "c", Image: "c"}}},
+	}, metav1.CreateOptions{})
+	must(t, err)
+	eviction := &policyv1.Eviction{ObjectMeta: metav1.ObjectMeta{Namespace: s.namespace, Name: pod.Name}}
+	wantError(t, evicter.Pods(s.namespace).EvictV1(ctx, eviction), fence.ErrFenced)
+	must(t, leader.Pods(s.namespace).EvictV1(ctx, eviction)) // no kubelet ends it, so the pod stays
+
+	s.dropSharedMark(t)
+	wantError(t, podWriter.Pods(s.namespace).Delete(ctx, pod.Name, *metav1.NewDeleteOptions(0)), fence.ErrFenced)
+	must(t, leader.Pods(s.namespace).Delete(ctx, pod.Name, *metav1.NewDeleteOptions(0)))
+	status := []byte(`{"status":{"phase":"Running"}}`)
+	wantError(t, errorOf(nodeWriter.Nodes().PatchStatus(ctx, s.name, status)), fence.ErrFenced)
+	must(t, errorOf(leader.Nodes().PatchStatus(ctx, s.name, status)))
+	must(t, leader.Nodes().Delete(ctx, s.name, metav1.DeleteOptions{}))
 }
