@@ -1,6 +1,6 @@
 // Package controlplane runs a real Kubernetes control plane on loopback, for tests. It has no nodes.
 //
-// The first use compiles Kubernetes, which takes more than 20 minutes of CPU time. Tests that call Start therefore
+// The first use compiles Kubernetes, which takes about 15 minutes of CPU time. Tests that call Start therefore
 // carry the build tag kubernetes. They need Linux and a checkout of this repository.
 package controlplane
 
