@@ -24,15 +24,15 @@ func TestStagesThatNeedDockerAreLeftOutAndNamed(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(bin, "docker"), []byte("#!/bin/sh\nexit 1\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	const omission = "no Docker engine is running: memory containers chart\n"
+	const omission = "no Docker engine is running: memory containers kubernetes\n"
 	for _, c := range []struct {
 		args, want, unwanted string
 		fails                bool
 	}{
 		{"--list", omission, "\ncontainers", false},
-		{"--list", "\nbolt", "\nchart", false},
+		{"--list", "\nbolt", "\nkubernetes", false},
 		{"--list --strict", omission, "\nbolt", true},
-		{"--list lint chart", "running: chart\n", "\nlint", true},
+		{"--list lint kubernetes", "running: kubernetes\n", "\nlint", true},
 		{"--list --strict ci", "\ntests", "Docker", false},
 		{"--list lnit", "unknown argument lnit", "STAGE", true},
 	} {
