@@ -24,12 +24,23 @@ func (c *Client) loadAPIKey() (err error) {
 	return err
 }
 
-// apiKey returns the bearer token for one attempt, or "".
-func (c *Client) apiKey() string {
+// authorization returns the Authorization header for one attempt, or "". It reuses the previous one, because a token
+// has a kilobyte or more.
+func (c *Client) authorization() string {
+	const scheme = "Bearer "
+	key := c.config.APIKey
 	if c.keyFile != nil {
-		return c.keyFile.Key()
+		key = c.keyFile.Key()
 	}
-	return c.config.APIKey
+	if key == "" {
+		return ""
+	}
+	header := c.bearer.Load()
+	if header == nil || (*header)[len(scheme):] != key {
+		header = new(scheme + key)
+		c.bearer.Store(header)
+	}
+	return *header
 }
 
 // reconsider makes a 401 worth retrying if the key came from a file. The file may have been replaced, and a token can

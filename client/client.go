@@ -53,7 +53,8 @@ const defaultRetryFor = 10 * time.Second
 // Client sends requests to a cluster. It is safe for concurrent use. [Client.Close] frees its connections.
 type Client struct {
 	config    Config
-	keyFile   *keyfile.File // nil without one
+	keyFile   *keyfile.File          // nil without one
+	bearer    atomic.Pointer[string] // the latest Authorization header
 	endpoints []string
 	pools     map[string]*pools // by base URL; empty with Config.HTTP
 	inline    bool              // an attempt is known to return when it is cancelled; see retry

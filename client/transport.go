@@ -92,8 +92,8 @@ func (c *Client) exchange(
 	if len(r.body) > 0 {
 		req.Header["Content-Type"] = []string{"application/json"}
 	}
-	if key := c.apiKey(); key != "" {
-		req.Header["Authorization"] = []string{"Bearer " + key}
+	if header := c.authorization(); header != "" {
+		req.Header["Authorization"] = []string{header}
 	}
 	if r.key != "" {
 		// Lower case hides the header from net/http, which would otherwise resend the request on a broken
