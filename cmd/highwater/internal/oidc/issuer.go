@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,7 +16,7 @@ import (
 type timing struct {
 	refresh            time.Duration // between fetches that succeed
 	minRetry, maxRetry time.Duration // after a failure
-	demand             time.Duration // between fetches that tokens cause
+	demand             time.Duration // between fetches for new key IDs, and between those for other tokens
 	patience           time.Duration // how long after the start of a fetch requests wait for it
 }
 
@@ -23,6 +24,9 @@ var defaultTiming = timing{
 	refresh: 5 * time.Minute, minRetry: time.Second, maxRetry: time.Minute,
 	demand: 5 * time.Second, patience: 2 * time.Second,
 }
+
+// maxSought is how many key IDs an issuer remembers as no longer new.
+const maxSought = 32
 
 // issuer keeps the signing keys of one issuer up to date. Only its goroutine fetches them.
 type issuer struct {
@@ -35,10 +39,15 @@ type issuer struct {
 	mu          sync.Mutex
 	due         time.Time     // when the next fetch starts, or the current one started
 	done        chan struct{} // closed when that fetch ends
-	demanded    time.Time     // the start of the last fetch that a token caused
 	failing     bool
 	failures    int
 	lastSuccess time.Time
+
+	// New key IDs have a rate limit of their own. Otherwise, one client that keeps sending a wrong token would use up
+	// the fetches, and valid tokens would be rejected after the issuer has changed its key.
+	sought         []string  // the latest key IDs that caused a fetch
+	demanded       time.Time // the start of the last fetch for one of those
+	demandedForNew time.Time // the start of the last fetch for another
 }
 
 func (v *Verifier) startIssuer(url string) *issuer {
@@ -118,22 +127,35 @@ func (i *issuer) finish(ok bool, next time.Duration) {
 	i.due, i.done = time.Now().Add(next-rand.N(next/10)), make(chan struct{})
 }
 
-// refreshNow brings the next fetch forward as far as the rate limit allows, and waits for it if it has begun. It
-// reports whether the latest fetch has succeeded.
-func (i *issuer) refreshNow(ctx context.Context) (upToDate bool) {
-	i.mu.Lock()
-	now := time.Now()
-	allowed := i.demanded.Add(i.timing.demand)
+// advance brings the next fetch forward as far as the rate limit for the key ID allows. The caller holds i.mu.
+func (i *issuer) advance(id string, now time.Time) {
+	last, isNew := &i.demanded, !slices.Contains(i.sought, id)
+	if isNew {
+		last = &i.demandedForNew
+	}
+	allowed := last.Add(i.timing.demand)
 	if allowed.Before(now) {
 		allowed = now
 	}
-	if i.demanded.Before(now) && allowed.Before(i.due) {
-		i.due, i.demanded = allowed, allowed
-		select {
-		case i.wake <- struct{}{}:
-		default:
-		}
+	if !last.Before(now) || !allowed.Before(i.due) {
+		return
 	}
+	i.due, *last = allowed, allowed
+	if isNew {
+		i.sought = append(i.sought[max(0, len(i.sought)+1-maxSought):], id)
+	}
+	select {
+	case i.wake <- struct{}{}:
+	default:
+	}
+}
+
+// refreshNow asks for a fetch on behalf of a token with the given key ID, and waits for it if it has begun. It reports
+// whether the latest fetch has succeeded.
+func (i *issuer) refreshNow(ctx context.Context, id string) (upToDate bool) {
+	i.mu.Lock()
+	now := time.Now()
+	i.advance(id, now)
 	due, done, failing := i.due, i.done, i.failing
 	i.mu.Unlock()
 	if due.After(now) {

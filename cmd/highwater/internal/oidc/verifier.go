@@ -22,7 +22,8 @@ import (
 const (
 	// maxToken limits a token, in bytes.
 	maxToken = 16 << 10
-	// clockSkew is how far a node's clock may differ from an issuer's.
+	// clockSkew is how far a node's clock may lag behind an issuer's. It does not extend a token's life: tokens are used
+	// from the moment they are issued, but replaced long before they expire.
 	clockSkew = time.Minute
 )
 
@@ -135,7 +136,7 @@ func (v *Verifier) verify(ctx context.Context, text string) (*verifiedToken, err
 	if keys.verifies(token) {
 		return &verifiedToken{text, claims, keys}, nil
 	}
-	upToDate := i.refreshNow(ctx)
+	upToDate := i.refreshNow(ctx, id)
 	if newer := i.keys.Load(); newer != keys {
 		if keys = newer; keys.verifies(token) {
 			return &verifiedToken{text, claims, keys}, nil
@@ -183,16 +184,14 @@ func parseToken(text string) (*jwt.JSONWebToken, jwt.Claims, error) {
 // checkPeriod names the node's time in its errors, because that may be what is wrong.
 func checkPeriod(claims jwt.Claims, now time.Time) error {
 	format := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
-	start := claims.IssuedAt
-	switch claims.ValidateWithLeeway(jwt.Expected{Time: now}, clockSkew) {
-	case nil:
-		return nil
-	case jwt.ErrExpired:
-		return auth.Unauthenticated("the token expired at %s; this node's time is %s",
-			format(claims.Expiry.Time()), format(now))
-	case jwt.ErrNotValidYet:
-		start = claims.NotBefore
+	if expiry := claims.Expiry.Time(); !now.Before(expiry) {
+		return auth.Unauthenticated("the token expired at %s; this node's time is %s", format(expiry), format(now))
 	}
-	return auth.Unauthenticated("the token is not valid before %s; this node's time is %s",
-		format(start.Time()), format(now))
+	for _, start := range [...]*jwt.NumericDate{claims.NotBefore, claims.IssuedAt} {
+		if start != nil && now.Add(clockSkew).Before(start.Time()) {
+			return auth.Unauthenticated("the token is not valid before %s; this node's time is %s",
+				format(start.Time()), format(now))
+		}
+	}
+	return nil
 }

@@ -76,7 +76,7 @@ func TestEachRejectionSaysWhy(t *testing.T) {
 	signed := strings.Split(issuer.Token("s", nil), ".")
 	edited := strings.Split(issuer.Token("admin", nil), ".")[1]
 	for _, c := range [][2]string{
-		{issuer.Token("s", fields{"exp": now - 90}), "expired at"},
+		{issuer.Token("s", fields{"exp": now - 1}), "expired at"},
 		{issuer.Token("s", fields{"nbf": now + 600}), "not valid before"},
 		{issuer.Token("s", fields{"iat": now + 600}), "not valid before"},
 		{issuer.Token("s", fields{"exp": nil}), "no expiry"},
@@ -100,7 +100,7 @@ func TestEachRejectionSaysWhy(t *testing.T) {
 	}
 }
 
-func TestClockSkewIsOneMinuteAlsoForCachedTokens(t *testing.T) {
+func TestATokenMayStartAMinuteEarlyButEndsOnTime(t *testing.T) {
 	issuer := oidctest.Start(t)
 	v := start(t, issuer, t.TempDir(), onDemand)
 	token := issuer.Token("s", fields{"iat": 1000, "nbf": 1000, "exp": 2000})
@@ -109,9 +109,9 @@ func TestClockSkewIsOneMinuteAlsoForCachedTokens(t *testing.T) {
 		return v
 	}
 	accepts(t, at(940), token)
-	accepts(t, at(2060), token)
+	accepts(t, at(1999), token)
 	expect(t, at(939), token, lease.CodeUnauthenticated, "not valid before 1970-01-01T00:16:40Z")
-	expect(t, at(2061), token, lease.CodeUnauthenticated, "expired at 1970-01-01T00:33:20Z")
+	expect(t, at(2000), token, lease.CodeUnauthenticated, "expired at 1970-01-01T00:33:20Z")
 }
 
 func TestANewKeyIsFetchedAndAWithdrawnOneRejected(t *testing.T) {
@@ -148,6 +148,27 @@ func TestUnknownKeysCauseFetchesAtABoundedRate(t *testing.T) {
 	}
 	if due := time.Until((*v.issuers.Load())[issuer.URL].due); due > limited.demand {
 		t.Errorf("the deferred fetch is due in %v", due)
+	}
+}
+
+func TestAClientWithAWrongKeyDoesNotDelayANewKey(t *testing.T) {
+	issuer, limited := oidctest.Start(t), onDemand
+	limited.demand = 30 * time.Minute
+	v := start(t, issuer, t.TempDir(), limited)
+	i, wrong := (*v.issuers.Load())[issuer.URL], oidctest.NewKey().Sign(issuer.Claims("s", nil))
+	expect(t, v, wrong, lease.CodeUnauthenticated, "does not publish")
+	i.mu.Lock()
+	i.demanded, i.demandedForNew = time.Time{}, time.Time{} // as if the client had started long ago
+	i.mu.Unlock()
+	for range 10 {
+		expect(t, v, wrong, lease.CodeUnauthenticated, "does not publish")
+	}
+
+	next := oidctest.NewKey()
+	issuer.Publish(issuer.Key.JWK(), next.JWK())
+	accepts(t, v, next.Sign(issuer.Claims("s", nil)))
+	if n := len(issuer.Requests()); n != 8 {
+		t.Errorf("%d requests, want two each for the start, the wrong key, its retries and the new key", n)
 	}
 }
 
