@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,6 +33,10 @@ type Lock struct {
 
 	held    atomic.Pointer[client.Held] // the latest leadership, which may have ended
 	leading atomic.Bool                 // the elector believes that it leads
+
+	// Only the elector uses these.
+	end         context.CancelCauseFunc // ends the latest leadership
+	unreachable bool                    // Highwater did not confirm the latest renewal
 
 	mu     sync.Mutex
 	guards []*guard // one for each call of Wrap
@@ -71,14 +74,18 @@ func (l *Lock) leadership() (*client.Held, error) {
 	return held, nil
 }
 
-// Get reports the lock as free, so that the elector calls Update, where Highwater decides. During a migration it
-// returns the previous lock's record, and the elector first waits for that to expire.
+// Get reports the lock as free unless this replica leads, so that the elector calls Update, where Highwater decides.
+// During a migration it returns the previous lock's record, and the elector first waits for that to expire.
 func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	if previous := l.config.MigrateFrom; previous != nil {
 		return previous.Get(ctx)
 	}
-	// A leader asks only after a failed Update. The raw record then differs, so IsLeader turns false at once.
-	return &resourcelock.LeaderElectionRecord{}, strconv.AppendBool(nil, l.leading.Load()), nil
+	var record resourcelock.LeaderElectionRecord
+	if _, err := l.leadership(); err == nil {
+		record.HolderIdentity = l.Identity()
+	}
+	// The elector adopts the record only if the raw one has changed, which it must when the lease is lost.
+	return &record, fmt.Append(nil, l.leading.Load(), record.HolderIdentity), nil
 }
 
 // Create is Update for a MigrateFrom lock that does not exist yet.
@@ -86,8 +93,8 @@ func (l *Lock) Create(ctx context.Context, record resourcelock.LeaderElectionRec
 	return l.write(ctx, record, resourcelock.Interface.Create)
 }
 
-// Update blocks until a standby is elected, confirms that a leader still is, or releases the lease if record names
-// no holder.
+// Update blocks until a standby is elected, renews the lease of a leader, or releases the lease if record names no
+// holder.
 func (l *Lock) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
 	return l.write(ctx, record, resourcelock.Interface.Update)
 }
@@ -100,6 +107,9 @@ func (l *Lock) write(ctx context.Context, record resourcelock.LeaderElectionReco
 	case record.HolderIdentity == "":
 		var err error
 		if held := l.held.Load(); held != nil {
+			if l.unreachable {
+				held.Detach() // the elector stops its work only after this call, so it must not wait for Highwater
+			}
 			err = held.Close()
 		}
 		return errors.Join(err, l.writePrevious(ctx, record, method))
@@ -107,10 +117,27 @@ func (l *Lock) write(ctx context.Context, record resourcelock.LeaderElectionReco
 		return l.acquire(ctx, record, method)
 	}
 	// A lost lease is not acquired again until the elector has stopped: its work would continue with a new token.
-	if _, err := l.leadership(); err != nil {
+	if err := l.renew(ctx); err != nil {
 		return err
 	}
 	return l.writePrevious(ctx, record, method)
+}
+
+// renew asks Highwater, although the lease is also renewed in the background. The elector counts RenewDeadline from
+// its first failure, so it stops before a successor starts only if each success is followed by a full TTL.
+func (l *Lock) renew(ctx context.Context) error {
+	held, err := l.leadership()
+	if err != nil {
+		return err
+	}
+	_, err = l.client.Renew(ctx, lease.RenewRequest{Resource: l.config.Resource, Token: held.Token(), TTL: held.Lease().TTL})
+	if errors.Is(err, lease.ErrLeaseLost) {
+		l.end(err)
+	}
+	if !errors.Is(ctx.Err(), context.Canceled) { // a shutdown interrupts a renewal
+		l.unreachable = err != nil
+	}
+	return err
 }
 
 func (l *Lock) writePrevious(ctx context.Context, record resourcelock.LeaderElectionRecord, method lockMethod) error {
@@ -128,8 +155,8 @@ func (l *Lock) acquire(ctx context.Context, record resourcelock.LeaderElectionRe
 		return fmt.Errorf("LeaseDuration must be from %v to %v", lease.MinTTL, lease.MaxTTL)
 	}
 	// The elector cancels ctx as soon as it is elected, so ctx may end only the wait.
-	holding, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, cancel)
+	holding, end := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { end(nil) })
 	defer stop()
 	held, err := l.client.Hold(holding, lease.AcquireRequest{
 		Resource: l.config.Resource, Holder: l.Identity(), TTL: ttl, Wait: client.WaitForever,
@@ -143,12 +170,13 @@ func (l *Lock) acquire(ctx context.Context, record resourcelock.LeaderElectionRe
 		}),
 	})
 	if err != nil {
-		cancel()
+		end(nil)
 		return err
 	}
 	if !stop() {
 		return errors.Join(ctx.Err(), held.Close())
 	}
+	l.end, l.unreachable = end, false
 	l.held.Store(held)
 	l.leading.Store(true)
 	return nil

@@ -4,7 +4,13 @@ package tests
 
 import (
 	"context"
+	"database/sql"
 	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
@@ -12,7 +18,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/fence/files"
+	"github.com/highwater/highwater/fence/fencesqlite"
+	"github.com/highwater/highwater/fence/sqlite"
 	"github.com/highwater/highwater/kube"
 	"github.com/highwater/highwater/lease"
 	"k8s.io/client-go/tools/leaderelection"
@@ -76,26 +83,105 @@ func (f reconcileFunc) Reconcile(ctx context.Context, request string) (int, erro
 	return f(ctx, request)
 }
 
-func testAReconcilersContextFencesOtherStores(t *testing.T, s *site) {
+func testAReconcilersContextFencesADatabase(t *testing.T, s *site) {
 	s.install(t)
-	path := filepath.Join(t.TempDir(), "guarded")
-	must(t, files.Install(path))
-	dir, err := files.Open(path)
+	ctx := t.Context()
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "guarded.db")+"?_txlock=immediate&_pragma=busy_timeout(30000)")
 	must(t, err)
-	resource := "controllers/" + s.name
-	save := reconcileFunc(func(ctx context.Context, text string) (int, error) { return 0, dir.Write(ctx, resource, []byte(text)) })
+	defer db.Close()
+	must(t, errorOf(db.ExecContext(ctx, "CREATE TABLE notes (note TEXT)")))
+	must(t, errorOf(sqlite.Install(ctx, db, sqlite.InstallOptions{Table: "notes", Resource: "'controllers/" + s.name + "'"})))
+	save := func(r replica, note string) error {
+		return errorOf(kube.Reconciler(r.Lock, reconcileFunc(func(ctx context.Context, note string) (int, error) {
+			return 0, fencesqlite.InTx(ctx, db, func(tx *sql.Tx) error {
+				return errorOf(tx.ExecContext(ctx, "INSERT INTO notes VALUES (?)", note))
+			})
+		})).Reconcile(ctx, note))
+	}
 
-	old, successor := s.takeOver(t), s.replica(t, kube.Config{Seal: dir})
-	wantError(t, errorOf(kube.Reconciler(successor.Lock, save).Reconcile(t.Context(), "standby")), kube.ErrNotLeader)
-	must(t, errorOf(kube.Reconciler(old.Lock, save).Reconcile(t.Context(), "first")))
+	old, successor := s.takeOver(t), s.replica(t, kube.Config{Seal: fencesqlite.Guard(db)})
+	wantError(t, save(successor, "standby"), kube.ErrNotLeader)
+	must(t, save(old, "first"))
 	must(t, old.ended())
 	s.revoke(t)
 	must(t, successor.acquire(t, 60))
-	wantError(t, errorOf(kube.Reconciler(old.Lock, save).Reconcile(t.Context(), "stale")), fence.ErrFenced)
+	wantError(t, save(old, "stale"), fence.ErrFenced)
 	wantError(t, old.ended(), fence.ErrFenced)
-	if content, err := dir.Read(resource); string(content) != "first" {
-		t.Errorf("the file has %q, %v", content, err)
+	must(t, save(successor, "second"))
+	var notes string
+	must(t, db.QueryRowContext(ctx, "SELECT group_concat(note, ' ' ORDER BY rowid) FROM notes").Scan(&notes))
+	if notes != "first second" {
+		t.Errorf("the table has %q", notes)
 	}
+}
+
+// behindAProxy returns a replica whose requests to Highwater go to intercept first, and continue if that returns true.
+func (s *site) behindAProxy(t *testing.T, intercept func(*http.Request) bool) replica {
+	target, err := url.Parse(s.hw.endpoints[0])
+	must(t, err)
+	forward := httputil.NewSingleHostReverseProxy(target)
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if intercept(r) {
+			forward.ServeHTTP(w, r)
+			return
+		}
+		io.Copy(io.Discard, r.Body) // the server notices a closed connection only after the body
+		<-r.Context().Done()
+	}))
+	t.Cleanup(proxy.Close)
+	proxied := *s
+	proxied.hw = &highwater{endpoints: []string{proxy.URL}}
+	return proxied.replica(t, kube.Config{Unguarded: true})
+}
+
+// testACutOffElectorStopsBeforeItsSuccessorStarts checks what a Kubernetes Lease gives to work that no guard covers.
+func testACutOffElectorStopsBeforeItsSuccessorStarts(t *testing.T, s *site) {
+	var cut atomic.Bool
+	timing := usual
+	timing.RenewDeadline, timing.RetryPeriod = 7*time.Second, time.Second // leaves room for a busy machine
+	leader := campaign(t, s.behindAProxy(t, func(*http.Request) bool { return !cut.Load() }), timing)
+	await(t, "a leader", leader.elected)
+	standby := campaign(t, s.replica(t, kube.Config{Unguarded: true}), timing)
+	s.hw.awaitStandby(t, s.name)
+	cut.Store(true)
+	await(t, "the successor", standby.elected)
+	select {
+	case <-leader.stopped:
+	default:
+		t.Error("both electors lead")
+	}
+}
+
+func testAShutdownDuringARenewalReleases(t *testing.T, s *site) {
+	renewing := make(chan struct{}, 1)
+	slow := leaderelection.LeaderElectionConfig{
+		LeaseDuration: time.Hour, RenewDeadline: 30 * time.Minute, RetryPeriod: 10 * time.Minute, ReleaseOnCancel: true,
+	}
+	leader := campaign(t, s.behindAProxy(t, func(r *http.Request) bool {
+		if r.Method == http.MethodPut {
+			select {
+			case renewing <- struct{}{}:
+			default:
+			}
+		}
+		return r.Method != http.MethodPut
+	}), slow)
+	await(t, "a renewal", renewing)
+	leader.cancel()
+	await(t, "the successor", campaign(t, s.replica(t, kube.Config{Unguarded: true}), slow).elected)
+}
+
+// testReplicasWithOneIdentityElectOneLeader is the case of pods on the host's network, which share its name.
+func testReplicasWithOneIdentityElectOneLeader(t *testing.T, s *site) {
+	config := kube.Config{Identity: "node", Unguarded: true}
+	first, second := s.replica(t, config), s.replica(t, config)
+	await(t, "a leader", campaign(t, first, usual).elected)
+	twin := campaign(t, second, usual)
+	s.hw.awaitStandby(t, s.name)
+	wantError(t, second.ended(), kube.ErrNotLeader)
+	twin.cancel()
+	await(t, "the standby to stop", twin.stopped)
+	must(t, errorOf(s.hw.Get(t.Context(), first.Describe())))
 }
 
 // watchedLock counts the reads that find a holder.
