@@ -58,7 +58,7 @@ func (g *guard) sealShared(ctx context.Context, token fence.Token) (user string,
 	}
 	c := claim{user: user, token: token}
 	mark := server.JoinPath("api/v1/namespaces", namespace, "serviceaccounts", "highwater-"+g.name).String()
-	if _, err := g.sealObject(ctx, mark, c); err != nil {
+	if _, err := g.sealObject(ctx, mark, "", c); err != nil {
 		if _, fenced := err.(*fence.StaleTokenError); !fenced && (apierrors.IsForbidden(err) || apierrors.IsNotFound(err)) {
 			// Not wrapped: a caller would take it for the status of its own object.
 			return "", fmt.Errorf("%v; check that guard.yaml is applied for %s", err, user)
@@ -119,10 +119,14 @@ func (g *guard) verify(ctx context.Context, dryRun string, c claim) error {
 }
 
 // sealObject makes the token the mark of the object at url, and returns the object's resource version. The patch is
-// empty, because the mutating policy sets the mark.
-func (g *guard) sealObject(ctx context.Context, url string, c claim) (version string, err error) {
+// empty, because the mutating policy sets the mark. If required is set, any other resource version is a conflict.
+func (g *guard) sealObject(ctx context.Context, url, required string, c claim) (version string, err error) {
+	patch := "{}"
+	if required != "" {
+		patch = fmt.Sprintf(`{"metadata":{"resourceVersion":%q}}`, required)
+	}
 	var object metav1.PartialObjectMetadata
-	d, err := g.call(ctx, http.MethodPatch, url, "{}", &c, &object)
+	d, err := g.call(ctx, http.MethodPatch, url, patch, &c, &object)
 	switch {
 	case d.kind == stale:
 		return "", d.staleError(c.token)

@@ -1,9 +1,11 @@
 package kube
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"regexp"
 	"strconv"
@@ -92,13 +94,12 @@ func (t *fencingTransport) write(r *http.Request, held *client.Held) (*http.Resp
 	if err != nil {
 		return nil, err
 	}
-	c, body := claim{user: user, token: token}, r.Body
+	c := claim{user: user, token: token}
 	for seals := 0; ; seals++ {
 		if held.Context().Err() != nil { // a seal takes time
 			return nil, fmt.Errorf("%w: %w", ErrNotLeader, context.Cause(held.Context()))
 		}
 		attempt := r.Clone(ctx)
-		attempt.Body = body
 		c.present(attempt.Header)
 		response, err := t.next.RoundTrip(attempt)
 		if err != nil {
@@ -116,21 +117,51 @@ func (t *fencingTransport) write(r *http.Request, held *client.Held) (*http.Resp
 			return nil, apierrors.NewConflict(schema.GroupResource{Resource: "object"}, r.URL.Path,
 				errors.New("it changed after each of "+strconv.Itoa(maxSeals)+" seals"))
 		}
-		object := *r.URL
-		object.RawPath, object.RawQuery = "", ""
-		if d.subresource != "" {
-			object.Path = strings.TrimSuffix(object.Path, "/"+d.subresource)
-		}
-		// If the object is gone, the next attempt gets the response that the caller expects.
-		if c.version, err = t.guard.sealObject(ctx, object.String(), c); err != nil && !apierrors.IsNotFound(err) {
+		if r, c.version, err = t.sealFor(r, d.subresource, c); err != nil {
 			return nil, fmt.Errorf("cannot seal the object: %w", err)
 		}
-		if r.GetBody != nil {
-			if body, err = r.GetBody(); err != nil {
-				return nil, err
-			}
-		} else if body != nil && body != http.NoBody {
-			return nil, errors.New("the object is now sealed, but the request's body cannot be sent again; retry")
+	}
+}
+
+// sealFor seals the object of r. It returns the request to send next, and the resource version that the seal left.
+//
+// The seal alone must not cause a conflict. So it takes over the precondition of r, which then requires the seal's
+// result instead.
+func (t *fencingTransport) sealFor(r *http.Request, subresource string, c claim) (*http.Request, string, error) {
+	var body []byte
+	if r.GetBody != nil {
+		reader, err := r.GetBody()
+		if err != nil {
+			return nil, "", err
+		}
+		defer reader.Close()
+		if body, err = io.ReadAll(reader); err != nil {
+			return nil, "", err
 		}
 	}
+	object := *r.URL
+	object.RawPath, object.RawQuery = "", ""
+	if subresource != "" {
+		object.Path = strings.TrimSuffix(object.Path, "/"+subresource)
+	}
+	required := findPrecondition(body)
+	version, err := t.guard.sealObject(r.Context(), object.String(), required.version, c)
+	switch {
+	case apierrors.IsNotFound(err), apierrors.IsConflict(err): // the next attempt gets the response that the caller expects
+	case err != nil:
+		return nil, "", err
+	case required.version != "":
+		body = required.replace(version)
+	}
+	if r.GetBody == nil {
+		if r.Body != nil && r.Body != http.NoBody {
+			return nil, "", errors.New("the request's body cannot be sent again; retry")
+		}
+		return r, version, nil
+	}
+	r = r.Clone(r.Context())
+	r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
+	r.Body, _ = r.GetBody()
+	r.ContentLength = int64(len(body))
+	return r, version, nil
 }

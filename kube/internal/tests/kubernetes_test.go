@@ -38,6 +38,8 @@ func TestController(t *testing.T) {
 		run  func(*testing.T, *site)
 	}{
 		{"ALeadersWritesLeaveItsMark", testALeadersWritesLeaveItsMark},
+		{"TheGuardChangesOnlyTheMark", testTheGuardChangesOnlyTheMark},
+		{"ASealCausesNoConflict", testASealCausesNoConflict},
 		{"AnOlderTokenCannotChangeWhatTheSuccessorWrote", testAnOlderTokenCannotChangeWhatTheSuccessorWrote},
 		{"TheSharedMarkFencesCreatesAndUntouchedObjects", testTheSharedMarkFencesCreatesAndUntouchedObjects},
 		{"AdmittedRequestsThatTheGuardCannotStop", testAdmittedRequestsThatTheGuardCannotStop},
@@ -52,7 +54,10 @@ func TestController(t *testing.T) {
 		{"ACleanShutdownHandsOverAtOnce", testACleanShutdownHandsOverAtOnce},
 		{"WritesStopAtTheDeadline", testWritesStopAtTheDeadline},
 		{"ALostLeaseStopsTheElector", testALostLeaseStopsTheElector},
-		{"AReconcilersContextFencesOtherStores", testAReconcilersContextFencesOtherStores},
+		{"ACutOffElectorStopsBeforeItsSuccessorStarts", testACutOffElectorStopsBeforeItsSuccessorStarts},
+		{"AShutdownDuringARenewalReleases", testAShutdownDuringARenewalReleases},
+		{"ReplicasWithOneIdentityElectOneLeader", testReplicasWithOneIdentityElectOneLeader},
+		{"AReconcilersContextFencesADatabase", testAReconcilersContextFencesADatabase},
 		{"MigrationNeverHasTwoLeaders", testMigrationNeverHasTwoLeaders},
 		{"APausedLeaderWritesLateWithALease", func(t *testing.T, s *site) { testAPausedLeader(t, s, false) }},
 		{"APausedLeaderIsFenced", func(t *testing.T, s *site) { testAPausedLeader(t, s, true) }},
