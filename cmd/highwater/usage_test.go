@@ -144,12 +144,13 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-// Every variable that the manifests set is a flag of serve.
+// Every variable that the manifests set is a flag of serve, or lets a client command reach the node.
 func TestDeployedVariables(t *testing.T) {
 	help, err := exec.Command(command(t), "serve", "--help").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
+	forClients := map[string]bool{"HIGHWATER_API_KEY": true, "HIGHWATER_ENDPOINTS": true, "HIGHWATER_TLS_CA": true}
 	root := filepath.Join("..", "..")
 	for _, file := range []string{"docker-compose.yml", "docs/deploy/kubernetes.yaml", "docs/deploy/highwater.service", "docs/first-cluster.md"} {
 		text, err := os.ReadFile(filepath.Join(root, file))
@@ -161,7 +162,7 @@ func TestDeployedVariables(t *testing.T) {
 			t.Errorf("%s sets nothing", file)
 		}
 		for _, name := range set {
-			if string(name[1]) != "HIGHWATER_API_KEY" && !bytes.Contains(help, append([]byte("$"), name[1]...)) {
+			if !forClients[string(name[1])] && !bytes.Contains(help, append([]byte("$"), name[1]...)) {
 				t.Errorf("%s sets %s, which serve does not know", file, name[1])
 			}
 		}

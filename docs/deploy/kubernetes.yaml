@@ -120,6 +120,9 @@ spec:
             - {name: HIGHWATER_CLUSTER_TLS_CA, value: /tls/ca.crt}
             - {name: HIGHWATER_AUTH_FILE, value: /keys/keys}
             - {name: HIGHWATER_LOG_FORMAT, value: json}
+            # For commands run with kubectl exec.
+            - {name: HIGHWATER_ENDPOINTS, value: "https://$(HIGHWATER_NODE_ID).highwater-nodes:8400"}
+            - {name: HIGHWATER_TLS_CA, value: /tls/ca.crt}
           ports:
             - {name: api, containerPort: 8400}
             - {name: cluster, containerPort: 8401}
