@@ -31,7 +31,7 @@ type Caller struct {
 
 	history *History
 	http    *http.Client
-	apiKey  func() string
+	apiKey  *func() string // a pointer keeps Caller comparable
 	run     int64
 	sent    int
 }
@@ -48,7 +48,7 @@ func NewCaller(name string, history *History) *Caller {
 
 // setCredentials sets the API key and TLS configuration.
 func (c *Caller) setCredentials(apiKey func() string, config *tls.Config) {
-	c.apiKey = apiKey
+	c.apiKey = &apiKey
 	c.http = &http.Client{
 		Transport: &http.Transport{
 			DialContext:        (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
@@ -297,7 +297,7 @@ func (c *Caller) roundTrip(ctx context.Context, method, target, key string, body
 	if key != "" {
 		req.Header["idempotency-key"] = []string{key} // with the canonical spelling, net/http would retry
 	}
-	if apiKey := c.apiKey(); apiKey != "" {
+	if apiKey := (*c.apiKey)(); apiKey != "" {
 		req.Header.Set("Authorization", "Bearer "+apiKey)
 	}
 	resp, err := c.http.Do(req)
