@@ -231,6 +231,15 @@ func (s *Server) Standby(t testing.TB) *Server {
 	return standby
 }
 
+// Promote makes a standby a primary. A query that called pg_promote could be cancelled by what the standby still has to
+// replay from other tests.
+func (s *Server) Promote(t testing.TB) {
+	t.Helper()
+	if err := s.run("pg_ctl", "promote", "-D", s.data(), "--wait", "--timeout", "300"); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // need skips a test that has no server, and fails it in CI.
 func (s *Server) need(t testing.TB) {
 	t.Helper()

@@ -187,7 +187,7 @@ func TestPromotedStandbyRejectsStaleTokens(t *testing.T) {
 	app := &session{s, standby.Connect(t, "app", d.name)}
 	app.fails("begin; "+enter(42), "25006") // a read-only transaction
 	app.fails("begin; "+enter(41), "TF001")
-	s.text("select pg_promote()::text")
+	standby.Promote(t)
 	app.fails("begin; "+enter(41)+set(41), "TF001")
 	app.fails(set(41), "TF002")
 	app.ok("begin; " + enter(42) + set(43) + "commit")

@@ -344,8 +344,8 @@ func TestCommittingSessionIsNotEvicted(t *testing.T) {
 			LockTimeout: 2100 * time.Millisecond, Writers: []string{"app", signaller}})
 	}
 	primary := server.Standby(t)
+	primary.Promote(t)
 	admin := primary.Connect(t, "postgres", "postgres")
-	exec(t, admin, "select pg_promote()")
 	exec(t, admin, "alter system set synchronous_standby_names = 'absent'")
 	primary.Restart(t)
 
