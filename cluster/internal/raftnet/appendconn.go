@@ -25,10 +25,12 @@ type appendConn struct {
 
 func newAppendConn(conn net.Conn) *appendConn {
 	buffer := bufio.NewWriterSize(conn, 64<<10)
+	var format codec.MsgpackHandle
+	format.TimeNotBuiltin = true // as Raft encodes times by default
 	return &appendConn{
 		Conn:    conn,
 		buffer:  buffer,
-		encoder: codec.NewEncoder(buffer, &codec.MsgpackHandle{BasicHandle: codec.BasicHandle{TimeNotBuiltin: true}}),
+		encoder: codec.NewEncoder(buffer, &format),
 		decoder: codec.NewDecoder(bufio.NewReader(conn), &codec.MsgpackHandle{}),
 	}
 }

@@ -70,7 +70,7 @@ func (t *Transport) continueStream(f *follower, id raft.ServerID, addr raft.Serv
 		s.close()
 		s = &stream{
 			transport: t, follower: f, id: id, addr: addr, wake: make(chan struct{}, 1), changed: sync.Cond{L: &f.mu},
-			header: raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term, Leader: req.Leader},
+			header: raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term},
 		}
 		f.stream = s
 		go s.run()
