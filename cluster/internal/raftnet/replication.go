@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highwater/highwater/cluster/internal/peer"
+	"github.com/highwater/highwater/cluster/internal/storage"
 )
 
 // pollInterval is how often a delayed request checks whether it can continue.
@@ -106,6 +107,9 @@ func (t *Transport) replicate(f *follower, id raft.ServerID, addr raft.ServerAdd
 	f.mu.Unlock()
 	if err := t.checkTerm(req.Term); err != nil { // the wait may have been long
 		return err
+	}
+	if slices.ContainsFunc(req.Entries, storage.IsSynthetic) {
+		return raft.ErrLogNotFound // Raft's next attempt sends a snapshot
 	}
 	var full bool
 	req.Entries, full = fitAppend(req.Entries, limit)

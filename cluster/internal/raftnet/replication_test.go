@@ -1,6 +1,7 @@
 package raftnet
 
 import (
+	"cmp"
 	"fmt"
 	"runtime/debug"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/cluster/internal/storage"
 )
 
 // Raft must count a follower only for the entries that a shortened request carried.
@@ -97,5 +99,31 @@ func TestDeposedLeaderDoesNotMixTwoLogs(t *testing.T) {
 	f.kept.wait(t, "e3")
 	if got := f.kept.all(); !slices.Equal(got, []string{"e2", "e3"}) {
 		t.Errorf("n2 applied %v, but e2 and e3 are committed", got)
+	}
+}
+
+// Raft has read entry 4 for a request when the log is compacted up to entry 5. A follower that stored what the log then
+// returns for entry 5 would skip that entry's commands.
+func TestSyntheticEntryIsNotReplicated(t *testing.T) {
+	seeds := newSeeds(t, "n1")
+	seeds[0].kind = storage.Bolt // raft-wal can still read entries that were cut from a segment's front
+	source := waitLeader(t, formRaft(t, seeds...)...)
+	source.apply(t, 3, 5)
+	if err := source.raft.Snapshot().Error(); err != nil {
+		t.Fatal(err)
+	}
+	source.apply(t, 6, 6)
+	var entry raft.Log
+	if err := cmp.Or(source.st.Log.DeleteRange(1, 5), source.st.Log.GetLog(5, &entry)); err != nil {
+		t.Fatal(err)
+	}
+	f, leader := newFollower(t, bothKinds[0])
+	leader.entries(1, 2, 4, entry.Term, 4)
+	id, addr := leader.to()
+	err := leader.transport.AppendEntries(id, addr, &raft.AppendEntriesRequest{
+		RPCHeader: leader.header, Term: entry.Term, PrevLogEntry: 4, PrevLogTerm: entry.Term, Entries: []*raft.Log{&entry},
+	}, &raft.AppendEntriesResponse{})
+	if err == nil || f.raft.LastIndex() != 4 {
+		t.Errorf("the follower's log ends at %d; error: %v", f.raft.LastIndex(), err)
 	}
 }

@@ -100,8 +100,7 @@ type logStore struct {
 //
 // The entry just before the first is synthesized from a snapshot. A leader that missed a response resends the
 // entries after the snapshot. Raft then looks for the snapshot's last entry in the log, and would reject
-// every append until the next snapshot. The synthetic entry is never replicated: a leader sends an entry only
-// if it also finds the one before, or if it is entry 1, which is excluded here.
+// every append until the next snapshot. The synthetic entry must never be replicated; see IsSynthetic.
 func (l *logStore) GetLog(index uint64, entry *raft.Log) error {
 	err := l.LogStore.GetLog(index, entry)
 	if errors.Is(err, errEntryChecksum) && l.store.replaceCorrupt(fmt.Sprintf("entry %d in %s", index, l.path), err) {
@@ -119,12 +118,18 @@ func (l *logStore) GetLog(index uint64, entry *raft.Log) error {
 	}
 	for _, meta := range kept {
 		if meta.Index == index {
-			*entry = raft.Log{Index: index, Term: meta.Term, Type: raft.LogNoop}
+			*entry = raft.Log{Index: index, Term: meta.Term, Type: raft.LogNoop, Extensions: []byte(syntheticMark)}
 			return nil
 		}
 	}
 	return err
 }
+
+const syntheticMark = "synthetic"
+
+// IsSynthetic reports whether GetLog made an entry up, so that only its index and term are true. Raft puts one into a
+// request if the log is compacted after it has read the preceding entry.
+func IsSynthetic(entry *raft.Log) bool { return string(entry.Extensions) == syntheticMark }
 
 func (l *logStore) StoreLog(entry *raft.Log) error {
 	return l.StoreLogs([]*raft.Log{entry})
