@@ -84,7 +84,7 @@ func (f *File) Expire() {
 	f.expired = true
 }
 
-// reload opens the path anew and ignores modification times, because Kubernetes redirects a symbolic link.
+// reload reopens the path and ignores modification times, because Kubernetes redirects a symbolic link.
 func (f *File) reload() {
 	var key string
 	if info, err := os.Stat(f.path); err == nil && info.Mode().IsRegular() { // a pipe can be read only once
