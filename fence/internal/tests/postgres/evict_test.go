@@ -224,6 +224,7 @@ func TestEvictionKeepsAnOutdatedSnapshotFromWriting(t *testing.T) {
 	old, successor := d.stall(enter(41)), d.app()
 	successor.fails("begin isolation level repeatable read; "+enter(42), "40001")
 	old.wantEnded("41")
+	successor.ok(enter(42)) // seals
 	successor.ok("begin isolation level repeatable read; " + enter(42) + set(42) + "commit")
 }
 

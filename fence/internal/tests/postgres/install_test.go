@@ -1044,7 +1044,6 @@ func TestRaiseReadsTheNewestMarks(t *testing.T) {
 
 // A raise of all marks races with a resource's first token. In either order, no older token is admitted afterwards.
 func TestRaiseOfAllMarksCoversAConcurrentFirstToken(t *testing.T) {
-	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.as("postgres")
 		a.ok(begin + "select count(*) from customers") // takes a snapshot, except under read committed

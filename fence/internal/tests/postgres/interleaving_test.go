@@ -15,6 +15,8 @@ import (
 // its retry gets the same result as a new transaction.
 var levels = []string{"read committed", "repeatable read", "serializable"}
 
+// eachLevel is for tests that do not run in parallel. The guard cannot tell which database a commit belongs to, so
+// another test's commit can make it refuse a snapshot.
 func eachLevel(t *testing.T, test func(t *testing.T, d *database, begin string, rc bool)) {
 	shared := rows(t)
 	for _, level := range levels {
@@ -61,7 +63,6 @@ func waited(s *session, r *running, again string, rc bool) {
 
 // Token 41 has raised the mark, and its transaction is still open when 42 arrives.
 func TestRaiseWaitsForTheOlderWriter(t *testing.T) {
-	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
 		a.ok(begin + enter(41) + set(41))
@@ -80,7 +81,6 @@ func TestRaiseWaitsForTheOlderWriter(t *testing.T) {
 
 // Token 41 equals the mark, so its open transaction holds only a share lock.
 func TestRaiseWaitsForAnEqualOlderWriter(t *testing.T) {
-	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
 		a.ok(begin + enter(41) + "commit")
@@ -96,7 +96,6 @@ func TestRaiseWaitsForAnEqualOlderWriter(t *testing.T) {
 // A transaction takes one advisory lock for each setting that holds claims. For a second resource in the same setting,
 // the lock on the mark must suffice.
 func TestRaiseWaitsWithoutTheAdvisoryLock(t *testing.T) {
-	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		other := d.text(`select n from (select 'other/' || g as n from generate_series(1, 10000) g) x where fence._slot(n) = fence._slot('invoices/A') limit 1`)
 		a, b := d.app(), d.app()
@@ -113,7 +112,6 @@ func TestRaiseWaitsWithoutTheAdvisoryLock(t *testing.T) {
 // A forged claim of the current token is accepted: guards stop late writers, not malicious ones. Like any claim, it
 // blocks a newer token until its transaction ends, and is rejected once it is stale.
 func TestForgedClaimOfTheCurrentToken(t *testing.T) {
-	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		d.exec(forging)
 		a, b, c := d.app(), d.app(), d.app()
@@ -129,7 +127,6 @@ func TestForgedClaimOfTheCurrentToken(t *testing.T) {
 }
 
 func TestOlderTokenWaitsAndIsStale(t *testing.T) {
-	t.Parallel()
 	for _, known := range []bool{true, false} { // whether the resource has a mark
 		t.Run(fmt.Sprintf("mark %v", known), func(t *testing.T) {
 			eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
@@ -149,7 +146,6 @@ func TestOlderTokenWaitsAndIsStale(t *testing.T) {
 }
 
 func TestRolledBackRaiseLeavesNoMark(t *testing.T) {
-	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
 		b.ok("begin; " + enter(40) + "commit")
@@ -165,7 +161,6 @@ func TestRolledBackRaiseLeavesNoMark(t *testing.T) {
 
 // Token 42 was presented without a write, after 41 took its snapshot.
 func TestOldSnapshotIsStale(t *testing.T) {
-	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
 		a.ok("begin; " + enter(41) + "commit")
@@ -179,7 +174,6 @@ func TestOldSnapshotIsStale(t *testing.T) {
 
 // If 41 was admitted before its write began, 42 has to wait for its commit.
 func TestRaiseWaitsBetweenClaimAndCommit(t *testing.T) {
-	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
 		a.ok("begin; " + enter(41) + "commit")
@@ -194,7 +188,6 @@ func TestRaiseWaitsBetweenClaimAndCommit(t *testing.T) {
 }
 
 func TestFirstMarkRace(t *testing.T) {
-	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
 		a.ok(begin + enter(41))
@@ -211,7 +204,6 @@ func TestFirstMarkRace(t *testing.T) {
 }
 
 func TestOneHoldersTransactionsRunConcurrently(t *testing.T) {
-	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
 		a.ok("begin; " + enter(42) + "commit")
@@ -243,7 +235,6 @@ func TestEqualTokensRunConcurrentlyAfterAWait(t *testing.T) {
 }
 
 func TestConcurrentRaisesDoNotDeadlock(t *testing.T) {
-	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
 		a.ok("begin; " + enter(41) + "commit")
@@ -313,7 +304,6 @@ func TestSealBeforeRead(t *testing.T) {
 
 // After presenting its token, B reads everything that A wrote, even if it had to wait for A in the same transaction.
 func TestReadAfterTheClaimSeesOlderWrites(t *testing.T) {
-	t.Parallel()
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
 		a, b := d.app(), d.app()
 		a.ok("begin; " + enter(41) + "commit; begin; " + enter(41) + "update lines set v = 5 where invoice = 'A' and n = 1")
