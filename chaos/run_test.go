@@ -58,6 +58,12 @@ func TestRun(t *testing.T) {
 	}
 }
 
+// Grants pause for a second after every restart of all nodes, which is longer than the time between two faults.
+func TestNextFaultWaitsUntilGrantsResume(t *testing.T) {
+	slowParallel(t)
+	broken(t, Config{Seed: 4, Duration: 12 * time.Second, Faults: []string{"kill_all"}, Workloads: []string{"leases"}})
+}
+
 // TestRunOnBolt injects the faults that involve the log store.
 func TestRunOnBolt(t *testing.T) {
 	slowParallel(t)

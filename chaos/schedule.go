@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/highwater/highwater/lease"
 )
 
 // injectFaults injects faults until faultCtx is done. It shuffles the kinds, so that each occurs once before any
@@ -102,5 +104,21 @@ func (r *run) awaitRecovery() {
 	defer stop()
 	if err := c.awaitHealthy(ctx); err != nil {
 		r.violated("recovery", fmt.Sprintf("the cluster did not recover: %v", err))
+		return
+	}
+	r.awaitGrants(ctx)
+}
+
+// awaitGrants waits until the cluster grants a lease, or ctx is done. A healthy cluster pauses its grants after all
+// nodes have restarted, for longer than the time between two faults.
+func (r *run) awaitGrants(ctx context.Context) {
+	caller := NewCaller("recovery", NewHistory()) // its requests must not count as the load's progress
+	defer caller.Close()
+	for ctx.Err() == nil {
+		name := "chaos/" + caller.unique()
+		if caller.Acquire(ctx, r.injector.cluster.Endpoint(0), name, lease.MinTTL).Outcome == OK {
+			return
+		}
+		pause(ctx, failureDelay)
 	}
 }

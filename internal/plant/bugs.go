@@ -89,9 +89,10 @@ var Chaos = map[string][]Edit{
 		fsm, "arrival, ok = at.arrival, at.resource == name\n",
 		"if BUG && at.resource == name { arrival, ok = at.arrival, true; return true }\nif BUG { return false }\n$0",
 	}},
-	"lose an acknowledged grant": {{ // as a log that is not synced does
+	// Like a log that is not synced, but the nodes mostly keep the same entries: one that kept more would be quarantined.
+	"lose an acknowledged grant": {{
 		"cluster/internal/storage/*.go", "if err := s.reconcile(); err != nil {",
-		"if first, last, _ := bounds(s.Log); BUG && last > first+40 { s.Log.DeleteRange(last-30, last) }\n$0",
+		"if first, last, _ := bounds(s.Log); BUG && last > first+80 { s.Log.DeleteRange((last-16)/32*32, last) }\n$0",
 	}},
 	"let a late write through": {{"fence/sqlite/*.go", "func (o object) plan() string {", `$0 if BUG {
 			o.sql = strings.ReplaceAll(o.sql, "AND token > NEW.token;", "AND token > NEW.token + 1000000;")
