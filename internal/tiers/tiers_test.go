@@ -34,6 +34,7 @@ func TestStagesThatNeedDockerAreLeftOutAndNamed(t *testing.T) {
 		{"--list --strict", omission, "\nbolt", true},
 		{"--list lint kubernetes", "running: kubernetes\n", "\nlint", true},
 		{"--list --strict ci", "\ntests", "Docker", false},
+		{"--list slow", "\nbolt", "\ntests", false},
 		{"--list lnit", "unknown argument lnit", "STAGE", true},
 	} {
 		cmd := exec.CommandContext(t.Context(), script, strings.Fields(c.args)...)
@@ -103,6 +104,11 @@ func TestEveryPackageIsTestedOnceInCIAndOnceWithTheRaceDetector(t *testing.T) {
 	for _, name := range strings.Fields(string(all)) {
 		if runs, raced := count(ci, name, "-p"), count(slices.Concat(ci, rest), name, "-race"); runs != 1 || raced != 1 {
 			t.Errorf("%s runs %d times in CI, and %d times with -race", name, runs, raced)
+		}
+	}
+	for _, command := range slices.Concat(rest, tested("racemoves")) {
+		if strings.Contains(command, "TestMutants") {
+			t.Errorf("no stage runs the long tests that CI skips: %s", command)
 		}
 	}
 	for _, name := range []string{"cluster", "fsm", "httpapi", "client", "fence", "fence/fencehttp"} {
