@@ -28,7 +28,8 @@ func (t *Transport) DecodePeer(b []byte) raft.ServerAddress {
 	return raft.ServerAddress(addr)
 }
 
-// RequestVote implements raft.Transport.
+// RequestVote implements raft.Transport. It retries until the election is over, which Raft does not. A voter that
+// missed the request would stay in the previous term, and this candidate refuses pre-votes for its own term.
 func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress,
 	req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
 ) error {
@@ -36,12 +37,20 @@ func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress,
 	marked := *req // Raft shares req between voters
 	marked.RPCHeader = t.withRun(req.RPCHeader)
 	for {
-		began := time.Now()
+		next := time.After(t.timeout / 4)
+		// A slow disk can need longer than rpcTimeout for a vote. The voter then repeats it without a write.
 		err := retryStale(func() error {
 			return t.NetworkTransport.RequestVote(id, peer.RaftAddress(id, addr), &marked, resp)
 		})
-		// A slow disk can need longer than rpcTimeout for a vote. The voter then repeats it without a write.
-		if err == nil || time.Since(began) < rpcTimeout || !t.campaignsIn(req.Term) {
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-next:
+		case <-t.closing:
+			return err
+		}
+		if !t.campaignsIn(req.Term) {
 			return err
 		}
 	}

@@ -1,12 +1,14 @@
 package raftnet
 
 import (
+	"errors"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/cluster/internal/storage"
 )
 
 func TestLongerLogCampaignsWithoutWaitingForItsTimer(t *testing.T) {
@@ -30,6 +32,28 @@ func TestLongerLogCampaignsWithoutWaitingForItsTimer(t *testing.T) {
 	if waitLeader(t, current, startRaft(t, behind.seed)) != current {
 		t.Error("elected without the committed entries")
 	}
+}
+
+// Without the retry, a voter that was restarting would never learn of the election, and could not start its own.
+func TestFailedVoteRequestIsRetriedInItsTerm(t *testing.T) {
+	t.Parallel()
+	f, voter := newFollower(t, storage.WAL)
+	asked := map[uint64]bool{} // by term
+	voter.serve(func(rpc raft.RPC) {
+		switch req := rpc.Command.(type) {
+		case *raft.RequestPreVoteRequest:
+			rpc.Respond(&raft.RequestPreVoteResponse{Term: req.Term, Granted: true}, nil)
+		case *raft.RequestVoteRequest:
+			var err error
+			if !asked[req.Term] {
+				asked[req.Term], err = true, errors.New("restarting")
+			}
+			rpc.Respond(&raft.RequestVoteResponse{Term: req.Term, Granted: err == nil}, err)
+		case *raft.AppendEntriesRequest:
+			rpc.Respond(&raft.AppendEntriesResponse{Term: req.Term, Success: true}, nil)
+		}
+	})
+	nodetest.Eventually(t, "it is elected", func() bool { return f.raft.State() == raft.Leader })
 }
 
 // A snapshot of the current term makes Raft record its sender as the leader, but leaves a candidate a candidate.

@@ -36,7 +36,7 @@ func (e *electionTimer) gaveUp(term uint64) bool { return e.preVote != nil && e.
 func (t *Transport) ElectionTimeout() time.Duration { return t.timeoutAfter(0) }
 
 // electionTimeout returns how long the election for a term gets. Every leader begins with an entry, so the terms since
-// that of the last entry are the elections that failed. All voters count them alike, and a new leader resets the count.
+// that of the last entry are the elections that failed, or whose leaders this node has missed.
 func (t *Transport) electionTimeout(term, lastLogTerm uint64) time.Duration {
 	return t.timeoutAfter(term - min(term, lastLogTerm+1))
 }
