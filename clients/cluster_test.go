@@ -75,6 +75,16 @@ func (c *cluster) revoke(resource string) {
 	must(c.t, err)
 }
 
+// handOver revokes the lease that the waiters queue for, and lets each of them hold it in turn.
+func (c *cluster) handOver(resource string, waiters workers) {
+	c.t.Helper()
+	c.revoke(resource)
+	for _, w := range waiters {
+		w.expect("held")
+		w.finish()
+	}
+}
+
 func (c *cluster) waiters(resource string) int {
 	queue, err := c.admin.Queue(c.t.Context(), resource)
 	must(c.t, err)

@@ -58,11 +58,7 @@ func TestLeasesAndWaitsOutlastARotatedTokenAndAMissingFile(t *testing.T) {
 	c.outlast(ttl)
 
 	c.finish(holders)
-	c.revoke("contested")
-	for _, w := range waiters {
-		w.expect("held")
-		w.finish()
-	}
+	c.handOver("contested", waiters)
 }
 
 func TestRefusedKeyFileIsReadAgainAndTriedAtEveryEndpoint(t *testing.T) {

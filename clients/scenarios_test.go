@@ -42,11 +42,7 @@ func TestJobAndWaitOutlastTheTTL(t *testing.T) {
 	holders := startAll(t, renewing, c.via(0)).expect("held")
 	c.outlast(ttl)
 	c.finish(holders)
-	c.revoke("queue")
-	for _, w := range waiters {
-		w.expect("held")
-		w.finish()
-	}
+	c.handOver("queue", waiters)
 }
 
 func TestLeaseSurvivesAKilledLeader(t *testing.T) {
