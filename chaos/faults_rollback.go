@@ -17,8 +17,12 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// replacementTime is enough for a rollback that ends with the replacement of a node.
-const replacementTime = 15 * time.Second
+const (
+	// replacementTime is enough for a rollback that ends with the replacement of a node.
+	replacementTime = 15 * time.Second
+	// quarantineTime is enough for a node to find that its state differs. Nodes compare their digests every second.
+	quarantineTime = 3 * time.Second
+)
 
 // rollback copies the data directories, lets the cluster issue a token and a sequence value, and puts the copies of all
 // nodes, or of all but one, back. The next token and value must be larger.
@@ -70,17 +74,31 @@ func (e episode) rollBackAllBut(ctx context.Context, spared int) (string, error)
 	if err == nil && next.value <= lost.value {
 		e.violated("I8", fmt.Sprintf("value %d follows %d after a rollback", next.value, lost.value))
 	}
-	// The spared node either has won the election or must stay out.
-	for spared >= 0 && e.repairCtx.Err() == nil {
-		unready := c.Ready(e.repairCtx, spared)
-		if unready == nil {
-			break
-		} else if strings.Contains(unready.Error(), "has diverged") {
-			return detail + ", which kept its newer data and was replaced", errors.Join(err, e.replace(spared))
+	if spared >= 0 {
+		if i := e.awaitQuarantine(); i >= 0 {
+			return fmt.Sprintf("%s; %s was quarantined and replaced", detail, e.name(i)), errors.Join(err, e.replace(i))
 		}
-		pause(e.repairCtx, 50*time.Millisecond)
 	}
 	return detail, err
+}
+
+// awaitQuarantine returns the node that has quarantined itself, or -1 once all have stayed ready for quarantineTime.
+//
+// A node that kept newer data must stay out unless it wins the election. If it wins just after a restored node has led
+// in a term that both histories use, that node has entries of both, and finds out only by comparing digests.
+func (in *injector) awaitQuarantine() int {
+	for readySince := time.Now(); time.Since(readySince) < quarantineTime && in.repairCtx.Err() == nil; {
+		for i := range in.cluster.Size() {
+			if err := in.cluster.Ready(in.repairCtx, i); err != nil {
+				if strings.Contains(err.Error(), in.name(i)+" has diverged") {
+					return i
+				}
+				readySince = time.Now()
+			}
+		}
+		pause(in.repairCtx, 50*time.Millisecond)
+	}
+	return -1
 }
 
 // issued is a token and a sequence value.
