@@ -56,6 +56,26 @@ func TestFailedVoteRequestIsRetriedInItsTerm(t *testing.T) {
 	nodetest.Eventually(t, "it is elected", func() bool { return f.raft.State() == raft.Leader })
 }
 
+// The leader may die before this node has stored any of its entries.
+func TestVoterAwaitsNoResultOnceItHasHeardFromTheWinner(t *testing.T) {
+	t.Parallel()
+	f, winner := newFollower(t, storage.WAL)
+	const term = 20 // so far beyond the log that the election gets the longest time
+	if !winner.requestVote(term) {
+		t.Fatal("no vote")
+	}
+	next := &raft.RequestPreVoteRequest{Term: term + 1, LastLogTerm: 1}
+	if !f.transport.awaitsResult(next) {
+		t.Error("it would interrupt the election")
+	}
+	if !winner.send(&raft.AppendEntriesRequest{Term: term}) {
+		t.Fatal("the heartbeat was refused")
+	}
+	if f.transport.awaitsResult(next) {
+		t.Error("it would not replace the winner")
+	}
+}
+
 // A snapshot of the current term makes Raft record its sender as the leader, but leaves a candidate a candidate.
 func TestCandidateVotesAfterTheSenderOfASnapshotDies(t *testing.T) {
 	t.Parallel()

@@ -17,6 +17,7 @@ func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {
 // heartbeats waited behind a follower's fsync, a slow disk would cost the leader its quorum.
 func (t *Transport) heartbeat(rpc raft.RPC) {
 	r, req := t.raft(), rpc.Command.(*raft.AppendEntriesRequest)
+	t.noteLeader(req.Term)
 	if r == nil || r.State() != raft.Follower || r.CurrentTerm() != req.Term {
 		if !t.refuseOtherBranch(rpc) {
 			t.pass(rpc)

@@ -95,8 +95,18 @@ func (t *Transport) campaignsIn(term uint64) bool {
 // with a fast disk would otherwise start the next one while the candidate waits for a slow voter.
 func (t *Transport) awaitsResult(next *raft.RequestPreVoteRequest) bool {
 	r, term := t.raft(), next.Term-1
+	if r == nil || term <= max(next.LastLogTerm, t.ledIn.Load()) {
+		return false // that election had a winner
+	}
 	// Raft counts a vote that it grants as contact.
-	return r != nil && term > next.LastLogTerm && time.Since(r.LastContact()) < t.electionTimeout(term, next.LastLogTerm)
+	return time.Since(r.LastContact()) < t.electionTimeout(term, next.LastLogTerm)
+}
+
+// noteLeader records that a term has a leader. The log shows that only once it has an entry of that leader.
+func (t *Transport) noteLeader(term uint64) {
+	if term > t.ledIn.Load() {
+		t.ledIn.Store(term)
+	}
 }
 
 // checkLeader makes a follower check its last contact now.

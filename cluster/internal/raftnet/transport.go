@@ -34,6 +34,7 @@ type Transport struct {
 	received      chan raft.RPC
 	heartbeats    chan raft.RPC             // copies of acknowledged heartbeats
 	heardAt       atomic.Pointer[time.Time] // when the last one arrived
+	ledIn         atomic.Uint64             // see noteLeader
 	abstainUntil  atomic.Pointer[time.Time] // see StepDown
 	evidence      atomic.Pointer[evidence]  // see Suspect
 	followers     sync.Map                  // raft.ServerID to *follower
@@ -128,6 +129,7 @@ func (t *Transport) receive() {
 			case *raft.RequestVoteRequest:
 				t.relaxVoteChecks(req)
 			case *raft.AppendEntriesRequest:
+				t.noteLeader(req.Term)
 				limitCommit(req)
 				t.dropCompacted(req)
 				t.noteAppend(req)
