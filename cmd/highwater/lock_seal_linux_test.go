@@ -105,7 +105,8 @@ func testLockSeals(t *testing.T, endpoint string) {
 		},
 		"until a signal arrives": func(c *lockCase) {
 			defer c.stallWriter(c.guardedDir())()
-			p := c.sh("exec highwater lock $NAME --ttl 1h --seal file:d true")
+			// The signal can overtake the grant's response, and only a wait is then withdrawn.
+			p := c.sh("exec highwater lock $NAME --ttl 1h --wait 1h --seal file:d true")
 			c.awaitTokenAbove(0)
 			p.signal(c.T, syscall.SIGTERM)
 			c.exits(p, exitFailed)
