@@ -517,10 +517,13 @@ func TestEndlessRequestIsAbortedForALargerToken(t *testing.T) {
 	}
 }
 
+// An abort that interrupts net/http's own read cancels every later request of that connection. That depends on a race,
+// so the test has several rounds.
 func TestConnectionIsReusableAfterAnAbort(t *testing.T) {
 	s := newService(t)
 	p := start(t, s, brief, func(c *fencehttp.Config) { c.Quarantine = 10 * time.Millisecond })
-	for i := range 5 {
+	reused := 0
+	for i := range 10 {
 		conn, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 		if err != nil {
 			t.Fatal(err)
@@ -529,15 +532,27 @@ func TestConnectionIsReusableAfterAnAbort(t *testing.T) {
 		io.WriteString(conn, line("PUT", "/invoices/B", "Fencing-Token: "+strconv.Itoa(2*i+1), "Content-Length: 4")+"slow")
 		receive(t, slow)
 		until(t, "the next token passes", func() bool { return p.request("PUT", "/invoices/B", "next", token(2*i+2)).is("200") })
-		answers := bufio.NewReader(conn)
-		if resp, err := http.ReadResponse(answers, nil); err == nil {
-			io.Copy(io.Discard, resp.Body)
-			io.WriteString(conn, line("PUT", "/invoices/B", "Fencing-Token: "+strconv.Itoa(2*i+2), "Content-Length: 4")+"more")
-			if _, err := http.ReadResponse(answers, nil); err != nil && !resp.Close {
-				t.Errorf("%s, and then %v", resp.Status, err)
+		responses := bufio.NewReader(conn)
+		resp, err := http.ReadResponse(responses, nil)
+		if err == nil && !resp.Close {
+			reused++
+			for _, request := range []string{
+				line("PUT", "/invoices/B", "Fencing-Token: "+strconv.Itoa(2*i+2), "Content-Length: 4") + "more",
+				line("GET", "/feed"),
+			} {
+				io.Copy(io.Discard, resp.Body)
+				io.WriteString(conn, request)
+				if resp, err = http.ReadResponse(responses, nil); err != nil {
+					t.Fatalf("%q: %v", request, err)
+				} else if resp.StatusCode != http.StatusOK {
+					t.Fatalf("%q: %s", request, resp.Status)
+				}
 			}
 		}
 		conn.Close()
+	}
+	if reused == 0 {
+		t.Error("no connection stayed open")
 	}
 }
 

@@ -68,11 +68,15 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, ticket gate.Tick
 	}()
 	r = r.WithContext(x.context(ctx))
 	control := http.NewResponseController(w)
+	streamed := r.ContentLength != 0 && !hasSmallBody(r)
 	interrupted := make(chan struct{})
 	stop := context.AfterFunc(ticket.Aborted, func() {
 		defer close(interrupted)
 		cancel()
-		_ = control.SetReadDeadline(time.Now())
+		// Otherwise only net/http is reading, and its timeout would cancel every later request of the connection.
+		if streamed {
+			_ = control.SetReadDeadline(time.Now())
+		}
 		_ = control.SetWriteDeadline(time.Now())
 	})
 	defer func() {
@@ -82,7 +86,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, ticket gate.Tick
 			_ = control.SetWriteDeadline(time.Time{})
 		}
 	}()
-	if r.ContentLength != 0 && !hasSmallBody(r) {
+	if streamed {
 		r.Body = &deadlineBody{r.Body, ctx, control, p.stall, &x.bodyFailed}
 		// The service may respond before it has read the body. Without full duplex, net/http would then discard the
 		// rest of the body, the transport would close its connection, and the outcome would be unknown. Afterwards
