@@ -212,31 +212,35 @@ func measuredLives(t *testing.T, c *Cluster, h *History) {
 // noExpiredInLists lists leases on every node while they expire, and finds none that is past its deadline.
 func noExpiredInLists(t *testing.T, c *Cluster, h *History) {
 	caller := newCaller(t, "listed", h)
-	ends := map[string]int64{}
-	for n := range 60 {
-		name := fmt.Sprintf("listed/%02d", n)
-		g := wantOK(t, caller.Acquire(t.Context(), c.Endpoint(n%c.Size()), name, time.Second))
-		ends[name] = g.Return + g.TTLMs*int64(time.Millisecond)
-	}
 	// Authority time is whole milliseconds.
 	const rounding = int64(time.Millisecond)
-	readings := 0
-	for left := len(ends); left > 0; readings++ {
-		left = 0
-		for _, i := range all(c) {
-			sent := h.Now()
-			names := list(t, c, i, "listed/", "linearizable")
-			for name := range names {
-				if sent > ends[name]+rounding {
-					t.Errorf("n%d lists %q %v after its end", i+1, name, time.Duration(sent-ends[name]))
-				}
-			}
-			left = max(left, len(names))
+	round, readings := 0, 0
+	eventually(t, "enough lists contain leases", func() error { // a slow machine needs several rounds
+		round++
+		ends := map[string]int64{}
+		for n := range 60 {
+			name := fmt.Sprintf("listed/%d/%02d", round, n)
+			g := wantOK(t, caller.Acquire(t.Context(), c.Endpoint(n%c.Size()), name, time.Second))
+			ends[name] = g.Return + g.TTLMs*int64(time.Millisecond)
 		}
-	}
-	if readings < 10 {
-		t.Errorf("only %d readings", readings)
-	}
+		for left := len(ends); left > 0; readings += min(left, 1) {
+			left = 0
+			for _, i := range all(c) {
+				sent := h.Now()
+				names := list(t, c, i, "listed/", "linearizable")
+				for name := range names {
+					if sent > ends[name]+rounding {
+						t.Errorf("n%d lists %q %v after its end", i+1, name, time.Duration(sent-ends[name]))
+					}
+				}
+				left = max(left, len(names))
+			}
+		}
+		if readings < 10 {
+			return fmt.Errorf("only %d readings", readings)
+		}
+		return nil
+	})
 }
 
 // grantThenKill kills the leader right after a 201. The lease survives the election with its token.

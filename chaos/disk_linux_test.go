@@ -82,7 +82,8 @@ func TestFullDisk(t *testing.T) {
 		disks := newDisks(t, 3, "has_journal")
 		c := startCluster(t, ClusterConfig{LogStore: store, Disks: disks})
 		h := NewHistory()
-		underLoad(t, eightClients(c), h, func() {
+		rules := somethingHappened(2)
+		underLoad(t, eightClients(c), h, rules, func() {
 			for _, leave := range []int64{20, 0} {
 				awaitSuccesses(t, h, 200)
 				full := awaitLeader(t, c, -1)
@@ -129,7 +130,7 @@ func TestFullDisk(t *testing.T) {
 		}
 		awaitReady(t, c, all(c)...)
 		wantOK(t, caller.Renew(t.Context(), c.Endpoint(0), "full", held.Token, time.Hour))
-		judge(t, h, somethingHappened(2))
+		judge(t, h, rules)
 	})
 }
 
@@ -152,7 +153,8 @@ func TestFrozenDisk(t *testing.T) {
 	disks := newDisks(t, 3, "has_journal")
 	c := startCluster(t, ClusterConfig{Disks: disks})
 	h := NewHistory()
-	underLoad(t, eightClients(c), h, func() {
+	rules := somethingHappened(1)
+	underLoad(t, eightClients(c), h, rules, func() {
 		for range size(1, 10) {
 			awaitSuccesses(t, h, 200)
 			frozen := awaitLeader(t, c, -1)
@@ -178,7 +180,7 @@ func TestFrozenDisk(t *testing.T) {
 	}
 	awaitReady(t, c, all(c)...)
 	caller.Get(t.Context(), c.Endpoint(leader), "frozen") // it must agree with the response
-	judge(t, h, somethingHappened(1))
+	judge(t, h, rules)
 }
 
 // A node that starts on a stalled disk reports that, and continues when the disk does.
@@ -208,7 +210,8 @@ func TestPowerCut(t *testing.T) {
 		disks := newDisks(t, 3, "has_journal")
 		c := startCluster(t, ClusterConfig{LogStore: store, Disks: disks})
 		h := NewHistory()
-		underLoad(t, eightClients(c), h, func() {
+		rules := somethingHappened(3)
+		underLoad(t, eightClients(c), h, rules, func() {
 			for range size(3, 50) {
 				awaitSuccesses(t, h, 200)
 				for i := range disks {
@@ -221,9 +224,8 @@ func TestPowerCut(t *testing.T) {
 				awaitReady(t, c, all(c)...)
 			}
 			awaitSuccesses(t, h, 200)
-			awaitLeast(t, h, somethingHappened(3))
 		})
-		judge(t, h, somethingHappened(3))
+		judge(t, h, rules)
 	})
 }
 

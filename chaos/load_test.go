@@ -25,7 +25,8 @@ func TestFailoverUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, ClusterConfig{})
 	h := NewHistory()
-	underLoad(t, eightClients(c), h, func() {
+	rules := Rules{Least: Least{OpAcquire: 20, OpHold: 2}, Late: 2 * time.Second}
+	underLoad(t, eightClients(c), h, rules, func() {
 		awaitSuccesses(t, h, 200)
 		old := awaitLeader(t, c, -1)
 		must(t, c.Kill(old))
@@ -42,7 +43,8 @@ func TestFailoverUnderLoad(t *testing.T) {
 		})
 		awaitSuccesses(t, h, 200)
 	})
-	judge(t, h, Rules{Least: Least{OpAcquire: 20, OpHold: 2, OpWatch: 1}, Late: 2 * time.Second})
+	rules.Least[OpWatch] = 1 // a watch is recorded only when it ends
+	judge(t, h, rules)
 }
 
 func TestStallInProgressIsRecordedAtStop(t *testing.T) {

@@ -22,10 +22,11 @@ func TestMembers(t *testing.T) {
 	must(t, err)
 	c := startCluster(t, ClusterConfig{Network: network})
 	h := NewHistory()
+	rules := somethingHappened(4)
 	caller := newCaller(t, "holder", h)
 	held := wantOK(t, caller.Acquire(t.Context(), c.Endpoint(0), "long/held", time.Hour))
 	clusterID := view(t, c, 0).ClusterID
-	underLoad(t, eightClients(c), h, func() {
+	underLoad(t, eightClients(c), h, rules, func() {
 		for _, one := range []struct {
 			name string
 			test func(*testing.T, *Cluster, *History)
@@ -49,7 +50,7 @@ func TestMembers(t *testing.T) {
 			t.Errorf("the lease had token %d, and has %d", held.Token, got.Token)
 		}
 	}
-	judge(t, h, somethingHappened(4))
+	judge(t, h, rules)
 }
 
 // newAddresses restarts the nodes at new addresses under their old names: one at a time, and then all at once.

@@ -200,19 +200,6 @@ func awaitSuccesses(t *testing.T, h *History, n int) {
 	})
 }
 
-// awaitLeast waits until the history has as many successes of each kind as the rules require.
-func awaitLeast(t *testing.T, h *History, rules Rules) {
-	t.Helper()
-	eventually(t, "enough requests succeed", func() error {
-		for _, v := range Check(h.Records(), Rules{Least: rules.Least}) {
-			if v.Invariant == "least" {
-				return errors.New(v.Detail)
-			}
-		}
-		return nil
-	})
-}
-
 func checkAgreement(t testing.TB, c *Cluster) {
 	ctx, cancel := context.WithTimeout(context.Background(), longStop)
 	defer cancel()
@@ -249,7 +236,7 @@ func eightClients(c *Cluster) Load {
 	}
 }
 
-// somethingHappened requires far fewer successes than the slowest machine achieves in one round.
+// somethingHappened requires successes of each kind, because an empty history proves nothing.
 func somethingHappened(rounds int) Rules {
 	return Rules{
 		Least: Least{OpAcquire: 20 * rounds, OpRenew: 10 * rounds, OpRelease: 10 * rounds, OpGet: 10 * rounds, OpNext: 20 * rounds},
@@ -257,8 +244,8 @@ func somethingHappened(rounds int) Rules {
 	}
 }
 
-// underLoad applies load while during runs.
-func underLoad(t *testing.T, load Load, h *History, during func()) {
+// underLoad applies load while during runs, and then until the history has the successes that the rules require.
+func underLoad(t *testing.T, load Load, h *History, rules Rules, during func()) {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -271,6 +258,14 @@ func underLoad(t *testing.T, load Load, h *History, during func()) {
 		<-done
 	}()
 	during()
+	eventually(t, "enough requests succeed", func() error {
+		for _, v := range Check(h.Records(), Rules{Least: rules.Least}) {
+			if v.Invariant == "least" {
+				return errors.New(v.Detail)
+			}
+		}
+		return nil
+	})
 }
 
 // newCaller returns a client whose connections close when the test ends.

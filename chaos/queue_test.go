@@ -492,12 +492,13 @@ func TestLeadershipRotatesUnderLoad(t *testing.T) {
 	h := NewHistory()
 	cl := clientOf(t, c, 0)
 	rounds := size(15, 500)
-	underLoad(t, eightClients(c), h, func() {
+	rules := somethingHappened(rounds/10 + 1)
+	underLoad(t, eightClients(c), h, rules, func() {
 		for i := range rounds {
 			_, err := cl.MoveLeader(t.Context(), fmt.Sprintf("n%d", i%c.Size()+1))
 			must(t, err)
 			awaitSuccesses(t, h, 20)
 		}
 	})
-	judge(t, h, somethingHappened(rounds/10+1))
+	judge(t, h, rules)
 }

@@ -18,9 +18,10 @@ func TestFailedNodeRejoinsByItsOwnHint(t *testing.T) {
 	slowParallel(t)
 	c := startCluster(t, ClusterConfig{LogStore: "wal"})
 	h := NewHistory()
+	rules := somethingHappened(3)
 	held := wantOK(t, newCaller(t, "holder", h).Acquire(t.Context(), c.Endpoint(0), "long/held", time.Hour))
 	clusterID := view(t, c, 0).ClusterID
-	underLoad(t, eightClients(c), h, func() {
+	underLoad(t, eightClients(c), h, rules, func() {
 		for _, trouble := range []struct {
 			what string
 			node int
@@ -51,7 +52,7 @@ func TestFailedNodeRejoinsByItsOwnHint(t *testing.T) {
 	if got := wantOK(t, newCaller(t, "reader", h).Get(t.Context(), c.Endpoint(1), "long/held")); got.Token != held.Token {
 		t.Errorf("the lease had token %d, and has %d", held.Token, got.Token)
 	}
-	judge(t, h, somethingHappened(3))
+	judge(t, h, rules)
 }
 
 // corruptLog changes some bytes in the middle of a stopped node's log.

@@ -160,8 +160,9 @@ func TestOldBackup(t *testing.T) {
 	slowParallel(t)
 	c := startCluster(t, ClusterConfig{})
 	h := NewHistory()
+	rules := somethingHappened(1)
 	cl := clientOf(t, c, 0)
-	underLoad(t, eightClients(c), h, func() {
+	underLoad(t, eightClients(c), h, rules, func() {
 		awaitSuccesses(t, h, 200)
 		var backup bytes.Buffer
 		must(t, cl.Backup(t.Context(), &backup, false))
@@ -178,5 +179,5 @@ func TestOldBackup(t *testing.T) {
 			awaitReady(t, c, i)
 		}
 	})
-	judge(t, h, somethingHappened(1))
+	judge(t, h, rules)
 }

@@ -60,12 +60,13 @@ func testUpgrade(t *testing.T, _, old string) {
 	c := startCluster(t, ClusterConfig{Binary: old})
 	level := view(t, c, 0).FeatureLevel
 	h := NewHistory()
+	rules := somethingHappened(3)
 	holder := newCaller(t, "holder", h)
 	held := wantOK(t, holder.Acquire(t.Context(), c.Endpoint(0), "long/held", time.Hour))
 	steps := func(prefix string, steps ...replacement) {
 		load := eightClients(c)
 		load.Prefix = prefix
-		underLoad(t, load, h, func() {
+		underLoad(t, load, h, rules, func() {
 			for _, s := range steps {
 				replace(t, c, h, s.node, s.binary)
 				if got := view(t, c, s.node).FeatureLevel; got != level && prefix != "last/" {
@@ -101,7 +102,7 @@ func testUpgrade(t *testing.T, _, old string) {
 	if got := wantOK(t, holder.Get(t.Context(), c.Endpoint(0), "long/held")); got.Token != held.Token {
 		t.Errorf("the lease had token %d, and has %d", held.Token, got.Token)
 	}
-	judge(t, h, somethingHappened(3))
+	judge(t, h, rules)
 }
 
 // TestFeatureLevel upgrades to a program with one more feature level. The level rises only when every member runs it.
@@ -112,6 +113,7 @@ func TestFeatureLevel(t *testing.T) {
 	must(t, err)
 	c := startCluster(t, ClusterConfig{})
 	h := NewHistory()
+	rules := somethingHappened(3)
 	level := fsm.NewestLevel
 	eventually(t, "the new cluster reaches its feature level", func() error {
 		if got := view(t, c, 0).FeatureLevel; got != level {
@@ -125,7 +127,7 @@ func TestFeatureLevel(t *testing.T) {
 			t.Errorf("the feature level is %d, and was %d: %+v", v.FeatureLevel, level, v)
 		}
 	}
-	underLoad(t, eightClients(c), h, func() {
+	underLoad(t, eightClients(c), h, rules, func() {
 		replace(t, c, h, 0, newer)
 		replace(t, c, h, 1, newer)
 		// By the time a node has joined, leaders have checked the members' levels many times.
@@ -170,7 +172,7 @@ func TestFeatureLevel(t *testing.T) {
 	c.Use(0, newer)
 	must(t, c.Start(0))
 	awaitReady(t, c, 0)
-	judge(t, h, somethingHappened(3))
+	judge(t, h, rules)
 }
 
 // voter returns a condition: n1 sees the member as a voter with the given health.
