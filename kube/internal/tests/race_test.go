@@ -339,8 +339,10 @@ func testTheSharedMarkReachesEveryAPIServer(t *testing.T, s *site) {
 		}
 		return config
 	}
+	// Each API server loads validating and mutating policies separately. These two creates need both.
 	eventually(t, func() error {
-		return mentions(s.create(t.Context(), as(1, 1), "late", metav1.DryRunAll), "fence stale")
+		return errors.Join(mentions(s.create(t.Context(), as(1, 1), "late", metav1.DryRunAll), "fence stale"),
+			s.create(t.Context(), as(1, first), "late", metav1.DryRunAll))
 	})
 	var late int
 	var windows []time.Duration
