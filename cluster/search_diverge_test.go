@@ -16,7 +16,7 @@ type corruption struct {
 	// proposer is that of the node at the time, if it led. Its responses are wrong until it notices. Those of any later
 	// one must be right.
 	proposer *proposer
-	served   atomic.Int64 // when the proposer last applied an entry
+	served   atomic.Int64 // when the proposer last applied an entry, or else when its state became wrong
 }
 
 // faultDiverge makes a node forget its leases and skip a token, as a bug in the state machine could.
@@ -33,6 +33,9 @@ func (s *search) faultDiverge(slot *slot) func() {
 	n.store.Snapshots.Exclusive.Unlock()
 	c := &corruption{process: p, at: time.Now(), proposer: n.leader.proposer.Load()}
 	s.note("  it leads: %v", c.proposer != nil)
+	if c.proposer != nil {
+		c.served.Store(sinceEpoch()) // a read whose entry is already applied may not have queried the state yet
+	}
 	s.corruption.Store(c)
 	corruptState(n, 1)
 	return nil
