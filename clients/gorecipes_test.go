@@ -40,12 +40,12 @@ func saveProgress(held *client.Held, save func(context.Context) error) error {
 func TestGoPageShowsTheTestedRecipes(t *testing.T) {
 	source, err := os.ReadFile("gorecipes_test.go")
 	must(t, err)
-	page, err := os.ReadFile("../docs/go-client.md")
+	page, err := os.ReadFile("../docs/develop/go-client.md")
 	must(t, err)
 	for _, name := range []string{"countEvents", "saveProgress"} {
 		recipe := regexp.MustCompile(`(?s)func ` + name + `\(.*?\n}\n`).Find(source)
 		if recipe == nil || !strings.Contains(string(page), string(recipe)) {
-			t.Errorf("%s differs from docs/go-client.md", name)
+			t.Errorf("%s differs from docs/develop/go-client.md", name)
 		}
 	}
 }

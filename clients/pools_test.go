@@ -20,16 +20,16 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// example returns the block of docs/pools.md that is in the given language and contains word.
+// example returns the block of docs/develop/pools.md that is in the given language and contains word.
 func example(t *testing.T, language, word string) string {
-	page, err := os.ReadFile("../docs/pools.md")
+	page, err := os.ReadFile("../docs/develop/pools.md")
 	must(t, err)
 	for _, block := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
 		if strings.Contains(block[1], word) {
 			return block[1]
 		}
 	}
-	t.Fatalf("docs/pools.md has no %s example with %q", language, word)
+	t.Fatalf("docs/develop/pools.md has no %s example with %q", language, word)
 	return ""
 }
 
@@ -38,7 +38,7 @@ func TestPoolsPageShowsTheTestedGoCode(t *testing.T) {
 	must(t, err)
 	for _, name := range []string{"holdForWriting", "reportOnce"} {
 		if !strings.Contains(string(source), example(t, "go", name)) {
-			t.Errorf("%s differs from docs/pools.md", name)
+			t.Errorf("%s differs from docs/develop/pools.md", name)
 		}
 	}
 }

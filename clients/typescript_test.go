@@ -62,7 +62,7 @@ func TestTypeScriptLibraries(t *testing.T) {
 	socket := startMariaDB(t, "CREATE DATABASE shop; USE shop; "+payments)
 	guardPayments(t, "mysql://root@/shop?socket="+socket)
 	env := []string{guardedPostgres(t), "MYSQL_URL=mysql://root@localhost/shop?socketPath=" + socket}
-	run(t, env, "node", recipes, "../docs/typescript-client.md")
+	run(t, env, "node", recipes, "../docs/develop/typescript-client.md")
 	run(t, env, "node", nodeScript(t, "mysql.test.js"))
 }
 

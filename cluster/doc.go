@@ -38,5 +38,6 @@
 // Nodes compare digests of their states. One that a majority contradicts stops serving (safety_divergence.go), and a leader
 // serves only while a quorum has confirmed its digest (lead_confirm.go) and it makes progress (lead_term.go).
 //
-// The internal packages hold storage, peer networking, the Raft transport and bootstrap. See docs/architecture.md.
+// The internal packages hold storage, peer networking, the Raft transport and bootstrap. See
+// docs/internals/architecture.md.
 package cluster

@@ -20,9 +20,9 @@ import (
 	"github.com/highwater/highwater/cluster/internal/storage"
 )
 
-// TestRandomFaultsBreakNoInvariant is the random search that docs/chaos.md describes. As a worker of scripts/simulate,
-// it makes one run below the current directory. Otherwise a seed fixes only the mix of a run, because the Go runtime
-// is random too.
+// TestRandomFaultsBreakNoInvariant is the random search that docs/internals/simulation.md describes. As a worker of
+// scripts/simulate, it makes one run below the current directory. Otherwise a seed fixes only the mix of a run, because
+// the Go runtime is random too.
 func TestRandomFaultsBreakNoInvariant(t *testing.T) {
 	if text := os.Getenv("HIGHWATER_SEED"); text != "" {
 		seed, err := strconv.ParseUint(text, 10, 64)

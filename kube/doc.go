@@ -15,5 +15,5 @@
 //
 // [Lock.Wrap] adds the fencing token to every write, and the admission policies in guard.yaml reject older tokens.
 // [Reconciler] and [Lock.Context] put the token into a context, for the guards of package fence.
-// docs/controllers.md says how to install the guard, and what it cannot stop.
+// docs/develop/controllers.md says how to install the guard, and what it cannot stop.
 package kube

@@ -26,8 +26,8 @@ var daemonCommands = []string{"serve", "dev", "fence proxy"}
 // stalled disk. After it, the process exits regardless.
 const exitMargin = 5 * time.Second
 
-// daemon is the process of a long-running command. It buffers all output and handles signals, as docs/serve.md
-// describes.
+// daemon is the process of a long-running command. It buffers all output and handles signals, as
+// docs/reference/serve.md describes.
 type daemon struct {
 	command        string
 	stdout, stderr *logbuf.Writer

@@ -22,12 +22,12 @@ variables, output and exit codes.
 
 `
 
-// This test keeps docs/commands.md equal to the commands.
+// This test keeps docs/reference/commands.md equal to the commands.
 func TestCommandReferenceMatchesTheCommands(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("the help differs on Windows")
 	}
-	const path = "../../docs/commands.md"
+	const path = "../../docs/reference/commands.md"
 	want := commandReference(newParser(t.Context(), &streams{Out: io.Discard, Err: io.Discard}).Model.Leaves(true))
 	page, err := os.ReadFile(path)
 	if *updateDocs {

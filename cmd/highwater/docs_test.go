@@ -14,7 +14,7 @@ import (
 func TestDocsPrintWhatTheyShow(t *testing.T) {
 	t.Parallel()
 	fullSuiteOnly(t)
-	for _, page := range []string{"docs/leases.md", "README.md"} {
+	for _, page := range []string{"docs/reference/http-api.md", "README.md"} {
 		t.Run(page, func(t *testing.T) { runDoc(t, page) })
 	}
 }
@@ -48,12 +48,12 @@ func runDoc(t *testing.T, page string) {
 	})
 }
 
-// This test runs docs/first-cluster.md as it stands, ports and all, in a
+// This test runs docs/operate/first-cluster.md as it stands, ports and all, in a
 // network of its own.
 func TestFirstClusterWorksAsPrinted(t *testing.T) {
 	t.Parallel()
 	sh := newIsolatedShell(t)
-	sh.follow("docs/first-cluster.md", nil, func(_, c string) string {
+	sh.follow("docs/operate/first-cluster.md", nil, func(_, c string) string {
 		if strings.HasPrefix(c, "go build") {
 			return `(cd "$CHECKOUT"; ` + strings.Replace(c, "/usr/local/bin", t.TempDir(), 1) + ")"
 		}

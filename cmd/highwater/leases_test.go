@@ -6,5 +6,5 @@ import "testing"
 func TestDocsOfPools(t *testing.T) {
 	t.Parallel()
 	fullSuiteOnly(t)
-	runDoc(t, "docs/pools.md")
+	runDoc(t, "docs/develop/pools.md")
 }

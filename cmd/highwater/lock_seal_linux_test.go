@@ -140,7 +140,7 @@ func testLockWaits(t *testing.T, endpoint string) {
 			c.matches("result", `^\d+\n$`)
 		},
 		"not at all in the documented crontab line": func(c *lockCase) {
-			page, err := os.ReadFile("../../docs/lock.md")
+			page, err := os.ReadFile("../../docs/develop/lock.md")
 			c.must(err)
 			line := regexp.MustCompile(`(?m)^\S+ \* \* \* \* (highwater lock .* -- )\S+$`).FindSubmatch(page)
 			cron := string(line[1]) + "echo ran >>mail 2>&1"

@@ -6,7 +6,7 @@ import (
 )
 
 // machines defines stand-ins for ssh, scp, systemctl and journalctl, and prepares four hosts with one address each, as
-// in docs/first-cluster.md. Each host has its own binary, which starts as this one.
+// in docs/operate/first-cluster.md. Each host has its own binary, which starts as this one.
 const machines = `
 for i in 1 2 3 4 5; do ip addr add 10.0.0.$i/32 dev lo; done
 export MACHINES=$PWD PATH=$PWD/bin:$PATH

@@ -39,7 +39,7 @@ func TestAlertsFireWhenTheyShould(t *testing.T) {
 
 // documented checks that every metric in the docs exists, and that all follow the naming conventions.
 func (s *secured) documented(t *testing.T) {
-	text, err := os.ReadFile("../../docs/observability.md")
+	text, err := os.ReadFile("../../docs/operate/observability.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// This test keeps the table in docs/serve.md equal to the flags.
+// This test keeps the table in docs/reference/serve.md equal to the flags.
 func TestServeReferenceMatchesTheFlags(t *testing.T) {
-	const path = "../../docs/serve.md"
+	const path = "../../docs/reference/serve.md"
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

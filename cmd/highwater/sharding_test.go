@@ -22,7 +22,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The sh blocks of docs/sharding.md, in order, after the one that sets variables.
+// The sh blocks of docs/operate/sharding.md, in order, after the one that sets variables.
 const (
 	closeSource = iota + 1
 	drainSource
@@ -109,7 +109,7 @@ func (s *sharding) client(key string, urls ...string) *client.Client {
 // move runs steps of the document, and waits until the target has reloaded its auth files.
 func (s *sharding) move(from, to shard, steps ...int) {
 	s.Helper()
-	text, err := os.ReadFile("../../docs/sharding.md")
+	text, err := os.ReadFile("../../docs/operate/sharding.md")
 	s.check(err)
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(text), -1)
 	if len(blocks) != openTarget+1 {

@@ -152,7 +152,7 @@ func TestDeployedVariablesAreAllKnown(t *testing.T) {
 	}
 	forClients := map[string]bool{"HIGHWATER_API_KEY": true, "HIGHWATER_ENDPOINTS": true, "HIGHWATER_TLS_CA": true}
 	root := filepath.Join("..", "..")
-	for _, file := range []string{"docker-compose.yml", "docs/deploy/kubernetes.yaml", "docs/deploy/highwater.service", "docs/first-cluster.md"} {
+	for _, file := range []string{"docker-compose.yml", "docs/deploy/kubernetes.yaml", "docs/deploy/highwater.service", "docs/operate/first-cluster.md"} {
 		text, err := os.ReadFile(filepath.Join(root, file))
 		if err != nil {
 			t.Fatal(err)

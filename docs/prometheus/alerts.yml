@@ -179,7 +179,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps reaching its limit of {{ $labels.limit }}"
-          description: Requests are delayed or refused. See docs/limits.md.
+          description: Requests are delayed or refused. See docs/reference/limits.md.
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-limit-is-reached
       - alert: HighwaterOldKeys
         expr: highwater_old_api_keys == 1

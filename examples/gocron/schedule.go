@@ -1,5 +1,5 @@
-// Package schedule is the gocron recipe of docs/pools.md. It is a module of its own, so that Highwater does not depend
-// on gocron.
+// Package schedule is the gocron recipe of docs/develop/pools.md. It is a module of its own, so that Highwater does not
+// depend on gocron.
 package schedule
 
 import (

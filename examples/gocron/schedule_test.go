@@ -72,10 +72,10 @@ func TestOneHostRunsEachPeriodWithItsToken(t *testing.T) {
 func TestManualShowsThisCode(t *testing.T) {
 	source, err := os.ReadFile("schedule.go")
 	check(t, err)
-	page, err := os.ReadFile("../../docs/pools.md")
+	page, err := os.ReadFile("../../docs/develop/pools.md")
 	check(t, err)
 	_, recipe, _ := strings.Cut(string(source), "\nfunc ")
 	if !strings.Contains(string(page), "```go\nfunc "+recipe+"```") {
-		t.Error("docs/pools.md differs from schedule.go")
+		t.Error("docs/develop/pools.md differs from schedule.go")
 	}
 }

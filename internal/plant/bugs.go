@@ -14,8 +14,8 @@ const (
 	fsm     = "fsm/*.go"
 )
 
-// Simulation has the bugs of scripts/simulate -without, each named after the fix that it takes out. docs/chaos.md
-// describes them.
+// Simulation has the bugs of scripts/simulate -without, each named after the fix that it takes out.
+// docs/internals/simulation.md describes them.
 var Simulation = map[string][]Edit{
 	"commit-limit":      {{raftnet, "func limitCommit(req *raft.AppendEntriesRequest) {", "$0 if BUG { return };"}},
 	"compacted-entries": {{raftnet, "t.dropCompacted(req)", "if !BUG { $0 }"}},

@@ -14,7 +14,7 @@ func TestPackagesCarryTheSameNumber(t *testing.T) {
 		{"deploy/helm/highwater/Chart.yaml", `(?m)^appVersion: v(\S+)`},
 		{"clients/python/pyproject.toml", `(?m)^version = "(.*)"`},
 		{"clients/typescript/package.json", `(?m)^  "version": "(.*)"`},
-		{"docs/typescript-client.md", `highwater-(\d\S*)\.tgz`},
+		{"docs/develop/typescript-client.md", `highwater-(\d\S*)\.tgz`},
 	} {
 		text, err := os.ReadFile(filepath.Join("../..", p.file))
 		if err != nil {

@@ -25,7 +25,7 @@ Examples:
 	scripts/compare throughput --systems highwater,baseline --rows cycle-64
 	scripts/compare failover --systems go-client --nodes 3
 	scripts/compare distant --round-trips 4ms --fsync-delay 0 --rows leader-16
-	scripts/compare chart docs/performance.md > docs/performance.svg`
+	scripts/compare chart docs/reference/performance.md > docs/reference/performance.svg`
 
 type commands struct {
 	Run   options `cmd:"" default:"withargs" help:"Measure (the default). For sections and flags: run --help."`

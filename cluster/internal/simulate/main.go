@@ -24,7 +24,7 @@ import (
 const usage = `usage: scripts/simulate [FLAGS] [DURATION]
 
 Runs clusters under random faults in simulated time, for DURATION (default 2m, or no limit with -runs).
-The exit code is 0 without violations, 1 with any, and 2 after an error. See docs/chaos.md.
+The exit code is 0 without violations, 1 with any, and 2 after an error. See docs/internals/simulation.md.
 
 `
 

@@ -1,7 +1,7 @@
 """When and where the attempts of a call are sent. It does no I/O and reads no clock. Times are in seconds.
 
-A port of client/internal/policy/call.go. docs/writing-a-client.md states the rules, and clients/testdata/retries.json
-defines them.
+A port of client/internal/policy/call.go. docs/reference/writing-a-client.md states the rules, and
+clients/testdata/retries.json defines them.
 """
 
 import math
