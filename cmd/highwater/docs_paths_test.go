@@ -1,0 +1,82 @@
+package main
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// releasedPaths has the files below docs that a release names in its alerts, errors, SQL, units, chart or source
+// comments, each with the headings that it names. Users keep those texts after an upgrade, so never remove an entry.
+var releasedPaths = map[string][]string{
+	"architecture.md":                  {"#feature-levels"},
+	"chaos.md":                         nil,
+	"controllers.md":                   nil,
+	"decisions/0009-feature-levels.md": nil,
+	"deploy.md": {
+		"#grow-the-volumes", "#rebuild-from-a-backup", "#replace-a-lost-volume", "#upgrade", "#workload-identity",
+	},
+	"deploy/highwater.service":      nil,
+	"deploy/kubernetes.yaml":        nil,
+	"first-cluster.md":              nil,
+	"guards/mysql.md":               nil,
+	"guards/postgresql-recovery.md": {"#restore-over-a-guard", "#take-over-an-owners-guard"},
+	"guards/postgresql.md":          nil,
+	"guards/verify.md":              nil,
+	"incidents.md": {
+		"#a-certificate-has-expired", "#a-lease-is-stuck", "#a-limit-is-reached", "#a-node-is-unhealthy",
+		"#api-keys-are-refused", "#disk-problems", "#diverged-state", "#log-lines-are-dropped", "#no-leader",
+		"#nodes-are-missing", "#requests-fail", "#split-brain", "#the-cluster-is-slow",
+		"#volumes-or-machines-were-restored-from-snapshots",
+	},
+	"install.md":                nil,
+	"limits.md":                 nil,
+	"operations.md":             {"#diverged-state", "#split-brain"},
+	"performance.md":            nil,
+	"pools.md":                  nil,
+	"prometheus/alerts.yml":     nil,
+	"prometheus/prometheus.yml": nil,
+	"serve.md":                  nil,
+	"writing-a-client.md":       nil,
+}
+
+// isPointer reports whether a page only keeps a released path working.
+func isPointer(page string) bool { return strings.HasPrefix(page, "Moved to [") }
+
+func TestManualKeepsThePathsThatReleasesName(t *testing.T) {
+	// Messages name sections of these pages in words, not by URL, so a link to the section's new place is enough.
+	mayLink := map[string]bool{"operations.md": true, "guards/postgresql.md": true}
+	for name, fragments := range releasedPaths {
+		page, err := os.ReadFile("../../docs/" + name)
+		if err != nil {
+			t.Error(err)
+			continue
+		}
+		for _, fragment := range fragments {
+			linked := mayLink[name] && strings.Contains(string(page), fragment+")")
+			if !linked && !slices.Contains(anchors(string(page)), fragment) {
+				t.Errorf("docs/%s lacks %s, which a release names", name, fragment)
+			}
+		}
+	}
+}
+
+func TestManualHasThePagesThatTheSourceNames(t *testing.T) {
+	pages := repositoryFiles(t, ".md")
+	reference := regexp.MustCompile(`\b(docs/[\w/-]+\.md)(#[\w-]+)?`)
+	for _, suffix := range []string{".go", ".sql", ".yml", ".yaml", ".service", ".env"} {
+		for name, text := range repositoryFiles(t, suffix) {
+			if !strings.Contains(text, "docs/") {
+				continue
+			}
+			for _, m := range reference.FindAllStringSubmatch(text, -1) {
+				page, ok := pages[m[1]]
+				if !ok || isPointer(page) || m[2] != "" && !slices.Contains(anchors(page), m[2]) {
+					t.Errorf("%s names %s, which has moved or does not exist", name, m[0])
+				}
+			}
+		}
+	}
+}
