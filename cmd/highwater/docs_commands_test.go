@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -18,7 +19,7 @@ const commandsHead = `# Command reference
 <!-- Generated from the commands: go test ./cmd/highwater -run TestCommandReference -update-docs -->
 
 This page has the same content as ` + "`highwater COMMAND --help`" + `. See [Command line](cli.md) for environment
-variables, output and exit codes.
+variables, output and exit codes. Arguments are listed in order, with brackets around optional ones.
 
 `
 
@@ -41,59 +42,105 @@ func TestCommandReferenceMatchesTheCommands(t *testing.T) {
 }
 
 func commandReference(commands []*kong.Node) string {
-	// The flags that list has in common with status are those of every command that calls a cluster.
-	flagsOf := func(name string) []*kong.Flag {
-		return commands[slices.IndexFunc(commands, func(c *kong.Node) bool { return c.Path() == name })].Flags
+	command := func(name string) *kong.Node {
+		return commands[slices.IndexFunc(commands, func(c *kong.Node) bool { return c.Path() == name })]
 	}
 	within := func(flags []*kong.Flag) func(*kong.Flag) bool {
 		return func(f *kong.Flag) bool {
 			return slices.ContainsFunc(flags, func(g *kong.Flag) bool { return f.Name == g.Name && f.Help == g.Help })
 		}
 	}
-	common := slices.DeleteFunc(slices.Clone(flagsOf("list")), func(f *kong.Flag) bool {
-		return !within(flagsOf("status"))(f)
+	// The flags that list has in common with status are those of every command that calls a cluster.
+	common := slices.DeleteFunc(slices.Clone(command("list").Flags), func(f *kong.Flag) bool {
+		return !within(command("status").Flags)(f)
 	})
+	target := command("fence status").Positional[0]
 
-	var index, sections strings.Builder
+	var index, subsets []string
+	exceptions := map[string][]string{} // the commands that take each subset of the common flags
+	var sections strings.Builder
 	for _, c := range commands {
 		name := c.Path()
-		fmt.Fprintf(&index, "| [`%s`](#%s) | %s |\n", name, strings.ReplaceAll(name, " ", "-"), helpCell(c.Help))
-		usage := "highwater " + name
-		for _, arg := range c.Positional {
-			usage += " " + arg.Summary()
-		}
-		fmt.Fprintf(&sections, "\n## %s\n\n%s\n\n```text\n%s [flags]\n", name, helpCell(c.Help), usage)
-		if c.Detail != "" {
-			fmt.Fprintf(&sections, "\n%s\n", strings.Trim(c.Detail, "\n"))
-		}
-		sections.WriteString("```\n")
-		if len(c.Positional) > 0 {
-			sections.WriteString("\n| Argument | Meaning |\n|---|---|\n")
-		}
-		for _, arg := range c.Positional {
-			fmt.Fprintf(&sections, "| `<%s>` | %s |\n", arg.Name, helpCell(arg.Help))
+		if group, _, nested := strings.Cut(name, " "); !nested || c.Parent.Children[0] == c {
+			index = append(index, fmt.Sprintf("[%s](#%s)", group, strings.ReplaceAll(name, " ", "-")))
 		}
 		flags := slices.Concat(c.AllFlags(true)[1:]...) // the first group has --help and --version
-		own := slices.DeleteFunc(slices.Clone(flags), within(common))
-		if len(flags)-len(own) < len(common) {
-			own = flags
+		if taken := flagNames(common, within(flags)); len(taken) < len(common) {
+			subset := cmp.Or(strings.Join(taken, ", "), "none")
+			if exceptions[subset] == nil {
+				subsets = append(subsets, subset)
+			}
+			exceptions[subset] = append(exceptions[subset], "`"+name+"`")
 		}
-		if name == "serve" {
-			sections.WriteString("\nSee [its flags](serve.md#flags).\n")
-		} else if len(own) > 0 {
-			sections.WriteString(strings.TrimSuffix(flagTable(own), "\n"))
-		}
-		if len(own) < len(flags) {
-			sections.WriteString("\nIt takes the [common flags](#common-flags).\n")
-		}
+		sections.WriteString(commandSection(c, slices.DeleteFunc(flags, within(common)), target))
 	}
-	return commandsHead + "| Command | Purpose |\n|---|---|\n" + index.String() +
-		"\n## Common flags\n\nThe commands that call a cluster take these.\n" +
-		strings.TrimSuffix(flagTable(common), "\n") + sections.String()
+
+	page := commandsHead + strings.Join(index, ",\n") + "\n\n## Common flags\n\n" + flagList(common) +
+		"\nEvery command takes all of these, except:\n\n| Commands | Common flags |\n|---|---|\n"
+	for _, subset := range subsets {
+		page += fmt.Sprintf("| %s | %s |\n", strings.Join(exceptions[subset], ", "), subset)
+	}
+	return page + "\n## Targets\n\n" + helpText(target.Help) + "\n" + sections.String()
 }
 
-// helpCell formats help text for Markdown.
-func helpCell(help string) string {
-	help = regexp.MustCompile(`--[a-z-]+|HIGHWATER_\w+`).ReplaceAllString(help, "`$0`")
-	return strings.NewReplacer("|", `\|`, "\n", " ", "<", "&lt;").Replace(help)
+// commandSection describes a command with its own flags. It links to an argument that equals target.
+func commandSection(c *kong.Node, flags []*kong.Flag, target *kong.Positional) string {
+	section := fmt.Sprintf("\n## %s\n\n%s\n", c.Path(), helpText(c.Help))
+	if c.Path() == "serve" {
+		return section + "See [its flags](serve.md#flags).\n"
+	}
+	if c.Detail != "" {
+		section += "\n```text\n" + strings.Trim(c.Detail, "\n") + "\n```\n"
+	}
+	var list string
+	for _, arg := range c.Positional {
+		help := helpText(arg.Help)
+		if arg.Help == target.Help {
+			help = "[Guarded store](#targets)."
+		}
+		list += fmt.Sprintf("- `%s`: %s\n", arg.Summary(), help)
+	}
+	if list += flagList(flags); list != "" {
+		section += "\n" + list
+	}
+	return section
+}
+
+func flagNames(flags []*kong.Flag, keep func(*kong.Flag) bool) (names []string) {
+	for _, flag := range flags {
+		if keep(flag) {
+			names = append(names, "`--"+flag.Name+"`")
+		}
+	}
+	return names
+}
+
+func flagList(flags []*kong.Flag) (list string) {
+	for _, flag := range flags {
+		if flag.Hidden {
+			continue
+		}
+		var note string
+		switch {
+		case flag.Required && len(flag.Xor) > 0:
+			note = " (" + strings.Join(flagNames(flags, func(f *kong.Flag) bool {
+				return slices.Equal(f.Xor, flag.Xor)
+			}), " or ") + " is required)"
+		case flag.Required:
+			note = " (required)"
+		case flag.HasDefault:
+			note = " (default `" + flag.Default + "`)"
+		}
+		help := helpText(strings.TrimSuffix(flag.Help, " Default: "+flag.Default+"."))
+		list += fmt.Sprintf("- `--%s`%s: %s\n", strings.TrimSpace(flag.Name+" "+flag.PlaceHolder), note, help)
+	}
+	return list
+}
+
+// helpCode matches flags, variables and quoted commands, but not a SQL string such as 'invoices/'.
+var helpCode = regexp.MustCompile(`(--[a-z-]+|HIGHWATER_\w+|/debug/\S+)|\B'([^' /]+(?: [\w-]+)*)'`)
+
+// helpText formats help for Markdown.
+func helpText(help string) string {
+	return strings.NewReplacer("\n", " ", "<", "&lt;").Replace(helpCode.ReplaceAllString(help, "`$1$2`"))
 }
