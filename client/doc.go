@@ -33,6 +33,44 @@
 // Any node serves any request. The client uses one endpoint until it fails or is slow to respond, and then also
 // sends the request to the next one. Idempotency keys, generated unless the caller sets one, make that safe.
 //
+// After Config.RetryFor no more attempts start, except for waits, background renewals and open event streams.
+// Some calls have rules of their own:
+//
+//   - Next without a Key fails over after 2 s, and may then skip values.
+//   - Backups and cluster changes fail over after 6 s. Restore, RemoveNode and MoveLeader without a target are never
+//     repeated after an unknown outcome.
+//   - An event stream that is silent for two heartbeats resumes at the next endpoint.
+//   - Beyond 200 waiters, a wait is resent less often, so a frozen node may cost it its place.
+//
+// After four writes through a follower, the client probes the other endpoints for the leader. It repeats the search
+// after 1 s, doubling to once a minute until the leader changes. With one endpoint or OneAttempt it sends no probes.
+//
+// # Batching
+//
+// With more than four calls in progress, the client combines Acquire, Renew, Release and Next calls into batches. A
+// call then waits for the previous request of its kind, for at most 10 ms, or up to 1 s for background renewals and
+// while the cluster is slow. An invalid or forbidden call fails alone. Calls with a Key, Wait, With, Limit, MinHold or
+// httptrace context are never batched, nor is the acquire of [HeldSession.Hold]. See also Config.DisableBatching.
+//
+//   - A call whose context ends before its batch is sent is not applied. After that, its outcome is unknown: retries
+//     still include it, and the client releases a lease that one returns for it.
+//   - If the first attempt is not applied, as when a proxy blocks /v1/batch, each call is sent alone. Renewals and
+//     releases stay together during an outage or overload.
+//   - If an attempt's outcome is unknown, the batch is retried. Acquires share one idempotency key.
+//   - The earliest deadline among the calls sets the failover delay for all.
+//   - A renewal without a result after 1 s, or a quarter of the time to its deadline, is also sent alone, four at a
+//     time.
+//   - A grant that arrives after half of its TTL is renewed before Acquire returns.
+//
+// # Connections
+//
+// The client honours HTTP_PROXY and HTTPS_PROXY, and keeps idle connections for a minute. Waits may use half of the
+// process's limit on open files. Other calls may use a quarter, of which a quarter is only for renewals and releases.
+// Each event stream and backup has its own connection. With Config.HTTP none of this applies, and its own limits must
+// leave room for renewals.
+//
+// A wait with the caller's Key goes straight to the cluster, however many of the client's waits are there.
+//
 // # Deadlines
 //
 // A lease's deadline counts from before the request was sent, so it is never later than the cluster's. A process can
