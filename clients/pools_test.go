@@ -36,10 +36,8 @@ func example(t *testing.T, language, word string) string {
 func TestPoolsPageShowsTheTestedGoCode(t *testing.T) {
 	source, err := os.ReadFile("recipes_test.go")
 	must(t, err)
-	for _, name := range []string{"holdForWriting", "reportOnce"} {
-		if !strings.Contains(string(source), example(t, "go", name)) {
-			t.Errorf("%s differs from docs/develop/pools.md", name)
-		}
+	if !strings.Contains(string(source), example(t, "go", "reportOnce")) {
+		t.Error("reportOnce differs from docs/develop/pools.md")
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// These are the Go examples of docs/develop/pools.md. TestPoolsPageShowsTheTestedGoCode compares them with the page.
+// These are the Go recipes of docs/develop/pools.md, which links to the first two and shows reportOnce.
 
 const maxReaders = 8
 

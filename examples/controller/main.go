@@ -1,5 +1,5 @@
 // Command controller is a controller-runtime program whose leader is fenced. It keeps a copy of each ConfigMap that
-// has the label example.com/mirror. docs/develop/controllers.md says how to run it.
+// has the label example.com/mirror. README.md says how to run it.
 package main
 
 import (

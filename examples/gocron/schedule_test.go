@@ -2,8 +2,6 @@ package schedule
 
 import (
 	"context"
-	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -66,16 +64,5 @@ func TestOneHostRunsEachPeriodWithItsToken(t *testing.T) {
 		}
 		last = tokens[0].Number
 		clienttest.Revoke(t, c, "cron/report") // the node's clock is real, so end the minimum hold
-	}
-}
-
-func TestManualShowsThisCode(t *testing.T) {
-	source, err := os.ReadFile("schedule.go")
-	check(t, err)
-	page, err := os.ReadFile("../../docs/develop/pools.md")
-	check(t, err)
-	_, recipe, _ := strings.Cut(string(source), "\nfunc ")
-	if !strings.Contains(string(page), "```go\nfunc "+recipe+"```") {
-		t.Error("docs/develop/pools.md differs from schedule.go")
 	}
 }
