@@ -216,9 +216,7 @@ func (c Config) withDefaults() Config {
 	c.LeaderWait = cmp.Or(c.LeaderWait, DefaultLeaderWait)
 	c.MaxWait = cmp.Or(c.MaxWait, DefaultMaxWait)
 	c.MinVoters = cmp.Or(c.MinVoters, leastVoters)
-	if c.Logger == nil {
-		c.Logger = hclog.NewNullLogger()
-	}
+	c.Logger = cmp.Or(c.Logger, hclog.NewNullLogger())
 	if c.Now == nil {
 		c.Now = time.Now
 	}

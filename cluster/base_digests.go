@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 )
@@ -49,19 +50,14 @@ func (l *digestLog) reset(d digestAt) {
 func (l *digestLog) compare(other digestAt) verdict {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	at, found := slices.BinarySearchFunc(l.recent, other, func(a, b digestAt) int { return cmp.Compare(a.index, b.index) })
 	switch {
-	case len(l.recent) == 0 || other.index > l.recent[len(l.recent)-1].index:
+	case at == len(l.recent):
 		return verdictAhead
-	case other.index < l.recent[0].index:
+	case at == 0 && !found:
 		return verdictUnknown
-	}
-	for _, own := range slices.Backward(l.recent) {
-		if own.index <= other.index {
-			if own == other {
-				return verdictAgrees
-			}
-			break
-		}
+	case l.recent[at] == other:
+		return verdictAgrees
 	}
 	return verdictDiffers
 }

@@ -26,7 +26,7 @@ type lifecycle struct {
 
 	failOnce sync.Once
 	done     chan struct{}
-	err      error
+	err      task.Value[error]
 
 	closeOnce sync.Once
 	closeErr  error
@@ -57,7 +57,7 @@ func (l *lifecycle) beginShutdown() {
 // fail records a fatal error and stops all work. Raft's goroutines call it, so it must not wait for them.
 func (l *lifecycle) fail(err error) {
 	l.failOnce.Do(func() {
-		l.err = err
+		l.err.Store(err)
 		close(l.done)
 		l.cancel()
 		l.logError("stopping after a fatal error", err)

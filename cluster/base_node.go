@@ -54,20 +54,11 @@ const stallTimeout = 5 * time.Second
 
 func (n *baseLayer) stallTimeout() time.Duration { return max(stallTimeout, 4*n.cfg.RaftTimeout) }
 
-// healthyContact is how long a member may be silent and still count as healthy.
-const healthyContact = 3 * time.Second
-
 // pollTimeout bounds one round of status queries. A TLS dial takes three round trips.
 func (n *baseLayer) pollTimeout() time.Duration { return max(peer.PollInterval, 4*n.cfg.RaftTimeout) }
 
 // members returns the latest configuration in the log, which may be uncommitted.
-func (n *baseLayer) members() member.List {
-	r := n.raft.Load()
-	if r == nil {
-		return nil
-	}
-	return member.FromRaft(r.GetConfiguration().Configuration())
-}
+func (n *baseLayer) members() member.List { return member.Of(n.raft.Load()) }
 
 const surveyTimeout = 2 * time.Second
 

@@ -26,20 +26,26 @@ const (
 // at 1, and nodes ignore unknown IDs, so notices need no feature level.
 const noticeID = 0
 
-var errFrame = errors.New("malformed frame")
+var (
+	errFrame     = errors.New("malformed frame")
+	errTruncated = fmt.Errorf("%w: truncated", errFrame)
+)
 
 func appendRequests(dst []byte, calls []*call) []byte {
 	dst = append(dst, 0, 0, 0, 0)
 	dst = binary.AppendUvarint(dst, calls[0].term)
 	dst = binary.AppendUvarint(dst, uint64(len(calls)))
 	for _, c := range calls {
-		dst = binary.AppendUvarint(dst, c.id)
-		dst = append(dst, byte(c.kind))
-		dst = binary.AppendUvarint(dst, uint64(len(c.data)))
-		dst = append(dst, c.data...)
+		dst = appendItem(dst, c.id, byte(c.kind), c.data)
 	}
 	binary.BigEndian.PutUint32(dst, uint32(len(dst)-4))
 	return dst
+}
+
+// appendItem encodes a request with its kind, or a response with its outcome.
+func appendItem(dst []byte, id uint64, tag byte, data []byte) []byte {
+	dst = append(binary.AppendUvarint(dst, id), tag)
+	return append(binary.AppendUvarint(dst, uint64(len(data))), data...)
 }
 
 // readFrame returns the body of the next frame in a new slice.
@@ -72,10 +78,20 @@ func (f *frameReader) finish() error {
 	return f.err
 }
 
+// take returns the next n bytes, which alias the frame.
+func (f *frameReader) take(n uint64) (v []byte) {
+	if n > uint64(len(f.b)) {
+		f.b, f.err = nil, errTruncated
+		return nil
+	}
+	v, f.b = f.b[:n:n], f.b[n:]
+	return v
+}
+
 func (f *frameReader) uvarint() uint64 {
 	v, n := binary.Uvarint(f.b)
 	if n <= 0 {
-		f.fail()
+		f.b, f.err = nil, errTruncated
 		return 0
 	}
 	f.b = f.b[n:]
@@ -83,40 +99,11 @@ func (f *frameReader) uvarint() uint64 {
 }
 
 func (f *frameReader) byte() byte {
-	if len(f.b) == 0 {
-		f.fail()
-		return 0
+	if v := f.take(1); v != nil {
+		return v[0]
 	}
-	v := f.b[0]
-	f.b = f.b[1:]
-	return v
+	return 0
 }
 
-// bytes reads a length-prefixed slice that aliases the frame.
-func (f *frameReader) bytes() []byte {
-	n := f.uvarint()
-	if n > uint64(len(f.b)) {
-		f.fail()
-		return nil
-	}
-	v := f.b[:n:n]
-	f.b = f.b[n:]
-	return v
-}
-
-// count reads the number of requests, each of which takes at least three bytes.
-func (f *frameReader) count() int {
-	n := f.uvarint()
-	if n > uint64(len(f.b)/3) {
-		f.fail()
-		return 0
-	}
-	return int(n)
-}
-
-func (f *frameReader) fail() {
-	if f.err == nil {
-		f.err = fmt.Errorf("%w: truncated", errFrame)
-	}
-	f.b = nil
-}
+// bytes reads a length-prefixed slice.
+func (f *frameReader) bytes() []byte { return f.take(f.uvarint()) }

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/task"
@@ -26,9 +27,9 @@ type waits struct {
 type wait struct {
 	id     lease.RequestID
 	ended  chan fsm.Result // buffered
-	queued bool            // the state machine has queued it
+	queued atomic.Bool     // the state machine has queued it
 	// confirmed is the token that a confirmed leader has granted it, if this node has heard of one.
-	confirmed lease.Token
+	confirmed task.Value[lease.Token]
 }
 
 func (w *wait) end(r fsm.Result) {
@@ -52,25 +53,12 @@ func (w *waits) remove(id lease.RequestID) {
 	delete(w.held, id)
 }
 
-func (w *waits) markQueued(one *wait) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	one.queued = true
-}
-
 func (w *waits) drain() { w.drainOnce.Do(func() { close(w.draining) }) }
 
 func (w *waits) ids() []lease.RequestID {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Collect(maps.Keys(w.held))
-}
-
-// confirmedToken returns one.confirmed.
-func (w *waits) confirmedToken(one *wait) lease.Token {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return one.confirmed
 }
 
 // settle delivers the results that an entry has produced. confirmed means that they come from the state of a leader
@@ -84,7 +72,7 @@ func (w *waits) settle(settled []fsm.Settled, confirmed bool) {
 	for _, s := range settled {
 		if one, ok := w.held[s.Request]; ok {
 			if confirmed {
-				one.confirmed = s.Result.Lease.Token
+				one.confirmed.Store(s.Result.Lease.Token)
 			}
 			one.end(s.Result)
 		}
@@ -97,7 +85,7 @@ func (w *waits) resync(machine *fsm.Machine) {
 	defer w.mu.Unlock()
 	var ids []lease.RequestID
 	for id, one := range w.held {
-		if one.queued {
+		if one.queued.Load() {
 			ids = append(ids, id)
 		}
 	}

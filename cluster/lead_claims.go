@@ -65,14 +65,6 @@ func (c *claims) missed(waiting []fsm.Request, own []lease.RequestID) (ids []lea
 	return ids
 }
 
-// takeUnclaimed returns and forgets the result of the last sweep.
-func (c *claims) takeUnclaimed() map[lease.RequestID]bool {
-	if ids := c.unclaimed.Swap(nil); ids != nil {
-		return *ids
-	}
-	return nil
-}
-
 // sweepUnclaimed finds unclaimed waiters for the proposer to abandon, until it stops.
 func (p *proposer) sweepUnclaimed() {
 	n := p.node

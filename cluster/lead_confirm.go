@@ -97,7 +97,7 @@ func (n *leadLayer) collectAgreement(ctx context.Context, members member.List, i
 // noMajority returns the refusal of a leader that has waited in vain for a confirmation while a voter differs, and
 // otherwise nil.
 func (p *proposer) noMajority() *lease.Error {
-	differing := p.node.divergence.differing()
+	differing := p.node.divergence.dissenters.Load()
 	if !p.unconfirmed.Load() || len(differing) == 0 {
 		return nil
 	}

@@ -113,7 +113,7 @@ func (p *proposer) run() {
 		if !p.queue.granting && (p.info.FloorSet && p.at(now) >= p.info.GrantsFrom || !now.Before(p.holdUntil)) {
 			p.queue.release()
 		}
-		if ids := p.claims.takeUnclaimed(); len(ids) > 0 && !p.abandon(ids) {
+		if ids := p.claims.unclaimed.Swap(nil); ids != nil && !p.abandon(*ids) {
 			return
 		}
 		wake, next := p.queue.wake, p.window.opensIn(now)

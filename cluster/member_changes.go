@@ -43,23 +43,18 @@ type memberRequest struct {
 // configuration index that it was checked against, so Raft rejects it after a concurrent one.
 type membership struct {
 	node       *memberLayer
-	config     atomic.Pointer[member.Configuration]
+	config     task.Value[member.Configuration]
 	includedAt atomic.Uint64 // see peer.Config.MemberAt
 	removed    atomic.Bool
 }
 
 // committed returns the last committed configuration that this node knows.
-func (ms *membership) committed() member.Configuration {
-	if c := ms.config.Load(); c != nil {
-		return *c
-	}
-	return member.Configuration{}
-}
+func (ms *membership) committed() member.Configuration { return ms.config.Load() }
 
 func (ms *membership) commit(c raft.Configuration, index uint64) {
 	members := member.FromRaft(c)
 	ms.noteRemovals(members)
-	ms.config.Store(&member.Configuration{Members: members, Index: index})
+	ms.config.Store(member.Configuration{Members: members, Index: index})
 	if members.Has(ms.node.serverID) {
 		ms.includedAt.Store(max(index, ms.includedAt.Load()))
 	}
@@ -328,10 +323,9 @@ func (j Joiner) serverID() raft.ServerID { return member.ServerID(j.ID, j.Instan
 
 func noMember(field, id string, members member.List) *lease.Error {
 	var names []string
-	for _, m := range members {
+	for _, m := range members.Sorted() {
 		names = append(names, m.ID)
 	}
-	slices.Sort(names)
 	detail := fmt.Sprintf("node %s is not a member; the members are %s", id, strings.Join(names, ", "))
 	return &lease.Error{Code: lease.CodeNotFound, Field: field, Detail: detail}
 }

@@ -82,19 +82,15 @@ func (ms *membership) pollQuorum(ctx context.Context, members member.List, gone 
 	// A silent voter contributes nothing, and must stay removable when the others are, say, short of disk space.
 	_, live := n.peers.Since(gone, asked)
 	live = live || gone.ServerID() == n.serverID
-	var voters int
+	others := members.Voters().Without(gone.ID)
 	var unfit []string
-	for _, m := range members.Without(gone.ID) {
-		if !m.Voter {
-			continue
-		}
-		voters++
+	for _, m := range others {
 		status, responded := n.peers.Since(m, asked)
 		if m.ServerID() != n.serverID && (!responded || live && !status.Healthy) {
 			unfit = append(unfit, m.ID)
 		}
 	}
-	switch {
+	switch voters := len(others); {
 	case voters == 0:
 		return refuse("node "+gone.ID+" is the last voter", "add another node with --join first")
 	case voters-len(unfit) <= voters/2:

@@ -85,7 +85,7 @@ func testJoinGrowsAServingCluster(t *testing.T) {
 	for i := range promoting {
 		promoting[i].Voter = promoting[i].ID != "n5"
 	}
-	leads.membership.config.Store(&member.Configuration{Members: promoting, Index: before.Index})
+	leads.membership.config.Store(member.Configuration{Members: promoting, Index: before.Index})
 	for _, s := range leads.Status().Nodes {
 		if (s.Role == RoleNonvoter) != (s.ID == "n5") {
 			t.Errorf("%s is a %s while n5 is promoted", s.ID, s.Role)

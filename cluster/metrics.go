@@ -28,7 +28,7 @@ func (n *Node) gauges(emit func(name, help string, value float64)) {
 	emit("diverged", "1 if a majority has contradicted this node's state.", oneIf(n.divergence.err() != nil))
 	emit("rollback_unprotected", "1 if a restore of volumes could repeat tokens, or may have.",
 		oneIf(n.unprotected() != ""))
-	emit("digest_mismatches", "Voters whose state differs from this node's.", float64(len(n.divergence.differing())))
+	emit("digest_mismatches", "Voters whose state differs from this node's.", float64(len(n.divergence.dissenters.Load())))
 	emit("members", "Cluster members known to this node.", float64(len(n.members())))
 	emit("term", "Current Raft term.", float64(status.Term))
 	emit("commit_index", "Index of the last log entry known to be committed.", float64(status.CommitIndex))

@@ -71,9 +71,7 @@ func Open(ctx context.Context, config Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n := newNode(config)
-	if n.initial, err = config.members(); err != nil {
-		return nil, err
-	}
+	n.initial, _ = config.members() // Validate has parsed them
 	if err := n.openStore(); err != nil {
 		return nil, err
 	}
@@ -197,15 +195,8 @@ func (n *Node) run() {
 // Done is closed after a fatal error, which Err returns. The caller should then close the node and exit.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
-// Err returns nil until Done is closed.
-func (n *Node) Err() error {
-	select {
-	case <-n.done:
-		return n.err
-	default:
-		return nil
-	}
-}
+// Err returns the fatal error, or nil if there has been none.
+func (n *Node) Err() error { return n.err.Load() }
 
 // Close transfers leadership if possible, then stops the node. Requests in progress may fail with an unknown
 // outcome. It is idempotent.

@@ -51,9 +51,9 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 	// uncertain means that submit has retried after an unknown outcome, so two attempts may have been applied.
 	result, uncertain, err := n.send(ctx, how, encode)
 	if result.Queued {
-		n.waits.markQueued(w)
+		w.queued.Store(true)
 		result, err = n.awaitGrant(ctx, w, begun, r.Wait, keyed)
-		if token := result.Lease.Token; token != 0 && token != n.waits.confirmedToken(w) {
+		if token := result.Lease.Token; token != 0 && token != w.confirmed.Load() {
 			result, err = n.verifyGrant(ctx, result)
 		}
 		if uncertain && result.Err != nil && result.Err.Reason == lease.ReasonWaitAgain {
@@ -72,7 +72,7 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 	var e *lease.Error
 	if ctx.Err() != nil ||
 		errors.As(err, &e) && (e.Reason == lease.ReasonWaitAgain || e.Applied == lease.AppliedUnknown) {
-		if keyed && !w.queued {
+		if keyed && !w.queued.Load() {
 			// This may be a delayed attempt that replayed a grant which another attempt has delivered.
 			// Abandoning it would end a lease in use. If it did queue, the leader removes it as unclaimed.
 			n.waits.remove(command.Request)
@@ -83,7 +83,7 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 	}
 	// Third, the client gets the grant, or an error that proves that the request changed nothing.
 	n.waits.remove(command.Request)
-	if w.queued && err == nil {
+	if w.queued.Load() && err == nil {
 		n.metrics.waits.Observe(result.Lease.Waited.Seconds())
 	}
 	return result.Lease, err
@@ -238,15 +238,12 @@ func (n *Node) abandonLater(id lease.RequestID, keyed bool) {
 			}
 		}
 		// Keep trying: no other node knows that the grant was not delivered.
-		for {
+		for ok := true; ok; ok = n.sleep(claimInterval) {
 			_, err := n.write(n.ctx, fsm.Abandon{Request: id})
 			if err == nil || n.ctx.Err() != nil {
 				return
 			}
 			n.logger.Debug("failed to abandon wait; retrying", "error", err)
-			if !n.sleep(claimInterval) {
-				return
-			}
 		}
 	})
 	if !started {

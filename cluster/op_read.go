@@ -80,16 +80,13 @@ func (n *Node) query(ctx context.Context, q fsm.Query, stale bool, invalid error
 	}
 	if !stale {
 		answer, err = n.read(ctx, q)
-		return answer, 0, err
+	} else if age, err = n.staleAge(); err == nil { // read the age first: the state only gets newer
+		answer = n.machine.Query(q)
 	}
-	// Read the age first: the state only gets newer.
-	if age, err = n.staleAge(); err != nil {
-		return fsm.Answer{}, age, err
-	}
-	if answer = n.machine.Query(q); answer.Err != nil {
+	if answer.Err != nil {
 		return fsm.Answer{}, age, answer.Err
 	}
-	return answer, age, nil
+	return answer, age, err
 }
 
 // staleAge returns the age of this node's state, or why that state must not be read.
@@ -121,20 +118,15 @@ func (n *Node) read(ctx context.Context, query fsm.Query) (fsm.Answer, error) {
 		return fsm.Answer{}, err
 	}
 	defer n.pools.free(c)
-	var answer fsm.Answer
 	switch {
 	case c.refused != nil:
 		return fsm.Answer{}, c.refused
-	case c.raw != nil:
-		if answer, err = fsm.DecodeAnswer(c.raw); err != nil {
-			return fsm.Answer{}, malformed(err)
-		}
-	default:
-		// This node leads and has applied the entry. A later state is linearizable too.
-		answer = n.machine.Query(query)
+	case c.raw == nil: // this node leads and has applied the entry; a later state is linearizable too
+		return n.machine.Query(query), nil
 	}
-	if answer.Err != nil {
-		return fsm.Answer{}, answer.Err
+	answer, err := fsm.DecodeAnswer(c.raw)
+	if err != nil {
+		return fsm.Answer{}, malformed(err)
 	}
 	return answer, nil
 }

@@ -53,12 +53,8 @@ func Recover(r Recovery) (done Recovered, err error) {
 				"use another survivor, or restore the last backup into a new cluster; keep %s until then", r.DataDir)
 		}
 	}()
-	if r.Logger == nil {
-		r.Logger = hclog.NewNullLogger()
-	}
-	if r.Now == nil {
-		r.Now = time.Now
-	}
+	defaults := Config{Logger: r.Logger, Now: r.Now}.withDefaults()
+	r.Logger, r.Now = defaults.Logger, defaults.Now
 	// Opening would create a data directory.
 	if !storage.Exists(r.DataDir) {
 		return done, fmt.Errorf("--data-dir: %s contains no node data", r.DataDir)

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/cluster/internal/task"
 )
 
@@ -228,7 +229,7 @@ func TestEmptyNodeReportsTheSurvivorAsResponding(t *testing.T) {
 		c.config("n1").Join = c.node("n3").AddMember
 		empty := c.start("n1")
 		for range 10 {
-			time.Sleep(healthyContact)
+			time.Sleep(peer.RecentContact)
 			if s := empty.Status().Nodes[2]; !strings.Contains(s.Reason, "leader") {
 				t.Fatalf("it says of %s: %q, want that node's own reason", s.ID, s.Reason)
 			}

@@ -336,7 +336,7 @@ func testNewerDataIsKept(t *testing.T, elections int, compacted, restarts bool) 
 		t.Errorf("the restored majority has lost its lease: %+v, %v", l, err)
 	}
 	time.Sleep(3 * peer.PollInterval) // simulated: the others poll it and compare
-	if ids := c.otherLeader("n3").divergence.differing(); len(ids) > 0 {
+	if ids := c.otherLeader("n3").divergence.dissenters.Load(); len(ids) > 0 {
 		t.Errorf("the leader still refers to the runbook for a wrong state, because of %v", ids)
 	}
 	c.kill("n3")

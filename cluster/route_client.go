@@ -29,7 +29,7 @@ const (
 // forwardClient maintains a follower's connection to the leader.
 type forwardClient struct {
 	node    *routeLayer
-	dialErr atomic.Pointer[error] // result of the last dial; nil before the first
+	dialErr task.Value[error] // of the last dial
 
 	mu   sync.Mutex
 	conn *outbound
@@ -45,7 +45,7 @@ func (f *forwardClient) connect(l *leaderView) *outbound {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	old := f.conn
-	if old != nil && !old.isBroken() {
+	if old != nil && !old.broken.Load() {
 		if old.to == l.id && old.addr == l.addr {
 			return old
 		}
@@ -66,7 +66,7 @@ type outbound struct {
 	wake task.Signal
 
 	mu     sync.Mutex
-	broken bool
+	broken atomic.Bool
 	conn   net.Conn // nil while dialing
 	queue  []*call
 	sent   map[uint64]*call // by ID, including partly written ones
@@ -76,16 +76,10 @@ type outbound struct {
 	probeAt time.Time // when it was sent
 }
 
-func (o *outbound) isBroken() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.broken
-}
-
 // add queues a call. It returns false if the connection is broken or full.
 func (o *outbound) add(c *call) bool {
 	o.mu.Lock()
-	if n := len(o.queue) + len(o.sent); o.broken || n >= maxSent || !c.urgent && n >= maxSent*7/8 {
+	if n := len(o.queue) + len(o.sent); o.broken.Load() || n >= maxSent || !c.urgent && n >= maxSent*7/8 {
 		o.mu.Unlock()
 		return false
 	}
@@ -112,7 +106,7 @@ func (o *outbound) forget(c *call) {
 // close breaks the connection. Unsent calls are not applied, and sent ones have an unknown outcome.
 func (o *outbound) close() {
 	o.mu.Lock()
-	o.broken = true
+	o.broken.Store(true)
 	conn, queue, sent := o.conn, o.queue, o.sent
 	o.queue, o.sent = nil, nil
 	o.mu.Unlock()
@@ -129,16 +123,15 @@ func (o *outbound) close() {
 func (o *outbound) run() {
 	defer o.close()
 	conn, err := o.node.network.DialForward(o.node.ctx, o.to, o.addr)
-	o.node.forwardClient.dialErr.Store(&err)
+	o.node.forwardClient.dialErr.Store(err)
 	if err != nil {
 		o.node.logger.Debug("no connection to the leader", "leader", o.to, "error", err)
 		return
 	}
 	o.mu.Lock()
 	o.conn = conn
-	broken := o.broken
 	o.mu.Unlock()
-	if !broken && o.node.spawn(func() { o.read(conn) }) {
+	if !o.broken.Load() && o.node.spawn(func() { o.read(conn) }) {
 		o.write(conn)
 	}
 }
@@ -184,7 +177,7 @@ func (o *outbound) write(conn net.Conn) {
 func (o *outbound) take(batch []*call) ([]*call, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.broken {
+	if o.broken.Load() {
 		return batch, false
 	}
 	urgentFirst(o.queue, fullFrame)

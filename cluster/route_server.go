@@ -109,10 +109,9 @@ func (in *inbound) receive(r io.Reader) error {
 // requests dispatches the calls in a frame, which they alias.
 func (in *inbound) requests(frame []byte) error {
 	f := frameReader{b: frame}
-	term := f.uvarint()
-	count := f.count()
-	if count > maxSent {
-		return fmt.Errorf("%w: %d requests exceed the limit of %d", errFrame, count, maxSent)
+	term, count := f.uvarint(), f.uvarint()
+	if limit := min(maxSent, len(f.b)/3); count > uint64(limit) { // a request takes at least three bytes
+		return fmt.Errorf("%w: %d requests exceed the limit of %d", errFrame, count, limit)
 	}
 	made := make([]call, count)
 	queued := make([]*call, 0, count)
@@ -255,10 +254,7 @@ func (in *inbound) frame(dst []byte, calls []*call, next int) ([]byte, int) {
 		if c.outcome == outcomeDone || c.outcome == outcomeRefused {
 			in.body = in.appendResult(in.body, c)
 		}
-		dst = binary.AppendUvarint(dst, c.id)
-		dst = append(dst, byte(c.outcome))
-		dst = binary.AppendUvarint(dst, uint64(len(in.body)))
-		dst = append(dst, in.body...)
+		dst = appendItem(dst, c.id, byte(c.outcome), in.body)
 	}
 	if cap(in.body) > fullFrame {
 		in.body = nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/storage"
+	"github.com/highwater/highwater/cluster/internal/task"
 )
 
 const diskInterval = time.Second
@@ -16,16 +17,8 @@ const diskInterval = time.Second
 type diskMonitor struct {
 	node          *viewLayer
 	stepDown      func() bool // reports whether another node has taken over
-	problem       atomic.Pointer[error]
+	problem       task.Value[error]
 	refusesWrites atomic.Bool
-}
-
-// err returns the current problem, or nil.
-func (d *diskMonitor) err() error {
-	if p := d.problem.Load(); p != nil {
-		return *p
-	}
-	return nil
 }
 
 // warning reports a slow disk, or returns "".
@@ -43,7 +36,7 @@ func (d *diskMonitor) run() {
 		d.update(&full, n.store.CheckSpace(full != nil), "the disk is almost full", "the disk has space again")
 		d.update(&missing, n.store.CheckPresent(), "data files are missing", "data files are back")
 		problem := cmp.Or(missing, full)
-		d.problem.Store(&problem)
+		d.problem.Store(problem)
 		refuse := problem != nil && n.leader.current().self && !d.stepDown()
 		if d.refusesWrites.Swap(refuse) != refuse {
 			n.logger.Warn("no other node can lead", "refuses_writes", refuse)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/peer"
+	"github.com/highwater/highwater/cluster/internal/task"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
@@ -41,8 +42,8 @@ type divergence struct {
 	doubted func() // called when doubtedAt has risen
 
 	quarantined atomic.Pointer[lease.Error] // the response to every request
-	dissenters  atomic.Pointer[[]string]    // the voters whose digests differ, sorted
-	witnesses   atomic.Pointer[map[raft.ServerID]witness]
+	dissenters  task.Value[[]string]        // the voters whose digests differ, sorted
+	witnesses   task.Value[map[raft.ServerID]witness]
 	// probed has the last probedDigest of each node. Probes use an open connection, so they continue when polls fail.
 	probed sync.Map
 	// doubtedAt is the index at which a voter last began to differ, or that no majority has confirmed in time. A leader
@@ -104,7 +105,7 @@ func (d *divergence) judge(voters member.List) (reason string) {
 			dissenters, index = append(dissenters, m.ID), max(index, at)
 		}
 	}
-	d.dissenters.Store(&dissenters)
+	d.dissenters.Store(dissenters)
 	names := strings.Join(dissenters, ", ")
 	if d.doubt(index) {
 		n.logger.Error("another node's state differs from this one's", "nodes", names, "index", index, "hint", seeDivergence)
@@ -153,12 +154,7 @@ func (d *divergence) majorityAgrees(voters member.List, index uint64) bool {
 // agreedAt returns the last index at which a voter's digest was found to agree, or 0.
 func (d *divergence) agreedAt(m member.Member) uint64 { return d.witness(m).agrees }
 
-func (d *divergence) witness(m member.Member) (w witness) {
-	if all := d.witnesses.Load(); all != nil {
-		w = (*all)[m.ServerID()]
-	}
-	return w
-}
+func (d *divergence) witness(m member.Member) witness { return d.witnesses.Load()[m.ServerID()] }
 
 // recordProbe notes another node's digest.
 func (d *divergence) recordProbe(from raft.ServerID, digest digestAt) {
@@ -209,15 +205,7 @@ func (d *divergence) compare(voters member.List) {
 		}
 		witnesses[m.ServerID()] = w
 	}
-	d.witnesses.Store(&witnesses)
-}
-
-// differing returns the voters whose digests differ from this node's.
-func (d *divergence) differing() []string {
-	if ids := d.dissenters.Load(); ids != nil {
-		return *ids
-	}
-	return nil
+	d.witnesses.Store(witnesses)
 }
 
 // quarantine stops all work and Raft, whose log may be as wrong as the state, and keeps the node out after a restart.

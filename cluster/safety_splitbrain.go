@@ -178,7 +178,7 @@ func (s *splitBrain) checkJoinTarget() {
 	id, began := n.store.Identity(), time.Now()
 	var logged time.Time
 	replaced := false
-	for {
+	for ok := true; ok; ok = n.sleep(peer.PollInterval) {
 		members := n.members()
 		alone := len(id.Initial) == 1 && len(id.Replaces) == 0 && len(members) == 1
 		switch other, err := n.cfg.Joined(n.ctx); {
@@ -207,9 +207,6 @@ func (s *splitBrain) checkJoinTarget() {
 		default:
 			mismatch := fmt.Errorf("--join: %s belongs to cluster %s, not %s", n.cfg.DataDir, id.ClusterID, other)
 			n.fail(hint.With(mismatch, "omit --join, or empty the directory if its cluster is no longer needed"))
-			return
-		}
-		if !n.sleep(peer.PollInterval) {
 			return
 		}
 	}

@@ -43,7 +43,7 @@ func (v *invariants) checkRaft(p *process) {
 		}
 		v.leaders[term] = n.serverID
 	}
-	err, others := n.divergence.err(), slices.DeleteFunc(slices.Clone(n.divergence.differing()), s.corrupted)
+	err, others := n.divergence.err(), slices.DeleteFunc(slices.Clone(n.divergence.dissenters.Load()), s.corrupted)
 	if rolledBack := s.rolledBack.Load() != 0; rolledBack && err != nil && !v.quarantined[p] {
 		if v.quarantined[p] = true; !s.ledger.outnumbered(p.name) {
 			s.violate("diverged", "no majority is on another branch than %s, but: %v", p.name, err)

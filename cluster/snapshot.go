@@ -98,13 +98,13 @@ func (s *snapshotter) run() {
 // keepTrailing converts the bytes of log to keep to the entry count that Raft needs. size is the weight of the
 // entries since the last snapshot.
 func (s *snapshotter) keepTrailing(size int64) error {
-	kept, err := s.node.store.Snapshots.List()
+	last, err := s.node.store.Snapshots.Newest()
 	if err != nil {
 		return err
 	}
 	entries := s.node.raft.Load().AppliedIndex()
-	if len(kept) > 0 {
-		entries -= kept[0].Index
+	if last != nil {
+		entries -= last.Index
 	}
 	trailing := entries * uint64(s.bytesToKeep()) / uint64(max(size, 1))
 	return s.node.transport.Reconfigure(func(c *raft.ReloadableConfig) { c.TrailingLogs = trailing })

@@ -139,7 +139,7 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 	s.HTTPAddr, s.Version, s.LastContact = reported.HTTPAddr, reported.Version, ago
 	s.Healthy, s.Reason = reported.Healthy, reported.Reason
 	s.Commit, s.CertificateExpiry = reported.Commit, reported.CertificateExpiry
-	if ago >= healthyContact {
+	if ago >= peer.RecentContact {
 		s.Healthy, s.Reason = false, "not responding"
 		s.addFailure(n.network.LastFailure(m.ClusterAddr))
 	}
@@ -197,7 +197,7 @@ func (n *Node) Ready() error {
 	err := n.checkLocal()
 	if err == nil {
 		err = n.checkReplication()
-		if differing := n.divergence.differing(); err != nil && len(differing) > 0 {
+		if differing := n.divergence.dissenters.Load(); err != nil && len(differing) > 0 {
 			err = hint.With(fmt.Errorf("%w, and its state differs from that of %s", err, strings.Join(differing, ", ")),
 				seeDivergence)
 		}
@@ -224,7 +224,7 @@ func (n *Node) checkLocal() error {
 		return fmt.Errorf("a write to the disk of %s has been pending for more than %v",
 			n.cfg.DataDir, storage.StallTimeout)
 	}
-	if err := n.disk.err(); err != nil {
+	if err := n.disk.problem.Load(); err != nil {
 		return err
 	}
 	if e := n.splitBrain.refusal(); e != nil {
@@ -254,8 +254,8 @@ func (n *Node) checkReplication() error {
 		return errors.New("no majority has confirmed the leader's state")
 	}
 	if age := n.age(); age > max(readyAge, 4*n.cfg.RaftTimeout) {
-		if err := n.forwardClient.dialErr.Load(); err != nil && *err != nil && !l.self {
-			return fmt.Errorf("the leader, %s, is unreachable: %w", l.node, *err)
+		if err := n.forwardClient.dialErr.Load(); err != nil && !l.self {
+			return fmt.Errorf("the leader, %s, is unreachable: %w", l.node, err)
 		}
 		if age == unknownAge {
 			return errors.New("the node has not caught up with the leader yet")
@@ -306,7 +306,7 @@ func (n *Node) health() (healthy bool, reason string) {
 	if n.locator.Taken() {
 		return false, "another node responds at its --cluster-advertise, " + n.network.Addr()
 	}
-	if differing := n.divergence.differing(); len(differing) > 0 {
+	if differing := n.divergence.dissenters.Load(); len(differing) > 0 {
 		return true, "its state differs from that of " + strings.Join(differing, ", ") + "; " + seeDivergence
 	}
 	members, listed := n.members(), 0

@@ -89,7 +89,7 @@ func (n *viewLayer) unprotected() string {
 	case info.Level < fsm.LevelRollback:
 		return fmt.Sprintf("the cluster is below feature level %d", fsm.LevelRollback)
 	}
-	c := n.clocksOf(voters, n.peers.AllSince(voters, time.Now().Add(-healthyContact)))
+	c := n.clocksOf(voters, n.peers.AllSince(voters, time.Now().Add(-peer.RecentContact)))
 	c.now = c.now.Add(time.Second) // the others' readings are lower bounds
 	_, doubt := c.protect(info)
 	return doubt

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -101,11 +102,7 @@ func (w *leaderWatch) observe() {
 	if !before.same(now) {
 		now.node = member.NodeID(now.id)
 		now.changed = make(chan struct{})
-		for _, m := range n.members() {
-			if m.ServerID() == now.id {
-				now.addr = m.ClusterAddr // dial the configured name
-			}
-		}
+		now.addr = cmp.Or(n.members().Get(now.id).ClusterAddr, now.addr) // dial the configured name
 		w.view.Store(now)
 		close(before.changed)
 		if now.known() && !now.self {

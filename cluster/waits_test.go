@@ -552,7 +552,7 @@ func TestWaitEndsInASnapshot(t *testing.T) {
 	t.Parallel()
 	n := newNode(Config{})
 	lost := n.waits.add(lease.RequestID{1})
-	lost.queued = true
+	lost.queued.Store(true)
 	under := n.waits.add(lease.RequestID{2}) // not known to be queued
 	n.waits.resync(n.machine)
 	if r := <-lost.ended; r.Err == nil || r.Err.Code != lease.CodeOutcomeUnknown {

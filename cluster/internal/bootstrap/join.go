@@ -26,7 +26,7 @@ var permanent = []lease.Code{
 // conflict with an existing member, so that removing that member is all that an operator has to do.
 func Join(ctx context.Context, cfg Config) (clusterID string, err error) {
 	var logged time.Time
-	for {
+	for ok := true; ok; ok = task.Sleep(ctx, joinInterval) {
 		clusterID, err := cfg.Join(ctx)
 		details := []any{"instance", cfg.Store.Identity().Instance, "error", err}
 		var refusal *lease.Error
@@ -50,8 +50,6 @@ func Join(ctx context.Context, cfg Config) (clusterID string, err error) {
 			logged = time.Now()
 			cfg.Logger.Info("waiting to join the cluster", details...)
 		}
-		if !task.Sleep(ctx, joinInterval) {
-			return "", ctx.Err()
-		}
 	}
+	return "", ctx.Err()
 }

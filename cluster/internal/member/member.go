@@ -18,19 +18,19 @@ import (
 const MaxNodeID = 64
 
 // Identity says who a node is. The instance ID is generated with the data directory, so a node with a
-// replaced disk is a new instance under the old name and cannot vote or append as the old one.
+// replaced disk is a new instance under the old name and cannot vote or append as the old one. Its JSON form is stored.
 type Identity struct {
-	NodeID    string
-	Instance  string // 128 random bits in hex
-	ClusterID string // empty before bootstrap
+	NodeID    string `json:"node_id,omitempty"`
+	Instance  string `json:"instance"`             // 128 random bits in hex
+	ClusterID string `json:"cluster_id,omitempty"` // empty before bootstrap
 	// Initial is the cluster's first configuration, sorted. It is empty on a node that joined later.
-	Initial List
+	Initial List `json:"initial,omitempty"`
 	// Bootstrapped is set once the log has entries. From then on, the node refuses to start without them.
-	Bootstrapped bool
+	Bootstrapped bool `json:"bootstrapped"`
 	// Refused is the reason why the node must not form a new cluster. It may still join one.
-	Refused string
+	Refused string `json:"refused,omitempty"`
 	// Replaces lists the clusters that this one was recovered from. Their nodes are told to exit.
-	Replaces []string
+	Replaces []string `json:"replaces,omitempty"`
 }
 
 // ServerID returns the node's name in Raft.
@@ -119,6 +119,14 @@ func FromRaft(c raft.Configuration) List {
 	return members
 }
 
+// Of returns the latest configuration in the log of r, which may be nil. It may be uncommitted.
+func Of(r *raft.Raft) List {
+	if r == nil {
+		return nil
+	}
+	return FromRaft(r.GetConfiguration().Configuration())
+}
+
 // AsVoters returns the Raft configuration in which all members vote. The order of l does not affect it.
 func (l List) AsVoters() raft.Configuration {
 	var c raft.Configuration
@@ -130,8 +138,16 @@ func (l List) AsVoters() raft.Configuration {
 }
 
 // Has reports whether the list contains a server.
-func (l List) Has(id raft.ServerID) bool {
-	return slices.ContainsFunc(l, func(m Member) bool { return m.ServerID() == id })
+func (l List) Has(id raft.ServerID) bool { return l.Get(id) != Member{} }
+
+// Get returns the member that is a server, or the zero Member.
+func (l List) Get(id raft.ServerID) Member {
+	for _, m := range l {
+		if m.ServerID() == id {
+			return m
+		}
+	}
+	return Member{}
 }
 
 // Find returns the member with a node ID.

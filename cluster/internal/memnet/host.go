@@ -5,6 +5,8 @@ import (
 	"net"
 	"syscall"
 	"time"
+
+	"github.com/highwater/highwater/cluster/internal/task"
 )
 
 // Host is a machine that runs one process at a time. It can listen at any address.
@@ -57,7 +59,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	roundTrip := n.links[route{h, to}].delay(0) + n.links[route{to, h}].delay(0)
 	wait(n, time.After(roundTrip), ctx.Done())
 	for h.kills == kills && ctx.Err() == nil && (h.paused || !n.passes(h, to) || !n.passes(to, h)) {
-		wait(n, n.changed, ctx.Done())
+		wait(n, n.changed.Listen(), ctx.Done())
 	}
 	var err error
 	switch l := n.listeners[addr]; {
@@ -70,7 +72,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	default:
 		near, far := connect(h, l)
 		l.backlog = append(l.backlog, far)
-		l.notify()
+		l.ready.Notify()
 		return near, nil
 	}
 	return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: address(addr), Err: err}
@@ -84,7 +86,7 @@ func (h *Host) Listen(addr string) (net.Listener, error) {
 	if l := n.listeners[addr]; l != nil && !l.closed {
 		return nil, &net.OpError{Op: "listen", Net: "tcp", Addr: address(addr), Err: syscall.EADDRINUSE}
 	}
-	n.listeners[addr] = &listener{host: h, addr: address(addr), ready: make(chan struct{}, 1)}
+	n.listeners[addr] = &listener{host: h, addr: address(addr), ready: task.NewSignal()}
 	return n.listeners[addr], nil
 }
 
@@ -93,7 +95,7 @@ type listener struct {
 	addr    address
 	backlog []*conn
 	closed  bool
-	ready   chan struct{}
+	ready   task.Signal
 }
 
 func (l *listener) Accept() (net.Conn, error) {
@@ -123,14 +125,7 @@ func (l *listener) close() {
 		c.close()
 	}
 	l.backlog, l.closed = nil, true
-	l.notify()
-}
-
-func (l *listener) notify() {
-	select {
-	case l.ready <- struct{}{}:
-	default:
-	}
+	l.ready.Notify()
 }
 
 func (l *listener) Addr() net.Addr { return l.addr }

@@ -9,6 +9,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/highwater/highwater/cluster/internal/task"
 )
 
 // Latency is the one-way delay of a link without faults. It is not zero, so that a retry loop advances time.
@@ -46,7 +48,7 @@ type Network struct {
 	links     map[route]Link
 	listeners map[string]*listener // by address; a closed one stays until it is replaced
 	conns     map[*conn]struct{}   // open ends
-	changed   chan struct{}        // closed and replaced by update
+	changed   task.Broadcast       // by update
 }
 
 // New returns a network without hosts.
@@ -56,7 +58,6 @@ func New() *Network {
 		links:     map[route]Link{},
 		listeners: map[string]*listener{},
 		conns:     map[*conn]struct{}{},
-		changed:   make(chan struct{}),
 	}
 }
 
@@ -114,8 +115,7 @@ func (n *Network) update(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	change()
-	close(n.changed)
-	n.changed = make(chan struct{})
+	n.changed.Notify()
 	for c := range n.conns {
 		c.wake()
 	}

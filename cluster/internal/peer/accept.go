@@ -12,15 +12,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highwater/highwater/cluster/internal/member"
+	"github.com/highwater/highwater/cluster/internal/task"
 )
 
 // HandleForward sets the handler for forwarding connections. Each call has its own goroutine, and the
 // connection is closed when it returns.
-func (n *Network) HandleForward(serve func(conn net.Conn, from raft.ServerID)) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.forward = serve
-}
+func (n *Network) HandleForward(serve func(net.Conn, raft.ServerID)) { n.forward.Store(serve) }
 
 func (n *Network) accept() {
 	const maxDelay = time.Second
@@ -30,10 +27,8 @@ func (n *Network) accept() {
 		if err != nil {
 			// Back off: the cause, such as a lack of file descriptors, is usually temporary.
 			delay = min(max(2*delay, 5*time.Millisecond), maxDelay)
-			select {
-			case <-n.closed:
+			if !task.Sleep(n.ctx, delay) {
 				return
-			case <-time.After(delay):
 			}
 			n.Warn("cannot accept a connection on the cluster port", "error", err)
 			continue
@@ -81,8 +76,6 @@ func (n *Network) serve(conn *trackedConn) {
 		n.Warn("closed a connection that is not from a node", "from", conn.RemoteAddr().String())
 		return
 	}
-	var layer *streamLayer
-	var forward func(net.Conn, raft.ServerID)
 	own := n.cfg.Identity()
 	if err == nil {
 		err = n.cfg.TLS.verify(conn.Conn, h.ServerID)
@@ -94,7 +87,7 @@ func (n *Network) serve(conn *trackedConn) {
 		}
 	}
 	if err == nil {
-		layer, forward, err = n.check(kind, h, own)
+		err = n.check(kind, h, own)
 	}
 	response := welcome{Status: n.self(own)}
 	if kind == kindStatus {
@@ -119,44 +112,42 @@ func (n *Network) serve(conn *trackedConn) {
 	}
 	switch kind {
 	case kindRaft:
-		handed = layer.hand(conn)
+		handed = n.layer.Load().hand(conn)
 	case kindForward:
 		handed = true
 		go func() {
 			defer conn.Close()
-			forward(conn, h.ServerID)
+			n.forward.Load()(conn, h.ServerID)
 		}()
 	}
 }
 
-// check decides whether to accept a connection, and returns the current handlers.
-func (n *Network) check(kind connKind, h Hello, own member.Identity) (
-	*streamLayer, func(net.Conn, raft.ServerID), error,
-) {
+// check returns the reason to refuse a connection, or nil.
+func (n *Network) check(kind connKind, h Hello, own member.Identity) error {
 	config := n.cfg.Members()
 	n.mu.Lock()
 	if h.isForeignCall(own) && (n.foreignCall == nil || h.IsLeader()) {
 		n.foreignCall = &h
 	}
-	layer, forward, ban := n.layer, n.forward, n.banned[h.ServerID]
+	layer, ban := n.layer.Load(), n.banned[h.ServerID]
 	n.mu.Unlock()
 	switch {
 	case kind == kindStatus:
 	case ban.addr == h.ClusterAddr && time.Now().Before(ban.until):
-		return nil, nil, errCopy
+		return errCopy
 	case kind != kindRaft && kind != kindForward:
-		return nil, nil, fmt.Errorf("unsupported connection kind %q", kind)
-	case kind == kindRaft && layer == nil:
-		return nil, nil, fmt.Errorf("node %s has not started Raft", own.NodeID)
-	case kind == kindForward && forward == nil:
-		return nil, nil, fmt.Errorf("node %s does not accept forwarded requests yet", own.NodeID)
+		return fmt.Errorf("unsupported connection kind %q", kind)
+	case kind == kindRaft && (layer == nil || layer.ctx.Err() != nil):
+		return fmt.Errorf("node %s has not started Raft", own.NodeID)
+	case kind == kindForward && n.forward.Load() == nil:
+		return fmt.Errorf("node %s does not accept forwarded requests yet", own.NodeID)
 	case member.NodeID(h.To) == own.NodeID && h.wasRemoved(own, config):
 		// The instance may differ: this node's disk can have been replaced since the dialer left.
-		return nil, nil, errRemoved
+		return errRemoved
 	case h.ClusterID == own.ClusterID && n.fullStatus(own).History.Contradicts(h.History...):
-		return nil, nil, ErrOtherBranch
+		return ErrOtherBranch
 	}
-	return layer, forward, h.refuse(kind, own, config)
+	return h.refuse(kind, own, config)
 }
 
 // TakeForeignCall returns and clears a handshake in which another cluster expected this node's ID with a

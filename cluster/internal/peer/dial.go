@@ -14,9 +14,7 @@ import (
 const nextTargetDelay = 300 * time.Millisecond
 
 // dial connects and performs the handshake within helloTimeout. If to is empty, any node may respond.
-func (n *Network) dial(ctx context.Context, kind connKind, to raft.ServerID, addr string) (
-	_ *trackedConn, _ Status, err error,
-) {
+func (n *Network) dial(ctx context.Context, kind connKind, to raft.ServerID, addr string) (_ net.Conn, _ Status, err error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	own := n.cfg.Identity()
@@ -44,7 +42,9 @@ func (n *Network) dial(ctx context.Context, kind connKind, to raft.ServerID, add
 	if to != "" {
 		n.resolver.reached(addr, got.at)
 	}
-	if kind != kindStatus {
+	if kind == kindStatus {
+		got.conn.Close()
+	} else {
 		n.established(got.conn, kind, got.status)
 	}
 	return got.conn, got.status, nil
@@ -138,29 +138,22 @@ func (n *Network) connect(ctx context.Context, kind connKind, hello Hello, addr 
 // DialForward opens a forwarding connection to exactly that server. On error, no request was sent.
 func (n *Network) DialForward(ctx context.Context, to raft.ServerID, addr string) (net.Conn, error) {
 	conn, _, err := n.dial(ctx, kindForward, to, addr)
-	if err != nil {
-		return nil, err
-	}
-	return conn, nil
+	return conn, err
 }
 
 // Status queries whichever node is at addr, in any cluster.
 func (n *Network) Status(ctx context.Context, addr string) (Status, error) {
-	conn, status, err := n.dial(ctx, kindStatus, "", addr)
-	if err == nil {
-		conn.Close()
-	}
+	_, status, err := n.dial(ctx, kindStatus, "", addr)
 	return status, err
 }
 
 // StatusOf queries a member where Raft would reach it. A member with another cluster's state is reported as
 // unhealthy.
 func (n *Network) StatusOf(ctx context.Context, id raft.ServerID, addr string) (Status, error) {
-	conn, status, err := n.dial(ctx, kindStatus, id, addr)
+	_, status, err := n.dial(ctx, kindStatus, id, addr)
 	if err != nil {
 		return Status{}, err
 	}
-	conn.Close()
 	n.mu.Lock()
 	n.runs[id] = seenRun{status.Run, time.Now()}
 	n.mu.Unlock()

@@ -36,10 +36,7 @@ func (l *Locator) Taken() bool { return l.taken.Load() }
 func (l *Locator) Run(ctx context.Context) {
 	self := l.network.cfg.Identity().ServerID()
 	found := false
-	for wait := time.Duration(0); ; wait = PollInterval {
-		if !task.Sleep(ctx, wait) {
-			return
-		}
+	for wait := time.Duration(0); task.Sleep(ctx, wait); wait = PollInterval {
 		members := l.monitor.members()
 		if len(members) == 0 {
 			continue
@@ -50,10 +47,8 @@ func (l *Locator) Run(ctx context.Context) {
 			found = l.findSelf(ctx, members)
 		}
 		addr := l.network.Addr()
-		for _, m := range members {
-			if m.ServerID() == self && m.ClusterAddr != addr {
-				l.probe(ctx, m.ClusterAddr) // this process may be a copy of one that is still there
-			}
+		if old := members.Get(self).ClusterAddr; old != "" && old != addr {
+			l.probe(ctx, old) // this process may be a copy of one that is still there
 		}
 		if !connected || addr != before {
 			l.ContactAll(ctx)
@@ -117,7 +112,7 @@ func (l *Locator) findSelf(ctx context.Context, members member.List) bool {
 	case taken && l.fallback != addr && member.CheckAdvertised("", l.fallback, members.Addrs()) == nil:
 		logger.Warn("another node has this node's --initial-cluster address; advertising --cluster-addr instead",
 			"listed", addr, "listens", l.fallback)
-		l.network.setAddr(l.fallback)
+		l.network.addr.Store(l.fallback)
 		return false
 	case taken && !l.Taken():
 		logger.Warn("another node has this node's --cluster-advertise address", "address", addr)

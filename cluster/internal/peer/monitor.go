@@ -17,8 +17,8 @@ const (
 	// QuickPoll is the first interval, doubled each time, while a member is unhealthy. Nodes that start
 	// together are not ready at the first poll.
 	QuickPoll = PollInterval / 20
-	// recentContact is how long a response counts as a sign of life.
-	recentContact = 3 * time.Second
+	// RecentContact is how long a response counts as a sign of life.
+	RecentContact = 3 * time.Second
 )
 
 // Monitor polls the other members and keeps the latest Status of each. Raft's safety does not depend on it.
@@ -140,7 +140,7 @@ func (p *Monitor) Latest(nodeID string) (status Status, age time.Duration, ok bo
 
 // Recent returns a member's Status, and whether it responded in the last few seconds.
 func (p *Monitor) Recent(m member.Member) (Status, bool) {
-	return p.Since(m, time.Now().Add(-recentContact))
+	return p.Since(m, time.Now().Add(-RecentContact))
 }
 
 // Since returns a member's Status, and whether it responded as a member of this cluster to a query begun since t.

@@ -6,6 +6,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -14,12 +15,14 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/highwater/highwater/cluster/internal/member"
+	"github.com/highwater/highwater/cluster/internal/task"
 	"github.com/highwater/highwater/internal/platform"
 )
 
@@ -82,12 +85,15 @@ type Network struct {
 	run         string
 	started     time.Time
 	resolver    *resolver
-	stopLookups context.CancelFunc
-	closed      chan struct{}
+	ctx         context.Context // done after Close
+	cancel      context.CancelFunc
+	addr        task.Value[string]
+	layer       atomic.Pointer[streamLayer]
+	forward     task.Value[func(net.Conn, raft.ServerID)]
+	addStatus   task.Value[func(*Status)]
 	handshakes  sync.WaitGroup
 
 	mu          sync.Mutex
-	closing     bool
 	open        map[*trackedConn]struct{}
 	accepted    []*trackedConn // the part of open that others dialed, oldest first
 	banned      map[raft.ServerID]ban
@@ -95,9 +101,6 @@ type Network struct {
 	attempts    map[string]attempt          // by address
 	removals    map[raft.ServerID]time.Time // see NoteRemoval
 	foreignCall *Hello
-	layer       *streamLayer
-	forward     func(net.Conn, raft.ServerID)
-	addStatus   func(*Status)
 	lastWarn    time.Time
 }
 
@@ -107,9 +110,7 @@ func Listen(cfg Config) (*Network, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = hclog.NewNullLogger()
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, hclog.NewNullLogger())
 	if cfg.Members == nil {
 		cfg.Members = func() member.Configuration { return member.Configuration{} }
 	}
@@ -133,19 +134,16 @@ func Listen(cfg Config) (*Network, error) {
 		}
 		cfg.Listener = l
 	}
-	if cfg.Advertise == "" {
-		cfg.Advertise = cfg.Listener.Addr().String()
-	}
-	lookups, stopLookups := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(context.Background())
 	n := &Network{
 		cfg:         cfg,
 		listener:    cfg.Listener,
 		maxAccepted: maxConnections(),
 		run:         member.NewInstance(),
 		started:     time.Now(),
-		resolver:    newResolver(lookups, cfg),
-		stopLookups: stopLookups,
-		closed:      make(chan struct{}),
+		resolver:    newResolver(ctx, cfg),
+		ctx:         ctx,
+		cancel:      cancel,
 		open:        make(map[*trackedConn]struct{}),
 		banned:      make(map[raft.ServerID]ban),
 		runs:        make(map[raft.ServerID]seenRun),
@@ -157,22 +155,13 @@ func Listen(cfg Config) (*Network, error) {
 			routes:    make(map[raft.ServerID]route),
 		},
 	}
+	n.addr.Store(cmp.Or(cfg.Advertise, cfg.Listener.Addr().String()))
 	n.handshakes.Go(n.accept)
 	return n, nil
 }
 
 // Addr returns the advertised host:port.
-func (n *Network) Addr() string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.cfg.Advertise
-}
-
-func (n *Network) setAddr(addr string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.cfg.Advertise = addr
-}
+func (n *Network) Addr() string { return n.addr.Load() }
 
 // Warn logs at most one line a second, for events that a remote party can cause at will.
 func (n *Network) Warn(msg string, args ...any) {
@@ -206,12 +195,7 @@ func (n *Network) Disconnect(peer raft.ServerID) {
 
 func (n *Network) disconnect(match func(raft.ServerID) bool) {
 	n.mu.Lock()
-	var conns []*trackedConn
-	for conn := range n.open {
-		if match(conn.peer) {
-			conns = append(conns, conn)
-		}
-	}
+	conns := slices.DeleteFunc(slices.Collect(maps.Keys(n.open)), func(c *trackedConn) bool { return !match(c.peer) })
 	n.mu.Unlock()
 	for _, conn := range conns {
 		conn.Close()
@@ -221,15 +205,10 @@ func (n *Network) disconnect(match func(raft.ServerID) bool) {
 // Close closes the listener and all connections. It waits for handshakes, but not for forwarding handlers. It
 // is idempotent.
 func (n *Network) Close() error {
-	n.mu.Lock()
-	if n.closing {
-		n.mu.Unlock()
+	if n.ctx.Err() != nil {
 		return nil
 	}
-	n.closing = true
-	n.mu.Unlock()
-	close(n.closed)
-	n.stopLookups()
+	n.cancel()
 	err := n.listener.Close()
 	n.disconnect(func(raft.ServerID) bool { return true })
 	n.handshakes.Wait()
@@ -258,7 +237,7 @@ func (n *Network) track(raw net.Conn) *trackedConn {
 	conn := &trackedConn{Conn: raw, network: n}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.closing {
+	if n.ctx.Err() != nil {
 		raw.Close()
 		return nil
 	}

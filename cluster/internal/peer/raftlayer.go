@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -14,10 +13,9 @@ import (
 // RaftLayer returns Raft's share of the cluster port. Its Dial takes addresses built by RaftAddress. Closing
 // it leaves the port open.
 func (n *Network) RaftLayer() raft.StreamLayer {
-	layer := &streamLayer{network: n, conns: make(chan net.Conn), closed: make(chan struct{})}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.layer = layer
+	layer := &streamLayer{network: n, conns: make(chan net.Conn)}
+	layer.ctx, layer.cancel = context.WithCancel(n.ctx)
+	n.layer.Store(layer)
 	return layer
 }
 
@@ -29,8 +27,8 @@ func RaftAddress(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 type streamLayer struct {
 	network *Network
 	conns   chan net.Conn
-	closed  chan struct{}
-	once    sync.Once
+	ctx     context.Context // done once it or the Network is closed
+	cancel  context.CancelFunc
 }
 
 // hand passes an accepted connection to Raft. It returns false after Close.
@@ -38,31 +36,22 @@ func (l *streamLayer) hand(conn net.Conn) bool {
 	select {
 	case l.conns <- conn:
 		return true
-	case <-l.closed:
-	case <-l.network.closed:
+	case <-l.ctx.Done():
+		return false
 	}
-	return false
 }
 
 func (l *streamLayer) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.conns:
 		return conn, nil
-	case <-l.closed:
-	case <-l.network.closed:
+	case <-l.ctx.Done():
+		return nil, net.ErrClosed
 	}
-	return nil, net.ErrClosed
 }
 
 func (l *streamLayer) Close() error {
-	l.once.Do(func() {
-		close(l.closed)
-		l.network.mu.Lock()
-		defer l.network.mu.Unlock()
-		if l.network.layer == l {
-			l.network.layer = nil
-		}
-	})
+	l.cancel()
 	return nil
 }
 
@@ -76,10 +65,7 @@ func (l *streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	conn, _, err := l.network.dial(ctx, kindRaft, raft.ServerID(to), hostport)
-	if err != nil {
-		return nil, err
-	}
-	return conn, nil
+	return conn, err
 }
 
 // nameAddr is an unresolved host:port, so that Raft keeps the advertised name.

@@ -38,7 +38,7 @@ func (n *Network) Ban(id raft.ServerID, addr string) {
 	n.mu.Lock()
 	n.banned[id] = ban{addr, time.Now().Add(banDuration)}
 	n.mu.Unlock()
-	n.disconnect(func(other raft.ServerID) bool { return other == id })
+	n.Disconnect(id)
 }
 
 // VerifyRun returns an error unless run is the process that responds as id. The Monitor usually has a recent
@@ -47,7 +47,7 @@ func (n *Network) VerifyRun(id raft.ServerID, addr, run string) error {
 	n.mu.Lock()
 	last := n.runs[id]
 	n.mu.Unlock()
-	if last.run == run && time.Since(last.at) < recentContact {
+	if last.run == run && time.Since(last.at) < RecentContact {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), PollInterval)

@@ -198,7 +198,7 @@ func (n *Network) LookupFailure(addr string) string {
 // KeepIPs calls save with the next start's Config.LastIPs whenever they change, until ctx is done.
 func (n *Network) KeepIPs(ctx context.Context, save func(map[string]string) error) {
 	r := n.resolver
-	for {
+	for ok := true; ok; ok = task.Sleep(ctx, lookupPause) { // one name can flap between two addresses
 		select {
 		case <-r.moved:
 		case <-ctx.Done():
@@ -214,10 +214,6 @@ func (n *Network) KeepIPs(ctx context.Context, save func(map[string]string) erro
 		r.mu.Unlock()
 		if err := save(ips); err != nil {
 			r.logger.Warn("cannot store the members' IP addresses", "error", err)
-		}
-		// One name can flap between two addresses.
-		if !task.Sleep(ctx, lookupPause) {
-			return
 		}
 	}
 }

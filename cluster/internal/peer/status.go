@@ -88,11 +88,7 @@ func (s *Status) markForeign(clusterID string) {
 }
 
 // HandleStatus sets the function that completes this node's Status. It must not block.
-func (n *Network) HandleStatus(add func(*Status)) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.addStatus = add
-}
+func (n *Network) HandleStatus(add func(*Status)) { n.addStatus.Store(add) }
 
 // self returns the part of the Status that the Network knows.
 func (n *Network) self(own member.Identity) Status {
@@ -120,11 +116,8 @@ func (n *Network) self(own member.Identity) Status {
 }
 
 func (n *Network) fullStatus(own member.Identity) Status {
-	n.mu.Lock()
-	add := n.addStatus
-	n.mu.Unlock()
 	s := n.self(own)
-	if add != nil {
+	if add := n.addStatus.Load(); add != nil {
 		add(&s)
 	}
 	return s

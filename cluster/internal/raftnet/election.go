@@ -1,6 +1,7 @@
 package raftnet
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -73,7 +74,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress,
 func (t *Transport) askPreVote(id raft.ServerID, addr raft.ServerAddress,
 	req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
 ) error {
-	if until := t.abstainUntil.Load(); until != nil && time.Now().Before(*until) || t.awaitsResult(req) {
+	if time.Now().Before(t.abstainUntil.Load()) || t.awaitsResult(req) {
 		resp.Term = req.Term
 		return nil // not granted
 	}
@@ -99,16 +100,10 @@ func (t *Transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress,
 // each count their own vote, so with one more vote each, both could lead in one term. Only the target of a
 // leadership transfer skips pre-vote, and the leader has reached that process. An early election has its own pre-vote.
 func (t *Transport) preVote(rpc raft.RPC, req *raft.RequestPreVoteRequest) {
-	id, addr := raft.ServerID(req.ID), t.DecodePeer(req.Addr)
-	if r := t.raft(); r != nil {
-		for _, s := range r.GetConfiguration().Configuration().Servers {
-			if s.ID == id {
-				addr = s.Address
-			}
-		}
-	}
+	id := raft.ServerID(req.ID)
+	addr := cmp.Or(t.members().Get(id).ClusterAddr, string(t.DecodePeer(req.Addr)))
 	if _, run, ok := strings.Cut(string(req.Addr), runMark); ok { // older versions send no run ID
-		if err := t.network.VerifyRun(id, string(addr), run); err != nil {
+		if err := t.network.VerifyRun(id, addr, run); err != nil {
 			rpc.Respond(nil, err)
 			return
 		}
@@ -138,14 +133,13 @@ func (t *Transport) preVote(rpc raft.RPC, req *raft.RequestPreVoteRequest) {
 // Raft still decides: nothing happens if the leader is in contact.
 func (t *Transport) campaignEarly(r *raft.Raft) {
 	delay := max(t.timeout-t.silence(r), 0)
-	if rivals := len(r.GetConfiguration().Configuration().Servers) - 3; rivals > 0 {
+	if rivals := len(t.members()) - 3; rivals > 0 {
 		// Other followers got the same request, and starting together would split the vote.
 		delay += rand.N(time.Duration(rivals) * t.timeout / 4)
 	}
-	if !task.Sleep(t.ctx, delay) {
-		return
+	if task.Sleep(t.ctx, delay) {
+		t.checkLeader()
 	}
-	t.checkLeader()
 }
 
 // relaxVoteChecks makes Raft judge a candidate by its log alone, as the Raft paper does. It rewrites fields
@@ -177,7 +171,7 @@ func (t *Transport) relaxVoteChecks(command any) {
 
 // voterFor returns id if it is a voter, and otherwise any voter.
 func (t *Transport) voterFor(id []byte) []byte {
-	if voters := t.voters(); len(voters) > 0 && !voters.Has(raft.ServerID(id)) {
+	if voters := t.members().Voters(); len(voters) > 0 && !voters.Has(raft.ServerID(id)) {
 		return []byte(voters[0].ServerID())
 	}
 	return id

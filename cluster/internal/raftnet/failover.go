@@ -75,8 +75,7 @@ func (t *Transport) hasHungUp(ctx context.Context, leader raft.ServerID) bool {
 
 // holds reports whether e is recent, and no heartbeat has refuted it. The last one may have been in transit.
 func (t *Transport) holds(e *evidence) bool {
-	heard := t.heardAt.Load()
-	return time.Now().Before(e.expires) && (heard == nil || heard.Before(e.found.Add(t.timeout/20)))
+	return time.Now().Before(e.expires) && t.heardAt.Load().Before(e.found.Add(t.timeout/20))
 }
 
 // canvass asks for pre-votes while the leadership is vacant, and reports whether this node should campaign.
@@ -84,7 +83,7 @@ func (t *Transport) holds(e *evidence) bool {
 // With five voters, the second-best candidate can also get a quorum, and would split the vote. So a candidate waits a
 // little for each reachable voter that has not granted. The best one need not wait, and the next waits longer.
 func (t *Transport) canvass(ctx context.Context, leader raft.ServerID, term uint64, vacant func() bool) bool {
-	voters := t.voters()
+	voters := t.members().Voters()
 	if !voters.Has(t.id) {
 		return false
 	}

@@ -43,7 +43,7 @@ func (t *Transport) HandOver(ctx context.Context, id raft.ServerID, addr raft.Se
 func (t *Transport) StepDown(ctx context.Context, term uint64) bool {
 	select {
 	case t.received <- raft.RPC{Command: t.moveTo(term + 1), RespChan: make(chan raft.RPCResponse, 1)}:
-		t.abstainUntil.Store(new(time.Now().Add(3 * t.timeout))) // by when the other voters have campaigned
+		t.abstainUntil.Store(time.Now().Add(3 * t.timeout)) // by when the other voters have campaigned
 		return true
 	case <-ctx.Done():
 		return false

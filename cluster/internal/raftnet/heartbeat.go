@@ -24,7 +24,7 @@ func (t *Transport) heartbeat(rpc raft.RPC) {
 		}
 		return
 	}
-	t.heardAt.Store(new(time.Now()))
+	t.heardAt.Store(time.Now())
 	rpc.Respond(&raft.AppendEntriesResponse{
 		RPCHeader: t.header(), Term: req.Term, LastLog: r.LastIndex(), Success: true,
 	}, nil)
@@ -36,11 +36,7 @@ func (t *Transport) heartbeat(rpc raft.RPC) {
 
 // silence returns how long the leader has sent nothing. Raft's LastContact alone also ages while Raft is busy.
 func (t *Transport) silence(r *raft.Raft) time.Duration {
-	silence := time.Since(r.LastContact())
-	if at := t.heardAt.Load(); at != nil {
-		silence = min(silence, time.Since(*at))
-	}
-	return silence
+	return min(time.Since(r.LastContact()), time.Since(t.heardAt.Load()))
 }
 
 // heard records the response to a heartbeat that was sent at that time.

@@ -150,10 +150,7 @@ func (t *Transport) awaitHeartbeat(id raft.ServerID, addr raft.ServerAddress, te
 		f.mu.Lock()
 		back := f.heartbeatAt.After(failed)
 		f.mu.Unlock()
-		if back {
-			return
-		}
-		if !task.Sleep(t.ctx, pollInterval) {
+		if back || !task.Sleep(t.ctx, pollInterval) {
 			return
 		}
 	}
@@ -163,9 +160,7 @@ func (t *Transport) awaitHeartbeat(id raft.ServerID, addr raft.ServerAddress, te
 func (t *Transport) replicates(id raft.ServerID, addr raft.ServerAddress, term uint64) bool {
 	r := t.raft()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term &&
-		slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
-			return s.ID == id && s.Address == addr
-		})
+		t.members().Get(id).ClusterAddr == string(addr)
 }
 
 // AppendEntriesPipeline implements raft.Transport. Raft's pipeline can deadlock after an unsuccessful response (v1.7.3,

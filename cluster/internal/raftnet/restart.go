@@ -72,7 +72,7 @@ func (t *Transport) campaignAfterRestart(req *raft.RequestPreVoteRequest) {
 // SkipAlone skips terms for a sole voter that has restarted, because Raft asks nobody before it elects itself. The
 // election still waits for Raft's timer, which gives the checks for a split brain their time.
 func (t *Transport) SkipAlone() {
-	if voters, term := t.voters(), t.raft().CurrentTerm(); len(voters) == 1 && voters.Has(t.id) && !t.Remembers() {
+	if voters, term := t.members().Voters(), t.raft().CurrentTerm(); len(voters) == 1 && voters.Has(t.id) && !t.Remembers() {
 		t.passIf(t.moveTo(skipFrom(term)), t.vacantIn(term))
 	}
 }

@@ -75,7 +75,7 @@ func (t *Transport) countPreVote(req *raft.RequestPreVoteRequest, ordinary bool)
 	if t.timer.granted++; ordinary {
 		t.timer.ordinary++
 	}
-	if quorum := len(t.voters())/2 + 1; ordinary && t.timer.ordinary == quorum {
+	if quorum := len(t.members().Voters())/2 + 1; ordinary && t.timer.ordinary == quorum {
 		t.setTimeout(t.electionTimeout(req.Term, req.LastLogTerm))
 	} else if t.timer.granted == quorum {
 		go t.campaignAfterRestart(req)

@@ -40,17 +40,17 @@ type Transport struct {
 	timeout       time.Duration
 	logger        hclog.Logger
 	received      chan raft.RPC
-	heartbeats    chan raft.RPC             // copies of acknowledged heartbeats
-	heardAt       atomic.Pointer[time.Time] // when the last one arrived
-	ledIn         atomic.Uint64             // see noteLeader
-	abstainUntil  atomic.Pointer[time.Time] // see StepDown
-	evidence      atomic.Pointer[evidence]  // see Suspect
-	followers     sync.Map                  // raft.ServerID to *follower
+	heartbeats    chan raft.RPC            // copies of acknowledged heartbeats
+	heardAt       task.Value[time.Time]    // when the last one arrived
+	ledIn         atomic.Uint64            // see noteLeader
+	abstainUntil  task.Value[time.Time]    // see StepDown
+	evidence      atomic.Pointer[evidence] // see Suspect
+	followers     sync.Map                 // raft.ServerID to *follower
 	id            raft.ServerID
 	layer         raft.StreamLayer
 	maxBytes      int                         // see LimitAppends
 	writing       atomic.Pointer[[]*raft.Log] // see newest
-	window        atomic.Pointer[Window]
+	window        task.Value[Window]
 	timer         electionTimer
 	branch        branch
 	restart       restart
@@ -92,6 +92,7 @@ func New(
 		timer:       electionTimer{timeout: timeout},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
+	t.window.Store(windowFor(0, 0))
 	go t.receive()
 	return t
 }
@@ -114,10 +115,8 @@ func (t *Transport) Reconfigure(change func(*raft.ReloadableConfig)) error {
 // Consumer implements raft.Transport.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.received }
 
-// voters returns those of the latest configuration. Raft must be running.
-func (t *Transport) voters() member.List {
-	return member.FromRaft(t.raft().GetConfiguration().Configuration()).Voters()
-}
+// members returns the latest configuration, which is empty until Raft runs.
+func (t *Transport) members() member.List { return member.Of(t.raft()) }
 
 // header identifies this node in a message that Raft did not create.
 func (t *Transport) header() raft.RPCHeader {
@@ -162,12 +161,10 @@ func (t *Transport) receive() {
 	}
 }
 
-func (t *Transport) pass(rpc raft.RPC) bool {
+func (t *Transport) pass(rpc raft.RPC) {
 	select {
 	case t.received <- rpc:
-		return true
 	case <-t.ctx.Done():
-		return false
 	}
 }
 
@@ -209,10 +206,7 @@ func (t *Transport) call(rpc raft.RPC) (raft.RPCResponse, bool) {
 // candidate would otherwise miss that node's vote for a whole round.
 func retryStale(call func() error) error {
 	err := call()
-	for range poolSize {
-		if !isStale(err) {
-			break
-		}
+	for left := poolSize; left > 0 && isStale(err); left-- {
 		err = call()
 	}
 	return err

@@ -30,12 +30,7 @@ func windowFor(roundTrip, write time.Duration) Window {
 }
 
 // Window returns the window that suits the fastest quorum. It is one entry unless the round trip exceeds a write.
-func (t *Transport) Window() Window {
-	if w := t.window.Load(); w != nil {
-		return *w
-	}
-	return windowFor(0, 0)
-}
+func (t *Transport) Window() Window { return t.window.Load() }
 
 // updateWindow recomputes Window.
 func (t *Transport) updateWindow() {
@@ -57,7 +52,7 @@ func (t *Transport) updateWindow() {
 			slowest = cost{max(slowest.roundTrip, c.roundTrip), max(slowest.write, c.write)}
 		}
 	}
-	t.window.Store(new(windowFor(slowest.roundTrip, slowest.write)))
+	t.window.Store(windowFor(slowest.roundTrip, slowest.write))
 }
 
 // otherVoters returns the other voters of the latest configuration, and how many of them a quorum needs.

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/highwater/highwater/internal/platform"
 )
 
@@ -40,24 +42,17 @@ func (s *search) run(ctx context.Context) error {
 		fmt.Fprintf(s.out, "%d workers, first seed %d\n", s.workers, s.seed)
 	}
 	s.began, s.reported = time.Now(), time.Now()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	errs := make([]error, s.workers)
-	var workers sync.WaitGroup
-	for i := range errs {
-		workers.Go(func() {
-			if errs[i] = s.work(ctx, filepath.Join(scratch, fmt.Sprint(i))); errs[i] != nil {
-				cancel()
-			}
-		})
+	workers, ctx := errgroup.WithContext(ctx)
+	for i := range s.workers {
+		workers.Go(func() error { return s.work(ctx, filepath.Join(scratch, fmt.Sprint(i))) })
 	}
-	if workers.Wait(); s.replay {
-		return errs[0]
+	if err = workers.Wait(); s.replay {
+		return err
 	}
 	fmt.Fprintf(s.out, "%v elapsed, %v of CPU time, %.0f runs a minute per core\n",
 		time.Since(s.began).Round(time.Second/10), s.cpu.Round(time.Second/10), float64(s.done)/s.cpu.Minutes())
 	fmt.Fprintf(s.out, "%d runs, %d violations\n", s.done, s.violations)
-	return cmp.Or(errs...)
+	return err
 }
 
 // scratchRoot returns a directory in memory, where fsync costs nothing, or "" for the default. A node needs free

@@ -2,16 +2,15 @@ package storage
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
-	"fmt"
-	"hash/fnv"
+	"io"
 	"os"
 	"path/filepath"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
+	"github.com/highwater/highwater/internal/durable"
 	"github.com/highwater/highwater/internal/platform"
 )
 
@@ -23,17 +22,20 @@ type stableDB struct{ *bbolt.DB }
 
 type keyValue struct{ key, value []byte }
 
-// openStableDB opens or creates the file. Bolt does not sync the directory entry of a new one.
+// synced completes the opening of a Bolt file. Bolt does not sync the directory entry of a new one.
+func synced(path string, file io.Closer, err error) error {
+	if err == nil {
+		if err = durable.SyncDir(filepath.Dir(path)); err != nil {
+			file.Close()
+		}
+	}
+	return err
+}
+
+// openStableDB opens or creates the file.
 func openStableDB(path string) (*stableDB, error) {
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: lockTimeout})
-	if err != nil {
-		return nil, err
-	}
-	if err := syncDir(filepath.Dir(path)); err != nil {
-		db.Close()
-		return nil, err
-	}
-	return &stableDB{db}, nil
+	return &stableDB{db}, synced(path, db, err)
 }
 
 func (db *stableDB) get(key []byte) (value []byte, err error) {
@@ -67,29 +69,9 @@ func (db *stableDB) put(pairs ...keyValue) error {
 
 // openBoltLog opens or creates the log of --log-store bolt.
 func openBoltLog(path string) (*raftboltdb.BoltStore, error) {
-	fresh := !exists(path)
-	b, err := raftboltdb.New(raftboltdb.Options{
-		Path:        path,
-		BoltOptions: &bbolt.Options{Timeout: lockTimeout},
-	})
-	if err != nil {
-		return nil, err
-	}
-	if fresh {
-		if err := syncDir(filepath.Dir(path)); err != nil {
-			b.Close()
-			return nil, err
-		}
-	}
-	return b, nil
+	b, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{Timeout: lockTimeout}})
+	return b, synced(path, b, err)
 }
-
-// A Bolt file starts with two checksummed meta pages, written alternately (type Meta in bbolt v1.4.3).
-const (
-	boltPageHeader = 16
-	boltMetaSize   = 64 // the third field is the page size, the last is the checksum
-	boltMagic      = 0xed0cdaed
-)
 
 // checkBoltMeta rejects a file with a corrupt meta page. Bolt would fall back to the other page and silently
 // lose the last write: a vote, or acknowledged entries.
@@ -108,18 +90,5 @@ func checkBoltMeta(path string) error {
 	if info, err := f.Stat(); err != nil || info.Size() == 0 {
 		return err // Bolt initializes an empty file
 	}
-	meta, at := make([]byte, boltMetaSize), int64(boltPageHeader)
-	for i := range 2 {
-		if _, err := f.ReadAt(meta, at); err != nil {
-			return err
-		}
-		sum := fnv.New64a()
-		sum.Write(meta[:boltMetaSize-8])
-		if binary.NativeEndian.Uint32(meta) != boltMagic ||
-			binary.NativeEndian.Uint64(meta[boltMetaSize-8:]) != sum.Sum64() {
-			return fmt.Errorf("meta page %d checksum mismatch", i)
-		}
-		at += int64(binary.NativeEndian.Uint32(meta[8:])) // the next page
-	}
-	return nil
+	return durable.CheckBoltMeta(f)
 }

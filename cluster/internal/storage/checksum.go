@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highwater/highwater/internal/durable"
 )
 
 // Neither raft-wal nor Bolt verifies what it reads. A flipped bit would make a replica diverge or vote twice,
@@ -112,7 +114,7 @@ func writeMetaChecksum(dir string) error {
 		return err
 	}
 	_, err = fmt.Fprintf(f, "%08x", crc32.Checksum(meta, castagnoli))
-	return errors.Join(err, f.Sync(), f.Close(), syncDir(dir))
+	return errors.Join(err, f.Sync(), f.Close(), durable.SyncDir(dir))
 }
 
 func checkMeta(dir string) error {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/highwater/highwater/internal/durable"
 	"github.com/highwater/highwater/internal/platform"
 )
 
@@ -67,7 +68,7 @@ func makeDir(path string) error {
 	}
 	switch {
 	case err == nil:
-		return syncDir(filepath.Dir(path))
+		return durable.SyncDir(filepath.Dir(path))
 	case errors.Is(err, os.ErrExist):
 		if info, err := os.Stat(path); err != nil {
 			return err
@@ -77,14 +78,6 @@ func makeDir(path string) error {
 		return nil
 	}
 	return err
-}
-
-func syncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 func exists(path string) bool {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/highwater/highwater/cluster/internal/task"
 )
 
 // StallTimeout is how long a write may be pending before the disk counts as stalled.
@@ -22,12 +24,12 @@ type writeGate struct {
 	recent  recentWrites
 
 	mu     sync.Mutex
-	failed error // the first failure
+	failed task.Value[error] // the first failure; set under mu
 	onFail func(error)
 }
 
 func (w *writeGate) do(file string, write func() error) error {
-	if err := w.failure(); err != nil {
+	if err := w.failed.Load(); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -55,17 +57,11 @@ func (w *writeGate) do(file string, write func() error) error {
 	return err
 }
 
-func (w *writeGate) failure() error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.failed
-}
-
 func (w *writeGate) fail(err error) {
 	w.mu.Lock()
-	first, f := w.failed == nil, w.onFail
+	first, f := w.failed.Load() == nil, w.onFail
 	if first {
-		w.failed = err
+		w.failed.Store(err)
 	}
 	w.mu.Unlock()
 	if first && f != nil {
@@ -75,13 +71,13 @@ func (w *writeGate) fail(err error) {
 
 // Stalled reports whether a write is stalled or has failed. The node must then send no Raft traffic:
 // heartbeats need no disk, so it would pass for a working leader or follower.
-func (s *Store) Stalled() bool { return s.gate.stalled.Load() > 0 || s.gate.failure() != nil }
+func (s *Store) Stalled() bool { return s.gate.stalled.Load() > 0 || s.gate.failed.Load() != nil }
 
 // OnFailure sets the function that receives the first failure, at once if it has already happened. The
 // process must then exit, because only a restart finds out what the disk holds. f must not wait for Raft.
 func (s *Store) OnFailure(f func(error)) {
 	s.gate.mu.Lock()
-	failed := s.gate.failed
+	failed := s.gate.failed.Load()
 	s.gate.onFail = f
 	s.gate.mu.Unlock()
 	if failed != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/task"
+	"github.com/highwater/highwater/internal/durable"
 )
 
 // keptSkips is how many skips of terms a history covers. It travels in every handshake.
@@ -58,7 +59,7 @@ func (s *Store) openHistory() error {
 // acknowledges it.
 func (s *Store) SnapshotLoaded() (err error) {
 	for _, mark := range s.Snapshots.marks() {
-		err = s.gate.do(mark, func() error { return errors.Join(os.Remove(mark), syncDir(filepath.Dir(mark))) })
+		err = s.gate.do(mark, func() error { return errors.Join(os.Remove(mark), durable.SyncDir(filepath.Dir(mark))) })
 	}
 	s.history.changing.Lock()
 	if meta, _ := s.Snapshots.Newest(); meta != nil && meta.Index > s.history.committed.Index {

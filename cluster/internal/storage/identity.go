@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -25,15 +26,10 @@ var (
 
 // record is the stored identity. It is a single value, so it changes atomically.
 type record struct {
-	Version      int         `json:"version"`
-	NodeID       string      `json:"node_id,omitempty"` // empty until the node belongs to a cluster
-	Instance     string      `json:"instance"`
-	LogStore     Kind        `json:"log_store"`
-	ClusterID    string      `json:"cluster_id,omitempty"`
-	Initial      member.List `json:"initial,omitempty"`
-	Bootstrapped bool        `json:"bootstrapped"`
-	Refused      string      `json:"refused,omitempty"`
-	Replaces     []string    `json:"replaces,omitempty"`
+	Version  int  `json:"version"`
+	LogStore Kind `json:"log_store"`
+	// Its NodeID is empty until the node belongs to a cluster.
+	member.Identity `json:",inline"`
 	// Diverged is why the node is quarantined. Releases that lack the field refuse the directory.
 	Diverged string `json:"diverged,omitempty"`
 }
@@ -64,7 +60,7 @@ func (s *Store) openRecord(kind Kind) error {
 		if err := s.refuseLeftovers(); err != nil {
 			return err
 		}
-		return s.save(record{Version: recordVersion, Instance: member.NewInstance(), LogStore: kind})
+		return s.save(record{Version: recordVersion, LogStore: kind, Identity: member.Identity{Instance: member.NewInstance()}})
 	}
 	if err != nil {
 		return s.unreadable(path, err)
@@ -77,9 +73,7 @@ func (s *Store) openRecord(kind Kind) error {
 		err := fmt.Errorf("--log-store: %s was created with %q and cannot be opened with %q", s.dir, r.LogStore, kind)
 		return hint.With(err, "to change the log store, remove the node and join it again with an empty directory")
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.record, s.nodeID = r, r.NodeID
+	s.record.Store(r)
 	return nil
 }
 
@@ -100,13 +94,9 @@ func (s *Store) refuseLeftovers() error {
 
 // Identity returns the stored identity, with the node ID given to AdoptNodeID.
 func (s *Store) Identity() member.Identity {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	r := &s.record
-	return member.Identity{
-		NodeID: s.nodeID, Instance: r.Instance, ClusterID: r.ClusterID, Initial: r.Initial,
-		Bootstrapped: r.Bootstrapped, Refused: r.Refused, Replaces: r.Replaces,
-	}
+	id := s.record.Load().Identity
+	id.NodeID = cmp.Or(s.nodeID.Load(), id.NodeID)
+	return id
 }
 
 // AdoptNodeID sets the node ID. It can change only until the node belongs to a cluster.
@@ -114,37 +104,27 @@ func (s *Store) AdoptNodeID(nodeID string) error {
 	if err := member.CheckNodeID("--node-id", nodeID); err != nil {
 		return err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.record.ClusterID != "" && s.record.NodeID != nodeID {
-		return fmt.Errorf("--node-id: %s belongs to node %q, not to %q", s.dir, s.record.NodeID, nodeID)
+	if r := s.record.Load(); r.ClusterID != "" && r.NodeID != nodeID {
+		return fmt.Errorf("--node-id: %s belongs to node %q, not to %q", s.dir, r.NodeID, nodeID)
 	}
-	s.nodeID = nodeID
+	s.nodeID.Store(nodeID)
 	return nil
 }
 
 // SaveIdentity stores i. The instance ID never changes.
 func (s *Store) SaveIdentity(i member.Identity) error {
-	s.mu.Lock()
-	r := s.record
-	s.mu.Unlock()
-	r.NodeID, r.ClusterID, r.Initial = i.NodeID, i.ClusterID, i.Initial
-	r.Bootstrapped, r.Refused, r.Replaces = i.Bootstrapped, i.Refused, i.Replaces
+	r := s.record.Load()
+	i.Instance = r.Instance
+	r.Identity = i
 	return s.save(r)
 }
 
 // Diverged returns why the node is quarantined, or "".
-func (s *Store) Diverged() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.record.Diverged
-}
+func (s *Store) Diverged() string { return s.record.Load().Diverged }
 
 // SaveDiverged stores the value that Diverged returns.
 func (s *Store) SaveDiverged(reason string) error {
-	s.mu.Lock()
-	r := s.record
-	s.mu.Unlock()
+	r := s.record.Load()
 	r.Diverged = reason
 	return s.save(r)
 }
@@ -157,12 +137,7 @@ func (s *Store) save(r record) error {
 	if err := s.Stable.Set(recordKey, b); err != nil {
 		return err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.record = r
-	if r.NodeID != "" {
-		s.nodeID = r.NodeID
-	}
+	s.record.Store(r)
 	return nil
 }
 

@@ -77,7 +77,7 @@ func (s *Store) reconcile() error {
 		start = snapshot.Index + 1
 	}
 	switch {
-	case snapshot == nil && last == 0 && s.record.Bootstrapped:
+	case snapshot == nil && last == 0 && s.record.Load().Bootstrapped:
 		return s.lost(path, "is empty")
 	case last != 0 && first > start:
 		return s.lost(path, fmt.Sprintf("starts at entry %d, and entries from %d on are missing", first, start))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
@@ -21,7 +22,7 @@ func (s *Store) openLog(kind Kind, segmentBytes int) (*logStore, error) {
 	if kind == WAL {
 		path, proof = filepath.Join(s.dir, walDir), filepath.Join(s.dir, walDir, walMetaFile)
 	}
-	if s.record.Bootstrapped && !exists(proof) {
+	if s.record.Load().Bootstrapped && !exists(proof) {
 		return nil, s.lost(path, "is missing")
 	}
 	if kind == Bolt {
@@ -69,7 +70,7 @@ func bounds(log raft.LogStore) (first, last uint64, err error) {
 
 // checkEnd rejects a log that has lost its last entries.
 func (s *Store) checkEnd(log *logStore) (err error) {
-	if err = s.end.open(s.dir); err != nil {
+	if s.end.File, err = os.OpenFile(filepath.Join(s.dir, logEndFile), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
 	had, hadErr := s.end.read(lastRecord)

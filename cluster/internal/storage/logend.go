@@ -6,7 +6,6 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
-	"path/filepath"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -49,11 +48,6 @@ func (s *Store) SyncCommitted(index uint64) error {
 	_, err := e.WriteAt(appendRecord(nil, min(e.committed, e.last)), committedRecord)
 	e.mu.Unlock()
 	return cmp.Or(err, e.Sync(), s.Commit(index))
-}
-
-func (e *logEnd) open(dir string) (err error) {
-	e.File, err = os.OpenFile(filepath.Join(dir, logEndFile), os.O_RDWR|os.O_CREATE, 0o600)
-	return err
 }
 
 // read returns the index in a record, or 0 if it is unknown.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,44 +16,34 @@ import (
 // openFiles are the files that the store keeps open. Writes to one succeed after it has been deleted or replaced, but
 // the next start would not find them.
 type openFiles struct {
-	mu    sync.Mutex
-	files map[string]fs.FileInfo // by path, as they were when opened
+	files sync.Map // from path to fs.FileInfo, as it was when opened
 }
 
 // add records a file that has just been opened.
 func (o *openFiles) add(path string) error {
 	info, err := os.Stat(path)
-	if err != nil {
-		return err
+	if err == nil {
+		o.files.Store(path, info)
 	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.files == nil {
-		o.files = map[string]fs.FileInfo{}
-	}
-	o.files[path] = info
-	return nil
+	return err
 }
 
 // forget must be called before the store deletes a file.
-func (o *openFiles) forget(path string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	delete(o.files, path)
-}
+func (o *openFiles) forget(path string) { o.files.Delete(path) }
 
-func (o *openFiles) paths() []string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return slices.Sorted(maps.Keys(o.files))
+func (o *openFiles) paths() (all []string) {
+	for path := range o.files.Range {
+		all = append(all, path.(string))
+	}
+	slices.Sort(all)
+	return all
 }
 
 // changed reports whether an open file is no longer at its path, or has been truncated. None of them ever shrinks.
 func (o *openFiles) changed(path string) (missing, replaced bool) {
 	now, err := os.Stat(path)
-	o.mu.Lock()
-	opened, open := o.files[path] // read second, in case the store has just deleted it
-	o.mu.Unlock()
+	value, _ := o.files.Load(path) // read second, in case the store has just deleted it
+	opened, open := value.(fs.FileInfo)
 	switch {
 	case !open:
 		return false, false

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highwater/highwater/cluster/internal/task"
+	"github.com/highwater/highwater/internal/durable"
 )
 
 // Snapshots is Raft's file snapshot store, with control over what Raft installs.
@@ -134,7 +136,7 @@ func (s *Snapshots) discard(dir string) error {
 	if err := os.Rename(dir, dir+".tmp"); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(s.dir), removePartial(s.dir))
+	return errors.Join(durable.SyncDir(s.dir), removePartial(s.dir))
 }
 
 // Create implements raft.SnapshotStore.
@@ -149,9 +151,11 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64,
 	in := s.installing
 	received := in != nil && in.index == index && in.term == term
 	if received {
-		if err := s.check(in); err != nil {
-			return nil, err
+		covered, reaches, err := s.covers(index, term)
+		if in.Covered = covered; err != nil || covered {
+			return nil, cmp.Or(err, errCovered)
 		}
+		in.Diverged = reaches
 	}
 	sink, err := s.FileSnapshotStore.Create(version, index, term, configuration, configurationIndex, trans)
 	if err != nil {
@@ -162,24 +166,11 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64,
 		in.dir = dir
 		last, err := s.store.Log.LastIndex()
 		mark := filepath.Join(dir+".tmp", fmt.Sprint(receivedMark, last))
-		if err = errors.Join(err, os.WriteFile(mark, nil, 0o600), syncDir(dir+".tmp")); err != nil {
+		if err = errors.Join(err, os.WriteFile(mark, nil, 0o600), durable.SyncDir(dir+".tmp")); err != nil {
 			return nil, errors.Join(err, sink.Cancel())
 		}
 	}
 	return &checksumSink{SnapshotSink: sink, dir: dir, store: s.store}, nil
-}
-
-// check compares a received snapshot with the log, and returns an error if it must not be installed.
-func (s *Snapshots) check(in *Installation) error {
-	covered, reaches, err := s.covers(in.index, in.term)
-	if err != nil {
-		return err
-	}
-	in.Covered, in.Diverged = covered, reaches && !covered
-	if covered {
-		return errCovered
-	}
-	return nil
 }
 
 // covers reports whether the node has everything in a snapshot, and whether its log reaches that index.

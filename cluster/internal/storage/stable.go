@@ -62,7 +62,7 @@ func (s *Store) checkVote() error {
 		return s.lost(filepath.Join(s.dir, stableFile), fmt.Sprintf("is corrupt (%s: %v)", key, err))
 	}
 	stored, err := s.stable.db.get(raftTermKey)
-	if isNotFound(err) && s.record.Bootstrapped {
+	if isNotFound(err) && s.record.Load().Bootstrapped {
 		return corrupt(raftTermKey, err)
 	}
 	checksummed := false

@@ -10,13 +10,13 @@ import (
 	"fmt"
 	"path/filepath"
 	"runtime/debug"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/highwater/highwater/cluster/internal/task"
 	"github.com/highwater/highwater/internal/hint"
 )
 
@@ -88,9 +88,8 @@ type Store struct {
 	open      openFiles
 	onCorrupt func()
 
-	mu     sync.Mutex
-	record record // as on disk
-	nodeID string // as given at this start
+	record task.Value[record] // as on disk
+	nodeID task.Value[string] // as given at this start
 }
 
 // Exists reports whether dir holds a node's data.
@@ -105,9 +104,7 @@ func Open(o Options) (_ *Store, err error) {
 	if err := makeDir(o.Dir); err != nil {
 		return nil, fmt.Errorf("--data-dir: %w", err)
 	}
-	if o.Logger == nil {
-		o.Logger = hclog.NewNullLogger()
-	}
+	o.Logger = cmp.Or(o.Logger, hclog.NewNullLogger())
 	s := &Store{dir: o.Dir, logger: o.Logger, gate: writeGate{logger: o.Logger, hook: o.BeforeWrite}}
 	// Bolt panics on corrupt pages and faults on missing ones. It then keeps its locks, so Close would hang.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
@@ -169,8 +166,8 @@ func (e *LostError) Error() string { return "acknowledged data is lost: " + e.De
 // lost returns a *LostError with the remedy for a member of a working cluster.
 func (s *Store) lost(path, what string) error {
 	name := "the node"
-	if s.record.NodeID != "" {
-		name = "node " + s.record.NodeID
+	if s.record.Load().NodeID != "" {
+		name = "node " + s.record.Load().NodeID
 	}
 	return hint.With(&LostError{path + " " + what},
 		"remove %s from the cluster, empty %s, then start it with --join", name, s.dir)

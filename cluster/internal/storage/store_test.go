@@ -56,7 +56,7 @@ func reopen(t testing.TB, st *Store) *Store {
 	if err := st.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return openTestStore(t, st.dir, st.record.LogStore)
+	return openTestStore(t, st.dir, st.record.Load().LogStore)
 }
 
 func entry(index, term uint64) *raft.Log {

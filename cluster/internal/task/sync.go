@@ -4,6 +4,7 @@ package task
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -80,4 +81,18 @@ func (b *Broadcast) Notify() {
 		close(b.next)
 		b.next = nil
 	}
+}
+
+// Value is a variable that goroutines can share without a lock. It is T's zero value until the first Store.
+type Value[T any] struct{ p atomic.Pointer[T] }
+
+// Store replaces the value.
+func (v *Value[T]) Store(value T) { v.p.Store(&value) }
+
+// Load returns the value.
+func (v *Value[T]) Load() (value T) {
+	if p := v.p.Load(); p != nil {
+		value = *p
+	}
+	return value
 }

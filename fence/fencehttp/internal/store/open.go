@@ -2,10 +2,8 @@ package store
 
 import (
 	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,6 +15,7 @@ import (
 	bolt "go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/highwater/highwater/internal/durable"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/textfile"
 	"github.com/highwater/highwater/lease"
@@ -109,15 +108,7 @@ func create(dir, path string) error {
 	if err == nil {
 		err = os.Link(temporary, path) // Rename would replace a file that another process has just created
 	}
-	return errors.Join(err, os.Remove(temporary), syncDir(dir), db.Close())
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return errors.Join(err, os.Remove(temporary), durable.SyncDir(dir), db.Close())
 }
 
 func openFile(path string) (db *bolt.DB, err error) {
@@ -135,8 +126,6 @@ func openFile(path string) (db *bolt.DB, err error) {
 	return db, nil
 }
 
-// checkMetaPages verifies both of bbolt's meta pages, which commits write in turn. bbolt silently ignores a corrupt
-// one, and so loses the last commit. A crash cannot tear one, because its contents fit in a disk sector.
 func checkMetaPages(path string) error {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -146,19 +135,8 @@ func checkMetaPages(path string) error {
 		return err
 	}
 	defer f.Close()
-	const header, meta = 16, 64 // bytes; the last 8 are the checksum
-	offset := int64(0)
-	for range 2 {
-		b := make([]byte, header+meta)
-		if _, err := f.ReadAt(b, offset); err != nil {
-			return fmt.Errorf("is corrupt: unreadable meta page: %w", err)
-		}
-		sum := fnv.New64a()
-		sum.Write(b[header : header+meta-8])
-		if sum.Sum64() != binary.NativeEndian.Uint64(b[header+meta-8:]) {
-			return errors.New("is corrupt: meta page checksum mismatch")
-		}
-		offset = int64(binary.NativeEndian.Uint32(b[header+8:])) // the page size
+	if err := durable.CheckBoltMeta(f); err != nil {
+		return fmt.Errorf("is corrupt: %w", err)
 	}
 	return nil
 }
