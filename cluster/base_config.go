@@ -113,7 +113,10 @@ type Config struct {
 	// Warnings, if set, returns problems that leave the node healthy, for its NodeStatus.Reason on all nodes. Each is a
 	// short clause in which "it" is the node. It must not block.
 	Warnings func() []string
-	Logger   hclog.Logger
+	// Paused, if set, reports whether this node is paused. A leader refuses acquires and requests for sequence values
+	// unless a majority of the voters is not. It must not block, and must never change from false to true.
+	Paused func() bool
+	Logger hclog.Logger
 	// Now is the wall clock; the default is time.Now. Lease expiry never depends on it.
 	Now func() time.Time
 	// TLS secures the cluster port (--cluster-tls-*). If nil, anyone who reaches the port is trusted.

@@ -63,7 +63,9 @@ type call struct {
 	// grants means that it issues tokens or values, and is held until grants may start. pausesGrants means that later
 	// grants may have to be held, so no entry may follow until it is applied. For urgent, see fsm.Traits.
 	grants, pausesGrants, urgent bool
-	data                         []byte
+	// pausable means that it returns a new token or value, so a paused cluster refuses it.
+	pausable bool
+	data     []byte
 	// state settles the race between take and withdraw.
 	state atomic.Int32
 
@@ -92,6 +94,7 @@ func newCall(r request) *call {
 
 func (c *call) as(r request) *call {
 	c.kind, c.grants, c.pausesGrants, c.urgent = r.kind, r.grants, r.pausesGrants, r.urgent
+	c.pausable = r.pausable
 	return c
 }
 
@@ -150,6 +153,7 @@ func (c *call) weight() int { return len(c.data) + 256 }
 type request struct {
 	kind                         callKind
 	grants, pausesGrants, urgent bool // see call
+	pausable                     bool // see call
 	retryable                    bool // safe to repeat after an unknown outcome
 	// unkeyed means that it has no idempotency key, so a retry finds an earlier attempt's lease only while it is live.
 	unkeyed bool
@@ -159,9 +163,10 @@ type request struct {
 func requestFor(command fsm.Command) request {
 	t := fsm.TraitsOf(command)
 	acquire, ok := command.(fsm.Acquire)
+	_, starts := command.(fsm.StartSequence) // operators need it during a pause
 	return request{
 		kind: callWrite, grants: t.Grants(), pausesGrants: t.PausesGrants(), retryable: t.Retryable(),
-		urgent: t.Urgent(), unkeyed: ok && acquire.Key.Text == "",
+		urgent: t.Urgent(), unkeyed: ok && acquire.Key.Text == "", pausable: t.Grants() && !starts,
 	}
 }
 

@@ -216,8 +216,14 @@ func (p *proposer) nextTick(now time.Time) time.Duration {
 func (p *proposer) propose(calls []*call, stamp func(time.Time) int64) bool {
 	f, size := &flight{calls: make([]*call, 0, len(calls))}, 0
 	p.commands = p.commands[:0]
+	paused := p.node.pauseRefusal() // not in admit, which can run before this leader has reached a majority
 	for _, c := range calls {
 		if !c.take() {
+			continue
+		}
+		if paused != nil && c.pausable {
+			c.refused = paused
+			c.finish(outcomeRefused)
 			continue
 		}
 		f.calls, f.barrier = append(f.calls, c), f.barrier || c.pausesGrants

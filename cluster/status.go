@@ -60,6 +60,8 @@ type NodeStatus struct {
 	Cause string
 	// CertificateExpiry is when the first of its certificates expires, or zero if that is unknown.
 	CertificateExpiry time.Time
+	// Paused is the last result of its Config.Paused that this node has seen.
+	Paused bool
 }
 
 // ExpiryWarning is how long before a certificate expires its node starts to warn.
@@ -122,7 +124,7 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 		if n.network.OwnExpiry() != "" { // open connections still work, but no peer accepts a new one
 			s.Healthy, s.Cause = false, peer.CauseCertificateExpired
 		}
-		s.LastContact = 0
+		s.LastContact, s.Paused = 0, n.paused()
 		s.Lag = behind(commit, max(n.machine.Info().Index, n.membership.committed().Index))
 		return s
 	}
@@ -137,7 +139,7 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 		return s
 	}
 	s.HTTPAddr, s.Version, s.LastContact = reported.HTTPAddr, reported.Version, ago
-	s.Healthy, s.Reason = reported.Healthy, reported.Reason
+	s.Healthy, s.Reason, s.Paused = reported.Healthy, reported.Reason, reported.Paused
 	s.Commit, s.CertificateExpiry = reported.Commit, reported.CertificateExpiry
 	if ago >= peer.RecentContact {
 		s.Healthy, s.Reason = false, "not responding"

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -41,6 +42,7 @@ func (n *Network) dial(ctx context.Context, kind connKind, to raft.ServerID, add
 	}
 	if to != "" {
 		n.resolver.reached(addr, got.at)
+		n.recordPaused(to, got.status.Paused)
 	}
 	if kind == kindStatus {
 		got.conn.Close()
@@ -48,6 +50,23 @@ func (n *Network) dial(ctx context.Context, kind connKind, to raft.ServerID, add
 		n.established(got.conn, kind, got.status)
 	}
 	return got.conn, got.status, nil
+}
+
+func (n *Network) recordPaused(id raft.ServerID, paused bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.paused = slices.DeleteFunc(n.paused, func(other raft.ServerID) bool { return other == id })
+	if paused {
+		n.paused = append(n.paused, id)
+	}
+}
+
+// Paused returns the servers that were paused when this node last dialed them. A pause begins only with a process, so
+// a leader knows of it before that server acknowledges an entry.
+func (n *Network) Paused() []raft.ServerID {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.paused)
 }
 
 // connection is the result of dialing one target.

@@ -50,6 +50,7 @@ type Config struct {
 	FeatureLevel   int
 	InitialCluster member.List
 	TokenFloor     string
+	Paused         func() bool
 
 	// Identity is called for every connection.
 	Identity func() member.Identity
@@ -100,6 +101,7 @@ type Network struct {
 	runs        map[raft.ServerID]seenRun
 	attempts    map[string]attempt          // by address
 	removals    map[raft.ServerID]time.Time // see NoteRemoval
+	paused      []raft.ServerID             // see Paused
 	foreignCall *Hello
 	lastWarn    time.Time
 }

@@ -61,6 +61,8 @@ type Status struct {
 	Reason    string         `json:"reason,omitempty"` // why it is unhealthy, or a warning
 	// Unreachable lists the voters that do not respond to this node, by node ID.
 	Unreachable []string `json:"unreachable,omitempty"`
+	// Paused means that the node does not count toward a majority for grants.
+	Paused bool `json:"paused,omitempty"`
 	// Conflict is the latest sign of split brain that the node knows of.
 	Conflict *Conflict `json:"called,omitempty"`
 
@@ -105,6 +107,7 @@ func (n *Network) self(own member.Identity) Status {
 		TokenFloor:  n.cfg.TokenFloor,
 
 		FeatureLevel: n.cfg.FeatureLevel,
+		Paused:       n.cfg.Paused != nil && n.cfg.Paused(),
 	}
 	if !s.HasState && own.Refused == "" { // otherwise, the listed nodes could form a cluster with this one
 		s.Initial = n.cfg.InitialCluster
