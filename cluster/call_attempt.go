@@ -59,13 +59,8 @@ const (
 
 // call is one attempt to have one leader execute a request. It is finished at most once.
 type call struct {
-	kind callKind
-	// grants means that it issues tokens or values, and is held until grants may start. pausesGrants means that later
-	// grants may have to be held, so no entry may follow until it is applied. For urgent, see fsm.Traits.
-	grants, pausesGrants, urgent bool
-	// pausable means that it returns a new token or value, so a paused cluster refuses it.
-	pausable bool
-	data     []byte
+	request
+	data []byte
 	// state settles the race between take and withdraw.
 	state atomic.Int32
 
@@ -88,15 +83,7 @@ type call struct {
 	term uint64 // of the intended leader
 }
 
-func newCall(r request) *call {
-	return (&call{done: make(chan struct{}, 1)}).as(r)
-}
-
-func (c *call) as(r request) *call {
-	c.kind, c.grants, c.pausesGrants, c.urgent = r.kind, r.grants, r.pausesGrants, r.urgent
-	c.pausable = r.pausable
-	return c
-}
+func newCall(r request) *call { return &call{request: r, done: make(chan struct{}, 1)} }
 
 // pools recycle what each request needs. Every node has its own, because a channel or timer that was created
 // in a simulation cannot be used outside it.
@@ -104,11 +91,11 @@ type pools struct{ calls, timers sync.Pool }
 
 // call is newCall with a recycled call, if there is one.
 func (p *pools) call(r request) *call {
-	c, ok := p.calls.Get().(*call)
-	if !ok {
-		return newCall(r)
+	if c, ok := p.calls.Get().(*call); ok {
+		c.request = r
+		return c
 	}
-	return c.as(r)
+	return newCall(r)
 }
 
 // free recycles a call. It is safe only after a receive from done.
@@ -123,8 +110,8 @@ func (p *pools) free(c *call) {
 }
 
 // clone returns a call for the next attempt. Another goroutine may still be using c.
-func (c *call) clone(r request) *call {
-	next := newCall(r)
+func (c *call) clone() *call {
+	next := newCall(c.request)
 	next.data = append(next.data, c.data...)
 	return next
 }
@@ -151,9 +138,11 @@ func (c *call) weight() int { return len(c.data) + 256 }
 
 // request says how to submit a caller's request.
 type request struct {
-	kind                         callKind
-	grants, pausesGrants, urgent bool // see call
-	pausable                     bool // see call
+	kind callKind
+	// grants means that it issues tokens or values, and is held until grants may start. pausesGrants means that later
+	// grants may have to be held, so no entry may follow until it is applied. For urgent, see fsm.Traits.
+	grants, pausesGrants, urgent bool
+	pausable                     bool // it returns a new token or value, so a paused cluster refuses it
 	retryable                    bool // safe to repeat after an unknown outcome
 	// unkeyed means that it has no idempotency key, so a retry finds an earlier attempt's lease only while it is live.
 	unkeyed bool

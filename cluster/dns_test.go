@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/cluster/internal/nodetest"
 	"github.com/highwater/highwater/cluster/internal/storage"
 )
 
@@ -175,7 +174,7 @@ func TestLastAddressOfAMemberIsNoSplitBrain(t *testing.T) {
 
 func TestNameServerStopsResponding(t *testing.T) {
 	slow(t)
-	dns := nodetest.StartDNS(t)
+	dns := startNameServer(t)
 	c := configureCluster(t, 3, func(i int, c *Config) {
 		dns.Set(fmt.Sprintf("n%d.test", i+1), "127.0.0.1")
 		c.Dial = nil

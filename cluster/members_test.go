@@ -91,7 +91,7 @@ func testJoinGrowsAServingCluster(t *testing.T) {
 			t.Errorf("%s is a %s while n5 is promoted", s.ID, s.Role)
 		}
 	}
-	leads.membership.config.Store(&before)
+	leads.membership.config.Store(before)
 	// Repeating the join succeeds, and changes nothing.
 	id := c.node("n4").store.Identity()
 	j := Joiner{ID: "n4", Instance: id.Instance, ClusterAddr: c.config("n4").ClusterAdvertise, HTTPAddr: "127.0.0.1:9999"}

@@ -57,17 +57,6 @@ func oneIf(yes bool) float64 {
 var usageDesc = prometheus.NewDesc("highwater_api_key_usage", "State that belongs to each API key.",
 	[]string{"api_key", "kind"}, nil)
 
-func (n *Node) collectUsage(out chan<- prometheus.Metric) {
-	for name, u := range n.machine.Usage() {
-		for kind, value := range map[string]int64{
-			"leases": int64(u.Leases), "sessions": int64(u.Sessions), "waiters": int64(u.Waiters),
-			"sequences": int64(u.Sequences), "idempotency_keys": int64(u.Keys), "bytes": u.Bytes,
-		} {
-			out <- prometheus.MustNewConstMetric(usageDesc, prometheus.GaugeValue, float64(value), name, kind)
-		}
-	}
-}
-
 // Describe implements prometheus.Collector.
 func (n *Node) Describe(descs chan<- *prometheus.Desc) {
 	prometheus.DescribeByCollect(n, descs)
@@ -80,7 +69,14 @@ func (n *Node) Collect(out chan<- prometheus.Metric) {
 	for _, c := range []prometheus.Collector{m.events, m.elections, m.commits, m.requests, m.waits} {
 		c.Collect(out)
 	}
-	n.collectUsage(out)
+	for name, u := range n.machine.Usage() {
+		for kind, value := range map[string]int64{
+			"leases": int64(u.Leases), "sessions": int64(u.Sessions), "waiters": int64(u.Waiters),
+			"sequences": int64(u.Sequences), "idempotency_keys": int64(u.Keys), "bytes": u.Bytes,
+		} {
+			out <- prometheus.MustNewConstMetric(usageDesc, prometheus.GaugeValue, float64(value), name, kind)
+		}
+	}
 	n.gauges(func(name, help string, value float64) {
 		desc := prometheus.NewDesc("highwater_"+name, help, nil, nil)
 		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value)

@@ -254,7 +254,7 @@ func (n *Node) sendClaims() {
 			continue // the leader knows its own
 		}
 		if ids := n.waits.ids(); len(ids) > 0 {
-			c := &call{kind: callClaims, done: make(chan struct{}, 1)}
+			c := newCall(request{kind: callClaims})
 			for _, id := range ids {
 				c.data = append(c.data, id[:]...)
 			}

@@ -206,11 +206,9 @@ func (o *outbound) sendProbe() bool {
 	defer o.mu.Unlock()
 	if o.probe == nil {
 		own := o.node.digest()
-		o.probe = &call{
-			kind: callProbe, done: make(chan struct{}, 1), term: o.node.leader.current().term, link: o,
-			data: binary.AppendUvarint(binary.AppendUvarint(nil, own.index), own.digest),
-		}
-		o.probeAt = time.Now()
+		o.probe, o.probeAt = newCall(request{kind: callProbe}), time.Now()
+		o.probe.term, o.probe.link = o.node.leader.current().term, o
+		o.probe.data = binary.AppendUvarint(binary.AppendUvarint(nil, own.index), own.digest)
 		o.queue = append(o.queue, o.probe)
 		o.wake.Notify()
 	}

@@ -171,7 +171,7 @@ func (c *call) decode() *lease.Error {
 		if command, err = fsm.DecodeCommand(c.data); err != nil {
 			break
 		}
-		if c.as(requestFor(command)); !fsm.TraitsOf(command).Forwardable() {
+		if c.request = requestFor(command); !fsm.TraitsOf(command).Forwardable() {
 			err = fmt.Errorf("%T cannot be forwarded", command)
 		}
 	case callRead:

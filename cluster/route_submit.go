@@ -64,7 +64,7 @@ func (n *routeLayer) submit(ctx context.Context, r request, c *call) (*call, err
 		}
 		unknown = unknown || got == outcomeUnknown && r.kind != callRead // a read applies nothing
 		if err == errLeaderChanged {
-			c = c.clone(r) // the request is retryable, or was never sent
+			c = c.clone() // the request is retryable, or was never sent
 			continue
 		}
 		if err != nil {
@@ -74,7 +74,7 @@ func (n *routeLayer) submit(ctx context.Context, r request, c *call) (*call, err
 			return nil, n.failure(ctx, errNoResponse, true)
 		}
 		if got == outcomeUnknown {
-			c = c.clone(r) // the failed attempt may still be using c
+			c = c.clone() // the failed attempt may still be using c
 		} else {
 			c.state.Store(callWaiting)
 		}

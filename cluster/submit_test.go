@@ -279,7 +279,7 @@ func TestBatchIsHeldAndRetriedByItsContents(t *testing.T) {
 		},
 	} {
 		for _, batch := range batches {
-			want.kind = callWrite
+			want.kind, want.pausable = callWrite, want.grants
 			if got := requestFor(batch); got != want {
 				t.Errorf("%#v: got %+v, want %+v", batch, got, want)
 			}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/lease"
 )
@@ -661,7 +662,7 @@ func testEventsOverAnInstalledSnapshot(t *testing.T) {
 		return err == nil && first > 10
 	})
 	configured := away.membership.committed().Index
-	away.membership.config.Store(nil) // it must come from the snapshot
+	away.membership.config.Store(member.Configuration{}) // it must come from the snapshot
 	c.net.healAll()
 
 	var got []string

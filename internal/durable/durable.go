@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 	"io"
 	"os"
+	"path/filepath"
 )
 
 // SyncDir makes the creation, renaming and deletion of a directory's entries durable.
@@ -37,4 +38,28 @@ func CheckBoltMeta(file io.ReaderAt) error {
 		at += int64(binary.NativeEndian.Uint32(meta[pageSizeAt:]))
 	}
 	return nil
+}
+
+// MakeDir durably creates a directory and its parents, accessible only to the owner.
+func MakeDir(path string) error {
+	err := os.Mkdir(path, 0o700)
+	if parent := filepath.Dir(path); errors.Is(err, os.ErrNotExist) && parent != path {
+		// Another node may be creating the same parent.
+		if err := MakeDir(parent); err != nil {
+			return err
+		}
+		err = os.Mkdir(path, 0o700)
+	}
+	switch {
+	case err == nil:
+		return SyncDir(filepath.Dir(path))
+	case errors.Is(err, os.ErrExist):
+		if info, err := os.Stat(path); err != nil {
+			return err
+		} else if !info.IsDir() {
+			return fmt.Errorf("%s is not a directory", path)
+		}
+		return nil
+	}
+	return err
 }

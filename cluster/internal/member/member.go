@@ -213,8 +213,7 @@ func (l List) String() string {
 
 // ParseList parses --initial-cluster, "n1=host:port,n2=host:port". An address may occur twice, because the
 // list of a node with state can hold another node's former address.
-func ParseList(s string) (List, error) {
-	var members List
+func ParseList(s string) (members List, _ error) {
 	for part := range strings.SplitSeq(s, ",") {
 		id, addr, ok := strings.Cut(part, "=")
 		if !ok {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -42,7 +41,7 @@ func (n *Network) dial(ctx context.Context, kind connKind, to raft.ServerID, add
 	}
 	if to != "" {
 		n.resolver.reached(addr, got.at)
-		n.recordPaused(to, got.status.Paused)
+		n.paused.Store(to, got.status.Paused)
 	}
 	if kind == kindStatus {
 		got.conn.Close()
@@ -52,21 +51,15 @@ func (n *Network) dial(ctx context.Context, kind connKind, to raft.ServerID, add
 	return got.conn, got.status, nil
 }
 
-func (n *Network) recordPaused(id raft.ServerID, paused bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.paused = slices.DeleteFunc(n.paused, func(other raft.ServerID) bool { return other == id })
-	if paused {
-		n.paused = append(n.paused, id)
-	}
-}
-
 // Paused returns the servers that were paused when this node last dialed them. A pause begins only with a process, so
 // a leader knows of it before that server acknowledges an entry.
-func (n *Network) Paused() []raft.ServerID {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return slices.Clone(n.paused)
+func (n *Network) Paused() (ids []raft.ServerID) {
+	for id, paused := range n.paused.Range {
+		if paused.(bool) {
+			ids = append(ids, id.(raft.ServerID))
+		}
+	}
+	return ids
 }
 
 // connection is the result of dialing one target.

@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"fmt"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -89,11 +90,10 @@ func (p *Monitor) PollWithin(ctx context.Context, timeout time.Duration) bool {
 	wg.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for id := range p.reports {
-		if _, ok := others.Find(id); !ok {
-			delete(p.reports, id)
-		}
-	}
+	maps.DeleteFunc(p.reports, func(id string, _ report) bool {
+		_, stays := others.Find(id)
+		return !stays
+	})
 	return !unhealthy.Load()
 }
 

@@ -92,6 +92,7 @@ type Network struct {
 	layer       atomic.Pointer[streamLayer]
 	forward     task.Value[func(net.Conn, raft.ServerID)]
 	addStatus   task.Value[func(*Status)]
+	paused      sync.Map // from raft.ServerID to bool; see Paused
 	handshakes  sync.WaitGroup
 
 	mu          sync.Mutex
@@ -101,7 +102,6 @@ type Network struct {
 	runs        map[raft.ServerID]seenRun
 	attempts    map[string]attempt          // by address
 	removals    map[raft.ServerID]time.Time // see NoteRemoval
-	paused      []raft.ServerID             // see Paused
 	foreignCall *Hello
 	lastWarn    time.Time
 }

@@ -22,13 +22,6 @@ type branch struct {
 	rewrittenIn atomic.Uint64
 }
 
-// noteAppend remembers a request that is about to be passed to Raft.
-func (t *Transport) noteAppend(req *raft.AppendEntriesRequest) {
-	if len(req.Entries) > 0 {
-		t.branch.received.Store(req)
-	}
-}
-
 // committedWith returns the commit index that arrived with the entries that Raft is about to store, or 0. Raft adopts
 // it only after the write.
 func (t *Transport) committedWith(entries []*raft.Log) uint64 {

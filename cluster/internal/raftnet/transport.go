@@ -150,7 +150,9 @@ func (t *Transport) receive() {
 				t.noteLeader(req.Term)
 				limitCommit(req)
 				t.dropCompacted(req)
-				t.noteAppend(req)
+				if len(req.Entries) > 0 {
+					t.branch.received.Store(req) // see committedWith
+				}
 			}
 			t.pass(rpc)
 		case rpc := <-t.heartbeats:

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os/exec"
@@ -41,11 +42,8 @@ func build(ctx context.Context, dir, without string) (program string, unseeded, 
 // seededOverlay applies seededRuntime to the source of the go command's toolchain.
 func seededOverlay(ctx context.Context) (plant.Overlay, error) {
 	root, err := runGo(ctx, "env", "GOROOT")
-	if err != nil {
-		return nil, err
-	}
 	overlay := plant.Overlay{}
-	return overlay, overlay.Edit(filepath.Join(root, "src", "runtime"), seededRuntime...)
+	return overlay, cmp.Or(err, overlay.Edit(filepath.Join(root, "src", "runtime"), seededRuntime...))
 }
 
 func runGo(ctx context.Context, args ...string) (string, error) {

@@ -56,30 +56,6 @@ func (s *Store) nextSnapshot() int64 {
 	return max(0, largest-written)
 }
 
-// makeDir durably creates a directory and its parents, accessible only to the owner.
-func makeDir(path string) error {
-	err := os.Mkdir(path, 0o700)
-	if parent := filepath.Dir(path); errors.Is(err, os.ErrNotExist) && parent != path {
-		// Another node may be creating the same parent.
-		if err := makeDir(parent); err != nil {
-			return err
-		}
-		err = os.Mkdir(path, 0o700)
-	}
-	switch {
-	case err == nil:
-		return durable.SyncDir(filepath.Dir(path))
-	case errors.Is(err, os.ErrExist):
-		if info, err := os.Stat(path); err != nil {
-			return err
-		} else if !info.IsDir() {
-			return fmt.Errorf("%s is not a directory", path)
-		}
-		return nil
-	}
-	return err
-}
-
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, os.ErrNotExist)
@@ -101,7 +77,7 @@ func syncAndEvict(dir string) error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(f.Sync(), dropCache(f), f.Close()); err != nil {
+		if err := errors.Join(f.Sync(), durable.DropCache(f), f.Close()); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/highwater/highwater/internal/durable"
 )
 
 func TestDirectoriesWithANewParentCanBeCreatedConcurrently(t *testing.T) {
@@ -13,7 +15,7 @@ func TestDirectoriesWithANewParentCanBeCreatedConcurrently(t *testing.T) {
 		var nodes sync.WaitGroup
 		for i := range 8 {
 			nodes.Go(func() {
-				if err := makeDir(filepath.Join(parent, fmt.Sprint(i))); err != nil {
+				if err := durable.MakeDir(filepath.Join(parent, fmt.Sprint(i))); err != nil {
 					t.Error(err)
 				}
 			})

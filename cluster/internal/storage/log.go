@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 
 	"github.com/highwater/highwater/cluster/internal/member"
+	"github.com/highwater/highwater/internal/durable"
 )
 
 // openLog opens the log. A bootstrapped node must have one.
@@ -33,7 +34,7 @@ func (s *Store) openLog(kind Kind, segmentBytes int) (*logStore, error) {
 		s.closeLog = bolt.Close
 		return s.finishOpening(&logStore{LogStore: bolt, path: path, store: s}, proof)
 	}
-	if err := makeDir(path); err != nil {
+	if err := durable.MakeDir(path); err != nil {
 		return nil, err
 	}
 	used, err := s.Stable.GetUint64(usedSegmentsKey)

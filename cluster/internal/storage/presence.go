@@ -10,6 +10,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/highwater/highwater/internal/durable"
 	"github.com/highwater/highwater/internal/hint"
 )
 
@@ -69,7 +70,7 @@ func (s *Store) CheckPresent() error {
 	for _, path := range needed {
 		_, err := os.Stat(path)
 		if (errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)) && s.Snapshots.newestDir.Load() == newest {
-			if makeDir(s.Snapshots.dir) == nil {
+			if durable.MakeDir(s.Snapshots.dir) == nil {
 				if newest == nil {
 					return nil // it was empty
 				}

@@ -51,7 +51,7 @@ var errCovered = errors.New("the log already covers this snapshot")
 
 func (s *Store) openSnapshots() error {
 	path := filepath.Join(s.dir, snapshotDir)
-	if err := makeDir(path); err != nil {
+	if err := durable.MakeDir(path); err != nil {
 		return err
 	}
 	if err := removePartial(path); err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highwater/highwater/cluster/internal/task"
+	"github.com/highwater/highwater/internal/durable"
 	"github.com/highwater/highwater/internal/hint"
 )
 
@@ -101,7 +102,7 @@ func Open(o Options) (_ *Store, err error) {
 	if err := o.Kind.Check(); err != nil {
 		return nil, err
 	}
-	if err := makeDir(o.Dir); err != nil {
+	if err := durable.MakeDir(o.Dir); err != nil {
 		return nil, fmt.Errorf("--data-dir: %w", err)
 	}
 	o.Logger = cmp.Or(o.Logger, hclog.NewNullLogger())

@@ -20,6 +20,7 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/internal/durable"
 )
 
 func openSmall(dir string, kind Kind) (*Store, error) {
@@ -487,11 +488,11 @@ func TestNextSegmentCannotBeMade(t *testing.T) {
 
 // A directory that cannot be created although its parent exists is an error, and is not retried forever.
 func TestDataDirThatCannotBeMade(t *testing.T) {
-	if err := makeDir("/proc/self/no-such-folder"); err == nil {
+	if err := durable.MakeDir("/proc/self/no-such-folder"); err == nil {
 		t.Error("made a folder in /proc")
 	}
 	dir := filepath.Join(t.TempDir(), "a", "b", "c")
-	if err := makeDir(dir); err != nil || !exists(dir) {
+	if err := durable.MakeDir(dir); err != nil || !exists(dir) {
 		t.Errorf("makeDir: %v", err)
 	}
 }

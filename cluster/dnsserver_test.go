@@ -1,4 +1,4 @@
-package nodetest
+package cluster
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// DNS is a name server on loopback that has one IPv4 address for each name.
-type DNS struct {
+// udpNameServer is a name server on loopback that has one IPv4 address for each name.
+type udpNameServer struct {
 	// Silent makes it ignore queries.
 	Silent atomic.Bool
 
@@ -21,29 +21,29 @@ type DNS struct {
 	records sync.Map // name to netip.Addr
 }
 
-// StartDNS serves until the test ends.
-func StartDNS(t testing.TB) *DNS {
+// startNameServer serves until the test ends.
+func startNameServer(t testing.TB) *udpNameServer {
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	d := &DNS{conn: conn}
+	d := &udpNameServer{conn: conn}
 	go d.serve()
 	return d
 }
 
 // Set gives a name an address.
-func (d *DNS) Set(name, ip string) { d.records.Store(name, netip.MustParseAddr(ip)) }
+func (d *udpNameServer) Set(name, ip string) { d.records.Store(name, netip.MustParseAddr(ip)) }
 
 // Resolver returns a resolver that asks only this server.
-func (d *DNS) Resolver() *net.Resolver {
+func (d *udpNameServer) Resolver() *net.Resolver {
 	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "udp", d.conn.LocalAddr().String())
 	}}
 }
 
-func (d *DNS) serve() {
+func (d *udpNameServer) serve() {
 	buf := make([]byte, 1500)
 	for {
 		size, from, err := d.conn.ReadFrom(buf)
