@@ -23,7 +23,7 @@ var releasedPaths = map[string][]string{
 	"first-cluster.md":              nil,
 	"guards/mysql.md":               nil,
 	"guards/postgresql-recovery.md": {"#restore-over-a-guard", "#take-over-an-owners-guard"},
-	"guards/postgresql.md":          nil,
+	"guards/postgresql.md":          {"#take-over-an-owners-guard"},
 	"guards/verify.md":              nil,
 	"incidents.md": {
 		"#a-certificate-has-expired", "#a-lease-is-stuck", "#a-limit-is-reached", "#a-node-is-unhealthy",
