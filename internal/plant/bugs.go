@@ -15,7 +15,7 @@ const (
 )
 
 // Simulation has the bugs of scripts/simulate -without, each named after the fix that it takes out.
-// docs/internals/simulation.md describes them.
+// README.md describes them.
 var Simulation = map[string][]Edit{
 	"commit-limit":      {{raftnet, "func limitCommit(req *raft.AppendEntriesRequest) {", "$0 if BUG { return };"}},
 	"compacted-entries": {{raftnet, "t.dropCompacted(req)", "if !BUG { $0 }"}},

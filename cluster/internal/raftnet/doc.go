@@ -1,5 +1,5 @@
 // Package raftnet runs hashicorp/raft's transport over the cluster port, and contains the library's faults in
-// elections, replication and snapshot installation. docs/internals/architecture.md lists each fault with its test.
+// elections, replication and snapshot installation. cluster/workarounds.md lists each fault with its test.
 //
 // Raft's main goroutine alone changes term and state. The transport only reads them, and otherwise acts by passing
 // an RPC to that goroutine. The wire format is the library's, so each rule also holds in a rolling upgrade.
