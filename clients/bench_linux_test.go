@@ -16,7 +16,7 @@ var (
 )
 
 // BenchmarkThousandLeases holds 1,000 leases with a 10 s TTL in one process, and kills the leader a third of the way
-// through. Run it with -benchtime 1x.
+// through. Run it with -benchtime 1x. Java's 20 threads include those of the JVM, whose heap is 64 MiB.
 func BenchmarkThousandLeases(b *testing.B) {
 	j := job{TTLMS: 10_000, WaitMS: 60_000}
 	for i := range 1000 {
@@ -40,7 +40,7 @@ func BenchmarkThousandLeases(b *testing.B) {
 			}
 			memory, threads := w.status("VmHWM")/1024, w.status("Threads")
 			w.finish()
-			if lost > 0 || memory >= 150 || threads >= 100 {
+			if lost > 0 || memory >= 150 || threads >= 100 || l.name == "java" && threads > 20 {
 				b.Errorf("lost %d leases, using %.0f MiB and %.0f threads", lost, memory, threads)
 			}
 			b.ReportMetric(0, "ns/op")

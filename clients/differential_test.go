@@ -36,7 +36,7 @@ func TestKitsMatchANode(t *testing.T) {
 			return startDriver(t, c, python, script, node), startDriver(t, c, python, script, kit)
 		}
 	}
-	for name, start := range map[string]func(*testing.T) (node, kit perform){
+	kits := map[string]func(*testing.T) (node, kit perform){
 		"go": func(t *testing.T) (perform, perform) {
 			return newGoDriver(t, c.admin).perform, newGoDriver(t, clienttest.New(t)).perform
 		},
@@ -46,7 +46,15 @@ func TestKitsMatchANode(t *testing.T) {
 			script := nodeScript(t, "driver.js")
 			return startDriver(t, c, "node", script, "real"), startDriver(t, c, "node", script, "testing")
 		},
-	} {
+	}
+	if javaCommand != nil {
+		clear(kits)
+		kits["java"] = func(t *testing.T) (perform, perform) {
+			node, kit := javaCommand(t, "Driver", "real"), javaCommand(t, "Driver", "testing")
+			return startDriver(t, c, node...), startDriver(t, c, kit...)
+		}
+	}
+	for name, start := range kits {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			node, kit := start(t)

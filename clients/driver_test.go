@@ -60,6 +60,14 @@ func eachDriver(t *testing.T, test func(driver)) {
 			test(d)
 		})
 	}
+	if javaCommand != nil {
+		for _, mode := range []string{"real", "testing"} {
+			each("java-"+mode, func(t *testing.T) func(instruction) string {
+				return startDriver(t, c, javaCommand(t, "Driver", mode)...)
+			})
+		}
+		return
+	}
 	each("go", func(t *testing.T) func(instruction) string { return newGoDriver(t, c.admin).perform })
 	each("go-testing", func(t *testing.T) func(instruction) string { return newGoDriver(t, clienttest.New(t)).perform })
 	for _, mode := range []string{"blocking", "asyncio", "testing", "testing-asyncio"} {

@@ -1,4 +1,4 @@
-// Package clients tests the Go, Python and TypeScript clients as processes, against real clusters.
+// Package clients tests the Go, Java, Python and TypeScript clients as processes, against real clusters.
 package clients
 
 import (

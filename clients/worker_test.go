@@ -42,7 +42,14 @@ type language struct {
 	command []string
 }
 
+// javaCommand returns the command that runs Java's worker or driver. It is nil without the build tag "java". With that
+// tag, the scenarios test only Java; scripts/check-java runs them.
+var javaCommand func(t testing.TB, class string, args ...string) []string
+
 func languages(t testing.TB) []language {
+	if javaCommand != nil {
+		return []language{{"java", javaCommand(t, "Worker")}}
+	}
 	self, err := os.Executable()
 	must(t, err)
 	all := []language{{"go", []string{self, "worker"}}}

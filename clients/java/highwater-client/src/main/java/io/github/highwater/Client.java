@@ -1,0 +1,73 @@
+package io.github.highwater;
+
+import java.time.Duration;
+import java.util.Optional;
+
+/**
+ * A client of one cluster. It is thread-safe and connects on first use; share one per process.
+ *
+ * <pre>{@code
+ * try (Client client = Client.builder().endpoints("http://127.0.0.1:8400").build();
+ *     Lease lease = client.hold("invoices/B-1042", HoldOptions.waiting(Duration.ofMinutes(1)))) {
+ *   settle(lease.token());
+ * }
+ * }</pre>
+ *
+ * <p>Calls block, and retry on other nodes until the timeout. Then they throw {@link
+ * UnavailableException} or {@link OutcomeUnknownException}. An interrupt cancels a call with {@link
+ * CancelledException}. Later versions may add methods to this interface.
+ */
+public interface Client extends AutoCloseable {
+  /** Returns a builder whose defaults come from the {@code HIGHWATER_*} environment variables. */
+  static ClientBuilder builder() {
+    return new ClientBuilder(System.getenv());
+  }
+
+  /**
+   * Acquires a lease, and renews it until it is closed. If a grant ends before it can be returned,
+   * the call queues again for the time that is left.
+   *
+   * @param name a resource or pool; {@link Names#segment} makes any text fit for a name
+   * @throws LeaseHeldException if the resource is still taken after the wait
+   */
+  Lease hold(String name, HoldOptions options);
+
+  /** Like {@link #hold}, but returns nothing if the resource is taken. An outage still throws. */
+  default Optional<Lease> tryHold(String name, HoldOptions options) {
+    try {
+      return Optional.of(hold(name, options));
+    } catch (LeaseHeldException e) {
+      return Optional.empty();
+    }
+  }
+
+  /** Returns the current lease on a resource, if there is one. */
+  Optional<LeaseInfo> get(String name);
+
+  /** Returns the next value of a sequence, which is created on first use. */
+  default long next(String sequence) {
+    return nextRange(sequence, 1).first();
+  }
+
+  /** Returns 1 to 100,000 consecutive values of a sequence. */
+  Range nextRange(String sequence, int count);
+
+  /**
+   * Checks that a node is ready to serve requests. This does not check the API key.
+   *
+   * @throws UnavailableException if none is ready within the timeout
+   */
+  void ping(Duration timeout);
+
+  /** Returns the number of leases that this client is renewing. */
+  int heldLeases();
+
+  /**
+   * Cancels all calls with {@link ClientClosedException}, and stops the client's threads.
+   *
+   * <p>Close leases first. One that is still open is reported lost, and its holder has 3 s to
+   * release it. Otherwise it is left to expire, because its work may still be running.
+   */
+  @Override
+  void close();
+}

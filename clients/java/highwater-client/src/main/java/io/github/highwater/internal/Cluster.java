@@ -1,0 +1,60 @@
+package io.github.highwater.internal;
+
+import io.github.highwater.internal.net.Endpoint;
+import io.github.highwater.internal.net.Loop;
+import io.github.highwater.internal.net.TlsFiles;
+import io.github.highwater.internal.policy.CallKind;
+import io.github.highwater.internal.policy.Health;
+import java.util.List;
+import java.util.function.Consumer;
+
+/** Sends requests to real nodes, and has the state that their calls share. */
+public final class Cluster implements Sender {
+  private static final int PLACES = 32; // calls in progress per lane
+  private static final int PLACES_WHILE_SLOW =
+      128; // a slow disk commits many writes as fast as few
+
+  final Context context;
+  final Transport transport;
+  final Health health;
+  int waits;
+  int openAttempts; // of all calls but waits, which have their own share of the file descriptors
+
+  private final int maxPlaces = FileLimit.share(16);
+  private final Lane ordinary = new Lane(this::places);
+  private final Lane withdrawals = new Lane(this::places);
+  private final Lane unpaced = new Lane(() -> Integer.MAX_VALUE);
+
+  public Cluster(Context context, List<Endpoint> endpoints, ApiKey key, TlsFiles tls) {
+    this.context = context;
+    transport = new Transport(context, endpoints, key, tls);
+    health = new Health(endpoints.size(), Math::random);
+  }
+
+  @Override
+  public <T> Runnable send(Request<T> request, double timeoutMs, Consumer<Result<T>> done) {
+    // Batches limit the number of renewals and releases, but a withdrawal cannot be batched.
+    Lane lane =
+        switch (request.kind()) {
+          case RENEWAL -> unpaced;
+          case RELEASE -> request.idempotencyKey() == null ? unpaced : withdrawals;
+          default -> ordinary;
+        };
+    Call<T> call = new Call<>(this, lane, request, timeoutMs, done);
+    call.enqueue();
+    return call::cancel;
+  }
+
+  /** Reports whether a call that has an open attempt may use a file descriptor for another. */
+  boolean canSpareFile(CallKind kind) {
+    return switch (kind) {
+      case RENEWAL, WAIT -> true;
+      case RELEASE -> openAttempts < 6 * maxPlaces;
+      default -> openAttempts < 3 * maxPlaces;
+    };
+  }
+
+  private int places() {
+    return Math.min(health.sustained(Loop.now()) > 0 ? PLACES_WHILE_SLOW : PLACES, maxPlaces);
+  }
+}

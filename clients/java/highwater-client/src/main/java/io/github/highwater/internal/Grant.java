@@ -1,0 +1,33 @@
+package io.github.highwater.internal;
+
+import java.util.OptionalInt;
+
+/**
+ * A lease as it was last granted or renewed.
+ *
+ * @param sent started before the node responded, so the deadline never outlasts the cluster's
+ */
+public record Grant(
+    String resource,
+    String holder,
+    long token,
+    OptionalInt slot,
+    long ttlMs,
+    long remainingMs,
+    Stopwatch sent) {
+  // Fractions of the TTL that are left.
+  static final double NEARLY_DUE = 7 / 8.0; // it is renewed if it can share a request
+  static final double DUE = 3 / 4.0;
+  static final double LATE = 1 / 2.0;
+  static final double MARGIN = 1 / 8.0; // it counts as lost; this covers drift and the time to stop
+
+  /** Returns the fraction of the TTL that is left. */
+  double left() {
+    return (remainingMs - sent.elapsedMs()) / ttlMs;
+  }
+
+  /** Returns the time until the lease counts as lost. */
+  double usableMs() {
+    return (left() - MARGIN) * ttlMs;
+  }
+}

@@ -1,0 +1,22 @@
+package io.github.highwater.internal;
+
+import java.util.concurrent.locks.LockSupport;
+
+/**
+ * A value for the thread that created the promise, which waits in {@link Callers}. A
+ * CompletableFuture would not do: waiting for one in a ForkJoinPool can run unrelated tasks.
+ */
+public final class Promise<T> {
+  private final Thread owner = Thread.currentThread();
+  private volatile T value;
+
+  public void complete(T result) {
+    value = result;
+    LockSupport.unpark(owner);
+  }
+
+  /** Returns the value, or null if there is none yet. */
+  T poll() {
+    return value;
+  }
+}

@@ -1,0 +1,29 @@
+package io.github.highwater.internal;
+
+import io.github.highwater.internal.policy.CallKind;
+import java.util.Map;
+import java.util.function.BiFunction;
+
+/**
+ * A call of the HTTP API.
+ *
+ * @param body null for none; each attempt adds its own wait_ms
+ * @param idempotencyKey null for none
+ * @param waitMs may be infinite
+ * @param decoder takes a response and the stopwatch of its attempt, and throws
+ *     IllegalArgumentException if the response does not match the request
+ */
+public record Request<T>(
+    CallKind kind,
+    String method,
+    String path,
+    Map<String, Object> body,
+    String idempotencyKey,
+    double waitMs,
+    BiFunction<Map<String, Object>, Stopwatch, T> decoder) {
+
+  /** Repeating an acquire without a wait leaves the queue, or reveals a grant to release. */
+  Request<T> withdrawal() {
+    return new Request<>(CallKind.RELEASE, method, path, body, idempotencyKey, 0, decoder);
+  }
+}

@@ -1,0 +1,23 @@
+package io.github.highwater.internal;
+
+import io.github.highwater.HighwaterException;
+
+/** Either a value, or an error that is not null. */
+public record Result<T>(T value, HighwaterException error) {
+  public static <T> Result<T> of(T value) {
+    return new Result<>(value, null);
+  }
+
+  public static <T> Result<T> failed(HighwaterException error) {
+    return new Result<>(null, error);
+  }
+
+  /** Returns the value, or throws the error with this thread's stack instead of the loop's. */
+  public T get() {
+    if (error != null) {
+      error.fillInStackTrace();
+      throw error;
+    }
+    return value;
+  }
+}

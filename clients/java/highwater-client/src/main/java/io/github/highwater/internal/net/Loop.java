@@ -1,0 +1,143 @@
+package io.github.highwater.internal.net;
+
+import java.io.Closeable;
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.nio.ByteBuffer;
+import java.nio.channels.SelectionKey;
+import java.nio.channels.Selector;
+import java.nio.channels.SocketChannel;
+import java.util.Comparator;
+import java.util.Queue;
+import java.util.TreeSet;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.Executor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
+
+/** The thread that runs a client's sockets and timers. It never runs the application's code. */
+public final class Loop implements Executor {
+  private static final long ORIGIN = System.nanoTime();
+
+  private final Threads threads;
+  private final Selector selector;
+  private final Queue<Runnable> tasks = new ConcurrentLinkedQueue<>();
+  private final TreeSet<Timer> timers =
+      new TreeSet<>(Comparator.<Timer>comparingDouble(t -> t.due).thenComparingLong(t -> t.order));
+  private long scheduled;
+  private volatile boolean stopped;
+
+  /** Shared by all reads. It has room for the largest TLS record. */
+  final ByteBuffer buffer = ByteBuffer.allocate(64 << 10);
+
+  public Loop(Threads threads) {
+    this.threads = threads;
+    try {
+      selector = Selector.open();
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
+    threads.create("highwater-io", this::run).start();
+  }
+
+  /** Reads the monotonic clock, in milliseconds. Any thread may call this. */
+  public static double now() {
+    return (System.nanoTime() - ORIGIN) / 1e6;
+  }
+
+  /** Runs a task after those already submitted, unless the loop stops. Any thread may call this. */
+  @Override
+  public void execute(Runnable task) {
+    if (!stopped) {
+      tasks.add(task);
+      selector.wakeup();
+    }
+  }
+
+  /** Closes all sockets and ends the thread. Any thread may call this. */
+  public void stop() {
+    stopped = true;
+    selector.wakeup();
+  }
+
+  /** Returns a timer that is not yet set. */
+  public Timer timer(Runnable action) {
+    return new Timer(action);
+  }
+
+  /** Replaces the channel's interest and handler. */
+  SelectionKey watch(SocketChannel channel, int operations, Runnable ready) throws IOException {
+    return channel.register(selector, operations, ready);
+  }
+
+  static void closeQuietly(Closeable closeable) {
+    try {
+      closeable.close();
+    } catch (IOException ignored) {
+      // The descriptor is gone either way.
+    }
+  }
+
+  private void run() {
+    while (!stopped) {
+      try {
+        turn();
+      } catch (IOException | RuntimeException | Error e) {
+        // Every lease depends on this thread, and an OutOfMemoryError may pass.
+        threads.warn("unexpected failure in the client's I/O thread", e);
+        LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(10));
+      }
+    }
+    selector.keys().forEach(key -> closeQuietly(key.channel()));
+    closeQuietly(selector);
+  }
+
+  private void turn() throws IOException {
+    Thread.interrupted(); // only stop() ends the loop, and select() would spin
+    double delay = timers.isEmpty() ? 60_000 : timers.first().due - now();
+    if (delay <= 0 || !tasks.isEmpty()) {
+      selector.selectNow();
+    } else {
+      selector.select((long) Math.ceil(delay));
+    }
+    // Sockets come first: after a pause, a response that has arrived beats its timeout.
+    for (var ready = selector.selectedKeys().iterator(); ready.hasNext(); ) {
+      SelectionKey key = ready.next();
+      ready.remove();
+      if (key.isValid()) {
+        ((Runnable) key.attachment()).run();
+      }
+    }
+    for (double now = now(); !timers.isEmpty() && timers.first().due <= now; ) {
+      timers.pollFirst().action.run();
+    }
+    // Later tasks wait for the next turn, so that busy callers cannot starve renewals.
+    for (int count = tasks.size(); count > 0; count--) {
+      tasks.remove().run();
+    }
+  }
+
+  /** An action that runs once each time that it is set. */
+  public final class Timer {
+    private final Runnable action;
+    private final long order = scheduled++;
+    private double due;
+
+    private Timer(Runnable action) {
+      this.action = action;
+    }
+
+    /** Replaces any earlier setting. The delay may be infinite. */
+    public void set(double delayMs) {
+      cancel();
+      if (Double.isFinite(delayMs)) {
+        due = now() + Math.max(delayMs, 0);
+        timers.add(this);
+      }
+    }
+
+    public void cancel() {
+      timers.remove(this);
+    }
+  }
+}

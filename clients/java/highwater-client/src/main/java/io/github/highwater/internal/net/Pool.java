@@ -1,0 +1,72 @@
+package io.github.highwater.internal.net;
+
+import java.io.IOException;
+import java.util.ArrayDeque;
+import java.util.Deque;
+import java.util.List;
+
+/** Connections to one endpoint. */
+public final class Pool {
+  final Loop loop;
+  final Endpoint endpoint;
+  final Host host;
+  final TlsFiles tls;
+
+  private final int maxIdle;
+  private final Deque<Connection> idle = new ArrayDeque<>();
+  private Connection replacement; // being opened, to replace the idle ones
+
+  public Pool(Loop loop, Endpoint endpoint, Host host, TlsFiles tls, int maxIdle) {
+    this.loop = loop;
+    this.endpoint = endpoint;
+    this.host = host;
+    this.tls = tls;
+    this.maxIdle = maxIdle;
+  }
+
+  /**
+   * Sends a request, at most once.
+   *
+   * @param reconnect distrusts the idle connections, which are closed once a new one has opened
+   */
+  public void send(Exchange exchange, boolean reconnect) {
+    if (idle.isEmpty()) {
+      new Connection(this).open(exchange);
+    } else if (reconnect && replacement == null) {
+      replacement = new Connection(this);
+      replacement.open(exchange);
+    } else {
+      idle.pop().reuse(exchange);
+    }
+  }
+
+  void opened(Connection connection) {
+    if (connection == replacement) {
+      replacement = null;
+      List.copyOf(idle).forEach(Connection::close);
+    }
+  }
+
+  void offer(Connection connection) {
+    idle.push(connection);
+    if (idle.size() > maxIdle) {
+      idle.getLast().close();
+    }
+  }
+
+  void closed(Connection connection) {
+    idle.remove(connection);
+    if (connection == replacement) {
+      replacement = null;
+    }
+  }
+
+  /** Falls back on an idle connection, which may work while no new one can be opened. */
+  void cannotOpen(Exchange exchange, IOException error) {
+    if (idle.isEmpty()) {
+      exchange.fail(error);
+    } else {
+      idle.pop().reuse(exchange);
+    }
+  }
+}

@@ -1,0 +1,33 @@
+package io.github.highwater.internal.net;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.io.FileInputStream;
+import java.io.IOException;
+import java.io.InputStream;
+import java.nio.file.Files;
+import java.nio.file.Path;
+
+/** Reads credentials and other small files. Thread-safe. */
+public final class SmallFiles {
+  private SmallFiles() {}
+
+  /** Returns one character for each byte. Errors omit the path, in case it is the secret itself. */
+  public static String read(Path path, int maxBytes) throws IOException {
+    if (!Files.isRegularFile(path)) { // a pipe would block
+      throw new IOException("it does not exist or is not a regular file");
+    }
+    byte[] bytes;
+    // Unlike a channel, this stream works on an interrupted thread.
+    try (InputStream in = new FileInputStream(path.toFile())) {
+      bytes = in.readNBytes(maxBytes + 1);
+    }
+    if (bytes.length > maxBytes) {
+      throw new IOException("it is larger than " + maxBytes + " bytes");
+    }
+    String text = new String(bytes, ISO_8859_1);
+    // What matters in these files is ASCII, to which UTF-16 only adds zero bytes.
+    boolean utf16 = text.startsWith("\377\376") || text.startsWith("\376\377");
+    return utf16 ? text.substring(2).replace("\0", "") : text.replaceFirst("^\357\273\277", "");
+  }
+}

@@ -1,0 +1,141 @@
+package io.github.highwater.internal.net;
+
+import java.io.IOException;
+import java.nio.file.Path;
+import java.security.GeneralSecurityException;
+import java.security.KeyStore;
+import java.security.cert.Certificate;
+import java.util.List;
+import javax.net.ssl.KeyManager;
+import javax.net.ssl.KeyManagerFactory;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLEngine;
+import javax.net.ssl.SSLException;
+import javax.net.ssl.SSLParameters;
+import javax.net.ssl.TrustManager;
+import javax.net.ssl.TrustManagerFactory;
+
+/** The last valid CA bundle, and the last valid pair of certificate and TLS key. */
+public final class TlsFiles {
+  private static final int MAX_BYTES = 4 << 20;
+
+  private final Path ca;
+  private final Path cert;
+  private final Path key;
+  private String trustPem;
+  private String identityPem;
+  private TrustManager[] trust; // null for the JVM's roots
+  private KeyManager[] identity;
+  private SSLContext context; // replaced with the files, so that no older session is resumed
+
+  /**
+   * Reads the files, each of which may be null. Throws IllegalArgumentException if one is invalid.
+   */
+  public TlsFiles(Path ca, Path cert, Path key) {
+    if ((cert == null) != (key == null)) {
+      throw new IllegalArgumentException("tlsCert and tlsKey must be set together");
+    }
+    this.ca = ca;
+    this.cert = cert;
+    this.key = key;
+    loadTrust();
+    loadIdentity();
+  }
+
+  /** Reads the files again, and returns an engine that verifies the endpoint's name or address. */
+  SSLEngine engine(Endpoint endpoint) throws SSLException {
+    for (Runnable load : List.<Runnable>of(this::loadTrust, this::loadIdentity)) {
+      try {
+        load.run();
+      } catch (IllegalArgumentException ignored) {
+        // A rotation may be half done, so the previous content stays in use.
+      }
+    }
+    SSLEngine engine = context().createSSLEngine(endpoint.host(), endpoint.port());
+    engine.setUseClientMode(true);
+    SSLParameters parameters = engine.getSSLParameters();
+    parameters.setEndpointIdentificationAlgorithm("HTTPS");
+    engine.setSSLParameters(parameters);
+    return engine;
+  }
+
+  private SSLContext context() throws SSLException {
+    try {
+      if (ca == null && cert == null) {
+        return SSLContext.getDefault();
+      }
+      if (context == null) {
+        SSLContext created = SSLContext.getInstance("TLS");
+        created.init(identity, trust, null);
+        context = created;
+      }
+      return context;
+    } catch (GeneralSecurityException e) {
+      throw new SSLException(e);
+    }
+  }
+
+  private void loadTrust() {
+    if (ca == null) {
+      return;
+    }
+    String pem = read("tlsCa", ca);
+    if (pem.equals(trustPem)) {
+      return;
+    }
+    try {
+      KeyStore store = emptyStore();
+      for (Certificate root : Pem.certificates(pem)) {
+        store.setCertificateEntry("ca" + store.size(), root);
+      }
+      var factory = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+      factory.init(store);
+      trust = factory.getTrustManagers();
+    } catch (GeneralSecurityException | IOException e) {
+      throw new IllegalArgumentException(
+          "tlsCa must be a PEM file of certificates: " + e.getMessage(), e);
+    }
+    trustPem = pem;
+    context = null;
+  }
+
+  private void loadIdentity() {
+    if (cert == null) {
+      return;
+    }
+    String certPem = read("tlsCert", cert);
+    String keyPem = read("tlsKey", key);
+    if ((certPem + keyPem).equals(identityPem)) {
+      return;
+    }
+    try {
+      Certificate[] chain = Pem.certificates(certPem).toArray(Certificate[]::new);
+      char[] noPassword = {};
+      KeyStore store = emptyStore();
+      store.setKeyEntry(
+          "client", Pem.privateKey(keyPem, chain[0].getPublicKey()), noPassword, chain);
+      var factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
+      factory.init(store, noPassword);
+      identity = factory.getKeyManagers();
+    } catch (GeneralSecurityException | IOException e) {
+      throw new IllegalArgumentException(
+          "tlsCert and tlsKey must be matching, unencrypted PEM files: " + e.getMessage(), e);
+    }
+    identityPem = certPem + keyPem;
+    context = null;
+  }
+
+  private static String read(String setting, Path path) {
+    try {
+      return SmallFiles.read(path, MAX_BYTES);
+    } catch (IOException e) {
+      throw new IllegalArgumentException(setting + " must name a PEM file: " + e.getMessage(), e);
+    }
+  }
+
+  private static KeyStore emptyStore() throws GeneralSecurityException, IOException {
+    KeyStore store = KeyStore.getInstance("JKS"); // PKCS12 would spend time on deriving a password
+    store.load(null, null);
+    return store;
+  }
+}

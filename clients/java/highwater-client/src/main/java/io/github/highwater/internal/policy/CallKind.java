@@ -1,0 +1,13 @@
+package io.github.highwater.internal.policy;
+
+/** What a call does. */
+public enum CallKind {
+  READ,
+  /** Any write that is not listed below. */
+  WRITE,
+  /** An acquire that may queue. */
+  WAIT,
+  RENEWAL,
+  /** Also the withdrawal of an acquire. */
+  RELEASE
+}

@@ -1,0 +1,101 @@
+package io.github.highwater.internal.policy;
+
+import java.util.function.DoubleSupplier;
+
+/** What the calls of one client have learned about the cluster. Not thread-safe. */
+public final class Health {
+  private static final double SLOW_RESPONSE = 250;
+  // How many retries and hedges can be in vain before they are throttled.
+  private static final int FULL_BUDGET = 10;
+  // How long the latency and the budget are kept without news.
+  private static final double MEMORY = 30_000;
+  // How often a write is sent although it seems hopeless, to notice a recovery.
+  private static final double PROBE_INTERVAL = 500;
+
+  final int endpoints;
+  final DoubleSupplier random;
+  int preferred; // the endpoint at which calls begin
+  double lastWrite;
+
+  private double latency; // a recent peak
+  private double sustained;
+  private double slowSince = Schedule.NEVER;
+  private double sampled;
+  private int budget = FULL_BUDGET;
+  private double charged;
+
+  public Health(int endpoints, DoubleSupplier random) {
+    this.endpoints = endpoints;
+    this.random = random;
+  }
+
+  /** Reports whether a write is worth sending, after it has queued inside the client. */
+  public boolean admit(double now, double queued, double left) {
+    return left >= Math.min(queued, 2 * latency(now))
+        && (left >= sustained || now - lastWrite >= PROBE_INTERVAL);
+  }
+
+  /**
+   * Returns 0 until a write that began after a slow response was slow too, unlike in an election.
+   */
+  public double sustained(double now) {
+    forget(now);
+    return sustained;
+  }
+
+  double latency(double now) {
+    forget(now);
+    return latency;
+  }
+
+  int budget(double now) {
+    forget(now);
+    return budget;
+  }
+
+  void avoid(int endpoint) {
+    if (preferred == endpoint) {
+      preferred = (endpoint + 1) % endpoints;
+    }
+  }
+
+  /** Records the duration of an attempt that settled its call. */
+  void sample(double now, double sent) {
+    forget(now);
+    sampled = now;
+    double took = now - sent;
+    if (took < SLOW_RESPONSE) {
+      resetLatency(took);
+      return;
+    }
+    if (sent >= slowSince) {
+      sustained = Math.min(took, latency);
+    }
+    latency = Math.max(took, (3 * latency + took) / 4);
+    slowSince = Math.min(slowSince, now);
+  }
+
+  void refund() {
+    budget = Math.min(budget + 1, FULL_BUDGET);
+  }
+
+  void charge(double now, int attempts) {
+    budget = Math.max(budget(now) - attempts, 0);
+    charged = now;
+  }
+
+  private void forget(double now) {
+    if (now - sampled >= MEMORY) {
+      resetLatency(0);
+    }
+    if (now - charged >= MEMORY) {
+      budget = FULL_BUDGET;
+    }
+  }
+
+  private void resetLatency(double value) {
+    latency = value;
+    sustained = 0;
+    slowSince = Schedule.NEVER;
+  }
+}

@@ -1,0 +1,272 @@
+package io.github.highwater.internal.policy;
+
+import static java.lang.Math.max;
+import static java.lang.Math.min;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+
+/**
+ * The state of one call. Its driver calls {@link #start} whenever {@link #due} has come, and
+ * reports each result to {@link #settled} or {@link #failed}. Unless the call is settled, the
+ * driver calls {@link #giveUp} when it is {@link #over} or its caller has left.
+ */
+public final class Schedule {
+  /** The time of something that does not happen, and the timeout of a call without one. */
+  public static final double NEVER = Double.POSITIVE_INFINITY;
+
+  /** The least to which a short timeout reduces a delay. */
+  public static final double MIN_DELAY = 100;
+
+  private static final double HEDGE_DELAY = 500;
+  private static final double LONG_HEDGE_DELAY = 4000;
+  private static final double MAX_HEDGE_DELAY = 8000;
+  private static final double MIN_BACKOFF = 25;
+  private static final double MAX_BACKOFF = 1000;
+  // A call with less time cannot afford the Retry-After that nodes send during a failover.
+  private static final double SHORT_TIMEOUT = 4000;
+  private static final double NODE_RETRY_AFTER = 1000;
+  // How long a wait keeps its place while its key file holds an API key that is refused.
+  private static final double KEY_GRACE = 10_000;
+  private static final double HOUR = 3_600_000;
+
+  private final Health health;
+  private final double began;
+  private final CallKind kind;
+  private final double timeout;
+  private final double patience;
+  private final List<Attempt> open = new ArrayList<>();
+  private Attempt newest;
+  private double due;
+  private boolean failOver; // the next attempt goes to the next endpoint
+  private boolean avoided; // the call has steered others away from an endpoint
+  private boolean noRefresh;
+  private boolean endedInDoubt;
+  private boolean refused;
+
+  // These restart when a node confirms that the wait is queued.
+  private double since;
+  private int failovers;
+  private int refusals; // BUSY and KEY_REFUSED
+  private int oldKeyUntil; // the last attempt that began before the first KEY_REFUSED
+  private double backoff;
+  private double retryAfter; // the longest of this round
+
+  /**
+   * Begins a call whose first attempt is due.
+   *
+   * @param timeout includes any wait
+   * @param patience the longer hedge delay of a call whose duplicates have a cost, or 0
+   */
+  public Schedule(Health health, double now, CallKind kind, double timeout, double patience) {
+    this.health = health;
+    this.kind = kind;
+    this.timeout = timeout;
+    this.patience = patience;
+    began = now;
+    due = now;
+    since = now;
+    newest = new Attempt(0, health.preferred, now, false, false, false);
+  }
+
+  /** Each refresh of a wait is a write, so the interval grows with the number of waiters. */
+  public static double refreshInterval(int waiters) {
+    return min(max(1000, 5.0 * waiters), 30_000);
+  }
+
+  public static double nextBackoff(double backoff) {
+    return min(max(2 * backoff, MIN_BACKOFF), MAX_BACKOFF);
+  }
+
+  /**
+   * Returns the attempt to send now, unless it is postponed. Either way it moves {@link #due}.
+   *
+   * @param waiters the number of the client's waits at the cluster
+   */
+  public Optional<Attempt> start(double now, int waiters) {
+    int endpoint = newest.endpoint();
+    boolean hedge = failOver && newestOpen();
+    if (failOver) {
+      health.avoid(endpoint);
+      avoided = true;
+      boolean hopeless = kind == CallKind.WRITE && timeout - (now - began) < health.sustained(now);
+      if (hedge && (hopeless || (throttled(now) && now - newest.sent() < LONG_HEDGE_DELAY))) {
+        failOverIn(now, MIN_DELAY);
+        return Optional.empty();
+      }
+      failovers++;
+      endpoint = (endpoint + 1) % health.endpoints;
+    }
+    boolean reconnect = failOver && failovers >= health.endpoints;
+    newest = new Attempt(newest.number() + 1, endpoint, now, failOver, hedge, reconnect);
+    open.add(newest);
+    if (kind == CallKind.WRITE) {
+      health.lastWrite = now;
+    }
+    if (noRefresh) {
+      due = NEVER;
+    } else if (kind == CallKind.WAIT && newest.number() == 1) {
+      refreshIn(now, min(refreshInterval(waiters), share(8)));
+    } else {
+      failOverIn(now, hedgeDelay(now));
+    }
+    return Optional.of(newest);
+  }
+
+  /** Ends the call with an attempt that succeeded or was DECIDED. */
+  public void settled(double now, Attempt attempt) {
+    if (avoided) {
+      health.preferred = attempt.endpoint();
+    }
+    if (kind != CallKind.READ && kind != CallKind.WAIT) {
+      health.sample(now, attempt.sent());
+    }
+    health.refund();
+  }
+
+  /** Records any other result of an attempt. */
+  public void failed(double now, Attempt attempt, Verdict verdict, int waiters) {
+    Outcome outcome = verdict.outcome();
+    open.removeIf(other -> other.number() == attempt.number());
+    endedInDoubt |= outcome == Outcome.UNKNOWN || outcome == Outcome.QUEUED;
+    retryAfter = max(retryAfter, verdict.retryAfter());
+    if (outcome == Outcome.QUEUED) {
+      noRefresh = verdict.noRefresh();
+    } else if (outcome == Outcome.BUSY) {
+      refusals++;
+    } else if (outcome == Outcome.KEY_REFUSED && attempt.number() > oldKeyUntil) {
+      refusals++;
+      oldKeyUntil = oldKeyUntil == 0 ? newest.number() : oldKeyUntil;
+    }
+
+    if (isFinal(now, outcome)) {
+      due = NEVER;
+      // A read has no outcome to learn, and a waiter that is denied could not renew its lease.
+      boolean denied = outcome == Outcome.DENIED || outcome == Outcome.KEY_REFUSED;
+      refused = kind == CallKind.READ || (kind == CallKind.WAIT && denied);
+    } else if (noRefresh && newestOpen()) {
+      due = NEVER;
+    } else if (outcome == Outcome.QUEUED) {
+      refreshIn(
+          now, newestOpen() ? refreshInterval(max(verdict.position(), waiters)) : MIN_BACKOFF);
+    } else if (attempt.number() == newest.number()) { // an older one has been hedged already
+      failOverIn(now, (failovers + 1) % health.endpoints == 0 ? endRound(now) : 0);
+    }
+  }
+
+  /** Ends a call that was not settled, and charges its retries and hedges to the budget. */
+  public void giveUp(double now) {
+    health.charge(now, failovers);
+  }
+
+  /** Returns when the next attempt starts, or NEVER. */
+  public double due() {
+    return due;
+  }
+
+  /** Reports whether the call has failed. */
+  public boolean over() {
+    return refused || (open.isEmpty() && due == NEVER);
+  }
+
+  /** Reports whether the call ends with its latest failure, whatever other attempts do. */
+  public boolean refused() {
+    return refused;
+  }
+
+  /** Reports whether some attempt may have been applied, or may yet be. */
+  public boolean inDoubt() {
+    return kind != CallKind.READ && (endedInDoubt || !open.isEmpty());
+  }
+
+  /** Reports whether an attempt that has ended may have been applied. */
+  public boolean endedInDoubt() {
+    return endedInDoubt;
+  }
+
+  private double hedgeDelay(double now) {
+    // An eighth leaves time for several attempts: a balancer may pick the failed node again.
+    double delay =
+        reachedMajority() ? share(3) : min(max(HEDGE_DELAY, (now - since) / 2), share(8));
+    delay = max(min(delay, LONG_HEDGE_DELAY), patience);
+    // One slow response must not delay the failover of renewals and waits.
+    boolean urgent = kind == CallKind.RENEWAL || kind == CallKind.WAIT;
+    double latency = urgent ? health.sustained(now) : health.latency(now);
+    return min(max(delay, min(2 * latency, MAX_HEDGE_DELAY)), share(2));
+  }
+
+  /**
+   * Reports whether every endpoint has been tried and most have an open attempt, so that a healthy
+   * node has the call already. That does not follow for one or two, which may be load balancers.
+   */
+  private boolean reachedMajority() {
+    return health.endpoints >= 3
+        && failovers + 1 >= health.endpoints
+        && 2 * open.stream().mapToInt(Attempt::endpoint).distinct().count() > health.endpoints;
+  }
+
+  /** Reports whether no attempt should follow one with this outcome. */
+  private boolean isFinal(double now, Outcome outcome) {
+    boolean waits = kind == CallKind.WAIT;
+    return switch (outcome) {
+      case REJECTED, DENIED -> true;
+      // An overload is worth waiting out to learn an outcome. Waits are limited per node.
+      case BUSY -> !inDoubt() && (!waits || refusals >= health.endpoints);
+      // Every endpoint gets an API key that was read after the first refusal.
+      case KEY_REFUSED ->
+          refusals > health.endpoints && (!waits || !inDoubt() || now - since >= KEY_GRACE);
+      default -> false;
+    };
+  }
+
+  /** Ends a round of endpoints, and returns the pause before the next. */
+  private double endRound(double now) {
+    double random = health.random.getAsDouble();
+    double limit = min(share(8), HOUR) * (1 - random / 4);
+    double own =
+        throttled(now) ? MAX_BACKOFF * (0.5 + random) : min(backoff * (0.5 + random), limit);
+    double asked = retryAfter * (1 + random / 4);
+    if (kind == CallKind.RENEWAL || (timeout < SHORT_TIMEOUT && retryAfter <= NODE_RETRY_AFTER)) {
+      asked = min(asked, limit);
+    }
+    retryAfter = 0;
+    backoff = nextBackoff(backoff);
+    return max(own, asked);
+  }
+
+  private boolean throttled(double now) {
+    return health.budget(now) == 0 && (kind == CallKind.READ || kind == CallKind.WRITE);
+  }
+
+  private boolean newestOpen() {
+    return !open.isEmpty() && open.get(open.size() - 1).number() == newest.number();
+  }
+
+  /** Returns one nth of the timeout. */
+  private double share(int n) {
+    return max(timeout / n, MIN_DELAY);
+  }
+
+  private void failOverIn(double now, double delay) {
+    due = now + delay;
+    failOver = true;
+    if (failovers + 1 >= health.endpoints && due - began >= timeout) {
+      due = NEVER;
+    }
+  }
+
+  /**
+   * Repeats a wait at the same node. Unless that is frozen, the previous attempt ends as QUEUED.
+   */
+  private void refreshIn(double now, double delay) {
+    due = now + delay;
+    since = due;
+    failOver = false;
+    failovers = 0;
+    refusals = 0;
+    oldKeyUntil = 0;
+    backoff = 0;
+    retryAfter = 0;
+  }
+}

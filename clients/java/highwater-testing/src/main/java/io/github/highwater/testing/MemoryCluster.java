@@ -1,0 +1,241 @@
+package io.github.highwater.testing;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import io.github.highwater.HighwaterException;
+import io.github.highwater.internal.Json;
+import io.github.highwater.internal.Problem;
+import io.github.highwater.internal.Request;
+import io.github.highwater.internal.Result;
+import io.github.highwater.internal.Sender;
+import io.github.highwater.internal.Stopwatch;
+import io.github.highwater.internal.net.Loop;
+import java.net.URLDecoder;
+import java.util.HashMap;
+import java.util.LinkedHashSet;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Consumer;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
+
+/** The part of the HTTP API that the client uses, served from memory on the loop. */
+final class MemoryCluster implements Sender {
+  // These are shared, because the test clients of a process may share a database.
+  private static final AtomicLong lastToken = new AtomicLong();
+  private static final Map<String, Long> lastValues = new ConcurrentHashMap<>();
+
+  private final Loop loop;
+  private final Map<String, Held> leases = new HashMap<>();
+  private final Map<String, Double> minHolds = new HashMap<>(); // when each one ends
+  private final Set<Acquire> waiters = new LinkedHashSet<>();
+  private final Map<String, Long> sequences = new HashMap<>();
+
+  private record Held(long token, long ttlMs, Map<String, Object> response, Loop.Timer expiry) {}
+
+  MemoryCluster(Loop loop) {
+    this.loop = loop;
+  }
+
+  @Override
+  public <T> Runnable send(Request<T> request, double timeoutMs, Consumer<Result<T>> done) {
+    Consumer<Map<String, Object>> respond =
+        response -> {
+          // The round trip gives values the types that a node's would have.
+          Map<String, Object> body = Json.object(Json.parse(Json.format(response)));
+          HighwaterException error = Problem.toException(body);
+          done.accept(
+              error != null
+                  ? Result.failed(error)
+                  : Result.of(request.decoder().apply(body, Stopwatch.start())));
+        };
+    String[] target = request.path().split("\\?token=", 2);
+    String[] route = target[0].replaceFirst("^(/v1)?/", "").split("/", 2);
+    String name = route.length > 1 ? URLDecoder.decode(route[1], UTF_8) : "";
+    Map<String, Object> body = request.body();
+    switch (request.method() + " " + route[0]) {
+      case "POST leases" -> {
+        Acquire acquire = new Acquire(name, body, respond);
+        acquire.start(request.waitMs());
+        return () -> acquire.refuse(0);
+      }
+      case "GET leases" ->
+          respond.accept(
+              leases.containsKey(name) ? leases.get(name).response() : Refusals.notHeld(name));
+      case "DELETE leases" -> respond.accept(release(name, Long.parseLong(target[1])));
+      case "POST batch" ->
+          respond.accept(
+              Map.of(
+                  "results",
+                  Json.array(body, "operations").stream()
+                      .map(Json::object)
+                      .map(this::apply)
+                      .toList()));
+      case "POST sequences" -> respond.accept(allocate(name, Json.integer(body, "count")));
+      case "GET readyz" -> respond.accept(Map.of("ready", true));
+      default -> throw new IllegalArgumentException("no route for " + request.path());
+    }
+    return () -> {};
+  }
+
+  /** Replaces the resource's lease and minimum hold, if it has them. */
+  Map<String, Object> grant(String resource, Map<String, Object> terms) {
+    long token = lastToken.updateAndGet(last -> Math.max(last + 1, floor()));
+    long ttlMs = Json.integer(terms, "ttl_ms");
+    Map<String, Object> response = new HashMap<>(terms);
+    response.putAll(Map.of("resource", resource, "token", token, "remaining_ms", ttlMs));
+    Loop.Timer expiry = loop.timer(() -> release(resource, token));
+    expiry.set((double) ttlMs);
+    leases.put(resource, new Held(token, ttlMs, response, expiry));
+    minHolds.remove(resource);
+    double minHoldMs = (double) Json.integer(terms, "min_hold_ms");
+    if (minHoldMs > 0) {
+      minHolds.put(resource, Loop.now() + minHoldMs);
+      loop.timer(this::serveWaiters).set(minHoldMs);
+    }
+    return response;
+  }
+
+  /** Ends the resource's lease, and returns its token. */
+  long expire(String resource) {
+    Held held = leases.remove(resource);
+    if (held == null) {
+      throw Problem.toException(Refusals.notHeld(resource));
+    }
+    held.expiry().cancel();
+    serveWaiters();
+    return held.token();
+  }
+
+  /** Also ends the minimum hold. Returns 0 if only that was left. */
+  long revoke(String resource) {
+    if (minHolds.remove(resource) == null || leases.containsKey(resource)) {
+      return expire(resource);
+    }
+    serveWaiters();
+    return 0;
+  }
+
+  Map<String, Object> release(String resource, long token) {
+    if (!holds(resource, token)) {
+      return Refusals.lost("expired");
+    }
+    expire(resource);
+    return Map.of("released", true);
+  }
+
+  boolean holds(String resource, long token) {
+    return leases.containsKey(resource) && leases.get(resource).token() == token;
+  }
+
+  /** Applies a renewal or release of a batch. */
+  private Map<String, Object> apply(Map<String, Object> operation) {
+    String resource = Json.string(operation, "resource");
+    long token = Json.integer(operation, "token");
+    if (Json.string(operation, "op").equals("release")) {
+      return release(resource, token);
+    }
+    if (!holds(resource, token)) {
+      return Refusals.lost("expired");
+    }
+    Held held = leases.get(resource);
+    held.expiry().set((double) held.ttlMs());
+    return held.response();
+  }
+
+  private Map<String, Object> allocate(String name, long count) {
+    long previous =
+        sequences.getOrDefault(name, Math.max(lastValues.getOrDefault(name, 0L), floor()));
+    sequences.put(name, previous + count);
+    lastValues.merge(name, previous + count, Math::max);
+    return Map.of("name", name, "first", previous + 1, "last", previous + count);
+  }
+
+  /** Ends the minimum holds that are over, and grants what is free to the waiters, oldest first. */
+  private void serveWaiters() {
+    double now = Loop.now();
+    minHolds.values().removeIf(end -> end <= now);
+    waiters.removeIf(Acquire::grantIfFree);
+  }
+
+  /** The time in units of 10 µs is above earlier runs' numbers, and below any cluster's floor. */
+  private static long floor() {
+    return System.currentTimeMillis() * 100;
+  }
+
+  /** An acquire, until it is granted or refused. */
+  private final class Acquire {
+    private final String name;
+    private final int limit;
+    private final Map<String, Object> terms;
+    private final Consumer<Map<String, Object>> respond;
+    private final double began = Loop.now();
+    private final Loop.Timer timeout = loop.timer(() -> refuse((long) (Loop.now() - began)));
+
+    Acquire(String name, Map<String, Object> terms, Consumer<Map<String, Object>> respond) {
+      this.name = name;
+      this.terms = terms;
+      this.respond = respond;
+      limit = (int) Json.integer(terms, "limit");
+    }
+
+    void start(double waitMs) {
+      waiters.add(this);
+      timeout.set(waitMs);
+      serveWaiters();
+      if (waitMs == 0) {
+        refuse(0);
+      }
+    }
+
+    boolean grantIfFree() {
+      Optional<String> free = unheld().filter(one -> !minHolds.containsKey(one)).findFirst();
+      if (free.isPresent()) {
+        timeout.cancel();
+        respond.accept(grant(free.get(), terms));
+      }
+      return free.isPresent();
+    }
+
+    void refuse(long waitedMs) {
+      if (waiters.remove(this)) {
+        timeout.cancel();
+        Map<String, Object> problem = obstacle();
+        problem.put("waited_ms", waitedMs);
+        problem.put(
+            "queue_length",
+            waiters.stream()
+                .filter(other -> other.name.equals(name) && (other.limit > 0) == (limit > 0))
+                .count());
+        respond.accept(problem);
+      }
+    }
+
+    private Map<String, Object> obstacle() {
+      var soonest = unheld().mapToDouble(minHolds::get).min();
+      if (soonest.isPresent()) {
+        long leftMs = (long) Math.max(soonest.getAsDouble() - Loop.now(), 0);
+        return Refusals.held("min-hold", "the resource is in its minimum hold", leftMs);
+      }
+      if (limit > 0) {
+        return Refusals.held("held", "all slots of the pool are held", 0);
+      }
+      Held held = leases.get(name);
+      var problem = Refusals.held("held", "another holder has the lease", held.ttlMs());
+      problem.put("holder", held.response().get("holder"));
+      problem.put("current_token", held.token());
+      return problem;
+    }
+
+    private Stream<String> unheld() {
+      Stream<String> all =
+          limit == 0
+              ? Stream.of(name)
+              : IntStream.range(0, limit).mapToObj(slot -> name + "/" + slot);
+      return all.filter(one -> !leases.containsKey(one));
+    }
+  }
+}
