@@ -39,6 +39,9 @@ func (c *testCluster) terminate(names ...string) {
 
 // untilFailure repeats a scenario whose outcome depends on an election.
 func untilFailure(t *testing.T, runs int, test func(t *testing.T)) {
+	if testing.Short() {
+		runs = 1
+	}
 	for run := 0; run < runs && !t.Failed(); run++ {
 		t.Run(fmt.Sprint(run), func(t *testing.T) { simulate(t, test) })
 	}
