@@ -11,6 +11,8 @@ public final class Health {
   private static final double MEMORY = 30_000;
   // How often a write is sent although it seems hopeless, to notice a recovery.
   private static final double PROBE_INTERVAL = 500;
+  // How long an idle client still refuses writes because of its last sample.
+  private static final double STALE_AFTER = 4000;
 
   final int endpoints;
   final DoubleSupplier random;
@@ -31,8 +33,13 @@ public final class Health {
 
   /** Reports whether a write is worth sending, after it has queued inside the client. */
   public boolean admit(double now, double queued, double left) {
-    return left >= Math.min(queued, 2 * latency(now))
-        && (left >= sustained || now - lastWrite >= PROBE_INTERVAL);
+    if (left < Math.min(queued, 2 * latency(now))) {
+      return false;
+    }
+    if (left < sustained && now - Math.max(lastWrite, sampled) >= STALE_AFTER) {
+      sustained = 0;
+    }
+    return left >= sustained || now - lastWrite >= PROBE_INTERVAL;
   }
 
   /**
@@ -73,6 +80,15 @@ public final class Health {
     }
     latency = Math.max(took, (3 * latency + took) / 4);
     slowSince = Math.min(slowSince, now);
+  }
+
+  /** Reports whether one call should now hedge despite the latency: only its node may be slow. */
+  boolean recheck(double now) {
+    boolean due = now - slowSince >= MEMORY;
+    if (due) {
+      slowSince = now;
+    }
+    return due;
   }
 
   void refund() {

@@ -27,6 +27,10 @@ public final class Schedule {
   // A call with less time cannot afford the Retry-After that nodes send during a failover.
   private static final double SHORT_TIMEOUT = 4000;
   private static final double NODE_RETRY_AFTER = 1000;
+  // Short enough for a waiter to keep its place, and for a release to be tried again.
+  private static final double BRIEF_RETRY_AFTER = 4000;
+  // How many nodes to expect behind fewer endpoints, which may be load balancers.
+  private static final int MIN_NODES = 3;
   // How long a wait keeps its place while its key file holds an API key that is refused.
   private static final double KEY_GRACE = 10_000;
   private static final double HOUR = 3_600_000;
@@ -52,6 +56,7 @@ public final class Schedule {
   private int oldKeyUntil; // the last attempt that began before the first KEY_REFUSED
   private double backoff;
   private double retryAfter; // the longest of this round
+  private boolean brief; // a failure of this round asked for at most BRIEF_RETRY_AFTER
 
   /**
    * Begins a call whose first attempt is due.
@@ -119,7 +124,7 @@ public final class Schedule {
     if (avoided) {
       health.preferred = attempt.endpoint();
     }
-    if (kind != CallKind.READ && kind != CallKind.WAIT) {
+    if (sampled()) {
       health.sample(now, attempt.sent());
     }
     health.refund();
@@ -131,6 +136,7 @@ public final class Schedule {
     open.removeIf(other -> other.number() == attempt.number());
     endedInDoubt |= outcome == Outcome.UNKNOWN || outcome == Outcome.QUEUED;
     retryAfter = max(retryAfter, verdict.retryAfter());
+    brief |= verdict.retryAfter() <= BRIEF_RETRY_AFTER;
     if (outcome == Outcome.QUEUED) {
       noRefresh = verdict.noRefresh();
     } else if (outcome == Outcome.BUSY) {
@@ -193,6 +199,9 @@ public final class Schedule {
     // One slow response must not delay the failover of renewals and waits.
     boolean urgent = kind == CallKind.RENEWAL || kind == CallKind.WAIT;
     double latency = urgent ? health.sustained(now) : health.latency(now);
+    if (newest.number() == 1 && sampled() && health.recheck(now)) {
+      latency = 0;
+    }
     return min(max(delay, min(2 * latency, MAX_HEDGE_DELAY)), share(2));
   }
 
@@ -201,7 +210,7 @@ public final class Schedule {
    * node has the call already. That does not follow for one or two, which may be load balancers.
    */
   private boolean reachedMajority() {
-    return health.endpoints >= 3
+    return health.endpoints >= MIN_NODES
         && failovers + 1 >= health.endpoints
         && 2 * open.stream().mapToInt(Attempt::endpoint).distinct().count() > health.endpoints;
   }
@@ -212,7 +221,7 @@ public final class Schedule {
     return switch (outcome) {
       case REJECTED, DENIED -> true;
       // An overload is worth waiting out to learn an outcome. Waits are limited per node.
-      case BUSY -> !inDoubt() && (!waits || refusals >= health.endpoints);
+      case BUSY -> !inDoubt() && (!waits || refusals >= max(health.endpoints, MIN_NODES));
       // Every endpoint gets an API key that was read after the first refusal.
       case KEY_REFUSED ->
           refusals > health.endpoints && (!waits || !inDoubt() || now - since >= KEY_GRACE);
@@ -226,17 +235,24 @@ public final class Schedule {
     double limit = min(share(8), HOUR) * (1 - random / 4);
     double own =
         throttled(now) ? MAX_BACKOFF * (0.5 + random) : min(backoff * (0.5 + random), limit);
-    double asked = retryAfter * (1 + random / 4);
+    boolean capped = brief || kind == CallKind.WAIT || kind == CallKind.RELEASE;
+    double asked = (capped ? min(retryAfter, BRIEF_RETRY_AFTER) : retryAfter) * (1 + random / 4);
     if (kind == CallKind.RENEWAL || (timeout < SHORT_TIMEOUT && retryAfter <= NODE_RETRY_AFTER)) {
       asked = min(asked, limit);
     }
     retryAfter = 0;
+    brief = false;
     backoff = nextBackoff(backoff);
     return max(own, asked);
   }
 
   private boolean throttled(double now) {
     return health.budget(now) == 0 && (kind == CallKind.READ || kind == CallKind.WRITE);
+  }
+
+  /** Reports whether the call's duration shows the latency of a commit. */
+  private boolean sampled() {
+    return kind != CallKind.READ && kind != CallKind.WAIT;
   }
 
   private boolean newestOpen() {
@@ -268,5 +284,6 @@ public final class Schedule {
     oldKeyUntil = 0;
     backoff = 0;
     retryAfter = 0;
+    brief = false;
   }
 }
