@@ -18,7 +18,7 @@ import (
 
 const faultsMethod = `## Soak with faults
 
-Go clients hold 500 leases and make 200 sequence calls a second, 64 hold and release, and 16 wait for one name.
+Go clients hold 500 leases and make 20 sequence calls a second, 64 hold and release, and 16 wait for one name.
 Before each row a node is killed and restarted, the leader is frozen, and every fsync takes 0.6 s, for %v each.
 One node is never killed, so that a leak can accumulate, and the figures are its own. Otherwise the leader is killed.
 
@@ -51,7 +51,7 @@ func (b *benchmark) faults(ctx context.Context) (err error) {
 		task  load.Task
 		ready int
 	}{
-		{load.Holders(endpoints, 500), 500}, {steadyCalls(cluster, 200), 1},
+		{load.Holders(endpoints, 500), 500}, {steadyCalls(cluster, 20), 1},
 		{load.Cyclers(endpoints, 64, 0), 1}, {load.Cyclers(endpoints, 16, time.Minute), 1},
 	} {
 		tally, failed := load.StartTask(ctx, work.task, work.ready)
