@@ -21,6 +21,10 @@ const (
 	// A call with less than shortTimeout cannot afford the Retry-After that nodes send during a failover.
 	shortTimeout   = 4 * time.Second
 	nodeRetryAfter = time.Second
+	// briefRetryAfter is short enough for a waiter to keep its place, and for a release to be tried again.
+	briefRetryAfter = 4 * time.Second
+	// minNodes is how many nodes to expect behind fewer endpoints, which may be load balancers.
+	minNodes = 3
 
 	// KeyGrace is how long a wait keeps its place while its key file holds a key that is refused.
 	KeyGrace = 10 * time.Second
@@ -58,6 +62,7 @@ type Call struct {
 	oldKeyUntil int // the last attempt that began before the first KeyRefused
 	backoff     time.Duration
 	retryAfter  time.Duration // the longest of this round
+	brief       bool          // a failure of this round asked for at most briefRetryAfter
 }
 
 // Begin returns a call whose first attempt is due.
@@ -83,6 +88,9 @@ func (c *Call) Start(now time.Duration) (Attempt, bool) {
 	c.newest, c.open = a, append(c.open, a)
 	if c.Kind == Write {
 		c.cluster.wrote(now)
+	}
+	if a.Number == 1 && c.sampled() && c.cluster.recheck(now) {
+		h.latency, h.sustained = 0, 0
 	}
 	switch {
 	case c.Once || c.noRefresh:
@@ -117,7 +125,7 @@ func (c *Call) reachedMajority() bool {
 			reached++
 		}
 	}
-	return endpoints >= 3 && c.failovers+1 >= endpoints && 2*reached > endpoints
+	return endpoints >= minNodes && c.failovers+1 >= endpoints && 2*reached > endpoints
 }
 
 // Settled ends the call with an attempt that succeeded or was Decided.
@@ -125,7 +133,7 @@ func (c *Call) Settled(now time.Duration, a Attempt) {
 	if c.avoided {
 		c.cluster.Prefer(a.Endpoint)
 	}
-	if c.Kind != Read && c.Kind != Wait {
+	if c.sampled() {
 		c.cluster.sample(now, a.Sent)
 	}
 	c.cluster.refund()
@@ -135,7 +143,7 @@ func (c *Call) Settled(now time.Duration, a Attempt) {
 func (c *Call) Failed(now time.Duration, a Attempt, f Failure) {
 	c.open = slices.DeleteFunc(c.open, func(other Attempt) bool { return other.Number == a.Number })
 	c.inDoubt = c.inDoubt || f.Outcome == Unknown || f.Outcome == Queued
-	c.retryAfter = max(c.retryAfter, f.RetryAfter)
+	c.retryAfter, c.brief = max(c.retryAfter, f.RetryAfter), c.brief || f.RetryAfter <= briefRetryAfter
 	switch f.Outcome {
 	case Queued:
 		c.noRefresh = f.NoRefresh
@@ -163,7 +171,7 @@ func (c *Call) Failed(now time.Duration, a Attempt, f Failure) {
 		c.failOverIn(now, 0)
 	default:
 		c.failOverIn(now, c.pause(now))
-		c.retryAfter, c.backoff = 0, min(max(2*c.backoff, MinBackoff), MaxBackoff)
+		c.retryAfter, c.brief, c.backoff = 0, false, min(max(2*c.backoff, MinBackoff), MaxBackoff)
 	}
 }
 
@@ -174,7 +182,7 @@ func (c *Call) final(now time.Duration, o Outcome) bool {
 		return true
 	case Busy:
 		// An overload is worth waiting out to learn what became of another attempt. Waits are limited per node.
-		return !c.InDoubt() && (c.Kind != Wait || c.refusals >= c.cluster.endpoints)
+		return !c.InDoubt() && (c.Kind != Wait || c.refusals >= max(c.cluster.endpoints, minNodes))
 	case KeyRefused:
 		// Every endpoint gets a key that was read after the first refusal.
 		return c.refusals > c.cluster.endpoints && (c.Kind != Wait || !c.InDoubt() || now-c.since >= KeyGrace)
@@ -190,7 +198,11 @@ func (c *Call) pause(now time.Duration) time.Duration {
 	if c.throttled(c.cluster.current(now)) {
 		backoff = scale(MaxBackoff, 0.5+random)
 	}
-	asked := scale(c.retryAfter, 1+random/4)
+	asked := c.retryAfter
+	if c.brief || c.Kind == Wait || c.Kind == Release {
+		asked = min(asked, briefRetryAfter)
+	}
+	asked = scale(asked, 1+random/4)
 	if c.Kind == Renewal || c.Timeout < shortTimeout && c.retryAfter <= nodeRetryAfter {
 		asked = min(asked, limit)
 	}
@@ -214,6 +226,9 @@ func (c *Call) GiveUp(now time.Duration) { c.cluster.charge(now, c.failovers) }
 
 func (c *Call) throttled(h health) bool { return h.budget == 0 && (c.Kind == Read || c.Kind == Write) }
 
+// sampled reports whether the call's duration shows the latency of a commit.
+func (c *Call) sampled() bool { return c.Kind != Read && c.Kind != Wait }
+
 func (c *Call) newestOpen() bool {
 	return len(c.open) > 0 && c.open[len(c.open)-1].Number == c.newest.Number
 }
@@ -230,7 +245,7 @@ func (c *Call) failOverIn(now, d time.Duration) {
 
 // refreshIn repeats a wait at the same node. Unless that is frozen, the previous attempt then returns Queued.
 func (c *Call) refreshIn(now, d time.Duration) {
-	c.Due, c.failOver = now+d, false
+	c.Due, c.failOver, c.brief = now+d, false, false
 	c.since, c.failovers, c.refusals, c.oldKeyUntil, c.backoff, c.retryAfter = c.Due, 0, 0, 0, 0, 0
 }
 

@@ -22,6 +22,8 @@ const (
 	memory = 30 * time.Second
 	// probeInterval is how often a write is sent although it seems hopeless, to notice a recovery.
 	probeInterval = 500 * time.Millisecond
+	// staleAfter is how long an idle client still refuses writes because of its last sample.
+	staleAfter = 4 * time.Second
 )
 
 // Cluster is what the calls of one client have learned. It is safe for concurrent use.
@@ -32,7 +34,7 @@ type Cluster struct {
 	mu        sync.Mutex
 	preferred int
 	health    health
-	slowSince time.Duration // when the current run of slow responses began, or Never
+	slowSince time.Duration // when the current run of slow responses began or was rechecked, or Never
 	sampled   time.Duration // when the latency last changed
 	charged   time.Duration // when a call last failed
 	lastWrite time.Duration // when an attempt of a write last began
@@ -82,6 +84,9 @@ func (c *Cluster) Admit(now, queued, left time.Duration) bool {
 	if left < min(queued, 2*c.health.latency) {
 		return false
 	}
+	if left < c.health.sustained && now-max(c.lastWrite, c.sampled) >= staleAfter {
+		c.health.sustained = 0
+	}
 	return left >= c.health.sustained || now-c.lastWrite >= probeInterval
 }
 
@@ -108,6 +113,17 @@ func (c *Cluster) wrote(now time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastWrite = now
+}
+
+// recheck reports whether it is time for one call to hedge regardless of the latency: only its endpoint may be slow.
+func (c *Cluster) recheck(now time.Duration) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	due := now-c.slowSince >= memory
+	if due {
+		c.slowSince = now
+	}
+	return due
 }
 
 // sample records the duration of an attempt that settled its call.

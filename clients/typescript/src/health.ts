@@ -5,6 +5,7 @@ const SLOW_RESPONSE = 250;
 const FULL_BUDGET = 10; // retries and hedges that can be in vain before they are throttled
 const MEMORY = 30_000; // how long the latency and the budget are kept without news
 const PROBE_INTERVAL = 500; // how often a write is sent although it seems hopeless, to notice a recovery
+const STALE_AFTER = 4000; // how long an idle client still refuses writes because of its last sample
 
 export interface Condition {
   /** A recent peak. */
@@ -20,7 +21,7 @@ export class Health {
   /** When an attempt of a write last began. */
   lastWrite = 0;
   private readonly condition: Condition = { latency: 0, sustained: 0, budget: FULL_BUDGET };
-  private slowSince = Infinity; // when the current run of slow responses began
+  private slowSince = Infinity; // when the current run of slow responses began or was rechecked
   private sampled = 0;
   private charged = 0;
 
@@ -35,13 +36,21 @@ export class Health {
   admit(now: number, queued: number, left: number): boolean {
     const { latency, sustained } = this.current(now);
     if (left < Math.min(queued, 2 * latency)) return false;
-    return left >= sustained || now - this.lastWrite >= PROBE_INTERVAL;
+    if (left < sustained && now - Math.max(this.lastWrite, this.sampled) >= STALE_AFTER) this.condition.sustained = 0;
+    return left >= this.condition.sustained || now - this.lastWrite >= PROBE_INTERVAL;
   }
 
   current(now: number): Condition {
     if (now - this.sampled >= MEMORY) this.resetLatency(0);
     if (now - this.charged >= MEMORY) this.condition.budget = FULL_BUDGET;
     return this.condition;
+  }
+
+  /** Reports whether it is time for one call to hedge regardless of the latency: only its endpoint may be slow. */
+  recheck(now: number): boolean {
+    const due = now - this.slowSince >= MEMORY;
+    if (due) this.slowSince = now;
+    return due;
   }
 
   /** Records the duration of an attempt that settled its call. */

@@ -8,6 +8,8 @@ export const MIN_DELAY = 100; // the least to which a short timeout reduces a de
 const MIN_BACKOFF = 25, MAX_BACKOFF = 1000;
 // A call with less than SHORT_TIMEOUT cannot afford the Retry-After that nodes send during a failover.
 const SHORT_TIMEOUT = 4000, NODE_RETRY_AFTER = 1000;
+const BRIEF_RETRY_AFTER = 4000; // short enough for a waiter to keep its place, and for a release to be tried again
+const MIN_NODES = 3; // how many nodes to expect behind fewer endpoints, which may be load balancers
 const KEY_GRACE = 10_000; // how long a wait keeps its place while its key file holds a key that is refused
 const HOUR = 3_600_000;
 
@@ -84,6 +86,7 @@ export class Schedule {
   private oldKeyUntil = 0; // the last attempt that began before the first "key-refused"
   private backoff = 0;
   private retryAfter = 0; // the longest of this round
+  private brief = false; // a failure of this round asked for at most BRIEF_RETRY_AFTER
 
   /** `timeout` includes any wait. `patience` is the longer hedge delay of a call whose duplicates have a cost. */
   constructor(
@@ -126,7 +129,7 @@ export class Schedule {
   /** Ends the call with an attempt that succeeded or was "decided". */
   settled(now: number, plan: Plan): void {
     if (this.avoided) this.health.preferred = plan.endpoint;
-    if (this.kind !== "read" && this.kind !== "wait") this.health.sample(now, plan.sent);
+    if (this.sampled) this.health.sample(now, plan.sent);
     this.health.refund();
   }
 
@@ -135,6 +138,7 @@ export class Schedule {
     this.open = this.open.filter((other) => other !== plan);
     this.endedInDoubt ||= outcome === "unknown" || outcome === "queued";
     this.retryAfter = Math.max(this.retryAfter, retryAfter);
+    this.brief ||= retryAfter <= BRIEF_RETRY_AFTER;
     if (outcome === "queued") this.noRefresh = noRefresh;
     if (outcome === "busy") this.refusals++;
     if (outcome === "key-refused" && plan.number > this.oldKeyUntil) {
@@ -157,6 +161,7 @@ export class Schedule {
     } else {
       this.failOverIn(now, this.pause(now));
       this.retryAfter = 0;
+      this.brief = false;
       this.backoff = nextBackoff(this.backoff);
     }
   }
@@ -182,7 +187,8 @@ export class Schedule {
       ? Math.min(LONG_HEDGE_DELAY, this.share(3))
       : Math.min(Math.max(HEDGE_DELAY, (now - this.since) / 2), LONG_HEDGE_DELAY, this.share(8));
     // One slow response must not delay the failover of renewals and waits.
-    const latency = this.kind === "renewal" || this.kind === "wait" ? condition.sustained : condition.latency;
+    let latency = this.kind === "renewal" || this.kind === "wait" ? condition.sustained : condition.latency;
+    if (this.newest.number === 1 && this.sampled && this.health.recheck(now)) latency = 0;
     return Math.min(Math.max(delay, this.patience, Math.min(2 * latency, MAX_HEDGE_DELAY)), this.share(2));
   }
 
@@ -192,7 +198,7 @@ export class Schedule {
    */
   private reachedMajority(): boolean {
     const { endpoints } = this.health;
-    return endpoints >= 3 && this.failovers + 1 >= endpoints &&
+    return endpoints >= MIN_NODES && this.failovers + 1 >= endpoints &&
       2 * new Set(this.open.map((plan) => plan.endpoint)).size > endpoints;
   }
 
@@ -202,7 +208,7 @@ export class Schedule {
     switch (outcome) {
       case "busy":
         // An overload is worth waiting out to learn what became of another attempt. Waits are limited per node.
-        return !this.inDoubt && (!waits || this.refusals >= endpoints);
+        return !this.inDoubt && (!waits || this.refusals >= Math.max(endpoints, MIN_NODES));
       case "key-refused":
         // Every endpoint gets a key that was read after the first refusal.
         return this.refusals > endpoints && (!waits || !this.inDoubt || now - this.since >= KEY_GRACE);
@@ -217,13 +223,19 @@ export class Schedule {
     const backoff = this.throttled(this.health.current(now))
       ? MAX_BACKOFF * (0.5 + random)
       : Math.min(this.backoff * (0.5 + random), limit);
-    const asked = this.retryAfter * (1 + random / 4);
+    const brief = this.brief || this.kind === "wait" || this.kind === "release";
+    const asked = Math.min(this.retryAfter, brief ? BRIEF_RETRY_AFTER : Infinity) * (1 + random / 4);
     const hurried = this.kind === "renewal" || (this.timeout < SHORT_TIMEOUT && this.retryAfter <= NODE_RETRY_AFTER);
     return Math.max(backoff, hurried ? Math.min(asked, limit) : asked);
   }
 
   private throttled({ budget }: Condition): boolean {
     return !budget && (this.kind === "read" || this.kind === "write");
+  }
+
+  /** Whether the call's duration shows the latency of a commit. */
+  private get sampled(): boolean {
+    return this.kind !== "read" && this.kind !== "wait";
   }
 
   private get newestOpen(): boolean {
@@ -244,7 +256,7 @@ export class Schedule {
   /** Repeats a wait at the same node. Unless that is frozen, the previous attempt then ends as "queued". */
   private refreshIn(now: number, delay: number): void {
     this.due = this.since = now + delay;
-    this.failOver = false;
+    this.failOver = this.brief = false;
     this.failovers = this.refusals = this.oldKeyUntil = this.backoff = this.retryAfter = 0;
   }
 }

@@ -43,7 +43,7 @@ for (const [rate, served, want] of [[70, 68, ["ok"]], [200, 100, ["Unavailable",
 test("a client stops hedging once it has seen a slow response", async () => {
   const { client, requests } = simulate(() => sleep(3000)), slow = client();
   for (let i = 0; i < 10; i++) await Promise.all([slow.next("ids"), advanceTo(now + 4000)]);
-  assert.equal(requests.length, 12);
+  assert.equal(requests.length, 13); // two hedges of the first call, and one after 30 s
 });
 
 test("2,000 leases are renewed and released on 64 connections while the disk is slow", async () => {

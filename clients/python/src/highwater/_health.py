@@ -8,6 +8,7 @@ SLOW_RESPONSE = 0.25  # the latency from which a response counts as slow
 FULL_BUDGET = 10  # how many retries and hedges can be in vain before they are throttled
 MEMORY = 30.0  # how long the latency and the budget are kept without news
 PROBE_INTERVAL = 0.5  # how often a write is sent although it seems hopeless, to notice a recovery
+STALE_AFTER = 4.0  # how long an idle client still refuses writes because of its last sample
 
 
 class Health:
@@ -22,7 +23,7 @@ class Health:
         self.sustained = 0.0
         self.budget = FULL_BUDGET
         self.last_write = 0.0  # when an attempt of a write last began
-        self._slow_since = math.inf  # when the current run of slow responses began
+        self._slow_since = math.inf  # when the current run of slow responses began or was rechecked
         self._sampled = 0.0
         self._charged = 0.0
 
@@ -42,7 +43,15 @@ class Health:
         """Report whether a write is worth sending. It has spent `queued` in the client, and has `left` more."""
         if left < min(queued, 2 * self.current(now).latency):
             return False
+        if left < self.sustained and now - max(self.last_write, self._sampled) >= STALE_AFTER:
+            self.sustained = 0
         return left >= self.sustained or now - self.last_write >= PROBE_INTERVAL
+
+    def recheck(self, now: float) -> bool:
+        """Report whether it is time for one call to hedge regardless of the latency: only its endpoint may be slow."""
+        if due := now >= self._slow_since + MEMORY:
+            self._slow_since = now
+        return due
 
     def sample(self, now: float, sent: float) -> None:
         """Record the duration of an attempt that settled its call."""

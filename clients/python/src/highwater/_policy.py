@@ -16,6 +16,8 @@ LONG_HEDGE_DELAY, MAX_HEDGE_DELAY = 4.0, 8.0
 MIN_BACKOFF, MAX_BACKOFF = 0.025, 1.0  # after a round of endpoints; the first round has none
 # A call with less than SHORT_TIMEOUT cannot afford the Retry-After that nodes send during a failover.
 SHORT_TIMEOUT, NODE_RETRY_AFTER = 4.0, 1.0
+BRIEF_RETRY_AFTER = 4.0  # short enough for a waiter to keep its place, and for a release to be tried again
+MIN_NODES = 3  # how many nodes to expect behind fewer endpoints, which may be load balancers
 KEY_GRACE = 10.0  # how long a wait keeps its place while its key file holds a key that is refused
 
 Kind = Literal["read", "write", "wait", "renewal", "release"]  # withdrawing an acquire is a release
@@ -92,6 +94,7 @@ class Schedule:
         self._old_key_until = 0  # the last attempt that began before the first key-refused
         self._backoff = 0.0
         self._retry_after = 0.0  # the longest of this round
+        self._brief = False  # a failure of this round asked for at most BRIEF_RETRY_AFTER
 
     @property
     def over(self) -> bool:
@@ -141,6 +144,7 @@ class Schedule:
         outcome, newest_open = verdict.outcome, self._newest in self._open
         self.ended_in_doubt |= outcome in ("unknown", "queued")
         self._retry_after = max(self._retry_after, verdict.retry_after)
+        self._brief |= verdict.retry_after <= BRIEF_RETRY_AFTER
         if outcome == "queued":
             self._no_refresh = verdict.no_refresh
         elif outcome == "busy":
@@ -163,7 +167,7 @@ class Schedule:
             self._fail_over_in(now, 0)
         else:
             self._fail_over_in(now, self._pause(now))
-            self._retry_after, self._backoff = 0, next_backoff(self._backoff)
+            self._retry_after, self._brief, self._backoff = 0, False, next_backoff(self._backoff)
 
     def give_up(self, now: float) -> None:
         """End a call that was not settled, and charge its retries and hedges to the budget."""
@@ -176,19 +180,21 @@ class Schedule:
             delay = min(LONG_HEDGE_DELAY, self._share(3))
         # One slow response must not delay the failover of a renewal or a wait.
         latency = self._health.sustained if self._kind in ("renewal", "wait") else self._health.latency
+        if self._newest.number == 1 and self._kind not in ("read", "wait") and self._health.recheck(now):
+            latency = 0
         return min(max(delay, self._patience, min(2 * latency, MAX_HEDGE_DELAY)), self._share(2))
 
     def _reached_majority(self) -> bool:
         """Report whether a healthy node has the call already. One or two endpoints may be load balancers."""
-        endpoints = self._health.endpoints
-        return 3 <= endpoints <= self._failovers + 1 and 2 * len({plan.endpoint for plan in self._open}) > endpoints
+        endpoints, reached = self._health.endpoints, {plan.endpoint for plan in self._open}
+        return MIN_NODES <= endpoints <= self._failovers + 1 and 2 * len(reached) > endpoints
 
     def _is_final(self, now: float, outcome: Outcome) -> bool:
         """Report whether no attempt should follow one with this outcome."""
         waits, endpoints = self._kind == "wait", self._health.endpoints
         if outcome == "busy":
             # An overload is worth waiting out to learn what became of another attempt. Waits are limited per node.
-            return not self.in_doubt and (not waits or self._refusals >= endpoints)
+            return not self.in_doubt and (not waits or self._refusals >= max(endpoints, MIN_NODES))
         if outcome == "key-refused":
             # Every endpoint gets a key that was read after the first refusal.
             return self._refusals > endpoints and (not waits or not self.in_doubt or now - self._since >= KEY_GRACE)
@@ -199,7 +205,8 @@ class Schedule:
         random = self._health.random()
         limit = min(self._share(8), 3600) * (1 - random / 4)
         backoff = MAX_BACKOFF * (0.5 + random) if self._throttled(now) else min(self._backoff * (0.5 + random), limit)
-        asked = self._retry_after * (1 + random / 4)
+        brief = self._brief or self._kind in ("wait", "release")
+        asked = min(self._retry_after, BRIEF_RETRY_AFTER if brief else math.inf) * (1 + random / 4)
         if self._kind == "renewal" or self._timeout < SHORT_TIMEOUT and self._retry_after <= NODE_RETRY_AFTER:
             asked = min(asked, limit)
         return max(backoff, asked)
@@ -220,4 +227,4 @@ class Schedule:
         """Repeat a wait at the same node. Unless that is frozen, the previous attempt then returns queued."""
         self.due, self._fail_over = now + delay, False
         self._since, self._failovers, self._refusals, self._backoff, self._retry_after = self.due, 0, 0, 0, 0
-        self._old_key_until = 0
+        self._old_key_until, self._brief = 0, False
