@@ -74,6 +74,12 @@ func (c *Client) MoveLeader(ctx context.Context, to string) (string, error) {
 	return leads.Leader, err
 }
 
+// ResumeNode ends the pause of one node that was started with --paused: the first that responds. To choose the node,
+// use a client with a single endpoint.
+func (c *Client) ResumeNode(ctx context.Context) (wire.Resumed, error) {
+	return send(ctx, c, request{method: http.MethodDelete, path: "/v1/node/pause", once: true}, decode[wire.Resumed])
+}
+
 // Ready returns nil if the first endpoint knows a leader, is caught up and can write to its disk. It does not retry.
 func (c *Client) Ready(ctx context.Context) error {
 	r := get("/readyz")

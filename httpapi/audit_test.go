@@ -67,6 +67,7 @@ func TestAuditRecordsEachChange(t *testing.T) {
 		{"POST", "/v1/cluster/floor", `{"at_least":99}`, `"action":"raise-floor","outcome":"applied","token":99`, `"action":"raise-floor","outcome":"forbidden","token":99`},
 		{"POST", "/v1/cluster/nodes", `{"id":"n4","instance":"` + session + `","cluster_addr":"h:1"}`, `"action":"add-node","outcome":"applied","detail":"n4 h:1"`, `"action":"add-node","outcome":"forbidden","detail":"n4 h:1"`},
 		{"DELETE", "/v1/cluster/nodes/n4", "", `"action":"remove-node","outcome":"applied","detail":"n4"`, `"action":"remove-node","outcome":"forbidden","detail":"n4"`},
+		{"DELETE", "/v1/node/pause", "", `"action":"resume","outcome":"applied"`, `"action":"resume","outcome":"forbidden"`},
 		{"POST", "/v1/cluster/leader", "", `"action":"move-leader","outcome":"applied"`, `"action":"move-leader","outcome":"forbidden"`},
 		{"POST", "/v1/cluster/restore", "x", `"action":"restore","outcome":"applied","token":7`, `"action":"restore","outcome":"forbidden"`},
 		{"GET", "/v1/cluster/backup", "", `"action":"backup","outcome":"applied"`, `"action":"read","outcome":"forbidden","detail":"/v1/cluster/backup"`},

@@ -170,6 +170,8 @@ func (f *fake) AddNode(ctx context.Context, n wire.AddNode) (string, error) { re
 func (f *fake) RemoveNode(ctx context.Context, id string) error             { return f.ask("remove " + id) }
 func (f *fake) MoveLeader(ctx context.Context, to string) error             { return f.ask("lead " + to) }
 
+func (f *fake) Resume() bool { return f.ask("resume") == nil }
+
 func (f *fake) Backup(ctx context.Context, w io.Writer, stale bool) error {
 	if err := f.ask(fmt.Sprint("backup ", stale)); err != nil {
 		return err

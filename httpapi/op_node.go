@@ -1,15 +1,18 @@
 package httpapi
 
 import (
+	"context"
 	_ "embed"
 	"errors"
 	"net/http"
 
+	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
 
 var nodeRoutes = []route{
 	newRoute("GET /metrics", anyKey, operation[none, none]{call: serveMetrics}),
+	newRoute("DELETE /v1/node/pause", mayAdminister, resume),
 	publicRoute("/livez", func(*request, none) (map[string]bool, error) { return map[string]bool{"live": true}, nil }),
 	publicRoute("/readyz", func(q *request, _ none) (map[string]bool, error) {
 		return map[string]bool{"ready": true}, q.api.checkReady()
@@ -17,6 +20,21 @@ var nodeRoutes = []route{
 	publicRoute("/openapi.yaml", serveContract),
 	publicRoute("/", serveConsole),
 	publicRoute("/ui/{file}", serveConsole),
+}
+
+// Resumer is an [Authority] that can start with its grants paused.
+type Resumer interface {
+	Authority
+	// Resume ends the pause of this node, if any. It needs no leader.
+	Resume() (wasPaused bool)
+}
+
+var resume = operation[none, wire.Resumed]{
+	call: callMethod(func(a Resumer, _ context.Context, _ none) (wire.Resumed, error) {
+		node, _ := a.Names()
+		return wire.Resumed{Node: node, WasPaused: a.Resume()}, nil
+	}),
+	audit: func(q *request, _ none, _ wire.Resumed, err error) { q.audit(Change{Action: "resume"}, err) },
 }
 
 func serveMetrics(q *request, _ none) (none, error) {

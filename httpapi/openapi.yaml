@@ -419,6 +419,19 @@ paths:
         "200": {description: Transferred., content: {application/json: {schema: {$ref: "#/components/schemas/Leads"}}}}
         "409": {$ref: "#/components/responses/Refused"}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/node/pause:
+    delete:
+      tags: [node]
+      operationId: resume
+      summary: Resume grants on this node
+      description: |
+        A node that starts with `--paused` refuses acquires, sequence values and batches that contain either, as
+        `no-leader`. This ends the pause of the node that responds, until its next start. It requires the `admin`
+        permission, and no leader.
+      parameters: [{$ref: "#/components/parameters/key"}]
+      responses:
+        "200": {description: Resumed., content: {application/json: {schema: {$ref: "#/components/schemas/Resumed"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/backup:
     get:
       tags: [node]
@@ -923,6 +936,7 @@ components:
               lag: {type: integer, format: int64, minimum: 0}
               version: {type: string}
               commit: {type: string, description: "The commit that the node was built from, if known."}
+              paused: {type: boolean, description: "The node was started with `--paused`, and has not been resumed."}
     Floor:
       type: object
       required: [floor, last_token]
@@ -961,6 +975,10 @@ components:
       type: object
       required: [leader]
       properties: {leader: {$ref: "#/components/schemas/NodeID"}}
+    Resumed:
+      type: object
+      required: [node, was_paused]
+      properties: {node: {$ref: "#/components/schemas/NodeID"}, was_paused: {type: boolean}}
     Restored:
       type: object
       required: [floor, last_token, leases_ended, frozen]

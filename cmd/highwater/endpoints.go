@@ -66,6 +66,16 @@ func (f endpointFlags) client() (*client.Client, error) {
 	return client.New(config)
 }
 
+// clientOf returns a client that makes one attempt, at one endpoint.
+func (f endpointFlags) clientOf(endpoint string) (*client.Client, error) {
+	config, err := f.config()
+	if err != nil {
+		return nil, err
+	}
+	config.Endpoints, config.OneAttempt = []string{endpoint}, true
+	return client.New(config)
+}
+
 // urlList is a repeatable flag of URLs, separated by commas or white space.
 type urlList []string
 

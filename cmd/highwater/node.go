@@ -48,6 +48,7 @@ type apiConfig struct {
 	Audit           io.Writer     // nil: none
 	NoAuditRenewals bool
 	Profiling       bool
+	Paused          bool
 	MaxConnections  int // zero: as many as fit in the process
 	Metrics         *prometheus.Registry
 }
@@ -57,10 +58,13 @@ func StartNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 	config.Logger.Info("starting highwater", "version", config.Version, "node", config.NodeID,
 		"api", api.Listener.Addr().String(), "data", config.DataDir)
 	var tokens atomic.Pointer[oidc.Verifier]
+	pause := newPause(api.Paused, config.Logger, api.Metrics)
+	config.Paused = pause.active.Load
 	others := config.Warnings
-	config.Warnings = func() (warnings []string) {
+	config.Warnings = func() []string {
+		warnings := pause.warnings()
 		if others != nil {
-			warnings = others()
+			warnings = append(warnings, others()...)
 		}
 		if v := tokens.Load(); v != nil {
 			warnings = append(warnings, v.Warnings()...)
@@ -83,7 +87,7 @@ func StartNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 		api.Keys.UseVerifier(n.tokens)
 	}
 	n.server = httpapi.NewServer(httpapi.Config{
-		Authority:       authority{Node: opened, voter: new(atomic.Bool)},
+		Authority:       authority{Node: opened, voter: new(atomic.Bool), pause: pause},
 		Keys:            api.Keys,
 		Audit:           api.Audit,
 		NoAuditRenewals: api.NoAuditRenewals,
@@ -113,10 +117,14 @@ func StartNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 type authority struct {
 	*cluster.Node
 	voter *atomic.Bool // see Ready
+	pause *pause
 }
 
 // httpapi looks for these interfaces at run time, so a mismatch would otherwise compile.
-var _ httpapi.SequenceDeleter = authority{}
+var (
+	_ httpapi.SequenceDeleter = authority{}
+	_ httpapi.Resumer         = authority{}
+)
 
 func (a authority) AddNode(ctx context.Context, n wire.AddNode) (string, error) {
 	joiner := cluster.Joiner{ID: n.ID, Instance: n.Instance, ClusterAddr: n.ClusterAddr, HTTPAddr: n.HTTPAddr}

@@ -13,19 +13,13 @@ import (
 func TestRebuildFromBackupNeverServesAnEmptyCluster(t *testing.T) {
 	t.Parallel()
 	n := newNodes(t, "--raft-timeout=1s")
-	must := func(wantCode int, want string, args ...string) {
-		t.Helper()
-		if code, text := n.run(t, args...); code != wantCode || !strings.Contains(text, want) {
-			t.Fatalf("%s: exit code %d, want %d and %q: %s", args, code, wantCode, want, text)
-		}
-	}
 	for i := range n.http {
 		n.start(t, i)
 	}
 	n.ready(t, 0, 1, 2)
 	backup, first := filepath.Join(n.dir, "backup"), "--endpoints=http://"+n.http[0]
-	must(exitDone, "1000", "sequence", "start", "invoices", "1000", first)
-	must(exitDone, "intact", "snapshot", "save", backup, first)
+	n.must(t, exitDone, "1000", "sequence", "start", "invoices", "1000", first)
+	n.must(t, exitDone, "intact", "snapshot", "save", backup, first)
 	request := lease.AcquireRequest{Resource: "a", Holder: "h", TTL: time.Hour}
 	lost, err := n.client(t, 0).Acquire(t.Context(), request)
 	if err != nil {
@@ -39,8 +33,8 @@ func TestRebuildFromBackupNeverServesAnEmptyCluster(t *testing.T) {
 	rebuild := func(file string) []string {
 		return []string{"recover", "--node-id=n1", "--data-dir", filepath.Join(n.dir, "n1"), "--from-backup", file}
 	}
-	must(exitFailed, "must be empty", rebuild(backup)...)
-	must(exitDone, "has entries", "recover", "--node-id=n1", "--data-dir", filepath.Join(n.dir, "n1"), "--dry-run")
+	n.must(t, exitFailed, "must be empty", rebuild(backup)...)
+	n.must(t, exitDone, "has entries", "recover", "--node-id=n1", "--data-dir", filepath.Join(n.dir, "n1"), "--dry-run")
 
 	n.dir = t.TempDir()
 	for _, leftover := range []string{"lost+found", filepath.Join(stagingDir, "wal", "partial")} {
@@ -52,9 +46,9 @@ func TestRebuildFromBackupNeverServesAnEmptyCluster(t *testing.T) {
 	if err := os.WriteFile(issuerKeys, []byte("copied"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	must(exitFailed, n.highwater, rebuild(n.highwater)...) // not a backup
-	must(exitUsage, "--dry-run", append(rebuild(backup), "--dry-run")...)
-	must(exitDone, "frozen: invoices", rebuild(backup)...)
+	n.must(t, exitFailed, n.highwater, rebuild(n.highwater)...) // not a backup
+	n.must(t, exitUsage, "--dry-run", append(rebuild(backup), "--dry-run")...)
+	n.must(t, exitDone, "frozen: invoices", rebuild(backup)...)
 	if kept, err := os.ReadFile(issuerKeys); string(kept) != "copied" {
 		t.Errorf("the issuers' keys are now %q, %v", kept, err)
 	}
@@ -64,7 +58,7 @@ func TestRebuildFromBackupNeverServesAnEmptyCluster(t *testing.T) {
 		n.start(t, i)
 	}
 	n.ready(t, 0)
-	must(exitFailed, "frozen", "next", "invoices", first)
+	n.must(t, exitFailed, "frozen", "next", "invoices", first)
 	if got, err := n.client(t, 0).Acquire(t.Context(), request); err != nil || got.Token <= lost.Token {
 		t.Errorf("after token %d: %+v, %v", lost.Token, got, err)
 	}

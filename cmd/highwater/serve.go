@@ -35,6 +35,8 @@ type Serve struct {
 	JoinTLSCA      string  `name:"join-tls-ca" placeholder:"FILE" help:"CA bundle that verifies the --join URLs. Default: --cluster-tls-ca and the system roots."`
 	TokenFloor     string  `default:"auto" placeholder:"auto|N" help:"A new cluster issues tokens above this value; identical on every node. auto derives it from the clock. Remove a fixed value after the first start, or a rebuilt cluster repeats tokens. Default: ${default}."`
 
+	Paused bool `help:"Serve no grants or sequence values until 'highwater resume'. Applies to every start, so remove it after a recovery."`
+
 	RemoveDeadAfter time.Duration `placeholder:"DURATION" help:"Remove members that have not responded for this long. Default: never."`
 	MinVoters       int           `default:"3" help:"Number of voters that --remove-dead-after always leaves; at least 3."`
 
@@ -247,7 +249,9 @@ func (s *Serve) start(ctx context.Context, out *streams, logger hclog.Logger) (*
 		return nil, err
 	}
 	config.Logger = logger
-	api := apiConfig{Metrics: newRegistry(out.Err), NoAuditRenewals: s.NoAuditRenewals, Profiling: s.Pprof}
+	api := apiConfig{
+		Metrics: newRegistry(out.Err), NoAuditRenewals: s.NoAuditRenewals, Profiling: s.Pprof, Paused: s.Paused,
+	}
 	if err := addRaft(api.Metrics); err != nil {
 		return nil, err
 	}

@@ -30,17 +30,9 @@ type view struct {
 	Cluster  *wire.Cluster `json:"cluster,omitempty"`
 }
 
-// Run asks all endpoints concurrently, and prints their views in the order of the flag.
+// Run prints the endpoints' views in the order of the flag.
 func (s *status) Run(ctx context.Context, out *streams) error {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	views := make([]view, len(s.Endpoints))
-	var asked sync.WaitGroup
-	for i, endpoint := range s.Endpoints {
-		asked.Go(func() { views[i] = s.ask(ctx, endpoint) })
-	}
-	asked.Wait()
-
+	views := s.askAll(ctx)
 	if err := out.print(map[string][]view{"views": views}, func(w io.Writer) {
 		for _, v := range views {
 			v.print(w)
@@ -48,35 +40,45 @@ func (s *status) Run(ctx context.Context, out *streams) error {
 	}); err != nil {
 		return err
 	}
-	clusters := make(map[string][]string)
-	led := false
-	for _, v := range views {
-		if v.Cluster != nil {
-			clusters[v.Cluster.ClusterID] = append(clusters[v.Cluster.ClusterID], v.Endpoint)
-			led = led || v.Cluster.Leader != ""
-		}
-	}
-	delete(clusters, "") // a node that has not joined yet
-	if len(clusters) > 1 {
+	if clusters := endpointsByCluster(views); len(clusters) > 1 {
 		out.note("warning: split brain; the endpoints belong to %d clusters:", len(clusters))
 		for _, id := range slices.Sorted(maps.Keys(clusters)) {
 			out.note("  %s: %s", id, strings.Join(clusters[id], ", "))
 		}
 	}
-	if !led {
+	if !slices.ContainsFunc(views, func(v view) bool { return v.Cluster != nil && v.Cluster.Leader != "" }) {
 		return errNoLeaderSeen
 	}
 	return nil
 }
 
+// endpointsByCluster groups the endpoints by cluster ID. It omits nodes that have not joined yet.
+func endpointsByCluster(views []view) map[string][]string {
+	clusters := make(map[string][]string)
+	for _, v := range views {
+		if v.Cluster != nil && v.Cluster.ClusterID != "" {
+			clusters[v.Cluster.ClusterID] = append(clusters[v.Cluster.ClusterID], v.Endpoint)
+		}
+	}
+	return clusters
+}
+
+// askAll asks all endpoints concurrently.
+func (f endpointFlags) askAll(ctx context.Context) []view {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	views := make([]view, len(f.Endpoints))
+	var asked sync.WaitGroup
+	for i, endpoint := range f.Endpoints {
+		asked.Go(func() { views[i] = f.ask(ctx, endpoint) })
+	}
+	asked.Wait()
+	return views
+}
+
 // ask returns one endpoint's view, without failing over to another.
 func (f endpointFlags) ask(ctx context.Context, endpoint string) view {
-	config, err := f.config()
-	if err != nil {
-		return view{Endpoint: endpoint, Error: err.Error()}
-	}
-	config.Endpoints, config.OneAttempt = []string{endpoint}, true
-	c, err := client.New(config)
+	c, err := f.clientOf(endpoint)
 	if err != nil {
 		return view{Endpoint: endpoint, Error: err.Error()}
 	}

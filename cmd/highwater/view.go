@@ -35,6 +35,7 @@ func wireCluster(s cluster.Status) wire.Cluster {
 			Version:     n.Version,
 			Commit:      n.Commit,
 			Cause:       n.Cause,
+			Paused:      n.Paused,
 		}
 		if !n.CertificateExpiry.IsZero() {
 			c.Nodes[i].CertificateExpiresAt = n.CertificateExpiry.UTC().Format(time.RFC3339)

@@ -80,6 +80,14 @@ groups:
           summary: "{{ $labels.instance }} would not work after a restart"
           description: Repair the file that its log names before any restart.
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-node-is-unhealthy
+      - alert: HighwaterPaused
+        expr: highwater_paused == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is paused, and grants nothing"
+          description: Finish the recovery before you resume it.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#nodes-are-paused
       - alert: HighwaterElections
         expr: sum by (job) (increase(highwater_elections_won_total[15m])) > 3
         labels: {severity: warning}

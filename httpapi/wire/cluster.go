@@ -90,6 +90,8 @@ type Node struct {
 	Version string `json:"version"`
 	// Commit is the Git commit that the node was built from, if known.
 	Commit string `json:"commit,omitzero"`
+	// Paused reports that the node was started with --paused, and has not been resumed.
+	Paused bool `json:"paused,omitzero"`
 }
 
 // Role is a member's role in Raft.

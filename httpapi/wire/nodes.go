@@ -29,3 +29,9 @@ type MoveLeader struct {
 type Leads struct {
 	Leader string `json:"leader"`
 }
+
+// Resumed is the response to DELETE /v1/node/pause.
+type Resumed struct {
+	Node      string `json:"node"`
+	WasPaused bool   `json:"was_paused"`
+}
