@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -13,8 +12,6 @@ import (
 	"sync"
 	"syscall"
 	"time"
-
-	"github.com/mattn/go-isatty"
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/fence"
@@ -195,22 +192,8 @@ func (v *fenceVerify) restart(w io.Writer) error {
 
 // confirmPlan asks for confirmation if stdin is a terminal.
 func confirmPlan(ctx context.Context, w io.Writer) error {
-	if !isatty.IsTerminal(os.Stdin.Fd()) {
+	if !isTerminal(os.Stdin) || agrees(ctx, w, "Continue?") {
 		return nil
-	}
-	fmt.Fprint(w, "Continue? [y/N] ")
-	reply := make(chan string, 1)
-	go func() {
-		line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
-		reply <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case a := <-reply:
-		if a == "y" || a == "yes" {
-			return nil
-		}
-	case <-ctx.Done():
-		fmt.Fprintln(w)
 	}
 	return errNotConfirmed
 }

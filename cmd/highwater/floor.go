@@ -14,6 +14,7 @@ type floor struct {
 	clientFlags
 	AtLeast tokenArg `placeholder:"N" help:"Raise the floor so that the next token exceeds N. 'fence floor' prints a resource's highest mark."`
 	Force   bool     `help:"Allow a floor more than 2^40 above the automatic floor. This cannot be undone."`
+	growthFlags
 }
 
 func (f *floor) Validate() error {
@@ -24,12 +25,12 @@ func (f *floor) Validate() error {
 }
 
 func (f *floor) Run(ctx context.Context, c *client.Client, out *streams) error {
-	var now lease.Floor
-	var err error
-	if f.AtLeast == 0 {
-		now, err = c.Floor(ctx)
-	} else {
-		now, err = c.RaiseFloor(ctx, lease.FloorRequest{AtLeast: lease.Token(f.AtLeast), Force: f.Force})
+	now, err := c.Floor(ctx)
+	if to := lease.Token(f.AtLeast); err == nil && to != 0 {
+		if err := f.confirmGrowth(ctx, out, "this floor", tokensAndSequences, now.LastToken, to); err != nil {
+			return err
+		}
+		now, err = c.RaiseFloor(ctx, lease.FloorRequest{AtLeast: to, Force: f.Force})
 	}
 	if err != nil {
 		return err

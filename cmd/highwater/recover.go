@@ -13,6 +13,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
+const seeFinish = "Next, see Finish a recovery in docs/incidents.md."
+
 type recoverCommand struct {
 	printFlags
 	DataDir    string   `required:"" help:"The survivor's data directory. Stop the node first."`
@@ -22,6 +24,7 @@ type recoverCommand struct {
 	Force      bool     `help:"Continue even if something is listening at another member's address, or the node has diverged."`
 	LogStore   string   `enum:"wal,bolt" default:"wal" help:"The survivor's --log-store: wal or bolt."`
 	FromBackup string   `env:"-" placeholder:"FILE" help:"If no node survives: create one from this backup, in an empty --data-dir."`
+	growthFlags
 }
 
 func (r *recoverCommand) Validate() error {
@@ -50,10 +53,7 @@ func (r *recoverCommand) Run(ctx context.Context, out *streams) error {
 		logger.SetLevel(hclog.Error) // Raft warns about the temporary node's election
 		return r.rebuild(ctx, out, logger)
 	}
-	done, err := cluster.Recover(cluster.Recovery{
-		NodeID: r.NodeID, DataDir: r.DataDir, LogStore: cluster.LogStore(r.LogStore),
-		TokenFloor: lease.Token(r.TokenFloor), DryRun: r.DryRun, Force: r.Force, Logger: logger,
-	})
+	done, err := r.recoverSurvivor(ctx, out, logger)
 	if err != nil {
 		return err
 	}
@@ -71,8 +71,32 @@ func (r *recoverCommand) Run(ctx context.Context, out *streams) error {
 		fmt.Fprintf(w, "Kept entries up to %d, last token %d. Later writes are lost.\n", done.Index, done.LastToken)
 		fmt.Fprintf(w, "Leases ended: %d. Tokens continue above %d. Sequences with an explicit start are frozen.\n",
 			done.LeasesEnded, done.Floor)
-		fmt.Fprintln(w, "Start this node as usual. Do not recover another: two clusters would issue the same tokens.")
+		fmt.Fprintln(w, "Start this node with --paused. Do not recover another: two clusters would issue the same tokens.")
 		fmt.Fprintln(w, "Keep the other nodes stopped: a majority of them could continue as the old cluster.")
 		fmt.Fprintln(w, "Empty their data directories, and start them with --join.")
+		fmt.Fprintln(w, seeFinish)
 	})
+}
+
+// recoverSurvivor begins with a dry run, which shows whether the tokens are small.
+func (r *recoverCommand) recoverSurvivor(
+	ctx context.Context, out *streams, logger hclog.Logger,
+) (cluster.Recovered, error) {
+	recovery := cluster.Recovery{
+		NodeID: r.NodeID, DataDir: r.DataDir, LogStore: cluster.LogStore(r.LogStore),
+		TokenFloor: lease.Token(r.TokenFloor), DryRun: true, Force: r.Force, Logger: logger,
+	}
+	found, err := cluster.Recover(recovery)
+	if err != nil {
+		return found, err
+	}
+	if r.DryRun {
+		warnOfGrowth(out, "a recovery", tokensAndSequences, found.LastToken, largeToken)
+		return found, nil
+	}
+	if err := r.confirmGrowth(ctx, out, "a recovery", tokensAndSequences, found.LastToken, largeToken); err != nil {
+		return found, err
+	}
+	recovery.DryRun = false
+	return cluster.Recover(recovery)
 }

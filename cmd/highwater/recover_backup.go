@@ -43,6 +43,9 @@ func (r *recoverCommand) rebuild(ctx context.Context, out *streams, logger hclog
 		return err
 	}
 	defer file.Close()
+	if err := r.confirmGrowth(ctx, out, "a rebuild", tokensAndSequences, backup.LastToken, largeToken); err != nil {
+		return err
+	}
 	if err := os.MkdirAll(r.DataDir, 0o700); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
@@ -76,8 +79,9 @@ func (r *recoverCommand) rebuild(ctx context.Context, out *streams, logger hclog
 			r.NodeID, view.ClusterID, view.OldClusterID, backup.TakenAt.Format(time.RFC3339))
 		fmt.Fprintf(w, "No lease is restored. Tokens continue above %d.\n", view.Floor)
 		printFrozen(w, view.Frozen)
-		fmt.Fprintln(w, "Start this node as usual, and the others with empty data directories and --join.")
+		fmt.Fprintln(w, "Start this node with --paused, and the others with empty data directories and --join.")
 		fmt.Fprintln(w, "Never start the old cluster again: two clusters would issue the same tokens.")
+		fmt.Fprintln(w, seeFinish)
 	})
 }
 

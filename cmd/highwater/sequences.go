@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"text/tabwriter"
@@ -47,11 +48,15 @@ type sequenceStart struct {
 	clientFlags
 	Sequence string   `arg:"" help:"Sequence name."`
 	Start    tokenArg `arg:"" help:"Its next value."`
+	growthFlags
 }
 
 func (s *sequenceStart) Validate() error { return checkName("SEQUENCE", s.Sequence) }
 
 func (s *sequenceStart) Run(ctx context.Context, c *client.Client, out *streams) error {
+	if err := s.confirm(ctx, c, out); err != nil {
+		return err
+	}
 	started, err := c.StartSequence(ctx, lease.StartRequest{Name: s.Sequence, Start: lease.Token(s.Start)})
 	if err != nil {
 		return err
@@ -59,6 +64,22 @@ func (s *sequenceStart) Run(ctx context.Context, c *client.Client, out *streams)
 	return out.print(wire.FromSequence(started), func(w io.Writer) {
 		fmt.Fprintf(w, "the next value of %s is %d\n", s.Sequence, s.Start)
 	})
+}
+
+// confirm asks before a frozen sequence is enlarged. No other sequence both has a value and can be started.
+func (s *sequenceStart) confirm(ctx context.Context, c *client.Client, out *streams) error {
+	to := lease.Token(s.Start)
+	if !enlarges(0, to) {
+		return nil
+	}
+	now, err := c.Sequence(ctx, s.Sequence)
+	switch {
+	case errors.Is(err, lease.ErrSequenceUnknown), errors.Is(err, &lease.Error{Code: lease.CodeForbidden}):
+		return nil
+	case err != nil || !now.Frozen || !now.Issued:
+		return err
+	}
+	return s.confirmGrowth(ctx, out, "this start", "the sequence's values", now.Last, to)
 }
 
 type sequenceDelete struct {

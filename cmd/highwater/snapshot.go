@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -128,11 +127,15 @@ func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *stream
 		if !isTerminal(os.Stdin) {
 			return lease.BadRequest("--yes", "is required without a terminal, because a restore ends all live leases")
 		}
-		fmt.Fprint(out.Err, "Restore this backup and end all live leases? [y/N] ")
-		reply, err := bufio.NewReader(os.Stdin).ReadString('\n')
-		if reply = strings.ToLower(strings.TrimSpace(reply)); err != nil || (reply != "y" && reply != "yes") {
-			return errors.New("not restored")
-		}
+	}
+	live, err := c.Floor(ctx)
+	if err != nil {
+		return err
+	}
+	// Applications may know the tokens of either side.
+	warnOfGrowth(out, "a restore", tokensAndSequences, min(live.LastToken, view.LastToken), largeToken)
+	if !s.Yes && !agrees(ctx, out.Err, "Restore this backup and end all live leases?") {
+		return errors.New("not restored")
 	}
 	progress := newProgress(out, "sent", view.Bytes)
 	request := lease.RestoreRequest{AtLeast: lease.Token(s.TokenFloor), OtherCluster: s.OtherCluster, Force: s.Force}

@@ -1,0 +1,72 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"strings"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// largeToken is the first number of 15 digits, which every automatic floor has.
+const largeToken lease.Token = 1e14
+
+// tokensAndSequences names what a floor enlarges.
+const tokensAndSequences = "tokens, and sequences without an explicit start,"
+
+// enlarges reports whether a counter that continues above to outgrows columns that were wide enough for from.
+func enlarges(from, to lease.Token) bool {
+	crosses := func(limit lease.Token) bool { return from < limit && to >= limit }
+	return crosses(math.MaxInt32) || crosses(math.MaxUint32) || crosses(largeToken)
+}
+
+// warnOfGrowth prints a warning if an action enlarges a counter, and reports whether it does.
+func warnOfGrowth(out *streams, action, what string, from, to lease.Token) bool {
+	if !enlarges(from, to) {
+		return false
+	}
+	if !out.JSON || isTerminal(out.Err) { // a program expects only JSON on stderr
+		fmt.Fprintf(out.Err, "warning: %s makes %s %d digits long, for good\n"+
+			"hint: widen every column that stores them to 64 bits\n", action, what, len(to.String()))
+	}
+	return true
+}
+
+// growthFlags is embedded by commands that ask only before they enlarge a counter.
+type growthFlags struct {
+	Yes bool `help:"Do not ask before making small tokens or values large. Without a terminal, that only prints a warning."`
+}
+
+// confirmGrowth warns and asks. It continues without a terminal, because released versions did not require --yes.
+func (f growthFlags) confirmGrowth(ctx context.Context, out *streams, action, what string, from, to lease.Token) error {
+	if !warnOfGrowth(out, action, what, from, to) || f.Yes || !isTerminal(os.Stdin) || !isTerminal(out.Err) {
+		return nil
+	}
+	if !agrees(ctx, out.Err, "Continue?") {
+		return errors.New("nothing was changed")
+	}
+	return nil
+}
+
+// agrees asks a question, and reports whether the reply on stdin is yes. An interrupt counts as no.
+func agrees(ctx context.Context, w io.Writer, question string) bool {
+	fmt.Fprint(w, question, " [y/N] ")
+	agreed := make(chan bool, 1)
+	go func() {
+		reply, err := bufio.NewReader(os.Stdin).ReadString('\n')
+		reply = strings.ToLower(strings.TrimSpace(reply))
+		agreed <- err == nil && (reply == "y" || reply == "yes")
+	}()
+	select {
+	case yes := <-agreed:
+		return yes
+	case <-ctx.Done():
+		fmt.Fprintln(w)
+		return false
+	}
+}
