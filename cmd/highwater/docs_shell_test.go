@@ -94,6 +94,17 @@ func (s *shell) must(script string) {
 	}
 }
 
+// omitted stands for output that a page does not show. The command must then succeed.
+const omitted = "…"
+
+// succeed runs one command line, and ends the test unless its status is 0.
+func (s *shell) succeed(command string) {
+	s.t.Helper()
+	if printed := s.run(command + "\necho status $?"); !strings.HasSuffix(printed, "status 0") {
+		s.t.Fatalf("$ %s\n%s", command, printed)
+	}
+}
+
 // observes matches commands that change nothing. A reader is slower than the nodes, so a test repeats these until they
 // print what the page says.
 var observes = regexp.MustCompile(`^(highwater (node list|health)|cat \S+\.log)\b`)
@@ -112,6 +123,10 @@ func (s *shell) follow(page string, headings []string, prepare func(heading, com
 			prepared := command
 			if prepare != nil {
 				prepared = prepare(b.heading, command)
+			}
+			if b.printed[k] == omitted {
+				s.succeed(prepared)
+				continue
 			}
 			got, deadline := s.run(prepared), time.Now().Add(time.Minute)
 			for normal(got) != normal(b.printed[k]) && observes.MatchString(command) && time.Now().Before(deadline) {

@@ -26,89 +26,114 @@ const incidentsPage = "docs/incidents.md"
 
 // Parts of the scripts in incidents.
 const (
-	working = "start 1 2 3; await healthy 3; use\n"
-	// splitBrain makes n1 form a cluster alone and issue a token, while the others are down.
+	smallTokens = "echo HIGHWATER_TOKEN_FLOOR=0 | tee -a n?/etc/highwater.env\n"
+	working     = "start 1 2 3; await healthy 3; use; start_application\n"
+	lostQuorum  = working + "stop 1 2; rm -r n1/data n2/data"
+	lostFiles   = working + `rm -r n?/data/*
+		await '[ $(highwater node list | grep -c "files have disappeared") = 3 ]'`
+	// splitBrain makes n1 form a cluster alone and serve, while the others are down.
 	splitBrain = working + `stop 1 2 3; rm -r n1/data
-		sed -i 's/,n2=.*//' n1/etc/highwater.env; start 1
-		await highwater next invoice-numbers
+		sed -i 's/,n2=.*//' n1/etc/highwater.env; start 1; served
 		TOKEN=$(highwater acquire invoices/B-1042 --holder worker-B --ttl 1h)
 		start 2 3
 		await "grep 'split brain' n1/journal"
-		await highwater health --endpoints https://10.0.0.2:8400`
+		await highwater health --endpoints https://10.0.0.2:8400
+		`
 	// restoredMajority stops all nodes, and takes n1 and n2 back to before the lease.
-	restoredMajority = `start 1 2 3; await healthy 3; highwater sequence start invoice-numbers 1000
+	restoredMajority = `start 1 2 3; await healthy 3; highwater sequence start invoice-numbers 1000; start_application
+		highwater acquire restored --ttl 1h
 		stop 1 2 3; for n in 1 2 3; do cp -a n$n/data n$n/copy; done; start 1 2 3; await healthy 3
-		TOKEN=$(highwater acquire invoices/B-1042 --ttl 1h); highwater next invoice-numbers
+		TOKEN=$(highwater acquire invoices/B-1042 --ttl 1h); served
 		stop 1 2 3; for n in 1 2; do rm -r n$n/data; mv n$n/copy n$n/data; done
 		`
+	restoredAll  = restoredMajority + "rm -r n3/data; mv n3/copy n3/data\n"
+	statesDiffer = "echo HIGHWATER_LOG_STORE=bolt | tee -a n?/etc/highwater.env\n" + working +
+		`await "grep worker-A n3/data/log.db"; stop 3 2; sabotage log n3/data/log.db worker-A worker-Z; start 3
+		await "highwater node list | grep 'state differs'"
+		`
 	// tokensIncrease checks that the lease from before the incident has ended, and that its token is not issued again.
-	tokensIncrease  = `[ "$(highwater acquire invoices/B-1042)" -gt "$TOKEN" ]` + "\n"
-	sequenceResumes = `[ "$(highwater next invoice-numbers)" = 2000 ]` + "\n"
+	tokensIncrease = `[ "$(highwater acquire invoices/B-1042)" -gt "$TOKEN" ]` + "\n"
+	recovered      = tokensIncrease + `[[ $(highwater next invoice-numbers) = 2???? ]]` + "\n"
+	staysSmall     = recovered + `[ "$(highwater acquire restored)" -lt 1000000 ]`
 	// leaseSurvives checks that the holder from before the incident can still renew.
 	leaseSurvives = `await healthy 3; highwater renew invoices/B-1042 --token "$TOKEN"` + "\n"
 )
 
-// incidents says for the sections of the page how to cause their incident, and what must be true afterwards.
-var incidents = []struct {
-	headings     []string
-	cause, check string
-}{
-	{[]string{"No leader"}, working + "stop 2 3", leaseSurvives},
-	{[]string{"Recover from a lost quorum"},
-		working + `await "highwater get invoices/B-1042 --endpoints https://10.0.0.3:8400"
-		stop 1 2; rm -r n1/data n2/data`,
-		tokensIncrease + sequenceResumes},
-	{[]string{"Rebuild a lost cluster"},
-		working + `highwater get invoices/B-1042; rm -r n?/data/*
-		await '[ $(highwater node list | grep -c "files have disappeared") = 3 ]'`,
-		tokensIncrease + "highwater sequence start invoice-numbers 2000\n" + sequenceResumes},
-	{[]string{"Volumes or machines were restored from snapshots"}, restoredMajority + "rm -r n3/data; mv n3/copy n3/data",
-		tokensIncrease + sequenceResumes},
-	{[]string{"One node has diverged"}, restoredMajority + "start 1 2; await highwater acquire other --ttl 1h; start 3",
-		tokensIncrease + sequenceResumes},
-	{[]string{"Split brain", "Keep the old cluster"}, splitBrain,
-		"HIGHWATER_ENDPOINTS=$OLD\n" + tokensIncrease + sequenceResumes},
-	{[]string{"Split brain", "Keep the new cluster"}, splitBrain, "HIGHWATER_ENDPOINTS=$NEW\n" + tokensIncrease},
-	{[]string{"Nodes say that their states differ", "One node has diverged"},
-		"echo HIGHWATER_LOG_STORE=bolt | tee -a n?/etc/highwater.env\n" + working +
-			`highwater get invoices/B-1042 --endpoints https://10.0.0.3:8400
-		stop 3 2; sabotage log n3/data/log.db worker-A worker-Z; start 3`,
-		tokensIncrease + sequenceResumes},
-	{[]string{"If no node reports a higher level"},
+// Paths through the page.
+const (
+	thenFinish      = " > Finish a recovery > Resume"
+	thenJoin        = thenFinish + " > Join the other nodes"
+	restoredVolumes = "Volumes or machines were restored from snapshots" + thenFinish
+)
+
+// incidents says how to cause each incident, which sections resolve it, and what must be true afterwards.
+var incidents = []struct{ name, headings, cause, check string }{
+	{"no leader", "No leader", working + "stop 2 3", leaseSurvives},
+	{"lost quorum", "Recover from a lost quorum" + thenJoin, lostQuorum, recovered},
+	{"rebuild", "Rebuild a lost cluster > With a backup" + thenJoin, lostFiles, recovered},
+	{"no backup", "Rebuild a lost cluster > Without a backup" + thenFinish, smallTokens + lostFiles, staysSmall},
+	{"restored volumes", restoredVolumes, restoredAll, recovered},
+	{"restored small tokens", restoredVolumes, smallTokens + restoredAll, staysSmall},
+	{"restored with one node not paused", restoredVolumes,
+		smallTokens + restoredAll + `rm n1/highwater
+		printf '#!/bin/sh\nHIGHWATER_PAUSED=false exec highwater "$@"' > n1/highwater; chmod +x n1/highwater`,
+		staysSmall},
+	{"late node", "One node has diverged" + thenFinish,
+		restoredMajority + "HIGHWATER_PAUSED=true start 1 2; await highwater floor --at-least 1; start 3", recovered},
+	{"old cluster", "Split brain > Keep the old cluster" + thenFinish, splitBrain, recovered},
+	{"new cluster", "Split brain > Keep the new cluster" + thenFinish,
+		splitBrain + `unused_value() { echo $(($(highwater sequence list invoice | tr -dc 0-9) + 1)); }`, tokensIncrease},
+	{"states differ", "Nodes say that their states differ > One node has diverged" + thenFinish, statesDiffer, recovered},
+	{"no majority", "No majority can decide > Recover from a lost quorum" + thenJoin,
+		statesDiffer + "export HIGHWATER_LOG_STORE=bolt", recovered + `[ "$LAST" -ge "$TOKEN" ]`},
+	{"same level", "If no node reports a higher level",
 		`for n in 1 2 3; do ln -sf "$RELEASED" n$n/highwater; done
 		` + working + `stop 3; ln -sf "$(command -v highwater)" n3/highwater; start 3; await healthy 3`,
 		leaseSurvives + `cmp "$RELEASED" /proc/$(cat n3/pid)/exe`},
-	{[]string{"If the level is higher"}, working,
-		tokensIncrease + sequenceResumes + `cmp "$RELEASED" /proc/$(cat n1/pid)/exe`},
-	{[]string{"A certificate has expired"},
+	{"higher level", "If the level is higher", working, recovered + `cmp "$RELEASED" /proc/$(cat n1/pid)/exe`},
+	{"certificate", "A certificate has expired",
 		working + `sabotage certificate n2/etc/n2.crt certs/ca.crt certs/ca.key
 		await "highwater node list | grep 'n2:.*certificate expired'"`,
 		leaseSurvives},
-	{[]string{"A lease is stuck"}, working + "highwater fence install file:invoices",
+	{"stuck lease", "A lease is stuck", working,
 		tokensIncrease + `[ "$(highwater fence floor file:invoices)" -gt "$TOKEN" ]`},
-	{[]string{"Tokens are below a resource's mark"},
-		working + `highwater fence install file:invoices
-		highwater fence raise file:invoices --to $((TOKEN + 1000))`,
-		`[ "$(highwater acquire other)" -gt $((TOKEN + 1000)) ]`},
+	{"high mark", "Tokens are below a resource's mark",
+		working + "highwater fence raise file:invoices --to $((TOKEN + 100000))",
+		`[ "$(highwater acquire invoices/B-1042)" -gt $((TOKEN + 100000)) ]`},
 }
 
-// This test causes each incident in a new cluster, and follows the page.
+// asReader changes a command as a reader would, who copies numbers, confirms, and is slower than the application.
+func asReader(_, command string) string {
+	for _, change := range [][2]string{
+		{`--token \d+`, "--token $$TOKEN"},
+		{`--to \d+`, "--to $$((TOKEN + 1))"},
+		{`snapshot restore`, "$0 --yes"},
+		{`highwater recover`, "$0 $${LAST:+--token-floor $$((LAST + 1))}"},
+		{`(sequence start \S+) 20000`, `$1 $$(unused_value)`},
+		{`^.*(snapshot restore|floor --at-least|sequence (start|delete))`, "retried; $0"},
+	} {
+		command = regexp.MustCompile(change[0]).ReplaceAllString(command, change[1])
+	}
+	return command
+}
+
+// This test causes each incident in a new cluster, and follows the page while an application keeps retrying.
 func TestRunbookIncidentsAreResolved(t *testing.T) {
 	t.Parallel()
 	released := testbin.ReleasedAt(t, testbin.Releases[len(testbin.Releases)-1])
 	for _, incident := range incidents {
-		t.Run(incident.headings[len(incident.headings)-1], func(t *testing.T) {
+		t.Run(incident.name, func(t *testing.T) {
 			t.Parallel()
 			sh := newMachines(t, "RELEASED="+released)
-			sh.must(`ln -s "$RELEASED" highwater.old`)
+			sh.must(`ln -s "$RELEASED" highwater.old; highwater fence install file:invoices
+				unused_value() { echo 20000; }`)
 			sh.follow(incidentsPage, []string{"Incidents"}, nil)
-			sh.must(incident.cause)
-			sh.follow(incidentsPage, incident.headings, func(_, command string) string {
-				// A reader copies these numbers from the output above them.
-				command = regexp.MustCompile(`--token \d+`).ReplaceAllLiteralString(command, "--token $TOKEN")
-				return regexp.MustCompile(`--to \d+`).ReplaceAllLiteralString(command, "--to $((TOKEN + 1))")
-			})
-			sh.must(incident.check)
+			sh.must(incident.cause + "\nhighwater fence raise file:invoices --to $TOKEN")
+			for heading := range strings.SplitSeq(incident.headings, " > ") {
+				sh.follow(incidentsPage, []string{heading}, asReader)
+			}
+			sh.must("served\n" + incident.check)
+			sh.checkNothingRepeats()
 		})
 	}
 }
@@ -134,7 +159,7 @@ func TestRunbookRestoreBesideAReleasedNodeKeepsItsLeases(t *testing.T) {
 func TestEveryIncidentWithCommandsIsRun(t *testing.T) {
 	run := []string{"Incidents"}
 	for _, incident := range incidents {
-		run = append(run, incident.headings...)
+		run = append(run, strings.Split(incident.headings, " > ")...)
 	}
 	for _, b := range readBlocks(t, incidentsPage) {
 		if !slices.Contains(run, b.heading) {

@@ -13,6 +13,8 @@ export MACHINES=$PWD PATH=$PWD/bin:$PATH
 mkdir bin
 cat > bin/ssh <<'END'
 #!/bin/bash
+set -o pipefail
+[ "$1" != -t ] || shift
 export M=$MACHINES/$1
 shift
 command=$*
@@ -33,7 +35,7 @@ if [ "$1" != start ] && [ -f $M/pid ]; then
   tail -s 0.05 --pid=$(cat $M/pid) -f /dev/null
   rm $M/pid
 fi
-case $1 in stop | disable) exit ;; esac
+case $1 in stop | disable) exit 0 ;; esac
 mkdir -p $M/data
 sed "s|/etc/highwater|$M/etc|; s|/var/log/highwater|$M|" $M/etc/highwater.env > $M/env
 set -a
@@ -44,15 +46,14 @@ echo $! > $M/pid
 END
 cat > bin/journalctl <<'END'
 #!/bin/bash
-[ "$1" = -t ] || exec cat $M/journal
-tail -s 0.05 --pid=$(cat $M/pid) -f /dev/null # wait until the node has exited
-tail -n 2 $M/journal
+exec cat $M/journal
 END
 chmod +x bin/*
 highwater cert init
 rights=(--right 'admin:*' --right 'operate:*' --right 'lease:*' --right 'sequence:*')
 (umask 077; highwater key new --name operator "${rights[@]}" > operator)
-tail -n 1 operator > keys
+highwater key new --name application --right 'lease:*' --right 'sequence:*' > application
+tail -qn 1 operator application > keys
 for i in 1 2 3 4; do
   highwater cert node --id n$i --host 10.0.0.$i
   mkdir -p n$i/etc
@@ -94,7 +95,7 @@ use() {
 // newMachines returns a shell with the hosts of machines, whose nodes do not run yet.
 func newMachines(t *testing.T, env ...string) *shell {
 	sh := newIsolatedShell(t, env...)
-	sh.must(machines)
+	sh.must(machines + applicationFunctions)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(sh.run("tail -n 15 n?/journal"))
@@ -109,9 +110,11 @@ func TestRunbookOperationsWorkAsPrinted(t *testing.T) {
 	sh.must("start 1 2 3")
 	steps := []struct{ heading, command, before string }{
 		{"Transfer leadership", "highwater leader", "await healthy 3"},
-		{"Replace a node", "ssh n2 journalctl", "stop 2; rm -r n2/data; start 2"},
+		{"Remove a node", "ssh n4", `await "grep 'was removed from the cluster' n4/journal"`},
+		{"Replace a node", "highwater node remove",
+			`stop 2; rm -r n2/data; start 2; await "grep 'with another data directory' n2/journal"`},
 		{"Replace a node", "ssh n2 sed", "await healthy 3"},
-		{"Back up", "highwater snapshot save", "use"},
+		{"Back up", "highwater snapshot save", "use; start_application"},
 	}
 	sh.follow("docs/operations.md", nil, func(heading, command string) string {
 		if len(steps) > 0 && heading == steps[0].heading && strings.HasPrefix(command, steps[0].command) {
@@ -120,6 +123,8 @@ func TestRunbookOperationsWorkAsPrinted(t *testing.T) {
 		}
 		return command
 	})
+	sh.must("served")
+	sh.checkNothingRepeats()
 	if len(steps) > 0 {
 		t.Errorf("%q has no command %q", steps[0].heading, steps[0].command)
 	}

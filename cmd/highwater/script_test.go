@@ -21,7 +21,7 @@ import (
 func TestMain(m *testing.M) {
 	// Under -race, every child process would otherwise sleep for a second before it exits.
 	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
-	testscript.Main(m, map[string]func(){"highwater": main, "sabotage": sabotage})
+	testscript.Main(m, map[string]func(){"highwater": main, "sabotage": sabotage, "application": application})
 }
 
 // This test runs the command line against one development cluster.
