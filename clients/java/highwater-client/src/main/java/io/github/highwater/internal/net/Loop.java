@@ -83,13 +83,21 @@ public final class Loop implements Executor {
       try {
         turn();
       } catch (IOException | RuntimeException | Error e) {
-        // Every lease depends on this thread, and an OutOfMemoryError may pass.
-        threads.warn("unexpected failure in the client's I/O thread", e);
-        LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(10));
+        survive(e);
       }
     }
     selector.keys().forEach(key -> closeQuietly(key.channel()));
     closeQuietly(selector);
+  }
+
+  /** Every lease and caller depends on this thread, and an OutOfMemoryError may pass. */
+  private void survive(Throwable failure) {
+    LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(10));
+    try {
+      threads.warn("unexpected failure in the client's I/O thread", failure);
+    } catch (OutOfMemoryError ignored) {
+      // Logging needs memory too.
+    }
   }
 
   private void turn() throws IOException {

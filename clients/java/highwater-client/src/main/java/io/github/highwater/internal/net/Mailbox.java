@@ -28,8 +28,12 @@ public final class Mailbox<T> {
     }
     queue.add(item);
     if (!delivering) {
-      executor.execute(this::deliver);
-      delivering = true;
+      try {
+        executor.execute(this::deliver);
+        delivering = true;
+      } catch (OutOfMemoryError ignored) {
+        // The process has no thread to spare. That must not fail a renewal; the next post retries.
+      }
     }
   }
 

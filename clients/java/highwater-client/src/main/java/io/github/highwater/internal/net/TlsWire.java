@@ -50,10 +50,13 @@ final class TlsWire implements Wire {
     return outgoing.hasRemaining();
   }
 
-  private boolean runTask() {
+  private boolean runTask() throws SSLException {
     Runnable task = engine.getDelegatedTask();
     if (task != null) {
       task.run();
+      if (engine.isInboundDone()) {
+        engine.wrap(ByteBuffer.allocate(0), outgoing.clear()); // throws the task's failure
+      }
     }
     return task != null;
   }

@@ -4,9 +4,27 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.Executor;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.Test;
 
 class MailboxTest {
+  @Test
+  void itemsWaitWhileNoThreadCanBeStarted() {
+    List<String> received = new ArrayList<>();
+    AtomicBoolean exhausted = new AtomicBoolean(true);
+    Executor threads =
+        task -> {
+          if (exhausted.getAndSet(false)) {
+            throw new OutOfMemoryError("unable to create native thread");
+          }
+          task.run();
+        };
+    var mailbox = new Mailbox<String>(threads, 2, (item, dropped) -> received.add(item));
+    List.of("a", "b").forEach(mailbox::post);
+    assertEquals(List.of("a", "b"), received);
+  }
+
   @Test
   void slowReceiverGetsTheNewestItemsAndTheNumberDropped() {
     List<Runnable> deliveries = new ArrayList<>();
