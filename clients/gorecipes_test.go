@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -27,6 +28,9 @@ func countEvents(registry prometheus.Registerer) func(client.Event) {
 	events := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "highwater_client_events_total", Help: "Retries, failovers, late renewals and losses.",
 	}, []string{"kind"})
+	for _, kind := range []string{"retry", "failover", "late-renewal", "loss"} {
+		events.WithLabelValues(kind)
+	}
 	registry.MustRegister(events)
 	return func(e client.Event) { events.WithLabelValues(string(e.Kind)).Inc() }
 }
@@ -65,8 +69,12 @@ func TestGoListenerFeedsPrometheus(t *testing.T) {
 	<-counted
 	families, err := registry.Gather()
 	must(t, err)
-	if m := families[0].Metric[0]; m.Label[0].GetValue() != "retry" || m.Counter.GetValue() != 1 {
-		t.Errorf("got %v, want one retry", families)
+	got := map[string]float64{}
+	for _, m := range families[0].Metric {
+		got[m.Label[0].GetValue()] = m.Counter.GetValue()
+	}
+	if want := (map[string]float64{"retry": 1, "failover": 0, "late-renewal": 0, "loss": 0}); !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

@@ -33,14 +33,6 @@ func example(t *testing.T, language, word string) string {
 	return ""
 }
 
-func TestPoolsPageShowsTheTestedGoCode(t *testing.T) {
-	source, err := os.ReadFile("recipes_test.go")
-	must(t, err)
-	if !strings.Contains(string(source), example(t, "go", "reportOnce")) {
-		t.Error("reportOnce differs from docs/develop/pools.md")
-	}
-}
-
 // exampleCommands returns a command for each of the page's Python and TypeScript examples that contains word.
 // The jobs that they call print "ran", followed by the slot if they are given one.
 func exampleCommands(t *testing.T, word string) map[string][]string {

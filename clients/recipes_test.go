@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// These are the Go recipes of docs/develop/pools.md, which links to the first two and shows reportOnce.
+// These are the Go recipes that docs/develop/pools.md links to.
 
 const maxReaders = 8
 
