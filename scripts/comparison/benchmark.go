@@ -23,6 +23,7 @@ type benchmark struct {
 var sections = map[string]func(*benchmark, context.Context) error{
 	"throughput": (*benchmark).throughput,
 	"clients":    (*benchmark).clients,
+	"java":       (*benchmark).java,
 	"costs":      (*benchmark).costs,
 	"memory":     (*benchmark).memory,
 	"failover":   (*benchmark).failover,

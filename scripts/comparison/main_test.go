@@ -114,6 +114,10 @@ func TestPythonAndTypeScriptAreMeasured(t *testing.T) {
 		"| TypeScript, useFetch: false, 1 task | # | – |", "| TypeScript, useFetch: false, 64 tasks | # | – |")
 }
 
+func TestJavaIsMeasuredAgainstCurator(t *testing.T) {
+	expectRows(t, "java", "| Java, 1 thread | # | # |\n| Java, 64 threads on one client | # | # |")
+}
+
 func TestOverloadMeasuresEveryClient(t *testing.T) {
 	expectRows(t, "overload --inputs backlog --slow-time 2s",
 		"| go | # |", "| python | # |", "| typescript | # |", "| etcd | # |", "| zookeeper | # |")
