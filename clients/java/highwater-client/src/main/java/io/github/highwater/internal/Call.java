@@ -21,11 +21,11 @@ import java.util.function.Consumer;
  */
 final class Call<T> {
   static final double MAX_ATTEMPT_MS = 16_000; // above a node's time to report an unknown outcome
-  private static final double MAX_WAIT_ATTEMPT_MS =
-      75_000; // above the time that a node holds a wait
+  // Above the time that a node holds a wait.
+  private static final double MAX_WAIT_ATTEMPT_MS = 75_000;
   private static final int MAX_OPEN_WAITING = 4;
-  private static final double WAIT_PLACE_MS =
-      200; // a wait's time in its lane, to spread out bursts
+  // A wait's time in its lane, to spread out bursts.
+  private static final double WAIT_PLACE_MS = 200;
   private static final double REFRESH_GRACE_MS = 5000;
 
   private record Open(Exchange exchange, Loop.Timer limit) {}

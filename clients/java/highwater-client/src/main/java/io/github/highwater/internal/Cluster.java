@@ -11,8 +11,8 @@ import java.util.function.Consumer;
 /** Sends requests to real nodes, and has the state that their calls share. */
 public final class Cluster implements Sender {
   private static final int PLACES = 32; // calls in progress per lane
-  private static final int PLACES_WHILE_SLOW =
-      128; // a slow disk commits many writes as fast as few
+  // A slow disk commits many writes as fast as few.
+  private static final int PLACES_WHILE_SLOW = 128;
 
   final Context context;
   final Transport transport;

@@ -14,8 +14,8 @@ import java.util.List;
 
 /** One call of {@code hold}, on the caller's thread. It queues until it has a usable lease. */
 final class Hold {
-  private static final double SLACK_MS =
-      100; // how much earlier than the client a node may end a wait
+  // How much earlier than the client a node may end a wait.
+  private static final double SLACK_MS = 100;
 
   private final DefaultClient client;
   private final Callers callers;

@@ -11,8 +11,8 @@ import java.util.regex.Pattern;
  * Remembers a name's addresses, so that a slow or failed resolver delays only the first contact.
  */
 public final class Host {
-  private static final double GRACE_MS =
-      50; // how long a lookup may delay the use of known addresses
+  // How long a lookup may delay the use of known addresses.
+  private static final double GRACE_MS = 50;
   private static final Pattern LITERAL = Pattern.compile("[0-9.]+|.*:.*");
 
   private final Loop loop;
