@@ -19,7 +19,8 @@ async function reported(call: Promise<unknown>): Promise<void> {
 async function sequence(rate: number): Promise<void> {
   const client = new Client({ endpoints, timeoutMs: 4000 });
   for (let due = performance.now(); ; due += 1000 / rate) {
-    await sleep(Math.max(due - performance.now(), 0));
+    const early = due - performance.now();
+    if (early > 0) await sleep(early); // a busy event loop must not lower the rate
     void reported(client.next("load"));
   }
 }
