@@ -59,7 +59,12 @@ func (s *Store) openHistory() error {
 // acknowledges it.
 func (s *Store) SnapshotLoaded() (err error) {
 	for _, mark := range s.Snapshots.marks() {
-		err = s.gate.do(mark, func() error { return errors.Join(os.Remove(mark), durable.SyncDir(filepath.Dir(mark))) })
+		err = s.gate.do(mark, func() error {
+			if err := cmp.Or(os.Remove(mark), durable.SyncDir(filepath.Dir(mark))); !errors.Is(err, os.ErrNotExist) {
+				return err
+			}
+			return nil // Raft has shut down, so Install has discarded the snapshot
+		})
 	}
 	s.history.changing.Lock()
 	if meta, _ := s.Snapshots.Newest(); meta != nil && meta.Index > s.history.committed.Index {

@@ -134,10 +134,7 @@ func Open(o Options) (_ *Store, err error) {
 	if err := s.reconcile(); err != nil {
 		return nil, err
 	}
-	if err := s.openHistory(); err != nil {
-		return nil, err
-	}
-	return s, nil
+	return s, s.openHistory()
 }
 
 // Dir returns the path of the data directory.

@@ -544,3 +544,22 @@ func TestNothingIsWrittenElsewhere(t *testing.T) {
 		t.Errorf("written: %v", there)
 	}
 }
+
+// Raft reports an installation as failed when it shuts down, while its state machine may still be reading the snapshot.
+func TestShutdownDuringAnInstallationIsNoDiskFailure(t *testing.T) {
+	st := openTestStore(t, t.TempDir(), WAL)
+	appendEntries(t, st.Log, 1, 3, 1)
+	unmarking, discarded, loaded := make(chan struct{}), make(chan struct{}), make(chan error)
+	_, err := st.Snapshots.Install(10, 1, func() (failed bool) {
+		takeSnapshot(t, st, 10, 1)
+		st.gate.hook = func() error { close(unmarking); <-discarded; return nil }
+		go func() { loaded <- st.SnapshotLoaded() }()
+		<-unmarking
+		return true
+	})
+	close(discarded)
+	if err = errors.Join(err, <-loaded); err != nil {
+		t.Fatal(err)
+	}
+	wantLog(t, reopen(t, st).Log, 1, 3)
+}
