@@ -11,6 +11,9 @@
   <modules>
     <module>highwater-client</module>
     <module>highwater-testing</module>
+    <module>highwater-jdbc</module>
+    <module>highwater-spring-boot-starter</module>
+    <module>highwater-shedlock</module>
   </modules>
 
   <properties>

@@ -1,0 +1,127 @@
+package io.github.highwater.jdbc;
+
+import io.github.highwater.Lease;
+import java.lang.System.Logger;
+import java.lang.System.Logger.Level;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.List;
+import javax.sql.DataSource;
+
+/** Runs fenced transactions on a data source's connection, and restores its settings afterwards. */
+final class BorrowedConnection implements AutoCloseable {
+  private static final Logger LOG = System.getLogger(Fenced.class.getName());
+  private static final int MAX_CLAIMS = 10;
+
+  private final Connection connection;
+  private Dialect dialect;
+  private boolean restoreAutoCommit;
+  private Integer previousTimeout;
+
+  BorrowedConnection(DataSource dataSource) throws SQLException {
+    connection = dataSource.getConnection();
+  }
+
+  /** Bounds each wait for the server, because drivers ignore interrupts. */
+  void limit(Duration limit) throws SQLException {
+    previousTimeout = connection.getNetworkTimeout();
+    connection.setNetworkTimeout(
+        Runnable::run, (int) Math.max(1, Math.min(limit.toMillis(), Integer.MAX_VALUE)));
+  }
+
+  void seal(List<Lease> leases) throws SQLException {
+    prepare();
+    commit(claim(leases, true));
+  }
+
+  <T> T call(List<Lease> leases, Fenced.Query<T> work) throws SQLException {
+    prepare();
+    Claim claim = claim(leases, false);
+    T result;
+    try {
+      result = work.call(connection);
+      claim.beforeCommit();
+      dialect.leave();
+    } catch (SQLException | RuntimeException e) {
+      RuntimeException error =
+          e instanceof SQLException sql ? SqlErrors.unchecked(sql) : (RuntimeException) e;
+      throw rollBack(error) ? error : claim.rollbackFailed(error);
+    } catch (Throwable e) { // includes the checked exceptions that Kotlin and Lombok can throw
+      rollBack(e);
+      throw e;
+    }
+    commit(claim);
+    return result;
+  }
+
+  private void prepare() throws SQLException {
+    dialect = Dialect.of(connection);
+    if (dialect.inTransaction()) {
+      throw new IllegalStateException(
+          "the data source returned a connection that is in a transaction; end that first, or move its work into the fenced transaction");
+    }
+    restoreAutoCommit = connection.getAutoCommit();
+    connection.setAutoCommit(false);
+  }
+
+  /** Begins a transaction with the tokens. It holds no work yet, so it is safe to restart. */
+  private Claim claim(List<Lease> leases, boolean sealing) throws SQLException {
+    for (int attempt = 1; ; attempt++) {
+      try {
+        // Not on MySQL, where statement-based replication forbids writes at this level.
+        if (sealing && dialect instanceof PostgresDialect) {
+          Statements.execute(connection, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
+        }
+        return Claim.present(connection, leases);
+      } catch (Throwable e) {
+        boolean conflict =
+            e instanceof UncheckedSqlException sql && SqlErrors.isConflict(sql.getCause());
+        if (!rollBack(e) || !conflict || attempt == MAX_CLAIMS) {
+          throw e;
+        }
+      }
+      if (!sealing) {
+        // Without a seal, an older token's writes could outdate every new snapshot.
+        commit(claim(leases, true));
+      }
+    }
+  }
+
+  private void commit(Claim claim) {
+    try {
+      connection.commit();
+    } catch (SQLException e) {
+      rollBack(e);
+      throw claim.commitFailed(SqlErrors.unchecked(e));
+    }
+    claim.afterCommit();
+  }
+
+  /** Returns whether the session is still usable. */
+  private boolean rollBack(Throwable reason) {
+    try {
+      connection.rollback();
+      return !connection.isClosed();
+    } catch (SQLException e) {
+      reason.addSuppressed(e);
+      restoreAutoCommit = false; // that would commit whatever is still open
+      return false;
+    }
+  }
+
+  /** Never throws, because the caller would take a committed transaction for a failed one. */
+  @Override
+  public void close() {
+    try (connection) {
+      if (restoreAutoCommit) {
+        connection.setAutoCommit(true);
+      }
+      if (previousTimeout != null) {
+        connection.setNetworkTimeout(Runnable::run, previousTimeout);
+      }
+    } catch (SQLException e) {
+      LOG.log(Level.DEBUG, "could not reset or close a connection", e);
+    }
+  }
+}

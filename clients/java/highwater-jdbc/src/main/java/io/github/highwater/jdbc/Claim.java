@@ -1,0 +1,163 @@
+package io.github.highwater.jdbc;
+
+import io.github.highwater.GuardBusyException;
+import io.github.highwater.HighwaterException;
+import io.github.highwater.Lease;
+import io.github.highwater.LeaseLostException;
+import io.github.highwater.OutcomeUnknownException;
+import io.github.highwater.StaleTokenException;
+import java.nio.charset.StandardCharsets;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.Comparator;
+import java.util.List;
+
+/**
+ * The tokens presented in one transaction that a framework manages. Applications should use {@link
+ * Fenced} or the Spring Boot starter, which are built on this class.
+ *
+ * <p>Call {@link #present}, do the work, call {@link #beforeCommit}, commit, and call {@link
+ * #afterCommit}. Roll back if anything before the commit throws. A claim never ends its
+ * transaction, and is not thread-safe.
+ */
+public final class Claim {
+  /** The order in which the guards lock several resources; another could deadlock with it. */
+  private static final Comparator<Lease> BYTE_ORDER =
+      Comparator.comparing(
+          lease -> lease.resource().getBytes(StandardCharsets.UTF_8), Arrays::compareUnsigned);
+
+  private final Dialect dialect;
+  private final List<Lease> leases;
+  private boolean endedEarly;
+
+  private Claim(Dialect dialect, Collection<? extends Lease> leases) {
+    this.dialect = dialect;
+    this.leases = leases.stream().map(Lease.class::cast).sorted(BYTE_ORDER).toList();
+  }
+
+  /**
+   * Presents tokens in the connection's transaction, once. This must precede the transaction's
+   * first read, unless the leases were sealed before it began.
+   *
+   * @throws StaleTokenException if another holder has taken over; that lease is marked lost
+   * @throws LeaseLostException if a lease has ended
+   * @throws GuardBusyException if another transaction blocks a resource and cannot be evicted
+   * @throws IllegalArgumentException if there is no lease, or the connection is in auto-commit mode
+   */
+  public static Claim present(Connection connection, Collection<? extends Lease> leases) {
+    if (leases.isEmpty()) {
+      throw new IllegalArgumentException("leases must not be empty");
+    }
+    try {
+      if (connection.getAutoCommit()) {
+        throw new IllegalArgumentException("connection must have auto-commit off");
+      }
+      Claim claim = new Claim(Dialect.of(connection), leases);
+      claim.enter();
+      claim.leases.forEach(Lease::check);
+      claim.dialect.rememberTransaction();
+      return claim;
+    } catch (SQLException e) {
+      throw SqlErrors.unchecked(e);
+    }
+  }
+
+  private void enter() {
+    for (Lease lease : leases) {
+      try {
+        dialect.enter(lease);
+      } catch (SQLException e) {
+        HighwaterException error = SqlErrors.ofClaim(e, lease);
+        if (error instanceof StaleTokenException stale) {
+          lease.markLost(stale);
+        }
+        throw error;
+      }
+    }
+  }
+
+  /**
+   * Restores the claim on MariaDB, where a failed statement ends it. Call this only after a
+   * successful rollback to a savepoint, which proves that the transaction is still open.
+   */
+  public void afterSavepointRollback() {
+    if (dialect.losesClaims()) {
+      enter();
+    }
+  }
+
+  /**
+   * Checks that the transaction can commit. The claim stays valid, so an ORM can still flush.
+   *
+   * @throws EvictedException if the session has ended
+   * @throws LeaseLostException if a lease has ended
+   * @throws UncheckedSqlException if a failed statement has aborted the transaction
+   */
+  public void beforeCommit() {
+    try {
+      endedEarly = !dialect.isSameTransaction();
+    } catch (SQLException e) {
+      throw SqlErrors.endsSession(e) ? evicted(e) : SqlErrors.unchecked(e);
+    }
+    if (endedEarly && !leases.stream().allMatch(Lease::isHeld)) {
+      throw notAtomic(); // LeaseLostException would imply that nothing was written
+    }
+    leases.forEach(Lease::check);
+  }
+
+  /**
+   * Checks that the commit covered all of the work. Refusing the commit instead would do harm: it
+   * would keep MySQL's TRUNCATE, for example, and drop the inserts that follow.
+   *
+   * @throws OutcomeUnknownException if the work had itself ended the transaction
+   */
+  public void afterCommit() {
+    if (endedEarly) {
+      throw notAtomic();
+    }
+  }
+
+  /**
+   * Returns an {@link OutcomeUnknownException} if a failed commit may have succeeded, or else the
+   * given error.
+   */
+  public RuntimeException commitFailed(RuntimeException error) {
+    if (SqlErrors.find(error).map(SqlErrors::rejectsCommit).orElse(true)) {
+      return error;
+    }
+    return new OutcomeUnknownException(
+        "the commit with " + this + " may have succeeded: " + error.getMessage(), error);
+  }
+
+  /**
+   * Returns an {@link EvictedException} if an error says that the session has ended, or else that
+   * error. Call this only if the rollback failed: otherwise the error concerns another connection.
+   */
+  public RuntimeException rollbackFailed(RuntimeException error) {
+    boolean ended = SqlErrors.find(error).filter(SqlErrors::endsSession).isPresent();
+    return ended && !(error instanceof EvictedException) ? evicted(error) : error;
+  }
+
+  private EvictedException evicted(Throwable cause) {
+    return new EvictedException(
+        "the database session with "
+            + this
+            + " ended, as it does when a newer token evicts it; the transaction was rolled back",
+        cause);
+  }
+
+  private OutcomeUnknownException notAtomic() {
+    return new OutcomeUnknownException(
+        "the transaction with "
+            + this
+            + " was ended early by COMMIT, ROLLBACK, DDL or an ignored deadlock; any part of its work may be committed",
+        null);
+  }
+
+  @Override
+  public String toString() {
+    return String.join(", ", leases.stream().map(SqlErrors::describe).toList());
+  }
+}

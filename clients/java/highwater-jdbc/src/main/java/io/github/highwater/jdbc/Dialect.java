@@ -1,0 +1,40 @@
+package io.github.highwater.jdbc;
+
+import io.github.highwater.Lease;
+import java.sql.Connection;
+import java.sql.DatabaseMetaData;
+import java.sql.SQLException;
+
+/** The statements that differ between guards. An instance serves one connection. */
+interface Dialect {
+  static Dialect of(Connection connection) throws SQLException {
+    DatabaseMetaData server = connection.getMetaData();
+    String product = server.getDatabaseProductName();
+    return switch (product) {
+      case "PostgreSQL" -> new PostgresDialect(connection);
+      case "MariaDB", "MySQL" ->
+          new MysqlDialect(connection, server.getDatabaseProductVersion().contains("MariaDB"));
+      default ->
+          throw new IllegalArgumentException(
+              "the database must be PostgreSQL, MariaDB or MySQL, not " + product);
+    };
+  }
+
+  /** Reports whether a transaction is open, without starting or disturbing one. */
+  boolean inTransaction() throws SQLException;
+
+  /** Presents a token, and evicts a stalled holder of an older one. */
+  void enter(Lease lease) throws SQLException;
+
+  /** Reports whether a claim can end while its transaction continues. */
+  boolean losesClaims();
+
+  /** Remembers the current transaction for {@link #isSameTransaction}. */
+  void rememberTransaction() throws SQLException;
+
+  /** Reports whether the remembered transaction is still open. Can be called once. */
+  boolean isSameTransaction() throws SQLException;
+
+  /** Clears what the claims would leave in the session. */
+  void leave() throws SQLException;
+}

@@ -1,0 +1,91 @@
+package io.github.highwater.jdbc;
+
+import io.github.highwater.Lease;
+import java.nio.charset.StandardCharsets;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.HexFormat;
+
+/** The guard of MariaDB and MySQL, through either's driver. */
+final class MysqlDialect implements Dialect {
+  private final Connection connection;
+  private final boolean mariaDb;
+
+  MysqlDialect(Connection connection, boolean mariaDb) {
+    this.connection = connection;
+    this.mariaDb = mariaDb;
+  }
+
+  @Override
+  public boolean inTransaction() throws SQLException {
+    if (mariaDb) {
+      return "1".equals(Statements.queryValue(connection, "SELECT @@in_transaction"));
+    }
+    try {
+      // MySQL has no such variable, but refuses this statement in a transaction.
+      Statements.execute(
+          connection, "SET TRANSACTION READ " + (connection.isReadOnly() ? "ONLY" : "WRITE"));
+      return false;
+    } catch (SQLException e) {
+      if (SqlErrors.hasState(e, "25001")) {
+        return true;
+      }
+      throw e;
+    }
+  }
+
+  @Override
+  public void enter(Lease lease) throws SQLException {
+    String arguments =
+        "("
+            + literal(lease.resource())
+            + ", "
+            + lease.token()
+            + ", "
+            + literal(lease.holder())
+            + ")";
+    try {
+      Statements.execute(connection, "CALL fence.take_over" + arguments);
+    } catch (SQLException e) {
+      if (!SqlErrors.isMissing(e)) {
+        throw e;
+      }
+      // Guards before version 3 cannot evict.
+      Statements.execute(connection, "CALL fence.enter" + arguments);
+    }
+  }
+
+  /** Hexadecimal text depends on neither the connection's character set nor its SQL mode. */
+  private static String literal(String text) {
+    return "_utf8mb4 X'" + HexFormat.of().formatHex(text.getBytes(StandardCharsets.UTF_8)) + "'";
+  }
+
+  @Override
+  public boolean losesClaims() {
+    return mariaDb;
+  }
+
+  /** A deadlock or DDL ends a transaction and its savepoints, but COMMIT still succeeds. */
+  @Override
+  public void rememberTransaction() throws SQLException {
+    Statements.execute(connection, "SAVEPOINT highwater_claim");
+  }
+
+  @Override
+  public boolean isSameTransaction() throws SQLException {
+    try {
+      Statements.execute(connection, "RELEASE SAVEPOINT highwater_claim");
+      return true;
+    } catch (SQLException e) {
+      if (SqlErrors.isMissing(e)) {
+        return false;
+      }
+      throw e;
+    }
+  }
+
+  @Override
+  public void leave() throws SQLException {
+    Statements.execute(connection, "CALL fence.leave()");
+  }
+}

@@ -1,0 +1,62 @@
+package io.github.highwater.jdbc;
+
+import io.github.highwater.Lease;
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.SQLException;
+
+/** The guard of PostgreSQL. */
+final class PostgresDialect implements Dialect {
+  private final Connection connection;
+  private String transactionId;
+
+  PostgresDialect(Connection connection) {
+    this.connection = connection;
+  }
+
+  @Override
+  public boolean inTransaction() throws SQLException {
+    try {
+      // JDBC forbids this call in a transaction. A query would start one.
+      connection.setReadOnly(connection.isReadOnly());
+      return false;
+    } catch (SQLException e) {
+      if (SqlErrors.hasState(e, "25001")) {
+        return true;
+      }
+      throw e;
+    }
+  }
+
+  @Override
+  public void enter(Lease lease) throws SQLException {
+    try (PreparedStatement enter = connection.prepareStatement("SELECT fence.enter(?, ?, ?)")) {
+      enter.setString(1, lease.resource());
+      enter.setLong(2, lease.token());
+      enter.setString(3, lease.holder());
+      enter.execute();
+    }
+  }
+
+  @Override
+  public boolean losesClaims() {
+    return false;
+  }
+
+  @Override
+  public void rememberTransaction() throws SQLException {
+    transactionId = Statements.queryValue(connection, "SELECT pg_current_xact_id()::text");
+  }
+
+  /** Throws in an aborted transaction, whose COMMIT would roll back without an error. */
+  @Override
+  public boolean isSameTransaction() throws SQLException {
+    return transactionId.equals(
+        Statements.queryValue(connection, "SELECT pg_current_xact_id_if_assigned()::text"));
+  }
+
+  @Override
+  public void leave() {
+    // Claims end with their transaction.
+  }
+}

@@ -1,0 +1,112 @@
+package io.github.highwater.jdbc;
+
+import io.github.highwater.GuardBusyException;
+import io.github.highwater.HighwaterException;
+import io.github.highwater.Lease;
+import io.github.highwater.StaleTokenException;
+import java.sql.SQLException;
+import java.util.Arrays;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+
+/**
+ * Classifies drivers' errors by SQLSTATE and error number. Their classes mislead: MariaDB's driver
+ * reports a stale token as a transient connection failure, and a killed session as a timeout.
+ */
+final class SqlErrors {
+  private static final Pattern HIGH_WATER =
+      Pattern.compile("fence stale token=\\d+ high_water=(\\d{1,18})");
+  private static final Pattern SESSION_ENDED = Pattern.compile("08...|57P..|25P0[34]");
+  private static final int MAX_CAUSES = 32; // a chain of causes can be circular
+
+  // Error numbers of MariaDB and MySQL. PostgreSQL's driver always reports 0.
+  private static final int OUTDATED_SNAPSHOT = 1020;
+  private static final int COMMIT_FAILED = 1180;
+  private static final int LOCK_TIMEOUT = 1205;
+  private static final int DOES_NOT_EXIST = 1305;
+  private static final int NO_EXECUTE = 1370;
+  private static final int KILLED = 1927;
+
+  private SqlErrors() {}
+
+  /** Returns the outermost driver's exception among an error and its causes. */
+  static Optional<SQLException> find(Throwable error) {
+    return Stream.iterate(error, Objects::nonNull, Throwable::getCause)
+        .limit(MAX_CAUSES)
+        .filter(SQLException.class::isInstance)
+        .map(SQLException.class::cast)
+        .findFirst();
+  }
+
+  static boolean hasState(SQLException error, String... states) {
+    return Arrays.asList(states).contains(error.getSQLState());
+  }
+
+  /** A pool that has discarded a connection reports its further use without a SQLSTATE. */
+  static boolean endsSession(SQLException error) {
+    String state = error.getSQLState();
+    return state == null
+        || SESSION_ENDED.matcher(state).matches()
+        || error.getErrorCode() == KILLED;
+  }
+
+  /** Reports a deadlock or an outdated snapshot, after which a new transaction can succeed. */
+  static boolean isConflict(SQLException error) {
+    return hasState(error, "40001", "40P01") || error.getErrorCode() == OUTDATED_SNAPSHOT;
+  }
+
+  /** Reports that a schema, routine or savepoint does not exist, or is hidden from this user. */
+  static boolean isMissing(SQLException error) {
+    return hasState(error, "3F000", "42883")
+        || error.getErrorCode() == DOES_NOT_EXIST
+        || error.getErrorCode() == NO_EXECUTE;
+  }
+
+  /** Reports whether an error of COMMIT proves that the transaction was rolled back. */
+  static boolean rejectsCommit(SQLException error) {
+    boolean interrupted = hasState(error, "40003", "70100", "S1T00");
+    boolean driverFailed = hasState(error, "HY000", "S1000") && error.getErrorCode() <= 0;
+    return !(endsSession(error)
+        || interrupted
+        || driverFailed
+        || error.getErrorCode() == COMMIT_FAILED);
+  }
+
+  /** Translates the error of presenting a lease's token. */
+  static HighwaterException ofClaim(SQLException error, Lease lease) {
+    if (hasState(error, "TF001", "TF003")) {
+      Matcher mark = HIGH_WATER.matcher(error.getMessage());
+      long highWater = mark.find() ? Long.parseLong(mark.group(1)) : lease.token();
+      return new StaleTokenException(
+          "the database rejected " + describe(lease) + ": " + error.getMessage(),
+          lease.resource(),
+          lease.token(),
+          highWater,
+          error);
+    }
+    if (hasState(error, "55P03") || error.getErrorCode() == LOCK_TIMEOUT) {
+      return new GuardBusyException(
+          "another transaction blocks " + describe(lease) + ": " + error.getMessage(), error);
+    }
+    if (isMissing(error) || hasState(error, "42501", "42000")) {
+      return new UncheckedSqlException(
+          "the database has no guard that this user may call; run highwater fence install: "
+              + error.getMessage(),
+          error);
+    }
+    return unchecked(error);
+  }
+
+  static HighwaterException unchecked(SQLException error) {
+    return hasState(error, "TF002")
+        ? new NoTokenException(error.getMessage(), error)
+        : new UncheckedSqlException(error.getMessage(), error);
+  }
+
+  static String describe(Lease lease) {
+    return "token " + lease.token() + " for " + lease.resource();
+  }
+}

@@ -1,0 +1,185 @@
+package io.github.highwater.shedlock;
+
+import io.github.highwater.HighwaterException;
+import io.github.highwater.HoldOptions;
+import io.github.highwater.LeaseLostException;
+import io.github.highwater.spring.LeaseScope;
+import io.github.highwater.spring.LeaseTemplate;
+import java.lang.System.Logger;
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.Future;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import net.javacrumbs.shedlock.core.ClockProvider;
+import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.LockProvider;
+import net.javacrumbs.shedlock.core.SimpleLock;
+
+/**
+ * Runs each ShedLock job under a lease with the lock's name, so that its transactions are fenced as
+ * in {@link LeaseTemplate}.
+ *
+ * <ul>
+ *   <li>The lease is renewed while the job runs, so a dead holder's lock is free after one TTL.
+ *   <li>At {@code lockAtMostFor}, renewal stops, and the job can no longer commit.
+ *   <li>{@code lockAtLeastFor} is the lease's minimum hold, of at most 24 h.
+ *   <li>An extension keeps the token. It cannot shorten the minimum hold, and lengthens it only
+ *       while this process runs.
+ * </ul>
+ *
+ * <p>ShedLock's {@code LockAssert} still passes after a loss. Check {@link LeaseScope#currentLease}
+ * instead.
+ */
+public final class HighwaterLockProvider implements ExtensibleLockProvider, AutoCloseable {
+  private static final Logger LOG = System.getLogger(HighwaterLockProvider.class.getName());
+
+  private final LeaseTemplate leases;
+  private final HoldOptions options;
+  private final ScheduledThreadPoolExecutor timer;
+  private volatile Thread timerThread;
+
+  /**
+   * Creates a provider. Spring Boot does so unless the application defines a {@link LockProvider}.
+   *
+   * @param ttl how long a lease lasts without renewal: 1 s to 24 h
+   */
+  public HighwaterLockProvider(LeaseTemplate leases, Duration ttl) {
+    this.leases = Objects.requireNonNull(leases, "leases");
+    options = HoldOptions.noWait().ttl(ttl);
+    timer = new ScheduledThreadPoolExecutor(1, this::newTimerThread);
+    timer.setRemoveOnCancelPolicy(true);
+  }
+
+  /**
+   * Acquires the lease without waiting, seals, and binds the lease to this thread until it is
+   * unlocked.
+   *
+   * @return nothing if the lock is taken
+   * @throws HighwaterException if the cluster or the seal fails, so that an outage is not mistaken
+   *     for another instance's run
+   * @throws IllegalStateException if this thread is in a transaction
+   */
+  @Override
+  public Optional<SimpleLock> lock(LockConfiguration configuration) {
+    if (timer.isShutdown()) {
+      throw new IllegalStateException("the lock provider is closed");
+    }
+    return leases
+        .tryOpen(configuration.getName(), options.minHold(configuration.getLockAtLeastFor()))
+        .map(scope -> start(configuration, scope));
+  }
+
+  private SimpleLock start(LockConfiguration configuration, LeaseScope scope) {
+    try {
+      return new LeaseLock(configuration, scope, false);
+    } catch (RuntimeException e) { // the provider was closed during the acquire
+      scope.unbind();
+      scope.lease().release();
+      throw e;
+    }
+  }
+
+  /**
+   * Stops the provider's thread. Jobs that are still running keep their leases until they unlock.
+   */
+  @Override
+  public void close() {
+    timer.shutdownNow();
+    try {
+      if (timerThread != null) {
+        timerThread.join();
+      }
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+    }
+  }
+
+  private Thread newTimerThread(Runnable work) {
+    Thread thread = new Thread(work, "highwater-shedlock");
+    thread.setDaemon(true);
+    timerThread = thread;
+    return thread;
+  }
+
+  /**
+   * ShedLock's {@code AbstractSimpleLock} cannot be unlocked after a failed extension, which would
+   * leave the lease bound to its thread.
+   */
+  private final class LeaseLock implements SimpleLock {
+    private final LockConfiguration configuration;
+    private final LeaseScope scope;
+    private final boolean extended;
+    private Future<?> pending;
+    private boolean spent;
+
+    LeaseLock(LockConfiguration configuration, LeaseScope scope, boolean extended) {
+      this.configuration = configuration;
+      this.scope = scope;
+      this.extended = extended;
+      // Time spent in evicting a stalled holder does not count against the job.
+      schedule(this::overrun, configuration.getLockAtMostFor());
+    }
+
+    private void schedule(Runnable action, Duration delay) {
+      pending = timer.schedule(action, TimeUnit.NANOSECONDS.convert(delay), TimeUnit.NANOSECONDS);
+    }
+
+    private void overrun() {
+      scope
+          .lease()
+          .markLost(
+              new LeaseLostException(
+                  "job "
+                      + configuration.getName()
+                      + " ran longer than its lockAtMostFor of "
+                      + configuration.getLockAtMostFor(),
+                  null));
+    }
+
+    @Override
+    public synchronized Optional<SimpleLock> extend(
+        Duration lockAtMostFor, Duration lockAtLeastFor) {
+      requireUsable();
+      var next =
+          new LockConfiguration(
+              ClockProvider.now(), configuration.getName(), lockAtMostFor, lockAtLeastFor);
+      if (!pending.cancel(false) || !scope.lease().isHeld()) {
+        return Optional.empty();
+      }
+      SimpleLock successor = new LeaseLock(next, scope, true);
+      spent = true;
+      return Optional.of(successor);
+    }
+
+    /**
+     * Only logs a loss: ShedLock calls this in a finally block, where an exception would hide the
+     * job's.
+     */
+    @Override
+    public synchronized void unlock() {
+      requireUsable();
+      spent = true;
+      pending.cancel(false);
+      scope.unbind();
+      Duration remaining =
+          Duration.between(ClockProvider.now(), configuration.getLockAtLeastUntil());
+      if (extended && remaining.toMillis() > 0 && scope.lease().isHeld() && !timer.isShutdown()) {
+        schedule(scope.lease()::release, remaining); // the cluster cannot lengthen a minimum hold
+      } else if (!scope.lease().release()) {
+        LOG.log(
+            Level.WARNING, "job {0} lost its lease before it finished", configuration.getName());
+      }
+    }
+
+    private void requireUsable() {
+      if (spent) {
+        throw new IllegalStateException(
+            "lock " + configuration.getName() + " was already unlocked or extended");
+      }
+    }
+  }
+}

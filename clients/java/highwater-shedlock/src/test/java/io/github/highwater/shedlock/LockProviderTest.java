@@ -1,0 +1,185 @@
+package io.github.highwater.shedlock;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatIllegalStateException;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import io.github.highwater.Client;
+import io.github.highwater.HighwaterException;
+import io.github.highwater.HoldOptions;
+import io.github.highwater.Lease;
+import io.github.highwater.spring.HighwaterAutoConfiguration;
+import io.github.highwater.spring.LeaseScope;
+import io.github.highwater.testing.TestClient;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
+import net.javacrumbs.shedlock.core.LockAssert;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.LockProvider;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
+import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.context.annotation.Import;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.annotation.EnableTransactionManagement;
+import org.springframework.transaction.annotation.Transactional;
+
+/** These tests also show that the starter works without JPA, Actuator and Micrometer's meters. */
+@Timeout(120)
+class LockProviderTest {
+  private static final Duration HOUR = Duration.ofHours(1);
+
+  private final TestClient client = new TestClient();
+  private final ApplicationContextRunner runner =
+      new ApplicationContextRunner()
+          .withConfiguration(
+              AutoConfigurations.of(
+                  HighwaterAutoConfiguration.class, HighwaterShedLockAutoConfiguration.class))
+          .withBean(Client.class, () -> client);
+
+  @AfterEach
+  void noLeaseStaysBoundAndNoThreadRuns() {
+    assertThatIllegalStateException().isThrownBy(LeaseScope::currentLease);
+    assertThat(Thread.getAllStackTraces().keySet())
+        .noneMatch(thread -> thread.getName().equals("highwater-shedlock"));
+  }
+
+  @Test
+  void annotatedJobRunsUnderItsLeaseOrIsSkipped() {
+    runner
+        .withUserConfiguration(Locking.class)
+        .run(
+            context -> {
+              assertThat(context.getBean(Job.class).run()).isEqualTo("report");
+              Lease rival = client.hold("report", HoldOptions.noWait());
+              assertThat(context.getBean(Job.class).run()).isNull();
+              rival.close();
+            });
+  }
+
+  @Test
+  void transactionAroundTheLockFailsAtStartup() {
+    runner
+        .withUserConfiguration(Locking.class, TransactionFirst.class)
+        .run(
+            context ->
+                assertThat(context).getFailure().hasMessageContainingAll("Job.run", "lower order"));
+  }
+
+  @Test
+  void transactionInsideTheLockStarts() {
+    runner
+        .withUserConfiguration(Locking.class, TransactionLast.class)
+        .withBean(
+            PlatformTransactionManager.class,
+            () -> new JdbcTransactionManager(new DriverManagerDataSource()))
+        .run(context -> assertThat(context).hasNotFailed());
+  }
+
+  @Test
+  void badTtlIsNamed() {
+    runner
+        .withPropertyValues("highwater.shedlock.ttl=5ms")
+        .run(
+            context ->
+                assertThat(context).getFailure().hasMessageContaining("highwater.shedlock.ttl"));
+  }
+
+  @Test
+  void lockAtLeastForOutlastsTheUnlock() {
+    withProvider(
+        provider -> {
+          SimpleLock lock = provider.lock(report(HOUR, HOUR)).orElseThrow();
+          lock.unlock();
+          assertThat(provider.lock(report(HOUR, HOUR))).isEmpty();
+          assertThatIllegalStateException().isThrownBy(lock::unlock);
+        });
+  }
+
+  @Test
+  void overrunLosesTheLeaseAndALateUnlockSparesTheSuccessor() {
+    withProvider(
+        provider -> {
+          SimpleLock lock =
+              provider.lock(report(Duration.ofMillis(1), Duration.ZERO)).orElseThrow();
+          var loss = new CompletableFuture<Throwable>();
+          LeaseScope.currentLease().onLoss(loss::complete);
+          assertThat(loss.join()).hasMessageContaining("lockAtMostFor");
+          Lease successor = client.takeOver("report");
+          assertThat(lock.extend(HOUR, Duration.ZERO)).isEmpty();
+          lock.unlock();
+          assertThat(client.get("report").orElseThrow().token()).isEqualTo(successor.token());
+        });
+  }
+
+  @Test
+  void extensionKeepsTheTokenAndLengthensTheMinimumHold() {
+    withProvider(
+        provider -> {
+          SimpleLock first = provider.lock(report(HOUR, Duration.ZERO)).orElseThrow();
+          Lease lease = LeaseScope.currentLease();
+          SimpleLock second = first.extend(HOUR, HOUR).orElseThrow();
+          assertThat(LeaseScope.currentLease()).isSameAs(lease);
+          assertThatIllegalStateException().isThrownBy(first::unlock);
+          second.unlock();
+          assertThat(provider.lock(report(HOUR, Duration.ZERO))).isEmpty();
+        });
+  }
+
+  @Test
+  void anotherThreadCanExtendAndUnlock() {
+    withProvider(
+        provider -> {
+          SimpleLock lock = provider.lock(report(HOUR, Duration.ZERO)).orElseThrow();
+          CompletableFuture.runAsync(() -> lock.extend(HOUR, Duration.ZERO).orElseThrow().unlock())
+              .join();
+          assertThat(client.get("report")).isEmpty();
+        });
+  }
+
+  @Test
+  void failureIsNotMistakenForATakenLock() {
+    withProvider(
+        provider -> {
+          client.close();
+          assertThatThrownBy(() -> provider.lock(report(HOUR, HOUR)))
+              .isInstanceOf(HighwaterException.class);
+        });
+  }
+
+  private void withProvider(Consumer<LockProvider> test) {
+    runner.run(context -> test.accept(context.getBean(LockProvider.class)));
+  }
+
+  private static LockConfiguration report(Duration atMost, Duration atLeast) {
+    return new LockConfiguration(Instant.now(), "report", atMost, atLeast);
+  }
+
+  static class Job {
+    @SchedulerLock(name = "report")
+    @Transactional
+    public String run() {
+      LockAssert.assertLocked();
+      return LeaseScope.currentLease().resource();
+    }
+  }
+
+  @EnableSchedulerLock(defaultLockAtMostFor = "1h", order = 1)
+  @Import(Job.class)
+  static class Locking {}
+
+  @EnableTransactionManagement(order = 0)
+  static class TransactionFirst {}
+
+  @EnableTransactionManagement
+  static class TransactionLast {}
+}

@@ -1,0 +1,57 @@
+package io.github.highwater.spring;
+
+import io.github.highwater.Client;
+import io.github.highwater.ClientListener;
+import org.springframework.beans.factory.ListableBeanFactory;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Import;
+import org.springframework.context.annotation.Lazy;
+import org.springframework.core.env.Environment;
+
+/**
+ * Provides a {@link Client} and a {@link LeaseTemplate}, fences the transaction managers, and adds
+ * metrics and a health indicator if their libraries are present.
+ *
+ * <p>The client sends its events to every {@link ClientListener} bean. An application's own {@code
+ * Client} bean, such as a test client, replaces it.
+ */
+@AutoConfiguration
+@EnableConfigurationProperties(HighwaterProperties.class)
+@Import({
+  MetricsConfiguration.class,
+  Boot3HealthConfiguration.class,
+  Boot4HealthConfiguration.class
+})
+public final class HighwaterAutoConfiguration {
+  HighwaterAutoConfiguration() {}
+
+  @Bean
+  @ConditionalOnMissingBean
+  Client highwaterClient(HighwaterProperties properties, ObjectProvider<ClientListener> listeners) {
+    // Listeners are looked up for each event, so that they can depend on the client.
+    return properties.build(
+        Client.builder()
+            .listener(
+                event -> listeners.orderedStream().forEach(listener -> listener.onEvent(event))));
+  }
+
+  @Bean
+  @Lazy(false) // reports bad settings at startup, even with lazy initialization
+  LeaseTemplate highwaterLeaseTemplate(
+      Client client, FencingPostProcessor fencing, ListableBeanFactory beans) {
+    return new LeaseTemplate(client, fencing.databases(beans));
+  }
+
+  @Bean
+  static FencingPostProcessor highwaterFencingPostProcessor(Environment environment) {
+    // Post-processors are created before the properties bean.
+    return new FencingPostProcessor(
+        Binder.get(environment)
+            .bindOrCreate("highwater.transactions", HighwaterProperties.Transactions.class));
+  }
+}

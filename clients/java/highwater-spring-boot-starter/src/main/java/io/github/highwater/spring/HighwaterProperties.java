@@ -1,0 +1,133 @@
+package io.github.highwater.spring;
+
+import io.github.highwater.Client;
+import io.github.highwater.ClientBuilder;
+import io.github.highwater.HoldOptions;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.Locale;
+import java.util.Optional;
+import java.util.function.Function;
+import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.DefaultValue;
+import org.springframework.boot.convert.DurationStyle;
+
+/**
+ * The settings under {@code highwater}. One that is absent keeps the default of {@link
+ * Client#builder}. An unknown or invalid one stops the application from starting.
+ *
+ * <p>Durations are bound as text and need a unit, because Spring would read {@code 10} as 10 ms.
+ *
+ * @param endpoints the URLs of the cluster's nodes
+ * @param apiKey the API key
+ * @param apiKeyFile a file that holds the API key
+ * @param tlsCa a PEM file of the certificate authorities to trust
+ * @param tlsCert a PEM file with the client's certificate
+ * @param tlsKey a PEM file with that certificate's private key
+ * @param timeout the limit of one call, including its retries
+ * @param holder the name under which leases are held
+ * @param transactions which transactions present tokens
+ * @param shedlock the settings of {@code highwater-shedlock}
+ */
+@ConfigurationProperties(prefix = "highwater", ignoreUnknownFields = false)
+public record HighwaterProperties(
+    List<String> endpoints,
+    String apiKey,
+    String apiKeyFile,
+    String tlsCa,
+    String tlsCert,
+    String tlsKey,
+    String timeout,
+    String holder,
+    @DefaultValue Transactions transactions,
+    @DefaultValue ShedLock shedlock) {
+
+  /**
+   * The settings under {@code highwater.transactions}.
+   *
+   * @param enabled whether databases are sealed and transactions present tokens
+   * @param managers the bean names of the transaction managers to fence; if empty, all for JDBC and
+   *     JPA
+   * @param allowSecondLevelCache declares that Hibernate's second-level cache holds no guarded data
+   */
+  public record Transactions(
+      @DefaultValue("true") boolean enabled,
+      @DefaultValue List<String> managers,
+      boolean allowSecondLevelCache) {}
+
+  /**
+   * The settings under {@code highwater.shedlock}.
+   *
+   * @param ttl how long a job's lease lasts without renewal: 1 s to 24 h
+   */
+  public record ShedLock(String ttl) {
+    /** Returns the TTL, which is 15 s by default. */
+    public Duration leaseTtl() {
+      HoldOptions defaults = HoldOptions.noWait();
+      return apply("shedlock.ttl", ttl, text -> defaults.ttl(duration(text)))
+          .orElse(defaults)
+          .ttl();
+    }
+  }
+
+  Client build(ClientBuilder builder) {
+    if (endpoints != null) {
+      String urls = String.join(",", endpoints);
+      if (apply("endpoints", urls, text -> builder.endpoints(endpoints)).isEmpty()) {
+        throw new IllegalArgumentException("highwater.endpoints must list at least one URL");
+      }
+    }
+    apply("api-key", apiKey, builder::apiKey);
+    apply("api-key-file", apiKeyFile, text -> builder.apiKeyFile(Path.of(text)));
+    apply("tls-ca", tlsCa, text -> builder.tlsCa(Path.of(text)));
+    apply("tls-cert", tlsCert, text -> builder.tlsCert(Path.of(text)));
+    apply("tls-key", tlsKey, text -> builder.tlsKey(Path.of(text)));
+    apply("timeout", timeout, text -> builder.timeout(duration(text)));
+    apply("holder", holder, builder::holder);
+    try {
+      return builder.build();
+    } catch (IllegalArgumentException e) {
+      // The builder's messages start with the name of a setter or an environment variable.
+      String setter = e.getMessage().split("\\W", 2)[0];
+      if (setter.startsWith("HIGHWATER_")) {
+        throw e;
+      }
+      throw invalid(setter.replaceAll("([A-Z])", "-$1").toLowerCase(Locale.ROOT), e);
+    }
+  }
+
+  /** Passes a value to a setter unless it is blank, and names the property in any error. */
+  private static <T> Optional<T> apply(String property, String value, Function<String, T> setter) {
+    if (value == null || value.isBlank()) {
+      return Optional.empty();
+    }
+    if (value.contains("${")) {
+      throw new IllegalArgumentException(
+          "highwater." + property + " has an unresolved placeholder");
+    }
+    try {
+      return Optional.of(setter.apply(value.strip()));
+    } catch (IllegalArgumentException e) {
+      throw invalid(property, e);
+    }
+  }
+
+  private static Duration duration(String text) {
+    if (text.matches("[+-]?[\\d.]+")) {
+      throw new IllegalArgumentException("a duration needs a unit, as in 10s");
+    }
+    return DurationStyle.detectAndParse(text);
+  }
+
+  private static IllegalArgumentException invalid(String property, IllegalArgumentException cause) {
+    return new IllegalArgumentException(
+        "highwater." + property + " is invalid: " + cause.getMessage(), cause);
+  }
+
+  /** Omits the API key. */
+  @Override
+  public String toString() {
+    return "HighwaterProperties[endpoints=" + endpoints + "]";
+  }
+}

@@ -1,0 +1,121 @@
+package io.github.highwater.spring;
+
+import static org.assertj.core.api.Assertions.assertThat;
+
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.util.function.Supplier;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.jdbc.datasource.DelegatingDataSource;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.jdbc.datasource.lookup.IsolationLevelDataSourceRouter;
+import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.transaction.PlatformTransactionManager;
+
+class ConfigurationTest {
+  private final ApplicationContextRunner runner =
+      new ApplicationContextRunner()
+          .withConfiguration(AutoConfigurations.of(HighwaterAutoConfiguration.class));
+
+  @ParameterizedTest
+  @ValueSource(
+      strings = {
+        "endpoints=ftp://127.0.0.1",
+        "endpoints=",
+        "endpoint=https://127.0.0.1",
+        "timeout=10",
+        "timeout=soon",
+        "timeout=-1s",
+        "api-key=${UNSET_VARIABLE}",
+        "api-key-file=missing",
+        "tls-ca=missing",
+        "tls-ca=pom.xml",
+        "tls-cert=missing",
+        "holder=a\bb",
+        "transactions.enabled=perhaps",
+        "transactions.managers=missing"
+      })
+  void badSettingFailsAtStartupAndIsNamed(String setting) {
+    runner
+        .withPropertyValues("highwater.endpoints=https://127.0.0.1", "highwater." + setting)
+        .run(
+            context ->
+                assertThat(context)
+                    .getFailure()
+                    .hasStackTraceContaining(
+                        "highwater." + setting.substring(0, setting.indexOf('='))));
+  }
+
+  @Test
+  void blankSettingsKeepTheirDefaultsAndTheKeyIsNotPrinted() {
+    runner
+        .withPropertyValues(
+            "highwater.endpoints=http://127.0.0.1:1, http://127.0.0.1:2,",
+            "highwater.tls-ca=",
+            "highwater.timeout=PT5S",
+            "highwater.apiKey=secret")
+        .run(
+            context ->
+                assertThat(context.getBean(HighwaterProperties.class).toString())
+                    .doesNotContain("secret"));
+  }
+
+  @Test
+  void onlySelectedManagersAreFenced() {
+    Supplier<PlatformTransactionManager> manager =
+        () -> new JdbcTransactionManager(new DriverManagerDataSource());
+    var two =
+        runner
+            .withBean("a", PlatformTransactionManager.class, manager)
+            .withBean("b", PlatformTransactionManager.class, manager);
+    two.run(
+        context ->
+            assertThat(context)
+                .getBeans(FencedTransactionManager.class)
+                .containsOnlyKeys("a", "b"));
+    two.withPropertyValues("highwater.transactions.managers=b")
+        .run(
+            context ->
+                assertThat(context).getBeans(FencedTransactionManager.class).containsOnlyKeys("b"));
+    two.withPropertyValues("highwater.transactions.enabled=false")
+        .run(context -> assertThat(context).doesNotHaveBean(FencedTransactionManager.class));
+  }
+
+  @Test
+  void routingDataSourceIsRefused() {
+    runner
+        .withBean(
+            PlatformTransactionManager.class,
+            () ->
+                new JdbcTransactionManager(
+                    new DelegatingDataSource(new IsolationLevelDataSourceRouter())))
+        .run(
+            context -> assertThat(context).getFailure().hasMessageContaining("routing DataSource"));
+  }
+
+  @Test
+  void silentClusterIsUnhealthyButDoesNotPreventStartup() throws Exception {
+    try (var silent = new ServerSocket(0, 50, InetAddress.getLoopbackAddress())) {
+      runner
+          .withPropertyValues("highwater.endpoints=http://127.0.0.1:" + silent.getLocalPort())
+          .run(
+              context -> {
+                Object indicator = context.getBean("highwaterHealthIndicator");
+                Object health =
+                    indicator.getClass().getInterfaces()[0].getMethod("health").invoke(indicator);
+                assertThat(health).extracting("status.code").isEqualTo("DOWN");
+              });
+    }
+  }
+
+  @Test
+  void healthIndicatorCanBeDisabled() {
+    runner
+        .withPropertyValues("management.health.highwater.enabled=false")
+        .run(context -> assertThat(context).doesNotHaveBean("highwaterHealthIndicator"));
+  }
+}

@@ -1,0 +1,27 @@
+package billing;
+
+import jakarta.persistence.Column;
+import jakarta.persistence.Entity;
+import jakarta.persistence.Id;
+import jakarta.persistence.ManyToOne;
+import jakarta.persistence.Table;
+
+@Entity
+@Table(name = "charges")
+class Charge {
+  @Id private long id;
+  @ManyToOne private Invoice invoice;
+  private long amount;
+
+  @Column(nullable = false)
+  private boolean billed;
+
+  Invoice invoice() {
+    return invoice;
+  }
+
+  void bill() {
+    invoice.add(amount);
+    billed = true;
+  }
+}
