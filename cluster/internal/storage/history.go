@@ -55,8 +55,7 @@ func (s *Store) openHistory() error {
 	return err
 }
 
-// SnapshotLoaded must be called when the state machine has read the newest snapshot, before Raft empties the log or
-// acknowledges it.
+// SnapshotLoaded must follow the state machine's read of the newest snapshot, before Raft empties the log or responds.
 func (s *Store) SnapshotLoaded() (err error) {
 	for _, mark := range s.Snapshots.marks() {
 		err = s.gate.do(mark, func() error {
