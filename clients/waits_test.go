@@ -48,8 +48,8 @@ func TestStandbyThatMissesItsTurnQueuesAgain(t *testing.T) {
 	for _, w := range all {
 		c.awaitWaiters(w.name, 1)
 		c.revoke(w.name)
+		c.finish(workers{w}.expect("held")) // at once: on a busy machine, the others can take longer than its TTL
 	}
-	c.finish(all.expect("held"))
 }
 
 func TestManyWaitsForOneNameStarveNoOtherProcess(t *testing.T) {
@@ -81,7 +81,8 @@ func TestManyWaitsForOneNameStarveNoOtherProcess(t *testing.T) {
 func TestWaitsForMoreNamesThanFilesCostNoLease(t *testing.T) {
 	slow(t)
 	c := startCluster(t, 1)
-	j := job{TTLMS: ttl.Milliseconds(), WaitMS: -1}
+	// On a busy machine, so many requests delay each turn of Node.js's event loop by seconds.
+	j := job{TTLMS: 40_000, WaitMS: -1}
 	var blockers lease.BatchRequest
 	for i := range 300 {
 		r := lease.AcquireRequest{Resource: fmt.Sprint("taken/", i), Holder: "test", TTL: time.Hour}
@@ -100,11 +101,13 @@ func TestWaitsForMoreNamesThanFilesCostNoLease(t *testing.T) {
 			if line := w.expect("task"); line != "300" {
 				t.Fatalf("task %s finished instead of the one whose name is free", line)
 			}
-			c.take(l.name+"/unrenewed", ttl)
-			c.take(l.name+"/unrenewed", time.Hour)
-			if _, err := c.admin.Get(t.Context(), l.name); err != nil {
-				t.Errorf("the lease was not kept: %v", err)
-			}
+			least := time.Hour
+			eventually(t, "a renewal", func() bool {
+				held, err := c.admin.Get(t.Context(), l.name)
+				must(t, err)
+				least = min(least, held.Remaining)
+				return held.Remaining > least+time.Second
+			})
 		})
 	}
 }
