@@ -94,6 +94,8 @@ public final class Claim {
    * @throws EvictedException if the session has ended
    * @throws LeaseLostException if a lease has ended
    * @throws UncheckedSqlException if a failed statement has aborted the transaction
+   * @throws OutcomeUnknownException if the work ended the transaction, and the rest cannot be
+   *     fenced
    */
   public void beforeCommit() {
     try {
@@ -101,10 +103,22 @@ public final class Claim {
     } catch (SQLException e) {
       throw SqlErrors.endsSession(e) ? evicted(e) : SqlErrors.unchecked(e);
     }
-    if (endedEarly && !leases.stream().allMatch(Lease::isHeld)) {
-      throw notAtomic(); // LeaseLostException would imply that nothing was written
+    if (endedEarly) {
+      fenceRemainder();
+    } else {
+      leases.forEach(Lease::check);
     }
-    leases.forEach(Lease::check);
+  }
+
+  /** The guard's locks ended with the first transaction, so a successor may have written since. */
+  private void fenceRemainder() {
+    try {
+      enter();
+      dialect.leave(); // keeps the locks, but admits no guarded flush after an ignored deadlock
+      leases.forEach(Lease::check);
+    } catch (SQLException | HighwaterException e) {
+      throw notAtomic(e); // any other type would imply that nothing was written
+    }
   }
 
   /**
@@ -115,7 +129,7 @@ public final class Claim {
    */
   public void afterCommit() {
     if (endedEarly) {
-      throw notAtomic();
+      throw notAtomic(null);
     }
   }
 
@@ -148,12 +162,12 @@ public final class Claim {
         cause);
   }
 
-  private OutcomeUnknownException notAtomic() {
+  private OutcomeUnknownException notAtomic(Throwable cause) {
     return new OutcomeUnknownException(
         "the transaction with "
             + this
             + " was ended early by COMMIT, ROLLBACK, DDL or an ignored deadlock; any part of its work may be committed",
-        null);
+        cause);
   }
 
   @Override

@@ -25,7 +25,8 @@ import javax.sql.DataSource;
  * nested call is a separate transaction, and needs a {@linkplain Guards sealed} lease.
  *
  * <p>A call that returns has committed. One that throws has rolled back, except after {@link
- * OutcomeUnknownException}. It throws the work's own unchecked exception, or:
+ * OutcomeUnknownException}; a rollback cannot undo what the work itself committed. It throws the
+ * work's own unchecked exception, or:
  *
  * <ul>
  *   <li>{@link StaleTokenException} if another holder has taken over;

@@ -258,6 +258,25 @@ class FencedTest {
     assertThat(amount()).isEqualTo(107);
   }
 
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void restOfAnEndedTransactionCommitsOnlyWithACurrentToken(boolean takenOver) throws Exception {
+    Fenced.Work work =
+        c -> {
+          c.commit();
+          if (takenOver) {
+            Guards.of(rival).seal(successor(), Duration.ofMinutes(1));
+          }
+          Statements.execute(c, "INSERT INTO notes VALUES ('" + id + "')");
+        };
+    assertThatThrownBy(() -> Fenced.run(pool, lease, work))
+        .isInstanceOf(OutcomeUnknownException.class);
+    try (Connection c = rival.getConnection()) {
+      assertThat(Statements.queryValue(c, "SELECT count(*) FROM notes WHERE id = '" + id + "'"))
+          .isEqualTo(takenOver ? "0" : "1");
+    }
+  }
+
   @Test
   void savepointsAndQueryTimeoutsKeepTheClaim() throws Exception {
     Fenced.run(
