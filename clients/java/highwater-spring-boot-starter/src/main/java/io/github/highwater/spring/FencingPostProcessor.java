@@ -1,6 +1,5 @@
 package io.github.highwater.spring;
 
-import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
@@ -46,14 +45,22 @@ final class FencingPostProcessor implements BeanPostProcessor {
     return new FencedTransactionManager(manager, database.get(), counts);
   }
 
-  /** Creates the transaction managers, and returns the databases of those that are fenced. */
-  List<GuardedDatabase> databases(ListableBeanFactory beans) {
+  /**
+   * Creates the transaction managers, and returns the databases of those that are fenced, by bean
+   * name.
+   */
+  Map<String, GuardedDatabase> databases(ListableBeanFactory beans) {
     beans
         .getBeansOfType(TransactionManager.class)
         .forEach(
             (name, manager) -> {
               if (select(manager, name).isPresent()) {
                 throw cannotFence(name, "it was created before Spring's bean post-processors");
+              }
+              if (isSelected(name) && !databases.containsKey(name)) {
+                throw cannotFence(
+                    name,
+                    "it is neither a DataSourceTransactionManager nor a JpaTransactionManager");
               }
             });
     for (String name : settings.managers()) {
@@ -70,16 +77,23 @@ final class FencingPostProcessor implements BeanPostProcessor {
                     reason -> {
                       throw cannotFence(name, reason);
                     }));
-    return List.copyOf(databases.values());
+    if (!settings.allowDetachedEntities()) {
+      databases.values().forEach(GuardedDatabase::checkDetachedEntities);
+    }
+    return Map.copyOf(databases);
   }
 
   TransactionCounts counts() {
     return counts;
   }
 
+  private boolean isSelected(String name) {
+    return settings.enabled()
+        && (settings.managers().isEmpty() || settings.managers().contains(name));
+  }
+
   private Optional<GuardedDatabase> select(TransactionManager manager, String name) {
-    if (!settings.enabled()
-        || !(settings.managers().isEmpty() || settings.managers().contains(name))) {
+    if (!isSelected(name)) {
       return Optional.empty();
     }
     if (manager instanceof DataSourceTransactionManager jdbc) {

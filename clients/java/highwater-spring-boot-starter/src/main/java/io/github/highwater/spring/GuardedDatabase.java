@@ -47,6 +47,9 @@ class GuardedDatabase {
     return Optional.empty();
   }
 
+  /** Starts refusing entities that were loaded outside the lease. Plain JDBC has none. */
+  void checkDetachedEntities() {}
+
   /** Refuses a lease on a thread that could still see data from before the seal. */
   void requireNoEarlierReads(String resource) {
     if (TransactionSynchronizationManager.isActualTransactionActive()

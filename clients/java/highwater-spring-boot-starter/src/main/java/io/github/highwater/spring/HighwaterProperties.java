@@ -47,14 +47,15 @@ public record HighwaterProperties(
    * The settings under {@code highwater.transactions}.
    *
    * @param enabled whether databases are sealed and transactions present tokens
-   * @param managers the bean names of the transaction managers to fence; if empty, all for JDBC and
-   *     JPA
+   * @param managers the bean names of the transaction managers to fence; if empty, all
    * @param allowSecondLevelCache declares that Hibernate's second-level cache holds no guarded data
+   * @param allowDetachedEntities whether work under a lease may merge entities loaded outside it
    */
   public record Transactions(
       @DefaultValue("true") boolean enabled,
       @DefaultValue List<String> managers,
-      boolean allowSecondLevelCache) {}
+      boolean allowSecondLevelCache,
+      boolean allowDetachedEntities) {}
 
   /**
    * The settings under {@code highwater.shedlock}.

@@ -41,6 +41,11 @@ final class JpaDatabase extends GuardedDatabase {
     return super.obstacle(settings);
   }
 
+  @Override
+  void checkDetachedEntities() {
+    DetachedEntityCheck.install(factory.unwrap(SessionFactoryImplementor.class));
+  }
+
   /** Clearing or refreshing the entities instead would drop the application's pending changes. */
   @Override
   void requireNoEarlierReads(String resource) {

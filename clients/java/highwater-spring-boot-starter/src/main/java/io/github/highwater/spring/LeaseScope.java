@@ -26,7 +26,8 @@ public final class LeaseScope {
   }
 
   static List<Lease> leases() {
-    return OPEN.get().stream().map(LeaseScope::lease).distinct().toList();
+    List<LeaseScope> open = OPEN.get();
+    return open.isEmpty() ? List.of() : open.stream().map(LeaseScope::lease).distinct().toList();
   }
 
   /**

@@ -6,12 +6,15 @@ import io.github.highwater.HoldOptions;
 import io.github.highwater.Lease;
 import io.github.highwater.LeaseHeldException;
 import io.github.highwater.LeaseLostException;
-import io.github.highwater.Sealer;
 import io.github.highwater.jdbc.Guards;
+import io.github.highwater.jdbc.UncheckedSqlException;
 import java.time.Duration;
+import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.function.Supplier;
+import javax.sql.DataSource;
 
 /**
  * Runs work under a lease, so that every Spring transaction that it begins presents the token.
@@ -32,13 +35,12 @@ public final class LeaseTemplate {
 
   private final Client client;
   private final List<GuardedDatabase> databases;
-  private final List<Sealer> sealers;
+  private final Map<DataSource, String> managerNames = new LinkedHashMap<>();
 
-  LeaseTemplate(Client client, List<GuardedDatabase> databases) {
+  LeaseTemplate(Client client, Map<String, GuardedDatabase> databases) {
     this.client = client;
-    this.databases = databases;
-    this.sealers =
-        databases.stream().map(GuardedDatabase::dataSource).distinct().map(Guards::of).toList();
+    this.databases = List.copyOf(databases.values());
+    databases.forEach((name, database) -> managerNames.put(database.dataSource(), name));
   }
 
   /** Like {@link #call(String, HoldOptions, Supplier)}, for work without a result. */
@@ -106,7 +108,19 @@ public final class LeaseTemplate {
   }
 
   private void seal(Lease lease, Duration limit) {
-    sealers.forEach(sealer -> sealer.seal(lease, limit));
+    managerNames.forEach(
+        (dataSource, name) -> {
+          try {
+            Guards.of(dataSource).seal(lease, limit);
+          } catch (UncheckedSqlException e) {
+            throw new UncheckedSqlException(
+                "cannot seal the database of transaction manager '"
+                    + name
+                    + "' (highwater.transactions.managers selects those to fence): "
+                    + e.getMessage(),
+                e.getCause());
+          }
+        });
   }
 
   private static <T> T inScope(Lease lease, Supplier<T> work) {

@@ -1,9 +1,15 @@
 package io.github.highwater.spring;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.github.highwater.HoldOptions;
+import io.github.highwater.testing.TestClient;
 import java.net.InetAddress;
 import java.net.ServerSocket;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.List;
 import java.util.function.Supplier;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -15,6 +21,8 @@ import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.datasource.lookup.IsolationLevelDataSourceRouter;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.TransactionManager;
+import org.springframework.transaction.jta.JtaTransactionManager;
 
 class ConfigurationTest {
   private final ApplicationContextRunner runner =
@@ -83,6 +91,59 @@ class ConfigurationTest {
                 assertThat(context).getBeans(FencedTransactionManager.class).containsOnlyKeys("b"));
     two.withPropertyValues("highwater.transactions.enabled=false")
         .run(context -> assertThat(context).doesNotHaveBean(FencedTransactionManager.class));
+  }
+
+  @Test
+  void managerThatCannotBeFencedIsRefusedUnlessLeftOut() {
+    @SuppressWarnings("serial")
+    var jta =
+        new JtaTransactionManager() {
+          @Override
+          public void afterPropertiesSet() {} // needs no JTA provider
+        };
+    // A reactive manager shares only this interface with the others.
+    for (var manager : List.of(jta, new TransactionManager() {})) {
+      var both =
+          runner
+              .withBean("other", TransactionManager.class, () -> manager)
+              .withBean(
+                  "jdbc",
+                  PlatformTransactionManager.class,
+                  () -> new JdbcTransactionManager(new DriverManagerDataSource()));
+      both.run(
+          context ->
+              assertThat(context)
+                  .getFailure()
+                  .hasMessageContaining("cannot fence transaction manager 'other'"));
+      for (String remedy : List.of("managers=jdbc", "enabled=false")) {
+        both.withPropertyValues("highwater.transactions." + remedy)
+            .run(context -> assertThat(context).hasNotFailed());
+      }
+    }
+  }
+
+  @Test
+  void failedSealNamesItsManager() {
+    var denied =
+        new DelegatingDataSource(new DriverManagerDataSource()) {
+          @Override
+          public Connection getConnection() throws SQLException {
+            throw new SQLException("permission denied", "42501");
+          }
+        };
+    runner
+        .withBean(TestClient.class, TestClient::new)
+        .withBean(
+            "reports", PlatformTransactionManager.class, () -> new JdbcTransactionManager(denied))
+        .run(
+            context ->
+                assertThatThrownBy(
+                        () ->
+                            context
+                                .getBean(LeaseTemplate.class)
+                                .run("job", HoldOptions.noWait(), () -> {}))
+                    .hasMessageContainingAll(
+                        "'reports'", "highwater.transactions.managers", "permission denied"));
   }
 
   @Test

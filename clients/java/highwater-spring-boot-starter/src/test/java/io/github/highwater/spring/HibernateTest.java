@@ -5,6 +5,10 @@ import static org.assertj.core.api.Assertions.assertThatIllegalStateException;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import jakarta.persistence.EntityManager;
+import jakarta.persistence.EntityManagerFactory;
+import jakarta.persistence.OptimisticLockException;
+import java.util.List;
+import org.hibernate.Hibernate;
 import org.junit.jupiter.api.Test;
 import org.springframework.dao.DataAccessException;
 import org.springframework.orm.jpa.EntityManagerHolder;
@@ -40,6 +44,75 @@ class HibernateTest extends DatabaseFixture {
       TransactionSynchronizationManager.unbindResource(factory);
     }
     assertThat(amount()).isEqualTo(105);
+  }
+
+  @Test
+  void entityFromOutsideTheLeaseCannotOverwriteAnotherHoldersUpdate() {
+    var inserted = new Invoice();
+    inserted.id = id + "/2";
+    leases.run(
+        client.takeOver(inserted.id), () -> in("REQUIRED", status -> entities.persist(inserted)));
+    Invoice proxy;
+    try (EntityManager session = factory.createEntityManager()) {
+      proxy = session.getReference(Invoice.class, id);
+      Hibernate.initialize(proxy);
+    }
+    var outdated =
+        List.of(
+            inserted,
+            proxy,
+            entities.find(Invoice.class, id),
+            entities
+                .createQuery("from Invoice where id = ?1", Invoice.class)
+                .setParameter(1, id)
+                .getSingleResult(),
+            leases.call(lease, () -> entities.find(Invoice.class, id)));
+    successorAdds(7);
+    for (Invoice invoice : outdated) {
+      assertThatIllegalStateException()
+          .isThrownBy(
+              () ->
+                  leases.run(
+                      client.takeOver(id), () -> in("REQUIRED", status -> entities.merge(invoice))))
+          .withMessageContaining("loaded outside that lease");
+    }
+    assertThat(amount()).isEqualTo(107);
+  }
+
+  @Test
+  void currentEntitiesNewObjectsAndReferencesCanBeMerged() {
+    Invoice reference = entities.getReference(Invoice.class, id);
+    fenced(status -> entities.merge(reference));
+    var replacement = new Invoice();
+    replacement.id = id;
+    replacement.amount = 200;
+    fenced(status -> entities.merge(replacement));
+    Invoice current = leases.call(lease, () -> entities.find(Invoice.class, id));
+    current.amount += 5;
+    fenced(status -> entities.merge(current));
+    assertThat(amount()).isEqualTo(205);
+  }
+
+  @Test
+  void versionedEntityIsRefusedOnlyIfItsRowHasChanged() {
+    VersionedInvoice early = entities.find(VersionedInvoice.class, id);
+    fenced(status -> entities.merge(early));
+    fenced(status -> add(5));
+    assertThatThrownBy(() -> fenced(status -> entities.merge(early)))
+        .isInstanceOf(OptimisticLockException.class);
+  }
+
+  @Test
+  void detachedEntitiesCanBeAllowed() {
+    try (var lenient =
+            TestApplication.start(
+                TestApplication.urls()[0], "highwater.transactions.allow-detached-entities=true");
+        EntityManager session = lenient.getBean(EntityManagerFactory.class).createEntityManager()) {
+      Invoice early = session.find(Invoice.class, id);
+      session.clear();
+      early.amount = 1;
+      assertThat(leases.call(lease, () -> session.merge(early)).amount).isEqualTo(1);
+    }
   }
 
   @Test
