@@ -36,6 +36,7 @@ func TestCommandsAskBeforeTheyEnlargeSmallNumbers(t *testing.T) {
 	onTerminal("n", false, exitDone, "floor", "--at-least=5", at)
 	onTerminal("", true, exitFailed, "floor", "--at-least=2147483647", at)
 	onTerminal("n", true, exitFailed, "snapshot", "restore", backup, "--token-floor=6", at)
+	n.must(t, exitUsage, warning, "snapshot", "restore", backup, at) // before the user adds --yes
 	n.must(t, exitDone, "last token 5\n", "floor", at)
 
 	n.kill(t, 0)

@@ -124,16 +124,20 @@ func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *stream
 	defer f.Close()
 	if !s.Yes {
 		view.print(out.Err)
-		if !isTerminal(os.Stdin) {
-			return lease.BadRequest("--yes", "is required without a terminal, because a restore ends all live leases")
-		}
 	}
+	// Warn before demanding --yes, with which the warning would come too late.
 	live, err := c.Floor(ctx)
+	smallest := view.LastToken
+	if err == nil {
+		smallest = min(smallest, live.LastToken) // applications may know the tokens of either side
+	}
+	warnOfGrowth(out, "a restore", tokensAndSequences, smallest, largeToken)
+	if !s.Yes && !isTerminal(os.Stdin) {
+		return lease.BadRequest("--yes", "is required without a terminal, because a restore ends all live leases")
+	}
 	if err != nil {
 		return err
 	}
-	// Applications may know the tokens of either side.
-	warnOfGrowth(out, "a restore", tokensAndSequences, min(live.LastToken, view.LastToken), largeToken)
 	if !s.Yes && !agrees(ctx, out.Err, "Restore this backup and end all live leases?") {
 		return errors.New("not restored")
 	}
