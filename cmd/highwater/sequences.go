@@ -66,7 +66,7 @@ func (s *sequenceStart) Run(ctx context.Context, c *client.Client, out *streams)
 	})
 }
 
-// confirm asks before a frozen sequence is enlarged. No other sequence both has a value and can be started.
+// confirm asks before a frozen sequence is enlarged. A deleted one cannot be told from a new one.
 func (s *sequenceStart) confirm(ctx context.Context, c *client.Client, out *streams) error {
 	to := lease.Token(s.Start)
 	if !enlarges(0, to) {

@@ -145,6 +145,8 @@ func remedy(err error) string {
 		return "put a valid API key or token into the file that HIGHWATER_API_KEY_FILE names"
 	case lease.CodeOutcomeUnknown:
 		return "the request may have been applied, or may still be; check before you retry"
+	case lease.CodeSequenceExists:
+		return "to continue from a higher value, run highwater sequence delete, then start it again"
 	default:
 		return known.Procedure
 	}
