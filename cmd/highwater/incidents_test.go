@@ -63,18 +63,25 @@ const (
 const (
 	thenFinish      = " > Finish a recovery > Resume"
 	thenJoin        = thenFinish + " > Join the other nodes"
-	restoredVolumes = "Volumes or machines were restored from snapshots" + thenFinish
+	restoredVolumes = "Volumes or machines were restored from snapshots"
+	restoredLarge   = restoredVolumes + " > With 15-digit tokens"
+	restoredSmall   = restoredVolumes + " > With small tokens" + thenFinish
 )
 
 // incidents says how to cause each incident, which sections resolve it, and what must be true afterwards.
 var incidents = []struct{ name, headings, cause, check string }{
 	{"no leader", "No leader", working + "stop 2 3", leaseSurvives},
-	{"lost quorum", "Recover from a lost quorum" + thenJoin, lostQuorum, recovered},
+	{"lost quorum", "Recover from a lost quorum" + thenJoin, lostQuorum,
+		recovered + `[ "$(highwater next order-ids)" -gt $((T + 100000)) ]`},
 	{"rebuild", "Rebuild a lost cluster > With a backup" + thenJoin, lostFiles, recovered},
 	{"no backup", "Rebuild a lost cluster > Without a backup" + thenFinish, smallTokens + lostFiles, staysSmall},
-	{"restored volumes", restoredVolumes, restoredAll, recovered},
-	{"restored small tokens", restoredVolumes, smallTokens + restoredAll, staysSmall},
-	{"restored with one node not paused", restoredVolumes,
+	{"restored volumes", restoredLarge + thenFinish, restoredAll, recovered},
+	{"restored and resumed too early", restoredLarge + " > Resume",
+		restoredAll + "served() { two_more token && two_more order-ids; }",
+		tokensIncrease + `highwater sequence list | grep 'invoice-numbers .* true'`},
+	{"restored small tokens far above the marks", restoredSmall,
+		"echo HIGHWATER_TOKEN_FLOOR=500000 | tee -a n?/etc/highwater.env\n" + restoredAll + "MARK=1", staysSmall},
+	{"restored with one node not paused", restoredSmall,
 		smallTokens + restoredAll + `rm n1/highwater
 		printf '#!/bin/sh\nHIGHWATER_PAUSED=false exec highwater "$@"' > n1/highwater; chmod +x n1/highwater`,
 		staysSmall},
@@ -128,7 +135,7 @@ func TestRunbookIncidentsAreResolved(t *testing.T) {
 			sh.must(`ln -s "$RELEASED" highwater.old; highwater fence install file:invoices
 				unused_value() { echo 20000; }`)
 			sh.follow(incidentsPage, []string{"Incidents"}, nil)
-			sh.must(incident.cause + "\nhighwater fence raise file:invoices --to $TOKEN")
+			sh.must(incident.cause + "\nhighwater fence raise file:invoices --to ${MARK:-$TOKEN}")
 			for heading := range strings.SplitSeq(incident.headings, " > ") {
 				sh.follow(incidentsPage, []string{heading}, asReader)
 			}
