@@ -101,7 +101,7 @@ func (t *tenures) committed(p *process, f *flight) (behind time.Duration) {
 	defer t.mu.Unlock()
 	at := int64(f.stamped.Sub(simEpoch))
 	entry := stamping{t.serving[stampKey{p, at}], at}
-	if entry.proposer == nil || entry.proposer != servingProposer(p.node.Load()) {
+	if f.applied.Void || entry.proposer == nil || entry.proposer != servingProposer(p.node.Load()) {
 		return 0 // it was a term's first entry, or may have had no effect
 	}
 	now := f.applied.Now
