@@ -111,7 +111,7 @@ func (c *Client) submit(ctx context.Context, q *batcher, o lease.Operation, alon
 	b := q.join(c, one)
 	var slow <-chan time.Time
 	if o.Renew != nil {
-		slow = time.After(renewalPatience(ctx))
+		slow = time.After(c.renewalPatience(ctx))
 	}
 	var racing chan<- struct{}
 	for {

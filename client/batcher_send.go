@@ -119,12 +119,12 @@ func settles(refusal *lease.Error, r request, age time.Duration) bool {
 	return refusal.Code != lease.CodeForbidden && age < batchKeyLife
 }
 
-// renewalPatience is how long a renewal relies on its batch: long enough for one failover.
-func renewalPatience(ctx context.Context) time.Duration {
-	if due, ok := ctx.Deadline(); ok {
-		return min(max(time.Until(due)/4, 2*policy.MinDelay), 2*policy.HedgeDelay)
-	}
-	return 2 * policy.HedgeDelay
+// renewalPatience is how long a renewal relies on its batch: long enough for one failover, and for the response of a
+// slow cluster, which a duplicate could not overtake.
+func (c *Client) renewalPatience(ctx context.Context) time.Duration {
+	left := timeLeft(ctx)
+	failover := min(max(left/4, 2*policy.MinDelay), 2*policy.HedgeDelay)
+	return max(failover, min(2*c.policy.Sustained(c.now()), left/2))
 }
 
 // race sends a renewal alone while its batch stays open, and returns the first success. Older nodes can hold batches

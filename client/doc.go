@@ -59,7 +59,7 @@
 //   - If an attempt's outcome is unknown, the batch is retried. Acquires share one idempotency key.
 //   - The earliest deadline among the calls sets the failover delay for all.
 //   - A renewal without a result after 1 s, or a quarter of the time to its deadline, is also sent alone, four at a
-//     time.
+//     time. On a slow cluster it first waits for twice the latency, or half of the time to its deadline if that is less.
 //   - A grant that arrives after half of its TTL is renewed before Acquire returns.
 //
 // # Connections

@@ -119,6 +119,47 @@ func TestSlowClusterGetsFewExtraRequests(t *testing.T) {
 	}
 }
 
+func TestSlowRenewalsStayBatchedUntilBatchesStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stalled atomic.Bool
+		var latency, duplicates atomic.Int64
+		s := new(script).then(func(r *http.Request) (*http.Response, error) {
+			if stalled.Load() && r.URL.Path == "/v1/batch" {
+				<-r.Context().Done()
+				return nil, r.Context().Err()
+			}
+			response, err := after(time.Duration(latency.Load()), byRoute(each(defaultLease), defaultLease))(r)
+			if err != nil { // abandoned, because another request was faster
+				duplicates.Add(1)
+			}
+			return response, err
+		})
+		c := batching(t, s, client.Config{})
+		held := make([]*client.Held, 40)
+		concurrently(len(held), func(i int) {
+			var err error
+			held[i], err = c.Hold(t.Context(), waitFor(0))
+			wantError(t, err, nil)
+		})
+		latency.Store(int64(2 * time.Second))
+		time.Sleep(lease.DefaultTTL) // the client learns the latency
+		duplicates.Store(0)
+		time.Sleep(lease.DefaultTTL)
+		if n := duplicates.Load(); n > 0 {
+			t.Errorf("%d renewals were duplicated, want none", n)
+		}
+
+		latency.Store(0)
+		stalled.Store(true)
+		time.Sleep(2 * lease.DefaultTTL)
+		for _, h := range held {
+			check(t, context.Cause(h.Context()))
+		}
+		check(t, c.Close())
+		time.Sleep(time.Minute) // abandoned attempts end
+	})
+}
+
 func TestOnlyCallsThatCannotFinishAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisk()
