@@ -36,8 +36,7 @@ func (b *benchmark) java(ctx context.Context) error {
 	longer.Duration *= javaRuns
 	fmt.Printf(javaMethod, b.Repeats, longer.Duration)
 	worker := func(library string) map[string]system.Worker {
-		classpath := b.javaTarget("classes") + ":" + b.javaTarget("dependency/*")
-		return map[string]system.Worker{"Java": {"java", "-cp", classpath, "comparison.Hold", library}}
+		return map[string]system.Worker{"Java": b.javaWorker("Hold", library)}
 	}
 	ours := contender{name: "Highwater", service: &system.Highwater{Binary: b.Highwater}, workers: worker("highwater")}
 	peer := b.systems()["zookeeper"]
@@ -47,6 +46,11 @@ func (b *benchmark) java(ctx context.Context) error {
 		return errors.New("--systems must include highwater or zookeeper")
 	}
 	return longer.compare(ctx, "Hold and release in Java, cycles/s", grid{javaRows, contenders}, reference)
+}
+
+func (b *benchmark) javaWorker(class string, args ...string) []string {
+	classpath := b.javaTarget("classes") + ":" + b.javaTarget("dependency/*")
+	return append([]string{"java", "-cp", classpath, "comparison." + class}, args...)
 }
 
 func (b *benchmark) javaTarget(name string) string {

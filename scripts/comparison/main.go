@@ -47,7 +47,7 @@ func main() {
 			"rows":      strings.Join(rowIDs(allRows), ", "),
 			"distant":   strings.Join(rowIDs(distantRows), ", "),
 			"inputs":    "backlog,holders,flood,crowd",
-			"languages": "go,python,typescript",
+			"languages": "go,python,typescript,java",
 			"release":   testbin.Release,
 		},
 	).Run()

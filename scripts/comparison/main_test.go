@@ -120,8 +120,9 @@ func TestJavaIsMeasuredAgainstCurator(t *testing.T) {
 
 func TestOverloadMeasuresEveryClient(t *testing.T) {
 	expectRows(t, "overload --inputs backlog --slow-time 2s",
-		"| go | # |", "| python | # |", "| typescript | # |", "| etcd | # |", "| zookeeper | # |")
-	expectRows(t, "overload --inputs holders --slow-time 1s", "| go | 0 | # |", "| python | 0 | # |", "| typescript | 0 | # |")
+		"| go | # |", "| python | # |", "| typescript | # |", "| java | # |", "| etcd | # |", "| zookeeper | # |")
+	expectRows(t, "overload --inputs holders --slow-time 1s",
+		"| go | 0 | # |", "| python | 0 | # |", "| typescript | 0 | # |", "| java | 0 | # |")
 	expectRows(t, "overload --inputs flood,crowd --languages go --slow-time 8s", "| go | 0 | # |", "| go | # |")
 }
 

@@ -80,7 +80,11 @@ func (o *options) runs(section string) bool { return slices.Contains(o.Sections,
 
 // uses reports whether a section that runs needs the client in a language.
 func (o *options) uses(language string) bool {
-	return o.runs("clients") || o.runs("overload") && slices.Contains(o.Languages, language)
+	section := "clients"
+	if language == "java" {
+		section = "java"
+	}
+	return o.runs(section) || o.runs("overload") && slices.Contains(o.Languages, language)
 }
 
 // compares reports whether a section that runs will measure the system.

@@ -123,6 +123,8 @@ func (b *benchmark) overloadTask(input overloadInput, client string, c *system.C
 		return system.Task(append(b.pythonWorker("overload.py"), args...))
 	case client == "typescript":
 		return system.Task(append([]string{node, filepath.Join(b.work, "typescript", workersDir, "overload.js")}, args...))
+	case client == "java":
+		return system.Task(b.javaWorker("Overload", args...))
 	case input.task == "hold":
 		return load.Holders(endpoints, input.count)
 	case input.task == "cycle":

@@ -27,7 +27,7 @@ func (b *benchmark) preparePrograms(ctx context.Context, setup *table.Table) err
 		{"kazoo", b.runs("clients") && b.compares("zookeeper"), b.findKazoo},
 		{"Python", b.uses("python"), b.findPython},
 		{"Node.js", b.uses("typescript"), b.buildTypeScript},
-		{"Java clients", b.runs("java"), b.buildJava},
+		{"Java clients", b.uses("java"), b.buildJava},
 		{"etcd", b.compares("etcd"), b.buildEtcd},
 		{"Highwater", true, b.buildHighwater},
 		{"Baseline", b.compares("baseline") || b.runs("memory"), b.buildBaseline},

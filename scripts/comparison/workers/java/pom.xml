@@ -9,7 +9,7 @@
     <relativePath>../../../../clients/java</relativePath>
   </parent>
   <artifactId>comparison</artifactId>
-  <description>The Java worker of scripts/compare</description>
+  <description>The Java workers of scripts/compare</description>
 
   <properties>
     <module.name>comparison</module.name>
