@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
@@ -28,17 +29,15 @@ const (
 // high: they are lowered durably before entries are deleted.
 type logEnd struct {
 	*os.File
+	pending atomic.Uint64 // from SetCommitted
 
 	mu              sync.Mutex
 	last, committed uint64
 }
 
-// SetCommitted raises the index up to which the log is committed. The next write of the log stores it.
-func (s *Store) SetCommitted(index uint64) {
-	s.end.mu.Lock()
-	defer s.end.mu.Unlock()
-	s.end.committed = max(s.end.committed, index)
-}
+// SetCommitted makes the next write of the log raise the index up to which it is committed. It must not wait for
+// logEnd.mu: a stalled disk would then block Raft outside the write gate, where nothing detects the stall.
+func (s *Store) SetCommitted(index uint64) { s.end.pending.Store(index) }
 
 // SyncCommitted is SetCommitted and Commit, but stores the index durably. The log must already have that entry.
 func (s *Store) SyncCommitted(index uint64) error {
@@ -67,7 +66,7 @@ func (e *logEnd) read(record int64) (uint64, error) {
 func (e *logEnd) set(last uint64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.last, e.committed = last, min(e.committed, last)
+	e.last, e.committed = last, min(max(e.committed, e.pending.Swap(0)), last)
 	_, err := e.WriteAt(appendRecord(appendRecord(make([]byte, 0, 2*recordBytes), last), e.committed), 0)
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 )
 
 func TestCommittedIndexSurvivesARestart(t *testing.T) {
@@ -31,5 +32,26 @@ func TestCommittedIndexSurvivesARestart(t *testing.T) {
 		if got := openTestStore(t, st.dir, WAL).History().Last().Index; got != c.want {
 			t.Errorf("%s: committed up to %d, want %d", name, got, c.want)
 		}
+	}
+}
+
+// The gate detects a stall only in the writes that have reached it.
+func TestStalledSyncDoesNotKeepAnAppendFromTheGate(t *testing.T) {
+	st := openTestStore(t, t.TempDir(), Bolt)
+	watched, appended := make(chan struct{}), make(chan error)
+	st.gate.hook = func() error { close(watched); return nil }
+	st.end.mu.Lock() // as SyncCommitted does while a frozen file system blocks its write
+	go func() {
+		st.SetCommitted(1)
+		appended <- st.Log.StoreLog(entry(1, 1))
+	}()
+	select {
+	case <-watched:
+	case <-time.After(30 * time.Second):
+		t.Error("the append is blocked outside the gate")
+	}
+	st.end.mu.Unlock()
+	if err := <-appended; err != nil {
+		t.Fatal(err)
 	}
 }
