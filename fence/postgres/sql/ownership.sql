@@ -24,7 +24,8 @@ BEGIN
     GRANT SELECT, INSERT, UPDATE, DELETE ON fence.high_water, fence.report, fence.report_queue TO fence_owner;
     GRANT SELECT, INSERT, DELETE ON fence.bulk_claims TO fence_owner;
     GRANT UPDATE ON SEQUENCE fence.evictions TO fence_owner;
-    GRANT pg_read_all_stats TO fence_owner;   -- to see the type of its own backend
+    -- To see the type of its own backend. On newer servers, even a redundant GRANT locks the role in all databases.
+    IF NOT pg_has_role('fence_owner', 'pg_read_all_stats', 'USAGE') THEN GRANT pg_read_all_stats TO fence_owner; END IF;
   END IF;
 
   -- Undo ALTER DEFAULT PRIVILEGES.

@@ -63,6 +63,17 @@ func TestPlanIsAMigration(t *testing.T) {
 	d.want("select (proconfig @> array['lock_timeout=250ms'])::text from pg_proc where oid = 'fence.enter(text,bigint,text)'::regprocedure", "true")
 }
 
+// Newer servers lock a role for all databases while it is granted. This test holds that lock, so it runs alone.
+func TestInstallDoesNotWaitForOneInAnotherDatabase(t *testing.T) {
+	options := postgres.InstallOptions{Table: "invoices", Resource: "'invoices/' || id"}
+	first, second := unguarded(t), unguarded(t)
+	first.install(t, options)
+	first.exec("begin; grant pg_read_all_stats to fence_owner")
+	defer first.exec("rollback")
+	second.install(t, options)
+	second.wantSound(fence.LevelEnforced)
+}
+
 func TestOptionsAreChecked(t *testing.T) {
 	for field, o := range map[string]postgres.InstallOptions{
 		"table":        {Resource: "id"},
