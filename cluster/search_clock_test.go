@@ -17,7 +17,7 @@ type wallClocks struct {
 	missetAtBoot bool         // see boot
 	// wrong and behind are set if any clock, or a majority that agrees, has been so since the first rollback.
 	wrong, behind atomic.Bool
-	ahead         atomic.Bool // a clock has been ahead, and the nodes could not tell
+	ahead         atomic.Bool // a majority of the clocks has been ahead, or one by too little to notice
 }
 
 // trueTime is what a correct wall clock shows.
@@ -63,17 +63,24 @@ func (s *search) setClocks(names []string, by time.Duration) {
 // noteClocks updates wallClocks after a rollback, or after a clock was set.
 func (s *search) noteClocks() {
 	c, agreeing := &s.clocks, map[time.Duration]int{}
+	var offsets []time.Duration
 	for _, slot := range s.slots {
 		by := time.Duration(slot.clockError.Load())
+		offsets = append(offsets, by)
 		agreeing[by]++
 		believed := agreeing[by] > s.Nodes/2
-		if by > 0 && (believed && by < 180*simDay || by <= time.Minute) {
+		if by > 0 && by <= time.Minute {
 			c.ahead.Store(true)
 		}
 		if by != 0 && s.rolledBack.Load() != 0 {
 			c.wrong.Store(true)
 			c.behind.CompareAndSwap(false, by < 0 && believed)
 		}
+	}
+	// The floor follows the time that a majority has reached, even if those clocks differ.
+	slices.Sort(offsets)
+	if by := offsets[len(offsets)-1-s.Nodes/2]; by > 0 && by < 180*simDay {
+		c.ahead.Store(true)
 	}
 }
 
