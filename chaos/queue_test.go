@@ -105,6 +105,10 @@ func TestQueueThroughKills(t *testing.T) {
 		order := awaitWaiters(t, first, "q", n)
 		must(t, first.Release(ctx, lease.ReleaseRequest{Resource: "q", Token: held.Token}))
 		kills := map[int]bool{20: true, 110: true}
+		go func() {
+			all.Wait()
+			close(turns) // also if some waits have failed
+		}()
 		for turn := range turns {
 			if kills[turn] {
 				old := awaitLeader(t, c, -1)
@@ -113,11 +117,7 @@ func TestQueueThroughKills(t *testing.T) {
 				must(t, c.Start(old))
 				awaitReady(t, c, old)
 			}
-			if turn == n {
-				break
-			}
 		}
-		all.Wait()
 		if !slices.Equal(got, order) {
 			t.Errorf("granted in the order\n%v\nand queued as\n%v", got, order)
 		}
