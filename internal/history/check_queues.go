@@ -9,15 +9,7 @@ import (
 // checkQueues checks that waiters are granted in order, that a free resource goes to its first waiter, and
 // (I6) that no completed request is still queued. Retries are exempt: they may have lost their place.
 func checkQueues(x *index, f *findings) {
-	together := map[string]bool{} // resources that were requested with others, and their pools
-	for i := range x.records {
-		if r := &x.records[i]; r.Op == OpAcquire && len(r.With) > 0 {
-			for _, name := range r.names() {
-				pool, _, _ := lease.SplitSlot(name)
-				together[name], together[pool] = true, true
-			}
-		}
-	}
+	together := requestedTogether(x.records)
 	shown := map[string][]span{} // by resource: the grants of waiters that were seen in its queue
 	for i := range x.records {
 		r := &x.records[i]
@@ -48,6 +40,21 @@ func checkQueues(x *index, f *findings) {
 			f.add("queue", evidence{earlier.record, later.record}, "token %d overtook an earlier waiter", later.first)
 		})
 	}
+}
+
+// requestedTogether returns the resources that were requested with others, and their pools. Those can be free while
+// their first waiter waits for the others.
+func requestedTogether(records []Record) map[string]bool {
+	together := map[string]bool{}
+	for i := range records {
+		if r := &records[i]; r.Op == OpAcquire && len(r.With) > 0 {
+			for _, name := range r.names() {
+				pool, _, _ := lease.SplitSlot(name)
+				together[name], together[pool] = true, true
+			}
+		}
+	}
+	return together
 }
 
 // checkLine checks that no waiter in a queue record got a resource ahead of an earlier one that could have had it. It

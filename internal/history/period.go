@@ -17,6 +17,7 @@ func Since(records []Record, at int64) (since []Record) {
 			sessions[r.Session] = true
 		}
 	}
+	together := requestedTogether(records)
 	records = slices.DeleteFunc(slices.Clone(records), func(r Record) bool {
 		if r.Op == OpRestore { // it can still end later leases
 			return settled(&r) <= at
@@ -36,6 +37,9 @@ func Since(records []Record, at int64) (since []Record) {
 	for _, r := range records {
 		if !holders[r.HeldHolder] {
 			r.HeldHolder, r.HeldToken = "", 0
+		}
+		if r.Reason == lease.ReasonQueued && together[r.Name] {
+			r.Reason = "" // the waiter that explains it may be left out
 		}
 		// A guard forgets nothing, so its responses depend on the earlier writes. CheckRising covers them.
 		if tokens[r.Token] && r.Op != OpWrite {
