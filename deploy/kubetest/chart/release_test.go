@@ -10,7 +10,7 @@ import (
 func TestUpgradeFromThePreviousRelease(t *testing.T) {
 	c := newCluster(t, options{released: true})
 	old, _ := released()
-	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, old.bin)+edit(t, manual(t, "Install", 1)[0], "v0.4.0", releaseVersion))
+	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, old.bin)+edit(t, manual(t, "Install", 1)[0], "v0.6.0", releaseVersion))
 	c.connect(t)
 	c.awaitVoters(t, 3)
 	c.wantVersion(t, releaseVersion)
@@ -18,7 +18,7 @@ func TestUpgradeFromThePreviousRelease(t *testing.T) {
 	c.underLoad(t, func() {
 		c.sh(t, manual(t, "Upgrade", 1)[0])
 		c.awaitVoters(t, 3)
-		c.wantVersion(t, "v0.4.0")
+		c.wantVersion(t, "v0.6.0")
 	})
 
 	// The hook that the old chart stored with its revision still refuses.
