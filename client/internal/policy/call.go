@@ -74,10 +74,10 @@ func (c *Cluster) Begin(now time.Duration, r Request) Call {
 func (c *Call) Start(now time.Duration) (Attempt, bool) {
 	h, endpoints := c.cluster.current(now), c.cluster.endpoints
 	a := Attempt{Number: c.newest.Number + 1, Endpoint: c.newest.Endpoint, Sent: now}
+	hopeless := c.Kind == Write && c.Timeout-(now-c.began) < h.sustained
 	if c.failOver {
 		c.cluster.Avoid(a.Endpoint)
 		c.avoided, a.Retry, a.Hedge = true, true, c.newestOpen()
-		hopeless := c.Kind == Write && c.Timeout-(now-c.began) < h.sustained
 		if a.Hedge && (hopeless || c.throttled(h) && now-c.newest.Sent < longHedgeDelay) {
 			c.failOverIn(now, MinDelay)
 			return Attempt{}, false
@@ -87,7 +87,7 @@ func (c *Call) Start(now time.Duration) (Attempt, bool) {
 	}
 	c.newest, c.open = a, append(c.open, a)
 	if c.Kind == Write {
-		c.cluster.wrote(now)
+		c.cluster.wrote(now, hopeless)
 	}
 	if a.Number == 1 && c.sampled() && c.cluster.recheck(now) {
 		h.latency, h.sustained = 0, 0

@@ -38,6 +38,7 @@ type Cluster struct {
 	sampled   time.Duration // when the latency last changed
 	charged   time.Duration // when a call last failed
 	lastWrite time.Duration // when an attempt of a write last began
+	lastProbe time.Duration // the same for a hopeless write; long ago once it or a later call is settled
 }
 
 type health struct {
@@ -49,7 +50,10 @@ type health struct {
 
 // NewCluster returns the state of a new client. random returns numbers in [0, 1).
 func NewCluster(endpoints int, random func() float64) *Cluster {
-	return &Cluster{endpoints: endpoints, random: random, health: health{budget: fullBudget}, slowSince: Never}
+	return &Cluster{
+		endpoints: endpoints, random: random, health: health{budget: fullBudget},
+		slowSince: Never, lastProbe: -probeInterval,
+	}
 }
 
 // Preferred returns the endpoint at which calls begin.
@@ -87,7 +91,7 @@ func (c *Cluster) Admit(now, queued, left time.Duration) bool {
 	if left < c.health.sustained && now-max(c.lastWrite, c.sampled) >= staleAfter {
 		c.health.sustained = 0
 	}
-	return left >= c.health.sustained || now-c.lastWrite >= probeInterval
+	return left >= c.health.sustained || now-c.lastProbe >= probeInterval
 }
 
 // Sustained returns the latency of a cluster that is slow, and otherwise zero.
@@ -109,10 +113,15 @@ func (c *Cluster) forget(now time.Duration) {
 	}
 }
 
-func (c *Cluster) wrote(now time.Duration) {
+// wrote records an attempt of a write. Only a hopeless one counts as a probe: another may be slow because it is large,
+// which says nothing about a small one.
+func (c *Cluster) wrote(now time.Duration, hopeless bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastWrite = now
+	if hopeless {
+		c.lastProbe = now
+	}
 }
 
 // recheck reports whether it is time for one call to hedge regardless of the latency: only its endpoint may be slow.
@@ -132,6 +141,9 @@ func (c *Cluster) sample(now, sent time.Duration) {
 	defer c.mu.Unlock()
 	c.forget(now)
 	c.sampled = now
+	if sent >= c.lastProbe {
+		c.lastProbe = -probeInterval
+	}
 	h, took := &c.health, now-sent
 	if took < slowResponse {
 		h.latency, h.sustained, c.slowSince = took, 0, Never

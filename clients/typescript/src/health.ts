@@ -18,8 +18,8 @@ export interface Condition {
 export class Health {
   /** The endpoint at which calls begin. */
   preferred = 0;
-  /** When an attempt of a write last began. */
-  lastWrite = 0;
+  private lastWrite = 0; // when an attempt of a write last began
+  private lastProbe = -Infinity; // the same for a hopeless write, until it or a later call is settled
   private readonly condition: Condition = { latency: 0, sustained: 0, budget: FULL_BUDGET };
   private slowSince = Infinity; // when the current run of slow responses began or was rechecked
   private sampled = 0;
@@ -37,7 +37,13 @@ export class Health {
     const { latency, sustained } = this.current(now);
     if (left < Math.min(queued, 2 * latency)) return false;
     if (left < sustained && now - Math.max(this.lastWrite, this.sampled) >= STALE_AFTER) this.condition.sustained = 0;
-    return left >= this.condition.sustained || now - this.lastWrite >= PROBE_INTERVAL;
+    return left >= this.condition.sustained || now - this.lastProbe >= PROBE_INTERVAL;
+  }
+
+  /** Records an attempt of a write. Only a hopeless one is a probe: another may be slow because it is large. */
+  wrote(now: number, hopeless: boolean): void {
+    this.lastWrite = now;
+    if (hopeless) this.lastProbe = now;
   }
 
   current(now: number): Condition {
@@ -57,6 +63,7 @@ export class Health {
   sample(now: number, sent: number): void {
     const condition = this.current(now), took = now - sent;
     this.sampled = now;
+    if (sent >= this.lastProbe) this.lastProbe = -Infinity;
     if (took < SLOW_RESPONSE) return this.resetLatency(took);
     if (sent >= this.slowSince) condition.sustained = Math.min(took, condition.latency);
     condition.latency = Math.max(took, (3 * condition.latency + took) / 4);

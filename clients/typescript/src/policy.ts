@@ -101,11 +101,11 @@ export class Schedule {
   start(now: number): Plan | undefined {
     const { health, kind, newest } = this, condition = health.current(now);
     const plan: Plan = { number: newest.number + 1, endpoint: newest.endpoint, sent: now };
+    const hopeless = kind === "write" && this.timeout - (now - this.began) < condition.sustained;
     if (this.failOver) {
       health.avoid(plan.endpoint);
       this.avoided = plan.retry = true;
       plan.hedge = this.newestOpen;
-      const hopeless = kind === "write" && this.timeout - (now - this.began) < condition.sustained;
       if (plan.hedge && (hopeless || (this.throttled(condition) && now - newest.sent < LONG_HEDGE_DELAY))) {
         this.failOverIn(now, MIN_DELAY);
         return undefined;
@@ -115,7 +115,7 @@ export class Schedule {
     }
     this.newest = plan;
     this.open.push(plan);
-    if (kind === "write") health.lastWrite = now;
+    if (kind === "write") health.wrote(now, hopeless);
     if (this.noRefresh) {
       this.due = Infinity;
     } else if (kind === "wait" && plan.number === 1) {

@@ -22,7 +22,8 @@ class Health:
         # Zero until a write that began after a slow response was slow too. An election does not cause that.
         self.sustained = 0.0
         self.budget = FULL_BUDGET
-        self.last_write = 0.0  # when an attempt of a write last began
+        self._last_write = 0.0  # when an attempt of a write last began
+        self._last_probe = -math.inf  # the same for a hopeless write, until it or a later call is settled
         self._slow_since = math.inf  # when the current run of slow responses began or was rechecked
         self._sampled = 0.0
         self._charged = 0.0
@@ -43,9 +44,15 @@ class Health:
         """Report whether a write is worth sending. It has spent `queued` in the client, and has `left` more."""
         if left < min(queued, 2 * self.current(now).latency):
             return False
-        if left < self.sustained and now - max(self.last_write, self._sampled) >= STALE_AFTER:
+        if left < self.sustained and now - max(self._last_write, self._sampled) >= STALE_AFTER:
             self.sustained = 0
-        return left >= self.sustained or now - self.last_write >= PROBE_INTERVAL
+        return left >= self.sustained or now - self._last_probe >= PROBE_INTERVAL
+
+    def wrote(self, now: float, hopeless: bool) -> None:
+        """Record an attempt of a write. Only a hopeless one is a probe: another may be slow because it is large."""
+        self._last_write = now
+        if hopeless:
+            self._last_probe = now
 
     def recheck(self, now: float) -> bool:
         """Report whether it is time for one call to hedge regardless of the latency: only its endpoint may be slow."""
@@ -57,6 +64,8 @@ class Health:
         """Record the duration of an attempt that settled its call."""
         self.current(now)
         self._sampled, took = now, now - sent
+        if sent >= self._last_probe:
+            self._last_probe = -math.inf
         if took < SLOW_RESPONSE:
             self.latency, self.sustained, self._slow_since = took, 0, math.inf
             return

@@ -109,10 +109,10 @@ class Schedule:
     def start(self, now: float) -> Plan | None:
         """Return the attempt to send now, or None if it is postponed. Either way, move `due`."""
         health, plan = self._health.current(now), Plan(self._newest.number + 1, self._newest.endpoint, now)
+        hopeless = self._kind == "write" and self._timeout - (now - self._began) < health.sustained
         if self._fail_over:
             health.avoid(plan.endpoint)
             self._avoided, plan.retry, plan.hedge = True, True, self._newest in self._open
-            hopeless = self._kind == "write" and self._timeout - (now - self._began) < health.sustained
             if plan.hedge and (hopeless or self._throttled(now) and now < self._newest.sent + LONG_HEDGE_DELAY):
                 self._fail_over_in(now, MIN_DELAY)
                 return None
@@ -121,7 +121,7 @@ class Schedule:
         self._newest = plan
         self._open.append(plan)
         if self._kind == "write":
-            health.last_write = now
+            health.wrote(now, hopeless)
         if self._no_refresh:
             self.due = math.inf
         elif self._kind == "wait" and plan.number == 1:

@@ -17,8 +17,10 @@ public final class Health {
   final int endpoints;
   final DoubleSupplier random;
   int preferred; // the endpoint at which calls begin
-  double lastWrite;
 
+  private double lastWrite;
+  // When a hopeless write last began, until it or a later call is settled.
+  private double lastProbe = -Schedule.NEVER;
   private double latency; // a recent peak
   private double sustained;
   private double slowSince = Schedule.NEVER;
@@ -39,7 +41,15 @@ public final class Health {
     if (left < sustained && now - Math.max(lastWrite, sampled) >= STALE_AFTER) {
       sustained = 0;
     }
-    return left >= sustained || now - lastWrite >= PROBE_INTERVAL;
+    return left >= sustained || now - lastProbe >= PROBE_INTERVAL;
+  }
+
+  /** Records an attempt of a write. Only a hopeless one is a probe: another may just be large. */
+  void wrote(double now, boolean hopeless) {
+    lastWrite = now;
+    if (hopeless) {
+      lastProbe = now;
+    }
   }
 
   /**
@@ -70,6 +80,9 @@ public final class Health {
   void sample(double now, double sent) {
     forget(now);
     sampled = now;
+    if (sent >= lastProbe) {
+      lastProbe = -Schedule.NEVER;
+    }
     double took = now - sent;
     if (took < SLOW_RESPONSE) {
       resetLatency(took);

@@ -92,10 +92,10 @@ public final class Schedule {
   public Optional<Attempt> start(double now, int waiters) {
     int endpoint = newest.endpoint();
     boolean hedge = failOver && newestOpen();
+    boolean hopeless = kind == CallKind.WRITE && timeout - (now - began) < health.sustained(now);
     if (failOver) {
       health.avoid(endpoint);
       avoided = true;
-      boolean hopeless = kind == CallKind.WRITE && timeout - (now - began) < health.sustained(now);
       if (hedge && (hopeless || (throttled(now) && now - newest.sent() < LONG_HEDGE_DELAY))) {
         failOverIn(now, MIN_DELAY);
         return Optional.empty();
@@ -107,7 +107,7 @@ public final class Schedule {
     newest = new Attempt(newest.number() + 1, endpoint, now, failOver, hedge, reconnect);
     open.add(newest);
     if (kind == CallKind.WRITE) {
-      health.lastWrite = now;
+      health.wrote(now, hopeless);
     }
     if (noRefresh) {
       due = NEVER;
