@@ -148,7 +148,7 @@ func TestRunbookIncidentsAreResolved(t *testing.T) {
 // One restored node of this version is enough to keep out a late one, whichever of the two restored nodes is elected.
 func TestRunbookRestoreBesideAReleasedNodeKeepsItsLeases(t *testing.T) {
 	t.Parallel()
-	released := testbin.ReleasedAt(t, testbin.Releases[len(testbin.Releases)-1])
+	released := testbin.ReleasedAt(t, "3a977b4") // the last release that does not protect restored volumes
 	for _, old := range []string{"n2", "n3"} {
 		t.Run(old, func(t *testing.T) {
 			t.Parallel()

@@ -70,7 +70,7 @@ func upgradeFrom(t *testing.T, commit, released string) {
 		}
 	}
 	run(testbin.Current(t), "fence", "verify", target, "--dev")
-	from := 1 + slices.Index(testbin.Releases, commit)
+	from := min(1+slices.Index(testbin.Releases, commit), 4)
 	works(from)
 	if from < 4 {
 		prunetest.WantTooOld(t, d.prunable())

@@ -137,7 +137,7 @@ func TestReleasedGuardWorksAndUpgradesInPlace(t *testing.T) {
 }
 
 func upgradeInPlace(t *testing.T, commit, released string) {
-	from := map[string]int{"f211aba": 2, "3592315": 3, "05ffddf": 4, "3a977b4": 5}[commit]
+	from := map[string]int{"f211aba": 2, "3592315": 3, "05ffddf": 4, "3a977b4": 5, "705c7e0": 6}[commit]
 	for role, level := range installers {
 		d := owned(t)
 		d.admin = d.as(role).conn
@@ -175,7 +175,9 @@ func upgradeInPlace(t *testing.T, commit, released string) {
 			_, err = postgres.Reset(t.Context(), d.admin, fence.Reset{Marks: high, To: 41})
 			wantText(t, hint.Of(err), "fence install")
 		}
-		prunetest.WantTooOld(t, d.prunable(role))
+		if from < 6 {
+			prunetest.WantTooOld(t, d.prunable(role))
+		}
 		const marks = "select json_agg(h order by resource)::text from fence.high_water h"
 		before := d.text(marks)
 
