@@ -11,9 +11,6 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// withdrawTimeout limits how long a cancelled Acquire tries to leave the queue.
-const withdrawTimeout = 3 * time.Second
-
 // Grant is a lease and its holder's deadline.
 type Grant struct {
 	lease.Lease
@@ -29,7 +26,11 @@ type Grant struct {
 //
 // The error is [lease.ErrLeaseHeld] if a resource is unavailable. If the lease ends before the response arrives,
 // Acquire queues again for the rest of r.Wait; without a wait, or with r.Key, the error is [lease.ErrLeaseLost].
-// If ctx ends during a wait, Acquire leaves the queue before it returns, which can take 3 s when no node responds.
+//
+// If ctx ends first, Acquire withdraws the request before it returns: it leaves the queue, or releases a grant that
+// was in flight. That can take 3 s when no node responds. Without a wait, Acquire does not outlast the deadline of ctx,
+// but finishes the withdrawal in the background; and it withdraws nothing with r.Key or Config.OneAttempt, where the
+// caller resolves an unknown outcome.
 func (c *Client) Acquire(ctx context.Context, r lease.AcquireRequest) (Grant, error) {
 	if r.Seal != nil {
 		return Grant{}, errSealNeedsHold()
@@ -114,7 +115,8 @@ func (c *Client) acquireAlone(ctx context.Context, r lease.AcquireRequest) (time
 	if r.Wait > 0 && r.Key.Text == "" && !c.config.OneAttempt { // await can queue again
 		place = new(queuePlace)
 	}
-	if r.Key.Text == "" && (r.Wait > 0 || !c.config.OneAttempt) {
+	ownKey := r.Key.Text == "" && (r.Wait > 0 || !c.config.OneAttempt)
+	if ownKey {
 		r.Key.Text = rand.Text()
 	}
 	if r.Wait > 0 {
@@ -128,6 +130,9 @@ func (c *Client) acquireAlone(ctx context.Context, r lease.AcquireRequest) (time
 		cleanup, cancel := context.WithTimeout(forCleanup(ctx), withdrawTimeout)
 		defer cancel()
 		return timed[lease.Lease]{}, withContext(ctx, c.withdraw(cleanup, r))
+	}
+	if ownKey && ctx.Err() != nil && errors.Is(err, lease.ErrOutcomeUnknown) {
+		return timed[lease.Lease]{}, withdrawByDeadline(ctx, func(ctx context.Context) error { return c.withdraw(ctx, r) })
 	}
 	if errors.Is(err, lease.ErrLeaseHeld) && limit.left() > waitSlack && !c.config.OneAttempt {
 		// The waiter was dropped, and a later attempt may have queued it again.
@@ -189,34 +194,6 @@ func (c *Client) sendAcquire(
 		got.value, failed = attempt(ctx, c, base, req, decode)
 		return got, failed
 	})
-}
-
-// withdraw undoes an acquire that may have been applied. Repeating it without a wait removes it from the queue, or
-// reveals a grant to release. The result is the acquire's final error, which is outcome-unknown if withdraw failed.
-func (c *Client) withdraw(ctx context.Context, r lease.AcquireRequest) error {
-	r.Wait = 0
-	got, err := c.sendAcquire(ctx, r, nil, true)
-	if err == nil {
-		err = c.Release(ctx, lease.ReleaseRequest{Resource: got.value.Resource, Token: got.value.Token})
-	}
-	if err == nil {
-		return &lease.Error{
-			Code: lease.CodeLeaseLost, Reason: lease.ReasonReleased, Detail: "released because the wait was cancelled",
-		}
-	}
-	if refusal, ok := errors.AsType[*lease.Error](err); ok && decidedByState[refusal.Code] {
-		return refusal
-	}
-	return &lease.Error{
-		Code: lease.CodeOutcomeUnknown, Applied: lease.AppliedUnknown, Detail: "cannot leave the queue: " + err.Error(),
-	}
-}
-
-// discard releases a lease that no caller will receive. If that fails, the lease expires.
-func (c *Client) discard(l lease.Lease) {
-	ctx, cancel := context.WithTimeout(forCleanup(context.Background()), withdrawTimeout)
-	defer cancel()
-	_ = c.Release(ctx, lease.ReleaseRequest{Resource: l.Resource, Token: l.Token})
 }
 
 // isLost reports whether err proves that a lease or session no longer exists.

@@ -64,7 +64,6 @@ type call struct {
 	operation lease.Operation
 	encoded   []byte
 	left      atomic.Bool // the caller will not read the result
-	orphaned  atomic.Bool // an attempt began after that
 
 	// Either value and sent, or err.
 	value *lease.OperationResult
@@ -129,6 +128,11 @@ func (c *Client) submit(ctx context.Context, q *batcher, o lease.Operation, alon
 			q.leave(b, one)
 			return got, err
 		case <-ctx.Done():
+			if o.Acquire != nil && q.isSealed(b) {
+				return result{}, withdrawByDeadline(ctx, func(ctx context.Context) error {
+					return c.withdrawBatched(ctx, q, b, one)
+				})
+			}
 			return result{}, withContext(ctx, q.leave(b, one))
 		}
 	}
@@ -205,6 +209,12 @@ func (q *batcher) leave(b *batch, one *call) *lease.Error {
 		return batchRequest.inDoubt("no response").err
 	}
 	return notApplied("request not sent").err
+}
+
+func (q *batcher) isSealed(b *batch) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return b.sealed
 }
 
 // run sends a batch when its turn comes.

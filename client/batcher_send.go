@@ -65,11 +65,6 @@ func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 	var firstBlocked atomic.Bool
 	got, err := retry(ctx, c, r, func(ctx context.Context, base string) (timed[[]lease.OperationResult], *failure) {
 		first := attempts.Add(1) == 1
-		for _, one := range calls {
-			if one.left.Load() {
-				one.orphaned.Store(true)
-			}
-		}
 		sent := c.clock.now()
 		results, failed := attempt(ctx, c, base, r, decodeResults(operations))
 		switch {
@@ -97,8 +92,8 @@ func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 	}
 	for i, one := range calls {
 		switch refusal := got.value[i].Err; {
-		case refusal == nil && one.operation.Acquire != nil && one.orphaned.Load():
-			go c.discard(got.value[i].Lease) // it was sent again, with its batch, after its caller had given up
+		case refusal == nil && one.operation.Acquire != nil && one.left.Load():
+			go c.discard(got.value[i].Lease) // the response came too late for withdrawBatched
 		case refusal == nil:
 			one.value, one.sent = &got.value[i], got.sent
 		case retried && !settles(refusal, r, -c.clock.until(began)):

@@ -298,26 +298,25 @@ func TestOnlyWaitingCallersPaceABatch(t *testing.T) {
 	}
 }
 
-func TestAcquireResentWithoutItsCallerIsReleased(t *testing.T) {
-	for name, test := range map[string]struct {
-		steps    []step
-		releases int
-	}{
-		"resent":    {[]step{after(50*time.Millisecond, cut), each(granted), released}, 1},
-		"sent once": {[]step{after(50*time.Millisecond, each(granted))}, 0},
+func TestBatchedGrantWithoutItsCallerIsReleased(t *testing.T) {
+	for name, batch := range map[string]func() step{
+		"sent once": func() step { return after(50*time.Millisecond, each(granted)) },
+		"resent":    func() step { return new(script).then(after(50*time.Millisecond, cut), each(granted)).RoundTrip },
+		"too late for the withdrawal": func() step {
+			return new(script).then(after(3500*time.Millisecond, each(granted)), hang).RoundTrip
+		},
 	} {
 		bubble(t, name, func(t *testing.T) {
-			s := new(script).then(test.steps...)
+			s := new(script).then(byRoute(batch(), released))
 			c := batching(t, s, client.Config{})
 			impatient, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 			defer cancel()
 			go func() { wantError(t, calls["acquire"](impatient, c), lease.ErrOutcomeUnknown) }()
 			wantError(t, calls["acquire"](t.Context(), c), nil)
 			time.Sleep(time.Second) // longer than the release can be queued
-			if got := s.count("DELETE"); got != test.releases {
-				t.Errorf("%d releases, want %d", got, test.releases)
+			if got := s.count("DELETE"); got != 1 {
+				t.Errorf("%d releases, want 1", got)
 			}
-			s.wantRequests(t, len(test.steps))
 		})
 	}
 }

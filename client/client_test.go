@@ -347,6 +347,7 @@ func TestCancelledCallReportsItsOutcome(t *testing.T) {
 				if took := time.Since(began); took != 500*time.Millisecond {
 					t.Errorf("took %v after a context of 500ms", took)
 				}
+				time.Sleep(time.Minute) // the withdrawal ends
 			})
 		})
 	}
