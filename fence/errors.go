@@ -20,8 +20,8 @@ var (
 	ErrFenced = errors.New("fenced: another holder has taken over")
 	// ErrNoToken means that a write presented no token for its resource. Fix the writer; do not retry.
 	ErrNoToken = errors.New("fencing token required")
-	// ErrBusy means that an older token's transaction is open. Nothing changed; retry with the same token.
-	// A write through a SQL guard returns a *BusyError.
+	// ErrBusy means that another transaction, usually an older token's, blocks the guard. Nothing changed; retry with
+	// the same token. A write through a SQL guard returns a *BusyError.
 	ErrBusy = errors.New("an older write is still in progress")
 	// ErrEvicted means that the database session ended during a guarded transaction. The error is an *EvictedError.
 	ErrEvicted = errors.New("the database session ended during a guarded transaction")
@@ -31,10 +31,16 @@ var (
 type BusyError struct {
 	Resource string // empty if the wait was not for one resource
 	Cause    error  // the driver's error
+	// Own is set by InTx if another call in this process had an open transaction with the same token. Until one of
+	// them commits, a lease's transactions wait for each other, unless the lease was sealed. In SQLite they always do.
+	Own bool
 }
 
 func (e *BusyError) Error() string {
 	text := ErrBusy.Error()
+	if e.Own {
+		text = "another transaction of the same lease is still in progress"
+	}
 	if e.Resource != "" {
 		text += " on " + e.Resource
 	}
@@ -111,6 +117,7 @@ const (
 	stateNoClaim  = "TF002"
 	stateConflict = "TF003"
 
+	stateReadOnly      = "25006"
 	stateLockTimeout   = "55P03"
 	stateSerialization = "40001"
 	stateDeadlock      = "40P01"

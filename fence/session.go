@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/fence/internal/claim"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -37,11 +38,15 @@ func disconnected(err error) bool {
 		errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, new(*net.OpError)) || errors.As(err, &unsent)
 }
 
-// commitError classifies the error of a commit that may have been sent.
+// commitError classifies the error of a commit. Only pgx says whether it sent one.
 func commitError(err error) error {
+	var pgx interface{ SafeToRetry() bool }
+	unsent := errors.As(err, &pgx) && pgx.SafeToRetry()
 	switch {
 	case disconnected(err):
-		return sessionEnded{err, true}
+		return sessionEnded{err, !unsent}
+	case unsent:
+		return err
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded),
 		strings.HasPrefix(readDriverError(err).state, "57P"): // the server is shutting down
 		return inDoubt(err)
@@ -60,8 +65,10 @@ func diagnose[T Tx](ctx context.Context, tokens []Token, begin func(context.Cont
 	defer cancel()
 	tx, err := begin(ctx)
 	if err == nil {
-		err = enter(ctx, tx, tokens, true)
+		var claims claim.Set
+		err = enter(ctx, tx, &claims, tokens, true)
 		tx.Rollback(ctx)
+		claims.End()
 	}
 	evicted := &EvictedError{Resource: tokens[0].Resource, Token: tokens[0].Number, InDoubt: e.committing, Cause: e.error}
 	var stale *StaleTokenError

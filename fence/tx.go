@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence/internal/cancel"
+	"github.com/highwater/highwater/fence/internal/claim"
 )
 
 // Tx is one transaction of a PostgreSQL driver.
@@ -59,8 +60,10 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 	if err != nil {
 		return err
 	}
+	var claims claim.Set
+	defer claims.End()
 	defer rollback(ctx, tx)
-	if err := enter(ctx, tx, tokens, fn == nil); err != nil {
+	if err := enter(ctx, tx, &claims, tokens, fn == nil); err != nil {
 		return err
 	}
 	if fn != nil {
@@ -86,18 +89,24 @@ func rollback(ctx context.Context, tx Tx) error {
 }
 
 // enter presents the tokens. readCommitted overrides the isolation level that the transaction began with.
-func enter(ctx context.Context, tx Tx, tokens []Token, readCommitted bool) error {
+func enter(ctx context.Context, tx Tx, claims *claim.Set, tokens []Token, readCommitted bool) error {
 	if readCommitted {
 		if err := tx.Exec(ctx, "set transaction isolation level read committed"); err != nil {
 			return err
 		}
 	}
 	for _, t := range tokens {
-		err := tx.Exec(ctx, "select fence.enter($1, $2, $3)", t.Resource, t.Number, t.Holder)
-		if readDriverError(err).state == stateLockTimeout {
+		own, err := claims.Present(claim.Token(t), func() error {
+			return tx.Exec(ctx, "select fence.enter($1, $2, $3)", t.Resource, t.Number, t.Holder)
+		})
+		switch state := readDriverError(err).state; {
+		case state == stateLockTimeout && own:
+			return &BusyError{Resource: t.Resource, Cause: claim.Unsealed(err), Own: true}
+		case state == stateLockTimeout:
 			return &BusyError{Resource: t.Resource, Cause: err}
-		}
-		if err != nil {
+		case state == stateReadOnly:
+			return claim.ReadOnly(err)
+		case err != nil:
 			return err
 		}
 	}
@@ -112,7 +121,8 @@ func Seal(ctx context.Context, db *sql.DB) error {
 	}))
 }
 
-// InTx runs fn in a PostgreSQL transaction with the tokens of ctx, and commits. options may be nil. Errors pass
+// InTx runs fn in a PostgreSQL transaction with the tokens of ctx, and commits. options may be nil, and cannot be
+// read-only, because presenting a token locks its mark. Errors pass
 // through [Check]; without a token, the error is [ErrNoToken]. After a serialization failure (40001) or a
 // deadlock (40P01), fn runs again in a new transaction, so it must be safe to repeat. A rejected token is never
 // retried. fn must not commit or roll back the transaction itself.

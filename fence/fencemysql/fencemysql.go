@@ -18,13 +18,15 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/cancel"
+	"github.com/highwater/highwater/fence/internal/claim"
 	"github.com/highwater/highwater/fence/internal/writer"
 )
 
 // attempts bounds how often a transaction is run after a deadlock or an outdated snapshot.
 const attempts = 10
 
-// InTx presents every token of ctx, runs fn and commits, in one transaction; options may be nil. Tokens are
+// InTx presents every token of ctx, runs fn and commits, in one transaction. options may be nil, and cannot be
+// read-only, because presenting a token locks its mark. Tokens are
 // presented in byte order of their resources, to avoid deadlocks. Errors pass through [Translate]. If ctx has no
 // token, InTx returns fence.ErrNoToken.
 //
@@ -68,6 +70,8 @@ func once[T fence.SQLTx](
 	if err != nil {
 		return err
 	}
+	var claims claim.Set
+	defer claims.End()
 	// An ORM runs its rollback hooks even if the transaction has ended.
 	committed, rollback := false, sync.OnceValue(tx.Rollback)
 	defer func() {
@@ -75,7 +79,7 @@ func once[T fence.SQLTx](
 			rollback()
 		}
 	}()
-	if err := enter(ctx, tx, tokens); err != nil {
+	if err := enter(ctx, tx, &claims, tokens); err != nil {
 		return err
 	}
 	if err = fn(tx); err == nil {
@@ -141,17 +145,28 @@ func Guard(db *sql.DB) fence.Sealer {
 // If an older token's transaction is still open after 2 seconds, Enter ends its session, provided that the account
 // may. Otherwise it returns a *fence.BusyError after the guard's lock timeout.
 func Enter(ctx context.Context, tx *sql.Tx, tokens ...fence.Token) error {
-	return enter(ctx, tx, tokens)
+	var claims claim.Set
+	defer claims.End() // only the caller knows when the transaction ends
+	return enter(ctx, tx, &claims, tokens)
 }
 
-func enter(ctx context.Context, tx fence.SQLTx, tokens []fence.Token) error {
+func enter(ctx context.Context, tx fence.SQLTx, claims *claim.Set, tokens []fence.Token) error {
 	for _, t := range tokens {
 		if err := writer.Check(t); err != nil {
 			return err
 		}
-		err := present(ctx, tx, "take_over", t)
-		if n := errorNumber(err); n == errNoProcedure || n == errNoExecute { // a guard before version 3
-			err = present(ctx, tx, "enter", t)
+		own, err := claims.Present(claim.Token(t), func() error {
+			err := present(ctx, tx, "take_over", t)
+			if n := errorNumber(err); n == errNoProcedure || n == errNoExecute { // a guard before version 3
+				return present(ctx, tx, "enter", t)
+			}
+			return err
+		})
+		if busy, ok := errors.AsType[*fence.BusyError](err); ok && own {
+			busy.Own, busy.Cause = true, claim.Unsealed(busy.Cause)
+		}
+		if errorNumber(err) == errReadOnly {
+			return claim.ReadOnly(err)
 		}
 		if err != nil {
 			return err
@@ -196,6 +211,7 @@ const (
 	errNoProcedure = 1305
 	errInterrupted = 1317
 	errNoExecute   = 1370
+	errReadOnly    = 1792
 	errKilled      = 1927
 )
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/cancel"
+	"github.com/highwater/highwater/fence/internal/claim"
 )
 
 // inTransaction reports whether db is a single connection with an open transaction. BEGIN would only cause a warning
@@ -46,7 +47,10 @@ func inSavepoint(ctx context.Context, db DB, options pgx.TxOptions, fn func(pgx.
 	}()
 	err = pgx.BeginFunc(ctx, outer, func(tx pgx.Tx) error {
 		for _, t := range tokens {
-			if _, err := tx.Exec(ctx, "select fence.enter($1, $2, $3)", t.Resource, t.Number, t.Holder); err != nil {
+			_, err := tx.Exec(ctx, "select fence.enter($1, $2, $3)", t.Resource, t.Number, t.Holder)
+			if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && refusal.Code == "25006" {
+				return claim.ReadOnly(err)
+			} else if err != nil {
 				return err
 			}
 		}

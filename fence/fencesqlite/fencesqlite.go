@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/cancel"
+	"github.com/highwater/highwater/fence/internal/claim"
 	"github.com/highwater/highwater/fence/internal/writer"
 )
 
@@ -47,18 +48,20 @@ func inTx(ctx context.Context, db *sql.DB, tokens []fence.Token, fn func(*sql.Tx
 		return err
 	}
 	defer conn.Close()
-	if _, err := conn.ExecContext(ctx, Settings); err != nil {
-		return err
+	var tx *sql.Tx
+	var claims claim.Set
+	defer claims.End()
+	own, err := claims.Present(claim.Token(tokens[0]), func() (err error) {
+		tx, err = begin(ctx, conn, tokens)
+		return Translate(err)
+	})
+	if busy, ok := errors.AsType[*fence.BusyError](err); ok && own {
+		busy.Own, busy.Cause = true, fmt.Errorf("SQLite runs one writing transaction at a time: %w", busy.Cause)
 	}
-	// The claim is the first statement and a write, so it takes the write lock, as BEGIN IMMEDIATE would.
-	tx, err := conn.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
 	defer tx.Rollback()
-	if err := Enter(ctx, tx, tokens...); err != nil {
-		return err
-	}
 	if err := fn(tx); err != nil {
 		return err
 	}
@@ -66,6 +69,23 @@ func inTx(ctx context.Context, db *sql.DB, tokens []fence.Token, fn func(*sql.Tx
 		return err
 	}
 	return tx.Commit()
+}
+
+// begin returns a transaction in which the guard has admitted the tokens.
+func begin(ctx context.Context, conn *sql.Conn, tokens []fence.Token) (*sql.Tx, error) {
+	if _, err := conn.ExecContext(ctx, Settings); err != nil {
+		return nil, err
+	}
+	// The claim is the first statement and a write, so it takes the write lock, as BEGIN IMMEDIATE would.
+	tx, err := conn.BeginTx(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	if err := Enter(ctx, tx, tokens...); err != nil {
+		tx.Rollback()
+		return nil, err
+	}
+	return tx, nil
 }
 
 // Seal presents the tokens of ctx and writes nothing else. From then on, older tokens are rejected.

@@ -6,6 +6,8 @@ import (
 	"io"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/lease"
 )
@@ -24,8 +26,9 @@ func TestEvictedHolderIsFenced(t *testing.T) {
 			return set(older, 41)(tx)
 		})
 		var evicted *fence.EvictedError
+		sent := committing && !pgconn.SafeToRetry(err) // a Unix socket refuses the write once the session has exited
 		if !errors.As(err, &evicted) || evicted.Resource != "invoices/B-1042" || !errors.Is(err, fence.ErrFenced) ||
-			errors.Is(err, lease.ErrOutcomeUnknown) != committing || older.Err() == nil {
+			errors.Is(err, lease.ErrOutcomeUnknown) != sent || older.Err() == nil {
 			t.Errorf("committing %v: %v, context %v", committing, err, older.Err())
 		}
 		if n := amount(t, "B-1042"); n != 42 {

@@ -81,3 +81,18 @@ func TestTranslateWrapsOnlyTheGuardsErrors(t *testing.T) {
 		}
 	}
 }
+
+func TestParallelTransactionOfTheSameLeaseIsNoOlderWrite(t *testing.T) {
+	db := guarded(t)
+	db.SetMaxOpenConns(2)
+	ctx := fence.WithToken(t.Context(), fence.Token{Resource: "invoices/B-1042", Number: 41})
+	err := fencesqlite.InTx(ctx, db, func(*sql.Tx) error {
+		if _, err := db.Exec("PRAGMA busy_timeout = 1"); err != nil {
+			t.Fatal(err)
+		}
+		return fencesqlite.InTx(ctx, db, func(*sql.Tx) error { return nil })
+	})
+	if busy, ok := errors.AsType[*fence.BusyError](err); !ok || !busy.Own {
+		t.Errorf("InTx beside a transaction of its own lease returned %v, want a BusyError with Own", err)
+	}
+}

@@ -1,0 +1,67 @@
+// Package claim explains why a SQL guard did not admit a token, where the guard cannot. It cannot see a mark that
+// another transaction has not committed, so only the writer can tell that it is waiting for itself.
+package claim
+
+import (
+	"fmt"
+	"sync"
+)
+
+// Token is fence.Token, whose package imports this one.
+type Token struct {
+	Resource string
+	Number   int64
+	Holder   string
+}
+
+var (
+	mu   sync.Mutex
+	open = map[Token]int{} // this process's open transactions with each token
+)
+
+// Set records the tokens that a guard has admitted in one transaction. Its zero value is ready to use.
+type Set struct{ tokens []Token }
+
+// Present calls present for t, and records t if that succeeds. Otherwise, own reports whether another transaction was
+// open with t when the call began or ended.
+func (s *Set) Present(t Token, present func() error) (own bool, err error) {
+	own = add(t, 0) > 0
+	if err := present(); err != nil {
+		return own || add(t, 0) > 0, err
+	}
+	add(t, 1)
+	s.tokens = append(s.tokens, t)
+	return false, nil
+}
+
+// End forgets the tokens. Call it once the transaction has ended.
+func (s *Set) End() {
+	for _, t := range s.tokens {
+		add(t, -1)
+	}
+	s.tokens = nil
+}
+
+// add changes the count of t, and returns it.
+func add(t Token, delta int) int {
+	mu.Lock()
+	defer mu.Unlock()
+	n := open[t] + delta
+	if n == 0 {
+		delete(open, t)
+	} else {
+		open[t] = n
+	}
+	return n
+}
+
+// Unsealed adds the remedy to the driver's error of a claim that waited for the same lease's transaction.
+func Unsealed(cause error) error {
+	return fmt.Errorf("seal the lease before you run its transactions in parallel: %w", cause)
+}
+
+// ReadOnly adds the reason to the driver's error of a claim in a read-only transaction.
+func ReadOnly(cause error) error {
+	return fmt.Errorf("a fenced transaction cannot be read-only or on a replica, because presenting a token locks its "+
+		"mark; to only read, seal the lease and use an ordinary transaction on the primary: %w", cause)
+}
