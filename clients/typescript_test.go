@@ -15,6 +15,8 @@ import (
 
 const nodeTools = "/var/cache/highwater/node" // see typescript/scripts/install
 
+const typeScriptPage = "../docs/develop/typescript-client.md"
+
 // nodeJS is what tests run as "node". HIGHWATER_TEST_NODE is newest, lts or oldest.
 var nodeJS = filepath.Join(nodeTools, cmp.Or(os.Getenv("HIGHWATER_TEST_NODE"), "newest"), "only-node/node")
 
@@ -40,18 +42,19 @@ func TestTypeScriptHoldsLeasesAndFencesWrites(t *testing.T) {
 	node := startCluster(t, 1).via(0)
 	for _, file := range []string{
 		"client", "retries", "overload", "events", "tls", "waits", "network", "testing", "postgres", "counter",
+		"copies", "patterns",
 	} {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
 			script := nodeScript(t, file+".test.js")
 			env := []string{node}
-			if file == "counter" {
+			if file == "counter" || file == "copies" {
 				env = append(env, guardedPostgres(t))
 			} else if file == "postgres" {
 				setting := guardedPostgres(t)
 				env = append(env, setting, "PGBOUNCER_URL="+pooled(t, strings.TrimPrefix(setting, "POSTGRES_URL=")))
 			}
-			run(t, env, "node", "--expose-gc", script)
+			run(t, env, "node", "--expose-gc", script, typeScriptPage)
 		})
 	}
 }
@@ -62,7 +65,7 @@ func TestTypeScriptLibraries(t *testing.T) {
 	socket := startMariaDB(t, "CREATE DATABASE shop; USE shop; "+payments)
 	guardPayments(t, "mysql://root@/shop?socket="+socket)
 	env := []string{guardedPostgres(t), "MYSQL_URL=mysql://root@localhost/shop?socketPath=" + socket}
-	run(t, env, "node", recipes, "../docs/develop/typescript-client.md")
+	run(t, env, "node", recipes, typeScriptPage)
 	run(t, env, "node", nodeScript(t, "mysql.test.js"))
 }
 

@@ -30,9 +30,22 @@ export class Block {
   constructor(private readonly transaction: Transaction, private readonly leases: Lease[]) {}
 
   async run<T>(work: () => T | Promise<T>): Promise<T> {
-    let result: T;
     try {
       await this.transaction.open(this.leases);
+    } catch (error) {
+      throw this.explain(error, await this.transaction.rollback(error));
+    }
+    for (const lease of this.leases) lease.transactions++;
+    try {
+      return await this.finish(work);
+    } finally {
+      for (const lease of this.leases) lease.transactions--;
+    }
+  }
+
+  private async finish<T>(work: () => T | Promise<T>): Promise<T> {
+    let result: T;
+    try {
       result = validate.finished(await work());
       if (this.broken) throw this.broken;
       for (const lease of this.leases) lease.checkHeld();
@@ -54,6 +67,8 @@ export class Block {
     if (outcome === "aborted") {
       throw cause ?? new HighwaterError("the transaction was rolled back because a statement failed or ended it");
     }
+    // node-postgres refuses a statement on a closed client without sending it.
+    if (/not queryable/.test(serverError(cause).message)) throw sessionEnded(this.broken ?? cause, this.leases[0]);
     const why = outcome === "elsewhere" ? "transaction ended elsewhere or is still open" : "database session ended";
     throw new OutcomeUnknown(`the outcome of the commit is unknown: the ${why}`, { cause: cause ?? this.broken });
   }

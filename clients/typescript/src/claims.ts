@@ -1,8 +1,10 @@
 // Presents tokens to a guard, and translates its refusals.
 
 import { hex, serverError } from "./drivers.js";
-import { BadRequest, GuardBusy, StaleToken } from "./errors.js";
+import { BadRequest, GuardBusy, HighwaterError, StaleToken } from "./errors.js";
 import { Lease } from "./lease.js";
+
+const SEAL_FIRST = "seal the lease before you run its transactions in parallel";
 
 export interface Queries {
   query(text: string, values?: unknown[]): PromiseLike<unknown>;
@@ -20,10 +22,11 @@ export function inOrder(leases: Lease | readonly Lease[]): Lease[] {
 /** Once the guard accepts a token, its lock keeps the token valid until the transaction ends. */
 export async function claimAll(leases: Lease[], claim: (lease: Lease) => PromiseLike<unknown>): Promise<void> {
   for (const lease of leases) {
+    const parallel = lease.transactions > 0;
     try {
       await claim(lease);
     } catch (cause) {
-      const error = translate(cause, lease);
+      const error = translate(cause, lease, parallel || lease.transactions > 0);
       if (error instanceof StaleToken) lease.end(error);
       throw error;
     }
@@ -43,12 +46,24 @@ export function enterCall({ resource, token, holder }: Lease): string {
   return `fence.enter(${literal(resource)}, ${token}, ${literal(holder)})`;
 }
 
-function translate(cause: unknown, { resource, token }: Lease): unknown {
+/** Explains a driver's error with SQLSTATE 25006, and keeps its code. */
+function readOnly(cause: unknown): Error {
+  const message = "a fenced transaction cannot be read-only or on a replica, because presenting a token locks its " +
+    "mark; to only read, seal the lease and use an ordinary transaction on the primary";
+  return Object.assign(new HighwaterError(message, { cause }), { code: (cause as { code?: unknown }).code ?? "25006" });
+}
+
+/** `parallel` says that the lease had another open transaction, which the guard cannot tell from an older token's. */
+function translate(cause: unknown, { resource, token }: Lease, parallel: boolean): unknown {
   const { state, number, message, hint } = serverError(cause);
   const advice = hint ? `. ${hint}` : "";
   if (state === "55P03" || number === 1205) {
-    return new GuardBusy(`an older token's transaction still blocks ${resource}${advice}`, { resource, cause });
+    const message = parallel
+      ? `another transaction of the same lease still blocks ${resource}; ${SEAL_FIRST}`
+      : `another transaction still blocks ${resource}; if it belongs to the same lease, ${SEAL_FIRST}${advice}`;
+    return new GuardBusy(message, { resource, cause });
   }
+  if (state === "25006") return readOnly(cause);
   if (state !== "TF001" && state !== "TF003") return cause;
   const mark = /fence stale token=\d+ high_water=(\d+)/.exec(message)?.[1];
   const highWater = state === "TF003" ? token : mark ? Number(mark) : undefined;

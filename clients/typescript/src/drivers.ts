@@ -1,5 +1,7 @@
 // What the helpers know of database drivers and ORMs, none of which is a dependency.
 
+import { sharedSet } from "./copies.js";
+
 /** One PostgreSQL connection of node-postgres, or an object that forwards to one. */
 export interface Queryable {
   query(text: string, values?: unknown[]): Promise<{ command?: string; rows: unknown[] }>;
@@ -69,13 +71,12 @@ export function hex(text: string): string {
   return Array.from(new TextEncoder().encode(text), (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-const surviving = new WeakSet<object>();
-
 /**
  * A connection emits an error when its session ends, which ends the process if nothing listens. The listener stays,
  * because an eviction can arrive after the transaction. Statements still reject.
  */
 export function surviveErrors(connection: object): void {
+  const surviving = sharedSet("surviving");
   if (surviving.has(connection)) return;
   surviving.add(connection);
   (connection as Emitter).on?.("error", () => undefined);

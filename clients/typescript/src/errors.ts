@@ -1,3 +1,5 @@
+import { identify } from "./copies.js";
+
 /** An error response of the API. */
 export interface Problem {
   type: string;
@@ -17,6 +19,7 @@ export const PREFIX = "urn:highwater:problem:";
 
 /** The base of all errors of this package. */
 export class HighwaterError extends Error {
+  static { identify(this, "HighwaterError"); }
   /** The API's error code. */
   readonly code: string;
   /** The node's response, if there was one. */
@@ -32,31 +35,37 @@ export class HighwaterError extends Error {
 
 /** An argument or setting is invalid. The message names it. */
 export class BadRequest extends HighwaterError {
+  static { identify(this, "BadRequest"); }
   override readonly code = "bad-request";
 }
 
 /** The API key is missing or unknown. */
 export class Unauthenticated extends HighwaterError {
+  static { identify(this, "Unauthenticated"); }
   override readonly code = "unauthenticated";
 }
 
 /** The API key lacks the permission. */
 export class Forbidden extends HighwaterError {
+  static { identify(this, "Forbidden"); }
   override readonly code = "forbidden";
 }
 
 /** The resource did not become available within the wait. */
 export class LeaseHeld extends HighwaterError {
+  static { identify(this, "LeaseHeld"); }
   override readonly code = "lease-held";
 }
 
 /** The lease has ended or could not be renewed in time. Stop working on the resource. */
 export class LeaseLost extends HighwaterError {
+  static { identify(this, "LeaseLost"); }
   override readonly code: "lease-lost" | "stale-token" = "lease-lost";
 }
 
 /** A guard rejected the token because another holder has taken over. */
 export class StaleToken extends LeaseLost {
+  static { identify(this, "StaleToken"); }
   override readonly code = "stale-token";
   readonly resource?: string;
   readonly token?: number;
@@ -74,8 +83,12 @@ export class StaleToken extends LeaseLost {
   }
 }
 
-/** An older token's transaction blocks the guard and was not ended. Nothing changed; retry with the same lease. */
+/**
+ * Another transaction blocks the guard: an older token's that was not ended, or one of the same unsealed lease. Nothing
+ * changed; retry with the same lease.
+ */
 export class GuardBusy extends HighwaterError {
+  static { identify(this, "GuardBusy"); }
   /** PostgreSQL's SQLSTATE, so that a retry loop written for the driver's error still works. */
   override readonly code = "55P03";
   readonly resource: string;
@@ -91,6 +104,7 @@ export class GuardBusy extends HighwaterError {
  * a new connection gets StaleToken if that was the cause.
  */
 export class Evicted extends HighwaterError {
+  static { identify(this, "Evicted"); }
   /** The code of the driver's error, such as 57P01, or "evicted" if it has none. */
   override readonly code: string;
   /** With several leases, the first by name. */
@@ -107,11 +121,13 @@ export class Evicted extends HighwaterError {
 
 /** The client was closed before or during the call. */
 export class ClientClosed extends HighwaterError {
+  static { identify(this, "ClientClosed"); }
   override readonly code = "closed";
 }
 
 /** The cluster is at a limit. The request was not applied. */
 export class TooBusy extends HighwaterError {
+  static { identify(this, "TooBusy"); }
   override readonly code = "too-busy";
 }
 
@@ -120,11 +136,13 @@ export class TooBusy extends HighwaterError {
  * OutcomeUnknown.
  */
 export class Unavailable extends HighwaterError {
+  static { identify(this, "Unavailable"); }
   override readonly code: "no-leader" | "outcome-unknown" = "no-leader";
 }
 
 /** The request, or the commit of `fenced`, may have been applied. A lease granted this way expires after its TTL. */
 export class OutcomeUnknown extends Unavailable {
+  static { identify(this, "OutcomeUnknown"); }
   override readonly code = "outcome-unknown";
 }
 

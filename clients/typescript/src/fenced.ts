@@ -1,5 +1,6 @@
 import { Block, type Transaction } from "./block.js";
 import { inOrder } from "./claims.js";
+import { sharedSet } from "./copies.js";
 import {
   type Emitter, isMysql, isQueryable, type MysqlConnection, NOT_ONE_CONNECTION, type Queryable, surviveErrors,
 } from "./drivers.js";
@@ -9,7 +10,7 @@ import { MysqlTransaction } from "./mysql.js";
 import { PostgresTransaction } from "./postgres.js";
 import * as validate from "./validate.js";
 
-const inUse = new WeakSet<object>();
+const inUse = (): WeakSet<object> => sharedSet("inUse");
 
 /**
  * Runs `work` in a transaction that presents the leases' tokens. It resolves only if the transaction has committed. If
@@ -27,19 +28,19 @@ export async function fenced<C extends Queryable | MysqlConnection, T>(
   requireUnused(session);
 
   const block = new Block(transaction, all);
-  inUse.add(session);
+  inUse().add(session);
   surviveErrors(session);
   (session as Emitter).on?.("error", block.onError);
   try {
     return await block.run(() => work(connection));
   } finally {
-    inUse.delete(session);
+    inUse().delete(session);
     (session as Emitter).off?.("error", block.onError);
   }
 }
 
 export function requireUnused(session: object): void {
-  if (inUse.has(session)) throw new BadRequest("connection must not be in the transaction of another fenced() call");
+  if (inUse().has(session)) throw new BadRequest("connection must not be in the transaction of another fenced() call");
 }
 
 function identify(connection: unknown): [session: object, Transaction] {

@@ -1,4 +1,5 @@
 import type { Grant } from "./api.js";
+import { identify } from "./copies.js";
 import { HighwaterError, LeaseLost } from "./errors.js";
 import type { Events } from "./events.js";
 
@@ -7,6 +8,8 @@ export const MARGIN = 1 / 8; // of the TTL; covers clock drift and the time to s
 
 /** A lease that is held for the duration of a `withLease` callback. */
 export class Lease {
+  // The helpers of other copies, of any version, use `transactions`, `checkHeld` and `end`. Keep those compatible.
+  static { identify(this, "Lease"); }
   /** For a lease from a pool, the slot's name: POOL/N. */
   readonly resource: string;
   /** The slot's number if the lease was acquired with `limit`, and otherwise undefined. */
@@ -18,6 +21,8 @@ export class Lease {
   grant: Grant;
   /** @internal Is set when the callback receives the lease. */
   events?: Events;
+  /** @internal How many `fenced` blocks have presented the token and are still open. */
+  transactions = 0;
   private late = false;
   // A signal and an error's stack trace are expensive, so neither is created until the holder asks.
   private controller?: AbortController;

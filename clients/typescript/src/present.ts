@@ -10,7 +10,7 @@ type Run = (text: string) => PromiseLike<unknown>;
  *
  * `transaction` has a `query(text, values)` method like node-postgres, or `unsafe(text)` like postgres.js, or is a
  * function that runs one statement without parameters. Rejects with StaleToken if the guard rejects a token, with
- * GuardBusy if an older token's transaction blocks it, and otherwise with LeaseLost if a lease has ended. The caller
+ * GuardBusy if another transaction blocks it, and otherwise with LeaseLost if a lease has ended. The caller
  * must then roll back.
  */
 export async function present(

@@ -323,3 +323,39 @@ scenario("a seal that gets its connection too late returns it unused", async (s)
   await pool.end();
   await fenced(s.db, s.lease, () => {}); // the older token is still good
 });
+
+scenario("parallel transactions of an unsealed lease are told to seal", async (s) => {
+  await fenced(s.db, s.lease, async () => {
+    const message = /^another transaction of the same lease still blocks .*; seal the lease/;
+    await assert.rejects(fenced(s.admin, s.lease, assert.fail), { name: "GuardBusy", message });
+  });
+  await fenced(s.db, s.lease, () => fenced(s.admin, s.lease, () => s.write(1, s.admin)));
+  await s.expectAmounts(1);
+});
+
+scenario("a read-only transaction is refused with the reason", async (s) => {
+  const refusal = { code: "25006", message: /cannot be read-only/ };
+  await s.db.query("BEGIN READ ONLY");
+  await assert.rejects(present(s.db, s.lease), refusal);
+  await s.db.query("ROLLBACK");
+  await s.db.query("SET default_transaction_read_only = on");
+  await assert.rejects(fenced(s.db, s.lease, assert.fail), refusal);
+});
+
+scenario("a commit that was never sent has no unknown outcome", async (s) => {
+  await assert.rejects(fenced(s.db, s.lease, () => s.write(1).then(() => s.db.end())), /was rolled back/);
+  await s.expectAmounts();
+});
+
+scenario("a transaction that outlives its lease commits, or fails because it was evicted", async (s) => {
+  const begin = async (amount) => {
+    await s.db.query("BEGIN");
+    await new TestClient().withLease(s.resource, {}, (lease) => present(s.db, lease).then(() => s.write(amount)));
+  };
+  await begin(1);
+  await s.db.query("COMMIT");
+  await begin(2);
+  await fenced(s.admin, kit.takeOver(s.resource), () => s.write(3, s.admin));
+  await assert.rejects(s.db.query("COMMIT"));
+  await s.expectAmounts(1, 3);
+});

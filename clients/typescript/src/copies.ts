@@ -1,0 +1,20 @@
+// A process can have several copies of this package: bundlers such as Next.js's put one in each bundle. The copies
+// recognize each other's objects by registered symbols, which a minifier cannot rename either.
+
+/** Gives a class a fixed name, and makes `instanceof` true for instances of the same class from any copy. */
+export function identify(type: { prototype: object }, name: string): void {
+  const mark = Symbol.for(`highwater.${name}`);
+  Object.defineProperty(type.prototype, mark, { value: true });
+  Object.defineProperty(type, "name", { value: name });
+  Object.defineProperty(type, Symbol.hasInstance, {
+    value(this: object, value: unknown): boolean {
+      // An application's subclass inherits this method, but exists only once.
+      return this === type ? mark in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
+    },
+  });
+}
+
+/** Returns a set that all copies share. */
+export function sharedSet(name: string): WeakSet<object> {
+  return (globalThis as Record<symbol, WeakSet<object> | undefined>)[Symbol.for(`highwater.${name}`)] ??= new WeakSet();
+}

@@ -1,0 +1,61 @@
+// Runs the recipes for elections and for two leases, from the page that the argument names, on a real cluster.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { once } from "node:events";
+import { readFileSync, writeFileSync } from "node:fs";
+import test from "node:test";
+import { Client } from "highwater";
+
+const blocks = [...readFileSync(process.argv[2], "utf8").matchAll(/```ts\n(.*?)```/gs)].map((match) => match[1]);
+const file = new URL("recipe-patterns.js", import.meta.url);
+writeFileSync(file, blocks.filter((block) => block.includes("export async function")).join(""));
+const { campaign, findLeader, withBoth } = await import(file);
+const newClient = () => new Client({ timeoutMs: 60000 });
+
+test("one candidate leads at a time, and the others can find it", async () => {
+  const observer = newClient(), terms = new EventTarget(), candidates = new Map();
+  const nextLeader = async () => (await once(terms, "leads"))[0].address;
+  assert.equal(await findLeader(observer), undefined);
+  let elected = nextLeader();
+  for (const address of ["a:80", "b:80"]) {
+    const stop = new AbortController();
+    const running = campaign(newClient(), address, stop.signal, async (lease) => {
+      terms.dispatchEvent(Object.assign(new Event("leads"), { address }));
+      await once(lease.signal, "abort");
+    });
+    candidates.set(address, () => (stop.abort(), running));
+  }
+  const first = await elected;
+  assert.equal(await findLeader(observer), first);
+
+  const queue = `${process.env.HIGHWATER_ENDPOINTS}/v1/queues/leaders/scheduler`;
+  while (!(await (await fetch(queue)).json()).waiters.length);
+  elected = nextLeader();
+  execFileSync("highwater", ["revoke", "leaders/scheduler"], { stdio: "pipe" });
+  const second = await elected;
+  assert.notEqual(second, first);
+  assert.equal(await findLeader(observer), second);
+
+  elected = nextLeader();
+  await candidates.get(second)();
+  assert.equal(await elected, first, "a deposed leader campaigns again");
+  await candidates.get(first)();
+  assert.equal(await findLeader(observer), undefined);
+});
+
+test("transfers in opposite directions neither deadlock nor overlap", async () => {
+  let active = 0;
+  const transfers = [["accounts/7", "accounts/9"], ["accounts/9", "accounts/7"], ["accounts/7", "accounts/7"]];
+  await Promise.all(transfers.map(async (names) => {
+    const client = newClient();
+    for (let round = 0; round < 10; round++) {
+      await withBoth(client, ...names, {}, async (leases) => {
+        assert.equal(++active, 1);
+        assert.deepEqual(leases.map((lease) => lease.resource), [...new Set(names)].sort());
+        await client.get(names[0]);
+        active--;
+      });
+    }
+  }));
+});
