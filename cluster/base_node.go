@@ -62,13 +62,12 @@ func (n *baseLayer) members() member.List { return member.Of(n.raft.Load()) }
 
 const surveyTimeout = 2 * time.Second
 
-// survey queries the other members now, and returns the statuses of those in the list that respond, by node ID.
+// survey queries the other members in the list now, and returns the statuses of those that respond, by node ID.
 func (n *baseLayer) survey(members member.List) map[string]peer.Status {
-	asked := time.Now()
-	if len(members) > 1 {
-		n.peers.PollWithin(n.ctx, min(n.pollTimeout(), surveyTimeout))
+	if len(members) < 2 {
+		return nil
 	}
-	return n.peers.AllSince(members, asked)
+	return n.peers.Survey(n.ctx, members, min(n.pollTimeout(), surveyTimeout))
 }
 
 // offlineMachine returns a state machine that belongs to no running node.

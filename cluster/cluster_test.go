@@ -343,6 +343,15 @@ func (c *testCluster) follower() *Node {
 	return follows
 }
 
+// transfer moves leadership as an operator does.
+func (c *testCluster) transfer(to string) {
+	c.Helper()
+	if err := c.leader().MoveLeader(c.context(), to); err != nil {
+		c.Fatalf("MoveLeader(%q): %v", to, err)
+	}
+	c.waitReady(c.names...)
+}
+
 func (c *testCluster) waitReady(names ...string) {
 	c.Helper()
 	for _, name := range names {

@@ -71,7 +71,7 @@ func (s *search) quorumServes() bool {
 	if s.AutoFloor || s.has("restore") { // a restore raises a small floor to the automatic one
 		limit += 2 * floorTime
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, limit+surveyTimeout)
+	ctx, cancel := context.WithTimeout(s.ctx, limit)
 	defer cancel()
 	granted := make(chan struct{}, len(connected))
 	for _, name := range connected {
@@ -84,13 +84,9 @@ func (s *search) quorumServes() bool {
 			granted <- struct{}{}
 		})
 	}
-	var grace time.Duration
 	for began := time.Now(); s.isQuorum(connected); {
-		if s.awaitsSlowElection(connected) {
-			grace = surveyTimeout
-		}
-		if ctx.Err() != nil || time.Since(began) >= limit+grace {
-			s.violate("liveness", "the quorum %v granted nothing for %v%s", connected, limit+grace, s.describe())
+		if ctx.Err() != nil {
+			s.violate("liveness", "the quorum %v granted nothing for %v%s", connected, limit, s.describe())
 			return false
 		}
 		select {
@@ -103,15 +99,6 @@ func (s *search) quorumServes() bool {
 	}
 	s.note("%v are not a quorum", connected)
 	return true
-}
-
-// awaitsSlowElection reports whether a stalled write makes one of the nodes give an election so much of serveWithin
-// that no time is left for the next one. After a restart, that begins with a survey, which waits for silent nodes.
-func (s *search) awaitsSlowElection(names []string) bool {
-	return slices.ContainsFunc(s.running(), func(n *Node) bool {
-		return slices.Contains(names, n.cfg.NodeID) && n.raft.Load() != nil &&
-			n.transport.ElectionTimeout() > serveWithin-surveyTimeout
-	})
 }
 
 // silence stops a node from being heard, unless a fault has done so already.

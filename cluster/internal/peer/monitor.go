@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"sync"
@@ -27,8 +28,9 @@ type Monitor struct {
 	network *Network
 	members func() member.List
 
-	mu      sync.Mutex
-	reports map[string]report // by node ID
+	mu       sync.Mutex
+	reports  map[string]report  // by node ID
+	contacts map[string]contact // by node ID
 }
 
 type report struct {
@@ -38,7 +40,7 @@ type report struct {
 
 // NewMonitor returns a Monitor. members returns the latest configuration, including this node.
 func NewMonitor(n *Network, members func() member.List) *Monitor {
-	return &Monitor{network: n, members: members, reports: make(map[string]report)}
+	return &Monitor{network: n, members: members, reports: map[string]report{}, contacts: map[string]contact{}}
 }
 
 // Run polls until ctx is done.
@@ -59,11 +61,8 @@ func (p *Monitor) Run(ctx context.Context) {
 
 // Poll queries all members concurrently and reports whether those that responded are healthy. The others keep
 // their previous Status.
-func (p *Monitor) Poll(ctx context.Context) bool { return p.PollWithin(ctx, PollInterval) }
-
-// PollWithin is Poll with another timeout.
-func (p *Monitor) PollWithin(ctx context.Context, timeout time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+func (p *Monitor) Poll(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, PollInterval)
 	defer cancel()
 	others := p.members().Without(p.network.cfg.Identity().NodeID)
 	asked := time.Now()
@@ -71,18 +70,7 @@ func (p *Monitor) PollWithin(ctx context.Context, timeout time.Duration) bool {
 	var unhealthy atomic.Bool
 	for _, m := range others {
 		wg.Go(func() {
-			status, err := p.network.StatusOf(ctx, m.ServerID(), m.ClusterAddr)
-			if err != nil && ctx.Err() != nil {
-				return
-			} else if err != nil {
-				found, err := p.network.Status(ctx, m.ClusterAddr)
-				if err != nil {
-					return
-				}
-				status = p.mismatch(m, found)
-			}
-			p.record(m, report{status, asked})
-			if !status.Healthy {
+			if status, ok := p.query(ctx, m, asked); ok && !status.Healthy {
 				unhealthy.Store(true)
 			}
 		})
@@ -90,11 +78,31 @@ func (p *Monitor) PollWithin(ctx context.Context, timeout time.Duration) bool {
 	wg.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.reports, func(id string, _ report) bool {
+	left := func(id string) bool {
 		_, stays := others.Find(id)
 		return !stays
-	})
+	}
+	maps.DeleteFunc(p.reports, func(id string, _ report) bool { return left(id) })
+	maps.DeleteFunc(p.contacts, func(id string, _ contact) bool { return left(id) })
 	return !unhealthy.Load()
+}
+
+// query asks one member for its Status, and records the result. ok is false if nothing responds at its address.
+func (p *Monitor) query(ctx context.Context, m member.Member, asked time.Time) (status Status, ok bool) {
+	status, err := p.network.StatusOf(ctx, m.ServerID(), m.ClusterAddr)
+	if err != nil && ctx.Err() == nil {
+		if status, err = p.network.Status(ctx, m.ClusterAddr); err == nil {
+			status = p.mismatch(m, status)
+		}
+	}
+	if err == nil {
+		p.noteOutcome(m, asked, outcome{responded: true, run: status.Run})
+		p.record(m, report{status, asked})
+	} else if !errors.Is(ctx.Err(), context.Canceled) {
+		deadline, _ := ctx.Deadline() // a connection's deadline can pass just before the context's
+		p.noteOutcome(m, asked, outcome{timedOut: !time.Now().Before(deadline)})
+	}
+	return status, err == nil
 }
 
 // RecordInitial records the response from an address in --initial-cluster, before there are members.

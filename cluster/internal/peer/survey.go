@@ -1,0 +1,96 @@
+package peer
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/cluster/internal/member"
+)
+
+// contact is the outcome of the latest queries of a member.
+type contact struct {
+	outcome
+	since time.Time // all queries since then have had this outcome
+	asked time.Time // when the latest began
+}
+
+// outcome is the result of one query. The zero value is an error other than a timeout.
+type outcome struct {
+	timedOut, responded bool
+	run                 string // of the process that responded
+}
+
+// noteOutcome ignores a query that was overtaken by a later one.
+func (p *Monitor) noteOutcome(m member.Member, asked time.Time, o outcome) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c, known := p.contacts[m.ID]
+	if asked.Before(c.asked) {
+		return
+	}
+	if !known || c.outcome != o {
+		if c.since = time.Now(); o.timedOut {
+			c.since = asked
+		}
+	}
+	c.outcome, c.asked = o, asked
+	p.contacts[m.ID] = c
+}
+
+// Survey queries members now, and returns the statuses of those that respond, by node ID. members includes this node.
+//
+// It waits for a member until that has been silent for timeout while a majority responded. Earlier polls and surveys
+// count toward that time, so a member that is down delays one survey, and not each.
+func (p *Monitor) Survey(ctx context.Context, members member.List, timeout time.Duration) map[string]Status {
+	asked := time.Now()
+	var queries sync.WaitGroup
+	defer queries.Wait()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	pending := members.Without(p.network.cfg.Identity().NodeID)
+	finished := make(chan string, len(pending))
+	for _, m := range pending {
+		queries.Go(func() {
+			p.query(ctx, m, asked)
+			finished <- m.ID
+		})
+	}
+	for len(pending) > 0 {
+		var overdue <-chan time.Time
+		if responded := p.AllSince(members, asked); len(responded) >= len(members)/2 {
+			if since := p.silentSince(pending, responded); since.Before(asked) {
+				overdue = time.After(timeout - time.Since(since))
+			}
+		}
+		select {
+		case id := <-finished:
+			pending = pending.Without(id)
+		case <-overdue:
+			pending = nil
+		}
+	}
+	return p.AllSince(members, asked)
+}
+
+// silentSince returns since when every query of the pending members has timed out, while the same processes responded
+// for the others. That is now, if it does not hold for the latest queries.
+func (p *Monitor) silentSince(pending member.List, responded map[string]Status) (since time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	want := map[string]outcome{}
+	for id, s := range responded {
+		want[id] = outcome{responded: true, run: s.Run}
+	}
+	for _, m := range pending {
+		want[m.ID] = outcome{timedOut: true}
+	}
+	for id, o := range want {
+		if c := p.contacts[id]; c.outcome != o {
+			return time.Now()
+		} else if c.since.After(since) {
+			since = c.since
+		}
+	}
+	return since
+}
