@@ -21,7 +21,6 @@ const doubtMark = "doubtful"
 type restart struct {
 	campaigning atomic.Bool
 	term        atomic.Uint64 // the last one that this node has chosen at random for itself
-	offered     atomic.Uint64 // see markDoubt
 }
 
 // skipFrom adds up to 2^32. Two skips from one term meet once in 2^26 times, and JSON numbers hold millions of skips.
@@ -32,6 +31,9 @@ func skipFrom(term uint64) uint64 {
 func doubts(h raft.RPCHeader) bool { return string(h.Addr) == doubtMark }
 
 // markDoubt marks Raft's response to a candidate, unless this node remembers everything.
+//
+// v0.4.0 and older ignore the mark, and skip no terms. A higher term in the response would make them skip, but v0.4.0
+// counts those terms as failed elections, and abstains for maxElectionTimeout.
 func (t *Transport) markDoubt(response raft.RPCResponse) raft.RPCResponse {
 	if t.Remembers() {
 		return response
@@ -40,10 +42,7 @@ func (t *Transport) markDoubt(response raft.RPCResponse) raft.RPCResponse {
 	case *raft.RequestVoteResponse:
 		resp.Addr = []byte(doubtMark)
 	case *raft.RequestPreVoteResponse:
-		if resp.Addr = []byte(doubtMark); resp.Granted { // v0.4.0 and older ignore the mark, but adopt a higher term
-			t.restart.offered.CompareAndSwap(0, skipFrom(resp.Term))
-			resp.Term = max(resp.Term, t.restart.offered.Load())
-		}
+		resp.Addr = []byte(doubtMark)
 	}
 	return response
 }

@@ -10,16 +10,13 @@ import (
 	"github.com/highwater/highwater/cluster/internal/peer"
 )
 
-// Such a candidate reads no mark, but adopts a higher term and asks again.
-func TestDoubtfulVoterMakesAReleasedCandidateSkipTermsOnce(t *testing.T) {
+// A v0.4.0 candidate would adopt a higher term, and then abstain for seconds.
+func TestDoubtfulPreVoteKeepsTheCandidatesTerm(t *testing.T) {
 	voter := &Transport{Remembers: func() bool { return false }}
-	ask := func(term uint64) uint64 {
-		resp := &raft.RequestPreVoteResponse{Term: term, Granted: true}
-		voter.markDoubt(raft.RPCResponse{Response: resp})
-		return resp.Term
-	}
-	if skipped := ask(3); skipped < 3+member.TermStride || ask(skipped+1) != skipped+1 {
-		t.Errorf("term 3 became %d, and the next one %d", skipped, ask(skipped+1))
+	resp := &raft.RequestPreVoteResponse{Term: 3, Granted: true}
+	voter.markDoubt(raft.RPCResponse{Response: resp})
+	if resp.Term != 3 || !resp.Granted || !doubts(resp.RPCHeader) {
+		t.Errorf("markDoubt gave %+v, want a granted, doubtful pre-vote for term 3", resp)
 	}
 }
 
