@@ -182,6 +182,21 @@ func TestNewConnectionClosesTheOldOne(t *testing.T) {
 	}
 }
 
+// The locator opens such a connection for its handshake.
+func TestConnectionWithoutAFrameReplacesNothing(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := startCluster(t, 3, steady)
+		leader, follower := c.leader(), c.follower()
+		c.mustAcquire(follower, "r", time.Minute)
+		inUse := leader.forwardServer.connection(follower.cfg.NodeID)
+		c.forwarder(follower, leader)
+		time.Sleep(time.Second)
+		if got := leader.forwardServer.connection(follower.cfg.NodeID); got != inUse || got == nil {
+			t.Errorf("after an idle connection, the follower's is %p, want %p as before", got, inUse)
+		}
+	})
+}
+
 // What was not written when a connection broke is not applied; the outcome of the
 // rest is unknown.
 func TestBrokenConnectionReportsWhatWasNotSent(t *testing.T) {

@@ -1,11 +1,12 @@
 package cluster
 
 import (
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
 
-	"github.com/highwater/highwater/fsm"
+	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -15,9 +16,10 @@ const simDay = 24 * time.Hour
 type wallClocks struct {
 	idle         atomic.Int64 // the time that was skipped, as a time.Duration
 	missetAtBoot bool         // see boot
-	// wrong and behind are set if any clock, or a majority that agrees, has been so since the first rollback.
-	wrong, behind atomic.Bool
-	ahead         atomic.Bool // a majority of the clocks has been ahead, or one by too little to notice
+	wasWrong     atomic.Bool  // any clock, at any time
+	// misleadingUntil is when the clocks were last wrong in a way that the nodes cannot detect, on the history's clock.
+	// It is 0 if they never were, and math.MaxInt64 while they are.
+	misleadingUntil atomic.Int64
 }
 
 // trueTime is what a correct wall clock shows.
@@ -60,35 +62,40 @@ func (s *search) setClocks(names []string, by time.Duration) {
 	s.noteClocks()
 }
 
-// noteClocks updates wallClocks after a rollback, or after a clock was set.
+// noteClocks updates wallClocks after a clock was set. Nodes follow the time that a majority has reached, and one clock
+// that is ahead of it by less than the allowed skew.
 func (s *search) noteClocks() {
-	c, agreeing := &s.clocks, map[time.Duration]int{}
+	c := &s.clocks
 	var offsets []time.Duration
-	for _, slot := range s.slots {
-		by := time.Duration(slot.clockError.Load())
-		offsets = append(offsets, by)
-		agreeing[by]++
-		believed := agreeing[by] > s.Nodes/2
-		if by > 0 && by <= time.Minute {
-			c.ahead.Store(true)
-		}
-		if by != 0 && s.rolledBack.Load() != 0 {
-			c.wrong.Store(true)
-			c.behind.CompareAndSwap(false, by < 0 && believed)
-		}
+	for _, name := range s.used() {
+		offsets = append(offsets, time.Duration(s.slot(name).clockError.Load()))
 	}
-	// The floor follows the time that a majority has reached, even if those clocks differ.
 	slices.Sort(offsets)
-	if by := offsets[len(offsets)-1-s.Nodes/2]; by > 0 && by < 180*simDay {
-		c.ahead.Store(true)
+	if slices.ContainsFunc(offsets, func(by time.Duration) bool { return by != 0 }) {
+		c.wasWrong.Store(true)
+	}
+	slightlyAhead := func(by time.Duration) bool { return by > 0 && by <= peer.MaxClockSkew }
+	if len(offsets) > 0 && offsets[(len(offsets)-1)/2] != 0 || slices.ContainsFunc(offsets, slightlyAhead) {
+		c.misleadingUntil.Store(math.MaxInt64)
+	} else {
+		c.misleadingUntil.CompareAndSwap(math.MaxInt64, sinceEpoch())
 	}
 }
 
-// clocksExcuse reports whether restored nodes that begin to serve with a state may repeat tokens. These are the limits
-// that docs/incidents.md lists. With correct clocks there is no excuse, not even a warning.
-func (s *search) clocksExcuse(info fsm.Info) bool {
-	c := &s.clocks
-	return c.ahead.Load() || c.behind.Load() || c.wrong.Load() && info.Unprotected != ""
+// warnsOfClocks reports whether a node says that its tokens are not protected. With correct clocks, that is no excuse.
+func (s *search) warnsOfClocks(p *process) bool {
+	return s.clocks.wasWrong.Load() && p.node.Load().unprotected() != ""
+}
+
+// clocksExcuse reports whether tokens may repeat between the last entry of a lost branch and the first of the next.
+//
+// The lost tokens must have reached the new floor, and the leader of one of the two entries must have warned. The
+// exception is in docs/operate/failures.md: no node can warn while the clocks mislead it, or before it has polled them
+// again.
+func (s *search) clocksExcuse(lost, next *ledgerEntry) bool {
+	until := s.clocks.misleadingUntil.Load()
+	misled := until != 0 && until > lost.acknowledged-int64(peer.RecentContact)
+	return lost.info.LastToken >= next.info.Floor && (lost.warned || next.warned || misled)
 }
 
 // checkWarnings checks that every node warns if a rollback could repeat tokens now. The clocks must be correct.

@@ -45,6 +45,7 @@ type ledgerEntry struct {
 	storedBy     map[string]bool // at any time
 	committed    bool
 	acknowledged int64 // when a serving leader responded with its results, or 0
+	warned       bool  // by that leader; see warnsOfClocks
 
 	appliedBy string       // first; the rest is set with it
 	parent    *ledgerEntry // the entry that was applied before it
@@ -160,6 +161,7 @@ func (l *ledger) checkCommit(e *ledgerEntry) {
 
 // acknowledge checks an entry whose results a serving leader is about to send.
 func (l *ledger) acknowledge(p *process, index uint64) {
+	warned := l.search.warnsOfClocks(p)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s, e := l.search, l.disks[p.name][index]
@@ -167,7 +169,7 @@ func (l *ledger) acknowledge(p *process, index uint64) {
 		return
 	}
 	// A leader can count a response that a node sent before its rollback. That entry is lost with the earlier ones.
-	if e.acknowledged = sinceEpoch(); l.onMajority(e) && !l.durable.includes(e) {
+	if e.acknowledged, e.warned = sinceEpoch(), warned; l.onMajority(e) && !l.durable.includes(e) {
 		if !e.includes(l.durable) {
 			s.violate("lost", "%s serves without entry %d of term %d, which was acknowledged and on a majority of disks",
 				p.name, l.durable.index, l.durable.term)
@@ -187,8 +189,9 @@ func (l *ledger) acknowledge(p *process, index uint64) {
 // lose records that a leader has acknowledged an entry of another branch than the last.
 func (l *ledger) lose(leader *process, e *ledgerEntry) {
 	s, last := l.search, l.latest
-	s.note("%s serves without entry %d of term %d", leader.name, last.index, last.term)
-	l.losses = append(l.losses, loss{last.acknowledged, e.acknowledged, s.clocksExcuse(e.info)})
+	excused := s.clocksExcuse(last, e)
+	s.note("%s serves without entry %d of term %d; tokens may repeat: %v", leader.name, last.index, last.term, excused)
+	l.losses = append(l.losses, loss{last.acknowledged, e.acknowledged, excused})
 	for _, p := range l.reachable {
 		if p.alive() && l.disks[p.name][last.index] == last {
 			s.violate("outvoted", "%s serves without entry %d of term %d, although %s has it and was reachable",
