@@ -279,6 +279,12 @@ func (ms *membership) promote(rounds map[raft.ServerID]int) {
 			delete(rounds, id)
 			continue
 		}
+		if voters := members.Voters(); n.pauseWouldStopGrants(voters, slices.Concat(voters, member.List{m})) != nil {
+			if rounds[id] == promoteRounds {
+				n.logger.Warn("not promoting a paused node, because grants would stop", "node", m.ID, "hint", seePaused)
+			}
+			continue
+		}
 		if err := n.await(n.ctx, n.raft.Load().AddVoter(id, raft.ServerAddress(m.ClusterAddr), index, 0)); err != nil {
 			n.logger.Warn("cannot promote a node to voter", "node", m.ID, "error", err)
 		} else {

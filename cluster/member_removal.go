@@ -97,6 +97,10 @@ func (ms *membership) pollQuorum(ctx context.Context, members member.List, gone 
 		return refuse("removing "+gone.ID+" would leave no quorum; not healthy: "+strings.Join(unfit, ", "),
 			"repair or remove the unhealthy nodes first")
 	}
+	if paused := n.pauseWouldStopGrants(members.Voters(), others, unfit...); paused != nil {
+		return refuse("removing "+gone.ID+" would stop all grants; paused: "+strings.Join(paused, ", "),
+			"run highwater resume first; "+seePaused)
+	}
 	return nil
 }
 

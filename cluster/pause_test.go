@@ -1,13 +1,16 @@
 package cluster
 
 import (
+	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/cluster/internal/nodetest"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -55,5 +58,55 @@ func TestGrantsNeedAMajorityThatIsNotPaused(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		wantRefused(forgotten.Next(c.context(), next))
 		c.start("n2")
+	})
+}
+
+// startWithPause starts a cluster in which the named nodes are paused until resume is called.
+func startWithPause(t *testing.T, nodes int, paused ...string) (c *testCluster, resume func()) {
+	var resumed atomic.Bool
+	return startCluster(t, nodes, func(_ int, c *Config) {
+		c.Paused = func() bool { return slices.Contains(paused, c.NodeID) && !resumed.Load() }
+	}), func() { resumed.Store(true) }
+}
+
+func TestRemovalMustNotLeaveGrantsToAPausedNode(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, resume := startWithPause(t, 3, "n3")
+		nodetest.WantError(t, c.node("n1").RemoveNode(c.context(), "n2"), "would stop all grants; paused: n3")
+		c.mustAcquire(c.node("n1"), "r", time.Minute)
+		resume()
+		if err := c.node("n1").RemoveNode(c.context(), "n2"); err != nil {
+			t.Errorf("RemoveNode after the pause: %v, want success", err)
+		}
+		c.kill("n2")
+	})
+}
+
+func TestPauseAllowsRemovalsThatStopNoGrants(t *testing.T) {
+	for _, paused := range [][]string{{"n3"}, {"n1", "n2", "n3"}} {
+		runSimulated(t, strings.Join(paused, ","), func(t *testing.T) {
+			c, _ := startWithPause(t, 3, paused...)
+			if err := c.node("n1").RemoveNode(c.context(), "n3"); err != nil {
+				t.Errorf("RemoveNode(n3): %v, want success", err)
+			}
+			c.kill("n3")
+		})
+	}
+}
+
+func TestPausedNodeGetsNoVoteThatWouldStopGrants(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := configureCluster(t, 2, nil)
+		var resumed atomic.Bool
+		c.config("n1").InitialCluster = "n1=" + c.config("n1").ClusterAdvertise
+		joiner := c.config("n2")
+		joiner.InitialCluster, joiner.Paused = "", func() bool { return !resumed.Load() }
+		joiner.Join = func(ctx context.Context, j Joiner) (string, error) { return c.node("n1").AddMember(ctx, j) }
+		c.startAll()
+		c.waitReady(c.names...)
+		time.Sleep(10 * time.Second)
+		c.mustAcquire(c.node("n1"), "r", time.Minute)
+		resumed.Store(true)
+		c.eventually("n2 votes", func() bool { return len(c.node("n1").members().Voters()) == 2 })
 	})
 }

@@ -4,32 +4,52 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/lease"
 )
+
+const seePaused = "see Nodes are paused in docs/incidents.md"
 
 func (n *baseLayer) paused() bool { return n.cfg.Paused != nil && n.cfg.Paused() }
 
 // pauseRefusal returns an error if the voters that respond are a majority only with paused ones. So a node that an
 // operator forgot to pause issues nothing, even if it leads, and one that is paused by mistake causes no outage.
 func (n *baseLayer) pauseRefusal() *lease.Error {
-	ownPause, others := n.paused(), n.network.Paused()
-	if !ownPause && len(others) == 0 {
+	if !n.paused() && len(n.network.Paused()) == 0 {
 		return nil
 	}
-	var paused []string
-	voters, serving := n.members().Voters(), 0
-	for _, m := range voters {
-		self := m.ID == n.cfg.NodeID
-		if self && ownPause || slices.Contains(others, m.ServerID()) {
-			paused = append(paused, m.ID)
-		} else if _, responds := n.peers.Recent(m); responds || self {
-			serving++
-		}
-	}
-	if len(paused) == 0 || serving > len(voters)/2 {
+	paused := n.blockingPauses(n.members().Voters())
+	if paused == nil {
 		return nil
 	}
 	e := unavailable("grants are paused on " + strings.Join(paused, ", "))
-	e.Procedure = "see Nodes are paused in docs/incidents.md"
+	e.Procedure = seePaused
 	return e
+}
+
+// blockingPauses returns the paused voters, or nil if the others that respond are a majority. The voters named in
+// absent count as not responding.
+func (n *baseLayer) blockingPauses(voters member.List, absent ...string) (paused []string) {
+	others, serving := n.network.Paused(), 0
+	for _, m := range voters {
+		self := m.ID == n.cfg.NodeID
+		if self && n.paused() || slices.Contains(others, m.ServerID()) {
+			paused = append(paused, m.ID)
+		} else if _, responds := n.peers.Recent(m); self || responds && !slices.Contains(absent, m.ID) {
+			serving++
+		}
+	}
+	if serving > len(voters)/2 {
+		return nil
+	}
+	return paused
+}
+
+// pauseWouldStopGrants returns the paused voters if they would stop grants only after a change of the voters. A cluster
+// that is paused already may change freely, because recoveries do that.
+func (n *baseLayer) pauseWouldStopGrants(before, after member.List, absent ...string) []string {
+	if n.blockingPauses(before, absent...) != nil {
+		return nil
+	}
+	return n.blockingPauses(after, absent...)
 }

@@ -903,8 +903,9 @@ components:
           type: integer
           minimum: 0
           description: >-
-            How many more voters can fail without loss of quorum. It counts the largest group of healthy voters that
-            all reach one another, and is 0 without a leader. Older nodes omit it.
+            How many more voters can fail before grants stop. It counts the largest group of healthy voters that are
+            not paused and all reach one another, and is 0 without a leader. Older nodes omit it, and v0.5.0 counts
+            paused voters.
         broken_links:
           type: array
           description: The healthy voters that cannot connect to another one, by node ID. Absent if there are none.

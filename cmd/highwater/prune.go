@@ -158,17 +158,42 @@ func planPrune(seen wire.Cluster, keep []string) ([]string, error) {
 		if len(surplus) > 0 && !slices.ContainsFunc(seen.Nodes, fit) {
 			return nil, hint.With(fmt.Errorf("--keep: %q is not a healthy voter", id), "run highwater node list")
 		}
+		if len(surplus) > 0 && slices.Contains(leftPaused(seen), id) {
+			return nil, hint.With(fmt.Errorf("--keep: %q is paused", id), "run highwater resume first; %s", seePaused)
+		}
 	}
 	return surplus, nil
 }
 
-// surplusNodes returns the members that are not kept. Unhealthy ones go first, which preserves the quorum, and the
-// leader last, so that leadership moves only once.
+// leftPaused returns the paused voters of a cluster that grants without them. They count as down. If the pause has
+// stopped grants, it returns none: a recovery is in progress, which restarts and removes paused nodes.
+func leftPaused(seen wire.Cluster) (paused []string) {
+	voters, granting := 0, 0
+	for _, n := range seen.Nodes {
+		if n.Role == wire.RoleNonvoter {
+			continue
+		}
+		if voters++; n.Paused {
+			paused = append(paused, n.ID)
+		} else if n.Healthy {
+			granting++
+		}
+	}
+	if granting <= voters/2 {
+		return nil
+	}
+	return paused
+}
+
+// surplusNodes returns the members that are not kept. Unhealthy and paused ones go first, which preserves the
+// quorum, and the leader last, so that leadership moves only once.
 func surplusNodes(seen wire.Cluster, keep []string) []string {
-	var unhealthy, healthy, leader []string
+	var unhealthy, paused, healthy, leader []string
 	for _, n := range seen.Nodes {
 		switch {
 		case slices.Contains(keep, n.ID):
+		case slices.Contains(leftPaused(seen), n.ID):
+			paused = append(paused, n.ID)
 		case n.ID == seen.Leader:
 			leader = append(leader, n.ID)
 		case n.Healthy:
@@ -177,5 +202,5 @@ func surplusNodes(seen wire.Cluster, keep []string) []string {
 			unhealthy = append(unhealthy, n.ID)
 		}
 	}
-	return slices.Concat(unhealthy, healthy, leader)
+	return slices.Concat(unhealthy, paused, healthy, leader)
 }

@@ -18,7 +18,7 @@ const restartOverride = "repair the cluster first; to override this check, set s
 //
 // The update is safe if one more voter may fail. Otherwise it can proceed only if the controller reaches every pod
 // that is not a healthy voter before any that is. Such a pod is about to join, or is the one that a failed upgrade
-// stopped at.
+// stopped at. A voter that was left paused counts as unhealthy.
 //
 // A healthy cluster of one or two nodes therefore passes, although no restart of it can keep the quorum.
 func checkRestart(seen wire.Cluster, pods []string, rollback bool) error {
@@ -30,15 +30,18 @@ func checkRestart(seen wire.Cluster, pods []string, rollback bool) error {
 		return fmt.Errorf("restarting a node could lose the quorum; %s cannot reach %s", link.From, link.To)
 	}
 	var unfit []string
-	safe := true
+	safe, paused := true, leftPaused(seen)
 	for _, id := range pods {
 		i := slices.IndexFunc(seen.Nodes, func(m wire.Node) bool { return m.ID == id })
 		voter := i >= 0 && seen.Nodes[i].Role != wire.RoleNonvoter
-		if voter && seen.Nodes[i].Healthy {
+		switch {
+		case slices.Contains(paused, id):
+			unfit = append(unfit, id+" (paused)")
+		case voter && seen.Nodes[i].Healthy:
 			safe = safe && len(unfit) == 0
-			continue
+		default:
+			unfit = append(unfit, id)
 		}
-		unfit = append(unfit, id)
 	}
 	if safe {
 		return nil

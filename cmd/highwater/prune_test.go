@@ -39,20 +39,38 @@ func TestPruneKeepsHealthyVoters(t *testing.T) {
 	}
 }
 
+func TestPruneCountsANodeThatWasLeftPausedAsDown(t *testing.T) {
+	seen := wire.Cluster{Leader: "n1", Nodes: []wire.Node{
+		{ID: "n1", Healthy: true}, {ID: "n2", Healthy: true}, {ID: "n3", Healthy: true, Paused: true},
+	}}
+	if got, err := planPrune(seen, []string{"n1"}); err != nil || strings.Join(got, " ") != "n3 n2" {
+		t.Errorf("planPrune keeping n1: %v, %v; want n3, then n2", got, err)
+	}
+	if _, err := planPrune(seen, []string{"n1", "n3"}); err == nil || !strings.Contains(err.Error(), `"n3" is paused`) {
+		t.Errorf("planPrune keeping n1 and n3: %v, want a refusal because of the pause", err)
+	}
+	seen.Nodes[0].Paused, seen.Nodes[1].Paused = true, true
+	if _, err := planPrune(seen, []string{"n1", "n3"}); err != nil {
+		t.Errorf("planPrune during a recovery: %v, want success", err)
+	}
+}
+
 func TestRestartIsRefusedIfItCouldLoseTheQuorum(t *testing.T) {
-	// One letter per pod: a healthy voter, a voter that is down, a nonvoter, or a pod that is not a member.
+	// One letter per pod: a healthy voter, one that is down or paused, a nonvoter, or a pod that is not a member.
 	for pods, allowed := range map[string]string{
 		"vvv": "upgrade rollback", "dvvvv": "upgrade rollback", "vv-vv": "upgrade rollback",
 		"v": "upgrade rollback", "vv": "upgrade rollback", // no restart of these keeps a quorum
 		"v--": "upgrade rollback", "vn-": "upgrade rollback", "vvv--": "upgrade rollback",
 		"vvd": "upgrade rollback", "vvvdd": "upgrade rollback", "vvd--": "upgrade rollback",
 		"dvv": "", "vdv": "", "-vv": "", "vnv": "", "dvv--": "", "vvdvd": "", "dvvv": "",
+		"pvv": "", "vpv": "", "vvpvd": "", "vvp": "upgrade rollback", "pvvvv": "upgrade rollback",
+		"ppp": "upgrade rollback", "ppv": "upgrade rollback", // grants have stopped already
 	} {
 		seen := wire.Cluster{Leader: "known"}
 		var ids []string
 		for i, state := range pods {
 			ids = append(ids, fmt.Sprint("pod-", i))
-			node := wire.Node{ID: ids[i], Healthy: state != 'd'}
+			node := wire.Node{ID: ids[i], Healthy: state != 'd', Paused: state == 'p'}
 			if state == 'n' {
 				node.Role = wire.RoleNonvoter
 			}

@@ -86,9 +86,7 @@ func (f endpointFlags) ask(ctx context.Context, endpoint string) view {
 	if err != nil {
 		return view{Endpoint: endpoint, Error: err.Error()}
 	}
-	if cluster.FailureTolerance == nil { // an older server
-		cluster.FailureTolerance = new(cluster.Tolerance())
-	}
+	cluster.FailureTolerance = new(cluster.Tolerance()) // older servers omit it, or count paused voters
 	return view{Endpoint: endpoint, Cluster: &cluster}
 }
 

@@ -35,8 +35,9 @@ type Link struct {
 	To   string `json:"to"`
 }
 
-// Tolerance returns how many more voters can fail without loss of quorum. It counts the largest group of healthy voters
-// that all reach one another, because only those are sure to elect a leader. It is 0 without a leader.
+// Tolerance returns how many more voters can fail before grants stop. It counts the largest group of healthy voters
+// that all reach one another, because only those are sure to elect a leader. A paused voter does not count, because
+// grants need a majority without it. It is 0 without a leader.
 func (c Cluster) Tolerance() int {
 	if c.Leader == "" {
 		return 0
@@ -45,7 +46,7 @@ func (c Cluster) Tolerance() int {
 	for _, n := range c.Nodes {
 		if n.Role != RoleNonvoter {
 			voters++
-			if n.Healthy {
+			if n.Healthy && !n.Paused {
 				healthy = append(healthy, n.ID)
 			}
 		}

@@ -6,14 +6,14 @@ import (
 )
 
 func TestToleranceCountsHealthyVoters(t *testing.T) {
-	// V is a voter and N a nonvoter; lower case is unhealthy.
+	// V is a voter, P a paused one and N a nonvoter; lower case is unhealthy.
 	for members, want := range map[string]int{
 		"V": 0, "VV": 0, "VVV": 1, "VVv": 0, "Vvv": 0, "VVVV": 1, "VVVv": 0, "VVVVV": 2, "VVVVv": 1,
-		"VVvNN": 0, "VVVnn": 1,
+		"VVvNN": 0, "VVVnn": 1, "VVP": 0, "PPP": 0, "VVVVP": 1, "VVVPv": 0,
 	} {
 		var c Cluster
 		for _, m := range members {
-			n := Node{Role: RoleFollower, Healthy: m == 'V' || m == 'N'}
+			n := Node{Role: RoleFollower, Healthy: m == 'V' || m == 'N' || m == 'P', Paused: m == 'P'}
 			if m == 'N' || m == 'n' {
 				n.Role = RoleNonvoter
 			}
