@@ -437,7 +437,7 @@ func testOriginalOfANodeThatMoved(t *testing.T) {
 	c.eventually("it leads", func() bool {
 		for _, o := range c.running() {
 			if o.leader.current().self {
-				_ = o.moveLeader(c.context(), name)
+				_ = o.moveLeader(c.context(), name, operator)
 			}
 		}
 		return n.leader.current().self

@@ -32,6 +32,7 @@ const (
 	DefaultMaxWait     = 50 * time.Second
 	MinMaxWait         = time.Second
 	MaxMaxWait         = time.Hour
+	MaxLeaderPriority  = 1000
 )
 
 // LogStore is the kind of store that holds the Raft log.
@@ -89,6 +90,9 @@ type Config struct {
 	RemoveDeadAfter time.Duration
 	// MinVoters is how many voters RemoveDeadAfter always leaves (--min-voters). Zero means 3.
 	MinVoters int
+	// LeaderPriority makes a leader with a lower one hand over to this node, once this node has been healthy for a
+	// while (--leader-priority). It is from 0 to MaxLeaderPriority, and has no effect on elections.
+	LeaderPriority int
 
 	// AutoFloor derives a new cluster's token floor from the clock (--token-floor auto). Otherwise the floor
 	// is TokenFloor.
@@ -139,9 +143,9 @@ type hooks struct {
 	log    func(raft.LogStore) raft.LogStore                        // wraps the log that Raft uses
 	lookup func(ctx context.Context, host string) ([]string, error) // see peer.Config.Lookup
 
-	quietPeriod, yieldWindow time.Duration // override the constants if not zero
-	segmentBytes             int           // see storage.Options
-	window                   int           // limits the entries in flight if not zero
+	quietPeriod, yieldWindow, probation time.Duration // override the constants if not zero
+	segmentBytes                        int           // see storage.Options
+	window                              int           // limits the entries in flight if not zero
 }
 
 // Validate checks everything that does not require opening the node.
@@ -171,6 +175,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("--remove-dead-after: must be 0 (never) or at least 1s, not %v", c.RemoveDeadAfter)
 	case c.MinVoters != 0 && c.MinVoters < leastVoters:
 		return fmt.Errorf("--min-voters: must be at least %d, not %d", leastVoters, c.MinVoters)
+	case c.LeaderPriority < 0 || c.LeaderPriority > MaxLeaderPriority:
+		return fmt.Errorf("--leader-priority: must be from 0 to %d, not %d", MaxLeaderPriority, c.LeaderPriority)
 	}
 	members, err := c.members()
 	if err != nil {

@@ -130,7 +130,7 @@ func TestNewLeaderGrantsNothingUnconfirmed(t *testing.T) {
 		view := l.leader.current()
 		to, _ := l.members().Find(f.cfg.NodeID)
 		c.eventually("it leads", func() bool {
-			return f.divergence.err() != nil || l.handOver(c.context(), view, to) == nil
+			return f.divergence.err() != nil || l.handOver(c.context(), view, to, operator) == nil
 		})
 		if got, err := f.Acquire(c.context(), acquire("r", "second", time.Minute)); err == nil {
 			t.Errorf("granted a held resource: %+v", got)

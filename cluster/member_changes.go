@@ -30,6 +30,7 @@ type memberLayer struct {
 	routeLayer
 	membership membership
 	rejoin     rejoin
+	preference preference
 }
 
 // memberRequest is an administrative request to the leader. Exactly one field is set.
@@ -134,7 +135,7 @@ func (ms *membership) execute(data []byte) error {
 				return err
 			}
 		}
-		return n.moveLeader(ctx, *m.Lead)
+		return n.moveLeader(ctx, *m.Lead, operator)
 	default:
 		return ms.remove(ctx, m.Remove, nil)
 	}

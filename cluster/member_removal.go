@@ -45,7 +45,7 @@ func (ms *membership) remove(ctx context.Context, id string, stillWanted func() 
 	}
 	if id == n.cfg.NodeID {
 		// The request is retried with the next leader.
-		if err := n.moveLeader(ctx, ""); err != nil {
+		if err := n.moveLeader(ctx, "", automatic); err != nil {
 			return err
 		}
 		return raft.ErrNotLeader
@@ -74,7 +74,7 @@ func (ms *membership) confirmQuorum(ctx context.Context, members member.List, go
 	}
 }
 
-// pollQuorum polls the members, and returns an error unless a quorum remains without gone.
+// pollQuorum polls the members, and returns an error unless a quorum remains without gone, and keeps granting.
 func (ms *membership) pollQuorum(ctx context.Context, members member.List, gone member.Member) error {
 	n, asked := ms.node, time.Now()
 	n.peers.Poll(ctx)

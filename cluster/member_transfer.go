@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,10 +26,19 @@ const (
 
 var errNoSuccessor = refuse("no other node can lead now", seeNodeList)
 
+// initiator says who wants a transfer. Priorities do not undo an operator's for a while.
+type initiator int
+
+const (
+	automatic initiator = iota
+	operator
+)
+
 // moveLeader performs a transfer on the leader. raft.ErrNotLeader makes the requester retry with the next one.
-func (n *memberLayer) moveLeader(ctx context.Context, target string) error {
+func (n *memberLayer) moveLeader(ctx context.Context, target string, by initiator) error {
 	l := n.leader.current()
 	if l.self && target == n.cfg.NodeID {
+		n.preference.noteChosen()
 		return nil
 	}
 	if !l.self {
@@ -39,7 +47,7 @@ func (n *memberLayer) moveLeader(ctx context.Context, target string) error {
 	for left := transferTries; ; left-- {
 		to, err := n.transferTarget(ctx, target)
 		if err == nil {
-			err = n.handOver(ctx, l, to)
+			err = n.handOver(ctx, l, to, by)
 		}
 		if errors.Is(err, raft.ErrNotLeader) || !n.leader.current().same(l) {
 			break // it may have succeeded despite an error
@@ -93,7 +101,7 @@ func (n *memberLayer) transferTarget(ctx context.Context, name string) (member.M
 
 // handOver makes one attempt to replace the view l. It pauses the proposer for at most two election timeouts: one for
 // the target to catch up, and one for its election.
-func (n *memberLayer) handOver(ctx context.Context, l *leaderView, to member.Member) error {
+func (n *memberLayer) handOver(ctx context.Context, l *leaderView, to member.Member, by initiator) error {
 	n.transfers.Add(1)
 	paused := n.appending.Acquire(ctx)
 	n.transfers.Add(-1)
@@ -106,7 +114,8 @@ func (n *memberLayer) handOver(ctx context.Context, l *leaderView, to member.Mem
 	}
 	catchUp, cancel := context.WithTimeout(ctx, n.cfg.RaftTimeout)
 	defer cancel()
-	if err := n.transport.HandOver(catchUp, to.ServerID(), raft.ServerAddress(to.ClusterAddr)); err != nil {
+	err := n.transport.HandOver(catchUp, to.ServerID(), raft.ServerAddress(to.ClusterAddr), by == automatic)
+	if err != nil {
 		return err
 	}
 	select {
@@ -135,16 +144,20 @@ func (n *memberLayer) unfit(ctx context.Context, m member.Member) (why string) {
 	return why
 }
 
-// successors returns the other voters, best first: the healthy ones, then those that have applied the most.
+// successors returns the other voters, best first: the healthy ones, of those the ones that are not paused, then by
+// priority, and then those that have applied the most.
 func (n *memberLayer) successors() member.List {
 	voters := n.members().Voters().Without(n.cfg.NodeID)
-	rank := make(map[string]uint64, len(voters))
+	rank := make(map[string][]uint64, len(voters))
 	for _, m := range voters {
 		if status, ok := n.peers.Recent(m); ok && status.Healthy {
-			rank[m.ID] = status.AppliedIndex + 1
+			rank[m.ID] = []uint64{1, uint64(n.preference.earnedPriority(m)), status.AppliedIndex}
+			if status.Paused {
+				rank[m.ID][0] = 0
+			}
 		}
 	}
-	slices.SortStableFunc(voters, func(a, b member.Member) int { return cmp.Compare(rank[b.ID], rank[a.ID]) })
+	slices.SortStableFunc(voters, func(a, b member.Member) int { return slices.Compare(rank[b.ID], rank[a.ID]) })
 	return voters
 }
 

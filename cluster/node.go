@@ -52,6 +52,7 @@ func newNode(config Config) *Node {
 	n.repliesTo, n.whileLeading, n.serveMembers = n.forwardServer.connection, n.membership.reconcile, n.membership.serve
 	n.forwardServer = forwardServer{node: &n.routeLayer, conns: map[raft.ServerID]*inbound{}, latest: map[raft.ServerID]uint64{}}
 	n.rejoin = rejoin{node: &n.memberLayer, removed: task.NewSignal(), checkReplication: n.checkReplication}
+	n.preference.node, n.preference.records = &n.memberLayer, map[raft.ServerID]voterRecord{}
 	n.snapshots = snapshotter{node: &n.viewLayer, wake: task.NewSignal()}
 	return n
 }
@@ -175,6 +176,7 @@ func (n *Node) run() {
 	n.spawn(n.syncCommitted)
 	n.spawn(n.sendClaims)
 	n.spawn(n.rejoin.run)
+	n.spawn(n.preference.run)
 	if n.cfg.Joined != nil {
 		n.spawn(n.splitBrain.checkJoinTarget)
 	}

@@ -84,8 +84,9 @@ func badNodeID(field, id string) error {
 	return lease.BadRequest(field, "must be 1 to %d letters, digits, '-' or '_', not %q", member.MaxNodeID, id)
 }
 
-// MoveLeader transfers leadership to a member or, if to is empty, to the most current healthy one. It can be
-// called on any node, and returns when that node knows the new leader.
+// MoveLeader transfers leadership to a member or, if to is empty, to the healthy one with the highest priority, and
+// among those the most current. It can be called on any node, and returns when that node knows the new leader. That
+// leader ignores Config.LeaderPriority for ten minutes.
 func (n *Node) MoveLeader(ctx context.Context, to string) error {
 	if to != "" && !member.ValidNodeID(to) {
 		return badNodeID("node", to)
@@ -106,11 +107,12 @@ func (n *Node) MoveLeader(ctx context.Context, to string) error {
 	return nil
 }
 
-// TransferLeadership makes the most current other node the leader, within 3 s. It fails unless this node leads.
+// TransferLeadership makes another node the leader, chosen as by MoveLeader, within 3 s. It fails unless this node
+// leads.
 func (n *Node) TransferLeadership(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	return n.moveLeader(ctx, "")
+	return n.moveLeader(ctx, "", automatic)
 }
 
 // tryTransfer is TransferLeadership with the error logged.

@@ -43,6 +43,7 @@ func (n *Node) startRaft(restarted bool) error {
 	transport.LimitAppends(conf.MaxAppendEntries * maxEntry)
 	transport.Remembers = func() bool { return n.caughtUpIn() != 0 || !restarted && transport.RewrittenIn() == 0 }
 	transport.MayCampaign = (&candidacy{node: &n.viewLayer}).allowed
+	transport.Chosen = n.preference.noteChosen
 	defer func() {
 		if n.transport == nil { // also if NewRaft ends this goroutine; see storage.Store.RaftStable
 			transport.Close()

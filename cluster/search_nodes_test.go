@@ -52,6 +52,9 @@ func (s *search) configure(t *testing.T) {
 		c.AutoFloor = s.AutoFloor
 		c.InitialCluster = strings.Join(strings.Split(c.InitialCluster, ",")[:s.Nodes], ",")
 		c.hooks = hooks{segmentBytes: s.SegmentBytes, quietPeriod: time.Nanosecond, window: s.Window}
+		if s.Priorities != nil {
+			c.LeaderPriority, c.hooks.probation = s.Priorities[i], s.Probation
+		}
 		c.Logger = hclog.New(&hclog.LoggerOptions{
 			Name: c.NodeID, Level: hclog.Debug, TimeFormat: clockFormat, Output: eventLog{s, c.NodeID},
 		})
@@ -191,6 +194,7 @@ const (
 	eventSnapshot eventKind = "snapshot"
 	eventInstall  eventKind = "installation" // of a snapshot
 	eventMembers  eventKind = "membership"
+	eventHandover eventKind = "handover" // to a node with a higher priority
 	eventCatchUp  eventKind = "catch-up" // a write of many entries; only for traps
 )
 
@@ -205,6 +209,7 @@ var loggedEvents = []struct {
 	{"following a new leader", eventReturn},
 	{"pre-vote successful", eventCampaign},
 	{"election won", eventElected},
+	{"handing over to", eventHandover},
 	{"creating new snapshot", eventSnapshot},
 	{"updating configuration", eventMembers},
 }

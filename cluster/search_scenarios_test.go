@@ -25,6 +25,7 @@ var searchScenarios = []scenario{
 	{"stalled-vote", 0.01, "", (*search).stallVote},
 	{"stalled-leader", 0.02, "", (*search).stallLeader},
 	{"lost-response", 0.02, "", (*search).loseResponse},
+	{"interrupted-handover", 0.03, "", (*search).interruptHandover},
 }
 
 // drawScenario returns the scenario that with names. Without any name it returns a random one, or none.

@@ -54,6 +54,8 @@ type mix struct {
 	SnapshotEvery int  // entries, on average
 	Rejoin        bool // a removed node rejoins when it starts
 	AutoFloor     bool
+	Priorities    []int         // of each slot, or nil
+	Probation     time.Duration // replaces the constant, so that handovers happen during storms
 
 	Scenario string          // comes before the storms, unless it is empty
 	Storms   []time.Duration // the length of each
@@ -164,6 +166,12 @@ func drawMix(r dice, with string) mix {
 			}
 		}
 	}
+	if r.chance(0.25) || m.Scenario == "interrupted-handover" {
+		for range m.Nodes + spareSlots {
+			m.Priorities = append(m.Priorities, r.IntN(3))
+		}
+		m.Priorities[r.IntN(m.Nodes)], m.Probation = 3, r.between(200*time.Millisecond, time.Second)
+	}
 	return m
 }
 
@@ -235,6 +243,7 @@ func runSearch(t *testing.T, seed uint64, with, dir string) {
 		}
 		if s.repairAll(); s.converges() {
 			s.checkWarnings()
+			s.checkPriorities()
 		}
 	})
 	s.checkHistory()

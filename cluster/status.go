@@ -62,6 +62,8 @@ type NodeStatus struct {
 	CertificateExpiry time.Time
 	// Paused is the last result of its Config.Paused that this node has seen.
 	Paused bool
+	// LeaderPriority is its Config.LeaderPriority, or 0 if it has not responded.
+	LeaderPriority int
 }
 
 // ExpiryWarning is how long before a certificate expires its node starts to warn.
@@ -124,7 +126,7 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 		if n.network.OwnExpiry() != "" { // open connections still work, but no peer accepts a new one
 			s.Healthy, s.Cause = false, peer.CauseCertificateExpired
 		}
-		s.LastContact, s.Paused = 0, n.paused()
+		s.LastContact, s.Paused, s.LeaderPriority = 0, n.paused(), n.cfg.LeaderPriority
 		s.Lag = behind(commit, max(n.machine.Info().Index, n.membership.committed().Index))
 		return s
 	}
@@ -140,7 +142,7 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 	}
 	s.HTTPAddr, s.Version, s.LastContact = reported.HTTPAddr, reported.Version, ago
 	s.Healthy, s.Reason, s.Paused = reported.Healthy, reported.Reason, reported.Paused
-	s.Commit, s.CertificateExpiry = reported.Commit, reported.CertificateExpiry
+	s.Commit, s.CertificateExpiry, s.LeaderPriority = reported.Commit, reported.CertificateExpiry, reported.LeaderPriority
 	if ago >= peer.RecentContact {
 		s.Healthy, s.Reason = false, "not responding"
 		s.addFailure(n.network.LastFailure(m.ClusterAddr))
@@ -176,6 +178,7 @@ func (n *Node) addStatus(s *peer.Status) {
 	s.Commit = buildCommit
 	s.FormedMS = n.store.Formed()
 	s.MemoryLimit = n.cfg.MemoryLimit
+	s.LeaderPriority, s.SlowDisk = n.cfg.LeaderPriority, n.disk.warning() != ""
 	if info.Floor > 0 {
 		s.TokenFloor = "" // the flag no longer matters
 	}

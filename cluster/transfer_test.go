@@ -34,7 +34,7 @@ func testFailedTransfersLeaveTheLeaderWorking(t *testing.T) {
 	c.kill(dead.ID)
 	for _, name := range []string{"a", "b", "c", "d"} {
 		c.mustAcquire(l, name, time.Minute)
-		if err := l.handOver(c.context(), l.leader.current(), dead); err == nil {
+		if err := l.handOver(c.context(), l.leader.current(), dead, operator); err == nil {
 			t.Fatal("transferred leadership to a dead node")
 		}
 	}

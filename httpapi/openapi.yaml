@@ -938,6 +938,7 @@ components:
               version: {type: string}
               commit: {type: string, description: "The commit that the node was built from, if known."}
               paused: {type: boolean, description: "The node was started with `--paused`, and has not been resumed."}
+              leader_priority: {type: integer, minimum: 0, description: "The node's `--leader-priority`. Absent if it is 0."}
     Floor:
       type: object
       required: [floor, last_token]

@@ -90,9 +90,18 @@ func (f endpointFlags) membership(ctx context.Context, c *client.Client) (wire.C
 	})
 }
 
+// printNodes prints the table of members, and below it their own problems. It has a column of priorities if any is set.
 func printNodes(w io.Writer, indent string, nodes []wire.Node) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, indent+"NODE\tROLE\tHEALTHY\tLAST CONTACT\tLAG\tVERSION\tAPI\tCLUSTER")
+	priorities := slices.ContainsFunc(nodes, func(n wire.Node) bool { return n.LeaderPriority != 0 })
+	endRow := func(priority any) {
+		if priorities {
+			fmt.Fprint(table, "\t", priority)
+		}
+		fmt.Fprintln(table)
+	}
+	fmt.Fprint(table, indent+"NODE\tROLE\tHEALTHY\tLAST CONTACT\tLAG\tVERSION\tAPI\tCLUSTER")
+	endRow("PRIORITY")
 	for _, n := range nodes {
 		healthy := "no"
 		if n.Healthy {
@@ -106,8 +115,9 @@ func printNodes(w io.Writer, indent string, nodes []wire.Node) {
 		if n.Commit != "" {
 			build += fmt.Sprintf("+%.7s", n.Commit) // one word, so that scripts can split the columns
 		}
-		fmt.Fprintf(table, "%s%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n",
+		fmt.Fprintf(table, "%s%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s",
 			indent, n.ID, n.Role, healthy, contact, n.Lag, build, n.HTTPAddr, n.ClusterAddr)
+		endRow(n.LeaderPriority)
 	}
 	table.Flush()
 	for _, n := range nodes {
@@ -179,7 +189,7 @@ type leaderCommands struct {
 
 type leaderTransfer struct {
 	clientFlags
-	To string `placeholder:"ID" help:"New leader. Default: the most up-to-date follower."`
+	To string `placeholder:"ID" help:"New leader. Default: a healthy follower, by priority and then the most up-to-date."`
 }
 
 func (l *leaderTransfer) Validate() error { return checkNodeArg(l.To) }

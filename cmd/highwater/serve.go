@@ -40,6 +40,8 @@ type Serve struct {
 	RemoveDeadAfter time.Duration `placeholder:"DURATION" help:"Remove members that have not responded for this long. Default: never."`
 	MinVoters       int           `default:"3" help:"Number of voters that --remove-dead-after always leaves; at least 3."`
 
+	LeaderPriority int `placeholder:"N" help:"Preference for this node as the leader, 0 to 1000. A leader hands over to a healthy voter with a higher one. Default: 0."`
+
 	LogStore    string        `enum:"wal,bolt" default:"wal" help:"Log store: wal or bolt."`
 	RaftTimeout time.Duration `default:"300ms" help:"Time until an election replaces a silent leader."`
 	LeaderWait  time.Duration `default:"5s" help:"How long a request waits for a leader."`
@@ -192,6 +194,7 @@ func (s *Serve) clusterConfig() (cluster.Config, error) {
 		MaxWait:          s.MaxWait,
 		RemoveDeadAfter:  s.RemoveDeadAfter,
 		MinVoters:        s.MinVoters,
+		LeaderPriority:   s.LeaderPriority,
 		Version:          buildVersion(),
 		Now:              s.now,
 	}

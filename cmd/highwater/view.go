@@ -36,6 +36,8 @@ func wireCluster(s cluster.Status) wire.Cluster {
 			Commit:      n.Commit,
 			Cause:       n.Cause,
 			Paused:      n.Paused,
+
+			LeaderPriority: n.LeaderPriority,
 		}
 		if !n.CertificateExpiry.IsZero() {
 			c.Nodes[i].CertificateExpiresAt = n.CertificateExpiry.UTC().Format(time.RFC3339)

@@ -93,6 +93,8 @@ type Node struct {
 	Commit string `json:"commit,omitzero"`
 	// Paused reports that the node was started with --paused, and has not been resumed.
 	Paused bool `json:"paused,omitzero"`
+	// LeaderPriority is the node's --leader-priority. It is 0 for nodes before v0.6.0.
+	LeaderPriority int `json:"leader_priority,omitzero"`
 }
 
 // Role is a member's role in Raft.

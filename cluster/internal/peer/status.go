@@ -63,6 +63,10 @@ type Status struct {
 	Unreachable []string `json:"unreachable,omitempty"`
 	// Paused means that the node does not count toward a majority for grants.
 	Paused bool `json:"paused,omitempty"`
+	// LeaderPriority is the value of --leader-priority. v0.5.0 and older report none.
+	LeaderPriority int `json:"leader_priority,omitempty"`
+	// SlowDisk means that the node warns about the latency of its writes.
+	SlowDisk bool `json:"slow_disk,omitempty"`
 	// Conflict is the latest sign of split brain that the node knows of.
 	Conflict *Conflict `json:"called,omitempty"`
 

@@ -10,12 +10,16 @@ import (
 	"github.com/highwater/highwater/cluster/internal/task"
 )
 
+// automaticMark replaces the address in a TimeoutNow request, which Raft does not read, if no operator asked for the
+// transfer. v0.5.0 and older mark none, so all their transfers count as an operator's.
+const automaticMark = "automatic"
+
 // HandOver waits until a follower has the whole log, then tells it to campaign. The caller must append no entries
-// until the election is over, or the follower loses it.
+// until the election is over, or the follower loses it. Unless automatic is set, the follower calls its Chosen.
 //
 // It replaces Raft's LeadershipTransfer, which blocks forever on its second attempt at an unresponsive follower
 // (v1.7.3, leadershipTransfer). Raft then refuses every entry, even in later terms.
-func (t *Transport) HandOver(ctx context.Context, id raft.ServerID, addr raft.ServerAddress) error {
+func (t *Transport) HandOver(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, automatic bool) error {
 	r, f := t.raft(), t.follower(id)
 	term := r.CurrentTerm()
 	for !f.has(term, r.LastIndex()) {
@@ -26,10 +30,12 @@ func (t *Transport) HandOver(ctx context.Context, id raft.ServerID, addr raft.Se
 			return fmt.Errorf("it has not stored the latest entries: %w", ctx.Err())
 		}
 	}
+	req := &raft.TimeoutNowRequest{RPCHeader: t.header()}
+	if automatic {
+		req.Addr = []byte(automaticMark)
+	}
 	sent := make(chan error, 1)
-	go func() {
-		sent <- t.TimeoutNow(id, addr, &raft.TimeoutNowRequest{RPCHeader: t.header()}, &raft.TimeoutNowResponse{})
-	}()
+	go func() { sent <- t.TimeoutNow(id, addr, req, &raft.TimeoutNowResponse{}) }()
 	select {
 	case err := <-sent:
 		return err

@@ -33,6 +33,8 @@ type Transport struct {
 	// other voters whether a log with that last entry should lead. Set both before Raft starts; see restart.go.
 	Remembers   func() bool
 	MayCampaign func(last member.Entry) bool
+	// Chosen is called when an operator transfers leadership to this node. Set it before Raft starts.
+	Chosen func()
 
 	network       *peer.Network
 	store         *storage.Store
@@ -89,6 +91,7 @@ func New(
 		maxBytes:    maxAppendBytes,
 		Remembers:   func() bool { return true },
 		MayCampaign: func(member.Entry) bool { return true },
+		Chosen:      func() {},
 		timer:       electionTimer{timeout: timeout},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
@@ -146,6 +149,10 @@ func (t *Transport) receive() {
 					rpc.RespChan <- t.markDoubt(response)
 				}
 				continue
+			case *raft.TimeoutNowRequest:
+				if string(req.Addr) != automaticMark {
+					t.Chosen()
+				}
 			case *raft.AppendEntriesRequest:
 				t.noteLeader(req.Term)
 				limitCommit(req)
