@@ -29,6 +29,7 @@ var sections = map[string]func(*benchmark, context.Context) error{
 	"failover":   (*benchmark).failover,
 	"distant":    (*benchmark).distant,
 	"latency":    (*benchmark).latency,
+	"priority":   (*benchmark).priority,
 	"overload":   (*benchmark).overload,
 	"faults":     (*benchmark).faults,
 	"soak":       (*benchmark).soak,

@@ -42,7 +42,8 @@ func main() {
 	err := kong.Parse(new(commands), kong.Name("scripts/compare"), kong.Description(description),
 		kong.BindTo(ctx, (*context.Context)(nil)),
 		kong.Vars{
-			"sections":  "throughput, clients, costs, memory, failover, java, distant, latency, overload, soak, faults",
+			"sections": "throughput, clients, costs, memory, failover, java, distant, latency, priority, " +
+				"overload, soak, faults",
 			"systems":   "go-client,highwater,etcd,zookeeper",
 			"rows":      strings.Join(rowIDs(allRows), ", "),
 			"distant":   strings.Join(rowIDs(distantRows), ", "),

@@ -108,6 +108,20 @@ func TestDelaysApplyToEverySystem(t *testing.T) {
 	}
 }
 
+// Through the far leader, an acquire + release takes four round trips. The near nodes need none.
+func TestPriorityBringsTheLeaderToTheNearNodes(t *testing.T) {
+	output := expectRows(t, "priority --far-round-trip 50ms", "| The far node | # | ", "| A near node, by priority | # | ")
+	results, err := table.Find(output, "Leader")
+	if err != nil || len(results) != 3 {
+		t.Fatalf("table.Find: %v, want a table of two rows in\n%s", err, output)
+	}
+	var far, near float64
+	_, _ = fmt.Sscan(results[1][2]+" "+results[2][2], &far, &near)
+	if far < 199 || near == 0 || near >= 100 {
+		t.Errorf("median latencies are %v and %v ms, want at least 200 and less than 100", far, near)
+	}
+}
+
 func TestPythonAndTypeScriptAreMeasured(t *testing.T) {
 	expectRows(t, "clients", "| Hold and release, cycles/s | Highwater | ZooKeeper |\n|---|--:|--:|\n"+
 		"| Python, 1 thread | # | # |\n| TypeScript, 1 task | # | – |\n| TypeScript, 64 tasks on one client | # | – |",

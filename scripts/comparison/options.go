@@ -28,6 +28,7 @@ type options struct {
 	FsyncDelay     time.Duration   `default:"2ms" help:"distant: added to each fsync, in rows of their own; 0 omits them."`
 	Loss           float64         `default:"1" help:"distant: percentage of packets lost, in a row of its own; 0 omits it."`
 	LongRoundTrips []time.Duration `default:"30ms,75ms,150ms" help:"latency: round trips between the nodes."`
+	FarRoundTrip   time.Duration   `default:"30ms" help:"priority: between the far node and the two near ones."`
 
 	Inputs     []string      `enum:"${inputs}" default:"${inputs}" help:"overload: kinds of trouble."`
 	Languages  []string      `enum:"${languages}" default:"${languages}" help:"overload: Highwater's clients."`
@@ -66,6 +67,7 @@ func (o *options) Validate() error {
 		positive("duration", o.Duration), positive("repeats", o.Repeats), positive("warm-up", o.WarmUp),
 		positive("churn", o.Churn), positive("leases", o.Leases[0]), positive("load-time", o.LoadTime),
 		positive("soak-time", o.SoakTime), positive("slow-time", o.SlowTime), positive("faults-time", o.FaultsTime),
+		positive("far-round-trip", o.FarRoundTrip),
 	)
 }
 

@@ -41,7 +41,7 @@ func dialEcho(roundTrip time.Duration) (conn net.Conn, stop func(), err error) {
 			_, _ = io.Copy(conn, conn)
 		}
 	}()
-	network, err := StartNetwork(roundTrip, l.Addr().String())
+	network, err := StartNetwork(roundTrip, Target{Addr: l.Addr().String()})
 	if err != nil {
 		_ = l.Close()
 		return nil, nil, err

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -38,7 +39,7 @@ func Main() {
 
 func inherited(i int) *os.File { return os.NewFile(uintptr(3+i), "inherited") }
 
-// runProxy serves an inherited listener for each target.
+// runProxy serves an inherited listener for each target, which is ADDR=ONLYFROM.
 func runProxy(targets []string) error {
 	runtime.GOMAXPROCS(1) // it only makes system calls that do not block, and a second thread would spin
 	var p Proxy
@@ -47,7 +48,8 @@ func runProxy(targets []string) error {
 		if err != nil {
 			return err
 		}
-		go func() { log.Fatal("proxy: ", p.Serve(l, target)) }()
+		addr, onlyFrom, _ := strings.Cut(target, "=")
+		go func() { log.Fatal("proxy: ", p.Serve(l, Target{addr, onlyFrom})) }()
 	}
 	return readDelays(p.SetRoundTrip)
 }
@@ -117,10 +119,12 @@ type Network struct {
 }
 
 // StartNetwork listens on loopback.
-func StartNetwork(roundTrip time.Duration, targets ...string) (n *Network, err error) {
+func StartNetwork(roundTrip time.Duration, targets ...Target) (n *Network, err error) {
 	n = new(Network)
 	var listeners []*os.File
-	for range targets {
+	args := []string{proxyRole}
+	for _, target := range targets {
+		args = append(args, target.Addr+"="+target.OnlyFrom)
 		l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 		if err != nil {
 			return nil, err
@@ -133,7 +137,7 @@ func StartNetwork(roundTrip time.Duration, targets ...string) (n *Network, err e
 		defer file.Close()
 		listeners, n.Addrs = append(listeners, file), append(n.Addrs, l.Addr().String())
 	}
-	if n.Process, err = start(command(listeners, append([]string{proxyRole}, targets...)...), roundTrip); err != nil {
+	if n.Process, err = start(command(listeners, args...), roundTrip); err != nil {
 		return nil, err
 	}
 	return n, nil

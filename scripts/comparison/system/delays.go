@@ -12,6 +12,8 @@ import (
 type Delays struct {
 	RoundTrip time.Duration // between any two nodes
 	Fsync     time.Duration
+	// OneFarNode limits RoundTrip to the last node's connections. It requires Highwater without TLS.
+	OneFarNode bool
 }
 
 // AdjustableFsync adds no noticeable delay, but allows [Cluster.SetFsync].
@@ -29,10 +31,15 @@ func (d Delays) String() string {
 
 // applyDelays prepares nodes that are not configured yet.
 func (c *Cluster) applyDelays() (err error) {
-	var targets []string
+	var targets []delay.Target
+	far := c.nodes[len(c.nodes)-1]
 	for _, n := range c.nodes {
 		n.fsyncDelay, n.advertised = c.delays.Fsync, n.peerAddr
-		targets = append(targets, n.peerAddr)
+		target := delay.Target{Addr: n.peerAddr}
+		if c.delays.OneFarNode && n != far {
+			target.OnlyFrom = `"server_id":"` + far.name() // in the dialer's handshake
+		}
+		targets = append(targets, target)
 	}
 	if c.delays.RoundTrip == 0 {
 		return nil

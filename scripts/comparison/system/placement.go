@@ -18,6 +18,7 @@ const (
 	Roaming    Placement = "roaming" // every node, listed from the one that Spread would choose
 	AtLeader   Placement = "at the leader"
 	AtFollower Placement = "at a follower"
+	NearSite   Placement = "near site" // like Spread, but without the last node; see Delays.OneFarNode
 )
 
 // These give all workers one client.
@@ -32,6 +33,9 @@ func (c *Cluster) Dial(ctx context.Context, p Placement, workers int) ([]load.Cl
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if p == NearSite {
+		nodes, p = c.nodes[:len(c.nodes)-1], Spread
 	}
 	endpoints := p.endpoints(nodes, workers)
 	clients := make([]load.Client, len(endpoints))
