@@ -98,6 +98,9 @@ type Config struct {
 	// is TokenFloor.
 	AutoFloor  bool
 	TokenFloor lease.Token
+	// Disposable says that the cluster's tokens protect no real data. The node then does not warn that small ones could
+	// repeat after a rollback of storage.
+	Disposable bool
 
 	LogStore LogStore // --log-store; default LogStoreWAL
 	// RaftTimeout is how long a follower waits before it starts an election, and a leader without a quorum

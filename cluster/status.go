@@ -280,12 +280,25 @@ func (n *Node) healthWithWarnings() (healthy bool, reason string, expiry time.Ti
 	expiring, expiry := n.expiryWarning()
 	reasons := []string{expiring, reason, n.disk.warning(), n.dnsWarning()}
 	if why := n.unprotected(); healthy && why != "" {
-		reasons = append(reasons, "tokens are not protected against a rollback of storage: "+why+"; "+seeUnprotected)
+		reasons = append(reasons, unprotectedPrefix+why+"; "+seeUnprotected)
 	}
 	if n.cfg.Warnings != nil { // shortened, because they travel in every handshake
 		reasons = append(reasons, strings.ToValidUTF8(fmt.Sprintf("%.2000s", strings.Join(n.cfg.Warnings(), "; ")), "?"))
 	}
 	return healthy, strings.Join(slices.DeleteFunc(reasons, func(r string) bool { return r == "" }), "; "), expiry
+}
+
+const unprotectedPrefix = "tokens are not protected against a rollback of storage: "
+
+// SplitReason separates a NodeStatus.Reason into the part about that node, and the warning about the whole cluster,
+// which every healthy node repeats. Either may be empty. The console's overview.js does the same.
+func SplitReason(reason string) (own, shared string) {
+	before, rest, _ := strings.Cut(reason, unprotectedPrefix)
+	why, after, found := strings.Cut(rest, seeUnprotected)
+	if !found {
+		return reason, ""
+	}
+	return strings.Trim(strings.TrimSuffix(before, "; ")+after, "; "), unprotectedPrefix + why + seeUnprotected
 }
 
 func (n *Node) expiryWarning() (warning string, expiry time.Time) {

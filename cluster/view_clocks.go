@@ -84,6 +84,8 @@ func (n *viewLayer) unprotected() string {
 	switch {
 	case !info.FloorSet || info.Unprotected != "":
 		return info.Unprotected
+	case !followsClock(info) && n.cfg.Disposable:
+		return ""
 	case !followsClock(info):
 		return "they are below the automatic floor"
 	case info.Level < fsm.LevelRollback:

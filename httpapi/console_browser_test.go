@@ -89,10 +89,11 @@ func (b *browser) call(method, params string, args ...any) browserResult {
 
 func (b *browser) open(url string) { b.call("Page.navigate", `{"url":%q}`, url) }
 
-// eval runs JavaScript in which $ is querySelector.
+// eval runs JavaScript in which $ is querySelector. It waits for a result that is a promise.
 func (b *browser) eval(script string) any {
-	script = "{ const $ = (s) => document.querySelector(s); " + script + "}"
-	return b.call("Runtime.evaluate", `{"expression":%q}`, script).Result.Value
+	quoted, err := json.Marshal("{ const $ = (s) => document.querySelector(s); " + script + "}")
+	b.check(err)
+	return b.call("Runtime.evaluate", `{"expression":%s,"awaitPromise":true}`, quoted).Result.Value
 }
 
 // until repeats a script until its result is true.

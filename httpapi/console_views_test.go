@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/httpapi/wire"
@@ -20,6 +21,7 @@ func TestConsoleShowsEventsWhenOlderOnesAreGone(t *testing.T) {
 	b.open("http://" + addr + "/#tab=events")
 	b.see("#events tbody tr", "burst/newest")
 	b.see("#events", "burst/older")
+	b.checkAccessible("events")
 }
 
 func TestConsoleShowsPoolsVersionsAndWarnings(t *testing.T) {
@@ -54,4 +56,32 @@ func TestConsoleShowsPoolsVersionsAndWarnings(t *testing.T) {
 	b.open(server.URL + "/#resource=exports")
 	b.see("#slots", "2 slots held Slot Holder Token Expires in exports/2 w2 7 5 s exports/10 w10")
 	b.see("#queue", "Pool limit 1 late 1 s n1 11")
+	b.checkAccessible("pool")
+}
+
+func TestConsoleShowsAWarningAboutTheClusterOnce(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t)
+	f, _ := serve(t)
+	const shared = "tokens are not protected against a rollback of storage: %s; " +
+		"see Tokens are not protected in docs/incidents.md"
+	long := strings.Repeat("its disk is slow, ", 30)
+	server := httptest.NewServer(New(Config{Authority: f, Cluster: func() wire.Cluster {
+		return wire.Cluster{Node: "n1", Leader: "n1", FailureTolerance: new(1), Nodes: []wire.Node{
+			{ID: "n1", Healthy: true, Version: "v0.6.0", Reason: fmt.Sprintf(shared, "n2 differs")},
+			{ID: "n2", Healthy: true, Version: "v0.6.0", Reason: "first; " + fmt.Sprintf(shared, "n1 differs") + "; last"},
+			{ID: "n3", Healthy: true, Version: "v0.6.0", Commit: "1a2b3c4d5e", Reason: long},
+		}}
+	}}))
+	defer server.Close()
+	b.call("Emulation.setDeviceMetricsOverride", `{"width":1280,"height":800,"deviceScaleFactor":1,"mobile":false}`)
+	b.open(server.URL + "/")
+	b.see("#health", "3 of 3 nodes healthy · 3 warnings")
+	b.see("#warning", fmt.Sprintf(shared, "n2 differs"))
+	b.see("#nodes", "n1 yes 0 v0.6.0 n2 yes, first; last 0 v0.6.0")
+	lines := b.eval(`const text = new Range();
+		text.selectNodeContents($('#nodes [data-id=n3] [data-label=Version]')); text.getClientRects().length`)
+	if lines != 1.0 {
+		t.Errorf("beside a long warning, the version takes %v lines, want 1", lines)
+	}
 }

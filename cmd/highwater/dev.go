@@ -129,6 +129,7 @@ func (d *Dev) Start(ctx context.Context, logs io.Writer) (_ *DevCluster, err err
 			InitialCluster:   initialCluster(members),
 			LogStore:         cluster.LogStoreWAL,
 			TokenFloor:       d.floor,
+			Disposable:       true,
 			RaftTimeout:      d.raftTimeout,
 			LeaderWait:       5 * time.Second,
 			Version:          buildVersion(),

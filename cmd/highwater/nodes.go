@@ -29,7 +29,10 @@ func (n *nodeList) Run(ctx context.Context, c *client.Client, out *streams) erro
 	if err != nil {
 		return err
 	}
-	return out.print(map[string][]wire.Node{"nodes": seen.Nodes}, func(w io.Writer) { printNodes(w, "", seen.Nodes) })
+	return out.print(map[string][]wire.Node{"nodes": seen.Nodes}, func(w io.Writer) {
+		printNodes(w, "", seen.Nodes)
+		printClusterWarning(w, seen.Nodes)
+	})
 }
 
 // How far a node's list of members can be trusted, in rising order.
@@ -121,10 +124,21 @@ func printNodes(w io.Writer, indent string, nodes []wire.Node) {
 	}
 	table.Flush()
 	for _, n := range nodes {
-		if n.Reason != "" {
-			fmt.Fprintf(w, "%s%s: %s\n", indent, n.ID, n.Reason)
+		if own, _ := cluster.SplitReason(n.Reason); own != "" {
+			fmt.Fprintf(w, "%s%s: %s\n", indent, n.ID, own)
 		}
 	}
+}
+
+// printClusterWarning prints the first warning about the whole cluster that a node has, and reports whether one had.
+func printClusterWarning(w io.Writer, nodes []wire.Node) bool {
+	for _, n := range nodes {
+		if _, shared := cluster.SplitReason(n.Reason); shared != "" {
+			fmt.Fprintln(w, "warning:", shared)
+			return true
+		}
+	}
+	return false
 }
 
 type nodeAdd struct {

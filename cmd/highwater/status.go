@@ -37,6 +37,7 @@ func (s *status) Run(ctx context.Context, out *streams) error {
 		for _, v := range views {
 			v.print(w)
 		}
+		printClusterWarnings(w, views)
 	}); err != nil {
 		return err
 	}
@@ -111,6 +112,16 @@ func (v view) print(w io.Writer) {
 		fmt.Fprintf(w, "  %s cannot reach %s\n", link.From, link.To)
 	}
 	fmt.Fprintf(w, "  failure tolerance: %d\n", c.Tolerance())
+}
+
+// printClusterWarnings prints each cluster's warning once, although every endpoint repeats it.
+func printClusterWarnings(w io.Writer, views []view) {
+	warned := map[string]bool{}
+	for _, v := range views {
+		if v.Cluster != nil && !warned[v.Cluster.ClusterID] {
+			warned[v.Cluster.ClusterID] = printClusterWarning(w, v.Cluster.Nodes)
+		}
+	}
 }
 
 type health struct{ clientFlags }

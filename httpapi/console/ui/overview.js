@@ -4,11 +4,21 @@ import { chart } from './charts.js';
 import { $, count, duration, facts, fill, plural, setText, utc } from './render.js';
 import { holderLink, resourceLink } from './view.js';
 
+// Every healthy node repeats this warning about the whole cluster in its reason. See cluster.SplitReason.
+const sharedWarning = /tokens are not protected against a rollback of storage: .*? in docs\/incidents\.md/;
+
+// separateWarning returns the cluster's warning, if there is one, and the nodes with only their own reasons.
+function separateWarning(nodes) {
+  const warning = nodes.map((n) => n.reason?.match(sharedWarning)?.[0]).find(Boolean);
+  const own = (reason = '') => reason.replace(sharedWarning, '').split('; ').filter(Boolean).join('; ');
+  return { warning, nodes: nodes.map((n) => ({ ...n, reason: own(n.reason) })) };
+}
+
 // health returns a severity and a summary.
-function health({ node, nodes, leader, failure_tolerance: tolerance }) {
+function health({ node, nodes, warning, leader, failure_tolerance: tolerance }) {
   if (!leader) return ['bad', `${node} has no leader: it is isolated, or quorum is lost. Check the other nodes.`];
   const healthy = nodes.filter((n) => n.healthy).length;
-  const warnings = nodes.filter((n) => n.healthy && n.reason).length;
+  const warnings = nodes.filter((n) => n.healthy && n.reason).length + (warning ? 1 : 0);
   const summary = `${healthy} of ${plural(nodes.length, 'node')} healthy`
     + (warnings ? ` · ${plural(warnings, 'warning')}` : '');
   if (tolerance === undefined) return ['warn', summary]; // an older node
@@ -17,14 +27,16 @@ function health({ node, nodes, leader, failure_tolerance: tolerance }) {
   return [severity, `${plural(tolerance, 'more node')} may fail · ${summary}`];
 }
 
-export function showCluster(cluster, section) {
-  const { nodes, node, leader, term, last_token, floor, commit_index, cluster_id } = cluster;
+export function showCluster(response, section) {
+  const cluster = { ...response, ...separateWarning(response.nodes) };
+  const { nodes, warning, node, leader, term, last_token, floor, commit_index, cluster_id } = cluster;
   document.title = `${node} · Highwater`;
   setText($('node'), node);
   setText($('clock'), utc());
   const [severity, summary] = health(cluster);
   $('health').className = severity;
   setText($('health'), summary);
+  setText($('warning'), warning && `Warning: ${warning}`);
   facts({ term, commit_index, last_token, floor, cluster_id }, section);
   fill($('nodes'), nodes, (n) => n.id, (n) => {
     const seen = !n.healthy && n.last_contact_ms && `last seen ${duration(n.last_contact_ms)} ago`;
@@ -35,7 +47,8 @@ export function showCluster(cluster, section) {
       n.commit ? `${n.version}+${n.commit.slice(0, 7)}` : n.version,
     ];
   });
-  const followers = nodes.filter((n) => n.role === 'follower' && n.healthy);
+  const followers = nodes.filter((n) => n.role === 'follower' && n.healthy)
+    .sort((a, b) => Boolean(a.paused) - Boolean(b.paused)); // the first is the dialog's default
   $('transfer').hidden = !leader || !followers.length;
   $('transfer').onclick = () => transfer(leader, followers);
 }
