@@ -47,7 +47,7 @@ function load() {
 }
 
 // A hidden page does not poll, which also frees its share of the browser's six connections per host.
-const refresh = () => (document.hidden || $('pause').checked || $('main').hidden ? stop() : load());
+const refresh = () => (document.hidden || $('pause').checked || $('views').hidden ? stop() : load());
 
 function navigate() {
   const tab = currentTab(), fields = view(), { prefix = '', token, resource, session } = fields;
@@ -79,7 +79,7 @@ function signOut(problem) {
   clear();
   setKey('');
   $('dialog').close();
-  $('main').hidden = $('logout').hidden = true;
+  $('views').hidden = $('logout').hidden = true;
   $('login').hidden = false;
   setText($('login').querySelector('.problem'), problem);
   $('key').focus();
@@ -90,7 +90,7 @@ $('login').addEventListener('submit', (event) => {
   setKey($('key').value);
   $('key').value = '';
   $('login').hidden = true;
-  $('main').hidden = $('logout').hidden = false;
+  $('views').hidden = $('logout').hidden = false;
   navigate();
 });
 $('search').addEventListener('submit', (event) => {
