@@ -7,7 +7,8 @@ from contextlib import ExitStack, closing
 import django
 import sqlalchemy
 from django.db import models
-from sqlalchemy import JSON, Column, ForeignKey, Integer, String
+from sqlalchemy import JSON, Column, Float, ForeignKey, Integer, Numeric, String
+from sqlalchemy.ext.mutable import MutableList
 from sqlalchemy.orm import contains_eager, declarative_base, relationship
 
 import highwater.testing
@@ -26,6 +27,7 @@ for database, target, function in [
         "bills (id varchar(64) PRIMARY KEY, amount int, version int, tags json)",
         "bill_lines (bill varchar(64), number int, state varchar(64), PRIMARY KEY (bill, number))",
         "journal (bill varchar(64), entry varchar(64), PRIMARY KEY (bill, entry))",
+        "profiles (id varchar(64) PRIMARY KEY, visits int, settings json, rate numeric(10, 2), ratio float4)",
     ):
         run(database, f"CREATE TABLE IF NOT EXISTS {table}")
     run(database, f"CREATE OR REPLACE FUNCTION add_entry(b text, t text) RETURNS int {function}")
@@ -52,6 +54,26 @@ class Bill(Base):
 class Versioned(Base):
     __table__ = Bill.__table__
     __mapper_args__ = {"version_id_col": __table__.c.version}
+
+
+class Noticed(Base):
+    """A bill whose changes in place SQLAlchemy notices."""
+
+    __table__ = sqlalchemy.Table(
+        "bills", sqlalchemy.MetaData(), Column("id", String, primary_key=True), Column("amount", Integer),
+        Column("tags", MutableList.as_mutable(JSON)),
+    )
+
+
+class Profile(Base):
+    """Its table has no guard, and stores numbers with less precision than they are given."""
+
+    __tablename__ = "profiles"
+    id = Column(String, primary_key=True)
+    visits = Column(Integer)
+    settings = Column(JSON)
+    rate = Column(Numeric(10, 2))
+    ratio = Column(Float)
 
 
 class Entry(Base):
@@ -92,11 +114,20 @@ class Books(ExitStack):
         self.rival(
             name, "INSERT INTO bills VALUES (?, 100, 1, '[]')",
             "INSERT INTO bill_lines VALUES (?, 1, 'open'), (?, 2, 'void')",
+            "INSERT INTO profiles VALUES (?, 0, '{}', 1, 1)",
         )
         return name
 
     def add_five(self, name):
         self.rival(name, "UPDATE bills SET amount = amount + 5, version = version + 1 WHERE id = ?")
+
+    def retag(self, name):
+        self.rival(name, "UPDATE bills SET tags = '[5]' WHERE id = ?")
+
+    def visit(self, name):
+        """Change the profile as another request would, without a lease."""
+        self.holder.query(f"""UPDATE profiles SET visits = visits + 1, settings = '{{"a": 1}}' WHERE id = '{name}'""")
+        self.holder.seal.commit()
 
     def _column(self, sql, name):
         with closing(self.holder.seal.cursor()) as cursor:

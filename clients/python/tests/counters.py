@@ -6,7 +6,7 @@ import subprocess
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
@@ -17,7 +17,6 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, declarative_base
 
 import highwater
-from highwater._api import Grant
 from test_fenced import CONNECT, DIALECTS, MYSQL, POSTGRES, SQLITE
 
 ASYNCPG = POSTGRES.replace("postgres:", "postgresql+asyncpg:", 1)
@@ -76,7 +75,7 @@ def latest(name: str) -> str:
 
 def unaware(lease: highwater.BaseLease) -> highwater.Lease:
     """Return the lease as a stalled holder sees it: still held."""
-    return highwater.Lease(Grant(lease.resource, lease.holder, lease.token, 3600, math.inf))
+    return highwater.Lease(replace(lease._grant, ttl=3600, expiry=math.inf))
 
 
 @dataclass

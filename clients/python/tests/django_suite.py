@@ -84,6 +84,11 @@ class Checks:
                         orders.update(amount=2)
                     orders.update(amount=3)
                 self.assert_guarded(alias)
+                with transaction.atomic(alias), client.hold("orders/loaded", seal=alias) as lease:  # ATOMIC_REQUESTS
+                    with highwater.django.fenced(lease, using=alias):
+                        orders.update(amount=3)
+                self.assertIsNone(client.get("orders/loaded"))
+                self.assert_guarded(alias)
                 rival = client.take_over("orders/loaded")
                 with highwater.django.fenced(rival, using=alias):
                     pass

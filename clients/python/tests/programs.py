@@ -2,15 +2,17 @@
 
 import itertools
 import uuid
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 
 from django.db import connections, transaction
-from sqlalchemy import event, select, text
+from sqlalchemy import create_engine, event, select, text
+from sqlalchemy.exc import OperationalError
 from sqlalchemy.orm import Session, selectinload
 from sqlalchemy.orm.attributes import flag_modified
 
 import highwater
-from bills import Bill, DjangoBill, Entry, Line, with_open_lines
+from bills import Bill, DjangoBill, Entry, Line, Profile, with_open_lines
+from test_fenced import CONNECT, DIALECTS
 
 
 class Application:
@@ -18,9 +20,11 @@ class Application:
     WRITES = ["insert", "insert_returning", "call_function", "lock"]
     OTHERS = ["set_local", "show_local"]
     GUARDED = ["increment"]
+    PENDING = []  # guarded changes that can be made before the block
 
-    def __init__(self, target, database, name, variant):
-        self.target, self.database, self.name, self.variant = target, database, name, variant
+    def __init__(self, target, database, name, other, variant):
+        self.target, self.database, self.name, self.other, self.variant = target, database, name, other, variant
+        self.elsewhere = target  # what a seal on another connection takes
         self.numbers, self.hooks = itertools.count(10), []
 
     def sql(self, statement):
@@ -30,6 +34,35 @@ class Application:
 
     def query(self):
         return self.sql(f"SELECT amount FROM bills WHERE id = '{self.name}'")
+
+    def load_others(self):
+        """Read what bystanders write: an unguarded row, and the bill of another resource."""
+        self.sql(f"SELECT visits + amount FROM profiles JOIN bills USING (id) WHERE id = '{self.other}'")
+
+    def use_others(self):
+        """The values depend on the bystanders, so they are not returned."""
+
+    def assign(self):
+        """Write values that the database stores differently."""
+        self.sql(f"UPDATE profiles SET rate = 1.105, ratio = 1e0 / {next(self.numbers) * 7} WHERE id = '{self.name}'")
+
+    def outage(self):
+        """Take no lease: fail to begin on another connection while the database is down, and write once it is back."""
+        def connect():
+            if down:
+                raise engine.dialect.dbapi.OperationalError("the database is down")
+            return CONNECT[self.database]()
+
+        down, engine = False, create_engine(DIALECTS[self.database], creator=connect, future=True)
+        with engine.connect() as connection:
+            connection.invalidate()
+            down = True
+            with suppress(OperationalError):
+                connection.begin()
+            down = False
+            connection.execute(text(f"INSERT INTO journal VALUES ('{self.other}', '{next(self.numbers)}')"))
+            connection.commit()
+        engine.dispose()
 
     def lock(self):
         return self.sql(f"SELECT state FROM bill_lines WHERE bill = '{self.name}' AND number = 2 FOR UPDATE")
@@ -77,10 +110,23 @@ class DBAPI(Application):
         return highwater.dbapi.fenced(self.target, lease)
 
     def outer(self):
-        if self.database == "postgresql":
+        if hasattr(self.target, "pgconn"):
             return self.target.transaction()
+        if self.database == "postgresql":
+            return self.begun_with_sql()
         self.target.begin()
         return self.transaction()
+
+    @contextmanager
+    def begun_with_sql(self):
+        self.target.autocommit = True
+        self.sql("BEGIN")
+        try:
+            yield
+            self.sql("COMMIT")
+        finally:
+            self.sql("ROLLBACK")
+            self.target.autocommit = False
 
     @contextmanager
     def savepoint(self):
@@ -100,6 +146,7 @@ class Django(Application):
 
     def __init__(self, alias, *rest):
         super().__init__(connections[alias], *rest)
+        self.elsewhere = alias
 
     def fenced(self, lease):
         return highwater.django.fenced(lease, using=self.database)
@@ -134,10 +181,27 @@ class SQLAlchemy(Application):
     WRITES = [*Application.WRITES, "add", "add_line"]
     OTHERS = [*Application.OTHERS, "flush", "begin_hook", "commit_hook", "change_in_place"]
     GUARDED = ["increment", "bill_lines", "save_tags"]
-    bill = None
+    PENDING = ["increment", "retag"]
+    bill = profile = None
+    others = ()
 
-    def __init__(self, engine, database, name, variant):
-        super().__init__(Session(engine, future=True, expire_on_commit=variant), database, name, variant)
+    def __init__(self, engine, database, name, other, variant):
+        super().__init__(Session(engine, future=True, expire_on_commit=variant), database, name, other, variant)
+        self.elsewhere = engine
+
+    def load_others(self):
+        self.others = self.target.get(Profile, self.other), self.target.get(Bill, self.other)
+
+    def use_others(self):
+        self.used = self.others and (self.others[0].visits, self.others[0].settings, self.others[1].id)
+
+    def assign(self):
+        self.profile = self.profile or self.target.get(Profile, self.name)
+        self.profile.rate, self.profile.ratio = next(self.numbers) + 0.105, 1 / (next(self.numbers) * 7)
+
+    def retag(self):
+        self.change_in_place()
+        self.save_tags()
 
     def sql(self, statement):
         result = self.target.connection().execute(text(statement))

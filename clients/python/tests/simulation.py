@@ -12,9 +12,9 @@ from unittest import mock
 import h11
 
 import highwater
-from highwater._connection import Response
-from highwater._native import now
-from highwater._pool import Pool
+from highwater._transport.connection import Response
+from highwater._system.native import now
+from highwater._transport.pool import Pool
 
 ENDPOINTS = [f"http://n{i}.invalid" for i in (1, 2, 3)]
 
@@ -44,7 +44,8 @@ def simulated(test):
         errors = []
         loop.set_exception_handler(lambda _, context: errors.append(context))
         with (
-            mock.patch("highwater._native._time", clock), mock.patch("highwater._background.loop", lambda: loop),
+            mock.patch("highwater._system.native._time", clock),
+            mock.patch("highwater._system.background.loop", lambda: loop),
             mock.patch("highwater._client._disconnect"), mock.patch("resource.getrlimit", lambda _: (8192, 8192)),
             asyncio.Runner(loop_factory=lambda: loop) as runner,
         ):

@@ -14,7 +14,7 @@ from datetime import timedelta
 from unittest import mock
 
 import highwater
-from highwater._native import now
+from highwater._system.native import now
 
 HOUR = timedelta(hours=1)
 client = highwater.Client(timeout=60)
@@ -22,7 +22,7 @@ async_client = highwater.AsyncClient(timeout=60)
 
 
 def an_hour_later():
-    return mock.patch("highwater._api.now", lambda: now() + 3600)
+    return mock.patch("highwater._transport.api.now", lambda: now() + 3600)
 
 
 def script(source):

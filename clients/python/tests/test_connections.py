@@ -32,9 +32,9 @@ class Connections(unittest.TestCase):
         self.caller = self.enterContext(ThreadPoolExecutor(1))
         self.listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         self.listener.settimeout(PATIENCE)
-        self.enterContext(mock.patch("highwater._policy.Schedule._hedge_delay", return_value=PATIENCE))
-        self.enterContext(mock.patch("highwater._failover.MAX_ATTEMPT", PATIENCE))
-        self.enterContext(mock.patch("highwater._pool.IDLE_TIMEOUT", PATIENCE))
+        self.enterContext(mock.patch("highwater._transport.policy.Schedule._hedge_delay", return_value=PATIENCE))
+        self.enterContext(mock.patch("highwater._transport.failover.MAX_ATTEMPT", PATIENCE))
+        self.enterContext(mock.patch("highwater._transport.pool.IDLE_TIMEOUT", PATIENCE))
         self.client = highwater.Client(f"http://127.0.0.1:{self.listener.getsockname()[1]}", timeout=PATIENCE)
 
     def receive(self, connection: socket.socket | None = None) -> socket.socket:
@@ -86,12 +86,12 @@ class Connections(unittest.TestCase):
     def test_an_old_connection_is_used_if_no_new_one_can_be_opened(self) -> None:
         connection = self.exchange()
         self.listener.close()
-        with mock.patch("highwater._pool.IDLE_TIMEOUT", 0):
+        with mock.patch("highwater._transport.pool.IDLE_TIMEOUT", 0):
             self.exchange(connection=connection)
 
     def test_an_old_connection_is_replaced_if_a_new_one_can_be_opened(self) -> None:
         old = self.exchange()
-        with mock.patch("highwater._pool.IDLE_TIMEOUT", 0), mock.patch("highwater._pool.FALLBACK_DELAY", PATIENCE):
+        with mock.patch.multiple("highwater._transport.pool", IDLE_TIMEOUT=0, FALLBACK_DELAY=PATIENCE):
             self.exchange()
         self.assertEqual(old.recv(1), b"")
 
@@ -101,7 +101,7 @@ class Connections(unittest.TestCase):
         refusing = self.enterContext(socket.socket())
         refusing.bind(("127.0.0.1", 0))
         found = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", each) for each in (refusing.getsockname(), address)]
-        self.enterContext(mock.patch("highwater._resolver.MIN_INTERVAL", 0))
+        self.enterContext(mock.patch("highwater._transport.resolver.MIN_INTERVAL", 0))
         self.client = highwater.Client(f"http://node.test:{address[1]}", timeout=PATIENCE)
         lookups: list[Any] = [lambda *_: found, socket.gaierror(), lambda *_: finished.wait() and found]
         for lookup in lookups:

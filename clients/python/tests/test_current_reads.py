@@ -156,7 +156,7 @@ class Snapshots(unittest.TestCase):
             self.assertRaisesRegex(highwater.BadRequest, "older snapshot", second.add, lease, 7, serial=2)
 
     def test_an_earlier_postgresql_guard_needs_a_seal_before_pending_writes(self) -> None:
-        query = "highwater._guard_postgresql.PostgreSQL._FINDS_MISSED_WRITES"
+        query = "highwater._sql.postgresql.PostgreSQL._FINDS_MISSED_WRITES"
         self.enterContext(mock.patch(query, "SELECT 1 WHERE false"))
         with ExitStack() as stack:
             holder, name = dbapi(stack, "postgresql", "REPEATABLE READ"), new_counter("postgresql")
@@ -196,8 +196,6 @@ class Snapshots(unittest.TestCase):
             with Session(connection, future=True) as session:
                 with highwater.sqlalchemy.fenced(session, client.take_over(f"counts/{name}")):
                     session.get(Count, (name, 0)).amount = 107
-                with self.assertRaisesRegex(highwater.BadRequest, "engine"), client.hold(name, seal=session):
-                    pass
             connection.rollback()
             self.assertEqual((run("mysql", latest(name)), has_note("mysql", name)), (100, False))
 

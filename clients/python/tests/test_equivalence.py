@@ -1,27 +1,35 @@
 """Random programs give the same result with a fenced block as with the library's own transaction.
 
-PROGRAM_SEED and PROGRAM_COUNT choose other programs, or more. python_test.go provides the databases.
+PROGRAM_SEED and PROGRAM_COUNT choose other programs, or more. PROGRAM_RELEASES names commits whose clients run the same
+programs: what was right with one of them must still be right. python_test.go provides the databases.
 """
 
 import itertools
+import json
 import logging
 import os
 import random
+import subprocess
+import sys
+import tempfile
 import unittest
 from collections import Counter
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+from pathlib import Path
 from unittest import mock
 
 import counters
 import highwater
 from bills import Books, client
-from highwater._drivers import code
 from programs import DBAPI, Django, SQLAlchemy
 from test_fenced import MYSQLCLIENT
+from wrapped_drivers import CUSTOMIZED
 from writers import SERVERS
 
-SEED, COUNT = int(os.environ.get("PROGRAM_SEED", 1)), int(os.environ.get("PROGRAM_COUNT", 10))
+SEED, COUNT = int(os.environ.get("PROGRAM_SEED", 1)), int(os.environ.get("PROGRAM_COUNT", 12))
+RELEASES = os.environ.get("PROGRAM_RELEASES", "").split()
+ROOT = Path(__file__).absolute().parents[3]
 
 
 class Planned(Exception):
@@ -30,25 +38,37 @@ class Planned(Exception):
 
 @dataclass
 class Program:
+    earlier: bool  # an earlier block has assigned values that the database stores differently
     before: list
+    pending: list  # under the lease, but before the block
     inside: list  # a list within it is a savepoint
     after: list
-    outer: bool  # all of it runs in an explicit transaction
-    sealed: bool
+    outer: bool  # all of it runs in an explicit transaction, which ends after the hold
+    seal: str | None  # through the block's "target", or "elsewhere"
     variant: bool
+    bystanders: bool  # they write an unguarded row and another resource, which the program may have loaded
+    rival: str | None  # what another holder writes just before the lease, or that it "knocks" just after the hold
 
 
 def generate(rng, library):
     def steps(choices, most, failures):
         return rng.choices(choices, k=rng.randint(0, most)) + ["fail"] * (rng.random() < failures)
 
-    anywhere = library.READS * 2 + library.WRITES + library.OTHERS
+    anywhere = library.READS * 2 + library.WRITES + library.OTHERS + ["assign", "use_others"]
     guarded = anywhere + library.GUARDED * 3
     inside = ["show_local", *steps(guarded, 2, 0), rng.choice(library.GUARDED)]
     inside += [steps(guarded, 2, 0.5)] * (rng.random() < 0.3) + steps(guarded, 2, 0.3)
-    outer = rng.random() < 0.3
-    sealed = not outer and rng.random() < 0.25
-    return Program(steps(anywhere, 3, 0), inside, steps(anywhere, 1, 0.4), outer, sealed, rng.random() < 0.5)
+    outer, bystanders = rng.random() < 0.3, rng.random() < 0.4
+    before = ["load_others"] * bystanders + steps([*anywhere, "outage"], 3, 0)
+    seal = rng.choice([None, None, "target", "elsewhere"])
+    rival = rng.choice([None, None, None, "add_five", "add_five", "retag", "knocks"])
+    after = steps(anywhere, 0 if rival else 1, 0.4)
+    pending = rng.choices(library.PENDING) if library.PENDING and rng.random() < 0.3 else []
+    seal = None if outer and (seal == "target" or library is not SQLAlchemy) else seal
+    return Program(
+        not outer and rng.random() < 0.2, before, pending, inside, after, outer, seal, rng.random() < 0.5, bystanders,
+        rival,
+    )
 
 
 def perform(app, steps, seen):
@@ -70,104 +90,157 @@ class Bench:
     level: str
     books: Books
 
-    def run(self, program, fenced, rival=None, refused_at=None):
+    def run(self, program, fenced, refused_at=None):
         """Return where the helper refused, what the program saw from its block on, and what is committed.
 
-        The rival writes "first", before the program, or "late", just before its lease.
+        The library's own transaction runs after the rival has written, and refuses where the helper did.
         """
-        name, seen, stage = self.books.new(), [], "seal"
-        app = self.library(self.target, self.database, name, program.variant)
+        books, seen, stage = self.books, [], None
+        name, other = books.new(), books.new()
+        app = self.library(self.target, self.database, name, other, program.variant)
+        write = getattr(books, program.rival or "", lambda _: None)
 
         @contextmanager
         def own(lease):
-            with app.savepoint() if program.outer else app.transaction():
+            with nullcontext() if program.outer else app.transaction():
                 app.claim(lease)
-                yield
+                with app.savepoint() if program.outer else nullcontext():
+                    yield
 
-        def refuse_like_the_helper():
-            if refused_at == stage:
+        def reach(next_stage):
+            nonlocal stage
+            stage = next_stage
+            if stage == refused_at:
                 raise highwater.BadRequest("")
 
-        if rival == "first":
-            self.books.add_five(name)
+        block = app.fenced if fenced else own
+        seals = {"target": app.target if fenced else own, "elsewhere": app.elsewhere if fenced else None}
+        if app.elsewhere is app.target or self.library is Django:
+            seals["elsewhere"] = seals["target"]
         try:
+            if program.earlier:
+                with client.hold(f"bills/{name}") as lease, block(lease):
+                    app.assign()
+            if not fenced:
+                write(name)
             with suppress(Planned), app.outer() if program.outer else nullcontext():
                 perform(app, program.before, [])
-                if rival == "late":
-                    self.books.add_five(name)
+                if program.bystanders:
+                    books.visit(other)
+                    books.add_five(other)
+                    books.retag(other)
+                if fenced:
+                    write(name)
                 try:
-                    refuse_like_the_helper()
-                    seal = (app.target if fenced else own) if program.sealed else None
-                    with client.hold(f"bills/{name}", seal=seal) as lease:
-                        stage = "block"
-                        refuse_like_the_helper()
-                        with suppress(Planned), (app.fenced if fenced else own)(lease):
-                            stage = None
+                    reach("seal")
+                    with client.hold(f"bills/{name}", seal=seals.get(program.seal)) as lease:
+                        perform(app, program.pending, [])
+                        reach("block")
+                        with suppress(Planned), block(lease):
+                            reach("inside")
                             perform(app, program.inside, seen)
+                        stage = None
                 except highwater.BadRequest:
                     if not stage:
                         raise
+                    if program.pending or stage == "inside":
+                        raise Planned from None
+                if program.rival == "knocks" and program.outer and not stage:
+                    seen.append(not fenced or client.get(f"bills/{name}") is not None)
                 perform(app, program.after, seen)
                 if not program.outer:
                     app.target.commit()
-            seen.append(app.objects())
+            if not program.rival:  # a Django instance, for example, stays as it was loaded
+                seen.append(app.objects())
         finally:
             app.close()
-        books = self.books
-        return stage, seen, [show(name) for show in (books.amount, books.tags, books.lines, books.journal)]
+        stored = [show(name) for show in (books.amount, books.tags, books.lines, books.journal)]
+        return stage, seen if stage != "inside" else [], stored, len(books.journal(other))
 
     def may_refuse(self, program):
-        """Without a rival, there are two things that a helper cannot be sure of."""
+        """Without a rival, a helper can be unsure only of a change in place, and of a snapshot that it must keep."""
         before = set(program.before)
         if self.library is SQLAlchemy and "change_in_place" in before:
             return True
-        has_snapshot = (self.database, self.level) == ("mysql", "REPEATABLE READ") and before & {*self.library.READS}
-        return has_snapshot and (program.outer or before & {*self.library.WRITES})
+        reads = before & {*self.library.READS, "load_others", "assign", "change_in_place"} or program.pending
+        reads = reads or before and program.seal == "elsewhere"  # on PostgreSQL, a write takes a snapshot too
+        has_work = program.outer or before & {*self.library.WRITES, "assign", "set_local", "begin_hook"}
+        return program.rival in ("add_five", "retag") or self.level == "REPEATABLE READ" and reads and has_work
+
+    def verdict(self, program):
+        """Return "right", "refused", or what is wrong."""
+        try:
+            refused_at, *_ = result = self.run(program, fenced=True)
+            expected = self.run(program, fenced=False, refused_at=refused_at)
+        except Exception as error:
+            codes = {getattr(each, name, 0) for each in (error, error.__cause__) for name in ("pgcode", "sqlstate")}
+            return "refused" if "40001" in codes and self.may_refuse(program) else f"it raised {error!r}"
+        if result != expected:
+            return f"got {result}, want {expected}"
+        if result[3] != sum(step == "outage" for step in program.before):
+            return "a write without a lease was lost"
+        return "right" if not refused_at else "refused" if self.may_refuse(program) else "refused without a reason"
 
 
-def targets(stack, database, level):
-    yield SQLAlchemy, counters.engine(stack, database, level), 3 * COUNT
-    yield Django, counters.django(stack, database, level).seal, COUNT
+def targets(database):
+    def driver(connect):
+        return DBAPI, lambda *args: counters.dbapi(*args, connect).seal, COUNT // 2
+
+    yield SQLAlchemy, counters.engine, 3 * COUNT
+    yield Django, lambda *args: counters.django(*args).seal, COUNT
     if database == "postgresql":
-        yield DBAPI, counters.psycopg3(stack, database, level).seal, COUNT
-    else:
-        for connect in None, MYSQLCLIENT:
-            yield DBAPI, counters.dbapi(stack, database, level, connect).seal, COUNT
+        yield DBAPI, lambda *args: counters.psycopg3(*args).seal, COUNT // 2
+    yield from map(driver, CUSTOMIZED[database] + ([None, MYSQLCLIENT] if database == "mysql" else []))
+
+
+def verdicts():
+    for database, level in itertools.product(SERVERS, ["READ COMMITTED", "REPEATABLE READ"]):
+        with Books(database) as books, mock.patch.object(logging.getLogger("highwater"), "disabled", True):
+            rng = random.Random(f"{SEED} {database} {level}")
+            for library, connect, count in targets(database):
+                programs = [generate(rng, library) for _ in range(count)]
+                while programs:
+                    with ExitStack() as stack:
+                        bench = Bench(library, connect(stack, database, level), database, level, books)
+                        verdict = "right"
+                        while programs and verdict in ("right", "refused"):  # otherwise the connection may be unusable
+                            program = programs.pop(0)
+                            yield (library.__name__, database, level, program), (verdict := bench.verdict(program))
+
+
+def released_verdicts(commit):
+    with tempfile.TemporaryDirectory() as source:
+        archive = subprocess.check_output(["git", "-C", ROOT, "archive", f"{commit}:clients/python/src"])
+        subprocess.run(["tar", "-xC", source], input=archive, check=True)
+        return json.loads(subprocess.check_output([sys.executable, __file__], env=os.environ | {"PYTHONPATH": source}))
+
+
+def is_undecidable(program):
+    """Releases got one of two programs right that look alike to a helper, and lost a write of the other in silence.
+
+    A value that differs from the database, and was loaded before the lease, is either outdated or changed in place.
+    """
+    is_flagged = "save_tags" in str(program.inside) or "retag" in program.pending
+    return is_flagged and (program.rival == "retag" or "change_in_place" in program.before)
 
 
 class Equivalence(unittest.TestCase):
-    def check(self, compare):
-        self.enterContext(mock.patch.object(logging.getLogger("highwater"), "disabled", True))  # of late commits
-        ran = Counter()
-        for database, level in itertools.product(SERVERS, ["READ COMMITTED", "REPEATABLE READ"]):
-            with ExitStack() as stack:
-                books, rng = stack.enter_context(Books(database)), random.Random(f"{SEED} {database} {level}")
-                for library, target, count in targets(stack, database, level):
-                    for program in (generate(rng, library) for _ in range(count)):
-                        with self.subTest((library.__name__, database, level, program)):
-                            ran[compare(Bench(library, target, database, level, books), program)] += 1
-        self.assertGreater(ran[True], 2 * ran[False], "too many blocks were refused")
+    def test_a_block_is_the_librarys_transaction_after_any_rival_or_is_refused(self):
+        current = list(verdicts())
+        for case, verdict in current:
+            with self.subTest(case):
+                self.assertIn(verdict, ("right", "refused"))
+        counts = Counter(verdict for _, verdict in current)
+        self.assertGreater(counts["right"], 4 * counts["refused"], "too many blocks were refused")
+        for commit in RELEASES:
+            earlier = released_verdicts(commit)
+            print(commit, Counter(each if each in counts else "wrong" for each in earlier), "now", counts)
+            self.assertGreater(earlier.count("right"), len(earlier) / 3, f"the client of {commit} hardly ran")
+            for (case, verdict), before in zip(current, earlier, strict=True):
+                if before == "right" and not is_undecidable(case[-1]):
+                    with self.subTest((commit, case)):
+                        self.assertEqual(verdict, "right")
 
-    def test_without_a_rival_a_block_is_the_librarys_transaction(self):
-        def compare(bench, program):
-            refused_at, *_ = result = bench.run(program, fenced=True)
-            self.assertTrue(not refused_at or bench.may_refuse(program), "refused without a reason")
-            self.assertEqual(result, bench.run(program, fenced=False, refused_at=refused_at))
-            return not refused_at
 
-        self.check(compare)
-
-    def test_with_a_rival_a_block_runs_after_it_or_raises(self):
-        def compare(bench, program):
-            program = replace(program, after=[step for step in program.after if step == "fail"])
-            try:
-                refused_at, seen, stored = bench.run(program, fenced=True, rival="late")
-            except Exception as error:
-                if (code(error), bench.level) != ("40001", "REPEATABLE READ"):
-                    raise
-                return False
-            _, expected, wanted = bench.run(program, fenced=False, rival="first", refused_at=refused_at)
-            self.assertEqual((seen[:-1], stored), (expected[:-1], wanted))  # a Django instance stays as it was loaded
-            return not refused_at
-
-        self.check(compare)
+if __name__ == "__main__":
+    json.dump([verdict for _, verdict in verdicts()], sys.stdout)

@@ -11,7 +11,7 @@ from pathlib import Path
 import prometheus_client
 
 import highwater.testing
-from highwater._events import MAX_QUEUED, Events
+from highwater._system.events import MAX_QUEUED, Events
 
 PATIENCE = 180  # seconds for any one event; only a failing test waits this long
 PAGE = Path(__file__).absolute().parents[3] / "docs/develop/python-client.md"

@@ -17,9 +17,9 @@ import psycopg2.errors
 import highwater
 import highwater.testing
 from counters import LEVELS, Helper, asyncpg, dbapi, helpers, latest, new_counter, orm_without_expiry, run, unaware
-from highwater._guard import Guard
-from highwater._guard_mysql import MySQL
-from highwater._guard_postgresql import PostgreSQL
+from highwater._sql.guard import Guard
+from highwater._sql.mysql import MySQL
+from highwater._sql.postgresql import PostgreSQL
 
 SEED = 1
 LOCK_WAITS = {
@@ -126,11 +126,11 @@ class Increments(unittest.TestCase):
             await enter_all()
 
         cases: list[tuple[Any, Helper, str, str]] = [
-            (mock.patch("highwater._identity_map.make_current"), orm_without_expiry, "sqlite", "SERIALIZABLE"),
-            (mock.patch("highwater._identity_map.make_current"), asyncpg, "postgresql", "READ COMMITTED"),
+            (mock.patch("highwater.sqlalchemy._objects.Objects.enter"), orm_without_expiry, "sqlite", "SERIALIZABLE"),
+            (mock.patch("highwater.sqlalchemy._objects.Objects.enter"), asyncpg, "postgresql", "READ COMMITTED"),
             (mock.patch.object(MySQL, "present", Guard.present), dbapi, "mysql", "REPEATABLE READ"),
             (mock.patch.object(PostgreSQL, "present", any_snapshot), dbapi, "postgresql", "REPEATABLE READ"),
-            (mock.patch("highwater._seal.run"), dbapi, "postgresql", "READ COMMITTED"),
+            (mock.patch("highwater._seal.sealers", return_value=[]), dbapi, "postgresql", "READ COMMITTED"),
         ]
         for removal, helper, database, level in cases:
             # PostgreSQL's guard can refuse the older snapshot itself, which fails the turn.

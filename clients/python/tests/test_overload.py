@@ -7,7 +7,7 @@ from asyncio import sleep
 from unittest import mock
 
 import highwater
-from highwater._native import now
+from highwater._system.native import now
 from simulation import ENDPOINTS, Nodes, hold, never, refusal, response, simulated
 
 DAY_MS = 86_400_000

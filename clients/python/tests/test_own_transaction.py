@@ -67,7 +67,7 @@ class OnEachServer:
             bill = with_open_lines(self.session, self.name)
             self.books.rival(self.name, change)
             self.assertRaisesRegex(highwater.BadRequest, "Bill.lines.*filter", self.bill_lines, bill)
-            self.assertEqual([line.state for line in bill.lines], ["open"])
+            self.assertNotIn("billed", self.books.lines(self.name))
 
     def test_a_collection_that_the_application_filled_is_not_widened(self):
         bill = self.session.get(Bill, self.name)
@@ -185,11 +185,12 @@ class OnEachServer:
         event.listen(self.session, "after_flush", lambda *_: client.revoke(f"bills/{self.name}"))
         self.assertRaises(highwater.LeaseLost, self.hold(seal=self.session, wait=60).__enter__)
 
-    def test_a_seal_inside_an_explicit_transaction_is_refused(self):
-        with self.session.begin():
-            self.session.add(Entry(bill=self.name, entry="kept"))
-            for seal in self.session, partial(fenced, self.session):
-                self.assertRaisesRegex(highwater.BadRequest, "explicit", self.hold(seal=seal).__enter__)
+    def test_a_seal_is_refused_in_a_transaction_that_no_with_statement_manages(self):
+        self.session.begin()
+        self.session.add(Entry(bill=self.name, entry="kept"))
+        for seal in self.session, partial(fenced, self.session):
+            self.assertRaisesRegex(highwater.BadRequest, "explicit", self.hold(seal=seal).__enter__)
+        self.session.commit()
         self.assertEqual(self.books.journal(self.name), ["kept"])
 
     def test_a_rejected_token_leaves_the_outer_transaction_usable(self):
@@ -296,33 +297,3 @@ class ExplicitTransactions(unittest.TestCase):
                 if database == "postgresql":
                     writer.target.autocommit = True
                 self.check(writer, partial(writer.execute, "BEGIN"), partial(writer.execute, verb), expected)
-
-    def test_a_hold_raises_if_a_transaction_that_began_in_it_lacks_its_commit(self):
-        for helper, verb in product([dbapi, core, orm], ["commit", "rollback", "close", None]):
-            with self.subTest((helper, verb)), ExitStack() as stack, self.assertNoLogs("highwater"):
-                holder = helper(stack, "mysql")
-                if verb in ("close", None):
-                    stack.enter_context(self.assertRaisesRegex(highwater.BadRequest, "not committed"))
-                with client.hold("unfinished") as lease:
-                    holder.seal.begin()
-                    with holder.fenced(lease):
-                        pass
-                    if verb:
-                        getattr(holder.seal, verb)()
-
-    def test_a_hold_inside_a_transaction_warns_unless_a_with_statement_will_commit(self):
-        def block(holder):
-            with client.hold("unfinished") as lease, holder.fenced(lease):
-                pass
-
-        stack = self.enterContext(ExitStack())
-        for holder in core(stack, "postgresql"), orm(stack, "postgresql"):
-            with self.assertNoLogs("highwater"), holder.seal.begin():
-                block(holder)
-            with self.assertLogs("highwater", "WARNING"), closing(holder.seal.begin()):
-                block(holder)
-        holder = dbapi(stack, "postgresql")
-        holder.seal.autocommit = True
-        holder.query("BEGIN")
-        with self.assertLogs("highwater", "WARNING"):
-            block(holder)

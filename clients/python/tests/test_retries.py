@@ -8,11 +8,11 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from highwater import _api
-from highwater._health import Health
-from highwater._http import Attempt, retry_after
-from highwater._key import Key
-from highwater._policy import Schedule, Verdict
+from highwater._transport import api
+from highwater._transport.health import Health
+from highwater._transport.http import Attempt, retry_after
+from highwater._transport.key import Key
+from highwater._transport.policy import Schedule, Verdict
 from simulation import response
 
 DAY = 86400
@@ -76,7 +76,7 @@ class Vectors(unittest.TestCase):
         for name, want in VECTORS["responses"].items():
             if "status" in want:
                 pool = mock.Mock(api_key=Key("", key_file if want.get("key_file") else None))
-                attempt = Attempt(pool, _api.allocate("ids", 1), 0, lambda _: None)
+                attempt = Attempt(pool, api.allocate("ids", 1), 0, lambda _: None)
                 attempt._finish(response(want["status"], want.get("body"), want.get("headers")))
                 self.assertEqual(vars(attempt.result()), vars(verdict(want)) | {"error": mock.ANY}, name)
 
@@ -96,9 +96,9 @@ class Vectors(unittest.TestCase):
 class Batches(unittest.TestCase):
     def test_renewals_and_releases_fit_16_kib(self):
         for name in "a", '"' * 512, "🔒" * 128:
-            grants = [_api.Grant(name, "holder", 10**15 - 1 - i, DAY, 0) for i in range(1000)]
-            split = _api.batches(grants, lambda grant: grant)
+            grants = [api.Grant(name, "holder", 10**15 - 1 - i, DAY, 0) for i in range(1000)]
+            split = api.batches(grants, lambda grant: grant)
             self.assertEqual(sum(split, []), grants)
-            for request in _api.renew, _api.release:
+            for request in api.renew, api.release:
                 sizes = [len(request(batch).content()) for batch in split]
                 self.assertTrue(8192 < max(sizes) <= 16384, sizes)

@@ -48,7 +48,7 @@ postgres = partial(Relay, socket.AF_INET, (SERVER.hostname, SERVER.port))
 
 
 def impatient(test, client):
-    test.enterContext(mock.patch("highwater._hold.SHORTEST", 0))
+    test.enterContext(mock.patch("highwater._holding.hold.SHORTEST", 0))
     client._timeout = 0.3
     return client
 
@@ -60,7 +60,7 @@ class Blocking(unittest.TestCase):
         for driver in pymysql, MySQLdb:
             targets.append(driver.connect(host="127.0.0.1", port=Relay(socket.AF_UNIX, MYSQL).port, user="root"))
         targets.append(sqlalchemy.create_engine(postgres().url.replace("postgres:", "postgresql:", 1)))
-        self.enterContext(mock.patch("highwater._proxy.TIMEOUT", 0))
+        self.enterContext(mock.patch("highwater._holding.proxy.TIMEOUT", 0))
         mute = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         for target in *targets, f"http://127.0.0.1:{mute.getsockname()[1]}":
             with self.subTest(target):
@@ -69,7 +69,7 @@ class Blocking(unittest.TestCase):
 
     def test_an_http_guard_gets_time_to_drain_despite_a_short_timeout(self):
         client, mute = impatient(self, highwater.testing.Client()), socket.create_server(("127.0.0.1", 0))
-        with mute, mock.patch("highwater._proxy.TIMEOUT", 1):
+        with mute, mock.patch("highwater._holding.proxy.TIMEOUT", 1):
             hold = client.hold("r", seal=f"http://127.0.0.1:{mute.getsockname()[1]}")
             self.assertRaisesRegex(highwater.Unavailable, "within 1 s", hold.__enter__)
 

@@ -22,8 +22,8 @@ from sqlalchemy.orm import scoped_session, sessionmaker
 import highwater
 import highwater.testing
 from counters import ASYNCPG, LEVELS, dbapi, engine, helpers, psycopg3, unaware
-from highwater import _proxy
-from highwater._api import Grant
+from highwater._holding.proxy import seal as seal_proxy, seal_url
+from highwater._transport.api import Grant
 from test_fenced import revoke
 
 client, async_client = highwater.Client(timeout=60), highwater.AsyncClient(timeout=60)
@@ -107,13 +107,15 @@ class Blocking(unittest.TestCase):
 
         connection: Any = psycopg3(self.stack, "postgresql").seal
         self.enterContext(closing(connections["postgresql"]))
+        connection.autocommit = True
+        connection.execute("BEGIN")
+        transaction.set_autocommit(False, "postgresql")
         targets = connection, "postgresql", "postgres://me:secret@db", "http://me:secret@db", 7, asynchronous
-        with connection.transaction(), transaction.atomic("postgresql"):
-            for target in *targets, AsyncSession():
-                with self.assertRaisesRegex(highwater.BadRequest, "^seal") as caught, self.hold(seal=target):
-                    self.fail("the block ran")
-                self.assertNotIn("secret", str(caught.exception))
-                self.assertIsNone(client.get(self.resource))
+        for target in *targets, AsyncSession():
+            with self.assertRaisesRegex(highwater.BadRequest, "^seal") as caught, self.hold(seal=target):
+                self.fail("the block ran")
+            self.assertNotIn("secret", str(caught.exception))
+            self.assertIsNone(client.get(self.resource))
 
     def test_an_http_guard_is_sealed(self) -> None:
         with socket.create_server(("127.0.0.1", 0)) as free:
@@ -135,7 +137,7 @@ class Blocking(unittest.TestCase):
         with self.hold(seal=url, holder="Zoë 李") as lease, self.assertRaises(urllib.error.HTTPError) as caught:
             urllib.request.build_opener(urllib.request.ProxyHandler({})).open(late)
         self.assertEqual(json.load(caught.exception)["high_water"], lease.token)
-        _proxy.seal(_proxy.seal_url(url), highest(self.resource))
+        seal_proxy(seal_url(url), highest(self.resource))
         self.assertRaises(highwater.StaleToken, self.hold(seal=url).__enter__)
 
 

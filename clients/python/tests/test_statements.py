@@ -3,13 +3,13 @@
 import random
 import unittest
 
-from highwater._statements import History, can_repeat
+from highwater._sql.history import History, can_repeat
 
 
 def after(sql, database="mysql"):
-    history = History(database)
+    history = History(mysql=database == "mysql")
     history.add(sql)
-    return history
+    return history.summary()
 
 
 class Statements(unittest.TestCase):

@@ -21,7 +21,7 @@ class Node(BaseHTTPRequestHandler):
 
 class Rotation(unittest.TestCase):
     def test_new_connections_use_the_current_files_or_the_last_valid_ones(self):
-        self.enterContext(mock.patch("highwater._policy.Schedule._is_final", return_value=True))  # no retries
+        self.enterContext(mock.patch("highwater._transport.policy.Schedule._is_final", return_value=True))  # no retries
         root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         for name in "old", "new":
             for arguments in "init", "node --id n1 --host 127.0.0.1", f"client --name {name}":

@@ -18,9 +18,9 @@ from unittest import mock
 
 import highwater
 import highwater.testing
-from highwater import _api
-from highwater._background import Job
-from highwater._places import PER_NAME
+from highwater._transport import api
+from highwater._system.background import Job
+from highwater._holding.places import PER_NAME
 
 PATIENCE = 180  # seconds for any one event; only a failing test waits this long
 
@@ -76,13 +76,13 @@ class Waits(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(len(self.order), len(tasks))
 
     async def test_places_go_to_waits_in_order_of_arrival(self) -> None:
-        self.enterContext(mock.patch("highwater._places.PER_NAME", 1))
+        self.enterContext(mock.patch("highwater._holding.places.PER_NAME", 1))
         await asyncio.gather(*(self.start(str(i)) for i in range(20)))
         self.assertEqual(self.order, [str(i) for i in range(20)])
 
     async def test_a_name_is_not_stuck_behind_the_waits_for_others(self) -> None:
-        self.enterContext(mock.patch("highwater._places._capacity", return_value=1))
-        self.enterContext(mock.patch("highwater._places.Places.poll_interval", return_value=0.01))
+        self.enterContext(mock.patch("highwater._holding.places._capacity", return_value=1))
+        self.enterContext(mock.patch("highwater._holding.places.Places.poll_interval", return_value=0.01))
         await self.take(self.name)
         placed, second = self.start("placed"), f"{self.name}/second"
         await until(lambda: queued(self.name))
@@ -97,7 +97,7 @@ class Waits(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(self.order, ["a", "b", "placed"])
 
     async def test_a_long_line_leaves_places_for_other_names(self) -> None:
-        self.enterContext(mock.patch("highwater._places._capacity", return_value=4))
+        self.enterContext(mock.patch("highwater._holding.places._capacity", return_value=4))
         second = f"{self.name}/second"
         await self.take(self.name)
         await self.take(second)
@@ -113,7 +113,7 @@ class Waits(unittest.IsolatedAsyncioTestCase):
 
         async def late(request: Any, *rest: Any) -> Any:
             result = await send(request, *rest)
-            if isinstance(result, _api.Grant):
+            if isinstance(result, api.Grant):
                 tokens.append(result.token)
                 if len(tokens) != 3:
                     result.expiry = 0
@@ -128,7 +128,7 @@ class Waits(unittest.IsolatedAsyncioTestCase):
                 await self.start("late", wait=wait, client=kit)
 
     async def test_a_batch_of_releases_ends_each_lease(self) -> None:
-        self.enterContext(mock.patch("highwater._batcher.MAX_ALONE", 1))
+        self.enterContext(mock.patch("highwater._transport.batcher.MAX_ALONE", 1))
         names, runtime = [f"{self.name}/{i}" for i in range(4)], self.client._runtime()
         grants = [(await self.holder.enter_async_context(self.client.hold(name, ttl=3600)))._grant for name in names]
         subprocess.check_output(["highwater", "revoke", names[2]])
@@ -156,9 +156,9 @@ class Waits(unittest.IsolatedAsyncioTestCase):
 class Processes(unittest.TestCase):
     def test_a_lease_is_renewed_and_released_when_no_file_can_be_opened(self) -> None:
         self.assertEqual(script("""
-            import contextlib, os, resource, time, highwater, highwater._pool
+            import contextlib, os, resource, time, highwater, highwater._transport.pool
             resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
-            highwater._pool.MAX_IDLE = 0  # as if the node had closed each idle connection
+            highwater._transport.pool.MAX_IDLE = 0  # as if the node had closed each idle connection
             client, files = highwater.Client(timeout=60), []
             with client.hold("no-files", ttl=8) as lease:
                 with contextlib.suppress(OSError):
@@ -176,11 +176,11 @@ class Processes(unittest.TestCase):
             self.assertEqual(script("""
                 import asyncio, gc, math, os, sys, time, highwater
                 from concurrent.futures import ThreadPoolExecutor
-                from highwater import _background
+                from highwater._system import background
 
                 async def remains():
                     await asyncio.sleep(0)
-                    timers = [each for each in _background.loop()._scheduled if not each.cancelled()]
+                    timers = [each for each in background.loop()._scheduled if not each.cancelled()]
                     return len(asyncio.all_tasks()), len(timers), len(os.listdir("/dev/fd"))
 
                 def wait():
@@ -188,10 +188,10 @@ class Processes(unittest.TestCase):
                         pass
 
                 gc.disable()
-                before = _background.Job(remains()).result()
+                before = background.Job(remains()).result()
                 with ThreadPoolExecutor(41) as pool, highwater.Client(sys.argv[1], timeout=3600) as client:
                     calls = [pool.submit(client.next, "ids"), *(pool.submit(wait) for _ in range(40))]
                     while len(client._runtime()._calls) < len(calls):
                         time.sleep(0.01)
-                print(*{call.exception().code for call in calls}, _background.Job(remains()).result() == before)
+                print(*{call.exception().code for call in calls}, background.Job(remains()).result() == before)
             """, f"http://127.0.0.1:{silent.getsockname()[1]}"), ["closed", "True"])

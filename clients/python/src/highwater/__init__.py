@@ -12,15 +12,15 @@ import importlib
 from types import ModuleType
 from typing import TYPE_CHECKING
 
-from ._api import LeaseInfo
+from ._transport.api import LeaseInfo
 from ._arguments import name_segment
 from ._client import AsyncClient, Client
 from ._errors import (
     BadRequest, ClientClosed, Evicted, Forbidden, GuardBusy, HighwaterError, LeaseHeld, LeaseLost, OutcomeUnknown,
     StaleToken, TooBusy, Unauthenticated, Unavailable,
 )
-from ._events import ClientEvent
-from ._lease import AsyncLease, BaseLease, Lease
+from ._system.events import ClientEvent
+from ._holding.lease import AsyncLease, BaseLease, Lease
 
 __all__ = [
     "AsyncClient", "AsyncLease", "BadRequest", "BaseLease", "Client", "ClientClosed", "ClientEvent", "Evicted",

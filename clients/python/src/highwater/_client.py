@@ -1,29 +1,35 @@
 """The blocking and asyncio interfaces."""
 
 import asyncio
+import importlib
 import os
 import sys
 import weakref
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Hashable, Iterable, Iterator, Mapping
+from types import ModuleType
 from typing import Any, Self, TypeVar
 
-from . import _api, _arguments, _background, _events, _seal, _settings, _statements, _uncommitted
-from ._api import LeaseInfo
+from . import _arguments, _seal
 from ._arguments import Duration
-from ._background import Job
-from ._errors import GuardBusy, HighwaterError
-from ._events import Events, Listener, log
-from ._failover import Cluster, Sender
-from ._hold import Hold
-from ._http import Request
-from ._key import Key
-from ._lease import AsyncLease, Lease
-from ._native import now
-from ._pool import Pool
-from ._runtime import Runtime
+from ._errors import HighwaterError
+from ._holding.hold import Hold, L
+from ._holding.lease import AsyncLease, Lease
+from ._holding.lingering import settle
+from ._holding.runtime import Runtime
 from ._scope import async_scope, scope
-from ._settings import File
-from ._tls import TLS
+from ._system import background, events
+from ._system.background import Job
+from ._system.events import Events, Listener, log
+from ._system.native import now
+from ._transport import api, settings
+from ._transport.api import LeaseInfo
+from ._transport.failover import Cluster, Sender
+from ._transport.http import Request
+from ._transport.key import Key
+from ._transport.pool import Pool
+from ._transport.settings import File
+from ._transport.tls import TLS
+from .dbapi import _recording
 
 T = TypeVar("T")
 
@@ -34,20 +40,21 @@ class _BaseClient:
         tls_ca: File | None = None, tls_cert: File | None = None, tls_key: File | None = None, timeout: Duration = 10,
         api_key_file: File | None = None, listener: Listener | None = None,
     ) -> None:
-        """Validate the settings without connecting.
+        """Validate the settings without connecting, or raise BadRequest.
 
-        `endpoints` are base URLs, as a list or separated by commas. `timeout` limits each request with its retries,
-        not counting a wait. The other arguments default to HIGHWATER_ENDPOINTS, HIGHWATER_API_KEY and so on.
-        `api_key_file` holds an API key or a token, and is read again when it changes. `listener` is called with each
-        ClientEvent, in order, on a separate thread.
+        `endpoints` are base URLs, as a list or separated by commas. `api_key_file` holds an API key or a token, and is
+        read again when it changes. `tls_ca`, `tls_cert` and `tls_key` name PEM files. These arguments default to
+        HIGHWATER_ENDPOINTS, HIGHWATER_API_KEY and so on. `timeout` limits each request with its retries, not counting
+        a wait. `listener` is called with each ClientEvent, in order, on a separate thread.
         """
-        self._endpoints = _settings.endpoints(endpoints)
+        self._endpoints = settings.endpoints(endpoints)
         self._key = Key(api_key, api_key_file)
         self._tls = TLS(self._endpoints, tls_ca, tls_cert, tls_key)
         self._timeout = _arguments.seconds("timeout", timeout, 0.1)
-        self._listener = _events.checked(listener)
+        self._listener = events.checked(listener)
         self._runtimes = _Runtimes()
-        _statements.follow()
+        self._cluster_id: Hashable = frozenset(self._endpoints)
+        _record()
 
     def _connect(self, events: Events) -> Sender:
         return Cluster([Pool(base, self._key, self._tls) for base in self._endpoints], events)
@@ -59,19 +66,33 @@ class _BaseClient:
             runtimes.setdefault(pid, Runtime(self._connect(events), events))
         return runtimes[pid]
 
+    def _hold(self, resource: str, wait: Duration, body: dict[str, Any], lease: Callable[[api.Grant], L]) -> Hold[L]:
+        longest = _arguments.MAX_POOL_NAME if "limit" in body else _arguments.MAX_NAME
+        request = api.acquire(_arguments.name("resource", resource, longest), body, _arguments.wait(wait))
+        return Hold(self._runtime(), request, self._timeout, lease, self._cluster_id)
+
+    async def _acquire(self, hold: Hold[L], seal: object, task: asyncio.Task[Any] | None) -> L:
+        orm, sealers = _record(), _seal.sealers(seal, asynchronous=bool(task))
+        lease = await _seal.acquire(hold, sealers, task)
+        if orm:
+            orm.holding(lease)
+        lease._sealed_at = now() if sealers else 0
+        return self._logged(lease)
+
     async def _send(self, request: Request[T]) -> T:
         with self._runtime().call():
             return await self._runtime().cluster.send(request, self._timeout)
 
     def _allocate(self, sequence: str, count: int) -> Job[range]:
-        request = _api.allocate(_arguments.name("sequence", sequence), _arguments.count("count", count, 100_000))
+        request = api.allocate(_arguments.name("sequence", sequence), _arguments.count("count", count, 100_000))
         return Job(self._send(request))
 
     def _get(self, resource: str) -> Job[LeaseInfo | None]:
-        request = _api.get(_arguments.name("resource", resource))
+        request = api.get(_arguments.name("resource", resource))
 
         async def get() -> LeaseInfo | None:
             try:
+                await settle(resource)
                 return await self._send(request)
             except HighwaterError as error:
                 if error.code != "not-held":
@@ -81,7 +102,7 @@ class _BaseClient:
         return Job(get())
 
     def _logged(self, result: T) -> T:
-        self._runtime().events.log_warnings()
+        self._runtime().events.log_reports()
         return result
 
     def _log_release(self, resource: str, error: HighwaterError | None) -> None:
@@ -111,34 +132,36 @@ class Client(_BaseClient):
         metadata: Mapping[str, Any] | None = None, limit: int | None = None, min_hold: Duration = 0,
         seal: object = None,
     ) -> Iterator[Lease]:
-        """Acquire a lease, renew it during the block, and release it afterwards.
+        """Acquire a lease, renew it during the block, and release it afterwards. It also works as a decorator.
 
-        Raises LeaseHeld if the resource is still taken after `wait` seconds; math.inf waits without a limit. A loss
-        does not interrupt the block: call lease.check() between steps. A block that finishes after a loss raises
-        LeaseLost.
+        Durations are seconds or timedeltas. The lease expires `ttl` after its last renewal. Raises LeaseHeld if the
+        resource is still taken after `wait`; math.inf waits without a limit. `holder` and the JSON object `metadata`
+        are shown to whoever calls get. A loss does not interrupt the block: call lease.check() between steps. A block
+        that finishes after a loss raises LeaseLost.
 
         With `limit`, `resource` names a pool of that many slots, and the lease is on the lowest free one: see
         lease.resource and lease.slot. `min_hold` keeps the resource unavailable until that long after the grant, even
         if the block ends sooner.
 
-        `seal` names guards that must have committed the token before the block starts, so that no earlier holder can
+        `seal` names guards that must have accepted the token before the block starts, so that no earlier holder can
         write after the block has read. It takes a driver's connection or pool, a SQLAlchemy engine, session or
         connection, a Django database alias, the URL of an HTTP guard, a function of the lease, or a list of those.
         A seal that fails or runs out of time releases the lease.
+
+        If a transaction that presented the lease is still open after the block, the release waits for it in the
+        background, for up to 60 s. Raises BadRequest if such a transaction was closed without a commit.
         """
-        request = _request(resource, wait, _arguments.acquire_body(ttl, holder, metadata, limit, min_hold))
-        sealers, hold = _seal.sealers(seal, asynchronous=False), Hold(self._runtime(), request, self._timeout, Lease)
+        hold = self._hold(resource, wait, _arguments.acquire_body(ttl, holder, metadata, limit, min_hold), Lease)
         try:
-            lease = self._logged(_acquire(hold, sealers))
+            lease = background.complete(self._acquire(hold, seal, None))
             yield lease
             if not hold.inherited:
-                lease.check()
-                _uncommitted.report(lease)
+                hold.finish(lease)
         finally:
             if not hold.inherited and not sys.is_finalizing():
                 closing = hold.close()
                 # The garbage collector can end an abandoned block on the background thread, which must not wait.
-                if not _background.is_current_thread():
+                if not background.is_current_thread():
                     self._log_release(hold.resource, closing.result())
 
     def get(self, resource: str) -> LeaseInfo | None:
@@ -146,11 +169,11 @@ class Client(_BaseClient):
         return self._logged(self._get(resource).result())
 
     def next(self, sequence: str) -> int:
-        """Return the next value of a sequence, creating it on first use."""
+        """Return the next value of a sequence, creating it on first use. Values increase, but can have gaps."""
         return self.next_range(sequence, 1)[0]
 
     def next_range(self, sequence: str, count: int) -> range:
-        """Return 1 to 100,000 consecutive values of a sequence."""
+        """Return `count` consecutive values of a sequence, from 1 to 100,000. No other call gets any of them."""
         return self._logged(self._allocate(sequence, count).result())
 
 
@@ -164,7 +187,7 @@ class AsyncClient(_BaseClient):
         await self.close()
 
     async def close(self) -> None:
-        """Like Client.close."""
+        """Like Client.close. A loss cancels the blocks that still hold a lease."""
         await Job(self._runtime().close()).complete()
 
     @async_scope
@@ -181,11 +204,10 @@ class AsyncClient(_BaseClient):
             if inside and lease._cause and not block.expired():  # not for an earlier grant that was never used
                 block.reschedule(0)
 
-        request = _request(resource, wait, _arguments.acquire_body(ttl, holder, metadata, limit, min_hold))
-        sealers = _seal.sealers(seal, asynchronous=True)
-        hold = Hold(self._runtime(), request, self._timeout, lambda grant: AsyncLease(grant, loop, cancel_block))
+        body = _arguments.acquire_body(ttl, holder, metadata, limit, min_hold)
+        hold = self._hold(resource, wait, body, lambda grant: AsyncLease(grant, loop, cancel_block))
         try:
-            lease = self._logged(await _acquire_async(hold, sealers))
+            lease = await self._acquire(hold, seal, asyncio.current_task())
             try:
                 async with block:
                     inside = True
@@ -194,8 +216,7 @@ class AsyncClient(_BaseClient):
                 if not block.expired():
                     raise
             if not hold.inherited:
-                lease.check()
-                _uncommitted.report(lease)
+                hold.finish(lease)
         finally:
             inside = False
             if not hold.inherited:
@@ -206,11 +227,11 @@ class AsyncClient(_BaseClient):
         return self._logged(await self._get(resource).wait())
 
     async def next(self, sequence: str) -> int:
-        """Return the next value of a sequence, creating it on first use."""
+        """Return the next value of a sequence, creating it on first use. Values increase, but can have gaps."""
         return (await self.next_range(sequence, 1))[0]
 
     async def next_range(self, sequence: str, count: int) -> range:
-        """Return 1 to 100,000 consecutive values of a sequence."""
+        """Return `count` consecutive values of a sequence, from 1 to 100,000. No other call gets any of them."""
         return self._logged(await self._allocate(sequence, count).wait())
 
 
@@ -225,63 +246,20 @@ class _Runtimes:
         return _Runtimes, ()
 
 
-def _request(resource: str, wait: Duration, body: dict[str, Any]) -> Request[_api.Grant]:
-    longest = _arguments.MAX_POOL_NAME if "limit" in body else _arguments.MAX_NAME
-    return _api.acquire(_arguments.name("resource", resource, longest), body, _arguments.wait(wait))
-
-
-def _acquire(hold: Hold[Lease], sealers: list[_seal.Sealer]) -> Lease:
-    """Return a lease that is sealed and still held."""
-    _statements.follow()
-    failure, attempt = None, None
-    while True:
-        lease, pending = hold.acquire(failure).result(), sealers.copy()
-        try:
-            lease.check()
-            while pending:
-                try:
-                    with (attempt := hold.seal_attempt()).running():
-                        _seal.run(pending[0], lease)
-                    del pending[0]
-                except GuardBusy as busy:
-                    if attempt and attempt.is_final:
-                        raise
-                    lease.lost.wait(hold.pause_for(busy))
-                lease.check()
-            lease._received, lease._sealed_at = True, now() if sealers else 0
-            return lease
-        except Exception as error:
-            if attempt and attempt.is_final:
-                raise
-            failure = error
-
-
-async def _acquire_async(hold: Hold[AsyncLease], sealers: list[_seal.Sealer]) -> AsyncLease:
-    _statements.follow()
-    failure, attempt = None, None
-    while True:
-        lease, pending = await hold.acquire(failure).wait(), sealers.copy()
-        try:
-            lease.check()
-            while pending:
-                try:
-                    async with (attempt := hold.seal_attempt(asyncio.current_task())).running_async():
-                        await _seal.run_async(pending[0], lease)
-                    del pending[0]
-                except GuardBusy as busy:
-                    if attempt and attempt.is_final:
-                        raise
-                    await asyncio.sleep(hold.pause_for(busy))
-                lease.check()
-            lease._received, lease._sealed_at = True, now() if sealers else 0
-            return lease
-        except Exception as error:
-            if attempt and attempt.is_final:
-                raise
-            failure = error
+def _record() -> ModuleType | None:
+    """Record what a fenced block must know from the libraries that are imported. Return SQLAlchemy's recorder."""
+    for driver in map(sys.modules.get, ("pymysql", "MySQLdb")):
+        if isinstance(driver, ModuleType) and hasattr(driver, "connect"):
+            kind = importlib.import_module(".connections", driver.__name__).Connection
+            if isinstance(kind, type) and not hasattr(kind, "_highwater_history"):
+                _recording.record(kind)
+    kind = getattr(sys.modules.get("sqlalchemy.engine"), "Connection", None)
+    if isinstance(kind, type) and hasattr(kind, "get_transaction"):  # since 1.4
+        return importlib.import_module(".sqlalchemy._recording", __package__)
+    return None
 
 
 def _disconnect(runtimes: dict[int, Runtime]) -> None:
     """A block keeps its client alive, so no lease is in use."""
     if runtime := runtimes.get(os.getpid()):
-        _background.loop().call_soon_threadsafe(lambda cluster: _background.spawn(cluster.close()), runtime.cluster)
+        background.loop().call_soon_threadsafe(lambda cluster: background.spawn(cluster.close()), runtime.cluster)

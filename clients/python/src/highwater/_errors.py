@@ -19,6 +19,10 @@ class BadRequest(HighwaterError, ValueError):
     code = "bad-request"
 
 
+class Refusal(BadRequest):
+    """A fenced block was refused. If it had not started, the open transaction is as it was."""
+
+
 class Unauthenticated(HighwaterError):
     """The API key is missing or unknown."""
 

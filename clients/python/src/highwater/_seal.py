@@ -1,4 +1,4 @@
-"""The targets of hold(seal=...). Sealing commits a token at a guard, which rejects older tokens from then on."""
+"""Acquires a lease and seals it. Sealing commits a token at a guard, which rejects older tokens from then on."""
 
 import asyncio
 import inspect
@@ -8,9 +8,14 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from functools import partial
 from typing import Any
 
-from . import _async_drivers, _proxy, _seal_attempt, dbapi
-from ._errors import BadRequest
-from ._lease import BaseLease
+from . import dbapi
+from ._errors import BadRequest, GuardBusy
+from ._holding import proxy
+from ._holding.hold import Hold, L
+from ._holding.lease import BaseLease
+from ._holding.seal_attempt import Attempt
+from ._scope import AsyncScope, Scope
+from .dbapi import _connection
 
 Sealer = Callable[[BaseLease], Any]
 
@@ -21,10 +26,42 @@ def sealers(seal: object, asynchronous: bool) -> list[Sealer]:
     return [_sealer(target, asynchronous) for target in targets]
 
 
-def run(sealer: Sealer, lease: BaseLease) -> None:
-    result = sealer(lease)
-    _seal_attempt.returned(result)
-    if isinstance(result, AbstractContextManager):  # such as a fenced block, which does nothing until it is entered
+async def acquire(hold: Hold[L], sealers: list[Sealer], task: asyncio.Task[Any] | None) -> L:
+    """Return a lease that is sealed and still held. Without a task, this blocks instead of suspending."""
+    failure, attempt = None, None
+    while True:
+        job, pending = hold.acquire(failure), sealers.copy()
+        lease: Any = await job.wait() if task else job.result()
+        try:
+            lease.check()
+            while pending:
+                try:
+                    with (attempt := hold.seal_attempt(task)).running():
+                        async with attempt.cancelling():
+                            await run(pending[0](lease), attempt, bool(task))
+                    del pending[0]
+                except GuardBusy as busy:
+                    if attempt and attempt.is_final:
+                        raise
+                    await asyncio.sleep(hold.pause_for(busy)) if task else lease.lost.wait(hold.pause_for(busy))
+                lease.check()
+            lease._received = True
+            return job.result()
+        except Exception as error:
+            if attempt and attempt.is_final:
+                raise
+            failure = error
+
+
+async def run(result: Any, attempt: Attempt, asynchronous: bool) -> None:
+    """Finish what a sealer has returned. A fenced block, for example, does nothing until it is entered."""
+    attempt.is_empty_block = isinstance(result, (Scope, AsyncScope))
+    if asynchronous and isinstance(result, AbstractAsyncContextManager):
+        async with result:
+            pass
+    elif asynchronous and inspect.isawaitable(result):
+        await result
+    elif isinstance(result, AbstractContextManager):
         with result:
             pass
     elif inspect.isawaitable(result) or isinstance(result, AbstractAsyncContextManager):
@@ -33,40 +70,26 @@ def run(sealer: Sealer, lease: BaseLease) -> None:
         raise BadRequest("seal must be blocking for Client.hold; use AsyncClient for an asynchronous function")
 
 
-async def run_async(sealer: Sealer, lease: BaseLease) -> None:
-    result = sealer(lease)
-    _seal_attempt.returned(result)
-    if isinstance(result, AbstractAsyncContextManager):
-        async with result:
-            pass
-    elif inspect.isawaitable(result):
-        await result
-    else:
-        run(lambda _: result, lease)
-
-
 def _sealer(target: Any, asynchronous: bool) -> Sealer:
     packages = {kind.__module__.partition(".")[0] for kind in type(target).__mro__}
     if isinstance(target, str) and target.lower().startswith(("http://", "https://")):
-        request = partial(_proxy.seal, _proxy.seal_url(target))
+        request = partial(proxy.seal, proxy.seal_url(target))
         return lambda lease: asyncio.to_thread(request, lease) if asynchronous else request(lease)
     if "sqlalchemy" in packages:
         from . import sqlalchemy
-        if asynchronous:
-            return partial(sqlalchemy._seal_async, target)
-        return partial(sqlalchemy._seal, target)
+        return partial(sqlalchemy._seal_async if asynchronous else sqlalchemy._seal, target)
     alias = getattr(target, "alias", None) if "django" in packages else target
     if isinstance(alias, str) and "django.db" in sys.modules:
         from . import django
         return django._sealer(alias, asynchronous)
-    if "asyncpg" in packages or packages & {"psycopg", "psycopg_pool"} and inspect.iscoroutinefunction(target.close):
+    if "asyncpg" in packages or packages & {"psycopg", "psycopg_pool"} and hasattr(target, "__aenter__"):
         if not asynchronous:
             raise BadRequest(f"seal must be blocking for Client.hold, not {type(target).__name__}; use AsyncClient")
-        return partial(_async_drivers.seal, target)
+        return partial(dbapi._seal_async, target)
     if "psycopg_pool" in packages:
         return partial(dbapi._seal_pool, target)
     if hasattr(target, "cursor") and hasattr(target, "commit"):
-        dbapi._database(target)
+        _connection.database_of(target)
         return partial(dbapi._seal, target)
     if not callable(target):
         raise BadRequest(

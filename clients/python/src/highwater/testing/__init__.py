@@ -7,28 +7,30 @@
 
 from typing import Any, NoReturn
 
-from .. import _arguments, _client, _events, _statements
-from .._background import Job
+from .. import _arguments, _client
 from .._errors import LeaseLost
-from .._lease import Lease
+from .._holding.lease import Lease
+from .._system import events
+from .._system.background import Job
 from ._memory import MemoryCluster
 
 __all__ = ["AsyncClient", "Client"]
 
 
 class _InMemory(_client._BaseClient):
-    def __init__(self, *ignored: Any, listener: _events.Listener | None = None, **settings: Any) -> None:
+    def __init__(self, *ignored: Any, listener: events.Listener | None = None, **settings: Any) -> None:
         """Create an empty cluster. The real client's other arguments are ignored, so that this can replace it."""
         self._timeout, self._runtimes = 10, _client._Runtimes()
-        self._listener = _events.checked(listener)
+        self._listener = events.checked(listener)
         self._cluster = MemoryCluster()
         self._rivals: dict[int, Lease] = {}  # by token
-        _statements.follow()
+        self._cluster_id = id(self._cluster)
+        _client._record()
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("a testing client cannot be copied or pickled, because its cluster is in this object")
 
-    def _connect(self, events: _events.Events) -> MemoryCluster:
+    def _connect(self, events: events.Events) -> MemoryCluster:
         return self._cluster
 
     def revoke(self, resource: str) -> None:

@@ -8,10 +8,10 @@ import re
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from .._api import Grant, candidates
 from .._errors import from_problem
-from .._http import Request
-from .._native import now, unix_ns
+from .._system.native import now, unix_ns
+from .._transport.api import Grant, candidates
+from .._transport.http import Request
 
 T = TypeVar("T")
 Body = dict[str, Any]

@@ -6,7 +6,7 @@ from django.db import connections, transaction
 
 from .._errors import BadRequest
 from .._scope import scope
-from .._testdb import is_test_database, suspended
+from ..django._testdb import is_test_database, suspended
 
 __all__ = ["unguarded"]
 

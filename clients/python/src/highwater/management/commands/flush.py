@@ -5,7 +5,7 @@ from typing import Any
 from django.core.management.commands import flush
 from django.db import connections, transaction
 
-from ..._testdb import is_test_database, suspended
+from ...django._testdb import is_test_database, suspended
 
 
 class Command(flush.Command):

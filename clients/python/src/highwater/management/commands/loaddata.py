@@ -5,7 +5,7 @@ from typing import Any
 from django.core.management.commands import loaddata
 from django.db import connections
 
-from ..._testdb import is_test_database, suspended
+from ...django._testdb import is_test_database, suspended
 
 
 class Command(loaddata.Command):

@@ -1,0 +1,1 @@
+"""The life of a lease: waiting, sealing, renewal and release."""

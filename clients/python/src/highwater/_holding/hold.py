@@ -1,0 +1,249 @@
+"""The life of one hold, from its request to its release."""
+
+import asyncio
+import contextlib
+import logging
+import os
+import secrets
+from collections.abc import Callable, Hashable
+from dataclasses import replace
+from functools import partial
+from random import SystemRandom
+from typing import Generic, Literal, TypeVar
+
+from .._errors import BadRequest, GuardBusy, HighwaterError, LeaseHeld, LeaseLost, OutcomeUnknown, TooBusy, Unavailable
+from .._system.background import Job, caller, spawn
+from .._system.native import now
+from .._transport import api
+from .._transport.http import Request
+from .._transport.policy import next_backoff
+from .lease import BaseLease
+from .lingering import Lingering, report_losses, settle
+from .places import Ticket
+from .renewer import DUE
+from .runtime import Runtime
+from .seal_attempt import LONGEST, SHORTEST, Attempt
+
+L = TypeVar("L", bound=BaseLease)
+
+CLEANUP_TIMEOUT = 3.0  # after a cancellation or a loss, when the cluster may be unreachable
+CLOSED_TIMEOUT = 1.0  # the same, once the client is closed
+PAUSE = 0.05  # before queueing again, and between tries of a busy guard
+
+
+class Hold(Generic[L]):
+    """Its coroutines run on the background thread. Call close however acquire ends, or to cancel it.
+
+    A grant that ends before the holder's code has run is no loss: the hold queues again for the time that is left.
+    """
+
+    def __init__(
+        self, runtime: Runtime, request: Request[api.Grant], timeout: float, new_lease: Callable[[api.Grant], L],
+        cluster: Hashable,
+    ) -> None:
+        body, self._caller = request.body or {}, caller()
+        # Holds with equal terms can share a grant. A minimum hold is there to keep the same holder out too.
+        self._terms = None if "min_hold_ms" in body else (cluster, request.name, body.get("limit"))
+        self._runtime = runtime
+        self._send = runtime.cluster.send
+        self._request = request
+        self._deadline = request.began + request.wait
+        self._timeout = timeout
+        self._new_lease = new_lease
+        self._pid = os.getpid()
+        self._task: asyncio.Task[L] | None = None
+        self._ending, self._ended = asyncio.Lock(), False
+        self._key: Literal["unused", "unanswered", "answered"] = "unused"  # the state of the idempotency key
+        self._last_try = False  # whether the latest try began with no time left
+        self._granted_at = 0.0
+        self._grant: api.Grant | None = None
+        self._lease: L | None = None
+
+    @property
+    def inherited(self) -> bool:
+        """Whether this is a forked child, which must leave the lease to its parent."""
+        return os.getpid() != self._pid
+
+    @property
+    def resource(self) -> str:
+        """The granted resource, which for a pool is a slot, or the requested name until there is one."""
+        return self._grant.resource if self._grant else self._request.name
+
+    def acquire(self, failure: Exception | None = None) -> Job[L]:
+        """Get a lease. After a `failure` to hand one over, get another if that one has ended, or raise the failure."""
+        return Job(self._acquire(failure))
+
+    def seal_attempt(self, task: asyncio.Task[object] | None = None) -> Attempt:
+        """Limit one try of a seal to the rest of the wait, within bounds."""
+        limit = max(min(self._left(), LONGEST), self._timeout, SHORTEST)
+        return Attempt(self.resource, limit, self.close, lambda: self._runtime.closed, task)
+
+    def pause_for(self, busy: GuardBusy) -> float:
+        """Return the delay before a seal is tried again, or raise the error if its time is up."""
+        pause: float = max(busy.problem.get("retry_after_ms", 0) / 1000, PAUSE)
+        if now() + pause > max(self._deadline, self._granted_at + self._timeout):
+            raise busy
+        return pause
+
+    def finish(self, lease: L) -> None:
+        """Raise if the block has ended normally, but its lease or its fenced writes are lost."""
+        lease.check()
+        transactions, lease._claims.transactions = lease._claims.transactions, lease._claims.open()
+        for each in transactions:
+            if (loss := each.loss(lease.resource)) and loss[0] == logging.ERROR:
+                raise BadRequest(loss[1])
+        report_losses(self._runtime, lease, transactions)
+
+    def close(self) -> Job[HighwaterError | None]:
+        """End the lease for its holder now, and release it or leave it to linger. The result is the release's error."""
+        healthy = self._lease is not None and not self._lease._is_lost()
+        if self._lease:
+            self._lease._release()
+        return Job(self._end(self._timeout if healthy else CLEANUP_TIMEOUT))
+
+    async def _acquire(self, failure: Exception | None) -> L:
+        self._task = asyncio.current_task()
+        with self._runtime.call(cleanup=lambda: self._end(CLOSED_TIMEOUT)):
+            if failure:
+                if self._lease and self._lease._claims.open() or not await self._discard():
+                    raise failure
+                await self._start_over(failure)
+            elif earlier := await settle(self._request.name, self._terms, self._caller):
+                lease = self._receive(earlier._grant)
+                lease._claims = earlier._claims
+                return lease
+            if not self._request.wait:
+                return await self._obtain()
+            name = self._runtime, self._request.name, (self._request.body or {}).get("limit")
+            with self._runtime.places.ticket(name) as ticket:
+                return await self._wait_in_process(ticket) or await self._obtain()
+
+    async def _wait_in_process(self, ticket: Ticket) -> L | None:
+        """Wait for a place at the cluster, or until the time is up. Return a lease if polling gets one first."""
+        while not ticket.placed and self._left():
+            if not ticket.polls:
+                await ticket.changed(self._left())
+            elif lease := await self._poll():
+                return lease
+            elif not ticket.placed:
+                await ticket.changed(min(self._left(), self._runtime.places.poll_interval()))
+        return None
+
+    def _left(self) -> float:
+        return max(self._deadline - now(), 0)
+
+    async def _obtain(self) -> L:
+        dropped, backoff = False, PAUSE
+        while True:
+            self._last_try = not self._left()
+            try:
+                return await self._try(self._left())
+            except (LeaseHeld, TooBusy) as error:
+                # A node drops a waiter that it has not heard from, and reports that like a timeout. If an overload
+                # refused the refreshes, it can also refuse the waiter's return.
+                dropped |= isinstance(error, LeaseHeld)
+                if not dropped or self._left() < PAUSE:
+                    raise
+                await asyncio.sleep(min(backoff * SystemRandom().uniform(0.5, 1.5), self._left()))
+                backoff = next_backoff(backoff)
+            except LeaseLost as error:
+                await self._start_over(error)
+
+    async def _poll(self) -> L | None:
+        with contextlib.suppress(LeaseHeld, LeaseLost, TooBusy, Unavailable):
+            return await self._try(0, polling=True)
+        return None
+
+    async def _start_over(self, cause: Exception) -> None:
+        if self._last_try:
+            raise Unavailable(f"{self._request.name!r}: the lease ended before it could be used: {cause}") from cause
+        await asyncio.sleep(min(PAUSE, self._left()))
+
+    async def _try(self, wait: float, polling: bool = False) -> L:
+        """Raises LeaseLost if the grant cannot be used."""
+        if self._key == "answered":  # the cluster would replay that response
+            self._request, self._key = replace(self._request, key=secrets.token_hex(16)), "unused"
+        request = self._request
+        if request.wait:
+            request = replace(request, kind="wait" if wait else "write", wait=wait, began=now())
+        try:
+            grant = await self._send(request, self._timeout, polling, self._use_key)
+        except (LeaseHeld, LeaseLost):
+            self._key = "answered"
+            raise
+        self._key, self._grant = "answered", grant
+        try:
+            await self._extend(grant)
+        except (LeaseLost, TooBusy, Unavailable) as error:
+            await self._discard()
+            raise LeaseLost(str(error)) from error
+        return self._receive(grant)
+
+    def _receive(self, grant: api.Grant) -> L:
+        self._grant, self._lease, self._granted_at = grant, self._new_lease(grant), now()
+        self._runtime.renewer.add(self._lease)
+        return self._lease
+
+    def _use_key(self) -> None:
+        self._key = "unanswered"
+
+    async def _extend(self, grant: api.Grant) -> None:
+        """The expiry counts from the start of the attempt, so a long wait leaves little of it."""
+        for _ in range(3):
+            if grant.left() > DUE:
+                break
+            grant.expiry = await self._runtime.first_renewals.send(grant, self._timeout)
+
+    async def _discard(self) -> bool:
+        """Release an unused grant, and report whether it had already ended."""
+        assert self._grant
+        grant, ended = self._grant, self._lease is not None and self._lease._has_run_out()
+        if self._lease:
+            self._lease._release()
+        try:
+            await self._runtime.releases.send(grant, CLEANUP_TIMEOUT)
+        except HighwaterError as error:
+            ended |= isinstance(error, LeaseLost)
+        self._grant = self._lease = None
+        return ended
+
+    async def _end(self, timeout: float) -> HighwaterError | None:
+        """Both the holder and a closing client can call this."""
+        async with self._ending:
+            if self._ended:
+                return None
+            self._ended = True
+            return await self._release(CLOSED_TIMEOUT if self._runtime.closed else timeout)
+
+    async def _release(self, timeout: float) -> HighwaterError | None:
+        if self._task is None:
+            return None
+        if self._task.cancel():
+            await asyncio.wait([self._task])
+        if self._key == "unanswered" and (self._task.cancelled() or self._runtime.closed):
+            return await self._withdraw(min(timeout, CLEANUP_TIMEOUT))
+        # A repeated request that is granted only now would start a minimum hold in which nobody runs.
+        if self._key == "unanswered" and isinstance(self._task.exception(), OutcomeUnknown) and self._terms:
+            await asyncio.wait([spawn(self._withdraw(self._timeout))], timeout=CLOSED_TIMEOUT)  # and then it continues
+            return None
+        if lease := self._lease:  # possibly created since close
+            lease._release()
+            if not lease._cause and not lease._has_run_out() and lease._claims.open():
+                release = partial(self._release_grant, self._timeout)
+                Lingering(self._runtime, lease, self._request.name, self._terms, self._caller, release)
+                return None
+        return await self._release_grant(timeout)
+
+    async def _withdraw(self, timeout: float) -> HighwaterError | None:
+        """Repeating the request without a wait leaves the queue, or reveals a grant to release."""
+        with contextlib.suppress(HighwaterError):
+            self._grant = await self._send(replace(self._request, kind="release", wait=0), timeout)
+        return await self._release_grant(timeout)
+
+    async def _release_grant(self, timeout: float) -> HighwaterError | None:
+        try:
+            if self._grant:
+                await self._runtime.releases.send(self._grant, timeout)
+        except HighwaterError as error:
+            return None if isinstance(error, LeaseLost) else error
+        return None

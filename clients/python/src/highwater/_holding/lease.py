@@ -1,0 +1,144 @@
+"""A lease as its holder sees it."""
+
+import asyncio
+import contextlib
+import copy
+import os
+import threading
+import weakref
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+
+from .._errors import HighwaterError, LeaseLost
+from .._system import native
+from .._transport.api import Grant
+from .transaction import Claims
+
+MARGIN = 1 / 8  # of the TTL; covers clock drift and the time to stop
+
+
+class BaseLease(ABC):
+    """What Lease and AsyncLease share.
+
+    `token` is the fencing token to send with every write, and `holder` is the name under which the lease was granted.
+    For a lease from a pool, `resource` is POOL/N and `slot` is N. Otherwise `slot` is None.
+    """
+
+    def __init__(self, grant: Grant) -> None:
+        self.resource = grant.resource
+        self.slot = grant.slot
+        self.holder = grant.holder
+        self.token = grant.token
+        self._grant = grant
+        self._pid = os.getpid()
+        self._received = False  # whether its block has started
+        self._late = False  # whether the listener knows that its renewal is late
+        self._released = False
+        self._cause: LeaseLost | None = None
+        self._renewal_error: HighwaterError | None = None
+        self._sealed_at = 0.0  # when hold finished its seals, if it had any
+        self._claims = Claims()
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.resource!r} token={self.token}>"
+
+    def check(self) -> None:
+        """Raise LeaseLost unless the lease is still held. Reads the clock and sends no request."""
+        if cause := self._loss():
+            raise copy.copy(cause)
+        if self._released:
+            raise LeaseLost(f"the lease on {self.resource!r} was released")
+
+    def _loss(self) -> LeaseLost | None:
+        """Evaluate the deadline now: after a pause, the holder may run before the background thread does."""
+        if os.getpid() != self._pid:
+            return LeaseLost(f"the lease on {self.resource!r} belongs to the parent process")
+        if self._has_run_out():
+            why = f": {self._renewal_error}" if self._renewal_error else ""
+            self._lose(LeaseLost(f"the lease on {self.resource!r} was not renewed in time{why}"))
+        return self._cause
+
+    def _has_run_out(self) -> bool:
+        return self._grant.left() <= MARGIN
+
+    def _is_lost(self) -> bool:
+        return self._loss() is not None
+
+    def _has_ended(self) -> bool:
+        return self._released or self._is_lost()
+
+    def _release(self) -> None:
+        self._released = True
+        self._notify()
+
+    def _lose(self, cause: LeaseLost) -> None:
+        if self._cause is None and not self._released and os.getpid() == self._pid:
+            self._cause = cause
+            self._notify()
+
+    def _renewed(self, result: float | HighwaterError) -> None:
+        if isinstance(result, LeaseLost):
+            self._lose(result)
+        elif isinstance(result, HighwaterError):
+            self._renewal_error = result
+        elif not self._loss():
+            self._grant.expiry, self._renewal_error, self._late = result, None, False
+
+    @abstractmethod
+    def _notify(self) -> None:
+        """Tell the holder of a loss or release, from any thread."""
+
+
+class Lease(BaseLease):
+    """A lease from Client.hold.
+
+    The event `lost` is set if it is lost before the block ends. The event `ended` is set then too, and when the block
+    ends: work that can outlive the block should watch it.
+    """
+
+    def __init__(self, grant: Grant) -> None:
+        super().__init__(grant)
+        self.lost: threading.Event = _Event(self._is_lost)
+        self.ended: threading.Event = _Event(self._has_ended)
+
+    def _notify(self) -> None:
+        if self._cause:
+            self.lost.set()
+        self.ended.set()
+
+
+class AsyncLease(BaseLease):
+    """A lease from AsyncClient.hold. It has the same events as a Lease, and a loss also cancels the block."""
+
+    def __init__(self, grant: Grant, loop: asyncio.AbstractEventLoop, on_loss: Callable[[], None]) -> None:
+        super().__init__(grant)
+        self.lost: asyncio.Event = _AsyncEvent(self._is_lost)
+        self.ended: asyncio.Event = _AsyncEvent(self._has_ended)
+        self._loop = loop
+        self._on_loss = weakref.ref(on_loss)  # it must not keep an abandoned block from the garbage collector
+
+    def _notify(self) -> None:
+        with contextlib.suppress(RuntimeError):  # the holder's loop is closed
+            self._loop.call_soon_threadsafe(self.ended.set)
+            if self._cause:
+                self._loop.call_soon_threadsafe(self.lost.set)
+                self._loop.call_soon_threadsafe(self._on_loss() or self.lost.set)
+
+
+class _Computed:
+    """An event whose state follows the clock, and so is right even before the background thread has set it."""
+
+    def __init__(self, condition: Callable[[], bool]) -> None:
+        super().__init__()
+        self._condition = condition
+
+    def is_set(self) -> bool:
+        return self._condition()
+
+
+class _Event(_Computed, native.Event):
+    pass
+
+
+class _AsyncEvent(_Computed, asyncio.Event):
+    pass

@@ -1,0 +1,101 @@
+"""Renewal of all of a client's leases, in batches."""
+
+import asyncio
+import copy
+import math
+
+from .._errors import HighwaterError, LeaseLost
+from .._system.background import spawn
+from .._system.events import ClientEvent, Events
+from .._system.native import now
+from .._transport import api
+from .._transport.failover import MAX_ATTEMPT, Sender
+from .lease import MARGIN, BaseLease
+
+TICK = 0.05  # the clock is polled because a sleep does not count system suspend
+DUE = 3 / 4  # a lease is renewed when this much of its TTL is left
+NEARLY_DUE = 7 / 8  # or this much, if it can share a request
+LATE = 1 / 2  # the listener is told when this much is left
+
+
+class Renewer:
+    def __init__(self, cluster: Sender, events: Events) -> None:
+        self.cluster = cluster
+        self._events = events
+        self._last_sent = 0.0
+        self._leases: set[BaseLease] = set()
+        self._renewing: set[BaseLease] = set()
+        self._timer: asyncio.TimerHandle | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def add(self, lease: BaseLease) -> None:
+        """Renew the lease until it is lost or released."""
+        if not self._leases:
+            self._timer = asyncio.get_running_loop().call_later(TICK, self._tick)
+        self._leases.add(lease)
+
+    def lose(self, token: int, cause: LeaseLost) -> None:
+        """Report a loss without waiting for the next renewal."""
+        for lease in self._leases:
+            if lease.token == token:
+                lease._lose(cause)
+
+    async def close(self) -> None:
+        """Stop renewing, and tell the holders."""
+        self._review()
+        while self._leases:
+            lease = self._leases.pop()
+            lease._lose(LeaseLost(f"the lease on {lease.resource!r} is no longer renewed: the client is closed"))
+        if self._timer:
+            self._timer.cancel()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _review(self) -> None:
+        """Forget the leases that have ended, and report those that are lost or late."""
+        for lease in list(self._leases):
+            if lease._has_ended():
+                self._leases.remove(lease)
+                if lease._received and (cause := copy.copy(lease._cause)):
+                    self._events.emit(ClientEvent("loss", resource=lease.resource, token=lease.token, cause=cause))
+            elif not lease._late and (left := lease._grant.left()) <= LATE:
+                lease._late = True
+                self._events.emit(ClientEvent(
+                    "late-renewal", resource=lease.resource, token=lease.token, remaining=left * lease._grant.ttl,
+                ))
+
+    def _tick(self) -> None:
+        self._review()
+        ready = [lease for lease in self._leases - self._renewing if lease._grant.left() <= NEARLY_DUE]
+        # While responses are slow, leases fall due at scattered times. A short delay keeps their batches large.
+        idle = now() - self._last_sent if self._renewing else math.inf
+        if any(lease._grant.left() <= DUE and idle >= _usable(lease._grant) / 16 for lease in ready):
+            self._last_sent = now()
+            self._renewing.update(ready)
+            for batch in api.batches(ready, lambda lease: lease._grant):
+                task = spawn(self._renew(batch))
+                self._tasks.add(task)
+                task.add_done_callback(self._tasks.discard)
+        if self._leases:
+            self._timer = asyncio.get_running_loop().call_later(TICK, self._tick)
+
+    async def _renew(self, leases: list[BaseLease]) -> None:
+        grants = [lease._grant for lease in leases]
+        # The call lasts while it can save a lease, but the shortest TTL sets its pace.
+        pace = min((DUE - MARGIN) * min(grant.ttl for grant in grants), MAX_ATTEMPT)
+        timeout = min(max(TICK, *map(_usable, grants)), pace)
+        try:
+            results = await self.cluster.send(api.renew(grants), timeout)
+        except HighwaterError as error:
+            results = [error for _ in leases]
+        for lease, result in zip(leases, results):
+            lease._renewed(result)
+        if any(isinstance(result, HighwaterError) for result in results):
+            await asyncio.sleep(pace / 16)
+        self._renewing.difference_update(leases)
+
+
+def _usable(grant: api.Grant) -> float:
+    """Return the time until the lease counts as lost."""
+    return (grant.left() - MARGIN) * grant.ttl

@@ -1,0 +1,143 @@
+"""One try of a seal, which ends at a time limit even if the guard never responds.
+
+The seal runs on the caller's thread, because a connection can belong to a thread. The background thread watches it.
+"""
+
+import _socket  # gevent and eventlet do not patch it
+import asyncio
+from collections.abc import Callable, Iterator
+from contextlib import AbstractAsyncContextManager, closing, contextmanager, nullcontext, suppress
+from contextvars import ContextVar
+
+from .._errors import ClientClosed, HighwaterError, Unavailable
+from .._system import background
+from .._system.native import now
+
+SHORTEST = 5.0  # seconds; a guard takes 2 to evict, and 3 to report that it is busy
+LONGEST = 60.0
+GRACE = 1.0  # for a driver to cancel its statement, which keeps the connection usable
+_POLL = 0.1
+
+_current: ContextVar["Attempt | None"] = ContextVar("highwater seal", default=None)
+
+
+class Attempt:
+    def __init__(
+        self, resource: str, limit: float, release: Callable[[], object], is_closed: Callable[[], bool],
+        task: asyncio.Task[object] | None,
+    ) -> None:
+        self.is_final = False  # its failure must reach the application, instead of being retried
+        self.is_empty_block = False  # the seal is a fenced block, which is entered and left at once
+        self._resource, self._limit, self._deadline = resource, limit, now() + limit
+        self._release, self._is_closed = release, is_closed
+        self._task, self._cancellations = task, task.cancelling() if task else 0
+        self._sockets: dict[object, int] = {}  # duplicated descriptors; the thread that removes one closes it
+        self._end: dict[str, HighwaterError | None] = {}  # the first thread to set "error" decides how it ended
+        self._cancel: Callable[[], object] = lambda: None
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        token = _current.set(self)
+        background.loop().call_soon_threadsafe(self._watch)
+        try:
+            yield
+        except Exception as error:
+            if now() >= self._deadline:
+                self._abort()
+            if cause := self._end.setdefault("error", None):
+                if self._task and self._task.cancelling() > self._cancellations:
+                    raise asyncio.CancelledError from error  # the driver has replaced it with its own error
+                raise cause from error
+            raise
+        except BaseException:
+            self._disconnect()  # the seal may still be running on another thread
+            raise
+        finally:
+            _current.reset(token)
+            cause = self._end.setdefault("error", None)
+            self.is_final |= cause is not None
+        if cause:
+            raise cause
+
+    def cancelling(self) -> AbstractAsyncContextManager[object]:
+        """Enclose the seal within `running`, so that an asynchronous one is cancelled at the limit."""
+        def cancel() -> None:
+            with suppress(RuntimeError):  # the seal has just ended
+                timeout.reschedule(0)
+
+        if not self._task:
+            return nullcontext()
+        loop, timeout = asyncio.get_running_loop(), asyncio.timeout(None)
+        self._cancel = lambda: loop.call_soon_threadsafe(cancel)
+        return timeout
+
+    def _watch(self) -> None:
+        if self._end:
+            return
+        if self._task and self._task.cancelling() > self._cancellations:
+            self._deadline = min(self._deadline, now() + GRACE)
+        if now() >= self._deadline or self._is_closed():
+            self._abort()
+        else:
+            background.loop().call_later(_POLL, self._watch)
+
+    def _abort(self) -> None:
+        error = (
+            ClientClosed("the client is closed") if self._is_closed()
+            else Unavailable(f"cannot seal {self._resource!r}: the guard did not respond within {self._limit:.0f} s")
+        )
+        if self._end.setdefault("error", error) is error:
+            self._release()
+            self._disconnect()
+            with suppress(RuntimeError):  # the caller's loop is closed
+                self._cancel()
+
+    def _disconnect(self) -> None:
+        for key in list(self._sockets):
+            if (descriptor := self._sockets.pop(key, None)) is not None:
+                with suppress(OSError), closing(_socket.socket(fileno=descriptor)) as socket:
+                    socket.shutdown(_socket.SHUT_RDWR)
+
+
+def _running() -> Attempt | None:
+    """A task that a seal has started inherits its context, and can outlive it."""
+    attempt = _current.get()
+    return attempt if attempt and attempt._end != {"error": None} else None
+
+
+@contextmanager
+def using(find_socket: Callable[[], int | None]) -> Iterator[None]:
+    """Let a seal that runs out of time shut a socket down. Outside a seal, do nothing."""
+    attempt, key = _running(), object()
+    if attempt and (error := attempt._end.get("error")):
+        raise Unavailable(str(error))
+    if attempt and (descriptor := find_socket()) is not None:
+        with suppress(OSError):  # the driver will report its broken connection
+            attempt._sockets[key] = _socket.dup(descriptor)
+    try:
+        yield
+    finally:
+        if attempt and (descriptor := attempt._sockets.pop(key, None)) is not None:
+            _socket.close(descriptor)
+
+
+def extend(limit: float) -> None:
+    """Give the running attempt at least this many seconds in all."""
+    if (attempt := _running()) and limit > attempt._limit:
+        attempt._deadline += limit - attempt._limit
+        attempt._limit = limit
+
+
+def time_left() -> float:
+    attempt = _running()
+    return max(attempt._deadline - now(), _POLL) if attempt else LONGEST
+
+
+def is_empty_block() -> bool:
+    return bool((attempt := _running()) and attempt.is_empty_block)
+
+
+def dropped_work() -> None:
+    """Record that a failure has rolled back the application's transaction. A retry would hide that."""
+    if attempt := _running():
+        attempt.is_final = True

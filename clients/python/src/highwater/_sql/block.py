@@ -1,0 +1,249 @@
+"""A fenced block: success means committed, and failure means rolled back or OutcomeUnknown."""
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Literal
+from weakref import WeakValueDictionary
+
+from .._errors import BadRequest, Evicted, GuardBusy, HighwaterError, LeaseLost, OutcomeUnknown, Refusal, StaleToken
+from .._holding import seal_attempt
+from .._holding.lease import BaseLease
+from .._holding.transaction import Transaction
+from . import drivers
+from .guard import Guard, Origin, Query, SQLite
+from .mysql import MySQL
+from .postgresql import PostgreSQL
+
+_GUARDS: dict[str, type[Guard]] = {"postgresql": PostgreSQL, "mysql": MySQL, "mariadb": MySQL, "sqlite": SQLite}
+_READ_ONLY = "25006", "1792", "SQLITE_READONLY"
+_HARMLESS = "40001", *_READ_ONLY
+_in_use: dict[int, object] = {}  # by the ID of the connection
+_transactions: WeakValueDictionary[int, Transaction] = WeakValueDictionary()  # likewise
+
+
+def guard_for(database: str, query: Query, origin: Origin) -> Guard:
+    if database not in _GUARDS:
+        raise Refusal(f"the database must be PostgreSQL, MariaDB, MySQL or SQLite, not {database}")
+    return _GUARDS[database](query, origin)
+
+
+@contextmanager
+def exclusive(connection: object) -> Iterator[None]:
+    """Refuse a second block on a connection, because it would commit or roll back the first one's work."""
+    owner = object()
+    if _in_use.setdefault(id(connection), owner) is not owner:
+        raise BadRequest("the connection is already in a fenced block; pass all leases to one, or use two connections")
+    try:
+        yield
+    finally:
+        del _in_use[id(connection)]
+
+
+def ended_inside(may_be_committed: bool) -> HighwaterError:
+    advice = "; do not commit, roll back, run DDL or suppress a database error there"
+    if may_be_committed:
+        return OutcomeUnknown(f"the transaction ended inside the fenced block, so its writes may be committed{advice}")
+    return HighwaterError(f"the transaction was rolled back inside the fenced block, so nothing was committed{advice}")
+
+
+def _is_busy(error: BaseException) -> bool:
+    return drivers.code(error).startswith(("55P03", "1205", "SQLITE_BUSY"))
+
+
+class Block:
+    """A helper nests `explained`, its own transaction, and the steps enter, start and finish."""
+
+    def __init__(self, leases: Sequence[BaseLease], sealing: bool = False) -> None:
+        strangers = [type(lease).__name__ for lease in leases if not isinstance(lease, BaseLease)]
+        if strangers or not leases:
+            raise BadRequest(f"leases must be one or more leases from hold(), not {', '.join(strangers) or 'none'}")
+        self._leases = sorted(leases, key=lambda lease: lease.resource)  # a fixed order avoids deadlocks
+        self._lease = self._leases[0]  # the one that errors name
+        self._stage: Literal["entering", "running", "committing", "committed"] = "entering"
+        self.sealing = sealing or seal_attempt.is_empty_block()
+        self.withdrawn = False  # it did not start, and has left the open transaction as it was
+        self.has_claimed = False
+        self.committed_inside = False  # the application has, so a later error does not imply a rollback
+        self._transaction: Transaction | None = None
+
+    def join(self, is_managed: bool) -> None:
+        """Allow a seal in the application's transaction only if a `with` statement keeps that open past the hold."""
+        if self.sealing and not is_managed:
+            raise BadRequest(
+                "seal cannot commit inside an explicit transaction that no `with` statement manages; acquire the "
+                "lease outside it, or pass the engine or pool"
+            )
+
+    async def enter(self, guard: Guard, check: Callable[[], None] = lambda: None) -> None:
+        """Present the tokens, and call `check`, which can refuse. They stay valid until the transaction ends."""
+        self._guard, origin = guard, guard.origin
+        with origin.history.paused():
+            try:
+                # An earlier hold's transaction keeps older tokens out already, and a seal would wait for its lock.
+                earlier = self._others(self._lease._claims.inherited)
+                if self.sealing and earlier and await guard.identify() in earlier:
+                    self._guard = Guard(guard.query, origin)
+                    return
+                same = [each for each in self._leases if origin.driver in (t.connection for t in each._claims.open())]
+                origin.covered = [*origin.covered, *same]
+                await guard.present(self._leases, lambda: self._enter_all(guard))
+                self._register(guard)
+                check()
+            except Exception as error:
+                # Other errors, such as a deadlock, can mean that the server has rolled the transaction back.
+                is_harmless = isinstance(error, LeaseLost) or _is_busy(error) or drivers.code(error) in _HARMLESS
+                if isinstance(error, Refusal) or is_harmless and origin.survives and (self.sealing or origin.joined):
+                    with suppress(Exception):  # must not hide the first error
+                        if origin.survives:
+                            await guard.withdraw()
+                        self.withdrawn = True
+                raise
+            await guard.keep()
+
+    def _others(self, transactions: list[Transaction]) -> list[object]:
+        """Return the databases of those that are open on another connection."""
+        return [t.database for t in transactions[:] if t.connection is not self._guard.origin.driver and t.is_open()]
+
+    def _register(self, guard: Guard) -> None:
+        """Keep the leases from being released while the transaction is open."""
+        origin = guard.origin
+        for self._lease in self._leases:
+            for each in self._lease._claims.inherited:
+                is_other = each.database == guard.database and each.connection is not origin.driver
+                if is_other and (each.shared or each.is_open()):
+                    raise self._busy("An earlier hold of this lease wrote in it. Use its connection, or commit it.")
+        known = _transactions.get(id(origin.driver))
+        if known and not (origin.joined and known.id == guard.id):
+            known.end()
+        if known and known.is_open():
+            self._transaction = known
+        elif origin.watch if origin.joined else not self.sealing:
+            self._transaction = origin.watch() if origin.joined and origin.watch else Transaction(origin.driver)
+        if transaction := self._transaction:
+            transaction.database, transaction.id = guard.database, guard.id
+            _transactions[id(origin.driver)] = transaction
+            for lease in self._leases:
+                lease._claims.add(transaction)
+
+    async def start(self) -> None:
+        self._lease, self._stage = self._leases[0], "running"
+        await self._guard.watch()
+
+    async def finish(self, leave: bool = True) -> None:
+        """Call this after the last write, and then commit."""
+        guard = self._guard
+        outcome = await guard.outcome()
+        if outcome in ("unknown", "rolled back"):
+            raise ended_inside(outcome == "unknown")
+        for lease in self._leases:  # a hold that has ended meanwhile keeps its lease for this transaction
+            if outcome == "open" and (self.sealing or lease._is_lost()):
+                lease.check()
+        if leave:
+            await guard.leave()
+        if not guard.origin.joined:
+            self._stage = "committing"
+        elif self._transaction and not self.sealing:
+            self._transaction.wrote = True
+
+    async def failed(self) -> None:
+        """Find out whether a block that raised had committed. This may roll back its transaction."""
+        with suppress(Exception):  # must not hide the block's error
+            if self._stage == "running" and not self._guard.origin.joined:
+                self.committed_inside = await self._guard.was_committed()
+
+    async def _enter_all(self, guard: Guard) -> None:
+        for self._lease in self._leases:
+            try:
+                await guard.enter(self._lease)
+            except Exception as error:
+                if stale := await self._rejection(guard, error):
+                    self._lease._lose(stale)
+                    raise stale from error
+                raise
+            self.has_claimed = True
+            self._lease.check()
+
+    def committed(self) -> None:
+        self._stage = "committed"
+        for lease in self._leases:
+            self._guard.committed(lease)
+        self._end()
+
+    def _end(self) -> None:
+        if self._transaction and not self._guard.origin.joined:
+            self._transaction.end()
+
+    @contextmanager
+    def explained(self, disconnected: Callable[[BaseException], bool]) -> Iterator[None]:
+        """Replace the database errors that concern the lease or leave the commit in doubt."""
+        try:
+            yield
+        except BaseException as error:
+            if self._stage == "committed":
+                error.add_note("The fenced transaction had already committed.")
+            elif self.committed_inside:
+                error.add_note("The fenced block had called commit, so its earlier writes may be committed.")
+            elif drivers.is_database_error(error) and not isinstance(error, HighwaterError):
+                clearer = self._explain(error, disconnected(error))
+                if isinstance(clearer, (OutcomeUnknown, BadRequest)):  # a handler for the driver's error would retry
+                    raise clearer from error
+                if clearer:  # Django's users look for the driver's error in __cause__
+                    raise drivers.combined(clearer, error) from error.__cause__ or error
+            elif self._stage == "committing":
+                error.add_note("This interrupted the commit of a fenced block, whose outcome is unknown.")
+            raise
+        finally:
+            self._end()
+        if self._stage == "committing":
+            self.committed()
+
+    def _explain(self, error: BaseException, disconnected: bool) -> HighwaterError | None:
+        code, resource, token = drivers.code(error), self._lease.resource, self._lease.token
+        if disconnected and self._stage == "committing":
+            return OutcomeUnknown(
+                f"the database connection was lost while committing with token {token} for {resource!r}; "
+                "the outcome of the commit is unknown", resource=resource, token=token,
+            )
+        # A server gives no reason for ending a session. Other SQLSTATEs, such as a timeout's, name another cause.
+        if disconnected and self.has_claimed and re.fullmatch(r"|57P01|08...|0|1317|1927|20\d\d", code):
+            return Evicted(
+                f"the database session of token {token} for {resource!r} ended, as it does when a newer token evicts "
+                "it; the transaction was rolled back", resource=resource, token=token,
+            )
+        if self._stage == "entering" and code in _READ_ONLY:
+            return BadRequest(
+                "a fenced block cannot run in a read-only transaction or on a replica, because presenting a token "
+                "locks the guard's mark. Reading needs no token: seal the lease, and read outside the block"
+            )
+        if code.startswith("SQLITE_BUSY") and self._stage != "running":
+            return self._busy("SQLite allows one writer at a time; retry with the same lease.")
+        if not _is_busy(error) or self._stage != "entering":
+            return None
+        if self._others(self._lease._claims.transactions):
+            return self._busy("It is this holder's own. To run several at once, seal first with hold(..., seal=...).")
+        hint = drivers.hint(error)
+        return self._busy(hint or '"highwater fence status" names its session. Retry with the same lease.')
+
+    def _busy(self, hint: str) -> GuardBusy:
+        resource, token = self._lease.resource, self._lease.token
+        return GuardBusy(
+            f"another open transaction blocks token {token} for {resource!r}. {hint}", resource=resource, token=token,
+        )
+
+    async def _rejection(self, guard: Guard, error: Exception) -> StaleToken | None:
+        resource, token = self._lease.resource, self._lease.token
+        # Not every driver exposes the SQLSTATE. Only the first match counts: the resource name follows it.
+        verdict = re.search(r"\bfence (\w+)(?: token=\d+ high_water=(\d+))?", str(error).partition("\n")[0])
+        if not verdict or verdict[1] not in ("stale", "conflict"):
+            return None
+        mark = int(verdict[2]) if verdict[2] else token if verdict[1] == "conflict" else await guard.mark(resource)
+        message = f"the database rejected stale token {token} for {resource!r}"
+        if mark:
+            message += f": its high-water mark is {mark}"
+        if verdict[1] == "conflict":
+            message += ", set by another holder of the same token"
+            hint = 'The cluster was restored, or "highwater dev" restarted without --data-dir.'
+        else:
+            hint = 'A later holder has taken over. If this cluster never issued the mark, see "highwater fence reset".'
+        return StaleToken(f"{message}. {drivers.hint(error) or hint}", resource=resource, token=token, high_water=mark)

@@ -1,0 +1,104 @@
+"""Facts about database errors and connections, whichever driver made them and whichever framework wrapped them."""
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, closing, suppress
+from typing import Any
+
+from .._errors import HighwaterError
+from .._holding import seal_attempt
+from . import private
+
+
+def is_database_error(error: BaseException) -> bool:
+    """Drivers share no base class, but they and the frameworks use the same names."""
+    names = "DatabaseError", "InterfaceError", "DBAPIError", "PostgresError"
+    return any(kind.__name__ in names for kind in type(error).__mro__) or is_ending_asyncpg_session(error)
+
+
+def is_ending_asyncpg_session(error: BaseException) -> bool:
+    """Between the server's fatal error and the end of the socket, asyncpg fails every statement in this way."""
+    return any(
+        type(cause).__name__ == "InternalClientError" and "another operation (2) is in progress" in str(cause)
+        for cause in _causes(error)
+    )
+
+
+def code(error: BaseException) -> str:
+    """Return PostgreSQL's SQLSTATE, MySQL's error number, SQLite's error name, or "" if there is none."""
+    for cause in _causes(error):
+        if cause.args and isinstance(cause.args[0], int):
+            return str(cause.args[0])
+        for attribute in ("pgcode", "sqlstate", "sqlite_errorname"):
+            if value := getattr(cause, attribute, None):
+                return str(value)
+    return ""
+
+
+def hint(error: BaseException) -> str:
+    """Return PostgreSQL's hint, or "" if there is none."""
+    for cause in _causes(error):
+        if text := getattr(cause, "hint", None) or getattr(getattr(cause, "diag", None), "message_hint", None):
+            return str(text)
+    return ""
+
+
+def combined(ours: HighwaterError, theirs: BaseException) -> HighwaterError:
+    """Return an error of both classes, so that a handler or retry loop written for the driver's still works.
+
+    It has the driver's arguments and attributes. A copy or pickle is only ours.
+    """
+    kind, message = type(ours), f"{ours} ({str(theirs).strip()})"
+    members = {name: getattr(theirs, name) for name in ("pgcode", "pgerror", "diag") if hasattr(theirs, name)}
+    both: Any = type(kind.__name__, (kind, type(theirs)), {
+        **members,  # psycopg2 keeps them outside __dict__, and read-only
+        "__module__": kind.__module__,
+        "__str__": lambda _: message,
+        "__reduce__": lambda _: (kind, (message,), vars(ours)),
+    })
+    error: HighwaterError = both.__new__(both)
+    vars(error).update(vars(theirs), code=ours.code, problem=ours.problem)
+    error.args = theirs.args
+    return error
+
+
+def is_closed(connection: Any) -> bool:
+    try:
+        if hasattr(connection, "is_closed"):
+            return bool(connection.is_closed())
+    except Exception:  # asyncpg's pool takes back a connection that has closed
+        return True
+    return bool(getattr(connection, "closed", False) or not getattr(connection, "open", True))
+
+
+def is_disconnected(connection: Any, error: BaseException) -> bool:
+    """mysqlclient still calls such a connection open."""
+    return is_closed(connection) or code(error) in ("1927", "2006", "2013") or is_ending_asyncpg_session(error)
+
+
+def interruptible(connection: Any) -> AbstractContextManager[None]:
+    """Let a seal that runs out of time shut this connection down."""
+    def descriptor() -> int | None:
+        socket = connection
+        if hasattr(connection, "fetchrow") and not is_closed(connection):
+            socket = private.asyncpg_transport(connection).get_extra_info("socket")
+        elif any(kind.__module__.startswith("pymysql.") for kind in connection.__class__.__mro__):
+            socket = private.pymysql_socket(connection)
+        with suppress(Exception):  # it has no socket, or is closed, for which each driver has its own error
+            return int(socket.fileno())
+        return None
+
+    return seal_attempt.using(descriptor)
+
+
+def second_mysql_connection(connection: Any) -> Any:
+    """Connect again with the same settings."""
+    if not hasattr(connection, "connect"):  # mysqlclient
+        return closing(connection._highwater_connect())
+    (other := private.unconnected_copy(connection)).connect()
+    return closing(other)
+
+
+def _causes(error: BaseException | None) -> Iterator[BaseException]:
+    while error:
+        yield error
+        error = error.__cause__

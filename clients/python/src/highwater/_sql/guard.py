@@ -1,0 +1,181 @@
+"""One transaction's use of a database's guard.
+
+The methods are coroutines, so that blocking and asyncio drivers share them. With a blocking driver they never suspend.
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager, closing, suppress
+from dataclasses import dataclass
+from typing import Any, Literal, TypeAlias
+
+from .._errors import Refusal
+from .._holding.lease import BaseLease
+from .._holding.transaction import Transaction
+from .history import History
+
+Query: TypeAlias = Callable[[str, tuple[Any, ...]], Awaitable[Sequence[Any]]]
+"""Runs a statement with %s placeholders, and returns its first row, which is empty if there is none."""
+
+EnterAll: TypeAlias = Callable[[], Awaitable[None]]
+Outcome: TypeAlias = Literal["open", "committed", "rolled back", "unknown"]
+
+
+@dataclass
+class Origin:
+    """What a helper knows of the transaction in which a block starts."""
+
+    target: object  # the connection or session that the application uses
+    driver: Any  # the driver's connection
+    history: History
+    fresh: bool = False  # it has run nothing
+    joined: bool = False  # the application will end it
+    watch: Callable[[], Transaction] | None = None  # follows a joined transaction to its end
+    survives: bool = False  # it must stay usable after a claim has failed
+    empty: bool = False  # the block will commit it without running anything
+    connect: Callable[[], AbstractContextManager[Any]] | None = None  # opens another DB-API connection
+    cursor: Callable[[], Any] | None = None  # opens a DB-API cursor, if the driver's connection cannot
+    covered: Collection[BaseLease] = ()  # leases for which its snapshot needs no check
+
+
+class Guard:
+    """This base class presents nothing."""
+
+    database: object = None  # identifies the database, once the tokens have been presented
+    id = 0  # of the transaction, on PostgreSQL
+    _GUARDS = ""  # a query that tells whether a table, or for "" any table, has a guard
+
+    def __init__(self, query: Query, origin: Origin) -> None:
+        self.query = query
+        self.origin = origin
+
+    async def configure(self, in_transaction: bool) -> None:
+        """Apply the settings that the guard requires of a connection."""
+
+    async def identify(self) -> object:
+        """Return `database` without presenting a token."""
+        return self.database
+
+    async def guards(self, table: str) -> bool | None:
+        """Report whether the table has a guard, or return None if the account cannot see that."""
+        found = (await self.query(self._GUARDS, (table,)))[0]
+        return None if found is None else bool(found)
+
+    async def present(self, leases: Sequence[BaseLease], enter_all: EnterAll) -> None:
+        """Claim the resources in a transaction that sees all writes of earlier holders, or raise.
+
+        `enter_all` calls enter for each lease.
+        """
+        await enter_all()
+
+    async def keep(self) -> None:
+        """Give up the means to withdraw, because the block will run."""
+
+    async def withdraw(self) -> None:
+        """Undo the claims of a block that will not run, and keep the application's work."""
+        await self.leave()
+
+    async def enter(self, lease: BaseLease) -> None:
+        """Claim one resource."""
+
+    def committed(self, lease: BaseLease) -> None:
+        """Remember that the lease is sealed."""
+        lease._claims.commits[self.database] = self.id
+
+    async def mark(self, resource: str) -> int | None:
+        """Look up a high-water mark that a rejection does not show."""
+        return None
+
+    async def watch(self) -> None:
+        """Remember the transaction, for outcome."""
+
+    async def outcome(self) -> Outcome:
+        """Report what became of the transaction. If it has ended, COMMIT would succeed without committing it."""
+        return "open"
+
+    async def was_committed(self) -> bool:
+        """Report whether a block that failed had committed the transaction. This may roll back an open one."""
+        return False
+
+    async def leave(self) -> None:
+        """Withdraw the tokens, if the guard requires that before the commit."""
+
+    @asynccontextmanager
+    async def _replacing_snapshot(self, leases: Sequence[BaseLease]) -> AsyncIterator[None]:
+        """Enclose the restart of a transaction that has run only plain queries.
+
+        The application may rely on what it has read since a seal, so the new snapshot must give the same results.
+        """
+        history, seals = self.origin.history, [lease._sealed_at for lease in leases]
+        reads = history.summary().reads
+        began = reads[0][0] if reads and history.complete else 0
+        reads = [read for read in reads if any(began < sealed_at < read[0] for sealed_at in seals)]
+        before = [self._repeat(*read[1:]) for read in reads]
+        yield
+        history.restarted()
+        if before != [self._repeat(*read[1:]) for read in reads]:
+            raise read_past_seal("the transaction's snapshot")
+
+    def _repeat(self, sql: Any, parameters: Any) -> list[Any]:
+        with closing((self.origin.cursor or self.origin.driver.cursor)()) as cursor:
+            cursor.execute(sql, parameters)
+            return list(cursor.fetchall())
+
+
+class SQLite(Guard):
+    _GUARDS = (
+        "SELECT count(*) FROM sqlite_master "
+        "WHERE type = 'trigger' AND name GLOB 'fence_*' AND lower(%s) IN ('', lower(tbl_name))"
+    )
+
+    async def configure(self, in_transaction: bool) -> None:
+        self.database = (await self.query("PRAGMA database_list", ()))[2]
+        await self.query("PRAGMA recursive_triggers = ON", ())
+        if not in_transaction:
+            await self.query("PRAGMA foreign_keys = ON", ())
+            await self.query("PRAGMA synchronous = EXTRA", ())
+            return
+        (foreign_keys,), (synchronous,) = [await self.query(f"PRAGMA {p}", ()) for p in ("foreign_keys", "synchronous")]
+        if not foreign_keys or synchronous < 2:
+            raise Refusal(
+                "the connection needs PRAGMA foreign_keys = ON and PRAGMA synchronous = EXTRA, which SQLite cannot "
+                "change inside a transaction: run them after connecting, and only then set autocommit = False"
+            )
+
+    async def enter(self, lease: BaseLease) -> None:
+        await self.query("INSERT INTO fence_claim (resource, token, holder) VALUES (%s, %s, %s)", claim(lease))
+
+    async def mark(self, resource: str) -> int | None:
+        sql = "SELECT coalesce((SELECT token FROM fence_high_water WHERE resource = %s), least) FROM fence_settings"
+        with suppress(Exception):  # must not hide the rejection
+            return int((await self.query(sql, (resource,)))[0])
+        return None
+
+    async def outcome(self) -> Outcome:
+        # A claim cannot be committed.
+        return "open" if await self.query("SELECT 1 FROM fence_claim", ()) else "rolled back"
+
+    async def leave(self) -> None:
+        await self.query("DELETE FROM fence_claim", ())
+
+
+def outdated(origin: Origin) -> Refusal:
+    why, remedy = (
+        ("belongs to an outer block", "make the fenced block the outermost one") if origin.joined
+        else ("may have uncommitted writes, locks or settings", "commit before the block, or move that work into it")
+    )
+    return Refusal(
+        f"the fenced block could miss an earlier holder's writes: the open transaction may have an older snapshot, and "
+        f"cannot be restarted because it {why}. Either {remedy}, or seal first with hold(..., seal=...), or use "
+        "READ COMMITTED"
+    )
+
+
+def claim(lease: BaseLease) -> tuple[str, int, str]:
+    return lease.resource, lease.token, lease.holder
+
+
+def read_past_seal(what: str) -> Refusal:
+    return Refusal(
+        f"{what} predates the seal, so what was read from it since may be outdated. Roll back and read again, or "
+        "pass that session or connection to hold(..., seal=...)"
+    )

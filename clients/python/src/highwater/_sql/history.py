@@ -1,0 +1,103 @@
+"""What an open transaction has run. No server shows whether replacing its snapshot would lose anything."""
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any, NamedTuple
+
+from .._system.native import now
+
+KEPT = 5000  # queries of one transaction; with more, it counts as having work
+
+_VERB = re.compile(r"(?:[\s(]|/\*(?!M?!).*?\*/|--[^\n]*\n)*+(\w*)", re.DOTALL)
+_NEVER_COMMIT = {"insert", "update", "delete", "replace", "savepoint", "release", "rollback"}
+_WRITE = re.compile(r"\b(insert|update|delete|merge|replace|call|load|execute|statement)\b")
+_LOCK_OR_SEVERAL = re.compile(r"\bfor\s+(update|share|no\s+key|key\s+share)\b|\bin\s+share\s+mode\b|;\s*\S")
+_CALL = re.compile(r"(?<![\w$])([\w$]++)[`\"]?\s*\(")
+_HARMLESS = set("""all and any as by exists from in join not on or over select union where
+    avg cast coalesce count lower max min now row_number sum upper""".split())
+
+
+class Summary(NamedTuple):
+    has_work: bool  # something other than a plain query has run
+    calls: set[str]  # the words that may name a function
+    reads: list[tuple[float, Any, Any]]  # the time, text and parameters of each query of a table
+
+
+class History:
+    """Recording is on the path of code that takes no lease, so queries are only kept, and a block analyzes them."""
+
+    explicit = False  # the application began the transaction, and so will end it
+    transaction: Callable[[], object] | None = None  # a weak reference to SQLAlchemy's, once that has begun
+    ended = False
+    has_work = False  # without looking at the queries
+    may_commit = False  # a statement may have committed implicitly, as DDL does on MySQL
+    raised_mark = False  # by the claim of a block that was then refused
+    _paused = False
+
+    def __init__(self, mysql: bool, complete: bool = True) -> None:
+        self.mysql, self.complete = mysql, complete  # it is complete if it was recorded from its start
+        self._queries: list[tuple[float, Any, Any]] = []
+
+    def add(self, sql: Any, parameters: Any = None) -> bool:
+        """Record a statement, and report whether it is surely neither BEGIN nor the end of the transaction."""
+        if self._paused:
+            return True
+        if sql[:6] != ("SELECT" if type(sql) is str else b"SELECT"):
+            verb = _verb(text(sql[:2000]))
+            if verb not in ("select", "with", "show") and not (verb == "set" and self.mysql):
+                self.has_work = True
+                self.may_commit |= verb not in _NEVER_COMMIT
+                return verb in ("insert", "update", "delete")
+        if len(self._queries) < (10 if self.has_work else KEPT):  # after work, only the time of the first read matters
+            self._queries.append((now(), sql, parameters))
+        elif not self.has_work:
+            self.has_work = True
+            del self._queries[10:]
+        return True
+
+    def summary(self) -> Summary:
+        has_work, calls, reads = self.has_work, set(), []
+        for query in self._queries:
+            sql = text(query[1])
+            if not any(mark in sql for mark in ("\\", '"', "--", "/*", "#", "$")):  # each can hide where a string ends
+                sql = re.sub(r"'[^']*'", "''", sql)
+            if _LOCK_OR_SEVERAL.search(sql) or _verb(sql) != "select" and _WRITE.search(sql):
+                has_work = True
+                continue
+            calls.update(_CALL.findall(sql))
+            if _verb(sql) in ("select", "with") and re.search(r"\bfrom\b", sql):
+                reads.append(query)
+        return Summary(has_work, calls, reads)
+
+    def restarted(self) -> None:
+        self.complete, self._queries = True, []
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Leave out a helper's own statements."""
+        self._paused = True
+        try:
+            yield
+        finally:
+            self._paused = False
+
+
+def can_repeat(sql: str) -> bool:
+    """Report whether running a query again surely has no effect."""
+    (history := History(mysql=False)).add(sql)
+    has_work, calls, _ = history.summary()
+    return not has_work and calls <= _HARMLESS
+
+
+def of_driver(connection: Any) -> History:
+    """Return the history of a driver's connection, which is incomplete unless the driver is recorded."""
+    return getattr(connection, "_highwater_history", None) or History(mysql=True, complete=False)
+
+
+def text(sql: str | bytes | bytearray) -> str:
+    return (sql if isinstance(sql, str) else bytes(sql).decode(errors="replace")).lower()
+
+
+def _verb(sql: str) -> str:
+    return match[1] if (match := _VERB.match(sql)) else ""

@@ -1,0 +1,185 @@
+"""The SQL that presents tokens to the guard of MariaDB and MySQL."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from functools import partial
+from typing import Any
+
+from .._errors import BadRequest, HighwaterError
+from .._holding.lease import BaseLease
+from . import drivers
+from .guard import EnterAll, Guard, Outcome, Query, claim, outdated
+from .history import of_driver
+
+
+class MySQL(Guard):
+    """At REPEATABLE READ, the first plain read takes the snapshot. It must not come before the claim.
+
+    The server shows neither whether an open transaction has read, nor whether it has written.
+    """
+
+    # Each server runs one of the comments. MySQL does not show whether a transaction is open.
+    _MAY_HAVE_SNAPSHOT = (
+        "SELECT /*M! @@in_transaction AND @@tx_isolation */ /*!80000 @@transaction_isolation */ = 'REPEATABLE-READ', "
+        "CONCAT_WS(' ', @@hostname, @@port, @@socket)"
+    )
+    # MariaDB can refuse to lock a row that has changed since the snapshot, and does so by default from 11.6.
+    _CHECK_SNAPSHOT = "SET STATEMENT innodb_snapshot_isolation = ON FOR "
+    _IGNORE_SNAPSHOT = "/*M!110402 SET STATEMENT innodb_snapshot_isolation = OFF FOR */ "
+    _STORED = (
+        "SELECT 1 FROM information_schema.routines "
+        "WHERE routine_type = 'FUNCTION' AND FIND_IN_SET(LOWER(routine_name), %s) LIMIT 1"
+    )
+    _GUARDS = (
+        "SELECT max(lower(%s) IN ('', lower(event_object_table))) FROM information_schema.triggers "
+        "WHERE trigger_schema = DATABASE() AND left(trigger_name, 5) = 'fence'"
+    )
+    _prefix = ""  # of the statement that makes a claim
+
+    async def identify(self) -> object:
+        return (await self.query(self._MAY_HAVE_SNAPSHOT, ()))[1]
+
+    async def present(self, leases: Sequence[BaseLease], enter_all: EnterAll) -> None:
+        origin = self.origin
+        may_have_snapshot, self.database = await self.query(self._MAY_HAVE_SNAPSHOT, ())
+        if origin.fresh or not may_have_snapshot:
+            await enter_all()
+        elif origin.empty:
+            with self._prefixed(self._IGNORE_SNAPSHOT):
+                await enter_all()
+        elif await self._can_restart():
+            async with self._replacing_snapshot(leases):
+                await self.query("COMMIT AND CHAIN", ())
+                if origin.joined:  # later blocks in the same transaction can neither restart it nor seal
+                    await self._seal(leases, enter_all)
+                await enter_all()
+        else:
+            for lease in leases:
+                if lease not in origin.covered and origin.target not in lease._claims.sealed_through:
+                    await self._require_current_snapshot(lease)
+            await enter_all()
+
+    async def _seal(self, leases: Sequence[BaseLease], enter_all: EnterAll) -> None:
+        if any(self.origin.target not in lease._claims.sealed_through for lease in leases):
+            await enter_all()
+            await self.query("COMMIT AND CHAIN", ())
+            for lease in leases:
+                self.committed(lease)
+
+    async def withdraw(self) -> None:
+        """Only the end of the transaction unlocks a mark."""
+        if await self._can_restart():
+            await self.query("ROLLBACK AND CHAIN", ())
+        elif (await self.query("SELECT @@innodb_rollback_on_timeout", ()))[0]:
+            raise HighwaterError("the server may have rolled the transaction back")
+        await self.leave()
+
+    async def _can_restart(self) -> bool:
+        history = self.origin.history
+        has_work, calls, _ = history.summary()
+        if has_work or self.origin.joined and not history.complete:  # a savepoint counts as work
+            return False
+        if history.complete:
+            return not calls or not await self.query(self._STORED, (",".join(calls),))
+        # These count the rows that the connection has ever written.
+        return not any([await self._count(f"Handler_{kind}") for kind in ("write", "update", "delete")])
+
+    async def _require_current_snapshot(self, lease: BaseLease) -> None:
+        """Make a claim that leaves the mark as the snapshot shows it, or that creates the first mark.
+
+        Either way, no earlier holder has written since the snapshot, if there is one.
+        """
+        # The guard sets this variable for an insert without a token, whose transaction keeps the mark locked.
+        may_block_itself = (await self.query("SELECT @fence_marked_token IS NOT NULL", ()))[0]
+        read_at, updates = next((read[0] for read in self.origin.history.summary().reads), 0), None
+        is_sealed = lease._sealed_at or self.database in lease._claims.commits
+        is_outdated = read_at and (not is_sealed or read_at < lease._sealed_at)
+        if is_outdated and not may_block_itself:
+            raise outdated(self.origin)
+        try:
+            await self._seal_on_second_connection(lease, may_block_itself)
+        except BadRequest:
+            raise
+        except Exception:  # this transaction may have locked the mark; its own claim must then not raise it
+            updates = await self._count("Handler_update")
+        if is_outdated and updates is None:
+            raise outdated(self.origin)
+        try:
+            with self._prefixed(self._CHECK_SNAPSHOT):
+                await self.enter(lease)
+        except Exception as error:
+            if drivers.code(error) in ("30401", "30403"):
+                return  # enter_all reports a rejected token
+            if drivers.code(error) == "1020":
+                raise BadRequest(f"{outdated(self.origin)}. The server has rolled the transaction back") from error
+            if drivers.code(error) in ("1064", "1193"):  # the server cannot check
+                raise outdated(self.origin) from error
+            raise
+        if updates is not None and await self._count("Handler_update") != updates:
+            self.origin.history.raised_mark = True
+        if self.origin.history.raised_mark:  # remembered, because a second claim would leave the mark unchanged
+            raise outdated(self.origin)
+
+    async def _seal_on_second_connection(self, lease: BaseLease, may_block_itself: bool) -> None:
+        connect = self.origin.connect or partial(drivers.second_mysql_connection, self.origin.driver)
+        with connect() as other, closing(other.cursor()) as cursor:
+            async def execute(sql: str, parameters: tuple[Any, ...]) -> Sequence[Any]:
+                cursor.execute(sql, parameters)
+                return ()
+
+            cursor.execute("BEGIN")
+            if may_block_itself:
+                cursor.execute("SET @fence_wait = 0")
+            await _call(execute, lease, evict=not may_block_itself)
+            cursor.execute("COMMIT")
+
+    @contextmanager
+    def _prefixed(self, prefix: str) -> Iterator[None]:
+        self._prefix = prefix
+        try:
+            yield
+        finally:
+            self._prefix = ""
+
+    def committed(self, lease: BaseLease) -> None:
+        super().committed(lease)
+        lease._claims.sealed_through.add(self.origin.target)
+
+    async def enter(self, lease: BaseLease) -> None:
+        await _call(lambda sql, parameters: self.query(self._prefix + sql, parameters), lease, evict=True)
+
+    async def watch(self) -> None:
+        self._commits, self._history = await self._count("Com_commit"), of_driver(self.origin.driver)
+        self._history.may_commit = not self._history.complete
+        await self.query(f"SAVEPOINT highwater_{id(self)}", ())
+
+    async def outcome(self) -> Outcome:
+        try:
+            await self.query(f"RELEASE SAVEPOINT highwater_{id(self)}", ())
+        except Exception as error:
+            if drivers.code(error) != "1305":  # no such savepoint
+                raise
+            if await self.was_committed():
+                return "committed"
+            return "unknown" if self._history.may_commit else "rolled back"  # by DDL, or by a deadlock
+        return "open"
+
+    async def was_committed(self) -> bool:
+        return await self._count("Com_commit") != self._commits
+
+    async def leave(self) -> None:
+        await self.query("CALL fence.leave()", ())
+
+    async def _count(self, counter: str) -> int:
+        return int((await self.query(f"SHOW SESSION STATUS LIKE '{counter}'", ()))[1])
+
+
+async def _call(execute: Query, lease: BaseLease, evict: bool) -> None:
+    if evict:
+        try:
+            await execute("CALL fence.take_over(%s, %s, %s)", claim(lease))
+            return
+        except Exception as error:
+            if drivers.code(error) not in ("1305", "1370"):  # a guard that predates eviction
+                raise
+    await execute("CALL fence.enter(%s, %s, %s)", claim(lease))

@@ -1,0 +1,123 @@
+"""The SQL that presents tokens to PostgreSQL's guard."""
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+
+from .._holding.lease import BaseLease
+from .guard import EnterAll, Guard, Outcome, claim, outdated
+
+
+class PostgreSQL(Guard):
+    """Above READ COMMITTED, even the statement that makes a claim takes its snapshot before the claim.
+
+    Only a snapshot that includes an earlier commit of the same token is sure to include all writes of older tokens.
+    """
+
+    _DATABASE = "date_part('epoch', pg_postmaster_start_time()), hashtext(current_database())"
+    # Until the snapshot has been checked, this makes a claim only at READ COMMITTED.
+    _ENTER = (
+        "SELECT CASE WHEN %s OR left(current_setting('transaction_isolation'), 4) = 'read' "
+        "THEN fence.enter(%s, %s, %s) END, "
+        "pg_current_xact_id_if_assigned()::text::bigint, current_setting('transaction_isolation') = 'serializable' "
+        f"AS serializable, pg_current_snapshot()::text, {_DATABASE}"
+    )
+    _GUARDS = (
+        "SELECT count(*) FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid "
+        "WHERE left(tgname, 5) = 'fence' AND CAST(%s AS text) IN ('', relname)"
+    )
+    _FINDS_MISSED_WRITES = (
+        "SELECT 1 FROM pg_proc WHERE proname = '_missed_locker' AND pronamespace = 'fence'::regnamespace"
+    )
+    _VOLATILE = "SELECT 1 FROM pg_proc WHERE provolatile = 'v' AND lower(proname) = ANY (string_to_array(%s, ','))"
+    _checked = _in_savepoint = False
+
+    async def identify(self) -> object:
+        return tuple(await self.query(f"SELECT {self._DATABASE}", ()))
+
+    async def present(self, leases: Sequence[BaseLease], enter_all: EnterAll) -> None:
+        await self._save()
+        await enter_all()
+        if self._entered:
+            return
+        self._checked = True
+        commits = [lease._claims.commits.get(self.database) for lease in leases if lease not in self.origin.covered]
+        if not all(commit and self._sees(commit) for commit in commits):
+            if await self._can_restart():
+                async with self._replacing_snapshot(leases):
+                    await self._restart()
+                    if not all(commits):
+                        await self._seal(leases, enter_all)
+                    await self._save()
+            elif not (self.origin.joined or self.id) and not all(map(self._sees, filter(None, commits))):
+                raise outdated(self.origin)  # it would miss what the lease has committed on another connection
+            # Every guard refuses a snapshot that predates a seal. Since v0.4.0 it needs no seal to find a missed write.
+            elif not all(commits) and not await self.query(self._FINDS_MISSED_WRITES, ()):
+                raise outdated(self.origin)
+        await enter_all()
+
+    async def _can_restart(self) -> bool:
+        origin = self.origin
+        if origin.joined or self.id:  # it has an ID once it has written or locked a row
+            return False
+        if origin.fresh or origin.empty:
+            return True
+        has_work, calls, _ = origin.history.summary()
+        if has_work or not origin.history.complete:
+            return False
+        return not (calls and await self.query(self._VOLATILE, (",".join(calls),)))
+
+    async def _restart(self, verb: str = "COMMIT") -> None:
+        self._in_savepoint = False
+        await self.query(f"{verb} AND CHAIN", ())
+
+    async def _seal(self, leases: Sequence[BaseLease], enter_all: EnterAll) -> None:
+        restore = f"SET TRANSACTION ISOLATION LEVEL {'SERIALIZABLE' if self._serializable else 'REPEATABLE READ'}"
+        await self.query("SET TRANSACTION ISOLATION LEVEL READ COMMITTED", ())
+        try:
+            await enter_all()
+        except Exception:
+            with suppress(Exception):  # must not hide the first error
+                await self._restart("ROLLBACK")
+                await self.query(restore, ())
+            raise
+        await self._restart()
+        await self.query(restore, ())
+        for lease in leases:
+            self.committed(lease)
+
+    async def _save(self) -> None:
+        if self.origin.survives:
+            await self.query("SAVEPOINT highwater_claim", ())
+            self._in_savepoint = True
+
+    async def withdraw(self) -> None:
+        if self._in_savepoint:
+            await self.query("ROLLBACK TO SAVEPOINT highwater_claim", ())
+        await self.keep()
+
+    async def keep(self) -> None:
+        if self._in_savepoint:
+            self._in_savepoint = False
+            await self.query("RELEASE SAVEPOINT highwater_claim", ())
+
+    async def enter(self, lease: BaseLease) -> None:
+        row = await self.query(self._ENTER, (self._checked, *claim(lease)))
+        self._entered, self.id, self._serializable, self._snapshot = row[:4]
+        self.database = tuple(row[4:])
+
+    def _sees(self, transaction: int) -> bool:
+        _, end, *running = map(int, re.findall(r"\d+", str(self._snapshot)))  # some drivers return bytes
+        return transaction < end and transaction not in running
+
+    async def outcome(self) -> Outcome:
+        # This fails in an aborted transaction. It returns no text, which a driver might not decode.
+        is_open, committed = await self.query(
+            "SELECT s = 'in progress' AS is_open, s = 'committed' AS committed "
+            "FROM pg_xact_status(CAST(%s AS bigint)::text::xid8) s", (self.id,),
+        )
+        return "open" if is_open else "committed" if committed else "rolled back"
+
+    async def was_committed(self) -> bool:
+        await self.query("ROLLBACK", ())  # the failure may have aborted a transaction
+        return await self.outcome() == "committed"

@@ -1,0 +1,77 @@
+"""Every use of a library's private attributes. None has a default: if one is missing, the helper refuses."""
+
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from operator import attrgetter
+from typing import Any
+
+from .._errors import Refusal
+
+
+def _reader(*paths: str) -> Callable[[Any], Any]:
+    get = attrgetter(*paths)
+
+    def read(owner: Any) -> Any:
+        try:
+            return get(owner)
+        except AttributeError as error:
+            raise Refusal(f"this version of the database library is not supported: {error}") from None
+
+    return read
+
+
+# psycopg 3 and asyncpg
+open_managers = _reader("_num_transactions")
+asyncpg_transaction, asyncpg_state, asyncpg_managed = map(_reader, ("_top_xact", "_state.name", "_managed"))
+asyncpg_transport, pymysql_socket = _reader("_transport"), _reader("_sock")
+# Django
+is_test_case, test_state = _reader("_from_testcase"), _reader("_TestState")
+# SQLAlchemy
+entered_transaction = _reader("_trans_context_manager")  # the one that a `with` statement will end
+joined_connections = _reader("_connections")  # each with its transaction, and whether the session commits that
+is_flushing, mapper_registries = _reader("_flushing"), _reader("_all_registries")
+query_origin = _reader("load_options._lazy_loaded_from", "query._with_options")  # a lazy load's parent, and the options
+outer_query_path, yield_per = _reader("compile_state.current_path.path"), _reader("_yield_per")
+
+
+def flushed_states(transaction: Any) -> list[Any]:
+    return [state for name in ("_new", "_dirty", "_deleted") for state in _reader(name)(transaction)]
+
+
+def sessions() -> list[Any]:
+    references = _reader("_sessions")(sys.modules["sqlalchemy.orm.session"]).valuerefs()
+    return [session for reference in references if (session := reference()) is not None]
+
+
+def table_binds(session: Any) -> list[Any]:
+    return list((session.binds if "binds" in vars(session) else _reader("_Session__binds")(session)).values())
+
+
+def wrap_autobegin(kind: Any, wrap: Callable[[Any], Any]) -> None:
+    kind._autobegin = wrap(_reader("_autobegin")(kind))
+
+
+def borrow_connections(scratch: Any, session: Any) -> None:
+    """Let a second Session query on the first one's connections, without beginning or ending a transaction."""
+    scratch.get_bind, scratch._connection_for_bind = session.get_bind, _reader("_connection_for_bind")(session)
+
+
+@contextmanager
+def as_if_flushing(session: Any) -> Iterator[None]:
+    flushing, session._flushing = is_flushing(session), True  # SQLAlchemy's routing recipe tests this
+    try:
+        yield
+    finally:
+        session._flushing = flushing
+
+
+def unconnected_copy(connection: Any) -> Any:
+    """Copy the settings of a PyMySQL connection, but not its socket, or what a wrapper or pool has added."""
+    kind = sys.modules["pymysql.connections"].Connection
+    other = kind.__new__(kind)
+    vars(other).update({name: value for name, value in vars(connection).items() if not hasattr(kind, name)})
+    for name in "_sock", "_rfile", "_result":
+        _reader(name)(connection)
+        setattr(other, name, None)
+    return other

@@ -1,0 +1,124 @@
+"""The one thread per process that performs all requests, so that a busy caller does not delay renewal."""
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Coroutine
+from contextvars import ContextVar
+from typing import Any, Generic, TypeVar, cast
+
+from . import native
+
+T = TypeVar("T")
+
+
+class _Loop(asyncio.SelectorEventLoop):
+    def __init__(self) -> None:
+        super().__init__(native.selector())
+        self.thread = 0
+
+    def serve(self) -> None:
+        self.thread = native.thread_id()
+        self.run_forever()
+
+    def time(self) -> float:
+        return native.now()
+
+
+_loops: dict[int, _Loop] = {}  # by process ID: the thread does not survive a fork
+_tasks: set[asyncio.Task[Any]] = set()  # a loop references its tasks only weakly
+_caller: ContextVar[object] = ContextVar("highwater caller")
+
+
+def loop() -> _Loop:
+    """Return this process's loop, starting it on first use. Takes no lock, since a fork could copy it held."""
+    pid = os.getpid()
+    if pid not in _loops:
+        new = _Loop()
+        if _loops.setdefault(pid, new) is new:
+            native.start_thread(new.serve)
+        else:
+            new.close()
+    return _loops[pid]
+
+
+def is_current_thread() -> bool:
+    return native.thread_id() == loop().thread
+
+
+def caller() -> object:
+    """Identify the running task, or else the thread or greenlet. A pool that copies contexts gives each job its own."""
+    if asyncio._get_running_loop() and (task := asyncio.current_task()):
+        return task
+    if not (marker := _caller.get(None)):
+        _caller.set(marker := object())
+    return marker
+
+
+def complete(work: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine that blocks instead of suspending, so that blocking and asyncio callers can share it."""
+    try:
+        work.send(None)
+    except StopIteration as done:
+        return cast(T, done.value)
+    raise AssertionError("a blocking call suspended")
+
+
+def spawn(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    """Start work from the background thread."""
+    task = asyncio.create_task(work)
+    _tasks.add(task)
+    task.add_done_callback(_tasks.discard)
+    return task
+
+
+class Job(Generic[T]):
+    """Work started from any thread. Unlike a concurrent.futures.Future, it shares no patched lock with the caller."""
+
+    def __init__(self, work: Coroutine[Any, Any, T]) -> None:
+        self._done = native.Event()
+        loop().call_soon_threadsafe(self._start, work)
+
+    def _start(self, work: Coroutine[Any, Any, T]) -> None:
+        self._task = spawn(work)
+        self._task.add_done_callback(self._finish)
+
+    def _finish(self, task: asyncio.Task[T]) -> None:
+        if not task.cancelled():
+            task.exception()  # otherwise asyncio logs it if the caller has left
+        self._done.set()
+
+    def result(self) -> T:
+        self._done.wait()
+        return self._task.result()
+
+    async def wait(self) -> T:
+        """Wait for the result. A cancellation also cancels the work."""
+        try:
+            await self._until_done()
+        except asyncio.CancelledError:
+            loop().call_soon_threadsafe(lambda: self._task.cancel())
+            raise
+        return self._task.result()
+
+    async def complete(self) -> T:
+        """Wait for the result, and postpone cancellations until then. One shield is not enough: anyio repeats them."""
+        cancellation = None
+        while not self._done.is_set():
+            try:
+                await self._until_done()
+            except asyncio.CancelledError as error:
+                cancellation = cancellation or error
+        if cancellation:
+            raise cancellation
+        return self._task.result()
+
+    async def _until_done(self) -> None:
+        caller, done = asyncio.get_running_loop(), asyncio.Event()
+
+        def wake() -> None:
+            with contextlib.suppress(RuntimeError):  # the caller's loop is closed
+                caller.call_soon_threadsafe(done.set)
+
+        with self._done.calling(wake):
+            await done.wait()

@@ -1,0 +1,110 @@
+"""Tells the application about trouble, without running its code on the thread that renews."""
+
+import contextlib
+import inspect
+import logging
+import traceback
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Literal
+
+from .._errors import BadRequest, HighwaterError
+from . import background, greenlets, native
+
+MAX_QUEUED = 4096
+
+log = logging.getLogger("highwater")
+
+
+@dataclass(frozen=True)
+class ClientEvent:
+    """A sign of trouble. Later versions may add kinds.
+
+    - retry: another attempt starts, because one has failed or is slow.
+    - failover: a call was settled by another endpoint than its first.
+    - late-renewal: a lease has only half of its TTL left.
+    - loss: a lease has expired, or was revoked or fenced, while its block ran or its transaction was open.
+    """
+
+    kind: Literal["retry", "failover", "late-renewal", "loss"]
+    endpoint: str | None = None  # for retry and failover
+    resource: str | None = None  # for late-renewal and loss
+    token: int | None = None  # likewise
+    remaining: float | None = None  # for late-renewal: seconds until the lease expires
+    cause: HighwaterError | None = None  # for loss, and for a retry after a failure
+    dropped: int = 0  # how many events were discarded before this one, because the listener was too slow
+
+
+Listener = Callable[[ClientEvent], object]
+
+
+def checked(listener: Listener | None) -> Listener | None:
+    if listener is not None and (not callable(listener) or inspect.iscoroutinefunction(listener)):
+        raise BadRequest("listener must be a function, and not async: it runs on its own thread")
+    return listener
+
+
+class Events:
+    """Delivers events in order, on a thread that exists only while some are queued."""
+
+    def __init__(self, listener: Listener | None) -> None:
+        self._reports: deque[tuple[int, str]] = deque()
+        self._listener = listener
+        self._failed = False
+        self._lock = native.new_lock()  # guards the fields below
+        self._queue: deque[ClientEvent] = deque(maxlen=MAX_QUEUED)
+        self._dropped = 0
+        self._delivering = False
+
+    def emit(self, event: ClientEvent) -> None:
+        """Call it on the background thread."""
+        if (listener := self._listener) is None:
+            return
+        with self._lock:
+            self._dropped += len(self._queue) == MAX_QUEUED
+            self._queue.append(event)
+            if not self._delivering:
+                with contextlib.suppress(RuntimeError):  # no thread can start now; the next event tries again
+                    native.start_thread(lambda: self._deliver(listener))
+                    self._delivering = True
+
+    def close(self) -> None:
+        """Deliver only what is queued, and forget the listener, which may keep its client alive."""
+        self._listener = None
+
+    def report(self, level: int, message: str) -> None:
+        """Log from any thread. A handler can block, and its lock may be patched, so the background thread does not."""
+        self._reports.append((level, message))
+        if not background.is_current_thread():
+            self.log_reports()
+        elif not greenlets.library():  # otherwise the next call of the client logs it
+            with contextlib.suppress(RuntimeError):  # no thread can start now
+                native.start_thread(self.log_reports)
+
+    def log_reports(self) -> None:
+        with contextlib.suppress(IndexError):  # another thread was faster
+            while self._reports:
+                level, message = self._reports.popleft()
+                log.log(level, "%s", message)
+
+    def postpone(self, warning: str) -> None:
+        """Leave a warning for the next call of the client to log."""
+        self._reports.append((logging.WARNING, warning))
+
+    def _deliver(self, listener: Listener) -> None:
+        while True:
+            # Create no object under the lock: the garbage collector could run code that awaits the background thread.
+            with self._lock:
+                if not self._queue:
+                    self._delivering = False
+                    return
+                event, dropped, self._dropped = self._queue.popleft(), self._dropped, 0
+            try:
+                listener(replace(event, dropped=dropped))
+            except BaseException:  # SystemExit would end only this thread
+                if not self._failed:
+                    self._failed = True
+                    self.postpone(f"the listener failed (reported once): {traceback.format_exc()}")
+                    if not greenlets.library():
+                        self.log_reports()

@@ -1,0 +1,1 @@
+"""Requests to a cluster: their encoding, connections, retries and failover."""

@@ -1,0 +1,138 @@
+"""The API's requests, and the decoding of their responses."""
+
+import json
+import secrets
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, TypeVar
+from urllib.parse import quote
+
+from .._errors import HighwaterError, from_problem
+from .._system.native import now
+from .http import Request
+
+T = TypeVar("T")
+
+MAX_BATCH_BYTES = 16_000  # a node that is short of memory can refuse a batch above 16 KiB
+OPERATION_BYTES = 72  # the most that a renewal or release adds to its quoted resource name
+
+
+@dataclass
+class Grant:
+    resource: str
+    holder: str
+    token: int
+    ttl: float
+    expiry: float
+    slot: int | None = None
+
+    def left(self) -> float:
+        """Return the fraction of the TTL that remains."""
+        return (self.expiry - now()) / self.ttl
+
+
+@dataclass(frozen=True)
+class LeaseInfo:
+    """A lease as the cluster reported it. It may have ended since, so it gives no permission to write."""
+
+    resource: str
+    holder: str
+    token: int
+    remaining: float  # seconds until it expires, unless it is renewed
+    metadata: dict[str, Any] | None
+
+
+def candidates(name: str, body: dict[str, Any]) -> list[str]:
+    """Return the resources that an acquire can be granted: the named one, or the slots of a pool in order."""
+    return [f"{name}/{slot}" for slot in range(body["limit"])] if "limit" in body else [name]
+
+
+def acquire(name: str, body: dict[str, Any], wait: float) -> Request[Grant]:
+    def decode(response: Any, sent: float) -> Grant:
+        resource, token, ttl = response["resource"], response["token"], body["ttl_ms"] / 1000
+        resources = candidates(name, body)
+        _expect(resource in resources and isinstance(token, int) and token > 0)
+        slot = resources.index(resource) if "limit" in body else None
+        return Grant(resource, body["holder"], token, ttl, _expiry(response, sent, ttl), slot)
+
+    path = f"/v1/leases/{quote(name)}"
+    return Request("wait" if wait else "write", "POST", path, body, decode, secrets.token_hex(16), wait, name)
+
+
+def batches(items: list[T], grant: Callable[[T], Grant]) -> list[list[T]]:
+    """Split renewals or releases into requests of at most MAX_BATCH_BYTES."""
+    split: list[list[T]] = []
+    room = 0
+    for item in items:
+        size = OPERATION_BYTES + len(json.dumps(grant(item).resource, ensure_ascii=False).encode())
+        if size > room:
+            split.append([])
+            room = MAX_BATCH_BYTES
+        split[-1].append(item)
+        room -= size
+    return split
+
+
+def renew(grants: list[Grant]) -> Request[list[float | HighwaterError]]:
+    """The result has a new expiry or an error for each grant."""
+    def decode_one(grant: Grant, result: Any, sent: float) -> float | HighwaterError:
+        if error := from_problem(result, grant.resource):
+            return error
+        _expect(result["token"] == grant.token)
+        return _expiry(result, sent, grant.ttl)
+
+    def decode(response: Any, sent: float) -> list[float | HighwaterError]:
+        return [decode_one(grant, result, sent) for grant, result in zip(grants, response["results"], strict=True)]
+
+    operations = [
+        {"op": "renew", "resource": grant.resource, "token": grant.token, "ttl_ms": round(grant.ttl * 1000)}
+        for grant in grants
+    ]
+    return Request("renewal", "POST", "/v1/batch", {"operations": operations}, decode)
+
+
+def release(grants: list[Grant]) -> Request[list[None | HighwaterError]]:
+    """The result has an error for each grant that a batch did not release."""
+    def decode_one(grant: Grant, result: Any) -> None | HighwaterError:
+        error = from_problem(result, grant.resource)
+        _expect(error is not None or result["released"])
+        return error
+
+    def decode(response: Any, _: float) -> list[None | HighwaterError]:
+        results = response["results"] if len(grants) > 1 else [response]
+        return [decode_one(grant, result) for grant, result in zip(grants, results, strict=True)]
+
+    if len(grants) == 1:
+        path = f"/v1/leases/{quote(grants[0].resource)}?token={grants[0].token}"
+        return Request("release", "DELETE", path, None, decode, name=grants[0].resource)
+    operations = [{"op": "release", "resource": grant.resource, "token": grant.token} for grant in grants]
+    return Request("release", "POST", "/v1/batch", {"operations": operations}, decode)
+
+
+def get(resource: str) -> Request[LeaseInfo]:
+    def decode(response: Any, _: float) -> LeaseInfo:
+        _expect(response["resource"] == resource)
+        remaining = response["remaining_ms"] / 1000
+        return LeaseInfo(resource, response["holder"], response["token"], remaining, response.get("metadata"))
+
+    return Request("read", "GET", f"/v1/leases/{quote(resource)}", None, decode, name=resource)
+
+
+def allocate(sequence: str, count: int) -> Request[range]:
+    def decode(response: Any, _: float) -> range:
+        values = range(response["first"], response["last"] + 1)
+        _expect(response["name"] == sequence and len(values) == count)
+        return values
+
+    path = f"/v1/sequences/{quote(sequence)}"
+    return Request("write", "POST", path, {"count": count}, decode, secrets.token_hex(16), name=sequence)
+
+
+def _expiry(response: Any, sent: float, ttl: float) -> float:
+    """The node responded after `sent`, so this is never later than the cluster's expiry."""
+    return sent + min(ttl, int(response["remaining_ms"]) / 1000)
+
+
+def _expect(condition: bool) -> None:
+    if not condition:
+        raise ValueError("the response does not match the request")

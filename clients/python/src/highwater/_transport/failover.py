@@ -1,0 +1,252 @@
+"""Runs calls on the schedule of _policy. It adds queueing, timers, cancellation, errors and events."""
+
+import asyncio
+import copy
+import math
+import random
+from collections.abc import Callable
+from typing import Any, Generic, Protocol, TypeVar
+
+from .._errors import HighwaterError, OutcomeUnknown, Unavailable
+from .._system.events import ClientEvent, Events
+from .._system.files import share_of_files
+from .._system.native import now
+from .health import Health
+from .http import MAX_WAIT, Attempt, Failure, Request
+from .lane import Lane
+from .policy import MIN_DELAY, Plan, Schedule, refresh_interval
+from .pool import Pool
+
+T = TypeVar("T")
+
+PLACES = 32  # calls in progress per lane
+PLACES_WHILE_SLOW = 128  # a slow disk commits many writes in the same time as a few
+WAIT_SLOT = 0.2  # how long a wait has a place, which spreads out a burst of them
+MAX_ATTEMPT = 16.0  # longer than a node takes to report an unknown outcome
+MAX_WAIT_ATTEMPT = 75.0  # longer than a node holds a waiting request
+MAX_OPEN_WAITING = 4  # attempts per wait
+MAX_LINGERING = 128  # attempts that outlast their granted waits, at a node that does not respond
+REFRESH_GRACE = 5.0
+
+
+class Sender(Protocol):
+    """A Cluster, or its replacement in highwater.testing."""
+
+    async def send(
+        self, request: Request[T], timeout: float, polling: bool = False, on_start: Callable[[], None] | None = None,
+    ) -> T:
+        """Retry until the cluster decides, or for the request's wait plus timeout.
+
+        Calls that are `polling` queue apart from others. `on_start` is called before the first attempt, if any.
+        """
+
+    async def close(self) -> None: ...
+
+
+class Cluster:
+    """The endpoints, and the state that calls share."""
+
+    def __init__(self, endpoints: list[Pool], events: Events) -> None:
+        self.endpoints = endpoints
+        self.events = events
+        self.health = Health(len(endpoints), random.Random().random)  # workers may all seed the global generator alike
+        self.waits = 0
+        self.max_places = share_of_files(16)
+        self._prepared = False
+        self._ordinary, self._waiting, self._polls, self._withdrawals = (Lane(self._places) for _ in range(4))
+        self._unpaced = Lane(lambda: math.inf)
+        self._lingering: dict[Attempt[Any], asyncio.TimerHandle] = {}
+        self._ids: dict[int, bytes] = {}  # of the cluster that each endpoint last named
+        self._conflicts: set[frozenset[bytes]] = set()
+
+    async def send(
+        self, request: Request[T], timeout: float, polling: bool = False, on_start: Callable[[], None] | None = None,
+    ) -> T:
+        if not self._prepared:
+            self._prepared = True
+            for pool in self.endpoints:
+                pool.prepare()
+        lane, place, timer = self._polls if polling else self._lane(request), object(), None
+        self.waits += request.kind == "wait"
+        try:
+            queued = await lane.enter(place, request.wait + timeout)
+            left = request.wait + timeout - queued
+            if left <= 0 or request.kind == "write" and not self.health.admit(now(), queued, left):
+                raise Unavailable("the request was not sent: the cluster is too slow to respond in time")
+            if request.kind == "wait":
+                timer = asyncio.get_running_loop().call_later(WAIT_SLOT, lane.leave, place)
+            if on_start:
+                on_start()
+            return await _Call(self, lane, request, left).run()
+        finally:
+            lane.leave(place)
+            if timer:
+                timer.cancel()
+            self.waits -= request.kind == "wait"
+
+    def _lane(self, request: Request[Any]) -> Lane:
+        """Batches limit the number of renewals and releases. A withdrawal repeats an acquire, so it is not batched."""
+        if request.kind in ("renewal", "release"):
+            return self._withdrawals if request.key else self._unpaced
+        return self._waiting if request.kind == "wait" else self._ordinary
+
+    def _places(self) -> float:
+        return min(PLACES_WHILE_SLOW if self.health.current(now()).sustained else PLACES, self.max_places)
+
+    async def close(self) -> None:
+        """Close all connections that no call is using. Later calls work, and leave none open."""
+        for attempt in list(self._lingering):
+            self.drop(attempt)
+        await asyncio.gather(*(pool.close() for pool in self.endpoints))
+
+    def linger(self, attempt: Attempt[Any]) -> None:
+        """Leave an attempt of a granted wait open, because a node abandons the grant of a waiter that disconnects."""
+        self._lingering[attempt] = asyncio.get_running_loop().call_later(MAX_WAIT_ATTEMPT, self.drop, attempt)
+        if len(self._lingering) > MAX_LINGERING:
+            self.drop(next(iter(self._lingering)))
+
+    def drop(self, attempt: Attempt[Any]) -> None:
+        if timer := self._lingering.pop(attempt, None):
+            timer.cancel()
+            attempt.cancel()
+
+    def identify(self, endpoint: int, cluster: bytes) -> None:
+        """Warn once about each pair of clusters. A recovery or rebuild also changes the ID, so it is no error."""
+        if not cluster or self._ids.get(endpoint) == cluster:
+            return
+        self._ids[endpoint] = cluster
+        for other, theirs in self._ids.items():
+            if theirs != cluster and (pair := frozenset((theirs, cluster))) not in self._conflicts:
+                self._conflicts.add(pair)
+                self.events.postpone(
+                    f"endpoints {self.endpoints[other].base} and {self.endpoints[endpoint].base} belong to different "
+                    f"clusters ({repr(theirs)[2:-1]}, {repr(cluster)[2:-1]}); unless the cluster was just recovered "
+                    "or rebuilt, a resource can have a holder in each"
+                )
+
+
+class _Call(Generic[T]):
+    """The attempts of one request."""
+
+    def __init__(self, cluster: Cluster, lane: Lane, request: Request[T], timeout: float) -> None:
+        self.cluster = cluster
+        self.lane = lane
+        self.request = request
+        self.schedule = Schedule(cluster.health, now(), request.kind, timeout)
+        self.end = now() + timeout
+        self.first_endpoint = cluster.health.preferred
+        self.max_attempt = MAX_WAIT_ATTEMPT if request.kind == "wait" else MAX_ATTEMPT
+        self.open: dict[Attempt[T], Plan] = {}  # oldest first
+        self.done: list[Attempt[T]] = []  # open attempts whose results are ready
+        self.woken: asyncio.Future[None] | None = None
+        self.position = 0  # in the resource's queue, or 0 unless the latest wait-again allowed refreshes
+        self.latest: HighwaterError | None = None
+        self.best: HighwaterError | None = None  # the most informative error
+
+    async def run(self) -> T:
+        linger = False
+        try:
+            plan, result = await self.settle()
+            linger = self.request.kind == "wait" and not isinstance(result, Failure)
+        except BaseException:
+            self.schedule.give_up(now())
+            raise
+        finally:
+            self.lane.attempts -= len(self.open)
+            for attempt in self.open:
+                if linger and attempt not in self.done:
+                    self.cluster.linger(attempt)
+                else:
+                    attempt.cancel()
+        self.schedule.settled(now(), plan)
+        if plan.endpoint != self.first_endpoint:
+            self.cluster.events.emit(ClientEvent("failover", self.cluster.endpoints[plan.endpoint].base))
+        if isinstance(result, Failure):
+            raise result.error
+        return result
+
+    async def settle(self) -> tuple[Plan, T | Failure]:
+        """Return the attempt that succeeded or was decided, and its result."""
+        while not self.schedule.over and (self.done or now() < self.end):
+            self.schedule.waiters = self.cluster.waits
+            if self.done:
+                attempt = self.done.pop(0)
+                self.lane.attempts -= 1
+                plan, result = self.open.pop(attempt), attempt.result()
+                self.cluster.identify(plan.endpoint, attempt.cluster)
+                if not isinstance(result, Failure) or result.outcome == "decided":
+                    return plan, result
+                self.failed(plan, result)
+            elif now() < self.schedule.due:
+                await self.sleep(self.schedule.due)
+            elif self.lacks_files():
+                await self.sleep(now() + MIN_DELAY)
+            elif planned := self.schedule.start(now()):
+                self.start(planned)
+        raise self.explain()
+
+    def lacks_files(self) -> bool:
+        """Hedges must leave file descriptors for renewals. Waits have their own share."""
+        limited = bool(self.open) and self.request.kind not in ("renewal", "wait")
+        return limited and self.lane.attempts >= 3 * self.cluster.max_places
+
+    def start(self, plan: Plan) -> None:
+        cluster, pool = self.cluster, self.cluster.endpoints[plan.endpoint]
+        if plan.reconnect:
+            for each in cluster.endpoints:
+                each.doubt_idle()
+        if plan.retry:
+            cluster.events.emit(ClientEvent("retry", pool.base, cause=None if plan.hedge else copy.copy(self.latest)))
+        if self.request.kind == "wait" and len(self.open) >= MAX_OPEN_WAITING:
+            list(self.open)[1].time_out()  # the oldest stays open, in case the cluster is only slow
+        self.open[Attempt(pool, self.request, self.max_wait(plan), self.finished)] = plan
+        self.lane.attempts += 1
+
+    def max_wait(self, plan: Plan) -> float:
+        """Each attempt resets the waiter's deadline. If a refresh is certain to follow, that deadline is soon after it.
+
+        A frozen process stays connected, so it would otherwise be granted the lease and block the queue for a TTL.
+        """
+        if plan.number > 1 and not self.position:
+            return MAX_WAIT
+        return 2 * refresh_interval(max(self.position, self.cluster.waits)) + REFRESH_GRACE
+
+    def failed(self, plan: Plan, failure: Failure) -> None:
+        if failure.outcome == "queued":
+            self.position = 0 if failure.no_refresh else max(failure.position, 1)
+        else:
+            self.latest = failure.error
+            if failure.error.problem or not (self.best and self.best.problem):  # a node's beats a network error
+                self.best = failure.error
+        self.schedule.failed(now(), plan, failure)
+
+    def explain(self) -> HighwaterError:
+        """Return the error of a call that no attempt has settled."""
+        if self.schedule.refused and self.latest:
+            return self.latest
+        best = self.best or Unavailable(f"no response in time from {', '.join(e.base for e in self.cluster.endpoints)}")
+        if self.schedule.in_doubt and (self.schedule.ended_in_doubt or any(attempt.sent for attempt in self.open)):
+            return OutcomeUnknown(f"the request may have been applied: {best}")
+        return Unavailable(str(best)) if isinstance(best, OutcomeUnknown) else best
+
+    async def sleep(self, until: float) -> None:
+        """Return early if an attempt finishes, or is so old that no node can still respond to it."""
+        loop, oldest = asyncio.get_running_loop(), next(iter(self.open), None)
+        expiry = self.open[oldest].sent + self.max_attempt if oldest else math.inf
+        self.woken = loop.create_future()
+        timer = loop.call_at(min(until, expiry, self.end), self.wake)
+        try:
+            await self.woken
+        finally:
+            timer.cancel()
+        if oldest and now() >= expiry:
+            oldest.time_out()
+
+    def finished(self, attempt: Attempt[T]) -> None:
+        self.cluster.drop(attempt)
+        self.done.append(attempt)
+        self.wake()
+
+    def wake(self) -> None:
+        if self.woken and not self.woken.done():
+            self.woken.set_result(None)

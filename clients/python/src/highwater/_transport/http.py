@@ -1,0 +1,170 @@
+"""One attempt at a request, and what its failure proves."""
+
+import json
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from email.utils import mktime_tz, parsedate_tz
+from typing import Any, Generic, TypeVar
+
+from .._errors import HighwaterError, OutcomeUnknown, Unavailable, from_problem
+from .._system.background import spawn
+from .._system.native import now, unix_ns
+from .connection import Connection, Response
+from .policy import Kind, Outcome, Verdict
+from .pool import Pool
+
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+
+MAX_WAIT = 86400  # the API's limit; each attempt restarts it, so an unlimited wait keeps its position
+MAX_RETRY_AFTER = 86400
+
+# These refusals reflect every earlier attempt. Others can precede the lookup of the idempotency key.
+DECIDED = {
+    "lease-held", "lease-lost", "not-held", "session-lost", "sequence-exists", "sequence-frozen",
+    "idempotency-mismatch",
+}
+
+_encoder = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
+
+
+@dataclass(frozen=True)
+class Request(Generic[T_co]):
+    kind: Kind
+    method: str
+    path: str
+    body: dict[str, Any] | None
+    decode: Callable[[Any, float], T_co]  # takes the response and the start of the attempt that received it
+    key: str = ""  # the Idempotency-Key
+    wait: float = 0
+    name: str = ""  # of the resource or sequence, for messages
+    began: float = field(default_factory=now)
+
+    def content(self, max_wait: float = MAX_WAIT) -> bytes:
+        """Encode the body, asking for what is left of the wait."""
+        if self.body is None:
+            return b""
+        wait_ms = int(min(self.wait - (now() - self.began), max_wait) * 1000)
+        body = self.body | {"wait_ms": wait_ms} if wait_ms > 0 else self.body
+        return _encoder.encode(body).encode()
+
+
+@dataclass
+class Failure(Verdict):
+    error: HighwaterError = field(kw_only=True)
+
+
+class Attempt(Generic[T]):
+    """Starts at once, and calls `on_done` when it has a result, unless it is cancelled first.
+
+    It needs a task only to connect. A task per attempt would add three turns of the event loop to every request.
+    """
+
+    def __init__(
+        self, pool: Pool, request: Request[T], max_wait: float, on_done: Callable[["Attempt[T]"], None],
+    ) -> None:
+        self.cluster = b""  # the ID that the response names, if any
+        self.sent = False  # whether any of the request may have left this process
+        self._base = pool.base
+        self._api_key = pool.api_key
+        self._max_wait = max_wait
+        self._request = request
+        self._on_done = on_done
+        self._began = now()
+        self._stop: Callable[[], object] | None = None
+        urgent = request.kind in ("renewal", "release")
+        if connection := pool.take(urgent):
+            self._send(connection)
+        else:
+            self._stop = spawn(self._connect(pool, urgent)).cancel
+
+    def cancel(self) -> None:
+        if self._stop:
+            self._stop()
+            self._stop = None
+
+    def time_out(self) -> None:
+        """Fail now, unless there is a result already."""
+        if self._stop:
+            self._stop()
+            self._finish(TimeoutError())
+
+    def result(self) -> T | Failure:
+        response = self._outcome
+        if isinstance(response, Exception):
+            if self.sent:
+                return Failure("unknown", error=OutcomeUnknown(f"no response from {self._base}: {response!r}"))
+            reason = str(response) or type(response).__name__
+            return Failure("unavailable", error=Unavailable(f"cannot connect to {self._base}: {reason}"))
+        status, self.cluster = response.head.status_code, response.header(b"highwater-cluster")
+        try:
+            body = json.loads(response.decoded())
+            if status < 300:
+                return self._request.decode(body, self._began)
+            if refusal := from_problem(body, self._request.name):
+                return self._classify(refusal, response)
+        except (ValueError, LookupError, TypeError, OverflowError):
+            pass
+        message = f"HTTP {status} response from {self._base} is not from a Highwater node"
+        if 300 <= status < 500:
+            return Failure("unavailable", retry_after(response), error=Unavailable(message))
+        # A proxy may have forwarded the request before it failed.
+        return Failure("unknown", retry_after(response), error=OutcomeUnknown(message))
+
+    def _classify(self, error: HighwaterError, response: Response) -> Failure:
+        code, problem, unavailable = error.code, error.problem, response.head.status_code == 503
+        if problem.get("reason") == "wait-again":
+            # A v0.1.0 node allows no refreshes: if it freezes and reads an attempt late, it ends the granted lease.
+            no_refresh = not response.header(b"highwater-wait-refresh")
+            return Failure("queued", 0, int(problem.get("queue_position", 0)), no_refresh, error=error)
+        if code in DECIDED:
+            return Failure("decided", error=error)
+        if code == "unauthenticated" and self._api_key.path:
+            self._api_key.expire()  # the file may have been replaced
+            return Failure("key-refused", error=error)
+        if code in ("unauthenticated", "forbidden"):
+            return Failure("denied", error=error)
+        if code == "outcome-unknown" or unavailable and problem.get("applied") != "no":
+            # Retry-After does not count: the node has lost its leader, and holds the next attempt until there is one.
+            return Failure("unknown", error=error)
+        outcome: Outcome = "busy" if code == "too-busy" else "unavailable" if unavailable else "rejected"
+        return Failure(outcome, _bounded(problem.get("retry_after_ms", 0) / 1000) or retry_after(response), error=error)
+
+    async def _connect(self, pool: Pool, urgent: bool) -> None:
+        try:
+            connection = await pool.connect(urgent)
+            if connection.closed:
+                raise ConnectionError("the connection was closed")
+            self._send(connection)
+        except Exception as error:
+            self._finish(error)
+
+    def _send(self, connection: Connection) -> None:
+        request, self.sent, self._stop = self._request, True, connection.close
+        connection.send(request.method, request.path, request.key, request.content(self._max_wait), self._finish)
+
+    def _finish(self, outcome: Response | Exception) -> None:
+        self._outcome, self._stop = outcome, None
+        self._on_done(self)
+
+
+def retry_after(response: Response) -> float:
+    """Read a Retry-After header, or return 0. A date counts from the response's Date, if it has one."""
+    text = response.header(b"retry-after")
+    if text.isdigit():
+        return _bounded(float(text))
+    moment = _unix_time(text)
+    return moment and _bounded(moment - (_unix_time(response.header(b"date")) or unix_ns() / 1e9))
+
+
+def _unix_time(date: bytes) -> float:
+    """Return 0 for an invalid date."""
+    try:
+        fields = parsedate_tz(date.decode())
+        return float(mktime_tz(fields)) if fields else 0
+    except (ValueError, LookupError, OverflowError):
+        return 0
+
+
+def _bounded(seconds: float) -> float:
+    return min(seconds, MAX_RETRY_AFTER) if seconds > 0 else 0

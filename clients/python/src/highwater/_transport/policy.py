@@ -1,0 +1,230 @@
+"""When and where the attempts of a call are sent. It does no I/O and reads no clock. Times are in seconds.
+
+A port of client/internal/policy/call.go. docs/reference/writing-a-client.md states the rules, and
+clients/testdata/retries.json defines them.
+"""
+
+import math
+from dataclasses import dataclass
+from typing import Literal
+
+from .health import Health
+
+HEDGE_DELAY = 0.5  # the usual time after which a silent attempt stays open while another goes to the next endpoint
+MIN_DELAY = 0.1  # the least to which a short timeout reduces a delay
+LONG_HEDGE_DELAY, MAX_HEDGE_DELAY = 4.0, 8.0
+MIN_BACKOFF, MAX_BACKOFF = 0.025, 1.0  # after a round of endpoints; the first round has none
+# A call with less than SHORT_TIMEOUT cannot afford the Retry-After that nodes send during a failover.
+SHORT_TIMEOUT, NODE_RETRY_AFTER = 4.0, 1.0
+BRIEF_RETRY_AFTER = 4.0  # short enough for a waiter to keep its place, and for a release to be tried again
+MIN_NODES = 3  # how many nodes to expect behind fewer endpoints, which may be load balancers
+KEY_GRACE = 10.0  # how long a wait keeps its place while its key file holds a key that is refused
+
+Kind = Literal["read", "write", "wait", "renewal", "release"]  # withdrawing an acquire is a release
+
+Outcome = Literal[
+    "decided",  # the cluster's state refuses the call, which settles all of its attempts
+    "rejected",  # another attempt would be rejected too
+    "denied",  # likewise, because of the API key
+    "key-refused",  # a 401 for a key from a file, which may since have been replaced
+    "busy",  # a limit of the node or of the cluster is reached
+    "unavailable",  # another attempt may succeed
+    "unknown",  # the attempt may have been applied, or may yet be
+    "queued",  # the wait keeps its place in the queue
+]
+
+
+@dataclass
+class Verdict:
+    """What an unsuccessful attempt proves."""
+
+    outcome: Outcome
+    retry_after: float = 0
+    position: int = 0  # if queued
+    no_refresh: bool = False  # if queued: the node does not allow refreshes
+
+
+@dataclass(eq=False)
+class Plan:
+    """One attempt."""
+
+    number: int  # from 1
+    endpoint: int
+    sent: float
+    retry: bool = False  # it follows a failure or silence, unlike a first attempt or a refresh
+    hedge: bool = False  # it follows silence
+    reconnect: bool = False  # behind a TCP balancer, the idle connections may all lead to a failed node
+
+
+def refresh_interval(waiters: int) -> float:
+    """A wait is repeated because a frozen node looks like a long wait. Each refresh is a write, so many are slower."""
+    return min(max(0.005 * waiters, 1), 30)
+
+
+def next_backoff(backoff: float) -> float:
+    return min(max(2 * backoff, MIN_BACKOFF), MAX_BACKOFF)
+
+
+class Schedule:
+    """The state of one call. `patience` is the longer hedge delay of a call whose duplicates have a cost.
+
+    Its driver calls start whenever `due` has come, and reports each attempt's result to settled or failed. Unless the
+    call is settled, the driver calls give_up when it is over or its caller has left.
+    """
+
+    def __init__(self, health: Health, now: float, kind: Kind, timeout: float, patience: float = 0) -> None:
+        self.waiters = 0  # the client's waits at the cluster; the driver keeps it current
+        self.due = now  # when the next attempt starts, or math.inf
+        self.ended_in_doubt = False  # an attempt that has ended may have been applied
+        self.refused = False  # the call ends with its latest failure, whatever other attempts do
+        self._health = health
+        self._kind = kind
+        self._timeout = timeout
+        self._patience = patience
+        self._began = now
+        self._newest = Plan(0, health.preferred, now)
+        self._open: list[Plan] = []
+        self._fail_over = False  # the next attempt goes to the next endpoint
+        self._avoided = False  # the call has steered others away from an endpoint
+        self._no_refresh = False
+        # These restart when a node confirms that the wait is queued.
+        self._since = now
+        self._failovers = 0
+        self._refusals = 0  # busy and key-refused
+        self._old_key_until = 0  # the last attempt that began before the first key-refused
+        self._backoff = 0.0
+        self._retry_after = 0.0  # the longest of this round
+        self._brief = False  # a failure of this round asked for at most BRIEF_RETRY_AFTER
+
+    @property
+    def over(self) -> bool:
+        """Whether the call has failed."""
+        return self.refused or not self._open and self.due == math.inf
+
+    @property
+    def in_doubt(self) -> bool:
+        """Whether some attempt may have been applied, or may yet be."""
+        return self._kind != "read" and (self.ended_in_doubt or bool(self._open))
+
+    def start(self, now: float) -> Plan | None:
+        """Return the attempt to send now, or None if it is postponed. Either way, move `due`."""
+        health, plan = self._health.current(now), Plan(self._newest.number + 1, self._newest.endpoint, now)
+        hopeless = self._kind == "write" and self._timeout - (now - self._began) < health.sustained
+        if self._fail_over:
+            health.avoid(plan.endpoint)
+            self._avoided, plan.retry, plan.hedge = True, True, self._newest in self._open
+            if plan.hedge and (hopeless or self._throttled(now) and now < self._newest.sent + LONG_HEDGE_DELAY):
+                self._fail_over_in(now, MIN_DELAY)
+                return None
+            self._failovers += 1
+            plan.endpoint, plan.reconnect = (plan.endpoint + 1) % health.endpoints, self._failovers >= health.endpoints
+        self._newest = plan
+        self._open.append(plan)
+        if self._kind == "write":
+            health.wrote(now, hopeless)
+        if self._no_refresh:
+            self.due = math.inf
+        elif self._kind == "wait" and plan.number == 1:
+            self._refresh_in(now, min(refresh_interval(self.waiters), self._share(8)))
+        else:
+            self._fail_over_in(now, self._hedge_delay(now))
+        return plan
+
+    def settled(self, now: float, plan: Plan) -> None:
+        """End the call with an attempt that succeeded or was decided."""
+        if self._avoided:
+            self._health.preferred = plan.endpoint
+        if self._kind not in ("read", "wait"):
+            self._health.sample(now, plan.sent)
+        self._health.refund()
+
+    def failed(self, now: float, plan: Plan, verdict: Verdict) -> None:
+        """Record any other result of an attempt."""
+        self._open.remove(plan)
+        outcome, newest_open = verdict.outcome, self._newest in self._open
+        self.ended_in_doubt |= outcome in ("unknown", "queued")
+        self._retry_after = max(self._retry_after, verdict.retry_after)
+        self._brief |= verdict.retry_after <= BRIEF_RETRY_AFTER
+        if outcome == "queued":
+            self._no_refresh = verdict.no_refresh
+        elif outcome == "busy":
+            self._refusals += 1
+        elif outcome == "key-refused" and plan.number > self._old_key_until:
+            self._refusals += 1
+            self._old_key_until = self._old_key_until or self._newest.number
+
+        if self._is_final(now, outcome):
+            self.due = math.inf
+            # A read has no outcome to learn, and a waiter without a valid key could not renew its lease.
+            self.refused = self._kind == "read" or self._kind == "wait" and outcome in ("denied", "key-refused")
+        elif self._no_refresh and newest_open:
+            self.due = math.inf
+        elif outcome == "queued":
+            self._refresh_in(now, refresh_interval(max(verdict.position, self.waiters)) if newest_open else MIN_BACKOFF)
+        elif plan is not self._newest:
+            pass  # already hedged
+        elif (self._failovers + 1) % self._health.endpoints:
+            self._fail_over_in(now, 0)
+        else:
+            self._fail_over_in(now, self._pause(now))
+            self._retry_after, self._brief, self._backoff = 0, False, next_backoff(self._backoff)
+
+    def give_up(self, now: float) -> None:
+        """End a call that was not settled, and charge its retries and hedges to the budget."""
+        self._health.charge(now, self._failovers)
+
+    def _hedge_delay(self, now: float) -> float:
+        # An eighth leaves time for several attempts: a load balancer may pick the failed node more than once.
+        delay = min(max(HEDGE_DELAY, (now - self._since) / 2), LONG_HEDGE_DELAY, self._share(8))
+        if self._reached_majority():
+            delay = min(LONG_HEDGE_DELAY, self._share(3))
+        # One slow response must not delay the failover of a renewal or a wait.
+        latency = self._health.sustained if self._kind in ("renewal", "wait") else self._health.latency
+        if self._newest.number == 1 and self._kind not in ("read", "wait") and self._health.recheck(now):
+            latency = 0
+        return min(max(delay, self._patience, min(2 * latency, MAX_HEDGE_DELAY)), self._share(2))
+
+    def _reached_majority(self) -> bool:
+        """Report whether a healthy node has the call already. One or two endpoints may be load balancers."""
+        endpoints, reached = self._health.endpoints, {plan.endpoint for plan in self._open}
+        return MIN_NODES <= endpoints <= self._failovers + 1 and 2 * len(reached) > endpoints
+
+    def _is_final(self, now: float, outcome: Outcome) -> bool:
+        """Report whether no attempt should follow one with this outcome."""
+        waits, endpoints = self._kind == "wait", self._health.endpoints
+        if outcome == "busy":
+            # An overload is worth waiting out to learn what became of another attempt. Waits are limited per node.
+            return not self.in_doubt and (not waits or self._refusals >= max(endpoints, MIN_NODES))
+        if outcome == "key-refused":
+            # Every endpoint gets a key that was read after the first refusal.
+            return self._refusals > endpoints and (not waits or not self.in_doubt or now - self._since >= KEY_GRACE)
+        return outcome in ("rejected", "denied")
+
+    def _pause(self, now: float) -> float:
+        """Return the time between two rounds of endpoints."""
+        random = self._health.random()
+        limit = min(self._share(8), 3600) * (1 - random / 4)
+        backoff = MAX_BACKOFF * (0.5 + random) if self._throttled(now) else min(self._backoff * (0.5 + random), limit)
+        brief = self._brief or self._kind in ("wait", "release")
+        asked = min(self._retry_after, BRIEF_RETRY_AFTER if brief else math.inf) * (1 + random / 4)
+        if self._kind == "renewal" or self._timeout < SHORT_TIMEOUT and self._retry_after <= NODE_RETRY_AFTER:
+            asked = min(asked, limit)
+        return max(backoff, asked)
+
+    def _throttled(self, now: float) -> bool:
+        return self._health.current(now).budget == 0 and self._kind in ("read", "write")
+
+    def _share(self, n: int) -> float:
+        """Return one nth of the timeout."""
+        return max(self._timeout / n, MIN_DELAY)
+
+    def _fail_over_in(self, now: float, delay: float) -> None:
+        self.due, self._fail_over = now + delay, True
+        if self._failovers + 1 >= self._health.endpoints and self.due >= self._began + self._timeout:
+            self.due = math.inf
+
+    def _refresh_in(self, now: float, delay: float) -> None:
+        """Repeat a wait at the same node. Unless that is frozen, the previous attempt then returns queued."""
+        self.due, self._fail_over = now + delay, False
+        self._since, self._failovers, self._refusals, self._backoff, self._retry_after = self.due, 0, 0, 0, 0
+        self._old_key_until, self._brief = 0, False

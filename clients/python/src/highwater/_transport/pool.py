@@ -1,0 +1,160 @@
+"""The connections to one endpoint.
+
+Renewals and releases are urgent. They have idle connections and file descriptors that other requests cannot take.
+"""
+
+import _socket
+import asyncio
+import contextlib
+import errno
+import functools
+import socket
+from collections import deque
+from urllib.parse import quote, urlsplit
+
+import h11
+
+from .._system import background
+from .._system.files import share_of_files
+from .._system.native import now
+from . import resolver
+from .connection import Connection
+from .dial import dial
+from .key import Key
+from .settings import ascii_host
+from .tls import TLS
+
+MAX_IDLE = 128  # connections per endpoint, for urgent requests and for others
+IDLE_TIMEOUT = 5.0  # an older connection may have been dropped silently on the way
+CONNECT_TIMEOUT = 5.0
+MAX_HEADS = 128  # cached request heads per endpoint
+FALLBACK_DELAY = 0.1  # before a doubtful connection is used instead of one that is still being opened
+RESERVE = 2  # file descriptors per endpoint
+
+
+class Pool:
+    def __init__(self, base: str, api_key: Key, tls: TLS) -> None:
+        url = urlsplit(base)
+        self.base = base
+        self._tls = tls if url.scheme == "https" else None
+        self._host = ascii_host(url.hostname or "")
+        self._port = url.port or (443 if self._tls else 80)
+        authority = (f"[{self._host}]" if ":" in self._host else self._host) + (f":{url.port}" if url.port else "")
+        self._prefix = quote(url.path, safe="/%!$&'()*+,;=:")
+        self.api_key = api_key
+        self._headers = [(b"Host", authority.encode()), (b"Content-Type", b"application/json")]
+        # h11 validates every header of a new head. Those of renewals and releases have no key, so they repeat.
+        self._cached_head = functools.lru_cache(MAX_HEADS)(self._new_head)
+        # By urgency, oldest first, each with its time of last use.
+        self._idle: dict[bool, deque[tuple[Connection, float]]] = {False: deque(), True: deque()}
+        self._max_idle = min(MAX_IDLE, share_of_files(32))
+        self._doubted = 0.0
+        self._reserve: list[_socket.socket] = []
+        self._opening: set[asyncio.Task[Connection]] = set()
+        self._closed = False
+
+    def head(self, method: str, path: str, key: str, length: int) -> h11.Request:
+        """`path` is already percent-encoded, and `key` is the Idempotency-Key, if any."""
+        if key:
+            return self._new_head(method, path, key, length, self.api_key.current())
+        return self._cached_head(method, path, key, length, self.api_key.current())
+
+    def _new_head(self, method: str, path: str, key: str, length: int, api_key: str) -> h11.Request:
+        headers = self._headers.copy()
+        if api_key:
+            headers.append((b"Authorization", b"Bearer " + api_key.encode()))
+        if key:
+            headers.append((b"Idempotency-Key", key.encode()))
+        if length:
+            headers.append((b"Content-Length", b"%d" % length))
+        return h11.Request(method=method, target=self._prefix + path, headers=headers)
+
+    def prepare(self) -> None:
+        """Get what a failover to this endpoint needs, while the resolver and the process can still provide it."""
+        self._fill_reserve()
+        resolver.name(self._host, self._port).refresh()
+
+    def take(self, urgent: bool, doubtful: bool = False) -> Connection | None:
+        """Return an idle connection, if there is one."""
+        since = 0 if doubtful else max(now() - IDLE_TIMEOUT, self._doubted)
+        for idle in (self._idle[True], self._idle[False]) if urgent else (self._idle[False],):
+            while idle and idle[-1][1] > since:
+                connection, _ = idle.pop()
+                if not connection.closed:
+                    connection.urgent = urgent
+                    return connection
+        return None
+
+    def put(self, connection: Connection) -> None:
+        if self._closed:
+            return connection.close()
+        idle = self._idle[connection.urgent]
+        idle.append((connection, now()))
+        if len(idle) > self._max_idle:
+            idle.popleft()[0].close()
+
+    def doubt_idle(self) -> None:
+        """Prefer new connections from now on. The idle ones are kept until one could be opened."""
+        self._doubted = now()
+
+    async def connect(self, urgent: bool) -> Connection:
+        """Open a connection. If that fails or is slow, an idle one will do, however old."""
+        opening, connection = background.spawn(self._open(urgent)), None
+        self._opening.add(opening)
+        opening.add_done_callback(self._opening.discard)
+        try:
+            await asyncio.wait([opening], timeout=FALLBACK_DELAY)
+            if not opening.done() or opening.exception():
+                connection = self.take(urgent, doubtful=True)
+            if not connection:
+                return await opening
+            opening.add_done_callback(self._keep)
+            return connection
+        except asyncio.CancelledError:
+            opening.cancel()
+            opening.add_done_callback(self._keep)
+            raise
+
+    async def close(self) -> None:
+        """Close everything but the connections that carry a request. Those are closed when they finish."""
+        self._closed = True
+        while self._reserve:
+            self._reserve.pop().close()
+        for idle in self._idle.values():
+            while idle:
+                idle.pop()[0].close()
+        for opening in self._opening:
+            opening.cancel()
+        await asyncio.gather(*self._opening, return_exceptions=True)
+
+    def _keep(self, opening: asyncio.Task[Connection]) -> None:
+        if not opening.cancelled() and not opening.exception():
+            self.put(opening.result())
+
+    async def _open(self, urgent: bool) -> Connection:
+        self._fill_reserve()
+        async with asyncio.timeout(CONNECT_TIMEOUT):
+            addresses = await resolver.name(self._host, self._port).addresses()
+            context = self._tls.current() if self._tls else None
+            _, connection = await asyncio.get_running_loop().create_connection(
+                lambda: Connection(self, urgent), sock=await dial(addresses, lambda kind: self._socket(kind, urgent)),
+                ssl=context, server_hostname=self._host if self._tls else None,
+            )
+        idle, since = self._idle[urgent], max(now() - IDLE_TIMEOUT, self._doubted)
+        while idle and idle[0][1] <= since:
+            idle.popleft()[0].close()
+        return connection
+
+    def _socket(self, family: int, urgent: bool) -> socket.socket:
+        while True:
+            try:
+                return socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # the protocol enables TCP_NODELAY
+            except OSError as error:
+                if not (urgent and self._reserve and error.errno in (errno.EMFILE, errno.ENFILE)):
+                    raise
+                self._reserve.pop().close()
+
+    def _fill_reserve(self) -> None:
+        with contextlib.suppress(OSError):
+            while len(self._reserve) < RESERVE and not self._closed:
+                self._reserve.append(_socket.socket())

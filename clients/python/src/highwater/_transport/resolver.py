@@ -1,0 +1,75 @@
+"""Name lookups that remember their results, so that a slow or silent resolver delays only the first contact."""
+
+import _socket
+import asyncio
+import contextlib
+import ipaddress
+import math
+import os
+import socket
+from typing import Any
+
+from .._system import greenlets, native
+
+PATIENCE = 0.05  # how long a lookup may delay a connection if earlier addresses are known
+MIN_INTERVAL = 0.25  # between lookups of one name
+
+
+class Name:
+    """The lookups of one host and port."""
+
+    def __init__(self, host: str, port: int) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._query = host, port, 0, socket.SOCK_STREAM
+        self._numeric = _is_address(host)
+        self._addresses: list[Any] = []
+        self._lookup: asyncio.Future[Exception | None] | None = None
+        self._started = -math.inf
+
+    async def addresses(self) -> list[Any]:
+        lookup = self.refresh()
+        if not self._addresses:
+            if error := await asyncio.shield(lookup):
+                raise error
+        elif not lookup.done() and (patience := self._started + PATIENCE - native.now()) > 0:
+            await asyncio.wait([lookup], timeout=patience)
+        return self._addresses
+
+    def refresh(self) -> asyncio.Future[Exception | None]:
+        """Resolve on a new thread. An executor stops with the main thread, and uses greenlets if patched."""
+        if self._lookup is None or self._lookup.done() and native.now() >= self._started + MIN_INTERVAL:
+            self._lookup, self._started = self._loop.create_future(), native.now()
+            if not self._numeric:
+                with contextlib.suppress(RuntimeError):  # no thread can start while the interpreter exits
+                    native.start_thread(self._resolve)
+                    return self._lookup
+            self._resolve()
+        return self._lookup
+
+    def _resolve(self) -> None:
+        lookup, failure = self._lookup, None
+        assert lookup
+        try:
+            self._addresses = (_socket if greenlets.library() else socket).getaddrinfo(*self._query)
+        except Exception as error:
+            failure = error
+        self._loop.call_soon_threadsafe(lookup.set_result, failure)
+
+
+def _is_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+_names: dict[tuple[int, str, int], Name] = {}  # by process, host and port
+
+
+def name(host: str, port: int) -> Name:
+    """Call it on the background thread. All clients share the results."""
+    key = os.getpid(), host, port
+    if key not in _names:
+        _names[key] = Name(host, port)
+    return _names[key]

@@ -1,0 +1,70 @@
+"""Fenced transactions on a driver's connection: psycopg 2 or 3, asyncpg, PyMySQL, mysqlclient or sqlite3."""
+
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AsyncExitStack, closing, contextmanager
+from typing import Any
+
+from .._holding import seal_attempt
+from .._holding.lease import BaseLease
+from .._scope import async_scope, scope
+from .._sql.block import Block
+from .._system.background import complete
+from ._connection import Asyncpg, Connection, asynchronous, database_of
+
+__all__ = ["fenced", "fenced_async"]
+
+
+@scope
+def fenced(connection: Any, *leases: BaseLease) -> Iterator[Any]:
+    """Run the block in a transaction that presents the leases' tokens, and yield a cursor.
+
+    Commits at the end or rolls back on an exception, including any work pending in the driver's implicit transaction.
+    In a transaction that the application began explicitly, the block is a savepoint, and the application commits.
+
+    Raises StaleToken if the guard rejects a token, LeaseLost if a lease has ended, GuardBusy or Evicted if another
+    transaction is in the way, and BadRequest if the block cannot run safely. After OutcomeUnknown it may be committed.
+    """
+    adapter = Connection(connection, database_of(connection), Block(leases))
+    with _fenced(adapter), closing(connection.cursor()) as cursor:
+        yield cursor
+
+
+@async_scope
+async def fenced_async(connection: Any, *leases: BaseLease) -> AsyncIterator[Any]:
+    """Like fenced, for asyncpg and psycopg's AsyncConnection. With asyncpg it yields the connection."""
+    adapter = asynchronous(connection)(connection, "postgresql", Block(leases))
+    with adapter.explained():
+        async with adapter, AsyncExitStack() as stack:
+            yield connection if isinstance(adapter, Asyncpg) else await stack.enter_async_context(connection.cursor())
+
+
+@contextmanager
+def _fenced(adapter: Connection) -> Iterator[None]:
+    with adapter.explained():
+        complete(adapter.__aenter__())
+        try:
+            yield
+        except BaseException as error:
+            if not complete(adapter.__aexit__(None, error, None)):
+                raise
+        else:
+            complete(adapter.__aexit__(None, None, None))
+
+
+def _seal(connection: Any, lease: BaseLease) -> None:
+    with _fenced(Connection(connection, database_of(connection), Block([lease], sealing=True))):
+        pass
+
+
+def _seal_pool(pool: Any, lease: BaseLease) -> None:
+    with pool.connection(timeout=min(pool.timeout, seal_attempt.time_left())) as connection:
+        _seal(connection, lease)
+
+
+async def _seal_async(target: Any, lease: BaseLease) -> None:
+    async with AsyncExitStack() as stack:
+        if hasattr(target, "acquire") or hasattr(target, "getconn"):  # a pool
+            target = await stack.enter_async_context((getattr(target, "acquire", None) or target.connection)())
+        adapter = asynchronous(target)(target, "postgresql", Block([lease], sealing=True))
+        stack.enter_context(adapter.explained())
+        await stack.enter_async_context(adapter)

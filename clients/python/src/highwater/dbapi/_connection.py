@@ -1,0 +1,233 @@
+"""The transaction of one fenced block, on each driver. With a blocking driver, the coroutines never suspend."""
+
+import asyncio
+import inspect
+from collections.abc import Generator, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import Any
+
+from .._errors import BadRequest
+from .._holding import seal_attempt
+from .._holding.transaction import Fate, Transaction
+from .._sql import drivers, private
+from .._sql.block import Block, exclusive, guard_for
+from .._sql.guard import Origin
+from .._sql.history import of_driver
+
+_DRIVERS = {
+    "psycopg": "postgresql", "psycopg2": "postgresql", "pymysql": "mysql", "MySQLdb": "mysql", "sqlite3": "sqlite",
+}
+_IDLE, _ACTIVE, _BROKEN = 0, 1, 4  # transaction states of libpq
+_PSYCOPG2_BEGAN = 2
+
+
+def database_of(connection: Any) -> str:
+    if hasattr(connection, "commit") and not inspect.iscoroutinefunction(connection.commit):
+        for kind in connection.__class__.__mro__:
+            if database := _DRIVERS.get(kind.__module__.partition(".")[0]):
+                return database
+    raise BadRequest(
+        f"connection must be a blocking connection of {', '.join(_DRIVERS)}, not {type(connection).__name__}; "
+        "take one from a pool first, and use fenced_async under asyncio"
+    )
+
+
+def asynchronous(connection: Any) -> type["Connection"]:
+    if hasattr(connection, "is_in_transaction") and hasattr(connection, "fetchrow"):
+        return Asyncpg
+    if hasattr(connection, "pgconn") and inspect.iscoroutinefunction(connection.commit):
+        return Connection
+    raise BadRequest(
+        f"connection must be one of asyncpg, or psycopg's AsyncConnection, not {type(connection).__name__}; "
+        "take one from a pool first"
+    )
+
+
+class Connection:
+    """Enter it within `explained`."""
+
+    _manager: Any = None  # the driver's own transaction or savepoint, if the block uses that
+
+    def __init__(self, driver: Any, database: str, block: Block) -> None:
+        self.driver, self.database, self.block = driver, database, block
+        self._is_async = hasattr(driver, "__aenter__")
+        mode = bool(driver.get_autocommit()) if database == "mysql" else getattr(driver, "autocommit", None)
+        is_legacy = database == "sqlite" and not isinstance(mode, bool)
+        self.autocommit: bool = driver.isolation_level is None if is_legacy else mode is True
+
+    @contextmanager
+    def explained(self) -> Iterator[None]:
+        disconnected = partial(drivers.is_disconnected, self.driver)
+        with exclusive(self.driver), self.block.explained(disconnected), drivers.interruptible(self.driver):
+            yield
+
+    async def __aenter__(self) -> None:
+        block, history, mysql = self.block, of_driver(self.driver), self.database == "mysql"
+        with history.paused():
+            self._was_open = is_open = await self._in_transaction()
+        self._joins = joins = is_open and (self.autocommit or history.explicit or self._is_managed())
+        if joins:
+            block.join(self._is_managed())
+        guard = guard_for(self.database, self.query, Origin(
+            self.driver, self.driver, history, fresh=not is_open, joined=joins, watch=self._watch,
+            empty=block.sealing and not joins, survives=is_open and (block.sealing or mysql),
+        ))
+        await guard.configure(is_open)
+        if joins and mysql:  # a savepoint would keep an old snapshot in place
+            await block.enter(guard)
+        await self._begin()
+        try:
+            if not (joins and mysql):
+                await block.enter(guard)
+            await block.start()
+        except BaseException as error:
+            await self._roll_back(error)
+            raise
+
+    async def __aexit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
+        if error is not None:
+            if isinstance(error, Exception) and not self._manager:  # anything else may leave no usable connection
+                await self.block.failed()
+            return await self._roll_back(error)
+        try:
+            await self.block.finish()
+            if not self._manager:
+                await (self.query("RELEASE SAVEPOINT highwater") if self._joins else self._end("commit"))
+        except BaseException as failure:
+            await self._roll_back(failure)
+            raise
+        return bool(self._manager and await self._leave_manager(None, None, None))
+
+    async def query(self, sql: str, parameters: tuple[Any, ...] = ()) -> Sequence[Any]:
+        cursor = self.driver.cursor()
+        try:
+            if hasattr(self.driver, "row_factory"):  # the application's may suit only its own queries
+                cursor.row_factory = None if self.database == "sqlite" else lambda _: tuple
+            await _result(cursor.execute(sql.replace("%s", "?") if self.database == "sqlite" else sql, parameters))
+            row = await _result(cursor.fetchone()) if cursor.description or sql.startswith("SELECT") else None
+            return list(row.values()) if isinstance(row, dict) else row or ()
+        finally:
+            await _result(cursor.close())
+
+    def _is_managed(self) -> bool:
+        """Report whether a `with` statement will end the open transaction."""
+        if hasattr(self.driver, "pgconn"):
+            return bool(private.open_managers(self.driver))
+        return self.autocommit and getattr(self.driver, "status", None) == _PSYCOPG2_BEGAN
+
+    async def _in_transaction(self) -> bool:
+        if self.database == "sqlite":
+            return bool(self.driver.in_transaction)
+        if self.database == "postgresql":
+            status = self.driver.info.transaction_status  # a pipeline with results to fetch is only active
+            return not self.autocommit or self._is_managed() if status == _ACTIVE else status not in (_IDLE, _BROKEN)
+        known = (await self.query("SELECT COALESCE(/*M! @@in_transaction, */ NULL)"))[0]
+        if known is not None or not self.autocommit:
+            return bool(known != 0)
+        await self.query("SAVEPOINT highwater")  # MySQL does not tell, but keeps a savepoint only in a transaction
+        try:
+            await self.query("RELEASE SAVEPOINT highwater")
+        except Exception as error:
+            if drivers.code(error) != "1305":
+                raise
+            return False
+        return True
+
+    async def _begin(self) -> None:
+        if self._joins and hasattr(self.driver, "pgconn") or self._is_async and (self._joins or not self._was_open):
+            self._manager = manager = self.driver.transaction()
+            try:
+                await manager.__aenter__() if self._is_async else manager.__enter__()
+            except asyncio.CancelledError:
+                if not self._joins:
+                    self._abandon()
+                raise
+        elif self._joins:
+            await self.query("SAVEPOINT highwater")
+        elif not self._was_open and (self.autocommit or self.database == "sqlite"):
+            level = getattr(getattr(self.driver, "isolation_level", None), "name", "")  # psycopg adds it to each BEGIN
+            await self.query(f"BEGIN ISOLATION LEVEL {level.replace('_', ' ')}" if level else "BEGIN")
+
+    def _abandon(self) -> None:
+        """If the driver still counts a cancelled BEGIN, each later block is a savepoint that is never committed."""
+        if self._is_managed():  # a current psycopg undoes it
+            self.driver.pgconn.finish()
+
+    async def _leave_manager(self, *exception: Any) -> Any:
+        return await self._manager.__aexit__(*exception) if self._is_async else self._manager.__exit__(*exception)
+
+    async def _end(self, verb: str) -> None:
+        # Under autocommit some drivers ignore these methods. Inside `with`, psycopg2 must learn of the end.
+        await _result(self.query(verb) if self.autocommit and not self._is_managed() else getattr(self.driver, verb)())
+
+    async def _roll_back(self, error: BaseException) -> bool:
+        """Report whether the error was psycopg's request for a rollback, which is not raised further."""
+        with suppress(Exception):  # a broken connection must not hide the first error
+            if self._manager:
+                return bool(await self._leave_manager(type(error), error, error.__traceback__))
+            if self._joins:
+                await self.query("ROLLBACK TO SAVEPOINT highwater")
+                await self.query("RELEASE SAVEPOINT highwater")
+                if self.database == "mysql":
+                    await self.query("CALL fence.leave()")
+            elif not (self._was_open and self.block.withdrawn):
+                if self._was_open:
+                    seal_attempt.dropped_work()
+                await self._end("rollback")
+        return False
+
+    def _watch(self) -> Transaction:
+        driver, history, is_managed = self.driver, of_driver(self.driver), self._is_managed()
+
+        def poll() -> Fate:
+            if self.database != "postgresql":
+                return "decided" if (history.ended if self.database == "mysql" else not driver.in_transaction) else ""
+            if driver.closed:
+                return "decided" if is_managed else "unknown"
+            return "decided" if driver.info.transaction_status == _IDLE else ""
+
+        def polled(operation: Any) -> Generator[Any, Any, Any]:
+            try:
+                return (yield from operation)
+            finally:
+                transaction.is_open()
+
+        transaction = Transaction(driver, poll).ends_with(driver, close="closed")
+        if hasattr(driver, "pgconn"):  # every operation passes here, so no gap between transactions is missed
+            transaction.intercept(driver, "wait", lambda wait, step, *args, **kw: wait(polled(step), *args, **kw))
+        if self.database == "mysql":  # a pool's rollback looks like the application's
+            transaction.ends_with(driver, rollback="rolled back", connect="closed")
+        return transaction
+
+
+class Asyncpg(Connection):
+    def __init__(self, driver: Any, database: str, block: Block) -> None:
+        self.driver, self.database, self.block, self._is_async, self.autocommit = driver, database, block, True, True
+
+    async def query(self, sql: str, parameters: tuple[Any, ...] = ()) -> Sequence[Any]:
+        numbered = sql % tuple(f"${number + 1}" for number in range(len(parameters)))
+        return tuple(await self.driver.fetchrow(numbered, *parameters) or ())
+
+    def _is_managed(self) -> bool:
+        return bool(private.asyncpg_managed(private.asyncpg_transaction(self.driver)))
+
+    async def _in_transaction(self) -> bool:
+        if (is_open := bool(self.driver.is_in_transaction())) and not private.asyncpg_transaction(self.driver):
+            raise BadRequest("asyncpg cannot nest a block in a plain BEGIN; use connection.transaction()")
+        return is_open
+
+    def _abandon(self) -> None:
+        self.driver.terminate()
+
+    def _watch(self) -> Transaction:
+        def poll() -> Fate:
+            is_closed = drivers.is_closed(self.driver)  # first, because the state changes before a normal close
+            return "decided" if private.asyncpg_state(outer) != "STARTED" else "closed" if is_closed else ""
+
+        private.asyncpg_state(outer := private.asyncpg_transaction(self.driver))
+        return Transaction(self.driver, poll)
+
+
+async def _result(value: Any) -> Any:
+    return await value if inspect.isawaitable(value) else value

@@ -1,0 +1,105 @@
+"""Fenced transactions in Django."""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from functools import partial
+from typing import Any
+
+from asgiref.sync import sync_to_async
+from django.db import connections, router, transaction
+
+from .._errors import BadRequest
+from .._holding.lease import BaseLease
+from .._holding.transaction import Transaction
+from .._scope import scope
+from .._sql import drivers, private
+from .._sql.block import Block, guard_for
+from .._sql.guard import Origin
+from .._sql.history import of_driver
+from .._system.background import complete
+from ._testdb import withdraw_tokens
+
+__all__ = ["fenced"]
+
+_fenced: dict[object, tuple[BaseLease, ...]] = {}  # the leases of each connection that is inside a fenced block
+
+
+@scope
+def fenced(*leases: BaseLease, using: str = "default") -> Iterator[None]:
+    """Run the block in transaction.atomic(using), presenting the leases' tokens first.
+
+    Inside another atomic block, as under ATOMIC_REQUESTS, it is a savepoint, and the leases are kept until that block
+    ends. Models that the routers write to this database are also read from it during the block.
+
+    Raises StaleToken if the guard rejects a token, LeaseLost if a lease has ended, GuardBusy or Evicted if another
+    transaction is in the way, and BadRequest if the block cannot run safely. After OutcomeUnknown it may be committed.
+    """
+    with _block(Block(leases), leases, using):
+        yield
+
+
+@contextmanager
+def _block(block: Block, leases: tuple[BaseLease, ...], using: str) -> Iterator[None]:
+    connection = connections[using]
+
+    async def query(sql: str, parameters: tuple[Any, ...]) -> Sequence[Any]:
+        with connection.cursor() as cursor:
+            cursor.execute(sql, parameters)
+            return cursor.description and cursor.fetchone() or ()
+
+    def watch() -> Transaction:
+        ended = Transaction(session, lambda: "" if connection.connection is session else "closed")
+        return ended.ends_with(connection, commit="decided", rollback="decided", close="closed")
+
+    if hasattr(connection, "close_if_health_check_failed") and not connection.in_atomic_block:
+        with drivers.interruptible(connection.connection):
+            connection.close_if_health_check_failed()  # as atomic would, after the connection is remembered below
+    commits = connection.get_autocommit()  # connects
+    session = connection.connection  # Django replaces one that has failed
+    outer = _fenced.get(connection, ())
+    in_test = any(map(private.is_test_case, connection.atomic_blocks))  # whose transaction never commits
+    if not commits:
+        block.join(connection.in_atomic_block and connection.commit_on_exit)
+    guard = guard_for(connection.vendor, query, Origin(
+        connection, session, of_driver(session), fresh=commits, joined=not commits, watch=None if in_test else watch,
+        covered=leases if in_test else outer,
+        connect=lambda: closing(connection.get_new_connection(connection.get_connection_params())),
+    ))
+    if router.routers and not isinstance(router.routers[0], _ReadFromWriter):
+        router.routers = [_ReadFromWriter(), *router.routers]
+    disconnected = partial(drivers.is_disconnected, session)
+    with block.explained(disconnected), drivers.interruptible(session), ExitStack() as cleanup:
+        complete(guard.configure(connection.in_atomic_block))
+        if in_test and not outer:
+            cleanup.callback(withdraw_tokens, connection)
+        with transaction.atomic(using):
+            if commits:
+                transaction.on_commit(block.committed, using)  # runs before the application's hooks, which can fail
+            complete(block.enter(guard))
+            complete(block.start())
+            _fenced[connection] = outer + leases
+            try:
+                yield
+            finally:
+                _fenced.update({connection: outer}) if outer else _fenced.pop(connection)
+            complete(block.finish(leave=not outer))  # leaving would also withdraw the outer block's tokens
+
+
+def _sealer(using: str, asynchronous: bool) -> Callable[[BaseLease], object]:
+    def seal(lease: BaseLease) -> None:
+        with _block(Block([lease], sealing=True), (lease,), using):
+            pass
+
+    if using not in connections:  # it is not quoted, because it may be a URL with a password
+        raise BadRequest(f"seal must be one of Django's database aliases: {', '.join(connections)}")
+    return sync_to_async(seal) if asynchronous else seal
+
+
+class _ReadFromWriter:
+    """A router that precedes the application's, so that a fenced block does not read from a lagging replica."""
+
+    def db_for_read(self, model: Any, **hints: Any) -> str | None:
+        if not _fenced or not any(connection in _fenced for connection in connections.all()):
+            return None
+        alias: str = router.db_for_write(model, **hints)
+        return alias if connections[alias] in _fenced else None

@@ -1,0 +1,266 @@
+"""Fenced transactions in SQLAlchemy."""
+
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import AsyncExitStack, ExitStack, closing, contextmanager, suppress
+from functools import partial
+from typing import Any
+
+from sqlalchemy import event, text
+from sqlalchemy.engine import Connection, Engine
+from sqlalchemy.orm import Session, scoped_session, sessionmaker
+
+from .._errors import BadRequest, Refusal
+from .._holding import seal_attempt
+from .._holding.lease import BaseLease
+from .._holding.transaction import Transaction
+from .._scope import async_scope, scope
+from .._sql import drivers, private
+from .._sql.block import Block, ended_inside, exclusive, guard_for
+from .._sql.guard import Guard, Origin
+from .._sql.history import of_driver
+from .._system.background import complete
+from . import _recording, _routing
+from ._objects import Objects
+
+__all__ = ["fenced", "fenced_async"]
+
+
+@scope
+def fenced(target: Any, *leases: BaseLease) -> Iterator[None]:
+    """Run the block in a transaction of a Session or Connection, presenting the leases' tokens first.
+
+    Commits at the end or rolls back on an exception, including any work pending in the target's implicit transaction.
+    In a transaction that the application began explicitly, the block is a savepoint, and the application commits.
+    A Session's outdated objects are reloaded before the block uses them.
+
+    Raises StaleToken if the guard rejects a token, LeaseLost if a lease has ended, GuardBusy or Evicted if another
+    transaction is in the way, and BadRequest if a write could undo another holder's, or the block cannot run safely.
+    After OutcomeUnknown it may be committed.
+    """
+    with _fenced(target, leases):
+        yield
+
+
+@async_scope
+async def fenced_async(target: Any, *leases: BaseLease) -> AsyncIterator[None]:
+    """Like fenced, for an AsyncSession or AsyncConnection."""
+    if _is_async(target) and hasattr(target, "registry"):  # async_scoped_session
+        target = target()
+    if not hasattr(target, "run_sync"):
+        raise BadRequest(f"target must be an AsyncSession or AsyncConnection, not {type(target).__name__}")
+    stack = ExitStack()
+    await target.run_sync(lambda blocking: stack.enter_context(_fenced(blocking, leases)))
+    try:
+        yield
+    except BaseException as error:
+        await target.run_sync(lambda _, cause: stack.__exit__(type(cause), cause, cause.__traceback__), error)
+        raise
+    await target.run_sync(lambda _: stack.close())
+
+
+def _seal(target: Any, lease: BaseLease) -> None:
+    with ExitStack() as stack:
+        if isinstance(target, (Engine, sessionmaker)):
+            target = stack.enter_context(target.connect() if isinstance(target, Engine) else target())
+        if _is_async(target):
+            raise BadRequest(f"seal must be blocking for Client.hold, not {type(target).__name__}; use AsyncClient")
+        stack.enter_context(_fenced(target, [lease], sealing=True))
+
+
+async def _seal_async(target: Any, lease: BaseLease) -> None:
+    if not _is_async(target):
+        return _seal(target, lease)
+    if hasattr(target, "registry"):  # async_scoped_session
+        target = target()
+    async with AsyncExitStack() as stack:
+        if not hasattr(target, "run_sync"):
+            target = await stack.enter_async_context(target() if callable(target) else target.connect())
+        await target.run_sync(_seal, lease)
+
+
+def _is_async(target: Any) -> bool:
+    """Importing SQLAlchemy's asyncio classes would require greenlet."""
+    kind = target.class_ if isinstance(target, sessionmaker) else type(target)
+    return any(base.__module__.startswith("sqlalchemy.ext.asyncio") for base in kind.__mro__)
+
+
+@contextmanager
+def _fenced(target: Any, leases: Sequence[BaseLease], sealing: bool = False) -> Iterator[None]:
+    if isinstance(target, scoped_session):
+        target = target()
+    if not isinstance(target, (Session, Connection)):
+        raise BadRequest(f"target must be a Session or Connection, not {type(target).__name__}")
+    block, session = Block(leases, sealing), target if isinstance(target, Session) else None
+    with exclusive(target), block.explained(_disconnected), ExitStack() as stack:
+        explicit, was_open = _recording.is_explicit(target), target.in_transaction()
+        interruptible = stack.enter_context(ExitStack())  # outlasts a rollback
+        if not explicit:
+            transaction = stack.enter_context(_transaction(target, block))
+        bind = {"bind": _routing.writer(session, _has_guard)} if session else {}
+        connection: Any = session.connection(bind_arguments={**bind}) if session else target
+        guard = _guard(target, connection, block, explicit, was_open)
+        interruptible.enter_context(drivers.interruptible(guard.origin.driver))
+        objects = Objects(session, connection, guard, leases) if session and not guard.origin.empty else None
+        if session:
+            stack.enter_context(_routing.reading_from(session, connection.engine))
+        try:
+            complete(block.enter(guard, objects.enter if objects else lambda: None))
+        except BaseException:
+            if explicit and not block.withdrawn:  # the outer block must not commit what is left of its transaction
+                _roll_back(target.get_transaction())
+            raise
+        if objects:
+            stack.enter_context(objects.watching())
+        if explicit:  # after the claim, because this flushes
+            transaction = stack.enter_context(_savepoint(target, guard, bind))
+        complete(block.start())
+        with _watching_commits(connection, block):
+            yield
+        if not transaction.is_active:
+            raise ended_inside(block.committed_inside)
+
+        def finish() -> None:
+            if objects and session:
+                objects.finish(outlive=explicit or not session.expire_on_commit)
+            complete(block.finish())
+
+        _commit(session, transaction, finish)
+
+
+@contextmanager
+def _transaction(target: Any, block: Block) -> Iterator[Any]:
+    """Yield the implicit transaction or a new one, and clean up after a failure."""
+    found = target.get_transaction()
+    transaction = found or target.begin()
+    try:
+        yield transaction
+    except BaseException as error:
+        if not block.withdrawn and (block.has_claimed or not isinstance(error, Refusal)):
+            if found:
+                seal_attempt.dropped_work()
+            _roll_back(target.get_transaction())
+        elif not found:
+            transaction.close()  # unlike a rollback, this does not expire a Session's objects
+        raise
+
+
+@contextmanager
+def _savepoint(target: Any, guard: Guard, bind: dict[str, Any]) -> Iterator[Any]:
+    savepoint = None
+    try:
+        savepoint = target.begin_nested()
+        if bind:
+            target.connection(bind_arguments={**bind})  # sends the SAVEPOINT, which must precede the guard's own
+        yield savepoint
+    except BaseException:
+        _roll_back(savepoint)
+        with suppress(Exception):
+            complete(guard.leave())
+        raise
+
+
+def _roll_back(transaction: Any) -> None:
+    if transaction:
+        with suppress(Exception):  # a broken connection must not hide the first error
+            transaction.rollback()
+
+
+def _commit(session: Any, transaction: Any, finish: Callable[[], None]) -> None:
+    """Call `finish` after the last write. A Session's hooks can still write during its commit."""
+    def last_hook(_: object) -> None:
+        if not finished:
+            finished.append(True)
+            while (inner := session.get_nested_transaction()) not in (None, transaction):
+                inner.commit()
+            for _ in range(100):  # as in the commit itself, which then reports hooks that never stop adding objects
+                session.flush()
+                if not _has_changes(session):
+                    break
+            finish()
+
+    finished: list[bool] = []
+    with ExitStack() as stack:
+        if session:
+            event.listen(session, "before_commit", last_hook)
+            stack.callback(event.remove, session, "before_commit", last_hook)
+        else:
+            finish()
+        transaction.commit()
+
+
+def _has_changes(session: Any) -> bool:
+    return bool(session.new or session.dirty or session.deleted)
+
+
+@contextmanager
+def _watching_commits(connection: Any, block: Block) -> Iterator[None]:
+    """A Session gives up its connection when it commits, so the guard cannot be asked afterwards."""
+    def committing(_: object) -> None:
+        if connection.dialect.name != "sqlite":  # its guard makes that commit fail
+            block.committed_inside = True
+
+    event.listen(connection, "commit", committing)
+    try:
+        yield
+    finally:
+        event.remove(connection, "commit", committing)
+
+
+async def _query(connection: Any, sql: str, parameters: tuple[Any, ...]) -> Sequence[Any]:
+    named = {f"p{i}": value for i, value in enumerate(parameters)}
+    result = connection.execute(text(sql % tuple(f":{name}" for name in named)), named)
+    return result.returns_rows and result.first() or ()
+
+
+def _has_guard(connection: Any) -> bool:
+    with suppress(Refusal):  # no guard supports this database
+        origin = Origin(connection, None, of_driver(None))
+        return bool(complete(guard_for(connection.dialect.name, partial(_query, connection), origin).guards("")))
+    return False
+
+
+def _guard(target: Any, connection: Any, block: Block, explicit: bool, was_open: bool) -> Guard:
+    driver, root = connection.connection.driver_connection, connection.get_transaction()
+    is_orm = target is not connection
+    history = of_driver(driver) if of_driver(driver).complete else _recording.history(connection)
+    # A Session on a connection that was in a transaction does not commit that. Test fixtures work in this way.
+    _, own, commits, _ = private.joined_connections(target.get_transaction())[connection] if is_orm else [0, root, 1, 0]
+    is_outer = own is not root or not commits
+    is_managed = bool(private.entered_transaction(connection if is_outer else target))
+    is_fixture = is_outer and (own is not root or not is_managed and _recording.history(connection).explicit)
+    joins, has_objects = explicit or is_outer, is_orm and bool(target.identity_map)
+    if joins:
+        block.join(is_managed or is_fixture)
+
+    def watch() -> Transaction:
+        watched = Transaction(driver, lambda: "" if root.is_active else "decided", shared=is_fixture)
+        return watched.ends_with(connection if is_outer else target, close="closed")
+
+    has_work = is_orm and (
+        has_objects and not target.expire_on_commit or _has_changes(target) or target.dispatch.before_commit
+    )
+    guard = guard_for(connection.dialect.name, partial(_query, connection), Origin(
+        target, driver, history, joined=joins, watch=watch, survives=was_open or joins or has_objects,
+        empty=block.sealing and not (joins or has_work), connect=partial(_second_connection, connection),
+        cursor=connection.connection.cursor,
+    ))
+    if connection.dialect.name == "postgresql" and getattr(connection.connection, "autocommit", False):
+        raise Refusal("target must not use the isolation level AUTOCOMMIT: a fenced block is one transaction")
+    complete(guard.configure(getattr(driver, "in_transaction", False)))  # sqlite3 begins at the first write
+    return guard
+
+
+@contextmanager
+def _second_connection(connection: Any) -> Iterator[Any]:
+    """Connect through a new pool, because the application's may be exhausted."""
+    pool = connection.engine.pool.recreate()
+    with ExitStack() as stack:
+        stack.callback(pool.dispose)
+        other = stack.enter_context(closing(pool.connect()))
+        if other.driver_connection is connection.connection.driver_connection:
+            raise Refusal("the engine's creator must return a new connection; or commit before the fenced block")
+        yield other
+
+
+def _disconnected(error: BaseException) -> bool:
+    return getattr(error, "connection_invalidated", False) or drivers.is_ending_asyncpg_session(error)

@@ -1,0 +1,73 @@
+"""Chooses the database of a fenced block for a Session that has several."""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+from weakref import WeakSet
+
+from sqlalchemy import MetaData, Table, inspect
+from sqlalchemy.orm import Session, mapperlib
+
+from .._errors import Refusal
+from .._sql import private
+
+_ANY_WRITE = Table("fenced", MetaData()).update()
+_REMEDY = "open a Session on the engine of the guarded table for this block"
+_guarded: WeakSet[Any] = WeakSet()  # engines
+
+
+def writer(session: Any, has_guard: Callable[[Any], bool]) -> Any:
+    """Return the bind to present tokens on: the default, unless only another one has a guard."""
+    if type(session).get_bind is Session.get_bind and not private.table_binds(session) and session.bind:
+        return session.bind
+    default, binds = [], private.table_binds(session)
+    with suppress(Exception):  # it has no default
+        default.append(_route(session, session.get_bind, None))
+    if default and default[0].engine in _guarded:
+        return default[0]
+    for mapper in (mapper for registry in private.mapper_registries(mapperlib)() for mapper in registry.mappers):
+        with suppress(Exception):  # it is not this session's
+            binds.append(_route(session, session.get_bind, mapper))
+    binds = list(dict.fromkeys(default + binds))
+    if len(binds) > 1:
+        found = []
+        for bind in binds:
+            if bind.engine in _guarded or has_guard(session.connection(bind_arguments={"bind": bind})):
+                _guarded.add(bind.engine)
+                found.append(bind)
+                if [bind] == default:
+                    break
+        binds = found or default
+    if len(binds) != 1:
+        raise Refusal(
+            f"the session must have a default bind or one database with a guard, not {len(binds)}; {_REMEDY}",
+        )
+    return binds[0]
+
+
+def _route(session: Any, get_bind: Any, mapper: Any, **options: Any) -> Any:
+    """Return where the session would write."""
+    table = mapper and inspect(mapper).local_table
+    with private.as_if_flushing(session):
+        return get_bind(mapper, clause=table.update() if hasattr(table, "update") else _ANY_WRITE, **options)
+
+
+@contextmanager
+def reading_from(session: Any, engine: Any) -> Iterator[None]:
+    """Make a routing session read from the engine whatever it would write there, and not from a replica."""
+    def get_bind(mapper: Any = None, clause: Any = None, **options: Any) -> Any:
+        bind = None if getattr(clause, "is_dml", False) else _route(session, route, mapper, **options)
+        return bind if bind and bind.engine is engine else route(mapper, clause=clause, **options)
+
+    route = session.get_bind
+    if is_routing := type(session).get_bind is not Session.get_bind and "get_bind" not in vars(session):
+        session.get_bind = get_bind
+    try:
+        yield
+    except Exception as error:
+        if "fence unclaimed" in str(error) and (is_routing or private.table_binds(session)):
+            error.add_note(f"The tokens were presented to {engine}. If the table is in another database, {_REMEDY}.")
+        raise
+    finally:
+        if is_routing:
+            del session.get_bind
