@@ -38,7 +38,17 @@ func TestPythonHoldsLeasesAndFencesWrites(t *testing.T) {
 func TestPythonTransactionsMatchTheLibrarysOwn(t *testing.T) {
 	t.Parallel()
 	unittest(t, pythonDatabases(t),
-		"test_own_transaction", "test_mappings", "test_equivalence", "test_recipes", "test_seal_limits")
+		"test_own_transaction", "test_mappings", "test_objects", "test_recipes", "test_seal_limits")
+}
+
+func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {
+	t.Parallel()
+	unittest(t, pythonDatabases(t), "test_equivalence")
+}
+
+func TestPythonServicesKeepTheirBehaviour(t *testing.T) {
+	t.Parallel()
+	unittest(t, pythonDatabases(t), "test_bystanders", "test_lingering", "test_libraries", "test_fastapi")
 }
 
 func TestPythonRuntimesKeepTheirLeases(t *testing.T) {
@@ -50,7 +60,7 @@ func TestPythonRuntimesKeepTheirLeases(t *testing.T) {
 func TestPythonWaitsFollowTheClientRules(t *testing.T) {
 	requires(t, python)
 	t.Parallel()
-	unittest(t, []string{startCluster(t, 1).via(0)}, "test_waits", "test_events")
+	unittest(t, []string{startCluster(t, 1).via(0)}, "test_waits", "test_events", "test_withdrawal", "test_coordination")
 }
 
 func TestPythonSchedulersRunJobsUnderLeases(t *testing.T) {
@@ -62,6 +72,6 @@ func TestPythonSchedulersRunJobsUnderLeases(t *testing.T) {
 func TestPythonRequestsFollowTheClientRules(t *testing.T) {
 	requires(t, python)
 	t.Parallel()
-	unittest(t, nil, "test_connections", "test_retries", "test_statements", "test_tls")
+	unittest(t, nil, "test_connections", "test_retries", "test_statements", "test_tls", "test_package")
 	unittest(t, nil, "test_overload") // replaces its process's clock
 }

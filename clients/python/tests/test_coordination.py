@@ -1,0 +1,50 @@
+"""The recipes for leader election and for several resources. python_test.go provides the cluster."""
+
+import queue
+import subprocess
+import threading
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+import highwater
+from events import PATIENCE
+from pages import run_blocks
+
+client = highwater.Client(timeout=60)
+recipes = run_blocks("python-recipes.md", "def lead(", "def hold_all(", client=client)
+
+
+class Recipes(unittest.TestCase):
+    def test_one_instance_leads_at_a_time_and_can_be_found(self):
+        terms, resign = queue.Queue(), threading.Event()
+
+        def instance(address):
+            def work(lease):
+                terms.put((address, lease.token))
+                while not resign.is_set():
+                    lease.lost.wait(0.01)
+                    lease.check()
+
+            recipes["lead"](address, work)
+
+        self.assertIsNone(recipes["find_leader"]())
+        with ThreadPoolExecutor() as pool:
+            try:
+                instances = [pool.submit(instance, address) for address in ("a:80", "b:80")]
+                first, first_token = terms.get(timeout=PATIENCE)
+                self.assertEqual((recipes["find_leader"](), terms.qsize()), (first, 0))
+                subprocess.run(["highwater", "revoke", "leaders/billing"], check=True, capture_output=True)
+                second, second_token = terms.get(timeout=PATIENCE)
+                self.assertEqual(recipes["find_leader"](), second)
+                self.assertGreater(second_token, first_token)
+            finally:
+                resign.set()
+        for each in instances:
+            each.result()
+        self.assertIn(terms.get_nowait()[0], {"a:80", "b:80"} - {second}, "the other instance must get its term")
+        self.assertIsNone(recipes["find_leader"]())
+
+    def test_a_wait_that_runs_out_releases_the_other_resources(self):
+        with client.hold("pair/b"), self.assertRaises(highwater.LeaseHeld):
+            recipes["hold_all"]("pair/b", "pair/a", wait=0).__enter__()
+        self.assertIsNone(client.get("pair/a"))

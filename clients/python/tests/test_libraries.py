@@ -1,0 +1,155 @@
+"""Fenced blocks in the settings in which services use their libraries. python_test.go provides the databases."""
+
+import importlib
+import sqlite3
+import unittest
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
+
+import sqlalchemy
+from sqlalchemy.orm import Session
+
+import highwater
+import writers
+from bills import Bill, Books, Entry, client
+from counters import engine
+from highwater.sqlalchemy import fenced
+from pages import run_blocks
+from test_fenced import CONNECT, DIALECTS, SQLITE
+from writers import SERVERS
+
+IS_OLD = sqlalchemy.__version__ < "2"
+
+
+class Drivers(unittest.TestCase):
+    def test_psycopg2_keeps_its_with_statement_under_autocommit(self):
+        with Books("postgresql") as books, closing(CONNECT["postgresql"]()) as connection:
+            connection.autocommit, name = True, books.new()
+            with suppress(KeyError), connection:
+                with client.hold(f"bills/{name}") as lease, highwater.dbapi.fenced(connection, lease) as cursor:
+                    cursor.execute("UPDATE bills SET amount = 107 WHERE id = %s", (name,))
+                connection.cursor().execute("INSERT INTO journal VALUES (%s, 'undone')", (name,))
+                raise KeyError
+            self.assertEqual((books.amount(name), books.journal(name)), (107, []))
+
+    def test_a_read_only_transaction_is_refused_with_the_reason(self):
+        statements = {
+            "postgresql": "SET default_transaction_read_only = on", "mysql": "SET SESSION TRANSACTION READ ONLY",
+            "sqlite": "PRAGMA query_only = ON",
+        }
+        for helper, database in writers.helpers(*CONNECT):
+            with self.subTest((helper, database)), ExitStack() as stack:
+                writer = helper(stack, database)
+                writer.execute(statements[database])
+                if writer.target:
+                    writer.target.commit()
+                self.assertRaisesRegex(highwater.BadRequest, "read-only", writer.fenced(writer.take_over()).__enter__)
+
+    def test_a_parallel_transaction_of_the_same_holder_is_named(self):
+        def test(database):
+            with ExitStack() as stack:
+                first, second = (writers.dbapi(stack, database) for _ in range(2))
+                with first.fenced(lease := first.take_over()):
+                    self.assertRaisesRegex(highwater.GuardBusy, "holder's own.*seal", second.fenced(lease).__enter__)
+
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(test, SERVERS))
+
+    def test_a_rollback_inside_the_block_is_no_unknown_outcome(self):
+        for helper in writers.dbapi, writers.orm:
+            for database in SERVERS:
+                with self.subTest((helper, database)), ExitStack() as stack:
+                    writer = helper(stack, database)
+                    with self.assertRaisesRegex(highwater.HighwaterError, "nothing was committed") as caught:
+                        with writer.fenced(writer.take_over()):
+                            writer.pay(1)
+                            writer.target.rollback()
+                    self.assertNotIsInstance(caught.exception, highwater.OutcomeUnknown)
+
+    def test_ddl_inside_a_block_on_mariadb_is_an_unknown_outcome(self):
+        with ExitStack() as stack:
+            writer = writers.dbapi(stack, "mysql")
+            with self.assertRaises(highwater.OutcomeUnknown), writer.fenced(writer.take_over()):
+                writer.pay(1)
+                writer.execute("DROP TABLE IF EXISTS absent")
+            self.assertEqual(writer.committed(), [1])
+
+    def test_transfers_in_opposite_directions_do_not_deadlock(self):
+        transfer = run_blocks("python-recipes.md", "def hold_all(", client=highwater.Client(timeout=60))["transfer"]
+        with Books("postgresql") as books:
+            names = uuid.uuid4().hex, uuid.uuid4().hex  # their tokens come from the cluster
+            with closing(CONNECT["postgresql"]()) as connection:
+                for name in names:
+                    with highwater.Client().hold(f"bills/{name}") as lease, highwater.dbapi.fenced(connection, lease):
+                        connection.cursor().execute("INSERT INTO bills VALUES (%s, 100)", (name,))
+
+            def work(source, target, amount):
+                with closing(CONNECT["postgresql"]()) as connection:
+                    for _ in range(10):
+                        transfer(connection, source, target, amount)
+
+            with ThreadPoolExecutor() as pool:
+                list(pool.map(work, names, reversed(names), (1, 3)))
+            self.assertEqual([books.amount(name) for name in names], [120, 80])
+
+
+class Binds(unittest.TestCase):
+    def setUp(self):
+        self.books = self.enterContext(Books("postgresql"))
+        self.guarded, self.plain = engine(self.books, "postgresql"), sqlalchemy.create_engine("sqlite://")
+
+    def add_seven(self, session, model=Bill):
+        name = self.books.new()
+        with session, client.hold(f"bills/{name}", seal=session) as lease, fenced(session, lease):
+            session.get(model, name).amount += 7
+        self.assertEqual(self.books.amount(name), 107)
+
+    def test_the_tokens_go_to_the_database_that_has_a_guard(self):
+        self.add_seven(Session(binds={Bill: self.guarded}))
+        self.add_seven(Session(binds={Entry: self.plain, Bill: self.guarded}))
+        self.add_seven(Session(self.plain, binds={Bill: self.guarded}))
+        self.add_seven(Session(self.guarded, binds={Entry: self.plain}))
+        if not IS_OLD:  # Flask-SQLAlchemy needs SQLAlchemy 2
+            app = importlib.import_module("flask").Flask(__name__)
+            bind = {"url": DIALECTS["postgresql"], "creator": CONNECT["postgresql"]}
+            app.config.update(SQLALCHEMY_DATABASE_URI="sqlite://", SQLALCHEMY_BINDS={"billing": bind})
+            db = importlib.import_module("flask_sqlalchemy").SQLAlchemy(app)
+
+            class FlaskBill(db.Model):
+                __bind_key__, __tablename__ = "billing", "bills"
+                id, amount = db.Column(db.String, primary_key=True), db.Column(db.Integer)
+
+            with app.app_context():
+                self.addCleanup(db.engines["billing"].dispose)
+                self.add_seven(db.session(), FlaskBill)
+
+    def test_with_two_guarded_databases_the_error_says_what_to_do(self):
+        other = sqlalchemy.create_engine("sqlite://", creator=partial(sqlite3.connect, SQLITE))
+        with self.assertRaisesRegex(highwater.BadRequest, "open a Session on the engine"):
+            self.add_seven(Session(binds={Entry: other, Bill: self.guarded}))
+        with self.assertRaisesRegex(sqlalchemy.exc.DBAPIError, "fence unclaimed") as caught:
+            self.add_seven(Session(other, binds={Bill: self.guarded}))
+        self.assertIn("open a Session on the engine", "".join(caught.exception.__notes__))
+
+
+class Fixture(unittest.TestCase):
+    def test_requests_seal_and_write_in_a_tests_transaction(self):
+        def request(session, name, seal):
+            with client.hold(f"bills/{name}", seal=seal) as lease, fenced(session, lease):
+                session.get(Bill, name).amount += 7
+
+        # SQLAlchemy 1.4 has no join_transaction_mode, and joins the transaction without a savepoint.
+        factory = (lambda connection, **_: Session(connection, future=True)) if IS_OLD else Session
+        fixture = contextmanager(run_blocks("testing.md", "def session_for", Session=factory)["session_for_a_test"])
+        for database in SERVERS:
+            for order in 1, -1:
+                with self.subTest((database, order)), Books(database) as books, self.assertNoLogs("highwater"):
+                    name, pool = books.new(), engine(books, database)
+                    with fixture(pool) as session:
+                        for seal in [session, pool, pool, None][::order]:
+                            with ThreadPoolExecutor(1) as thread:
+                                thread.submit(request, session, name, seal).result()
+                        self.assertEqual(session.get(Bill, name).amount, 128)
+                    self.assertEqual((books.amount(name), client.get(f"bills/{name}")), (100, None))

@@ -1,0 +1,247 @@
+"""A lease outlives the transactions that presented it. python_test.go provides the cluster and the databases."""
+
+import asyncio
+import gc
+import logging
+import queue
+import subprocess
+import sys
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+from unittest import mock
+
+import asyncpg
+import psycopg
+import pymysql
+from django.db import transaction
+
+import highwater
+import highwater.testing
+from counters import core, dbapi, django, latest, new_counter, orm, psycopg3, run
+from events import PATIENCE, eventually
+from test_fenced import CONNECT, MYSQLCLIENT, POSTGRES
+
+events = queue.Queue()
+client = highwater.Client(timeout=60, listener=events.put)
+mysqlclient = partial(dbapi, connect=MYSQLCLIENT)
+BARE = [
+    (core, "postgresql"), (orm, "postgresql"), (orm, "mysql"), (dbapi, "mysql"), (mysqlclient, "mysql"),
+    (psycopg3, "postgresql"), (dbapi, "postgresql"),
+]
+
+
+def begin(holder):
+    """Begin a transaction without `with`, and return a function that commits it."""
+    if hasattr(holder.seal, "begin"):
+        holder.seal.begin()
+        return holder.seal.commit
+    holder.seal.autocommit = True
+    holder.query("BEGIN")
+    return partial(holder.query, "COMMIT")
+
+
+@contextmanager
+def outer(holder):
+    if isinstance(holder.seal, str):
+        with transaction.atomic(holder.seal):
+            yield
+    else:
+        commit = begin(holder)
+        yield
+        commit()
+
+
+def add(holder, name, **options):
+    with client.hold(f"counts/{name}", **options) as lease:
+        holder.add(lease, 1)
+    return lease
+
+
+def in_another_thread(function, *args):
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(function, *args).result()
+
+
+class Lingering(unittest.TestCase):
+    def each(self, test, cases=(*BARE, (django, "postgresql"), (django, "mysql"))):
+        for helper, database in cases:
+            with self.subTest((helper, database)), ExitStack() as stack:
+                test(helper(stack, database), database, new_counter(database))
+
+    def test_the_lease_is_kept_until_the_transaction_ends(self):
+        def test(holder, database, name):
+            with self.assertNoLogs("highwater"), outer(holder):
+                lease = add(holder, name, ttl=3600)
+                self.assertTrue(lease.ended.is_set())
+                self.assertRaises(highwater.LeaseHeld, in_another_thread, client.hold(lease.resource).__enter__)
+            with client.hold(lease.resource) as successor:
+                self.assertEqual((successor.token > lease.token, run(database, latest(name))), (True, 101))
+
+        self.each(test)
+
+    def test_the_lease_is_renewed_and_then_released_without_another_call(self):
+        with ExitStack() as stack:
+            holder, name = orm(stack, "postgresql"), new_counter("postgresql")
+            with holder.seal.begin():
+                grant = add(holder, name, ttl=6)._grant
+                expiry = grant.expiry
+                eventually("a renewal", lambda: grant.expiry > expiry)
+            result = subprocess.run(["highwater", "lock", "--wait", "3m", grant.resource, "--", "true"])
+            self.assertEqual(result.returncode, 0)
+
+    def test_a_loop_takes_the_same_name_twice_in_one_transaction(self):
+        def test(holder, database, name):
+            with outer(holder):
+                self.assertEqual(len({add(holder, name).token for _ in range(3)}), 1)
+            self.assertEqual((run(database, latest(name)), client.get(f"counts/{name}")), (103, None))
+
+        self.each(test)
+
+    def test_the_next_transaction_on_the_connection_does_not_keep_the_lease(self):
+        def test(holder, database, name):
+            with outer(holder):
+                add(holder, name)
+            with outer(holder):
+                add(holder, new_counter(database))
+                self.assertIsNone(client.get(f"counts/{name}"))
+
+        self.each(test)
+
+    def test_a_continued_lease_does_not_write_past_its_open_transaction(self):
+        with ExitStack() as stack:
+            first, second = (orm(stack, "postgresql") for _ in range(2))
+            name = new_counter("postgresql")
+            with first.seal.begin():
+                add(first, name, seal=first.seal.bind)
+                self.assertRaisesRegex(highwater.GuardBusy, "earlier hold", add, second, name)
+                self.assertIsNotNone(client.get(f"counts/{name}"))
+            self.assertEqual(run("postgresql", latest(name)), 101)
+
+    def test_a_seal_works_in_a_transaction_that_a_with_statement_manages(self):
+        def test(holder, database, name):
+            with outer(holder) if isinstance(holder.seal, str) else holder.seal.begin():
+                for _ in range(2):
+                    add(holder, name, seal=holder.seal)
+                self.assertEqual(run(database, latest(name)), 100)
+            self.assertEqual(run(database, latest(name)), 102)
+
+        self.each(test, [(helper, database) for helper in (django, orm) for database in ("postgresql", "mysql")])
+
+    def test_giving_up_is_an_error(self):
+        with ExitStack() as stack, mock.patch("highwater._holding.lingering.LIMIT", 0):
+            holder, name = orm(stack, "postgresql"), new_counter("postgresql")
+            with self.assertLogs("highwater", "ERROR") as logs, holder.seal.begin():
+                token = add(holder, name).token
+                eventually("the release and its error", lambda: logs.output and not client.get(f"counts/{name}"))
+            self.assertIn("still open", logs.output[0])
+            while (event := events.get(timeout=PATIENCE)).token != token:
+                pass
+            self.assertEqual((event.kind, run("postgresql", latest(name))), ("loss", 101))
+
+    def test_a_process_that_exits_without_its_commit_says_so(self):
+        script = f"""if True:
+            import highwater, psycopg
+            connection = psycopg.connect("{POSTGRES}", autocommit=True)
+            connection.execute("BEGIN")
+            with highwater.Client().hold("exit", ttl=3600) as lease, highwater.dbapi.fenced(connection, lease):
+                pass"""
+        errors = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True).stderr
+        self.assertIn("still open at the exit", errors)
+        self.assertIsNone(client.get("exit"))
+
+    def test_a_block_on_another_thread_can_finish_after_the_hold(self):
+        with ExitStack() as stack:
+            holder, name = dbapi(stack, "postgresql"), new_counter("postgresql")
+            with ExitStack() as block:
+                with client.hold(f"counts/{name}") as lease:
+                    in_another_thread(block.enter_context, holder.fenced(lease))
+                self.assertIsNotNone(client.get(lease.resource))
+                holder.write(name, 107)
+            self.assertEqual((run("postgresql", latest(name)), client.get(lease.resource)), (107, None))
+
+
+class Losses(unittest.TestCase):
+    def test_a_close_under_the_lease_is_reported_even_in_an_except_clause(self):
+        for helper, database in BARE:
+            with self.subTest((helper, database)), ExitStack() as stack:
+                holder = helper(stack, database)
+                stack.enter_context(
+                    self.assertLogs("highwater", "WARNING") if (helper, database) == (dbapi, "postgresql")  # psycopg2
+                    else self.assertRaisesRegex(highwater.BadRequest, "were lost"),
+                )
+                try:
+                    raise KeyError
+                except KeyError:
+                    with client.hold(f"counts/{new_counter(database)}") as lease:
+                        begin(holder)
+                        holder.add(lease, 1)
+                        holder.seal.close()
+
+    def test_a_close_after_the_hold_is_logged(self):
+        for helper, database in BARE:
+            with self.subTest((helper, database)), ExitStack() as stack, self.assertLogs("highwater") as logs:
+                holder, name = helper(stack, database), new_counter(database)
+                begin(holder)
+                add(holder, name)
+                holder.seal.close()
+                eventually("the report", lambda: logs.output)
+                self.assertIn(f"counts/{name}", logs.output[0])
+                self.assertIsNone(client.get(f"counts/{name}"))
+
+    def test_a_commit_before_the_close_is_no_loss(self):
+        for helper, database in BARE[:-1]:
+            with self.subTest((helper, database)), ExitStack() as stack, self.assertNoLogs("highwater"):
+                holder = helper(stack, database)
+                with client.hold(f"counts/{new_counter(database)}") as lease:
+                    with outer(holder):
+                        holder.add(lease, 1)
+                    holder.seal.close()
+
+    def test_a_pool_that_rolls_back_is_reported(self):
+        class Pooled(pymysql.Connection):
+            def close(self):
+                self.rollback()
+
+        for give_back, level in ("close", logging.ERROR), ("rollback", logging.WARNING):
+            with self.subTest(give_back), ExitStack() as stack, self.assertLogs("highwater") as logs:
+                holder = dbapi(stack, "mysql", connect=partial(Pooled, **CONNECT["mysql"].keywords))
+                begin(holder)
+                add(holder, new_counter("mysql"))
+                getattr(holder.seal, give_back)()
+            self.assertEqual([record.levelno for record in logs.records], [level])
+
+
+class Asyncio(unittest.IsolatedAsyncioTestCase):
+    async def test_only_the_task_of_the_transaction_continues_its_lease(self):
+        leases = highwater.AsyncClient(timeout=60)
+        for driver in asyncpg, psycopg.AsyncConnection:
+            connection, name = await driver.connect(POSTGRES), new_counter("postgresql")
+            self.addAsyncCleanup(connection.close)
+            async with connection.transaction():
+                for _ in range(2):
+                    async with leases.hold(f"counts/{name}", seal=connection) as lease:
+                        async with highwater.dbapi.fenced_async(connection, lease):
+                            await connection.execute(f"UPDATE counts SET amount = amount + 1 WHERE name = '{name}'")
+                with self.assertRaises(highwater.LeaseHeld):
+                    await asyncio.create_task(leases.hold(lease.resource).__aenter__())
+            self.assertEqual((run("postgresql", latest(name)), await leases.get(lease.resource)), (102, None))
+
+    async def test_the_client_does_not_keep_an_abandoned_generator_alive(self):
+        leases = highwater.testing.AsyncClient()
+
+        async def rows():
+            async with leases.hold("abandoned"):
+                yield
+
+        async def respond():
+            async for _ in (stream := rows()):
+                asyncio.current_task().stream = stream  # as the traceback of a cancelled task refers to it
+                raise KeyError
+
+        with suppress(KeyError):
+            await asyncio.create_task(respond())
+        async with asyncio.timeout(PATIENCE):
+            while await leases.get("abandoned"):
+                gc.collect()
