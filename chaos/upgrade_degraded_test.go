@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -20,10 +21,15 @@ func TestUpgradeWithANodeDownElectsTheOldLeaderWithoutDelay(t *testing.T) {
 			leader := awaitLeader(t, c, -1)
 			down, upgraded := others(c, leader)[0], others(c, leader)[1]
 			term := view(t, c, leader).Term
-			must(t, c.Kill(down))
 			must(t, c.Kill(upgraded))
-			// The entry of this request gives the old leader the longer log. It fails when the leader steps down.
-			holder.Renew(t.Context(), c.Endpoint(leader), "held", held.Token, time.Hour)
+			wantOK(t, holder.Acquire(t.Context(), c.Endpoint(leader), "missed", time.Hour)) // only the old leader can win
+			must(t, c.Kill(down))
+			eventually(t, "the leader steps down", func() error {
+				if id := view(t, c, leader).Leader; id != "" {
+					return errors.New(id + " leads")
+				}
+				return nil
+			})
 
 			c.Use(upgraded, program(t))
 			must(t, c.Start(upgraded))
