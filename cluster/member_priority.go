@@ -111,11 +111,12 @@ func (p *preference) noteFitness() {
 	}
 }
 
-// isFit reports whether a voter could win an election quickly, and then serve all voters that respond to this node.
+// isFit reports whether a voter could win an election quickly, and then serve all voters that are healthy now. An
+// unhealthy one has no say: if it is quarantined, it polls nobody and reports all others as unreachable.
 func (p *preference) isFit(id string, responding map[string]peer.Status) bool {
 	s := responding[id]
 	for other, theirs := range responding {
-		if slices.Contains(s.Unreachable, other) || slices.Contains(theirs.Unreachable, id) {
+		if theirs.Healthy && (slices.Contains(s.Unreachable, other) || slices.Contains(theirs.Unreachable, id)) {
 			return false
 		}
 	}

@@ -211,6 +211,23 @@ func TestUnfitNodeGetsNoHandover(t *testing.T) {
 	}
 }
 
+func TestQuarantinedVoterDoesNotPreventAHandover(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := startWithPriorities(t, 1, 0, 0)
+		defer c.stopAll()
+		c.wantLeads("n1", 5*testProbation)
+		c.node("n3").divergence.quarantine("a test")
+		c.eventually("n3 reports the others as unreachable", func() bool {
+			return len(c.node("n3").unreachableVoters()) == 2
+		})
+		if err := c.node("n1").TransferLeadership(c.context()); err != nil {
+			t.Fatal(err)
+		}
+		c.wantLeads("n2", testProbation)
+		c.wantLeads("n1", 5*testProbation)
+	})
+}
+
 func TestLeaderPriorityIsLimited(t *testing.T) {
 	for _, priority := range []int{-1, MaxLeaderPriority + 1} {
 		err := Config{NodeID: "n1", DataDir: "d", LeaderPriority: priority}.Validate()

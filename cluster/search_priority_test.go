@@ -34,8 +34,10 @@ func (s *search) checkPriorities() {
 	priority := func(name string) int { return s.config(name).LeaderPriority }
 	voters := slices.DeleteFunc(s.members().Voters(), func(m member.Member) bool { return !s.sound(m.ID) })
 	arrived := func() bool {
-		leader := priority(s.leaderName())
-		return !slices.ContainsFunc(voters, func(m member.Member) bool { return priority(m.ID) > leader })
+		return slices.ContainsFunc(s.running(), func(n *Node) bool {
+			outranks := func(m member.Member) bool { return priority(m.ID) > n.cfg.LeaderPriority }
+			return n.established() && !slices.ContainsFunc(voters, outranks)
+		})
 	}
 	var wait time.Duration
 	for _, n := range s.running() {
@@ -52,8 +54,10 @@ func (s *search) checkPriorities() {
 	}
 	// Leadership may pass through each lower priority, and the polls from before each step must age.
 	limit := 3 * (wait + peer.RecentContact)
-	if s.waitFor(limit, arrived); !arrived() {
-		s.violate("priority", "%s still leads after %v, with priorities %v%s",
-			s.leaderName(), limit, s.Priorities, s.describe())
+	for began := time.Now(); !arrived(); time.Sleep(20 * time.Millisecond) {
+		if time.Since(began) > limit {
+			s.violate("priority", "no voter with the highest of %v leads after %v%s", s.Priorities, limit, s.describe())
+			return
+		}
 	}
 }
