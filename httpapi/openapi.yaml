@@ -8,9 +8,13 @@ info:
     Bodies are UTF-8 JSON of up to 1 MiB; a byte order mark is accepted. Fields ending in `_ms` are whole
     milliseconds. Integers may be written as `15000.0`, and `null` in an optional field means absent. Unknown or
     duplicate fields and query parameters, invalid UTF-8 and trailing data return 400. Later versions may add
-    response fields.
+    response fields, problem types and reasons. Lengths of text count bytes of UTF-8, so text that is not ASCII
+    reaches its limit before `maxLength`.
 
-    Names in paths are percent-decoded once, so `a%2Fb` equals `a/b`. Paths are never cleaned or redirected.
+    Encode a name in a path as RFC 3986 does: percent-encode each byte of its UTF-8 other than letters, digits and
+    `-._~`. The node decodes it once, so `a%2Fb` equals `a/b`. **Do not use form encoding**, which turns a space
+    into `+`: in a path that is a plus sign, so the request names another resource. The Ruby and Rust clients
+    of openapi-generator do this; with them, use names without spaces. Paths are never cleaned or redirected.
 
     Errors are RFC 9457 problem details, with an optional remedy in `procedure`. After a 4xx, the attempt
     changed nothing. After a 5xx, `applied` is `no` or `unknown`. If the outcome is unknown or no response
@@ -28,17 +32,17 @@ servers:
   - url: http://127.0.0.1:8400
 security: [{}, {apiKey: []}]
 tags:
-  - {name: leases}
-  - {name: sequences}
-  - {name: sessions}
-  - {name: batch}
-  - {name: events}
+  - {name: leases, description: Exclusive leases with fencing tokens.}
+  - {name: sequences, description: Counters whose values are unique and increasing.}
+  - {name: sessions, description: One heartbeat for many leases.}
+  - {name: batch, description: Many operations in one request.}
+  - {name: events, description: A stream of changes.}
   - {name: inspect, description: "Diagnostic reads of one node's local state. They need no leader and may be stale."}
-  - {name: node}
+  - {name: node, description: Health and administration of the nodes.}
 
 paths:
   /v1/leases/{resource}:
-    parameters: [{$ref: "#/components/parameters/resource"}]
+    parameters: [{$ref: "#/components/parameters/resourceName"}]
     post:
       tags: [leases]
       operationId: acquire
@@ -49,8 +53,10 @@ paths:
         attempt. A lease on a `session` has the session's deadline.
 
         With `wait_ms`, the request joins a cluster-wide FIFO queue. A client that disconnects is removed
-        immediately, or after 5 s if it sent an idempotency key. A keyed wait returns 409 `wait-again` after
-        `--max-wait`, and 503 if the node becomes unready. Retry within 5 s to keep the queue position.
+        immediately, or after 5 s if it sent an idempotency key. No request waits longer than the node's
+        `--max-wait`, 50 s by default. Without a key, the wait then ends as if `wait_ms` had passed. A keyed wait
+        returns 409 `wait-again` instead, and 503 if the node becomes unready. Retry it within 5 s to keep the queue
+        position.
         `Highwater-Wait-Refresh: true` on a `wait-again` response means that an open wait is safe to resend.
 
         To cancel a keyed wait, retry it without `wait_ms`. A 409 confirms that it left the queue. A 201 means
@@ -69,7 +75,7 @@ paths:
         "201": {description: Granted., content: {application/json: {schema: {$ref: "#/components/schemas/Lease"}}}}
         "409": {$ref: "#/components/responses/Held"}
         "410": {$ref: "#/components/responses/Gone"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
     put:
       tags: [leases]
       operationId: renew
@@ -86,7 +92,7 @@ paths:
         "200": {description: Renewed., content: {application/json: {schema: {$ref: "#/components/schemas/Lease"}}}}
         "404": {$ref: "#/components/responses/Unknown"}
         "410": {$ref: "#/components/responses/Gone"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
     delete:
       tags: [leases]
       operationId: release
@@ -100,14 +106,14 @@ paths:
         - {$ref: "#/components/parameters/key"}
         - {name: token, in: query, description: The lease's token. Required for a release., schema: {$ref: "#/components/schemas/Token"}}
         - {name: force, in: query, schema: {type: string, enum: ["true", "false"]}}
-        - {name: reason, in: query, description: "Reason for the revocation, up to 256 bytes without control characters.", schema: {type: string, maxLength: 256}}
+        - {name: reason, in: query, description: "Reason for the revocation, up to 256 bytes without control characters.", schema: {type: string, maxLength: 256, pattern: '^[^\u0000-\u001F\u007F-\u009F]*$'}}
       responses:
         "200":
           description: Released, or revoked.
-          content: {application/json: {schema: {oneOf: [{$ref: "#/components/schemas/Released"}, {$ref: "#/components/schemas/Revoked"}]}}}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Released"}}}
         "404": {$ref: "#/components/responses/Unknown"}
         "410": {$ref: "#/components/responses/Gone"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
     get:
       tags: [leases]
       operationId: getLease
@@ -119,7 +125,7 @@ paths:
       responses:
         "200": {description: The lease., headers: {Highwater-Age-Ms: {$ref: "#/components/headers/Age"}}, content: {application/json: {schema: {$ref: "#/components/schemas/Lease"}}}}
         "404": {$ref: "#/components/responses/Unknown"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/leases:
     post:
       tags: [leases]
@@ -137,7 +143,7 @@ paths:
         "201": {description: Granted., content: {application/json: {schema: {$ref: "#/components/schemas/Grant"}}}}
         "409": {$ref: "#/components/responses/Held"}
         "410": {$ref: "#/components/responses/Gone"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
     get:
       tags: [leases]
       operationId: listLeases
@@ -145,13 +151,13 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/prefix"}
         - {$ref: "#/components/parameters/after"}
-        - {$ref: "#/components/parameters/limit"}
+        - {$ref: "#/components/parameters/pageSize"}
         - {$ref: "#/components/parameters/consistency"}
       responses:
         "200": {description: One page., headers: {Highwater-Age-Ms: {$ref: "#/components/headers/Age"}}, content: {application/json: {schema: {$ref: "#/components/schemas/Leases"}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/queues/{resource}:
-    parameters: [{$ref: "#/components/parameters/resource"}]
+    parameters: [{$ref: "#/components/parameters/resourceName"}]
     get:
       tags: [leases]
       operationId: getQueue
@@ -160,7 +166,7 @@ paths:
       parameters: [{$ref: "#/components/parameters/consistency"}]
       responses:
         "200": {description: The queue; empty if nobody waits., headers: {Highwater-Age-Ms: {$ref: "#/components/headers/Age"}}, content: {application/json: {schema: {$ref: "#/components/schemas/Waiters"}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/tokens/{token}:
     parameters:
       - {name: token, in: path, required: true, schema: {$ref: "#/components/schemas/Token"}}
@@ -173,9 +179,9 @@ paths:
       responses:
         "200": {description: The token's history., headers: {Highwater-Age-Ms: {$ref: "#/components/headers/Age"}}, content: {application/json: {schema: {$ref: "#/components/schemas/TokenInfo"}}}}
         "404": {$ref: "#/components/responses/Unknown"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/sequences/{sequence}:
-    parameters: [{$ref: "#/components/parameters/sequence"}]
+    parameters: [{$ref: "#/components/parameters/sequenceName"}]
     post:
       tags: [sequences]
       operationId: next
@@ -190,7 +196,7 @@ paths:
       responses:
         "200": {description: The allocated range., content: {application/json: {schema: {$ref: "#/components/schemas/Range"}}}}
         "409": {$ref: "#/components/responses/Conflict"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
     put:
       tags: [sequences]
       operationId: startSequence
@@ -206,7 +212,7 @@ paths:
         "200": {description: Unfrozen., content: {application/json: {schema: {$ref: "#/components/schemas/Sequence"}}}}
         "201": {description: Created., content: {application/json: {schema: {$ref: "#/components/schemas/Sequence"}}}}
         "409": {$ref: "#/components/responses/Conflict"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
     get:
       tags: [sequences]
       operationId: getSequence
@@ -215,7 +221,7 @@ paths:
       responses:
         "200": {description: The sequence., headers: {Highwater-Age-Ms: {$ref: "#/components/headers/Age"}}, content: {application/json: {schema: {$ref: "#/components/schemas/Sequence"}}}}
         "404": {$ref: "#/components/responses/Unknown"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
     delete:
       tags: [sequences]
       operationId: deleteSequence
@@ -228,7 +234,7 @@ paths:
         "200": {description: Deleted., content: {application/json: {schema: {$ref: "#/components/schemas/Deleted"}}}}
         "404": {$ref: "#/components/responses/Unknown"}
         "409": {$ref: "#/components/responses/Conflict"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/sequences:
     get:
       tags: [sequences]
@@ -237,11 +243,11 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/prefix"}
         - {$ref: "#/components/parameters/after"}
-        - {$ref: "#/components/parameters/limit"}
+        - {$ref: "#/components/parameters/pageSize"}
         - {$ref: "#/components/parameters/consistency"}
       responses:
         "200": {description: One page., headers: {Highwater-Age-Ms: {$ref: "#/components/headers/Age"}}, content: {application/json: {schema: {$ref: "#/components/schemas/Sequences"}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/sessions:
     post:
       tags: [sessions]
@@ -255,7 +261,7 @@ paths:
       responses:
         "201": {description: Created., content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}}
         "410": {$ref: "#/components/responses/Gone"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
     get:
       tags: [sessions]
       operationId: listSessions
@@ -263,11 +269,11 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/prefix"}
         - {$ref: "#/components/parameters/after"}
-        - {$ref: "#/components/parameters/limit"}
+        - {$ref: "#/components/parameters/pageSize"}
         - {$ref: "#/components/parameters/consistency"}
       responses:
         "200": {description: One page., headers: {Highwater-Age-Ms: {$ref: "#/components/headers/Age"}}, content: {application/json: {schema: {$ref: "#/components/schemas/Sessions"}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/sessions/{session}:
     parameters:
       - {name: session, in: path, required: true, schema: {$ref: "#/components/schemas/SessionID"}}
@@ -285,7 +291,7 @@ paths:
       responses:
         "200": {description: Renewed., content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}}
         "410": {$ref: "#/components/responses/Gone"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
     get:
       tags: [sessions]
       operationId: getSession
@@ -294,7 +300,7 @@ paths:
       responses:
         "200": {description: The session., headers: {Highwater-Age-Ms: {$ref: "#/components/headers/Age"}}, content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}}
         "410": {$ref: "#/components/responses/Gone"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
     delete:
       tags: [sessions]
       operationId: endSession
@@ -303,7 +309,7 @@ paths:
       responses:
         "200": {description: Ended., content: {application/json: {schema: {$ref: "#/components/schemas/Ended"}}}}
         "410": {$ref: "#/components/responses/Gone"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/batch:
     post:
       tags: [batch]
@@ -318,7 +324,7 @@ paths:
         content: {application/json: {schema: {$ref: "#/components/schemas/Batch"}}}
       responses:
         "200": {description: One result for each operation., content: {application/json: {schema: {$ref: "#/components/schemas/Results"}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/events:
     get:
       tags: [events]
@@ -344,7 +350,7 @@ paths:
       responses:
         "200": {description: The stream., content: {text/event-stream: {schema: {type: string}}}}
         "410": {$ref: "#/components/responses/Gone"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/cluster:
     get:
       tags: [node]
@@ -352,7 +358,7 @@ paths:
       summary: Get this node's view of the cluster, even without a leader
       responses:
         "200": {description: Cluster status., content: {application/json: {schema: {$ref: "#/components/schemas/Cluster"}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/cluster/floor:
     get:
       tags: [node]
@@ -360,7 +366,7 @@ paths:
       summary: Get the token floor and the last token
       responses:
         "200": {description: The current floor., content: {application/json: {schema: {$ref: "#/components/schemas/Floor"}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
     post:
       tags: [node]
       operationId: raiseFloor
@@ -375,7 +381,7 @@ paths:
         content: {application/json: {schema: {$ref: "#/components/schemas/RaiseFloor"}}}
       responses:
         "200": {description: The next token will exceed at_least., content: {application/json: {schema: {$ref: "#/components/schemas/Floor"}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/cluster/nodes:
     post:
       tags: [node]
@@ -391,7 +397,7 @@ paths:
       responses:
         "200": {description: Added., content: {application/json: {schema: {$ref: "#/components/schemas/Added"}}}}
         "409": {$ref: "#/components/responses/Refused"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/cluster/nodes/{id}:
     parameters: [{name: id, in: path, required: true, schema: {$ref: "#/components/schemas/NodeID"}}]
     delete:
@@ -405,7 +411,7 @@ paths:
       responses:
         "200": {description: Removed., content: {application/json: {schema: {$ref: "#/components/schemas/RemovedNode"}}}}
         "409": {$ref: "#/components/responses/Refused"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/cluster/leader:
     post:
       tags: [node]
@@ -418,7 +424,7 @@ paths:
       responses:
         "200": {description: Transferred., content: {application/json: {schema: {$ref: "#/components/schemas/Leads"}}}}
         "409": {$ref: "#/components/responses/Refused"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/node/pause:
     delete:
       tags: [node]
@@ -431,7 +437,7 @@ paths:
       parameters: [{$ref: "#/components/parameters/key"}]
       responses:
         "200": {description: Resumed., content: {application/json: {schema: {$ref: "#/components/schemas/Resumed"}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/cluster/backup:
     get:
       tags: [node]
@@ -443,7 +449,7 @@ paths:
       parameters: [{name: stale, in: query, schema: {type: string, enum: ["", "true", "false"]}}]
       responses:
         "200": {description: The backup., content: {application/octet-stream: {schema: {type: string, format: binary}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/cluster/restore:
     post:
       tags: [node]
@@ -465,7 +471,7 @@ paths:
       responses:
         "200": {description: The restore is committed., content: {application/json: {schema: {$ref: "#/components/schemas/Restored"}}}}
         "409": {$ref: "#/components/responses/Refused"}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/inspect/overview:
     get:
       tags: [inspect]
@@ -478,7 +484,7 @@ paths:
           description: The overview.
           headers: {Highwater-Age-Ms: {$ref: "#/components/headers/Age"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/Overview"}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/inspect/leases:
     get:
       tags: [inspect]
@@ -495,13 +501,13 @@ paths:
           schema: {$ref: "#/components/schemas/Holder"}
         - {$ref: "#/components/parameters/prefix"}
         - {$ref: "#/components/parameters/after"}
-        - {$ref: "#/components/parameters/limit"}
+        - {$ref: "#/components/parameters/pageSize"}
       responses:
         "200":
           description: One page.
           headers: {Highwater-Age-Ms: {$ref: "#/components/headers/Age"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/Leases"}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/inspect/prefixes:
     get:
       tags: [inspect]
@@ -517,9 +523,9 @@ paths:
           description: The groups, in byte order.
           headers: {Highwater-Age-Ms: {$ref: "#/components/headers/Age"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/Prefixes"}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/inspect/history/{resource}:
-    parameters: [{$ref: "#/components/parameters/resource"}]
+    parameters: [{$ref: "#/components/parameters/resourceName"}]
     get:
       tags: [inspect]
       operationId: getHistory
@@ -531,7 +537,7 @@ paths:
           description: The grants, newest first.
           headers: {Highwater-Age-Ms: {$ref: "#/components/headers/Age"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/History"}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /metrics:
     get:
       tags: [node]
@@ -539,7 +545,7 @@ paths:
       summary: Get Prometheus metrics
       responses:
         "200": {description: Names begin with highwater_., content: {text/plain: {schema: {type: string}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /livez:
     get:
       tags: [node]
@@ -548,7 +554,7 @@ paths:
       summary: Liveness probe
       responses:
         "200": {description: The process is running., content: {application/json: {schema: {$ref: "#/components/schemas/Live"}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /readyz:
     get:
       tags: [node]
@@ -558,7 +564,7 @@ paths:
       description: Returns 503 unless the node is a voter, knows a leader, has caught up and has a healthy disk.
       responses:
         "200": {description: The node is ready., content: {application/json: {schema: {$ref: "#/components/schemas/Ready"}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /openapi.yaml:
     get:
       tags: [node]
@@ -567,7 +573,7 @@ paths:
       summary: This document
       responses:
         "200": {description: OpenAPI 3.0., content: {application/yaml: {schema: {type: string}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /:
     get:
       tags: [node]
@@ -577,7 +583,7 @@ paths:
       description: Prompts for an API key if one is required.
       responses:
         "200": {description: The page., content: {text/html; charset=utf-8: {schema: {type: string}}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
   /ui/{file}:
     parameters: [{name: file, in: path, required: true, schema: {type: string}}]
     get:
@@ -589,7 +595,7 @@ paths:
         "200":
           description: The file.
           content: {text/css; charset=utf-8: {schema: {type: string}}, text/javascript; charset=utf-8: {schema: {type: string}}}
-        default: {$ref: "#/components/responses/Problem"}
+        default: {$ref: "#/components/responses/Failure"}
 
 components:
   securitySchemes:
@@ -598,8 +604,8 @@ components:
     Age: {description: "With consistency=stale, the maximum age of the data in milliseconds.", schema: {type: integer, minimum: 0}}
     RetryAfter: {description: "Seconds to wait before retrying. Sent with lease-held (at most 5), 429 and 503.", schema: {type: integer, minimum: 1}}
   parameters:
-    resource: {name: resource, in: path, required: true, description: "1 to 512 bytes of UTF-8 without control characters: segments joined by /, none of them empty, . or ..", schema: {$ref: "#/components/schemas/Name"}}
-    sequence: {name: sequence, in: path, required: true, description: Named like a resource., schema: {$ref: "#/components/schemas/Name"}}
+    resourceName: {name: resource, in: path, required: true, description: "The name, percent-encoded. A space must be `%20`: a `+` is a plus sign, and so names another resource.", schema: {$ref: "#/components/schemas/Name"}}
+    sequenceName: {name: sequence, in: path, required: true, description: Named and encoded like a resource., schema: {$ref: "#/components/schemas/Name"}}
     key:
       name: Idempotency-Key
       in: header
@@ -609,11 +615,11 @@ components:
         wait or lease. Use a new key for each new operation.
       schema: {type: string, minLength: 1, maxLength: 128}
     consistency: {name: consistency, in: query, description: stale reads this node's local state and sets Highwater-Age-Ms., schema: {type: string, enum: [linearizable, stale], default: linearizable}}
-    prefix: {name: prefix, in: query, description: "Name prefix, up to 512 bytes.", schema: {type: string, maxLength: 512}}
-    after: {name: after, in: query, description: The last name of the previous page (exclusive)., schema: {type: string, maxLength: 512}}
-    limit: {name: limit, in: query, description: Page size., schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
+    prefix: {name: prefix, in: query, description: "Name prefix, up to 512 bytes.", schema: {type: string, maxLength: 512, pattern: '^[^\u0000-\u001F\u007F-\u009F]*$'}}
+    after: {name: after, in: query, description: The last name of the previous page (exclusive)., schema: {type: string, maxLength: 512, pattern: '^[^\u0000-\u001F\u007F-\u009F]*$'}}
+    pageSize: {name: limit, in: query, description: Page size., schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
   responses:
-    Problem: {description: The request was rejected or failed., headers: {Retry-After: {$ref: "#/components/headers/RetryAfter"}}, content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}}
+    Failure: {description: The request was rejected or failed., headers: {Retry-After: {$ref: "#/components/headers/RetryAfter"}}, content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}}
     Held: {description: "lease-held. `reason` is held, queued (reserved for a waiter), lock_delay, min-hold or wait-again.", headers: {Retry-After: {$ref: "#/components/headers/RetryAfter"}}, content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}}
     Gone: {description: "lease-lost, session-lost or events-gone. `reason` tells how a lease or session ended.", content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}}
     Refused: {description: "refused: not allowed in the cluster's current state. `procedure` gives the remedy.", content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}}
@@ -621,44 +627,62 @@ components:
     Conflict: {description: sequence-exists or sequence-frozen., content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}}
   schemas:
     Token: {type: integer, format: int64, minimum: 1, maximum: 999999999999999}
-    Name: {type: string, minLength: 1, maxLength: 512}
-    Holder: {type: string, minLength: 1, maxLength: 256, description: "Holder name (informational), 1 to 256 bytes."}
+    Name:
+      type: string
+      description: 1 to 512 bytes of UTF-8 without control characters. Slashes separate segments, which cannot be empty, `.` or `..`.
+      minLength: 1
+      maxLength: 512
+      pattern: '^([^/.\u0000-\u001F\u007F-\u009F]|\.[^/.\u0000-\u001F\u007F-\u009F]|\.\.[^/\u0000-\u001F\u007F-\u009F])[^/\u0000-\u001F\u007F-\u009F]*(/([^/.\u0000-\u001F\u007F-\u009F]|\.[^/.\u0000-\u001F\u007F-\u009F]|\.\.[^/\u0000-\u001F\u007F-\u009F])[^/\u0000-\u001F\u007F-\u009F]*)*$'
+    Holder: {type: string, minLength: 1, maxLength: 256, pattern: '^[^\u0000-\u001F\u007F-\u009F]*$', description: "Holder name (informational), 1 to 256 bytes without control characters."}
     SessionID: {type: string, pattern: "^[0-9a-f]{32}$"}
     EventID: {type: string, pattern: "^[0-9a-f]{16}-[0-9]+-[0-9]+$", example: 0011223344556677-42-1}
     EventType: {type: string, enum: [granted, released, expired, revoked, restored, abandoned, session_ended, queued, left]}
     TTL: {type: integer, format: int64, minimum: 1000, maximum: 86400000}
     Duration: {type: integer, format: int64, minimum: 0}
     Limit: {type: integer, minimum: 1, maximum: 1024, description: "The number of slots that the caller may use in a pool, whose name is at most 507 bytes. Cannot be combined with several resources."}
-    MinHold: {type: integer, format: int64, minimum: 0, maximum: 86400000, default: 0, description: "How long after the grant the resources stay unavailable, however the lease ends, unless an operator revokes it."}
-    Metadata: {type: object, additionalProperties: true, description: "Up to 4 KiB, nested up to 32 deep, returned as given."}
+    MinHold: {type: integer, format: int64, minimum: 0, maximum: 86400000, description: "How long after the grant the resources stay unavailable, however the lease ends, unless an operator revokes it. 0 if absent."}
+    LockDelay: {type: integer, format: int64, minimum: 0, maximum: 60000, description: "How long the resources stay unavailable if the lease ends without a release. 0 if absent."}
+    Wait:
+      type: integer
+      format: int64
+      minimum: 0
+      maximum: 86400000
+      description: |
+        How long to wait in the queue; 0 if absent. One request waits for at most the node's `--max-wait`, 50 s by
+        default. A longer wait needs an `Idempotency-Key`, and a retry after each 409 with reason `wait-again`.
+        Without a key, the wait ends at that limit with reason `held`.
+    Metadata: {type: object, nullable: true, additionalProperties: true, description: "Up to 4 KiB, nested up to 32 deep, returned as given."}
     Time: {type: string, format: date-time, description: The leader's wall-clock time (informational).}
     Acquire:
       type: object
+      additionalProperties: false
       required: [holder]
       properties:
         holder: {$ref: "#/components/schemas/Holder"}
-        ttl_ms: {type: integer, format: int64, minimum: 1000, maximum: 86400000, default: 15000, description: Cannot be combined with session.}
+        ttl_ms: {type: integer, format: int64, minimum: 1000, maximum: 86400000, description: "15000 if absent. Cannot be combined with session."}
         session: {$ref: "#/components/schemas/SessionID"}
-        wait_ms: {type: integer, format: int64, minimum: 0, maximum: 86400000, default: 0}
+        wait_ms: {$ref: "#/components/schemas/Wait"}
         metadata: {$ref: "#/components/schemas/Metadata"}
-        lock_delay_ms: {type: integer, format: int64, minimum: 0, maximum: 60000, default: 0, description: How long the resource stays unavailable if the lease ends without a release.}
+        lock_delay_ms: {$ref: "#/components/schemas/LockDelay"}
         limit: {$ref: "#/components/schemas/Limit"}
         min_hold_ms: {$ref: "#/components/schemas/MinHold"}
     AcquireSeveral:
       type: object
+      additionalProperties: false
       required: [resources, holder]
       properties:
         resources: {type: array, minItems: 1, maxItems: 64, uniqueItems: true, items: {$ref: "#/components/schemas/Name"}}
         holder: {$ref: "#/components/schemas/Holder"}
-        ttl_ms: {type: integer, format: int64, minimum: 1000, maximum: 86400000, default: 15000, description: Cannot be combined with session.}
+        ttl_ms: {type: integer, format: int64, minimum: 1000, maximum: 86400000, description: "15000 if absent. Cannot be combined with session."}
         session: {$ref: "#/components/schemas/SessionID"}
-        wait_ms: {type: integer, format: int64, minimum: 0, maximum: 86400000, default: 0}
+        wait_ms: {$ref: "#/components/schemas/Wait"}
         metadata: {$ref: "#/components/schemas/Metadata"}
-        lock_delay_ms: {type: integer, format: int64, minimum: 0, maximum: 60000, default: 0}
+        lock_delay_ms: {$ref: "#/components/schemas/LockDelay"}
         limit: {$ref: "#/components/schemas/Limit"}
         min_hold_ms: {$ref: "#/components/schemas/MinHold"}
     Renew:
       type: object
+      additionalProperties: false
       required: [token]
       properties:
         token: {$ref: "#/components/schemas/Token"}
@@ -693,12 +717,9 @@ components:
         replayed: {type: boolean}
     Released:
       type: object
-      required: [released]
-      properties: {released: {type: boolean}}
-    Revoked:
-      type: object
-      required: [revoked_token, note]
+      description: A release has `released`. A revocation has `revoked_token` and `note` instead.
       properties:
+        released: {type: boolean}
         revoked_token: {$ref: "#/components/schemas/Token"}
         note: {type: string}
         replayed: {type: boolean}
@@ -732,7 +753,8 @@ components:
         note: {type: string, description: The reason for the revocation.}
     Next:
       type: object
-      properties: {count: {type: integer, format: int64, minimum: 1, maximum: 100000, default: 1}}
+      additionalProperties: false
+      properties: {count: {type: integer, format: int64, minimum: 1, maximum: 100000, description: 1 if absent.}}
     Range:
       type: object
       required: [name, first, last]
@@ -743,6 +765,7 @@ components:
         replayed: {type: boolean}
     Start:
       type: object
+      additionalProperties: false
       required: [start]
       properties: {start: {$ref: "#/components/schemas/Token"}}
     Sequence:
@@ -761,12 +784,14 @@ components:
         next: {type: string}
     CreateSession:
       type: object
+      additionalProperties: false
       required: [holder]
       properties:
         holder: {$ref: "#/components/schemas/Holder"}
-        ttl_ms: {type: integer, format: int64, minimum: 1000, maximum: 86400000, default: 15000}
+        ttl_ms: {type: integer, format: int64, minimum: 1000, maximum: 86400000, description: 15000 if absent.}
     RenewSession:
       type: object
+      additionalProperties: false
       properties: {ttl_ms: {$ref: "#/components/schemas/TTL"}}
     Session:
       type: object
@@ -807,29 +832,34 @@ components:
         replayed: {type: boolean}
     Batch:
       type: object
+      additionalProperties: false
       required: [operations]
       properties:
         operations:
           type: array
           minItems: 1
           maxItems: 1000
-          items:
-            type: object
-            required: [op]
-            description: The body of the individual request, plus op and the resource or sequence. wait_ms is not allowed.
-            properties:
-              op: {type: string, enum: [acquire, renew, release, next]}
-              resource: {$ref: "#/components/schemas/Name"}
-              sequence: {$ref: "#/components/schemas/Name"}
-              holder: {$ref: "#/components/schemas/Holder"}
-              token: {$ref: "#/components/schemas/Token"}
-              ttl_ms: {$ref: "#/components/schemas/TTL"}
-              session: {$ref: "#/components/schemas/SessionID"}
-              metadata: {$ref: "#/components/schemas/Metadata"}
-              lock_delay_ms: {type: integer, format: int64, minimum: 0, maximum: 60000}
-              limit: {$ref: "#/components/schemas/Limit"}
-              min_hold_ms: {$ref: "#/components/schemas/MinHold"}
-              count: {type: integer, format: int64, minimum: 1, maximum: 100000}
+          items: {$ref: "#/components/schemas/Operation"}
+    Operation:
+      type: object
+      additionalProperties: false
+      required: [op]
+      description: |
+        The body of the individual request, plus `op` and the `resource` or `sequence`. A field that belongs to
+        another `op` is refused, and so is `wait_ms`.
+      properties:
+        op: {type: string, enum: [acquire, renew, release, next]}
+        resource: {$ref: "#/components/schemas/Name"}
+        sequence: {$ref: "#/components/schemas/Name"}
+        holder: {$ref: "#/components/schemas/Holder"}
+        token: {$ref: "#/components/schemas/Token"}
+        ttl_ms: {$ref: "#/components/schemas/TTL"}
+        session: {$ref: "#/components/schemas/SessionID"}
+        metadata: {$ref: "#/components/schemas/Metadata"}
+        lock_delay_ms: {$ref: "#/components/schemas/LockDelay"}
+        limit: {$ref: "#/components/schemas/Limit"}
+        min_hold_ms: {$ref: "#/components/schemas/MinHold"}
+        count: {type: integer, format: int64, minimum: 1, maximum: 100000}
     Results:
       type: object
       required: [results]
@@ -837,17 +867,17 @@ components:
         results:
           type: array
           description: Each operation's response and status, in request order.
-          items:
-            oneOf:
-              - {$ref: "#/components/schemas/LeaseResult"}
-              - {$ref: "#/components/schemas/ReleasedResult"}
-              - {$ref: "#/components/schemas/RangeResult"}
-              - {$ref: "#/components/schemas/Problem"}
+          items: {$ref: "#/components/schemas/Result"}
         replayed: {type: boolean}
-    LeaseResult:
+    Result:
       type: object
-      required: [resource, holder, token, ttl_ms, remaining_ms, granted_at, status]
+      description: |
+        The body that the operation would get alone, plus its `status`. With a status below 400 it has the fields of
+        a Lease, a Range or a Released, and otherwise those of a Problem.
+      required: [status]
       properties:
+        status: {type: integer, minimum: 200, maximum: 599}
+        replayed: {type: boolean}
         resource: {$ref: "#/components/schemas/Name"}
         holder: {type: string}
         token: {$ref: "#/components/schemas/Token"}
@@ -857,24 +887,21 @@ components:
         metadata: {$ref: "#/components/schemas/Metadata"}
         lock_delay_ms: {$ref: "#/components/schemas/Duration"}
         granted_at: {$ref: "#/components/schemas/Time"}
-        replayed: {type: boolean}
-        status: {type: integer, enum: [200, 201]}
-    ReleasedResult:
-      type: object
-      required: [released, status]
-      properties:
         released: {type: boolean}
-        replayed: {type: boolean}
-        status: {type: integer, enum: [200]}
-    RangeResult:
-      type: object
-      required: [name, first, last, status]
-      properties:
         name: {$ref: "#/components/schemas/Name"}
         first: {$ref: "#/components/schemas/Token"}
         last: {$ref: "#/components/schemas/Token"}
-        replayed: {type: boolean}
-        status: {type: integer, enum: [200]}
+        type: {$ref: "#/components/schemas/ProblemType"}
+        title: {type: string}
+        detail: {type: string}
+        field: {type: string}
+        reason: {$ref: "#/components/schemas/Reason"}
+        current_token: {$ref: "#/components/schemas/Token"}
+        queue_length: {type: integer, minimum: 0}
+        superseded_by: {$ref: "#/components/schemas/Token"}
+        procedure: {type: string}
+        retry_after_ms: {$ref: "#/components/schemas/Duration"}
+        applied: {$ref: "#/components/schemas/Applied"}
     Event:
       type: object
       required: [resource, holder, at]
@@ -947,13 +974,15 @@ components:
         last_token: {type: integer, format: int64, minimum: 0}
     RaiseFloor:
       type: object
+      additionalProperties: false
       required: [at_least]
       properties:
         at_least: {$ref: "#/components/schemas/Token"}
-        force: {type: boolean, default: false, description: Allow more than 2^40 above the current automatic floor.}
+        force: {type: boolean, description: Allow more than 2^40 above the current automatic floor.}
     NodeID: {type: string, pattern: "^[A-Za-z0-9_-]{1,64}$"}
     AddNode:
       type: object
+      additionalProperties: false
       required: [id, instance, cluster_addr]
       properties:
         id: {$ref: "#/components/schemas/NodeID"}
@@ -972,6 +1001,7 @@ components:
       properties: {removed: {type: boolean}}
     MoveLeader:
       type: object
+      additionalProperties: false
       properties: {node: {$ref: "#/components/schemas/NodeID"}}
     Leads:
       type: object
@@ -1055,38 +1085,41 @@ components:
       type: object
       required: [ready]
       properties: {ready: {type: boolean}}
+    ProblemType:
+      type: string
+      enum:
+        - urn:highwater:problem:bad-request
+        - urn:highwater:problem:unauthenticated
+        - urn:highwater:problem:forbidden
+        - urn:highwater:problem:not-found
+        - urn:highwater:problem:not-held
+        - urn:highwater:problem:token-unknown
+        - urn:highwater:problem:sequence-unknown
+        - urn:highwater:problem:method-not-allowed
+        - urn:highwater:problem:lease-held
+        - urn:highwater:problem:sequence-exists
+        - urn:highwater:problem:sequence-frozen
+        - urn:highwater:problem:refused
+        - urn:highwater:problem:lease-lost
+        - urn:highwater:problem:session-lost
+        - urn:highwater:problem:events-gone
+        - urn:highwater:problem:too-large
+        - urn:highwater:problem:unsupported-media-type
+        - urn:highwater:problem:idempotency-mismatch
+        - urn:highwater:problem:too-busy
+        - urn:highwater:problem:internal
+        - urn:highwater:problem:no-leader
+        - urn:highwater:problem:outcome-unknown
+        - urn:highwater:problem:tokens-exhausted
+        - urn:highwater:problem:sequence-exhausted
+    Reason: {type: string, enum: [held, lock_delay, min-hold, queued, wait-again, released, expired, revoked, restored, abandoned, session_ended, forgotten]}
+    Applied: {type: string, enum: ["no", unknown]}
     Problem:
       type: object
       description: RFC 9457 problem details. Never contains a `token` field.
       required: [type, title, status]
       properties:
-        type:
-          type: string
-          enum:
-            - urn:highwater:problem:bad-request
-            - urn:highwater:problem:unauthenticated
-            - urn:highwater:problem:forbidden
-            - urn:highwater:problem:not-found
-            - urn:highwater:problem:not-held
-            - urn:highwater:problem:token-unknown
-            - urn:highwater:problem:sequence-unknown
-            - urn:highwater:problem:method-not-allowed
-            - urn:highwater:problem:lease-held
-            - urn:highwater:problem:sequence-exists
-            - urn:highwater:problem:sequence-frozen
-            - urn:highwater:problem:refused
-            - urn:highwater:problem:lease-lost
-            - urn:highwater:problem:session-lost
-            - urn:highwater:problem:events-gone
-            - urn:highwater:problem:too-large
-            - urn:highwater:problem:unsupported-media-type
-            - urn:highwater:problem:idempotency-mismatch
-            - urn:highwater:problem:too-busy
-            - urn:highwater:problem:internal
-            - urn:highwater:problem:no-leader
-            - urn:highwater:problem:outcome-unknown
-            - urn:highwater:problem:tokens-exhausted
-            - urn:highwater:problem:sequence-exhausted
+        type: {$ref: "#/components/schemas/ProblemType"}
         title: {type: string}
         status: {type: integer, minimum: 400, maximum: 599}
         detail: {type: string}
@@ -1094,7 +1127,7 @@ components:
         holder: {type: string}
         current_token: {$ref: "#/components/schemas/Token"}
         remaining_ms: {$ref: "#/components/schemas/Duration"}
-        reason: {type: string, enum: [held, lock_delay, min-hold, queued, wait-again, released, expired, revoked, restored, abandoned, session_ended, forgotten]}
+        reason: {$ref: "#/components/schemas/Reason"}
         queue_length: {type: integer, minimum: 0}
         queue_position: {type: integer, minimum: 1, description: 1 is the head.}
         waited_ms: {$ref: "#/components/schemas/Duration"}
@@ -1113,5 +1146,5 @@ components:
         leader: {type: string}
         procedure: {type: string}
         retry_after_ms: {$ref: "#/components/schemas/Duration"}
-        applied: {type: string, enum: ["no", unknown]}
+        applied: {$ref: "#/components/schemas/Applied"}
         replayed: {type: boolean, description: The result of an earlier request with the same Idempotency-Key.}

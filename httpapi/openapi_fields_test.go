@@ -17,7 +17,7 @@ import (
 // TestFieldsMatchTheContract compares wire's parsers with the request bodies in openapi.yaml. It is not in wire,
 // because a module that imports the client downloads the dependencies of wire's tests.
 func TestFieldsMatchTheContract(t *testing.T) {
-	doc, err := spec()
+	doc, err := openapi3.NewLoader().LoadFromData(contract)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,6 +61,27 @@ func TestFieldsMatchTheContract(t *testing.T) {
 	}
 }
 
+func TestContractAcceptsTheSameTextAsTheNode(t *testing.T) {
+	doc, err := spec()
+	if err != nil {
+		t.Fatal(err)
+	}
+	texts := []string{""}
+	for i := 0; len([]rune(texts[i])) < 4; i++ {
+		for _, next := range "a./ é\x00\n\x7f\u009f\u00a0" {
+			texts = append(texts, texts[i]+string(next))
+		}
+	}
+	for name, check := range map[string]func(field, text string) error{"Name": lease.CheckName, "Holder": lease.CheckHolder} {
+		for _, text := range texts {
+			got, want := doc.Components.Schemas[name].Value.VisitJSON(text), check(name, text)
+			if (got == nil) != (want == nil) {
+				t.Fatalf("%s %q: the contract says %v, and the node %v", name, text, got, want)
+			}
+		}
+	}
+}
+
 // bodyParser is one of wire's Read functions, with the struct that describes its body.
 type bodyParser struct {
 	body  reflect.Type
@@ -85,7 +106,13 @@ func (p bodyParser) knows(field string) bool {
 }
 
 func (p bodyParser) check(t *testing.T, schema *openapi3.Schema) {
+	if has := schema.AdditionalProperties.Has; has == nil || *has {
+		t.Error("the contract allows unknown fields, want additionalProperties: false")
+	}
 	for name, property := range schema.Properties {
+		if property.Value.Default != nil {
+			t.Errorf("%s has a default, which generated clients always send; want it in the description", name)
+		}
 		if !p.knows(name) {
 			t.Errorf("the parser lacks %s", name)
 			continue

@@ -1,0 +1,4 @@
+extends: [recommended-strict]
+rules:
+  info-license: off
+  operation-4xx-response: off # every operation's default response is a problem
