@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -322,6 +323,33 @@ func TestLateNodeIsNotOverwrittenByASnapshot(t *testing.T) {
 		c.kill("n3")
 		nodetest.WantError(t, c.start("n3").Ready(), fmt.Sprint(lastTokenIs, token))
 		c.kill("n3")
+	})
+}
+
+// n1 contradicts n3, but stops before n2's word makes that a majority. It may be about to return on n3's branch.
+func TestVoterThatIsDownDoesNotHelpToQuarantineANode(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := startCluster(t, 3, productionDefaults)
+		defer c.stopAll()
+		restore := c.snapshotVolumes("n1", "n2")
+		c.issue(c.leader(), 3)
+		time.Sleep(2 * syncInterval)
+		c.process("n3").crash()
+		restore()
+		c.start("n1")
+		c.start("n2")
+		c.issue(c.leader(), 3)
+		time.Sleep(2 * syncInterval)
+		c.kill("n2")
+		late := c.start("n3")
+		dissents := func(name string) bool { return slices.Contains(late.divergence.dissenters.Load(), name) }
+		c.eventually("n1 contradicts n3", func() bool { return dissents("n1") })
+		c.kill("n1")
+		c.start("n2")
+		c.eventually("n2 contradicts n3", func() bool { return dissents("n2") })
+		if time.Sleep(time.Second); late.store.Diverged() != "" {
+			t.Errorf("n3 is quarantined, want it to wait for n1: %s", late.store.Diverged())
+		}
 	})
 }
 

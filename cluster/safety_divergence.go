@@ -71,9 +71,9 @@ func (d *divergence) run() {
 	var awaited probedDigest // this node's own, until a majority agrees with it
 	for n.sleep(compareInterval) {
 		voters := n.members().Voters()
-		if d.judge(voters) != "" {
-			n.survey(voters) // they may have been restored since their reports
-			if reason := d.judge(voters); reason != "" {
+		if asked := time.Now(); d.judge(voters, asked.Add(-peer.RecentContact)) != "" {
+			n.survey(voters) // they may have been restored since their reports, above all those that are down now
+			if reason := d.judge(voters, asked); reason != "" {
 				d.quarantine(reason)
 				return
 			}
@@ -88,8 +88,9 @@ func (d *divergence) run() {
 	}
 }
 
-// judge evaluates the latest reports. It returns the reason for a quarantine if a majority contradicts this node.
-func (d *divergence) judge(voters member.List) (reason string) {
+// judge evaluates the latest reports. It returns the reason for a quarantine if a majority contradicts this node. A
+// voter's history counts only if it was queried since that time.
+func (d *divergence) judge(voters member.List, since time.Time) (reason string) {
 	n := d.node
 	var dissenters []string
 	var index uint64
@@ -97,7 +98,7 @@ func (d *divergence) judge(voters member.List) (reason string) {
 	d.compare(voters)
 	for _, m := range voters.Sorted() {
 		// v0.4.0 reports no history, only the leader that it follows.
-		s, recent := n.peers.Recent(m)
+		s, recent := n.peers.Since(m, since)
 		if recent && (n.store.History().Contradicts(s.History...) || s.History == nil && n.transport.Refuses(s.CaughtUpIn)) {
 			dissenters, branched = append(dissenters, m.ID), true
 			n.network.Disconnect(s.ServerID)
