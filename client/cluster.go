@@ -27,6 +27,10 @@ func (c *Client) Floor(ctx context.Context) (lease.Floor, error) {
 // RaiseFloor makes future tokens exceed r.AtLeast, and returns once grants resume. A very large raise requires
 // r.Force, because a floor cannot be lowered.
 func (c *Client) RaiseFloor(ctx context.Context, r lease.FloorRequest) (lease.Floor, error) {
+	return c.postFloor(ctx, "/v1/cluster/floor", r)
+}
+
+func (c *Client) postFloor(ctx context.Context, path string, r lease.FloorRequest) (lease.Floor, error) {
 	if err := r.Check(); err != nil {
 		return lease.Floor{}, err
 	}
@@ -34,7 +38,7 @@ func (c *Client) RaiseFloor(ctx context.Context, r lease.FloorRequest) (lease.Fl
 	if err != nil {
 		return lease.Floor{}, err
 	}
-	req := request{method: http.MethodPost, path: "/v1/cluster/floor", body: body, patience: adminPatience}
+	req := request{method: http.MethodPost, path: path, body: body, patience: adminPatience}
 	floor, err := send(ctx, c, req, decode[wire.Floor])
 	return floor.ToFloor(), err
 }

@@ -34,6 +34,9 @@ func (n *Node) GetToken(ctx context.Context, t lease.Token, stale bool) (lease.T
 // GetSequence returns a sequence.
 func (n *Node) GetSequence(ctx context.Context, name string, stale bool) (lease.Sequence, time.Duration, error) {
 	answer, age, err := n.query(ctx, fsm.GetSequence{Name: name}, stale, lease.CheckName("sequence", name))
+	if err == nil {
+		err = n.addStarts(ctx, answer.Sequences)
+	}
 	return single(answer.Sequences, age, err)
 }
 
@@ -42,7 +45,35 @@ func (n *Node) ListSequences(ctx context.Context, p lease.Page, stale bool) (
 	[]lease.Sequence, bool, time.Duration, error,
 ) {
 	answer, age, err := n.query(ctx, fsm.ListSequences{Page: p}, stale, p.Check())
+	if err == nil {
+		err = n.addStarts(ctx, answer.Sequences)
+	}
 	return answer.Sequences, answer.More, age, err
+}
+
+// addStarts completes sequences that the leader has sent, because a forwarded answer lacks the kind of start. That
+// changes only from automatic to explicit, so this node's state will do unless it is behind on an automatic sequence.
+func (n *Node) addStarts(ctx context.Context, sequences []lease.Sequence) error {
+	local := func(name string) (q lease.Sequence) {
+		q, _, _ = single(n.machine.Query(fsm.GetSequence{Name: name}).Sequences, 0, nil)
+		return q
+	}
+	caughtUp := false
+	for i, q := range sequences {
+		if q.Start != "" {
+			continue
+		}
+		own := local(q.Name)
+		current := own.Start == lease.StartExplicit || own.Issued && q.Issued && own.Last >= q.Last
+		if !current && !caughtUp {
+			if err := n.catchUp(ctx); err != nil {
+				return err
+			}
+			own, caughtUp = local(q.Name), true
+		}
+		sequences[i].Start = own.Start // empty if it has been deleted since
+	}
+	return nil
 }
 
 // GetQueue returns the waiters for a resource, in order.

@@ -14,7 +14,7 @@ const (
 	answerPool  = 3 // the same, with a limit after each waiter; only if one has a limit, and so since levelPools
 )
 
-// AppendAnswer encodes a, except for the fields that only local queries set.
+// AppendAnswer encodes a, except for the fields that only local queries set, and the Start of sequences.
 func AppendAnswer(dst []byte, a Answer) []byte {
 	w := writer(dst)
 	if a.Err != nil {

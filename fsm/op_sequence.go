@@ -150,7 +150,7 @@ func (q GetSequence) answer(s *State) Answer {
 	if !ok {
 		return Answer{Err: refuse(lease.CodeSequenceUnknown, storedtext.SequenceUnknown)}
 	}
-	return Answer{Sequences: []lease.Sequence{v.describe(q.Name)}}
+	return Answer{Sequences: []lease.Sequence{v.report(q.Name)}}
 }
 
 // ListSequences reads a page of the sequences, sorted by name.
@@ -162,7 +162,7 @@ func (q ListSequences) encode(w writer) writer { return w.byte(queryListSequence
 
 func (q ListSequences) answer(s *State) Answer {
 	return list(s.sequences.Ascend, q.Page, nil, func(a *Answer, name string, v sequence) bool {
-		a.Sequences = append(a.Sequences, v.describe(name))
+		a.Sequences = append(a.Sequences, v.report(name))
 		return true
 	})
 }

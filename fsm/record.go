@@ -95,6 +95,15 @@ func (q sequence) describe(name string) lease.Sequence {
 	return v
 }
 
+// report is describe for a query. Results omit the kind of start, because their stored form has no place for it.
+func (q sequence) report(name string) lease.Sequence {
+	v := q.describe(name)
+	if v.Start = lease.StartAutomatic; q.explicitStart {
+		v.Start = lease.StartExplicit
+	}
+	return v
+}
+
 func (q sequence) merge(o sequence) sequence {
 	q.last, q.explicitStart, q.issued = max(q.last, o.last), q.explicitStart || o.explicitStart, q.issued || o.issued
 	return q

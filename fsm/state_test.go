@@ -521,7 +521,7 @@ func TestSequencesIssueRangesThatNeverOverlap(t *testing.T) {
 			t.Errorf("count %d: %+v", count, err)
 		}
 	}
-	want := Answer{Sequences: []lease.Sequence{{Name: "a", Last: 17, Issued: true}}}
+	want := Answer{Sequences: []lease.Sequence{{Name: "a", Last: 17, Issued: true, Start: lease.StartAutomatic}}}
 	if a := l.Query(GetSequence{"a"}); !reflect.DeepEqual(a, want) {
 		t.Errorf("got %+v, want %+v", a, want)
 	}

@@ -98,6 +98,8 @@ func TestEachRouteRequiresExactlyItsPermission(t *testing.T) {
 		{"GET", "/metrics", "", every},
 		{"GET", "/v1/cluster/floor", "", every},
 		{"POST", "/v1/cluster/floor", `{"at_least":99}`, []string{"admin:*"}},
+		{"GET", "/v1/cluster/recovery", "", []string{"admin:*"}},
+		{"POST", "/v1/cluster/recovery", `{"at_least":99}`, []string{"admin:*"}},
 		{"POST", "/v1/cluster/nodes", `{"id":"n4","instance":"` + session + `","cluster_addr":"h:1"}`, []string{"admin:*"}},
 		{"DELETE", "/v1/cluster/nodes/n4", "", []string{"admin:*"}},
 		{"GET", "/v1/cluster/backup", "", []string{"admin:*"}},

@@ -65,6 +65,7 @@ func TestAuditRecordsEachChange(t *testing.T) {
 		{"PUT", "/v1/sessions/" + session, "", `"action":"renew-session","outcome":"applied",` + on, `"action":"renew-session","outcome":"applied",` + on},
 		{"DELETE", "/v1/sessions/" + session, "", `"action":"end-session","outcome":"applied",` + on, `"action":"end-session","outcome":"applied",` + on}, // the authority checks the owner
 		{"POST", "/v1/cluster/floor", `{"at_least":99}`, `"action":"raise-floor","outcome":"applied","token":99`, `"action":"raise-floor","outcome":"forbidden","token":99`},
+		{"POST", "/v1/cluster/recovery", `{"at_least":99}`, `"action":"finish-recovery","outcome":"applied","token":99`, `"action":"finish-recovery","outcome":"forbidden","token":99`},
 		{"POST", "/v1/cluster/nodes", `{"id":"n4","instance":"` + session + `","cluster_addr":"h:1"}`, `"action":"add-node","outcome":"applied","detail":"n4 h:1"`, `"action":"add-node","outcome":"forbidden","detail":"n4 h:1"`},
 		{"DELETE", "/v1/cluster/nodes/n4", "", `"action":"remove-node","outcome":"applied","detail":"n4"`, `"action":"remove-node","outcome":"forbidden","detail":"n4"`},
 		{"DELETE", "/v1/node/pause", "", `"action":"resume","outcome":"applied"`, `"action":"resume","outcome":"forbidden"`},

@@ -39,6 +39,8 @@ var every = []struct{ method, target, body string }{
 	{"GET", "/v1/sessions", ""},
 	{"GET", "/v1/cluster/floor", ""},
 	{"POST", "/v1/cluster/floor", `{"at_least":99}`},
+	{"GET", "/v1/cluster/recovery", ""},
+	{"POST", "/v1/cluster/recovery", `{"at_least":99}`},
 	{"POST", "/v1/cluster/nodes", `{"id":"n4","instance":"` + session + `","cluster_addr":"h:1"}`},
 	{"DELETE", "/v1/cluster/nodes/n4", ""},
 	{"POST", "/v1/cluster/leader", ""},

@@ -166,6 +166,14 @@ func (f *fake) RaiseFloor(ctx context.Context, r lease.FloorRequest) (lease.Floo
 	return lease.Floor{Floor: r.AtLeast, LastToken: r.AtLeast}, f.ask(r)
 }
 
+func (f *fake) GetRecovery(ctx context.Context) (lease.Recovery, error) {
+	return lease.Recovery{LastToken: 42, MaxFloor: 99, Leases: 2}, f.ask("recovery")
+}
+
+func (f *fake) FinishRecovery(ctx context.Context, r lease.FloorRequest) (lease.Floor, error) {
+	return f.RaiseFloor(ctx, r)
+}
+
 func (f *fake) AddNode(ctx context.Context, n wire.AddNode) (string, error) { return "c", f.ask(n) }
 func (f *fake) RemoveNode(ctx context.Context, id string) error             { return f.ask("remove " + id) }
 func (f *fake) MoveLeader(ctx context.Context, to string) error             { return f.ask("lead " + to) }

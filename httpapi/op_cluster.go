@@ -12,6 +12,8 @@ var clusterRoutes = []route{
 	newRoute("GET /v1/cluster", anyKey, getCluster),
 	newRoute("GET /v1/cluster/floor", anyKey, getFloor),
 	newRoute("POST /v1/cluster/floor", mayAdminister, raiseFloor),
+	newRoute("GET /v1/cluster/recovery", mayAdminister, getRecovery),
+	newRoute("POST /v1/cluster/recovery", mayAdminister, finishRecovery),
 	newRoute("POST /v1/cluster/nodes", mayAdminister, addNode),
 	newRoute("DELETE /v1/cluster/nodes/{id}", mayAdminister, removeNode),
 	newRoute("POST /v1/cluster/leader", mayMoveLeader, moveLeader),

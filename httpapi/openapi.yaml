@@ -382,6 +382,31 @@ paths:
       responses:
         "200": {description: The next token will exceed at_least., content: {application/json: {schema: {$ref: "#/components/schemas/Floor"}}}}
         default: {$ref: "#/components/responses/Failure"}
+  /v1/cluster/recovery:
+    get:
+      tags: [node]
+      operationId: getRecovery
+      summary: Get what a paused cluster needs to finish a recovery
+      description: Sent by `highwater finish-recovery`. Returns 409 `refused` unless the cluster is paused.
+      responses:
+        "200": {description: The state of the recovery., content: {application/json: {schema: {$ref: "#/components/schemas/Recovery"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+    post:
+      tags: [node]
+      operationId: finishRecovery
+      summary: Finish the recovery of a paused cluster
+      description: |
+        Sent by `highwater finish-recovery`. In one step, it raises the floor, ends all leases, sessions and waits,
+        moves the sequences without an explicit start above the floor, and freezes the others. Unlike a restore, it
+        keeps small tokens small. Returns 409 `refused` unless the cluster is paused. Safe to retry: while the same
+        processes stay paused, a request that does not raise the floor further changes nothing.
+      parameters: [{$ref: "#/components/parameters/key"}]
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/RaiseFloor"}}}
+      responses:
+        "200": {description: The next token will exceed at_least., content: {application/json: {schema: {$ref: "#/components/schemas/Floor"}}}}
+        default: {$ref: "#/components/responses/Failure"}
   /v1/cluster/nodes:
     post:
       tags: [node]
@@ -775,6 +800,7 @@ components:
         name: {$ref: "#/components/schemas/Name"}
         last: {type: integer, format: int64, nullable: true, minimum: 1, maximum: 999999999999999, description: "null: nothing is issued yet."}
         frozen: {type: boolean}
+        explicit_start: {type: boolean, description: "The first value was set with PUT, so a restore freezes the sequence. Nodes before v0.6.0 omit it."}
         replayed: {type: boolean}
     Sequences:
       type: object
@@ -972,6 +998,16 @@ components:
       properties:
         floor: {type: integer, format: int64, minimum: 0}
         last_token: {type: integer, format: int64, minimum: 0}
+    Recovery:
+      type: object
+      required: [last_token, max_floor, leases, finished]
+      properties:
+        last_token: {type: integer, format: int64, minimum: 0}
+        automatic_floor: {type: integer, format: int64, description: "The floor that follows the nodes' clocks. Absent if they disagree or are unset."}
+        clock_doubt: {type: string, description: Why the automatic floor may not be above every token that was issued.}
+        max_floor: {type: integer, format: int64, description: The highest floor that is accepted without `force`.}
+        leases: {type: integer, minimum: 0, description: How many resources are held.}
+        finished: {type: boolean, description: "The recovery was finished during this pause, and the floor has not changed since."}
     RaiseFloor:
       type: object
       additionalProperties: false

@@ -13,9 +13,21 @@ type Sequence struct {
 	Issued bool
 	// Frozen is true after a restore, until an operator sets the next value.
 	Frozen bool
+	// Start says how the sequence got its first value.
+	Start SequenceStart
 	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool
 }
+
+// SequenceStart says how a sequence got its first value, which decides how it continues after a restore. It is empty
+// if the node does not say, as before v0.6.0.
+type SequenceStart string
+
+// The kinds of start.
+const (
+	StartAutomatic SequenceStart = "automatic" // above the token floor; a restore moves it above the new floor
+	StartExplicit  SequenceStart = "explicit"  // by a StartRequest; a restore freezes it
+)
 
 // Range holds the values allocated by one request, First to Last inclusive.
 type Range struct {

@@ -60,6 +60,8 @@ type Sequence struct {
 	// Last is the largest value issued, null before the first.
 	Last   *lease.Token `json:"last"`
 	Frozen bool         `json:"frozen"`
+	// ExplicitStart reports that the first value was set with PUT. Servers before v0.6.0 omit it.
+	ExplicitStart *bool `json:"explicit_start,omitzero"`
 	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool `json:"replayed,omitzero"`
 }
@@ -75,6 +77,9 @@ func FromSequence(s lease.Sequence) Sequence {
 	response := Sequence{Name: s.Name, Frozen: s.Frozen, Replayed: s.Replayed}
 	if s.Issued {
 		response.Last = &s.Last
+	}
+	if s.Start != "" {
+		response.ExplicitStart = new(s.Start == lease.StartExplicit)
 	}
 	return response
 }
@@ -93,6 +98,11 @@ func (s Sequence) ToSequence() lease.Sequence {
 	out := lease.Sequence{Name: s.Name, Frozen: s.Frozen, Replayed: s.Replayed}
 	if s.Last != nil {
 		out.Last, out.Issued = *s.Last, true
+	}
+	if s.ExplicitStart != nil {
+		if out.Start = lease.StartAutomatic; *s.ExplicitStart {
+			out.Start = lease.StartExplicit
+		}
 	}
 	return out
 }

@@ -1,0 +1,26 @@
+package client
+
+import (
+	"context"
+
+	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/lease"
+)
+
+const recoveryPath = "/v1/cluster/recovery"
+
+// Recovery returns what a paused cluster knows toward [Client.FinishRecovery]. Any other cluster refuses. It requires
+// the admin permission, and a node of v0.6.0 or later.
+func (c *Client) Recovery(ctx context.Context) (lease.Recovery, error) {
+	req := get(recoveryPath)
+	req.patience = adminPatience
+	recovery, err := send(ctx, c, req, decode[wire.Recovery])
+	return lease.Recovery(recovery), err
+}
+
+// FinishRecovery makes a paused cluster continue above r.AtLeast. In one step, it ends all leases, sessions and waits,
+// moves the sequences without an explicit start above the floor, and freezes the others. It changes nothing if it has
+// already been done during this pause, with a floor at least as high.
+func (c *Client) FinishRecovery(ctx context.Context, r lease.FloorRequest) (lease.Floor, error) {
+	return c.postFloor(ctx, recoveryPath, r)
+}

@@ -1,0 +1,97 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"strings"
+
+	"github.com/highwater/highwater/fsm"
+	"github.com/highwater/highwater/lease"
+)
+
+// Finishing a recovery is a restore of nothing, with a floor that the operator chooses instead of the clocks.
+//
+// A second one would freeze the sequences that have been restarted since the first. A stored flag cannot prevent that,
+// because a restored disk would bring back the flag of an earlier recovery. So the restore's generation is derived from
+// the run IDs of the paused processes: it matches again only while those have kept the cluster from issuing anything.
+
+// pauseID identifies the processes that keep the cluster paused.
+type pauseID string
+
+func (p pauseID) generation(floor lease.Token) lease.Generation {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d", p, floor))
+	return lease.Generation(sum[:len(lease.Generation{})])
+}
+
+// GetRecovery returns what the cluster knows toward FinishRecovery. It refuses unless the cluster is paused.
+func (n *Node) GetRecovery(ctx context.Context) (lease.Recovery, error) {
+	recovery, _, err := n.readRecovery(ctx)
+	return recovery, err
+}
+
+// FinishRecovery makes a paused cluster continue above r.AtLeast and its last token. It ends all leases, sessions and
+// waits, moves the sequences without an explicit start above the floor, and freezes the others, in one log entry. It
+// changes nothing if it was already done during this pause, with a floor at least as high.
+func (n *Node) FinishRecovery(ctx context.Context, r lease.FloorRequest) (lease.Floor, error) {
+	if err := r.Check(); err != nil {
+		return lease.Floor{}, err
+	}
+	now, pause, err := n.readRecovery(ctx)
+	if err != nil {
+		return lease.Floor{}, err
+	}
+	if r.AtLeast > now.MaxFloor && !r.Force {
+		return lease.Floor{}, floorTooHigh("at_least", now.MaxFloor)
+	}
+	if floor := max(r.AtLeast, now.LastToken); !now.Finished || floor > now.LastToken {
+		restore := fsm.Restore{Chunks: 1, AtLeast: floor, Delay: autoFloorDelay, Generation: pause.generation(floor)}
+		rand.Read(restore.Restore[:])
+		for _, command := range []fsm.Command{fsm.Stage{Restore: restore.Restore}, restore} {
+			if _, err := n.write(ctx, command); err != nil {
+				return lease.Floor{}, err
+			}
+		}
+		n.logger.Info("finished a recovery", "floor", int64(floor))
+	}
+	return n.awaitGranting(ctx)
+}
+
+func (n *Node) readRecovery(ctx context.Context) (lease.Recovery, pauseID, error) {
+	if err := n.catchUp(ctx); err != nil {
+		return lease.Recovery{}, "", err
+	}
+	voters := n.members().Voters()
+	others := n.survey(voters)
+	var runs, unpaused []string
+	for _, m := range voters.Sorted() {
+		status, responds := others[m.ID]
+		switch {
+		case m.ID == n.cfg.NodeID && n.paused():
+			runs = append(runs, n.network.Run())
+		case status.Paused:
+			runs = append(runs, status.Run)
+		case responds || m.ID == n.cfg.NodeID:
+			unpaused = append(unpaused, m.ID+" is not paused")
+		default: // it could start without the setting at any time
+			unpaused = append(unpaused, m.ID+" does not respond")
+		}
+	}
+	if len(unpaused) > len(voters)/2 {
+		return lease.Recovery{}, "", refuse("the cluster is not paused: "+strings.Join(unpaused, ", "),
+			"restart every node with HIGHWATER_PAUSED=true; see Nodes are paused in docs/incidents.md")
+	}
+	pause, info, clocks := pauseID(strings.Join(runs, " ")), n.machine.Info(), n.clocksOf(voters, others)
+	recovery := lease.Recovery{
+		LastToken: info.LastToken, Leases: info.Leases, Finished: info.Position.Generation == pause.generation(info.Floor),
+	}
+	if clocks.err == nil {
+		recovery.AutoFloor = clocks.floor()
+	}
+	if followsClock(info) || clocks.err != nil {
+		_, recovery.ClockDoubt = clocks.protect(info)
+	}
+	recovery.MaxFloor = min(max(recovery.AutoFloor, info.LastToken)+lease.MaxRaise, lease.MaxToken-1)
+	return recovery, pause, nil
+}
