@@ -61,6 +61,8 @@ type cli struct {
 
 	Recover recoverCommand `cmd:"" group:"cluster" help:"Rebuild a cluster from one survivor or a backup after quorum loss (offline)."`
 
+	FinishRecovery finishRecovery `cmd:"" group:"cluster" help:"Make a paused cluster continue above every token and value that it may have issued."`
+
 	Key  key  `cmd:"" group:"security" help:"Generate API keys."`
 	Cert cert `cmd:"" group:"security" help:"Generate a CA and TLS certificates."`
 

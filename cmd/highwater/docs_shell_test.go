@@ -107,7 +107,7 @@ func (s *shell) succeed(command string) {
 
 // observes matches commands that change nothing. A reader is slower than the nodes, so a test repeats these until they
 // print what the page says.
-var observes = regexp.MustCompile(`^(highwater (node list|health)|cat \S+\.log)\b`)
+var observes = regexp.MustCompile(`^(highwater node list|cat \S+\.log)\b`)
 
 // follow runs the console blocks directly under the given headings of a page, or all its blocks if headings is nil, and
 // compares what they print. prepare, if set, can change each command and act before it.

@@ -24,24 +24,25 @@ import (
 
 const incidentsPage = "docs/incidents.md"
 
-// Parts of the scripts in incidents.
+// Parts of the scripts in incidents. Each fault strikes a cluster that works, and leaves in TOKEN a lease from before.
 const (
 	smallTokens = "echo HIGHWATER_TOKEN_FLOOR=0 | tee -a n?/etc/highwater.env\n"
 	working     = "start 1 2 3; await healthy 3; use; start_application\n"
-	lostQuorum  = working + "stop 1 2; rm -r n1/data n2/data"
-	lostFiles   = working + `rm -r n?/data/*
-		await '[ $(highwater node list | grep -c "files have disappeared") = 3 ]'`
+	lostQuorum  = "stop 1 2; rm -r n1/data n2/data\n"
+	lostFiles   = `rm -r n?/data/*
+		await '[ $(highwater node list | grep -c "files have disappeared") = 3 ]'
+		`
 	// splitBrain makes n1 form a cluster alone and serve, while the others are down.
-	splitBrain = working + `stop 1 2 3; rm -r n1/data
+	splitBrain = `stop 1 2 3; rm -r n1/data
 		sed -i 's/,n2=.*//' n1/etc/highwater.env; start 1; served
 		TOKEN=$(highwater acquire invoices/B-1042 --holder worker-B --ttl 1h)
 		start 2 3
-		await "grep 'split brain' n1/journal"
+		await "grep 'split brain.*token-floor' n1/journal"
+		FLOOR=$(grep -oE 'token-floor [0-9]+' n1/journal | tail -n 1 | tr -dc 0-9)
 		await highwater health --endpoints https://10.0.0.2:8400
 		`
 	// restoredMajority stops all nodes, and takes n1 and n2 back to before the lease.
-	restoredMajority = `start 1 2 3; await healthy 3; highwater sequence start invoice-numbers 1000; start_application
-		highwater acquire restored --ttl 1h
+	restoredMajority = `highwater release invoices/B-1042 --token $TOKEN; highwater acquire restored --ttl 1h
 		stop 1 2 3; for n in 1 2 3; do cp -a n$n/data n$n/copy; done; start 1 2 3; await healthy 3
 		TOKEN=$(highwater acquire invoices/B-1042 --ttl 1h); served
 		stop 1 2 3; for n in 1 2; do rm -r n$n/data; mv n$n/copy n$n/data; done
@@ -52,9 +53,11 @@ const (
 		await "highwater node list | grep 'state differs'"
 		`
 	// tokensIncrease checks that the lease from before the incident has ended, and that its token is not issued again.
-	tokensIncrease = `[ "$(highwater acquire invoices/B-1042)" -gt "$TOKEN" ]` + "\n"
-	recovered      = tokensIncrease + `[[ $(highwater next invoice-numbers) = 2???? ]]` + "\n"
-	staysSmall     = recovered + `[ "$(highwater acquire restored)" -lt 1000000 ]`
+	tokensIncrease = `NEXT=$(highwater acquire invoices/B-1042 --ttl 1h); [ "$NEXT" -gt "$TOKEN" ]` + "\n"
+	recovered      = tokensIncrease + `VALUE=$(($(highwater next invoice-numbers) - $(cat start)))
+		[ $VALUE -ge 0 -a $VALUE -lt 1000 ]
+		`
+	staysSmall = recovered + `[ "$(highwater acquire restored)" -lt 1000000 -a "$(highwater next order-ids)" -lt 1000000 ]`
 	// leaseSurvives checks that the holder from before the incident can still renew.
 	leaseSurvives = `await healthy 3; highwater renew invoices/B-1042 --token "$TOKEN"` + "\n"
 )
@@ -63,36 +66,42 @@ const (
 const (
 	thenFinish      = " > Finish a recovery > Resume"
 	thenJoin        = thenFinish + " > Join the other nodes"
-	restoredVolumes = "Volumes or machines were restored from snapshots"
-	restoredLarge   = restoredVolumes + " > With 15-digit tokens"
-	restoredSmall   = restoredVolumes + " > With small tokens" + thenFinish
+	recoverQuorum   = "Recover from a lost quorum" + thenJoin
+	rebuildBackup   = "Rebuild a lost cluster > With a backup" + thenJoin
+	rebuildEmpty    = "Rebuild a lost cluster > Without a backup" + thenFinish
+	restoredVolumes = "Volumes or machines were restored from snapshots" + thenFinish
+	keepOldCluster  = "Split brain > Keep the old cluster" + thenFinish
 )
 
-// incidents says how to cause each incident, which sections resolve it, and what must be true afterwards.
-var incidents = []struct{ name, headings, cause, check string }{
+// incident says how to cause an incident, which sections resolve it, and what must be true afterwards.
+type incident struct{ name, headings, cause, check string }
+
+var incidents = []incident{
 	{"no leader", "No leader", working + "stop 2 3", leaseSurvives},
-	{"lost quorum", "Recover from a lost quorum" + thenJoin, lostQuorum,
-		recovered + `[ "$(highwater next order-ids)" -gt $((T + 100000)) ]`},
-	{"rebuild", "Rebuild a lost cluster > With a backup" + thenJoin, lostFiles, recovered},
-	{"no backup", "Rebuild a lost cluster > Without a backup" + thenFinish, smallTokens + lostFiles, staysSmall},
-	{"restored volumes", restoredLarge + thenFinish, restoredAll, recovered},
-	{"restored and resumed too early", restoredLarge + " > Resume",
-		restoredAll + "served() { two_more token && two_more order-ids; }",
-		tokensIncrease + `highwater sequence list | grep 'invoice-numbers .* true'`},
-	{"restored small tokens far above the marks", restoredSmall,
-		"echo HIGHWATER_TOKEN_FLOOR=500000 | tee -a n?/etc/highwater.env\n" + restoredAll + "MARK=1", staysSmall},
-	{"restored with one node not paused", restoredSmall,
-		smallTokens + restoredAll + `rm n1/highwater
+	{"lost quorum", recoverQuorum, working + lostQuorum, recovered + `[ "$(highwater next order-ids)" -gt "$TOKEN" ]`},
+	{"rebuild", rebuildBackup, working + lostFiles, recovered},
+	{"no backup", rebuildEmpty, smallTokens + working + lostFiles, staysSmall},
+	{"restored volumes", restoredVolumes, working + restoredAll, recovered},
+	{"restored and a sequence forgotten", restoredVolumes + " > A sequence is frozen",
+		smallTokens + working + restoredAll + "FORGET=1", staysSmall},
+	{"restored small tokens far above the marks", restoredVolumes,
+		"echo HIGHWATER_TOKEN_FLOOR=500000 | tee -a n?/etc/highwater.env\n" + working + restoredAll + "MARK=1", staysSmall},
+	{"restored with one node not paused", restoredVolumes,
+		smallTokens + working + restoredAll + `rm n1/highwater
 		printf '#!/bin/sh\nHIGHWATER_PAUSED=false exec highwater "$@"' > n1/highwater; chmod +x n1/highwater`,
 		staysSmall},
+	{"restored beside released nodes", restoredVolumes,
+		smallTokens + `for n in 2 3; do ln -sf "$RELEASED" n$n/highwater; done` + "\n" + working + restoredAll, staysSmall},
 	{"late node", "One node has diverged" + thenFinish,
-		restoredMajority + "HIGHWATER_PAUSED=true start 1 2; await highwater floor --at-least 1; start 3", recovered},
-	{"old cluster", "Split brain > Keep the old cluster" + thenFinish, splitBrain, recovered},
-	{"new cluster", "Split brain > Keep the new cluster" + thenFinish,
-		splitBrain + `unused_value() { echo $(($(highwater sequence list invoice | tr -dc 0-9) + 1)); }`, tokensIncrease},
+		smallTokens + working + restoredMajority + "HIGHWATER_PAUSED=true start 1 2; await highwater floor --at-least 1; start 3",
+		staysSmall},
+	{"old cluster", keepOldCluster, working + splitBrain, recovered},
+	{"new cluster", "Split brain > Keep the new cluster" + thenFinish, working + splitBrain +
+		`unused_value() { echo $(($(highwater sequence list invoice | tr -dc 0-9) + 1)) | tee start; }`, recovered},
 	{"states differ", "Nodes say that their states differ > One node has diverged" + thenFinish, statesDiffer, recovered},
-	{"no majority", "No majority can decide > Recover from a lost quorum" + thenJoin,
-		statesDiffer + "export HIGHWATER_LOG_STORE=bolt", recovered + `[ "$LAST" -ge "$TOKEN" ]`},
+	{"no majority", recoverQuorum, statesDiffer + `export HIGHWATER_LOG_STORE=bolt
+		LAST=$(highwater status | grep -oE 'last token (is )?[0-9]+' | tr -dc '0-9\n' | sort -n | tail -n 1)`,
+		recovered + `[ "$LAST" -ge "$TOKEN" ]`},
 	{"same level", "If no node reports a higher level",
 		`for n in 1 2 3; do ln -sf "$RELEASED" n$n/highwater; done
 		` + working + `stop 3; ln -sf "$(command -v highwater)" n3/highwater; start 3; await healthy 3`,
@@ -109,39 +118,91 @@ var incidents = []struct{ name, headings, cause, check string }{
 		`[ "$(highwater acquire invoices/B-1042)" -gt $((TOKEN + 100000)) ]`},
 }
 
+// readerFunctions look up what a reader copies from the application's data or from a command's output.
+const readerFunctions = `
+unused_value() { echo $(($(awk '$1 == "invoice-numbers" {print $2}' issued | sort -n | tail -n 1) + 100)) | tee start; }
+diverged_token() { await "highwater node list | grep -oE 'its last token is [0-9]+'"; tail -n 1 awaited | tr -dc 0-9; }
+backup_token() { highwater snapshot inspect rollback | sed -nE 's/^last token ([0-9]+).*/\1/p'; }
+sequences() { [ -n "$FORGET" ] || echo --sequence invoice-numbers=$(unused_value); }
+`
+
 // asReader changes a command as a reader would, who copies numbers, confirms, and is slower than the application.
 func asReader(_, command string) string {
 	for _, change := range [][2]string{
 		{`--token \d+`, "--token $$TOKEN"},
 		{`--to \d+`, "--to $$((TOKEN + 1))"},
-		{`snapshot restore`, "$0 --yes"},
+		{`^highwater node list$`, "DIVERGED=$$(diverged_token); $0"},
+		{`--at-least \d+`, "--at-least $$DIVERGED"},
+		{`(restore current --token-floor) \d+`, "$1 $$FLOOR"},
+		{`(--other-cluster --token-floor) \d+`, "$1 $$(($$(backup_token) + 1))"},
+		{`snapshot restore|finish-recovery`, "$0 --yes"},
 		{`highwater recover`, "$0 $${LAST:+--token-floor $$((LAST + 1))}"},
+		{`--sequence \S+`, "$$(sequences)"},
 		{`(sequence start \S+) 20000`, `$1 $$(unused_value)`},
-		{`^.*(snapshot restore|floor --at-least|sequence (start|delete))`, "retried; $0"},
+		{`^.*(snapshot restore|floor --at-least|sequence start|finish-recovery|highwater resume)`, "retried; $0"},
 	} {
 		command = regexp.MustCompile(change[0]).ReplaceAllString(command, change[1])
 	}
 	return command
 }
 
-// This test causes each incident in a new cluster, and follows the page while an application keeps retrying.
+// resolve causes each incident in turn in one cluster, and follows the page while an application keeps retrying.
+func resolve(t *testing.T, released string, incidents ...incident) {
+	sh := newMachines(t, "RELEASED="+released)
+	sh.must(`ln -s "$RELEASED" highwater.old; highwater fence install file:invoices` + readerFunctions)
+	sh.follow(incidentsPage, []string{"Incidents"}, nil)
+	for _, incident := range incidents {
+		t.Log("incident:", incident.name)
+		sh.must(incident.cause + "\nhighwater fence raise file:invoices --to ${MARK:-$TOKEN}")
+		for heading := range strings.SplitSeq(incident.headings, " > ") {
+			sh.follow(incidentsPage, []string{heading}, asReader)
+		}
+		sh.must("served\n" + incident.check + "\nTOKEN=$NEXT")
+		sh.checkNothingRepeats()
+	}
+}
+
 func TestRunbookIncidentsAreResolved(t *testing.T) {
 	t.Parallel()
 	released := testbin.ReleasedAt(t, testbin.Releases[len(testbin.Releases)-1])
 	for _, incident := range incidents {
 		t.Run(incident.name, func(t *testing.T) {
 			t.Parallel()
-			sh := newMachines(t, "RELEASED="+released)
-			sh.must(`ln -s "$RELEASED" highwater.old; highwater fence install file:invoices
-				unused_value() { echo 20000; }`)
-			sh.follow(incidentsPage, []string{"Incidents"}, nil)
-			sh.must(incident.cause + "\nhighwater fence raise file:invoices --to ${MARK:-$TOKEN}")
-			for heading := range strings.SplitSeq(incident.headings, " > ") {
-				sh.follow(incidentsPage, []string{heading}, asReader)
-			}
-			sh.must("served\n" + incident.check)
-			sh.checkNothingRepeats()
+			resolve(t, released, incident)
 		})
+	}
+}
+
+// Each runbook finds the settings and directories that the earlier ones have left.
+func TestRunbooksWorkOneAfterAnother(t *testing.T) {
+	t.Parallel()
+	released := testbin.ReleasedAt(t, testbin.Releases[len(testbin.Releases)-1])
+	const settled = "await healthy 3\n"
+	quorum := incident{"lost quorum", recoverQuorum, settled + lostQuorum, recovered}
+	restored := incident{"restored volumes", restoredVolumes, settled + restoredAll, recovered}
+	backup := incident{"rebuild", rebuildBackup, settled + lostFiles, recovered}
+	empty := incident{"no backup", rebuildEmpty, settled + lostFiles, recovered}
+	split := incident{"old cluster", keepOldCluster, settled + splitBrain, recovered}
+	rollback := incident{"higher level", "If the level is higher", settled, recovered}
+	for name, series := range map[string][]incident{
+		"rebuilds": {backup, backup, backup, empty, restored, split},
+		"quorums":  {quorum, restored, quorum, rollback},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			series[0].cause = working + series[0].cause
+			resolve(t, released, series...)
+		})
+	}
+}
+
+func TestRunbooksHaveNoPipelines(t *testing.T) {
+	for _, b := range readBlocks(t, incidentsPage) {
+		for _, command := range b.commands {
+			if strings.Contains(strings.ReplaceAll(command, "||", ""), "|") {
+				t.Errorf("%q has a pipeline, in which one omission goes unnoticed: %s", b.heading, command)
+			}
+		}
 	}
 }
 
@@ -154,7 +215,7 @@ func TestRunbookRestoreBesideAReleasedNodeKeepsItsLeases(t *testing.T) {
 			t.Parallel()
 			sh := newMachines(t, "RELEASED="+released)
 			sh.follow(incidentsPage, []string{"Incidents"}, nil)
-			sh.must(`ln -sf "$RELEASED" ` + old + "/highwater\n" + restoredMajority + `start 1 2; await healthy 2
+			sh.must(`ln -sf "$RELEASED" ` + old + "/highwater\n" + working + restoredMajority + `start 1 2; await healthy 2
 				AFTER=$(highwater acquire invoices/B-1042 --ttl 1h); start 3
 				await "grep 'logs contradict\|has diverged\|contradicts committed' n?/journal"
 				stop 1 2; start 1 2

@@ -123,6 +123,7 @@ type authority struct {
 // httpapi looks for these interfaces at run time, so a mismatch would otherwise compile.
 var (
 	_ httpapi.SequenceDeleter = authority{}
+	_ httpapi.Recoverer       = authority{}
 	_ httpapi.Resumer         = authority{}
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-const seeFinish = "Next, see Finish a recovery in docs/incidents.md."
+const seeFinish = "Once it runs, use highwater finish-recovery; see Finish a recovery in docs/incidents.md."
 
 type recoverCommand struct {
 	printFlags

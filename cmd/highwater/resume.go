@@ -18,9 +18,8 @@ type resume struct{ clientFlags }
 // Run resumes every endpoint that responds, and fails if any does not.
 func (r *resume) Run(ctx context.Context, out *streams) error {
 	views := r.askAll(ctx)
-	if len(endpointsByCluster(views)) > 1 {
-		return hint.With(errors.New("--endpoints: must belong to one cluster; nothing was resumed"),
-			"run highwater status, and see Split brain in docs/incidents.md")
+	if err := checkOneCluster(views, "nothing was resumed"); err != nil {
+		return err
 	}
 	done, paused := []wire.Resumed{}, pausedMembers(views)
 	var failures []error
@@ -36,7 +35,11 @@ func (r *resume) Run(ctx context.Context, out *streams) error {
 	if len(done) == 0 {
 		return errors.Join(failures...)
 	}
-	err := out.print(map[string][]wire.Resumed{"nodes": done}, func(w io.Writer) {
+	frozen := r.findFrozen(ctx, views)
+	err := out.print(struct {
+		Nodes []wire.Resumed `json:"nodes"`
+		frozenSequences
+	}{done, frozen}, func(w io.Writer) {
 		for _, node := range done {
 			if node.WasPaused {
 				fmt.Fprintln(w, "resumed", node.Node)
@@ -44,12 +47,22 @@ func (r *resume) Run(ctx context.Context, out *streams) error {
 				fmt.Fprintln(w, node.Node, "was not paused")
 			}
 		}
+		frozen.print(w)
 	})
 	if len(paused) > 0 {
 		out.note("warning: still paused: %s\nhint: list each node's own URL in --endpoints",
 			strings.Join(slices.Sorted(maps.Keys(paused)), ", "))
 	}
 	return errors.Join(append(failures, err)...)
+}
+
+// checkOneCluster refuses endpoints that belong to several clusters. outcome says what was therefore not done.
+func checkOneCluster(views []view, outcome string) error {
+	if len(endpointsByCluster(views)) <= 1 {
+		return nil
+	}
+	return hint.With(errors.New("--endpoints: must belong to one cluster; "+outcome),
+		"run highwater status, and see Split brain in docs/incidents.md")
 }
 
 func (r *resume) resumeAt(ctx context.Context, endpoint string) (wire.Resumed, error) {

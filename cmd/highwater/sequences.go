@@ -39,7 +39,7 @@ func (n *next) Run(ctx context.Context, c *client.Client, out *streams) error {
 }
 
 type sequence struct {
-	List   sequenceList   `cmd:"" help:"List sequences and their last values."`
+	List   sequenceList   `cmd:"" help:"List sequences, their last values, and whether they had an explicit start."`
 	Start  sequenceStart  `cmd:"" help:"Set the next value of a new or frozen sequence."`
 	Delete sequenceDelete `cmd:"" help:"Delete a sequence. If its name is used again, no value repeats."`
 }
@@ -110,13 +110,13 @@ func (l *sequenceList) Run(ctx context.Context, c *client.Client, out *streams) 
 	}
 	return out.print(wire.FromSequences(sequences, ""), func(w io.Writer) {
 		table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(table, "SEQUENCE\tLAST\tFROZEN")
+		fmt.Fprintln(table, "SEQUENCE\tLAST\tSTART\tFROZEN") // the runbooks of v0.5.0 read the first and last columns
 		for _, s := range sequences {
 			last := "-"
 			if s.Issued {
 				last = s.Last.String()
 			}
-			fmt.Fprintf(table, "%s\t%s\t%v\n", s.Name, last, s.Frozen)
+			fmt.Fprintf(table, "%s\t%s\t%s\t%v\n", s.Name, last, cmp.Or(s.Start, "unknown"), s.Frozen)
 		}
 		table.Flush()
 	})

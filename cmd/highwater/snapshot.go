@@ -153,10 +153,3 @@ func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *stream
 		printFrozen(w, done.Frozen)
 	})
 }
-
-func printFrozen(w io.Writer, sequences []string) {
-	for _, name := range sequences {
-		fmt.Fprintf(w, "frozen: %s; restart it above every value it may have issued: highwater sequence start %s N\n",
-			name, "'"+strings.ReplaceAll(name, "'", `'\''`)+"'")
-	}
-}

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
@@ -33,11 +32,16 @@ type view struct {
 // Run prints the endpoints' views in the order of the flag.
 func (s *status) Run(ctx context.Context, out *streams) error {
 	views := s.askAll(ctx)
-	if err := out.print(map[string][]view{"views": views}, func(w io.Writer) {
+	frozen := s.findFrozen(ctx, views)
+	if err := out.print(struct {
+		Views []view `json:"views"`
+		frozenSequences
+	}{views, frozen}, func(w io.Writer) {
 		for _, v := range views {
 			v.print(w)
 		}
 		printClusterWarnings(w, views)
+		frozen.print(w)
 	}); err != nil {
 		return err
 	}
@@ -122,16 +126,4 @@ func printClusterWarnings(w io.Writer, views []view) {
 			warned[v.Cluster.ClusterID] = printClusterWarning(w, v.Cluster.Nodes)
 		}
 	}
-}
-
-type health struct{ clientFlags }
-
-// Run asks only the first endpoint, so that one container's health check does not depend on another.
-func (h *health) Run(ctx context.Context, c *client.Client, out *streams) error {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	if err := c.Ready(ctx); err != nil {
-		return err
-	}
-	return out.print(map[string]bool{"ready": true}, func(w io.Writer) { fmt.Fprintln(w, "ready") })
 }

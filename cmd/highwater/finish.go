@@ -1,0 +1,162 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/guards"
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/lease"
+)
+
+type finishRecovery struct {
+	clientFlags
+	Guard    []guards.Target `sep:"none" placeholder:"TARGET" help:"Continue above the marks of this guard. Repeat it for each guard."`
+	Sequence []startArg      `sep:"none" env:"-" placeholder:"NAME=START" help:"Issue no value of this sequence below START. Repeatable."`
+	DryRun   bool            `help:"Show the plan, and change nothing."`
+	Yes      bool            `help:"Do not ask for confirmation."`
+}
+
+// Help is shown by kong.
+func (*finishRecovery) Help() string {
+	return `Raises the floor above the cluster's last token and the guards' marks, and ends all leases and sessions.
+Sequences without an explicit start continue above the floor. The others are frozen, unless --sequence gives their
+next value: choose one above the highest value in your own data. Small tokens stay small.
+
+The cluster must be paused. It is safe to interrupt the command and to repeat it. Afterwards, run highwater resume.
+TARGET is ` + targetForms + `.
+
+  highwater finish-recovery --guard postgres://admin@db/shop --sequence invoice-numbers=20000`
+}
+
+// startArg is a value of --sequence.
+type startArg struct {
+	name  string
+	start lease.Token
+}
+
+// UnmarshalText is called by kong. It splits at the last equals sign, because a name can contain one.
+func (s *startArg) UnmarshalText(text []byte) error {
+	at := strings.LastIndex(string(text), "=")
+	if at < 0 {
+		return fmt.Errorf("must be NAME=START, such as invoice-numbers=20000, not %q", text)
+	}
+	s.name = string(text[:at])
+	if err := (*tokenArg)(&s.start).UnmarshalText(text[at+1:]); err != nil {
+		return fmt.Errorf("START %w", err)
+	}
+	return nil
+}
+
+// Validate is called by kong.
+func (f *finishRecovery) Validate() error {
+	for i, s := range f.Sequence {
+		if err := lease.CheckName("--sequence", s.name); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(f.Sequence[:i], func(earlier startArg) bool { return earlier.name == s.name }) {
+			return lease.BadRequest("--sequence", "must name %q only once", s.name)
+		}
+	}
+	return nil
+}
+
+// Run reads everything before it changes anything, so that a guard that is down or a wrong start leaves no trace.
+func (f *finishRecovery) Run(ctx context.Context, c *client.Client, out *streams) error {
+	facts, err := f.gather(ctx, c)
+	if err != nil {
+		return err
+	}
+	plan, err := facts.plan(f.Sequence)
+	if err != nil {
+		return err
+	}
+	plan.DryRun = f.DryRun
+	if !out.JSON || f.DryRun {
+		if err := out.print(plan, plan.print); err != nil {
+			return err
+		}
+	}
+	warnOfGrowth(out, "this floor", tokensAndSequences, plan.LastToken, plan.Floor)
+	if f.DryRun {
+		out.note("Nothing was changed.")
+		return nil
+	}
+	if err := f.confirm(ctx, out, plan); err != nil {
+		return err
+	}
+	if err := plan.carryOut(ctx, c); err != nil {
+		return hint.With(err, "the recovery is not finished, so do not resume; it is safe to run this command again")
+	}
+	return out.print(plan, plan.printResult)
+}
+
+func (f *finishRecovery) gather(ctx context.Context, c *client.Client) (facts recoveryFacts, err error) {
+	if err := checkOneCluster(f.askAll(ctx), "nothing was changed"); err != nil {
+		return facts, err
+	}
+	if facts.Recovery, err = c.Recovery(ctx); errors.Is(err, &lease.Error{Code: lease.CodeNotFound}) {
+		return facts, hint.With(errors.New("--endpoints: the node is older than v0.6.0, and cannot finish a recovery"),
+			"name only upgraded nodes in --endpoints (one is enough), or follow Finish a recovery in that release's manual")
+	} else if err != nil {
+		return facts, err
+	}
+	if facts.sequences, err = collect(c.Sequences(ctx, "")); err != nil {
+		return facts, err
+	}
+	for _, target := range f.Guard {
+		mark, err := target.Floor(ctx)
+		if err != nil {
+			return facts, hint.With(fmt.Errorf("--guard %s: %s; nothing was changed", target, explain(err)),
+				"%s", target.Complete(hint.Of(err)))
+		}
+		facts.guards = append(facts.guards, guardMark{target.String(), mark})
+	}
+	return facts, nil
+}
+
+func (f *finishRecovery) confirm(ctx context.Context, out *streams, plan *recoveryPlan) error {
+	switch {
+	case f.Yes || !plan.changesAnything():
+		return nil
+	case !isTerminal(os.Stdin) || out.JSON:
+		return lease.BadRequest("--yes", "is required without a terminal or with --json; --dry-run shows the plan")
+	case !agrees(ctx, out.Err, "Carry out this plan?"):
+		return errors.New("nothing was changed")
+	}
+	return nil
+}
+
+// carryOut can stop at any point: its first step is atomic, and leaves each sequence that needs a start frozen.
+func (p *recoveryPlan) carryOut(ctx context.Context, c *client.Client) error {
+	if p.RaisesFloor {
+		now, err := c.FinishRecovery(ctx, lease.FloorRequest{AtLeast: p.Floor})
+		if err != nil {
+			return err
+		}
+		p.Floor = now.Floor
+	}
+	for _, s := range p.Sequences {
+		if s.Action != actionStart && s.Action != actionCreate {
+			continue
+		}
+		start := lease.StartRequest{Name: s.Name, Start: s.Start}
+		_, err := c.StartSequence(ctx, start)
+		if errors.Is(err, &lease.Error{Code: lease.CodeSequenceExists}) { // an earlier run has started it
+			if err = c.DeleteSequence(ctx, lease.DeleteSequenceRequest{Name: s.Name}); err == nil {
+				_, err = c.StartSequence(ctx, start)
+			}
+		}
+		if bad, ok := errors.AsType[*lease.Error](err); ok && bad.Code == lease.CodeBadRequest {
+			return lease.BadRequest("--sequence", "the start of %q %s", s.Name, bad.Detail)
+		} else if err != nil {
+			return fmt.Errorf("--sequence %s=%d: %w", s.Name, s.Start, err)
+		}
+	}
+	return nil
+}

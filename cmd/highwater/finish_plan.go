@@ -1,0 +1,160 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/lease"
+)
+
+// recoveryMargin is added to the highest known number, for those that were issued but reached no guard.
+const recoveryMargin = 100_000
+
+// recoveryFacts is what finish-recovery has read.
+type recoveryFacts struct {
+	lease.Recovery
+	guards    []guardMark
+	sequences []lease.Sequence
+}
+
+type guardMark struct {
+	Target string      `json:"target"`
+	Mark   lease.Token `json:"highest_mark"`
+}
+
+// recoveryPlan is what finish-recovery does, and its JSON output.
+type recoveryPlan struct {
+	DryRun    bool        `json:"dry_run"`
+	LastToken lease.Token `json:"last_token"` // before the command
+	Guards    []guardMark `json:"guards"`
+	// RaisesFloor is false if an earlier run has done that. The same step ends the leases and freezes sequences.
+	RaisesFloor bool           `json:"raises_floor"`
+	Floor       lease.Token    `json:"floor"`
+	FloorReason string         `json:"floor_reason,omitzero"`
+	LeasesEnded int            `json:"leases_ended"`
+	Sequences   []sequencePlan `json:"sequences"`
+	NeedStart   []string       `json:"need_start"`
+	CannotKnow  []string       `json:"cannot_know"`
+}
+
+type sequencePlan struct {
+	Name   string         `json:"name"`
+	Action sequenceAction `json:"action"`
+	Last   lease.Token    `json:"last,omitzero"`  // as far as the cluster remembers
+	Start  lease.Token    `json:"start,omitzero"` // from --sequence
+}
+
+type sequenceAction string
+
+const (
+	actionFollow sequenceAction = "above-floor" // it has no explicit start
+	actionFreeze sequenceAction = "freeze"
+	actionStart  sequenceAction = "start"
+	actionCreate sequenceAction = "create" // the cluster does not know it
+	actionKeep   sequenceAction = "keep"   // it has been started since an earlier run
+)
+
+func (p *recoveryPlan) changesAnything() bool {
+	return p.RaisesFloor || slices.ContainsFunc(p.Sequences, func(s sequencePlan) bool {
+		return s.Action == actionStart || s.Action == actionCreate
+	})
+}
+
+func (f recoveryFacts) plan(given []startArg) (*recoveryPlan, error) {
+	starts := map[string]lease.Token{}
+	for _, s := range given {
+		starts[s.name] = s.start
+	}
+	p := &recoveryPlan{LastToken: f.LastToken, Guards: f.guards}
+	p.Floor, p.FloorReason = f.floor(starts)
+	if p.Floor > f.MaxFloor {
+		return nil, hint.With(fmt.Errorf("the floor would be %d (%s), which is far above the cluster's tokens and clocks",
+			p.Floor, p.FloorReason), "a floor can never be lowered, so check that number; to repair a mark, see "+
+			"docs/guards/recovery.md; if it is correct, first run highwater floor --at-least %d --force", p.Floor)
+	}
+	if p.RaisesFloor = !f.Finished || p.Floor > f.LastToken; p.RaisesFloor {
+		p.LeasesEnded = f.Leases
+	}
+	for _, q := range f.sequences {
+		s := sequencePlan{Name: q.Name, Last: q.Last, Start: starts[q.Name]}
+		delete(starts, q.Name)
+		restarted := !p.RaisesFloor && !q.Frozen
+		switch {
+		case q.Start == "":
+			return nil, hint.With(fmt.Errorf("--endpoints: a node does not report how %q was started", q.Name),
+				"name only nodes of v0.6.0 or later, and run the command again")
+		case q.Start == lease.StartAutomatic:
+			s.Action = actionFollow
+		case restarted && (s.Start == 0 || q.Issued && s.Start == q.Last+1):
+			s.Action = actionKeep
+		case s.Start == 0:
+			s.Action, p.NeedStart = actionFreeze, append(p.NeedStart, q.Name)
+		case s.Start <= q.Last:
+			return nil, lease.BadRequest("--sequence", "the start of %q must be above %d, which may have been issued",
+				q.Name, q.Last)
+		default:
+			s.Action = actionStart
+		}
+		p.Sequences = append(p.Sequences, s)
+	}
+	for _, s := range given {
+		if starts[s.name] != 0 {
+			p.Sequences = append(p.Sequences, sequencePlan{Name: s.name, Action: actionCreate, Start: s.start})
+		}
+	}
+	p.CannotKnow = f.unknowns(p.Floor)
+	return p, nil
+}
+
+// floor returns the floor that the cluster needs, and what decides it. Once a recovery is finished, the cluster's own
+// numbers have their margin, so only a guard or a start can raise the floor again.
+func (f recoveryFacts) floor(starts map[string]lease.Token) (floor lease.Token, reason string) {
+	floor = f.LastToken
+	atLeast := func(n lease.Token, format string, args ...any) {
+		if n > floor {
+			floor, reason = n, fmt.Sprintf(format, args...)
+		}
+	}
+	if !f.Finished {
+		atLeast(f.LastToken+recoveryMargin, "the cluster's last token plus %d", recoveryMargin)
+	}
+	for _, g := range f.guards {
+		atLeast(g.Mark+recoveryMargin, "the highest mark of %s plus %d", g.Target, recoveryMargin)
+	}
+	for _, q := range f.sequences {
+		if q.Start != lease.StartAutomatic {
+			continue
+		}
+		if !f.Finished { // a sequence can be far ahead of the tokens
+			atLeast(q.Last+recoveryMargin, "the last value of %s plus %d", q.Name, recoveryMargin)
+		}
+		atLeast(starts[q.Name]-1, "just below the start given for %s", q.Name)
+	}
+	if floor >= largeToken && (!f.Finished || floor > f.LastToken) {
+		atLeast(f.AutoFloor, "the automatic floor, which follows the clocks")
+	}
+	return floor, reason
+}
+
+// unknowns lists what the operator must check, because neither the cluster nor a guard records it.
+func (f recoveryFacts) unknowns(floor lease.Token) []string {
+	unknown := []string{"Whether a sequence was given an explicit start after the recovered data was written. " +
+		"Compare the sequences with your applications, and add --sequence for any that is missing or not shown as explicit."}
+	if f.ClockDoubt != "" && floor >= largeToken {
+		unknown = append(unknown, "Whether the clocks are correct: "+f.ClockDoubt+".")
+	}
+	if floor < largeToken || f.ClockDoubt != "" {
+		unknown = append(unknown, fmt.Sprintf("Whether any token, or any value of an automatic sequence, was above %d. "+
+			"If your data has one, run highwater floor --at-least with that number, and then this command again.", floor))
+	}
+	if len(f.guards) == 0 {
+		unknown = append(unknown, "Which tokens your guards have seen, because no --guard was given.")
+	}
+	for _, g := range f.guards {
+		if g.Mark == 0 {
+			unknown = append(unknown, "Whether "+g.Target+" is the right guard and has kept its marks, because it has none.")
+		}
+	}
+	return append(unknown, "Whether earlier holders have stopped. Only a guard rejects their writes.")
+}

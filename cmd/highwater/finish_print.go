@@ -1,0 +1,60 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"text/tabwriter"
+)
+
+func (p *recoveryPlan) print(w io.Writer) {
+	fmt.Fprintf(w, "The cluster is paused, and its last token is %d.\n", p.LastToken)
+	for _, g := range p.Guards {
+		fmt.Fprintf(w, "The highest mark of %s is %d.\n", g.Target, g.Mark)
+	}
+	fmt.Fprintln(w, "\nPlan:")
+	if p.RaisesFloor {
+		fmt.Fprintf(w, "- Raise the floor to %d: %s.\n", p.Floor, p.FloorReason)
+		fmt.Fprintf(w, "- End all leases, sessions and waits. Resources held now: %d.\n", p.LeasesEnded)
+	} else {
+		fmt.Fprintf(w, "- Keep the floor at %d. An earlier run has raised it, and has ended all leases.\n", p.Floor)
+	}
+	if len(p.Sequences) == 0 {
+		fmt.Fprintln(w, "- Change no sequence, because the cluster knows none.")
+	} else {
+		fmt.Fprintln(w, "- Continue the sequences as follows:")
+		table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+		fmt.Fprintln(table, "\tSEQUENCE\tLAST\tSTART\tACTION")
+		for _, s := range p.Sequences {
+			fmt.Fprintf(table, "\t%s\t%s\n", s.Name, s.cells())
+		}
+		table.Flush()
+	}
+	fmt.Fprintln(w, "\nThis command cannot know:")
+	for _, unknown := range p.CannotKnow {
+		fmt.Fprintln(w, "-", unknown)
+	}
+}
+
+func (s sequencePlan) cells() string {
+	last := "-"
+	if s.Last != 0 {
+		last = s.Last.String()
+	}
+	switch s.Action {
+	case actionFollow:
+		return last + "\tautomatic\tcontinue above the floor"
+	case actionFreeze:
+		return last + "\texplicit\tfreeze, because it needs a start"
+	case actionKeep:
+		return last + "\texplicit\tnone, because it has been restarted"
+	case actionCreate:
+		return fmt.Sprintf("-\tunknown\tcreate with the explicit start %d; check the name", s.Start)
+	}
+	return fmt.Sprintf("%s\texplicit\trestart at %d", last, s.Start)
+}
+
+func (p *recoveryPlan) printResult(w io.Writer) {
+	fmt.Fprintf(w, "\nDone. Tokens continue above %d.\n", p.Floor)
+	printFrozen(w, p.NeedStart)
+	fmt.Fprintln(w, "Next, remove HIGHWATER_PAUSED from every node's settings, and run highwater resume.")
+}

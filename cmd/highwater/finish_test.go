@@ -1,0 +1,137 @@
+package main
+
+import (
+	"encoding/json"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/lease"
+)
+
+func TestFinishRecoveryRefusesBeforeItChangesAnything(t *testing.T) {
+	t.Parallel()
+	n := newNodes(t)
+	at, guard := n.startAlone(t, 0), "file:"+filepath.Join(n.dir, "guard")
+	n.must(t, exitDone, "", "sequence", "start", "s", "1000", at)
+	n.must(t, exitDone, "1000", "next", "s", at)
+	n.must(t, exitDone, "1", "acquire", "a", "--ttl=1h", at)
+	n.must(t, exitFailed, "the cluster is not paused: n1 is not paused", "finish-recovery", "--yes", at)
+
+	n.kill(t, 0)
+	n.startAlone(t, 0, "--paused")
+	n.must(t, exitFailed, "must belong to one cluster", "finish-recovery", "--yes", at, n.startAlone(t, 1, "--paused"))
+	n.must(t, exitFailed, "--guard "+guard, "finish-recovery", "--yes", "--guard", guard, at)
+	n.must(t, exitUsage, "must be above 1000", "finish-recovery", "--yes", "--sequence=s=1000", at)
+	n.must(t, exitUsage, "must be NAME=START", "finish-recovery", "--yes", "--sequence=s", at)
+	n.must(t, exitUsage, "START must be an integer", "finish-recovery", "--yes", "--sequence=s=", at)
+	n.must(t, exitUsage, "only once", "finish-recovery", "--yes", "--sequence=s=2000", "--sequence=s=3000", at)
+	n.must(t, exitUsage, "--yes: is required", "finish-recovery", at)
+	n.must(t, exitDone, "Raise the floor to 100001", "finish-recovery", "--dry-run", "--yes", at)
+	n.must(t, exitDone, "", "fence", "install", guard)
+	n.must(t, exitDone, "", "fence", "raise", guard, "--to=3000000000")
+	n.must(t, exitDone, "10 digits long, for good", "finish-recovery", "--dry-run", "--guard", guard, at)
+	n.must(t, exitDone, "", "fence", "raise", guard, "--to=999000000000000")
+	n.must(t, exitFailed, "far above", "finish-recovery", "--yes", "--guard", guard, at)
+
+	n.must(t, exitDone, "floor 0, last token 1\n", "floor", at)
+	n.must(t, exitDone, "", "renew", "a", "--token=1", at)
+	n.must(t, exitDone, "explicit  false", "sequence", "list", at)
+}
+
+func TestFinishRecoveryDoesOnlyWhatIsLeft(t *testing.T) {
+	t.Parallel()
+	n := newNodes(t)
+	at, guard := n.startAlone(t, 0), "file:"+filepath.Join(n.dir, "guard,1")
+	for _, name := range []string{"a=b", "forgotten"} {
+		n.must(t, exitDone, "", "sequence", "start", name, "1000", at)
+		n.must(t, exitDone, "1000", "next", name, at)
+	}
+	n.must(t, exitDone, "500\n", "next", "orders", "--count=500", at)
+	n.must(t, exitDone, "1", "acquire", "a", "--ttl=1h", at)
+	n.must(t, exitDone, "", "fence", "install", guard)
+	n.must(t, exitDone, "", "fence", "raise", guard, "--to=7")
+	n.kill(t, 0)
+	n.startAlone(t, 0, "--paused")
+	finish := func(wantFloor lease.Token, wantRaised bool, wantFrozen []string, flags ...string) {
+		t.Helper()
+		code, text := n.run(t, append([]string{"finish-recovery", "--yes", "--json", "--guard", guard, at}, flags...)...)
+		var got recoveryPlan
+		err := json.Unmarshal([]byte(text), &got)
+		if err != nil || code != exitDone || got.Floor != wantFloor || got.RaisesFloor != wantRaised ||
+			!slices.Equal(got.NeedStart, wantFrozen) {
+			t.Fatalf("finish-recovery %s: exit code %d, %s; want floor %d, raised %t and frozen %q",
+				flags, code, text, wantFloor, wantRaised, wantFrozen)
+		}
+	}
+	finish(100500, true, []string{"a=b", "forgotten"}) // as if it had been interrupted after its first step
+	n.must(t, exitLost, "restored", "renew", "a", "--token=1", at)
+	starts := []string{"--sequence=a=b=2000", "--sequence=new=5"}
+	finish(100500, false, []string{"forgotten"}, starts...)
+	finish(100500, false, []string{"forgotten"}, starts...)
+	finish(100500, false, []string{"forgotten"})
+	finish(299999, true, []string{"forgotten", "new"}, "--sequence=orders=300000", "--sequence=a=b=2000")
+	finish(299999, false, []string{"forgotten"}, "--sequence=a=b=3000", "--sequence=new=5")
+
+	n.must(t, exitDone, "frozen: forgotten;", "status", at)
+	n.must(t, exitDone, `"frozen_sequences":["forgotten"]`, "status", "--json", at)
+	n.must(t, exitDone, "resumed n1\nfrozen: forgotten;", "resume", at)
+	n.must(t, exitDone, "automatic  false", "sequence", "list", "orders", at)
+	for name, want := range map[string]string{"a=b": "3000\n", "new": "5\n", "orders": "300000\n"} {
+		n.must(t, exitDone, want, "next", name, at)
+	}
+	n.must(t, exitFailed, "frozen", "next", "forgotten", at)
+	n.must(t, exitDone, "300000\n", "acquire", "a", at)
+}
+
+func TestFinishRecoveryNamesANodeThatIsTooOld(t *testing.T) {
+	t.Parallel()
+	n := newNodes(t)
+	current := n.highwater
+	n.highwater = testbin.ReleasedAt(t, testbin.Releases[len(testbin.Releases)-1])
+	at := n.startAlone(t, 0)
+	n.highwater = current
+	n.must(t, exitDone, "", "sequence", "start", "s", "1000", at)
+	n.must(t, exitDone, "unknown", "sequence", "list", at)
+	n.must(t, exitFailed, "older than v0.6.0", "finish-recovery", "--yes", at)
+}
+
+func TestRecoveryFloorFollowsTheClocksOnlyForLargeTokens(t *testing.T) {
+	const auto, earlier = 471_000_000_000_000, 470_000_000_000_000
+	for _, c := range []struct {
+		name       string
+		facts      lease.Recovery
+		mark, want lease.Token
+		doubt      string
+	}{
+		{"small", lease.Recovery{LastToken: 5, AutoFloor: auto}, 9, 100_009, "was above 100009"},
+		{"large", lease.Recovery{LastToken: earlier, AutoFloor: auto}, 9, auto, ""},
+		{"enlarged after the snapshot", lease.Recovery{LastToken: 5, AutoFloor: auto}, earlier, auto, ""},
+		{"ahead of the clocks", lease.Recovery{LastToken: earlier, AutoFloor: auto}, auto + 1, auto + 100_001, ""},
+		{"no clocks", lease.Recovery{LastToken: earlier, ClockDoubt: "skew"}, 9, earlier + 100_000, "correct: skew"},
+		{"repeated", lease.Recovery{LastToken: earlier, AutoFloor: auto, Finished: true}, 9, earlier, ""},
+	} {
+		c.facts.MaxFloor = lease.MaxToken
+		plan, err := recoveryFacts{Recovery: c.facts, guards: []guardMark{{"file:g", c.mark}}}.plan(nil)
+		if err != nil || plan.Floor != c.want || !strings.Contains(strings.Join(plan.CannotKnow, " "), c.doubt) {
+			t.Errorf("%s: plan = %+v, %v; want the floor %d, and the doubt %q", c.name, plan, err, c.want, c.doubt)
+		}
+	}
+}
+
+func TestHealthWaitsForANodeThatIsStarting(t *testing.T) {
+	t.Parallel()
+	n := newNodes(t)
+	at := "--endpoints=http://" + n.http[0]
+	n.must(t, exitNoLeader, "add --wait", "health", at)
+	n.must(t, exitNoLeader, "refused", "health", "--wait=1ms", at)
+	waiting := start(t, n.highwater, "health", "--wait=1m", at)
+	n.start(t, 0)
+	n.start(t, 1)
+	n.start(t, 2)
+	if code := waiting.wait(t); code != exitDone {
+		t.Errorf("health --wait: exit code %d, want 0: %s", code, waiting.output)
+	}
+}

@@ -1,0 +1,48 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/lease"
+)
+
+// healthInterval is the pause between the attempts of health --wait.
+const healthInterval = 200 * time.Millisecond
+
+type health struct {
+	clientFlags
+	// HIGHWATER_WAIT may be set for acquire and lock.
+	Wait time.Duration `default:"0s" env:"-" help:"How long to wait for the node to become ready, as after a start (up to 24h)."`
+}
+
+// Validate is called by kong.
+func (h *health) Validate() error { return checkWait(h.Wait) }
+
+// Run asks only the first endpoint, so that one container's health check does not depend on another.
+func (h *health) Run(ctx context.Context, c *client.Client, out *streams) error {
+	ready := func() error {
+		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+		defer cancel()
+		return c.Ready(ctx)
+	}
+	end, err := time.Now().Add(h.Wait), ready()
+	for ; err != nil && time.Now().Before(end); err = ready() {
+		select {
+		case <-time.After(healthInterval):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	if h.Wait == 0 && errors.Is(err, lease.ErrNoLeader) && remedy(err) == "" && !out.JSON {
+		return hint.With(err, "a node that has just started needs a few seconds: add --wait 1m")
+	} else if err != nil {
+		return err
+	}
+	return out.print(map[string]bool{"ready": true}, func(w io.Writer) { fmt.Fprintln(w, "ready") })
+}
