@@ -132,6 +132,13 @@ func (h *Held) Deadline() time.Time {
 	return h.keeper.deadline()
 }
 
+// RenewalError returns why the latest renewal failed, or nil if it succeeded. Renewals continue regardless.
+func (h *Held) RenewalError() error {
+	h.keeper.mu.Lock()
+	defer h.keeper.mu.Unlock()
+	return h.keeper.lastErr
+}
+
 // Renewed returns a channel that is closed by the next renewal. To follow the deadline, call Renewed, then Deadline,
 // and repeat when the channel closes.
 func (h *Held) Renewed() <-chan struct{} { return h.keeper.nextRenewal() }

@@ -93,6 +93,7 @@ func newParser(ctx context.Context, out *streams) *kong.Kong {
 		kong.Description(description),
 		kong.Vars{"version": buildVersion(), "targets": targetForms},
 		platformHelp,
+		durationFlags,
 		kong.DefaultEnvars("HIGHWATER"),
 		kong.PostBuild(ignoreServiceLink),
 		kong.PostBuild(cleanSettings),
@@ -147,6 +148,9 @@ func execute(ctx context.Context, args []string, out *streams) int {
 	var status exitStatus
 	if errors.As(err, &status) {
 		return int(status)
+	}
+	if err != nil && ctx.Err() != nil {
+		err = interrupted{err}
 	}
 	if err != nil {
 		out.fail(err)

@@ -180,12 +180,26 @@ func (l lockJob) acquire(ctx context.Context) (*client.Held, time.Duration, erro
 	return held, l.MinHold, nil
 }
 
-// lossOf explains why the supervisor terminated the job.
+// lossOf explains why the supervisor terminated the job. It does that before the client counts the lease as lost.
 func lossOf(held *client.Held) error {
-	if cause := context.Cause(held.Context()); errors.Is(cause, lease.ErrLeaseLost) {
-		return cause
+	failure := held.RenewalError()
+	loss := context.Cause(held.Context())
+	if !errors.Is(loss, lease.ErrLeaseLost) {
+		detail := "not renewed in time, so the command was terminated"
+		if failure != nil {
+			detail += "; the last renewal failed: " + explain(failure)
+		} else {
+			detail += "; no node responded to the renewal"
+		}
+		loss = &lease.Error{Code: lease.CodeLeaseLost, Detail: detail}
 	}
-	return &lease.Error{Code: lease.CodeLeaseLost, Detail: "not renewed in time, so the command was terminated"}
+	if errors.Is(failure, &lease.Error{Code: lease.CodeUnauthenticated}) && apiKey() != "" {
+		return hint.With(loss, "if HIGHWATER_API_KEY is a token that expires, use HIGHWATER_API_KEY_FILE instead, "+
+			"and keep that file up to date")
+	} else if h := remedy(failure); h != "" && !errors.Is(failure, lease.ErrOutcomeUnknown) {
+		return hint.With(loss, "%s", h)
+	}
+	return loss
 }
 
 // jobEnvironment is our environment with the lease's variables, which replace those of an outer lock.

@@ -20,6 +20,7 @@ import (
 type grantor struct {
 	dropFirst          bool // drop the connection instead of sending the first grant
 	keyExpires         bool // send a late grant, and refuse its renewal
+	keyExpiresLater    bool // send a short grant, and refuse its renewal
 	acquires, releases atomic.Int32
 }
 
@@ -31,7 +32,7 @@ func (g *grantor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, `{"released":true}`)
 		return
 	case http.MethodPut:
-		if g.keyExpires {
+		if g.keyExpires || g.keyExpiresLater {
 			w.Header().Set("Content-Type", "application/problem+json")
 			w.WriteHeader(http.StatusUnauthorized)
 			fmt.Fprint(w, `{"type":"urn:highwater:problem:unauthenticated","detail":"the token has expired"}`)
@@ -40,6 +41,10 @@ func (g *grantor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case http.MethodPost:
 		if g.keyExpires {
 			fmt.Fprint(w, `{"resource":"a/b","holder":"h","token":42,"ttl_ms":60000,"remaining_ms":24000}`)
+			return
+		}
+		if g.keyExpiresLater {
+			fmt.Fprint(w, `{"resource":"a/b","holder":"h","token":42,"ttl_ms":3000,"remaining_ms":3000}`)
 			return
 		}
 		if g.acquires.Add(1) == 1 && g.dropFirst {
@@ -78,6 +83,24 @@ func TestLockStartsNothingAfterItsRenewalIsRefused(t *testing.T) {
 	code, stderr := g.run(t.Context(), t, "lock", "a/b", "--ttl", "60s", "--wait", "10m", "--", "touch", file)
 	if _, err := os.Stat(file); err == nil || code != exitFailed || !strings.Contains(stderr, "has expired") {
 		t.Errorf("code %d, %v: %s", code, err, stderr)
+	}
+}
+
+func TestLockSaysWhyItCouldNotRenew(t *testing.T) {
+	fullSuiteOnly(t)
+	t.Setenv("HIGHWATER_API_KEY", "expiring")
+	g := grantor{keyExpiresLater: true}
+	code, stderr := g.run(t.Context(), t, "lock", "a/b", "--ttl", "3s", "--", "sleep", "60")
+	if code != exitLost || !strings.Contains(stderr, "has expired") || !strings.Contains(stderr, "HIGHWATER_API_KEY_FILE") {
+		t.Errorf("lock: exit code %d, %q; want %d, the cause and a remedy", code, stderr, exitLost)
+	}
+}
+
+func TestInterruptedCommandSaysSo(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if code, stderr := new(grantor).run(ctx, t, "list"); code == exitDone || !strings.Contains(stderr, "interrupted") {
+		t.Errorf("list: exit code %d, %q; want it to say that it was interrupted", code, stderr)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 
 	"github.com/go-json-experiment/json"
@@ -84,6 +85,17 @@ func (s *streams) fail(err error) {
 		s.note("hint: %s", s.Target.Complete(h))
 	}
 }
+
+// interrupted is the error of a command that a signal has stopped.
+type interrupted struct{ error }
+
+// cancellation matches what Go and the database drivers say about that.
+var cancellation = regexp.MustCompile(`(timeout: )?(context already done: )?context canceled`)
+
+func (e interrupted) Error() string {
+	return cancellation.ReplaceAllString(e.error.Error(), "interrupted")
+}
+func (e interrupted) Unwrap() error { return e.error }
 
 // misused reports a usage error. The error comes last, because operators read the end of the journal.
 func (s *streams) misused(err error, command string) {
