@@ -34,6 +34,7 @@ type tlsSource struct {
 	// Only the goroutine that calls reload and remind uses these.
 	stamps   [3]os.FileInfo // of the files at the last reload; nil for a missing one
 	retryAt  time.Time      // when to reconsider a certificate that was not adopted
+	failure  string         // why the files could not be loaded at the last reload
 	remindAt time.Time
 }
 
@@ -146,16 +147,21 @@ func (s *tlsSource) watch(ctx context.Context) {
 
 // reload adopts the files if they have changed. It keeps the previous ones if the new ones cannot be read, as between
 // the replacement of a certificate and that of its key, or if only the previous ones work now.
+//
+// Files that failed are read again every time, because a repair such as chown need not change their stamps.
 func (s *tlsSource) reload(now time.Time) {
 	stamps := s.files.stamps()
-	if slices.EqualFunc(stamps[:], s.stamps[:], unchanged) && (s.retryAt.IsZero() || now.Before(s.retryAt)) {
+	same, failure := slices.EqualFunc(stamps[:], s.stamps[:], unchanged), s.failure
+	if same && failure == "" && (s.retryAt.IsZero() || now.Before(s.retryAt)) {
 		return
 	}
-	s.stamps, s.retryAt = stamps, time.Time{}
+	s.stamps, s.retryAt, s.failure = stamps, time.Time{}, ""
 	loaded, err := s.load()
 	switch {
 	case err != nil:
-		s.logger.Error("certificate reload failed; keeping the previous certificates", "error", err)
+		if s.failure = err.Error(); !same || s.failure != failure {
+			s.logger.Error("certificate reload failed; keeping the previous certificates", "error", err)
+		}
 	case !loaded.validAt(now) && s.loaded.Load().validAt(now):
 		s.logger.Error("the new certificate has expired or is not valid yet; keeping the previous certificates",
 			loaded.validity()...)

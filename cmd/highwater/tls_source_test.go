@@ -75,6 +75,34 @@ func TestCertificateLifeInTheLog(t *testing.T) {
 	check(37, "reloaded", 90)
 }
 
+// The repair here keeps the file's identity, size and time, as chown does. Root could read it whatever its owner.
+func TestCertificateThatFailedToLoadIsReadAgain(t *testing.T) {
+	dir := t.TempDir()
+	pki(t, dir, "init --days 100", "node --id n1 --host 127.0.0.1 --days 30")
+	var log strings.Builder
+	files := tlsFiles{Cert: dir + "/n1.crt", Key: dir + "/n1.key", CA: dir + "/ca.crt"}
+	source, err := newTLSSource("cluster", files, hclog.New(&hclog.LoggerOptions{Output: &log}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	reissue(t, dir, "n1", -day, 60*day)
+	key, err := os.ReadFile(files.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, content := range [][]byte{make([]byte, len(key)), key} {
+		stamp := time.Unix(1e9, 0)
+		if err := errors.Join(os.WriteFile(files.Key, content, 0o600), os.Chtimes(files.Key, stamp, stamp)); err != nil {
+			t.Fatal(err)
+		}
+		source.reload(time.Now())
+		source.reload(time.Now())
+	}
+	if got := log.String(); strings.Count(got, "reload failed") != 1 || strings.Count(got, "reloaded the") != 1 {
+		t.Errorf("the log has %q, want one failure and then one reload", got)
+	}
+}
+
 func TestCAThatExpiresFirstIsReported(t *testing.T) {
 	dir := t.TempDir()
 	pki(t, dir, "init --days 100", "node --id n1 --host 127.0.0.1 --days 90")
