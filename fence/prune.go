@@ -19,6 +19,9 @@ type Prune struct {
 	}
 	// OlderThan spares the marks that were raised more recently, by the database's clock.
 	OlderThan time.Duration
+	// LockTimeout is how long each of five attempts waits for open transactions, up to 24 hours. New writers can queue
+	// behind that wait. Zero means one second. MariaDB and MySQL round it up to whole seconds.
+	LockTimeout time.Duration
 	// DryRun makes all checks and counts, and changes nothing.
 	DryRun bool
 	// OnlyCluster states that no writer uses another cluster, where the marks leave that in doubt.

@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/lease"
 )
 
 type fencePrune struct {
 	targetCommand
 	endpointFlags
-	OlderThan     time.Duration `default:"24h" help:"Keep the marks that were raised more recently."`
+	OlderThan     time.Duration `default:"24h" help:"Keep the marks that were raised more recently, such as 12h or 7d."`
+	LockTimeout   time.Duration `default:"1s" env:"-" help:"How long each of five attempts waits for open transactions. New writers can wait behind it."`
 	DryRun        bool          `help:"Check and count, but change nothing."`
 	OnlyCluster   bool          `env:"-" help:"Confirm that no writer uses another cluster, if the marks leave a doubt."`
 	ReopenInserts bool          `env:"-" help:"Let --allow-insert exempt the pruned resources again."`
@@ -33,6 +35,14 @@ type pruneResult struct {
 	fence.Pruned
 }
 
+// Validate is called by kong.
+func (p *fencePrune) Validate() error {
+	if p.LockTimeout == 0 { // which the library takes as its default, and PostgreSQL as no limit
+		return lease.BadRequest("--lock-timeout", "must be from 1ms to 24h")
+	}
+	return nil
+}
+
 // Run removes old marks, or counts them.
 func (p *fencePrune) Run(ctx context.Context, out *streams) error {
 	c, err := p.client()
@@ -41,7 +51,7 @@ func (p *fencePrune) Run(ctx context.Context, out *streams) error {
 	}
 	pruned, err := p.Target.Prune(ctx, fence.Prune{
 		Cluster: c, OlderThan: p.OlderThan, DryRun: p.DryRun, OnlyCluster: p.OnlyCluster, ReopenInserts: p.ReopenInserts,
-		Progress: pruneProgress(out),
+		LockTimeout: p.LockTimeout, Progress: pruneProgress(out),
 	})
 	if err != nil {
 		return flagOf(err)

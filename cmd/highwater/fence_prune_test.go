@@ -85,7 +85,10 @@ func TestPruneCommandNeedsToSeeEveryLease(t *testing.T) {
 	t.Setenv("HIGHWATER_API_KEY", reader)
 	expect(false, "--older-than: must not be negative", "prune", target, "--older-than=-1h")
 	expect(false, "to be pruned", "prune", "file:"+t.TempDir())
+	expect(false, "--lock-timeout: must be from 1ms", "prune", target, "--lock-timeout=0")
+	expect(false, "--lock-timeout: must be from 1ms", "prune", target, "--lock-timeout=2d")
 	expect(true, "nothing to remove", "prune", target)
+	expect(true, "nothing to remove", "prune", target, "--older-than=7d", "--lock-timeout=5s")
 	expect(true, "would remove 2 of 3 marks", "prune", target, "--older-than=0", "--dry-run")
 	expect(true, `"dry_run":true,"marks":3,"prunable":2,"removed":0`,
 		"prune", target, "--older-than=0", "--dry-run", "--json")

@@ -25,7 +25,7 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 	}
 	var g guarded
 	var samples []string
-	err := onSession(ctx, db, o.LockTimeout, func(conn *sql.Conn) (err error) {
+	err := change(ctx, db, o.LockTimeout, func(conn *sql.Conn) (err error) {
 		if err := run(ctx, conn, lockInstallers); err != nil {
 			return err
 		}

@@ -57,7 +57,7 @@ func Raise(ctx context.Context, db *sql.DB, resource string, to lease.Token) (ra
 	if err := sqlguard.CheckRaise(resource, to); err != nil {
 		return 0, err
 	}
-	err = onSession(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
+	err = change(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
 		if err := installed(ctx, conn); err != nil {
 			return err
 		}

@@ -118,6 +118,9 @@ func (p *Prober) create(ctx context.Context) error {
 	if err != nil || p.created {
 		return err
 	}
+	if err := writable(ctx, conn); err != nil {
+		return err
+	}
 	if err := p.lock(ctx); err != nil {
 		return err
 	}

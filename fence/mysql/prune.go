@@ -22,7 +22,11 @@ import (
 //
 // Marks belong to the server. If db has a default database, Prune refuses while another has a guarded table.
 func Prune(ctx context.Context, db *sql.DB, p fence.Prune) (result fence.Pruned, err error) {
-	err = onSession(ctx, db, prune.LockTimeout, func(conn *sql.Conn) error {
+	timeout, err := prune.Timeout(p)
+	if err != nil {
+		return result, err
+	}
+	err = change(ctx, db, (timeout + time.Second - 1).Truncate(time.Second), func(conn *sql.Conn) error {
 		if err := installed(ctx, conn); err != nil {
 			return err
 		}
@@ -42,7 +46,7 @@ func Prune(ctx context.Context, db *sql.DB, p fence.Prune) (result fence.Pruned,
 
 // RehearsePruning implements [conform.Pruner].
 func (p *Prober) RehearsePruning(ctx context.Context, pruning conform.Pruning) (verdicts []error, err error) {
-	err = onSession(ctx, p.db, prune.LockTimeout, func(conn *sql.Conn) error {
+	err = change(ctx, p.db, prune.LockTimeout, func(conn *sql.Conn) error {
 		verdicts, err = prune.Rehearse(ctx, pruner{conn}, pruning)
 		return err
 	})

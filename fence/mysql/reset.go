@@ -38,7 +38,7 @@ func Reset(ctx context.Context, db *sql.DB, r fence.Reset) (lowered []fence.Name
 	if err := r.Check(); err != nil {
 		return nil, err
 	}
-	err = onSession(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
+	err = change(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
 		if err := installed(ctx, conn); err != nil {
 			return err
 		}

@@ -46,6 +46,16 @@ func onSession(ctx context.Context, db *sql.DB, lockTimeout time.Duration, do fu
 	return explain(do(conn))
 }
 
+// change is onSession for a command that writes.
+func change(ctx context.Context, db *sql.DB, lockTimeout time.Duration, do func(*sql.Conn) error) error {
+	return onSession(ctx, db, lockTimeout, func(conn *sql.Conn) error {
+		if err := writable(ctx, conn); err != nil {
+			return err
+		}
+		return do(conn)
+	})
+}
+
 // transact runs do in a transaction, up to 10 times if it deadlocks with writers that claim several resources.
 //
 // READ COMMITTED would skip uncommitted marks. One of a prepared transaction could then commit below a new minimum.

@@ -12,7 +12,7 @@ import (
 // Uninstall removes the guard from a table and keeps the marks. With dropMarks it removes everything that
 // Install created on the server, and fails if another table is still guarded.
 func Uninstall(ctx context.Context, db *sql.DB, name string, dropMarks bool) error {
-	return onSession(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
+	return change(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
 		if err := run(ctx, conn, lockInstallers); err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -278,6 +279,11 @@ func (v *inspection) server() error {
 	if err == nil {
 		v.find(fence.Weakens, "server", "%s is %s: nodes do not share locks, so all writers must use one node", name, value)
 	} else if err != sql.ErrNoRows {
+		return err
+	}
+	if err := writable(v.ctx, v.conn); errors.Is(err, ErrReadOnly) {
+		v.find(fence.Note, "server", "is read-only: if it is a replica, its marks can be behind the primary's")
+	} else if err != nil {
 		return err
 	}
 	var binlog bool

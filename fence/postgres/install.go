@@ -19,6 +19,9 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 	if err := options.check(); err != nil {
 		return Inspection{}, err
 	}
+	if err := CheckWritable(ctx, conn); err != nil {
+		return Inspection{}, err
+	}
 	writers, err := grantees(ctx, conn)
 	if err != nil {
 		return Inspection{}, err
@@ -69,6 +72,9 @@ func relation(ctx context.Context, conn *pgx.Conn, table string) (oid uint32, er
 // Uninstall removes the guard from a table, named as in SQL or, if it was dropped, as [Status] lists it. The marks
 // are kept unless dropMarks is set, which drops the schema fence and is refused while another table is guarded.
 func Uninstall(ctx context.Context, conn *pgx.Conn, table string, dropMarks bool) error {
+	if err := CheckWritable(ctx, conn); err != nil {
+		return err
+	}
 	if err := installed(ctx, conn); err != nil {
 		return err
 	}

@@ -29,6 +29,9 @@ func Raise(ctx context.Context, conn *pgx.Conn, resource string, to lease.Token)
 	if err := sqlguard.CheckRaise(resource, to); err != nil {
 		return 0, err
 	}
+	if err := CheckWritable(ctx, conn); err != nil {
+		return 0, err
+	}
 	if err := installed(ctx, conn); err != nil {
 		return 0, err
 	}

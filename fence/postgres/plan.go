@@ -52,7 +52,8 @@ const requireTransaction = `DO $$
 BEGIN
   IF pg_catalog.current_setting('fence.saved_lock_timeout') OPERATOR(pg_catalog.=) '' THEN
     RAISE 'fence: this script must run inside a transaction' USING ERRCODE = '25P01',
-      HINT = 'Use psql --single-transaction, or print the script without --no-transaction.';
+      HINT = 'Use psql --single-transaction, or print the script without --no-transaction. '
+        'For Atlas and other tools, see docs/guards/postgresql-migrations.md.';
   END IF;
 END $$;
 `

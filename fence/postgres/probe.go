@@ -98,6 +98,9 @@ func (p *Prober) create(ctx context.Context) error {
 	if err != nil || p.made {
 		return err
 	}
+	if err := CheckWritable(ctx, conn); err != nil {
+		return err
+	}
 	if err := p.lock(ctx); err != nil {
 		return err
 	}

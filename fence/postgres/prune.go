@@ -17,7 +17,11 @@ import (
 // Prune removes old marks while writers continue. It requires membership in the role that owns the guard, and evicts
 // nobody. After an error, the guard is consistent and Prune can be called again.
 func Prune(ctx context.Context, conn *pgx.Conn, p fence.Prune) (fence.Pruned, error) {
-	return prune.Run(ctx, pruner{conn}, p)
+	timeout, err := prune.Timeout(p)
+	if err != nil {
+		return fence.Pruned{}, err
+	}
+	return prune.Run(ctx, pruner{conn, timeout}, p)
 }
 
 // RehearsePruning implements [conform.Pruner].
@@ -26,17 +30,23 @@ func (p *Prober) RehearsePruning(ctx context.Context, pruning conform.Pruning) (
 	if err != nil {
 		return nil, err
 	}
-	return prune.Rehearse(ctx, pruner{conn}, pruning)
+	return prune.Rehearse(ctx, pruner{conn, prune.LockTimeout}, pruning)
 }
 
-type pruner struct{ conn *pgx.Conn }
+type pruner struct {
+	conn        *pgx.Conn
+	lockTimeout time.Duration
+}
 
 func (p pruner) Inspect(ctx context.Context) (g prune.Guard, err error) {
+	if err := CheckWritable(ctx, p.conn); err != nil {
+		return g, err
+	}
 	var have int
 	var lost, subscribes bool
 	err = read(ctx, p.conn, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, `
-			select version, s.least, to_jsonb(s) @> '{"lost": true}' or `+script("truncated")+`,
+			select version, s.least, `+script("lost")+`,
 			       exists (select from fence.protected p where to_jsonb(p) @> '{"allow_insert": true}'),
 			       exists (select from pg_subscription_rel where srrelid = 'fence.high_water'::regclass)
 			from fence.settings s`).Scan(&have, &g.Least, &lost, &g.AllowInsert, &subscribes)
@@ -67,7 +77,7 @@ func (p pruner) Page(ctx context.Context, after string, age time.Duration, limit
 
 func (p pruner) Transact(ctx context.Context, do func(prune.Tx) error) error {
 	return transact(ctx, p.conn, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, ownNames+"; set local fence.pruning = 'on'; set local "+lockTimeout(prune.LockTimeout))
+		_, err := tx.Exec(ctx, ownNames+"; set local fence.pruning = 'on'; set local "+lockTimeout(p.lockTimeout))
 		if err != nil {
 			return err
 		}

@@ -29,6 +29,9 @@ func Reset(ctx context.Context, conn *pgx.Conn, r fence.Reset) (lowered []fence.
 	if err := r.Check(); err != nil {
 		return nil, err
 	}
+	if err := CheckWritable(ctx, conn); err != nil {
+		return nil, err
+	}
 	var have int
 	err = read(ctx, conn, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, "select version from fence.settings").Scan(&have)

@@ -3,6 +3,7 @@ package sqlite
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"time"
 
 	"github.com/highwater/highwater/fence"
@@ -16,16 +17,23 @@ import (
 // Prune removes old marks, in short transactions between those of other writers. After an error, the guard is
 // consistent and Prune can be called again.
 func Prune(ctx context.Context, db *sql.DB, p fence.Prune) (fence.Pruned, error) {
-	result, err := prune.Run(ctx, pruner{db}, p)
+	timeout, err := prune.Timeout(p)
+	if err != nil {
+		return fence.Pruned{}, err
+	}
+	result, err := prune.Run(ctx, pruner{db, timeout}, p)
 	return result, fencesqlite.Translate(err)
 }
 
 // RehearsePruning implements [conform.Pruner].
 func (p *Prober) RehearsePruning(ctx context.Context, pruning conform.Pruning) ([]error, error) {
-	return prune.Rehearse(ctx, pruner{p.db}, pruning)
+	return prune.Rehearse(ctx, pruner{db: p.db}, pruning)
 }
 
-type pruner struct{ db *sql.DB }
+type pruner struct {
+	db          *sql.DB
+	lockTimeout time.Duration
+}
 
 func (p pruner) Inspect(ctx context.Context) (g prune.Guard, err error) {
 	if err := installed(ctx, p.db); err != nil {
@@ -63,8 +71,14 @@ func (p pruner) Page(ctx context.Context, after string, age time.Duration, limit
 		time.Now().Add(-age).UTC().Format("2006-01-02T15:04:05.000Z"), after, limit)
 }
 
+// Transact retries, because the busy timeout is a setting of the caller's connections.
 func (p pruner) Transact(ctx context.Context, do func(prune.Tx) error) error {
-	return write(ctx, p.db, func(tx *sql.Tx) error { return do(pruneTx{tx}) })
+	for end := time.Now().Add(p.lockTimeout); ; time.Sleep(10 * time.Millisecond) {
+		err := write(ctx, p.db, func(tx *sql.Tx) error { return do(pruneTx{tx}) })
+		if !errors.Is(err, fence.ErrBusy) || !time.Now().Before(end) {
+			return err
+		}
+	}
 }
 
 type pruneTx struct{ *sql.Tx }

@@ -43,6 +43,12 @@ func Run(ctx context.Context, s Store, p fence.Prune) (fence.Pruned, error) {
 	if err == nil && !p.DryRun && r.result.Prunable > 0 {
 		err = r.apply(ctx)
 	}
+	if errors.Is(err, fence.ErrBusy) {
+		err = hint.With(err, "set --lock-timeout above the duration of your longest transaction; "+
+			"highwater fence status TARGET lists those that are open")
+	} else if ctx.Err() != nil {
+		err = hint.With(err, "the guard is consistent; run the command again to continue")
+	}
 	return r.result, err
 }
 
@@ -146,6 +152,9 @@ func (r *run) transact(ctx context.Context, do func(Tx) error) error {
 		err := r.store.Transact(ctx, do)
 		select {
 		case <-ctx.Done():
+			if err != nil { // drivers report that in different ways
+				return ctx.Err()
+			}
 		case <-time.After(time.Since(began)):
 		}
 		if n == attempts || !errors.Is(err, fence.ErrBusy) {

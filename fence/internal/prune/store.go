@@ -1,6 +1,7 @@
 package prune
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,9 +17,19 @@ import (
 const (
 	// BatchSize is the most marks in one statement.
 	BatchSize = 500
-	// LockTimeout bounds a wait for writers. Others queue behind that wait, so it is below their default timeout.
+	// LockTimeout is the default limit of a wait for writers. Others queue behind that wait, so it is below their
+	// default timeout.
 	LockTimeout = time.Second
 )
+
+// Timeout returns the lock timeout that p asks for.
+func Timeout(p fence.Prune) (time.Duration, error) {
+	timeout := cmp.Or(p.LockTimeout, LockTimeout)
+	if timeout < time.Millisecond || timeout > 24*time.Hour {
+		return 0, lease.BadRequest("lock-timeout", "must be from 1ms to 24h")
+	}
+	return timeout, nil
+}
 
 // Errors of a [Store].
 var (

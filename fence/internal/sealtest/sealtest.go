@@ -19,7 +19,7 @@ import (
 func Run(t *testing.T, target string, env []string, guard fence.Sealer) {
 	t.Helper()
 	binary := testbin.Current(t)
-	endpoint := startCluster(t, binary)
+	endpoint := StartCluster(t, binary)
 	var token int64
 	for range 2 { // so that there is an older token
 		lock := exec.CommandContext(t.Context(), binary, "lock", "exports", "--limit", "2", "--seal", target,
@@ -36,8 +36,8 @@ func Run(t *testing.T, target string, env []string, guard fence.Sealer) {
 	}
 }
 
-// startCluster runs one node until the test ends, and returns its URL.
-func startCluster(t *testing.T, binary string) string {
+// StartCluster runs one node until the test ends, and returns its URL.
+func StartCluster(t *testing.T, binary string) string {
 	ctx, stop := context.WithCancel(t.Context())
 	dev := exec.CommandContext(ctx, binary, "dev", "--nodes", "1", "--port", "0", "--json")
 	dev.Cancel = func() error { return dev.Process.Signal(os.Interrupt) }

@@ -40,7 +40,7 @@ SELECT effect, regexp_replace(subject, '[\x01-\x1f\x7f]', '?', 'g'),
   UNION ALL
   SELECT 1, 'broken', 'guard', 'the marks were lost, so stale tokens are accepted; '
       'keep writers stopped and run highwater fence raise TARGET --from-authority'
-    FROM fence.settings s WHERE to_jsonb(s) @> '{"lost": true}' OR /* truncated.sql */
+    FROM fence.settings s WHERE /* lost.sql */
   UNION ALL
   SELECT 1, 'broken', relname, 'the mode is report: late writes are counted but allowed' FROM rels
       WHERE rel = root AND mode = 'report'
@@ -166,6 +166,8 @@ SELECT effect, regexp_replace(subject, '[\x01-\x1f\x7f]', '?', 'g'),
   UNION ALL
   SELECT 3, 'note', s.subname, 'rows that this subscription applies are checked only on the publisher'
     FROM pg_subscription s WHERE s.subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())
+  UNION ALL
+  SELECT 3, 'note', 'server', 'is a standby: its marks can be behind the primary''s' WHERE pg_is_in_recovery()
   UNION ALL
   SELECT 3, 'note', 'server', 'fsync is off: a machine crash can lose or corrupt marks and data'
       WHERE current_setting('fsync') = 'off'

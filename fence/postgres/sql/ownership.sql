@@ -68,7 +68,7 @@ BEGIN
 END $$;
 
 -- Last, because it queues a deferred trigger, and a table with one pending cannot be altered.
-UPDATE fence.settings
-   SET version = 6, lost = lost OR current_setting('fence.lost')::boolean OR /* truncated.sql */,
+UPDATE fence.settings s
+   SET version = 6, lost = current_setting('fence.lost')::boolean OR /* lost.sql */,
        no_evict = no_evict OR version < 4
  WHERE version <> 6 OR current_setting('fence.lost')::boolean;

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -120,8 +121,18 @@ func onPostgres[T any](ctx context.Context, target string, do func(*pgx.Conn) (T
 	if err != nil {
 		return none, err
 	}
-	defer conn.Close(context.WithoutCancel(ctx))
+	defer closePostgres(ctx, conn)
 	return do(conn)
+}
+
+// closePostgres gives the driver time to cancel an interrupted statement before the process exits. The server would
+// otherwise keep waiting for that statement's lock, with writers queued behind it.
+func closePostgres(ctx context.Context, conn *pgx.Conn) {
+	conn.Close(context.WithoutCancel(ctx))
+	select {
+	case <-conn.PgConn().CleanupDone():
+	case <-time.After(time.Second):
+	}
 }
 
 func postgresInstalled(got postgres.Inspection) Report {

@@ -3,6 +3,7 @@ package guards
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"net/http"
@@ -16,6 +17,8 @@ import (
 	"github.com/highwater/highwater/fence/fencemysql"
 	"github.com/highwater/highwater/fence/fencepgx"
 	"github.com/highwater/highwater/fence/fencesqlite"
+	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/fence/redis"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
@@ -44,12 +47,22 @@ func (t Target) Sealer(ctx context.Context) (fence.SealFunc, error) {
 	case postgresKind.name:
 		_, err := postgresConfig(t.text)
 		return func(ctx context.Context) error {
-			_, err := onPostgres(ctx, t.text, func(conn *pgx.Conn) (any, error) { return nil, fencepgx.Seal(ctx, conn) })
+			_, err := onPostgres(ctx, t.text, func(conn *pgx.Conn) (any, error) {
+				if err := postgres.CheckWritable(ctx, conn); err != nil {
+					return nil, err
+				}
+				return nil, fencepgx.Seal(ctx, conn)
+			})
 			return err
 		}, err
 	case mysqlKind.name:
 		_, err := mysqlConfig(t.text)
-		return sealWith(t.text, onMySQL, fencemysql.Seal), err
+		return sealWith(t.text, onMySQL, func(ctx context.Context, db *sql.DB) error {
+			if err := mysql.CheckWritable(ctx, db); err != nil {
+				return err
+			}
+			return fencemysql.Seal(ctx, db)
+		}), err
 	case redisKind.name:
 		_, err := redisOptions(t.text)
 		return sealWith(t.text, onRedis, redis.Seal), err

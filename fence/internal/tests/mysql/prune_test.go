@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"testing"
+	"time"
 
 	"github.com/highwater/highwater/client/clienttest"
 	"github.com/highwater/highwater/fence"
@@ -55,5 +56,25 @@ func TestPruneOfSeveralDatabasesMustNameTheServer(t *testing.T) {
 	r, err := mysql.Prune(t.Context(), d.server.Open(t, "pruner", ""), fence.Prune{Cluster: f.Cluster})
 	if err != nil || r.Removed != 1 {
 		t.Errorf("got %+v, %v; want 1 removed", r, err)
+	}
+}
+
+func TestPruneWaitsForTransactionsAsLongAsItIsTold(t *testing.T) {
+	t.Parallel()
+	d := guardedOn(t, server.Another(t))
+	f := prunetest.New(t, d.prunable())
+	f.Finish("old")
+	f.Finish("newest")
+	pruned := make(chan fence.Pruned, 1)
+	err := f.InTx(fence.WithToken(t.Context(), f.Acquire("open")...), 0, func() {
+		go func() { pruned <- f.MustPrune(fence.Prune{LockTimeout: time.Minute}) }()
+		const waiting = `SELECT COUNT(*) FROM information_schema.PROCESSLIST
+			WHERE INFO LIKE 'UPDATE fence.settings%' AND TIME >= 3`
+		for d.text(waiting) == "0" && len(pruned) == 0 {
+			time.Sleep(50 * time.Millisecond)
+		}
+	})
+	if got := <-pruned; err != nil || got.Removed != 1 {
+		t.Errorf("Prune = %+v beside a transaction that ended with %v; want 1 removed", got, err)
 	}
 }

@@ -3,15 +3,24 @@ package postgres_test
 import (
 	"context"
 	dbsql "database/sql"
+	"errors"
 	"fmt"
+	"os"
+	osexec "os/exec"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/client/clienttest"
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/prunetest"
+	"github.com/highwater/highwater/fence/internal/sealtest"
 	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testbin"
 )
 
 func (d *database) prunable(owner string) prunetest.Guard {
@@ -139,4 +148,61 @@ func TestTruncatedMarksAreReportedUntilRaised(t *testing.T) {
 		d.exec("select fence.raise(null, 50)")
 		wantLost(false)
 	}
+}
+
+func TestPruneWaitsForTransactionsAsLongAsItIsTold(t *testing.T) {
+	t.Parallel()
+	d := guarded(t)
+	f := prunetest.New(t, d.prunable("postgres"))
+	f.Finish("old")
+	f.Finish("newest")
+	writer := d.app()
+	writer.ok("begin; " + claim("open", int(f.Acquire("open")[0].Number)))
+	_, err := f.Prune(t.Context(), fence.Prune{Cluster: f.Cluster, LockTimeout: time.Millisecond})
+	if !errors.Is(err, fence.ErrBusy) || !strings.Contains(hint.Of(err), "--lock-timeout") {
+		t.Errorf("Prune: %v with the hint %q, want ErrBusy and a hint at --lock-timeout", err, hint.Of(err))
+	}
+	pruned := make(chan fence.Pruned, 1)
+	go func() { pruned <- f.MustPrune(fence.Prune{LockTimeout: time.Minute}) }()
+	d.until(`select count(*)::text from pg_locks where not granted and relation = 'fence.settings'::regclass and pid in (
+		select pid from pg_stat_activity where datname = current_database() and query_start < now() - interval '1.5 s')`, "1")
+	writer.ok("commit")
+	if got := <-pruned; got.Removed != 1 {
+		t.Errorf("Prune = %+v, want 1 removed", got)
+	}
+}
+
+// Writers queue behind the prune's lock, so the server must not keep waiting for it.
+func TestInterruptedPruneSaysSoAndLeavesNoWaiter(t *testing.T) {
+	t.Parallel()
+	d, binary := guarded(t), testbin.Current(t)
+	endpoint := sealtest.StartCluster(t, binary)
+	g := d.prunable("postgres")
+	g.NewCluster = func(t testing.TB) *client.Client {
+		c, err := client.New(client.Config{Endpoints: []string{endpoint}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+		return c
+	}
+	f := prunetest.New(t, g)
+	f.Finish("old")
+	f.Finish("newest")
+	d.app().ok("begin; " + claim("open", int(f.Acquire("open")[0].Number)))
+	var out strings.Builder
+	prune := osexec.CommandContext(t.Context(), binary, "fence", "prune", g.Target, "--endpoints", endpoint,
+		"--older-than=0d", "--lock-timeout=1h")
+	prune.Stderr = &out
+	if err := prune.Start(); err != nil {
+		t.Fatal(err)
+	}
+	const waiters = `select count(*)::text from pg_locks
+		where not granted and database = (select oid from pg_database where datname = current_database())`
+	d.until(waiters, "1")
+	prune.Process.Signal(os.Interrupt)
+	if err := prune.Wait(); err == nil || !strings.Contains(out.String(), "failed: interrupted\nhint: the guard is consistent") {
+		t.Errorf("fence prune: %v, %q; want it to say that it was interrupted", err, out.String())
+	}
+	d.until(waiters, "0")
 }
