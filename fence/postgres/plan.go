@@ -39,13 +39,17 @@ func Plan(options InstallOptions) (string, error) {
 		return "", err
 	}
 	if options.NoTransaction {
-		return options.installSQL(), nil
+		return oneStatement + options.installSQL(), nil
 	}
 	const begin = "BEGIN ISOLATION LEVEL READ COMMITTED;\n"
 	return "SET client_encoding = 'UTF8';\n" +
 		begin + options.installSQL() + "COMMIT;\n\n" +
 		begin + options.recheckSQL() + "COMMIT;\n", nil
 }
+
+// oneStatement keeps Atlas from splitting the script, because the delimiter never occurs. Atlas replays migrations on
+// its dev database without a transaction, but the statements of one query share an implicit one.
+const oneStatement = "-- atlas:delimiter -- end of the Highwater guard\n\n"
 
 // requireTransaction fails if the preceding statements' local settings are gone, as they are under autocommit.
 const requireTransaction = `DO $$
