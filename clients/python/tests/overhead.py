@@ -3,7 +3,7 @@
     python overhead.py WORKLOAD ROUNDS [client]
 
 It prints how many functions the rounds called. For instruction counts, set COUNT_CALLS=0, run it under
-`valgrind --tool=callgrind` with two numbers of rounds, and subtract. The drivers' workloads need MYSQL_SOCKET.
+`valgrind --tool=cachegrind` with two numbers of rounds, and subtract. The drivers' workloads need MYSQL_SOCKET.
 """
 
 import cProfile

@@ -2,7 +2,6 @@
 
 import queue
 import subprocess
-import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
@@ -16,12 +15,12 @@ recipes = run_blocks("python-recipes.md", "def lead(", "def hold_all(", client=c
 
 class Recipes(unittest.TestCase):
     def test_one_instance_leads_at_a_time_and_can_be_found(self):
-        terms, resign = queue.Queue(), threading.Event()
+        terms, resigned = queue.Queue(), set()
 
         def instance(address):
             def work(lease):
                 terms.put((address, lease.token))
-                while not resign.is_set():
+                while address not in resigned:
                     lease.lost.wait(0.01)
                     lease.check()
 
@@ -37,11 +36,12 @@ class Recipes(unittest.TestCase):
                 second, second_token = terms.get(timeout=PATIENCE)
                 self.assertEqual(recipes["find_leader"](), second)
                 self.assertGreater(second_token, first_token)
+                resigned.add(second)
+                self.assertEqual(terms.get(timeout=PATIENCE)[0], first, "a leader that lost its lease must queue again")
             finally:
-                resign.set()
+                resigned.update(("a:80", "b:80"))
         for each in instances:
             each.result()
-        self.assertIn(terms.get_nowait()[0], {"a:80", "b:80"} - {second}, "the other instance must get its term")
         self.assertIsNone(recipes["find_leader"]())
 
     def test_a_wait_that_runs_out_releases_the_other_resources(self):

@@ -218,8 +218,11 @@ def released_verdicts(commit):
 def is_undecidable(program):
     """Releases got one of two programs right that look alike to a helper, and lost a write of the other in silence.
 
-    A value that differs from the database, and was loaded before the lease, is either outdated or changed in place.
+    A value that differs from the database, and was loaded before the lease, is either outdated or changed in place. And
+    an outdated value that was read under the lease, but before the block, may or may not end up in a write.
     """
+    if program.rival in ("add_five", "retag") and ("increment" in program.pending or program.pending and program.seal):
+        return True
     is_flagged = "save_tags" in str(program.inside) or "retag" in program.pending
     return is_flagged and (program.rival == "retag" or "change_in_place" in program.before)
 

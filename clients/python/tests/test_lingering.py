@@ -99,6 +99,19 @@ class Lingering(unittest.TestCase):
 
         self.each(test)
 
+    def test_another_client_or_holder_is_a_competitor_unless_the_first_client_is_gone(self):
+        with ExitStack() as stack:
+            holder, name = orm(stack, "postgresql"), new_counter("postgresql")
+            with holder.seal.begin():
+                resource = add(holder, name).resource
+                for hold in highwater.Client(timeout=60).hold(resource), client.hold(resource, holder="another"):
+                    self.assertRaises(highwater.LeaseHeld, hold.__enter__)
+            with holder.seal.begin():
+                for _ in range(2):
+                    with highwater.Client(timeout=60) as own, own.hold(resource) as lease:
+                        holder.add(lease, 1)
+            self.assertEqual(run("postgresql", latest(name)), 103)
+
     def test_the_next_transaction_on_the_connection_does_not_keep_the_lease(self):
         def test(holder, database, name):
             with outer(holder):
@@ -108,6 +121,19 @@ class Lingering(unittest.TestCase):
                 self.assertIsNone(client.get(f"counts/{name}"))
 
         self.each(test)
+
+    def test_a_later_sqlite_transaction_does_not_keep_the_lease(self):
+        with ExitStack() as stack:
+            holder = dbapi(stack, "sqlite", connect=partial(CONNECT["sqlite"], isolation_level=None))
+            first, second = new_counter("sqlite"), new_counter("sqlite")
+            add(holder, first)  # sets the pragmas
+            holder.query("BEGIN")
+            add(holder, first)
+            holder.query("COMMIT")
+            holder.query("BEGIN")
+            add(holder, second)
+            self.assertIsNone(client.get(f"counts/{first}"))
+            holder.query("COMMIT")
 
     def test_a_continued_lease_does_not_write_past_its_open_transaction(self):
         with ExitStack() as stack:

@@ -10,7 +10,7 @@ from contextlib import nullcontext
 from functools import partial
 from itertools import product
 
-from sqlalchemy import event, select
+from sqlalchemy import event, select, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 from sqlalchemy.orm.attributes import flag_modified
@@ -96,6 +96,24 @@ class OnEachServer:
         with self.assertLogs("highwater", "WARNING"), self.hold() as lease, fenced(self.session, lease):
             plain.tags = [*plain.tags, 7]
         self.assertEqual(self.books.tags(self.name), "[5, 7]")
+
+    def test_a_seal_through_the_session_reloads_a_rivals_json(self):
+        bill = self.session.get(Bill, self.name)
+        self.books.retag(self.name)
+        with self.assertLogs("highwater", "WARNING"), self.hold(seal=self.session) as lease:
+            append(bill)
+            with fenced(self.session, lease):
+                pass
+        self.assertEqual(self.books.tags(self.name), "[5, 7]")
+
+    def test_a_second_block_is_not_refused_for_what_the_first_wrote_in_sql(self):
+        bill = self.session.get(Bill, self.name)
+        with self.hold(seal=self.engine) as lease:
+            with fenced(self.session, lease):
+                self.session.execute(text(f"UPDATE bills SET amount = {bill.amount + 5} WHERE id = '{self.name}'"))
+            with fenced(self.session, lease):
+                bill.amount += 7
+        self.assertEqual(self.books.amount(self.name), 112)
 
     def test_a_change_in_place_that_a_block_does_not_write_survives_it(self):
         bill = self.session.get(Bill, self.name)

@@ -20,7 +20,7 @@ from ._scope import async_scope, scope
 from ._system import background, events
 from ._system.background import Job
 from ._system.events import Events, Listener, log
-from ._system.native import now
+from ._system.native import tick
 from ._transport import api, settings
 from ._transport.api import LeaseInfo
 from ._transport.failover import Cluster, Sender
@@ -76,7 +76,7 @@ class _BaseClient:
         lease = await _seal.acquire(hold, sealers, task)
         if orm:
             orm.holding(lease)
-        lease._sealed_at = now() if sealers else 0
+        lease._sealed_at = tick() if sealers else 0
         return self._logged(lease)
 
     async def _send(self, request: Request[T]) -> T:
@@ -92,7 +92,7 @@ class _BaseClient:
 
         async def get() -> LeaseInfo | None:
             try:
-                await settle(resource)
+                await settle(resource, self._runtime())
                 return await self._send(request)
             except HighwaterError as error:
                 if error.code != "not-held":
@@ -260,6 +260,7 @@ def _record() -> ModuleType | None:
 
 
 def _disconnect(runtimes: dict[int, Runtime]) -> None:
-    """A block keeps its client alive, so no lease is in use."""
+    """A block keeps its client alive. A lease that outlives its block opens a connection for each request."""
     if runtime := runtimes.get(os.getpid()):
+        runtime.is_abandoned = True
         background.loop().call_soon_threadsafe(lambda cluster: background.spawn(cluster.close()), runtime.cluster)

@@ -41,7 +41,8 @@ class Hold(Generic[L]):
         self, runtime: Runtime, request: Request[api.Grant], timeout: float, new_lease: Callable[[api.Grant], L],
         cluster: Hashable,
     ) -> None:
-        body, self._caller = request.body or {}, caller()
+        body = request.body or {}
+        self._caller = caller(), body["holder"]
         # Holds with equal terms can share a grant. A minimum hold is there to keep the same holder out too.
         self._terms = None if "min_hold_ms" in body else (cluster, request.name, body.get("limit"))
         self._runtime = runtime
@@ -108,7 +109,7 @@ class Hold(Generic[L]):
                 if self._lease and self._lease._claims.open() or not await self._discard():
                     raise failure
                 await self._start_over(failure)
-            elif earlier := await settle(self._request.name, self._terms, self._caller):
+            elif earlier := await settle(self._request.name, self._runtime, self._terms, self._caller):
                 lease = self._receive(earlier._grant)
                 lease._claims = earlier._claims
                 return lease

@@ -36,7 +36,7 @@ class BaseLease(ABC):
         self._released = False
         self._cause: LeaseLost | None = None
         self._renewal_error: HighwaterError | None = None
-        self._sealed_at = 0.0  # when hold finished its seals, if it had any
+        self._sealed_at = 0  # the tick at which hold finished its seals, if it had any
         self._claims = Claims()
 
     def __repr__(self) -> str:

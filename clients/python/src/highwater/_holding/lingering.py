@@ -61,6 +61,12 @@ class Lingering:
             if not _by_name[self._pid, name]:
                 del _by_name[self._pid, name]
 
+    def is_held_for(self, runtime: Runtime) -> bool:
+        """Another client is a competitor, unless it replaces this one, as when each call creates its own."""
+        lease, own = self.lease, self._runtime
+        is_held = not lease._released and not lease._has_run_out() and (not lease._cause or own.closed)
+        return is_held and (runtime is own or own.closed or own.is_abandoned)
+
     async def finish(self, why: str = "") -> None:
         """Wait for the release. With a reason, do not wait for the transactions."""
         if why:
@@ -84,18 +90,17 @@ def report_losses(runtime: Runtime, lease: BaseLease, transactions: list[Transac
             transaction.end()
 
 
-async def settle(name: str, key: Hashable = None, caller: object = None) -> BaseLease | None:
+async def settle(name: str, runtime: Runtime, key: Hashable = None, caller: object = None) -> BaseLease | None:
     """Release the name's leases whose transactions have just ended. Hand one over if the caller may continue it."""
     for each in list(_by_name.get((os.getpid(), name), ())):
-        lease, transactions = each.lease, each.lease._claims.open()
-        is_held = not lease._released and not lease._has_run_out() and (not lease._cause or each._runtime.closed)
         if each._continued:
             continue
-        if not transactions:
+        if not (transactions := each.lease._claims.open()):
             await each.finish()
-        elif key and key == each._key and is_held and (caller == each._caller or all(t.shared for t in transactions)):
-            each._continued, lease._claims.inherited = True, transactions
-            return lease
+        elif key and key == each._key and each.is_held_for(runtime):
+            if caller == each._caller or all(transaction.shared for transaction in transactions):
+                each._continued, each.lease._claims.inherited = True, transactions
+                return each.lease
     return None
 
 

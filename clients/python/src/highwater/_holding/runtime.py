@@ -25,6 +25,7 @@ class Runtime:
         self.releases = Batcher[None](cluster, api.release)
         self.places = places.of_process()
         self.closed = False
+        self.is_abandoned = False  # its client has been garbage collected
         self._calls: dict[asyncio.Task[Any], Cleanup | None] = {}
 
     @contextmanager

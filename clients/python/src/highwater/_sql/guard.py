@@ -113,7 +113,10 @@ class Guard:
         yield
         history.restarted()
         if before != [self._repeat(*read[1:]) for read in reads]:
-            raise read_past_seal("the transaction's snapshot")
+            raise Refusal(
+                "the transaction's snapshot predates the seal, and what was read from it since is outdated. Roll back "
+                "and read again, or pass that session or connection to hold(..., seal=...)"
+            )
 
     def _repeat(self, sql: Any, parameters: Any) -> list[Any]:
         with closing((self.origin.cursor or self.origin.driver.cursor)()) as cursor:
@@ -172,10 +175,3 @@ def outdated(origin: Origin) -> Refusal:
 
 def claim(lease: BaseLease) -> tuple[str, int, str]:
     return lease.resource, lease.token, lease.holder
-
-
-def read_past_seal(what: str) -> Refusal:
-    return Refusal(
-        f"{what} predates the seal, so what was read from it since may be outdated. Roll back and read again, or "
-        "pass that session or connection to hold(..., seal=...)"
-    )

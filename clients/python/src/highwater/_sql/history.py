@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
-from .._system.native import now
+from .._system.native import tick
 
 KEPT = 5000  # queries of one transaction; with more, it counts as having work
 
@@ -21,7 +21,7 @@ _HARMLESS = set("""all and any as by exists from in join not on or over select u
 class Summary(NamedTuple):
     has_work: bool  # something other than a plain query has run
     calls: set[str]  # the words that may name a function
-    reads: list[tuple[float, Any, Any]]  # the time, text and parameters of each query of a table
+    reads: list[tuple[int, Any, Any]]  # the tick, text and parameters of each query of a table
 
 
 class History:
@@ -30,6 +30,7 @@ class History:
     explicit = False  # the application began the transaction, and so will end it
     transaction: Callable[[], object] | None = None  # a weak reference to SQLAlchemy's, once that has begun
     ended = False
+    is_blank = False  # but for its queries, and no block has seen it, so the next transaction can reuse it
     has_work = False  # without looking at the queries
     may_commit = False  # a statement may have committed implicitly, as DDL does on MySQL
     raised_mark = False  # by the claim of a block that was then refused
@@ -37,7 +38,7 @@ class History:
 
     def __init__(self, mysql: bool, complete: bool = True) -> None:
         self.mysql, self.complete = mysql, complete  # it is complete if it was recorded from its start
-        self._queries: list[tuple[float, Any, Any]] = []
+        self.queries: list[tuple[int, Any, Any]] = []
 
     def add(self, sql: Any, parameters: Any = None) -> bool:
         """Record a statement, and report whether it is surely neither BEGIN nor the end of the transaction."""
@@ -46,19 +47,19 @@ class History:
         if sql[:6] != ("SELECT" if type(sql) is str else b"SELECT"):
             verb = _verb(text(sql[:2000]))
             if verb not in ("select", "with", "show") and not (verb == "set" and self.mysql):
-                self.has_work = True
+                self.has_work, self.is_blank = True, False
                 self.may_commit |= verb not in _NEVER_COMMIT
                 return verb in ("insert", "update", "delete")
-        if len(self._queries) < (10 if self.has_work else KEPT):  # after work, only the time of the first read matters
-            self._queries.append((now(), sql, parameters))
+        if len(self.queries) < (10 if self.has_work else KEPT):  # after work, only the time of the first read matters
+            self.queries.append((tick(), sql, parameters))
         elif not self.has_work:
-            self.has_work = True
-            del self._queries[10:]
+            self.has_work, self.is_blank = True, False
+            del self.queries[10:]
         return True
 
     def summary(self) -> Summary:
         has_work, calls, reads = self.has_work, set(), []
-        for query in self._queries:
+        for query in self.queries:
             sql = text(query[1])
             if not any(mark in sql for mark in ("\\", '"', "--", "/*", "#", "$")):  # each can hide where a string ends
                 sql = re.sub(r"'[^']*'", "''", sql)
@@ -71,7 +72,7 @@ class History:
         return Summary(has_work, calls, reads)
 
     def restarted(self) -> None:
-        self.complete, self._queries = True, []
+        self.complete, self.queries = True, []
 
     @contextmanager
     def paused(self) -> Iterator[None]:
@@ -92,7 +93,9 @@ def can_repeat(sql: str) -> bool:
 
 def of_driver(connection: Any) -> History:
     """Return the history of a driver's connection, which is incomplete unless the driver is recorded."""
-    return getattr(connection, "_highwater_history", None) or History(mysql=True, complete=False)
+    history: History = getattr(connection, "_highwater_history", None) or History(mysql=True, complete=False)
+    history.is_blank = False
+    return history
 
 
 def text(sql: str | bytes | bytearray) -> str:

@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import itertools
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -20,6 +21,7 @@ _DRIVERS = {
 }
 _IDLE, _ACTIVE, _BROKEN = 0, 1, 4  # transaction states of libpq
 _PSYCOPG2_BEGAN = 2
+_numbers = itertools.count(1)
 
 
 def database_of(connection: Any) -> str:
@@ -73,6 +75,8 @@ class Connection:
             self.driver, self.driver, history, fresh=not is_open, joined=joins, watch=self._watch,
             empty=block.sealing and not joins, survives=is_open and (block.sealing or mysql),
         ))
+        if self.database == "sqlite":  # nothing tells its transactions apart, so each block counts as a new one
+            guard.id = next(_numbers)
         await guard.configure(is_open)
         if joins and mysql:  # a savepoint would keep an old snapshot in place
             await block.enter(guard)

@@ -100,7 +100,8 @@ def _fenced(target: Any, leases: Sequence[BaseLease], sealing: bool = False) -> 
         connection: Any = session.connection(bind_arguments={**bind}) if session else target
         guard = _guard(target, connection, block, explicit, was_open)
         interruptible.enter_context(drivers.interruptible(guard.origin.driver))
-        objects = Objects(session, connection, guard, leases) if session and not guard.origin.empty else None
+        is_used = session and not guard.origin.empty
+        objects = Objects(session, connection, guard, leases, block.sealing) if is_used else None
         if session:
             stack.enter_context(_routing.reading_from(session, connection.engine))
         try:

@@ -5,7 +5,7 @@ doing. Only an attribute that the block goes on to use can make it fail.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import cache, cached_property, partial
 from typing import Any
@@ -16,26 +16,28 @@ from sqlalchemy.orm.interfaces import MANYTOONE
 from .._errors import Refusal
 from .._holding.lease import BaseLease
 from .._sql import private
-from .._sql.guard import Guard, read_past_seal
+from .._sql.guard import Guard
 from .._system.background import complete
 from .._system.events import log
-from .._system.native import now
+from .._system.native import tick
 from . import _stored
 from ._tracking import Tracked, is_mutable, loads, only_criteria, track
 
 FEW = 32  # with more objects, a session's later blocks compare only those that are used
 _EAGER = "joined", "selectin", "subquery", "immediate", False
 _CONFLICT = "has a pending change, but has also changed in the database"
+_PAST_SEAL = "predates the seal, and may have been read since although it was outdated"
+_REPLACED = "%s.%s differed from the database and was reloaded, which drops a change in place from before the lease"
 _IN_PLACE = "may have been changed in place since it was loaded, and may also have changed in the database"
 
 
 class Objects:
     """The objects that a Session had before one fenced block. The block must have claimed its leases."""
 
-    def __init__(self, session: Any, connection: Any, guard: Guard, leases: Sequence[BaseLease]) -> None:
+    def __init__(self, session: Any, connection: Any, guard: Guard, leases: Sequence[BaseLease], sealing: bool) -> None:
         self._session, self._connection, self._loads = session, connection, loads(session)
         self._is_guarded = cache(lambda mapper: any(complete(guard.guards(t.name)) is not False for t in mapper.tables))
-        self._sealed_at = max(lease._sealed_at for lease in leases)
+        self._sealing, self._sealed_at = sealing, max(lease._sealed_at for lease in leases)
         self._old: dict[Any, Tracked] = {}
         self._compared: set[tuple[Any, str]] = set()  # each collection; "" stands for all other attributes
         self._outdated: defaultdict[Any, set[str]] = defaultdict(set)
@@ -69,7 +71,7 @@ class Objects:
             try:
                 yield
             finally:
-                self._loads.on_read, self._loads.compared_at = None, now()
+                self._loads.on_read, self._loads.compared_at = None, tick()
                 for (state, key), (own, shown) in self._hidden.items():
                     if dict.get(state.dict, key) is shown and key not in state.committed_state:
                         dict.__setitem__(state.dict, key, own)
@@ -111,24 +113,21 @@ class Objects:
             if (state, key) in self._hidden and not state.attrs[key].history.deleted:  # flagged, not assigned
                 raise _unsure(state, key, _IN_PLACE)
             if self._hidden.pop((state, key), None):
-                log.warning(
-                    "%s.%s differed from the database, so the fenced block replaced the stored value. A change in "
-                    "place from before the lease, if there was one, is not saved", state.class_.__name__, key,
-                )
+                log.warning(_REPLACED, state.class_.__name__, key)
 
     def _compare(self, used: dict[Any, Any]) -> None:
         """Compare the columns of these states, and the collections among the attributes that are given for each."""
         record, self._is_busy, self._repairs = self._loads, True, []
         queries, lazy, collections = record.queries, set(record.lazy), defaultdict(list)
+        states = {state: state.obj() for state in used}  # the session references its objects only weakly
         used = {state: keys for state, keys in used.items() if state.persistent}
-        states = dict.fromkeys(used)
         try:
             with self._session.no_autoflush:
                 for state, prop in ((state, prop) for state in used for prop in _stored.relationships(state)):
                     if _part(state, prop.key) and prop.key in used[state] and self._is_new(state, prop.key):
                         collections[state.mapper, prop, _stored.criteria(state)].append(state)
                         states.update(dict.fromkeys(_stored.loaded_members(state, prop).values()))
-                new = [state for state in states if state in self._old and self._is_new(state, "")]
+                new = [each for each in states if each.persistent and each in self._old and self._is_new(each, "")]
                 for state, row in _stored.columns(self._session, new).items():
                     self._compare_row(self._old[state], row)
                 for (_, prop, _), parents in collections.items():
@@ -153,41 +152,45 @@ class Objects:
             if not state.modified:
                 self._repairs.append(partial(self._session.expire, state.obj()))
             return
-        version = mapper.version_id_col is not None and mapper.get_property_by_column(mapper.version_id_col).key
-        is_guarded, reload = partial(self._is_guarded, mapper), set()
-        for key, stored in row.items():
-            prop, history, is_pending = mapper.column_attrs[key], state.attrs[key].history, key in state.committed_state
-            same = partial(_stored.same, prop.columns[0].type)
-            original = [*history.deleted, *history.unchanged]
-            known = [tracked.stored[key]] if key in tracked.stored else []
-            if prop.columns[0].primary_key or any(same(value, stored) for value in original + known):
-                continue
-            if not original and (key in state.expired_attributes or prop.deferred and not known):
-                continue  # it was assigned without being loaded
-            if is_pending and not version and (original or known or is_guarded()):
-                raise _unsure(state, key, _CONFLICT if original or known else _IN_PLACE)
-            self._outdated[state].add(key)
-            if self._sealed_at and reads.get(key, 0) > self._sealed_at and self._loads.on_read is None and is_guarded():
-                raise read_past_seal(f"{state.class_.__name__}.{key}")
-            if self._sealed_at and tracked.since > self._sealed_at and not tracked.is_exact and not is_pending:
-                self._unwritable[state, key] = read_past_seal(f"{state.class_.__name__}.{key}")
-            if is_pending or key == version:  # the old version stays, so that a write of a copied value fails
-                continue
-            value = original[0]
-            if is_mutable(value) and not hasattr(value, "changed"):  # whose changes SQLAlchemy does not notice
-                if not (tracked.is_exact and known and same(value, known[0])):
-                    self._hidden[state, key] = value, stored
-                    self._repairs.append(partial(dict.__setitem__, tracked, key, stored))
-                    continue
-            reload.add(key)
-        tracked.reads = reads
+        if stale := {key for key in row if self._needs_reload(tracked, key, row[key], reads.get(key, 0))}:
+            self._repairs.append(partial(self._session.refresh, state.obj(), stale))
+        tracked.reads, tracked.compared_at = reads, tick()  # without the comparison's own reads
         tracked.is_exact |= not self._outdated[state]
-        if reload:
-            self._repairs.append(partial(self._session.refresh, state.obj(), reload))
         for prop in _stored.relationships(state):
             keys = {each.key for each in mapper.column_attrs if not prop.local_columns.isdisjoint(each.columns)}
             if prop.direction is MANYTOONE and keys & self._outdated[state]:
                 self._reload(state, prop)
+
+    def _needs_reload(self, tracked: Tracked, key: str, stored: Any, read_at: int) -> bool:
+        """Compare one column. If it differs but cannot be reloaded, refuse or arrange for what the block may do."""
+        state, mapper = tracked.state, tracked.state.mapper
+        prop, history, is_pending = mapper.column_attrs[key], state.attrs[key].history, key in state.committed_state
+        same = partial(_stored.same, prop.columns[0].type)
+        original, known = [*history.deleted, *history.unchanged], [tracked.stored[key]] if key in tracked.stored else []
+        is_blind = not original and (key in state.expired_attributes or prop.deferred and not known)  # never loaded
+        if is_blind or prop.columns[0].primary_key or any(same(value, stored) for value in original + known):
+            return False
+        version = mapper.version_id_col is not None and mapper.get_property_by_column(mapper.version_id_col).key
+        if is_pending and not version and (original or known or self._is_guarded(mapper)):
+            raise _unsure(state, key, _CONFLICT if original or known else _IN_PLACE)
+        self._outdated[state].add(key)
+        # A seal promises that reads are current, but not from an object that was loaded before it.
+        if tracked.compared_at < self._sealed_at < read_at and not self._loads.on_read and self._is_guarded(mapper):
+            raise _unsure(state, key, _PAST_SEAL)
+        if self._loads.compared_at < self._sealed_at < tracked.since and not tracked.is_exact and not is_pending:
+            self._unwritable[state, key] = _unsure(state, key, _PAST_SEAL)  # its reads since the seal are unknown
+        if is_pending or key == version:  # the old version stays, so that a write of a copied value fails
+            return False
+        value = original[0]
+        if not is_mutable(value) or hasattr(value, "changed") or tracked.is_exact and known and same(value, known[0]):
+            return True
+        # SQLAlchemy does not notice changes in place to this value, so the difference may be the application's own.
+        if self._sealing and self._is_guarded(mapper):
+            log.warning(_REPLACED, state.class_.__name__, key)
+            return True
+        self._hidden[state, key] = value, stored
+        self._repairs.append(partial(dict.__setitem__, tracked, key, stored))
+        return False
 
     def _compare_collection(self, state: Any, prop: Any, stored: set[Any], was_lazy: bool) -> None:
         members = _stored.loaded_members(state, prop)
@@ -223,8 +226,9 @@ class Objects:
 
 
 def _part(state: Any, key: str) -> str:
-    relationships: Collection[str] = state.mapper.relationships
-    return key if key in relationships and state.mapper.relationships[key].direction is not MANYTOONE else ""
+    """A collection is compared on its own, and all other attributes together."""
+    relationships = state.mapper.relationships
+    return key if key in relationships and relationships[key].direction is not MANYTOONE else ""
 
 
 def _unsure(state: Any, key: str, why: str) -> Refusal:

@@ -113,9 +113,9 @@ def _begin_session(method: Any) -> Any:
 def _query(method: Any) -> Any:
     def create(self: Any, *args: Any, **options: Any) -> None:
         method(self, *args, **options)
-        if (session := self.session) is None:
+        if not isinstance(session := self.session, orm.Session):
             return
-        record, recent = session._highwater or loads(session), _recent.get()
+        record, recent = loads(session), _recent.get()
         record.user = id(caller())
         if not recent or recent[0]() is not session:
             _recent.set((ref(session), *recent[:3]))
@@ -134,8 +134,7 @@ def _query(method: Any) -> Any:
     return create
 
 
-for _kind in Connection, orm.Session:
-    setattr(_kind, "_highwater", None)
+setattr(Connection, "_highwater", None)
 with suppress(Refusal):  # then every transaction of a Connection is unknown
     private.wrap_autobegin(Connection, _autobegin)
     _wrap(Connection, "begin", _begin)

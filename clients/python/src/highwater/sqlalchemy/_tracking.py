@@ -14,7 +14,7 @@ from weakref import WeakSet
 from sqlalchemy import event, inspect
 from sqlalchemy.orm.util import LoaderCriteriaOption
 
-from .._system.native import now
+from .._system.native import tick
 
 
 class Loads:
@@ -23,7 +23,7 @@ class Loads:
     user = 0  # identifies the task or thread of its last query
     refusal = ""  # why its queries cannot be recorded
     is_watched = False
-    compared_at = 0.0  # when its last fenced block ended
+    compared_at = 0  # the tick at which its last fenced block ended
     queries: list[tuple[Any, Any]] = []  # the latest with loader options, and their parameters
     on_read: Callable[[Any, str], None] | None = None  # during a fenced block
 
@@ -38,9 +38,10 @@ class Tracked(dict[str, Any]):
 
     def __init__(self, state: Any, record: Loads, is_exact: bool) -> None:
         super().__init__(state.dict)
-        self.state, self.loads, self.since = state, record, now()
+        self.state, self.loads, self.since = state, record, tick()
         self.is_exact = is_exact  # otherwise a value may have been changed in place before it was remembered
-        self.reads: dict[str, float] = {}  # the last time of each
+        self.compared_at = 0
+        self.reads: dict[str, int] = {}  # the last tick of each
         self.stored: dict[str, Any] = {}
         self.remember(state.unmodified)
 
@@ -48,8 +49,9 @@ class Tracked(dict[str, Any]):
         return dict, (), None, None, iter(self.items())
 
     def __getitem__(self, key: str) -> Any:
-        self._read(key)
-        return super().__getitem__(key) if key in self or key not in self.reads else getattr(self.state.obj(), key)
+        was_loaded = key in self
+        self._read(key)  # which expires the object if its row is gone
+        return getattr(self.state.obj(), key) if was_loaded and key not in self else super().__getitem__(key)
 
     def get(self, key: str, default: Any = None) -> Any:
         self._read(key)  # an assignment reads the old value in this way
@@ -63,7 +65,7 @@ class Tracked(dict[str, Any]):
 
     def _read(self, key: str) -> None:
         if key in self and key in self.state.manager:
-            self.reads[key] = now()
+            self.reads[key] = tick()
             if self.loads.on_read:
                 self.loads.on_read(self.state, key)
 
@@ -78,7 +80,9 @@ class Tracked(dict[str, Any]):
 
 
 def loads(session: Any) -> Loads:
-    record: Loads = vars(session).get("_highwater") or vars(session).setdefault("_highwater", Loads())
+    if "_highwater" not in session.__dict__:
+        session._highwater = Loads()
+    record: Loads = session._highwater
     return record
 
 
