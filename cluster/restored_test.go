@@ -346,7 +346,7 @@ func TestVoterThatIsDownDoesNotHelpToQuarantineANode(t *testing.T) {
 		c.eventually("n1 contradicts n3", func() bool { return dissents("n1") })
 		c.kill("n1")
 		c.start("n2")
-		c.eventually("n2 contradicts n3", func() bool { return dissents("n2") })
+		c.eventually("n2 contradicts n3", func() bool { return dissents("n2") || late.store.Diverged() != "" })
 		if time.Sleep(time.Second); late.store.Diverged() != "" {
 			t.Errorf("n3 is quarantined, want it to wait for n1: %s", late.store.Diverged())
 		}
