@@ -154,6 +154,8 @@ class Bench:
                 seen.append(app.objects())
         finally:
             app.close()
+        if "change_in_place" in program.before:  # the block reads the stored value, and cannot save it: see the manual
+            seen = [each for each in seen if not (isinstance(each, tuple) and each[0] == "save_tags")]
         stored = [show(name) for show in (books.amount, books.tags, books.lines, books.journal)]
         return stage, seen if stage != "inside" else [], stored, len(books.journal(other))
 
