@@ -17,4 +17,12 @@ public interface Sealer {
    * @throws StaleTokenException if the guard has seen a newer token
    */
   void seal(Lease lease, Duration limit);
+
+  /**
+   * Returns how long a try may wait for a connection, in addition to its limit. A sealer that
+   * borrows from a pool returns at least the pool's timeout. The default is zero.
+   */
+  default Duration connectionWait() {
+    return Duration.ZERO;
+  }
 }

@@ -16,6 +16,7 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
@@ -25,6 +26,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.Future;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
@@ -76,6 +78,40 @@ class FaultsTest {
     assertTrue(interrupted.get());
     assertEquals(0, client.heldLeases());
     eventually(() -> direct.get(name).isEmpty());
+  }
+
+  @Test
+  void acquireThatTimesOutInFlightLeavesNoLease() throws Exception {
+    try (Client hasty = builder(relay.url()).timeout(Duration.ofSeconds(2)).build()) {
+      relay.responses.shut();
+      assertThrows(
+          OutcomeUnknownException.class,
+          () -> hasty.hold(name, HoldOptions.noWait().ttl(Duration.ofHours(1))));
+      eventually(() -> direct.get(name).isPresent());
+      relay.responses.open();
+      eventually(() -> direct.get(name).isEmpty());
+    }
+  }
+
+  @Test
+  void sealMayWaitForAConnectionBeyondTheTimeout() {
+    var slowPool =
+        new Sealer() {
+          @Override
+          public void seal(Lease lease, Duration limit) {
+            new CompletableFuture<>()
+                .completeOnTimeout(true, limit.toMillis() + 500, TimeUnit.MILLISECONDS)
+                .join();
+          }
+
+          @Override
+          public Duration connectionWait() {
+            return Duration.ofMinutes(1);
+          }
+        };
+    try (Client hasty = builder(node).timeout(Duration.ofSeconds(5)).build()) {
+      assertTrue(hasty.hold(name, HoldOptions.noWait().seal(slowPool)).release());
+    }
   }
 
   @Test

@@ -104,16 +104,42 @@ final class Hold {
       return client.adopt(refresh(pending.await()), forMs > 0 ? pending::cancel : () -> {});
     } catch (HighwaterException e) {
       Result<Grant> result = pending.join();
-      boolean abandoned = callers.cancelled() && result.error() instanceof OutcomeUnknownException;
-      if (abandoned || (forMs > 0 && cutShortBy(e))) {
-        result = client.start(request.withdrawal(), DefaultClient.CLEANUP_MS).join();
-      }
+      boolean inDoubt = result.error() instanceof OutcomeUnknownException;
       if (result.error() == null) {
         client.releaser.release(result.value(), DefaultClient.CLEANUP_MS);
         pending.cancel();
+      } else if ((inDoubt && callers.cancelled()) || (forMs > 0 && cutShortBy(e))) {
+        withdraw(request);
+      } else if (inDoubt && options.minHold().isZero()) {
+        // A withdrawal can itself cause the grant, whose minimum hold no release would end.
+        withdrawInBackground(request);
       }
       throw e;
     }
+  }
+
+  /** Leaves the queue, or releases a grant whose response was lost. */
+  private void withdraw(Request<Grant> request) {
+    Result<Grant> result = client.start(request.withdrawal(), DefaultClient.CLEANUP_MS).join();
+    if (result.error() == null) {
+      client.releaser.release(result.value(), DefaultClient.CLEANUP_MS);
+    }
+  }
+
+  /** A call that has reached its timeout must not keep its caller any longer. */
+  private void withdrawInBackground(Request<Grant> request) {
+    callers.enter();
+    client
+        .context
+        .threads()
+        .execute(
+            () -> {
+              try {
+                withdraw(request);
+              } finally {
+                callers.leave();
+              }
+            });
   }
 
   /** The deadline counts from the start of the attempt, so a long wait leaves little of the TTL. */

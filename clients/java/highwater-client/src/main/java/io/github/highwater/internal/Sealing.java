@@ -64,9 +64,10 @@ final class Sealing {
               finished.complete(true);
             },
             null);
+    double patienceMs = (double) limitMs + sealer.connectionWait().toMillis();
     context.threads().execute(task);
     try {
-      if (context.callers().await(finished, (double) limitMs) == null) {
+      if (context.callers().await(finished, patienceMs) == null) {
         return false;
       }
     } finally {
