@@ -13,6 +13,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"fmt"
 	"io"
 	"log"
 	"net/http"
@@ -37,6 +38,7 @@ func TestJavaClientSurvivesFaults(t *testing.T) {
 	c.startTLSGateway(files+"/old", "127.0.0.1", tls.VersionTLS12)
 	c.startTLSGateway(files+"/new", "127.0.0.1", tls.VersionTLS13)
 	c.startTLSGateway(files+"/misnamed", "other.test", tls.VersionTLS13)
+	c.startTLSGateway(files+"/sni", "localhost", tls.VersionTLS13)
 	writeKeyFormats(t, files+"/formats")
 	out := run(t, []string{c.via(0), "TLS_FILES=" + files}, "mvn", "-B", "-ntp", "-f", scratch+"/java/pom.xml",
 		"-pl", "highwater-client", "surefire:test", "-DexcludedGroups=", "-Dgroups=servers")
@@ -46,7 +48,7 @@ func TestJavaClientSurvivesFaults(t *testing.T) {
 }
 
 // startTLSGateway starts a proxy that requires a client certificate and closes each connection. It writes its URL, its
-// new CA and a client's files to dir.
+// new CA and a client's files to dir. For the host localhost, it requires SNI.
 func (c *cluster) startTLSGateway(dir, host string, protocol uint16) {
 	t, highwater := c.t, testbin.Current(c.t)
 	run(t, nil, highwater, "cert", "init", "--dir", dir)
@@ -66,11 +68,21 @@ func (c *cluster) startTLSGateway(dir, host string, protocol uint16) {
 		ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool(),
 	}
 	gateway.TLS.ClientCAs.AppendCertsFromPEM(ca)
+	gateway.TLS.VerifyConnection = func(state tls.ConnectionState) error {
+		if host == "localhost" && state.ServerName != host {
+			return fmt.Errorf("the server name is %q, want %q", state.ServerName, host)
+		}
+		return nil
+	}
 	gateway.Config.SetKeepAlivesEnabled(false)
 	gateway.Config.ErrorLog = log.New(io.Discard, "", 0)
 	gateway.StartTLS()
 	t.Cleanup(gateway.Close)
-	must(t, os.WriteFile(dir+"/url", []byte(gateway.URL), 0o600))
+	url := gateway.URL
+	if host == "localhost" {
+		url = strings.Replace(url, "127.0.0.1", host, 1)
+	}
+	must(t, os.WriteFile(dir+"/url", []byte(url), 0o600))
 }
 
 // writeKeyFormats writes a file with a certificate and its TLS key for each of PKCS #1, SEC 1 and PKCS #8.

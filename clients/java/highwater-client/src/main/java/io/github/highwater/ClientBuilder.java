@@ -6,8 +6,9 @@ import io.github.highwater.internal.Context;
 import io.github.highwater.internal.DefaultClient;
 import io.github.highwater.internal.Validate;
 import io.github.highwater.internal.net.Endpoint;
+import io.github.highwater.internal.net.PemSource;
 import io.github.highwater.internal.net.SmallFiles;
-import io.github.highwater.internal.net.TlsFiles;
+import io.github.highwater.internal.net.Tls;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.nio.file.Files;
@@ -18,6 +19,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import javax.net.ssl.SSLContext;
 
 /**
  * Configures a {@link Client}. A builder is not thread-safe.
@@ -31,9 +33,10 @@ public final class ClientBuilder {
   private List<Endpoint> endpoints;
   private ApiKey apiKey;
   private Path apiKeyFile;
-  private Path tlsCa;
-  private Path tlsCert;
-  private Path tlsKey;
+  private PemSource tlsCa;
+  private PemSource tlsCert;
+  private PemSource tlsKey;
+  private SSLContext sslContext;
   private Duration timeout = Duration.ofSeconds(10);
   private String holder;
   private ClientListener listener;
@@ -76,19 +79,57 @@ public final class ClientBuilder {
    * JVM's roots. Each new connection uses the current TLS files, or else the last valid ones.
    */
   public ClientBuilder tlsCa(Path file) {
-    tlsCa = Objects.requireNonNull(file, "tlsCa");
+    tlsCa = PemSource.file(Objects.requireNonNull(file, "tlsCa"));
     return this;
   }
 
-  /** Sets the client's PEM certificate. The default is {@code HIGHWATER_TLS_CERT}. */
+  /** Like {@link #tlsCa}, for PEM text that is not in a file, such as a class path resource. */
+  public ClientBuilder tlsCaPem(String pem) {
+    Objects.requireNonNull(pem, "tlsCaPem");
+    tlsCa = () -> pem;
+    return this;
+  }
+
+  /**
+   * Sets the client's PEM certificate. The default is {@code HIGHWATER_TLS_CERT}, or the JVM's key
+   * store.
+   */
   public ClientBuilder tlsCert(Path file) {
-    tlsCert = Objects.requireNonNull(file, "tlsCert");
+    tlsCert = PemSource.file(Objects.requireNonNull(file, "tlsCert"));
+    return this;
+  }
+
+  /** Like {@link #tlsCert}, for PEM text that is not in a file. */
+  public ClientBuilder tlsCertPem(String pem) {
+    Objects.requireNonNull(pem, "tlsCertPem");
+    tlsCert = () -> pem;
     return this;
   }
 
   /** Sets the certificate's unencrypted PEM key. The default is {@code HIGHWATER_TLS_KEY}. */
   public ClientBuilder tlsKey(Path file) {
-    tlsKey = Objects.requireNonNull(file, "tlsKey");
+    tlsKey = PemSource.file(Objects.requireNonNull(file, "tlsKey"));
+    return this;
+  }
+
+  /** Like {@link #tlsKey}, for PEM text that is not in a file. */
+  public ClientBuilder tlsKeyPem(String pem) {
+    Objects.requireNonNull(pem, "tlsKeyPem");
+    tlsKey = () -> pem;
+    return this;
+  }
+
+  /**
+   * Sets the initialized context of all TLS connections, in place of the PEM settings and their
+   * environment variables. The client still verifies each node's host name.
+   */
+  public ClientBuilder sslContext(SSLContext context) {
+    try {
+      Objects.requireNonNull(context, "sslContext").createSSLEngine();
+    } catch (IllegalStateException e) {
+      throw new IllegalArgumentException("sslContext must be initialized", e);
+    }
+    sslContext = context;
     return this;
   }
 
@@ -121,8 +162,7 @@ public final class ClientBuilder {
             ? endpoints
             : Endpoint.parseAll(variable("ENDPOINTS").orElse("http://127.0.0.1:8400"));
     ApiKey key = chooseApiKey();
-    TlsFiles tls =
-        new TlsFiles(file(tlsCa, "TLS_CA"), file(tlsCert, "TLS_CERT"), file(tlsKey, "TLS_KEY"));
+    Tls tls = chooseTls();
     String name =
         holder != null
             ? holder
@@ -144,8 +184,19 @@ public final class ClientBuilder {
         .orElseGet(() -> ApiKey.fixed(""));
   }
 
-  private Path file(Path set, String variable) {
-    return set != null ? set : variable(variable).map(Path::of).orElse(null);
+  private Tls chooseTls() {
+    if (sslContext == null) {
+      return new Tls(pem(tlsCa, "TLS_CA"), pem(tlsCert, "TLS_CERT"), pem(tlsKey, "TLS_KEY"));
+    }
+    if (tlsCa != null || tlsCert != null || tlsKey != null) {
+      throw new IllegalArgumentException(
+          "sslContext must not be set together with tlsCa, tlsCert or tlsKey");
+    }
+    return new Tls(sslContext);
+  }
+
+  private PemSource pem(PemSource set, String variable) {
+    return set != null ? set : variable(variable).map(Path::of).map(PemSource::file).orElse(null);
   }
 
   private Optional<String> variable(String name) {

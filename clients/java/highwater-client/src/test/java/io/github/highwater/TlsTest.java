@@ -4,13 +4,23 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.security.KeyFactory;
+import java.security.KeyStore;
+import java.security.cert.Certificate;
+import java.security.cert.CertificateFactory;
+import java.security.spec.PKCS8EncodedKeySpec;
 import java.time.Duration;
+import java.util.Base64;
 import java.util.List;
 import java.util.Map;
 import java.util.Random;
+import javax.net.ssl.KeyManagerFactory;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.TrustManagerFactory;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -24,6 +34,7 @@ import org.junit.jupiter.api.io.TempDir;
 @Timeout(180)
 class TlsTest {
   private static final Duration PATIENCE = Duration.ofMinutes(1);
+  private static final String PASSWORD = "password";
 
   @TempDir Path dir;
 
@@ -52,6 +63,78 @@ class TlsTest {
               .getMessage();
       assertTrue(message.contains("subject alternative names"), message);
     }
+  }
+
+  @Test
+  void hostNameWithoutADotIsSentForSni() throws IOException {
+    install("sni", "ca.crt", "app.crt", "app.key");
+    try (Client client = client(read("sni", "url"))) {
+      client.ping(PATIENCE);
+    }
+  }
+
+  @Test
+  void ownCaKeepsTheKeyStoreOfTheJvm() throws Exception {
+    Path file = dir.resolve("keys.p12");
+    try (var out = Files.newOutputStream(file)) {
+      keyStore("new").store(out, PASSWORD.toCharArray());
+    }
+    var properties =
+        Map.of(
+            "javax.net.ssl.keyStore", file.toString(), "javax.net.ssl.keyStorePassword", PASSWORD);
+    properties.forEach(System::setProperty);
+    try (Client client =
+        Client.builder().endpoints(read("new", "url")).tlsCaPem(read("new", "ca.crt")).build()) {
+      client.ping(PATIENCE);
+    } finally {
+      properties.keySet().forEach(System::clearProperty);
+    }
+  }
+
+  @Test
+  void applicationsContextIsUsedAndHostNamesAreStillVerified() throws Exception {
+    try (Client client = withContext("new").build()) {
+      client.ping(PATIENCE);
+    }
+    try (Client client = withContext("misnamed").build()) {
+      String message =
+          assertThrows(UnavailableException.class, () -> client.ping(Duration.ofSeconds(5)))
+              .getMessage();
+      assertTrue(message.contains("subject alternative names"), message);
+    }
+    assertThrows(
+        IllegalArgumentException.class, withContext("new").tlsCaPem(read("new", "ca.crt"))::build);
+  }
+
+  private static ClientBuilder withContext(String gateway) throws Exception {
+    KeyStore store = keyStore(gateway);
+    var keys = KeyManagerFactory.getInstance("PKIX");
+    keys.init(store, PASSWORD.toCharArray());
+    var trust = TrustManagerFactory.getInstance("PKIX");
+    trust.init(store);
+    var context = SSLContext.getInstance("TLS");
+    context.init(keys.getKeyManagers(), trust.getTrustManagers(), null);
+    return Client.builder().endpoints(read(gateway, "url")).sslContext(context);
+  }
+
+  /** Returns a store with a gateway's CA, and with its client's certificate and TLS key. */
+  private static KeyStore keyStore(String gateway) throws Exception {
+    var certificates = CertificateFactory.getInstance("X.509");
+    Certificate own =
+        certificates.generateCertificate(new ByteArrayInputStream(der(gateway, "app.crt")));
+    var key =
+        KeyFactory.getInstance(own.getPublicKey().getAlgorithm())
+            .generatePrivate(new PKCS8EncodedKeySpec(der(gateway, "app.key")));
+    KeyStore store = KeyStore.getInstance("PKCS12");
+    store.load(null, null);
+    store.setKeyEntry("app", key, PASSWORD.toCharArray(), new Certificate[] {own});
+    store.setCertificateEntry(
+        "ca", certificates.generateCertificate(new ByteArrayInputStream(der(gateway, "ca.crt"))));
+    return store;
+  }
+
+  private static byte[] der(String gateway, String file) throws IOException {
+    return Base64.getMimeDecoder().decode(read(gateway, file).replaceAll("-----.*-----", ""));
   }
 
   @Test

@@ -2,7 +2,7 @@ package io.github.highwater.internal;
 
 import io.github.highwater.internal.net.Endpoint;
 import io.github.highwater.internal.net.Loop;
-import io.github.highwater.internal.net.TlsFiles;
+import io.github.highwater.internal.net.Tls;
 import io.github.highwater.internal.policy.CallKind;
 import io.github.highwater.internal.policy.Health;
 import java.util.List;
@@ -25,7 +25,7 @@ public final class Cluster implements Sender {
   private final Lane withdrawals = new Lane(this::places);
   private final Lane unpaced = new Lane(() -> Integer.MAX_VALUE);
 
-  public Cluster(Context context, List<Endpoint> endpoints, ApiKey key, TlsFiles tls) {
+  public Cluster(Context context, List<Endpoint> endpoints, ApiKey key, Tls tls) {
     this.context = context;
     transport = new Transport(context, endpoints, key, tls);
     health = new Health(endpoints.size(), Math::random);

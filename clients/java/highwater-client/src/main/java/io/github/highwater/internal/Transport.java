@@ -8,7 +8,7 @@ import io.github.highwater.internal.net.Host;
 import io.github.highwater.internal.net.Loop;
 import io.github.highwater.internal.net.Pool;
 import io.github.highwater.internal.net.Threads;
-import io.github.highwater.internal.net.TlsFiles;
+import io.github.highwater.internal.net.Tls;
 import io.github.highwater.internal.policy.Attempt;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -33,7 +33,7 @@ final class Transport {
   /** Waits have their own pool, so that they cannot take the connection that a renewal needs. */
   private record Node(Endpoint endpoint, Pool waits, Pool others) {}
 
-  Transport(Context context, List<Endpoint> endpoints, ApiKey key, TlsFiles tls) {
+  Transport(Context context, List<Endpoint> endpoints, ApiKey key, Tls tls) {
     this.key = key;
     threads = context.threads();
     Loop loop = context.loop();

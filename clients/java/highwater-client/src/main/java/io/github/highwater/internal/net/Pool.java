@@ -10,13 +10,13 @@ public final class Pool {
   final Loop loop;
   final Endpoint endpoint;
   final Host host;
-  final TlsFiles tls;
+  final Tls tls;
 
   private final int maxIdle;
   private final Deque<Connection> idle = new ArrayDeque<>();
   private Connection replacement; // being opened, to replace the idle ones
 
-  public Pool(Loop loop, Endpoint endpoint, Host host, TlsFiles tls, int maxIdle) {
+  public Pool(Loop loop, Endpoint endpoint, Host host, Tls tls, int maxIdle) {
     this.loop = loop;
     this.endpoint = endpoint;
     this.host = host;

@@ -1,13 +1,14 @@
 package io.github.highwater.internal.net;
 
 import java.io.IOException;
-import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyStore;
 import java.security.cert.Certificate;
 import java.util.List;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.KeyManagerFactory;
+import javax.net.ssl.SNIHostName;
+import javax.net.ssl.SNIServerName;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLEngine;
 import javax.net.ssl.SSLException;
@@ -15,13 +16,14 @@ import javax.net.ssl.SSLParameters;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 
-/** The last valid CA bundle, and the last valid pair of certificate and TLS key. */
-public final class TlsFiles {
-  private static final int MAX_BYTES = 4 << 20;
-
-  private final Path ca;
-  private final Path cert;
-  private final Path key;
+/**
+ * Creates TLS engines, from the application's context or else from the last valid CA bundle and the
+ * last valid pair of certificate and TLS key.
+ */
+public final class Tls {
+  private final PemSource ca;
+  private final PemSource cert;
+  private final PemSource key;
   private String trustPem;
   private String identityPem;
   private TrustManager[] trust; // null for the JVM's roots
@@ -31,7 +33,7 @@ public final class TlsFiles {
   /**
    * Reads the files, each of which may be null. Throws IllegalArgumentException if one is invalid.
    */
-  public TlsFiles(Path ca, Path cert, Path key) {
+  public Tls(PemSource ca, PemSource cert, PemSource key) {
     if ((cert == null) != (key == null)) {
       throw new IllegalArgumentException("tlsCert and tlsKey must be set together");
     }
@@ -40,6 +42,15 @@ public final class TlsFiles {
     this.key = key;
     loadTrust();
     loadIdentity();
+    if (ca != null && cert == null) {
+      identity = SystemKeyStore.keyManagers();
+    }
+  }
+
+  /** Uses the application's context. */
+  public Tls(SSLContext context) {
+    this(null, null, null);
+    this.context = context;
   }
 
   /** Reads the files again, and returns an engine that verifies the endpoint's name or address. */
@@ -55,13 +66,26 @@ public final class TlsFiles {
     engine.setUseClientMode(true);
     SSLParameters parameters = engine.getSSLParameters();
     parameters.setEndpointIdentificationAlgorithm("HTTPS");
+    parameters.setServerNames(serverNames(endpoint.host()));
     engine.setSSLParameters(parameters);
     return engine;
   }
 
+  /** By itself, the JDK sends no name that lacks a dot, as those of Kubernetes services do. */
+  private static List<SNIServerName> serverNames(String host) {
+    if (host.contains(":") || host.matches("[\\d.]+")) {
+      return List.of(); // SNI does not allow addresses
+    }
+    try {
+      return List.of(new SNIHostName(host.replaceFirst("\\.$", "")));
+    } catch (IllegalArgumentException notAHostName) {
+      return List.of();
+    }
+  }
+
   private SSLContext context() throws SSLException {
     try {
-      if (ca == null && cert == null) {
+      if (context == null && ca == null && cert == null) {
         return SSLContext.getDefault();
       }
       if (context == null) {
@@ -125,9 +149,9 @@ public final class TlsFiles {
     context = null;
   }
 
-  private static String read(String setting, Path path) {
+  private static String read(String setting, PemSource source) {
     try {
-      return SmallFiles.read(path, MAX_BYTES);
+      return source.read();
     } catch (IOException e) {
       throw new IllegalArgumentException(setting + " must name a PEM file: " + e.getMessage(), e);
     }
