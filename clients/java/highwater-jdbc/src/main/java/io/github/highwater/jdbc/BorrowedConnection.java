@@ -1,18 +1,25 @@
 package io.github.highwater.jdbc;
 
+import io.github.highwater.GuardBusyException;
 import io.github.highwater.Lease;
+import io.github.highwater.OutcomeUnknownException;
 import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
 import javax.sql.DataSource;
 
 /** Runs fenced transactions on a data source's connection, and restores its settings afterwards. */
 final class BorrowedConnection implements AutoCloseable {
   private static final Logger LOG = System.getLogger(Fenced.class.getName());
   private static final int MAX_CLAIMS = 10;
+
+  /** The leases that each open transaction of this process has presented. */
+  private static final Map<BorrowedConnection, List<Lease>> PRESENTED = new ConcurrentHashMap<>();
 
   private final Connection connection;
   private Dialect dialect;
@@ -35,9 +42,22 @@ final class BorrowedConnection implements AutoCloseable {
     commit(claim(leases, true));
   }
 
+  void requireGuard() throws SQLException {
+    prepare();
+    try {
+      if (connection.isReadOnly() || dialect.isReplica()) {
+        throw new IllegalStateException("the data source is read-only; connect it to the primary");
+      }
+      dialect.requireGuard();
+    } finally {
+      connection.rollback();
+    }
+  }
+
   <T> T call(List<Lease> leases, Fenced.Query<T> work) throws SQLException {
     prepare();
     Claim claim = claim(leases, false);
+    PRESENTED.put(this, leases);
     T result;
     try {
       result = work.call(connection);
@@ -59,10 +79,15 @@ final class BorrowedConnection implements AutoCloseable {
     dialect = Dialect.of(connection);
     if (dialect.inTransaction()) {
       throw new IllegalStateException(
-          "the data source returned a connection that is in a transaction; end that first, or move its work into the fenced transaction");
+          "the data source returned a connection that is in a transaction; end that first, or move its work into the fenced transaction. If HikariCP's own statements began it, set isolateInternalQueries");
     }
     restoreAutoCommit = connection.getAutoCommit();
-    connection.setAutoCommit(false);
+    if (restoreAutoCommit) {
+      connection.setAutoCommit(false);
+    } else {
+      // The pool's own statements may have taken a snapshot. A rollback would undo its settings.
+      connection.commit();
+    }
   }
 
   /** Begins a transaction with the tokens. It holds no work yet, so it is safe to restart. */
@@ -74,6 +99,10 @@ final class BorrowedConnection implements AutoCloseable {
           Statements.execute(connection, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
         }
         return Claim.present(connection, leases);
+      } catch (GuardBusyException e) {
+        GuardBusyException explained = explainBusy(e, leases);
+        rollBack(explained);
+        throw explained;
       } catch (Throwable e) {
         boolean conflict =
             e instanceof UncheckedSqlException sql && SqlErrors.isConflict(sql.getCause());
@@ -83,9 +112,29 @@ final class BorrowedConnection implements AutoCloseable {
       }
       if (!sealing) {
         // Without a seal, an older token's writes could outdate every new snapshot.
-        commit(claim(leases, true));
+        try {
+          commit(claim(leases, true));
+        } catch (OutcomeUnknownException e) {
+          throw new EvictedException("the database session ended before the work began", e);
+        }
       }
     }
+  }
+
+  /** The first transaction of an unsealed lease locks the mark exclusively, to raise it. */
+  private static GuardBusyException explainBusy(GuardBusyException error, List<Lease> leases) {
+    for (List<Lease> presented : PRESENTED.values()) {
+      for (Lease lease : presented) {
+        if (leases.contains(lease)) {
+          return new GuardBusyException(
+              "this holder's own transaction with "
+                  + SqlErrors.describe(lease)
+                  + " is still open, and blocks this one; seal the lease with HoldOptions.seal(Guards.of(dataSource)) so that its transactions can run in parallel",
+              error.getCause());
+        }
+      }
+    }
+    return error;
   }
 
   private void commit(Claim claim) {
@@ -113,6 +162,7 @@ final class BorrowedConnection implements AutoCloseable {
   /** Never throws, because the caller would take a committed transaction for a failed one. */
   @Override
   public void close() {
+    PRESENTED.remove(this);
     try (connection) {
       if (restoreAutoCommit) {
         connection.setAutoCommit(true);

@@ -47,21 +47,42 @@ public final class Claim {
    * @throws IllegalArgumentException if there is no lease, or the connection is in auto-commit mode
    */
   public static Claim present(Connection connection, Collection<? extends Lease> leases) {
-    if (leases.isEmpty()) {
-      throw new IllegalArgumentException("leases must not be empty");
-    }
     try {
-      if (connection.getAutoCommit()) {
-        throw new IllegalArgumentException("connection must have auto-commit off");
-      }
-      Claim claim = new Claim(Dialect.of(connection), leases);
-      claim.enter();
-      claim.leases.forEach(Lease::check);
+      Claim claim = admit(connection, leases);
       claim.dialect.rememberTransaction();
       return claim;
     } catch (SQLException e) {
       throw SqlErrors.unchecked(e);
     }
+  }
+
+  /**
+   * Presents tokens for the next statement of the connection's transaction. Unlike a claim, this
+   * keeps no state, so it suits code that does not see the whole transaction. Call it before every
+   * write, because a rollback to a savepoint or a failed statement can undo it. The leases must
+   * have been sealed before the transaction began. Throws like {@link #present}.
+   */
+  public static void presentForStatement(
+      Connection connection, Collection<? extends Lease> leases) {
+    try {
+      admit(connection, leases);
+    } catch (SQLException e) {
+      throw SqlErrors.unchecked(e);
+    }
+  }
+
+  private static Claim admit(Connection connection, Collection<? extends Lease> leases)
+      throws SQLException {
+    if (leases.isEmpty()) {
+      throw new IllegalArgumentException("leases must not be empty");
+    }
+    if (connection.getAutoCommit()) {
+      throw new IllegalArgumentException("connection must have auto-commit off");
+    }
+    Claim claim = new Claim(Dialect.of(connection), leases);
+    claim.enter();
+    claim.leases.forEach(Lease::check);
+    return claim;
   }
 
   private void enter() {
@@ -147,7 +168,8 @@ public final class Claim {
 
   /**
    * Returns an {@link EvictedException} if an error says that the session has ended, or else that
-   * error. Call this only if the rollback failed: otherwise the error concerns another connection.
+   * error. Call this only if the rollback or the final flush failed: any other error can concern
+   * another connection.
    */
   public RuntimeException rollbackFailed(RuntimeException error) {
     boolean ended = SqlErrors.find(error).filter(SqlErrors::endsSession).isPresent();

@@ -20,8 +20,14 @@ interface Dialect {
     };
   }
 
-  /** Reports whether a transaction is open, without starting or disturbing one. */
+  /** Reports whether a transaction with someone's work is open, without disturbing it. */
   boolean inTransaction() throws SQLException;
+
+  /** Throws unless the guard is installed and this user may call it. Changes nothing. */
+  void requireGuard() throws SQLException;
+
+  /** Reports whether the server accepts no writes from clients, as a replica does not. */
+  boolean isReplica() throws SQLException;
 
   /** Presents a token, and evicts a stalled holder of an older one. */
   void enter(Lease lease) throws SQLException;

@@ -35,9 +35,11 @@ import javax.sql.DataSource;
  *   <li>{@link EvictedException} if the session ended before the commit;
  *   <li>{@link NoTokenException} for a write to another resource's row, or on MariaDB for a write
  *       after {@code SET} or a failed statement;
- *   <li>{@link UncheckedSqlException} for any other {@link SQLException};
+ *   <li>{@link UncheckedSqlException} for a read-only connection, and any other {@link
+ *       SQLException};
  *   <li>{@link IllegalStateException} if the connection is already in a transaction, which stays
- *       open.
+ *       open. On PostgreSQL, one that has neither written nor locked a row is taken for the pool's
+ *       own, and committed.
  * </ul>
  */
 public final class Fenced {

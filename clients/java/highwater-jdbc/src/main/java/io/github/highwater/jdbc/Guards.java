@@ -5,7 +5,9 @@ import io.github.highwater.Lease;
 import io.github.highwater.OutcomeUnknownException;
 import io.github.highwater.Sealer;
 import io.github.highwater.UnavailableException;
+import java.sql.Connection;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
 import javax.sql.DataSource;
@@ -18,6 +20,9 @@ import javax.sql.DataSource;
  * }</pre>
  */
 public final class Guards {
+  private static final int MIN_CONNECTION_WAIT_S = 60;
+  private static final Duration CHECK_LIMIT = Duration.ofSeconds(10);
+
   private Guards() {}
 
   /**
@@ -25,11 +30,50 @@ public final class Guards {
    * UnavailableException} if the database does not respond.
    *
    * <p>Each seal borrows a connection on one of the client's threads. The data source must
-   * therefore not choose its database by thread.
+   * therefore not choose its database by thread. The seal waits for a connection as long as the
+   * pool does, up to 60 s or the data source's login timeout if that is longer.
    */
   public static Sealer of(DataSource dataSource) {
-    Objects.requireNonNull(dataSource, "dataSource");
-    return (lease, limit) -> {
+    return new DatabaseSealer(Objects.requireNonNull(dataSource, "dataSource"));
+  }
+
+  /**
+   * Checks that a database can be sealed, without changing it. This does not check which tables are
+   * guarded.
+   *
+   * @throws UncheckedSqlException if it has no guard that the user may call
+   * @throws IllegalArgumentException if it is not PostgreSQL, MariaDB or MySQL
+   * @throws IllegalStateException if it is a replica, or its connections are in a transaction
+   * @throws UnavailableException if it cannot be reached, so that nothing is known
+   */
+  public static void check(DataSource dataSource) {
+    boolean connected = false;
+    try (var connection = new BorrowedConnection(dataSource)) {
+      connection.limit(CHECK_LIMIT);
+      connected = true;
+      connection.requireGuard();
+    } catch (SQLException e) {
+      throw connected && !SqlErrors.endsSession(e)
+          ? SqlErrors.ofGuard(e)
+          : new UnavailableException("cannot reach the database: " + e.getMessage(), e);
+    }
+  }
+
+  /**
+   * Reports whether a connection leads to a read-only replica. A replica can lag behind a seal, so
+   * work under a lease must not write what it derives from one.
+   */
+  public static boolean isReplica(Connection connection) {
+    try {
+      return Dialect.of(connection).isReplica();
+    } catch (SQLException e) {
+      throw SqlErrors.unchecked(e);
+    }
+  }
+
+  private record DatabaseSealer(DataSource dataSource) implements Sealer {
+    @Override
+    public void seal(Lease lease, Duration limit) {
       try (var connection = new BorrowedConnection(dataSource)) {
         connection.limit(limit);
         connection.seal(List.of(lease));
@@ -38,7 +82,17 @@ public final class Guards {
       } catch (UncheckedSqlException | OutcomeUnknownException e) {
         throw explain(e, lease);
       }
-    };
+    }
+
+    /** HikariCP reports its connection timeout as the login timeout. */
+    @Override
+    public Duration connectionWait() {
+      try {
+        return Duration.ofSeconds(Math.max(dataSource.getLoginTimeout(), MIN_CONNECTION_WAIT_S));
+      } catch (SQLException | UnsupportedOperationException e) {
+        return Duration.ofSeconds(MIN_CONNECTION_WAIT_S);
+      }
+    }
   }
 
   private static HighwaterException explain(HighwaterException error, Lease lease) {

@@ -35,6 +35,18 @@ final class MysqlDialect implements Dialect {
   }
 
   @Override
+  public void requireGuard() throws SQLException {
+    leave();
+  }
+
+  @Override
+  public boolean isReplica() throws SQLException {
+    // Newer versions of MariaDB report a word instead of a number.
+    String readOnly = Statements.queryValue(connection, "SELECT @@read_only");
+    return !"0".equals(readOnly) && !"OFF".equals(readOnly);
+  }
+
+  @Override
   public void enter(Lease lease) throws SQLException {
     String arguments =
         "("

@@ -14,8 +14,16 @@ final class PostgresDialect implements Dialect {
     this.connection = connection;
   }
 
+  /**
+   * With auto-commit off, a pool's own statements leave a transaction open, such as HikariCP's for
+   * its schema and its test query. They write nothing, so that transaction has no ID.
+   */
   @Override
   public boolean inTransaction() throws SQLException {
+    return hasBegun() && assignedTransactionId() != null;
+  }
+
+  private boolean hasBegun() throws SQLException {
     try {
       // JDBC forbids this call in a transaction. A query would start one.
       connection.setReadOnly(connection.isReadOnly());
@@ -26,6 +34,20 @@ final class PostgresDialect implements Dialect {
       }
       throw e;
     }
+  }
+
+  @Override
+  public void requireGuard() throws SQLException {
+    String query =
+        "SELECT has_function_privilege('fence.enter(text, bigint, text)', 'EXECUTE')::text";
+    if (!"true".equals(Statements.queryValue(connection, query))) {
+      throw new SQLException("permission denied for function fence.enter", "42501");
+    }
+  }
+
+  @Override
+  public boolean isReplica() throws SQLException {
+    return "true".equals(Statements.queryValue(connection, "SELECT pg_is_in_recovery()::text"));
   }
 
   @Override
@@ -51,8 +73,11 @@ final class PostgresDialect implements Dialect {
   /** Throws in an aborted transaction, whose COMMIT would roll back without an error. */
   @Override
   public boolean isSameTransaction() throws SQLException {
-    return transactionId.equals(
-        Statements.queryValue(connection, "SELECT pg_current_xact_id_if_assigned()::text"));
+    return transactionId.equals(assignedTransactionId());
+  }
+
+  private String assignedTransactionId() throws SQLException {
+    return Statements.queryValue(connection, "SELECT pg_current_xact_id_if_assigned()::text");
   }
 
   @Override

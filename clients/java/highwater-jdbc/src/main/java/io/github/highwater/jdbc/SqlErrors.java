@@ -26,6 +26,7 @@ final class SqlErrors {
   private static final int OUTDATED_SNAPSHOT = 1020;
   private static final int COMMIT_FAILED = 1180;
   private static final int LOCK_TIMEOUT = 1205;
+  private static final int READ_ONLY_SERVER = 1290;
   private static final int DOES_NOT_EXIST = 1305;
   private static final int NO_EXECUTE = 1370;
   private static final int KILLED = 1927;
@@ -91,6 +92,18 @@ final class SqlErrors {
       return new GuardBusyException(
           "another transaction blocks " + describe(lease) + ": " + error.getMessage(), error);
     }
+    if (hasState(error, "25006") || error.getErrorCode() == READ_ONLY_SERVER) {
+      return new UncheckedSqlException(
+          "cannot present "
+              + describe(lease)
+              + " in a read-only transaction, because the guard must lock its mark; use a writable connection to the primary, or seal the lease and read without a token",
+          error);
+    }
+    return ofGuard(error);
+  }
+
+  /** Translates the error of calling any routine of the guard. */
+  static HighwaterException ofGuard(SQLException error) {
     if (isMissing(error) || hasState(error, "42501", "42000")) {
       return new UncheckedSqlException(
           "the database has no guard that this user may call; run highwater fence install: "

@@ -346,6 +346,51 @@ class FencedTest {
         .isInstanceOf(OutcomeUnknownException.class);
   }
 
+  @ParameterizedTest
+  @ValueSource(strings = {"schema", "init", "test"})
+  void transactionOfThePoolsOwnStatementsIsCommitted(String setting) throws Exception {
+    pool.setAutoCommit(false);
+    switch (setting) {
+      case "schema" -> pool.setSchema("public");
+      case "init" ->
+          pool.setConnectionInitSql(postgres ? "SET application_name = 'kept'" : "SELECT 1");
+      default -> pool.setConnectionTestQuery("SELECT 1");
+    }
+    Guards.check(pool);
+    pool.getHikariPoolMXBean().softEvictConnections();
+    Guards.of(pool).seal(lease, Duration.ofMinutes(1));
+    pool.getHikariPoolMXBean().softEvictConnections();
+    Fenced.run(pool, lease, c -> add(c, 5));
+    assertThat(amount()).isEqualTo(105);
+    if (postgres && setting.equals("init")) {
+      String name =
+          Fenced.call(pool, lease, c -> Statements.queryValue(c, "SHOW application_name"));
+      assertThat(name).isEqualTo("kept");
+    }
+  }
+
+  @Test
+  void holderThatBlocksItselfIsToldToSeal() {
+    Lease unsealed = successor();
+    Fenced.run(
+        rival,
+        unsealed,
+        c ->
+            assertThatThrownBy(() -> Fenced.run(pool, unsealed, other -> {}))
+                .isInstanceOf(GuardBusyException.class)
+                .hasMessageContainingAll("own transaction", "seal"));
+  }
+
+  @Test
+  void readOnlyTransactionIsRefusedWithTheReason() {
+    pool.setConnectionInitSql(
+        postgres ? "SET default_transaction_read_only = on" : "SET SESSION TRANSACTION READ ONLY");
+    pool.setReadOnly(true);
+    assertThatThrownBy(() -> Fenced.run(pool, lease, c -> {}))
+        .isInstanceOf(UncheckedSqlException.class)
+        .hasMessageContainingAll("read-only transaction", "seal the lease");
+  }
+
   @Test
   void userWhoCannotCallTheGuardIsToldTheRemedy() {
     pool.setJdbcUrl(url.replace("user=app", "user=reader"));
