@@ -164,6 +164,12 @@
       </build>
     </profile>
     <profile>
+      <id>applications</id>
+      <modules>
+        <module>spring-applications</module>
+      </modules>
+    </profile>
+    <profile>
       <id>comparison</id>
       <modules>
         <module>../../scripts/comparison/workers/java</module>

@@ -1,0 +1,24 @@
+package applications;
+
+import jakarta.persistence.CollectionTable;
+import jakarta.persistence.Column;
+import jakarta.persistence.ElementCollection;
+import jakarta.persistence.Entity;
+import jakarta.persistence.FetchType;
+import jakarta.persistence.Id;
+import jakarta.persistence.JoinColumn;
+import jakarta.persistence.Table;
+import java.util.List;
+
+/** An account without a version, which owns a collection of values. */
+@Entity
+@Table(name = "accounts")
+class Account {
+  @Id String id;
+  int amount;
+
+  @ElementCollection(fetch = FetchType.EAGER)
+  @CollectionTable(name = "tags", joinColumns = @JoinColumn(name = "account_id"))
+  @Column(name = "tag")
+  List<String> tags;
+}

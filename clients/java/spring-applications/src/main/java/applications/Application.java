@@ -1,0 +1,190 @@
+package applications;
+
+import com.zaxxer.hikari.HikariDataSource;
+import jakarta.persistence.EntityManagerFactory;
+import java.util.function.Function;
+import javax.sql.DataSource;
+import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
+import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.aop.Advisor;
+import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.aop.support.NameMatchMethodPointcutAdvisor;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Import;
+import org.springframework.context.support.GenericApplicationContext;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
+import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
+import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.orm.jpa.JpaTransactionManager;
+import org.springframework.scheduling.concurrent.ExecutorConfigurationSupport;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.event.TransactionalEventListener;
+
+/** A Spring Boot application whose beans follow a {@link Design}. */
+@Configuration(proxyBeanMethods = false)
+@EnableAutoConfiguration
+@EnableSchedulerLock(defaultLockAtMostFor = "10m")
+@Import(Application.Jobs.class)
+class Application {
+  static final int POOL_SIZE = 4;
+
+  /** An event whose listener runs after the commit. */
+  record Committed(Runnable action) {}
+
+  static class Jobs {
+    @SchedulerLock(name = "#{#name}")
+    public void locked(String name, Runnable work) {
+      work.run();
+    }
+
+    @TransactionalEventListener
+    public void on(Committed event) {
+      event.action().run();
+    }
+  }
+
+  static ConfigurableApplicationContext start(Design design, Database database, boolean fencing) {
+    // The names are those of Boot 3.5 and of Boot 4. Boot ignores the ones that it lacks.
+    String excluded = "org.springframework.boot.autoconfigure.batch.BatchAutoConfiguration";
+    if (design.manager() != Design.Manager.JPA) {
+      excluded +=
+          ",org.springframework.boot.autoconfigure.orm.jpa.HibernateJpaAutoConfiguration"
+              + ",org.springframework.boot.hibernate.autoconfigure.HibernateJpaAutoConfiguration";
+    }
+    return new SpringApplicationBuilder(Application.class)
+        .properties(
+            "spring.main.banner-mode=off",
+            "spring.main.web-application-type=none",
+            "spring.data.jpa.repositories.enabled=false",
+            "spring.autoconfigure.exclude=" + excluded,
+            "spring.jpa.properties.hibernate.connection.handling_mode=DELAYED_ACQUISITION_AND_"
+                + (design.hibernateReleasesConnections() ? "RELEASE_AFTER_TRANSACTION" : "HOLD"),
+            "highwater.timeout=" + (design.poolFillsUp() ? "5s" : "60s"),
+            "highwater.transactions.enabled=" + fencing)
+        .initializers((GenericApplicationContext context) -> define(context, design, database))
+        .run();
+  }
+
+  private static void define(GenericApplicationContext beans, Design design, Database database) {
+    beans.registerBean("jobThreads", ExecutorConfigurationSupport.class, () -> threads(design));
+    beans.registerBean("pool", HikariDataSource.class, () -> pool(design, database.url()));
+    if (design.wrapper() == Design.Wrapper.LAZY_WITH_REPLICA) {
+      beans.registerBean(
+          "replica",
+          HikariDataSource.class,
+          () -> {
+            HikariDataSource replica = pool(design, database.replicaUrl());
+            replica.setReadOnly(true);
+            return replica;
+          });
+    }
+    if (design.wrapper() != Design.Wrapper.NONE) {
+      beans.registerBean(
+          "dataSource",
+          DataSource.class,
+          () -> wrapper(design, beans),
+          definition -> definition.setPrimary(true));
+    }
+    Class<? extends PlatformTransactionManager> type =
+        switch (design.manager()) {
+          case DATA_SOURCE ->
+              manager(
+                  beans,
+                  DataSourceTransactionManager.class,
+                  DataSource.class,
+                  DataSourceTransactionManager::new);
+          case JDBC ->
+              manager(
+                  beans,
+                  JdbcTransactionManager.class,
+                  DataSource.class,
+                  JdbcTransactionManager::new);
+          case JPA ->
+              manager(
+                  beans,
+                  JpaTransactionManager.class,
+                  EntityManagerFactory.class,
+                  JpaTransactionManager::new);
+        };
+    switch (design.injection()) {
+      case BY_INTERFACE -> {}
+      case BY_CLASS ->
+          beans.registerBean(
+              "report",
+              String.class,
+              () ->
+                  beans.getBean("transactionManager", type)
+                      + beans.getBean("pool", HikariDataSource.class).getJdbcUrl());
+      case INTO_ADVISOR ->
+          beans.registerBean(
+              Advisor.class,
+              () -> {
+                beans.getBean(PlatformTransactionManager.class);
+                return new NameMatchMethodPointcutAdvisor(
+                    (MethodInterceptor) MethodInvocation::proceed);
+              });
+    }
+  }
+
+  private static <M, D> Class<M> manager(
+      GenericApplicationContext beans, Class<M> type, Class<D> dependency, Function<D, M> create) {
+    beans.registerBean("transactionManager", type, () -> create.apply(beans.getBean(dependency)));
+    return type;
+  }
+
+  private static HikariDataSource pool(Design design, String url) {
+    var pool = new HikariDataSource();
+    pool.setJdbcUrl(url);
+    pool.setMaximumPoolSize(POOL_SIZE);
+    pool.setMinimumIdle(0);
+    pool.setAutoCommit(
+        design.pool() == Design.Pool.DEFAULT || design.pool() == Design.Pool.REPEATABLE_READ);
+    switch (design.pool()) {
+      case DEFAULT -> {}
+      case REPEATABLE_READ -> pool.setTransactionIsolation("TRANSACTION_REPEATABLE_READ");
+      case SCHEMA -> pool.setSchema("public");
+      case INIT_SQL -> pool.setConnectionInitSql("SELECT 1");
+      case TEST_QUERY -> pool.setConnectionTestQuery("SELECT 1");
+    }
+    return pool;
+  }
+
+  private static DataSource wrapper(Design design, GenericApplicationContext beans) {
+    DataSource pool = beans.getBean("pool", DataSource.class);
+    return switch (design.wrapper()) {
+      case NONE -> pool;
+      case LAZY -> new LazyConnectionDataSourceProxy(pool);
+      case LAZY_WITH_REPLICA -> {
+        var lazy = new LazyConnectionDataSourceProxy(pool);
+        lazy.setReadOnlyDataSource(beans.getBean("replica", DataSource.class));
+        yield lazy;
+      }
+      case TRANSACTION_AWARE -> new TransactionAwareDataSourceProxy(pool);
+      case INTERFACE_PROXY -> { // as tracing libraries make
+        var proxy =
+            new ProxyFactory(DataSource.class, (MethodInterceptor) MethodInvocation::proceed);
+        proxy.setTarget(pool);
+        yield (DataSource) proxy.getProxy();
+      }
+    };
+  }
+
+  private static ExecutorConfigurationSupport threads(Design design) {
+    ExecutorConfigurationSupport threads =
+        design.shutdown() == Design.Shutdown.EXECUTOR_WAITS
+            ? new ThreadPoolTaskExecutor()
+            : new ThreadPoolTaskScheduler();
+    threads.setWaitForTasksToCompleteOnShutdown(true);
+    threads.setAwaitTerminationSeconds(
+        design.shutdown() == Design.Shutdown.NOTHING_WAITS ? 0 : 180);
+    return threads;
+  }
+}

@@ -1,0 +1,232 @@
+package applications;
+
+import com.zaxxer.hikari.HikariDataSource;
+import io.github.highwater.Client;
+import io.github.highwater.HoldOptions;
+import io.github.highwater.spring.LeaseScope;
+import java.io.PrintWriter;
+import java.io.StringWriter;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Objects;
+import java.util.SplittableRandom;
+import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.BooleanSupplier;
+import java.util.stream.Stream;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.core.NestedExceptionUtils;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
+
+/**
+ * Checks the starter's rule on the applications that its arguments seed: with no competing holder,
+ * an application behaves as it does with fencing off; with one, the result is right or the call
+ * throws. clients/spring_applications_test.go prepares the servers.
+ */
+public final class Comparison {
+  private static final int BALANCE = 100;
+
+  private final Client rival = Client.builder().build();
+  private final Database plain = database("plain", null);
+  private final Database guarded = database("guarded", rival);
+  private int failures;
+  private int runs;
+
+  private Comparison() {}
+
+  /** Prints each violation of the rule, and exits with 1 if there is one. */
+  public static void main(String[] seeds) {
+    var comparison = new Comparison();
+    comparison.check("a database without a guard", comparison::missingGuardIsRefusedAtStartup);
+    for (String seed : seeds) {
+      comparison.check("seed " + seed, () -> comparison.compare(Long.parseLong(seed)));
+    }
+    System.out.printf(
+        "%d applications, %d jobs, %d failures%n",
+        seeds.length, comparison.runs, comparison.failures);
+    System.exit(comparison.failures == 0 ? 0 : 1);
+  }
+
+  private static Database database(String name, Client client) {
+    return new Database(
+        System.getenv("TEST_PRIMARY_URL").replace("DATABASE", name),
+        System.getenv("TEST_REPLICA_URL").replace("DATABASE", name),
+        client);
+  }
+
+  private void compare(long seed) {
+    var random = new SplittableRandom(seed);
+    Design design = Design.generate(random);
+    System.out.println("seed " + seed + ": " + design);
+    List<Program> programs = Program.generate(random, design);
+    List<Program.Outcome> expected;
+    try (var off = Application.start(design, plain, false)) {
+      expected =
+          programs.stream().map(each -> each.alone().run(off, design, plain, false)).toList();
+    }
+    try (var on = Application.start(design, guarded, true)) {
+      for (int i = 0; i < programs.size(); i++) {
+        Program program = programs.get(i);
+        Program.Outcome off = expected.get(i);
+        check(
+            program.alone(),
+            () -> requireSame(program.alone().run(on, design, guarded, true), off));
+        for (Program each : program.contested()) {
+          check(each, () -> requireRight(each, each.run(on, design, guarded, true), off));
+        }
+        runs += 2 + program.contested().size();
+      }
+      if (design.poolFillsUp()) {
+        check("a full pool", () -> jobWaitsForAFullPool(on));
+      }
+      check(design.shutdown(), () -> leaseOutlivesItsJob(on, design));
+    }
+  }
+
+  private static void requireSame(Program.Outcome on, Program.Outcome off) {
+    if (!on.state().equals(off.state()) || !Objects.equals(cause(on), cause(off))) {
+      throw new AssertionError(
+          "got %s and failure %s, want %s and failure %s as with fencing off"
+              .formatted(on.state(), cause(on), off.state(), cause(off)),
+          on.failure());
+    }
+  }
+
+  private static void requireRight(Program program, Program.Outcome got, Program.Outcome alone) {
+    if (alone.failure() != null) {
+      return; // Spring rejects the program, perhaps before the competitor's turn
+    }
+    Database.State state = got.state();
+    int withJob = alone.state().total() + Database.COMPETITORS_AMOUNT;
+    int least = got.failure() == null ? withJob : BALANCE + Database.COMPETITORS_AMOUNT;
+    if (state.total() < least
+        || state.total() > withJob
+        || state.tags().contains("rival") != program.onChildren()) {
+      throw new AssertionError(
+          "got %s, want the competitor's writes and a total of %d to %d"
+              .formatted(state, least, withJob),
+          got.failure());
+    }
+    if (got.failure() != null
+        && program.competitor() == Program.Competitor.BEFORE_THE_LEASE
+        && !program.access().readsEarly()) {
+      throw new AssertionError("the job failed after the competitor had left", got.failure());
+    }
+  }
+
+  private void missingGuardIsRefusedAtStartup() {
+    if (plain.url().startsWith("jdbc:mariadb:")) {
+      return; // there, one guard serves all databases of the server
+    }
+    var design =
+        new Design(
+            Design.Pool.DEFAULT,
+            Design.Wrapper.NONE,
+            Design.Manager.JDBC,
+            Design.Injection.BY_INTERFACE,
+            Design.Shutdown.NOTHING_WAITS,
+            false,
+            false);
+    try {
+      Application.start(design, plain, true).close();
+    } catch (IllegalStateException e) {
+      if (e.getMessage().contains("highwater fence install")) {
+        return;
+      }
+      throw e;
+    }
+    throw new AssertionError("the application started, want a refusal");
+  }
+
+  /** The pool stays full for longer than the client's timeout of 5 s, but not than its own. */
+  private static void jobWaitsForAFullPool(ConfigurableApplicationContext context) {
+    var pool = context.getBean("pool", HikariDataSource.class);
+    var ran = new AtomicBoolean();
+    try {
+      List<Connection> borrowed = new ArrayList<>();
+      while (borrowed.size() < Application.POOL_SIZE) {
+        borrowed.add(pool.getConnection());
+      }
+      var job = startJob(context, UUID.randomUUID().toString(), () -> ran.set(true));
+      Wait.until(
+          "the seal to wait", () -> pool.getHikariPoolMXBean().getThreadsAwaitingConnection() > 0);
+      job.copy().exceptionally(failure -> null).completeOnTimeout(null, 6, TimeUnit.SECONDS).join();
+      for (Connection connection : borrowed) {
+        connection.close();
+      }
+      job.join();
+    } catch (SQLException e) {
+      throw new IllegalStateException(e);
+    }
+    if (!ran.get()) {
+      throw new AssertionError("the job was skipped");
+    }
+  }
+
+  private void leaseOutlivesItsJob(ConfigurableApplicationContext context, Design design) {
+    Object threads = context.getBean("jobThreads");
+    ExecutorService executor =
+        threads instanceof ThreadPoolTaskScheduler scheduler
+            ? scheduler.getScheduledExecutor()
+            : ((ThreadPoolTaskExecutor) threads).getThreadPoolExecutor();
+    var closed = new AtomicBoolean();
+    BooleanSupplier lastMoment =
+        design.shutdown() == Design.Shutdown.NOTHING_WAITS ? closed::get : executor::isShutdown;
+    String name = UUID.randomUUID().toString();
+    var started = new AtomicBoolean();
+    var job =
+        startJob(
+            context,
+            name,
+            () -> {
+              started.set(true);
+              Wait.until("the shutdown", lastMoment);
+              LeaseScope.currentLease().check();
+            });
+    Wait.until("the job to start", () -> started.get() || job.isDone());
+    context.close();
+    closed.set(true);
+    job.join();
+    rival.hold(name, HoldOptions.noWait()).close(); // the job has released it
+  }
+
+  private static CompletableFuture<Void> startJob(
+      ConfigurableApplicationContext context, String name, Runnable work) {
+    Application.Jobs jobs = context.getBean(Application.Jobs.class);
+    return CompletableFuture.runAsync(
+        () -> jobs.locked(name, work), context.getBean("jobThreads", Executor.class));
+  }
+
+  private void check(Object subject, Runnable test) {
+    try {
+      test.run();
+    } catch (RuntimeException | Error e) {
+      failures++;
+      System.out.println("FAILED " + subject);
+      Stream.<Throwable>iterate(e, Objects::nonNull, Throwable::getCause)
+          .forEach(cause -> System.out.println("  " + cause));
+      Stream.of(NestedExceptionUtils.getMostSpecificCause(e).getStackTrace())
+          .limit(12)
+          .forEach(frame -> System.out.println("    at " + frame));
+    }
+  }
+
+  private static Class<?> cause(Program.Outcome outcome) {
+    return outcome.failure() == null
+        ? null
+        : NestedExceptionUtils.getMostSpecificCause(outcome.failure()).getClass();
+  }
+
+  static String stackTrace(Throwable error) {
+    var text = new StringWriter();
+    error.printStackTrace(new PrintWriter(text));
+    return text.toString();
+  }
+}

@@ -1,0 +1,145 @@
+package applications;
+
+import io.github.highwater.Client;
+import io.github.highwater.HoldOptions;
+import io.github.highwater.Lease;
+import io.github.highwater.jdbc.Fenced;
+import io.github.highwater.jdbc.Guards;
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.net.HttpURLConnection;
+import java.net.URI;
+import java.sql.Connection;
+import java.sql.Statement;
+import java.util.List;
+import java.util.Objects;
+import javax.sql.DataSource;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.SingleConnectionDataSource;
+
+/** Prepares and observes a database from outside the application, and plays its competitor. */
+final class Database {
+  static final int COMPETITORS_AMOUNT = 1000;
+
+  /** An account with its lines and tags. The total is the sum of all their amounts. */
+  record State(int total, List<String> lines, List<String> tags) {}
+
+  private final String url;
+  private final String replicaUrl;
+  private final DataSource dataSource;
+  private final JdbcTemplate sql;
+  private final JdbcTemplate replica; // null if the replica is the primary itself
+  private final Client client; // null without a guard
+
+  Database(String url, String replicaUrl, Client client) {
+    this.url = url;
+    this.replicaUrl = replicaUrl;
+    this.client = client;
+    dataSource = new SingleConnectionDataSource(url, true);
+    sql = new JdbcTemplate(dataSource);
+    replica =
+        url.equals(replicaUrl)
+            ? null
+            : new JdbcTemplate(new SingleConnectionDataSource(replicaUrl, true));
+  }
+
+  String url() {
+    return url;
+  }
+
+  String replicaUrl() {
+    return replicaUrl;
+  }
+
+  void createAccount(String id) {
+    write(
+        id,
+        "INSERT INTO accounts VALUES (ID, 100, 0)",
+        "INSERT INTO account_lines VALUES (concat(ID, '/old-1'), 0, ID), (concat(ID, '/old-2'), 0, ID)",
+        "INSERT INTO tags VALUES (ID, 'old')");
+  }
+
+  /** Takes the account's lease, even from a holder, and adds to its amount or to its children. */
+  void compete(String id, boolean onChildren) {
+    client.get(id).ifPresent(holder -> endLease(id, holder.token()));
+    if (onChildren) {
+      write(
+          id,
+          "INSERT INTO account_lines VALUES (concat(ID, '/rival'), " + COMPETITORS_AMOUNT + ", ID)",
+          "INSERT INTO tags VALUES (ID, 'rival')");
+    } else {
+      write(
+          id,
+          "UPDATE accounts SET amount = amount + "
+              + COMPETITORS_AMOUNT
+              + ", version = version + 1 WHERE id = ID");
+    }
+  }
+
+  State state(String id) {
+    return new State(
+        sql.queryForObject(
+            "SELECT a.amount + (SELECT coalesce(sum(l.amount), 0) FROM account_lines l WHERE l.account_id = a.id) FROM accounts a WHERE a.id = ?",
+            Integer.class,
+            id),
+        sql.queryForList(
+            "SELECT replace(id, account_id, '') FROM account_lines WHERE account_id = ? ORDER BY 1",
+            String.class,
+            id),
+        sql.queryForList("SELECT tag FROM tags WHERE account_id = ? ORDER BY 1", String.class, id));
+  }
+
+  /** Lets the replica receive an account, and then keeps all later writes from it. */
+  void freezeReplica(String id) {
+    if (replica != null) {
+      replica.execute("SELECT pg_wal_replay_resume()");
+      Wait.until(
+          "the replica to catch up",
+          () -> !replica.queryForList("SELECT 1 FROM accounts WHERE id = ?", id).isEmpty());
+      replica.execute("SELECT pg_wal_replay_pause()");
+      Wait.until(
+          "the replica to pause",
+          () ->
+              "paused"
+                  .equals(
+                      replica.queryForObject(
+                          "SELECT pg_get_wal_replay_pause_state()", String.class)));
+    }
+  }
+
+  private void write(String id, String... statements) {
+    Fenced.Work work =
+        connection -> {
+          try (Statement statement = connection.createStatement()) {
+            for (String text : statements) {
+              statement.execute(text.replace("ID", "'" + id + "'"));
+            }
+          }
+        };
+    if (client == null) {
+      sql.execute(
+          (Connection connection) -> {
+            work.run(connection);
+            return null;
+          });
+      return;
+    }
+    try (Lease lease = client.hold(id, HoldOptions.noWait().seal(Guards.of(dataSource)))) {
+      Fenced.run(dataSource, lease, work);
+    }
+  }
+
+  /** To the holder, this is like an expiry during a pause: it learns of it only later. */
+  private static void endLease(String name, long token) {
+    String node = Objects.requireNonNull(System.getenv("HIGHWATER_ENDPOINTS"));
+    try {
+      var request =
+          (HttpURLConnection)
+              URI.create(node + "/v1/leases/" + name + "?token=" + token).toURL().openConnection();
+      request.setRequestMethod("DELETE");
+      request.getInputStream().close();
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
+  }
+}

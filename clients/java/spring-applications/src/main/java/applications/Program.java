@@ -1,0 +1,115 @@
+package applications;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.UUID;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.random.RandomGenerator;
+import java.util.stream.Stream;
+import org.springframework.context.ApplicationContext;
+
+/** One job of a generated application. Each run has an account of its own. */
+record Program(
+    Work.Access access,
+    String propagation,
+    Trigger trigger,
+    Competitor competitor,
+    boolean onChildren) {
+  /** When another holder writes. */
+  enum Competitor {
+    NEVER,
+    BEFORE_THE_LEASE,
+    AFTER_THE_READ
+  }
+
+  /** The failure is null if the job returned. */
+  record Outcome(Database.State state, RuntimeException failure) {}
+
+  /** Returns a program for every way in which the application can reach its database. */
+  static List<Program> generate(RandomGenerator random, Design design) {
+    List<Program> programs = new ArrayList<>();
+    for (Work.Access access : Work.Access.values()) {
+      if (design.supports(access)) {
+        programs.add(
+            new Program(
+                access,
+                Design.pick(
+                    random, "REQUIRED", "REQUIRES_NEW", "NESTED", "SUPPORTS", "NOT_SUPPORTED"),
+                trigger(random, access),
+                random.nextInt(3) == 0 ? Competitor.AFTER_THE_READ : Competitor.BEFORE_THE_LEASE,
+                random.nextBoolean()));
+      }
+    }
+    return programs;
+  }
+
+  private static Trigger trigger(RandomGenerator random, Work.Access access) {
+    Trigger trigger = Design.pick(random, Trigger.values());
+    // A batch step hangs inside a transaction, such as the REQUIRES_NEW of these triggers.
+    return access == Work.Access.JPA_BATCH && trigger.followsATransaction()
+        ? Trigger.ANNOTATION
+        : trigger;
+  }
+
+  /** Adds both kinds of earlier competitor, which cost little because they evict nobody. */
+  List<Program> contested() {
+    return Stream.of(
+            new Program(access, propagation, trigger, Competitor.BEFORE_THE_LEASE, false),
+            new Program(access, propagation, trigger, Competitor.BEFORE_THE_LEASE, true),
+            this)
+        .distinct()
+        .toList();
+  }
+
+  Program alone() {
+    return new Program(access, propagation, trigger, Competitor.NEVER, onChildren);
+  }
+
+  /**
+   * Runs the job. After a commit, Spring requires {@code REQUIRES_NEW} for it: other work would
+   * join the finished transaction.
+   */
+  Outcome run(ApplicationContext context, Design design, Database database, boolean guarded) {
+    String id = UUID.randomUUID().toString();
+    database.createAccount(id);
+    if (design.wrapper() == Design.Wrapper.LAZY_WITH_REPLICA) {
+      database.freezeReplica(id);
+    }
+    var competed = new AtomicBoolean();
+    Runnable compete =
+        () -> {
+          if (!competed.getAndSet(true)) {
+            database.compete(id, onChildren);
+          }
+        };
+    Runnable nothing = () -> {};
+    RuntimeException failure = null;
+    try (var work =
+        new Work(context, id, competitor == Competitor.AFTER_THE_READ ? compete : nothing)) {
+      Runnable job = work.prepare(access, propagation);
+      trigger.run(
+          context,
+          work,
+          design.manager() == Design.Manager.JPA,
+          id,
+          competitor == Competitor.BEFORE_THE_LEASE ? compete : nothing,
+          trigger.followsATransaction() ? () -> work.in("REQUIRES_NEW", job) : job,
+          guarded ? () -> requireRejection(work) : nothing);
+    } catch (RuntimeException e) {
+      failure = e;
+    }
+    return new Outcome(database.state(id), failure);
+  }
+
+  private static void requireRejection(Work work) {
+    try {
+      work.overwrite();
+    } catch (RuntimeException e) {
+      if (Comparison.stackTrace(e).contains("fence unclaimed")) {
+        return;
+      }
+      throw e;
+    }
+    throw new AssertionError("an unrelated write after the request committed with the job's token");
+  }
+}
