@@ -3,6 +3,7 @@
 package clients
 
 import (
+	"crypto/tls"
 	"io"
 	"net"
 	"net/url"
@@ -42,7 +43,13 @@ func TestJavaTransactions(t *testing.T) {
 	urls := []string{
 		jdbcURL(t, postgres), jdbcURL(t, "mariadb://"+mariaDB) + "&sslMode=disable", jdbcURL(t, "mysql://"+mariaDB),
 	}
-	env := []string{shortLivedJVM, startCluster(t, 1).via(0), "TEST_JDBC_URLS=" + strings.Join(urls, " ")}
+	c, files := startCluster(t, 1), t.TempDir()
+	c.startTLSGateway(files+"/gateway", "127.0.0.1", tls.VersionTLS12)
+	c.startTLSGateway(files+"/other", "127.0.0.1", tls.VersionTLS12)
+	env := []string{
+		shortLivedJVM, c.via(0), "TLS_FILES=" + files, "TEST_JDBC_URLS=" + strings.Join(urls, " "),
+		"TEST_REPLICA_URL=" + jdbcURL(t, "postgres://"+startReplica(t, postgres)+"/postgres"),
+	}
 
 	const spring = "highwater-spring-boot-starter,highwater-shedlock"
 	maven := []string{"mvn", "-B", "-q", "-f", "java/pom.xml", "test", "-DexcludedGroups=", "-DfailIfNoTests"}

@@ -59,6 +59,11 @@
       <artifactId>spring-boot-starter-actuator</artifactId>
       <optional>true</optional>
     </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-web</artifactId>
+      <optional>true</optional>
+    </dependency>
     <!-- The compiler warns unless it can read the annotations of the health types. -->
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>

@@ -52,11 +52,13 @@ public final class HighwaterLockProvider implements ExtensibleLockProvider, Auto
     options = HoldOptions.noWait().ttl(ttl);
     timer = new ScheduledThreadPoolExecutor(1, this::newTimerThread);
     timer.setRemoveOnCancelPolicy(true);
+    timer.setKeepAliveTime(1, TimeUnit.SECONDS);
+    timer.allowCoreThreadTimeOut(true);
   }
 
   /**
    * Acquires the lease without waiting, seals, and binds the lease to this thread until it is
-   * unlocked.
+   * unlocked, {@linkplain LeaseScope#handOver handed over}, or the thread's web request ends.
    *
    * @return nothing if the lock is taken
    * @throws HighwaterException if the cluster or the seal fails, so that an outage is not mistaken
@@ -84,7 +86,8 @@ public final class HighwaterLockProvider implements ExtensibleLockProvider, Auto
   }
 
   /**
-   * Stops the provider's thread. Jobs that are still running keep their leases until they unlock.
+   * Stops the provider's thread, which otherwise exits a second after the last unlock. Jobs that
+   * are still running keep their leases until they unlock.
    */
   @Override
   public void close() {
@@ -169,6 +172,8 @@ public final class HighwaterLockProvider implements ExtensibleLockProvider, Auto
           Duration.between(ClockProvider.now(), configuration.getLockAtLeastUntil());
       if (extended && remaining.toMillis() > 0 && scope.lease().isHeld() && !timer.isShutdown()) {
         schedule(scope.lease()::release, remaining); // the cluster cannot lengthen a minimum hold
+        Future<?> release = pending;
+        scope.lease().onLoss(loss -> release.cancel(false));
       } else if (!scope.lease().release()) {
         LOG.log(
             Level.WARNING, "job {0} lost its lease before it finished", configuration.getName());

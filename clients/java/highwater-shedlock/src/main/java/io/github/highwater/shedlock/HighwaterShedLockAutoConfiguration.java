@@ -18,7 +18,8 @@ import org.springframework.context.annotation.Lazy;
 public final class HighwaterShedLockAutoConfiguration {
   HighwaterShedLockAutoConfiguration() {}
 
-  @Bean
+  // Not closed, because a scheduler that is destroyed later can still be running its jobs.
+  @Bean(destroyMethod = "")
   @Lazy(false)
   HighwaterLockProvider highwaterLockProvider(
       LeaseTemplate leases, HighwaterProperties properties) {

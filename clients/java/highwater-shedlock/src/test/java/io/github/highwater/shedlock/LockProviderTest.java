@@ -47,10 +47,15 @@ class LockProviderTest {
           .withBean(Client.class, () -> client);
 
   @AfterEach
-  void noLeaseStaysBoundAndNoThreadRuns() {
+  void noLeaseStaysBoundAndTheThreadExits() throws InterruptedException {
     assertThatIllegalStateException().isThrownBy(LeaseScope::currentLease);
-    assertThat(Thread.getAllStackTraces().keySet())
-        .noneMatch(thread -> thread.getName().equals("highwater-shedlock"));
+    client.close();
+    for (Thread thread : Thread.getAllStackTraces().keySet()) {
+      if (thread.getName().equals("highwater-shedlock")) {
+        thread.join(60_000);
+        assertThat(thread.isAlive()).as("whether the provider's thread still runs").isFalse();
+      }
+    }
   }
 
   @Test
@@ -81,7 +86,7 @@ class LockProviderTest {
         .withUserConfiguration(Locking.class, TransactionLast.class)
         .withBean(
             PlatformTransactionManager.class,
-            () -> new JdbcTransactionManager(new DriverManagerDataSource()))
+            () -> new JdbcTransactionManager(new DriverManagerDataSource("jdbc:absent:")))
         .run(context -> assertThat(context).hasNotFailed());
   }
 

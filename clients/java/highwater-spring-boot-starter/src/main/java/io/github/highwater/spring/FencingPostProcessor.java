@@ -4,15 +4,19 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Stream;
+import javax.sql.DataSource;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.core.PriorityOrdered;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.transaction.TransactionManager;
-import org.springframework.transaction.support.AbstractPlatformTransactionManager;
 import org.springframework.util.ClassUtils;
 
-/** Wraps the selected JDBC and JPA transaction managers in {@link FencedTransactionManager}. */
-final class FencingPostProcessor implements BeanPostProcessor {
+/**
+ * Hooks into the data sources and the selected JDBC and JPA transaction managers. It is among the
+ * first post-processors, because an advisor or another post-processor can depend on those beans.
+ */
+final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
   private static final boolean JPA_PRESENT =
       Stream.of(
               "jakarta.persistence.EntityManager",
@@ -23,63 +27,66 @@ final class FencingPostProcessor implements BeanPostProcessor {
   private final HighwaterProperties.Transactions settings;
   private final Map<String, GuardedDatabase> databases = new ConcurrentHashMap<>();
   private final TransactionCounts counts = new TransactionCounts();
+  private volatile boolean started;
 
   FencingPostProcessor(HighwaterProperties.Transactions settings) {
     this.settings = settings;
   }
 
-  @Override
-  public Object postProcessAfterInitialization(Object bean, String name) {
-    if (!(bean instanceof AbstractPlatformTransactionManager manager)) {
-      return bean;
-    }
-    Optional<GuardedDatabase> database = select(manager, name);
-    if (database.isEmpty()) {
-      return bean;
-    }
-    if (manager.getTransactionSynchronization()
-        == AbstractPlatformTransactionManager.SYNCHRONIZATION_NEVER) {
-      throw cannotFence(name, "its transaction synchronization is off");
-    }
-    databases.put(name, database.get());
-    return new FencedTransactionManager(manager, database.get(), counts);
+  static IllegalStateException cannotFence(String name, String reasonAndRemedy, Throwable cause) {
+    return new IllegalStateException(
+        "cannot fence transaction manager '"
+            + name
+            + "': "
+            + reasonAndRemedy
+            + ". If it writes no guarded table, list only the other managers in highwater.transactions.managers",
+        cause);
   }
 
-  /**
-   * Creates the transaction managers, and returns the databases of those that are fenced, by bean
-   * name.
-   */
-  Map<String, GuardedDatabase> databases(ListableBeanFactory beans) {
+  @Override
+  public int getOrder() {
+    return LOWEST_PRECEDENCE;
+  }
+
+  @Override
+  public Object postProcessAfterInitialization(Object bean, String name) {
+    if (settings.enabled() && bean instanceof DataSource dataSource) {
+      return DataSourceHook.attach(dataSource);
+    }
+    if (bean instanceof TransactionManager && isSelected(name)) {
+      // Remembered now, because a later post-processor can hide it in a wrapper.
+      database(bean)
+          .ifPresent(
+              database -> {
+                databases.put(name, database);
+                if (started) { // a scope has replaced the bean
+                  fence(name, database);
+                }
+              });
+    }
+    return bean;
+  }
+
+  /** Creates the transaction managers, fences them, and returns their databases by bean name. */
+  Map<String, GuardedDatabase> fenceAll(ListableBeanFactory beans) {
     beans
         .getBeansOfType(TransactionManager.class)
         .forEach(
             (name, manager) -> {
-              if (select(manager, name).isPresent()) {
-                throw cannotFence(name, "it was created before Spring's bean post-processors");
-              }
               if (isSelected(name) && !databases.containsKey(name)) {
-                throw cannotFence(
-                    name,
-                    "it is neither a DataSourceTransactionManager nor a JpaTransactionManager");
+                databases.put(name, database(manager).orElseThrow(() -> unsupported(name)));
               }
             });
     for (String name : settings.managers()) {
       if (settings.enabled() && !databases.containsKey(name)) {
-        throw cannotFence(
-            name, "no DataSourceTransactionManager or JpaTransactionManager has that name");
+        throw new IllegalStateException(
+            "highwater.transactions.managers lists '"
+                + name
+                + "', but no DataSourceTransactionManager or JpaTransactionManager has that name");
       }
     }
-    databases.forEach(
-        (name, database) ->
-            database
-                .obstacle(settings)
-                .ifPresent(
-                    reason -> {
-                      throw cannotFence(name, reason);
-                    }));
-    if (!settings.allowDetachedEntities()) {
-      databases.values().forEach(GuardedDatabase::checkDetachedEntities);
-    }
+    databases.forEach(this::fence);
+    started = true;
     return Map.copyOf(databases);
   }
 
@@ -87,27 +94,36 @@ final class FencingPostProcessor implements BeanPostProcessor {
     return counts;
   }
 
+  private void fence(String name, GuardedDatabase database) {
+    Optional<String> obstacle = database.obstacle(settings);
+    if (obstacle.isPresent()) {
+      throw cannotFence(name, obstacle.get(), null);
+    }
+    FencingListener.install(database, counts);
+    DataSourceHook.activate(database.dataSource());
+    PrimaryUnderLease.install(database.dataSource());
+    if (!settings.allowDetachedEntities()) {
+      database.checkEntities();
+    }
+  }
+
   private boolean isSelected(String name) {
     return settings.enabled()
         && (settings.managers().isEmpty() || settings.managers().contains(name));
   }
 
-  private Optional<GuardedDatabase> select(TransactionManager manager, String name) {
-    if (!isSelected(name)) {
-      return Optional.empty();
-    }
+  private static Optional<GuardedDatabase> database(Object bean) {
+    Object manager = DataSourceHook.withoutProxies(bean);
     if (manager instanceof DataSourceTransactionManager jdbc) {
-      return Optional.of(new GuardedDatabase(jdbc.getDataSource()));
+      return Optional.of(new GuardedDatabase(jdbc, jdbc.getDataSource()));
     }
     return JPA_PRESENT ? JpaDatabase.of(manager) : Optional.empty();
   }
 
-  private static IllegalStateException cannotFence(String name, String reason) {
-    return new IllegalStateException(
-        "cannot fence transaction manager '"
-            + name
-            + "': "
-            + reason
-            + ". To leave it unfenced, list only others in highwater.transactions.managers, or set highwater.transactions.enabled=false");
+  private static IllegalStateException unsupported(String name) {
+    return cannotFence(
+        name,
+        "it is neither a DataSourceTransactionManager nor a JpaTransactionManager. Write the guarded tables through one of those, or with Fenced",
+        null);
   }
 }

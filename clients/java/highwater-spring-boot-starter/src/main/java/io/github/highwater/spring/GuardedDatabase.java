@@ -1,63 +1,129 @@
 package io.github.highwater.spring;
 
+import io.github.highwater.jdbc.Guards;
+import io.github.highwater.jdbc.UncheckedSqlException;
 import java.sql.Connection;
+import java.util.List;
 import java.util.Optional;
+import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
+import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.jdbc.support.SQLExceptionTranslator;
+import org.springframework.transaction.support.AbstractPlatformTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.transaction.support.TransactionTemplate;
 
 /** The database of a fenced transaction manager, and the uses of it that cannot be made safe. */
 class GuardedDatabase {
+  private static final String REPLICA_REMEDY =
+      "Choose the replica with LazyConnectionDataSourceProxy.setReadOnlyDataSource, whose read-only transactions use the primary while they run under a lease";
+
+  private final AbstractPlatformTransactionManager manager;
   private final DataSource dataSource;
 
-  GuardedDatabase(DataSource dataSource) {
+  GuardedDatabase(AbstractPlatformTransactionManager manager, DataSource dataSource) {
+    this.manager = manager;
     this.dataSource = dataSource;
+  }
+
+  final AbstractPlatformTransactionManager manager() {
+    return manager;
   }
 
   final DataSource dataSource() {
     return dataSource;
   }
 
+  /** Returns the keys under which Spring binds this database's resources to a thread. */
+  List<Object> resourceKeys() {
+    return List.of(dataSource);
+  }
+
+  /** Returns the holder of this thread's connection, or null. Each transaction has its own. */
+  final Object boundResource() {
+    return TransactionSynchronizationManager.getResource(dataSource);
+  }
+
   /** Returns the connection of this thread's transaction. */
   final Connection connection() {
-    if (TransactionSynchronizationManager.getResource(dataSource)
-        instanceof ConnectionHolder holder) {
-      return holder.getConnection();
+    if (boundResource() instanceof ConnectionHolder holder) {
+      // The holder would cache it, even though Hibernate may release it at the commit.
+      return holder.getConnectionHandle().getConnection();
     }
     throw new IllegalStateException(
         "the transaction exposes no JDBC connection; configure HibernateJpaVendorAdapter");
   }
 
-  /**
-   * Returns the reason why a seal would not make this database's reads current, if there is one.
-   */
+  /** Returns what keeps this database from being fenced, and its remedy, without connecting. */
   Optional<String> obstacle(HighwaterProperties.Transactions settings) {
+    if (manager.getTransactionSynchronization()
+        == AbstractPlatformTransactionManager.SYNCHRONIZATION_NEVER) {
+      return Optional.of("its transaction synchronization is off. Restore the default");
+    }
     DataSource target = dataSource;
     while (target instanceof DelegatingDataSource proxy) {
       target = proxy.getTargetDataSource();
     }
     if (target == null) {
-      return Optional.of("it has no DataSource");
+      return Optional.of("it has no DataSource. Set one on the manager");
     }
     if (target instanceof AbstractRoutingDataSource) {
-      return Optional.of("its routing DataSource could seal one database and read another");
+      return Optional.of(
+          "its routing DataSource could seal one database and read another. Give each database a manager of its own. "
+              + REPLICA_REMEDY);
     }
     return Optional.empty();
   }
 
-  /** Starts refusing entities that were loaded outside the lease. Plain JDBC has none. */
-  void checkDetachedEntities() {}
-
-  /** Refuses a lease on a thread that could still see data from before the seal. */
-  void requireNoEarlierReads(String resource) {
-    if (TransactionSynchronizationManager.isActualTransactionActive()
-        || TransactionSynchronizationManager.hasResource(dataSource)) {
+  /** Refuses this thread's read-only transaction if it could miss an earlier holder's writes. */
+  final void requirePrimary() {
+    if (Guards.isReplica(connection())) {
       throw new IllegalStateException(
-          "cannot start work under lease "
-              + resource
-              + " inside a transaction, which may have read outdated data and would commit after the release; take the lease outside @Transactional");
+          "read-only transactions go to a replica, which can lack an earlier holder's writes. "
+              + REPLICA_REMEDY);
     }
   }
+
+  /**
+   * Checks on the server that work under a lease can run. Throws as {@link Guards#check} does.
+   *
+   * @throws UncheckedSqlException if there is no guard
+   */
+  final void checkServer() {
+    Guards.check(dataSource);
+    if (!PrimaryUnderLease.isInstalled(dataSource)) {
+      var readOnly = new TransactionTemplate(manager);
+      readOnly.setReadOnly(true);
+      readOnly.executeWithoutResult(status -> requirePrimary());
+    }
+  }
+
+  /**
+   * Reports the errors of commits and rollbacks as the manager translates them. Spring shows a
+   * listener only those that stay a {@code TransactionException}.
+   */
+  void onCompletionError(Consumer<RuntimeException> observer) {
+    if (manager instanceof JdbcTransactionManager jdbc) {
+      SQLExceptionTranslator translator = jdbc.getExceptionTranslator();
+      jdbc.setExceptionTranslator(
+          (task, sql, error) -> {
+            observer.accept(new UncheckedSqlException(error.getMessage(), error));
+            return translator.translate(task, sql, error);
+          });
+    }
+  }
+
+  /** Runs an action once only the COMMIT statement is left of this thread's transaction. */
+  void whenCommitIsSent(Runnable action) {
+    action.run();
+  }
+
+  /** Starts refusing outdated entities. Plain JDBC has none. */
+  void checkEntities() {}
+
+  /** Refuses a lease on a thread whose persistence context has data from before the seal. */
+  void requireNoEntities(String resource) {}
 }

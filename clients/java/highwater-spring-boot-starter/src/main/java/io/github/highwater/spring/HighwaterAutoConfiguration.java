@@ -4,18 +4,20 @@ import io.github.highwater.Client;
 import io.github.highwater.ClientListener;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.ssl.SslBundles;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.core.env.Environment;
 
 /**
- * Provides a {@link Client} and a {@link LeaseTemplate}, fences the transaction managers, and adds
- * metrics and a health indicator if their libraries are present.
+ * Provides a {@link Client} and a {@link LeaseTemplate}, fences the databases, and adds metrics and
+ * a health indicator if their libraries are present.
  *
  * <p>The client sends its events to every {@link ClientListener} bean. An application's own {@code
  * Client} bean, such as a test client, replaces it.
@@ -32,19 +34,34 @@ public final class HighwaterAutoConfiguration {
 
   @Bean
   @ConditionalOnMissingBean
-  Client highwaterClient(HighwaterProperties properties, ObjectProvider<ClientListener> listeners) {
+  Client highwaterClient(
+      HighwaterProperties properties,
+      ObjectProvider<ClientListener> listeners,
+      ObjectProvider<SslBundles> bundles) {
     // Listeners are looked up for each event, so that they can depend on the client.
     return properties.build(
         Client.builder()
             .listener(
-                event -> listeners.orderedStream().forEach(listener -> listener.onEvent(event))));
+                event -> listeners.orderedStream().forEach(listener -> listener.onEvent(event))),
+        bundles::getIfAvailable);
   }
 
   @Bean
   @Lazy(false) // reports bad settings at startup, even with lazy initialization
   LeaseTemplate highwaterLeaseTemplate(
-      Client client, FencingPostProcessor fencing, ListableBeanFactory beans) {
-    return new LeaseTemplate(client, fencing.databases(beans));
+      Client client, FencingPostProcessor fencing, ClientCloser closer, ListableBeanFactory beans) {
+    return new LeaseTemplate(client, fencing.fenceAll(beans), closer);
+  }
+
+  @Bean
+  @Lazy(false)
+  GuardCheck highwaterGuardCheck(ConfigurableListableBeanFactory beans) {
+    return new GuardCheck(beans);
+  }
+
+  @Bean
+  static ClientCloser highwaterClientCloser() {
+    return new ClientCloser();
   }
 
   @Bean

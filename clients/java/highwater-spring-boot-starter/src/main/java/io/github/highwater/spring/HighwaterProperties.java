@@ -3,19 +3,32 @@ package io.github.highwater.spring;
 import io.github.highwater.Client;
 import io.github.highwater.ClientBuilder;
 import io.github.highwater.HoldOptions;
+import java.io.IOException;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Locale;
 import java.util.Optional;
 import java.util.function.Function;
+import java.util.function.Supplier;
+import java.util.stream.Stream;
+import javax.net.ssl.SSLContext;
 import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 import org.springframework.boot.convert.DurationStyle;
+import org.springframework.boot.ssl.NoSuchSslBundleException;
+import org.springframework.boot.ssl.SslBundles;
+import org.springframework.core.io.ClassPathResource;
+import org.springframework.util.ResourceUtils;
+import org.springframework.util.StringUtils;
 
 /**
  * The settings under {@code highwater}. One that is absent keeps the default of {@link
  * Client#builder}. An unknown or invalid one stops the application from starting.
+ *
+ * <p>A PEM file is a path, or a location that begins with {@code file:} or {@code classpath:}.
  *
  * <p>Durations are bound as text and need a unit, because Spring would read {@code 10} as 10 ms.
  *
@@ -29,6 +42,7 @@ import org.springframework.boot.convert.DurationStyle;
  * @param holder the name under which leases are held
  * @param transactions which transactions present tokens
  * @param shedlock the settings of {@code highwater-shedlock}
+ * @param ssl the SSL bundle to use in place of the PEM files
  */
 @ConfigurationProperties(prefix = "highwater", ignoreUnknownFields = false)
 public record HighwaterProperties(
@@ -41,7 +55,46 @@ public record HighwaterProperties(
     String timeout,
     String holder,
     @DefaultValue Transactions transactions,
-    @DefaultValue ShedLock shedlock) {
+    @DefaultValue ShedLock shedlock,
+    @DefaultValue Ssl ssl) {
+  private static final String CLASSPATH = "classpath:";
+
+  /** Creates the settings. */
+  @ConstructorBinding
+  public HighwaterProperties {}
+
+  /** Creates settings without an SSL bundle. */
+  public HighwaterProperties(
+      List<String> endpoints,
+      String apiKey,
+      String apiKeyFile,
+      String tlsCa,
+      String tlsCert,
+      String tlsKey,
+      String timeout,
+      String holder,
+      Transactions transactions,
+      ShedLock shedlock) {
+    this(
+        endpoints,
+        apiKey,
+        apiKeyFile,
+        tlsCa,
+        tlsCert,
+        tlsKey,
+        timeout,
+        holder,
+        transactions,
+        shedlock,
+        new Ssl(null));
+  }
+
+  /**
+   * The settings under {@code highwater.ssl}.
+   *
+   * @param bundle the name of a bundle under {@code spring.ssl.bundle}
+   */
+  public record Ssl(String bundle) {}
 
   /**
    * The settings under {@code highwater.transactions}.
@@ -49,7 +102,8 @@ public record HighwaterProperties(
    * @param enabled whether databases are sealed and transactions present tokens
    * @param managers the bean names of the transaction managers to fence; if empty, all
    * @param allowSecondLevelCache declares that Hibernate's second-level cache holds no guarded data
-   * @param allowDetachedEntities whether work under a lease may merge entities loaded outside it
+   * @param allowDetachedEntities whether work under a lease may save entities that were loaded
+   *     outside it without comparing them with the database
    */
   public record Transactions(
       @DefaultValue("true") boolean enabled,
@@ -72,7 +126,7 @@ public record HighwaterProperties(
     }
   }
 
-  Client build(ClientBuilder builder) {
+  Client build(ClientBuilder builder, Supplier<SslBundles> bundles) {
     if (endpoints != null) {
       String urls = String.join(",", endpoints);
       if (apply("endpoints", urls, text -> builder.endpoints(endpoints)).isEmpty()) {
@@ -80,10 +134,11 @@ public record HighwaterProperties(
       }
     }
     apply("api-key", apiKey, builder::apiKey);
-    apply("api-key-file", apiKeyFile, text -> builder.apiKeyFile(Path.of(text)));
-    apply("tls-ca", tlsCa, text -> builder.tlsCa(Path.of(text)));
-    apply("tls-cert", tlsCert, text -> builder.tlsCert(Path.of(text)));
-    apply("tls-key", tlsKey, text -> builder.tlsKey(Path.of(text)));
+    apply("api-key-file", apiKeyFile, text -> builder.apiKeyFile(path(text)));
+    applyFile("tls-ca", tlsCa, builder::tlsCa, builder::tlsCaPem);
+    applyFile("tls-cert", tlsCert, builder::tlsCert, builder::tlsCertPem);
+    applyFile("tls-key", tlsKey, builder::tlsKey, builder::tlsKeyPem);
+    apply("ssl.bundle", ssl.bundle(), name -> builder.sslContext(context(bundles.get(), name)));
     apply("timeout", timeout, text -> builder.timeout(duration(text)));
     apply("holder", holder, builder::holder);
     try {
@@ -95,6 +150,53 @@ public record HighwaterProperties(
         throw e;
       }
       throw invalid(setter.replaceAll("([A-Z])", "-$1").toLowerCase(Locale.ROOT), e);
+    }
+  }
+
+  private SSLContext context(SslBundles bundles, String name) {
+    if (Stream.of(tlsCa, tlsCert, tlsKey).anyMatch(StringUtils::hasText)) {
+      throw new IllegalArgumentException("it must not be set with tls-ca, tls-cert or tls-key");
+    }
+    if (bundles == null) {
+      throw new IllegalArgumentException("the application has no SslBundles bean");
+    }
+    try {
+      return BundleSslContext.of(bundles, name);
+    } catch (NoSuchSslBundleException e) {
+      throw new IllegalArgumentException("spring.ssl.bundle has no bundle named " + name, e);
+    }
+  }
+
+  /** The client rereads a file, but a resource can be inside a jar, and never changes. */
+  private static void applyFile(
+      String property,
+      String value,
+      Function<Path, ClientBuilder> file,
+      Function<String, ClientBuilder> content) {
+    apply(
+        property,
+        value,
+        text ->
+            text.startsWith(CLASSPATH)
+                ? content.apply(resource(text.substring(CLASSPATH.length())))
+                : file.apply(path(text)));
+  }
+
+  private static Path path(String location) {
+    try {
+      return location.startsWith("file:")
+          ? ResourceUtils.getFile(location).toPath()
+          : Path.of(location);
+    } catch (IOException e) {
+      throw new IllegalArgumentException("it must be a path or a file: URL", e);
+    }
+  }
+
+  private static String resource(String name) {
+    try {
+      return new ClassPathResource(name).getContentAsString(StandardCharsets.UTF_8);
+    } catch (IOException e) {
+      throw new IllegalArgumentException("the class path has no resource " + name, e);
     }
   }
 

@@ -1,21 +1,29 @@
 package io.github.highwater.spring;
 
 import jakarta.persistence.EntityManagerFactory;
+import jakarta.transaction.Synchronization;
+import java.util.List;
 import java.util.Optional;
 import java.util.Set;
+import java.util.function.Consumer;
+import org.aopalliance.intercept.MethodInterceptor;
 import org.hibernate.Session;
 import org.hibernate.engine.spi.SessionFactoryImplementor;
+import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.orm.jpa.EntityManagerHolder;
+import org.springframework.orm.jpa.JpaDialect;
 import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 
 /** A database behind Hibernate, whose caches can predate a seal. Loaded only if JPA is present. */
 final class JpaDatabase extends GuardedDatabase {
+  private final JpaTransactionManager jpa;
   private final EntityManagerFactory factory;
 
   private JpaDatabase(JpaTransactionManager manager) {
-    super(manager.getDataSource());
+    super(manager, manager.getDataSource());
+    jpa = manager;
     factory = manager.getEntityManagerFactory();
   }
 
@@ -26,9 +34,15 @@ final class JpaDatabase extends GuardedDatabase {
   }
 
   @Override
+  List<Object> resourceKeys() {
+    return List.of(dataSource(), factory);
+  }
+
+  @Override
   Optional<String> obstacle(HighwaterProperties.Transactions settings) {
     if (!ClassUtils.isPresent("org.hibernate.Session", JpaDatabase.class.getClassLoader())) {
-      return Optional.of("its JPA provider is not Hibernate");
+      return Optional.of(
+          "its JPA provider is not Hibernate. Write the guarded tables through a JdbcTransactionManager");
     }
     Set<String> regions =
         factory.unwrap(SessionFactoryImplementor.class).getCache().getCacheRegionNames();
@@ -42,20 +56,57 @@ final class JpaDatabase extends GuardedDatabase {
   }
 
   @Override
-  void checkDetachedEntities() {
-    DetachedEntityCheck.install(factory.unwrap(SessionFactoryImplementor.class));
+  void onCompletionError(Consumer<RuntimeException> observer) {
+    MethodInterceptor observe =
+        call -> {
+          if (call.getMethod().getName().equals("translateExceptionIfPossible")) {
+            observer.accept((RuntimeException) call.getArguments()[0]);
+          }
+          return call.proceed();
+        };
+    var dialect = new ProxyFactory(jpa.getJpaDialect());
+    dialect.addAdvice(observe);
+    jpa.setJpaDialect((JpaDialect) dialect.getProxy(JpaDialect.class.getClassLoader()));
+  }
+
+  /** The commit begins with a flush, whose failure leaves no doubt about the outcome. */
+  @Override
+  void whenCommitIsSent(Runnable action) {
+    session()
+        .orElseThrow()
+        .getTransaction()
+        .registerSynchronization(
+            new Synchronization() {
+              @Override
+              public void beforeCompletion() {
+                action.run();
+              }
+
+              @Override
+              public void afterCompletion(int status) {}
+            });
+  }
+
+  @Override
+  void checkEntities() {
+    StaleEntityCheck.install(factory.unwrap(SessionFactoryImplementor.class));
   }
 
   /** Clearing or refreshing the entities instead would drop the application's pending changes. */
   @Override
-  void requireNoEarlierReads(String resource) {
-    super.requireNoEarlierReads(resource);
-    if (TransactionSynchronizationManager.getResource(factory) instanceof EntityManagerHolder holder
-        && holder.getEntityManager().unwrap(Session.class).getStatistics().getEntityCount() > 0) {
+  void requireNoEntities(String resource) {
+    if (session().filter(open -> open.getStatistics().getEntityCount() > 0).isPresent()) {
       throw new IllegalStateException(
           "cannot start work under lease "
               + resource
               + " while the EntityManager holds entities that were loaded before it; set spring.jpa.open-in-view=false, or call EntityManager.clear() first");
     }
+  }
+
+  private Optional<Session> session() {
+    return TransactionSynchronizationManager.getResource(factory)
+            instanceof EntityManagerHolder bound
+        ? Optional.of(bound.getEntityManager().unwrap(Session.class))
+        : Optional.empty();
   }
 }

@@ -13,14 +13,18 @@ public final class LeaseScope {
       ThreadLocal.withInitial(CopyOnWriteArrayList::new);
 
   private final List<LeaseScope> threadScopes = OPEN.get();
+  private final Thread owner = Thread.currentThread();
   private final Lease lease;
+  private Suspension suspension; // confined to the owner
 
-  private LeaseScope(Lease lease) {
+  private LeaseScope(Lease lease, Suspension suspension) {
     this.lease = lease;
+    this.suspension = suspension;
   }
 
-  static LeaseScope open(Lease lease) {
-    LeaseScope scope = new LeaseScope(lease);
+  /** The suspension, which may be null, ends when this thread unbinds the scope. */
+  static LeaseScope open(Lease lease, Suspension suspension) {
+    LeaseScope scope = new LeaseScope(lease, suspension);
     scope.threadScopes.add(scope);
     return scope;
   }
@@ -37,9 +41,25 @@ public final class LeaseScope {
    * @throws IllegalStateException if there is none, as when a call has bypassed Spring's proxy
    */
   public static Lease currentLease() {
+    return innermost().lease;
+  }
+
+  /**
+   * Ends this thread's innermost scope, and returns its lease, which stays held. Call this after
+   * {@code LockProvider.lock} if another thread does the work, with {@link LeaseTemplate#run(Lease,
+   * Runnable)}. This thread's later writes then no longer carry the job's token.
+   *
+   * @throws IllegalStateException if this thread has no lease
+   */
+  public static Lease handOver() {
+    LeaseScope scope = innermost();
+    scope.unbind();
+    return scope.lease;
+  }
+
+  private static LeaseScope innermost() {
     return OPEN.get().stream()
         .reduce((outer, inner) -> inner)
-        .map(LeaseScope::lease)
         .orElseThrow(
             () ->
                 new IllegalStateException(
@@ -54,5 +74,10 @@ public final class LeaseScope {
   /** Ends the scope, but does not release the lease. Any thread may call this, more than once. */
   public void unbind() {
     threadScopes.remove(this);
+    if (owner.equals(Thread.currentThread()) && suspension != null) {
+      Suspension ended = suspension;
+      suspension = null;
+      ended.resume();
+    }
   }
 }

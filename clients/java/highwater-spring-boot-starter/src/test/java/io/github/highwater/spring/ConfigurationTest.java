@@ -3,6 +3,8 @@ package io.github.highwater.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.github.highwater.Client;
+import io.github.highwater.ClientClosedException;
 import io.github.highwater.HoldOptions;
 import io.github.highwater.testing.TestClient;
 import java.net.InetAddress;
@@ -10,12 +12,17 @@ import java.net.ServerSocket;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.List;
+import java.util.Map;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.beans.factory.DisposableBean;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.context.ApplicationContext;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.datasource.lookup.IsolationLevelDataSourceRouter;
@@ -42,7 +49,10 @@ class ConfigurationTest {
         "api-key-file=missing",
         "tls-ca=missing",
         "tls-ca=pom.xml",
+        "tls-ca=classpath:missing",
+        "tls-ca=classpath:logback-test.xml",
         "tls-cert=missing",
+        "ssl.bundle=missing",
         "holder=a\bb",
         "transactions.enabled=perhaps",
         "transactions.managers=missing"
@@ -80,17 +90,63 @@ class ConfigurationTest {
         runner
             .withBean("a", PlatformTransactionManager.class, manager)
             .withBean("b", PlatformTransactionManager.class, manager);
-    two.run(
-        context ->
-            assertThat(context)
-                .getBeans(FencedTransactionManager.class)
-                .containsOnlyKeys("a", "b"));
+    two.run(context -> assertThat(fenced(context)).containsOnly("a", "b"));
     two.withPropertyValues("highwater.transactions.managers=b")
-        .run(
-            context ->
-                assertThat(context).getBeans(FencedTransactionManager.class).containsOnlyKeys("b"));
+        .run(context -> assertThat(fenced(context)).containsOnly("b"));
     two.withPropertyValues("highwater.transactions.enabled=false")
-        .run(context -> assertThat(context).doesNotHaveBean(FencedTransactionManager.class));
+        .run(context -> assertThat(fenced(context)).isEmpty());
+  }
+
+  private static List<String> fenced(ApplicationContext context) {
+    return context.getBeansOfType(JdbcTransactionManager.class).entrySet().stream()
+        .filter(
+            bean ->
+                bean.getValue().getTransactionExecutionListeners().stream()
+                    .anyMatch(FencingListener.class::isInstance))
+        .map(Map.Entry::getKey)
+        .toList();
+  }
+
+  @Test
+  void dataSourceThatCannotBeSubclassedIsLeftAlone() {
+    final class Final extends DriverManagerDataSource {}
+    class FinalMethod extends DriverManagerDataSource {
+      @Override
+      public final int getLoginTimeout() {
+        return 1;
+      }
+    }
+    for (DataSource own : List.of(new Final(), new FinalMethod())) {
+      runner
+          .withBean(DataSource.class, () -> own)
+          .run(context -> assertThat(context.getBean(DataSource.class)).isSameAs(own));
+    }
+  }
+
+  @Test
+  void unreachableDatabaseDoesNotPreventStartup() {
+    runner
+        .withBean(
+            PlatformTransactionManager.class,
+            () -> new JdbcTransactionManager(new DriverManagerDataSource("jdbc:absent:")))
+        .withBean(UsesLeases.class)
+        .run(context -> assertThat(context).hasNotFailed());
+  }
+
+  record UsesLeases(LeaseTemplate leases) {}
+
+  @Test
+  void applicationsOwnClientClosesAfterItsOtherBeans() {
+    var client = new TestClient();
+    var heldAtShutdown = new AtomicBoolean();
+    DisposableBean lastJob =
+        () -> heldAtShutdown.set(client.hold("job", HoldOptions.noWait()).release());
+    runner
+        .withBean(DisposableBean.class, () -> lastJob)
+        .withBean(Client.class, () -> client)
+        .run(context -> assertThat(context).hasNotFailed());
+    assertThat(heldAtShutdown).isTrue();
+    assertThatThrownBy(() -> client.get("job")).isInstanceOf(ClientClosedException.class);
   }
 
   @Test

@@ -60,6 +60,7 @@ abstract class DatabaseFixture {
     client.close();
     assertThat(LeaseScope.leases()).isEmpty();
     assertThat(TransactionSynchronizationManager.getResourceMap()).isEmpty();
+    assertThat(ManagedTransaction.bound()).isEmpty();
     assertThat(pool.getHikariPoolMXBean().getActiveConnections()).isZero();
   }
 

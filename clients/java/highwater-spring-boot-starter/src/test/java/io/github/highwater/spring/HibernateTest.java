@@ -48,10 +48,17 @@ class HibernateTest extends DatabaseFixture {
 
   @Test
   void entityFromOutsideTheLeaseCannotOverwriteAnotherHoldersUpdate() {
-    var inserted = new Invoice();
-    inserted.id = id + "/2";
-    leases.run(
-        client.takeOver(inserted.id), () -> in("REQUIRED", status -> entities.persist(inserted)));
+    Invoice updated =
+        leases.call(
+            lease,
+            () ->
+                transaction("REQUIRED")
+                    .execute(
+                        status -> {
+                          Invoice invoice = entities.find(Invoice.class, id);
+                          invoice.amount += 5;
+                          return invoice;
+                        }));
     Invoice proxy;
     try (EntityManager session = factory.createEntityManager()) {
       proxy = session.getReference(Invoice.class, id);
@@ -59,7 +66,7 @@ class HibernateTest extends DatabaseFixture {
     }
     var outdated =
         List.of(
-            inserted,
+            updated,
             proxy,
             entities.find(Invoice.class, id),
             entities
@@ -76,7 +83,19 @@ class HibernateTest extends DatabaseFixture {
                       client.takeOver(id), () -> in("REQUIRED", status -> entities.merge(invoice))))
           .withMessageContaining("loaded outside that lease");
     }
-    assertThat(amount()).isEqualTo(107);
+    assertThat(amount()).isEqualTo(112);
+  }
+
+  @Test
+  void entityFromOutsideTheLeaseCanBeSavedIfItsRowIsUnchanged() {
+    var inserted = new Invoice();
+    inserted.id = id + "/2";
+    leases.run(
+        client.takeOver(inserted.id), () -> in("REQUIRED", status -> entities.persist(inserted)));
+    inserted.amount = 5;
+    leases.run(
+        client.takeOver(inserted.id), () -> in("REQUIRED", status -> entities.merge(inserted)));
+    assertThat(entities.find(Invoice.class, inserted.id).amount).isEqualTo(5);
   }
 
   @Test
@@ -111,6 +130,7 @@ class HibernateTest extends DatabaseFixture {
       Invoice early = session.find(Invoice.class, id);
       session.clear();
       early.amount = 1;
+      fenced(status -> add(5));
       assertThat(leases.call(lease, () -> session.merge(early)).amount).isEqualTo(1);
     }
   }
@@ -121,10 +141,15 @@ class HibernateTest extends DatabaseFixture {
         ExtendedEntityManagerCreator.createContainerManagedEntityManager(factory);
     try (var session = ((EntityManagerProxy) extended).getTargetEntityManager()) {
       session.find(Invoice.class, id);
-      assertThatThrownBy(() -> fenced(status -> extended.find(Invoice.class, id).amount += 5))
-          .hasStackTraceContaining("fence unclaimed");
+      successorAdds(7);
+      assertThatThrownBy(
+              () ->
+                  leases.run(
+                      client.takeOver(id),
+                      () -> in("REQUIRED", status -> extended.find(Invoice.class, id).amount += 5)))
+          .hasStackTraceContaining("loaded outside that lease");
     }
-    assertThat(amount()).isEqualTo(100);
+    assertThat(amount()).isEqualTo(107);
   }
 
   @Test

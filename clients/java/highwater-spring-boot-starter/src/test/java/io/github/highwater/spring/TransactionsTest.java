@@ -24,8 +24,11 @@ import org.junit.jupiter.params.provider.Arguments;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.dao.DuplicateKeyException;
+import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.TransactionExecution;
+import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -82,24 +85,87 @@ class TransactionsTest extends DatabaseFixture {
     assertThat(amount()).isEqualTo(107);
   }
 
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void outcomeIsUnknownOnlyIfTheCommitMayHaveBeenSent(boolean flushed) {
+    var eviction =
+        new TransactionExecutionListener() {
+          @Override
+          public void beforeCommit(TransactionExecution transaction) {
+            if (LeaseScope.leases().contains(lease)) {
+              successorAdds(7);
+            }
+          }
+        };
+    var listeners =
+        context
+            .getBean(manager, ConfigurableTransactionManager.class)
+            .getTransactionExecutionListeners();
+    listeners.add(eviction); // runs after the starter's last check
+    boolean sent = flushed || manager.equals("jdbc");
+    try {
+      assertFails(
+          sent ? OutcomeUnknownException.class : EvictedException.class,
+          sent ? "unknown" : "evicted",
+          () ->
+              fenced(
+                  status -> {
+                    add(5);
+                    if (flushed) {
+                      status.flush();
+                    }
+                  }));
+    } finally {
+      listeners.remove(eviction);
+    }
+    assertThat(amount()).isEqualTo(107);
+  }
+
   @Test
-  void sessionThatEndsAtTheCommitHasAnUnknownOutcome() {
-    assertFails(
-        OutcomeUnknownException.class,
-        "unknown",
-        () ->
-            fenced(
-                status -> {
-                  add(5);
-                  status.flush();
-                  TransactionSynchronizationManager.registerSynchronization(
-                      new TransactionSynchronization() {
-                        @Override
-                        public void beforeCompletion() {
-                          successorAdds(7);
-                        }
-                      });
+  void workAfterACommitDoesNotSeeTheFinishedTransaction() {
+    in(
+        "REQUIRED",
+        status -> {
+          entities.find(Invoice.class, id);
+          amount(); // fixes the snapshot at REPEATABLE READ
+          TransactionSynchronizationManager.registerSynchronization(
+              new TransactionSynchronization() {
+                @Override
+                public void afterCommit() {
+                  successorAdds(7);
+                  leases.run(client.takeOver(id), () -> in("REQUIRED", inner -> add(5)));
+                }
+              });
+        });
+    assertThat(amount()).isEqualTo(112);
+  }
+
+  @Test
+  void scopeThatAListenerLeavesOpenEndsWithTheCallbacks() {
+    var opened = new ArrayList<LeaseScope>();
+    in(
+        "REQUIRED",
+        status ->
+            TransactionSynchronizationManager.registerSynchronization(
+                new TransactionSynchronization() {
+                  @Override
+                  public void afterCompletion(int outcome) {
+                    opened.add(leases.tryOpen(id + "/2", HoldOptions.noWait()).orElseThrow());
+                  }
                 }));
+    assertThat(LeaseScope.leases()).isEmpty();
+    assertThat(opened.get(0).lease().release()).isTrue();
+  }
+
+  @Test
+  void leaseCanBeTakenWhereTransactionsAreNotSupported() {
+    in(
+        "NOT_SUPPORTED",
+        status -> {
+          amount(); // binds a connection to the thread
+          fenced(inner -> add(5));
+          assertThat(amount()).isEqualTo(105);
+        });
   }
 
   @Test

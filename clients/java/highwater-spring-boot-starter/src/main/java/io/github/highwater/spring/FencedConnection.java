@@ -1,0 +1,212 @@
+package io.github.highwater.spring;
+
+import io.github.highwater.Lease;
+import io.github.highwater.LeaseLostException;
+import io.github.highwater.jdbc.Claim;
+import io.github.highwater.jdbc.UncheckedSqlException;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
+import java.lang.reflect.Proxy;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.List;
+import org.springframework.util.ClassUtils;
+
+/**
+ * Fences the writes that no transaction manager sees: those in auto-commit mode, and in
+ * transactions that a library or the application begins itself.
+ *
+ * <p>Tokens are presented before each write, and an auto-commit write gets a transaction of its own
+ * for that. Reads need none, because the connection was borrowed after the seal. A transaction that
+ * calls the guard itself, as a manager's does, is left alone.
+ */
+final class FencedConnection implements InvocationHandler {
+  private final Connection target;
+  private final List<Lease> borrowedUnder;
+  private List<Lease> presented = List.of(); // by this class, in the open transaction
+  private boolean claimsItself; // in the open transaction
+  private boolean controlledBySql;
+  private boolean readOnly;
+
+  private FencedConnection(Connection target, List<Lease> leases) {
+    this.target = target;
+    borrowedUnder = leases;
+  }
+
+  static Connection wrap(Connection connection, List<Lease> leases) {
+    return (Connection) proxy(connection, new FencedConnection(connection, leases));
+  }
+
+  @Override
+  public Object invoke(Object proxy, Method method, Object[] args) throws Throwable {
+    switch (method.getName()) {
+      case "createStatement", "prepareStatement", "prepareCall" -> {
+        var statement = (Statement) forward(proxy, target, method, args);
+        return proxy(statement, new FencedStatement((Connection) proxy, statement, kind(args)));
+      }
+      case "commit" -> {
+        checkLeases();
+        transactionEnds();
+      }
+      case "rollback" -> {
+        if (args == null) {
+          transactionEnds();
+        }
+      }
+      case "setAutoCommit" -> {
+        if ((Boolean) args[0]) {
+          transactionEnds();
+        }
+      }
+      case "setReadOnly" -> readOnly = (Boolean) args[0];
+      default -> {}
+    }
+    return forward(proxy, target, method, args);
+  }
+
+  private void checkLeases() {
+    try {
+      presented.forEach(Lease::check);
+    } catch (LeaseLostException e) {
+      transactionEnds();
+      rollBack(e);
+      throw e;
+    }
+  }
+
+  private void transactionEnds() {
+    presented = List.of();
+    claimsItself = false;
+  }
+
+  private Object execute(SqlKind kind, Statement statement, Execution execution) throws Throwable {
+    claimsItself |= kind == SqlKind.CLAIM && !target.getAutoCommit();
+    controlledBySql |= kind == SqlKind.CONTROL;
+    if (claimsItself
+        || controlledBySql
+        || readOnly
+        || (kind != SqlKind.WRITE && kind != SqlKind.CALL)) {
+      return execution.run();
+    }
+    // The connection may have outlived a scope, or moved to another thread.
+    List<Lease> leases = LeaseScope.leases().stream().filter(borrowedUnder::contains).toList();
+    if (leases.isEmpty()) {
+      return execution.run();
+    }
+    if (target.getAutoCommit()) {
+      return kind == SqlKind.WRITE
+          ? inOwnTransaction(leases, statement, execution)
+          : execution.run();
+    }
+    presented = leases; // even if that fails, so that the earlier writes cannot commit
+    present(leases);
+    return execution.run();
+  }
+
+  private Object inOwnTransaction(List<Lease> leases, Statement statement, Execution execution)
+      throws Throwable {
+    int fetchSize = statement.getFetchSize();
+    target.setAutoCommit(false);
+    // Restoring auto-commit commits, also the part of a failed batch that MySQL would have kept.
+    AutoCloseable restore = () -> target.setAutoCommit(true);
+    try (restore) {
+      present(leases);
+      statement.setFetchSize(0); // the commit would close a cursor over returned rows
+      Object result = execution.run();
+      statement.setFetchSize(fetchSize);
+      commit();
+      return result;
+    }
+  }
+
+  /** Unlike a failed {@code setAutoCommit}, a failed commit leaves the mode to be restored. */
+  private void commit() throws SQLException {
+    try {
+      target.commit();
+    } catch (SQLException e) {
+      rollBack(e);
+      throw e;
+    }
+  }
+
+  private void present(List<Lease> leases) throws SQLException {
+    try {
+      Claim.presentForStatement(target, leases);
+    } catch (UncheckedSqlException e) {
+      throw e.getCause(); // the caller knows how to handle a deadlock or a broken connection
+    }
+  }
+
+  private void rollBack(Throwable reason) {
+    try {
+      target.rollback();
+    } catch (SQLException e) {
+      reason.addSuppressed(e);
+    }
+  }
+
+  private static SqlKind kind(Object[] args) {
+    return args != null && args[0] instanceof String sql ? SqlKind.of(sql) : null;
+  }
+
+  /** The proxy also has the driver's public interfaces, so that casts keep working. */
+  private static Object proxy(Object target, InvocationHandler handler) {
+    ClassLoader loader = target.getClass().getClassLoader();
+    Class<?>[] interfaces =
+        ClassUtils.getAllInterfacesForClassAsSet(target.getClass(), loader).stream()
+            .filter(type -> Modifier.isPublic(type.getModifiers()) && !type.isSealed())
+            .toArray(Class<?>[]::new);
+    return Proxy.newProxyInstance(loader, interfaces, handler);
+  }
+
+  @SuppressWarnings("ReferenceEquality") // a proxy equals only itself
+  private static Object forward(Object proxy, Object target, Method method, Object[] args)
+      throws Throwable {
+    if (method.getName().equals("equals") && method.getParameterCount() == 1) {
+      return proxy == args[0];
+    }
+    try {
+      return method.invoke(target, args);
+    } catch (InvocationTargetException e) {
+      throw e.getCause();
+    }
+  }
+
+  private interface Execution {
+    Object run() throws Throwable;
+  }
+
+  private final class FencedStatement implements InvocationHandler {
+    private final Connection connection;
+    private final Statement statement;
+    private SqlKind prepared; // or, for a plain statement, the kind of its batch
+
+    FencedStatement(Connection connection, Statement statement, SqlKind prepared) {
+      this.connection = connection;
+      this.statement = statement;
+      this.prepared = prepared;
+    }
+
+    @Override
+    public Object invoke(Object proxy, Method method, Object[] args) throws Throwable {
+      String name = method.getName();
+      if (name.equals("getConnection")) {
+        return connection;
+      }
+      if (name.startsWith("execute")) {
+        SqlKind given = kind(args);
+        return execute(
+            given != null ? given : prepared,
+            statement,
+            () -> forward(proxy, statement, method, args));
+      }
+      if (name.equals("addBatch") && args != null && prepared != SqlKind.WRITE) {
+        prepared = kind(args);
+      }
+      return forward(proxy, statement, method, args);
+    }
+  }
+}

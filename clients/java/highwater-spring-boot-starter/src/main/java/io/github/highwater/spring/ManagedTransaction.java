@@ -1,0 +1,153 @@
+package io.github.highwater.spring;
+
+import io.github.highwater.Lease;
+import io.github.highwater.OutcomeUnknownException;
+import io.github.highwater.jdbc.Claim;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import org.springframework.transaction.TransactionExecution;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+
+/**
+ * A transaction of a fenced manager, from its start until its last callback has returned. If it has
+ * presented tokens, this checks them before the commit and reports the outcome.
+ */
+final class ManagedTransaction implements TransactionSynchronization {
+  private static final ThreadLocal<List<ManagedTransaction>> ALL =
+      ThreadLocal.withInitial(ArrayList::new);
+
+  private final TransactionExecution execution;
+  private final GuardedDatabase database;
+  private final TransactionCounts counts;
+  private final Object resource;
+  private final List<Runnable> cleanups = new ArrayList<>();
+  private Claim claim; // null without a lease, and in a read-only transaction
+  private RuntimeException refusal;
+  private RuntimeException completionError;
+  private boolean commitSent;
+  private boolean finished;
+  private boolean committed;
+
+  ManagedTransaction(
+      TransactionExecution execution, GuardedDatabase database, TransactionCounts counts) {
+    this.execution = execution;
+    this.database = database;
+    this.counts = counts;
+    resource = database.boundResource();
+  }
+
+  static Optional<ManagedTransaction> of(TransactionExecution execution) {
+    return ALL.get().stream().filter(each -> each.execution == execution).findAny();
+  }
+
+  /** Returns the transaction that this thread's statements for a database would join. */
+  static Optional<ManagedTransaction> current(GuardedDatabase database) {
+    return bound().stream().filter(each -> each.resource == database.boundResource()).findAny();
+  }
+
+  /** Returns this thread's transactions that are not suspended. */
+  static List<ManagedTransaction> bound() {
+    return ALL.get().stream()
+        .filter(each -> each.resource == each.database.boundResource())
+        .toList();
+  }
+
+  void present(List<Lease> leases) {
+    if (execution.isReadOnly()) {
+      leases.forEach(Lease::check); // it cannot claim, and the seal has made its reads current
+      database.requirePrimary();
+    } else {
+      claim = Claim.present(database.connection(), leases);
+    }
+  }
+
+  void register() {
+    TransactionSynchronizationManager.registerSynchronization(this);
+    ALL.get().add(this);
+  }
+
+  /** Reports whether it has committed or rolled back, so that only its callbacks still run. */
+  boolean isFinished() {
+    return finished;
+  }
+
+  /** Runs an action after the last callback, before Spring releases the resources. */
+  void beforeCleanup(Runnable action) {
+    cleanups.add(0, action);
+  }
+
+  /** Comes first, so that the application's callbacks find the transaction finished. */
+  @Override
+  public int getOrder() {
+    return HIGHEST_PRECEDENCE;
+  }
+
+  @Override
+  public void afterCommit() {
+    finished = true;
+  }
+
+  @Override
+  public void afterCompletion(int status) {
+    finished = true;
+    committed = status == STATUS_COMMITTED;
+  }
+
+  void afterSavepointRollback() {
+    if (claim != null && !finished) {
+      claim.afterSavepointRollback();
+    }
+  }
+
+  /** Runs after the application's synchronizations. */
+  void checkBeforeCommit() {
+    if (claim == null || execution.isRollbackOnly()) {
+      return; // JPA rolls back in its commit
+    }
+    try {
+      claim.beforeCommit();
+    } catch (RuntimeException e) {
+      refusal = e;
+      throw e;
+    }
+    database.whenCommitIsSent(() -> commitSent = true);
+  }
+
+  /** Records the first error of the commit or the rollback. */
+  void failed(RuntimeException error) {
+    if (completionError == null) {
+      completionError = error;
+    }
+  }
+
+  /** Counts the outcome, and throws if a more precise error should replace Spring's. */
+  void end(Throwable failure) {
+    ALL.get().remove(this);
+    cleanups.forEach(Runnable::run);
+    if (claim == null) {
+      return;
+    }
+    if (refusal != null) {
+      throw counts.failed(refusal); // Spring replaces it if the rollback fails too
+    }
+    if (failure instanceof RuntimeException error) {
+      failed(error);
+    }
+    if (!committed && completionError != null) {
+      RuntimeException explained =
+          commitSent ? claim.commitFailed(completionError) : claim.rollbackFailed(completionError);
+      if (counts.failed(explained) != completionError) {
+        throw explained;
+      }
+      return;
+    }
+    try {
+      claim.afterCommit();
+    } catch (OutcomeUnknownException e) {
+      throw counts.failed(e);
+    }
+    counts.completed(committed);
+  }
+}

@@ -1,0 +1,79 @@
+package io.github.highwater.spring;
+
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.Optional;
+import javax.sql.DataSource;
+import org.springframework.beans.DirectFieldAccessor;
+import org.springframework.jdbc.datasource.DelegatingDataSource;
+import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
+
+/**
+ * Replaces the read-only data source of a {@link LazyConnectionDataSourceProxy}. A replica can lag
+ * behind the seal, so a thread with a lease reads from the primary.
+ */
+final class PrimaryUnderLease extends DelegatingDataSource {
+  private final DataSource primary;
+
+  private PrimaryUnderLease(DataSource primary, DataSource replica) {
+    super(replica);
+    this.primary = primary;
+  }
+
+  static void install(DataSource dataSource) {
+    lazyProxy(dataSource)
+        .ifPresent(
+            lazy -> {
+              DataSource replica = replica(lazy);
+              if (replica != null && !(replica instanceof PrimaryUnderLease)) {
+                lazy.setReadOnlyDataSource(
+                    new PrimaryUnderLease(lazy.getTargetDataSource(), replica));
+              }
+            });
+  }
+
+  static boolean isInstalled(DataSource dataSource) {
+    return lazyProxy(dataSource)
+        .filter(lazy -> replica(lazy) instanceof PrimaryUnderLease)
+        .isPresent();
+  }
+
+  private static Optional<LazyConnectionDataSourceProxy> lazyProxy(DataSource dataSource) {
+    return DataSourceHook.unwrap(dataSource, LazyConnectionDataSourceProxy.class)
+        .map(DataSourceHook::withoutProxies);
+  }
+
+  /** Spring has no getter. */
+  private static DataSource replica(LazyConnectionDataSourceProxy lazy) {
+    return (DataSource) new DirectFieldAccessor(lazy).getPropertyValue("readOnlyDataSource");
+  }
+
+  @Override
+  public Connection getConnection() throws SQLException {
+    return LeaseScope.leases().isEmpty()
+        ? super.getConnection()
+        : readOnly(primary.getConnection());
+  }
+
+  @Override
+  public Connection getConnection(String user, String password) throws SQLException {
+    return LeaseScope.leases().isEmpty()
+        ? super.getConnection(user, password)
+        : readOnly(primary.getConnection(user, password));
+  }
+
+  /** The pool resets the flag when the connection returns. */
+  private static Connection readOnly(Connection connection) throws SQLException {
+    try {
+      if (!connection.getAutoCommit()) {
+        connection.commit(); // the pool's own statements may have begun a transaction
+      }
+      connection.setReadOnly(true);
+      return connection;
+    } catch (SQLException e) {
+      try (connection) {
+        throw e;
+      }
+    }
+  }
+}
