@@ -1,17 +1,48 @@
 package io.github.highwater.shedlock;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.github.highwater.HoldOptions;
+import io.github.highwater.Lease;
+import io.github.highwater.LeaseHeldException;
+import io.github.highwater.testing.TestClient;
 import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.lang.reflect.Method;
+import java.net.URL;
+import java.net.URLClassLoader;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
 import java.util.regex.Pattern;
 import javax.tools.ToolProvider;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
+import org.springframework.util.ReflectionUtils;
 
-/** Lives in this module because it depends on all the others. */
+/**
+ * Compiles the manual's examples, and runs its recipes. Lives in this module because it depends on
+ * all the others.
+ */
+@Timeout(120)
 class ManualTest {
   private static final String IMPORTS =
       """
@@ -21,6 +52,10 @@ class ManualTest {
       import io.github.highwater.spring.*;
       import io.github.highwater.testing.*;
       import java.time.Duration;
+      import java.util.*;
+      import java.util.concurrent.*;
+      import java.util.function.*;
+      import net.javacrumbs.shedlock.core.*;
       import net.javacrumbs.shedlock.spring.annotation.*;
       import org.springframework.context.annotation.*;
       import org.springframework.jdbc.core.*;
@@ -32,24 +67,124 @@ class ManualTest {
       """
       class Example%d {
         Client client; javax.sql.DataSource dataSource; LeaseTemplate leases; Invoices invoices; String id;
+        Executor executor; LockProvider lockProvider; LockConfiguration configuration;
         void run() { %s }
       }
       """;
 
-  @Test
-  void examplesCompile(@TempDir Path directory) throws Exception {
-    String page = Files.readString(Path.of("../../../docs/java-client.md"));
-    var blocks = Pattern.compile("(?s)```java\\R(.*?)```").matcher(page).results().toList();
-    assertThat(blocks).isNotEmpty();
+  @TempDir static Path classes;
+
+  private final TestClient client = new TestClient();
+  private final ExecutorService threads = Executors.newCachedThreadPool();
+
+  @BeforeAll
+  static void compileExamples() throws IOException {
     var source = new StringBuilder(IMPORTS);
-    for (var block : blocks) {
-      String code = block.group(1);
-      source.append(code.startsWith("@") ? code : STATEMENTS.formatted(block.start(), code));
+    for (String name : List.of("java-client.md", "develop/spring.md")) {
+      String page = Files.readString(Path.of("../../../docs", name));
+      var blocks = Pattern.compile("(?s)```java\\R(.*?)```").matcher(page).results().toList();
+      assertThat(blocks).as("the examples of %s", name).isNotEmpty();
+      for (var block : blocks) {
+        String code = block.group(1);
+        boolean isClass = code.startsWith("@") || code.startsWith("class ");
+        source.append(isClass ? code : STATEMENTS.formatted(source.length(), code));
+      }
     }
-    Path file = Files.writeString(directory.resolve("Examples.java"), source);
+    Path file = Files.writeString(classes.resolve("Examples.java"), source);
     var errors = new ByteArrayOutputStream();
     int status =
         ToolProvider.getSystemJavaCompiler().run(null, null, errors, "-proc:none", file.toString());
     assertThat(status).as(errors.toString(StandardCharsets.UTF_8)).isZero();
+  }
+
+  @AfterEach
+  void stop() {
+    threads.shutdownNow();
+    client.close();
+  }
+
+  @Test
+  void electionHasOneLeaderThatOthersCanFind() throws Exception {
+    assertThat(recipe("Election", "leader", client)).isEqualTo(Optional.empty());
+    var steps = new SynchronousQueue<String>();
+    Map<String, Future<?>> campaigns = new HashMap<>();
+    for (String address : List.of("a", "b")) {
+      Consumer<Lease> step =
+          lease -> {
+            try {
+              steps.offer(address, 10, TimeUnit.MILLISECONDS);
+            } catch (InterruptedException e) {
+              Thread.currentThread().interrupt();
+            }
+          };
+      campaigns.put(
+          address, threads.submit(() -> recipe("Election", "campaign", client, address, step)));
+    }
+    String first = steps.take();
+    assertThat(recipe("Election", "leader", client)).isEqualTo(Optional.of(first));
+
+    // The other instance may not have queued yet, in which case the first is elected again.
+    String second = first.equals("a") ? "b" : "a";
+    while (!recipe("Election", "leader", client).equals(Optional.of(second))) {
+      client
+          .get("billing/leader")
+          .filter(info -> info.metadata().containsValue(first))
+          .ifPresent(info -> client.expire(info.resource()));
+    }
+    awaitStep(steps, second);
+
+    campaigns.get(second).cancel(true);
+    while (!recipe("Election", "leader", client).equals(Optional.of(first))) {
+      steps.take();
+    }
+    awaitStep(steps, first);
+  }
+
+  private static void awaitStep(SynchronousQueue<String> steps, String address)
+      throws InterruptedException {
+    String stepped;
+    do {
+      stepped = steps.take();
+    } while (!stepped.equals(address));
+  }
+
+  @Test
+  void pairsRequestedInOppositeOrdersDoNotDeadlock() throws Exception {
+    var inside = new AtomicInteger();
+    Consumer<List<Lease>> work =
+        leases -> {
+          assertThat(inside.incrementAndGet()).as("workers that hold the pair").isEqualTo(1);
+          assertThat(leases).extracting(Lease::resource).containsExactly("a", "b");
+          inside.decrementAndGet();
+        };
+    var options = HoldOptions.waiting(Duration.ofMinutes(1));
+    List<Callable<Object>> workers = new ArrayList<>();
+    for (int i = 0; i < 20; i++) {
+      workers.add(() -> recipe("Pair", "hold", client, "a", "b", options, work));
+      workers.add(() -> recipe("Pair", "hold", client, "b", "a", options, work));
+    }
+    for (Future<Object> worker : threads.invokeAll(workers)) {
+      worker.get();
+    }
+    Consumer<List<Lease>> single = leases -> assertThat(leases).hasSize(1);
+    recipe("Pair", "hold", client, "a", "a", options, single);
+
+    try (Lease taken = client.hold("b", options)) {
+      assertThatThrownBy(
+              () ->
+                  recipe("Pair", "hold", client, "a", taken.resource(), HoldOptions.noWait(), work))
+          .isInstanceOf(LeaseHeldException.class);
+      assertThat(client.get("a")).isEmpty();
+    }
+  }
+
+  private static Object recipe(String type, String name, Object... arguments) throws Exception {
+    try (var loader =
+        new URLClassLoader(
+            new URL[] {classes.toUri().toURL()}, ManualTest.class.getClassLoader())) {
+      Method method = ReflectionUtils.findMethod(loader.loadClass(type), name, (Class<?>[]) null);
+      ReflectionUtils.makeAccessible(method);
+      return ReflectionUtils.invokeMethod(method, null, arguments);
+    }
   }
 }
