@@ -29,8 +29,7 @@ type Grant struct {
 //
 // If ctx ends first, Acquire withdraws the request before it returns: it leaves the queue, or releases a grant that
 // was in flight. That can take 3 s when no node responds. Without a wait, Acquire does not outlast the deadline of ctx,
-// but finishes the withdrawal in the background; and it withdraws nothing with r.Key or Config.OneAttempt, where the
-// caller resolves an unknown outcome.
+// but finishes the withdrawal in the background; and it withdraws nothing with r.MinHold, r.Key or Config.OneAttempt.
 func (c *Client) Acquire(ctx context.Context, r lease.AcquireRequest) (Grant, error) {
 	if r.Seal != nil {
 		return Grant{}, errSealNeedsHold()
@@ -131,7 +130,8 @@ func (c *Client) acquireAlone(ctx context.Context, r lease.AcquireRequest) (time
 		defer cancel()
 		return timed[lease.Lease]{}, withContext(ctx, c.withdraw(cleanup, r))
 	}
-	if ownKey && ctx.Err() != nil && errors.Is(err, lease.ErrOutcomeUnknown) {
+	// A release does not end a minimum hold, and the withdrawal would start one if the acquire never arrived.
+	if ownKey && r.MinHold == 0 && ctx.Err() != nil && errors.Is(err, lease.ErrOutcomeUnknown) {
 		return timed[lease.Lease]{}, withdrawByDeadline(ctx, func(ctx context.Context) error { return c.withdraw(ctx, r) })
 	}
 	if errors.Is(err, lease.ErrLeaseHeld) && limit.left() > waitSlack && !c.config.OneAttempt {

@@ -72,14 +72,18 @@ func TestGrantInFlightIsReleasedWhenTheContextEnds(t *testing.T) {
 	}
 }
 
-func TestAcquireWithTheCallersKeyIsNotWithdrawn(t *testing.T) {
-	bubble(t, "", func(t *testing.T) {
-		s := new(script).then(hang)
-		ctx, cancel := context.WithCancel(t.Context())
-		time.AfterFunc(time.Millisecond, cancel)
-		r := lease.AcquireRequest{Resource: "a/b", Holder: "A", Key: lease.Key{Text: "mine"}}
-		_, err := newClient(t, s, client.Config{}).Acquire(ctx, r)
-		wantError(t, err, lease.ErrOutcomeUnknown)
-		s.wantRequests(t, 1)
-	})
+func TestAcquireIsNotWithdrawnWhereThatCouldHarm(t *testing.T) {
+	for name, r := range map[string]lease.AcquireRequest{
+		"the caller's key": {Resource: "a/b", Holder: "A", Key: lease.Key{Text: "mine"}},
+		"a minimum hold":   {Resource: "a/b", Holder: "A", MinHold: time.Hour},
+	} {
+		bubble(t, name, func(t *testing.T) {
+			s := new(script).then(hang)
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(time.Millisecond, cancel)
+			_, err := newClient(t, s, client.Config{}).Acquire(ctx, r)
+			wantError(t, err, lease.ErrOutcomeUnknown)
+			s.wantRequests(t, 1)
+		})
+	}
 }

@@ -3,6 +3,7 @@
 require 'highwater_api'
 require 'json'
 require 'securerandom'
+require 'uri'
 
 # A lease that a thread renews, on top of a generated client. docs/develop/http.md explains it.
 class Lease
@@ -78,6 +79,7 @@ class Lease
   rescue HighwaterApi::ApiError => e
     raise unless retry?(e) && now < give_up
 
+    warn "retrying: #{e.message}" if e.code&.zero? # no connection
     @nodes = @nodes.rotate
     sleep rand(0.05..0.15)
     retry

@@ -86,7 +86,9 @@ export class Acquirer {
       for (let tries = 0; tries < 3 && grant.left() <= DUE; tries++) grant = await this.renew(grant, signal);
       return grant;
     } catch (error) {
-      if (!grant && sent && (signal.aborted || limit.cutShortBy(error))) grant = await this.withdraw(request);
+      // A release does not end a minimum hold, and the withdrawal would start one if the acquire never arrived.
+      const undoable = sent && (waitMs > 0 || !wanted.minHoldMs);
+      if (!grant && undoable && (signal.aborted || limit.cutShortBy(error))) grant = await this.withdraw(request);
       if (grant) await this.release(grant, CLEANUP_TIMEOUT_MS);
       throw error;
     }

@@ -5,7 +5,8 @@ import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import test from "node:test";
-import { Client } from "highwater";
+import { Client, Evicted, LeaseLost } from "highwater";
+import { TestClient } from "highwater/testing";
 
 const blocks = [...readFileSync(process.argv[2], "utf8").matchAll(/```ts\n(.*?)```/gs)].map((match) => match[1]);
 const file = new URL("recipe-patterns.js", import.meta.url);
@@ -58,4 +59,37 @@ test("transfers in opposite directions neither deadlock nor overlap", async () =
       });
     }
   }));
+});
+
+test("a leader whose transaction is evicted campaigns again", async () => {
+  const stop = new AbortController();
+  let terms = 0;
+  await campaign(new TestClient(), "a:80", stop.signal, (lease) => {
+    if (++terms === 1) throw new Evicted("evicted", lease);
+    stop.abort();
+  });
+  assert.equal(terms, 2);
+});
+
+test("work does not start if the first lease is lost during the second wait", async () => {
+  const client = new TestClient();
+  client.takeOver("b");
+  const both = assert.rejects(withBoth(client, "a", "b", {}, assert.fail), LeaseLost);
+  while (!await client.get("a"));
+  await new Promise(setImmediate);
+  client.takeOver("a");
+  client.revoke("b");
+  await both;
+});
+
+test("a cancelled acquire starts no minimum hold", async (t) => {
+  const stop = new AbortController(), original = globalThis.fetch;
+  t.mock.method(globalThis, "fetch", (url, options) => {
+    if (stop.signal.aborted) return original(url, options);
+    setImmediate(() => stop.abort()); // the network has swallowed this request
+    return once(options.signal, "abort").then(() => Promise.reject(options.signal.reason));
+  });
+  const client = newClient(), options = { minHoldMs: 3600000 };
+  await assert.rejects(client.withLease("cron/lost", { ...options, signal: stop.signal }, assert.fail), { name: "AbortError" });
+  assert.equal(await client.withLease("cron/lost", options, () => "ran"), "ran");
 });
