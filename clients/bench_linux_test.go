@@ -40,7 +40,7 @@ func BenchmarkThousandLeases(b *testing.B) {
 			}
 			memory, threads := w.status("VmHWM")/1024, w.status("Threads")
 			w.finish()
-			if lost > 0 || memory >= 150 || threads >= 100 || l.name == "java" && threads > 20 {
+			if lost > 0 || memory >= l.memoryLimit() || threads >= 100 || l.name == "java" && threads > 20 {
 				b.Errorf("lost %d leases, using %.0f MiB and %.0f threads", lost, memory, threads)
 			}
 			b.ReportMetric(0, "ns/op")
@@ -53,7 +53,7 @@ func BenchmarkThousandLeases(b *testing.B) {
 }
 
 // BenchmarkSharedPool runs 5,000 tasks of 50 ms on a pool of 10, through one client that may open 1,024 files. It fails
-// if a lease is lost, the slots are busy less than 80% of the time, or the process grows by more than 150 MiB.
+// if a lease is lost, the slots are busy less than 80% of the time, or the process exceeds its memory limit.
 // Run it with -benchtime 1x.
 func BenchmarkSharedPool(b *testing.B) {
 	const slots, work = 10, 50 * time.Millisecond
@@ -75,7 +75,7 @@ func BenchmarkSharedPool(b *testing.B) {
 			busy := 100 * work.Seconds() * float64(*tasks) / slots / time.Since(began).Seconds()
 			growth := (w.status("VmHWM") - before) / 1024
 			w.finish()
-			if busy < 80 || growth > 150 {
+			if busy < 80 || growth > l.memoryLimit() {
 				b.Errorf("the slots were busy %.0f%% of the time, and the process grew by %.0f MiB", busy, growth)
 			}
 			b.ReportMetric(0, "ns/op")
@@ -83,6 +83,14 @@ func BenchmarkSharedPool(b *testing.B) {
 			b.ReportMetric(growth, "growth-MiB")
 		})
 	}
+}
+
+// memoryLimit is in MiB. With fetch, Node.js gets 50 more, which its garbage collector leaves to short-lived objects.
+func (l language) memoryLimit() float64 {
+	if l.name == "typescript" {
+		return 200
+	}
+	return 150
 }
 
 // status returns a field of /proc/PID/status, or zero if an exited worker no longer has it.
