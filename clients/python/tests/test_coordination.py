@@ -4,8 +4,10 @@ import queue
 import subprocess
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import highwater
+import highwater.testing
 from events import PATIENCE
 from pages import run_blocks
 
@@ -43,6 +45,22 @@ class Recipes(unittest.TestCase):
         for each in instances:
             each.result()
         self.assertIsNone(recipes["find_leader"]())
+
+    def test_an_evicted_leader_campaigns_again(self):
+        work = mock.Mock(side_effect=[highwater.Evicted("a newer token ended the session"), "second term"])
+        self.assertEqual(recipes["lead"]("a:80", work), "second term")
+
+    def test_the_work_does_not_start_if_a_lease_was_lost_during_a_later_wait(self):
+        memory = highwater.testing.Client()
+
+        def hold(name, wait):
+            if name == "pair/b":
+                memory.revoke("pair/a")
+            return memory.hold(name, wait=wait)
+
+        hold_all = run_blocks("python-recipes.md", "def hold_all(", client=mock.Mock(hold=hold))["hold_all"]
+        with self.assertRaises(highwater.LeaseLost), hold_all("pair/a", "pair/b"):
+            self.fail("hold_all started the work without pair/a, want LeaseLost")
 
     def test_a_wait_that_runs_out_releases_the_other_resources(self):
         with client.hold("pair/b"), self.assertRaises(highwater.LeaseHeld):
