@@ -221,9 +221,10 @@ class Hold(Generic[L]):
             return None
         if self._task.cancel():
             await asyncio.wait([self._task])
+        # A repeated request that is granted only now would start a minimum hold in which nobody runs. So would a
+        # waiter that stayed in the queue.
         if self._key == "unanswered" and (self._task.cancelled() or self._runtime.closed):
-            return await self._withdraw(min(timeout, CLEANUP_TIMEOUT))
-        # A repeated request that is granted only now would start a minimum hold in which nobody runs.
+            return await self._withdraw(min(timeout, CLEANUP_TIMEOUT)) if self._terms or self._request.wait else None
         if self._key == "unanswered" and isinstance(self._task.exception(), OutcomeUnknown) and self._terms:
             await asyncio.wait([spawn(self._withdraw(self._timeout))], timeout=CLOSED_TIMEOUT)  # and then it continues
             return None
