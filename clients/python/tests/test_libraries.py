@@ -1,5 +1,6 @@
 """Fenced blocks in the settings in which services use their libraries. python_test.go provides the databases."""
 
+import asyncio
 import importlib
 import sqlite3
 import unittest
@@ -8,22 +9,47 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 
+import psycopg
 import sqlalchemy
 from sqlalchemy.orm import Session
 
 import highwater
+import highwater.testing
 import writers
 from bills import Bill, Books, Entry, client
 from counters import engine
 from highwater.sqlalchemy import fenced
 from pages import run_blocks
-from test_fenced import CONNECT, DIALECTS, SQLITE
+from test_fenced import CONNECT, DIALECTS, POSTGRES, SQLITE
+from wrapped_drivers import Proxy
 from writers import SERVERS
 
 IS_OLD = sqlalchemy.__version__ < "2"
 
 
 class Drivers(unittest.TestCase):
+    def test_an_instrumented_connection_seals_and_writes(self):
+        for database, connect in [*CONNECT.items(), ("psycopg", partial(psycopg.connect, POSTGRES))]:
+            name = uuid.uuid4().hex
+            with self.subTest(database), closing(Proxy(connect())) as connection:
+                with client.hold(f"invoices/{name}", seal=connection) as lease:
+                    with highwater.dbapi.fenced(connection, lease) as cursor:
+                        cursor.execute(f"INSERT INTO payments VALUES ('{name}', 7)")
+                connection.rollback()
+                (cursor := connection.cursor()).execute(f"SELECT amount FROM payments WHERE invoice = '{name}'")
+                self.assertEqual(list(cursor.fetchall()), [(7,)])
+
+    def test_an_instrumented_asynchronous_connection_seals_and_writes(self):
+        async def add(name):
+            async with await psycopg.AsyncConnection.connect(POSTGRES) as wrapped:
+                async with highwater.testing.AsyncClient().hold(f"bills/{name}", seal=Proxy(wrapped)) as lease:
+                    async with highwater.dbapi.fenced_async(Proxy(wrapped), lease) as cursor:
+                        await cursor.execute("UPDATE bills SET amount = 107 WHERE id = %s", (name,))
+
+        with Books("postgresql") as books:
+            asyncio.run(add(name := books.new()))
+            self.assertEqual(books.amount(name), 107)
+
     def test_psycopg2_keeps_its_with_statement_under_autocommit(self):
         with Books("postgresql") as books, closing(CONNECT["postgresql"]()) as connection:
             connection.autocommit, name = True, books.new()

@@ -23,6 +23,9 @@ class Proxy:
     def __setattr__(self, name, value):
         setattr(self._wrapped, name, value)
 
+    def __aenter__(self):  # wrapt defines this whether or not the wrapped object has it
+        return self._wrapped.__aenter__()
+
 
 class Commenting(pymysql.Connection):
     def query(self, sql, unbuffered=False):

@@ -71,7 +71,7 @@ async def run(result: Any, attempt: Attempt, asynchronous: bool) -> None:
 
 
 def _sealer(target: Any, asynchronous: bool) -> Sealer:
-    packages = {kind.__module__.partition(".")[0] for kind in type(target).__mro__}
+    packages = {kind.__module__.partition(".")[0] for kind in target.__class__.__mro__}  # sees through a proxy
     if isinstance(target, str) and target.lower().startswith(("http://", "https://")):
         request = partial(proxy.seal, proxy.seal_url(target))
         return lambda lease: asyncio.to_thread(request, lease) if asynchronous else request(lease)
@@ -82,7 +82,7 @@ def _sealer(target: Any, asynchronous: bool) -> Sealer:
     if isinstance(alias, str) and "django.db" in sys.modules:
         from . import django
         return django._sealer(alias, asynchronous)
-    if "asyncpg" in packages or packages & {"psycopg", "psycopg_pool"} and hasattr(target, "__aenter__"):
+    if "asyncpg" in packages or packages & {"psycopg", "psycopg_pool"} and hasattr(target.__class__, "__aenter__"):
         if not asynchronous:
             raise BadRequest(f"seal must be blocking for Client.hold, not {type(target).__name__}; use AsyncClient")
         return partial(dbapi._seal_async, target)

@@ -53,7 +53,7 @@ class Connection:
 
     def __init__(self, driver: Any, database: str, block: Block) -> None:
         self.driver, self.database, self.block = driver, database, block
-        self._is_async = hasattr(driver, "__aenter__")
+        self._is_async = inspect.iscoroutinefunction(driver.commit)
         mode = bool(driver.get_autocommit()) if database == "mysql" else getattr(driver, "autocommit", None)
         is_legacy = database == "sqlite" and not isinstance(mode, bool)
         self.autocommit: bool = driver.isolation_level is None if is_legacy else mode is True
