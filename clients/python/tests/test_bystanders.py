@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+import tracemalloc
 import unittest
 import uuid
 from contextlib import ExitStack
@@ -14,6 +15,7 @@ import highwater
 from bills import Bill, Books, Entry, client
 from counters import engine
 from programs import DBAPI
+from test_fenced import CONNECT
 from writers import SERVERS
 
 
@@ -38,6 +40,14 @@ class Bystanders(unittest.TestCase):
             return int(subprocess.check_output([sys.executable, "overhead.py", "get", "50", *arguments]))
 
         self.assertLess(calls("client") / calls(), 1.05)
+
+    def test_a_connection_does_not_accumulate_long_queries(self):
+        with CONNECT["mysql"](autocommit=True) as connection, connection.cursor() as cursor:
+            tracemalloc.start()
+            self.addCleanup(tracemalloc.stop)
+            for _ in range(30):
+                cursor.execute(f"SELECT 1 /* {'x' * 1_000_000} */")
+            self.assertLess(tracemalloc.get_traced_memory()[0], 15_000_000)
 
     def test_a_transaction_that_a_bulk_insert_began_is_implicit(self):
         with Books("postgresql") as books, Session(engine(books, "postgresql")) as session:

@@ -25,6 +25,13 @@ class Statements(unittest.TestCase):
             self.assertTrue(after(sql).has_work, sql)
         self.assertTrue(after("SET LOCAL a.b = 1", "postgresql").has_work)
 
+    def test_long_queries_are_not_kept_without_limit(self):
+        history = History(mysql=True)
+        for _ in range(100):
+            history.add("SELECT 1 FROM t WHERE a IN (" + "1," * 500_000 + "1)")
+        self.assertLess(sum(len(sql) for _, sql, _ in history.queries), 12_000_000)
+        self.assertTrue(history.summary().has_work, "a query that is not kept may have locked rows")
+
     def test_a_query_with_effects_is_not_repeated(self):
         self.assertTrue(can_repeat("SELECT count(*) FROM t WHERE a IN (%(a)s)"))
         for sql in "SELECT nextval('s')", "UPDATE t SET a = 1 RETURNING a", "SELECT 1 FROM t FOR UPDATE SKIP LOCKED":

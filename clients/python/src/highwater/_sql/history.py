@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from .._system.native import tick
 
 KEPT = 5000  # queries of one transaction; with more, it counts as having work
+LONG = 2000  # characters; longer queries may total KEPT times this
 
 _VERB = re.compile(r"(?:[\s(]|/\*(?!M?!).*?\*/|--[^\n]*\n)*+(\w*)", re.DOTALL)
 _NEVER_COMMIT = {"insert", "update", "delete", "replace", "savepoint", "release", "rollback"}
@@ -35,6 +36,7 @@ class History:
     may_commit = False  # a statement may have committed implicitly, as DDL does on MySQL
     raised_mark = False  # by the claim of a block that was then refused
     _paused = False
+    _long_text = 0  # characters
 
     def __init__(self, mysql: bool, complete: bool = True) -> None:
         self.mysql, self.complete = mysql, complete  # it is complete if it was recorded from its start
@@ -52,7 +54,11 @@ class History:
                 return verb in ("insert", "update", "delete")
         if len(self.queries) < (10 if self.has_work else KEPT):  # after work, only the time of the first read matters
             self.queries.append((tick(), sql, parameters))
-        elif not self.has_work:
+            if len(sql) > LONG:
+                self._long_text, self.is_blank = self._long_text + len(sql), False
+            if self._long_text <= KEPT * LONG:
+                return True
+        if not self.has_work:
             self.has_work, self.is_blank = True, False
             del self.queries[10:]
         return True
@@ -72,7 +78,7 @@ class History:
         return Summary(has_work, calls, reads)
 
     def restarted(self) -> None:
-        self.complete, self.queries = True, []
+        self.complete, self.queries, self._long_text = True, [], 0
 
     @contextmanager
     def paused(self) -> Iterator[None]:

@@ -4,7 +4,7 @@ import re
 from functools import partial, wraps
 from typing import Any
 
-from .._sql.history import KEPT, History, of_driver, text
+from .._sql.history import KEPT, LONG, History, of_driver, text
 from .._system.native import tick
 
 _COMMENT = re.compile(r"/\*(?!m?!).*?\*/", re.DOTALL)  # as instrumentation adds
@@ -23,7 +23,10 @@ def record(kind: Any) -> None:
     @wraps(send)
     def query(self: Any, sql: Any = None, *args: Any, **options: Any) -> Any:
         history = self._highwater_history
-        if history and history.is_blank and type(sql) is form and sql[:6] == select and len(history.queries) < KEPT:
+        if (
+            history and history.is_blank and type(sql) is form and sql[:6] == select and len(sql) <= LONG
+            and len(history.queries) < KEPT
+        ):
             history.queries.append((tick(), sql, None))  # a call of add would cost as much as all the rest
             return send(self, sql, *args, **options) if args or options else send(self, sql)
         sql = options.pop("query", sql)  # mysqlclient's name for it
