@@ -84,6 +84,44 @@ class OnEachServer:
         with self.hold() as lease:
             self.assertRaisesRegex(highwater.BadRequest, "Noticed.tags", fenced(self.session, lease).__enter__)
 
+    def test_a_write_to_an_object_that_is_attached_inside_the_block_is_refused_if_it_is_outdated(self):
+        def add(bill):
+            self.session.add(bill)
+            return bill
+
+        def merge(bill):
+            return self.session.merge(bill, load=False)
+
+        changes = [
+            lambda bill: setattr(bill, "amount", bill.amount + 7),
+            lambda bill: setattr(bill, "tags", [bill.amount]),
+        ]
+        for attach, change, rival in product([add, merge], changes, [False, True]):
+            with self.subTest(attach=attach.__name__, change=changes.index(change), rival=rival):
+                self.start()
+                bill = self.session.get(Bill, self.name)
+                self.session.close()
+                if rival:
+                    self.books.add_five(self.name)
+                with self.assertRaisesRegex(highwater.BadRequest, r"Bill\.") if rival else nullcontext():
+                    with self.hold() as lease, fenced(self.session, lease):
+                        change(bill := attach(bill))
+                want = (105, "[]") if rival else (107, "[]") if change is changes[0] else (100, "[100]")
+                self.assertEqual((self.books.amount(self.name), self.books.tags(self.name)), want)
+
+    def test_an_attached_object_is_accepted_if_it_is_current_or_not_written(self):
+        for model, merges in product([Bill, Noticed], [False, True]):
+            with self.subTest(model=model, merges=merges):
+                self.start()
+                bill, profile = self.session.get(model, self.name), self.session.get(Profile, self.name)
+                self.session.close()
+                self.books.visit(self.name)
+                with self.hold(seal=self.engine) as lease, fenced(self.session, lease):
+                    self.session.add(profile)
+                    self.session.add(bill := self.session.merge(bill, load=False) if merges else bill)
+                    append(bill)
+                self.assertEqual(self.books.tags(self.name), "[7]")
+
     def test_a_block_builds_on_a_rivals_json(self):
         noticed = self.session.get(Noticed, self.name)
         self.books.retag(self.name)

@@ -21,24 +21,26 @@ from .._system.background import complete
 from .._system.events import log
 from .._system.native import tick
 from . import _stored
-from ._tracking import Tracked, is_mutable, loads, only_criteria, track
+from ._tracking import Tracked, attached, is_mutable, loads, only_criteria, track
 
 FEW = 32  # with more objects, a session's later blocks compare only those that are used
 _EAGER = "joined", "selectin", "subquery", "immediate", False
 _CONFLICT = "has a pending change, but has also changed in the database"
 _PAST_SEAL = "predates the seal, and may have been read since although it was outdated"
 _REPLACED = "%s.%s differed from the database and was reloaded, which drops a change in place from before the lease"
+_DETACHED = "was outdated when the object was attached to the session"
 _IN_PLACE = "may have been changed in place since it was loaded, and may also have changed in the database"
 
 
 class Objects:
-    """The objects that a Session had before one fenced block. The block must have claimed its leases."""
+    """The objects of a Session that were loaded before one fenced block. The block must have claimed its leases."""
 
     def __init__(self, session: Any, connection: Any, guard: Guard, leases: Sequence[BaseLease], sealing: bool) -> None:
         self._session, self._connection, self._loads = session, connection, loads(session)
         self._is_guarded = cache(lambda mapper: any(complete(guard.guards(t.name)) is not False for t in mapper.tables))
         self._sealing, self._sealed_at = sealing, max(lease._sealed_at for lease in leases)
         self._old: dict[Any, Tracked] = {}
+        self._attached: set[Any] = set()  # those that were detached until the block added or merged them
         self._compared: set[tuple[Any, str]] = set()  # each collection; "" stands for all other attributes
         self._outdated: defaultdict[Any, set[str]] = defaultdict(set)
         self._unreadable: dict[tuple[Any, str], Refusal] = {}
@@ -63,10 +65,15 @@ class Objects:
     @contextmanager
     def watching(self) -> Iterator[None]:
         with ExitStack() as stack:
-            hooks = (self._session, "before_flush", self._flushing), (self._connection, "before_execute", self._check)
-            for target, name, hook in hooks if self._old else ():
-                event.listen(target, name, listener := partial(lambda hook, *_: hook(), hook))
-                stack.callback(event.remove, target, name, listener)
+            hooks: list[tuple[Any, str, Callable[..., None]]] = [
+                (self._session, "before_flush", lambda *_: self._flushing()),
+                (self._session, "detached_to_persistent", lambda _, instance: self._attach(inspect(instance))),
+            ]
+            if self._old:
+                hooks.append((self._connection, "before_execute", lambda *_: self._check()))
+            for hook in hooks:
+                event.listen(*hook)
+                stack.callback(event.remove, *hook)
             self._loads.on_read = self._read
             try:
                 yield
@@ -84,8 +91,14 @@ class Objects:
         for state, row in _stored.columns(self._session, written).items():
             self._old[state].stored.update({key: row[key] for key in self._written[state] if row and key in row})
 
+    def _attach(self, state: Any) -> None:
+        """The reads of such an object are unknown, so it is compared when it is written."""
+        if state not in self._old:
+            self._old[state] = attached(state, self._loads)
+            self._attached.add(state)
+
     def _read(self, state: Any, key: str) -> None:
-        if self._is_busy or state not in self._old or private.is_flushing(self._session):
+        if self._is_busy or state not in self._old or state in self._attached or private.is_flushing(self._session):
             return
         if self._connection.dialect.is_async and (state, _part(state, key)) not in self._compared:
             self._unchecked[state].add(key)
@@ -110,6 +123,9 @@ class Objects:
             self._written[state].add(key)
             if (state, key) in self._unwritable:
                 raise self._unwritable[state, key]
+            if state in self._attached and self._outdated[state] and not _part(state, key):
+                if state.mapper.version_id_col is None and self._is_guarded(state.mapper):
+                    raise _unsure(state, min(self._outdated[state]), _DETACHED)
             if (state, key) in self._hidden and not state.attrs[key].history.deleted:  # flagged, not assigned
                 raise _unsure(state, key, _IN_PLACE)
             if self._hidden.pop((state, key), None):

@@ -100,6 +100,13 @@ def watch(session: Any) -> None:
         event.listen(session, "after_flush", _flushed)
 
 
+def attached(state: Any, record: Loads) -> Tracked:
+    """Remember the values of an object that is being attached. SQLAlchemy may hold its dictionary, so that stays."""
+    if not state.expired and state.dict.keys().isdisjoint(state.manager):  # merge has yet to fetch and fill it
+        return _track(state.obj(), record, is_exact=False)
+    return Tracked(state, record, is_exact=False)
+
+
 def _track(instance: Any, record: Loads, is_exact: bool) -> Tracked:
     if not isinstance(tracked := vars(instance), Tracked):
         state = inspect(instance)
