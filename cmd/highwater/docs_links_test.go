@@ -82,7 +82,7 @@ func TestManualCitesExistingTests(t *testing.T) {
 	cited := regexp.MustCompile("`((?:Test|Benchmark|Fuzz)[A-Z]\\w+)`")
 	for name, text := range repositoryFiles(t, ".md") {
 		for _, m := range cited.FindAllStringSubmatch(text, -1) {
-			if !strings.Contains(source.String(), "func "+m[1]+"(") {
+			if m[1] != "TestClient" && !strings.Contains(source.String(), "func "+m[1]+"(") { // that is a class
 				t.Errorf("%s: %s does not exist", name, m[1])
 			}
 		}
