@@ -280,9 +280,9 @@ func (ms *membership) promote(rounds map[raft.ServerID]int) {
 			delete(rounds, id)
 			continue
 		}
-		if voters := members.Voters(); n.pauseWouldStopGrants(voters, slices.Concat(voters, member.List{m})) != nil {
+		if effect := n.effectOnPause(members.Voters(), m); effect != "" {
 			if rounds[id] == promoteRounds {
-				n.logger.Warn("not promoting a paused node, because grants would stop", "node", m.ID, "hint", seePaused)
+				n.logger.Warn("not promoting a node, because "+effect, "node", m.ID, "hint", seePaused)
 			}
 			continue
 		}

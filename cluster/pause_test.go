@@ -110,3 +110,23 @@ func TestPausedNodeGetsNoVoteThatWouldStopGrants(t *testing.T) {
 		c.eventually("n2 votes", func() bool { return len(c.node("n1").members().Voters()) == 2 })
 	})
 }
+
+func TestJoinersDoNotLiftAPause(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := configureCluster(t, 3, nil)
+		var resumed atomic.Bool
+		survivor := c.config("n1")
+		survivor.InitialCluster, survivor.Paused = "n1="+survivor.ClusterAdvertise, func() bool { return !resumed.Load() }
+		for _, name := range []string{"n2", "n3"} {
+			c.config(name).InitialCluster = ""
+			c.config(name).Join = func(ctx context.Context, j Joiner) (string, error) { return c.node("n1").AddMember(ctx, j) }
+		}
+		c.startAll()
+		c.waitReady(c.names...)
+		time.Sleep(20 * time.Second)
+		_, err := c.node("n1").Next(c.context(), lease.NextRequest{Name: "s", Count: 1})
+		nodetest.WantError(t, err, "grants are paused on n1")
+		resumed.Store(true)
+		c.eventually("all nodes vote", func() bool { return len(c.node("n1").members().Voters()) == 3 })
+	})
+}

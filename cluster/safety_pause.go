@@ -53,3 +53,17 @@ func (n *baseLayer) pauseWouldStopGrants(before, after member.List, absent ...st
 	}
 	return n.blockingPauses(after, absent...)
 }
+
+// effectOnPause says how a new voter would stop grants, or resume them behind the operator's back. It returns "" if it
+// would do neither.
+func (n *baseLayer) effectOnPause(voters member.List, newcomer member.Member) string {
+	all := slices.Concat(voters, member.List{newcomer})
+	before, after := n.blockingPauses(voters), n.blockingPauses(all)
+	switch {
+	case before == nil && after != nil:
+		return "it is paused and grants would stop"
+	case before != nil && len(all)-len(after) > len(all)/2: // a silent voter can return unpaused
+		return "its vote could end the pause of " + strings.Join(before, ", ")
+	}
+	return ""
+}
