@@ -81,6 +81,18 @@ class FaultsTest {
   }
 
   @Test
+  void interruptStartsNoMinimumHold() throws Exception {
+    relay.requests.loseNext();
+    HoldOptions hourly = HoldOptions.noWait().minHold(Duration.ofHours(1));
+    Future<?> interrupted =
+        jobs.submit(() -> assertThrows(CancelledException.class, () -> client.hold(name, hourly)));
+    eventually(() -> relay.requests.seen().contains("min_hold_ms"));
+    jobs.shutdownNow();
+    interrupted.get();
+    assertTrue(direct.tryHold(name, hourly).orElseThrow().release());
+  }
+
+  @Test
   void acquireThatTimesOutInFlightLeavesNoLease() throws Exception {
     try (Client hasty = builder(relay.url()).timeout(Duration.ofSeconds(2)).build()) {
       relay.responses.shut();

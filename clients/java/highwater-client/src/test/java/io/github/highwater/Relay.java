@@ -12,6 +12,7 @@ import java.net.URI;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /** Forwards TCP connections to a node, and can delay either direction. */
 final class Relay implements AutoCloseable {
@@ -19,10 +20,16 @@ final class Relay implements AutoCloseable {
   static final class Valve {
     private volatile CountDownLatch opened = new CountDownLatch(0);
     private final ByteArrayOutputStream seen = new ByteArrayOutputStream();
+    private final AtomicBoolean losesNext = new AtomicBoolean();
 
     void shut() {
       opened = new CountDownLatch(1);
       seen.reset();
+    }
+
+    /** Discards everything from the next connection that sends data. */
+    void loseNext() {
+      losesNext.set(true);
     }
 
     void open() {
@@ -74,12 +81,16 @@ final class Relay implements AutoCloseable {
 
   private static void forward(Socket from, Socket to, Valve valve) {
     byte[] buffer = new byte[65_536];
+    boolean lost = false;
     try {
       InputStream in = from.getInputStream();
       for (int n = in.read(buffer); n > 0; n = in.read(buffer)) {
+        lost = lost || valve.losesNext.getAndSet(false);
         valve.seen.write(buffer, 0, n);
         valve.opened.await();
-        to.getOutputStream().write(buffer, 0, n);
+        if (!lost) {
+          to.getOutputStream().write(buffer, 0, n);
+        }
       }
     } catch (IOException | InterruptedException expected) {
       // One side has disconnected.

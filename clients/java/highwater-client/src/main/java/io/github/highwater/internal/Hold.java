@@ -105,13 +105,16 @@ final class Hold {
     } catch (HighwaterException e) {
       Result<Grant> result = pending.join();
       boolean inDoubt = result.error() instanceof OutcomeUnknownException;
+      // A withdrawal can itself cause the grant, whose minimum hold no release would end. Only
+      // leaving a queue is worth that risk.
+      boolean harmless = options.minHold().isZero();
+      boolean abandoned = inDoubt && callers.cancelled();
       if (result.error() == null) {
         client.releaser.release(result.value(), DefaultClient.CLEANUP_MS);
         pending.cancel();
-      } else if ((inDoubt && callers.cancelled()) || (forMs > 0 && cutShortBy(e))) {
+      } else if (forMs > 0 ? abandoned || cutShortBy(e) : abandoned && harmless) {
         withdraw(request);
-      } else if (inDoubt && options.minHold().isZero()) {
-        // A withdrawal can itself cause the grant, whose minimum hold no release would end.
+      } else if (inDoubt && harmless) {
         withdrawInBackground(request);
       }
       throw e;

@@ -6,6 +6,8 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import io.github.highwater.HoldOptions;
 import io.github.highwater.Lease;
 import io.github.highwater.LeaseHeldException;
+import io.github.highwater.LeaseLostException;
+import io.github.highwater.jdbc.EvictedException;
 import io.github.highwater.testing.TestClient;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
@@ -138,6 +140,39 @@ class ManualTest {
       steps.take();
     }
     awaitStep(steps, first);
+  }
+
+  @Test
+  void evictedLeaderCampaignsAgain() {
+    List<Long> terms = new ArrayList<>();
+    Consumer<Lease> step =
+        lease -> {
+          terms.add(lease.token());
+          throw terms.size() == 1
+              ? new EvictedException("the session ended", null)
+              : new IllegalStateException("the second term");
+        };
+    assertThatThrownBy(() -> recipe("Election", "campaign", client, "a", step))
+        .hasMessage("the second term");
+    assertThat(terms).hasSize(2).doesNotHaveDuplicates();
+  }
+
+  @Test
+  void pairDoesNotWorkAfterLosingItsFirstLease() {
+    var options =
+        HoldOptions.noWait()
+            .seal(
+                (lease, limit) -> {
+                  if (lease.resource().equals("b")) {
+                    client.expire("a");
+                  }
+                });
+    List<Lease> workedUnder = new ArrayList<>();
+    Consumer<List<Lease>> work = workedUnder::addAll;
+    assertThatThrownBy(() -> recipe("Pair", "hold", client, "a", "b", options, work))
+        .isInstanceOf(LeaseLostException.class);
+    assertThat(workedUnder).isEmpty();
+    assertThat(client.get("b")).isEmpty();
   }
 
   private static void awaitStep(SynchronousQueue<String> steps, String address)
