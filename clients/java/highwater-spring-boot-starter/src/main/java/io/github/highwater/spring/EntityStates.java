@@ -1,5 +1,8 @@
 package io.github.highwater.spring;
 
+import java.time.Duration;
+import java.time.temporal.ChronoUnit;
+import java.time.temporal.Temporal;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
@@ -207,14 +210,28 @@ final class EntityStates {
 
   /** A basic value, compared as Hibernate does: 1.0 equals 1.00, and arrays by their content. */
   private record Value(Type type, Object value) {
+    private static final Duration PRECISION = ChronoUnit.MICROS.getDuration();
+
     @Override
     public boolean equals(Object other) {
-      return other instanceof Value that && type.isEqual(value, that.value);
+      return other instanceof Value that
+          && (type.isEqual(value, that.value) || sameTime(that.value));
+    }
+
+    /** An entity keeps the nanoseconds and the offset that its row has lost when it was saved. */
+    private boolean sameTime(Object other) {
+      return isTime(value)
+          && isTime(other)
+          && Duration.between((Temporal) value, (Temporal) other).abs().compareTo(PRECISION) < 0;
+    }
+
+    private static boolean isTime(Object value) {
+      return value instanceof Temporal time && time.isSupported(ChronoUnit.NANOS);
     }
 
     @Override
     public int hashCode() {
-      return type.getHashCode(value);
+      return isTime(value) ? 0 : type.getHashCode(value);
     }
   }
 }

@@ -7,6 +7,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.OptimisticLockException;
+import java.time.Instant;
 import java.util.List;
 import org.hibernate.Hibernate;
 import org.junit.jupiter.api.Test;
@@ -96,6 +97,21 @@ class HibernateTest extends DatabaseFixture {
     leases.run(
         client.takeOver(inserted.id), () -> in("REQUIRED", status -> entities.merge(inserted)));
     assertThat(entities.find(Invoice.class, inserted.id).amount).isEqualTo(5);
+  }
+
+  @Test
+  void nanosecondsThatTheDatabaseDropsAreNoChange() {
+    TimedInvoice saved = entities.find(TimedInvoice.class, id);
+    saved.created = Instant.ofEpochSecond(5, 123);
+    TimedInvoice early =
+        leases.call(lease, () -> transaction("REQUIRED").execute(status -> entities.merge(saved)));
+    early.created = Instant.ofEpochSecond(6);
+    Runnable save = () -> in("REQUIRED", status -> entities.merge(early));
+    leases.run(client.takeOver(id), save);
+    assertThat(amount()).isEqualTo(6);
+
+    successorAdds(1);
+    assertThatIllegalStateException().isThrownBy(() -> leases.run(client.takeOver(id), save));
   }
 
   @Test
