@@ -4,8 +4,10 @@ import io.github.highwater.Lease;
 import java.lang.reflect.Modifier;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInterceptor;
@@ -13,6 +15,9 @@ import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.aop.framework.AopConfigException;
 import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.aop.support.AopUtils;
+import org.springframework.core.InfrastructureProxy;
+import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 import org.springframework.util.ReflectionUtils;
 
@@ -22,23 +27,39 @@ import org.springframework.util.ReflectionUtils;
  * connections.
  */
 final class DataSourceHook implements MethodInterceptor {
-  private volatile boolean active;
+  private final DataSource target;
+  private final AtomicBoolean active;
 
-  private DataSourceHook() {}
+  private DataSourceHook(DataSource target, AtomicBoolean active) {
+    this.target = target;
+    this.active = active;
+  }
 
   /**
-   * Returns a proxy with an inactive hook, because the fenced managers are not known yet. Returns
-   * the data source itself if it leads to another hook, or if no subclass can stand in for it.
+   * Returns a proxy with a hook. Returns the data source itself if it leads to another hook, or if
+   * no subclass can stand in for it.
+   *
+   * @param active is set once a fenced manager is known to use the bean. The bean's instances share
+   *     it, because a scope can replace one with another.
    */
-  static DataSource attach(DataSource dataSource) {
+  static DataSource attach(DataSource dataSource, AtomicBoolean active) {
+    if (dataSource instanceof TransactionAwareDataSourceProxy aware
+        && aware.getTargetDataSource() != null) {
+      // Transaction managers bypass this wrapper, and would not find a hook around it.
+      aware.setTargetDataSource(attach(aware.getTargetDataSource(), active));
+      return aware;
+    }
     if (dataSource instanceof AbstractRoutingDataSource
         || !canSubclass(dataSource.getClass())
         || unwrap(dataSource, DataSourceHook.class).isPresent()) {
       return dataSource;
     }
-    var proxy = new ProxyFactory(dataSource);
+    // Given the target, Spring would return the proxy in its place, even from unwrap.
+    var proxy = new ProxyFactory();
+    proxy.setTargetClass(dataSource.getClass());
+    proxy.addInterface(InfrastructureProxy.class);
     proxy.setProxyTargetClass(true);
-    proxy.addAdvice(new DataSourceHook());
+    proxy.addAdvice(new DataSourceHook(dataSource, active));
     try {
       return (DataSource) proxy.getProxy(dataSource.getClass().getClassLoader());
     } catch (AopConfigException invisibleClass) {
@@ -48,7 +69,12 @@ final class DataSourceHook implements MethodInterceptor {
 
   /** Activates the hook through which a data source's connections come, if there is one. */
   static void activate(DataSource dataSource) {
-    unwrap(dataSource, DataSourceHook.class).ifPresent(hook -> hook.active = true);
+    unwrap(dataSource, DataSourceHook.class).ifPresent(hook -> hook.active.set(true));
+  }
+
+  /** Returns the data source behind the hook, or the argument if it leads to none. */
+  static DataSource behindHook(DataSource dataSource) {
+    return unwrap(dataSource, DataSourceHook.class).map(hook -> hook.target).orElse(dataSource);
   }
 
   /** Finds an object in a chain of wrappers. Some throw if they are not yet configured. */
@@ -86,8 +112,14 @@ final class DataSourceHook implements MethodInterceptor {
     if (arguments.length == 1 && arguments[0] == DataSourceHook.class) {
       return method.equals("unwrap") ? this : true;
     }
-    Object result = call.proceed();
-    if (active
+    if (call.getMethod().getDeclaringClass() == InfrastructureProxy.class) {
+      // Code that kept the original must share its transactions with code that has the bean.
+      return target;
+    }
+    // A pool recognizes only its own connections, as in HikariCP's evictConnection.
+    Arrays.setAll(arguments, i -> FencedConnection.withoutWrapper(arguments[i]));
+    Object result = AopUtils.invokeJoinpointUsingReflection(target, call.getMethod(), arguments);
+    if (active.get()
         && method.equals("getConnection")
         && call.getMethod().getReturnType().isInterface()
         && result instanceof Connection connection) {

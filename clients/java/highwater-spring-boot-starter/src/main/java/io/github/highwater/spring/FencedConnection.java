@@ -40,6 +40,15 @@ final class FencedConnection implements InvocationHandler {
     return (Connection) proxy(connection, new FencedConnection(connection, leases));
   }
 
+  /** Undoes {@link #wrap}, and returns any other value unchanged. */
+  static Object withoutWrapper(Object value) {
+    return value instanceof Connection
+            && Proxy.isProxyClass(value.getClass())
+            && Proxy.getInvocationHandler(value) instanceof FencedConnection fenced
+        ? fenced.target
+        : value;
+  }
+
   @Override
   public Object invoke(Object proxy, Method method, Object[] args) throws Throwable {
     switch (method.getName()) {

@@ -3,6 +3,7 @@ package io.github.highwater.spring;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.ListableBeanFactory;
@@ -26,6 +27,8 @@ final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
 
   private final HighwaterProperties.Transactions settings;
   private final Map<String, GuardedDatabase> databases = new ConcurrentHashMap<>();
+  private final Map<String, AtomicBoolean> activeHooks = new ConcurrentHashMap<>();
+  private final Map<String, DataSource> dataSources = new ConcurrentHashMap<>();
   private final TransactionCounts counts = new TransactionCounts();
   private volatile boolean started;
 
@@ -51,7 +54,14 @@ final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
   @Override
   public Object postProcessAfterInitialization(Object bean, String name) {
     if (settings.enabled() && bean instanceof DataSource dataSource) {
-      return DataSourceHook.attach(dataSource);
+      DataSource hooked =
+          DataSourceHook.attach(
+              dataSource, activeHooks.computeIfAbsent(name, unused -> new AtomicBoolean()));
+      dataSources.put(name, hooked);
+      return hooked;
+    }
+    if (settings.enabled() && PoolMetadata.HIKARI_PROVIDER.equals(name)) {
+      return PoolMetadata.behindHooks(bean);
     }
     if (bean instanceof TransactionManager && isSelected(name)) {
       // Remembered now, because a later post-processor can hide it in a wrapper.
@@ -101,6 +111,10 @@ final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
     }
     FencingListener.install(database, counts);
     DataSourceHook.activate(database.dataSource());
+    // The manager may have been given the original of a bean, instead of its proxy.
+    dataSources.values().stream()
+        .filter(bean -> DataSourceHook.behindHook(bean).equals(database.dataSource()))
+        .forEach(DataSourceHook::activate);
     PrimaryUnderLease.install(database.dataSource());
     if (!settings.allowDetachedEntities()) {
       database.checkEntities();
