@@ -743,6 +743,8 @@ components:
     Released:
       type: object
       description: A release has `released`. A revocation has `revoked_token` and `note` instead.
+      # x-one-of means oneOf, with which some generated clients match every alternative and fail.
+      x-one-of: [{required: [released]}, {required: [revoked_token, note]}]
       properties:
         released: {type: boolean}
         revoked_token: {$ref: "#/components/schemas/Token"}
@@ -901,6 +903,11 @@ components:
         The body that the operation would get alone, plus its `status`. With a status below 400 it has the fields of
         a Lease, a Range or a Released, and otherwise those of a Problem.
       required: [status]
+      x-one-of:
+        - {required: [resource, holder, token, ttl_ms, remaining_ms, granted_at], properties: {status: {enum: [200, 201]}}}
+        - {required: [released], properties: {status: {enum: [200]}}}
+        - {required: [name, first, last], properties: {status: {enum: [200]}}}
+        - {required: [type, title]}
       properties:
         status: {type: integer, minimum: 200, maximum: 599}
         replayed: {type: boolean}
@@ -924,6 +931,11 @@ components:
         reason: {$ref: "#/components/schemas/Reason"}
         current_token: {$ref: "#/components/schemas/Token"}
         queue_length: {type: integer, minimum: 0}
+        queue_position: {type: integer, minimum: 1}
+        waited_ms: {$ref: "#/components/schemas/Duration"}
+        blocked_by: {$ref: "#/components/schemas/Blockers"}
+        oldest: {$ref: "#/components/schemas/EventID"}
+        leader: {type: string}
         superseded_by: {$ref: "#/components/schemas/Token"}
         procedure: {type: string}
         retry_after_ms: {$ref: "#/components/schemas/Duration"}
@@ -1121,6 +1133,16 @@ components:
       type: object
       required: [ready]
       properties: {ready: {type: boolean}}
+    Blockers:
+      type: array
+      items:
+        type: object
+        required: [resource, remaining_ms]
+        properties:
+          resource: {$ref: "#/components/schemas/Name"}
+          holder: {type: string}
+          current_token: {$ref: "#/components/schemas/Token"}
+          remaining_ms: {$ref: "#/components/schemas/Duration"}
     ProblemType:
       type: string
       enum:
@@ -1167,16 +1189,7 @@ components:
         queue_length: {type: integer, minimum: 0}
         queue_position: {type: integer, minimum: 1, description: 1 is the head.}
         waited_ms: {$ref: "#/components/schemas/Duration"}
-        blocked_by:
-          type: array
-          items:
-            type: object
-            required: [resource, remaining_ms]
-            properties:
-              resource: {$ref: "#/components/schemas/Name"}
-              holder: {type: string}
-              current_token: {$ref: "#/components/schemas/Token"}
-              remaining_ms: {$ref: "#/components/schemas/Duration"}
+        blocked_by: {$ref: "#/components/schemas/Blockers"}
         superseded_by: {$ref: "#/components/schemas/Token"}
         oldest: {$ref: "#/components/schemas/EventID"}
         leader: {type: string}

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"fmt"
 	"net/url"
 	"regexp"
@@ -24,7 +25,7 @@ var parameterPattern = regexp.MustCompile(`\{[^}]*\}`)
 // spec is the contract with unlisted fields forbidden, so that every new response field must be documented.
 var spec = sync.OnceValues(func() (*openapi3.T, error) {
 	loader := openapi3.NewLoader()
-	doc, err := loader.LoadFromData(contract)
+	doc, err := loader.LoadFromData(bytes.ReplaceAll(contract, []byte("x-one-of:"), []byte("oneOf:")))
 	if err != nil {
 		return nil, err
 	}

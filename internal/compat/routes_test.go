@@ -3,6 +3,7 @@ package compat
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/getkin/kin-openapi/openapi3"
@@ -25,7 +26,8 @@ func testRoutesAndFieldsAreKept(t *testing.T, _, old string) {
 }
 
 func describeAPI(t *testing.T, binary string) facts {
-	doc, err := openapi3.NewLoader().LoadFromData([]byte(serve(t, binary).call("GET", "/openapi.yaml", "", "")))
+	text := strings.ReplaceAll(serve(t, binary).call("GET", "/openapi.yaml", "", ""), "x-one-of:", "oneOf:")
+	doc, err := openapi3.NewLoader().LoadFromData([]byte(text))
 	must(t, err)
 	f := facts{}
 	for path, item := range doc.Paths.Map() {
@@ -73,8 +75,13 @@ func addSchema(f facts, at string, ref *openapi3.SchemaRef, request bool) {
 	}
 	for name, property := range s.Properties {
 		addSchema(f, at+"."+name, property, request)
-		if required := slices.Contains(s.Required, name); required != request {
-			f[fmt.Sprintf("%s.%s required=%t", at, name, required)] = true
+		if request && !slices.Contains(s.Required, name) {
+			f[at+"."+name+" required=false"] = true
+		}
+	}
+	for _, name := range s.Required {
+		if !request {
+			f[at+"."+name+" required=true"] = true
 		}
 	}
 	addSchema(f, at+"[]", s.Items, request)
