@@ -55,9 +55,14 @@ func (s *search) checkPriorities() {
 	// Leadership may pass through each lower priority, and the polls from before each step must age.
 	limit := 3 * (wait + peer.RecentContact)
 	for began := time.Now(); !arrived(); time.Sleep(20 * time.Millisecond) {
-		if time.Since(began) > limit {
-			s.violate("priority", "no voter with the highest of %v leads after %v%s", s.Priorities, limit, s.describe())
-			return
+		if time.Since(began) <= limit {
+			continue
 		}
+		if slices.ContainsFunc(s.running(), func(n *Node) bool { return n.preference.chosenAt.Load().After(began) }) {
+			s.checkPriorities() // an operator's transfer was still in progress, and its leader may stay
+		} else {
+			s.violate("priority", "no voter with the highest of %v leads after %v%s", s.Priorities, limit, s.describe())
+		}
+		return
 	}
 }
