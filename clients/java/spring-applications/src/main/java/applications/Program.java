@@ -35,7 +35,7 @@ record Program(
                 access,
                 Design.pick(
                     random, "REQUIRED", "REQUIRES_NEW", "NESTED", "SUPPORTS", "NOT_SUPPORTED"),
-                trigger(random, access),
+                trigger(random, design, access),
                 random.nextInt(3) == 0 ? Competitor.AFTER_THE_READ : Competitor.BEFORE_THE_LEASE,
                 random.nextBoolean()));
       }
@@ -43,12 +43,15 @@ record Program(
     return programs;
   }
 
-  private static Trigger trigger(RandomGenerator random, Work.Access access) {
+  private static Trigger trigger(RandomGenerator random, Design design, Work.Access access) {
     Trigger trigger = Design.pick(random, Trigger.values());
     // A batch step hangs inside a transaction, such as the REQUIRES_NEW of these triggers.
-    return access == Work.Access.JPA_BATCH && trigger.followsATransaction()
-        ? Trigger.ANNOTATION
-        : trigger;
+    boolean hangs = access == Work.Access.JPA_BATCH;
+    // This wrapper lends Spring's connection there, and committing that is refused.
+    boolean commitsEarly =
+        access == Work.Access.OWN_CONNECTION
+            && design.wrapper() == Design.Wrapper.TRANSACTION_AWARE;
+    return (hangs || commitsEarly) && trigger.followsATransaction() ? Trigger.ANNOTATION : trigger;
   }
 
   /** Adds both kinds of earlier competitor, which cost little because they evict nobody. */
