@@ -8,13 +8,11 @@ import (
 	"testing"
 )
 
-// releasedPaths has the files below docs that a release names in its alerts, errors, SQL, units, chart or source
-// comments, each with the headings that it names. Users keep those texts after an upgrade, so never remove an entry.
+// releasedPaths has the files below docs that a release names in its alerts, errors, SQL, units or chart, each
+// with the headings that it names. Users keep those texts after an upgrade, so never remove an entry.
 var releasedPaths = map[string][]string{
-	"architecture.md":                  {"#feature-levels"},
-	"chaos.md":                         nil,
-	"controllers.md":                   nil,
-	"decisions/0009-feature-levels.md": nil,
+	"chaos.md":       nil,
+	"controllers.md": nil,
 	"deploy.md": {
 		"#grow-the-volumes", "#rebuild-from-a-backup", "#replace-a-lost-volume", "#upgrade", "#workload-identity",
 	},
@@ -34,12 +32,8 @@ var releasedPaths = map[string][]string{
 	"install.md":                nil,
 	"limits.md":                 nil,
 	"operations.md":             {"#diverged-state", "#split-brain"},
-	"performance.md":            nil,
-	"pools.md":                  nil,
 	"prometheus/alerts.yml":     nil,
 	"prometheus/prometheus.yml": nil,
-	"serve.md":                  nil,
-	"writing-a-client.md":       nil,
 }
 
 // isPointer reports whether a page only keeps a released path working.

@@ -82,7 +82,7 @@ class ManualTest {
   @BeforeAll
   static void compileExamples() throws IOException {
     var source = new StringBuilder(IMPORTS);
-    for (String name : List.of("java-client.md", "develop/spring.md")) {
+    for (String name : List.of("develop/java-client.md", "develop/spring.md")) {
       String page = Files.readString(Path.of("../../../docs", name));
       var blocks = Pattern.compile("(?s)```java\\R(.*?)```").matcher(page).results().toList();
       assertThat(blocks).as("the examples of %s", name).isNotEmpty();
