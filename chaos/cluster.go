@@ -15,6 +15,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/highwater/highwater/internal/freeport"
 )
 
 // ClusterConfig configures a [Cluster]. The cluster closes its Disks, Network and Links.
@@ -103,7 +105,7 @@ func (c *Cluster) Move(i int) error {
 		}
 		httpAddr, listen, clusterAddr = network.IP(i)+":8400", network.IP(i)+":8401", n.id+":8401"
 	} else {
-		ports, err := freePorts(2)
+		ports, err := freeport.Pick(2)
 		if err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -128,7 +129,7 @@ func (in *injector) issue(endpoints []string) (got issued, _ error) {
 // do not know, until they have issued something.
 func (in *injector) issueAfterCopying(copies string) (lost issued, err error) {
 	c := in.cluster
-	ports, err := freePorts(c.Size())
+	ports, err := freeport.Pick(c.Size())
 	for i := range c.Size() {
 		err = errors.Join(err, c.Kill(i), copyDir(filepath.Join(copies, in.name(i)), c.DataDir(i)))
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/highwater/highwater/internal/freeport"
 )
 
 // Links proxy the traffic between nodes, so that a test can cut and delay it without privileges. Each node advertises
@@ -38,7 +40,7 @@ func NewLinks() *Links {
 // Listen opens an address on loopback that leads to a node's cluster port, and
 // returns it.
 func (l *Links) Listen(node, target string) (string, error) {
-	ports, err := freePorts(1)
+	ports, err := freeport.Pick(1)
 	if err != nil {
 		return "", err
 	}

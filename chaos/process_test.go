@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // soak runs the tests at their full size.

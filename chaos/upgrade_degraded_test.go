@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // With one node down, the upgraded node's vote is needed. If its pre-vote made a v0.4.0 candidate skip terms, that

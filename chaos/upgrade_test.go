@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fsm"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // next is this program with one more feature level.
@@ -190,7 +191,7 @@ func voter(t *testing.T, c *Cluster, id string, healthy bool) func() error {
 // join starts a node that joins a cluster, and returns its output.
 func join(t *testing.T, c *Cluster, id, binary string) (*Process, func() string) {
 	t.Helper()
-	ports, err := freePorts(2)
+	ports, err := freeport.Pick(2)
 	must(t, err)
 	dir := t.TempDir()
 	log := filepath.Join(dir, "log")

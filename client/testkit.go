@@ -3,14 +3,14 @@ package client
 import (
 	"context"
 
-	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testhooks"
 )
 
 func init() {
-	testkit.RenewNow = func(ctx context.Context, c any) {
+	testhooks.RenewNow = func(ctx context.Context, c any) {
 		for _, k := range c.(*Client).keepers.all() {
 			k.record(k.renew(ctx))
 		}
 	}
-	testkit.MarkPooled = func(h any) { h.(*Held).pooled = true }
+	testhooks.MarkPooled = func(h any) { h.(*Held).pooled = true }
 }

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testproc"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestDjangoShopRejectsTheLateWrite(t *testing.T) {
@@ -31,7 +31,7 @@ func TestDjangoShopRejectsTheLateWrite(t *testing.T) {
 	late := startWorker(t, "the first worker", env, "sh", "-c", `exec "$@" 2>&1`, "sh",
 		python, script, "bill", "B-1042", "5", "--ttl", "8", "--pause")
 	late.expect("read amount 100")
-	testproc.Pause(t, late.Process.Pid)
+	testkit.Pause(t, late.Process.Pid)
 	page := manage("shell", "-c", `from django.test import Client
 print(Client(HTTP_HOST="localhost").post("/invoices/B-1042", {"note": "<b>urgent"}, follow=True).content)`)
 	if !strings.Contains(page, "&lt;b&gt;urgent") {

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/testbin"
-	"github.com/highwater/highwater/internal/testproc"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 const generators = "/var/cache/highwater/generators"
@@ -98,7 +98,7 @@ func TestGeneratedWorkerSurvivesTheLeadersDeath(t *testing.T) {
 	fmt.Fprintln(first.stdin, 1)
 	first.expect("amount 108")
 
-	testproc.Pause(t, first.Process.Pid)
+	testkit.Pause(t, first.Process.Pid)
 	second.expect("holding token")
 	fmt.Fprintln(second.stdin, 2)
 	second.expect("amount 110")

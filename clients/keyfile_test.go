@@ -15,7 +15,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/internal/oidctest"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // startWithIssuer starts a node that accepts every token of an issuer. Its admin has an API key.

@@ -3,7 +3,7 @@ package clients
 import (
 	"testing"
 
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 const payments = "CREATE TABLE payments (invoice varchar(64), amount int, PRIMARY KEY (invoice, amount))"

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 const patience = 3 * time.Minute // for any one event; only a failing test waits this long

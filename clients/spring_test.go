@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testproc"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // shortLivedJVM reduces the CPU time of a JVM that spends most of it starting.
@@ -75,7 +75,7 @@ func TestJavaSpringBillingRejectsTheLateWrite(t *testing.T) {
 
 	late := startWorker(t, "the first JVM", env, "java", "-jar", jar, "--billing.pause=true")
 	awaitLog(late, "read amount 100")
-	testproc.Pause(t, late.Process.Pid)
+	testkit.Pause(t, late.Process.Pid)
 	execute("INSERT INTO charges (invoice_id, amount) VALUES ('B-1042', 7)")
 
 	successor := startWorker(t, "the second JVM", env, "java", "-jar", jar)

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testproc"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // job is a worker's last argument, as JSON. Its connection settings come from the CLI's environment variables.
@@ -153,7 +153,7 @@ func (all workers) expect(prefixes ...string) workers {
 
 func (all workers) pause() {
 	for _, w := range all {
-		testproc.Pause(w.t, w.Process.Pid)
+		testkit.Pause(w.t, w.Process.Pid)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/cluster/internal/storage"
 	"github.com/highwater/highwater/fsm"
-	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testhooks"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -263,7 +263,7 @@ func (c Config) CheckCertificate(config *tls.Config) error {
 }
 
 func init() {
-	testkit.SkipQuietPeriod = func(config any) { config.(*Config).hooks.quietPeriod = time.Nanosecond }
+	testhooks.SkipQuietPeriod = func(config any) { config.(*Config).hooks.quietPeriod = time.Nanosecond }
 }
 
 // leastVoters is the default and the lowest Config.MinVoters. A smaller cluster tolerates no failure.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // startMixedCluster starts n1 and n2 with this version and n3 with the released one. It returns n1's URL.

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
-	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testhooks"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -53,7 +53,7 @@ func Revoke(t testing.TB, c *client.Client, resource string) {
 	if _, err := c.Revoke(ctx, lease.RevokeRequest{Resource: resource}); err != nil {
 		t.Fatalf("clienttest: cannot revoke %q: %v", resource, err)
 	}
-	testkit.RenewNow(ctx, c)
+	testhooks.RenewNow(ctx, c)
 }
 
 // TakeOver ends the lease on resource like [Revoke], if there is one, and returns a new lease for the holder "rival".
@@ -68,7 +68,7 @@ func TakeOver(t testing.TB, c *client.Client, resource string) *client.Held {
 	}
 	if err == nil || errors.Is(err, lease.ErrNotHeld) {
 		_, err = c.Revoke(ctx, lease.RevokeRequest{Resource: resource}) // ends the lease or its minimum hold
-		testkit.RenewNow(ctx, c)
+		testhooks.RenewNow(ctx, c)
 	}
 	var rival *client.Held
 	if err == nil || errors.Is(err, lease.ErrNotHeld) {
@@ -77,6 +77,6 @@ func TakeOver(t testing.TB, c *client.Client, resource string) *client.Held {
 	if err != nil {
 		t.Fatalf("clienttest: cannot take over %q: %v", resource, err)
 	}
-	testkit.MarkPooled(rival)
+	testhooks.MarkPooled(rival)
 	return rival
 }

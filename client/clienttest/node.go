@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/httpapi"
 	"github.com/highwater/highwater/httpapi/wire"
-	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testhooks"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -28,7 +28,7 @@ func startNode(t testing.TB, floor lease.Token) (string, error) {
 		TokenFloor:  floor,
 		RaftTimeout: cluster.MinRaftTimeout, // delays only the first election: a lone leader never steps down
 	}
-	testkit.SkipQuietPeriod(&config)
+	testhooks.SkipQuietPeriod(&config)
 	node, err := cluster.Open(context.Background(), config)
 	if err != nil {
 		return "", err

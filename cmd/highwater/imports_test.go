@@ -40,7 +40,7 @@ var allowedImports = map[string][]string{
 }
 
 // These packages may import any other.
-var free = []string{"cmd/highwater", "examples", "clients", "internal/compat"}
+var free = []string{"cmd/highwater", "examples", "clients", "internal/compat", "internal/testkit"}
 
 // fsmTypes lists the parts of raft that the state machine may use: only those of the FSM interface.
 var fsmTypes = []string{

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/highwater/highwater/internal/testproc"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 const ctrlC, ctrlZ = "\x03", "\x1a"
@@ -221,7 +221,7 @@ func testLockOnATerminal(t *testing.T, endpoint string) {
 				}
 			}
 			// While lock is stopped, a duplicate cannot merge with the original.
-			testproc.Pause(c.T, lock)
+			testkit.Pause(c.T, lock)
 			t.press(ctrlC)
 			expect("INT")
 			c.must(syscall.Kill(-lock, syscall.SIGUSR1))

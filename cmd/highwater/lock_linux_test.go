@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/testproc"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // shortLock has a TTL that tests can wait for, and that leaves a loaded machine 750 ms to kill the job.
@@ -63,7 +63,7 @@ func testLockKillsTheJobBeforeTheNextHolder(t *testing.T, endpoint string) {
 		"both are killed": func(c *lockCase) {
 			p := c.sh(shortLock + "-- sh -c 'echo $PPID >watchdog; exec ./worker'")
 			c.await("pid")
-			testproc.Pause(c.T, p.cmd.Process.Pid)
+			testkit.Pause(c.T, p.cmd.Process.Pid)
 			c.must(syscall.Kill(c.pid("watchdog"), syscall.SIGKILL))
 			p.signal(c.T, syscall.SIGKILL)
 			c.awaitExit("pid")
@@ -269,7 +269,7 @@ func TestLockSurvivesAFrozenFollower(t *testing.T) {
 	c := newLockCase(t, endpoint(1), endpoint(2), endpoint(0))
 	p := c.sh("exec highwater lock $NAME --ttl 5s -- sh -c 'echo $$ >pid; ./await frozen; sleep 5'")
 	c.await("pid")
-	testproc.Pause(t, n.running[(leader+1)%3].cmd.Process.Pid)
+	testkit.Pause(t, n.running[(leader+1)%3].cmd.Process.Pid)
 	c.write("frozen", "")
 	c.exits(p, 0)
 }

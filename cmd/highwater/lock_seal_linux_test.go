@@ -19,7 +19,7 @@ import (
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/files"
-	"github.com/highwater/highwater/internal/testproc"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -89,7 +89,7 @@ func testLockSeals(t *testing.T, endpoint string) {
 			finish := c.stallWriter(c.guardedDir())
 			p := c.sh("exec highwater lock $NAME --ttl 1h --wait 1h --seal file:d -c 'exit 7'")
 			c.awaitTokenAbove(0)
-			testproc.Pause(c.T, p.cmd.Process.Pid)
+			testkit.Pause(c.T, p.cmd.Process.Pid)
 			finish()
 			c.revoke()
 			c.exits(c.sh("highwater lock $NAME --wait 1m --seal file:d true"), 0)
@@ -129,7 +129,7 @@ func testLockWaits(t *testing.T, endpoint string) {
 			first := c.acquire(0)
 			p := c.sh(shortLock + "--wait 1h -c 'echo $FENCING_TOKEN >>result'")
 			c.awaitWaiter()
-			testproc.Pause(c.T, p.cmd.Process.Pid)
+			testkit.Pause(c.T, p.cmd.Process.Pid)
 			c.must(c.client.Release(c.Context(), lease.ReleaseRequest{Resource: c.name, Token: first.Token}))
 			c.until("the paused waiter has lost its turn", func() bool {
 				waiters, err := c.client.Queue(c.Context(), c.name)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // TestReleasedBackupRestores needs no git history. Each release wrote its file on a node with --token-floor 5000:

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // flagOrVariable matches the start of a flag's entry in the help, or one of its environment variables.

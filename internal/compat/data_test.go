@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // populate writes every kind of state below a prefix, and returns the paths that read it back.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cluster"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
 

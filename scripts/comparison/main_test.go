@@ -14,7 +14,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/scripts/comparison/system"
 	"github.com/highwater/highwater/scripts/comparison/table"
 )

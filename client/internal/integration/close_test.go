@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/client/clienttest"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // Run needs a guard without marks. env is the commands' whole environment; seal presents the token in its context.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // Run runs a job that writes nothing on a slot of the pool "exports", and expects guard to reject older tokens

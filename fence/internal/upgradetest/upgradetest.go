@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // Run installs a guard and sets marks with the released binary. It checks them before and after the current binary

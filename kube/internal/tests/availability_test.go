@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/internal/testproc"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/kube"
 	"github.com/highwater/highwater/lease"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
@@ -80,7 +80,7 @@ func testARenewalNeedsCredentialsAndEtcd(t *testing.T, s *site) {
 	expired.Store(false)
 	must(t, renew())
 
-	testproc.Pause(t, s.Etcd.Pid)
+	testkit.Pause(t, s.Etcd.Pid)
 	defer s.Etcd.Signal(syscall.SIGCONT)
 	eventually(t, func() error { return mentions(renew(), "/livez: 500") })
 	must(t, s.Etcd.Signal(syscall.SIGCONT))
@@ -154,7 +154,7 @@ func testAFrozenStandbyLeavesTheQueue(t *testing.T, s *site) {
 		}
 		return nil
 	})
-	testproc.Pause(t, frozen.Process.Pid)
+	testkit.Pause(t, frozen.Process.Pid)
 	s.awaitEmptyQueue(t)
 	must(t, frozen.Process.Signal(syscall.SIGCONT))
 	s.hw.awaitStandby(t, s.name)

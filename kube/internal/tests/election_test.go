@@ -20,7 +20,7 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencesqlite"
 	"github.com/highwater/highwater/fence/sqlite"
-	"github.com/highwater/highwater/internal/testproc"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/kube"
 	"github.com/highwater/highwater/lease"
 	"k8s.io/client-go/tools/leaderelection"
@@ -268,7 +268,7 @@ func testWritesStopAtTheDeadline(t *testing.T, s *site) {
 	must(t, r.acquire(t, 5))
 	must(t, s.create(t.Context(), r.config, "object"))
 	node := s.hw.nodes["n0"].Process
-	testproc.Pause(t, node.Pid)
+	testkit.Pause(t, node.Pid)
 	defer node.Signal(syscall.SIGCONT)
 	time.Sleep(5 * time.Second) // the TTL: no renewal that was sent before the stop lasts longer
 	err := s.write(t.Context(), r.config, "object", "late")

@@ -16,7 +16,7 @@ import (
 	"github.com/highwater/highwater/fence/fencepgx"
 	"github.com/highwater/highwater/fence/internal/turns"
 	"github.com/highwater/highwater/fence/postgres"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // earlySnapshot widens the instant between a transaction's snapshot and its claim, so that a predecessor fits in.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencehttp"
-	"github.com/highwater/highwater/fence/internal/pgtest"
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/testkit/pgtest"
 )
 
 var server *pgtest.Server

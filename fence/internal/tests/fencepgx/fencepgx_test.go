@@ -9,8 +9,8 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencepgx"
-	"github.com/highwater/highwater/fence/internal/pgtest"
 	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit/pgtest"
 )
 
 var server *pgtest.Server

@@ -7,8 +7,8 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fenceredis"
 	"github.com/highwater/highwater/fence/internal/cost"
-	"github.com/highwater/highwater/fence/internal/redistest"
 	"github.com/highwater/highwater/fence/redis"
+	"github.com/highwater/highwater/internal/testkit/redistest"
 )
 
 func open(t testing.TB) {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/highwater/highwater/fence/files"
 	"github.com/highwater/highwater/fence/internal/upgradetest"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 func TestFailedInstallLeavesNothing(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/fence/internal/mytest"
 	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 )
 
 // Acknowledged writes and marks survive, and unacknowledged ones do not.

@@ -15,8 +15,8 @@ import (
 	driver "github.com/go-sql-driver/mysql"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/fence/internal/mytest"
 	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/lease"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/prunetest"
 	"github.com/highwater/highwater/fence/internal/sealtest"
 	"github.com/highwater/highwater/fence/mysql"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // The server lets root write despite read_only, and a replica that has been written to stops replicating.

@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/prunetest"
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/internal/hint"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 func TestUpgradeFromRelease(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/uptrace/bun/driver/pgdriver"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/fence/internal/pgtest"
 	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit/pgtest"
 )
 
 var pg *pgtest.Server

@@ -21,10 +21,10 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencemysql"
-	"github.com/highwater/highwater/fence/internal/mytest"
 	"github.com/highwater/highwater/fence/internal/tests/orms/testdata/ent"
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 )
 
 // Invoice is the model for GORM, sqlx and bun.

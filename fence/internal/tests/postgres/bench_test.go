@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/fence/internal/cost"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // The benchmarks compare writes to tables of the same shape, with what PostgreSQL's

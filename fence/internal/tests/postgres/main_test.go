@@ -16,8 +16,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/fence/internal/pgtest"
 	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit/pgtest"
 )
 
 const long = 30 * time.Second

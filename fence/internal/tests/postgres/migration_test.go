@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/scripttest"
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/hint"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 func migration(t *testing.T, o postgres.InstallOptions) string {

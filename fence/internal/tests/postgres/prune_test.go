@@ -20,7 +20,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/sealtest"
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/hint"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 func (d *database) prunable(owner string) prunetest.Guard {

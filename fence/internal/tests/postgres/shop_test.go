@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // In the shop, workers own an invoice's status, amount and lines. Everything else happens without a lease.

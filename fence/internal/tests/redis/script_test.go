@@ -7,8 +7,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/highwater/highwater/fence/internal/redistest"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/redistest"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // TestCommandsManageTheGuard runs highwater fence, the built program, against a server.

@@ -8,8 +8,8 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/highwater/highwater/fence/internal/cost"
-	"github.com/highwater/highwater/fence/internal/s3test"
 	"github.com/highwater/highwater/fence/s3"
+	"github.com/highwater/highwater/internal/testkit/s3test"
 )
 
 // BenchmarkCostS3 compares a guarded write with a plain one.

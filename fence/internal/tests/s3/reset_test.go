@@ -8,8 +8,8 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/resettest"
-	"github.com/highwater/highwater/fence/internal/s3test"
 	"github.com/highwater/highwater/fence/s3"
+	"github.com/highwater/highwater/internal/testkit/s3test"
 )
 
 func TestResetLowersOnlyUnissuedMarks(t *testing.T) {

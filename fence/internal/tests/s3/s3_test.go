@@ -15,8 +15,8 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
-	"github.com/highwater/highwater/fence/internal/s3test"
 	"github.com/highwater/highwater/fence/s3"
+	"github.com/highwater/highwater/internal/testkit/s3test"
 	"github.com/highwater/highwater/lease"
 )
 

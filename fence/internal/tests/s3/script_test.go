@@ -8,11 +8,11 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/highwater/highwater/fence/internal/s3test"
 	"github.com/highwater/highwater/fence/internal/sealtest"
 	"github.com/highwater/highwater/fence/internal/upgradetest"
 	"github.com/highwater/highwater/fence/s3"
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/s3test"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // TestCommandsManageTheGuard runs highwater fence, the built program, against a server.

@@ -25,12 +25,12 @@ import (
 	"github.com/highwater/highwater/fence/fencepgx"
 	"github.com/highwater/highwater/fence/fenceredis"
 	"github.com/highwater/highwater/fence/fencesqlite"
-	"github.com/highwater/highwater/fence/internal/mytest"
-	"github.com/highwater/highwater/fence/internal/pgtest"
-	"github.com/highwater/highwater/fence/internal/redistest"
 	mysqlguard "github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/fence/s3"
 	"github.com/highwater/highwater/fence/sqlite"
+	"github.com/highwater/highwater/internal/testkit/mytest"
+	"github.com/highwater/highwater/internal/testkit/pgtest"
+	"github.com/highwater/highwater/internal/testkit/redistest"
 )
 
 var server *pgtest.Server

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testbin"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 func TestStatusNamesTheStalledWriter(t *testing.T) {

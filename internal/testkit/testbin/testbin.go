@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"github.com/rogpeppe/go-internal/lockedfile"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // Release is the commit of the first release.
@@ -27,9 +29,7 @@ var Releases = []string{"f211aba", "3592315", "05ffddf", "3a977b4", "705c7e0"}
 // Current returns the path of a binary built from this checkout. It skips the test under -short.
 func Current(t testing.TB) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("builds the binary")
-	}
+	testkit.SkipIfShort(t, "builds the binary")
 	path, err := current()
 	if err != nil {
 		t.Fatal(err)
@@ -57,9 +57,7 @@ func EachRelease(t *testing.T, test func(t *testing.T, commit, binary string)) {
 // and skips the test under -short.
 func ReleasedAt(t testing.TB, commit string) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("requires the git history")
-	}
+	testkit.SkipIfShort(t, "requires the git history")
 	path, err := released(commit)
 	if err != nil {
 		t.Fatal(err)
@@ -68,10 +66,7 @@ func ReleasedAt(t testing.TB, commit string) string {
 }
 
 var current = sync.OnceValues(func() (string, error) {
-	root, err := moduleRoot()
-	if err != nil {
-		return "", err
-	}
+	root := testkit.Path(".")
 	name := fmt.Sprintf("checkout-%.6x", sha256.Sum256([]byte(root)))
 	// go build leaves an up-to-date binary in place.
 	return locked(name, func(path string) error { return build(root, path, "") })
@@ -93,10 +88,7 @@ func released(commit string) (string, error) {
 // unpack returns the directory under parent that holds a commit's source. scripts/apidiff uses the same one, so that
 // Go compiles a release once for both.
 func unpack(commit, parent string) (string, error) {
-	root, err := moduleRoot()
-	if err != nil {
-		return "", err
-	}
+	root := testkit.Path(".")
 	hash, err := run("git", "-C", root, "rev-parse", "--verify", commit+"^{commit}")
 	if err != nil {
 		return "", fmt.Errorf("%w\nin a shallow clone, run git fetch --unshallow", err)
@@ -142,11 +134,6 @@ func locked(name string, update func(path string) error) (string, error) {
 func build(source, path, ldflags string) error {
 	_, err := run("go", "build", "-C", source, "-buildvcs=false", "-ldflags=-w "+ldflags, "-o", path, "./cmd/highwater")
 	return err
-}
-
-func moduleRoot() (string, error) {
-	mod, err := run("go", "env", "GOMOD")
-	return filepath.Dir(mod), err
 }
 
 func run(name string, args ...string) (string, error) {

@@ -20,7 +20,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/highwater/highwater/fence/internal/daemon"
+	"github.com/highwater/highwater/internal/testkit/daemon"
 )
 
 // long limits the wait for an expected event.

@@ -1,6 +1,6 @@
-// Package testkit lets package clienttest reach into packages cluster and client without adding to their APIs.
+// Package testhooks lets package clienttest reach into packages cluster and client without adding to their APIs.
 // Those packages set the functions when they are initialized.
-package testkit
+package testhooks
 
 import "context"
 

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/highwater/highwater/fence/internal/daemon"
+	"github.com/highwater/highwater/internal/testkit/daemon"
 )
 
 // Bouncer starts PgBouncer in transaction mode for the length of a test, with poolSize server connections for each

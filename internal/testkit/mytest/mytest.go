@@ -17,7 +17,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/highwater/highwater/fence/internal/daemon"
+	"github.com/highwater/highwater/internal/testkit/daemon"
 )
 
 // kind describes MariaDB or MySQL: its programs and its specific options.

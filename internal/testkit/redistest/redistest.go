@@ -19,7 +19,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/highwater/highwater/fence/internal/daemon"
+	"github.com/highwater/highwater/internal/testkit/daemon"
 )
 
 // long limits the wait in Await.

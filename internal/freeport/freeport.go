@@ -1,4 +1,5 @@
-package chaos
+// Package freeport picks loopback ports for servers that are given their port before they start.
+package freeport
 
 import (
 	"fmt"
@@ -7,11 +8,12 @@ import (
 	"sync"
 )
 
-// allocatedPorts are never returned twice, because a node that is down still owns its ports.
-var allocatedPorts sync.Map
+// picked holds the ports that Pick has returned. A server that is down still owns its ports.
+var picked sync.Map
 
-// freePorts allocates ports below the ephemeral range, where an outgoing connection could take a stopped node's port.
-func freePorts(n int) (ports []int, err error) {
+// Pick returns n ports that were just free, and never the same one twice. They are below the ephemeral range, where an
+// outgoing connection could take a stopped server's port.
+func Pick(n int) (ports []int, err error) {
 	const lowest, highest, tries = 18_000, 30_000, 1_000
 	for range tries {
 		port := lowest + rand.IntN(highest-lowest)
@@ -22,7 +24,7 @@ func freePorts(n int) (ports []int, err error) {
 		if err := l.Close(); err != nil {
 			return nil, err
 		}
-		if _, given := allocatedPorts.LoadOrStore(port, true); given {
+		if _, given := picked.LoadOrStore(port, true); given {
 			continue
 		}
 		if ports = append(ports, port); len(ports) == n {

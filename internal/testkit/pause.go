@@ -1,7 +1,6 @@
 //go:build unix
 
-// Package testproc pauses processes for tests.
-package testproc
+package testkit
 
 import (
 	"bytes"
@@ -11,7 +10,6 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"time"
 )
 
 // Pause sends SIGSTOP to a process and, on Linux, waits until all of its threads have stopped. The signal wakes only
@@ -21,15 +19,10 @@ func Pause(t testing.TB, pid int) {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatalf("pause process %d: %v", pid, err)
 	}
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
+	Until(t, fmt.Sprintf("process %d to stop", pid), func() bool {
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
-		if !slices.ContainsFunc(threads, running) {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("process %d does not stop", pid)
-		}
-	}
+		return !slices.ContainsFunc(threads, running)
+	})
 }
 
 // running reports whether the thread with the given stat file has neither stopped nor exited.

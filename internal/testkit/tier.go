@@ -1,0 +1,36 @@
+package testkit
+
+import (
+	"os/exec"
+	"testing"
+)
+
+// SkipIfShort takes a test out of the quick tier. The reason says why, for example "takes over a second".
+func SkipIfShort(t testing.TB, reason string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip(reason)
+	}
+}
+
+// Requires takes a test out of the quick tier because it runs these programs. It also skips the test if one of them is
+// not installed, which scripts/test-all reports as a failure.
+func Requires(t testing.TB, programs ...string) {
+	t.Helper()
+	for _, program := range programs {
+		if _, err := exec.LookPath(program); err != nil || testing.Short() {
+			t.Skipf("requires %s; see scripts/install-test-tools", program)
+		}
+	}
+}
+
+// ByTier returns the value for the tier that is running, such as a number of seeds or a list of cases.
+func ByTier[T any](quick, ci, slowest T) T {
+	switch {
+	case testing.Short():
+		return quick
+	case slow:
+		return slowest
+	}
+	return ci
+}
