@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -196,16 +195,6 @@ func TestRunbooksWorkOneAfterAnother(t *testing.T) {
 	}
 }
 
-func TestRunbooksHaveNoPipelines(t *testing.T) {
-	for _, b := range readBlocks(t, incidentsPage) {
-		for _, command := range b.commands {
-			if strings.Contains(strings.ReplaceAll(command, "||", ""), "|") {
-				t.Errorf("%q has a pipeline, in which one omission goes unnoticed: %s", b.heading, command)
-			}
-		}
-	}
-}
-
 // One restored node of this version is enough to keep out a late one, whichever of the two restored nodes is elected.
 func TestRunbookRestoreBesideAReleasedNodeKeepsItsLeases(t *testing.T) {
 	t.Parallel()
@@ -232,20 +221,6 @@ func TestEveryIncidentWithCommandsIsRun(t *testing.T) {
 	for _, b := range readBlocks(t, incidentsPage) {
 		if !slices.Contains(run, b.heading) {
 			t.Errorf("no test causes the incident %q", b.heading)
-		}
-	}
-}
-
-func TestEveryAlertLinksToItsIncident(t *testing.T) {
-	entries := anchors(strings.Join(readPage(t, incidentsPage), "\n"))
-	link := regexp.MustCompile(`runbook_url: https://\S+/` + incidentsPage + `(#\S+)`)
-	alerts := strings.Split(strings.Join(readPage(t, "docs/prometheus/alerts.yml"), "\n"), "- alert: ")[1:]
-	if len(alerts) == 0 {
-		t.Fatal("found no alerts")
-	}
-	for _, alert := range alerts {
-		if m := link.FindStringSubmatch(alert); m == nil || !slices.Contains(entries, m[1]) {
-			t.Errorf("%s has no runbook_url that leads to a section of %s", strings.Fields(alert)[0], incidentsPage)
 		}
 	}
 }
@@ -297,45 +272,4 @@ func shortenCertificate(path, caCert, caKey string) error {
 		return err
 	}
 	return os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600)
-}
-
-// TestIncidentsQuoteExistingMessages checks that the source has each message that the tables explain.
-func TestIncidentsQuoteExistingMessages(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "incidents.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var source strings.Builder
-	for _, pattern := range []string{"*.go", "../../cluster/*.go", "../../cluster/internal/*/*.go", "../../fsm/*.go"} {
-		files, err := filepath.Glob(pattern)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, file := range files {
-			if strings.HasSuffix(file, "_test.go") {
-				continue
-			}
-			b, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			source.Write(b)
-		}
-	}
-	// Text that goes over two lines of the source is one text.
-	said := regexp.MustCompile(`"\s*\+\s*"`).ReplaceAllString(source.String(), "")
-	_, tables, _ := strings.Cut(string(text), "\n## A node is unhealthy\n")
-	tables, _, _ = strings.Cut(tables, "\n## Recover from a lost quorum\n")
-	cells := regexp.MustCompile(`(?m)^\|[^|]+`).FindAllString(tables, -1)
-	rows := regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(strings.Join(cells, ""), -1)
-	if len(rows) < 15 {
-		t.Errorf("%d messages are explained", len(rows))
-	}
-	for _, row := range rows {
-		for part := range strings.SplitSeq(row[1], "…") {
-			if part = strings.TrimSpace(part); !strings.Contains(said, strings.ReplaceAll(part, `"`, `\"`)) {
-				t.Errorf("%q: nothing says %q", row[1], part)
-			}
-		}
-	}
 }

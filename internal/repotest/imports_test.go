@@ -1,12 +1,11 @@
-package main
+package repotest
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"go/ast"
 	"go/parser"
-	gotoken "go/token"
+	"go/token"
 	"io"
 	"os/exec"
 	"path"
@@ -15,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 const module = "github.com/highwater/highwater/"
@@ -106,11 +107,9 @@ func TestReplicatedCodeIsDeterministic(t *testing.T) {
 			continue
 		}
 		for _, file := range p.GoFiles {
-			fset := gotoken.NewFileSet()
+			fset := token.NewFileSet()
 			parsed, err := parser.ParseFile(fset, filepath.Join(p.Dir, file), nil, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Must(t, err)
 			for _, broken := range determinism(parsed) {
 				t.Errorf("%s: %s", fset.Position(broken.at), broken.rule)
 			}
@@ -119,7 +118,7 @@ func TestReplicatedCodeIsDeterministic(t *testing.T) {
 }
 
 type violation struct {
-	at   gotoken.Pos
+	at   token.Pos
 	rule string
 }
 
@@ -182,12 +181,10 @@ func TestDeterminismSeesViolations(t *testing.T) {
 		`package p; func f() { go f() }`,
 		`package p; import "github.com/hashicorp/raft"; var x raft.Raft`,
 	} {
-		parsed, err := parser.ParseFile(gotoken.NewFileSet(), "p.go", source, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
+		parsed, err := parser.ParseFile(token.NewFileSet(), "p.go", source, 0)
+		testkit.Must(t, err)
 		if len(determinism(parsed)) == 0 {
-			t.Errorf("not seen: %s", source)
+			t.Errorf("determinism(%q) found no violation, want one", source)
 		}
 	}
 }
@@ -195,14 +192,8 @@ func TestDeterminismSeesViolations(t *testing.T) {
 func packages(t *testing.T) []listedPackage {
 	t.Helper()
 	command := exec.Command("go", "list", "-e", "-json=ImportPath,Dir,Imports,GoFiles", module+"...")
-	var stderr bytes.Buffer
-	command.Stderr = &stderr
-	out, err := command.Output()
-	if err != nil {
-		t.Fatalf("go list: %v\n%s", err, stderr.String())
-	}
 	var listed []listedPackage
-	for decoder := json.NewDecoder(bytes.NewReader(out)); ; {
+	for decoder := json.NewDecoder(strings.NewReader(testkit.Run(t, command))); ; {
 		var p listedPackage
 		if err := decoder.Decode(&p); errors.Is(err, io.EOF) {
 			break

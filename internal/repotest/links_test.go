@@ -1,4 +1,4 @@
-package main
+package repotest
 
 import (
 	"io/fs"
@@ -8,11 +8,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // repositoryFiles returns the content of each file whose name has the suffix, by path.
 func repositoryFiles(t *testing.T, suffix string) map[string]string {
-	root, files := os.DirFS("../.."), map[string]string{}
+	root, files := os.DirFS(testkit.Path(".")), map[string]string{}
 	err := fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -28,7 +30,7 @@ func repositoryFiles(t *testing.T, suffix string) map[string]string {
 		return err
 	})
 	if err != nil || len(files) == 0 {
-		t.Fatalf("found %d files: %v", len(files), err)
+		t.Fatalf("found %d files that end in %s, want some: %v", len(files), suffix, err)
 	}
 	return files
 }
@@ -54,7 +56,7 @@ func TestManualLinksResolve(t *testing.T) {
 			if m[1] != "" {
 				target = path.Join(path.Dir(name), m[1])
 			}
-			_, err := os.Stat("../../" + target)
+			_, err := os.Stat(testkit.Path(target))
 			if err != nil || m[2] != "" && !slices.Contains(anchors(pages[target]), m[2]) {
 				t.Errorf("%s: broken link %s%s", name, m[1], m[2])
 			} else if isPointer(pages[target]) {

@@ -1,4 +1,4 @@
-package main
+package repotest
 
 import (
 	"os"
@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // releasedPaths has the files below docs that a release names in its alerts, errors, SQL, units or chart, each
@@ -43,7 +45,7 @@ func TestManualKeepsThePathsThatReleasesName(t *testing.T) {
 	// Messages name sections of these pages in words, not by URL, so a link to the section's new place is enough.
 	mayLink := map[string]bool{"operations.md": true, "guards/postgresql.md": true}
 	for name, fragments := range releasedPaths {
-		page, err := os.ReadFile("../../docs/" + name)
+		page, err := os.ReadFile(testkit.Path("docs/" + name))
 		if err != nil {
 			t.Error(err)
 			continue
