@@ -3,16 +3,14 @@
 package clients
 
 import (
-	"bufio"
 	"flag"
 	"fmt"
-	"net"
-	"net/url"
 	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/pgtest"
 )
 
 var (
@@ -85,21 +83,21 @@ func compareApplications(t *testing.T, java, boot string, env, seeds []string) {
 
 // applicationsOnPostgres starts a primary with the databases plain and guarded, and a streaming replica.
 func applicationsOnPostgres(t *testing.T) []string {
-	primary, db := startPostgres(t)
+	primary := pgtest.Start(t)
+	db := primary.Open(t, "postgres", "postgres")
 	for _, statement := range []string{"CREATE USER app PASSWORD 'app'", "CREATE DATABASE plain", "CREATE DATABASE guarded"} {
 		_, err := db.Exec(statement)
 		must(t, err)
 	}
-	server := strings.TrimSuffix(primary, "postgres")
 	for _, name := range []string{"plain", "guarded"} {
-		run(t, nil, "psql", server+name, "-c", accountTables+`
+		run(t, nil, "psql", primary.TCPURL(name), "-c", accountTables+`
 			GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO app;
 			GRANT EXECUTE ON FUNCTION pg_wal_replay_pause, pg_wal_replay_resume TO app`)
 	}
-	guardAccounts(t, server+"guarded")
+	guardAccounts(t, primary.TCPURL("guarded"))
 	return []string{
-		"TEST_PRIMARY_URL=" + jdbcURL(t, server+"DATABASE"),
-		"TEST_REPLICA_URL=" + jdbcURL(t, "postgres://"+startReplica(t, primary)+"/DATABASE"),
+		"TEST_PRIMARY_URL=" + jdbcURL(t, primary.TCPURL("DATABASE")),
+		"TEST_REPLICA_URL=" + jdbcURL(t, startReplica(t, primary).TCPURL("DATABASE")),
 	}
 }
 
@@ -122,44 +120,7 @@ func guardAccounts(t *testing.T, target string) {
 	}
 }
 
-// replicaScript prints a line once a replica of the server $0 has started, and runs it until standard input closes.
-// Without the setting, replaying what a pause has held back would cancel queries.
-const replicaScript = `set -e
-PATH=$PATH:$(ls -dv /usr/lib/postgresql/*/bin | tail -n 1)
-dir=$(mktemp -d)
-cd "$dir"
-export PGDATA=$dir/data
-trap 'pg_ctl stop -s -m immediate || true; rm -r "$dir"' EXIT
-trap exit INT TERM PIPE
-pg_basebackup -d "$0" -D "$PGDATA" --write-recovery-conf --checkpoint fast --no-sync --no-manifest
-pg_ctl start -s -t 180 -l log -o "-F -h 127.0.0.1 -k $dir -p $1 -c max_standby_streaming_delay=-1"
-echo started
-cat`
-
-// startReplica returns the address of a new streaming replica.
-func startReplica(t *testing.T, primary string) string {
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	free.Close()
-	address := url.URL{Host: free.Addr().String()}
-	args := []string{"sh", "-c", replicaScript, primary, address.Port()}
-	if os.Geteuid() == 0 {
-		args = append([]string{"setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"}, args...)
-	}
-	cmd := exec.Command(args[0], args[1:]...) // cancelling it with the test would leave the server running
-	cmd.Dir, cmd.Stderr = os.TempDir(), t.Output()
-	cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8", "HOME="+cmd.Dir)
-	stdin, err := cmd.StdinPipe()
-	must(t, err)
-	stdout, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
-	t.Cleanup(func() {
-		stdin.Close()
-		cmd.Wait()
-	})
-	if !bufio.NewScanner(stdout).Scan() {
-		t.Fatal("the replica did not start")
-	}
-	return address.Host
+// startReplica starts a standby on which replaying what a pause has held back cancels no query.
+func startReplica(t *testing.T, primary *pgtest.Server) *pgtest.Server {
+	return primary.Standby(t, "max_standby_streaming_delay=-1")
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/pgtest"
 )
 
 // shortLivedJVM reduces the CPU time of a JVM that spends most of it starting.
@@ -28,7 +29,8 @@ CREATE TABLE plain_lines (id varchar(100), n int, PRIMARY KEY (id, n));`
 // TestJavaTransactions runs the JUnit tests of JDBC and Spring, including those that need servers.
 func TestJavaTransactions(t *testing.T) {
 	requires(t, "mvn")
-	postgres, db := startPostgres(t)
+	primary := pgtest.Start(t)
+	postgres, db := primary.TCPURL("postgres"), primary.Open(t, "postgres", "postgres")
 	_, err := db.Exec(jdbcTables + `CREATE USER app PASSWORD 'app'; CREATE USER reader PASSWORD 'app';
 		GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA public TO app`)
 	must(t, err)
@@ -48,7 +50,7 @@ func TestJavaTransactions(t *testing.T) {
 	c.startTLSGateway(files+"/other", "127.0.0.1", tls.VersionTLS12)
 	env := []string{
 		shortLivedJVM, c.via(0), "TLS_FILES=" + files, "TEST_JDBC_URLS=" + strings.Join(urls, " "),
-		"TEST_REPLICA_URL=" + jdbcURL(t, "postgres://"+startReplica(t, postgres)+"/postgres"),
+		"TEST_REPLICA_URL=" + jdbcURL(t, startReplica(t, primary).TCPURL("postgres")),
 	}
 
 	const spring = "highwater-spring-boot-starter,highwater-shedlock"

@@ -1,15 +1,12 @@
 package main
 
 import (
-	"bufio"
-	"fmt"
-	"io"
 	"log"
-	"net"
-	"os"
-	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/pgtest"
 )
 
 const story = `three nodes are up; invoice B-1042 has amount 100
@@ -33,21 +30,19 @@ invoice B-1042 has amount 112
 func tell(t *testing.T, url, story string) {
 	var out strings.Builder
 	if err := run(t.Context(), url, log.New(&out, "", 0)); err != nil || out.String() != story {
-		t.Fatalf("error: %v; output:\n%s", err, &out)
+		t.Fatalf("run returned %v and printed:\n%s\nwant no error and:\n%s", err, &out, story)
 	}
 }
 
 func TestSQLiteRejectsTheLateWrite(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for a lease to expire")
-	}
+	testkit.SkipIfShort(t, "waits for a lease to expire")
 	t.Parallel()
 	tell(t, "", story)
 }
 
 func TestPostgreSQLRejectsTheLateWriteAndEvictsAStalledWorker(t *testing.T) {
 	t.Parallel()
-	url := startPostgres(t)
+	url := pgtest.Start(t).TCPURL("postgres")
 	tell(t, url, story+evictionStory)
 
 	db, err := openDatabase(t.Context(), url, "")
@@ -56,39 +51,6 @@ func TestPostgreSQLRejectsTheLateWriteAndEvictsAStalledWorker(t *testing.T) {
 	}
 	defer db.close()
 	if _, err := openDatabase(t.Context(), url, ""); err == nil || !strings.Contains(err.Error(), "--database") {
-		t.Errorf("opening a database in use: %v", err)
+		t.Errorf("opening a database in use returned %v, want an error that names --database", err)
 	}
-}
-
-// startPostgres returns the URL of a temporary server, which runs until its standard input is closed.
-func startPostgres(t *testing.T) string {
-	if _, err := exec.LookPath("pg_virtualenv"); err != nil || testing.Short() {
-		t.Skip("requires PostgreSQL and pg_virtualenv")
-	}
-	free, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	free.Close()
-	cmd := exec.Command("pg_virtualenv", "-t", "sh", "-c",
-		`echo "postgres://$PGUSER:$PGPASSWORD@$PGHOST:$PGPORT/$PGDATABASE"; cat`)
-	cmd.Env = append(os.Environ(), fmt.Sprint("PGPORT=", free.Addr().(*net.TCPAddr).Port), "LC_ALL=C.UTF-8")
-	cmd.Dir, cmd.Stderr = os.TempDir(), t.Output()
-	stdin, _ := cmd.StdinPipe()
-	stdout, _ := cmd.StdoutPipe()
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		stdin.Close()
-		io.Copy(io.Discard, stdout)
-		cmd.Wait()
-	})
-	for lines := bufio.NewScanner(stdout); lines.Scan(); {
-		if strings.HasPrefix(lines.Text(), "postgres://") {
-			return lines.Text()
-		}
-	}
-	t.Fatal("PostgreSQL did not start")
-	return ""
 }

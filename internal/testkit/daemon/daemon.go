@@ -7,15 +7,11 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
-	"os/user"
-	"path/filepath"
 	"syscall"
 	"time"
-)
 
-// startTimeout ends the wait for a server that never becomes ready.
-const startTimeout = time.Minute
+	"github.com/highwater/highwater/internal/testkit"
+)
 
 // Process is a server below a shell, which signals it when a pipe from this process closes.
 type Process struct {
@@ -23,33 +19,31 @@ type Process struct {
 	done chan struct{}
 }
 
-// Start runs a command in dir, with its output in the file "log" there, and waits until ping succeeds. signal is the
-// name of the signal that stops it. If it started but is not ready, Start returns both the process and an error.
-func Start(
-	dir string, attr *syscall.SysProcAttr, signal string, ping func(context.Context) error, command ...string,
-) (*Process, error) {
+// Start runs a server, with its output in the file "log", and waits until ping succeeds. signal is the name of the
+// signal that stops it. If it started but is not ready, Start returns both the process and an error.
+func (h Home) Start(signal string, ping func(context.Context) error, command ...string) (*Process, error) {
 	script := `"$@" >>log 2>&1 & pid=$!
 		(cat; kill -` + signal + ` $pid) <&3 & killer=$!
 		wait $pid; kill $killer`
-	cmd := exec.Command("/bin/sh", append([]string{"-c", script, "sh"}, command...)...)
+	cmd := h.Command("/bin/sh", append([]string{"-c", script, "sh"}, command...)...)
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
 	defer r.Close()
-	cmd.Dir, cmd.SysProcAttr, cmd.ExtraFiles = dir, attr, []*os.File{r}
+	cmd.ExtraFiles = []*os.File{r}
 	if err := cmd.Start(); err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
 	p := &Process{pipe: w, done: make(chan struct{})}
 	go func() { cmd.Wait(); close(p.done) }()
 
-	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
 	defer cancel()
 	for err = ping(ctx); err != nil && ctx.Err() == nil; err = ping(ctx) {
 		select {
 		case <-p.done:
-			log, _ := os.ReadFile(filepath.Join(dir, "log"))
+			log, _ := os.ReadFile(h.Path("log"))
 			return p, fmt.Errorf("%s did not start: %w\n%s", command[0], err, log)
 		case <-time.After(20 * time.Millisecond):
 		}
@@ -89,24 +83,4 @@ func (p *Process) Kill(pidFile string) error {
 	}
 	<-p.done
 	return nil
-}
-
-// Unprivileged prepares for a server that refuses to run as root. If this process is root, it gives dir to the named
-// user, or to nobody, and returns the attributes for running as that user. Otherwise it returns nil.
-func Unprivileged(dir, name string) (*syscall.SysProcAttr, error) {
-	if os.Geteuid() != 0 {
-		return nil, nil
-	}
-	u, err := user.Lookup(name)
-	if err != nil {
-		u, err = user.Lookup("nobody")
-	}
-	if err != nil {
-		return nil, err
-	}
-	var id syscall.Credential
-	if _, err := fmt.Sscan(u.Uid+" "+u.Gid, &id.Uid, &id.Gid); err != nil {
-		return nil, err
-	}
-	return &syscall.SysProcAttr{Credential: &id}, os.Chown(dir, int(id.Uid), int(id.Gid))
 }

@@ -1,8 +1,9 @@
-// Package mytest runs the installed MariaDB or MySQL server for the tests of one package. The server has its own
-// directory, listens only on a Unix socket, and exits if the test binary crashes.
+// Package mytest runs the installed MariaDB or MySQL server for tests. Each server has its own directory,
+// listens only on a Unix socket, and exits if the test binary crashes.
 package mytest
 
 import (
+	"cmp"
 	"database/sql"
 	"fmt"
 	"os"
@@ -12,11 +13,11 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/daemon"
 )
 
@@ -39,9 +40,7 @@ var (
 // Server is one server. Its methods fail the test they are given.
 type Server struct {
 	kind
-	dir     string
-	why     string // why no server is available
-	attr    *syscall.SysProcAttr
+	home    daemon.Home
 	options []string
 
 	once sync.Once
@@ -51,80 +50,69 @@ type Server struct {
 	next    atomic.Int64
 }
 
-// Main runs the tests of a package with a server, which starts when a test first needs it:
-// func TestMain(m *testing.M) { mytest.Main(m, &server) }
-func Main(m *testing.M, server **Server) {
-	s := find()
-	*server = s
-	code := m.Run()
-	s.end()
-	os.Exit(code)
+// New returns a server for the tests of a package, which starts when a test first needs it. options are further
+// arguments of the server. TestMain must call [Server.Close].
+func New(options ...string) *Server {
+	s := &Server{kind: mariaDB, options: options}
+	if locate(s.server) == "" && locate(mySQL.server) != "" {
+		s.kind = mySQL
+	}
+	return s
+}
+
+// locate returns the path of a server's executable, or "". Debian installs it outside an ordinary user's PATH.
+func locate(server string) string {
+	path, err := exec.LookPath(server)
+	if err != nil {
+		path, _ = exec.LookPath("/usr/sbin/" + server)
+	}
+	return path
 }
 
 // Start returns a server for the length of one test.
-func Start(t testing.TB) *Server {
-	s := find()
-	t.Cleanup(s.end)
+func Start(t testing.TB, options ...string) *Server {
+	t.Helper()
+	s := New(options...)
+	t.Cleanup(s.Close)
+	s.need(t)
 	return s
 }
 
-func (s *Server) end() {
+// Main runs the tests of a package with a [New] server.
+func Main(m *testing.M, server **Server) {
+	*server = New()
+	defer (*server).Close()
+	m.Run()
+}
+
+// Close stops the server and deletes its data.
+func (s *Server) Close() {
 	s.Stop()
-	if s.dir != "" {
-		os.RemoveAll(s.dir)
-	}
+	s.home.Remove()
 }
 
-// find returns a server of the installed kind, not yet started.
-func find(options ...string) *Server {
-	s := &Server{kind: mariaDB, options: options}
-	if _, err := exec.LookPath(s.server); err != nil {
-		s.kind = mySQL
-	}
-	for _, program := range []string{s.server, s.install[0], s.client, s.dump} {
-		if _, err := exec.LookPath(program); err != nil {
-			s.why = "no MariaDB or MySQL server is installed: " + program + " is not on PATH"
-		}
-	}
-	return s
+// need starts the server. It skips the test under -short, or if none is installed.
+func (s *Server) need(t testing.TB) {
+	t.Helper()
+	testkit.Requires(t, cmp.Or(locate(s.server), s.server), s.client, s.dump)
+	s.once.Do(func() { s.err = s.create() })
+	testkit.Must(t, s.err)
 }
 
-// create starts the server on a copy of a pristine data directory. If there is none it creates one, which
-// takes seconds.
-func (s *Server) create(pristine string) (err error) {
-	// Not the test's own directory: a socket's path has at most 107 bytes.
-	if s.dir, err = os.MkdirTemp("", "hwmy"); err != nil {
+func (s *Server) create() (err error) {
+	if s.home, err = daemon.NewHome("mysql"); err != nil {
 		return err
 	}
-	if s.attr, err = daemon.Unprivileged(s.dir, "mysql"); err != nil {
+	install := slices.Clone(s.install)
+	install[0] = cmp.Or(locate(install[0]), install[0])
+	if err := s.home.Initialize(locate(s.server), "--datadir", install...); err != nil {
 		return err
 	}
-	if pristine == "" {
-		pristine = s.pristine()
-		if err := s.run(s.install[0], append(s.install[1:], "--datadir="+pristine)...); err != nil {
-			return err
-		}
-		os.Remove(filepath.Join(pristine, "auto.cnf")) // MySQL's identity: each copy makes its own
-	}
-	if err := s.run("cp", "-a", pristine, s.data()); err != nil {
-		return err
-	}
+	os.Remove(filepath.Join(s.home.Data(), "auto.cnf")) // MySQL's identity: each copy makes its own
 	return s.start()
 }
 
-func (s *Server) run(program string, args ...string) error {
-	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.SysProcAttr = s.dir, s.attr
-	cmd.Env = append(os.Environ(), "TMPDIR="+s.dir) // a server that starts removes the temporary tables that it finds
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", program, err, out)
-	}
-	return nil
-}
-
-func (s *Server) data() string     { return filepath.Join(s.dir, "data") }
-func (s *Server) pristine() string { return filepath.Join(s.dir, "pristine") }
-func (s *Server) pidFile() string  { return filepath.Join(s.dir, "pid") }
+func (s *Server) pidFile() string { return s.home.Path("pid") }
 
 // Socket is the path to connect to.
 func (s *Server) Socket(t testing.TB) string {
@@ -133,7 +121,7 @@ func (s *Server) Socket(t testing.TB) string {
 	return s.socket()
 }
 
-func (s *Server) socket() string { return filepath.Join(s.dir, "socket") }
+func (s *Server) socket() string { return s.home.Path("socket") }
 
 // start starts the server without fsync: tests kill the server, but not the machine.
 func (s *Server) start() error {
@@ -142,8 +130,8 @@ func (s *Server) start() error {
 		return err
 	}
 	defer db.Close()
-	s.process, err = daemon.Start(s.dir, s.attr, "TERM", db.PingContext, slices.Concat([]string{
-		s.server, "--no-defaults", "--datadir=" + s.data(), "--tmpdir=" + s.dir, "--socket=" + s.socket(),
+	s.process, err = s.home.Start("TERM", db.PingContext, slices.Concat([]string{
+		locate(s.server), "--no-defaults", "--datadir=" + s.home.Data(), "--tmpdir=" + s.home.Dir, "--socket=" + s.socket(),
 		"--pid-file=" + s.pidFile(), "--skip-networking",
 		"--innodb-flush-log-at-trx-commit=2", "--innodb-flush-method=nosync", "--innodb-buffer-pool-size=64M",
 		"--max-connections=200"}, s.kind.options, s.options)...)
@@ -158,52 +146,15 @@ func (s *Server) Restart(t testing.TB) {
 	t.Helper()
 	s.need(t)
 	s.Stop()
-	if err := s.start(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, s.start())
 }
 
 // Crash kills the server with SIGKILL and starts it again.
 func (s *Server) Crash(t testing.TB) {
 	t.Helper()
 	s.need(t)
-	if err := s.process.Kill(s.pidFile()); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.start(); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// Another starts a second, empty server for the length of a test.
-func (s *Server) Another(t testing.TB, options ...string) *Server {
-	t.Helper()
-	s.need(t)
-	other := find(options...)
-	other.once.Do(func() { other.err = other.create(s.pristine()) })
-	if err := other.err; err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(other.end)
-	return other
-}
-
-// need starts the server. If none is installed it skips the test, or fails it in CI.
-func (s *Server) need(t testing.TB) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("needs a MariaDB or MySQL server")
-	}
-	if s.why == "" {
-		if s.once.Do(func() { s.err = s.create("") }); s.err != nil {
-			t.Fatal(s.err)
-		}
-		return
-	}
-	if os.Getenv("CI") != "" {
-		t.Fatal(s.why)
-	}
-	t.Skip(s.why)
+	testkit.Must(t, s.process.Kill(s.pidFile()))
+	testkit.Must(t, s.start())
 }
 
 // MariaDB reports whether the server is MariaDB, as opposed to MySQL.
@@ -218,9 +169,7 @@ func (s *Server) Run(t testing.TB, input string, args ...string) string {
 	t.Helper()
 	s.need(t)
 	out, err := s.Try(input, args...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	return out
 }
 
@@ -237,9 +186,7 @@ func (s *Server) Dump(t testing.TB, args ...string) string {
 		args = append([]string{"--set-gtid-purged=OFF"}, args...)
 	}
 	out, err := s.try(s.dump, "", args)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	return out
 }
 
@@ -275,9 +222,7 @@ func (s *Server) Open(t testing.TB, account, database string) *sql.DB {
 	c := s.Config(t, account, database)
 	c.MultiStatements = true
 	connector, err := mysql.NewConnector(c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	db := sql.OpenDB(connector)
 	t.Cleanup(func() { db.Close() })
 	return db

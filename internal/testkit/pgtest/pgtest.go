@@ -1,10 +1,10 @@
-// Package pgtest runs an installed PostgreSQL server for the tests of one package. The server has its own directory,
-// listens only on a Unix socket, and exits if the test binary crashes.
+// Package pgtest runs an installed PostgreSQL server for tests: the one whose initdb is on PATH, or else Debian's
+// newest. Each server has its own directory, and exits if the test binary crashes. Connections through its Unix socket
+// need no password.
 package pgtest
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -12,71 +12,79 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
+	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/daemon"
 )
 
-// long limits the wait for an expected event.
-const long = 30 * time.Second
-
 // Server is one server. Its methods fail the test they are given.
 type Server struct {
-	bin, dir string
-	why      string // why no server is available
-	attr     *syscall.SysProcAttr
-	config   []string
+	bin    string
+	home   daemon.Home
+	port   int  // names the Unix socket
+	tcp    bool // also listen on that port of 127.0.0.1
+	config []string
+
+	once sync.Once
+	err  error // from create
 
 	process *daemon.Process
 	next    atomic.Int64
 }
 
-// Main runs a package's tests with a server. Under -short there is none, and tests that use it are skipped.
-//
-//	func TestMain(m *testing.M) { pgtest.Main(m, &server) }
-func Main(m *testing.M, server **Server, config ...string) {
-	flag.Parse()
-	s, err := create(config)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	*server = s
-	code := m.Run()
-	s.Stop()
-	if s.dir != "" {
-		os.RemoveAll(s.dir)
-	}
-	os.Exit(code)
+// New returns a server for the tests of a package, which starts when a test first needs it. It listens only on a Unix
+// socket. config holds settings of the form name=value. TestMain must call [Server.Close].
+func New(config ...string) *Server { return &Server{bin: binaries(), port: 5432, config: config} }
+
+// Start returns a server for the length of one test. It also listens on TCP; see [Server.TCPURL].
+func Start(t testing.TB, config ...string) *Server {
+	t.Helper()
+	s := New(config...)
+	s.port, s.tcp = testkit.FreePort(t), true
+	t.Cleanup(s.Close)
+	s.need(t)
+	return s
 }
 
-func create(config []string) (*Server, error) {
-	s := &Server{config: config}
-	if testing.Short() {
-		return s, nil
+// Main runs the tests of a package with a [New] server.
+func Main(m *testing.M, server **Server, config ...string) {
+	*server = New(config...)
+	defer (*server).Close()
+	m.Run()
+}
+
+// Close stops the server and deletes its data.
+func (s *Server) Close() {
+	s.Stop()
+	s.home.Remove()
+}
+
+// need starts the server. It skips the test under -short, or if none is installed.
+func (s *Server) need(t testing.TB) {
+	t.Helper()
+	testkit.Requires(t, s.program("initdb"))
+	s.once.Do(func() {
+		if s.err = s.create(); s.err == nil {
+			s.err = s.start()
+		}
+	})
+	testkit.Must(t, s.err)
+}
+
+func (s *Server) create() (err error) {
+	if s.home, err = daemon.NewHome("postgres"); err != nil {
+		return err
 	}
-	if s.bin = binaries(); s.bin == "" {
-		s.why = "no PostgreSQL server is installed: neither initdb on PATH nor /usr/lib/postgresql/*/bin"
-		return s, nil
+	if err := os.WriteFile(s.home.Path("password"), []byte("secret"), 0o644); err != nil {
+		return err
 	}
-	var err error
-	// Not the test's own directory: a socket's path has at most 107 bytes.
-	if s.dir, err = os.MkdirTemp("", "hwpg"); err != nil {
-		return nil, err
-	}
-	if s.attr, err = daemon.Unprivileged(s.dir, "postgres"); err != nil {
-		return nil, err
-	}
-	if err := s.run("initdb", "-D", s.data(), "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync"); err != nil {
-		return nil, err
-	}
-	return s, s.start()
+	return s.home.Initialize(s.program("postgres"), "--pgdata", s.program("initdb"), "-U", "postgres", "--pwfile=password",
+		"--auth-local=trust", "--auth-host=scram-sha-256", "-E", "UTF8", "--locale=C", "--no-sync")
 }
 
 // binaries returns the directory of the newest installed server, or "".
@@ -98,22 +106,7 @@ func binaries() string {
 	return filepath.Dir(found[len(found)-1])
 }
 
-func (s *Server) data() string { return filepath.Join(s.dir, "data") }
-
-func (s *Server) command(name string, args ...string) *exec.Cmd {
-	cmd := exec.Command(filepath.Join(s.bin, name), args...)
-	cmd.Dir = s.dir
-	cmd.SysProcAttr = s.attr
-	return cmd
-}
-
-func (s *Server) run(name string, args ...string) error {
-	out, err := s.command(name, args...).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("%s: %w\n%s", name, err, out)
-	}
-	return nil
-}
+func (s *Server) program(name string) string { return filepath.Join(s.bin, name) }
 
 // Run runs one of PostgreSQL's own programs against the server and returns what
 // it printed.
@@ -126,9 +119,7 @@ func (s *Server) Run(t testing.TB, name string, args ...string) string {
 func (s *Server) Feed(t testing.TB, file string, command ...string) string {
 	t.Helper()
 	in, err := os.Open(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer in.Close()
 	return s.client(t, in, command[0], command[1:]...)
 }
@@ -136,35 +127,34 @@ func (s *Server) Feed(t testing.TB, file string, command ...string) string {
 func (s *Server) client(t testing.TB, in io.Reader, name string, args ...string) string {
 	t.Helper()
 	s.need(t)
-	cmd := s.command(name, args...)
+	cmd := s.home.Command(s.program(name), args...)
 	if name == "sh" {
 		cmd = exec.Command(name, args...)
 	}
-	cmd.Env = append(os.Environ(), "PATH="+s.bin+":"+os.Getenv("PATH"), "PGHOST="+s.dir, "PGPORT=5432", "PGUSER=postgres", "LC_ALL=C")
+	cmd.Env = append(os.Environ(), "PATH="+s.bin+":"+os.Getenv("PATH"), "PGHOST="+s.home.Dir, fmt.Sprint("PGPORT=", s.port),
+		"PGUSER=postgres", "LC_ALL=C")
 	cmd.Stdin = in
-	var stderr strings.Builder
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%s %v: %v\n%s%s", name, args, err, out, &stderr)
-	}
-	return string(out)
+	return testkit.Run(t, cmd)
 }
 
 // start starts the server without fsync, which only protects against a crash of the machine. Killing the server loses
 // nothing.
 func (s *Server) start() error {
-	args := []string{filepath.Join(s.bin, "postgres"), "-D", s.data(), "-k", s.dir, "-c", "listen_addresses=", "-c", "fsync=off",
+	args := []string{s.program("postgres"), "-D", s.home.Data(), "-k", s.home.Dir, "-p", strconv.Itoa(s.port),
+		"-c", "listen_addresses=", "-c", "fsync=off",
 		"-c", "max_prepared_transactions=10", "-c", "wal_level=logical", "-c", "deadlock_timeout=50ms",
 		"-c", "checkpoint_timeout=1h", "-c", "max_wal_size=4GB", "-c", "max_connections=150",
 		// Parallel replication tests would otherwise queue for workers, which start only every 5 s.
 		"-c", "wal_retrieve_retry_interval=100ms", "-c", "max_logical_replication_workers=12",
 		"-c", "max_worker_processes=16", "-c", "max_replication_slots=20"}
+	if s.tcp {
+		args = append(args, "-h", "127.0.0.1")
+	}
 	for _, c := range s.config {
 		args = append(args, "-c", c)
 	}
 	var err error
-	s.process, err = daemon.Start(s.dir, s.attr, "INT", ping(s.url("postgres", "postgres")), args...)
+	s.process, err = s.home.Start("INT", ping(s.url("postgres", "postgres")), args...)
 	return err
 }
 
@@ -186,48 +176,41 @@ func (s *Server) Restart(t testing.TB) {
 	t.Helper()
 	s.need(t)
 	s.Stop()
-	if err := s.start(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, s.start())
 }
 
 // Crash kills all the server's processes with SIGKILL, and starts it again.
 func (s *Server) Crash(t testing.TB) {
 	t.Helper()
 	s.need(t)
-	err := s.process.Kill(filepath.Join(s.data(), "postmaster.pid"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, s.process.Kill(filepath.Join(s.home.Data(), "postmaster.pid")))
 	// Its children notice and exit. A new server refuses to start until the last one has released the shared memory.
-	stop := time.Now().Add(long)
-	for err = s.start(); err != nil && time.Now().Before(stop); err = s.start() {
-		s.Stop()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Eventually(t, "PostgreSQL to start again", func() error {
+		err := s.start()
+		if err != nil {
+			s.Stop()
+		}
+		return err
+	})
 }
 
-// Standby starts a replica of this server, for the length of a test.
-func (s *Server) Standby(t testing.TB) *Server {
+// Standby starts a streaming replica of this server with further settings, for the length of a test. It listens on TCP
+// if this server does.
+func (s *Server) Standby(t testing.TB, config ...string) *Server {
 	t.Helper()
 	s.need(t)
-	dir, err := os.MkdirTemp(s.dir, "standby")
-	if err != nil {
-		t.Fatal(err)
+	standby := New(slices.Concat(s.config, config)...)
+	if s.tcp {
+		standby.port, standby.tcp = testkit.FreePort(t), true
 	}
-	if s.attr != nil {
-		if err := os.Chown(dir, int(s.attr.Credential.Uid), int(s.attr.Credential.Gid)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	standby := &Server{bin: s.bin, dir: dir, attr: s.attr, config: s.config}
-	s.Run(t, "pg_basebackup", "-D", standby.data(), "-R", "-c", "fast", "--no-sync")
-	if err := standby.start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(standby.Stop)
+	t.Cleanup(standby.Close)
+	standby.once.Do(func() {
+		var err error
+		standby.home, err = daemon.NewHome("postgres")
+		testkit.Must(t, err)
+		s.Run(t, "pg_basebackup", "-D", standby.home.Data(), "-R", "-c", "fast", "--no-sync")
+		testkit.Must(t, standby.start())
+	})
 	return standby
 }
 
@@ -235,32 +218,11 @@ func (s *Server) Standby(t testing.TB) *Server {
 // replay from other tests.
 func (s *Server) Promote(t testing.TB) {
 	t.Helper()
-	if err := s.run("pg_ctl", "promote", "-D", s.data(), "--wait", "--timeout", "300"); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// need skips a test that has no server, and fails it in CI.
-func (s *Server) need(t testing.TB) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("requires PostgreSQL")
-	}
-	if s.why != "" {
-		absent(t, s.why)
-	}
-}
-
-func absent(t testing.TB, why string) {
-	t.Helper()
-	if os.Getenv("CI") != "" {
-		t.Fatal(why)
-	}
-	t.Skip(why)
+	testkit.Must(t, s.home.Run(s.program("pg_ctl"), "promote", "-D", s.home.Data(), "--wait", "--timeout", "300"))
 }
 
 func (s *Server) url(role, database string) string {
-	return fmt.Sprintf("host=%s port=5432 user=%s dbname=%s sslmode=disable", s.dir, role, database)
+	return fmt.Sprintf("host=%s port=%d user=%s dbname=%s sslmode=disable", s.home.Dir, s.port, role, database)
 }
 
 // Database creates a database for one test, as a copy of template if that is not empty, and returns its name. The
@@ -290,16 +252,22 @@ func (s *Server) URL(t testing.TB, role, database string) string {
 	return s.url(role, database)
 }
 
+// Addr returns the TCP address of a server from [Start], or of its standby.
+func (s *Server) Addr() string { return fmt.Sprint("127.0.0.1:", s.port) }
+
+// TCPURL returns the superuser's URL for a database at [Server.Addr], which includes a password.
+func (s *Server) TCPURL(database string) string {
+	return "postgres://postgres:secret@" + s.Addr() + "/" + database
+}
+
 // Connect connects as a role; the connection is closed when the test ends.
 func (s *Server) Connect(t testing.TB, role, database string) *pgx.Conn {
 	t.Helper()
 	s.need(t)
-	ctx, cancel := context.WithTimeout(context.Background(), long)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
 	defer cancel()
 	conn, err := pgx.Connect(ctx, s.url(role, database))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	t.Cleanup(func() { conn.Close(context.Background()) })
 	return conn
 }

@@ -6,6 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // Open returns a database/sql handle, through pgx's own driver.
@@ -13,9 +15,7 @@ func (s *Server) Open(t testing.TB, role, database string) *sql.DB {
 	t.Helper()
 	s.need(t)
 	config, err := pgx.ParseConfig(s.url(role, database))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	db := stdlib.OpenDB(*config)
 	t.Cleanup(func() { db.Close() })
 	return db

@@ -1,22 +1,17 @@
 package pgtest
 
 import (
-	"os"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
-// Another starts an empty server, for the length of a test.
+// Another starts an empty server with the same settings, for the length of a test.
 func (s *Server) Another(t testing.TB) *Server {
 	t.Helper()
-	s.need(t)
-	other, err := create(s.config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		other.Stop()
-		os.RemoveAll(other.dir)
-	})
+	other := New(s.config...)
+	t.Cleanup(other.Close)
+	other.need(t)
 	return other
 }
 
@@ -27,13 +22,8 @@ func (s *Server) Upgrade(t testing.TB) *Server {
 	next := s.Another(t)
 	next.Stop()
 	s.Stop()
-	err := next.run("pg_upgrade", "-b", s.bin, "-B", s.bin, "-d", s.data(), "-D", next.data(), "-U", "postgres",
-		"-O", "-c wal_level=logical -c fsync=off", "--link")
-	if err == nil {
-		err = next.start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, next.home.Run(s.program("pg_upgrade"), "-b", s.bin, "-B", s.bin, "-d", s.home.Data(), "-D", next.home.Data(),
+		"-U", "postgres", "-O", "-c wal_level=logical -c fsync=off", "--link"))
+	testkit.Must(t, next.start())
 	return next
 }

@@ -15,15 +15,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/daemon"
 )
-
-// long limits the wait in Await.
-const long = 30 * time.Second
 
 // Durable are the settings that a guard needs.
 var Durable = []string{"--appendonly", "yes", "--appendfsync", "always"}
@@ -49,20 +46,11 @@ func init() { lastPort.Store(10_000 + rand.Int64N(busOffset-1000)) }
 // all data.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("requires redis-server")
+	program := "redis-server"
+	if _, err := exec.LookPath(program); err != nil {
+		program = "valkey-server"
 	}
-	program, err := exec.LookPath("redis-server")
-	if err != nil {
-		program, err = exec.LookPath("valkey-server")
-	}
-	if err != nil {
-		const why = "neither redis-server nor valkey-server is installed"
-		if os.Getenv("CI") != "" {
-			t.Fatal(why)
-		}
-		t.Skip(why)
-	}
+	testkit.Requires(t, program)
 	s := &Server{program: program, dir: t.TempDir(), args: args}
 	// A server ignores SIGTERM while it writes its first append-only file.
 	t.Cleanup(func() { s.Kill(t) })
@@ -95,9 +83,7 @@ func (s *Server) start(t testing.TB) {
 	}, s.args...)
 	if slices.Contains(args, "--sentinel") { // it requires a configuration file
 		args = slices.Insert(args, 1, filepath.Join(s.dir, "sentinel.conf"))
-		if err := os.WriteFile(args[1], nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, os.WriteFile(args[1], nil, 0o600))
 	}
 	rdb := redis.NewClient(&redis.Options{Addr: s.Addr(), MaxRetries: -1})
 	defer rdb.Close()
@@ -108,7 +94,7 @@ func (s *Server) start(t testing.TB) {
 		return nil
 	}
 	var err error
-	if s.process, err = daemon.Start(s.dir, nil, "TERM", ping, args...); err != nil {
+	if s.process, err = (daemon.Home{Dir: s.dir}).Start("TERM", ping, args...); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -143,9 +129,7 @@ func (s *Server) Crash(t testing.TB) {
 // Kill kills the server with SIGKILL.
 func (s *Server) Kill(t testing.TB) {
 	t.Helper()
-	if err := s.process.Kill(filepath.Join(s.dir, "pid")); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, s.process.Kill(filepath.Join(s.dir, "pid")))
 }
 
 // Await waits until a command's reply contains text.
@@ -155,15 +139,11 @@ func Await(t testing.TB, rdb *redis.Client, command, text string) {
 	for _, word := range strings.Fields(command) {
 		args = append(args, word)
 	}
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for stop := time.Now().Add(long); ; <-tick.C {
+	testkit.Eventually(t, fmt.Sprintf("%s to reply with %q", command, text), func() error {
 		got, err := rdb.Do(context.Background(), args...).Text()
-		if strings.Contains(got, text) {
-			return
+		if !strings.Contains(got, text) {
+			return fmt.Errorf("the reply is %q, %v", got, err)
 		}
-		if time.Now().After(stop) {
-			t.Fatalf("%s: %s %v, want %s", command, got, err, text)
-		}
-	}
+		return nil
+	})
 }

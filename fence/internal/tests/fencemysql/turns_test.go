@@ -11,10 +11,11 @@ import (
 	"github.com/highwater/highwater/fence/fencemysql"
 	"github.com/highwater/highwater/fence/internal/turns"
 	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 )
 
 func TestNoUpdateIsLost(t *testing.T) {
-	own := server.Another(t)
+	own := mytest.Start(t)
 	db := own.Open(t, "root", own.Database(t))
 	if _, err := db.Exec(turns.Table); err != nil {
 		t.Fatal(err)

@@ -8,13 +8,14 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencemysql"
 	"github.com/highwater/highwater/fence/internal/cost"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // BenchmarkCostAgainstRelease compares an uncontended transaction with one under the guard of the latest release,
 // whose time it reports as "free". Commits are not synced, so that the disk does not hide the guard's cost.
 func BenchmarkCostAgainstRelease(b *testing.B) {
-	before, now := unguardedOn(b, server.Another(b)), unguardedOn(b, server.Another(b))
+	before, now := unguardedOn(b, mytest.Start(b)), unguardedOn(b, mytest.Start(b))
 	latest := testbin.ReleasedAt(b, testbin.Releases[len(testbin.Releases)-1])
 	out, err := exec.Command(latest, "fence", "install", before.target(),
 		"--table=invoices", "--resource", before.options("invoices", "id").Resource).CombinedOutput()

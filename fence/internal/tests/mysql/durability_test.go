@@ -65,7 +65,7 @@ func TestRestoredDumpRejectsWritesUntilReinstalled(t *testing.T) {
 	d := guarded(t)
 	s := d.session()
 	s.ok(begin + d.enter(41, "A") + of(41) + "COMMIT; " + begin + d.enter(42, "A") + of(42) + "COMMIT")
-	other := server.Another(t)
+	other := mytest.Start(t)
 	for _, c := range []struct {
 		name string
 		args []string
@@ -184,8 +184,8 @@ func TestReplicaChecksOnlyItsOwnWriters(t *testing.T) {
 		written, applied, status = "SELECT @@gtid_binlog_pos", "SELECT MASTER_GTID_WAIT(?, 60)", "SHOW SLAVE STATUS"
 		options = append(options, "--slave-run-triggers-for-rbr=YES") // MySQL never does
 	}
-	source := server.Another(t, "--server-id=1", "--log-bin=bin", "--skip-networking=0", "--bind-address=127.0.0.1", "--port="+port)
-	replica := server.Another(t, options...)
+	source := mytest.Start(t, "--server-id=1", "--log-bin=bin", "--skip-networking=0", "--bind-address=127.0.0.1", "--port="+port)
+	replica := mytest.Start(t, options...)
 	for _, c := range []struct {
 		on     *mytest.Server
 		script string

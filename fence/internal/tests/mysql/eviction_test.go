@@ -15,12 +15,13 @@ import (
 	"github.com/highwater/highwater/fence/fencemysql"
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/lease"
 )
 
 // impatient returns a guarded database on a server of its own. Its lock timeout, and so its grace period, is 1s.
 func impatient(t *testing.T, options ...string) *database {
-	d := unguardedOn(t, server.Another(t, options...))
+	d := unguardedOn(t, mytest.Start(t, options...))
 	o := d.options("invoices", "id")
 	o.LockTimeout, o.Maintainers = time.Second, []string{d.app + "@localhost"}
 	d.install(o)
@@ -220,7 +221,7 @@ func TestEvictionIgnoresForgedAnnouncements(t *testing.T) {
 
 func TestEvictionWithDefaultOptions(t *testing.T) {
 	t.Parallel()
-	d := guardedOn(t, server.Another(t))
+	d := guardedOn(t, mytest.Start(t))
 	app := d.server.Open(t, d.app, d.name)
 	update := func(tx *sql.Tx) error {
 		_, err := tx.Exec("UPDATE invoices SET amount = amount + 1 WHERE id = 'A'")
@@ -250,7 +251,7 @@ func TestEvictionWithDefaultOptions(t *testing.T) {
 
 func TestRaiseEvictsLowerTokens(t *testing.T) {
 	t.Parallel()
-	d := guardedOn(t, server.Another(t))
+	d := guardedOn(t, mytest.Start(t))
 	for _, resource := range []string{d.name + "/A", ""} {
 		stalled, bystander := d.as(d.app), d.as(d.app)
 		to := lease.Token(1000 - len(resource))
@@ -269,7 +270,7 @@ func TestRaiseEvictsLowerTokens(t *testing.T) {
 
 func TestNoEvictLeavesTheBlockerToAnOperator(t *testing.T) {
 	t.Parallel()
-	d := unguardedOn(t, server.Another(t))
+	d := unguardedOn(t, mytest.Start(t))
 	o := d.options("invoices", "id")
 	o.LockTimeout, o.NoEvict = time.Second, true
 	d.install(o)
@@ -308,7 +309,7 @@ func TestNoEvictLeavesTheBlockerToAnOperator(t *testing.T) {
 // Maintenance announces nothing, so the server's own list of waits must name it.
 func TestStatusNamesBlockerThatCannotBeEvicted(t *testing.T) {
 	t.Parallel()
-	d := unguardedOn(t, server.Another(t))
+	d := unguardedOn(t, mytest.Start(t))
 	o := d.options("invoices", "id")
 	o.LockTimeout, o.Maintainers = long, []string{d.app + "@localhost"}
 	d.install(o)
@@ -373,7 +374,7 @@ func TestCommittingSessionIsNotEvicted(t *testing.T) {
 // error, which an evicting guard must survive, or with another, which shows that it was called at all.
 func TestWritesNeedNoNamedLocks(t *testing.T) {
 	t.Parallel()
-	d := unguardedOn(t, server.Another(t))
+	d := unguardedOn(t, mytest.Start(t))
 	for number, noEvict := range map[int]bool{1105: false, 30000: true} {
 		o := d.options("invoices", "id")
 		o.Writers, o.NoTransaction, o.NoEvict = []string{d.app + "@localhost"}, true, noEvict

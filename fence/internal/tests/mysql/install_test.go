@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -175,7 +176,7 @@ func TestScriptDoesWhatInstallDoes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	other := server.Another(t)
+	other := mytest.Start(t)
 	other.Run(t, "CREATE USER "+d.app+"@localhost;"+server.Dump(t, "--databases", d.name))
 	for range 2 { // repeatable
 		other.Run(t, script, d.name)
@@ -325,7 +326,7 @@ func TestInterruptedInstallLeavesTheTableGuarded(t *testing.T) {
 
 // The server may have no guard yet.
 func TestConcurrentInstallsSucceed(t *testing.T) {
-	d := unguardedOn(t, server.Another(t))
+	d := unguardedOn(t, mytest.Start(t))
 	tables := []string{"invoices", "`rows`", "plain", "customers"}
 	done := make(chan error, len(tables))
 	for _, name := range tables {
@@ -368,7 +369,7 @@ func TestGuardWorksOrFailsClosedUnderServerSettings(t *testing.T) {
 		invoices = "invoices"
 		options = []string{"--sql-require-primary-key=ON", "--partial-revokes=ON"}
 	}
-	other := server.Another(t, options...)
+	other := mytest.Start(t, options...)
 	d := guardedOn(t, other)
 	d.install(d.options(invoices, "id"))
 	d.wantLevel(fence.LevelEnforced)
@@ -405,7 +406,7 @@ func TestGuardWorksOrFailsClosedUnderServerSettings(t *testing.T) {
 
 func TestNewerGuardAndUnrelatedDatabaseAreLeftAlone(t *testing.T) {
 	t.Parallel()
-	other := server.Another(t)
+	other := mytest.Start(t)
 	db := other.Open(t, "root", "")
 	exec := func(script string) {
 		t.Helper()
@@ -542,7 +543,7 @@ func TestVerifyFindsWhatWeakensOrBreaksTheGuard(t *testing.T) {
 
 func TestRaiseRejectsOlderTokensAndNeverLowers(t *testing.T) {
 	t.Parallel()
-	d := guardedOn(t, server.Another(t)) // where there are no marks of other tests
+	d := guardedOn(t, mytest.Start(t)) // where there are no marks of other tests
 	ctx := context.Background()
 	raise := func(resource string, to lease.Token) (int64, error) {
 		if resource != "" {

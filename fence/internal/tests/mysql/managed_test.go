@@ -8,12 +8,13 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 )
 
 // A managed service has a binary log, and an administrator who has a role instead of SUPER.
 func TestInstallWithoutSuper(t *testing.T) {
 	t.Parallel()
-	d := unguardedOn(t, server.Another(t, "--log-bin=bin", "--server-id=1"))
+	d := unguardedOn(t, mytest.Start(t, "--log-bin=bin", "--server-id=1"))
 	d.account("admin", "SELECT")
 	d.role("admins", "admin")
 	d.exec(`GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, ALTER, CREATE TEMPORARY TABLES, LOCK TABLES, EXECUTE,

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/scripttest"
 	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -68,7 +69,7 @@ func TestInstallOnAMigrationToolsConnection(t *testing.T) {
 
 func TestScriptSurvivesMigrationToolsAndLineEndings(t *testing.T) {
 	t.Parallel()
-	d := unguardedOn(t, server.Another(t))
+	d := unguardedOn(t, mytest.Start(t))
 	o := d.options("invoices", "id")
 	o.Writers, o.Columns, o.AllowInsert = []string{d.app + "@localhost"}, []string{"amount"}, true
 	for name, rewrite := range scripttest.Rewrites {

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/fence/conform"
 	"github.com/highwater/highwater/fence/internal/prunetest"
 	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 )
 
 func (d *database) probe() *mysql.Prober {
@@ -138,7 +139,7 @@ func (d *database) rewrite(procedure, from, to string) {
 
 // Each case replaces part of the guard with a plausible but wrong design.
 func TestConformanceFindsABrokenGuard(t *testing.T) {
-	server := server.Another(t)
+	server := mytest.Start(t)
 	d := guardedOn(t, server)
 	n := &numbers{470834948341760}
 	exec := func(sql string) func(*database) { return func(d *database) { d.exec(sql) } }

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/fence/fencemysql"
 	"github.com/highwater/highwater/fence/internal/prunetest"
 	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 )
 
 func (d *database) prunable() prunetest.Guard {
@@ -38,14 +39,14 @@ func (d *database) prunable() prunetest.Guard {
 
 func TestPruneKeepsRejectionsAndLiveLeases(t *testing.T) {
 	t.Parallel()
-	d := guardedOn(t, server.Another(t))
+	d := guardedOn(t, mytest.Start(t))
 	prunetest.Run(t, d.prunable())
 	d.wantLevel(fence.LevelEnforced)
 }
 
 func TestPruneOfSeveralDatabasesMustNameTheServer(t *testing.T) {
 	t.Parallel()
-	d := guardedOn(t, server.Another(t))
+	d := guardedOn(t, mytest.Start(t))
 	other := guardedOn(t, d.server)
 	f := prunetest.New(t, d.prunable())
 	f.Acquire("live")
@@ -61,7 +62,7 @@ func TestPruneOfSeveralDatabasesMustNameTheServer(t *testing.T) {
 
 func TestPruneWaitsForTransactionsAsLongAsItIsTold(t *testing.T) {
 	t.Parallel()
-	d := guardedOn(t, server.Another(t))
+	d := guardedOn(t, mytest.Start(t))
 	f := prunetest.New(t, d.prunable())
 	f.Finish("old")
 	f.Finish("newest")

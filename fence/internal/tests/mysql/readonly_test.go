@@ -10,13 +10,14 @@ import (
 	"github.com/highwater/highwater/fence/internal/prunetest"
 	"github.com/highwater/highwater/fence/internal/sealtest"
 	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // The server lets root write despite read_only, and a replica that has been written to stops replicating.
 func TestCommandsThatWriteRefuseAReadOnlyServer(t *testing.T) {
 	t.Parallel()
-	ctx, d := t.Context(), guardedOn(t, server.Another(t))
+	ctx, d := t.Context(), guardedOn(t, mytest.Start(t))
 	f := prunetest.New(t, d.prunable())
 	old := f.Finish("old")
 	f.Finish("newest")

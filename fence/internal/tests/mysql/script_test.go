@@ -9,13 +9,14 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // TestCommandsManageTheGuard runs highwater fence, the built program, against a server.
 func TestCommandsManageTheGuard(t *testing.T) {
 	t.Parallel()
-	server := server.Another(t)
+	server := mytest.Start(t)
 	socket := server.Socket(t)
 	bin := filepath.Dir(testbin.Current(t))
 	d := unguardedOn(t, server)

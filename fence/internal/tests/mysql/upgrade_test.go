@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/prunetest"
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
@@ -22,7 +23,7 @@ func TestUpgradeFromRelease(t *testing.T) {
 }
 
 func upgradeFrom(t *testing.T, commit, released string) {
-	d := unguardedOn(t, server.Another(t))
+	d := unguardedOn(t, mytest.Start(t))
 	target := d.target()
 	run := func(program string, args ...string) {
 		t.Helper()
