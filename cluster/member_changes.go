@@ -192,7 +192,8 @@ func checkUnique(j Joiner, members member.List) error {
 		switch {
 		case m.ID == j.ID && m.Instance != j.Instance:
 			return refuse("node "+j.ID+" is already a member with another data directory",
-				"run highwater node remove "+j.ID+" so that the new node can --join, or choose another --node-id")
+				"run highwater node remove "+j.ID+" so that the new node can --join, or choose another --node-id"+
+					member.WithoutQuorum)
 		case m.ID != j.ID && m.Instance == j.Instance:
 			return refuse(fmt.Sprintf("node %s has the same instance ID as %s", m.ID, j.ID),
 				"the new node runs on a copy: empty the data directory and start it with --join")

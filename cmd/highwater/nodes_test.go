@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -157,6 +158,18 @@ func TestRecoverCommandMakesAClusterOfTheSurvivor(t *testing.T) {
 		n.running[i].cmd.Process.Kill()
 		n.running[i].wait(t)
 	}
+	// Until the recovery, no member can be removed, and a node that has lost its disk must say so.
+	n.start(t, 0)
+	if err := os.RemoveAll(filepath.Join(n.dir, "n2")); err != nil {
+		t.Fatal(err)
+	}
+	n.start(t, 1)
+	const advice = "without a quorum, run highwater recover on a survivor first"
+	if code := n.running[1].wait(t); code != exitFailed || !strings.Contains(n.running[1].output.String(), advice) {
+		t.Errorf("n2 on an empty disk: exit code %d, want %d and the advice %q", code, exitFailed, advice)
+	}
+	n.kill(t, 0)
+
 	code, text := n.run(t, args...)
 	for _, want := range []string{"n1 as single-node cluster", "previously n1, n2, n3", held.Token.String(), "Leases ended: 1", "Do not recover another", "start them with --join"} {
 		if code != 0 || !strings.Contains(text, want) {

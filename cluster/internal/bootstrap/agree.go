@@ -250,11 +250,12 @@ func checkState(own member.Identity, r response) error {
 	return nil
 }
 
-const rejoinHint = "remove %s from the cluster if it is still listed there, then start it with --join"
+const rejoinHint = "remove %s from the cluster if it is still listed there, then start it with --join" +
+	member.WithoutQuorum
 
 func replacedDisk(own member.Identity, clusterID string) error {
 	err := fmt.Errorf("--initial-cluster: cluster %s knows %s with another data directory", clusterID, own.NodeID)
-	return hint.With(err, rejoinHint+"; without a quorum, run highwater recover on a survivor first", own.NodeID)
+	return hint.With(err, rejoinHint, own.NodeID)
 }
 
 func storedRefusal(own member.Identity, dir string) error {

@@ -86,7 +86,8 @@ func (s *Store) refuseLeftovers() error {
 		if exists(path) && (err != nil || len(entries) > 0) {
 			err := fmt.Errorf("--data-dir: %s exists, but the term, vote and identity in %s are missing",
 				path, filepath.Join(s.dir, stableFile))
-			return hint.With(err, "remove the node from the cluster, empty %s, then start it with --join", s.dir)
+			return hint.With(err,
+				"remove the node from the cluster, empty %s, then start it with --join"+member.WithoutQuorum, s.dir)
 		}
 	}
 	return nil

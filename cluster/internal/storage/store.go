@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/task"
 	"github.com/highwater/highwater/internal/durable"
 	"github.com/highwater/highwater/internal/hint"
@@ -168,7 +169,7 @@ func (s *Store) lost(path, what string) error {
 		name = "node " + s.record.Load().NodeID
 	}
 	return hint.With(&LostError{path + " " + what},
-		"remove %s from the cluster, empty %s, then start it with --join", name, s.dir)
+		"remove %s from the cluster, empty %s, then start it with --join"+member.WithoutQuorum, name, s.dir)
 }
 
 // unreadable classifies a read error. A system error may be temporary; anything else is corruption.
