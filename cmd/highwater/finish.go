@@ -145,13 +145,7 @@ func (p *recoveryPlan) carryOut(ctx context.Context, c *client.Client) error {
 		if s.Action != actionStart && s.Action != actionCreate {
 			continue
 		}
-		start := lease.StartRequest{Name: s.Name, Start: s.Start}
-		_, err := c.StartSequence(ctx, start)
-		if errors.Is(err, &lease.Error{Code: lease.CodeSequenceExists}) { // an earlier run has started it
-			if err = c.DeleteSequence(ctx, lease.DeleteSequenceRequest{Name: s.Name}); err == nil {
-				_, err = c.StartSequence(ctx, start)
-			}
-		}
+		_, err := c.StartSequence(ctx, lease.StartRequest{Name: s.Name, Start: s.Start})
 		if bad, ok := errors.AsType[*lease.Error](err); ok && bad.Code == lease.CodeBadRequest {
 			return lease.BadRequest("--sequence", "the start of %q %s", s.Name, bad.Detail)
 		} else if err != nil {

@@ -42,7 +42,7 @@ type sequencePlan struct {
 	Name   string         `json:"name"`
 	Action sequenceAction `json:"action"`
 	Last   lease.Token    `json:"last,omitzero"`  // as far as the cluster remembers
-	Start  lease.Token    `json:"start,omitzero"` // from --sequence
+	Start  lease.Token    `json:"start,omitzero"` // its next value
 }
 
 type sequenceAction string
@@ -79,32 +79,50 @@ func (f recoveryFacts) plan(given []startArg) (*recoveryPlan, error) {
 	for _, q := range f.sequences {
 		s := sequencePlan{Name: q.Name, Last: q.Last, Start: starts[q.Name]}
 		delete(starts, q.Name)
-		restarted := !p.RaisesFloor && !q.Frozen
+		kept := f.restarted(q) && !changesStart(q, s.Start)
 		switch {
 		case q.Start == "":
 			return nil, hint.With(fmt.Errorf("--endpoints: a node does not report how %q was started", q.Name),
 				"name only nodes of v0.6.0 or later, and run the command again")
 		case q.Start == lease.StartAutomatic:
 			s.Action = actionFollow
-		case restarted && (s.Start == 0 || q.Issued && s.Start == q.Last+1):
+		case kept && !p.RaisesFloor:
 			s.Action = actionKeep
+		case kept && q.Issued: // raising the floor freezes it again
+			s.Action, s.Start = actionStart, q.Last+1
 		case s.Start == 0:
 			s.Action, p.NeedStart = actionFreeze, append(p.NeedStart, q.Name)
 		case s.Start <= q.Last:
 			return nil, lease.BadRequest("--sequence", "the start of %q must be above %d, which may have been issued",
 				q.Name, q.Last)
 		default:
-			s.Action = actionStart
+			if s.Action = actionStart; !q.Issued {
+				p.CannotKnow = append(p.CannotKnow, fmt.Sprintf("Whether %d is below an earlier start of %s, "+
+					"which has issued no value. If so, the command fails after it has raised the floor.", s.Start, q.Name))
+			}
 		}
 		p.Sequences = append(p.Sequences, s)
 	}
 	for _, s := range given {
 		if starts[s.name] != 0 {
 			p.Sequences = append(p.Sequences, sequencePlan{Name: s.name, Action: actionCreate, Start: s.start})
+			p.CannotKnow = append(p.CannotKnow, fmt.Sprintf("Whether a deleted sequence named %s had reached %d. "+
+				"If so, the command fails after it has raised the floor.", s.name, s.start))
 		}
 	}
-	p.CannotKnow = f.unknowns(p.Floor)
+	p.CannotKnow = append(p.CannotKnow, f.unknowns(p.Floor)...)
 	return p, nil
+}
+
+// restarted reports whether q has been given a start since an earlier run, during the same pause.
+func (f recoveryFacts) restarted(q lease.Sequence) bool {
+	return f.Finished && q.Start == lease.StartExplicit && !q.Frozen
+}
+
+// changesStart reports whether start was given and may differ from the next value of q. The cluster does not report
+// that value until q has issued one.
+func changesStart(q lease.Sequence, start lease.Token) bool {
+	return start != 0 && !(q.Issued && start == q.Last+1)
 }
 
 // floor returns the floor that the cluster needs, and what decides it. Once a recovery is finished, the cluster's own
@@ -123,6 +141,10 @@ func (f recoveryFacts) floor(starts map[string]lease.Token) (floor lease.Token, 
 		atLeast(g.Mark+recoveryMargin, "the highest mark of %s plus %d", g.Target, recoveryMargin)
 	}
 	for _, q := range f.sequences {
+		// Only a frozen sequence takes a start, and only a higher floor freezes it again.
+		if f.restarted(q) && changesStart(q, starts[q.Name]) {
+			atLeast(f.LastToken+1, "the cluster's last token plus 1, so that %s can be restarted", q.Name)
+		}
 		if q.Start != lease.StartAutomatic {
 			continue
 		}

@@ -1,10 +1,16 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit/testbin"
@@ -70,10 +76,12 @@ func TestFinishRecoveryDoesOnlyWhatIsLeft(t *testing.T) {
 	n.must(t, exitLost, "restored", "renew", "a", "--token=1", at)
 	starts := []string{"--sequence=a=b=2000", "--sequence=new=5"}
 	finish(100500, false, []string{"forgotten"}, starts...)
-	finish(100500, false, []string{"forgotten"}, starts...)
+	finish(100500, false, []string{"forgotten"}, starts[0])
 	finish(100500, false, []string{"forgotten"})
-	finish(299999, true, []string{"forgotten", "new"}, "--sequence=orders=300000", "--sequence=a=b=2000")
-	finish(299999, false, []string{"forgotten"}, "--sequence=a=b=3000", "--sequence=new=5")
+	finish(100501, true, []string{"forgotten"}, starts...) // the next value of new is not reported
+	finish(100502, true, []string{"forgotten", "new"}, "--sequence=a=b=3000")
+	finish(299999, true, []string{"forgotten", "new"}, "--sequence=orders=300000") // a=b keeps its start
+	finish(299999, false, []string{"forgotten"}, "--sequence=new=5")
 
 	n.must(t, exitDone, "frozen: forgotten;", "status", at)
 	n.must(t, exitDone, `"frozen_sequences":["forgotten"]`, "status", "--json", at)
@@ -84,6 +92,59 @@ func TestFinishRecoveryDoesOnlyWhatIsLeft(t *testing.T) {
 	}
 	n.must(t, exitFailed, "frozen", "next", "forgotten", at)
 	n.must(t, exitDone, "300000\n", "acquire", "a", at)
+}
+
+func TestInterruptedChangeOfAStartLeavesTheSequenceFrozen(t *testing.T) {
+	t.Parallel()
+	n := newNodes(t)
+	at := n.startAlone(t, 0)
+	n.must(t, exitDone, "", "sequence", "start", "s", "1000", at)
+	n.must(t, exitDone, "1000", "next", "s", at)
+	n.kill(t, 0)
+	n.startAlone(t, 0, "--paused")
+	n.must(t, exitDone, "", "finish-recovery", "--yes", "--sequence=s=2000", at)
+
+	// The proxy interrupts the command just before it gives the new start.
+	ctx, interrupt := context.WithCancel(t.Context())
+	node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.http[0]})
+	var changed atomic.Bool
+	node.ModifyResponse = func(r *http.Response) error {
+		if r.Request.Method != http.MethodGet && r.StatusCode < 300 {
+			changed.Store(true)
+		}
+		return nil
+	}
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if changed.Load() {
+			interrupt()
+			panic(http.ErrAbortHandler)
+		}
+		node.ServeHTTP(w, r)
+	}))
+	defer proxy.Close()
+	args := []string{"finish-recovery", "--yes", "--sequence=s=3000", "--endpoints", proxy.URL}
+	if code := run(ctx, args, t.Output(), t.Output()); code == exitDone {
+		t.Fatalf("%q succeeded, want it interrupted", args)
+	}
+	n.must(t, exitDone, "frozen: s;", "resume", at)
+	n.must(t, exitFailed, "frozen", "next", "s", at)
+}
+
+func TestPlanSaysWhichStartsItCannotCheck(t *testing.T) {
+	t.Parallel()
+	n := newNodes(t)
+	at := n.startAlone(t, 0)
+	n.must(t, exitDone, "", "sequence", "start", "unused", "1000", at)
+	n.must(t, exitDone, "", "sequence", "start", "deleted", "1000", at)
+	n.must(t, exitDone, "", "sequence", "delete", "deleted", at)
+	n.kill(t, 0)
+	n.startAlone(t, 0, "--paused")
+	for name, doubt := range map[string]string{
+		"unused": "Whether 5 is below an earlier start of unused", "deleted": "a deleted sequence named deleted had reached 5",
+	} {
+		n.must(t, exitDone, doubt, "finish-recovery", "--dry-run", "--sequence", name+"=5", at)
+		n.must(t, exitUsage, "must be an integer from 1000", "finish-recovery", "--yes", "--sequence", name+"=5", at)
+	}
 }
 
 func TestFinishRecoveryNamesANodeThatIsTooOld(t *testing.T) {
