@@ -5,7 +5,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime/debug"
+	"slices"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 func TestPackagesCarryTheSameNumber(t *testing.T) {
@@ -15,6 +19,9 @@ func TestPackagesCarryTheSameNumber(t *testing.T) {
 		{"clients/python/pyproject.toml", `(?m)^version = "(.*)"`},
 		{"clients/typescript/package.json", `(?m)^  "version": "(.*)"`},
 		{"docs/develop/typescript-client.md", `highwater-(\d\S*)\.tgz`},
+		{"clients/typescript/README.md", `highwater-(\d\S*)\.tgz`},
+		{"docs/develop/java-client.md", `<version>(.*)</version>`},
+		{"clients/java/README.md", `<version>(.*)</version>`},
 	} {
 		text, err := os.ReadFile(filepath.Join("../..", p.file))
 		if err != nil {
@@ -46,5 +53,29 @@ func TestCommitComesFromGitOrTheModuleVersion(t *testing.T) {
 		if got := commitOf(&debug.BuildInfo{Main: debug.Module{Version: c.module}, Settings: c.settings}); got != c.want {
 			t.Errorf("module version %s: commit %q, want %q", c.module, got, c.want)
 		}
+	}
+}
+
+// A release cannot contain its own commit. So the commit after it adds that to testbin.Releases, and this test then
+// fails until the changelog names the commit and Number has been raised.
+func TestVersionIsUnreleasedAndHeadsTheChangelog(t *testing.T) {
+	sections := regexp.MustCompile(`(?m)^## (v\S+)\n\n(?:Released as commit ([0-9a-f]+))?`).
+		FindAllStringSubmatch(testkit.Read(t, "CHANGELOG.md"), -1)
+	if len(sections) == 0 || sections[0][1] != Number {
+		t.Errorf("CHANGELOG.md does not begin with a section for the current version, want the heading ## %s", Number)
+	}
+	var commits []string
+	for _, section := range slices.Backward(sections) {
+		name, commit := section[1], section[2]
+		if commit == "" {
+			continue
+		}
+		commits = append(commits, commit)
+		if name == Number {
+			t.Errorf("Number is %s, which was released as commit %s; want a new version", Number, commit)
+		}
+	}
+	if !slices.Equal(commits, testbin.Releases) {
+		t.Errorf("CHANGELOG.md names the released commits %q, want those of testbin.Releases, %q", commits, testbin.Releases)
 	}
 }
