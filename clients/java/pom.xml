@@ -97,6 +97,32 @@
         </plugin>
       </plugins>
     </pluginManagement>
+    <plugins>
+      <!-- Each jar has the README under a path of its own, so that jars can be merged without a conflict. -->
+      <plugin>
+        <artifactId>maven-resources-plugin</artifactId>
+        <executions>
+          <execution>
+            <id>readme</id>
+            <phase>prepare-package</phase>
+            <goals>
+              <goal>copy-resources</goal>
+            </goals>
+            <configuration>
+              <outputDirectory>${project.build.outputDirectory}/META-INF/${project.artifactId}</outputDirectory>
+              <resources>
+                <resource>
+                  <directory>${project.parent.basedir}</directory>
+                  <includes>
+                    <include>README.md</include>
+                  </includes>
+                </resource>
+              </resources>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
+    </plugins>
   </build>
 
   <profiles>

@@ -3,6 +3,7 @@
 import ast
 import graphlib
 import importlib.util
+import inspect
 import re
 import unittest
 from pathlib import Path
@@ -23,10 +24,34 @@ def imported_by(module):
                 yield next(name for name in names if name in MODULES)
 
 
+def public_names():
+    """Yield each public module, what it exports, and the methods and properties that its classes get from us."""
+    for suffix in "", ".dbapi", ".django", ".sqlalchemy", ".testing", ".testing.django":
+        module = importlib.import_module(f"highwater{suffix}")
+        yield module.__name__, module
+        for name in module.__all__:
+            value = getattr(module, name)
+            yield f"{module.__name__}.{name}", value
+            for base in getattr(value, "__mro__", ()):
+                for key, member in vars(base).items() if base.__module__.startswith("highwater") else ():
+                    is_public = not key.startswith("_") or key == "__init__" and name.endswith("Client")
+                    if is_public and (inspect.isfunction(member) or isinstance(member, property)):
+                        yield f"{name}.{key}", member
+
+
 class Package(unittest.TestCase):
     def test_there_is_no_import_cycle(self):
         graph = {module: set(imported_by(module)) for module in MODULES}
         self.assertEqual(set(graphlib.TopologicalSorter(graph).static_order()), set(MODULES))
+
+    def test_public_names_have_docstrings_that_name_each_parameter(self):
+        missing = []
+        for name, value in public_names():
+            text = value.__doc__ or ""
+            parameters = inspect.signature(value).parameters if "Args:" in text else ()
+            missing += [] if text else [name]
+            missing += [f"{name}({each})" for each in parameters if each != "self" and f"{each}:" not in text]
+        self.assertEqual(missing, [])
 
     def test_nothing_reads_the_call_stack_or_a_private_attribute_with_a_default(self):
         guesses = re.compile(r"""currentframe|_getframe|f_back|sys\.exception|[gh]\w+attr\([^,]+, "_(?!_|highwater)""")

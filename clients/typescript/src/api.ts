@@ -31,11 +31,15 @@ export interface Grant extends Terms {
 
 /** A lease as the cluster reported it. It may have ended since. */
 export interface LeaseInfo {
+  /** The name of the leased resource. */
   resource: string;
+  /** The name that the holder gave when it acquired the lease. */
   holder: string;
+  /** The lease's fencing token. */
   token: number;
-  /** How long it lasts without another renewal. */
+  /** How long the lease lasts without another renewal. */
   remainingMs: number;
+  /** The JSON object that the holder stored with the lease, if any. */
   metadata?: Record<string, unknown>;
 }
 

@@ -20,11 +20,13 @@ import { tlsFiles } from "./tls.js";
 import * as validate from "./validate.js";
 import type { Ticket } from "./waitroom.js";
 
+/** The options that every call of a {@link Client} takes. */
 export interface RequestOptions {
   /** Cancels the call, which then rejects with the signal's reason. */
   signal?: AbortSignal;
 }
 
+/** The options of {@link Client.withLease}. Durations are in milliseconds. */
 export interface LeaseOptions extends RequestOptions {
   /** How long the lease lasts without renewal: 1 s to 24 h. Default: 15,000. */
   ttlMs?: number;
@@ -71,7 +73,12 @@ export class Client {
   private readonly closing = new Cancellation();
   private calls = 0;
 
-  /** Takes options, or just the endpoints. */
+  /**
+   * Validates the settings without connecting. Create one client for the process, and share it.
+   *
+   * @param config - The options, or just the endpoints, as a list or separated by commas.
+   * @throws `BadRequest` if a setting is invalid.
+   */
   constructor(config: settings.ClientOptions | string | string[] = {}) {
     const options = typeof config === "string" || Array.isArray(config) ? { endpoints: config } : config;
     validate.options(options, [
@@ -91,6 +98,12 @@ export class Client {
    * Rejects with LeaseHeld if the resource is still taken after `waitMs`. If the lease is lost, `lease.signal` aborts,
    * and the call rejects with LeaseLost once `work` has finished. A lease that ends before `work` has started is
    * not reported: the call queues again for the time that is left.
+   *
+   * @param name - The resource, such as `invoices/B-1042`, or with `limit` the pool.
+   * @param options - The TTL, the wait and other options. Pass `{}` for the defaults.
+   * @param work - Runs once, under the lease. It must await everything that it starts, because the lease is released
+   * when it has finished.
+   * @throws `Unavailable` if no node served the request in time, or the seal ran out of time.
    */
   async withLease<T>(name: string, options: LeaseOptions, work: (lease: Lease) => T | Promise<T>): Promise<T> {
     const wanted = acquisition(name, options);
@@ -117,7 +130,10 @@ export class Client {
     }
   }
 
-  /** Returns the current lease on a resource, or undefined if nobody holds it. */
+  /**
+   * Returns the current lease on a resource, or undefined if nobody holds it. The lease can end at any moment, so never
+   * use the result to decide that a write is safe.
+   */
   async get(name: string, options: RequestOptions = {}): Promise<api.LeaseInfo | undefined> {
     validate.options(options, ["signal"]);
     const request = api.get(validate.name("resource", name));
@@ -129,15 +145,23 @@ export class Client {
     }
   }
 
-  /** Returns the next value of a sequence, creating it on first use. */
+  /**
+   * Returns the next value of a sequence, creating it on first use. Values are unique and increase, but can have gaps.
+   * They are below 10^15, so a number is exact.
+   */
   async next(sequence: string, options: RequestOptions = {}): Promise<number> {
     return (await this.nextRange(sequence, 1, options)).first;
   }
 
-  /** Returns 1 to 100,000 consecutive values of a sequence. `last` is included. */
+  /** Returns `count` consecutive values of a sequence, from 1 to 100,000. No other call gets any of them. */
   async nextRange(
     sequence: string, count: number, options: RequestOptions = {},
-  ): Promise<{ first: number; last: number }> {
+  ): Promise<{
+    /** The first value of the range. */
+    first: number;
+    /** The last value, which is part of the range. */
+    last: number;
+  }> {
     validate.options(options, ["signal"]);
     const request = api.allocate(validate.name("sequence", sequence), validate.count("count", count, 100_000));
     return this.send(request, options);

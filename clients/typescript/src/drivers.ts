@@ -4,7 +4,13 @@ import { sharedSet } from "./copies.js";
 
 /** One PostgreSQL connection of node-postgres, or an object that forwards to one. */
 export interface Queryable {
-  query(text: string, values?: unknown[]): Promise<{ command?: string; rows: unknown[] }>;
+  /** Runs one statement, with `values` as its parameters $1, $2 and so on. */
+  query(text: string, values?: unknown[]): Promise<{
+    /** The command that the server reports having run, such as COMMIT or ROLLBACK. */
+    command?: string;
+    /** The rows of the result. */
+    rows: unknown[];
+  }>;
 }
 
 /** A pool of node-postgres. */

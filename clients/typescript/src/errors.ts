@@ -1,15 +1,24 @@
 import { identify } from "./copies.js";
 
-/** An error response of the API. */
+/** An error response of the API, in the format of RFC 9457. The OpenAPI description lists its other fields. */
 export interface Problem {
+  /** `urn:highwater:problem:` followed by the error code. */
   type: string;
+  /** The HTTP status. */
   status?: number;
+  /** An explanation for people. Its wording can change. */
   detail?: string;
+  /** The parameter that was invalid. */
   field?: string;
+  /** Why the resource is unavailable, or how the lease ended. */
   reason?: string;
+  /** The holder of the resource's current lease. */
   holder?: string;
+  /** How long the lease or minimum hold that blocks the resource still lasts. */
   remaining_ms?: number;
+  /** The request's position in the queue, where 1 is the head. */
   queue_position?: number;
+  /** How long the node suggests waiting before a retry. */
   retry_after_ms?: number;
   [field: string]: unknown;
 }
@@ -67,7 +76,9 @@ export class LeaseLost extends HighwaterError {
 export class StaleToken extends LeaseLost {
   static { identify(this, "StaleToken"); }
   override readonly code = "stale-token";
+  /** The resource for which the guard rejected the token. */
   readonly resource?: string;
+  /** The token that was rejected. */
   readonly token?: number;
   /** The highest token that the guard has accepted for the resource. */
   readonly highWater?: number;
@@ -91,6 +102,7 @@ export class GuardBusy extends HighwaterError {
   static { identify(this, "GuardBusy"); }
   /** PostgreSQL's SQLSTATE, so that a retry loop written for the driver's error still works. */
   override readonly code = "55P03";
+  /** The resource whose token could not be presented. */
   readonly resource: string;
 
   constructor(message: string, options: { resource: string; cause?: unknown }) {
@@ -107,8 +119,9 @@ export class Evicted extends HighwaterError {
   static { identify(this, "Evicted"); }
   /** The code of the driver's error, such as 57P01, or "evicted" if it has none. */
   override readonly code: string;
-  /** With several leases, the first by name. */
+  /** The resource of the transaction's lease. With several leases, it is the first by name. */
   readonly resource: string;
+  /** That lease's token. */
   readonly token: number;
 
   constructor(message: string, options: { resource: string; token: number; cause?: unknown }) {

@@ -5,7 +5,7 @@ import { BadRequest, type HighwaterError } from "./errors.js";
 
 const MAX_QUEUED = 4096;
 
-/** A sign of trouble. Later versions may add kinds. */
+/** A sign of trouble, which the client passes to its `listener`. Later versions may add kinds. */
 export interface ClientEvent {
   /**
    * - retry: another attempt starts, because one has failed or is slow.
@@ -14,14 +14,15 @@ export interface ClientEvent {
    * - loss: a lease has expired, or was revoked or fenced, while its callback ran.
    */
   kind: "retry" | "failover" | "late-renewal" | "loss";
-  /** For retry and failover. */
+  /** For retry and failover: the URL of the endpoint. */
   endpoint?: string;
-  /** For late-renewal and loss. */
+  /** For late-renewal and loss: the lease's resource. */
   resource?: string;
+  /** For late-renewal and loss: the lease's fencing token. */
   token?: number;
   /** For late-renewal: the time until the lease expires. */
   remainingMs?: number;
-  /** For loss, and for a retry after a failure. */
+  /** For loss, and for a retry after a failure: the error that caused it. */
   cause?: HighwaterError;
   /** How many events were discarded before this one, because the listener was too slow. */
   dropped: number;

@@ -18,6 +18,11 @@ const inUse = (): WeakSet<object> => sharedSet("inUse");
  *
  * The connection is one of node-postgres or mysql2/promise, and must not be in a transaction already. The guard's
  * errors are those of `present`. If the database ends the session, as it does for a newer token, the error is Evicted.
+ *
+ * @param connection - One connection that no other task is using. A pool is refused.
+ * @param leases - The lease of each resource that `work` writes to.
+ * @param work - Receives the connection, and never runs twice. It must not commit or roll back.
+ * @returns The result of `work`.
  */
 export async function fenced<C extends Queryable | MysqlConnection, T>(
   connection: C, leases: Lease | readonly Lease[], work: (connection: C) => T | Promise<T>,

@@ -1,3 +1,10 @@
+/**
+ * Leases, fencing tokens and sequences from a Highwater cluster. Hold a lease with {@link Client.withLease}, and present
+ * its token to a guarded database with {@link fenced} or {@link present}.
+ *
+ * @module highwater
+ */
+
 // index.mts lists the same names.
 export type { LeaseInfo } from "./api.js";
 export { Client, type LeaseOptions, type RequestOptions } from "./client.js";

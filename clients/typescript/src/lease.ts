@@ -10,10 +10,11 @@ export const MARGIN = 1 / 8; // of the TTL; covers clock drift and the time to s
 export class Lease {
   // The helpers of other copies, of any version, use `transactions`, `checkHeld` and `end`. Keep those compatible.
   static { identify(this, "Lease"); }
-  /** For a lease from a pool, the slot's name: POOL/N. */
+  /** The name of the leased resource. For a lease from a pool, that is the slot's name, such as `ledger/0`. */
   readonly resource: string;
   /** The slot's number if the lease was acquired with `limit`, and otherwise undefined. */
   readonly slot?: number;
+  /** The holder name under which the lease was granted. */
   readonly holder: string;
   /** The fencing token to send with every write. Tokens are below 10^15, so a number is exact. */
   readonly token: number;

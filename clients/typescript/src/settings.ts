@@ -2,10 +2,11 @@ import { env } from "node:process";
 import { BadRequest } from "./errors.js";
 import type { ClientEvent } from "./events.js";
 
+/** The settings of a client. Most of them default to the environment variables of the command line. */
 export interface ClientOptions {
   /** Base URLs, as a list or separated by commas. Default: HIGHWATER_ENDPOINTS, or http://127.0.0.1:8400. */
   endpoints?: string | readonly string[];
-  /** Default: HIGHWATER_API_KEY. */
+  /** The API key that authenticates each request. Default: HIGHWATER_API_KEY. */
   apiKey?: string;
   /** Path of a file with an API key or a token, read again when it changes. Default: HIGHWATER_API_KEY_FILE. */
   apiKeyFile?: string;

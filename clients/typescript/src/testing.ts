@@ -1,3 +1,9 @@
+/**
+ * A client for tests, which needs no cluster.
+ *
+ * @module highwater/testing
+ */
+
 import { Client } from "./client.js";
 import { fromProblem, type HighwaterError } from "./errors.js";
 import type { Sender } from "./failover.js";

@@ -1,11 +1,11 @@
 """Leases, fencing tokens and sequences from a Highwater cluster.
 
-    with highwater.Client(endpoints).hold("invoices/B-1042", ttl=5, wait=60) as lease:
+    with highwater.Client().hold("invoices/B-1042", ttl=5, wait=60) as lease:
         with highwater.django.fenced(lease):
             ...
 
-The modules dbapi, django and sqlalchemy present a lease's token to a guarded database. The module testing has
-clients that need no server.
+The modules `highwater.dbapi`, `highwater.django` and `highwater.sqlalchemy` present a lease's token to a guarded
+database. The module `highwater.testing` has clients that need no server.
 """
 
 import importlib

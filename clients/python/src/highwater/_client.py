@@ -40,12 +40,24 @@ class _BaseClient:
         tls_ca: File | None = None, tls_cert: File | None = None, tls_key: File | None = None, timeout: Duration = 10,
         api_key_file: File | None = None, listener: Listener | None = None,
     ) -> None:
-        """Validate the settings without connecting, or raise BadRequest.
+        """Validate the settings without connecting.
 
-        `endpoints` are base URLs, as a list or separated by commas. `api_key_file` holds an API key or a token, and is
-        read again when it changes. `tls_ca`, `tls_cert` and `tls_key` name PEM files. These arguments default to
-        HIGHWATER_ENDPOINTS, HIGHWATER_API_KEY and so on. `timeout` limits each request with its retries, not counting
-        a wait. `listener` is called with each ClientEvent, in order, on a separate thread.
+        Args:
+            endpoints: The base URLs of the nodes or of a load balancer, as a list or separated by commas. The default
+                is `HIGHWATER_ENDPOINTS`, or else `http://127.0.0.1:8400`.
+            api_key: The API key that authenticates each request. The default is `HIGHWATER_API_KEY`.
+            tls_ca: The PEM file of the CAs that verify the nodes. The default is `HIGHWATER_TLS_CA`, or else the
+                system's CAs.
+            tls_cert: The PEM file of a client certificate. The default is `HIGHWATER_TLS_CERT`.
+            tls_key: The PEM file of that certificate's key. The default is `HIGHWATER_TLS_KEY`.
+            timeout: The limit for each request with its retries, in seconds or as a timedelta. Time in a resource's
+                queue does not count.
+            api_key_file: A file that holds an API key or a workload's token, and is read again when it changes. The
+                default is `HIGHWATER_API_KEY_FILE`.
+            listener: A function that is called with each `ClientEvent`, in order, on a separate thread.
+
+        Raises:
+            BadRequest: A setting is invalid.
         """
         self._endpoints = settings.endpoints(endpoints)
         self._key = Key(api_key, api_key_file)
@@ -134,22 +146,30 @@ class Client(_BaseClient):
     ) -> Iterator[Lease]:
         """Acquire a lease, renew it during the block, and release it afterwards. It also works as a decorator.
 
-        Durations are seconds or timedeltas. The lease expires `ttl` after its last renewal. Raises LeaseHeld if the
-        resource is still taken after `wait`; math.inf waits without a limit. `holder` and the JSON object `metadata`
-        are shown to whoever calls get. A loss does not interrupt the block: call lease.check() between steps. A block
-        that finishes after a loss raises LeaseLost.
+        Durations are seconds or timedeltas. Losing the lease does not interrupt the block, so call `lease.check()`
+        between steps. If a transaction that presented the lease is still open after the block, the release waits for
+        it in the background, for up to 60 s.
 
-        With `limit`, `resource` names a pool of that many slots, and the lease is on the lowest free one: see
-        lease.resource and lease.slot. `min_hold` keeps the resource unavailable until that long after the grant, even
-        if the block ends sooner.
+        Args:
+            resource: The name to lease, such as `invoices/B-1042`.
+            ttl: How long the lease lasts after its last renewal, from 1 s to 24 h.
+            wait: How long to queue if the resource is taken, up to 24 h. `math.inf` waits without a limit.
+            holder: A label that `get` shows to others. The default is `HIGHWATER_HOLDER`, or else the host name and
+                the process ID.
+            metadata: A JSON object of up to 4 KiB, which `get` also shows.
+            limit: Makes `resource` a pool of that many slots, from 1 to 1,024. The lease is on the lowest free slot,
+                which `lease.resource` and `lease.slot` name.
+            min_hold: Keeps the resource unavailable until this long after the grant, even if the block ends sooner.
+            seal: The guards that must have accepted the token before the block starts, so that no earlier holder can
+                write after the block has read. It takes a driver's connection or pool, a SQLAlchemy engine, session
+                or connection, a Django database alias, the URL of an HTTP guard, a function of the lease, or a list
+                of those. A seal that fails or runs out of time releases the lease.
 
-        `seal` names guards that must have accepted the token before the block starts, so that no earlier holder can
-        write after the block has read. It takes a driver's connection or pool, a SQLAlchemy engine, session or
-        connection, a Django database alias, the URL of an HTTP guard, a function of the lease, or a list of those.
-        A seal that fails or runs out of time releases the lease.
-
-        If a transaction that presented the lease is still open after the block, the release waits for it in the
-        background, for up to 60 s. Raises BadRequest if such a transaction was closed without a commit.
+        Raises:
+            LeaseHeld: The resource was still taken after `wait`.
+            LeaseLost: The lease was lost before the block finished.
+            Unavailable: No node served the request in time, or a seal ran out of time.
+            BadRequest: An argument is invalid, or a transaction that presented the lease was closed without a commit.
         """
         hold = self._hold(resource, wait, _arguments.acquire_body(ttl, holder, metadata, limit, min_hold), Lease)
         try:
@@ -187,7 +207,10 @@ class AsyncClient(_BaseClient):
         await self.close()
 
     async def close(self) -> None:
-        """Like Client.close. A loss cancels the blocks that still hold a lease."""
+        """End this process's waits, renewals and connections. Calls in progress and later ones raise ClientClosed.
+
+        Held leases are reported lost, which cancels their blocks. Each lease is released when its block has ended.
+        """
         await Job(self._runtime().close()).complete()
 
     @async_scope
@@ -196,7 +219,11 @@ class AsyncClient(_BaseClient):
         metadata: Mapping[str, Any] | None = None, limit: int | None = None, min_hold: Duration = 0,
         seal: object = None,
     ) -> AsyncIterator[AsyncLease]:
-        """Like Client.hold, but a loss cancels the block, and the `async with` then raises LeaseLost."""
+        """Acquire a lease, renew it during the `async with` block, and release it afterwards.
+
+        The arguments and errors are those of `Client.hold`, and `seal` also takes asynchronous connections, pools and
+        functions. Losing the lease cancels the block, and the `async with` statement then raises `LeaseLost`.
+        """
         loop, block, inside = asyncio.get_running_loop(), asyncio.timeout(None), False
 
         def cancel_block() -> None:

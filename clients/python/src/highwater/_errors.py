@@ -4,13 +4,16 @@ from typing import Any
 
 
 class HighwaterError(Exception):
-    """Base class. `code` is the API's error code, and `problem` holds the fields of its response, if any."""
+    """The base class of this package's errors."""
 
     code = "internal"
+    """The API's error code, such as `lease-held`, or the client's own for an error that no node sends."""
 
     def __init__(self, message: str, /, **problem: Any) -> None:
+        """Create an error with a message. The keyword arguments become `problem`."""
         super().__init__(message)
         self.problem = problem
+        """The fields of the node's response, if there was one."""
 
 
 class BadRequest(HighwaterError, ValueError):
@@ -50,10 +53,12 @@ class LeaseLost(HighwaterError):
 class _GuardError(HighwaterError):
     @property
     def resource(self) -> str:
+        """The resource whose token the transaction presented."""
         return str(self.problem.get("resource", ""))
 
     @property
     def token(self) -> int:
+        """The token that the transaction presented."""
         return int(self.problem.get("token", 0))
 
 

@@ -18,17 +18,18 @@ MARGIN = 1 / 8  # of the TTL; covers clock drift and the time to stop
 
 
 class BaseLease(ABC):
-    """What Lease and AsyncLease share.
-
-    `token` is the fencing token to send with every write, and `holder` is the name under which the lease was granted.
-    For a lease from a pool, `resource` is POOL/N and `slot` is N. Otherwise `slot` is None.
-    """
+    """What `Lease` and `AsyncLease` share. Use it to annotate a function that accepts either."""
 
     def __init__(self, grant: Grant) -> None:
-        self.resource = grant.resource
-        self.slot = grant.slot
-        self.holder = grant.holder
-        self.token = grant.token
+        """Only the client creates leases."""
+        self.resource: str = grant.resource
+        """The name of the leased resource. For a lease from a pool, that is the slot's name, such as `ledger/0`."""
+        self.slot: int | None = grant.slot
+        """The slot's number if the lease was acquired with `limit`, and otherwise None."""
+        self.holder: str = grant.holder
+        """The holder name under which the lease was granted."""
+        self.token: int = grant.token
+        """The fencing token to present with every write."""
         self._grant = grant
         self._pid = os.getpid()
         self._received = False  # whether its block has started
@@ -90,16 +91,15 @@ class BaseLease(ABC):
 
 
 class Lease(BaseLease):
-    """A lease from Client.hold.
-
-    The event `lost` is set if it is lost before the block ends. The event `ended` is set then too, and when the block
-    ends: work that can outlive the block should watch it.
-    """
+    """A lease that is held for the duration of a `Client.hold` block. It has the events `lost` and `ended`."""
 
     def __init__(self, grant: Grant) -> None:
+        """Only the client creates leases."""
         super().__init__(grant)
         self.lost: threading.Event = _Event(self._is_lost)
+        """Is set if the lease is lost before the block ends. Sleep with `lease.lost.wait(seconds)` to wake up then."""
         self.ended: threading.Event = _Event(self._has_ended)
+        """Is set when the lease is lost or the block ends. Work that can outlive the block should watch it."""
 
     def _notify(self) -> None:
         if self._cause:
@@ -111,9 +111,12 @@ class AsyncLease(BaseLease):
     """A lease from AsyncClient.hold. It has the same events as a Lease, and a loss also cancels the block."""
 
     def __init__(self, grant: Grant, loop: asyncio.AbstractEventLoop, on_loss: Callable[[], None]) -> None:
+        """Only the client creates leases."""
         super().__init__(grant)
         self.lost: asyncio.Event = _AsyncEvent(self._is_lost)
+        """Is set if the lease is lost before the block ends."""
         self.ended: asyncio.Event = _AsyncEvent(self._has_ended)
+        """Is set when the lease is lost or the block ends. A task that can outlive the block should watch it."""
         self._loop = loop
         self._on_loss = weakref.ref(on_loss)  # it must not keep an abandoned block from the garbage collector
 

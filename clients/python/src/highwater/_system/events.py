@@ -19,7 +19,7 @@ log = logging.getLogger("highwater")
 
 @dataclass(frozen=True)
 class ClientEvent:
-    """A sign of trouble. Later versions may add kinds.
+    """A sign of trouble, which the client passes to its `listener`. Later versions may add kinds.
 
     - retry: another attempt starts, because one has failed or is slow.
     - failover: a call was settled by another endpoint than its first.
@@ -28,12 +28,19 @@ class ClientEvent:
     """
 
     kind: Literal["retry", "failover", "late-renewal", "loss"]
-    endpoint: str | None = None  # for retry and failover
-    resource: str | None = None  # for late-renewal and loss
-    token: int | None = None  # likewise
-    remaining: float | None = None  # for late-renewal: seconds until the lease expires
-    cause: HighwaterError | None = None  # for loss, and for a retry after a failure
-    dropped: int = 0  # how many events were discarded before this one, because the listener was too slow
+    """Which of the events above this is."""
+    endpoint: str | None = None
+    """For retry and failover: the URL of the endpoint."""
+    resource: str | None = None
+    """For late-renewal and loss: the lease's resource."""
+    token: int | None = None
+    """For late-renewal and loss: the lease's fencing token."""
+    remaining: float | None = None
+    """For late-renewal: the seconds until the lease expires."""
+    cause: HighwaterError | None = None
+    """For loss, and for a retry after a failure: the error that caused it."""
+    dropped: int = 0
+    """How many events were discarded before this one, because the listener was too slow."""
 
 
 Listener = Callable[[ClientEvent], object]

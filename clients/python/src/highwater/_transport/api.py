@@ -36,10 +36,15 @@ class LeaseInfo:
     """A lease as the cluster reported it. It may have ended since, so it gives no permission to write."""
 
     resource: str
+    """The name of the leased resource."""
     holder: str
+    """The name that the holder gave when it acquired the lease."""
     token: int
-    remaining: float  # seconds until it expires, unless it is renewed
+    """The lease's fencing token."""
+    remaining: float
+    """The seconds until the lease expires, unless it is renewed."""
     metadata: dict[str, Any] | None
+    """The JSON object that the holder stored with the lease, if any."""
 
 
 def candidates(name: str, body: dict[str, Any]) -> list[str]:

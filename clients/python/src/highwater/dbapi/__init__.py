@@ -21,8 +21,17 @@ def fenced(connection: Any, *leases: BaseLease) -> Iterator[Any]:
     Commits at the end or rolls back on an exception, including any work pending in the driver's implicit transaction.
     In a transaction that the application began explicitly, the block is a savepoint, and the application commits.
 
-    Raises StaleToken if the guard rejects a token, LeaseLost if a lease has ended, GuardBusy or Evicted if another
-    transaction is in the way, and BadRequest if the block cannot run safely. After OutcomeUnknown it may be committed.
+    Args:
+        connection: A connection of psycopg 2 or 3, PyMySQL, mysqlclient or sqlite3.
+        *leases: The lease of each resource that the block writes to.
+
+    Raises:
+        StaleToken: The guard has accepted a newer token. Stop working on the resource.
+        LeaseLost: A lease has ended.
+        GuardBusy: Another transaction blocks the guard. Retry with the same lease.
+        Evicted: The database ended the session, and rolled the transaction back.
+        OutcomeUnknown: The transaction may have committed. Read the data before you retry.
+        BadRequest: The block cannot run safely, for example in a read-only transaction.
     """
     adapter = Connection(connection, database_of(connection), Block(leases))
     with _fenced(adapter), closing(connection.cursor()) as cursor:
@@ -31,7 +40,11 @@ def fenced(connection: Any, *leases: BaseLease) -> Iterator[Any]:
 
 @async_scope
 async def fenced_async(connection: Any, *leases: BaseLease) -> AsyncIterator[Any]:
-    """Like fenced, for asyncpg and psycopg's AsyncConnection. With asyncpg it yields the connection."""
+    """Run the `async with` block in a transaction that presents the leases' tokens.
+
+    `connection` is psycopg's `AsyncConnection`, for which this yields a cursor, or a connection of asyncpg, for which
+    it yields that connection. Transactions and errors are as for `fenced`.
+    """
     adapter = asynchronous(connection)(connection, "postgresql", Block(leases))
     with adapter.explained():
         async with adapter, AsyncExitStack() as stack:

@@ -31,8 +31,17 @@ def fenced(*leases: BaseLease, using: str = "default") -> Iterator[None]:
     Inside another atomic block, as under ATOMIC_REQUESTS, it is a savepoint, and the leases are kept until that block
     ends. Models that the routers write to this database are also read from it during the block.
 
-    Raises StaleToken if the guard rejects a token, LeaseLost if a lease has ended, GuardBusy or Evicted if another
-    transaction is in the way, and BadRequest if the block cannot run safely. After OutcomeUnknown it may be committed.
+    Args:
+        *leases: The lease of each resource that the block writes to.
+        using: The alias of the guarded database.
+
+    Raises:
+        StaleToken: The guard has accepted a newer token. Stop working on the resource.
+        LeaseLost: A lease has ended.
+        GuardBusy: Another transaction blocks the guard. Retry with the same lease.
+        Evicted: The database ended the session, and rolled the transaction back.
+        OutcomeUnknown: The transaction may have committed. Read the data before you retry.
+        BadRequest: The block cannot run safely, for example in a read-only transaction.
     """
     with _block(Block(leases), leases, using):
         yield

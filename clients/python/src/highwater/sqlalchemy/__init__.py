@@ -33,9 +33,17 @@ def fenced(target: Any, *leases: BaseLease) -> Iterator[None]:
     In a transaction that the application began explicitly, the block is a savepoint, and the application commits.
     A Session's outdated objects are reloaded before the block uses them.
 
-    Raises StaleToken if the guard rejects a token, LeaseLost if a lease has ended, GuardBusy or Evicted if another
-    transaction is in the way, and BadRequest if a write could undo another holder's, or the block cannot run safely.
-    After OutcomeUnknown it may be committed.
+    Args:
+        target: The `Session` or `Connection` that the block writes through.
+        *leases: The lease of each resource that the block writes to.
+
+    Raises:
+        StaleToken: The guard has accepted a newer token. Stop working on the resource.
+        LeaseLost: A lease has ended.
+        GuardBusy: Another transaction blocks the guard. Retry with the same lease.
+        Evicted: The database ended the session, and rolled the transaction back.
+        OutcomeUnknown: The transaction may have committed. Read the data before you retry.
+        BadRequest: A write could undo another holder's, or the block cannot run safely.
     """
     with _fenced(target, leases):
         yield
@@ -43,7 +51,10 @@ def fenced(target: Any, *leases: BaseLease) -> Iterator[None]:
 
 @async_scope
 async def fenced_async(target: Any, *leases: BaseLease) -> AsyncIterator[None]:
-    """Like fenced, for an AsyncSession or AsyncConnection."""
+    """Run the `async with` block in a transaction that presents the leases' tokens.
+
+    `target` is an `AsyncSession` or an `AsyncConnection`. Transactions and errors are as for `fenced`.
+    """
     if _is_async(target) and hasattr(target, "registry"):  # async_scoped_session
         target = target()
     if not hasattr(target, "run_sync"):

@@ -92,7 +92,19 @@ class ManualTest {
         source.append(isClass ? code : STATEMENTS.formatted(source.length(), code));
       }
     }
-    Path file = Files.writeString(classes.resolve("Examples.java"), source);
+    compile("Examples.java", source);
+  }
+
+  @Test
+  void readmeExampleCompiles() throws IOException {
+    String readme = Files.readString(Path.of("../README.md"));
+    var block = Pattern.compile("(?s)```java\\R(.*?)```").matcher(readme);
+    assertThat(block.find()).as("the README has a Java example").isTrue();
+    compile("Example.java", block.group(1));
+  }
+
+  private static void compile(String name, CharSequence source) throws IOException {
+    Path file = Files.writeString(classes.resolve(name), source);
     var errors = new ByteArrayOutputStream();
     int status =
         ToolProvider.getSystemJavaCompiler().run(null, null, errors, "-proc:none", file.toString());
