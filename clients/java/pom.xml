@@ -112,7 +112,7 @@
               <outputDirectory>${project.build.outputDirectory}/META-INF/${project.artifactId}</outputDirectory>
               <resources>
                 <resource>
-                  <directory>${project.parent.basedir}</directory>
+                  <directory>${project.basedir}/..</directory>
                   <includes>
                     <include>README.md</include>
                   </includes>
