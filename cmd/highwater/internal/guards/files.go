@@ -18,46 +18,12 @@ import (
 )
 
 var filesKind = kind{
-	name: "a directory",
-	install: func(ctx context.Context, target string, _ InstallOptions) (Report, error) {
+	name: "a directory", zero: filesGuard{},
+	open: func(_ context.Context, target string) (guard, error) {
 		dir, err := filesDir(target)
-		if err == nil {
-			err = files.Install(dir)
-		}
-		if err != nil {
-			return Report{}, err
-		}
-		return filesReport(ctx, target)
+		return filesGuard{dir: dir}, err
 	},
-	status: filesReport,
-	verify: filesReport,
-	floor: func(_ context.Context, target string) (lease.Token, error) {
-		return onFiles(target, (*files.Dir).Floor)
-	},
-	raise: func(ctx context.Context, target, resource string, to lease.Token) (int64, error) {
-		dir, err := filesDir(target)
-		if err != nil {
-			return 0, err
-		}
-		d, err := files.Open(dir)
-		if lost := err != files.ErrNotInstalled && errors.Is(err, files.ErrNotInstalled); err != nil && !lost {
-			return 0, err
-		}
-		return d.Raise(ctx, resource, to)
-	},
-	above: func(_ context.Context, target string, limit lease.Token) ([]fence.NamedMark, error) {
-		return onFiles(target, func(d *files.Dir) ([]fence.NamedMark, error) { return d.Above(limit) })
-	},
-	reset: func(ctx context.Context, target string, r fence.Reset) ([]fence.NamedMark, error) {
-		return onFiles(target, func(d *files.Dir) ([]fence.NamedMark, error) { return d.Reset(ctx, r) })
-	},
-	mark: func(_ context.Context, target, resource string) (mark fence.Mark, where string, err error) {
-		mark, err = onFiles(target, func(d *files.Dir) (fence.Mark, error) {
-			where = "file " + d.MarkFile(resource)
-			return d.Mark(resource)
-		})
-		return mark, where, err
-	},
+	check: func(_ context.Context, target string) error { return errorOf(filesDir(target)) },
 	probe: func(_ context.Context, target string) (conform.Target, error) {
 		dir, err := filesDir(target)
 		if err != nil {
@@ -67,18 +33,63 @@ var filesKind = kind{
 	},
 }
 
-func filesSealer(target string) (fence.SealFunc, error) {
-	_, err := filesDir(target)
-	return sealWith(target, onFiles, func(ctx context.Context, d *files.Dir) error { return d.Seal(ctx) }), err
+// filesGuard holds only the path, because some commands work on a directory that files.Open refuses.
+type filesGuard struct {
+	connectionless
+	dir string
 }
 
-// onFiles calls do with a target's directory.
-func onFiles[T any](target string, do func(*files.Dir) (T, error)) (none T, err error) {
-	dir, err := filesDir(target)
-	if err != nil {
-		return none, err
+func (g filesGuard) install(ctx context.Context, _ InstallOptions) (Report, error) {
+	if err := files.Install(g.dir); err != nil {
+		return Report{}, err
 	}
-	d, err := files.Open(dir)
+	return g.status(ctx)
+}
+
+func (g filesGuard) status(context.Context) (Report, error) {
+	got, err := files.Status(g.dir)
+	return Report{got.Level, got.Findings, got, func(w io.Writer) {
+		fmt.Fprintf(w, "%s is guarded\n", printable.Line(got.Directory))
+		printMarks(w, got.Marks, got.Highest, got.Least)
+		printResets(w, got.Resets)
+	}}, err
+}
+
+func (g filesGuard) verify(ctx context.Context) (Report, error) { return g.status(ctx) }
+
+func (g filesGuard) floor(context.Context) (lease.Token, error) { return inDir(g, (*files.Dir).Floor) }
+
+func (g filesGuard) raise(ctx context.Context, resource string, to lease.Token) (int64, error) {
+	d, err := files.Open(g.dir)
+	if lost := err != files.ErrNotInstalled && errors.Is(err, files.ErrNotInstalled); err != nil && !lost {
+		return 0, err
+	}
+	return d.Raise(ctx, resource, to)
+}
+
+func (g filesGuard) above(_ context.Context, limit lease.Token) ([]fence.NamedMark, error) {
+	return inDir(g, func(d *files.Dir) ([]fence.NamedMark, error) { return d.Above(limit) })
+}
+
+func (g filesGuard) reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
+	return inDir(g, func(d *files.Dir) ([]fence.NamedMark, error) { return d.Reset(ctx, r) })
+}
+
+func (g filesGuard) mark(_ context.Context, resource string) (mark fence.Mark, where string, err error) {
+	mark, err = inDir(g, func(d *files.Dir) (fence.Mark, error) {
+		where = "file " + d.MarkFile(resource)
+		return d.Mark(resource)
+	})
+	return mark, where, err
+}
+
+func (g filesGuard) seal(ctx context.Context) error {
+	return errorOf(inDir(g, func(d *files.Dir) (any, error) { return nil, d.Seal(ctx) }))
+}
+
+// inDir calls do if the directory has an intact guard.
+func inDir[T any](g filesGuard, do func(*files.Dir) (T, error)) (none T, err error) {
+	d, err := files.Open(g.dir)
 	if err != nil {
 		return none, err
 	}
@@ -95,17 +106,4 @@ func filesDir(target string) (string, error) {
 		return "", lease.BadRequest("TARGET", "must be file:DIR, with the path of a directory")
 	}
 	return dir, nil
-}
-
-func filesReport(_ context.Context, target string) (Report, error) {
-	dir, err := filesDir(target)
-	if err != nil {
-		return Report{}, err
-	}
-	got, err := files.Status(dir)
-	return Report{got.Level, got.Findings, got, func(w io.Writer) {
-		fmt.Fprintf(w, "%s is guarded\n", printable.Line(got.Directory))
-		printMarks(w, got.Marks, got.Highest, got.Least)
-		printResets(w, got.Resets)
-	}}, err
 }

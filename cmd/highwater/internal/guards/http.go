@@ -1,12 +1,14 @@
 package guards
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -22,31 +24,53 @@ import (
 
 // httpKind is a running highwater fence proxy.
 var httpKind = kind{
-	name:   "an HTTP service",
-	status: httpReport,
-	verify: httpReport,
-	floor:  func(ctx context.Context, target string) (lease.Token, error) { return httpRemote(target).Floor(ctx) },
-	raise: func(ctx context.Context, target, resource string, to lease.Token) (int64, error) {
-		return asAdmin(target, func(remote fencehttp.Remote) (int64, error) { return remote.Raise(ctx, resource, to) })
-	},
-	above: func(ctx context.Context, target string, limit lease.Token) ([]fence.NamedMark, error) {
-		marks, err := asAdmin(target, func(remote fencehttp.Remote) ([]fence.NamedMark, error) {
-			return remote.Above(ctx, limit)
-		})
-		if errors.Is(err, &lease.Error{Code: lease.CodeNotFound}) {
-			err = hint.With(errors.New("the proxy is too old"), "restart it with this version of highwater")
+	name: "an HTTP service", zero: httpGuard{},
+	open: func(_ context.Context, target string) (guard, error) { return httpGuard{target: target}, nil },
+	check: func(_ context.Context, target string) (invalid error) {
+		if u, err := url.Parse(target); err != nil || u.Host == "" || strings.Trim(u.Path, "/") != "" {
+			invalid = lease.BadRequest("TARGET", "must be http://HOST:PORT or https://HOST:PORT, without a path")
 		}
-		if err != nil {
-			err = fmt.Errorf("%w: %w", errUnlisted, err)
-		}
-		return marks, err
-	},
-	reset: func(ctx context.Context, target string, r fence.Reset) ([]fence.NamedMark, error) {
-		return asAdmin(target, func(remote fencehttp.Remote) ([]fence.NamedMark, error) { return remote.Reset(ctx, r) })
+		return cmp.Or(checkPassword(target), invalid)
 	},
 	probe: func(_ context.Context, target string) (conform.Target, error) {
-		return httpGuard{httpRemote(target)}, nil
+		return httpProbe{httpRemote(target)}, nil
 	},
+}
+
+type httpGuard struct {
+	connectionless
+	target string
+}
+
+func (g httpGuard) verify(ctx context.Context) (Report, error) { return g.status(ctx) }
+
+func (g httpGuard) floor(ctx context.Context) (lease.Token, error) {
+	return httpRemote(g.target).Floor(ctx)
+}
+
+func (g httpGuard) raise(ctx context.Context, resource string, to lease.Token) (int64, error) {
+	return asAdmin(g.target, func(remote fencehttp.Remote) (int64, error) { return remote.Raise(ctx, resource, to) })
+}
+
+func (g httpGuard) above(ctx context.Context, limit lease.Token) ([]fence.NamedMark, error) {
+	marks, err := asAdmin(g.target, func(remote fencehttp.Remote) ([]fence.NamedMark, error) {
+		return remote.Above(ctx, limit)
+	})
+	if errors.Is(err, &lease.Error{Code: lease.CodeNotFound}) {
+		err = hint.With(errors.New("the proxy is too old"), "restart it with this version of highwater")
+	}
+	if err != nil {
+		err = fmt.Errorf("%w: %w", errUnlisted, err)
+	}
+	return marks, err
+}
+
+func (g httpGuard) reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
+	return asAdmin(g.target, func(remote fencehttp.Remote) ([]fence.NamedMark, error) { return remote.Reset(ctx, r) })
+}
+
+func (g httpGuard) seal(ctx context.Context) error {
+	return fencehttp.Guard(http.DefaultClient, g.target).Seal(ctx)
 }
 
 // errUnlisted means that a proxy did not list its marks. It may still report the highest one.
@@ -71,8 +95,8 @@ func httpRemote(target string) fencehttp.Remote {
 	return fencehttp.Remote{URL: strings.TrimSuffix(target, "/"), Key: key}
 }
 
-func httpReport(ctx context.Context, target string) (Report, error) {
-	got, err := httpRemote(target).Status(ctx)
+func (g httpGuard) status(ctx context.Context) (Report, error) {
+	got, err := httpRemote(g.target).Status(ctx)
 	return Report{got.Level, got.Findings, got, func(w io.Writer) {
 		for _, rule := range got.Rules {
 			fmt.Fprintf(w, "rule: %s\n", printable.Line(rule))
@@ -87,30 +111,30 @@ func httpReport(ctx context.Context, target string) (Report, error) {
 	}}, err
 }
 
-// httpGuard gives the conformance check a proxy's marks. The write paths come from --paths.
-type httpGuard struct{ remote fencehttp.Remote }
+// httpProbe gives the conformance check a proxy's marks. The write paths come from --paths.
+type httpProbe struct{ remote fencehttp.Remote }
 
-func (g httpGuard) About(ctx context.Context) (conform.About, error) {
-	got, err := g.remote.Status(ctx)
+func (p httpProbe) About(ctx context.Context) (conform.About, error) {
+	got, err := p.remote.Status(ctx)
 	return conform.About{
 		Server: "highwater fence proxy", Marks: "the proxy's file " + got.State, Level: got.Level, Findings: got.Findings,
 	}, err
 }
 
-func (g httpGuard) Paths() []string { return nil }
+func (p httpProbe) Paths() []string { return nil }
 
-func (g httpGuard) Write(context.Context, string, string, string, ...fence.Token) error {
+func (p httpProbe) Write(context.Context, string, string, string, ...fence.Token) error {
 	return errors.ErrUnsupported
 }
 
-func (g httpGuard) Seal(ctx context.Context, token fence.Token) error {
-	return fencehttp.Seal(fence.WithToken(ctx, token), http.DefaultClient, g.remote.URL)
+func (p httpProbe) Seal(ctx context.Context, token fence.Token) error {
+	return fencehttp.Seal(fence.WithToken(ctx, token), http.DefaultClient, p.remote.URL)
 }
 
-func (g httpGuard) Read(context.Context, string) (string, error) { return "", errors.ErrUnsupported }
+func (p httpProbe) Read(context.Context, string) (string, error) { return "", errors.ErrUnsupported }
 
-func (g httpGuard) Mark(ctx context.Context, resource string) (fence.Mark, error) {
-	return g.remote.Mark(ctx, resource)
+func (p httpProbe) Mark(ctx context.Context, resource string) (fence.Mark, error) {
+	return p.remote.Mark(ctx, resource)
 }
 
-func (g httpGuard) Close() error { return nil }
+func (p httpProbe) Close() error { return nil }

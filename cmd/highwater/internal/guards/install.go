@@ -84,7 +84,7 @@ func (t Target) Plan(o InstallOptions) (string, error) {
 
 // Install installs, upgrades or reconfigures the guard.
 func (t Target) Install(ctx context.Context, o InstallOptions) (Report, error) {
-	if t.kind.install == nil {
+	if !supports[installer](t) {
 		return Report{}, hint.With(t.unsupported("install"), "a proxy guards a service: see highwater fence proxy --help")
 	}
 	if o.NoTransaction {
@@ -93,18 +93,23 @@ func (t Target) Install(ctx context.Context, o InstallOptions) (Report, error) {
 	if err := o.check(t.kind); err != nil {
 		return Report{}, err
 	}
-	return t.kind.install(ctx, t.text, o)
+	if t.kind.checkOptions != nil {
+		if err := t.kind.checkOptions(o); err != nil {
+			return Report{}, err
+		}
+	}
+	return use(ctx, t, func(g installer) (Report, error) { return g.install(ctx, o) })
 }
 
 // Uninstall removes the guard.
 func (t Target) Uninstall(ctx context.Context, table string, dropMarks bool) error {
 	switch {
-	case t.kind.uninstall == nil:
+	case !supports[uninstaller](t):
 		return t.unsupported("uninstall")
 	case t.kind.tables && table == "":
 		return lease.BadRequest("table", "is required")
 	case !t.kind.tables && table != "":
 		return onlyForTables("table", t.kind)
 	}
-	return t.kind.uninstall(ctx, t.text, table, dropMarks)
+	return errorOf(use(ctx, t, func(g uninstaller) (any, error) { return nil, g.uninstall(ctx, table, dropMarks) }))
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/fence/fencemysql"
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/textfile"
@@ -24,59 +25,20 @@ import (
 )
 
 var mysqlKind = kind{
-	name:   "MariaDB and MySQL",
-	tables: true,
-	evicts: true,
-	plan: func(o InstallOptions) (string, error) {
-		return mysql.Plan(mysql.InstallOptions(o.tableOptions()))
+	name: "MariaDB and MySQL", tables: true, evicts: true, zero: mysqlGuard{},
+	open: func(_ context.Context, target string) (guard, error) {
+		config, err := mysqlConfig(target)
+		if err != nil {
+			return nil, err
+		}
+		connector, err := driver.NewConnector(config)
+		if err != nil {
+			return nil, lease.BadRequest("TARGET", "%v", err)
+		}
+		return mysqlGuard{sql.OpenDB(connector)}, nil
 	},
-	install: func(ctx context.Context, target string, o InstallOptions) (Report, error) {
-		return onMySQL(target, func(db *sql.DB) (Report, error) {
-			got, err := mysql.Install(ctx, db, mysql.InstallOptions(o.tableOptions()))
-			return Report{got.Level, got.Findings, got, func(w io.Writer) { mysqlInstalled(w, got) }}, err
-		})
-	},
-	status: func(ctx context.Context, target string) (Report, error) {
-		return onMySQL(target, func(db *sql.DB) (Report, error) {
-			got, err := mysql.Status(ctx, db)
-			return Report{got.Level, got.Findings, got, func(w io.Writer) {
-				mysqlTables(w, got.Inspection)
-				printMarks(w, got.Marks, got.Highest, got.Least)
-				printEvictions(w, got.Evict, got.Evictions, got.Blockers)
-				printResets(w, got.Resets)
-				printReported(w, "TABLE\tACCOUNT\tSQLSTATE\tSTATEMENTS", got.Reported, func(r mysql.Reported) []any {
-					return []any{r.Table, r.Account, r.Code, r.Statements, r.FirstAt, r.LastAt}
-				})
-				printMaintenance(w, got.Maintenance)
-			}}, err
-		})
-	},
-	verify: func(ctx context.Context, target string) (Report, error) {
-		return onMySQL(target, func(db *sql.DB) (Report, error) {
-			got, err := mysql.Verify(ctx, db)
-			return Report{got.Level, got.Findings, got, func(w io.Writer) { mysqlTables(w, got) }}, err
-		})
-	},
-	floor: func(ctx context.Context, target string) (lease.Token, error) {
-		return onMySQL(target, func(db *sql.DB) (lease.Token, error) { return mysql.Floor(ctx, db) })
-	},
-	raise: func(ctx context.Context, target, resource string, to lease.Token) (int64, error) {
-		return onMySQL(target, func(db *sql.DB) (int64, error) { return mysql.Raise(ctx, db, resource, to) })
-	},
-	above: func(ctx context.Context, target string, limit lease.Token) ([]fence.NamedMark, error) {
-		return onMySQL(target, func(db *sql.DB) ([]fence.NamedMark, error) { return mysql.Above(ctx, db, limit) })
-	},
-	reset: func(ctx context.Context, target string, r fence.Reset) ([]fence.NamedMark, error) {
-		return onMySQL(target, func(db *sql.DB) ([]fence.NamedMark, error) { return mysql.Reset(ctx, db, r) })
-	},
-	prune: func(ctx context.Context, target string, p fence.Prune) (fence.Pruned, error) {
-		return onMySQL(target, func(db *sql.DB) (fence.Pruned, error) { return mysql.Prune(ctx, db, p) })
-	},
-	uninstall: func(ctx context.Context, target, table string, dropMarks bool) error {
-		_, err := onMySQL(target, func(db *sql.DB) (struct{}, error) {
-			return struct{}{}, mysql.Uninstall(ctx, db, table, dropMarks)
-		})
-		return err
+	check: func(_ context.Context, target string) error {
+		return cmp.Or(checkPassword(target), errorOf(mysqlConfig(target)))
 	},
 	probe: func(ctx context.Context, target string) (conform.Target, error) {
 		config, err := mysqlConfig(target)
@@ -85,6 +47,67 @@ var mysqlKind = kind{
 		}
 		return mysql.Probe(ctx, config)
 	},
+	plan: func(o InstallOptions) (string, error) { return mysql.Plan(mysql.InstallOptions(o.tableOptions())) },
+}
+
+type mysqlGuard struct{ db *sql.DB }
+
+func (g mysqlGuard) install(ctx context.Context, o InstallOptions) (Report, error) {
+	got, err := mysql.Install(ctx, g.db, mysql.InstallOptions(o.tableOptions()))
+	return Report{got.Level, got.Findings, got, func(w io.Writer) { mysqlInstalled(w, got) }}, err
+}
+
+func (g mysqlGuard) status(ctx context.Context) (Report, error) {
+	got, err := mysql.Status(ctx, g.db)
+	return Report{got.Level, got.Findings, got, func(w io.Writer) {
+		mysqlTables(w, got.Inspection)
+		printMarks(w, got.Marks, got.Highest, got.Least)
+		printEvictions(w, got.Evict, got.Evictions, got.Blockers)
+		printResets(w, got.Resets)
+		printReported(w, "TABLE\tACCOUNT\tSQLSTATE\tSTATEMENTS", got.Reported, func(r mysql.Reported) []any {
+			return []any{r.Table, r.Account, r.Code, r.Statements, r.FirstAt, r.LastAt}
+		})
+		printMaintenance(w, got.Maintenance)
+	}}, err
+}
+
+func (g mysqlGuard) verify(ctx context.Context) (Report, error) {
+	got, err := mysql.Verify(ctx, g.db)
+	return Report{got.Level, got.Findings, got, func(w io.Writer) { mysqlTables(w, got) }}, err
+}
+
+func (g mysqlGuard) floor(ctx context.Context) (lease.Token, error) { return mysql.Floor(ctx, g.db) }
+
+func (g mysqlGuard) raise(ctx context.Context, resource string, to lease.Token) (int64, error) {
+	return mysql.Raise(ctx, g.db, resource, to)
+}
+
+func (g mysqlGuard) above(ctx context.Context, limit lease.Token) ([]fence.NamedMark, error) {
+	return mysql.Above(ctx, g.db, limit)
+}
+
+func (g mysqlGuard) reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
+	return mysql.Reset(ctx, g.db, r)
+}
+
+func (g mysqlGuard) prune(ctx context.Context, p fence.Prune) (fence.Pruned, error) {
+	return mysql.Prune(ctx, g.db, p)
+}
+
+func (g mysqlGuard) uninstall(ctx context.Context, table string, dropMarks bool) error {
+	return mysql.Uninstall(ctx, g.db, table, dropMarks)
+}
+
+func (g mysqlGuard) seal(ctx context.Context) error {
+	if err := mysql.CheckWritable(ctx, g.db); err != nil {
+		return err
+	}
+	return fencemysql.Seal(ctx, g.db)
+}
+
+func (g mysqlGuard) close(_ context.Context, operation error) error {
+	g.db.Close()
+	return operation
 }
 
 // mysqlConfig reads mysql://USER:PASSWORD@HOST:PORT/DATABASE?….
@@ -130,22 +153,6 @@ func mysqlConfig(target string) (*driver.Config, error) {
 		}
 	}
 	return config, nil
-}
-
-// onMySQL does something with a server.
-func onMySQL[T any](target string, do func(*sql.DB) (T, error)) (T, error) {
-	var none T
-	config, err := mysqlConfig(target)
-	if err != nil {
-		return none, err
-	}
-	connector, err := driver.NewConnector(config)
-	if err != nil {
-		return none, lease.BadRequest("TARGET", "%v", err)
-	}
-	db := sql.OpenDB(connector)
-	defer db.Close()
-	return do(db)
 }
 
 func mysqlInstalled(w io.Writer, got mysql.Inspection) {

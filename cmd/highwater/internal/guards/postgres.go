@@ -13,66 +13,24 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/fence/fencepgx"
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
 
 var postgresKind = kind{
-	name:   "PostgreSQL",
-	tables: true,
-	evicts: true,
-	plan: func(o InstallOptions) (string, error) {
-		return postgres.Plan(postgres.InstallOptions(o.tableOptions()))
-	},
-	install: func(ctx context.Context, target string, o InstallOptions) (Report, error) {
-		options := postgres.InstallOptions(o.tableOptions())
-		if _, err := postgres.Plan(options); err != nil { // before anything is dialled
-			return Report{}, err
+	name: "PostgreSQL", tables: true, evicts: true, zero: postgresGuard{},
+	open: func(ctx context.Context, target string) (guard, error) {
+		config, err := postgresConfig(target)
+		if err != nil {
+			return nil, err
 		}
-		return onPostgres(ctx, target, func(conn *pgx.Conn) (Report, error) {
-			got, err := postgres.Install(ctx, conn, options)
-			return postgresInstalled(got), err
-		})
+		conn, err := postgres.Connect(ctx, config)
+		return postgresGuard{conn}, err
 	},
-	status: func(ctx context.Context, target string) (Report, error) {
-		return onPostgres(ctx, target, func(conn *pgx.Conn) (Report, error) {
-			got, err := postgres.Status(ctx, conn)
-			return Report{got.Level, got.Findings, got, func(w io.Writer) { postgresState(w, got) }}, err
-		})
-	},
-	verify: func(ctx context.Context, target string) (Report, error) {
-		return onPostgres(ctx, target, func(conn *pgx.Conn) (Report, error) {
-			got, err := postgres.Verify(ctx, conn)
-			return Report{got.Level, got.Findings, got, func(w io.Writer) { postgresTables(w, got.Tables) }}, err
-		})
-	},
-	floor: func(ctx context.Context, target string) (lease.Token, error) {
-		return onPostgres(ctx, target, func(conn *pgx.Conn) (lease.Token, error) { return postgres.Floor(ctx, conn) })
-	},
-	raise: func(ctx context.Context, target, resource string, to lease.Token) (int64, error) {
-		return onPostgres(ctx, target, func(conn *pgx.Conn) (int64, error) {
-			return postgres.Raise(ctx, conn, resource, to)
-		})
-	},
-	above: func(ctx context.Context, target string, limit lease.Token) ([]fence.NamedMark, error) {
-		return onPostgres(ctx, target, func(conn *pgx.Conn) ([]fence.NamedMark, error) {
-			return postgres.Above(ctx, conn, limit)
-		})
-	},
-	reset: func(ctx context.Context, target string, r fence.Reset) ([]fence.NamedMark, error) {
-		return onPostgres(ctx, target, func(conn *pgx.Conn) ([]fence.NamedMark, error) {
-			return postgres.Reset(ctx, conn, r)
-		})
-	},
-	prune: func(ctx context.Context, target string, p fence.Prune) (fence.Pruned, error) {
-		return onPostgres(ctx, target, func(conn *pgx.Conn) (fence.Pruned, error) { return postgres.Prune(ctx, conn, p) })
-	},
-	uninstall: func(ctx context.Context, target, table string, dropMarks bool) error {
-		_, err := onPostgres(ctx, target, func(conn *pgx.Conn) (struct{}, error) {
-			return struct{}{}, postgres.Uninstall(ctx, conn, table, dropMarks)
-		})
-		return err
+	check: func(_ context.Context, target string) error {
+		return cmp.Or(checkPassword(target), errorOf(postgresConfig(target)))
 	},
 	probe: func(ctx context.Context, target string) (conform.Target, error) {
 		config, err := postgresConfig(target)
@@ -81,6 +39,71 @@ var postgresKind = kind{
 		}
 		return postgres.Probe(ctx, config)
 	},
+	plan:         postgresPlan,
+	checkOptions: func(o InstallOptions) error { return errorOf(postgresPlan(o)) },
+}
+
+func postgresPlan(o InstallOptions) (string, error) {
+	return postgres.Plan(postgres.InstallOptions(o.tableOptions()))
+}
+
+type postgresGuard struct{ conn *pgx.Conn }
+
+func (g postgresGuard) install(ctx context.Context, o InstallOptions) (Report, error) {
+	got, err := postgres.Install(ctx, g.conn, postgres.InstallOptions(o.tableOptions()))
+	return postgresInstalled(got), err
+}
+
+func (g postgresGuard) status(ctx context.Context) (Report, error) {
+	got, err := postgres.Status(ctx, g.conn)
+	return Report{got.Level, got.Findings, got, func(w io.Writer) { postgresState(w, got) }}, err
+}
+
+func (g postgresGuard) verify(ctx context.Context) (Report, error) {
+	got, err := postgres.Verify(ctx, g.conn)
+	return Report{got.Level, got.Findings, got, func(w io.Writer) { postgresTables(w, got.Tables) }}, err
+}
+
+func (g postgresGuard) floor(ctx context.Context) (lease.Token, error) {
+	return postgres.Floor(ctx, g.conn)
+}
+
+func (g postgresGuard) raise(ctx context.Context, resource string, to lease.Token) (int64, error) {
+	return postgres.Raise(ctx, g.conn, resource, to)
+}
+
+func (g postgresGuard) above(ctx context.Context, limit lease.Token) ([]fence.NamedMark, error) {
+	return postgres.Above(ctx, g.conn, limit)
+}
+
+func (g postgresGuard) reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
+	return postgres.Reset(ctx, g.conn, r)
+}
+
+func (g postgresGuard) prune(ctx context.Context, p fence.Prune) (fence.Pruned, error) {
+	return postgres.Prune(ctx, g.conn, p)
+}
+
+func (g postgresGuard) uninstall(ctx context.Context, table string, dropMarks bool) error {
+	return postgres.Uninstall(ctx, g.conn, table, dropMarks)
+}
+
+func (g postgresGuard) seal(ctx context.Context) error {
+	if err := postgres.CheckWritable(ctx, g.conn); err != nil {
+		return err
+	}
+	return fencepgx.Seal(ctx, g.conn)
+}
+
+// close gives the driver time to cancel an interrupted statement before the process exits. The server would otherwise
+// keep waiting for that statement's lock, with writers queued behind it.
+func (g postgresGuard) close(ctx context.Context, operation error) error {
+	g.conn.Close(context.WithoutCancel(ctx))
+	select {
+	case <-g.conn.PgConn().CleanupDone():
+	case <-time.After(time.Second):
+	}
+	return operation
 }
 
 // postgresURLError explains why the driver rejected a target. Only errors about TLS are passed on: others can
@@ -108,31 +131,6 @@ func postgresConfig(target string) (*pgx.ConnConfig, error) {
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, connectTimeout)
 	config.RuntimeParams["application_name"] = cmp.Or(config.RuntimeParams["application_name"], "highwater fence")
 	return config, nil
-}
-
-// onPostgres does something over one connection.
-func onPostgres[T any](ctx context.Context, target string, do func(*pgx.Conn) (T, error)) (T, error) {
-	var none T
-	config, err := postgresConfig(target)
-	if err != nil {
-		return none, err
-	}
-	conn, err := postgres.Connect(ctx, config)
-	if err != nil {
-		return none, err
-	}
-	defer closePostgres(ctx, conn)
-	return do(conn)
-}
-
-// closePostgres gives the driver time to cancel an interrupted statement before the process exits. The server would
-// otherwise keep waiting for that statement's lock, with writers queued behind it.
-func closePostgres(ctx context.Context, conn *pgx.Conn) {
-	conn.Close(context.WithoutCancel(ctx))
-	select {
-	case <-conn.PgConn().CleanupDone():
-	case <-time.After(time.Second):
-	}
 }
 
 func postgresInstalled(got postgres.Inspection) Report {

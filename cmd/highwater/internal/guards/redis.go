@@ -1,6 +1,7 @@
 package guards
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -20,41 +21,16 @@ import (
 func init() { logging.Disable() }
 
 var redisKind = kind{
-	name: "Redis",
-	plan: func(InstallOptions) (string, error) { return redis.Plan(), nil },
-	install: func(ctx context.Context, target string, _ InstallOptions) (Report, error) {
-		return onRedis(target, func(rdb *goredis.Client) (Report, error) {
-			got, err := redis.Install(ctx, rdb)
-			return redisReport(got), err
-		})
+	name: "Redis", zero: redisGuard{},
+	open: func(_ context.Context, target string) (guard, error) {
+		options, err := redisOptions(target)
+		if err != nil {
+			return nil, err
+		}
+		return redisGuard{goredis.NewClient(options)}, nil
 	},
-	status: redisVerify,
-	verify: redisVerify,
-	floor: func(ctx context.Context, target string) (lease.Token, error) {
-		return onRedis(target, func(rdb *goredis.Client) (lease.Token, error) { return redis.Floor(ctx, rdb) })
-	},
-	raise: func(ctx context.Context, target, resource string, to lease.Token) (int64, error) {
-		return onRedis(target, func(rdb *goredis.Client) (int64, error) { return redis.Raise(ctx, rdb, resource, to) })
-	},
-	above: func(ctx context.Context, target string, limit lease.Token) ([]fence.NamedMark, error) {
-		return onRedis(target, func(rdb *goredis.Client) ([]fence.NamedMark, error) { return redis.Above(ctx, rdb, limit) })
-	},
-	reset: func(ctx context.Context, target string, r fence.Reset) ([]fence.NamedMark, error) {
-		return onRedis(target, func(rdb *goredis.Client) ([]fence.NamedMark, error) { return redis.Reset(ctx, rdb, r) })
-	},
-	uninstall: func(ctx context.Context, target, _ string, dropMarks bool) error {
-		_, err := onRedis(target, func(rdb *goredis.Client) (struct{}, error) {
-			return struct{}{}, redis.Uninstall(ctx, rdb, dropMarks)
-		})
-		return err
-	},
-	mark: func(ctx context.Context, target, resource string) (fence.Mark, string, error) {
-		var where string
-		mark, err := onRedis(target, func(rdb *goredis.Client) (fence.Mark, error) {
-			where = fmt.Sprintf("key %s of database %d", fenceredis.MarkKey(resource), rdb.Options().DB)
-			return redis.Mark(ctx, rdb, resource)
-		})
-		return mark, where, err
+	check: func(_ context.Context, target string) error {
+		return cmp.Or(checkPassword(target), errorOf(redisOptions(target)))
 	},
 	probe: func(ctx context.Context, target string) (conform.Target, error) {
 		options, err := redisOptions(target)
@@ -69,6 +45,49 @@ var redisKind = kind{
 		}
 		return probe, nil
 	},
+	plan: func(InstallOptions) (string, error) { return redis.Plan(), nil },
+}
+
+type redisGuard struct{ rdb *goredis.Client }
+
+func (g redisGuard) install(ctx context.Context, _ InstallOptions) (Report, error) {
+	return redisReport(redis.Install(ctx, g.rdb))
+}
+
+func (g redisGuard) status(ctx context.Context) (Report, error) { return g.verify(ctx) }
+
+func (g redisGuard) verify(ctx context.Context) (Report, error) {
+	return redisReport(redis.Verify(ctx, g.rdb))
+}
+
+func (g redisGuard) floor(ctx context.Context) (lease.Token, error) { return redis.Floor(ctx, g.rdb) }
+
+func (g redisGuard) raise(ctx context.Context, resource string, to lease.Token) (int64, error) {
+	return redis.Raise(ctx, g.rdb, resource, to)
+}
+
+func (g redisGuard) above(ctx context.Context, limit lease.Token) ([]fence.NamedMark, error) {
+	return redis.Above(ctx, g.rdb, limit)
+}
+
+func (g redisGuard) reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
+	return redis.Reset(ctx, g.rdb, r)
+}
+
+func (g redisGuard) uninstall(ctx context.Context, _ string, dropMarks bool) error {
+	return redis.Uninstall(ctx, g.rdb, dropMarks)
+}
+
+func (g redisGuard) mark(ctx context.Context, resource string) (fence.Mark, string, error) {
+	mark, err := redis.Mark(ctx, g.rdb, resource)
+	return mark, fmt.Sprintf("key %s of database %d", fenceredis.MarkKey(resource), g.rdb.Options().DB), err
+}
+
+func (g redisGuard) seal(ctx context.Context) error { return redis.Seal(ctx, g.rdb) }
+
+func (g redisGuard) close(_ context.Context, operation error) error {
+	g.rdb.Close()
+	return operation
 }
 
 // redisOptions parses a target. It hides the driver's error, which can quote the password.
@@ -82,29 +101,10 @@ func redisOptions(target string) (*goredis.Options, error) {
 	return options, nil
 }
 
-// onRedis calls do with a client, and closes it.
-func onRedis[T any](target string, do func(*goredis.Client) (T, error)) (T, error) {
-	options, err := redisOptions(target)
-	if err != nil {
-		var none T
-		return none, err
-	}
-	rdb := goredis.NewClient(options)
-	defer rdb.Close()
-	return do(rdb)
-}
-
-func redisVerify(ctx context.Context, target string) (Report, error) {
-	return onRedis(target, func(rdb *goredis.Client) (Report, error) {
-		got, err := redis.Verify(ctx, rdb)
-		return redisReport(got), err
-	})
-}
-
-func redisReport(got redis.Inspection) Report {
+func redisReport(got redis.Inspection, err error) (Report, error) {
 	return Report{got.Level, got.Findings, got, func(w io.Writer) {
 		fmt.Fprintf(w, "%s has the guard\n", got.Server)
 		printMarks(w, got.Marks, got.Highest, got.Least)
 		printResets(w, got.Resets)
-	}}
+	}}, err
 }

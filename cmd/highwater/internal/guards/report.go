@@ -125,7 +125,6 @@ func printResets(w io.Writer, resets []fence.ResetRecord) {
 	}
 }
 
-// printSamples writes the resource names of a few rows, so that a wrong expression is noticed.
 func printMaintenance[M mysql.Maintenance | postgres.Maintenance | sqlite.Maintenance](w io.Writer, log []M) {
 	if len(log) > 0 {
 		printRows(w, "recent maintenance:\n\tTIME\tROLE\tREASON", log, func(entry M) []any {
@@ -135,6 +134,7 @@ func printMaintenance[M mysql.Maintenance | postgres.Maintenance | sqlite.Mainte
 	}
 }
 
+// printSamples writes the resource names of a few rows, so that a wrong expression is noticed.
 func printSamples(w io.Writer, samples []string) {
 	if len(samples) == 0 {
 		fmt.Fprintln(w, "no rows to sample")

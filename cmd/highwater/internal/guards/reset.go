@@ -31,7 +31,8 @@ func (t Target) unissued(ctx context.Context, lastToken LastToken) (u Unissued, 
 	if u.LastToken, err = lastToken(ctx); err != nil {
 		return u, err
 	}
-	if u.Marks, err = t.kind.above(ctx, t.text, u.LastToken+1); err != nil || len(u.Marks) == 0 {
+	u.Marks, err = use(ctx, t, func(g guard) ([]fence.NamedMark, error) { return g.above(ctx, u.LastToken+1) })
+	if err != nil || len(u.Marks) == 0 {
 		return u, err
 	}
 	if u.LastToken, err = lastToken(ctx); err != nil {
@@ -130,7 +131,9 @@ func (t Target) Reset(ctx context.Context, r Reset, lastToken LastToken) (Reset,
 	if r.Applied = true; len(r.Marks) == 0 {
 		return r, nil
 	}
-	lowered, err := t.kind.reset(ctx, t.text, fence.Reset{Marks: r.Marks, To: r.To, Authority: r.Authority})
+	lowered, err := use(ctx, t, func(g guard) ([]fence.NamedMark, error) {
+		return g.reset(ctx, fence.Reset{Marks: r.Marks, To: r.To, Authority: r.Authority})
+	})
 	if len(lowered) == 0 && err != nil {
 		return r, err
 	}

@@ -13,55 +13,70 @@ import (
 )
 
 var s3Kind = kind{
-	name: "an S3 bucket",
-	install: func(ctx context.Context, target string, _ InstallOptions) (Report, error) {
-		if _, err := onS3(ctx, target, func(s *s3.Store) (any, error) { return nil, s.Install(ctx) }); err != nil {
-			return Report{}, err
-		}
-		return s3Report(ctx, target)
+	name: "an S3 bucket", zero: s3Guard{},
+	open: func(ctx context.Context, target string) (guard, error) {
+		store, err := s3Store(ctx, target)
+		return s3Guard{store: store}, err
 	},
-	status: s3Report,
-	verify: s3Report,
-	floor: func(ctx context.Context, target string) (lease.Token, error) {
-		state, err := s3Status(ctx, target)
-		return state.Highest, err
-	},
-	raise: func(ctx context.Context, target, resource string, to lease.Token) (int64, error) {
-		return onS3(ctx, target, func(s *s3.Store) (int64, error) { return s.Raise(ctx, resource, to) })
-	},
-	above: func(ctx context.Context, target string, limit lease.Token) ([]fence.NamedMark, error) {
-		return onS3(ctx, target, func(s *s3.Store) ([]fence.NamedMark, error) { return s.Above(ctx, limit) })
-	},
-	reset: func(ctx context.Context, target string, r fence.Reset) ([]fence.NamedMark, error) {
-		return onS3(ctx, target, func(s *s3.Store) ([]fence.NamedMark, error) { return s.Reset(ctx, r) })
-	},
-	mark: func(ctx context.Context, target, resource string) (mark fence.Mark, where string, err error) {
-		mark, err = onS3(ctx, target, func(s *s3.Store) (fence.Mark, error) {
-			if _, err := s3.Probe(ctx, s); err != nil { // fails if there is no guard
-				return fence.Mark{}, err
-			}
-			where = "object " + s.MarkURL(resource)
-			return s.Mark(ctx, resource)
-		})
-		return mark, where, err
-	},
+	check: func(ctx context.Context, target string) error { return errorOf(s3Store(ctx, target)) },
 	probe: func(ctx context.Context, target string) (conform.Target, error) {
-		return onS3(ctx, target, func(s *s3.Store) (conform.Target, error) { return s3.Probe(ctx, s) })
+		store, err := s3Store(ctx, target)
+		if err != nil {
+			return nil, err
+		}
+		return s3.Probe(ctx, store)
 	},
 }
 
-// onS3 calls do with a target's store.
-func onS3[T any](ctx context.Context, target string, do func(*s3.Store) (T, error)) (none T, err error) {
-	store, err := s3Store(ctx, target)
-	if err != nil {
-		return none, err
-	}
-	return do(store)
+type s3Guard struct {
+	connectionless
+	store *s3.Store
 }
 
-func s3Status(ctx context.Context, target string) (s3.State, error) {
-	return onS3(ctx, target, func(s *s3.Store) (s3.State, error) { return s.Status(ctx) })
+func (g s3Guard) install(ctx context.Context, _ InstallOptions) (Report, error) {
+	if err := g.store.Install(ctx); err != nil {
+		return Report{}, err
+	}
+	return g.status(ctx)
 }
+
+func (g s3Guard) status(ctx context.Context) (Report, error) {
+	got, err := g.store.Status(ctx)
+	return Report{got.Level, got.Findings, got, func(w io.Writer) {
+		fmt.Fprintf(w, "s3://%s/%s is guarded\n", got.Bucket, got.Prefix)
+		printMarks(w, got.Marks, got.Highest, got.Least)
+		printResets(w, got.Resets)
+	}}, err
+}
+
+func (g s3Guard) verify(ctx context.Context) (Report, error) { return g.status(ctx) }
+
+func (g s3Guard) floor(ctx context.Context) (lease.Token, error) {
+	state, err := g.store.Status(ctx)
+	return state.Highest, err
+}
+
+func (g s3Guard) raise(ctx context.Context, resource string, to lease.Token) (int64, error) {
+	return g.store.Raise(ctx, resource, to)
+}
+
+func (g s3Guard) above(ctx context.Context, limit lease.Token) ([]fence.NamedMark, error) {
+	return g.store.Above(ctx, limit)
+}
+
+func (g s3Guard) reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
+	return g.store.Reset(ctx, r)
+}
+
+func (g s3Guard) mark(ctx context.Context, resource string) (fence.Mark, string, error) {
+	if _, err := s3.Probe(ctx, g.store); err != nil { // fails if there is no guard
+		return fence.Mark{}, "", err
+	}
+	mark, err := g.store.Mark(ctx, resource)
+	return mark, "object " + g.store.MarkURL(resource), err
+}
+
+func (g s3Guard) seal(ctx context.Context) error { return g.store.Seal(ctx) }
 
 // s3Store parses s3://BUCKET/PREFIX.
 func s3Store(ctx context.Context, target string) (*s3.Store, error) {
@@ -74,13 +89,4 @@ func s3Store(ctx context.Context, target string) (*s3.Store, error) {
 		return nil, err
 	}
 	return s3.New(client, bucket, prefix), nil
-}
-
-func s3Report(ctx context.Context, target string) (Report, error) {
-	got, err := s3Status(ctx, target)
-	return Report{got.Level, got.Findings, got, func(w io.Writer) {
-		fmt.Fprintf(w, "s3://%s/%s is guarded\n", got.Bucket, got.Prefix)
-		printMarks(w, got.Marks, got.Highest, got.Least)
-		printResets(w, got.Resets)
-	}}, err
 }

@@ -1,5 +1,5 @@
 // Package guards adapts the packages under fence/ to the highwater fence commands. Each kind of target has a file
-// that parses its URL, connects, and formats the results.
+// that parses its URL, opens it as a guard, and formats the results.
 package guards
 
 import (
@@ -23,49 +23,6 @@ const Forms = "postgres://…, mysql://…, sqlite:FILE, redis://…, s3://BUCKE
 
 // connectTimeout applies unless the target sets its own.
 const connectTimeout = 10 * time.Second
-
-// kind implements the commands for one kind of target.
-type kind struct {
-	name   string
-	tables bool // it guards SQL tables, and takes the options about them
-	evicts bool // it can end the session of a stalled holder, and takes --no-evict
-
-	unsupported error // why this platform lacks the kind; the other fields are then empty
-
-	status func(ctx context.Context, target string) (Report, error)
-	verify func(ctx context.Context, target string) (Report, error)
-	floor  func(ctx context.Context, target string) (lease.Token, error)
-	raise  func(ctx context.Context, target, resource string, to lease.Token) (int64, error)
-	probe  func(ctx context.Context, target string) (conform.Target, error)
-
-	// above lists the stored marks that are larger than limit, including the minimum mark.
-	above func(ctx context.Context, target string, limit lease.Token) ([]fence.NamedMark, error)
-	// reset lowers marks, records that, and returns those that it lowered.
-	reset func(ctx context.Context, target string, r fence.Reset) ([]fence.NamedMark, error)
-
-	// Nil if unsupported.
-	plan      func(InstallOptions) (string, error)
-	install   func(ctx context.Context, target string, o InstallOptions) (Report, error)
-	uninstall func(ctx context.Context, target, table string, dropMarks bool) error
-	prune     func(ctx context.Context, target string, p fence.Prune) (fence.Pruned, error)
-
-	// mark returns a mark and its location. If nil, the probe is asked.
-	mark func(ctx context.Context, target, resource string) (fence.Mark, string, error)
-}
-
-var kinds = map[string]kind{
-	"postgres":   postgresKind,
-	"postgresql": postgresKind,
-	"file":       filesKind,
-	"http":       httpKind,
-	"https":      httpKind,
-	"mariadb":    mysqlKind,
-	"mysql":      mysqlKind,
-	"redis":      redisKind,
-	"rediss":     redisKind,
-	"s3":         s3Kind,
-	"sqlite":     sqliteKind,
-}
 
 // Target is a guarded store, as named on the command line.
 type Target struct {
@@ -146,25 +103,31 @@ func (t Target) Complete(text string) string {
 func (t Target) Kind() string { return t.kind.name }
 
 // Status inspects the guard and counts its marks.
-func (t Target) Status(ctx context.Context) (Report, error) { return t.kind.status(ctx, t.text) }
+func (t Target) Status(ctx context.Context) (Report, error) {
+	return use(ctx, t, func(g guard) (Report, error) { return g.status(ctx) })
+}
 
 // Verify inspects the guard without writing.
-func (t Target) Verify(ctx context.Context) (Report, error) { return t.kind.verify(ctx, t.text) }
+func (t Target) Verify(ctx context.Context) (Report, error) {
+	return use(ctx, t, func(g guard) (Report, error) { return g.verify(ctx) })
+}
 
 // Floor returns the highest mark.
-func (t Target) Floor(ctx context.Context) (lease.Token, error) { return t.kind.floor(ctx, t.text) }
+func (t Target) Floor(ctx context.Context) (lease.Token, error) {
+	return use(ctx, t, func(g guard) (lease.Token, error) { return g.floor(ctx) })
+}
 
 // Raise raises one resource's mark, or all marks if resource is empty, and returns how many changed.
 func (t Target) Raise(ctx context.Context, resource string, to lease.Token) (int64, error) {
-	return t.kind.raise(ctx, t.text, resource, to)
+	return use(ctx, t, func(g guard) (int64, error) { return g.raise(ctx, resource, to) })
 }
 
 // Prune removes old marks.
 func (t Target) Prune(ctx context.Context, p fence.Prune) (fence.Pruned, error) {
-	if t.kind.prune == nil {
+	if !supports[pruner](t) {
 		return fence.Pruned{}, lease.BadRequest("TARGET", "must be postgres://…, mysql://… or sqlite:FILE to be pruned")
 	}
-	return t.kind.prune(ctx, t.text, p)
+	return use(ctx, t, func(g pruner) (fence.Pruned, error) { return g.prune(ctx, p) })
 }
 
 // Probe connects the conformance check. The caller closes the result.
@@ -173,9 +136,11 @@ func (t Target) Probe(ctx context.Context) (conform.Target, error) { return t.ki
 // Mark reads one resource's mark.
 func (t Target) Mark(ctx context.Context, resource string) (m Mark, err error) {
 	m.Resource = resource
-	if t.kind.mark != nil {
-		m.Mark, m.StoredIn, err = t.kind.mark(ctx, t.text, resource)
-		return m, err
+	if supports[markReader](t) {
+		return use(ctx, t, func(g markReader) (Mark, error) {
+			m.Mark, m.StoredIn, err = g.mark(ctx, resource)
+			return m, err
+		})
 	}
 	probe, err := t.Probe(ctx)
 	if err != nil {

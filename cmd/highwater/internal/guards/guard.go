@@ -1,0 +1,101 @@
+package guards
+
+import (
+	"context"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/lease"
+)
+
+// kind describes one kind of target.
+type kind struct {
+	name   string
+	tables bool // it guards SQL tables, and takes the options about them
+	evicts bool // it can end the session of a stalled holder, and takes --no-evict
+
+	unsupported error // why this platform lacks the kind; the other fields are then empty
+
+	// zero has the type that open returns, so that a command that it lacks is refused without connecting.
+	zero guard
+	open func(ctx context.Context, target string) (guard, error)
+	// check validates a target without connecting.
+	check func(ctx context.Context, target string) error
+	// probe makes connections of its own, which the caller closes.
+	probe func(ctx context.Context, target string) (conform.Target, error)
+
+	// These may be nil.
+	plan         func(InstallOptions) (string, error)
+	checkOptions func(InstallOptions) error
+}
+
+var kinds = map[string]kind{
+	"postgres":   postgresKind,
+	"postgresql": postgresKind,
+	"file":       filesKind,
+	"http":       httpKind,
+	"https":      httpKind,
+	"mariadb":    mysqlKind,
+	"mysql":      mysqlKind,
+	"redis":      redisKind,
+	"rediss":     redisKind,
+	"s3":         s3Kind,
+	"sqlite":     sqliteKind,
+}
+
+// guard is an open target.
+type guard interface {
+	status(ctx context.Context) (Report, error)
+	verify(ctx context.Context) (Report, error)
+	floor(ctx context.Context) (lease.Token, error)
+	raise(ctx context.Context, resource string, to lease.Token) (int64, error)
+	// above lists the stored marks that are larger than limit, including the minimum mark.
+	above(ctx context.Context, limit lease.Token) ([]fence.NamedMark, error)
+	// reset lowers marks, records that, and returns those that it lowered.
+	reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error)
+	// seal presents the tokens of ctx, with a writer's privileges.
+	seal(ctx context.Context) error
+	// close disconnects. It returns the error of the operation, to which it can add a hint.
+	close(ctx context.Context, operation error) error
+}
+
+// Only some guards implement these.
+type (
+	installer interface {
+		install(ctx context.Context, o InstallOptions) (Report, error)
+	}
+	uninstaller interface {
+		uninstall(ctx context.Context, table string, dropMarks bool) error
+	}
+	pruner interface {
+		prune(ctx context.Context, p fence.Prune) (fence.Pruned, error)
+	}
+	// markReader returns a mark and its location. For other guards, the probe is asked.
+	markReader interface {
+		mark(ctx context.Context, resource string) (fence.Mark, string, error)
+	}
+)
+
+// supports reports whether the guard of a target implements G.
+func supports[G any](t Target) bool {
+	_, ok := t.kind.zero.(G)
+	return ok
+}
+
+// use opens a target that [supports] G, calls do, and closes it.
+func use[G, T any](ctx context.Context, t Target, do func(G) (T, error)) (result T, err error) {
+	g, err := t.kind.open(ctx, t.text)
+	if err != nil {
+		return result, err
+	}
+	result, err = do(g.(G))
+	return result, g.close(ctx, err)
+}
+
+// connectionless is embedded by the guards that have nothing to close.
+type connectionless struct{}
+
+func (connectionless) close(_ context.Context, operation error) error { return operation }
+
+// errorOf drops the result of a call that only validates.
+func errorOf[T any](_ T, err error) error { return err }
