@@ -2,27 +2,17 @@ package main
 
 import (
 	"cmp"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net"
-	"net/url"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
 
 	"github.com/highwater/highwater/cluster"
-	"github.com/highwater/highwater/internal/hint"
-	"github.com/highwater/highwater/internal/textfile"
+	"github.com/highwater/highwater/cmd/highwater/internal/certs"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -98,140 +88,31 @@ func checkDays(days int) error { return checkRange("--days", days, 1, 36500) }
 var isHostname = regexp.MustCompile(`^(\*\.)?([A-Za-z0-9_-]{1,63}\.)*[A-Za-z0-9_-]{1,63}$`).MatchString
 
 func (c *certInit) Run(out *streams) error {
-	template := newTemplate("highwater CA", c.Days)
-	template.IsCA = true
-	template.MaxPathLenZero = true
-	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
-	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
+	made, err := certs.NewCA(c.Dir, c.Days)
+	if err != nil {
 		return err
 	}
-	return c.issue(out, template, nil, "ca")
+	return printIssued(out, made)
 }
 
 func (c *certNode) Run(out *streams) error {
-	template := newTemplate(c.ID, c.Days)
-	template.KeyUsage = x509.KeyUsageDigitalSignature
-	// A node is a server to clients and nodes, and a client to other nodes.
-	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
-	template.URIs = []*url.URL{cluster.NodeURI(c.ID)}
-	for _, host := range c.Host {
-		if ip := net.ParseIP(host); ip != nil {
-			template.IPAddresses = append(template.IPAddresses, ip)
-		} else {
-			template.DNSNames = append(template.DNSNames, host)
-		}
-	}
-	return c.sign(out, template, c.name())
+	return c.sign(out, certs.Node(c.ID, c.Host, c.Days), c.name())
 }
 
 func (c *certClient) Run(out *streams) error {
-	template := newTemplate(c.Name, c.Days)
-	template.KeyUsage = x509.KeyUsageDigitalSignature
-	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
-	return c.sign(out, template, c.Name)
+	return c.sign(out, certs.Client(c.Name, c.Days), c.Name)
 }
 
-// newTemplate returns the fields that all certificates share. Validity starts an hour early, for clocks that are
-// behind.
-func newTemplate(name string, days int) *x509.Certificate {
-	now := time.Now()
-	return &x509.Certificate{ // x509.CreateCertificate generates the serial number
-		Subject:               pkix.Name{CommonName: name},
-		NotBefore:             now.Add(-time.Hour),
-		NotAfter:              now.AddDate(0, 0, days),
-		BasicConstraintsValid: true,
-	}
-}
-
-type issuer struct {
-	cert *x509.Certificate
-	key  any
-}
-
-// sign issues a certificate from the CA in the directory.
 func (c certFlags) sign(out *streams, template *x509.Certificate, name string) error {
-	var ca issuer
-	block, err := readPEM(filepath.Join(c.Dir, "ca.crt"))
-	if err == nil {
-		ca.cert, err = x509.ParseCertificate(block)
-	}
-	if err == nil {
-		block, err = readPEM(filepath.Join(c.Dir, "ca.key"))
-	}
-	if err == nil {
-		ca.key, err = x509.ParsePKCS8PrivateKey(block)
-	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return hint.With(err, "create a CA with highwater cert init")
-	}
+	made, err := certs.Sign(c.Dir, name, template)
 	if err != nil {
 		return err
 	}
-	if template.NotAfter.After(ca.cert.NotAfter) {
-		template.NotAfter = ca.cert.NotAfter
-	}
-	return c.issue(out, template, &ca, name)
+	return printIssued(out, made)
 }
 
-// issued is the JSON output of the cert commands.
-type issued struct {
-	Certificate string    `json:"certificate"`
-	Key         string    `json:"key"`
-	NotAfter    time.Time `json:"not_after"`
-}
-
-// issue generates a TLS key and its certificate, which is self-signed if by is nil.
-func (c certFlags) issue(out *streams, template *x509.Certificate, by *issuer, name string) error {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return err
-	}
-	if by == nil {
-		by = &issuer{template, key}
-	}
-	certificate, err := x509.CreateCertificate(rand.Reader, template, by.cert, key.Public(), by.key)
-	if err != nil {
-		return err
-	}
-	secret, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return err
-	}
-	certPath, keyPath := filepath.Join(c.Dir, name+".crt"), filepath.Join(c.Dir, name+".key")
-	made := issued{certPath, keyPath, template.NotAfter.UTC().Truncate(time.Second)}
-	if err := writePEM(made.Key, "PRIVATE KEY", secret, 0o600); err != nil {
-		return err
-	}
-	if err := writePEM(made.Certificate, "CERTIFICATE", certificate, 0o644); err != nil {
-		os.Remove(made.Key) // useless alone, and it would block a retry
-		return err
-	}
+func printIssued(out *streams, made certs.Issued) error {
 	return out.print(made, func(w io.Writer) {
 		fmt.Fprintf(w, "%s\n%s\nvalid until %s\n", made.Certificate, made.Key, made.NotAfter.Format(time.RFC3339))
 	})
-}
-
-func readPEM(path string) ([]byte, error) {
-	data, err := textfile.ReadPEM(path)
-	if err != nil {
-		return nil, err
-	}
-	block, _ := pem.Decode(data)
-	if block == nil {
-		return nil, fmt.Errorf("%s: not a PEM file", path)
-	}
-	return block.Bytes, nil
-}
-
-// writePEM creates a file. It never overwrites one, because replacing a CA's key would invalidate all its certificates.
-func writePEM(path, kind string, data []byte, mode fs.FileMode) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
-	if err != nil {
-		return err
-	}
-	err = pem.Encode(f, &pem.Block{Type: kind, Bytes: data})
-	if err == nil {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close())
 }

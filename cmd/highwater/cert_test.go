@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"os"
@@ -12,16 +11,8 @@ import (
 // A node's certificate is valid for servers and clients, and a client's only for clients. Only the former names a node.
 func TestCertificatesHaveTheUsagesOfTheirRole(t *testing.T) {
 	dir := t.TempDir()
-	for _, args := range [][]string{
-		{"cert", "init", "--dir", dir},
-		{"cert", "node", "--dir", dir, "--id", "n1", "--host", "n1.example.org", "--host", "::1"},
-		{"cert", "client", "--dir", dir, "--name", "svc a"},
-	} {
-		var stderr bytes.Buffer
-		if code := run(t.Context(), args, &bytes.Buffer{}, &stderr); code != 0 {
-			t.Fatalf("%v: exit code %d: %s", args, code, stderr.String())
-		}
-	}
+	pki(t, dir, "init", "node --id n1 --host n1.example.org --host ::1")
+	expect(t, exitDone, "", "cert", "client", "--dir", dir, "--name", "svc a")
 	roots := x509.NewCertPool()
 	ca, err := os.ReadFile(filepath.Join(dir, "ca.crt"))
 	if err != nil || !roots.AppendCertsFromPEM(ca) {
@@ -37,9 +28,7 @@ func TestCertificatesHaveTheUsagesOfTheirRole(t *testing.T) {
 		{name: "svc a"},
 	} {
 		pair, err := tls.LoadX509KeyPair(filepath.Join(dir, c.name+".crt"), filepath.Join(dir, c.name+".key"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		verify := func(usage x509.ExtKeyUsage) error {
 			_, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{usage}})
 			return err

@@ -17,6 +17,7 @@ import (
 
 	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/setting"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
@@ -117,7 +118,7 @@ func (c *chaosCommand) Run(ctx context.Context, out *streams) error {
 	result, err := chaos.Run(ctx, chaos.Config{
 		Duration: c.Duration, Seed: c.Seed, Dir: c.Dir, Clients: c.Clients, Workloads: c.Workloads,
 		Postgres: c.Postgres, Binary: self, Nodes: c.Nodes, LogStore: c.LogStore, Faults: c.Faults, Namespaces: c.Netns,
-		Endpoints: c.Endpoints, Commands: c.Break, APIKey: apiKey(), TLS: trusted,
+		Endpoints: c.Endpoints, Commands: c.Break, APIKey: setting.APIKey(), TLS: trusted,
 		Note: func(what string) { out.note("%s", what) },
 	})
 	if err != nil {

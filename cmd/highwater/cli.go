@@ -27,8 +27,8 @@ const (
 
 // cli declares all commands. Every flag can also be set in the environment, as HIGHWATER_ and its name in upper case.
 type cli struct {
-	Serve Serve `cmd:"" help:"Run one node of a cluster."`
-	Dev   Dev   `cmd:"" help:"Run a development cluster in one process."`
+	Serve serve `cmd:"" help:"Run one node of a cluster."`
+	Dev   dev   `cmd:"" help:"Run a development cluster in one process."`
 
 	Acquire acquire `cmd:"" group:"leases" help:"Acquire a lease and print its token."`
 	Renew   renew   `cmd:"" group:"leases" help:"Renew a lease."`

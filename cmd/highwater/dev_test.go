@@ -11,16 +11,18 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/server"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // The example commands that dev prints work unchanged, as described. Ctrl-C stops it and leaves nothing behind.
 func TestDevTranscriptWorksAsPrinted(t *testing.T) {
-	fullSuiteOnly(t)
-	highwater := command(t)
-	p := start(t, highwater, "dev", "--port", "0")
+	t.Parallel()
+	p := start(t, "dev", "--port", "0")
 	var text string
-	waitFor(t, "dev says what to try", p, func() bool {
-		text = p.output.String()
+	p.Await(t, "the examples", func() bool {
+		text = p.Output.String()
 		return strings.Contains(text, "acquire invoices/42\n")
 	})
 	printed := strings.Split(text, "\n")
@@ -55,20 +57,20 @@ func TestDevTranscriptWorksAsPrinted(t *testing.T) {
 	if data == nil {
 		t.Fatal("the data directory is not named")
 	}
-	p.signal(t, syscall.SIGINT)
-	if code := p.wait(t); code != exitDone {
+	p.Signal(t, syscall.SIGINT)
+	if code := p.Wait(t); code != exitDone {
 		t.Errorf("exit code %d, want %d", code, exitDone)
 	}
 	if _, err := os.Stat(data[1]); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("%s is left behind", data[1])
 	}
-	if strings.Contains(p.output.String(), "[ERROR]") {
+	if strings.Contains(p.Output.String(), "[ERROR]") {
 		t.Error("it ends with errors")
 	}
 
 	// The second part runs separate processes, on the ports that are free again.
 	dir := t.TempDir()
-	var serves []*process
+	var serves []*testkit.Process
 	rest2 := indented(printed[indexOf(t, printed, "These nodes share one process"):])
 	for _, line := range rest2 {
 		args := strings.Fields(line)
@@ -86,7 +88,7 @@ func TestDevTranscriptWorksAsPrinted(t *testing.T) {
 	export := commands[indexOf(t, commands, "export ")]
 	eventuallyRuns := func(line string) string {
 		var out []byte
-		waitFor(t, line, serves[0], func() bool {
+		serves[0].Await(t, line, func() bool {
 			out, err = exec.Command("sh", "-e", "-c", export+"\n"+line).Output()
 			return err == nil
 		})
@@ -100,20 +102,14 @@ func TestDevTranscriptWorksAsPrinted(t *testing.T) {
 
 // With --data-dir, the cluster survives a restart, and its transcript continues from its last token.
 func TestDevKeepsData(t *testing.T) {
-	fullSuiteOnly(t)
+	testkit.SkipIfShort(t, "takes over a second")
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	for _, want := range []string{"its token is 1:", "its token is 2:"} {
 		var text strings.Builder
-		dev := Dev{Nodes: 1, DataDir: dir, LogLevel: "error"}
-		if err := dev.Validate(); err != nil {
-			t.Fatal(err)
-		}
-		cluster, err := dev.Start(t.Context(), t.Output())
-		if err != nil {
-			t.Fatal(err)
-		}
-		cluster.transcript(&text)
+		cluster, err := server.Dev{Nodes: 1, DataDir: dir, LogLevel: "error"}.Start(t.Context(), t.Output())
+		must(t, err)
+		printTranscript(&text, cluster)
 		if !strings.Contains(text.String(), want) || strings.Contains(text.String(), "removed on exit") {
 			t.Errorf("want %q, got:\n%s", want, text.String())
 		}
@@ -151,23 +147,6 @@ func indexOf(t *testing.T, lines []string, prefix string) int {
 	return -1
 }
 
-// waitFor polls until the condition holds, the process exits or a minute has passed.
-func waitFor(t *testing.T, what string, p *process, holds func() bool) {
-	t.Helper()
-	poll := time.NewTicker(20 * time.Millisecond)
-	defer poll.Stop()
-	stop := time.After(time.Minute)
-	for !holds() {
-		select {
-		case <-poll.C:
-		case <-p.ended:
-			t.Fatalf("%s: the process has ended", what)
-		case <-stop:
-			t.Fatalf("%s: not within a minute", what)
-		}
-	}
-}
-
 // "go run" deletes its binary when it exits, so the transcript must not name it.
 func TestTranscriptKnowsGoRun(t *testing.T) {
 	for path, want := range map[string]bool{
@@ -197,7 +176,7 @@ func (c cancelOnLog) Write(line []byte) (int, error) {
 }
 
 func TestDevStopsCleanlyBeforeItIsReady(t *testing.T) {
-	fullSuiteOnly(t)
+	testkit.SkipIfShort(t, "takes over a second")
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -4,12 +4,12 @@ import (
 	"crypto/tls"
 	"fmt"
 	"iter"
-	"strings"
 	"time"
 
 	"github.com/alecthomas/kong"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/setting"
 	"github.com/highwater/highwater/internal/textfile"
 	"github.com/highwater/highwater/lease"
 )
@@ -20,7 +20,7 @@ const retryFor = 2 * time.Second
 
 // endpointFlags is embedded by every command that calls a cluster.
 type endpointFlags struct {
-	Endpoints urlList `default:"http://127.0.0.1:8400" help:"Comma-separated base URLs of the nodes or their load balancer."`
+	Endpoints setting.URLs `default:"http://127.0.0.1:8400" help:"Comma-separated base URLs of the nodes or their load balancer."`
 	clientTLSFlags
 }
 
@@ -47,14 +47,14 @@ type clientTLSFlags struct {
 
 func (f clientTLSFlags) load() (*tls.Config, error) {
 	flags := [3]string{"--tls-cert", "--tls-key", "--tls-ca"}
-	return tlsFiles{Cert: f.TLSCert, Key: f.TLSKey, CA: f.TLSCA, flags: flags}.load()
+	return setting.TLSFiles{Cert: f.TLSCert, Key: f.TLSKey, CA: f.TLSCA, Flags: flags}.Load()
 }
 
 // config returns the client's configuration.
 func (f endpointFlags) config() (client.Config, error) {
 	config, err := f.load()
 	return client.Config{
-		Endpoints: f.Endpoints, APIKey: apiKey(), TLS: config, GetTLS: f.follow(config), RetryFor: retryFor,
+		Endpoints: f.Endpoints, APIKey: setting.APIKey(), TLS: config, GetTLS: f.follow(config), RetryFor: retryFor,
 	}, err
 }
 
@@ -74,19 +74,6 @@ func (f endpointFlags) clientOf(endpoint string) (*client.Client, error) {
 	}
 	config.Endpoints, config.OneAttempt = []string{endpoint}, true
 	return client.New(config)
-}
-
-// urlList is a repeatable flag of URLs, separated by commas or white space.
-type urlList []string
-
-// Decode is called by kong.
-func (l *urlList) Decode(ctx *kong.DecodeContext) error {
-	var text string
-	err := ctx.Scan.PopValueInto("URL", &text)
-	for _, url := range strings.FieldsFunc(text, func(r rune) bool { return r == ',' || textfile.IsPadding(r) }) {
-		*l = append(*l, textfile.CleanSetting(url))
-	}
-	return err
 }
 
 // tokenArg is a token on the command line.

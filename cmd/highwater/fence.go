@@ -12,6 +12,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/guards"
+	"github.com/highwater/highwater/cmd/highwater/internal/setting"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
@@ -97,7 +98,7 @@ type fenceStatus struct {
 	// HIGHWATER_RESOURCE may be set for install, where it is an SQL expression.
 	Resource string `env:"-" placeholder:"NAME" help:"Show this resource's mark, its holder and where it is stored."`
 	// Unlike other commands, status asks no cluster by default.
-	Endpoints urlList `help:"Also report marks that the cluster at these comma-separated URLs never issued."`
+	Endpoints setting.URLs `help:"Also report marks that the cluster at these comma-separated URLs never issued."`
 	clientTLSFlags
 }
 

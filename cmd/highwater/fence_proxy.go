@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/server"
 	"github.com/highwater/highwater/fence/fencehttp"
 	"github.com/highwater/highwater/lease"
 )
@@ -39,10 +40,12 @@ func (p *fenceProxy) Validate() error {
 // Run guards a service until ctx ends.
 func (p *fenceProxy) Run(ctx context.Context, out *streams) error {
 	logger := out.newLogger("fence", p.LogLevel, p.LogFormat)
-	out.setStopTimeout(p.DrainTimeout)
+	if out.daemon != nil {
+		out.daemon.SetStopTimeout(p.DrainTimeout)
+	}
 	proxy, err := fencehttp.New(fencehttp.Config{
 		Target: p.Target, Rules: p.Rule, StateDir: p.StateDir, DrainTimeout: p.DrainTimeout, Quarantine: p.Quarantine,
-		BackendHeader: p.BackendHeader, MemoryLimit: adoptMemoryLimit(), Logger: logger,
+		BackendHeader: p.BackendHeader, MemoryLimit: server.AdoptMemoryLimit(), Logger: logger,
 	})
 	if err != nil {
 		return flagOf(err)

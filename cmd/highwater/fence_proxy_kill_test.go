@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -17,6 +16,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestRequestInFlightAtACrashIsNotOvertaken(t *testing.T) {
@@ -34,18 +35,12 @@ func TestRequestInFlightAtACrashIsNotOvertaken(t *testing.T) {
 		documents[r.URL.Path] = string(body)
 	}))
 	defer backend.Close()
-	addr, state := freeAddr(t), filepath.Join(t.TempDir(), "state")
-	up := func() *process {
+	addr, state := testkit.FreeAddr(t), filepath.Join(t.TempDir(), "state")
+	up := func() *testkit.Process {
 		t.Helper()
-		proxy := start(t, command(t), "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", state,
+		proxy := start(t, "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", state,
 			"--rule", "PUT /invoices/{x} => invoices/{x}", "--drain-timeout", "100ms", "--quarantine", "1h")
-		eventually(t, "the proxy answers", func(ctx context.Context) error {
-			conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-			if err == nil {
-				conn.Close()
-			}
-			return err
-		})
+		awaitListener(t, addr)
 		return proxy
 	}
 	put := func(name, body string, token int) (int, error) {
@@ -76,8 +71,8 @@ func TestRequestInFlightAtACrashIsNotOvertaken(t *testing.T) {
 		cut <- err
 	}()
 	<-arrived
-	proxy.signal(t, os.Kill)
-	proxy.wait(t)
+	proxy.Signal(t, os.Kill)
+	proxy.Wait(t)
 	if err := <-cut; err == nil {
 		t.Error("a request was answered by a proxy that is dead")
 	}
@@ -100,7 +95,8 @@ func TestRequestInFlightAtACrashIsNotOvertaken(t *testing.T) {
 
 // The service finishes the requests that it has received even after the proxy is killed.
 func TestRepeatedProxyCrashesReorderNoWrite(t *testing.T) {
-	fullSuiteOnly(t)
+	testkit.SkipIfShort(t, "starts the binary")
+	t.Parallel()
 	const longest = 30 * time.Millisecond // the service's longest run
 	var mu sync.Mutex
 	var highest int64
@@ -117,7 +113,7 @@ func TestRepeatedProxyCrashesReorderNoWrite(t *testing.T) {
 		done++
 	}))
 	defer backend.Close()
-	addr, state, highwater := freeAddr(t), filepath.Join(t.TempDir(), "state"), command(t)
+	addr, state := testkit.FreeAddr(t), filepath.Join(t.TempDir(), "state")
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var last atomic.Int64
@@ -136,21 +132,24 @@ func TestRepeatedProxyCrashesReorderNoWrite(t *testing.T) {
 					r.Header.Set("Fencing-Token", strconv.FormatInt(number, 10))
 					resp, err := http.DefaultClient.Do(r)
 					if err != nil { // the proxy is down
-						time.Sleep(time.Millisecond)
+						time.Sleep(5 * time.Millisecond)
 						continue
 					}
 					resp.Body.Close()
+					if resp.StatusCode == http.StatusServiceUnavailable { // the resource is in quarantine
+						time.Sleep(5 * time.Millisecond)
+					}
 				}
 			}
 		})
 	}
-	for range 6 {
-		proxy := start(t, highwater, "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", state,
+	for range testkit.ByTier(3, 3, 6) {
+		proxy := start(t, "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", state,
 			"--rule", "DELETE /invoices/{x} => invoices/{x}", "--drain-timeout", "50ms", "--quarantine", "1s")
 		mu.Lock()
 		before := done
 		mu.Unlock()
-		eventually(t, "writes pass", func(context.Context) error {
+		testkit.Eventually(t, "writes pass", func() error {
 			mu.Lock()
 			defer mu.Unlock()
 			if done < before+3 {
@@ -159,8 +158,8 @@ func TestRepeatedProxyCrashesReorderNoWrite(t *testing.T) {
 			return nil
 		})
 		time.Sleep(rand.N(20 * time.Millisecond))
-		proxy.signal(t, os.Kill)
-		proxy.wait(t)
+		proxy.Signal(t, os.Kill)
+		proxy.Wait(t)
 	}
 	cancel()
 	writers.Wait()

@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
 	"github.com/highwater/highwater/fence/fencehttp"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
@@ -43,16 +44,9 @@ func service(t *testing.T) *httptest.Server {
 
 // The proxy guards a service, the other fence commands inspect it, and verify finds a path that bypasses it.
 func TestProxyGuardsAServiceAndVerifyFindsABypass(t *testing.T) {
-	fullSuiteOnly(t)
 	backend := service(t)
-	dev := Dev{Nodes: 1, LogLevel: "off"}
-	authority, err := dev.Start(t.Context(), io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer authority.Close()
-	t.Setenv("HIGHWATER_ENDPOINTS", authority.endpoints()[0])
-	addr := freeAddr(t)
+	t.Setenv("HIGHWATER_ENDPOINTS", startSingle(t))
+	addr := testkit.FreeAddr(t)
 	state := filepath.Join(t.TempDir(), "state")
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -64,13 +58,7 @@ func TestProxyGuardsAServiceAndVerifyFindsABypass(t *testing.T) {
 			"--rule", "PUT,POST /invoices/{x} => invoices/{x}"}, io.Discard, &logs)
 	}()
 	proxy := "http://" + addr
-	eventually(t, "the proxy answers", func(ctx context.Context) error {
-		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-		if err == nil {
-			conn.Close()
-		}
-		return err
-	})
+	awaitListener(t, addr)
 	fence := func(want int, args ...string) (stdout, stderr string) {
 		t.Helper()
 		var out, errs bytes.Buffer
@@ -84,9 +72,7 @@ func TestProxyGuardsAServiceAndVerifyFindsABypass(t *testing.T) {
 	paths := func(read string, list ...string) {
 		t.Helper()
 		text := fmt.Sprintf(`{"read": {"http": {"url": "%s%s"}}, "paths": [%s]}`, backend.URL, read, strings.Join(list, ","))
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(file, []byte(text), 0o600))
 	}
 	path := func(method, url string) string {
 		return fmt.Sprintf(`{"name": "%s %[2]s", "http": {"method": "%[1]s", "url": "%[2]s", "headers": {"Fencing-Token": "{token}"}, "body": "{value}"}}`, method, url)
@@ -122,9 +108,7 @@ func TestProxyGuardsAServiceAndVerifyFindsABypass(t *testing.T) {
 		t.Errorf("raise without the key: %s", errs)
 	}
 	key, err := os.ReadFile(filepath.Join(state, "admin.key"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Setenv("HIGHWATER_FENCE_KEY", string(key))
 	fence(exitDone, "raise", proxy, "--to", "1000")
 	if out, _ := fence(exitDone, "floor", proxy); out != "1000\n" {
@@ -152,12 +136,12 @@ func TestFenceProxyUpgradeKeepsMarks(t *testing.T) {
 	t.Parallel()
 	backend, state := service(t), filepath.Join(t.TempDir(), "state")
 	for _, binary := range []string{testbin.Released(t), command(t)} {
-		addr := freeAddr(t)
-		proxy := start(t, binary, "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", state,
+		addr := testkit.FreeAddr(t)
+		proxy := startIn(t, "", binary, "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", state,
 			"--rule", "PUT /{x} => {x}")
 		remote := fencehttp.Remote{URL: "http://" + addr}
-		eventually(t, "the proxy responds", func(ctx context.Context) error {
-			_, err := remote.Status(ctx)
+		testkit.Eventually(t, "the proxy responds", func() error {
+			_, err := remote.Status(t.Context())
 			return err
 		})
 		seal := func(resource string, number int64, holder string, want error) {
@@ -179,7 +163,18 @@ func TestFenceProxyUpgradeKeepsMarks(t *testing.T) {
 		seal("doc", 41, "a", fence.ErrFenced)
 		seal("doc", 42, "c", fence.ErrFenced)
 		seal("doc", 42, "b", nil)
-		proxy.signal(t, os.Interrupt)
-		proxy.wait(t)
+		proxy.Signal(t, os.Interrupt)
+		proxy.Wait(t)
 	}
+}
+
+func awaitListener(t *testing.T, addr string) {
+	t.Helper()
+	testkit.Eventually(t, "the proxy to listen", func() error {
+		conn, err := net.Dial("tcp", addr)
+		if err == nil {
+			conn.Close()
+		}
+		return err
+	})
 }

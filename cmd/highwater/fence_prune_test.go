@@ -2,9 +2,6 @@ package main
 
 import (
 	"database/sql"
-	"encoding/json"
-	"errors"
-	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -12,48 +9,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/highwater/highwater/client"
-	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/fence/fencesqlite"
-	"github.com/highwater/highwater/httpapi/auth"
 	"github.com/highwater/highwater/lease"
 )
 
 func TestPruneCommandNeedsToSeeEveryLease(t *testing.T) {
-	fullSuiteOnly(t)
-	check := func(errs ...error) {
-		t.Helper()
-		if err := errors.Join(errs...); err != nil {
-			t.Fatal(err)
-		}
-	}
 	authFile, dbFile := filepath.Join(t.TempDir(), "keys"), filepath.Join(t.TempDir(), "db")
-	var lines []byte
-	newKey := func(name string, permissions ...string) string {
-		secret, line, err := auth.New(name, permissions)
-		check(err)
-		text, err := json.Marshal(line)
-		check(err)
-		lines = append(append(lines, text...), '\n')
-		return secret
-	}
-	worker, reader := newKey("worker", "lease:orders/", "read:orders/"), newKey("reader", "read:*")
-	check(os.WriteFile(authFile, lines, 0o600))
-	keys, err := auth.Open(authFile)
-	check(err)
-	peers, err := net.Listen("tcp", "127.0.0.1:0")
-	check(err)
-	api, err := net.Listen("tcp", "127.0.0.1:0")
-	check(err)
-	node, err := StartNode(t.Context(), cluster.Config{
-		NodeID: "n1", DataDir: t.TempDir(), InitialCluster: "n1=" + peers.Addr().String(), ClusterListener: peers,
-		RaftTimeout: cluster.MinRaftTimeout, Now: time.Now, Logger: hclog.NewNullLogger(),
-	}, apiConfig{Listener: api, Keys: keys, Metrics: newRegistry(nil)})
-	check(err)
-	defer node.stop(false)
-	endpoint := "http://" + api.Addr().String()
+	workerLine, worker := authLine(t, "--name=worker", "--right=lease:orders/", "--right=read:orders/")
+	readerLine, reader := authLine(t, "--name=reader", "--right=read:*")
+	must(t, os.WriteFile(authFile, []byte(workerLine+readerLine), 0o600))
+	endpoint := startSingle(t, "--auth-file", authFile)
 	t.Setenv("HIGHWATER_ENDPOINTS", endpoint)
 	expect := func(succeeds bool, pattern string, args ...string) {
 		t.Helper()
@@ -65,18 +31,18 @@ func TestPruneCommandNeedsToSeeEveryLease(t *testing.T) {
 	}
 
 	db, err := sql.Open("sqlite", dbFile)
-	check(err)
+	must(t, err)
 	defer db.Close()
 	_, err = db.Exec("CREATE TABLE orders (id TEXT)")
-	check(err)
+	must(t, err)
 	target := "sqlite:" + dbFile
 	expect(true, "is guarded", "install", target, "--table=orders", "--resource=id")
 	c, err := client.New(client.Config{Endpoints: []string{endpoint}, APIKey: worker, RetryFor: time.Minute})
-	check(err)
+	must(t, err)
 	defer c.Close()
 	for _, name := range []string{"orders/1", "orders/2", "orders/3"} {
 		held, err := c.Hold(t.Context(), lease.AcquireRequest{Resource: name, Holder: "w", Seal: fencesqlite.Guard(db)})
-		check(err)
+		must(t, err)
 		held.Close()
 	}
 

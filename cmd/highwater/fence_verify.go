@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/server"
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
 	"github.com/highwater/highwater/internal/hint"
@@ -135,7 +136,7 @@ func (v *fenceVerify) check(
 	}
 	options.Authority = strings.Join(v.Endpoints, ",")
 	if v.Dev {
-		dev := Dev{Nodes: 1, LogLevel: "off"}
+		dev := server.Dev{Nodes: 1, LogLevel: "off"}
 		if !options.Owners {
 			options.Resource += "/dev" // keep these tokens apart from a real cluster's
 		}
@@ -144,19 +145,19 @@ func (v *fenceVerify) check(
 		case markErr != nil:
 			return report, markErr
 		case !options.Owners:
-			dev.floor = lease.Token(mark.Number) // the minimum mark
+			dev.Floor = lease.Token(mark.Number) // the minimum mark
 		case mark.Number > 0:
 			return report, hint.With(
 				lease.BadRequest("--dev", "tokens start at 1, but the mark of %s is %d", v.Resource, mark.Number),
 				"name a resource without a mark, or use --endpoints")
 		}
-		options.Authority = fmt.Sprintf("a temporary cluster, whose tokens start at %d", dev.floor+1)
+		options.Authority = fmt.Sprintf("a temporary cluster, whose tokens start at %d", dev.Floor+1)
 		cluster, startErr := dev.Start(ctx, io.Discard)
 		if startErr != nil {
 			return report, startErr
 		}
 		defer func() { err = errors.Join(err, cluster.Close()) }()
-		v.Endpoints = cluster.endpoints()
+		v.Endpoints = cluster.Endpoints()
 	}
 	c, err := v.client()
 	if err != nil {

@@ -14,10 +14,12 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence/fencehttp"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestVerifyRestoresTheValueAfterItsTerminalCloses(t *testing.T) {
-	fullSuiteOnly(t)
+	testkit.SkipIfShort(t, "starts the binary")
+	t.Parallel()
 	const value = "two\nlines\n"
 	for name, interrupt := range map[string]func(process *os.Process, reader io.Closer){
 		"hang-up":     func(p *os.Process, _ io.Closer) { p.Signal(syscall.SIGHUP) },
@@ -54,9 +56,7 @@ func TestVerifyRestoresTheValueAfterItsTerminalCloses(t *testing.T) {
 				Target: service.URL, Rules: []string{"* /{x} => {x}"}, StateDir: filepath.Join(t.TempDir(), "state"),
 				Quarantine: time.Millisecond, // after the service's 503
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			defer proxy.Close()
 			guard := httptest.NewServer(proxy)
 			defer guard.Close()
@@ -68,16 +68,12 @@ func TestVerifyRestoresTheValueAfterItsTerminalCloses(t *testing.T) {
 
 			cmd := exec.Command(command(t), "fence", "verify", guard.URL, "--dev", "--paths", paths, "--resource", "doc")
 			reader, err := cmd.StderrPipe()
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := cmd.Start(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
+			p := testkit.Start(t, cmd)
 			<-wrote
 			interrupt(cmd.Process, reader)
 			close(resume)
-			if err := cmd.Wait(); err == nil && name == "hang-up" {
+			if p.Wait(t) == exitDone && name == "hang-up" {
 				t.Error("it says that the guard holds")
 			}
 			mu.Lock()

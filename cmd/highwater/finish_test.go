@@ -13,57 +13,57 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
 
 func TestFinishRecoveryRefusesBeforeItChangesAnything(t *testing.T) {
 	t.Parallel()
-	n := newNodes(t)
-	at, guard := n.startAlone(t, 0), "file:"+filepath.Join(n.dir, "guard")
-	n.must(t, exitDone, "", "sequence", "start", "s", "1000", at)
-	n.must(t, exitDone, "1000", "next", "s", at)
-	n.must(t, exitDone, "1", "acquire", "a", "--ttl=1h", at)
-	n.must(t, exitFailed, "the cluster is not paused: n1 is not paused", "finish-recovery", "--yes", at)
+	n, at := startAlone(t)
+	guard := "file:" + filepath.Join(t.TempDir(), "guard")
+	expect(t, exitDone, "", "sequence", "start", "s", "1000", at)
+	expect(t, exitDone, "1000", "next", "s", at)
+	expect(t, exitDone, "1", "acquire", "a", "--ttl=1h", at)
+	expect(t, exitFailed, "the cluster is not paused: n1 is not paused", "finish-recovery", "--yes", at)
 
-	n.kill(t, 0)
-	n.startAlone(t, 0, "--paused")
-	n.must(t, exitFailed, "must belong to one cluster", "finish-recovery", "--yes", at, n.startAlone(t, 1, "--paused"))
-	n.must(t, exitFailed, "--guard "+guard, "finish-recovery", "--yes", "--guard", guard, at)
-	n.must(t, exitUsage, "must be above 1000", "finish-recovery", "--yes", "--sequence=s=1000", at)
-	n.must(t, exitUsage, "must be NAME=START", "finish-recovery", "--yes", "--sequence=s", at)
-	n.must(t, exitUsage, "START must be an integer", "finish-recovery", "--yes", "--sequence=s=", at)
-	n.must(t, exitUsage, "only once", "finish-recovery", "--yes", "--sequence=s=2000", "--sequence=s=3000", at)
-	n.must(t, exitUsage, "--yes: is required", "finish-recovery", at)
-	n.must(t, exitDone, "Raise the floor to 100001", "finish-recovery", "--dry-run", "--yes", at)
-	n.must(t, exitDone, "", "fence", "install", guard)
-	n.must(t, exitDone, "", "fence", "raise", guard, "--to=3000000000")
-	n.must(t, exitDone, "10 digits long, for good", "finish-recovery", "--dry-run", "--guard", guard, at)
-	n.must(t, exitDone, "", "fence", "raise", guard, "--to=999000000000000")
-	n.must(t, exitFailed, "far above", "finish-recovery", "--yes", "--guard", guard, at)
+	n.restart(0, "--paused")
+	_, other := startAlone(t, "--paused")
+	expect(t, exitFailed, "must belong to one cluster", "finish-recovery", "--yes", at, other)
+	expect(t, exitFailed, "--guard "+guard, "finish-recovery", "--yes", "--guard", guard, at)
+	expect(t, exitUsage, "must be above 1000", "finish-recovery", "--yes", "--sequence=s=1000", at)
+	expect(t, exitUsage, "must be NAME=START", "finish-recovery", "--yes", "--sequence=s", at)
+	expect(t, exitUsage, "START must be an integer", "finish-recovery", "--yes", "--sequence=s=", at)
+	expect(t, exitUsage, "only once", "finish-recovery", "--yes", "--sequence=s=2000", "--sequence=s=3000", at)
+	expect(t, exitUsage, "--yes: is required", "finish-recovery", at)
+	expect(t, exitDone, "Raise the floor to 100001", "finish-recovery", "--dry-run", "--yes", at)
+	expect(t, exitDone, "", "fence", "install", guard)
+	expect(t, exitDone, "", "fence", "raise", guard, "--to=3000000000")
+	expect(t, exitDone, "10 digits long, for good", "finish-recovery", "--dry-run", "--guard", guard, at)
+	expect(t, exitDone, "", "fence", "raise", guard, "--to=999000000000000")
+	expect(t, exitFailed, "far above", "finish-recovery", "--yes", "--guard", guard, at)
 
-	n.must(t, exitDone, "floor 0, last token 1\n", "floor", at)
-	n.must(t, exitDone, "", "renew", "a", "--token=1", at)
-	n.must(t, exitDone, "explicit  false", "sequence", "list", at)
+	expect(t, exitDone, "floor 0, last token 1\n", "floor", at)
+	expect(t, exitDone, "", "renew", "a", "--token=1", at)
+	expect(t, exitDone, "explicit  false", "sequence", "list", at)
 }
 
 func TestFinishRecoveryDoesOnlyWhatIsLeft(t *testing.T) {
 	t.Parallel()
-	n := newNodes(t)
-	at, guard := n.startAlone(t, 0), "file:"+filepath.Join(n.dir, "guard,1")
+	n, at := startAlone(t)
+	guard := "file:" + filepath.Join(t.TempDir(), "guard,1")
 	for _, name := range []string{"a=b", "forgotten"} {
-		n.must(t, exitDone, "", "sequence", "start", name, "1000", at)
-		n.must(t, exitDone, "1000", "next", name, at)
+		expect(t, exitDone, "", "sequence", "start", name, "1000", at)
+		expect(t, exitDone, "1000", "next", name, at)
 	}
-	n.must(t, exitDone, "500\n", "next", "orders", "--count=500", at)
-	n.must(t, exitDone, "1", "acquire", "a", "--ttl=1h", at)
-	n.must(t, exitDone, "", "fence", "install", guard)
-	n.must(t, exitDone, "", "fence", "raise", guard, "--to=7")
-	n.kill(t, 0)
-	n.startAlone(t, 0, "--paused")
+	expect(t, exitDone, "500\n", "next", "orders", "--count=500", at)
+	expect(t, exitDone, "1", "acquire", "a", "--ttl=1h", at)
+	expect(t, exitDone, "", "fence", "install", guard)
+	expect(t, exitDone, "", "fence", "raise", guard, "--to=7")
+	n.restart(0, "--paused")
 	finish := func(wantFloor lease.Token, wantRaised bool, wantFrozen []string, flags ...string) {
 		t.Helper()
-		code, text := n.run(t, append([]string{"finish-recovery", "--yes", "--json", "--guard", guard, at}, flags...)...)
+		code, text := runLine(t, append([]string{"finish-recovery", "--yes", "--json", "--guard", guard, at}, flags...)...)
 		var got recoveryPlan
 		err := json.Unmarshal([]byte(text), &got)
 		if err != nil || code != exitDone || got.Floor != wantFloor || got.RaisesFloor != wantRaised ||
@@ -73,7 +73,7 @@ func TestFinishRecoveryDoesOnlyWhatIsLeft(t *testing.T) {
 		}
 	}
 	finish(100500, true, []string{"a=b", "forgotten"}) // as if it had been interrupted after its first step
-	n.must(t, exitLost, "restored", "renew", "a", "--token=1", at)
+	expect(t, exitLost, "restored", "renew", "a", "--token=1", at)
 	starts := []string{"--sequence=a=b=2000", "--sequence=new=5"}
 	finish(100500, false, []string{"forgotten"}, starts...)
 	finish(100500, false, []string{"forgotten"}, starts[0])
@@ -83,30 +83,28 @@ func TestFinishRecoveryDoesOnlyWhatIsLeft(t *testing.T) {
 	finish(299999, true, []string{"forgotten", "new"}, "--sequence=orders=300000") // a=b keeps its start
 	finish(299999, false, []string{"forgotten"}, "--sequence=new=5")
 
-	n.must(t, exitDone, "frozen: forgotten;", "status", at)
-	n.must(t, exitDone, `"frozen_sequences":["forgotten"]`, "status", "--json", at)
-	n.must(t, exitDone, "resumed n1\nfrozen: forgotten;", "resume", at)
-	n.must(t, exitDone, "automatic  false", "sequence", "list", "orders", at)
+	expect(t, exitDone, "frozen: forgotten;", "status", at)
+	expect(t, exitDone, `"frozen_sequences":["forgotten"]`, "status", "--json", at)
+	expect(t, exitDone, "resumed n1\nfrozen: forgotten;", "resume", at)
+	expect(t, exitDone, "automatic  false", "sequence", "list", "orders", at)
 	for name, want := range map[string]string{"a=b": "3000\n", "new": "5\n", "orders": "300000\n"} {
-		n.must(t, exitDone, want, "next", name, at)
+		expect(t, exitDone, want, "next", name, at)
 	}
-	n.must(t, exitFailed, "frozen", "next", "forgotten", at)
-	n.must(t, exitDone, "300000\n", "acquire", "a", at)
+	expect(t, exitFailed, "frozen", "next", "forgotten", at)
+	expect(t, exitDone, "300000\n", "acquire", "a", at)
 }
 
 func TestInterruptedChangeOfAStartLeavesTheSequenceFrozen(t *testing.T) {
 	t.Parallel()
-	n := newNodes(t)
-	at := n.startAlone(t, 0)
-	n.must(t, exitDone, "", "sequence", "start", "s", "1000", at)
-	n.must(t, exitDone, "1000", "next", "s", at)
-	n.kill(t, 0)
-	n.startAlone(t, 0, "--paused")
-	n.must(t, exitDone, "", "finish-recovery", "--yes", "--sequence=s=2000", at)
+	n, at := startAlone(t)
+	expect(t, exitDone, "", "sequence", "start", "s", "1000", at)
+	expect(t, exitDone, "1000", "next", "s", at)
+	n.restart(0, "--paused")
+	expect(t, exitDone, "", "finish-recovery", "--yes", "--sequence=s=2000", at)
 
 	// The proxy interrupts the command just before it gives the new start.
 	ctx, interrupt := context.WithCancel(t.Context())
-	node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.http[0]})
+	node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.Addr(0)})
 	var changed atomic.Bool
 	node.ModifyResponse = func(r *http.Response) error {
 		if r.Request.Method != http.MethodGet && r.StatusCode < 300 {
@@ -126,37 +124,32 @@ func TestInterruptedChangeOfAStartLeavesTheSequenceFrozen(t *testing.T) {
 	if code := run(ctx, args, t.Output(), t.Output()); code == exitDone {
 		t.Fatalf("%q succeeded, want it interrupted", args)
 	}
-	n.must(t, exitDone, "frozen: s;", "resume", at)
-	n.must(t, exitFailed, "frozen", "next", "s", at)
+	expect(t, exitDone, "frozen: s;", "resume", at)
+	expect(t, exitFailed, "frozen", "next", "s", at)
 }
 
 func TestPlanSaysWhichStartsItCannotCheck(t *testing.T) {
 	t.Parallel()
-	n := newNodes(t)
-	at := n.startAlone(t, 0)
-	n.must(t, exitDone, "", "sequence", "start", "unused", "1000", at)
-	n.must(t, exitDone, "", "sequence", "start", "deleted", "1000", at)
-	n.must(t, exitDone, "", "sequence", "delete", "deleted", at)
-	n.kill(t, 0)
-	n.startAlone(t, 0, "--paused")
+	n, at := startAlone(t)
+	expect(t, exitDone, "", "sequence", "start", "unused", "1000", at)
+	expect(t, exitDone, "", "sequence", "start", "deleted", "1000", at)
+	expect(t, exitDone, "", "sequence", "delete", "deleted", at)
+	n.restart(0, "--paused")
 	for name, doubt := range map[string]string{
 		"unused": "Whether 5 is below an earlier start of unused", "deleted": "a deleted sequence named deleted had reached 5",
 	} {
-		n.must(t, exitDone, doubt, "finish-recovery", "--dry-run", "--sequence", name+"=5", at)
-		n.must(t, exitUsage, "must be an integer from 1000", "finish-recovery", "--yes", "--sequence", name+"=5", at)
+		expect(t, exitDone, doubt, "finish-recovery", "--dry-run", "--sequence", name+"=5", at)
+		expect(t, exitUsage, "must be an integer from 1000", "finish-recovery", "--yes", "--sequence", name+"=5", at)
 	}
 }
 
 func TestFinishRecoveryNamesANodeThatIsTooOld(t *testing.T) {
 	t.Parallel()
-	n := newNodes(t)
-	current := n.highwater
-	n.highwater = testbin.ReleasedAt(t, testbin.Releases[len(testbin.Releases)-1])
-	at := n.startAlone(t, 0)
-	n.highwater = current
-	n.must(t, exitDone, "", "sequence", "start", "s", "1000", at)
-	n.must(t, exitDone, "unknown", "sequence", "list", at)
-	n.must(t, exitFailed, "older than v0.6.0", "finish-recovery", "--yes", at)
+	released := testbin.ReleasedAt(t, testbin.Releases[len(testbin.Releases)-1])
+	at := "--endpoints=" + clustertest.Start(t, clustertest.Config{Binary: released, Nodes: 1}).Endpoint(0)
+	expect(t, exitDone, "", "sequence", "start", "s", "1000", at)
+	expect(t, exitDone, "unknown", "sequence", "list", at)
+	expect(t, exitFailed, "older than v0.6.0", "finish-recovery", "--yes", at)
 }
 
 func TestRecoveryFloorFollowsTheClocksOnlyForLargeTokens(t *testing.T) {
@@ -179,20 +172,5 @@ func TestRecoveryFloorFollowsTheClocksOnlyForLargeTokens(t *testing.T) {
 		if err != nil || plan.Floor != c.want || !strings.Contains(strings.Join(plan.CannotKnow, " "), c.doubt) {
 			t.Errorf("%s: plan = %+v, %v; want the floor %d, and the doubt %q", c.name, plan, err, c.want, c.doubt)
 		}
-	}
-}
-
-func TestHealthWaitsForANodeThatIsStarting(t *testing.T) {
-	t.Parallel()
-	n := newNodes(t)
-	at := "--endpoints=http://" + n.http[0]
-	n.must(t, exitNoLeader, "add --wait", "health", at)
-	n.must(t, exitNoLeader, "refused", "health", "--wait=1ms", at)
-	waiting := start(t, n.highwater, "health", "--wait=1m", at)
-	n.start(t, 0)
-	n.start(t, 1)
-	n.start(t, 2)
-	if code := waiting.wait(t); code != exitDone {
-		t.Errorf("health --wait: exit code %d, want 0: %s", code, waiting.output)
 	}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -14,13 +13,14 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/internal/oidctest"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
 const workerSubject = "system:serviceaccount:billing:worker"
 
 // authLine returns the last line that "key new" prints, and the first.
-func authLine(t testing.TB, args ...string) (line, first string) {
+func authLine(t *testing.T, args ...string) (line, first string) {
 	t.Helper()
 	var out bytes.Buffer
 	if code := run(t.Context(), append([]string{"key", "new"}, args...), &out, io.Discard); code != 0 {
@@ -40,9 +40,7 @@ func TestKeyNewPrintsOnlyTheLineOfAnIdentity(t *testing.T) {
 func TestIdentityFlagsAreChecked(t *testing.T) {
 	keys := filepath.Join(t.TempDir(), "keys")
 	line, _ := authLine(t, "--name=a", "--right=read:*")
-	if err := os.WriteFile(keys, []byte(line), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(keys, []byte(line), 0o600))
 	const keyNew, api = "key new --name=a --right=read:* ", " --kubernetes-api=https://127.0.0.1:1"
 	serve := "serve --node-id=n1 --data-dir=" + t.TempDir()
 	secured := serve + " --auth-file=" + keys
@@ -69,15 +67,9 @@ func TestIdentityFlagsAreChecked(t *testing.T) {
 func TestWorkloadIdentityOutlastsExpiryAndOutages(t *testing.T) {
 	t.Parallel()
 	ctx, issuer, dir := t.Context(), oidctest.Start(t), t.TempDir()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	file := func(name string) string { return filepath.Join(dir, name) }
 	replace := func(name, text string) {
-		check(errors.Join(os.WriteFile(file("new"), []byte(text), 0o600), os.Rename(file("new"), file(name))))
+		must(t, errors.Join(os.WriteFile(file("new"), []byte(text), 0o600), os.Rename(file("new"), file(name))))
 	}
 	identity, _ := authLine(t, "--name=billing", "--right=lease:invoices/", "--right=sequence:ids", "--quota=sessions=1",
 		"--issuer", issuer.URL, "--subject=system:serviceaccount:billing:*")
@@ -97,18 +89,10 @@ func TestWorkloadIdentityOutlastsExpiryAndOutages(t *testing.T) {
 	n := newNodes(t, "--auth-file", file("keys"), "--audit-log=-", "--log-level=debug", "--wall-clock-offset", file("offset"),
 		"--kubernetes-api", issuer.URL, "--kubernetes-ca", issuer.CAFile,
 		"--kubernetes-token-file", oidctest.Project(t, t.TempDir(), own))
-	var processes []*process
-	startAll := func() {
-		for i := range n.http {
-			n.start(t, i)
-		}
-		processes = append(processes, n.running[:]...)
-		n.ready(t, 0, 1, 2)
-	}
 	connect := func(i int, config client.Config) *client.Client {
-		config.Endpoints, config.RetryFor = []string{"http://" + n.http[i]}, time.Minute
+		config.Endpoints, config.RetryFor = []string{n.Endpoint(i)}, time.Minute
 		c, err := client.New(config)
-		check(err)
+		must(t, err)
 		t.Cleanup(func() { c.Close() })
 		return c
 	}
@@ -139,16 +123,17 @@ func TestWorkloadIdentityOutlastsExpiryAndOutages(t *testing.T) {
 		}
 		return grants, ended
 	}
-	startAll()
+	n.start(0, 1, 2)
+	n.AwaitReady(0, 1, 2)
 
 	tokens := t.TempDir()
 	worker := connect(0, client.Config{APIKeyFile: oidctest.Project(t, tokens, first)})
 	grants, ended := follow(worker) // before the first grant, which a follower may apply later
 	request := lease.AcquireRequest{Resource: "invoices/1", Holder: "w", TTL: time.Hour, Key: lease.Key{Text: "k"}}
 	held, err := worker.Acquire(ctx, request)
-	check(err)
+	must(t, err)
 	session, err := worker.CreateSession(ctx, lease.CreateSessionRequest{Holder: "w", TTL: time.Hour})
-	check(err)
+	must(t, err)
 	if _, err := worker.CreateSession(ctx, lease.CreateSessionRequest{Holder: "w", TTL: time.Hour}); !errors.Is(err, lease.ErrTooBusy) {
 		t.Errorf("over the quota: %v", err)
 	}
@@ -169,32 +154,30 @@ func TestWorkloadIdentityOutlastsExpiryAndOutages(t *testing.T) {
 	}
 	continues := func() {
 		t.Helper()
-		for i := range n.http { // two of them forward
+		for i := range n.Size() { // two of them forward
 			c := connect(i, client.Config{APIKey: second})
 			if again, err := c.Acquire(ctx, request); err != nil || again.Token != held.Token {
 				t.Errorf("a retry through %s: %+v, %v", nodeID(i), again, err)
 			}
 			_, err := c.Renew(ctx, lease.RenewRequest{Resource: "invoices/1", Token: held.Token})
-			check(err)
+			must(t, err)
 			_, err = c.RenewSession(ctx, lease.RenewSessionRequest{Session: session.ID})
-			check(err)
+			must(t, err)
 		}
 	}
 	continues()
 
 	issuer.Override(oidctest.Down)
-	for _, p := range n.running {
-		p.cmd.Process.Kill()
-		p.wait(t)
-	}
-	startAll()
+	n.kill(0, 1, 2)
+	n.start(0, 1, 2)
+	n.AwaitReady(0, 1, 2)
 	continues()
 	other := connect(2, client.Config{APIKey: staticKey})
 	if _, err := other.Renew(ctx, lease.RenewRequest{Resource: "invoices/1", Token: held.Token}); !errors.Is(err, &lease.Error{Code: lease.CodeForbidden}) {
 		t.Errorf("another name renewing the lease: %v", err)
 	}
 	next, err := other.Acquire(ctx, lease.AcquireRequest{Resource: "invoices/2", Holder: "h", TTL: time.Hour})
-	check(err)
+	must(t, err)
 	for _, want := range []lease.Token{held.Token, next.Token} {
 		select {
 		case token := <-grants:
@@ -211,11 +194,8 @@ func TestWorkloadIdentityOutlastsExpiryAndOutages(t *testing.T) {
 		t.Errorf("after the removal of its line, the stream ended with: %v", err)
 	}
 	var logs string
-	eventually(t, "the outage and the subject are logged", func(context.Context) error {
-		logs = ""
-		for _, p := range processes {
-			logs += p.output.String()
-		}
+	testkit.Eventually(t, "the outage and the subject are logged", func() error {
+		logs = n.Log(0) + n.Log(1) + n.Log(2)
 		if !strings.Contains(logs, "cannot fetch an issuer's") || !strings.Contains(logs, `"key":"billing","subject":"`+workerSubject) {
 			return errors.New(logs)
 		}
@@ -228,4 +208,38 @@ func TestWorkloadIdentityOutlastsExpiryAndOutages(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestNodeListShowsMissingSigningKeysAndUnusableFiles(t *testing.T) {
+	t.Parallel()
+	issuer, keys := oidctest.Start(t), t.TempDir()+"/keys"
+	issuer.Override(oidctest.Down)
+	identity, _ := authLine(t, "--name=a", "--right=lease:*", "--issuer", issuer.URL, "--subject=s")
+	static, key := authLine(t, "--name=b", "--right=lease:*")
+	write := func(text string) {
+		must(t, errors.Join(os.WriteFile(keys+".new", []byte(text), 0o600), os.Rename(keys+".new", keys)))
+	}
+	write(identity + static)
+	n := startNodes(t, "--auth-file", keys, "--issuer-ca", issuer.CAFile)
+	c, err := client.New(client.Config{Endpoints: []string{n.Endpoint(0)}, APIKey: key})
+	must(t, err)
+	defer c.Close()
+	awaitNodes := func(count int, warning string) {
+		t.Helper()
+		testkit.Eventually(t, warning, func() error {
+			seen, err := c.Cluster(t.Context())
+			var out strings.Builder
+			if printNodes(&out, "", seen.Nodes); err == nil && strings.Count(out.String(), warning) != count {
+				return errors.New(out.String())
+			}
+			return err
+		})
+	}
+	awaitNodes(3, "cannot fetch the signing keys of "+issuer.URL)
+	issuer.Override(nil)
+	write("{")
+	awaitNodes(3, "do not restart it: its auth-file is unusable")
+	write(identity + static)
+	awaitNodes(0, "do not restart")
+	awaitNodes(0, "signing keys")
 }

@@ -2,27 +2,14 @@ package main
 
 import (
 	"errors"
-	"io"
 	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/hint"
 )
 
-func runLine(t *testing.T, args ...string) (code int, output string) {
-	var out strings.Builder
-	return run(t.Context(), args, &out, &out), out.String()
-}
-
 func TestPastedInputIsTrimmedAndOutputIsEscaped(t *testing.T) {
-	fullSuiteOnly(t)
-	dev := Dev{Nodes: 1, LogLevel: "off"}
-	cluster, err := dev.Start(t.Context(), io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cluster.Close()
-	url := cluster.endpoints()[0]
+	url := startSingle(t)
 	t.Setenv("HIGHWATER_ENDPOINTS", "\ufeff"+url+", "+url+"\r\n"+url+",")
 	for _, args := range [][]string{
 		{"acquire", "x", "--ttl=1h", "--holder", "a\u202eb", "--metadata", "{\"k\":\"\u009b\"}"},

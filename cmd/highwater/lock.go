@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/setting"
 	"github.com/highwater/highwater/cmd/highwater/internal/supervisor"
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/internal/hint"
@@ -193,7 +194,7 @@ func lossOf(held *client.Held) error {
 		}
 		loss = &lease.Error{Code: lease.CodeLeaseLost, Detail: detail}
 	}
-	if errors.Is(failure, &lease.Error{Code: lease.CodeUnauthenticated}) && apiKey() != "" {
+	if errors.Is(failure, &lease.Error{Code: lease.CodeUnauthenticated}) && setting.APIKey() != "" {
 		return hint.With(loss, "if HIGHWATER_API_KEY is a token that expires, use HIGHWATER_API_KEY_FILE instead, "+
 			"and keep that file up to date")
 	} else if h := remedy(failure); h != "" && !errors.Is(failure, lease.ErrOutcomeUnknown) {

@@ -1,11 +1,9 @@
 package main
 
 import (
-	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +16,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -44,21 +44,6 @@ type lockCase struct {
 	env       []string
 }
 
-// lockCluster starts a single node and returns its URL.
-func lockCluster(t *testing.T) string {
-	fullSuiteOnly(t)
-	dev := Dev{Nodes: 1, LogLevel: "off"}
-	if err := dev.Validate(); err != nil {
-		t.Fatal(err)
-	}
-	cluster, err := dev.Start(t.Context(), io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { cluster.Close() })
-	return cluster.endpoints()[0]
-}
-
 func newLockCase(t *testing.T, endpoints ...string) *lockCase {
 	c := &lockCase{T: t, endpoint: endpoints[0], dir: t.TempDir(), name: rand.Text()}
 	c.env = []string{
@@ -80,37 +65,23 @@ func newLockCase(t *testing.T, endpoints ...string) *lockCase {
 
 func (c *lockCase) must(err error) {
 	c.Helper()
-	if err != nil {
-		c.Fatal(err)
-	}
+	must(c, err)
 }
 
 // sh starts a script in a new session, without a terminal unless an option adds one.
-func (c *lockCase) sh(script string, options ...func(*exec.Cmd)) *process {
+func (c *lockCase) sh(script string, options ...func(*exec.Cmd)) *testkit.Process {
 	cmd := exec.Command("sh", "-c", script)
-	p := &process{cmd: cmd, output: new(output), ended: make(chan struct{})}
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = c.dir, c.env, p.output, p.output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.Dir, cmd.Env, cmd.SysProcAttr = c.dir, c.env, &syscall.SysProcAttr{Setsid: true}
+	cmd.WaitDelay = time.Minute // a job that survives a failed test keeps the output open
 	for _, option := range options {
 		option(cmd)
 	}
-	c.must(cmd.Start())
-	go func() {
-		cmd.Wait()
-		close(p.ended)
-	}()
-	c.Cleanup(func() {
-		cmd.Process.Kill()
-		if c.Failed() {
-			c.Logf("%s\n%s", script, p.output)
-		}
-	})
-	return p
+	return testkit.Start(c, cmd)
 }
 
-func (c *lockCase) exits(p *process, want int) {
+func (c *lockCase) exits(p *testkit.Process, want int) {
 	c.Helper()
-	if got := p.wait(c.T); got != want {
+	if got := p.Wait(c.T); got != want {
 		c.Fatalf("exit code %d, want %d", got, want)
 	}
 }
@@ -133,19 +104,9 @@ func (c *lockCase) matches(name, pattern string) {
 	}
 }
 
-func (c *lockCase) until(what string, holds func() bool) {
-	c.Helper()
-	eventually(c.T, what, func(context.Context) error {
-		if !holds() {
-			return errors.New("timed out")
-		}
-		return nil
-	})
-}
-
 func (c *lockCase) await(name string) string {
 	c.Helper()
-	c.until(name+" is written", func() bool { return strings.HasSuffix(c.read(name), "\n") })
+	testkit.Until(c, name+" is written", func() bool { return strings.HasSuffix(c.read(name), "\n") })
 	return strings.TrimSpace(c.read(name))
 }
 
@@ -169,7 +130,7 @@ func processState(pid int) byte {
 func (c *lockCase) awaitExit(pidFile string) {
 	c.Helper()
 	pid := c.pid(pidFile)
-	c.until("the process in "+pidFile+" exits", func() bool { return processState(pid) == 'Z' })
+	testkit.Until(c, "the process in "+pidFile+" exits", func() bool { return processState(pid) == 'Z' })
 }
 
 func (c *lockCase) held() bool {
@@ -193,18 +154,13 @@ func (c *lockCase) revoke() {
 	c.must(err)
 }
 
-func (c *lockCase) awaitWaiter() {
-	c.until("lock is queued", func() bool {
-		waiters, _ := c.client.Queue(c.Context(), c.name)
-		return len(waiters) > 0
-	})
-}
+func (c *lockCase) awaitWaiter() { clustertest.AwaitWaiters(c, c.client, c.name, 1) }
 
 // awaitRenewal proves that lock still maintains the lease.
 func (c *lockCase) awaitRenewal() {
 	c.Helper()
 	last := lease.MaxTTL
-	c.until("the lease is renewed", func() bool {
+	testkit.Until(c, "the lease is renewed", func() bool {
 		current, err := c.client.Get(c.Context(), c.name)
 		c.must(err)
 		previous := last

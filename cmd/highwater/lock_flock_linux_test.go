@@ -21,7 +21,7 @@ const ctrlC, ctrlZ = "\x03", "\x1a"
 type lockTerminal struct {
 	*lockCase
 	master  *os.File
-	screen  *output
+	screen  *testkit.Output
 	prompts int
 }
 
@@ -39,9 +39,9 @@ func (c *lockCase) terminal(program string) *lockTerminal {
 	p := c.sh("exec env --default-signal PS1='prompt>' TERM=dumb HISTFILE= "+program, func(cmd *exec.Cmd) {
 		cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr.Setctty = tty, tty, tty, true
 	})
-	go io.Copy(p.output, master)
+	go io.Copy(p.Output, master)
 	c.Cleanup(func() { master.Close() })
-	return &lockTerminal{lockCase: c, master: master, screen: p.output}
+	return &lockTerminal{lockCase: c, master: master, screen: p.Output}
 }
 
 // bash enters a line into a new interactive shell.
@@ -60,7 +60,7 @@ func (t *lockTerminal) press(keys string) {
 func (t *lockTerminal) enter(line string) {
 	t.Helper()
 	t.prompts++
-	t.until("a prompt appears", func() bool { return strings.Count(t.screen.String(), "prompt>") >= t.prompts })
+	testkit.Until(t, "a prompt appears", func() bool { return strings.Count(t.screen.String(), "prompt>") >= t.prompts })
 	t.press(line + "\n")
 }
 
@@ -76,7 +76,6 @@ func (t *lockTerminal) result(want string) {
 
 // sideBySide runs each case with $LOCK set to flock, and to highwater lock.
 func sideBySide(t *testing.T, endpoint string, cases map[string]func(*lockCase)) {
-	fullSuiteOnly(t)
 	both := map[string]func(*lockCase){}
 	for name, test := range cases {
 		for _, program := range []string{"flock", "highwater lock"} {
@@ -110,7 +109,7 @@ func testLockExecutesLikeFlock(t *testing.T, endpoint string) {
 		cases[name] = func(c *lockCase) {
 			p := c.sh(test.script)
 			c.exits(p, 0)
-			if got := strings.TrimSpace(p.output.String()); got != test.want {
+			if got := strings.TrimSpace(p.Output.String()); got != test.want {
 				c.Errorf("got %q, want %q", got, test.want)
 			}
 		}
@@ -144,7 +143,7 @@ func testLockUsesTheTerminalLikeFlock(t *testing.T, endpoint string) {
 		},
 		"a background read stops the job": func(c *lockCase) {
 			t := c.bash("$LOCK ./ask &")
-			c.until("bash reports the stop", func() bool { return strings.Contains(t.screen.String(), "Stopped") })
+			testkit.Until(c, "bash reports the stop", func() bool { return strings.Contains(t.screen.String(), "Stopped") })
 			t.enter("fg\na")
 			t.result("read a\n0")
 		},
@@ -158,7 +157,7 @@ func testLockUsesTheTerminalLikeFlock(t *testing.T, endpoint string) {
 			t := c.terminal("$LOCK sh -c 'echo $PPID >parent; exec ./ask'")
 			c.await("pid")
 			parent := c.pid("parent")
-			c.until("startup is complete", func() bool {
+			testkit.Until(c, "startup is complete", func() bool {
 				session, _ := unix.Getsid(parent)
 				return session == parent
 			})
@@ -177,11 +176,10 @@ func testLockUsesTheTerminalLikeFlock(t *testing.T, endpoint string) {
 func (t *lockTerminal) suspend() {
 	pid := t.pid("pid")
 	t.press(ctrlZ)
-	t.until("the job stops", func() bool { return processState(pid) == 'T' })
+	testkit.Until(t, "the job stops", func() bool { return processState(pid) == 'T' })
 }
 
 func testLockOnATerminal(t *testing.T, endpoint string) {
-	fullSuiteOnly(t)
 	runLockCases(t, endpoint, map[string]func(*lockCase){
 		"a suspended job never resumes without its lease": func(c *lockCase) {
 			t := c.bash("highwater lock $NAME --ttl 6s ./ask")
@@ -215,7 +213,7 @@ func testLockOnATerminal(t *testing.T, endpoint string) {
 			lock, want := c.pid("lock"), ""
 			expect := func(name string) {
 				want += name + "\n"
-				c.until("the job gets "+name, func() bool { return len(c.read("result")) >= len(want) })
+				testkit.Until(c, "the job gets "+name, func() bool { return len(c.read("result")) >= len(want) })
 				if got := c.read("result"); got != want {
 					c.Fatalf("the job got %q, want %q", got, want)
 				}

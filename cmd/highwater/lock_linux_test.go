@@ -18,7 +18,7 @@ const shortLock = "exec highwater lock $NAME --ttl 6s "
 
 func TestLockGuardsItsJob(t *testing.T) {
 	t.Parallel()
-	endpoint := lockCluster(t)
+	endpoint := startSingle(t)
 	for name, test := range map[string]func(*testing.T, string){
 		"KillsTheJobBeforeTheNextHolder": testLockKillsTheJobBeforeTheNextHolder,
 		"KillsTheJobAfterARevocation":    testLockKillsTheJobAfterARevocation,
@@ -42,9 +42,9 @@ func testLockKillsTheJobBeforeTheNextHolder(t *testing.T, endpoint string) {
 		return func(c *lockCase) {
 			p := c.sh(shortLock + "-- sh -c 'timeout 600 ./worker; true'")
 			c.await("pid")
-			c.must(syscall.Kill(scope*p.cmd.Process.Pid, sig))
+			c.must(syscall.Kill(scope*p.Cmd.Process.Pid, sig))
 			c.takeOver()
-			p.cmd.Process.Signal(syscall.SIGCONT)
+			p.Cmd.Process.Signal(syscall.SIGCONT)
 			c.exits(p, code)
 		}
 	}
@@ -63,9 +63,9 @@ func testLockKillsTheJobBeforeTheNextHolder(t *testing.T, endpoint string) {
 		"both are killed": func(c *lockCase) {
 			p := c.sh(shortLock + "-- sh -c 'echo $PPID >watchdog; exec ./worker'")
 			c.await("pid")
-			testkit.Pause(c.T, p.cmd.Process.Pid)
+			testkit.Pause(c.T, p.Cmd.Process.Pid)
 			c.must(syscall.Kill(c.pid("watchdog"), syscall.SIGKILL))
-			p.signal(c.T, syscall.SIGKILL)
+			p.Signal(c.T, syscall.SIGKILL)
 			c.awaitExit("pid")
 		},
 		"the cluster is unreachable": func(c *lockCase) {
@@ -123,7 +123,7 @@ func testLockKillsTheJobAfterARevocation(t *testing.T, endpoint string) {
 }
 
 func testLockKeepsTheLeaseUntilTheJobIsGone(t *testing.T, endpoint string) {
-	outlivesWrapper := func(c *lockCase, p *process, code int) {
+	outlivesWrapper := func(c *lockCase, p *testkit.Process, code int) {
 		c.awaitExit("wrapper")
 		c.awaitRenewal()
 		c.write("finish", "")
@@ -142,7 +142,7 @@ func testLockKeepsTheLeaseUntilTheJobIsGone(t *testing.T, endpoint string) {
 		"a worker that cleans up after SIGTERM": func(c *lockCase) {
 			p := c.sh(shortLock + "-- sh -c 'echo $$ >wrapper; ./worker; true'")
 			c.await("pid")
-			p.signal(c.T, syscall.SIGTERM)
+			p.Signal(c.T, syscall.SIGTERM)
 			c.await("terminated")
 			outlivesWrapper(c, p, 128+int(syscall.SIGTERM))
 		},
@@ -167,7 +167,7 @@ func testLockRunsACommand(t *testing.T, endpoint string) {
 			if want := c.name + " " + current.Token.String(); got != want {
 				c.Errorf("the environment has %q, want %q", got, want)
 			}
-			p.signal(c.T, syscall.SIGUSR1)
+			p.Signal(c.T, syscall.SIGUSR1)
 			c.exits(p, 7)
 			c.acquire(0)
 		},
@@ -175,7 +175,7 @@ func testLockRunsACommand(t *testing.T, endpoint string) {
 			c.acquire(0)
 			p := c.sh("exec highwater lock $NAME --wait 1h true")
 			c.awaitWaiter()
-			p.signal(c.T, syscall.SIGUSR1)
+			p.Signal(c.T, syscall.SIGUSR1)
 			c.exits(p, exitFailed)
 		},
 		"or releases the lease if exec fails": func(c *lockCase) {
@@ -237,7 +237,7 @@ func testLockPool(t *testing.T, endpoint string) {
 			c.await("pid")
 			waiter := c.sh("exec highwater lock $NAME --limit 2 --wait 1h -c " + show)
 			c.awaitWaiter()
-			holder.signal(c.T, syscall.SIGKILL)
+			holder.Signal(c.T, syscall.SIGKILL)
 			c.exits(waiter, 0)
 			c.matches("result", `^1 NAME/1\n$`)
 		},
@@ -248,7 +248,7 @@ func testLockPool(t *testing.T, endpoint string) {
 			c.exits(c.sh("highwater list $NAME/ >table && highwater list $NAME/ --json >json"), 0)
 			c.matches("table", `NAME/0 +\d+ +first .*\n\nWAITER +LIMIT +WAITED\nsecond +1 `)
 			c.matches("json", `^\{"leases":\[\{"resource":"NAME/0".*"waiters":\[\{"holder":"second".*"limit":1`)
-			waiter.signal(c.T, syscall.SIGTERM)
+			waiter.Signal(c.T, syscall.SIGTERM)
 			c.exits(waiter, exitFailed)
 			c.exits(c.sh("highwater release $NAME/0 --token $(cat token) && highwater list $NAME/ --json >json"), 0)
 			c.matches("json", `^\{"leases":\[\]\}\n$`)
@@ -257,19 +257,14 @@ func testLockPool(t *testing.T, endpoint string) {
 }
 
 func TestLockSurvivesAFrozenFollower(t *testing.T) {
-	fullSuiteOnly(t)
 	t.Parallel()
-	n := newNodes(t)
-	for i := range n.http {
-		n.start(t, i)
-	}
-	n.ready(t, 0, 1, 2)
-	leader := n.leader(t, 0)
-	endpoint := func(offset int) string { return "http://" + n.http[(leader+offset)%3] }
+	n := startNodes(t)
+	leader := n.AwaitLeader()
+	endpoint := func(offset int) string { return n.Endpoint((leader + offset) % 3) }
 	c := newLockCase(t, endpoint(1), endpoint(2), endpoint(0))
 	p := c.sh("exec highwater lock $NAME --ttl 5s -- sh -c 'echo $$ >pid; ./await frozen; sleep 5'")
 	c.await("pid")
-	testkit.Pause(t, n.running[(leader+1)%3].cmd.Process.Pid)
+	testkit.Pause(t, n.Process((leader+1)%3).Pid())
 	c.write("frozen", "")
 	c.exits(p, 0)
 }

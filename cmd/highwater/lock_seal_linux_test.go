@@ -52,7 +52,7 @@ func (c *lockCase) stallWriter(d *files.Dir) (finish func()) {
 
 // awaitTokenAbove waits for a grant that is newer than a token.
 func (c *lockCase) awaitTokenAbove(token lease.Token) (next lease.Token) {
-	c.until("the lease is granted", func() bool {
+	testkit.Until(c, "the lease is granted", func() bool {
 		current, _ := c.client.Get(c.Context(), c.name)
 		next = current.Token
 		return next > token
@@ -89,11 +89,11 @@ func testLockSeals(t *testing.T, endpoint string) {
 			finish := c.stallWriter(c.guardedDir())
 			p := c.sh("exec highwater lock $NAME --ttl 1h --wait 1h --seal file:d -c 'exit 7'")
 			c.awaitTokenAbove(0)
-			testkit.Pause(c.T, p.cmd.Process.Pid)
+			testkit.Pause(c.T, p.Cmd.Process.Pid)
 			finish()
 			c.revoke()
 			c.exits(c.sh("highwater lock $NAME --wait 1m --seal file:d true"), 0)
-			p.signal(c.T, syscall.SIGCONT)
+			p.Signal(c.T, syscall.SIGCONT)
 			c.exits(p, 7)
 		},
 		"or reports a lease that ended without a wait": func(c *lockCase) {
@@ -109,7 +109,7 @@ func testLockSeals(t *testing.T, endpoint string) {
 			// The signal can overtake the grant's response, and only a wait is then withdrawn.
 			p := c.sh("exec highwater lock $NAME --ttl 1h --wait 1h --seal file:d true")
 			c.awaitTokenAbove(0)
-			p.signal(c.T, syscall.SIGTERM)
+			p.Signal(c.T, syscall.SIGTERM)
 			c.exits(p, exitFailed)
 			c.acquire(0)
 		},
@@ -129,21 +129,20 @@ func testLockWaits(t *testing.T, endpoint string) {
 			first := c.acquire(0)
 			p := c.sh(shortLock + "--wait 1h -c 'echo $FENCING_TOKEN >>result'")
 			c.awaitWaiter()
-			testkit.Pause(c.T, p.cmd.Process.Pid)
+			testkit.Pause(c.T, p.Cmd.Process.Pid)
 			c.must(c.client.Release(c.Context(), lease.ReleaseRequest{Resource: c.name, Token: first.Token}))
-			c.until("the paused waiter has lost its turn", func() bool {
+			testkit.Until(c, "the paused waiter has lost its turn", func() bool {
 				waiters, err := c.client.Queue(c.Context(), c.name)
 				return err == nil && len(waiters) == 0 && !c.held()
 			})
-			p.signal(c.T, syscall.SIGCONT)
+			p.Signal(c.T, syscall.SIGCONT)
 			c.exits(p, 0)
 			c.matches("result", `^\d+\n$`)
 		},
 		"not at all in the documented crontab line": func(c *lockCase) {
-			page, err := os.ReadFile("../../docs/develop/lock.md")
-			c.must(err)
-			line := regexp.MustCompile(`(?m)^\S+ \* \* \* \* (highwater lock .* -- )\S+$`).FindSubmatch(page)
-			cron := string(line[1]) + "echo ran >>mail 2>&1"
+			crontab := testkit.BlockWith(c, "docs/develop/lock.md", "crontab", "highwater lock")
+			line := regexp.MustCompile(`(?m)^\S+ \* \* \* \* (highwater lock .* -- )\S+$`).FindStringSubmatch(crontab)
+			cron := line[1] + "echo ran >>mail 2>&1"
 			c.exits(c.sh(cron), 0)
 			c.exits(c.sh(cron), exitHeld)
 			c.matches("mail", `^ran\n$`)
@@ -152,7 +151,7 @@ func testLockWaits(t *testing.T, endpoint string) {
 }
 
 func TestLockQueuesAgainIfItStallsBeforeTheJobStarts(t *testing.T) {
-	c := newLockCase(t, lockCluster(t))
+	c := newLockCase(t, startSingle(t))
 	defer func() { lockGranted = func(*client.Held) {} }()
 	lockGranted = func(held *client.Held) {
 		lockGranted = func(*client.Held) {}
@@ -167,11 +166,9 @@ func TestLockQueuesAgainIfItStallsBeforeTheJobStarts(t *testing.T) {
 }
 
 func TestFailedSealRunsNothingAndHidesThePassword(t *testing.T) {
-	fullSuiteOnly(t)
+	testkit.SkipIfShort(t, "takes over a second")
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer listener.Close()
 	go func() {
 		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
@@ -215,16 +212,12 @@ func TestFailedSealRunsNothingAndHidesThePassword(t *testing.T) {
 
 func TestSealLetsTheJobChooseItsHolderName(t *testing.T) {
 	path := t.TempDir()
-	if err := files.Install(path); err != nil {
-		t.Fatal(err)
-	}
+	must(t, files.Install(path))
 	if code, stderr := new(grantor).run(t.Context(), t, "lock", "a/b", "--seal", "file:"+path, "--", "true"); code != 0 {
 		t.Fatalf("code %d: %s", code, stderr)
 	}
 	d, err := files.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	write := func(token int64) error {
 		ctx := fence.WithToken(t.Context(), fence.Token{Resource: "a/b", Number: token, Holder: "worker-7"})
 		return d.Update(ctx, "a/b", func(f *files.File) error { return f.Replace(strings.NewReader("1")) })

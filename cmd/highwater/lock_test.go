@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // grantor is a server that grants a/b to everyone, and counts requests.
@@ -87,7 +88,7 @@ func TestLockStartsNothingAfterItsRenewalIsRefused(t *testing.T) {
 }
 
 func TestLockSaysWhyItCouldNotRenew(t *testing.T) {
-	fullSuiteOnly(t)
+	testkit.SkipIfShort(t, "takes over a second")
 	t.Setenv("HIGHWATER_API_KEY", "expiring")
 	g := grantor{keyExpiresLater: true}
 	code, stderr := g.run(t.Context(), t, "lock", "a/b", "--ttl", "3s", "--", "sleep", "60")

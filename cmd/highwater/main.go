@@ -1,8 +1,8 @@
 // Command highwater runs and uses a Highwater cluster: a replicated authority that issues leases and fencing tokens.
 //
-// It is the only binary, and the only place that connects the packages. Each command is a struct whose fields declare
-// its flags, environment variables, defaults and help. The parser, kong, calls the struct's Validate method, if it has
-// one, and then its Run method.
+// It is the only binary. Each command is a struct whose fields declare its flags, environment variables, defaults and
+// help. The parser, kong, calls the struct's Validate method, if it has one, and then its Run method. The packages under
+// internal do the work that is larger than a command, such as running a node.
 package main
 
 import (

@@ -2,36 +2,20 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"os/exec"
-	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/lease"
 )
-
-// run runs a command, and returns its exit code and output.
-func (n *nodes) run(t *testing.T, args ...string) (int, string) {
-	t.Helper()
-	out, err := exec.CommandContext(t.Context(), n.highwater, args...).CombinedOutput()
-	var ended *exec.ExitError
-	if err != nil && !errors.As(err, &ended) {
-		t.Fatal(err)
-	}
-	if ended != nil {
-		return ended.ExitCode(), string(out)
-	}
-	return 0, string(out)
-}
 
 // This test replaces a broken machine as an operator would, while a lease stays held. A new node joins and votes
 // once it has caught up. The old one is removed and exits. A wiped node with its old ID prints the procedure, which
@@ -39,31 +23,17 @@ func (n *nodes) run(t *testing.T, args ...string) (int, string) {
 func TestReplaceNodeKeepsALeaseHeld(t *testing.T) {
 	t.Parallel()
 	const steady = "--raft-timeout=1s" // an election on a busy machine would undo the transfer
-	n := newNodes(t, "--token-floor", "0", steady)
-	for i := range n.http {
-		n.start(t, i)
-	}
-	n.ready(t, 0, 1, 2)
-	endpoints := "--endpoints=http://" + n.http[0] + ",http://" + n.http[1] + ",http://" + n.http[2]
-	holder, err := client.New(client.Config{Endpoints: []string{"http://" + n.http[0], "http://" + n.http[1], "http://" + n.http[2]}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	n := startNodes(t, "--token-floor", "0", steady)
+	endpoints, holder := n.at(0, 1, 2), n.Client()
 	held, err := holder.Acquire(t.Context(), lease.AcquireRequest{Resource: "kept", Holder: "h", TTL: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 
-	http, port := freeAddr(t), freeAddr(t)
-	joined := []string{
-		"serve", "--node-id", "n4", "--data-dir", filepath.Join(n.dir, "n4"), "--http-addr", http, "--cluster-addr", port,
-		"--log-level", "warn", "--join", "http://" + n.http[1], steady,
-	}
-	fourth := start(t, n.highwater, joined...)
+	url, joined := joiner(t, "n4", n.Endpoint(1), steady)
+	fourth := start(t, joined...)
 	is := func(id, role string) {
 		t.Helper()
-		eventually(t, id+" is "+role, func(context.Context) error {
-			_, text := n.run(t, "node", "list", endpoints)
+		testkit.Eventually(t, id+" is "+role, func() error {
+			_, text := runLine(t, "node", "list", endpoints)
 			for line := range strings.SplitSeq(text, "\n") {
 				if f := strings.Fields(line); len(f) > 2 && f[0] == id && f[1] == role && f[2] == "yes" {
 					return nil
@@ -73,113 +43,100 @@ func TestReplaceNodeKeepsALeaseHeld(t *testing.T) {
 		})
 	}
 	is("n4", "follower")
-	if code, text := n.run(t, "leader", "transfer", "--to", "n4", endpoints); code != 0 || text != "n4 is the leader\n" {
-		t.Fatalf("%d %s", code, text)
+	prints := func(want string, args ...string) {
+		t.Helper()
+		if got := expect(t, exitDone, want, args...); got != want {
+			t.Fatalf("highwater %q printed %q, want %q", args, got, want)
+		}
 	}
+	prints("n4 is the leader\n", "leader", "transfer", "--to", "n4", endpoints)
 	is("n4", "leader")
 
 	// Remove n1, through n1 itself.
-	if code, text := n.run(t, "node", "remove", "n1", "--endpoints=http://"+n.http[0]); code != 0 || text != "removed n1\n" {
-		t.Fatalf("%d %s", code, text)
+	prints("removed n1\n", "node", "remove", "n1", n.at(0))
+	if code := n.awaitExit(0); code != exitFailed || !strings.Contains(n.Log(0), "was removed from the cluster") {
+		t.Errorf("n1: exit code %d, want %d and its removal in the log", code, exitFailed)
 	}
-	if code := n.running[0].wait(t); code != exitFailed || !strings.Contains(n.running[0].output.String(), "was removed from the cluster") {
-		t.Errorf("n1 ended with %d: %s", code, n.running[0].output)
+	// After a restart it reports its removal again, with the procedure that brings it back.
+	logged := len(n.Log(0))
+	n.start(0)
+	if code := n.awaitExit(0); code != exitFailed || !strings.Contains(n.Log(0)[logged:], "start it with --join") {
+		t.Errorf("n1 after a restart: exit code %d, want %d and the procedure in the log", code, exitFailed)
 	}
-	// After a restart it reports its removal again. With a new disk and its old ID and flags, it prints the procedure.
-	n.start(t, 0)
-	if code := n.running[0].wait(t); code != exitFailed || !strings.Contains(n.running[0].output.String(), "start it with --join") {
-		t.Errorf("n1 ended with %d: %s", code, n.running[0].output)
-	}
-	start(t, n.highwater, "serve", "--node-id", "n1", "--data-dir", filepath.Join(n.dir, "n1-new"), "--http-addr", n.http[0],
-		"--cluster-addr", n.cluster[0], "--log-level", "warn", "--join", "http://"+n.http[1]+",http://"+http, steady)
+	must(t, n.Wipe(0))
+	n.Joins(0)
+	n.start(0)
 	is("n1", "follower")
 
 	// A refusal includes a remedy.
-	if code, text := n.run(t, "node", "add", "n2", "--instance", strings.Repeat("0", 32), "--cluster-addr", "127.0.0.1:1", endpoints); code != exitFailed ||
-		!strings.Contains(text, "hint: run highwater node remove n2") {
-		t.Errorf("%d %s", code, text)
-	}
+	expect(t, exitFailed, "hint: run highwater node remove n2",
+		"node", "add", "n2", "--instance", strings.Repeat("0", 32), "--cluster-addr", "127.0.0.1:1", endpoints)
 	// Three of four nodes are a quorum, even without the founders.
-	code, text := n.run(t, "node", "remove", "n9", endpoints)
-	if code != exitFailed || !strings.Contains(text, "node n9 is not a member; the members are n1, ") {
-		t.Errorf("%d %s", code, text)
-	}
+	expect(t, exitFailed, "node n9 is not a member; the members are n1, ", "node", "remove", "n9", endpoints)
 	if got, err := holder.Renew(t.Context(), lease.RenewRequest{Resource: "kept", Token: held.Token}); err != nil || got.Token != held.Token {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("Renew after the replacement: %+v, %v; want token %d", got, err, held.Token)
 	}
-	fourth.cmd.Process.Kill()
-	fourth.wait(t)
-	eventually(t, "another node leads", func(ctx context.Context) error { // or n4 could be elected again
-		_, err := holder.Get(ctx, "kept")
+	fourth.Cmd.Process.Kill()
+	fourth.Wait(t)
+	testkit.Eventually(t, "another node to lead", func() error { // or n4 could be elected again
+		_, err := holder.Get(t.Context(), "kept")
 		return err
 	})
-	start(t, n.highwater, joined...) // its flags are those of its first start
+	start(t, joined...) // its flags are those of its first start
 	// The list can still show its health from before the kill, and the removals need its vote.
-	restarted, err := client.New(client.Config{Endpoints: []string{"http://" + http}, OneAttempt: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "n4 is ready", restarted.Ready)
+	awaitReady(t, url)
 	is("n4", "follower")
 
-	for id, want := range map[string]string{"n2": "removed n2\n", "n3": "removed n3\n"} {
-		if code, text := n.run(t, "node", "remove", id, endpoints); code != 0 || text != want {
-			t.Errorf("%d %s", code, text)
-		}
-	}
-	if code, text := n.run(t, "node", "remove", "n4", endpoints); code != 0 || !strings.Contains(text, "n1 is the only voter") {
-		t.Errorf("%d %s", code, text)
-	}
+	prints("removed n2\n", "node", "remove", "n2", endpoints)
+	prints("removed n3\n", "node", "remove", "n3", endpoints)
+	expect(t, exitDone, "n1 is the only voter", "node", "remove", "n4", endpoints)
+}
+
+// joiner returns the URL and the command line of a new node that joins a cluster.
+func joiner(t *testing.T, id, cluster string, flags ...string) (url string, args []string) {
+	addr := testkit.FreeAddr(t)
+	return "http://" + addr, append([]string{
+		"serve", "--node-id", id, "--data-dir", t.TempDir(), "--http-addr", addr, "--cluster-addr", testkit.FreeAddr(t),
+		"--join", cluster,
+	}, flags...)
 }
 
 // Two of three disks are lost, and the third node becomes a cluster of one.
 func TestRecoverCommandMakesAClusterOfTheSurvivor(t *testing.T) {
 	t.Parallel()
-	n := newNodes(t)
-	for i := range n.http {
-		n.start(t, i)
-	}
-	n.ready(t, 0, 1, 2)
-	held, err := n.client(t, 0).Acquire(t.Context(), lease.AcquireRequest{Resource: "a", Holder: "h", TTL: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "n1 has the grant", func(ctx context.Context) error { // it can commit without n1
-		if seen, err := n.client(t, 0).Cluster(ctx); err != nil || seen.LastToken != held.Token {
-			return fmt.Errorf("%+v, %v", seen, err)
+	n := startNodes(t)
+	held, err := n.client(0).Acquire(t.Context(), lease.AcquireRequest{Resource: "a", Holder: "h", TTL: time.Hour})
+	must(t, err)
+	testkit.Eventually(t, "n1 to have the grant", func() error { // it can commit without n1
+		if seen, err := n.client(0).Cluster(t.Context()); err != nil || seen.LastToken != held.Token {
+			return fmt.Errorf("its last token is %d (%v), want %d", seen.LastToken, err, held.Token)
 		}
 		return nil
 	})
-	args := []string{"recover", "--data-dir", filepath.Join(n.dir, "n1"), "--node-id", "n1"}
-	if code, text := n.run(t, args...); code != exitFailed || !strings.Contains(text, "in use by another process") {
-		t.Errorf("%d %s", code, text)
-	}
-	for i := range n.http {
-		n.running[i].cmd.Process.Kill()
-		n.running[i].wait(t)
-	}
+	args := []string{"recover", "--data-dir", n.DataDir(0), "--node-id", "n1"}
+	expect(t, exitFailed, "in use by another process", args...)
+	n.kill(0, 1, 2)
+
 	// Until the recovery, no member can be removed, and a node that has lost its disk must say so.
-	n.start(t, 0)
-	if err := os.RemoveAll(filepath.Join(n.dir, "n2")); err != nil {
-		t.Fatal(err)
-	}
-	n.start(t, 1)
+	n.start(0)
+	must(t, n.Wipe(1))
+	n.start(1)
 	const advice = "without a quorum, run highwater recover on a survivor first"
-	if code := n.running[1].wait(t); code != exitFailed || !strings.Contains(n.running[1].output.String(), advice) {
+	if code := n.awaitExit(1); code != exitFailed || !strings.Contains(n.Log(1), advice) {
 		t.Errorf("n2 on an empty disk: exit code %d, want %d and the advice %q", code, exitFailed, advice)
 	}
-	n.kill(t, 0)
+	n.kill(0)
 
-	code, text := n.run(t, args...)
+	code, text := runLine(t, args...)
 	for _, want := range []string{"n1 as single-node cluster", "previously n1, n2, n3", held.Token.String(), "Leases ended: 1", "Do not recover another", "start them with --join"} {
 		if code != 0 || !strings.Contains(text, want) {
-			t.Fatalf("%d, without %q: %s", code, want, text)
+			t.Fatalf("recover: exit code %d, want 0 and %q in: %s", code, want, text)
 		}
 	}
-	n.start(t, 0)
-	n.ready(t, 0)
-	if got, err := n.client(t, 0).Acquire(t.Context(), lease.AcquireRequest{Resource: "a", Holder: "h", TTL: time.Hour}); err != nil || got.Token <= held.Token {
-		t.Errorf("%+v, %v", got, err)
+	n.start(0)
+	n.AwaitReady(0)
+	if got, err := n.client(0).Acquire(t.Context(), lease.AcquireRequest{Resource: "a", Holder: "h", TTL: time.Hour}); err != nil || got.Token <= held.Token {
+		t.Errorf("Acquire after the recovery: %+v, %v; want a token above %d", got, err, held.Token)
 	}
 }
 
@@ -216,5 +173,27 @@ func TestSurvivorsViewOutranksThatOfAnEmptyNode(t *testing.T) {
 	empty, survivor := wire.Cluster{Node: "n1", Nodes: nodes}, wire.Cluster{ClusterID: "c", Node: "n3", Nodes: nodes}
 	if rankView(survivor) <= rankView(empty) {
 		t.Errorf("the survivor has rank %d, and the empty node %d", rankView(survivor), rankView(empty))
+	}
+}
+
+func TestNodeListShowsTheCommitWhereKnown(t *testing.T) {
+	var out strings.Builder
+	printNodes(&out, "", []wire.Node{
+		{ID: "n1", Version: "v0.3.0", Commit: "1a2b3c4d5e6f"}, {ID: "n2", Version: "v0.2.0"},
+	})
+	if got := out.String(); !strings.Contains(got, " v0.3.0+1a2b3c4 ") || !strings.Contains(got, " v0.2.0 ") {
+		t.Errorf("printNodes printed %q, want the commit after the version of n1 only", got)
+	}
+}
+
+func TestJoiningNodeIsReadyOnlyOnceItVotes(t *testing.T) {
+	t.Parallel()
+	url, args := joiner(t, "n2", startSingle(t, "--raft-timeout=1s"), "--raft-timeout=1s")
+	start(t, args...)
+	awaitReady(t, url)
+	seen, err := clustertest.Connect(t, url).Cluster(t.Context())
+	isNonvoter := func(m wire.Node) bool { return m.Role == wire.RoleNonvoter }
+	if err != nil || len(seen.Nodes) != 2 || slices.ContainsFunc(seen.Nodes, isNonvoter) {
+		t.Errorf("n2 is ready with the members %+v, %v", seen.Nodes, err)
 	}
 }

@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"strings"
 	"testing"
 
 	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -21,15 +21,8 @@ func (full) Write([]byte) (int, error) { return 0, errors.New("no space left on 
 
 // A result that cannot be printed is a failure, and a lease whose token cannot be printed is released.
 func TestLostOutputFailsTheCommand(t *testing.T) {
-	fullSuiteOnly(t)
 	t.Parallel()
-	dev := Dev{Nodes: 1, LogLevel: "off"}
-	cluster, err := dev.Start(t.Context(), io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cluster.Close()
-	endpoints := cluster.endpoints()[0]
+	endpoints := startSingle(t)
 	for _, args := range [][]string{
 		{"acquire", "lost/1"}, {"acquire", "lost/1", "--json"}, {"list"}, {"next", "lost"}, {"status"}, {"version"},
 	} {
@@ -94,7 +87,7 @@ func TestUsageAsJSON(t *testing.T) {
 
 // bench counts failures, and its exit code says why nothing succeeded.
 func TestBenchCountsErrors(t *testing.T) {
-	fullSuiteOnly(t)
+	testkit.SkipIfShort(t, "takes over a second")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var stdout, stderr bytes.Buffer
@@ -107,18 +100,8 @@ func TestBenchCountsErrors(t *testing.T) {
 
 // status warns if the endpoints belong to two clusters.
 func TestStatusOfTwoClusters(t *testing.T) {
-	fullSuiteOnly(t)
 	t.Parallel()
-	var endpoints []string
-	for range 2 {
-		dev := Dev{Nodes: 1, LogLevel: "off"}
-		cluster, err := dev.Start(t.Context(), io.Discard)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer cluster.Close()
-		endpoints = append(endpoints, cluster.endpoints()[0])
-	}
+	endpoints := []string{startSingle(t), startSingle(t)}
 	for _, seen := range []struct {
 		endpoints []string
 		warned    bool

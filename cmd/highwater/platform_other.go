@@ -2,13 +2,7 @@
 
 package main
 
-import (
-	"os"
-
-	"github.com/alecthomas/kong"
-)
-
-var outputSignals, userSignals []os.Signal
+import "github.com/alecthomas/kong"
 
 var platformHelp kong.Vars
 

@@ -16,21 +16,13 @@ import (
 func terminal(t *testing.T) (screen, program *os.File) {
 	t.Helper()
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { screen.Close() })
-	if err := unix.IoctlSetPointerInt(int(screen.Fd()), unix.TIOCSPTLCK, 0); err != nil {
-		t.Fatal(err)
-	}
+	must(t, unix.IoctlSetPointerInt(int(screen.Fd()), unix.TIOCSPTLCK, 0))
 	number, err := unix.IoctlGetInt(int(screen.Fd()), unix.TIOCGPTN)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	program, err = os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { program.Close() })
 	return screen, program
 }
@@ -38,11 +30,7 @@ func terminal(t *testing.T) (screen, program *os.File) {
 // On a terminal, backup and restore show their progress, and erase it when they finish.
 func TestProgressIsShownAndErasedOnATerminal(t *testing.T) {
 	t.Parallel()
-	n := newNodes(t)
-	for i := range n.http {
-		n.start(t, i)
-	}
-	n.ready(t, 0, 1, 2)
+	_, at := startAlone(t)
 	file := filepath.Join(t.TempDir(), "backup")
 	for _, c := range []struct {
 		args []string
@@ -52,16 +40,12 @@ func TestProgressIsShownAndErasedOnATerminal(t *testing.T) {
 		{[]string{"restore", file, "--yes"}, `sent 0\.0 of 0\.0 MiB; applying`},
 	} {
 		screen, program := terminal(t)
-		cmd := exec.CommandContext(t.Context(), n.highwater, append(append([]string{"snapshot"}, c.args...), "--endpoints=http://"+n.http[0])...)
+		cmd := exec.CommandContext(t.Context(), command(t), append(append([]string{"snapshot"}, c.args...), at)...)
 		cmd.Stderr = program
-		if err := cmd.Run(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, cmd.Run())
 		shown := make([]byte, 4096)
 		k, err := screen.Read(shown)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if shown = shown[:k]; !regexp.MustCompile(c.says).Match(shown) || !bytes.HasSuffix(shown, []byte("\r\033[K")) {
 			t.Errorf("%v: %q", c.args, shown)
 		}

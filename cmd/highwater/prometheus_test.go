@@ -15,45 +15,24 @@ import (
 	"testing"
 
 	"github.com/go-json-experiment/json"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
-
-const prometheusDocs = "../../docs/prometheus/"
-
-// installed returns the path of a program from Debian's package prometheus.
-func installed(t *testing.T, program string) string {
-	t.Helper()
-	fullSuiteOnly(t)
-	path, err := exec.LookPath(program)
-	if err != nil {
-		t.Skipf("%s is missing: apt-get install prometheus", program)
-	}
-	return path
-}
-
-// Each alert fires when it should.
-func TestAlertsFireWhenTheyShould(t *testing.T) {
-	if out, err := exec.Command(installed(t, "promtool"), "test", "rules", prometheusDocs+"alerts_test.yml").CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
-	}
-}
 
 // documented checks that every metric in the docs exists, and that all follow the naming conventions.
 func (s *secured) documented(t *testing.T) {
-	text, err := os.ReadFile("../../docs/operate/observability.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Requires(t, "promtool")
 	var metrics string
-	for i := range s.running {
+	for i := range s.Size() {
 		_, said := s.ask(t, i, "prometheus", "GET /metrics", "")
 		metrics += said
-		check := exec.Command(installed(t, "promtool"), "check", "metrics")
+		check := exec.Command("promtool", "check", "metrics")
 		check.Stdin = strings.NewReader(said)
 		if out, err := check.CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", nodeID(i), err, out)
 		}
 	}
-	names := regexp.MustCompile(`highwater_\w*[a-zA-Z]`).FindAllString(string(text), -1)
+	names := regexp.MustCompile(`highwater_\w*[a-zA-Z]`).FindAllString(testkit.Read(t, "docs/operate/observability.md"), -1)
 	if len(names) < 20 {
 		t.Errorf("the docs name %v", names)
 	}
@@ -67,25 +46,15 @@ func (s *secured) documented(t *testing.T) {
 // prometheus checks that a real server scrapes the nodes with the documented configuration, and has data for every
 // panel of the dashboard.
 func (s *secured) prometheus(t *testing.T) {
-	program := installed(t, "prometheus")
-	dir, web := t.TempDir(), freeAddr(t)
-	docs, err := filepath.Abs(prometheusDocs)
-	if err != nil {
-		t.Fatal(err)
-	}
-	text, err := os.ReadFile(prometheusDocs + "prometheus.yml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Requires(t, "prometheus")
+	dir, web := t.TempDir(), testkit.FreeAddr(t)
 	config := strings.NewReplacer(
-		"15s", "500ms", "alerts.yml", filepath.Join(docs, "alerts.yml"),
+		"15s", "500ms", "alerts.yml", testkit.Path("docs/prometheus/alerts.yml"),
 		"/etc/prometheus/highwater-ca.crt", filepath.Join(s.dir, "ca.crt"), "/etc/prometheus/highwater.key", filepath.Join(dir, "key"),
-		"10.0.0.1:8400", s.nodes.http[0], "10.0.0.2:8400", s.nodes.http[1], "10.0.0.3:8400", s.nodes.http[2],
-	).Replace(string(text))
-	if err := errors.Join(os.WriteFile(filepath.Join(dir, "key"), []byte(s.keys["prometheus"]), 0o600), os.WriteFile(filepath.Join(dir, "config.yml"), []byte(config), 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	startIn(t, dir, program, "--config.file=config.yml", "--storage.tsdb.path=data", "--web.listen-address="+web, "--log.level=warn")
+		"10.0.0.1:8400", s.Addr(0), "10.0.0.2:8400", s.Addr(1), "10.0.0.3:8400", s.Addr(2),
+	).Replace(testkit.Read(t, "docs/prometheus/prometheus.yml"))
+	must(t, errors.Join(os.WriteFile(filepath.Join(dir, "key"), []byte(s.keys["prometheus"]), 0o600), os.WriteFile(filepath.Join(dir, "config.yml"), []byte(config), 0o600)))
+	startIn(t, dir, "prometheus", "--config.file=config.yml", "--storage.tsdb.path=data", "--web.listen-address="+web, "--log.level=warn")
 
 	query := func(ctx context.Context, expr string) (series int, err error) {
 		r, err := http.NewRequestWithContext(ctx, "GET", "http://"+web+"/api/v1/query?query="+url.QueryEscape(expr), nil)
@@ -116,15 +85,12 @@ func (s *secured) prometheus(t *testing.T) {
 			} `json:"targets"`
 		} `json:"panels"`
 	}
-	text, err = os.ReadFile(prometheusDocs + "grafana.json")
-	if err != nil {
-		t.Fatal(err)
+	must(t, json.Unmarshal([]byte(testkit.Read(t, "docs/prometheus/grafana.json")), &dashboard))
+	if len(dashboard.Panels) == 0 {
+		t.Fatal("docs/prometheus/grafana.json has no panels")
 	}
-	if err := json.Unmarshal(text, &dashboard); err != nil || len(dashboard.Panels) == 0 {
-		t.Fatal(err)
-	}
-	eventually(t, "three nodes are read", func(ctx context.Context) error {
-		if n, err := query(ctx, `up{job="highwater"} == 1`); err != nil || n != 3 {
+	testkit.Eventually(t, "three nodes are read", func() error {
+		if n, err := query(t.Context(), `up{job="highwater"} == 1`); err != nil || n != 3 {
 			return fmt.Errorf("%d are, %v", n, err)
 		}
 		return nil
@@ -132,8 +98,8 @@ func (s *secured) prometheus(t *testing.T) {
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
 			expr := strings.NewReplacer("$job", "highwater", "$__rate_interval", "10s").Replace(target.Expr)
-			eventually(t, panel.Title+" has data: "+expr, func(ctx context.Context) error {
-				n, err := query(ctx, expr)
+			testkit.Eventually(t, panel.Title+" has data: "+expr, func() error {
+				n, err := query(t.Context(), expr)
 				if err == nil && n == 0 {
 					err = errors.New("it has none")
 				}

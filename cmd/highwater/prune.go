@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/server"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
@@ -159,7 +160,7 @@ func planPrune(seen wire.Cluster, keep []string) ([]string, error) {
 			return nil, hint.With(fmt.Errorf("--keep: %q is not a healthy voter", id), "run highwater node list")
 		}
 		if len(surplus) > 0 && slices.Contains(leftPaused(seen), id) {
-			return nil, hint.With(fmt.Errorf("--keep: %q is paused", id), "run highwater resume first; %s", seePaused)
+			return nil, hint.With(fmt.Errorf("--keep: %q is paused", id), "run highwater resume first; %s", server.SeePaused)
 		}
 	}
 	return surplus, nil

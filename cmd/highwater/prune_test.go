@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -11,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestPruneKeepsHealthyVoters(t *testing.T) {
@@ -101,35 +101,26 @@ func TestRestartIsRefusedWhileHealthyNodesCannotReachEachOther(t *testing.T) {
 // surplus nodes have no vote.
 func TestPruneStopsWhenAKeptNodeDies(t *testing.T) {
 	t.Parallel()
-	fullSuiteOnly(t)
-	n := newNodes(t, "--token-floor", "0", "--raft-timeout", "1s")
-	for i := range n.http {
-		n.start(t, i)
-	}
-	n.ready(t, 0, 1, 2)
-	leader := n.leader(t, 0)
-	c, victim := n.client(t, leader), (leader+1)%3
+	n := startNodes(t, "--token-floor", "0", "--raft-timeout", "1s")
+	leader := n.AwaitLeader()
+	c, victim := n.client(leader), (leader+1)%3
 	for _, digit := range []string{"4", "5"} {
-		absent := wire.AddNode{ID: "n" + digit, Instance: strings.Repeat(digit, 32), ClusterAddr: freeAddr(t)}
+		absent := wire.AddNode{ID: "n" + digit, Instance: strings.Repeat(digit, 32), ClusterAddr: testkit.FreeAddr(t)}
 		if _, err := c.AddNode(t.Context(), absent); err != nil {
 			t.Fatal(err)
 		}
 	}
 	awaitHealthy := func() {
-		eventually(t, "the voters are healthy", func(ctx context.Context) error {
-			if seen, err := c.Cluster(ctx); err != nil || seen.Tolerance() != 1 {
-				return fmt.Errorf("%+v, %v", seen, err)
+		testkit.Eventually(t, "the voters are healthy", func() error {
+			if seen, err := c.Cluster(t.Context()); err != nil || seen.Tolerance() != 1 {
+				return fmt.Errorf("the cluster is %+v (%v), want a failure tolerance of 1", seen, err)
 			}
 			return nil
 		})
 	}
-	kill := func(p *process) {
-		p.cmd.Process.Kill()
-		<-p.ended
-	}
 	wantRefusal := func(endpoint string, members int) {
 		t.Helper()
-		code, text := n.run(t, "node", "prune", "--keep=n1,n2,n3", "--endpoints", endpoint)
+		code, text := runLine(t, "node", "prune", "--keep=n1,n2,n3", "--endpoints", endpoint)
 		if code != exitFailed || !strings.Contains(text, nodeID(victim)+`" is not a healthy voter`) {
 			t.Fatalf("exit code %d: %s", code, text)
 		}
@@ -137,19 +128,18 @@ func TestPruneStopsWhenAKeptNodeDies(t *testing.T) {
 			t.Fatalf("want %d members: %+v, %v", members, seen.Nodes, err)
 		}
 	}
-	direct := "http://" + n.http[leader]
+	direct := n.Endpoint(leader)
 
 	awaitHealthy()
-	kill(n.running[victim]) // just before the command
+	n.kill(victim) // just before the command
 	wantRefusal(direct, 5)
 
-	n.start(t, victim)
+	n.start(victim)
 	awaitHealthy()
-	restarted := n.running[victim]
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.http[leader]})
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.Addr(leader)})
 	proxy.ModifyResponse = func(r *http.Response) error {
 		if r.Request.Method == http.MethodDelete {
-			kill(restarted) // between two removals
+			return n.Kill(victim) // between two removals
 		}
 		return nil
 	}
@@ -157,15 +147,15 @@ func TestPruneStopsWhenAKeptNodeDies(t *testing.T) {
 	defer server.Close()
 	wantRefusal(server.URL, 4)
 
-	n.start(t, victim)
+	n.start(victim)
 	awaitHealthy()
-	if _, text := n.run(t, "node", "prune", "--keep=n1,n2,n3", "--endpoints", direct); text != "removed n5\n" {
+	if _, text := runLine(t, "node", "prune", "--keep=n1,n2,n3", "--endpoints", direct); text != "removed n5\n" {
 		t.Errorf("with healthy voters: %s", text)
 	}
 
-	kill(n.running[victim])
+	n.kill(victim)
 	lastToRestart := fmt.Sprintf("--keep=%s,%s,%s", nodeID(victim), nodeID(leader), nodeID((leader+2)%3))
-	code, text := n.run(t, "node", "prune", lastToRestart, "--check-restart=upgrade", "--endpoints", direct)
+	code, text := runLine(t, "node", "prune", lastToRestart, "--check-restart=upgrade", "--endpoints", direct)
 	if code == exitDone || !strings.Contains(text, "--no-hooks") {
 		t.Errorf("an upgrade just after a voter died: exit code %d: %s", code, text)
 	}
@@ -174,14 +164,10 @@ func TestPruneStopsWhenAKeptNodeDies(t *testing.T) {
 // A failed rollback hook would leave a Helm release pending.
 func TestBestEffortPruneRemovesWhatItCanAndNeverFails(t *testing.T) {
 	t.Parallel()
-	n := newNodes(t, "--token-floor", "0", "--raft-timeout", "1s", "--leader-wait", "1s")
-	for i := range n.http {
-		n.start(t, i)
-	}
-	n.ready(t, 0, 1, 2)
-	leader := n.leader(t, 0)
-	absent := wire.AddNode{ID: "n4", Instance: strings.Repeat("4", 32), ClusterAddr: freeAddr(t)}
-	if _, err := n.client(t, leader).AddNode(t.Context(), absent); err != nil {
+	n := startNodes(t, "--token-floor", "0", "--raft-timeout", "1s", "--leader-wait", "1s")
+	leader := n.AwaitLeader()
+	absent := wire.AddNode{ID: "n4", Instance: strings.Repeat("4", 32), ClusterAddr: testkit.FreeAddr(t)}
+	if _, err := n.client(leader).AddNode(t.Context(), absent); err != nil {
 		t.Fatal(err)
 	}
 	for _, step := range []struct {
@@ -192,9 +178,8 @@ func TestBestEffortPruneRemovesWhatItCanAndNeverFails(t *testing.T) {
 		{(leader + 2) % 3, nodeID(leader), "surplus nodes may remain"}, // no quorum
 		{leader, nodeID(leader), "surplus nodes may remain"},           // no node
 	} {
-		n.running[step.kill].cmd.Process.Kill()
-		n.running[step.kill].wait(t)
-		code, text := n.run(t, "node", "prune", "--best-effort", "--keep", step.keep, "--endpoints=http://"+n.http[leader])
+		n.kill(step.kill)
+		code, text := runLine(t, "node", "prune", "--best-effort", "--keep", step.keep, n.at(leader))
 		if code != exitDone || !strings.Contains(text, step.want) {
 			t.Errorf("exit code %d, want 0 and %q: %s", code, step.want, text)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/cmd/highwater/internal/oidc"
+	"github.com/highwater/highwater/cmd/highwater/internal/server"
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
@@ -91,14 +93,14 @@ func (r *recoverCommand) restoreInto(
 	ctx context.Context, dir string, file io.Reader, logger hclog.Logger,
 ) (_ lease.Restored, err error) {
 	var none lease.Restored
-	listener, err := listenLoopback(0)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return none, err
 	}
 	node, err := cluster.Open(ctx, cluster.Config{
 		NodeID: r.NodeID, DataDir: dir, LogStore: cluster.LogStore(r.LogStore),
 		ClusterListener: listener, InitialCluster: r.NodeID + "=" + listener.Addr().String(),
-		AutoFloor: true, LeaderWait: cluster.MaxLeaderWait, MemoryLimit: adoptMemoryLimit(),
+		AutoFloor: true, LeaderWait: cluster.MaxLeaderWait, MemoryLimit: server.AdoptMemoryLimit(),
 		Version: buildVersion(), Logger: logger,
 	})
 	if err != nil {

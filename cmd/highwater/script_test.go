@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -14,15 +15,10 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/server"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
-
-// TestMain makes this test binary act as the command when it is started under the name highwater.
-func TestMain(m *testing.M) {
-	// Under -race, every child process would otherwise sleep for a second before it exits.
-	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
-	testscript.Main(m, map[string]func(){"highwater": main, "sabotage": sabotage, "application": application})
-}
 
 // This test runs the command line against one development cluster.
 func TestScriptsPassOnASharedCluster(t *testing.T) { runScripts(t, "testdata/script") }
@@ -30,31 +26,17 @@ func TestScriptsPassOnASharedCluster(t *testing.T) { runScripts(t, "testdata/scr
 // This test runs the scripts that affect a whole cluster, each against its own.
 func TestOwnScriptsPassOnSeparateClusters(t *testing.T) { runScripts(t, "testdata/own") }
 
-// fullSuiteOnly keeps a test that is slow or needs other programs out of the -short suite.
-func fullSuiteOnly(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("part of the full suite")
-	}
-}
-
 func runScripts(t *testing.T, dir string) {
-	fullSuiteOnly(t)
+	testkit.SkipIfShort(t, "starts the binary")
 	t.Parallel()
-	dev := Dev{Nodes: 3, LogLevel: "off", raftTimeout: time.Second}
-	if err := dev.Validate(); err != nil {
-		t.Fatal(err)
-	}
-	cluster, err := dev.Start(t.Context(), io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cluster, err := server.Dev{Nodes: 3, LogLevel: "off", RaftTimeout: time.Second}.Start(t.Context(), io.Discard)
+	must(t, err)
 	t.Cleanup(func() {
 		if err := cluster.Close(); err != nil {
 			t.Error(err)
 		}
-		if _, err := os.Stat(cluster.dataDir); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("the temporary directory %s is left behind", cluster.dataDir)
+		if _, err := os.Stat(cluster.DataDir); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("the temporary directory %s is left behind", cluster.DataDir)
 		}
 	})
 	// The scripts run in parallel, after this function has returned; the
@@ -64,10 +46,11 @@ func runScripts(t *testing.T, dir string) {
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Setup: func(env *testscript.Env) error {
-			env.Setenv("HIGHWATER_ENDPOINTS", strings.Join(cluster.endpoints(), ","))
-			env.Setenv("ENDPOINT", cluster.endpoints()[0])
+			env.Setenv("HIGHWATER_ENDPOINTS", strings.Join(cluster.Endpoints(), ","))
+			env.Setenv("ENDPOINT", cluster.Endpoints()[0])
+			env.Setenv("SECONDS", testkit.ByTier("1", "1", "2"))
 			env.Setenv("LONG", strings.Repeat("x", 257))
-			c, err := client.New(client.Config{Endpoints: cluster.endpoints()})
+			c, err := client.New(client.Config{Endpoints: cluster.Endpoints()})
 			if err != nil {
 				return err
 			}
@@ -101,18 +84,21 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("usage: await resource holder")
 	}
 	c := ts.Value("client").(*client.Client)
-	for range 3000 {
+	testkit.Until(scriptT{ts: ts}, args[1]+" to wait for "+args[0], func() bool {
 		waiters, err := c.Queue(context.Background(), args[0])
 		ts.Check(err)
-		for _, w := range waiters {
-			if w.Holder == args[1] {
-				return
-			}
-		}
-		time.Sleep(20 * time.Millisecond) // polls, because it reads only the queue
-	}
-	ts.Fatalf("%s does not wait for %s", args[1], args[0])
+		return slices.ContainsFunc(waiters, func(w lease.Waiter) bool { return w.Holder == args[1] })
+	})
 }
+
+// scriptT lets a poll fail a script.
+type scriptT struct {
+	testing.TB
+	ts *testscript.TestScript
+}
+
+func (scriptT) Helper()                             {}
+func (s scriptT) Fatalf(format string, args ...any) { s.ts.Fatalf(format, args...) }
 
 // code N CMD ARGS requires CMD to exit with code N.
 func code(ts *testscript.TestScript, neg bool, args []string) {
@@ -140,24 +126,4 @@ func keep(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("usage: keep variable")
 	}
 	ts.Setenv(args[0], strings.TrimSuffix(ts.ReadFile("stdout"), "\n"))
-}
-
-// eventually polls until a condition holds, because the states of processes have no events.
-func eventually(t *testing.T, what string, holds func(context.Context) error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	poll := time.NewTicker(20 * time.Millisecond)
-	defer poll.Stop()
-	for {
-		err := holds(ctx)
-		if err == nil {
-			return
-		}
-		select {
-		case <-poll.C:
-		case <-ctx.Done():
-			t.Fatalf("%s: %v", what, err)
-		}
-	}
 }

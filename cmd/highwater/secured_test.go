@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -20,13 +19,16 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/setting"
 	"github.com/highwater/highwater/httpapi"
+	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/oidctest"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // secured is a cluster with TLS on both ports, API keys and audit logs.
 type secured struct {
-	*nodes
+	nodes
 	dir  string            // has the certificates, the auth file and the logs
 	keys map[string]string // by name
 	http *http.Client
@@ -43,44 +45,28 @@ func startSecured(t *testing.T, rights map[string]string) *secured {
 	identity, _ := authLine(t, "--name=pod", "--right=read:pod", "--issuer", issuer.URL, "--subject=pod")
 	lines := []byte(identity)
 	for name, rights := range rights {
-		args := []string{"key", "new", "--json", "--name", name}
+		args := []string{"--name", name}
 		for right := range strings.FieldsSeq(rights) {
 			args = append(args, "--right", right)
 		}
-		var out bytes.Buffer
-		var made newKey
-		if code := run(t.Context(), args, &out, io.Discard); code != 0 || json.Unmarshal(out.Bytes(), &made) != nil {
-			t.Fatalf("%v: %d %s", args, code, out.String())
-		}
-		s.keys[name] = made.Key
-		line, err := json.Marshal(made.Line)
-		if err != nil {
-			t.Fatal(err)
-		}
-		lines = append(append(lines, line...), '\n')
+		var line string
+		line, s.keys[name] = authLine(t, args...)
+		lines = append(lines, line...)
 	}
-	if err := os.WriteFile(file("keys"), lines, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	s.nodes = newNodes(t, "--auth-file", file("keys"), "--audit-log", file("NODE.audit"), "--log-format", "json",
-		"--issuer-ca", issuer.CAFile,
-		"--tls-cert", file("NODE.crt"), "--tls-key", file("NODE.key"),
-		"--cluster-tls-cert", file("NODE.crt"), "--cluster-tls-key", file("NODE.key"), "--cluster-tls-ca", file("ca.crt"))
-	ca, err := tlsFiles{CA: file("ca.crt")}.load()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file("keys"), lines, 0o600))
+	s.nodes = newNodes(t, "--auth-file", file("keys"), "--log-format", "json", "--issuer-ca", issuer.CAFile)
+	ca, err := setting.TLSFiles{CA: file("ca.crt")}.Load()
+	must(t, err)
 	s.http = &http.Client{Transport: &http.Transport{TLSClientConfig: ca}, Timeout: time.Minute}
 	t.Cleanup(s.http.CloseIdleConnections)
-	for i := range s.running {
-		s.start(t, i)
+	for i := range s.Size() {
+		own := file(nodeID(i))
+		s.startWith(i, append(clusterTLS(dir, i), "--audit-log", own+".audit", "--tls-cert", own+".crt", "--tls-key", own+".key")...)
 	}
-	for i := range s.running {
-		c, err := client.New(client.Config{Endpoints: []string{"https://" + s.nodes.http[i]}, TLS: ca, OneAttempt: true})
-		if err != nil {
-			t.Fatal(err)
-		}
-		eventually(t, nodeID(i)+" is ready", c.Ready)
+	for i := range s.Size() {
+		c, err := client.New(client.Config{Endpoints: []string{"https://" + s.Addr(i)}, TLS: ca, OneAttempt: true})
+		must(t, err)
+		testkit.Eventually(t, nodeID(i)+" is ready", func() error { return c.Ready(t.Context()) })
 	}
 	return s
 }
@@ -89,10 +75,8 @@ func startSecured(t *testing.T, rights map[string]string) *secured {
 func (s *secured) open(t *testing.T, i int, key, request, body string, headers ...string) *http.Response {
 	t.Helper()
 	method, path, _ := strings.Cut(request, " ")
-	r, err := http.NewRequestWithContext(t.Context(), method, "https://"+s.nodes.http[i]+path, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
+	r, err := http.NewRequestWithContext(t.Context(), method, "https://"+s.Addr(i)+path, strings.NewReader(body))
+	must(t, err)
 	if key != "" {
 		r.Header.Set("Authorization", "Bearer "+s.keys[key])
 	}
@@ -111,14 +95,13 @@ func (s *secured) ask(t *testing.T, i int, key, request, body string, headers ..
 	resp := s.open(t, i, key, request, body, headers...)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return resp.StatusCode, string(text)
 }
 
 // This test sends unauthorized and abusive requests to every node of three, and checks what operators see.
 func TestSecuredClusterRefusesAndReportsAbuse(t *testing.T) {
+	t.Parallel()
 	s := startSecured(t, map[string]string{
 		"svc-a": "lease:a/ sequence:a/", "svc-twin": "lease:a/ sequence:a/", "svc-b": "lease:b/", "ops": "operate:* read:*", "prometheus": "read:metrics",
 	})
@@ -161,7 +144,7 @@ func (s *secured) rights(t *testing.T) {
 		"POST /v1/cluster/nodes " + node, "DELETE /v1/cluster/nodes/n3 ", "POST /v1/cluster/leader ",
 	}
 	batch := `{"operations":[{"op":"renew","resource":"a/1","token":` + token + `},{"op":"release","resource":"a/1","token":` + token + `}]}`
-	for i := range s.running {
+	for i := range s.Size() {
 		refused := func(key string, want int, requests ...string) {
 			for _, r := range requests {
 				at := strings.Index(r[5:], " ") + 5
@@ -202,14 +185,10 @@ func (s *secured) rights(t *testing.T) {
 		t.Errorf("an operator: %d %s", status, said)
 	}
 	log, err := os.ReadFile(filepath.Join(s.dir, "n3.audit"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var last httpapi.Change
 	lines := bytes.Split(bytes.TrimSpace(log), []byte("\n"))
-	if err := json.Unmarshal(lines[len(lines)-1], &last); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal(lines[len(lines)-1], &last))
 	if last.Key != "ops" || last.Action != "revoke" || last.Outcome != httpapi.OutcomeApplied || int64(last.Token) != held.Token || last.Detail != "stuck" || last.Resources[0] != "a/1" {
 		t.Errorf("the audit log ends with %s", lines[len(lines)-1])
 	}
@@ -219,18 +198,18 @@ func (s *secured) rights(t *testing.T) {
 // both ports without a restart.
 func (s *secured) certificates(t *testing.T) {
 	file := func(name string) string { return filepath.Join(s.dir, name) }
-	client, err := tlsFiles{Cert: file("svc-a.crt"), Key: file("svc-a.key"), CA: file("ca.crt")}.load()
-	if err != nil {
-		t.Fatal(err)
-	}
+	client, err := setting.TLSFiles{Cert: file("svc-a.crt"), Key: file("svc-a.key"), CA: file("ca.crt")}.Load()
+	must(t, err)
+	var seen wire.Cluster
+	_, said := s.ask(t, 0, "ops", "GET /v1/cluster", "")
+	must(t, json.Unmarshal([]byte(said), &seen))
+	peers := seen.Nodes[0].ClusterAddr
 	for _, sent := range []string{
 		"POST /v1/leases/a/9 HTTP/1.1\r\nHost: n1\r\n\r\n",
 		"HW\x01F\x00\x00\x00\x02{}", // an anonymous handshake for forwarding
 	} {
-		conn, err := tls.Dial("tcp", s.cluster[0], client)
-		if err != nil {
-			t.Fatal(err)
-		}
+		conn, err := tls.Dial("tcp", peers, client)
+		must(t, err)
 		io.WriteString(conn, sent)
 		said, _ := io.ReadAll(conn)
 		conn.Close()
@@ -241,21 +220,17 @@ func (s *secured) certificates(t *testing.T) {
 
 	serial := func(addr string, config *tls.Config) string {
 		conn, err := tls.Dial("tcp", addr, config)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer conn.Close()
 		return conn.ConnectionState().PeerCertificates[0].SerialNumber.String()
 	}
-	before := serial(s.nodes.http[0], client)
+	before := serial(s.Addr(0), client)
 	for _, suffix := range []string{".crt", ".key"} {
-		if err := os.Remove(file("n1" + suffix)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Remove(file("n1"+suffix)))
 	}
 	pki(t, s.dir, "node --id n1 --host 127.0.0.1")
-	for name, addr := range map[string]string{"API": s.nodes.http[0], "cluster": s.cluster[0]} {
-		eventually(t, "the new certificate on the port of the "+name, func(context.Context) error {
+	for name, addr := range map[string]string{"API": s.Addr(0), "cluster": peers} {
+		testkit.Eventually(t, "the new certificate on the port of the "+name, func() error {
 			if serial(addr, client) == before {
 				return errors.New("it is the old one")
 			}
@@ -297,28 +272,28 @@ func (s *secured) flood(t *testing.T) {
 		}
 	}()
 	for range idle {
-		conn, err := net.Dial("tcp", s.nodes.http[0])
+		conn, err := net.Dial("tcp", s.Addr(0))
 		if err != nil {
 			t.Fatalf("connection %d: %v", len(conns), err)
 		}
 		conns = append(conns, conn)
 	}
-	ca, err := tlsFiles{CA: filepath.Join(s.dir, "ca.crt")}.load()
-	if err != nil {
-		t.Fatal(err)
-	}
+	ca, err := setting.TLSFiles{CA: filepath.Join(s.dir, "ca.crt")}.Load()
+	must(t, err)
 	for range slow {
-		conn, err := tls.Dial("tcp", s.nodes.http[0], ca)
-		if err != nil {
-			t.Fatal(err)
-		}
+		conn, err := tls.Dial("tcp", s.Addr(0), ca)
+		must(t, err)
 		conns = append(conns, conn)
 		fmt.Fprintf(conn, "POST /v1/leases/a/slow HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer %s\r\nContent-Length: 1000\r\n\r\n{", s.keys["svc-a"])
+	}
+	upload := func() *http.Request {
+		r, _ := http.NewRequest("POST", "https://"+s.Addr(0)+"/v1/leases/a/large", io.LimitReader(spaces{}, 100<<20))
+		return r
 	}
 	var large sync.WaitGroup
 	for range 4 {
 		large.Go(func() {
-			resp, err := s.http.Do(must(http.NewRequest("POST", "https://"+s.nodes.http[0]+"/v1/leases/a/large", io.LimitReader(spaces{}, 100<<20))))
+			resp, err := s.http.Do(upload())
 			if err != nil {
 				return // the node closed the connection during the upload
 			}
@@ -328,7 +303,7 @@ func (s *secured) flood(t *testing.T) {
 			}
 		})
 		large.Go(func() {
-			r := must(http.NewRequest("POST", "https://"+s.nodes.http[0]+"/v1/leases/a/large", io.LimitReader(spaces{}, 100<<20)))
+			r := upload()
 			r.Header.Set("Authorization", "Bearer "+s.keys["svc-a"])
 			resp, err := s.http.Do(r)
 			if err != nil {
@@ -347,13 +322,6 @@ func (s *secured) flood(t *testing.T) {
 	}
 }
 
-func must(r *http.Request, err error) *http.Request {
-	if err != nil {
-		panic(err)
-	}
-	return r
-}
-
 // spaces is an endless reader.
 type spaces struct{}
 
@@ -368,7 +336,7 @@ func (spaces) Read(b []byte) (int, error) {
 // end.
 func (s *secured) revoked(t *testing.T) {
 	var streams []*bufio.Scanner
-	for i := range s.running {
+	for i := range s.Size() {
 		resp := s.open(t, i, "svc-b", "GET /v1/events?prefix=b/", "")
 		defer resp.Body.Close()
 		lines := bufio.NewScanner(resp.Body)
@@ -379,18 +347,14 @@ func (s *secured) revoked(t *testing.T) {
 	}
 	path := filepath.Join(s.dir, "keys")
 	all, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var left []byte
 	for line := range bytes.Lines(all) {
 		if !bytes.Contains(line, []byte(`"svc-b"`)) {
 			left = append(left, line...)
 		}
 	}
-	if err := errors.Join(os.WriteFile(path+".new", left, 0o600), os.Rename(path+".new", path)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(os.WriteFile(path+".new", left, 0o600), os.Rename(path+".new", path)))
 	for i, lines := range streams {
 		cut := false
 		for lines.Scan() {

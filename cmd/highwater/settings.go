@@ -117,7 +117,3 @@ func settingName(command *kong.Context, flag *kong.Flag) string {
 	}
 	return "--" + flag.Name
 }
-
-// apiKey has no flag, because every user of a machine can read command lines. If it is empty, package client
-// reads HIGHWATER_API_KEY_FILE.
-func apiKey() string { return textfile.CleanSetting(os.Getenv("HIGHWATER_API_KEY")) }

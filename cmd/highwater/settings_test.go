@@ -12,14 +12,12 @@ import (
 )
 
 // parseServe returns the settings that serve would run with.
-func parseServe(t *testing.T, args ...string) Serve {
+func parseServe(t *testing.T, args ...string) serve {
 	t.Helper()
 	parser := newParser(t.Context(), &streams{Out: io.Discard, Err: io.Discard})
 	command, err := parse(parser, append([]string{"serve"}, args...))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return command.Selected().Target.Interface().(Serve)
+	must(t, err)
+	return command.Selected().Target.Interface().(serve)
 }
 
 func TestSettingsAreCleaned(t *testing.T) {
@@ -43,7 +41,7 @@ func TestSettingsAreCleaned(t *testing.T) {
 			separate = append(separate, "--"+name, pad(value))
 		}
 	}
-	got := map[string]Serve{"--flag=value": parseServe(t, joined...), "--flag value": parseServe(t, separate...)}
+	got := map[string]serve{"--flag=value": parseServe(t, joined...), "--flag value": parseServe(t, separate...)}
 	for name, value := range settings {
 		t.Setenv("HIGHWATER_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_")), pad(value))
 	}

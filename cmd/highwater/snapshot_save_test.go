@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/client/clienttest"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -21,9 +22,7 @@ func backupOf(t *testing.T, c *client.Client) []byte {
 	if _, err := c.Next(t.Context(), lease.NextRequest{Name: "s", Count: 1}); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Backup(t.Context(), &backup, false); err != nil {
-		t.Fatal(err)
-	}
+	must(t, c.Backup(t.Context(), &backup, false))
 	return backup.Bytes()
 }
 
@@ -46,14 +45,12 @@ func saveBackup(t *testing.T, path string, endpoints ...string) (saved []byte, w
 		t.Fatalf("exit code %d: %s", code, &errs)
 	}
 	saved, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return saved, errs.String()
 }
 
 func TestInterruptedBackupContinuesAtTheNextEndpoint(t *testing.T) {
-	fullSuiteOnly(t)
+	testkit.SkipIfShort(t, "takes over a second")
 	t.Parallel()
 	backup := backupOf(t, clienttest.New(t))
 	frozen := serveBackup(t, backup[:100], func(r *http.Request) { <-r.Context().Done() })

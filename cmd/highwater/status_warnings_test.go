@@ -1,19 +1,20 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // shows repeats a command until its output matches a pattern, and returns that output.
-func (n *nodes) shows(t *testing.T, pattern string, args ...string) (text string) {
+func (n nodes) shows(t *testing.T, pattern string, args ...string) (text string) {
 	t.Helper()
-	args = append(args, "--endpoints=http://"+strings.Join(n.http[:3], ",http://"))
-	eventually(t, fmt.Sprint(args, " shows ", pattern), func(context.Context) error {
-		if _, text = n.run(t, args...); !regexp.MustCompile(pattern).MatchString(text) {
+	args = append(args, n.at(0, 1, 2))
+	testkit.Eventually(t, fmt.Sprint(args, " shows ", pattern), func() error {
+		if _, text = runLine(t, args...); !regexp.MustCompile(pattern).MatchString(text) {
 			return fmt.Errorf("got:\n%s", text)
 		}
 		return nil
@@ -24,11 +25,9 @@ func (n *nodes) shows(t *testing.T, pattern string, args ...string) (text string
 func TestStatusShowsPrioritiesPausesAndOneWarningForTheCluster(t *testing.T) {
 	t.Parallel()
 	n := newNodes(t, "--raft-timeout=1s", "--token-floor=0")
-	n.start(t, 0)
-	n.start(t, 1)
-	n.flags = append(n.flags, "--paused", "--leader-priority=7")
-	n.start(t, 2)
-	n.ready(t, 0, 1, 2)
+	n.start(0, 1)
+	n.startWith(2, "--paused", "--leader-priority=7")
+	n.AwaitReady(0, 1, 2)
 	const warning = "tokens are not protected against a rollback of storage"
 	const table = `CLUSTER +PRIORITY\n *n1 .* yes .* 0\n *n2 .* yes .* 0\n *n3 .* yes .* 7\n *n3: grants are paused; [^;\n]*\n`
 	list := n.shows(t, table, "node", "list")
@@ -39,19 +38,6 @@ func TestStatusShowsPrioritiesPausesAndOneWarningForTheCluster(t *testing.T) {
 		}
 	}
 	n.shows(t, `(?s)("reason": ?"[^"]*`+warning+`.*){3}"leader_priority": ?7`, "node", "list", "--json")
-	n.must(t, exitDone, "resumed n3", "resume", "--endpoints=http://"+n.http[2])
+	expect(t, exitDone, "resumed n3", "resume", n.at(2))
 	n.shows(t, `(?s)(failure tolerance: 1\n.*){3}`, "status")
-}
-
-func TestDevHasNoWarning(t *testing.T) {
-	fullSuiteOnly(t)
-	t.Parallel()
-	dev, err := (&Dev{Nodes: 1, LogLevel: "error"}).Start(t.Context(), t.Output())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer dev.Close()
-	if got := dev.nodes[0].cluster.Status().Nodes[0]; !got.Healthy || strings.Contains(got.Reason, "not protected") {
-		t.Errorf("the node's status is %+v, want it healthy without a warning about its tokens", got)
-	}
 }

@@ -9,7 +9,9 @@ import (
 
 	"github.com/go-json-experiment/json"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/daemon"
 	"github.com/highwater/highwater/cmd/highwater/internal/guards"
+	"github.com/highwater/highwater/cmd/highwater/internal/setting"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/keyfile"
@@ -25,7 +27,7 @@ type streams struct {
 	// Target completes the fence commands that a result or a hint suggests.
 	Target guards.Target
 	// daemon is nil unless the process runs one of daemonCommands.
-	daemon *daemon
+	daemon *daemon.Process
 }
 
 // printFlags is embedded by every command that prints a result.
@@ -151,7 +153,7 @@ func remedy(err error) string {
 		switch {
 		case keyfile.FromEnvironment() == "":
 			return "set HIGHWATER_API_KEY to a valid API key"
-		case apiKey() != "":
+		case setting.APIKey() != "":
 			return "HIGHWATER_API_KEY takes precedence; unset it to use HIGHWATER_API_KEY_FILE"
 		}
 		return "put a valid API key or token into the file that HIGHWATER_API_KEY_FILE names"

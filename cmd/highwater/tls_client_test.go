@@ -11,16 +11,11 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/setting"
 	"github.com/highwater/highwater/lease"
 )
 
 func TestClientUsesTheCurrentTLSFilesForNewConnections(t *testing.T) {
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	filesIn := func(dir string) clientTLSFlags {
 		return clientTLSFlags{TLSCA: dir + "/ca.crt", TLSCert: dir + "/n1.crt", TLSKey: dir + "/n1.key"}
 	}
@@ -40,12 +35,12 @@ func TestClientUsesTheCurrentTLSFilesForNewConnections(t *testing.T) {
 	defer server.Close()
 
 	link := filepath.Join(t.TempDir(), "current")
-	must(os.Symlink(first, link))
-	config, err := endpointFlags{Endpoints: urlList{server.URL}, clientTLSFlags: filesIn(link)}.config()
-	must(err)
+	must(t, os.Symlink(first, link))
+	config, err := endpointFlags{Endpoints: setting.URLs{server.URL}, clientTLSFlags: filesIn(link)}.config()
+	must(t, err)
 	config.OneAttempt = true
 	c, err := client.New(config)
-	must(err)
+	must(t, err)
 	defer c.Close()
 	for _, step := range []struct {
 		name, server, client string
@@ -58,10 +53,10 @@ func TestClientUsesTheCurrentTLSFilesForNewConnections(t *testing.T) {
 		{"with another host's certificate", otherHost, otherHost, false},
 	} {
 		current, err := filesIn(step.server).load()
-		must(err)
+		must(t, err)
 		serving.Store(current)
-		must(os.Remove(link))
-		must(os.Symlink(step.client, link))
+		must(t, os.Remove(link))
+		must(t, os.Symlink(step.client, link))
 		if _, err := c.Renew(t.Context(), lease.RenewRequest{Resource: "a/b", Token: 42}); (err == nil) != step.works {
 			t.Errorf("%s: err = %v, want success: %v", step.name, err, step.works)
 		}

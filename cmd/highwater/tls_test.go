@@ -1,21 +1,17 @@
 package main
 
 import (
-	"bytes"
-	"context"
-	"crypto/tls"
 	"errors"
-	"io"
-	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/hashicorp/go-hclog"
-
+	"github.com/highwater/highwater/cmd/highwater/internal/certs"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -23,86 +19,7 @@ import (
 func pki(t *testing.T, dir string, commands ...string) {
 	t.Helper()
 	for _, c := range commands {
-		var stderr bytes.Buffer
-		args := append([]string{"cert"}, strings.Fields(c)...)
-		if code := run(t.Context(), append(args, "--dir", dir), io.Discard, &stderr); code != 0 {
-			t.Fatalf("cert %s: exit code %d: %s", c, code, stderr.String())
-		}
-	}
-}
-
-// A replaced certificate serves the next connection, and an invalid one leaves the old one in effect.
-func TestCertificateReloadAdoptsOnlyValidFiles(t *testing.T) {
-	dir, other := t.TempDir(), t.TempDir()
-	pki(t, dir, "init", "node --id n1 --host 127.0.0.1")
-	pki(t, other, "init", "node --id n1 --host 127.0.0.1")
-	files := tlsFiles{Cert: filepath.Join(dir, "n1.crt"), Key: filepath.Join(dir, "n1.key")}
-	source, err := newTLSSource("api", files, hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
-	}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	go func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			tls.Server(conn, source.server()).Handshake()
-			conn.Close()
-		}
-	}()
-	roots := func(dir string) *tls.Config {
-		config, err := tlsFiles{CA: filepath.Join(dir, "ca.crt")}.load()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return config
-	}
-	connects := func(dir string) bool {
-		source.reload(time.Now())
-		conn, err := tls.Dial("tcp", listener.Addr().String(), roots(dir))
-		if err == nil {
-			conn.Close()
-		}
-		return err == nil
-	}
-	replace := func(name string, data []byte) {
-		t.Helper()
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path+".new", data, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Rename(path+".new", path); err != nil {
-			t.Fatal(err)
-		}
-	}
-	read := func(name string) []byte {
-		data, err := os.ReadFile(filepath.Join(other, name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return data
-	}
-
-	if !connects(dir) || connects(other) {
-		t.Fatal("it does not show the certificate of the files")
-	}
-	replace("n1.crt", read("n1.crt")) // its TLS key is the old certificate's
-	if !connects(dir) || connects(other) {
-		t.Error("a certificate without its key was taken")
-	}
-	replace("n1.key", read("n1.key"))
-	if connects(dir) || !connects(other) {
-		t.Error("the new certificate is not in force")
-	}
-	replace("n1.crt", []byte("nothing"))
-	if !connects(other) {
-		t.Error("a broken file has put the good one out of force")
+		expect(t, exitDone, "", append(strings.Fields("cert "+c), "--dir", dir)...)
 	}
 }
 
@@ -112,24 +29,21 @@ func TestTLSAdmitsOnlyTheClientCA(t *testing.T) {
 	dir, foreign := t.TempDir(), t.TempDir()
 	pki(t, dir, "init", "node --id n1 --host 127.0.0.1", "client --name svc-a")
 	pki(t, foreign, "init", "client --name svc-a")
-	addr, cluster := freeAddr(t), freeAddr(t)
 	file := func(dir, name string) string { return filepath.Join(dir, name) }
-	p := start(t, command(t), "serve", "--node-id", "n1", "--data-dir", filepath.Join(t.TempDir(), "n1"),
-		"--http-addr", addr, "--cluster-addr", cluster, "--initial-cluster", "n1="+cluster, "--log-level", "warn",
-		"--tls-cert", file(dir, "n1.crt"), "--tls-key", file(dir, "n1.key"), "--tls-client-ca", file(dir, "ca.crt"))
+	n := clustertest.New(t, clustertest.Config{Binary: command(t), Nodes: 1, Args: []string{
+		"--tls-cert", file(dir, "n1.crt"), "--tls-key", file(dir, "n1.key"), "--tls-client-ca", file(dir, "ca.crt"),
+	}})
+	must(t, n.StartAll())
+	addr := n.Addr(0)
 
-	health := func(flags ...string) (int, string) {
-		var out bytes.Buffer
-		code := run(t.Context(), append([]string{"health"}, flags...), &out, &out)
-		return code, out.String()
-	}
+	health := func(flags ...string) (int, string) { return runLine(t, append([]string{"health"}, flags...)...) }
 	good := []string{
 		"--endpoints", "https://" + addr,
 		"--tls-ca", file(dir, "ca.crt"), "--tls-cert", file(dir, "svc-a.crt"), "--tls-key", file(dir, "svc-a.key"),
 	}
-	eventually(t, "the node answers over TLS", func(context.Context) error {
+	testkit.Eventually(t, "the node answers over TLS", func() error {
 		if code, said := health(good...); code != 0 {
-			return errors.New(said + p.output.String())
+			return errors.New(said)
 		}
 		return nil
 	})
@@ -148,39 +62,86 @@ func TestTLSAdmitsOnlyTheClientCA(t *testing.T) {
 	}
 }
 
+// clusterTLS returns the flags that secure a node's cluster port with the certificates in dir.
+func clusterTLS(dir string, i int) []string {
+	own := filepath.Join(dir, nodeID(i))
+	return []string{"--cluster-tls-cert", own + ".crt", "--cluster-tls-key", own + ".key", "--cluster-tls-ca", dir + "/ca.crt"}
+}
+
+func startOverTLS(t *testing.T, dir string) nodes {
+	n := newNodes(t)
+	for i := range n.Size() {
+		n.startWith(i, clusterTLS(dir, i)...)
+	}
+	n.AwaitReady(0, 1, 2)
+	return n
+}
+
 // Three nodes form a cluster over TLS. A node with a client's certificate is refused.
 func TestClusterTLSAdmitsOnlyNodes(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	pki(t, dir, "init", "node --id n1 --host 127.0.0.1", "node --id n2 --host 127.0.0.1",
 		"node --id n3 --host 127.0.0.1", "client --name svc-a")
-	n := newNodes(t, "--cluster-tls-cert", filepath.Join(dir, "NODE.crt"),
-		"--cluster-tls-key", filepath.Join(dir, "NODE.key"), "--cluster-tls-ca", filepath.Join(dir, "ca.crt"))
-	for i := range 3 {
-		n.start(t, i)
-	}
-	n.ready(t, 0, 1, 2)
-	if _, err := n.client(t, 1).Acquire(t.Context(), lease.AcquireRequest{Resource: "a", Holder: "h"}); err != nil {
+	n := startOverTLS(t, dir)
+	if _, err := n.client(1).Acquire(t.Context(), lease.AcquireRequest{Resource: "a", Holder: "h"}); err != nil {
 		t.Fatal(err)
 	}
 
-	n.running[2].signal(t, os.Kill)
-	n.running[2].wait(t)
+	n.kill(2)
 	for _, suffix := range []string{".crt", ".key"} {
-		if err := os.Rename(filepath.Join(dir, "svc-a"+suffix), filepath.Join(dir, "n3"+suffix)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Rename(filepath.Join(dir, "svc-a"+suffix), filepath.Join(dir, "n3"+suffix)))
 	}
-	n.start(t, 2)
-	eventually(t, "n3 is refused", func(context.Context) error {
+	n.start(2)
+	testkit.Eventually(t, "n3 is refused", func() error {
 		for i := range 2 {
-			if strings.Contains(n.running[i].output.String(), `the certificate of \"svc-a\" is not a node's`) {
+			if strings.Contains(n.Log(i), `the certificate of \"svc-a\" is not a node's`) {
 				return nil
 			}
 		}
-		return errors.New(n.running[0].output.String())
+		return errors.New(n.Log(0))
 	})
-	if err := n.client(t, 2).Ready(t.Context()); err == nil {
+	if err := n.client(2).Ready(t.Context()); err == nil {
 		t.Error("n3 is ready")
 	}
+}
+
+func TestStatusExplainsCertificatesAndUnreachableNodes(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	pki(t, dir, "init", "node --id n1 --host 127.0.0.1", "node --id n2 --host 127.0.0.1 --days 13",
+		"node --id n3 --host 127.0.0.1")
+	n := startOverTLS(t, dir)
+	// shows waits until a node's view matches, as JSON or as status and node list print it.
+	shows := func(node int, pattern string) {
+		t.Helper()
+		c, want := n.client(node), regexp.MustCompile(pattern)
+		testkit.Eventually(t, pattern, func() error {
+			seen, err := c.Cluster(t.Context())
+			var out strings.Builder
+			writeJSON(&out, seen)
+			printNodes(&out, "", seen.Nodes)
+			if !want.MatchString(out.String()) {
+				return errors.Join(err, errors.New(out.String()))
+			}
+			return nil
+		})
+	}
+	shows(0, `n2 +\w+ +yes .*\n.*\nn2: its cluster certificate expires at 20\S+\n$`)
+	n.awaitLog(1, "the certificate expires soon")
+
+	n.kill(2)
+	shows(0, `n3: not responding: connection refused\n`)
+
+	expired := certs.Node("n3", []string{"127.0.0.1"}, -1)
+	expired.NotBefore = expired.NotAfter.AddDate(0, 0, -1)
+	must(t, errors.Join(os.Remove(dir+"/n3.crt"), os.Remove(dir+"/n3.key")))
+	_, err := certs.Sign(dir, "n3", expired)
+	must(t, err)
+	n.start(2)
+	shows(0, `its certificate expired at \S+","cause":"certificate-expired","certificate_expires_at":"20`)
+	shows(2, `n1: no response yet .*: it rejects the certificate of n3, which expired at`)
+	shows(2, `n3: its cluster certificate expired at`)
+	n.awaitLog(0, "cause=certificate-expired")
+	n.awaitLog(2, "the certificate has expired")
 }

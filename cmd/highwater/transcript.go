@@ -8,27 +8,27 @@ import (
 	"strings"
 	"text/template"
 
-	"github.com/highwater/highwater/lease"
+	"github.com/highwater/highwater/cmd/highwater/internal/server"
 )
 
-// transcript prints example commands that can be copied unchanged: they have the tokens that the cluster grants next,
-// and the path by which this binary was started. "go run" deletes its binary, so then they begin with a build.
-func (c *DevCluster) transcript(w io.Writer) {
-	first, other := c.members[0].URL, c.members[len(c.members)-1].URL
-	next := lease.Token(c.nodes[0].cluster.Status().LastToken) + 1
+// printTranscript prints example commands that can be copied unchanged: they have the tokens that the cluster grants
+// next, and the path by which this binary was started. "go run" deletes its binary, so then they begin with a build.
+func printTranscript(w io.Writer, c *server.DevCluster) {
+	first, other := c.Members[0].URL, c.Members[len(c.Members)-1].URL
+	next := c.LastToken() + 1
 	command, build := os.Args[0], false
 	if madeByGoRun(command) {
 		command, build = "./highwater", true
 	}
 	err := devTranscript.Execute(w, map[string]any{
 		"Command": command, "Build": build,
-		"Members": c.members, "DataDir": c.dataDir, "Temporary": c.temporary,
+		"Members": c.Members, "DataDir": c.DataDir, "Temporary": c.Temporary,
 		"Any": first, "Other": other,
 		"First": next, "Second": next + 1,
 		// These names are unused even if the examples ran before on the same data.
 		"Name": fmt.Sprintf("invoices/%d", next+41), "OtherName": fmt.Sprintf("invoices/%d", next+42),
-		"Endpoints": strings.Join(c.endpoints(), ","),
-		"Initial":   initialCluster(c.members),
+		"Endpoints": strings.Join(c.Endpoints(), ","),
+		"Initial":   c.InitialCluster(),
 	})
 	if err != nil {
 		fmt.Fprintln(w, err)

@@ -8,12 +8,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // A usage error exits with 2 and changes nothing. Its message names the flag or argument, and what is allowed. DIR
 // stands for a directory that does not exist yet.
 func TestUsageErrorsNameTheFlag(t *testing.T) {
-	fullSuiteOnly(t)
+	testkit.SkipIfShort(t, "takes over a second")
+	t.Parallel()
 	for _, test := range []struct{ args, says string }{
 		{"", `expected one of "serve", "dev"`},
 		{"unheard-of", "unexpected argument unheard-of"},
@@ -146,23 +149,15 @@ func TestEnvironmentCanSetEveryFlag(t *testing.T) {
 
 // Every variable that the manifests set is a flag of serve, or lets a client command reach the node.
 func TestDeployedVariablesAreAllKnown(t *testing.T) {
-	help, err := exec.Command(command(t), "serve", "--help").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	help := testkit.Run(t, exec.Command(command(t), "serve", "--help"))
 	forClients := map[string]bool{"HIGHWATER_API_KEY": true, "HIGHWATER_ENDPOINTS": true, "HIGHWATER_TLS_CA": true}
-	root := filepath.Join("..", "..")
 	for _, file := range []string{"docker-compose.yml", "docs/deploy/kubernetes.yaml", "docs/deploy/highwater.service", "docs/operate/first-cluster.md"} {
-		text, err := os.ReadFile(filepath.Join(root, file))
-		if err != nil {
-			t.Fatal(err)
-		}
-		set := regexp.MustCompile(`(?m)^ *(?:Environment=|- \{name: |- name: )?(HIGHWATER_[A-Z_]+)[:=,\n]`).FindAllSubmatch(text, -1)
+		set := regexp.MustCompile(`(?m)^ *(?:Environment=|- \{name: |- name: )?(HIGHWATER_[A-Z_]+)[:=,\n]`).FindAllStringSubmatch(testkit.Read(t, file), -1)
 		if len(set) == 0 {
 			t.Errorf("%s sets nothing", file)
 		}
 		for _, name := range set {
-			if !forClients[string(name[1])] && !bytes.Contains(help, append([]byte("$"), name[1]...)) {
+			if !forClients[name[1]] && !strings.Contains(help, "$"+name[1]) {
 				t.Errorf("%s sets %s, which serve does not know", file, name[1])
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/highwater/highwater/internal/oidctest"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -30,21 +31,12 @@ func start(t *testing.T, issuer *oidctest.Issuer, dir string, timing timing) *Ve
 	t.Cleanup(v.Close)
 	v.SetIssuers([]string{issuer.URL})
 	i := (*v.issuers.Load())[issuer.URL]
-	await(t, "the first fetch", func() bool {
+	testkit.Until(t, "the first fetch", func() bool {
 		i.mu.Lock()
 		defer i.mu.Unlock()
 		return i.failures > 0 || !i.lastSuccess.IsZero()
 	})
 	return v
-}
-
-func await(t *testing.T, what string, happened func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !happened(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
 }
 
 // expect verifies a token. An empty code means that it must be accepted.
@@ -132,9 +124,9 @@ func TestKeysAreRefreshedInTheBackground(t *testing.T) {
 	v := start(t, issuer, t.TempDir(), often)
 	keys := &(*v.issuers.Load())[issuer.URL].keys
 	issuer.Override(nil)
-	await(t, "a retry", func() bool { return keys.Load().has(issuer.Key.ID) })
+	testkit.Until(t, "a retry", func() bool { return keys.Load().has(issuer.Key.ID) })
 	issuer.Publish(oidctest.NewKey().JWK())
-	await(t, "a refresh", func() bool { return !keys.Load().has(issuer.Key.ID) })
+	testkit.Until(t, "a refresh", func() bool { return !keys.Load().has(issuer.Key.ID) })
 }
 
 func TestUnknownKeysCauseFetchesAtABoundedRate(t *testing.T) {
@@ -159,7 +151,7 @@ func TestAValidTokenGetsNoFinalRefusalWhileItsFetchIsPostponed(t *testing.T) {
 	v, next := start(t, issuer, t.TempDir(), limited), oidctest.NewKey()
 	expect(t, v, oidctest.NewKey().Sign(issuer.Claims("s", nil)), lease.CodeUnauthenticated, "does not publish")
 	issuer.Publish(next.JWK())
-	await(t, "the new key", func() bool {
+	testkit.Until(t, "the new key", func() bool {
 		_, err := v.Verify(t.Context(), next.Sign(issuer.Claims("s", nil)))
 		if err != nil && !errors.Is(err, lease.ErrNoLeader) {
 			t.Fatalf("got %v, want an error that clients retry", err)
@@ -231,7 +223,7 @@ func TestAFrozenIssuerDelaysNoKnownKey(t *testing.T) {
 		frozen.Store(false)
 	})
 	expect(t, v, oidctest.NewKey().Sign(issuer.Claims("s", nil)), lease.CodeNoLeader, "cannot fetch")
-	await(t, "the fetch", frozen.Load)
+	testkit.Until(t, "the fetch", frozen.Load)
 	accepts(t, v, issuer.Token("s", nil))
 	if !frozen.Load() {
 		t.Error("the token waited for the fetch")

@@ -1,0 +1,163 @@
+// Package certs is a minimal certificate authority, which keeps its files in one directory.
+package certs
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/highwater/highwater/cluster"
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/textfile"
+)
+
+// NewCA generates ca.crt and ca.key.
+func NewCA(dir string, days int) (Issued, error) {
+	template := newTemplate("highwater CA", days)
+	template.IsCA = true
+	template.MaxPathLenZero = true
+	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return Issued{}, err
+	}
+	return issue(dir, "ca", template, nil)
+}
+
+// Node returns the template of a node's certificate.
+func Node(id string, hosts []string, days int) *x509.Certificate {
+	template := newTemplate(id, days)
+	template.KeyUsage = x509.KeyUsageDigitalSignature
+	// A node is a server to clients and nodes, and a client to other nodes.
+	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
+	template.URIs = []*url.URL{cluster.NodeURI(id)}
+	for _, host := range hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else {
+			template.DNSNames = append(template.DNSNames, host)
+		}
+	}
+	return template
+}
+
+// Client returns the template of a client's certificate.
+func Client(name string, days int) *x509.Certificate {
+	template := newTemplate(name, days)
+	template.KeyUsage = x509.KeyUsageDigitalSignature
+	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
+	return template
+}
+
+// newTemplate returns the fields that all certificates share. Validity starts an hour early, for clocks that are
+// behind.
+func newTemplate(name string, days int) *x509.Certificate {
+	now := time.Now()
+	return &x509.Certificate{ // x509.CreateCertificate generates the serial number
+		Subject:               pkix.Name{CommonName: name},
+		NotBefore:             now.Add(-time.Hour),
+		NotAfter:              now.AddDate(0, 0, days),
+		BasicConstraintsValid: true,
+	}
+}
+
+type issuer struct {
+	cert *x509.Certificate
+	key  any
+}
+
+// Sign issues NAME.crt and NAME.key from the CA in dir. The certificate does not outlive the CA.
+func Sign(dir, name string, template *x509.Certificate) (Issued, error) {
+	var ca issuer
+	block, err := readPEM(filepath.Join(dir, "ca.crt"))
+	if err == nil {
+		ca.cert, err = x509.ParseCertificate(block)
+	}
+	if err == nil {
+		block, err = readPEM(filepath.Join(dir, "ca.key"))
+	}
+	if err == nil {
+		ca.key, err = x509.ParsePKCS8PrivateKey(block)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return Issued{}, hint.With(err, "create a CA with highwater cert init")
+	}
+	if err != nil {
+		return Issued{}, err
+	}
+	if template.NotAfter.After(ca.cert.NotAfter) {
+		template.NotAfter = ca.cert.NotAfter
+	}
+	return issue(dir, name, template, &ca)
+}
+
+// Issued names the files of a new certificate. It is the JSON output of the cert commands.
+type Issued struct {
+	Certificate string    `json:"certificate"`
+	Key         string    `json:"key"`
+	NotAfter    time.Time `json:"not_after"`
+}
+
+// issue generates a TLS key and its certificate, which is self-signed if by is nil.
+func issue(dir, name string, template *x509.Certificate, by *issuer) (Issued, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return Issued{}, err
+	}
+	if by == nil {
+		by = &issuer{template, key}
+	}
+	certificate, err := x509.CreateCertificate(rand.Reader, template, by.cert, key.Public(), by.key)
+	if err != nil {
+		return Issued{}, err
+	}
+	secret, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return Issued{}, err
+	}
+	certPath, keyPath := filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")
+	made := Issued{certPath, keyPath, template.NotAfter.UTC().Truncate(time.Second)}
+	if err := writePEM(made.Key, "PRIVATE KEY", secret, 0o600); err != nil {
+		return Issued{}, err
+	}
+	if err := writePEM(made.Certificate, "CERTIFICATE", certificate, 0o644); err != nil {
+		os.Remove(made.Key) // useless alone, and it would block a retry
+		return Issued{}, err
+	}
+	return made, nil
+}
+
+func readPEM(path string) ([]byte, error) {
+	data, err := textfile.ReadPEM(path)
+	if err != nil {
+		return nil, err
+	}
+	block, _ := pem.Decode(data)
+	if block == nil {
+		return nil, fmt.Errorf("%s: not a PEM file", path)
+	}
+	return block.Bytes, nil
+}
+
+// writePEM creates a file. It never overwrites one, because replacing a CA's key would invalidate all its certificates.
+func writePEM(path, kind string, data []byte, mode fs.FileMode) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if err != nil {
+		return err
+	}
+	err = pem.Encode(f, &pem.Block{Type: kind, Bytes: data})
+	if err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}

@@ -1,0 +1,167 @@
+package manual
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/testbin"
+)
+
+const incidentsPage = "docs/incidents.md"
+
+// Parts of the scripts in incidents. Each fault strikes a cluster that works, and leaves in TOKEN a lease from before.
+const (
+	smallTokens = "echo HIGHWATER_TOKEN_FLOOR=0 | tee -a n?/etc/highwater.env\n"
+	working     = "start 1 2 3; await healthy 3; use; start_application\n"
+	lostQuorum  = "stop 1 2; rm -r n1/data n2/data\n"
+	lostFiles   = `rm -r n?/data/*
+		await '[ $(highwater node list | grep -c "files have disappeared") = 3 ]'
+		`
+	// splitBrain makes n1 form a cluster alone and serve, while the others are down.
+	splitBrain = `stop 1 2 3; rm -r n1/data
+		sed -i 's/,n2=.*//' n1/etc/highwater.env; start 1; served
+		TOKEN=$(highwater acquire invoices/B-1042 --holder worker-B --ttl 1h)
+		start 2 3
+		await "grep 'split brain.*token-floor' n1/journal"
+		FLOOR=$(grep -oE 'token-floor [0-9]+' n1/journal | tail -n 1 | tr -dc 0-9)
+		await highwater health --endpoints https://10.0.0.2:8400
+		`
+	// restoredMajority stops all nodes, and takes n1 and n2 back to before the lease.
+	restoredMajority = `highwater release invoices/B-1042 --token $TOKEN; highwater acquire restored --ttl 1h
+		stop 1 2 3; for n in 1 2 3; do cp -a n$n/data n$n/copy; done; start 1 2 3; await healthy 3
+		TOKEN=$(highwater acquire invoices/B-1042 --ttl 1h); served
+		stop 1 2 3; for n in 1 2; do rm -r n$n/data; mv n$n/copy n$n/data; done
+		`
+	restoredAll  = restoredMajority + "rm -r n3/data; mv n3/copy n3/data\n"
+	statesDiffer = "echo HIGHWATER_LOG_STORE=bolt | tee -a n?/etc/highwater.env\n" + working +
+		`await "grep worker-A n3/data/log.db"; stop 3 2; sabotage log n3/data/log.db worker-A worker-Z; start 3
+		await "highwater node list | grep 'state differs'"
+		`
+	// tokensIncrease checks that the lease from before the incident has ended, and that its token is not issued again.
+	tokensIncrease = `NEXT=$(highwater acquire invoices/B-1042 --ttl 1h); [ "$NEXT" -gt "$TOKEN" ]` + "\n"
+	recovered      = tokensIncrease + `VALUE=$(($(highwater next invoice-numbers) - $(cat start)))
+		[ $VALUE -ge 0 -a $VALUE -lt 1000 ]
+		`
+	staysSmall = recovered + `[ "$(highwater acquire restored)" -lt 1000000 -a "$(highwater next order-ids)" -lt 1000000 ]`
+	// leaseSurvives checks that the holder from before the incident can still renew.
+	leaseSurvives = `await healthy 3; highwater renew invoices/B-1042 --token "$TOKEN"` + "\n"
+)
+
+// Paths through the page.
+const (
+	thenFinish      = " > Finish a recovery > Resume"
+	thenJoin        = thenFinish + " > Join the other nodes"
+	recoverQuorum   = "Recover from a lost quorum" + thenJoin
+	rebuildBackup   = "Rebuild a lost cluster > With a backup" + thenJoin
+	rebuildEmpty    = "Rebuild a lost cluster > Without a backup" + thenFinish
+	restoredVolumes = "Volumes or machines were restored from snapshots" + thenFinish
+	keepOldCluster  = "Split brain > Keep the old cluster" + thenFinish
+)
+
+// incident says how to cause an incident, which sections resolve it, and what must be true afterwards.
+type incident struct{ name, headings, cause, check string }
+
+var incidents = []incident{
+	{"no leader", "No leader", working + "stop 2 3", leaseSurvives},
+	{"lost quorum", recoverQuorum, working + lostQuorum, recovered + `[ "$(highwater next order-ids)" -gt "$TOKEN" ]`},
+	{"rebuild", rebuildBackup, working + lostFiles, recovered},
+	{"no backup", rebuildEmpty, smallTokens + working + lostFiles, staysSmall},
+	{"restored and a sequence forgotten", restoredVolumes + " > A sequence is frozen",
+		smallTokens + working + restoredAll + "FORGET=1", staysSmall},
+	{"restored small tokens far above the marks", restoredVolumes,
+		"echo HIGHWATER_TOKEN_FLOOR=500000 | tee -a n?/etc/highwater.env\n" + working + restoredAll + "MARK=1", staysSmall},
+	{"restored with one node not paused", restoredVolumes,
+		smallTokens + working + restoredAll + `rm n1/highwater
+		printf '#!/bin/sh\nHIGHWATER_PAUSED=false exec highwater "$@"' > n1/highwater; chmod +x n1/highwater`,
+		staysSmall},
+	{"restored beside released nodes", restoredVolumes,
+		smallTokens + `for n in 2 3; do ln -sf "$RELEASED" n$n/highwater; done` + "\n" + working + restoredAll, staysSmall},
+	{"late node", "One node has diverged" + thenFinish,
+		smallTokens + working + restoredMajority + "HIGHWATER_PAUSED=true start 1 2; await highwater floor --at-least 1; start 3",
+		staysSmall},
+	{"old cluster", keepOldCluster, working + splitBrain, recovered},
+	{"new cluster", "Split brain > Keep the new cluster" + thenFinish, working + splitBrain +
+		`unused_value() { echo $(($(highwater sequence list invoice | tr -dc 0-9) + 1)) | tee start; }`, recovered},
+	{"states differ", "Nodes say that their states differ > One node has diverged" + thenFinish, statesDiffer, recovered},
+	{"no majority", recoverQuorum, statesDiffer + `export HIGHWATER_LOG_STORE=bolt
+		LAST=$(highwater status | grep -oE 'last token (is )?[0-9]+' | tr -dc '0-9\n' | sort -n | tail -n 1)`,
+		recovered + `[ "$LAST" -ge "$TOKEN" ]`},
+	{"same level", "If no node reports a higher level",
+		`for n in 1 2 3; do ln -sf "$RELEASED" n$n/highwater; done
+		` + working + `stop 3; ln -sf "$(command -v highwater)" n3/highwater; start 3; await healthy 3`,
+		leaseSurvives + `cmp "$RELEASED" /proc/$(cat n3/pid)/exe`},
+	{"higher level", "If the level is higher", working, recovered + `cmp "$RELEASED" /proc/$(cat n1/pid)/exe`},
+	{"certificate", "A certificate has expired",
+		working + `sabotage certificate n2/etc/n2.crt certs/ca.crt certs/ca.key
+		await "highwater node list | grep 'n2:.*certificate expired'"`,
+		leaseSurvives},
+	{"stuck lease", "A lease is stuck", working,
+		tokensIncrease + `[ "$(highwater fence floor file:invoices)" -gt "$TOKEN" ]`},
+	{"high mark", "Tokens are below a resource's mark",
+		working + "highwater fence raise file:invoices --to $((TOKEN + 100000))",
+		`[ "$(highwater acquire invoices/B-1042)" -gt $((TOKEN + 100000)) ]`},
+}
+
+// readerFunctions look up what a reader copies from the application's data or from a command's output.
+const readerFunctions = `
+unused_value() { echo $(($(awk '$1 == "invoice-numbers" {print $2}' issued | sort -n | tail -n 1) + 100)) | tee start; }
+diverged_token() { await "highwater node list | grep -oE 'its last token is [0-9]+'"; tail -n 1 awaited | tr -dc 0-9; }
+backup_token() { highwater snapshot inspect rollback | sed -nE 's/^last token ([0-9]+).*/\1/p'; }
+sequences() { [ -n "$FORGET" ] || echo --sequence invoice-numbers=$(unused_value); }
+`
+
+// asReader changes a command as a reader would, who copies numbers, confirms, and is slower than the application.
+func asReader(_, command string) string {
+	for _, change := range [][2]string{
+		{`--token \d+`, "--token $$TOKEN"},
+		{`--to \d+`, "--to $$((TOKEN + 1))"},
+		{`^highwater node list$`, "DIVERGED=$$(diverged_token); $0"},
+		{`--at-least \d+`, "--at-least $$DIVERGED"},
+		{`(restore current --token-floor) \d+`, "$1 $$FLOOR"},
+		{`(--other-cluster --token-floor) \d+`, "$1 $$(($$(backup_token) + 1))"},
+		{`snapshot restore|finish-recovery`, "$0 --yes"},
+		{`highwater recover`, "$0 $${LAST:+--token-floor $$((LAST + 1))}"},
+		{`--sequence \S+`, "$$(sequences)"},
+		{`(sequence start \S+) 20000`, `$1 $$(unused_value)`},
+		{`^.*(snapshot restore|floor --at-least|sequence start|finish-recovery|highwater resume)`, "retried; $0"},
+	} {
+		command = regexp.MustCompile(change[0]).ReplaceAllString(command, change[1])
+	}
+	return command
+}
+
+// resolve causes each incident in turn in one cluster, and follows the page while an application keeps retrying.
+func resolve(t *testing.T, released string, incidents ...incident) {
+	sh := newMachines(t, "RELEASED="+released)
+	sh.must(`ln -s "$RELEASED" highwater.old; highwater fence install file:invoices` + readerFunctions)
+	sh.follow(incidentsPage, []string{"Incidents"}, nil)
+	for _, incident := range incidents {
+		t.Log("incident:", incident.name)
+		sh.must(incident.cause + "\nhighwater fence raise file:invoices --to ${MARK:-$TOKEN}")
+		for heading := range strings.SplitSeq(incident.headings, " > ") {
+			sh.follow(incidentsPage, []string{heading}, asReader)
+		}
+		sh.must("served\n" + incident.check + "\nTOKEN=$NEXT")
+		sh.checkNothingRepeats()
+	}
+}
+
+// The other incidents are in the slow tier.
+func TestRunbookForRestoredVolumesRepeatsNothing(t *testing.T) {
+	t.Parallel()
+	resolve(t, testbin.Current(t), incident{"restored volumes", restoredVolumes, working + restoredAll, recovered})
+}
+
+func TestEveryIncidentWithCommandsIsRun(t *testing.T) {
+	run := []string{"Incidents"}
+	for _, incident := range incidents {
+		run = append(run, strings.Split(incident.headings, " > ")...)
+	}
+	for _, b := range readBlocks(t, incidentsPage) {
+		if !slices.Contains(run, b.Heading) {
+			t.Errorf("no test causes the incident %q", b.Heading)
+		}
+	}
+}

@@ -1,0 +1,285 @@
+package manual
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-json-experiment/json"
+
+	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/files"
+	"github.com/highwater/highwater/httpapi/auth"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
+	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/lease"
+)
+
+// The sh blocks of docs/operate/sharding.md, in order, after the one that sets variables.
+const (
+	closeSource = iota + 1
+	drainSource
+	raiseFloor
+	moveSequences
+	openTarget
+)
+
+// shardStandIns makes each host a directory, and each minute 0.6 s.
+const shardStandIns = `
+ssh() { (cd "$1" && bash -c "$2"); }
+sleep() { command sleep "$1e-2"; }
+`
+
+// shard is a cluster of three processes, each with its own auth file.
+type shard struct {
+	*clustertest.Cluster
+	urls, hosts []string
+}
+
+// sharding is two clusters and a guard. At first a owns invoices/, and its tokens are ahead of b's.
+type sharding struct {
+	*testing.T
+	dir            string
+	secrets, lines map[string]string // by API key name
+	a, b           shard
+	guard          *files.Dir
+}
+
+func newSharding(t *testing.T) *sharding {
+	t.Parallel()
+	s := &sharding{T: t, dir: t.TempDir(), secrets: map[string]string{}, lines: map[string]string{}}
+	for name, rights := range map[string]string{
+		"operator": "admin:* operate:* sequence:*",
+		"billing":  "lease:invoices/ sequence:invoices/",
+		"mail":     "lease:mail/",
+		"search":   "lease:search/",
+	} {
+		secret, line, err := auth.New(name, strings.Fields(rights))
+		s.check(err)
+		text, err := json.Marshal(line)
+		s.check(err)
+		s.secrets[name], s.lines[name] = secret, string(text)
+	}
+	s.check(os.WriteFile(filepath.Join(s.dir, "billing.key"), []byte(s.secrets["billing"]), 0o600))
+	s.a = s.startShard("5000000000", s.lines["operator"], s.lines["billing"], s.lines["mail"])
+	s.b = s.startShard("0", s.lines["operator"], s.lines["search"])
+	s.a.AwaitReady(0, 1, 2)
+	s.b.AwaitReady(0, 1, 2)
+	s.check(files.Install(filepath.Join(s.dir, "guard")))
+	var err error
+	s.guard, err = files.Open(filepath.Join(s.dir, "guard"))
+	s.check(err)
+	return s
+}
+
+func (s *sharding) check(err error) {
+	s.Helper()
+	must(s, err)
+}
+
+func (s *sharding) startShard(floor string, authLines ...string) shard {
+	c := shard{Cluster: clustertest.New(s, clustertest.Config{TokenFloor: floor})}
+	for i := range c.Size() {
+		host := s.TempDir()
+		s.check(os.WriteFile(filepath.Join(host, "keys"), []byte(strings.Join(authLines, "\n")), 0o600))
+		c.urls, c.hosts = append(c.urls, c.Endpoint(i)), append(c.hosts, host)
+		c.UseFlags(i, testbin.Current(s), "--auth-file", filepath.Join(host, "keys"))
+		s.check(c.Start(i))
+	}
+	return c
+}
+
+func (s *sharding) client(key string, urls ...string) *client.Client {
+	c, err := client.New(client.Config{Endpoints: urls, APIKey: s.secrets[key]})
+	s.check(err)
+	return c
+}
+
+// move runs steps of the document, and waits until the target has reloaded its auth files.
+func (s *sharding) move(from, to shard, steps ...int) {
+	s.Helper()
+	blocks := testkit.Blocks(s, "docs/operate/sharding.md", "sh")
+	if len(blocks) != openTarget+1 {
+		s.Fatalf("the document has %d sh blocks", len(blocks))
+	}
+	script := shardStandIns + blocks[0].Text + "AUTH_FILE=keys\n"
+	for name, c := range map[string]shard{"FROM": from, "TO": to} {
+		script += fmt.Sprintf("%s=%q\n", name, strings.Join(c.urls, ","))
+		script += fmt.Sprintf("%s_HOSTS=%q\n", name, strings.Join(c.hosts, " "))
+	}
+	for _, step := range steps {
+		script += blocks[step].Text
+	}
+	ctx, cancel := context.WithTimeout(s.Context(), 3*time.Minute)
+	defer cancel()
+	sh := exec.CommandContext(ctx, "bash", "-euc", script)
+	sh.Dir = s.dir
+	sh.Env = append(os.Environ(), "HIGHWATER_API_KEY="+s.secrets["operator"],
+		"PATH="+filepath.Dir(testbin.Current(s))+":"+os.Getenv("PATH"))
+	if out, err := sh.CombinedOutput(); err != nil {
+		s.Fatalf("%v\n%s", err, out)
+	}
+	for _, url := range to.urls {
+		c := s.client("billing", url)
+		testkit.Eventually(s.T, url+" accepts the API key", func() error {
+			_, err := c.Floor(s.Context())
+			return err
+		})
+	}
+}
+
+// The tests wait for this TTL, but an acquire fails if its response takes longer.
+var invoiceRequest = lease.AcquireRequest{Resource: "invoices/1", Holder: "worker", TTL: 3 * time.Second}
+
+func (s *sharding) acquire(c shard) lease.Lease {
+	s.Helper()
+	grant, err := s.client("billing", c.urls...).Acquire(s.Context(), invoiceRequest)
+	s.check(err)
+	return grant.Lease
+}
+
+func (s *sharding) write(l lease.Lease) error {
+	return s.guard.Write(fence.WithToken(s.Context(), fence.FromLease(l)), l.Resource, []byte("paid"))
+}
+
+// takeOver checks that only the target grants the resource, and that its holder fences the old one.
+func (s *sharding) takeOver(from, to shard, old lease.Lease) lease.Lease {
+	s.Helper()
+	_, err := s.client("operator", from.urls...).Get(s.Context(), old.Resource)
+	if !errors.Is(err, lease.ErrNotHeld) {
+		s.Errorf("the source still has a holder: %v", err)
+	}
+	for _, url := range from.urls {
+		_, err := s.client("billing", url).Acquire(s.Context(), invoiceRequest)
+		s.wantUnauthenticated("a straggler", err)
+	}
+	successor := s.acquire(to)
+	s.check(s.write(successor))
+	if err := s.write(old); !errors.Is(err, fence.ErrFenced) {
+		s.Errorf("write with token %d after %d: %v", old.Token, successor.Token, err)
+	}
+	return successor
+}
+
+func (s *sharding) wantUnauthenticated(who string, err error) {
+	s.Helper()
+	// After a retry, the client reports an unknown outcome that quotes the 401.
+	if err == nil || !strings.Contains(err.Error(), string(lease.CodeUnauthenticated)) {
+		s.Errorf("%s got %v, want 401", who, err)
+	}
+}
+
+// advance checks that each sequence continues above its last value, and takes it far past the token counter.
+func (s *sharding) advance(c shard, last map[string]lease.Token) {
+	s.Helper()
+	for name := range last {
+		got, err := s.client("billing", c.urls...).Next(s.Context(), lease.NextRequest{Name: name, Count: 100_000})
+		s.check(err)
+		if got.First <= last[name] {
+			s.Errorf("%s went back from %d to %d", name, last[name], got.First)
+		}
+		last[name] = got.Last
+	}
+}
+
+// createSequences creates one sequence of each kind on a, and returns the values that they must exceed.
+func (s *sharding) createSequences() map[string]lease.Token {
+	last := map[string]lease.Token{"invoices/line items": 0, "invoices/deleted": 0}
+	s.advance(s.a, last)
+	operator := s.client("operator", s.a.urls...)
+	s.check(operator.DeleteSequence(s.Context(), lease.DeleteSequenceRequest{Name: "invoices/deleted"}))
+	_, err := operator.Next(s.Context(), lease.NextRequest{Name: "invoices/deleted", Count: 1}) // as step 4 advises
+	s.check(err)
+	_, err = operator.StartSequence(s.Context(), lease.StartRequest{Name: "invoices/unused", Start: 9e12})
+	s.check(err)
+	last["invoices/unused"] = 9e12 - 1
+	return last
+}
+
+// keepUsing acquires leases of another prefix until the test ends, and fails the test if any is refused.
+func (s *sharding) keepUsing(c shard, key string) {
+	bystander := s.client(key, c.urls...)
+	var wg sync.WaitGroup
+	s.Cleanup(wg.Wait)
+	wg.Go(func() {
+		for i, tick := 0, time.Tick(50*time.Millisecond); s.Context().Err() == nil; i++ {
+			r := lease.AcquireRequest{Resource: fmt.Sprint(key, "/", i), Holder: key, TTL: time.Hour}
+			if _, err := bystander.Acquire(s.Context(), r); err != nil && s.Context().Err() == nil {
+				s.Errorf("%s: %v", r.Resource, err)
+			}
+			<-tick
+		}
+	})
+}
+
+// queue adds a waiter for the invoice, and returns its eventual result.
+func (s *sharding) queue(c *client.Client) <-chan error {
+	result, r := make(chan error, 1), invoiceRequest
+	r.Wait = time.Minute
+	go func() {
+		_, err := c.Acquire(s.Context(), r)
+		result <- err
+	}()
+	clustertest.AwaitWaiters(s, c, r.Resource, 1)
+	return result
+}
+
+func TestMovePrefixKeepsTokensRising(t *testing.T) {
+	s := newSharding(t)
+	s.keepUsing(s.a, "mail")
+	s.keepUsing(s.b, "search")
+	sequences := s.createSequences()
+
+	// This client is never stopped. Its session outlasts every step but the drain.
+	straggler := s.client("billing", s.a.urls...)
+	session, err := straggler.HoldSession(t.Context(), lease.CreateSessionRequest{Holder: "old", TTL: 8 * time.Second})
+	s.check(err)
+	defer session.Close()
+	old, err := session.Hold(t.Context(), lease.AcquireRequest{Resource: invoiceRequest.Resource, Holder: "old"})
+	s.check(err)
+	s.check(s.write(old.Lease()))
+	waiter := s.queue(straggler)
+
+	s.move(s.a, s.b, closeSource, drainSource, raiseFloor, moveSequences, openTarget)
+	if old.Context().Err() == nil {
+		t.Error("the old holder is still working")
+	}
+	s.wantUnauthenticated("the waiter", <-waiter)
+	second := s.takeOver(s.a, s.b, old.Lease())
+	s.advance(s.b, sequences)
+
+	// Put b ahead, so that moving back needs the floor too.
+	_, err = s.client("operator", s.b.urls...).RaiseFloor(t.Context(), lease.FloorRequest{AtLeast: second.Token + 1e4})
+	s.check(err)
+	r := invoiceRequest
+	r.Wait = time.Minute
+	third, err := s.client("billing", s.b.urls...).Acquire(t.Context(), r)
+	s.check(err)
+	s.check(s.write(third.Lease))
+
+	s.move(s.b, s.a, closeSource, drainSource, raiseFloor, moveSequences, openTarget)
+	s.takeOver(s.b, s.a, third.Lease)
+	s.advance(s.a, sequences)
+}
+
+func TestMovePrefixFailsWithoutTheFloor(t *testing.T) {
+	s := newSharding(t)
+	old := s.acquire(s.a)
+	s.check(s.write(old))
+	s.move(s.a, s.b, closeSource, drainSource, moveSequences, openTarget)
+	if err := s.write(s.acquire(s.b)); !errors.Is(err, fence.ErrFenced) {
+		t.Errorf("the new holder's write: %v, want it fenced", err)
+	}
+	if err := s.write(old); err != nil {
+		t.Errorf("the old holder's write: %v, want it accepted", err)
+	}
+}

@@ -1,0 +1,26 @@
+package server
+
+import (
+	"math"
+	"os"
+	"runtime/debug"
+	"sync"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+)
+
+// AdoptMemoryLimit returns the lower of the cgroup's memory limit and GOMEMLIMIT in bytes, or zero without
+// either. The Go runtime ignores the cgroup, so if that is lower, it also sets the collector's limit.
+var AdoptMemoryLimit = sync.OnceValue(func() int64 {
+	limit := debug.SetMemoryLimit(-1)
+	if cgroup, err := memlimit.FromCgroup(); err == nil && cgroup > 0 && cgroup < uint64(limit) {
+		limit = int64(cgroup)
+		if os.Getenv("GOMEMLIMIT") != "off" {
+			debug.SetMemoryLimit(limit / 5 * 4) // the cgroup also counts code, sockets and the page cache
+		}
+	}
+	if limit == math.MaxInt64 {
+		return 0
+	}
+	return limit
+})

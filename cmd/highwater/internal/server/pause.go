@@ -1,0 +1,74 @@
+package server
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// SeePaused refers an operator to the manual.
+const SeePaused = "see Nodes are paused in docs/incidents.md"
+
+// errPaused is no-leader because every released client takes that as not applied, and tries another node.
+var errPaused = &lease.Error{
+	Code: lease.CodeNoLeader, Applied: lease.AppliedNo, Detail: "grants are paused on this node", Procedure: SeePaused,
+}
+
+// pause keeps a node from returning new tokens and sequence values. It begins only with the process, so no request is
+// in flight then. Neither it nor its end is stored, because a restored disk would bring back an outdated record.
+type pause struct {
+	active atomic.Bool
+	logger hclog.Logger
+}
+
+func newPause(active bool, logger hclog.Logger, registry *prometheus.Registry) *pause {
+	p := &pause{logger: logger}
+	if p.active.Store(active); active {
+		logger.Warn("grants are paused until highwater resume", "hint", SeePaused)
+	}
+	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "highwater_paused", Help: "1 from a start with --paused until the node is resumed.",
+	}, func() float64 { return float64(len(p.warnings())) }))
+	return p
+}
+
+func (p *pause) warnings() []string {
+	if !p.active.Load() {
+		return nil
+	}
+	return []string{"grants are paused; " + SeePaused}
+}
+
+func (a authority) Resume() (wasPaused bool) {
+	if wasPaused = a.pause.active.Swap(false); wasPaused {
+		a.pause.logger.Info("resumed grants")
+	}
+	return wasPaused
+}
+
+func (a authority) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease, error) {
+	if a.pause.active.Load() {
+		return lease.Lease{}, errPaused
+	}
+	return a.Node.Acquire(ctx, r)
+}
+
+func (a authority) Next(ctx context.Context, r lease.NextRequest) (lease.Range, error) {
+	if a.pause.active.Load() {
+		return lease.Range{}, errPaused
+	}
+	return a.Node.Next(ctx, r)
+}
+
+func (a authority) Batch(ctx context.Context, r lease.BatchRequest) ([]lease.OperationResult, error) {
+	issues := func(o lease.Operation) bool { return o.Renew == nil && o.Release == nil }
+	if a.pause.active.Load() && slices.ContainsFunc(r.Operations, issues) {
+		return nil, errPaused
+	}
+	return a.Node.Batch(ctx, r)
+}

@@ -1,0 +1,23 @@
+package server
+
+import (
+	"slices"
+
+	"github.com/highwater/highwater/cluster"
+	"github.com/highwater/highwater/lease"
+)
+
+// Ready also requires the node to be a voter. Rolling updates and disruption budgets stop another node as soon as this
+// one is ready. The cluster's own check cannot require it, because only a ready node is promoted.
+func (a authority) Ready() error {
+	if err := a.Node.Ready(); err != nil || a.voter.Load() {
+		return err
+	}
+	seen := a.Status()
+	isOwnVote := func(n cluster.NodeStatus) bool { return n.ID == seen.Node && n.Role != cluster.RoleNonvoter }
+	if !slices.ContainsFunc(seen.Nodes, isOwnVote) {
+		return &lease.Error{Code: lease.CodeNoLeader, Detail: "the node is not a voter yet", Leader: seen.Leader}
+	}
+	a.voter.Store(true) // every event stream asks regularly, and a node loses its vote only by stopping
+	return nil
+}

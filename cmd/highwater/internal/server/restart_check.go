@@ -1,0 +1,101 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// restartCheckInterval is how often a running node repeats the checks of its start.
+const restartCheckInterval = 5 * time.Second
+
+// restartCheck finds files with which the node would not work after a restart. A running node keeps their previous
+// contents, so it would otherwise look healthy until then.
+type restartCheck struct {
+	config  *Config
+	sources tlsSources
+	logger  hclog.Logger
+	problem atomic.Pointer[string] // nil if there is none
+}
+
+func (c *restartCheck) watch(ctx context.Context) {
+	for {
+		c.update()
+		select {
+		case <-time.After(restartCheckInterval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (c *restartCheck) update() {
+	err := c.check()
+	if err == nil {
+		c.problem.Store(nil)
+		return
+	}
+	problem := err.Error()
+	if bad, ok := errors.AsType[*lease.Error](err); ok && bad.Code == lease.CodeBadRequest {
+		problem = strings.TrimPrefix(bad.Field+": "+bad.Detail, ": ")
+	}
+	if previous := c.problem.Swap(&problem); previous == nil || *previous != problem {
+		c.logger.Warn("this node would not work after a restart", "error", problem)
+	}
+}
+
+// check returns an error that begins with the name of a setting and a colon.
+func (c *restartCheck) check() error {
+	if err := c.config.Validate(); err != nil {
+		return err
+	}
+	for _, source := range c.sources {
+		if err := source.checkFiles(); err != nil {
+			return fmt.Errorf("%s: %w", source.files.Flags[0], err)
+		}
+	}
+	if path := c.config.AuditLog; path != "" && path != "-" {
+		if err := checkAuditFile(path); err != nil {
+			return fmt.Errorf("--audit-log: %w", err)
+		}
+	}
+	return nil
+}
+
+// checkAuditFile creates nothing, so that it cannot race with log rotation.
+func checkAuditFile(path string) error {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND, 0)
+	if err == nil {
+		return f.Close()
+	}
+	if errors.Is(err, os.ErrNotExist) {
+		_, err = os.Stat(filepath.Dir(path))
+	}
+	return err
+}
+
+// warnings names only the setting, because every API key can read a node's status, and an error can quote a file.
+func (c *restartCheck) warnings() []string {
+	problem := c.problem.Load()
+	if problem == nil {
+		return nil
+	}
+	setting, _, _ := strings.Cut(*problem, ":")
+	return []string{"do not restart it: its " + setting + " is unusable, see its log"}
+}
+
+func (c *restartCheck) addMetric(registry *prometheus.Registry) {
+	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "highwater_restart_would_fail", Help: "1 if a file that the node reads at its start is now unusable.",
+	}, func() float64 { return float64(len(c.warnings())) }))
+}

@@ -1,0 +1,99 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"syscall"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/highwater/highwater/cluster"
+	"github.com/highwater/highwater/httpapi/auth"
+	"github.com/highwater/highwater/internal/hint"
+)
+
+// Start opens the ports and the stores, and serves the API. The cluster may not have formed when it returns. The node
+// watches its files until ctx ends.
+func (s *Config) Start(ctx context.Context, logger hclog.Logger, stderr io.Writer) (*Node, error) {
+	config, err := s.clusterConfig()
+	if err != nil {
+		return nil, err
+	}
+	config.Logger = logger
+	api := apiConfig{
+		Metrics: newRegistry(stderr), NoAuditRenewals: s.NoAuditRenewals, Profiling: s.Pprof, Paused: s.Paused,
+	}
+	if err := addRaft(api.Metrics); err != nil {
+		return nil, err
+	}
+	check := &restartCheck{config: s, logger: logger}
+	if check.sources, err = s.startTLS(ctx, &config, &api); err != nil {
+		return nil, err
+	}
+	check.addMetric(api.Metrics)
+	config.Warnings = check.warnings
+	if s.AuthFile != "" {
+		if api.Keys, err = auth.Open(s.AuthFile); err != nil {
+			return nil, err
+		}
+		if api.Issuers, err = s.issuerFetcher(); err != nil {
+			return nil, err
+		}
+		if k := api.Issuers.Kubernetes; k != nil {
+			logger.Info("using the Kubernetes API server for one issuer, if the auth file names it", "issuer", k.Issuer())
+		}
+		addKeys(api.Metrics, api.Keys)
+		if host, _, err := net.SplitHostPort(s.HTTPAddr); err == nil && s.TLSCert == "" && !isLoopback(host) {
+			config.Logger.Warn("API keys are sent unencrypted", "hint", "set --tls-cert, or terminate TLS in a proxy")
+		}
+	}
+	if s.AuditLog != "" {
+		if api.Audit, err = openAudit(s.AuditLog, stderr); err != nil {
+			return nil, err
+		}
+	}
+	if api.Listener, err = net.Listen("tcp", s.HTTPAddr); err != nil {
+		if errors.Is(err, syscall.EADDRINUSE) {
+			err = hint.With(err, "check whether the node with the data in %s is already running", s.DataDir)
+		}
+		return nil, fmt.Errorf("--http-addr: %w", err)
+	}
+	if api.TLS != nil {
+		api.Listener = tls.NewListener(api.Listener, api.TLS)
+	}
+	config.MemoryLimit = AdoptMemoryLimit()
+	go check.watch(ctx)
+	return startNode(ctx, config, api)
+}
+
+// startTLS loads the certificates of both ports, and watches them until ctx ends.
+func (s *Config) startTLS(ctx context.Context, config *cluster.Config, api *apiConfig) (tlsSources, error) {
+	var sources tlsSources
+	if s.ClusterTLSCert != "" {
+		source, err := newTLSSource("cluster", s.clusterTLS(), config.Logger)
+		if err != nil {
+			return nil, err
+		}
+		source.check = config.CheckCertificate
+		sources, config.TLS = append(sources, source), &cluster.TLS{Server: source.server(), Client: source.current}
+	}
+	if s.TLSCert != "" {
+		source, err := newTLSSource("api", s.tls(), config.Logger)
+		if err != nil {
+			return nil, err
+		}
+		sources, api.TLS = append(sources, source), source.server()
+	}
+	for _, source := range sources {
+		source.addExpiry(api.Metrics)
+		go source.watch(ctx)
+	}
+	if len(sources) > 0 {
+		config.Expiry = sources.firstExpiry
+	}
+	return sources, nil
+}
