@@ -7,6 +7,7 @@ import (
 	"io"
 	"reflect"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/alecthomas/kong"
@@ -91,8 +92,8 @@ func newParser(ctx context.Context, out *streams) *kong.Kong {
 	return kong.Must(&cli{},
 		kong.Name("highwater"),
 		kong.Description(description),
-		kong.Vars{"version": buildVersion(), "targets": targetForms},
-		platformHelp,
+		kong.Vars{"version": buildVersion()},
+		kong.PostBuild(fillHelp),
 		durationFlags,
 		kong.DefaultEnvars("HIGHWATER"),
 		kong.PostBuild(ignoreServiceLink),
@@ -109,6 +110,18 @@ func newParser(ctx context.Context, out *streams) *kong.Kong {
 		kong.BindTo(ctx, (*context.Context)(nil)),
 		kong.Bind(out),
 	)
+}
+
+// fillHelp puts the long lists into the help of flags and arguments. They are not kong.Vars, because kong scans each of
+// those again for every flag, which nearly doubles the time that it takes to build the parser.
+func fillHelp(parser *kong.Kong) error {
+	lists := strings.NewReplacer(append(platformHelp, "${targets}", targetForms)...)
+	return kong.Visit(parser.Model, func(node kong.Visitable, next kong.Next) error {
+		if value, ok := node.(*kong.Value); ok {
+			value.Help = lists.Replace(value.Help)
+		}
+		return next(nil)
+	})
 }
 
 func execute(ctx context.Context, args []string, out *streams) int {

@@ -2,9 +2,7 @@
 
 package main
 
-import "github.com/alecthomas/kong"
-
-var platformHelp kong.Vars
+var platformHelp []string
 
 // chaosCommand only appears in the help; see unixCommands.
 type chaosCommand struct{}
