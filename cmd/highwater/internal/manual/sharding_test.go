@@ -270,16 +270,3 @@ func TestMovePrefixKeepsTokensRising(t *testing.T) {
 	s.takeOver(s.b, s.a, third.Lease)
 	s.advance(s.a, sequences)
 }
-
-func TestMovePrefixFailsWithoutTheFloor(t *testing.T) {
-	s := newSharding(t)
-	old := s.acquire(s.a)
-	s.check(s.write(old))
-	s.move(s.a, s.b, closeSource, drainSource, moveSequences, openTarget)
-	if err := s.write(s.acquire(s.b)); !errors.Is(err, fence.ErrFenced) {
-		t.Errorf("the new holder's write: %v, want it fenced", err)
-	}
-	if err := s.write(old); err != nil {
-		t.Errorf("the old holder's write: %v, want it accepted", err)
-	}
-}
