@@ -17,9 +17,9 @@ func TestREADMEExampleCompilesInANewModule(t *testing.T) {
 	must(t, err)
 	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
 	must(t, err)
-	example := regexp.MustCompile("(?s)\n(go get [^\n]+)\n.*?```go\n(.*?)```").FindSubmatch(readme)
+	example := regexp.MustCompile("(?s)\n(go mod tidy)\n.*?```go\n(.*?)```").FindSubmatch(readme)
 	if example == nil {
-		t.Fatal("README.md has no go get line followed by a Go example")
+		t.Fatal("README.md has no go mod tidy line followed by a Go example")
 	}
 	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "main.go"), example[2], 0o600))
