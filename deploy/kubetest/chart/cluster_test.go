@@ -23,6 +23,7 @@ import (
 
 	"github.com/highwater/highwater/deploy/kubetest/chart/kubelet"
 	"github.com/highwater/highwater/deploy/kubetest/controlplane"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // patience bounds every wait. It is long, because the machine may be busy.
@@ -223,7 +224,7 @@ func ready(pod *corev1.Pod) bool {
 // awaitVoters waits until there are n pods, all are ready, and they are exactly the healthy voters.
 func (c *cluster) awaitVoters(t *testing.T, n int) {
 	t.Helper()
-	eventually(t, func() error {
+	testkit.Within(t, patience, "the voters", func() error {
 		members, err := c.members()
 		pods := c.pods(t)
 		if err != nil || len(members) != n || len(pods) != n {
@@ -241,7 +242,7 @@ func (c *cluster) awaitVoters(t *testing.T, n int) {
 // awaitDown waits until Kubernetes reports that a pod is not ready.
 func (c *cluster) awaitDown(t *testing.T, name string) {
 	t.Helper()
-	eventually(t, func() error {
+	testkit.Within(t, patience, "the pod to be down", func() error {
 		if pod := c.pods(t)[name]; pod == nil || pod.DeletionTimestamp != nil || ready(pod) {
 			return fmt.Errorf("%s is ready or being replaced", name)
 		}
@@ -316,17 +317,6 @@ func (c *cluster) revision(t *testing.T) (number int, status string) {
 	}
 	must(t, json.Unmarshal([]byte(c.sh(t, "helm history highwater --max 1 --output json")), &history))
 	return history[0].Revision, history[0].Status
-}
-
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out: %v", err)
-		}
-		time.Sleep(500 * time.Millisecond)
-	}
 }
 
 // step runs a subtest. Later steps need the cluster in working order, so a failure ends the test.

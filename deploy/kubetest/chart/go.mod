@@ -2,9 +2,13 @@ module github.com/highwater/highwater/deploy/kubetest/chart
 
 go 1.26.0
 
-replace github.com/highwater/highwater/deploy/kubetest => ../
+replace (
+	github.com/highwater/highwater => ../../..
+	github.com/highwater/highwater/deploy/kubetest => ../
+)
 
 require (
+	github.com/highwater/highwater v0.0.0
 	github.com/highwater/highwater/deploy/kubetest v0.0.0
 	golang.org/x/net v0.62.0
 	k8s.io/api v0.37.2

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestWorkloadIdentityOutlivesItsToken(t *testing.T) {
@@ -36,7 +38,7 @@ func TestWorkloadIdentityOutlivesItsToken(t *testing.T) {
 		c.sh(t, edit(t, job, "[acquire, invoices/42]", "[lock, invoices/held, --, highwater, watch, invoices/held]"))
 		held := func() (token int64) {
 			var got struct{ Token int64 }
-			eventually(t, func() error { return c.call("GET", "/v1/leases/invoices/held", "", &got) })
+			testkit.Within(t, patience, "the lease", func() error { return c.call("GET", "/v1/leases/invoices/held", "", &got) })
 			return got.Token
 		}
 		first := held()

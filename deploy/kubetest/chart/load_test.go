@@ -14,45 +14,26 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
-// process is a client that runs in the background, until it is awaited or the test ends.
-type process struct {
-	*exec.Cmd
-	stdout, stderr bytes.Buffer
-	exited         chan struct{}
+// start runs a client in the background.
+func start(t *testing.T, cmd *exec.Cmd) *testkit.Process {
+	cmd.WaitDelay = time.Second
+	return testkit.Start(t, cmd)
 }
 
-func start(t *testing.T, cmd *exec.Cmd) *process {
-	p := &process{Cmd: cmd, exited: make(chan struct{})}
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &p.stdout, &p.stderr, time.Second
-	must(t, cmd.Start())
-	go func() {
-		cmd.Wait()
-		close(p.exited)
-	}()
-	t.Cleanup(func() {
-		cmd.Process.Kill()
-		<-p.exited
-	})
-	return p
-}
-
-func (p *process) awaitExit(t *testing.T, want int) {
+func awaitExit(t *testing.T, p *testkit.Process, want int) {
 	t.Helper()
-	select {
-	case <-p.exited:
-	case <-time.After(patience):
-		t.Fatalf("%s did not exit", p)
-	}
-	if code := p.ProcessState.ExitCode(); code != want {
-		t.Fatalf("%s exited with %d, want %d:\n%s%s", p, code, want, &p.stdout, &p.stderr)
+	if code := p.Wait(t); code != want {
+		t.Fatalf("%s exited with %d, want %d", p.Cmd, code, want)
 	}
 }
 
 // holder is highwater lock, which renews a lease with the default TTL.
 type holder struct {
-	*process
+	*testkit.Process
 	holding string // its command runs while this file exists
 }
 
@@ -63,7 +44,7 @@ func (c *cluster) hold(t *testing.T) holder {
 	file := filepath.Join(t.TempDir(), "holding")
 	h := holder{start(t, c.highwater("lock", fmt.Sprintf("held/%d", holders.Add(1)), "--",
 		"sh", "-c", `touch "$1"; while [ -e "$1" ]; do sleep 1; done`, "sh", file)), file}
-	eventually(t, func() error {
+	testkit.Within(t, patience, "the holder", func() error {
 		_, err := os.Stat(file)
 		return err
 	})
@@ -74,25 +55,28 @@ func (c *cluster) hold(t *testing.T) holder {
 func (h holder) kept(t *testing.T) {
 	t.Helper()
 	must(t, os.Remove(h.holding))
-	h.awaitExit(t, 0)
+	awaitExit(t, h.Process, 0)
 }
 
 // lost waits until the holder has noticed the loss of its lease.
 func (h holder) lost(t *testing.T) {
 	t.Helper()
-	h.awaitExit(t, 76)
+	awaitExit(t, h.Process, 76)
 }
 
 // chaos starts the chaos workload, and returns a function that stops it and checks its history.
 func (c *cluster) chaos(t *testing.T) (check func()) {
-	p := start(t, c.highwater("chaos", "--json", "--duration=1h", "--clients=2",
-		"--workloads=leases,retries", "--dir="+filepath.Join(t.ArtifactDir(), fmt.Sprint("chaos-", time.Now().UnixNano()))))
+	cmd := c.highwater("chaos", "--json", "--duration=1h", "--clients=2",
+		"--workloads=leases,retries", "--dir="+filepath.Join(t.ArtifactDir(), fmt.Sprint("chaos-", time.Now().UnixNano())))
+	var stdout bytes.Buffer
+	cmd.Stdout = &stdout
+	p := start(t, cmd)
 	return func() {
 		t.Helper()
-		must(t, p.Process.Signal(os.Interrupt))
-		p.awaitExit(t, 0)
+		p.Signal(t, os.Interrupt)
+		awaitExit(t, p, 0)
 		var summary struct{ Operations, Grants, Unknown int }
-		must(t, json.Unmarshal(p.stdout.Bytes(), &summary))
+		must(t, json.Unmarshal(stdout.Bytes(), &summary))
 		if summary.Grants == 0 {
 			t.Fatal("the chaos workload was granted no lease")
 		}
@@ -137,7 +121,7 @@ func (c *cluster) witness(t *testing.T) *witness {
 func (w *witness) awaitProgress(t *testing.T) {
 	t.Helper()
 	want := w.rounds.Load() + 5
-	eventually(t, func() error {
+	testkit.Within(t, patience, "progress", func() error {
 		if w.rounds.Load() < want {
 			return fmt.Errorf("the cluster issues no tokens")
 		}

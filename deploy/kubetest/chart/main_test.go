@@ -14,22 +14,20 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/deploy/kubetest/chart/kubelet"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // The previous release.
 const releaseVersion, releaseCommit = "v0.3.0", "05ffddf"
 
 var (
-	root    string // of the repository
+	root    = testkit.Path(".")
 	scratch string
 	images  []string // to be removed
 )
 
 func TestMain(m *testing.M) {
 	var err error
-	if root, err = filepath.Abs("../../.."); err != nil {
-		log.Fatal(err)
-	}
 	if scratch, err = os.MkdirTemp("", "highwater-chart-"); err != nil {
 		log.Fatal(err)
 	}
@@ -94,9 +92,4 @@ func run(program string, args ...string) error {
 	return nil
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must

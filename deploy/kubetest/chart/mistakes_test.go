@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestMistakesLoseNoData(t *testing.T) {
@@ -38,7 +40,7 @@ func TestMistakesLoseNoData(t *testing.T) {
 		c.loseVolumes(t, "highwater-0", "highwater-1")
 		c.refused(t, rebuild[0], "data-highwater-2 can be newer than the backup")
 		c.sh(t, rebuild[1])
-		eventually(t, func() error { return c.call("PUT", sequence, `{"start":2000}`, nil) })
+		testkit.Within(t, patience, "the sequence to start", func() error { return c.call("PUT", sequence, `{"start":2000}`, nil) })
 
 		saved := regexp.MustCompile(`backups/(highwater-before-rebuild-\w+)`).FindStringSubmatch(c.sh(t, rebuild[1]))
 		if saved == nil {

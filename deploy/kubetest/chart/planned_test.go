@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestPlannedWorkCostsNoLease(t *testing.T) {
@@ -38,7 +40,7 @@ func scale(t *testing.T, c *cluster) {
 		for range 2 { // the second round finds the volumes of the removed nodes
 			c.sh(t, blocks[0])
 			c.awaitVoters(t, 5)
-			eventually(t, func() error { // so that the leader is removed
+			testkit.Within(t, patience, "the transfer", func() error { // so that the leader is removed
 				return c.call("POST", "/v1/cluster/leader", `{"node":"highwater-4"}`, nil)
 			})
 			c.awaitVoters(t, 5)
@@ -79,7 +81,7 @@ func replaceVolume(t *testing.T, c *cluster) {
 	blocks, old := manual(t, "Replace a lost volume", 2), c.volume(t, "data-highwater-2")
 	c.withoutRestart(t, threePods[:2], func() {
 		c.sh(t, blocks[0])
-		eventually(t, func() error {
+		testkit.Within(t, patience, "the node's advice", func() error {
 			_, err := c.try(t, "kubectl logs highwater-2 | grep 'highwater node remove highwater-2'")
 			return err
 		})

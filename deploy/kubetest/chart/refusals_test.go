@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // changeNoPod is an upgrade that leaves the nodes' pod template as it is.
@@ -51,7 +53,7 @@ func rollbackAfterARefusedFixIsGood(t *testing.T, c *cluster) {
 	c.sh(t, scale[0])
 	c.awaitVoters(t, 5)
 	c.sh(t, edit(t, upgrade, "NEW_TAG --wait", "missing"))
-	eventually(t, func() error {
+	testkit.Within(t, patience, "the bad upgrade", func() error {
 		if pod := c.pods(t)["highwater-4"]; pod == nil || !strings.HasSuffix(pod.Spec.Containers[0].Image, ":missing") {
 			return fmt.Errorf("the bad upgrade has not reached highwater-4")
 		}

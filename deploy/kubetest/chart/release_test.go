@@ -5,6 +5,8 @@ package chart
 import (
 	"fmt"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestUpgradeFromThePreviousRelease(t *testing.T) {
@@ -38,7 +40,7 @@ func TestUpgradeFromThePreviousRelease(t *testing.T) {
 
 func (c *cluster) wantVersion(t *testing.T, version string) {
 	t.Helper()
-	eventually(t, func() error {
+	testkit.Within(t, patience, "the upgrade", func() error {
 		members, err := c.members()
 		for _, m := range members {
 			if m.Version != version {

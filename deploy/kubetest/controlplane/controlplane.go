@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // Issuer is the iss claim of service-account tokens. It is kubeadm's default, and does not resolve outside a cluster.
@@ -86,18 +88,18 @@ func Start(t testing.TB, options Options) *Plane {
 func (p *Plane) file(name string) string { return filepath.Join(p.dir, name) }
 
 func (p *Plane) startEtcd(t testing.TB) (url string) {
-	url, peer := fmt.Sprintf("http://127.0.0.1:%d", freePort(t)), fmt.Sprintf("http://127.0.0.1:%d", freePort(t))
+	url, peer := "http://"+testkit.FreeAddr(t), "http://"+testkit.FreeAddr(t)
 	etcd := p.start(t, "etcd", "--data-dir="+p.file("etcd"), "--unsafe-no-fsync", "--log-level=warn",
 		"--listen-client-urls="+url, "--advertise-client-urls="+url,
 		"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer, "--initial-cluster=default="+peer,
 	)
-	p.Etcd = etcd.Process
-	etcd.await(t, p.client, url+"/readyz")
+	p.Etcd = etcd.Cmd.Process
+	p.await(t, etcd, url+"/readyz")
 	return url
 }
 
 func (p *Plane) startAPIServer(t testing.TB, etcd string, extra []string) *Server {
-	port := freePort(t)
+	port := testkit.FreePort(t)
 	server := p.start(t, "kube-apiserver", append([]string{
 		"--etcd-servers=" + etcd,
 		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprintf("--secure-port=%d", port),
@@ -109,12 +111,12 @@ func (p *Plane) startAPIServer(t testing.TB, etcd string, extra []string) *Serve
 		"--service-account-key-file=" + p.file("tokens.key"),
 		"--service-account-signing-key-file=" + p.file("tokens.key"),
 	}, extra...)...)
-	s := &Server{URL: fmt.Sprintf("https://127.0.0.1:%d", port), Process: server.Process, plane: p}
+	s := &Server{URL: fmt.Sprintf("https://127.0.0.1:%d", port), Process: server.Cmd.Process, plane: p}
 	s.Kubeconfig = s.kubeconfig(t, map[string]string{
 		"client-certificate": p.file("admin.crt"), "client-key": p.file("admin.key"),
 	})
-	server.await(t, p.client, s.URL+"/readyz")
-	server.await(t, p.client, s.URL+"/api/v1/namespaces/default")
+	p.await(t, server, s.URL+"/readyz")
+	p.await(t, server, s.URL+"/api/v1/namespaces/default")
 	return s
 }
 
@@ -124,12 +126,13 @@ func (p *Plane) componentFlags() []string {
 
 func (p *Plane) startControllers(t testing.TB, extra []string) {
 	s := p.Servers[0]
-	p.start(t, "kube-controller-manager", slices.Concat(p.componentFlags(), []string{
+	manager := p.start(t, "kube-controller-manager", slices.Concat(p.componentFlags(), []string{
 		// The lifecycle controller would evict the pods of nodes that send no heartbeats.
 		"--controllers=*,-node-lifecycle-controller",
 		"--root-ca-file=" + p.CAFile, "--service-account-private-key-file=" + p.file("tokens.key"),
 		"--flex-volume-plugin-dir=" + p.file("flex"),
-	}, extra)...).await(t, p.client, s.URL+"/api/v1/namespaces/default/serviceaccounts/default")
+	}, extra)...)
+	p.await(t, manager, s.URL+"/api/v1/namespaces/default/serviceaccounts/default")
 }
 
 // Kubectl runs kubectl as the administrator on the first server, and returns its output without surrounding space.

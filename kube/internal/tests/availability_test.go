@@ -16,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/kube"
 	"github.com/highwater/highwater/lease"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
@@ -40,12 +41,7 @@ func hang(r *http.Request, _ http.RoundTripper) (*http.Response, error) {
 }
 
 func (s *site) awaitEmptyQueue(t *testing.T) {
-	eventually(t, func() error {
-		if queue, err := s.hw.Queue(t.Context(), "controllers/"+s.name); err != nil || len(queue) > 0 {
-			return fmt.Errorf("the queue is %v, %v", queue, err)
-		}
-		return nil
-	})
+	clustertest.AwaitWaiters(t, s.hw.Client, "controllers/"+s.name, 0)
 }
 
 func testALeaderThatCannotReachKubernetesStepsDown(t *testing.T, s *site) {
@@ -82,9 +78,9 @@ func testARenewalNeedsCredentialsAndEtcd(t *testing.T, s *site) {
 
 	testkit.Pause(t, s.Etcd.Pid)
 	defer s.Etcd.Signal(syscall.SIGCONT)
-	eventually(t, func() error { return mentions(renew(), "/livez: 500") })
+	testkit.Eventually(t, "a renewal to fail", func() error { return mentions(renew(), "/livez: 500") })
 	must(t, s.Etcd.Signal(syscall.SIGCONT))
-	eventually(t, renew)
+	testkit.Eventually(t, "a renewal to succeed", renew)
 }
 
 func testALeaderOutlastsOneHungRequest(t *testing.T, s *site) {
@@ -133,7 +129,7 @@ func testAStandbyLogsThatItCannotReachHighwater(t *testing.T, s *site) {
 		record := resourcelock.LeaderElectionRecord{HolderIdentity: r.Identity(), LeaseDurationSeconds: 60}
 		elected <- r.Update(klog.NewContext(t.Context(), logger), record)
 	}()
-	eventually(t, func() error {
+	testkit.Eventually(t, "the standby to log its errors", func() error {
 		log := logger.GetSink().(ktesting.Underlier).GetBuffer().String()
 		if strings.Count(log, "Cannot reach Highwater") < 2 || !strings.Contains(log, "127.0.0.1") {
 			return fmt.Errorf("the log is %q, want repeated errors that name the endpoint", log)
@@ -147,16 +143,16 @@ func testAStandbyLogsThatItCannotReachHighwater(t *testing.T, s *site) {
 func testAFrozenStandbyLeavesTheQueue(t *testing.T, s *site) {
 	must(t, s.replica(t, kube.Config{Unguarded: true}).acquire(t, 3600))
 	address, _ := s.startSlowNetwork(t)
-	frozen := start(t, nil, os.Args[0], "leader", address, s.name, s.hw.endpoints[0])
-	eventually(t, func() error { // the client first learns that the node allows refreshes
+	frozen := start(t, nil, os.Args[0], "leader", address, s.name, s.hw.nodes.Endpoint(0))
+	testkit.Eventually(t, "a wait of 5 s", func() error { // the client first learns that the node allows refreshes
 		if queue, err := s.hw.Queue(t.Context(), "controllers/"+s.name); len(queue) == 0 || queue[0].Waited < 5*time.Second {
 			return fmt.Errorf("the queue is %v, %v", queue, err)
 		}
 		return nil
 	})
-	testkit.Pause(t, frozen.Process.Pid)
+	testkit.Pause(t, frozen.Cmd.Process.Pid)
 	s.awaitEmptyQueue(t)
-	must(t, frozen.Process.Signal(syscall.SIGCONT))
+	must(t, frozen.Cmd.Process.Signal(syscall.SIGCONT))
 	s.hw.awaitStandby(t, s.name)
 }
 
@@ -180,7 +176,7 @@ func testAFailedTakeoverDoesNotFenceTheOldVersion(t *testing.T, s *site) {
 	wantNoMark()
 
 	s.Kubectl(t, "delete", "validatingadmissionpolicybinding/highwater."+s.name+".object")
-	eventually(t, func() error {
+	testkit.Eventually(t, "the missing binding to be noticed", func() error {
 		s.dropSharedMark(t)
 		return mentions(s.tryToLead(t, 60), ".object is not in effect")
 	})
@@ -208,7 +204,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicyBinding
 metadata: {name: %[1]s-team}
 spec: {policyName: %[1]s-team}`, s.namespace))
-	eventually(t, func() error {
+	testkit.Eventually(t, "the team's policy", func() error {
 		return mentions(errors.New(s.Kubectl(t, "-n", s.namespace, "create", "serviceaccount", "probe", "--dry-run=server", "-o", "yaml")), "team: a")
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 const release = "3a977b4" // v0.4.0
@@ -16,7 +17,7 @@ const release = "3a977b4" // v0.4.0
 // releasedModule returns the directory of the released kube module.
 func releasedModule(t *testing.T) string {
 	dir := t.TempDir()
-	if out, err := exec.Command("sh", "-c", `git -C "$0" archive "$1" | tar -x -C "$2"`, checkout, release, dir).CombinedOutput(); err != nil {
+	if out, err := exec.Command("sh", "-c", `git -C "$0" archive "$1" | tar -x -C "$2"`, testkit.Path("."), release, dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return filepath.Join(dir, "kube")
@@ -37,22 +38,22 @@ func testTheReleasedGuardWorksAndCanBeUpgraded(t *testing.T, s *site) {
 	s.Apply(t, s.manifest(t))
 	must(t, s.create(t.Context(), leader.config, "upgraded"))
 	wantError(t, s.create(t.Context(), old.config, "late"), fence.ErrFenced)
-	eventually(t, func() error { return s.tryToLead(t, 60) })
+	s.awaitGuard(t)
 }
 
 func testTheReleasedLibraryWorks(t *testing.T, s *site) {
 	module := releasedModule(t)
 	must(t, os.CopyFS(filepath.Join(module, "released"), os.DirFS("testdata/released")))
-	binary := build(t, module, "./released", gcflags...)
+	binary := build(t, module, "./released")
 	s.install(t)
 	old := s.takeOver(t)
 	for _, name := range []string{"status", "scale", "delete"} {
 		must(t, s.object(t, old.config, kinds[1], name).create())
 	}
 	address, _ := s.startSlowNetwork(t)
-	p := start(t, nil, binary, address, s.name, s.hw.endpoints[0])
-	if await(t, "the released library", p.exited); !p.ProcessState.Success() {
-		t.Fatal(p.ProcessState)
+	p := start(t, nil, binary, address, s.name, s.hw.nodes.Endpoint(0))
+	if code := p.Wait(t); code != 0 {
+		t.Fatalf("the program with the released library exited with %d, want 0", code)
 	}
 	wantError(t, s.create(t.Context(), old.config, "late"), fence.ErrFenced)
 	must(t, s.object(t, s.takeOver(t).config, kinds[1], "scale").patch(`{"spec":{"replicas":1}}`, "scale"))

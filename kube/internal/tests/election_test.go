@@ -118,7 +118,7 @@ func testAReconcilersContextFencesADatabase(t *testing.T, s *site) {
 
 // behindAProxy returns a replica whose requests to Highwater go to intercept first, and continue if that returns true.
 func (s *site) behindAProxy(t *testing.T, intercept func(*http.Request) bool) replica {
-	target, err := url.Parse(s.hw.endpoints[0])
+	target, err := url.Parse(s.hw.nodes.Endpoint(0))
 	must(t, err)
 	forward := httputil.NewSingleHostReverseProxy(target)
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -200,7 +200,7 @@ func (l *watchedLock) Get(ctx context.Context) (*resourcelock.LeaderElectionReco
 }
 
 func (l *watchedLock) awaitRefusals(t *testing.T) {
-	eventually(t, func() error {
+	testkit.Eventually(t, "three refusals", func() error {
 		if l.refusals.Load() < 3 {
 			return errors.New("the candidate does not wait for the Lease")
 		}
@@ -267,8 +267,8 @@ func testWritesStopAtTheDeadline(t *testing.T, s *site) {
 	r := s.replica(t, kube.Config{Unguarded: true})
 	must(t, r.acquire(t, 5))
 	must(t, s.create(t.Context(), r.config, "object"))
-	node := s.hw.nodes["n0"].Process
-	testkit.Pause(t, node.Pid)
+	node := s.hw.nodes.Process(0)
+	testkit.Pause(t, node.Pid())
 	defer node.Signal(syscall.SIGCONT)
 	time.Sleep(5 * time.Second) // the TTL: no renewal that was sent before the stop lasts longer
 	err := s.write(t.Context(), r.config, "object", "late")

@@ -14,27 +14,29 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/deploy/kubetest/controlplane"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/kube"
 	"k8s.io/client-go/rest"
 )
 
 // testTheExampleElectsAcrossClusters runs one replica in each of two Kubernetes clusters, which share only Highwater.
-func testTheExampleElectsAcrossClusters(t *testing.T, s *site, highwaterBinary string) {
-	const example, resource = checkout + "/examples/controller", "controllers/mirror"
-	binary := build(t, example, ".", gcflags...)
+func testTheExampleElectsAcrossClusters(t *testing.T, s *site) {
+	const resource = "controllers/mirror"
+	example := testkit.Path("examples/controller")
+	binary := build(t, example, ".")
 	rbac, err := os.ReadFile(example + "/rbac.yaml")
 	must(t, err)
-	hw := startHighwater(t, highwaterBinary, 3)
+	hw := startHighwater(t, 3)
 	first, second := s.Plane, controlplane.Start(t, controlplane.Options{})
 
-	run := func(p *controlplane.Plane) process {
+	run := func(p *controlplane.Plane) *testkit.Process {
 		p.Apply(t, string(rbac))
 		p.Apply(t, guardManifest(t, currentGuard, "mirror", "default"))
 		kubeconfig := filepath.Join(t.TempDir(), "kubeconfig") // made as in the manual
 		must(t, os.WriteFile(kubeconfig, []byte(p.Kubectl(t, "config", "view", "--minify", "--flatten")), 0o600))
 		p.Kubectl(t, "--kubeconfig", kubeconfig, "config", "set-credentials", "mirror", "--token", p.Token(t, "default", "mirror"))
 		p.Kubectl(t, "--kubeconfig", kubeconfig, "config", "set-context", "--current", "--user", "mirror")
-		return start(t, []string{"HIGHWATER_ENDPOINTS=" + strings.Join(hw.endpoints, ",")}, binary, "--kubeconfig", kubeconfig)
+		return start(t, []string{"HIGHWATER_ENDPOINTS=" + strings.Join(hw.nodes.Endpoints(), ",")}, binary, "--kubeconfig", kubeconfig)
 	}
 	set := func(p *controlplane.Plane, value string) {
 		p.Apply(t, "---\n"+`{apiVersion: v1, kind: ConfigMap, metadata: {name: source, labels: {example.com/mirror: ""}}, data: {value: `+value+`}}`)
@@ -45,7 +47,7 @@ func testTheExampleElectsAcrossClusters(t *testing.T, s *site, highwaterBinary s
 	}
 	awaitCopy := func(p *controlplane.Plane, value string) {
 		t.Helper()
-		eventually(t, func() error {
+		testkit.Eventually(t, "the copy", func() error {
 			held, err := hw.Get(t.Context(), resource)
 			if got, want := copyIn(p), fmt.Sprint(value, " ", int64(held.Token)); got != want {
 				return fmt.Errorf("the copy has %q, want %q: %v", got, want, err)
@@ -63,11 +65,9 @@ func testTheExampleElectsAcrossClusters(t *testing.T, s *site, highwaterBinary s
 	before, err := hw.Get(t.Context(), resource)
 	must(t, err)
 
-	status, err := hw.Cluster(t.Context())
-	must(t, err)
-	must(t, hw.nodes[status.Leader].Process.Kill())
+	must(t, hw.nodes.Kill(hw.nodes.AwaitLeader()))
 	select { // A lease that is not renewed through the other nodes ends in this time.
-	case <-leader.exited:
+	case <-leader.Done:
 		t.Fatal("the leader exited")
 	case <-time.After(before.TTL + usual.RetryPeriod):
 	}
@@ -80,9 +80,9 @@ func testTheExampleElectsAcrossClusters(t *testing.T, s *site, highwaterBinary s
 		t.Fatalf("the standby wrote %q", got)
 	}
 
-	must(t, leader.Process.Signal(syscall.SIGTERM))
-	if await(t, "the leader to exit", leader.exited); !leader.ProcessState.Success() {
-		t.Errorf("the leader's shutdown: %v", leader.ProcessState)
+	must(t, leader.Cmd.Process.Signal(syscall.SIGTERM))
+	if code := leader.Wait(t); code != 0 {
+		t.Errorf("the leader exited with %d after SIGTERM, want 0", code)
 	}
 	if now, _ := hw.Get(t.Context(), resource); now.Token == before.Token {
 		t.Error("the leader did not release its lease")
@@ -90,8 +90,8 @@ func testTheExampleElectsAcrossClusters(t *testing.T, s *site, highwaterBinary s
 	awaitCopy(second, "a")
 
 	// A leader that wraps several clusters seals each one that it can reach, without a write.
-	must(t, standby.Process.Signal(syscall.SIGTERM))
-	await(t, "the second replica to exit", standby.exited)
+	must(t, standby.Cmd.Process.Signal(syscall.SIGTERM))
+	standby.Wait(t)
 	as := func(p *controlplane.Plane) *rest.Config {
 		return load(t, p.Servers[0].KubeconfigFor(t, p.Token(t, "default", "mirror")))
 	}

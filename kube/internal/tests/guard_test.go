@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/kube"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -46,7 +47,7 @@ func testOthersAreNotFenced(t *testing.T, s *site) {
 	must(t, s.create(t.Context(), leader.config, "left"))
 	s.Kubectl(t, "-n", s.namespace, "wait", "--for=jsonpath={.status.observedGeneration}", "--timeout=2m", "deployment/owner")
 	s.Kubectl(t, "-n", s.namespace, "delete", "deployment/owner")
-	eventually(t, func() error {
+	testkit.Eventually(t, "the garbage collector", func() error {
 		return mentions(errorOf(s.configMaps(s.admin).Get(t.Context(), "child", metav1.GetOptions{})), "not found")
 	})
 	s.Kubectl(t, "delete", "namespace", s.namespace, "--timeout=2m")
@@ -65,14 +66,14 @@ func testAnIncompleteGuardStopsOnlyTheController(t *testing.T, s *site) {
 	} {
 		s.install(t)
 		s.Kubectl(t, "-n", s.namespace, "delete", test.missing)
-		eventually(t, func() error { return mentions(s.tryToLead(t, 3), test.want) })
+		testkit.Eventually(t, "the missing part to be noticed", func() error { return mentions(s.tryToLead(t, 3), test.want) })
 		s.useFreely(t, s.admin)
 		s.useFreely(t, other.account)
 	}
 
 	s.install(t)
 	s.Apply(t, strings.Replace(s.manifest(t), "paramKind: {apiVersion: v1, kind: ServiceAccount}", "paramKind: {apiVersion: v1, kind: Typo}", 1))
-	eventually(t, func() error { return mentions(s.tryToLead(t, 3), ".shared is not in effect") })
+	testkit.Eventually(t, "the broken policy to be noticed", func() error { return mentions(s.tryToLead(t, 3), ".shared is not in effect") })
 	s.useFreely(t, other.account)
 
 	s.install(t)
@@ -81,7 +82,7 @@ func testAnIncompleteGuardStopsOnlyTheController(t *testing.T, s *site) {
 		"clusterrolebindings,clusterroles,rolebindings,roles,serviceaccounts")
 	must(t, s.create(t.Context(), s.admin, "marked"))
 	s.Kubectl(t, "-n", s.namespace, "annotate", "configmap/marked", "highwater/"+s.name+"=5")
-	eventually(t, func() error { return s.write(t.Context(), s.account, "marked", "uninstalled") })
+	testkit.Eventually(t, "the guard to be uninstalled", func() error { return s.write(t.Context(), s.account, "marked", "uninstalled") })
 	s.install(t)
 }
 
@@ -155,7 +156,7 @@ func testBadMarksCanBeRepaired(t *testing.T, s *site) {
 	annotate("serviceaccount/highwater-"+s.name, "=999999999999999")
 	wantError(t, s.tryToLead(t, 60), fence.ErrFenced)
 	annotate("serviceaccount/highwater-"+s.name, "-")
-	eventually(t, func() error { return s.tryToLead(t, 60) })
+	s.awaitGuard(t)
 }
 
 func testTwoControllersShareAnObject(t *testing.T, s *site) {
@@ -197,7 +198,7 @@ func testPodsAndClusterScopedObjectsAreFenced(t *testing.T, s *site) {
 	s.Kubectl(t, "create", "clusterrole", s.name, "--verb=*", "--resource=pods,pods/eviction,nodes,nodes/status")
 	s.Kubectl(t, "create", "clusterrolebinding", s.name, "--clusterrole", s.name, "--serviceaccount", s.namespace+":"+s.name)
 	s.Apply(t, strings.Replace(s.manifest(t), "[configmaps,", "[pods, pods/*, nodes, nodes/*, configmaps,", 1))
-	eventually(t, func() error { return s.tryToLead(t, 60) })
+	s.awaitGuard(t)
 	ctx := t.Context()
 	core := func(r replica) typedcorev1.CoreV1Interface { return kubernetes.NewForConfigOrDie(r.config).CoreV1() }
 	evicter, podWriter, nodeWriter, leader := core(s.takeOver(t)), core(s.takeOver(t)), core(s.takeOver(t)), core(s.takeOver(t))

@@ -8,14 +8,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // TestTheModuleInstallsFromAGitURL builds the committed module in a project that has no replace directive, and so
 // with the commit of Highwater that kube/go.mod requires.
 func TestTheModuleInstallsFromAGitURL(t *testing.T) {
 	const module = "github.com/highwater/highwater"
-	source, err := filepath.Abs(checkout)
-	must(t, err)
+	source := testkit.Path(".")
 	project, repository := t.TempDir(), t.TempDir()
 	run := func(program string, args ...string) string {
 		t.Helper()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/deploy/kubetest/controlplane"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/kube"
 	"github.com/highwater/highwater/lease"
 	corev1 "k8s.io/api/core/v1"
@@ -32,9 +33,9 @@ type siteTest struct {
 }
 
 // runOnSites shares one control plane among the tests, each of which has a namespace and a guard of its own.
-func runOnSites(t *testing.T, binary string, options controlplane.Options, tests []siteTest) {
+func runOnSites(t *testing.T, options controlplane.Options, tests []siteTest) {
 	plane := controlplane.Start(t, options)
-	hw := startHighwater(t, binary, 1)
+	hw := startHighwater(t, 1)
 	plane.Apply(t, widgetDefinition)
 	plane.Kubectl(t, "wait", "--for=condition=Established", "--timeout=2m", "crd/widgets.example.com")
 	for i, test := range tests {
@@ -44,7 +45,7 @@ func runOnSites(t *testing.T, binary string, options controlplane.Options, tests
 
 // TestWithoutOtherControllers has a control plane in which only the tests change objects.
 func TestWithoutOtherControllers(t *testing.T) {
-	runOnSites(t, build(t, checkout, "./cmd/highwater"), controlplane.Options{}, []siteTest{
+	runOnSites(t, controlplane.Options{}, []siteTest{
 		{"RequestsBehaveAsWithoutTheGuard", testRequestsBehaveAsWithoutTheGuard},
 		{"AnOrphanStaysFenced", testAnOrphanStaysFenced},
 		{"AMalformedTokenIsDenied", testAMalformedTokenIsDenied},
@@ -68,8 +69,7 @@ func TestWithoutOtherControllers(t *testing.T) {
 }
 
 func TestControllerWritesAreFenced(t *testing.T) {
-	binary := build(t, checkout, "./cmd/highwater")
-	runOnSites(t, binary, controlplane.Options{APIServers: 2, Controllers: true}, []siteTest{
+	runOnSites(t, controlplane.Options{APIServers: 2, Controllers: true}, []siteTest{
 		{"ALeadersWritesLeaveItsMark", testALeadersWritesLeaveItsMark},
 		{"TheGuardChangesOnlyTheMark", testTheGuardChangesOnlyTheMark},
 		{"ASealCausesNoConflict", testASealCausesNoConflict},
@@ -94,7 +94,7 @@ func TestControllerWritesAreFenced(t *testing.T) {
 		{"MigrationNeverHasTwoLeaders", testMigrationNeverHasTwoLeaders},
 		{"APausedLeaderWritesLateWithALease", func(t *testing.T, s *site) { testAPausedLeader(t, s, false) }},
 		{"APausedLeaderIsFenced", func(t *testing.T, s *site) { testAPausedLeader(t, s, true) }},
-		{"TheExampleElectsAcrossClusters", func(t *testing.T, s *site) { testTheExampleElectsAcrossClusters(t, s, binary) }},
+		{"TheExampleElectsAcrossClusters", testTheExampleElectsAcrossClusters},
 	})
 }
 
@@ -150,7 +150,7 @@ func newSite(t *testing.T, plane *controlplane.Plane, hw *highwater, namespace, 
 	s.Apply(t, strings.NewReplacer("NAMESPACE", namespace, "ACCOUNT", name).Replace(account))
 	s.account = rest.AnonymousClientConfig(s.admin)
 	s.account.BearerToken = s.Token(t, namespace, name)
-	eventually(t, func() error {
+	testkit.Eventually(t, "the account's permissions", func() error {
 		_, err := s.configMaps(s.account).List(t.Context(), metav1.ListOptions{})
 		return err
 	})
@@ -181,7 +181,13 @@ func (s *site) manifest(t *testing.T) string {
 // install applies the guard, and returns when it works.
 func (s *site) install(t *testing.T) {
 	s.Apply(t, s.manifest(t))
-	eventually(t, func() error { return s.tryToLead(t, 60) })
+	s.awaitGuard(t)
+}
+
+// awaitGuard waits until the API server has loaded the guard.
+func (s *site) awaitGuard(t *testing.T) {
+	t.Helper()
+	testkit.Eventually(t, "the guard to take effect", func() error { return s.tryToLead(t, 60) })
 }
 
 // tryToLead acquires and releases the lock.
@@ -215,7 +221,7 @@ func (s *site) dropSharedMark(t *testing.T) {
 	_, err := kubernetes.NewForConfigOrDie(s.admin).CoreV1().ServiceAccounts(s.namespace).Patch(t.Context(),
 		"highwater-"+s.name, types.MergePatchType, []byte(`{"metadata":{"annotations":null}}`), metav1.PatchOptions{})
 	must(t, err)
-	eventually(t, func() error { return s.create(t.Context(), s.account, "probe", metav1.DryRunAll) })
+	testkit.Eventually(t, "the shared mark to be dropped", func() error { return s.create(t.Context(), s.account, "probe", metav1.DryRunAll) })
 }
 
 type replica struct {
@@ -224,7 +230,7 @@ type replica struct {
 }
 
 func (s *site) replica(t *testing.T, config kube.Config) replica {
-	config.Name, config.Client = s.name, client.Config{Endpoints: s.hw.endpoints}
+	config.Name, config.Client = s.name, client.Config{Endpoints: s.hw.nodes.Endpoints()}
 	lock, err := kube.NewLock(config)
 	must(t, err)
 	t.Cleanup(func() { lock.Close() })

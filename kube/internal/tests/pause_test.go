@@ -114,7 +114,7 @@ func testAPausedLeader(t *testing.T, s *site, fenced bool) {
 	if fenced {
 		s.install(t)
 		r := s.replica(t, kube.Config{})
-		lock, config, endpoint = r, r.config, s.hw.endpoints[0]
+		lock, config, endpoint = r, r.config, s.hw.nodes.Endpoint(0)
 	}
 	must(t, s.create(ctx, s.admin, "busy"))
 	must(t, s.create(ctx, s.admin, "delayed"))
@@ -137,15 +137,15 @@ func testAPausedLeader(t *testing.T, s *site, fenced bool) {
 	old := start(t, nil, os.Args[0], "leader", address, s.name, endpoint)
 	deliver := await(t, "the delayed request", inFlight)
 	writesUntil("old")
-	must(t, old.Process.Signal(syscall.SIGUSR1))
+	must(t, old.Cmd.Process.Signal(syscall.SIGUSR1))
 	await(t, "the successor", campaign(t, lock, usual).elected)
 	must(t, s.write(ctx, config, "busy", "new"))
 	must(t, s.write(ctx, config, "delayed", "new"))
 	writesUntil("new")
 
 	status := deliver()
-	must(t, old.Process.Signal(syscall.SIGCONT))
-	await(t, "the old leader to exit", old.exited)
+	must(t, old.Cmd.Process.Signal(syscall.SIGCONT))
+	old.Wait(t)
 	must(t, s.write(ctx, s.admin, "busy", "end"))
 	late := writesUntil("end")
 	delayed, err := s.configMaps(s.admin).Get(ctx, "delayed", metav1.GetOptions{})

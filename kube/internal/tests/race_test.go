@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/testkit"
 	admissionv1 "k8s.io/api/admission/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -204,7 +205,7 @@ webhooks:
     timeoutSeconds: 30`, s.name, server.URL, base64.StdEncoding.EncodeToString(ca)))
 	probe := s.object(t, s.takeOver(t).config, kinds[1], "probe")
 	must(t, probe.create())
-	eventually(t, func() error {
+	testkit.Eventually(t, "the webhook", func() error {
 		if err := probe.patch("{}"); !called.Load() {
 			return fmt.Errorf("the webhook was not called: %v", err)
 		}
@@ -332,7 +333,7 @@ func testTheSharedMarkReachesEveryAPIServer(t *testing.T, s *site) {
 		return config
 	}
 	// Each API server loads validating and mutating policies separately. These two creates need both.
-	eventually(t, func() error {
+	testkit.Eventually(t, "the second API server to load the guard", func() error {
 		return errors.Join(mentions(s.create(t.Context(), as(1, 1), "late", metav1.DryRunAll), "fence stale"),
 			s.create(t.Context(), as(1, first), "late", metav1.DryRunAll))
 	})
@@ -347,7 +348,7 @@ func testTheSharedMarkReachesEveryAPIServer(t *testing.T, s *site) {
 		if err == nil {
 			late++
 		}
-		for err == nil && time.Since(raised) < patience {
+		for err == nil && time.Since(raised) < testkit.Patience {
 			err = s.create(t.Context(), stale, "late", metav1.DryRunAll)
 		}
 		must(t, mentions(err, fmt.Sprintf("fence stale token=%d high_water=%d;", token-1, token)))

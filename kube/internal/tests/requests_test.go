@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/kube"
 	corev1 "k8s.io/api/core/v1"
 	resourcev1 "k8s.io/api/resource/v1"
@@ -35,7 +36,7 @@ func (s *site) through(intercept interceptor) *site {
 func (s *site) installFor(t *testing.T, resource string) {
 	s.Apply(t, strings.Replace(s.manifest(t), `[""], resources: [configmaps,`,
 		fmt.Sprintf(`["*"], resources: [%s, %[1]s/*, configmaps,`, resource), 1))
-	eventually(t, func() error { return s.tryToLead(t, 60) })
+	s.awaitGuard(t)
 }
 
 // testAnOrphanStaysFenced covers an object that is left after someone has removed a stuck namespace's finalizer.
@@ -44,7 +45,7 @@ func testAnOrphanStaysFenced(t *testing.T, s *site) {
 	s.Kubectl(t, "create", "namespace", gone)
 	s.Kubectl(t, "-n", gone, "create", "rolebinding", s.name, "--clusterrole=cluster-admin", "--serviceaccount", s.namespace+":"+s.name)
 	s.Apply(t, strings.NewReplacer("- default", "- "+gone, "[configmaps,", "[secrets, configmaps,").Replace(s.manifest(t)))
-	eventually(t, func() error { return s.tryToLead(t, 60) })
+	s.awaitGuard(t)
 	old, leader := s.takeOver(t), s.takeOver(t)
 	must(t, errorOf(kubernetes.NewForConfigOrDie(leader.config).CoreV1().Secrets(gone).Create(ctx, // no other test guards Secrets
 		&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "orphan"}}, metav1.CreateOptions{})))
@@ -54,8 +55,8 @@ func testAnOrphanStaysFenced(t *testing.T, s *site) {
 
 	must(t, errorOf(core.Namespaces().Finalize(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: gone}}, metav1.UpdateOptions{})))
 	missing := fmt.Sprintf("namespaces %q not found", gone)
-	eventually(t, func() error { return mentions(core.Namespaces().Delete(ctx, gone, metav1.DeleteOptions{}), missing) })
-	eventually(t, func() error { // until admission's cache has lost it too
+	testkit.Eventually(t, "the namespace to disappear", func() error { return mentions(core.Namespaces().Delete(ctx, gone, metav1.DeleteOptions{}), missing) })
+	testkit.Eventually(t, "admission to miss the namespace", func() error { // until admission's cache has lost it too
 		return mentions(errorOf(core.Secrets(gone).Create(ctx, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "orphan"}}, metav1.CreateOptions{})), missing)
 	})
 	must(t, mentions(remove(old.config), missing))
@@ -170,12 +171,12 @@ func testANewCustomResourceCanBeWritten(t *testing.T, s *site) {
 		}
 		return response, err
 	}).takeOver(t)
-	eventually(t, func() error {
+	testkit.Eventually(t, "a kind whose schema is late", func() error {
 		groups++
 		k := kinds[1]
 		k.resource.Group = fmt.Sprintf("new%d.example.com", groups)
 		s.Apply(t, strings.ReplaceAll(widgetDefinition, "example.com", k.resource.Group))
-		eventually(t, s.object(t, s.admin, k, "first").create)
+		testkit.Eventually(t, "the new kind", s.object(t, s.admin, k, "first").create)
 		if must(t, s.object(t, leader.config, k, "second").create()); refusals == 0 {
 			return fmt.Errorf("the API server had the schemas of all %d kinds at once", groups)
 		}

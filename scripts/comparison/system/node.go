@@ -2,10 +2,7 @@ package system
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/scripts/comparison/delay"
 )
 
@@ -37,25 +35,14 @@ type Node struct {
 func newNode(id int, clusterDir string) (n *Node, err error) {
 	n = &Node{id: id}
 	n.dir = filepath.Join(clusterDir, n.name())
-	for _, addr := range []*string{&n.addr, &n.peerAddr, &n.voteAddr} {
-		if *addr, err = freeAddr(); err != nil {
-			return nil, err
-		}
+	ports, err := freeport.Pick(3)
+	if err != nil {
+		return nil, err
+	}
+	for i, addr := range []*string{&n.addr, &n.peerAddr, &n.voteAddr} {
+		*addr = fmt.Sprint("127.0.0.1:", ports[i])
 	}
 	return n, os.Mkdir(n.dir, 0o700)
-}
-
-// lastPort stays below the ephemeral range, where an outgoing connection could take the port of a stopped node.
-var lastPort = 10000 + rand.IntN(15000)
-
-func freeAddr() (string, error) {
-	for range 1000 {
-		lastPort++
-		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", lastPort)); err == nil {
-			return l.Addr().String(), l.Close()
-		}
-	}
-	return "", errors.New("no free port on 127.0.0.1")
 }
 
 func (n *Node) name() string { return fmt.Sprint("n", n.id) }
