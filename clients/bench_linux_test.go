@@ -25,12 +25,12 @@ func BenchmarkThousandLeases(b *testing.B) {
 	for _, l := range languages(b) {
 		b.Run(l.name, func(b *testing.B) {
 			c := startCluster(b, 3)
-			w := l.start(b, j, c.via(c.leader()))
+			w := l.start(b, j, c.via(c.AwaitLeader()))
 			for range j.Resources {
 				w.expect("held")
 			}
 			time.Sleep(*holdFor / 3)
-			must(b, c.Kill(c.leader()))
+			must(b, c.Kill(c.AwaitLeader()))
 			time.Sleep(*holdFor * 2 / 3)
 
 			lost := len(j.Resources)
@@ -61,7 +61,7 @@ func BenchmarkSharedPool(b *testing.B) {
 	c := startCluster(b, 3)
 	for _, l := range languages(b) {
 		b.Run(l.name, func(b *testing.B) {
-			l, j, env := l.after("ulimit -n 1024"), j, c.via(c.leader())
+			l, j, env := l.after("ulimit -n 1024"), j, c.via(c.AwaitLeader())
 			idle := l.start(b, j, env)
 			idle.expect("held")
 			before := idle.status("VmRSS")

@@ -5,11 +5,13 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // The timeouts are longer than the test's patience, so only closing can end the calls.
 func TestClosingDuringAnOutageEndsCallsAndConnections(t *testing.T) {
-	slow(t)
+	takesSeconds(t)
 	c := startCluster(t, 1)
 	var all workers
 	var networks []*relay
@@ -25,7 +27,7 @@ func TestClosingDuringAnOutageEndsCallsAndConnections(t *testing.T) {
 	}
 	all.signal(syscall.SIGUSR2)
 	for i, w := range all.expect("closed") {
-		eventually(t, w.name+" to disconnect", func() bool { return networks[i].connections() == 0 })
+		testkit.Until(t, w.name+" to disconnect", func() bool { return networks[i].connections() == 0 })
 		w.stdin.Close()
 		must(t, w.Wait())
 	}

@@ -7,36 +7,28 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/client"
-	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/lease"
 )
 
 // cluster is a set of node processes, with a client for the test's own requests.
 type cluster struct {
-	*chaos.Cluster
+	*clustertest.Cluster
 	t     testing.TB
 	admin *client.Client
 }
 
+// launch does not wait for the nodes, which may require credentials.
 func launch(t testing.TB, binary string, nodes int, args ...string) *cluster {
-	c, err := chaos.NewCluster(chaos.ClusterConfig{Binary: binary, Dir: t.TempDir(), Nodes: nodes, Args: args})
-	must(t, err)
-	t.Cleanup(func() { c.Close() })
+	c := clustertest.New(t, clustertest.Config{Binary: binary, Nodes: nodes, Args: args})
 	must(t, c.StartAll())
-	admin, err := client.New(client.Config{Endpoints: c.Endpoints(), RetryFor: patience})
-	must(t, err)
-	return &cluster{c, t, admin}
+	return &cluster{c, t, c.Client()}
 }
 
-// startCluster returns once every node is ready.
 func startCluster(t testing.TB, nodes int) *cluster {
-	c := launch(t, testbin.Current(t), nodes)
-	for i := range nodes {
-		eventually(t, "a ready node", func() bool { return c.Ready(t.Context(), i) == nil })
-	}
-	return c
+	c := clustertest.Start(t, clustertest.Config{Nodes: nodes})
+	return &cluster{c, t, c.Client()}
 }
 
 func endpoints(urls ...string) string { return "HIGHWATER_ENDPOINTS=" + strings.Join(urls, ",") }
@@ -44,14 +36,6 @@ func endpoints(urls ...string) string { return "HIGHWATER_ENDPOINTS=" + strings.
 // via returns the setting that lists all endpoints, starting with the given node's.
 func (c *cluster) via(node int) string {
 	return endpoints(slices.Concat(c.Endpoints()[node:], c.Endpoints()[:node])...)
-}
-
-func (c *cluster) leader() (node int) {
-	eventually(c.t, "a leader", func() bool {
-		node = c.Leader(c.t.Context())
-		return node >= 0
-	})
-	return node
 }
 
 // take waits for a resource, and never renews it.
@@ -91,13 +75,18 @@ func (c *cluster) waiters(resource string) int {
 	return len(queue)
 }
 
+func (c *cluster) awaitWaiters(resource string, n int) {
+	c.t.Helper()
+	clustertest.AwaitWaiters(c.t, c.admin, resource, n)
+}
+
 // enqueue starts workers that wait for one resource, in order.
 func (c *cluster) enqueue(resource string, j job, env ...string) (all workers) {
 	c.take(resource, time.Hour)
 	j.Resources, j.WaitMS = []string{resource}, patience.Milliseconds()
 	for _, l := range languages(c.t) {
 		all = append(all, l.start(c.t, j, env...))
-		eventually(c.t, l.name+" to join the queue", func() bool { return c.waiters(resource) == len(all) })
+		c.awaitWaiters(resource, len(all))
 	}
 	return all
 }

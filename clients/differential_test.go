@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client/clienttest"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -31,7 +32,7 @@ func TestKitsMatchANode(t *testing.T) {
 	type perform = func(instruction) string
 	pythonDrivers := func(node, kit string) func(*testing.T) (perform, perform) {
 		return func(t *testing.T) (perform, perform) {
-			requires(t, python)
+			testkit.Requires(t, python)
 			const script = "python/tests/driver.py"
 			return startDriver(t, c, python, script, node), startDriver(t, c, python, script, kit)
 		}
@@ -208,7 +209,7 @@ func (d *differential) enqueue(terms instruction, length int) {
 	terms.WaitMS = 0
 	probe := d.newHold(terms)
 	for _, s := range []side{d.node, d.kit} {
-		eventually(d.t, "the wait to be queued", func() bool {
+		testkit.Until(d.t, "the wait to be queued", func() bool {
 			s.perform(probe)
 			s.perform(instruction{Op: "slot", ID: probe.ID})
 			return queueLength(s.problem()) == length

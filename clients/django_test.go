@@ -1,3 +1,5 @@
+//go:build !java
+
 package clients
 
 import (
@@ -10,7 +12,7 @@ import (
 )
 
 func TestDjangoShopRejectsTheLateWrite(t *testing.T) {
-	requires(t, python)
+	testkit.Requires(t, python)
 	t.Parallel()
 	address, db := startPostgres(t)
 	server, err := url.Parse(address)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client/clienttest"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -72,7 +73,7 @@ func eachDriver(t *testing.T, test func(driver)) {
 	each("go-testing", func(t *testing.T) func(instruction) string { return newGoDriver(t, clienttest.New(t)).perform })
 	for _, mode := range []string{"blocking", "asyncio", "testing", "testing-asyncio"} {
 		each("python-"+mode, func(t *testing.T) func(instruction) string {
-			requires(t, python)
+			testkit.Requires(t, python)
 			return startDriver(t, c, python, "python/tests/driver.py", mode)
 		})
 	}

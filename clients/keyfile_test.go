@@ -29,7 +29,7 @@ func startWithIssuer(t *testing.T) (*cluster, *oidctest.Issuer) {
 	var err error
 	c.admin, err = client.New(client.Config{Endpoints: c.Endpoints(), APIKey: admin[0], RetryFor: patience})
 	must(t, err)
-	eventually(t, "a ready node", func() bool { return c.Ready(t.Context(), 0) == nil })
+	c.AwaitReady(0)
 	return c, issuer
 }
 

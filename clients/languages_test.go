@@ -1,22 +1,37 @@
 package clients
 
 import (
+	"cmp"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
-const payments = "CREATE TABLE payments (invoice varchar(64), amount int, PRIMARY KEY (invoice, amount))"
+// python is an interpreter of scripts/install-test-tools. HIGHWATER_TEST_PYTHON chooses another.
+var python = cmp.Or(os.Getenv("HIGHWATER_TEST_PYTHON"), "/var/cache/highwater/python-newest/bin/python")
 
-func guardPayments(t *testing.T, target string) {
-	run(t, nil, testbin.Current(t), "fence", "install", target,
-		"--table", "payments", "--resource", "'invoices/' || invoice")
-}
+const nodeTools = "/var/cache/highwater/node" // see typescript/scripts/install
 
-func guardedPostgres(t *testing.T) (setting string) {
-	url, db := startPostgres(t)
-	_, err := db.Exec(payments)
-	must(t, err)
-	guardPayments(t, url)
-	return "POSTGRES_URL=" + url
+// nodeJS is what tests run as "node". HIGHWATER_TEST_NODE is newest, lts or oldest.
+var nodeJS = filepath.Join(nodeTools, cmp.Or(os.Getenv("HIGHWATER_TEST_NODE"), "newest"), "only-node/node")
+
+var compileTypeScript = sync.OnceValues(func() ([]byte, error) {
+	const script = `cp -r package.json test "$0" && ln -s "$1" "$0" && scripts/tsc --outDir "$0/dist"`
+	cmd := exec.Command("sh", "-c", script, scratch, nodeTools+"/libraries/node_modules")
+	cmd.Dir = "typescript"
+	return cmd.CombinedOutput()
+})
+
+// nodeScript returns the path of a file of typescript/test in a compiled copy of the package.
+func nodeScript(t testing.TB, name string) string {
+	t.Helper()
+	testkit.Requires(t, nodeJS)
+	if out, err := compileTypeScript(); err != nil {
+		t.Fatalf("tsc: %v\n%s", err, out)
+	}
+	return filepath.Join(scratch, "test", name)
 }

@@ -2,20 +2,19 @@
 package clients
 
 import (
-	"context"
+	"flag"
 	"log"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
-	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-const patience = 3 * time.Minute // for any one event; only a failing test waits this long
+const patience = testkit.Patience
+
+var must, command, run = testkit.Must, testbin.Command, testbin.Run
 
 // scratch is a directory that lasts for all tests.
 var scratch string
@@ -31,59 +30,9 @@ func TestMain(m *testing.M) {
 	}
 	defer os.RemoveAll(scratch)
 	os.Setenv("PATH", filepath.Dir(nodeJS)+":"+os.Getenv("PATH"))
+	os.Setenv("PYTHONPATH", testkit.Path("clients/python/src"))
+	os.Setenv("PYTHONUNBUFFERED", "1")
+	os.Unsetenv("PYTHONDONTWRITEBYTECODE") // or each of hundreds of processes would compile the package
+	_ = flag.Set("test.parallel", "4")     // the tests mostly wait; an explicit -parallel is parsed later
 	m.Run()
-}
-
-func requires(t testing.TB, programs ...string) {
-	t.Helper()
-	for _, program := range programs {
-		if _, err := exec.LookPath(program); err != nil || testing.Short() {
-			t.Skipf("requires %s; see scripts/install-test-tools", program)
-		}
-	}
-}
-
-// command returns a command that finds this checkout's CLI and Python package, and none of the user's settings.
-func command(t testing.TB, env []string, args ...string) *exec.Cmd {
-	source, err := filepath.Abs("python/src")
-	must(t, err)
-	bin := filepath.Dir(testbin.Current(t))
-	ctx, cancel := context.WithTimeout(t.Context(), 5*patience) // a server lasts for its whole test
-	t.Cleanup(cancel)
-	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.WaitDelay = patience
-	cmd.Env = slices.Concat(
-		slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, "HIGHWATER_") }),
-		[]string{"PATH=" + bin + ":" + os.Getenv("PATH"), "PYTHONPATH=" + source, "PYTHONUNBUFFERED=1"},
-		env,
-	)
-	return cmd
-}
-
-// run returns the standard output of a command that must succeed.
-func run(t testing.TB, env []string, args ...string) string {
-	t.Helper()
-	cmd := command(t, env, args...)
-	cmd.Stderr = t.Output()
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, out)
-	}
-	return string(out)
-}
-
-func eventually(t testing.TB, what string, happened func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !happened(); time.Sleep(25 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func (c *cluster) proxy() http.Handler {
@@ -42,8 +44,8 @@ func dropSYNs(t *testing.T, address string) {
 // Each worker resolves names in a hosts file of the test's, through a mount namespace. Every request needs a new
 // connection, and the name's first address is silent.
 func TestLeaseSurvivesASilentAddressAndAFailedResolver(t *testing.T) {
-	slow(t)
-	requires(t, "unshare")
+	takesSeconds(t)
+	testkit.Requires(t, "unshare")
 	c := startCluster(t, 1)
 	l, err := net.Listen("tcp", "127.0.0.3:0")
 	must(t, err)
@@ -73,7 +75,7 @@ func TestLeaseSurvivesASilentAddressAndAFailedResolver(t *testing.T) {
 }
 
 func TestResponseThatAProxyCompressedIsRead(t *testing.T) {
-	slow(t)
+	takesSeconds(t)
 	c := startCluster(t, 1)
 	gateway := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		plain := httptest.NewRecorder()
@@ -90,7 +92,7 @@ func TestResponseThatAProxyCompressedIsRead(t *testing.T) {
 }
 
 func TestEndpointsOfDifferentClustersCauseOneWarning(t *testing.T) {
-	slow(t)
+	takesSeconds(t)
 	c := startCluster(t, 1)
 	stranger := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/problem+json")

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -16,27 +15,20 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencesqlite"
 	"github.com/highwater/highwater/fence/sqlite"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
 
 // example returns the block of docs/develop/pools.md that is in the given language and contains word.
 func example(t *testing.T, language, word string) string {
-	page, err := os.ReadFile("../docs/develop/pools.md")
-	must(t, err)
-	for _, block := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
-		if strings.Contains(block[1], word) {
-			return block[1]
-		}
-	}
-	t.Fatalf("docs/develop/pools.md has no %s example with %q", language, word)
-	return ""
+	return testkit.BlockWith(t, "docs/develop/pools.md", language, word)
 }
 
 // exampleCommands returns a command for each of the page's Python and TypeScript examples that contains word.
 // The jobs that they call print "ran", followed by the slot if they are given one.
 func exampleCommands(t *testing.T, word string) map[string][]string {
-	requires(t, python)
+	testkit.Requires(t, python)
 	script := nodeScript(t, t.Name()+".js")
 	must(t, os.WriteFile(script, []byte(`import { Client, LeaseHeld } from "highwater";
 const client = new Client({ timeoutMs: 60000 });
@@ -62,7 +54,7 @@ func TestPoolExamplesTakeTheLowestFreeSlot(t *testing.T) {
 	c.take("exports/0", lease.MaxTTL)
 	for language, args := range commands {
 		if out := run(t, []string{c.via(0)}, args...); out != "ran 1\n" {
-			t.Errorf("%s printed %q", language, out)
+			t.Errorf("the %s example printed %q, want ran 1", language, out)
 		}
 	}
 }
@@ -93,7 +85,7 @@ func TestScheduledJobRunsOncePerPeriod(t *testing.T) {
 		punctual.Wait()
 		outputs[2], failures[2] = host() // starts after the job has finished
 		if err := errors.Join(failures[:]...); err != nil || strings.Join(outputs[:], "") != "ran\n" {
-			t.Fatalf("%s printed %q: %v", language, outputs, err)
+			t.Fatalf("three hosts in %s printed %q and failed with %v, want one run", language, outputs, err)
 		}
 		c.revoke("cron/report") // begins the next period
 	}
@@ -115,7 +107,7 @@ func TestNeitherReadersNorWritersStarve(t *testing.T) {
 	}
 	enqueue := func(hold holdFunc, holder, queue string, position int) {
 		start(hold, holder)
-		eventually(t, holder+" to queue", func() bool { return c.waiters(queue) == position })
+		c.awaitWaiters(queue, position)
 	}
 	// next waits for holders that work at the same time, and whose names all begin with prefix.
 	next := func(count int, prefix string) (all []*client.Held) {
@@ -205,10 +197,10 @@ func TestWhatAGuardFencesForReadersAndWriters(t *testing.T) {
 // internal/compat checks the Go client and the command line.
 func TestReleasedNodeRefusesPoolsAndMinimumHolds(t *testing.T) {
 	t.Parallel()
-	requires(t, python)
+	testkit.Requires(t, python)
 	for _, commit := range testbin.Releases[:2] { // v0.3.0 has both
 		c := launch(t, testbin.ReleasedAt(t, commit), 1)
-		eventually(t, "a ready node", func() bool { return c.Ready(t.Context(), 0) == nil })
+		c.AwaitReady(0)
 		for _, args := range [][]string{
 			{python, "python/tests/driver.py", "blocking"}, {"node", nodeScript(t, "driver.js"), "real"},
 		} {

@@ -1,14 +1,13 @@
+//go:build !java
+
 package clients
 
 import (
-	"cmp"
-	"os"
 	"path/filepath"
 	"testing"
-)
 
-// python is an interpreter of scripts/install-test-tools. scripts/test-matrix chooses the other one.
-var python = cmp.Or(os.Getenv("HIGHWATER_TEST_PYTHON"), "/var/cache/highwater/python-newest/bin/python")
+	"github.com/highwater/highwater/internal/testkit"
+)
 
 // unittest runs modules of python/tests.
 func unittest(t *testing.T, env []string, modules ...string) {
@@ -18,7 +17,7 @@ func unittest(t *testing.T, env []string, modules ...string) {
 
 // pythonDatabases starts a node and a guarded database of each kind, and returns their settings.
 func pythonDatabases(t *testing.T) []string {
-	requires(t, python, "sqlite3")
+	testkit.Requires(t, python, "sqlite3")
 	socket := startMariaDB(t, "CREATE DATABASE shop; USE shop; "+payments)
 	guardPayments(t, "mysql://root@/shop?socket="+socket)
 	file := filepath.Join(t.TempDir(), "shop.db")
@@ -43,7 +42,8 @@ func TestPythonTransactionsMatchTheLibrarysOwn(t *testing.T) {
 
 func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {
 	t.Parallel()
-	unittest(t, pythonDatabases(t), "test_equivalence")
+	releases := testkit.ByTier("", "", "3a977b4 705c7e0") // whose clients run the same programs
+	unittest(t, append(pythonDatabases(t), "PROGRAM_RELEASES="+releases), "test_equivalence")
 }
 
 func TestPythonServicesKeepTheirBehaviour(t *testing.T) {
@@ -52,25 +52,25 @@ func TestPythonServicesKeepTheirBehaviour(t *testing.T) {
 }
 
 func TestPythonRuntimesKeepTheirLeases(t *testing.T) {
-	requires(t, python)
+	testkit.Requires(t, python)
 	t.Parallel()
 	unittest(t, []string{startCluster(t, 1).via(0)}, "test_runtimes")
 }
 
 func TestPythonWaitsFollowTheClientRules(t *testing.T) {
-	requires(t, python)
+	testkit.Requires(t, python)
 	t.Parallel()
 	unittest(t, []string{startCluster(t, 1).via(0)}, "test_waits", "test_events", "test_withdrawal", "test_coordination")
 }
 
 func TestPythonSchedulersRunJobsUnderLeases(t *testing.T) {
-	requires(t, python, "redis-server")
+	testkit.Requires(t, python, "redis-server")
 	t.Parallel()
 	unittest(t, []string{startCluster(t, 1).via(0)}, "test_schedulers")
 }
 
 func TestPythonRequestsFollowTheClientRules(t *testing.T) {
-	requires(t, python)
+	testkit.Requires(t, python)
 	t.Parallel()
 	unittest(t, nil, "test_connections", "test_retries", "test_statements", "test_tls", "test_package")
 	unittest(t, nil, "test_overload") // replaces its process's clock

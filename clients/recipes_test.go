@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -42,7 +43,7 @@ func reportOnce(ctx context.Context, c *client.Client, host string, report func(
 }
 
 func TestScheduledJobReportsItsOwnRefusal(t *testing.T) {
-	requires(t, python)
+	testkit.Requires(t, python)
 	t.Parallel()
 	script := nodeScript(t, t.Name()+".js")
 	must(t, os.WriteFile(script, []byte(`import { TestClient } from "highwater/testing";

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
@@ -26,17 +27,15 @@ const ttl = 8 * time.Second
 
 var renewing = job{TTLMS: ttl.Milliseconds()}
 
-// slow marks a scenario that takes seconds, usually because it waits for a lease to expire.
-func slow(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes seconds")
-	}
+// takesSeconds marks a scenario that is not quick, usually because it waits for a lease to expire.
+func takesSeconds(t *testing.T) {
+	testkit.SkipIfShort(t, "takes seconds")
 	t.Parallel()
 }
 
 // This scenario also shows that the clients work with the released server.
 func TestJobAndWaitOutlastTheTTL(t *testing.T) {
-	slow(t)
+	takesSeconds(t)
 	c := launch(t, testbin.Released(t), 1)
 	waiters := c.enqueue("queue", renewing, c.via(0))
 	holders := startAll(t, renewing, c.via(0)).expect("held")
@@ -46,19 +45,19 @@ func TestJobAndWaitOutlastTheTTL(t *testing.T) {
 }
 
 func TestLeaseSurvivesAKilledLeader(t *testing.T) {
-	slow(t)
+	takesSeconds(t)
 	c := startCluster(t, 3)
 	const ttl = ttl + 4*time.Second // an election must fit too
-	holders := startAll(t, job{TTLMS: ttl.Milliseconds()}, c.via(c.leader())).expect("held")
-	must(t, c.Kill(c.leader()))
+	holders := startAll(t, job{TTLMS: ttl.Milliseconds()}, c.via(c.AwaitLeader())).expect("held")
+	must(t, c.Kill(c.AwaitLeader()))
 	c.outlast(ttl)
 	c.finish(holders)
 }
 
 func TestLeaseAndWaitSurviveAFrozenEndpoint(t *testing.T) {
-	slow(t)
+	takesSeconds(t)
 	c := startCluster(t, 3)
-	follower := (c.leader() + 1) % 3
+	follower := (c.AwaitLeader() + 1) % 3
 	waiters := c.enqueue("queue", job{}, c.via(follower))
 	holders := startAll(t, renewing, c.via(follower)).expect("held")
 	must(t, c.Pause(follower))
@@ -136,7 +135,7 @@ func TestRequestThatWasNeverSentIsNotInDoubt(t *testing.T) {
 }
 
 func TestHolderPausedPastItsTTLKnowsOnWaking(t *testing.T) {
-	slow(t)
+	takesSeconds(t)
 	c := startCluster(t, 1)
 	holders := startAll(t, renewing, c.via(0)).expect("held")
 	holders.pause()
@@ -179,7 +178,7 @@ func TestCancelledWaitLeavesTheQueue(t *testing.T) {
 }
 
 func TestNoQuorumStopsHoldersAndGrantsNothing(t *testing.T) {
-	slow(t)
+	takesSeconds(t)
 	c := startCluster(t, 3)
 	holders := startAll(t, job{TTLMS: ttl.Milliseconds(), TimeoutMS: ttl.Milliseconds()}, c.via(0)).expect("held")
 	must(t, c.Kill(1))

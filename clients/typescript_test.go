@@ -1,7 +1,8 @@
+//go:build !java
+
 package clients
 
 import (
-	"cmp"
 	"fmt"
 	"net"
 	"net/url"
@@ -9,33 +10,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
-const nodeTools = "/var/cache/highwater/node" // see typescript/scripts/install
-
 const typeScriptPage = "../docs/develop/typescript-client.md"
-
-// nodeJS is what tests run as "node". HIGHWATER_TEST_NODE is newest, lts or oldest.
-var nodeJS = filepath.Join(nodeTools, cmp.Or(os.Getenv("HIGHWATER_TEST_NODE"), "newest"), "only-node/node")
-
-var compileTypeScript = sync.OnceValues(func() ([]byte, error) {
-	const script = `cp -r package.json test "$0" && ln -s "$1" "$0" && scripts/tsc --outDir "$0/dist"`
-	cmd := exec.Command("sh", "-c", script, scratch, nodeTools+"/libraries/node_modules")
-	cmd.Dir = "typescript"
-	return cmd.CombinedOutput()
-})
-
-// nodeScript returns the path of a file of typescript/test in a compiled copy of the package.
-func nodeScript(t testing.TB, name string) string {
-	t.Helper()
-	requires(t, nodeJS)
-	if out, err := compileTypeScript(); err != nil {
-		t.Fatalf("tsc: %v\n%s", err, out)
-	}
-	return filepath.Join(scratch, "test", name)
-}
 
 func TestTypeScriptHoldsLeasesAndFencesWrites(t *testing.T) {
 	t.Parallel()
@@ -69,12 +49,19 @@ func TestTypeScriptLibraries(t *testing.T) {
 	run(t, env, "node", nodeScript(t, "mysql.test.js"))
 }
 
-// typescript/scripts/matrix sets HIGHWATER_TEST_RUNTIME to the command of Bun or Deno.
-func TestTypeScriptSmoke(t *testing.T) {
+func TestTypeScriptFencesAWriteOnEachRuntime(t *testing.T) {
 	t.Parallel()
-	args := append(strings.Fields(cmp.Or(os.Getenv("HIGHWATER_TEST_RUNTIME"), "node")), nodeScript(t, "smoke.js"))
-	if out := run(t, []string{startCluster(t, 1).via(0), guardedPostgres(t)}, args...); out != "ok\n" {
-		t.Errorf("printed %q, want ok", out)
+	const others = nodeTools + "/runtimes/node_modules"
+	commands := map[string]string{
+		"node": "node",
+		"bun":  "set -- " + others + `/@oven/*/bin/bun; "$1" --no-install`,
+		"deno": "set -- " + others + `/@deno/*/deno; "$1" run --cached-only --allow-{net,env,read,sys=hostname}`,
+	}
+	for _, runtime := range testkit.ByTier([]string{"node"}, []string{"node"}, []string{"node", "bun", "deno"}) {
+		env := []string{startCluster(t, 1).via(0), guardedPostgres(t), "DO_NOT_TRACK=1", "DENO_NO_UPDATE_CHECK=1"}
+		if out := run(t, env, "bash", "-c", commands[runtime]+` "$0"`, nodeScript(t, "smoke.js")); out != "ok\n" {
+			t.Errorf("smoke.js printed %q on %s, want ok", out, runtime)
+		}
 	}
 }
 
@@ -86,12 +73,10 @@ func TestTypeScriptWithoutFetch(t *testing.T) {
 // pooled starts PgBouncer in transaction mode in front of a database, and returns its URL.
 func pooled(t *testing.T, database string) string {
 	const pgbouncer = "/usr/sbin/pgbouncer"
-	requires(t, pgbouncer)
+	testkit.Requires(t, pgbouncer)
 	u, err := url.Parse(database)
 	must(t, err)
-	free, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	must(t, err)
-	free.Close()
+	port := testkit.FreePort(t)
 	password, _ := u.User.Password()
 	config := fmt.Sprintf(`[databases]
 * = host=%s port=%s user=%s password=%s
@@ -102,15 +87,15 @@ unix_socket_dir =
 auth_type = any
 pool_mode = transaction
 server_round_robin = 1
-`, u.Hostname(), u.Port(), u.User.Username(), password, free.Addr().(*net.TCPAddr).Port)
+`, u.Hostname(), u.Port(), u.User.Username(), password, port)
 	if os.Getuid() == 0 {
 		config += "user = nobody\n"
 	}
 	file := filepath.Join(t.TempDir(), "pgbouncer.ini")
 	must(t, os.WriteFile(file, []byte(config), 0o600))
-	startWorker(t, "pgbouncer", nil, pgbouncer, "--quiet", file)
-	u.Host = free.Addr().String()
-	eventually(t, "PgBouncer", func() bool {
+	pooler := testkit.Start(t, exec.Command(pgbouncer, file))
+	u.Host = fmt.Sprint("127.0.0.1:", port)
+	pooler.Await(t, "PgBouncer to listen", func() bool {
 		conn, err := net.Dial("tcp", u.Host)
 		return err == nil && conn.Close() == nil
 	})

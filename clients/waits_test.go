@@ -7,16 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
-func (c *cluster) awaitWaiters(resource string, n int) {
-	c.t.Helper()
-	eventually(c.t, fmt.Sprint(n, " waiters for ", resource), func() bool { return c.waiters(resource) == n })
-}
-
 func TestStandbyThatMissesItsTurnQueuesAgain(t *testing.T) {
-	slow(t)
+	takesSeconds(t)
 	c := startCluster(t, 1)
 	network := startRelay(t, c.Addr(0))
 	var paused, cutOff workers
@@ -53,7 +49,7 @@ func TestStandbyThatMissesItsTurnQueuesAgain(t *testing.T) {
 }
 
 func TestManyWaitsForOneNameStarveNoOtherProcess(t *testing.T) {
-	slow(t)
+	takesSeconds(t)
 	const tasks, atCluster = 70, 32
 	c := startCluster(t, 1)
 	for _, l := range languages(t) {
@@ -79,7 +75,7 @@ func TestManyWaitsForOneNameStarveNoOtherProcess(t *testing.T) {
 }
 
 func TestWaitsForMoreNamesThanFilesCostNoLease(t *testing.T) {
-	slow(t)
+	takesSeconds(t)
 	c := startCluster(t, 1)
 	// On a busy machine, so many requests delay each turn of Node.js's event loop by seconds.
 	j := job{TTLMS: 40_000, WaitMS: -1}
@@ -102,7 +98,7 @@ func TestWaitsForMoreNamesThanFilesCostNoLease(t *testing.T) {
 				t.Fatalf("task %s finished instead of the one whose name is free", line)
 			}
 			least := time.Hour
-			eventually(t, "a renewal", func() bool {
+			testkit.Until(t, "a renewal", func() bool {
 				held, err := c.admin.Get(t.Context(), l.name)
 				must(t, err)
 				least = min(least, held.Remaining)

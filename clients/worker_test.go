@@ -43,7 +43,7 @@ type language struct {
 }
 
 // javaCommand returns the command that runs Java's worker or driver. It is nil without the build tag "java". With that
-// tag, the scenarios test only Java; scripts/check-java runs them.
+// tag, the scenarios test only Java.
 var javaCommand func(t testing.TB, class string, args ...string) []string
 
 func languages(t testing.TB) []language {
@@ -56,13 +56,14 @@ func languages(t testing.TB) []language {
 	if testing.Short() {
 		return all
 	}
-	requires(t, python)
-	return append(all,
+	testkit.Requires(t, python)
+	all = append(all,
 		language{"python", []string{python, "python/tests/worker.py", "blocking"}},
 		language{"asyncio", []string{python, "python/tests/worker.py", "asyncio"}},
 		language{"typescript", []string{"node", nodeScript(t, "worker.js")}},
-		language{"typescript-no-fetch", []string{"node", nodeScript(t, "worker.js"), "no-fetch"}},
 	)
+	noFetch := language{"typescript-no-fetch", []string{"node", nodeScript(t, "worker.js"), "no-fetch"}}
+	return testkit.ByTier(all, all, append(all, noFetch))
 }
 
 func (l language) start(t testing.TB, j job, env ...string) *worker {

@@ -1,4 +1,4 @@
-// This program runs the scenario of clients/generated_test.go with a client from oapi-codegen.
+// This program runs the scenario of generated_test.go with a client from oapi-codegen.
 package main
 
 //go:generate go tool oapi-codegen -generate types,client -package main -o api.go openapi.yaml

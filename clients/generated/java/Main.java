@@ -14,7 +14,7 @@ import org.openapitools.client.model.Problem;
 import org.openapitools.client.model.Renew;
 import org.openapitools.client.model.RenewSession;
 
-/** Runs the scenario of clients/generated_test.go with a client from openapi-generator. */
+/** Runs the scenario of generated_test.go with a client from openapi-generator. */
 public final class Main {
   private Main() {}
 

@@ -1,4 +1,4 @@
-"""Runs the scenario of clients/generated_test.go with a client from openapi-python-client."""
+"""Runs the scenario of generated_test.go with a client from openapi-python-client."""
 
 import sys
 

@@ -1,4 +1,4 @@
-// Runs the scenario of clients/generated_test.go with the types from openapi-typescript.
+// Runs the scenario of generated_test.go with the types from openapi-typescript.
 
 import createClient from "openapi-fetch";
 import type { paths } from "./api.js";

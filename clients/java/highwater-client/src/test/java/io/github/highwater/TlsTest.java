@@ -27,7 +27,7 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
 /**
- * TestJavaClientSurvivesFaults starts the gateways, each with a CA of its own, and writes their
+ * TestClientSurvivesFaults starts the gateways, each with a CA of its own, and writes their
  * files.
  */
 @Tag("servers")

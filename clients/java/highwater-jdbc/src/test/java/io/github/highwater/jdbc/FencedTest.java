@@ -37,7 +37,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** Runs on the databases that clients/spring_test.go prepares. */
+/** Runs on the databases that servers_test.go prepares. */
 @Tag("servers")
 @Timeout(180)
 @ParameterizedClass

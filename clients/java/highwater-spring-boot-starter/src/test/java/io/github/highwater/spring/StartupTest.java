@@ -34,7 +34,7 @@ import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** Settings that only a server can confirm. clients/spring_test.go starts the servers. */
+/** Settings that only a server can confirm. servers_test.go starts the servers. */
 @Tag("servers")
 @Timeout(180)
 class StartupTest {

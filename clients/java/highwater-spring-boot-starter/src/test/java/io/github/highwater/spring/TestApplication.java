@@ -15,7 +15,7 @@ import org.springframework.transaction.PlatformTransactionManager;
 
 /**
  * An application with a JPA and a JDBC transaction manager, on the servers that
- * clients/spring_test.go prepares.
+ * servers_test.go prepares.
  */
 @Configuration(proxyBeanMethods = false)
 @EnableAutoConfiguration

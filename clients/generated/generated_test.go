@@ -1,24 +1,29 @@
-//go:build generated
+//go:build slow
 
-package clients
-
-// These tests give the OpenAPI description to other projects' tools, which generated/install installs.
+// Package generated gives the OpenAPI description to other projects' tools, which the script install installs.
+package generated
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
-	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
+	"github.com/highwater/highwater/internal/testkit/pgtest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/lease"
 )
 
 const generators = "/var/cache/highwater/generators"
+
+var must = testkit.Must
 
 // inCopyOf runs a script in a copy of a directory, beside the description that a node serves, and returns its output.
 func inCopyOf(t *testing.T, source, node, script string, env ...string) (dir, output string) {
@@ -29,7 +34,7 @@ func inCopyOf(t *testing.T, source, node, script string, env ...string) (dir, ou
 		openapi-generator-cli() { java -XX:TieredStopAtLevel=1 -jar "$TOOLS/openapi-generator-cli.jar" "$@" > generator.log; }
 		`
 	env = append(env, "NODE="+node, "TOOLS="+generators, "LC_ALL=C.UTF-8")
-	return dir, run(t, env, "bash", "-euc", prelude+script, dir)
+	return dir, testbin.Run(t, env, "bash", "-euc", prelude+script, dir)
 }
 
 func TestGeneratedClientsWorkWithoutEdits(t *testing.T) {
@@ -55,7 +60,7 @@ batch 200 urn:highwater:problem:lease-lost
 	} {
 		t.Run(language, func(t *testing.T) {
 			name := "generated/a b+c%2f?é"
-			_, got := inCopyOf(t, "generated/"+language, startCluster(t, 1).Endpoint(0), script, "NAME="+name)
+			_, got := inCopyOf(t, language, clustertest.Single(t), script, "NAME="+name)
 			if want := strings.ReplaceAll(transcript, "NAME", name); strings.ToLower(got) != want {
 				t.Errorf("the client printed\n%s\nwant\n%s", got, want)
 			}
@@ -64,72 +69,61 @@ batch 200 urn:highwater:problem:lease-lost
 }
 
 func TestGeneratedRequestsMatchTheDescription(t *testing.T) {
-	c := launch(t, testbin.Current(t), 1, "--max-wait", "1s")
-	c.take("ready", time.Second)
-	inCopyOf(t, "generated/checks", c.Endpoint(0), `
+	node := clustertest.Single(t, "--max-wait", "1s")
+	inCopyOf(t, "checks", node, `
 		REDOCLY_TELEMETRY=off REDOCLY_SUPPRESS_UPDATE_NOTICE=true redocly lint openapi.yaml >&2
 		schemathesis run openapi.yaml --url "$NODE" >&2`)
 }
 
 // This test follows docs/develop/http.md.
 func TestGeneratedWorkerSurvivesTheLeadersDeath(t *testing.T) {
-	page, err := os.ReadFile("../docs/develop/http.md")
-	must(t, err)
-	c := startCluster(t, 3)
-	url, db := startPostgres(t)
-	env := []string{"DATABASE_URL=" + url, c.via(c.leader())}
-	commands := string(regexp.MustCompile("(?s)```sh\n(.*?)```").FindSubmatch(page)[1])
-	dir, out := inCopyOf(t, "../examples/ruby-worker", c.Endpoint(0),
+	c, server := clustertest.Start(t, clustertest.Config{}), pgtest.Start(t)
+	admin, leader := c.Client(), c.AwaitLeader()
+	leaderFirst := slices.Concat(c.Endpoints()[leader:], c.Endpoints()[:leader])
+	env := []string{"DATABASE_URL=" + server.TCPURL("postgres"), "HIGHWATER_ENDPOINTS=" + strings.Join(leaderFirst, ",")}
+	commands := testkit.Blocks(t, "docs/develop/http.md", "sh")[0].Text
+	dir, out := inCopyOf(t, testkit.Path("examples/ruby-worker"), c.Endpoint(0),
 		"rubocop >&2; mkdir examples; ln -s .. examples/ruby-worker\n"+commands, env...)
 	if !strings.HasSuffix(out, "amount 107\n") {
 		t.Fatalf("the page's commands printed %q, want amount 107", out)
 	}
 
 	const resource = "invoices/B-1042"
-	start := func(name string) *worker {
-		return startWorker(t, name, env, "ruby", "-I", dir+"/highwater_api/lib", filepath.Join(dir, "worker.rb"), "B-1042")
-	}
-	first := start("first")
-	first.expect("holding token")
-	second := start("second")
-	eventually(t, "the second worker to queue", func() bool { return c.waiters(resource) == 1 })
-	must(t, c.Kill(c.leader()))
-	c.outlast(10 * time.Second)
-	fmt.Fprintln(first.stdin, 1)
-	first.expect("amount 108")
-
-	testkit.Pause(t, first.Process.Pid)
-	second.expect("holding token")
-	fmt.Fprintln(second.stdin, 2)
-	second.expect("amount 110")
-	fmt.Fprintln(first.stdin, 1000)
-	must(t, first.Process.Signal(syscall.SIGCONT))
-	if first.lines.Scan() || first.Wait() == nil {
-		t.Errorf("the paused worker printed %q and ended with %v, want a failure", first.lines.Text(), first.ProcessState)
-	}
-	second.stdin.Close()
-	must(t, second.Wait())
-	var amount int
-	must(t, db.QueryRow("SELECT amount FROM invoices").Scan(&amount))
-	if held, err := c.admin.Get(t.Context(), resource); amount != 110 || err == nil {
-		t.Errorf("the amount is %d and the lease %+v, want 110 and no lease", amount, held)
-	}
-}
-
-func TestGeneratedWorkerIsQuotedExactly(t *testing.T) {
-	read := func(name string) string {
-		text, err := os.ReadFile(name)
+	start := func() (*testkit.Process, io.WriteCloser) {
+		cmd := testbin.Command(t, env, "ruby", "-I", dir+"/highwater_api/lib", filepath.Join(dir, "worker.rb"), "B-1042")
+		stdin, err := cmd.StdinPipe()
 		must(t, err)
-		return regexp.MustCompile(`(?m)^ +`).ReplaceAllString(string(text), "")
+		return testkit.Start(t, cmd), stdin
 	}
-	source := read("../examples/ruby-worker/lease.rb") + read("../examples/ruby-worker/worker.rb")
-	blocks := regexp.MustCompile("(?s)```ruby\n(.*?)```").FindAllStringSubmatch(read("../docs/develop/http.md"), -1)
-	if len(blocks) == 0 {
-		t.Fatal("http.md has no Ruby")
+	first, toFirst := start()
+	first.AwaitOutput(t, "holding token", 1)
+	second, toSecond := start()
+	clustertest.AwaitWaiters(t, admin, resource, 1)
+	must(t, c.Kill(c.AwaitLeader()))
+	for range 2 { // The second grant shows that a lease without renewals would have expired.
+		_, err := admin.Acquire(t.Context(),
+			lease.AcquireRequest{Resource: "unrenewed", Holder: "test", TTL: 10 * time.Second, Wait: testkit.Patience})
+		must(t, err)
 	}
-	for _, block := range blocks {
-		if !strings.Contains(source, block[1]) {
-			t.Errorf("http.md quotes code that the example lacks:\n%s", block[1])
-		}
+	fmt.Fprintln(toFirst, 1)
+	first.AwaitOutput(t, "amount 108", 1)
+
+	testkit.Pause(t, first.Cmd.Process.Pid)
+	second.AwaitOutput(t, "holding token", 1)
+	fmt.Fprintln(toSecond, 2)
+	second.AwaitOutput(t, "amount 110", 1)
+	fmt.Fprintln(toFirst, 1000)
+	first.Signal(t, syscall.SIGCONT)
+	if code := first.Wait(t); code == 0 || strings.Contains(first.Output.String(), "amount 1110") {
+		t.Errorf("the paused worker exited with %d, want a failure and no new amount", code)
+	}
+	toSecond.Close()
+	if code := second.Wait(t); code != 0 {
+		t.Errorf("the second worker exited with %d, want 0", code)
+	}
+	var amount int
+	must(t, server.Open(t, "postgres", "postgres").QueryRow("SELECT amount FROM invoices").Scan(&amount))
+	if held, err := admin.Get(t.Context(), resource); amount != 110 || err == nil {
+		t.Errorf("the amount is %d and the lease %+v, want 110 and no lease", amount, held)
 	}
 }

@@ -1,4 +1,4 @@
-package clients
+package java
 
 import (
 	"cmp"
@@ -7,13 +7,14 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/version"
 )
 
 func TestMavenModulesCarryTheProjectsVersion(t *testing.T) {
-	modules, err := filepath.Glob("java/*/pom.xml")
+	modules, err := filepath.Glob("*/pom.xml")
 	must(t, err)
-	for _, file := range append(modules, "java/pom.xml", "../scripts/comparison/workers/java/pom.xml") {
+	for _, file := range append(modules, "pom.xml", testkit.Path("scripts/comparison/workers/java/pom.xml")) {
 		text, err := os.ReadFile(file)
 		must(t, err)
 		var pom struct {

@@ -1,0 +1,72 @@
+package java
+
+import (
+	"flag"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
+	"github.com/highwater/highwater/internal/testkit/pgtest"
+)
+
+var springSeeds = flag.String("spring-seeds", "2 3 5 6", "the applications of TestSpringApplicationsKeepTheirBehaviour")
+
+const accountTables = `
+CREATE TABLE accounts (id varchar(100) PRIMARY KEY, amount int NOT NULL, version int NOT NULL);
+CREATE TABLE account_lines (id varchar(100) PRIMARY KEY, amount int NOT NULL, account_id varchar(100) NOT NULL);
+CREATE TABLE tags (account_id varchar(100) NOT NULL, tag varchar(100) NOT NULL);
+CREATE INDEX lines_by_account ON account_lines (account_id);
+CREATE INDEX tags_by_account ON tags (account_id);`
+
+// TestSpringApplicationsKeepTheirBehaviour is the part of the comparison that CI runs.
+func TestSpringApplicationsKeepTheirBehaviour(t *testing.T) {
+	testkit.Requires(t, "mvn")
+	compileApplications(t, "boot3")
+	env := append(applicationsOnPostgres(t), endpoints(clustertest.Single(t)))
+	compareApplications(t, "java", "boot3", env, strings.Fields(*springSeeds))
+}
+
+// compileApplications builds for "boot3" or "boot4". The latter needs the former, which compiles the libraries.
+func compileApplications(t *testing.T, boot string) {
+	profiles := "-Papplications"
+	if boot == "boot4" {
+		profiles += ",boot4"
+	}
+	run(t, []string{shortLivedJVM}, "mvn", "-B", "-q", "-f", "pom.xml", profiles, "compile")
+}
+
+func compareApplications(t *testing.T, java, boot string, env, seeds []string) {
+	target := "spring-applications/target/" + boot
+	libraries, err := os.ReadFile(target + "/classpath")
+	must(t, err)
+	args := []string{java, "-cp", target + "/classes:" + string(libraries), "applications.Comparison"}
+	t.Log(run(t, append(env, shortLivedJVM), append(args, seeds...)...))
+}
+
+// applicationsOnPostgres starts a primary with the databases plain and guarded, and a streaming replica.
+func applicationsOnPostgres(t *testing.T) []string {
+	primary := pgtest.Start(t)
+	db := primary.Open(t, "postgres", "postgres")
+	for _, statement := range []string{"CREATE USER app PASSWORD 'app'", "CREATE DATABASE plain", "CREATE DATABASE guarded"} {
+		_, err := db.Exec(statement)
+		must(t, err)
+	}
+	for _, name := range []string{"plain", "guarded"} {
+		run(t, nil, "psql", primary.TCPURL(name), "-c", accountTables+`
+			GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO app;
+			GRANT EXECUTE ON FUNCTION pg_wal_replay_pause, pg_wal_replay_resume TO app`)
+	}
+	guardAccounts(t, primary.TCPURL("guarded"))
+	return []string{
+		"TEST_PRIMARY_URL=" + jdbcURL(t, primary.TCPURL("DATABASE")),
+		"TEST_REPLICA_URL=" + jdbcURL(t, startReplica(t, primary).TCPURL("DATABASE")),
+	}
+}
+
+func guardAccounts(t *testing.T, target string) {
+	for table, resource := range map[string]string{"accounts": "id", "account_lines": "account_id", "tags": "account_id"} {
+		run(t, nil, "env", "highwater", "fence", "install", target, "--table", table, "--resource", resource)
+	}
+}

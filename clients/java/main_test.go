@@ -1,0 +1,32 @@
+// Package java runs the tests of the Java libraries that need nodes and databases.
+package java
+
+import (
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/pgtest"
+	"github.com/highwater/highwater/internal/testkit/testbin"
+)
+
+var must, run = testkit.Must, testbin.Run
+
+// shortLivedJVM reduces the CPU time of a JVM that spends most of it starting.
+const shortLivedJVM = "JAVA_TOOL_OPTIONS=-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
+
+// jdbcURL returns the URL with which the user app reaches a database.
+func jdbcURL(t *testing.T, address string) string {
+	u, err := url.Parse(strings.Replace(address, "postgres://", "postgresql://", 1))
+	must(t, err)
+	u.User, u.RawQuery = nil, "user=app&password=app"
+	return "jdbc:" + u.String()
+}
+
+// startReplica starts a standby on which replaying what a pause has held back cancels no query.
+func startReplica(t *testing.T, primary *pgtest.Server) *pgtest.Server {
+	return primary.Standby(t, "max_standby_streaming_delay=-1")
+}
+
+func endpoints(node string) string { return "HIGHWATER_ENDPOINTS=" + node }

@@ -1,0 +1,104 @@
+//go:build slow
+
+package java
+
+import (
+	"crypto/tls"
+	"io"
+	"net"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
+	"github.com/highwater/highwater/internal/testkit/mytest"
+	"github.com/highwater/highwater/internal/testkit/pgtest"
+)
+
+const jdbcTables = `
+CREATE TABLE invoices (id varchar(100) PRIMARY KEY, amount int NOT NULL);
+CREATE TABLE notes (id varchar(100) PRIMARY KEY);
+CREATE TABLE guarded_lines (id varchar(100), n int, PRIMARY KEY (id, n));
+CREATE TABLE plain_lines (id varchar(100), n int, PRIMARY KEY (id, n));`
+
+// TestTransactionsAreFenced runs the JUnit tests of JDBC and Spring, including those that need servers.
+func TestTransactionsAreFenced(t *testing.T) {
+	testkit.Requires(t, "mvn")
+	primary := pgtest.Start(t)
+	postgres, db := primary.TCPURL("postgres"), primary.Open(t, "postgres", "postgres")
+	_, err := db.Exec(jdbcTables + `CREATE USER app PASSWORD 'app'; CREATE USER reader PASSWORD 'app';
+		GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA public TO app`)
+	must(t, err)
+	mariaDB := startMariaDB(t, "CREATE DATABASE billing CHARACTER SET utf8mb4; USE billing;"+jdbcTables+`
+		CREATE USER app IDENTIFIED BY 'app', reader IDENTIFIED BY 'app';
+		GRANT SELECT, INSERT, UPDATE ON billing.* TO app; GRANT SELECT ON billing.* TO reader`) + "/billing"
+	for _, target := range []string{postgres, "mysql://root@" + mariaDB} {
+		for _, table := range []string{"invoices", "guarded_lines"} {
+			run(t, nil, "env", "highwater", "fence", "install", target, "--table", table, "--resource", "id")
+		}
+	}
+	urls := []string{
+		jdbcURL(t, postgres), jdbcURL(t, "mariadb://"+mariaDB) + "&sslMode=disable", jdbcURL(t, "mysql://"+mariaDB),
+	}
+	node, files := clustertest.Single(t), t.TempDir()
+	startTLSGateway(t, node, files+"/gateway", "127.0.0.1", tls.VersionTLS12)
+	startTLSGateway(t, node, files+"/other", "127.0.0.1", tls.VersionTLS12)
+	env := []string{
+		shortLivedJVM, endpoints(node), "TLS_FILES=" + files, "TEST_JDBC_URLS=" + strings.Join(urls, " "),
+		"TEST_REPLICA_URL=" + jdbcURL(t, startReplica(t, primary).TCPURL("postgres")),
+	}
+
+	const spring = "highwater-spring-boot-starter,highwater-shedlock"
+	maven := []string{"mvn", "-B", "-q", "-f", "pom.xml", "test", "-DexcludedGroups=", "-DfailIfNoTests"}
+	t.Run("JDBC", func(t *testing.T) { run(t, env, append(maven, "-pl", "highwater-jdbc")...) })
+	t.Run("Boot3", func(t *testing.T) { run(t, env, append(maven, "-pl", spring)...) })
+	t.Run("Boot4", func(t *testing.T) { run(t, env, append(maven, "-pl", spring, "-Pboot4")...) })
+}
+
+// TestClientSurvivesFaults runs the client's JUnit tests that need servers.
+func TestClientSurvivesFaults(t *testing.T) {
+	testkit.Requires(t, "mvn")
+	node, files := clustertest.Single(t), t.TempDir()
+	startTLSGateway(t, node, files+"/old", "127.0.0.1", tls.VersionTLS12)
+	startTLSGateway(t, node, files+"/new", "127.0.0.1", tls.VersionTLS13)
+	startTLSGateway(t, node, files+"/misnamed", "other.test", tls.VersionTLS13)
+	startTLSGateway(t, node, files+"/sni", "localhost", tls.VersionTLS13)
+	writeKeyFormats(t, files+"/formats")
+	out := run(t, []string{endpoints(node), "TLS_FILES=" + files}, "mvn", "-B", "-ntp", "-f", "pom.xml",
+		"-pl", "highwater-client", "test", "-DexcludedGroups=", "-Dgroups=servers")
+	if !regexp.MustCompile(`(?m)Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0$`).MatchString(out) {
+		t.Errorf("tests were skipped, or none ran:\n%s", out)
+	}
+}
+
+// startMariaDB starts a server, runs setup, and returns a TCP address that leads to its Unix socket, which JDBC drivers
+// cannot dial.
+func startMariaDB(t *testing.T, setup string) string {
+	mariaDB := mytest.Start(t)
+	mariaDB.Run(t, setup)
+	socket := mariaDB.Socket(t)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	t.Cleanup(func() { listener.Close() })
+	forward := func(to, from net.Conn) {
+		io.Copy(to, from)
+		to.Close()
+	}
+	go func() {
+		for {
+			driver, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			server, err := net.Dial("unix", socket)
+			if err != nil {
+				driver.Close()
+				continue
+			}
+			go forward(server, driver)
+			go forward(driver, server)
+		}
+	}()
+	return listener.Addr().String()
+}
