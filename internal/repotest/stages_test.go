@@ -1,0 +1,134 @@
+//go:build linux
+
+package repotest
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+// stagesSandbox is a repository that has only the scripts, on a machine without a Docker engine.
+type stagesSandbox struct {
+	t   *testing.T
+	dir string
+}
+
+func newStagesSandbox(t *testing.T) stagesSandbox {
+	testkit.Requires(t, "bash", "git", "flock")
+	s := stagesSandbox{t, t.TempDir()}
+	for _, name := range []string{"scripts/test-all", "scripts/test-stages", "scripts/test-flags"} {
+		s.write(name, testkit.Read(t, name))
+	}
+	s.write("bin/docker", "#!/bin/sh\nexit 1\n")
+	s.write("fence/mysql/guard.go", "package mysql\n")
+	s.git("init --initial-branch=main")
+	s.git("add .")
+	s.git("commit -m first")
+	return s
+}
+
+func (s stagesSandbox) write(name, text string) {
+	path := filepath.Join(s.dir, name)
+	testkit.Must(s.t, os.MkdirAll(filepath.Dir(path), 0o755))
+	// Another process writes, because a concurrent fork would keep our descriptor open and the script busy.
+	cmd := exec.Command("sh", "-c", `cat > "$0" && chmod +x "$0"`, path)
+	cmd.Stdin = strings.NewReader(text)
+	testkit.Run(s.t, cmd)
+}
+
+func (s stagesSandbox) git(args string) {
+	testkit.Run(s.t, exec.Command("sh", "-c", `git -C "$0" -c user.name=test -c user.email=test@example.com `+args, s.dir))
+}
+
+func (s stagesSandbox) testAll(args string) (string, error) {
+	cmd := exec.CommandContext(s.t.Context(), "bash", append([]string{s.dir + "/scripts/test-all"}, strings.Fields(args)...)...)
+	cmd.Env = append(os.Environ(), "PATH="+s.dir+"/bin:"+os.Getenv("PATH"))
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// listed returns the stages that the arguments choose.
+func (s stagesSandbox) listed(args string) string {
+	out, err := s.testAll("--list " + args)
+	if err != nil {
+		s.t.Fatalf("test-all --list %s: %v\n%s", args, err, out)
+	}
+	var stages []string
+	for _, row := range regexp.MustCompile(`(?m)^([a-z-]+) +(yes|no) `).FindAllStringSubmatch(out, -1) {
+		stages = append(stages, row[1])
+	}
+	return strings.Join(stages, " ")
+}
+
+func TestArgumentsChooseStagesOrAreRefused(t *testing.T) {
+	s := newStagesSandbox(t)
+	const omission = "no Docker engine is running: containers\n"
+	for _, c := range []struct {
+		args, want, unwanted string
+		fails                bool
+	}{
+		{"", omission, "\ncontainers", false},
+		{"kubernetes", "\nkubernetes", "Docker", false},
+		{"--strict", omission, "\nlint", true},
+		{"lint containers", omission, "\nlint", true},
+		{"--strict --ci", "\ncluster", "\nfuzz", false},
+		{"--ci fuzz", "CI runs no part of stage fuzz", "STAGE", true},
+		{"lnit", "unknown argument lnit", "STAGE", true},
+		{"changed mian", "mian is not a commit", "STAGE", true},
+		{"changed", "no file differs from main", "STAGE", false},
+	} {
+		out, err := s.testAll("--list " + c.args)
+		if (err != nil) != c.fails || !strings.Contains(out, c.want) || strings.Contains(out, c.unwanted) {
+			t.Errorf("test-all --list %s: %v, want %q and no %q in:\n%s", c.args, err, c.want, c.unwanted, out)
+		}
+	}
+}
+
+func TestChangedPathsChooseTheirStages(t *testing.T) {
+	s := newStagesSandbox(t)
+	want := func(args, want string) {
+		t.Helper()
+		if got := s.listed(args); got != want {
+			t.Errorf("test-all %s chose %q, want %q", args, got, want)
+		}
+	}
+	s.write("docs/a page.md", "# New\n")
+	want("changed", "docs")
+	s.git("switch -c work")
+	s.git("add .")
+	s.git("commit -m second")
+	s.git("mv fence/mysql/guard.go unknown.go")
+	want("changed", "lint docs server mysql")
+	want("changed HEAD", "lint server mysql")
+	s.write("fence/mysql/parse_test.go", "package mysql\n\nfunc FuzzParse(f *testing.F) {}\n")
+	want("changed HEAD", "lint server mysql fuzz")
+	want("--ci changed HEAD", "lint server mysql")
+}
+
+func TestFailedStageIsReportedAndLaterOnesRun(t *testing.T) {
+	s := newStagesSandbox(t)
+	s.write("bin/go", "#!/bin/sh\n")
+	s.write("scripts/simulate", "#!/bin/sh\nexit 1\n")
+	out, err := s.testAll("--ci simulation cluster")
+	want := regexp.MustCompile(`(?s)summary.*simulation +FAILED in +\d+ s, CPU.*cluster +passed.*failed stages: simulation\n`)
+	if err == nil || !want.MatchString(out) {
+		t.Errorf("test-all returned %v, want a failure and output that matches %s:\n%s", err, want, out)
+	}
+}
+
+func TestContributingIndexesEveryScript(t *testing.T) {
+	scripts, err := os.ReadDir(testkit.Path("scripts"))
+	testkit.Must(t, err)
+	guide := testkit.Read(t, "CONTRIBUTING.md")
+	for _, script := range scripts {
+		if !strings.Contains(guide, "`"+script.Name()+"`") {
+			t.Errorf("CONTRIBUTING.md does not list scripts/%s", script.Name())
+		}
+	}
+}
