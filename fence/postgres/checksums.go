@@ -38,7 +38,7 @@ func changedFunctions(ctx context.Context, tx pgx.Tx, installed int) (findings [
 	}
 	want := currentChecksums()
 	if installed < version {
-		want = releasedChecksums[max(installed, 2)]
+		want = releasedChecksums(max(installed, 2))
 	}
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		if have[name] != want[name] {
