@@ -11,14 +11,8 @@ import (
 
 	"github.com/highwater/highwater/client/clienttest"
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/testkit"
 )
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func TestOneHostRunsEachPeriodWithItsToken(t *testing.T) {
 	c := clienttest.New(t)
@@ -35,19 +29,19 @@ func TestOneHostRunsEachPeriodWithItsToken(t *testing.T) {
 				gocron.AfterJobRuns(func(uuid.UUID, string) { results <- nil }),
 				gocron.AfterJobRunsWithError(func(_ uuid.UUID, _ string, err error) { results <- err }),
 			)))
-		check(t, err)
+		testkit.Must(t, err)
 		defer s.Shutdown()
-		check(t, ScheduleReport(s, c, host, report))
+		testkit.Must(t, ScheduleReport(s, c, host, report))
 		s.Start()
 		clocks = append(clocks, clock)
 	}
 	strike := func(clocks []*clockwork.FakeClock) {
 		for _, clock := range clocks {
-			check(t, clock.BlockUntilContext(t.Context(), 1))
+			testkit.Must(t, clock.BlockUntilContext(t.Context(), 1))
 			clock.Advance(time.Hour)
 		}
 		for range clocks {
-			check(t, <-results)
+			testkit.Must(t, <-results)
 		}
 	}
 

@@ -144,6 +144,7 @@ func (s *Server) start() error {
 		"-c", "listen_addresses=", "-c", "fsync=off",
 		"-c", "max_prepared_transactions=10", "-c", "wal_level=logical", "-c", "deadlock_timeout=50ms",
 		"-c", "checkpoint_timeout=1h", "-c", "max_wal_size=4GB", "-c", "max_connections=150",
+		"-c", "jit=off", "-c", "autovacuum=off", "-c", "wal_init_zero=off", // here they only cost CPU time
 		// Parallel replication tests would otherwise queue for workers, which start only every 5 s.
 		"-c", "wal_retrieve_retry_interval=100ms", "-c", "max_logical_replication_workers=12",
 		"-c", "max_worker_processes=16", "-c", "max_replication_slots=20"}
@@ -235,7 +236,12 @@ func (s *Server) Database(t testing.TB, template string) string {
 		template = "template1"
 	}
 	admin := s.Connect(t, "postgres", "postgres")
-	s.exec(t, admin, "create database "+name+" template "+template)
+	defer admin.Close(context.Background())
+	create := "create database " + name + " template " + template
+	if admin.PgConn().ParameterStatus("server_version") >= "15" { // whose default writes every page to the WAL too
+		create += " strategy file_copy"
+	}
+	s.exec(t, admin, create)
 	return name
 }
 
