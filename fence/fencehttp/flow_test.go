@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence/fencehttp"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -58,7 +59,7 @@ func TestRequestRunsToItsEndAfterADisconnect(t *testing.T) {
 			if receive(t, canceled) {
 				t.Error("the client's hanging up has reached the service")
 			}
-			until(t, "53 passes", func() bool { return p.request("PUT", "/invoices/B", "next", token(53)).is("200") })
+			testkit.Until(t, "53 passes", func() bool { return p.request("PUT", "/invoices/B", "next", token(53)).is("200") })
 		})
 	}
 }
@@ -508,7 +509,7 @@ func TestEndlessRequestIsAbortedForALargerToken(t *testing.T) {
 			p := start(t, s, brief, func(c *fencehttp.Config) { c.Quarantine = 100 * time.Millisecond })
 			begin(t, s, p)
 			p.marked("invoices/B", 50)
-			until(t, "51 passes", func() bool { return p.request("PUT", "/invoices/B", "next", token(51)).is("200") })
+			testkit.Until(t, "51 passes", func() bool { return p.request("PUT", "/invoices/B", "next", token(51)).is("200") })
 			if got := s.value("/invoices/B"); got != "next" {
 				t.Errorf("the value is %q", got)
 			}
@@ -531,7 +532,7 @@ func TestConnectionIsReusableAfterAnAbort(t *testing.T) {
 		slow := s.hold("slow")
 		io.WriteString(conn, line("PUT", "/invoices/B", "Fencing-Token: "+strconv.Itoa(2*i+1), "Content-Length: 4")+"slow")
 		receive(t, slow)
-		until(t, "the next token passes", func() bool { return p.request("PUT", "/invoices/B", "next", token(2*i+2)).is("200") })
+		testkit.Until(t, "the next token passes", func() bool { return p.request("PUT", "/invoices/B", "next", token(2*i+2)).is("200") })
 		responses := bufio.NewReader(conn)
 		resp, err := http.ReadResponse(responses, nil)
 		if err == nil && !resp.Close {
@@ -605,7 +606,7 @@ func TestServiceMayUseHTTP2OverTLS(t *testing.T) {
 	receive(t, old.err)
 	p.put("503 draining", "next", 51)
 	close(resume)
-	until(t, "51 passes", func() bool { return p.request("PUT", "/invoices/B", "next", token(51)).is("200") })
+	testkit.Until(t, "51 passes", func() bool { return p.request("PUT", "/invoices/B", "next", token(51)).is("200") })
 	p.put("412 stale-token", "late", 50)
 	if s.value("/invoices/B") != "next" {
 		t.Errorf("the value is %q", s.value("/invoices/B"))

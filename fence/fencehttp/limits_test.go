@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/highwater/highwater/fence/fencehttp"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // dial opens a connection that ends with the test, and sends text.
@@ -49,7 +50,7 @@ func (p *proxy) reached(limit string) bool {
 
 func (p *proxy) awaitLimit(limit string) {
 	p.t.Helper()
-	until(p.t, "the status counts "+limit, func() bool { return p.reached(limit) })
+	testkit.Until(p.t, "the status counts "+limit, func() bool { return p.reached(limit) })
 }
 
 func wantResponse(t *testing.T, in *bufio.Reader, status int) {
@@ -80,7 +81,7 @@ func TestIdleConnectionsMakeRoom(t *testing.T) {
 	p := start(t, newService(t), smallMemory)
 	p.serve()
 	// If the machine stalls, the connections can time out before they reach the limit.
-	until(t, "the limit is reached", func() bool {
+	testkit.Until(t, "the limit is reached", func() bool {
 		for range 300 {
 			p.dial("PUT /invoices/B HTTP/1.1\r\n")
 		}
@@ -95,7 +96,7 @@ func TestStalledUploadsGiveUpTheirMemory(t *testing.T) {
 	for range 150 { // over 9 MiB
 		p.dial(line("PUT", "/invoices/B", "Fencing-Token: 50", "Content-Length: 65536") + "x")
 	}
-	until(t, "a complete upload passes, and stalled ones are evicted", func() bool {
+	testkit.Until(t, "a complete upload passes, and stalled ones are evicted", func() bool {
 		a, err := send(t.Context(), "PUT", p.url+"/invoices/C", strings.Repeat("x", 65536), token(7))
 		return err == nil && a.is("200") && p.reached("slow_client")
 	})
@@ -113,7 +114,7 @@ func TestWaitingRequestsLeaveRoomForTheStatus(t *testing.T) {
 	for range 224 {
 		p.dial(line("GET", "/feed"))
 	}
-	until(t, "all requests have arrived", func() bool { return s.requests() == 224 })
+	testkit.Until(t, "all requests have arrived", func() bool { return s.requests() == 224 })
 	if a := p.put("429 too-busy", "b", 42); a.header.Get("Retry-After") == "" {
 		t.Errorf("no Retry-After: %v", a.header)
 	}

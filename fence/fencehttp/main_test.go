@@ -19,6 +19,7 @@ import (
 
 	"github.com/highwater/highwater/fence/fencehttp"
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 const long = 30 * time.Second
@@ -341,24 +342,10 @@ func receive[T any](t testing.TB, c <-chan T) T {
 	}
 }
 
-// until waits for a condition that has no event.
-func until(t testing.TB, what string, is func() bool) {
-	t.Helper()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for stop := time.After(long); !is(); {
-		select {
-		case <-stop:
-			t.Fatalf("never: %s", what)
-		case <-tick.C:
-		}
-	}
-}
-
 // marked waits for a mark, which is raised before the wait for older requests.
 func (p *proxy) marked(resource string, want int64) {
 	p.t.Helper()
-	until(p.t, fmt.Sprintf("the mark of %s is %d", resource, want), func() bool {
+	testkit.Until(p.t, fmt.Sprintf("the mark of %s is %d", resource, want), func() bool {
 		m, err := p.remote().Mark(context.Background(), resource)
 		return err == nil && m.Number == want
 	})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencehttp"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -77,9 +78,7 @@ func flipText(text string) func(string) error {
 
 // The file size limit applies to a whole process, so this test runs in one of its own.
 func TestFullDiskRejectsWhatWouldChangeTheState(t *testing.T) {
-	if testing.Short() {
-		t.Skip("part of the full suite")
-	}
+	testkit.SkipIfShort(t, "takes over a second")
 	if own := "HIGHWATER_TEST_FULL_DISK"; os.Getenv(own) == "" {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFullDiskRejectsWhatWouldChangeTheState$")
 		cmd.Env = append(os.Environ(), own+"=1")
@@ -165,7 +164,7 @@ func TestRaiseRejectsLowerTokens(t *testing.T) {
 		t.Errorf("floor %d, %v", floor, err)
 	}
 	p.put("412 stale-token", "late", 79)
-	until(t, "80 passes", func() bool { return p.request("PUT", "/invoices/B", "next", token(80)).is("200") })
+	testkit.Until(t, "80 passes", func() bool { return p.request("PUT", "/invoices/B", "next", token(80)).is("200") })
 
 	for _, to := range []lease.Token{0, lease.MaxToken + 1} {
 		if _, err := p.remote().Raise(t.Context(), "", to); !errors.Is(err, lease.ErrBadRequest) {
@@ -180,9 +179,7 @@ func TestRaiseRejectsLowerTokens(t *testing.T) {
 }
 
 func TestOnlyOneProxyCanUseAState(t *testing.T) {
-	if testing.Short() {
-		t.Skip("part of the full suite")
-	}
+	testkit.SkipIfShort(t, "takes over a second")
 	p := start(t, newService(t))
 	began := time.Now()
 	second, err := fencehttp.New(p.config)

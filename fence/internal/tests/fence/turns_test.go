@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"net/url"
-	"os/exec"
 	"testing"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencepgx"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/internal/turns"
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/testkit/testbin"
@@ -112,11 +112,8 @@ func TestNoUpdateIsLost(t *testing.T) {
 func TestReleasedGuardLosesAnUpdateBeforeTheClaim(t *testing.T) {
 	name, admin := counters(t)
 	target := "postgres://postgres@/" + name + "?host=" + url.QueryEscape(admin.Config().Host)
-	out, err := exec.Command(testbin.ReleasedAt(t, "05ffddf"), "fence", "install", target, "--table=totals",
-		"--resource", turns.Resource, "--no-evict", "--lock-timeout=1m").CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	guardtest.Fence(t, testbin.ReleasedAt(t, "05ffddf"), nil, "install", target, "--table=totals",
+		"--resource", turns.Resource, "--no-evict", "--lock-timeout=1m")
 	viaSQL, _ := helpers(t, name, "repeatable read")
 	turns.CheckLoses(t, viaSQL, turns.BeforeClaim)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/fence/fencehttp"
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/pgtest"
 )
 
@@ -134,9 +135,4 @@ func send(t *testing.T, method, url string, h http.Header) string {
 	return fmt.Sprint(resp.StatusCode, " ", strings.TrimPrefix(problem.Type, "urn:highwater:problem:"))
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must

@@ -7,15 +7,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencehttp"
-	"github.com/highwater/highwater/fence/internal/resettest"
-	"github.com/highwater/highwater/fence/internal/sealtest"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // startProxy guards a service that accepts everything. It returns the proxy's URL and a function that stops it.
@@ -34,20 +33,16 @@ func startProxy(t *testing.T, stateDir string) (url string, stop func()) {
 func TestLockSealRejectsOlderTokens(t *testing.T) {
 	url, stop := startProxy(t, filepath.Join(t.TempDir(), "state"))
 	defer stop()
-	sealtest.Run(t, url, nil, fencehttp.Guard(nil, url))
+	guardtest.CheckLockSeal(t, url, nil, fencehttp.Guard(nil, url))
 }
 
 func TestDocumentedSealRequestRejectsOlderTokens(t *testing.T) {
-	if testing.Short() {
-		t.Skip("requires curl")
-	}
+	testkit.Requires(t, "curl")
 	url, stop := startProxy(t, filepath.Join(t.TempDir(), "state"))
 	defer stop()
-	page, err := os.ReadFile("../../../../docs/guards/http.md")
-	must(t, err)
-	request := regexp.MustCompile("(?s)```sh\n(curl [^`]*/seal[^`]*)```").FindSubmatch(page)[1]
+	request := testkit.BlockWith(t, "docs/guards/http.md", "sh", "/seal")
 	curl := func(token string) ([]byte, error) {
-		cmd := exec.Command("sh", "-c", strings.ReplaceAll(string(request), "http://10.0.0.1:8080", url))
+		cmd := exec.Command("sh", "-c", strings.ReplaceAll(request, "http://10.0.0.1:8080", url))
 		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "FENCING_TOKEN=" + token}
 		return cmd.CombinedOutput()
 	}
@@ -80,14 +75,12 @@ func TestSealAtTheMiddlewareNamesTheRemedy(t *testing.T) {
 }
 
 func TestResetLowersOnlyUnissuedMarks(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs the binary")
-	}
+	testkit.SkipIfShort(t, "runs the binary")
 	dir := filepath.Join(t.TempDir(), "state")
 	url, stop := startProxy(t, dir)
 	key, err := os.ReadFile(filepath.Join(dir, "admin.key"))
 	must(t, err)
-	resettest.Run(t, url, []string{"HIGHWATER_FENCE_KEY=" + strings.TrimSpace(string(key))}, func(ctx context.Context) error {
+	guardtest.CheckReset(t, url, []string{"HIGHWATER_FENCE_KEY=" + strings.TrimSpace(string(key))}, func(ctx context.Context) error {
 		return fencehttp.Seal(ctx, http.DefaultClient, url)
 	})
 	stop()

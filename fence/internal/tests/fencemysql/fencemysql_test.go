@@ -6,13 +6,13 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencemysql"
 	"github.com/highwater/highwater/fence/internal/cost"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // number keeps each test's tokens above earlier ones, because marks belong to the server.
@@ -159,17 +159,15 @@ func TestWorkersOfANewHolder(t *testing.T) {
 		}()
 	}
 	root := server.Open(t, "root", "")
-	for waits := 0; waits < workers; {
+	testkit.Until(t, "all workers to wait", func() bool {
 		var name string
-		if err := root.QueryRow("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'").Scan(&name, &waits); err != nil {
-			t.Fatal(err)
+		var waits int
+		testkit.Must(t, root.QueryRow("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'").Scan(&name, &waits))
+		if len(done) > 0 {
+			t.Fatalf("InTx returned %v, want it to wait", <-done)
 		}
-		select {
-		case err := <-done:
-			t.Fatal("did not wait: ", err)
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
+		return waits >= workers
+	})
 	if err := last.Commit(); err != nil {
 		t.Fatal(err)
 	}

@@ -21,6 +21,8 @@ import (
 	"github.com/highwater/highwater/fence/conform"
 	"github.com/highwater/highwater/fence/files"
 	"github.com/highwater/highwater/fence/internal/cost"
+	"github.com/highwater/highwater/fence/internal/guardtest"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -470,18 +472,11 @@ func TestCorruptMarkRejectsEveryToken(t *testing.T) {
 	}
 }
 
-type authority struct{ last lease.Token }
-
-func (a *authority) Acquire(_ context.Context, resource, holder string) (lease.Lease, error) {
-	a.last++
-	return lease.Lease{Resource: resource, Token: a.last, Holder: holder}, nil
-}
-
 func TestGuardPassesTheConformanceCheck(t *testing.T) {
 	_, dir := guarded(t)
 	p, err := files.Probe(dir)
 	must(t, err)
-	report, err := conform.Run(context.Background(), p, &authority{1 << 48}, conform.Options{Target: "file:" + dir, Resource: "fence-verify",
+	report, err := conform.Run(context.Background(), p, &guardtest.Authority{Last: 1 << 48}, conform.Options{Target: "file:" + dir, Resource: "fence-verify",
 		Restart: func(context.Context) error { return nil }}) // there is no server
 	must(t, err)
 	if !report.Holds {
@@ -526,9 +521,4 @@ func BenchmarkCostFiles(b *testing.B) {
 	}, func() error { return d.Write(ctx, invoice, []byte("107")) })
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must

@@ -10,8 +10,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/fence/files"
-	"github.com/highwater/highwater/fence/internal/upgradetest"
-	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 )
 
 func TestFailedInstallLeavesNothing(t *testing.T) {
@@ -30,11 +29,11 @@ func TestInstallOnNewVolume(t *testing.T) {
 	must(t, files.Install(dir))
 }
 
-func TestUpgradeKeepsMarks(t *testing.T) { testbin.EachRelease(t, upgradeFrom) }
+func TestUpgradeKeepsMarks(t *testing.T) { guardtest.EachRelease(t, upgradeFrom) }
 
 func upgradeFrom(t *testing.T, _, released string) {
 	dir := filepath.Join(t.TempDir(), "guarded")
-	upgradetest.Run(t, released, "file:"+dir, nil, func(ctx context.Context, resource string) error {
+	guardtest.CheckUpgrade(t, released, "file:"+dir, nil, func(ctx context.Context, resource string) error {
 		d, err := files.Open(dir)
 		must(t, err)
 		return d.Write(ctx, resource, []byte("paid"))

@@ -11,8 +11,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/files"
-	"github.com/highwater/highwater/fence/internal/resettest"
-	"github.com/highwater/highwater/fence/internal/sealtest"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 )
 
 func newDirectory(t *testing.T) (string, *files.Dir) {
@@ -25,12 +24,12 @@ func newDirectory(t *testing.T) (string, *files.Dir) {
 
 func TestResetLowersOnlyUnissuedMarks(t *testing.T) {
 	path, d := newDirectory(t)
-	resettest.Run(t, "file:"+path, nil, d.Seal)
+	guardtest.CheckReset(t, "file:"+path, nil, d.Seal)
 }
 
 func TestLockSealRejectsOlderTokens(t *testing.T) {
 	path, d := newDirectory(t)
-	sealtest.Run(t, "file:"+path, nil, d)
+	guardtest.CheckLockSeal(t, "file:"+path, nil, d)
 }
 
 func TestLostMarksAreReportedUntilRaised(t *testing.T) {

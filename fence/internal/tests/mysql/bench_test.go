@@ -2,12 +2,12 @@ package mysql_test
 
 import (
 	"database/sql"
-	"os/exec"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencemysql"
 	"github.com/highwater/highwater/fence/internal/cost"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
@@ -17,11 +17,7 @@ import (
 func BenchmarkCostAgainstRelease(b *testing.B) {
 	before, now := unguardedOn(b, mytest.Start(b)), unguardedOn(b, mytest.Start(b))
 	latest := testbin.ReleasedAt(b, testbin.Releases[len(testbin.Releases)-1])
-	out, err := exec.Command(latest, "fence", "install", before.target(),
-		"--table=invoices", "--resource", before.options("invoices", "id").Resource).CombinedOutput()
-	if err != nil {
-		b.Fatalf("%v: %s", err, out)
-	}
+	guardtest.Fence(b, latest, nil, "install", before.target(), "--table=invoices", "--resource", before.options("invoices", "id").Resource)
 	now.install(now.options("invoices", "id"))
 	var token int64 = 1
 	update := func(d *database, step int) func() error {

@@ -4,42 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/mytest"
 )
-
-// Acknowledged writes and marks survive, and unacknowledged ones do not.
-func TestMarksSurviveACrash(t *testing.T) {
-	for _, c := range []struct {
-		name string
-		down func(testing.TB)
-	}{{"kill -9", server.Crash}, {"restart", server.Restart}} {
-		t.Run(c.name, func(t *testing.T) {
-			d := guarded(t)
-			s := d.session()
-			s.ok(begin + d.enter(41, "A") + of(41) + "COMMIT; " + begin + d.enter(42, "A") + of(42) + "COMMIT")
-			s.ok(begin + d.enter(41, "B") + "COMMIT; " + begin + d.enter(42, "B") + "COMMIT") // a mark without data
-			open := d.session()
-			open.ok(begin + d.enter(43, "A") + of(43))
-			c.down(t)
-			d.wantMark("A", "42")
-			d.wantAmount(42)
-			late := d.session()
-			for _, id := range []string{"A", "B"} {
-				late.fails("TF001", "token=41 high_water=42", begin+d.enter(41, id))
-				late.ok("ROLLBACK")
-			}
-			late.fails("TF002", "", write)
-			late.ok(begin + d.enter(42, "A") + of(44) + "COMMIT")
-			d.wantAmount(44)
-			d.wantLevel(fence.LevelEnforced)
-		})
-	}
-}
 
 // dump dumps the test's database and the database fence.
 func (d *database) dump(args ...string) string {
@@ -170,12 +141,7 @@ func TestRestoredBackupAcceptsOldTokensUntilRaised(t *testing.T) {
 // replica's own writers are checked.
 func TestReplicaChecksOnlyItsOwnWriters(t *testing.T) {
 	t.Parallel()
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	free.Close()
-	port := fmt.Sprint(free.Addr().(*net.TCPAddr).Port)
+	port := fmt.Sprint(testkit.FreePort(t))
 	follow := "CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1', SOURCE_PORT=" + port + ", SOURCE_USER='copies', SOURCE_CONNECT_RETRY=1, SOURCE_AUTO_POSITION=1, GET_SOURCE_PUBLIC_KEY=1; START REPLICA"
 	written, applied, status := "SELECT @@gtid_executed", "SELECT WAIT_FOR_EXECUTED_GTID_SET(?, 60)", "SHOW REPLICA STATUS"
 	options := []string{"--server-id=2"}

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/fence/fencemysql"
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/lease"
 )
@@ -41,9 +42,7 @@ func (d *database) invoice(id string) (update string) {
 
 func (s *session) id() (id string) {
 	s.t.Helper()
-	if err := s.conn.QueryRowContext(s.t.Context(), "SELECT CONNECTION_ID()").Scan(&id); err != nil {
-		s.t.Fatal(err)
-	}
+	testkit.Must(s.t, s.conn.QueryRowContext(s.t.Context(), "SELECT CONNECTION_ID()").Scan(&id))
 	return id
 }
 
@@ -66,17 +65,17 @@ func together[T any](t *testing.T, d *database, scenarios map[string]T, run func
 }
 
 // status repeats until the result is as wanted, because a transaction must age before it is listed.
-func (d *database) status(want func(mysql.State) bool) mysql.State {
+func (d *database) status(want func(mysql.State) bool) (s mysql.State) {
 	d.t.Helper()
-	for stop := time.Now().Add(long); ; time.Sleep(200 * time.Millisecond) { // InnoDB caches its list for 0.1s
-		s, err := mysql.Status(d.t.Context(), d.root)
-		if err != nil || time.Now().After(stop) {
-			d.t.Fatalf("status %+v, %v", s, err)
+	testkit.Eventually(d.t, "the status to list a blocker", func() (err error) {
+		time.Sleep(150 * time.Millisecond) // InnoDB refreshes its list only if nobody has read it for 0.1s
+		s, err = mysql.Status(d.t.Context(), d.root)
+		if testkit.Must(d.t, err); !want(s) {
+			return fmt.Errorf("the status is %+v", s)
 		}
-		if want(s) {
-			return s
-		}
-	}
+		return nil
+	})
+	return s
 }
 
 func TestEvictsStalledHolder(t *testing.T) {
@@ -207,9 +206,7 @@ func TestEvictionIgnoresForgedAnnouncements(t *testing.T) {
 	bystander.ok(begin + d.enter(41, "B"))
 	blocking.ok(begin + d.enter(41, "A"))
 	var slot string
-	if err := bystander.conn.QueryRowContext(t.Context(), "SELECT @fence_slot").Scan(&slot); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, bystander.conn.QueryRowContext(t.Context(), "SELECT @fence_slot").Scan(&slot))
 	forger := d.as(d.app)
 	for _, prefix := range []string{"", "000", "0000000", "00000000000", "000000000000041"} {
 		forger.ok(fmt.Sprintf("DO GET_LOCK(CONCAT('%s', LEFT(SHA2('%s/A', 256), 40), '%s'), 0)", slot, d.name, prefix))
@@ -379,9 +376,7 @@ func TestWritesNeedNoNamedLocks(t *testing.T) {
 		o := d.options("invoices", "id")
 		o.Writers, o.NoTransaction, o.NoEvict = []string{d.app + "@localhost"}, true, noEvict
 		script, err := mysql.Plan(o)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		d.exec(regexp.MustCompile(`(GET_LOCK|RELEASE_LOCK|IS_USED_LOCK)\(([^'])`).ReplaceAllString(script,
 			"fence.refused() + $1($2"))
 		d.exec(fmt.Sprintf(`DROP FUNCTION IF EXISTS fence.refused; CREATE FUNCTION fence.refused() RETURNS INT NO SQL

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestExemptInsertAndFirstClaimWaitForEachOther(t *testing.T) {
@@ -124,19 +125,6 @@ func TestExemptColumnsThatCannotBeGuardedAreRejected(t *testing.T) {
 	}
 }
 
-func TestExemptWritesAreNotCountedInReportMode(t *testing.T) {
-	d := newShop(t)
-	d.invoices.Mode = fence.Report
-	d.install(d.invoices)
-	count := "SELECT IFNULL(SUM(statements), 0) FROM fence.report WHERE table_schema = DATABASE()"
-	s := d.as(d.ops)
-	s.ok(newInvoice + "UPDATE invoices SET note = 'x'; " + begin + maintain + bulkFix + d.enter(1, "9") + "COMMIT")
-	d.want(count, "0")
-	s.ok(bulkFix)
-	s.ok("INSERT INTO invoices (id) VALUES (9)")
-	d.want(count, "2")
-}
-
 func TestMaintenanceLastsOneTransaction(t *testing.T) {
 	d := newShop(t)
 	ops, app := d.as(d.ops), d.as(d.app)
@@ -180,9 +168,7 @@ func TestMaintenanceIsLimitedToATablesMaintainers(t *testing.T) {
 	d.invoices.Maintainers = []string{d.app + "@localhost"}
 	d.invoices.Writers = d.invoices.Maintainers
 	script, err := mysql.Plan(d.invoices)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	server.Run(t, script, d.name)
 	d.wantLevel(fence.LevelEnforced)
 	app.ok("SET autocommit = 0; " + maintain + bulkFix + "COMMIT")

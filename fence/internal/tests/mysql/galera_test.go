@@ -1,8 +1,8 @@
+//go:build !mysql
+
 package mysql_test
 
 import (
-	"os"
-	"os/exec"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
@@ -11,14 +11,9 @@ import (
 // galeraProvider is where Debian's galera-4, a dependency of mariadb-server, installs the library.
 const galeraProvider = "/usr/lib/galera/libgalera_smm.so"
 
+// The build tag "mysql" is for a MySQL server, which has no Galera.
 func TestBlockedSuccessorCommitsNothingOnGalera(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("mariadbd"); err != nil {
-		t.Skip("requires MariaDB")
-	}
-	if _, err := os.Stat(galeraProvider); err != nil && os.Getenv("CI") == "" {
-		t.Skip("requires Galera")
-	}
 	d := impatient(t, "--wsrep-on=ON", "--wsrep-provider="+galeraProvider, "--binlog-format=ROW",
 		"--innodb-autoinc-lock-mode=2", "--wsrep-cluster-address=gcomm://", "--wsrep-node-address=127.0.0.1",
 		"--wsrep-provider-options=gmcast.listen_addr=tcp://127.0.0.1:0;gcache.size=8M")

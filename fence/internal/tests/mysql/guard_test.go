@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
-func TestEveryStatementNeedsTheCurrentToken(t *testing.T) {
+func TestEveryKindOfStatementIsGuarded(t *testing.T) {
 	d := guarded(t)
 	s := d.as(d.app)
 	s.ok(begin + d.enter(42, "A") + "UPDATE invoices SET amount = 42 WHERE id = 'A'; COMMIT")
@@ -67,26 +67,9 @@ func TestEveryStatementNeedsTheCurrentToken(t *testing.T) {
 	}
 }
 
-func TestStatementNeedsEveryResourcesToken(t *testing.T) {
+func TestReplacedRowsAndNullNamesAreGuarded(t *testing.T) {
 	d := guarded(t)
 	s := d.session()
-	two := "UPDATE invoices SET amount = amount + 1 WHERE id IN ('A', 'B')"
-	move := "UPDATE `rows` SET invoice = 'B', n = 7 WHERE invoice = 'A' AND n = 1"
-	move2 := "UPDATE invoices SET id = 'X' WHERE id = 'C'"
-	for i, statement := range []string{two, move} {
-		for _, one := range []string{"A", "B"} {
-			d.unchanged(func() {
-				s.ok(begin + d.enter(7+i, one))
-				s.fails("TF002", "fence unclaimed resource=", statement)
-				s.ok("ROLLBACK")
-			})
-		}
-		s.ok(begin + d.enter(7+i, "A") + d.enter(8+i, "B") + statement + "; COMMIT")
-	}
-	d.want("SELECT GROUP_CONCAT(invoice, n) FROM `rows`", "A2,B1,B7")
-	s.ok(begin + d.enter(1, "C"))
-	s.fails("TF002", "/X", move2)
-	s.ok(d.enter(1, "X") + move2 + "; COMMIT")
 	// Replacing by the unique number deletes B's row.
 	s.ok(begin + d.enter(8, "A"))
 	s.fails("TF002", "/B", "REPLACE INTO invoices VALUES ('A', 1, 'c1', 2)")
@@ -97,46 +80,11 @@ func TestStatementNeedsEveryResourcesToken(t *testing.T) {
 	s.fails("TF002", "the row has no resource name", "INSERT INTO `rows` VALUES (NULL, 1, 1)")
 }
 
-// A mark can also exist without a row.
-func TestMarkOutlivesTheRow(t *testing.T) {
-	d := guarded(t)
-	s := d.session()
-	s.ok(begin + d.enter(41, "new") + "INSERT INTO invoices (id) VALUES ('new'); COMMIT")
-	s.ok(begin + d.enter(42, "new") + "COMMIT")
-	s.fails("TF001", "high_water=42", begin+d.enter(41, "new"))
-	s.ok("ROLLBACK; " + begin + d.enter(42, "new") + "DELETE FROM invoices WHERE id = 'new'; COMMIT")
-	s.fails("TF001", "high_water=42", begin+d.enter(41, "new")+"INSERT INTO invoices (id) VALUES ('new')")
-	s.ok("ROLLBACK")
-	d.want("SELECT COUNT(*) FROM invoices WHERE id = 'new'", "0")
-	d.wantMark("new", "42")
-}
-
-func TestTokenOfAnotherHolderIsAConflict(t *testing.T) {
-	d := guarded(t)
-	s := d.session()
-	enter := func(token int, holder string) string {
-		return fmt.Sprintf(begin+"CALL fence.enter('%s/A', %d, %s); COMMIT", d.name, token, holder)
-	}
-	s.ok(enter(42, "''"))
-	d.wantMark("A", "42")
-	s.ok(enter(42, "'w'"))
-	d.wantMark("A", "42 w")
-	s.ok(enter(42, "'w'"))
-	s.ok(enter(42, "NULL"))
-	s.fails("TF003", "fence conflict token=42 resource="+d.name+"/A", enter(42, "'W'"))
-	s.fails("TF003", "", "ROLLBACK; "+enter(42, "'w '"))
-	s.ok("ROLLBACK; " + enter(43, "'x'"))
-	s.fails("TF001", "token=42 high_water=43", enter(42, "'w'"))
-	s.fails("TF004", "fence unacceptable holder", "ROLLBACK; "+enter(44, "REPEAT('h', 257)"))
-	s.ok("ROLLBACK; " + enter(44, "REPEAT('ä', 128)"))
-	d.want("SELECT raised_by FROM fence.high_water WHERE resource = '"+d.name+"/A'", "root@localhost")
-}
-
-func TestTokensAreValidatedAndComparedExactly(t *testing.T) {
+func TestOnlyPlainIntegersAreTokens(t *testing.T) {
 	d := guarded(t)
 	s := d.session()
 	s.ok(begin + d.enter(7, "A") + "COMMIT")
-	for _, token := range []string{"0", "-1", "'042'", "'4e1'", "42.0", "'42.0'", "''", "NULL", "1000000000000000", "9223372036854775807", "9223372036854775808",
+	for _, token := range []string{"'042'", "'4e1'", "42.0", "'42.0'", "''", "9223372036854775808",
 		"'42\\n'", "' 42'", "'42 '", "'+42'", "'0x2A'", "'４２'", "'9007199254740993x'", "'" + strings.Repeat("9", 40) + "'", "'999999999999999.0'", "1.0E30", "TRUE + 0.5"} {
 		d.unchanged(func() {
 			s.fails("TF004", "fence unacceptable token=", begin+d.enter(token, "A"))
@@ -145,46 +93,18 @@ func TestTokensAreValidatedAndComparedExactly(t *testing.T) {
 	}
 	s.ok(begin + d.enter("'42'", "A") + d.enter("4e1 + 3", "A") + "COMMIT")
 	d.wantMark("A", "43")
-	// Adjacent tokens are never rounded to the same number.
-	s.ok(begin + d.enter("999999999999999", "A") + "COMMIT")
-	s.fails("TF001", "token=999999999999998 high_water=999999999999999", begin+d.enter("999999999999998", "A"))
+	d.want("SELECT raised_by FROM fence.high_water WHERE resource = '"+d.name+"/A'", "root@localhost")
 }
 
-func TestNamesCompareByteForByte(t *testing.T) {
+func TestPaddingAndTruncationDoNotMergeNames(t *testing.T) {
 	d := guarded(t)
-	d.exec("ALTER TABLE invoices MODIFY id VARCHAR(250) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin, DROP PRIMARY KEY")
-	names := []string{"B-1042", "b-1042", "B%2D1042", "B-1042\u0301", "é", "e\u0301", `q'u"o\te`, "{\"a\": 1};=", "x=42;", "c/d", "😀😀", "ſ", "s", strings.Repeat("ä", 200)}
 	s := d.session()
-	for i, name := range names {
-		enter := fmt.Sprintf(begin+"CALL fence.enter('%s/%s', %d, NULL); ", d.name, strings.NewReplacer(`\`, `\\`, "'", "''").Replace(name), i+1)
-		s.ok(enter)
-		for _, other := range names {
-			err := func() error {
-				_, err := s.conn.ExecContext(t.Context(), "INSERT INTO invoices (id) VALUES (?)", other)
-				return err
-			}()
-			if other == name && err != nil || other != name && stateOf(err) != "TF002" {
-				t.Errorf("with the token of %q, write of %q: %v", name, other, err)
-			}
-		}
-		s.ok("COMMIT")
-	}
-	d.want("SELECT COUNT(*) FROM fence.high_water WHERE resource LIKE '"+d.name+"/%'", fmt.Sprint(len(names)))
 	// A trailing space makes another resource, although the table's key ignores it.
 	s.ok(begin + d.enter(1, "pad"))
 	s.fails("TF002", "/pad ", "INSERT INTO invoices (id) VALUES ('pad ')")
-	s.fails("TF004", "fence unacceptable resource", "CALL fence.enter('', 1, NULL)")
-	s.fails("TF004", "fence unacceptable resource", "CALL fence.enter(NULL, 1, NULL)")
-	for _, control := range []int{0, 1, 9, 10, 13, 31, 127} {
-		s.fails("TF004", "without control characters", fmt.Sprintf("CALL fence.enter(CONCAT('é', CHAR(%d), 'x'), 1, NULL)", control))
-	}
-	for _, name := range []string{"a//b", "/a", "a/", ".", "a/../b", "./a"} {
-		s.fails("TF004", "segments that are empty, . or ..", "CALL fence.enter('"+name+"', 1, NULL)")
-	}
-	s.ok("CALL fence.enter('.a/b.../..c', 1, NULL)")
-	s.fails("TF004", "fence unacceptable resource", "CALL fence.enter(REPEAT('x', 513), 1, NULL)")
+	s.fails("TF004", "without control characters or segments that are empty, . or ..", "CALL fence.enter(CONCAT('é', CHAR(0), 'x'), 1, NULL)")
 	s.fails("TF004", "fence unacceptable resource", "SET SESSION sql_mode = ''; CALL fence.enter(REPEAT('x', 9999), 1, NULL)")
-	s.ok("CALL fence.enter(REPEAT('x', 512), 1, NULL); ROLLBACK")
+	s.ok("ROLLBACK")
 }
 
 // Names are UTF-8 bytes, whatever the character set of the column or the client.
@@ -201,7 +121,7 @@ func TestNamesDoNotDependOnCharacterSets(t *testing.T) {
 }
 
 // Behind a pooler, another client can get the session.
-func TestClaimLeftInTheSessionIsVoid(t *testing.T) {
+func TestEveryEndOfATransactionVoidsItsClaims(t *testing.T) {
 	d := guarded(t)
 	const write = "UPDATE invoices SET amount = amount + 1 WHERE id = 'A'"
 	ends := []string{
@@ -429,21 +349,17 @@ func TestWriterCannotTamperWithTheGuard(t *testing.T) {
 	d.wantLevel(fence.LevelEnforced)
 }
 
-func TestMarksCannotBeLoweredOrDeleted(t *testing.T) {
+func TestReplaceAndIgnoreCannotLowerMarks(t *testing.T) {
 	d := guarded(t)
 	s := d.session()
 	s.ok(begin + fmt.Sprintf("CALL fence.enter('%s/A', 42, 'w'); COMMIT", d.name))
 	d.unchanged(func() {
 		for _, script := range []string{
-			"UPDATE fence.high_water SET token = token - 1", "DELETE FROM fence.high_water", "UPDATE fence.high_water SET resource = CONCAT(resource, 'x')",
 			"UPDATE fence.high_water SET holder = 'x' WHERE holder IS NOT NULL", "REPLACE INTO fence.high_water (resource, token) VALUES ('" + d.name + "/A', 1)",
 			"INSERT INTO fence.high_water (resource, token) VALUES ('" + d.name + "/A', 1) ON DUPLICATE KEY UPDATE token = 1",
-			"UPDATE fence.settings SET least = least - 1", "UPDATE fence.settings SET version = 0", "DELETE FROM fence.settings",
+			"UPDATE fence.settings SET version = 0",
 			"UPDATE IGNORE fence.high_water SET token = 1", "DELETE IGNORE FROM fence.high_water",
 		} {
-			if script == "UPDATE fence.settings SET least = least - 1" {
-				continue // 0 cannot fall: the test of Raise covers that
-			}
 			s.fails("TF006", "fence tampering", script)
 		}
 	})
@@ -529,11 +445,7 @@ func TestScheduledEventsNeedAToken(t *testing.T) {
 		d.as(d.app).ok("CREATE EVENT e ON SCHEDULE AT CURRENT_TIMESTAMP DO BEGIN DECLARE v_state CHAR(5) DEFAULT '00000'; " +
 			"BEGIN DECLARE EXIT HANDLER FOR SQLEXCEPTION GET DIAGNOSTICS CONDITION 1 v_state = RETURNED_SQLSTATE; " + body + "; END; " +
 			"INSERT INTO said (state) VALUES (v_state); END")
-		for deadline := time.Now().Add(time.Minute); d.text("SELECT COUNT(*) FROM said") != fmt.Sprint(i+1); {
-			if time.Now().After(deadline) {
-				t.Fatal("the event did not run")
-			}
-		}
+		testkit.Until(t, "the event to run", func() bool { return d.text("SELECT COUNT(*) FROM said") == fmt.Sprint(i+1) })
 	}
 	d.want("SELECT GROUP_CONCAT(state ORDER BY n) FROM said", "TF002,00000")
 	d.want("SELECT amount FROM invoices WHERE id = 'A'", "77")

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 var levels = []string{"READ UNCOMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"}
@@ -48,31 +50,6 @@ func (d *database) wantAmount(token int) {
 	d.want("SELECT amount FROM invoices WHERE id = 'A'", fmt.Sprint(token))
 }
 
-// A has raised the mark and is open, B waits for it.
-func TestNewTokenWaitsForTheRaiser(t *testing.T) {
-	each(t, func(t *testing.T, d *database, a, b *session) {
-		ta, tb := d.tokens()
-		a.ok(begin + d.enter(ta, "A") + of(ta))
-		done := b.waits(begin + d.enter(tb, "A") + of(tb) + "COMMIT")
-		a.ok(of(ta) + "COMMIT")
-		end(t, "B", done, "", "")
-		d.wantAmount(tb)
-		a.fails("TF001", fmt.Sprint("high_water=", tb), begin+d.enter(ta, "A"))
-	})
-}
-
-// A's token equals the mark, and B still waits.
-func TestNewTokenWaitsForAnEqualOne(t *testing.T) {
-	each(t, func(t *testing.T, d *database, a, b *session) {
-		ta, tb := d.tokens()
-		a.ok(begin + d.enter(ta, "A") + "COMMIT; " + begin + d.enter(ta, "A") + of(ta))
-		done := b.waits(begin + d.enter(tb, "A") + of(tb) + "COMMIT")
-		a.ok(of(ta) + "COMMIT")
-		end(t, "B", done, "", "")
-		d.wantAmount(tb)
-	})
-}
-
 // After a rollback to a savepoint, A holds only the lock of the row check.
 func TestNewTokenWaitsForACheckedRow(t *testing.T) {
 	each(t, func(t *testing.T, d *database, a, b *session) {
@@ -82,34 +59,6 @@ func TestNewTokenWaitsForACheckedRow(t *testing.T) {
 		a.ok("COMMIT")
 		end(t, "B", done, "", "")
 		d.wantAmount(tb)
-	})
-}
-
-// B's transaction is open. A waits for it, and is then stale.
-func TestLateTokenWaitsAndIsStale(t *testing.T) {
-	each(t, func(t *testing.T, d *database, a, b *session) {
-		ta, tb := d.tokens()
-		a.ok(begin + d.enter(ta, "A") + "COMMIT")
-		b.ok(begin + d.enter(tb, "A") + of(tb))
-		done := a.waits(begin + d.enter(ta, "A") + of(ta) + "COMMIT")
-		b.ok("COMMIT")
-		end(t, "A", done, "TF001", fmt.Sprintf("token=%d high_water=%d", ta, tb))
-		a.ok("ROLLBACK")
-		d.wantAmount(tb)
-	})
-}
-
-// B rolls back and A continues, even if A could see B's uncommitted raise.
-func TestRolledBackRaise(t *testing.T) {
-	each(t, func(t *testing.T, d *database, a, b *session) {
-		ta, tb := d.tokens()
-		a.ok(begin + d.enter(ta, "A") + "COMMIT")
-		b.ok(begin + d.enter(tb, "A") + of(tb))
-		done := a.waits(begin + d.enter(ta, "A") + of(ta) + "COMMIT")
-		b.ok("ROLLBACK")
-		end(t, "A", done, "", "")
-		d.wantAmount(ta)
-		d.wantMark("A", fmt.Sprint(ta))
 	})
 }
 
@@ -137,48 +86,6 @@ func TestOlderSnapshotCannotReviveAStaleToken(t *testing.T) {
 	})
 }
 
-func TestConcurrentFirstClaimsAreOrdered(t *testing.T) {
-	each(t, func(t *testing.T, d *database, a, b *session) {
-		name := strings.ReplaceAll(t.Name(), "/", "_")
-		insert := func(token int) string { return d.enter(token, name) }
-		// The larger one waits for the smaller.
-		a.ok(begin + insert(41))
-		done := b.waits(begin + insert(42) + "COMMIT")
-		a.ok("COMMIT")
-		end(t, "B", done, "", "")
-		d.wantMark(name, "42")
-		// The smaller one waits, and is stale.
-		name += "2"
-		b.ok(begin + insert(42))
-		done = a.waits(begin + insert(41))
-		b.ok("COMMIT")
-		end(t, "A", done, "TF001", "token=41 high_water=42")
-		a.ok("ROLLBACK")
-		// The first one rolls back.
-		name += "3"
-		b.ok(begin + insert(42))
-		done = a.waits(begin + insert(41) + "COMMIT")
-		b.ok("ROLLBACK")
-		end(t, "A", done, "", "")
-		d.wantMark(name, "41")
-	})
-}
-
-func TestEqualTokensRunConcurrently(t *testing.T) {
-	each(t, func(t *testing.T, d *database, a, b *session) {
-		ta, _ := d.tokens()
-		a.ok(begin + d.enter(ta, "A") + "COMMIT; " + begin + d.enter(ta, "A") + of(ta))
-		b.ok(begin + d.enter(ta, "A") + "UPDATE `rows` SET v = v + 1 WHERE invoice = 'A' AND n = 1; COMMIT")
-		a.ok("UPDATE `rows` SET v = v + 1 WHERE invoice = 'A' AND n = 2; COMMIT")
-		// Both raise: the second waits.
-		_, tb := d.tokens()
-		a.ok(begin + d.enter(tb, "A"))
-		done := b.waits(begin + d.enter(tb, "A") + of(tb) + "COMMIT")
-		a.ok("COMMIT")
-		end(t, "B", done, "", "")
-	})
-}
-
 // Sessions that have used XA wait for each other without a deadlock.
 func TestEqualTokensOfDistributedTransactions(t *testing.T) {
 	d := guarded(t)
@@ -202,22 +109,6 @@ func TestEqualTokensOfDistributedTransactions(t *testing.T) {
 	}
 	writers.Wait()
 	d.wantAmount(120)
-}
-
-// That includes new resources, and those whose marks are adjacent in the index.
-func TestOtherResourcesAreNotBlocked(t *testing.T) {
-	each(t, func(t *testing.T, d *database, a, b *session) {
-		ta, tb := d.tokens()
-		b.ok(begin + d.enter(tb, "B") + "COMMIT")
-		a.ok(begin + d.enter(ta, "A") + of(ta))
-		c := d.session()
-		done := b.waits(begin + d.enter(tb, "A"))
-		name := strings.ReplaceAll(t.Name(), "/", "_")
-		c.ok(begin + d.enter(tb, "B") + "UPDATE invoices SET amount = 1 WHERE id = 'B'; COMMIT; " + begin + d.enter(1, "A"+name) + d.enter(1, " "+name) + "COMMIT")
-		a.ok("COMMIT")
-		end(t, "B", done, "", "")
-		b.ok("ROLLBACK")
-	})
 }
 
 // The mark and the session's own lock timeout are unchanged afterwards.
@@ -287,39 +178,6 @@ func TestPreparedTransactionBlocksTheNextToken(t *testing.T) {
 	}
 }
 
-// That holds even if B had to wait for A within the same transaction.
-func TestReadAfterTheClaimSeesOlderWrites(t *testing.T) {
-	each(t, func(t *testing.T, d *database, a, b *session) {
-		ta, tb := d.tokens()
-		a.ok(begin + d.enter(ta, "A") + of(100) + "COMMIT; " + begin + d.enter(ta, "A") + of(105))
-		done := b.waits(begin + d.enter(tb, "A") + "SELECT amount INTO @amount FROM invoices WHERE id = 'A'; UPDATE invoices SET amount = @amount + 7 WHERE id = 'A'; COMMIT")
-		a.ok("COMMIT")
-		end(t, "B", done, "", "")
-		d.wantAmount(112)
-	})
-}
-
-// Without a seal, B overwrites A's last write although no token was stale. With a seal, A is rejected.
-func TestSealBeforeRead(t *testing.T) {
-	each(t, func(t *testing.T, d *database, a, b *session) {
-		for _, seal := range []bool{false, true} {
-			one, two := d.tokens()
-			a.ok(begin + d.enter(one, "A") + of(100) + "COMMIT")
-			if seal {
-				b.ok(begin + d.enter(two, "A") + "COMMIT")
-			}
-			read := d.text("SELECT amount FROM invoices WHERE id = 'A'")
-			late := a.try(begin + d.enter(one, "A") + "UPDATE invoices SET amount = amount + 5 WHERE id = 'A'; COMMIT")
-			a.ok("ROLLBACK")
-			b.ok(begin + d.enter(two, "A") + "UPDATE invoices SET amount = " + read + " + 7 WHERE id = 'A'; COMMIT")
-			if lost := late == nil; lost == seal {
-				t.Errorf("sealed %v: A's write was accepted and lost: %v", seal, lost)
-			}
-			d.wantAmount(107)
-		}
-	})
-}
-
 // The writers ignore all errors. None may see what a larger token has written.
 func TestRandomWritersNeverSeeALargerTokensWrite(t *testing.T) {
 	d := guarded(t)
@@ -333,7 +191,7 @@ func TestRandomWritersNeverSeeALargerTokensWrite(t *testing.T) {
 	for writer := range 6 {
 		s := d.as(d.app)
 		writers.Go(func() {
-			for n := range 100 {
+			for n := range testkit.ByTier(0, 25, 100) {
 				token := int(newest.Load() - rand.N[int64](3))
 				if rand.N(4) == 0 {
 					token = int(newest.Add(1))

@@ -16,8 +16,8 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/mytest"
-	"github.com/highwater/highwater/lease"
 )
 
 var server *mytest.Server
@@ -51,11 +51,16 @@ func unguarded(t testing.TB) *database { return unguardedOn(t, server) }
 
 func unguardedOn(t testing.TB, s *mytest.Server) *database {
 	t.Helper()
-	d := &database{t: t, server: s, name: s.Database(t)}
-	d.root = s.Open(t, "root", d.name)
-	d.root.SetMaxIdleConns(-1)
+	d := emptyOn(t, s)
 	d.exec(strings.ReplaceAll(demo, " rows ", " `rows` "))
-	d.app = "app_" + d.name
+	return d
+}
+
+func emptyOn(t testing.TB, s *mytest.Server) *database {
+	t.Helper()
+	d := &database{t: t, server: s, name: s.Database(t)}
+	d.root, d.app = s.Open(t, "root", d.name), "app_"+d.name
+	d.root.SetMaxIdleConns(-1)
 	d.account(d.app, "SELECT, INSERT, UPDATE, DELETE")
 	return d
 }
@@ -96,18 +101,14 @@ func (d *database) uninstallTable(table string) {
 func (d *database) install(o mysql.InstallOptions) mysql.Inspection {
 	d.t.Helper()
 	r, err := mysql.Install(context.Background(), d.root, o)
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	testkit.Must(d.t, err)
 	return r
 }
 
 func (d *database) verify() mysql.Inspection {
 	d.t.Helper()
 	r, err := mysql.Verify(context.Background(), d.root)
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	testkit.Must(d.t, err)
 	return r
 }
 
@@ -210,9 +211,7 @@ func (d *database) as(account string) *session {
 	db := d.server.Open(d.t, account, d.name)
 	db.SetMaxIdleConns(-1)
 	conn, err := db.Conn(context.Background())
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	testkit.Must(d.t, err)
 	d.t.Cleanup(func() { conn.Close() })
 	return &session{d.t, d, conn}
 }
@@ -297,30 +296,15 @@ func (s *session) waits(script string) <-chan error {
 // waitsFor checks that the operation whose result arrives on done waits for a lock.
 func (d *database) waitsFor(done <-chan error, what string) {
 	d.t.Helper()
-	stop := time.Now().Add(long)
-	for {
-		var name, waits string
-		if err := d.root.QueryRow("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'").Scan(&name, &waits); err != nil {
-			d.t.Fatal(err)
-		}
-		if waits != "0" {
-			return
-		}
-		select {
-		case err := <-done:
-			d.t.Fatalf("%s: did not wait: %v", what, err)
-		case <-time.After(5 * time.Millisecond):
-		}
-		if time.Now().After(stop) {
-			d.t.Fatalf("%s: waits for no lock", what)
-		}
+	testkit.Until(d.t, what+" to wait for a lock", func() bool { return len(done) > 0 || d.waiting() })
+	if len(done) > 0 {
+		d.t.Fatalf("%s returned %v, want it to wait", what, <-done)
 	}
 }
 
-// numbers issues increasing tokens, as an authority does.
-type numbers struct{ last lease.Token }
-
-func (n *numbers) Acquire(_ context.Context, resource, holder string) (lease.Lease, error) {
-	n.last++
-	return lease.Lease{Resource: resource, Token: n.last, Holder: holder}, nil
+// waiting reports whether any session of the server waits for a row lock.
+func (d *database) waiting() bool {
+	var name, waits string
+	testkit.Must(d.t, d.root.QueryRow("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'").Scan(&name, &waits))
+	return waits != "0"
 }

@@ -7,9 +7,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/fence/internal/scripttest"
 	"github.com/highwater/highwater/fence/mysql"
-	"github.com/highwater/highwater/internal/testkit/mytest"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -50,9 +49,7 @@ func TestInstallOnAMigrationToolsConnection(t *testing.T) {
 	o := d.options("invoices", "id")
 	o.Writers, o.Columns, o.NoTransaction = []string{d.app + "@localhost"}, []string{"amount"}, true
 	script, err := mysql.Plan(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	s := d.session()
 	s.ok("SET sql_mode = 'ANSI_QUOTES', autocommit = 0, lock_wait_timeout = 77; " + begin)
 	s.ok(script)
@@ -65,27 +62,4 @@ func TestInstallOnAMigrationToolsConnection(t *testing.T) {
 	}
 	d.wantLevel(fence.LevelEnforced)
 	d.as(d.app).fails("TF002", "", write)
-}
-
-func TestScriptSurvivesMigrationToolsAndLineEndings(t *testing.T) {
-	t.Parallel()
-	d := unguardedOn(t, mytest.Start(t))
-	o := d.options("invoices", "id")
-	o.Writers, o.Columns, o.AllowInsert = []string{d.app + "@localhost"}, []string{"amount"}, true
-	for name, rewrite := range scripttest.Rewrites {
-		for _, o.NoTransaction = range []bool{true, false} {
-			script, err := mysql.Plan(o)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if o.NoTransaction {
-				d.exec(rewrite(script))
-			} else {
-				d.server.Run(t, rewrite(script), d.name)
-			}
-			if r := d.verify(); r.Level != fence.LevelEnforced {
-				t.Errorf("%s: findings %v", name, r.Findings)
-			}
-		}
-	}
 }

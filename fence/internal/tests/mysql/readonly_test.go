@@ -7,9 +7,10 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/fence/internal/prunetest"
-	"github.com/highwater/highwater/fence/internal/sealtest"
+	"github.com/highwater/highwater/fence/internal/contract"
 	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
@@ -18,7 +19,7 @@ import (
 func TestCommandsThatWriteRefuseAReadOnlyServer(t *testing.T) {
 	t.Parallel()
 	ctx, d := t.Context(), guardedOn(t, mytest.Start(t))
-	f := prunetest.New(t, d.prunable())
+	f := contract.NewPruner(t, d.contract())
 	old := f.Finish("old")
 	f.Finish("newest")
 	d.exec("SET GLOBAL read_only = ON")
@@ -30,9 +31,7 @@ func TestCommandsThatWriteRefuseAReadOnlyServer(t *testing.T) {
 	_, errs["Reset"] = mysql.Reset(ctx, d.root, fence.Reset{To: 1, Authority: "a cluster"})
 	_, errs["Prune"] = mysql.Prune(ctx, d.root, fence.Prune{Cluster: f.Cluster})
 	probe, err := mysql.Probe(ctx, d.server.Config(t, "root", d.name))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	errs["Prober.Write"] = probe.Write(ctx, "insert", "fence-verify/1", "x")
 	probe.Close()
 	for call, err := range errs {
@@ -42,7 +41,7 @@ func TestCommandsThatWriteRefuseAReadOnlyServer(t *testing.T) {
 	}
 	binary := testbin.Current(t)
 	lock := exec.CommandContext(ctx, binary, "lock", old.Resource+"2", "--seal", d.target(),
-		"--endpoints", sealtest.StartCluster(t, binary), "--", "true")
+		"--endpoints", clustertest.Single(t), "--", "true")
 	if out, err := lock.CombinedOutput(); err == nil || !strings.Contains(string(out), "read-only") {
 		t.Errorf("lock --seal: %v, %s; want a refusal", err, out)
 	}

@@ -1,26 +1,22 @@
 package mysql_test
 
 import (
-	"context"
 	"database/sql"
-	"errors"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/fence/fencemysql"
-	"github.com/highwater/highwater/fence/internal/resettest"
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
-func TestResetLowersOnlyUnissuedMarks(t *testing.T) {
+func TestResetNeedsAnAdministratorAndAnUnchangedMark(t *testing.T) {
 	t.Parallel()
 	d := impatient(t)
 	app := d.server.Open(t, d.app, d.name)
-	resettest.Run(t, d.target(), nil, func(ctx context.Context) error { return fencemysql.Seal(ctx, app) })
-
+	d.exec(begin + "CALL fence.enter('one', 101, NULL); COMMIT")
 	d.unchanged(func() {
 		r := fence.Reset{Marks: []fence.NamedMark{{Resource: "one", Token: 101}}, To: 1}
 		if _, err := mysql.Reset(t.Context(), app, r); !strings.Contains(hint.Of(err), "administrator") {
@@ -32,24 +28,6 @@ func TestResetLowersOnlyUnissuedMarks(t *testing.T) {
 		}
 		d.as(d.app).fails("TF001", "", "SET @fence_reset = 1; "+begin+"CALL fence.enter('one', 1, NULL)")
 	})
-}
-
-func TestLostMarksAreReportedUntilRaised(t *testing.T) {
-	t.Parallel()
-	d := impatient(t)
-	for _, script := range []string{"DROP TABLE fence.high_water", "DROP DATABASE fence"} {
-		d.exec(script)
-		if _, err := mysql.Status(t.Context(), d.root); !errors.Is(err, mysql.ErrNotInstalled) ||
-			!strings.Contains(err.Error(), "lost its marks") {
-			t.Errorf("%s: %v", script, err)
-		}
-		d.install(d.options("invoices", "id"))
-		d.wantFinding(fence.Broken, "fence.high_water", "the marks were lost")
-		if _, err := mysql.Raise(t.Context(), d.root, "", 51); err != nil {
-			t.Fatal(err)
-		}
-		d.wantLevel(fence.LevelEnforced)
-	}
 }
 
 func TestTwoDatabasesOnOneServer(t *testing.T) {
@@ -81,9 +59,7 @@ func TestResetLeavesOtherDatabasesMarks(t *testing.T) {
 	live.exec(begin + live.enter(5000, "A") + clone.enter(5000, "A") + "COMMIT")
 	reset := func(db *sql.DB) ([]fence.NamedMark, error) {
 		high, err := mysql.Above(t.Context(), db, 10)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		return mysql.Reset(t.Context(), db, fence.Reset{Marks: high, To: 10})
 	}
 	if lowered, err := reset(clone.root); err != nil || len(lowered) != 1 {

@@ -2,7 +2,6 @@ package mysql_test
 
 import (
 	"database/sql"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -10,7 +9,8 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencemysql"
-	"github.com/highwater/highwater/fence/internal/prunetest"
+	"github.com/highwater/highwater/fence/internal/contract"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/testkit/mytest"
@@ -19,21 +19,16 @@ import (
 
 func TestUpgradeFromRelease(t *testing.T) {
 	t.Parallel()
-	testbin.EachRelease(t, upgradeFrom)
+	guardtest.EachRelease(t, upgradeFrom)
 }
 
 func upgradeFrom(t *testing.T, commit, released string) {
 	d := unguardedOn(t, mytest.Start(t))
 	target := d.target()
-	run := func(program string, args ...string) {
-		t.Helper()
-		if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
-	}
+	run := func(binary string, args ...string) { t.Helper(); guardtest.Fence(t, binary, nil, args...) }
 	o := d.options("invoices", "id")
 	for table, mode := range map[string]string{"invoices": "enforce", "plain": "enforce", "customers": "report"} {
-		run(released, "fence", "install", target, "--table", table, "--resource", o.Resource, "--mode", mode,
+		run(released, "install", target, "--table", table, "--resource", o.Resource, "--mode", mode,
 			"--lock-timeout=7s")
 	}
 	for _, f := range d.verify().Findings {
@@ -70,11 +65,11 @@ func upgradeFrom(t *testing.T, commit, released string) {
 			t.Error(err)
 		}
 	}
-	run(testbin.Current(t), "fence", "verify", target, "--dev")
+	run(testbin.Current(t), "verify", target, "--dev")
 	from := min(1+slices.Index(testbin.Releases, commit), 4)
 	works(from)
 	if from < 4 {
-		prunetest.WantTooOld(t, d.prunable())
+		contract.WantTooOldToPrune(t, d.contract())
 	}
 	manual := d.as(d.app)
 	manual.ok("SET autocommit = 0")
@@ -101,7 +96,7 @@ func upgradeFrom(t *testing.T, commit, released string) {
 		manual.fails("HY000", "fence busy", d.takeOver(43, "A"))
 		manual.ok("ROLLBACK")
 		app.ok("COMMIT")
-		run(testbin.Current(t), "fence", "install", target, "--evict", "--table=plain", "--resource", o.Resource)
+		run(testbin.Current(t), "install", target, "--evict", "--table=plain", "--resource", o.Resource)
 	}
 	if r := d.install(o); !r.Evict {
 		t.Errorf("eviction is off: %v", r.Findings)
@@ -110,7 +105,7 @@ func upgradeFrom(t *testing.T, commit, released string) {
 	// A released client calls only fence.enter, and can be evicted.
 	app.ok(begin + d.enter(42, "A") + write)
 	manual.ok(d.takeOver(43, "A") + write + "; COMMIT")
-	run(released, "fence", "raise", target, "--to=44")
+	run(released, "raise", target, "--to=44")
 	d.wantMark("A", "44")
-	prunetest.AfterRelease(t, d.prunable(), released)
+	contract.PruneAfterRelease(t, d.contract(), released)
 }

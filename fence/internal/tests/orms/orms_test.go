@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/pgtest"
 )
 
@@ -25,12 +26,7 @@ const (
 	resource = "'invoices/' || id"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 func unguardedPostgres(t *testing.T) (*sql.DB, *pgx.Conn) {
 	name := pg.Database(t, "")

@@ -2,35 +2,18 @@ package postgres_test
 
 import (
 	"context"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
-func TestMarksSurviveRestartAndCrash(t *testing.T) {
+func TestCrashKeepsAsynchronousAndPreparedMarks(t *testing.T) {
 	d := guarded(t)
-	app := d.app()
-	app.ok("begin; " + enter(42) + set(42) + "commit")
-	app.ok("begin; select fence.enter('invoices/B', 42); commit") // a mark without data
-	check := func() {
-		t.Helper()
-		*d = database{t, d.name, server.Connect(t, "postgres", d.name)}
-		app := d.app()
-		app.fails("begin; "+enter(41)+set(41), "TF001")
-		app.fails("begin; select fence.enter('invoices/B', 41)", "TF001")
-		app.fails(set(41), "TF002")
-		d.want("select amount::text from invoices where id = 'A'", "42")
-		app.ok("begin; " + enter(42) + set(42) + "commit")
-		d.wantSound(fence.LevelEnforced)
-	}
-	server.Restart(t)
-	check()
-
+	d.app().ok("begin; " + enter(42) + set(42) + "select fence.enter('invoices/B', 42); commit")
 	// Kill the server just after it has acknowledged 43, while a late writer is in progress.
 	a, b := d.app(), d.app()
 	// A crash loses a session's asynchronous commits, but never a mark.
@@ -61,11 +44,8 @@ func TestDumpKeepsGuardAndMarks(t *testing.T) {
 	d.exec("create materialized view seen as select count(*) from invoices") // which is refreshed last
 	for _, format := range []string{"custom", "plain"} {
 		t.Run(format, func(t *testing.T) {
-			file := filepath.Join(t.TempDir(), "dump")
 			out := server.Run(t, "pg_dump", "-U", "tabowner", "-F", format, d.name) // the tables' owner, who is not a superuser
-			if err := os.WriteFile(file, []byte(out), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			file := writeFile(t, out)
 			into := server.Database(t, "")
 			server.Feed(t, file, map[string][]string{
 				"custom": {"pg_restore", "--single-transaction", "-d", into},
@@ -89,10 +69,7 @@ func TestDumpKeepsGuardAndMarks(t *testing.T) {
 func TestSchemaOnlyDumpAdmitsNoToken(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
-	file := filepath.Join(t.TempDir(), "dump")
-	if err := os.WriteFile(file, []byte(server.Run(t, "pg_dump", "--schema-only", d.name)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := writeFile(t, server.Run(t, "pg_dump", "--schema-only", d.name))
 	into := server.Database(t, "")
 	server.Feed(t, file, "psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", "-d", into)
 	r := &database{t, into, server.Connect(t, "postgres", into)}
@@ -124,11 +101,8 @@ func TestSchemaOnlyDumpAdmitsNoToken(t *testing.T) {
 func TestDumpOfOneTableIsUnguarded(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
-	file := filepath.Join(t.TempDir(), "dump")
 	out := server.Run(t, "pg_dump", "-F", "custom", "-t", "plain", "-t", "lines", d.name)
-	if err := os.WriteFile(file, []byte(out), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := writeFile(t, out)
 	into := server.Database(t, "")
 	server.Feed(t, file, "sh", "-c", "pg_restore -d "+into+" || true") // ignore its errors
 	r := &database{t, into, server.Connect(t, "postgres", into)}
@@ -138,9 +112,7 @@ func TestDumpOfOneTableIsUnguarded(t *testing.T) {
 	}
 	// Data alone, into the guarded database: rejected, also with triggers disabled.
 	out = server.Run(t, "pg_dump", "-F", "custom", "--data-only", "-t", "invoices", d.name)
-	if err := os.WriteFile(file, []byte(out), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file = writeFile(t, out)
 	for _, options := range []string{"", "--disable-triggers"} {
 		server.Feed(t, file, "sh", "-c", "! pg_restore --exit-on-error "+options+" -d "+d.name)
 	}
@@ -154,10 +126,7 @@ func TestOlderBackupAcceptsOldTokensUntilRaised(t *testing.T) {
 	d := guarded(t)
 	app := d.app()
 	app.ok("begin; " + enter(41) + set(41) + "commit")
-	file := filepath.Join(t.TempDir(), "backup")
-	if err := os.WriteFile(file, []byte(server.Run(t, "pg_dump", "-F", "custom", d.name)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := writeFile(t, server.Run(t, "pg_dump", "-F", "custom", d.name))
 	app.ok("begin; " + enter(42) + set(42) + "commit")
 
 	into := server.Database(t, "")
@@ -193,21 +162,6 @@ func TestPromotedStandbyRejectsStaleTokens(t *testing.T) {
 	app.ok("begin; " + enter(42) + set(43) + "commit")
 	s.wantMark("invoices/A", "42")
 	s.wantSound(fence.LevelEnforced)
-}
-
-// Here the authority was restored, and issues the same tokens again.
-func TestTokensOfARestoredAuthorityAreRejected(t *testing.T) {
-	t.Parallel()
-	d := rows(t)
-	app := d.app()
-	app.ok("begin; " + enter(42) + "commit")
-	app.fails("begin; "+enter(41), "TF001")
-	app.fails("begin; select fence.enter('invoices/A', 42, 'someone else')", "TF003")
-	floor, err := postgres.Floor(context.Background(), d.admin)
-	if err != nil || floor != 42 {
-		t.Fatal(floor, err)
-	}
-	app.ok("begin; select fence.enter('invoices/A', 43, 'someone else'); commit") // a token above the floor is accepted
 }
 
 // A transaction that raises a mark commits synchronously, whenever it turns synchronous_commit off.
@@ -352,9 +306,7 @@ func TestInitialCopyOfTheGuardsTables(t *testing.T) {
 	t.Parallel()
 	from, to := guarded(t), guarded(t)
 	free := "public." + guards[1].Table
-	if err := postgres.Uninstall(t.Context(), to.admin, free, false); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, postgres.Uninstall(t.Context(), to.admin, free, false))
 	if _, err := postgres.Raise(t.Context(), from.admin, "", 500); err != nil {
 		t.Fatal(err)
 	}
@@ -378,9 +330,7 @@ func TestInitialCopyOfTheGuardsTables(t *testing.T) {
 func (d *database) wantNoCheck() {
 	d.t.Helper()
 	p, err := postgres.Probe(d.t.Context(), d.admin.Config())
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	testkit.Must(d.t, err)
 	defer p.Close()
 	if err := p.Write(d.t.Context(), "insert", "fence-verify/1", "x"); err == nil || !strings.Contains(err.Error(), "stop its subscribers") {
 		d.t.Errorf("%v", err)

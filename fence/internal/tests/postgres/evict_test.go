@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
@@ -54,9 +55,7 @@ func (s *session) wantEnded(what string) {
 func (d *database) status() postgres.State {
 	d.t.Helper()
 	s, err := postgres.Status(d.t.Context(), d.admin)
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	testkit.Must(d.t, err)
 	return s
 }
 
@@ -336,7 +335,6 @@ func TestOwnerCannotEvictAnotherRoleByRaising(t *testing.T) {
 // The standby is absent, so a commit waits until it is cancelled. It has its own server, because that is a setting of
 // the whole server.
 func TestCommittingSessionIsNotEvicted(t *testing.T) {
-	t.Parallel()
 	superusers, owners := evicting(t, "postgres", 2100*time.Millisecond), evicting(t, "tabowner", 2100*time.Millisecond)
 	signaller := "signaller_" + owners.name
 	superusers.exec("create role " + signaller + " login in role pg_signal_backend")
@@ -346,6 +344,7 @@ func TestCommittingSessionIsNotEvicted(t *testing.T) {
 	}
 	primary := server.Standby(t)
 	primary.Promote(t)
+	t.Parallel() // only now, because the standby would copy the databases of all parallel tests
 	admin := primary.Connect(t, "postgres", "postgres")
 	exec(t, admin, "alter system set synchronous_standby_names = 'absent'")
 	primary.Restart(t)

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // shared returns options with all three exemptions.
@@ -100,9 +101,7 @@ func TestExemptionsCoverPartitionsAndSurviveADump(t *testing.T) {
 			owner.fails("select fence.maintenance('fix'); "+sql, "TF006")
 		}
 	}
-	if err := postgres.Uninstall(t.Context(), d.admin, "parts", false); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, postgres.Uninstall(t.Context(), d.admin, "parts", false))
 	owner.ok("update parts set status = 'free'")
 	d.want("select count(*)::text from pg_proc where proname like 'guard%changed'", "0")
 }

@@ -61,38 +61,6 @@ func waited(s *session, r *running, again string, rc bool) {
 	s.ok(again)
 }
 
-// Token 41 has raised the mark, and its transaction is still open when 42 arrives.
-func TestRaiseWaitsForTheOlderWriter(t *testing.T) {
-	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
-		a, b := d.app(), d.app()
-		a.ok(begin + enter(41) + set(41))
-		r := b.start(begin + enter(42) + set(42) + "commit").blocked()
-		a.ok("commit")
-		err := r.ends()
-		if !rc && state(err) == "40001" {
-			b.try("rollback")
-			err = b.try(begin + enter(42) + set(42) + "commit")
-		}
-		wantState(t, "42", err, "")
-		d.want("select amount::text from invoices where id = 'A'", "42")
-		d.wantMark("invoices/A", "42")
-	})
-}
-
-// Token 41 equals the mark, so its open transaction holds only a share lock.
-func TestRaiseWaitsForAnEqualOlderWriter(t *testing.T) {
-	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
-		a, b := d.app(), d.app()
-		a.ok(begin + enter(41) + "commit")
-		a.ok(begin + enter(41))
-		r := b.start(begin + enter(42) + "commit").blocked()
-		a.ok(set(41) + "commit")
-		waited(b, r, begin+enter(42)+"commit", rc)
-		d.wantMark("invoices/A", "42")
-		a.fails(begin+enter(41), "TF001")
-	})
-}
-
 // A transaction takes one advisory lock for each setting that holds claims. For a second resource in the same setting,
 // the lock on the mark must suffice.
 func TestRaiseWaitsWithoutTheAdvisoryLock(t *testing.T) {
@@ -126,39 +94,6 @@ func TestForgedClaimOfTheCurrentToken(t *testing.T) {
 	})
 }
 
-func TestOlderTokenWaitsAndIsStale(t *testing.T) {
-	for _, known := range []bool{true, false} { // whether the resource has a mark
-		t.Run(fmt.Sprintf("mark %v", known), func(t *testing.T) {
-			eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
-				a, b := d.app(), d.app()
-				if known {
-					b.ok("begin; " + enter(40) + "commit")
-				}
-				b.ok(begin + enter(42) + set(42))
-				again := begin + enter(41) + set(41) + "commit"
-				r := a.start(again).blocked()
-				b.ok("commit")
-				stale(a, r, again, rc)
-				d.want("select amount::text from invoices where id = 'A'", "42")
-			})
-		})
-	}
-}
-
-func TestRolledBackRaiseLeavesNoMark(t *testing.T) {
-	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
-		a, b := d.app(), d.app()
-		b.ok("begin; " + enter(40) + "commit")
-		b.ok(begin + enter(42) + set(42))
-		r := a.start(begin + enter(41) + set(41) + "commit").blocked()
-		b.ok("rollback")
-		waited(a, r, begin+enter(41)+set(41)+"commit", rc)
-		d.wantMark("invoices/A", "41")
-		b.ok(begin + enter(42) + set(42) + "commit")
-		d.want("select amount::text from invoices where id = 'A'", "42")
-	})
-}
-
 // Token 42 was presented without a write, after 41 took its snapshot.
 func TestOldSnapshotIsStale(t *testing.T) {
 	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
@@ -187,36 +122,7 @@ func TestRaiseWaitsBetweenClaimAndCommit(t *testing.T) {
 	})
 }
 
-func TestFirstMarkRace(t *testing.T) {
-	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
-		a, b := d.app(), d.app()
-		a.ok(begin + enter(41))
-		r := b.start(begin + enter(42) + "commit").blocked()
-		a.ok("commit")
-		err := r.ends()
-		if !rc && state(err) == "40001" {
-			b.try("rollback")
-			err = b.try(begin + enter(42) + "commit")
-		}
-		wantState(t, "42", err, "")
-		d.wantMark("invoices/A", "42")
-	})
-}
-
-func TestOneHoldersTransactionsRunConcurrently(t *testing.T) {
-	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
-		a, b := d.app(), d.app()
-		a.ok("begin; " + enter(42) + "commit")
-		a.ok(begin + enter(42) + "insert into lines values ('A', 10, 1)")
-		b.ok(begin + enter(42) + "insert into lines values ('A', 11, 1)")
-		a.ok("insert into lines values ('A', 12, 1); commit")
-		b.ok("insert into lines values ('A', 13, 1); commit")
-		d.want("select count(*)::text from lines where n >= 10", "4")
-	})
-}
-
-// Two transactions of the new holder both find the older mark: one raises it, and the other follows. Upgrading a share
-// lock would deadlock here. Transactions that have waited together for an older token also run concurrently.
+// Transactions that have waited together for an older token run concurrently once one of them has raised the mark.
 func TestEqualTokensRunConcurrentlyAfterAWait(t *testing.T) {
 	t.Parallel()
 	d := rows(t)
@@ -232,24 +138,6 @@ func TestEqualTokensRunConcurrentlyAfterAWait(t *testing.T) {
 	for _, r := range parallel[1:] { // while the others are open
 		r.ok()
 	}
-}
-
-func TestConcurrentRaisesDoNotDeadlock(t *testing.T) {
-	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
-		a, b := d.app(), d.app()
-		a.ok("begin; " + enter(41) + "commit")
-		a.ok(begin + enter(42) + "insert into lines values ('A', 10, 1)")
-		again := begin + enter(42) + "insert into lines values ('A', 11, 1); commit"
-		r := b.start(again).blocked()
-		a.ok("commit")
-		err := r.ends()
-		if !rc && state(err) == "40001" {
-			b.try("rollback")
-			err = b.try(again)
-		}
-		wantState(t, "the second", err, "")
-		d.want("select count(*)::text from lines where n >= 10", "2")
-	})
 }
 
 func TestBusyAfterTheTimeout(t *testing.T) {
@@ -279,43 +167,6 @@ func TestPreparedTransactionIsInFlight(t *testing.T) {
 	d.want("select amount::text from invoices where id = 'A'", "42")
 }
 
-// Without a seal B builds on what it read before A's last write, and A's
-// accepted write is lost although no token was stale. With a seal A is rejected.
-func TestSealBeforeRead(t *testing.T) {
-	t.Parallel()
-	for _, seal := range []bool{false, true} {
-		t.Run(fmt.Sprintf("seal %v", seal), func(t *testing.T) {
-			d := rows(t)
-			a, b := d.app(), d.app()
-			a.ok("begin; " + enter(41) + set(100) + "commit")
-			if seal {
-				b.ok("begin; " + enter(42) + "commit")
-			}
-			read := d.text("select amount::text from invoices where id = 'A'")
-			late := a.try("begin; " + enter(41) + "update invoices set amount = amount + 5 where id = 'A'; commit")
-			a.try("rollback")
-			b.ok("begin; " + enter(42) + "update invoices set amount = " + read + " + 7 where id = 'A'; commit")
-			if lost := late == nil; lost == seal {
-				t.Errorf("A's write was accepted and lost: %v", lost)
-			}
-		})
-	}
-}
-
-// After presenting its token, B reads everything that A wrote, even if it had to wait for A in the same transaction.
-func TestReadAfterTheClaimSeesOlderWrites(t *testing.T) {
-	eachLevel(t, func(t *testing.T, d *database, begin string, rc bool) {
-		a, b := d.app(), d.app()
-		a.ok("begin; " + enter(41) + "commit; begin; " + enter(41) + "update lines set v = 5 where invoice = 'A' and n = 1")
-		// Avoid the row that A has written, because the server itself would refuse that.
-		work := begin + enter(42) + "update invoices set amount = (select sum(v) from lines where invoice = 'A') where id = 'A'; commit"
-		r := b.start(work).blocked()
-		a.ok("commit")
-		waited(b, r, work, rc)
-		d.want("select amount::text from invoices where id = 'A'", "5")
-	})
-}
-
 // Continuously overlapping writers of the old token do not starve a new token that uses one snapshot per transaction.
 func TestRaiseWithASnapshotIsNotStarved(t *testing.T) {
 	t.Parallel()
@@ -343,17 +194,6 @@ func TestRaiseWithASnapshotIsNotStarved(t *testing.T) {
 	d.want("select amount::text from invoices where id = 'A'", "42")
 }
 
-func TestOtherResourcesAreNotBlocked(t *testing.T) {
-	t.Parallel()
-	d := rows(t)
-	a, b, c := d.app(), d.app(), d.app()
-	a.ok("begin; " + enter(41))
-	r := b.start("begin; " + enter(42) + "commit").blocked()
-	c.ok("begin; select fence.enter('invoices/C', 7); update invoices set amount = 7 where id = 'C'; commit")
-	a.ok("commit")
-	r.ok()
-}
-
 // Continuously overlapping writers of the old token do not starve the new one: later arrivals queue behind the raise.
 func TestRaiseIsNotStarved(t *testing.T) {
 	t.Parallel()
@@ -376,14 +216,4 @@ func TestRaiseIsNotStarved(t *testing.T) {
 			wantState(t, "the later 41", late.ends(), "TF001")
 		})
 	}
-}
-
-// One transaction presents 41 and then 42, concurrently with another that has 41.
-func TestOneTransactionMayRaiseTwice(t *testing.T) {
-	t.Parallel()
-	d := rows(t)
-	a := d.app()
-	a.ok("begin; " + enter(41) + set(1) + enter(42) + set(2) + "commit")
-	d.wantMark("invoices/A", "42")
-	a.fails("begin; "+enter(42)+enter(41), "TF001")
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,7 +18,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/pgtest"
 )
 
@@ -28,7 +32,7 @@ func TestMain(m *testing.M) {
 	flag.Parse()
 	var config []string
 	if flag.Lookup("test.bench").Value.String() != "" {
-		config = append(config, "fsync=on") // PostgreSQL's default
+		config = []string{"fsync=on", "jit=on", "autovacuum=on"} // PostgreSQL's defaults
 	}
 	// The tests wait for locks, timeouts and the server more than they compute.
 	flag.Set("test.parallel", "6")
@@ -64,8 +68,8 @@ var guards = []postgres.InstallOptions{
 }
 
 var template struct {
-	once         sync.Once
-	roles, ready bool
+	once  sync.Once
+	ready bool
 }
 
 // roles creates the tests' roles, which belong to the server and not to one database.
@@ -152,13 +156,9 @@ func (d *database) as(role string) *session {
 func (d *database) dial(url string) *session {
 	d.t.Helper()
 	config, err := pgx.ParseConfig(url)
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	testkit.Must(d.t, err)
 	conn, err := postgres.Connect(d.t.Context(), config)
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	testkit.Must(d.t, err)
 	d.t.Cleanup(func() { conn.Close(context.Background()) })
 	return &session{d, conn}
 }
@@ -275,21 +275,12 @@ type running struct {
 // blocked waits until the session waits for a lock.
 func (r *running) blocked() *running {
 	r.s.d.t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	stop := time.After(long)
-	for {
-		if n := r.s.d.text("select cardinality(pg_blocking_pids(" + itoa(r.s.conn.PgConn().PID()) + "))::text"); n != "0" {
-			return r
-		}
-		select {
-		case err := <-r.err:
-			r.s.d.t.Fatalf("%s: was not blocked, but ended with %v", r.sql, err)
-		case <-stop:
-			r.s.d.t.Fatalf("%s: is not blocked", r.sql)
-		case <-tick.C:
-		}
+	blockers := "select cardinality(pg_blocking_pids(" + itoa(r.s.conn.PgConn().PID()) + "))::text"
+	testkit.Until(r.s.d.t, r.sql+" to wait for a lock", func() bool { return len(r.err) > 0 || r.s.d.text(blockers) != "0" })
+	if len(r.err) > 0 {
+		r.s.d.t.Fatalf("%s returned %v, want it to wait", r.sql, <-r.err)
 	}
+	return r
 }
 
 // ends waits for the statement to finish.
@@ -340,9 +331,7 @@ func (d *database) reset() {
 func (d *database) install(t testing.TB, o postgres.InstallOptions) postgres.Inspection {
 	t.Helper()
 	r, err := postgres.Install(context.Background(), d.admin, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	return r
 }
 
@@ -356,11 +345,25 @@ func finds(r postgres.Inspection, effect fence.Effect, subject, text string) boo
 // until waits for a query to give a value.
 func (d *database) until(query, want string) {
 	d.t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for stop := time.Now().Add(long); d.text(query) != want; <-tick.C {
-		if time.Now().After(stop) {
-			d.t.Fatalf("%s: %q, want %q", query, d.text(query), want)
+	testkit.Eventually(d.t, query+" to return "+want, func() error {
+		if got := d.text(query); got != want {
+			return fmt.Errorf("it returns %q", got)
 		}
-	}
+		return nil
+	})
+}
+
+var wantText = guardtest.WantText
+
+// fenceCommand runs highwater fence, which must succeed, and returns its output.
+func fenceCommand(t testing.TB, binary string, args ...string) string {
+	t.Helper()
+	return guardtest.Fence(t, binary, nil, args...)
+}
+
+// writeFile returns the path of a temporary file with the given contents.
+func writeFile(t testing.TB, contents string) string {
+	file := filepath.Join(t.TempDir(), "input")
+	testkit.Must(t, os.WriteFile(file, []byte(contents), 0o600))
+	return file
 }

@@ -8,10 +8,11 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/fence/internal/prunetest"
-	"github.com/highwater/highwater/fence/internal/scripttest"
+	"github.com/highwater/highwater/fence/internal/contract"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
@@ -19,9 +20,7 @@ func migration(t *testing.T, o postgres.InstallOptions) string {
 	t.Helper()
 	o.NoTransaction = true
 	sql, err := postgres.Plan(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	return sql
 }
 
@@ -133,7 +132,7 @@ func TestInstallHintsWorkWithoutASuperuser(t *testing.T) {
 
 func TestReleasedGuardWorksAndUpgradesInPlace(t *testing.T) {
 	t.Parallel()
-	testbin.EachRelease(t, upgradeInPlace)
+	guardtest.EachRelease(t, upgradeInPlace)
 }
 
 func upgradeInPlace(t *testing.T, commit, released string) {
@@ -176,7 +175,7 @@ func upgradeInPlace(t *testing.T, commit, released string) {
 			wantText(t, hint.Of(err), "fence install")
 		}
 		if from < 6 {
-			prunetest.WantTooOld(t, d.prunable(role))
+			contract.WantTooOldToPrune(t, d.contract(role))
 		}
 		const marks = "select json_agg(h order by resource)::text from fence.high_water h"
 		before := d.text(marks)
@@ -209,7 +208,7 @@ func upgradeInPlace(t *testing.T, commit, released string) {
 		if r := d.install(t, guards[2]); r.Level != level || finds(r, fence.Note, "public.parts", "another version") {
 			t.Errorf("findings %v", r.Findings)
 		}
-		prunetest.AfterRelease(t, d.prunable(role), released)
+		contract.PruneAfterRelease(t, d.contract(role), released)
 	}
 }
 
@@ -223,19 +222,6 @@ func (d *database) wantEvictionLeftOff(url string, upgrade postgres.Inspection) 
 	wantText(d.t, fenceCommand(d.t, binary, "install", url, "--table=lines", "--resource=invoice"),
 		"eviction is off.*--evict")
 	wantText(d.t, fenceCommand(d.t, binary, "status", url), "eviction: off", "eviction is off.*--evict")
-}
-
-func TestScriptSurvivesMigrationToolsAndLineEndings(t *testing.T) {
-	t.Parallel()
-	for name, rewrite := range scripttest.Rewrites {
-		d := unguarded(t)
-		d.exec(rewrite(migration(t, shared("invoices", "amount"))))
-		d.app().fails(set(1), "TF002")
-		d.app().ok(enter(42) + set(1))
-		if r := d.wantSound(fence.LevelEnforced); finds(r, fence.Note, "public.invoices", "another version") {
-			t.Errorf("%s: findings %v", name, r.Findings)
-		}
-	}
 }
 
 func TestCommentedOutCodeIsAChange(t *testing.T) {

@@ -1,12 +1,12 @@
 package postgres_test
 
 import (
-	"errors"
-	"slices"
 	"testing"
 
 	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestCommandsWorkThroughAPooler(t *testing.T) {
@@ -25,19 +25,10 @@ func TestCommandsWorkThroughAPooler(t *testing.T) {
 	}
 
 	p, err := postgres.Probe(t.Context(), d.admin.Config())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	paths := few{p, []string{"insert", "copy", "prepared statement"}}
-	r, err := conform.Run(t.Context(), paths, &numbers{}, conform.Options{Resource: conform.ProbeResource})
-	if err := errors.Join(err, p.Close()); err != nil || !r.Holds {
-		t.Errorf("%v, failed: %v", err, r.Failed())
-	}
-	for _, exemption := range []int{57, 58, 59} {
-		if !slices.ContainsFunc(r.Results, func(x conform.Result) bool { return x.Case == exemption }) {
-			t.Errorf("case %d did not run", exemption)
-		}
-	}
+	guardtest.WantConformance(t, paths, new(guardtest.Authority), conform.Options{Resource: conform.ProbeResource}, 57, 58, 59)
+	testkit.Must(t, p.Close())
 	d.want("select count(*)::text from fence.maintenance_log", "0")
 	d.want("select pg_try_advisory_xact_lock(1717921379, -2)::text", "true")
 }
@@ -52,9 +43,7 @@ func TestPoolerLeaksNoClaim(t *testing.T) {
 	one, two := d.dial(url), d.dial(url)
 	backend := func(s *session) (pid string) {
 		t.Helper()
-		if err := s.conn.QueryRow(t.Context(), "select pg_backend_pid()::text").Scan(&pid); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, s.conn.QueryRow(t.Context(), "select pg_backend_pid()::text").Scan(&pid))
 		return pid
 	}
 	if backend(one) != backend(two) {

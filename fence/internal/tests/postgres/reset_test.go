@@ -1,22 +1,13 @@
 package postgres_test
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
-	"github.com/highwater/highwater/fence/internal/resettest"
 	"github.com/highwater/highwater/fence/postgres"
 )
-
-func TestResetCommandLowersOnlyUnissuedMarks(t *testing.T) {
-	t.Parallel()
-	d := guarded(t)
-	app := server.Open(t, "app", d.name)
-	resettest.Run(t, target(t, "postgres", d.name), nil, func(ctx context.Context) error { return fence.Seal(ctx, app) })
-}
 
 func TestResetLowersOnlyTheListedMarks(t *testing.T) {
 	t.Parallel()

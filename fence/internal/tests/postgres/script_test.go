@@ -1,7 +1,6 @@
 package postgres_test
 
 import (
-	"bufio"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,17 +15,22 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
+	"github.com/highwater/highwater/internal/testkit/pgtest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// TestCommandsManageTheGuard runs the built highwater fence against its own databases and cluster.
-func TestCommandsManageTheGuard(t *testing.T) {
+func TestCommandsManageTheGuard(t *testing.T) { runScripts(t, "testdata/script") }
+
+// runScripts runs the built highwater fence against its own databases and cluster.
+func runScripts(t *testing.T, dir string) {
 	t.Parallel()
 	roles(t)
 	bin := filepath.Dir(testbin.Current(t))
-	endpoint := authority(t, filepath.Join(bin, "highwater"))
+	endpoint := clustertest.Single(t)
 	testscript.Run(t, testscript.Params{
-		Dir:                 "testdata/script",
+		Dir:                 dir,
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Setup: func(env *testscript.Env) error {
@@ -52,38 +56,12 @@ func TestCommandsManageTheGuard(t *testing.T) {
 }
 
 // target returns a database's target, as written on the command line.
-func target(t testing.TB, user, name string) string {
-	config, err := pgx.ParseConfig(server.URL(t, "postgres", name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return fmt.Sprintf("postgres://%s@/%s?host=%s&port=%d&sslmode=disable", user, name, url.QueryEscape(config.Host), config.Port)
-}
+func target(t testing.TB, user, name string) string { return targetOn(t, server, user, name) }
 
-// authority runs a cluster for the length of a test, and returns its address.
-func authority(t testing.TB, highwater string) string {
-	dev := osexec.Command(highwater, "dev", "--nodes", "1", "--port", "0", "--json")
-	dev.Stderr = os.Stderr
-	out, err := dev.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := dev.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		dev.Process.Signal(os.Interrupt)
-		dev.Wait()
-	})
-	line, err := bufio.NewReader(out).ReadBytes('\n')
-	if err != nil {
-		t.Fatal(err)
-	}
-	var summary struct{ Nodes []struct{ URL string } }
-	if err := json.Unmarshal(line, &summary); err != nil {
-		t.Fatal(err)
-	}
-	return summary.Nodes[0].URL
+func targetOn(t testing.TB, s *pgtest.Server, user, name string) string {
+	config, err := pgx.ParseConfig(s.URL(t, "postgres", name))
+	testkit.Must(t, err)
+	return fmt.Sprintf("postgres://%s@/%s?host=%s&port=%d&sslmode=disable", user, name, url.QueryEscape(config.Host), config.Port)
 }
 
 // code N CMD ARGS: CMD must end with exit code N.

@@ -1,8 +1,6 @@
 package postgres_test
 
 import (
-	osexec "os/exec"
-	"regexp"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit/testbin"
@@ -18,25 +16,6 @@ const shop = `
 	grant usage on all sequences in schema public to app;
 	insert into customers (name) values ('first'), ('second');
 	insert into invoices (amount, customer_id) select 10, 1 from generate_series(1, 1000)`
-
-// fenceCommand runs highwater fence, which must succeed, and returns its output.
-func fenceCommand(t testing.TB, binary string, args ...string) string {
-	t.Helper()
-	out, err := osexec.CommandContext(t.Context(), binary, append([]string{"fence"}, args...)...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("fence %q: %v\n%s", args, err, out)
-	}
-	return string(out)
-}
-
-func wantText(t testing.TB, text string, patterns ...string) {
-	t.Helper()
-	for _, pattern := range patterns {
-		if !regexp.MustCompile(pattern).MatchString(text) {
-			t.Errorf("no match for %q in:\n%s", pattern, text)
-		}
-	}
-}
 
 func TestShopWorksAndRejectsLateWrites(t *testing.T) {
 	roles(t)

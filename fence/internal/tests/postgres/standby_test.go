@@ -7,6 +7,7 @@ import (
 	"github.com/highwater/highwater/client/clienttest"
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestCommandsThatWriteRefuseAStandby(t *testing.T) {
@@ -28,9 +29,7 @@ func TestCommandsThatWriteRefuseAStandby(t *testing.T) {
 		_, errs["Reset"] = postgres.Reset(ctx, d.admin, fence.Reset{To: 1, Authority: "a cluster"})
 		_, errs["Prune"] = postgres.Prune(ctx, d.admin, fence.Prune{Cluster: cluster, DryRun: true})
 		probe, err := postgres.Probe(ctx, d.admin.Config())
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		errs["Prober.Write"] = probe.Write(ctx, "insert", "fence-verify/1", "x")
 		probe.Close()
 		for call, err := range errs {

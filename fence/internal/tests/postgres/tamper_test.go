@@ -1,7 +1,6 @@
 package postgres_test
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestWritersCannotTouchTheGuard(t *testing.T) {
@@ -49,9 +49,7 @@ func TestWritersCannotTouchTheGuard(t *testing.T) {
 func (d *database) wantSound(level fence.Level) postgres.Inspection {
 	d.t.Helper()
 	r, err := postgres.Verify(context.Background(), d.admin)
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	testkit.Must(d.t, err)
 	if r.Level != level {
 		d.t.Errorf("level %q, want %q: %v", r.Level, level, r.Findings)
 	}
@@ -241,64 +239,6 @@ func TestNewPartitionsAreGuarded(t *testing.T) {
 		if table.Name == "public.parts" && table.Partitions != 113 {
 			t.Errorf("%d partitions, want 113", table.Partitions)
 		}
-	}
-}
-
-// A superuser can disable the guard. Verify reports that, and Install repairs it.
-func TestSuperuserTamperingIsReportedAndRepaired(t *testing.T) {
-	t.Parallel()
-	shared := guarded(t)
-	for _, c := range []struct{ name, sql string }{
-		{"row trigger", "alter table invoices disable trigger fence_row"},
-		{"row trigger, origin", "alter table invoices enable trigger fence_row"},
-		{"row trigger dropped", "drop trigger fence_row on invoices"},
-		{"other function", "drop trigger fence_row on invoices; create trigger fence_row after insert or update or delete on invoices for each row execute function suppress_redundant_updates_trigger(); alter table invoices enable always trigger fence_row"},
-		{"not every event", "drop trigger fence_row on invoices; do $$ begin execute 'create trigger fence_row after insert on invoices for each row execute function ' || (select fn from fence.protected where rel = 'invoices'::regclass) || '()'; end $$; alter table invoices enable always trigger fence_row"},
-		{"truncate trigger", "drop trigger fence_truncate on invoices"},
-		{"its function emptied", "do $$ begin execute 'create or replace function ' || (select fn from fence.protected where rel = 'invoices'::regclass) || '() returns trigger language plpgsql as ''begin return null; end'''; end $$"},
-		{"functions emptied", "create or replace function fence._check(p_resource text, p_rel oid, p_report boolean) returns boolean language sql as 'select true'"},
-		{"table renamed", "alter table invoices rename to old"},
-		{"partition detached", "alter table parts detach partition parts_1"},
-		{"unguarded partition", "alter table parts detach partition parts_1; delete from fence.protected where relname = 'public.parts_1'; drop trigger fence_truncate on parts_1; alter table parts attach partition parts_1 for values in (1)"},
-		{"column renamed", "alter table invoices rename id to ident"},
-		{"marks can be lowered", "alter table fence.high_water disable trigger fence_never_lower"},
-		{"marks are not logged", "alter table fence.high_water set unlogged"},
-		{"guard function is off", "do $$ begin execute 'drop function ' || (select fn from fence.protected where rel = 'invoices'::regclass) || '() cascade'; end $$"},
-		{"table gone", "drop table invoices cascade"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			d := &database{t, shared.name, shared.admin}
-			d.exec("begin; alter event trigger fence_ddl disable; alter event trigger fence_drop disable; alter event trigger fence_rewrite disable; " + c.sql + "; " +
-				"alter event trigger fence_ddl enable always; alter event trigger fence_drop enable always; alter event trigger fence_rewrite enable always; commit")
-			d.wantSound(fence.LevelNone)
-			// Every DDL command on that table now reports the defect. Other tables are unaffected.
-			if !strings.HasPrefix(c.name, "marks") && c.name != "functions emptied" && c.name != "table gone" {
-				table := map[string]string{"table renamed": "old", "partition detached": "parts_1", "unguarded partition": "parts_1"}[c.name]
-				d.as("postgres").fails("alter table "+cmp.Or(table, "invoices")+" set (fillfactor = 90)", "TF006", "TF005")
-			}
-			d.as("postgres").ok("create table x (id text); create index on x (id); drop table x")
-			switch c.name {
-			case "table renamed":
-				d.exec("alter event trigger fence_ddl disable; alter table old rename to invoices; alter event trigger fence_ddl enable always")
-			case "column renamed":
-				d.exec("alter event trigger fence_ddl disable; alter table invoices rename ident to id; alter event trigger fence_ddl enable always")
-			case "partition detached":
-				d.exec("alter event trigger fence_ddl disable; alter table parts attach partition parts_1 for values in (1); alter event trigger fence_ddl enable always")
-			case "marks are not logged":
-				d.exec("alter table fence.high_water set logged")
-			case "table gone":
-				if err := postgres.Uninstall(context.Background(), d.admin, "public.invoices", false); err != nil {
-					t.Fatal(err)
-				}
-				d.wantSound(fence.LevelEnforced)
-				return
-			}
-			for _, g := range guards {
-				d.install(t, g)
-			}
-			d.wantSound(fence.LevelEnforced)
-			d.app().fails("update invoices set amount = 9", "TF002")
-		})
 	}
 }
 

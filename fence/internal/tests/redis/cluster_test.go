@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fenceredis"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/redis"
 	"github.com/highwater/highwater/internal/testkit/redistest"
 	"github.com/highwater/highwater/lease"
@@ -78,7 +79,7 @@ func TestCommandsCoverAllPrimaries(t *testing.T) {
 		}
 	}
 	seed.ok(second(redis.Install(ctx, seed.rdb)))
-	if r, err := check(t, servers[0], &numbers{1000}, func(testing.TB) {}); err != nil || !r.Holds {
+	if r, err := check(t, servers[0], &guardtest.Authority{Last: 1000}, func(testing.TB) {}); err != nil || !r.Holds {
 		t.Errorf("%v, failed: %v", err, r.Failed())
 	}
 	seed.ok(seed.call("{b}:fence", "{b}:doc", 41, "w", "SET", "v"))

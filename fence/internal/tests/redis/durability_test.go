@@ -14,21 +14,13 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
 	"github.com/highwater/highwater/fence/fenceredis"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/redis"
 	"github.com/highwater/highwater/internal/testkit/redistest"
-	"github.com/highwater/highwater/lease"
 )
 
-// numbers issues increasing tokens.
-type numbers struct{ last lease.Token }
-
-func (n *numbers) Acquire(_ context.Context, resource, holder string) (lease.Lease, error) {
-	n.last++
-	return lease.Lease{Resource: resource, Token: n.last, Holder: holder}, nil
-}
-
 // check runs the conformance check with tokens from n.
-func check(t *testing.T, server *redistest.Server, n *numbers, restart func(testing.TB)) (conform.Report, error) {
+func check(t *testing.T, server *redistest.Server, n *guardtest.Authority, restart func(testing.TB)) (conform.Report, error) {
 	t.Helper()
 	p, err := redis.Probe(t.Context(), goredis.NewClient(&goredis.Options{Addr: server.Addr(), MaxRetries: -1}))
 	if err != nil {
@@ -44,7 +36,7 @@ func check(t *testing.T, server *redistest.Server, n *numbers, restart func(test
 
 func TestConformanceAcrossRestartAndCrash(t *testing.T) {
 	_, server := guarded(t)
-	n := &numbers{470834948341760}
+	n := guardtest.NewAuthority()
 	for name, restart := range map[string]func(testing.TB){"restart": server.Restart, "kill -9": server.Crash} {
 		r, err := check(t, server, n, restart)
 		if err != nil || !r.Holds {
@@ -116,7 +108,7 @@ func TestLossWithoutAppendOnlyFileIsDetected(t *testing.T) {
 	}
 	g.ok(g.exec(41, "a", "SET", "v41"))
 	g.ok(g.rdb.Save(t.Context()).Err())
-	n := &numbers{470834948341760}
+	n := guardtest.NewAuthority()
 	r, err := check(t, server, n, server.Crash)
 	if err != nil {
 		t.Fatal(err)

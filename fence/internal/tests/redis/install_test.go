@@ -3,7 +3,6 @@ package redis_test
 import (
 	"context"
 	"errors"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fenceredis"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/redis"
 	"github.com/highwater/highwater/internal/testkit/redistest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
@@ -282,18 +282,14 @@ func TestSentinelIsNotTakenForThePrimary(t *testing.T) {
 	g.fails(second(redis.Mark(t.Context(), g.rdb, resource)), why)
 }
 
-func TestUpgradeKeepsMarks(t *testing.T) { testbin.EachRelease(t, upgradeFrom) }
+func TestUpgradeKeepsMarks(t *testing.T) { guardtest.EachRelease(t, upgradeFrom) }
 
 func upgradeFrom(t *testing.T, commit, released string) {
 	server := redistest.Start(t, redistest.Durable...)
 	g := guard{t, server.Client(t)}
 	runReleased := func(args ...string) {
 		t.Helper()
-		cmd := exec.Command(released, slices.Concat([]string{"fence"}, args, []string{"redis://" + server.Addr()})...)
-		cmd.Env = []string{"HOME=" + t.TempDir()}
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", cmd, err, out)
-		}
+		guardtest.Fence(t, released, nil, append(args, "redis://"+server.Addr())...)
 	}
 	runReleased("install")
 	runReleased("raise", "--to=30")

@@ -6,7 +6,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fenceredis"
-	"github.com/highwater/highwater/fence/internal/sealtest"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/redis"
 )
 
@@ -18,7 +18,7 @@ func (g guard) addWriter(permissions ...any) {
 func TestLockSealsAsAWriter(t *testing.T) {
 	g, server := guarded(t)
 	g.addWriter()
-	sealtest.Run(t, "redis://app:secret@"+server.Addr(), nil, fenceredis.Guard(g.rdb))
+	guardtest.CheckLockSeal(t, "redis://app:secret@"+server.Addr(), nil, fenceredis.Guard(g.rdb))
 }
 
 func TestLockSealsThroughAnyNodeOfACluster(t *testing.T) {
@@ -29,7 +29,7 @@ func TestLockSealsThroughAnyNodeOfACluster(t *testing.T) {
 		g.addWriter("+cluster|slots")
 	}
 	primary := nodes[nodes[0].rdb.ClusterKeySlot(t.Context(), fenceredis.MarkKey("exports/0")).Val()/8192]
-	sealtest.Run(t, "redis://app:secret@"+servers[2].Addr(), nil, fenceredis.Guard(primary.rdb))
+	guardtest.CheckLockSeal(t, "redis://app:secret@"+servers[2].Addr(), nil, fenceredis.Guard(primary.rdb))
 }
 
 func TestSealRefusesAPipeline(t *testing.T) {

@@ -8,14 +8,14 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fenceredis"
-	"github.com/highwater/highwater/fence/internal/resettest"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/redis"
 )
 
 func TestResetLowersOnlyUnissuedMarks(t *testing.T) {
 	t.Parallel()
 	g, server := guarded(t)
-	resettest.Run(t, "redis://"+server.Addr(), nil, func(ctx context.Context) error { return fenceredis.Seal(ctx, g.rdb) })
+	guardtest.CheckReset(t, "redis://"+server.Addr(), nil, func(ctx context.Context) error { return fenceredis.Seal(ctx, g.rdb) })
 }
 
 func TestResetCoversAllPrimaries(t *testing.T) {
@@ -24,7 +24,7 @@ func TestResetCoversAllPrimaries(t *testing.T) {
 	nodes[0].ok(second(redis.Install(t.Context(), nodes[0].rdb)))
 	all := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: []string{servers[0].Addr()}})
 	defer all.Close()
-	resettest.Run(t, "redis://"+servers[0].Addr(), nil, func(ctx context.Context) error {
+	guardtest.CheckReset(t, "redis://"+servers[0].Addr(), nil, func(ctx context.Context) error {
 		return fenceredis.Seal(ctx,
 			all)
 	})

@@ -15,7 +15,9 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/s3"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/s3test"
 	"github.com/highwater/highwater/lease"
 )
@@ -391,18 +393,11 @@ func TestPrefixWithoutAGuardRejectsEverything(t *testing.T) {
 	}
 }
 
-type authority struct{ last lease.Token }
-
-func (a *authority) Acquire(_ context.Context, resource, holder string) (lease.Lease, error) {
-	a.last++
-	return lease.Lease{Resource: resource, Token: a.last, Holder: holder}, nil
-}
-
 func TestGuardPassesTheConformanceCheck(t *testing.T) {
 	s, server := guarded(t)
 	p, err := s3.Probe(t.Context(), s)
 	must(t, err)
-	report, err := conform.Run(t.Context(), p, &authority{1 << 48}, conform.Options{Target: "s3://billing/guarded", Resource: "fence-verify", Restart: server.Restart})
+	report, err := conform.Run(t.Context(), p, &guardtest.Authority{Last: 1 << 48}, conform.Options{Target: "s3://billing/guarded", Resource: "fence-verify", Restart: server.Restart})
 	must(t, err)
 	if !report.Holds {
 		var text bytes.Buffer
@@ -455,7 +450,7 @@ func TestCheckFindsUnguardedWriters(t *testing.T) {
 	s, server := guarded(t)
 	p, err := s3.Probe(t.Context(), s)
 	must(t, err)
-	grants := &authority{1 << 48}
+	grants := &guardtest.Authority{Last: 1 << 48}
 	for name, reread := range map[string]bool{"unconditional": false, "with the ETag read again": true} {
 		report, err := conform.Run(t.Context(), naive{p, server.Client(t), reread}, grants, conform.Options{Target: "naive", Resource: "fence-verify"})
 		late := 0
@@ -470,9 +465,4 @@ func TestCheckFindsUnguardedWriters(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must

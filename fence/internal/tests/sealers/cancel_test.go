@@ -28,6 +28,7 @@ import (
 	mysqlguard "github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/fence/s3"
 	"github.com/highwater/highwater/fence/sqlite"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/internal/testkit/pgtest"
 	"github.com/highwater/highwater/internal/testkit/redistest"
@@ -64,17 +65,10 @@ func partitionAt(t *testing.T, word string, cut func()) func(context.Context, st
 	}
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // unguardedAt returns the settings for a database without a guard, so that a seal fails and must roll back.
 func unguardedAt(t *testing.T, cut func()) *pgx.ConnConfig {
 	config, err := pgx.ParseConfig(server.URL(t, "postgres", "postgres"))
-	check(t, err)
+	testkit.Must(t, err)
 	config.DialFunc = partitionAt(t, "rollback", cut)
 	return config
 }
@@ -93,32 +87,32 @@ var stalling = map[string]func(t *testing.T, cut func()) fence.Sealer{
 	"PostgreSQL": func(t *testing.T, cut func()) fence.Sealer { return fence.Guard(stdlib.OpenDB(*unguardedAt(t, cut))) },
 	"pgx": func(t *testing.T, cut func()) fence.Sealer {
 		conn, err := pgx.ConnectConfig(t.Context(), unguardedAt(t, cut))
-		check(t, err)
+		testkit.Must(t, err)
 		return fencepgx.Guard(conn)
 	},
 	"MySQL": func(t *testing.T, cut func()) fence.Sealer {
 		server := mytest.Start(t)
 		admin := server.Open(t, "root", server.Database(t))
 		_, err := admin.Exec("CREATE TABLE jobs (id INT)")
-		check(t, err)
+		testkit.Must(t, err)
 		_, err = mysqlguard.Install(t.Context(), admin, mysqlguard.InstallOptions{Table: "jobs", Resource: "id"})
-		check(t, err)
+		testkit.Must(t, err)
 		config := server.Config(t, "root", "")
 		config.DialFunc = partitionAt(t, "commit", cut)
 		connector, err := mysql.NewConnector(config)
-		check(t, err)
+		testkit.Must(t, err)
 		return fencemysql.Guard(sql.OpenDB(connector))
 	},
 	"SQLite": func(t *testing.T, cut func()) fence.Sealer {
 		db, err := sql.Open("sqlite", filepath.Join(t.TempDir(), "db")+"?_pragma=busy_timeout(600000)&_txlock=immediate")
-		check(t, err)
+		testkit.Must(t, err)
 		t.Cleanup(func() { db.Close() })
 		_, err = db.Exec("CREATE TABLE jobs (id TEXT)")
-		check(t, err)
+		testkit.Must(t, err)
 		_, err = sqlite.Install(t.Context(), db, sqlite.InstallOptions{Table: "jobs", Resource: "id"})
-		check(t, err)
+		testkit.Must(t, err)
 		_, err = db.BeginTx(t.Context(), nil)
-		check(t, err)
+		testkit.Must(t, err)
 		time.AfterFunc(200*time.Millisecond, cut) // SQLite does not show who waits
 		return fencesqlite.Guard(db)
 	},
@@ -132,7 +126,7 @@ var stalling = map[string]func(t *testing.T, cut func()) fence.Sealer{
 	},
 	"S3": func(t *testing.T, cut func()) fence.Sealer {
 		client, err := minio.New(silentServer(t, cut), &minio.Options{Region: "test"})
-		check(t, err)
+		testkit.Must(t, err)
 		return s3.New(client, "bucket", "")
 	},
 }
@@ -150,7 +144,7 @@ func TestSealEndsWithItsContextWhileTheStoreStalls(t *testing.T) {
 				if err == nil || !errors.Is(ctx.Err(), context.Canceled) {
 					t.Errorf("Seal returned %v with its context at %v, want a failure after the stall", err, ctx.Err())
 				}
-			case <-time.After(30 * time.Second):
+			case <-time.After(testkit.Patience):
 				t.Error("Seal outlasts its context")
 			}
 		})

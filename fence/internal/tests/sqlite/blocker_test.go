@@ -7,22 +7,19 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 func TestStatusNamesTheStalledWriter(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("waits for the grace period")
-	}
+	testkit.SkipIfShort(t, "waits for the grace period")
 	for _, mode := range modes {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
 			d := guarded(t, mode)
 			stalled, err := d.db.Begin()
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Must(t, err)
 			defer stalled.Rollback()
 			out, _ := exec.Command(testbin.Current(t), "fence", "status", "sqlite:"+d.file).CombinedOutput()
 			if want := fmt.Sprintln("kill -KILL", os.Getpid()); !strings.Contains(string(out), want) {

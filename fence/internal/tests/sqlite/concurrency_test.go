@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencesqlite"
 	"github.com/highwater/highwater/fence/sqlite"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // transaction is an open transaction that has claimed invoice A.
@@ -24,9 +25,7 @@ type transaction struct {
 func (d *database) open(t *testing.T, token, do string) transaction {
 	t.Helper()
 	tx, err := d.db.Begin()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	t.Cleanup(func() { tx.Rollback() })
 	if _, err := tx.Exec(claim(token, "A") + do); err != nil {
 		t.Fatal(err)
@@ -39,9 +38,7 @@ func (x transaction) commit() {
 	if _, err := x.tx.Exec("delete from fence_claim"); err != nil {
 		x.t.Fatal(err)
 	}
-	if err := x.tx.Commit(); err != nil {
-		x.t.Fatal(err)
-	}
+	testkit.Must(x.t, x.tx.Commit())
 }
 
 // set writes invoice A with a token, from another connection.
@@ -71,9 +68,7 @@ func TestOpenWriterExcludesOthers(t *testing.T) {
 				d.ok(begin + claim("41", "A") + end)
 			}
 			reader, err := d.db.Conn(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Must(t, err)
 			x := d.open(t, c.first, write)
 			d.unchanged(func() {
 				for _, token := range []string{"41", "42", "43"} {
@@ -114,9 +109,7 @@ func TestRolledBackTokenAndOldSnapshotAdmitNoLateWrite(t *testing.T) {
 				return // there is no older snapshot: a reader keeps writers from committing
 			}
 			db, err := sqlite.Open(d.file)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Must(t, err)
 			defer db.Close()
 			db.SetMaxOpenConns(1)
 			if _, err := db.Exec("begin deferred; select * from invoices"); err != nil {
@@ -158,21 +151,6 @@ func TestOlderTokenNeverWritesAfterNewer(t *testing.T) {
 	})
 }
 
-// Without a seal, the previous holder can write between its successor's read and write.
-func TestSealBeforeRead(t *testing.T) {
-	d := guarded(t, "wal")
-	d.ok(begin + claim("41", "A") + "update invoices set amount = 100 where id = 'A'" + end)
-	read := d.text("select amount from invoices where id = 'A'") // as 42
-	d.ok(begin + claim("41", "A") + "update invoices set amount = amount + 5 where id = 'A'" + end)
-	d.ok(begin + claim("42", "A") + "update invoices set amount = " + read + " + 7 where id = 'A'" + end)
-	d.want("select amount from invoices where id = 'A'", "107")
-
-	if err := fencesqlite.Seal(as(t, 43), d.db); err != nil {
-		t.Fatal(err)
-	}
-	d.fails(begin+claim("42", "A")+"update invoices set amount = amount + 5 where id = 'A'"+end, "TF001")
-}
-
 // as returns a context with a token for invoice A.
 func as(t testing.TB, token int64) context.Context {
 	return fence.WithToken(t.Context(), fence.Token{Resource: "invoices/A", Number: token, Holder: fmt.Sprint("holder of ", token)})
@@ -190,9 +168,7 @@ func TestInTxReportsRejectionsAndCancelsTheHolder(t *testing.T) {
 			}
 			ctx := as(t, 42)
 			for range 2 {
-				if err := fencesqlite.InTx(ctx, d.db, amount(42)); err != nil {
-					t.Fatal(err)
-				}
+				testkit.Must(t, fencesqlite.InTx(ctx, d.db, amount(42)))
 			}
 			d.unchanged(func() {
 				never := func(*sql.Tx) error { t.Error("called with a token that was refused"); return nil }
@@ -232,9 +208,7 @@ func TestInTxReportsRejectionsAndCancelsTheHolder(t *testing.T) {
 
 			// A writer that does not finish in time causes a busy error, and the token stays valid.
 			db, err := sqlite.Open(d.file)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Must(t, err)
 			defer db.Close()
 			db.SetMaxOpenConns(1)
 			db.Exec("pragma busy_timeout = 1")
@@ -246,9 +220,7 @@ func TestInTxReportsRejectionsAndCancelsTheHolder(t *testing.T) {
 			x.commit()
 			// The same holds for a deferred transaction, which ends with its context.
 			plain, err := sql.Open("sqlite", "file:"+d.file)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Must(t, err)
 			defer plain.Close()
 			ended, cancel := context.WithCancel(as(t, 43))
 			err = fencesqlite.InTx(ended, plain, func(tx *sql.Tx) error { cancel(); return amount(43)(tx) })
@@ -283,9 +255,7 @@ func TestClaimsAreIndependent(t *testing.T) {
 		_, err := tx.Exec("insert into lines with recursive g (n) as (select 0 union all select n + 1 from g where n < 199) select 'N' || n, 1, n from g")
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	d.want("select count(*) || ' ' || max(token) from fence_high_water", "200 200")
 	d.want("select count(*) from lines", "202")
 }

@@ -1,7 +1,6 @@
 package sqlite_test
 
 import (
-	"bufio"
 	"context"
 	"database/sql"
 	"flag"
@@ -16,6 +15,7 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencesqlite"
 	"github.com/highwater/highwater/fence/sqlite"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // writerEnv makes the test binary run as a writer. It names the file, and whether to stall before or after the commit.
@@ -62,30 +62,21 @@ func writer(file, stop string) error {
 }
 
 // start starts a writer process, and waits until it stalls.
-func start(t *testing.T, file, stop string) *exec.Cmd {
+func start(t *testing.T, file, stop string) *testkit.Process {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), writerEnv+"="+file+"|"+stop)
-	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { in.Close(); cmd.Process.Kill(); cmd.Wait() })
-	if line, err := bufio.NewReader(out).ReadString('\n'); line != "here\n" {
-		t.Fatalf("%q, %v", line, err)
-	}
-	return cmd
+	_, err := cmd.StdinPipe() // stays open until the test binary exits
+	testkit.Must(t, err)
+	p := testkit.Start(t, cmd)
+	p.AwaitOutput(t, "here\n", 1)
+	return p
 }
 
-func kill(cmd *exec.Cmd) { cmd.Process.Kill(); cmd.Wait() }
+func kill(t *testing.T, p *testkit.Process) {
+	p.Signal(t, os.Kill)
+	p.Wait(t)
+}
 
 // It is killed before and after its commit.
 func TestKilledWriterKeepsOnlyWhatItCommitted(t *testing.T) {
@@ -97,13 +88,13 @@ func TestKilledWriterKeepsOnlyWhatItCommitted(t *testing.T) {
 			w := start(t, d.file, "before")
 			// While it is stalled, nobody else can write or see its changes.
 			d.fails("pragma busy_timeout = 10; "+begin+claim("41", "A")+end, "database is locked")
-			kill(w)
+			kill(t, w)
 			if after := d.state(); after != before {
 				t.Errorf("killed before its commit, it has changed\nfrom %s\nto   %s", before, after)
 			}
 			d.ok(begin + claim("41", "A") + "update invoices set amount = 41 where id = 'A'" + end)
 
-			kill(start(t, d.file, "after"))
+			kill(t, start(t, d.file, "after"))
 			d.wantMark("invoices/A", "42 b")
 			d.want("select amount from invoices where id = 'A'", "42")
 			d.fails(begin+claim("41", "A")+end, "TF001")
@@ -120,15 +111,11 @@ func (d *database) copied() *database {
 	d.t.Helper()
 	d.ok("pragma wal_checkpoint(truncate)")
 	content, err := os.ReadFile(d.file)
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	testkit.Must(d.t, err)
 	dir := d.t.TempDir()
 	os.Chmod(dir, 0o700)
 	file := filepath.Join(dir, "copy of billing?#%.db")
-	if err := os.WriteFile(file, content, 0o600); err != nil {
-		d.t.Fatal(err)
-	}
+	testkit.Must(d.t, os.WriteFile(file, content, 0o600))
 	return open(d.t, file)
 }
 
@@ -159,9 +146,7 @@ func TestDumpKeepsGuardAndMarks(t *testing.T) {
 	d := guarded(t, "delete")
 	d.ok(begin + claim("42", "A") + "update invoices set amount = 42 where id = 'A'" + end)
 	dump, err := cli(t, d.file, ".dump")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	dir := t.TempDir()
 	os.Chmod(dir, 0o700)
 	for _, file := range []string{filepath.Join(dir, "restored.db"), filepath.Join(dir, "vacuumed.db")} {
@@ -170,9 +155,7 @@ func TestDumpKeepsGuardAndMarks(t *testing.T) {
 		} else {
 			err = d.try("vacuum into '" + file + "'")
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		os.Chmod(file, 0o600)
 		r := open(t, file)
 		if got := r.state(); got != d.state() {
@@ -189,9 +172,7 @@ func TestDumpKeepsGuardAndMarks(t *testing.T) {
 func TestDumpOfOneTableIsUnguarded(t *testing.T) {
 	d := guarded(t, "delete")
 	dump, err := cli(t, d.file, ".dump invoices")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	file := filepath.Join(t.TempDir(), "partial.db")
 	if _, err := cli(t, file, dump); err != nil {
 		t.Fatal(err)
@@ -223,9 +204,7 @@ func TestSealIsDurable(t *testing.T) {
 	for _, mode := range modes {
 		d := guarded(t, mode)
 		ctx := fence.WithToken(t.Context(), fence.Token{Resource: "invoices/A", Number: 42, Holder: "b"})
-		if err := fencesqlite.Seal(ctx, d.db); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, fencesqlite.Seal(ctx, d.db))
 		d.db.Close()
 		again := open(t, d.file)
 		again.wantMark("invoices/A", "42 b")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/sqlite"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestExemptColumnsSurviveSchemaChanges(t *testing.T) {
@@ -32,9 +33,7 @@ func TestExemptColumnsSurviveSchemaChanges(t *testing.T) {
 		d.fails(script, "TF002")
 	}
 	for i, table := range []string{"invoices", "invoice_lines"} {
-		if err := sqlite.Uninstall(t.Context(), d.db, table, i == 1); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, sqlite.Uninstall(t.Context(), d.db, table, i == 1))
 	}
 	d.want("select count(*) from sqlite_schema where name like 'fence%'", "0")
 }
@@ -62,9 +61,7 @@ func TestExemptInsertCannotOvertakeTheFirstClaim(t *testing.T) {
 	t.Parallel()
 	d := newShop(t)
 	reader, err := d.db.Conn(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer reader.Close()
 	if _, err := reader.ExecContext(t.Context(), "begin; select * from fence_high_water"); err != nil {
 		t.Fatal(err)
@@ -76,18 +73,21 @@ func TestExemptInsertCannotOvertakeTheFirstClaim(t *testing.T) {
 	wantText(t, "retried", err, "TF002")
 }
 
-func TestExemptWritesAreNotCountedInReportMode(t *testing.T) {
+func TestExemptWritesNeedRecursiveTriggers(t *testing.T) {
 	t.Parallel()
 	d := newShop(t)
+	d.ok(newInvoice)
+	for _, w := range writers {
+		t.Run(w.name, func(t *testing.T) {
+			const unchecked = "pragma recursive_triggers = off; replace into invoice_lines values (1, 3)"
+			wantText(t, unchecked, w.run(&database{t, d.file, d.db}, unchecked), "recursive_triggers must be ON")
+		})
+	}
 	o := shopInvoices()
 	o.Mode = fence.Report
 	d.install(o)
-	d.ok(newInvoice + "update invoices set note = 'x'; " + begin + maintain + bulkFix + maintained)
-	d.want("select counted from fence_report", "0")
-	d.ok(bulkFix)
-	d.want("select counted from fence_report", "2")
 	d.ok("pragma recursive_triggers = off; update invoices set note = 'y'")
-	d.want("select counted from fence_report", "3")
+	d.want("select counted from fence_report", "1")
 }
 
 func TestMaintenanceIsLimitedAndRecorded(t *testing.T) {

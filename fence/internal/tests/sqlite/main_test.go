@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencesqlite"
 	"github.com/highwater/highwater/fence/sqlite"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // demo is what most tests write to.
@@ -54,13 +55,9 @@ func guarded(t testing.TB, mode string) *database   { return open(t, place(t, ma
 func place(t testing.TB, content []byte) string {
 	t.Helper()
 	dir := t.TempDir()
-	if err := os.Chmod(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, os.Chmod(dir, 0o700))
 	file := filepath.Join(dir, "billing.db")
-	if err := os.WriteFile(file, content, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, os.WriteFile(file, content, 0o600))
 	return file
 }
 
@@ -82,9 +79,7 @@ func made(t testing.TB, mode string) [2][]byte {
 	var both [2][]byte
 	for i := range both {
 		// Closing the last connection leaves a single file.
-		if err := d.db.Close(); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, d.db.Close())
 		var err error
 		if both[i], err = os.ReadFile(d.file); err != nil {
 			t.Fatal(err)
@@ -101,9 +96,7 @@ func made(t testing.TB, mode string) [2][]byte {
 func open(t testing.TB, file string) *database {
 	t.Helper()
 	db, err := sqlite.Open(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	t.Cleanup(func() { db.Close() })
 	return &database{t, file, db}
 }
@@ -111,18 +104,14 @@ func open(t testing.TB, file string) *database {
 func (d *database) install(o sqlite.InstallOptions) sqlite.Inspection {
 	d.t.Helper()
 	r, err := sqlite.Install(d.t.Context(), d.db, o)
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	testkit.Must(d.t, err)
 	return r
 }
 
 func (d *database) verify() sqlite.Inspection {
 	d.t.Helper()
 	r, err := sqlite.Verify(d.t.Context(), d.db)
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	testkit.Must(d.t, err)
 	return r
 }
 
@@ -237,26 +226,11 @@ const (
 	end   = "; delete from fence_claim; commit"
 )
 
-// needCLI returns the path of sqlite3, or skips the test.
-func needCLI(t testing.TB) string {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("needs the sqlite3 program")
-	}
-	program, err := exec.LookPath("sqlite3")
-	if err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal(err)
-		}
-		t.Skip("the program sqlite3 is not there: install the package sqlite3")
-	}
-	return program
-}
-
 // cli runs sqlite3 with no settings but those given.
 func cli(t testing.TB, file, script string) (string, error) {
 	t.Helper()
-	cmd := exec.Command(needCLI(t), "-batch", "-bail", file)
+	testkit.Requires(t, "sqlite3")
+	cmd := exec.Command("sqlite3", "-batch", "-bail", file)
 	cmd.Stdin = strings.NewReader(script)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -303,7 +277,7 @@ func pair(t *testing.T, mode string, writer int, test func(t *testing.T, d *data
 	w := writers[writer]
 	t.Run(mode+"/"+w.name, func(t *testing.T) {
 		if w.name == "sqlite3" {
-			needCLI(t) // skip here: the test may first run it in another goroutine
+			testkit.Requires(t, "sqlite3") // skip here: the test may first run it in another goroutine
 		}
 		t.Parallel()
 		d := guarded(t, mode)

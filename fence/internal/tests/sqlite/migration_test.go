@@ -1,15 +1,14 @@
 package sqlite_test
 
 import (
-	"errors"
-	"os/exec"
 	"regexp"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/sqlite"
-	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestPlanRollsBackWithItsMigration(t *testing.T) {
@@ -26,18 +25,12 @@ func TestPlanRollsBackWithItsMigration(t *testing.T) {
 
 func TestUpgradeFromRelease(t *testing.T) {
 	t.Parallel()
-	testbin.EachRelease(t, upgradeFrom)
+	guardtest.EachRelease(t, upgradeFrom)
 }
 
 func upgradeFrom(t *testing.T, _, program string) {
 	d := unguarded(t, "delete")
-	released := func(command string, args ...string) {
-		t.Helper()
-		args = append([]string{"fence", command, "sqlite:" + d.file}, args...)
-		if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
-	}
+	released := func(args ...string) { t.Helper(); guardtest.Fence(t, program, nil, append(args, "sqlite:"+d.file)...) }
 	for _, g := range guards {
 		released("install", "--table", g.Table, "--resource", g.Resource)
 	}
@@ -58,11 +51,8 @@ func upgradeFrom(t *testing.T, _, program string) {
 	}
 	works()
 	p := d.probe()
-	r, err := conform.Run(t.Context(), few{p, p.Paths()[:1]}, &numbers{100}, conform.Options{Resource: "verify"})
-	if err := errors.Join(err, p.Close()); err != nil || !r.Holds {
-		t.Errorf("%v, failed: %v", err, r.Failed())
-	}
-
+	guardtest.WantConformance(t, few{p, p.Paths()[:1]}, &guardtest.Authority{Last: 100}, conform.Options{Resource: "verify"})
+	testkit.Must(t, p.Close())
 	released("raise", "--resource", "wrong", "--to", "5000")
 	reset := fence.Reset{Marks: []fence.NamedMark{{Resource: "wrong", Token: 5000}}, To: 200}
 	if lowered, err := sqlite.Reset(t.Context(), d.db, reset); err != nil || len(lowered) != 1 {
@@ -76,4 +66,18 @@ func upgradeFrom(t *testing.T, _, program string) {
 	d.unchanged(func() { d.install(o) })
 	works()
 	d.ok("update invoices set customer = 'c2'; insert into invoices (id) values ('new')")
+}
+
+func TestPrintedScriptKeepsReportingLostMarks(t *testing.T) {
+	t.Parallel()
+	d := guarded(t, "wal")
+	d.ok(set("50") + "; " + dropAll)
+	for range 2 {
+		d.ok(begin + migration(t, guards[0]) + "commit")
+		d.broken("fence_high_water", "the marks were lost")
+	}
+	_, err := sqlite.Raise(t.Context(), d.db, "", 51)
+	testkit.Must(t, err)
+	d.sound()
+	d.fails(set("49"), "TF001")
 }

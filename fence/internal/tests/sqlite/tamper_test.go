@@ -9,7 +9,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/sqlite"
-	"github.com/highwater/highwater/lease"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // Anyone who can write the file can remove the guard.
@@ -163,17 +163,13 @@ func TestLooseFilePermissionsAreFound(t *testing.T) {
 		return slices.ContainsFunc(d.verify().Findings[1:], func(f fence.Finding) bool { return f.Effect == fence.Weakens && f.Subject == subject })
 	}
 	for _, mode := range []os.FileMode{0o600, 0o640, 0o660, 0o606} {
-		if err := os.Chmod(d.file, mode); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, os.Chmod(d.file, mode))
 		if finds("file") != (mode&0o022 != 0) {
 			t.Errorf("mode %#o: %v", mode, d.verify().Findings)
 		}
 	}
 	for _, mode := range []os.FileMode{0o700, 0o755, 0o770, 0o777, 0o777 | os.ModeSticky} {
-		if err := os.Chmod(filepath.Dir(d.file), mode); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, os.Chmod(filepath.Dir(d.file), mode))
 		if finds("directory") != (mode.Perm()&0o022 != 0 && mode&os.ModeSticky == 0) {
 			t.Errorf("directory's mode %#o: %v", mode, d.verify().Findings)
 		}
@@ -187,71 +183,8 @@ func TestLooseFilePermissionsAreFound(t *testing.T) {
 	x.commit()
 }
 
-func TestRaiseRejectsLowerTokensAndLiftsTheFloor(t *testing.T) {
-	ctx := t.Context()
-	d := unguarded(t, "wal")
-	if _, err := sqlite.Floor(ctx, d.db); err != sqlite.ErrNotInstalled {
-		t.Error(err)
-	}
-	if _, err := sqlite.Raise(ctx, d.db, "", 1); err != sqlite.ErrNotInstalled {
-		t.Error(err)
-	}
-	if err := sqlite.Uninstall(ctx, d.db, "invoices", false); err != sqlite.ErrNotInstalled {
-		t.Error(err)
-	}
-	d = guarded(t, "wal")
-	floor := func(want lease.Token) {
-		t.Helper()
-		if got, err := sqlite.Floor(ctx, d.db); got != want || err != nil {
-			t.Errorf("floor %d, %v; want %d", got, err, want)
-		}
-	}
-	raise := func(resource string, to lease.Token, want int64) {
-		t.Helper()
-		if n, err := sqlite.Raise(ctx, d.db, resource, to); n != want || err != nil {
-			t.Errorf("raised %d, %v; want %d", n, err, want)
-		}
-	}
-	floor(0)
-	d.ok(begin + "insert into fence_claim (resource, token, holder) values ('invoices/A', 41, 'a'), ('invoices/B', 50, 'b')" + end)
-	floor(50)
-	raise("invoices/A", 41, 0)
-	d.wantMark("invoices/A", "41 a")
-	raise("invoices/A", 43, 1)
-	raise("invoices/A", 42, 0)
-	d.wantMark("invoices/A", "43")
-	raise("invoices/new", 60, 1)
-	raise("", 45, 1)
-	raise("", 44, 0)
-	d.wantMark("invoices/A", "45")
-	d.wantMark("invoices/B", "50 b")
-	raise("invoices/other", 45, 0) // the minimum mark already covers it
-	d.fails(begin+claim("44", "other")+end, "TF001 fence stale")
-	d.ok(begin + claim("45", "other") + end)
-	floor(60)
-	raise("", 70, 4)
-	floor(70)
-	d.ok(begin + "insert into fence_claim (resource, token, holder) values ('invoices/A', 70, 'first')" + end)
-	d.fails(begin+"insert into fence_claim (resource, token, holder) values ('invoices/A', 70, 'second')"+end, "TF003")
-	for _, bad := range []struct {
-		resource string
-		to       lease.Token
-		want     string
-	}{{"", 0, "to"}, {"", 1e15, "to"}, {"a//b", 80, "resource"}} {
-		_, err := sqlite.Raise(ctx, d.db, bad.resource, bad.to)
-		wantText(t, bad.resource, err, bad.want)
-	}
-	s, err := sqlite.Status(ctx, d.db)
-	if err != nil || s.Marks != 4 || s.Highest != 70 || s.Least != 70 || len(s.Tables) != 2 || s.Level != fence.LevelWhilePrivileges {
-		t.Errorf("%+v, %v", s, err)
-	}
-
-	// Marks survive uninstalling and reinstalling, until they are dropped.
-	if err := sqlite.Uninstall(ctx, d.db, "plain", false); err == nil {
-		t.Error("a table that is not guarded was taken off")
-	}
-	err = sqlite.Uninstall(ctx, d.db, "invoices", true)
-	wantText(t, "uninstall", err, "still used by lines")
+func TestUninstallFollowsCaseAndRenames(t *testing.T) {
+	ctx, d := t.Context(), guarded(t, "wal")
 	if err := sqlite.Uninstall(ctx, d.db, "INVOICES", false); err != nil {
 		t.Error(err)
 	}
@@ -261,10 +194,8 @@ func TestRaiseRejectsLowerTokensAndLiftsTheFloor(t *testing.T) {
 	}
 	d.broken("guard", "no table is guarded")
 	d.install(guards[0])
-	d.fails(begin+claim("69", "A")+end, "TF001")
 	d.ok("alter table invoices rename to bills")
-	err = sqlite.Uninstall(ctx, d.db, "invoices", true)
-	wantText(t, "uninstall", err, "still used by bills")
+	wantText(t, "uninstall", sqlite.Uninstall(ctx, d.db, "invoices", true), "still used by bills")
 	d.ok("alter table bills rename to invoices")
 	for _, dropMarks := range []bool{false, true} {
 		if err := sqlite.Uninstall(ctx, d.db, "invoices", dropMarks); err != nil {
@@ -272,22 +203,30 @@ func TestRaiseRejectsLowerTokensAndLiftsTheFloor(t *testing.T) {
 		}
 	}
 	d.want("select count(*) from sqlite_schema where name like 'fence%'", "0")
+}
 
-	// A newer guard is left alone.
-	d.install(guards[0])
+func TestNewerGuardAndUnrelatedTablesAreLeftAlone(t *testing.T) {
+	ctx, d := t.Context(), guarded(t, "wal")
 	d.ok("update fence_settings set version = 2")
-	_, err = sqlite.Install(ctx, d.db, guards[0])
+	_, err := sqlite.Install(ctx, d.db, guards[0])
 	wantText(t, "install", err, "version 2")
 	_, err = sqlite.Verify(ctx, d.db)
 	wantText(t, "verify", err, "version 2")
 	plan, err := sqlite.Plan(guards[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	_, err = cli(t, d.file, plan)
 	wantText(t, "plan", err, "TF006 fence tampering: the installed guard is a later version")
 	d = unguarded(t, "delete")
 	d.ok("create table fence_high_water (x int)")
 	_, err = sqlite.Install(ctx, d.db, guards[0])
 	wantText(t, "another's tables", err, "not this guard's")
+}
+
+func TestRaiseToTheMinimumAddsNoMark(t *testing.T) {
+	d := guarded(t, "wal")
+	for _, resource := range []string{"", "invoices/A"} {
+		if n, err := sqlite.Raise(t.Context(), d.db, resource, 45); n != 0 || err != nil {
+			t.Errorf("Raise(%q, 45) = %d, %v; want no mark raised", resource, n, err)
+		}
+	}
 }

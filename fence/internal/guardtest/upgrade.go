@@ -1,29 +1,23 @@
-// Package upgradetest checks that a guard installed by the released binary works with the current code.
-package upgradetest
+package guardtest
 
 import (
 	"context"
 	"errors"
-	"os/exec"
-	"slices"
-	"strings"
+	"regexp"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// Run installs a guard and sets marks with the released binary. It checks them before and after the current binary
-// reinstalls the guard. env is the commands' whole environment; write writes with the token in its context.
-func Run(t *testing.T, released, target string, env []string, write func(ctx context.Context, resource string) error) {
+// CheckUpgrade installs a guard and sets marks with a released binary. It checks them before and after the current
+// binary reinstalls the guard. env is the commands' whole environment; write writes with the token in its context.
+func CheckUpgrade(t *testing.T, released, target string, env []string, write func(ctx context.Context, resource string) error) {
 	current := testbin.Current(t)
 	expect := func(want, binary string, args ...string) {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), binary, slices.Concat([]string{"fence"}, args, []string{target})...)
-		cmd.Env = append([]string{"HOME=" + t.TempDir()}, env...)
-		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
-			t.Fatalf("%s: %v, want %q in:\n%s", cmd, err, want, out)
-		}
+		WantText(t, Fence(t, binary, env, append(args, target)...), regexp.QuoteMeta(want))
 	}
 	const invoice = "invoices/B-1042"
 	expect("level: ", released, "install")
@@ -48,5 +42,18 @@ func Run(t *testing.T, released, target string, env []string, write func(ctx con
 		expect(`"token":42,"holder":"b","stored_in":"`, current, "status", "--json", "--resource", invoice)
 		expect("the highest is 42", current, "verify", "--static")
 		expect("the highest is 42", released, "verify", "--static")
+	}
+}
+
+// EachRelease runs test as a parallel subtest with the commit and binary of each release. CI runs only the oldest and
+// the newest.
+func EachRelease(t *testing.T, test func(t *testing.T, commit, binary string)) {
+	all := testbin.Releases
+	ends := []string{all[0], all[len(all)-1]}
+	for _, commit := range testkit.ByTier(ends, ends, all) {
+		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
+			test(t, commit, testbin.ReleasedAt(t, commit))
+		})
 	}
 }

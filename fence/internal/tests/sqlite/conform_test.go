@@ -1,4 +1,4 @@
-package conform_test
+package sqlite_test
 
 import (
 	"context"
@@ -10,8 +10,9 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/sqlite"
-	"github.com/highwater/highwater/lease"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // tampered is a real SQLite guard whose scratch table is changed before the check uses it.
@@ -22,22 +23,11 @@ type tampered struct {
 
 func (p tampered) ExemptTable(context.Context) (*conform.ExemptTable, error) { return p.table, nil }
 
-type authority struct{ last lease.Token }
-
-func (a *authority) Acquire(_ context.Context, resource, holder string) (lease.Lease, error) {
-	a.last++
-	return lease.Lease{Resource: resource, Token: a.last, Holder: holder}, nil
-}
-
 func exemptGuard(t *testing.T) (tampered, *sql.DB) {
-	if testing.Short() {
-		t.Skip("runs the whole check")
-	}
+	testkit.SkipIfShort(t, "runs the whole check")
 	must := func(_ any, err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 	}
 	file := filepath.Join(t.TempDir(), "shop.db")
 	db, err := sql.Open("sqlite", file)
@@ -57,10 +47,8 @@ func exemptGuard(t *testing.T) (tampered, *sql.DB) {
 
 // exemptionFailures returns what failed, one result a line.
 func exemptionFailures(t *testing.T, p tampered) (failed string) {
-	report, err := conform.Run(t.Context(), p, &authority{40}, conform.Options{Resource: conform.ProbeResource})
-	if err != nil {
-		t.Fatal(err)
-	}
+	report, err := conform.Run(t.Context(), p, &guardtest.Authority{Last: 40}, conform.Options{Resource: conform.ProbeResource})
+	testkit.Must(t, err)
 	for _, x := range report.Failed() {
 		failed += x.What + "\n"
 	}

@@ -1,5 +1,4 @@
-// Package resettest checks highwater fence reset, and the reports of unissued marks, on any kind of target.
-package resettest
+package guardtest
 
 import (
 	"context"
@@ -7,17 +6,15 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os/exec"
-	"regexp"
-	"slices"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// Run needs a guard without marks. env is the commands' whole environment; seal presents the token in its context.
-func Run(t *testing.T, target string, env []string, seal func(context.Context) error) {
+// CheckReset checks highwater fence reset and the reports of unissued marks, on a guard without marks. env is the
+// commands' whole environment; seal presents the token in its context.
+func CheckReset(t *testing.T, target string, env []string, seal func(context.Context) error) {
 	cluster := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprint(w, `{"cluster_id":"c1","floor":0,"last_token":100}`)
@@ -26,11 +23,8 @@ func Run(t *testing.T, target string, env []string, seal func(context.Context) e
 	binary := testbin.Current(t)
 	expect := func(pattern string, args ...string) {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), binary, slices.Concat([]string{"fence"}, args, []string{target})...)
-		cmd.Env = append([]string{"HOME=" + t.TempDir(), "HIGHWATER_ENDPOINTS=" + cluster.URL}, env...)
-		if out, err := cmd.CombinedOutput(); err != nil || !regexp.MustCompile("(?s)"+pattern).Match(out) {
-			t.Fatalf("%s: %v, want %q in:\n%s", cmd, err, pattern, out)
-		}
+		env := append([]string{"HIGHWATER_ENDPOINTS=" + cluster.URL}, env...)
+		WantText(t, Fence(t, binary, env, append(args, target)...), "(?s)"+pattern)
 	}
 	// present wants a token to be rejected by the given mark, or accepted if that is 0.
 	present := func(resource string, token int64, holder string, mark int64) {

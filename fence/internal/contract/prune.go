@@ -1,32 +1,40 @@
-package prunetest
+package contract
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/prune"
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
-// Run runs the scenarios in order, on a guard without marks.
-func Run(t *testing.T, g Guard) {
-	earlier, f := New(t, g), New(t, g)
-	run := func(name string, scenario func(Fixture)) {
-		t.Run(name, func(t *testing.T) { scenario(Fixture{g, f.Cluster, t}) })
+// The scenarios run in order, because each leaves its marks to the next.
+func pruneKeepsRejectionsAndLiveLeases(g *guard) {
+	testkit.SkipIfShort(g.t, "takes over a second")
+	g.createInvoices()
+	earlier, f := NewPruner(g.t, g.Database), NewPruner(g.t, g.Database)
+	run := func(name string, scenario func(Pruner)) {
+		g.t.Run(name, func(t *testing.T) { scenario(Pruner{g.Database, f.Cluster, t}) })
 	}
-	run("another cluster's marks are refused", func(f Fixture) { otherClusters(f, Fixture{g, earlier.Cluster, f.t}) })
+	run("another cluster's marks are refused", func(f Pruner) { otherClusters(f, Pruner{g.Database, earlier.Cluster, f.t}) })
 	run("old tokens stay rejected and live leases work", oldAndLive)
 	run("a prune stops when another moves the floor", overtaken)
-	if !g.OneWriter {
+	if !g.Embedded {
 		run("marks in use are skipped", inUse)
+		run("a prune waits for transactions as long as it is told", patient)
 	}
 	run("concurrent writers and prunes keep both promises", concurrent)
-	run("exempt inserts and borrowed tokens are refused", func(f Fixture) {
-		f.AllowInsert()
+	run("exempt inserts and borrowed tokens are refused", func(f Pruner) {
+		o := invoices
+		o.AllowInsert = true
+		g.install(o)
 		f.WantRefusal(fence.Prune{}, "--allow-insert")
 		f.MustPrune(fence.Prune{ReopenInserts: true})
 		borrowed := f.Acquire("coordinator")[0]
@@ -35,9 +43,11 @@ func Run(t *testing.T, g Guard) {
 		f.Finish("later")
 		f.WantRefusal(fence.Prune{ReopenInserts: true, OnlyCluster: true}, `issued that token for "coordinator"`)
 	})
+	g.wantSound()
+	g.failsAs(g.Admin, "DELETE FROM "+g.Schema+"high_water", tampering)
 }
 
-func otherClusters(f, earlier Fixture) {
+func otherClusters(f, earlier Pruner) {
 	f.MustPrune(fence.Prune{})
 	earlier.Finish("theirs")
 	f.WantRefusal(fence.Prune{OnlyCluster: true}, "may have issued none")
@@ -48,7 +58,7 @@ func otherClusters(f, earlier Fixture) {
 	f.wantState(fmt.Sprint(1, ours.Number))
 }
 
-func oldAndLive(f Fixture) {
+func oldAndLive(f Pruner) {
 	predecessor := f.Finish("inherited")
 	marked, inherited, unmarked := f.Acquire("marked"), f.Acquire("inherited"), f.Acquire("unmarked", `it's "é"\`)
 	f.Want(nil, marked...)
@@ -61,7 +71,7 @@ func oldAndLive(f Fixture) {
 	f.wantState(before)
 	want.Removed = 2
 	if got := f.MustPrune(fence.Prune{}); got != want || got.Prunable != 2 || got.Live != 4 {
-		f.t.Errorf("got %+v, want %+v with 2 prunable and 4 live", got, want)
+		f.t.Errorf("Prune returned %+v, want %+v with 2 prunable and 4 live", got, want)
 	}
 	f.wantState(fmt.Sprint(5, newest.Number))
 	last.Holder, predecessor.Holder = "another", "another"
@@ -79,7 +89,7 @@ func oldAndLive(f Fixture) {
 }
 
 // overtaken leases a resource that the first prune is about to remove, and lets a second raise the floor above it.
-func overtaken(f Fixture) {
+func overtaken(f Pruner) {
 	const perLease = 16
 	for i := range prune.BatchSize/perLease + 1 {
 		var names []string
@@ -99,19 +109,19 @@ func overtaken(f Fixture) {
 		}
 	}})
 	if !errors.Is(err, prune.ErrFloorMoved) || r.Removed != prune.BatchSize {
-		f.t.Fatalf("got %+v, %v; want one batch, then ErrFloorMoved", r, err)
+		f.t.Fatalf("Prune returned %+v, %v; want one batch, then ErrFloorMoved", r, err)
 	}
 	f.Want(nil, live...)
 }
 
-func inUse(f Fixture) {
+func inUse(f Pruner) {
 	f.Finish("open/1")
 	open := f.Finish("open/2")
 	f.Finish("open/3")
 	f.Finish("newest")
-	err := f.InTx(fence.WithToken(f.t.Context(), open), 0, func() {
+	err := f.Hold(fence.WithToken(f.t.Context(), open), 0, func() {
 		if r := f.MustPrune(fence.Prune{}); r.Prunable != 3 || r.Removed != 2 {
-			f.t.Errorf("got %+v, want 2 of 3 removed", r)
+			f.t.Errorf("Prune returned %+v, want 2 of 3 removed", r)
 		}
 	})
 	if err != nil {
@@ -119,10 +129,29 @@ func inUse(f Fixture) {
 	}
 }
 
-func concurrent(f Fixture) {
+func patient(f Pruner) {
+	f.MustPrune(fence.Prune{})
+	f.Finish("newer") // leaves one mark to remove
+	open, pruned := f.Acquire("open"), make(chan fence.Pruned, 1)
+	testkit.Must(f.t, f.Hold(fence.WithToken(f.t.Context(), open...), 0, func() {
+		_, err := f.Prune(f.t.Context(), fence.Prune{Cluster: f.Cluster, LockTimeout: time.Millisecond})
+		if !errors.Is(err, fence.ErrBusy) || !strings.Contains(hint.Of(err), "--lock-timeout") {
+			f.t.Errorf("Prune returned %v with the hint %q, want ErrBusy and a hint at --lock-timeout", err, hint.Of(err))
+		}
+		go func() { pruned <- f.MustPrune(fence.Prune{LockTimeout: testkit.Patience}) }()
+		g := guard{Database: f.Database, t: f.t}
+		testkit.Until(f.t, "the prune to wait", func() bool { return len(pruned) > 0 || g.text(f.PruneHasWaited) == "1" })
+	}))
+	if got := <-pruned; got.Removed != 1 {
+		f.t.Errorf("Prune returned %+v, want 1 removed", got)
+	}
+	f.release(open[0])
+}
+
+func concurrent(f Pruner) {
 	// The writers continue until this many prunes have removed something.
-	const rounds = 10
-	ctx, stop := context.WithTimeout(f.t.Context(), 2*time.Minute)
+	rounds := testkit.ByTier(4, 4, 10)
+	ctx, stop := context.WithTimeout(f.t.Context(), testkit.Patience)
 	var writers, pruners sync.WaitGroup
 	for w := range 3 {
 		writers.Go(func() {
