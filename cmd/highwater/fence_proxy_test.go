@@ -93,7 +93,7 @@ func TestProxyGuardsAServiceAndVerifyFindsABypass(t *testing.T) {
 	}
 	for _, failed := range report.Failed() {
 		if !strings.Contains(failed.Path, backend.URL) {
-			t.Errorf("%+v", failed)
+			t.Errorf("verify blames %+v, want only the path that bypasses the proxy", failed)
 		}
 	}
 
