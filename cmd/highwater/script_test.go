@@ -48,7 +48,6 @@ func runScripts(t *testing.T, dir string) {
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("HIGHWATER_ENDPOINTS", strings.Join(cluster.Endpoints(), ","))
 			env.Setenv("ENDPOINT", cluster.Endpoints()[0])
-			env.Setenv("SECONDS", testkit.ByTier("1", "1", "2"))
 			env.Setenv("LONG", strings.Repeat("x", 257))
 			c, err := client.New(client.Config{Endpoints: cluster.Endpoints()})
 			if err != nil {

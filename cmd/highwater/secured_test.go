@@ -101,7 +101,6 @@ func (s *secured) ask(t *testing.T, i int, key, request, body string, headers ..
 
 // This test sends unauthorized and abusive requests to every node of three, and checks what operators see.
 func TestSecuredClusterRefusesAndReportsAbuse(t *testing.T) {
-	t.Parallel()
 	s := startSecured(t, map[string]string{
 		"svc-a": "lease:a/ sequence:a/", "svc-twin": "lease:a/ sequence:a/", "svc-b": "lease:b/", "ops": "operate:* read:*", "prometheus": "read:metrics",
 	})
