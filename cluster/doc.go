@@ -33,6 +33,17 @@
 // monotonic clock. Each entry names the term that it was stamped in and has no effect if Raft stores it under
 // another, so a leader can safely be paused at any point.
 //
+// # Trust
+//
+// A node cannot tell a restart from a start on an earlier copy of its directory, which lacks later entries and votes.
+// A node is trusted while it is sure to have every entry and vote that it ever stored. A restarted node is untrusted.
+// It gains trust when it has caught up with a serving leader (trustGainedIn), and loses trust when a later leader
+// replaces part of its log (TrustLostIn). A node that starts on an empty directory has nothing to forget, so its votes
+// are trusted from the start.
+//
+// An election that needs an untrusted node waits for better logs (safety_branch.go) and skips terms
+// (internal/raftnet/trust.go), and its winner advances the token floor (lead_floor.go).
+//
 // # Divergence
 //
 // Nodes compare digests of their states. One that a majority contradicts stops serving (safety_divergence.go), and a leader

@@ -12,9 +12,9 @@ import (
 )
 
 // confirm waits until a quorum of the voters, counting this node, has its digest at index or later. confirmed is false
-// if the proposer stops first. If askCaughtUp is set, caughtUp reports whether such a quorum has also caught up with a
-// serving leader since it started; see lead_floor.go.
-func (p *proposer) confirm(index uint64, askCaughtUp bool) (confirmed, caughtUp bool) {
+// if the proposer stops first. If askTrust is set, trusted reports whether such a quorum is also trusted; see
+// lead_floor.go.
+func (p *proposer) confirm(index uint64, askTrust bool) (confirmed, trusted bool) {
 	n := p.node
 	if voters := n.members().Voters(); len(voters) > 1 {
 		// Followers learn of a commit with the next entry. This one has no effect, and saves waiting for commitTimeout.
@@ -24,10 +24,10 @@ func (p *proposer) confirm(index uint64, askCaughtUp bool) (confirmed, caughtUp 
 	}
 	defer p.watchStall()()
 	for p.ctx.Err() == nil {
-		if confirmed, caughtUp = p.poll(n.members().Voters(), index, askCaughtUp); confirmed {
+		if confirmed, trusted = p.poll(n.members().Voters(), index, askTrust); confirmed {
 			p.confirmedAt = index
 			p.unconfirmed.Store(false)
-			return true, caughtUp
+			return true, trusted
 		}
 		p.unconfirmed.Store(true)
 		if e := p.noMajority(); e != nil {
@@ -38,25 +38,25 @@ func (p *proposer) confirm(index uint64, askCaughtUp bool) (confirmed, caughtUp 
 }
 
 // poll is one attempt of confirm.
-func (p *proposer) poll(voters member.List, index uint64, askCaughtUp bool) (confirmed, caughtUp bool) {
+func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confirmed, trusted bool) {
 	n := p.node
 	ctx, cancel := context.WithTimeout(p.ctx, n.pollTimeout())
 	defer cancel()
 	others, quorum := voters.Without(n.cfg.NodeID), len(voters)/2+1
-	responses := n.collectAgreement(ctx, others, index, askCaughtUp)
-	agreed, current := len(voters)-len(others), 0
-	if n.caughtUpIn() != 0 {
-		current = agreed
+	responses := n.collectAgreement(ctx, others, index, askTrust)
+	agreed, trustedVoters := len(voters)-len(others), 0
+	if n.trustGainedIn() != 0 {
+		trustedVoters = agreed
 	}
 	var giveUp <-chan time.Time
-	for agreed < quorum || askCaughtUp && current < quorum && current+len(voters)-agreed >= quorum {
+	for agreed < quorum || askTrust && trustedVoters < quorum && trustedVoters+len(voters)-agreed >= quorum {
 		if agreed >= quorum && giveUp == nil { // the rest can only save a pause
 			giveUp = time.After(n.cfg.RaftTimeout)
 		}
 		select {
-		case isCurrent := <-responses:
-			if agreed++; isCurrent {
-				current++
+		case voterIsTrusted := <-responses:
+			if agreed++; voterIsTrusted {
+				trustedVoters++
 			}
 		case <-giveUp:
 			return true, false
@@ -64,11 +64,11 @@ func (p *proposer) poll(voters member.List, index uint64, askCaughtUp bool) (con
 			return agreed >= quorum, false
 		}
 	}
-	return true, current >= quorum
+	return true, trustedVoters >= quorum
 }
 
 // collectAgreement queries members until ctx is done. The channel gets one value for each that reports this node's
-// digest at index or later: isCaughtUp of that report. Unless needStatus is set, a routine comparison counts too, so
+// digest at index or later: isTrusted of that report. Unless needStatus is set, a routine comparison counts too, so
 // that no new connection is needed.
 func (n *leadLayer) collectAgreement(ctx context.Context, members member.List, index uint64, needStatus bool) <-chan bool {
 	agreed := make(chan bool, len(members))
@@ -82,7 +82,7 @@ func (n *leadLayer) collectAgreement(ctx context.Context, members member.List, i
 				s, err := n.network.StatusOf(ctx, m.ServerID(), m.ClusterAddr)
 				if err == nil && s.ForeignCluster == "" && s.AppliedIndex >= index &&
 					n.divergence.digests.compare(digestAt{s.AppliedIndex, s.Digest}) == verdictAgrees {
-					agreed <- isCaughtUp(s)
+					agreed <- isTrusted(s)
 					return
 				}
 				if !task.Sleep(ctx, backoff) {

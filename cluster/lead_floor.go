@@ -12,15 +12,14 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// A node cannot tell a restart from a start on an earlier copy of its directory. So a new leader trusts its log only if
-// a majority of the voters has caught up with a serving leader since starting, and has kept its log since then. One of
+// A new leader relies on its log only if a majority of the voters has gained trust; see the package comment. One of
 // them stored each committed entry, and all of them accept the leader's log. Otherwise the leader advances the floor.
 
 // protectInterval is how often a serving leader checks whether the floor must advance.
 const protectInterval = 5 * time.Second
 
-// isCaughtUp interprets a voter's status. Older versions do not report it, and an upgrade must not advance the floor.
-func isCaughtUp(s peer.Status) bool { return s.CaughtUpIn != 0 || s.FeatureLevel < fsm.LevelRollback }
+// isTrusted interprets a voter's status. Older versions do not report it, and an upgrade must not advance the floor.
+func isTrusted(s peer.Status) bool { return s.TrustGainedIn != 0 || s.FeatureLevel < fsm.LevelRollback }
 
 // protectTokens advances the floor as far as the clocks allow, and records why that may not be enough. It runs before
 // the leader serves, and returns false if the proposer must stop.

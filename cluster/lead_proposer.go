@@ -160,8 +160,8 @@ func (p *proposer) lead() bool {
 		}
 		p.info = n.machine.Info()
 		protect := followsClock(p.info)
-		confirmed, caughtUp := p.confirm(p.info.Index, protect)
-		if !confirmed || protect && !caughtUp && !p.protectTokens() {
+		confirmed, trusted := p.confirm(p.info.Index, protect)
+		if !confirmed || protect && !trusted && !p.protectTokens() {
 			return false
 		}
 		p.baseNow, p.baseAt = applied.Now, time.Now()

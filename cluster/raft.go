@@ -41,8 +41,8 @@ func (n *Node) startRaft(restarted bool) error {
 	conf.Logger = logger
 	transport := raftnet.New(n.network, n.store, n.raft.Load, n.cfg.RaftTimeout, logger)
 	transport.LimitAppends(conf.MaxAppendEntries * maxEntry)
-	transport.Remembers = func() bool { return n.caughtUpIn() != 0 || !restarted && transport.RewrittenIn() == 0 }
-	transport.MayCampaign = (&candidacy{node: &n.viewLayer}).allowed
+	transport.Trusted = func() bool { return n.trustGainedIn() != 0 || !restarted && transport.TrustLostIn() == 0 }
+	transport.MayCampaignUntrusted = (&untrustedCampaign{node: &n.viewLayer}).allowed
 	transport.Chosen = n.preference.noteChosen
 	defer func() {
 		if n.transport == nil { // also if NewRaft ends this goroutine; see storage.Store.RaftStable

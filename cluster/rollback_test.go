@@ -138,20 +138,20 @@ func TestTokensRiseAfterALaggingNodeIsElectedByARestoredOne(t *testing.T) {
 }
 
 // The deposed leader has acknowledged an entry that it does not know to be committed.
-func TestNodeWhoseLogIsReplacedIsNoLongerCaughtUp(t *testing.T) {
+func TestNodeWhoseLogIsReplacedIsNoLongerTrusted(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := startCluster(t, 3, productionDefaults)
 		n := c.follower()
-		if n.caughtUpIn() == 0 {
-			t.Fatal("a ready node has not caught up")
+		if n.trustGainedIn() == 0 {
+			t.Fatal("trustGainedIn() = 0 on a ready node, want a term")
 		}
 		c.isolate(n.cfg.NodeID)
 		n.freshness.mu.Lock()
 		n.freshness.reached.term--
 		n.freshness.mu.Unlock()
 		last := n.raft.Load().LastIndex()
-		if n.caughtUpIn() == 0 || n.transport.Log().DeleteRange(last+1, last+1) != nil || n.caughtUpIn() != 0 {
-			t.Errorf("it has caught up in term %d", n.caughtUpIn())
+		if n.trustGainedIn() == 0 || n.transport.Log().DeleteRange(last+1, last+1) != nil || n.trustGainedIn() != 0 {
+			t.Errorf("trustGainedIn() = %d, want a term before the log is replaced and 0 afterwards", n.trustGainedIn())
 		}
 	})
 }

@@ -11,16 +11,16 @@ import (
 // an ordinary restart nothing that only it has was acknowledged.
 const maxDeference = 30 * time.Second
 
-// candidacy keeps restarted nodes, which may have been restored, from outvoting one that has more of the log.
-type candidacy struct {
+// untrustedCampaign keeps untrusted nodes from outvoting one that has more of the log.
+type untrustedCampaign struct {
 	node  *viewLayer
 	last  member.Entry // the end of this node's log when it began to wait
 	since time.Time
 	seen  time.Time // when it last found a better log
 }
 
-// allowed implements raftnet.Transport.MayCampaign.
-func (c *candidacy) allowed(last member.Entry) bool {
+// allowed implements raftnet.Transport.MayCampaignUntrusted.
+func (c *untrustedCampaign) allowed(last member.Entry) bool {
 	n := c.node
 	for id, s := range n.survey(n.members().Voters()) {
 		ahead := s.LastEntry.Compare(last) > 0

@@ -99,7 +99,8 @@ func (d *divergence) judge(voters member.List, since time.Time) (reason string) 
 	for _, m := range voters.Sorted() {
 		// v0.4.0 reports no history, only the leader that it follows.
 		s, recent := n.peers.Since(m, since)
-		if recent && (n.store.History().Contradicts(s.History...) || s.History == nil && n.transport.Refuses(s.CaughtUpIn)) {
+		if recent && (n.store.History().Contradicts(s.History...) ||
+			s.History == nil && n.transport.Refuses(s.TrustGainedIn)) {
 			dissenters, branched = append(dissenters, m.ID), true
 			n.network.Disconnect(s.ServerID)
 		} else if at := d.witness(m).differs; at != 0 {

@@ -172,7 +172,7 @@ func (n *Node) addStatus(s *peer.Status) {
 	s.Role, s.Leader, s.LeaderAddr = string(RoleFollower), l.node, n.network.Addresses.Announced(l.id)
 	if n.divergence.err() == nil { // a quarantined node must not outvote a healthy one
 		s.AppliedIndex, s.Digest = info.Index, info.Digest
-		s.History, s.LastEntry, s.CaughtUpIn = n.store.History(), n.store.LastEntry(), n.caughtUpIn()
+		s.History, s.LastEntry, s.TrustGainedIn = n.store.History(), n.store.LastEntry(), n.trustGainedIn()
 	}
 	s.Healthy, s.Reason, s.CertificateExpiry = n.healthWithWarnings()
 	s.Commit = buildCommit

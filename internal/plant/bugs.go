@@ -61,7 +61,7 @@ var Simulation = map[string][]Edit{
 		{cluster, "until(now int64, t time.Time) time.Duration {", "$0 if BUG { now += now - p.baseNow };"},
 	},
 	"term-skip":    {{raftnet, "func skipFrom(term uint64) uint64 {", "$0 if BUG { return term + member.TermStride };"}},
-	"deference":    {{raftnet, "if !t.MayCampaign(", "if !BUG && !t.MayCampaign("}},
+	"deference":    {{raftnet, "if !t.MayCampaignUntrusted(", "if !BUG && !t.MayCampaignUntrusted("}},
 	"idle-advance": {{cluster, "> info.Ceiling+maxFloorLag", "$0 && !BUG"}},
 	"other-branch": {
 		{raftnet, "refuseOtherBranch(rpc raft.RPC) (refused bool) {", "$0 if BUG { return false };"},

@@ -51,9 +51,9 @@ type Status struct {
 	CommitIndex  uint64 `json:"commit_index,omitempty"`
 	AppliedIndex uint64 `json:"applied_index,omitempty"`
 	Digest       uint64 `json:"digest,omitempty"` // of the state at AppliedIndex
-	// CaughtUpIn is the term of the last serving leader with which this process has caught up, or 0 if its log may lack
-	// committed entries that it once had.
-	CaughtUpIn uint64 `json:"caught_up_in,omitempty"`
+	// TrustGainedIn is the term of the last serving leader with which this process has caught up, or 0 if its log may
+	// lack committed entries that it once had.
+	TrustGainedIn uint64 `json:"caught_up_in,omitempty"`
 	// History and LastEntry come from the node's storage. A quarantined node reports neither, nor do v0.4.0 and older.
 	History   member.History `json:"history,omitempty"`
 	LastEntry member.Entry   `json:"last_entry,omitzero"`

@@ -12,14 +12,13 @@ import (
 )
 
 // Raft assumes that no node forgets what it has stored. If a majority is restored from earlier copies, it elects a
-// leader that lacks committed entries. The log then has two branches, which share no term (restart.go), and Raft would
+// leader that lacks committed entries. The log then has two branches, which share no term (trust.go), and Raft would
 // overwrite either with the other. The transport refuses such requests instead.
 
 // branch is what a node has seen of its leaders' logs.
 type branch struct {
 	received    atomic.Pointer[raft.AppendEntriesRequest] // the last one with entries
 	refusedTerm atomic.Uint64
-	rewrittenIn atomic.Uint64
 }
 
 // committedWith returns the commit index that arrived with the entries that Raft is about to store, or 0. Raft adopts
@@ -37,14 +36,11 @@ func (t *Transport) Refuses(term uint64) bool {
 	return term != 0 && term == t.branch.refusedTerm.Load()
 }
 
-// RewrittenIn returns the last term in which a leader replaced part of this node's log, or 0.
-func (t *Transport) RewrittenIn() uint64 { return t.branch.rewrittenIn.Load() }
-
 // DeleteRange implements raft.LogStore. Compaction deletes only committed entries.
 func (l watchedLog) DeleteRange(first, last uint64) error {
 	l.transport.history() // while the log still has them
 	if r := l.transport.raft(); r != nil && last > r.CommitIndex() {
-		l.transport.branch.rewrittenIn.Store(r.CurrentTerm())
+		l.transport.trust.lostIn.Store(r.CurrentTerm())
 	}
 	return l.LogStore.DeleteRange(first, last)
 }

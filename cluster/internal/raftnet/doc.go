@@ -28,7 +28,7 @@
 //	InstallSnapshot  snapshot.go    started only while this node leads
 //	either vote      election.go    carries the process's run ID; a leader that stepped down waits for others
 //	                 timer.go       gives the election more time on a slow disk, and after each one that failed
-//	                 restart.go     votes of restarted nodes count only in a term that was chosen at random
+//	                 trust.go       votes of untrusted nodes count only in a term that was chosen at random
 //	RequestPreVote   failover.go    sent as soon as the leader's process is found gone
 //	TimeoutNow       handover.go    sent when the target has the whole log; Raft's own transfer is never used
 package raftnet

@@ -44,7 +44,7 @@ func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress,
 			return t.NetworkTransport.RequestVote(id, peer.RaftAddress(id, addr), &marked, resp)
 		})
 		if err == nil {
-			resp.Granted = resp.Granted && (!doubts(resp.RPCHeader) || req.Term == t.restart.term.Load())
+			resp.Granted = resp.Granted && (!markedUntrusted(resp.RPCHeader) || req.Term == t.trust.term.Load())
 			return nil
 		}
 		select {
@@ -122,7 +122,7 @@ func (t *Transport) preVote(rpc raft.RPC, req *raft.RequestPreVoteRequest) {
 	if resp, ok := response.Response.(*raft.RequestPreVoteResponse); ok && t.campaignsIn(req.Term) {
 		resp.Granted = false
 	}
-	rpc.RespChan <- t.markDoubt(response)
+	rpc.RespChan <- t.markUntrusted(response)
 	if r := t.raft(); r != nil && r.State() == raft.Follower && candidateIndex < r.LastIndex() {
 		t.campaignEarly(r)
 	}

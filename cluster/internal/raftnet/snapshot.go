@@ -69,7 +69,7 @@ func (t *Transport) install(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool
 	result, err := t.store.Snapshots.Install(req.LastLogIndex, req.LastLogTerm, func() bool {
 		if r := t.raft(); r != nil && req.Term >= r.CurrentTerm() {
 			// The snapshot hides its skips of terms, and whether it includes everything that this node had.
-			t.branch.rewrittenIn.Store(req.Term)
+			t.trust.lostIn.Store(req.Term)
 			covered := slices.DeleteFunc(historyIn(req), func(e member.Entry) bool { return e.Index > req.LastLogIndex })
 			if t.store.Commit(0, covered[:len(covered)-1]...) != nil {
 				return true

@@ -65,7 +65,7 @@ func (t *Transport) beginPreVote(req *raft.RequestPreVoteRequest) {
 }
 
 // countPreVote sets the election's timeout before Raft learns of a quorum, because Raft starts the timer before it
-// stores its own term and vote. A quorum that Raft does not learn of leads to campaignAfterRestart.
+// stores its own term and vote. A quorum that Raft does not learn of leads to campaignUntrusted.
 func (t *Transport) countPreVote(req *raft.RequestPreVoteRequest, ordinary bool) {
 	t.timer.mu.Lock()
 	defer t.timer.mu.Unlock()
@@ -78,7 +78,7 @@ func (t *Transport) countPreVote(req *raft.RequestPreVoteRequest, ordinary bool)
 	if quorum := len(t.members().Voters())/2 + 1; ordinary && t.timer.ordinary == quorum {
 		t.setTimeout(t.electionTimeout(req.Term, req.LastLogTerm))
 	} else if t.timer.granted == quorum {
-		go t.campaignAfterRestart(req)
+		go t.campaignUntrusted(req)
 	}
 }
 

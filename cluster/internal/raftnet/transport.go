@@ -29,10 +29,10 @@ const (
 // another node with the same name or address.
 type Transport struct {
 	*raft.NetworkTransport
-	// Remembers reports whether this node is sure to have every entry and vote that it ever stored. MayCampaign asks the
-	// other voters whether a log with that last entry should lead. Set both before Raft starts; see restart.go.
-	Remembers   func() bool
-	MayCampaign func(last member.Entry) bool
+	// Trusted reports whether this node is sure to have every entry and vote that it ever stored. MayCampaignUntrusted
+	// asks the other voters whether a log with that last entry should lead. Set both before Raft starts; see trust.go.
+	Trusted              func() bool
+	MayCampaignUntrusted func(last member.Entry) bool
 	// Chosen is called when an operator transfers leadership to this node. Set it before Raft starts.
 	Chosen func()
 
@@ -55,7 +55,7 @@ type Transport struct {
 	window        task.Value[Window]
 	timer         electionTimer
 	branch        branch
-	restart       restart
+	trust         trust
 	reconfiguring sync.Mutex
 	ctx           context.Context // done after Close
 	cancel        context.CancelFunc
@@ -79,20 +79,20 @@ func New(
 			Timeout: rpcTimeout,
 			Logger:  logger,
 		}),
-		network:     n,
-		store:       st,
-		raft:        running,
-		timeout:     timeout,
-		logger:      logger,
-		received:    make(chan raft.RPC),
-		heartbeats:  make(chan raft.RPC, 1),
-		id:          st.Identity().ServerID(),
-		layer:       layer,
-		maxBytes:    maxAppendBytes,
-		Remembers:   func() bool { return true },
-		MayCampaign: func(member.Entry) bool { return true },
-		Chosen:      func() {},
-		timer:       electionTimer{timeout: timeout},
+		network:              n,
+		store:                st,
+		raft:                 running,
+		timeout:              timeout,
+		logger:               logger,
+		received:             make(chan raft.RPC),
+		heartbeats:           make(chan raft.RPC, 1),
+		id:                   st.Identity().ServerID(),
+		layer:                layer,
+		maxBytes:             maxAppendBytes,
+		Trusted:              func() bool { return true },
+		MayCampaignUntrusted: func(member.Entry) bool { return true },
+		Chosen:               func() {},
+		timer:                electionTimer{timeout: timeout},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.window.Store(windowFor(0, 0))
@@ -146,7 +146,7 @@ func (t *Transport) receive() {
 			case *raft.RequestVoteRequest:
 				t.relaxVoteChecks(req)
 				if response, ok := t.call(rpc); ok {
-					rpc.RespChan <- t.markDoubt(response)
+					rpc.RespChan <- t.markUntrusted(response)
 				}
 				continue
 			case *raft.TimeoutNowRequest:

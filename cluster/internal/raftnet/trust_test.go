@@ -11,12 +11,12 @@ import (
 )
 
 // A v0.4.0 candidate would adopt a higher term, and then abstain for seconds.
-func TestDoubtfulPreVoteKeepsTheCandidatesTerm(t *testing.T) {
-	voter := &Transport{Remembers: func() bool { return false }}
+func TestUntrustedPreVoteKeepsTheCandidatesTerm(t *testing.T) {
+	voter := &Transport{Trusted: func() bool { return false }}
 	resp := &raft.RequestPreVoteResponse{Term: 3, Granted: true}
-	voter.markDoubt(raft.RPCResponse{Response: resp})
-	if resp.Term != 3 || !resp.Granted || !doubts(resp.RPCHeader) {
-		t.Errorf("markDoubt gave %+v, want a granted, doubtful pre-vote for term 3", resp)
+	voter.markUntrusted(raft.RPCResponse{Response: resp})
+	if resp.Term != 3 || !resp.Granted || !markedUntrusted(resp.RPCHeader) {
+		t.Errorf("markUntrusted gave %+v, want a granted, untrusted pre-vote for term 3", resp)
 	}
 }
 

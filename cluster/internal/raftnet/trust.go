@@ -1,0 +1,89 @@
+package raftnet
+
+import (
+	"math/rand/v2"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highwater/highwater/cluster/internal/member"
+)
+
+// This file applies trust, which the comment of package cluster defines, to elections. An untrusted node marks its
+// votes. A candidate that needs such a vote, or is untrusted itself, first makes sure that no reachable voter has a
+// better log. It then skips a random number of terms, so that no forgotten leader had its term. A term from the clock
+// would repeat whenever the clock does.
+
+// untrustedMark replaces the address in a response, which Raft does not read. Released versions expect this text.
+const untrustedMark = "doubtful"
+
+// trust is the transport's part of this node's trust, and the state of its untrusted campaigns.
+type trust struct {
+	lostIn      atomic.Uint64 // see TrustLostIn
+	campaigning atomic.Bool
+	term        atomic.Uint64 // the last one that this node has chosen at random for itself
+}
+
+// TrustLostIn returns the last term in which a leader replaced part of this node's log, or 0.
+func (t *Transport) TrustLostIn() uint64 { return t.trust.lostIn.Load() }
+
+// skipFrom adds up to 2^32. Two skips from one term meet once in 2^26 times, and JSON numbers hold millions of skips.
+func skipFrom(term uint64) uint64 {
+	return (term/member.TermStride + 2 + rand.Uint64N(1<<26)) * member.TermStride
+}
+
+func markedUntrusted(h raft.RPCHeader) bool { return string(h.Addr) == untrustedMark }
+
+// markUntrusted marks Raft's response to a candidate, unless this node is trusted.
+//
+// v0.4.0 and older ignore the mark, and skip no terms. A higher term in the response would make them skip, but v0.4.0
+// counts those terms as failed elections, and abstains for maxElectionTimeout.
+func (t *Transport) markUntrusted(response raft.RPCResponse) raft.RPCResponse {
+	if t.Trusted() {
+		return response
+	}
+	switch resp := response.Response.(type) {
+	case *raft.RequestVoteResponse:
+		resp.Addr = []byte(untrustedMark)
+	case *raft.RequestPreVoteResponse:
+		resp.Addr = []byte(untrustedMark)
+	}
+	return response
+}
+
+// isOrdinary reports whether a granted pre-vote counts for an election in the very next term. That also requires an
+// entry from after the last skip: a term that the candidate has only heard of may belong to another branch.
+func (t *Transport) isOrdinary(req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) bool {
+	return !markedUntrusted(resp.RPCHeader) && t.Trusted() && req.Term <= req.LastLogTerm+member.TermStride
+}
+
+// campaignUntrusted starts an election for which req has won a quorum of pre-votes, but not an ordinary one.
+func (t *Transport) campaignUntrusted(req *raft.RequestPreVoteRequest) {
+	if t.trust.campaigning.Swap(true) {
+		return
+	}
+	defer t.trust.campaigning.Store(false)
+	if !t.MayCampaignUntrusted(member.Entry{Index: req.LastLogIndex, Term: req.LastLogTerm}) {
+		return
+	}
+	if to := skipFrom(req.Term-1) + failuresBefore(req.Term, req.LastLogTerm); t.passIf(t.moveTo(to), t.vacantIn(req.Term-1)) {
+		t.trust.term.Store(to + 1)
+		t.passIf(&raft.TimeoutNowRequest{RPCHeader: t.header()}, t.vacantIn(to))
+	}
+}
+
+// SkipAlone skips terms for a sole voter that is untrusted, because Raft asks nobody before it elects itself. The
+// election still waits for Raft's timer, which gives the checks for a split brain their time.
+func (t *Transport) SkipAlone() {
+	if voters, term := t.members().Voters(), t.raft().CurrentTerm(); len(voters) == 1 && voters.Has(t.id) && !t.Trusted() {
+		t.passIf(t.moveTo(skipFrom(term)), t.vacantIn(term))
+	}
+}
+
+// vacantIn returns the condition that this node is in term, and knows no leader.
+func (t *Transport) vacantIn(term uint64) func() bool {
+	return func() bool {
+		leader, _ := t.raft().LeaderWithID()
+		return leader == "" && t.raft().CurrentTerm() == term
+	}
+}
