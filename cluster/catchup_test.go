@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highwater/highwater/cluster/internal/memnet"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -32,8 +33,9 @@ func (c *testCluster) writeLargeEntries(n *Node, entries int) (leases, size int)
 
 // At 10 Mbit/s the missed entries take longer than one RPC's timeout, and at 2 Mbit/s so does each of them.
 func TestFollowerCatchesUpOverAThinLink(t *testing.T) {
+	heavy(t)
 	t.Parallel()
-	for _, mbits := range []int{10, 2} {
+	for _, mbits := range testkit.First(1, []int{2, 10}) {
 		t.Run(fmt.Sprint(mbits, "Mbit"), func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				c := startCluster(t, 3, nil)
@@ -55,6 +57,7 @@ func TestFollowerCatchesUpOverAThinLink(t *testing.T) {
 
 // Nothing commits until the follower has its snapshot, which takes so long that the leader steps down meanwhile.
 func TestQuorumReturnsAfterASlowSnapshot(t *testing.T) {
+	heavy(t)
 	simulated(t, testQuorumReturnsAfterASlowSnapshot)
 }
 func testQuorumReturnsAfterASlowSnapshot(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/nodetest"
 	"github.com/highwater/highwater/cluster/internal/task"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -29,16 +30,14 @@ const (
 
 func TestMain(m *testing.M) { nodetest.Main(m) }
 
-// heavy marks a test that -short skips and that runs alone, because its load would disturb the others.
+// heavy marks a test that -short skips, because it computes for about half a second or more.
 func heavy(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("takes many seconds")
-	}
+	testkit.SkipIfShort(t, "is too heavy for the quick tier")
 }
 
-// slow marks a test that -short skips and that runs in parallel, because it mostly waits.
-func slow(t *testing.T) {
+// mostlyWaits marks a test that -short skips and that runs in parallel, because it mostly waits.
+func mostlyWaits(t *testing.T) {
 	t.Helper()
 	heavy(t)
 	t.Parallel()
@@ -166,7 +165,7 @@ func configureCluster(t testing.TB, n int, change func(i int, c *Config)) *testC
 			Version:          "test",
 			RaftTimeout:      testRaftTimeout,
 			LeaderWait:       testLeaderWait,
-			hooks:            hooks{segmentBytes: 1 << 20}, // each restart scans a whole segment
+			hooks:            hooks{segmentBytes: 64 << 10}, // each restart scans a whole segment
 			Dial:             c.net.dial(name),
 			Logger:           hclog.New(&hclog.LoggerOptions{Name: name, Level: level, Output: os.Stderr}),
 		})
@@ -315,7 +314,7 @@ func (c *testCluster) stopAll() {
 func (c *testCluster) leader() *Node {
 	c.Helper()
 	var leads *Node
-	c.eventually("a leader", func() bool {
+	c.eventually("a node leads", func() bool {
 		for _, n := range c.running() {
 			if l := n.leader.current(); l.self && n.Ready() == nil {
 				leads = n
@@ -331,7 +330,7 @@ func (c *testCluster) leader() *Node {
 func (c *testCluster) follower() *Node {
 	c.Helper()
 	var follows *Node
-	c.eventually("a follower", func() bool {
+	c.eventually("a node follows", func() bool {
 		for _, n := range c.running() {
 			if l := n.leader.current(); l.known() && !l.self && n.Ready() == nil {
 				follows = n
@@ -365,10 +364,15 @@ func (c *testCluster) waitReady(names ...string) {
 	}
 }
 
-// eventually waits for a condition that has no event.
+// eventually waits for a condition that has no event. what states it, as in "n2 is ready".
 func (c *testCluster) eventually(what string, ok func() bool) {
 	c.Helper()
-	nodetest.Eventually(c, what, ok)
+	testkit.Within(c, nodetest.Timeout, "a condition", func() error {
+		if !ok() {
+			return errors.New("it is not true that " + what)
+		}
+		return nil
+	})
 }
 
 // check verifies what must hold after every fault: all running nodes reach the same digest.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/storage"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // useNames replaces the addresses of a node on 127.0.0.1 with names such as n1.test.
@@ -93,8 +94,9 @@ func (c *testCluster) allHealthy() bool {
 }
 
 func TestQuorumNeedsNoDNS(t *testing.T) {
+	heavy(t)
 	t.Parallel()
-	for what, fault := range map[string]func(*simNames){
+	faults := map[string]func(*simNames){
 		"no response":       func(s *simNames) { s.delay = time.Hour },
 		"slow":              func(s *simNames) { s.delay = 5 * time.Second },
 		"server failure":    func(s *simNames) { s.err = &net.DNSError{Err: "server misbehaving"} },
@@ -102,14 +104,15 @@ func TestQuorumNeedsNoDNS(t *testing.T) {
 		"wrong addresses": func(s *simNames) {
 			s.moved = map[string][]string{"n1.test": {"127.0.0.9"}, "n2.test": {"127.0.0.9"}, "n3.test": {"127.0.0.9"}}
 		},
-	} {
+	}
+	for what, fault := range testkit.Cases(faults, "no response") {
 		runSimulated(t, what, func(t *testing.T) {
 			names := &simNames{}
 			c := names.start(t)
 			names.change(fault)
 			for range 40 {
 				if time.Sleep(time.Second); !c.allHealthy() {
-					t.Fatalf("%+v", c.leader().Status().Nodes)
+					t.Fatalf("Status shows %+v, want all nodes healthy", c.leader().Status().Nodes)
 				}
 			}
 			warned := strings.Contains(c.leader().Status().Nodes[0].Reason, "at its last known address: DNS lookup of")
@@ -151,6 +154,7 @@ func TestClusterFormsAndFollowsMovesWithSlowDNS(t *testing.T) {
 
 // In Kubernetes, a deleted pod's name stops resolving, and a pod of another cluster can get its address.
 func TestLastAddressOfAMemberIsNoSplitBrain(t *testing.T) {
+	heavy(t)
 	simulated(t, func(t *testing.T) {
 		names := &simNames{}
 		c := names.start(t)
@@ -173,7 +177,7 @@ func TestLastAddressOfAMemberIsNoSplitBrain(t *testing.T) {
 }
 
 func TestNameServerStopsResponding(t *testing.T) {
-	slow(t)
+	mostlyWaits(t)
 	dns := startNameServer(t)
 	c := configureCluster(t, 3, func(i int, c *Config) {
 		dns.Set(fmt.Sprintf("n%d.test", i+1), "127.0.0.1")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/memnet"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -98,8 +99,8 @@ func (f *failoverCluster) expectElections(want uint64) {
 
 func TestCrashedLeaderIsReplacedInOneEarlyElection(t *testing.T) {
 	t.Parallel()
-	for _, nodes := range []int{3, 4, 5, 7} {
-		for _, write := range []time.Duration{1, time.Millisecond, 5 * time.Millisecond} {
+	for _, nodes := range testkit.First(2, []int{3, 4, 5, 7}) {
+		for _, write := range testkit.First(2, []time.Duration{5 * time.Millisecond, 1, time.Millisecond}) {
 			runSimulated(t, fmt.Sprint(nodes, " nodes, writes of ", write), func(t *testing.T) {
 				f := startFailoverCluster(t, nodes)
 				for _, name := range f.names { // so that the logs differ
@@ -107,7 +108,7 @@ func TestCrashedLeaderIsReplacedInOneEarlyElection(t *testing.T) {
 				}
 				time.Sleep(100 * time.Millisecond)
 				if took := f.outage((*process).crash); took > 100*time.Millisecond {
-					t.Errorf("the failover took %v", took)
+					t.Errorf("the failover took %v, want at most 100ms", took)
 				}
 				f.expectElections(1)
 			})
@@ -116,20 +117,21 @@ func TestCrashedLeaderIsReplacedInOneEarlyElection(t *testing.T) {
 }
 
 func TestQuorumSufficesForAnEarlyElection(t *testing.T) {
+	heavy(t)
 	t.Parallel()
 	faults := map[string]func(f *failoverCluster, name string){
 		"crashed":        func(f *failoverCluster, name string) { f.process(name).crash() },
 		"powered off":    func(f *failoverCluster, name string) { f.process(name).powerOff() },
 		"behind a proxy": func(f *failoverCluster, name string) { f.proxy(name) },
 	}
-	for what, fault := range faults {
+	for what, fault := range testkit.Cases(faults, "powered off") {
 		for _, i := range []int{0, 3} { // the best and the worst candidate, if the logs are equal
 			runSimulated(t, fmt.Sprint("follower ", i, " ", what), func(t *testing.T) {
 				f := startFailoverCluster(t, 5)
 				fault(f, f.followers[i])
 				f.followers = f.followers[1:]
 				if took := f.outage((*process).crash); took > 100*time.Millisecond {
-					t.Errorf("the failover took %v", took)
+					t.Errorf("the failover took %v, want at most 100ms", took)
 				}
 				f.expectElections(1)
 			})
@@ -147,7 +149,7 @@ func testRestartedLeaderCountsAsGone(t *testing.T) {
 		f.start(p.name)
 	})
 	if took > 100*time.Millisecond {
-		t.Errorf("the failover took %v", took)
+		t.Errorf("the failover took %v, want at most 100ms", took)
 	}
 	f.expectElections(1)
 }
@@ -196,8 +198,8 @@ func TestLiveLeaderIsNotReplaced(t *testing.T) {
 			f.proxyDown.Store(false)
 		},
 	}
-	for what, fault := range faults {
-		for _, nodes := range []int{3, 5} {
+	for what, fault := range testkit.Cases(faults, "firewall for one follower after another", "connections reset", "proxy down") {
+		for _, nodes := range testkit.First(1, []int{3, 5}) {
 			runSimulated(t, fmt.Sprint(what, ", ", nodes, " nodes"), func(t *testing.T) {
 				f := startFailoverCluster(t, nodes)
 				fault(f)
@@ -221,7 +223,7 @@ func TestFailoverWithoutEvidenceKeepsTheTimeout(t *testing.T) {
 			defer p.resume()
 			// The last heartbeat came up to a fifth of the timeout before the fault.
 			if took := f.outage(fault); took < DefaultRaftTimeout*4/5 {
-				t.Errorf("the failover took only %v", took)
+				t.Errorf("the failover took %v, want about %v", took, DefaultRaftTimeout)
 			}
 		})
 	}

@@ -249,7 +249,10 @@ func testReleaseIsSentAgain(t *testing.T) {
 }
 
 // A lease expires even if no leader lasts.
-func TestLeaseExpiresDespiteElections(t *testing.T) { simulated(t, testLeaseExpiresDespiteElections) }
+func TestLeaseExpiresDespiteElections(t *testing.T) {
+	heavy(t)
+	simulated(t, testLeaseExpiresDespiteElections)
+}
 func testLeaseExpiresDespiteElections(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	ctx := c.context()
@@ -326,7 +329,10 @@ func testLeaseExpiresWithoutTraffic(t *testing.T) {
 }
 
 // When wall clocks jump, no lease expires early or late, and tokens still increase by one.
-func TestWallClocksDoNotMatter(t *testing.T) { simulated(t, testWallClocksDoNotMatter) }
+func TestWallClocksDoNotMatter(t *testing.T) {
+	heavy(t)
+	simulated(t, testWallClocksDoNotMatter)
+}
 func testWallClocksDoNotMatter(t *testing.T) {
 	var offset [3]atomic.Int64
 	c := startCluster(t, 3, func(i int, c *Config) {
@@ -409,7 +415,10 @@ func testHoldersSurviveTheDeathOfANode(t *testing.T) {
 }
 
 // No listing shows an expired lease.
-func TestListsShowNoEndedLease(t *testing.T) { simulated(t, testListsShowNoEndedLease) }
+func TestListsShowNoEndedLease(t *testing.T) {
+	heavy(t)
+	simulated(t, testListsShowNoEndedLease)
+}
 func testListsShowNoEndedLease(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	ctx := c.context()
@@ -691,6 +700,7 @@ func testResponseFromBeforeTheRead(t *testing.T) {
 // Writers and readers run on all nodes while leadership rotates. Sequence values are distinct and rise in real time,
 // and a read sees every value that was acknowledged before it began.
 func TestLinearizableUnderChangesOfLeader(t *testing.T) {
+	heavy(t)
 	simulated(t, testLinearizableUnderChangesOfLeader)
 }
 func testLinearizableUnderChangesOfLeader(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 // One node is down and behind the compacted log. Another has a wrong state, so the cluster stops.
 func TestSnapshotNeverSpreadsAWrongState(t *testing.T) {
+	heavy(t)
 	simulated(t, func(t *testing.T) {
 		c := startCluster(t, 3, productionDefaults)
 		wrong := c.leader()

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -81,7 +82,8 @@ func (c *testCluster) snapshotAndCompact(n *Node) error {
 }
 
 func TestTokensRiseAfterVolumesAreRestored(t *testing.T) {
-	for _, size := range []struct{ nodes, restored int }{{1, 1}, {3, 2}, {3, 3}, {5, 3}} {
+	sizes := []struct{ nodes, restored int }{{3, 2}, {1, 1}, {3, 3}, {5, 3}}
+	for _, size := range testkit.First(3, sizes) {
 		runSimulated(t, fmt.Sprint(size.restored, " of ", size.nodes), func(t *testing.T) {
 			c := startCluster(t, size.nodes, productionDefaults)
 			c.issue(c.leader(), 1)
@@ -157,7 +159,8 @@ func TestNodeWhoseLogIsReplacedIsNoLongerTrusted(t *testing.T) {
 }
 
 func TestFailoverAndRollingRestartLeaveTheFloor(t *testing.T) {
-	for _, size := range []int{3, 5} {
+	heavy(t)
+	for _, size := range testkit.First(1, []int{3, 5}) {
 		runSimulated(t, fmt.Sprint(size), func(t *testing.T) {
 			c := startCluster(t, size, productionDefaults)
 			token, _ := c.issue(c.leader(), 1)
@@ -216,12 +219,13 @@ func (c *testCluster) wantUnprotected(reason string) {
 
 func TestWrongClocksNeitherMoveTheFloorNorStopTheCluster(t *testing.T) {
 	const year = 365 * 24 * time.Hour
-	for reason, offsets := range map[string][3]time.Duration{
+	clocks := map[string][3]time.Duration{
 		"requires clocks within":     {-time.Hour, -2 * time.Hour, time.Hour},
 		"requires a correct clock":   {-40 * year, -40 * year, -40 * year},
 		"is above the automatic":     {-time.Hour, -time.Hour, -time.Hour},
 		"after the time of the stor": {year, year, year},
-	} {
+	}
+	for reason, offsets := range testkit.Cases(clocks, "requires clocks within", "after the time of the stor") {
 		runSimulated(t, reason, func(t *testing.T) {
 			var wrong atomic.Bool
 			c := startCluster(t, 3, func(i int, c *Config) {
@@ -291,7 +295,8 @@ func TestTokensRiseAfterVolumesOfAnEarlierLevelAreRestored(t *testing.T) {
 }
 
 func TestNodeWithNewerDataKeepsItAndStaysOut(t *testing.T) {
-	for _, elections := range []int{0, 1, 4} { // on the branch that is lost
+	heavy(t)
+	for _, elections := range testkit.First(1, []int{1, 0, 4}) { // on the branch that is lost
 		for _, compacted := range []bool{false, true} {
 			for _, restarts := range []bool{false, true} {
 				name := fmt.Sprintf("elections=%d compacted=%t restarts=%t", elections, compacted, restarts)

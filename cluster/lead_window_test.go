@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/raftnet"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -97,6 +98,7 @@ func TestWindowFollowsTheRoundTrip(t *testing.T) {
 
 // Requests would otherwise queue for a disk, one fsync each, instead of sharing an entry.
 func TestSlowDisksShrinkTheWindow(t *testing.T) {
+	heavy(t)
 	t.Parallel()
 	for _, slow := range []string{"leader", "followers", "one follower"} {
 		runSimulated(t, slow, func(t *testing.T) {
@@ -162,6 +164,7 @@ func TestNewerDataOfTheLastWindowIsKept(t *testing.T) {
 }
 
 func TestWindowIsBoundedInBytes(t *testing.T) {
+	heavy(t)
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		c, leader, _ := distantCluster(t, 100*time.Millisecond)
@@ -241,9 +244,7 @@ func TestGrantsBehindANewFloorAreHeld(t *testing.T) {
 				_, err := n.RaiseFloor(c.context(), lease.FloorRequest{AtLeast: floor, Force: true})
 				raised <- err
 			}()
-			for inFlight(leader) == 0 {
-				time.Sleep(time.Millisecond)
-			}
+			c.eventually("the new floor is in flight", func() bool { return inFlight(leader) > 0 })
 			if l := c.mustAcquire(leader, "after", time.Hour); l.Token <= floor {
 				t.Errorf("token %d", l.Token)
 			}
@@ -256,8 +257,9 @@ func TestGrantsBehindANewFloorAreHeld(t *testing.T) {
 
 // The near quorum commits more entries in the far follower's round trip than one of Raft's requests holds.
 func TestFarFollowerKeepsUp(t *testing.T) {
+	heavy(t)
 	t.Parallel()
-	for _, role := range []string{"voter", "nonvoter"} {
+	for _, role := range testkit.First(1, []string{"voter", "nonvoter"}) {
 		runSimulated(t, role, func(t *testing.T) {
 			c, leader, followers := distantCluster(t, 2*time.Millisecond)
 			far := c.node(followers[0])

@@ -392,8 +392,10 @@ func (c *testCluster) exitsAsCopy(copied Config, meanwhile func(*Node)) {
 
 // A copy of a member's data directory that runs at another address exits with the reason, and does not replace the
 // member.
-func TestCopyOfAMember(t *testing.T) { simulated(t, testCopyOfAMember) }
-func testCopyOfAMember(t *testing.T) {
+func TestCopyOfAMemberExitsAndDoesNotReplaceIt(t *testing.T) {
+	simulated(t, testCopyOfAMemberExitsAndDoesNotReplaceIt)
+}
+func testCopyOfAMemberExitsAndDoesNotReplaceIt(t *testing.T) {
 	for _, nodes := range []int{1, 3} { // in a cluster of one, both lead
 		c := startCluster(t, nodes, nil)
 		name := "n1"

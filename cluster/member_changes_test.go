@@ -225,7 +225,10 @@ func testRemovedAndAddedAgain(t *testing.T) {
 
 // A joining node has seen only configurations from before its addition, and meets a node that knows no later ones
 // either. It must not conclude that it was removed.
-func TestJoinerMeetsALaggingNode(t *testing.T) { simulated(t, testJoinerMeetsALaggingNode) }
+func TestJoinerMeetsALaggingNode(t *testing.T) {
+	heavy(t)
+	simulated(t, testJoinerMeetsALaggingNode)
+}
 func testJoinerMeetsALaggingNode(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	for i := range 3 * maxAppendEntries { // more than are sent at once
@@ -436,6 +439,7 @@ func testVoteForANodeOutsideTheConfiguration(t *testing.T) {
 // A joining node dies at each step: after it was added but before it knows, when it knows but has no log, and while it
 // receives the state. Each restart continues from there.
 func TestJoinerDiesAtEachStepAndResumes(t *testing.T) {
+	heavy(t)
 	simulated(t, testJoinerDiesAtEachStepAndResumes)
 }
 func testJoinerDiesAtEachStepAndResumes(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/memnet"
 	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -69,6 +70,7 @@ func (c *testCluster) keepRenewing(n *Node, limit time.Duration) {
 }
 
 func TestLeadershipMovesToTheHighestPriorityAndStays(t *testing.T) {
+	heavy(t)
 	simulated(t, func(t *testing.T) {
 		c := startWithPriorities(t, 0, 1, 2)
 		floor := c.leader().Status().Floor
@@ -116,6 +118,7 @@ func TestLowPriorityDoesNotDelayAFailover(t *testing.T) {
 }
 
 func TestOperatorsTransferOutlastsPriorities(t *testing.T) {
+	heavy(t)
 	simulated(t, func(t *testing.T) {
 		c := startWithPriorities(t, 1, 0, 0)
 		c.wantLeads("n1", 5*testProbation)
@@ -132,6 +135,7 @@ func TestOperatorsTransferOutlastsPriorities(t *testing.T) {
 }
 
 func TestStoppingLeaderHandsOverToTheNextPriority(t *testing.T) {
+	heavy(t)
 	for want, priorities := range map[string][]int{"n2": {2, 1, 0}, "n3": {2, 0, 1}} {
 		runSimulated(t, want, func(t *testing.T) {
 			c := startWithPriorities(t, priorities...)
@@ -145,6 +149,7 @@ func TestStoppingLeaderHandsOverToTheNextPriority(t *testing.T) {
 
 // Without the doubling, it would lead about 25 times.
 func TestNodeThatCrashesWheneverItLeadsGetsFewHandovers(t *testing.T) {
+	heavy(t)
 	simulated(t, func(t *testing.T) {
 		c := startWithPriorities(t, 1, 0, 0)
 		c.keepRenewing(c.node("n2"), time.Second)
@@ -162,6 +167,7 @@ func TestNodeThatCrashesWheneverItLeadsGetsFewHandovers(t *testing.T) {
 
 // The target looks healthy, but crashes when it stores its candidacy, so no other node ever sees it lead.
 func TestNodeThatCannotWinGetsFewHandovers(t *testing.T) {
+	heavy(t)
 	simulated(t, func(t *testing.T) {
 		c := startWithPriorities(t, 1, 0, 0)
 		c.displace("n1")
@@ -189,14 +195,16 @@ func TestNodeThatCannotWinGetsFewHandovers(t *testing.T) {
 }
 
 func TestUnfitNodeGetsNoHandover(t *testing.T) {
-	for name, spoil := range map[string]func(c *testCluster){
+	heavy(t)
+	faults := map[string]func(c *testCluster){
 		"paused":    func(c *testCluster) { c.config("n1").Paused = func() bool { return true } },
 		"slow disk": func(c *testCluster) { c.slowSyncs(80*time.Millisecond, "n1") },
 		"broken link": func(c *testCluster) {
 			other := c.follower().cfg.NodeID
 			c.sim.link("n1", other, func(l *memnet.Link) { l.Cut = true })
 		},
-	} {
+	}
+	for name, spoil := range testkit.Cases(faults, "slow disk", "paused") {
 		runSimulated(t, name, func(t *testing.T) {
 			c := startWithPriorities(t, 1, 0, 0)
 			c.terminate("n1")

@@ -127,6 +127,7 @@ func testNodeRemovedWhileCatchingUpDoesNotRejoin(t *testing.T) {
 
 // The node is cut off from its start until after its removal, so only its peers know which came first.
 func TestNodeThatNeverReachedALeaderStaysRemoved(t *testing.T) {
+	heavy(t)
 	t.Parallel()
 	for what, restarts := range map[string]int{"all peers run": 0, "one has restarted": 1, "all have restarted": 2} {
 		runSimulated(t, what, func(t *testing.T) {
@@ -187,7 +188,7 @@ func testListedNodeJoinsTheClusterAtJoin(t *testing.T) {
 
 // Nodes that kept running after a recovery could continue as the old cluster.
 func TestNoRejoinAfterRecovery(t *testing.T) {
-	slow(t)
+	mostlyWaits(t)
 	c := startJoinable(t, 2, nil)
 	c.stopAll()
 	survivor := c.config("n1").withDefaults()

@@ -16,7 +16,7 @@ import (
 )
 
 func TestEveryNodeTakesEveryRequest(t *testing.T) {
-	slow(t)
+	mostlyWaits(t)
 	for _, kind := range []LogStore{LogStoreWAL, LogStoreBolt} {
 		t.Run(string(kind), func(t *testing.T) {
 			c := startCluster(t, 3, func(_ int, c *Config) { c.LogStore = kind })

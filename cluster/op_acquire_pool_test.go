@@ -70,7 +70,10 @@ func testPoolSurvivesTheLeader(t *testing.T) {
 	c.waitReady(c.names...)
 }
 
-func TestMinHoldSurvivesTheLeader(t *testing.T) { simulated(t, testMinHoldSurvivesTheLeader) }
+func TestMinHoldSurvivesTheLeader(t *testing.T) {
+	heavy(t)
+	simulated(t, testMinHoldSurvivesTheLeader)
+}
 func testMinHoldSurvivesTheLeader(t *testing.T) {
 	c := startPoolCluster(t)
 	old := c.leader().cfg.NodeID

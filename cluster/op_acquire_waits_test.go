@@ -381,7 +381,10 @@ func testWaitAgainKeepsThePosition(t *testing.T) {
 
 // A dead node's waiters leave the queue, and the next is granted. A client that was granted earlier keeps its lease,
 // because no node saw it disconnect.
-func TestDeadNodesWaitersLeaveTheQueue(t *testing.T) { simulated(t, testDeadNodesWaitersLeaveTheQueue) }
+func TestDeadNodesWaitersLeaveTheQueue(t *testing.T) {
+	heavy(t)
+	simulated(t, testDeadNodesWaitersLeaveTheQueue)
+}
 func testDeadNodesWaitersLeaveTheQueue(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	dead := c.follower()

@@ -162,7 +162,10 @@ func testStaleBackupNeedsNoQuorum(t *testing.T) {
 
 // The leader dies at each step of a restore, both before the entry and after its commit. All nodes then have the old
 // state or all have the new one, and the response is true.
-func TestLeaderDiesDuringARestore(t *testing.T) { simulated(t, testLeaderDiesDuringARestore) }
+func TestLeaderDiesDuringARestore(t *testing.T) {
+	heavy(t)
+	simulated(t, testLeaderDiesDuringARestore)
+}
 func testLeaderDiesDuringARestore(t *testing.T) {
 	type step struct {
 		entries   atomic.Int32 // the number that may commit before the kill

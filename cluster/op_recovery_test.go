@@ -10,6 +10,7 @@ import (
 )
 
 func TestRecoveryIsFinishedOnceInEachPause(t *testing.T) {
+	heavy(t)
 	simulated(t, func(t *testing.T) {
 		c := startCluster(t, 3, nil)
 		held := c.mustAcquire(c.leader(), "held", time.Hour)

@@ -21,7 +21,7 @@ import (
 // Two of three nodes are lost permanently. The survivor continues alone with larger tokens, and old holders lose their
 // leases. New nodes can join, but a lost one that returns cannot.
 func TestSurvivorIsRecovered(t *testing.T) {
-	slow(t)
+	mostlyWaits(t)
 	c := startCluster(t, 3, nil)
 	held := c.mustAcquire(c.leader(), "a", time.Hour)
 	if _, _, err := c.leader().StartSequence(c.context(), lease.StartRequest{Name: "told", Start: 5}); err != nil {
@@ -150,7 +150,7 @@ func TestSurvivorIsRecovered(t *testing.T) {
 
 // Two survivors are recovered separately. The first to start reports that it is alone, and the second finds it.
 func TestTwoSurvivorsAreRecovered(t *testing.T) {
-	slow(t)
+	mostlyWaits(t)
 	c := startCluster(t, 3, nil)
 	store := c.leader().cfg.LogStore
 	c.stopAll()
@@ -171,7 +171,7 @@ func TestTwoSurvivorsAreRecovered(t *testing.T) {
 // The hint for a corrupt survivor must not say to empty it, as it does for a member of a working cluster.
 func TestRecoverCorruptSurvivor(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, nil)
+	c := startCluster(t, 1, func(_ int, config *Config) { config.LogStore = LogStoreWAL })
 	c.mustAcquire(c.node("n1"), "the/damaged/one", time.Hour)
 	c.kill("n1")
 	dir := c.config("n1").DataDir

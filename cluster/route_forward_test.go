@@ -308,6 +308,7 @@ func FuzzOutcomeFrame(f *testing.F) {
 // The largest possible answers fit in a frame. A larger one would break the connection to the leader, and fail all its
 // requests.
 func TestLargestAnswersFit(t *testing.T) {
+	heavy(t)
 	s := fsm.New()
 	apply := func(commands ...fsm.Command) {
 		t.Helper()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -38,11 +39,9 @@ func (c *testCluster) terminate(names ...string) {
 	}
 }
 
-// untilFailure repeats a scenario whose outcome depends on an election.
+// untilFailure repeats a scenario whose outcome depends on an election. Only the slow tier makes all runs.
 func untilFailure(t *testing.T, runs int, test func(t *testing.T)) {
-	if testing.Short() {
-		runs = 1
-	}
+	runs = testkit.ByTier(1, max(1, runs/15), runs)
 	for run := 0; run < runs && !t.Failed(); run++ {
 		t.Run(fmt.Sprint(run), func(t *testing.T) { simulate(t, test) })
 	}
@@ -60,6 +59,7 @@ func (c *testCluster) quarantines() (reasons []string) {
 // The node that was not restored returns long after the others have begun to serve. The last leader handed over to it
 // while stopping, so its term is above theirs, but its last committed entry has the term that follows theirs.
 func TestLateNodeDoesNotAppendItsBranchToTheRestoredOne(t *testing.T) {
+	heavy(t)
 	untilFailure(t, 10, func(t *testing.T) {
 		c := startOnLAN(t)
 		defer c.stopAll()
@@ -132,6 +132,7 @@ func startWithClock(t *testing.T, nodes int, offset *atomic.Int64) *testCluster 
 // A monthly job, and rolling restarts in between. An idle leader writes no entry, so shifting the wall clock is the same
 // as waiting: the next leader continues from the last entry's authority time either way.
 func TestRarelyUsedClusterStaysProtected(t *testing.T) {
+	heavy(t)
 	simulated(t, func(t *testing.T) {
 		var waited atomic.Int64
 		c := startWithClock(t, 3, &waited)
@@ -210,6 +211,7 @@ func TestLocatorKeepsTheForwardingConnection(t *testing.T) {
 
 // The node that was not restored has compacted its log, so it cannot compare entries.
 func TestCompactedNodeDoesNotAcknowledgeAnotherBranch(t *testing.T) {
+	heavy(t)
 	untilFailure(t, 10, func(t *testing.T) {
 		c := startOnLAN(t)
 		defer c.stopAll()
@@ -354,6 +356,7 @@ func TestVoterThatIsDownDoesNotHelpToQuarantineANode(t *testing.T) {
 }
 
 func TestLongerLogThatCannotWinDelaysTheElectionOnlyForAWhile(t *testing.T) {
+	heavy(t)
 	simulated(t, func(t *testing.T) {
 		c := startCluster(t, 3, productionDefaults)
 		ahead := c.leader().cfg.NodeID
@@ -372,6 +375,7 @@ func TestLongerLogThatCannotWinDelaysTheElectionOnlyForAWhile(t *testing.T) {
 }
 
 func TestWaitForALongerLogRestartsAfterAnOutage(t *testing.T) {
+	heavy(t)
 	simulated(t, func(t *testing.T) {
 		c := startCluster(t, 3, productionDefaults)
 		defer c.stopAll()

@@ -197,6 +197,7 @@ func testDirectoriesAreGone(t *testing.T) {
 
 // One part of every directory is deleted. The nodes must not acknowledge leases that no restart would find.
 func TestDeletedPartsStopWrites(t *testing.T) {
+	heavy(t)
 	t.Parallel()
 	for _, part := range []string{"wal", "stable.db", "log-end"} {
 		runSimulated(t, part, func(t *testing.T) {
@@ -227,7 +228,7 @@ func TestCorruptionThatAFollowerNeeds(t *testing.T) {
 	t.Parallel()
 	for name, files := range map[string]string{"the log": filepath.Join("wal", "*.wal"), "the snapshot": filepath.Join("snapshots", "*", "state.bin")} {
 		runSimulated(t, name, func(t *testing.T) {
-			c := startCluster(t, 3, nil)
+			c := startCluster(t, 3, func(_ int, config *Config) { config.LogStore = LogStoreWAL })
 			down := c.follower().cfg.NodeID
 			c.kill(down)
 			held := c.mustAcquire(c.leader(), "damaged", time.Hour)

@@ -200,8 +200,10 @@ func testEmptyFoundersFormNoSecondCluster(t *testing.T) {
 }
 
 // A second disk is replaced. The node that joined since does not know the founders, but dials the empty node.
-func TestAfterAnotherReplacement(t *testing.T) { simulated(t, testAfterAnotherReplacement) }
-func testAfterAnotherReplacement(t *testing.T) {
+func TestEmptyFounderExitsWhenALaterMemberDialsIt(t *testing.T) {
+	simulated(t, testEmptyFounderExitsWhenALaterMemberDialsIt)
+}
+func testEmptyFounderExitsWhenALaterMemberDialsIt(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	list := c.config("n3").InitialCluster
 	c.kill("n1")
@@ -268,6 +270,7 @@ func secondCluster(t *testing.T) (c *testCluster, n1 *Node, old string) {
 // A cluster that was grown from one node loses power, and that node's disk is replaced. It starts first, is dialled by
 // no member, and forms a new cluster. That accepts no writes while the old one works, whichever node leads it.
 func TestEmptyFounderStartsBeforeItsCluster(t *testing.T) {
+	heavy(t)
 	simulated(t, testEmptyFounderStartsBeforeItsCluster)
 }
 func testEmptyFounderStartsBeforeItsCluster(t *testing.T) {
@@ -333,7 +336,10 @@ func testEmptyFounderStartsBeforeItsCluster(t *testing.T) {
 }
 
 // It accepts no writes under any leader, even without the node that is dialled and after the others restart.
-func TestSecondClusterStaysStopped(t *testing.T) { simulated(t, testSecondClusterStaysStopped) }
+func TestSecondClusterStaysStopped(t *testing.T) {
+	heavy(t)
+	simulated(t, testSecondClusterStaysStopped)
+}
 func testSecondClusterStaysStopped(t *testing.T) {
 	c, n1, old := secondCluster(t)
 	for _, name := range []string{"n4", "n5"} {

@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/memnet"
 	"github.com/highwater/highwater/cluster/internal/raftnet"
 	"github.com/highwater/highwater/cluster/internal/storage"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // TestRandomFaultsBreakNoInvariant is the random search that docs/internals/simulation.md describes. As a worker of
@@ -40,8 +41,8 @@ func TestRandomFaultsBreakNoInvariant(t *testing.T) {
 		}
 		return
 	}
-	slow(t)
-	for seed := range uint64(5) {
+	mostlyWaits(t)
+	for seed := range testkit.ByTier[uint64](1, 1, 5) { // scripts/simulate makes many more
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runSearch(t, seed, "", t.TempDir()) })
 	}
 }

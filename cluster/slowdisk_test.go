@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -43,15 +44,17 @@ func (c *testCluster) untilServed(n *Node, limit time.Duration) time.Duration {
 }
 
 func TestSlowDisksElectALeader(t *testing.T) {
+	heavy(t)
 	t.Parallel()
 	limits := map[time.Duration]time.Duration{
 		80 * time.Millisecond: 5 * time.Second, 250 * time.Millisecond: 20 * time.Second,
 		600 * time.Millisecond: 2 * time.Minute, // a vote outlasts an RPC's deadline
 	}
 	faults := map[string]func(*process){"crash": (*process).crash, "power off": (*process).powerOff}
+	sizes := []struct{ nodes, slow int }{{3, 2}, {3, 1}, {5, 2}}
 	for fsync, limit := range limits {
-		for what, fault := range faults {
-			for _, size := range []struct{ nodes, slow int }{{3, 2}, {3, 1}, {5, 2}} {
+		for what, fault := range testkit.Cases(faults, "power off") {
+			for _, size := range testkit.First(1, sizes) {
 				name := fmt.Sprintf("%v on %d of %d, %s", fsync, size.slow, size.nodes, what)
 				runSimulated(t, name, func(t *testing.T) {
 					c := startCluster(t, size.nodes, defaultTimeouts)

@@ -32,6 +32,7 @@ func (c *testCluster) corruptReceived(name string, copies int32) (received *atom
 }
 
 func TestFollowerRecoversFromAFailedInstallation(t *testing.T) {
+	heavy(t)
 	t.Parallel()
 	for name, restart := range map[string]bool{"running": false, "restarted": true} {
 		runSimulated(t, name, func(t *testing.T) {

@@ -76,7 +76,7 @@ func TestOneNodeFormsACluster(t *testing.T) {
 	form(t, newSeeds(t, "n1")...)
 }
 
-func TestBootstrapIsCancelled(t *testing.T) {
+func TestCancelledBootstrapStoresNoCluster(t *testing.T) {
 	t.Parallel()
 	s := newSeeds(t, "n1", "n2")[0]
 	s.start()
@@ -85,10 +85,10 @@ func TestBootstrapIsCancelled(t *testing.T) {
 	s.log.Wait(t, "waiting to form")
 	cancel()
 	if o := await(t, run); !errors.Is(o.err, context.Canceled) {
-		t.Fatalf("got %v", o.err)
+		t.Fatalf("Run returned %v, want %v", o.err, context.Canceled)
 	}
-	if s.st.Identity().ClusterID != "" {
-		t.Fatal("it wrote something")
+	if id := s.st.Identity().ClusterID; id != "" {
+		t.Fatalf("a cancelled Run stored the cluster ID %q, want none", id)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 var errUnauthenticated = errors.New("unauthenticated")
@@ -49,7 +49,7 @@ func TestErrorAtJoinIsIgnoredOnceAQuorumHasFormed(t *testing.T) {
 	}
 	first := await(t, seeds[0].begin(t.Context()))
 	run := last.begin(t.Context())
-	nodetest.Eventually(t, "n3 waits or returns", func() bool { return calls.Load() > 2 || len(run) > 0 })
+	testkit.Until(t, "n3 to wait or return", func() bool { return calls.Load() > 2 || len(run) > 0 })
 	if len(run) > 0 {
 		t.Fatalf("n3 did not wait for a quorum: %+v", <-run)
 	}

@@ -2,19 +2,20 @@
 package nodetest
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"net"
 	"os"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
-// Timeout is how long a test waits for an event that must happen.
+// Timeout is how long a test waits for an event that must happen, in real or in simulated time.
 const Timeout = time.Minute
 
 // Main runs a package's tests. They mostly wait, so by default more run in parallel than there are CPUs.
@@ -38,69 +39,26 @@ func WantError(t testing.TB, err error, parts ...string) {
 	}
 }
 
-// Eventually polls until ok returns true. It slows down over time, because a poll can cost a log entry.
-func Eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for began := time.Now(); !ok(); time.Sleep(5*time.Millisecond + min(time.Since(began)/20, 50*time.Millisecond)) {
-		if time.Since(began) > Timeout {
-			t.Fatalf("not within %v: %s", Timeout, what)
-		}
-	}
-}
-
-// Log collects log output. It is safe for concurrent use.
-type Log struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (l *Log) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *Log) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}
+// Log collects what a node logs.
+type Log struct{ testkit.Output }
 
 // Wait returns when every part has been logged.
 func (l *Log) Wait(t testing.TB, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
-		Eventually(t, "the log has "+part, func() bool { return strings.Contains(l.String(), part) })
+		testkit.Within(t, Timeout, fmt.Sprintf("%q in the log", part), func() error {
+			if text := l.String(); !strings.Contains(text, part) {
+				return errors.New("it ends with:\n" + testkit.Tail(text))
+			}
+			return nil
+		})
 	}
 }
 
-var ports struct {
-	sync.Mutex
-	used     int
-	reserved []net.Listener
-}
-
-// Listen listens on a loopback port that no other test gets, even after it is closed. A stopped node can
-// therefore restart at its address, and its peers never dial a node of another test.
-//
-// The ports are below the ephemeral range. A process reserves a block by holding its first port open.
+// Listen listens on a loopback port at which a stopped node can start again.
 func Listen(t testing.TB) net.Listener {
 	t.Helper()
-	const first, last, block = 10000, 13000, 50
-	ports.Lock()
-	defer ports.Unlock()
-	for port := first + ports.used; port < last; port++ {
-		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
-		switch {
-		case port%block == 0 && err != nil:
-			port += block - 1
-		case port%block == 0:
-			ports.reserved = append(ports.reserved, l)
-		case err == nil:
-			ports.used = port + 1 - first
-			return l
-		}
-	}
-	t.Fatal("no free port")
-	return nil
+	l, err := net.Listen("tcp", testkit.FreeAddr(t))
+	testkit.Must(t, err)
+	return l
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // testPort is a network whose identity a test can change.
@@ -98,7 +99,7 @@ func TestSilentConnectionsAreBounded(t *testing.T) {
 	for _, stranger := range strangers {
 		stranger.Close()
 	}
-	nodetest.Eventually(t, "the strangers are gone", func() bool { return open() == 2 })
+	testkit.Until(t, "the strangers' connections to close", func() bool { return open() == 2 })
 }
 
 func TestForwardConnectionClosesWithItsNetwork(t *testing.T) {
@@ -284,9 +285,7 @@ func TestBadHellosAreRefused(t *testing.T) {
 		})
 	}
 	t.Run("slow", func(t *testing.T) {
-		if testing.Short() {
-			t.Skip("waits for the handshake timeout")
-		}
+		testkit.SkipIfShort(t, "waits for the handshake timeout")
 		t.Parallel()
 		conn := rawDial(t, b)
 		if _, err := conn.Write([]byte("HW")); err != nil {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/highwater/highwater/cluster/internal/nodetest"
 	"github.com/highwater/highwater/cluster/internal/storage"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestLongerLogCampaignsWithoutWaitingForItsTimer(t *testing.T) {
@@ -53,7 +53,7 @@ func TestFailedVoteRequestIsRetriedInItsTerm(t *testing.T) {
 			rpc.Respond(&raft.AppendEntriesResponse{Term: req.Term, Success: true}, nil)
 		}
 	})
-	nodetest.Eventually(t, "it is elected", func() bool { return f.raft.State() == raft.Leader })
+	testkit.Until(t, "n1 to be elected", func() bool { return f.raft.State() == raft.Leader })
 }
 
 // The leader may die before this node has stored any of its entries.
@@ -81,12 +81,12 @@ func TestCandidateVotesAfterTheSenderOfASnapshotDies(t *testing.T) {
 	t.Parallel()
 	f, leader, successor := newFollowerOfTwo(t)
 	leader.entries(1, 2, 3, 5, 1)
-	nodetest.Eventually(t, "it campaigns", func() bool { return f.raft.State() == raft.Candidate })
+	testkit.Until(t, "n1 to campaign", func() bool { return f.raft.State() == raft.Candidate })
 	if resp, err := leader.snapshot(100, 5, 5); err != nil || !resp.Success {
 		t.Fatalf("%+v, %v", resp, err)
 	}
 	id, addr := successor.to()
-	nodetest.Eventually(t, "it grants a pre-vote", func() bool {
+	testkit.Until(t, "n1 to grant a pre-vote", func() bool {
 		req := &raft.RequestPreVoteRequest{RPCHeader: successor.header, Term: 6, LastLogIndex: 100, LastLogTerm: 5}
 		var resp raft.RequestPreVoteResponse
 		return successor.transport.RequestPreVote(id, addr, req, &resp) == nil && resp.Granted

@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/nodetest"
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/cluster/internal/storage"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestMain(m *testing.M) { nodetest.Main(m) }
@@ -39,15 +40,9 @@ type seed struct {
 	net *peer.Network
 }
 
-func freeAddr(t testing.TB) string {
-	l := nodetest.Listen(t)
-	defer l.Close()
-	return l.Addr().String()
-}
-
 func newSeeds(t testing.TB, ids ...string) (seeds []*seed) {
 	for i, id := range ids {
-		s := &seed{t: t, id: id, dir: t.TempDir(), addr: freeAddr(t), kind: bothKinds[i%2]}
+		s := &seed{t: t, id: id, dir: t.TempDir(), addr: testkit.FreeAddr(t), kind: bothKinds[i%2]}
 		t.Cleanup(s.stop)
 		seeds = append(seeds, s)
 	}
@@ -279,32 +274,26 @@ func (n *raftNode) halt() {
 }
 
 // waitLeader returns the leader among nodes when all of them know it.
-func waitLeader(t testing.TB, nodes ...*raftNode) *raftNode {
+func waitLeader(t testing.TB, nodes ...*raftNode) (leader *raftNode) {
 	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	stop := time.After(nodetest.Timeout)
-	for {
-		for _, n := range nodes {
+	testkit.Until(t, "a leader that all nodes know", func() bool {
+		for _, leader = range nodes {
 			known := 0
 			for _, other := range nodes {
-				if addr, id := other.raft.LeaderWithID(); id == n.st.Identity().ServerID() {
-					if string(addr) != n.net.Addr() {
-						t.Fatalf("the leader is known as %q, it advertises %q", addr, n.net.Addr())
+				if addr, id := other.raft.LeaderWithID(); id == leader.st.Identity().ServerID() {
+					if string(addr) != leader.net.Addr() {
+						t.Fatalf("LeaderWithID() returned the address %q, want %q", addr, leader.net.Addr())
 					}
 					known++
 				}
 			}
-			if n.raft.State() == raft.Leader && known == len(nodes) {
-				return n
+			if leader.raft.State() == raft.Leader && known == len(nodes) {
+				return true
 			}
 		}
-		select {
-		case <-tick.C:
-		case <-stop:
-			t.Fatal("no leader")
-		}
-	}
+		return false
+	})
+	return leader
 }
 
 // apply proposes e<from> to e<to>. They are padded so that a few dozen fill a

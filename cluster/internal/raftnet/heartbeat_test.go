@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // A heartbeat of term 11 is being stored when a vote request for term 12 arrives.
@@ -22,7 +22,7 @@ func TestTermNeverFalls(t *testing.T) {
 	}
 	resume()
 	<-acknowledged
-	nodetest.Eventually(t, "n1 votes", func() bool { return candidate.requestVote(12) })
+	testkit.Until(t, "n1 to vote", func() bool { return candidate.requestVote(12) })
 	if leader.send(&raft.AppendEntriesRequest{Term: 11}) {
 		t.Errorf("in term %d, want 12", f.raft.CurrentTerm())
 	}

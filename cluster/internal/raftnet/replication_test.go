@@ -10,8 +10,10 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/highwater/highwater/cluster/internal/nodetest"
 	"github.com/highwater/highwater/cluster/internal/storage"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // Raft must count a follower only for the entries that a shortened request carried.
@@ -81,9 +83,9 @@ func TestDeposedLeaderDoesNotMixTwoLogs(t *testing.T) {
 			}
 		})
 	}
-	nodetest.Eventually(t, "n1 leads", func() bool { return old.raft.State() == raft.Leader })
+	testkit.Until(t, "n1 to lead", func() bool { return old.raft.State() == raft.Leader })
 	f := startRaft(t, seeds[1])
-	nodetest.Eventually(t, "n2 has entry 2", func() bool { return f.raft.LastIndex() == 2 })
+	testkit.Until(t, "n2 to store entry 2", func() bool { return f.raft.LastIndex() == 2 })
 	old.raft.Barrier(0)
 	<-log.paused
 	term := old.raft.CurrentTerm() + 1

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // The sender is frozen, but its kernel keeps the connection open.
@@ -22,6 +22,6 @@ func TestStalledSnapshotDoesNotBlockVotes(t *testing.T) {
 	id, addr := leader.to()
 	go leader.transport.InstallSnapshot(id, addr, req, &raft.InstallSnapshotResponse{}, data)
 	source.Write(make([]byte, 1<<20))
-	nodetest.Eventually(t, "the snapshot has begun", func() bool { return f.raft.CurrentTerm() == 5 })
-	nodetest.Eventually(t, "n1 votes", func() bool { return candidate.requestVote(6) })
+	testkit.Until(t, "the snapshot to begin", func() bool { return f.raft.CurrentTerm() == 5 })
+	testkit.Until(t, "n1 to vote", func() bool { return candidate.requestVote(6) })
 }

@@ -4,13 +4,15 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // A stream must leave membership changes to Raft, and must not pick up what this node writes in a later term.
 func TestStreamReadsOnlyItsTermsCommands(t *testing.T) {
 	n := waitLeader(t, formRaft(t, newSeeds(t, "n1")...)...)
 	n.apply(t, 1, 3)
-	if err := n.raft.AddNonvoter("n2", raft.ServerAddress(freeAddr(t)), 0, 0).Error(); err != nil {
+	if err := n.raft.AddNonvoter("n2", raft.ServerAddress(testkit.FreeAddr(t)), 0, 0).Error(); err != nil {
 		t.Fatal(err)
 	}
 	n.apply(t, 4, 4)

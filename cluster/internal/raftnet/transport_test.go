@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/nodetest"
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/cluster/internal/storage"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestRaftOverTheClusterPort(t *testing.T) {
@@ -73,7 +74,7 @@ func TestNewAddressesUnderOldNames(t *testing.T) {
 		n.halt()
 	}
 	for _, s := range seeds {
-		s.addr = freeAddr(t)
+		s.addr = testkit.FreeAddr(t)
 		mu.Lock()
 		addrs[s.id+".test:8401"] = s.addr
 		mu.Unlock()
@@ -358,7 +359,7 @@ func TestEntriesForANodeThatIsBack(t *testing.T) {
 	away := others(nodes, leader)[0]
 	away.halt()
 	leader.apply(t, 4, 6)
-	nodetest.Eventually(t, "many heartbeats fail", func() bool { return strings.Count(leader.raftLog.String(), "failed to heartbeat") > 8 })
+	testkit.Until(t, "many heartbeats to fail", func() bool { return strings.Count(leader.raftLog.String(), "failed to heartbeat") > 8 })
 	if n := strings.Count(leader.raftLog.String(), "failed to appendEntries"); n > 2 {
 		t.Errorf("Raft has tried %d times to send entries", n)
 	}
@@ -398,11 +399,11 @@ func TestSnapshotsAreMadeOneAtATime(t *testing.T) {
 			t.Errorf("installed beside another: %+v", resp)
 		}
 		f.st.Snapshots.Exclusive.Unlock()
-		nodetest.Eventually(t, "the snapshot is installed", func() bool {
+		testkit.Until(t, "the snapshot to be installed", func() bool {
 			resp, err := leader.snapshot(100, 5, 5)
 			return err == nil && resp.Success
 		})
-		nodetest.Eventually(t, "the next can be made", f.st.Snapshots.Exclusive.TryLock) // soon after the response
+		testkit.Until(t, "the next snapshot to be possible", f.st.Snapshots.Exclusive.TryLock) // soon after the response
 	})
 }
 

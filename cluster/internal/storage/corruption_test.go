@@ -15,14 +15,13 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/nodetest"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // A bit is flipped, or a byte removed, in a stopped node's files. The node must either lose nothing that matters, or
 // refuse to start and give the remedy.
 func TestDamagedFilesLoseNothingOrAreRefused(t *testing.T) {
-	if testing.Short() {
-		t.Skip("opens hundreds of data directories")
-	}
+	testkit.SkipIfShort(t, "opens hundreds of data directories")
 	eachKind(t, func(t *testing.T, kind Kind) {
 		st := openTestStore(t, t.TempDir(), kind)
 		markBootstrapped(t, st)
