@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -23,7 +24,7 @@ func TestStartOrderDoesNotAffectFormation(t *testing.T) {
 			c := newCluster(t, ClusterConfig{})
 			for _, i := range order {
 				must(t, c.Start(i))
-				eventually(t, fmt.Sprintf("n%d is live", i+1), func() error { return c.Live(t.Context(), i) })
+				testkit.Eventually(t, fmt.Sprintf("n%d to be live", i+1), func() error { return c.Live(t.Context(), i) })
 				if i != order[len(order)-1] && c.Ready(t.Context(), i) == nil {
 					t.Errorf("n%d is ready before all are there", i+1)
 				}
@@ -73,13 +74,13 @@ func TestRebuildContinuesAboveEarlierValues(t *testing.T) {
 // This test drives a sequence to the rate limit and rebuilds at once. The sequence restarts above all its
 // values.
 func TestFastSequenceRestartsAboveItsValues(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	c := startCluster(t, ClusterConfig{})
 	h := NewHistory()
 	caller := newCaller(t, "fast", h)
 	hurry := func() {
 		t.Helper()
-		eventually(t, "the rate rule answers", func() error {
+		testkit.Eventually(t, "the rate limit", func() error {
 			for range 50 {
 				r := caller.Next(t.Context(), c.Endpoint(0), "fast", lease.MaxCount)
 				if r.Code == lease.CodeTooBusy {
@@ -95,7 +96,7 @@ func TestFastSequenceRestartsAboveItsValues(t *testing.T) {
 	}
 	hurry()
 	// The rate limit rises with time.
-	eventually(t, "there is room again", func() error {
+	testkit.Eventually(t, "the rate limit to rise", func() error {
 		if r := caller.Next(t.Context(), c.Endpoint(1), "fast", lease.MaxCount); r.Outcome != OK {
 			return errors.New(r.Detail)
 		}
@@ -116,8 +117,8 @@ func TestFastSequenceRestartsAboveItsValues(t *testing.T) {
 // the old n2. The new n2 prints the procedure and does not vote, so n1's death leaves no quorum. Once n1 is back, no
 // token is issued twice.
 func TestWipedDiskDoesNotVote(t *testing.T) {
-	slowParallel(t)
-	bothStores(t, func(t *testing.T, store string) {
+	mostlyWaits(t)
+	onStores(t, bothStores, func(t *testing.T, store string) {
 		c := startCluster(t, ClusterConfig{LogStore: store, Args: []string{"--leader-wait", "3s"}})
 		h := NewHistory()
 		caller := newCaller(t, "wiped", h)
@@ -134,14 +135,9 @@ func TestWipedDiskDoesNotVote(t *testing.T) {
 		must(t, c.Start(wiped))
 
 		// The wiped node prints the procedure once it has met the lagging one. The two cannot form a quorum.
-		eventually(t, "the node behind is live", func() error { return c.Live(t.Context(), behind) })
+		testkit.Eventually(t, "the node behind to be live", func() error { return c.Live(t.Context(), behind) })
 		procedure := regexp.MustCompile(`(?is)remove.*join`)
-		eventually(t, "the wiped node says what to do", func() error {
-			if !procedure.MatchString(c.Log(wiped)) {
-				return errors.New("neither remove nor join in its log")
-			}
-			return nil
-		})
+		testkit.Until(t, "the wiped node to say what to do", func() bool { return procedure.MatchString(c.Log(wiped)) })
 		if r := caller.Acquire(t.Context(), c.Endpoint(behind), "wiped/other", time.Hour); r.Status < 500 {
 			t.Errorf("without a quorum: %v", r)
 		}
@@ -176,7 +172,7 @@ func view(t *testing.T, c *Cluster, i int) View {
 
 // This test kills two of three nodes. Every write gets a 503 with Retry-After in bounded time, and stale reads work.
 func TestNoQuorumRefusesWritesInBoundedTime(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	// A leader has already logged the first requests when it notices the loss. A follower has not.
 	t.Run("the leader survives", func(t *testing.T) { noQuorum(t, true) })
 	t.Run("a follower survives", func(t *testing.T) { noQuorum(t, false) })
@@ -192,12 +188,7 @@ func noQuorum(t *testing.T, leads bool) {
 		survivor = others(c, survivor)[0]
 	}
 	held := wantOK(t, caller.Acquire(t.Context(), c.Endpoint(survivor), "quorum", time.Hour))
-	eventually(t, "the survivor's own state has it", func() error {
-		if !stale(t, c, survivor, "quorum")["quorum"] {
-			return errors.New("not yet")
-		}
-		return nil
-	})
+	testkit.Until(t, "the lease in the survivor's state", func() bool { return stale(t, c, survivor, "quorum")["quorum"] })
 	for _, i := range others(c, survivor) {
 		must(t, c.Kill(i))
 	}
@@ -250,7 +241,7 @@ func noQuorum(t *testing.T, leads bool) {
 // TestMovedWhileAnotherWasDown moves the leader while another node is down, which then returns at a new address too.
 // Neither knows the other's address, so the third node must help.
 func TestMovedWhileAnotherWasDown(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	c := startCluster(t, ClusterConfig{})
 	leader := awaitLeader(t, c, -1)
 	down, third := others(c, leader)[0], others(c, leader)[1]

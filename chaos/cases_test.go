@@ -13,13 +13,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
 // This test runs several cases on one cluster, those without faults first. Each leaves all nodes running.
 func TestLeasesHoldThroughScriptedFaults(t *testing.T) {
-	slowParallel(t)
-	bothStores(t, func(t *testing.T, store string) {
+	mostlyWaits(t)
+	onStores(t, testkit.First(1, bothStores), func(t *testing.T, store string) {
 		c := startCluster(t, ClusterConfig{LogStore: store})
 		h := NewHistory()
 		for _, one := range []struct {
@@ -54,12 +55,7 @@ func secondProcess(t *testing.T, c *Cluster, _ *History) {
 	p, err := StartProcess(program(t), log, args...)
 	must(t, err)
 	defer func() { must(t, p.Signal(9)) }()
-	eventually(t, "the second process ends", func() error {
-		if p.Running() {
-			return fmt.Errorf("process %d still runs", p.Pid())
-		}
-		return nil
-	})
+	testkit.Until(t, "the second process to exit", func() bool { return !p.Running() })
 	printed, err := os.ReadFile(log)
 	must(t, err)
 	if p.ExitCode() <= 0 || !strings.Contains(string(printed), c.DataDir(0)) {
@@ -121,7 +117,7 @@ func expiryWithoutTraffic(t *testing.T, c *Cluster, h *History) {
 	deadline := grant.Return + grant.TTLMs*int64(time.Millisecond)
 	for _, i := range all(c) {
 		var ended int64
-		eventually(t, "the lease ends", func() error {
+		testkit.Eventually(t, "the lease to expire", func() error {
 			sent := h.Now()
 			if stale(t, c, i, "idle/")["idle/a"] {
 				return fmt.Errorf("n%d still has it", i+1)
@@ -162,7 +158,7 @@ func measuredLives(t *testing.T, c *Cluster, h *History) {
 	var shortest, longest time.Duration
 	measured := 0
 	open := true
-	eventually(t, "all leases end", func() error {
+	testkit.Eventually(t, "all leases to expire", func() error {
 		for more := true; more && open; {
 			select {
 			case g, ok := <-grants:
@@ -215,7 +211,7 @@ func noExpiredInLists(t *testing.T, c *Cluster, h *History) {
 	// Authority time is whole milliseconds.
 	const rounding = int64(time.Millisecond)
 	round, readings := 0, 0
-	eventually(t, "enough lists contain leases", func() error { // a slow machine needs several rounds
+	testkit.Eventually(t, "enough lists with leases", func() error { // a slow machine needs several rounds
 		round++
 		ends := map[string]int64{}
 		for n := range 60 {
@@ -471,7 +467,7 @@ func renewalsThroughKills(t *testing.T, c *Cluster, h *History) {
 func awaitRenewals(t *testing.T, h *History, prefix string, n int) {
 	t.Helper()
 	from := len(h.Records())
-	eventually(t, fmt.Sprintf("%d renewals", n), func() error {
+	testkit.Eventually(t, fmt.Sprintf("%d renewals", n), func() error {
 		got := 0
 		for _, r := range h.Records()[from:] {
 			if r.Op == OpRenew && r.Outcome == OK && strings.HasPrefix(r.Name, prefix) {

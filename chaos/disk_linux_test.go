@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -36,9 +37,8 @@ func newDisks(t testing.TB, n int, feature string) (disks []*Disk) {
 func (d *Disk) starve(t *testing.T) {
 	t.Helper()
 	// The loop device treats a short write as complete. A write of one page is never short.
-	loop, err := exec.Command("findmnt", "-no", "SOURCE", d.dir).Output()
-	must(t, err)
-	must(t, os.WriteFile(filepath.Join("/sys/block", filepath.Base(strings.TrimSpace(string(loop))), "queue/max_sectors_kb"), []byte("4"), 0))
+	loop := testkit.Run(t, exec.Command("findmnt", "-no", "SOURCE", d.dir))
+	must(t, os.WriteFile(filepath.Join("/sys/block", filepath.Base(strings.TrimSpace(loop)), "queue/max_sectors_kb"), []byte("4"), 0))
 	var s unix.Statfs_t
 	must(t, unix.Statfs(d.below, &s))
 	must(t, execute("mount", "-o", fmt.Sprintf("remount,size=%d", int64(s.Blocks-s.Bfree)*s.Bsize), d.below))
@@ -48,7 +48,7 @@ func (d *Disk) feed(t *testing.T) { must(t, execute("mount", "-o", "remount,size
 
 // No fault may hit the file system below a disk that is not mounted.
 func TestDiskNotMounted(t *testing.T) {
-	slow(t)
+	heavy(t)
 	if os.Geteuid() != 0 {
 		t.Skip("mounting file systems needs root")
 	}
@@ -67,7 +67,7 @@ func TestDiskNotMounted(t *testing.T) {
 }
 
 func TestDiskClosesWhileItsImageIsOpen(t *testing.T) {
-	slow(t)
+	heavy(t)
 	disk := newDisks(t, 1, "has_journal")[0]
 	image, err := os.Open(disk.image())
 	must(t, err)
@@ -77,8 +77,8 @@ func TestDiskClosesWhileItsImageIsOpen(t *testing.T) {
 
 // This test fills the leader's disk under load, completely and almost, and then all disks.
 func TestFullDiskLosesNoAcknowledgedWrite(t *testing.T) {
-	slowParallel(t)
-	bothStores(t, func(t *testing.T, store string) {
+	mostlyWaits(t)
+	onStores(t, testkit.First(1, bothStores), func(t *testing.T, store string) {
 		disks := newDisks(t, 3, "has_journal")
 		c := startCluster(t, ClusterConfig{LogStore: store, Disks: disks})
 		h := NewHistory()
@@ -100,7 +100,7 @@ func TestFullDiskLosesNoAcknowledgedWrite(t *testing.T) {
 				}
 				must(t, disks[full].Release())
 				mayRestart := leave == 0
-				eventually(t, "the node is ready again", func() error {
+				testkit.Eventually(t, "the node to be ready again", func() error {
 					if mayRestart && !c.Process(full).Running() {
 						mayRestart = false
 						must(t, c.Start(full))
@@ -117,7 +117,7 @@ func TestFullDiskLosesNoAcknowledgedWrite(t *testing.T) {
 		for i := range disks {
 			wantDiskTrouble(t, c, i, "free on the disk")
 		}
-		eventually(t, "writes are refused", func() error {
+		testkit.Eventually(t, "writes to be refused", func() error {
 			r := caller.Renew(t.Context(), c.Endpoint(0), "full", held.Token, time.Hour)
 			if r.Code != lease.CodeNoLeader || r.Outcome != Refused || r.Status != http.StatusServiceUnavailable {
 				return errors.New(r.Detail)
@@ -137,7 +137,7 @@ func TestFullDiskLosesNoAcknowledgedWrite(t *testing.T) {
 // wantDiskTrouble waits until a node reports that it is unready because of its disk.
 func wantDiskTrouble(t *testing.T, c *Cluster, i int, why string) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("n%d says what its disk lacks", i+1), func() error {
+	testkit.Eventually(t, fmt.Sprintf("n%d to say what its disk lacks", i+1), func() error {
 		err := c.Ready(t.Context(), i)
 		if err == nil || !strings.Contains(err.Error(), why) {
 			return fmt.Errorf("it says: %w", err)
@@ -149,7 +149,7 @@ func wantDiskTrouble(t *testing.T, c *Cluster, i int, why string) {
 // This test stalls the leader's disk under load, and the other nodes continue. With all disks stalled, a request
 // still gets a response after 10 s.
 func TestFrozenDiskDoesNotStallOtherNodes(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	disks := newDisks(t, 3, "has_journal")
 	c := startCluster(t, ClusterConfig{Disks: disks})
 	h := NewHistory()
@@ -173,7 +173,7 @@ func TestFrozenDiskDoesNotStallOtherNodes(t *testing.T) {
 	caller := newCaller(t, "frozen", h)
 	caller.Timeout = longStop
 	if r := caller.Acquire(t.Context(), c.Endpoint(leader), "frozen", time.Hour); r.Status != http.StatusServiceUnavailable {
-		t.Errorf("%v", r)
+		t.Errorf("Acquire on frozen disks gave %v, want status 503", r)
 	}
 	for _, d := range disks {
 		must(t, d.Thaw())
@@ -185,7 +185,7 @@ func TestFrozenDiskDoesNotStallOtherNodes(t *testing.T) {
 
 // A node that starts on a stalled disk reports that, and continues when the disk does.
 func TestStartOnAFrozenDisk(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	disk := newDisks(t, 1, "has_journal")[0]
 	c := startCluster(t, ClusterConfig{Nodes: 1, Disks: []*Disk{disk}})
 	wantOK(t, newCaller(t, "a", NewHistory()).Acquire(t.Context(), c.Endpoint(0), "a", time.Hour))
@@ -193,7 +193,7 @@ func TestStartOnAFrozenDisk(t *testing.T) {
 	must(t, disk.Freeze())
 	defer disk.Thaw()
 	err := c.Start(0)
-	eventually(t, "it says what it waits for", func() error {
+	testkit.Eventually(t, "n1 to say what it waits for", func() error {
 		if says := lastLines(c.Log(0), 2); !strings.Contains(says, "the disk is slow") {
 			return errors.New(says)
 		}
@@ -205,8 +205,8 @@ func TestStartOnAFrozenDisk(t *testing.T) {
 
 // This test cuts the power of all nodes under load. Every acknowledged write was on two disks, and survives.
 func TestPowerCutLosesNoAcknowledgedWrite(t *testing.T) {
-	slowParallel(t)
-	bothStores(t, func(t *testing.T, store string) {
+	mostlyWaits(t)
+	onStores(t, testkit.First(1, bothStores), func(t *testing.T, store string) {
 		disks := newDisks(t, 3, "has_journal")
 		c := startCluster(t, ClusterConfig{LogStore: store, Disks: disks})
 		h := NewHistory()
@@ -232,8 +232,8 @@ func TestPowerCutLosesNoAcknowledgedWrite(t *testing.T) {
 // This test makes one fsync fail, which the kernel reports only once. The data still reads as if it were written,
 // and the next start must not trust it.
 func TestLostSyncIsNotTrustedAtTheNextStart(t *testing.T) {
-	slowParallel(t)
-	bothStores(t, func(t *testing.T, store string) {
+	mostlyWaits(t)
+	onStores(t, bothStores, func(t *testing.T, store string) {
 		disks := newDisks(t, 1, "^has_journal")
 		c := startCluster(t, ClusterConfig{Nodes: 1, LogStore: store, Disks: disks})
 		h := NewHistory()
@@ -267,7 +267,7 @@ func startOrRemount(t *testing.T, c *Cluster, disk *Disk) {
 	t.Helper()
 	must(t, c.Start(0))
 	ready := false
-	eventually(t, "n1 is ready or has exited", func() error {
+	testkit.Eventually(t, "n1 to be ready or to exit", func() error {
 		if !c.Process(0).Running() {
 			return nil
 		}
@@ -291,8 +291,8 @@ func startOrRemount(t *testing.T, c *Cluster, disk *Disk) {
 
 // A killed node's log is only in the page cache, and the disk rejects it. The node must not rely on what it can read.
 func TestUnsyncedLogIsNotTrustedAfterAKill(t *testing.T) {
-	slowParallel(t)
-	bothStores(t, func(t *testing.T, store string) {
+	mostlyWaits(t)
+	onStores(t, bothStores, func(t *testing.T, store string) {
 		disk := newDisks(t, 1, "^has_journal")[0]
 		c := startCluster(t, ClusterConfig{Nodes: 1, LogStore: store, Disks: []*Disk{disk}})
 		wantOK(t, newCaller(t, "sync", NewHistory()).Acquire(t.Context(), c.Endpoint(0), "kept", time.Hour))

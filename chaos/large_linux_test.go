@@ -1,3 +1,5 @@
+//go:build slow
+
 package chaos
 
 import (
@@ -16,7 +18,7 @@ import (
 // This test backs up and restores a state of 1 GiB (less outside a soak). Both stream, so no node holds a second
 // copy in memory.
 func TestLargeStateIsStreamedThroughBackups(t *testing.T) {
-	slow(t)
+	heavy(t)
 	program(t) // now, so that the compiler does not inherit GOGC
 	// A node's real need shows only if it collects garbage promptly.
 	t.Setenv("GOGC", "10")

@@ -1,23 +1,18 @@
 package chaos
 
 import (
-	"errors"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
 // awaitRecord waits until the history has a matching record.
 func awaitRecord(t *testing.T, h *History, what string, match func(Record) bool) {
 	t.Helper()
-	eventually(t, what, func() error {
-		if !slices.ContainsFunc(h.Records(), match) {
-			return errors.New("no such record")
-		}
-		return nil
-	})
+	testkit.Until(t, what, func() bool { return slices.ContainsFunc(h.Records(), match) })
 }
 
 // TestFailoverUnderLoad kills the leader of three processes under all workloads, and checks the history.
@@ -32,13 +27,13 @@ func TestFailoverUnderLoad(t *testing.T) {
 		must(t, c.Kill(old))
 		awaitLeader(t, c, old)
 		elected := h.Now()
-		awaitRecord(t, h, "a stream reports a revocation", func(r Record) bool {
+		awaitRecord(t, h, "a stream to report a revocation", func(r Record) bool {
 			return r.Event == lease.EventRevoked && r.Invoke > elected
 		})
-		awaitRecord(t, h, "a disconnected holder gives up", func(r Record) bool {
+		awaitRecord(t, h, "a disconnected holder to give up", func(r Record) bool {
 			return r.Isolated && r.Code == lease.CodeLeaseLost
 		})
-		awaitRecord(t, h, "a pool grants a slot with a minimum hold", func(r Record) bool {
+		awaitRecord(t, h, "a pool to grant a slot with a minimum hold", func(r Record) bool {
 			return r.Granted != "" && r.MinHoldMs > 0
 		})
 		awaitSuccesses(t, h, 200)

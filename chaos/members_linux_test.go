@@ -8,13 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
 // This test runs the membership cases on one cluster under load. Its nodes are in network namespaces, and find each
 // other by name.
 func TestMembersCanChangeUnderLoad(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	if os.Geteuid() != 0 {
 		t.Skip("network namespaces need root")
 	}
@@ -74,12 +75,7 @@ func newAddresses(t *testing.T, c *Cluster, h *History) {
 func refused(t *testing.T, c *Cluster, h *History, reason string) {
 	t.Helper()
 	must(t, c.Start(0))
-	eventually(t, "n1 ends", func() error {
-		if c.Process(0).Running() {
-			return errors.New("it runs")
-		}
-		return nil
-	})
+	testkit.Until(t, "n1 to exit", func() bool { return !c.Process(0).Running() })
 	if said := lastLines(c.Log(0), 2); c.Process(0).ExitCode() != 1 || !strings.Contains(said, reason) {
 		t.Errorf("code %d, without %q: %s", c.Process(0).ExitCode(), reason, said)
 	}
@@ -110,9 +106,9 @@ func removedAndAddedAgain(t *testing.T, c *Cluster, h *History) {
 	cl := clientOf(t, c, 1)
 	must(t, cl.RemoveNode(t.Context(), "n1"))
 	must(t, c.Start(0))
-	eventually(t, "n1 votes", func() error { return c.Whole(t.Context()) })
+	testkit.Eventually(t, "n1 to vote", func() error { return c.Whole(t.Context()) })
 	for _, to := range []string{"n1", "n2"} {
-		eventually(t, to+" leads", func() error {
+		testkit.Eventually(t, to+" to lead", func() error {
 			_, err := cl.MoveLeader(t.Context(), to)
 			if errors.Is(err, &lease.Error{Code: lease.CodeRefused}) {
 				return err

@@ -13,8 +13,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
+
+var must = testkit.Must
 
 // soak runs the tests at their full size.
 var soak = os.Getenv("HIGHWATER_SOAK") == "1"
@@ -25,6 +28,11 @@ func size(small, full int) int {
 		return full
 	}
 	return small
+}
+
+// pace is a client's additional pause between requests. It saves CI the processor time of clients at full speed.
+func pace() time.Duration {
+	return time.Duration(size(testkit.ByTier(40, 40, 0), 0)) * time.Millisecond
 }
 
 // longStop bounds a wait for something that never happens. No test passes because of it.
@@ -59,23 +67,21 @@ func program(t testing.TB) string {
 	return path
 }
 
-// slow marks a test that the quick suite skips.
-func slow(t *testing.T) {
+// heavy marks a test that -short skips and that runs alone.
+func heavy(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("takes long or requires root")
-	}
+	testkit.SkipIfShort(t, "takes long or requires root")
 }
 
-// slowParallel is slow for a test that can share the machine with others.
-func slowParallel(t *testing.T) {
+// mostlyWaits is heavy for a test that can share the machine with others.
+func mostlyWaits(t *testing.T) {
 	t.Helper()
-	slow(t)
+	heavy(t)
 	t.Parallel()
 }
 
 // newCluster creates a cluster without starting it. At the end of the test, the running nodes must agree. After a
-// failure, their logs are printed.
+// failure, their logs are printed. These tests cannot use package clustertest, which imports this one.
 func newCluster(t testing.TB, config ClusterConfig) *Cluster {
 	t.Helper()
 	config.Dir = t.TempDir()
@@ -96,7 +102,7 @@ func newCluster(t testing.TB, config ClusterConfig) *Cluster {
 		}
 		if t.Failed() {
 			for i := range c.Size() {
-				t.Logf("log of n%d:\n%s", i+1, lastLines(c.Log(i), 80))
+				t.Logf("log of n%d:\n%s", i+1, testkit.Tail(c.Log(i)))
 			}
 		}
 	})
@@ -135,37 +141,10 @@ func lastLines(s string, n int) string {
 	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// eventually waits until a condition returns no error.
-func eventually(t testing.TB, what string, condition func() error) {
-	t.Helper()
-	stop := time.NewTimer(longStop)
-	defer stop.Stop()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := condition()
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-stop.C:
-			t.Fatalf("%s: not after %v: %v", what, longStop, err)
-		}
-	}
-}
-
 func awaitReady(t testing.TB, c *Cluster, nodes ...int) {
 	t.Helper()
 	for _, i := range nodes {
-		eventually(t, fmt.Sprintf("n%d is ready", i+1), func() error {
+		testkit.Eventually(t, fmt.Sprintf("n%d to be ready", i+1), func() error {
 			if p := c.Process(i); !p.Running() {
 				t.Fatalf("n%d has ended with code %d instead of getting ready", i+1, p.ExitCode())
 			}
@@ -178,13 +157,7 @@ func awaitReady(t testing.TB, c *Cluster, nodes ...int) {
 func awaitLeader(t testing.TB, c *Cluster, not int) int {
 	t.Helper()
 	leader := -1
-	eventually(t, "there is a leader", func() error {
-		leader = c.Leader(t.Context())
-		if leader < 0 || leader == not {
-			return errors.New("no leader")
-		}
-		return nil
-	})
+	testkit.Until(t, "a leader", func() bool { leader = c.Leader(t.Context()); return leader >= 0 && leader != not })
 	return leader
 }
 
@@ -192,12 +165,7 @@ func awaitLeader(t testing.TB, c *Cluster, not int) int {
 func awaitSuccesses(t *testing.T, h *History, n int) {
 	t.Helper()
 	want := h.Succeeded() + n
-	eventually(t, fmt.Sprintf("%d more requests succeed", n), func() error {
-		if got := h.Succeeded(); got < want {
-			return fmt.Errorf("%d are missing", want-got)
-		}
-		return nil
-	})
+	testkit.Until(t, fmt.Sprintf("%d more requests to succeed", n), func() bool { return h.Succeeded() >= want })
 }
 
 func checkAgreement(t testing.TB, c *Cluster) {
@@ -232,7 +200,7 @@ func judge(t *testing.T, h *History, rules Rules) {
 func eightClients(c *Cluster) Load {
 	return Load{
 		Clients: 8, Endpoints: c.Endpoints, Shared: 4, TTL: 2 * time.Second, Timeout: 3 * time.Second,
-		Pause: time.Duration(size(10, 0)) * time.Millisecond,
+		Pause: pace() + time.Duration(size(10, 0))*time.Millisecond,
 	}
 }
 
@@ -258,7 +226,7 @@ func underLoad(t *testing.T, load Load, h *History, rules Rules, during func()) 
 		<-done
 	}()
 	during()
-	eventually(t, "enough requests succeed", func() error {
+	testkit.Eventually(t, "enough requests to succeed", func() error {
 		for _, v := range Check(h.Records(), Rules{Least: rules.Least}) {
 			if v.Invariant == "least" {
 				return errors.New(v.Detail)
@@ -284,8 +252,11 @@ func wantOK(t *testing.T, r Record) Record {
 	return r
 }
 
-func bothStores(t *testing.T, test func(t *testing.T, store string)) {
-	for _, store := range []string{"wal", "bolt"} {
+var bothStores = []string{"wal", "bolt"}
+
+// onStores runs a parallel subtest for each log store.
+func onStores(t *testing.T, stores []string, test func(t *testing.T, store string)) {
+	for _, store := range stores {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
 			test(t, store)

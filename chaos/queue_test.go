@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -43,7 +44,7 @@ func waiters(t *testing.T, cl *client.Client, resource string) []string {
 func awaitWaiters(t *testing.T, cl *client.Client, resource string, n int) []string {
 	t.Helper()
 	var holders []string
-	eventually(t, fmt.Sprint(n, " wait for ", resource), func() error {
+	testkit.Eventually(t, fmt.Sprint(n, " waiters for ", resource), func() error {
 		if holders = waiters(t, cl, resource); len(holders) != n {
 			return fmt.Errorf("%d wait", len(holders))
 		}
@@ -55,8 +56,8 @@ func awaitWaiters(t *testing.T, cl *client.Client, resource string, n int) []str
 // TestQueueThroughKills queues 200 clients through all three nodes, and kills leaders during the handovers. The order
 // is kept, no client is stuck, no two hold at once, and tokens rise.
 func TestQueueThroughKills(t *testing.T) {
-	slowParallel(t)
-	bothStores(t, func(t *testing.T, store string) {
+	mostlyWaits(t)
+	onStores(t, testkit.First(1, bothStores), func(t *testing.T, store string) {
 		c := startCluster(t, ClusterConfig{LogStore: store})
 		const n = 200
 		ctx, cancel := context.WithTimeout(t.Context(), 3*longStop)
@@ -125,14 +126,14 @@ func TestQueueThroughKills(t *testing.T) {
 			t.Errorf("%v still wait", w)
 		}
 		if _, err := first.Get(ctx, "q"); !errors.Is(err, lease.ErrNotHeld) {
-			t.Errorf("%v", err)
+			t.Errorf("Get after the last release returned %v, want not-held", err)
 		}
 	})
 }
 
 // This test runs the cases of waiting on one cluster.
 func TestQueuesHoldThroughScriptedFaults(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	c := startCluster(t, ClusterConfig{})
 	for _, one := range []struct {
 		name string
@@ -237,7 +238,7 @@ func waiterDisconnects(t *testing.T, c *Cluster) {
 func waitersDisconnectAtTheirGrant(t *testing.T, c *Cluster) {
 	cl := clientOf(t, c, 0)
 	const ttl = 2 * time.Second
-	rounds := size(150, 1000)
+	rounds := size(testkit.ByTier(0, 50, 150), 1000)
 	for i := range rounds {
 		name := fmt.Sprint("racing/", i)
 		held, err := cl.Acquire(t.Context(), lease.AcquireRequest{Resource: name, Holder: "h", TTL: time.Hour})
@@ -253,9 +254,9 @@ func waitersDisconnectAtTheirGrant(t *testing.T, c *Cluster) {
 		both.Go(func() { _ = r.conn.Close() })
 		both.Wait()
 	}
-	eventually(t, "everything is free", func() error {
+	testkit.Eventually(t, "all resources to be free", func() error {
 		for l, err := range cl.List(t.Context(), "racing/") {
-			return fmt.Errorf("%+v, %w", l, err)
+			return fmt.Errorf("List yields %+v, %w", l, err)
 		}
 		return nil
 	})
@@ -322,7 +323,7 @@ func unknownIsResolved(t *testing.T, c *Cluster) {
 	}
 }
 
-// sequenceThroughKills takes values of one sequence at full speed while leaders are killed. They are distinct, and rise
+// sequenceThroughKills takes values of one sequence while leaders are killed. They are distinct, and rise
 // in real time.
 func sequenceThroughKills(t *testing.T, c *Cluster) {
 	h := NewHistory()
@@ -334,6 +335,7 @@ func sequenceThroughKills(t *testing.T, c *Cluster) {
 			defer caller.Close()
 			caller.Timeout = 3 * time.Second
 			for k := i; ctx.Err() == nil; k++ {
+				time.Sleep(pace())
 				if r := caller.Next(context.WithoutCancel(ctx), c.Endpoint(k%c.Size()), "numbers", 1+k%5); r.Outcome != OK {
 					time.Sleep(failureDelay) // as Load does
 				}
@@ -357,7 +359,7 @@ func sequenceThroughKills(t *testing.T, c *Cluster) {
 
 // Very many leases expire within one second while others are renewed. No renewal is lost, and there is no election.
 func TestMassExpiryLosesNoRenewal(t *testing.T) {
-	slow(t) // not parallel: it uses all cores
+	heavy(t) // not parallel: it uses all cores
 	c := startCluster(t, ClusterConfig{})
 	n := size(20_000, 50_000)
 	cl := clientOf(t, c, awaitLeader(t, c, -1))
@@ -394,7 +396,7 @@ func TestMassExpiryLosesNoRenewal(t *testing.T) {
 				select {
 				case <-done:
 					return
-				default:
+				case <-time.After(pace()):
 				}
 				sent := time.Now()
 				if _, err := cl.Renew(t.Context(), lease.RenewRequest{Resource: g.Resource, Token: g.Token}); err != nil {
@@ -407,9 +409,9 @@ func TestMassExpiryLosesNoRenewal(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "all have ended", func() error {
+	testkit.Eventually(t, "all leases to expire", func() error {
 		for l, err := range cl.List(t.Context(), "mass/") {
-			return fmt.Errorf("%+v, %w", l, err)
+			return fmt.Errorf("List yields %+v, %w", l, err)
 		}
 		return nil
 	})
@@ -493,7 +495,7 @@ func eventsThroughKills(t *testing.T, c *Cluster) {
 
 // Writes resume after each transfer of leadership.
 func TestLeadershipRotatesUnderLoad(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	c := startCluster(t, ClusterConfig{})
 	h := NewHistory()
 	cl := clientOf(t, c, 0)

@@ -10,12 +10,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // Under load, one member loses its disk and another's log is corrupted. Each exits with the recovery steps in its last
 // line. The test follows them literally, and the node votes again.
 func TestFailedNodeRejoinsByItsOwnHint(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	c := startCluster(t, ClusterConfig{LogStore: "wal"})
 	h := NewHistory()
 	rules := somethingHappened(3)
@@ -42,7 +44,7 @@ func TestFailedNodeRejoinsByItsOwnHint(t *testing.T) {
 			}
 			c.follow(t, i, says)
 			awaitReady(t, c, i)
-			eventually(t, "all nodes vote", func() error { return c.Whole(t.Context()) })
+			testkit.Eventually(t, "all nodes to vote", func() error { return c.Whole(t.Context()) })
 		}
 		awaitSuccesses(t, h, 100)
 	})
@@ -86,9 +88,7 @@ func (c *Cluster) follow(t *testing.T, i int, says string) {
 	for _, k := range others(c, i) {
 		at = append(at, c.Endpoint(k))
 	}
-	if out, err := exec.CommandContext(t.Context(), program(t), "node", "remove", steps[1], "--endpoints", strings.Join(at, ",")).CombinedOutput(); err != nil {
-		t.Fatalf("highwater node remove: %v\n%s", err, out)
-	}
+	testkit.Run(t, exec.Command(program(t), "node", "remove", steps[1], "--endpoints", strings.Join(at, ",")))
 	if steps[2] != "" {
 		must(t, c.Wipe(i))
 	}

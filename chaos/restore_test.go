@@ -16,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/fsm"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -32,6 +33,7 @@ func numbersRise(t *testing.T, c *Cluster, h *History, during func()) {
 				caller := NewCaller(fmt.Sprint("numbers-", i), h)
 				defer caller.Close()
 				for k := i; ctx.Err() == nil; k++ {
+					time.Sleep(pace())
 					whole := context.WithoutCancel(ctx)
 					r := caller.Acquire(whole, c.Endpoint(k%c.Size()), fmt.Sprint("numbers/", i, "/", k), time.Hour)
 					if n := caller.Next(whole, c.Endpoint(k%c.Size()), "numbers", 1+k%5); r.Outcome != OK || n.Outcome != OK {
@@ -58,7 +60,7 @@ func numbersRise(t *testing.T, c *Cluster, h *History, during func()) {
 // TestRestoreUnderLoad restores an older backup while clients take tokens and values. They keep rising, even if the
 // leader dies meanwhile. A truncated file ends no lease.
 func TestRestoreUnderLoad(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	c := startCluster(t, ClusterConfig{})
 	h := NewHistory()
 	cl := clientOf(t, c, 0)
@@ -108,7 +110,7 @@ func TestRestoreUnderLoad(t *testing.T) {
 // TestRecoverUnderLoad permanently loses two of three disks while clients take tokens and values. Entries that the
 // survivor lacks are lost, but tokens and values keep rising. Two new nodes then join.
 func TestRecoverUnderLoad(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	c := startCluster(t, ClusterConfig{})
 	h := NewHistory()
 	numbersRise(t, c, h, func() {
@@ -126,7 +128,7 @@ func TestRecoverUnderLoad(t *testing.T) {
 			for i := range c.Size() {
 				must(t, c.Start(i))
 			}
-			eventually(t, "all three vote", func() error { return c.Whole(t.Context()) })
+			testkit.Eventually(t, "all nodes to vote", func() error { return c.Whole(t.Context()) })
 		}
 	})
 }
@@ -157,7 +159,7 @@ func aged(t *testing.T, backup []byte, years int64) []byte {
 // This test restores the backup of a three-year-old cluster, whose authority time is far ahead, under load. Leases
 // still expire on time.
 func TestOldBackupDoesNotShiftExpiry(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	c := startCluster(t, ClusterConfig{})
 	h := NewHistory()
 	rules := somethingHappened(1)

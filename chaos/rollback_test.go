@@ -11,7 +11,7 @@ import (
 // With the automatic floor, real processes continue above what they lost. With a small floor they cannot, which shows
 // that the fault does roll them back.
 func TestVolumeRollbackKeepsTokensRising(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	for _, c := range []struct {
 		floor              string
 		spared, violations int

@@ -1,17 +1,17 @@
 package chaos
 
 import (
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/go-json-experiment/json"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // broken runs a cluster under faults, and fails the test on any violation.
@@ -31,7 +31,7 @@ func broken(t *testing.T, config Config) Summary {
 		t.Error(v)
 	}
 	if err != nil || t.Failed() {
-		t.Fatalf("%v; see %s", err, dir)
+		t.Fatalf("Run returned %d violations and %v, want neither; see %s", len(s.Violations), err, dir)
 	}
 	t.Logf("%d managed leases, %d events; the machine stalled for %d ms", s.Holds, s.Events, s.StalledMS)
 	must(t, os.RemoveAll(dir))
@@ -44,46 +44,15 @@ func starved(s Summary) bool {
 	return s.StalledMS > 0 && len(s.Violations) > 0 && !slices.ContainsFunc(s.Violations, unsafe)
 }
 
-// This test injects every kind of fault into real nodes.
-func TestRunBreaksNoInvariant(t *testing.T) {
-	slowParallel(t)
-	s := broken(t, Config{Seed: 7, Duration: time.Duration(size(40, 600)) * time.Second})
-	// A slow machine gets through fewer faults, and continues with the remaining kinds.
-	for seed := uint64(1); len(s.Faults) < size(8, 15); seed++ {
-		if seed > 10 {
-			t.Fatalf("only these faults: %v", s.Faults)
-		}
-		left := slices.DeleteFunc(Faults(), func(kind string) bool { return s.Faults[kind] > 0 })
-		maps.Copy(s.Faults, broken(t, Config{Seed: seed, Duration: 20 * time.Second, Faults: left}).Faults)
-	}
-}
-
 // Grants pause for a second after every restart of all nodes, which is longer than the time between two faults.
 func TestNextFaultWaitsUntilGrantsResume(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	broken(t, Config{Seed: 4, Duration: 12 * time.Second, Faults: []string{"kill_all"}, Workloads: []string{"leases"}})
-}
-
-// TestRunOnBolt injects the faults that involve the log store.
-func TestRunOnBolt(t *testing.T) {
-	slowParallel(t)
-	broken(t, Config{Seed: 7, Duration: time.Duration(size(20, 300)) * time.Second, LogStore: "bolt",
-		Faults: []string{"kill_leader", "kill_all", "pause", "restart", "corrupt_file", "replace_node"}})
-}
-
-// TestRunInNamespaces cuts, drops and duplicates packets between nodes with their own addresses.
-func TestRunInNamespaces(t *testing.T) {
-	slowParallel(t)
-	if os.Geteuid() != 0 {
-		t.Skip("network namespaces need root")
-	}
-	broken(t, Config{Seed: 7, Duration: time.Duration(size(20, 300)) * time.Second, Namespaces: true,
-		Faults: []string{"partition_halves", "partition_leader", "partition_one_way", "partition_bridge", "partition_flapping", "loss", "duplication"}})
 }
 
 // The command gives its nodes small disks even without root.
 func TestCommandAsAnUnprivilegedUser(t *testing.T) {
-	slow(t) // not parallel: its mount namespace would keep the disks of other tests mounted
+	heavy(t) // not parallel: its mount namespace would keep the disks of other tests mounted
 	dir := t.TempDir()
 	self := filepath.Join(dir, "highwater") // the build cache may be private
 	must(t, output("install", "-m", "755", program(t), self))
@@ -95,15 +64,10 @@ func TestCommandAsAnUnprivilegedUser(t *testing.T) {
 		must(t, os.Chown(dir, nobody, nobody))
 		command.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 	}
-	var said strings.Builder
-	command.Stderr = &said
-	out, err := command.Output()
-	if err != nil {
-		t.Fatalf("%v\n%s%s", err, out, said.String())
-	}
+	out := testkit.Run(t, command)
 	var s Summary
-	must(t, json.Unmarshal(out, &s))
+	must(t, json.Unmarshal([]byte(out), &s))
 	if s.Seed != 7 || s.Grants == 0 || s.Faults["disk_full"] == 0 || s.Faults["kill_leader"] == 0 || s.Violations == nil {
-		t.Errorf("%s%s", out, said.String())
+		t.Errorf("highwater chaos printed %s, want seed 7, grants, both faults and a list of violations", out)
 	}
 }

@@ -1,17 +1,17 @@
 package chaos
 
 import (
-	"errors"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // With one node down, the upgraded node's vote is needed. If its pre-vote made a v0.4.0 candidate skip terms, that
 // candidate would count them as failed elections, and abstain for 4 s. v0.5.0 skips by itself, and does not abstain.
 func TestUpgradeWithANodeDownElectsTheOldLeaderWithoutDelay(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	for commit, skips := range map[string]bool{"3a977b4": false, "705c7e0": true} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
@@ -24,12 +24,7 @@ func TestUpgradeWithANodeDownElectsTheOldLeaderWithoutDelay(t *testing.T) {
 			must(t, c.Kill(upgraded))
 			wantOK(t, holder.Acquire(t.Context(), c.Endpoint(leader), "missed", time.Hour)) // only the old leader can win
 			must(t, c.Kill(down))
-			eventually(t, "the leader steps down", func() error {
-				if id := view(t, c, leader).Leader; id != "" {
-					return errors.New(id + " leads")
-				}
-				return nil
-			})
+			testkit.Until(t, "the leader to step down", func() bool { return view(t, c, leader).Leader == "" })
 
 			c.Use(upgraded, program(t))
 			must(t, c.Start(upgraded))

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fsm"
-	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
@@ -53,11 +53,17 @@ type replacement struct {
 // This test upgrades a cluster of each release node by node, under load. Until the last node is upgraded, the
 // feature level stays and any node can be downgraded with the log that it has written.
 func TestUpgradeFromEachReleaseKeepsServing(t *testing.T) {
-	slowParallel(t)
-	testbin.EachRelease(t, testUpgrade)
+	mostlyWaits(t)
+	oldestAndNewest := []string{testbin.Releases[0], testbin.Releases[len(testbin.Releases)-1]}
+	for _, commit := range testkit.ByTier(nil, oldestAndNewest, testbin.Releases) {
+		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
+			testUpgrade(t, testbin.ReleasedAt(t, commit))
+		})
+	}
 }
 
-func testUpgrade(t *testing.T, _, old string) {
+func testUpgrade(t *testing.T, old string) {
 	c := startCluster(t, ClusterConfig{Binary: old})
 	level := view(t, c, 0).FeatureLevel
 	h := NewHistory()
@@ -90,12 +96,7 @@ func testUpgrade(t *testing.T, _, old string) {
 	must(t, errors.Join(clientOf(t, c, 2).Backup(t.Context(), f, false), f.Close(), output(old, "snapshot", "inspect", backup)))
 	steps("last/", replacement{0, program(t)})
 	for _, i := range all(c) {
-		eventually(t, "the feature level rises", func() error {
-			if got := view(t, c, i).FeatureLevel; got != fsm.NewestLevel {
-				return fmt.Errorf("it is %d", got)
-			}
-			return nil
-		})
+		awaitLevel(t, c, i, fsm.NewestLevel)
 	}
 	// The upgrade has not made any node look diverged.
 	wantOK(t, holder.Acquire(t.Context(), c.Endpoint(0), "after/upgrade", time.Hour))
@@ -109,19 +110,14 @@ func testUpgrade(t *testing.T, _, old string) {
 // This test upgrades to a program with one more feature level. The level rises only when every member runs it.
 // After that, an older program is refused with the reason, whether it joins or a member is downgraded.
 func TestFeatureLevelRisesOnlyWithEveryMember(t *testing.T) {
-	slowParallel(t)
+	mostlyWaits(t)
 	newer, err := next()
 	must(t, err)
 	c := startCluster(t, ClusterConfig{})
 	h := NewHistory()
 	rules := somethingHappened(3)
 	level := fsm.NewestLevel
-	eventually(t, "the new cluster reaches its feature level", func() error {
-		if got := view(t, c, 0).FeatureLevel; got != level {
-			return fmt.Errorf("it is %d", got)
-		}
-		return nil
-	})
+	awaitLevel(t, c, 0, level)
 	stays := func() {
 		t.Helper()
 		if v := view(t, c, 0); v.FeatureLevel != level {
@@ -132,43 +128,38 @@ func TestFeatureLevelRisesOnlyWithEveryMember(t *testing.T) {
 		replace(t, c, h, 0, newer)
 		replace(t, c, h, 1, newer)
 		// By the time a node has joined, leaders have checked the members' levels many times.
-		late, _ := join(t, c, "n4", program(t))
-		eventually(t, "n4 votes", voter(t, c, "n4", true))
+		late := join(t, c, "n4", program(t))
+		awaitVoter(t, c, "n4", true)
 		stays()
 		replace(t, c, h, 2, newer)
 		stays()
 		// The level also stays while the last old node is unresponsive.
-		must(t, late.Signal(syscall.SIGKILL))
-		eventually(t, "n4 is missed", voter(t, c, "n4", false))
-		fifth, _ := join(t, c, "n5", newer)
-		eventually(t, "n5 votes", voter(t, c, "n5", true))
+		late.Signal(t, syscall.SIGKILL)
+		awaitVoter(t, c, "n4", false)
+		fifth := join(t, c, "n5", newer)
+		awaitVoter(t, c, "n5", true)
 		stays()
 		must(t, clientOf(t, c, 0).RemoveNode(t.Context(), "n4"))
 		for i := range c.Size() {
-			eventually(t, "the feature level rises", func() error {
-				if got := view(t, c, i).FeatureLevel; got != level+1 {
-					return fmt.Errorf("it is %d", got)
-				}
-				return nil
-			})
+			awaitLevel(t, c, i, level+1)
 		}
 		must(t, clientOf(t, c, 0).RemoveNode(t.Context(), "n5"))
-		<-fifth.Done()
+		fifth.Wait(t)
 		awaitSuccesses(t, h, 200)
 	})
-	ends := func(p *Process, log func() string, reason string) {
+	wantRefusal := func(code int, log, reason string) {
 		t.Helper()
-		<-p.Done()
-		if p.ExitCode() != 1 || !strings.Contains(log(), reason) {
-			t.Errorf("code %d, without %q:\n%s", p.ExitCode(), reason, lastLines(log(), 5))
+		if code != 1 || !strings.Contains(log, reason) {
+			t.Errorf("serve exited with code %d, want 1 and %q in:\n%s", code, reason, lastLines(log, 5))
 		}
 	}
-	p, log := join(t, c, "n6", program(t))
-	ends(p, log, fmt.Sprintf("supports only level %d", level))
+	sixth := join(t, c, "n6", program(t))
+	wantRefusal(sixth.Wait(t), sixth.Output.String(), fmt.Sprintf("supports only level %d", level))
 	stop(t, c, 0)
 	c.Use(0, program(t))
 	must(t, c.Start(0))
-	ends(c.Process(0), func() string { return c.Log(0) }, fmt.Sprintf("feature level %d is not supported", level+1))
+	<-c.Process(0).Done()
+	wantRefusal(c.Process(0).ExitCode(), c.Log(0), fmt.Sprintf("feature level %d is not supported", level+1))
 	// The attempt has done no harm.
 	c.Use(0, newer)
 	must(t, c.Start(0))
@@ -176,35 +167,31 @@ func TestFeatureLevelRisesOnlyWithEveryMember(t *testing.T) {
 	judge(t, h, rules)
 }
 
-// voter returns a condition: n1 sees the member as a voter with the given health.
-func voter(t *testing.T, c *Cluster, id string, healthy bool) func() error {
-	return func() error {
-		for _, n := range view(t, c, 0).Nodes {
-			if n.ID == id && n.Role == "follower" && n.Healthy == healthy {
-				return nil
-			}
-		}
-		return errors.New("not yet")
-	}
+func awaitLevel(t *testing.T, c *Cluster, i, level int) {
+	t.Helper()
+	testkit.Until(t, fmt.Sprintf("feature level %d on n%d", level, i+1), func() bool {
+		return view(t, c, i).FeatureLevel == level
+	})
 }
 
-// join starts a node that joins a cluster, and returns its output.
-func join(t *testing.T, c *Cluster, id, binary string) (*Process, func() string) {
+// awaitVoter waits until n1 sees the member as a voter with the given health.
+func awaitVoter(t *testing.T, c *Cluster, id string, healthy bool) {
 	t.Helper()
-	ports, err := freeport.Pick(2)
-	must(t, err)
-	dir := t.TempDir()
-	log := filepath.Join(dir, "log")
-	p, err := StartProcess(binary, log, "serve", "--node-id", id, "--data-dir", filepath.Join(dir, id), "--http-addr", fmt.Sprint("127.0.0.1:", ports[0]),
-		"--cluster-addr", fmt.Sprint("127.0.0.1:", ports[1]), "--join", strings.Join(c.Endpoints(), ","))
-	must(t, err)
-	t.Cleanup(func() {
-		must(t, p.Signal(syscall.SIGKILL))
-		<-p.Done()
+	testkit.Until(t, fmt.Sprintf("%s to be a voter with healthy=%t", id, healthy), func() bool {
+		for _, n := range view(t, c, 0).Nodes {
+			if n.ID == id {
+				return n.Role == "follower" && n.Healthy == healthy
+			}
+		}
+		return false
 	})
-	return p, func() string {
-		b, err := os.ReadFile(log)
-		must(t, err)
-		return string(b)
-	}
+}
+
+// join starts a node that joins a cluster.
+func join(t *testing.T, c *Cluster, id, binary string) *testkit.Process {
+	t.Helper()
+	cmd := exec.Command(binary, "serve", "--node-id", id, "--data-dir", t.TempDir(), "--http-addr", testkit.FreeAddr(t),
+		"--cluster-addr", testkit.FreeAddr(t), "--join", strings.Join(c.Endpoints(), ","))
+	cmd.Env = []string{}
+	return testkit.Start(t, cmd)
 }

@@ -1,3 +1,5 @@
+//go:build slow
+
 // Package mutants tests chaos itself: it plants bugs in the product and expects chaos to find each one.
 package mutants
 
@@ -13,6 +15,7 @@ import (
 
 	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/internal/plant"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // hunts says, for each bug in plant.Chaos, how to run chaos and which checks may report the bug.
@@ -36,25 +39,16 @@ var hunts = map[string]struct{ faults, workloads, checks string }{
 func build(t *testing.T) string {
 	t.Helper()
 	dir, overlay := t.TempDir(), plant.Overlay{}
-	if err := overlay.Plant("../..", plant.Chaos); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, overlay.Plant("../..", plant.Chaos))
 	flag, err := overlay.Write(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	program := filepath.Join(dir, "highwater")
-	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-w", flag, "-o", program, "../../cmd/highwater")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	testkit.Run(t, exec.Command("go", "build", "-buildvcs=false", "-ldflags=-w", flag, "-o", program, "../../cmd/highwater"))
 	return program
 }
 
 func TestMutantsAreFoundByChaos(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs chaos once for each mutant")
-	}
+	testkit.SkipIfShort(t, "runs chaos once for each mutant")
 	program := build(t)
 	for _, name := range plant.Names(plant.Chaos) {
 		m := hunts[name]
@@ -78,7 +72,7 @@ func TestMutantsAreFoundByChaos(t *testing.T) {
 					}
 				}
 			}
-			t.Errorf("not found; violations: %v", s.Violations)
+			t.Errorf("chaos reported %v, want a violation of one of: %s", s.Violations, m.checks)
 		})
 	}
 }

@@ -1,0 +1,59 @@
+//go:build slow
+
+package chaos
+
+import (
+	"maps"
+	"os"
+	"slices"
+	"testing"
+	"time"
+)
+
+// This test injects every kind of fault into real nodes.
+func TestRunBreaksNoInvariant(t *testing.T) {
+	mostlyWaits(t)
+	s := broken(t, Config{Seed: 7, Duration: time.Duration(size(40, 600)) * time.Second})
+	// A slow machine gets through fewer faults, and continues with the remaining kinds.
+	for seed := uint64(1); len(s.Faults) < size(8, 15); seed++ {
+		if seed > 10 {
+			t.Fatalf("only these faults: %v", s.Faults)
+		}
+		left := slices.DeleteFunc(Faults(), func(kind string) bool { return s.Faults[kind] > 0 })
+		maps.Copy(s.Faults, broken(t, Config{Seed: seed, Duration: 20 * time.Second, Faults: left}).Faults)
+	}
+}
+
+// TestRunOnBolt injects the faults that involve the log store.
+func TestRunOnBolt(t *testing.T) {
+	mostlyWaits(t)
+	broken(t, Config{Seed: 7, Duration: time.Duration(size(20, 300)) * time.Second, LogStore: "bolt",
+		Faults: []string{"kill_leader", "kill_all", "pause", "restart", "corrupt_file", "replace_node"}})
+}
+
+// TestRunInNamespaces cuts, drops and duplicates packets between nodes with their own addresses.
+func TestRunInNamespaces(t *testing.T) {
+	mostlyWaits(t)
+	if os.Geteuid() != 0 {
+		t.Skip("network namespaces need root")
+	}
+	broken(t, Config{Seed: 7, Duration: time.Duration(size(20, 300)) * time.Second, Namespaces: true,
+		Faults: []string{"partition_halves", "partition_leader", "partition_one_way", "partition_bridge", "partition_flapping", "loss", "duplication"}})
+}
+
+// This test injects each fault that leaves the cluster running slowly or without a spare node.
+func TestRunDegradedBreaksNoInvariant(t *testing.T) {
+	mostlyWaits(t)
+	if os.Geteuid() != 0 {
+		t.Skip("slow disks need root")
+	}
+	left := []string{"disk_slow", "thin_link", "transfer_degraded", "blocked_stderr"}
+	// A slow machine gets through fewer faults, and continues with the remaining kinds.
+	for seed := uint64(1); len(left) > 0; seed++ {
+		if seed > 10 {
+			t.Fatalf("never injected: %v", left)
+		}
+		s := broken(t, Config{Seed: seed, Duration: time.Duration(size(15, 300)) * time.Second, Faults: left})
+		left = slices.DeleteFunc(left, func(kind string) bool { return s.Faults[kind] > 0 })
+	}
+}
