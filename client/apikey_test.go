@@ -5,7 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestATokenIsCopiedOnlyWhenItChanges(t *testing.T) {
@@ -27,9 +28,5 @@ func TestATokenIsCopiedOnlyWhenItChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.keyFile.Expire()
-	for deadline := time.Now().Add(30 * time.Second); c.authorization() != "Bearer next"; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the header still has the previous token")
-		}
-	}
+	testkit.Until(t, "the header to have the new token", func() bool { return c.authorization() == "Bearer next" })
 }

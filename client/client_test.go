@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -570,12 +571,12 @@ func TestConnectionsAreKept(t *testing.T) {
 
 // net/http retries a request by itself if it has an Idempotency-Key header and its connection broke. If that retry
 // cannot be sent, the first attempt may still have been applied.
-func TestLostWithAKey(t *testing.T) {
-	t.Run("default", func(t *testing.T) { testLostWithAKey(t, nil) })
-	t.Run("net/http", func(t *testing.T) { testLostWithAKey(t, &http.Client{Transport: new(http.Transport)}) })
+func TestFailedResendByNetHTTPHasAnUnknownOutcome(t *testing.T) {
+	t.Run("default", func(t *testing.T) { testFailedResend(t, nil) })
+	t.Run("net/http", func(t *testing.T) { testFailedResend(t, &http.Client{Transport: new(http.Transport)}) })
 }
 
-func testLostWithAKey(t *testing.T, custom *http.Client) {
+func testFailedResend(t *testing.T, custom *http.Client) {
 	var requests atomic.Int32
 	var server *httptest.Server
 	server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -663,9 +664,4 @@ func TestEndedContextSendsNothing(t *testing.T) {
 	}
 }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testkit.Must

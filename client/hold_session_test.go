@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -49,6 +50,7 @@ func holdSession(t *testing.T, n int, routes map[string]step) (*client.HeldSessi
 }
 
 func TestSessionKeepsTenThousandLeasesWithOneHeartbeat(t *testing.T) {
+	testkit.SkipIfShort(t, "takes over a second")
 	synctest.Test(t, func(t *testing.T) {
 		events, w := io.Pipe()
 		defer w.Close()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -60,11 +61,9 @@ func (d *disk) connections() (n int) {
 var defaultLease = lasting(lease.DefaultTTL, lease.DefaultTTL)
 
 func TestTwoThousandLeasesSurviveOnFewConnections(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes over a second")
-	}
-	for _, fault := range []string{"slow disk", "slow disk and killed node"} {
-		for _, gap := range []time.Duration{0, 2 * time.Millisecond} {
+	testkit.SkipIfShort(t, "takes over a second")
+	for _, fault := range testkit.First(1, []string{"slow disk and killed node", "slow disk"}) {
+		for _, gap := range testkit.First(1, []time.Duration{2 * time.Millisecond, 0}) {
 			bubble(t, fmt.Sprint(fault, ", acquired ", gap, " apart"), func(t *testing.T) {
 				d, trouble := newDisk(), time.Now().Add(5*time.Second)
 				c := newClient(t, new(script).then(func(r *http.Request) (*http.Response, error) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -85,10 +86,10 @@ func TestHoldReportsNoLossBeforeWorkHasStarted(t *testing.T) {
 	}
 }
 
-func TestUnlimitedWaitOutlastsADayOfOutage(t *testing.T) {
+func TestUnlimitedWaitOutlastsALongOutage(t *testing.T) {
 	bubble(t, "with one key", func(t *testing.T) {
 		var sent []string
-		outage := time.Now().Add(25 * time.Hour)
+		outage := time.Now().Add(testkit.ByTier(time.Hour, time.Hour, 25*time.Hour))
 		s := new(script).then(note(&sent, func(r *http.Request) (*http.Response, error) {
 			if time.Now().Before(outage) {
 				return say(503, problem("no-leader", 503, `,"applied":"no"`), "Retry-After", "600")(r)
@@ -98,7 +99,7 @@ func TestUnlimitedWaitOutlastsADayOfOutage(t *testing.T) {
 		_, err := newClient(t, s, client.Config{}).Acquire(t.Context(), waitFor(client.WaitForever))
 		key, _, _ := strings.Cut(sent[0], " ")
 		if last := sent[len(sent)-1]; err != nil || !strings.HasPrefix(last, key) || !strings.Contains(last, `"wait_ms":86400000`) {
-			t.Errorf("%v after %s and %s", err, sent[0], last)
+			t.Errorf("Acquire returned %v after sending %s and at last %s, want one key and a full wait", err, sent[0], last)
 		}
 	})
 }

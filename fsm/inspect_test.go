@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/inspect"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -27,6 +28,7 @@ func inspected(t *testing.T, commands ...Command) inspect.State {
 }
 
 func TestSearchIsBoundedAndResumes(t *testing.T) {
+	testkit.SkipIfShort(t, "takes over a second")
 	t.Parallel()
 	const total = inspect.MaxScan + 1000
 	view := (&Machine{state: filled(t, total)}).Inspect()

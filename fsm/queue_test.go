@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -266,6 +267,7 @@ func TestStalledWaiterIsNotOvertaken(t *testing.T) {
 // A session lists only its first leases, and a page of large sessions ends early. That bounds the cost of a heartbeat
 // and the size of a response.
 func TestSessionsOfManyLeases(t *testing.T) {
+	testkit.SkipIfShort(t, "takes over a second")
 	l := newLog(t, 0)
 	const sessions = maxPageLeases/lease.MaxSessionLeases + 1
 	for i := range byte(sessions) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -188,9 +189,7 @@ func TestStagedRestoreIsExclusiveAndExpires(t *testing.T) {
 
 // A backup that is truncated or altered anywhere is rejected.
 func TestScanSnapshotRejectsAnyAlteration(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes over a second")
-	}
+	testkit.SkipIfShort(t, "takes over a second")
 	good := bytesOf(t, someState(t))
 	c, err := ScanSnapshot(bytes.NewReader(good), func([]byte) error { return nil })
 	s := someState(t)
@@ -202,7 +201,7 @@ func TestScanSnapshotRejectsAnyAlteration(t *testing.T) {
 		if _, err := ScanSnapshot(bytes.NewReader(good[:n]), nil); !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatalf("%d of %d bytes: %v", n, len(good), err)
 		}
-		for bit := range 8 {
+		for _, bit := range bitsToFlip(n) {
 			bad := bytes.Clone(good)
 			bad[n] ^= 1 << bit
 			if _, err := ScanSnapshot(bytes.NewReader(bad), func([]byte) error { return nil }); err == nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -60,17 +61,21 @@ func TestSnapshotReadsBackUnchanged(t *testing.T) {
 	}
 }
 
+// bitsToFlip returns all bits of a byte in the slow tier, and otherwise one that depends on its offset.
+func bitsToFlip(offset int) []int {
+	one := []int{offset % 8}
+	return testkit.ByTier(one, one, []int{0, 1, 2, 3, 4, 5, 6, 7})
+}
+
 // A snapshot that is truncated, has a flipped bit or has trailing data is rejected.
 func TestCorruptSnapshotIsRejected(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes over a second")
-	}
+	testkit.SkipIfShort(t, "takes over a second")
 	good := bytesOf(t, someState(t))
 	for n := range good {
 		if s, err := ReadSnapshot(bytes.NewReader(good[:n])); s != nil || !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatalf("%d of %d bytes: %v, %v", n, len(good), s, err)
 		}
-		for bit := range 8 {
+		for _, bit := range bitsToFlip(n) {
 			bad := bytes.Clone(good)
 			bad[n] ^= 1 << bit
 			if s, err := ReadSnapshot(bytes.NewReader(bad)); s != nil || err == nil {
@@ -255,9 +260,7 @@ func TestInconsistentSnapshotIsRejected(t *testing.T) {
 
 // A snapshot holds the state at the time it was taken, while later entries are applied. Run it with the race detector.
 func TestSnapshotDuringEntries(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes over a second")
-	}
+	testkit.SkipIfShort(t, "takes over a second")
 	s := New()
 	index := uint64(0)
 	apply := func(now int64, commands ...Command) {
@@ -274,7 +277,7 @@ func TestSnapshotDuringEntries(t *testing.T) {
 	apply(0, names...)
 
 	var writers sync.WaitGroup
-	for round := range int64(12) {
+	for round := range testkit.ByTier[int64](0, 2, 12) {
 		want, frozen := bytesOf(t, s), s.Snapshot()
 		writers.Go(func() {
 			for range 2 {

@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"reflect"
@@ -10,8 +11,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
+
+// TestMain scales the number of random logs by tier, unless -rapid.checks is given. With -short, rapid makes a fifth.
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if checks := flag.Lookup("rapid.checks"); checks.Value.String() == checks.DefValue {
+		_ = checks.Value.Set(testkit.ByTier("25", "25", checks.DefValue)) // these are numbers
+	}
+	os.Exit(m.Run())
+}
 
 // testLog applies entries to a state in order.
 type testLog struct {
@@ -664,7 +675,7 @@ func TestReleasedNamesLeaveNothing(t *testing.T) {
 	l := newLog(t, 0)
 	l.limits.history, l.limits.events = 10, 10
 	before := liveHeap()
-	names, batch := 50_000, 5000
+	names, batch := testkit.ByTier(10_000, 10_000, 50_000), 5000
 	if os.Getenv("HIGHWATER_SOAK") == "1" {
 		names = 1_000_000
 	}

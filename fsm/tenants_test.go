@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -135,8 +136,14 @@ func TestFullMemoryRefusesOnlyNewState(t *testing.T) {
 	} {
 		l.ok(0, c)
 	}
+	var releases []Command
 	for i := 1; i < n; i++ {
-		l.ok(0, Release{Resource: fmt.Sprint(i), Token: lease.Token(1001 + i), Caller: noisy})
+		releases = append(releases, Release{Resource: fmt.Sprint(i), Token: lease.Token(1001 + i), Caller: noisy})
+	}
+	for i, r := range l.at(0, releases...) {
+		if r.Err != nil {
+			t.Fatalf("%+v gave %v, want success", releases[i], r.Err)
+		}
 	}
 	l.ok(0, acquireAs(noisy, "again"))
 	if l.history.size > 8<<10 || l.events.size > 8<<10 || l.history.len() == 0 {
@@ -146,7 +153,7 @@ func TestFullMemoryRefusesOnlyNewState(t *testing.T) {
 
 func TestEstimatedSizeIsCloseToTheHeap(t *testing.T) {
 	long := strings.Repeat("x", 500)
-	for name, command := range map[string]func(i int) Command{
+	commands := map[string]func(i int) Command{
 		"leases": func(i int) Command { return acquireAs(noisy, i) },
 		"leases with keys": func(int) Command {
 			a := acquireAs(noisy, randomKey().Text)
@@ -168,7 +175,8 @@ func TestEstimatedSizeIsCloseToTheHeap(t *testing.T) {
 		},
 		"sequences": func(i int) Command { return Next{Sequence: fmt.Sprint(i), Count: 1, Caller: noisy} },
 		"keys":      func(int) Command { return Next{Sequence: "s", Count: 1, Key: randomKey(), Caller: noisy} },
-	} {
+	}
+	for name, command := range testkit.Cases(commands, "large leases", "leases with keys", "waiters") {
 		l := newTenantLog(t)
 		l.ok(0, SetBudget{4 << 20})
 		before := liveHeap()
@@ -177,7 +185,7 @@ func TestEstimatedSizeIsCloseToTheHeap(t *testing.T) {
 		ratio := float64(used) / float64(l.size()+l.events.size)
 		t.Logf("%d %s: the heap is %.2f times the estimate", n, name, ratio)
 		if ratio < 0.6 || ratio > 1.25 {
-			t.Errorf("the estimate for %s is off", name)
+			t.Errorf("%s take %.2f times their estimated size, want 0.6 to 1.25", name, ratio)
 		}
 	}
 }

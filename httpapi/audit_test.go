@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"regexp"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -146,8 +145,8 @@ func TestAuditOnAStalledDisk(t *testing.T) {
 		}
 	}
 	close(log.until)
-	for got := ""; strings.Count(got, "\n") < 3; got += log.take() {
-		runtime.Gosched()
+	for got := ""; strings.Count(got, "\n") < 3; {
+		got += log.await(t)
 	}
 }
 

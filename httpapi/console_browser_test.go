@@ -7,7 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"testing"
-	"time"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // browser drives one Chromium page through the DevTools protocol: NUL-terminated JSON on descriptors 3 and 4.
@@ -21,13 +22,8 @@ type browser struct {
 
 func newBrowser(t *testing.T) *browser {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs a browser")
-	}
 	const program = "chromium-headless-shell"
-	if _, err := exec.LookPath(program); err != nil {
-		t.Skipf("%s is missing: apt-get install %s", program, program)
-	}
+	testkit.Requires(t, program)
 	b := &browser{t: t}
 	commands, in, err := os.Pipe()
 	b.check(err)
@@ -35,13 +31,13 @@ func newBrowser(t *testing.T) *browser {
 	b.check(err)
 	cmd := exec.Command(program, "--no-sandbox", "--disable-gpu", "--remote-debugging-pipe")
 	cmd.ExtraFiles = []*os.File{commands, responses}
-	b.check(cmd.Start())
+	chromium := testkit.Start(t, cmd)
 	commands.Close()
 	responses.Close()
 	t.Cleanup(func() {
 		in.Close() // Chromium exits
 		out.Close()
-		_ = cmd.Wait()
+		chromium.Wait(t)
 	})
 	b.in, b.out = in, bufio.NewReader(out)
 	page := b.call("Target.createTarget", `{"url":"about:blank"}`).TargetID
@@ -52,9 +48,7 @@ func newBrowser(t *testing.T) *browser {
 
 func (b *browser) check(err error) {
 	b.t.Helper()
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	testkit.Must(b.t, err)
 }
 
 type browserResult struct {
@@ -100,11 +94,12 @@ func (b *browser) eval(script string) any {
 func (b *browser) until(script string, args ...any) {
 	b.t.Helper()
 	script = fmt.Sprintf(script, args...)
-	for deadline := time.Now().Add(time.Minute); b.eval(script) != true; time.Sleep(25 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			b.t.Fatalf("timed out: %s\n%v", script, b.eval("document.body.innerText"))
+	testkit.Eventually(b.t, script, func() error {
+		if got := b.eval(script); got != true {
+			return fmt.Errorf("it returns %v on this page:\n%v", got, b.eval("document.body.innerText"))
 		}
-	}
+		return nil
+	})
 }
 
 // see waits for visible text, with white space collapsed.

@@ -3,48 +3,30 @@ package httpapi
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// startMixedCluster starts n1 and n2 with this version and n3 with the released one. It returns n1's URL.
-func startMixedCluster(t *testing.T, authFile string) (api *url.URL, nodes []*os.Process) {
-	binaries := []string{testbin.Current(t), testbin.Current(t), testbin.Released(t)}
-	var addrs [6]string
-	for i := range addrs {
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.84.%d:0", i+1)) // where no other test takes the port
-		if err != nil {
-			t.Fatal(err)
-		}
-		addrs[i] = l.Addr().String()
-		l.Close()
-	}
-	for i, binary := range binaries {
-		cmd := exec.CommandContext(t.Context(), binary, "serve", "--node-id", fmt.Sprint("n", i+1),
-			"--data-dir", t.TempDir(), "--http-addr", addrs[i], "--cluster-addr", addrs[3+i], "--auth-file", authFile,
-			"--initial-cluster", fmt.Sprintf("n1=%s,n2=%s,n3=%s", addrs[3], addrs[4], addrs[5]),
-			"--token-floor", "0", "--max-wait", "10m", "--log-level", "error")
-		cmd.Stderr = t.Output()
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = cmd.Wait() })
-		nodes = append(nodes, cmd.Process)
-	}
-	return &url.URL{Scheme: "http", Host: addrs[0]}, nodes
+// startMixedCluster starts n1 and n2 with this version and n3 with the released one.
+func startMixedCluster(t *testing.T, authFile string) *clustertest.Cluster {
+	nodes := clustertest.New(t, clustertest.Config{
+		TokenFloor: "0", Args: []string{"--auth-file", authFile, "--max-wait", "10m"},
+	})
+	nodes.Use(2, testbin.Released(t))
+	testkit.Must(t, nodes.StartAll())
+	return nodes
 }
 
-// postUntilAccepted retries a request through elections.
+// postUntilAccepted retries a request through elections. It also runs in a goroutine, so it cannot end the test.
 func postUntilAccepted(ctx context.Context, url, apiKey, idempotencyKey, body string) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
@@ -68,7 +50,8 @@ func TestConsoleDuringIncident(t *testing.T) {
 	const app = "lease:* sequence:*"
 	ring := newKeyring(t, app, "read:*", "operate:*")
 	key := func(name string) string { return strings.TrimPrefix(ring.sent[name], "Authorization: Bearer ") }
-	api, nodes := startMixedCluster(t, ring.path)
+	nodes := startMixedCluster(t, ring.path)
+	api := &url.URL{Scheme: "http", Host: nodes.Addr(0)}
 	gateway := httptest.NewServer(http.StripPrefix("/highwater", httputil.NewSingleHostReverseProxy(api)))
 	defer gateway.Close()
 	post := func(id, path, body string) error {
@@ -134,9 +117,9 @@ func TestConsoleDuringIncident(t *testing.T) {
 	b.until(`!$('#dialog').open || $('#confirm').click()`) // a transfer can time out on a busy machine
 	b.see("#notice", fmt.Sprint("Transferred leadership to ", b.eval(`$('#target').value`)))
 
-	b.check(nodes[1].Kill())
+	b.check(nodes.Kill(1))
 	b.see("#health", "No more nodes may fail · 2 of 3 nodes healthy")
-	b.check(nodes[2].Kill())
+	b.check(nodes.Kill(2))
 	b.see("#health", "n1 has no leader")
 	b.see("#overview", "may be stale")
 	b.checkAccessible("overview without a leader")

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -312,11 +313,14 @@ func TestStuckReaderIsDisconnected(t *testing.T) {
 		t.Fatal(head, err)
 	}
 	long := strings.Repeat("n", 500)
-	for i := uint64(1); s.api.subscribers.Load() > 0; i++ {
-		if i < 100_000 {
-			f.addEvents(event(i, lease.EventGranted, long))
+	var sent uint64
+	testkit.Until(t, "the subscriber to be dropped", func() bool {
+		for range 1000 { // until the socket's buffers are full
+			sent++
+			f.addEvents(event(sent, lease.EventGranted, long))
 		}
-	}
+		return s.api.subscribers.Load() == 0
+	})
 }
 
 func TestStreamEndsWhenItsEventsAreDropped(t *testing.T) {

@@ -1,18 +1,17 @@
 package httpapi
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -118,27 +117,9 @@ func TestOneListedResourceGetsBlockedBy(t *testing.T) {
 	}
 }
 
-// log collects what a node logs.
-type log struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *log) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *log) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
 // An internal error is logged and not shown to the client, and leaves a write's outcome unknown.
 func TestInternalErrorsAreLoggedAndHidden(t *testing.T) {
-	logged := &log{}
+	logged := new(testkit.Output)
 	f, addr := serve(t, func(c *Config) { c.Logger = hclog.New(&hclog.LoggerOptions{Output: logged}) })
 	for _, change := range []func(f *fake){
 		func(f *fake) { f.err = errors.New("secret-1") },

@@ -63,15 +63,27 @@ func specOperation(method, path string) (*openapi3.Operation, error) {
 		method = "GET"
 	}
 	for template, item := range doc.Paths.Map() {
-		parts := parameterPattern.Split(template, -1)
-		for i := range parts {
-			parts[i] = regexp.QuoteMeta(parts[i])
-		}
-		if regexp.MustCompile("^" + strings.Join(parts, ".+") + "$").MatchString(path) {
+		if pathPattern(template).MatchString(path) {
 			return item.GetOperation(method), nil
 		}
 	}
 	return nil, nil
+}
+
+var pathPatterns sync.Map // every response of every test needs them
+
+// pathPattern returns the expression that matches the paths of a template.
+func pathPattern(template string) *regexp.Regexp {
+	pattern, ok := pathPatterns.Load(template)
+	if !ok {
+		parts := parameterPattern.Split(template, -1)
+		for i := range parts {
+			parts[i] = regexp.QuoteMeta(parts[i])
+		}
+		pattern = regexp.MustCompile("^" + strings.Join(parts, ".+") + "$")
+		pathPatterns.Store(template, pattern)
+	}
+	return pattern.(*regexp.Regexp)
 }
 
 // seen records the operations and statuses that were checked.

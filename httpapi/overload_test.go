@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -71,9 +72,7 @@ func TestWaitersAndIdleConnectionsLeaveRoom(t *testing.T) {
 }
 
 func TestLargeUploadIsRefusedWithoutMemory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes over a second")
-	}
+	testkit.SkipIfShort(t, "takes over a second")
 	f := &fake{}
 	s := NewServer(Config{Authority: f, Cluster: cluster, MemoryLimit: 128 << 20})
 	addr := listen(t, s)

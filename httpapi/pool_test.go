@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -52,15 +53,10 @@ func TestLimitAndMinHoldReachTheAuthority(t *testing.T) {
 }
 
 // await returns the next text that is written.
-func (l *lines) await(t *testing.T) string {
+func (l *lines) await(t *testing.T) (text string) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
-		if text := l.take(); text != "" {
-			return text
-		}
-	}
-	t.Fatal("nothing was written")
-	return ""
+	testkit.Until(t, "a line to be written", func() bool { text = l.take(); return text != "" })
+	return text
 }
 
 func TestBadLimitAndMinHoldAreNamed(t *testing.T) {

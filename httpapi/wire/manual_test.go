@@ -2,22 +2,20 @@ package wire
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestManualListsEveryErrorCode(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/errors.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := testkit.Read(t, "docs/reference/errors.md")
 	for code, kind := range kinds {
-		if row := fmt.Sprintf("\n| `%s` | %d |", code, kind.status); !strings.Contains(string(page), row) {
+		if row := fmt.Sprintf("\n| `%s` | %d |", code, kind.status); !strings.Contains(page, row) {
 			t.Errorf("docs/reference/errors.md lacks %s with status %d", code, kind.status)
 		}
 	}
-	if rows := strings.Count(string(page), "\n| `"); rows != len(kinds) {
+	if rows := strings.Count(page, "\n| `"); rows != len(kinds) {
 		t.Errorf("docs/reference/errors.md has %d codes, and the API %d", rows, len(kinds))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
@@ -94,6 +95,6 @@ func addLevel3State(t *testing.T, s server) string {
 			resp.Body.Close()
 		}
 	}()
-	s.await("the waiter", func() bool { return strings.Contains(s.call("GET", "/v1/queues/pool", "", ""), `"limit":1`) })
+	testkit.Until(s.t, "the waiter", func() bool { return strings.Contains(s.call("GET", "/v1/queues/pool", "", ""), `"limit":1`) })
 	return slot
 }

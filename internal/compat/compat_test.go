@@ -12,11 +12,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/fsm"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 )
+
+var must = testkit.Must
 
 // facts is a set of statements about a version, such as "acquire --ttl".
 type facts map[string]bool
@@ -64,7 +66,7 @@ func walkJSON(t *testing.T, text string, visit func(path string, value any)) {
 	for decoder.More() {
 		var value any
 		if err := decoder.Decode(&value); err != nil {
-			t.Fatalf("%v: %s", err, text)
+			t.Fatalf("Decode(%q): %v", text, err)
 		}
 		walk("", value)
 	}
@@ -72,18 +74,13 @@ func walkJSON(t *testing.T, text string, visit func(path string, value any)) {
 
 // server is a cluster of one node.
 type server struct {
-	*chaos.Cluster
+	*clustertest.Cluster
 	t *testing.T
 }
 
 func serve(t *testing.T, binary string, args ...string) server {
 	t.Helper()
-	c, err := chaos.NewCluster(chaos.ClusterConfig{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: args})
-	must(t, err)
-	t.Cleanup(func() { must(t, c.Close()) })
-	s := server{c, t}
-	s.restart(binary)
-	return s
+	return server{clustertest.Start(t, clustertest.Config{Binary: binary, Nodes: 1, Args: args}), t}
 }
 
 // restart kills the node and starts binary on its data directory.
@@ -92,22 +89,13 @@ func (s server) restart(binary string) {
 	must(s.t, s.Kill(0))
 	s.Use(0, binary)
 	must(s.t, s.Start(0))
-	s.await("readiness", func() bool { return s.Ready(s.t.Context(), 0) == nil })
-}
-
-func (s server) await(what string, done func() bool) {
-	s.t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
-		if !s.Process(0).Running() || time.Now().After(deadline) {
-			s.t.Fatalf("waiting for %s:\n%s", what, s.Log(0))
-		}
-	}
+	s.AwaitReady(0)
 }
 
 // awaitNewestLevel waits until the node, which must be of this checkout, has raised the feature level.
 func (s server) awaitNewestLevel() {
 	s.t.Helper()
-	s.await("the newest feature level", func() bool {
+	testkit.Until(s.t, "the newest feature level", func() bool {
 		view, err := s.View(s.t.Context(), 0)
 		return err == nil && view.FeatureLevel == fsm.NewestLevel
 	})
@@ -141,14 +129,9 @@ func (s server) cli(binary string, args ...string) string {
 
 func output(t *testing.T, binary string, args ...string) string {
 	t.Helper()
-	var stderr strings.Builder
 	cmd := exec.CommandContext(t.Context(), binary, args...)
-	cmd.Env, cmd.Stderr = []string{}, &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, &stderr)
-	}
-	return strings.TrimSpace(string(out))
+	cmd.Env = []string{}
+	return strings.TrimSpace(testkit.Run(t, cmd))
 }
 
 // field returns the scalar at a path such as ".token", or "".
@@ -160,11 +143,4 @@ func field(t *testing.T, text, path string) (found string) {
 		}
 	})
 	return found
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
@@ -53,7 +54,7 @@ func readBack(s server, paths []string) facts {
 func forceSnapshot(s server) {
 	op := `{"op":"acquire","resource":"filler","holder":"h","metadata":{"x":"` + strings.Repeat("x", 4000) + `"}}`
 	batch := `{"operations":[` + strings.Repeat(op+",", 127) + op + `]}`
-	s.await("a snapshot", func() bool {
+	testkit.Until(s.t, "a snapshot", func() bool {
 		s.call("POST", "/v1/batch", "", batch)
 		complete, err := filepath.Glob(filepath.Join(s.DataDir(0), "snapshots", "*[0-9]", "state.bin"))
 		must(s.t, err)

@@ -7,8 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/chaos"
-	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
@@ -21,20 +20,14 @@ func TestPoolsAndMinimumHoldsBelowTheirLevel(t *testing.T) {
 	t.Run("during an upgrade", func(t *testing.T) {
 		t.Parallel()
 		binary := testbin.ReleasedAt(t, "3592315") // v0.2.0, which keeps the cluster at level 2
-		c, err := chaos.NewCluster(chaos.ClusterConfig{Binary: binary, Dir: t.TempDir(), Nodes: 2})
-		must(t, err)
-		t.Cleanup(func() { must(t, c.Close()) })
-		must(t, c.StartAll())
-		s := server{c, t}
-		s.await("readiness", func() bool { return s.Ready(t.Context(), 0) == nil })
+		s := server{clustertest.Start(t, clustertest.Config{Binary: binary, Nodes: 2}), t}
 		s.restart(testbin.Current(t))
 		testBelowLevel3(t, s)
 	})
 }
 
 func testBelowLevel3(t *testing.T, s server) {
-	c, err := client.New(client.Config{Endpoints: []string{s.Endpoint(0)}, RetryFor: 2 * time.Minute})
-	must(t, err)
+	c := clustertest.Connect(t, s.Endpoint(0))
 	defer c.Close()
 	for _, r := range []lease.AcquireRequest{{Limit: 2}, {MinHold: time.Hour}} {
 		r.Resource, r.Holder = "new", "h"

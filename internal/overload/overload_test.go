@@ -18,6 +18,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -95,7 +96,7 @@ func (s *server) send(t *testing.T, text string) net.Conn {
 // succeed retries a request until it gets 200, because a test that is paused looks like a slow client.
 func (s *server) succeed(t *testing.T, text string) {
 	t.Helper()
-	eventually(t, "a request succeeds", func() bool { return statusOf(s.send(t, text)) == http.StatusOK })
+	testkit.Until(t, "a request to succeed", func() bool { return statusOf(s.send(t, text)) == http.StatusOK })
 }
 
 func get(path string) string { return "GET " + path + " HTTP/1.1\r\nHost: h\r\n\r\n" }
@@ -112,15 +113,6 @@ func statusOf(c net.Conn) int {
 		return 0
 	}
 	return response.StatusCode
-}
-
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !done(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
 }
 
 func TestStalledConnectionsMakeRoom(t *testing.T) {
@@ -151,7 +143,7 @@ func TestUnfinishedHandshakeMakesRoom(t *testing.T) {
 	s.send(t, "\x16\x03\x01\x02\x00")
 	client := certified.Client()
 	client.Timeout = patience
-	eventually(t, "a request succeeds", func() bool {
+	testkit.Until(t, "a request to succeed", func() bool {
 		response, err := client.Get("https://" + s.addr)
 		return err == nil && response.Body.Close() == nil
 	})
@@ -187,7 +179,7 @@ func TestBusyConnectionsTakeTurns(t *testing.T) {
 	busy := s.start(t, nil).send(t, get("/wait")+get("/")+get("/"))
 	<-s.waiting
 	s.send(t, get("/"))
-	eventually(t, "the new connection waits", s.conns.crowded.Load)
+	testkit.Until(t, "the new connection to wait", s.conns.crowded.Load)
 	close(s.release)
 	if all, _ := io.ReadAll(busy); bytes.Count(all, []byte("200 OK")) != 2 || !bytes.Contains(all, []byte("close")) {
 		t.Errorf("the busy connection was not closed after its next response:\n%s", all)
@@ -210,7 +202,7 @@ func TestStalledClientsLoseTheirMemory(t *testing.T) {
 			ballast := s.buffers.charge(nil, s.buffers.size-2<<20)
 			s.start(t, nil)
 			stalled := s.send(t, c.text)
-			eventually(t, "the client holds memory", func() bool {
+			testkit.Until(t, "the client to hold memory", func() bool {
 				return s.Usage().BufferedBytes > ballast.size || s.Counts()[SlowClient] > 0
 			})
 			s.succeed(t, upload(1<<20, 1<<20))
@@ -218,8 +210,8 @@ func TestStalledClientsLoseTheirMemory(t *testing.T) {
 				t.Errorf("the stalled client got status %d, want %d", got, c.status)
 			}
 			ballast.Release()
-			eventually(t, "the eviction is counted", func() bool { return s.Counts()[SlowClient] > 0 })
-			eventually(t, "all memory is free", func() bool { return s.Usage().BufferedBytes == 0 })
+			testkit.Until(t, "the eviction to be counted", func() bool { return s.Counts()[SlowClient] > 0 })
+			testkit.Until(t, "all memory to be free", func() bool { return s.Usage().BufferedBytes == 0 })
 		})
 	}
 }
@@ -238,7 +230,7 @@ func TestTimeoutsAreReported(t *testing.T) {
 		s := newServer(Config{Connections: 10})
 		c.set(&s.http)
 		s.start(t, nil).send(t, c.text)
-		eventually(t, string(limit), func() bool { return s.Counts()[limit] == 1 })
+		testkit.Until(t, string(limit), func() bool { return s.Counts()[limit] == 1 })
 		for other, n := range s.Counts() {
 			if other != limit && n != 0 {
 				t.Errorf("%s also counts as %s", limit, other)

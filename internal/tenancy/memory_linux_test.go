@@ -1,9 +1,10 @@
+//go:build docker || overload
+
 package tenancy
 
 import (
 	"crypto/rand"
 	"fmt"
-	"net"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -12,14 +13,13 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
 
 func TestFloodInContainersOf256MiB(t *testing.T) {
-	if testing.Short() || exec.Command("docker", "info").Run() != nil {
-		t.Skip("requires Docker")
-	}
+	testkit.Requires(t, "docker")
 	s := newSite(t)
 	nodes := s.startContainers()
 	for i := range nodes {
@@ -44,7 +44,7 @@ func TestFloodInContainersOf256MiB(t *testing.T) {
 	must(t, err)
 	results, err := noisy.Batch(ctx, lease.BatchRequest{Operations: []lease.Operation{{Renew: &renewal}}})
 	if err != nil || results[0].Err != nil {
-		t.Fatalf("renewing in a batch: %+v, %v", results, err)
+		t.Fatalf("Batch with a renewal returned %+v, %v; want success", results, err)
 	}
 	must(t, noisy.Release(ctx, lease.ReleaseRequest{Resource: "held", Token: held.Token}))
 	_, err = quiet.Next(ctx, lease.NextRequest{Name: "new"})
@@ -99,13 +99,9 @@ func (s *site) startContainers() (names []string) {
 	run(t, "docker", "import", archive, image)
 	t.Cleanup(func() { run(t, "docker", "rmi", image) })
 
-	// Each port has a loopback address of its own, where no outgoing connection can take it.
 	var addrs []string
-	for i := range 6 {
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.25.%d:0", i+1))
-		must(t, err)
-		addrs = append(addrs, l.Addr().String())
-		must(t, l.Close())
+	for range 6 {
+		addrs = append(addrs, testkit.FreeAddr(t))
 	}
 	for i := range 3 {
 		id := fmt.Sprint("n", i+1)

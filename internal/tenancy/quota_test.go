@@ -62,9 +62,6 @@ func TestQuotasLimitOnlyTheirKey(t *testing.T) {
 }
 
 func TestDeletedSequenceSurvivesRestoreAndRecover(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for four token floors")
-	}
 	s, binary := newSite(t), testbin.Current(t)
 	t.Setenv("HIGHWATER_API_KEY", s.keys["quiet"].Key)
 	cli := func(args ...string) string {

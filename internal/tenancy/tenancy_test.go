@@ -16,12 +16,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/httpapi/auth"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
+
+var must = testkit.Must
 
 // capacityAt256MiB is highwater_state_limit_bytes for that memory limit.
 const capacityAt256MiB = 60 << 20
@@ -61,22 +64,16 @@ func (s *site) setQuota(quota map[string]int) {
 	must(s.t, os.WriteFile(s.authFile, fmt.Appendf(nil, "%s\n%s\n", noisy, quiet), 0o644))
 }
 
-func (s *site) start(binary string, nodes int) *chaos.Cluster {
-	c, err := chaos.NewCluster(chaos.ClusterConfig{
-		Binary: binary, Dir: s.t.TempDir(), Nodes: nodes, Args: []string{"--auth-file", s.authFile},
-	})
-	must(s.t, err)
-	s.t.Cleanup(func() { must(s.t, c.Close()) })
-	must(s.t, c.StartAll())
+func (s *site) start(binary string, nodes int) *clustertest.Cluster {
+	c := clustertest.Start(s.t, clustertest.Config{Binary: binary, Nodes: nodes, Args: []string{"--auth-file", s.authFile}})
 	s.endpoints = c.Endpoints()
-	s.awaitReady()
 	return c
 }
 
 func (s *site) awaitReady() {
 	s.t.Helper()
 	for i := range s.endpoints {
-		eventually(s.t, func() error { _, err := s.get(i, "/readyz"); return err })
+		testkit.Eventually(s.t, fmt.Sprintf("n%d to be ready", i+1), func() error { _, err := s.get(i, "/readyz"); return err })
 	}
 }
 
@@ -122,7 +119,7 @@ func (s *site) send(name, method, url, idempotencyKey, body string) (string, err
 // awaitMetric waits until a series has a value on a node.
 func (s *site) awaitMetric(node int, series string, want float64) {
 	s.t.Helper()
-	eventually(s.t, func() error {
+	testkit.Eventually(s.t, "a metric", func() error {
 		text, err := s.get(node, "/metrics")
 		_, text, _ = strings.Cut(text, "\n"+series+" ")
 		text, _, _ = strings.Cut(text, "\n")
@@ -146,34 +143,9 @@ func wantBusy(t *testing.T, err error, reason string) {
 	}
 }
 
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(2 * time.Minute)
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-}
-
 func run(t *testing.T, program string, args ...string) string {
 	t.Helper()
-	var stderr strings.Builder
-	cmd := exec.Command(program, args...)
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, &stderr)
-	}
-	return strings.TrimSpace(string(out))
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	return strings.TrimSpace(testkit.Run(t, exec.Command(program, args...)))
 }
 
 func wantCode(t *testing.T, err error, code lease.Code) {

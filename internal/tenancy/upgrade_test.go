@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cluster"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
@@ -45,7 +46,7 @@ func TestRollingUpgradeEnablesQuotasAtTheEnd(t *testing.T) {
 			break
 		}
 		for _, leader := range []string{"n3", "n1"} {
-			eventually(t, func() error { _, err := operator.MoveLeader(ctx, leader); return err })
+			testkit.Eventually(t, leader+" to lead", func() error { _, err := operator.MoveLeader(ctx, leader); return err })
 			noisy := s.client("noisy", s.endpoints[i])
 			_, err = acquire(ctx, noisy, rand.Text())
 			must(t, err)
@@ -54,12 +55,12 @@ func TestRollingUpgradeEnablesQuotasAtTheEnd(t *testing.T) {
 			}
 			wantCode(t, s.client("quiet", s.endpoints[i]).DeleteSequence(ctx, deletion), lease.CodeRefused)
 		}
-		eventually(t, s.statesAgree)
+		testkit.Eventually(t, "equal states", s.statesAgree)
 	}
 
 	for i := range 3 {
 		s.awaitMetric(i, "highwater_state_limit_bytes", capacityAt256MiB)
-		eventually(t, func() error {
+		testkit.Eventually(t, "a definite response", func() error {
 			if _, err = acquire(ctx, s.once("noisy", i), "over"); err == nil || errors.Is(err, lease.ErrTooBusy) {
 				return nil
 			}
@@ -69,13 +70,13 @@ func TestRollingUpgradeEnablesQuotasAtTheEnd(t *testing.T) {
 		must(t, s.client("quiet", s.endpoints[i]).DeleteSequence(ctx, deletion))
 		next, err := operator.Next(ctx, lease.NextRequest{Name: "old"})
 		if err != nil || next.First <= first.Last {
-			t.Fatalf("got %+v, %v after %+v", next, err, first)
+			t.Fatalf("Next returned %+v, %v; want values above %+v", next, err, first)
 		}
 		first = next
 	}
 	_, err = s.client("noisy").Renew(ctx, lease.RenewRequest{Resource: "held", Token: held.Token})
 	must(t, err)
-	eventually(t, s.statesAgree)
+	testkit.Eventually(t, "equal states", s.statesAgree)
 }
 
 // underLoad runs step while clients of both API keys work, and checks that their tokens and values increase.
@@ -104,12 +105,7 @@ func (s *site) underLoad(step func()) {
 	}
 	progress := func() {
 		want := rounds.Load() + 50
-		eventually(s.t, func() error {
-			if rounds.Load() < want {
-				return errors.New("the clients make no progress")
-			}
-			return nil
-		})
+		testkit.Until(s.t, "the clients to make progress", func() bool { return rounds.Load() >= want })
 	}
 	progress()
 	step()

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/client/clienttest"
-	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -37,7 +37,7 @@ func TestCloseClosesConnections(t *testing.T) {
 			check(t, held.Close()) // connects again
 		}
 	}
-	eventually(t, "the connections to close", func() bool { return open.Load() == 0 })
+	testkit.Until(t, "the connections to close", func() bool { return open.Load() == 0 })
 	if time.Since(began) >= time.Minute {
 		t.Error("the connections stayed open until their idle timeout")
 	}
@@ -45,9 +45,8 @@ func TestCloseClosesConnections(t *testing.T) {
 
 // twoClients returns two clients of a new node.
 func twoClients(t *testing.T) (*client.Client, *client.Client) {
-	skipIfShort(t, "builds and starts the server")
-	endpoints := startCluster(t, chaos.ClusterConfig{Binary: testbin.Current(t), Nodes: 1}).Endpoints()
-	first, second := connect(t, endpoints...), connect(t, endpoints...)
+	node := clustertest.Single(t, "--token-floor", "1")
+	first, second := connect(t, node), connect(t, node)
 	t.Cleanup(func() { first.Close(); second.Close() })
 	return first, second
 }

@@ -7,27 +7,24 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // go mod tidy records the checksum of each module that it downloads, including those that only tests need.
 func TestImportingTheClientNeedsFewModules(t *testing.T) {
-	skipIfShort(t, "runs the go command")
+	testkit.SkipIfShort(t, "runs the go command")
 	t.Parallel()
-	root, err := filepath.Abs("../../..")
-	check(t, err)
-	dir := t.TempDir()
+	root, dir := testkit.Path("."), t.TempDir()
 	const module = "github.com/highwater/highwater"
 	check(t, os.WriteFile(filepath.Join(dir, "app.go"), []byte(`package app; import _ "`+module+`/client"`), 0o600))
-	settings, err := exec.Command("go", "env", "GOMODCACHE", "GOPROXY").Output()
-	check(t, err)
-	cache, proxy, _ := strings.Cut(strings.TrimSpace(string(settings)), "\n")
+	settings := testkit.Run(t, exec.Command("go", "env", "GOMODCACHE", "GOPROXY"))
+	cache, proxy, _ := strings.Cut(strings.TrimSpace(settings), "\n")
 	for _, args := range [][]string{{"init", "example.com/app"}, {"edit", "-replace", module + "=" + root}, {"tidy"}} {
 		cmd := exec.CommandContext(t.Context(), "go", append([]string{"mod"}, args...)...)
 		cmd.Dir = dir
 		cmd.Env = append(os.Environ(), "GOPROXY=file://"+cache+"/cache/download,"+proxy, "GOSUMDB=off", "GOWORK=off")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", cmd, err, out)
-		}
+		testkit.Run(t, cmd)
 	}
 	sums, err := os.ReadFile(filepath.Join(dir, "go.sum"))
 	check(t, err)

@@ -13,6 +13,8 @@ import (
 	"text/template"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func listen(t testing.TB) *net.TCPListener {
@@ -40,32 +42,27 @@ func nginx(t testing.TB, b balancer) string {
 
 // start runs a balancer on an inherited socket and returns its URL.
 func (b balancer) start(t testing.TB, config, program string, args ...string) string {
-	path, err := exec.LookPath(program)
-	if err != nil {
-		if path, err = exec.LookPath("/usr/sbin/" + program); err != nil {
-			t.Skipf("%s is not installed", program)
-		}
+	if _, err := exec.LookPath(program); err != nil {
+		program = "/usr/sbin/" + program // not on the PATH of ordinary users
 	}
+	testkit.Requires(t, program)
 	l := listen(t)
 	b.Listen = l.Addr().String()
 	socket, err := l.File()
 	check(t, err)
 	defer socket.Close()
 
-	var text, output bytes.Buffer
+	var text bytes.Buffer
 	check(t, template.Must(template.ParseFiles("../../testdata/"+config)).Execute(&text, b))
-	cmd := exec.Command(path, append(args, config)...)
-	cmd.Dir, cmd.Stderr = t.TempDir(), &output
+	cmd := exec.Command(program, append(args, config)...)
+	cmd.Dir = t.TempDir()
 	cmd.ExtraFiles, cmd.Env = []*os.File{socket}, []string{"NGINX=3;"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	check(t, os.WriteFile(filepath.Join(cmd.Dir, config), text.Bytes(), 0o600))
-	check(t, cmd.Start())
-	t.Cleanup(func() {
+	p := testkit.Start(t, cmd)
+	t.Cleanup(func() { // SIGKILL would leave its workers running
 		cmd.Process.Signal(syscall.SIGTERM)
-		cmd.Wait()
-		if t.Failed() {
-			t.Logf("%s:\n%s", program, &output)
-		}
+		p.Wait(t)
 	})
 	return "http://" + b.Listen
 }

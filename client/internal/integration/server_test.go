@@ -9,21 +9,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
 
 func TestClientWorksWithCurrentAndReleasedServers(t *testing.T) {
-	skipIfShort(t, "builds and starts the server")
 	binaries := map[string]func(testing.TB) string{"current": testbin.Current, "released": testbin.Released}
 	for name, binary := range binaries {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := connect(t, startCluster(t, chaos.ClusterConfig{Binary: binary(t), Nodes: 1}).Endpoints()...)
-			ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+			c := clustertest.Start(t, clustertest.Config{Binary: binary(t), Nodes: 1, TokenFloor: "1"}).Client()
+			ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
 			defer cancel()
 			t.Run("a withdrawn candidate is not elected", func(t *testing.T) { testElection(ctx, t, c) })
 			t.Run("revocation cancels only its lease", func(t *testing.T) { testRevocation(ctx, t, c) })

@@ -7,63 +7,24 @@ import (
 	"errors"
 	"sync"
 	"testing"
-	"time"
 
-	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/lease"
 )
 
-// patience is when a test gives up on something that should have happened.
-const patience = time.Minute
-
-func eventually(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
-
-// startCluster runs server processes until the test ends.
-func startCluster(t testing.TB, config chaos.ClusterConfig) *chaos.Cluster {
-	config.Dir, config.TokenFloor = t.TempDir(), "1"
-	nodes, err := chaos.NewCluster(config)
-	check(t, err)
-	t.Cleanup(func() { nodes.Close() })
-	check(t, nodes.StartAll())
-	for i := range nodes.Size() {
-		eventually(t, "a ready node", func() bool { return nodes.Ready(t.Context(), i) == nil })
-	}
-	return nodes
-}
-
-func connect(t testing.TB, endpoints ...string) *client.Client {
-	c, err := client.New(client.Config{Endpoints: endpoints, RetryFor: patience})
-	check(t, err)
-	return c
-}
-
-func awaitWaiters(t testing.TB, c *client.Client, resource string, n int) {
-	t.Helper()
-	eventually(t, "waiters", func() bool {
-		waiters, err := c.Queue(t.Context(), resource)
-		return err == nil && len(waiters) == n
-	})
-}
+var (
+	check        = testkit.Must
+	connect      = clustertest.Connect
+	awaitWaiters = clustertest.AwaitWaiters
+)
 
 // async starts f and returns a function that waits for its results.
 func async[T any](f func() (T, error)) func() (T, error) {
 	result := sync.OnceValues(f)
 	go result()
 	return result
-}
-
-func skipIfShort(t testing.TB, reason string) {
-	if testing.Short() {
-		t.Skip(reason)
-	}
 }
 
 func newClient(t testing.TB, config client.Config) *client.Client {
@@ -76,13 +37,6 @@ func newClient(t testing.TB, config client.Config) *client.Client {
 // release sends the simplest write.
 func release(ctx context.Context, c *client.Client) error {
 	return c.Release(ctx, lease.ReleaseRequest{Resource: "a/b", Token: 8})
-}
-
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func wantError(t testing.TB, got, want error) {

@@ -15,20 +15,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/client"
-	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/lease"
 )
 
 // Without retries, any response that is misread, and any closed connection that is reused, fails a call.
 func TestOneAttemptSufficesThroughBalancers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("requires haproxy and nginx")
-	}
+	testkit.SkipIfShort(t, "requires haproxy and nginx")
 	t.Parallel()
 	// The long timeout keeps an overloaded machine from causing an election.
-	nodes := startCluster(t, chaos.ClusterConfig{Binary: testbin.Current(t), Args: []string{"--raft-timeout", "3s"}})
+	nodes := clustertest.Start(t, clustertest.Config{TokenFloor: "1", Args: []string{"--raft-timeout", "3s"}})
 	defer nodes.Close()
 	addrs := []string{nodes.Addr(0), nodes.Addr(1), nodes.Addr(2)}
 	for name, endpoint := range map[string]string{
@@ -36,7 +34,7 @@ func TestOneAttemptSufficesThroughBalancers(t *testing.T) {
 		"haproxy-http": haproxy(t, balancer{Nodes: addrs, Mode: "http", Balance: "roundrobin"}),
 		"nginx":        nginx(t, balancer{Nodes: addrs}), // closes a connection after 10 requests
 	} {
-		c := newClient(t, client.Config{Endpoints: []string{endpoint}, OneAttempt: true, AttemptTimeout: patience})
+		c := newClient(t, client.Config{Endpoints: []string{endpoint}, OneAttempt: true, AttemptTimeout: testkit.Patience})
 		var workers sync.WaitGroup
 		for worker := range 4 {
 			workers.Go(func() {
@@ -90,16 +88,14 @@ func TestProxyFromTheEnvironmentIsUsed(t *testing.T) {
 	defer proxy.Close()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env = []string{"TEST_PROXY_CLIENT=1", "HTTP_PROXY=" + proxy.URL}
-	if out, err := cmd.CombinedOutput(); err != nil || !proxied.Load() {
-		t.Errorf("proxied: %v, %v\n%s", proxied.Load(), err, out)
+	if testkit.Run(t, cmd); !proxied.Load() {
+		t.Errorf("the proxy got no request for %s, want the client's", host)
 	}
 }
 
 // By default, nginx avoids a node for 10 s after a failure, so a rolling restart can leave it with none.
 func TestNginxConfigurationSurvivesARollingRestart(t *testing.T) {
-	if testing.Short() {
-		t.Skip("requires nginx")
-	}
+	testkit.SkipIfShort(t, "requires nginx")
 	t.Parallel()
 	var down atomic.Int64
 	var addrs []string

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // checkMap compares every way of reading v with want.
@@ -66,10 +68,9 @@ func (m *mirror) write(t *testing.T, key string, value []byte) {
 func number(n int) string { return string(binary.BigEndian.AppendUint64(nil, uint64(n))) }
 
 func TestMapAndItsFrozenViewsMatchABuiltInMap(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes over a second")
-	}
+	testkit.SkipIfShort(t, "takes over a second")
 	var random *rand.Rand
+	steps := testkit.ByTier(0, 3000, 20_000)
 	for name, newKey := range map[string]func(step int) string{
 		"ascending":   number,
 		"descending":  func(step int) string { return number(-step) },
@@ -85,10 +86,10 @@ func TestMapAndItsFrozenViewsMatchABuiltInMap(t *testing.T) {
 			defer readers.Wait()
 			m := mirror{want: map[string]Record{}}
 			var keys []string
-			for step := 0; step < 20_000 || len(keys) > 0; step++ {
+			for step := 0; step < steps || len(keys) > 0; step++ {
 				value := fmt.Append(nil, step, strings.Repeat("v", 10_000>>random.IntN(100)))
 				switch action := random.IntN(10); {
-				case len(keys) == 0 || step < 20_000 && action < 7:
+				case len(keys) == 0 || step < steps && action < 7:
 					keys = append(keys, newKey(step))
 					m.write(t, keys[len(keys)-1], value)
 				case action == 7:
@@ -99,7 +100,7 @@ func TestMapAndItsFrozenViewsMatchABuiltInMap(t *testing.T) {
 					keys[i] = keys[0]
 					keys = keys[1:]
 				}
-				if step%4000 == 0 {
+				if step%(steps/5) == 0 {
 					view, want := m.Freeze(), maps.Clone(m.want)
 					readers.Go(func() { checkMap(t, view, want) })
 					defer checkMap(t, view, want)
@@ -115,7 +116,7 @@ func TestBuilderAcceptsAnyOrderAndReportsDuplicates(t *testing.T) {
 	for _, disorder := range []int{1, 10, 1000, 1 << 30} {
 		var b Builder
 		want := map[string]Record{}
-		for step := range 10_000 {
+		for step := range testkit.ByTier(1000, 3000, 10_000) {
 			n := step + random.IntN(disorder)
 			key, value := number(n)+strings.Repeat("k", n%200), number(n)+strings.Repeat("v", 5000>>(n%100))
 			if _, duplicate := want[key]; b.Add(key, []byte(value)) == duplicate {
