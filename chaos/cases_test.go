@@ -507,7 +507,7 @@ func electionsEndNothingLate(t *testing.T, c *Cluster, h *History) {
 		if got.RemainingMs > got.TTLMs || got.RemainingMs < 0 {
 			t.Errorf("straight after an election %d ms are left of %d", got.RemainingMs, got.TTLMs)
 		}
-		if late := time.Duration(h.Now() - deadline); late > without+time.Duration(elections)*tick+latency+ttl/2 {
+		if late := time.Duration(got.Return - deadline); late > without+time.Duration(elections)*tick+latency+ttl/2 {
 			t.Fatalf("it is there %v after its deadline, with %v without a leader in %d elections", late, without, elections)
 		}
 		<-half.C
