@@ -8,24 +8,28 @@ import (
 	"sync"
 )
 
-// picked holds the ports that Pick has returned. A server that is down still owns its ports.
-var picked sync.Map
+// reserved keeps a UDP socket open on each port that Pick has returned, so that no process picks it again. A server that
+// is down still owns its TCP port.
+var reserved sync.Map
 
-// Pick returns n ports that were just free, and never the same one twice. They are below the ephemeral range, where an
-// outgoing connection could take a stopped server's port.
+// Pick returns n TCP ports that were just free, and that no running process has picked before. They are below the
+// ephemeral range, where an outgoing connection could take a stopped server's port.
 func Pick(n int) (ports []int, err error) {
 	const lowest, highest, tries = 18_000, 30_000, 1_000
 	for range tries {
 		port := lowest + rand.IntN(highest-lowest)
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+		addr := fmt.Sprintf("127.0.0.1:%d", port)
+		reservation, err := net.ListenPacket("udp", addr)
+		if err != nil {
+			continue
+		}
+		reserved.Store(port, reservation)
+		l, err := net.Listen("tcp", addr)
 		if err != nil {
 			continue
 		}
 		if err := l.Close(); err != nil {
 			return nil, err
-		}
-		if _, given := picked.LoadOrStore(port, true); given {
-			continue
 		}
 		if ports = append(ports, port); len(ports) == n {
 			return ports, nil
