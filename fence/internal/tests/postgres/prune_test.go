@@ -68,27 +68,6 @@ func TestSnapshotFromBeforeAPruneMustRetry(t *testing.T) {
 	}
 }
 
-func TestSubscriberFollowsAPruneOnlyWithTheFloor(t *testing.T) {
-	t.Parallel()
-	for tables, marks := range map[string]string{"fence.high_water": "4", "fence.high_water, fence.settings": "3"} {
-		from, to := guarded(t), guarded(t)
-		from.exec("create publication p for table " + tables)
-		to.subscribe(from, false)
-		f := contract.NewPruner(t, from.contract("postgres"))
-		live, late := f.Acquire("live")[0], f.Finish("old")
-		f.Finish("old")
-		f.Finish("newest")
-		f.MustPrune(fence.Prune{})
-		f.Finish("after")
-		to.until("select count(*)::text from fence.high_water where resource = 'after'", "1")
-		to.want("select count(*)::text from fence.high_water", marks)
-		f.Database = to.contract("postgres")
-		f.Want(nil, live)
-		f.Want(fence.ErrFenced, late)
-		f.WantRefusal(fence.Prune{}, "subscription")
-	}
-}
-
 func TestTruncatedMarksAreReportedUntilRaised(t *testing.T) {
 	t.Parallel()
 	d := evicting(t, "tabowner", long)

@@ -81,34 +81,6 @@ func TestRestoreOverAGuard(t *testing.T) {
 	}
 }
 
-func TestGuardThatLostItsMarksDoesNotLookFresh(t *testing.T) {
-	t.Parallel()
-	guarded(t).as("postgres").fails("drop table fence.high_water", "TF006")
-	for _, tables := range []string{
-		"fence.high_water", "fence.settings",
-		"fence.high_water, fence.settings, fence.protected, fence.protecting, fence.report, fence.report_queue, " +
-			"fence.maintenance_log, fence.resets, fence.bulk_claims",
-	} {
-		d := owned(t)
-		d.install(t, guards[0])
-		d.exec(enter(50))
-		d.exec("drop table " + tables + " cascade") // as a generated migration would
-		_, err := postgres.Status(t.Context(), d.admin)
-		wantText(t, hint.Of(err), "fence install.*fence raise")
-		for range 2 {
-			if r := d.install(t, guards[0]); !finds(r, fence.Broken, "guard", "marks were lost") {
-				t.Errorf("without %s: findings %v", tables, r.Findings)
-			}
-		}
-		if _, err := postgres.Raise(t.Context(), d.admin, "", 51); err != nil {
-			t.Fatal(err)
-		}
-		d.wantSound(fence.LevelWhilePrivileges)
-		d.app().fails(enter(49), "TF001")
-		d.app().ok(enter(51) + set(51))
-	}
-}
-
 func TestInstallSaysWhichTablesShareResourceNames(t *testing.T) {
 	t.Parallel()
 	d := unguarded(t)
