@@ -53,6 +53,13 @@ func (o *options) Run(ctx context.Context) error {
 	if err := b.preparePrograms(ctx, &setup); err != nil {
 		return err
 	}
+	if o.SplitCores {
+		nodes, clients, err := system.SplitCores()
+		if err != nil {
+			return err
+		}
+		setup.Add("Cores", fmt.Sprintf("nodes on %s, clients on %s", nodes, clients))
+	}
 	fmt.Println(setup)
 
 	var failed error

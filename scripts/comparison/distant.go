@@ -41,6 +41,7 @@ func (b *benchmark) distant(ctx context.Context) error {
 	systems := b.systems()
 	systems["go-client"] = contender{name: systems["go-client"].name, service: systems["go-client"].service}
 	systems["go-pinned"] = systems["go-client"]
+	delete(systems, "go-balanced")
 	contenders, reference := b.choose(systems)
 	for _, c := range contenders {
 		defer c.stop()

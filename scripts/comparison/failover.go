@@ -78,6 +78,7 @@ func (b *benchmark) failoverContenders() (contenders []*contender, reference str
 	systems := b.systems()
 	systems["go-client"] = contender{name: "Highwater", service: &system.Highwater{Binary: b.Highwater, GoClient: true}}
 	systems["highwater"], systems["go-pinned"] = systems["go-client"], systems["go-client"]
+	delete(systems, "go-balanced")
 	systems["baseline"] = contender{name: "Baseline", service: &system.Highwater{Binary: b.Baseline, GoClient: true}}
 	return b.choose(systems)
 }

@@ -18,15 +18,28 @@ const absent = "–"
 // measurement is the result of one run.
 type measurement struct {
 	load.Sample
-	cpu float64 // µs per operation, of all servers
-	rss float64 // MiB, of the largest node
+	// The CPU times are in µs per operation. That of the clients is 0 if they are programs of their own.
+	cpu, busiestCPU, clientCPU float64
+	rss                        float64 // MiB, of the largest node
 }
 
-func rate(m measurement) float64 { return m.Rate }
-func p50(m measurement) float64  { return m.P50.Seconds() * 1000 }
-func p99(m measurement) float64  { return m.P99.Seconds() * 1000 }
-func cpu(m measurement) float64  { return m.cpu }
-func rss(m measurement) float64  { return m.rss }
+// newMeasurement divides what the nodes consumed between two readings by the number of operations.
+func newMeasurement(sample load.Sample, operations float64, before, after system.Usage) measurement {
+	m := measurement{Sample: sample, rss: after.RSS}
+	for i := range min(len(before.CPU), len(after.CPU)) { // a failed reading is empty
+		each := (after.CPU[i] - before.CPU[i]) * 1e6 / operations
+		m.cpu, m.busiestCPU = m.cpu+each, max(m.busiestCPU, each)
+	}
+	return m
+}
+
+func rate(m measurement) float64       { return m.Rate }
+func p50(m measurement) float64        { return m.P50.Seconds() * 1000 }
+func p99(m measurement) float64        { return m.P99.Seconds() * 1000 }
+func cpu(m measurement) float64        { return m.cpu }
+func busiestCPU(m measurement) float64 { return m.busiestCPU }
+func clientCPU(m measurement) float64  { return m.clientCPU }
+func rss(m measurement) float64        { return m.rss }
 
 // series holds the repeats of a run.
 type series []measurement

@@ -21,8 +21,22 @@ type grid struct {
 func (g grid) print(title, reference string) {
 	fmt.Println(g.table(title, func(s series) string { return whole(median(s.of(rate))) }))
 	g.printDetails(reference)
-	fmt.Println(g.table("Server CPU per operation, µs", func(s series) string { return whole(median(s.of(cpu))) }))
-	fmt.Println(g.table("Largest node's RSS, MiB", func(s series) string { return whole(median(s.of(rss))) }))
+	for _, t := range []struct {
+		title  string
+		figure func(measurement) float64
+	}{
+		{"All nodes' CPU per operation, µs", cpu},
+		{"Busiest node's CPU per operation, µs", busiestCPU},
+		{"Clients' CPU per operation, µs", clientCPU},
+		{"Largest node's RSS, MiB", rss},
+	} {
+		fmt.Println(g.table(t.title, func(s series) string {
+			if figure := median(s.of(t.figure)); figure > 0 {
+				return whole(figure)
+			}
+			return absent
+		}))
+	}
 	g.printElections()
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/highwater/highwater/scripts/comparison/system"
@@ -23,6 +24,8 @@ type contender struct {
 	jvm bool
 	// roams marks a client that chooses its node, and so is given all of them.
 	roams bool
+	// balanced marks a client that reaches the nodes through a load balancer.
+	balanced bool
 	// streams marks a service that can renew on a stream.
 	streams bool
 	workers map[string]system.Worker // by language
@@ -108,7 +111,11 @@ func (c *contender) warm(ctx context.Context, rows []row, d time.Duration) {
 func (c *contender) record(ctx context.Context, r row, d time.Duration) {
 	placements := []system.Placement{system.Spread}
 	measure := c.measure
-	if r.sharing != "" {
+	if r.sharing != "" && c.balanced {
+		placements = []system.Placement{system.SharedBalanced}
+	} else if c.balanced {
+		placements = []system.Placement{system.Balanced}
+	} else if r.sharing != "" {
 		placements = c.service.SharedPlacements()
 	} else if r.language != "" {
 		placements, measure = []system.Placement{system.SharedLeader}, c.measureWorker
@@ -134,10 +141,20 @@ func (c *contender) measure(ctx context.Context, r row, p system.Placement, d ti
 	}
 	run.Measure(min(d/5, 400*time.Millisecond)) // reach a steady state
 	before, errBefore := c.cluster.Usage()
+	own := ownCPU()
 	sample := run.Measure(d)
+	own = ownCPU() - own
 	after, errAfter := c.cluster.Usage()
-	cpu := (after.CPU - before.CPU) * 1e6 / float64(sample.Operations)
-	return measurement{sample, cpu, after.RSS}, cmp.Or(run.Stop(), errBefore, errAfter)
+	m := newMeasurement(sample, float64(sample.Operations), before, after)
+	m.clientCPU = own.Seconds() * 1e6 / float64(sample.Operations)
+	return m, cmp.Or(run.Stop(), errBefore, errAfter)
+}
+
+// ownCPU returns the CPU time of this process, which runs the clients.
+func ownCPU() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // fails only for invalid arguments
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // measureWorker is like measure, but runs the worker program of the row's language, always against the leader.
@@ -150,8 +167,7 @@ func (c *contender) measureWorker(ctx context.Context, r row, _ system.Placement
 	before, errBefore := c.cluster.Usage()
 	sample, cycles, err := c.cluster.RunWorker(ctx, worker, r.workers, d/2, d)
 	after, errAfter := c.cluster.Usage()
-	cpu := (after.CPU - before.CPU) * 1e6 / float64(cycles)
-	return measurement{sample, cpu, after.RSS}, cmp.Or(err, errBefore, errAfter)
+	return newMeasurement(sample, float64(cycles), before, after), cmp.Or(err, errBefore, errAfter)
 }
 
 func (c *contender) cell(rowID string) *cell {

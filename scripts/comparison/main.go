@@ -23,6 +23,7 @@ Examples:
 
 	scripts/compare
 	scripts/compare throughput --systems highwater,baseline --rows cycle-64
+	scripts/compare throughput --split-cores --systems go-client,go-balanced
 	scripts/compare failover --systems go-client --nodes 3
 	scripts/compare distant --round-trips 4ms --fsync-delay 0 --rows leader-16
 	scripts/compare chart docs/reference/performance.md > docs/reference/performance.svg`

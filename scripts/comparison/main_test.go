@@ -8,12 +8,15 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/prometheus/procfs"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/scripts/comparison/system"
 	"github.com/highwater/highwater/scripts/comparison/table"
@@ -87,6 +90,30 @@ func TestEverySystemIsMeasuredAndCharted(t *testing.T) {
 	if svg, err := chart.CombinedOutput(); err != nil || !strings.Contains(string(svg), ">ZooKeeper</text><rect") ||
 		!strings.Contains(string(svg), ">3 nodes, median<") {
 		t.Errorf("%v\n%s", err, svg)
+	}
+}
+
+// With the cores split, no side can use more than its own.
+func TestSplitCoresAndALoadBalancerAreMeasured(t *testing.T) {
+	const row = "| acquire + release, 64 clients | # | # |"
+	output := expectRows(t, "throughput --split-cores --systems go-client,go-balanced --rows cycle-64 --duration 2s",
+		"| Cores | nodes on ", "| Operations/s | Highwater, Go client | Highwater, Go client through HAProxy |\n|---|--:|--:|\n"+row)
+	figure := func(title string, column int) float64 {
+		results, err := table.Find(output, title)
+		testkit.Must(t, err)
+		value, err := strconv.ParseFloat(strings.ReplaceAll(results[1][column], ",", ""), 64)
+		testkit.Must(t, err)
+		return value
+	}
+	const all, busiest = "All nodes' CPU per operation, µs", "Busiest node's CPU per operation, µs"
+	for _, title := range []string{all, "Clients' CPU per operation, µs"} {
+		used, most := figure(title, 1)*figure(rateTitle, 1)/1e6, float64((runtime.NumCPU()+1)/2)
+		if used > most*1.05 {
+			t.Errorf("%s amounts to %.2f cores, want at most %v", title, used, most)
+		}
+	}
+	if direct, balanced := figure(busiest, 1)/figure(all, 1), figure(busiest, 2)/figure(all, 2); balanced >= direct {
+		t.Errorf("the busiest node does %.2f of the work behind the balancer, want less than %.2f without", balanced, direct)
 	}
 }
 

@@ -10,11 +10,13 @@ import (
 type options struct {
 	Sections []string `arg:"" optional:"" enum:"${sections}" help:"Any of ${sections}. Default: the first five."`
 
-	Systems  []string      `enum:"${systems},go-pinned,baseline" default:"${systems}" help:"Also go-pinned, baseline."`
+	Systems  []string      `enum:"${systems},go-pinned,go-balanced,baseline" default:"${systems}" help:"Also go-pinned, go-balanced, baseline."`
 	Rows     []string      `enum:"${rows},${distant}" help:"For throughput and costs: ${rows}. For distant: ${distant}."`
 	Duration time.Duration `default:"5s" help:"Length of one run."`
 	Repeats  int           `default:"3" help:"Runs, or restarts, behind each median."`
 	WarmUp   time.Duration `default:"2s" help:"Load on a new cluster; ZooKeeper's JVM gets 30 times as much."`
+
+	SplitCores bool `help:"Run the nodes on half of the cores, and the clients on the others."`
 
 	Churn    int64         `default:"150000" help:"memory: leases to acquire and release."`
 	Leases   []int         `default:"100000,1000000" help:"memory: numbers of live leases, ascending."`

@@ -32,12 +32,13 @@ type status struct {
 
 // Cluster is a set of running nodes.
 type Cluster struct {
-	service Service
-	dir     string
-	nodes   []*Node
-	delays  Delays
-	network *delay.Network // nil on plain loopback
-	term    int            // up to which elections were counted
+	service  Service
+	dir      string
+	nodes    []*Node
+	balancer *Node // nil until a placement needs it
+	delays   Delays
+	network  *delay.Network // nil on plain loopback
+	term     int            // up to which elections were counted
 }
 
 // Start returns a ready cluster whose files are in a new directory under parent.
@@ -74,6 +75,9 @@ func (c *Cluster) start(ctx context.Context, size int) (err error) {
 		return err
 	}
 	for _, n := range c.nodes {
+		if nodeCores != "" {
+			n.command = append([]string{"taskset", "--cpu-list", nodeCores}, n.command...)
+		}
 		if err := n.start(); err != nil {
 			return err
 		}
@@ -86,6 +90,9 @@ func (c *Cluster) start(ctx context.Context, size int) (err error) {
 func (c *Cluster) Close() {
 	for _, n := range c.nodes {
 		n.Kill()
+	}
+	if c.balancer != nil {
+		c.balancer.Kill()
 	}
 	if c.network != nil {
 		c.network.Close()

@@ -18,6 +18,7 @@ const (
 	Roaming    Placement = "roaming" // every node, listed from the one that Spread would choose
 	AtLeader   Placement = "at the leader"
 	AtFollower Placement = "at a follower"
+	Balanced   Placement = "balanced"  // through a load balancer
 	NearSite   Placement = "near site" // like Spread, but without the last node; see Delays.OneFarNode
 )
 
@@ -26,6 +27,7 @@ const (
 	SharedLeader   Placement = "leader"
 	SharedFollower Placement = "follower"
 	SharedAll      Placement = "all nodes"
+	SharedBalanced Placement = "balancer"
 )
 
 // Dial connects the clients for a number of workers.
@@ -36,6 +38,13 @@ func (c *Cluster) Dial(ctx context.Context, p Placement, workers int) ([]load.Cl
 	}
 	if p == NearSite {
 		nodes, p = c.nodes[:len(c.nodes)-1], Spread
+	}
+	if p == Balanced || p == SharedBalanced {
+		addr, err := c.balancerAddr(ctx)
+		if err != nil {
+			return nil, err
+		}
+		nodes = []*Node{{addr: addr}}
 	}
 	endpoints := p.endpoints(nodes, workers)
 	clients := make([]load.Client, len(endpoints))
@@ -65,7 +74,7 @@ func (p Placement) endpoints(nodes []*Node, workers int) (clients [][]string) {
 		return slices.Repeat([][]string{addrs[:1]}, workers)
 	case AtFollower:
 		return slices.Repeat([][]string{addrs[1:2]}, workers)
-	case SharedLeader:
+	case SharedLeader, SharedBalanced:
 		return [][]string{addrs[:1]}
 	case SharedFollower:
 		return [][]string{addrs[1:2]}

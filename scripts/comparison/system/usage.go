@@ -10,8 +10,8 @@ import (
 
 // Usage is what a cluster's processes consume.
 type Usage struct {
-	CPU float64 // seconds so far, summed over the nodes
-	RSS float64 // MiB, of the largest node
+	CPU []float64 // seconds so far, of each process
+	RSS float64   // MiB, of the largest node
 }
 
 // Usage fails if a node has exited.
@@ -21,7 +21,7 @@ func (c *Cluster) Usage() (total Usage, err error) {
 		if err != nil {
 			return Usage{}, err
 		}
-		total = Usage{total.CPU + u.CPU, max(total.RSS, u.RSS)}
+		total = Usage{append(total.CPU, u.CPU...), max(total.RSS, u.RSS)}
 	}
 	return total, nil
 }
@@ -46,5 +46,5 @@ func ProcessUsage(pid int) (Usage, error) {
 		return Usage{}, err
 	}
 	stat, err := process.Stat()
-	return Usage{stat.CPUTime(), float64(stat.ResidentMemory()) / (1 << 20)}, err
+	return Usage{[]float64{stat.CPUTime()}, float64(stat.ResidentMemory()) / (1 << 20)}, err
 }
