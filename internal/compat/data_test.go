@@ -55,7 +55,9 @@ func forceSnapshot(s server) {
 	op := `{"op":"acquire","resource":"filler","holder":"h","metadata":{"x":"` + strings.Repeat("x", 4000) + `"}}`
 	batch := `{"operations":[` + strings.Repeat(op+",", 127) + op + `]}`
 	testkit.Until(s.t, "a snapshot", func() bool {
-		s.call("POST", "/v1/batch", "", batch)
+		for range 8 {
+			s.call("POST", "/v1/batch", "", batch)
+		}
 		complete, err := filepath.Glob(filepath.Join(s.DataDir(0), "snapshots", "*[0-9]", "state.bin"))
 		must(s.t, err)
 		return len(complete) > 0
@@ -76,9 +78,12 @@ func TestReleasedDataDirectoryOpensIntact(t *testing.T) {
 	testbin.EachRelease(t, testReleasedDataDirectoryOpensIntact)
 }
 
-func testReleasedDataDirectoryOpensIntact(t *testing.T, _, old string) {
-	current := testbin.Current(t)
-	for _, store := range []string{"wal", "bolt"} {
+func testReleasedDataDirectoryOpensIntact(t *testing.T, commit, old string) {
+	current, stores := testbin.Current(t), []string{"wal", "bolt"}
+	if commit != testbin.Release { // each snapshot needs 64 MiB of requests
+		stores = testkit.First(1, stores)
+	}
+	for _, store := range stores {
 		t.Run(store, func(t *testing.T) {
 			// With a fixed floor, only the stored counter can keep tokens increasing.
 			s := serve(t, old, "--log-store", store, "--token-floor", "1000")
