@@ -41,7 +41,7 @@ var allowedImports = map[string][]string{
 }
 
 // These packages may import any other.
-var free = []string{"cmd/highwater", "examples", "clients", "internal/compat", "internal/testkit"}
+var free = []string{"cmd/highwater", "examples", "clients", "internal/compat", "internal/testkit", "fence/internal/contract"}
 
 // fsmTypes lists the parts of raft that the state machine may use: only those of the FSM interface.
 var fsmTypes = []string{
