@@ -1,3 +1,6 @@
+// Raft itself races on a member's address (v1.7.3, raft.go:624 against replication.go:660).
+//go:build !race
+
 package cluster
 
 import (

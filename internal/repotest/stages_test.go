@@ -26,7 +26,7 @@ func newStagesSandbox(t *testing.T) stagesSandbox {
 		s.write(name, testkit.Read(t, name))
 	}
 	s.write("bin/docker", "#!/bin/sh\nexit 1\n")
-	s.write("fence/mysql/guard.go", "package mysql\n")
+	s.write("fence/internal/tests/mysql/main_test.go", "package mysql\n")
 	s.git("init --initial-branch=main")
 	s.git("add .")
 	s.git("commit -m first")
@@ -103,12 +103,19 @@ func TestChangedPathsChooseTheirStages(t *testing.T) {
 	s.git("switch -c work")
 	s.git("add .")
 	s.git("commit -m second")
-	s.git("mv fence/mysql/guard.go unknown.go")
+	s.git("switch main")
+	s.write("chaos/new.go", "package chaos\n")
+	s.git("add .")
+	s.git("commit -m ahead")
+	s.git("switch work")
+	s.git("mv fence/internal/tests/mysql/main_test.go unknown.go")
 	want("changed", "lint docs server mysql")
 	want("changed HEAD", "lint server mysql")
-	s.write("fence/mysql/parse_test.go", "package mysql\n\nfunc FuzzParse(f *testing.F) {}\n")
+	s.write("fence/internal/tests/mysql/parse_test.go", "package mysql\n\nfunc FuzzParse(f *testing.F) {}\n")
 	want("changed HEAD", "lint server mysql fuzz")
 	want("--ci changed HEAD", "lint server mysql")
+	s.git("update-ref refs/remotes/origin/main HEAD")
+	want("changed", "lint server mysql fuzz")
 }
 
 func TestFailedStageIsReportedAndLaterOnesRun(t *testing.T) {
@@ -119,6 +126,23 @@ func TestFailedStageIsReportedAndLaterOnesRun(t *testing.T) {
 	want := regexp.MustCompile(`(?s)summary.*simulation +FAILED in +\d+ s, CPU.*cluster +passed.*failed stages: simulation\n`)
 	if err == nil || !want.MatchString(out) {
 		t.Errorf("test-all returned %v, want a failure and output that matches %s:\n%s", err, want, out)
+	}
+}
+
+// A stand-in for the go command lists one package in each module, and records where tests run.
+func TestANewPackageOrModuleIsTestedByItsStage(t *testing.T) {
+	s := newStagesSandbox(t)
+	s.write("cluster/extra/go.mod", "module extra\n")
+	s.write("bin/go", `#!/bin/bash
+case "$*" in
+  "-C . list "*) echo "$PWD/cluster/new/"; echo "$PWD/elsewhere/" ;;
+  "-C "*" list "*) echo "$PWD/$2" ;;
+  "run "*) echo '"Action":"pass","Test":' > "$6"; echo "tested ${*: -1} in ${PWD##*/}" ;;
+esac`)
+	out, err := s.testAll("--ci cluster")
+	want := "tested ./cluster/new/ in " + filepath.Base(s.dir) + "\ntested ./... in extra\n"
+	if err != nil || !strings.Contains(out, want) || strings.Contains(out, "elsewhere") {
+		t.Errorf("test-all --ci cluster returned %v, want only %q in:\n%s", err, want, out)
 	}
 }
 

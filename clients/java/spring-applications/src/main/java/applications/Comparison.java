@@ -28,7 +28,7 @@ import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 /**
  * Checks the starter's rule on the applications that its arguments seed: with no competing holder,
  * an application behaves as it does with fencing off; with one, the result is right or the call
- * throws. clients/spring_applications_test.go prepares the servers.
+ * throws. clients/java/applications_test.go prepares the servers.
  */
 public final class Comparison {
   private static final int BALANCE = 100;

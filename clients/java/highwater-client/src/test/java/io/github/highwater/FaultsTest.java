@@ -35,8 +35,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 /**
- * Faults of the network and of the application's threads. TestClientSurvivesFaults starts the
- * node.
+ * Faults of the network and of the application's threads. TestClientSurvivesFaults starts the node.
  */
 @Tag("servers")
 @Timeout(180)

@@ -27,8 +27,7 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
 /**
- * TestClientSurvivesFaults starts the gateways, each with a CA of its own, and writes their
- * files.
+ * TestClientSurvivesFaults starts the gateways, each with a CA of its own, and writes their files.
  */
 @Tag("servers")
 @Timeout(180)
