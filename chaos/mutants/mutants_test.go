@@ -1,6 +1,5 @@
 //go:build slow
 
-// Package mutants tests chaos itself: it plants bugs in the product and expects chaos to find each one.
 package mutants
 
 import (

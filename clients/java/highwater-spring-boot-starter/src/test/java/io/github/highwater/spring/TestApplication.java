@@ -14,8 +14,8 @@ import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
 
 /**
- * An application with a JPA and a JDBC transaction manager, on the servers that
- * servers_test.go prepares.
+ * An application with a JPA and a JDBC transaction manager, on the servers that servers_test.go
+ * prepares.
  */
 @Configuration(proxyBeanMethods = false)
 @EnableAutoConfiguration
