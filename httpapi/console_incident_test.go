@@ -7,23 +7,31 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/highwater/highwater/internal/testkit"
-	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// startMixedCluster starts n1 and n2 with this version and n3 with the released one.
-func startMixedCluster(t *testing.T, authFile string) *clustertest.Cluster {
-	nodes := clustertest.New(t, clustertest.Config{
-		TokenFloor: "0", Args: []string{"--auth-file", authFile, "--max-wait", "10m"},
-	})
-	nodes.Use(2, testbin.Released(t))
-	testkit.Must(t, nodes.StartAll())
-	return nodes
+// startMixedCluster starts n1 and n2 with this version and n3 with the released one. It returns n1's URL. It does not
+// use clustertest, because go mod tidy would then download that package's database drivers for users of clienttest.
+func startMixedCluster(t *testing.T, authFile string) (api *url.URL, nodes []*os.Process) {
+	var addrs [6]string
+	for i := range addrs {
+		addrs[i] = testkit.FreeAddr(t)
+	}
+	for i, binary := range []string{testbin.Current(t), testbin.Current(t), testbin.Released(t)} {
+		node := testkit.Start(t, exec.Command(binary, "serve", "--node-id", fmt.Sprint("n", i+1),
+			"--data-dir", t.TempDir(), "--http-addr", addrs[i], "--cluster-addr", addrs[3+i], "--auth-file", authFile,
+			"--initial-cluster", fmt.Sprintf("n1=%s,n2=%s,n3=%s", addrs[3], addrs[4], addrs[5]),
+			"--token-floor", "0", "--max-wait", "10m"))
+		nodes = append(nodes, node.Cmd.Process)
+	}
+	return &url.URL{Scheme: "http", Host: addrs[0]}, nodes
 }
 
 // postUntilAccepted retries a request through elections. It also runs in a goroutine, so it cannot end the test.
@@ -50,8 +58,7 @@ func TestConsoleDuringIncident(t *testing.T) {
 	const app = "lease:* sequence:*"
 	ring := newKeyring(t, app, "read:*", "operate:*")
 	key := func(name string) string { return strings.TrimPrefix(ring.sent[name], "Authorization: Bearer ") }
-	nodes := startMixedCluster(t, ring.path)
-	api := &url.URL{Scheme: "http", Host: nodes.Addr(0)}
+	api, nodes := startMixedCluster(t, ring.path)
 	gateway := httptest.NewServer(http.StripPrefix("/highwater", httputil.NewSingleHostReverseProxy(api)))
 	defer gateway.Close()
 	post := func(id, path, body string) error {
@@ -117,9 +124,9 @@ func TestConsoleDuringIncident(t *testing.T) {
 	b.until(`!$('#dialog').open || $('#confirm').click()`) // a transfer can time out on a busy machine
 	b.see("#notice", fmt.Sprint("Transferred leadership to ", b.eval(`$('#target').value`)))
 
-	b.check(nodes.Kill(1))
+	b.check(nodes[1].Kill())
 	b.see("#health", "No more nodes may fail · 2 of 3 nodes healthy")
-	b.check(nodes.Kill(2))
+	b.check(nodes[2].Kill())
 	b.see("#health", "n1 has no leader")
 	b.see("#overview", "may be stale")
 	b.checkAccessible("overview without a leader")
