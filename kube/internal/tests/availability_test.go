@@ -143,7 +143,7 @@ func testAStandbyLogsThatItCannotReachHighwater(t *testing.T, s *site) {
 func testAFrozenStandbyLeavesTheQueue(t *testing.T, s *site) {
 	must(t, s.replica(t, kube.Config{Unguarded: true}).acquire(t, 3600))
 	address, _ := s.startSlowNetwork(t)
-	frozen := start(t, nil, os.Args[0], "leader", address, s.name, s.hw.nodes.Endpoint(0))
+	frozen := start(t, nil, os.Args[0], "leader", address, s.name, s.hw.endpoints[0])
 	testkit.Eventually(t, "a wait of 5 s", func() error { // the client first learns that the node allows refreshes
 		if queue, err := s.hw.Queue(t.Context(), "controllers/"+s.name); len(queue) == 0 || queue[0].Waited < 5*time.Second {
 			return fmt.Errorf("the queue is %v, %v", queue, err)

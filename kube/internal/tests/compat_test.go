@@ -51,7 +51,7 @@ func testTheReleasedLibraryWorks(t *testing.T, s *site) {
 		must(t, s.object(t, old.config, kinds[1], name).create())
 	}
 	address, _ := s.startSlowNetwork(t)
-	p := start(t, nil, binary, address, s.name, s.hw.nodes.Endpoint(0))
+	p := start(t, nil, binary, address, s.name, s.hw.endpoints[0])
 	if code := p.Wait(t); code != 0 {
 		t.Fatalf("the program with the released library exited with %d, want 0", code)
 	}

@@ -118,7 +118,7 @@ func testAReconcilersContextFencesADatabase(t *testing.T, s *site) {
 
 // behindAProxy returns a replica whose requests to Highwater go to intercept first, and continue if that returns true.
 func (s *site) behindAProxy(t *testing.T, intercept func(*http.Request) bool) replica {
-	target, err := url.Parse(s.hw.nodes.Endpoint(0))
+	target, err := url.Parse(s.hw.endpoints[0])
 	must(t, err)
 	forward := httputil.NewSingleHostReverseProxy(target)
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

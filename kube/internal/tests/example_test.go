@@ -36,7 +36,7 @@ func testTheExampleElectsAcrossClusters(t *testing.T, s *site) {
 		must(t, os.WriteFile(kubeconfig, []byte(p.Kubectl(t, "config", "view", "--minify", "--flatten")), 0o600))
 		p.Kubectl(t, "--kubeconfig", kubeconfig, "config", "set-credentials", "mirror", "--token", p.Token(t, "default", "mirror"))
 		p.Kubectl(t, "--kubeconfig", kubeconfig, "config", "set-context", "--current", "--user", "mirror")
-		return start(t, []string{"HIGHWATER_ENDPOINTS=" + strings.Join(hw.nodes.Endpoints(), ",")}, binary, "--kubeconfig", kubeconfig)
+		return start(t, []string{"HIGHWATER_ENDPOINTS=" + strings.Join(hw.endpoints, ",")}, binary, "--kubeconfig", kubeconfig)
 	}
 	set := func(p *controlplane.Plane, value string) {
 		p.Apply(t, "---\n"+`{apiVersion: v1, kind: ConfigMap, metadata: {name: source, labels: {example.com/mirror: ""}}, data: {value: `+value+`}}`)

@@ -29,11 +29,13 @@ func await[T any](t testing.TB, what string, c <-chan T) T {
 	}
 }
 
-// build uses the compiler flags of the control plane's build, whose compiled packages are then reused.
+// gcflags are those of the control plane's build, whose compiled packages are then reused.
+var gcflags = []string{"-gcflags=all=-N -l -dwarf=false", "-gcflags=std="}
+
 func build(t *testing.T, dir, pkg string) string {
 	binary := filepath.Join(t.TempDir(), "program")
-	testkit.Run(t, exec.Command("go", "build", "-C", dir, "-buildvcs=false", "-ldflags=-s -w", "-o", binary,
-		"-gcflags=all=-N -l -dwarf=false", "-gcflags=std=", pkg))
+	args := append([]string{"build", "-C", dir, "-buildvcs=false", "-ldflags=-s -w", "-o", binary}, gcflags...)
+	testkit.Run(t, exec.Command("go", append(args, pkg)...))
 	return binary
 }
 
@@ -46,13 +48,14 @@ func start(t *testing.T, env []string, program string, args ...string) *testkit.
 
 type highwater struct {
 	*client.Client
-	nodes *clustertest.Cluster
+	endpoints []string
+	nodes     *clustertest.Cluster
 }
 
 func startHighwater(t *testing.T, size int) *highwater {
 	// With this flag, the node itself ends no frozen standby's wait.
 	nodes := clustertest.Start(t, clustertest.Config{Nodes: size, Args: []string{"--max-wait", "1h"}})
-	return &highwater{nodes.Client(), nodes}
+	return &highwater{nodes.Client(), nodes.Endpoints(), nodes}
 }
 
 // awaitStandby returns when a replica waits for the lock.

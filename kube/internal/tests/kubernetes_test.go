@@ -230,7 +230,7 @@ type replica struct {
 }
 
 func (s *site) replica(t *testing.T, config kube.Config) replica {
-	config.Name, config.Client = s.name, client.Config{Endpoints: s.hw.nodes.Endpoints()}
+	config.Name, config.Client = s.name, client.Config{Endpoints: s.hw.endpoints}
 	lock, err := kube.NewLock(config)
 	must(t, err)
 	t.Cleanup(func() { lock.Close() })

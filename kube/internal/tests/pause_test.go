@@ -114,7 +114,7 @@ func testAPausedLeader(t *testing.T, s *site, fenced bool) {
 	if fenced {
 		s.install(t)
 		r := s.replica(t, kube.Config{})
-		lock, config, endpoint = r, r.config, s.hw.nodes.Endpoint(0)
+		lock, config, endpoint = r, r.config, s.hw.endpoints[0]
 	}
 	must(t, s.create(ctx, s.admin, "busy"))
 	must(t, s.create(ctx, s.admin, "delayed"))
