@@ -7,8 +7,8 @@ import (
 	"github.com/highwater/highwater/internal/freeport"
 )
 
-// FreePort returns a loopback port for a server that is told its port. A server in the test's own process can listen on
-// port 0 instead.
+// FreePort returns an unused loopback port to pass to a server process. A server in the test's own process can listen
+// on port 0 instead.
 func FreePort(t testing.TB) int {
 	t.Helper()
 	ports, err := freeport.Pick(1)
