@@ -64,10 +64,12 @@ func (o *options) Run(ctx context.Context) error {
 
 	var failed error
 	for _, name := range o.Sections {
+		steal := watchSteal()
 		err := sections[name](b, ctx)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+		fmt.Printf("Steal time: %.0f%% of the CPU time.\n\n", steal())
 		if err != nil {
 			fmt.Printf("**FAILED**\n\n```\n%v\n```\n\n", err)
 			failed = errors.Join(failed, fmt.Errorf("section %s failed", name))

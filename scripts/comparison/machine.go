@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"runtime"
 	"strings"
+	"time"
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
@@ -47,4 +48,16 @@ func cpuModel() string {
 		}
 	}
 	return "unknown CPU"
+}
+
+// watchSteal returns a function that tells which share of the CPU time the hypervisor has since given to other virtual
+// machines. A machine can look idle and still lose a third of its time in that way.
+func watchSteal() (percent func() float64) {
+	read := func() float64 {
+		proc, _ := procfs.NewDefaultFS()
+		stat, _ := proc.Stat() // the nodes' usage also comes from /proc, and its errors are reported
+		return stat.CPUTotal.Steal / float64(len(stat.CPU))
+	}
+	began, before := time.Now(), read()
+	return func() float64 { return 100 * (read() - before) / time.Since(began).Seconds() }
 }

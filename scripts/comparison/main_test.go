@@ -65,7 +65,7 @@ func expectRows(t *testing.T, args string, rows ...string) string {
 }
 
 func TestSectionsReportFigures(t *testing.T) {
-	expectRows(t, "costs --rows cycle-16", "| acquire + release, 16 clients | # | # | # | # | # |")
+	expectRows(t, "costs --rows cycle-16", "| acquire + release, 16 clients | # | # | # | # | # |", "% of the CPU time.")
 	expectRows(t, "memory --churn 100 --leases 1500 --load-time 50ms",
 		"| RSS, churn, MiB | # | # |", "| Restart to ready, 1,500 leases, ms | # | # |")
 	expectRows(t, "failover --kills 1 --freezes 1 --nodes 5 --systems highwater,baseline",
