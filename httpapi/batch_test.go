@@ -29,12 +29,12 @@ func FuzzBatchHash(f *testing.F) {
 		if !body.IsValid() {
 			t.Errorf("accepted %s", body)
 		}
-		var got, want strings.Builder
+		var want strings.Builder
 		if err := json.MarshalWrite(&want, wire.FromBatch(operations), jsontext.ReorderRawObjects(true)); err != nil {
 			t.Fatal(err)
 		}
-		if err := writeCanonical(&got, operations); err != nil || got.String() != want.String() {
-			t.Errorf("hashed %s, want %s: %v", &got, &want, err)
+		if got, err := appendCanonical(nil, operations); err != nil || string(got) != want.String() {
+			t.Errorf("hashed %s, want %s: %v", got, &want, err)
 		}
 	})
 }

@@ -32,6 +32,7 @@ func BenchmarkHandlers(b *testing.B) {
 			body := strings.NewReader("")
 			r := httptest.NewRequest(c.method, c.target, nil)
 			r.Body, r.ContentLength = io.NopCloser(body), int64(len(c.body))
+			r.Header.Set("Idempotency-Key", "k") // as the clients do
 			w := &discard{header: http.Header{}}
 			b.ReportAllocs()
 			for b.Loop() {

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"crypto/sha256"
-	"io"
 	"slices"
 
 	"github.com/go-json-experiment/json"
@@ -20,41 +19,49 @@ func (q *request) idempotencyKey(path string, body any) (lease.Key, error) {
 	if text == "" {
 		return lease.Key{}, nil
 	}
-	h := sha256.New()
+	b := newBuffer()
+	defer b.free()
 	for _, part := range []string{q.Method, path, q.query.Encode()} { // Encode sorts
-		io.WriteString(h, part)
-		h.Write([]byte{0})
+		b.b = append(append(b.b, part...), 0)
 	}
-	if err := writeCanonical(h, body); err != nil {
+	var err error
+	if b.b, err = appendCanonical(b.b, body); err != nil {
 		return lease.Key{}, err
 	}
-	return lease.Key{Text: text, Payload: [16]byte(h.Sum(nil)[:16])}, nil
+	hash := sha256.Sum256(b.b)
+	return lease.Key{Text: text, Payload: [16]byte(hash[:16])}, nil
 }
 
-// writeCanonical writes the form of a body that is hashed.
-func writeCanonical(w io.Writer, body any) error {
-	if operations, ok := body.([]lease.Operation); ok {
-		if !slices.ContainsFunc(operations, hasMetadata) {
-			return writeOperations(w, operations)
+// appendCanonical appends the form of a body that is hashed: its JSON, with the fields of any metadata sorted. The
+// frequent bodies avoid reflection, unless they have metadata.
+func appendCanonical(b []byte, body any) ([]byte, error) {
+	switch typed := body.(type) {
+	case wire.Next:
+		return typed.Append(b), nil
+	case wire.Acquire:
+		if typed.Metadata == nil {
+			return typed.Append(b), nil
 		}
-		body = wire.FromBatch(operations)
+	case []lease.Operation:
+		if !slices.ContainsFunc(typed, hasMetadata) {
+			return appendOperations(b, typed), nil
+		}
+		body = wire.FromBatch(typed)
 	}
-	return json.MarshalWrite(w, body, jsontext.ReorderRawObjects(true))
+	encoded, err := json.Marshal(body, jsontext.ReorderRawObjects(true))
+	return append(b, encoded...), err
 }
 
 func hasMetadata(o lease.Operation) bool { return o.Acquire != nil && o.Acquire.Metadata != nil }
 
-// writeOperations writes a [wire.Batch] without reflection.
-func writeOperations(w io.Writer, operations []lease.Operation) error {
-	b := newBuffer()
-	defer b.free()
-	b.b = append(b.b, `{"operations":[`...)
+// appendOperations appends a [wire.Batch].
+func appendOperations(b []byte, operations []lease.Operation) []byte {
+	b = append(b, `{"operations":[`...)
 	for i, o := range operations {
 		if i > 0 {
-			b.b = append(b.b, ',')
+			b = append(b, ',')
 		}
-		b.b = wire.FromOperation(o).Append(b.b)
+		b = wire.FromOperation(o).Append(b)
 	}
-	_, err := w.Write(append(b.b, "]}"...))
-	return err
+	return append(b, "]}"...)
 }

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"crypto/sha256"
 	"strings"
 	"testing"
 
@@ -166,5 +167,24 @@ func TestReplayedResponsesAreMarked(t *testing.T) {
 	f.err = &lease.Error{Code: lease.CodeSequenceExists, Replayed: true}
 	if a := send(t, addr, "PUT", "/v1/sequences/s", `{"start":1}`, "Idempotency-Key: k"); !a.problem(t).Replayed {
 		t.Errorf("%s", a.body)
+	}
+}
+
+// A retry can reach a node of another release, so the text that is hashed is fixed.
+func TestIdempotencyHashHasAFixedInput(t *testing.T) {
+	f, addr := serve(t)
+	for _, c := range []struct{ target, body, hashed string }{
+		{"leases/a", `{"wait_ms":1,"holder":"<é>"}`, `{"holder":"<é>","ttl_ms":15000}`},
+		{"leases/a", `{"holder":"w","metadata":{"b":1, "a":2}}`, `{"holder":"w","ttl_ms":15000,"metadata":{"a":2,"b":1}}`},
+		{"leases", `{"holder":"w","resources":["a","b"]}`, `{"resources":["a","b"],"holder":"w","ttl_ms":15000}`},
+		{"sequences/s", "", `{"count":1}`},
+		{"sessions", `{"ttl_ms":5000,"holder":"w"}`, `{"holder":"w","ttl_ms":5000}`},
+		{"batch", `{"operations":[{"op":"next","sequence":"s"}]}`, `{"operations":[{"op":"next","sequence":"s","count":1}]}`},
+	} {
+		send(t, addr, "POST", "/v1/"+c.target, c.body, "Idempotency-Key: k")
+		want := sha256.Sum256([]byte("POST\x00" + c.target + "\x00\x00" + c.hashed))
+		if got := key(t, f).Payload; got != [16]byte(want[:16]) {
+			t.Errorf("POST /v1/%s %s has the hash %x, want %x", c.target, c.body, got, want[:16])
+		}
 	}
 }

@@ -104,6 +104,20 @@ func (a Acquire) ToAcquire(resources ...string) (r lease.AcquireRequest, err err
 	return r, r.Check()
 }
 
+// Append writes the body to b as json.Marshal would, except that it copies the metadata unchecked.
+func (a Acquire) Append(b []byte) []byte {
+	e := encoder(b).raw("{")
+	if a.Resources != nil {
+		e = appendList(e, `"resources":`, a.Resources, func(name string, b []byte) []byte {
+			return encoder(b).text("", name)
+		}).raw(",")
+	}
+	e = e.text(`"holder":`, a.Holder).optionalInt(`,"ttl_ms":`, a.TTLMS).optionalText(`,"session":`, a.Session)
+	e = e.optionalInt(`,"wait_ms":`, a.WaitMS).optionalMetadata(a.Metadata)
+	e = e.optionalInt(`,"lock_delay_ms":`, a.LockDelayMS).optionalInt(`,"limit":`, int64(a.Limit))
+	return e.optionalInt(`,"min_hold_ms":`, a.MinHoldMS).raw("}")
+}
+
 // Renew is the body of PUT /v1/leases/{resource}.
 type Renew struct {
 	Token lease.Token `json:"token"`

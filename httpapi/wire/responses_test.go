@@ -21,7 +21,17 @@ var granted = time.Date(2026, 12, 1, 3, 4, 5, 60_700_000, time.FixedZone("", 360
 func TestAppendAgreesWithTheTags(t *testing.T) {
 	zero, queue := int64(0), 0
 	held := Lease{Resource: `a/"b"\ é<>&` + "\u2028", Holder: "h", Token: 42, TTLMS: 15_000, RemainingMS: 14_999, Metadata: jsontext.Value(`{"a":1}`), GrantedAt: Time(granted)}
+	acquire := Acquire{
+		Resources: []string{"a", held.Resource}, Holder: held.Resource, TTLMS: 1, Session: "s", WaitMS: 2,
+		Metadata: held.Metadata, LockDelayMS: 3, Limit: 4, MinHoldMS: 5,
+	}
+	for field, value := range reflect.ValueOf(acquire).Fields() { // an idempotency key's hash would omit the field
+		if value.IsZero() {
+			t.Errorf("the example of an acquire has no %s, want every field", field.Name)
+		}
+	}
 	for _, response := range []interface{ Append([]byte) []byte }{
+		acquire, Acquire{}, Acquire{Resources: []string{}}, Next{}, Next{Count: 7},
 		held,
 		Lease{Resource: "r", Holder: "h", Token: lease.MaxToken, GrantedAt: Time(granted)},
 		Leases{}, Leases{Leases: []Lease{held, held}, Next: "a"},

@@ -17,6 +17,11 @@ func ReadNext(body []byte) (Next, error) {
 	return n, err
 }
 
+// Append writes the body to b.
+func (n Next) Append(b []byte) []byte {
+	return encoder(b).raw("{").optionalInt(`"count":`, n.Count).raw("}")
+}
+
 // Range is the response to POST /v1/sequences/{name}. It holds the issued values, First to Last inclusive.
 type Range struct {
 	Name  string      `json:"name"`
