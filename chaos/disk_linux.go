@@ -68,8 +68,20 @@ func (d *Disk) image() string { return filepath.Join(d.below, "image") }
 func (d *Disk) mount() error { return execute("mount", "-o", "loop", d.image(), d.dir) }
 
 // Forget drops the disk's page cache. The disk must not be in use.
+//
+// Any process that has created a private mount namespace keeps the file system mounted there. Then umount writes
+// nothing back, and mounting the same image returns the same file system, with its cache and its errors. So Forget
+// syncs first, and mounts a copy of the image.
 func (d *Disk) Forget() error {
+	_ = execute("sync", "-f", d.dir) // like umount, it only writes what the disk still accepts
 	if err := execute("umount", d.dir); err != nil {
+		return err
+	}
+	copied := d.image() + ".copy"
+	if err := execute("cp", d.image(), copied); err != nil {
+		return err
+	}
+	if err := os.Rename(copied, d.image()); err != nil {
 		return err
 	}
 	return d.mount()

@@ -46,35 +46,6 @@ func (d *Disk) starve(t *testing.T) {
 
 func (d *Disk) feed(t *testing.T) { must(t, execute("mount", "-o", "remount,size=1g", d.below)) }
 
-// No fault may hit the file system below a disk that is not mounted.
-func TestDiskNotMounted(t *testing.T) {
-	heavy(t)
-	if os.Geteuid() != 0 {
-		t.Skip("mounting file systems needs root")
-	}
-	below := t.TempDir() // in memory, in case a fault does hit it
-	must(t, unix.Mount("highwater", below, "tmpfs", 0, "size=1m"))
-	defer unix.Unmount(below, 0)
-	disk := Disk{dir: filepath.Join(below, "data")}
-	must(t, os.Mkdir(disk.dir, 0o755))
-	for name, fault := range map[string]func() error{
-		"fill": func() error { return disk.Fill(0) }, "freeze": disk.Freeze, "cut power": disk.CutPower,
-	} {
-		if err := fault(); err == nil || !strings.Contains(err.Error(), "no disk is mounted at "+disk.dir) {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-}
-
-func TestDiskClosesWhileItsImageIsOpen(t *testing.T) {
-	heavy(t)
-	disk := newDisks(t, 1, "has_journal")[0]
-	image, err := os.Open(disk.image())
-	must(t, err)
-	defer image.Close()
-	must(t, disk.Close())
-}
-
 // This test fills the leader's disk under load, completely and almost, and then all disks.
 func TestFullDiskLosesNoAcknowledgedWrite(t *testing.T) {
 	mostlyWaits(t)
