@@ -56,79 +56,80 @@ func awaitWaiters(t *testing.T, cl *client.Client, resource string, n int) []str
 // TestQueueThroughKills queues 200 clients through all three nodes, and kills leaders during the handovers. The order
 // is kept, no client is stuck, no two hold at once, and tokens rise.
 func TestQueueThroughKills(t *testing.T) {
-	mostlyWaits(t)
-	onStores(t, testkit.First(1, bothStores), func(t *testing.T, store string) {
-		c := startCluster(t, ClusterConfig{LogStore: store})
-		const n = 200
-		ctx, cancel := context.WithTimeout(t.Context(), 3*longStop)
-		defer cancel()
-		first := clientOf(t, c, 0)
-		held, err := first.Acquire(ctx, lease.AcquireRequest{Resource: "q", Holder: "first", TTL: time.Hour})
-		must(t, err)
+	heavy(t) // not parallel: with the race detector, refreshing the waits takes much of a core
+	c := startCluster(t, ClusterConfig{})
+	const n = 200
+	ctx, cancel := context.WithTimeout(t.Context(), 3*longStop)
+	defer cancel()
+	first := clientOf(t, c, 0)
+	held, err := first.Acquire(ctx, lease.AcquireRequest{Resource: "q", Holder: "first", TTL: time.Hour})
+	must(t, err)
 
-		var (
-			all     sync.WaitGroup
-			mu      sync.Mutex
-			got     []string
-			last    = held.Token
-			holding atomic.Int32
-			turns   = make(chan int, n)
-		)
-		var clients []*client.Client // each keeps at most 32 waits at the cluster
-		for i := range 9 {
-			clients = append(clients, clientOf(t, c, i%3))
-		}
-		for i := range n {
-			all.Go(func() {
-				name := fmt.Sprint("w", i)
-				g, err := clients[i%len(clients)].Acquire(ctx, lease.AcquireRequest{Resource: "q", Holder: name, TTL: time.Hour, Wait: time.Hour})
-				if err != nil {
-					t.Errorf("%s: %v", name, err)
-					return
+	var (
+		all     sync.WaitGroup
+		mu      sync.Mutex
+		got     []string
+		last    = held.Token
+		holding atomic.Int32
+		turns   = make(chan int, n)
+	)
+	t.Cleanup(all.Wait)          // after a failure, the waiters must not outlive the test
+	var clients []*client.Client // each keeps at most 32 waits at the cluster
+	for i := range 9 {
+		clients = append(clients, clientOf(t, c, i%3))
+	}
+	for i := range n {
+		all.Go(func() {
+			name := fmt.Sprint("w", i)
+			g, err := clients[i%len(clients)].Acquire(ctx, lease.AcquireRequest{Resource: "q", Holder: name, TTL: time.Hour, Wait: time.Hour})
+			if err != nil {
+				if !errors.Is(ctx.Err(), context.Canceled) { // otherwise the test has failed already
+					t.Errorf("Acquire for %s: %v, want a grant", name, err)
 				}
-				if holding.Add(1) != 1 {
-					t.Errorf("%s is granted token %d while another holds", name, g.Token)
-				}
-				mu.Lock()
-				got = append(got, name)
-				if g.Token <= last {
-					t.Errorf("%s got token %d after %d", name, g.Token, last)
-				}
-				last = g.Token
-				turns <- len(got)
-				mu.Unlock()
-				holding.Add(-1)
-				if err := clients[i%len(clients)].Release(ctx, lease.ReleaseRequest{Resource: "q", Token: g.Token}); err != nil {
-					t.Errorf("%s: %v", name, err)
-				}
-			})
-		}
-		order := awaitWaiters(t, first, "q", n)
-		must(t, first.Release(ctx, lease.ReleaseRequest{Resource: "q", Token: held.Token}))
-		kills := map[int]bool{20: true, 110: true}
-		go func() {
-			all.Wait()
-			close(turns) // also if some waits have failed
-		}()
-		for turn := range turns {
-			if kills[turn] {
-				old := awaitLeader(t, c, -1)
-				must(t, c.Kill(old))
-				awaitLeader(t, c, old)
-				must(t, c.Start(old))
-				awaitReady(t, c, old)
+				return
 			}
+			if holding.Add(1) != 1 {
+				t.Errorf("%s is granted token %d while another holds", name, g.Token)
+			}
+			mu.Lock()
+			got = append(got, name)
+			if g.Token <= last {
+				t.Errorf("%s got token %d after %d", name, g.Token, last)
+			}
+			last = g.Token
+			turns <- len(got)
+			mu.Unlock()
+			holding.Add(-1)
+			if err := clients[i%len(clients)].Release(ctx, lease.ReleaseRequest{Resource: "q", Token: g.Token}); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		})
+	}
+	order := awaitWaiters(t, first, "q", n)
+	must(t, first.Release(ctx, lease.ReleaseRequest{Resource: "q", Token: held.Token}))
+	kills := map[int]bool{20: true, 110: true}
+	go func() {
+		all.Wait()
+		close(turns) // also if some waits have failed
+	}()
+	for turn := range turns {
+		if kills[turn] {
+			old := awaitLeader(t, c, -1)
+			must(t, c.Kill(old))
+			awaitLeader(t, c, old)
+			must(t, c.Start(old))
+			awaitReady(t, c, old)
 		}
-		if !slices.Equal(got, order) {
-			t.Errorf("granted in the order\n%v\nand queued as\n%v", got, order)
-		}
-		if w := waiters(t, first, "q"); len(w) != 0 {
-			t.Errorf("%v still wait", w)
-		}
-		if _, err := first.Get(ctx, "q"); !errors.Is(err, lease.ErrNotHeld) {
-			t.Errorf("Get after the last release returned %v, want not-held", err)
-		}
-	})
+	}
+	if !slices.Equal(got, order) {
+		t.Errorf("granted in the order\n%v\nand queued as\n%v", got, order)
+	}
+	if w := waiters(t, first, "q"); len(w) != 0 {
+		t.Errorf("%v still wait", w)
+	}
+	if _, err := first.Get(ctx, "q"); !errors.Is(err, lease.ErrNotHeld) {
+		t.Errorf("Get after the last release returned %v, want not-held", err)
+	}
 }
 
 // This test runs the cases of waiting on one cluster.
