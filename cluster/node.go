@@ -232,12 +232,12 @@ func (n *Node) shutdown() error {
 		down = r.Shutdown()
 	}
 	n.network.Close() // unblocks Raft's calls to other nodes
+	if down != nil {
+		down.Error() // also closes the transport, which unblocks the goroutines that have a request for Raft
+	}
 	n.goroutines.Wait()
 	if r := n.raft.Load(); r != nil && down == nil { // Raft started in the meantime
-		down = r.Shutdown()
-	}
-	if down != nil {
-		down.Error()
+		r.Shutdown().Error()
 	}
 	return n.store.Close()
 }

@@ -207,6 +207,30 @@ func TestLogIsBoundedInBytes(t *testing.T) {
 	}
 }
 
+// A sole voter hands Raft a request as it starts. If the node is closed first, Raft never takes that request.
+func TestCloseDoesNotWaitForARequestToRaft(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := startCluster(t, 1, nil)
+		c.kill("n1")
+		n1 := c.start("n1")
+		c.eventually("Raft runs", func() bool { return n1.raft.Load() != nil })
+		if n1.transport.Trusted() {
+			t.Fatal("Trusted() = true after a restart, want false, or SkipAlone has no request")
+		}
+		n1.spawn(func() {
+			<-n1.ctx.Done()
+			time.Sleep(time.Millisecond) // simulated, so Raft has stopped by then
+			n1.transport.SkipAlone()
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := n1.Close(ctx); err != nil {
+			t.Errorf("Close returned %v, want nil", err)
+			n1.transport.Close()
+		}
+	})
+}
+
 func TestCloseHandsOver(t *testing.T) { simulated(t, testCloseHandsOver) }
 func testCloseHandsOver(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, c *Config) {
