@@ -78,6 +78,9 @@ func (t *Transport) install(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool
 		response, responded = t.call(rpc)
 		return response.Error != nil
 	})
+	if responded {
+		_ = t.store.TrimHistory() // a failed write stops the node
+	}
 	switch {
 	case err != nil:
 		reject(rpc, err) // the leader retries

@@ -1,6 +1,8 @@
 package raftnet
 
 import (
+	"io"
+	"slices"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -8,6 +10,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/nodetest"
 	"github.com/highwater/highwater/cluster/internal/peer"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // A v0.4.0 candidate would adopt a higher term, and then abstain for seconds.
@@ -36,6 +39,36 @@ func TestSnapshotOfAnotherBranchIsRefused(t *testing.T) {
 	if last := f.raft.LastIndex(); last != 5 {
 		t.Errorf("the log ends at %d, want 5", last)
 	}
+}
+
+// The node has acknowledged nothing of the sender's branch, so it must be able to form a quorum on its own one.
+func TestInterruptedSnapshotDoesNotBindANodeToItsBranch(t *testing.T) {
+	t.Parallel()
+	f, sender, successor := newFollowerOfTwo(t)
+	successor.entries(1, 2, 5, 2, 5)
+	skip := member.Entry{Index: 9, Term: 900}
+	if err := sender.transport.store.Commit(0, member.Entry{Index: 8, Term: 2}, skip); err != nil {
+		t.Fatal(err)
+	}
+	data, source := io.Pipe()
+	defer source.Close()
+	req := &raft.InstallSnapshotRequest{
+		RPCHeader: sender.header, SnapshotVersion: 1, Term: 900, LastLogIndex: 20, LastLogTerm: 900, Size: 1 << 30,
+		Configuration: raft.EncodeConfiguration(f.st.Identity().Initial.AsVoters()), ConfigurationIndex: 1,
+	}
+	id, addr := sender.to()
+	go sender.transport.InstallSnapshot(id, addr, req, &raft.InstallSnapshotResponse{}, data)
+	source.Write(make([]byte, 1<<20))
+	testkit.Until(t, "the snapshot to begin", func() bool { return f.raft.CurrentTerm() == 900 })
+	if h := f.st.History(); !slices.Contains(h, skip) {
+		t.Fatalf("the history is %v during the transfer, want it to contain %v", h, skip)
+	}
+	source.CloseWithError(io.ErrUnexpectedEOF)
+	testkit.Until(t, "n1 to vote", func() bool { return successor.requestVote(5000) })
+	if got, want := f.st.LastEntry(), (member.Entry{Index: 5, Term: 2}); got != want {
+		t.Errorf("LastEntry() = %v, want %v", got, want)
+	}
+	successor.entries(2, 6, 10, 5000, 10)
 }
 
 func TestSkippedTermsAreNoFailedElections(t *testing.T) {

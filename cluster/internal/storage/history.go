@@ -40,19 +40,32 @@ func (s *Store) openHistory() error {
 	h := &s.history
 	h.changing, h.skips = make(task.Lock, 1), ReadNote[member.History](s, noteSkips)
 	h.last.Store(new(s.entry(s.end.last)))
-	committed := s.end.committed
-	for _, e := range h.skips { // a power failure can leave the index behind them
+	if err := errors.Join(s.SnapshotLoaded(), s.Commit(s.end.committed)); err != nil {
+		return err
+	}
+	return s.TrimHistory()
+}
+
+// TrimHistory forgets the skips that came with a snapshot that was not installed. With them, the node would report a
+// longer log than it has, and refuse a leader that continues its log after a rollback or a recovery. No snapshot may be
+// in the middle of its installation.
+func (s *Store) TrimHistory() error {
+	var committed uint64
+	for _, e := range s.History() { // the commit index can be behind skips that the log has
 		if s.entry(e.Index) == e {
 			committed = max(committed, e.Index)
 		}
 	}
-	err := errors.Join(s.SnapshotLoaded(), s.Commit(committed))
-	// The rest came with a snapshot that was never installed. After a recovery, the log would contradict them.
-	if i := slices.IndexFunc(h.skips, func(e member.Entry) bool { return e.Index > h.committed.Index }); i >= 0 && err == nil {
-		h.skips = h.skips[:i]
-		err = errors.Join(s.SaveNote(noteSkips, h.skips), s.Commit(0))
+	if err := s.Commit(committed); err != nil {
+		return err
 	}
-	return err
+	h := &s.history
+	h.changing.Lock()
+	defer h.changing.Unlock()
+	if i := slices.IndexFunc(h.skips, func(e member.Entry) bool { return e.Index > h.committed.Index }); i >= 0 {
+		return s.setSkips(h.skips[:i])
+	}
+	return nil
 }
 
 // SnapshotLoaded must follow the state machine's read of the newest snapshot, before Raft empties the log or responds.
@@ -98,14 +111,21 @@ func (s *Store) Commit(index uint64, others ...member.Entry) error {
 			others = append(others, cmp.Or(s.entry(after-1), from), h.committed)
 		}
 	}
-	if len(others) > 0 {
-		all := slices.Compact(slices.SortedFunc(slices.Values(slices.Concat(h.skips, others)), member.Entry.Compare))
-		if all = all[max(0, len(all)-2*keptSkips):]; !slices.Equal(all, h.skips) {
-			if err := s.SaveNote(noteSkips, all); err != nil {
-				return err
-			}
-			h.skips = all
+	if len(others) == 0 {
+		return s.setSkips(h.skips)
+	}
+	all := slices.Compact(slices.SortedFunc(slices.Values(slices.Concat(h.skips, others)), member.Entry.Compare))
+	return s.setSkips(all[max(0, len(all)-2*keptSkips):])
+}
+
+// setSkips stores the skips if they have changed, and publishes the history. The caller holds history.changing.
+func (s *Store) setSkips(skips member.History) error {
+	h := &s.history
+	if !slices.Equal(skips, h.skips) {
+		if err := s.SaveNote(noteSkips, skips); err != nil {
+			return err
 		}
+		h.skips = skips
 	}
 	h.known.Store(new(append(slices.Clip(h.skips), h.committed)))
 	return nil
