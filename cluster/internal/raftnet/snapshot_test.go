@@ -9,19 +9,24 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
+// beginSnapshot sends the start of a large snapshot, and returns the source of the rest once the follower is reading it.
+func (l *fakeLeader) beginSnapshot(index, term uint64) *io.PipeWriter {
+	data, source := io.Pipe()
+	req := &raft.InstallSnapshotRequest{
+		RPCHeader: l.header, SnapshotVersion: 1, Term: term, LastLogIndex: index, LastLogTerm: term, Size: 1 << 30,
+		Configuration: raft.EncodeConfiguration(l.follower.st.Identity().Initial.AsVoters()), ConfigurationIndex: 1,
+	}
+	id, addr := l.to()
+	go l.transport.InstallSnapshot(id, addr, req, &raft.InstallSnapshotResponse{}, data)
+	source.Write(make([]byte, 1<<20))
+	testkit.Until(l.t, "the snapshot to begin", func() bool { return l.follower.raft.CurrentTerm() == term })
+	return source
+}
+
 // The sender is frozen, but its kernel keeps the connection open.
 func TestStalledSnapshotDoesNotBlockVotes(t *testing.T) {
 	t.Parallel()
-	f, leader, candidate := newFollowerOfTwo(t)
-	data, source := io.Pipe()
-	defer source.Close()
-	req := &raft.InstallSnapshotRequest{
-		RPCHeader: leader.header, SnapshotVersion: 1, Term: 5, LastLogIndex: 40, LastLogTerm: 5, Size: 1 << 30,
-		Configuration: raft.EncodeConfiguration(f.st.Identity().Initial.AsVoters()), ConfigurationIndex: 1,
-	}
-	id, addr := leader.to()
-	go leader.transport.InstallSnapshot(id, addr, req, &raft.InstallSnapshotResponse{}, data)
-	source.Write(make([]byte, 1<<20))
-	testkit.Until(t, "the snapshot to begin", func() bool { return f.raft.CurrentTerm() == 5 })
+	_, leader, candidate := newFollowerOfTwo(t)
+	defer leader.beginSnapshot(40, 5).Close()
 	testkit.Until(t, "n1 to vote", func() bool { return candidate.requestVote(6) })
 }

@@ -50,16 +50,8 @@ func TestInterruptedSnapshotDoesNotBindANodeToItsBranch(t *testing.T) {
 	if err := sender.transport.store.Commit(0, member.Entry{Index: 8, Term: 2}, skip); err != nil {
 		t.Fatal(err)
 	}
-	data, source := io.Pipe()
+	source := sender.beginSnapshot(20, 900)
 	defer source.Close()
-	req := &raft.InstallSnapshotRequest{
-		RPCHeader: sender.header, SnapshotVersion: 1, Term: 900, LastLogIndex: 20, LastLogTerm: 900, Size: 1 << 30,
-		Configuration: raft.EncodeConfiguration(f.st.Identity().Initial.AsVoters()), ConfigurationIndex: 1,
-	}
-	id, addr := sender.to()
-	go sender.transport.InstallSnapshot(id, addr, req, &raft.InstallSnapshotResponse{}, data)
-	source.Write(make([]byte, 1<<20))
-	testkit.Until(t, "the snapshot to begin", func() bool { return f.raft.CurrentTerm() == 900 })
 	if h := f.st.History(); !slices.Contains(h, skip) {
 		t.Fatalf("the history is %v during the transfer, want it to contain %v", h, skip)
 	}
