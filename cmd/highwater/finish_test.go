@@ -145,7 +145,7 @@ func TestPlanSaysWhichStartsItCannotCheck(t *testing.T) {
 
 func TestFinishRecoveryNamesANodeThatIsTooOld(t *testing.T) {
 	t.Parallel()
-	released := testbin.ReleasedAt(t, testbin.Releases[len(testbin.Releases)-1])
+	released := testbin.ReleasedAt(t, "705c7e0") // v0.5.0
 	at := "--endpoints=" + clustertest.Start(t, clustertest.Config{Binary: released, Nodes: 1}).Endpoint(0)
 	expect(t, exitDone, "", "sequence", "start", "s", "1000", at)
 	expect(t, exitDone, "unknown", "sequence", "list", at)

@@ -53,7 +53,7 @@ func newCluster(t *testing.T, o options) *cluster {
 	now, err := current()
 	must(t, err)
 	registry := map[string]string{
-		"REGISTRY/highwater:v0.6.0": now.image, "REGISTRY/highwater:NEW_TAG": now.image, "highwater:local": now.image,
+		"REGISTRY/highwater:v0.7.0": now.image, "REGISTRY/highwater:NEW_TAG": now.image, "highwater:local": now.image,
 	}
 	if o.released {
 		old, err := released()

@@ -68,7 +68,7 @@ func rollbackAfterARefusedFixIsGood(t *testing.T, c *cluster) {
 
 	c.sh(t, edit(t, manual(t, "Roll back", 1)[0], "REVISION", ""))
 	c.awaitVoters(t, 5)
-	c.wantImage(t, "v0.6.0")
+	c.wantImage(t, "v0.7.0")
 	c.sh(t, scale[1])
 	c.awaitVoters(t, 3)
 }

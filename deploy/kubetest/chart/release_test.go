@@ -12,7 +12,7 @@ import (
 func TestUpgradeFromThePreviousRelease(t *testing.T) {
 	c := newCluster(t, options{released: true})
 	old, _ := released()
-	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, old.bin)+edit(t, manual(t, "Install", 1)[0], "v0.6.0", releaseVersion))
+	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, old.bin)+edit(t, manual(t, "Install", 1)[0], "v0.7.0", releaseVersion))
 	c.connect(t)
 	c.awaitVoters(t, 3)
 	c.wantVersion(t, releaseVersion)
@@ -20,7 +20,7 @@ func TestUpgradeFromThePreviousRelease(t *testing.T) {
 	c.underLoad(t, func() {
 		c.sh(t, manual(t, "Upgrade", 1)[0])
 		c.awaitVoters(t, 3)
-		c.wantVersion(t, "v0.6.0")
+		c.wantVersion(t, "v0.7.0")
 	})
 
 	// The hook that the old chart stored with its revision still refuses.
