@@ -4,7 +4,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
+	"os"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -55,6 +57,9 @@ func Recover(r Recovery) (done Recovered, err error) {
 	}()
 	defaults := Config{Logger: r.Logger, Now: r.Now}.withDefaults()
 	r.Logger, r.Now = defaults.Logger, defaults.Now
+	if _, err := os.ReadDir(r.DataDir); errors.Is(err, fs.ErrPermission) { // it would look empty
+		return done, fmt.Errorf("--data-dir: %w", err)
+	}
 	// Opening would create a data directory.
 	if !storage.Exists(r.DataDir) {
 		return done, fmt.Errorf("--data-dir: %s contains no node data", r.DataDir)

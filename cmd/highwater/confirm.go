@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/highwater/highwater/internal/printable"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -30,11 +31,21 @@ func warnOfGrowth(out *streams, action, what string, from, to lease.Token) bool 
 	if !enlarges(from, to) {
 		return false
 	}
-	if !out.JSON || isTerminal(out.Err) { // a program expects only JSON on stderr
-		fmt.Fprintf(out.Err, "warning: %s makes %s %d digits long, for good\n"+
-			"hint: widen every column that stores them to 64 bits\n", action, what, len(to.String()))
-	}
+	warn(out, fmt.Sprintf("%s makes %s %d digits long, for good\n"+
+		"hint: widen every column that stores them to 64 bits", action, what, len(to.String())))
 	return true
+}
+
+// warn prints a warning that a question may follow.
+func warn(out *streams, text string) {
+	if !out.JSON || isTerminal(out.Err) { // a program expects only JSON on stderr
+		fmt.Fprintln(out.Err, "warning:", printable.Text(text))
+	}
+}
+
+// declines asks a question if there is a terminal, and reports whether the reply is not yes.
+func declines(ctx context.Context, out *streams, question string) bool {
+	return isTerminal(os.Stdin) && isTerminal(out.Err) && !agrees(ctx, out.Err, question)
 }
 
 // growthFlags is embedded by commands that ask only before they enlarge a counter.
@@ -44,10 +55,7 @@ type growthFlags struct {
 
 // confirmGrowth warns and asks. It continues without a terminal, because released versions did not require --yes.
 func (f growthFlags) confirmGrowth(ctx context.Context, out *streams, action, what string, from, to lease.Token) error {
-	if !warnOfGrowth(out, action, what, from, to) || f.Yes || !isTerminal(os.Stdin) || !isTerminal(out.Err) {
-		return nil
-	}
-	if !agrees(ctx, out.Err, "Continue?") {
+	if warnOfGrowth(out, action, what, from, to) && !f.Yes && declines(ctx, out, "Continue?") {
 		return errors.New("nothing was changed")
 	}
 	return nil

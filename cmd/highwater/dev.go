@@ -5,17 +5,19 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
+	"strings"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/server"
 	"github.com/highwater/highwater/lease"
 )
 
-// dev runs a cluster in one process, on loopback. Its nodes are those of serve, but without a floor, so that tokens
-// start at 1.
+// dev runs a cluster in one process. Its nodes are those of serve, but without a floor, so that tokens start at 1.
 type dev struct {
 	printFlags
 	Nodes    int    `default:"3" help:"Number of nodes, 1 to 9."`
 	DataDir  string `help:"Data directory. Default: a temporary directory, removed on exit."`
+	Host     string `default:"127.0.0.1" env:"-" help:"Address that the API ports listen on, such as 0.0.0.0 in a container. There are no API keys."`
 	Port     int    `default:"8400" help:"First API port. Each further node adds 10; cluster ports are one higher. 0 picks free ports."`
 	LogLevel string `enum:"debug,info,warn,error,off" default:"error" help:"Log level: debug, info, warn, error or off."`
 }
@@ -28,6 +30,9 @@ func (d *dev) Validate() error {
 	if err != nil {
 		return err
 	}
+	if _, _, err := net.SplitHostPort(d.Host); err == nil || d.Host == "" || strings.Contains(d.Host, "/") {
+		return lease.BadRequest("--host", "must be an IP address or a host name, without a port, not %q", d.Host)
+	}
 	if d.Port == 0 && d.DataDir != "" && d.Nodes > 1 {
 		return lease.BadRequest("--port", "must not be 0 with --data-dir, which stores the ports")
 	}
@@ -37,12 +42,17 @@ func (d *dev) Validate() error {
 // Run starts the cluster, prints example commands, and serves until ctx is cancelled.
 func (d *dev) Run(ctx context.Context, out *streams) error {
 	out.newLogger("", d.LogLevel, "text")
-	started, err := server.Dev{Nodes: d.Nodes, DataDir: d.DataDir, Port: d.Port, LogLevel: d.LogLevel}.Start(ctx, out.Err)
+	host := strings.Trim(d.Host, "[]")
+	config := server.Dev{Nodes: d.Nodes, DataDir: d.DataDir, Host: host, Port: d.Port, LogLevel: d.LogLevel}
+	started, err := config.Start(ctx, out.Err)
 	if errors.Is(err, context.Canceled) {
 		return nil // interrupted before it was ready
 	}
 	if err != nil {
-		return err
+		return withOwnerHint(err, d.DataDir)
+	}
+	if started.Exposed() {
+		warn(out, "there are no API keys, so anyone who can reach "+host+" can use and change this cluster")
 	}
 	summary := devSummary{started.Members, started.DataDir}
 	if err := out.print(summary, func(w io.Writer) { printTranscript(w, started) }); err != nil {

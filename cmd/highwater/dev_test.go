@@ -186,3 +186,21 @@ func TestDevStopsCleanlyBeforeItIsReady(t *testing.T) {
 		t.Errorf("exit code %d, context %v", code, ctx.Err())
 	}
 }
+
+func TestDevHostOpensOnlyTheAPIPorts(t *testing.T) {
+	t.Parallel()
+	expect(t, exitUsage, "without a port", "dev", "--host=0.0.0.0:8400")
+	for host, warns := range map[string]bool{"127.0.0.2": false, "0.0.0.0": true} {
+		p := start(t, "dev", "--port=0", "--nodes=2", "--host", host)
+		p.Await(t, "the examples", func() bool { return strings.Contains(p.Output.String(), "acquire invoices/42\n") })
+		text := p.Output.String()
+		if got := strings.Contains(text, "warning: there are no API keys"); got != warns {
+			t.Errorf("dev --host %s warns: %t, want %t", host, got, warns)
+		}
+		ports := regexp.MustCompile(`--http-addr 127.0.0.\d:(\d+) --cluster-addr (127.0.0.1:\d+)`).FindStringSubmatch(text)
+		if ports == nil {
+			t.Fatalf("dev --host %s printed no addresses on loopback:\n%s", host, text)
+		}
+		expect(t, exitDone, ports[2], "node", "list", "--endpoints=http://127.0.0.2:"+ports[1])
+	}
+}

@@ -51,11 +51,11 @@ func (r *recoverCommand) Run(ctx context.Context, out *streams) error {
 	logger := hclog.New(&hclog.LoggerOptions{Name: r.NodeID, Level: hclog.Warn, Output: out.Err})
 	if r.FromBackup != "" {
 		logger.SetLevel(hclog.Error) // Raft warns about the temporary node's election
-		return r.rebuild(ctx, out, logger)
+		return withOwnerHint(r.rebuild(ctx, out, logger), r.DataDir)
 	}
 	done, err := r.recoverSurvivor(ctx, out, logger)
 	if err != nil {
-		return err
+		return withOwnerHint(err, r.DataDir)
 	}
 	view := recoveredView{
 		done.OldClusterID, done.ClusterID, done.Members, done.Index, done.Term,

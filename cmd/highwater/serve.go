@@ -25,7 +25,7 @@ func (s *serve) Run(ctx context.Context, out *streams) error {
 	if err == nil {
 		err = node.Wait(ctx)
 	}
-	if err != nil && s.LogFormat == "json" {
+	if err = withOwnerHint(err, s.DataDir); err != nil && s.LogFormat == "json" {
 		// A reader of the JSON log sees no other output of the process.
 		logger.Error("node exited", "error", explain(err), "hint", remedy(err))
 		return exitStatus(exitCode(err))

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,8 +9,10 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -27,10 +30,11 @@ const devFormTimeout = 30 * time.Second
 // DevPortStep is the distance between the API ports of a development cluster.
 const DevPortStep = 10
 
-// Dev describes a cluster in one process, on loopback.
+// Dev describes a cluster in one process.
 type Dev struct {
 	Nodes    int
 	DataDir  string // empty: a temporary directory
+	Host     string // of the API ports; empty: loopback, which the cluster ports always use
 	Port     int    // of the first node's API; zero: free ports
 	LogLevel string
 	Floor    lease.Token
@@ -131,23 +135,31 @@ func (d Dev) listen() (members []DevMember, err error) {
 			apiPort = d.Port + DevPortStep*i
 			peersPort = apiPort + 1
 		}
-		if m.api, err = listenLoopback(apiPort); err != nil {
+		if m.api, err = listenDev(cmp.Or(d.Host, loopback), apiPort); err != nil {
 			return members, err
 		}
 		members = append(members, m)
-		if members[i].peers, err = listenLoopback(peersPort); err != nil {
+		if members[i].peers, err = listenDev(loopback, peersPort); err != nil {
 			return members, err
 		}
-		members[i].HTTPAddr = m.api.Addr().String()
+		api := *m.api.Addr().(*net.TCPAddr)
+		if api.IP.IsUnspecified() { // no client can dial that
+			api.IP = net.ParseIP(loopback)
+		}
+		members[i].HTTPAddr = api.String()
 		members[i].URL = "http://" + members[i].HTTPAddr
 		members[i].ClusterAddr = members[i].peers.Addr().String()
 	}
 	return members, nil
 }
 
-func listenLoopback(port int) (net.Listener, error) {
-	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-	if err != nil {
+const loopback = "127.0.0.1"
+
+func listenDev(host string, port int) (net.Listener, error) {
+	listener, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
+	if errors.Is(err, syscall.EADDRNOTAVAIL) || errors.As(err, new(*net.DNSError)) {
+		return nil, hint.With(fmt.Errorf("--host: %w", err), "name an address of this machine, or 0.0.0.0 for all")
+	} else if err != nil {
 		return nil, hint.With(fmt.Errorf("port %d: %w", port, err), "choose other ports with --port")
 	}
 	return listener, nil
@@ -162,6 +174,9 @@ func closeListeners(members []DevMember) {
 		}
 	}
 }
+
+// Exposed reports whether the API listens beyond loopback.
+func (c *DevCluster) Exposed() bool { return !c.Members[0].api.Addr().(*net.TCPAddr).IP.IsLoopback() }
 
 // InitialCluster returns the members in the form of --initial-cluster.
 func (c *DevCluster) InitialCluster() string {

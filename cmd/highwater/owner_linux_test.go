@@ -1,0 +1,43 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+func TestDeniedDataDirectoryNamesBothUsers(t *testing.T) {
+	t.Parallel()
+	if testkit.Requires(t, "install"); os.Geteuid() != 0 {
+		t.Skip("requires root, to run as another user")
+	}
+	parent, err := os.MkdirTemp("", "owner") // other users cannot enter t.TempDir
+	must(t, err)
+	defer os.RemoveAll(parent)
+	must(t, os.Chmod(parent, 0o755))
+	program, private := filepath.Join(parent, "highwater"), filepath.Join(parent, "private")
+	must(t, exec.Command("install", command(t), program).Run())
+	must(t, os.Mkdir(private, 0o700))
+	serve := []string{"serve", "--node-id=n1", "--http-addr=127.0.0.1:0", "--cluster-addr=127.0.0.1:0", "--data-dir"}
+	for _, c := range []struct {
+		args      []string
+		dir, want string
+	}{
+		{serve, parent, parent + " belongs to user 0 (root) and has mode 0755; change"},
+		{[]string{"dev", "--port=0", "--data-dir"}, parent, parent + " belongs to user 0 (root) and has mode 0755; change"},
+		{serve, parent + "/a/b", parent + " belongs to user 0 (root) and has mode 0755; create"},
+		{[]string{"recover", "--node-id=n1", "--data-dir"}, private, private + " belongs to user 0 (root) and has mode 0700"},
+	} {
+		cmd := exec.CommandContext(t.Context(), program, append(c.args, c.dir)...)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65532, Gid: 65532}}
+		got, err := cmd.CombinedOutput()
+		if want := "hint: this process runs as user 65532, but " + c.want; err == nil || !strings.Contains(string(got), want) {
+			t.Errorf("%s: %v, want a failure with %q in:\n%s", cmd, err, want, got)
+		}
+	}
+}
