@@ -27,14 +27,14 @@ func (c *Client) Floor(ctx context.Context) (lease.Floor, error) {
 // RaiseFloor makes future tokens exceed r.AtLeast, and returns once grants resume. A very large raise requires
 // r.Force, because a floor cannot be lowered.
 func (c *Client) RaiseFloor(ctx context.Context, r lease.FloorRequest) (lease.Floor, error) {
-	return c.postFloor(ctx, "/v1/cluster/floor", r)
-}
-
-func (c *Client) postFloor(ctx context.Context, path string, r lease.FloorRequest) (lease.Floor, error) {
 	if err := r.Check(); err != nil {
 		return lease.Floor{}, err
 	}
-	body, err := encode("at_least", wire.RaiseFloor{AtLeast: r.AtLeast, Force: r.Force})
+	return c.postFloor(ctx, "/v1/cluster/floor", wire.RaiseFloor{AtLeast: r.AtLeast, Force: r.Force})
+}
+
+func (c *Client) postFloor(ctx context.Context, path string, fields any) (lease.Floor, error) {
+	body, err := encode("at_least", fields)
 	if err != nil {
 		return lease.Floor{}, err
 	}

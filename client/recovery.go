@@ -22,5 +22,14 @@ func (c *Client) Recovery(ctx context.Context) (lease.Recovery, error) {
 // moves the sequences without an explicit start above the floor, and freezes the others. It changes nothing if it has
 // already been done during this pause, with a floor at least as high.
 func (c *Client) FinishRecovery(ctx context.Context, r lease.FloorRequest) (lease.Floor, error) {
-	return c.postFloor(ctx, recoveryPath, r)
+	return c.FinishRecoveryWithStarts(ctx, lease.FinishRequest{FloorRequest: r})
+}
+
+// FinishRecoveryWithStarts is [Client.FinishRecovery], and in the same step sets the lowest value at which each sequence
+// in r.Starts can be started. A node of v0.6.0 refuses any, with a CodeBadRequest error for the field "starts".
+func (c *Client) FinishRecoveryWithStarts(ctx context.Context, r lease.FinishRequest) (lease.Floor, error) {
+	if err := r.Check(); err != nil {
+		return lease.Floor{}, err
+	}
+	return c.postFloor(ctx, recoveryPath, wire.FinishRecovery{AtLeast: r.AtLeast, Force: r.Force, Starts: r.Starts})
 }

@@ -11,18 +11,27 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Finishing a recovery is a restore of nothing, with a floor that the operator chooses instead of the clocks.
+// Finishing a recovery is a restore without a backup, with a floor that the operator chooses instead of the clocks.
 //
 // A second one would freeze the sequences that have been restarted since the first. A stored flag cannot prevent that,
 // because a restored disk would bring back the flag of an earlier recovery. So the restore's generation is derived from
-// the run IDs of the paused processes: it matches again only while those have kept the cluster from issuing anything.
+// the run IDs of the voters. A pause begins only with a process, so if the same processes are still paused, they have
+// issued nothing in between.
 
-// pauseID identifies the processes that keep the cluster paused.
+// pauseID identifies the voters' processes. It includes those that are not paused, so that resuming one keeps it.
 type pauseID string
 
 func (p pauseID) generation(floor lease.Token) lease.Generation {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d", p, floor))
 	return lease.Generation(sum[:len(lease.Generation{})])
+}
+
+// CheckPause returns a no-leader error if, as far as this node knows, paused voters keep the cluster from granting.
+func (n *Node) CheckPause() error {
+	if refusal := n.pauseRefusal(); refusal != nil {
+		return refusal
+	}
+	return nil
 }
 
 // GetRecovery returns what the cluster knows toward FinishRecovery. It refuses unless the cluster is paused.
@@ -35,6 +44,11 @@ func (n *Node) GetRecovery(ctx context.Context) (lease.Recovery, error) {
 // waits, moves the sequences without an explicit start above the floor, and freezes the others, in one log entry. It
 // changes nothing if it was already done during this pause, with a floor at least as high.
 func (n *Node) FinishRecovery(ctx context.Context, r lease.FloorRequest) (lease.Floor, error) {
+	return n.FinishRecoveryWithStarts(ctx, lease.FinishRequest{FloorRequest: r})
+}
+
+// FinishRecoveryWithStarts is FinishRecovery, with r.Starts in the same log entry.
+func (n *Node) FinishRecoveryWithStarts(ctx context.Context, r lease.FinishRequest) (lease.Floor, error) {
 	if err := r.Check(); err != nil {
 		return lease.Floor{}, err
 	}
@@ -46,12 +60,16 @@ func (n *Node) FinishRecovery(ctx context.Context, r lease.FloorRequest) (lease.
 		return lease.Floor{}, floorTooHigh("at_least", now.MaxFloor)
 	}
 	if floor := max(r.AtLeast, now.LastToken); !now.Finished || floor > now.LastToken {
-		restore := fsm.Restore{Chunks: 1, AtLeast: floor, Delay: autoFloorDelay, Generation: pause.generation(floor)}
+		restore := fsm.Restore{AtLeast: floor, Delay: autoFloorDelay, Generation: pause.generation(floor)}
 		rand.Read(restore.Restore[:])
-		for _, command := range []fsm.Command{fsm.Stage{Restore: restore.Restore}, restore} {
-			if _, err := n.write(ctx, command); err != nil {
+		for _, stage := range fsm.StageStarts(restore.Restore, r.Starts) {
+			if _, err := n.write(ctx, stage); err != nil {
 				return lease.Floor{}, err
 			}
+			restore.Chunks++
+		}
+		if _, err := n.write(ctx, restore); err != nil {
+			return lease.Floor{}, err
 		}
 		n.logger.Info("finished a recovery", "floor", int64(floor))
 	}
@@ -67,15 +85,15 @@ func (n *Node) readRecovery(ctx context.Context) (lease.Recovery, pauseID, error
 	var runs, unpaused []string
 	for _, m := range voters.Sorted() {
 		status, responds := others[m.ID]
-		switch {
-		case m.ID == n.cfg.NodeID && n.paused():
-			runs = append(runs, n.network.Run())
-		case status.Paused:
-			runs = append(runs, status.Run)
-		case responds || m.ID == n.cfg.NodeID:
-			unpaused = append(unpaused, m.ID+" is not paused")
-		default: // it could start without the setting at any time
+		if m.ID == n.cfg.NodeID {
+			status.Run, status.Paused, responds = n.network.Run(), n.paused(), true
+		}
+		if !responds { // it could start without the setting at any time
 			unpaused = append(unpaused, m.ID+" does not respond")
+			continue
+		}
+		if runs = append(runs, status.Run); !status.Paused {
+			unpaused = append(unpaused, m.ID+" is not paused")
 		}
 	}
 	if len(unpaused) > len(voters)/2 {

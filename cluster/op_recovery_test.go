@@ -2,10 +2,12 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -99,6 +101,32 @@ func TestEveryNodeReportsHowASequenceStarted(t *testing.T) {
 				t.Fatal(err)
 			}
 			want(lease.StartExplicit)
+		}
+	})
+}
+
+func TestFinishingEntryRulesOutLowerStarts(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, _ := startWithPause(t, 1, "n1")
+		n := c.leader()
+		start := func(name string, value lease.Token) error {
+			_, _, err := n.StartSequence(c.context(), lease.StartRequest{Name: name, Start: value})
+			return err
+		}
+		r := lease.FinishRequest{FloorRequest: lease.FloorRequest{AtLeast: 1}, Starts: map[string]lease.Token{"known": 50, "unknown": 50}}
+		for i := range fsm.Chunk/lease.MaxName + 2 { // more than one chunk
+			r.Starts[fmt.Sprintf("%0*d", lease.MaxName, i)] = 50
+		}
+		if err := start("known", 1); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := n.FinishRecoveryWithStarts(c.context(), r); err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range []string{"known", "unknown", fmt.Sprintf("%0*d", lease.MaxName, 0)} {
+			if low, exact := start(name, 49), start(name, 50); !errors.Is(low, lease.ErrBadRequest) || exact != nil {
+				t.Errorf("starting %.10s at 49 and 50: %v and %v; want a bad-request and success", name, low, exact)
+			}
 		}
 	})
 }

@@ -86,10 +86,10 @@ func TestEachRouteRequiresExactlyItsPermission(t *testing.T) {
 		{"GET", "/v1/queues/a", "", reading},
 		{"GET", "/v1/tokens/7", "", reading}, // of a and b
 		{"POST", "/v1/sequences/a", "", []string{"sequence:a", "sequence:*"}},
-		{"PUT", "/v1/sequences/a", `{"start":1}`, []string{"sequence:a", "sequence:*"}},
+		{"PUT", "/v1/sequences/a", `{"start":1}`, []string{"sequence:a", "sequence:*", "admin:*"}},
 		{"DELETE", "/v1/sequences/a", "", []string{"operate:a", "operate:*"}},
-		{"GET", "/v1/sequences/a", "", reading},
-		{"GET", "/v1/sequences", "", readingAll},
+		{"GET", "/v1/sequences/a", "", append([]string{"admin:*"}, reading...)},
+		{"GET", "/v1/sequences", "", append([]string{"admin:*"}, readingAll...)},
 		{"POST", "/v1/sessions", `{"holder":"h"}`, []string{"lease:a", "lease:*", "lease:b/"}},
 		{"GET", "/v1/events", "", readingAll},
 		{"GET", "/v1/events?prefix=a", "", readingAll},

@@ -174,6 +174,10 @@ func (f *fake) FinishRecovery(ctx context.Context, r lease.FloorRequest) (lease.
 	return f.RaiseFloor(ctx, r)
 }
 
+func (f *fake) FinishRecoveryWithStarts(ctx context.Context, r lease.FinishRequest) (lease.Floor, error) {
+	return lease.Floor{Floor: r.AtLeast, LastToken: r.AtLeast}, f.ask(r)
+}
+
 func (f *fake) AddNode(ctx context.Context, n wire.AddNode) (string, error) { return "c", f.ask(n) }
 func (f *fake) RemoveNode(ctx context.Context, id string) error             { return f.ask("remove " + id) }
 func (f *fake) MoveLeader(ctx context.Context, to string) error             { return f.ask("lead " + to) }

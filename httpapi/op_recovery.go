@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
@@ -15,6 +16,12 @@ type Recoverer interface {
 	FinishRecovery(context.Context, lease.FloorRequest) (lease.Floor, error)
 }
 
+// StartsRecoverer is a [Recoverer] that also takes the lowest starts of sequences.
+type StartsRecoverer interface {
+	Recoverer
+	FinishRecoveryWithStarts(context.Context, lease.FinishRequest) (lease.Floor, error)
+}
+
 var getRecovery = operation[none, wire.Recovery]{
 	call: callMethod(func(a Recoverer, ctx context.Context, _ none) (wire.Recovery, error) {
 		recovery, err := a.GetRecovery(ctx)
@@ -22,11 +29,19 @@ var getRecovery = operation[none, wire.Recovery]{
 	}),
 }
 
-var finishRecovery = operation[lease.FloorRequest, lease.Floor]{
-	parse: raiseFloor.parse,
-	call:  callMethod(Recoverer.FinishRecovery),
-	audit: func(q *request, r lease.FloorRequest, _ lease.Floor, err error) {
+var finishRecovery = operation[lease.FinishRequest, lease.Floor]{
+	parse: func(q *request) (lease.FinishRequest, error) {
+		body, err := wire.ReadFinishRecovery(q.body.b)
+		return body.ToFinish(), err
+	},
+	call: func(q *request, r lease.FinishRequest) (lease.Floor, error) {
+		if len(r.Starts) == 0 {
+			return callMethod(Recoverer.FinishRecovery)(q, r.FloorRequest)
+		}
+		return callMethod(StartsRecoverer.FinishRecoveryWithStarts)(q, r)
+	},
+	audit: func(q *request, r lease.FinishRequest, _ lease.Floor, err error) {
 		q.audit(Change{Action: "finish-recovery", Token: r.AtLeast}, err)
 	},
-	respond: raiseFloor.respond,
+	respond: func(_ lease.FinishRequest, floor lease.Floor) (int, any) { return http.StatusOK, wire.FromFloor(floor) },
 }

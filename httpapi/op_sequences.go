@@ -8,12 +8,13 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
+// The admin permission covers what a recovery needs. A backup and a restore already show and change as much.
 var sequenceRoutes = []route{
 	newRoute("POST /v1/sequences/{name}", mayAllocate, allocate),
-	newRoute("PUT /v1/sequences/{name}", mayAllocate, startSequence),
+	newRoute("PUT /v1/sequences/{name}", orAdminister[lease.StartRequest](mayAllocate), startSequence),
 	newRoute("DELETE /v1/sequences/{name}", mayOperate, deleteSequence),
-	newRoute("GET /v1/sequences/{name}", mayRead, getSequence),
-	newRoute("GET /v1/sequences", mayReadPrefix, listSequences),
+	newRoute("GET /v1/sequences/{name}", orAdminister[string](mayRead), getSequence),
+	newRoute("GET /v1/sequences", orAdminister[lease.Page](mayReadPrefix), listSequences),
 }
 
 var allocate = operation[lease.NextRequest, lease.Range]{
@@ -35,6 +36,13 @@ var allocate = operation[lease.NextRequest, lease.Range]{
 	respond: func(_ lease.NextRequest, res lease.Range) (int, any) { return http.StatusOK, wire.FromRange(res) },
 }
 
+// PauseChecker is implemented by an [Authority] that can be paused. During a pause, starting a sequence requires the
+// admin permission: an application that retries its own start would undo the freeze that keeps values from repeating.
+type PauseChecker interface {
+	// CheckPause returns the refusal while this node or its cluster is paused, and otherwise nil.
+	CheckPause() error
+}
+
 type startedSequence struct {
 	lease.Sequence
 	created bool // rather than unfrozen
@@ -53,6 +61,11 @@ var startSequence = operation[lease.StartRequest, startedSequence]{
 		return r, r.Check()
 	},
 	call: func(q *request, r lease.StartRequest) (s startedSequence, err error) {
+		if pause, ok := q.api.authority.(PauseChecker); ok && !q.administers() {
+			if err := pause.CheckPause(); err != nil {
+				return s, err
+			}
+		}
 		s.Sequence, s.created, err = q.api.authority.StartSequence(q.Context(), r)
 		return s, err
 	},

@@ -203,7 +203,8 @@ paths:
       summary: Create or unfreeze a sequence with an explicit start
       description: |
         A restore freezes such a sequence, because values issued after the backup are unknown. Unfreeze it with
-        a `start` above every value in use.
+        a `start` above every value in use. While the node or the cluster is paused, this returns `no-leader` unless
+        the API key has the `admin` permission.
       parameters: [{$ref: "#/components/parameters/key"}]
       requestBody:
         required: true
@@ -403,7 +404,7 @@ paths:
       parameters: [{$ref: "#/components/parameters/key"}]
       requestBody:
         required: true
-        content: {application/json: {schema: {$ref: "#/components/schemas/RaiseFloor"}}}
+        content: {application/json: {schema: {$ref: "#/components/schemas/FinishRecovery"}}}
       responses:
         "200": {description: The next token will exceed at_least., content: {application/json: {schema: {$ref: "#/components/schemas/Floor"}}}}
         default: {$ref: "#/components/responses/Failure"}
@@ -1027,6 +1028,19 @@ components:
       properties:
         at_least: {$ref: "#/components/schemas/Token"}
         force: {type: boolean, description: Allow more than 2^40 above the current automatic floor.}
+    FinishRecovery:
+      type: object
+      additionalProperties: false
+      required: [at_least]
+      properties:
+        at_least: {$ref: "#/components/schemas/Token"}
+        force: {type: boolean, description: Allow more than 2^40 above the current automatic floor.}
+        starts:
+          type: object
+          additionalProperties: {$ref: "#/components/schemas/Token"}
+          description: |
+            The lowest start of some sequences, by name. Each is created if it is unknown, and stays frozen until it
+            is started at that value or above. v0.6.0 refuses this field.
     NodeID: {type: string, pattern: "^[A-Za-z0-9_-]{1,64}$"}
     AddNode:
       type: object

@@ -40,7 +40,7 @@ func TestFieldsMatchTheContract(t *testing.T) {
 		"createSession":  parserOf(wire.ReadCreateSession),
 		"renewSession":   parserOf(wire.ReadRenewSession),
 		"raiseFloor":     parserOf(wire.ReadRaiseFloor),
-		"finishRecovery": parserOf(wire.ReadRaiseFloor),
+		"finishRecovery": parserOf(wire.ReadFinishRecovery),
 		"addNode":        parserOf(wire.ReadAddNode),
 		"moveLeader":     parserOf(wire.ReadMoveLeader),
 		"batch": parserOf(func(b []byte) (wire.Batch, error) {

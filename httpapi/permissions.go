@@ -18,6 +18,18 @@ func anyKey[Req any](*request, Req) error { return nil }
 
 func mayAdminister[Req any](q *request, _ Req) error { return q.require(auth.Admin, "*") }
 
+// orAdminister also admits an API key with the admin permission.
+func orAdminister[Req any](may permission[Req]) permission[Req] {
+	return func(q *request, r Req) error {
+		if q.administers() {
+			return nil
+		}
+		return may(q, r)
+	}
+}
+
+func (q *request) administers() bool { return q.key.May(auth.Admin, "*") }
+
 // The next four permissions apply to the name in the path.
 
 func mayRead[Req any](q *request, _ Req) error { return q.require(auth.Read, q.pathParameter()) }

@@ -1,5 +1,11 @@
 package lease
 
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
 // Recovery is what a paused cluster knows toward finishing a recovery.
 type Recovery struct {
 	LastToken Token
@@ -13,4 +19,22 @@ type Recovery struct {
 	Leases int
 	// Finished reports that the recovery was finished during this pause, and that the floor has not changed since.
 	Finished bool
+}
+
+// FinishRequest finishes the recovery of a paused cluster.
+type FinishRequest struct {
+	FloorRequest
+	// Starts has the lowest start of some sequences, by name. Each is created if it is unknown, and stays frozen until
+	// it is started at that value or above.
+	Starts map[string]Token
+}
+
+// Check returns a CodeBadRequest error if a field is invalid.
+func (r FinishRequest) Check() error {
+	for _, name := range slices.Sorted(maps.Keys(r.Starts)) {
+		if err := cmp.Or(CheckName("starts", name), CheckToken("starts", r.Starts[name])); err != nil {
+			return err
+		}
+	}
+	return r.FloorRequest.Check()
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,12 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/guards"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
+)
+
+const (
+	notFinished = "the recovery is not finished, so do not resume"
+	// chooseStart follows each error that names the lowest start that the cluster accepts, which is no safe one.
+	chooseStart = "choose a start above the highest value in your own data, because the cluster may have forgotten values"
 )
 
 type finishRecovery struct {
@@ -26,7 +33,8 @@ type finishRecovery struct {
 func (*finishRecovery) Help() string {
 	return `Raises the floor above the cluster's last token and the guards' marks, and ends all leases and sessions.
 Sequences without an explicit start continue above the floor. The others are frozen, unless --sequence gives their
-next value: choose one above the highest value in your own data. Small tokens stay small.
+next value: choose one above the highest value in your own data. Small tokens stay small, so with them every sequence
+needs --sequence.
 
 The cluster must be paused. It is safe to interrupt the command and to repeat it. Afterwards, run highwater resume.
 TARGET is ` + targetForms + `.
@@ -91,7 +99,7 @@ func (f *finishRecovery) Run(ctx context.Context, c *client.Client, out *streams
 		return err
 	}
 	if err := plan.carryOut(ctx, c); err != nil {
-		return hint.With(err, "the recovery is not finished, so do not resume; it is safe to run this command again")
+		return hint.With(err, notFinished+"; %s", cmp.Or(hint.Of(err), "it is safe to run this command again"))
 	}
 	return out.print(plan, plan.printResult)
 }
@@ -125,29 +133,35 @@ func (f *finishRecovery) confirm(ctx context.Context, out *streams, plan *recove
 	case f.Yes || !plan.changesAnything():
 		return nil
 	case !isTerminal(os.Stdin) || out.JSON:
-		return lease.BadRequest("--yes", "is required without a terminal or with --json; --dry-run shows the plan")
+		return hint.With(lease.BadRequest("--yes", "is required without a terminal or with --json; nothing was changed"),
+			notFinished+"; check the plan, which --dry-run shows, and add --yes")
 	case !agrees(ctx, out.Err, "Carry out this plan?"):
-		return errors.New("nothing was changed")
+		return hint.With(errors.New("nothing was changed"), notFinished)
 	}
 	return nil
 }
 
-// carryOut can stop at any point: its first step is atomic, and leaves each sequence that needs a start frozen.
+// carryOut can stop at any point: its first step is atomic, and leaves each sequence that needs a start frozen. That
+// step also rules out lower starts, so an application that retries its own cannot get in before the second.
 func (p *recoveryPlan) carryOut(ctx context.Context, c *client.Client) error {
 	if p.RaisesFloor {
-		now, err := c.FinishRecovery(ctx, lease.FloorRequest{AtLeast: p.Floor})
+		request := lease.FinishRequest{FloorRequest: lease.FloorRequest{AtLeast: p.Floor}, Starts: p.lowestStarts()}
+		now, err := c.FinishRecoveryWithStarts(ctx, request)
+		if bad, ok := errors.AsType[*lease.Error](err); ok && bad.Field == "starts" { // a node of v0.6.0
+			now, err = c.FinishRecovery(ctx, request.FloorRequest)
+		}
 		if err != nil {
 			return err
 		}
 		p.Floor = now.Floor
 	}
 	for _, s := range p.Sequences {
-		if s.Action != actionStart && s.Action != actionCreate {
+		if !s.starts() {
 			continue
 		}
 		_, err := c.StartSequence(ctx, lease.StartRequest{Name: s.Name, Start: s.Start})
 		if bad, ok := errors.AsType[*lease.Error](err); ok && bad.Code == lease.CodeBadRequest {
-			return lease.BadRequest("--sequence", "the start of %q %s", s.Name, bad.Detail)
+			return hint.With(lease.BadRequest("--sequence", "the start of %q %s", s.Name, bad.Detail), chooseStart)
 		} else if err != nil {
 			return fmt.Errorf("--sequence %s=%d: %w", s.Name, s.Start, err)
 		}

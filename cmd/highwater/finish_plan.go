@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 
 	"github.com/highwater/highwater/internal/hint"
@@ -35,7 +36,9 @@ type recoveryPlan struct {
 	LeasesEnded int            `json:"leases_ended"`
 	Sequences   []sequencePlan `json:"sequences"`
 	NeedStart   []string       `json:"need_start"`
-	CannotKnow  []string       `json:"cannot_know"`
+	// Unchecked has the sequences without an explicit start or --sequence, if the floor may be below their values.
+	Unchecked  []string `json:"unchecked_sequences"`
+	CannotKnow []string `json:"cannot_know"`
 }
 
 type sequencePlan struct {
@@ -55,11 +58,26 @@ const (
 	actionKeep   sequenceAction = "keep"   // it has been started since an earlier run
 )
 
+func (s sequencePlan) starts() bool { return s.Action == actionStart || s.Action == actionCreate }
+
 func (p *recoveryPlan) changesAnything() bool {
-	return p.RaisesFloor || slices.ContainsFunc(p.Sequences, func(s sequencePlan) bool {
-		return s.Action == actionStart || s.Action == actionCreate
-	})
+	return p.RaisesFloor || slices.ContainsFunc(p.Sequences, sequencePlan.starts)
 }
+
+// lowestStarts returns the starts that the cluster would not already require.
+func (p *recoveryPlan) lowestStarts() map[string]lease.Token {
+	starts := map[string]lease.Token{}
+	for _, s := range p.Sequences {
+		if s.starts() && (s.Last == 0 || s.Start > s.Last+1) {
+			starts[s.Name] = s.Start
+		}
+	}
+	return starts
+}
+
+// severalStarts matches a name that is probably a list, as in invoices=40000,credits=500. Such a list is not split,
+// because a name can contain all of that, and a comma can be a thousands separator.
+var severalStarts = regexp.MustCompile(`=\s*\d+[,;\s]`)
 
 func (f recoveryFacts) plan(given []startArg) (*recoveryPlan, error) {
 	starts := map[string]lease.Token{}
@@ -85,16 +103,22 @@ func (f recoveryFacts) plan(given []startArg) (*recoveryPlan, error) {
 			return nil, hint.With(fmt.Errorf("--endpoints: a node does not report how %q was started", q.Name),
 				"name only nodes of v0.6.0 or later, and run the command again")
 		case q.Start == lease.StartAutomatic:
-			s.Action = actionFollow
+			if s.Action = actionFollow; s.Start == 0 && !followsClocks(f.Recovery, p.Floor) {
+				p.Unchecked = append(p.Unchecked, q.Name)
+			}
 		case kept && !p.RaisesFloor:
 			s.Action = actionKeep
 		case kept && q.Issued: // raising the floor freezes it again
 			s.Action, s.Start = actionStart, q.Last+1
 		case s.Start == 0:
 			s.Action, p.NeedStart = actionFreeze, append(p.NeedStart, q.Name)
+			if !q.Issued {
+				p.CannotKnow = append(p.CannotKnow, fmt.Sprintf("Whether an application starts %s itself. The cluster "+
+					"remembers none of its values, so that would unfreeze it and repeat them. Add --sequence for it.", q.Name))
+			}
 		case s.Start <= q.Last:
-			return nil, lease.BadRequest("--sequence", "the start of %q must be above %d, which may have been issued",
-				q.Name, q.Last)
+			return nil, hint.With(lease.BadRequest("--sequence", "the start of %q must be above %d, which may have been issued",
+				q.Name, q.Last), chooseStart)
 		default:
 			if s.Action = actionStart; !q.Issued {
 				p.CannotKnow = append(p.CannotKnow, fmt.Sprintf("Whether %d is below an earlier start of %s, "+
@@ -104,14 +128,24 @@ func (f recoveryFacts) plan(given []startArg) (*recoveryPlan, error) {
 		p.Sequences = append(p.Sequences, s)
 	}
 	for _, s := range given {
-		if starts[s.name] != 0 {
-			p.Sequences = append(p.Sequences, sequencePlan{Name: s.name, Action: actionCreate, Start: s.start})
-			p.CannotKnow = append(p.CannotKnow, fmt.Sprintf("Whether a deleted sequence named %s had reached %d. "+
-				"If so, the command fails after it has raised the floor.", s.name, s.start))
+		if starts[s.name] == 0 {
+			continue
 		}
+		if severalStarts.MatchString(s.name) {
+			return nil, hint.With(lease.BadRequest("--sequence", "takes one NAME=START, and no sequence is named %q", s.name),
+				"repeat --sequence for each sequence; if that is one name, first create it with highwater sequence start")
+		}
+		p.Sequences = append(p.Sequences, sequencePlan{Name: s.name, Action: actionCreate, Start: s.start})
+		p.CannotKnow = append(p.CannotKnow, fmt.Sprintf("Whether a deleted sequence named %s had reached %d. "+
+			"If so, the command fails after it has raised the floor.", s.name, s.start))
 	}
 	p.CannotKnow = append(p.CannotKnow, f.unknowns(p.Floor)...)
 	return p, nil
+}
+
+// followsClocks reports whether the clocks have moved a counter that is now at n above every number that it has issued.
+func followsClocks(r lease.Recovery, n lease.Token) bool {
+	return n >= largeToken && r.ClockDoubt == ""
 }
 
 // restarted reports whether q has been given a start since an earlier run, during the same pause.
@@ -166,9 +200,11 @@ func (f recoveryFacts) unknowns(floor lease.Token) []string {
 	if f.ClockDoubt != "" && floor >= largeToken {
 		unknown = append(unknown, "Whether the clocks are correct: "+f.ClockDoubt+".")
 	}
-	if floor < largeToken || f.ClockDoubt != "" {
-		unknown = append(unknown, fmt.Sprintf("Whether any token, or any value of an automatic sequence, was above %d. "+
-			"If your data has one, run highwater floor --at-least with that number, and then this command again.", floor))
+	if !followsClocks(f.Recovery, floor) {
+		unknown = append(unknown, fmt.Sprintf("Whether a value of an automatic sequence, listed or not, was above %d. "+
+			"Add --sequence for each, with a START above the highest value in your own data.", floor),
+			fmt.Sprintf("Whether any token was above %d. "+
+				"If your data has one, run highwater floor --at-least with that number, and then this command again.", floor))
 	}
 	if len(f.guards) == 0 {
 		unknown = append(unknown, "Which tokens your guards have seen, because no --guard was given.")

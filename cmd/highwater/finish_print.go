@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"text/tabwriter"
+
+	"github.com/highwater/highwater/internal/shell"
 )
 
 func (p *recoveryPlan) print(w io.Writer) {
@@ -56,5 +58,10 @@ func (s sequencePlan) cells() string {
 func (p *recoveryPlan) printResult(w io.Writer) {
 	fmt.Fprintf(w, "\nDone. Tokens continue above %d.\n", p.Floor)
 	printFrozen(w, p.NeedStart)
-	fmt.Fprintln(w, "Next, remove HIGHWATER_PAUSED from every node's settings, and run highwater resume.")
+	for _, name := range p.Unchecked {
+		fmt.Fprintf(w, "unchecked: %s continues above %d; if your data has a higher value, "+
+			"run this command again and add --sequence %s\n", name, p.Floor, shell.Quote(name+"=START"))
+	}
+	fmt.Fprintln(w, "Next, run highwater resume, with every node's URL or their load balancer in --endpoints.")
+	fmt.Fprintln(w, "Then remove HIGHWATER_PAUSED from every node's settings.")
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -35,7 +36,13 @@ func TestFinishRecoveryRefusesBeforeItChangesAnything(t *testing.T) {
 	expect(t, exitUsage, "must be NAME=START", "finish-recovery", "--yes", "--sequence=s", at)
 	expect(t, exitUsage, "START must be an integer", "finish-recovery", "--yes", "--sequence=s=", at)
 	expect(t, exitUsage, "only once", "finish-recovery", "--yes", "--sequence=s=2000", "--sequence=s=3000", at)
+	expect(t, exitUsage, "\nhint: "+chooseStart, "finish-recovery", "--yes", "--sequence=s=1", at)
+	for _, list := range []string{"s=40000,credits=500", "s=40,000,credits=500", "s=40000 credits=500"} {
+		expect(t, exitUsage, "repeat --sequence for each", "finish-recovery", "--yes", "--sequence", list, at)
+	}
 	expect(t, exitUsage, "--yes: is required", "finish-recovery", at)
+	expect(t, exitUsage, "\nhint: "+notFinished, "finish-recovery", at)
+	expect(t, exitFailed, "run highwater finish-recovery, and add --sequence s=2000", "sequence", "start", "s", "2000", at)
 	expect(t, exitDone, "Raise the floor to 100001", "finish-recovery", "--dry-run", "--yes", at)
 	expect(t, exitDone, "", "fence", "install", guard)
 	expect(t, exitDone, "", "fence", "raise", guard, "--to=3000000000")
@@ -141,6 +148,49 @@ func TestPlanSaysWhichStartsItCannotCheck(t *testing.T) {
 		expect(t, exitDone, doubt, "finish-recovery", "--dry-run", "--sequence", name+"=5", at)
 		expect(t, exitUsage, "must be an integer from 1000", "finish-recovery", "--yes", "--sequence", name+"=5", at)
 	}
+}
+
+// Without API keys, a node cannot tell this application from an operator.
+func TestStartWinsAgainstAnApplicationThatRetriesItsOwn(t *testing.T) {
+	t.Parallel()
+	n, at := startAlone(t, "--paused")
+	c, own := n.client(0), lease.StartRequest{Name: "s", Start: 1}
+	_, err := c.StartSequence(t.Context(), own)
+	must(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	var application sync.WaitGroup
+	defer application.Wait()
+	defer stop()
+	application.Go(func() {
+		for ctx.Err() == nil {
+			c.StartSequence(ctx, own) // it ignores refusals
+		}
+	})
+	expect(t, exitDone, "Whether an application starts s itself", "finish-recovery", "--dry-run", at)
+	expect(t, exitDone, "Done.", "finish-recovery", "--yes", "--sequence=s=20000", at)
+	expect(t, exitDone, "resumed", "resume", at)
+	expect(t, exitDone, "20000\n", "next", "s", at)
+}
+
+func TestPlanNamesAutomaticSequencesThatTheFloorMayNotCover(t *testing.T) {
+	t.Parallel()
+	n, at := startAlone(t)
+	expect(t, exitDone, "1", "next", "orders", at)
+	n.restart(0, "--paused")
+	expect(t, exitDone, "unchecked: orders continues above 100001;", "finish-recovery", "--yes", at)
+	expect(t, exitDone, `"unchecked_sequences":[]`, "finish-recovery", "--yes", "--json", "--sequence=orders=160000", at)
+	expect(t, exitDone, "resumed", "resume", at)
+	expect(t, exitDone, "160000\n", "next", "orders", at)
+}
+
+func TestFinishRecoveryStartsSequencesOnThePreviousRelease(t *testing.T) {
+	t.Parallel()
+	released := testbin.ReleasedAt(t, "be07ee1") // v0.6.0
+	config := clustertest.Config{Binary: released, Nodes: 1, Args: []string{"--paused"}}
+	at := "--endpoints=" + clustertest.Start(t, config).Endpoint(0)
+	expect(t, exitDone, "Done.", "finish-recovery", "--yes", "--sequence=s=2000", at)
+	expect(t, exitDone, "resumed", "resume", at)
+	expect(t, exitDone, "2000\n", "next", "s", at)
 }
 
 func TestFinishRecoveryNamesANodeThatIsTooOld(t *testing.T) {

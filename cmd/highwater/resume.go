@@ -5,55 +5,90 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
 )
 
-type resume struct{ clientFlags }
+// A load balancer chooses a node for each connection or request. Even if it chooses at random among nine, these many
+// attempts almost always show a second node, and then reach all.
+const (
+	balancerProbes   = 20
+	balancerAttempts = 150
+)
 
-// Run resumes every endpoint that responds, and fails if any does not.
+type resume struct {
+	clientFlags
+	Yes bool `help:"Do not ask if no recovery was finished during this pause. Without a terminal, that only prints a warning."`
+}
+
+// resumption is what resume has done, and its JSON output.
+type resumption struct {
+	Nodes       []wire.Resumed `json:"nodes"`
+	StillPaused []string       `json:"still_paused,omitempty"`
+	resumeRisk
+	frozenSequences
+}
+
+// Run resumes every node that the endpoints reach, and fails if any endpoint does not respond.
 func (r *resume) Run(ctx context.Context, out *streams) error {
-	views := r.askAll(ctx)
+	began, views := time.Now(), r.askAll(ctx)
 	if err := checkOneCluster(views, "nothing was resumed"); err != nil {
 		return err
 	}
-	done, paused := []wire.Resumed{}, pausedMembers(views)
+	done := resumption{resumeRisk: r.findRisk(ctx, views)}
+	if done.Warning != "" {
+		warn(out, done.text()+"\nhint: run highwater finish-recovery first; see Finish a recovery in docs/incidents.md")
+		if !r.Yes && declines(ctx, out, "Resume anyway?") {
+			return errors.New("nothing was resumed")
+		}
+	}
 	var failures []error
+	var reached []string
 	for _, endpoint := range r.Endpoints {
 		node, err := r.resumeAt(ctx, endpoint)
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w", endpoint, err))
 			continue
 		}
-		done = append(done, node)
-		delete(paused, node.Node)
+		done.Nodes, reached = append(done.Nodes, node), append(reached, endpoint)
 	}
-	if len(done) == 0 {
+	if len(reached) == 0 {
 		return errors.Join(failures...)
 	}
-	frozen := r.findFrozen(ctx, views)
-	err := out.print(struct {
-		Nodes []wire.Resumed `json:"nodes"`
-		frozenSequences
-	}{done, frozen}, func(w io.Writer) {
-		for _, node := range done {
-			if node.WasPaused {
-				fmt.Fprintln(w, "resumed", node.Node)
-			} else {
-				fmt.Fprintln(w, node.Node, "was not paused")
-			}
+	members := r.findStillPaused(ctx, reached, began, &done)
+	for _, endpoint := range reached {
+		r.resumeBehind(ctx, endpoint, &done)
+	}
+	done.frozenSequences = r.findFrozen(ctx, views)
+	err := out.print(done, done.print)
+	if len(done.StillPaused) > 0 {
+		effect := ""
+		if !canGrant(members, func(n wire.Node) bool { return slices.Contains(done.StillPaused, n.ID) }) {
+			effect = "; the cluster still refuses grants"
 		}
-		frozen.print(w)
-	})
-	if len(paused) > 0 {
-		out.note("warning: still paused: %s\nhint: list each node's own URL in --endpoints",
-			strings.Join(slices.Sorted(maps.Keys(paused)), ", "))
+		out.note("warning: still paused: %s%s\nhint: run highwater resume again, with each node's own URL in --endpoints",
+			strings.Join(done.StillPaused, ", "), effect)
 	}
 	return errors.Join(append(failures, err)...)
+}
+
+func (r resumption) print(w io.Writer) {
+	for _, node := range r.Nodes {
+		if node.WasPaused {
+			fmt.Fprintln(w, "resumed", node.Node)
+		} else {
+			fmt.Fprintln(w, node.Node, "was not paused")
+		}
+	}
+	r.frozenSequences.print(w)
+}
+
+func (r resumption) has(id string) bool {
+	return slices.ContainsFunc(r.Nodes, func(n wire.Resumed) bool { return n.Node == id })
 }
 
 // checkOneCluster refuses endpoints that belong to several clusters. outcome says what was therefore not done.
@@ -72,21 +107,84 @@ func (r *resume) resumeAt(ctx context.Context, endpoint string) (wire.Resumed, e
 	if err != nil {
 		return wire.Resumed{}, err
 	}
+	defer c.Close()
 	return c.ResumeNode(ctx)
 }
 
-// pausedMembers returns the IDs of the members that are paused in any view.
-func pausedMembers(views []view) map[string]bool {
-	paused := map[string]bool{}
-	for _, v := range views {
-		if v.Cluster == nil {
-			continue
-		}
-		for _, n := range v.Cluster.Nodes {
-			if n.Paused {
-				paused[n.ID] = true
+// findStillPaused sets done.StillPaused, and returns the members. A node polls the others only once a second, so it may
+// not know that an earlier command has resumed one. This waits for polls that are newer than began.
+func (r *resume) findStillPaused(ctx context.Context, endpoints []string, began time.Time, done *resumption) []wire.Node {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	var members []wire.Node
+	for i := 0; ctx.Err() == nil; i++ {
+		elapsed := time.Since(began).Milliseconds()
+		if v := r.ask(ctx, endpoints[i%len(endpoints)]); v.Cluster != nil && len(v.Cluster.Nodes) > 0 {
+			members, done.StillPaused = v.Cluster.Nodes, nil
+			current := true
+			for _, n := range v.pausedMembers() {
+				if !done.has(n.ID) {
+					done.StillPaused = append(done.StillPaused, n.ID)
+					current = current && n.LastContactMS != nil && *n.LastContactMS <= elapsed
+				}
+			}
+			if current {
+				break
 			}
 		}
+		time.Sleep(confirmInterval)
 	}
-	return paused
+	return members
+}
+
+// resumeBehind resumes the nodes that are still paused, if endpoint is a load balancer that reaches them.
+func (r *resume) resumeBehind(ctx context.Context, endpoint string, done *resumption) {
+	if len(done.StillPaused) == 0 || !r.balances(ctx, endpoint) {
+		return
+	}
+	for left, failures := balancerAttempts, 0; left > 0 && failures < 3 && len(done.StillPaused) > 0; left-- {
+		node, err := r.resumeAt(ctx, endpoint)
+		if err != nil {
+			failures++
+			continue
+		}
+		if node.WasPaused {
+			done.Nodes = append(done.Nodes, node)
+		}
+		done.StillPaused = slices.DeleteFunc(done.StillPaused, func(id string) bool { return id == node.Node })
+	}
+}
+
+// balances reports whether several nodes respond at an endpoint. It only reads, which keeps the audit log clean.
+func (r *resume) balances(ctx context.Context, endpoint string) bool {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	nodes := map[string]bool{}
+	for left := balancerProbes; left > 0 && len(nodes) < 2; left-- {
+		if v := r.ask(ctx, endpoint); v.Cluster != nil {
+			nodes[v.Cluster.Node] = true
+		}
+	}
+	return len(nodes) > 1
+}
+
+// canGrant reports whether the voters that respond and are not paused are a majority.
+func canGrant(members []wire.Node, paused func(wire.Node) bool) bool {
+	voters, serving := 0, 0
+	for _, n := range members {
+		if n.Role == wire.RoleNonvoter {
+			continue
+		}
+		if voters++; n.Healthy && !paused(n) {
+			serving++
+		}
+	}
+	return serving > voters/2
+}
+
+func (v view) pausedMembers() []wire.Node {
+	if v.Cluster == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(v.Cluster.Nodes), func(n wire.Node) bool { return !n.Paused })
 }

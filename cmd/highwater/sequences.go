@@ -11,6 +11,8 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/shell"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -59,11 +61,26 @@ func (s *sequenceStart) Run(ctx context.Context, c *client.Client, out *streams)
 	}
 	started, err := c.StartSequence(ctx, lease.StartRequest{Name: s.Sequence, Start: lease.Token(s.Start)})
 	if err != nil {
-		return err
+		return s.withRemedy(ctx, c, err)
 	}
 	return out.print(wire.FromSequence(started), func(w io.Writer) {
 		fmt.Fprintf(w, "the next value of %s is %d\n", s.Sequence, s.Start)
 	})
+}
+
+// withRemedy replaces the usual advice for an existing sequence during a recovery. Deleting the sequence would hide it
+// from the plan of finish-recovery, and from the check of resume.
+func (s *sequenceStart) withRemedy(ctx context.Context, c *client.Client, err error) error {
+	switch refusal, ok := errors.AsType[*lease.Error](err); {
+	case ok && refusal.Code == lease.CodeBadRequest && refusal.Field == "start":
+		return hint.With(err, chooseStart)
+	case ok && refusal.Code == lease.CodeSequenceExists:
+		if _, unpaused := c.Recovery(ctx); unpaused == nil {
+			return hint.With(err, "the cluster is paused for a recovery; run highwater finish-recovery, and add --sequence %s",
+				shell.Quote(fmt.Sprintf("%s=%d", s.Sequence, s.Start)))
+		}
+	}
+	return err
 }
 
 // confirm asks before a frozen sequence is enlarged. A deleted one cannot be told from a new one.

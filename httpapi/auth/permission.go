@@ -19,7 +19,7 @@ const (
 	Lease    Verb = "lease"    // acquire, renew, release; includes read
 	Sequence Verb = "sequence" // allocate and start; includes read
 	Operate  Verb = "operate"  // revoke, move the leader, act on other keys' leases; includes read
-	Admin    Verb = "admin"    // membership, backup, restore, floor
+	Admin    Verb = "admin"    // membership, backup, restore, floor, recovery; reads and starts sequences
 )
 
 var verbs = []Verb{Read, Lease, Sequence, Operate, Admin}

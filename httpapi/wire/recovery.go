@@ -11,3 +11,44 @@ type Recovery struct {
 	Leases     int         `json:"leases"`
 	Finished   bool        `json:"finished"`
 }
+
+// FinishRecovery is the body of POST /v1/cluster/recovery. [lease.FinishRequest] describes its fields.
+type FinishRecovery struct {
+	AtLeast lease.Token `json:"at_least"`
+	Force   bool        `json:"force,omitzero"`
+	// Starts is refused by v0.6.0, as an unknown field.
+	Starts map[string]lease.Token `json:"starts,omitempty"`
+}
+
+var finishRecoveryFields = body(
+	required(token("at_least", func(f *FinishRecovery) *lease.Token { return &f.AtLeast })),
+	value("force", (*reader).boolean, func(f *FinishRecovery) *bool { return &f.Force }),
+	value("starts", (*reader).starts, func(f *FinishRecovery) *map[string]lease.Token { return &f.Starts }),
+)
+
+// ReadFinishRecovery parses the body of POST /v1/cluster/recovery.
+func ReadFinishRecovery(body []byte) (FinishRecovery, error) {
+	parsed, err := finishRecoveryFields.parse(body)
+	if err == nil {
+		err = parsed.ToFinish().Check()
+	}
+	return parsed, err
+}
+
+// ToFinish converts the body to its request.
+func (f FinishRecovery) ToFinish() lease.FinishRequest {
+	return lease.FinishRequest{FloorRequest: lease.FloorRequest{AtLeast: f.AtLeast, Force: f.Force}, Starts: f.Starts}
+}
+
+func (r *reader) starts(field string) (map[string]lease.Token, error) {
+	if kind := r.dec.PeekKind(); kind != '{' && kind != 0 {
+		return nil, lease.BadRequest(field, "must be an object that maps the names of sequences to their starts")
+	}
+	starts := map[string]lease.Token{}
+	return starts, r.object(func(name []byte) error {
+		sequence := string(name) // reading the value invalidates name
+		start, err := r.integer(field, 1, int64(lease.MaxToken))
+		starts[sequence] = lease.Token(start)
+		return err
+	})
+}

@@ -124,6 +124,8 @@ type authority struct {
 var (
 	_ httpapi.SequenceDeleter = authority{}
 	_ httpapi.Recoverer       = authority{}
+	_ httpapi.StartsRecoverer = authority{}
+	_ httpapi.PauseChecker    = authority{}
 	_ httpapi.Resumer         = authority{}
 )
 

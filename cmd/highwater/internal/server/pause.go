@@ -29,7 +29,7 @@ type pause struct {
 func newPause(active bool, logger hclog.Logger, registry *prometheus.Registry) *pause {
 	p := &pause{logger: logger}
 	if p.active.Store(active); active {
-		logger.Warn("grants are paused until highwater resume", "hint", SeePaused)
+		logger.Warn("grants are paused until highwater resume; finish the recovery first", "hint", SeePaused)
 	}
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "highwater_paused", Help: "1 from a start with --paused until the node is resumed.",
@@ -49,6 +49,13 @@ func (a authority) Resume() (wasPaused bool) {
 		a.pause.logger.Info("resumed grants")
 	}
 	return wasPaused
+}
+
+func (a authority) CheckPause() error {
+	if a.pause.active.Load() {
+		return errPaused
+	}
+	return a.Node.CheckPause()
 }
 
 func (a authority) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease, error) {

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/lease"
+)
+
+// recoveryCheckTimeout bounds resume's check. A node without a leader takes 5 s to say so.
+const recoveryCheckTimeout = 10 * time.Second
+
+// resumeRisk is the part of resume's result that says why resuming may repeat tokens and values.
+type resumeRisk struct {
+	Warning   string   `json:"recovery_warning,omitzero"`
+	Sequences []string `json:"sequences_at_risk,omitempty"`
+}
+
+// findRisk asks each endpoint in turn whether the recovery is finished. If the cluster grants already, resuming the
+// remaining nodes adds no risk.
+func (r *resume) findRisk(ctx context.Context, views []view) resumeRisk {
+	if !slices.ContainsFunc(views, func(v view) bool { return len(v.pausedMembers()) > 0 }) {
+		return resumeRisk{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, recoveryCheckTimeout)
+	defer cancel()
+	var failure error
+	for _, v := range views {
+		if v.Cluster == nil || failure != nil && ctx.Err() != nil {
+			continue
+		}
+		risk, err := r.riskAt(ctx, v.Endpoint)
+		switch {
+		case err == nil:
+			return risk
+		case errors.Is(err, &lease.Error{Code: lease.CodeForbidden}): // so is resuming
+			return resumeRisk{}
+		case errors.Is(err, &lease.Error{Code: lease.CodeRefused}) && !v.pausedWhileOneIsDown():
+			return resumeRisk{}
+		case errors.Is(err, &lease.Error{Code: lease.CodeNotFound}):
+			err = errors.New("the node is older than v0.6.0")
+		}
+		if failure == nil {
+			failure = err
+		}
+	}
+	return resumeRisk{Warning: "cannot check whether a recovery was finished: " + explain(failure)}
+}
+
+// pausedWhileOneIsDown reports whether the pause may stop grants only because a member is missing. The cluster then
+// refuses to report on a recovery.
+func (v view) pausedWhileOneIsDown() bool {
+	members := v.Cluster.Nodes
+	return slices.ContainsFunc(members, func(n wire.Node) bool { return !n.Healthy }) &&
+		!canGrant(members, func(n wire.Node) bool { return n.Paused })
+}
+
+func (r *resume) riskAt(ctx context.Context, endpoint string) (risk resumeRisk, _ error) {
+	c, err := r.clientOf(endpoint)
+	if err != nil {
+		return risk, err
+	}
+	recovery, err := c.Recovery(ctx)
+	if err != nil || recovery.Finished {
+		return risk, err
+	}
+	risk.Warning = "no recovery was finished during this pause, so tokens and sequence values can be issued twice"
+	for q, err := range c.Sequences(ctx, "") {
+		if err != nil {
+			risk.Warning += "; cannot list the sequences: " + explain(err)
+		} else if !q.Frozen && (q.Start != lease.StartAutomatic || !followsClocks(recovery, q.Last)) {
+			risk.Sequences = append(risk.Sequences, q.Name)
+		}
+	}
+	return risk, nil
+}
+
+func (r resumeRisk) text() string {
+	const shown = 50
+	text := r.Warning
+	if n := len(r.Sequences); n > 0 {
+		text += "\nsequences at risk: " + strings.Join(r.Sequences[:min(n, shown)], ", ")
+		if n > shown {
+			text += fmt.Sprintf(", and %d more", n-shown)
+		}
+	}
+	return text
+}

@@ -1,0 +1,26 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// StageStarts returns the stages, at least one, of a restore that has no backup. After that restore, each sequence in
+// starts has an explicit start, is frozen, and cannot be started below its value in starts. Names and values must be
+// valid.
+func StageStarts(restore lease.RequestID, starts map[string]lease.Token) []Stage {
+	stages := []Stage{{Restore: restore}}
+	for _, name := range slices.Sorted(maps.Keys(starts)) {
+		if len(stages[len(stages)-1].Records) >= Chunk {
+			stages = append(stages, Stage{Restore: restore, Number: int64(len(stages))})
+		}
+		record := writer{recordSequence, 0, 0, 0, 0}.namedSequence(name, sequence{last: starts[name] - 1, explicitStart: true})
+		binary.LittleEndian.PutUint32(record[1:], uint32(len(record)-recordHead))
+		last := &stages[len(stages)-1]
+		last.Records = append(last.Records, record...)
+	}
+	return stages
+}
