@@ -206,8 +206,9 @@ func (c *testCluster) wantUnprotected(reason string) {
 	c.Helper()
 	for _, n := range c.running() {
 		c.eventually("the warning: "+reason, func() bool {
-			healthy, warning, _ := n.healthWithWarnings()
-			return healthy && strings.Contains(warning, reason) && strings.Contains(warning, seeUnprotected)
+			var s peer.Status
+			n.addHealth(&s)
+			return s.Healthy && strings.Contains(s.Reason, reason) && strings.Contains(s.Reason, seeUnprotected)
 		})
 		n.gauges(func(name, _ string, value float64) {
 			if name == "rollback_unprotected" && value != 1 {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -33,6 +34,8 @@ const (
 type preference struct {
 	node     *memberLayer
 	chosenAt task.Value[time.Time] // when an operator last made this node the leader
+	// withheld has the handovers that this node withholds as the leader, by node ID.
+	withheld task.Value[map[string]peer.Withheld]
 
 	mu       sync.Mutex
 	records  map[raft.ServerID]voterRecord
@@ -45,6 +48,7 @@ type voterRecord struct {
 	priority int
 	run      string    // of its process
 	fitSince time.Time // zero while it is not fit to lead
+	unfit    string    // why
 	setbacks int       // consecutive short tenures and failed handovers
 }
 
@@ -63,13 +67,31 @@ func (p *preference) run() {
 			p.noteLeader(l.id)
 		}
 		p.noteFitness()
-		if to, ok := p.due(); ok && l.self && n.leader.established() {
-			p.handOver(l, to)
+		if l.self && n.leader.established() {
+			p.lead(l)
+		} else {
+			p.withheld.Store(nil)
 		}
 		select {
 		case <-l.changed:
 		case <-ticker.C:
 		case <-n.ctx.Done():
+			return
+		}
+	}
+}
+
+// lead hands over if that is due, and otherwise records why not.
+func (p *preference) lead(l *leaderView) {
+	to, due, withheld := p.decide()
+	if p.withheld.Store(withheld); due {
+		p.handOver(l, to)
+		return
+	}
+	for _, w := range withheld {
+		if !w.Until.IsZero() && time.Until(w.Until) <= p.unit() {
+			// A node learns that its disk is slow only from writes, and an idle cluster has none. A read adds an entry.
+			p.node.dispatch(l, newCall(request{kind: callRead}))
 			return
 		}
 	}
@@ -101,26 +123,48 @@ func (p *preference) noteFitness() {
 	defer p.mu.Unlock()
 	maps.DeleteFunc(p.records, func(id raft.ServerID, _ voterRecord) bool { return !voters.Has(id) })
 	for _, m := range voters {
-		r, s := p.records[m.ServerID()], responding[m.ID]
-		if !p.isFit(m.ID, responding) {
+		r := p.records[m.ServerID()]
+		s, responds := responding[m.ID]
+		if responds {
+			r.priority = s.LeaderPriority
+		}
+		if r.unfit = p.whyUnfit(m.ID, responding); r.unfit != "" {
 			r.fitSince = time.Time{}
 		} else if r.fitSince.IsZero() || r.run != s.Run {
-			r.priority, r.run, r.fitSince = s.LeaderPriority, s.Run, time.Now()
+			r.run, r.fitSince = s.Run, time.Now()
 		}
 		p.records[m.ServerID()] = r
 	}
 }
 
-// isFit reports whether a voter could win an election quickly, and then serve all voters that are healthy now. An
+// whyUnfit returns "" if a voter could win an election quickly, and then serve all voters that are healthy now. An
 // unhealthy one has no say: if it is quarantined, it polls nobody and reports all others as unreachable.
-func (p *preference) isFit(id string, responding map[string]peer.Status) bool {
-	s := responding[id]
-	for other, theirs := range responding {
-		if theirs.Healthy && (slices.Contains(s.Unreachable, other) || slices.Contains(theirs.Unreachable, id)) {
-			return false
+func (p *preference) whyUnfit(id string, responding map[string]peer.Status) string {
+	switch s := responding[id]; {
+	case !s.Healthy:
+		return "it is not healthy"
+	case s.Paused:
+		return "it is paused"
+	case s.SlowDisk:
+		return "its disk is slow"
+	case slices.Contains(s.Unreachable, p.node.cfg.NodeID):
+		return "it cannot reach " + p.node.cfg.NodeID
+	}
+	for _, other := range slices.Sorted(maps.Keys(responding)) {
+		switch theirs := responding[other]; {
+		case !theirs.Healthy:
+		case slices.Contains(responding[id].Unreachable, other):
+			return "it cannot reach " + other
+		case slices.Contains(theirs.Unreachable, id):
+			return other + " cannot reach it"
 		}
 	}
-	return s.Healthy && !s.Paused && !s.SlowDisk && !slices.Contains(s.Unreachable, p.node.cfg.NodeID)
+	return ""
+}
+
+// probationOf returns how long a voter must be fit to lead.
+func (p *preference) probationOf(r voterRecord) time.Duration {
+	return min(p.unit()<<min(r.setbacks, 16), longestProbation*p.unit())
 }
 
 // earnedPriority returns a voter's priority if it has passed its probation, and otherwise 0.
@@ -128,23 +172,54 @@ func (p *preference) earnedPriority(m member.Member) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := p.records[m.ServerID()]
-	wait := min(p.unit()<<min(r.setbacks, 16), longestProbation*p.unit())
-	if r.fitSince.IsZero() || time.Since(r.fitSince) < wait {
+	if r.fitSince.IsZero() || time.Since(r.fitSince) < p.probationOf(r) {
 		return 0
 	}
 	return r.priority
 }
 
-// due returns the voter to which this node should hand over if it leads.
-func (p *preference) due() (member.Member, bool) {
-	p.mu.Lock()
-	led := time.Since(p.ledSince)
-	p.mu.Unlock()
-	if led < p.unit() || time.Since(p.chosenAt.Load()) < operatorsChoice*p.unit() {
-		return member.Member{}, false
+// decide returns the voter to which this node should hand over if it leads, and why others that outrank it get no
+// handover. If this node has a priority and a slow disk, every voter outranks it.
+func (p *preference) decide() (to member.Member, due bool, withheld map[string]peer.Withheld) {
+	own := p.node.cfg.LeaderPriority
+	if own > 0 && p.node.disk.warning() != "" {
+		own = -1
 	}
-	to, healthy := p.node.successor()
-	return to, healthy && p.earnedPriority(to) > p.node.cfg.LeaderPriority
+	voters, withheld := p.node.successors(), map[string]peer.Withheld{}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, m := range voters {
+		r, known := p.records[m.ServerID()]
+		if !known || r.priority <= own {
+			continue
+		}
+		if w := p.obstacle(r); w.Reason != "" {
+			withheld[m.ID] = w
+		} else if !due {
+			to, due = m, true
+		}
+	}
+	return to, due, withheld
+}
+
+// obstacle returns what keeps a voter from a handover for longest, or zero. The caller holds p.mu.
+func (p *preference) obstacle(r voterRecord) (w peer.Withheld) {
+	if r.fitSince.IsZero() {
+		return peer.Withheld{Reason: cmp.Or(r.unfit, "it has just led")}
+	}
+	waitFor := func(since time.Time, d time.Duration, reason string) {
+		if until := since.Add(d); until.After(time.Now()) && until.After(w.Until) {
+			w = peer.Withheld{Reason: reason, Until: until}
+		}
+	}
+	period := fmt.Sprint("its waiting period is ", p.probationOf(r))
+	if r.setbacks > 0 {
+		period += ", because it has led only briefly or a handover has failed"
+	}
+	waitFor(r.fitSince, p.probationOf(r), period)
+	waitFor(p.ledSince, p.unit(), fmt.Sprint(p.node.cfg.NodeID, " has led for less than ", p.unit()))
+	waitFor(p.chosenAt.Load(), operatorsChoice*p.unit(), "an operator has made "+p.node.cfg.NodeID+" the leader")
+	return w
 }
 
 // handOver makes one attempt, because writes pause during each.
@@ -156,12 +231,15 @@ func (p *preference) handOver(l *leaderView, to member.Member) {
 	}
 	defer n.changing.Unlock()
 	p.noteFitness()
-	if now, ok := p.due(); !ok || now != to || !n.leader.current().same(l) {
+	if now, due, _ := p.decide(); !due || now != to || !n.leader.current().same(l) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, responseTimeout)
 	defer cancel()
 	p.noteLeader(to.ServerID()) // so that any other leader, including this node, is a setback
+	if slow := n.disk.warning(); slow != "" {
+		n.logger.Warn("giving up leadership, because " + slow)
+	}
 	n.logger.Info("handing over to a node with a higher priority", "node", to.ID)
 	if err := n.handOver(ctx, l, to, automatic); err != nil && n.leader.current().same(l) {
 		n.logger.Warn("cannot hand over to a node with a higher priority", "node", to.ID, "error", err)

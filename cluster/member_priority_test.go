@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -127,8 +128,15 @@ func TestOperatorsTransferOutlastsPriorities(t *testing.T) {
 		if c.leads("n1", stay/4) {
 			t.Fatalf("the transfer was undone, want it to last %v", stay)
 		}
-		if c.transfer("n2"); c.leads("n1", stay-time.Second) {
+		c.transfer("n2")
+		until := time.Now().Add(stay)
+		if c.leads("n1", stay-time.Second) {
 			t.Fatalf("a transfer to the leader did not keep it for another %v", stay)
+		}
+		got := c.node("n3").Status().Nodes[0]
+		if !strings.Contains(got.HandoverWithheld, "operator") || until.Sub(got.HandoverWithheldUntil).Abs() > time.Second {
+			t.Errorf("withheld until %v because %q, want until %v because of the operator",
+				got.HandoverWithheldUntil, got.HandoverWithheld, until)
 		}
 		c.wantLeads("n1", testProbation)
 	})
@@ -208,15 +216,35 @@ func TestUnfitNodeGetsNoHandover(t *testing.T) {
 		runSimulated(t, name, func(t *testing.T) {
 			c := startWithPriorities(t, 1, 0, 0)
 			c.terminate("n1")
-			c.keepRenewing(c.otherLeader("n1"), time.Second) // n1 learns from its writes that they are slow
+			c.otherLeader("n1") // the cluster stays idle
 			spoil(c)
 			c.start("n1")
 			c.waitReady("n1")
 			if c.leads("n1", 10*testProbation) {
 				t.Error("n1 leads, want no handover")
 			}
+			want := map[string]string{"paused": "it is paused", "slow disk": "its disk is slow", "broken link": "cannot reach"}
+			if got := c.follower().Status().Nodes[0]; !strings.Contains(got.HandoverWithheld, want[name]) {
+				t.Errorf("a follower says that the handover is withheld because %q, want %q", got.HandoverWithheld, want[name])
+			}
 		})
 	}
+}
+
+func TestLeaderWithASlowDiskLosesItsPriority(t *testing.T) {
+	heavy(t)
+	simulated(t, func(t *testing.T) {
+		c := startWithPriorities(t, 1, 0, 0)
+		c.wantLeads("n1", 5*testProbation)
+		c.slowSyncs(200*time.Millisecond, "n1")
+		c.keepRenewing(c.node("n2"), 2*time.Second)
+		time.Sleep(5 * testProbation)
+		if c.leads("n1", 10*testProbation) {
+			t.Fatal("n1 leads with a slow disk, want another leader")
+		}
+		c.slowSyncs(0, "n1")
+		c.wantLeads("n1", 5*testProbation)
+	})
 }
 
 func TestQuarantinedVoterDoesNotPreventAHandover(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/storage"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/version"
+	"github.com/highwater/highwater/internal/warnings"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -50,6 +51,8 @@ type NodeStatus struct {
 	Role        Role
 	Healthy     bool
 	Reason      string // why it is unhealthy, or a warning
+	// OwnReason is the part of Reason about this node. ClusterWarning is the rest, which every healthy node repeats.
+	OwnReason, ClusterWarning string
 	// LastContact is the age of the query that Healthy is based on, or negative if it has not responded.
 	LastContact time.Duration
 	// Lag is how many entries it has yet to apply.
@@ -64,6 +67,10 @@ type NodeStatus struct {
 	Paused bool
 	// LeaderPriority is its Config.LeaderPriority, or 0 if it has not responded.
 	LeaderPriority int
+	// HandoverWithheld says why the leader does not hand over to it, although priorities call for that.
+	// HandoverWithheldUntil is when that ends, by the leader's clock, or zero if it lasts as long as its cause.
+	HandoverWithheld      string
+	HandoverWithheldUntil time.Time
 }
 
 // ExpiryWarning is how long before a certificate expires its node starts to warn.
@@ -99,7 +106,7 @@ func (n *Node) Status() Status {
 		return s
 	}
 	s.Term, s.CommitIndex = r.CurrentTerm(), r.CommitIndex()
-	committed := n.membership.committed().Members
+	committed, withheld := n.membership.committed().Members, n.withheldBy(l)
 	for _, m := range n.members() {
 		// Report a voter only once its promotion is committed: operators rely on it to stop another node.
 		before, _ := committed.Find(m.ID)
@@ -111,18 +118,31 @@ func (n *Node) Status() Status {
 		case !m.Voter || promoting:
 			role = RoleNonvoter
 		}
-		s.Nodes = append(s.Nodes, n.nodeStatus(m, role, s.CommitIndex))
+		node := n.nodeStatus(m, role, s.CommitIndex)
+		node.HandoverWithheld, node.HandoverWithheldUntil = withheld[m.ID].Reason, withheld[m.ID].Until
+		s.Nodes = append(s.Nodes, node)
 	}
 	slices.SortFunc(s.Nodes, func(a, b NodeStatus) int { return strings.Compare(a.ID, b.ID) })
 	s.BrokenLinks = n.brokenLinks(s.Nodes)
 	return s
 }
 
+// withheldBy returns the handovers that a leader withholds, as of its last report.
+func (n *Node) withheldBy(l *leaderView) map[string]peer.Withheld {
+	if l.self {
+		return n.preference.withheld.Load()
+	}
+	reported, _, _ := n.peers.Latest(l.node)
+	return reported.Withheld
+}
+
 func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus {
 	s := NodeStatus{ID: m.ID, ClusterAddr: m.ClusterAddr, Role: role, LastContact: -1}
 	if m.ID == n.cfg.NodeID {
 		s.HTTPAddr, s.Version, s.Commit = n.cfg.HTTPAdvertise, n.cfg.Version, buildCommit
-		s.Healthy, s.Reason, s.CertificateExpiry = n.healthWithWarnings()
+		var own peer.Status
+		n.addHealth(&own)
+		s.setHealth(own)
 		if n.network.OwnExpiry() != "" { // open connections still work, but no peer accepts a new one
 			s.Healthy, s.Cause = false, peer.CauseCertificateExpired
 		}
@@ -131,21 +151,18 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 		return s
 	}
 	if n.divergence.err() != nil {
-		s.Reason = "unknown, because " + n.cfg.NodeID + " has diverged and polls nobody; ask another node"
+		s.setUnhealthy("unknown, because "+n.cfg.NodeID+" has diverged and polls nobody; ask another node", peer.Failure{})
 		return s
 	}
 	reported, ago, ok := n.peers.Latest(m.ID)
 	if !ok {
-		s.Reason = "no response yet from its --cluster-advertise, " + m.ClusterAddr
-		s.addFailure(n.network.LastFailure(m.ClusterAddr))
+		s.setUnhealthy("no response yet from its --cluster-advertise, "+m.ClusterAddr, n.network.LastFailure(m.ClusterAddr))
 		return s
 	}
 	s.HTTPAddr, s.Version, s.LastContact = reported.HTTPAddr, reported.Version, ago
-	s.Healthy, s.Reason, s.Paused = reported.Healthy, reported.Reason, reported.Paused
-	s.Commit, s.CertificateExpiry, s.LeaderPriority = reported.Commit, reported.CertificateExpiry, reported.LeaderPriority
-	if ago >= peer.RecentContact {
-		s.Healthy, s.Reason = false, "not responding"
-		s.addFailure(n.network.LastFailure(m.ClusterAddr))
+	s.Commit, s.Paused, s.LeaderPriority = reported.Commit, reported.Paused, reported.LeaderPriority
+	if s.setHealth(reported); ago >= peer.RecentContact {
+		s.setUnhealthy("not responding", n.network.LastFailure(m.ClusterAddr))
 	}
 	// The reported index is from the last poll, so compare it with the commit index of that time if the
 	// member was current. Configuration entries do not advance AppliedIndex.
@@ -156,10 +173,18 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 	return s
 }
 
-func (s *NodeStatus) addFailure(f peer.Failure) {
-	if f.Cause != "" {
-		s.Cause, s.Reason = f.Cause, s.Reason+": "+f.Detail
+func (s *NodeStatus) setHealth(reported peer.Status) {
+	s.Healthy, s.Reason, s.CertificateExpiry = reported.Healthy, reported.Reason, reported.CertificateExpiry
+	if s.OwnReason, s.ClusterWarning = reported.OwnReason, reported.ClusterWarning; s.ClusterWarning == "" {
+		s.OwnReason, s.ClusterWarning = warnings.Split(s.Reason) // it has no such warning, or is v0.6.0 or older
 	}
+}
+
+func (s *NodeStatus) setUnhealthy(reason string, f peer.Failure) {
+	if f.Cause != "" {
+		reason += ": " + f.Detail
+	}
+	s.Healthy, s.Cause, s.Reason, s.OwnReason, s.ClusterWarning = false, f.Cause, reason, reason, ""
 }
 
 // behind returns how far applied lags commit. The two may have been read at different times.
@@ -174,7 +199,7 @@ func (n *Node) addStatus(s *peer.Status) {
 		s.AppliedIndex, s.Digest = info.Index, info.Digest
 		s.History, s.LastEntry, s.TrustGainedIn = n.store.History(), n.store.LastEntry(), n.trustGainedIn()
 	}
-	s.Healthy, s.Reason, s.CertificateExpiry = n.healthWithWarnings()
+	n.addHealth(s)
 	s.Commit = buildCommit
 	s.FormedMS = n.store.Formed()
 	s.MemoryLimit = n.cfg.MemoryLimit
@@ -190,7 +215,7 @@ func (n *Node) addStatus(s *peer.Status) {
 	}
 	s.Term, s.LastIndex, s.CommitIndex = r.CurrentTerm(), r.LastIndex(), r.CommitIndex()
 	if l.self {
-		s.Role = peer.RoleLeader
+		s.Role, s.Withheld = peer.RoleLeader, n.preference.withheld.Load()
 	}
 }
 
@@ -273,33 +298,29 @@ func (n *Node) checkReplication() error {
 	return nil
 }
 
-// healthWithWarnings extends health with problems that leave a node ready, and with the time at which its first
-// certificate expires.
-func (n *Node) healthWithWarnings() (healthy bool, reason string, expiry time.Time) {
-	healthy, reason = n.health()
+// addHealth reports the result of health, problems that leave a node ready, and when its first certificate expires.
+func (n *Node) addHealth(s *peer.Status) {
+	healthy, reason := n.health()
 	expiring, expiry := n.expiryWarning()
-	reasons := []string{expiring, reason, n.disk.warning(), n.dnsWarning()}
-	if why := n.unprotected(); healthy && why != "" {
-		reasons = append(reasons, unprotectedPrefix+why+"; "+seeUnprotected)
-	}
+	reason, configured := joinReasons(expiring, reason, n.disk.warning(), n.dnsWarning()), ""
 	if n.cfg.Warnings != nil { // shortened, because they travel in every handshake
-		reasons = append(reasons, strings.ToValidUTF8(fmt.Sprintf("%.2000s", strings.Join(n.cfg.Warnings(), "; ")), "?"))
+		configured = strings.ToValidUTF8(fmt.Sprintf("%.2000s", strings.Join(n.cfg.Warnings(), "; ")), "?")
 	}
-	return healthy, strings.Join(slices.DeleteFunc(reasons, func(r string) bool { return r == "" }), "; "), expiry
+	if why := n.unprotected(); healthy && why != "" {
+		s.OwnReason, s.ClusterWarning = joinReasons(reason, configured), warnings.Unprotected(why)
+	}
+	s.Healthy, s.Reason, s.CertificateExpiry = healthy, joinReasons(reason, s.ClusterWarning, configured), expiry
 }
 
-const unprotectedPrefix = "tokens are not protected against a rollback of storage: "
+func joinReasons(reasons ...string) string {
+	return strings.Join(slices.DeleteFunc(reasons, func(r string) bool { return r == "" }), "; ")
+}
 
 // SplitReason separates a NodeStatus.Reason into the part about that node, and the warning about the whole cluster,
-// which every healthy node repeats. Either may be empty. The console's overview.js does the same.
-func SplitReason(reason string) (own, shared string) {
-	before, rest, _ := strings.Cut(reason, unprotectedPrefix)
-	why, after, found := strings.Cut(rest, seeUnprotected)
-	if !found {
-		return reason, ""
-	}
-	return strings.Trim(strings.TrimSuffix(before, "; ")+after, "; "), unprotectedPrefix + why + seeUnprotected
-}
+// which every healthy node repeats. Either may be empty.
+//
+// Deprecated: Use [NodeStatus.OwnReason] and [NodeStatus.ClusterWarning].
+func SplitReason(reason string) (own, shared string) { return warnings.Split(reason) }
 
 func (n *Node) expiryWarning() (warning string, expiry time.Time) {
 	if n.cfg.Expiry == nil {

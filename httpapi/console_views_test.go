@@ -30,8 +30,8 @@ func TestConsoleShowsPoolsVersionsAndWarnings(t *testing.T) {
 	f, _ := serve(t)
 	node := New(Config{Authority: f, Cluster: func() wire.Cluster {
 		return wire.Cluster{Node: "n1", Leader: "n1", FailureTolerance: new(0), Nodes: []wire.Node{
-			{ID: "n1", Healthy: true, Version: "v0.3.0", Commit: "1a2b3c4d5e", Reason: "its API certificate expires"},
-			{ID: "n2", Version: "v0.2.0", Reason: "not responding: timed out"},
+			{ID: "n1", Healthy: true, Version: "v0.3.0", Commit: "1a2b3c4d5e", OwnReason: "its API certificate expires"},
+			{ID: "n2", Version: "v0.2.0", OwnReason: "not responding: timed out"},
 		}}
 	}})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -68,9 +68,9 @@ func TestConsoleShowsAWarningAboutTheClusterOnce(t *testing.T) {
 	long := strings.Repeat("its disk is slow, ", 30)
 	server := httptest.NewServer(New(Config{Authority: f, Cluster: func() wire.Cluster {
 		return wire.Cluster{Node: "n1", Leader: "n1", FailureTolerance: new(1), Nodes: []wire.Node{
-			{ID: "n1", Healthy: true, Version: "v0.6.0", Reason: fmt.Sprintf(shared, "n2 differs")},
-			{ID: "n2", Healthy: true, Version: "v0.6.0", Reason: "first; " + fmt.Sprintf(shared, "n1 differs") + "; last"},
-			{ID: "n3", Healthy: true, Version: "v0.6.0", Commit: "1a2b3c4d5e", Reason: long},
+			{ID: "n1", Healthy: true, Version: "v0.6.0", ClusterWarning: fmt.Sprintf(shared, "n2 differs")},
+			{ID: "n2", Healthy: true, Version: "v0.6.0", OwnReason: "first; last", ClusterWarning: fmt.Sprintf(shared, "n1 differs")},
+			{ID: "n3", Healthy: true, Version: "v0.6.0", Commit: "1a2b3c4d5e", OwnReason: long},
 		}}
 	}}))
 	defer server.Close()

@@ -993,6 +993,8 @@ components:
               role: {type: string, enum: [leader, follower, nonvoter]}
               healthy: {type: boolean}
               reason: {type: string, description: "Why the node is unhealthy, or a warning about its configuration."}
+              own_reason: {type: string, description: The part of `reason` that is about this node. Nodes before v0.7.0 omit it.}
+              cluster_warning: {type: string, description: "The rest of `reason`, which every healthy node repeats. Nodes before v0.7.0 omit it."}
               cause:
                 type: string
                 description: |
@@ -1005,6 +1007,8 @@ components:
               commit: {type: string, description: "The commit that the node was built from, if known."}
               paused: {type: boolean, description: "The node was started with `--paused`, and has not been resumed."}
               leader_priority: {type: integer, minimum: 0, description: "The node's `--leader-priority`. Absent if it is 0."}
+              handover_withheld: {type: string, description: "Why the leader does not hand over to this node, although priorities call for that."}
+              handover_withheld_until: {type: string, format: date-time, description: When that ends. Absent if it lasts as long as its cause.}
     Floor:
       type: object
       required: [floor, last_token]

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/warnings"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -124,16 +125,29 @@ func printNodes(w io.Writer, indent string, nodes []wire.Node) {
 	}
 	table.Flush()
 	for _, n := range nodes {
-		if own, _ := cluster.SplitReason(n.Reason); own != "" {
+		if own, _ := reasonsOf(n); own != "" {
 			fmt.Fprintf(w, "%s%s: %s\n", indent, n.ID, own)
 		}
+		if n.HandoverWithheldUntil != "" {
+			fmt.Fprintf(w, "%s%s: no handover until %s: %s\n", indent, n.ID, n.HandoverWithheldUntil, n.HandoverWithheld)
+		} else if n.HandoverWithheld != "" {
+			fmt.Fprintf(w, "%s%s: no handover while %s\n", indent, n.ID, n.HandoverWithheld)
+		}
 	}
+}
+
+// reasonsOf returns a node's own problems, and its warning about the whole cluster.
+func reasonsOf(n wire.Node) (own, shared string) {
+	if n.OwnReason == "" && n.ClusterWarning == "" { // the endpoint may be v0.6.0 or older
+		return warnings.Split(n.Reason)
+	}
+	return n.OwnReason, n.ClusterWarning
 }
 
 // printClusterWarning prints the first warning about the whole cluster that a node has, and reports whether one had.
 func printClusterWarning(w io.Writer, nodes []wire.Node) bool {
 	for _, n := range nodes {
-		if _, shared := cluster.SplitReason(n.Reason); shared != "" {
+		if _, shared := reasonsOf(n); shared != "" {
 			fmt.Fprintln(w, "warning:", shared)
 			return true
 		}

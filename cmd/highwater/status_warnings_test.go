@@ -28,8 +28,10 @@ func TestStatusShowsPrioritiesPausesAndOneWarningForTheCluster(t *testing.T) {
 	n.start(0, 1)
 	n.startWith(2, "--paused", "--leader-priority=7")
 	n.AwaitReady(0, 1, 2)
+	n.shows(t, "n1 is the leader", "leader", "transfer", "--to=n1")
 	const warning = "tokens are not protected against a rollback of storage"
-	const table = `CLUSTER +PRIORITY\n *n1 .* yes .* 0\n *n2 .* yes .* 0\n *n3 .* yes .* 7\n *n3: grants are paused; [^;\n]*\n`
+	const table = `CLUSTER +PRIORITY\n *n1 .* yes .* 0\n *n2 .* yes .* 0\n *n3 .* yes .* 7\n *n3: grants are paused; [^;\n]*\n` +
+		` *n3: no handover while it is paused\n`
 	list := n.shows(t, table, "node", "list")
 	status := n.shows(t, `^(.*\n.*`+table+`  failure tolerance: 0\n){3}`, "status")
 	for _, text := range []string{list, status} {
@@ -38,6 +40,8 @@ func TestStatusShowsPrioritiesPausesAndOneWarningForTheCluster(t *testing.T) {
 		}
 	}
 	n.shows(t, `(?s)("reason": ?"[^"]*`+warning+`.*){3}"leader_priority": ?7`, "node", "list", "--json")
+	n.shows(t, `"own_reason":"grants are paused; [^;"]*","cluster_warning":"`+warning, "node", "list", "--json")
 	expect(t, exitDone, "resumed n3", "resume", n.at(2))
+	n.shows(t, `n3: no handover until 2\S+Z: an operator has made n1 the leader\n`, "node", "list")
 	n.shows(t, `(?s)(failure tolerance: 1\n.*){3}`, "status")
 }

@@ -78,6 +78,10 @@ type Node struct {
 	Healthy     bool   `json:"healthy"`
 	// Reason says why the node is not healthy, or is a warning.
 	Reason string `json:"reason,omitzero"`
+	// OwnReason is the part of Reason about this node. ClusterWarning is the rest, which every healthy node repeats.
+	// Servers before v0.7.0 omit both.
+	OwnReason      string `json:"own_reason,omitzero"`
+	ClusterWarning string `json:"cluster_warning,omitzero"`
 	// Cause classifies why the node is unreachable: refused, timeout, dns, closed, certificate-expired,
 	// certificate-untrusted, certificate-name or other. Later versions may add values.
 	Cause string `json:"cause,omitzero"`
@@ -95,6 +99,10 @@ type Node struct {
 	Paused bool `json:"paused,omitzero"`
 	// LeaderPriority is the node's --leader-priority. It is 0 for nodes before v0.6.0.
 	LeaderPriority int `json:"leader_priority,omitzero"`
+	// HandoverWithheld says why the leader does not hand over to the node, although priorities call for that.
+	HandoverWithheld string `json:"handover_withheld,omitzero"`
+	// HandoverWithheldUntil is when that ends, in RFC 3339 format. It is absent if it lasts as long as its cause.
+	HandoverWithheldUntil string `json:"handover_withheld_until,omitzero"`
 }
 
 // Role is a member's role in Raft.

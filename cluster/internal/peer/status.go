@@ -59,6 +59,10 @@ type Status struct {
 	LastEntry member.Entry   `json:"last_entry,omitzero"`
 	Healthy   bool           `json:"healthy,omitempty"`
 	Reason    string         `json:"reason,omitempty"` // why it is unhealthy, or a warning
+	// OwnReason and ClusterWarning are the parts of Reason, if it has a warning about the whole cluster. v0.6.0 and
+	// older report neither.
+	OwnReason      string `json:"own_reason,omitempty"`
+	ClusterWarning string `json:"cluster_warning,omitempty"`
 	// Unreachable lists the voters that do not respond to this node, by node ID.
 	Unreachable []string `json:"unreachable,omitempty"`
 	// Paused means that the node does not count toward a majority for grants.
@@ -67,6 +71,8 @@ type Status struct {
 	LeaderPriority int `json:"leader_priority,omitempty"`
 	// SlowDisk means that the node warns about the latency of its writes.
 	SlowDisk bool `json:"slow_disk,omitempty"`
+	// Withheld has the handovers by priority that a leader withholds, by node ID.
+	Withheld map[string]Withheld `json:"withheld,omitempty"`
 	// Conflict is the latest sign of split brain that the node knows of.
 	Conflict *Conflict `json:"called,omitempty"`
 
@@ -77,6 +83,12 @@ type Status struct {
 
 // Clock returns a lower bound on what the node's wall clock shows now. The Status must come from the Monitor.
 func (s Status) Clock() time.Time { return time.UnixMilli(s.WallMS).Add(time.Since(s.received)) }
+
+// Withheld says why a voter gets no handover by priority.
+type Withheld struct {
+	Reason string    `json:"reason"`
+	Until  time.Time `json:"until,omitzero"` // by the leader's clock; zero if it lasts as long as Reason
+}
 
 // Conflict says that another cluster's leader has dialed a node of this one as its own member.
 type Conflict struct {
@@ -91,6 +103,7 @@ func (s Status) IsLeader() bool { return s.Role == RoleLeader }
 
 func (s *Status) markForeign(clusterID string) {
 	s.Healthy, s.Reason, s.ForeignCluster = false, "it belongs to another cluster, "+clusterID, clusterID
+	s.OwnReason, s.ClusterWarning, s.Withheld = "", "", nil
 }
 
 // HandleStatus sets the function that completes this node's Status. It must not block.

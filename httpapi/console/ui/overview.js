@@ -4,21 +4,11 @@ import { chart } from './charts.js';
 import { $, count, duration, facts, fill, plural, setText, utc } from './render.js';
 import { holderLink, resourceLink } from './view.js';
 
-// Every healthy node repeats this warning about the whole cluster in its reason. See cluster.SplitReason.
-const sharedWarning = /tokens are not protected against a rollback of storage: .*? in docs\/incidents\.md/;
-
-// separateWarning returns the cluster's warning, if there is one, and the nodes with only their own reasons.
-function separateWarning(nodes) {
-  const warning = nodes.map((n) => n.reason?.match(sharedWarning)?.[0]).find(Boolean);
-  const own = (reason = '') => reason.replace(sharedWarning, '').split('; ').filter(Boolean).join('; ');
-  return { warning, nodes: nodes.map((n) => ({ ...n, reason: own(n.reason) })) };
-}
-
 // health returns a severity and a summary.
 function health({ node, nodes, warning, leader, failure_tolerance: tolerance }) {
   if (!leader) return ['bad', `${node} has no leader: it is isolated, or quorum is lost. Check the other nodes.`];
   const healthy = nodes.filter((n) => n.healthy).length;
-  const warnings = nodes.filter((n) => n.healthy && n.reason).length + (warning ? 1 : 0);
+  const warnings = nodes.filter((n) => n.healthy && n.own_reason).length + (warning ? 1 : 0);
   const summary = `${healthy} of ${plural(nodes.length, 'node')} healthy`
     + (warnings ? ` · ${plural(warnings, 'warning')}` : '');
   if (tolerance === undefined) return ['warn', summary]; // an older node
@@ -28,7 +18,7 @@ function health({ node, nodes, warning, leader, failure_tolerance: tolerance }) 
 }
 
 export function showCluster(response, section) {
-  const cluster = { ...response, ...separateWarning(response.nodes) };
+  const cluster = { ...response, warning: response.nodes.map((n) => n.cluster_warning).find(Boolean) };
   const { nodes, warning, node, leader, term, last_token, floor, commit_index, cluster_id } = cluster;
   document.title = `${node} · Highwater`;
   setText($('node'), node);
@@ -43,7 +33,7 @@ export function showCluster(response, section) {
     return [
       // Behind a gateway, the nodes' own addresses are usually unreachable.
       n.http_addr && location.pathname === '/' ? [n.id, `${location.protocol}//${n.http_addr}/`] : n.id,
-      n.role, [n.healthy ? 'yes' : 'no', n.reason, seen].filter(Boolean).join(', '), n.lag,
+      n.role, [n.healthy ? 'yes' : 'no', n.own_reason, seen].filter(Boolean).join(', '), n.lag,
       n.commit ? `${n.version}+${n.commit.slice(0, 7)}` : n.version,
     ];
   });

@@ -37,7 +37,13 @@ func wireCluster(s cluster.Status) wire.Cluster {
 			Cause:       n.Cause,
 			Paused:      n.Paused,
 
-			LeaderPriority: n.LeaderPriority,
+			OwnReason:        n.OwnReason,
+			ClusterWarning:   n.ClusterWarning,
+			LeaderPriority:   n.LeaderPriority,
+			HandoverWithheld: n.HandoverWithheld,
+		}
+		if !n.HandoverWithheldUntil.IsZero() {
+			c.Nodes[i].HandoverWithheldUntil = n.HandoverWithheldUntil.UTC().Format(time.RFC3339)
 		}
 		if !n.CertificateExpiry.IsZero() {
 			c.Nodes[i].CertificateExpiresAt = n.CertificateExpiry.UTC().Format(time.RFC3339)
