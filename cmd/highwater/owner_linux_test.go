@@ -23,13 +23,16 @@ func TestDeniedDataDirectoryNamesBothUsers(t *testing.T) {
 	program, private := filepath.Join(parent, "highwater"), filepath.Join(parent, "private")
 	must(t, exec.Command("install", command(t), program).Run())
 	must(t, os.Mkdir(private, 0o700))
-	serve := []string{"serve", "--node-id=n1", "--http-addr=127.0.0.1:0", "--cluster-addr=127.0.0.1:0", "--data-dir"}
+	peers := testkit.FreeAddr(t)
+	serve := []string{
+		"serve", "--node-id=n1", "--http-addr", testkit.FreeAddr(t), "--cluster-addr", peers, "--initial-cluster=n1=" + peers, "--data-dir",
+	}
 	for _, c := range []struct {
 		args      []string
 		dir, want string
 	}{
 		{serve, parent, parent + " belongs to user 0 (root) and has mode 0755; change"},
-		{[]string{"dev", "--port=0", "--data-dir"}, parent, parent + " belongs to user 0 (root) and has mode 0755; change"},
+		{[]string{"dev", "--nodes=1", "--port=0", "--data-dir"}, parent, parent + " belongs to user 0 (root) and has mode 0755; change"},
 		{serve, parent + "/a/b", parent + " belongs to user 0 (root) and has mode 0755; create"},
 		{[]string{"recover", "--node-id=n1", "--data-dir"}, private, private + " belongs to user 0 (root) and has mode 0700"},
 	} {
