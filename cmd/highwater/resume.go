@@ -41,10 +41,11 @@ func (r *resume) Run(ctx context.Context, out *streams) error {
 	}
 	done := resumption{resumeRisk: r.findRisk(ctx, views)}
 	if done.Warning != "" {
-		warn(out, done.text()+"\nhint: run highwater finish-recovery first; see Finish a recovery in docs/incidents.md")
-		if !r.Yes && declines(ctx, out, "Resume anyway?") {
-			return errors.New("nothing was resumed")
+		const advice = "run highwater finish-recovery; see Finish a recovery in docs/incidents.md"
+		if warn(out, done.text()); !r.Yes && declines(ctx, out, "Resume anyway?") {
+			return hint.With(errors.New("nothing was resumed"), advice)
 		}
+		out.note("hint: resuming anyway; if data was lost or restored, pause the nodes again at once, and " + advice)
 	}
 	var failures []error
 	var reached []string
