@@ -45,7 +45,8 @@ func TestTypeScriptLibraries(t *testing.T) {
 	socket := startMariaDB(t, "CREATE DATABASE shop; USE shop; "+payments)
 	guardPayments(t, "mysql://root@/shop?socket="+socket)
 	env := []string{guardedPostgres(t), "MYSQL_URL=mysql://root@localhost/shop?socketPath=" + socket}
-	run(t, env, "node", recipes, typeScriptPage)
+	prisma := testkit.ByTier("", "", nodeTools+"/prisma/node_modules")
+	run(t, append(env, "PRISMA_MODULES="+prisma), "node", recipes, typeScriptPage)
 	run(t, env, "node", nodeScript(t, "mysql.test.js"))
 }
 
