@@ -26,13 +26,15 @@ for database, target, function in [
     for table in (
         "bills (id varchar(64) PRIMARY KEY, amount int, version int, tags json)",
         "bill_lines (bill varchar(64), number int, state varchar(64), PRIMARY KEY (bill, number))",
+        "bill_parts (bill varchar(64), number int, PRIMARY KEY (bill, number))",
         "journal (bill varchar(64), entry varchar(64), PRIMARY KEY (bill, entry))",
         "profiles (id varchar(64) PRIMARY KEY, visits int, settings json, rate numeric(10, 2), ratio float4)",
     ):
         run(database, f"CREATE TABLE IF NOT EXISTS {table}")
     run(database, f"CREATE OR REPLACE FUNCTION add_entry(b text, t text) RETURNS int {function}")
-    guard = "--table", "bills", "--resource", "'bills/' || id"
-    subprocess.run(["highwater", "fence", "install", target, *guard], check=True, capture_output=True)
+    for table, column in ("bills", "id"), ("bill_parts", "bill"):
+        guard = "--table", table, "--resource", f"'bills/' || {column}"
+        subprocess.run(["highwater", "fence", "install", target, *guard], check=True, capture_output=True)
 
 
 class Line(Base):
@@ -49,6 +51,19 @@ class Bill(Base):
     version = Column(Integer)
     tags = Column(JSON)
     lines = relationship(Line, order_by=Line.number)
+
+
+class Part(Base):
+    """Unlike a line, it has a guard."""
+
+    __tablename__ = "bill_parts"
+    bill = Column(ForeignKey("bills.id"), primary_key=True)
+    number = Column(Integer, primary_key=True)
+
+
+class Itemized(Base):
+    __table__ = Bill.__table__
+    parts = relationship(Part)
 
 
 class Versioned(Base):

@@ -37,7 +37,7 @@ class Bystanders(unittest.TestCase):
 
     def test_a_session_calls_at_most_five_percent_more_functions(self):
         def calls(*arguments):
-            return int(subprocess.check_output([sys.executable, "overhead.py", "get", "50", *arguments]))
+            return int(subprocess.check_output([sys.executable, "overhead.py", "50", *arguments]))
 
         self.assertLess(calls("client") / calls(), 1.05)
 

@@ -29,6 +29,7 @@ from writers import SERVERS
 
 SEED, COUNT = int(os.environ.get("PROGRAM_SEED", 1)), int(os.environ.get("PROGRAM_COUNT", 12))
 RELEASES = os.environ.get("PROGRAM_RELEASES", "").split()
+GUESSING = "3a977b4", "705c7e0"  # see is_undecidable
 ROOT = Path(__file__).absolute().parents[3]
 
 
@@ -218,7 +219,7 @@ def released_verdicts(commit):
 
 
 def is_undecidable(program):
-    """Releases got one of two programs right that look alike to a helper, and lost a write of the other in silence.
+    """Two releases got one of two programs right that look alike to a helper, and silently lost a write of the other.
 
     A value that differs from the database, and was loaded before the lease, is either outdated or changed in place. And
     an outdated value that was read under the lease, but before the block, may or may not end up in a write.
@@ -242,7 +243,7 @@ class Equivalence(unittest.TestCase):
             print(commit, Counter(each if each in counts else "wrong" for each in earlier), "now", counts)
             self.assertGreater(earlier.count("right"), len(earlier) / 3, f"the client of {commit} hardly ran")
             for (case, verdict), before in zip(current, earlier, strict=True):
-                if before == "right" and not is_undecidable(case[-1]):
+                if before == "right" and not (commit in GUESSING and is_undecidable(case[-1])):
                     with self.subTest((commit, case)):
                         self.assertEqual(verdict, "right")
 

@@ -11,13 +11,14 @@ from functools import partial
 
 import psycopg
 import sqlalchemy
+from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session
 
 import highwater
 import highwater.testing
 import writers
 from bills import Bill, Books, Entry, client
-from counters import engine
+from counters import ASYNCPG, engine
 from highwater.sqlalchemy import fenced
 from pages import run_blocks
 from test_fenced import CONNECT, DIALECTS, POSTGRES, SQLITE
@@ -49,6 +50,21 @@ class Drivers(unittest.TestCase):
         with Books("postgresql") as books:
             asyncio.run(add(name := books.new()))
             self.assertEqual(books.amount(name), 107)
+
+    def test_psycopgs_raw_cursors_seal_and_write(self):
+        async def add(name):
+            connection = await psycopg.AsyncConnection.connect(POSTGRES, cursor_factory=psycopg.AsyncRawCursor)
+            lease = client.take_over(f"bills/{name}")
+            async with connection, highwater.dbapi.fenced_async(connection, lease) as cursor:
+                await cursor.execute(statement, (name,))
+
+        statement = "UPDATE bills SET amount = amount + 7 WHERE id = $1"
+        with Books("postgresql") as books, psycopg.connect(POSTGRES, cursor_factory=psycopg.RawCursor) as connection:
+            with client.hold(f"bills/{(name := books.new())}", seal=connection) as lease:
+                with highwater.dbapi.fenced(connection, lease) as cursor:
+                    cursor.execute(statement, (name,))
+            asyncio.run(add(name))
+            self.assertEqual(books.amount(name), 114)
 
     def test_psycopg2_keeps_its_with_statement_under_autocommit(self):
         with Books("postgresql") as books, closing(CONNECT["postgresql"]()) as connection:
@@ -158,6 +174,22 @@ class Binds(unittest.TestCase):
         with self.assertRaisesRegex(sqlalchemy.exc.DBAPIError, "fence unclaimed") as caught:
             self.add_seven(Session(other, binds={Bill: self.guarded}))
         self.assertIn("open a Session on the engine", "".join(caught.exception.__notes__))
+
+
+class Page(unittest.TestCase):
+    def test_the_simple_form_adds_to_a_bill(self):
+        async def add(name):
+            names["async_engine"] = create_async_engine(ASYNCPG)
+            await names["add_async"](name, 5)
+            await names["async_engine"].dispose()
+
+        with Books("postgresql") as books:
+            names = run_blocks("sqlalchemy.md", "def add(", "def add_async(", Bill=Bill)
+            names.update(client=client, async_client=highwater.testing.AsyncClient())
+            names["engine"] = engine(books, "postgresql")
+            names["add"](name := books.new(), 7)
+            asyncio.run(add(name))
+            self.assertEqual(books.amount(name), 112)
 
 
 class Fixture(unittest.TestCase):

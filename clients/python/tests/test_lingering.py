@@ -1,31 +1,41 @@
 """A lease outlives the transactions that presented it. python_test.go provides the cluster and the databases."""
 
 import asyncio
+import contextvars
 import gc
 import logging
 import queue
 import subprocess
 import sys
 import unittest
+import urllib.error
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
+from itertools import product
 from unittest import mock
 
 import asyncpg
 import psycopg
 import pymysql
 from django.db import transaction
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.orm import Session
 
 import highwater
 import highwater.testing
-from counters import core, dbapi, django, latest, new_counter, orm, psycopg3, run
+from counters import ASYNCPG, core, dbapi, django, engine, latest, new_counter, orm, psycopg3, run
 from events import PATIENCE, eventually
+from highwater._holding.transaction import Transaction
+from highwater._sql.block import Block
+from highwater._transport.batcher import Batcher
 from test_fenced import CONNECT, MYSQLCLIENT, POSTGRES
 
 events = queue.Queue()
 client = highwater.Client(timeout=60, listener=events.put)
 mysqlclient = partial(dbapi, connect=MYSQLCLIENT)
+ENTER_ALL = Block._enter_all
 BARE = [
     (core, "postgresql"), (orm, "postgresql"), (orm, "mysql"), (dbapi, "mysql"), (mysqlclient, "mysql"),
     (psycopg3, "postgresql"), (dbapi, "postgresql"),
@@ -64,6 +74,30 @@ def in_another_thread(function, *args):
         return pool.submit(function, *args).result()
 
 
+def is_free(name):
+    """Ask the cluster as another process would. A client's own calls wait for a release that is due."""
+    try:
+        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
+            f"{client._endpoints[0]}/v1/leases/counts/{name}",
+        ).close()
+    except urllib.error.HTTPError as error:
+        with error:
+            return error.code == 404
+    return False
+
+
+@contextmanager
+def slow_releases():
+    """Otherwise a release in the background could win the race with is_free."""
+    async def send(*args):
+        await asyncio.sleep(0.05)
+        return await original(*args)
+
+    original = Batcher.send
+    with mock.patch.object(Batcher, "send", send):
+        yield
+
+
 class Lingering(unittest.TestCase):
     def each(self, test, cases=(*BARE, (django, "postgresql"), (django, "mysql"))):
         for helper, database in cases:
@@ -90,6 +124,96 @@ class Lingering(unittest.TestCase):
                 eventually("a renewal", lambda: grant.expiry > expiry)
             result = subprocess.run(["highwater", "lock", "--wait", "3m", grant.resource, "--", "true"])
             self.assertEqual(result.returncode, 0)
+
+    def test_the_call_that_ends_the_transaction_releases_the_lease(self):
+        def test(holder, database, name):
+            with outer(holder):
+                add(holder, name)
+                self.assertFalse(is_free(name))
+            self.assertTrue(is_free(name))
+            with suppress(KeyError), ExitStack() as stack:
+                if isinstance(holder.seal, str):
+                    stack.enter_context(transaction.atomic(holder.seal))
+                else:
+                    begin(holder)
+                    stack.callback(holder.seal.rollback)
+                add(holder, name)
+                raise KeyError
+            self.assertTrue(is_free(name))
+
+        with slow_releases(), mock.patch.object(logging.getLogger("highwater"), "disabled", True):
+            self.each(test, [*BARE[:-1], (django, "postgresql"), (django, "mysql")])
+
+    def test_a_timer_releases_the_lease_of_a_driver_that_ends_transactions_unnoticed(self):
+        with ExitStack() as stack, outer(holder := dbapi(stack, "postgresql")):
+            add(holder, name := new_counter("postgresql"), ttl=3600)
+        eventually("the release", lambda: is_free(name))
+
+    def test_kept_leases_are_not_polled(self):
+        with ExitStack() as stack, outer(holder := orm(stack, "postgresql")):
+            grant = add(holder, new_counter("postgresql"), ttl=6)._grant
+            with mock.patch.object(Transaction, "is_open", return_value=True) as is_open:
+                expiry = grant.expiry
+                eventually("a renewal", lambda: grant.expiry > expiry)
+        self.assertEqual(is_open.call_count, 0)
+
+    def test_a_copy_of_the_callers_context_is_a_competitor(self):
+        def test(holder, database, name):
+            with outer(holder):
+                hold, copy = client.hold(add(holder, name).resource), contextvars.copy_context()
+                self.assertRaises(highwater.LeaseHeld, in_another_thread, copy.run, hold.__enter__)
+
+        self.each(test)
+
+    def test_the_seals_target_decides_who_is_inside_the_transaction(self):
+        for helper, database in (orm, "postgresql"), (core, "postgresql"), (psycopg3, "postgresql"):
+            with self.subTest(helper), ExitStack() as stack:
+                inside, other, name = helper(stack, database), helper(stack, database), new_counter(database)
+                with inside.seal.transaction() if helper is psycopg3 else inside.seal.begin():
+                    token = add(inside, name).token
+                    self.assertRaises(highwater.LeaseHeld, add, other, name, seal=other.seal)
+                    self.assertEqual(in_another_thread(partial(add, inside, name, seal=inside.seal)).token, token)
+
+    def test_outside_a_test_no_transaction_is_shared(self):
+        with ExitStack() as stack, mock.patch.dict(sys.modules):
+            del sys.modules["unittest"], sys.modules["highwater.testing"]
+            connection = stack.enter_context(engine(stack, "postgresql").connect())
+            connection.begin()
+            with client.hold(f"counts/{new_counter('postgresql')}") as lease:
+                with highwater.sqlalchemy.fenced(Session(connection, future=True), lease):
+                    pass
+            self.assertRaises(highwater.LeaseHeld, in_another_thread, client.hold(lease.resource).__enter__)
+            connection.rollback()
+
+    def test_a_thread_that_serves_a_second_request_does_not_write_what_it_read_before_the_first_committed(self):
+        with ExitStack() as stack:
+            first, second, name = orm(stack, "postgresql"), orm(stack, "postgresql"), new_counter("postgresql")
+            commit = begin(first)
+            add(first, name)
+            with client.hold(f"counts/{name}") as lease:
+                second.read(name)
+                in_another_thread(commit)
+                self.assertRaisesRegex(highwater.GuardBusy, "earlier hold", second.fenced(lease).__enter__)
+
+    def test_a_hold_that_commits_the_transaction_itself_can_then_use_another(self):
+        with ExitStack() as stack:
+            first, second, name = orm(stack, "postgresql"), orm(stack, "postgresql"), new_counter("postgresql")
+            commit = begin(first)
+            add(first, name)
+            with client.hold(f"counts/{name}") as lease:
+                commit()
+                second.add(lease, 1)
+            self.assertEqual(run("postgresql", latest(name)), 102)
+
+    def test_a_continued_lease_is_sealed_again(self):
+        for database in "postgresql", "mysql":
+            with self.subTest(database), ExitStack() as stack:
+                holder, name = orm(stack, database, "READ COMMITTED"), new_counter(database)
+                with holder.seal.begin(), mock.patch.object(Block, "_enter_all", autospec=True) as enter:
+                    enter.side_effect = ENTER_ALL
+                    for _ in range(2):
+                        add(holder, name, seal=holder.seal.bind)
+                self.assertEqual([call.args[0].sealing for call in enter.call_args_list], [True, False] * 2)
 
     def test_a_loop_takes_the_same_name_twice_in_one_transaction(self):
         def test(holder, database, name):
@@ -183,7 +307,7 @@ class Lingering(unittest.TestCase):
             with ExitStack() as block:
                 with client.hold(f"counts/{name}") as lease:
                     in_another_thread(block.enter_context, holder.fenced(lease))
-                self.assertIsNotNone(client.get(lease.resource))
+                self.assertRaises(highwater.LeaseHeld, client.hold(lease.resource).__enter__)
                 holder.write(name, 107)
             self.assertEqual((run("postgresql", latest(name)), client.get(lease.resource)), (107, None))
 
@@ -253,6 +377,25 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                 with self.assertRaises(highwater.LeaseHeld):
                     await asyncio.create_task(leases.hold(lease.resource).__aenter__())
             self.assertEqual((run("postgresql", latest(name)), await leases.get(lease.resource)), (102, None))
+
+    async def test_the_call_that_ends_the_transaction_releases_the_lease(self):
+        leases, pool = highwater.AsyncClient(timeout=60), create_async_engine(ASYNCPG)
+        self.addAsyncCleanup(pool.dispose)
+        self.enterContext(slow_releases())
+        cases = [((session := AsyncSession(pool)), session.begin, highwater.sqlalchemy.fenced_async)]
+        for driver in asyncpg, psycopg.AsyncConnection:
+            self.addAsyncCleanup((connection := await driver.connect(POSTGRES)).close)
+            cases.append((connection, connection.transaction, highwater.dbapi.fenced_async))
+        for (target, begin, fenced), fails in product(cases, [False, True]):
+            name = new_counter("postgresql")
+            with suppress(KeyError):
+                async with begin():
+                    async with leases.hold(f"counts/{name}") as lease, fenced(target, lease):
+                        pass
+                    self.assertFalse(is_free(name))
+                    if fails:
+                        raise KeyError
+            self.assertTrue(is_free(name), (target, fails))
 
     async def test_the_client_does_not_keep_an_abandoned_generator_alive(self):
         leases = highwater.testing.AsyncClient()

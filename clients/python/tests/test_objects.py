@@ -1,4 +1,4 @@
-"""Only what a block uses can be refused, and no write rests on an outdated object.
+"""Only a guarded table can make a block fail, and no write rests on an outdated object.
 
 python_test.go provides the databases.
 """
@@ -10,36 +10,56 @@ from contextlib import nullcontext
 from functools import partial
 from itertools import product
 
-from sqlalchemy import event, select, text
+from sqlalchemy import JSON, Column, Integer, String, create_engine, select, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
-from sqlalchemy.orm import Session
+from sqlalchemy.ext.mutable import Mutable
+from sqlalchemy.orm import Session, declarative_base
 from sqlalchemy.orm.attributes import flag_modified
 
 import highwater
 import highwater.testing
 from bills import Bill, Books, Entry, Noticed, Profile, client
-from counters import ASYNCPG, engine
+from counters import ASYNCPG, engine, run
 from highwater.sqlalchemy import fenced, fenced_async
+from test_fenced import MYSQL
 
-ROWS = 60
+ROWS = 40
+Base = declarative_base()
+
+
+class OwnDict(Mutable, dict):
+    """As SQLAlchemy's manual teaches. Copying it sets each item, and so calls `changed`."""
+
+    @classmethod
+    def coerce(cls, key, value):
+        return value if isinstance(value, cls) else cls(value)
+
+    def __setitem__(self, key, value):
+        dict.__setitem__(self, key, value)
+        self.changed()
+
+
+class Visitor(Base):
+    __tablename__ = "profiles"
+    id = Column(String, primary_key=True)
+    settings = Column(OwnDict.as_mutable(JSON))
+
+
+class Viewed(Base):
+    __tablename__ = "bills_view"
+    id = Column(String, primary_key=True)
+    amount = Column(Integer)
+
+
+class TenantRow(Base):
+    __tablename__, __table_args__ = "rows", {"schema": "tenant"}
+    id, n = Column(Integer, primary_key=True), Column(Integer)
 
 
 def append(bill):
     bill.tags.append(7)
     if isinstance(bill, Bill):
         flag_modified(bill, "tags")
-
-
-def count_reads(pool):
-    """Return a list that gets the number of rows of each query of bills."""
-    counts = []
-
-    @event.listens_for(pool, "after_cursor_execute")
-    def count(connection, cursor, statement, *_):
-        if statement.startswith("SELECT bills."):
-            counts.append(cursor.rowcount)
-
-    return counts
 
 
 class OnEachServer:
@@ -169,8 +189,71 @@ class OnEachServer:
                 with self.hold(seal=seal and getattr(self, seal)) as lease:
                     self.assertIn(user.visits, (0, 1))
                     with fenced(self.session, lease):
-                        self.session.get(Bill, self.name).amount += user.visits + user.settings["a"]
+                        self.session.get(Bill, self.name).amount += user.visits + 1
                 self.assertEqual(self.books.amount(self.name), 102)
+
+    def test_a_lease_does_nothing_to_objects(self):
+        self.books.visit(self.name)
+        visitor = self.session.get(Visitor, self.name)
+        attributes = vars(visitor)
+        run(self.database, f"""UPDATE profiles SET settings = '{{"b": 2}}' WHERE id = '{self.name}'""")
+        with self.hold():
+            self.assertEqual(visitor.settings, {"a": 1})
+        self.assertIs(vars(visitor), attributes)
+        self.session.commit()
+        self.assertIn('"b"', run(self.database, f"SELECT concat(settings) FROM profiles WHERE id = '{self.name}'"))
+
+    def test_a_change_to_an_unguarded_row_is_saved_as_without_a_block(self):
+        def assign(profile):
+            profile.visits = 7
+
+        def flag(profile):
+            profile.settings["own"] = 7
+            flag_modified(profile, "settings")
+
+        for change, is_inside, seal in product([assign, flag], [False, True], [None, "engine"]):
+            with self.subTest(change=change.__name__, is_inside=is_inside, seal=seal):
+                self.start()
+                profile = self.session.get(Profile, self.name)
+                is_inside or change(profile)
+                self.books.visit(self.name)
+                with self.hold(seal=seal and self.engine) as lease, fenced(self.session, lease):
+                    is_inside and change(profile)
+                    self.session.get(Bill, self.name).amount += 7
+                self.session.refresh(profile)
+                want = (7, {"a": 1}) if change is assign else (1, {"own": 7})
+                self.assertEqual((profile.visits, profile.settings, self.books.amount(self.name)), (*want, 107))
+
+    def test_a_view_may_have_a_guarded_table(self):
+        run(self.database, "CREATE OR REPLACE VIEW bills_view AS SELECT id, amount FROM bills")
+        self.session.get(Viewed, self.name).amount += 7
+        self.books.add_five(self.name)
+        with self.hold() as lease:
+            self.assertRaisesRegex(highwater.BadRequest, "Viewed.amount", fenced(self.session, lease).__enter__)
+
+    def test_objects_are_compared_in_the_schemas_that_they_came_from(self):
+        rows = []
+        for number in 1, 2:
+            for sql in "CREATE SCHEMA IF NOT EXISTS t%d", "CREATE TABLE IF NOT EXISTS t%d.rows (id int, n int)":
+                run(self.database, sql % number)
+            run(self.database, f"DELETE FROM t{number}.rows")
+            run(self.database, f"INSERT INTO t{number}.rows VALUES ({number}, 0)")
+            options = {"schema_translate_map": {"tenant": f"t{number}"}}
+            rows.append(self.session.scalars(select(TenantRow).execution_options(**options)).one())
+        bill = self.session.get(Bill, self.name)
+        run(self.database, "UPDATE t2.rows SET n = 5")
+        for _ in range(2):
+            with self.hold() as lease, fenced(self.session, lease):
+                bill.amount += rows[0].n + rows[1].n
+        self.assertEqual(self.books.amount(self.name), 110)
+
+    def test_a_row_that_was_loaded_after_a_seal_can_change_for_another_resource(self):
+        with self.hold(seal=self.engine) as lease:
+            other = self.session.get(Bill, self.books.new())
+            self.assertEqual(other.amount, 100)
+            self.books.add_five(other.id)
+            with fenced(self.session, lease):
+                self.assertEqual(other.amount, 105)
 
     def test_an_outdated_value_that_was_read_after_a_seal_is_not_written_elsewhere(self):
         bill = self.session.get(Bill, self.name)
@@ -187,12 +270,11 @@ class OnEachServer:
                 with fenced(self.session, lease):
                     self.assertEqual(profile.ratio, 1 / divisor)
 
-    def test_a_loop_reads_each_row_a_few_times_and_is_refused_for_no_other_row(self):
+    def test_a_loop_is_refused_for_no_other_row(self):
         names = sorted(self.books.new() for _ in range(ROWS))
         bills = self.session.scalars(select(Bill).where(Bill.id.in_(names)).order_by(Bill.id)).all()
         self.books.retag(names[2])
-        reads = count_reads(self.engine)
-        for number, (name, bill) in enumerate(zip(names, bills)):
+        for number, (name, bill) in enumerate(zip(names[:8], bills)):
             if number == 5:
                 self.books.add_five(names[6])
                 self.books.retag(names[6])
@@ -200,9 +282,8 @@ class OnEachServer:
                 bill.amount += 7
                 if number == 6:
                     append(bill)
-        self.assertEqual([self.books.amount(name) for name in names], [107] * 6 + [112] + [107] * (ROWS - 7))
+        self.assertEqual([self.books.amount(name) for name in names], [107] * 6 + [112, 107] + [100] * (ROWS - 8))
         self.assertEqual((self.books.tags(names[2]), self.books.tags(names[6])), ("[5]", "[5, 7]"))
-        self.assertTrue(ROWS < sum(reads) < 5 * ROWS, f"{ROWS} blocks read {sum(reads)} rows")
 
     def test_an_object_can_be_copied_and_pickled_after_a_block(self):
         bill = self.session.get(Bill, self.name)
@@ -219,26 +300,41 @@ class PostgreSQL(OnEachServer, unittest.TestCase):
 class MariaDB(OnEachServer, unittest.TestCase):
     database = "mysql"
 
+    def test_an_ordinary_account_knows_that_a_table_has_no_guard(self):
+        for sql in "CREATE USER IF NOT EXISTS app@localhost", "GRANT SELECT, INSERT, UPDATE ON shop.* TO app@localhost":
+            run("mysql", sql)
+        for procedure in "take_over", "enter", "leave":
+            run("mysql", f"GRANT EXECUTE ON PROCEDURE fence.{procedure} TO app@localhost")
+        url = f"mysql+pymysql://app@/shop?unix_socket={MYSQL}"
+        self.engine = create_engine(url, future=True, isolation_level="READ COMMITTED")
+        self.addCleanup(self.engine.dispose)
+        self.test_a_change_to_an_unguarded_row_is_saved_as_without_a_block()
+        self.start()
+        self.test_a_change_in_place_before_the_lease_is_refused_in_a_guarded_table()
+
+    def test_an_unguarded_row_may_have_changed_since_the_snapshot(self):
+        self.engine = engine(self.books, self.database, "REPEATABLE READ")
+        self.start()
+        self.session.execute(visits := select(Profile.visits).filter_by(id=self.name))
+        with self.hold(seal=self.engine) as lease:
+            self.session.execute(visits)
+            self.books.visit(self.name)
+            with fenced(self.session, lease):
+                self.session.get(Bill, self.name).amount += 7
+        self.assertEqual(self.books.amount(self.name), 107)
+
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):
-    async def test_a_large_session_reloads_what_was_touched_and_refuses_another_outdated_read(self):
+    async def test_every_block_of_a_large_session_reads_current_values(self):
         books, pool = self.enterContext(Books("postgresql")), create_async_engine(ASYNCPG)
         self.addAsyncCleanup(pool.dispose)
         session = await self.enterAsyncContext(AsyncSession(pool, expire_on_commit=False))
         names, leases = sorted(books.new() for _ in range(ROWS)), highwater.testing.AsyncClient()
         bills = (await session.scalars(select(Bill).where(Bill.id.in_(names)).order_by(Bill.id))).all()
 
-        async def add(name, bill):
-            async with leases.hold(f"bills/{name}") as lease, fenced_async(session, lease):
-                bill.amount += 7
-
-        await add(names[0], bills[0])
-        reads = count_reads(pool.sync_engine)
-        for name in names[1], names[3]:
+        for name, bill, seal in zip(names, bills, [session, pool, None] * 2):
             books.add_five(name)
-        await add(bills[1].id, bills[1])
-        await add(names[2], bills[2])
-        with self.assertRaisesRegex(highwater.BadRequest, "Bill.amount"):
-            await add(names[3], bills[3])
-        self.assertEqual([books.amount(name) for name in names[:4]], [107, 112, 107, 105])
-        self.assertLess(sum(reads), ROWS)
+            async with leases.hold(f"bills/{name}", seal=seal) as lease, fenced_async(session, lease):
+                self.assertEqual((await session.scalar(select(Bill).filter_by(id=name))).amount, 105)
+                bill.amount += 7
+        self.assertEqual([books.amount(name) for name in names[:7]], [112] * 6 + [100])

@@ -16,10 +16,10 @@ from sqlalchemy.orm.exc import StaleDataError
 
 import highwater
 import writers
-from bills import Base, Bill, Books, Entry, Line, Versioned, client, with_open_lines
+from bills import Base, Bill, Books, Entry, Itemized, Line, Part, Versioned, client, with_open_lines
 from counters import core, dbapi, engine, orm, run
 from highwater.sqlalchemy import fenced
-from test_fenced import CONNECT, MYSQLCLIENT
+from test_fenced import CONNECT, MYSQL, MYSQLCLIENT
 
 NEW_LINE = "INSERT INTO bill_lines VALUES (?, 3, 'open')"
 
@@ -61,18 +61,22 @@ class OnEachServer:
         self.books.add_five(self.name)
         self.assertEqual(self.bill_lines(bill), ["billed", "void"])
 
-    def test_an_outdated_filtered_collection_is_refused(self):
-        for change in NEW_LINE, "UPDATE bill_lines SET state = 'void' WHERE bill = ?":
-            self.start()
-            bill = with_open_lines(self.session, self.name)
-            self.books.rival(self.name, change)
-            self.assertRaisesRegex(highwater.BadRequest, "Bill.lines.*filter", self.bill_lines, bill)
-            self.assertNotIn("billed", self.books.lines(self.name))
+    def test_an_outdated_filtered_collection_of_a_guarded_table_is_refused(self):
+        self.books.rival(self.name, "INSERT INTO bill_parts VALUES (?, 1), (?, 2)")
+        bill = self.session.get(Itemized, self.name, options=[selectinload(Itemized.parts.and_(Part.number > 1))])
+        self.books.rival(self.name, "INSERT INTO bill_parts VALUES (?, 3)")
+        with self.hold() as lease, fenced(self.session, lease):
+            self.assertRaisesRegex(highwater.BadRequest, "Itemized.parts.*filter", getattr, bill, "parts")
+
+    def test_an_outdated_filtered_collection_of_an_unguarded_table_is_left_alone(self):
+        bill = with_open_lines(self.session, self.name)
+        self.books.rival(self.name, NEW_LINE)
+        self.assertEqual(self.bill_lines(bill), ["billed", "void", "open"])
 
     def test_a_collection_that_the_application_filled_is_not_widened(self):
         bill = self.session.get(Bill, self.name)
         set_committed_value(bill, "lines", [self.session.get(Line, (self.name, 1))])
-        self.assertRaisesRegex(highwater.BadRequest, "filter", self.bill_lines, bill)
+        self.assertEqual(self.bill_lines(bill), ["billed", "void"])
 
     def test_an_outdated_whole_collection_is_reloaded(self):
         for options, second in [
@@ -237,16 +241,37 @@ class MariaDB(OnEachServer, unittest.TestCase):
                 raise KeyError
             self.assertEqual(self.books.journal(self.name), [])
 
-    def test_a_write_from_before_the_first_client_is_never_committed(self):
+    def test_a_write_from_before_the_import_is_never_committed(self):
         script = f"""if True:
-            import contextlib, highwater.testing, pymysql
+            import contextlib, pymysql
             connection = pymysql.connect(**{CONNECT["mysql"].keywords})
             connection.cursor().execute("SELECT add_entry('{self.name}', 'x')")
+            import highwater.testing
             lease = highwater.testing.Client().take_over("bills/{self.name}")
             with contextlib.suppress(KeyError), highwater.dbapi.fenced(connection, lease):
                 raise KeyError"""
         subprocess.run([sys.executable, "-c", script], check=True)
         self.assertEqual(self.books.journal(self.name), [])
+
+    def test_an_explicit_transaction_is_known_in_any_order_of_imports(self):
+        settings = {"unix_socket": MYSQL, "user": "root", "database": "shop"}
+        client, begin = "import highwater.testing; client = highwater.testing.Client()", "target.begin()"
+        driver = f"import {{0}}; target = {{0}}.connect(**{settings}); run = target.cursor().execute"
+        engine = f"sqlalchemy.create_engine('mysql+pymysql://root@/shop?unix_socket={MYSQL}', future=True)"
+        session = f"target = sqlalchemy.orm.Session({engine}); run = lambda sql: target.execute(sqlalchemy.text(sql))"
+        for helper, steps in [
+            ("dbapi", [client, driver.replace("{0}", "pymysql"), begin]),
+            ("dbapi", [client, driver.replace("{0}", "MySQLdb"), begin]),
+            ("dbapi", ["import highwater", driver.replace("{0}", "pymysql"), begin, client]),
+            ("sqlalchemy", [client, "import sqlalchemy.orm", session, begin]),
+        ]:
+            with self.subTest(steps):
+                subprocess.run([sys.executable, "-c", "\n".join([
+                    *steps,
+                    f"with client.hold('bills/{self.name}') as lease, highwater.{helper}.fenced(target, lease):",
+                    f"""    run("UPDATE bills SET amount = 107 WHERE id = '{self.name}'")""", "target.rollback()",
+                ])], check=True, capture_output=True)
+                self.assertEqual(self.books.amount(self.name), 100)
 
     def test_blocks_run_in_an_explicit_transaction_that_has_only_read(self):
         for helper, (verb, expected) in product([dbapi, core, orm], [("commit", 119), ("rollback", 105)]):

@@ -12,6 +12,7 @@ import importlib
 from types import ModuleType
 from typing import TYPE_CHECKING
 
+from . import _imports
 from ._transport.api import LeaseInfo
 from ._arguments import name_segment
 from ._client import AsyncClient, Client
@@ -27,6 +28,8 @@ __all__ = [
     "Forbidden", "GuardBusy", "HighwaterError", "Lease", "LeaseHeld", "LeaseInfo", "LeaseLost", "OutcomeUnknown",
     "StaleToken", "TooBusy", "Unauthenticated", "Unavailable", "name_segment",
 ]
+
+_imports.install()
 
 if TYPE_CHECKING:
     from . import dbapi as dbapi, django as django, sqlalchemy as sqlalchemy, testing as testing  # noqa: F401

@@ -1,15 +1,13 @@
 """The blocking and asyncio interfaces."""
 
 import asyncio
-import importlib
 import os
 import sys
 import weakref
 from collections.abc import AsyncIterator, Callable, Hashable, Iterable, Iterator, Mapping
-from types import ModuleType
 from typing import Any, Self, TypeVar
 
-from . import _arguments, _seal
+from . import _arguments, _imports, _seal
 from ._arguments import Duration
 from ._errors import HighwaterError
 from ._holding.hold import Hold, L
@@ -29,7 +27,6 @@ from ._transport.key import Key
 from ._transport.pool import Pool
 from ._transport.settings import File
 from ._transport.tls import TLS
-from .dbapi import _recording
 
 T = TypeVar("T")
 
@@ -66,7 +63,6 @@ class _BaseClient:
         self._listener = events.checked(listener)
         self._runtimes = _Runtimes()
         self._cluster_id: Hashable = frozenset(self._endpoints)
-        _record()
 
     def _connect(self, events: Events) -> Sender:
         return Cluster([Pool(base, self._key, self._tls) for base in self._endpoints], events)
@@ -78,17 +74,18 @@ class _BaseClient:
             runtimes.setdefault(pid, Runtime(self._connect(events), events))
         return runtimes[pid]
 
-    def _hold(self, resource: str, wait: Duration, body: dict[str, Any], lease: Callable[[api.Grant], L]) -> Hold[L]:
+    def _hold(
+        self, resource: str, wait: Duration, body: dict[str, Any], seal: object, lease: Callable[[api.Grant], L],
+    ) -> Hold[L]:
         longest = _arguments.MAX_POOL_NAME if "limit" in body else _arguments.MAX_NAME
         request = api.acquire(_arguments.name("resource", resource, longest), body, _arguments.wait(wait))
-        return Hold(self._runtime(), request, self._timeout, lease, self._cluster_id)
+        return Hold(self._runtime(), request, self._timeout, lease, self._cluster_id, lambda: _seal.connections(seal))
 
     async def _acquire(self, hold: Hold[L], seal: object, task: asyncio.Task[Any] | None) -> L:
-        orm, sealers = _record(), _seal.sealers(seal, asynchronous=bool(task))
+        sealers = _seal.sealers(seal, asynchronous=bool(task))
         lease = await _seal.acquire(hold, sealers, task)
-        if orm:
-            orm.holding(lease)
         lease._sealed_at = tick() if sealers else 0
+        _imports.holding(lease)
         return self._logged(lease)
 
     async def _send(self, request: Request[T]) -> T:
@@ -147,8 +144,8 @@ class Client(_BaseClient):
         """Acquire a lease, renew it during the block, and release it afterwards. It also works as a decorator.
 
         Durations are seconds or timedeltas. Losing the lease does not interrupt the block, so call `lease.check()`
-        between steps. If a transaction that presented the lease is still open after the block, the release waits for
-        it in the background, for up to 60 s.
+        between steps. If a transaction that presented the lease is still open after the block, the lease is kept until
+        that transaction ends, for up to 60 s.
 
         Args:
             resource: The name to lease, such as `invoices/B-1042`.
@@ -171,7 +168,7 @@ class Client(_BaseClient):
             Unavailable: No node served the request in time, or a seal ran out of time.
             BadRequest: An argument is invalid, or a transaction that presented the lease was closed without a commit.
         """
-        hold = self._hold(resource, wait, _arguments.acquire_body(ttl, holder, metadata, limit, min_hold), Lease)
+        hold = self._hold(resource, wait, _arguments.acquire_body(ttl, holder, metadata, limit, min_hold), seal, Lease)
         try:
             lease = background.complete(self._acquire(hold, seal, None))
             yield lease
@@ -232,7 +229,7 @@ class AsyncClient(_BaseClient):
                 block.reschedule(0)
 
         body = _arguments.acquire_body(ttl, holder, metadata, limit, min_hold)
-        hold = self._hold(resource, wait, body, lambda grant: AsyncLease(grant, loop, cancel_block))
+        hold = self._hold(resource, wait, body, seal, lambda grant: AsyncLease(grant, loop, cancel_block))
         try:
             lease = await self._acquire(hold, seal, asyncio.current_task())
             try:
@@ -271,19 +268,6 @@ class _Runtimes:
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _Runtimes, ()
-
-
-def _record() -> ModuleType | None:
-    """Record what a fenced block must know from the libraries that are imported. Return SQLAlchemy's recorder."""
-    for driver in map(sys.modules.get, ("pymysql", "MySQLdb")):
-        if isinstance(driver, ModuleType) and hasattr(driver, "connect"):
-            kind = importlib.import_module(".connections", driver.__name__).Connection
-            if isinstance(kind, type) and not hasattr(kind, "_highwater_history"):
-                _recording.record(kind)
-    kind = getattr(sys.modules.get("sqlalchemy.engine"), "Connection", None)
-    if isinstance(kind, type) and hasattr(kind, "get_transaction"):  # since 1.4
-        return importlib.import_module(".sqlalchemy._recording", __package__)
-    return None
 
 
 def _disconnect(runtimes: dict[int, Runtime]) -> None:

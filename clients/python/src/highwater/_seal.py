@@ -3,7 +3,7 @@
 import asyncio
 import inspect
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from functools import partial
 from typing import Any
@@ -22,8 +22,27 @@ Sealer = Callable[[BaseLease], Any]
 
 def sealers(seal: object, asynchronous: bool) -> list[Sealer]:
     """Validate the argument before a lease is requested."""
-    targets = seal if isinstance(seal, (list, tuple)) else [] if seal is None else [seal]
-    return [_sealer(target, asynchronous) for target in targets]
+    return [_sealer(target, asynchronous) for target in _targets(seal)]
+
+
+def connections(seal: object) -> list[object]:
+    """Return the connections and sessions that a seal goes through. An engine, a pool or a function names none."""
+    found: list[object] = []
+    for target in _targets(seal):
+        if "sqlalchemy" in (packages := _packages(target)):
+            from . import sqlalchemy
+            found += sqlalchemy._connections(target)
+        elif hasattr(target, "cursor") and "django" not in packages:
+            found.append(target)
+    return found
+
+
+def _targets(seal: object) -> Sequence[object]:
+    return seal if isinstance(seal, (list, tuple)) else [] if seal is None else [seal]
+
+
+def _packages(target: object) -> set[str]:
+    return {kind.__module__.partition(".")[0] for kind in target.__class__.__mro__}  # sees through a proxy
 
 
 async def acquire(hold: Hold[L], sealers: list[Sealer], task: asyncio.Task[Any] | None) -> L:
@@ -71,7 +90,7 @@ async def run(result: Any, attempt: Attempt, asynchronous: bool) -> None:
 
 
 def _sealer(target: Any, asynchronous: bool) -> Sealer:
-    packages = {kind.__module__.partition(".")[0] for kind in target.__class__.__mro__}  # sees through a proxy
+    packages = _packages(target)
     if isinstance(target, str) and target.lower().startswith(("http://", "https://")):
         request = partial(proxy.seal, proxy.seal_url(target))
         return lambda lease: asyncio.to_thread(request, lease) if asynchronous else request(lease)

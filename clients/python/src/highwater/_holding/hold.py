@@ -12,13 +12,13 @@ from random import SystemRandom
 from typing import Generic, Literal, TypeVar
 
 from .._errors import BadRequest, GuardBusy, HighwaterError, LeaseHeld, LeaseLost, OutcomeUnknown, TooBusy, Unavailable
-from .._system.background import Job, caller, spawn
+from .._system.background import Caller, Job, spawn
 from .._system.native import now
 from .._transport import api
 from .._transport.http import Request
 from .._transport.policy import next_backoff
 from .lease import BaseLease
-from .lingering import Lingering, report_losses, settle
+from .lingering import Lingering, around_caller, report_losses, settle
 from .places import Ticket
 from .renewer import DUE
 from .runtime import Runtime
@@ -39,10 +39,10 @@ class Hold(Generic[L]):
 
     def __init__(
         self, runtime: Runtime, request: Request[api.Grant], timeout: float, new_lease: Callable[[api.Grant], L],
-        cluster: Hashable,
+        cluster: Hashable, targets: Callable[[], list[object]],
     ) -> None:
         body = request.body or {}
-        self._caller = caller(), body["holder"]
+        self._caller, self._own = Caller(), around_caller(request.name, body["holder"], targets)
         # Holds with equal terms can share a grant. A minimum hold is there to keep the same holder out too.
         self._terms = None if "min_hold_ms" in body else (cluster, request.name, body.get("limit"))
         self._runtime = runtime
@@ -109,7 +109,7 @@ class Hold(Generic[L]):
                 if self._lease and self._lease._claims.open() or not await self._discard():
                     raise failure
                 await self._start_over(failure)
-            elif earlier := await settle(self._request.name, self._runtime, self._terms, self._caller):
+            elif earlier := await settle(self._request.name, self._runtime, self._terms, self._own):
                 lease = self._receive(earlier._grant)
                 lease._claims = earlier._claims
                 return lease

@@ -7,75 +7,110 @@ import asyncio
 import atexit
 import logging
 import os
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Awaitable, Callable, Collection, Hashable
 from functools import partial
 
 from .._errors import HighwaterError, LeaseLost
-from .._system.background import Job, spawn
-from .._system.native import now
+from .._system.background import Caller, Job, spawn
 from .lease import BaseLease, Lease
 from .runtime import Runtime
 from .transaction import Transaction
 
 LIMIT = 60.0  # seconds
-MAX_POLL = 0.05
+POLL = 0.01
 
 
 class Lingering:
     """It lives on the background thread. A hold whose `key` is equal can continue the lease, if there is a key."""
 
     def __init__(
-        self, runtime: Runtime, ended: BaseLease, name: str, key: Hashable, caller: object,
+        self, runtime: Runtime, ended: BaseLease, name: str, key: Hashable, caller: Caller,
         release: Callable[[], Awaitable[HighwaterError | None]],
     ) -> None:
         self._runtime, self._key, self._caller, self._release = runtime, key, caller, release
         self.lease = Lease(ended._grant)
         self.lease._claims, self.lease._received = ended._claims, True
-        self._names, self._pid, self._continued = {name, ended.resource}, os.getpid(), False
-        self._why, self._deadline = f"{LIMIT:.0f} s after the end of its hold", now() + LIMIT
-        self._woken = asyncio.Event()
+        self._names, self._pid = {name, ended.resource}, os.getpid()
+        self._transactions: set[Transaction] = set()
+        self._task: asyncio.Task[None] | None = None
+        self._timer = asyncio.get_running_loop().call_later(LIMIT, self.end, f"{LIMIT:.0f} s after the end of its hold")
         runtime.renewer.add(self.lease)
         for name in self._names:
-            _by_name.setdefault((self._pid, name), {})[self] = None
-        self._task = spawn(self._run())
+            _by_name.setdefault((self._pid, name), set()).add(self)
+        self.review()
 
-    async def _run(self) -> None:
-        lease, delay, events, loop = self.lease, 0.001, self._runtime.events, asyncio.get_running_loop()
-        while not self._continued and lease._claims.open() and now() < self._deadline:
-            timer = loop.call_later(delay := min(1.5 * delay, MAX_POLL), self._woken.set)
-            await self._woken.wait()
-            self._woken.clear()
-            timer.cancel()
-        if not self._continued and lease._claims.open():
+    def review(self) -> asyncio.Task[None] | None:
+        """Return the release if no transaction is open. Otherwise their ends will call this again."""
+        if not self._task:
+            self._transactions.update(self.lease._claims.transactions)
+            for each in self._transactions:
+                each.kept.add(self.review)
+                if each.needs_timer:
+                    _poll_until_end(each)
+        return self._task if self.lease._claims.open() else self.end()
+
+    def end(self, why: str = "") -> asyncio.Task[None]:
+        self._task = self._task or spawn(self._run(why))
+        return self._task
+
+    async def _run(self, why: str) -> None:
+        lease, events = self.lease, self._runtime.events
+        if why and lease._claims.open():
             message = (
                 f"the lease on {lease.resource!r} is released although a transaction that presented it is still open "
-                f"{self._why}. Its fenced writes are not committed, and the next holder can evict it"
+                f"{why}. Its fenced writes are not committed, and the next holder can evict it"
             )
             lease._lose(LeaseLost(message))
             events.report(logging.ERROR, message)
         lease._release()
-        if not self._continued and (error := await self._release()):
+        if error := await self._release():
             events.report(logging.WARNING, f"cannot release {lease.resource!r}, so it will expire: {error}")
+        self.forget()
+
+    def forget(self) -> None:
+        self.lease._release()
+        self._timer.cancel()
+        for each in self._transactions:
+            each.kept.discard(self.review)
         for name in self._names:
-            del _by_name[self._pid, name][self]
+            _by_name[self._pid, name].remove(self)
             if not _by_name[self._pid, name]:
                 del _by_name[self._pid, name]
 
     def is_held_for(self, runtime: Runtime) -> bool:
         """Another client is a competitor, unless it replaces this one, as when each call creates its own."""
         lease, own = self.lease, self._runtime
-        is_held = not lease._released and not lease._has_run_out() and (not lease._cause or own.closed)
+        is_held = not self._task and not lease._has_run_out() and (not lease._cause or own.closed)
         return is_held and (runtime is own or own.closed or own.is_abandoned)
 
-    async def finish(self, why: str = "") -> None:
-        """Wait for the release. With a reason, do not wait for the transactions."""
-        if why:
-            self._why, self._deadline = why, 0
-        self._woken.set()
-        await asyncio.shield(self._task)
+    def encloses(self, holder: str, targets: Callable[[], list[object]]) -> bool:
+        """Report whether the calling thread is inside a transaction that keeps the lease. See `around_caller`."""
+        def is_inside(transaction: Transaction) -> bool:
+            if (known := transaction.is_current()) is not None:
+                return known
+            if given := targets():
+                return any(each in transaction.targets for each in given)
+            return self._caller.is_current()
+
+        is_same = holder == self.lease.holder
+        return any(each.is_shared or is_same and is_inside(each) for each in self.lease._claims.open())
 
 
-_by_name: dict[tuple[int, str], dict[Lingering, None]] = {}  # by process, and by the name of the resource or its pool
+_by_name: dict[tuple[int, str], set[Lingering]] = {}  # by process, and by the name of the resource or its pool
+_polled: dict[int, set[Transaction]] = {}  # by process
+
+
+def _poll_until_end(transaction: Transaction) -> None:
+    """One timer serves all transactions whose driver can end them unnoticed."""
+    def poll() -> None:
+        polled.difference_update([each for each in polled if not each.is_open() or not each.kept])
+        if polled:
+            loop.call_later(POLL, poll)
+
+    polled, loop = _polled.setdefault(os.getpid(), set()), asyncio.get_running_loop()
+    if not polled:
+        loop.call_later(POLL, poll)
+    polled.add(transaction)
 
 
 def report_losses(runtime: Runtime, lease: BaseLease, transactions: list[Transaction]) -> None:
@@ -90,26 +125,38 @@ def report_losses(runtime: Runtime, lease: BaseLease, transactions: list[Transac
             transaction.end()
 
 
-async def settle(name: str, runtime: Runtime, key: Hashable = None, caller: object = None) -> BaseLease | None:
-    """Release the name's leases whose transactions have just ended. Hand one over if the caller may continue it."""
+def around_caller(name: str, holder: str, targets: Callable[[], list[object]]) -> list[Lingering]:
+    """Return the name's leases that the caller's own transaction keeps. Call it on the caller's thread.
+
+    Django knows the caller's transaction. So do `targets`, the connections and sessions that the caller seals through.
+    Without either, only the caller that held the lease counts, and a block then checks that it is in the transaction.
+    """
+    return [each for each in list(_by_name.get((os.getpid(), name), ())) if each.encloses(holder, targets)]
+
+
+async def settle(name: str, runtime: Runtime, key: Hashable = None, own: Collection[Lingering] = ()) -> Lease | None:
+    """Release the name's leases whose transactions have just ended. Hand one of `own` over if its key is equal."""
     for each in list(_by_name.get((os.getpid(), name), ())):
-        if each._continued:
+        if each not in _by_name.get((os.getpid(), name), ()):  # it has gone during an earlier one's release
             continue
-        if not (transactions := each.lease._claims.open()):
-            await each.finish()
-        elif key and key == each._key and each.is_held_for(runtime):
-            if caller == each._caller or all(transaction.shared for transaction in transactions):
-                each._continued, each.lease._claims.inherited = True, transactions
-                return each.lease
+        if release := each.review():
+            await asyncio.shield(release)
+        elif each in own and key and key == each._key and each.is_held_for(runtime):
+            each.forget()
+            each.lease._claims.inherited = each.lease._claims.open()
+            return each.lease
     return None
 
 
 @atexit.register
 def _exit() -> None:
     async def finish() -> None:
-        await asyncio.gather(*(each.finish("at the exit of the process") for each in remaining))
+        await asyncio.gather(*(each.end("at the exit of the process") for each in remaining()))
 
-    if remaining := {each for (pid, _), group in _by_name.copy().items() if pid == os.getpid() for each in list(group)}:
+    def remaining() -> set[Lingering]:
+        return {each for (pid, _), group in _by_name.copy().items() if pid == os.getpid() for each in list(group)}
+
+    if kept := remaining():
         Job(finish()).result()
-        for each in remaining:
+        for each in kept:
             each._runtime.events.log_reports()

@@ -52,9 +52,17 @@ class Renewer:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
+    def _candidates(self) -> list[BaseLease]:
+        """Return the leases that have ended or are nearly due. A tick costs little for each of the others."""
+        moment = now()
+        return [
+            lease for lease in self._leases
+            if lease._released or lease._cause or lease._grant.expiry - moment <= NEARLY_DUE * lease._grant.ttl
+        ]
+
     def _review(self) -> None:
         """Forget the leases that have ended, and report those that are lost or late."""
-        for lease in list(self._leases):
+        for lease in self._candidates():
             if lease._has_ended():
                 self._leases.remove(lease)
                 if lease._received and (cause := copy.copy(lease._cause)):
@@ -67,7 +75,7 @@ class Renewer:
 
     def _tick(self) -> None:
         self._review()
-        ready = [lease for lease in self._leases - self._renewing if lease._grant.left() <= NEARLY_DUE]
+        ready = [lease for lease in self._candidates() if lease not in self._renewing]
         # While responses are slow, leases fall due at scattered times. A short delay keeps their batches large.
         idle = now() - self._last_sent if self._renewing else math.inf
         if any(lease._grant.left() <= DUE and idle >= _usable(lease._grant) / 16 for lease in ready):

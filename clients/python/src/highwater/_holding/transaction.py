@@ -1,14 +1,22 @@
 """The database transactions that have presented a lease. It is not released while one of them is open."""
 
+import asyncio
+import inspect
 import logging
-from collections.abc import Callable
-from contextlib import suppress
+import os
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Literal
 from weakref import WeakSet
 
+from .._system.background import Caller, Job, is_current_thread
+
 # A fate is empty while the transaction is open, and "decided" if the application knows how it ended.
 Fate = Literal["", "decided", "rolled back", "closed", "unknown"]
+Wait = Callable[[Job[None]], object]  # how a blocking method of a library waits
 _LOSSES = {
     "closed": "were lost: their session or connection was closed without a commit",
     "rolled back": "were rolled back after their block had ended, by the application or by its connection pool",
@@ -22,12 +30,18 @@ class Transaction:
     database: object = None  # as its guard identifies it
     id: object = None  # tells it from the next one on its connection, if polling can miss the gap between them
     wrote = False  # a fenced block has finished in it
+    is_shared = False  # it is a test's, and spans requests that each believe that they have committed
+    needs_timer = False  # it can end without a call that is intercepted
+    ended_by: Caller | None = None
 
-    def __init__(self, connection: object, poll: Callable[[], Fate] = lambda: "", shared: bool = False) -> None:
-        self.connection, self._poll = connection, poll
+    def __init__(self, connection: object, poll: Callable[[], Fate] = lambda: "", wait: Wait = Job.result) -> None:
+        self.connection, self._poll, self._wait = connection, poll, wait
+        self.targets = [connection]  # the connections and sessions through which the application uses it
+        self.is_current: Callable[[], bool | None] = lambda: None  # whether the caller is inside it, if that is known
         self.on_end: dict[object, Callable[[], object]] = {}
-        self.shared = shared  # it is a test's, and spans requests that each believe that they have committed
+        self.kept: set[Callable[[], asyncio.Task[None] | None]] = set()  # each starts the release of a kept lease
         self._fate: dict[str, Fate] = {}  # the first thread to set it decides
+        self._pid = os.getpid()
 
     def is_open(self) -> bool:
         if not self._fate:
@@ -44,6 +58,25 @@ class Transaction:
         with suppress(KeyError):
             while True:
                 self.on_end.popitem()[1]()
+        self._release()
+
+    def _release(self) -> Job[None] | None:
+        async def release() -> None:
+            if tasks := {task for start in list(self.kept) if (task := start())}:
+                await asyncio.wait(tasks)
+
+        is_due = self._fate and self.kept and self._pid == os.getpid() and not sys.is_finalizing()
+        return Job(release()) if is_due else None
+
+    def wait_for_releases(self) -> None:
+        """If it has ended, wait until the leases that it kept are released."""
+        # The garbage collector can close a connection on the background thread, which must not wait.
+        if (job := self._release()) and not is_current_thread():
+            self._wait(job)
+
+    async def await_releases(self) -> None:
+        if job := self._release():
+            await job.complete()
 
     def loss(self, resource: str) -> tuple[int, str] | None:
         """Return a log level and a message if it has ended, and fenced writes may have vanished unnoticed."""
@@ -54,27 +87,41 @@ class Transaction:
             "fenced block is a savepoint, and is not committed until the application commits"
         )
 
-    def intercept(self, owner: Any, name: str, hook: Callable[..., Any]) -> None:
-        """Until the end, pass one object's method and its arguments to a hook. A class written in C prevents that."""
-        with suppress(AttributeError, TypeError):
-            method, attributes = getattr(owner, name), vars(owner)
-            restore = {name: method} if name in attributes else {}
-            attributes[name] = lambda *args, **options: hook(method, *args, **options)
-            self.on_end[name] = lambda: (attributes.pop(name, None), attributes.update(restore))
-
     def ends_with(self, owner: Any, **fates: Fate) -> "Transaction":
-        """Name the methods that end it."""
+        """Name the methods of one object that end it, with an empty fate for those that only may."""
         for name, fate in fates.items():
-            def hook(method: Any, *args: Any, _fate: Fate = fate, **options: Any) -> Any:
-                if _fate != "decided" and self.is_open():
-                    self.end(_fate)
-                try:
-                    return method(*args, **options)
-                finally:
-                    self.end()
-
-            self.intercept(owner, name, hook)
+            attributes = vars(owner)
+            self.on_end[name] = partial(_restore, attributes, name, attributes.get(name))
+            attributes[name] = self.intercepted(getattr(owner, name), fate)
         return self
+
+    def intercepted(self, method: Callable[..., Any], fate: Fate) -> Callable[..., Any]:
+        """Wrap a method so that, if it ends the transaction, the kept leases are released before it returns."""
+        @contextmanager
+        def ending() -> Iterator[None]:
+            if fate in _LOSSES and self.is_open():  # afterwards, it would look like a rollback
+                self.end(fate)
+            try:
+                yield
+            finally:
+                if fate:
+                    self.end()
+                if not self.is_open():
+                    self.ended_by = Caller()
+                    self.wait_for_releases()
+
+        async def call(*args: Any, **options: Any) -> Any:
+            try:
+                with ending():
+                    return await method(*args, **options)
+            finally:
+                await self.await_releases()
+
+        return call if inspect.iscoroutinefunction(method) else ending()(method)
+
+
+def _restore(attributes: dict[str, Any], name: str, previous: object) -> None:
+    attributes.update({name: previous}) if previous else attributes.pop(name, None)
 
 
 @dataclass

@@ -10,6 +10,7 @@ from .._errors import BadRequest, Evicted, GuardBusy, HighwaterError, LeaseLost,
 from .._holding import seal_attempt
 from .._holding.lease import BaseLease
 from .._holding.transaction import Transaction
+from .._system.background import Caller
 from . import drivers
 from .guard import Guard, Origin, Query, SQLite
 from .mysql import MySQL
@@ -51,6 +52,15 @@ def _is_busy(error: BaseException) -> bool:
     return drivers.code(error).startswith(("55P03", "1205", "SQLITE_BUSY"))
 
 
+def _follows(transaction: Transaction, origin: Origin) -> bool:
+    """Report whether a block is in the transaction, or belongs to the code that ended it, and so knows its writes."""
+    if origin.target in transaction.targets:
+        return True
+    if transaction.is_open():
+        return transaction.connection is origin.driver
+    return bool(transaction.ended_by and transaction.ended_by.is_current())
+
+
 class Block:
     """A helper nests `explained`, its own transaction, and the steps enter, start and finish."""
 
@@ -80,9 +90,10 @@ class Block:
         self._guard, origin = guard, guard.origin
         with origin.history.paused():
             try:
-                # An earlier hold's transaction keeps older tokens out already, and a seal would wait for its lock.
-                earlier = self._others(self._lease._claims.inherited)
-                if self.sealing and earlier and await guard.identify() in earlier:
+                # A seal would wait for a continued lease's own transaction, whose lock keeps older tokens out already.
+                claims = self._lease._claims
+                locked = [each for each in self._others(claims.inherited) if each not in claims.commits]
+                if self.sealing and locked and await guard.identify() in locked:
                     self._guard = Guard(guard.query, origin)
                     return
                 same = [each for each in self._leases if origin.driver in (t.connection for t in each._claims.open())]
@@ -110,18 +121,22 @@ class Block:
         origin = guard.origin
         for self._lease in self._leases:
             for each in self._lease._claims.inherited:
-                is_other = each.database == guard.database and each.connection is not origin.driver
-                if is_other and (each.shared or each.is_open()):
-                    raise self._busy("An earlier hold of this lease wrote in it. Use its connection, or commit it.")
+                if each.database == guard.database and not self.sealing and not _follows(each, origin):
+                    raise self._busy("An earlier hold of this lease wrote in it, so use its session or connection.")
         known = _transactions.get(id(origin.driver))
         if known and not (origin.joined and known.id == guard.id):
             known.end()
         if known and known.is_open():
             self._transaction = known
         elif origin.watch if origin.joined else not self.sealing:
-            self._transaction = origin.watch() if origin.joined and origin.watch else Transaction(origin.driver)
+            watch = origin.joined and origin.watch
+            self._transaction = watch() if watch else Transaction(origin.driver, wait=origin.wait)
+            if not watch:
+                self._transaction.is_current = Caller().is_current
         if transaction := self._transaction:
             transaction.database, transaction.id = guard.database, guard.id
+            if origin.target not in transaction.targets:
+                transaction.targets.append(origin.target)
             _transactions[id(origin.driver)] = transaction
             for lease in self._leases:
                 lease._claims.add(transaction)
@@ -173,6 +188,12 @@ class Block:
     def _end(self) -> None:
         if self._transaction and not self._guard.origin.joined:
             self._transaction.end()
+            self._transaction.wait_for_releases()
+
+    async def await_releases(self) -> None:
+        """A block that has outlasted its hold releases the lease. An asynchronous driver's waits for that here."""
+        if self._transaction:
+            await self._transaction.await_releases()
 
     @contextmanager
     def explained(self, disconnected: Callable[[BaseException], bool]) -> Iterator[None]:

@@ -3,21 +3,24 @@
 The methods are coroutines, so that blocking and asyncio drivers share them. With a blocking driver they never suspend.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, closing, suppress
 from dataclasses import dataclass
 from typing import Any, Literal, TypeAlias
 
 from .._errors import Refusal
 from .._holding.lease import BaseLease
-from .._holding.transaction import Transaction
-from .history import History
+from .._holding.transaction import Transaction, Wait
+from .._system.background import Job
+from .history import History, can_repeat, text
 
 Query: TypeAlias = Callable[[str, tuple[Any, ...]], Awaitable[Sequence[Any]]]
 """Runs a statement with %s placeholders, and returns its first row, which is empty if there is none."""
 
 EnterAll: TypeAlias = Callable[[], Awaitable[None]]
 Outcome: TypeAlias = Literal["open", "committed", "rolled back", "unknown"]
+_NAMES = r"[\w$]+", '"([^"]+)"', "`([^`]+)`"  # whatever in a query may name a table
 
 
 @dataclass
@@ -30,6 +33,7 @@ class Origin:
     fresh: bool = False  # it has run nothing
     joined: bool = False  # the application will end it
     watch: Callable[[], Transaction] | None = None  # follows a joined transaction to its end
+    wait: Wait = Job.result
     survives: bool = False  # it must stay usable after a claim has failed
     empty: bool = False  # the block will commit it without running anything
     connect: Callable[[], AbstractContextManager[Any]] | None = None  # opens another DB-API connection
@@ -42,7 +46,7 @@ class Guard:
 
     database: object = None  # identifies the database, once the tokens have been presented
     id = 0  # of the transaction, on PostgreSQL
-    _GUARDS = ""  # a query that tells whether a table, or for "" any table, has a guard
+    _GUARDS = ""  # a query for `guards`, which takes lower-case names separated by commas
 
     def __init__(self, query: Query, origin: Origin) -> None:
         self.query = query
@@ -55,9 +59,12 @@ class Guard:
         """Return `database` without presenting a token."""
         return self.database
 
-    async def guards(self, table: str) -> bool | None:
-        """Report whether the table has a guard, or return None if the account cannot see that."""
-        found = (await self.query(self._GUARDS, (table,)))[0]
+    async def guards(self, names: Iterable[str] = ()) -> bool | None:
+        """Report whether one of the tables, or by default any, has a guard. Return None if the account cannot see that.
+
+        A view that is named counts, because its tables may have one.
+        """
+        found = (await self.query(self._GUARDS, (",".join(names).lower(),)))[0]
         return None if found is None else bool(found)
 
     async def present(self, leases: Sequence[BaseLease], enter_all: EnterAll) -> None:
@@ -103,7 +110,8 @@ class Guard:
     async def _replacing_snapshot(self, leases: Sequence[BaseLease]) -> AsyncIterator[None]:
         """Enclose the restart of a transaction that has run only plain queries.
 
-        The application may rely on what it has read since a seal, so the new snapshot must give the same results.
+        The application may rely on what it has read since a seal, so the new snapshot must give the same results
+        for guarded tables.
         """
         history, seals = self.origin.history, [lease._sealed_at for lease in leases]
         reads = history.summary().reads
@@ -112,7 +120,9 @@ class Guard:
         before = [self._repeat(*read[1:]) for read in reads]
         yield
         history.restarted()
-        if before != [self._repeat(*read[1:]) for read in reads]:
+        changed = [text(sql) for (_, sql, values), rows in zip(reads, before) if self._repeat(sql, values) != rows]
+        names = {name for sql in changed for pattern in _NAMES for name in re.findall(pattern, sql)}
+        if changed and (not all(map(can_repeat, changed)) or await self.guards(names) is not False):
             raise Refusal(
                 "the transaction's snapshot predates the seal, and what was read from it since is outdated. Roll back "
                 "and read again, or pass that session or connection to hold(..., seal=...)"
@@ -126,8 +136,9 @@ class Guard:
 
 class SQLite(Guard):
     _GUARDS = (
-        "SELECT count(*) FROM sqlite_master "
-        "WHERE type = 'trigger' AND name GLOB 'fence_*' AND lower(%s) IN ('', lower(tbl_name))"
+        "SELECT count(*) FROM sqlite_master, (SELECT ',' || %s || ',' AS names) "
+        "WHERE (type = 'trigger' AND name GLOB 'fence_*' OR type = 'view' AND names <> ',,') "
+        "AND (names = ',,' OR instr(names, ',' || lower(tbl_name) || ','))"
     )
 
     async def configure(self, in_transaction: bool) -> None:

@@ -30,9 +30,12 @@ class MySQL(Guard):
         "SELECT 1 FROM information_schema.routines "
         "WHERE routine_type = 'FUNCTION' AND FIND_IN_SET(LOWER(routine_name), %s) LIMIT 1"
     )
+    # An account that sees no guard in its own database may lack the privilege to see triggers.
     _GUARDS = (
-        "SELECT max(lower(%s) IN ('', lower(event_object_table))) FROM information_schema.triggers "
-        "WHERE trigger_schema = DATABASE() AND left(trigger_name, 5) = 'fence'"
+        "SELECT IF(max(is_own), max(names = '' OR FIND_IN_SET(lower(name), names)), NULL) "
+        "FROM (SELECT %s AS names) AS wanted, (SELECT trigger_schema = DATABASE() AS is_own, event_object_table AS "
+        "name FROM information_schema.triggers WHERE left(trigger_name, 5) = 'fence' UNION ALL "
+        "SELECT FALSE, table_name FROM information_schema.views WHERE table_schema = DATABASE()) AS known"
     )
     _prefix = ""  # of the statement that makes a claim
 

@@ -23,8 +23,10 @@ class PostgreSQL(Guard):
         f"AS serializable, pg_current_snapshot()::text, {_DATABASE}"
     )
     _GUARDS = (
-        "SELECT count(*) FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid "
-        "WHERE left(tgname, 5) = 'fence' AND CAST(%s AS text) IN ('', relname)"
+        "SELECT count(*) FROM pg_class c LEFT JOIN pg_trigger ON c.oid = tgrelid, "
+        "string_to_array(CAST(%s AS text), ',') names WHERE CASE WHEN lower(relname) = ANY (names) "
+        "THEN left(tgname, 5) = 'fence' OR relkind = 'v' AND relnamespace <> 'information_schema'::regnamespace "
+        "ELSE left(tgname, 5) = 'fence' AND names = '{}' END"
     )
     _FINDS_MISSED_WRITES = (
         "SELECT 1 FROM pg_proc WHERE proname = '_missed_locker' AND pronamespace = 'fence'::regnamespace"

@@ -26,7 +26,7 @@ open_managers = _reader("_num_transactions")
 asyncpg_transaction, asyncpg_state, asyncpg_managed = map(_reader, ("_top_xact", "_state.name", "_managed"))
 asyncpg_transport, pymysql_socket = _reader("_transport"), _reader("_sock")
 # Django
-is_test_case, test_state = _reader("_from_testcase"), _reader("_TestState")
+test_state = _reader("_TestState")
 # SQLAlchemy
 entered_transaction = _reader("_trans_context_manager")  # the one that a `with` statement will end
 joined_connections = _reader("_connections")  # each with its transaction, and whether the session commits that
@@ -35,8 +35,46 @@ query_origin = _reader("load_options._lazy_loaded_from", "query._with_options") 
 outer_query_path, yield_per = _reader("compile_state.current_path.path"), _reader("_yield_per")
 
 
+def wrap_asyncpg_ends(transaction: Any, wrap: Callable[[Any], Any]) -> None:
+    """Wrap the two methods through which one transaction ends. It has no __dict__, so it gets its own class."""
+    kind, names = type(transaction), ("_Transaction__commit", "_Transaction__rollback")
+    methods = {name: wrap(_reader(name)(kind)) for name in names}
+    transaction.__class__ = type(kind.__name__, (kind,), {"__slots__": (), **methods})
+
+
+def is_in_test_case(connection: Any) -> bool:
+    """Report whether Django's connection is in the transaction of a TestCase."""
+    if hasattr(connection, "atomic_blocks"):
+        return any(map(_reader("_from_testcase"), connection.atomic_blocks))
+    atomic = vars(sys.modules["django.db.transaction"].Atomic)  # Django 3.2 and 4.0 clear this flag during a TestCase
+    return bool(connection.in_atomic_block and atomic.get("_ensure_durability") is False)
+
+
+def ending_methods(connection: Any) -> list[str]:
+    """Name the methods through which SQLAlchemy ends a Connection's transaction. Its events come before the end."""
+    names = ["_commit_impl", "_rollback_impl", "_commit_twophase_impl", "_rollback_twophase_impl"]
+    _reader(*names)(connection)
+    return names
+
+
 def flushed_states(transaction: Any) -> list[Any]:
     return [state for name in ("_new", "_dirty", "_deleted") for state in _reader(name)(transaction)]
+
+
+def next_run() -> int:
+    """Return a number above the `runid` of every object that has been loaded, and below those of later ones."""
+    return int(_reader("_new_runid")(sys.modules["sqlalchemy.orm.loading"])())
+
+
+@contextmanager
+def translating(connection: Any, schemas: Any) -> Iterator[None]:
+    """Set a Connection's schema_translate_map. In SQLAlchemy 1.4, `execution_options` can return a copy instead."""
+    options = _reader("_execution_options")(connection)
+    connection._execution_options = options.union({"schema_translate_map": schemas})
+    try:
+        yield
+    finally:
+        connection._execution_options = options
 
 
 def sessions() -> list[Any]:

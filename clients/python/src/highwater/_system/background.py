@@ -27,7 +27,7 @@ class _Loop(asyncio.SelectorEventLoop):
 
 _loops: dict[int, _Loop] = {}  # by process ID: the thread does not survive a fork
 _tasks: set[asyncio.Task[Any]] = set()  # a loop references its tasks only weakly
-_caller: ContextVar[object] = ContextVar("highwater caller")
+_probe: ContextVar[None] = ContextVar("highwater caller")
 
 
 def loop() -> _Loop:
@@ -46,13 +46,22 @@ def is_current_thread() -> bool:
     return native.thread_id() == loop().thread
 
 
-def caller() -> object:
-    """Identify the running task, or else the thread or greenlet. A pool that copies contexts gives each job its own."""
-    if asyncio._get_running_loop() and (task := asyncio.current_task()):
-        return task
-    if not (marker := _caller.get(None)):
-        _caller.set(marker := object())
-    return marker
+class Caller:
+    """The running task, thread or greenlet, or the job of a pool that copies contexts. Each has its own context.
+
+    A context's variables cannot identify it, because its copies inherit them. But only it can use its token.
+    """
+
+    def __init__(self) -> None:
+        self._token = _probe.set(None)
+
+    def is_current(self) -> bool:
+        try:
+            _probe.reset(self._token)
+        except (ValueError, RuntimeError):  # the latter if the owner is in this method too
+            return False
+        self._token = _probe.set(None)
+        return True
 
 
 def complete(work: Coroutine[Any, Any, T]) -> T:

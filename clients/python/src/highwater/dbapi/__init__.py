@@ -46,9 +46,11 @@ async def fenced_async(connection: Any, *leases: BaseLease) -> AsyncIterator[Any
     it yields that connection. Transactions and errors are as for `fenced`.
     """
     adapter = asynchronous(connection)(connection, "postgresql", Block(leases))
-    with adapter.explained():
-        async with adapter, AsyncExitStack() as stack:
-            yield connection if isinstance(adapter, Asyncpg) else await stack.enter_async_context(connection.cursor())
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(adapter.block.await_releases)
+        stack.enter_context(adapter.explained())
+        await stack.enter_async_context(adapter)
+        yield connection if isinstance(adapter, Asyncpg) else await stack.enter_async_context(connection.cursor())
 
 
 @contextmanager

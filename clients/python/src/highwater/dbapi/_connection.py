@@ -3,18 +3,19 @@
 import asyncio
 import inspect
 import itertools
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
 from .._errors import BadRequest
 from .._holding import seal_attempt
-from .._holding.transaction import Fate, Transaction
+from .._holding.transaction import Fate, Transaction, Wait
 from .._sql import drivers, private
 from .._sql.block import Block, exclusive, guard_for
 from .._sql.guard import Origin
 from .._sql.history import of_driver
+from .._system.background import Job
 
 _DRIVERS = {
     "psycopg": "postgresql", "psycopg2": "postgresql", "pymysql": "mysql", "MySQLdb": "mysql", "sqlite3": "sqlite",
@@ -72,7 +73,7 @@ class Connection:
         if joins:
             block.join(self._is_managed())
         guard = guard_for(self.database, self.query, Origin(
-            self.driver, self.driver, history, fresh=not is_open, joined=joins, watch=self._watch,
+            self.driver, self.driver, history, fresh=not is_open, joined=joins, watch=self._watch, wait=self._wait,
             empty=block.sealing and not joins, survives=is_open and (block.sealing or mysql),
         ))
         if self.database == "sqlite":  # nothing tells its transactions apart, so each block counts as a new one
@@ -108,7 +109,11 @@ class Connection:
         try:
             if hasattr(self.driver, "row_factory"):  # the application's may suit only its own queries
                 cursor.row_factory = None if self.database == "sqlite" else lambda _: tuple
-            await _result(cursor.execute(sql.replace("%s", "?") if self.database == "sqlite" else sql, parameters))
+            if self.database == "sqlite":
+                sql = sql.replace("%s", "?")
+            elif any(kind.__name__.endswith("RawCursor") for kind in cursor.__class__.__mro__):  # of psycopg
+                sql = _numbered(sql, parameters)
+            await _result(cursor.execute(sql, parameters))
             row = await _result(cursor.fetchone()) if cursor.description or sql.startswith("SELECT") else None
             return list(row.values()) if isinstance(row, dict) else row or ()
         finally:
@@ -181,27 +186,32 @@ class Connection:
                 await self._end("rollback")
         return False
 
+    @property
+    def _wait(self) -> Wait:
+        return (lambda _: None) if self._is_async else Job.result  # the event loop awaits the releases instead
+
     def _watch(self) -> Transaction:
-        driver, history, is_managed = self.driver, of_driver(self.driver), self._is_managed()
+        driver, is_managed = self.driver, self._is_managed()
 
         def poll() -> Fate:
             if self.database != "postgresql":
-                return "decided" if (history.ended if self.database == "mysql" else not driver.in_transaction) else ""
+                return "" if self.database == "mysql" or driver.in_transaction else "decided"
             if driver.closed:
                 return "decided" if is_managed else "unknown"
             return "decided" if driver.info.transaction_status == _IDLE else ""
 
-        def polled(operation: Any) -> Generator[Any, Any, Any]:
-            try:
-                return (yield from operation)
-            finally:
-                transaction.is_open()
-
-        transaction = Transaction(driver, poll).ends_with(driver, close="closed")
-        if hasattr(driver, "pgconn"):  # every operation passes here, so no gap between transactions is missed
-            transaction.intercept(driver, "wait", lambda wait, step, *args, **kw: wait(polled(step), *args, **kw))
-        if self.database == "mysql":  # a pool's rollback looks like the application's
-            transaction.ends_with(driver, rollback="rolled back", connect="closed")
+        transaction = Transaction(driver, poll, self._wait)
+        if hasattr(driver, "__dict__"):  # a class that is written in C has none
+            transaction.ends_with(driver, close="closed")
+        if hasattr(driver, "pgconn"):  # every operation of psycopg 3 passes here
+            transaction.ends_with(driver, wait="")
+        elif self.database == "mysql":  # a pool's rollback looks like the application's
+            of_driver(driver).on_end = transaction.intercepted(lambda: None, "decided")
+            transaction.ends_with(driver, rollback="rolled back")
+            if hasattr(driver, "connect"):
+                transaction.ends_with(driver, connect="closed")
+        else:
+            transaction.needs_timer = True
         return transaction
 
 
@@ -210,8 +220,7 @@ class Asyncpg(Connection):
         self.driver, self.database, self.block, self._is_async, self.autocommit = driver, database, block, True, True
 
     async def query(self, sql: str, parameters: tuple[Any, ...] = ()) -> Sequence[Any]:
-        numbered = sql % tuple(f"${number + 1}" for number in range(len(parameters)))
-        return tuple(await self.driver.fetchrow(numbered, *parameters) or ())
+        return tuple(await self.driver.fetchrow(_numbered(sql, parameters), *parameters) or ())
 
     def _is_managed(self) -> bool:
         return bool(private.asyncpg_managed(private.asyncpg_transaction(self.driver)))
@@ -230,7 +239,15 @@ class Asyncpg(Connection):
             return "decided" if private.asyncpg_state(outer) != "STARTED" else "closed" if is_closed else ""
 
         private.asyncpg_state(outer := private.asyncpg_transaction(self.driver))
-        return Transaction(self.driver, poll)
+        transaction = Transaction(self.driver, poll, self._wait)
+        transaction.needs_timer = True  # for a connection that is closed, or that its pool takes back
+        private.wrap_asyncpg_ends(outer, partial(transaction.intercepted, fate=""))
+        return transaction
+
+
+def _numbered(sql: str, parameters: tuple[Any, ...]) -> str:
+    """Write the placeholders as PostgreSQL itself does."""
+    return sql % tuple(f"${number + 1}" for number in range(len(parameters)))
 
 
 async def _result(value: Any) -> Any:

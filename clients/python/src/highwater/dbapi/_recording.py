@@ -77,8 +77,9 @@ def record(kind: Any) -> None:
 
 
 def _start(connection: Any, complete: bool = True, explicit: bool = False) -> History:
-    if previous := connection._highwater_history:
-        previous.ended = True
+    previous = connection._highwater_history
     connection._highwater_history = history = History(True, complete)
     history.explicit, history.is_blank = explicit, complete and not explicit
+    if previous and previous.on_end:
+        previous.on_end()
     return history

@@ -1,5 +1,6 @@
 """Fenced transactions in Django."""
 
+import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
@@ -58,6 +59,8 @@ def _block(block: Block, leases: tuple[BaseLease, ...], using: str) -> Iterator[
 
     def watch() -> Transaction:
         ended = Transaction(session, lambda: "" if connection.connection is session else "closed")
+        # A task can be inside the transaction of the thread that runs its sync_to_async calls.
+        ended.is_current = lambda: None if asyncio._get_running_loop() else connections[using] is connection
         return ended.ends_with(connection, commit="decided", rollback="decided", close="closed")
 
     if hasattr(connection, "close_if_health_check_failed") and not connection.in_atomic_block:
@@ -66,7 +69,7 @@ def _block(block: Block, leases: tuple[BaseLease, ...], using: str) -> Iterator[
     commits = connection.get_autocommit()  # connects
     session = connection.connection  # Django replaces one that has failed
     outer = _fenced.get(connection, ())
-    in_test = any(map(private.is_test_case, connection.atomic_blocks))  # whose transaction never commits
+    in_test = private.is_in_test_case(connection)  # whose transaction never commits
     if not commits:
         block.join(connection.in_atomic_block and connection.commit_on_exit)
     guard = guard_for(connection.vendor, query, Origin(

@@ -1,14 +1,14 @@
-"""What Django's tests may do to a guard. All of it takes the privileges of the guard's owner, or grants nothing."""
+"""What Django's tests may do to a guard."""
 
 import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
 from .._sql import private
-
-_REASON = "highwater.testing"
+from .._sql.suspension import Suspension
 
 
 def is_test_database(connection: Any) -> bool:
@@ -37,67 +37,21 @@ def withdraw_tokens(connection: Any) -> None:
 @contextmanager
 def suspended(connection: Any, forget_marks: bool = False) -> Iterator[None]:
     """Allow writes without tokens. Call it in an atomic block, whose rollback restores the guard after an error."""
-    suspend = {"postgresql": _postgresql, "mysql": _mysql, "sqlite": _sqlite}.get(connection.vendor)
-    if suspend:
-        with suspend(connection, forget_marks):
-            yield
-    else:
-        yield
-
-
-@contextmanager
-def _postgresql(connection: Any, forget_marks: bool) -> Iterator[None]:
-    if not _run(connection, "SELECT 1 WHERE to_regclass('fence.maintenance_log') IS NOT NULL"):
-        yield
-        return
-    if forget_marks:
-        _run(connection, """
-            ALTER TABLE fence.high_water DISABLE TRIGGER fence_never_lower;
-            DELETE FROM fence.high_water;
-            ALTER TABLE fence.high_water ENABLE ALWAYS TRIGGER fence_never_lower""")
-    # The row is what fence.maintenance would add, so the migration need not name a maintainer for the tests' sake.
-    added = _run(connection, f"""
-        INSERT INTO fence.maintenance_log (xid, at, role, reason, tables)
-        VALUES (pg_current_xact_id(), now(), current_user, '{_REASON}', ARRAY(SELECT root::oid FROM fence.protected))
-        ON CONFLICT DO NOTHING RETURNING 1""")
-    yield
-    if added:
-        _run(connection, f"DELETE FROM fence.maintenance_log WHERE xid = pg_current_xact_id() AND reason = '{_REASON}'")
-
-
-@contextmanager
-def _mysql(connection: Any, forget_marks: bool) -> Iterator[None]:
-    """The guard's tables belong to the whole server, so this uses ordinary maintenance and leaves the marks."""
-    if not _run(connection, "SHOW TRIGGERS WHERE `Trigger` LIKE 'fence%'"):
-        yield
-        return
-    begin = f"CALL fence.maintenance('{_REASON}')"
-
-    def resume(execute: Callable[..., object], sql: str, *rest: Any) -> object:
+    def watch(execute: Callable[..., object], sql: str, *rest: Any) -> object:
         result = execute(sql, *rest)
-        if sql.upper().startswith("SET "):  # on MariaDB that ends maintenance
-            _run(connection, begin)
+        suspension.ran(str(sql))
         return result
 
-    _run(connection, begin)
+    suspension = Suspension(connection.vendor, partial(_run, connection), forget_marks)
     try:
-        with connection.execute_wrapper(resume):
+        with connection.execute_wrapper(watch):
             yield
-    finally:
-        if not connection.needs_rollback:
-            _run(connection, "SELECT NULL INTO @fence_maintenance")
-
-
-@contextmanager
-def _sqlite(connection: Any, forget_marks: bool) -> Iterator[None]:
-    triggers = _run(connection, "SELECT name, sql FROM sqlite_master WHERE type = 'trigger' AND name GLOB 'fence_*'")
-    for name, _ in triggers:
-        _run(connection, 'DROP TRIGGER "{}"'.format(name.replace('"', '""')))
-    if triggers and forget_marks:
-        _run(connection, "DELETE FROM fence_high_water")
-    yield
-    for _, definition in triggers:
-        _run(connection, definition)
+    except BaseException:
+        if connection.vendor == "mysql" and not connection.needs_rollback:  # its variable outlasts a savepoint
+            suspension.end()
+        raise
+    if not connection.needs_rollback:
+        suspension.end()
 
 
 def _run(connection: Any, sql: str) -> list[Any]:

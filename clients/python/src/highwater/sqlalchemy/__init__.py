@@ -1,28 +1,35 @@
 """Fenced transactions in SQLAlchemy."""
 
+import sys
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import AsyncExitStack, ExitStack, closing, contextmanager, suppress
+from contextlib import (
+    AbstractContextManager, AsyncExitStack, ExitStack, asynccontextmanager, closing, contextmanager, suppress,
+)
 from functools import partial
 from typing import Any
 
-from sqlalchemy import event, text
+from sqlalchemy import event, text, util
 from sqlalchemy.engine import Connection, Engine
+from sqlalchemy.exc import MissingGreenlet
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from .._errors import BadRequest, Refusal
 from .._holding import seal_attempt
 from .._holding.lease import BaseLease
-from .._holding.transaction import Transaction
+from .._holding.transaction import Fate, Transaction
 from .._scope import async_scope, scope
 from .._sql import drivers, private
 from .._sql.block import Block, ended_inside, exclusive, guard_for
 from .._sql.guard import Guard, Origin
 from .._sql.history import of_driver
-from .._system.background import complete
+from .._system.background import Job, complete
 from . import _recording, _routing
 from ._objects import Objects
 
 __all__ = ["fenced", "fenced_async"]
+
+_TEST_MODULES = "pytest", "unittest", "highwater.testing"  # without them, no transaction is a test's
+_await = getattr(util, "await_", None) or util.await_only  # its name before SQLAlchemy 2.1
 
 
 @scope
@@ -59,8 +66,15 @@ async def fenced_async(target: Any, *leases: BaseLease) -> AsyncIterator[None]:
         target = target()
     if not hasattr(target, "run_sync"):
         raise BadRequest(f"target must be an AsyncSession or AsyncConnection, not {type(target).__name__}")
+    async with _through_run_sync(target, lambda blocking: _fenced(blocking, leases)):
+        yield
+
+
+@asynccontextmanager
+async def _through_run_sync(target: Any, manage: Callable[[Any], AbstractContextManager[Any]]) -> AsyncIterator[None]:
+    """Enter and leave a context manager of the blocking Session or Connection beneath an asynchronous one."""
     stack = ExitStack()
-    await target.run_sync(lambda blocking: stack.enter_context(_fenced(blocking, leases)))
+    await target.run_sync(lambda blocking: stack.enter_context(manage(blocking)))
     try:
         yield
     except BaseException as error:
@@ -89,6 +103,16 @@ async def _seal_async(target: Any, lease: BaseLease) -> None:
         await target.run_sync(_seal, lease)
 
 
+def _connections(target: Any) -> list[object]:
+    """Return a Session or Connection, and the connections whose transactions a Session is in or will join."""
+    target = target() if hasattr(target, "registry") else target  # a scoped session
+    target = getattr(target, "sync_session", None) or getattr(target, "sync_connection", target)
+    if not isinstance(target, Session):
+        return [target] if isinstance(target, Connection) else []
+    joined = private.joined_connections(outer) if (outer := target.get_transaction()) else ()
+    return [target, target.bind, *private.table_binds(target), *joined]
+
+
 def _is_async(target: Any) -> bool:
     """Importing SQLAlchemy's asyncio classes would require greenlet."""
     kind = target.class_ if isinstance(target, sessionmaker) else type(target)
@@ -112,7 +136,7 @@ def _fenced(target: Any, leases: Sequence[BaseLease], sealing: bool = False) -> 
         guard = _guard(target, connection, block, explicit, was_open)
         interruptible.enter_context(drivers.interruptible(guard.origin.driver))
         is_used = session and not guard.origin.empty
-        objects = Objects(session, connection, guard, leases, block.sealing) if is_used else None
+        objects = Objects(session, guard, leases, block.sealing) if is_used else None
         if session:
             stack.enter_context(_routing.reading_from(session, connection.engine))
         try:
@@ -227,7 +251,7 @@ async def _query(connection: Any, sql: str, parameters: tuple[Any, ...]) -> Sequ
 def _has_guard(connection: Any) -> bool:
     with suppress(Refusal):  # no guard supports this database
         origin = Origin(connection, None, of_driver(None))
-        return bool(complete(guard_for(connection.dialect.name, partial(_query, connection), origin).guards("")))
+        return bool(complete(guard_for(connection.dialect.name, partial(_query, connection), origin).guards()))
     return False
 
 
@@ -244,15 +268,23 @@ def _guard(target: Any, connection: Any, block: Block, explicit: bool, was_open:
     if joins:
         block.join(is_managed or is_fixture)
 
+    def wait(job: Job[None]) -> None:
+        with suppress(MissingGreenlet):  # the garbage collector has closed an asynchronous connection
+            _await(job.complete()) if connection.dialect.is_async else job.result()
+
     def watch() -> Transaction:
-        watched = Transaction(driver, lambda: "" if root.is_active else "decided", shared=is_fixture)
+        watched = Transaction(driver, lambda: "" if root.is_active else "decided", wait)
+        watched.targets.append(connection)
+        watched.is_shared = is_fixture and not sys.modules.keys().isdisjoint(_TEST_MODULES)
+        ends: dict[str, Fate] = dict.fromkeys(private.ending_methods(connection), "decided")
+        watched.ends_with(connection, **ends)
         return watched.ends_with(connection if is_outer else target, close="closed")
 
     has_work = is_orm and (
         has_objects and not target.expire_on_commit or _has_changes(target) or target.dispatch.before_commit
     )
     guard = guard_for(connection.dialect.name, partial(_query, connection), Origin(
-        target, driver, history, joined=joins, watch=watch, survives=was_open or joins or has_objects,
+        target, driver, history, joined=joins, watch=watch, wait=wait, survives=was_open or joins or has_objects,
         empty=block.sealing and not (joins or has_work), connect=partial(_second_connection, connection),
         cursor=connection.connection.cursor,
     ))

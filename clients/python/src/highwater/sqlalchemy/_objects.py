@@ -1,129 +1,117 @@
 """Keeps a fenced block from working with the outdated objects of a Session.
 
-What equals the database is never touched. What differs is reloaded, unless that could undo the application's own
-doing. Only an attribute that the block goes on to use can make it fail.
+Every block compares all objects with the database. What is equal is never touched. What differs is reloaded, unless
+that could undo the application's own doing. Only a table that has a guard can then make the block fail.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import cache, cached_property, partial
 from typing import Any
 
 from sqlalchemy import event, inspect
 from sqlalchemy.orm.interfaces import MANYTOONE
+from sqlalchemy.sql.util import find_tables
 
 from .._errors import Refusal
-from .._holding.lease import BaseLease
+from .._holding.lease import BaseLease, held
 from .._sql import private
 from .._sql.guard import Guard
 from .._system.background import complete
 from .._system.events import log
 from .._system.native import tick
-from . import _stored
-from ._tracking import Tracked, attached, is_mutable, loads, only_criteria, track
+from . import _reads, _stored
+from ._reads import Original, is_mutable, notes
+from ._recording import loads, only_criteria
 
-FEW = 32  # with more objects, a session's later blocks compare only those that are used
 _EAGER = "joined", "selectin", "subquery", "immediate", False
 _CONFLICT = "has a pending change, but has also changed in the database"
 _PAST_SEAL = "predates the seal, and may have been read since although it was outdated"
 _REPLACED = "%s.%s differed from the database and was reloaded, which drops a change in place from before the lease"
 _DETACHED = "was outdated when the object was attached to the session"
+_FILTERED = "differs from the database, and may have been loaded with a filter"
 _IN_PLACE = "may have been changed in place since it was loaded, and may also have changed in the database"
 
 
 class Objects:
     """The objects of a Session that were loaded before one fenced block. The block must have claimed its leases."""
 
-    def __init__(self, session: Any, connection: Any, guard: Guard, leases: Sequence[BaseLease], sealing: bool) -> None:
-        self._session, self._connection, self._loads = session, connection, loads(session)
-        self._is_guarded = cache(lambda mapper: any(complete(guard.guards(t.name)) is not False for t in mapper.tables))
-        self._sealing, self._sealed_at = sealing, max(lease._sealed_at for lease in leases)
-        self._old: dict[Any, Tracked] = {}
+    def __init__(self, session: Any, guard: Guard, leases: Sequence[BaseLease], sealing: bool) -> None:
+        self._session, self._loads = session, loads(session)
+        self._guards = cache(lambda *tables: complete(guard.guards(table.name for table in tables)) is not False)
+        self._sealing, self._sealed = sealing, max(leases, key=lambda lease: lease._sealed_at)
         self._attached: set[Any] = set()  # those that were detached until the block added or merged them
-        self._compared: set[tuple[Any, str]] = set()  # each collection; "" stands for all other attributes
+        self._compared: set[Any] = set()
         self._outdated: defaultdict[Any, set[str]] = defaultdict(set)
-        self._unreadable: dict[tuple[Any, str], Refusal] = {}
-        self._unwritable: dict[tuple[Any, str], Refusal] = {}
+        self._unusable: dict[tuple[Any, str], Refusal] = {}
         self._hidden: dict[tuple[Any, str], tuple[Any, Any]] = {}  # the application's value, and the one shown instead
-        self._unchecked: defaultdict[Any, set[str]] = defaultdict(set)  # read under asyncio, which cannot query then
         self._written: defaultdict[Any, set[str]] = defaultdict(set)
         self._repairs: list[Callable[[], object]] = []
-        self._is_busy = False
 
     def enter(self) -> None:
-        """Reload what is outdated, or raise Refusal and change nothing."""
+        """Reload what is outdated, or raise Refusal."""
         if self._loads.refusal:
             raise Refusal(self._loads.refusal)
-        old = self._old = {each.state: each for each in track(self._session) if not each.state.expired or each.stored}
-        since = self._loads.compared_at
-        self._compare({
-            state: list(each) for state, each in old.items()
-            if len(old) <= FEW or not since or state.modified or max(each.reads.values(), default=0) > since
-        })
+        groups = defaultdict(list)
+        for instance in self._session.identity_map.values():
+            groups[frozenset((self._loads.schemas_of(inspect(instance)) or {}).items())].append(instance)
+        for schemas, instances in groups.items():
+            with ExitStack() as stack:
+                for kind in {type(instance) for instance in instances if schemas}:
+                    connection = self._session.connection(bind_arguments={"mapper": inspect(kind)})
+                    stack.enter_context(private.translating(connection, dict(schemas)))
+                self._compare(instances)
 
     @contextmanager
     def watching(self) -> Iterator[None]:
+        hooks: dict[str, Callable[..., None]] = {
+            "before_flush": lambda *_: self._flushing(),
+            "detached_to_persistent": self._attach,
+        }
         with ExitStack() as stack:
-            hooks: list[tuple[Any, str, Callable[..., None]]] = [
-                (self._session, "before_flush", lambda *_: self._flushing()),
-                (self._session, "detached_to_persistent", lambda _, instance: self._attach(inspect(instance))),
-            ]
-            if self._old:
-                hooks.append((self._connection, "before_execute", lambda *_: self._check()))
-            for hook in hooks:
-                event.listen(*hook)
-                stack.callback(event.remove, *hook)
-            self._loads.on_read = self._read
+            for name, hook in hooks.items():
+                event.listen(self._session, name, hook)
+                stack.callback(event.remove, self._session, name, hook)
+            for (state, key), refusal in self._unusable.items():
+                notes(state).refusals[key] = refusal
+                stack.callback(notes(state).refusals.pop, key)
+            _reads.start()
+            held.add(self)  # a testing client's rival has a lease without a hold
             try:
                 yield
             finally:
-                self._loads.on_read, self._loads.compared_at = None, tick()
+                held.remove(self)
                 for (state, key), (own, shown) in self._hidden.items():
-                    if dict.get(state.dict, key) is shown and key not in state.committed_state:
-                        dict.__setitem__(state.dict, key, own)
+                    if state.dict.get(key) is shown and key not in state.committed_state:
+                        state.dict[key] = own
 
     def finish(self, outlive: bool) -> None:
         """Call this after the last flush. A database can store another value than it was given, so read that back."""
-        self._check()
-        self._loads.on_read = None
         written = [state for state in self._written if outlive and state.persistent]
         for state, row in _stored.columns(self._session, written).items():
-            self._old[state].stored.update({key: row[key] for key in self._written[state] if row and key in row})
+            for key in self._written[state].intersection(row or ()):
+                _remember(state, key, (row or {})[key])
 
-    def _attach(self, state: Any) -> None:
-        """The reads of such an object are unknown, so it is compared when it is written."""
-        if state not in self._old:
-            self._old[state] = attached(state, self._loads)
-            self._attached.add(state)
+    def _attach(self, _session: object, instance: Any) -> None:
+        self._attached.add(inspect(instance))
 
-    def _read(self, state: Any, key: str) -> None:
-        if self._is_busy or state not in self._old or state in self._attached or private.is_flushing(self._session):
-            return
-        if self._connection.dialect.is_async and (state, _part(state, key)) not in self._compared:
-            self._unchecked[state].add(key)
-        elif (state, _part(state, key)) not in self._compared:
-            self._compare({state: [key]})
-        if (state, key) in self._unreadable:
-            raise self._unreadable[state, key]
-
-    def _check(self) -> None:
-        if self._unchecked and not self._is_busy:
-            used, self._unchecked = self._unchecked, defaultdict(set)
-            self._compare(used)
-            for state, key in ((state, key) for state in used for key in used[state]):
-                if key in self._outdated[state] or (state, key) in self._unreadable:
-                    raise _unsure(state, key, "was outdated when the fenced block read it")
+    def _is_guarded(self, mapper: Any, prop: Any = None) -> bool:
+        """Report whether a guard may protect the mapper's columns, or the membership of a relationship."""
+        if prop is None or prop.direction is MANYTOONE:
+            return self._guards(*mapper.tables)
+        return self._guards(*prop.mapper.tables, *(() if prop.secondary is None else find_tables(prop.secondary)))
 
     def _flushing(self) -> None:
-        self._check()
         changes = {state: set(state.committed_state) for state in map(inspect, self._session.dirty)}
-        self._compare(changes := {state: keys for state, keys in changes.items() if state in self._old})
+        # The reads of an attached object are unknown, so it is compared when it is written.
+        self._compare([state.obj() for state in changes if state in self._attached and state not in self._compared])
         for state, key in ((state, key) for state in changes for key in changes[state]):
-            self._written[state].add(key)
-            if (state, key) in self._unwritable:
-                raise self._unwritable[state, key]
-            if state in self._attached and self._outdated[state] and not _part(state, key):
+            if state in self._compared or is_mutable(state.dict.get(key)):
+                self._written[state].add(key)
+            if (state, key) in self._unusable:
+                raise self._unusable[state, key]
+            if state in self._attached and self._outdated[state] and not _is_collection(state, key):
                 if state.mapper.version_id_col is None and self._is_guarded(state.mapper):
                     raise _unsure(state, min(self._outdated[state]), _DETACHED)
             if (state, key) in self._hidden and not state.attrs[key].history.deleted:  # flagged, not assigned
@@ -131,21 +119,19 @@ class Objects:
             if self._hidden.pop((state, key), None):
                 log.warning(_REPLACED, state.class_.__name__, key)
 
-    def _compare(self, used: dict[Any, Any]) -> None:
-        """Compare the columns of these states, and the collections among the attributes that are given for each."""
-        record, self._is_busy, self._repairs = self._loads, True, []
+    def _compare(self, instances: Iterable[Any]) -> None:
+        """The caller keeps the objects alive, because the session references them only weakly."""
+        record, self._repairs = self._loads, []
         queries, lazy, collections = record.queries, set(record.lazy), defaultdict(list)
-        states = {state: state.obj() for state in used}  # the session references its objects only weakly
-        used = {state: keys for state, keys in used.items() if state.persistent}
+        states = [inspect(instance) for instance in instances]
+        self._compared.update(states)
         try:
             with self._session.no_autoflush:
-                for state, prop in ((state, prop) for state in used for prop in _stored.relationships(state)):
-                    if _part(state, prop.key) and prop.key in used[state] and self._is_new(state, prop.key):
+                for state, row in _stored.columns(self._session, states).items():
+                    self._compare_row(state, row)
+                for state, prop in ((state, prop) for state in states for prop in _stored.relationships(state)):
+                    if prop.direction is not MANYTOONE:
                         collections[state.mapper, prop, _stored.criteria(state)].append(state)
-                        states.update(dict.fromkeys(_stored.loaded_members(state, prop).values()))
-                new = [each for each in states if each.persistent and each in self._old and self._is_new(each, "")]
-                for state, row in _stored.columns(self._session, new).items():
-                    self._compare_row(self._old[state], row)
                 for (_, prop, _), parents in collections.items():
                     stored = _stored.members(self._session, prop, parents)
                     for state in parents:
@@ -153,60 +139,64 @@ class Objects:
                 for repair in self._repairs:
                     repair()
         finally:
-            self._is_busy, record.queries = False, queries
+            record.queries = queries
             record.lazy |= lazy
 
-    def _is_new(self, state: Any, part: str) -> bool:
-        is_new = (state, part) not in self._compared
-        self._compared.add((state, part))
-        return is_new
-
-    def _compare_row(self, tracked: Tracked, row: dict[str, Any] | None) -> None:
-        state, mapper, reads = tracked.state, tracked.state.mapper, tracked.reads.copy()
+    def _compare_row(self, state: Any, row: dict[str, Any] | None) -> None:
         if row is None:
-            self._outdated[state].update(tracked)
+            self._outdated[state].update(state.dict)
             if not state.modified:
                 self._repairs.append(partial(self._session.expire, state.obj()))
             return
-        if stale := {key for key in row if self._needs_reload(tracked, key, row[key], reads.get(key, 0))}:
+        if stale := {key for key in row if self._needs_reload(state, key, row[key])}:
             self._repairs.append(partial(self._session.refresh, state.obj(), stale))
-        tracked.reads, tracked.compared_at = reads, tick()  # without the comparison's own reads
-        tracked.is_exact |= not self._outdated[state]
-        for prop in _stored.relationships(state):
-            keys = {each.key for each in mapper.column_attrs if not prop.local_columns.isdisjoint(each.columns)}
+        self._repairs.append(partial(setattr, notes(state), "compared_at", tick()))
+        for prop in _stored.relationships(state) if self._outdated[state] else ():
+            keys = {each.key for each in state.mapper.column_attrs if not prop.local_columns.isdisjoint(each.columns)}
             if prop.direction is MANYTOONE and keys & self._outdated[state]:
                 self._reload(state, prop)
 
-    def _needs_reload(self, tracked: Tracked, key: str, stored: Any, read_at: int) -> bool:
+    def _needs_reload(self, state: Any, key: str, stored: Any) -> bool:
         """Compare one column. If it differs but cannot be reloaded, refuse or arrange for what the block may do."""
-        state, mapper = tracked.state, tracked.state.mapper
-        prop, history, is_pending = mapper.column_attrs[key], state.attrs[key].history, key in state.committed_state
-        same = partial(_stored.same, prop.columns[0].type)
-        original, known = [*history.deleted, *history.unchanged], [tracked.stored[key]] if key in tracked.stored else []
-        is_blind = not original and (key in state.expired_attributes or prop.deferred and not known)  # never loaded
-        if is_blind or prop.columns[0].primary_key or any(same(value, stored) for value in original + known):
+        mapper, is_pending, noted = state.mapper, key in state.committed_state, notes(state).originals.get(key)
+        prop, history = mapper.column_attrs[key], state.attrs[key].history
+        same, loaded = partial(_stored.same, prop.columns[0].type), [*history.deleted, *history.unchanged]
+        value = loaded[0] if loaded else state.dict[key]  # SQLAlchemy forgets the former once it is flagged
+        if prop.columns[0].primary_key or same(value, stored):
+            if is_mutable(value) and not is_pending:
+                _remember(state, key, stored)
+            return False
+        original = noted if noted and (noted.value is value or not loaded) else None
+        is_null = stored is None and not is_mutable(value)  # a column that an insert left out
+        was_unset = key in state.expired_attributes or not original and (prop.deferred or is_null)
+        if not loaded and was_unset or original and same(original.stored(), stored):
             return False
         version = mapper.version_id_col is not None and mapper.get_property_by_column(mapper.version_id_col).key
-        if is_pending and not version and (original or known or self._is_guarded(mapper)):
-            raise _unsure(state, key, _CONFLICT if original or known else _IN_PLACE)
+        if is_pending and not version and self._is_guarded(mapper):
+            raise _unsure(state, key, _CONFLICT if loaded or original else _IN_PLACE)
         self._outdated[state].add(key)
-        # A seal promises that reads are current, but not from an object that was loaded before it.
-        if tracked.compared_at < self._sealed_at < read_at and not self._loads.on_read and self._is_guarded(mapper):
+        if self._was_read_past_seal(state, key) and self._is_guarded(mapper):
             raise _unsure(state, key, _PAST_SEAL)
-        if self._loads.compared_at < self._sealed_at < tracked.since and not tracked.is_exact and not is_pending:
-            self._unwritable[state, key] = _unsure(state, key, _PAST_SEAL)  # its reads since the seal are unknown
         if is_pending or key == version:  # the old version stays, so that a write of a copied value fails
             return False
-        value = original[0]
-        if not is_mutable(value) or hasattr(value, "changed") or tracked.is_exact and known and same(value, known[0]):
+        is_unchanged = original and original.is_exact and same(value, original.stored())
+        if not is_mutable(value) or hasattr(value, "changed") or is_unchanged:
             return True
         # SQLAlchemy does not notice changes in place to this value, so the difference may be the application's own.
-        if self._sealing and self._is_guarded(mapper):
+        if not self._is_guarded(mapper):
+            return False
+        if self._sealing:
             log.warning(_REPLACED, state.class_.__name__, key)
             return True
         self._hidden[state, key] = value, stored
-        self._repairs.append(partial(dict.__setitem__, tracked, key, stored))
+        self._repairs.append(partial(state.dict.__setitem__, key, stored))
         return False
+
+    def _was_read_past_seal(self, state: Any, key: str) -> bool:
+        """A seal promises that reads are current, but not from an object that was loaded before it."""
+        known, lease = notes(state), self._sealed
+        is_older = (known.first_run or state.runid or 0) < lease._sealed_run and state not in self._attached
+        return is_older and known.compared_at < lease._sealed_at < known.read_at.get(key, 0)
 
     def _compare_collection(self, state: Any, prop: Any, stored: set[Any], was_lazy: bool) -> None:
         members = _stored.loaded_members(state, prop)
@@ -225,26 +215,29 @@ class Objects:
         else:
             is_whole = not self._loads.queries and (loaded == whole or prop.lazy in _EAGER)
         if not is_whole:
-            refusal = _unsure(state, prop.key, "differs from the database, and may have been loaded with a filter")
-            self._unreadable[state, prop.key] = self._unwritable[state, prop.key] = refusal
+            if self._is_guarded(state.mapper, prop):
+                self._unusable[state, prop.key] = _unsure(state, prop.key, _FILTERED)
         elif loaded != whole or prop.order_by and prop.key in state.unmodified:
             self._reload(state, prop)
 
     def _reload(self, state: Any, prop: Any) -> None:
-        if prop.key not in state.unmodified:
+        if prop.key in state.unmodified:
+            self._outdated[state].add(prop.key)
+            self._repairs.append(partial(_stored.reload, self._session, state, prop))
+        elif self._is_guarded(state.mapper, prop):
             raise _unsure(state, prop.key, _CONFLICT)
-        self._outdated[state].add(prop.key)
-        self._repairs.append(partial(_stored.reload, self._session, state, prop))
 
     @cached_property
     def _filtered(self) -> dict[Any, list[set[Any]]]:
         return _stored.filtered_members(self._session)
 
 
-def _part(state: Any, key: str) -> str:
-    """A collection is compared on its own, and all other attributes together."""
-    relationships = state.mapper.relationships
-    return key if key in relationships and relationships[key].direction is not MANYTOONE else ""
+def _remember(state: Any, key: str, stored: Any) -> None:
+    notes(state).originals[key] = Original(state.dict[key], lambda: stored, True)
+
+
+def _is_collection(state: Any, key: str) -> bool:
+    return key in state.mapper.relationships and state.mapper.relationships[key].direction is not MANYTOONE
 
 
 def _unsure(state: Any, key: str, why: str) -> Refusal:

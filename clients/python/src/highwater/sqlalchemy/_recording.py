@@ -1,29 +1,57 @@
 """Records three facts that SQLAlchemy does not keep, and that a fenced block needs from before it starts.
 
-They are whether the application began a transaction, which statements that has run, and which queries had loader
-options. The wrappers only take notes. They add no event listener, which would change how SQLAlchemy runs.
+They are whether the application began a transaction, which statements that has run, and which options its queries had.
+The wrappers only take notes. They add no event listener, which would change how SQLAlchemy runs.
 """
 
+from bisect import bisect
 from collections.abc import Callable
 from contextlib import suppress
-from contextvars import ContextVar
-from functools import wraps
+from functools import cached_property, wraps
 from typing import Any
-from weakref import ref
+from weakref import WeakSet, ref
 
 from sqlalchemy import orm
 from sqlalchemy.engine import Connection
+from sqlalchemy.orm import loading
+from sqlalchemy.orm.util import LoaderCriteriaOption
 
 from .._errors import Refusal
-from .._holding.lease import BaseLease
+from .._holding.lease import held
 from .._sql import private
 from .._sql.history import History
-from .._system.background import caller
-from ._tracking import loads, only_criteria, track, watch
+from ._reads import notes
 
-_recent: ContextVar[tuple[ref[Any], ...]] = ContextVar("highwater sessions", default=())
-_held: ContextVar[tuple[BaseLease, ...]] = ContextVar("highwater leases", default=())
 _SERVERS = {"postgresql": False, "mysql": True, "mariadb": True}  # whether each is MySQL
+
+
+class Loads:
+    """What is known of one Session's queries."""
+
+    refusal = ""  # why they cannot be recorded
+    queries: list[tuple[Any, Any, Any]] = []  # the latest with loader options, with their parameters and schemas
+    schemas: list[tuple[int, Any]] = [(0, None)]  # each change of the schema_translate_map, with the query's `runid`
+
+    @cached_property
+    def lazy(self) -> WeakSet[Any]:
+        """The states that have loaded a relationship lazily since the last of `queries`."""
+        return WeakSet()
+
+    def schemas_of(self, state: Any) -> Any:
+        """Return the schema_translate_map with which an object was loaded, if any."""
+        return self.schemas[bisect(self.schemas, state.runid or 0, key=lambda change: change[0]) - 1][1]
+
+
+def loads(session: Any) -> Loads:
+    if "_highwater" not in session.__dict__:
+        session._highwater = Loads()
+    record: Loads = session._highwater
+    return record
+
+
+def only_criteria(options: Any) -> bool:
+    """Report whether none of the loader options chooses how a relationship is filled."""
+    return all(isinstance(option, LoaderCriteriaOption) for option in options)
 
 
 def history(connection: Any) -> History:
@@ -48,14 +76,6 @@ def is_explicit(target: Any) -> bool:
         if (outer := session.get_transaction()) and (entry := (private.joined_connections(outer) or {}).get(target)):
             return is_explicit(session) or entry[1] is not transaction or not entry[2]
     return True
-
-
-def holding(lease: BaseLease) -> None:
-    """From now until the release, track the objects of the sessions that the caller uses."""
-    _held.set((*(each for each in _held.get() if not each._released), lease))
-    for session in (reference() for reference in _recent.get()):
-        if session is not None and loads(session).user == id(caller()) and not private.is_flushing(session):
-            track(session)
 
 
 def _wrap(kind: Any, name: str, wrapper: Callable[[Any], Any]) -> None:
@@ -111,32 +131,35 @@ def _begin_session(method: Any) -> Any:
 
 
 def _query(method: Any) -> Any:
-    def create(self: Any, *args: Any, **options: Any) -> None:
-        method(self, *args, **options)
-        if not isinstance(session := self.session, orm.Session):
-            return
-        record, recent = loads(session), _recent.get()
-        record.user = id(caller())
-        if not recent or recent[0]() is not session:
-            _recent.set((ref(session), *recent[:3]))
-        if (held := _held.get()) and not record.is_watched and not all(lease._released for lease in held):
-            watch(session)
+    def instances(cursor: Any, context: Any) -> Any:
+        result = method(cursor, context)  # it loads the objects only when the caller iterates
+        if not isinstance(session := context.session, orm.Session):
+            return result
+        record = loads(session)
+        if held and (state := context.refresh_state):
+            notes(state).first_run = 0 if state.expired else notes(state).first_run or state.runid or -1
+        options = getattr(getattr(cursor, "context", None), "execution_options", {})
+        if (schemas := options.get("schema_translate_map")) != record.schemas[-1][1]:
+            if len(record.schemas) == 1 or not session.identity_map:
+                record.schemas = [(0, None)]
+            record.schemas.append((context.runid, schemas and dict(schemas)))
         try:
-            parent, loaders = private.query_origin(self)
+            parent, loaders = private.query_origin(context)
             if parent:
                 record.lazy.add(parent)
-            elif loaders and not only_criteria(loaders) and not private.outer_query_path(self):
-                record.queries = [*record.queries[-99:], (self.query, self.params)]
+            elif loaders and not only_criteria(loaders) and not private.outer_query_path(context):
+                record.queries = [*record.queries[-99:], (context.query, context.params, schemas)]
                 record.lazy.clear()
         except Refusal as refusal:  # only a fenced block may fail for it
             record.refusal = str(refusal)
+        return result
 
-    return create
+    return instances
 
 
 setattr(Connection, "_highwater", None)
 with suppress(Refusal):  # then every transaction of a Connection is unknown
     private.wrap_autobegin(Connection, _autobegin)
     _wrap(Connection, "begin", _begin)
-_wrap(orm.QueryContext, "__init__", _query)
+_wrap(loading, "instances", _query)
 _wrap(orm.Session, "begin", _begin_session)

@@ -14,7 +14,7 @@ from sqlalchemy.orm import Session, aliased, lazyload, selectinload
 
 from .._sql import private
 from .._sql.history import can_repeat
-from ._tracking import loads, only_criteria
+from ._recording import loads, only_criteria
 
 BATCH = 250  # objects per query
 _NEVER_LOADED = "dynamic", "write_only", "noload", None
@@ -54,11 +54,12 @@ def members(session: Any, prop: Any, states: list[Any]) -> dict[Any, set[Any]]:
 def filtered_members(session: Any) -> dict[Any, list[set[Any]]]:
     """Repeat the queries that had loader options, and return the members that they give each collection now."""
     found = defaultdict(list)
-    for statement, parameters in loads(session).queries:
+    for statement, parameters, schemas in loads(session).queries:
         if can_repeat(str(statement.compile(bind=session.get_bind(clause=statement)))):
             with closing(Session()) as scratch:
                 private.borrow_connections(scratch, session)
-                result = scratch.execute(statement, parameters)
+                options = {"schema_translate_map": schemas} if schemas else {}
+                result = scratch.execute(statement, parameters, execution_options=options)
                 rows = list(result if private.yield_per(result) else result.unique(id))
                 for state in scratch.identity_map.all_states() if rows else ():
                     for prop in relationships(state):

@@ -25,7 +25,6 @@ class _InMemory(_client._BaseClient):
         self._cluster = MemoryCluster()
         self._rivals: dict[int, Lease] = {}  # by token
         self._cluster_id = id(self._cluster)
-        _client._record()
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("a testing client cannot be copied or pickled, because its cluster is in this object")
