@@ -37,18 +37,25 @@ func TestPythonHoldsLeasesAndFencesWrites(t *testing.T) {
 func TestPythonTransactionsMatchTheLibrarysOwn(t *testing.T) {
 	t.Parallel()
 	unittest(t, pythonDatabases(t),
-		"test_own_transaction", "test_mappings", "test_objects", "test_recipes", "test_seal_limits")
+		"test_own_transaction", "test_mappings", "test_objects", "test_recipes", "test_seal_limits", "test_unguarded")
 }
 
 func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {
 	t.Parallel()
-	releases := testkit.ByTier("", "", "3a977b4 705c7e0") // whose clients run the same programs
+	releases := testkit.ByTier("", "", "3a977b4 705c7e0 be07ee1") // whose clients run the same programs
 	unittest(t, append(pythonDatabases(t), "PROGRAM_RELEASES="+releases), "test_equivalence")
 }
 
 func TestPythonServicesKeepTheirBehaviour(t *testing.T) {
 	t.Parallel()
 	unittest(t, pythonDatabases(t), "test_bystanders", "test_lingering", "test_libraries", "test_fastapi")
+}
+
+func TestPythonServersLoseNoWrite(t *testing.T) {
+	testkit.Requires(t, "redis-server")
+	t.Parallel()
+	const inCI = "test_servers.Servers.test_uvicorn"
+	unittest(t, pythonDatabases(t), testkit.ByTier(inCI, inCI, "test_servers"))
 }
 
 func TestPythonRuntimesKeepTheirLeases(t *testing.T) {
