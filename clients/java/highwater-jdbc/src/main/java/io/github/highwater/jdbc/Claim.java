@@ -31,6 +31,8 @@ public final class Claim {
   private final Dialect dialect;
   private final List<Lease> leases;
   private boolean endedEarly;
+  private boolean split; // an inner transaction has committed or rolled back part of the work
+  private Exception renewalError;
 
   private Claim(Dialect dialect, Collection<? extends Lease> leases) {
     this.dialect = dialect;
@@ -110,6 +112,26 @@ public final class Claim {
   }
 
   /**
+   * Presents the tokens again if the framework has run an inner transaction on the same connection,
+   * which ends the claim. The leases must have been sealed. Part of the work may then be committed,
+   * so each later failure of the claim is an {@link OutcomeUnknownException}. This method never
+   * throws: {@link #beforeCommit} reports its failure.
+   */
+  public void afterInnerTransaction() {
+    try {
+      if (!dialect.isSameTransaction()) {
+        split = true;
+        enter();
+      }
+      dialect.rememberTransaction();
+    } catch (SQLException | HighwaterException e) {
+      if (split && renewalError == null) {
+        renewalError = e; // otherwise the session has failed, as beforeCommit will find too
+      }
+    }
+  }
+
+  /**
    * Checks that the transaction can commit. The claim stays valid, so an ORM can still flush.
    *
    * @throws EvictedException if the session has ended
@@ -119,6 +141,17 @@ public final class Claim {
    *     fenced
    */
   public void beforeCommit() {
+    if (renewalError != null) {
+      throw notAtomic(renewalError);
+    }
+    try {
+      checkTransaction();
+    } catch (LeaseLostException | UncheckedSqlException e) {
+      throw split ? notAtomic(e) : e;
+    }
+  }
+
+  private void checkTransaction() {
     try {
       endedEarly = !dialect.isSameTransaction();
     } catch (SQLException e) {
@@ -176,7 +209,10 @@ public final class Claim {
     return ended && !(error instanceof EvictedException) ? evicted(error) : error;
   }
 
-  private EvictedException evicted(Throwable cause) {
+  private HighwaterException evicted(Throwable cause) {
+    if (split) {
+      return notAtomic(cause);
+    }
     return new EvictedException(
         "the database session with "
             + this

@@ -38,7 +38,7 @@ interface Dialect {
   /** Remembers the current transaction for {@link #isSameTransaction}. */
   void rememberTransaction() throws SQLException;
 
-  /** Reports whether the remembered transaction is still open. Can be called once. */
+  /** Reports whether the remembered transaction is still open. Forgets it on MySQL. */
   boolean isSameTransaction() throws SQLException;
 
   /** Clears what the claims would leave in the session. */
