@@ -25,15 +25,28 @@ CREATE TABLE plain_lines (id varchar(100), n int, PRIMARY KEY (id, n));`
 // TestTransactionsAreFenced runs the JUnit tests of JDBC and Spring, including those that need servers.
 func TestTransactionsAreFenced(t *testing.T) {
 	testkit.Requires(t, "mvn")
+	env := startServers(t)
+	const spring = "highwater-spring-boot-starter,highwater-shedlock"
+	maven := []string{"mvn", "-B", "-q", "-f", "pom.xml", "test", "-DexcludedGroups=", "-DfailIfNoTests"}
+	t.Run("JDBC", func(t *testing.T) { run(t, env, append(maven, "-pl", "highwater-jdbc")...) })
+	t.Run("Boot3", func(t *testing.T) { run(t, env, append(maven, "-pl", spring)...) })
+	t.Run("Boot4", func(t *testing.T) { run(t, env, append(maven, "-pl", spring, "-Pboot4")...) })
+}
+
+// startServers returns the environment in which the JUnit tests find their servers.
+func startServers(t *testing.T) []string {
 	primary := pgtest.Start(t)
 	postgres, db := primary.TCPURL("postgres"), primary.Open(t, "postgres", "postgres")
 	_, err := db.Exec(jdbcTables + `CREATE USER app PASSWORD 'app'; CREATE USER reader PASSWORD 'app';
 		GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA public TO app`)
 	must(t, err)
+	run(t, nil, "psql", postgres, "-c", "CREATE DATABASE second", "-c", "CREATE DATABASE unguarded")
+	second := primary.TCPURL("second")
+	run(t, nil, "psql", second, "-c", jdbcTables+"GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA public TO app")
 	mariaDB := startMariaDB(t, "CREATE DATABASE billing CHARACTER SET utf8mb4; USE billing;"+jdbcTables+`
 		CREATE USER app IDENTIFIED BY 'app', reader IDENTIFIED BY 'app';
 		GRANT SELECT, INSERT, UPDATE ON billing.* TO app; GRANT SELECT ON billing.* TO reader`) + "/billing"
-	for _, target := range []string{postgres, "mysql://root@" + mariaDB} {
+	for _, target := range []string{postgres, second, "mysql://root@" + mariaDB} {
 		for _, table := range []string{"invoices", "guarded_lines"} {
 			run(t, nil, "env", "highwater", "fence", "install", target, "--table", table, "--resource", "id")
 		}
@@ -44,16 +57,11 @@ func TestTransactionsAreFenced(t *testing.T) {
 	node, files := clustertest.Single(t), t.TempDir()
 	startTLSGateway(t, node, files+"/gateway", "127.0.0.1", tls.VersionTLS12)
 	startTLSGateway(t, node, files+"/other", "127.0.0.1", tls.VersionTLS12)
-	env := []string{
+	return []string{
 		shortLivedJVM, endpoints(node), "TLS_FILES=" + files, "TEST_JDBC_URLS=" + strings.Join(urls, " "),
+		"TEST_SECOND_URL=" + jdbcURL(t, second), "TEST_UNGUARDED_URL=" + jdbcURL(t, primary.TCPURL("unguarded")),
 		"TEST_REPLICA_URL=" + jdbcURL(t, startReplica(t, primary).TCPURL("postgres")),
 	}
-
-	const spring = "highwater-spring-boot-starter,highwater-shedlock"
-	maven := []string{"mvn", "-B", "-q", "-f", "pom.xml", "test", "-DexcludedGroups=", "-DfailIfNoTests"}
-	t.Run("JDBC", func(t *testing.T) { run(t, env, append(maven, "-pl", "highwater-jdbc")...) })
-	t.Run("Boot3", func(t *testing.T) { run(t, env, append(maven, "-pl", spring)...) })
-	t.Run("Boot4", func(t *testing.T) { run(t, env, append(maven, "-pl", spring, "-Pboot4")...) })
 }
 
 // TestClientSurvivesFaults runs the client's JUnit tests that need servers.

@@ -13,7 +13,12 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.aop.ProxyMethodInvocation;
+import org.springframework.aop.framework.Advised;
 import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
 
 /**
  * Fences the writes that no transaction manager sees: those in auto-commit mode, and in
@@ -23,7 +28,7 @@ import org.springframework.util.ClassUtils;
  * for that. Reads need none, because the connection was borrowed after the seal. A transaction that
  * calls the guard itself, as a manager's does, is left alone.
  */
-final class FencedConnection implements InvocationHandler {
+final class FencedConnection implements InvocationHandler, MethodInterceptor {
   private final Connection target;
   private final List<Lease> borrowedUnder;
   private List<Lease> presented = List.of(); // by this class, in the open transaction
@@ -36,17 +41,35 @@ final class FencedConnection implements InvocationHandler {
     borrowedUnder = leases;
   }
 
-  static Connection wrap(Connection connection, List<Lease> leases) {
-    return (Connection) proxy(connection, new FencedConnection(connection, leases));
+  /** The type is the one that the pool promises, which for Druid is a class. */
+  static Object wrap(Connection connection, Class<?> type, List<Lease> leases) {
+    var fenced = new FencedConnection(connection, leases);
+    return type.isInterface()
+        ? proxy(connection, fenced)
+        : Proxies.standIn(connection, fenced).orElse(connection);
   }
 
   /** Undoes {@link #wrap}, and returns any other value unchanged. */
   static Object withoutWrapper(Object value) {
-    return value instanceof Connection
-            && Proxy.isProxyClass(value.getClass())
+    if (!(value instanceof Connection)) {
+      return value;
+    }
+    if (value instanceof Advised proxy
+        && proxy.getAdvisorCount() == 1
+        && proxy.getAdvisors()[0].getAdvice() instanceof FencedConnection fenced) {
+      return fenced.target;
+    }
+    return Proxy.isProxyClass(value.getClass())
             && Proxy.getInvocationHandler(value) instanceof FencedConnection fenced
         ? fenced.target
         : value;
+  }
+
+  @Override
+  public Object invoke(MethodInvocation call) throws Throwable {
+    Object[] args = call.getArguments().length == 0 ? null : call.getArguments();
+    ReflectionUtils.makeAccessible(call.getMethod());
+    return invoke(((ProxyMethodInvocation) call).getProxy(), call.getMethod(), args);
   }
 
   @Override

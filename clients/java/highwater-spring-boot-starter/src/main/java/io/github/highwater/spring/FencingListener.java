@@ -23,9 +23,13 @@ final class FencingListener implements TransactionExecutionListener {
     this.counts = counts;
   }
 
+  /** Installing again, as a child context does, changes nothing. */
   static void install(GuardedDatabase database, TransactionCounts counts) {
     // The application may have set an immutable list.
     var listeners = new ArrayList<>(database.manager().getTransactionExecutionListeners());
+    if (listeners.stream().anyMatch(FencingListener.class::isInstance)) {
+      return;
+    }
     listeners.add(new FencingListener(database, counts));
     database.manager().setTransactionExecutionListeners(listeners);
     database.onCompletionError(

@@ -8,8 +8,7 @@ import java.util.Optional;
 import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.springframework.jdbc.datasource.ConnectionHolder;
-import org.springframework.jdbc.datasource.DelegatingDataSource;
-import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
+import org.springframework.jdbc.datasource.SimpleConnectionHandle;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.jdbc.support.SQLExceptionTranslator;
 import org.springframework.transaction.support.AbstractPlatformTransactionManager;
@@ -57,20 +56,29 @@ class GuardedDatabase {
         "the transaction exposes no JDBC connection; configure HibernateJpaVendorAdapter");
   }
 
+  /** Returns the connection that Spring keeps for this thread, without borrowing one. */
+  Optional<Connection> heldConnection() {
+    return boundResource() instanceof ConnectionHolder holder
+            && holder.getConnectionHandle() instanceof SimpleConnectionHandle handle
+        ? Optional.of(handle.getConnection())
+        : Optional.empty();
+  }
+
+  /** Reports whether another manager can commit on the connection of this one's transaction. */
+  boolean sharesConnections() {
+    return false;
+  }
+
   /** Returns what keeps this database from being fenced, and its remedy, without connecting. */
   Optional<String> obstacle(HighwaterProperties.Transactions settings) {
     if (manager.getTransactionSynchronization()
         == AbstractPlatformTransactionManager.SYNCHRONIZATION_NEVER) {
       return Optional.of("its transaction synchronization is off. Restore the default");
     }
-    DataSource target = dataSource;
-    while (target instanceof DelegatingDataSource proxy) {
-      target = proxy.getTargetDataSource();
-    }
-    if (target == null) {
+    if (dataSource == null) {
       return Optional.of("it has no DataSource. Set one on the manager");
     }
-    if (target instanceof AbstractRoutingDataSource) {
+    if (DataSources.routes(dataSource)) {
       return Optional.of(
           "its routing DataSource could seal one database and read another. Give each database a manager of its own. "
               + REPLICA_REMEDY);

@@ -2,7 +2,6 @@ package io.github.highwater.spring;
 
 import io.github.highwater.Client;
 import io.github.highwater.ClientListener;
-import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
@@ -49,14 +48,15 @@ public final class HighwaterAutoConfiguration {
   @Bean
   @Lazy(false) // reports bad settings at startup, even with lazy initialization
   LeaseTemplate highwaterLeaseTemplate(
-      Client client, FencingPostProcessor fencing, ClientCloser closer, ListableBeanFactory beans) {
-    return new LeaseTemplate(client, fencing.fenceAll(beans), closer);
+      Client client, FencingPostProcessor fencing, ClientCloser closer) {
+    return new LeaseTemplate(client, fencing.coverage(), closer);
   }
 
   @Bean
   @Lazy(false)
-  GuardCheck highwaterGuardCheck(ConfigurableListableBeanFactory beans) {
-    return new GuardCheck(beans);
+  GuardCheck highwaterGuardCheck(
+      ConfigurableListableBeanFactory beans, FencingPostProcessor fencing) {
+    return new GuardCheck(beans, fencing.coverage());
   }
 
   @Bean
@@ -65,10 +65,13 @@ public final class HighwaterAutoConfiguration {
   }
 
   @Bean
-  static FencingPostProcessor highwaterFencingPostProcessor(Environment environment) {
+  static FencingPostProcessor highwaterFencingPostProcessor(
+      Environment environment, ConfigurableListableBeanFactory beans) {
     // Post-processors are created before the properties bean.
     return new FencingPostProcessor(
-        Binder.get(environment)
-            .bindOrCreate("highwater.transactions", HighwaterProperties.Transactions.class));
+        new Coverage(
+            beans,
+            Binder.get(environment)
+                .bindOrCreate("highwater.transactions", HighwaterProperties.Transactions.class)));
   }
 }

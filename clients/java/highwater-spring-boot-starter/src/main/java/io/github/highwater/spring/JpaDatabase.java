@@ -2,19 +2,18 @@ package io.github.highwater.spring;
 
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.transaction.Synchronization;
+import java.sql.Connection;
 import java.util.List;
 import java.util.Optional;
-import java.util.Set;
 import java.util.function.Consumer;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.hibernate.Session;
-import org.hibernate.engine.spi.SessionFactoryImplementor;
+import org.hibernate.engine.spi.SessionImplementor;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.orm.jpa.JpaDialect;
 import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
-import org.springframework.util.ClassUtils;
 
 /** A database behind Hibernate, whose caches can predate a seal. Loaded only if JPA is present. */
 final class JpaDatabase extends GuardedDatabase {
@@ -38,21 +37,34 @@ final class JpaDatabase extends GuardedDatabase {
     return List.of(dataSource(), factory);
   }
 
+  /** With open-in-view, Hibernate keeps a connection from a request's first query to its end. */
+  @Override
+  Optional<Connection> heldConnection() {
+    return super.heldConnection()
+        .or(
+            () ->
+                session()
+                    .map(
+                        open ->
+                            open.unwrap(SessionImplementor.class)
+                                .getJdbcCoordinator()
+                                .getLogicalConnection())
+                    .filter(logical -> logical.isPhysicallyConnected())
+                    .map(logical -> logical.getPhysicalConnection()));
+  }
+
+  /**
+   * A JDBC manager does not recognize a JPA transaction as one. It begins its own on the same
+   * connection, as Spring Batch does for its metadata.
+   */
+  @Override
+  boolean sharesConnections() {
+    return true;
+  }
+
   @Override
   Optional<String> obstacle(HighwaterProperties.Transactions settings) {
-    if (!ClassUtils.isPresent("org.hibernate.Session", JpaDatabase.class.getClassLoader())) {
-      return Optional.of(
-          "its JPA provider is not Hibernate. Write the guarded tables through a JdbcTransactionManager");
-    }
-    Set<String> regions =
-        factory.unwrap(SessionFactoryImplementor.class).getCache().getCacheRegionNames();
-    if (regions != null && !regions.isEmpty() && !settings.allowSecondLevelCache()) {
-      return Optional.of(
-          "Hibernate's second-level cache "
-              + regions
-              + " can hide another holder's writes. If it holds no guarded data, set highwater.transactions.allow-second-level-cache=true");
-    }
-    return super.obstacle(settings);
+    return PersistenceUnits.obstacle(factory, settings).or(() -> super.obstacle(settings));
   }
 
   @Override
@@ -89,7 +101,7 @@ final class JpaDatabase extends GuardedDatabase {
 
   @Override
   void checkEntities() {
-    StaleEntityCheck.install(factory.unwrap(SessionFactoryImplementor.class));
+    PersistenceUnits.checkEntities(factory);
   }
 
   /** Clearing or refreshing the entities instead would drop the application's pending changes. */

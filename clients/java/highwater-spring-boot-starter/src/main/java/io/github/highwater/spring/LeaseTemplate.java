@@ -6,16 +6,9 @@ import io.github.highwater.HoldOptions;
 import io.github.highwater.Lease;
 import io.github.highwater.LeaseHeldException;
 import io.github.highwater.LeaseLostException;
-import io.github.highwater.Sealer;
-import io.github.highwater.jdbc.Guards;
-import io.github.highwater.jdbc.UncheckedSqlException;
-import java.time.Duration;
-import java.util.LinkedHashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
 import java.util.function.Supplier;
-import javax.sql.DataSource;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
@@ -30,22 +23,22 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * changes anything, if this thread is in a transaction or its persistence context holds entities.
  * In a callback after a commit or a rollback, the work does not see the finished transaction.
  *
+ * <p>Any bean can depend on the template. During startup, its methods also throw {@link
+ * IllegalStateException} if a transaction manager is waiting for the caller's bean, so that it
+ * cannot be fenced yet.
+ *
  * <p>Calls can be nested outside transactions, which then present all of the tokens. The template
  * is thread-safe.
  */
 public final class LeaseTemplate {
-  private static final Duration SEAL_LIMIT = Duration.ofSeconds(10);
-
   private final Client client;
-  private final Map<String, GuardedDatabase> databases;
+  private final Coverage coverage;
   private final ClientCloser closer;
-  private final Map<DataSource, String> managerNames = new LinkedHashMap<>();
 
-  LeaseTemplate(Client client, Map<String, GuardedDatabase> databases, ClientCloser closer) {
+  LeaseTemplate(Client client, Coverage coverage, ClientCloser closer) {
     this.client = client;
-    this.databases = databases;
+    this.coverage = coverage;
     this.closer = closer;
-    databases.forEach((name, database) -> managerNames.put(database.dataSource(), name));
   }
 
   /** Like {@link #call(String, HoldOptions, Supplier)}, for work without a result. */
@@ -66,11 +59,11 @@ public final class LeaseTemplate {
    *     committed
    */
   public <T> T call(String name, HoldOptions options, Supplier<T> work) {
-    boolean suspends = checkThread(name);
-    Lease lease = client.hold(name, sealing(options));
+    var seal = Seal.prepare(name, coverage);
+    Lease lease = seal.acquire(options, sealing -> client.hold(name, sealing));
     Runnable done = closer.keepOpenFor(lease);
     try (lease) {
-      return inScope(lease, suspends, work);
+      return inScope(seal.open(lease), work);
     } finally {
       done.run();
     }
@@ -86,13 +79,14 @@ public final class LeaseTemplate {
   public <T> T call(Lease lease, Supplier<T> work) {
     Runnable done = closer.keepOpenFor(lease);
     try {
-      boolean suspends = false;
-      if (!LeaseScope.leases().contains(lease)) {
-        suspends = checkThread(lease.resource());
-        seal(lease, SEAL_LIMIT);
+      if (LeaseScope.leases().contains(lease)) {
+        lease.check();
+        return inScope(LeaseScope.open(lease, null), work);
       }
+      var seal = Seal.prepare(lease.resource(), coverage);
+      seal.apply(lease, Seal.LIMIT);
       lease.check();
-      return inScope(lease, suspends, work);
+      return inScope(seal.open(lease), work);
     } finally {
       done.run();
     }
@@ -107,8 +101,8 @@ public final class LeaseTemplate {
    * @return nothing if the resource is still taken after the wait
    */
   public Optional<LeaseScope> tryOpen(String name, HoldOptions options) {
-    boolean suspends = checkThread(name);
-    if (suspends && TransactionSynchronizationManager.isSynchronizationActive()) {
+    var seal = Seal.prepare(name, coverage);
+    if (seal.suspends() && TransactionSynchronizationManager.isSynchronizationActive()) {
       // Spring would fail if the scope were still open when it next used the synchronizations.
       throw new IllegalStateException(
           "cannot lock "
@@ -116,88 +110,18 @@ public final class LeaseTemplate {
               + " while a connection is bound to this thread; lock in a @TransactionalEventListener or outside @Transactional, or use LeaseTemplate.run");
     }
     List<ManagedTransaction> finished = ManagedTransaction.bound();
-    return client
-        .tryHold(name, sealing(options))
+    return seal.acquire(options, sealing -> client.tryHold(name, sealing))
         .map(
             lease -> {
               closer.keepOpenUntilReleased(lease);
-              LeaseScope scope = open(lease, suspends);
+              LeaseScope scope = seal.open(lease);
               finished.forEach(transaction -> transaction.beforeCleanup(scope::unbind));
               WebRequest.atEnd(scope::unbind);
               return scope;
             });
   }
 
-  Map<String, GuardedDatabase> databases() {
-    return databases;
-  }
-
-  /**
-   * Refuses a lease on a thread that could still see data from before the seal. Returns whether the
-   * thread has a connection that can be hidden from the work instead.
-   */
-  private boolean checkThread(String resource) {
-    if (databases.isEmpty()) {
-      return false; // a plain lock
-    }
-    List<ManagedTransaction> bound = ManagedTransaction.bound();
-    boolean inTransaction =
-        bound.isEmpty()
-            ? TransactionSynchronizationManager.isActualTransactionActive()
-            : !bound.stream().allMatch(ManagedTransaction::isFinished);
-    if (inTransaction) {
-      throw new IllegalStateException(
-          "cannot start work under lease "
-              + resource
-              + " inside a transaction, which may have read outdated data and would commit after the release; take the lease outside @Transactional");
-    }
-    if (bound.isEmpty()) {
-      databases.values().forEach(database -> database.requireNoEntities(resource));
-    }
-    return databases.values().stream().anyMatch(database -> database.boundResource() != null);
-  }
-
-  private HoldOptions sealing(HoldOptions options) {
-    Optional<Sealer> own = options.sealer();
-    return options.seal(
-        new Sealer() {
-          @Override
-          public void seal(Lease lease, Duration limit) {
-            LeaseTemplate.this.seal(lease, limit);
-            own.ifPresent(sealer -> sealer.seal(lease, limit));
-          }
-
-          @Override
-          public Duration connectionWait() {
-            return managerNames.keySet().stream()
-                .map(dataSource -> Guards.of(dataSource).connectionWait())
-                .reduce(own.map(Sealer::connectionWait).orElse(Duration.ZERO), Duration::plus);
-          }
-        });
-  }
-
-  private void seal(Lease lease, Duration limit) {
-    managerNames.forEach(
-        (dataSource, name) -> {
-          try {
-            Guards.of(dataSource).seal(lease, limit);
-          } catch (UncheckedSqlException e) {
-            throw new UncheckedSqlException(
-                "cannot seal the database of transaction manager '"
-                    + name
-                    + "' (highwater.transactions.managers selects those to fence): "
-                    + e.getMessage(),
-                e.getCause());
-          }
-        });
-  }
-
-  private LeaseScope open(Lease lease, boolean suspends) {
-    return LeaseScope.open(lease, suspends ? new Suspension(databases.values()) : null);
-  }
-
-  private <T> T inScope(Lease lease, boolean suspends, Supplier<T> work) {
-    LeaseScope scope = open(lease, suspends);
+  private static <T> T inScope(LeaseScope scope, Supplier<T> work) {
     try {
       return work.get();
     } finally {

@@ -44,7 +44,9 @@ final class ManagedTransaction implements TransactionSynchronization {
 
   /** Returns the transaction that this thread's statements for a database would join. */
   static Optional<ManagedTransaction> current(GuardedDatabase database) {
-    return bound().stream().filter(each -> each.resource == database.boundResource()).findAny();
+    return bound().stream()
+        .filter(each -> each.resource == database.boundResource())
+        .reduce((outer, inner) -> inner);
   }
 
   /** Returns this thread's transactions that are not suspended. */
@@ -52,6 +54,11 @@ final class ManagedTransaction implements TransactionSynchronization {
     return ALL.get().stream()
         .filter(each -> each.resource == each.database.boundResource())
         .toList();
+  }
+
+  /** Reports whether this thread has a transaction, even a suspended one. */
+  static boolean exists() {
+    return !ALL.get().isEmpty();
   }
 
   void present(List<Lease> leases) {
@@ -82,6 +89,14 @@ final class ManagedTransaction implements TransactionSynchronization {
   @Override
   public int getOrder() {
     return HIGHEST_PRECEDENCE;
+  }
+
+  /** Runs after any manager's inner transaction, which may have ended this one's claim. */
+  @Override
+  public void resume() {
+    if (claim != null && !finished && database.sharesConnections()) {
+      claim.afterInnerTransaction();
+    }
   }
 
   @Override

@@ -23,7 +23,7 @@ import org.springframework.context.annotation.Configuration;
 final class MetricsConfiguration {
   @Bean
   Meters highwaterMeters(Client client, FencingPostProcessor fencing) {
-    return new Meters(client, fencing.counts());
+    return new Meters(client, fencing.coverage().counts());
   }
 
   static final class Meters implements MeterBinder, ClientListener {

@@ -16,7 +16,9 @@ final class PoolMetadata {
   static Object behindHooks(Object bean) {
     if (bean instanceof DataSourcePoolMetadataProvider provider) {
       return (DataSourcePoolMetadataProvider)
-          dataSource -> provider.getDataSourcePoolMetadata(DataSourceHook.behindHook(dataSource));
+          dataSource ->
+              provider.getDataSourcePoolMetadata(
+                  DataSourceHook.behind(dataSource).map(DataSourceBean::target).orElse(dataSource));
     }
     return bean;
   }

@@ -20,15 +20,17 @@ final class PrimaryUnderLease extends DelegatingDataSource {
     this.primary = primary;
   }
 
-  static void install(DataSource dataSource) {
-    lazyProxy(dataSource)
-        .ifPresent(
+  /** Returns nothing if the data source has no replica. Installing again changes nothing. */
+  static Optional<PrimaryUnderLease> install(DataSource dataSource) {
+    return lazyProxy(dataSource)
+        .map(
             lazy -> {
               DataSource replica = replica(lazy);
               if (replica != null && !(replica instanceof PrimaryUnderLease)) {
                 lazy.setReadOnlyDataSource(
                     new PrimaryUnderLease(lazy.getTargetDataSource(), replica));
               }
+              return (PrimaryUnderLease) replica(lazy);
             });
   }
 
@@ -39,8 +41,7 @@ final class PrimaryUnderLease extends DelegatingDataSource {
   }
 
   private static Optional<LazyConnectionDataSourceProxy> lazyProxy(DataSource dataSource) {
-    return DataSourceHook.unwrap(dataSource, LazyConnectionDataSourceProxy.class)
-        .map(DataSourceHook::withoutProxies);
+    return DataSources.unwrap(dataSource, LazyConnectionDataSourceProxy.class).map(Proxies::target);
   }
 
   /** Spring has no getter. */

@@ -2,6 +2,7 @@ package io.github.highwater.spring;
 
 import static org.assertj.core.api.Assertions.assertThat;
 
+import com.zaxxer.hikari.HikariConfig;
 import com.zaxxer.hikari.HikariDataSource;
 import io.micrometer.core.instrument.MeterRegistry;
 import java.sql.Connection;
@@ -9,6 +10,8 @@ import java.sql.SQLException;
 import java.util.concurrent.TimeUnit;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
+import org.springframework.aop.framework.AopProxyUtils;
+import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.beans.factory.config.CustomScopeConfigurer;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.jdbc.DataSourceBuilder;
@@ -16,6 +19,7 @@ import org.springframework.boot.jdbc.metadata.DataSourcePoolMetadataProvider;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Primary;
 import org.springframework.context.annotation.Scope;
 import org.springframework.context.annotation.ScopedProxyMode;
 import org.springframework.context.support.SimpleThreadScope;
@@ -24,6 +28,7 @@ import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.transaction.support.TransactionSynchronizationUtils;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** The proxy around a data source must not change what applications do with their pools. */
@@ -44,6 +49,35 @@ class DataSourceProxyTest extends DatabaseFixture {
       assertThat(active.value()).isEqualTo(1);
       assertThat(wrapped.getActive()).isEqualTo(1);
     }
+  }
+
+  @Test
+  void springsToolsAndUnwrapFindThePool() throws SQLException {
+    Object original = AopProxyUtils.getSingletonTarget(pool);
+    assertThat(original).isExactlyInstanceOf(HikariDataSource.class);
+    assertThat(pool.unwrap(HikariDataSource.class)).isSameAs(original);
+    assertThat(TransactionSynchronizationUtils.unwrapResourceIfNecessary(pool)).isSameAs(original);
+  }
+
+  /** Spring Cloud does this to each bean with properties when it refreshes them. */
+  @Test
+  void dataSourceThatIsInitializedAgainStaysFenced() {
+    DataSource original = unpooled();
+    runner()
+        .withBean("pool", DataSource.class, () -> original)
+        .run(
+            started -> {
+              started.getAutowireCapableBeanFactory().initializeBean(original, "pool");
+              assertAutoCommitWriteIsFenced(started);
+            });
+  }
+
+  @Test
+  void poolThatIsFilledFromAnotherBeanIsFenced() {
+    runner()
+        .withBean("driver", DataSource.class, DataSourceProxyTest::unpooled)
+        .withUserConfiguration(Filled.class)
+        .run(this::assertAutoCommitWriteIsFenced);
   }
 
   @Test
@@ -147,6 +181,17 @@ class DataSourceProxyTest extends DatabaseFixture {
     @Bean
     JdbcTransactionManager manager(DataSource dataSource) {
       return new JdbcTransactionManager(dataSource);
+    }
+  }
+
+  static class Filled {
+    @Bean
+    @Primary
+    HikariDataSource pool(@Qualifier("driver") DataSource driver) {
+      var config = new HikariConfig();
+      config.setDataSource(driver);
+      config.setMaximumPoolSize(1);
+      return new HikariDataSource(config);
     }
   }
 

@@ -1,0 +1,201 @@
+package io.github.highwater.spring;
+
+import io.github.highwater.HoldOptions;
+import io.github.highwater.Lease;
+import io.github.highwater.Sealer;
+import io.github.highwater.jdbc.Guards;
+import io.github.highwater.jdbc.UncheckedSqlException;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.function.Function;
+import javax.sql.DataSource;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+
+/**
+ * Seals the databases for one thread's work under one lease.
+ *
+ * <p>Threads that each hold a connection and wait for another can exhaust a pool for good. So a
+ * thread that holds one seals on that. Where it cannot, it leaves the seal to the {@link
+ * DataSourceHook}, which makes it on the first connection that the work borrows.
+ */
+final class Seal {
+  /** The time allowed where no acquisition gives a limit. */
+  static final Duration LIMIT = Duration.ofSeconds(10);
+
+  private final Coverage coverage;
+  private final Map<String, GuardedDatabase> databases;
+  private final Map<DataSource, String> owners = new LinkedHashMap<>(); // for error messages
+  private final Map<DataSource, Connection> usable = new HashMap<>();
+  private final boolean canDefer;
+  private boolean holdsConnection;
+  private boolean suspends;
+  private boolean connectionsReturned; // guarded by this
+
+  private Seal(Coverage coverage, Map<String, GuardedDatabase> databases) {
+    this.coverage = coverage;
+    this.databases = databases;
+    // Any other data source could lead to the same database, and be read before the seal.
+    canDefer = coverage.dataSources().stream().allMatch(DataSourceBean::sealsOnBorrow);
+  }
+
+  /**
+   * Examines this thread, and changes nothing.
+   *
+   * @throws IllegalStateException if the work could still see data from before the seal
+   */
+  static Seal prepare(String resource, Coverage coverage) {
+    var seal = new Seal(coverage, coverage.databasesFor(resource));
+    if (coverage.isEnabled()) {
+      seal.requireNoOldData(resource);
+    }
+    seal.holdsConnection = ManagedTransaction.exists();
+    seal.databases.forEach(seal::add);
+    coverage.dataSources().forEach(seal::add);
+    return seal;
+  }
+
+  private void requireNoOldData(String resource) {
+    List<ManagedTransaction> bound = ManagedTransaction.bound();
+    boolean inTransaction =
+        bound.isEmpty()
+            ? TransactionSynchronizationManager.isActualTransactionActive()
+            : !bound.stream().allMatch(ManagedTransaction::isFinished);
+    if (inTransaction) {
+      throw new IllegalStateException(
+          "cannot start work under lease "
+              + resource
+              + " inside a transaction, which may have read outdated data and would commit after the release; take the lease outside @Transactional");
+    }
+    if (bound.isEmpty()) {
+      databases.values().forEach(database -> database.requireNoEntities(resource));
+    }
+  }
+
+  private void add(String manager, GuardedDatabase database) {
+    owners.put(database.dataSource(), "transaction manager '" + manager + "'");
+    suspends |= database.boundResource() != null;
+    Optional<Connection> held = database.heldConnection();
+    if (held.isPresent()) {
+      holdsConnection = true;
+      if (canWrite(held.get())) {
+        usable.put(database.dataSource(), held.get());
+      } else {
+        suspends = true;
+      }
+    }
+  }
+
+  private void add(DataSourceBean bean) {
+    if (!bean.isHooked() && bean.isFenced().isEmpty()) {
+      bean.inspect();
+    }
+    if (TransactionSynchronizationManager.hasResource(bean.target())) {
+      holdsConnection = true;
+      suspends |= bean.isFenced().orElse(true);
+    }
+    // Many jobs never use a data source without a manager, so its seal is left to the hook.
+    if (!canDefer && !bean.isManaged() && bean.isFenced().orElse(false)) {
+      owners.put(bean.target(), "data source '" + bean.name() + "'");
+    }
+  }
+
+  private static boolean canWrite(Connection connection) {
+    try {
+      return !connection.isReadOnly() && !Guards.isReplica(connection);
+    } catch (SQLException | UncheckedSqlException broken) {
+      return false;
+    }
+  }
+
+  /** Reports whether the thread's connections must be hidden from the work. */
+  boolean suspends() {
+    return suspends;
+  }
+
+  /** Binds a sealed lease to this thread. */
+  LeaseScope open(Lease lease) {
+    return LeaseScope.open(lease, suspends ? new Suspension(databases.values()) : null);
+  }
+
+  /** Runs an acquisition, to whose options it adds this seal. */
+  <T> T acquire(HoldOptions options, Function<HoldOptions, T> hold) {
+    Optional<Sealer> own = options.sealer();
+    var sealer =
+        new Sealer() {
+          @Override
+          public void seal(Lease lease, Duration limit) {
+            apply(lease, limit);
+            own.ifPresent(sealer -> sealer.seal(lease, limit));
+          }
+
+          @Override
+          public Duration connectionWait() {
+            return owners.keySet().stream()
+                .map(dataSource -> Guards.of(dataSource).connectionWait())
+                .reduce(own.map(Sealer::connectionWait).orElse(Duration.ZERO), Duration::plus);
+          }
+        };
+    try {
+      return hold.apply(options.seal(sealer));
+    } finally {
+      // The client seals on a thread of its own, and does not wait for it once it has given up.
+      synchronized (this) {
+        connectionsReturned = true;
+      }
+    }
+  }
+
+  void apply(Lease lease, Duration limit) {
+    owners.forEach(
+        (dataSource, owner) -> {
+          try {
+            apply(dataSource, lease, limit);
+          } catch (UncheckedSqlException e) {
+            throw new UncheckedSqlException(
+                "cannot seal the database of "
+                    + owner
+                    + " (highwater.transactions.managers selects those to fence): "
+                    + e.getMessage(),
+                e.getCause());
+          }
+        });
+  }
+
+  private void apply(DataSource dataSource, Lease lease, Duration limit) {
+    List<DataSourceBean> beans = coverage.behind(dataSource); // before a scope can replace them
+    if (!onHeldConnection(usable.get(dataSource), lease, limit)) {
+      if (holdsConnection && canDefer && DataSourceHook.behind(dataSource).isPresent()) {
+        return;
+      }
+      Guards.of(dataSource).seal(lease, limit);
+    }
+    beans.forEach(bean -> bean.markSealed(lease));
+  }
+
+  private synchronized boolean onHeldConnection(Connection held, Lease lease, Duration limit) {
+    if (held == null || connectionsReturned) {
+      return false;
+    }
+    try {
+      if (!suspends && !held.getAutoCommit()) {
+        held.commit(); // the work will use it, and must not inherit the snapshot of an earlier
+        // query
+      }
+      Guards.of(DataSourceBean.lending(held)).seal(lease, limit);
+      return true;
+    } catch (SQLException e) {
+      throw new UncheckedSqlException(e.getMessage(), e);
+    } catch (IllegalStateException uncommittedWork) {
+      if (!suspends) {
+        throw uncommittedWork;
+      }
+      return false;
+    }
+  }
+}
