@@ -3,6 +3,7 @@ package io.github.highwater.shedlock;
 import io.github.highwater.HighwaterException;
 import io.github.highwater.HoldOptions;
 import io.github.highwater.LeaseLostException;
+import io.github.highwater.internal.Validate;
 import io.github.highwater.spring.LeaseScope;
 import io.github.highwater.spring.LeaseTemplate;
 import java.lang.System.Logger;
@@ -36,6 +37,7 @@ import net.javacrumbs.shedlock.core.SimpleLock;
  */
 public final class HighwaterLockProvider implements ExtensibleLockProvider, AutoCloseable {
   private static final Logger LOG = System.getLogger(HighwaterLockProvider.class.getName());
+  private static final Duration MAX_MINIMUM_HOLD = Duration.ofHours(24);
 
   private final LeaseTemplate leases;
   private final HoldOptions options;
@@ -64,15 +66,38 @@ public final class HighwaterLockProvider implements ExtensibleLockProvider, Auto
    * @throws HighwaterException if the cluster or the seal fails, so that an outage is not mistaken
    *     for another instance's run
    * @throws IllegalStateException if this thread is in a transaction
+   * @throws IllegalArgumentException if the name is not a resource name, or {@code lockAtLeastFor}
+   *     exceeds 24 h
    */
   @Override
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
     if (timer.isShutdown()) {
       throw new IllegalStateException("the lock provider is closed");
     }
+    checkName(configuration);
+    checkMinimumHold(configuration);
     return leases
         .tryOpen(configuration.getName(), options.minHold(configuration.getLockAtLeastFor()))
         .map(scope -> start(configuration, scope));
+  }
+
+  static void checkName(LockConfiguration lock) {
+    try {
+      Validate.name("the lock's name", lock.getName());
+    } catch (IllegalArgumentException e) {
+      throw new IllegalArgumentException(e.getMessage() + "; rename lock " + lock.getName(), e);
+    }
+  }
+
+  static void checkMinimumHold(LockConfiguration lock) {
+    if (lock.getLockAtLeastFor().compareTo(MAX_MINIMUM_HOLD) > 0) {
+      throw new IllegalArgumentException(
+          "lockAtLeastFor of lock "
+              + lock.getName()
+              + " must be at most 24h, not "
+              + lock.getLockAtLeastFor()
+              + "; shorten it, or let the job record when it last ran");
+    }
   }
 
   private SimpleLock start(LockConfiguration configuration, LeaseScope scope) {

@@ -13,8 +13,11 @@ import io.github.highwater.spring.LeaseScope;
 import io.github.highwater.testing.TestClient;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
+import java.util.logging.Logger;
 import net.javacrumbs.shedlock.core.LockAssert;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
@@ -88,6 +91,29 @@ class LockProviderTest {
             PlatformTransactionManager.class,
             () -> new JdbcTransactionManager(new DriverManagerDataSource("jdbc:absent:")))
         .run(context -> assertThat(context).hasNotFailed());
+  }
+
+  @Test
+  void jobWhoseLockCannotBeGrantedIsLoggedAtStartup() {
+    Logger logger = Logger.getLogger(HighwaterLockProvider.class.getName());
+    List<String> logged = new ArrayList<>();
+    logger.setFilter(entry -> !logged.add(entry.getMessage()));
+    try {
+      runner
+          .withUserConfiguration(Locking.class, Misconfigured.class)
+          .withPropertyValues("pause=25h")
+          .run(
+              context ->
+                  assertThatThrownBy(context.getBean(Misconfigured.class)::weekly)
+                      .hasMessageContainingAll("lockAtLeastFor", "24h"));
+    } finally {
+      logger.setFilter(null);
+    }
+    assertThat(logged)
+        .satisfiesExactlyInAnyOrder(
+            line -> assertThat(line).contains("Misconfigured.weekly", "at most 24h", "shorten"),
+            line -> assertThat(line).contains("Misconfigured.perTenant", "at most 24h"),
+            line -> assertThat(line).contains("Misconfigured.path", "rename lock /jobs/path"));
   }
 
   @Test
@@ -176,6 +202,20 @@ class LockProviderTest {
       LockAssert.assertLocked();
       return LeaseScope.currentLease().resource();
     }
+  }
+
+  static class Misconfigured {
+    @SchedulerLock(name = "weekly", lockAtLeastFor = "48h", lockAtMostFor = "72h")
+    public void weekly() {}
+
+    @SchedulerLock(name = "#{#tenant}", lockAtLeastFor = "${pause}", lockAtMostFor = "72h")
+    public void perTenant(String tenant) {}
+
+    @SchedulerLock(name = "/jobs/path")
+    public void path() {}
+
+    @SchedulerLock(name = "jobs/#{#tenant.strip()}", lockAtLeastFor = "24h", lockAtMostFor = "72h")
+    public void valid(String tenant) {}
   }
 
   @EnableSchedulerLock(defaultLockAtMostFor = "1h", order = 1)

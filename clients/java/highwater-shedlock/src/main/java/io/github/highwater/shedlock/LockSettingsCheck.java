@@ -1,0 +1,79 @@
+package io.github.highwater.shedlock;
+
+import java.lang.System.Logger;
+import java.lang.System.Logger.Level;
+import java.lang.reflect.Method;
+import java.util.Optional;
+import java.util.Set;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.spring.ExtendedLockConfigurationExtractor;
+import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
+import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
+import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.core.MethodIntrospector;
+import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.core.annotation.AnnotationUtils;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils.MethodFilter;
+
+/**
+ * Logs at startup each job whose lock other providers accept but the cluster does not, because it
+ * may not be due for days. Such a job can only fail, so the rest of the application still starts.
+ */
+final class LockSettingsCheck implements SmartInitializingSingleton {
+  private static final Logger LOG = System.getLogger(HighwaterLockProvider.class.getName());
+  private static final MethodFilter JOBS =
+      method -> AnnotatedElementUtils.hasAnnotation(method, SchedulerLock.class);
+
+  private final ConfigurableListableBeanFactory beans;
+
+  LockSettingsCheck(ConfigurableListableBeanFactory beans) {
+    this.beans = beans;
+  }
+
+  @Override
+  public void afterSingletonsInstantiated() {
+    var extractor = beans.getBeanProvider(ExtendedLockConfigurationExtractor.class).getIfUnique();
+    if (extractor == null) {
+      return; // there is no @EnableSchedulerLock
+    }
+    for (String name : beans.getBeanNamesForType(Object.class, true, false)) {
+      jobsOf(name).forEach(job -> check(extractor, job));
+    }
+  }
+
+  private Set<Method> jobsOf(String bean) {
+    try {
+      Class<?> type = AutoProxyUtils.determineTargetClass(beans, bean);
+      return type != null && AnnotationUtils.isCandidateClass(type, SchedulerLock.class)
+          ? MethodIntrospector.selectMethods(type, JOBS)
+          : Set.of();
+    } catch (RuntimeException | LinkageError missingClass) {
+      return Set.of(); // a library's bean can mention its optional dependencies
+    }
+  }
+
+  private static void check(ExtendedLockConfigurationExtractor extractor, Method job) {
+    // With parameters, the name can depend on the arguments.
+    boolean nameIsKnown =
+        job.getParameterCount() == 0
+            || !AnnotatedElementUtils.findMergedAnnotation(job, SchedulerLock.class)
+                .name()
+                .contains("#{");
+    try {
+      Optional<LockConfiguration> lock = extractor.getLockConfiguration(null, job, new Object[0]);
+      lock.ifPresent(HighwaterLockProvider::checkMinimumHold);
+      lock.filter(unused -> nameIsKnown).ifPresent(HighwaterLockProvider::checkName);
+    } catch (RuntimeException e) {
+      if (nameIsKnown || e instanceof IllegalArgumentException) {
+        LOG.log(
+            Level.ERROR,
+            "every run of "
+                + ClassUtils.getQualifiedMethodName(job)
+                + " will fail: "
+                + e.getMessage());
+      }
+    }
+  }
+}
