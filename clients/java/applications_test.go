@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit/pgtest"
 )
 
-var springSeeds = flag.String("spring-seeds", "2 3 5 6", "the applications of TestSpringApplicationsKeepTheirBehaviour")
+var springSeeds = flag.String("spring-seeds", "3 28 100 101", "the applications of TestSpringApplicationsKeepTheirBehaviour")
 
 const accountTables = `
 CREATE TABLE accounts (id varchar(100) PRIMARY KEY, amount int NOT NULL, version int NOT NULL);

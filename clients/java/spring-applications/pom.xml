@@ -12,6 +12,7 @@
 
   <properties>
     <spring-boot.version>3.5.16</spring-boot.version>
+    <spring-cloud.version>4.3.0</spring-cloud.version>
     <!-- Spring Batch moved its classes in the version that Boot 4 uses. -->
     <boot>boot3</boot>
     <maven.install.skip>true</maven.install.skip>
@@ -61,6 +62,21 @@
     <dependency>
       <groupId>org.springframework.batch</groupId>
       <artifactId>spring-batch-core</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.cloud</groupId>
+      <artifactId>spring-cloud-context</artifactId>
+      <version>${spring-cloud.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>com.alibaba</groupId>
+      <artifactId>druid</artifactId>
+      <version>1.2.28</version>
+    </dependency>
+    <dependency>
+      <groupId>com.mchange</groupId>
+      <artifactId>c3p0</artifactId>
+      <version>0.11.2</version>
     </dependency>
     <dependency>
       <groupId>org.postgresql</groupId>
@@ -125,6 +141,7 @@
       <id>boot4</id>
       <properties>
         <spring-boot.version>4.2.0</spring-boot.version>
+        <spring-cloud.version>5.1.0</spring-cloud.version>
         <boot>boot4</boot>
       </properties>
     </profile>

@@ -6,6 +6,7 @@ import java.util.Map;
 import java.util.function.UnaryOperator;
 import org.springframework.batch.core.JobParameters;
 import org.springframework.batch.core.job.builder.JobBuilder;
+import org.springframework.batch.core.repository.JobRepository;
 import org.springframework.batch.core.repository.support.ResourcelessJobRepository;
 import org.springframework.batch.core.step.builder.StepBuilder;
 import org.springframework.batch.item.database.JpaItemWriter;
@@ -19,6 +20,7 @@ final class BatchJob {
   /** Processes the lines that a query finds, and returns the job's failures. */
   static List<Throwable> run(
       EntityManagerFactory factory,
+      UnaryOperator<Object> wrapRepository,
       PlatformTransactionManager manager,
       String query,
       Map<String, Object> parameters,
@@ -30,7 +32,8 @@ final class BatchJob {
     reader.setPageSize(1);
     var writer = new JpaItemWriter<Line>();
     writer.setEntityManagerFactory(factory);
-    var repository = new ResourcelessJobRepository();
+    var memory = new ResourcelessJobRepository();
+    var repository = (JobRepository) wrapRepository.apply(memory);
     var step =
         new StepBuilder("step", repository)
             .<Line, Line>chunk(1, manager)
@@ -38,7 +41,7 @@ final class BatchJob {
             .processor(processor::apply)
             .writer(writer)
             .build();
-    var execution = repository.createJobExecution("job", new JobParameters());
+    var execution = memory.createJobExecution("job", new JobParameters());
     new JobBuilder("job", repository).start(step).build().execute(execution);
     return execution.getAllFailureExceptions();
   }

@@ -7,6 +7,7 @@ import java.util.function.UnaryOperator;
 import org.springframework.batch.core.job.JobInterruptedException;
 import org.springframework.batch.core.job.builder.JobBuilder;
 import org.springframework.batch.core.job.parameters.JobParameters;
+import org.springframework.batch.core.repository.JobRepository;
 import org.springframework.batch.core.repository.support.ResourcelessJobRepository;
 import org.springframework.batch.core.step.builder.StepBuilder;
 import org.springframework.batch.infrastructure.item.ExecutionContext;
@@ -21,6 +22,7 @@ final class BatchJob {
   /** Processes the lines that a query finds, and returns the job's failures. */
   static List<Throwable> run(
       EntityManagerFactory factory,
+      UnaryOperator<Object> wrapRepository,
       PlatformTransactionManager manager,
       String query,
       Map<String, Object> parameters,
@@ -29,7 +31,7 @@ final class BatchJob {
     reader.setQueryString(query);
     reader.setParameterValues(parameters);
     reader.setPageSize(1);
-    var repository = new ResourcelessJobRepository();
+    var repository = (JobRepository) wrapRepository.apply(new ResourcelessJobRepository());
     var step =
         new StepBuilder("step", repository)
             .<Line, Line>chunk(1)

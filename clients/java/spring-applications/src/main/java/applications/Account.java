@@ -4,6 +4,7 @@ import jakarta.persistence.CollectionTable;
 import jakarta.persistence.Column;
 import jakarta.persistence.ElementCollection;
 import jakarta.persistence.Entity;
+import jakarta.persistence.EntityListeners;
 import jakarta.persistence.FetchType;
 import jakarta.persistence.Id;
 import jakarta.persistence.JoinColumn;
@@ -12,6 +13,7 @@ import java.util.List;
 
 /** An account without a version, which owns a collection of values. */
 @Entity
+@EntityListeners(EarlyUsers.Listener.class)
 @Table(name = "accounts")
 class Account {
   @Id String id;

@@ -1,6 +1,5 @@
 package applications;
 
-import com.zaxxer.hikari.HikariDataSource;
 import jakarta.persistence.EntityManagerFactory;
 import java.util.function.Function;
 import javax.sql.DataSource;
@@ -9,7 +8,6 @@ import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.aop.Advisor;
-import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.aop.support.NameMatchMethodPointcutAdvisor;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
@@ -18,8 +16,6 @@ import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
-import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
-import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.scheduling.concurrent.ExecutorConfigurationSupport;
@@ -34,8 +30,6 @@ import org.springframework.transaction.event.TransactionalEventListener;
 @EnableSchedulerLock(defaultLockAtMostFor = "10m")
 @Import(Application.Jobs.class)
 class Application {
-  static final int POOL_SIZE = 4;
-
   /** An event whose listener runs after the commit. */
   record Committed(Runnable action) {}
 
@@ -44,6 +38,10 @@ class Application {
     public void locked(String name, Runnable work) {
       work.run();
     }
+
+    /** No run can succeed, but that must not keep the application from starting. */
+    @SchedulerLock(name = "weekly", lockAtLeastFor = "48h", lockAtMostFor = "72h")
+    public void weekly() {}
 
     @TransactionalEventListener
     public void on(Committed event) {
@@ -67,6 +65,8 @@ class Application {
             "spring.autoconfigure.exclude=" + excluded,
             "spring.jpa.properties.hibernate.connection.handling_mode=DELAYED_ACQUISITION_AND_"
                 + (design.hibernateReleasesConnections() ? "RELEASE_AFTER_TRANSACTION" : "HOLD"),
+            "spring.cloud.refresh.enabled=" + design.refreshes(),
+            "pool.pool-name=accounts",
             "highwater.timeout=" + (design.poolFillsUp() ? "5s" : "60s"),
             "highwater.transactions.enabled=" + fencing)
         .initializers((GenericApplicationContext context) -> define(context, design, database))
@@ -75,23 +75,14 @@ class Application {
 
   private static void define(GenericApplicationContext beans, Design design, Database database) {
     beans.registerBean("jobThreads", ExecutorConfigurationSupport.class, () -> threads(design));
-    beans.registerBean("pool", HikariDataSource.class, () -> pool(design, database.url()));
-    if (design.wrapper() == Design.Wrapper.LAZY_WITH_REPLICA) {
+    beans.registerBean(Design.class, () -> design);
+    Pools.define(beans, design, database);
+    EarlyUsers.define(beans, design);
+    if (design.batchMetadata() == Design.BatchMetadata.BEAN) {
       beans.registerBean(
-          "replica",
-          HikariDataSource.class,
-          () -> {
-            HikariDataSource replica = pool(design, database.replicaUrl());
-            replica.setReadOnly(true);
-            return replica;
-          });
-    }
-    if (design.wrapper() != Design.Wrapper.NONE) {
-      beans.registerBean(
-          "dataSource",
-          DataSource.class,
-          () -> wrapper(design, beans),
-          definition -> definition.setPrimary(true));
+          "metadataManager",
+          JdbcTransactionManager.class,
+          () -> new JdbcTransactionManager(beans.getBean(DataSource.class)));
     }
     Class<? extends PlatformTransactionManager> type =
         switch (design.manager()) {
@@ -120,9 +111,7 @@ class Application {
           beans.registerBean(
               "report",
               String.class,
-              () ->
-                  beans.getBean("transactionManager", type)
-                      + beans.getBean("pool", HikariDataSource.class).getJdbcUrl());
+              () -> beans.getBean("transactionManager", type) + Pools.urlByClass(beans, design));
       case INTO_ADVISOR ->
           beans.registerBean(
               Advisor.class,
@@ -136,45 +125,12 @@ class Application {
 
   private static <M, D> Class<M> manager(
       GenericApplicationContext beans, Class<M> type, Class<D> dependency, Function<D, M> create) {
-    beans.registerBean("transactionManager", type, () -> create.apply(beans.getBean(dependency)));
+    beans.registerBean(
+        "transactionManager",
+        type,
+        () -> create.apply(beans.getBean(dependency)),
+        definition -> definition.setPrimary(true));
     return type;
-  }
-
-  private static HikariDataSource pool(Design design, String url) {
-    var pool = new HikariDataSource();
-    pool.setJdbcUrl(url);
-    pool.setMaximumPoolSize(POOL_SIZE);
-    pool.setMinimumIdle(0);
-    pool.setAutoCommit(
-        design.pool() == Design.Pool.DEFAULT || design.pool() == Design.Pool.REPEATABLE_READ);
-    switch (design.pool()) {
-      case DEFAULT -> {}
-      case REPEATABLE_READ -> pool.setTransactionIsolation("TRANSACTION_REPEATABLE_READ");
-      case SCHEMA -> pool.setSchema("public");
-      case INIT_SQL -> pool.setConnectionInitSql("SELECT 1");
-      case TEST_QUERY -> pool.setConnectionTestQuery("SELECT 1");
-    }
-    return pool;
-  }
-
-  private static DataSource wrapper(Design design, GenericApplicationContext beans) {
-    DataSource pool = beans.getBean("pool", DataSource.class);
-    return switch (design.wrapper()) {
-      case NONE -> pool;
-      case LAZY -> new LazyConnectionDataSourceProxy(pool);
-      case LAZY_WITH_REPLICA -> {
-        var lazy = new LazyConnectionDataSourceProxy(pool);
-        lazy.setReadOnlyDataSource(beans.getBean("replica", DataSource.class));
-        yield lazy;
-      }
-      case TRANSACTION_AWARE -> new TransactionAwareDataSourceProxy(pool);
-      case INTERFACE_PROXY -> { // as tracing libraries make
-        var proxy =
-            new ProxyFactory(DataSource.class, (MethodInterceptor) MethodInvocation::proceed);
-        proxy.setTarget(pool);
-        yield (DataSource) proxy.getProxy();
-      }
-    };
   }
 
   private static ExecutorConfigurationSupport threads(Design design) {

@@ -20,6 +20,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BooleanSupplier;
 import java.util.stream.Stream;
+import org.springframework.cloud.context.refresh.ContextRefresher;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.core.NestedExceptionUtils;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
@@ -73,6 +74,9 @@ public final class Comparison {
     }
     try (var on = Application.start(design, guarded, true)) {
       for (int i = 0; i < programs.size(); i++) {
+        if (design.refreshes() && i == 1) { // the first program has started the pool
+          check("a refresh", () -> on.getBean(ContextRefresher.class).refresh());
+        }
         Program program = programs.get(i);
         Program.Outcome off = expected.get(i);
         check(
@@ -82,6 +86,13 @@ public final class Comparison {
           check(each, () -> requireRight(each, each.run(on, design, guarded, true), off));
         }
         runs += 2 + program.contested().size();
+      }
+      Stream.of(Work.Access.READ_ONLY_THEN_WRITE, Work.Access.SECOND_POOL)
+          .filter(design::supports)
+          .map(Program::afterStalledPredecessor)
+          .forEach(each -> check(each, () -> requireSuccess(each.run(on, design, guarded, true))));
+      if (design.openInView()) {
+        check("requests that fill the pool", () -> everyRequestWrites(on));
       }
       if (design.poolFillsUp()) {
         check("a full pool", () -> jobWaitsForAFullPool(on));
@@ -96,6 +107,12 @@ public final class Comparison {
           "got %s and failure %s, want %s and failure %s as with fencing off"
               .formatted(on.state(), cause(on), off.state(), cause(off)),
           on.failure());
+    }
+  }
+
+  private static void requireSuccess(Program.Outcome outcome) {
+    if (outcome.failure() != null) {
+      throw outcome.failure();
     }
   }
 
@@ -133,6 +150,12 @@ public final class Comparison {
             Design.Injection.BY_INTERFACE,
             Design.Shutdown.NOTHING_WAITS,
             false,
+            false,
+            Design.Library.HIKARI,
+            Design.EarlyUser.NONE,
+            Design.BatchMetadata.NONE,
+            false,
+            false,
             false);
     try {
       Application.start(design, plain, true).close();
@@ -145,13 +168,20 @@ public final class Comparison {
     throw new AssertionError("the application started, want a refusal");
   }
 
+  private void everyRequestWrites(ConfigurableApplicationContext context) {
+    List<Integer> totals = Requests.fillThePool(context, guarded);
+    if (totals.stream().anyMatch(total -> total != BALANCE + Work.AMOUNT)) {
+      throw new AssertionError("got the totals " + totals + ", want each request's write");
+    }
+  }
+
   /** The pool stays full for longer than the client's timeout of 5 s, but not than its own. */
   private static void jobWaitsForAFullPool(ConfigurableApplicationContext context) {
     var pool = context.getBean("pool", HikariDataSource.class);
     var ran = new AtomicBoolean();
     try {
       List<Connection> borrowed = new ArrayList<>();
-      while (borrowed.size() < Application.POOL_SIZE) {
+      while (borrowed.size() < Pools.SIZE) {
         borrowed.add(pool.getConnection());
       }
       var job = startJob(context, UUID.randomUUID().toString(), () -> ran.set(true));

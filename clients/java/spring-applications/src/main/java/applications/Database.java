@@ -3,6 +3,7 @@ package applications;
 import io.github.highwater.Client;
 import io.github.highwater.HoldOptions;
 import io.github.highwater.Lease;
+import io.github.highwater.StaleTokenException;
 import io.github.highwater.jdbc.Fenced;
 import io.github.highwater.jdbc.Guards;
 import java.io.IOException;
@@ -11,6 +12,7 @@ import java.net.HttpURLConnection;
 import java.net.URI;
 import java.sql.Connection;
 import java.sql.Statement;
+import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
 import javax.sql.DataSource;
@@ -74,6 +76,22 @@ final class Database {
               + COMPETITORS_AMOUNT
               + ", version = version + 1 WHERE id = ID");
     }
+  }
+
+  /**
+   * Takes and loses the account's lease. The result writes late, which the job's seal must stop.
+   */
+  Runnable stallAsHolder(String id) {
+    Lease lease = client.hold(id, HoldOptions.noWait().ttl(Duration.ofHours(1)));
+    endLease(id, lease.token());
+    return () -> {
+      try {
+        Fenced.run(dataSource, lease, connection -> {});
+      } catch (StaleTokenException sealed) {
+        return;
+      }
+      throw new AssertionError("an earlier holder could still write after the job's read");
+    };
   }
 
   State state(String id) {

@@ -10,7 +10,34 @@ record Design(
     Injection injection,
     Shutdown shutdown,
     boolean poolFillsUp,
-    boolean hibernateReleasesConnections) {
+    boolean hibernateReleasesConnections,
+    Library library,
+    EarlyUser earlyUser,
+    BatchMetadata batchMetadata,
+    boolean openInView,
+    boolean refreshes,
+    boolean secondPool) {
+  /** Druid's pool has a final method and lends connections of its own class. c3p0's is final. */
+  enum Library {
+    HIKARI,
+    DRUID,
+    C3P0
+  }
+
+  /** A bean that uses leases, and that the transaction manager waits for. */
+  enum EarlyUser {
+    NONE,
+    ENTITY_LISTENER,
+    MIGRATION
+  }
+
+  /** The JDBC manager with which Spring Batch records its progress, beside the JPA manager. */
+  enum BatchMetadata {
+    NONE,
+    BEAN,
+    NOT_A_BEAN
+  }
+
   /** All but the first two turn auto-commit off, and leave a transaction open. */
   enum Pool {
     DEFAULT,
@@ -54,19 +81,34 @@ record Design(
     if (manager == Manager.JPA && wrapper == Wrapper.TRANSACTION_AWARE) {
       wrapper = Wrapper.LAZY_WITH_REPLICA; // Hibernate's connection would be a proxy for itself
     }
+    boolean jpa = manager == Manager.JPA;
+    Library library = pick(random, Library.HIKARI, Library.HIKARI, Library.DRUID, Library.C3P0);
+    boolean hikari = library == Library.HIKARI;
     return new Design(
-        pool,
+        hikari ? pool : Pool.DEFAULT,
         wrapper,
         manager,
         pick(random, Injection.values()),
         pick(random, Shutdown.values()),
-        random.nextInt(6) == 0,
+        hikari && random.nextInt(6) == 0,
+        random.nextBoolean(),
+        library,
+        jpa ? pick(random, EarlyUser.values()) : pick(random, EarlyUser.NONE, EarlyUser.MIGRATION),
+        jpa ? pick(random, BatchMetadata.values()) : BatchMetadata.NONE,
+        jpa && random.nextBoolean(),
+        hikari && random.nextBoolean(),
         random.nextBoolean());
   }
 
   boolean supports(Work.Access access) {
     if (access == Work.Access.JPA_EARLY_PERSISTENCE_CONTEXT && !hibernateReleasesConnections) {
       return false; // a documented limit: it would write on a connection from before the lease
+    }
+    if (library == Library.C3P0 && wrapper == Wrapper.NONE && access.writesOutsideSpring()) {
+      return false; // a limit that is logged at startup
+    }
+    if (access == Work.Access.SECOND_POOL) {
+      return secondPool;
     }
     return !access.needsJpa() || manager == Manager.JPA;
   }

@@ -19,7 +19,8 @@ record Program(
   enum Competitor {
     NEVER,
     BEFORE_THE_LEASE,
-    AFTER_THE_READ
+    AFTER_THE_READ,
+    STALLED_PREDECESSOR
   }
 
   /** The failure is null if the job returned. */
@@ -64,6 +65,12 @@ record Program(
         .toList();
   }
 
+  /** Returns a job that reads before it presents a token, so that only the seal protects it. */
+  static Program afterStalledPredecessor(Work.Access access) {
+    return new Program(
+        access, "REQUIRED", Trigger.ANNOTATION, Competitor.STALLED_PREDECESSOR, false);
+  }
+
   Program alone() {
     return new Program(access, propagation, trigger, Competitor.NEVER, onChildren);
   }
@@ -87,8 +94,13 @@ record Program(
         };
     Runnable nothing = () -> {};
     RuntimeException failure = null;
-    try (var work =
-        new Work(context, id, competitor == Competitor.AFTER_THE_READ ? compete : nothing)) {
+    Runnable afterRead =
+        switch (competitor) {
+          case NEVER, BEFORE_THE_LEASE -> nothing;
+          case AFTER_THE_READ -> compete;
+          case STALLED_PREDECESSOR -> database.stallAsHolder(id);
+        };
+    try (var work = new Work(context, id, afterRead)) {
       Runnable job = work.prepare(access, propagation);
       trigger.run(
           context,

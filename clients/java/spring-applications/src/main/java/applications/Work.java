@@ -8,11 +8,16 @@ import java.util.List;
 import java.util.Map;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
+import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.context.ApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
+import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.TransactionManager;
+import org.springframework.transaction.interceptor.MatchAlwaysTransactionAttributeSource;
+import org.springframework.transaction.interceptor.TransactionInterceptor;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
@@ -28,6 +33,7 @@ final class Work implements AutoCloseable {
     AUTO_COMMIT_BATCH,
     OWN_CONNECTION,
     AFTER_COMMIT_CALLBACK,
+    SECOND_POOL,
     JPA_TRANSACTION,
     JPA_FIND_THEN_SAVE,
     JPA_OWN_ENTITY_MANAGER,
@@ -40,13 +46,26 @@ final class Work implements AutoCloseable {
       return name().startsWith("JPA_");
     }
 
+    /** Reports whether it can write without a manager's transaction or the JdbcTemplate bean. */
+    boolean writesOutsideSpring() {
+      return switch (this) {
+        case OWN_CONNECTION,
+            AFTER_COMMIT_CALLBACK,
+            JPA_OWN_ENTITY_MANAGER,
+            JPA_BATCH,
+            JPA_EARLY_PERSISTENCE_CONTEXT ->
+            true;
+        default -> false;
+      };
+    }
+
     /** Reports whether it reads before it has the lease, and so must fail after a competitor. */
     boolean readsEarly() {
       return name().startsWith("JPA_EARLY_");
     }
   }
 
-  private static final int AMOUNT = 5;
+  static final int AMOUNT = 5;
   private static final String UPDATE = "UPDATE accounts SET amount = ? WHERE id = ?";
 
   private final ApplicationContext context;
@@ -57,7 +76,7 @@ final class Work implements AutoCloseable {
 
   Work(ApplicationContext context, String id, Runnable afterRead) {
     this.context = context;
-    this.sql = new JdbcTemplate(context.getBean(DataSource.class));
+    this.sql = context.getBean(JdbcTemplate.class);
     this.id = id;
     this.afterRead = afterRead;
   }
@@ -80,6 +99,8 @@ final class Work implements AutoCloseable {
                   List.<Object[]>of(new Object[] {read(sql) + AMOUNT, id}));
       case OWN_CONNECTION -> this::addOnOwnConnection;
       case AFTER_COMMIT_CALLBACK -> () -> in("REQUIRED", () -> afterCommit(() -> add(sql)));
+      case SECOND_POOL ->
+          () -> add(new JdbcTemplate(context.getBean("secondPool", DataSource.class)));
       case JPA_TRANSACTION -> () -> in("REQUIRED", () -> change(shared().find(Account.class, id)));
       case JPA_FIND_THEN_SAVE ->
           () -> save(change(readOnly(() -> shared().find(Account.class, id))));
@@ -189,6 +210,7 @@ final class Work implements AutoCloseable {
     List<Throwable> failures =
         BatchJob.run(
             factory(),
+            this::withMetadataTransactions,
             context.getBean(PlatformTransactionManager.class),
             "from Line where id like :prefix order by id",
             Map.of("prefix", id + "/old-%"),
@@ -200,6 +222,23 @@ final class Work implements AutoCloseable {
     if (!failures.isEmpty()) {
       throw new IllegalStateException("the batch job failed", failures.get(0));
     }
+  }
+
+  /** Spring Batch wraps its JDBC repository in the same advice. */
+  private Object withMetadataTransactions(Object repository) {
+    TransactionManager manager =
+        switch (context.getBean(Design.class).batchMetadata()) {
+          case NONE -> null;
+          case BEAN -> context.getBean("metadataManager", TransactionManager.class);
+          case NOT_A_BEAN -> new JdbcTransactionManager(context.getBean(DataSource.class));
+        };
+    if (manager == null) {
+      return repository;
+    }
+    var proxy = new ProxyFactory(repository);
+    proxy.addAdvice(
+        new TransactionInterceptor(manager, new MatchAlwaysTransactionAttributeSource()));
+    return proxy.getProxy();
   }
 
   private EntityManagerFactory factory() {

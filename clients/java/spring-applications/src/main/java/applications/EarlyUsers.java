@@ -1,0 +1,48 @@
+package applications;
+
+import io.github.highwater.spring.LeaseTemplate;
+import jakarta.persistence.PostLoad;
+import java.util.stream.Stream;
+import net.javacrumbs.shedlock.core.LockProvider;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.context.support.GenericApplicationContext;
+
+/** Beans that depend on the starter's, and that Spring creates before the transaction manager. */
+final class EarlyUsers {
+  private EarlyUsers() {}
+
+  record Service(LockProvider locks) {}
+
+  record Migration(LeaseTemplate leases) {}
+
+  /** Hibernate has Spring create it while the {@code EntityManagerFactory} starts. */
+  static class Listener {
+    Listener(ObjectProvider<Service> services) {
+      services.ifAvailable(service -> {});
+    }
+
+    @PostLoad
+    void loaded(Object entity) {}
+  }
+
+  static void define(GenericApplicationContext beans, Design design) {
+    switch (design.earlyUser()) {
+      case NONE -> {}
+      case ENTITY_LISTENER ->
+          beans.registerBean(
+              Service.class,
+              () -> new Service(beans.getBean(LockProvider.class)),
+              definition -> definition.setLazyInit(true));
+      case MIGRATION -> {
+        beans.registerBean(
+            "migration", Migration.class, () -> new Migration(beans.getBean(LeaseTemplate.class)));
+        // Boot makes the factory, and so its manager, wait for Flyway in the same way.
+        beans.addBeanFactoryPostProcessor(
+            factory ->
+                Stream.of("entityManagerFactory", "transactionManager")
+                    .filter(factory::containsBeanDefinition)
+                    .forEach(name -> factory.getBeanDefinition(name).setDependsOn("migration")));
+      }
+    }
+  }
+}
