@@ -59,6 +59,9 @@ class ManualTest {
       import java.util.function.*;
       import net.javacrumbs.shedlock.core.*;
       import net.javacrumbs.shedlock.spring.annotation.*;
+      import org.junit.jupiter.api.*;
+      import org.springframework.beans.factory.annotation.*;
+      import org.springframework.boot.test.context.*;
       import org.springframework.context.annotation.*;
       import org.springframework.jdbc.core.*;
       import org.springframework.scheduling.annotation.*;
