@@ -238,8 +238,12 @@ type fenceUninstall struct {
 
 // Run removes a guard.
 func (u *fenceUninstall) Run(ctx context.Context, out *streams) error {
-	if err := u.Target.Uninstall(ctx, u.Table, u.DropMarks); err != nil {
+	revoked, err := u.Target.Uninstall(ctx, u.Table, u.DropMarks)
+	if err != nil {
 		return flagOf(err)
+	}
+	for _, f := range revoked {
+		out.note("warning: %s %s", f.Subject, f.Text)
 	}
 	return out.print(map[string]bool{"uninstalled": true, "marks_dropped": u.DropMarks}, func(w io.Writer) {
 		marks := "kept"

@@ -167,4 +167,11 @@ var checksumChanges = map[int]map[string]string{
 		"_sees_commit":         "d966dd30bb02fa1e6a4b34930cd1972a4a2aea17f4183726ba4a17b2a91925f5",
 		"protect":              "e308d1e77126044accd01a8a61d27080a71bcf40dd9308910c790e4412b508be",
 	},
+	6: {
+		"_admit":        "5b01685c1faed88af7de784d976e9e48496146f3c78159d1ed6f4d2c424d5e18",
+		"_never_lower":  "587c4f5b8c5731d8e712d1ad649e2b7b2d18ee2b1e411909c5d4f6ae9b58e02f",
+		"_raise_marks":  "acddc5acc569cc04090d038a82716acef5d40a8c583942e273f6d92ea67f0052",
+		"_takeover_key": "88ac7f095e7312b32dc2ebcdee7f4550874edcc23e0b469fcf75e26fa386dc64",
+		"_yield":        "970b61f61e41e322c3d56350729edf3ebba3323a0351364c1d327a97d7dc8638",
+	},
 }

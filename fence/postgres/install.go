@@ -7,7 +7,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/printable"
 )
 
 // Install guards a table atomically. Run it again to upgrade or repair the guard, or to change its options; marks
@@ -22,22 +24,29 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 	if err := CheckWritable(ctx, conn); err != nil {
 		return Inspection{}, err
 	}
-	writers, err := grantees(ctx, conn)
+	var revoked []fence.Finding
+	err := transact(ctx, conn, func(tx pgx.Tx) error {
+		if _, err := tx.Conn().PgConn().Exec(ctx, options.installSQL()).ReadAll(); err != nil {
+			return err
+		}
+		return tx.QueryRow(ctx, "select pg_catalog.current_setting('fence.revoked')::pg_catalog.jsonb").Scan(&revoked)
+	})
 	if err != nil {
 		return Inspection{}, err
 	}
-	if err := run(ctx, conn, options.installSQL()); err != nil {
-		return Inspection{}, err
-	}
-	report, err := confirm(ctx, conn, options, writers)
+	report, err := confirm(ctx, conn, options)
 	if err != nil {
 		err = fmt.Errorf("the guard of %s is installed, but checking it failed: %w", options.Table, err)
+	}
+	for _, f := range revoked { // see revoked.sql
+		report.Findings = append(report.Findings,
+			fence.Finding{Effect: fence.Note, Subject: printable.Line(f.Subject), Text: "warning: " + printable.Line(f.Text)})
 	}
 	return report, hint.With(err, "run the installation again")
 }
 
-// confirm checks a committed installation and samples its resource names. before are the writers that it found.
-func confirm(ctx context.Context, conn *pgx.Conn, options InstallOptions, before []grantee) (Inspection, error) {
+// confirm checks a committed installation and samples its resource names.
+func confirm(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspection, error) {
 	if err := run(ctx, conn, options.recheckSQL()); err != nil {
 		return Inspection{}, err
 	}
@@ -45,11 +54,6 @@ func confirm(ctx context.Context, conn *pgx.Conn, options InstallOptions, before
 	if err != nil {
 		return Inspection{}, err
 	}
-	after, err := grantees(ctx, conn)
-	if err != nil {
-		return Inspection{}, err
-	}
-	report.Findings = append(report.Findings, formerWriters(before, after)...)
 	table, err := relation(ctx, conn, options.Table)
 	if err != nil {
 		return Inspection{}, err
@@ -70,7 +74,9 @@ func relation(ctx context.Context, conn *pgx.Conn, table string) (oid uint32, er
 }
 
 // Uninstall removes the guard from a table, named as in SQL or, if it was dropped, as [Status] lists it. The marks
-// are kept unless dropMarks is set, which drops the schema fence and is refused while another table is guarded.
+// are kept, and the table's writers can still present tokens, unless dropMarks is set. That drops the schema fence,
+// and is refused while another table is guarded. A guard from before v0.7.0 revokes the permission of writers that
+// have no other table, so upgrade it first.
 func Uninstall(ctx context.Context, conn *pgx.Conn, table string, dropMarks bool) error {
 	if err := CheckWritable(ctx, conn); err != nil {
 		return err

@@ -3,9 +3,11 @@ package postgres
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
@@ -96,7 +98,11 @@ func (tx pruneTx) lockFloor(ctx context.Context, want lease.Token) error {
 }
 
 func (tx pruneTx) RaiseFloor(ctx context.Context, from, to lease.Token, keep []string) error {
-	// Every first claim shares the row's lock, so overlapping ones would starve an UPDATE. A table's lock has a queue.
+	keep, err := tx.representable(ctx, keep)
+	if err != nil {
+		return err
+	}
+	// This waits for open first claims, and keeps new ones out.
 	if _, err := tx.Exec(ctx, "lock table fence.settings in exclusive mode"); err != nil {
 		return err
 	}
@@ -104,13 +110,40 @@ func (tx pruneTx) RaiseFloor(ctx context.Context, from, to lease.Token, keep []s
 		return err
 	}
 	// The marks come first, because a logical subscriber lifts a new mark to its floor.
-	_, err := tx.Exec(ctx, `
+	_, err = tx.Exec(ctx, `
 		insert into fence.high_water (resource, token) select name, $2 from unnest($1::text[]) name
-		where not exists (select from fence.high_water where resource = name collate "C")`, keep, int64(max(from, 1)))
+		where octet_length(name) <= 512
+		  and not exists (select from fence.high_water where resource = name collate "C")`, keep, int64(max(from, 1)))
 	if err == nil {
 		_, err = tx.Exec(ctx, "update fence.settings set least = $1", int64(to))
 	}
 	return err
+}
+
+// representable returns the names that the database's encoding can represent. The others need no mark, because nobody
+// can claim them in this database. The same goes for a name that the encoding makes too long.
+func (tx pruneTx) representable(ctx context.Context, names []string) (kept []string, err error) {
+	if len(names) == 0 {
+		return nil, nil
+	}
+	err = pgx.BeginFunc(ctx, tx, func(savepoint pgx.Tx) error {
+		_, err := savepoint.Exec(ctx, "select cardinality($1::text[])", names)
+		return err
+	})
+	const untranslatableCharacter = "22P05"
+	if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Code != untranslatableCharacter {
+		return names, err
+	}
+	if len(names) == 1 {
+		return nil, nil
+	}
+	for half := range slices.Chunk(names, (len(names)+1)/2) {
+		if half, err = tx.representable(ctx, half); err != nil {
+			return nil, err
+		}
+		kept = append(kept, half...)
+	}
+	return kept, nil
 }
 
 func (tx pruneTx) Remove(ctx context.Context, floor lease.Token, names []string) (int64, error) {

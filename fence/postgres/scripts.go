@@ -8,7 +8,7 @@ import (
 )
 
 // version is the value of fence.settings.version that the scripts install.
-const version = 6
+const version = 7
 
 //go:embed sql
 var scripts embed.FS
@@ -34,7 +34,8 @@ func script(names ...string) string {
 // schemaSQL creates or upgrades the schema fence. Each file builds on those before it.
 func schemaSQL() string {
 	return script("tables", "partitions", "integrity", "errors", "announce", "snapshot", "admit", "evict", "marks",
-		"maintenance", "report", "check", "catalog", "compile", "problems", "grants", "protect", "ddl", "ownership")
+		"maintenance", "report", "check", "catalog", "compile", "problems", "grants", "revoked", "protect", "ddl",
+		"ownership")
 }
 
 // dropEvents precedes DDL that the event triggers would refuse. events.sql restores them in the same transaction.

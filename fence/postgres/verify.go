@@ -48,6 +48,8 @@ type Inspection struct {
 	Level    fence.Level     `json:"level"`
 	Findings []fence.Finding `json:"findings"`
 	Tables   []Table         `json:"tables"`
+	// Writers are the roles that were granted fence.enter. They include the writers of tables whose guard was removed.
+	Writers []string `json:"writers"`
 
 	// Install sets Installed to the table's qualified name, and Samples to the resource names of up to three rows.
 	// An empty sample stands for null: no token can write that row.
@@ -77,6 +79,11 @@ const tablesSQL = `
 	       x (guarded_columns text[], allow_insert boolean, maintainers text[], evict boolean)
 	where p.rel = p.root order by p.relname`
 
+const writersSQL = `
+	select array(select distinct case x.grantee when 0 then 'public' else pg_get_userbyid(x.grantee)::text end
+	             from pg_proc f, aclexplode(f.proacl) x
+	             where f.pronamespace = 'fence'::regnamespace and f.proname = 'enter' and x.grantee <> f.proowner order by 1)`
+
 // evictsSQL is fence._evicts, for every version and for readers.
 const evictsSQL = `
 	select version >= 4 and not to_jsonb(s) @> '{"no_evict": true}'
@@ -88,6 +95,9 @@ func inspect(ctx context.Context, tx pgx.Tx) (report Inspection, err error) {
 		return report, err
 	}
 	if report.Tables, err = collect[Table](ctx, tx, tablesSQL); err != nil {
+		return report, err
+	}
+	if err := tx.QueryRow(ctx, writersSQL).Scan(&report.Writers); err != nil {
 		return report, err
 	}
 	if report.Findings, err = changedFunctions(ctx, tx, report.Version); err != nil {

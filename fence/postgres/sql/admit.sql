@@ -1,14 +1,29 @@
 -- Admitting tokens.
+--
+-- Functions that look up a mark turn sequential scans off. The planner prefers one while there are few marks, but under
+-- SERIALIZABLE it locks them all, so that transactions on different resources abort each other. That setting works by
+-- inflating the cost of the scans that remain, which would make the server compile them, so it always comes with
+-- jit = off.
 
 -- Functions of versions 2 and 3.
 DROP FUNCTION IF EXISTS fence._enter(text, bigint, text), fence._admit(text, bigint, text, boolean);
+
+-- Returns the minimum mark, which then cannot rise until the transaction ends: a raise locks the table exclusively, see
+-- fence._never_lower. FOR SHARE locks the table even if no row matches. The row is locked only where that must detect a
+-- change since the snapshot, because each transaction that shares a row lock creates a multixact of all that do.
+CREATE OR REPLACE FUNCTION fence._lock_least() RETURNS bigint LANGUAGE plpgsql AS $$
+BEGIN
+  PERFORM FROM fence.settings WHERE current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
+    FOR SHARE;
+  RETURN (SELECT s.least FROM fence.settings s);
+END $$;
 
 -- Gives a resource its first mark, unless that means a long wait: INSERT has no NOWAIT.
 CREATE OR REPLACE FUNCTION fence._try_first_mark(p_resource text, p_token bigint, p_holder text) RETURNS boolean
 LANGUAGE plpgsql SET lock_timeout = '50ms' AS $$
 BEGIN
-  INSERT INTO fence.high_water (resource, token, holder)
-  SELECT p_resource, p_token, p_holder FROM fence.settings s WHERE s.least <= p_token FOR SHARE
+  IF (fence._lock_least() <= p_token) IS NOT TRUE THEN RETURN false; END IF;
+  INSERT INTO fence.high_water (resource, token, holder) VALUES (p_resource, p_token, p_holder)
   ON CONFLICT (resource) DO NOTHING;
   RETURN FOUND;
 EXCEPTION WHEN lock_not_available THEN RETURN false;
@@ -26,7 +41,7 @@ END $$;
 -- Unless p_wait is set, it returns false instead of waiting for what may be an older token's transaction. The caller
 -- then repeats the call with p_wait.
 CREATE OR REPLACE FUNCTION fence._admit(p_resource text, p_token bigint, p_holder text, p_queue boolean,
-  p_wait boolean) RETURNS boolean LANGUAGE plpgsql AS $$
+  p_wait boolean) RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 DECLARE
   v_holder text COLLATE "C" := nullif(p_holder, '');
   v_mark   record;
@@ -69,8 +84,8 @@ BEGIN
           'Use 1 to 512 bytes, without control characters or empty, "." or ".." segments.', p_resource, p_token);
       END IF;
       IF p_wait THEN
-        SELECT s.least INTO v_least FROM fence.settings s FOR SHARE;
-        IF NOT FOUND THEN PERFORM fence._forgot(); END IF;
+        v_least := fence._lock_least();
+        IF v_least IS NULL THEN PERFORM fence._forgot(); END IF;
         IF p_token < v_least THEN
           -- A prune gives live leases their marks as it raises the minimum, which it may have done during the wait.
           CONTINUE WHEN EXISTS (SELECT FROM fence.high_water h WHERE h.resource = p_resource COLLATE "C");

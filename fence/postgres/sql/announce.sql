@@ -29,7 +29,7 @@ $$;
 
 -- A sequential scan, planned while the table is empty, would read every dead row for every claim.
 CREATE OR REPLACE FUNCTION fence._announce_bulk(p_resource text, p_token bigint) RETURNS boolean
-LANGUAGE plpgsql SET enable_seqscan = off AS $$
+LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 DECLARE v_row tid;
 BEGIN
   INSERT INTO fence.bulk_claims VALUES (fence._span(pg_current_xact_id()::xid, p_resource, p_token, p_token))

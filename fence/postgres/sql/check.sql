@@ -9,9 +9,10 @@ CREATE OR REPLACE FUNCTION fence._applied(p_rel oid) RETURNS boolean LANGUAGE sq
 $$;
 
 -- Requires a claim of this transaction that equals the resource's mark. It never raises a mark, so a forged claim
--- cannot revive a stale token, and there is no lock to upgrade. Triggers of version 2 call it too.
+-- cannot revive a stale token, and there is no lock to upgrade. Triggers of version 2 call it too. admit.sql
+-- explains the settings.
 CREATE OR REPLACE FUNCTION fence._check(p_resource text, p_rel oid, p_report boolean) RETURNS boolean
-LANGUAGE plpgsql AS $$
+LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 DECLARE
   v_claims jsonb := nullif(current_setting(fence._slot(p_resource), true), '')::jsonb;
   v_token  bigint := CASE WHEN v_claims ->> 'x' = pg_current_xact_id()::text THEN v_claims -> 'c' ->> p_resource END;
@@ -68,7 +69,7 @@ $$ SELECT nullif(current_setting(fence._slot(p_resource), true), '')::jsonb -> '
 --
 -- A sequential scan, planned while there are few marks, would read every dead placeholder for every row.
 CREATE OR REPLACE FUNCTION fence._unclaimed(p_resource text, p_report boolean) RETURNS boolean
-LANGUAGE plpgsql SET enable_seqscan = off AS $$
+LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 DECLARE
   v_slot text;
   v_held text;

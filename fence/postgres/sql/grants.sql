@@ -20,6 +20,24 @@ CREATE OR REPLACE FUNCTION fence._others(p_acl aclitem[], p_but oid[]) RETURNS t
     FROM aclexplode(p_acl) WHERE grantee <> ALL (p_but)
 $$;
 
+-- The roles that wrote to or owned a table when its guard was removed. They keep their grants, so that their applications
+-- and backups continue. A redundant grant on a column records them: it follows a rename, and ends with the other grants.
+CREATE OR REPLACE FUNCTION fence._retained() RETURNS oid[] LANGUAGE sql STABLE AS $$
+  SELECT ARRAY(SELECT x.grantee FROM pg_attribute, aclexplode(attacl) x
+                WHERE attrelid = 'fence.high_water'::regclass AND attname = 'raised_by')
+$$;
+
+CREATE OR REPLACE FUNCTION fence._retain(p_roles text[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE v_role text;
+BEGIN
+  FOR v_role IN
+    SELECT coalesce(r.rolname, 'public') FROM pg_class c, aclexplode(c.relacl) x LEFT JOIN pg_roles r ON r.oid = x.grantee
+     WHERE c.oid = 'fence.high_water'::regclass AND x.privilege_type = 'SELECT' AND x.grantee <> c.relowner
+  LOOP
+    IF v_role = ANY (p_roles) THEN EXECUTE format('GRANT SELECT (raised_by) ON fence.high_water TO %I', v_role); END IF;
+  END LOOP;
+END $$;
+
 -- Updates the grants of writers, table owners and maintainers. p_dropped are the previous writers of the table
 -- that changed.
 CREATE OR REPLACE FUNCTION fence._grant_writers(p_dropped text[]) RETURNS void LANGUAGE plpgsql AS $$
@@ -41,6 +59,7 @@ DECLARE
     EXCEPT SELECT x.grantee FROM pg_attribute, aclexplode(attacl) x WHERE attrelid = 'fence.settings'::regclass);
   v_role    text;
   v_guard   record;
+  v_retained boolean;
 BEGIN
   -- A table's owner needs EXECUTE on its trigger function to add partitions. Nobody else may attach it to a table.
   FOR v_guard IN
@@ -56,13 +75,14 @@ BEGIN
     EXECUTE format('GRANT EXECUTE ON FUNCTION %s() TO %s', v_guard.fn, v_guard.owners);
   END LOOP;
 
-  FOR v_role IN
-    SELECT DISTINCT CASE WHEN x.grantee = 0 THEN 'public' ELSE pg_get_userbyid(x.grantee) END
+  FOR v_role, v_retained IN
+    SELECT DISTINCT CASE WHEN x.grantee = 0 THEN 'public' ELSE pg_get_userbyid(x.grantee) END,
+           x.grantee = ANY (fence._retained())
       FROM pg_proc f, aclexplode(coalesce(f.proacl, acldefault('f', f.proowner))) x
      WHERE f.oid = 'fence.enter(text,bigint,text)'::regprocedure AND x.grantee <> f.proowner
   LOOP
     -- An unlisted role that can write a guarded table may be a writer that was renamed.
-    IF v_role <> ALL (v_writers) AND (v_role = ANY (p_dropped) OR NOT EXISTS (
+    IF v_role <> ALL (v_writers) AND (v_role = ANY (p_dropped) OR NOT v_retained AND NOT EXISTS (
         SELECT FROM fence.protected p WHERE p.rel = p.root AND v_role = ANY (fence._granted(p.rel)))) THEN
       EXECUTE format('REVOKE EXECUTE ON FUNCTION %s FROM %I CASCADE', v_enter, v_role);
       EXECUTE format('REVOKE SELECT ON fence.high_water FROM %I CASCADE', v_role);
@@ -79,6 +99,8 @@ BEGIN
   SELECT fence._others(proacl, ARRAY[proowner]) INTO v_role
     FROM pg_proc WHERE oid = 'fence.enter(text,bigint,text)'::regprocedure;
   IF v_role IS NOT NULL THEN EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %s', v_enter, v_role); END IF;
+
+  v_readers := v_readers || fence._retained();
 
   -- Table owners read the guard's tables for pg_dump. A former owner that kept the grant could not be dropped.
   -- The redundant grant on a column tells an owner's grants from a reader's.

@@ -7,6 +7,8 @@ CREATE OR REPLACE FUNCTION fence._never_lower() RETURNS trigger
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
   IF TG_RELID = 'fence.settings'::regclass THEN
+    -- Waits for first claims, see fence._lock_least. It is here so that a replicated raise waits too.
+    IF TG_OP = 'UPDATE' AND NEW.least > OLD.least THEN LOCK TABLE fence.settings IN EXCLUSIVE MODE; END IF;
     IF TG_OP = 'UPDATE' AND NEW.least >= OLD.least THEN RETURN NEW; END IF;
   ELSIF TG_OP = 'UPDATE' AND NEW.token >= OLD.token AND NEW.resource = OLD.resource THEN
     RETURN NEW;

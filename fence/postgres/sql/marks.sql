@@ -4,6 +4,7 @@ CREATE OR REPLACE FUNCTION fence._raise_marks(p_resource text, p_token bigint) R
 DECLARE v_n bigint;
 BEGIN
   IF p_resource IS NULL THEN
+    LOCK TABLE fence.settings IN EXCLUSIVE MODE;   -- two raises that left this to the trigger could deadlock
     UPDATE fence.settings s SET least = greatest(s.least, p_token), lost = false
      WHERE s.least < p_token OR s.lost OR /* truncated.sql */;
     UPDATE fence.high_water h

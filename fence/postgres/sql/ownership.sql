@@ -62,13 +62,13 @@ BEGIN
   -- fence.enter calls these as the writer. They can do nothing that their caller cannot.
   GRANT EXECUTE ON FUNCTION fence._contend, fence._evict, fence._busy, fence._lock_key, fence._raise,
     fence._bad_token, fence._outdated, fence._committing, fence._sees_commit TO PUBLIC;
-  IF NOT EXISTS (SELECT FROM fence.protected) THEN
+  IF NOT EXISTS (SELECT FROM fence.protected) AND 0::oid <> ALL (fence._retained()) THEN
     REVOKE ALL ON FUNCTION fence.enter(text, bigint, text), fence.enter_many(jsonb, text) FROM PUBLIC;
   END IF;
 END $$;
 
 -- Last, because it queues a deferred trigger, and a table with one pending cannot be altered.
 UPDATE fence.settings s
-   SET version = 6, lost = current_setting('fence.lost')::boolean OR /* lost.sql */,
+   SET version = 7, lost = current_setting('fence.lost')::boolean OR /* lost.sql */,
        no_evict = no_evict OR version < 4
- WHERE version <> 6 OR current_setting('fence.lost')::boolean;
+ WHERE version <> 7 OR current_setting('fence.lost')::boolean;

@@ -97,6 +97,7 @@ BEGIN
     END IF;
   END LOOP;
   PERFORM fence._lock_guardable(tab);
+  PERFORM fence._watch_privileges();
   UPDATE fence.protecting SET xid = xid WHERE xid = '0';
   INSERT INTO fence.protecting VALUES (pg_current_xact_id()) ON CONFLICT DO NOTHING;
 
@@ -136,13 +137,15 @@ BEGIN
   PERFORM fence._register(v_new, tab);
   PERFORM fence._register(v_new, relid) FROM pg_partition_tree(tab) WHERE relid <> tab;
   PERFORM fence._grant_writers(v_old.writers);
+  PERFORM fence._warn_of_revoked();
   IF evict THEN UPDATE fence.settings SET no_evict = false WHERE no_evict; END IF;
   DELETE FROM fence.protecting WHERE xid = pg_current_xact_id();
 END $$;
 
--- Removes a table's guard and keeps the marks. The name is schema-qualified; the table may have been dropped.
+-- Removes a table's guard, and keeps the marks and the grants. The name is schema-qualified; the table may have been
+-- dropped.
 CREATE OR REPLACE FUNCTION fence.unprotect(tab text) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET client_min_messages = warning AS $$
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET client_min_messages = warning SET jit = off AS $$
 DECLARE
   v_old fence.protected;
   v_rel regclass;
@@ -158,6 +161,8 @@ BEGIN
       USING ERRCODE = '42704', HINT = 'Use the schema-qualified name that "highwater fence status" lists.';
   END IF;
   INSERT INTO fence.protecting VALUES (pg_current_xact_id()) ON CONFLICT DO NOTHING;
+  PERFORM fence._watch_privileges();
+  PERFORM fence._retain(v_old.writers || fence._granted(v_old.root));
   FOR v_rel IN DELETE FROM fence.protected p WHERE p.root = v_old.root RETURNING p.rel LOOP
     CONTINUE WHEN fence._name(v_rel) IS NULL;
     EXECUTE format('DROP TRIGGER IF EXISTS fence_truncate ON %s', v_rel);
@@ -167,6 +172,6 @@ BEGIN
   END LOOP;
   -- CASCADE: a detached partition can keep its own trigger.
   EXECUTE format('DROP FUNCTION IF EXISTS %1$s(), %1$s_changed CASCADE', v_old.fn);
-  PERFORM fence._grant_writers(v_old.writers);
+  PERFORM fence._warn_of_revoked();
   DELETE FROM fence.protecting WHERE xid = pg_current_xact_id();
 END $$;

@@ -59,7 +59,7 @@ END $$;
 -- first mark. The placeholder of fence._unclaimed is invisible, but its index entry stays while a snapshot can miss it,
 -- and the statistics count the entries that a scan visits. The new mark accounts for one.
 CREATE OR REPLACE FUNCTION fence._missed_insert(p_resource text) RETURNS boolean
-LANGUAGE plpgsql SET enable_seqscan = off AS $$
+LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 DECLARE v_expected bigint := pg_stat_get_xact_tuples_returned('fence.high_water_pkey'::regclass) + 1;
 BEGIN
   IF NOT EXISTS (SELECT FROM fence.protected WHERE allow_insert) THEN RETURN false; END IF;

@@ -33,8 +33,8 @@ BEGIN
       USING ERRCODE = '42501', HINT = 'Ask a member of that role to install the guard.';
   ELSE
     IF to_regclass('fence.settings') IS NOT NULL THEN EXECUTE 'SELECT version FROM fence.settings' INTO have; END IF;
-    IF have > 6 THEN
-      RAISE 'fence: the installed guard has version %, newer than this installer''s 6', have
+    IF have > 7 THEN
+      RAISE 'fence: the installed guard has version %, newer than this installer''s 7', have
         USING ERRCODE = 'TF005', HINT = 'Upgrade highwater.';
     END IF;
   END IF;
@@ -61,7 +61,7 @@ BEGIN
     ALTER TABLE fence.settings ADD no_evict boolean NOT NULL DEFAULT false;
   END IF;
 END $$;
-INSERT INTO fence.settings (version) VALUES (6) ON CONFLICT DO NOTHING;
+INSERT INTO fence.settings (version) VALUES (7) ON CONFLICT DO NOTHING;
 
 -- The high-water marks. Names compare byte for byte, hence COLLATE "C" here and in every comparison. Only a prune
 -- removes a mark, after raising fence.settings.least above it.
@@ -160,6 +160,9 @@ BEGIN
   IF (SELECT relreplident <> 'f' FROM pg_class WHERE oid = 'fence.report_queue'::regclass) THEN
     ALTER TABLE fence.report_queue REPLICA IDENTITY FULL;
   END IF;
+  -- See revoked.sql. Nobody has used what default privileges granted on a new schema.
+  PERFORM set_config('fence.privileges',
+    CASE WHEN current_setting('fence.there')::boolean THEN (/* privileges.sql */)::text ELSE '[]' END, true);
   -- Forget tables that were dropped while there were no event triggers.
   FOR r IN DELETE FROM fence.protected p WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = p.rel)
            RETURNING p.fn, p.rel = p.root AS top LOOP

@@ -133,7 +133,7 @@ func (s *Server) start() error {
 	s.process, err = s.home.Start("TERM", db.PingContext, slices.Concat([]string{
 		locate(s.server), "--no-defaults", "--datadir=" + s.home.Data(), "--tmpdir=" + s.home.Dir, "--socket=" + s.socket(),
 		"--pid-file=" + s.pidFile(), "--skip-networking",
-		"--innodb-flush-log-at-trx-commit=2", "--innodb-flush-method=nosync", "--innodb-buffer-pool-size=64M",
+		"--innodb-flush-log-at-trx-commit=2", "--innodb-flush-method=nosync",
 		"--max-connections=200"}, s.kind.options, s.options)...)
 	return err
 }

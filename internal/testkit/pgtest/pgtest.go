@@ -138,13 +138,13 @@ func (s *Server) client(t testing.TB, in io.Reader, name string, args ...string)
 }
 
 // start starts the server without fsync, which only protects against a crash of the machine. Killing the server loses
-// nothing.
+// nothing. Every setting that affects plans or locks keeps its default, because another value would hide faults that
+// users meet.
 func (s *Server) start() error {
 	args := []string{s.program("postgres"), "-D", s.home.Data(), "-k", s.home.Dir, "-p", strconv.Itoa(s.port),
 		"-c", "listen_addresses=", "-c", "fsync=off",
-		"-c", "max_prepared_transactions=10", "-c", "wal_level=logical", "-c", "deadlock_timeout=50ms",
-		"-c", "checkpoint_timeout=1h", "-c", "max_wal_size=4GB", "-c", "max_connections=150",
-		"-c", "jit=off", "-c", "autovacuum=off", "-c", "wal_init_zero=off", // here they only cost CPU time
+		"-c", "max_prepared_transactions=10", "-c", "wal_level=logical",
+		"-c", "checkpoint_timeout=1h", "-c", "max_wal_size=4GB", "-c", "wal_init_zero=off",
 		// Parallel replication tests would otherwise queue for workers, which start only every 5 s.
 		"-c", "wal_retrieve_retry_interval=100ms", "-c", "max_logical_replication_workers=12",
 		"-c", "max_worker_processes=16", "-c", "max_replication_slots=20"}

@@ -101,15 +101,25 @@ func (t Target) Install(ctx context.Context, o InstallOptions) (Report, error) {
 	return use(ctx, t, func(g installer) (Report, error) { return g.install(ctx, o) })
 }
 
-// Uninstall removes the guard.
-func (t Target) Uninstall(ctx context.Context, table string, dropMarks bool) error {
+// Uninstall removes the guard. It returns a finding for each privilege that a role has lost.
+func (t Target) Uninstall(ctx context.Context, table string, dropMarks bool) ([]fence.Finding, error) {
 	switch {
 	case !supports[uninstaller](t):
-		return t.unsupported("uninstall")
+		return nil, t.unsupported("uninstall")
 	case t.kind.tables && table == "":
-		return lease.BadRequest("table", "is required")
+		return nil, lease.BadRequest("table", "is required")
 	case !t.kind.tables && table != "":
-		return onlyForTables("table", t.kind)
+		return nil, onlyForTables("table", t.kind)
 	}
-	return errorOf(use(ctx, t, func(g uninstaller) (any, error) { return nil, g.uninstall(ctx, table, dropMarks) }))
+	return use(ctx, t, func(g uninstaller) ([]fence.Finding, error) {
+		reader, ok := g.(privilegeReader)
+		if !ok {
+			return nil, g.uninstall(ctx, table, dropMarks)
+		}
+		before := reader.privileges(ctx)
+		if err := g.uninstall(ctx, table, dropMarks); err != nil {
+			return nil, err
+		}
+		return before.without(reader.privileges(ctx)), nil
+	})
 }

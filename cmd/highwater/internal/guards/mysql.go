@@ -53,7 +53,12 @@ var mysqlKind = kind{
 type mysqlGuard struct{ db *sql.DB }
 
 func (g mysqlGuard) install(ctx context.Context, o InstallOptions) (Report, error) {
+	before := g.privileges(ctx)
 	got, err := mysql.Install(ctx, g.db, mysql.InstallOptions(o.tableOptions()))
+	for _, lost := range before.without(mysqlPrivileges(got)) {
+		lost.Text = "warning: " + lost.Text
+		got.Findings = append(got.Findings, lost)
+	}
 	return Report{got.Level, got.Findings, got, func(w io.Writer) { mysqlInstalled(w, got) }}, err
 }
 
@@ -96,6 +101,21 @@ func (g mysqlGuard) prune(ctx context.Context, p fence.Prune) (fence.Pruned, err
 
 func (g mysqlGuard) uninstall(ctx context.Context, table string, dropMarks bool) error {
 	return mysql.Uninstall(ctx, g.db, table, dropMarks)
+}
+
+func (g mysqlGuard) privileges(ctx context.Context) privileges {
+	got, _ := mysql.Verify(ctx, g.db)
+	return mysqlPrivileges(got)
+}
+
+func mysqlPrivileges(got mysql.Inspection) (p privileges) {
+	p.addWriters(got.Writers)
+	for _, t := range got.Tables {
+		if t.Exemptions != nil {
+			p.addMaintainers(t.Name, t.Maintainers)
+		}
+	}
+	return p
 }
 
 func (g mysqlGuard) seal(ctx context.Context) error {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/highwater/highwater/fence/fencepgx"
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/printable"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -61,7 +63,7 @@ func (g postgresGuard) status(ctx context.Context) (Report, error) {
 
 func (g postgresGuard) verify(ctx context.Context) (Report, error) {
 	got, err := postgres.Verify(ctx, g.conn)
-	return Report{got.Level, got.Findings, got, func(w io.Writer) { postgresTables(w, got.Tables) }}, err
+	return Report{got.Level, got.Findings, got, func(w io.Writer) { postgresTables(w, got) }}, err
 }
 
 func (g postgresGuard) floor(ctx context.Context) (lease.Token, error) {
@@ -86,6 +88,15 @@ func (g postgresGuard) prune(ctx context.Context, p fence.Prune) (fence.Pruned, 
 
 func (g postgresGuard) uninstall(ctx context.Context, table string, dropMarks bool) error {
 	return postgres.Uninstall(ctx, g.conn, table, dropMarks)
+}
+
+func (g postgresGuard) privileges(ctx context.Context) (p privileges) {
+	got, _ := postgres.Verify(ctx, g.conn)
+	p.addWriters(got.Writers)
+	for _, t := range got.Tables {
+		p.addMaintainers(t.Name, t.Maintainers)
+	}
+	return p
 }
 
 func (g postgresGuard) seal(ctx context.Context) error {
@@ -144,14 +155,20 @@ func postgresInstalled(got postgres.Inspection) Report {
 	}}
 }
 
-func postgresTables(w io.Writer, tables []postgres.Table) {
-	printRows(w, "TABLE\tMODE\tRESOURCE\tWRITERS\tOWNER\tPARTITIONS", tables, func(t postgres.Table) []any {
+func postgresTables(w io.Writer, got postgres.Inspection) {
+	printRows(w, "TABLE\tMODE\tRESOURCE\tWRITERS\tOWNER\tPARTITIONS", got.Tables, func(t postgres.Table) []any {
 		return []any{t.Name, t.Mode, t.Resource, strings.Join(t.Writers, ","), t.Owner, t.Partitions}
 	})
+	others := slices.DeleteFunc(slices.Clone(got.Writers), func(role string) bool {
+		return slices.ContainsFunc(got.Tables, func(t postgres.Table) bool { return slices.Contains(t.Writers, role) })
+	})
+	if len(others) > 0 {
+		fmt.Fprintf(w, "other writers: %s\n", printable.Line(strings.Join(others, ", ")))
+	}
 }
 
 func postgresState(w io.Writer, got postgres.State) {
-	postgresTables(w, got.Tables)
+	postgresTables(w, got.Inspection)
 	printMarks(w, got.Marks, got.Highest, got.Least)
 	printEvictions(w, got.Evict, got.Evictions, got.Blockers)
 	printResets(w, got.Resets)

@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 func TestExemptInsertAndFirstClaimWaitForEachOther(t *testing.T) {
@@ -193,4 +195,14 @@ func TestRefusalOfAnInsertShowsTheMark(t *testing.T) {
 	app.ok(begin + d.enter(8642, "A") + "DELETE FROM invoices; COMMIT")
 	app.fails("TF002", "the name has a mark, high_water=8642 resource="+d.name+"/A", "INSERT INTO invoices (id) VALUES ('A')")
 	app.ok(begin + d.enter(8642, "A") + "INSERT INTO invoices (id) VALUES ('A'); COMMIT")
+}
+
+func TestCommandsNameTheMaintainersThatTheyRemove(t *testing.T) {
+	d, binary := newShop(t), testbin.Current(t)
+	lost := "role_" + d.name + ".* is no longer a maintainer of " + d.name
+	guardtest.WantText(t, guardtest.Fence(t, binary, nil, "install", d.target(), "--table=invoices", "--resource=id"),
+		lost+`\.invoices`)
+	guardtest.WantText(t, guardtest.Fence(t, binary, nil, "uninstall", d.target(), "--table=invoice_lines"),
+		lost+`\.invoice_lines`)
+	d.install(d.lines) // for the cleanup
 }

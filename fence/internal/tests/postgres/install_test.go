@@ -242,7 +242,8 @@ func TestOnlyWritersCanPresentTokens(t *testing.T) {
 	o.Writers = []string{"public"}
 	d.install(t, o)
 	d.as("w1").ok("begin; " + enter(1) + "commit")
-	testkit.Must(t, postgres.Uninstall(context.Background(), d.admin, "invoices", false))
+	o.Writers = []string{"app"}
+	d.install(t, o)
 	d.as("w1").fails(enter(1), "42501")
 	d.as("w3").ok("begin; " + enter(1) + "commit")
 }
@@ -420,8 +421,8 @@ func TestInstallIsRefused(t *testing.T) {
 	})
 	t.Run("over a newer one", func(t *testing.T) {
 		d := guarded(t)
-		d.exec("update fence.settings set version = 7")
-		if _, err := postgres.Install(ctx, d.admin, guards[0]); err == nil || !strings.Contains(err.Error(), "version 7") {
+		d.exec("update fence.settings set version = 8")
+		if _, err := postgres.Install(ctx, d.admin, guards[0]); err == nil || !strings.Contains(err.Error(), "version 8") {
 			t.Error(err)
 		}
 		d.wantSound(fence.LevelEnforced)

@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	flag.Parse()
 	var config []string
 	if flag.Lookup("test.bench").Value.String() != "" {
-		config = []string{"fsync=on", "jit=on", "autovacuum=on"} // PostgreSQL's defaults
+		config = []string{"fsync=on"} // PostgreSQL's default
 	}
 	// The tests wait for locks, timeouts and the server more than they compute.
 	flag.Set("test.parallel", "6")

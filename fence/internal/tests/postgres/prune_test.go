@@ -121,3 +121,22 @@ func TestInterruptedPruneSaysSoAndLeavesNoWaiter(t *testing.T) {
 	}
 	d.until(waiters, "0")
 }
+
+func TestPruneIgnoresLeasesThatTheEncodingCannotName(t *testing.T) {
+	t.Parallel()
+	roles(t)
+	const name = "prune_latin1"
+	exec(t, server.Connect(t, "postgres", "postgres"), "create database "+name+" encoding 'LATIN1' template template0")
+	d := &database{t, name, server.Connect(t, "postgres", name)}
+	d.exec("create table invoices (id text primary key); grant all on invoices to app")
+	d.install(t, guards[0])
+	f := contract.NewPruner(t, d.contract("postgres"))
+	live := f.Acquire("café", "plain", "счёт/1", "счёт/2")
+	f.Finish("old")
+	f.Finish("newest")
+	if r := f.MustPrune(fence.Prune{}); r.Removed != 1 {
+		t.Errorf("got %+v, want 1 mark removed", r)
+	}
+	d.want("select string_agg(resource, ' ' order by resource) from fence.high_water", "café newest plain")
+	f.Want(nil, live[1])
+}

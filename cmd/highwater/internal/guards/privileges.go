@@ -1,0 +1,36 @@
+package guards
+
+import (
+	"context"
+	"slices"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/printable"
+)
+
+// privileges lists what roles may do with a guard. Each element is the warning that is due when it is lost.
+type privileges []fence.Finding
+
+// privilegeReader is a guard that has writers and maintainers. A guard that cannot be read has no privileges.
+type privilegeReader interface {
+	privileges(ctx context.Context) privileges
+}
+
+func (p *privileges) add(roles []string, loss string) {
+	for _, role := range roles {
+		*p = append(*p, fence.Finding{Effect: fence.Note, Subject: printable.Line(role), Text: printable.Line(loss)})
+	}
+}
+
+func (p *privileges) addWriters(roles []string) {
+	p.add(roles, "can no longer present tokens, so its fenced transactions and seals fail")
+}
+
+func (p *privileges) addMaintainers(table string, roles []string) {
+	p.add(roles, "is no longer a maintainer of "+table+", so it cannot run maintenance on that table")
+}
+
+// without returns those that are not among the remaining ones.
+func (p privileges) without(remaining privileges) privileges {
+	return slices.DeleteFunc(p, func(f fence.Finding) bool { return slices.Contains(remaining, f) })
+}
