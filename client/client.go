@@ -73,6 +73,7 @@ type Client struct {
 	listener  listener
 	waits     atomic.Int64 // waiting acquires at the cluster
 	room      waitRoom
+	pacer     pacer
 	search    leaderSearch
 	clusters  clusterIDs
 

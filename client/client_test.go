@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -38,7 +39,8 @@ type script struct {
 	sent  []string    // host and method of each attempt
 	at    []time.Time // start of each attempt
 
-	suspended atomic.Int64 // nanoseconds of system suspend
+	stepsWrite bool         // the steps call wrote themselves
+	suspended  atomic.Int64 // nanoseconds of system suspend
 }
 
 func (s *script) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -47,7 +49,17 @@ func (s *script) RoundTrip(r *http.Request) (*http.Response, error) {
 	s.sent = append(s.sent, r.Method+" "+r.URL.Host)
 	s.at = append(s.at, time.Now())
 	s.mu.Unlock()
+	if !s.stepsWrite {
+		wrote(r)
+	}
 	return step(r)
+}
+
+// wrote reports that a request was written, as net/http does.
+func wrote(r *http.Request) {
+	if trace := httptrace.ContextClientTrace(r.Context()); trace != nil && trace.WroteRequest != nil {
+		trace.WroteRequest(httptrace.WroteRequestInfo{})
+	}
 }
 
 func (s *script) then(steps ...step) *script {

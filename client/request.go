@@ -25,7 +25,7 @@ type request struct {
 	header http.Header
 	key    string // the Idempotency-Key, if any
 
-	urgent     bool          // keeps or gives back a lease, so it never waits behind other requests
+	urgent     bool          // keeps or gives back a lease, so it never waits behind other requests unless it is paced
 	renews     bool          // is urgent because it keeps one
 	stream     bool          // has a response without an end
 	once       bool          // unsafe to repeat after an attempt that may have been applied
@@ -36,6 +36,9 @@ type request struct {
 }
 
 func get(path string) request { return request{method: http.MethodGet, path: path} }
+
+// paced reports whether r is a wait, or repeats an acquire to withdraw it or to learn its deadline; see [pacer].
+func (r request) paced() bool { return r.wait > 0 || r.urgent && r.key != "" }
 
 // keyed returns r with the caller's idempotency key or a random one.
 func (r request) keyed(k lease.Key) request {

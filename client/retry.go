@@ -28,7 +28,11 @@ func retry[T any](ctx context.Context, c *Client, r request, try attempter[T]) (
 		}
 	}
 	a := &retrier[T]{schedule: newSchedule(ctx, c, r), try: try}
-	if c.inline && r.wait == 0 {
+	if r.renews {
+		c.pacer.addRenewals(1)
+		defer c.pacer.addRenewals(-1)
+	}
+	if c.inline && !r.paced() {
 		return a.runInline()
 	}
 	a.alive, a.cancel = context.WithCancel(context.WithoutCancel(ctx))
@@ -66,6 +70,16 @@ func (a *retrier[T]) attempt(ctx context.Context, at policy.Attempt) attempted[T
 	defer a.client.disconnectIfClosed()
 	value, failed := a.try(ctx, a.client.endpoints[at.Endpoint])
 	return attempted[T]{at, value, failed}
+}
+
+// attemptInTurn is attempt for a turn of the pacer, or nil.
+func (a *retrier[T]) attemptInTurn(ctx context.Context, at policy.Attempt, t *turn) attempted[T] {
+	if t != nil {
+		var done func()
+		ctx, done = t.use(ctx)
+		defer done()
+	}
+	return a.attempt(ctx, at)
 }
 
 // runInline makes the first attempt on the calling goroutine, with one context and one timer. If that attempt is slow,
@@ -109,7 +123,9 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 	results, returned := make(chan attempted[T]), make(chan struct{})
 	defer close(returned)
 	granted, started := false, first != nil
+	var next *turn // for the attempt that is due, if it is paced
 	defer func() {
+		next.end()
 		if !granted {
 			a.cancel()
 		}
@@ -121,29 +137,38 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 	}
 	for done := a.ctx.Done(); !a.call.Over(); {
 		var due <-chan time.Time
+		var ready <-chan struct{}
 		if wait := a.call.Due - a.client.now(); wait > 0 {
+			next.end()
+			next = nil
 			if a.call.Due != policy.Never {
 				due = time.After(wait)
 			}
+		} else if next == nil && a.request.paced() {
+			next = a.client.pacer.join(started || a.request.urgent)
+			continue
+		} else if next != nil && !next.hasCome() {
+			ready = next.ready
 		} else if len(first) == 0 && (!started || closed == nil || !a.client.closed()) {
-			at, ok := a.start()
-			if !ok {
-				continue
+			if at, ok := a.start(); ok {
+				turn := next
+				started, next = true, nil
+				a.running.Go(func() {
+					ctx, cancel := context.WithTimeout(a.alive, a.client.attemptTimeout(a.request, at.Sent-a.began))
+					defer cancel()
+					select {
+					case results <- a.attemptInTurn(ctx, at, turn):
+					case <-returned:
+					}
+				})
 			}
-			started = true
-			a.running.Go(func() {
-				ctx, cancel := context.WithTimeout(a.alive, a.client.attemptTimeout(a.request, at.Sent-a.began))
-				defer cancel()
-				select {
-				case results <- a.attempt(ctx, at):
-				case <-returned:
-				}
-			})
 			continue
 		}
 		var got attempted[T]
 		select {
 		case <-due:
+			continue
+		case <-ready:
 			continue
 		case <-done:
 			done = nil

@@ -143,6 +143,8 @@ func (s *schedule) stop() { s.call.Due = policy.Never }
 func (s *schedule) giveUp() *lease.Error {
 	s.call.GiveUp(s.client.now())
 	switch {
+	case s.best == nil: // it was still waiting for the pacer
+		return notApplied("request not sent").err
 	case !s.call.InDoubt():
 	case s.call.Refused():
 		s.best.err.Applied = lease.AppliedUnknown

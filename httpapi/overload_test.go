@@ -25,21 +25,14 @@ var urgent = []struct{ method, target, body string }{
 	{"GET", "/readyz", ""},
 }
 
-// checkUrgent retries a request that gets no response, because a paused test looks like a slow client.
 func checkUrgent(t *testing.T, addr string) {
 	t.Helper()
 	for _, r := range urgent {
-		for attempt := 1; ; attempt++ {
-			request, _ := http.NewRequest(r.method, "http://"+addr+r.target, strings.NewReader(r.body))
-			request.Close = true
-			response, err := http.DefaultClient.Do(request)
-			if err != nil && attempt < 5 {
-				continue
-			}
-			if err != nil || response.Body.Close() != nil || response.StatusCode != 200 {
-				t.Errorf("%s %s: %v, %v", r.method, r.target, response, err)
-			}
-			break
+		request, _ := http.NewRequest(r.method, "http://"+addr+r.target, strings.NewReader(r.body))
+		request.Close = true
+		response, err := http.DefaultClient.Do(request)
+		if err != nil || response.Body.Close() != nil || response.StatusCode != 200 {
+			t.Errorf("%s %s: %v, %v", r.method, r.target, response, err)
 		}
 	}
 }

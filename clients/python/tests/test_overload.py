@@ -43,6 +43,21 @@ def queue(headers):
     return wait
 
 
+class Pacing(unittest.TestCase):
+    @simulated
+    async def test_a_turn_of_the_loop_starts_few_waits(self):
+        nodes, batches = Nodes(never), []
+        async with nodes.client() as client:
+            calls = [track(hold(client, f"r{i}", wait=math.inf)) for i in range(32)]
+            while sum(batches) < len(calls):
+                await sleep(0)
+                batches.append(len(nodes.requests) - sum(batches))
+            nodes.script = lambda _: sleep(0, refusal(409, "lease-held"))
+        self.assertEqual(max(batches), 4)
+        self.assertEqual([each.name for each in nodes.requests[:32]], [f"r{i}" for i in range(32)])
+        self.assertEqual(await results(calls), {"ClientClosed"})
+
+
 class Calls(unittest.TestCase):
     async def offer(self, rate, served, want):
         """A write takes 1.2 s for 20 s, as it does when fsync takes 0.6 s."""

@@ -9,6 +9,7 @@ import { shareOfFiles } from "./files.js";
 import { Health } from "./health.js";
 import { Failure, type Request, type Transport } from "./http.js";
 import { Lane } from "./lane.js";
+import { Pacer } from "./pacer.js";
 import { type Kind, MIN_DELAY, type Plan, refreshInterval, Schedule } from "./policy.js";
 import { MAX_MS } from "./validate.js";
 import { type Progress, watch, watched } from "./wire.js";
@@ -39,6 +40,7 @@ export interface Sender {
 /** The endpoints, and the state that calls share. */
 export class Cluster implements Sender {
   readonly health: Health;
+  readonly pacer = new Pacer();
   waits = 0;
   /** The open attempts of all calls but waits, which have their own share of the file descriptors. */
   open = 0;
@@ -148,14 +150,21 @@ class Call<T> {
       this.nextTimer = setTimeout(() => this.start(schedule), MIN_DELAY);
       return;
     }
+    if (this.request.kind === "wait") this.cluster.pacer.enter(this.startNow, this.attempts > 0);
+    else this.startNow();
+  }
+
+  private readonly startNow = (): void => {
+    const schedule = this.schedule!;
     schedule.waiters = this.cluster.waits;
     const plan = schedule.start(monotonicMs());
     this.startWhenDue(schedule);
     if (plan) void this.attempt(schedule, plan);
-  }
+  };
 
   private startWhenDue(schedule: Schedule): void {
     clearTimeout(this.nextTimer);
+    this.cluster.pacer.leave(this.startNow);
     const delayMs = Math.max(Math.ceil(schedule.due - monotonicMs()), 0);
     if (delayMs < Infinity) this.nextTimer = setTimeout(() => this.start(schedule), delayMs);
   }
@@ -223,7 +232,7 @@ class Call<T> {
   private readonly cancel = (): void => (this.ended ? this.disconnect() : this.giveUp(this.options.signal?.reason));
 
   private giveUp(reason: unknown): void {
-    if (this.schedule) this.schedule.giveUp(monotonicMs());
+    if (this.attempts) this.schedule?.giveUp(monotonicMs());
     else this.options.onUnsent?.();
     this.fail(reason);
   }
@@ -236,6 +245,7 @@ class Call<T> {
 
   private stop(): void {
     this.ended = true;
+    this.cluster.pacer.leave(this.startNow);
     for (const timer of [this.nextTimer, this.endTimer, ...this.open.values()]) clearTimeout(timer);
     watched.delete(this.request.idempotencyKey ?? "");
   }

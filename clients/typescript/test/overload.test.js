@@ -40,6 +40,16 @@ for (const [rate, served, want] of [[70, 68, ["ok"]], [200, 100, ["Unavailable",
   });
 }
 
+test("a turn of the event loop starts few waits", async () => {
+  const { client, requests } = simulate(never), waiting = client(), batches = [];
+  times(32, (i) => track(waiting.withLease(`r${i}`, FOREVER, never)));
+  for (let sent = 0; sent < 32; sent = requests.length) {
+    await new Promise(setImmediate);
+    batches.push(requests.length - sent);
+  }
+  atMost(Math.max(...batches), 8); // this loop's turn can come before or after the client's
+});
+
 test("a client stops hedging once it has seen a slow response", async () => {
   const { client, requests } = simulate(() => sleep(3000)), slow = client();
   for (let i = 0; i < 10; i++) await Promise.all([slow.next("ids"), advanceTo(now + 4000)]);

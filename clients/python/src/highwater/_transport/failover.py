@@ -14,6 +14,7 @@ from .._system.native import now
 from .health import Health
 from .http import MAX_WAIT, Attempt, Failure, Request
 from .lane import Lane
+from .pacer import Pacer
 from .policy import MIN_DELAY, Plan, Schedule, refresh_interval
 from .pool import Pool
 
@@ -52,6 +53,7 @@ class Cluster:
         self.health = Health(len(endpoints), random.Random().random)  # workers may all seed the global generator alike
         self.waits = 0
         self.max_places = share_of_files(16)
+        self.pacer = Pacer()
         self._prepared = False
         self._ordinary, self._waiting, self._polls, self._withdrawals = (Lane(self._places) for _ in range(4))
         self._unpaced = Lane(lambda: math.inf)
@@ -75,9 +77,7 @@ class Cluster:
                 raise Unavailable("the request was not sent: the cluster is too slow to respond in time")
             if request.kind == "wait":
                 timer = asyncio.get_running_loop().call_later(WAIT_SLOT, lane.leave, place)
-            if on_start:
-                on_start()
-            return await _Call(self, lane, request, left).run()
+            return await _Call(self, lane, request, left, on_start).run()
         finally:
             lane.leave(place)
             if timer:
@@ -128,7 +128,12 @@ class Cluster:
 class _Call(Generic[T]):
     """The attempts of one request."""
 
-    def __init__(self, cluster: Cluster, lane: Lane, request: Request[T], timeout: float) -> None:
+    def __init__(
+        self, cluster: Cluster, lane: Lane, request: Request[T], timeout: float, on_start: Callable[[], None] | None,
+    ) -> None:
+        self.on_start = on_start
+        self.started = False
+        self.has_turn = False  # the pacer has allowed a wait's next attempt
         self.cluster = cluster
         self.lane = lane
         self.request = request
@@ -152,6 +157,7 @@ class _Call(Generic[T]):
             self.schedule.give_up(now())
             raise
         finally:
+            self.cluster.pacer.leave(self.take_turn)
             self.lane.attempts -= len(self.open)
             for attempt in self.open:
                 if linger and attempt not in self.done:
@@ -178,9 +184,13 @@ class _Call(Generic[T]):
                     return plan, result
                 self.failed(plan, result)
             elif now() < self.schedule.due:
+                self.cluster.pacer.leave(self.take_turn)
+                self.has_turn = False
                 await self.sleep(self.schedule.due)
             elif self.lacks_files():
                 await self.sleep(now() + MIN_DELAY)
+            elif self.lacks_turn():
+                await self.sleep(math.inf)
             elif planned := self.schedule.start(now()):
                 self.start(planned)
         raise self.explain()
@@ -190,7 +200,21 @@ class _Call(Generic[T]):
         limited = bool(self.open) and self.request.kind not in ("renewal", "wait")
         return limited and self.lane.attempts >= 3 * self.cluster.max_places
 
+    def lacks_turn(self) -> bool:
+        if self.request.kind != "wait":
+            return False
+        if not self.has_turn:
+            self.cluster.pacer.enter(self.take_turn, self.started)
+        return not self.has_turn
+
+    def take_turn(self) -> None:
+        self.has_turn = True
+        self.wake()
+
     def start(self, plan: Plan) -> None:
+        if self.on_start and not self.started:
+            self.on_start()
+        self.started, self.has_turn = True, False
         cluster, pool = self.cluster, self.cluster.endpoints[plan.endpoint]
         if plan.reconnect:
             for each in cluster.endpoints:

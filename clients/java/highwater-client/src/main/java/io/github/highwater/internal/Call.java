@@ -41,9 +41,11 @@ final class Call<T> {
   private final Loop.Timer deadline;
   private final Loop.Timer nextAttempt;
   private final Loop.Timer leaveLane;
+  private final Runnable inTurn;
   private final Map<Integer, Open> open = new LinkedHashMap<>(); // by number, oldest first
 
   private Schedule schedule; // null until the call leaves the client's queue
+  private boolean started;
   private boolean ended;
   private int firstEndpoint;
   private int position; // in the resource's queue; 0 unless the latest wait-again allowed refreshes
@@ -60,6 +62,7 @@ final class Call<T> {
     limitMs = request.waitMs() + timeoutMs;
     deadline = loop.timer(this::cancel);
     nextAttempt = loop.timer(this::start);
+    inTurn = this::startNow;
     leaveLane = loop.timer(() -> lane.leave(this));
   }
 
@@ -100,8 +103,15 @@ final class Call<T> {
   private void start() {
     if (!open.isEmpty() && !cluster.canSpareFile(request.kind())) {
       nextAttempt.set(Schedule.MIN_DELAY);
-      return;
+    } else if (waits) {
+      cluster.pacer.enter(inTurn, started);
+    } else {
+      startNow();
     }
+  }
+
+  private void startNow() {
+    started = true;
     Optional<Attempt> attempt = schedule.start(Loop.now(), cluster.waits);
     nextAttempt.set(schedule.due() - Loop.now());
     attempt.ifPresent(this::send);
@@ -173,6 +183,7 @@ final class Call<T> {
     if (schedule.over()) {
       giveUp(schedule.refused() ? error : explain());
     } else {
+      cluster.pacer.leave(inTurn);
       nextAttempt.set(schedule.due() - Loop.now());
     }
   }
@@ -208,6 +219,7 @@ final class Call<T> {
     deadline.cancel();
     nextAttempt.cancel();
     leaveLane.cancel();
+    cluster.pacer.leave(inTurn);
     if (waits) {
       cluster.waits--;
     }

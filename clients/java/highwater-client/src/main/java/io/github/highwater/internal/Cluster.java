@@ -17,6 +17,7 @@ public final class Cluster implements Sender {
   final Context context;
   final Transport transport;
   final Health health;
+  final Pacer pacer;
   int waits;
   int openAttempts; // of all calls but waits, which have their own share of the file descriptors
 
@@ -29,6 +30,7 @@ public final class Cluster implements Sender {
     this.context = context;
     transport = new Transport(context, endpoints, key, tls);
     health = new Health(endpoints.size(), Math::random);
+    pacer = new Pacer(context.loop());
   }
 
   @Override

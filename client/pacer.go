@@ -1,0 +1,115 @@
+package client
+
+import (
+	"container/list"
+	"context"
+	"net/http/httptrace"
+	"sync"
+	"time"
+)
+
+const (
+	// maxSending is how many paced attempts may be on their way into the network at once.
+	maxSending = 4
+	// maxTurn ends the turn of an attempt that is waiting for a connection rather than for the CPU.
+	maxTurn = 15 * time.Millisecond
+)
+
+// pacer starts the attempts of waits and withdrawals, of which a process can have thousands, at the pace at which
+// earlier ones are written. Started together in a process that is short of CPU time, they would delay renewals. They
+// would also delay each other until all were hedged, which would multiply the work.
+//
+// Renewals are not paced, and while one is in progress, only one attempt has a turn. Attempts that continue a wait go
+// before new waits, so that a waiter keeps its place.
+type pacer struct {
+	mu                sync.Mutex
+	sending, renewals int
+	continuing, fresh list.List // of *turn
+}
+
+// turn is an attempt's permission to start.
+type turn struct {
+	pacer   *pacer
+	ready   chan struct{} // closed when the turn has come
+	queue   *list.List    // nil from then on
+	element *list.Element
+	ended   bool
+}
+
+// join queues for a turn. The caller must end it, whether or not it has come.
+func (p *pacer) join(continuing bool) *turn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t := &turn{pacer: p, ready: make(chan struct{}), queue: &p.fresh}
+	if continuing {
+		t.queue = &p.continuing
+	}
+	t.element = t.queue.PushBack(t)
+	p.giveTurns()
+	return t
+}
+
+// addRenewals changes the number of renewals in progress.
+func (p *pacer) addRenewals(n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.renewals += n
+	p.giveTurns()
+}
+
+func (p *pacer) giveTurns() {
+	limit := maxSending
+	if p.renewals > 0 {
+		limit = 1
+	}
+	for _, queue := range [...]*list.List{&p.continuing, &p.fresh} {
+		for p.sending < limit && queue.Len() > 0 {
+			t := queue.Remove(queue.Front()).(*turn)
+			t.queue = nil
+			p.sending++
+			close(t.ready)
+		}
+	}
+}
+
+// hasCome reports whether the attempt may start.
+func (t *turn) hasCome() bool {
+	select {
+	case <-t.ready:
+		return true
+	default:
+		return false
+	}
+}
+
+// use returns the context for the attempt, which ends the turn once the request is written. The caller must call done
+// when the attempt has returned.
+func (t *turn) use(ctx context.Context) (_ context.Context, done func()) {
+	timer := time.AfterFunc(maxTurn, t.end)
+	done = func() {
+		timer.Stop()
+		t.end()
+	}
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		WroteRequest: func(httptrace.WroteRequestInfo) { done() },
+	}), done
+}
+
+// end may be called more than once, and on nil.
+func (t *turn) end() {
+	if t == nil {
+		return
+	}
+	p := t.pacer
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case t.ended:
+	case t.queue != nil:
+		t.queue.Remove(t.element)
+	default:
+		p.sending--
+		p.giveTurns()
+	}
+	t.ended = true
+}

@@ -1,0 +1,50 @@
+package io.github.highwater.internal;
+
+import java.util.LinkedHashSet;
+import java.util.Set;
+import java.util.concurrent.Executor;
+
+/**
+ * Lets a few attempts of waits start in each turn of the loop, so that a turn is short even if CPU
+ * time is scarce. Many at once would delay renewals, and each other until all were hedged. Attempts
+ * that continue a wait go before new waits, so that a waiter keeps its place.
+ */
+final class Pacer {
+  private static final int PER_TURN = 4;
+
+  private final Executor loop;
+  private final Set<Runnable> continuing = new LinkedHashSet<>();
+  private final Set<Runnable> fresh = new LinkedHashSet<>();
+  private int started; // in this turn
+
+  Pacer(Executor loop) {
+    this.loop = loop;
+  }
+
+  /** Runs start now or in a later turn. */
+  void enter(Runnable start, boolean continues) {
+    (continues ? continuing : fresh).add(start);
+    admit();
+  }
+
+  void leave(Runnable start) {
+    continuing.remove(start);
+    fresh.remove(start);
+  }
+
+  private void admit() {
+    while (started < PER_TURN && !(continuing.isEmpty() && fresh.isEmpty())) {
+      Runnable start = (continuing.isEmpty() ? fresh : continuing).iterator().next();
+      leave(start);
+      if (started++ == 0) {
+        loop.execute(this::nextTurn);
+      }
+      start.run();
+    }
+  }
+
+  private void nextTurn() {
+    started = 0;
+    admit();
+  }
+}

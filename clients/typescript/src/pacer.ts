@@ -1,0 +1,41 @@
+import { setImmediate } from "./clock.js";
+
+const PER_TURN = 4;
+
+/**
+ * Lets a few attempts of waits start in each turn of the event loop, so that a turn is short even if CPU time is
+ * scarce. Many at once would delay renewals, and each other until all were hedged. Attempts that continue a wait go
+ * before new waits, so that a waiter keeps its place.
+ */
+export class Pacer {
+  private started = 0; // in this turn
+  private readonly continuing = new Set<() => void>();
+  private readonly fresh = new Set<() => void>();
+
+  /** Calls `start` now or in a later turn. */
+  enter(start: () => void, continuing: boolean): void {
+    (continuing ? this.continuing : this.fresh).add(start);
+    this.admit();
+  }
+
+  leave(start: () => void): void {
+    this.continuing.delete(start);
+    this.fresh.delete(start);
+  }
+
+  private admit(): void {
+    for (const queue of [this.continuing, this.fresh]) {
+      for (const start of queue) {
+        if (this.started >= PER_TURN) return;
+        if (!this.started++) setImmediate(this.nextTurn);
+        queue.delete(start);
+        start();
+      }
+    }
+  }
+
+  private readonly nextTurn = (): void => {
+    this.started = 0;
+    this.admit();
+  };
+}
