@@ -3,6 +3,9 @@ package postgres_test
 import (
 	"fmt"
 	"testing"
+
+	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // With few marks, the statistics make a sequential scan the cheapest plan.
@@ -24,7 +27,7 @@ func TestSerializableTransactionsOnDifferentResourcesDoNotAbortEachOther(t *test
 }
 
 // A backend loads the JIT compiler when it first uses it.
-func TestClaimsAndWritesCompileNothing(t *testing.T) {
+func TestTheGuardCompilesNothing(t *testing.T) {
 	t.Parallel()
 	d := evicting(t, "postgres", long)
 	s := d.as("postgres")
@@ -38,6 +41,9 @@ func TestClaimsAndWritesCompileNothing(t *testing.T) {
 	}
 	s.ok(crowd("bulk", 42))
 	d.admin = s.conn
+	d.install(t, guards[2])
+	d.status()
+	testkit.Must(t, postgres.Uninstall(t.Context(), d.admin, "parts", false))
 	const loaded = "select (pg_read_file('/proc/self/maps') ~ 'llvmjit')::text"
 	d.want(loaded, "false")
 	d.want(loaded, d.text("select pg_jit_available()::text")) // which loads it, if the server has one
