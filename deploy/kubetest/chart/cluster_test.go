@@ -35,6 +35,7 @@ type cluster struct {
 	*kubelet.Kubelet
 	plane    *controlplane.Plane
 	home     string
+	binary   string
 	env      []string
 	endpoint string // the Service's URL on loopback
 
@@ -50,21 +51,19 @@ type options struct {
 
 func newCluster(t *testing.T, o options) *cluster {
 	t.Parallel()
-	now, err := current()
-	must(t, err)
-	registry := map[string]string{
-		"REGISTRY/highwater:v0.7.0": now.image, "REGISTRY/highwater:NEW_TAG": now.image, "highwater:local": now.image,
+	now := current(t)
+	image := now.image(t)
+	registry := map[string]*kubelet.Image{
+		"REGISTRY/highwater:v0.7.0": image, "REGISTRY/highwater:NEW_TAG": image, "highwater:local": image,
 	}
 	if o.released {
-		old, err := released()
-		must(t, err)
-		registry["REGISTRY/highwater:"+releaseVersion] = old.image
+		registry["REGISTRY/highwater:"+releaseVersion] = released(t).image(t)
 	}
 	helm := "helm"
 	if o.helm3 {
 		helm = "helm3"
 	}
-	c := &cluster{home: t.TempDir()}
+	c := &cluster{home: t.TempDir(), binary: now.binary}
 	must(t, os.Symlink(filepath.Join(controlplane.Build(t, helm), helm), filepath.Join(c.home, "helm")))
 	c.plane = controlplane.Start(t, controlplane.Options{
 		Controllers: true, Scheduler: true,
@@ -76,7 +75,7 @@ func newCluster(t *testing.T, o options) *cluster {
 	c.endpoint = "https://" + c.Expose("default", "highwater", 8400)
 	c.env = []string{
 		"HOME=" + c.home, "KUBECONFIG=" + c.plane.Servers[0].Kubeconfig,
-		"PATH=" + strings.Join([]string{c.home, now.bin, c.plane.Bin, os.Getenv("PATH")}, ":"),
+		"PATH=" + strings.Join([]string{c.home, filepath.Dir(c.binary), c.plane.Bin, os.Getenv("PATH")}, ":"),
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -149,8 +148,7 @@ func (c *cluster) refused(t *testing.T, script string, phrases ...string) {
 
 // highwater returns a command that reaches the Service with the operator's API key.
 func (c *cluster) highwater(args ...string) *exec.Cmd {
-	now, _ := current()
-	cmd := controlplane.Command(filepath.Join(now.bin, "highwater"),
+	cmd := controlplane.Command(c.binary,
 		slices.Concat(args[:1], []string{"--endpoints=" + c.endpoint, "--tls-ca=" + c.secret("tls/ca.crt")}, args[1:])...)
 	cmd.Env = append(slices.Clone(c.env), "HIGHWATER_API_KEY="+c.key)
 	return cmd

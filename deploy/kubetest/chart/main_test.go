@@ -4,92 +4,58 @@ package chart
 
 import (
 	"fmt"
-	"log"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
-	"sync"
-	"syscall"
 	"testing"
 
 	"github.com/highwater/highwater/deploy/kubetest/chart/kubelet"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // The previous release.
-const releaseVersion, releaseCommit = "v0.3.0", "05ffddf"
+const releaseVersion, releaseCommit = "v0.6.0", "be07ee1"
 
 var (
-	root    = testkit.Path(".")
-	scratch string
-	images  []string // to be removed
+	root = testkit.Path(".")
+	must = testkit.Must
 )
 
 func TestMain(m *testing.M) {
-	var err error
-	if scratch, err = os.MkdirTemp("", "highwater-chart-"); err != nil {
-		log.Fatal(err)
-	}
-	interrupted := make(chan os.Signal, 1)
-	signal.Notify(interrupted, os.Interrupt, syscall.SIGTERM)
-	go func() {
-		<-interrupted
-		kubelet.RemoveAll()
-		removeBuilds()
-		os.Exit(1)
-	}()
+	kubelet.Isolate(download)
 	m.Run()
-	removeBuilds()
 }
 
-func removeBuilds() {
-	building.Lock()
-	defer building.Unlock()
-	defer os.RemoveAll(scratch)
-	for _, image := range images {
-		if output, err := exec.Command("docker", "rmi", image).CombinedOutput(); err != nil {
-			log.Printf("%v: %s", err, output)
-		}
-	}
-}
-
-// build is a version of Highwater.
-type build struct {
-	source string // directory
-	bin    string // directory of the binary
-	image  string
-}
-
-var (
-	current  = sync.OnceValues(func() (build, error) { return buildImage("current", root) })
-	released = sync.OnceValues(func() (build, error) {
-		source := filepath.Join(scratch, releaseCommit)
-		if err := run("sh", "-c", `mkdir "$1" && git -C "$2" archive "$3" | tar -xC "$1"`, "sh", source, root, releaseCommit); err != nil {
-			return build{}, err
-		}
-		return buildImage(releaseVersion, source)
-	})
-	building sync.Mutex
-)
-
-func buildImage(name, source string) (build, error) {
-	building.Lock()
-	defer building.Unlock()
-	dir := filepath.Join(scratch, name)
-	b := build{source, filepath.Join(dir, "bin"), "highwater.invalid/" + filepath.Base(scratch) + ":" + name}
-	if err := run("./build-image", source, dir, b.image); err != nil {
-		return build{}, err
-	}
-	images = append(images, b.image)
-	return b, nil
-}
-
-func run(program string, args ...string) error {
-	if output, err := exec.Command(program, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", program, err, output)
+// download fetches what the tests need from the network: the control plane, and the modules of both versions.
+func download() error {
+	cmd := exec.Command("sh", "-ec", `deploy/kubetest/tools/build > /dev/null
+		go mod download
+		release=$(mktemp -d); trap 'rm -r "$release"' EXIT
+		git archive "$0" go.mod go.sum | tar -xC "$release"
+		go -C "$release" mod download`, releaseCommit)
+	cmd.Dir, cmd.Stderr = root, os.Stderr
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("prepare the tests: %w", err)
 	}
 	return nil
 }
 
-var must = testkit.Must
+// build is a version of Highwater.
+type build struct {
+	source string // directory with its Dockerfile and deploy/helm
+	binary string
+}
+
+func current(t *testing.T) build { return build{root, testbin.Current(t)} }
+
+func released(t *testing.T) build {
+	source := t.TempDir()
+	testkit.Run(t, exec.Command("sh", "-c", `git -C "$0" archive "$1" Dockerfile deploy/helm | tar -xC "$2"`,
+		root, releaseCommit, source))
+	return build{source, testbin.ReleasedAt(t, releaseCommit)}
+}
+
+func (b build) image(t *testing.T) *kubelet.Image {
+	return kubelet.NewImage(t, b.binary, filepath.Join(b.source, "Dockerfile"))
+}

@@ -53,6 +53,7 @@ func rollbackAfterARefusedFixIsGood(t *testing.T, c *cluster) {
 	c.sh(t, scale[0])
 	c.awaitVoters(t, 5)
 	c.sh(t, edit(t, upgrade, "NEW_TAG --wait", "missing"))
+	bad, _ := c.revision(t)
 	testkit.Within(t, patience, "the bad upgrade", func() error {
 		if pod := c.pods(t)["highwater-4"]; pod == nil || !strings.HasSuffix(pod.Spec.Containers[0].Image, ":missing") {
 			return fmt.Errorf("the bad upgrade has not reached highwater-4")
@@ -69,6 +70,13 @@ func rollbackAfterARefusedFixIsGood(t *testing.T, c *cluster) {
 	c.sh(t, edit(t, manual(t, "Roll back", 1)[0], "REVISION", ""))
 	c.awaitVoters(t, 5)
 	c.wantImage(t, "v0.7.0")
+
+	// The hook of a rollback to the bad revision cannot start, which leaves the release pending.
+	good, _ := c.revision(t)
+	c.refused(t, fmt.Sprintf("helm rollback highwater %d --timeout=5s", bad))
+	c.refused(t, changeNoPod, "another operation")
+	c.sh(t, fmt.Sprintf("helm rollback highwater %d --no-hooks", good))
+
 	c.sh(t, scale[1])
 	c.awaitVoters(t, 3)
 }

@@ -4,6 +4,7 @@ package chart
 
 import (
 	"fmt"
+	"path/filepath"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
@@ -11,8 +12,8 @@ import (
 
 func TestUpgradeFromThePreviousRelease(t *testing.T) {
 	c := newCluster(t, options{released: true})
-	old, _ := released()
-	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, old.bin)+edit(t, manual(t, "Install", 1)[0], "v0.7.0", releaseVersion))
+	old := released(t)
+	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, filepath.Dir(old.binary))+edit(t, manual(t, "Install", 1)[0], "v0.7.0", releaseVersion))
 	c.connect(t)
 	c.awaitVoters(t, 3)
 	c.wantVersion(t, releaseVersion)
@@ -23,18 +24,10 @@ func TestUpgradeFromThePreviousRelease(t *testing.T) {
 		c.wantVersion(t, "v0.7.0")
 	})
 
-	// The hook that the old chart stored with its revision still refuses.
-	step(t, "StuckRollbackIsCleared", func(t *testing.T) {
-		c.underLoad(t, func() {
-			c.Break("highwater-0")
-			c.awaitDown(t, "highwater-0")
-			c.refused(t, "helm rollback highwater 1", "highwater-pre-rollback")
-			c.refused(t, changeNoPod, "another operation")
-			c.sh(t, "helm rollback highwater 2 --no-hooks")
-			c.sh(t, changeNoPod)
-			c.Repair("highwater-0")
-			c.awaitVoters(t, 3)
-		})
+	c.underLoad(t, func() {
+		c.sh(t, edit(t, manual(t, "Roll back", 1)[0], "REVISION", "1"))
+		c.awaitVoters(t, 3)
+		c.wantVersion(t, releaseVersion)
 	})
 }
 

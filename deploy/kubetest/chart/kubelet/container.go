@@ -2,185 +2,153 @@ package kubelet
 
 import (
 	"cmp"
+	"context"
+	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
+	"strconv"
+	"syscall"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
+
+	"github.com/highwater/highwater/deploy/kubetest/controlplane"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
-func docker(args ...string) (string, error) {
-	var stderr strings.Builder
-	cmd := exec.Command("docker", args...)
-	cmd.Stderr = &stderr
-	stdout, err := cmd.Output()
-	if err != nil {
-		return "", fmt.Errorf("docker %s: %w: %s", args[0], err, &stderr)
+// setpriv changes the user inside a container. Bubblewrap could do that only in a user namespace, where the process
+// would keep root's access to the volumes.
+const setpriv = "/usr/bin/setpriv"
+
+// container is a process in a bubblewrap sandbox, in its pod's network namespace.
+type container struct {
+	name, id string
+	env      []string
+	asUser   []string    // runs the command that follows as the container's user, without capabilities
+	process  *os.Process // has the ID 1 in the container
+	log      testkit.Output
+
+	exited   chan struct{}
+	exitCode int
+}
+
+func (p *pod) startContainer(spec corev1.Container, image *Image, env map[string]string) (*container, error) {
+	security := ptr.Deref(spec.SecurityContext, corev1.SecurityContext{})
+	c := &container{name: spec.Name, asUser: p.asUser(security, image), exited: make(chan struct{})}
+	all := maps.Clone(image.env)
+	maps.Copy(all, env)
+	for name, value := range all {
+		c.env = append(c.env, name+"="+value)
 	}
-	return strings.TrimSpace(string(stdout)), nil
-}
-
-// label marks the containers and networks of this process.
-var label = fmt.Sprintf("highwater.kubetest=%d", os.Getpid())
-
-// RemoveAll removes the containers and networks of this process, for a test binary that must exit without cleaning up.
-func RemoveAll() {
-	containers, _ := docker("ps", "--all", "--quiet", "--filter=label="+label)
-	docker(append([]string{"rm", "--force", "--volumes"}, strings.Fields(containers)...)...)
-	docker("network", "prune", "--force", "--filter=label="+label)
-}
-
-func logs(id string) string {
-	text, _ := exec.Command("docker", "logs", id).CombinedOutput()
-	return string(text)
-}
-
-// dockerArgs translates a container to the arguments of docker run.
-func (p *pod) dockerArgs(c corev1.Container) ([]string, error) {
-	env, err := p.environment(c)
+	bwrap, err := exec.LookPath("bwrap")
 	if err != nil {
 		return nil, err
 	}
-	args := []string{
-		"run", "--detach", "--pull=never", "--no-healthcheck", "--label=" + label,
-		"--network=" + p.k.network.name, "--ip=" + p.ip,
-		"--hostname=" + cmp.Or(p.Spec.Hostname, p.Name),
-		"--volume=" + filepath.Join(p.dir, "resolv.conf") + ":/etc/resolv.conf:ro",
+	args := slices.Concat([]string{"--net=" + p.netns(), bwrap, "--info-fd", "3"}, p.sandbox(spec, image))
+	if ptr.Deref(security.ReadOnlyRootFilesystem, false) {
+		args = append(args, "--remount-ro", "/")
 	}
-	args = append(args, p.securityArgs(ptr.Deref(c.SecurityContext, corev1.SecurityContext{}))...)
-	if limit := c.Resources.Limits.Memory(); !limit.IsZero() {
-		args = append(args, fmt.Sprintf("--memory=%d", limit.Value()))
+	cmd := controlplane.Command("nsenter", slices.Concat(args, c.asUser, command(spec, image, env))...)
+	info, infoWriter, err := os.Pipe()
+	if err != nil {
+		return nil, err
 	}
-	for name, value := range env {
-		args = append(args, "--env="+name+"="+value)
+	defer info.Close()
+	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = c.env, &c.log, &c.log, []*os.File{infoWriter}
+	err = cmd.Start()
+	infoWriter.Close()
+	if err != nil {
+		return nil, err
 	}
-	for _, mount := range c.VolumeMounts {
-		volume := p.volumes.mounted[mount.Name]
-		mode := "rw"
-		if mount.ReadOnly || volume.readOnly {
-			mode = "ro"
-		}
-		args = append(args, fmt.Sprintf("--volume=%s:%s:%s", filepath.Join(volume.dir, mount.SubPath), mount.MountPath, mode))
+	var child struct {
+		PID int `json:"child-pid"`
 	}
-	command := slices.Concat(c.Command, c.Args)
-	for i := range command {
-		command[i] = expand(command[i], env)
+	if err := json.NewDecoder(info).Decode(&child); err != nil {
+		return nil, fmt.Errorf("bwrap: %v: %s", cmd.Wait(), &c.log)
 	}
-	if len(c.Command) > 0 {
-		args, command = append(args, "--entrypoint="+command[0]), command[1:]
-	}
-	return slices.Concat(args, []string{p.k.images[c.Image]}, command), nil
+	c.id = fmt.Sprintf("%d-%d", child.PID, time.Now().UnixMilli())
+	c.process, _ = os.FindProcess(child.PID) // never fails on Linux
+	go func() {
+		cmd.Wait() // bubblewrap exits with the process's code, or with 128 plus its signal
+		c.exitCode = cmd.ProcessState.ExitCode()
+		close(c.exited)
+	}()
+	return c, nil
 }
 
-// securityArgs never grants more than Docker's defaults, which include its seccomp profile.
-func (p *pod) securityArgs(c corev1.SecurityContext) (args []string) {
-	shared := p.Spec.SecurityContext
-	if user := cmp.Or(c.RunAsUser, shared.RunAsUser); user != nil {
-		args = append(args, fmt.Sprintf("--user=%d:%d", *user, ptr.Deref(cmp.Or(c.RunAsGroup, shared.RunAsGroup), 0)))
+// sandbox returns the arguments of bubblewrap. The shared libraries are for setpriv, and for a binary built with cgo.
+func (p *pod) sandbox(spec corev1.Container, image *Image) []string {
+	args := []string{
+		"--unshare-pid", "--as-pid-1", "--unshare-ipc", "--unshare-uts", "--hostname", cmp.Or(p.Spec.Hostname, p.Name),
+		"--new-session", "--chdir", "/", "--proc", "/proc", "--dev", "/dev",
+		"--ro-bind", "/lib", "/lib", "--ro-bind-try", "/lib64", "/lib64",
 	}
-	if shared.FSGroup != nil {
-		args = append(args, fmt.Sprintf("--group-add=%d", *shared.FSGroup))
+	bind := func(how, source, target string) {
+		args = append(args, "--dir", filepath.Dir(target), how, source, target) // an implicit parent would be private
 	}
-	if ptr.Deref(c.ReadOnlyRootFilesystem, false) {
-		args = append(args, "--read-only")
-	}
-	if !ptr.Deref(c.AllowPrivilegeEscalation, true) {
-		args = append(args, "--security-opt=no-new-privileges")
-	}
-	for _, capability := range ptr.Deref(c.Capabilities, corev1.Capabilities{}).Drop {
-		args = append(args, "--cap-drop="+string(capability))
+	bind("--ro-bind", setpriv, setpriv)
+	bind("--ro-bind", image.binary, image.entrypoint[0])
+	bind("--ro-bind", filepath.Join(p.dir, "resolv.conf"), "/etc/resolv.conf")
+	for _, mount := range spec.VolumeMounts {
+		volume, how := p.volumes.mounted[mount.Name], "--bind"
+		if mount.ReadOnly || volume.readOnly {
+			how = "--ro-bind"
+		}
+		bind(how, filepath.Join(volume.dir, mount.SubPath), mount.MountPath)
 	}
 	return args
 }
 
-func (p *pod) environment(c corev1.Container) (map[string]string, error) {
-	env := map[string]string{"KUBERNETES_SERVICE_HOST": "kubernetes.default.svc", "KUBERNETES_SERVICE_PORT": "443"}
-	if ptr.Deref(p.Spec.EnableServiceLinks, true) {
-		p.addServiceLinks(env)
+func (p *pod) asUser(own corev1.SecurityContext, image *Image) []string {
+	shared := p.Spec.SecurityContext
+	user, group := image.user, image.group
+	if chosen := cmp.Or(own.RunAsUser, shared.RunAsUser); chosen != nil {
+		user, group = *chosen, 0
 	}
-	for _, from := range c.EnvFrom {
-		var data map[string][]byte
-		var err error
-		if ref := from.ConfigMapRef; ref != nil {
-			data, err = p.configMap(ref.Name, ref.Optional)
-		} else {
-			data, err = p.secret(from.SecretRef.Name, from.SecretRef.Optional)
-		}
-		if err != nil {
-			return nil, err
-		}
-		for key, value := range data {
-			env[from.Prefix+key] = string(value)
-		}
-	}
-	for _, variable := range c.Env {
-		var err error
-		switch from := variable.ValueFrom; {
-		case from == nil:
-			env[variable.Name] = expand(variable.Value, env)
-		case from.FieldRef != nil:
-			env[variable.Name] = p.field(from.FieldRef.FieldPath)
-		case from.SecretKeyRef != nil:
-			err = setFromKey(env, variable.Name, p.secret, corev1.ConfigMapKeySelector(*from.SecretKeyRef))
-		case from.ConfigMapKeyRef != nil:
-			err = setFromKey(env, variable.Name, p.configMap, *from.ConfigMapKeyRef)
-		default:
-			p.unsupported(from)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	return env, nil
-}
-
-// addServiceLinks adds variables such as HIGHWATER_PORT, which programs can mistake for their own settings.
-func (p *pod) addServiceLinks(env map[string]string) {
-	for _, object := range p.k.services.List() {
-		if s := object.(*corev1.Service); s.Namespace == p.Namespace && s.Spec.ClusterIP != corev1.ClusterIPNone {
-			name := strings.ToUpper(strings.ReplaceAll(s.Name, "-", "_"))
-			env[name+"_PORT"] = fmt.Sprintf("tcp://%s:%d", s.Spec.ClusterIP, s.Spec.Ports[0].Port)
-		}
+	group = ptr.Deref(cmp.Or(own.RunAsGroup, shared.RunAsGroup), group)
+	return []string{
+		setpriv, fmt.Sprint("--reuid=", user), fmt.Sprint("--regid=", group),
+		fmt.Sprint("--groups=", ptr.Deref(shared.FSGroup, group)),
+		"--no-new-privs", "--inh-caps=-all", "--bounding-set=-all", "--",
 	}
 }
 
-func setFromKey(env map[string]string, name string, read dataSource, ref corev1.ConfigMapKeySelector) error {
-	data, err := read(ref.Name, ref.Optional)
-	if value, found := data[ref.Key]; found {
-		env[name] = string(value)
-	} else if err == nil && !ptr.Deref(ref.Optional, false) {
-		err = fmt.Errorf("%s has no key %q", ref.Name, ref.Key)
+func command(spec corev1.Container, image *Image, env map[string]string) []string {
+	words := slices.Concat(spec.Command, spec.Args)
+	for i := range words {
+		words[i] = expand(words[i], env)
 	}
-	return err
+	switch {
+	case len(spec.Command) > 0:
+		return words
+	case len(words) == 0:
+		words = image.cmd
+	}
+	return slices.Concat(image.entrypoint, words)
 }
 
-func (p *pod) field(path string) string {
-	value, found := map[string]string{
-		"metadata.name": p.Name, "metadata.namespace": p.Namespace, "metadata.uid": string(p.UID),
-		"spec.nodeName": p.Spec.NodeName, "status.podIP": p.ip,
-	}[path]
-	if !found {
-		p.unsupported(path)
-	}
-	return value
+// enter returns a command that runs in the container.
+func (c *container) enter(ctx context.Context, command []string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "nsenter", slices.Concat(
+		[]string{"--target", strconv.Itoa(c.process.Pid), "--all", "--root", "--wd"}, c.asUser, command)...)
+	cmd.Env = c.env
+	return cmd
 }
 
-var reference = regexp.MustCompile(`\$\$|\$\(\w+\)`)
-
-// expand replaces $(NAME) if the variable is defined, and $$ with $.
-func expand(text string, env map[string]string) string {
-	return reference.ReplaceAllStringFunc(text, func(match string) string {
-		if match == "$$" {
-			return "$"
-		}
-		if value, found := env[match[2:len(match)-1]]; found {
-			return value
-		}
-		return match
-	})
+// stop sends SIGTERM, and SIGKILL after the grace period. It returns when the container has exited.
+func (c *container) stop(grace time.Duration) {
+	if grace > 0 {
+		c.process.Signal(syscall.SIGTERM) // fails only if it has exited
+	}
+	select {
+	case <-c.exited:
+	case <-time.After(grace):
+		c.process.Kill()
+		<-c.exited
+	}
 }

@@ -1,9 +1,9 @@
-// Package kubelet stands in for the parts of a Kubernetes cluster that need privileges: the kubelets, the pod network
-// with its DNS, and a volume driver. It runs scheduled pods as ordinary Docker containers, and reports their status to a
-// real control plane.
+// Package kubelet stands in for the kubelets of a Kubernetes cluster, its pod network with DNS, and a volume driver. It
+// runs scheduled pods in network namespaces and bubblewrap sandboxes, and reports their status to a real control plane.
 //
-// A pod may have init containers and one other container. A feature that the stand-in lacks fails the test.
-// It requires root, because it changes the owners of volumes and listens on ports 53 and 443 of its own Docker network.
+// A pod may have init containers and one other container. A feature that the stand-in lacks fails the test, except that
+// it ignores seccomp profiles and resource limits, and always drops all capabilities.
+// It requires root, bubblewrap, iproute2 and util-linux, and a TestMain that calls [Isolate].
 package kubelet
 
 import (
@@ -39,7 +39,7 @@ type Kubelet struct {
 	tasks     sync.WaitGroup
 	dir       string
 	artifacts string // directory for logs
-	images    map[string]string
+	images    map[string]*Image
 	network   *network
 
 	secrets, configMaps, services, endpoints, claims cache.Store
@@ -50,9 +50,9 @@ type Kubelet struct {
 	rotated     time.Time // tokens that were issued earlier are replaced
 }
 
-// Start registers nodes named node-0, node-1 and so on, and a default storage class. images maps the image names in
-// pods to those in the Docker engine; any other image fails to pull. Everything is removed when the test ends.
-func Start(t testing.TB, plane *controlplane.Plane, nodes int, images map[string]string) *Kubelet {
+// Start registers nodes named node-0, node-1 and so on, and a default storage class. An image whose name is not in
+// images fails to pull. All pods are killed when the test ends.
+func Start(t testing.TB, plane *controlplane.Plane, nodes int, images map[string]*Image) *Kubelet {
 	t.Helper()
 	config, err := clientcmd.BuildConfigFromFlags("", plane.Servers[0].Kubeconfig)
 	must(t, err)
@@ -98,7 +98,21 @@ func Start(t testing.TB, plane *controlplane.Plane, nodes int, images map[string
 func (k *Kubelet) Break(name string) {
 	p := k.find(func(p *pod) bool { return p.Name == name })
 	p.broken.Store(true)
-	docker("kill", p.containerID("")) // it may have exited already
+	if c := p.container(""); c != nil {
+		c.stop(0)
+	}
+}
+
+// LoseMachine breaks a pod as if its machine had died: nothing is scheduled there, and no kubelet confirms the pod's
+// deletion. It returns the name of the Node.
+func (k *Kubelet) LoseMachine(name string) string {
+	p := k.find(func(p *pod) bool { return p.Name == name })
+	_, err := k.Client.CoreV1().Nodes().Patch(k.ctx, p.Spec.NodeName, types.MergePatchType,
+		[]byte(`{"spec":{"taints":[{"key":"node.kubernetes.io/unreachable","effect":"NoSchedule"}]}}`), metav1.PatchOptions{})
+	must(k.t, err)
+	p.lost.Store(true)
+	k.Break(name)
+	return p.Spec.NodeName
 }
 
 // Repair undoes Break.

@@ -2,47 +2,55 @@ package kubelet
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"io"
 	"net"
 	"net/netip"
+	"os"
+	"os/exec"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 )
 
-// network is a Docker network without a route to the outside. The stand-in listens on its gateway.
+// network is a bridge without a route to the outside. The stand-in listens on its address, the gateway.
 type network struct {
-	name    string
+	bridge  string
 	gateway netip.Addr
 	last    netip.Addr // the address of the newest pod
 
 	apiHidden atomic.Bool
 }
 
-var creating sync.Mutex
+var networks, links atomic.Int32
 
 func newNetwork(t testing.TB) *network {
-	creating.Lock()
-	defer creating.Unlock()
-	n := &network{name: "highwater-kubetest-" + strings.ToLower(rand.Text()[:8])}
-	run := func(args ...string) string {
-		text, err := docker(append(append([]string{"network"}, args...), n.name)...)
-		must(t, err)
-		return text
+	if os.Getenv(isolated) == "" {
+		t.Fatal("TestMain must call kubelet.Isolate")
 	}
-	// Docker assigns fixed addresses only in a subnet that the user chose, so let it find a free one first.
-	run("create", "--internal")
-	subnet := run("inspect", "--format={{(index .IPAM.Config 0).Subnet}}")
-	run("rm")
-	n.gateway = netip.MustParsePrefix(subnet).Addr().Next()
-	n.last = n.gateway
-	run("create", "--internal", "--label="+label, "--subnet="+subnet, "--gateway="+n.gateway.String())
-	t.Cleanup(func() { run("rm") })
+	number := networks.Add(1)
+	gateway := netip.AddrFrom4([4]byte{10, byte(number), 0, 1})
+	n := &network{bridge: fmt.Sprint("pods", number), gateway: gateway, last: gateway}
+	// Without a hardware address of its own, a bridge borrows that of a port, and changes it as pods come and go.
+	must(t, shell(`ip link add "$1" up address 02:00:00:00:00:01 type bridge; ip address add "$2/16" dev "$1"`,
+		n.bridge, gateway.String()))
 	return n
+}
+
+// connect creates a network namespace with this address. It lasts until its file is unmounted.
+func (n *network) connect(file, address string) error {
+	return shell(`touch "$1"; unshare --net="$1" ip link set lo up
+		ip link add "$3" up master "$4" type veth peer name eth0 netns "$1"
+		nsenter --net="$1" sh -ec "ip address add $2/16 dev eth0; ip link set eth0 up"`,
+		file, address, fmt.Sprint("pod", links.Add(1)), n.bridge)
+}
+
+func shell(script string, args ...string) error {
+	if output, err := exec.Command("sh", append([]string{"-ec", script, "sh"}, args...)...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", script, err, output)
+	}
+	return nil
 }
 
 // allocate never reuses an address, so a node that remembers one instead of its name fails.

@@ -7,10 +7,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -27,15 +27,14 @@ type pod struct {
 	cancel func()
 	grace  atomic.Int64 // seconds from SIGTERM to SIGKILL
 	broken atomic.Bool
+	lost   atomic.Bool // its machine has died
 
 	volumes volumes
 
 	mu         sync.Mutex
 	status     corev1.PodStatus
-	containers []started // oldest first
+	containers []*container // oldest first
 }
-
-type started struct{ name, id string }
 
 func newPod(k *Kubelet, spec *corev1.Pod) *pod {
 	p := &pod{Pod: spec, k: k, ip: k.network.allocate(), dir: filepath.Join(k.dir, string(spec.UID))}
@@ -52,23 +51,33 @@ func (p *pod) terminate(grace int64) {
 }
 
 func (p *pod) run() {
-	defer p.removeContainers()
+	defer p.saveLogs()
 	isSidecar := func(c corev1.Container) bool { return c.RestartPolicy != nil }
 	if len(p.Spec.Containers) != 1 || slices.ContainsFunc(p.Spec.InitContainers, isSidecar) {
 		p.unsupported("containers that run concurrently")
 		return
 	}
+	p.k.check(os.Mkdir(p.dir, 0o755))
+	p.k.check(os.WriteFile(filepath.Join(p.dir, "resolv.conf"), p.k.network.resolvConf(p.Namespace), 0o644))
+	p.k.check(p.k.network.connect(p.netns(), p.ip))
 	phase := corev1.PodFailed
 	if p.runContainers() {
 		phase = corev1.PodSucceeded
 	}
+	p.k.check(syscall.Unmount(p.netns(), syscall.MNT_DETACH))
 	p.k.detach(p)
+	if p.lost.Load() {
+		return
+	}
 	p.update(func() { p.status.Phase = phase })
 	<-p.ctx.Done()
 	p.k.check(ignoreGone(p.k.Client.CoreV1().Pods(p.Namespace).Delete(p.k.ctx, p.Name, metav1.DeleteOptions{
 		GracePeriodSeconds: new(int64(0)), Preconditions: metav1.NewUIDPreconditions(string(p.UID)),
 	})))
 }
+
+// netns returns the file of the pod's network namespace.
+func (p *pod) netns() string { return filepath.Join(p.dir, ".netns") }
 
 func (p *pod) unsupported(what any) {
 	p.k.check(fmt.Errorf("pod %s uses an unsupported feature: %v", p.Name, what))
@@ -93,18 +102,18 @@ func (p *pod) runContainers() bool {
 func (p *pod) supervise(c corev1.Container, status *corev1.ContainerStatus, restart func(code int32) bool) bool {
 	var backoff time.Duration
 	for restarts := int32(0); ; restarts++ {
-		id := p.startWhenPossible(c, status)
-		if id == "" {
+		instance := p.startWhenPossible(c, status)
+		if instance == nil {
 			return false
 		}
 		running := &corev1.ContainerStateRunning{StartedAt: metav1.Now()}
 		p.update(func() {
-			p.containers = append(p.containers, started{c.Name, id})
+			p.containers = append(p.containers, instance)
 			p.status.PodIP, p.status.PodIPs = p.ip, []corev1.PodIP{{IP: p.ip}}
-			status.ContainerID, status.RestartCount = "docker://"+id, restarts
+			status.ContainerID, status.RestartCount = "bwrap://"+instance.id, restarts
 			status.State = corev1.ContainerState{Running: running}
 		})
-		exit := p.awaitExit(c, id, status)
+		exit := p.awaitExit(c, instance, status)
 		exit.StartedAt = running.StartedAt
 		again := p.ctx.Err() == nil && restart(exit.ExitCode)
 		p.update(func() {
@@ -121,49 +130,50 @@ func (p *pod) supervise(c corev1.Container, status *corev1.ContainerStatus, rest
 	}
 }
 
-// startWhenPossible returns the container's ID, or "" if the pod is deleted first.
-func (p *pod) startWhenPossible(c corev1.Container, status *corev1.ContainerStatus) string {
+// startWhenPossible returns nil if the pod is deleted first.
+func (p *pod) startWhenPossible(c corev1.Container, status *corev1.ContainerStatus) *container {
 	for reported := ""; p.ctx.Err() == nil; sleep(p.ctx, 500*time.Millisecond) {
-		id, reason, err := p.start(c)
+		instance, reason, err := p.start(c)
 		if err == nil {
-			return id
+			return instance
 		}
 		if err.Error() != reported {
 			reported = err.Error()
 			p.update(func() { status.State = waiting(reason, reported) })
 		}
 	}
-	return ""
+	return nil
 }
 
-func (p *pod) start(c corev1.Container) (id, reason string, err error) {
+func (p *pod) start(c corev1.Container) (instance *container, reason string, err error) {
 	if p.broken.Load() {
-		return "", "RunContainerError", errors.New("the test broke this pod")
+		return nil, "RunContainerError", errors.New("the test broke this pod")
 	}
 	if err := p.syncVolumes(); err != nil {
-		return "", "ContainerCreating", err
+		return nil, "ContainerCreating", err
 	}
-	if p.k.images[c.Image] == "" {
-		return "", "ImagePullBackOff", fmt.Errorf("image %q not found", c.Image)
+	image := p.k.images[c.Image]
+	if image == nil {
+		return nil, "ImagePullBackOff", fmt.Errorf("image %q not found", c.Image)
 	}
-	args, err := p.dockerArgs(c)
+	env, err := p.environment(c)
 	if err != nil {
-		return "", "CreateContainerConfigError", err
+		return nil, "CreateContainerConfigError", err
 	}
-	id, err = docker(args...)
-	return id, "RunContainerError", err
+	instance, err = p.startContainer(c, image, env)
+	return instance, "RunContainerError", err
 }
 
 // awaitExit probes a container and updates its volumes until it exits. It stops the container if a probe requires
 // that, or the pod is deleted.
-func (p *pod) awaitExit(c corev1.Container, id string, status *corev1.ContainerStatus) *corev1.ContainerStateTerminated {
+func (p *pod) awaitExit(c corev1.Container, instance *container, status *corev1.ContainerStatus) *corev1.ContainerStateTerminated {
 	ctx, exited := context.WithCancel(context.Background())
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	defer exited()
 	tasks.Go(func() {
 		if p.probe(ctx, c, status) {
-			p.stop(c, id, *p.Spec.TerminationGracePeriodSeconds)
+			p.stop(c, instance, *p.Spec.TerminationGracePeriodSeconds)
 		}
 	})
 	tasks.Go(func() {
@@ -175,52 +185,48 @@ func (p *pod) awaitExit(c corev1.Container, id string, status *corev1.ContainerS
 		select {
 		case <-ctx.Done():
 		case <-p.ctx.Done():
-			p.stop(c, id, p.grace.Load())
+			p.stop(c, instance, p.grace.Load())
 		}
 	})
-	text, err := docker("wait", id)
-	p.k.check(err)
-	code, _ := strconv.Atoi(text)
+	<-instance.exited
+	code := instance.exitCode
 	exit := &corev1.ContainerStateTerminated{ExitCode: int32(code), Reason: "Completed", FinishedAt: metav1.Now()}
 	if code != 0 {
 		exit.Reason = "Error"
 		if c.TerminationMessagePolicy == corev1.TerminationMessageFallbackToLogsOnError {
-			exit.Message = tail(logs(id), 80)
+			exit.Message = tail(instance.log.String(), 80)
 		}
 	}
 	return exit
 }
 
-func (p *pod) stop(c corev1.Container, id string, grace int64) {
+func (p *pod) stop(c corev1.Container, instance *container, grace int64) {
 	if c.Lifecycle != nil {
 		p.unsupported("lifecycle hooks")
 	}
-	_, err := docker("stop", fmt.Sprintf("-t=%d", grace), id)
-	p.k.check(err)
+	instance.stop(seconds(grace))
 }
 
-// containerID returns the latest instance of the named container, or of any if name is empty.
-func (p *pod) containerID(name string) string {
+// container returns the latest instance of the named container, or of any if name is empty. It can be nil.
+func (p *pod) container(name string) *container {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range slices.Backward(p.containers) {
 		if name == "" || name == c.name {
-			return c.id
+			return c
 		}
 	}
-	return ""
+	return nil
 }
 
-// removeContainers saves their logs as artifacts of the test, and prints their ends if it has failed.
-func (p *pod) removeContainers() {
+// saveLogs writes the containers' logs as artifacts of the test, and prints their ends if it has failed.
+func (p *pod) saveLogs() {
 	for _, c := range p.containers {
-		name, text := fmt.Sprintf("%s-%s-%s.log", p.CreationTimestamp.Format("150405"), p.Name, c.id[:6]), logs(c.id)
+		name, text := fmt.Sprintf("%s-%s-%s.log", p.CreationTimestamp.Format("150405"), p.Name, c.id), c.log.String()
 		p.k.check(os.WriteFile(filepath.Join(p.k.artifacts, name), []byte(text), 0o644))
 		if p.k.t.Failed() {
 			p.k.t.Logf("%s:\n%s", name, tail(text, 8))
 		}
-		_, err := docker("rm", "--force", "--volumes", c.id)
-		p.k.check(err)
 	}
 }
 

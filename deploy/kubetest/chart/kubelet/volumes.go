@@ -44,8 +44,6 @@ type token struct {
 func (p *pod) syncVolumes() error {
 	if p.volumes.mounted == nil {
 		p.volumes = volumes{map[string]*volume{}, map[*corev1.ServiceAccountTokenProjection]token{}}
-		p.k.check(os.Mkdir(p.dir, 0o755))
-		p.k.check(os.WriteFile(filepath.Join(p.dir, "resolv.conf"), p.k.network.resolvConf(p.Namespace), 0o644))
 	}
 	for _, spec := range p.Spec.Volumes {
 		v := p.volumes.mounted[spec.Name]
