@@ -10,7 +10,6 @@
 #   docker compose --profile fencing up --build
 
 x-node: &node
-  build: .
   image: &image ${HIGHWATER_IMAGE:-highwater:local}
   restart: unless-stopped
   # SIGTERM transfers leadership first.
@@ -27,6 +26,8 @@ x-node: &node
 services:
   n1:
     <<: *node
+    # Only one service builds the image, because concurrent builds of one tag can fail.
+    build: .
     hostname: n1
     environment:
       <<: *environment
