@@ -57,14 +57,29 @@ backup:
 
 # Pods never share a value of this node label. Set it to "" on a single-machine test cluster.
 topologyKey: kubernetes.io/hostname
+# Prefer to spread the pods over zones; [] turns that off. Without a labelSelector, a constraint applies to this
+# release's nodes.
+topologySpreadConstraints:
+  - {topologyKey: topology.kubernetes.io/zone, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway}
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+podLabels: {}
 podAnnotations: {}
+
+# For all pods. Helm merges these fields with yours, so remove one by setting it to null. On OpenShift, remove
+# runAsUser, runAsGroup and fsGroup. Elsewhere, the nodes need an fsGroup to read their Secrets and volumes.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
 
 # For the pods of hooks and backups. A service mesh's sidecar can keep them from finishing, so opt out of it here.
 jobPodLabels: {} # such as {sidecar.istio.io/inject: "false"}
 jobPodAnnotations: {} # such as {linkerd.io/inject: disabled}
 
-# Other settings of highwater serve, such as {name: HIGHWATER_AUDIT_LOG, value: "-"}.
+# Other settings of highwater serve, such as {name: HIGHWATER_AUDIT_LOG, value: "-"}. They replace the chart's own.
 extraEnv: []

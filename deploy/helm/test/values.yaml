@@ -8,4 +8,7 @@ nodeSelector: {disk: ssd}
 tolerations: [{key: dedicated, operator: Exists}]
 priorityClassName: critical
 podAnnotations: {team: platform}
-extraEnv: [{name: HIGHWATER_RAFT_TIMEOUT, value: 1s}]
+podLabels: {team: platform, tier: 1}
+podSecurityContext: {runAsUser: null, runAsGroup: null, fsGroup: null}
+topologySpreadConstraints: [{topologyKey: rack, maxSkew: 1, whenUnsatisfiable: DoNotSchedule}]
+extraEnv: [{name: HIGHWATER_RAFT_TIMEOUT, value: 1s}, {name: HIGHWATER_PAUSED, value: false}]

@@ -44,7 +44,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: node
 {{- end }}
 
-{{/* Takes labels or annotations. They must be strings, but --set and YAML turn false and 8400 into other types. */}}
+{{/* Takes labels, annotations or the like. They must be strings, but --set and YAML turn false and 8400 into other types. */}}
 {{- define "highwater.strings" -}}
 {{- $strings := dict -}}
 {{- range $key, $value := . -}}
@@ -88,6 +88,14 @@ enableServiceLinks: false
 imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
+{{- if hasKey .Values "podSecurityContext" }}
+{{- $context := dict }}
+{{- range $field, $value := .Values.podSecurityContext }}
+{{- /* --reuse-values can keep a null, which would look like a change of the pod template. */}}
+{{- if not (kindIs "invalid" $value) }}{{ $_ := set $context $field $value }}{{ end }}
+{{- end }}
+securityContext: {{ toJson $context }}
+{{- else }}
 securityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -95,6 +103,7 @@ securityContext:
   fsGroup: 65532
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+{{- end }}
 {{- end }}
 
 {{/* Fields that all containers share. */}}

@@ -6,7 +6,8 @@
 {{- $_ := set $annotations "checksum/issuer-ca" (sha256sum .) -}}
 {{- end -}}
 metadata:
-  labels: {{- include "highwater.selector" . | nindent 4 }}
+  {{- /* The chart's own labels win, so that the selectors match. */}}
+  labels: {{ include "highwater.strings" (merge (include "highwater.selector" . | fromYaml) (.Values.podLabels | default dict)) }}
   annotations: {{ include "highwater.strings" $annotations }}
 spec:
   {{- include "highwater.pod" . | nindent 2 }}
@@ -27,43 +28,21 @@ spec:
           labelSelector:
             matchLabels: {{- include "highwater.selector" $ | nindent 14 }}
   {{- end }}
+  {{- $zones := dict "topologyKey" "topology.kubernetes.io/zone" "maxSkew" 1 "whenUnsatisfiable" "ScheduleAnyway" }}
+  {{- with hasKey .Values "topologySpreadConstraints" | ternary .Values.topologySpreadConstraints (list $zones) }}
+  {{- $nodes := dict "matchLabels" (include "highwater.selector" $ | fromYaml) }}
+  topologySpreadConstraints:
+    {{- range . }}
+    - {{ set (deepCopy .) "labelSelector" (.labelSelector | default $nodes) | toJson }}
+    {{- end }}
+  {{- end }}
   containers:
     - name: highwater
       {{- include "highwater.container" . | nindent 6 }}
       args: [serve]
       envFrom:
         - configMapRef: {name: {{ include "highwater.name" . }}-members}
-      env:
-        - name: HIGHWATER_NODE_ID
-          valueFrom: {fieldRef: {fieldPath: metadata.name}}
-        {{- $host := printf "$(HIGHWATER_NODE_ID).%s" (include "highwater.domain" .) }}
-        - {name: HIGHWATER_HTTP_ADDR, value: "0.0.0.0:8400"}
-        - {name: HIGHWATER_HTTP_ADVERTISE, value: "{{ $host }}:8400"}
-        - {name: HIGHWATER_CLUSTER_ADDR, value: "0.0.0.0:8401"}
-        - {name: HIGHWATER_CLUSTER_ADVERTISE, value: "{{ $host }}:8401"}
-        - {name: HIGHWATER_TLS_CERT, value: /tls/tls.crt}
-        - {name: HIGHWATER_TLS_KEY, value: /tls/tls.key}
-        - {name: HIGHWATER_CLUSTER_TLS_CERT, value: /tls/tls.crt}
-        - {name: HIGHWATER_CLUSTER_TLS_KEY, value: /tls/tls.key}
-        - {name: HIGHWATER_CLUSTER_TLS_CA, value: /tls/ca.crt}
-        - {name: HIGHWATER_AUTH_FILE, value: /keys/keys}
-        - {name: HIGHWATER_LOG_FORMAT, value: json}
-        {{- with .Values.removeDeadAfter }}
-        - {name: HIGHWATER_REMOVE_DEAD_AFTER, value: {{ quote . }}}
-        - {name: HIGHWATER_MIN_VOTERS, value: {{ quote $.Values.minVoters }}}
-        {{- end }}
-        {{- if $identity.enabled }}
-        - {name: HIGHWATER_KUBERNETES_API, value: "https://kubernetes.default.svc"}
-        {{- end }}
-        {{- if $identity.issuerCA }}
-        - {name: HIGHWATER_ISSUER_CA, value: /issuer-ca/ca.crt}
-        {{- end }}
-        # For joining, and for commands run with kubectl exec.
-        - {name: HIGHWATER_ENDPOINTS, value: "https://{{ $host }}:8400"}
-        {{- include "highwater.clientEnv" . | nindent 8 }}
-        {{- range .Values.extraEnv }}
-        - {{ toJson . }}
-        {{- end }}
+      env: {{- include "highwater.nodeEnv" . | trim | nindent 8 }}
       ports:
         - {name: api, containerPort: 8400}
         - {name: cluster, containerPort: 8401}

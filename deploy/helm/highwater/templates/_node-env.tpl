@@ -1,0 +1,66 @@
+{{/*
+The nodes' environment. Of the entries with one name, only the last is kept, because server-side apply refuses
+duplicates. A variable can refer only to earlier ones, so the order is kept, and the node's ID stays first.
+*/}}
+{{- define "highwater.nodeEnv" -}}
+{{- $env := concat (include "highwater.ownEnv" . | fromYamlArray) (.Values.extraEnv | default list) -}}
+{{- if not (include "highwater.keepsDuplicates" .) -}}
+  {{- $names := list -}}
+  {{- $last := dict -}}
+  {{- range $env -}}
+    {{- $names = append (without $names .name) .name -}}
+    {{- $_ := set $last .name . -}}
+  {{- end -}}
+  {{- $env = list -}}
+  {{- range prepend $names "HIGHWATER_NODE_ID" | uniq -}}
+    {{- $env = append $env (get $last .) -}}
+  {{- end -}}
+{{- end -}}
+{{- range $env }}
+- {{ merge (omit . "value") (include "highwater.strings" (pick . "value") | fromJson) | toJson }}
+{{- end }}
+{{- end }}
+
+{{/*
+Not empty if the StatefulSet has duplicates, which Helm 3 accepted from charts before v0.7.0. They must stay, because
+its patch would remove both entries.
+*/}}
+{{- define "highwater.keepsDuplicates" -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "highwater.name" .) -}}
+{{- $names := list -}}
+{{- range (dig "spec" "template" "spec" "containers" (list dict) $set | first).env -}}
+  {{- $names = append $names .name -}}
+{{- end -}}
+{{- if ne (len $names) (len (uniq $names)) }}true{{ end -}}
+{{- end }}
+
+{{- define "highwater.ownEnv" -}}
+{{- $identity := .Values.workloadIdentity | default dict -}}
+- name: HIGHWATER_NODE_ID
+  valueFrom: {fieldRef: {fieldPath: metadata.name}}
+{{- $host := printf "$(HIGHWATER_NODE_ID).%s" (include "highwater.domain" .) }}
+- {name: HIGHWATER_HTTP_ADDR, value: "0.0.0.0:8400"}
+- {name: HIGHWATER_HTTP_ADVERTISE, value: "{{ $host }}:8400"}
+- {name: HIGHWATER_CLUSTER_ADDR, value: "0.0.0.0:8401"}
+- {name: HIGHWATER_CLUSTER_ADVERTISE, value: "{{ $host }}:8401"}
+- {name: HIGHWATER_TLS_CERT, value: /tls/tls.crt}
+- {name: HIGHWATER_TLS_KEY, value: /tls/tls.key}
+- {name: HIGHWATER_CLUSTER_TLS_CERT, value: /tls/tls.crt}
+- {name: HIGHWATER_CLUSTER_TLS_KEY, value: /tls/tls.key}
+- {name: HIGHWATER_CLUSTER_TLS_CA, value: /tls/ca.crt}
+- {name: HIGHWATER_AUTH_FILE, value: /keys/keys}
+- {name: HIGHWATER_LOG_FORMAT, value: json}
+{{- with .Values.removeDeadAfter }}
+- {name: HIGHWATER_REMOVE_DEAD_AFTER, value: {{ quote . }}}
+- {name: HIGHWATER_MIN_VOTERS, value: {{ quote $.Values.minVoters }}}
+{{- end }}
+{{- if $identity.enabled }}
+- {name: HIGHWATER_KUBERNETES_API, value: "https://kubernetes.default.svc"}
+{{- end }}
+{{- if $identity.issuerCA }}
+- {name: HIGHWATER_ISSUER_CA, value: /issuer-ca/ca.crt}
+{{- end }}
+# For joining, and for commands run with kubectl exec.
+- {name: HIGHWATER_ENDPOINTS, value: "https://{{ $host }}:8400"}
+{{ include "highwater.clientEnv" . }}
+{{- end }}
