@@ -1,0 +1,83 @@
+// Package script checks that deploy/helm/recover understands the output of the binary. The script deletes volumes
+// because of that output, and CI does not run the tests of the chart.
+package script
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
+)
+
+// local loads the script, and replaces Kubernetes with the current directory, where each claim is a subdirectory.
+const local = `source "$SCRIPT"
+name=highwater replicas=3 floor=auto force=false
+kube() { if [ "$2" = persistentvolumeclaims ]; then printf 'persistentvolumeclaim/%s\n' data-*; else echo Bound; fi; }
+run() {
+  local arguments=("${@:3}")
+  status=0
+  output=$(HIGHWATER_DATA_DIR=$1 highwater "${arguments[@]/#\/backup/$2}" 2>&1) || status=$?
+}
+exec 2>&1
+`
+
+func TestRecoverReadsTheOutputOfTheBinary(t *testing.T) {
+	dir := t.TempDir()
+	for _, claim := range []string{"data-highwater-0", "data-highwater-1", "backups"} {
+		testkit.Must(t, os.Mkdir(filepath.Join(dir, claim), 0o700))
+	}
+	serveAndBackUp(t, filepath.Join(dir, "data-highwater-1"), filepath.Join(dir, "backups/daily"))
+
+	for _, c := range []struct{ script, want string }{
+		{"check_version; echo $output", `highwater v\d+\.\d+\..*`},
+		{
+			"inspect_volumes; echo $members",
+			`data-highwater-0: empty\ndata-highwater-1: cluster [0-9a-f]{8,}, term [1-9]\d*, entries up to [1-9]\d*\n"highwater-1"`,
+		},
+		{
+			`{ inspect_volumes; backup=backups/daily; verify_backup; } > /dev/null; echo "${candidates/$origin/SAME}"`,
+			`\d+ \d+ highwater-1 SAME\n`,
+		},
+		// The binary's advice for machines must not appear among the script's own.
+		{"recover_volume highwater-1 ''", `Recovered highwater-1 .*\nKept .*\nLeases ended.*`},
+		{
+			"recover_volume highwater-0 backups --from-backup /backup/daily",
+			`Rebuilt highwater-0 .*\nNo lease is restored.*\nNever start the old cluster.*`,
+		},
+	} {
+		cmd := testbin.Command(t, nil, "bash", "-c", local+c.script)
+		cmd.Dir, cmd.Env = dir, append(cmd.Env, "SCRIPT="+testkit.Path("deploy/helm/recover"))
+		if got := testkit.Run(t, cmd); !regexp.MustCompile("^" + c.want + "\n$").MatchString(got) {
+			t.Errorf("%s printed:\n%swant:\n%s", c.script, got, c.want)
+		}
+	}
+}
+
+func serveAndBackUp(t *testing.T, dataDir, backup string) {
+	api, peers := testkit.FreeAddr(t), testkit.FreeAddr(t)
+	node := testkit.Start(t, testbin.Command(t, nil, testbin.Current(t), "serve", "--node-id=highwater-1", "--data-dir="+dataDir,
+		"--http-addr="+api, "--cluster-addr="+peers, "--initial-cluster=highwater-1="+peers))
+	env := []string{"HIGHWATER_ENDPOINTS=http://" + api}
+	testbin.Run(t, env, testbin.Current(t), "health", "--wait="+testkit.Patience.String())
+	testbin.Run(t, env, testbin.Current(t), "acquire", "invoices/1")
+	testbin.Run(t, env, testbin.Current(t), "snapshot", "save", backup)
+	node.Signal(t, os.Interrupt)
+	node.Wait(t)
+}
+
+// Most of these errors need a damaged or half-joined node, so this test looks for them in the source.
+func TestRecoverMatchesErrorsThatExist(t *testing.T) {
+	phrases := regexp.MustCompile(`\*'([^']+)'\*`).FindAllStringSubmatch(testkit.Read(t, "deploy/helm/recover"), -1)
+	if len(phrases) != 4 {
+		t.Fatalf("the script matches %q, want four errors", phrases)
+	}
+	for _, phrase := range phrases {
+		if !strings.Contains(testkit.Read(t, "cluster/recover.go"), phrase[1]) {
+			t.Errorf("the script matches %q, which cluster/recover.go no longer has", phrase[1])
+		}
+	}
+}
