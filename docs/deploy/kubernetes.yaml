@@ -23,7 +23,8 @@
 # Scale up:       raise replicas, up to the number of certificates.
 # Scale down:     first run highwater node prune --keep highwater-0,highwater-1,highwater-2, then lower replicas.
 # Lost volume:    run highwater node remove POD. The empty pod then joins.
-# Lost quorum:    run deploy/helm/recover highwater NAMESPACE, which also works without Helm. See docs/deploy.md.
+# Lost quorum:    run deploy/helm/recover highwater NAMESPACE --pause, and then the commands that it prints. It also
+#                 works without Helm. See docs/deploy.md.
 # Pod identity:   set automountServiceAccountToken to true and HIGHWATER_KUBERNETES_API to
 #                 https://kubernetes.default.svc, then follow Workload identity in docs/deploy.md.
 # Prometheus:     see docs/deploy.md. Scrape annotations cannot supply the API key and CA.
@@ -85,6 +86,7 @@ spec:
       automountServiceAccountToken: false
       # SIGTERM transfers leadership first.
       terminationGracePeriodSeconds: 30
+      # On OpenShift, remove runAsUser, runAsGroup and fsGroup.
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -98,6 +100,12 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app.kubernetes.io/name: highwater}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: highwater}
       containers:
         - name: highwater
           image: highwater:local

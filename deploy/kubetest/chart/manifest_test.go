@@ -8,20 +8,38 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
-// The plain manifest has its instructions in a comment, where commands are indented.
-func TestPlainManifestFormsACluster(t *testing.T) {
+// The plain manifest has its instructions in a comment, where the commands that install it are indented. It runs in
+// another namespace than kubectl's default, which the recovery script must put in the commands that it prints.
+func TestPlainManifestFormsAClusterAndRecovers(t *testing.T) {
 	c := newCluster(t, options{})
-	manifest, err := os.ReadFile(filepath.Join(root, "docs/deploy/kubernetes.yaml"))
-	must(t, err)
-	must(t, os.WriteFile(filepath.Join(c.home, "kubernetes.yaml"), manifest, 0o644))
-	script := "cd\n"
-	for _, match := range regexp.MustCompile(`(?m)^#   ( {0,4}\S.*\n)`).FindAllSubmatch(manifest, -1) {
-		script += string(match[1])
+	c.unevenZones(t)
+	manifest := testkit.Read(t, "docs/deploy/kubernetes.yaml")
+	must(t, os.WriteFile(filepath.Join(c.home, "kubernetes.yaml"), []byte(manifest), 0o644))
+	script := `cd; kubectl create namespace locks; kubectl() { command kubectl -n locks "$@"; }` + "\n"
+	for _, match := range regexp.MustCompile(`(?m)^#   ( {0,4}\S.*\n)`).FindAllStringSubmatch(manifest, -1) {
+		script += match[1]
 	}
 	c.sh(t, script+"kubectl rollout status statefulset highwater")
-	if list := c.sh(t, "kubectl exec highwater-0 -- highwater node list"); strings.Count(list, "follower") != 2 {
+	if list := c.sh(t, "kubectl -n locks exec highwater-0 -- highwater node list"); strings.Count(list, "follower") != 2 {
 		t.Fatal("the cluster does not have two followers")
 	}
+	c.wantZones(t, "locks", "a b c")
+
+	c.Break("highwater-0")
+	c.Break("highwater-1")
+	c.sh(t, `kubectl -n locks delete pvc/data-highwater-{0,1} pod/highwater-{0,1}
+		kubectl -n locks wait pod/highwater-2 --for=condition=Ready=false --timeout=5m`)
+	recovery := edit(t, regexp.MustCompile(`deploy/helm/recover [^,]*`).FindString(manifest), "NAMESPACE", "locks")
+	commands := printedCommands(t, c.sh(t, recovery+" --yes"))
+	next := "HIGHWATER_API_KEY=$(head -n 1 ~/operator) highwater next orders --tls-ca ~/certs/ca.crt --endpoints https://" +
+		c.Expose("locks", "highwater", 8400)
+	c.refused(t, next, "paused")
+	if output := c.sh(t, commands); strings.Contains(output, "warning") {
+		t.Fatal("a printed command warned")
+	}
+	c.sh(t, next)
 }

@@ -39,7 +39,7 @@ func TestMistakesLoseNoData(t *testing.T) {
 		c.sh(t, "kubectl scale statefulset highwater --replicas=2; kubectl wait pod/highwater-2 --for=delete --timeout=5m")
 		c.loseVolumes(t, "highwater-0", "highwater-1")
 		c.refused(t, rebuild[0], "data-highwater-2 can be newer than the backup")
-		c.sh(t, rebuild[1])
+		c.sh(t, printedCommands(t, c.sh(t, rebuild[1])))
 		testkit.Within(t, patience, "the sequence to start", func() error { return c.call("PUT", sequence, `{"start":2000}`, nil) })
 
 		saved := regexp.MustCompile(`backups/(highwater-before-rebuild-\w+)`).FindStringSubmatch(c.sh(t, rebuild[1]))

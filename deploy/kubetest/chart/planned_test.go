@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/deploy/kubetest/controlplane"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -24,6 +25,7 @@ func TestPlannedWorkCostsNoLease(t *testing.T) {
 	}{
 		{"Scale", scale}, {"Upgrade", upgrade}, {"Drain", drain}, {"ReplaceVolume", replaceVolume},
 		{"RepairPod", repairPod}, {"GrowVolumes", growVolumes}, {"BackUp", backUp}, {"Scrape", scrape},
+		{"LoseMachine", loseMachine}, {"LoseMachineAndVolume", loseMachineAndVolume},
 	} {
 		step(t, procedure.name, func(t *testing.T) {
 			c.underLoad(t, func() {
@@ -78,7 +80,7 @@ func drain(t *testing.T, c *cluster) {
 }
 
 func replaceVolume(t *testing.T, c *cluster) {
-	blocks, old := manual(t, "Replace a lost volume", 2), c.volume(t, "data-highwater-2")
+	blocks, old := manual(t, "Replace a lost volume", 3)[1:], c.volume(t, "data-highwater-2")
 	c.withoutRestart(t, threePods[:2], func() {
 		c.sh(t, blocks[0])
 		testkit.Within(t, patience, "the node's advice", func() error {
@@ -91,6 +93,28 @@ func replaceVolume(t *testing.T, c *cluster) {
 		stop := c.checkThatReadyMeansVoter(t, "highwater-2")
 		c.sh(t, blocks[1])
 		stop()
+	})
+}
+
+func loseMachine(t *testing.T, c *cluster) {
+	node := c.LoseMachine("highwater-2")
+	c.awaitDown(t, "highwater-2")
+	c.sh(t, edit(t, manual(t, "Replace a lost volume", 3)[0], "NODE", node))
+}
+
+// loseMachineAndVolume begins with the command that hangs, as an operator might.
+func loseMachineAndVolume(t *testing.T, c *cluster) {
+	blocks, node := manual(t, "Replace a lost volume", 3), c.LoseMachine("highwater-2")
+	c.awaitDown(t, "highwater-2")
+	c.withoutRestart(t, threePods[:2], func() {
+		deletion := controlplane.Command("bash", "-c", blocks[1])
+		deletion.Env = c.env
+		hanging := start(t, deletion)
+		hanging.AwaitOutput(t, "deleted", 2)
+		c.refused(t, "kubectl wait pod/highwater-2 --for=delete --timeout=5s", "timed out")
+		c.sh(t, edit(t, blocks[0], "NODE", node))
+		awaitExit(t, hanging, 0)
+		c.sh(t, blocks[2])
 	})
 }
 

@@ -18,17 +18,43 @@ func TestUpgradeFromThePreviousRelease(t *testing.T) {
 	c.awaitVoters(t, 3)
 	c.wantVersion(t, releaseVersion)
 
+	c.withoutRestart(t, threePods, func() {
+		c.refused(t, manual(t, "Rebuild from a backup", 2)[1], "--pause requires an image of v0.7.0")
+	})
+
 	c.underLoad(t, func() {
 		c.sh(t, manual(t, "Upgrade", 1)[0])
 		c.awaitVoters(t, 3)
 		c.wantVersion(t, "v0.7.0")
 	})
+	// The reused values lack the defaults that the new chart has added.
+	spec := c.podTemplate(t)
+	if group := spec.SecurityContext.FSGroup; group == nil || *group != 65532 || len(spec.TopologySpreadConstraints) != 1 {
+		t.Fatalf("the upgrade left %v and %v", spec.SecurityContext, spec.TopologySpreadConstraints)
+	}
 
 	c.underLoad(t, func() {
 		c.sh(t, edit(t, manual(t, "Roll back", 1)[0], "REVISION", "1"))
 		c.awaitVoters(t, 3)
 		c.wantVersion(t, releaseVersion)
 	})
+}
+
+// Helm 3 accepted the duplicate that the previous chart rendered. Its patch must not remove both entries.
+func TestHelm3KeepsAnOverriddenVariable(t *testing.T) {
+	c := newCluster(t, options{helm3: true})
+	c.sh(t, fmt.Sprintf(`helm install highwater %s/deploy/helm/highwater \
+			--set 'extraEnv[0].name=HIGHWATER_LOG_FORMAT,extraEnv[0].value=text'
+		helm upgrade highwater deploy/helm/highwater --reuse-values`, released(t).source))
+	var values []string
+	for _, variable := range c.podTemplate(t).Containers[0].Env {
+		if variable.Name == "HIGHWATER_LOG_FORMAT" {
+			values = append(values, variable.Value)
+		}
+	}
+	if len(values) == 0 || values[len(values)-1] != "text" {
+		t.Fatalf("HIGHWATER_LOG_FORMAT has the values %q, want text", values)
+	}
 }
 
 func (c *cluster) wantVersion(t *testing.T, version string) {
