@@ -77,7 +77,8 @@ func Start(t testing.TB, options Options) *Plane {
 		p.Servers = append(p.Servers, p.startAPIServer(t, etcd, options.APIServerFlags))
 	}
 	if options.Scheduler {
-		p.start(t, "kube-scheduler", p.componentFlags()...)
+		// The scheduler can miss that a pod's claim was bound, and would then try again only after five minutes.
+		p.start(t, "kube-scheduler", append(p.componentFlags(), "--pod-max-in-unschedulable-pods-duration=5s")...)
 	}
 	if options.Controllers {
 		p.startControllers(t, options.ControllerManagerFlags)
