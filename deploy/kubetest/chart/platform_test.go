@@ -102,12 +102,12 @@ func (c *cluster) podTemplate(t *testing.T) corev1.PodSpec {
 // zones has the zone of each of the stand-in's nodes.
 var zones = map[string]string{"node-0": "a", "node-1": "a", "node-2": "a", "node-3": "a", "node-4": "b", "node-5": "c"}
 
-// unevenZones creates three zones, of which the first has the most free capacity.
+// unevenZones creates three zones, of which the first has so much more free capacity that the scheduler prefers it.
 func (c *cluster) unevenZones(t *testing.T) {
 	for node, zone := range zones {
 		c.plane.Kubectl(t, "label", "node", node, corev1.LabelTopologyZone+"="+zone)
 		if zone != "a" {
-			c.plane.Kubectl(t, "patch", "node", node, "--subresource=status", `--patch={"status":{"allocatable":{"cpu":"2","memory":"4Gi"}}}`)
+			c.plane.Kubectl(t, "patch", "node", node, "--subresource=status", `--patch={"status":{"allocatable":{"cpu":"600m","memory":"600Mi"}}}`)
 		}
 	}
 }
