@@ -67,6 +67,13 @@ BEGIN
   END IF;
 END $$;
 
+-- First claims of earlier versions share the row's lock, so overlapping ones would starve the UPDATE below, without
+-- any one wait reaching lock_timeout. A table's lock has a queue.
+DO $$
+BEGIN
+  IF EXISTS (SELECT FROM fence.settings WHERE version <> 7) THEN LOCK TABLE fence.settings IN EXCLUSIVE MODE; END IF;
+END $$;
+
 -- Last, because it queues a deferred trigger, and a table with one pending cannot be altered.
 UPDATE fence.settings s
    SET version = 7, lost = current_setting('fence.lost')::boolean OR /* lost.sql */,

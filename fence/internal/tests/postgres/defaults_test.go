@@ -6,6 +6,7 @@ import (
 
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // With few marks, the statistics make a sequential scan the cheapest plan.
@@ -72,4 +73,21 @@ func TestMinimumMarkRisesOnlyBetweenFirstClaims(t *testing.T) {
 		admin.ok("commit")
 		wantState(t, "a first claim that waited for "+raise, late.ends(), "TF001")
 	}
+}
+
+// Up to version 6, first claims share a lock on the settings' row. PostgreSQL grants such locks ahead of a waiting
+// UPDATE, so overlapping claims could hold up an upgrade for ever.
+func TestFirstClaimsQueueBehindAnUpgrade(t *testing.T) {
+	t.Parallel()
+	d := unguarded(t)
+	g := guards[0]
+	fenceCommand(t, testbin.ReleasedAt(t, "be07ee1"), "install", target(t, "postgres", d.name),
+		"--table", g.Table, "--resource", g.Resource, "--lock-timeout", long.String())
+	early := d.stall(claim("early", 41))
+	upgrade := d.as("postgres").start("begin; " + migration(t, g) + "commit").blocked()
+	late := d.app().start(claim("late", 41)).blocked()
+	early.ok("commit")
+	upgrade.ok()
+	late.ok()
+	d.wantMark("late", "41")
 }
