@@ -151,6 +151,7 @@ func postgresInstalled(got postgres.Inspection) Report {
 				fmt.Fprintf(w, "%s is guarded, mode %s\nwriters: %s\n", t.Name, t.Mode, strings.Join(t.Writers, ", "))
 			}
 		}
+		printOtherWriters(w, got)
 		printSamples(w, got.Samples)
 	}}
 }
@@ -159,6 +160,11 @@ func postgresTables(w io.Writer, got postgres.Inspection) {
 	printRows(w, "TABLE\tMODE\tRESOURCE\tWRITERS\tOWNER\tPARTITIONS", got.Tables, func(t postgres.Table) []any {
 		return []any{t.Name, t.Mode, t.Resource, strings.Join(t.Writers, ","), t.Owner, t.Partitions}
 	})
+	printOtherWriters(w, got)
+}
+
+// printOtherWriters names the roles that can present tokens although no guarded table lists them.
+func printOtherWriters(w io.Writer, got postgres.Inspection) {
 	others := slices.DeleteFunc(slices.Clone(got.Writers), func(role string) bool {
 		return slices.ContainsFunc(got.Tables, func(t postgres.Table) bool { return slices.Contains(t.Writers, role) })
 	})

@@ -58,6 +58,8 @@ func TestUninstallKeepsApplicationsAndBackupsWorking(t *testing.T) {
 		}
 		works()
 		wantText(t, fenceCommand(t, binary, "status", url), "other writers: "+writer)
+		wantText(t, fenceCommand(t, binary, "install", url, "--table=plain", "--resource=id", "--writer=postgres"),
+			"writers: postgres\nother writers: "+writer)
 
 		d.exec("revoke select on fence.high_water from " + writer)
 		if r := d.install(t, other); !finds(r, fence.Note, writer, "warning: is no longer a writer") {
