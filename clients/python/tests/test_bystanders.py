@@ -18,8 +18,44 @@ from programs import DBAPI
 from test_fenced import CONNECT
 from writers import SERVERS
 
+# An import hook like that of wrapt, whose loader passes assignments on to the loader that it wraps.
+OTHER_HOOK = """
+import importlib.util, sys
+seen = []
+
+class Loader:
+    def __init__(self, wrapped): vars(self)["wrapped"] = wrapped
+    def __setattr__(self, name, value): setattr(self.wrapped, name, value)
+    def create_module(self, spec): return None
+    def exec_module(self, module):
+        module.__loader__ = module.__spec__.loader = self.wrapped
+        self.wrapped.exec_module(module)
+        seen.append(module.__name__)
+
+class Finder:
+    names = {"sqlalchemy"}
+    def find_spec(self, name, path, target=None):
+        if name in self.names:
+            self.names.remove(name)
+            spec = importlib.util.find_spec(name)
+            spec.loader = Loader(spec.loader)
+            return spec
+
+sys.meta_path.insert(0, Finder())
+"""
+
 
 class Bystanders(unittest.TestCase):
+    def test_another_import_hook_works_before_and_after_ours(self):
+        check = (
+            "import sqlalchemy; print(seen, 'highwater.sqlalchemy' in sys.modules, "
+            "{type(loader).__name__ for loader in (sqlalchemy.__loader__, sqlalchemy.__spec__.loader)})"
+        )
+        for steps in [OTHER_HOOK, "import highwater"], ["import highwater", OTHER_HOOK]:
+            with self.subTest(is_ours_first=steps[1] is OTHER_HOOK):
+                output = subprocess.check_output([sys.executable, "-c", "\n".join([*steps, check])], text=True)
+                self.assertEqual(output.strip(), "['sqlalchemy'] True {'SourceFileLoader'}")
+
     def test_a_commit_after_a_failed_begin_saves(self):
         for database in SERVERS:
             with self.subTest(database), Books(database) as books:

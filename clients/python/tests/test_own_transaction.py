@@ -259,7 +259,9 @@ class MariaDB(OnEachServer, unittest.TestCase):
         driver = f"import {{0}}; target = {{0}}.connect(**{settings}); run = target.cursor().execute"
         engine = f"sqlalchemy.create_engine('mysql+pymysql://root@/shop?unix_socket={MYSQL}', future=True)"
         session = f"target = sqlalchemy.orm.Session({engine}); run = lambda sql: target.execute(sqlalchemy.text(sql))"
+        bypass = "import highwater, importlib.machinery, sys; sys.meta_path.insert(0, importlib.machinery.PathFinder)"
         for helper, steps in [
+            ("dbapi", [bypass, driver.replace("{0}", "pymysql"), "highwater.Client()", begin, client]),
             ("dbapi", [client, driver.replace("{0}", "pymysql"), begin]),
             ("dbapi", [client, driver.replace("{0}", "MySQLdb"), begin]),
             ("dbapi", ["import highwater", driver.replace("{0}", "pymysql"), begin, client]),

@@ -63,6 +63,7 @@ class _BaseClient:
         self._listener = events.checked(listener)
         self._runtimes = _Runtimes()
         self._cluster_id: Hashable = frozenset(self._endpoints)
+        _imports.record_imported()
 
     def _connect(self, events: Events) -> Sender:
         return Cluster([Pool(base, self._key, self._tls) for base in self._endpoints], events)

@@ -5,11 +5,9 @@ Any later would be too late: a block that has missed the application's `begin()`
 
 import importlib.util
 import sys
-from collections.abc import Callable
-from functools import partial
 from importlib.machinery import ModuleSpec
 from types import ModuleType
-from typing import Any
+from typing import Any, cast
 
 from ._holding.lease import BaseLease, held
 from .dbapi import _recording
@@ -25,18 +23,36 @@ def holding(lease: BaseLease) -> None:
 
 
 def _record(module: Any) -> None:
-    if not isinstance(module, ModuleType):  # absent, or a mock
+    if not isinstance(module, ModuleType):  # a mock
         return
     if module.__name__ == "sqlalchemy":
         if hasattr(module.engine.Connection, "get_transaction"):  # since 1.4
             importlib.import_module(".sqlalchemy", __package__)
-    elif module.__name__ in _MODULES and not hasattr(module.Connection, "_highwater_history"):
+    elif not hasattr(module.Connection, "_highwater_history"):
         _recording.record(module.Connection)
 
 
-def _run_and_record(run: Callable[[ModuleType], None], module: ModuleType) -> None:
-    run(module)
-    _record(module)
+def record_imported() -> None:
+    """Record the libraries that the finder has missed, because they or another finder came before it."""
+    for name in _MODULES:
+        if sys.modules.get(name):
+            _record(importlib.import_module(name))  # waits for another thread's import
+
+
+class _Loader:
+    """Stands in for a library's loader, which must not be changed: it may be shared, read-only or a proxy."""
+
+    def __init__(self, loader: Any) -> None:
+        self._loader = loader
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._loader, name)
+
+    def exec_module(self, module: Any) -> None:
+        if module.__loader__ is self:
+            module.__loader__ = module.__spec__.loader = self._loader
+        self._loader.exec_module(module)
+        _record(module)
 
 
 class _Finder:
@@ -52,12 +68,11 @@ class _Finder:
             spec = importlib.util.find_spec(name)
         finally:
             self._is_searching = False
-        if spec and (run := getattr(spec.loader, "exec_module", None)):
-            setattr(spec.loader, "exec_module", partial(_run_and_record, run))
+        if spec and hasattr(spec.loader, "exec_module"):
+            spec.loader = cast(Any, _Loader(spec.loader))
         return spec
 
 
 def install() -> None:
     sys.meta_path.insert(0, _Finder())
-    for name in _MODULES:
-        _record(sys.modules.get(name))
+    record_imported()
