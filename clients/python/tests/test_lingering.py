@@ -175,14 +175,26 @@ class Lingering(unittest.TestCase):
                     self.assertEqual(in_another_thread(partial(add, inside, name, seal=inside.seal)).token, token)
 
     def test_outside_a_test_no_transaction_is_shared(self):
-        with ExitStack() as stack, mock.patch.dict(sys.modules):
-            del sys.modules["unittest"], sys.modules["highwater.testing"]
+        # Libraries import unittest in production too, but no runner has then registered its result.
+        with ExitStack() as stack, mock.patch.dict(sys.modules), mock.patch("unittest.signals._results", {}):
+            del sys.modules["highwater.testing"]
             connection = stack.enter_context(engine(stack, "postgresql").connect())
             connection.begin()
             with client.hold(f"counts/{new_counter('postgresql')}") as lease:
                 with highwater.sqlalchemy.fenced(Session(connection, future=True), lease):
                     pass
             self.assertRaises(highwater.LeaseHeld, in_another_thread, client.hold(lease.resource).__enter__)
+            connection.rollback()
+
+    def test_under_unittest_a_fixtures_transaction_is_shared(self):
+        with mock.patch.dict(sys.modules), engine(self.enterContext(ExitStack()), "postgresql").connect() as connection:
+            del sys.modules["highwater.testing"]
+            connection.begin()
+            with client.hold(f"counts/{new_counter('postgresql')}") as lease:
+                with highwater.sqlalchemy.fenced(Session(connection, future=True), lease):
+                    pass
+            with client.hold(lease.resource, holder="another request") as continued:
+                self.assertEqual(continued.token, lease.token)
             connection.rollback()
 
     def test_a_thread_that_serves_a_second_request_does_not_write_what_it_read_before_the_first_committed(self):

@@ -50,6 +50,11 @@ def is_in_test_case(connection: Any) -> bool:
     return bool(connection.in_atomic_block and atomic.get("_ensure_durability") is False)
 
 
+def is_unittest_running() -> bool:
+    """A runner registers its result. The import of unittest says nothing, because libraries import it too."""
+    return bool((signals := sys.modules.get("unittest.signals")) and _reader("_results")(signals))
+
+
 def ending_methods(connection: Any) -> list[str]:
     """Name the methods through which SQLAlchemy ends a Connection's transaction. Its events come before the end."""
     names = ["_commit_impl", "_rollback_impl", "_commit_twophase_impl", "_rollback_twophase_impl"]

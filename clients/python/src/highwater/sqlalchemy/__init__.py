@@ -28,7 +28,6 @@ from ._objects import Objects
 
 __all__ = ["fenced", "fenced_async"]
 
-_TEST_MODULES = "pytest", "unittest", "highwater.testing"  # without them, no transaction is a test's
 _await = getattr(util, "await_", None) or util.await_only  # its name before SQLAlchemy 2.1
 
 
@@ -275,7 +274,7 @@ def _guard(target: Any, connection: Any, block: Block, explicit: bool, was_open:
     def watch() -> Transaction:
         watched = Transaction(driver, lambda: "" if root.is_active else "decided", wait)
         watched.targets.append(connection)
-        watched.is_shared = is_fixture and not sys.modules.keys().isdisjoint(_TEST_MODULES)
+        watched.is_shared = is_fixture and _is_under_test()
         ends: dict[str, Fate] = dict.fromkeys(private.ending_methods(connection), "decided")
         watched.ends_with(connection, **ends)
         return watched.ends_with(connection if is_outer else target, close="closed")
@@ -292,6 +291,10 @@ def _guard(target: Any, connection: Any, block: Block, explicit: bool, was_open:
         raise Refusal("target must not use the isolation level AUTOCOMMIT: a fenced block is one transaction")
     complete(guard.configure(getattr(driver, "in_transaction", False)))  # sqlite3 begins at the first write
     return guard
+
+
+def _is_under_test() -> bool:
+    return "pytest" in sys.modules or "highwater.testing" in sys.modules or private.is_unittest_running()
 
 
 @contextmanager
