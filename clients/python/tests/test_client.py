@@ -21,8 +21,12 @@ client = highwater.Client(timeout=60)
 async_client = highwater.AsyncClient(timeout=60)
 
 
+@contextlib.contextmanager
 def an_hour_later():
-    return mock.patch("highwater._transport.api.now", lambda: now() + 3600)
+    later = {"now": lambda: now() + 3600}
+    with mock.patch.multiple("highwater._transport.api", **later):
+        with mock.patch.multiple("highwater._holding.renewer", **later):
+            yield
 
 
 def script(source):
