@@ -35,6 +35,7 @@ final class DataSourceBean {
   private volatile boolean managed;
   private volatile Boolean fenced; // null until it is known
   private volatile boolean otherProduct;
+  private volatile boolean refused;
   private volatile DataSource substitute;
 
   /**
@@ -111,7 +112,7 @@ final class DataSourceBean {
 
   /** Reports whether work cannot read a guarded database through it before a seal. */
   boolean sealsOnBorrow() {
-    return otherProduct || (hooked && (substitute != null || isFenced().orElse(false)));
+    return otherProduct || (hooked && (substitute != null || isFenced().orElse(refused)));
   }
 
   /**
@@ -121,8 +122,7 @@ final class DataSourceBean {
    * @throws UnavailableException if the database cannot be reached
    */
   void inspect() {
-    if (DataSources.routes(target)) {
-      decide(refuse("it could seal one database and read another"));
+    if (inspectRouter()) {
       return;
     }
     try (Connection connection = target.getConnection()) {
@@ -135,6 +135,9 @@ final class DataSourceBean {
 
   /** Like {@link #inspect()}, on a connection that nothing else uses. */
   void inspect(Connection connection) throws SQLException {
+    if (inspectRouter()) {
+      return;
+    }
     boolean replica;
     try {
       replica = Guards.isReplica(connection);
@@ -152,6 +155,14 @@ final class DataSourceBean {
     decide(!replica || refuse("it is a replica, which can lack an earlier holder's writes"));
   }
 
+  private boolean inspectRouter() {
+    boolean routes = DataSources.routes(target);
+    if (routes) {
+      decide(refuse("it could seal one database and read another"));
+    }
+    return routes;
+  }
+
   private synchronized void decide(boolean guarded) {
     if (!managed) {
       fenced = guarded;
@@ -163,8 +174,9 @@ final class DataSourceBean {
     if (managersAreListed) {
       return false;
     }
+    refused = true;
     throw new Refusal(
-        "cannot fence data source '"
+        "work under a lease cannot use data source '"
             + name
             + "': "
             + reason

@@ -62,7 +62,7 @@ final class FencingPostProcessor implements BeanPostProcessor, PriorityOrdered {
     if (!isPool && DataSourceHook.behind(dataSource).isPresent()) {
       return dataSource;
     }
-    DataSourceBean bean = coverage.addDataSource(name, dataSource, !DataSources.routes(dataSource));
+    DataSourceBean bean = coverage.addDataSource(name, dataSource, true);
     return bean.isHooked() ? bean.proxy() : dataSource;
   }
 

@@ -78,7 +78,12 @@ final class GuardCheck implements SmartInitializingSingleton {
           .join();
     } catch (CompletionException e) {
       if (e.getCause() instanceof DataSourceBean.Refusal refusal) {
-        throw refusal;
+        if (!bean.isHooked()) {
+          throw refusal;
+        }
+        // The hook refuses only work under a lease, which may never use this bean.
+        LOG.log(Level.WARNING, refusal.getMessage());
+        return;
       }
       LOG.log(
           Level.WARNING,

@@ -18,7 +18,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * leases.run("invoices/" + id, HoldOptions.noWait(), () -> invoices.settle(id));
  * }</pre>
  *
- * <p>The database is sealed before the work starts, so everything that the work reads is current.
+ * <p>The database is sealed before the work's first query, so everything that it reads is current.
  * Earlier reads may not be. Each method therefore throws {@link IllegalStateException}, before it
  * changes anything, if this thread is in a transaction or its persistence context holds entities.
  * In a callback after a commit or a rollback, the work does not see the finished transaction.

@@ -1,6 +1,9 @@
 package io.github.highwater.spring;
 
 import jakarta.persistence.EntityManagerFactory;
+import jakarta.persistence.PersistenceException;
+import java.lang.System.Logger;
+import java.lang.System.Logger.Level;
 import java.util.Optional;
 import java.util.Set;
 import org.hibernate.engine.jdbc.connections.spi.AbstractDataSourceBasedMultiTenantConnectionProviderImpl;
@@ -14,6 +17,10 @@ import org.springframework.util.ClassUtils;
 
 /** What fencing requires of an {@code EntityManagerFactory}. Loaded only if JPA is present. */
 final class PersistenceUnits {
+  private static final Logger LOG = System.getLogger("io.github.highwater");
+  private static final boolean HIBERNATE_PRESENT =
+      ClassUtils.isPresent("org.hibernate.Session", PersistenceUnits.class.getClassLoader());
+
   private PersistenceUnits() {}
 
   /** Reports whether a bean makes a factory whose every use waits until it has started. */
@@ -22,30 +29,39 @@ final class PersistenceUnits {
         && factory.getBootstrapExecutor() != null;
   }
 
-  /** Covers every factory, because the application can write through one that has no manager. */
+  /**
+   * Covers every factory, because the application can write through one that has no manager. Those
+   * with a manager have passed {@link #obstacle}. Work under a lease may never use the others, so
+   * theirs are only logged.
+   */
   static void coverAll(ListableBeanFactory beans, HighwaterProperties.Transactions settings) {
     for (String name :
         BeanFactoryUtils.beanNamesForTypeIncludingAncestors(beans, EntityManagerFactory.class)) {
-      EntityManagerFactory factory = beans.getBean(name, EntityManagerFactory.class);
-      Optional<String> obstacle = obstacle(factory, settings);
-      if (obstacle.isPresent()) {
-        throw new IllegalStateException(
-            "cannot fence EntityManagerFactory '"
-                + name
-                + "': "
-                + obstacle.get()
-                + ". If it has no guarded data, list the managers to fence in highwater.transactions.managers");
+      Optional<String> risk;
+      try {
+        EntityManagerFactory factory = beans.getBean(name, EntityManagerFactory.class);
+        risk = obstacle(factory, settings).or(() -> tenants(factory));
+        if (HIBERNATE_PRESENT && !settings.allowDetachedEntities()) {
+          checkEntities(factory);
+        }
+      } catch (PersistenceException otherProvider) {
+        risk = Optional.of(otherProvider.toString());
       }
-      if (!settings.allowDetachedEntities()) {
-        checkEntities(factory);
-      }
+      risk.ifPresent(
+          reason ->
+              LOG.log(
+                  Level.WARNING,
+                  "work under a lease may read outdated data through EntityManagerFactory '"
+                      + name
+                      + "': "
+                      + reason));
     }
   }
 
   /** Returns what keeps a factory from being fenced, and its remedy. */
   static Optional<String> obstacle(
       EntityManagerFactory factory, HighwaterProperties.Transactions settings) {
-    if (!ClassUtils.isPresent("org.hibernate.Session", PersistenceUnits.class.getClassLoader())) {
+    if (!HIBERNATE_PRESENT) {
       return Optional.of(
           "its JPA provider is not Hibernate. Write the guarded tables through a JdbcTransactionManager");
     }
@@ -57,11 +73,17 @@ final class PersistenceUnits {
               + regions
               + " can hide another holder's writes. If it holds no guarded data, set highwater.transactions.allow-second-level-cache=true");
     }
+    return Optional.empty();
+  }
+
+  /** These classes can also give all tenants the same pool, and do not tell whether they do. */
+  private static Optional<String> tenants(EntityManagerFactory factory) {
+    var hibernate = factory.unwrap(SessionFactoryImplementor.class);
     Object tenants = hibernate.getServiceRegistry().getService(MultiTenantConnectionProvider.class);
     if (tenants instanceof AbstractDataSourceBasedMultiTenantConnectionProviderImpl
         || tenants instanceof AbstractMultiTenantConnectionProvider) {
       return Optional.of(
-          "Hibernate chooses a pool for each tenant, so it could seal one database and read another. If all tenants share one database, implement MultiTenantConnectionProvider directly");
+          "Hibernate can choose a pool for each tenant, and only DataSource beans are sealed. Make each pool a bean");
     }
     return Optional.empty();
   }

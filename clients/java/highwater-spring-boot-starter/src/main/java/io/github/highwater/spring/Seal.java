@@ -3,16 +3,19 @@ package io.github.highwater.spring;
 import io.github.highwater.HoldOptions;
 import io.github.highwater.Lease;
 import io.github.highwater.Sealer;
+import io.github.highwater.UnavailableException;
 import io.github.highwater.jdbc.Guards;
 import io.github.highwater.jdbc.UncheckedSqlException;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.function.Function;
 import javax.sql.DataSource;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -32,6 +35,7 @@ final class Seal {
   private final Map<String, GuardedDatabase> databases;
   private final Map<DataSource, String> owners = new LinkedHashMap<>(); // for error messages
   private final Map<DataSource, Connection> usable = new HashMap<>();
+  private final Set<DataSource> optional = new HashSet<>(); // may be down while the work runs
   private final boolean canDefer;
   private boolean holdsConnection;
   private boolean suspends;
@@ -99,9 +103,11 @@ final class Seal {
       holdsConnection = true;
       suspends |= bean.isFenced().orElse(true);
     }
-    // Many jobs never use a data source without a manager, so its seal is left to the hook.
-    if (!canDefer && !bean.isManaged() && bean.isFenced().orElse(false)) {
-      owners.put(bean.target(), "data source '" + bean.name() + "'");
+    if (!bean.isManaged() && bean.isFenced().orElse(false)) {
+      owners.put(bean.proxy(), "data source '" + bean.name() + "'");
+      if (canDefer) {
+        optional.add(bean.proxy()); // many jobs never use it, and the hook seals for the others
+      }
     }
   }
 
@@ -156,7 +162,14 @@ final class Seal {
         (dataSource, owner) -> {
           try {
             apply(dataSource, lease, limit);
+          } catch (UnavailableException e) {
+            if (!optional.contains(dataSource)) {
+              throw e;
+            }
           } catch (UncheckedSqlException e) {
+            if (optional.contains(dataSource)) {
+              return;
+            }
             throw new UncheckedSqlException(
                 "cannot seal the database of "
                     + owner

@@ -126,6 +126,32 @@ class CoverageTest {
             "fencing transaction managers [] and data sources [second]; not fenced: [warehouse]");
   }
 
+  /** The work could otherwise read it on another thread, and write the outdated result back. */
+  @Test
+  void databaseWithoutAManagerIsSealedBeforeTheWork() {
+    runner
+        .withBean("second", DataSource.class, () -> pool(SECOND))
+        .run(context -> underLease(context, () -> requireSealed(SECOND)));
+  }
+
+  @Test
+  void outageOfADatabaseWithoutAManagerLeavesItsSealToTheFirstQuery() {
+    runner
+        .withBean("second", DataSource.class, () -> pool(SECOND))
+        .run(
+            context -> {
+              var second = context.getBean(DriverManagerDataSource.class);
+              second.setUrl("jdbc:absent:");
+              underLease(
+                  context,
+                  () -> {
+                    second.setUrl(SECOND);
+                    jdbc(context, "second").execute("SELECT 1");
+                    requireSealed(SECOND);
+                  });
+            });
+  }
+
   @Test
   void databaseThatWasDownAtStartupIsCheckedOnFirstUse() {
     var up = new AtomicBoolean();
@@ -164,18 +190,24 @@ class CoverageTest {
   }
 
   @Test
-  void replicaOrRouterWithoutAManagerIsRefusedUnlessManagersAreListed() {
+  void replicaOrRouterWithoutAManagerIsRefusedUnderALeaseUnlessManagersAreListed() {
     for (DataSource unsafe : List.of(pool(REPLICA), router())) {
       var both =
           runner
               .withBean("manager", JdbcTransactionManager.class, () -> manager(FIRST))
               .withBean("reports", DataSource.class, () -> unsafe);
+      log.clear();
       both.run(
-          context ->
-              assertThat(context)
-                  .getFailure()
-                  .hasMessageContainingAll(
-                      "data source 'reports'", "highwater.transactions.managers"));
+          context -> {
+            Runnable report = () -> jdbc(context, "reports").execute("SELECT 1");
+            report.run();
+            underLease(context, () -> requireSealed(FIRST));
+            assertThatThrownBy(() -> underLease(context, report))
+                .rootCause()
+                .hasMessageContainingAll(
+                    "data source 'reports'", "highwater.transactions.managers");
+          });
+      assertThat(log).first().asString().contains("'reports'", "highwater.transactions.managers");
       both.withPropertyValues("highwater.transactions.managers=manager")
           .run(context -> assertThat(context).hasNotFailed());
       assertThat(log).last().asString().endsWith("not fenced: [reports]");
