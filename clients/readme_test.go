@@ -15,7 +15,18 @@ func TestREADMEExampleCompilesInANewModule(t *testing.T) {
 	testkit.Requires(t, "go")
 	t.Parallel()
 	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(testkit.BlockWith(t, "README.md", "go", "package main")), 0o600))
+	source := `package billing
+		import (
+			"context"
+			"database/sql"
+			"time"
+
+			"github.com/highwater/highwater/client"
+			"github.com/highwater/highwater/fence"
+			"github.com/highwater/highwater/lease"
+		)
+		` + testkit.BlockWith(t, "README.md", "go", "func bill(")
+	must(t, os.WriteFile(filepath.Join(dir, "bill.go"), []byte(source), 0o600))
 	cache, proxy, _ := strings.Cut(strings.TrimSpace(run(t, nil, "go", "env", "GOMODCACHE", "GOPROXY")), "\n")
 	for _, args := range [][]string{
 		{"go", "mod", "init", "example.com/billing"},
