@@ -9,5 +9,5 @@
 //   - Workloads (workloads*.go): [Load] runs them on many [Caller]s, which record each request in a [History].
 //   - The run: [Run] schedules faults under load, and passes the history to [Check].
 //
-// docs/chaos.md lists the workloads, faults and checks, and describes the history format.
+// docs/chaos.md lists the workloads, faults and checks, and README.md describes the history format.
 package chaos

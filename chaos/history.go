@@ -44,7 +44,7 @@ const (
 	Unknown = Outcome(history.Unknown) // may have been applied, or may be later
 )
 
-// Record is one attempt and its outcome. docs/chaos.md describes the fields.
+// Record is one attempt and its outcome. chaos/README.md describes the fields.
 type Record history.Fields[Op, Outcome]
 
 func (r Record) String() string { return convert[history.Record]([]Record{r})[0].String() }

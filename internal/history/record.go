@@ -46,7 +46,7 @@ const (
 	Unknown Outcome = "unknown" // may have been applied, or may be later
 )
 
-// Record is one attempt and its outcome. docs/chaos.md describes the fields.
+// Record is one attempt and its outcome. chaos/README.md describes the fields.
 type Record Fields[Op, Outcome]
 
 // Fields is generic so that package chaos can declare the same struct with its own exported types.
