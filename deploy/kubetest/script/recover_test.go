@@ -4,6 +4,7 @@ package script
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -54,6 +55,16 @@ func TestRecoverReadsTheOutputOfTheBinary(t *testing.T) {
 		if got := testkit.Run(t, cmd); !regexp.MustCompile("^" + c.want + "\n$").MatchString(got) {
 			t.Errorf("%s printed:\n%swant:\n%s", c.script, got, c.want)
 		}
+	}
+}
+
+// An application that starts its own sequence unfreezes it, so the plan's list does not show which sequences are safe.
+func TestRecoverWarnsOfEverySequenceWithoutAStart(t *testing.T) {
+	cmd := exec.Command("bash", "-c", `source "$SCRIPT"; pause=1 was_paused= name=n namespace=ns service=url; print_next_steps`)
+	cmd.Env = append(os.Environ(), "SCRIPT="+testkit.Path("deploy/helm/recover"))
+	advice, _, _ := strings.Cut(strings.Join(strings.Fields(testkit.Run(t, cmd)), " "), "finish-recovery --yes")
+	if want := "a second time, even if the plan freezes the sequence or does not list it"; !strings.Contains(advice, want) {
+		t.Errorf("before the command that finishes the recovery, the script printed %q, want %q", advice, want)
 	}
 }
 
