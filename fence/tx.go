@@ -142,7 +142,7 @@ type SQLTx interface {
 }
 
 // InTxOf is [InTx] for an ORM's own transaction. begin can be called several times, and must return a new transaction
-// that has run no query. docs/guards/go-orms.md has a recipe for each ORM.
+// that has run no query. docs/develop/go-orms.md has a recipe for each ORM.
 func InTxOf[T SQLTx](ctx context.Context, begin func(context.Context) (T, error), fn func(T) error) error {
 	adapt := func(ctx context.Context) (*sqlTx[T], error) {
 		tx, err := begin(ctx)

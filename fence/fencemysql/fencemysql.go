@@ -40,7 +40,7 @@ func InTx(ctx context.Context, db *sql.DB, options *sql.TxOptions, fn func(*sql.
 }
 
 // InTxOf is [InTx] for an ORM's own transaction. begin can be called several times, and must return a new transaction
-// that has run no query. docs/guards/go-orms.md has a recipe for each ORM.
+// that has run no query. docs/develop/go-orms.md has a recipe for each ORM.
 func InTxOf[T fence.SQLTx](ctx context.Context, begin func(context.Context) (T, error), fn func(T) error) error {
 	tokens := fence.Tokens(ctx)
 	if len(tokens) == 0 {

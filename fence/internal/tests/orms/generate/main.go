@@ -12,7 +12,7 @@ import (
 	"entgo.io/ent/entc/gen"
 )
 
-const header = `// Code generated from docs/guards/go-orms.md. DO NOT EDIT.
+const header = `// Code generated from docs/develop/go-orms.md. DO NOT EDIT.
 
 package orms
 
@@ -30,7 +30,7 @@ import (
 `
 
 func main() {
-	page, err := os.ReadFile("../../../../docs/guards/go-orms.md")
+	page, err := os.ReadFile("../../../../docs/develop/go-orms.md")
 	if err != nil {
 		log.Fatal(err)
 	}
