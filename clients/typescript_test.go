@@ -27,14 +27,16 @@ func TestTypeScriptHoldsLeasesAndFencesWrites(t *testing.T) {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
 			script := nodeScript(t, file+".test.js")
-			env := []string{node}
-			if file == "counter" || file == "copies" {
+			env, page := []string{node}, typeScriptPage
+			if file == "patterns" {
+				page = "../docs/develop/recipes.md"
+			} else if file == "counter" || file == "copies" {
 				env = append(env, guardedPostgres(t))
 			} else if file == "postgres" {
 				setting := guardedPostgres(t)
 				env = append(env, setting, "PGBOUNCER_URL="+pooled(t, strings.TrimPrefix(setting, "POSTGRES_URL=")))
 			}
-			run(t, env, "node", "--expose-gc", script, typeScriptPage)
+			run(t, env, "node", "--expose-gc", script, page)
 		})
 	}
 }

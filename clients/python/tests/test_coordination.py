@@ -12,7 +12,7 @@ from events import PATIENCE
 from pages import run_blocks
 
 client = highwater.Client(timeout=60)
-recipes = run_blocks("python-recipes.md", "def lead(", "def hold_all(", client=client)
+recipes = run_blocks("recipes.md", "def lead(", "def hold_all(", client=client)
 
 
 class Recipes(unittest.TestCase):
@@ -58,7 +58,7 @@ class Recipes(unittest.TestCase):
                 memory.revoke("pair/a")
             return memory.hold(name, wait=wait)
 
-        hold_all = run_blocks("python-recipes.md", "def hold_all(", client=mock.Mock(hold=hold))["hold_all"]
+        hold_all = run_blocks("recipes.md", "def hold_all(", client=mock.Mock(hold=hold))["hold_all"]
         with self.assertRaises(highwater.LeaseLost), hold_all("pair/a", "pair/b"):
             self.fail("hold_all started the work without pair/a, want LeaseLost")
 

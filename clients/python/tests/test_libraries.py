@@ -119,7 +119,7 @@ class Drivers(unittest.TestCase):
             self.assertEqual(writer.committed(), [1])
 
     def test_transfers_in_opposite_directions_do_not_deadlock(self):
-        transfer = run_blocks("python-recipes.md", "def hold_all(", client=highwater.Client(timeout=60))["transfer"]
+        transfer = run_blocks("recipes.md", "def hold_all(", client=highwater.Client(timeout=60))["transfer"]
         with Books("postgresql") as books:
             names = uuid.uuid4().hex, uuid.uuid4().hex  # their tokens come from the cluster
             with closing(CONNECT["postgresql"]()) as connection:

@@ -27,7 +27,7 @@ async def export_lines(bill_id):
 
 engine = create_async_engine(os.environ["POSTGRES_URL"].replace("postgres:", "postgresql+asyncpg:", 1))
 recipe = run_blocks(
-    "python-recipes.md", "FastAPI()", "StreamingResponse(",
+    "recipes.md", "FastAPI()", "StreamingResponse(",
     sessions=sessionmaker(engine, class_=AsyncSession), Bill=Bill, export_lines=export_lines,
 )
 app, mailed = recipe["app"], asyncio.Event()

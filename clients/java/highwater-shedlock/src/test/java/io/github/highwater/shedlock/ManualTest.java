@@ -85,7 +85,8 @@ class ManualTest {
   @BeforeAll
   static void compileExamples() throws IOException {
     var source = new StringBuilder(IMPORTS);
-    for (String name : List.of("develop/java-client.md", "develop/spring.md")) {
+    var pages = List.of("develop/java-client.md", "develop/recipes.md", "develop/spring.md");
+    for (String name : pages) {
       String page = Files.readString(Path.of("../../../docs", name));
       var blocks = Pattern.compile("(?s)```java\\R(.*?)```").matcher(page).results().toList();
       assertThat(blocks).as("the examples of %s", name).isNotEmpty();
