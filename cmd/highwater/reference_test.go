@@ -18,20 +18,27 @@ import (
 
 var updateDocs = flag.Bool("update-docs", false, "write the generated references into the docs")
 
-const commandsHead = `# Command reference
+// commandsMarker ends the part of the page that is written by hand.
+const commandsMarker = "<!-- The rest is generated from the commands: go test ./cmd/highwater -run TestCommandReference -update-docs -->\n"
 
-<!-- Generated from the commands: go test ./cmd/highwater -run TestCommandReference -update-docs -->
+const commandsHead = commandsMarker + `
+## Commands
 
-This page has the same content as ` + "`highwater COMMAND --help`" + `. See [Command line](cli.md) for environment
-variables, output and exit codes. Arguments are listed in order, with brackets around optional ones.
+The rest of this page has the same content as ` + "`highwater COMMAND --help`" + `. Arguments are listed in order, with brackets
+around optional ones.
 
 `
 
 // This test keeps docs/reference/commands.md equal to the commands.
 func TestCommandReferenceMatchesTheCommands(t *testing.T) {
 	path := testkit.Path("docs/reference/commands.md")
-	want := commandReference(newParser(t.Context(), &streams{Out: io.Discard, Err: io.Discard}).Model.Leaves(true))
 	page, err := os.ReadFile(path)
+	must(t, err)
+	head, _, found := strings.Cut(string(page), commandsMarker)
+	if !found {
+		t.Fatalf("%s lacks the line %q", path, commandsMarker)
+	}
+	want := head + commandReference(newParser(t.Context(), &streams{Out: io.Discard, Err: io.Discard}).Model.Leaves(true))
 	if *updateDocs {
 		err = os.WriteFile(path, []byte(want), 0o644)
 	} else if string(page) != want {
