@@ -73,13 +73,15 @@ func TestRunbookOperationsWorkAsPrinted(t *testing.T) {
 		{"Replace a node", "ssh n2 sed", "await healthy 3"},
 		{"Back up", "highwater snapshot save", "use; start_application"},
 	}
-	sh.follow("docs/operations.md", nil, func(heading, command string) string {
+	prepare := func(heading, command string) string {
 		if len(steps) > 0 && heading == steps[0].heading && strings.HasPrefix(command, steps[0].command) {
 			sh.must(steps[0].before)
 			steps = steps[1:]
 		}
 		return command
-	})
+	}
+	sh.follow("docs/operate/membership.md", nil, prepare)
+	sh.follow("docs/operate/backups.md", nil, prepare)
 	sh.must("served")
 	sh.checkNothingRepeats()
 	if len(steps) > 0 {
