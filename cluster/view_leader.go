@@ -89,7 +89,7 @@ func (w *leaderWatch) observe() {
 	// These reads are not atomic. A mixed view is harmless: the receiver of a request checks the term, so
 	// does the proposer's first entry, and the next observation corrects it.
 	state, term := r.State(), r.CurrentTerm()
-	addr, id := r.LeaderWithID()
+	addr, id := n.transport.Leader()
 	self := n.serverID
 	now := &leaderView{id: id, addr: string(addr), term: term}
 	switch {

@@ -80,7 +80,7 @@ func (t *Transport) refusesLeader(term uint64, contradicts func() bool) bool {
 	}
 	// Raft's response would depose a leader with a lower term, although it may serve a restored majority. One that is
 	// merely outdated loses its quorum without the response.
-	leader, _ := r.LeaderWithID()
+	leader, _ := t.Leader()
 	return t.Refuses(term) || leader == "" && term < min(r.CurrentTerm(), t.store.History().Last().Term)
 }
 

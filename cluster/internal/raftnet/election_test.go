@@ -97,3 +97,40 @@ func TestCandidateVotesAfterTheSenderOfASnapshotDies(t *testing.T) {
 		t.Errorf("%+v, %v", resp, err)
 	}
 }
+
+// The others would wait for this node, whose log is the longest.
+func TestCandidateForgetsASilentLeader(t *testing.T) {
+	t.Parallel()
+	for name, meetLeader := range map[string]func(*testing.T, *raftNode, *fakeLeader){
+		"sender of a snapshot": func(t *testing.T, f *raftNode, leader *fakeLeader) {
+			testkit.Until(t, "n1 to campaign", func() bool { return f.raft.State() == raft.Candidate })
+			if resp, err := leader.snapshot(100, 5, 5); err != nil || !resp.Success {
+				t.Fatalf("InstallSnapshot returned %+v, %v, want success", resp, err)
+			}
+		},
+		"winner of an early election": func(t *testing.T, f *raftNode, leader *fakeLeader) {
+			f.transport.call(raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: leader.header}})
+			testkit.Until(t, "n1 to campaign", func() bool { return f.raft.CurrentTerm() == 6 })
+			leader.entries(5, 4, 4, 6, 1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f, leader, restarted := newFollowerOfTwo(t)
+			leader.entries(1, 2, 3, 5, 1)
+			meetLeader(t, f, leader)
+			restarted.serve(func(rpc raft.RPC) {
+				untrusted := raft.RPCHeader{Addr: []byte(untrustedMark)}
+				switch req := rpc.Command.(type) {
+				case *raft.RequestPreVoteRequest:
+					rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: untrusted, Term: req.Term, Granted: true}, nil)
+				case *raft.RequestVoteRequest:
+					rpc.Respond(&raft.RequestVoteResponse{RPCHeader: untrusted, Term: req.Term, Granted: true}, nil)
+				case *raft.AppendEntriesRequest:
+					rpc.Respond(&raft.AppendEntriesResponse{Term: req.Term, Success: true}, nil)
+				}
+			})
+			testkit.Until(t, "n1 to be elected", func() bool { return f.raft.State() == raft.Leader })
+		})
+	}
+}

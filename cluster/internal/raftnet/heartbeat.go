@@ -39,6 +39,17 @@ func (t *Transport) silence(r *raft.Raft) time.Duration {
 	return min(time.Since(r.LastContact()), time.Since(t.heardAt.Load()))
 }
 
+// Leader is Raft's LeaderWithID, except that a candidate forgets a silent leader, as a follower does. Raft leaves a
+// node a candidate when it gets a snapshot, or entries during an election that TimeoutNow started. It records their
+// sender as the leader, and would name it until the next term.
+func (t *Transport) Leader() (raft.ServerAddress, raft.ServerID) {
+	r := t.raft()
+	if r.State() == raft.Candidate && t.silence(r) >= t.timeout {
+		return "", ""
+	}
+	return r.LeaderWithID()
+}
+
 // heard records the response to a heartbeat that was sent at that time.
 func (f *follower) heard(sent time.Time, term uint64, accepted bool) {
 	f.mu.Lock()

@@ -83,7 +83,7 @@ func (t *Transport) SkipAlone() {
 // vacantIn returns the condition that this node is in term, and knows no leader.
 func (t *Transport) vacantIn(term uint64) func() bool {
 	return func() bool {
-		leader, _ := t.raft().LeaderWithID()
+		leader, _ := t.Leader()
 		return leader == "" && t.raft().CurrentTerm() == term
 	}
 }
