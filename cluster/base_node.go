@@ -27,6 +27,7 @@ type baseLayer struct {
 	metrics  metrics
 	waits    waits
 	pools    pools
+	up       upcalls
 
 	store        *storage.Store
 	network      *peer.Network

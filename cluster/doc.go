@@ -7,7 +7,7 @@
 //
 // A file's name gives its layer. Each layer uses only itself and those listed before it, which a test enforces. From
 // base to member, each has a struct that embeds the previous one. A part of the node holds the earliest that it needs,
-// and newNode supplies its calls to later layers.
+// and its few calls to later layers are listed in the struct upcalls.
 //
 //	call_*    One attempt of a request, and its frames, queues and waits
 //	base_*    Configuration, errors, goroutines, and the handles of storage, network and Raft

@@ -44,6 +44,9 @@ func TestLayersUseNoLaterLayer(t *testing.T) {
 		if use.Name == "Node" && strings.HasPrefix(from.Filename, "op_") {
 			continue // the receiver
 		}
+		if from.Filename == "base_upcalls.go" {
+			continue // the list of exceptions
+		}
 		if layerOf(from.Filename) < layerOf(to) {
 			t.Errorf("%s uses %s from %s, which is in a later layer", from, use.Name, to)
 		} else if layerOf(from.Filename) > layerOf(to) {

@@ -105,7 +105,7 @@ func (p *proposer) run() {
 	p.node.spawn(p.keepProtected)
 	p.node.spawn(p.verifyLeadership)
 	p.node.spawn(p.sweepUnclaimed)
-	p.node.spawn(func() { p.node.whileLeading(p) })
+	p.node.spawn(func() { p.node.up.whileLeading(p) })
 	timer := time.NewTimer(never)
 	defer timer.Stop()
 	for p.ctx.Err() == nil && p.reconfirm() {
@@ -320,7 +320,7 @@ func (p *proposer) respond(calls []*call, applied fsm.Outcome) {
 		}
 	}
 	for _, s := range applied.Settled {
-		if in := p.node.repliesTo(s.Node); in != nil {
+		if in := p.node.up.repliesTo(s.Node); in != nil {
 			p.reply(&call{from: in, id: noticeID, request: request{kind: callNotice}, data: s.Request[:], result: s.Result})
 		}
 	}

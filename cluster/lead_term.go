@@ -18,9 +18,6 @@ type leadLayer struct {
 	appending task.Lock                // held while entries are in flight, and during a leadership transfer
 	transfers atomic.Int32             // how many wait for appending; the window then empties
 	changing  task.Lock                // held for a change of the members, or of a setting that depends on them
-
-	repliesTo    func(node string) *replies // nil if that follower is not connected
-	whileLeading func(*proposer)            // runs beside each established proposer
 }
 
 // established reports whether this node leads and a quorum has confirmed its digest.

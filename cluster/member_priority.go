@@ -67,7 +67,7 @@ func (p *preference) run() {
 			p.noteLeader(l.id)
 		}
 		p.noteFitness()
-		if l.self && n.leader.established() {
+		if l.self && n.established() {
 			p.lead(l)
 		} else {
 			p.withheld.Store(nil)

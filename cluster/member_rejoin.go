@@ -13,10 +13,9 @@ import (
 // rejoin adds a node back that was removed before this start. The node keeps its data directory and identity,
 // which is safe because it has forgotten no vote and no entry.
 type rejoin struct {
-	node             *memberLayer
-	allowed          atomic.Bool // until the node is known to be a member; a later removal stops it
-	removed          task.Signal
-	checkReplication func() error
+	node    *memberLayer
+	allowed atomic.Bool // until the node is known to be a member; a later removal stops it
+	removed task.Signal
 }
 
 func (c Config) rejoins() bool { return c.Join != nil && c.InitialCluster != "" }
@@ -56,7 +55,7 @@ func (r *rejoin) join() {
 	}
 	// Lagging peers report the old removal until this node has applied its new membership.
 	for n.sleep(peer.QuickPoll) {
-		if n.membership.includedAt.Load() > before && r.checkReplication() == nil {
+		if n.membership.includedAt.Load() > before && n.up.checkReplication() == nil {
 			return
 		}
 	}

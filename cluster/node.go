@@ -21,40 +21,50 @@ type Node struct {
 	snapshots snapshotter
 }
 
-// newNode wires up the parts that need neither disk nor network, and supplies every call from a layer to a later one.
+// newNode wires up the parts that need neither disk nor network.
 func newNode(config Config) *Node {
 	n := new(Node)
-	n.cfg, n.metrics = config.withDefaults(), newMetrics()
+	n.cfg, n.metrics, n.up = config.withDefaults(), newMetrics(), n.upcalls()
 	n.lifecycle = newLifecycle(n.cfg.Logger)
 	n.awaiting = config.hooks.awaiting
 	n.machine = fsm.NewMachine(n.fail, n.applied, n.restored)
 	n.waits = waits{held: make(map[lease.RequestID]*wait), draining: make(chan struct{})}
-	n.leader = leaderWatch{node: &n.baseLayer, wake: task.NewSignal(), established: n.established}
+	n.leader = leaderWatch{node: &n.baseLayer, wake: task.NewSignal()}
 	n.leader.view.Store(&leaderView{changed: make(chan struct{})})
-	n.leader.observed = func(l *leaderView) {
-		n.markBootstrapped(n.raft.Load())
-		n.updateProposer(l)
-		n.forwardClient.connect(l) // its probes keep the state's age known
-	}
 	n.freshness.applied = func() uint64 { return n.machine.Info().Index }
 	n.freshness.term = func() uint64 { return n.raft.Load().CurrentTerm() }
-	n.divergence = divergence{node: &n.viewLayer, doubted: func() {
-		if p := n.proposer.Load(); p != nil {
-			p.queue.wake.Notify()
-		}
-	}}
-	n.disk = diskMonitor{node: &n.viewLayer, stepDown: func() bool {
-		_, ok := n.successor()
-		return ok && n.tryTransfer(n.ctx)
-	}}
-	n.splitBrain.node, n.forwardClient.node, n.membership.node = &n.viewLayer, &n.routeLayer, &n.memberLayer
+	n.divergence.node, n.disk.node, n.splitBrain.node = &n.viewLayer, &n.viewLayer, &n.viewLayer
+	n.forwardClient.node, n.membership.node = &n.routeLayer, &n.memberLayer
 	n.appending, n.changing = make(task.Lock, 1), make(task.Lock, 1)
-	n.repliesTo, n.whileLeading, n.serveMembers = n.forwardServer.connection, n.membership.reconcile, n.membership.serve
 	n.forwardServer = forwardServer{node: &n.routeLayer, conns: map[raft.ServerID]*inbound{}, latest: map[raft.ServerID]uint64{}}
-	n.rejoin = rejoin{node: &n.memberLayer, removed: task.NewSignal(), checkReplication: n.checkReplication}
+	n.rejoin = rejoin{node: &n.memberLayer, removed: task.NewSignal()}
 	n.preference.node, n.preference.records = &n.memberLayer, map[raft.ServerID]voterRecord{}
 	n.snapshots = snapshotter{node: &n.viewLayer, wake: task.NewSignal()}
 	return n
+}
+
+func (n *Node) upcalls() upcalls {
+	return upcalls{
+		observed: func(l *leaderView) {
+			n.markBootstrapped(n.raft.Load())
+			n.updateProposer(l)
+			n.forwardClient.connect(l) // its probes keep the state's age known
+		},
+		established: n.established,
+		doubted: func() {
+			if p := n.proposer.Load(); p != nil {
+				p.queue.wake.Notify()
+			}
+		},
+		stepDown: func() bool {
+			_, ok := n.successor()
+			return ok && n.tryTransfer(n.ctx)
+		},
+		repliesTo:        n.forwardServer.connection,
+		whileLeading:     n.membership.reconcile,
+		serveMembers:     n.membership.serve,
+		checkReplication: n.checkReplication,
+	}
 }
 
 // Open opens the data directory and the cluster port, and starts the node. It returns before the cluster has

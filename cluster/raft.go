@@ -71,7 +71,7 @@ func (n *Node) applied(o fsm.Outcome, size int) {
 	}
 	n.divergence.digests.add(n.digest())
 	n.freshness.settle()
-	n.waits.settle(o.Settled, n.leader.established())
+	n.waits.settle(o.Settled, n.established())
 	n.stateChanged.Notify()
 	n.snapshots.applied(o, size)
 }

@@ -137,7 +137,7 @@ func (in *inbound) requests(frame []byte) error {
 			continue
 		case callMembers:
 			if in.node.proposerFor(term) != nil {
-				in.node.serveMembers(c)
+				in.node.up.serveMembers(c)
 			} else {
 				c.finish(outcomeNotApplied)
 			}

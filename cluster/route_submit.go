@@ -12,7 +12,6 @@ type routeLayer struct {
 	leadLayer
 	forwardClient forwardClient
 	forwardServer forwardServer
-	serveMembers  func(*call) // executes a callMembers on the leader
 }
 
 // submit sends c to the leader, retrying until there is a result, and returns the call that has it. It takes at most
@@ -107,7 +106,7 @@ func (n *routeLayer) dispatch(l *leaderView, c *call) {
 	}
 	switch p := n.proposerFor(l.term); {
 	case p != nil && c.kind == callMembers:
-		n.serveMembers(c)
+		n.up.serveMembers(c)
 	case p == nil || !p.queue.add(c):
 		c.finish(outcomeNotApplied)
 	}

@@ -16,7 +16,6 @@ const diskInterval = time.Second
 // transfers leadership. If no other node can lead, it refuses writes before one of them becomes fatal.
 type diskMonitor struct {
 	node          *viewLayer
-	stepDown      func() bool // reports whether another node has taken over
 	problem       task.Value[error]
 	refusesWrites atomic.Bool
 }
@@ -37,7 +36,7 @@ func (d *diskMonitor) run() {
 		d.update(&missing, n.store.CheckPresent(), "data files are missing", "data files are back")
 		problem := cmp.Or(missing, full)
 		d.problem.Store(problem)
-		refuse := problem != nil && n.leader.current().self && !d.stepDown()
+		refuse := problem != nil && n.leader.current().self && !n.up.stepDown()
 		if d.refusesWrites.Swap(refuse) != refuse {
 			n.logger.Warn("no other node can lead", "refuses_writes", refuse)
 		}

@@ -39,7 +39,6 @@ type safetyLayer struct {
 type divergence struct {
 	node    *viewLayer
 	digests digestLog
-	doubted func() // called when doubtedAt has risen
 
 	quarantined atomic.Pointer[lease.Error] // the response to every request
 	dissenters  task.Value[[]string]        // the voters whose digests differ, sorted
@@ -78,7 +77,7 @@ func (d *divergence) run() {
 				return
 			}
 		}
-		if n.leader.established() && !d.majorityAgrees(voters, awaited.index) {
+		if n.up.established() && !d.majorityAgrees(voters, awaited.index) {
 			if time.Since(awaited.received) < n.stallTimeout() {
 				continue
 			}
@@ -139,7 +138,7 @@ func (d *divergence) doubt(index uint64) bool {
 		return false
 	}
 	d.doubtedAt.Store(index)
-	d.doubted()
+	d.node.up.doubted()
 	return true
 }
 

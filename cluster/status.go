@@ -275,7 +275,7 @@ func (n *Node) checkReplication() error {
 		return fmt.Errorf("%w, so the log up to entry %d is not applied yet", errNoLeader, r.LastIndex())
 	case !l.known():
 		return errNoLeader
-	case l.self && !n.leader.established():
+	case l.self && !n.established():
 		return errors.New("the node is taking over leadership")
 	}
 	if p := n.proposer.Load(); p != nil && p.stalls.Load() > 0 {

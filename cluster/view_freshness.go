@@ -17,7 +17,7 @@ var errNeverCurrent = unavailable("this node has not heard from a leader since i
 
 // age returns an upper bound on the age of the state: it has everything acknowledged before that long ago.
 func (n *viewLayer) age() time.Duration {
-	if n.leader.established() && n.raft.Load().State() == raft.Leader && len(n.members()) == 1 {
+	if n.up.established() && n.raft.Load().State() == raft.Leader && len(n.members()) == 1 {
 		return 0 // no other node can lead
 	}
 	return n.freshness.age()

@@ -38,10 +38,8 @@ type viewLayer struct {
 
 // leaderWatch tracks the leader.
 type leaderWatch struct {
-	node        *baseLayer
-	wake        task.Signal
-	observed    func(*leaderView) // called under mu after each observation
-	established func() bool       // this node leads, and a quorum has confirmed its digest
+	node *baseLayer
+	wake task.Signal
 
 	mu   sync.Mutex                 // serializes observe
 	view atomic.Pointer[leaderView] // never nil
@@ -109,7 +107,7 @@ func (w *leaderWatch) observe() {
 			n.logger.Info("following a new leader", "leader", now.node, "term", term)
 		}
 	}
-	w.observed(w.current())
+	w.node.up.observed(w.current())
 }
 
 // forget replaces the view with one that has no leader. The node's context must be done, so that it stays.
@@ -117,5 +115,5 @@ func (w *leaderWatch) forget() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	close(w.view.Swap(&leaderView{changed: make(chan struct{})}).changed)
-	w.observed(w.current())
+	w.node.up.observed(w.current())
 }
