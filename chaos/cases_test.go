@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/launcher"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
@@ -50,7 +51,7 @@ func TestLeasesHoldThroughScriptedFaults(t *testing.T) {
 func secondProcess(t *testing.T, c *Cluster, _ *History) {
 	spare, err := NewCluster(ClusterConfig{Binary: program(t), Dir: t.TempDir()})
 	must(t, err)
-	args := append(spare.args(0, spare.Addr(0)), "--data-dir", c.DataDir(0))
+	args := append(launcher.Args(spare, 0, spare.Addr(0)), "--data-dir", c.DataDir(0))
 	log := filepath.Join(t.TempDir(), "second.log")
 	p, err := StartProcess(program(t), log, args...)
 	must(t, err)
@@ -84,7 +85,7 @@ func stale(t *testing.T, c *Cluster, i int, prefix string) map[string]bool {
 func list(t *testing.T, c *Cluster, i int, prefix, consistency string) map[string]bool {
 	t.Helper()
 	query := url.Values{"prefix": {prefix}, "limit": {"1000"}, "consistency": {consistency}}
-	body, err := c.get(t.Context(), i, "/v1/leases?"+query.Encode())
+	body, err := launcher.Get(t.Context(), c, i, "/v1/leases?"+query.Encode())
 	must(t, err)
 	var page struct {
 		Leases []struct {

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/highwater/highwater/internal/launcher"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
@@ -26,7 +27,7 @@ func newDisks(t testing.TB, n int, feature string) (disks []*Disk) {
 		t.Skip("mounting file systems needs root")
 	}
 	for range n {
-		d, err := newExt4(filepath.Join(t.TempDir(), "disk"), feature)
+		d, err := launcher.NewExt4(filepath.Join(t.TempDir(), "disk"), feature)
 		must(t, err)
 		disks = append(disks, d)
 	}
@@ -34,17 +35,21 @@ func newDisks(t testing.TB, n int, feature string) (disks []*Disk) {
 }
 
 // starve makes writes to new blocks fail when they are synced, until feed is called.
-func (d *Disk) starve(t *testing.T) {
+func starve(t *testing.T, d *Disk) {
 	t.Helper()
+	dir, below := launcher.DirsOf(d)
 	// The loop device treats a short write as complete. A write of one page is never short.
-	loop := testkit.Run(t, exec.Command("findmnt", "-no", "SOURCE", d.dir))
+	loop := testkit.Run(t, exec.Command("findmnt", "-no", "SOURCE", dir))
 	must(t, os.WriteFile(filepath.Join("/sys/block", filepath.Base(strings.TrimSpace(loop)), "queue/max_sectors_kb"), []byte("4"), 0))
 	var s unix.Statfs_t
-	must(t, unix.Statfs(d.below, &s))
-	must(t, execute("mount", "-o", fmt.Sprintf("remount,size=%d", int64(s.Blocks-s.Bfree)*s.Bsize), d.below))
+	must(t, unix.Statfs(below, &s))
+	testkit.Run(t, exec.Command("mount", "-o", fmt.Sprintf("remount,size=%d", int64(s.Blocks-s.Bfree)*s.Bsize), below))
 }
 
-func (d *Disk) feed(t *testing.T) { must(t, execute("mount", "-o", "remount,size=1g", d.below)) }
+func feed(t *testing.T, d *Disk) {
+	_, below := launcher.DirsOf(d)
+	testkit.Run(t, exec.Command("mount", "-o", "remount,size=1g", below))
+}
 
 // This test fills the leader's disk under load, completely and almost, and then all disks.
 func TestFullDiskLosesNoAcknowledgedWrite(t *testing.T) {
@@ -210,14 +215,14 @@ func TestLostSyncIsNotTrustedAtTheNextStart(t *testing.T) {
 		h := NewHistory()
 		caller := newCaller(t, "sync", h)
 		wantOK(t, caller.Acquire(t.Context(), c.Endpoint(0), "before", time.Hour))
-		disks[0].starve(t)
+		starve(t, disks[0])
 		for i := 0; c.Process(0).Running(); i++ {
 			caller.Acquire(t.Context(), c.Endpoint(0), fmt.Sprint("sync/", i), time.Hour)
 		}
 		if code := c.Process(0).ExitCode(); code != 1 || !strings.Contains(lastLines(c.Log(0), 2), c.DataDir(0)) {
 			t.Errorf("code %d, and:\n%s", code, lastLines(c.Log(0), 3))
 		}
-		disks[0].feed(t)
+		feed(t, disks[0])
 		for range 2 {
 			startOrRemount(t, c, disks[0])
 			for _, r := range h.Records() {
@@ -270,11 +275,12 @@ func TestUnsyncedLogIsNotTrustedAfterAKill(t *testing.T) {
 		must(t, c.Kill(0))
 		written, err := filepath.Glob(filepath.Join(c.DataDir(0), map[string]string{"wal": "wal/*.wal", "bolt": "log.db"}[store]))
 		must(t, err)
-		disk.starve(t)
+		starve(t, disk)
 		for _, path := range written {
 			content, err := os.ReadFile(path)
 			must(t, err)
-			must(t, os.Rename(path, filepath.Join(disk.dir, "old-"+filepath.Base(path)))) // its blocks stay allocated
+			dir, _ := launcher.DirsOf(disk)
+			must(t, os.Rename(path, filepath.Join(dir, "old-"+filepath.Base(path)))) // its blocks stay allocated
 			must(t, os.WriteFile(path, content, 0o600))
 		}
 		if err := output(program(t), "recover", "--dry-run", "--data-dir", c.DataDir(0), "--node-id", "n1", "--log-store", store); err == nil || !strings.Contains(err.Error(), "sync "+written[0]) {

@@ -3,7 +3,7 @@
 //
 // It has four parts:
 //
-//   - Processes (cluster*.go): [Cluster] starts, pauses and kills nodes. [Links], [Network] and [Disk] are the
+//   - Processes (launcher*.go): [Cluster] starts, pauses and kills nodes. [Links], [Network] and [Disk] are the
 //     connections and disks that can be disrupted.
 //   - Faults (faults*.go): each injects one kind of failure and repairs it.
 //   - Workloads (workloads*.go): [Load] runs them on many [Caller]s, which record each request in a [History].

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/launcher"
 )
 
 // target is what a fault breaks. Faults with different targets may overlap.
@@ -68,7 +69,6 @@ var faults = []fault{
 func proxied(c ClusterConfig) bool   { return c.Links != nil }
 func networked(c ClusterConfig) bool { return c.Network != nil }
 func onDisks(c ClusterConfig) bool   { return len(c.Disks) > 0 }
-func onExt4(c ClusterConfig) bool    { return onDisks(c) && c.Disks[0].below != "" }
 
 // Faults returns all kinds of fault. docs/chaos.md describes them.
 func Faults() (kinds []string) {
@@ -108,7 +108,7 @@ func (e episode) leader(ctx context.Context) (int, error) {
 	if i := e.cluster.Leader(ctx); i >= 0 {
 		return i, nil
 	}
-	return -1, errNoLeader
+	return -1, launcher.ErrNoLeader
 }
 
 // anyNode picks the leader half of the time, and otherwise a random node.
@@ -124,7 +124,15 @@ func (e episode) other(than int) int {
 	return (than + 1 + e.random.IntN(e.cluster.Size()-1)) % e.cluster.Size()
 }
 
-func (in *injector) name(i int) string { return in.cluster.nodes[i].id }
+func (in *injector) name(i int) string { return launcher.NodeID(i) }
+
+func onExt4(c ClusterConfig) bool {
+	if !onDisks(c) {
+		return false
+	}
+	_, below := launcher.DirsOf(c.Disks[0])
+	return below != ""
+}
 
 // client returns a client for all nodes except one, or for all if except is -1.
 func (in *injector) client(except int) (*client.Client, error) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/launcher"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -57,8 +58,8 @@ func (e episode) blockedStderr(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for _, n := range e.cluster.nodes {
-		defer n.logPipe.block()()
+	for i := range e.cluster.Size() {
+		defer launcher.BlockLog(e.cluster, i)()
 	}
 	return "all; " + transferAndOutlast(ctx, c, ""), nil
 }

@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/highwater/highwater/internal/launcher"
 )
 
 // longestWrite is the most that disk_slow delays a write. It is around the election timeout, and below the 2 s after
@@ -80,7 +82,7 @@ func (e episode) corrupt(dir string) (where string, err error) {
 // diskFull leaves a node little or no space. If the node exits, it is restarted once there is space again.
 func (e episode) diskFull(ctx context.Context) (string, error) {
 	i, leave := e.anyNode(ctx), int64(20*e.random.IntN(2))
-	disk := e.cluster.config.Disks[i]
+	disk := launcher.ConfigOf(e.cluster).Disks[i]
 	err := disk.Fill(leave)
 	e.linger(ctx)
 	// A node whose write has failed may not have exited yet.
@@ -98,12 +100,12 @@ func (e episode) diskFull(ctx context.Context) (string, error) {
 // diskFrozen blocks a node's writes.
 func (e episode) diskFrozen(ctx context.Context) (string, error) {
 	i := e.anyNode(ctx)
-	if err := e.cluster.config.Disks[i].Freeze(); err != nil {
+	if err := launcher.ConfigOf(e.cluster).Disks[i].Freeze(); err != nil {
 		return "", err
 	}
 	e.linger(ctx)
 	e.linger(ctx) // a node notices a stalled disk only after 2 s
-	return e.name(i), e.cluster.config.Disks[i].Thaw()
+	return e.name(i), launcher.ConfigOf(e.cluster).Disks[i].Thaw()
 }
 
 // powerCut kills all nodes, and discards what they had not synced.
@@ -112,7 +114,7 @@ func (e episode) powerCut(ctx context.Context) (string, error) {
 	for _, i := range e.random.Perm(e.cluster.Size()) {
 		err = errors.Join(err, e.cluster.Kill(i))
 	}
-	for _, disk := range e.cluster.config.Disks {
+	for _, disk := range launcher.ConfigOf(e.cluster).Disks {
 		err = errors.Join(err, disk.CutPower())
 	}
 	return "all", errors.Join(err, e.cluster.StartAll())
@@ -134,7 +136,7 @@ func (e episode) diskSlow(ctx context.Context) (string, error) {
 	var running sync.WaitGroup
 	for k, i := range nodes {
 		random := rand.New(rand.NewPCG(e.random.Uint64(), 0))
-		running.Go(func() { errs[k] = slowDown(slow, e.cluster.config.Disks[i], longest, random) })
+		running.Go(func() { errs[k] = slowDown(slow, launcher.ConfigOf(e.cluster).Disks[i], longest, random) })
 	}
 	restarts := e.random.IntN(2) == 0
 	e.linger(ctx)

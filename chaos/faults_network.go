@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/highwater/highwater/internal/launcher"
 )
 
 // healLater heals the network when the fault has lasted long enough. It returns err, the result of breaking it.
@@ -89,7 +91,7 @@ func (e episode) flapping(ctx context.Context) (string, error) {
 
 func (e episode) delay(ctx context.Context) (string, error) {
 	by := time.Duration(5+e.random.IntN(100)) * time.Millisecond
-	e.cluster.config.Links.Delay(by)
+	launcher.ConfigOf(e.cluster).Links.Delay(by)
 	return by.String(), e.healLater(ctx, nil)
 }
 
@@ -103,17 +105,17 @@ func (e episode) thinLink(ctx context.Context) (string, error) {
 			return detail, err
 		}
 	}
-	e.cluster.config.Links.throttle(e.name(i), megabits*1e6)
+	launcher.Throttle(launcher.ConfigOf(e.cluster).Links, e.name(i), megabits*1e6)
 	e.linger(ctx)
 	return detail, e.healLater(ctx, nil)
 }
 
 func (e episode) loss(ctx context.Context) (string, error) {
 	percent := 5 + e.random.IntN(30)
-	return fmt.Sprintf("%d%%", percent), e.healLater(ctx, e.cluster.config.Network.Lose(percent))
+	return fmt.Sprintf("%d%%", percent), e.healLater(ctx, launcher.ConfigOf(e.cluster).Network.Lose(percent))
 }
 
 func (e episode) duplication(ctx context.Context) (string, error) {
 	percent := 5 + e.random.IntN(95)
-	return fmt.Sprintf("%d%%", percent), e.healLater(ctx, e.cluster.config.Network.Double(percent))
+	return fmt.Sprintf("%d%%", percent), e.healLater(ctx, launcher.ConfigOf(e.cluster).Network.Double(percent))
 }

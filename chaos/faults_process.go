@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/highwater/highwater/internal/launcher"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -85,7 +86,7 @@ func (e episode) newAddresses(ctx context.Context) (string, error) {
 		err := errors.Join(e.stop(i), e.cluster.Move(i), e.cluster.Start(i))
 		if err == nil {
 			// A restarting node knows only the addresses in its log, so this one must be stored before the next.
-			err = e.retry(func() error { return e.cluster.healthy(e.repairCtx) })
+			err = e.retry(func() error { return launcher.Healthy(e.repairCtx, e.cluster) })
 		}
 		if err != nil {
 			return e.name(i), err

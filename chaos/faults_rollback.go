@@ -15,6 +15,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/launcher"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -47,7 +48,7 @@ func (e episode) rollBackAllBut(ctx context.Context, spared int) (string, error)
 	if v, err := c.View(ctx, 0); err != nil || lease.Token(v.Floor) > lease.AutoFloor(time.Now().Unix()) {
 		return "skipped, because the floor may be ahead of the clock", nil
 	}
-	copies, err := os.MkdirTemp(c.config.Dir, "volumes")
+	copies, err := os.MkdirTemp(launcher.ConfigOf(c).Dir, "volumes")
 	if err != nil {
 		return "", err
 	}
@@ -140,7 +141,7 @@ func (in *injector) issueAfterCopying(copies string) (lost issued, err error) {
 	for i := range c.Size() {
 		host, _, _ := net.SplitHostPort(c.Addr(i))
 		addr := net.JoinHostPort(host, fmt.Sprint(ports[i]))
-		endpoints, err = append(endpoints, "http://"+addr), errors.Join(err, c.startAt(i, addr))
+		endpoints, err = append(endpoints, "http://"+addr), errors.Join(err, launcher.StartAt(c, i, addr))
 	}
 	if err == nil {
 		lost, err = in.issue(endpoints)

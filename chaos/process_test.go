@@ -81,7 +81,7 @@ func mostlyWaits(t *testing.T) {
 }
 
 // newCluster creates a cluster without starting it. At the end of the test, the running nodes must agree. After a
-// failure, their logs are printed. These tests cannot use package clustertest, which imports this one.
+// failure, their logs are printed.
 func newCluster(t testing.TB, config ClusterConfig) *Cluster {
 	t.Helper()
 	config.Dir = t.TempDir()

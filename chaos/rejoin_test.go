@@ -30,7 +30,7 @@ func TestFailedNodeRejoinsByItsOwnHint(t *testing.T) {
 			make func(node int) error
 		}{
 			{"its disk is empty", 1, c.Wipe},
-			{"its log is damaged", 2, c.corruptLog},
+			{"its log is damaged", 2, func(i int) error { return corruptLog(c, i) }},
 			{"its disk is empty again, and it has --join now", 1, c.Wipe},
 		} {
 			awaitSuccesses(t, h, 100)
@@ -42,7 +42,7 @@ func TestFailedNodeRejoinsByItsOwnHint(t *testing.T) {
 			if code := c.Process(i).ExitCode(); code != 1 {
 				t.Errorf("it ended with code %d", code)
 			}
-			c.follow(t, i, says)
+			follow(t, c, i, says)
 			awaitReady(t, c, i)
 			testkit.Eventually(t, "all nodes to vote", func() error { return c.Whole(t.Context()) })
 		}
@@ -58,7 +58,7 @@ func TestFailedNodeRejoinsByItsOwnHint(t *testing.T) {
 }
 
 // corruptLog changes some bytes in the middle of a stopped node's log.
-func (c *Cluster) corruptLog(i int) error {
+func corruptLog(c *Cluster, i int) error {
 	files, err := filepath.Glob(filepath.Join(c.DataDir(i), "wal", "*.wal"))
 	if err != nil || len(files) == 0 {
 		return fmt.Errorf("no log in %s: %w", c.DataDir(i), err)
@@ -75,7 +75,7 @@ func (c *Cluster) corruptLog(i int) error {
 }
 
 // follow carries out the steps that a node has printed, and nothing else.
-func (c *Cluster) follow(t *testing.T, i int, says string) {
+func follow(t *testing.T, c *Cluster, i int, says string) {
 	t.Helper()
 	steps := regexp.MustCompile(`remove (?:node )?(\w+)(?: from the cluster)?(?: if it is still listed there)?(, empty (?:its data directory|` + regexp.QuoteMeta(c.DataDir(i)) + `))?,(?: and| then) start it with --join(?:;|$)`).FindStringSubmatch(says)
 	if steps == nil {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/launcher"
 )
 
 // With the automatic floor, real processes continue above what they lost. With a small floor they cannot, which shows
@@ -30,7 +32,7 @@ func TestVolumeRollbackKeepsTokensRising(t *testing.T) {
 			if err != nil || !strings.HasPrefix(detail, "all") || len(violations) != c.violations {
 				t.Errorf("restored %s: %v, violations %q", detail, err, violations)
 			}
-			must(t, cluster.awaitHealthy(ctx))
+			must(t, launcher.AwaitHealthy(ctx, cluster))
 		})
 	}
 }

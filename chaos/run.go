@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/launcher"
 )
 
 // Config configures a run. Duration, Dir, and either Binary or Endpoints are required.
@@ -106,7 +107,7 @@ func Run(ctx context.Context, config Config) (Summary, error) {
 		Registers: registers, Pause: 10 * time.Millisecond, APIKey: config.APIKey, TLS: config.TLS,
 	}
 	stopProbe := func() {}
-	if r.injector != nil && !onDisks(r.injector.cluster.config) { // the nodes share the machine's disk
+	if r.injector != nil && !onDisks(launcher.ConfigOf(r.injector.cluster)) { // the nodes share the machine's disk
 		stopProbe = recordDiskStalls(r.history, filepath.Join(r.Dir, "disk-probe"))
 	}
 	loadCtx, stopLoad := context.WithCancel(r.repairCtx)
@@ -177,11 +178,11 @@ func (r *run) start() error {
 		err := errors.Join(fmt.Errorf("faults not available here: %s", strings.Join(r.Faults, ",")), cluster.Close())
 		return hint.With(err, "docs/chaos.md lists what each fault requires")
 	}
-	if err = cluster.pipeLogs(); err == nil {
+	if err = launcher.PipeLogs(cluster); err == nil {
 		err = cluster.StartAll()
 	}
 	if err == nil {
-		err = cluster.awaitHealthy(r.faultCtx)
+		err = launcher.AwaitHealthy(r.faultCtx, cluster)
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("starting the cluster: %w", err), cluster.Close())

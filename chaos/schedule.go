@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/highwater/highwater/internal/launcher"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -69,7 +70,7 @@ func (r *run) selectedFaults() (some []fault) {
 	}
 	for _, f := range faults {
 		wanted := len(r.Faults) == 0 || slices.Contains(r.Faults, f.kind)
-		if wanted && (f.available == nil || f.available(r.injector.cluster.config)) {
+		if wanted && (f.available == nil || f.available(launcher.ConfigOf(r.injector.cluster))) {
 			some = append(some, f)
 		}
 	}
@@ -94,7 +95,7 @@ func (r *run) awaitRecovery() {
 	c := r.injector.cluster
 	for i := range c.Size() {
 		if p := c.Process(i); !p.Running() {
-			r.violated("process", fmt.Sprintf("%s exited unexpectedly with code %d", c.nodes[i].id, p.ExitCode()))
+			r.violated("process", fmt.Sprintf("%s exited unexpectedly with code %d", launcher.NodeID(i), p.ExitCode()))
 			if err := c.Start(i); err != nil {
 				r.violated("process", err.Error())
 			}
@@ -102,7 +103,7 @@ func (r *run) awaitRecovery() {
 	}
 	ctx, stop := context.WithTimeout(r.repairCtx, 2*repairTime)
 	defer stop()
-	if err := c.awaitHealthy(ctx); err != nil {
+	if err := launcher.AwaitHealthy(ctx, c); err != nil {
 		r.violated("recovery", fmt.Sprintf("the cluster did not recover: %v", err))
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/launcher"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
@@ -32,7 +33,7 @@ func TestFollowerCatchesUpOverAThinLink(t *testing.T) {
 		})
 	}
 
-	links.throttle(c.nodes[follower].id, bitsPerSecond)
+	launcher.Throttle(links, launcher.NodeID(follower), bitsPerSecond)
 	began := time.Now()
 	must(t, c.Start(follower))
 	awaitReady(t, c, follower)

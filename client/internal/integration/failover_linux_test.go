@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/launcher"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/lease"
@@ -57,7 +57,7 @@ func BenchmarkFailover(b *testing.B) {
 
 // failNode breaks the node that clients try first, and returns how long each check took on the slowest route.
 func failNode(t testing.TB, fault, role string, ttl time.Duration) map[string]time.Duration {
-	nodes := clustertest.Start(t, clustertest.Config{TokenFloor: "1", Links: chaos.NewLinks()})
+	nodes := clustertest.Start(t, clustertest.Config{TokenFloor: "1", Links: launcher.NewLinks()})
 	defer nodes.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
 	defer cancel()

@@ -11,18 +11,18 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/launcher"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // Config describes a cluster. Its zero value is three nodes that run this checkout in a temporary directory.
-type Config = chaos.ClusterConfig
+type Config = launcher.ClusterConfig
 
 // Cluster is a set of nodes, numbered from 0. Its own methods end the test on an error.
 type Cluster struct {
-	*chaos.Cluster
+	*launcher.Cluster
 	t testing.TB
 }
 
@@ -37,7 +37,7 @@ func New(t testing.TB, config Config) *Cluster {
 		config.Dir = t.TempDir()
 	}
 	config.LogStore = cmp.Or(config.LogStore, os.Getenv("HIGHWATER_LOG_STORE"))
-	nodes, err := chaos.NewCluster(config)
+	nodes, err := launcher.NewCluster(config)
 	testkit.Must(t, err)
 	t.Cleanup(func() {
 		if err := nodes.Close(); err != nil {

@@ -1,6 +1,6 @@
 //go:build unix
 
-package chaos
+package launcher
 
 import (
 	"context"

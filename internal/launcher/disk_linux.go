@@ -1,4 +1,4 @@
-package chaos
+package launcher
 
 import (
 	"errors"
@@ -22,7 +22,7 @@ const diskMiB = 256
 
 // NewDisk creates a disk at a directory that does not exist yet.
 func NewDisk(dir string) (*Disk, error) {
-	d, err := newExt4(dir, "has_journal")
+	d, err := NewExt4(dir, "has_journal")
 	if err == nil {
 		return d, nil
 	}
@@ -33,8 +33,8 @@ func NewDisk(dir string) (*Disk, error) {
 	return d, nil
 }
 
-// newExt4 creates a disk with the given ext4 feature.
-func newExt4(base, feature string) (*Disk, error) {
+// NewExt4 creates a disk with the given ext4 feature.
+func NewExt4(base, feature string) (*Disk, error) {
 	d := &Disk{dir: filepath.Join(base, "data"), below: filepath.Join(base, "below"), base: base}
 	if err := os.MkdirAll(base, 0o755); err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package chaos
+package launcher
 
 import (
 	"encoding/binary"
@@ -79,8 +79,8 @@ type thinLink struct {
 	in, out       time.Time // when each direction is free again
 }
 
-// throttle limits what a node sends to the others, and what it receives from them, to bitsPerSecond each.
-func (l *Links) throttle(node string, bitsPerSecond int64) {
+// Throttle limits what a node sends to the others, and what it receives from them, to bitsPerSecond each.
+func Throttle(l *Links, node string, bitsPerSecond int64) {
 	l.change(func() { l.thin[node] = &thinLink{bitsPerSecond: bitsPerSecond} })
 }
 

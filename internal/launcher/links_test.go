@@ -1,4 +1,4 @@
-package chaos
+package launcher
 
 import (
 	"bufio"
@@ -7,35 +7,37 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // This test sends from n1 to n2 over links that are cut in one direction and then healed.
 func TestLinksCanBeCutOneWayAndHealed(t *testing.T) {
 	l := NewLinks()
-	defer func() { must(t, l.Close()) }()
+	defer func() { testkit.Must(t, l.Close()) }()
 	n2, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	testkit.Must(t, err)
 	defer n2.Close()
 	addr, err := l.Listen("n2", n2.Addr().String())
-	must(t, err)
+	testkit.Must(t, err)
 	dialled, err := net.Dial("tcp", addr)
-	must(t, err)
+	testkit.Must(t, err)
 	defer dialled.Close()
 	who := `{"server_id":"n1.0123"}`
 	hello := append([]byte{'H', 'W', 1, 'R'}, binary.BigEndian.AppendUint32(nil, uint32(len(who)))...)
 	_, err = dialled.Write(append(hello, who...))
-	must(t, err)
+	testkit.Must(t, err)
 	accepted, err := n2.Accept()
-	must(t, err)
+	testkit.Must(t, err)
 	defer accepted.Close()
 	from1, from2 := bufio.NewReader(accepted), bufio.NewReader(dialled)
 	got, err := from1.Peek(len(hello) + len(who))
-	must(t, err)
+	testkit.Must(t, err)
 	if string(got) != string(hello)+who {
 		t.Errorf("n2 heard %q", got)
 	}
 	_, err = from1.Discard(len(got))
-	must(t, err)
+	testkit.Must(t, err)
 
 	hears := func(r *bufio.Reader, want string) {
 		t.Helper()
@@ -47,11 +49,11 @@ func TestLinksCanBeCutOneWayAndHealed(t *testing.T) {
 	fmt.Fprintln(dialled, "held back")
 	fmt.Fprintln(accepted, "the other way is whole")
 	hears(from2, "the other way is whole")
-	must(t, accepted.SetReadDeadline(time.Now().Add(50*time.Millisecond)))
+	testkit.Must(t, accepted.SetReadDeadline(time.Now().Add(50*time.Millisecond)))
 	if b, err := from1.Peek(1); err == nil {
 		t.Errorf("%q came over a cut link", b)
 	}
-	must(t, accepted.SetReadDeadline(time.Time{}))
+	testkit.Must(t, accepted.SetReadDeadline(time.Time{}))
 	l.Heal()
 	hears(from1, "held back")
 
@@ -62,7 +64,7 @@ func TestLinksCanBeCutOneWayAndHealed(t *testing.T) {
 	if took := time.Since(sent); took < 100*time.Millisecond {
 		t.Errorf("it took %v", took)
 	}
-	must(t, dialled.Close())
+	testkit.Must(t, dialled.Close())
 	if _, err := from1.ReadByte(); err == nil {
 		t.Error("an end did not come through")
 	}

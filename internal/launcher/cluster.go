@@ -1,6 +1,6 @@
 //go:build unix
 
-package chaos
+package launcher
 
 import (
 	"cmp"
@@ -72,7 +72,7 @@ func NewCluster(config ClusterConfig) (*Cluster, error) {
 	c := &Cluster{config: config, http: &http.Client{Timeout: 5 * time.Second}}
 	c.close = sync.OnceValue(c.shutDown)
 	for i := range config.Nodes {
-		id := fmt.Sprintf("n%d", i+1)
+		id := NodeID(i)
 		n := &node{
 			id:      id,
 			dataDir: filepath.Join(config.Dir, id),
@@ -124,6 +124,12 @@ func (c *Cluster) Move(i int) error {
 	return nil
 }
 
+// ConfigOf returns the configuration of c.
+func ConfigOf(c *Cluster) ClusterConfig { return c.config }
+
+// NodeID returns the ID of node i in any cluster.
+func NodeID(i int) string { return fmt.Sprint("n", i+1) }
+
 // Size is the number of nodes.
 func (c *Cluster) Size() int { return len(c.nodes) }
 
@@ -150,8 +156,8 @@ func (c *Cluster) Endpoints() []string {
 // DataDir is a node's data directory.
 func (c *Cluster) DataDir(i int) string { return c.nodes[i].dataDir }
 
-// args returns the arguments of a node's process.
-func (c *Cluster) args(i int, httpAddr string) []string {
+// Args returns the arguments of a node's process.
+func Args(c *Cluster, i int, httpAddr string) []string {
 	var members, others []string
 	for k, m := range c.nodes {
 		m.mu.Lock()
@@ -189,11 +195,11 @@ func (c *Cluster) args(i int, httpAddr string) []string {
 }
 
 // Start runs a node's process. It does not wait until the node is ready.
-func (c *Cluster) Start(i int) error { return c.startAt(i, c.Addr(i)) }
+func (c *Cluster) Start(i int) error { return StartAt(c, i, c.Addr(i)) }
 
-// startAt is Start with another address for the API.
-func (c *Cluster) startAt(i int, httpAddr string) error {
-	n, args := c.nodes[i], c.args(i, httpAddr)
+// StartAt is Start with another address for the API.
+func StartAt(c *Cluster, i int, httpAddr string) error {
+	n, args := c.nodes[i], Args(c, i, httpAddr)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.process != nil && n.process.Running() {
@@ -217,8 +223,8 @@ func (c *Cluster) startAt(i int, httpAddr string) error {
 	return nil
 }
 
-// pipeLogs makes the nodes write their output to pipes, which can be blocked. Call it before they start.
-func (c *Cluster) pipeLogs() (err error) {
+// PipeLogs makes the nodes write their output to pipes, which can be blocked. Call it before they start.
+func PipeLogs(c *Cluster) (err error) {
 	for _, n := range c.nodes {
 		if n.logPipe, err = newLogPipe(n.logPath); err != nil {
 			return err
@@ -226,6 +232,9 @@ func (c *Cluster) pipeLogs() (err error) {
 	}
 	return nil
 }
+
+// BlockLog blocks a node's output until unblock is called. It requires PipeLogs.
+func BlockLog(c *Cluster, i int) (unblock func()) { return c.nodes[i].logPipe.block() }
 
 // Use selects the program that a node runs from its next start.
 func (c *Cluster) Use(i int, binary string) {

@@ -1,6 +1,6 @@
 //go:build unix
 
-package chaos
+package launcher
 
 import (
 	"bytes"
@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-var errNoLeader = errors.New("there is no leader")
+// ErrNoLeader means that no running node claims to lead.
+var ErrNoLeader = errors.New("there is no leader")
 
 // View holds the fields of GET /v1/cluster that chaos uses.
 type View struct {
@@ -40,7 +41,7 @@ type View struct {
 // View returns a node's view of the cluster.
 func (c *Cluster) View(ctx context.Context, i int) (View, error) {
 	var v View
-	body, err := c.get(ctx, i, "/v1/cluster")
+	body, err := Get(ctx, c, i, "/v1/cluster")
 	if err != nil {
 		return v, err
 	}
@@ -49,18 +50,18 @@ func (c *Cluster) View(ctx context.Context, i int) (View, error) {
 
 // Ready returns an error unless a node's /readyz succeeds.
 func (c *Cluster) Ready(ctx context.Context, i int) error {
-	_, err := c.get(ctx, i, "/readyz")
+	_, err := Get(ctx, c, i, "/readyz")
 	return err
 }
 
 // Live returns an error unless a node's /livez succeeds.
 func (c *Cluster) Live(ctx context.Context, i int) error {
-	_, err := c.get(ctx, i, "/livez")
+	_, err := Get(ctx, c, i, "/livez")
 	return err
 }
 
-// get returns up to 1 MiB of a response.
-func (c *Cluster) get(ctx context.Context, i int, path string) ([]byte, error) {
+// Get returns up to 1 MiB of a response.
+func Get(ctx context.Context, c *Cluster, i int, path string) ([]byte, error) {
 	resp, err := c.open(ctx, i, path)
 	if err != nil {
 		return nil, err
@@ -103,7 +104,7 @@ func (c *Cluster) Leader(ctx context.Context) int {
 func (c *Cluster) Whole(ctx context.Context) error {
 	i := c.Leader(ctx)
 	if i < 0 {
-		return errNoLeader
+		return ErrNoLeader
 	}
 	v, err := c.View(ctx, i)
 	if err != nil {
@@ -124,8 +125,8 @@ func (c *Cluster) Whole(ctx context.Context) error {
 	return nil
 }
 
-// healthy returns an error unless every node is a ready voter. Until then, one more fault could cost the quorum.
-func (c *Cluster) healthy(ctx context.Context) error {
+// Healthy returns an error unless every node is a ready voter. Until then, one more fault could cost the quorum.
+func Healthy(ctx context.Context, c *Cluster) error {
 	for i := range c.Size() {
 		if p := c.Process(i); !p.Running() {
 			return fmt.Errorf("%s exited with code %d", c.nodes[i].id, p.ExitCode())
@@ -137,11 +138,11 @@ func (c *Cluster) healthy(ctx context.Context) error {
 	return c.Whole(ctx)
 }
 
-// awaitHealthy waits until the cluster is healthy. Otherwise it returns the last problem seen before ctx was done.
-func (c *Cluster) awaitHealthy(ctx context.Context) error {
+// AwaitHealthy waits until the cluster is healthy. Otherwise it returns the last problem seen before ctx was done.
+func AwaitHealthy(ctx context.Context, c *Cluster) error {
 	var last error
 	for {
-		err := c.healthy(ctx)
+		err := Healthy(ctx, c)
 		if err == nil {
 			return nil
 		}
@@ -149,6 +150,9 @@ func (c *Cluster) awaitHealthy(ctx context.Context) error {
 			return cmp.Or(last, err)
 		}
 		last = err
-		pause(ctx, 20*time.Millisecond)
+		select {
+		case <-time.After(20 * time.Millisecond):
+		case <-ctx.Done():
+		}
 	}
 }

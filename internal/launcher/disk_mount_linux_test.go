@@ -1,4 +1,4 @@
-package chaos
+package launcher
 
 import (
 	"errors"
@@ -13,17 +13,29 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// No fault may hit the file system below a disk that is not mounted.
-func TestDiskNotMounted(t *testing.T) {
-	heavy(t)
-	if os.Geteuid() != 0 {
+func requireRoot(t *testing.T) {
+	t.Helper()
+	if testing.Short() || os.Geteuid() != 0 {
 		t.Skip("mounting file systems needs root")
 	}
+}
+
+func newTestDisk(t *testing.T) *Disk {
+	t.Helper()
+	requireRoot(t)
+	disk, err := NewExt4(filepath.Join(t.TempDir(), "disk"), "has_journal")
+	testkit.Must(t, err)
+	return disk
+}
+
+// No fault may hit the file system below a disk that is not mounted.
+func TestDiskNotMounted(t *testing.T) {
+	requireRoot(t)
 	below := t.TempDir() // in memory, in case a fault does hit it
-	must(t, unix.Mount("highwater", below, "tmpfs", 0, "size=1m"))
+	testkit.Must(t, unix.Mount("highwater", below, "tmpfs", 0, "size=1m"))
 	defer unix.Unmount(below, 0)
 	disk := Disk{dir: filepath.Join(below, "data")}
-	must(t, os.Mkdir(disk.dir, 0o755))
+	testkit.Must(t, os.Mkdir(disk.dir, 0o755))
 	for name, fault := range map[string]func() error{
 		"fill": func() error { return disk.Fill(0) }, "freeze": disk.Freeze, "cut power": disk.CutPower,
 	} {
@@ -34,30 +46,28 @@ func TestDiskNotMounted(t *testing.T) {
 }
 
 func TestDiskClosesWhileItsImageIsOpen(t *testing.T) {
-	heavy(t)
-	disk := newDisks(t, 1, "has_journal")[0]
+	disk := newTestDisk(t)
 	image, err := os.Open(disk.image())
-	must(t, err)
+	testkit.Must(t, err)
 	defer image.Close()
-	must(t, disk.Close())
+	testkit.Must(t, disk.Close())
 }
 
 // A process that has nothing to do with the run can keep a disk mounted, in its own mount namespace.
 func TestDiskReturnsWhileAnotherNamespaceHoldsIt(t *testing.T) {
-	heavy(t)
 	testkit.Requires(t, "unshare")
 	for name, c := range map[string]struct {
 		fault    func(*Disk) error
 		unsynced string
 	}{"CutPower": {(*Disk).CutPower, ""}, "Forget": {(*Disk).Forget, "unsynced"}} {
 		t.Run(name, func(t *testing.T) {
-			disk := newDisks(t, 1, "has_journal")[0]
-			defer func() { must(t, disk.Close()) }()
+			disk := newTestDisk(t)
+			defer func() { testkit.Must(t, disk.Close()) }()
 			holdMounts(t)
-			must(t, os.WriteFile(filepath.Join(disk.dir, "synced"), []byte("synced"), 0o600))
-			must(t, execute("sync", "-f", disk.dir))
-			must(t, os.WriteFile(filepath.Join(disk.dir, "unsynced"), []byte("unsynced"), 0o600))
-			must(t, c.fault(disk))
+			testkit.Must(t, os.WriteFile(filepath.Join(disk.dir, "synced"), []byte("synced"), 0o600))
+			testkit.Must(t, execute("sync", "-f", disk.dir))
+			testkit.Must(t, os.WriteFile(filepath.Join(disk.dir, "unsynced"), []byte("unsynced"), 0o600))
+			testkit.Must(t, c.fault(disk))
 			for file, want := range map[string]string{"synced": "synced", "unsynced": c.unsynced} {
 				got, err := os.ReadFile(filepath.Join(disk.dir, file))
 				if string(got) != want || err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -73,9 +83,9 @@ func holdMounts(t *testing.T) {
 	t.Helper()
 	holder := exec.CommandContext(t.Context(), "unshare", "--mount", "sh", "-c", "echo; exec sleep infinity")
 	started, err := holder.StdoutPipe()
-	must(t, err)
-	must(t, holder.Start())
+	testkit.Must(t, err)
+	testkit.Must(t, holder.Start())
 	t.Cleanup(func() { _ = holder.Wait() }) // the context has killed it
 	_, err = started.Read(make([]byte, 1))
-	must(t, err)
+	testkit.Must(t, err)
 }
