@@ -20,7 +20,7 @@ func SyncDir(path string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// CheckBoltMeta verifies the two meta pages at the start of a Bolt file (type Meta in bbolt v1.4.3), which commits write
+// CheckBoltMeta verifies the two meta pages at the start of a Bolt file (type Meta in bbolt v1.5.1), which commits write
 // in turn. Bolt ignores a corrupt one, and so loses the last commit. A crash cannot tear one, because its contents fit
 // in a disk sector.
 func CheckBoltMeta(file io.ReaderAt) error {
