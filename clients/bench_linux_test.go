@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/lease"
 )
 
 var (
@@ -53,7 +55,8 @@ func BenchmarkThousandLeases(b *testing.B) {
 }
 
 // BenchmarkSharedPool runs 5,000 tasks of 50 ms on a pool of 10, through one client that may open 1,024 files. It fails
-// if a lease is lost, the slots are busy less than 80% of the time, or the process exceeds its memory limit.
+// if a lease is lost, the process exceeds its memory limit, or the slots are busy for less than two thirds of the time
+// that the machine allows: a slot is idle for at least one round trip, from a release to the next grant.
 // Run it with -benchtime 1x.
 func BenchmarkSharedPool(b *testing.B) {
 	const slots, work = 10, 50 * time.Millisecond
@@ -62,6 +65,7 @@ func BenchmarkSharedPool(b *testing.B) {
 	for _, l := range languages(b) {
 		b.Run(l.name, func(b *testing.B) {
 			l, j, env := l.after("ulimit -n 1024"), j, c.via(c.AwaitLeader())
+			allowed := 100 * work.Seconds() / (work + c.roundTrip()).Seconds()
 			idle := l.start(b, j, env)
 			idle.expect("held")
 			before := idle.status("VmRSS")
@@ -75,14 +79,27 @@ func BenchmarkSharedPool(b *testing.B) {
 			busy := 100 * work.Seconds() * float64(*tasks) / slots / time.Since(began).Seconds()
 			growth := (w.status("VmHWM") - before) / 1024
 			w.finish()
-			if busy < 80 || growth > l.memoryLimit() {
-				b.Errorf("the slots were busy %.0f%% of the time, and the process grew by %.0f MiB", busy, growth)
+			if busy < allowed*2/3 || growth > l.memoryLimit() {
+				b.Errorf("the slots were busy %.0f%% of the time, of a possible %.0f%%, and the process grew by %.0f MiB",
+					busy, allowed, growth)
 			}
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(busy, "busy-%")
+			b.ReportMetric(allowed, "allowed-%")
 			b.ReportMetric(growth, "growth-MiB")
 		})
 	}
+}
+
+// roundTrip returns the mean time of a write that has the cluster to itself.
+func (c *cluster) roundTrip() time.Duration {
+	const writes = 500
+	began := time.Now()
+	for range writes {
+		_, err := c.admin.Next(c.t.Context(), lease.NextRequest{Name: "round-trip"})
+		must(c.t, err)
+	}
+	return time.Since(began) / writes
 }
 
 // memoryLimit is in MiB. With fetch, Node.js gets 50 more, which its garbage collector leaves to short-lived objects.

@@ -18,8 +18,9 @@ import (
 
 const faultsMethod = `## Soak with faults
 
-Go clients hold 500 leases and make 20 sequence calls a second, 64 hold and release, and 16 wait for one name.
-Before each row a node is killed and restarted, the leader is frozen, and every fsync takes 0.6 s, for %v each.
+The history of leases is filled first. Then Go clients hold 500 leases and make 20 sequence calls a second,
+64 hold and release, and 16 wait for one name. Before each row a node is killed and restarted, the leader is
+frozen, and every fsync takes 0.6 s, for %v each.
 One node is never killed, so that a leak can accumulate, and the figures are its own. Otherwise the leader is killed.
 
 `
@@ -42,6 +43,9 @@ func (b *benchmark) faults(ctx context.Context) (err error) {
 	defer cluster.Close()
 	nodes, err := cluster.Nodes(ctx)
 	if err != nil {
+		return err
+	}
+	if err := load.FillHistory(ctx, service.Endpoints(nodes)); err != nil {
 		return err
 	}
 	debug.FreeOSMemory() // exclude earlier sections from the clients' RSS
