@@ -1,3 +1,5 @@
+//go:build integration || slow
+
 package fence_test
 
 import (

@@ -1,3 +1,5 @@
+//go:build integration || slow
+
 // Package compat tests this checkout against each released binary: its command line, its HTTP API, and the data
 // that it wrote. scripts/apidiff checks the Go API, and package chaos a mixed-version cluster.
 package compat

@@ -146,6 +146,52 @@ esac`)
 	}
 }
 
+// A stand-in for the go command says that each module imports package client, and records what is vetted.
+func TestCILintsKubernetesModulesOnlyAfterAChange(t *testing.T) {
+	s := newStagesSandbox(t)
+	for _, name := range []string{"scripts/install-test-tools", "bin/gofmt", "bin/shellcheck"} {
+		s.write(name, "#!/bin/sh\n")
+	}
+	s.write("bin/id", "#!/bin/sh\necho 0\n")
+	s.write("bin/go", `#!/bin/bash
+case "$*" in
+  *" list -deps "*) echo "$PWD/client"; echo /elsewhere ;;
+  *" vet "*) echo "vetted $2" ;;
+esac`)
+	s.write("scripts/new", "#!/bin/sh\n")
+	s.write("kube/go.mod", "module kube\n")
+	s.git("tag f211aba") // the stage checks the scripts that are newer
+	commit := func(path string) {
+		s.write(path, "changed\n")
+		s.git("add .")
+		s.git("commit -m change")
+	}
+	want := func(when, args string, linted bool) {
+		t.Helper()
+		out, err := s.testAll(args)
+		if err != nil || strings.Contains(out, "vetted kube/") != linted || !strings.Contains(out, "vetted .\n") {
+			t.Errorf("%s, test-all %s returned %v, want kube linted: %t\n%s", when, args, err, linted, out)
+		}
+	}
+	commit("README.md")
+	commit("fsm/a.go")
+	want("without origin/main", "--ci lint", true)
+	for _, c := range []struct {
+		path   string
+		linted bool
+	}{{"kube/a.go", true}, {"client/a.go", true}, {"go.sum", true}, {"client/clienttest/a.go", false}} {
+		commit(c.path)
+		s.git("update-ref refs/remotes/origin/main HEAD")
+		want("after a change of "+c.path, "--ci lint", c.linted)
+	}
+	want("in full", "lint", true)
+	s.write("client/new.go", "package client\n")
+	want("with an untracked file", "--ci lint", true)
+	commit("fsm/b.go")
+	commit("fsm/c.go")
+	want("later on that branch", "--ci lint", true)
+}
+
 func TestContributingIndexesEveryScript(t *testing.T) {
 	scripts, err := os.ReadDir(testkit.Path("scripts"))
 	testkit.Must(t, err)

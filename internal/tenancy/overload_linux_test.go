@@ -18,7 +18,7 @@ import (
 
 // TestOverloadInContainersOf256MiB depends on timing, so it needs Docker and an otherwise idle machine:
 //
-//	go test -tags overload -v -run TestOverload ./internal/tenancy
+//	go test -tags integration,overload -v -run TestOverload ./internal/tenancy
 func TestOverloadInContainersOf256MiB(t *testing.T) {
 	s := newSite(t)
 	nodes := s.startContainers()

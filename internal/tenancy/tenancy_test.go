@@ -1,3 +1,5 @@
+//go:build integration || slow
+
 // Package tenancy tests, with real processes, that one API key cannot stop the others.
 package tenancy
 

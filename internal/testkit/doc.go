@@ -9,6 +9,8 @@
 // A test declares its own tier:
 //
 //   - A quick test declares nothing. It takes less than a second, and needs only Go.
-//   - A test that runs in CI calls [SkipIfShort] or [Requires]. Starting a server with this kit does the same.
+//   - A test that runs in CI calls [SkipIfShort] or [Requires]. Starting a server with this kit does the same. If
+//     nearly all tests of a package do, its files have the constraint "integration || slow", so that the quick tests
+//     do not compile and link it.
 //   - A slow test is in a file with the build tag "slow". CI compiles it, and scripts/test-all runs it.
 package testkit

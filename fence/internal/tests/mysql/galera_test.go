@@ -1,4 +1,4 @@
-//go:build !mysql
+//go:build (integration || slow) && !mysql
 
 package mysql_test
 

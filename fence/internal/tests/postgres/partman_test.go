@@ -1,4 +1,4 @@
-//go:build !nopartman
+//go:build (integration || slow) && !nopartman
 
 package postgres_test
 
