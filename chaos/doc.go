@@ -4,7 +4,7 @@
 // It has four parts:
 //
 //   - Processes (launcher*.go): [Cluster] starts, pauses and kills nodes. [Links], [Network] and [Disk] are the
-//     connections and disks that can be disrupted.
+//     connections and disks that can be disrupted. These are aliases: package internal/launcher documents their methods.
 //   - Faults (faults*.go): each injects one kind of failure and repairs it.
 //   - Workloads (workloads*.go): [Load] runs them on many [Caller]s, which record each request in a [History].
 //   - The run: [Run] schedules faults under load, and passes the history to [Check].
