@@ -173,23 +173,22 @@ esac`)
 			t.Errorf("%s, test-all %s returned %v, want kube linted: %t\n%s", when, args, err, linted, out)
 		}
 	}
+	s.write(".ci/linted", "unknown\n")
 	commit("README.md")
-	commit("fsm/a.go")
-	want("without origin/main", "--ci lint", true)
+	want("with an unknown commit", "--ci lint", true)
+	s.write(".ci/linted", "linted\n")
 	for _, c := range []struct {
 		path   string
 		linted bool
 	}{{"kube/a.go", true}, {"client/a.go", true}, {"go.sum", true}, {"client/clienttest/a.go", false}} {
+		s.git("tag --force linted")
 		commit(c.path)
-		s.git("update-ref refs/remotes/origin/main HEAD")
+		commit("later/" + c.path)
 		want("after a change of "+c.path, "--ci lint", c.linted)
 	}
 	want("in full", "lint", true)
 	s.write("client/new.go", "package client\n")
 	want("with an untracked file", "--ci lint", true)
-	commit("fsm/b.go")
-	commit("fsm/c.go")
-	want("later on that branch", "--ci lint", true)
 }
 
 func TestContributingIndexesEveryScript(t *testing.T) {
