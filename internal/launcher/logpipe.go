@@ -48,7 +48,9 @@ func newLogPipe(path string) (*logPipe, error) {
 func (p *logPipe) block() (unblock func()) {
 	p.blocked.Lock()
 	var filler sync.WaitGroup
-	filler.Go(func() { _, _ = p.in.Write(make([]byte, 2<<20)) }) // NULs, which are not copied; more than a pipe holds
+	// NULs, which are not copied. A pipe holds 16 pages, and a read in progress takes 32 KiB. Draining many more would
+	// outlast the time for a repair on a busy machine.
+	filler.Go(func() { _, _ = p.in.Write(make([]byte, 32*os.Getpagesize())) })
 	return func() {
 		p.blocked.Unlock()
 		filler.Wait()
