@@ -104,6 +104,40 @@ class OnEachServer:
         with self.hold() as lease:
             self.assertRaisesRegex(highwater.BadRequest, "Noticed.tags", fenced(self.session, lease).__enter__)
 
+    def use_a_block(self):
+        with self.hold() as lease, fenced(self.session, lease):
+            pass
+
+    def test_a_session_that_has_had_a_block_knows_who_changed_a_value(self):
+        for expires, rival, own in product(*[[False, True]] * 3):
+            with self.subTest(expires=expires, rival=rival, own=own):
+                self.start()
+                self.use_a_block()
+                bill = self.session.get(Bill, self.name)
+                if expires:
+                    self.session.expire(bill)
+                    self.assertEqual(bill.amount, 100)
+                if own:
+                    bill.tags.append(6)
+                if rival:
+                    self.books.retag(self.name)
+                with self.assertRaises(highwater.BadRequest) if rival and own else nullcontext():
+                    with self.hold() as lease, fenced(self.session, lease):
+                        append(bill)
+                self.session.close()
+                want = "[5]" if rival and own else "[5, 7]" if rival else "[6, 7]" if own else "[7]"
+                self.assertEqual(self.books.tags(self.name), want)
+
+    def test_a_rival_that_restores_an_earlier_value_is_noticed(self):
+        bill = self.session.get(Bill, self.name)
+        self.use_a_block()
+        self.books.retag(self.name)
+        self.session.refresh(bill)
+        append(bill)
+        self.books.rival(self.name, "UPDATE bills SET tags = '[]' WHERE id = ?")
+        with self.hold() as lease:
+            self.assertRaisesRegex(highwater.BadRequest, "Bill.tags", fenced(self.session, lease).__enter__)
+
     def test_a_write_to_an_object_that_is_attached_inside_the_block_is_refused_if_it_is_outdated(self):
         def add(bill):
             self.session.add(bill)

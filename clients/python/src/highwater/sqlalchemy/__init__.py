@@ -23,7 +23,7 @@ from .._sql.block import Block, ended_inside, exclusive, guard_for
 from .._sql.guard import Guard, Origin
 from .._sql.history import of_driver
 from .._system.background import Job, complete
-from . import _recording, _routing
+from . import _reads, _recording, _routing
 from ._objects import Objects
 
 __all__ = ["fenced", "fenced_async"]
@@ -137,6 +137,7 @@ def _fenced(target: Any, leases: Sequence[BaseLease], sealing: bool = False) -> 
         is_used = session and not guard.origin.empty
         objects = Objects(session, guard, leases, block.sealing) if is_used else None
         if session:
+            _reads.watch(session)
             stack.enter_context(_routing.reading_from(session, connection.engine))
         try:
             complete(block.enter(guard, objects.enter if objects else lambda: None))

@@ -21,7 +21,7 @@ from .._sql.guard import Guard
 from .._system.background import complete
 from .._system.events import log
 from .._system.native import tick
-from . import _reads, _stored
+from . import _stored
 from ._reads import Original, is_mutable, notes
 from ._recording import loads, only_criteria
 
@@ -76,7 +76,6 @@ class Objects:
             for (state, key), refusal in self._unusable.items():
                 notes(state).refusals[key] = refusal
                 stack.callback(notes(state).refusals.pop, key)
-            _reads.start()
             held.add(self)  # a testing client's rival has a lease without a hold
             try:
                 yield

@@ -4,15 +4,19 @@ Two correct programs look like a lost update by the time of their block, and onl
 
 - One changes a JSON value in place under its lease. SQLAlchemy keeps no original to compare with the database.
 - One seals on another connection, and does not read its older objects until the block has reloaded them.
+
+A session that has had a block also keeps the originals of the mutable values that it loads or writes.
 """
 
 import pickle
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial, wraps
 from typing import Any, NamedTuple
 
-from sqlalchemy.orm import attributes
+from sqlalchemy import event
+from sqlalchemy.orm import Mapper, attributes
+from sqlalchemy.sql import ClauseElement
 
 from .._errors import Refusal
 from .._holding.lease import BaseLease, held
@@ -63,6 +67,7 @@ def start() -> None:
 
     setattr(read, "_highwater", True)
     setattr(attributes.InstrumentedAttribute, "__get__", read)
+    event.listen(Mapper, "refresh", _refreshed, raw=True)
 
 
 def _note(instance: Any, key: str, value: Any) -> None:
@@ -78,11 +83,43 @@ def _note(instance: Any, key: str, value: Any) -> None:
     if not is_mutable(value) or key in known.originals and known.originals[key].value is value:
         return
     if key in state.mapper.column_attrs and key not in state.committed_state:
-        known.originals[key] = Original(value, object, False)  # equal to nothing, unless it can be pickled
-        with suppress(Exception):
-            # A Mutable refers to its object, so a copy of it could mark that object as changed.
-            plain = next((kind(value) for kind in (dict, list, set) if isinstance(value, kind)), value)
-            known.originals[key] = Original(value, partial(pickle.loads, pickle.dumps(plain)), False)
+        known.originals[key] = _copy(value, is_exact=False)
+
+
+def _copy(value: Any, is_exact: bool) -> Original:
+    with suppress(Exception):
+        # A Mutable refers to its object, so a copy of it could mark that object as changed.
+        plain = next((kind(value) for kind in (dict, list, set) if isinstance(value, kind)), value)
+        return Original(value, partial(pickle.loads, pickle.dumps(plain)), is_exact)
+    return Original(value, object, False)  # equal to nothing
+
+
+def watch(session: Any) -> None:
+    start()  # a testing client's rival has a lease without a hold
+    if not hasattr(session, "_highwater_watched"):
+        session._highwater_watched = True
+        event.listen(session, "loaded_as_persistent", lambda _, state: _keep(state, state.dict), raw=True)
+        event.listen(session, "after_flush", _flushed)
+
+
+def _flushed(session: Any, _flush: object) -> None:
+    for state in map(attributes.instance_state, session.dirty):
+        _keep(state, state.committed_state)
+
+
+def _refreshed(state: Any, _context: object, keys: Iterable[str] | None) -> None:
+    """An outdated original would hide a rival's write that restores it."""
+    if "_highwater" in vars(state) or hasattr(state.session, "_highwater_watched"):
+        _keep(state, state.dict if keys is None else keys)
+
+
+def _keep(state: Any, keys: Iterable[str]) -> None:
+    """Take the values of these attributes for those of the database."""
+    for key in filter(state.mapper.column_attrs.__contains__, keys):
+        if is_mutable(value := state.dict.get(key)) and not isinstance(value, ClauseElement):
+            notes(state).originals[key] = _copy(value, is_exact=True)
+        elif "_highwater" in vars(state):
+            notes(state).originals.pop(key, None)
 
 
 def is_mutable(value: object) -> bool:
