@@ -55,6 +55,7 @@ func (q *Queue) Freeze() QueueView {
 func (q *Queue) Push(record []byte) {
 	if len(q.tail) > 0 && len(q.tail)+textSize(len(record)) > chunkBytes {
 		first, rest := cutText(immutable(q.tail))
+		//lint:ignore SA1019 S2 comes with a module that the binary has anyway, and its output never leaves memory.
 		q.scratch = s2.Encode(q.scratch[:cap(q.scratch)], q.tail[len(q.tail)-len(rest):])
 		q.chunks = append(q.chunks, chunk{Record(strings.Clone(first)), slices.Clone(q.scratch)})
 		q.tail = make([]byte, 0, chunkBytes)
