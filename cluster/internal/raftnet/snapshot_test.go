@@ -2,10 +2,13 @@ package raftnet
 
 import (
 	"io"
+	"slices"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highwater/highwater/cluster/internal/member"
+	"github.com/highwater/highwater/cluster/internal/storage"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -29,4 +32,24 @@ func TestStalledSnapshotDoesNotBlockVotes(t *testing.T) {
 	_, leader, candidate := newFollowerOfTwo(t)
 	defer leader.beginSnapshot(40, 5).Close()
 	testkit.Until(t, "n1 to vote", func() bool { return candidate.requestVote(6) })
+}
+
+// The node closes its store next. A later write would fail, and turn an orderly shutdown into a fatal error.
+func TestShutdownWaitsForTheWritesOfASnapshot(t *testing.T) {
+	t.Parallel()
+	f, sender := newFollower(t, storage.WAL)
+	sender.entries(1, 2, 5, 2, 5)
+	skip := member.Entry{Index: 9, Term: 900}
+	testkit.Must(t, sender.transport.store.Commit(0, member.Entry{Index: 8, Term: 2}, skip))
+	blocked, resume := f.blockNextWrite()
+	go sender.snapshot(20, 900, 900)
+	<-blocked
+	go func() {
+		<-f.transport.ctx.Done()
+		resume()
+	}()
+	testkit.Must(t, f.raft.Shutdown().Error())
+	if h := f.st.History(); !slices.Contains(h, skip) {
+		t.Errorf("the history is %v after Shutdown, want the write of %v to have finished", h, skip)
+	}
 }

@@ -59,6 +59,7 @@ type Transport struct {
 	reconfiguring sync.Mutex
 	ctx           context.Context // done after Close
 	cancel        context.CancelFunc
+	receiving     sync.WaitGroup
 }
 
 // Raft finds optional features by type assertion.
@@ -96,13 +97,14 @@ func New(
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.window.Store(windowFor(0, 0))
-	go t.receive()
+	t.receiving.Go(t.receive)
 	return t
 }
 
-// Close implements raft.WithClose.
+// Close implements raft.WithClose. Once it returns, the transport no longer writes to the store.
 func (t *Transport) Close() error {
 	t.cancel()
+	defer t.receiving.Wait()
 	return t.NetworkTransport.Close()
 }
 
