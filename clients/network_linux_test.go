@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -91,23 +92,41 @@ func TestResponseThatAProxyCompressedIsRead(t *testing.T) {
 	c.finish(startAll(t, job{}, endpoints(gateway)).expect("held"))
 }
 
+// A hedge could succeed before the client has read the stranger's response. So the node refuses until the client has come
+// back to the stranger.
 func TestEndpointsOfDifferentClustersCauseOneWarning(t *testing.T) {
 	takesSeconds(t)
 	c := startCluster(t, 1)
-	stranger := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	status, err := c.admin.Cluster(t.Context())
+	must(t, err)
+	refuse := func(w http.ResponseWriter, cluster string) {
 		w.Header().Set("Content-Type", "application/problem+json")
-		w.Header().Set("Highwater-Cluster", "stranger")
+		w.Header().Set("Highwater-Cluster", cluster)
 		w.WriteHeader(http.StatusServiceUnavailable)
 		io.WriteString(w, `{"type":"urn:highwater:problem:no-leader","status":503,"applied":"no"}`)
-	}))
+	}
 	for _, l := range languages(t) {
-		w := l.after("exec 2>&1 </dev/null").start(t, job{}, endpoints(stranger, c.Endpoints()[0]))
+		var asked atomic.Int32
+		stranger := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			asked.Add(1)
+			refuse(w, "stranger")
+		}))
+		node := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if asked.Load() > 1 {
+				c.proxy().ServeHTTP(w, r)
+			} else {
+				refuse(w, status.ClusterID)
+			}
+		}))
+		w := l.after("exec 2>&1 </dev/null").start(t, job{}, endpoints(stranger, node))
 		var output string
 		for w.lines.Scan() {
 			output += w.lines.Text() + "\n"
 		}
-		want := stranger + " and " + c.Endpoints()[0] + " belong to different clusters"
-		if strings.Count(output, want) != 1 || !strings.HasSuffix(output, "done\n") {
+		warnings := func(first, second string) int {
+			return strings.Count(output, first+" and "+second+" belong to different clusters")
+		}
+		if warnings(stranger, node)+warnings(node, stranger) != 1 || !strings.HasSuffix(output, "done\n") {
 			t.Errorf("%s printed:\n%s", l.name, output)
 		}
 	}
