@@ -1043,8 +1043,8 @@ components:
           type: object
           additionalProperties: {$ref: "#/components/schemas/Token"}
           description: |
-            The lowest start of some sequences, by name. Each is created if it is unknown, and stays frozen until it
-            is started at that value or above. v0.6.0 refuses this field.
+            The lowest start of some sequences. Every key must be a valid name for a sequence. Each is created if it is
+            unknown, and stays frozen until it is started at that value or above. v0.6.0 refuses this field.
     NodeID: {type: string, pattern: "^[A-Za-z0-9_-]{1,64}$"}
     AddNode:
       type: object
