@@ -19,7 +19,8 @@ func repositoryFiles(t *testing.T, suffix string) map[string]string {
 		if err != nil {
 			return err
 		}
-		if entry.IsDir() && name != "." && (entry.Name()[0] == '.' || entry.Name() == "node_modules") {
+		built := entry.Name() == "node_modules" || entry.Name() == "target" // by npm and Maven
+		if entry.IsDir() && name != "." && (entry.Name()[0] == '.' || built) {
 			return fs.SkipDir
 		}
 		if !strings.HasSuffix(name, suffix) {
