@@ -32,9 +32,7 @@ func setSubreaper(on bool) {
 }
 
 // jobAttributes has the kernel kill the command if the caller and the watchdog die together.
-func jobAttributes(ownGroup bool) *syscall.SysProcAttr {
-	return &syscall.SysProcAttr{Setpgid: ownGroup, Pdeathsig: syscall.SIGKILL}
-}
+func jobAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
 
 func listProcesses() ([]process, error) {
 	if self, _ := os.Readlink("/proc/self"); self != strconv.Itoa(os.Getpid()) {

@@ -24,9 +24,7 @@ func setProcessName(string) {}
 
 func setSubreaper(bool) {}
 
-func jobAttributes(ownGroup bool) *syscall.SysProcAttr {
-	return &syscall.SysProcAttr{Setpgid: ownGroup}
-}
+func jobAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{} }
 
 func listProcesses() ([]process, error) {
 	ps := exec.Command("/bin/ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "state=")

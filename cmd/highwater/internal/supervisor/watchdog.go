@@ -70,7 +70,18 @@ func runWatchdog(fd int) {
 func (w *watchdog) start(ownGroup bool) (err error) {
 	w.group, _ = unix.Getpgid(0) // cannot fail for the calling process
 	w.session, _ = unix.Getsid(0)
-	attr := &syscall.ProcAttr{Env: w.Env, Files: []uintptr{0, 1, 2}, Sys: jobAttributes(ownGroup)}
+	attr := &syscall.ProcAttr{Env: w.Env, Files: []uintptr{0, 1, 2}, Sys: jobAttributes()}
+	if !ownGroup {
+		attr.Sys.Pgid = w.group
+	}
+	// The command can run before we are scheduled again, so a signal to the caller's group must miss us from here on.
+	// A group that belongs to an outer PID namespace has no ID here: the command can only inherit it.
+	if ownGroup || w.group != 0 {
+		if err := leaveGroup(); err != nil {
+			return err
+		}
+		attr.Sys.Setpgid = true
+	}
 	w.pid, err = syscall.ForkExec(w.Path, w.Args, attr)
 	if err == syscall.ENOEXEC { // as execvp(3) does
 		w.pid, err = syscall.ForkExec("/bin/sh", append([]string{"/bin/sh", w.Path}, w.Args[1:]...), attr)
@@ -81,10 +92,24 @@ func (w *watchdog) start(ownGroup bool) (err error) {
 	if ownGroup {
 		w.job.group = w.pid
 	}
-	// A new process group would also escape job control. But a parent elsewhere in the same session keeps the
-	// job's group from being orphaned, and Ctrl-Z would then stop it even with no shell to resume it.
+	// The command has inherited the session, so we can leave that too. A parent elsewhere in the same session keeps
+	// the job's group from being orphaned, and Ctrl-Z would then stop it even with no shell to resume it.
 	_, _ = syscall.Setsid() // fails only for a group leader
 	return nil
+}
+
+// leaveGroup moves this process to a new process group. A short-lived child creates the group, because its leader
+// cannot call setsid.
+func leaveGroup() error {
+	leader := watchdogCommand(noOrders)
+	leader.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := leader.Start(); err != nil {
+		return err
+	}
+	err := syscall.Setpgid(0, leader.Process.Pid) // the group exists until its leader is reaped
+	_ = leader.Process.Kill()
+	_ = leader.Wait()
+	return err
 }
 
 // watch returns when the job has finished or has been killed.
