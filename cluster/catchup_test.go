@@ -1,8 +1,12 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,6 +33,18 @@ func (c *testCluster) writeLargeEntries(n *Node, entries int) (leases, size int)
 		}
 	}
 	return leases, leases * len(metadata)
+}
+
+// writeLargeSnapshot is writeLargeEntries, after which a follower that missed them needs a snapshot.
+func (c *testCluster) writeLargeSnapshot(n *Node, entries int) (leases, size int) {
+	leases, size = c.writeLargeEntries(n, entries)
+	if err := n.transport.Reconfigure(func(c *raft.ReloadableConfig) { c.TrailingLogs = 0 }); err != nil {
+		c.Fatal(err)
+	}
+	if err := n.raft.Load().Snapshot().Error(); err != nil {
+		c.Fatal(err)
+	}
+	return leases, size
 }
 
 // At 10 Mbit/s the missed entries take longer than one RPC's timeout, and at 2 Mbit/s so does each of them.
@@ -65,18 +81,87 @@ func testQuorumReturnsAfterASlowSnapshot(t *testing.T) {
 	l := c.leader()
 	away, lost := c.others(l.cfg.NodeID)[0], c.others(l.cfg.NodeID)[1]
 	c.kill(away)
-	_, size := c.writeLargeEntries(l, 6)
-	if err := l.transport.Reconfigure(func(c *raft.ReloadableConfig) { c.TrailingLogs = 0 }); err != nil {
-		t.Fatal(err)
-	}
-	if err := l.raft.Load().Snapshot().Error(); err != nil {
-		t.Fatal(err)
-	}
+	_, size := c.writeLargeSnapshot(l, 6)
 	c.sim.link(l.cfg.NodeID, away, func(l *memnet.Link) { l.Rate = size / 20 })
 	c.start(away)
 	c.kill(lost)
 	c.waitReady(away)
 	c.mustAcquire(c.leader(), "r", time.Minute)
+}
+
+// lostConn behaves as if its peer's machine died once it has taken a MiB: no reset arrives, and reads block. Writes block
+// too, unless the kernel has room for the rest.
+type lostConn struct {
+	net.Conn
+	lose    func() bool // reports whether this is the connection to lose
+	hasRoom bool
+	written int
+	lost    atomic.Bool
+	closed  chan struct{}
+	closing sync.Once
+}
+
+func (c *lostConn) Write(b []byte) (int, error) {
+	c.written += len(b)
+	if c.written > 1<<20 && c.lose() {
+		c.lost.Store(true)
+	}
+	if !c.lost.Load() {
+		return c.Conn.Write(b)
+	}
+	if c.hasRoom {
+		return len(b), nil
+	}
+	<-c.closed
+	return 0, net.ErrClosed
+}
+
+func (c *lostConn) Read(b []byte) (int, error) {
+	if c.lost.Load() {
+		<-c.closed
+	}
+	return c.Conn.Read(b)
+}
+
+func (c *lostConn) Close() error {
+	c.closing.Do(func() { close(c.closed) })
+	return c.Conn.Close()
+}
+
+func TestStalledSnapshotIsSentAgain(t *testing.T) {
+	heavy(t)
+	t.Parallel()
+	for name, hasRoom := range map[string]bool{"while sending": false, "while awaiting the response": true} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				var armed, lost atomic.Bool
+				c := startCluster(t, 3, func(_ int, config *Config) {
+					dial := config.Dial
+					config.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+						conn, err := dial(ctx, addr)
+						if err != nil || !armed.Load() {
+							return conn, err
+						}
+						lose := func() bool { return lost.CompareAndSwap(false, true) }
+						return &lostConn{Conn: conn, lose: lose, hasRoom: hasRoom, closed: make(chan struct{})}, nil
+					}
+				})
+				l, away := c.leader(), c.follower().cfg.NodeID
+				c.kill(away)
+				leases, _ := c.writeLargeSnapshot(l, 3)
+				armed.Store(true)
+				c.start(away)
+				c.eventually("the transfer has begun", lost.Load)
+				c.kill(away)
+				time.Sleep(15 * time.Second) // a reboot
+				f, returned := c.start(away), time.Now()
+				c.eventually("it has caught up", func() bool { return f.machine.Info().Leases == leases })
+				if took := time.Since(returned); took > 5*time.Second {
+					t.Errorf("it caught up %v after its return, want at most 5s", took)
+				}
+			})
+		})
+	}
 }
 
 // The entry takes longer than stallTimeout, and each new term sends it from the start.

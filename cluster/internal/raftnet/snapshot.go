@@ -1,9 +1,11 @@
 package raftnet
 
 import (
+	"context"
 	"errors"
 	"io"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -11,8 +13,13 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/peer"
+	"github.com/highwater/highwater/cluster/internal/task"
 	"github.com/highwater/highwater/internal/hint"
 )
+
+// transferTimeout is how long an outgoing snapshot may make no progress. Raft writes 256 KiB at a time, which takes 2 s
+// on the slowest link, and the kernel can wait for room for several writes before it takes one.
+const transferTimeout = 10 * time.Second
 
 // InstallSnapshot implements raft.Transport. A transfer continues after its term has ended: the follower needs the
 // snapshot under any leader, and starting again in each term could keep it from ever finishing.
@@ -23,11 +30,53 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress,
 		return err
 	}
 	req.Peers, _ = json.Marshal(t.history()) // only numbers; Raft reads this field only in snapshots of version 0
-	err := t.NetworkTransport.InstallSnapshot(id, peer.RaftAddress(id, addr), req, resp, data)
+	ctx, stop := context.WithCancel(t.ctx)
+	sending := &transfer{data: data}
+	sending.readAt.Store(time.Now())
+	go t.abandonIfStalled(ctx, id, addr, req.Term, sending)
+	err := t.NetworkTransport.InstallSnapshot(id, peer.RaftAddress(id, addr), req, resp, sending)
+	stop()
 	if err != nil {
 		t.awaitHeartbeat(id, addr, req.Term)
 	}
 	return err
+}
+
+// transfer is the source of an outgoing snapshot. Each read shows that the connection has taken the previous data.
+type transfer struct {
+	data   io.Reader
+	readAt task.Value[time.Time]
+	sent   atomic.Bool // all data has been read
+}
+
+func (s *transfer) Read(p []byte) (int, error) {
+	n, err := s.data.Read(p)
+	s.readAt.Store(time.Now())
+	s.sent.Store(err != nil)
+	return n, err
+}
+
+// abandonIfStalled closes the connections to a follower whose snapshot makes no progress, until ctx ends. Raft's only
+// deadline grows with the snapshot's size, and Raft sends that follower nothing else meanwhile. If its machine died
+// without a reset, it would stay behind for minutes after its return.
+//
+// Once all data is sent, the follower may need long to install it, so its responses to heartbeats count as progress.
+// A transfer from an earlier term holds nothing up, and is left alone.
+func (t *Transport) abandonIfStalled(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, term uint64, s *transfer) {
+	f := t.follower(id)
+	for task.Sleep(ctx, transferTimeout/10) && t.replicates(id, addr, term) {
+		idle := time.Since(s.readAt.Load())
+		if s.sent.Load() {
+			f.mu.Lock()
+			idle = min(idle, time.Since(f.heartbeatAt))
+			f.mu.Unlock()
+		}
+		if idle > transferTimeout {
+			t.logger.Warn("abandoning a snapshot that makes no progress", "node", member.NodeID(id), "since", transferTimeout)
+			t.network.Disconnect(id)
+			return
+		}
+	}
 }
 
 // historyIn returns the sender's history, which v0.4.0 and older omit, and the snapshot's last entry.
