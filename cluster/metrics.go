@@ -17,6 +17,7 @@ func (n *Node) gauges(emit func(name, help string, value float64)) {
 	emit("longest_queue", "Length of the longest queue.", float64(n.machine.LongestQueue()))
 	emit("idempotency_keys", "Stored idempotency keys.", float64(info.Keys))
 	emit("sequences", "Sequences that exist.", float64(info.Sequences))
+	emit("frozen_sequences", "Sequences that issue nothing until they are restarted.", float64(info.Frozen))
 	emit("state_bytes", "Estimated memory of the state, without history and events.", float64(info.Size))
 	emit("state_limit_bytes", "The cluster's limit on highwater_state_bytes, or 0.", float64(info.Capacity))
 	emit("memory_limit_bytes", "This node's memory limit, or 0.", float64(n.cfg.MemoryLimit))

@@ -41,6 +41,8 @@ type Status struct {
 	Nodes        []NodeStatus
 	// BrokenLinks lists the healthy voters that cannot connect to another one. They may fail to elect a leader.
 	BrokenLinks []Link
+	// FrozenSequences is how many sequences issue nothing until they are restarted.
+	FrozenSequences int
 }
 
 // NodeStatus is one node's view of a member.
@@ -97,6 +99,8 @@ func (n *Node) Status() Status {
 		LastToken:    info.LastToken,
 		Floor:        info.Floor,
 		FeatureLevel: info.Level,
+
+		FrozenSequences: info.Frozen,
 	}
 	r := n.raft.Load()
 	if r == nil {

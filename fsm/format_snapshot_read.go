@@ -211,6 +211,7 @@ func (s *loader) readSequence(r *reader) {
 	r.check(s.floorSet, "a sequence from before there was a floor")
 	if r.err == nil {
 		s.sequences.Load(name, q)
+		s.frozen += q.frozenCount()
 	}
 }
 

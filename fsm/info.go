@@ -19,6 +19,7 @@ type Info struct {
 	Sessions  int
 	Keys      int // stored idempotency keys
 	Sequences int
+	Frozen    int // sequences that are frozen
 	// Size is the estimated memory of the state without history and events, in bytes. Capacity is its limit,
 	// which follows from Budget (see SetBudget). Both are zero if there is none.
 	Size, Capacity, Budget int64
@@ -48,6 +49,7 @@ func (s *State) Info() Info {
 		Sessions:    s.sessions.Len(),
 		Keys:        s.keys.len(),
 		Sequences:   s.sequences.Len(),
+		Frozen:      s.frozen,
 		Size:        s.size(),
 		Capacity:    s.capacity(),
 		Budget:      s.budget,

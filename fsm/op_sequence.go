@@ -132,6 +132,7 @@ func (c DeleteSequence) apply(s *State) Result {
 	if !ok {
 		return Result{Err: refuse(lease.CodeSequenceUnknown, storedtext.SequenceUnknown)}
 	}
+	s.frozen -= q.frozenCount()
 	owner, _ := s.creators.Delete(c.Sequence)
 	s.usage.refund(owner, sequenceUsage(c.Sequence))
 	s.raiseTombstone(nameHash(c.Sequence), q)

@@ -19,6 +19,7 @@ type State struct {
 	minHolds   btree.Map[lease.Token, *minHold]
 	waiters    btree.Map[uint64, *waiter]  // by arrival
 	sequences  btree.Map[string, sequence] // by name
+	frozen     int                         // how many of them are frozen
 	creators   btree.Map[string, string]   // API key names, by sequence
 	tombstones btree.Map[uint64, sequence] // deleted sequences, by nameHash
 	keys       keyTable

@@ -114,7 +114,7 @@ func (s *State) mergeSequences(from backupContents) {
 	}
 	for name, q := range s.sequences.Copy().Scan {
 		deleted, _ := s.tombstones.Get(nameHash(name))
-		s.sequences.Set(name, resume(q.merge(deleted)))
+		s.setSequence(name, resume(q.merge(deleted)), "")
 	}
 	for hash, q := range s.tombstones.Copy().Scan {
 		s.tombstones.Set(hash, resume(q))

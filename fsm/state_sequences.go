@@ -20,7 +20,9 @@ func (s *State) findSequence(name string) (q sequence, exists bool) {
 
 // setSequence stores a sequence, and charges a new one to creator.
 func (s *State) setSequence(name string, q sequence, creator string) {
-	if _, existed := s.sequences.Set(name, q); existed {
+	old, existed := s.sequences.Set(name, q)
+	s.frozen += q.frozenCount() - old.frozenCount()
+	if existed {
 		return
 	}
 	if s.level < LevelTenants { // snapshots cannot record it yet
@@ -30,6 +32,14 @@ func (s *State) setSequence(name string, q sequence, creator string) {
 		s.creators.Set(name, creator)
 	}
 	s.usage.charge(creator, sequenceUsage(name))
+}
+
+// frozenCount is what q adds to State.frozen.
+func (q sequence) frozenCount() int {
+	if q.frozen {
+		return 1
+	}
+	return 0
 }
 
 func (s *State) checkSequenceLimits(c lease.Caller) *lease.Error {

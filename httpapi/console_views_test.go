@@ -85,3 +85,17 @@ func TestConsoleShowsAWarningAboutTheClusterOnce(t *testing.T) {
 		t.Errorf("beside a long warning, the version takes %v lines, want 1", lines)
 	}
 }
+
+func TestConsoleWarnsOfFrozenSequences(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t)
+	f, _ := serve(t)
+	server := httptest.NewServer(New(Config{Authority: f, Cluster: func() wire.Cluster {
+		nodes := []wire.Node{{ID: "n1", Healthy: true}, {ID: "n2", Healthy: true}, {ID: "n3", Healthy: true}}
+		return wire.Cluster{Node: "n1", Leader: "n1", FailureTolerance: new(1), Nodes: nodes, FrozenSequenceCount: 2}
+	}}))
+	defer server.Close()
+	b.open(server.URL + "/")
+	b.see("#health.warn", "3 of 3 nodes healthy · 2 frozen sequences")
+	b.see("#frozen:not([hidden])", "issues nothing until you restart it")
+}

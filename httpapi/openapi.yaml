@@ -965,6 +965,7 @@ components:
         last_token: {type: integer, format: int64, minimum: 0}
         floor: {type: integer, format: int64, minimum: 0}
         feature_level: {type: integer, minimum: 0}
+        frozen_sequence_count: {type: integer, minimum: 0, description: "How many sequences are frozen. It is absent if none is, and on nodes before v0.8.0."}
         failure_tolerance:
           type: integer
           minimum: 0

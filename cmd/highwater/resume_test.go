@@ -123,6 +123,7 @@ func TestOnlyTheAdminKeyStartsASequenceDuringAPause(t *testing.T) {
 		if !errors.Is(err, &lease.Error{Code: lease.CodeNoLeader}) || !strings.Contains(err.Error(), "paused") {
 			t.Errorf("the application's start at %s: %v, want a refusal because of the pause", nodeID(i), err)
 		}
+		n.awaitLog(i, "refused to start a sequence during the pause")
 	}
 	asAdmin("is 3000000000", "sequence", "start", "new", "3000000000")
 	asAdmin("n1 was not paused\nresumed n2\nresumed n3\n", "resume")

@@ -88,6 +88,14 @@ groups:
           summary: "{{ $labels.instance }} is paused, and grants nothing"
           description: Finish the recovery before you resume it.
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#nodes-are-paused
+      - alert: HighwaterSequenceFrozen
+        expr: max by (job) (highwater_frozen_sequences) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} sequences are frozen, and issue nothing"
+          description: Restart each above the highest value in your own data. highwater status names them.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-sequence-is-frozen
       - alert: HighwaterElections
         expr: sum by (job) (increase(highwater_elections_won_total[15m])) > 3
         labels: {severity: warning}

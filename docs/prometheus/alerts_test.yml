@@ -33,6 +33,7 @@ tests:
       - {series: 'highwater_diverged{job="highwater",instance="n1"}', values: "0x20 1x60"}
       - {series: 'highwater_rollback_unprotected{job="highwater",instance="n1"}', values: "0x20 1x60"}
       - {series: 'highwater_paused{job="highwater",instance="n1"}', values: "0x20 1x60"}
+      - {series: 'highwater_frozen_sequences{job="highwater",instance="n1"}', values: "0x20 2x60"}
       - {series: 'highwater_restart_would_fail{job="highwater",instance="n1"}', values: "0x20 1x60"}
       - {series: 'highwater_digest_mismatches{job="highwater",instance="n2"}', values: "0x20 1x60"}
       - {series: 'highwater_old_api_keys{job="highwater",instance="n1"}', values: "0x20 1x60"}
@@ -50,6 +51,7 @@ tests:
           - {labels: '{alertname="HighwaterStatesDiffer"}', value: 1}
           - {labels: '{alertname="HighwaterRollbackUnprotected"}', value: 1}
           - {labels: '{alertname="HighwaterPaused"}', value: 1}
+          - {labels: '{alertname="HighwaterSequenceFrozen"}', value: 1}
           - {labels: '{alertname="HighwaterRestartWouldFail"}', value: 1}
           - {labels: '{alertname="HighwaterElections"}', value: 1}
           - {labels: '{alertname="HighwaterSlowCommits"}', value: 1}

@@ -27,6 +27,8 @@ type Cluster struct {
 	BrokenLinks []Link `json:"broken_links,omitempty"`
 	// FailureTolerance is the server's result of [Cluster.Tolerance]. Older servers omit it.
 	FailureTolerance *int `json:"failure_tolerance,omitzero"`
+	// FrozenSequenceCount is how many sequences issue nothing until they are restarted. Servers before v0.8.0 omit it.
+	FrozenSequenceCount int `json:"frozen_sequence_count,omitzero"`
 }
 
 // Link is one direction between two nodes, by node ID.

@@ -5,15 +5,16 @@ import { $, count, duration, facts, fill, plural, setText, utc } from './render.
 import { holderLink, resourceLink } from './view.js';
 
 // health returns a severity and a summary.
-function health({ node, nodes, warning, leader, failure_tolerance: tolerance }) {
+function health({ node, nodes, warning, leader, failure_tolerance: tolerance, frozen_sequence_count: frozen }) {
   if (!leader) return ['bad', `${node} has no leader: it is isolated, or quorum is lost. Check the other nodes.`];
   const healthy = nodes.filter((n) => n.healthy).length;
   const warnings = nodes.filter((n) => n.healthy && n.own_reason).length + (warning ? 1 : 0);
   const summary = `${healthy} of ${plural(nodes.length, 'node')} healthy`
-    + (warnings ? ` · ${plural(warnings, 'warning')}` : '');
+    + (warnings ? ` · ${plural(warnings, 'warning')}` : '')
+    + (frozen ? ` · ${plural(frozen, 'frozen sequence')}` : '');
   if (tolerance === undefined) return ['warn', summary]; // an older node
   if (tolerance === 0) return ['warn', `No more nodes may fail · ${summary}`];
-  const severity = healthy < nodes.length || warnings ? 'warn' : 'good';
+  const severity = healthy < nodes.length || warnings || frozen ? 'warn' : 'good';
   return [severity, `${plural(tolerance, 'more node')} may fail · ${summary}`];
 }
 
@@ -27,6 +28,7 @@ export function showCluster(response, section) {
   $('health').className = severity;
   setText($('health'), summary);
   setText($('warning'), warning && `Warning: ${warning}`);
+  $('frozen').hidden = !cluster.frozen_sequence_count;
   facts({ term, commit_index, last_token, floor, cluster_id }, section);
   fill($('nodes'), nodes, (n) => n.id, (n) => {
     const seen = !n.healthy && n.last_contact_ms && `last seen ${duration(n.last_contact_ms)} ago`;

@@ -22,6 +22,8 @@ func wireCluster(s cluster.Status) wire.Cluster {
 		AppliedIndex: s.AppliedIndex,
 		Digest:       fmt.Sprintf("%016x", s.Digest),
 		Nodes:        make([]wire.Node, len(s.Nodes)),
+
+		FrozenSequenceCount: s.FrozenSequences,
 	}
 	for i, n := range s.Nodes {
 		c.Nodes[i] = wire.Node{
