@@ -31,7 +31,10 @@ func TestFinishRecoveryRefusesBeforeItChangesAnything(t *testing.T) {
 	n.restart(0, "--paused")
 	_, other := startAlone(t, "--paused")
 	expect(t, exitFailed, "must belong to one cluster", "finish-recovery", "--yes", at, other)
-	expect(t, exitFailed, "--guard "+guard, "finish-recovery", "--yes", "--guard", guard, at)
+	missing := expect(t, exitFailed, "--guard "+guard, "finish-recovery", "--yes", "--guard", guard, at)
+	if strings.Contains(missing, "fence install") || !strings.Contains(missing, "check the current directory") {
+		t.Errorf("for a missing guard, the command printed %q, want a hint to check the path and none to install", missing)
+	}
 	expect(t, exitUsage, "must be above 1000", "finish-recovery", "--yes", "--sequence=s=1000", at)
 	expect(t, exitUsage, "must be NAME=START", "finish-recovery", "--yes", "--sequence=s", at)
 	expect(t, exitUsage, "START must be an integer", "finish-recovery", "--yes", "--sequence=s=", at)

@@ -13,7 +13,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-const seeFinish = "Once it runs, use highwater finish-recovery; see Finish a recovery in docs/incidents.md."
+const seeFinish = "Once it runs, use highwater finish-recovery, then highwater resume. Last, start the other nodes " +
+	"with empty data directories and --join. See Finish a recovery in docs/incidents.md."
 
 type recoverCommand struct {
 	printFlags
@@ -73,7 +74,6 @@ func (r *recoverCommand) Run(ctx context.Context, out *streams) error {
 			done.LeasesEnded, done.Floor)
 		fmt.Fprintln(w, "Start this node with --paused. Do not recover another: two clusters would issue the same tokens.")
 		fmt.Fprintln(w, "Keep the other nodes stopped: a majority of them could continue as the old cluster.")
-		fmt.Fprintln(w, "Empty their data directories, and start them with --join.")
 		fmt.Fprintln(w, seeFinish)
 	})
 }

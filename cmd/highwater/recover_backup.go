@@ -81,7 +81,7 @@ func (r *recoverCommand) rebuild(ctx context.Context, out *streams, logger hclog
 			r.NodeID, view.ClusterID, view.OldClusterID, backup.TakenAt.Format(time.RFC3339))
 		fmt.Fprintf(w, "No lease is restored. Tokens continue above %d.\n", view.Floor)
 		printFrozen(w, view.Frozen)
-		fmt.Fprintln(w, "Start this node with --paused, and the others with empty data directories and --join.")
+		fmt.Fprintln(w, "Start this node with --paused.")
 		fmt.Fprintln(w, "Never start the old cluster again: two clusters would issue the same tokens.")
 		fmt.Fprintln(w, seeFinish)
 	})

@@ -19,6 +19,7 @@ import (
 
 var filesKind = kind{
 	name: "a directory", zero: filesGuard{},
+	notInstalled: files.ErrNotInstalled,
 	open: func(_ context.Context, target string) (guard, error) {
 		dir, err := filesDir(target)
 		return filesGuard{dir: dir}, err

@@ -25,6 +25,7 @@ type kind struct {
 	probe func(ctx context.Context, target string) (conform.Target, error)
 
 	// These may be nil.
+	notInstalled error // the package's ErrNotInstalled
 	plan         func(InstallOptions) (string, error)
 	checkOptions func(InstallOptions) error
 }

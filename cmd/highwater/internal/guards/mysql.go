@@ -26,6 +26,7 @@ import (
 
 var mysqlKind = kind{
 	name: "MariaDB and MySQL", tables: true, evicts: true, zero: mysqlGuard{},
+	notInstalled: mysql.ErrNotInstalled,
 	open: func(_ context.Context, target string) (guard, error) {
 		config, err := mysqlConfig(target)
 		if err != nil {

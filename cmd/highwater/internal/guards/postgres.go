@@ -23,6 +23,7 @@ import (
 
 var postgresKind = kind{
 	name: "PostgreSQL", tables: true, evicts: true, zero: postgresGuard{},
+	notInstalled: postgres.ErrNotInstalled,
 	open: func(ctx context.Context, target string) (guard, error) {
 		config, err := postgresConfig(target)
 		if err != nil {

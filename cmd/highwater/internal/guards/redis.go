@@ -22,6 +22,7 @@ func init() { logging.Disable() }
 
 var redisKind = kind{
 	name: "Redis", zero: redisGuard{},
+	notInstalled: redis.ErrNotInstalled,
 	open: func(_ context.Context, target string) (guard, error) {
 		options, err := redisOptions(target)
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 
 var s3Kind = kind{
 	name: "an S3 bucket", zero: s3Guard{},
+	notInstalled: s3.ErrNotInstalled,
 	open: func(ctx context.Context, target string) (guard, error) {
 		store, err := s3Store(ctx, target)
 		return s3Guard{store: store}, err

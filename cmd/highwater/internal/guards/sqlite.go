@@ -18,6 +18,7 @@ import (
 
 var sqliteKind = kind{
 	name: "SQLite", tables: true, zero: sqliteGuard{},
+	notInstalled: sqlite.ErrNotInstalled,
 	open: func(_ context.Context, target string) (guard, error) {
 		file, err := sqliteFile(target)
 		if err != nil {

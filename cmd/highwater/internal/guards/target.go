@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/shell"
 	"github.com/highwater/highwater/lease"
 )
@@ -112,9 +113,16 @@ func (t Target) Verify(ctx context.Context) (Report, error) {
 	return use(ctx, t, func(g guard) (Report, error) { return g.verify(ctx) })
 }
 
-// Floor returns the highest mark.
+// Floor returns the highest mark. Its callers rely on that to be above every token in use, so it never suggests
+// installing a guard, which would have no marks.
 func (t Target) Floor(ctx context.Context) (lease.Token, error) {
-	return use(ctx, t, func(g guard) (lease.Token, error) { return g.floor(ctx) })
+	mark, err := use(ctx, t, func(g guard) (lease.Token, error) { return g.floor(ctx) })
+	if errors.Is(err, t.kind.notInstalled) {
+		err = hint.With(err, "name the guard that your applications write through, and check the current directory "+
+			"if its path is relative; do not install one for this command, because it would have no marks; "+
+			"if this is the right one, see docs/guards/recovery.md")
+	}
+	return mark, err
 }
 
 // Raise raises one resource's mark, or all marks if resource is empty, and returns how many changed.
