@@ -99,6 +99,19 @@ func Open(ctx context.Context, config Config) (_ *Node, err error) {
 	return n, nil
 }
 
+// CheckDataDir returns why a node with this valid configuration could not use its data directory. It opens no file
+// there, so the node may be running, and it finds neither corruption nor another node's data.
+func (c Config) CheckDataDir() error {
+	if err := storage.CheckDir(c.DataDir, storage.Kind(c.withDefaults().LogStore)); err != nil {
+		return err
+	}
+	members, _ := c.members()
+	if _, listed := members.Find(c.NodeID); storage.Exists(c.DataDir) || c.Join != nil && !listed {
+		return nil
+	}
+	return bootstrap.CheckList(members, c.NodeID)
+}
+
 func (n *Node) openStore() (err error) {
 	slow := time.AfterFunc(storage.StallTimeout, func() {
 		n.logger.Warn("still opening the data directory; it is large or the disk is slow",

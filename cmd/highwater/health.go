@@ -17,15 +17,19 @@ const healthInterval = 200 * time.Millisecond
 
 type health struct {
 	clientFlags
+	Cluster bool `env:"-" help:"Check the whole cluster, through any endpoint. Exit with 0 if every voter is healthy, 1 if the cluster grants but is degraded, and 69 if it cannot grant."`
 	// HIGHWATER_WAIT may be set for acquire and lock.
-	Wait time.Duration `default:"0s" env:"-" help:"How long to wait for the node to become ready, as after a start (up to 24h)."`
+	Wait time.Duration `default:"0s" env:"-" help:"How long to wait for the node to become ready, or the cluster healthy, as after a start (up to 24h)."`
 }
 
 // Validate is called by kong.
 func (h *health) Validate() error { return checkWait(h.Wait) }
 
-// Run asks only the first endpoint, so that one container's health check does not depend on another.
+// Run asks only the first endpoint without --cluster, so that one container's health check does not depend on another.
 func (h *health) Run(ctx context.Context, c *client.Client, out *streams) error {
+	if h.Cluster {
+		return h.runCluster(ctx, c, out)
+	}
 	ready := func() error {
 		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 		defer cancel()
@@ -33,10 +37,8 @@ func (h *health) Run(ctx context.Context, c *client.Client, out *streams) error 
 	}
 	end, err := time.Now().Add(h.Wait), ready()
 	for ; err != nil && time.Now().Before(end); err = ready() {
-		select {
-		case <-time.After(healthInterval):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := sleep(ctx, healthInterval); err != nil {
+			return err
 		}
 	}
 	if h.Wait == 0 && errors.Is(err, lease.ErrNoLeader) && remedy(err) == "" && !out.JSON {
@@ -45,4 +47,14 @@ func (h *health) Run(ctx context.Context, c *client.Client, out *streams) error 
 		return err
 	}
 	return out.print(map[string]bool{"ready": true}, func(w io.Writer) { fmt.Fprintln(w, "ready") })
+}
+
+// sleep returns early, with an error, if ctx ends.
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

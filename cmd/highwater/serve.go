@@ -2,13 +2,18 @@ package main
 
 import (
 	"context"
+	"fmt"
+	"io"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/server"
 	"github.com/highwater/highwater/lease"
 )
 
 // serve runs one node.
-type serve struct{ server.Config }
+type serve struct {
+	server.Config
+	Check bool `env:"-" help:"Only validate the settings and the files that they name, and exit with 0 or 2. Opens no port and writes nothing, so the node may be running."`
+}
 
 // Run serves until ctx is cancelled or the node fails. It returns nil only in the first case.
 func (s *serve) Run(ctx context.Context, out *streams) error {
@@ -17,6 +22,9 @@ func (s *serve) Run(ctx context.Context, out *streams) error {
 	}
 	if s.DataDir == "" {
 		return lease.BadRequest("--data-dir", "must not be empty")
+	}
+	if s.Check {
+		return s.check(out)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -31,4 +39,12 @@ func (s *serve) Run(ctx context.Context, out *streams) error {
 		return exitStatus(exitCode(err))
 	}
 	return err
+}
+
+func (s *serve) check(out *streams) error {
+	if err := s.Config.Check(); err != nil {
+		out.fail(withOwnerHint(err, s.DataDir))
+		return exitStatus(exitUsage)
+	}
+	return out.print(nil, func(w io.Writer) { fmt.Fprintln(w, "the settings are valid") })
 }

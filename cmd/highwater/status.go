@@ -27,6 +27,7 @@ type view struct {
 	Endpoint string        `json:"endpoint"`
 	Error    string        `json:"error,omitempty"`
 	Cluster  *wire.Cluster `json:"cluster,omitempty"`
+	err      error         // the cause of Error
 }
 
 // Run prints the endpoints' views in the order of the flag.
@@ -51,10 +52,13 @@ func (s *status) Run(ctx context.Context, out *streams) error {
 			out.note("  %s: %s", id, strings.Join(clusters[id], ", "))
 		}
 	}
-	if !slices.ContainsFunc(views, func(v view) bool { return v.Cluster != nil && v.Cluster.Leader != "" }) {
-		return errNoLeaderSeen
+	if slices.ContainsFunc(views, func(v view) bool { return v.Cluster != nil && v.Cluster.Leader != "" }) {
+		return nil
 	}
-	return nil
+	if at := slices.IndexFunc(views, func(v view) bool { return isRefusal(v.err) }); at >= 0 {
+		return views[at].err // that node may well know a leader
+	}
+	return errNoLeaderSeen
 }
 
 // endpointsByCluster groups the endpoints by cluster ID. It omits nodes that have not joined yet.
@@ -85,11 +89,11 @@ func (f endpointFlags) askAll(ctx context.Context) []view {
 func (f endpointFlags) ask(ctx context.Context, endpoint string) view {
 	c, err := f.clientOf(endpoint)
 	if err != nil {
-		return view{Endpoint: endpoint, Error: err.Error()}
+		return view{Endpoint: endpoint, Error: err.Error(), err: err}
 	}
 	cluster, err := c.Cluster(ctx)
 	if err != nil {
-		return view{Endpoint: endpoint, Error: err.Error()}
+		return view{Endpoint: endpoint, Error: err.Error(), err: err}
 	}
 	cluster.FailureTolerance = new(cluster.Tolerance()) // older servers omit it, or count paused voters
 	return view{Endpoint: endpoint, Cluster: &cluster}

@@ -18,7 +18,7 @@ import (
 // cluster that they form. It returns the members. A node that can join gets clusterExists at the first sign of
 // any other cluster.
 func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, error) {
-	if err := checkList(cfg.InitialCluster, own.NodeID); err != nil {
+	if err := CheckList(cfg.InitialCluster, own.NodeID); err != nil {
 		return nil, err
 	}
 	var lastLine time.Time
@@ -108,7 +108,8 @@ func existing(found string, call *peer.Hello, responses []response) string {
 	return found
 }
 
-func checkList(list member.List, self string) error {
+// CheckList returns why a node without data could not form a cluster with this --initial-cluster.
+func CheckList(list member.List, self string) error {
 	if len(list) == 0 {
 		return hint.With(errors.New("--initial-cluster: required because the data directory is empty"),
 			"to add this node to a running cluster, use --join")

@@ -70,11 +70,15 @@ func (s *Store) openRecord(kind Kind) error {
 		return s.unreadable(path, fmt.Errorf("identity: %w", err))
 	}
 	if r.LogStore != kind {
-		err := fmt.Errorf("--log-store: %s was created with %q and cannot be opened with %q", s.dir, r.LogStore, kind)
-		return hint.With(err, "to change the log store, remove the node and join it again with an empty directory")
+		return otherKindError(s.dir, r.LogStore, kind)
 	}
 	s.record.Store(r)
 	return nil
+}
+
+func otherKindError(dir string, stored, given Kind) error {
+	err := fmt.Errorf("--log-store: %s was created with %q and cannot be opened with %q", dir, stored, given)
+	return hint.With(err, "to change the log store, remove the node and join it again with an empty directory")
 }
 
 // refuseLeftovers rejects a log or snapshot without a stable store. Having forgotten its vote, the node could

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/highwater/highwater/internal/durable"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -79,7 +80,7 @@ func checkAuditFile(path string) error {
 		return f.Close()
 	}
 	if errors.Is(err, os.ErrNotExist) {
-		_, err = os.Stat(filepath.Dir(path))
+		err = durable.CheckWritable(filepath.Dir(path))
 	}
 	return err
 }

@@ -31,8 +31,12 @@ func (s *Config) Start(ctx context.Context, logger hclog.Logger, stderr io.Write
 		return nil, err
 	}
 	check := &restartCheck{config: s, logger: logger}
-	if check.sources, err = s.startTLS(ctx, &config, &api); err != nil {
+	if check.sources, err = s.loadTLS(&config, &api); err != nil {
 		return nil, err
+	}
+	for _, source := range check.sources {
+		source.addExpiry(api.Metrics)
+		go source.watch(ctx)
 	}
 	check.addMetric(api.Metrics)
 	config.Warnings = check.warnings
@@ -70,8 +74,8 @@ func (s *Config) Start(ctx context.Context, logger hclog.Logger, stderr io.Write
 	return startNode(ctx, config, api)
 }
 
-// startTLS loads the certificates of both ports, and watches them until ctx ends.
-func (s *Config) startTLS(ctx context.Context, config *cluster.Config, api *apiConfig) (tlsSources, error) {
+// loadTLS loads the certificates of both ports.
+func (s *Config) loadTLS(config *cluster.Config, api *apiConfig) (tlsSources, error) {
 	var sources tlsSources
 	if s.ClusterTLSCert != "" {
 		source, err := newTLSSource("cluster", s.clusterTLS(), config.Logger)
@@ -87,10 +91,6 @@ func (s *Config) startTLS(ctx context.Context, config *cluster.Config, api *apiC
 			return nil, err
 		}
 		sources, api.TLS = append(sources, source), source.server()
-	}
-	for _, source := range sources {
-		source.addExpiry(api.Metrics)
-		go source.watch(ctx)
 	}
 	if len(sources) > 0 {
 		config.Expiry = sources.firstExpiry

@@ -1,0 +1,140 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/lease"
+)
+
+// The states that health --cluster reports.
+const (
+	stateHealthy     = "healthy"
+	stateDegraded    = "degraded"
+	stateUnavailable = "unavailable"
+)
+
+// pollTimeout is how long the nodes get to poll each other again. They do so every second, and report a silent node
+// after three.
+const pollTimeout = 5 * time.Second
+
+// clusterHealth is the result of health --cluster.
+type clusterHealth struct {
+	State  string   `json:"state"`
+	Causes []string `json:"causes"`
+}
+
+func (c clusterHealth) print(w io.Writer) {
+	switch c.State {
+	case stateHealthy:
+		fmt.Fprintln(w, c.State)
+	case stateDegraded:
+		fmt.Fprintln(w, c.State+": the cluster grants, but do not stop a node")
+	default:
+		fmt.Fprintln(w, c.State+": the cluster cannot grant")
+	}
+	for _, cause := range c.Causes {
+		fmt.Fprintln(w, " ", cause)
+	}
+}
+
+// runCluster reports each change of state while it waits, because a cluster that stays degraded may be all that an
+// operator is waiting for.
+func (h *health) runCluster(ctx context.Context, c *client.Client, out *streams) error {
+	end, reported := time.Now().Add(h.Wait), ""
+	for {
+		found, err := h.checkCluster(ctx, c)
+		if err != nil {
+			return err
+		}
+		if found.State == stateHealthy || !time.Now().Before(end) {
+			if err := out.print(found, found.print); err != nil {
+				return err
+			}
+			return map[string]error{stateDegraded: exitStatus(exitFailed), stateUnavailable: exitStatus(exitNoLeader)}[found.State]
+		}
+		if found.State != reported {
+			out.note("waiting, because the cluster is %s: %s", found.State, strings.Join(found.Causes, "; "))
+			reported = found.State
+		}
+		if err := sleep(ctx, healthInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// checkCluster returns an error only if it cannot judge the cluster, as without an API key.
+func (h *health) checkCluster(ctx context.Context, c *client.Client) (clusterHealth, error) {
+	began := time.Now()
+	_, readErr := c.Floor(ctx) // a linearizable read succeeds only if a quorum commits
+	if isRefusal(readErr) {
+		return clusterHealth{}, readErr
+	}
+	for {
+		// A node's view can show a member as healthy that stopped just before this command began.
+		age := time.Since(began)
+		seen, err := h.membership(ctx, c)
+		switch {
+		case ctx.Err() != nil:
+			return clusterHealth{}, ctx.Err()
+		case isRefusal(err):
+			return clusterHealth{}, err
+		case err != nil:
+			return clusterHealth{stateUnavailable, []string{explain(err)}}, nil
+		}
+		found, current := judgeCluster(seen, age)
+		if readErr != nil {
+			return clusterHealth{stateUnavailable, append([]string{explain(readErr)}, found.Causes...)}, nil
+		}
+		if current || age > pollTimeout {
+			return found, nil
+		}
+		if err := sleep(ctx, healthInterval); err != nil {
+			return clusterHealth{}, err
+		}
+	}
+}
+
+// judgeCluster judges a cluster that has a quorum, by one node's view. A voter counts as healthy only if it responded to
+// a poll within maxAge. The result is current unless some voter has neither done that nor been found unhealthy.
+func judgeCluster(seen wire.Cluster, maxAge time.Duration) (_ clusterHealth, current bool) {
+	voters := slices.DeleteFunc(slices.Clone(seen.Nodes), func(n wire.Node) bool { return n.Role == wire.RoleNonvoter })
+	causes, paused, granting, current := []string{}, false, 0, true
+	for _, n := range voters {
+		switch {
+		case !n.Healthy:
+			own, _ := reasonsOf(n)
+			causes = append(causes, n.ID+": "+own)
+		case n.LastContactMS == nil || *n.LastContactMS > maxAge.Milliseconds():
+			causes, current = append(causes, n.ID+": has not responded since this check began"), false
+		case n.Paused:
+			causes = append(causes, n.ID+": grants are paused")
+		default:
+			granting++
+		}
+		paused = paused || n.Paused
+	}
+	for _, link := range seen.BrokenLinks {
+		causes = append(causes, link.From+" cannot reach "+link.To)
+	}
+	switch {
+	case paused && granting <= len(voters)/2:
+		return clusterHealth{stateUnavailable, causes}, current
+	case len(causes) > 0:
+		return clusterHealth{stateDegraded, causes}, current
+	}
+	return clusterHealth{stateHealthy, causes}, current
+}
+
+// isRefusal reports whether a request failed because of its API key or settings, and so says nothing about the cluster.
+func isRefusal(err error) bool {
+	known, ok := errors.AsType[*lease.Error](err)
+	return ok && slices.Contains([]lease.Code{lease.CodeUnauthenticated, lease.CodeForbidden, lease.CodeBadRequest}, known.Code)
+}

@@ -1,0 +1,66 @@
+package main
+
+import (
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+// modified returns when each file below dir was last changed.
+func modified(t *testing.T, dir string) map[string]time.Time {
+	times := map[string]time.Time{}
+	must(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		info, err := entry.Info()
+		if err == nil {
+			times[path] = info.ModTime()
+		}
+		return err
+	}))
+	return times
+}
+
+func TestServeCheckValidatesAndWritesNothing(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := func(name string) string { return filepath.Join(dir, name) }
+	pki(t, dir, "init", "node --id n1 --host 127.0.0.1", "node --id n2 --host 127.0.0.1")
+	must(t, os.WriteFile(file("text"), []byte("text"), 0o600))
+	base := []string{"serve", "--check", "--node-id=n1", "--data-dir", file("new/data"), "--audit-log", file("audit")}
+	const listed = "--initial-cluster=n1=127.0.0.1:8401"
+	before := modified(t, dir)
+	expect(t, exitDone, "the settings are valid", slices.Concat(base, clusterTLS(dir, 0), []string{listed})...)
+	expect(t, exitDone, "the settings are valid", append(base, "--join=http://127.0.0.1:1")...)
+	for want, flags := range map[string][]string{
+		"--initial-cluster: required": nil,
+		"does not include this node":  {"--initial-cluster=n2=127.0.0.1:8401", "--cluster-advertise=127.0.0.1:8402"},
+		"--cluster-tls-cert: ":        append(clusterTLS(dir, 1), listed),
+		"--audit-log: ":               {listed, "--audit-log", file("missing/audit")},
+		"--data-dir: ":                {listed, "--data-dir", file("text")},
+		"auth-file: ":                 {listed, "--auth-file", file("text")},
+		"--raft-timeout: ":            {listed, "--raft-timeout=1ms"},
+	} {
+		expect(t, exitUsage, want, slices.Concat(base, flags)...)
+	}
+	if after := modified(t, dir); !maps.Equal(before, after) {
+		t.Errorf("the files changed from %v to %v", before, after)
+	}
+}
+
+func TestServeCheckRunsBesideItsNode(t *testing.T) {
+	t.Parallel()
+	api, peers := testkit.FreeAddr(t), testkit.FreeAddr(t)
+	args := []string{"serve", "--node-id=n1", "--data-dir", t.TempDir(), "--http-addr", api, "--cluster-addr", peers}
+	start(t, append(args, "--initial-cluster=n1="+peers)...)
+	awaitReady(t, "http://"+api)
+	expect(t, exitDone, "the settings are valid", append(args, "--check")...)
+	expect(t, exitUsage, `was created with "wal"`, append(args, "--check", "--log-store=bolt")...)
+}
