@@ -154,6 +154,8 @@ func explain(err error) error {
 		}
 		return hint.With(busy, "%s", cmp.Or(e.Hint, "retry, or end the transaction that holds the lock: "+
 			"highwater fence status lists those with a token, and pg_stat_activity all of them"))
+	case e.Code == "40P01":
+		return hint.With(err, "each attempt deadlocked with other transactions; retry, or pause the writers meanwhile")
 	case e.Code == "2BP01":
 		return hint.With(err, "%s: drop that first", strings.ReplaceAll(e.Detail, "\n", "; "))
 	case e.Hint != "":

@@ -2,10 +2,12 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/internal/hint"
@@ -24,13 +26,10 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 	if err := CheckWritable(ctx, conn); err != nil {
 		return Inspection{}, err
 	}
-	var revoked []fence.Finding
-	err := transact(ctx, conn, func(tx pgx.Tx) error {
-		if _, err := tx.Conn().PgConn().Exec(ctx, options.installSQL()).ReadAll(); err != nil {
-			return err
-		}
-		return tx.QueryRow(ctx, "select pg_catalog.current_setting('fence.revoked')::pg_catalog.jsonb").Scan(&revoked)
-	})
+	revoked, err := runInstaller(ctx, conn, "SET LOCAL fence.upgrades_alone = on;\n"+options.installSQL())
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "TF000" { // see upgrade_locks.sql
+		revoked, err = upgradeThenInstall(ctx, conn, options)
+	}
 	if err != nil {
 		return Inspection{}, err
 	}
@@ -43,6 +42,35 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 			fence.Finding{Effect: fence.Note, Subject: printable.Line(f.Subject), Text: "warning: " + printable.Line(f.Text)})
 	}
 	return report, hint.With(err, "run the installation again")
+}
+
+// runInstaller runs a script in one transaction, and returns the privileges that it has revoked.
+func runInstaller(ctx context.Context, conn *pgx.Conn, sql string) (revoked []fence.Finding, err error) {
+	err = transact(ctx, conn, func(tx pgx.Tx) error {
+		if _, err := tx.Conn().PgConn().Exec(ctx, sql).ReadAll(); err != nil {
+			return err
+		}
+		return tx.QueryRow(ctx, "select pg_catalog.current_setting('fence.revoked')::pg_catalog.jsonb").Scan(&revoked)
+	})
+	return revoked, err
+}
+
+// upgradeThenInstall takes one lock in each of two transactions, so that writers cannot deadlock with it. In between, the
+// table is in the same state as the other guarded tables are after any upgrade.
+func upgradeThenInstall(ctx context.Context, conn *pgx.Conn, options InstallOptions) ([]fence.Finding, error) {
+	revoked, err := runInstaller(ctx, conn, options.upgradeSQL())
+	if err != nil {
+		return nil, err
+	}
+	more, err := runInstaller(ctx, conn, options.installSQL())
+	if err != nil {
+		done := "the guard's shared objects were upgraded"
+		for _, f := range revoked {
+			done += printable.Line(fmt.Sprintf(" (role %s %s)", f.Subject, f.Text))
+		}
+		return nil, fmt.Errorf("%s, but %s is unchanged: %w", done, options.Table, err)
+	}
+	return append(revoked, more...), nil
 }
 
 // confirm checks a committed installation and samples its resource names.

@@ -62,8 +62,21 @@ BEGIN
 END $$;
 `
 
-// installSQL guards the table. It restores the settings that it changes, for the later steps of a migration.
+// installSQL creates or upgrades the schema, and guards the table.
 func (o InstallOptions) installSQL() string {
+	return o.withSchema(
+		"pg_catalog.to_regclass("+literal(o.Table)+")::pg_catalog.oid",
+		copySetting("search_path", "fence.saved_search_path")+o.protectSQL()) // the path resolves the table's name
+}
+
+// upgradeSQL only upgrades the schema, and so locks no guarded table.
+func (o InstallOptions) upgradeSQL() string {
+	return o.withSchema("NULL", "SELECT fence._grant_writers('{}'); SELECT fence._warn_of_revoked()")
+}
+
+// withSchema creates or upgrades the schema, and then runs statement, which may lock the table whose OID is the value of
+// the expression table. It restores the settings that it changes, for the later steps of a migration.
+func (o InstallOptions) withSchema(table, statement string) string {
 	var save, restore string
 	for _, name := range []string{
 		"search_path", "lock_timeout", "client_min_messages", "standard_conforming_strings", "quote_all_identifiers",
@@ -72,11 +85,12 @@ func (o InstallOptions) installSQL() string {
 		restore += copySetting(name, "fence.saved_"+name)
 	}
 	timeout := lockTimeout(o.LockTimeout)
-	return save + requireTransaction + "SET LOCAL " + timeout + trust("", true) + dropEvents + schemaSQL() +
+	return save + requireTransaction + "SET LOCAL " + timeout +
+		"SELECT pg_catalog.set_config('fence.table', coalesce(" + table + "::pg_catalog.text, ''), true);\n" +
+		trust("", true) + script("upgrade_locks") + dropEvents + schemaSQL() +
 		"ALTER FUNCTION fence.enter(text, bigint, text) SET " + timeout +
 		"ALTER FUNCTION fence.enter_many(jsonb, text) SET " + timeout +
-		copySetting("search_path", "fence.saved_search_path") + // to resolve the table's name
-		o.protectSQL() + ";\n\n" + script("events") + restore
+		statement + ";\n\n" + script("events") + restore
 }
 
 // recheckSQL runs after the installation has committed. New event triggers do not see a command that was already

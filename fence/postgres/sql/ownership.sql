@@ -28,11 +28,8 @@ BEGIN
     IF NOT pg_has_role('fence_owner', 'pg_read_all_stats', 'USAGE') THEN GRANT pg_read_all_stats TO fence_owner; END IF;
   END IF;
 
-  -- Undo ALTER DEFAULT PRIVILEGES.
-  FOR r IN SELECT fence._others(nspacl, ARRAY[nspowner]) AS others FROM pg_namespace
-            WHERE nspname = 'fence' AND NOT current_setting('fence.there')::boolean LOOP
-    IF r.others IS NOT NULL THEN EXECUTE format('REVOKE ALL ON SCHEMA fence FROM %s CASCADE', r.others); END IF;
-  END LOOP;
+  -- Undo ALTER DEFAULT PRIVILEGES, except for reading. fence._grant_writers keeps that for a role that may use the
+  -- schema, such as one for backups, and revokes the rest.
   FOR r IN SELECT oid::regclass AS rel,
                   fence._others(relacl, ARRAY[relowner, coalesce(to_regrole('fence_owner'), relowner)]) AS others
              FROM pg_class WHERE relnamespace = 'fence'::regnamespace AND relkind = 'r' LOOP
@@ -54,7 +51,8 @@ BEGIN
   END LOOP;
 
   GRANT SELECT ON ALL TABLES IN SCHEMA fence TO pg_monitor;
-  GRANT SELECT ON fence.evictions TO pg_monitor;
+  -- pg_dump also reads this counter, so any role that may read the schema's tables needs it.
+  GRANT SELECT ON fence.evictions TO pg_monitor, PUBLIC;
   GRANT EXECUTE ON FUNCTION fence.verify, fence._problems, fence._expected_triggers, fence._unfit, fence._name,
     fence._type, fence._attnums, fence._filter_source, fence._compare, fence._granted TO pg_monitor;
   -- A partition's owner may create its truncate trigger. fence.maintenance checks its caller itself.

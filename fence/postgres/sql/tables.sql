@@ -160,9 +160,8 @@ BEGIN
   IF (SELECT relreplident <> 'f' FROM pg_class WHERE oid = 'fence.report_queue'::regclass) THEN
     ALTER TABLE fence.report_queue REPLICA IDENTITY FULL;
   END IF;
-  -- See revoked.sql. Nobody has used what default privileges granted on a new schema.
-  PERFORM set_config('fence.privileges',
-    CASE WHEN current_setting('fence.there')::boolean THEN (/* privileges.sql */)::text ELSE '[]' END, true);
+  -- See revoked.sql. On a new schema, these come from default privileges, on which a backup can depend.
+  PERFORM set_config('fence.privileges', (/* privileges.sql */)::text, true);
   -- Forget tables that were dropped while there were no event triggers.
   FOR r IN DELETE FROM fence.protected p WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = p.rel)
            RETURNING p.fn, p.rel = p.root AS top LOOP

@@ -4,6 +4,7 @@ package postgres_test
 
 import (
 	osexec "os/exec"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -113,4 +114,34 @@ func TestEveryRoleThatLosesAPrivilegeIsNamed(t *testing.T) {
 	uninstall.Wait(t)
 	wantText(t, uninstall.Output.String(), "marks dropped", "warning: tabowner can no longer present tokens",
 		"warning: app is no longer a maintainer of public.invoices")
+}
+
+func TestBackupRoleWithDefaultPrivilegesKeepsWorkingOrIsNamed(t *testing.T) {
+	t.Parallel()
+	for grants, works := range map[string]bool{
+		"usage on schemas,select on tables,select on sequences": true,
+		"usage on schemas,select on tables":                     true,
+		"select on tables":                                      false,
+		"usage on schemas,select on tables,all on functions":    false,
+	} {
+		d := unguarded(t)
+		role := "backup_" + d.name
+		d.exec("create role " + role + " login; grant select on all tables in schema public to " + role)
+		for grant := range strings.SplitSeq(grants, ",") {
+			d.exec("alter default privileges grant " + grant + " to " + role)
+		}
+		dump := func() *osexec.Cmd { return osexec.Command("pg_dump", target(t, role, d.name)) }
+		testkit.Run(t, dump())
+		r := d.install(t, guards[0])
+		if named := finds(r, fence.Note, role, "cannot dump the whole database"); named == works {
+			t.Errorf("with %s, the findings are %v, want the role to be named: %t", grants, r.Findings, !works)
+		}
+		if !works { // the warning's remedy
+			d.exec("grant usage on schema fence to " + role + "; grant select on all tables in schema fence to " + role)
+		}
+		testkit.Run(t, dump())
+		d.install(t, guards[1])
+		testkit.Run(t, dump())
+		d.as(role).fails(enter(42), "42501")
+	}
 }

@@ -1,0 +1,107 @@
+//go:build integration || slow
+
+package postgres_test
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
+)
+
+// A statement that changes no row needs no token, but locks the table as any write does.
+const (
+	lockTable  = "update invoices set amount = 1 where false; "
+	claimNew   = "select fence.enter('new/' || gen_random_uuid(), 41); "
+	linger     = "select pg_sleep(0.02); "
+	writeFirst = "begin; " + lockTable + linger + claimNew + linger + "commit"
+	claimFirst = "begin; " + claimNew + linger + lockTable + linger + "commit"
+)
+
+// guardedBy returns a database in which a release has guarded the table invoices.
+func guardedBy(t *testing.T, commit string) *database {
+	d, g := unguarded(t), guards[0]
+	fenceCommand(t, testbin.ReleasedAt(t, commit), "install", target(t, "postgres", d.name),
+		"--table", g.Table, "--resource", g.Resource, "--lock-timeout", long.String())
+	return d
+}
+
+// whileWriting calls do while eight sessions repeat the transactions, none of which may fail.
+func (d *database) whileWriting(transactions []string, do func()) {
+	var stop atomic.Bool
+	var committed atomic.Int64
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer stop.Store(true)
+	for i := range 8 {
+		s, sql := d.app(), transactions[i%len(transactions)]
+		writers.Go(func() {
+			for !stop.Load() {
+				if err := s.try(sql); err != nil {
+					d.t.Errorf("%s: %v", sql, err)
+					return
+				}
+				committed.Add(1)
+			}
+		})
+	}
+	testkit.Until(d.t, "the writers to commit", func() bool { return committed.Load() > 16 })
+	do()
+}
+
+func TestUpgradeDoesNotDeadlockWithFirstClaims(t *testing.T) {
+	t.Parallel()
+	for _, commit := range testkit.ByTier(nil, []string{"be07ee1"}, []string{"be07ee1", "05ffddf"}) {
+		for name, c := range map[string]struct {
+			transactions []string
+			script       bool
+		}{
+			"command, write first": {[]string{writeFirst}, false},
+			"command, claim first": {[]string{claimFirst}, false},
+			"command, both":        {[]string{writeFirst, claimFirst}, false},
+			"script, write first":  {[]string{writeFirst}, true},
+			"script, claim first":  {[]string{claimFirst}, true},
+		} {
+			t.Run(fmt.Sprint(commit, " ", name), func(t *testing.T) {
+				d := guardedBy(t, commit)
+				d.whileWriting(c.transactions, func() {
+					if c.script {
+						d.exec("begin; " + migration(t, guards[0]) + "commit")
+					} else {
+						d.install(t, guards[0])
+					}
+				})
+				d.want("select version::text from fence.settings", "7")
+				d.wantSound(fence.LevelEnforced)
+			})
+		}
+	}
+}
+
+func TestFailedInstallSaysThatItsUpgradeRemains(t *testing.T) {
+	t.Parallel()
+	d, wrong := guardedBy(t, "be07ee1"), guards[0]
+	wrong.Resource = "no_such_column"
+	if _, err := postgres.Install(t.Context(), d.admin, wrong); err == nil {
+		t.Fatal("Install accepted a column that does not exist")
+	}
+	d.want("select version::text from fence.settings", "6")
+
+	claiming, installer := d.stall(claimNew), d.as("postgres")
+	upgrade := &running{installer, "Install", make(chan error, 1)}
+	go func() {
+		_, err := postgres.Install(t.Context(), installer.conn, wrong)
+		upgrade.err <- err
+	}()
+	upgrade.blocked()
+	claiming.ok("commit")
+	wantText(t, fmt.Sprint(upgrade.ends()), "shared objects were upgraded, but invoices is unchanged")
+	d.wantSound(fence.LevelEnforced)
+	d.app().ok(enter(42) + set(42))
+	d.app().fails(set(43), "TF002")
+}
