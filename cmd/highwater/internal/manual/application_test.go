@@ -20,6 +20,9 @@ import (
 
 // applicationFunctions start the application in a shell of newMachines, and wait for it. retried returns once it has
 // tried every node again, and served once it has got more numbers of every kind.
+//
+// receipt is a second application, which starts its sequence above its own data as the manual teaches. No recovery names
+// that sequence. It discards a value each time, as a failed transaction would.
 const applicationFunctions = `
 start_application() {
   touch issued
@@ -28,7 +31,15 @@ start_application() {
 }
 two_more() { await "[ \$(grep -c '^$1' issued) -ge $(($(awk "/^$1/" issued | wc -l) + 2)) ]"; }
 retried() { two_more round; }
-served() { two_more token && two_more invoice-numbers && two_more order-ids; }
+served() { two_more token && two_more invoice-numbers && two_more order-ids && await receipt; }
+receipt() {
+  local -x HIGHWATER_API_KEY=$(head -n 1 application)
+  local own known value
+  own=$(awk '$1 == "receipts" {print $2}' issued | sort -n | tail -n 1)
+  known=$(highwater sequence list receipts --json | sed -nE 's/.*"last":([0-9]+).*/\1/p')
+  highwater sequence start receipts $(((own > known ? own : known) + 1)) --json 2>&1 | grep -E '"name"|sequence-exists' &&
+    value=$(highwater next receipts) && echo "receipts $value" >> issued && highwater next receipts && [ "$value" -lt 1000 ]
+}
 `
 
 // application is a command that asks each node in turn for a token and for values of two sequences, and prints them.

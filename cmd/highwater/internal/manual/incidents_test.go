@@ -15,7 +15,7 @@ const incidentsPage = "docs/incidents.md"
 
 // Parts of the scripts in incidents. Each fault strikes a cluster that works, and leaves in TOKEN a lease from before.
 const (
-	smallTokens = "echo HIGHWATER_TOKEN_FLOOR=0 | tee -a n?/etc/highwater.env\n"
+	smallTokens = "printf '\\nHIGHWATER_TOKEN_FLOOR=0' | tee -a n?/etc/highwater.env\n"
 	working     = "start 1 2 3; await healthy 3; use; start_application\n"
 	lostQuorum  = "stop 1 2; rm -r n1/data n2/data\n"
 	lostFiles   = `rm -r n?/data/*
@@ -37,7 +37,7 @@ const (
 		stop 1 2 3; for n in 1 2; do rm -r n$n/data; mv n$n/copy n$n/data; done
 		`
 	restoredAll  = restoredMajority + "rm -r n3/data; mv n3/copy n3/data\n"
-	statesDiffer = "echo HIGHWATER_LOG_STORE=bolt | tee -a n?/etc/highwater.env\n" + working +
+	statesDiffer = "printf '\\nHIGHWATER_LOG_STORE=bolt' | tee -a n?/etc/highwater.env\n" + working +
 		`await "grep worker-A n3/data/log.db"; stop 3 2; sabotage log n3/data/log.db worker-A worker-Z; start 3
 		await "highwater node list | grep 'state differs'"
 		`
@@ -67,13 +67,15 @@ type incident struct{ name, headings, cause, check string }
 
 var incidents = []incident{
 	{"no leader", "No leader", working + "stop 2 3", leaseSurvives},
+	{"no leader, and one node stays down", "No leader", working + "stop 1 2 3; DOWN=1",
+		`highwater renew invoices/B-1042 --token "$TOKEN"`},
 	{"lost quorum", recoverQuorum, working + lostQuorum, recovered + `[ "$(highwater next order-ids)" -gt "$TOKEN" ]`},
 	{"rebuild", rebuildBackup, working + lostFiles, recovered},
 	{"no backup", rebuildEmpty, smallTokens + working + lostFiles, staysSmall},
 	{"restored and a sequence forgotten", restoredVolumes + " > A sequence is frozen",
 		smallTokens + working + restoredAll + "FORGET=1", staysSmall},
 	{"restored small tokens far above the marks", restoredVolumes,
-		"echo HIGHWATER_TOKEN_FLOOR=500000 | tee -a n?/etc/highwater.env\n" + working + restoredAll + "MARK=1", staysSmall},
+		"printf '\\nHIGHWATER_TOKEN_FLOOR=500000' | tee -a n?/etc/highwater.env\n" + working + restoredAll + "MARK=1", staysSmall},
 	{"restored with one node not paused", restoredVolumes,
 		smallTokens + working + restoredAll + `rm n1/highwater
 		printf '#!/bin/sh\nHIGHWATER_PAUSED=false exec highwater "$@"' > n1/highwater; chmod +x n1/highwater`,
@@ -117,6 +119,7 @@ sequences() { [ -n "$FORGET" ] || echo --sequence invoice-numbers=$(unused_value
 // asReader changes a command as a reader would, who copies numbers, confirms, and is slower than the application.
 func asReader(_, command string) string {
 	for _, change := range [][2]string{
+		{`^highwater health --cluster --wait 30s$`, `$0 || [ $$? = "$$DOWN" ]`},
 		{`--token \d+`, "--token $$TOKEN"},
 		{`--to \d+`, "--to $$((TOKEN + 1))"},
 		{`^highwater node list$`, "DIVERGED=$$(diverged_token); $0"},

@@ -4,8 +4,9 @@ package manual
 
 import "testing"
 
-// machines defines stand-ins for ssh, scp, systemctl and journalctl, and prepares four hosts with one address each, as
-// in docs/operate/first-cluster.md. Each host has its own binary, which starts as this one.
+// machines defines stand-ins for ssh, scp, systemctl, systemd-run and journalctl, and prepares four hosts with one
+// address each, as in docs/operate/first-cluster.md.
+// Each host has its own binary, which starts as this one. Its settings lack a final newline, as some editors leave them.
 const machines = `
 for i in 1 2 3 4 5; do ip addr add 10.0.0.$i/32 dev lo; done
 export MACHINES=$PWD PATH=$PWD/bin:$PATH
@@ -43,6 +44,13 @@ unset HIGHWATER_API_KEY
 HIGHWATER_DATA_DIR=$M/data $M/highwater serve >> $M/journal 2>&1 < /dev/null &
 echo $! > $M/pid
 END
+cat > bin/systemd-run <<'END'
+#!/bin/bash
+while [ "$1" != highwater ]; do shift; done
+set -a
+. <(sed "s|/etc/highwater|$M/etc|; s|/var/log/highwater|$M|" $M/etc/highwater.env)
+exec $M/highwater "${@:2}"
+END
 cat > bin/journalctl <<'END'
 #!/bin/bash
 exec cat $M/journal
@@ -74,6 +82,7 @@ HIGHWATER_AUTH_FILE=/etc/highwater/keys
 HIGHWATER_AUDIT_LOG=/var/log/highwater/audit
 HIGHWATER_RAFT_TIMEOUT=1s
 END
+  truncate -s -1 n$i/etc/highwater.env
 done
 start() { for n; do ssh n$n systemctl start highwater; done; }
 stop() { for n; do ssh n$n systemctl stop highwater; done; }
