@@ -116,3 +116,19 @@ func TestWaitThatIsCancelledBeforeItsTurnSendsNothing(t *testing.T) {
 		wantStarted(t, "after the cancellation", p.write())
 	})
 }
+
+// No request is ever written, as when every endpoint drops packets.
+func TestWaitThatNeverGetsATurnEndsInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c := newSlowProcess(t)
+		c.LimitWaits(2000)
+		startWaits(t, c, 1000)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		began := time.Now()
+		err := <-wait(ctx, c, "brief", "A", time.Second)
+		if took := time.Since(began); took != 2*time.Second || !errors.Is(err, lease.ErrNoLeader) {
+			t.Errorf("Acquire returned %v after %v, want no-leader after its wait and RetryFor, which are 2s", err, took)
+		}
+	})
+}

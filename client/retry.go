@@ -136,7 +136,7 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 		closed = a.client.open.Done()
 	}
 	for done := a.ctx.Done(); !a.call.Over(); {
-		var due <-chan time.Time
+		var due, tooLate <-chan time.Time
 		var ready <-chan struct{}
 		if wait := a.call.Due - a.client.now(); wait > 0 {
 			next.end()
@@ -148,7 +148,8 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 			next = a.client.pacer.join(started || a.request.urgent)
 			continue
 		} else if next != nil && !next.hasCome() {
-			ready = next.ready
+			// While connections hang, other waits can take every turn for as long as they last.
+			ready, tooLate = next.ready, time.After(a.call.RetryFor-(a.client.now()-a.began))
 		} else if len(first) == 0 && (!started || closed == nil || !a.client.closed()) {
 			if at, ok := a.start(); ok {
 				turn := next
@@ -169,6 +170,9 @@ func (a *retrier[T]) run(first <-chan attempted[T]) (T, error) {
 		case <-due:
 			continue
 		case <-ready:
+			continue
+		case <-tooLate:
+			a.stop()
 			continue
 		case <-done:
 			done = nil
