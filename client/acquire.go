@@ -179,7 +179,7 @@ func (c *Client) sendAcquire(
 		defer c.waits.Add(-1)
 	}
 	limit := waitLimit{time.Now(), r.Wait}
-	return retry(ctx, c, req, func(ctx context.Context, base string) (got timed[lease.Lease], failed *failure) {
+	return retry(ctx, c, req, func(ctx context.Context, to *route) (got timed[lease.Lease], failed *failure) {
 		r, req := r, req
 		r.Wait = min(limit.left(), lease.MaxWait) // each attempt resets the waiter's deadline
 		if place != nil {
@@ -191,7 +191,7 @@ func (c *Client) sendAcquire(
 			return got, &failure{outcome: rejected, err: invalid}
 		}
 		req.body, got.sent = body, c.clock.now()
-		got.value, failed = attempt(ctx, c, base, req, decode)
+		got.value, failed = attempt(ctx, c, to, req, decode)
 		return got, failed
 	})
 }

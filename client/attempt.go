@@ -52,16 +52,16 @@ func (f *failure) forPolicy() policy.Failure {
 	return p
 }
 
-// attempt sends r once to one endpoint and decodes the response.
-func attempt[T any](ctx context.Context, c *Client, base string, r request, decode decoder[T]) (T, *failure) {
+// attempt sends r once on one route and decodes the response.
+func attempt[T any](ctx context.Context, c *Client, to *route, r request, decode decoder[T]) (T, *failure) {
 	var none T
-	if to := c.pools[base]; to != nil && !r.urgent && r.wait == 0 {
+	if to.pools != nil && !r.urgent && r.wait == 0 {
 		if failed := c.takePlace(ctx, to, r); failed != nil {
 			return none, failed
 		}
 		defer func() { <-to.ordinary }()
 	}
-	resp, failed := c.roundTrip(ctx, base, r)
+	resp, failed := c.roundTrip(ctx, to, r)
 	if failed != nil {
 		return none, failed
 	}
@@ -69,7 +69,7 @@ func attempt[T any](ctx context.Context, c *Client, base string, r request, deco
 }
 
 // roundTrip sends r once. It returns a 2xx response with its body unread, or a failure.
-func (c *Client) roundTrip(ctx context.Context, base string, r request) (*http.Response, *failure) {
+func (c *Client) roundTrip(ctx context.Context, to *route, r request) (*http.Response, *failure) {
 	if err := ctx.Err(); err != nil {
 		return nil, notApplied("request not sent: " + err.Error())
 	}
@@ -77,9 +77,9 @@ func (c *Client) roundTrip(ctx context.Context, base string, r request) (*http.R
 		err := lease.BadRequest("Idempotency-Key", "must not contain control characters")
 		return nil, &failure{outcome: rejected, err: err}
 	}
-	resp, unsent, err := c.do(ctx, base, r)
+	resp, unsent, err := c.do(ctx, to, r)
 	if err == nil {
-		c.clusters.observe(base, resp.Header.Get("Highwater-Cluster"))
+		c.clusters.observe(to.base, resp.Header.Get("Highwater-Cluster"))
 	}
 	switch {
 	case err != nil && (unsent || isConnectError(err) || r.method == http.MethodGet):
@@ -89,7 +89,7 @@ func (c *Client) roundTrip(ctx context.Context, base string, r request) (*http.R
 	case resp.StatusCode/100 != 2:
 		return nil, c.reconsider(r.refused(resp))
 	case r.method != http.MethodGet:
-		c.followLeader(ctx, base, resp.Header)
+		c.followLeader(ctx, to, resp.Header)
 	}
 	return resp, nil
 }

@@ -97,7 +97,7 @@ func (c *Client) Restore(ctx context.Context, file io.Reader, r lease.RestoreReq
 		// NopCloser hides the length, so that an empty file is sent chunked and not taken for a missing body.
 		upload: io.NopCloser(upload),
 	}
-	resp, failed := c.roundTrip(sending, c.endpoints[c.policy.Preferred()], req)
+	resp, failed := c.roundTrip(sending, c.route(c.policy.Preferred()), req)
 	if failed != nil && context.Cause(sending) == errStalled {
 		return wire.Restored{}, req.inDoubt(errStalled.Error()).err
 	} else if failed != nil {

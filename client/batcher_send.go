@@ -63,10 +63,10 @@ func (c *Client) sendCalls(ctx context.Context, calls []*call) bool {
 	began := c.clock.now()
 	var attempts atomic.Int64
 	var firstBlocked atomic.Bool
-	got, err := retry(ctx, c, r, func(ctx context.Context, base string) (timed[[]lease.OperationResult], *failure) {
+	got, err := retry(ctx, c, r, func(ctx context.Context, to *route) (timed[[]lease.OperationResult], *failure) {
 		first := attempts.Add(1) == 1
 		sent := c.clock.now()
-		results, failed := attempt(ctx, c, base, r, decodeResults(operations))
+		results, failed := attempt(ctx, c, to, r, decodeResults(operations))
 		switch {
 		case failed == nil || failed.outcome == unknown:
 		case failed.blocked && (first || firstBlocked.Load()):

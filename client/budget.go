@@ -4,20 +4,20 @@ package client
 const defaultFileLimit = 1 << 16
 
 // budget divides the process's file descriptors. Waits may use half of them and short requests a quarter, even when
-// every endpoint is tried.
+// every route is tried.
 type budget struct {
 	waits int // at the cluster; each has two connections while it is refreshed
 
-	// For each endpoint:
+	// For each route:
 	waitConnections  int
 	shortConnections int
 	ordinaryRequests int // short requests other than those of holders
 }
 
-func newBudget(files, endpoints int) budget {
-	quarter := max(files/4/endpoints, 4)
+func newBudget(files, routes int) budget {
+	quarter := max(files/4/routes, 4)
 	return budget{
-		waits:           max(files/4/max(endpoints, 3), 2),
+		waits:           max(files/4/max(routes, 3), 2),
 		waitConnections: 2 * quarter, shortConnections: quarter, ordinaryRequests: quarter * 3 / 4,
 	}
 }

@@ -21,6 +21,7 @@ import (
 type Config struct {
 	// Endpoints are the base URLs of the nodes or of a load balancer, such as http://n1:8400 or
 	// https://gateway/highwater. They are tried in order, until the client finds the leader among them.
+	// Each address of a name counts as an endpoint, unless HTTP is set or a proxy is used.
 	// Surrounding white space and empty entries are ignored.
 	Endpoints []string
 	// APIKey, if set, is sent as a bearer token. Surrounding white space is ignored.
@@ -65,8 +66,8 @@ type Client struct {
 	keyFile   *keyfile.File          // nil without one
 	bearer    atomic.Pointer[string] // the latest Authorization header
 	endpoints []string
-	pools     map[string]*pools // by base URL; empty with Config.HTTP
-	inline    bool              // an attempt is known to return when it is cancelled; see retry
+	router    router
+	inline    bool // an attempt is known to return when it is cancelled; see retry
 	clock     clock
 	created   time.Time
 	policy    *policy.Cluster
@@ -111,11 +112,8 @@ func New(config Config) (*Client, error) {
 	c.policy = policy.NewCluster(len(c.endpoints), rand.Float64)
 	c.racing = make(chan struct{}, maxUnbatched)
 	c.open, c.close = context.WithCancel(context.Background())
-	limits := newBudget(fileLimit(), len(c.endpoints))
-	c.room.places, c.room.lines = limits.waits, map[lineKey]*line{}
-	if config.HTTP == nil {
-		c.useDefaultTransport(limits)
-	}
+	c.room.lines = map[lineKey]*line{}
+	c.initRoutes()
 	return c, nil
 }
 

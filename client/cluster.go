@@ -90,7 +90,7 @@ func (c *Client) Ready(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, c.attemptTimeout(r, 0))
 	defer cancel()
 	ignore := func([]byte) (struct{}, error) { return struct{}{}, nil }
-	if _, failed := attempt(bounded, c, c.endpoints[0], r, ignore); failed != nil {
+	if _, failed := attempt(bounded, c, c.route(0), r, ignore); failed != nil {
 		return withContext(ctx, failed.err)
 	}
 	return nil

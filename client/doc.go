@@ -32,6 +32,7 @@
 //
 // Any node serves any request. The client uses one endpoint until it fails or is slow to respond, and then also
 // sends the request to the next one. Idempotency keys, generated unless the caller sets one, make that safe.
+// Each address of an endpoint's name counts as an endpoint, unless Config.HTTP or a proxy chooses the address.
 //
 // After Config.RetryFor no more attempts start, except for waits, background renewals and open event streams.
 // Some calls have rules of their own:

@@ -43,9 +43,9 @@ func (s *leaderSearch) due(leader string) bool {
 	return true
 }
 
-// followLeader reads the response to a write. If a follower sent it, the other endpoints are probed in the
+// followLeader reads the response to a write. If a follower sent it, the other routes are probed in the
 // background, so that no call waits for a leader that the client cannot reach.
-func (c *Client) followLeader(ctx context.Context, base string, response http.Header) {
+func (c *Client) followLeader(ctx context.Context, from *route, response http.Header) {
 	leader := response.Get("Highwater-Leader")
 	if leader == "" || leader == response.Get("Highwater-Node") || c.config.OneAttempt {
 		return
@@ -54,8 +54,8 @@ func (c *Client) followLeader(ctx context.Context, base string, response http.He
 	if httptrace.ContextClientTrace(ctx) != nil || !c.search.due(leader) {
 		return
 	}
-	for i, other := range c.endpoints {
-		if other != base {
+	for i, other := range c.routes() {
+		if other != from {
 			go c.probe(context.WithoutCancel(ctx), i, leader)
 		}
 	}
@@ -69,7 +69,7 @@ func (c *Client) probe(ctx context.Context, endpoint int, leader string) {
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, policy.HedgeDelay)
 	defer cancel()
-	resp, failed := c.roundTrip(ctx, c.endpoints[endpoint], get("/v1/cluster/floor"))
+	resp, failed := c.roundTrip(ctx, c.route(endpoint), get("/v1/cluster/floor"))
 	if failed != nil {
 		return
 	}

@@ -48,8 +48,8 @@ func (r request) keyed(k lease.Key) request {
 
 // send performs a request, with retries, and decodes the response.
 func send[T any](ctx context.Context, c *Client, r request, decode decoder[T]) (T, error) {
-	return retry(ctx, c, r, func(ctx context.Context, base string) (T, *failure) {
-		return attempt(ctx, c, base, r, decode)
+	return retry(ctx, c, r, func(ctx context.Context, to *route) (T, *failure) {
+		return attempt(ctx, c, to, r, decode)
 	})
 }
 
@@ -71,9 +71,9 @@ func (c *Client) isLate(got timed[lease.Lease], wait time.Duration) bool {
 
 // sendTimed is send for responses that start a deadline.
 func sendTimed[T any](ctx context.Context, c *Client, r request, decode decoder[T]) (timed[T], error) {
-	return retry(ctx, c, r, func(ctx context.Context, base string) (timed[T], *failure) {
+	return retry(ctx, c, r, func(ctx context.Context, to *route) (timed[T], *failure) {
 		sent := c.clock.now()
-		value, failed := attempt(ctx, c, base, r, decode)
+		value, failed := attempt(ctx, c, to, r, decode)
 		return timed[T]{value, sent}, failed
 	})
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// attempter makes one attempt against the endpoint with the given base URL. Calls may overlap.
-type attempter[T any] func(ctx context.Context, base string) (T, *failure)
+// attempter makes one attempt on a route. Calls may overlap.
+type attempter[T any] func(ctx context.Context, to *route) (T, *failure)
 
 // retry makes attempts until one succeeds, the cluster refuses the request, or the schedule ends.
 func retry[T any](ctx context.Context, c *Client, r request, try attempter[T]) (T, error) {
@@ -68,7 +68,7 @@ type attempted[T any] struct {
 
 func (a *retrier[T]) attempt(ctx context.Context, at policy.Attempt) attempted[T] {
 	defer a.client.disconnectIfClosed()
-	value, failed := a.try(ctx, a.client.endpoints[at.Endpoint])
+	value, failed := a.try(ctx, a.client.route(at.Endpoint))
 	return attempted[T]{at, value, failed}
 }
 

@@ -107,7 +107,7 @@ func (s *schedule) start() (policy.Attempt, bool) {
 		c.suspectConnections()
 	}
 	if a.Retry {
-		event := Event{Kind: EventRetry, Endpoint: c.endpoints[a.Endpoint]}
+		event := Event{Kind: EventRetry, Endpoint: c.route(a.Endpoint).base}
 		if !a.Hedge {
 			event.Cause = new(*s.latest.err)
 		}
@@ -119,7 +119,7 @@ func (s *schedule) start() (policy.Attempt, bool) {
 func (s *schedule) settled(a policy.Attempt) {
 	s.call.Settled(s.client.now(), a)
 	if a.Endpoint != s.first {
-		s.client.listener.notify(Event{Kind: EventFailover, Endpoint: s.client.endpoints[a.Endpoint]})
+		s.client.listener.notify(Event{Kind: EventFailover, Endpoint: s.client.route(a.Endpoint).base})
 	}
 }
 

@@ -15,11 +15,11 @@ func (c *Client) openStream(ctx context.Context, r request, check func(*http.Res
 	ctx, stop := c.untilClosed(ctx)
 	context.AfterFunc(ctx, stop)
 	var opened atomic.Bool
-	return retry(ctx, c, r, func(attempt context.Context, base string) (*http.Response, *failure) {
+	return retry(ctx, c, r, func(attempt context.Context, to *route) (*http.Response, *failure) {
 		// The attempt's context governs the request only until the header arrives.
 		stream, cancel := context.WithCancel(ctx)
 		detach := context.AfterFunc(attempt, cancel)
-		resp, failed := c.roundTrip(stream, base, r)
+		resp, failed := c.roundTrip(stream, to, r)
 		if failed != nil {
 			if failed.err.Code == lease.CodeTooBusy {
 				failed.outcome = unavailable // streams are limited per node

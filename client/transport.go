@@ -16,41 +16,8 @@ import (
 	"github.com/highwater/highwater/client/internal/policy"
 )
 
-// pools are the connections to one endpoint. They are apart so that no kind of request can use up those of another.
-type pools struct {
-	waits, streams, short *connect.Pool
-	// ordinary has an element for each short request in progress that is not urgent. It is smaller than the pool.
-	ordinary chan struct{}
-}
-
-func (c *Client) useDefaultTransport(limits budget) {
-	var hosts []string
-	for _, base := range c.endpoints {
-		if u, err := url.Parse(base); err == nil {
-			hosts = append(hosts, u.Hostname())
-		}
-	}
-	dialer := connect.NewDialer(c.open, hosts)
-	c.pools, c.inline = make(map[string]*pools), true
-	for _, base := range c.endpoints {
-		newPool := func(limit int) *connect.Pool {
-			p := connect.NewPool(dialer, c.config.TLS, limit)
-			if strings.HasPrefix(base, "https:") {
-				p.GetTLS = c.config.GetTLS
-			}
-			return p
-		}
-		c.pools[base] = &pools{
-			waits:    newPool(limits.waitConnections),
-			streams:  newPool(0),
-			short:    newPool(limits.shortConnections),
-			ordinary: make(chan struct{}, limits.ordinaryRequests),
-		}
-	}
-}
-
 // takePlace waits to add an element to to.ordinary. Unless it fails, the caller must remove one.
-func (c *Client) takePlace(ctx context.Context, to *pools, r request) *failure {
+func (c *Client) takePlace(ctx context.Context, to *route, r request) *failure {
 	select {
 	case to.ordinary <- struct{}{}:
 		return nil
@@ -70,11 +37,13 @@ func (c *Client) takePlace(ctx context.Context, to *pools, r request) *failure {
 }
 
 // do sends a request. With an error, unsent means that it never had a connection.
-func (c *Client) do(ctx context.Context, base string, r request) (_ *http.Response, unsent bool, _ error) {
-	to := c.pools[base]
+func (c *Client) do(ctx context.Context, via *route, r request) (_ *http.Response, unsent bool, _ error) {
+	to, base := via.pools, via.base
+	if to == nil {
+		return c.exchange(c.watchLookups(ctx), c.config.HTTP.Do, base, r)
+	}
+	c.router.firstContact.Do(c.lookUpNames)
 	switch {
-	case to == nil:
-		return c.exchange(ctx, c.config.HTTP.Do, base, r)
 	case r.stream:
 		return c.exchange(ctx, to.streams.RoundTrip, base, r)
 	case r.wait > 0:
@@ -86,6 +55,26 @@ func (c *Client) do(ctx context.Context, base string, r request) (_ *http.Respon
 		return c.exchange(ctx, to.waits.RoundTrip, base, r)
 	}
 	return resp, unsent, err
+}
+
+// watchLookups learns from Config.HTTP whether the endpoint's name has several addresses.
+func (c *Client) watchLookups(ctx context.Context) context.Context {
+	if c.router.onlyName == "" {
+		return ctx
+	}
+	var ours atomic.Bool // not a proxy's name
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		DNSStart: func(lookup httptrace.DNSStartInfo) { ours.Store(lookup.Host == c.router.onlyName) },
+		DNSDone: func(lookup httptrace.DNSDoneInfo) {
+			var addresses []string
+			for _, address := range lookup.Addrs {
+				addresses = append(addresses, address.String())
+			}
+			if ours.Load() {
+				c.router.warnOfUnusedAddresses("Config.HTTP", addresses)
+			}
+		},
+	})
 }
 
 func (c *Client) exchange(
@@ -136,13 +125,5 @@ func (c *Client) suspectConnections() {
 func (c *Client) disconnectIfClosed() {
 	if c.closed() {
 		c.eachPool((*connect.Pool).CloseIdleConnections)
-	}
-}
-
-func (c *Client) eachPool(do func(*connect.Pool)) {
-	for _, to := range c.pools {
-		do(to.waits)
-		do(to.streams)
-		do(to.short)
 	}
 }

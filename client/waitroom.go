@@ -43,6 +43,13 @@ type ticket struct {
 	changed chan struct{} // signals a new status
 }
 
+// resize sets the number of places. Further ones are given out when a wait next enters or leaves.
+func (w *waitRoom) resize(places int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.places = places
+}
+
 // enter adds a wait to the end of its line. The caller must call leave.
 func (w *waitRoom) enter(r lease.AcquireRequest) *ticket {
 	key := lineKey{strings.Join(r.Resources(), "\n"), r.Limit}

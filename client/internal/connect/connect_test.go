@@ -24,7 +24,7 @@ type addressed struct {
 
 // simulated returns a Dialer on a network where addresses that begin with "drop" are silent.
 func simulated(life context.Context, lookup func(context.Context, string) ([]string, error)) *Dialer {
-	d := NewDialer(life, []string{"n1", "n2"})
+	d := NewDialer(life, func() {})
 	d.lookup = lookup
 	d.connect = func(ctx context.Context, _, address string) (net.Conn, error) {
 		if strings.HasPrefix(address, "drop") {
@@ -47,7 +47,7 @@ func pause(ctx context.Context, d time.Duration, result error) error {
 func wantDial(t *testing.T, d *Dialer, host, want string, after time.Duration) {
 	t.Helper()
 	began := time.Now()
-	conn, err := d.DialContext(t.Context(), "tcp", host+":80")
+	conn, err := d.Dial(t.Context(), "tcp", host+":80", 0)
 	if err != nil || conn.(addressed).to != want+":80" || time.Since(began) != after {
 		t.Errorf("got %v, %v after %v; want %s after %v", conn, err, time.Since(began), want, after)
 	}
@@ -58,6 +58,7 @@ func TestSlowResolverDelaysOnlyTheFirstContact(t *testing.T) {
 		d := simulated(t.Context(), func(ctx context.Context, name string) ([]string, error) {
 			return []string{"at-" + name}, pause(ctx, 5*time.Second, nil)
 		})
+		d.LookUp("n2")
 		wantDial(t, d, "n1", "at-n1", 5*time.Second)
 		synctest.Wait()
 		wantDial(t, d, "n2", "at-n2", lookupGrace)
@@ -74,7 +75,7 @@ func TestAddressesFollowTheResolverUntilItFails(t *testing.T) {
 			}
 			return addresses, nil
 		})
-		_, err := d.DialContext(t.Context(), "tcp", "db:80")
+		_, err := d.Dial(t.Context(), "tcp", "db:80", 0)
 		if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "dial" {
 			t.Errorf("an unknown name gave %v", err)
 		}
@@ -90,11 +91,47 @@ func TestAddressesFollowTheResolverUntilItFails(t *testing.T) {
 func TestEveryAddressIsTried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := simulated(t.Context(), func(context.Context, string) ([]string, error) {
-			return []string{"drop-1", "drop-2", "good"}, nil
+			return []string{"drop-1", "good", "drop-2"}, nil
 		})
 		wantDial(t, d, "db", "good", 2*stagger)
 		wantDial(t, d, "db", "good", 0)
 	})
+}
+
+func TestAddressesKeepTheirSlots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var found string
+		d := simulated(t.Context(), func(context.Context, string) ([]string, error) { return strings.Fields(found), nil })
+		for _, step := range []struct{ found, want string }{
+			{"a b a c", "a b c"}, {"c a b", "a b c"}, {"d c b a", "a b c d"}, {"b c d", "d b c"}, {"c e f", "f e c"},
+		} {
+			found = step.found
+			for slot, want := range strings.Fields(step.want) {
+				conn, err := d.Dial(t.Context(), "tcp", "db:80", slot)
+				if err != nil || conn.(addressed).to != want+":80" {
+					t.Errorf("after a lookup of %q, slot %d got %v, %v; want %s", found, slot, conn, err, want)
+				}
+			}
+		}
+	})
+}
+
+func TestNewLimitKeepsAnIdleConnectionAndAppliesToLaterOnes(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.WriteString(w, r.RemoteAddr)
+	}))
+	defer server.Close()
+	p := NewPool(NewDialer(t.Context(), func() {}), 0, nil, 9)
+	first := get(t, p, server.URL)
+	p.SetLimit(1)
+	if second := get(t, p, server.URL); second != first {
+		t.Errorf("used %s and then %s, want one connection", first, second)
+	}
+	p.CloseIdleConnections()
+	get(t, p, server.URL)
+	if got := p.transport.Load().MaxConnsPerHost; got != 1 {
+		t.Errorf("the limit is %d after a new connection, want 1", got)
+	}
 }
 
 func TestEndedDialerStillConnects(t *testing.T) {
@@ -137,7 +174,7 @@ func TestSuspectConnectionIsGivenUpOnlyForANewOne(t *testing.T) {
 		"healthy":             nil,
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := NewDialer(t.Context(), nil)
+			d := NewDialer(t.Context(), func() {})
 			var dials atomic.Int64
 			connect := d.connect
 			d.connect = func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -146,7 +183,7 @@ func TestSuspectConnectionIsGivenUpOnlyForANewOne(t *testing.T) {
 				}
 				return connect(ctx, network, address)
 			}
-			p := NewPool(d, nil, 1)
+			p := NewPool(d, 0, nil, 1)
 			defer p.CloseIdleConnections()
 			first := get(t, p, server.URL)
 			p.Suspect()
@@ -168,7 +205,7 @@ func TestOnlyHTTP1IsOffered(t *testing.T) {
 		server.StartTLS()
 		config := server.Client().Transport.(*http.Transport).TLSClientConfig.Clone()
 		config.NextProtos = protocols
-		if got := get(t, NewPool(NewDialer(t.Context(), nil), config, 0), server.URL); got != "http/1.1" {
+		if got := get(t, NewPool(NewDialer(t.Context(), func() {}), 0, config, 0), server.URL); got != "http/1.1" {
 			t.Errorf("%v negotiated %q", protocols, got)
 		}
 		server.Close()

@@ -25,11 +25,13 @@ const (
 
 // Dialer connects to hosts by name. It looks a name up for each connection, but uses the previous addresses if the
 // lookup is slow or fails. It is safe for concurrent use.
+//
+// Each address of a name has a slot, numbered from 0, which it keeps while other addresses come and go.
 type Dialer struct {
-	life    context.Context // ends background work
-	related []string
-	lookup  func(ctx context.Context, host string) ([]string, error)
-	connect func(ctx context.Context, network, address string) (net.Conn, error)
+	life     context.Context // ends background work
+	resolved func()
+	lookup   func(ctx context.Context, host string) ([]string, error)
+	connect  func(ctx context.Context, network, address string) (net.Conn, error)
 
 	mu    sync.Mutex
 	hosts map[string]*host
@@ -37,9 +39,9 @@ type Dialer struct {
 
 // host is what is known of a name.
 type host struct {
-	addresses []string // from the last lookup that succeeded
-	slow      []string // those that were outrun by a later one, and are now tried last
-	running   *lookup  // nil if there is none
+	addresses []string         // by slot, from the last lookup that succeeded; replaced but never modified
+	slow      map[int][]string // by slot: those that were outrun by a later one, and are now tried last
+	running   *lookup          // nil if there is none
 }
 
 // lookup is one query of the resolver. Concurrent connections share it.
@@ -49,22 +51,41 @@ type lookup struct {
 	err   error // set before done closes
 }
 
-// NewDialer returns a Dialer whose background work ends with life. It can still connect after that. The first
-// connection to one of the related hosts also looks up the others, so that a failover needs no resolver.
-func NewDialer(life context.Context, related []string) *Dialer {
+// NewDialer returns a Dialer whose background work ends with life. It can still connect after that.
+// resolved is called after each lookup, before the connections that wait for it continue.
+func NewDialer(life context.Context, resolved func()) *Dialer {
 	return &Dialer{
-		life: life, related: related, hosts: map[string]*host{},
+		life: life, resolved: resolved, hosts: map[string]*host{},
 		lookup:  net.DefaultResolver.LookupHost,
 		connect: (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext,
 	}
 }
 
-// DialContext is like that of net.Dialer.
-func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+// LookUp starts a lookup in the background, unless the Dialer has ended.
+func (d *Dialer) LookUp(name string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.life.Err() == nil {
+		d.refresh(d.life, name)
+	}
+}
+
+// Addresses returns the known addresses of a name, by slot. The caller must not modify them.
+func (d *Dialer) Addresses(name string) []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if h := d.hosts[name]; h != nil {
+		return h.addresses
+	}
+	return nil
+}
+
+// Dial connects to the host's address in the given slot, or to another if that one does not accept.
+func (d *Dialer) Dial(ctx context.Context, network, address string, slot int) (net.Conn, error) {
 	name, port, err := net.SplitHostPort(address)
 	var addresses []string
 	if err == nil {
-		addresses, err = d.resolve(ctx, name)
+		addresses, err = d.resolve(ctx, name, slot)
 	}
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
@@ -73,19 +94,14 @@ func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.
 	if winner > 0 {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.hosts[name].slow = addresses[:winner]
+		d.hosts[name].slow[slot] = addresses[:winner]
 	}
 	return conn, err
 }
 
 // resolve returns the addresses of a name, in the order in which to try them.
-func (d *Dialer) resolve(ctx context.Context, name string) ([]string, error) {
+func (d *Dialer) resolve(ctx context.Context, name string, slot int) ([]string, error) {
 	d.mu.Lock()
-	if d.hosts[name] == nil && slices.Contains(d.related, name) && d.life.Err() == nil {
-		for _, other := range d.related {
-			d.refresh(ctx, other)
-		}
-	}
 	h, query := d.refresh(ctx, name)
 	known := h.addresses != nil
 	d.mu.Unlock()
@@ -110,8 +126,11 @@ func (d *Dialer) resolve(ctx context.Context, name string) ([]string, error) {
 	if h.addresses == nil {
 		return nil, cmp.Or[error](err, &net.DNSError{Err: "no addresses", Name: name})
 	}
-	addresses := slices.Clone(h.addresses)
-	slices.SortStableFunc(addresses, func(a, b string) int { return slices.Index(h.slow, a) - slices.Index(h.slow, b) })
+	// The others are tried backwards, so that the next slot, which a failover uses, does not lead to the same node.
+	next, slow := slot%len(h.addresses)+1, h.slow[slot]
+	addresses := slices.Concat(h.addresses[next:], h.addresses[:next])
+	slices.Reverse(addresses)
+	slices.SortStableFunc(addresses, func(a, b string) int { return slices.Index(slow, a) - slices.Index(slow, b) })
 	return addresses, nil
 }
 
@@ -119,7 +138,7 @@ func (d *Dialer) resolve(ctx context.Context, name string) ([]string, error) {
 func (d *Dialer) refresh(ctx context.Context, name string) (*host, *lookup) {
 	h := d.hosts[name]
 	if h == nil {
-		h = new(host)
+		h = &host{slow: map[int][]string{}}
 		d.hosts[name] = h
 	}
 	if _, err := netip.ParseAddr(name); err == nil {
@@ -141,12 +160,30 @@ func (d *Dialer) refresh(ctx context.Context, name string) (*host, *lookup) {
 		defer cancel()
 		addresses, err := d.lookup(ctx, name)
 		d.mu.Lock()
-		defer d.mu.Unlock()
-		if h.running, query.err = nil, err; len(addresses) > 0 {
-			h.addresses = addresses
+		h.running, query.err = nil, err
+		if len(addresses) > 0 {
+			h.addresses = keepSlots(h.addresses, addresses)
 		}
+		d.mu.Unlock()
+		d.resolved()
 	}()
 	return h, query
+}
+
+// keepSlots orders the addresses that a lookup has found, without duplicates, so that the old ones keep their slots.
+func keepSlots(old, found []string) []string {
+	var slots []string
+	for _, address := range found {
+		if !slices.Contains(slots, address) {
+			slots = append(slots, address)
+		}
+	}
+	for slot, address := range old[:min(len(old), len(slots))] {
+		if i := slices.Index(slots, address); i >= 0 {
+			slots[slot], slots[i] = address, slots[slot]
+		}
+	}
+	return slots
 }
 
 // race tries the addresses in order, without waiting long for any, and returns the first connection with the index

@@ -19,14 +19,15 @@ const (
 	spareLife = time.Second
 )
 
-// Pool is an HTTP/1.1 transport for one endpoint. It is safe for concurrent use.
+// Pool is an HTTP/1.1 transport for one address of an endpoint. It is safe for concurrent use.
 type Pool struct {
 	// GetTLS, if set before the first request, returns the configuration for a new connection, or nil to keep it.
 	GetTLS func() *tls.Config
 
 	dialer    *Dialer
-	limit     int
-	transport atomic.Pointer[http.Transport] // replaced when the TLS configuration changes
+	slot      int
+	limit     atomic.Int64
+	transport atomic.Pointer[http.Transport] // replaced when the TLS configuration or the limit changes
 	address   atomic.Pointer[string]         // of the endpoint or its proxy; nil until it has been reached
 	spare     chan net.Conn                  // opened by replace, for the next dial
 
@@ -35,12 +36,17 @@ type Pool struct {
 	replacing chan struct{} // closed when requests may proceed; nil if they need not wait
 }
 
-// NewPool returns a pool of at most limit connections. Zero means no limit.
-func NewPool(dialer *Dialer, config *tls.Config, limit int) *Pool {
-	p := &Pool{dialer: dialer, limit: limit, spare: make(chan net.Conn, 1)}
+// NewPool returns a pool whose connections go to the address in a slot of the dialer. It has at most limit
+// of them, unless that is zero.
+func NewPool(dialer *Dialer, slot int, config *tls.Config, limit int) *Pool {
+	p := &Pool{dialer: dialer, slot: slot, spare: make(chan net.Conn, 1)}
+	p.SetLimit(limit)
 	p.transport.Store(p.newTransport(config))
 	return p
 }
+
+// SetLimit changes the limit. That costs the open connections, so it takes effect when a new one is needed anyway.
+func (p *Pool) SetLimit(limit int) { p.limit.Store(int64(limit)) }
 
 // errReconfigured is the result of a dial by a transport that has been replaced.
 var errReconfigured = errors.New("the TLS configuration has changed")
@@ -52,6 +58,9 @@ func (p *Pool) newTransport(given *tls.Config) (t *http.Transport) {
 				p.transport.CompareAndSwap(t, p.newTransport(current))
 				return nil, errReconfigured
 			}
+		}
+		if t.MaxConnsPerHost != int(p.limit.Load()) {
+			p.transport.CompareAndSwap(t, p.newTransport(given))
 		}
 		return p.dial(ctx, network, address)
 	}
@@ -66,7 +75,7 @@ func (p *Pool) newTransport(given *tls.Config) (t *http.Transport) {
 		DialContext:         dial,
 		TLSClientConfig:     config,
 		TLSHandshakeTimeout: dialTimeout,
-		MaxConnsPerHost:     p.limit,
+		MaxConnsPerHost:     int(p.limit.Load()),
 		MaxIdleConnsPerHost: 4096, // with the default of 2, most concurrent requests would dial
 		IdleConnTimeout:     60 * time.Second,
 		DisableCompression:  true,
@@ -79,7 +88,7 @@ func (p *Pool) dial(ctx context.Context, network, address string) (net.Conn, err
 		return conn, nil
 	default:
 	}
-	conn, err := p.dialer.DialContext(ctx, network, address)
+	conn, err := p.dialer.Dial(ctx, network, address, p.slot)
 	if err == nil {
 		p.address.Store(&address)
 	}
@@ -130,7 +139,7 @@ func (p *Pool) send(r *http.Request) (*http.Response, error) {
 func (p *Pool) replace(proceed chan struct{}) {
 	unblock := sync.OnceFunc(func() { close(proceed) })
 	defer time.AfterFunc(replaceGrace, unblock).Stop()
-	conn, err := p.dialer.DialContext(p.dialer.life, "tcp", *p.address.Load())
+	conn, err := p.dialer.Dial(p.dialer.life, "tcp", *p.address.Load(), p.slot)
 	if err == nil {
 		p.CloseIdleConnections()
 		p.spare <- conn // empty, because only one replace runs at a time

@@ -72,7 +72,7 @@ func (c *Cluster) Begin(now time.Duration, r Request) Call {
 
 // Start returns the attempt to send now, or false if it is postponed. Either way it moves Due.
 func (c *Call) Start(now time.Duration) (Attempt, bool) {
-	h, endpoints := c.cluster.current(now), c.cluster.endpoints
+	h, endpoints := c.cluster.current(now), c.cluster.size()
 	a := Attempt{Number: c.newest.Number + 1, Endpoint: c.newest.Endpoint, Sent: now}
 	hopeless := c.Kind == Write && c.Timeout-(now-c.began) < h.sustained
 	if c.failOver {
@@ -119,7 +119,7 @@ func (c *Call) hedgeDelay(now time.Duration, h health) time.Duration {
 // reachedMajority reports whether every endpoint has been tried and most have an open attempt, so that a healthy node
 // has the call already. That does not follow for one or two endpoints, which may be load balancers.
 func (c *Call) reachedMajority() bool {
-	endpoints, reached := c.cluster.endpoints, 0
+	endpoints, reached := c.cluster.size(), 0
 	for endpoint := range endpoints {
 		if slices.ContainsFunc(c.open, func(a Attempt) bool { return a.Endpoint == endpoint }) {
 			reached++
@@ -167,7 +167,7 @@ func (c *Call) Failed(now time.Duration, a Attempt, f Failure) {
 	case f.Outcome == Queued:
 		c.refreshIn(now, MinBackoff)
 	case a.Number != c.newest.Number: // already hedged
-	case (c.failovers+1)%c.cluster.endpoints != 0:
+	case (c.failovers+1)%c.cluster.size() != 0:
 		c.failOverIn(now, 0)
 	default:
 		c.failOverIn(now, c.pause(now))
@@ -182,10 +182,10 @@ func (c *Call) final(now time.Duration, o Outcome) bool {
 		return true
 	case Busy:
 		// An overload is worth waiting out to learn what became of another attempt. Waits are limited per node.
-		return !c.InDoubt() && (c.Kind != Wait || c.refusals >= max(c.cluster.endpoints, minNodes))
+		return !c.InDoubt() && (c.Kind != Wait || c.refusals >= max(c.cluster.size(), minNodes))
 	case KeyRefused:
 		// Every endpoint gets a key that was read after the first refusal.
-		return c.refusals > c.cluster.endpoints && (c.Kind != Wait || !c.InDoubt() || now-c.since >= KeyGrace)
+		return c.refusals > c.cluster.size() && (c.Kind != Wait || !c.InDoubt() || now-c.since >= KeyGrace)
 	}
 	return c.Once && c.inDoubt
 }
@@ -238,7 +238,7 @@ func (c *Call) share(n time.Duration) time.Duration { return max(c.Timeout/n, Mi
 
 func (c *Call) failOverIn(now, d time.Duration) {
 	c.Due, c.failOver = now+d, true
-	if c.failovers+1 >= c.cluster.endpoints && c.Due-c.began >= c.RetryFor {
+	if c.failovers+1 >= c.cluster.size() && c.Due-c.began >= c.RetryFor {
 		c.Due = Never
 	}
 }

@@ -28,10 +28,10 @@ const (
 
 // Cluster is what the calls of one client have learned. It is safe for concurrent use.
 type Cluster struct {
-	endpoints int
-	random    func() float64
+	random func() float64
 
 	mu        sync.Mutex
+	endpoints int
 	preferred int
 	health    health
 	slowSince time.Duration // when the current run of slow responses began or was rechecked, or Never
@@ -56,6 +56,19 @@ func NewCluster(endpoints int, random func() float64) *Cluster {
 	}
 }
 
+// Resize changes the number of endpoints. A call in progress may still name one that is gone.
+func (c *Cluster) Resize(endpoints int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.endpoints, c.preferred = endpoints, c.preferred%endpoints
+}
+
+func (c *Cluster) size() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.endpoints
+}
+
 // Preferred returns the endpoint at which calls begin.
 func (c *Cluster) Preferred() int {
 	c.mu.Lock()
@@ -67,7 +80,7 @@ func (c *Cluster) Preferred() int {
 func (c *Cluster) Prefer(endpoint int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.preferred = endpoint
+	c.preferred = endpoint % c.endpoints
 }
 
 // Avoid makes calls begin at the next endpoint, if they now begin at this one.

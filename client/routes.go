@@ -1,0 +1,174 @@
+package client
+
+import (
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/highwater/highwater/client/internal/connect"
+)
+
+// route is what the retry policy calls an endpoint. An endpoint whose name has several addresses has a route for each.
+type route struct {
+	base  string // the endpoint's URL
+	pools *pools // nil with Config.HTTP
+	// ordinary has an element for each short request in progress that is not urgent. It is smaller than the pool.
+	ordinary chan struct{}
+}
+
+// pools are the connections of one route. They are apart so that no kind of request can use up those of another.
+type pools struct {
+	waits, streams, short *connect.Pool
+}
+
+// router keeps the routes in step with the addresses of the endpoints' names.
+type router struct {
+	current      atomic.Pointer[[]*route]
+	dialer       *connect.Dialer
+	urls         []*url.URL // of the endpoints
+	onlyName     string     // set if the client can fail over only among the addresses of this name
+	firstContact sync.Once
+
+	mu    sync.Mutex
+	pools [][]*pools // by endpoint and slot, including slots that no longer have an address
+}
+
+func (c *Client) routes() []*route { return *c.router.current.Load() }
+
+// route returns the route with a number from the policy, which may be from a time when there were more.
+func (c *Client) route(number int) *route {
+	routes := c.routes()
+	return routes[number%len(routes)]
+}
+
+// initRoutes gives each endpoint its first route.
+func (c *Client) initRoutes() {
+	r := &c.router
+	var routes []*route
+	for _, base := range c.endpoints {
+		u, _ := url.Parse(base) // New has checked it
+		r.urls, routes = append(r.urls, u), append(routes, &route{base: base})
+	}
+	_, notAnAddress := netip.ParseAddr(r.urls[0].Hostname())
+	if notAnAddress != nil && len(r.urls) == 1 && !c.config.OneAttempt {
+		r.onlyName = r.urls[0].Hostname()
+	}
+	if c.config.HTTP != nil {
+		r.current.Store(&routes)
+		c.room.resize(newBudget(fileLimit(), len(routes)).waits)
+		return
+	}
+	c.inline, r.pools = true, make([][]*pools, len(c.endpoints))
+	r.dialer = connect.NewDialer(c.open, c.updateRoutes)
+	c.updateRoutes()
+	if r.onlyName != "" {
+		// The first attempt is planned before the first lookup. It must allow for a hedge, however short RetryFor is.
+		c.policy.Resize(2)
+	}
+}
+
+// lookUpNames runs before the first request, so that a failover needs no resolver.
+func (c *Client) lookUpNames() {
+	for _, u := range c.router.urls {
+		if !isProxied(u) || c.router.onlyName != "" { // the latter only for a warning
+			c.router.dialer.LookUp(u.Hostname())
+		}
+	}
+}
+
+// isProxied must not be called before the first request, because net/http reads the environment only once.
+func isProxied(u *url.URL) bool {
+	proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: u})
+	return proxy != nil
+}
+
+// updateRoutes runs after each lookup. The first route of every endpoint comes before the second of any, because two
+// addresses of a name are more likely than two endpoints to lead to the same node.
+func (c *Client) updateRoutes() {
+	r := &c.router
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	slots, total := make([]int, len(c.endpoints)), 0
+	for i, u := range r.urls {
+		slots[i] = 1
+		switch addresses := r.dialer.Addresses(u.Hostname()); {
+		case len(addresses) < 2 || c.config.OneAttempt:
+		case isProxied(u):
+			r.warnOfUnusedAddresses("a proxy", addresses)
+		default:
+			slots[i] = len(addresses)
+		}
+		total += slots[i]
+	}
+	var routes []*route
+	limits := newBudget(fileLimit(), total)
+	for slot := range slices.Max(slots) {
+		for i, base := range c.endpoints {
+			if slot >= slots[i] {
+				continue
+			}
+			if slot == len(r.pools[i]) {
+				r.pools[i] = append(r.pools[i], c.newPools(base, slot, limits))
+			}
+			to := r.pools[i][slot]
+			to.waits.SetLimit(limits.waitConnections)
+			to.short.SetLimit(limits.shortConnections)
+			routes = append(routes, &route{base, to, make(chan struct{}, limits.ordinaryRequests)})
+		}
+	}
+	same := func(a, b *route) bool { return a.pools == b.pools }
+	if old := r.current.Load(); old == nil || !slices.EqualFunc(*old, routes, same) {
+		r.current.Store(&routes)
+		c.room.resize(limits.waits)
+	}
+	c.policy.Resize(total)
+}
+
+func (c *Client) newPools(base string, slot int, limits budget) *pools {
+	newPool := func(limit int) *connect.Pool {
+		p := connect.NewPool(c.router.dialer, slot, c.config.TLS, limit)
+		if strings.HasPrefix(base, "https:") {
+			p.GetTLS = c.config.GetTLS
+		}
+		return p
+	}
+	return &pools{waits: newPool(limits.waitConnections), streams: newPool(0), short: newPool(limits.shortConnections)}
+}
+
+func (c *Client) eachPool(do func(*connect.Pool)) {
+	c.router.mu.Lock()
+	all := slices.Concat(c.router.pools...)
+	c.router.mu.Unlock()
+	for _, to := range all {
+		do(to.waits)
+		do(to.streams)
+		do(to.short)
+	}
+}
+
+// warnedNames has the names of which any client has warned. The command line creates many clients.
+var warnedNames sync.Map
+
+// warnOfUnusedAddresses warns once if the only endpoint names several machines, among which something else chooses.
+// One address of each family, as localhost has, is taken for one machine.
+func (r *router) warnOfUnusedAddresses(chooser string, addresses []string) {
+	v6 := 0
+	for _, address := range addresses {
+		if strings.Contains(address, ":") {
+			v6++
+		}
+	}
+	if r.onlyName == "" || max(v6, len(addresses)-v6) < 2 {
+		return
+	}
+	if _, warned := warnedNames.LoadOrStore(r.onlyName, true); !warned {
+		slog.Warn(fmt.Sprintf("highwater: %s has several addresses, but the client cannot choose among them through %s, "+
+			"so a frozen node can cost a lease; list every node as an endpoint", r.onlyName, chooser))
+	}
+}
