@@ -10,6 +10,7 @@ from typing import Any
 from unittest import mock
 
 import highwater
+from highwater._transport.resolver import _keep_slots
 
 PATIENCE = 180  # seconds for any one event; only a failing test waits this long
 
@@ -107,6 +108,12 @@ class Connections(unittest.TestCase):
         for lookup in lookups:
             with mock.patch("socket.getaddrinfo", side_effect=lookup):
                 self.exchange(sized(BODY, b"Connection: close"))
+
+    def test_addresses_keep_their_slots(self) -> None:
+        slots: list[str] = []
+        for found, expected in ("abac", "abc"), ("cab", "abc"), ("dcba", "abcd"), ("bcd", "dbc"), ("cef", "fec"):
+            slots = _keep_slots(slots, list(found))
+            self.assertEqual("".join(slots), expected)
 
     def test_endpoints_of_different_clusters_are_reported_once(self) -> None:
         self.client = highwater.Client([self.client._endpoints[0]] * 2, timeout=PATIENCE)

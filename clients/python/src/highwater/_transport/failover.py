@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+import itertools
 import math
 import random
 from collections.abc import Callable
@@ -49,6 +50,7 @@ class Cluster:
 
     def __init__(self, endpoints: list[Pool], events: Events) -> None:
         self.endpoints = endpoints
+        self.routes: list[Pool] = []  # what the policy calls endpoints: one for each of their addresses
         self.events = events
         self.health = Health(len(endpoints), random.Random().random)  # workers may all seed the global generator alike
         self.waits = 0
@@ -58,7 +60,7 @@ class Cluster:
         self._ordinary, self._waiting, self._polls, self._withdrawals = (Lane(self._places) for _ in range(4))
         self._unpaced = Lane(lambda: math.inf)
         self._lingering: dict[Attempt[Any], asyncio.TimerHandle] = {}
-        self._ids: dict[int, bytes] = {}  # of the cluster that each endpoint last named
+        self._ids: dict[Pool, bytes] = {}  # of the cluster that each route last named
         self._conflicts: set[frozenset[bytes]] = set()
 
     async def send(
@@ -68,6 +70,7 @@ class Cluster:
             self._prepared = True
             for pool in self.endpoints:
                 pool.prepare()
+            self.update_routes()
         lane, place, timer = self._polls if polling else self._lane(request), object(), None
         self.waits += request.kind == "wait"
         try:
@@ -83,6 +86,19 @@ class Cluster:
             if timer:
                 timer.cancel()
             self.waits -= request.kind == "wait"
+
+    def update_routes(self) -> None:
+        """Follow the latest lookups.
+
+        The first route of every endpoint comes before the second of any, because two addresses of a name are more
+        likely than two endpoints to lead to the same node.
+        """
+        by_slot = itertools.zip_longest(*(pool.per_address() for pool in self.endpoints))
+        self.routes = [pool for pools in by_slot for pool in pools if pool]
+        self.health.resize(len(self.routes))
+
+    def route(self, plan: Plan) -> Pool:
+        return self.routes[plan.endpoint % len(self.routes)]
 
     def _lane(self, request: Request[Any]) -> Lane:
         """Batches limit the number of renewals and releases. A withdrawal repeats an acquire, so it is not batched."""
@@ -110,7 +126,7 @@ class Cluster:
             timer.cancel()
             attempt.cancel()
 
-    def identify(self, endpoint: int, cluster: bytes) -> None:
+    def identify(self, endpoint: Pool, cluster: bytes) -> None:
         """Warn once about each pair of clusters. A recovery or rebuild also changes the ID, so it is no error."""
         if not cluster or self._ids.get(endpoint) == cluster:
             return
@@ -119,7 +135,7 @@ class Cluster:
             if theirs != cluster and (pair := frozenset((theirs, cluster))) not in self._conflicts:
                 self._conflicts.add(pair)
                 self.events.postpone(
-                    f"endpoints {self.endpoints[other].base} and {self.endpoints[endpoint].base} belong to different "
+                    f"endpoints {other.base} and {endpoint.base} belong to different "
                     f"clusters ({repr(theirs)[2:-1]}, {repr(cluster)[2:-1]}); unless the cluster was just recovered "
                     "or rebuilt, a resource can have a holder in each"
                 )
@@ -166,7 +182,7 @@ class _Call(Generic[T]):
                     attempt.cancel()
         self.schedule.settled(now(), plan)
         if plan.endpoint != self.first_endpoint:
-            self.cluster.events.emit(ClientEvent("failover", self.cluster.endpoints[plan.endpoint].base))
+            self.cluster.events.emit(ClientEvent("failover", self.cluster.route(plan).base))
         if isinstance(result, Failure):
             raise result.error
         return result
@@ -179,7 +195,7 @@ class _Call(Generic[T]):
                 attempt = self.done.pop(0)
                 self.lane.attempts -= 1
                 plan, result = self.open.pop(attempt), attempt.result()
-                self.cluster.identify(plan.endpoint, attempt.cluster)
+                self.cluster.identify(attempt.pool, attempt.cluster)
                 if not isinstance(result, Failure) or result.outcome == "decided":
                     return plan, result
                 self.failed(plan, result)
@@ -191,8 +207,8 @@ class _Call(Generic[T]):
                 await self.sleep(now() + MIN_DELAY)
             elif self.lacks_turn():
                 await self.sleep(math.inf)
-            elif planned := self.schedule.start(now()):
-                self.start(planned)
+            else:
+                self.start()
         raise self.explain()
 
     def lacks_files(self) -> bool:
@@ -211,13 +227,17 @@ class _Call(Generic[T]):
         self.has_turn = True
         self.wake()
 
-    def start(self, plan: Plan) -> None:
+    def start(self) -> None:
+        if self.started:
+            self.cluster.update_routes()
+        if not (plan := self.schedule.start(now())):
+            return
         if self.on_start and not self.started:
             self.on_start()
         self.started, self.has_turn = True, False
-        cluster, pool = self.cluster, self.cluster.endpoints[plan.endpoint]
+        cluster, pool = self.cluster, self.cluster.route(plan)
         if plan.reconnect:
-            for each in cluster.endpoints:
+            for each in cluster.routes:
                 each.doubt_idle()
         if plan.retry:
             cluster.events.emit(ClientEvent("retry", pool.base, cause=None if plan.hedge else copy.copy(self.latest)))
@@ -242,6 +262,7 @@ class _Call(Generic[T]):
             self.latest = failure.error
             if failure.error.problem or not (self.best and self.best.problem):  # a node's beats a network error
                 self.best = failure.error
+        self.cluster.update_routes()
         self.schedule.failed(now(), plan, failure)
 
     def explain(self) -> HighwaterError:

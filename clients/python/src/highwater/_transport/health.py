@@ -36,6 +36,10 @@ class Health:
             self.budget = FULL_BUDGET
         return self
 
+    def resize(self, endpoints: int) -> None:
+        """A call in progress may still name an endpoint that is gone."""
+        self.endpoints, self.preferred = endpoints, self.preferred % endpoints
+
     def avoid(self, endpoint: int) -> None:
         if self.preferred == endpoint:
             self.preferred = (endpoint + 1) % self.endpoints

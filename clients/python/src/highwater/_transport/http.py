@@ -65,8 +65,7 @@ class Attempt(Generic[T]):
     ) -> None:
         self.cluster = b""  # the ID that the response names, if any
         self.sent = False  # whether any of the request may have left this process
-        self._base = pool.base
-        self._api_key = pool.api_key
+        self.pool = pool
         self._max_wait = max_wait
         self._request = request
         self._on_done = on_done
@@ -93,9 +92,9 @@ class Attempt(Generic[T]):
         response = self._outcome
         if isinstance(response, Exception):
             if self.sent:
-                return Failure("unknown", error=OutcomeUnknown(f"no response from {self._base}: {response!r}"))
+                return Failure("unknown", error=OutcomeUnknown(f"no response from {self.pool.base}: {response!r}"))
             reason = str(response) or type(response).__name__
-            return Failure("unavailable", error=Unavailable(f"cannot connect to {self._base}: {reason}"))
+            return Failure("unavailable", error=Unavailable(f"cannot connect to {self.pool.base}: {reason}"))
         status, self.cluster = response.head.status_code, response.header(b"highwater-cluster")
         try:
             body = json.loads(response.decoded())
@@ -105,7 +104,7 @@ class Attempt(Generic[T]):
                 return self._classify(refusal, response)
         except (ValueError, LookupError, TypeError, OverflowError):
             pass
-        message = f"HTTP {status} response from {self._base} is not from a Highwater node"
+        message = f"HTTP {status} response from {self.pool.base} is not from a Highwater node"
         if 300 <= status < 500:
             return Failure("unavailable", retry_after(response), error=Unavailable(message))
         # A proxy may have forwarded the request before it failed.
@@ -119,8 +118,8 @@ class Attempt(Generic[T]):
             return Failure("queued", 0, int(problem.get("queue_position", 0)), no_refresh, error=error)
         if code in DECIDED:
             return Failure("decided", error=error)
-        if code == "unauthenticated" and self._api_key.path:
-            self._api_key.expire()  # the file may have been replaced
+        if code == "unauthenticated" and self.pool.api_key.path:
+            self.pool.api_key.expire()  # the file may have been replaced
             return Failure("key-refused", error=error)
         if code in ("unauthenticated", "forbidden"):
             return Failure("denied", error=error)

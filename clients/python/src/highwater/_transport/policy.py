@@ -133,7 +133,7 @@ class Schedule:
     def settled(self, now: float, plan: Plan) -> None:
         """End the call with an attempt that succeeded or was decided."""
         if self._avoided:
-            self._health.preferred = plan.endpoint
+            self._health.preferred = plan.endpoint % self._health.endpoints
         if self._kind not in ("read", "wait"):
             self._health.sample(now, plan.sent)
         self._health.refund()

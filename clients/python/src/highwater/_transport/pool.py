@@ -1,4 +1,4 @@
-"""The connections to one endpoint.
+"""The connections to one address of an endpoint.
 
 Renewals and releases are urgent. They have idle connections and file descriptors that other requests cannot take.
 """
@@ -24,7 +24,7 @@ from .key import Key
 from .settings import ascii_host
 from .tls import TLS
 
-MAX_IDLE = 128  # connections per endpoint, for urgent requests and for others
+MAX_IDLE = 128  # connections per address, for urgent requests and for others
 IDLE_TIMEOUT = 5.0  # an older connection may have been dropped silently on the way
 CONNECT_TIMEOUT = 5.0
 MAX_HEADS = 128  # cached request heads per endpoint
@@ -33,9 +33,11 @@ RESERVE = 2  # file descriptors per endpoint
 
 
 class Pool:
-    def __init__(self, base: str, api_key: Key, tls: TLS) -> None:
+    def __init__(self, base: str, api_key: Key, tls: TLS | None, slot: int = 0) -> None:
         url = urlsplit(base)
         self.base = base
+        self._slot = slot
+        self._siblings: list[Pool] = []  # for the later slots, if this is the first
         self._tls = tls if url.scheme == "https" else None
         self._host = ascii_host(url.hostname or "")
         self._port = url.port or (443 if self._tls else 80)
@@ -73,6 +75,15 @@ class Pool:
         """Get what a failover to this endpoint needs, while the resolver and the process can still provide it."""
         self._fill_reserve()
         resolver.name(self._host, self._port).refresh()
+
+    def per_address(self) -> list["Pool"]:
+        """Return a pool for each known address of the endpoint's name, beginning with this one."""
+        slots = resolver.name(self._host, self._port).slots
+        for slot in range(len(self._siblings) + 1, slots):
+            sibling = Pool(self.base, self.api_key, self._tls, slot)
+            sibling._reserve, sibling._closed = self._reserve, self._closed
+            self._siblings.append(sibling)
+        return [self, *self._siblings[:slots - 1]]
 
     def take(self, urgent: bool, doubtful: bool = False) -> Connection | None:
         """Return an idle connection, if there is one."""
@@ -125,7 +136,7 @@ class Pool:
                 idle.pop()[0].close()
         for opening in self._opening:
             opening.cancel()
-        await asyncio.gather(*self._opening, return_exceptions=True)
+        await asyncio.gather(*self._opening, *(sibling.close() for sibling in self._siblings), return_exceptions=True)
 
     def _keep(self, opening: asyncio.Task[Connection]) -> None:
         if not opening.cancelled() and not opening.exception():
@@ -134,7 +145,7 @@ class Pool:
     async def _open(self, urgent: bool) -> Connection:
         self._fill_reserve()
         async with asyncio.timeout(CONNECT_TIMEOUT):
-            addresses = await resolver.name(self._host, self._port).addresses()
+            addresses = await resolver.name(self._host, self._port).addresses(self._slot)
             context = self._tls.current() if self._tls else None
             _, connection = await asyncio.get_running_loop().create_connection(
                 lambda: Connection(self, urgent), sock=await dial(addresses, lambda kind: self._socket(kind, urgent)),

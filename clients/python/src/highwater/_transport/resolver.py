@@ -16,7 +16,7 @@ MIN_INTERVAL = 0.25  # between lookups of one name
 
 
 class Name:
-    """The lookups of one host and port."""
+    """The lookups of one host and port. Each address has a slot, which it keeps while other addresses come and go."""
 
     def __init__(self, host: str, port: int) -> None:
         self._loop = asyncio.get_running_loop()
@@ -26,14 +26,23 @@ class Name:
         self._lookup: asyncio.Future[Exception | None] | None = None
         self._started = -math.inf
 
-    async def addresses(self) -> list[Any]:
+    @property
+    def slots(self) -> int:
+        return max(len(self._addresses), 1)
+
+    async def addresses(self, slot: int) -> list[Any]:
+        """Return the slot's address, and then the others to try if it does not accept a connection.
+
+        Those go backwards, so that the next slot, which a failover uses, does not lead to the same node.
+        """
         lookup = self.refresh()
         if not self._addresses:
             if error := await asyncio.shield(lookup):
                 raise error
         elif not lookup.done() and (patience := self._started + PATIENCE - native.now()) > 0:
             await asyncio.wait([lookup], timeout=patience)
-        return self._addresses
+        known = self._addresses
+        return [known[(slot - i) % len(known)] for i in range(len(known))]
 
     def refresh(self) -> asyncio.Future[Exception | None]:
         """Resolve on a new thread. An executor stops with the main thread, and uses greenlets if patched."""
@@ -50,10 +59,19 @@ class Name:
         lookup, failure = self._lookup, None
         assert lookup
         try:
-            self._addresses = (_socket if greenlets.library() else socket).getaddrinfo(*self._query)
+            found = (_socket if greenlets.library() else socket).getaddrinfo(*self._query)
+            self._addresses = _keep_slots(self._addresses, found)
         except Exception as error:
             failure = error
         self._loop.call_soon_threadsafe(lookup.set_result, failure)
+
+
+def _keep_slots(old: list[Any], found: list[Any]) -> list[Any]:
+    slots = list(dict.fromkeys(found))
+    for slot, address in enumerate(old[:len(slots)]):
+        if address in slots:
+            slots[slots.index(address)], slots[slot] = slots[slot], address
+    return slots
 
 
 def _is_address(host: str) -> bool:
