@@ -111,6 +111,9 @@ final class Call<T> {
   }
 
   private void startNow() {
+    if (started) {
+      cluster.updateRoutes();
+    }
     started = true;
     Optional<Attempt> attempt = schedule.start(Loop.now(), cluster.waits);
     nextAttempt.set(schedule.due() - Loop.now());
@@ -179,6 +182,7 @@ final class Call<T> {
         || !(best.getCause() instanceof Problem)) {
       best = error; // a node's explanation beats a network error
     }
+    cluster.updateRoutes();
     schedule.failed(Loop.now(), attempt, verdict, cluster.waits);
     if (schedule.over()) {
       giveUp(schedule.refused() ? error : explain());

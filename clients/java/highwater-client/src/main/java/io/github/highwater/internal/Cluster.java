@@ -21,6 +21,7 @@ public final class Cluster implements Sender {
   int waits;
   int openAttempts; // of all calls but waits, which have their own share of the file descriptors
 
+  private final Routes routes;
   private final int maxPlaces = FileLimit.share(16);
   private final Lane ordinary = new Lane(this::places);
   private final Lane withdrawals = new Lane(this::places);
@@ -28,7 +29,8 @@ public final class Cluster implements Sender {
 
   public Cluster(Context context, List<Endpoint> endpoints, ApiKey key, Tls tls) {
     this.context = context;
-    transport = new Transport(context, endpoints, key, tls);
+    routes = new Routes(context, endpoints, tls);
+    transport = new Transport(context, routes, key);
     health = new Health(endpoints.size(), Math::random);
     pacer = new Pacer(context.loop());
   }
@@ -45,6 +47,11 @@ public final class Cluster implements Sender {
     Call<T> call = new Call<>(this, lane, request, timeoutMs, done);
     call.enqueue();
     return call::cancel;
+  }
+
+  /** Lets the policy fail over among the addresses that the latest lookups have found. */
+  void updateRoutes() {
+    health.resize(routes.update());
   }
 
   /** Reports whether a call that has an open attempt may use a file descriptor for another. */

@@ -4,68 +4,51 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import io.github.highwater.internal.net.Endpoint;
 import io.github.highwater.internal.net.Exchange;
-import io.github.highwater.internal.net.Host;
-import io.github.highwater.internal.net.Loop;
-import io.github.highwater.internal.net.Pool;
 import io.github.highwater.internal.net.Threads;
-import io.github.highwater.internal.net.Tls;
 import io.github.highwater.internal.policy.Attempt;
-import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
-import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.function.Consumer;
-import java.util.function.Supplier;
 
 /** Makes single attempts, on the loop. */
 final class Transport {
   private final Threads threads;
   private final ApiKey key;
-  private final List<Node> nodes = new ArrayList<>();
-  private final Map<String, Host> hosts = new HashMap<>();
+  private final Routes routes;
   private final Map<String, String> clusterIds = new HashMap<>(); // by URL
   private final Set<Set<String>> warned = new HashSet<>();
   private boolean contacted;
 
-  /** Waits have their own pool, so that they cannot take the connection that a renewal needs. */
-  private record Node(Endpoint endpoint, Pool waits, Pool others) {}
-
-  Transport(Context context, List<Endpoint> endpoints, ApiKey key, Tls tls) {
+  Transport(Context context, Routes routes, ApiKey key) {
+    this.routes = routes;
     this.key = key;
     threads = context.threads();
-    Loop loop = context.loop();
-    int maxIdle = Math.min(FileLimit.share(8 * endpoints.size()), 64);
-    for (Endpoint endpoint : endpoints) {
-      Host host = hosts.computeIfAbsent(endpoint.host(), name -> new Host(loop, threads, name));
-      Supplier<Pool> pool = () -> new Pool(loop, endpoint, host, tls, maxIdle);
-      nodes.add(new Node(endpoint, pool.get(), pool.get()));
-    }
   }
 
   String url(Attempt attempt) {
-    return nodes.get(attempt.endpoint()).endpoint().url();
+    return routes.of(attempt).endpoint().url();
   }
 
   <T> Exchange send(Request<T> request, Attempt attempt, long waitMs, Consumer<Reply<T>> done) {
     if (!contacted) {
       contacted = true;
-      hosts.values().forEach(Host::refresh); // so that a failover needs no resolver
+      routes.lookUpNames(); // so that a failover needs no resolver
     }
-    Node node = nodes.get(attempt.endpoint());
+    Routes.Route route = routes.of(attempt);
     String url = url(attempt);
     Stopwatch stopwatch = Stopwatch.start();
     Exchange exchange =
         new Exchange(
-            encode(node.endpoint(), request, waitMs),
+            encode(route.endpoint(), request, waitMs),
             response -> {
               compareClusters(url, response.header("highwater-cluster"));
               done.accept(Reply.ofResponse(url, request, stopwatch, response, key));
             },
             (error, sent) -> done.accept(Reply.ofError(url, error, sent)));
-    (waitMs > 0 ? node.waits() : node.others()).send(exchange, attempt.reconnect());
+    (waitMs > 0 ? route.waits() : route.others()).send(exchange, attempt.reconnect());
     return exchange;
   }
 

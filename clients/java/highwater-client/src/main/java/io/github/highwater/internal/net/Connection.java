@@ -26,7 +26,9 @@ final class Connection {
 
   Connection(Pool pool) {
     this.pool = pool;
-    dial = new Dial(pool.loop, pool.host, pool.endpoint.port(), this::connected, this::fail);
+    dial =
+        new Dial(
+            pool.loop, pool.host, pool.slot, pool.endpoint.port(), this::connected, this::fail);
     expiry = pool.loop.timer(this::close);
     resume = pool.loop.timer(this::transfer);
   }

@@ -15,12 +15,13 @@ import java.util.List;
 import java.util.Queue;
 import java.util.function.Consumer;
 
-/** Connects to whichever of a host's addresses accepts first. */
+/** Connects to the address in a host's slot, or to another if that one does not accept. */
 final class Dial {
   private static final double STAGGER_MS = 250;
 
   private final Loop loop;
   private final Host host;
+  private final int slot;
   private final int port;
   private final Consumer<SocketChannel> connected;
   private final Consumer<IOException> failed;
@@ -33,11 +34,13 @@ final class Dial {
   Dial(
       Loop loop,
       Host host,
+      int slot,
       int port,
       Consumer<SocketChannel> connected,
       Consumer<IOException> failed) {
     this.loop = loop;
     this.host = host;
+    this.slot = slot;
     this.port = port;
     this.connected = connected;
     this.failed = failed;
@@ -57,7 +60,7 @@ final class Dial {
   }
 
   private void resolved() {
-    untried.addAll(host.addresses());
+    untried.addAll(host.addresses(slot));
     stagger.set(0);
   }
 

@@ -2,6 +2,8 @@ package io.github.highwater.internal.net;
 
 import java.net.InetAddress;
 import java.net.UnknownHostException;
+import java.util.ArrayList;
+import java.util.Collections;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
@@ -9,6 +11,7 @@ import java.util.regex.Pattern;
 
 /**
  * Remembers a name's addresses, so that a slow or failed resolver delays only the first contact.
+ * Each address has a slot, numbered from 0, which it keeps while other addresses come and go.
  */
 public final class Host {
   // How long a lookup may delay the use of known addresses.
@@ -64,8 +67,32 @@ public final class Host {
     waiting.remove(action);
   }
 
-  List<InetAddress> addresses() {
-    return addresses;
+  /** Returns the number of known addresses, but at least 1. */
+  public int slots() {
+    return Math.max(addresses.size(), 1);
+  }
+
+  /**
+   * Returns a slot's address, and then the others to try if it does not accept a connection. Those
+   * go backwards, so that the next slot, which a failover uses, does not lead to the same node.
+   */
+  List<InetAddress> addresses(int slot) {
+    List<InetAddress> ordered = new ArrayList<>(addresses);
+    Collections.rotate(ordered, -slot - 1);
+    Collections.reverse(ordered);
+    return ordered;
+  }
+
+  /** Orders the results of a lookup, without duplicates, so that old addresses keep their slots. */
+  static List<InetAddress> keepSlots(List<InetAddress> old, List<InetAddress> found) {
+    List<InetAddress> slots = new ArrayList<>(new LinkedHashSet<>(found));
+    for (int slot = 0; slot < Math.min(old.size(), slots.size()); slot++) {
+      int index = slots.indexOf(old.get(slot));
+      if (index >= 0) {
+        Collections.swap(slots, slot, index);
+      }
+    }
+    return slots;
   }
 
   private List<InetAddress> lookUp() {
@@ -81,7 +108,7 @@ public final class Host {
     resolving = false;
     overdue = false;
     if (!found.isEmpty()) {
-      addresses = found;
+      addresses = keepSlots(addresses, found);
     }
     wake();
   }

@@ -4,22 +4,25 @@ import java.io.IOException;
 import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.List;
+import java.util.function.IntSupplier;
 
-/** Connections to one endpoint. */
+/** Connections to one address of an endpoint. */
 public final class Pool {
   final Loop loop;
   final Endpoint endpoint;
   final Host host;
+  final int slot;
   final Tls tls;
 
-  private final int maxIdle;
+  private final IntSupplier maxIdle;
   private final Deque<Connection> idle = new ArrayDeque<>();
   private Connection replacement; // being opened, to replace the idle ones
 
-  public Pool(Loop loop, Endpoint endpoint, Host host, Tls tls, int maxIdle) {
+  public Pool(Loop loop, Endpoint endpoint, Host host, int slot, Tls tls, IntSupplier maxIdle) {
     this.loop = loop;
     this.endpoint = endpoint;
     this.host = host;
+    this.slot = slot;
     this.tls = tls;
     this.maxIdle = maxIdle;
   }
@@ -49,7 +52,7 @@ public final class Pool {
 
   void offer(Connection connection) {
     idle.push(connection);
-    if (idle.size() > maxIdle) {
+    if (idle.size() > maxIdle.getAsInt()) {
       idle.getLast().close();
     }
   }

@@ -14,7 +14,7 @@ public final class Health {
   // How long an idle client still refuses writes because of its last sample.
   private static final double STALE_AFTER = 4000;
 
-  final int endpoints;
+  int endpoints;
   final DoubleSupplier random;
   int preferred; // the endpoint at which calls begin
 
@@ -31,6 +31,12 @@ public final class Health {
   public Health(int endpoints, DoubleSupplier random) {
     this.endpoints = endpoints;
     this.random = random;
+  }
+
+  /** Changes the number of endpoints. A call in progress may still name one that is gone. */
+  public void resize(int count) {
+    endpoints = count;
+    preferred %= count;
   }
 
   /** Reports whether a write is worth sending, after it has queued inside the client. */

@@ -122,7 +122,7 @@ public final class Schedule {
   /** Ends the call with an attempt that succeeded or was DECIDED. */
   public void settled(double now, Attempt attempt) {
     if (avoided) {
-      health.preferred = attempt.endpoint();
+      health.preferred = attempt.endpoint() % health.endpoints;
     }
     if (sampled()) {
       health.sample(now, attempt.sent());

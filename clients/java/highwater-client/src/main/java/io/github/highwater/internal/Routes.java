@@ -1,0 +1,80 @@
+package io.github.highwater.internal;
+
+import io.github.highwater.internal.net.Endpoint;
+import io.github.highwater.internal.net.Host;
+import io.github.highwater.internal.net.Pool;
+import io.github.highwater.internal.net.Tls;
+import io.github.highwater.internal.policy.Attempt;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.function.Supplier;
+
+/** What the retry policy calls endpoints: one route for each address of each endpoint's name. */
+final class Routes {
+  /** Waits have their own pool, so that they cannot take the connection that a renewal needs. */
+  record Route(Endpoint endpoint, Pool waits, Pool others) {}
+
+  /** The routes of an endpoint by slot, including slots that no longer have an address. */
+  private record Slots(Endpoint endpoint, Host host, List<Route> routes) {}
+
+  private final Context context;
+  private final Tls tls;
+  private final Map<String, Host> hosts = new HashMap<>();
+  private final List<Slots> endpoints = new ArrayList<>();
+  private final List<Route> current = new ArrayList<>();
+  private final int idleFiles = FileLimit.share(8); // for one kind of pool, on all routes together
+
+  Routes(Context context, List<Endpoint> endpoints, Tls tls) {
+    this.context = context;
+    this.tls = tls;
+    for (Endpoint endpoint : endpoints) {
+      Host host =
+          hosts.computeIfAbsent(
+              endpoint.host(), name -> new Host(context.loop(), context.threads(), name));
+      this.endpoints.add(new Slots(endpoint, host, new ArrayList<>()));
+    }
+    update();
+  }
+
+  void lookUpNames() {
+    hosts.values().forEach(Host::refresh);
+  }
+
+  /** Returns the route of an attempt, which may have been planned when there were more. */
+  Route of(Attempt attempt) {
+    return current.get(attempt.endpoint() % current.size());
+  }
+
+  /**
+   * Follows the latest lookups, and returns the number of routes. The first route of every endpoint
+   * comes before the second of any, because two addresses of a name are more likely than two
+   * endpoints to lead to the same node.
+   */
+  int update() {
+    current.clear();
+    int most = hosts.values().stream().mapToInt(Host::slots).max().orElseThrow();
+    for (int slot = 0; slot < most; slot++) {
+      for (Slots slots : endpoints) {
+        if (slot < slots.host().slots()) {
+          current.add(route(slots, slot));
+        }
+      }
+    }
+    return current.size();
+  }
+
+  private Route route(Slots slots, int slot) {
+    if (slot == slots.routes().size()) {
+      Supplier<Pool> pool =
+          () -> new Pool(context.loop(), slots.endpoint(), slots.host(), slot, tls, this::maxIdle);
+      slots.routes().add(new Route(slots.endpoint(), pool.get(), pool.get()));
+    }
+    return slots.routes().get(slot);
+  }
+
+  private int maxIdle() {
+    return Math.min(Math.max(idleFiles / current.size(), 1), 64);
+  }
+}
