@@ -1,4 +1,5 @@
-// Remembers the addresses of names, so that a slow or failed resolver delays only the first contact.
+// Remembers the addresses of names, so that a slow or failed resolver delays only the first contact. Each address
+// has a slot, numbered from 0, which it keeps while other addresses come and go.
 
 import * as dns from "node:dns";
 import { isIP } from "node:net";
@@ -15,9 +16,12 @@ interface Address {
 
 type LookupCallback = (error: Error | null, result: string | Address[], family?: number) => void;
 
+/** The lookup option of a socket. */
+export type Lookup = (name: string, options: { all?: boolean }, callback: LookupCallback) => void;
+
 interface Entry {
-  /** From the last lookup that succeeded. */
-  addresses?: Address[];
+  /** By slot, from the last lookup that succeeded. */
+  addresses?: string[];
   /** Why the last lookup failed. */
   error?: Error | null;
   began: number;
@@ -26,45 +30,66 @@ interface Entry {
 
 export class AddressBook {
   private readonly entries = new Map<string, Entry>();
+  private readonly related: string[];
   private slow = false;
 
-  /** The first lookup also covers the `related` names, so that a failover needs no resolver. */
-  constructor(private related: string[] = []) {}
+  /** The first lookup also covers the names of the endpoints, so that a failover needs no resolver. */
+  constructor(endpoints: string[] = []) {
+    this.related = endpoints.map((base) => new URL(base).hostname);
+  }
 
-  /** For the lookup option of a socket. */
-  readonly lookup = (name: string, options: { all?: boolean }, callback: LookupCallback): void => {
+  /**
+   * Returns a lookup that gives a slot's address, and then the others to try if it does not accept a connection. Those
+   * go backwards, so that the next slot, which a failover uses, does not lead to the same node.
+   */
+  lookup(slot: number): Lookup {
+    return (name, options, callback) => void this.current(name).then(({ addresses = [], error }) => {
+      const next = slot % addresses.length + 1;
+      const ordered = [...addresses.slice(next), ...addresses.slice(0, next)].reverse()
+        .map((address) => ({ address, family: isIP(address) }));
+      if (!ordered.length) callback(error ?? new Error(`${name} has no address`), []);
+      else if (options.all) callback(null, ordered);
+      else callback(null, ordered[0].address, ordered[0].family);
+    });
+  }
+
+  /** Resolves once the name's entry is as fresh as it is worth waiting for. */
+  private async current(name: string): Promise<Entry> {
     const entry = this.refresh(name);
     let timer: NodeJS.Timeout | undefined;
     const overdue = new Promise<void>((resolve) => {
       if (entry.addresses) timer = setTimeout(resolve, Math.max(entry.began + GRACE_MS - monotonicMs(), 0));
     });
-    void Promise.race([entry.running, overdue]).then(() => {
-      const { addresses, error } = entry;
-      clearTimeout(timer);
-      if (!addresses) callback(error ?? new Error(`${name} has no address`), []);
-      else if (options.all) callback(null, addresses);
-      else callback(null, addresses[0].address, addresses[0].family);
-    });
-  };
+    await Promise.race([entry.running, overdue]);
+    clearTimeout(timer);
+    return entry;
+  }
 
   /** Starts a lookup unless one is running. */
   refresh(name: string): Entry {
     const entry = this.entries.get(name) ?? { began: 0 };
-    if (entry.running || isIP(name)) return entry;
+    if (entry.running || isIP(name) || name.startsWith("[")) return entry;
     this.entries.set(name, entry);
     entry.began = monotonicMs();
     entry.running = new Promise<[Error | null, Address[]]>((resolve) => {
       dns.lookup(name, { all: true, hints: dns.ADDRCONFIG }, (...result) => resolve(result));
     }).then(([error, addresses]) => {
       this.slow = monotonicMs() - entry.began > SLOW_MS;
-      Object.assign(entry, { error, running: undefined }, !error && addresses.length && { addresses });
+      Object.assign(entry, { error, running: undefined });
+      if (!error && addresses.length) entry.addresses = keepSlots(this.of(name), addresses);
     });
     for (const other of this.related.splice(0)) this.refresh(other);
     return entry;
   }
 
-  includes(name: string, address?: string): boolean {
-    return this.entries.get(name)?.addresses?.some((known) => known.address === address) ?? false;
+  /** Returns the known addresses of a name, by slot. */
+  of(name: string): readonly string[] {
+    return this.entries.get(name)?.addresses ?? [];
+  }
+
+  /** Gives slot 0 to an address, if the name has it. */
+  putFirst(name: string, address: string): void {
+    moveTo(this.entries.get(name)?.addresses ?? [], 0, address);
   }
 
   /** Reports whether the name's addresses are known, but a new lookup would be slow or fail. */
@@ -76,4 +101,15 @@ export class AddressBook {
     if (now - entry.began > RECHECK_MS) this.refresh(name);
     return true;
   }
+}
+
+function keepSlots(old: readonly string[], found: Address[]): string[] {
+  const slots = [...new Set(found.map(({ address }) => address))];
+  old.slice(0, slots.length).forEach((address, slot) => moveTo(slots, slot, address));
+  return slots;
+}
+
+function moveTo(slots: string[], slot: number, address: string): void {
+  const index = slots.indexOf(address);
+  if (index >= 0) [slots[index], slots[slot]] = [slots[slot], address];
 }

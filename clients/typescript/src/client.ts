@@ -178,10 +178,9 @@ export class Client {
   /** @internal */
   protected connect(options: settings.ClientOptions): Sender {
     const tls = tlsFiles(options), endpoints = settings.endpoints(options);
-    const hostnames = endpoints.map((base) => new URL(base).hostname).filter((name) => !name.startsWith("["));
     const network = validate.flag("useFetch", options.useFetch ?? true)
-      ? new Fetcher(tls, hostnames)
-      : new Connections(tls, new AddressBook(hostnames));
+      ? new Fetcher(tls, endpoints)
+      : new Connections(tls, new AddressBook(endpoints));
     return new Cluster(endpoints, new Transport(network, new Key(options)), this.events);
   }
 

@@ -6,7 +6,7 @@ import type { Socket } from "node:net";
 import type { SecureContext } from "node:tls";
 import { urlToHttpOptions } from "node:url";
 import { createGunzip } from "node:zlib";
-import { AddressBook } from "./addresses.js";
+import { AddressBook, type Lookup } from "./addresses.js";
 import type { TlsFiles } from "./tls.js";
 import { watched } from "./wire.js";
 
@@ -21,6 +21,9 @@ export class Attempt {
   /** Whether it has been counted in the Progress of its request. */
   observed = false;
   private abandon?: () => void;
+
+  /** `slot` chooses among the addresses of the endpoint's name. */
+  constructor(readonly slot = 0) {}
 
   /** Abandons the request. */
   close(): void {
@@ -54,6 +57,8 @@ export interface Response {
 /** Carries requests to the nodes. */
 export interface Network {
   exchange(base: string, message: Message, attempt: Attempt): Promise<Response>;
+  /** Returns among how many addresses of the endpoint an attempt can choose, which is at least 1. */
+  slots(base: string): number;
   /** Notes that the idle connections may all lead to a failed node behind a TCP balancer. */
   suspect(): void;
   closeIdle(): void;
@@ -65,10 +70,14 @@ export class Connections implements Network {
   constructor(private readonly tls?: TlsFiles, private readonly addresses = new AddressBook()) {}
 
   exchange(base: string, message: Message, attempt: Attempt): Promise<Response> {
-    const key = message.waits ? `waits ${base}` : base;
-    const pool = this.pools.get(key) ?? new Pool(base, this.addresses, this.tls);
+    const key = `${message.waits ? "waits" : "others"} ${attempt.slot} ${base}`;
+    const pool = this.pools.get(key) ?? new Pool(base, this.addresses.lookup(attempt.slot), this.tls);
     this.pools.set(key, pool);
     return pool.exchange(message, attempt);
+  }
+
+  slots(base: string): number {
+    return Math.max(this.addresses.of(new URL(base).hostname).length, 1);
   }
 
   suspect(): void {
@@ -81,7 +90,7 @@ export class Connections implements Network {
   }
 }
 
-/** Connections to one endpoint. */
+/** Connections to one address of an endpoint. */
 class Pool {
   agent: http.Agent;
   suspect = false;
@@ -90,7 +99,7 @@ class Pool {
   private readonly prefix: string;
   private readonly secure: boolean;
 
-  constructor(base: string, private readonly addresses: AddressBook, private readonly tls?: TlsFiles) {
+  constructor(base: string, private readonly lookup: Lookup, private readonly tls?: TlsFiles) {
     this.url = urlToHttpOptions(new URL(base));
     this.prefix = new URL(base).pathname.replace(/\/$/, "");
     this.secure = this.url.protocol === "https:";
@@ -156,7 +165,7 @@ class Pool {
 
   private newAgent(): http.Agent {
     const options = {
-      keepAlive: true, timeout: IDLE_MS, maxFreeSockets: MAX_IDLE, lookup: this.addresses.lookup,
+      keepAlive: true, timeout: IDLE_MS, maxFreeSockets: MAX_IDLE, lookup: this.lookup,
       autoSelectFamily: true, // tries every address
     };
     if (!this.secure) return new http.Agent(options);

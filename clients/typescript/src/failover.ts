@@ -37,6 +37,12 @@ export interface Sender {
   disconnect(): void;
 }
 
+/** What the policy calls an endpoint. An endpoint whose name has several addresses has a route for each. */
+interface Route {
+  endpoint: string;
+  slot: number;
+}
+
 /** The endpoints, and the state that calls share. */
 export class Cluster implements Sender {
   readonly health: Health;
@@ -44,6 +50,7 @@ export class Cluster implements Sender {
   waits = 0;
   /** The open attempts of all calls but waits, which have their own share of the file descriptors. */
   open = 0;
+  private routes: Route[];
   private readonly maxPlaces = shareOfFiles(16);
   private readonly ordinary = new Lane(() => this.places());
   private readonly withdrawals = new Lane(() => this.places());
@@ -51,6 +58,23 @@ export class Cluster implements Sender {
 
   constructor(readonly endpoints: string[], readonly transport: Transport, readonly events: Events) {
     this.health = new Health(endpoints.length);
+    this.routes = endpoints.map((endpoint) => ({ endpoint, slot: 0 }));
+  }
+
+  /**
+   * Follows the latest lookups. The first route of every endpoint comes before the second of any, because two addresses
+   * of a name are more likely than two endpoints to lead to the same node.
+   */
+  updateRoutes(): void {
+    const { network } = this.transport;
+    this.routes = this.endpoints
+      .flatMap((endpoint) => Array.from({ length: network.slots(endpoint) }, (_, slot) => ({ endpoint, slot })))
+      .sort((a, b) => a.slot - b.slot);
+    this.health.resize(this.routes.length);
+  }
+
+  route(plan: Plan): Route {
+    return this.routes[plan.endpoint % this.routes.length];
   }
 
   /** Retries until the cluster decides, or for the request's wait plus the timeout. */
@@ -156,6 +180,7 @@ class Call<T> {
 
   private readonly startNow = (): void => {
     const schedule = this.schedule!;
+    if (this.attempts) this.cluster.updateRoutes();
     schedule.waiters = this.cluster.waits;
     const plan = schedule.start(monotonicMs());
     this.startWhenDue(schedule);
@@ -170,13 +195,13 @@ class Call<T> {
   }
 
   private async attempt(schedule: Schedule, plan: Plan): Promise<void> {
-    const { cluster, request } = this, endpoint = cluster.endpoints[plan.endpoint], waits = request.kind === "wait";
+    const { cluster, request } = this, { endpoint, slot } = cluster.route(plan), waits = request.kind === "wait";
     if (plan.reconnect) cluster.transport.network.suspect();
     if (plan.retry) cluster.events.emit({ kind: "retry", endpoint, cause: plan.hedge ? undefined : this.latest });
     // The oldest attempt stays open, in case the cluster is only slow.
     if (waits && this.open.size >= MAX_OPEN_WAITING) [...this.open.keys()][1].close();
 
-    const attempt = new Attempt(), maxMs = waits ? MAX_WAIT_ATTEMPT_MS : MAX_ATTEMPT_MS;
+    const attempt = new Attempt(slot), maxMs = waits ? MAX_WAIT_ATTEMPT_MS : MAX_ATTEMPT_MS;
     const timer = this.limitMs > maxMs ? setTimeout(() => attempt.close(), maxMs) : undefined;
     this.attempts++;
     this.open.set(attempt, timer);
@@ -212,6 +237,7 @@ class Call<T> {
     if (failure.outcome === "queued") this.position = failure.noRefresh ? 0 : Math.max(failure.position, 1);
     else if (error.problem || !this.best?.problem) this.best = error; // a node's explanation beats a network error
     schedule.waiters = this.cluster.waits;
+    this.cluster.updateRoutes();
     schedule.failed(monotonicMs(), plan, failure);
     if (schedule.over) this.giveUp(schedule.refused ? error : this.explain());
     else this.startWhenDue(schedule);

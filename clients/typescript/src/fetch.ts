@@ -1,64 +1,59 @@
 // HTTP through the global fetch, so that a program's dispatcher, proxy settings and instrumentation apply.
 
 import { Buffer } from "node:buffer";
-import { channel } from "node:diagnostics_channel";
-import type { Socket } from "node:net";
+import { emitWarning } from "node:process";
 import { AddressBook } from "./addresses.js";
 import { type Attempt, Connections, type Message, type Network, type Response } from "./connections.js";
+import { connecting, type Peer, peerOf } from "./peers.js";
 import type { TlsFiles } from "./tls.js";
 
-/** Where fetch last connected for each endpoint's host name. That shows whether it uses a proxy. */
-const peers = new Map<string, string | undefined>();
-/** What to do when fetch begins to connect to the host of a request in progress. */
-const connecting = new Set<(hostname: string) => void>();
-const channels: object[] = []; // referenced, or they would be collected
-
-interface ConnectEvent {
-  connectParams: { protocol: string; hostname: string; port: string };
-  socket: Socket;
-}
-
-function observeConnections(): void {
-  const [before, after] = [channel("undici:client:beforeConnect"), channel("undici:client:connected")];
-  before.subscribe((event) => connecting.forEach((notify) => notify((event as ConnectEvent).connectParams.hostname)));
-  after.subscribe((event) => {
-    const { connectParams: { protocol, hostname, port }, socket } = event as ConnectEvent;
-    const samePort = socket.remotePort === Number(port || (protocol === "https:" ? 443 : 80));
-    if (peers.has(hostname)) peers.set(hostname, samePort ? socket.remoteAddress : undefined);
-  });
-  channels.push(before, after);
-}
-
+/** fetch cannot be given an address. So it serves slot 0 of a name, and the client's own connections serve the rest. */
 export class Fetcher implements Network {
   private readonly own: Connections;
   private readonly addresses: AddressBook;
+  private readonly peers: Map<string, Peer>; // by endpoint
   private active = 0;
+  private worked = false; // a request through fetch has succeeded
+  private warned = false;
 
   /** fetch has no option for TLS files, so with them, HTTPS requests use node:https. */
-  constructor(private readonly tls?: TlsFiles, private readonly hostnames: string[] = []) {
-    this.addresses = new AddressBook([...hostnames]);
+  constructor(private readonly tls?: TlsFiles, endpoints: string[] = []) {
+    this.addresses = new AddressBook(endpoints);
     this.own = new Connections(tls, this.addresses);
-    for (const name of hostnames) peers.set(name, peers.get(name));
-    if (!channels.length) observeConnections();
+    this.peers = new Map(endpoints.map((base) => [base, peerOf(base)]));
   }
 
   async exchange(base: string, message: Message, attempt: Attempt): Promise<Response> {
-    if (this.tls && base.startsWith("https:")) return this.own.exchange(base, message, attempt);
+    if (this.needsTlsFiles(base)) return this.own.exchange(base, message, attempt);
+    if (attempt.slot) return this.atAnotherAddress(base, message, attempt);
     // fetch looks a name up for each new connection, and has no option to do otherwise.
-    if (this.isDirect() && this.addresses.bypassesResolver(new URL(base).hostname)) {
+    if ([...this.peers.values()].some(this.isDirect) && this.addresses.bypassesResolver(new URL(base).hostname)) {
       // This can fail for lack of a CA or a credential that only the program's dispatcher has.
       const response = await this.own.exchange(base, message, attempt).catch((error) => {
         if (attempt.sent || attempt.closed) throw error;
       });
-      if (response && response.status !== 401 && response.status !== 403) return response;
+      if (response && !isDenial(response)) return response;
       attempt.sent = true;
     }
     if (!this.active++) connecting.add(this.onConnecting);
     try {
-      return await viaFetch(base, message, attempt);
+      const response = await viaFetch(base, message, attempt);
+      if (!this.worked && response.status < 300) {
+        this.worked = true;
+        void this.warnUnlessDirect(base);
+      }
+      return response;
     } finally {
       if (!--this.active) connecting.delete(this.onConnecting);
     }
+  }
+
+  slots(base: string): number {
+    if (this.needsTlsFiles(base)) return this.own.slots(base);
+    const peer = this.peers.get(base);
+    if (!peer?.address || !this.isDirect(peer)) return 1;
+    this.addresses.putFirst(peer.hostname, peer.address);
+    return this.own.slots(base);
   }
 
   /** fetch cannot drop its own idle connections. */
@@ -70,14 +65,54 @@ export class Fetcher implements Network {
     this.own.closeIdle();
   }
 
+  private needsTlsFiles(base: string): boolean {
+    return !!this.tls && base.startsWith("https:");
+  }
+
+  /** If only the program's dispatcher has the CA or a credential, the attempt fails, and the call returns to fetch. */
+  private async atAnotherAddress(base: string, message: Message, attempt: Attempt): Promise<Response> {
+    const response = await this.own.exchange(base, message, attempt).catch((error) => {
+      if (/CERT|UNABLE_TO_VERIFY/.test(String(error.code))) this.warn(base);
+      throw error;
+    });
+    const keyRefused = message.headers.Authorization && response.header("content-type")?.includes("problem+json");
+    if (!isDenial(response) || keyRefused) return response;
+    this.warn(base);
+    attempt.sent = false;
+    throw new Error(`HTTP ${response.status} response to a request that bypassed fetch`);
+  }
+
   /** Only requests that fetch sends straight to the nodes may bypass it. */
-  private isDirect(): boolean {
-    return this.hostnames.some((name) => this.addresses.includes(name, peers.get(name)));
+  private readonly isDirect = ({ hostname, address }: Peer): boolean =>
+    !!address && this.addresses.of(hostname).includes(address);
+
+  private async warnUnlessDirect(base: string): Promise<void> {
+    const peer = this.peers.get(base);
+    if (!peer || this.peers.size > 1 || this.isDirect(peer)) return;
+    await this.addresses.refresh(peer.hostname).running;
+    if (!this.isDirect(peer)) this.warn(base);
+  }
+
+  /** One address of each family, as localhost has, is taken for one machine. */
+  private warn(base: string): void {
+    const { hostname } = new URL(base), addresses = this.addresses.of(hostname);
+    const v6 = addresses.filter((address) => address.includes(":")).length;
+    if (this.warned || !this.worked || this.peers.size > 1 || Math.max(v6, addresses.length - v6) < 2) return;
+    this.warned = true;
+    emitWarning(
+      `${hostname} has several addresses, but the client cannot choose among them through fetch, so a frozen node ` +
+        "can cost a lease; list every node as an endpoint, or set useFetch to false",
+      "HighwaterWarning",
+    );
   }
 
   private readonly onConnecting = (hostname: string): void => {
-    if (this.hostnames.includes(hostname)) this.addresses.refresh(hostname);
+    if ([...this.peers.values()].some((peer) => peer.hostname === hostname)) this.addresses.refresh(hostname);
   };
+}
+
+function isDenial({ status }: Response): boolean {
+  return status === 401 || status === 403;
 }
 
 async function viaFetch(base: string, { method, path, headers, body }: Message, attempt: Attempt): Promise<Response> {

@@ -25,7 +25,13 @@ export class Health {
   private sampled = 0;
   private charged = 0;
 
-  constructor(readonly endpoints: number, readonly random: () => number = Math.random) {}
+  constructor(public endpoints: number, readonly random: () => number = Math.random) {}
+
+  /** Changes the number of endpoints. A call in progress may still name one that is gone. */
+  resize(endpoints: number): void {
+    this.endpoints = endpoints;
+    this.preferred %= endpoints;
+  }
 
   /** Makes calls begin at the next endpoint, if they now begin at this one. */
   avoid(endpoint: number): void {

@@ -128,7 +128,7 @@ export class Schedule {
 
   /** Ends the call with an attempt that succeeded or was "decided". */
   settled(now: number, plan: Plan): void {
-    if (this.avoided) this.health.preferred = plan.endpoint;
+    if (this.avoided) this.health.preferred = plan.endpoint % this.health.endpoints;
     if (this.sampled) this.health.sample(now, plan.sent);
     this.health.refund();
   }

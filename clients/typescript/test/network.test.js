@@ -7,6 +7,7 @@ import * as http from "node:http";
 import test from "node:test";
 import { setImmediate as settle } from "node:timers/promises";
 import { Client } from "highwater";
+import { AddressBook } from "../dist/addresses.js";
 import { Attempt, Connections } from "../dist/connections.js";
 import { Fetcher } from "../dist/fetch.js";
 
@@ -24,12 +25,13 @@ async function withServer(respond, body) {
   }
 }
 
-/** Replaces the system's resolver. It knows every name as 127.0.0.1 until `resolver.fault` is set. */
+/** Replaces the system's resolver. It gives every name `resolver.addresses` until `resolver.fault` is set. */
 async function withResolver(body) {
-  const { lookup } = dns, resolver = {};
+  const { lookup } = dns, resolver = { addresses: ["127.0.0.1"] };
   dns.lookup = (name, options, callback) => {
     if (resolver.fault) return resolver.fault(callback);
-    const found = options.all ? [[{ address: "127.0.0.1", family: 4 }]] : ["127.0.0.1", 4];
+    const { addresses } = resolver;
+    const found = options.all ? [addresses.map((address) => ({ address, family: 4 }))] : [addresses[0], 4];
     setImmediate(callback, null, ...found);
   };
   try {
@@ -64,6 +66,56 @@ for (const useFetch of [true, false]) {
     });
   }
 }
+
+test("addresses keep their slots", () => withResolver(async (resolver) => {
+  const book = new AddressBook();
+  for (const [found, slots] of [["abac", "abc"], ["cab", "abc"], ["dcba", "abcd"], ["bcd", "dbc"], ["cef", "fec"]]) {
+    resolver.addresses = [...found];
+    await book.refresh("db").running;
+    assert.deepEqual(book.of("db"), [...slots]);
+  }
+}));
+
+const VALUE = '{"name":"ids","first":7,"last":7}';
+
+/** Runs a test with a client whose endpoint has two addresses, and with a replaced fetch. It must cause one warning. */
+function withWarning(port, replacement, body) {
+  return withResolver(async (resolver) => {
+    const real = fetch, warnings = [], record = ({ message }) => warnings.push(message);
+    const warned = once(process, "warning");
+    resolver.addresses = ["127.0.0.1", "127.0.0.2"]; // the second refuses, so both lead to the server
+    process.on("warning", record);
+    global.fetch = (...args) => replacement(real, ...args);
+    try {
+      await body(new Client({ endpoints: `http://cluster.invalid:${port}`, timeoutMs: 60000 }));
+      await warned;
+      await settle();
+    } finally {
+      global.fetch = real;
+      process.off("warning", record);
+    }
+    assert.equal(warnings.length, 1);
+    assert.match(warnings[0], /cluster.invalid has several addresses.*list every node/);
+  });
+}
+
+test("a fetch that hides its connections causes a warning", () => {
+  return withWarning(80, async () => new Response(VALUE), async (client) => {
+    assert.deepEqual([await client.next("ids"), await client.next("ids")], [7, 7]);
+  });
+});
+
+test("a call returns to fetch if only that has the credential", () => {
+  const statuses = [];
+  const respond = ({ headers }, response) => {
+    statuses.push(!headers.credential ? 401 : statuses.length === 1 ? 502 : 200);
+    response.writeHead(statuses.at(-1)).end(VALUE);
+  };
+  const signed = (real, url, options) => real(url, { ...options, headers: { ...options.headers, credential: "x" } });
+  return withServer(respond, (port) => withWarning(port, signed, async (client) => {
+    while (!statuses.includes(401)) assert.equal(await client.next("ids"), 7);
+  }));
+});
 
 test("a suspect connection is given up only for a new one", () => {
   const respond = (request, response) => response.end(String(request.socket.remotePort));

@@ -1,0 +1,60 @@
+// Learns where fetch connects. It does not tell, but its implementation in Node.js publishes it.
+
+import { channel } from "node:diagnostics_channel";
+import type { Socket } from "node:net";
+
+/** Where fetch last connected for an endpoint. That shows whether it uses a proxy. */
+export interface Peer {
+  readonly hostname: string;
+  readonly port: number;
+  /** Undefined if fetch has not connected, or has connected to another port. */
+  address?: string;
+}
+
+/** What to do when fetch begins to connect to a host. */
+export const connecting = new Set<(hostname: string) => void>();
+
+interface Event {
+  connectParams: { protocol: string; host: string; hostname: string };
+  request: { origin: unknown };
+  socket: Socket;
+}
+
+const peers = new Map<string, Peer>(); // by origin
+const channels: object[] = []; // referenced, or they would be collected
+
+export function peerOf(endpoint: string): Peer {
+  const { origin, protocol, hostname, port } = new URL(endpoint);
+  const peer = peers.get(origin) ?? { hostname, port: Number(port || (protocol === "https:" ? 443 : 80)) };
+  peers.set(origin, peer);
+  if (!channels.length) observe();
+  return peer;
+}
+
+function observe(): void {
+  const peerFor = ({ protocol, host }: Event["connectParams"]): Peer | undefined => peers.get(`${protocol}//${host}`);
+  let next: Peer | undefined; // for which fetch is about to create a socket
+  listen("undici:client:beforeConnect", ({ connectParams }) => {
+    next = peerFor(connectParams);
+    for (const notify of connecting) notify(connectParams.hostname);
+  });
+  // A frozen node never completes a TLS handshake, so fetch does not report that connection.
+  listen("net.client.socket", ({ socket }) => {
+    const peer = next;
+    next = undefined;
+    if (peer) socket.once("connect", () => record(peer, socket));
+  });
+  listen("undici:client:connected", ({ connectParams, socket }) => record(peerFor(connectParams), socket));
+  // A connection can be older than the client.
+  listen("undici:client:sendHeaders", ({ request, socket }) => record(peers.get(String(request.origin)), socket));
+}
+
+function listen(name: string, receive: (event: Event) => void): void {
+  const source = channel(name);
+  source.subscribe((event) => receive(event as Event));
+  channels.push(source);
+}
+
+function record(peer: Peer | undefined, socket: Socket): void {
+  if (peer) peer.address = socket.remotePort === peer.port ? socket.remoteAddress : undefined;
+}
