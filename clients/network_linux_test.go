@@ -9,16 +9,11 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/highwater/highwater/internal/testkit"
 )
 
 func (c *cluster) proxy() http.Handler {
@@ -42,11 +37,9 @@ func dropSYNs(t *testing.T, address string) {
 	must(t, err)
 }
 
-// Each worker resolves names in a hosts file of the test's, through a mount namespace. Every request needs a new
-// connection, and the name's first address is silent.
+// Every request needs a new connection, and the name's first address is silent.
 func TestLeaseSurvivesASilentAddressAndAFailedResolver(t *testing.T) {
 	takesSeconds(t)
-	testkit.Requires(t, "unshare")
 	c := startCluster(t, 1)
 	l, err := net.Listen("tcp", "127.0.0.3:0")
 	must(t, err)
@@ -57,20 +50,9 @@ func TestLeaseSurvivesASilentAddressAndAFailedResolver(t *testing.T) {
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	dropSYNs(t, "127.0.0.2:"+port)
 
-	etc := t.TempDir()
-	for name, text := range map[string]string{
-		"hosts": "127.0.0.2 n1.test\n127.0.0.3 n1.test\n", "host.conf": "multi on\n", "nsswitch.conf": "hosts: files\n",
-	} {
-		must(t, os.WriteFile(filepath.Join(etc, name), []byte(text), 0o600))
-	}
-	var holders workers
-	for _, l := range languages(t) {
-		l = l.after(`for file in "$ETC"/*; do mount --bind "$file" "/etc/${file##*/}"; done`)
-		l.command = slices.Concat([]string{"unshare", "--map-root-user", "--mount"}, l.command)
-		holders = append(holders, l.start(t, renewing, "ETC="+etc, "NO_PROXY=*", endpoints("http://n1.test:"+port)))
-	}
-	holders.expect("held")
-	must(t, os.Truncate(filepath.Join(etc, "hosts"), 0))
+	name := newName(t, "127.0.0.2", "127.0.0.3")
+	holders := name.startAll(renewing, endpoints("http://"+clusterName+":"+port)).expect("held")
+	name.resolveTo()
 	c.outlast(2 * ttl) // Go reads the file again after 5 s
 	c.finish(holders)
 }

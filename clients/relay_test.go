@@ -17,8 +17,10 @@ type relay struct {
 	clients map[net.Conn]bool
 }
 
-func startRelay(t *testing.T, target string) *relay {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+func startRelay(t *testing.T, target string) *relay { return startRelayAt(t, "127.0.0.1:0", target) }
+
+func startRelayAt(t *testing.T, address, target string) *relay {
+	l, err := net.Listen("tcp", address)
 	must(t, err)
 	r := &relay{url: "http://" + l.Addr().String(), clients: map[net.Conn]bool{}}
 	t.Cleanup(func() { l.Close(); r.cutOff() })
