@@ -37,7 +37,8 @@ func TestPythonHoldsLeasesAndFencesWrites(t *testing.T) {
 func TestPythonTransactionsMatchTheLibrarysOwn(t *testing.T) {
 	t.Parallel()
 	unittest(t, pythonDatabases(t),
-		"test_own_transaction", "test_mappings", "test_objects", "test_recipes", "test_seal_limits", "test_unguarded")
+		"test_own_transaction", "test_mappings", "test_objects", "test_outdated", "test_recipes", "test_seal_limits",
+		"test_unguarded")
 }
 
 func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {

@@ -1,5 +1,6 @@
 """A guarded bill with lines and a journal, as tables and as the models of each ORM."""
 
+import json
 import subprocess
 import uuid
 from contextlib import ExitStack, closing
@@ -51,6 +52,11 @@ class Bill(Base):
     version = Column(Integer)
     tags = Column(JSON)
     lines = relationship(Line, order_by=Line.number)
+
+
+class EagerBill(Base):
+    __table__ = Bill.__table__
+    lines = relationship(Line, order_by=Line.number, lazy="selectin", overlaps="lines")
 
 
 class Part(Base):
@@ -139,6 +145,15 @@ class Books(ExitStack):
     def retag(self, name):
         self.rival(name, "UPDATE bills SET tags = '[5]' WHERE id = ?")
 
+    def add_line(self, name):
+        self.rival(name, "INSERT INTO bill_lines VALUES (?, 20, 'open')")
+
+    def remove_line(self, name):
+        self.rival(name, "DELETE FROM bill_lines WHERE bill = ? AND number = 2")
+
+    def reopen_line(self, name):
+        self.rival(name, "UPDATE bill_lines SET state = 'open' WHERE bill = ? AND number = 2")
+
     def visit(self, name):
         """Change the profile as another request would, without a lease."""
         self.holder.query(f"""UPDATE profiles SET visits = visits + 1, settings = '{{"a": 1}}' WHERE id = '{name}'""")
@@ -156,6 +171,9 @@ class Books(ExitStack):
 
     def tags(self, name):
         return self._column("SELECT concat(tags) FROM bills WHERE id = %s", name)[0]
+
+    def settings(self, name):
+        return json.loads(self._column("SELECT concat(settings) FROM profiles WHERE id = %s", name)[0])
 
     def lines(self, name):
         return self._column("SELECT state FROM bill_lines WHERE bill = %s ORDER BY number", name)

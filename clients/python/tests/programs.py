@@ -7,11 +7,11 @@ from contextlib import closing, contextmanager, suppress
 from django.db import connections, transaction
 from sqlalchemy import create_engine, event, select, text
 from sqlalchemy.exc import OperationalError
-from sqlalchemy.orm import Session, selectinload
+from sqlalchemy.orm import Session, defer, joinedload, lazyload, selectinload
 from sqlalchemy.orm.attributes import flag_modified
 
 import highwater
-from bills import Bill, DjangoBill, Entry, Line, Profile, with_open_lines
+from bills import Bill, DjangoBill, EagerBill, Entry, Line, Profile, with_open_lines
 from test_fenced import CONNECT, DIALECTS
 
 
@@ -276,3 +276,77 @@ class SQLAlchemy(Application):
 
     def close(self):
         self.target.close()
+
+
+class Flows(SQLAlchemy):
+    """Values flow into the guarded bill from its lines and its profile, which have no guard."""
+
+    LOADS = ["log_in", "load_bill", "load_bill", "load_profile", "load_profile", "load_with_option", "load_lines"]
+    EARLY_READS = ["note_visits", "note_visits_in_sql"]  # after a seal, but before the block
+    GUARDED = [
+        "total", "total", "add_line_and_total", "count_open", "refresh_and_total", "charge_visits", "copy_settings",
+        "extend_settings", "change_settings_in_place",
+    ]
+    RIVALS = ["add_line", "remove_line", "reopen_line", "visit", "visit"]
+    noted = 0
+
+    def log_in(self):
+        self.target.scalars(select(Profile).filter_by(id=self.other).options(defer(Profile.ratio))).one()
+
+    def load_bill(self, *options):
+        self.bill = self.target.scalars(select(EagerBill).filter_by(id=self.name).options(*options)).unique().one()
+
+    def load_with_option(self):
+        self.load_bill(joinedload(EagerBill.lines) if self.variant else lazyload(EagerBill.lines))
+
+    def load_lines(self):
+        self.load_bill()
+        return [(line.number, line.state) for line in self.bill.lines]
+
+    def load_profile(self):
+        self.profile = self.target.scalars(select(Profile).filter_by(id=self.name)).one()
+
+    def note_visits(self):
+        self.load_profile()
+        self.noted = self.profile.visits
+
+    def note_visits_in_sql(self):
+        self.noted = self.sql(f"SELECT visits FROM profiles WHERE id = '{self.name}'")
+
+    def charge(self, amount):
+        self.load_bill()
+        self.bill.amount += amount + self.noted
+
+    def total(self):
+        self.charge(sum(number for number, _ in self.load_lines()))
+
+    def add_line_and_total(self):
+        self.load_bill()
+        self.bill.lines.append(Line(number=100 + next(self.numbers), state="open"))
+        self.total()
+
+    def count_open(self):
+        self.charge(sum(state == "open" for _, state in self.load_lines()))
+
+    def refresh_and_total(self):
+        self.load_bill()
+        self.target.refresh(self.bill)
+        self.total()
+
+    def charge_visits(self):
+        self.load_profile()
+        self.charge(self.profile.visits)
+
+    def copy_settings(self):
+        self.load_profile()
+        self.load_bill()
+        self.bill.tags = sorted(self.profile.settings)
+
+    def extend_settings(self):
+        self.load_profile()
+        self.profile.settings = {**self.profile.settings, "assigned": next(self.numbers)}
+
+    def change_settings_in_place(self):
+        self.load_profile()
+        self.profile.settings["changed"] = next(self.numbers)
+        flag_modified(self.profile, "settings")

@@ -22,7 +22,7 @@ from unittest import mock
 import counters
 import highwater
 from bills import Books, client
-from programs import DBAPI, Django, SQLAlchemy
+from programs import DBAPI, Django, Flows, SQLAlchemy
 from test_fenced import MYSQLCLIENT
 from wrapped_drivers import CUSTOMIZED
 from writers import SERVERS
@@ -51,7 +51,17 @@ class Program:
     rival: str | None  # what another holder writes just before the lease, or that it "knocks" just after the hold
 
 
+def generate_flow(rng):
+    before, inside = rng.choices(Flows.LOADS, k=rng.randint(2, 5)), rng.choices(Flows.GUARDED, k=rng.randint(1, 3))
+    seal, rival = rng.choice([None, "target", "elsewhere"]), rng.choice([None, *Flows.RIVALS])
+    pending = rng.choices(Flows.EARLY_READS) if seal and rng.random() < 0.3 else []
+    return Program(False, before, pending, inside, [], False, seal, rng.random() < 0.5, False, rival)
+
+
 def generate(rng, library):
+    if library is Flows:
+        return generate_flow(rng)
+
     def steps(choices, most, failures):
         return rng.choices(choices, k=rng.randint(0, most)) + ["fail"] * (rng.random() < failures)
 
@@ -94,7 +104,8 @@ class Bench:
     def run(self, program, fenced, refused_at=None):
         """Return where the helper refused, what the program saw from its block on, and what is committed.
 
-        The library's own transaction runs after the rival has written, and refuses where the helper did.
+        The library's own transaction runs in a new session after the rival has written, and refuses where the helper
+        did.
         """
         books, seen, stage = self.books, [], None
         name, other = books.new(), books.new()
@@ -157,12 +168,14 @@ class Bench:
             app.close()
         if "change_in_place" in program.before:  # the block reads the stored value, and cannot save it: see the manual
             seen = [each for each in seen if not (isinstance(each, tuple) and each[0] == "save_tags")]
-        stored = [show(name) for show in (books.amount, books.tags, books.lines, books.journal)]
+        stored = [show(name) for show in (books.amount, books.tags, books.lines, books.journal, books.settings)]
         return stage, seen if stage != "inside" else [], stored, len(books.journal(other))
 
     def may_refuse(self, program):
         """Without a rival, a helper can be unsure only of a change in place, and of a snapshot that it must keep."""
         before = set(program.before)
+        if self.library is Flows:
+            return program.rival is not None
         if self.library is SQLAlchemy and "change_in_place" in before:
             return True
         reads = before & {*self.library.READS, "load_others", "assign", "change_in_place"} or program.pending
@@ -194,6 +207,7 @@ def targets(database):
     if database == "postgresql":
         yield DBAPI, lambda *args: counters.psycopg3(*args).seal, COUNT // 2
     yield from map(driver, CUSTOMIZED[database] + ([None, MYSQLCLIENT] if database == "mysql" else []))
+    yield Flows, counters.engine, 2 * COUNT
 
 
 def verdicts():

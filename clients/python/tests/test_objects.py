@@ -1,7 +1,4 @@
-"""Only a guarded table can make a block fail, and no write rests on an outdated object.
-
-python_test.go provides the databases.
-"""
+"""No write rests on an outdated object. python_test.go provides the databases."""
 
 import copy
 import pickle
@@ -221,7 +218,7 @@ class OnEachServer:
                 user = self.session.get(Profile, self.name)
                 self.books.visit(self.name)
                 with self.hold(seal=seal and getattr(self, seal)) as lease:
-                    self.assertIn(user.visits, (0, 1))
+                    self.assertEqual(user.id, self.name)
                     with fenced(self.session, lease):
                         self.session.get(Bill, self.name).amount += user.visits + 1
                 self.assertEqual(self.books.amount(self.name), 102)
@@ -237,7 +234,7 @@ class OnEachServer:
         self.session.commit()
         self.assertIn('"b"', run(self.database, f"SELECT concat(settings) FROM profiles WHERE id = '{self.name}'"))
 
-    def test_a_change_to_an_unguarded_row_is_saved_as_without_a_block(self):
+    def test_a_pending_change_to_an_unguarded_row_is_saved_as_without_a_block(self):
         def assign(profile):
             profile.visits = 7
 
@@ -245,17 +242,21 @@ class OnEachServer:
             profile.settings["own"] = 7
             flag_modified(profile, "settings")
 
-        for change, is_inside, seal in product([assign, flag], [False, True], [None, "engine"]):
-            with self.subTest(change=change.__name__, is_inside=is_inside, seal=seal):
+        def increment(profile):
+            profile.visits += 7
+
+        for change, is_held, seal in product([assign, increment, flag], [False, True], [None, "engine"]):
+            with self.subTest(change=change.__name__, is_held=is_held, seal=seal):
                 self.start()
                 profile = self.session.get(Profile, self.name)
-                is_inside or change(profile)
+                is_held or change(profile)
                 self.books.visit(self.name)
-                with self.hold(seal=seal and self.engine) as lease, fenced(self.session, lease):
-                    is_inside and change(profile)
-                    self.session.get(Bill, self.name).amount += 7
+                with self.hold(seal=seal and self.engine) as lease:
+                    is_held and change(profile)
+                    with fenced(self.session, lease):
+                        self.session.get(Bill, self.name).amount += 7
                 self.session.refresh(profile)
-                want = (7, {"a": 1}) if change is assign else (1, {"own": 7})
+                want = (1, {"own": 7}) if change is flag else (7, {"a": 1})
                 self.assertEqual((profile.visits, profile.settings, self.books.amount(self.name)), (*want, 107))
 
     def test_a_view_may_have_a_guarded_table(self):
@@ -342,20 +343,18 @@ class MariaDB(OnEachServer, unittest.TestCase):
         url = f"mysql+pymysql://app@/shop?unix_socket={MYSQL}"
         self.engine = create_engine(url, future=True, isolation_level="READ COMMITTED")
         self.addCleanup(self.engine.dispose)
-        self.test_a_change_to_an_unguarded_row_is_saved_as_without_a_block()
+        self.test_a_pending_change_to_an_unguarded_row_is_saved_as_without_a_block()
         self.start()
         self.test_a_change_in_place_before_the_lease_is_refused_in_a_guarded_table()
 
-    def test_an_unguarded_row_may_have_changed_since_the_snapshot(self):
+    def test_an_outdated_snapshot_of_an_unguarded_row_is_refused_if_it_was_read_after_a_seal(self):
         self.engine = engine(self.books, self.database, "REPEATABLE READ")
         self.start()
         self.session.execute(visits := select(Profile.visits).filter_by(id=self.name))
+        self.books.visit(self.name)
         with self.hold(seal=self.engine) as lease:
-            self.session.execute(visits)
-            self.books.visit(self.name)
-            with fenced(self.session, lease):
-                self.session.get(Bill, self.name).amount += 7
-        self.assertEqual(self.books.amount(self.name), 107)
+            self.assertEqual(self.session.scalar(visits), 0)
+            self.assertRaisesRegex(highwater.BadRequest, "snapshot predates", fenced(self.session, lease).__enter__)
 
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):

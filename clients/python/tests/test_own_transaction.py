@@ -68,15 +68,15 @@ class OnEachServer:
         with self.hold() as lease, fenced(self.session, lease):
             self.assertRaisesRegex(highwater.BadRequest, "Itemized.parts.*filter", getattr, bill, "parts")
 
-    def test_an_outdated_filtered_collection_of_an_unguarded_table_is_left_alone(self):
+    def test_an_outdated_filtered_collection_of_an_unguarded_table_is_refused(self):
         bill = with_open_lines(self.session, self.name)
         self.books.rival(self.name, NEW_LINE)
-        self.assertEqual(self.bill_lines(bill), ["billed", "void", "open"])
+        self.assertRaisesRegex(highwater.BadRequest, "Bill.lines.*filter", self.bill_lines, bill)
 
     def test_a_collection_that_the_application_filled_is_not_widened(self):
         bill = self.session.get(Bill, self.name)
         set_committed_value(bill, "lines", [self.session.get(Line, (self.name, 1))])
-        self.assertEqual(self.bill_lines(bill), ["billed", "void"])
+        self.assertRaisesRegex(highwater.BadRequest, "Bill.lines.*filter", self.bill_lines, bill)
 
     def test_an_outdated_whole_collection_is_reloaded(self):
         for options, second in [

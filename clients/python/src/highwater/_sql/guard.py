@@ -3,7 +3,6 @@
 The methods are coroutines, so that blocking and asyncio drivers share them. With a blocking driver they never suspend.
 """
 
-import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, closing, suppress
 from dataclasses import dataclass
@@ -13,14 +12,13 @@ from .._errors import Refusal
 from .._holding.lease import BaseLease
 from .._holding.transaction import Transaction, Wait
 from .._system.background import Job
-from .history import History, can_repeat, text
+from .history import History
 
 Query: TypeAlias = Callable[[str, tuple[Any, ...]], Awaitable[Sequence[Any]]]
 """Runs a statement with %s placeholders, and returns its first row, which is empty if there is none."""
 
 EnterAll: TypeAlias = Callable[[], Awaitable[None]]
 Outcome: TypeAlias = Literal["open", "committed", "rolled back", "unknown"]
-_NAMES = r"[\w$]+", '"([^"]+)"', "`([^`]+)`"  # whatever in a query may name a table
 
 
 @dataclass
@@ -110,8 +108,7 @@ class Guard:
     async def _replacing_snapshot(self, leases: Sequence[BaseLease]) -> AsyncIterator[None]:
         """Enclose the restart of a transaction that has run only plain queries.
 
-        The application may rely on what it has read since a seal, so the new snapshot must give the same results
-        for guarded tables.
+        The application may rely on what it has read since a seal, so the new snapshot must give the same results.
         """
         history, seals = self.origin.history, [lease._sealed_at for lease in leases]
         reads = history.summary().reads
@@ -120,9 +117,7 @@ class Guard:
         before = [self._repeat(*read[1:]) for read in reads]
         yield
         history.restarted()
-        changed = [text(sql) for (_, sql, values), rows in zip(reads, before) if self._repeat(sql, values) != rows]
-        names = {name for sql in changed for pattern in _NAMES for name in re.findall(pattern, sql)}
-        if changed and (not all(map(can_repeat, changed)) or await self.guards(names) is not False):
+        if before != [self._repeat(*read[1:]) for read in reads]:
             raise Refusal(
                 "the transaction's snapshot predates the seal, and what was read from it since is outdated. Roll back "
                 "and read again, or pass that session or connection to hold(..., seal=...)"

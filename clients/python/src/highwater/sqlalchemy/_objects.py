@@ -1,7 +1,10 @@
 """Keeps a fenced block from working with the outdated objects of a Session.
 
 Every block compares all objects with the database. What is equal is never touched. What differs is reloaded, unless
-that could undo the application's own doing. Only a table that has a guard can then make the block fail.
+that could undo the application's own doing, and then the block cannot use it. That holds for every table, with one
+exception: a pending change to a row of a table without a guard is saved as SQLAlchemy would save it.
+
+These rules are frozen. Each case that was added to them has traded a false refusal for a lost write.
 """
 
 from collections import defaultdict
@@ -44,7 +47,9 @@ class Objects:
         self._attached: set[Any] = set()  # those that were detached until the block added or merged them
         self._compared: set[Any] = set()
         self._outdated: defaultdict[Any, set[str]] = defaultdict(set)
+        self._pending = {(state, key) for state in map(inspect, session.dirty) for key in state.committed_state}
         self._unusable: dict[tuple[Any, str], Refusal] = {}
+        self._deleted: dict[Any, dict[str, Any]] = {}  # the attributes of each object whose row is gone
         self._hidden: dict[tuple[Any, str], tuple[Any, Any]] = {}  # the application's value, and the one shown instead
         self._written: defaultdict[Any, set[str]] = defaultdict(set)
         self._repairs: list[Callable[[], object]] = []
@@ -74,13 +79,14 @@ class Objects:
                 event.listen(self._session, name, hook)
                 stack.callback(event.remove, self._session, name, hook)
             for (state, key), refusal in self._unusable.items():
-                notes(state).refusals[key] = refusal
-                stack.callback(notes(state).refusals.pop, key)
+                notes(state).refusals[key] = state.dict.get(key), refusal
+                stack.callback(notes(state).refusals.pop, key, None)
             held.add(self)  # a testing client's rival has a lease without a hold
             try:
                 yield
             finally:
                 held.remove(self)
+                self._restore_deleted()
                 for (state, key), (own, shown) in self._hidden.items():
                     if state.dict.get(key) is shown and key not in state.committed_state:
                         state.dict[key] = own
@@ -91,14 +97,17 @@ class Objects:
         for state, row in _stored.columns(self._session, written).items():
             for key in self._written[state].intersection(row or ()):
                 _remember(state, key, (row or {})[key])
+        self._restore_deleted()  # before the commit, which may expire them like all other objects
 
     def _attach(self, _session: object, instance: Any) -> None:
-        self._attached.add(inspect(instance))
+        self._attached.add(state := inspect(instance))
+        self._pending.update((state, key) for key in state.committed_state)
 
-    def _is_guarded(self, mapper: Any, prop: Any = None) -> bool:
-        """Report whether a guard may protect the mapper's columns, or the membership of a relationship."""
-        if prop is None or prop.direction is MANYTOONE:
-            return self._guards(*mapper.tables)
+    def _is_guarded(self, state: Any, key: str) -> bool:
+        """Report whether a guard may protect the rows that a change to an attribute writes."""
+        if not _is_collection(state, key):
+            return self._guards(*state.mapper.tables)
+        prop = state.mapper.relationships[key]
         return self._guards(*prop.mapper.tables, *(() if prop.secondary is None else find_tables(prop.secondary)))
 
     def _flushing(self) -> None:
@@ -108,11 +117,13 @@ class Objects:
         for state, key in ((state, key) for state in changes for key in changes[state]):
             if state in self._compared or is_mutable(state.dict.get(key)):
                 self._written[state].add(key)
-            if (state, key) in self._unusable:
-                raise self._unusable[state, key]
+            was_reloaded = key not in notes(state).refusals and state not in self._attached
+            refusal = None if was_reloaded else self._unusable.get((state, key))
             if state in self._attached and self._outdated[state] and not _is_collection(state, key):
-                if state.mapper.version_id_col is None and self._is_guarded(state.mapper):
-                    raise _unsure(state, min(self._outdated[state]), _DETACHED)
+                if state.mapper.version_id_col is None:
+                    refusal = _unsure(state, min(self._outdated[state]), _DETACHED)
+            if refusal and ((state, key) not in self._pending or self._is_guarded(state, key)):
+                raise refusal
             if (state, key) in self._hidden and not state.attrs[key].history.deleted:  # flagged, not assigned
                 raise _unsure(state, key, _IN_PLACE)
             if self._hidden.pop((state, key), None):
@@ -145,7 +156,7 @@ class Objects:
         if row is None:
             self._outdated[state].update(state.dict)
             if not state.modified:
-                self._repairs.append(partial(self._session.expire, state.obj()))
+                self._repairs.append(partial(self._expire_deleted, state, dict(state.dict)))
             return
         if stale := {key for key in row if self._needs_reload(state, key, row[key])}:
             self._repairs.append(partial(self._session.refresh, state.obj(), stale))
@@ -154,6 +165,20 @@ class Objects:
             keys = {each.key for each in state.mapper.column_attrs if not prop.local_columns.isdisjoint(each.columns)}
             if prop.direction is MANYTOONE and keys & self._outdated[state]:
                 self._reload(state, prop)
+
+    def _expire_deleted(self, state: Any, values: dict[str, Any]) -> None:
+        """Only the block loses the attributes, because asyncio cannot load them. The primary key is never outdated."""
+        self._session.expire(state.obj(), [prop.key for prop in _stored.relationships(state)])  # stops a cascade
+        self._session.expire(state.obj())
+        keys = {state.mapper.get_property_by_column(column).key for column in state.mapper.primary_key}
+        state.dict.update({key: values[key] for key in keys & values.keys()})
+        if not self._sealing:  # what the application reads after a seal must be current
+            self._deleted[state] = values
+
+    def _restore_deleted(self) -> None:
+        while self._deleted:
+            state, values = self._deleted.popitem()
+            state.dict.update(values | state.dict)
 
     def _needs_reload(self, state: Any, key: str, stored: Any) -> bool:
         """Compare one column. If it differs but cannot be reloaded, refuse or arrange for what the block may do."""
@@ -171,10 +196,12 @@ class Objects:
         if not loaded and was_unset or original and same(original.stored(), stored):
             return False
         version = mapper.version_id_col is not None and mapper.get_property_by_column(mapper.version_id_col).key
-        if is_pending and not version and self._is_guarded(mapper):
-            raise _unsure(state, key, _CONFLICT if loaded or original else _IN_PLACE)
         self._outdated[state].add(key)
-        if self._was_read_past_seal(state, key) and self._is_guarded(mapper):
+        if is_pending and not self._is_guarded(state, key):
+            return False
+        if is_pending and not version:
+            raise _unsure(state, key, _CONFLICT if loaded or original else _IN_PLACE)
+        if self._was_read_past_seal(state, key):
             raise _unsure(state, key, _PAST_SEAL)
         if is_pending or key == version:  # the old version stays, so that a write of a copied value fails
             return False
@@ -182,8 +209,6 @@ class Objects:
         if not is_mutable(value) or hasattr(value, "changed") or is_unchanged:
             return True
         # SQLAlchemy does not notice changes in place to this value, so the difference may be the application's own.
-        if not self._is_guarded(mapper):
-            return False
         if self._sealing:
             log.warning(_REPLACED, state.class_.__name__, key)
             return True
@@ -214,7 +239,8 @@ class Objects:
         else:
             is_whole = not self._loads.queries and (loaded == whole or prop.lazy in _EAGER)
         if not is_whole:
-            if self._is_guarded(state.mapper, prop):
+            # Released programs use an unguarded collection that has all its rows, and that no query filters now.
+            if loaded != whole or again or self._is_guarded(state, prop.key):
                 self._unusable[state, prop.key] = _unsure(state, prop.key, _FILTERED)
         elif loaded != whole or prop.order_by and prop.key in state.unmodified:
             self._reload(state, prop)
@@ -223,8 +249,10 @@ class Objects:
         if prop.key in state.unmodified:
             self._outdated[state].add(prop.key)
             self._repairs.append(partial(_stored.reload, self._session, state, prop))
-        elif self._is_guarded(state.mapper, prop):
+        elif self._is_guarded(state, prop.key):
             raise _unsure(state, prop.key, _CONFLICT)
+        elif prop.direction is not MANYTOONE:  # the change is saved, but the other members are still outdated
+            self._unusable[state, prop.key] = _unsure(state, prop.key, _CONFLICT)
 
     @cached_property
     def _filtered(self) -> dict[Any, list[set[Any]]]:

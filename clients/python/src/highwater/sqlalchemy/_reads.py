@@ -5,7 +5,8 @@ Two correct programs look like a lost update by the time of their block, and onl
 - One changes a JSON value in place under its lease. SQLAlchemy keeps no original to compare with the database.
 - One seals on another connection, and does not read its older objects until the block has reloaded them.
 
-A session that has had a block also keeps the originals of the mutable values that it loads or writes.
+A session that has had a block, or has run a query under a lease, also keeps the originals of the mutable values that it
+loads or writes.
 """
 
 import pickle
@@ -15,7 +16,7 @@ from functools import partial, wraps
 from typing import Any, NamedTuple
 
 from sqlalchemy import event
-from sqlalchemy.orm import Mapper, attributes
+from sqlalchemy.orm import Mapper, Session, attributes
 from sqlalchemy.sql import ClauseElement
 
 from .._errors import Refusal
@@ -39,7 +40,7 @@ class Notes:
     def __init__(self) -> None:
         self.read_at: dict[str, int] = {}
         self.originals: dict[str, Original] = {}
-        self.refusals: dict[str, Refusal] = {}  # what the running block must not read
+        self.refusals: dict[str, tuple[object, Refusal]] = {}  # the values that the running block must not use
 
 
 def notes(state: Any) -> Notes:
@@ -68,6 +69,8 @@ def start() -> None:
     setattr(read, "_highwater", True)
     setattr(attributes.InstrumentedAttribute, "__get__", read)
     event.listen(Mapper, "refresh", _refreshed, raw=True)
+    event.listen(Session, "loaded_as_persistent", _loaded, raw=True)
+    event.listen(Session, "after_flush", _flushed)
 
 
 def _note(instance: Any, key: str, value: Any) -> None:
@@ -78,7 +81,10 @@ def _note(instance: Any, key: str, value: Any) -> None:
         return
     known = notes(state)
     if key in known.refusals:
-        raise known.refusals[key]
+        outdated, refusal = known.refusals[key]
+        if value is outdated or key in state.committed_state:
+            raise refusal
+        del known.refusals[key]  # the block has loaded it again
     known.read_at[key] = tick()
     if not is_mutable(value) or key in known.originals and known.originals[key].value is value:
         return
@@ -96,15 +102,18 @@ def _copy(value: Any, is_exact: bool) -> Original:
 
 def watch(session: Any) -> None:
     start()  # a testing client's rival has a lease without a hold
-    if not hasattr(session, "_highwater_watched"):
-        session._highwater_watched = True
-        event.listen(session, "loaded_as_persistent", lambda _, state: _keep(state, state.dict), raw=True)
-        event.listen(session, "after_flush", _flushed)
+    session._highwater_watched = True
+
+
+def _loaded(session: Any, state: Any) -> None:
+    if hasattr(session, "_highwater_watched"):
+        _keep(state, state.dict)
 
 
 def _flushed(session: Any, _flush: object) -> None:
-    for state in map(attributes.instance_state, session.dirty):
-        _keep(state, state.committed_state)
+    if hasattr(session, "_highwater_watched"):
+        for state in map(attributes.instance_state, session.dirty):
+            _keep(state, state.committed_state)
 
 
 def _refreshed(state: Any, _context: object, keys: Iterable[str] | None) -> None:

@@ -20,7 +20,7 @@ from .._errors import Refusal
 from .._holding.lease import held
 from .._sql import private
 from .._sql.history import History
-from ._reads import notes
+from ._reads import notes, watch
 
 _SERVERS = {"postgresql": False, "mysql": True, "mariadb": True}  # whether each is MySQL
 
@@ -136,6 +136,8 @@ def _query(method: Any) -> Any:
         if not isinstance(session := context.session, orm.Session):
             return result
         record = loads(session)
+        if held:
+            watch(session)
         if held and (state := context.refresh_state):
             notes(state).first_run = 0 if state.expired else notes(state).first_run or state.runid or -1
         options = getattr(getattr(cursor, "context", None), "execution_options", {})
