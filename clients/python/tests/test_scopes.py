@@ -49,6 +49,13 @@ class Blocking(unittest.TestCase):
                 self.assertRaisesRegex(highwater.BadRequest, "after the block", disguised)
         self.assertRaises(highwater.BadRequest, async_client.hold("refused"), async_generator)
 
+    def test_entering_a_hold_twice_says_what_to_do(self) -> None:
+        with (hold := client.hold("twice", ttl=3600)) as lease:
+            self.assertRaisesRegex(highwater.BadRequest, "call the function again", hold.__enter__)
+            lease.check()
+        self.assertRaisesRegex(highwater.BadRequest, "call the function again", hold.__enter__)
+        self.assertIsNone(client.get("twice"))
+
     def test_a_thread_that_outlives_the_block_is_told(self) -> None:
         with ThreadPoolExecutor() as pool:
             with client.hold("outlived", ttl=3600) as lease:
@@ -71,6 +78,12 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             return await async_client.get("async/decorated") is not None
 
         self.assertEqual([await is_held(), await is_held()], [True, True])
+
+    async def test_entering_a_hold_twice_says_what_to_do(self) -> None:
+        async with (hold := async_client.hold("async/twice", ttl=3600)):
+            pass
+        with self.assertRaisesRegex(highwater.BadRequest, "call the function again"):
+            await hold.__aenter__()
 
     async def test_a_task_that_outlives_the_block_is_told(self) -> None:
         async with async_client.hold("async/outlived", ttl=3600) as lease:

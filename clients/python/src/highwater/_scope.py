@@ -2,6 +2,7 @@
 
 import functools
 import inspect
+import itertools
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
 from typing import Any, ParamSpec, TypeVar, cast
@@ -17,8 +18,10 @@ class Scope(AbstractContextManager[T]):
     def __init__(self, create: Callable[[], AbstractContextManager[T]]) -> None:
         self._create = create
         self._manager = create()
+        self._entries = itertools.count()
 
     def __enter__(self) -> T:
+        _require_first(self._entries)
         return self._manager.__enter__()
 
     def __exit__(self, *exception: Any) -> bool | None:
@@ -46,8 +49,10 @@ class AsyncScope(AbstractAsyncContextManager[T]):
     def __init__(self, create: Callable[[], AbstractAsyncContextManager[T]]) -> None:
         self._create = create
         self._manager = create()
+        self._entries = itertools.count()
 
     async def __aenter__(self) -> T:
+        _require_first(self._entries)
         return await self._manager.__aenter__()
 
     async def __aexit__(self, *exception: Any) -> bool | None:
@@ -85,6 +90,13 @@ def async_scope(generator: Callable[P, AsyncIterator[T]]) -> Callable[P, AsyncSc
         return AsyncScope(lambda: manager(*args, **kwargs))
 
     return create
+
+
+def _require_first(entries: Iterator[int]) -> None:
+    if next(entries):
+        raise BadRequest(
+            "the result of hold() or fenced() can be entered only once; call the function again for each with statement"
+        )
 
 
 def _is_generator_function(function: object) -> bool:
