@@ -9,6 +9,9 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
+// strict selects the mode in which the client changes no other library.
+const strict = "HIGHWATER_PYTHON_STRICT=true"
+
 // unittest runs modules of python/tests.
 func unittest(t *testing.T, env []string, modules ...string) {
 	args := []string{"env", "-C", "python/tests", python, "-m", "unittest"}
@@ -45,6 +48,13 @@ func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {
 	t.Parallel()
 	releases := testkit.ByTier("", "", "3a977b4 705c7e0 be07ee1 bc50949") // whose clients run the same programs
 	unittest(t, append(pythonDatabases(t), "PROGRAM_RELEASES="+releases), "test_equivalence")
+}
+
+func TestPythonStrictModeRefusesWhatItCannotKnow(t *testing.T) {
+	t.Parallel()
+	env := append(pythonDatabases(t), strict)
+	unittest(t, env, "test_strict", "test_libraries.Fixture", "test_libraries.Page",
+		"test_unguarded.Unguarded.test_the_manuals_fixture_fills_and_empties_a_guarded_table")
 }
 
 func TestPythonServicesKeepTheirBehaviour(t *testing.T) {

@@ -29,6 +29,7 @@ from writers import SERVERS
 
 SEED, COUNT = int(os.environ.get("PROGRAM_SEED", 1)), int(os.environ.get("PROGRAM_COUNT", 12))
 RELEASES = os.environ.get("PROGRAM_RELEASES", "").split()
+IS_STRICT = os.environ.get("HIGHWATER_PYTHON_STRICT") == "true"
 GUESSING = "3a977b4", "705c7e0"  # see is_undecidable
 ROOT = Path(__file__).absolute().parents[3]
 
@@ -174,6 +175,8 @@ class Bench:
     def may_refuse(self, program):
         """Without a rival, a helper can be unsure only of a change in place, and of a snapshot that it must keep."""
         before = set(program.before)
+        if IS_STRICT:  # it refuses no block that begins a transaction on an empty session
+            return bool(before or program.earlier or program.pending or program.outer)
         if self.library is Flows:
             return program.rival is not None
         if self.library is SQLAlchemy and "change_in_place" in before:
@@ -251,7 +254,8 @@ class Equivalence(unittest.TestCase):
             with self.subTest(case):
                 self.assertIn(verdict, ("right", "refused"))
         counts = Counter(verdict for _, verdict in current)
-        self.assertGreater(counts["right"], 4 * counts["refused"], "too many blocks were refused")
+        least = (0.2 if IS_STRICT else 4) * counts["refused"]
+        self.assertGreater(counts["right"], least, "too many blocks were refused")
         for commit in RELEASES:
             earlier = released_verdicts(commit)
             print(commit, Counter(each if each in counts else "wrong" for each in earlier), "now", counts)

@@ -6,6 +6,9 @@
 
 The modules `highwater.dbapi`, `highwater.django` and `highwater.sqlalchemy` present a lease's token to a guarded
 database. The module `highwater.testing` has clients that need no server.
+
+With `HIGHWATER_PYTHON_STRICT=true` in the environment at import, the package installs no import hook and changes no
+other library. A fenced block then refuses a SQLAlchemy session that already holds objects.
 """
 
 import importlib

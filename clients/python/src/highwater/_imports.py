@@ -1,6 +1,7 @@
 """Starts to record what a fenced block must know of a database library, as soon as that library is imported.
 
 Any later would be too late: a block that has missed the application's `begin()` would commit its transaction.
+In strict mode, none of this happens.
 """
 
 import importlib.util
@@ -9,6 +10,7 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any, cast
 
+from . import _strict
 from ._holding.lease import BaseLease, held
 from .dbapi import _recording
 
@@ -17,6 +19,8 @@ _MODULES = "pymysql.connections", "MySQLdb.connections", "sqlalchemy"
 
 def holding(lease: BaseLease) -> None:
     """Call this when a hold's block starts."""
+    if _strict.ENABLED:
+        return
     held.add(lease)
     if f"{__package__}.sqlalchemy._reads" in sys.modules:
         importlib.import_module(".sqlalchemy._reads", __package__).holding(lease)  # waits for another thread's import
@@ -35,7 +39,7 @@ def _record(module: Any) -> None:
 def record_imported() -> None:
     """Record the libraries that the finder has missed, because they or another finder came before it."""
     for name in _MODULES:
-        if sys.modules.get(name):
+        if sys.modules.get(name) and not _strict.ENABLED:
             _record(importlib.import_module(name))  # waits for another thread's import
 
 
@@ -74,5 +78,6 @@ class _Finder:
 
 
 def install() -> None:
-    sys.meta_path.insert(0, _Finder())
-    record_imported()
+    if not _strict.ENABLED:
+        sys.meta_path.insert(0, _Finder())
+        record_imported()

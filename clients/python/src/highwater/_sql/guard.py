@@ -37,6 +37,8 @@ class Origin:
     connect: Callable[[], AbstractContextManager[Any]] | None = None  # opens another DB-API connection
     cursor: Callable[[], Any] | None = None  # opens a DB-API cursor, if the driver's connection cannot
     covered: Collection[BaseLease] = ()  # leases for which its snapshot needs no check
+    in_savepoint: bool = False  # of the helper, so it cannot be restarted
+    unrecorded: bool = False  # only strict mode keeps its history from being known
 
 
 class Guard:

@@ -5,6 +5,7 @@ from contextlib import closing, contextmanager
 from functools import partial
 from typing import Any
 
+from .. import _strict
 from .._errors import BadRequest, HighwaterError
 from .._holding.lease import BaseLease
 from . import drivers
@@ -56,6 +57,12 @@ class MySQL(Guard):
                 if origin.joined:  # later blocks in the same transaction can neither restart it nor seal
                     await self._seal(leases, enter_all)
                 await enter_all()
+        elif _strict.ENABLED:
+            # Even after a seal through this connection, a snapshot would be replaced if the transaction allowed that.
+            sealed = [each for each in leases if origin.in_savepoint and origin.target in each._claims.sealed_through]
+            if any(lease not in (*origin.covered, *sealed) for lease in leases) and await has_begun(self.query):
+                raise _strict.unknown_snapshot()
+            await enter_all()
         else:
             for lease in leases:
                 if lease not in origin.covered and origin.target not in lease._claims.sealed_through:
@@ -80,7 +87,7 @@ class MySQL(Guard):
     async def _can_restart(self) -> bool:
         history = self.origin.history
         has_work, calls, _ = history.summary()
-        if has_work or self.origin.joined and not history.complete:  # a savepoint counts as work
+        if has_work or (self.origin.joined or _strict.ENABLED) and not history.complete:  # a savepoint counts as work
             return False
         if history.complete:
             return not calls or not await self.query(self._STORED, (",".join(calls),))
@@ -175,6 +182,19 @@ class MySQL(Guard):
 
     async def _count(self, counter: str) -> int:
         return int((await self.query(f"SHOW SESSION STATUS LIKE '{counter}'", ()))[1])
+
+
+async def has_begun(query: Query) -> bool:
+    """Report whether the connection is in a transaction. MySQL shows that only by refusing to configure the next."""
+    if (known := (await query("SELECT COALESCE(/*M! @@in_transaction, */ NULL)", ()))[0]) is not None:
+        return bool(known)
+    try:
+        await query("SET @@transaction_read_only = @@transaction_read_only", ())
+    except Exception as error:
+        if drivers.code(error) != "1568":
+            raise
+        return True
+    return False
 
 
 async def _call(execute: Query, lease: BaseLease, evict: bool) -> None:

@@ -4,6 +4,7 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 
+from .. import _strict
 from .._holding.lease import BaseLease
 from .guard import EnterAll, Guard, Outcome, claim, outdated
 
@@ -64,6 +65,8 @@ class PostgreSQL(Guard):
             return False
         if origin.fresh or origin.empty:
             return True
+        if origin.unrecorded:
+            raise _strict.unknown_snapshot()
         has_work, calls, _ = origin.history.summary()
         if has_work or not origin.history.complete:
             return False

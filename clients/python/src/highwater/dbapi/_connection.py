@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
+from .. import _strict
 from .._errors import BadRequest
 from .._holding import seal_attempt
 from .._holding.transaction import Fate, Transaction, Wait
@@ -15,6 +16,7 @@ from .._sql import drivers, private
 from .._sql.block import Block, exclusive, guard_for
 from .._sql.guard import Origin
 from .._sql.history import of_driver
+from .._sql.mysql import has_begun
 from .._system.background import Job
 
 _DRIVERS = {
@@ -131,6 +133,13 @@ class Connection:
         if self.database == "postgresql":
             status = self.driver.info.transaction_status  # a pipeline with results to fetch is only active
             return not self.autocommit or self._is_managed() if status == _ACTIVE else status not in (_IDLE, _BROKEN)
+        if _strict.ENABLED:
+            if await has_begun(self.query):  # the driver shows neither who began it, nor when it ends
+                raise _strict.refusal(
+                    "the connection is in a transaction that the application may want to commit itself",
+                    "Commit or roll back before you take the lease, and run every statement inside the fenced block",
+                )
+            return False
         known = (await self.query("SELECT COALESCE(/*M! @@in_transaction, */ NULL)"))[0]
         if known is not None or not self.autocommit:
             return bool(known != 0)

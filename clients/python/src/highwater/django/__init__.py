@@ -74,7 +74,7 @@ def _block(block: Block, leases: tuple[BaseLease, ...], using: str) -> Iterator[
         block.join(connection.in_atomic_block and connection.commit_on_exit)
     guard = guard_for(connection.vendor, query, Origin(
         connection, session, of_driver(session), fresh=commits, joined=not commits, watch=None if in_test else watch,
-        covered=leases if in_test else outer,
+        covered=leases if in_test else outer, in_savepoint=not commits,
         connect=lambda: closing(connection.get_new_connection(connection.get_connection_params())),
     ))
     if router.routers and not isinstance(router.routers[0], _ReadFromWriter):

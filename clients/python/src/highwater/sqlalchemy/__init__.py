@@ -13,6 +13,7 @@ from sqlalchemy.engine import Connection, Engine
 from sqlalchemy.exc import MissingGreenlet
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
+from .. import _strict
 from .._errors import BadRequest, Refusal
 from .._holding import seal_attempt
 from .._holding.lease import BaseLease
@@ -23,7 +24,7 @@ from .._sql.block import Block, ended_inside, exclusive, guard_for
 from .._sql.guard import Guard, Origin
 from .._sql.history import of_driver
 from .._system.background import Job, complete
-from . import _reads, _recording, _routing
+from . import _reads, _recording, _routing, _unrecorded
 from ._objects import Objects
 
 __all__ = ["fenced", "fenced_async"]
@@ -37,7 +38,8 @@ def fenced(target: Any, *leases: BaseLease) -> Iterator[None]:
 
     Commits at the end or rolls back on an exception, including any work pending in the target's implicit transaction.
     In a transaction that the application began explicitly, the block is a savepoint, and the application commits.
-    A Session's outdated objects are reloaded before the block uses them.
+    A Session's outdated objects are reloaded before the block uses them, on a best-effort basis. Strict mode refuses a
+    Session that holds objects: call `close` before you take the lease, and load everything inside the block.
 
     Args:
         target: The `Session` or `Connection` that the block writes through.
@@ -102,6 +104,13 @@ async def _seal_async(target: Any, lease: BaseLease) -> None:
         await target.run_sync(_seal, lease)
 
 
+def _check_strictly(target: Any) -> None:
+    """Raise if strict mode would refuse a seal through this target."""
+    for blocking in _connections(target)[:1]:
+        _unrecorded.require_no_objects(blocking)
+        _recording.is_explicit(blocking)
+
+
 def _connections(target: Any) -> list[object]:
     """Return a Session or Connection, and the connections whose transactions a Session is in or will join."""
     target = target() if hasattr(target, "registry") else target  # a scoped session
@@ -126,6 +135,8 @@ def _fenced(target: Any, leases: Sequence[BaseLease], sealing: bool = False) -> 
         raise BadRequest(f"target must be a Session or Connection, not {type(target).__name__}")
     block, session = Block(leases, sealing), target if isinstance(target, Session) else None
     with exclusive(target), block.explained(_disconnected), ExitStack() as stack:
+        if _strict.ENABLED:
+            _unrecorded.require_no_objects(target)
         explicit, was_open = _recording.is_explicit(target), target.in_transaction()
         interruptible = stack.enter_context(ExitStack())  # outlasts a rollback
         if not explicit:
@@ -134,10 +145,13 @@ def _fenced(target: Any, leases: Sequence[BaseLease], sealing: bool = False) -> 
         connection: Any = session.connection(bind_arguments={**bind}) if session else target
         guard = _guard(target, connection, block, explicit, was_open)
         interruptible.enter_context(drivers.interruptible(guard.origin.driver))
-        is_used = session and not guard.origin.empty
+        is_used = session and not guard.origin.empty and not _strict.ENABLED
         objects = Objects(session, guard, leases, block.sealing) if is_used else None
         if session:
-            _reads.watch(session)
+            if _strict.ENABLED:
+                stack.enter_context(_unrecorded.refusing_detached(session))
+            else:
+                _reads.watch(session)
             stack.enter_context(_routing.reading_from(session, connection.engine))
         try:
             complete(block.enter(guard, objects.enter if objects else lambda: None))
@@ -263,8 +277,11 @@ def _guard(target: Any, connection: Any, block: Block, explicit: bool, was_open:
     _, own, commits, _ = private.joined_connections(target.get_transaction())[connection] if is_orm else [0, root, 1, 0]
     is_outer = own is not root or not commits
     is_managed = bool(private.entered_transaction(connection if is_outer else target))
-    is_fixture = is_outer and (own is not root or not is_managed and _recording.history(connection).explicit)
+    was_begun = _is_under_test() if _strict.ENABLED else _recording.history(connection).explicit
+    is_fixture = is_outer and (own is not root or not is_managed and was_begun)
     joins, has_objects = explicit or is_outer, is_orm and bool(target.identity_map)
+    if _strict.ENABLED and not (was_open or joins):
+        history = _unrecorded.new_history(target, connection)
     if joins:
         block.join(is_managed or is_fixture)
 
@@ -286,7 +303,7 @@ def _guard(target: Any, connection: Any, block: Block, explicit: bool, was_open:
     guard = guard_for(connection.dialect.name, partial(_query, connection), Origin(
         target, driver, history, joined=joins, watch=watch, wait=wait, survives=was_open or joins or has_objects,
         empty=block.sealing and not (joins or has_work), connect=partial(_second_connection, connection),
-        cursor=connection.connection.cursor,
+        cursor=connection.connection.cursor, unrecorded=_strict.ENABLED and was_open,
     ))
     if connection.dialect.name == "postgresql" and getattr(connection.connection, "autocommit", False):
         raise Refusal("target must not use the isolation level AUTOCOMMIT: a fenced block is one transaction")

@@ -1,7 +1,8 @@
 """Records three facts that SQLAlchemy does not keep, and that a fenced block needs from before it starts.
 
 They are whether the application began a transaction, which statements that has run, and which options its queries had.
-The wrappers only take notes. They add no event listener, which would change how SQLAlchemy runs.
+The wrappers only take notes. They add no event listener, which would change how SQLAlchemy runs. In strict mode,
+they are not installed.
 """
 
 from bisect import bisect
@@ -16,11 +17,13 @@ from sqlalchemy.engine import Connection
 from sqlalchemy.orm import loading
 from sqlalchemy.orm.util import LoaderCriteriaOption
 
+from .. import _strict
 from .._errors import Refusal
 from .._holding.lease import held
 from .._sql import private
 from .._sql.history import History
 from ._reads import notes, watch
+from ._unrecorded import unknown_owner
 
 _SERVERS = {"postgresql": False, "mysql": True, "mariadb": True}  # whether each is MySQL
 
@@ -56,7 +59,7 @@ def only_criteria(options: Any) -> bool:
 
 def history(connection: Any) -> History:
     """Return the history of the open transaction, which is incomplete if it began before this module's import."""
-    known: History | None = connection._highwater
+    known: History | None = vars(connection).get("_highwater")
     if known and known.transaction and known.transaction() is connection.get_transaction() is not None:
         return known
     return History(_SERVERS.get(connection.dialect.name, False), complete=False)
@@ -69,12 +72,19 @@ def is_explicit(target: Any) -> bool:
     if target.in_nested_transaction() or private.entered_transaction(target):
         return True
     if isinstance(target, orm.Session):
-        return "_highwater_explicit" in vars(transaction)  # its origin also says BEGIN if a savepoint began it
-    if not history(target).explicit:
+        # SQLAlchemy 1.4 has no origin. Later, it also says BEGIN if a savepoint began the transaction.
+        if _strict.ENABLED and not (hasattr(transaction, "origin") and transaction.origin.name == "AUTOBEGIN"):
+            raise unknown_owner(target)
+        return "_highwater_explicit" in vars(transaction)
+    if not _strict.ENABLED and not history(target).explicit:
         return hasattr(transaction, "xid")  # a two-phase transaction
     for session in private.sessions():  # one that has lent its connection may have begun the transaction
         if (outer := session.get_transaction()) and (entry := (private.joined_connections(outer) or {}).get(target)):
-            return is_explicit(session) or entry[1] is not transaction or not entry[2]
+            if entry[1] is transaction and entry[2]:
+                return is_explicit(session)
+            break
+    if _strict.ENABLED and not hasattr(transaction, "xid"):
+        raise unknown_owner(target)
     return True
 
 
@@ -159,9 +169,10 @@ def _query(method: Any) -> Any:
     return instances
 
 
-setattr(Connection, "_highwater", None)
-with suppress(Refusal):  # then every transaction of a Connection is unknown
-    private.wrap_autobegin(Connection, _autobegin)
-    _wrap(Connection, "begin", _begin)
-_wrap(loading, "instances", _query)
-_wrap(orm.Session, "begin", _begin_session)
+if not _strict.ENABLED:
+    setattr(Connection, "_highwater", None)
+    with suppress(Refusal):  # then every transaction of a Connection is unknown
+        private.wrap_autobegin(Connection, _autobegin)
+        _wrap(Connection, "begin", _begin)
+    _wrap(loading, "instances", _query)
+    _wrap(orm.Session, "begin", _begin_session)
