@@ -32,7 +32,7 @@ func TestDjangoShopRejectsTheLateWrite(t *testing.T) {
 
 	late := startWorker(t, "the first worker", env, "sh", "-c", `exec "$@" 2>&1`, "sh",
 		python, script, "bill", "B-1042", "5", "--ttl", "8", "--pause")
-	late.expect("read amount 100")
+	late.expect("holding token")
 	testkit.Pause(t, late.Process.Pid)
 	page := manage("shell", "-c", `from django.test import Client
 print(Client(HTTP_HOST="localhost").post("/invoices/B-1042", {"note": "<b>urgent"}, follow=True).content)`)

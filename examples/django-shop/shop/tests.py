@@ -36,21 +36,17 @@ class BillingTests(TestCase):
             with highwater.django.fenced(self.leases.take_over("invoices/B-1042")):
                 Invoice.objects.filter(pk="B-1042").update(amount=107)
 
-        # The worker reads a line between its read and its write.
+        # The worker reads a line after it has taken the lease.
         with mock.patch("sys.stdin", readline=rival_writes), self.assertRaisesRegex(CommandError, "stale token"):
             bill(5, "--pause")
         self.assertEqual(amount(), 107)
 
-    def test_an_earlier_holder_cannot_write_after_the_read(self) -> None:
+    def test_an_earlier_holder_cannot_write_after_the_billing(self) -> None:
         with self.leases.hold("invoices/B-1042") as earlier:
             pass
-
-        def earlier_holder_wakes() -> None:
-            with self.assertRaises(highwater.StaleToken), highwater.django.fenced(earlier):
-                Invoice.objects.filter(pk="B-1042").update(amount=105)
-
-        with mock.patch("sys.stdin", readline=earlier_holder_wakes):
-            bill(7, "--pause")
+        bill(7)
+        with self.assertRaises(highwater.StaleToken), highwater.django.fenced(earlier):
+            Invoice.objects.filter(pk="B-1042").update(amount=105)
         self.assertEqual(amount(), 107)
 
     def test_a_write_outside_a_fenced_block_fails(self) -> None:

@@ -15,24 +15,24 @@ class Command(BaseCommand):
         parser.add_argument("invoice_id")
         parser.add_argument("fee", type=int)
         parser.add_argument("--ttl", type=float, default=5, help="Lease TTL in seconds. Default: 5.")
-        parser.add_argument("--pause", action="store_true", help="Wait for Enter between reading and writing.")
+        parser.add_argument("--pause", action="store_true", help="Wait for Enter after taking the lease.")
 
     def handle(self, invoice_id: str, fee: int, ttl: float, pause: bool, **options: object) -> None:
         try:
-            # The seal shuts out earlier holders, so the amount stays current between the read and the write.
-            with highwater.Client().hold(f"invoices/{invoice_id}", ttl=ttl, wait=60, seal="default") as lease:
+            with highwater.Client().hold(f"invoices/{invoice_id}", ttl=ttl, wait=60) as lease:
                 self.bill(lease, invoice_id, fee, pause)
         except (highwater.HighwaterError, Invoice.DoesNotExist, DataError) as error:
             raise CommandError(error) from error
 
     def bill(self, lease: highwater.Lease, invoice_id: str, fee: int, pause: bool) -> None:
-        invoice = Invoice.objects.get(pk=invoice_id)
-        self.stdout.write(f"read amount {invoice.amount} with token {lease.token}")
+        self.stdout.write(f"holding token {lease.token}")
         if pause:
             sys.stdin.readline()
 
-        invoice.amount += fee
-        invoice.status = "billed"
+        # The block shuts out earlier holders before it reads, so the amount stays current until the write.
         with highwater.django.fenced(lease):
+            invoice = Invoice.objects.get(pk=invoice_id)
+            invoice.amount += fee
+            invoice.status = "billed"
             invoice.save(update_fields=["amount", "status"])
         self.stdout.write(f"wrote amount {invoice.amount}")
