@@ -55,18 +55,28 @@ func TestPythonStrictModeRefusesWhatItCannotKnow(t *testing.T) {
 	env := append(pythonDatabases(t), strict)
 	unittest(t, env, "test_strict", "test_libraries.Fixture", "test_libraries.Page",
 		"test_unguarded.Unguarded.test_the_manuals_fixture_fills_and_empties_a_guarded_table")
+	if testkit.ByTier(false, false, true) {
+		unittest(t, env, "test_recipes", "test_equivalence")
+		run(t, env, python, "python/tests/django_suite.py")
+	}
 }
 
 func TestPythonServicesKeepTheirBehaviour(t *testing.T) {
 	t.Parallel()
-	unittest(t, pythonDatabases(t), "test_bystanders", "test_lingering", "test_libraries", "test_fastapi")
+	unittest(t, pythonDatabases(t), "test_bystanders", "test_lingering", "test_libraries")
 }
 
 func TestPythonServersLoseNoWrite(t *testing.T) {
 	testkit.Requires(t, "redis-server")
 	t.Parallel()
-	const inCI = "test_servers.Servers.test_uvicorn"
-	unittest(t, pythonDatabases(t), testkit.ByTier(inCI, inCI, "test_servers"))
+	env := pythonDatabases(t)
+	if testkit.ByTier(false, false, true) {
+		unittest(t, env, "test_servers", "test_fastapi")
+		unittest(t, append(env, strict), "test_servers", "test_fastapi")
+		return
+	}
+	unittest(t, env, "test_servers.Servers.test_uvicorn")
+	unittest(t, append(env, strict), "test_fastapi")
 }
 
 func TestPythonRuntimesKeepTheirLeases(t *testing.T) {

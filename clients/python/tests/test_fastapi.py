@@ -41,11 +41,12 @@ class Service(unittest.TestCase):
             self.assertEqual(response.status, 200, f"POST {path}")
             return json.load(response)
 
-    def test_competing_requests_lose_no_addition(self):
-        with ThreadPoolExecutor(6) as pool:
-            responses = list(pool.map(self.post, [f"/bills/{self.name}/add?amount=1"] * 12))
-        self.assertEqual(sorted(response["amount"] for response in responses), list(range(101, 113)))
-        self.assertEqual(self.books.amount(self.name), 112)
+    def test_no_request_fails_or_loses_its_addition_when_waiters_fill_every_thread(self):
+        with ThreadPoolExecutor(50) as pool, client.hold(f"bills/{self.name}"):
+            responses = pool.map(self.post, [f"/bills/{self.name}/add?amount=1"] * 50)
+            eventually("the waiters to fill every thread", lambda: self.queued() and not self.post("/idle-threads"))
+        self.assertEqual(sorted(response["amount"] for response in responses), list(range(101, 151)))
+        self.assertEqual(self.books.amount(self.name), 150)
 
     def test_a_request_keeps_its_lease_until_its_dependency_commits_after_a_background_task(self):
         self.post(f"/bills/{self.name}/mail")

@@ -3,15 +3,17 @@
 import asyncio
 import importlib
 import sqlite3
+import threading
 import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
+from types import SimpleNamespace
 
 import psycopg
 import sqlalchemy
-from sqlalchemy.ext.asyncio import create_async_engine
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
 import highwater
@@ -19,6 +21,7 @@ import highwater.testing
 import writers
 from bills import Bill, Books, Entry, client
 from counters import ASYNCPG, engine
+from events import PATIENCE
 from highwater.sqlalchemy import fenced
 from pages import run_blocks
 from test_fenced import CONNECT, DIALECTS, POSTGRES, SQLITE
@@ -177,18 +180,37 @@ class Binds(unittest.TestCase):
 
 
 class Page(unittest.TestCase):
-    def test_the_simple_form_adds_to_a_bill(self):
-        async def add(name):
-            names["async_engine"] = create_async_engine(ASYNCPG)
-            await names["add_async"](name, 5)
-            await names["async_engine"].dispose()
+    def setUp(self):
+        self.names = run_blocks("sqlalchemy.md", "def add(", "def add_async(", Bill=Bill)
 
+    def test_more_waiters_than_connections_all_add_after_a_query_of_their_own(self):
+        def hold(resource, wait):
+            arrived.wait()
+            return client.hold(resource, wait=PATIENCE)
+
+        def request(_):
+            with Session(pool, future=True) as session:
+                outdated = session.get(Bill, name)
+                return self.names["add"](session, outdated.id, 1)
+
+        self.names["client"] = SimpleNamespace(hold=hold)
+        for database in SERVERS:
+            with self.subTest(database), Books(database) as books, ThreadPoolExecutor(24) as threads:
+                name, pool, arrived = books.new(), engine(books, database), threading.Barrier(24, timeout=PATIENCE)
+                self.assertEqual(sorted(threads.map(request, range(24))), list(range(101, 125)))
+                self.assertEqual(books.amount(name), 124)
+
+    def test_the_form_for_asyncio_adds_after_a_query(self):
+        async def request(name):
+            async with AsyncSession(pool := create_async_engine(ASYNCPG)) as session:
+                outdated = await session.get(Bill, name)
+                books.add_five(name)
+                self.assertEqual(await self.names["add_async"](session, outdated.id, 7), 112)
+            await pool.dispose()
+
+        self.names["async_client"] = highwater.testing.AsyncClient()
         with Books("postgresql") as books:
-            names = run_blocks("sqlalchemy.md", "def add(", "def add_async(", Bill=Bill)
-            names.update(client=client, async_client=highwater.testing.AsyncClient())
-            names["engine"] = engine(books, "postgresql")
-            names["add"](name := books.new(), 7)
-            asyncio.run(add(name))
+            asyncio.run(request(name := books.new()))
             self.assertEqual(books.amount(name), 112)
 
 
@@ -198,6 +220,7 @@ class Fixture(unittest.TestCase):
             with client.hold(f"bills/{name}", seal=seal) as lease, fenced(session, lease):
                 session.get(Bill, name).amount += 7
 
+        (page := run_blocks("sqlalchemy.md", "def add(", Bill=Bill)).update(client=client)
         # SQLAlchemy 1.4 has no join_transaction_mode, and joins the transaction without a savepoint.
         factory = (lambda connection, **_: Session(connection, future=True)) if IS_OLD else Session
         fixture = contextmanager(run_blocks("testing.md", "def session_for", Session=factory)["session_for_a_test"])
@@ -210,4 +233,5 @@ class Fixture(unittest.TestCase):
                             with ThreadPoolExecutor(1) as thread:
                                 thread.submit(request, session, name, seal).result()
                         self.assertEqual(session.get(Bill, name).amount, 128)
+                        self.assertEqual(page["add"](session, name, 7), 135)
                     self.assertEqual((books.amount(name), client.get(f"bills/{name}")), (100, None))

@@ -4,8 +4,9 @@ import asyncio
 import os
 from typing import Annotated
 
+import anyio.to_thread
 from fastapi import BackgroundTasks, Depends
-from sqlalchemy import Column, Integer, String
+from sqlalchemy import Column, Integer, String, create_engine
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import declarative_base, sessionmaker
 
@@ -25,18 +26,30 @@ async def export_lines(bill_id):
         await asyncio.sleep(0.01)
 
 
-engine = create_async_engine(os.environ["POSTGRES_URL"].replace("postgres:", "postgresql+asyncpg:", 1))
+URL = os.environ["POSTGRES_URL"]
+engine = create_engine(URL.replace("postgres:", "postgresql+psycopg2:", 1), future=True)
+async_engine = create_async_engine(URL.replace("postgres:", "postgresql+asyncpg:", 1))
 recipe = run_blocks(
     "recipes.md", "FastAPI()", "StreamingResponse(",
-    sessions=sessionmaker(engine, class_=AsyncSession), Bill=Bill, export_lines=export_lines,
+    sessions=sessionmaker(engine, future=True), Bill=Bill, export_lines=export_lines,
 )
 app, mailed = recipe["app"], asyncio.Event()
 
 
+async def transaction():
+    async with AsyncSession(async_engine) as session, session.begin():
+        yield session
+
+
+@app.post("/idle-threads")
+async def idle_threads():
+    return anyio.to_thread.current_default_thread_limiter().available_tokens
+
+
 @app.post("/bills/{bill_id}/mail")
-async def mail(bill_id: str, tasks: BackgroundTasks, session: Annotated[AsyncSession, Depends(recipe["transaction"])]):
+async def mail(bill_id: str, tasks: BackgroundTasks, session: Annotated[AsyncSession, Depends(transaction)]):
     tasks.add_task(mailed.wait)
-    async with recipe["client"].hold(f"bills/{bill_id}", wait=180) as lease:
+    async with recipe["async_client"].hold(f"bills/{bill_id}", wait=180) as lease:
         async with highwater.sqlalchemy.fenced_async(session, lease):
             (await session.get(Bill, bill_id)).amount += 1
 

@@ -1,4 +1,4 @@
-"""One host that runs a recipe of docs/develop/python-client.md ten times a second. It logs each start and run."""
+"""One host that runs a recipe of docs/develop/recipes.md ten times a second. It logs each start and run."""
 
 import re
 import subprocess
