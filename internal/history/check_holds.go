@@ -46,16 +46,24 @@ func checkHolds(x *index, f *findings) {
 // checkAvailability checks that no managed lease is lost on a healthy cluster or under one tolerated fault.
 func checkAvailability(x *index, f *findings) {
 	for _, h := range x.holds {
-		if h.Code != lease.CodeLeaseLost || h.Isolated || x.forcedOut(h, h.Return) ||
-			x.stalled(h.Return-nanos(h.TTLMs), h.Return) > 0 {
+		if h.Code != lease.CodeLeaseLost || h.Isolated || x.forcedOut(h, h.Return) || x.stalledBefore(h) {
 			continue
 		}
-		// The client was trying to renew for this part of the TTL.
-		faults := overlapping(x.faults, h.Return-nanos(h.TTLMs)*2/3, h.Return)
+		faults := x.faultsBefore(h)
 		if len(faults) == 0 || len(faults) == 1 && faults[0].Tolerated {
 			f.add("availability", append(faults, h), "token %d was lost while a quorum was healthy", h.Token)
 		}
 	}
+}
+
+// faultsBefore returns the faults in that part of a lost lease's TTL in which its client was trying to renew it.
+func (x *index) faultsBefore(h *Record) []*Record {
+	return overlapping(x.faults, h.Return-nanos(h.TTLMs)*2/3, h.Return)
+}
+
+// stalledBefore reports whether the machine stalled during the last TTL of a managed lease.
+func (x *index) stalledBefore(h *Record) bool {
+	return x.stalled(h.Return-nanos(h.TTLMs), h.Return) > 0
 }
 
 // forcedOut reports whether a revocation or a restore may have ended a managed lease by the given time.

@@ -14,11 +14,16 @@ type Outages []Outage
 // FindOutages returns the intervals of over 100 ms in which no request to the cluster succeeded.
 func FindOutages(records []Record) (all Outages) {
 	var successes []int64
+	var last int64
 	for i := range records {
-		if r := &records[i]; r.Outcome == OK && r.Op.IsRequest() && r.Op != OpWrite {
-			successes = append(successes, r.Return)
+		if r := &records[i]; r.Op.IsRequest() && r.Op != OpWrite {
+			last = max(last, r.Return)
+			if r.Outcome == OK {
+				successes = append(successes, r.Return)
+			}
 		}
 	}
+	successes = append(successes, last) // ends an outage from which the cluster did not recover
 	slices.Sort(successes)
 	for i := 1; i < len(successes); i++ {
 		if from, to := successes[i-1], successes[i]; to-from > nanos(100) {

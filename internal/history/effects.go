@@ -1,0 +1,56 @@
+package history
+
+import (
+	"slices"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// Effect is what one fault did to the managed leases whose holders were neither disconnected nor revoked.
+type Effect struct {
+	// Held counts the leases that were live when the fault began, and Lost those that were lost during it.
+	Held, Lost int
+	// Stalled reports that a stall of the machine excused its losses, or could have excused one.
+	Stalled bool
+}
+
+// Effects returns the effect of each fault, in the order of the records.
+func Effects(records []Record) (all []Effect) {
+	var relevant []Record
+	for _, r := range records {
+		if r.Op == OpFault || r.Op == OpHold || r.Op == OpStall || r.Op == OpRevoke || r.Op == OpRestore {
+			relevant = append(relevant, r)
+		}
+	}
+	x := buildIndex(relevant, &findings{})
+	for _, fault := range x.faults {
+		all = append(all, x.effect(fault))
+	}
+	return all
+}
+
+func (x *index) effect(fault *Record) (e Effect) {
+	end := fault.Return + nanos(fault.RecoveryMs)
+	next := never // a loss from then on belongs to a later fault
+	for _, other := range x.faults {
+		if other.Invoke >= end && other != fault {
+			next = min(next, other.Invoke)
+		}
+	}
+	ttl, unexcused := int64(0), false
+	for _, h := range x.holds {
+		if h.Isolated || h.Return < fault.Invoke || h.LiveFrom > end || x.forcedOut(h, h.Return) {
+			continue
+		}
+		ttl = max(ttl, nanos(h.TTLMs))
+		if h.LiveFrom <= fault.Invoke {
+			e.Held++
+		}
+		if h.Code == lease.CodeLeaseLost && h.Return < next && slices.Contains(x.faultsBefore(h), fault) {
+			e.Lost++
+			unexcused = unexcused || !x.stalledBefore(h)
+		}
+	}
+	e.Stalled = !unexcused && x.stalled(fault.Invoke-ttl, end) > 0
+	return e
+}
