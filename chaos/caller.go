@@ -34,6 +34,8 @@ type Caller struct {
 	apiKey  *func() string // a pointer keeps Caller comparable
 	run     int64
 	sent    int
+	// proxied means that there may be a proxy, which can send a PUT or DELETE again after a node has failed to respond.
+	proxied bool
 }
 
 var callers atomic.Int64
@@ -161,7 +163,7 @@ func (c *Caller) Batch(ctx context.Context, endpoint string, all []Record) []Rec
 	var results struct {
 		Results []json.RawMessage `json:"results"`
 	}
-	if batch.Status == http.StatusOK {
+	if batch.Status == http.StatusOK && !got.fromProxy(batch.Status) {
 		if err := json.Unmarshal(got.body, &results); err != nil || len(results.Results) != len(all) {
 			batch.Outcome = Unknown
 			expect(&batch, false, got.body)
@@ -180,7 +182,7 @@ func (c *Caller) Batch(ctx context.Context, endpoint string, all []Record) []Rec
 			body := results.Results[i]
 			_ = json.Unmarshal(body, &one) // readReply reports a malformed body
 			r.Status = one.Status
-			readReply(r, reply{contentType: problemType, body: body})
+			readReply(r, reply{contentType: problemType, body: body, namesNode: true})
 		}
 		c.history.Add(*r)
 	}
@@ -254,8 +256,15 @@ func requestOf(r *Record) (method, path string, body map[string]any) {
 func (c *Caller) send(ctx context.Context, endpoint string, r Record) Record {
 	r.Endpoint = endpoint
 	method, path, body := requestOf(&r)
+	if c.proxied && (r.Op == OpRevoke || r.Op == OpEnd) {
+		r.Key = c.unique() // or else a second attempt would be refused because the first was applied
+	}
 	if got := c.exchange(ctx, &r, method, path, body); r.Status != 0 {
 		readReply(&r, got)
+	}
+	turnedAway := r.Status >= http.StatusInternalServerError || r.Code == lease.CodeTooBusy
+	if c.proxied && turnedAway && (method == http.MethodPut || method == http.MethodDelete) {
+		r.Outcome = Unknown // "not applied" is true only of the last attempt
 	}
 	c.history.Add(r)
 	return r
@@ -306,7 +315,8 @@ func (c *Caller) roundTrip(ctx context.Context, method, target, key string, body
 	}
 	defer resp.Body.Close()
 	got, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	return resp.StatusCode, reply{resp.Header.Get("Content-Type"), got}, err
+	c.history.sawCluster(resp.Header.Get("Highwater-Cluster"))
+	return resp.StatusCode, reply{resp.Header.Get("Content-Type"), got, resp.Header.Get("Highwater-Node") != ""}, err
 }
 
 // outcomeOf returns the outcome of a request without a response. Only a dial error shows that nothing was sent.

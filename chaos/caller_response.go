@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -15,6 +16,28 @@ import (
 type reply struct {
 	contentType string
 	body        []byte
+	namesNode   bool // it has the header Highwater-Node, which a node sends with every response
+}
+
+// fromProxy reports whether something in front of the nodes wrote a response. A proxy may also remove a node's headers,
+// so one that has the form of a node's success or problem counts as the node's.
+func (got reply) fromProxy(status int) bool {
+	if got.namesNode {
+		return false
+	}
+	if status/100 == 2 {
+		return !strings.HasPrefix(got.contentType, "application/json")
+	}
+	return !bytes.Contains(got.body, []byte(problemPrefix))
+}
+
+// readProxyReply stores what a proxy's response means to package client. The proxy has refused the request with a 3xx
+// or 4xx, and may have forwarded it otherwise. A read has no outcome to doubt.
+func readProxyReply(r *Record, got reply) {
+	r.Outcome, r.Detail = Unknown, fmt.Sprintf("the response is not from a node: %.100q", got.body)
+	if r.Status/100 == 3 || r.Status/100 == 4 || r.Op == OpGet || r.Op == OpQueue {
+		r.Outcome = Refused
+	}
 }
 
 // responseBody has the fields of all responses that a history records.
@@ -45,6 +68,10 @@ type responseBody struct {
 
 // readReply stores a response in its record. It notes a violation of the API in Detail, where Check finds it.
 func readReply(r *Record, got reply) {
+	if got.fromProxy(r.Status) {
+		readProxyReply(r, got)
+		return
+	}
 	var a responseBody
 	if err := json.Unmarshal(got.body, &a); err != nil {
 		r.Outcome = Unknown

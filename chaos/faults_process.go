@@ -6,9 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
-	"strings"
-	"syscall"
 	"time"
 
 	"github.com/highwater/highwater/internal/launcher"
@@ -133,17 +130,4 @@ func (e episode) clockStep(ctx context.Context) (string, error) {
 	err := e.cluster.Step(i, by)
 	e.linger(ctx)
 	return fmt.Sprintf("%s by %v", e.name(i), by), errors.Join(err, e.cluster.Step(i, 0))
-}
-
-// commandFault is a shell command that injects a fault and repairs it. At the end of the run it gets until repairCtx is
-// cancelled to finish, and then SIGTERM.
-func commandFault(repairCtx context.Context, command string) fault {
-	return fault{kind: command, inject: func(episode, context.Context) (string, error) {
-		sh := exec.CommandContext(repairCtx, "sh", "-c", command)
-		sh.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // keeps the terminal's Ctrl-C away
-		sh.Cancel = func() error { return syscall.Kill(-sh.Process.Pid, syscall.SIGTERM) }
-		sh.WaitDelay = 2 * time.Second
-		printed, err := sh.CombinedOutput()
-		return strings.TrimSpace(string(printed)), err
-	}}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -58,6 +59,7 @@ type History struct {
 	mu        sync.Mutex
 	records   []Record
 	succeeded int
+	clusters  []string // the IDs of the clusters that have responded
 }
 
 // NewHistory starts an empty history and its clock.
@@ -73,6 +75,15 @@ func (h *History) Add(r Record) {
 	h.records = append(h.records, r)
 	if r.Outcome == OK && history.Op(r.Op).IsRequest() {
 		h.succeeded++
+	}
+}
+
+// sawCluster notes the cluster ID in a response, if it has one.
+func (h *History) sawCluster(id string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if id != "" && !slices.Contains(h.clusters, id) {
+		h.clusters = append(h.clusters, id)
 	}
 }
 

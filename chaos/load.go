@@ -40,13 +40,19 @@ type Load struct {
 	// APIKey and TLS are the clients' credentials. Without APIKey, the clients use HIGHWATER_API_KEY_FILE.
 	APIKey string
 	TLS    *tls.Config
+
+	steady  int  // the number of additional clients that hold a lease throughout
+	proxied bool // see Caller
+}
+
+func (l Load) wants(w workload) bool {
+	return len(l.Workloads) == 0 || slices.Contains(l.Workloads, w.name)
 }
 
 // selected returns the workloads that the load runs.
 func (l Load) selected() (some []workload) {
 	for _, w := range workloads {
-		wanted := len(l.Workloads) == 0 || slices.Contains(l.Workloads, w.name)
-		if wanted && (w.name != "register" || len(l.Registers) > 0) {
+		if l.wants(w) && (w.name != "register" || len(l.Registers) > 0) {
 			some = append(some, w)
 		}
 	}
@@ -97,7 +103,7 @@ func (l Load) Run(ctx context.Context, history *History) {
 				random:   rand.New(rand.NewPCG(l.Seed, started)),
 			}
 			started++
-			w.caller.Timeout = l.Timeout
+			w.caller.Timeout, w.caller.proxied = l.Timeout, l.proxied
 			w.caller.setCredentials(apiKey, l.TLS)
 			all.Go(func() {
 				defer w.caller.Close()
@@ -120,6 +126,7 @@ func (l Load) Run(ctx context.Context, history *History) {
 	for _, w := range l.selected() {
 		start(w.name, w.dedicated, w.run)
 	}
+	start("steady", l.steady, (*worker).holdSteadily)
 }
 
 // pause waits for d, or until ctx is done.
@@ -149,8 +156,13 @@ func (w *worker) own(kind string) string {
 
 // shared returns one of the names that all clients compete for.
 func (w *worker) shared(kind string) string {
-	return fmt.Sprintf("%s%s/%d", w.load.Prefix, kind, w.random.IntN(max(1, w.load.Shared)))
+	return sharedName(w.load.Prefix, kind, w.random.IntN(max(1, w.load.Shared)))
 }
+
+func sharedName(prefix, kind string, i int) string { return fmt.Sprintf("%s%s/%d", prefix, kind, i) }
+
+// sequenceKind is the kind of all sequences' names, so that a run knows what to delete.
+const sequenceKind = "numbers"
 
 func (w *worker) chance(oneIn int) bool { return w.random.IntN(oneIn) == 0 }
 

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -37,6 +38,8 @@ type Config struct {
 	Endpoints []string
 	// Commands are shell commands, each of which injects a fault into that cluster and repairs it.
 	Commands []string
+	// Tolerate are like Commands, but no holder may lose its lease because of one.
+	Tolerate []string
 
 	Clients int // sixteen if zero
 	// Workloads selects from [Workloads]. The default is all.
@@ -56,29 +59,72 @@ const (
 	responseTime = 3 * time.Second
 )
 
+const (
+	// namespace begins every name that a run uses.
+	namespace = "chaos/"
+	// sharedNames is the run's Load.Shared.
+	sharedNames = 3
+)
+
 // run is the state of one call of Run.
 type run struct {
 	Config
 	history  *History
 	injector *injector // nil with an existing cluster
+	existing *existing // nil otherwise
+	// guardedPostgres reports that the register's table exists.
+	guardedPostgres bool
 	// faultCtx is cancelled when Duration has passed, and repairCtx repairTime later.
 	faultCtx, repairCtx context.Context
 
 	mu         sync.Mutex
 	violations []Violation
+	warnings   []string
 }
 
 // Run applies load to a cluster, injects and repairs faults for Duration, and checks what the clients observed.
 // Violations are in the summary. An error means that the run could not be carried out.
+//
+// With an existing cluster, it first checks that the workloads can run, and finally removes what they have created, even
+// if ctx is done.
 func Run(ctx context.Context, config Config) (Summary, error) {
 	config.Clients = cmp.Or(config.Clients, 16)
 	if config.Note == nil {
 		config.Note = func(string) {}
 	}
 	r := &run{Config: config, history: NewHistory()}
+	load := Load{
+		Clients: config.Clients, Endpoints: func() []string { return config.Endpoints }, Shared: sharedNames,
+		TTL: 2 * time.Second, Timeout: responseTime, Prefix: fmt.Sprintf("%s%08x/", namespace, rand.Uint32()),
+		Seed: config.Seed, Workloads: config.Workloads, Pause: 10 * time.Millisecond, APIKey: config.APIKey, TLS: config.TLS,
+		proxied: len(config.Endpoints) > 0,
+	}
+	var err error
+	if len(config.Endpoints) > 0 {
+		if r.existing, err = connect(load); err != nil {
+			return Summary{}, err
+		}
+		defer r.existing.client.Close()
+		err = r.preflight(ctx, &load)
+	}
+	if err == nil {
+		err = r.exercise(ctx, &load)
+	}
+	left := r.cleanUp(ctx)
+	if err != nil {
+		for _, l := range left {
+			err = errors.Join(err, fmt.Errorf("left behind: %v", l))
+		}
+		return Summary{}, err
+	}
+	return r.check(load, left)
+}
+
+// exercise runs the load and the faults.
+func (r *run) exercise(ctx context.Context, load *Load) error {
 	begun := time.Now()
 	var stop context.CancelFunc
-	r.faultCtx, stop = context.WithTimeout(ctx, config.Duration)
+	r.faultCtx, stop = context.WithTimeout(ctx, r.Duration)
 	defer stop()
 	r.repairCtx, stop = context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
@@ -91,23 +137,18 @@ func Run(ctx context.Context, config Config) (Summary, error) {
 		}
 	}()
 	if err != nil {
-		return Summary{}, err
+		return err
 	}
-	endpoints := func() []string { return config.Endpoints }
-	if len(config.Endpoints) == 0 {
+	load.Registers = registers
+	if r.existing == nil {
 		if err := r.start(); err != nil {
-			return Summary{}, err
+			return err
 		}
 		defer r.injector.cluster.Close()
-		endpoints = r.injector.cluster.Endpoints
-	}
-	load := Load{
-		Clients: config.Clients, Endpoints: endpoints, Shared: 3, TTL: 2 * time.Second, Timeout: responseTime,
-		Prefix: fmt.Sprintf("chaos/%08x/", rand.Uint32()), Seed: config.Seed, Workloads: config.Workloads,
-		Registers: registers, Pause: 10 * time.Millisecond, APIKey: config.APIKey, TLS: config.TLS,
+		load.Endpoints = r.injector.cluster.Endpoints
 	}
 	stopProbe := func() {}
-	if r.injector != nil && !onDisks(launcher.ConfigOf(r.injector.cluster)) { // the nodes share the machine's disk
+	if r.mayShareDisk() {
 		stopProbe = recordDiskStalls(r.history, filepath.Join(r.Dir, "disk-probe"))
 	}
 	loadCtx, stopLoad := context.WithCancel(r.repairCtx)
@@ -125,11 +166,26 @@ func Run(ctx context.Context, config Config) (Summary, error) {
 		if err := r.injector.cluster.Agree(ctx); err != nil {
 			r.violated("agreement", err.Error())
 		}
-		if err := r.injector.cluster.Close(); err != nil {
-			return Summary{}, err
-		}
+		return r.injector.cluster.Close()
 	}
-	return r.check(load)
+	return nil
+}
+
+// mayShareDisk reports whether a stall of this machine's disk can cost a lease that the check availability requires.
+func (r *run) mayShareDisk() bool {
+	if r.existing != nil {
+		return len(r.Tolerate) > 0 && anyLoopback(r.Endpoints)
+	}
+	return !onDisks(launcher.ConfigOf(r.injector.cluster))
+}
+
+// warn adds a warning to the summary, once.
+func (r *run) warn(text string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !slices.Contains(r.warnings, text) {
+		r.warnings = append(r.warnings, text)
+	}
 }
 
 func (r *run) violated(invariant, detail string) {
@@ -150,7 +206,7 @@ func (r *run) registers() (all []*Register, err error) {
 		if to, err = NewPostgres(r.faultCtx, r.Postgres); err != nil {
 			return all, fmt.Errorf("preparing the guarded PostgreSQL table: %w", err)
 		}
-		all = append(all, to)
+		all, r.guardedPostgres = append(all, to), true
 	}
 	return all, nil
 }

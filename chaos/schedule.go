@@ -6,7 +6,9 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,6 +24,9 @@ func (r *run) injectFaults() {
 	var left []fault
 	for n := uint64(1); r.faultCtx.Err() == nil; n++ {
 		pause(r.faultCtx, time.Duration(random.IntN(800))*time.Millisecond)
+		if len(r.Tolerate) > 0 {
+			pause(r.faultCtx, holdTTL*2/3) // the check availability excuses a loss if two faults are closer than this
+		}
 		if len(kinds) == 0 || r.faultCtx.Err() != nil {
 			continue
 		}
@@ -44,18 +49,16 @@ func (r *run) injectFaults() {
 			all.Go(func() { done[i] = r.inject(f, e) })
 		}
 		all.Wait()
-		if r.injector != nil {
-			r.awaitRecovery()
-		}
+		after := ""
+		recovered := r.awaitRecovery()
 		for _, record := range done {
-			after := ""
-			if r.injector != nil {
-				record.RecoveryMs = (r.history.Now() - record.Return) / int64(time.Millisecond)
+			record.RecoveryMs = (r.history.Now() - record.Return) / int64(time.Millisecond)
+			if recovered {
 				after = fmt.Sprintf("; recovered in %d ms", record.RecoveryMs)
 			}
 			r.history.Add(record)
 			at := time.Duration(record.Invoke).Seconds()
-			r.Note(fmt.Sprintf("%6.1fs %s: %s%s", at, record.Name, record.Detail, after))
+			r.Note(fmt.Sprintf("%6.1fs %s%s", at, strings.TrimSuffix(record.Name+": "+record.Detail, ": "), after))
 		}
 	}
 }
@@ -63,8 +66,8 @@ func (r *run) injectFaults() {
 // selectedFaults returns the faults that are both requested and available.
 func (r *run) selectedFaults() (some []fault) {
 	if r.injector == nil {
-		for _, command := range r.Commands {
-			some = append(some, commandFault(r.repairCtx, command))
+		for i, command := range slices.Concat(r.Commands, r.Tolerate) {
+			some = append(some, commandFault(r.repairCtx, filepath.Join(r.Dir, "commands"), command, i >= len(r.Commands)))
 		}
 		return some
 	}
@@ -85,13 +88,34 @@ func (r *run) inject(f fault, e episode) Record {
 	record.Tolerated = err == nil && f.tolerated
 	if err != nil {
 		// Some faults fail without a leader, or at the end of the run.
-		record.Outcome, record.Detail = Unknown, fmt.Sprintf("%s: %v", detail, err)
+		record.Outcome, record.Detail = Unknown, strings.TrimPrefix(fmt.Sprintf("%s: %v", detail, err), ": ")
+	}
+	if err != nil && r.existing != nil {
+		r.warn(fmt.Sprintf("%q failed, and may not have repaired its fault: %v", f.kind, err))
 	}
 	return record
 }
 
-// awaitRecovery waits until the cluster is healthy. A node that has exited by itself is a violation, and is restarted.
-func (r *run) awaitRecovery() {
+// awaitRecovery waits until the cluster is healthy, and reports whether it is.
+func (r *run) awaitRecovery() bool {
+	if r.existing == nil {
+		return r.awaitOwnCluster()
+	}
+	ctx := r.repairCtx
+	if len(r.Tolerate) == 0 { // a tolerated fault must never meet a cluster that is still degraded
+		var stop context.CancelFunc
+		ctx, stop = context.WithTimeout(ctx, 2*repairTime)
+		defer stop()
+	}
+	if err := r.existing.awaitRecovery(ctx); err != nil {
+		r.warn(fmt.Sprintf("the run stopped waiting for the cluster to recover from a command: %v", err))
+		return false
+	}
+	return true
+}
+
+// awaitOwnCluster is awaitRecovery for the run's own nodes. One that has exited by itself is a violation, and is restarted.
+func (r *run) awaitOwnCluster() bool {
 	c := r.injector.cluster
 	for i := range c.Size() {
 		if p := c.Process(i); !p.Running() {
@@ -105,9 +129,10 @@ func (r *run) awaitRecovery() {
 	defer stop()
 	if err := launcher.AwaitHealthy(ctx, c); err != nil {
 		r.violated("recovery", fmt.Sprintf("the cluster did not recover: %v", err))
-		return
+		return false
 	}
 	r.awaitGrants(ctx)
+	return true
 }
 
 // awaitGrants waits until the cluster grants a lease, or ctx is done. A healthy cluster pauses its grants after all
@@ -116,7 +141,7 @@ func (r *run) awaitGrants(ctx context.Context) {
 	caller := NewCaller("recovery", NewHistory()) // its requests must not count as the load's progress
 	defer caller.Close()
 	for ctx.Err() == nil {
-		name := "chaos/" + caller.unique()
+		name := namespace + caller.unique()
 		if caller.Acquire(ctx, r.injector.cluster.Endpoint(0), name, lease.MinTTL).Outcome == OK {
 			return
 		}

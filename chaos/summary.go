@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/history"
@@ -38,6 +39,9 @@ type Summary struct {
 	// Recoveries has each fault, in the order in which they were repaired.
 	Recoveries []Recovery  `json:"recoveries"`
 	Violations []Violation `json:"violations"`
+	// Warnings say what the run did not test or could not finish, and Left what it did not remove. Neither is a violation.
+	Warnings []string   `json:"warnings,omitzero"`
+	Left     []Leftover `json:"left,omitzero"`
 	// Folder is set after a violation. It holds this summary, the history, the logs and a timeline.
 	Folder string `json:"folder,omitzero"`
 }
@@ -46,34 +50,42 @@ type Summary struct {
 type Recovery struct {
 	Fault string `json:"fault"`
 	AtMS  int64  `json:"at_ms"` // since the run began
-	// OutageMS is the longest time during the fault in which no request succeeded.
+	// OutageMS is the longest time during the fault and the recovery in which no request succeeded.
 	OutageMS int64 `json:"outage_ms"`
-	// RecoveryMS is the time from the repair until all nodes were ready voters. It is 0 for an existing cluster.
+	// RecoveryMS is the time from the repair until all nodes were ready voters.
 	RecoveryMS int64 `json:"recovery_ms,omitzero"`
+	// LeasesLost counts the managed leases that were lost, unless they were revoked or their holder was disconnected.
+	LeasesLost int `json:"leases_lost"`
+	// Inconclusive, if set, says why the fault proved nothing about availability.
+	Inconclusive string `json:"inconclusive,omitzero"`
 }
 
 // check checks the history, and saves it with the summary.
-func (r *run) check(load Load) (Summary, error) {
+func (r *run) check(load Load, left []Leftover) (Summary, error) {
 	records := r.history.Records()
 	slices.SortStableFunc(records, func(a, b Record) int { return cmp.Compare(a.Return, b.Return) })
 	s := summarize(records)
 	s.Seed, s.DurationMS = r.Seed, r.Duration.Milliseconds()
-	least := load.least(r.Duration)
-	if len(r.Endpoints) > 0 && len(r.Workloads) == 0 {
-		delete(least, OpRevoke) // the API key need not have that permission
+	if ids := r.history.clusters; r.existing != nil && len(ids) > 1 {
+		r.warn("the endpoints lead to different clusters, with the IDs " + strings.Join(ids, " and "))
 	}
-	rules := Rules{Least: least, Late: 2 * time.Second, Availability: len(r.Endpoints) == 0}
+	s.Warnings, s.Left = r.warnings, left
+	least := load.least(r.Duration)
+	rules := Rules{Least: least, Late: 2 * time.Second, Availability: r.existing == nil || len(r.Tolerate) > 0}
 	s.Violations = append(r.violations, Check(records, rules)...)
 	seconds := int(r.Duration / time.Second)
 	done := 0
 	for _, n := range s.Faults {
 		done += n
 	}
-	for _, command := range r.Commands {
+	for _, command := range slices.Concat(r.Commands, r.Tolerate) {
 		tried := slices.IndexFunc(records, func(f Record) bool { return f.Op == OpFault && f.Name == command })
 		if tried >= 0 && s.Faults[command] == 0 {
 			s.Violations = append(s.Violations, Violation{Invariant: "least",
 				Detail: fmt.Sprintf("%q never succeeded: %s", command, records[tried].Detail)})
+		} else if tried < 0 && slices.Contains(r.Tolerate, command) {
+			s.Violations = append(s.Violations, Violation{Invariant: "least",
+				Detail: fmt.Sprintf("%q never ran, because the run ended first", command)})
 		}
 	}
 	mishaps := 0 // a run with all faults and workloads must lose some responses and delay some writers
@@ -114,9 +126,26 @@ func (r *run) check(load Load) (Summary, error) {
 	return s, err
 }
 
+func recoveryOf(fault *Record, effect history.Effect, outages history.Outages) Recovery {
+	const ms = int64(time.Millisecond)
+	_, longest := outages.During(fault.Invoke, fault.Return+fault.RecoveryMs*ms)
+	r := Recovery{
+		Fault: fault.Name, AtMS: fault.Invoke / ms, OutageMS: longest / ms, RecoveryMS: fault.RecoveryMs,
+		LeasesLost: effect.Lost,
+	}
+	switch {
+	case effect.Stalled:
+		r.Inconclusive = "the test machine stalled"
+	case fault.Tolerated && effect.Held+effect.Lost == 0:
+		r.Inconclusive = "no client held a lease"
+	}
+	return r
+}
+
 func summarize(records []Record) Summary {
 	s := Summary{Faults: map[string]int{}, Recoveries: []Recovery{}, Violations: []Violation{}}
 	outages := history.FindOutages(convert[history.Record](records))
+	effects := history.Effects(convert[history.Record](records))
 	for i := range records {
 		r := &records[i]
 		switch r.Op {
@@ -130,9 +159,7 @@ func summarize(records []Record) Summary {
 			if r.Outcome == OK {
 				s.Faults[r.Name]++
 			}
-			const ms = int64(time.Millisecond)
-			_, longest := outages.During(r.Invoke, r.Return)
-			s.Recoveries = append(s.Recoveries, Recovery{r.Name, r.Invoke / ms, longest / ms, r.RecoveryMs})
+			s.Recoveries = append(s.Recoveries, recoveryOf(r, effects[len(s.Recoveries)], outages))
 		}
 		if !history.Op(r.Op).IsRequest() {
 			continue

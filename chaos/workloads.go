@@ -164,7 +164,7 @@ func (w *worker) sessions(ctx context.Context) {
 }
 
 func (w *worker) sequences(ctx context.Context) {
-	w.do(ctx, Record{Op: OpNext, Name: w.shared("numbers"), Count: int64(1 + w.random.IntN(5))})
+	w.do(ctx, Record{Op: OpNext, Name: w.shared(sequenceKind), Count: int64(1 + w.random.IntN(5))})
 }
 
 // groups acquires several resources in one grant.
@@ -199,7 +199,7 @@ func (w *worker) batches(ctx context.Context) {
 	}
 	batch(
 		Record{Op: OpAcquire, Name: w.own("batches"), TTLMs: w.ttl()},
-		Record{Op: OpNext, Name: w.shared("numbers"), Count: 2},
+		Record{Op: OpNext, Name: w.shared(sequenceKind), Count: 2},
 		Record{Op: OpAcquire, Name: w.shared("batches"), TTLMs: w.ttl()},
 	)
 	var then []Record
@@ -238,7 +238,7 @@ func (w *worker) retries(ctx context.Context) {
 			w.resend(ctx, grant)
 		}
 	}
-	next := known(w.do(ctx, Record{Op: OpNext, Name: w.shared("numbers"), Count: 3, Key: w.caller.unique()}))
+	next := known(w.do(ctx, Record{Op: OpNext, Name: w.shared(sequenceKind), Count: 3, Key: w.caller.unique()}))
 	if w.chance(3) {
 		w.resend(ctx, next)
 	}

@@ -68,47 +68,70 @@ func (w *worker) holds(ctx context.Context) {
 	} else if w.number == 1 {
 		pause(ctx, holdTTL/3) // lets worker 0 go first, so that even a short run has an expiry
 	}
-	h := w.caller.history
+	name := fmt.Sprintf("%sholds/%d", w.load.Prefix, w.number/2)
 	w.withClient(ctx, transport, func(ctx context.Context, c *client.Client) {
-		r := Record{
-			Client: w.caller.Name, Op: OpHold, Name: fmt.Sprintf("%sholds/%d", w.load.Prefix, w.number/2),
-			Holder: w.caller.unique(), TTLMs: holdTTL.Milliseconds(), Invoke: h.Now(), Outcome: OK,
-		}
-		held, err := c.Hold(ctx, lease.AcquireRequest{Resource: r.Name, Holder: r.Holder, TTL: holdTTL, Wait: time.Minute})
-		if err != nil {
-			return // there is no context to check
-		}
-		r.Token, r.LiveFrom = held.Token(), h.Now()
-		var sampling sync.WaitGroup
-		sampling.Go(func() {
-			// Reading the clock first makes LiveUntil a time at which the context was certainly live.
-			for r.Return = h.Now(); held.Context().Err() == nil; r.Return = h.Now() {
-				r.LiveUntil = r.Return
-				pause(held.Context(), 10*time.Millisecond)
+		w.recordHold(ctx, c, name, func(held *client.Held) (isolated bool) {
+			work := 2 * holdTTL
+			switch {
+			case transport != nil:
+				isolated = true
+				network.active.Store(true)
+			case w.chance(6):
+				w.do(ctx, Record{Op: OpRevoke, Name: name, Token: held.Token()})
+			default:
+				work = time.Duration(w.random.Int64N(int64(3 * holdTTL)))
 			}
+			pause(held.Context(), work)
+			if isolated {
+				held.Detach()
+				network.active.Store(false)
+			}
+			return isolated
 		})
-		work := 2 * holdTTL
-		switch {
-		case transport != nil:
-			r.Isolated = true
-			network.active.Store(true)
-		case w.chance(6):
-			w.do(ctx, Record{Op: OpRevoke, Name: r.Name, Token: r.Token})
-		default:
-			work = time.Duration(w.random.Int64N(int64(3 * holdTTL)))
-		}
-		pause(held.Context(), work)
-		if r.Isolated {
-			held.Detach()
-			network.active.Store(false)
-		}
-		_ = held.Close() // a lease that cannot be released expires
-		sampling.Wait()
-		if cause := context.Cause(held.Context()); errors.Is(cause, lease.ErrLeaseLost) {
-			r.Code, r.Detail = lease.CodeLeaseLost, cause.Error()
-		}
-		h.Add(r)
 	})
+}
+
+// steadyHolders is the number of clients that run holdSteadily. Each begins at another endpoint.
+const steadyHolders = 3
+
+// holdSteadily keeps a lease for as long as it can. The holders of the workload holds come and go, so an outage
+// can end before any of them loses a lease.
+func (w *worker) holdSteadily(ctx context.Context) {
+	w.withClient(ctx, nil, func(ctx context.Context, c *client.Client) {
+		w.recordHold(ctx, c, w.own("steady"), func(held *client.Held) bool {
+			<-held.Context().Done()
+			return false
+		})
+	})
+}
+
+// recordHold holds a managed lease during work, and records when its context was live.
+func (w *worker) recordHold(ctx context.Context, c *client.Client, name string, work func(*client.Held) (isolated bool)) {
+	h := w.caller.history
+	r := Record{
+		Client: w.caller.Name, Op: OpHold, Name: name,
+		Holder: w.caller.unique(), TTLMs: holdTTL.Milliseconds(), Invoke: h.Now(), Outcome: OK,
+	}
+	held, err := c.Hold(ctx, lease.AcquireRequest{Resource: r.Name, Holder: r.Holder, TTL: holdTTL, Wait: time.Minute})
+	if err != nil {
+		return // there is no context to check
+	}
+	r.Token, r.LiveFrom = held.Token(), h.Now()
+	var sampling sync.WaitGroup
+	sampling.Go(func() {
+		// Reading the clock first makes LiveUntil a time at which the context was certainly live.
+		for r.Return = h.Now(); held.Context().Err() == nil; r.Return = h.Now() {
+			r.LiveUntil = r.Return
+			pause(held.Context(), 10*time.Millisecond)
+		}
+	})
+	r.Isolated = work(held)
+	_ = held.Close() // a lease that cannot be released expires
+	sampling.Wait()
+	if cause := context.Cause(held.Context()); errors.Is(cause, lease.ErrLeaseLost) {
+		r.Code, r.Detail = lease.CodeLeaseLost, cause.Error()
+	}
+	h.Add(r)
 }
 
 // events follows the events of the whole load. One stream spans all reconnections, until a restore ends it.

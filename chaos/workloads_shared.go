@@ -57,7 +57,7 @@ func (s *sharer) turn(ctx context.Context) {
 			s.record(ctx, release)
 		}
 	}
-	s.record(ctx, Record{Op: OpNext, Name: s.shared("numbers"), Count: 1 + s.random.Int64N(5)})
+	s.record(ctx, Record{Op: OpNext, Name: s.shared(sequenceKind), Count: 1 + s.random.Int64N(5)})
 }
 
 // record makes a call and adds it to the history. Some calls time out while they are queued or in flight.

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -31,7 +30,7 @@ const (
 
 type chaosCommand struct {
 	printFlags
-	Duration  time.Duration `default:"60s" help:"How long to inject faults: 5s to 1h. Checking takes up to 25s more."`
+	Duration  time.Duration `default:"60s" help:"How long to inject faults: 5s to 1h. Checking takes up to 35s more."`
 	Seed      uint64        `placeholder:"N" help:"Seed for faults and requests. Default: random, and printed."`
 	Clients   int           `default:"16" help:"Number of concurrent clients."`
 	Workloads []string      `placeholder:"NAME" help:"Workloads to run: ${workloads}. Default: all."`
@@ -44,8 +43,9 @@ type chaosCommand struct {
 	Netns    bool     `help:"Run each node in a network namespace. Requires root, iproute2 and iptables."`
 
 	// This has no environment variable, because the one that other commands use must not put load on a real cluster.
-	Endpoints []string `env:"-" placeholder:"URL" help:"Test an existing cluster. Only --break injects faults."`
+	Endpoints []string `env:"-" placeholder:"URL" help:"Test an existing cluster. Only --break and --tolerate inject faults."`
 	Break     []string `env:"-" sep:"none" placeholder:"COMMAND" help:"Shell command that causes and repairs a fault. Repeatable."`
+	Tolerate  []string `env:"-" sep:"none" placeholder:"COMMAND" help:"Like --break, but no holder may lose its lease. Repeatable."`
 	clientTLSFlags
 }
 
@@ -61,9 +61,19 @@ func (c *chaosCommand) Validate() error {
 	if len(c.Endpoints) == 0 && len(c.Break) > 0 {
 		return hint.With(lease.BadRequest("--break", "requires --endpoints"), "use --faults for a local test cluster")
 	}
+	for _, command := range c.Tolerate {
+		switch {
+		case len(c.Endpoints) == 0:
+			return hint.With(lease.BadRequest("--tolerate", "requires --endpoints"), "use --faults for a local test cluster")
+		case strings.TrimSpace(command) == "":
+			return lease.BadRequest("--tolerate", "must be a shell command, not empty")
+		case slices.Contains(c.Break, command):
+			return lease.BadRequest("--tolerate", "must not repeat a command of --break: %q", command)
+		}
+	}
 	if len(c.Endpoints) > 0 && (len(c.Faults) > 0 || c.Netns) {
 		return hint.With(lease.BadRequest("--endpoints", "cannot be combined with --faults or --netns"),
-			"use --break to inject faults into an existing cluster")
+			"use --break or --tolerate to inject faults into an existing cluster")
 	}
 	return cmp.Or(checkChoices("--faults", c.Faults, chaos.Faults()),
 		checkChoices("--workloads", c.Workloads, chaos.Workloads()))
@@ -118,10 +128,13 @@ func (c *chaosCommand) Run(ctx context.Context, out *streams) error {
 	result, err := chaos.Run(ctx, chaos.Config{
 		Duration: c.Duration, Seed: c.Seed, Dir: c.Dir, Clients: c.Clients, Workloads: c.Workloads,
 		Postgres: c.Postgres, Binary: self, Nodes: c.Nodes, LogStore: c.LogStore, Faults: c.Faults, Namespaces: c.Netns,
-		Endpoints: c.Endpoints, Commands: c.Break, APIKey: setting.APIKey(), TLS: trusted,
+		Endpoints: c.Endpoints, Commands: c.Break, Tolerate: c.Tolerate, APIKey: setting.APIKey(), TLS: trusted,
 		Note: func(what string) { out.note("%s", what) },
 	})
 	if err != nil {
+		if os.Remove(c.Dir) == nil { // it was empty, and would be in the way of the next attempt
+			return err
+		}
 		return hint.With(err, "%s", cmp.Or(hint.Of(err), "see the logs in "+c.Dir))
 	}
 	if temporary && result.Folder == "" {
@@ -136,29 +149,4 @@ func (c *chaosCommand) Run(ctx context.Context, out *streams) error {
 		return hint.With(errors.New("the run found violations"), "see the history and logs in %s", result.Folder)
 	}
 	return nil
-}
-
-func printChaos(w io.Writer, s chaos.Summary) {
-	fmt.Fprintf(w, "seed %d, %v: %d operations, %d grants, %d handovers, %d unknown, %d stale writes rejected\n",
-		s.Seed, time.Duration(s.DurationMS)*time.Millisecond, s.Operations, s.Grants, s.Handovers, s.Unknown, s.Fenced)
-	fmt.Fprintf(w, "managed leases: %d, events: %d, machine stalled: %d ms\n", s.Holds, s.Events, s.StalledMS)
-	worst := map[string]chaos.Recovery{}
-	for _, r := range s.Recoveries {
-		w := worst[r.Fault]
-		w.OutageMS, w.RecoveryMS = max(w.OutageMS, r.OutageMS), max(w.RecoveryMS, r.RecoveryMS)
-		worst[r.Fault] = w
-	}
-	for _, kind := range slices.Sorted(maps.Keys(worst)) {
-		fmt.Fprintf(w, "%4d × %-20s longest outage %d ms", s.Faults[kind], kind, worst[kind].OutageMS)
-		if worst[kind].RecoveryMS > 0 { // unknown for an existing cluster
-			fmt.Fprintf(w, ", longest recovery %d ms", worst[kind].RecoveryMS)
-		}
-		fmt.Fprintln(w)
-	}
-	for _, v := range s.Violations {
-		fmt.Fprintf(w, "VIOLATED %v\n", v)
-	}
-	if len(s.Violations) == 0 {
-		fmt.Fprintln(w, "no violations")
-	}
 }

@@ -1,0 +1,98 @@
+//go:build slow
+
+package mutants
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/chaos"
+	"github.com/highwater/highwater/chaos/internal/nginxtest"
+	"github.com/highwater/highwater/internal/plant"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
+	"github.com/highwater/highwater/internal/testkit/testbin"
+)
+
+// runThrough runs highwater chaos against an endpoint, and returns its summary and its directory.
+func runThrough(t *testing.T, endpoint string, flags ...string) (s chaos.Summary, dir string) {
+	t.Helper()
+	dir = filepath.Join(t.TempDir(), "run")
+	args := []string{testbin.Current(t), "chaos", "--json", "--endpoints", endpoint, "--dir", dir}
+	run := testbin.Command(t, nil, append(args, flags...)...)
+	run.Stderr = t.Output()
+	printed, err := run.Output()
+	if json.Unmarshal(printed, &s) != nil {
+		t.Fatalf("highwater chaos returned %v and printed %q, want a summary", err, printed)
+	}
+	if code := run.ProcessState.ExitCode(); code != min(1, len(s.Violations)) {
+		t.Errorf("highwater chaos exited with %d after %d violations", code, len(s.Violations))
+	}
+	return s, dir
+}
+
+func reports(found []chaos.Violation, invariant, text string) bool {
+	return slices.ContainsFunc(found, func(v chaos.Violation) bool {
+		return v.Invariant == invariant && strings.Contains(v.Detail, text)
+	})
+}
+
+func TestRepeatedTokenIsFoundThroughABalancer(t *testing.T) {
+	t.Setenv(plant.Variable, "reissue a token")
+	c := clustertest.Start(t, clustertest.Config{Binary: build(t)})
+	endpoint := nginxtest.Start(t, c.Endpoints()...)
+	var s chaos.Summary
+	for _, duration := range []string{"6s", "30s"} { // a busy machine needs longer
+		if s, _ = runThrough(t, endpoint, "--duration", duration, "--workloads=leases,queues"); reports(s.Violations, "I1", "twice") {
+			return
+		}
+	}
+	t.Errorf("chaos reported %v, want a token that was issued twice", s.Violations)
+}
+
+func TestTwoClustersBehindOneAddressAreFound(t *testing.T) {
+	a, b := clustertest.Start(t, clustertest.Config{}), clustertest.Start(t, clustertest.Config{})
+	s, _ := runThrough(t, nginxtest.Start(t, slices.Concat(a.Endpoints(), b.Endpoints())...), "--duration=10s")
+	if !reports(s.Violations, "I1", "") && !reports(s.Violations, "I2", "") {
+		t.Errorf("chaos reported %v, want a violation of I1 or I2", s.Violations)
+	}
+	if !strings.Contains(fmt.Sprint(s.Warnings), "different clusters") {
+		t.Errorf("the warnings are %q, want one that names the cause", s.Warnings)
+	}
+}
+
+func TestLossOfTheQuorumIsNotTolerated(t *testing.T) {
+	c := clustertest.Start(t, clustertest.Config{})
+	endpoint := nginxtest.Start(t, c.Endpoints()...)
+	command := fmt.Sprintf("kill -STOP %d %d; sleep 5; kill -CONT %[1]d %[2]d", c.Process(0).Pid(), c.Process(1).Pid())
+	var dir string
+	for range 3 {
+		var s chaos.Summary
+		s, dir = runThrough(t, endpoint, "--duration=7s", "--clients=2", "--workloads=leases", "--tolerate", command)
+		if len(s.Recoveries) == 0 || s.Recoveries[0].LeasesLost == 0 || s.Recoveries[0].OutageMS < 3000 {
+			t.Fatalf("the faults were %+v, want lost leases and an outage beyond the TTL", s.Recoveries)
+		}
+		if reports(s.Violations, "availability", "") {
+			return
+		}
+		if s.Recoveries[0].Inconclusive == "" {
+			t.Fatalf("chaos reported %v for %+v, want a violation of availability, or a stall", s.Violations, s.Recoveries)
+		}
+	}
+	t.Log("the machine stalled in every run, so checking the last history without its stalls")
+	file, err := os.Open(filepath.Join(dir, "history.jsonl"))
+	testkit.Must(t, err)
+	records, err := chaos.ReadRecords(file)
+	testkit.Must(t, errors.Join(err, file.Close()))
+	records = slices.DeleteFunc(records, func(r chaos.Record) bool { return r.Op == chaos.OpStall })
+	found := chaos.Check(records, chaos.Rules{Availability: true})
+	if !reports(found, "availability", "") {
+		t.Errorf("Check found %v, want a violation of availability", found)
+	}
+}

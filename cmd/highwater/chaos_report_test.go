@@ -1,0 +1,39 @@
+//go:build unix
+
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/chaos"
+)
+
+func TestChaosReportSaysWhatEachFaultProved(t *testing.T) {
+	s := chaos.Summary{
+		Faults: map[string]int{"./kill n1": 2},
+		Recoveries: []chaos.Recovery{
+			{Fault: "./kill n1", OutageMS: 900, RecoveryMS: 50, LeasesLost: 1},
+			{Fault: "./kill n1", OutageMS: 400, RecoveryMS: 70, LeasesLost: 2, Inconclusive: "the test machine stalled"},
+		},
+		Warnings: []string{"a warning"},
+		Left:     []chaos.Leftover{{Kind: "sequence", Name: "chaos/s", Reason: "a reason"}},
+	}
+	const want = `
+   2 × ./kill n1            longest outage 900 ms, longest recovery 70 ms, leases lost: 3
+       1 of 2 proved nothing about availability: the test machine stalled
+warning: a warning
+left behind: sequence chaos/s: a reason
+no violations, but 1 of 2 faults proved nothing about availability
+`
+	var report strings.Builder
+	printChaos(&report, s)
+	if !strings.HasSuffix(report.String(), want) {
+		t.Errorf("the report is\n%s\nwant it to end with%s", &report, want)
+	}
+	s.Recoveries = s.Recoveries[:1]
+	printChaos(&report, s)
+	if !strings.HasSuffix(report.String(), "\nno violations\n") {
+		t.Errorf("without a stall, the report is\n%s\nwant it to end with only \"no violations\"", &report)
+	}
+}
