@@ -1,0 +1,44 @@
+//go:build slow
+
+package manual
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+func TestChaosTestsTheFirstClusterAsPrinted(t *testing.T) {
+	sh := newIsolatedShell(t)
+	sh.follow("docs/operate/first-cluster.md", []string{"On one machine"}, func(_, c string) string {
+		if strings.HasPrefix(c, "go build") {
+			return "true" // the other commands run the binary that is already built
+		}
+		return c
+	})
+	const withKey = "HIGHWATER_API_KEY=$(head -n 1 chaos-key) "
+	sh.follow("docs/chaos.md", nil, func(_, c string) string {
+		if !strings.Contains(c, "highwater chaos") {
+			return c
+		}
+		testkit.Until(t, "all nodes to accept the API key", func() bool {
+			return sh.run(`for url in ${HIGHWATER_ENDPOINTS//,/ }; do `+withKey+
+				`highwater status --endpoints $url > /dev/null || echo refused; done`) == ""
+		})
+		return c + " > report || { cat report; false; }"
+	})
+	report := sh.run("cat report")
+	t.Log(report)
+	// A busy machine can stall, and holders may then lose their leases.
+	const want = `(?m)^ +[1-9]\d* × kill -STOP .* longest outage \d+ ms, longest recovery \d+ ms, leases lost: ` +
+		`(0\nno violations|\d+\n.* the test machine stalled\nno violations, but .*)\z`
+	if !regexp.MustCompile(want).MatchString(report) {
+		t.Errorf("the report does not match %s", want)
+	}
+	if listed := sh.run(withKey + "highwater sequence list chaos/ --json && echo listed"); strings.Contains(listed, "chaos/") ||
+		!strings.HasSuffix(listed, "listed") {
+		t.Errorf("highwater sequence list printed %q, want no sequence", listed)
+	}
+}
