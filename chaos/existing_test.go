@@ -155,3 +155,22 @@ func TestFaultWithoutAWitnessProvesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestLostLeaseIsAViolationOnlyForAToleratedCommand(t *testing.T) {
+	const s = int64(time.Second)
+	for want, config := range map[bool]Config{false: {Commands: []string{"true"}}, true: {Tolerate: []string{"true"}}} {
+		config.Dir = t.TempDir()
+		r := &run{Config: config, history: NewHistory(), existing: &existing{}, faultCtx: t.Context(), repairCtx: t.Context()}
+		fault := r.inject(r.selectedFaults()[0], episode{})
+		fault.Invoke, fault.Return = 5*s, 9*s
+		r.history.Add(fault)
+		r.history.Add(Record{Op: OpHold, Token: 1, TTLMs: 3000, LiveFrom: s, Return: 8 * s, Outcome: OK, Code: lease.CodeLeaseLost})
+		got, err := r.check(Load{}, nil)
+		must(t, err)
+		violated := slices.ContainsFunc(got.Violations, func(v Violation) bool { return v.Invariant == "availability" })
+		if violated != want || got.Recoveries[0].LeasesLost != 1 {
+			t.Errorf("tolerated = %t: check found %v and %+v, want one lost lease, and a violation of availability only if tolerated",
+				want, got.Violations, got.Recoveries)
+		}
+	}
+}
