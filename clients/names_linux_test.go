@@ -52,6 +52,16 @@ func (n name) startAll(j job, env ...string) (all workers) {
 	return all
 }
 
+// enqueue starts workers that wait for one resource without a limit, in order.
+func (n name) enqueue(c *cluster, resource string, env ...string) (all workers) {
+	c.take(resource, time.Hour)
+	for _, l := range languages(n.t) {
+		all = append(all, n.knownTo(l).start(n.t, job{Resources: []string{resource}, WaitMS: -1}, env...))
+		c.awaitWaiters(resource, len(all))
+	}
+	return all
+}
+
 // highwater runs a command that must succeed.
 func (n name) highwater(env []string, args ...string) string {
 	n.t.Helper()
@@ -72,12 +82,7 @@ func TestLeaseAndWaitSurviveAFrozenAddressOfAName(t *testing.T) {
 		relays = append(relays, startRelayAt(t, address+":"+port, c.Addr((follower+i)%3)))
 	}
 	env := endpoints("http://" + clusterName + ":" + port)
-	c.take("queue", time.Hour)
-	var waiters workers
-	for _, l := range languages(t) {
-		waiters = append(waiters, name.knownTo(l).start(t, job{Resources: []string{"queue"}, WaitMS: -1}, env))
-		c.awaitWaiters("queue", len(waiters))
-	}
+	waiters := name.enqueue(c, "queue", env)
 	holders := name.startAll(renewing, env).expect("held")
 	if relays[0].connections() == 0 {
 		t.Fatal("no worker uses the first address, want the node that they use to freeze")
