@@ -10,12 +10,10 @@ import (
 	"os"
 	"strings"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/internal/printable"
 	"github.com/highwater/highwater/lease"
 )
-
-// largeToken is the first number of 15 digits, which every automatic floor has.
-const largeToken lease.Token = 1e14
 
 // tokensAndSequences names what a floor enlarges.
 const tokensAndSequences = "tokens, and sequences without an explicit start,"
@@ -23,7 +21,7 @@ const tokensAndSequences = "tokens, and sequences without an explicit start,"
 // enlarges reports whether a counter that continues above to outgrows columns that were wide enough for from.
 func enlarges(from, to lease.Token) bool {
 	crosses := func(limit lease.Token) bool { return from < limit && to >= limit }
-	return crosses(math.MaxInt32) || crosses(math.MaxUint32) || crosses(largeToken)
+	return crosses(math.MaxInt32) || crosses(math.MaxUint32) || crosses(recovery.LargeToken)
 }
 
 // warnOfGrowth prints a warning if an action enlarges a counter, and reports whether it does.

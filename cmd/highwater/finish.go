@@ -5,21 +5,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/guards"
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
 
-const (
-	notFinished = "the recovery is not finished, so do not resume"
-	// chooseStart follows each error that names the lowest start that the cluster accepts, which is no safe one.
-	chooseStart = "choose a start above the highest value in your own data, because the cluster may have forgotten values"
-)
+const notFinished = "the recovery is not finished, so do not resume"
 
 type finishRecovery struct {
 	clientFlags
@@ -43,10 +41,7 @@ TARGET is ` + targetForms + `.
 }
 
 // startArg is a value of --sequence.
-type startArg struct {
-	name  string
-	start lease.Token
-}
+type startArg recovery.Start
 
 // UnmarshalText is called by kong. It splits at the last equals sign, because a name can contain one.
 func (s *startArg) UnmarshalText(text []byte) error {
@@ -54,8 +49,8 @@ func (s *startArg) UnmarshalText(text []byte) error {
 	if at < 0 {
 		return fmt.Errorf("must be NAME=START, such as invoice-numbers=20000, not %q", text)
 	}
-	s.name = string(text[:at])
-	if err := (*tokenArg)(&s.start).UnmarshalText(text[at+1:]); err != nil {
+	s.Name = string(text[:at])
+	if err := (*tokenArg)(&s.Value).UnmarshalText(text[at+1:]); err != nil {
 		return fmt.Errorf("START %w", err)
 	}
 	return nil
@@ -64,11 +59,11 @@ func (s *startArg) UnmarshalText(text []byte) error {
 // Validate is called by kong.
 func (f *finishRecovery) Validate() error {
 	for i, s := range f.Sequence {
-		if err := lease.CheckName("--sequence", s.name); err != nil {
+		if err := lease.CheckName("--sequence", s.Name); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(f.Sequence[:i], func(earlier startArg) bool { return earlier.name == s.name }) {
-			return lease.BadRequest("--sequence", "must name %q only once", s.name)
+		if slices.ContainsFunc(f.Sequence[:i], func(earlier startArg) bool { return earlier.Name == s.Name }) {
+			return lease.BadRequest("--sequence", "must name %q only once", s.Name)
 		}
 	}
 	return nil
@@ -76,17 +71,21 @@ func (f *finishRecovery) Validate() error {
 
 // Run reads everything before it changes anything, so that a guard that is down or a wrong start leaves no trace.
 func (f *finishRecovery) Run(ctx context.Context, c *client.Client, out *streams) error {
-	facts, err := f.gather(ctx, c)
+	facts, err := f.readFacts(ctx, c)
 	if err != nil {
 		return err
 	}
-	plan, err := facts.plan(f.Sequence)
+	starts := make([]recovery.Start, len(f.Sequence))
+	for i, s := range f.Sequence {
+		starts[i] = recovery.Start(s)
+	}
+	plan, err := facts.Plan(starts)
 	if err != nil {
 		return err
 	}
 	plan.DryRun = f.DryRun
 	if !out.JSON || f.DryRun {
-		if err := out.print(plan, plan.print); err != nil {
+		if err := out.print(plan, func(w io.Writer) { printPlan(w, plan) }); err != nil {
 			return err
 		}
 	}
@@ -98,13 +97,13 @@ func (f *finishRecovery) Run(ctx context.Context, c *client.Client, out *streams
 	if err := f.confirm(ctx, out, plan); err != nil {
 		return err
 	}
-	if err := plan.carryOut(ctx, c); err != nil {
+	if err := carryOut(ctx, c, plan); err != nil {
 		return hint.With(err, notFinished+"; %s", cmp.Or(hint.Of(err), "it is safe to run this command again"))
 	}
-	return out.print(plan, plan.printResult)
+	return out.print(plan, func(w io.Writer) { printFinished(w, plan) })
 }
 
-func (f *finishRecovery) gather(ctx context.Context, c *client.Client) (facts recoveryFacts, err error) {
+func (f *finishRecovery) readFacts(ctx context.Context, c *client.Client) (facts recovery.Facts, err error) {
 	if err := checkOneCluster(f.askAll(ctx), "nothing was changed"); err != nil {
 		return facts, err
 	}
@@ -114,7 +113,7 @@ func (f *finishRecovery) gather(ctx context.Context, c *client.Client) (facts re
 	} else if err != nil {
 		return facts, err
 	}
-	if facts.sequences, err = collect(c.Sequences(ctx, "")); err != nil {
+	if facts.Sequences, err = collect(c.Sequences(ctx, "")); err != nil {
 		return facts, err
 	}
 	for _, target := range f.Guard {
@@ -123,14 +122,14 @@ func (f *finishRecovery) gather(ctx context.Context, c *client.Client) (facts re
 			return facts, hint.With(fmt.Errorf("--guard %s: %s; nothing was changed", target, explain(err)),
 				"%s", target.Complete(hint.Of(err)))
 		}
-		facts.guards = append(facts.guards, guardMark{target.String(), mark})
+		facts.Guards = append(facts.Guards, recovery.GuardMark{Target: target.String(), Mark: mark})
 	}
 	return facts, nil
 }
 
-func (f *finishRecovery) confirm(ctx context.Context, out *streams, plan *recoveryPlan) error {
+func (f *finishRecovery) confirm(ctx context.Context, out *streams, plan *recovery.Plan) error {
 	switch {
-	case f.Yes || !plan.changesAnything():
+	case f.Yes || !plan.ChangesAnything():
 		return nil
 	case !isTerminal(os.Stdin) || out.JSON:
 		return hint.With(lease.BadRequest("--yes", "is required without a terminal or with --json; nothing was changed"),
@@ -143,9 +142,9 @@ func (f *finishRecovery) confirm(ctx context.Context, out *streams, plan *recove
 
 // carryOut can stop at any point: its first step is atomic, and leaves each sequence that needs a start frozen. That
 // step also rules out lower starts, so an application that retries its own cannot get in before the second.
-func (p *recoveryPlan) carryOut(ctx context.Context, c *client.Client) error {
+func carryOut(ctx context.Context, c *client.Client, p *recovery.Plan) error {
 	if p.RaisesFloor {
-		request := lease.FinishRequest{FloorRequest: lease.FloorRequest{AtLeast: p.Floor}, Starts: p.lowestStarts()}
+		request := lease.FinishRequest{FloorRequest: lease.FloorRequest{AtLeast: p.Floor}, Starts: p.LowestStarts()}
 		now, err := c.FinishRecoveryWithStarts(ctx, request)
 		if bad, ok := errors.AsType[*lease.Error](err); ok && bad.Field == "starts" { // a node of v0.6.0
 			now, err = c.FinishRecovery(ctx, request.FloorRequest)
@@ -156,12 +155,12 @@ func (p *recoveryPlan) carryOut(ctx context.Context, c *client.Client) error {
 		p.Floor = now.Floor
 	}
 	for _, s := range p.Sequences {
-		if !s.starts() {
+		if !s.Starts() {
 			continue
 		}
 		_, err := c.StartSequence(ctx, lease.StartRequest{Name: s.Name, Start: s.Start})
 		if bad, ok := errors.AsType[*lease.Error](err); ok && bad.Code == lease.CodeBadRequest {
-			return hint.With(lease.BadRequest("--sequence", "the start of %q %s", s.Name, bad.Detail), chooseStart)
+			return hint.With(lease.BadRequest("--sequence", "the start of %q %s", s.Name, bad.Detail), recovery.ChooseStart)
 		} else if err != nil {
 			return fmt.Errorf("--sequence %s=%d: %w", s.Name, s.Start, err)
 		}

@@ -5,10 +5,11 @@ import (
 	"io"
 	"text/tabwriter"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/internal/shell"
 )
 
-func (p *recoveryPlan) print(w io.Writer) {
+func printPlan(w io.Writer, p *recovery.Plan) {
 	fmt.Fprintf(w, "The cluster is paused, and its last token is %d.\n", p.LastToken)
 	for _, g := range p.Guards {
 		fmt.Fprintf(w, "The highest mark of %s is %d.\n", g.Target, g.Mark)
@@ -27,7 +28,7 @@ func (p *recoveryPlan) print(w io.Writer) {
 		table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(table, "\tSEQUENCE\tLAST\tSTART\tACTION")
 		for _, s := range p.Sequences {
-			fmt.Fprintf(table, "\t%s\t%s\n", s.Name, s.cells())
+			fmt.Fprintf(table, "\t%s\t%s\n", s.Name, sequenceCells(s))
 		}
 		table.Flush()
 	}
@@ -37,25 +38,25 @@ func (p *recoveryPlan) print(w io.Writer) {
 	}
 }
 
-func (s sequencePlan) cells() string {
+func sequenceCells(s recovery.Sequence) string {
 	last := "-"
 	if s.Last != 0 {
 		last = s.Last.String()
 	}
 	switch s.Action {
-	case actionFollow:
+	case recovery.ActionFollow:
 		return last + "\tautomatic\tcontinue above the floor"
-	case actionFreeze:
+	case recovery.ActionFreeze:
 		return last + "\texplicit\tfreeze, because it needs a start"
-	case actionKeep:
+	case recovery.ActionKeep:
 		return last + "\texplicit\tnone, because it has been restarted"
-	case actionCreate:
+	case recovery.ActionCreate:
 		return fmt.Sprintf("-\tunknown\tcreate with the explicit start %d; check the name", s.Start)
 	}
 	return fmt.Sprintf("%s\texplicit\trestart at %d", last, s.Start)
 }
 
-func (p *recoveryPlan) printResult(w io.Writer) {
+func printFinished(w io.Writer, p *recovery.Plan) {
 	fmt.Fprintf(w, "\nDone. Tokens continue above %d.\n", p.Floor)
 	printFrozen(w, p.NeedStart)
 	for _, name := range p.Unchecked {

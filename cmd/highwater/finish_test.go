@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
@@ -39,7 +40,7 @@ func TestFinishRecoveryRefusesBeforeItChangesAnything(t *testing.T) {
 	expect(t, exitUsage, "must be NAME=START", "finish-recovery", "--yes", "--sequence=s", at)
 	expect(t, exitUsage, "START must be an integer", "finish-recovery", "--yes", "--sequence=s=", at)
 	expect(t, exitUsage, "only once", "finish-recovery", "--yes", "--sequence=s=2000", "--sequence=s=3000", at)
-	expect(t, exitUsage, "\nhint: "+chooseStart, "finish-recovery", "--yes", "--sequence=s=1", at)
+	expect(t, exitUsage, "\nhint: "+recovery.ChooseStart, "finish-recovery", "--yes", "--sequence=s=1", at)
 	for _, list := range []string{"s=40000,credits=500", "s=40,000,credits=500", "s=40000 credits=500"} {
 		expect(t, exitUsage, "repeat --sequence for each", "finish-recovery", "--yes", "--sequence", list, at)
 	}
@@ -203,27 +204,4 @@ func TestFinishRecoveryNamesANodeThatIsTooOld(t *testing.T) {
 	expect(t, exitDone, "", "sequence", "start", "s", "1000", at)
 	expect(t, exitDone, "unknown", "sequence", "list", at)
 	expect(t, exitFailed, "older than v0.6.0", "finish-recovery", "--yes", at)
-}
-
-func TestRecoveryFloorFollowsTheClocksOnlyForLargeTokens(t *testing.T) {
-	const auto, earlier = 471_000_000_000_000, 470_000_000_000_000
-	for _, c := range []struct {
-		name       string
-		facts      lease.Recovery
-		mark, want lease.Token
-		doubt      string
-	}{
-		{"small", lease.Recovery{LastToken: 5, AutoFloor: auto}, 9, 100_009, "was above 100009"},
-		{"large", lease.Recovery{LastToken: earlier, AutoFloor: auto}, 9, auto, ""},
-		{"enlarged after the snapshot", lease.Recovery{LastToken: 5, AutoFloor: auto}, earlier, auto, ""},
-		{"ahead of the clocks", lease.Recovery{LastToken: earlier, AutoFloor: auto}, auto + 1, auto + 100_001, ""},
-		{"no clocks", lease.Recovery{LastToken: earlier, ClockDoubt: "skew"}, 9, earlier + 100_000, "correct: skew"},
-		{"repeated", lease.Recovery{LastToken: earlier, AutoFloor: auto, Finished: true}, 9, earlier, ""},
-	} {
-		c.facts.MaxFloor = lease.MaxToken
-		plan, err := recoveryFacts{Recovery: c.facts, guards: []guardMark{{"file:g", c.mark}}}.plan(nil)
-		if err != nil || plan.Floor != c.want || !strings.Contains(strings.Join(plan.CannotKnow, " "), c.doubt) {
-			t.Errorf("%s: plan = %+v, %v; want the floor %d, and the doubt %q", c.name, plan, err, c.want, c.doubt)
-		}
-	}
 }

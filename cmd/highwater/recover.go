@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/highwater/highwater/cluster"
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
@@ -82,21 +83,21 @@ func (r *recoverCommand) Run(ctx context.Context, out *streams) error {
 func (r *recoverCommand) recoverSurvivor(
 	ctx context.Context, out *streams, logger hclog.Logger,
 ) (cluster.Recovered, error) {
-	recovery := cluster.Recovery{
+	request := cluster.Recovery{
 		NodeID: r.NodeID, DataDir: r.DataDir, LogStore: cluster.LogStore(r.LogStore),
 		TokenFloor: lease.Token(r.TokenFloor), DryRun: true, Force: r.Force, Logger: logger,
 	}
-	found, err := cluster.Recover(recovery)
+	found, err := cluster.Recover(request)
 	if err != nil {
 		return found, err
 	}
 	if r.DryRun {
-		warnOfGrowth(out, "a recovery", tokensAndSequences, found.LastToken, largeToken)
+		warnOfGrowth(out, "a recovery", tokensAndSequences, found.LastToken, recovery.LargeToken)
 		return found, nil
 	}
-	if err := r.confirmGrowth(ctx, out, "a recovery", tokensAndSequences, found.LastToken, largeToken); err != nil {
+	if err := r.confirmGrowth(ctx, out, "a recovery", tokensAndSequences, found.LastToken, recovery.LargeToken); err != nil {
 		return found, err
 	}
-	recovery.DryRun = false
-	return cluster.Recover(recovery)
+	request.DryRun = false
+	return cluster.Recover(request)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/cmd/highwater/internal/oidc"
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/cmd/highwater/internal/server"
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/internal/hint"
@@ -45,7 +46,7 @@ func (r *recoverCommand) rebuild(ctx context.Context, out *streams, logger hclog
 		return err
 	}
 	defer file.Close()
-	if err := r.confirmGrowth(ctx, out, "a rebuild", tokensAndSequences, backup.LastToken, largeToken); err != nil {
+	if err := r.confirmGrowth(ctx, out, "a rebuild", tokensAndSequences, backup.LastToken, recovery.LargeToken); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(r.DataDir, 0o700); err != nil {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
@@ -65,15 +66,15 @@ func (r *resume) riskAt(ctx context.Context, endpoint string) (risk resumeRisk, 
 	if err != nil {
 		return risk, err
 	}
-	recovery, err := c.Recovery(ctx)
-	if err != nil || recovery.Finished {
+	state, err := c.Recovery(ctx)
+	if err != nil || state.Finished {
 		return risk, err
 	}
 	risk.Warning = "no recovery was finished during this pause, so tokens and sequence values can be issued twice"
 	for q, err := range c.Sequences(ctx, "") {
 		if err != nil {
 			risk.Warning += "; cannot list the sequences: " + explain(err)
-		} else if !q.Frozen && (q.Start != lease.StartAutomatic || !followsClocks(recovery, q.Last)) {
+		} else if !q.Frozen && (q.Start != lease.StartAutomatic || !recovery.FollowsClocks(state, q.Last)) {
 			risk.Sequences = append(risk.Sequences, q.Name)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/shell"
@@ -73,7 +74,7 @@ func (s *sequenceStart) Run(ctx context.Context, c *client.Client, out *streams)
 func (s *sequenceStart) withRemedy(ctx context.Context, c *client.Client, err error) error {
 	switch refusal, ok := errors.AsType[*lease.Error](err); {
 	case ok && refusal.Code == lease.CodeBadRequest && refusal.Field == "start":
-		return hint.With(err, chooseStart)
+		return hint.With(err, recovery.ChooseStart)
 	case ok && refusal.Code == lease.CodeSequenceExists:
 		if _, unpaused := c.Recovery(ctx); unpaused == nil {
 			return hint.With(err, "the cluster is paused for a recovery; run highwater finish-recovery, and add --sequence %s",

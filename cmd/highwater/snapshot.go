@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cluster"
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -131,7 +132,7 @@ func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *stream
 	if err == nil {
 		smallest = min(smallest, live.LastToken) // applications may know the tokens of either side
 	}
-	warnOfGrowth(out, "a restore", tokensAndSequences, smallest, largeToken)
+	warnOfGrowth(out, "a restore", tokensAndSequences, smallest, recovery.LargeToken)
 	if !s.Yes && !isTerminal(os.Stdin) {
 		return lease.BadRequest("--yes", "is required without a terminal, because a restore ends all live leases")
 	}

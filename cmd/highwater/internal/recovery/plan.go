@@ -1,4 +1,6 @@
-package main
+// Package recovery plans what highwater finish-recovery does: the token floor, which can never be lowered, and how each
+// sequence continues. It does no I/O.
+package recovery
 
 import (
 	"fmt"
@@ -9,66 +11,84 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// recoveryMargin is added to the highest known number, for those that were issued but reached no guard.
-const recoveryMargin = 100_000
+// LargeToken is the first number of 15 digits, which every automatic floor has.
+const LargeToken lease.Token = 1e14
 
-// recoveryFacts is what finish-recovery has read.
-type recoveryFacts struct {
+// ChooseStart follows each error that names the lowest start that the cluster accepts, which is no safe one.
+const ChooseStart = "choose a start above the highest value in your own data, because the cluster may have forgotten values"
+
+// margin is added to the highest known number, for those that were issued but reached no guard.
+const margin = 100_000
+
+// Facts is what finish-recovery has read.
+type Facts struct {
 	lease.Recovery
-	guards    []guardMark
-	sequences []lease.Sequence
+	Guards    []GuardMark
+	Sequences []lease.Sequence
 }
 
-type guardMark struct {
+// Start is the lowest value that the operator allows a sequence to issue next.
+type Start struct {
+	Name  string
+	Value lease.Token
+}
+
+// GuardMark is the highest mark of one guard.
+type GuardMark struct {
 	Target string      `json:"target"`
 	Mark   lease.Token `json:"highest_mark"`
 }
 
-// recoveryPlan is what finish-recovery does, and its JSON output.
-type recoveryPlan struct {
+// Plan is what finish-recovery does, and its JSON output.
+type Plan struct {
 	DryRun    bool        `json:"dry_run"`
 	LastToken lease.Token `json:"last_token"` // before the command
-	Guards    []guardMark `json:"guards"`
+	Guards    []GuardMark `json:"guards"`
 	// RaisesFloor is false if an earlier run has done that. The same step ends the leases and freezes sequences.
-	RaisesFloor bool           `json:"raises_floor"`
-	Floor       lease.Token    `json:"floor"`
-	FloorReason string         `json:"floor_reason,omitzero"`
-	LeasesEnded int            `json:"leases_ended"`
-	Sequences   []sequencePlan `json:"sequences"`
-	NeedStart   []string       `json:"need_start"`
+	RaisesFloor bool        `json:"raises_floor"`
+	Floor       lease.Token `json:"floor"`
+	FloorReason string      `json:"floor_reason,omitzero"`
+	LeasesEnded int         `json:"leases_ended"`
+	Sequences   []Sequence  `json:"sequences"`
+	NeedStart   []string    `json:"need_start"`
 	// Unchecked has the sequences without an explicit start or --sequence, if the floor may be below their values.
 	Unchecked  []string `json:"unchecked_sequences"`
 	CannotKnow []string `json:"cannot_know"`
 }
 
-type sequencePlan struct {
-	Name   string         `json:"name"`
-	Action sequenceAction `json:"action"`
-	Last   lease.Token    `json:"last,omitzero"`  // as far as the cluster remembers
-	Start  lease.Token    `json:"start,omitzero"` // its next value
+// Sequence is what a plan does with one sequence.
+type Sequence struct {
+	Name   string      `json:"name"`
+	Action Action      `json:"action"`
+	Last   lease.Token `json:"last,omitzero"`  // as far as the cluster remembers
+	Start  lease.Token `json:"start,omitzero"` // its next value
 }
 
-type sequenceAction string
+// Action says how a sequence continues.
+type Action string
 
+// The actions.
 const (
-	actionFollow sequenceAction = "above-floor" // it has no explicit start
-	actionFreeze sequenceAction = "freeze"
-	actionStart  sequenceAction = "start"
-	actionCreate sequenceAction = "create" // the cluster does not know it
-	actionKeep   sequenceAction = "keep"   // it has been started since an earlier run
+	ActionFollow Action = "above-floor" // it has no explicit start
+	ActionFreeze Action = "freeze"
+	ActionStart  Action = "start"
+	ActionCreate Action = "create" // the cluster does not know it
+	ActionKeep   Action = "keep"   // it has been started since an earlier run
 )
 
-func (s sequencePlan) starts() bool { return s.Action == actionStart || s.Action == actionCreate }
+// Starts reports whether the plan gives the sequence a start.
+func (s Sequence) Starts() bool { return s.Action == ActionStart || s.Action == ActionCreate }
 
-func (p *recoveryPlan) changesAnything() bool {
-	return p.RaisesFloor || slices.ContainsFunc(p.Sequences, sequencePlan.starts)
+// ChangesAnything is false if an earlier run has done all of the plan.
+func (p *Plan) ChangesAnything() bool {
+	return p.RaisesFloor || slices.ContainsFunc(p.Sequences, Sequence.Starts)
 }
 
-// lowestStarts returns the starts that the cluster would not already require.
-func (p *recoveryPlan) lowestStarts() map[string]lease.Token {
+// LowestStarts returns the starts that the cluster would not already require.
+func (p *Plan) LowestStarts() map[string]lease.Token {
 	starts := map[string]lease.Token{}
 	for _, s := range p.Sequences {
-		if s.starts() && (s.Last == 0 || s.Start > s.Last+1) {
+		if s.Starts() && (s.Last == 0 || s.Start > s.Last+1) {
 			starts[s.Name] = s.Start
 		}
 	}
@@ -79,12 +99,13 @@ func (p *recoveryPlan) lowestStarts() map[string]lease.Token {
 // because a name can contain all of that, and a comma can be a thousands separator.
 var severalStarts = regexp.MustCompile(`=\s*\d+[,;\s]`)
 
-func (f recoveryFacts) plan(given []startArg) (*recoveryPlan, error) {
+// Plan returns what the recovery must do, or an error if a start or a mark cannot be right.
+func (f Facts) Plan(given []Start) (*Plan, error) {
 	starts := map[string]lease.Token{}
 	for _, s := range given {
-		starts[s.name] = s.start
+		starts[s.Name] = s.Value
 	}
-	p := &recoveryPlan{LastToken: f.LastToken, Guards: f.guards}
+	p := &Plan{LastToken: f.LastToken, Guards: f.Guards}
 	p.Floor, p.FloorReason = f.floor(starts)
 	if p.Floor > f.MaxFloor {
 		return nil, hint.With(fmt.Errorf("the floor would be %d (%s), which is far above the cluster's tokens and clocks",
@@ -94,8 +115,8 @@ func (f recoveryFacts) plan(given []startArg) (*recoveryPlan, error) {
 	if p.RaisesFloor = !f.Finished || p.Floor > f.LastToken; p.RaisesFloor {
 		p.LeasesEnded = f.Leases
 	}
-	for _, q := range f.sequences {
-		s := sequencePlan{Name: q.Name, Last: q.Last, Start: starts[q.Name]}
+	for _, q := range f.Sequences {
+		s := Sequence{Name: q.Name, Last: q.Last, Start: starts[q.Name]}
 		delete(starts, q.Name)
 		kept := f.restarted(q) && !changesStart(q, s.Start)
 		switch {
@@ -103,24 +124,24 @@ func (f recoveryFacts) plan(given []startArg) (*recoveryPlan, error) {
 			return nil, hint.With(fmt.Errorf("--endpoints: a node does not report how %q was started", q.Name),
 				"name only nodes of v0.6.0 or later, and run the command again")
 		case q.Start == lease.StartAutomatic:
-			if s.Action = actionFollow; s.Start == 0 && !followsClocks(f.Recovery, p.Floor) {
+			if s.Action = ActionFollow; s.Start == 0 && !FollowsClocks(f.Recovery, p.Floor) {
 				p.Unchecked = append(p.Unchecked, q.Name)
 			}
 		case kept && !p.RaisesFloor:
-			s.Action = actionKeep
+			s.Action = ActionKeep
 		case kept && q.Issued: // raising the floor freezes it again
-			s.Action, s.Start = actionStart, q.Last+1
+			s.Action, s.Start = ActionStart, q.Last+1
 		case s.Start == 0:
-			s.Action, p.NeedStart = actionFreeze, append(p.NeedStart, q.Name)
+			s.Action, p.NeedStart = ActionFreeze, append(p.NeedStart, q.Name)
 			if !q.Issued {
 				p.CannotKnow = append(p.CannotKnow, fmt.Sprintf("Whether an application starts %s itself. The cluster "+
 					"remembers none of its values, so that would unfreeze it and repeat them. Add --sequence for it.", q.Name))
 			}
 		case s.Start <= q.Last:
 			return nil, hint.With(lease.BadRequest("--sequence", "the start of %q must be above %d, which may have been issued",
-				q.Name, q.Last), chooseStart)
+				q.Name, q.Last), ChooseStart)
 		default:
-			if s.Action = actionStart; !q.Issued {
+			if s.Action = ActionStart; !q.Issued {
 				p.CannotKnow = append(p.CannotKnow, fmt.Sprintf("Whether %d is below an earlier start of %s, "+
 					"which has issued no value. If so, the command fails after it has raised the floor.", s.Start, q.Name))
 			}
@@ -128,28 +149,28 @@ func (f recoveryFacts) plan(given []startArg) (*recoveryPlan, error) {
 		p.Sequences = append(p.Sequences, s)
 	}
 	for _, s := range given {
-		if starts[s.name] == 0 {
+		if starts[s.Name] == 0 {
 			continue
 		}
-		if severalStarts.MatchString(s.name) {
-			return nil, hint.With(lease.BadRequest("--sequence", "takes one NAME=START, and no sequence is named %q", s.name),
+		if severalStarts.MatchString(s.Name) {
+			return nil, hint.With(lease.BadRequest("--sequence", "takes one NAME=START, and no sequence is named %q", s.Name),
 				"repeat --sequence for each sequence; if that is one name, first create it with highwater sequence start")
 		}
-		p.Sequences = append(p.Sequences, sequencePlan{Name: s.name, Action: actionCreate, Start: s.start})
+		p.Sequences = append(p.Sequences, Sequence{Name: s.Name, Action: ActionCreate, Start: s.Value})
 		p.CannotKnow = append(p.CannotKnow, fmt.Sprintf("Whether a deleted sequence named %s had reached %d. "+
-			"If so, the command fails after it has raised the floor.", s.name, s.start))
+			"If so, the command fails after it has raised the floor.", s.Name, s.Value))
 	}
 	p.CannotKnow = append(p.CannotKnow, f.unknowns(p.Floor)...)
 	return p, nil
 }
 
-// followsClocks reports whether the clocks have moved a counter that is now at n above every number that it has issued.
-func followsClocks(r lease.Recovery, n lease.Token) bool {
-	return n >= largeToken && r.ClockDoubt == ""
+// FollowsClocks reports whether the clocks have moved a counter that is now at n above every number that it has issued.
+func FollowsClocks(r lease.Recovery, n lease.Token) bool {
+	return n >= LargeToken && r.ClockDoubt == ""
 }
 
 // restarted reports whether q has been given a start since an earlier run, during the same pause.
-func (f recoveryFacts) restarted(q lease.Sequence) bool {
+func (f Facts) restarted(q lease.Sequence) bool {
 	return f.Finished && q.Start == lease.StartExplicit && !q.Frozen
 }
 
@@ -161,7 +182,7 @@ func changesStart(q lease.Sequence, start lease.Token) bool {
 
 // floor returns the floor that the cluster needs, and what decides it. Once a recovery is finished, the cluster's own
 // numbers have their margin, so only a guard or a start can raise the floor again.
-func (f recoveryFacts) floor(starts map[string]lease.Token) (floor lease.Token, reason string) {
+func (f Facts) floor(starts map[string]lease.Token) (floor lease.Token, reason string) {
 	floor = f.LastToken
 	atLeast := func(n lease.Token, format string, args ...any) {
 		if n > floor {
@@ -169,12 +190,12 @@ func (f recoveryFacts) floor(starts map[string]lease.Token) (floor lease.Token, 
 		}
 	}
 	if !f.Finished {
-		atLeast(f.LastToken+recoveryMargin, "the cluster's last token plus %d", recoveryMargin)
+		atLeast(f.LastToken+margin, "the cluster's last token plus %d", margin)
 	}
-	for _, g := range f.guards {
-		atLeast(g.Mark+recoveryMargin, "the highest mark of %s plus %d", g.Target, recoveryMargin)
+	for _, g := range f.Guards {
+		atLeast(g.Mark+margin, "the highest mark of %s plus %d", g.Target, margin)
 	}
-	for _, q := range f.sequences {
+	for _, q := range f.Sequences {
 		// Only a frozen sequence takes a start, and only a higher floor freezes it again.
 		if f.restarted(q) && changesStart(q, starts[q.Name]) {
 			atLeast(f.LastToken+1, "the cluster's last token plus 1, so that %s can be restarted", q.Name)
@@ -183,33 +204,33 @@ func (f recoveryFacts) floor(starts map[string]lease.Token) (floor lease.Token, 
 			continue
 		}
 		if !f.Finished { // a sequence can be far ahead of the tokens
-			atLeast(q.Last+recoveryMargin, "the last value of %s plus %d", q.Name, recoveryMargin)
+			atLeast(q.Last+margin, "the last value of %s plus %d", q.Name, margin)
 		}
 		atLeast(starts[q.Name]-1, "just below the start given for %s", q.Name)
 	}
-	if floor >= largeToken && (!f.Finished || floor > f.LastToken) {
+	if floor >= LargeToken && (!f.Finished || floor > f.LastToken) {
 		atLeast(f.AutoFloor, "the automatic floor, which follows the clocks")
 	}
 	return floor, reason
 }
 
 // unknowns lists what the operator must check, because neither the cluster nor a guard records it.
-func (f recoveryFacts) unknowns(floor lease.Token) []string {
+func (f Facts) unknowns(floor lease.Token) []string {
 	unknown := []string{"Whether a sequence was given an explicit start after the recovered data was written. " +
 		"Compare the sequences with your applications, and add --sequence for any that is missing or not shown as explicit."}
-	if f.ClockDoubt != "" && floor >= largeToken {
+	if f.ClockDoubt != "" && floor >= LargeToken {
 		unknown = append(unknown, "Whether the clocks are correct: "+f.ClockDoubt+".")
 	}
-	if !followsClocks(f.Recovery, floor) {
+	if !FollowsClocks(f.Recovery, floor) {
 		unknown = append(unknown, fmt.Sprintf("Whether a value of an automatic sequence, listed or not, was above %d. "+
 			"Add --sequence for each, with a START above the highest value in your own data.", floor),
 			fmt.Sprintf("Whether any token was above %d. "+
 				"If your data has one, run highwater floor --at-least with that number, and then this command again.", floor))
 	}
-	if len(f.guards) == 0 {
+	if len(f.Guards) == 0 {
 		unknown = append(unknown, "Which tokens your guards have seen, because no --guard was given.")
 	}
-	for _, g := range f.guards {
+	for _, g := range f.Guards {
 		if g.Mark == 0 {
 			unknown = append(unknown, "Whether "+g.Target+" is the right guard and has kept its marks, because it has none.")
 		}
