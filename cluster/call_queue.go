@@ -1,12 +1,12 @@
 package cluster
 
 import (
-	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/task"
+	"github.com/highwater/highwater/internal/limit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -21,11 +21,7 @@ const (
 	urgentReserve = 8 << 20
 )
 
-var errQueueFull = &lease.Error{
-	Code:       lease.CodeTooBusy,
-	Detail:     fmt.Sprintf("the leader's request queue is full (%d MiB)", maxQueued>>20),
-	RetryAfter: time.Second,
-}
+var errQueueFull = limit.LeaderQueue.Reached(time.Second, maxQueued>>20)
 
 // callQueue holds calls for the proposer. Only the proposer may call take, hold and release.
 type callQueue struct {

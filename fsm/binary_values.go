@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/highwater/highwater/internal/limit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -251,5 +252,6 @@ func (r *reader) error() *lease.Error {
 	e.Procedure = r.string(unlimited)
 	e.RetryAfter = r.duration()
 	e.Applied = lease.Applied(r.string(unlimited))
+	limit.Restore(e)
 	return e
 }

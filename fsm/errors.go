@@ -3,7 +3,6 @@ package fsm
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/highwater/highwater/internal/storedtext"
 	"github.com/highwater/highwater/lease"
@@ -13,13 +12,6 @@ import (
 // is replicated state and belongs in package storedtext.
 func refuse(code lease.Code, format string, args ...any) *lease.Error {
 	return &lease.Error{Code: code, Detail: fmt.Sprintf(format, args...)}
-}
-
-// tooBusy returns the error for a limit that was reached, with the delay after which a retry may succeed.
-func tooBusy(retry time.Duration, format string, args ...any) *lease.Error {
-	err := refuse(lease.CodeTooBusy, format, args...)
-	err.RetryAfter = retry
-	return err
 }
 
 // refusal converts the error of one of package lease's checks.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/highwater/highwater/internal/limit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -46,7 +47,7 @@ func (c CreateSession) apply(s *State) Result {
 		return Result{Err: err}
 	}
 	if s.sessions.Len() >= s.limits.sessions {
-		return Result{Err: tooBusy(time.Second, "the limit of %d sessions is reached", s.limits.sessions)}
+		return Result{Err: limit.Sessions.Reached(time.Second, s.limits.sessions)}
 	}
 	sess := &session{id: c.ID, holder: c.Holder, owner: c.Caller.Name, ttl: c.TTL, deadline: s.now + c.TTL}
 	s.sessions.Set(c.ID.String(), sess)

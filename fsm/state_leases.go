@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/limit"
 	"github.com/highwater/highwater/internal/storedtext"
 	"github.com/highwater/highwater/lease"
 )
@@ -108,7 +109,7 @@ func (s *State) startLockDelay(name string, h *liveLease) {
 // grant gives h, whose resources must be free, a token and a deadline, and stores it.
 func (s *State) grant(h *liveLease, minHold int32) *lease.Error {
 	if s.usage.total.Leases+len(h.resources) > s.limits.leases {
-		return tooBusy(time.Second, storedtext.LeaseLimit, s.limits.leases)
+		return limit.Leases.Reached(time.Second, s.limits.leases)
 	}
 	token, err := s.nextToken()
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/highwater/highwater/internal/limit"
 	"github.com/highwater/highwater/internal/storedtext"
 	"github.com/highwater/highwater/lease"
 )
@@ -70,7 +71,7 @@ func (s *State) checkMemory(owner string) *lease.Error {
 	if s.budget == 0 || withinShare(owner, s.usage.of(owner).Bytes, s.size(), s.capacity()) {
 		return nil
 	}
-	err := tooBusy(5*time.Second, storedtext.MemoryLimit)
+	err := limit.Memory.Reached(5 * time.Second)
 	if owner != "" {
 		err.Detail += fmt.Sprintf(storedtext.MemoryShare, owner)
 	}
@@ -87,14 +88,14 @@ func (s *State) checkKeyLimits(owner string) *lease.Error {
 	var err *lease.Error
 	switch {
 	case !withinShare(owner, own.Keys, total.Keys, s.limits.keys):
-		err = tooBusy(time.Second, "the limit of %d idempotency keys is reached", s.limits.keys)
+		err = limit.Keys.Reached(time.Second, s.limits.keys)
 	case !withinShare(owner, own.Responses, total.Responses, s.limits.responses):
-		err = tooBusy(time.Second, "the limit of %d MiB of stored responses is reached", s.limits.responses>>20)
+		err = limit.Responses.Reached(time.Second, s.limits.responses>>20)
 	default:
 		return s.checkMemory(owner)
 	}
 	if owner != "" {
-		err.Detail = "API key " + owner + " has used its share of the idempotency table"
+		err = limit.KeyShare.Reached(time.Second, owner)
 		err.Procedure = "send fewer requests; idempotency keys expire after 60 s"
 	}
 	return err
@@ -105,7 +106,7 @@ func (s *State) checkQuota(owner, kind string, wanted, quota int) *lease.Error {
 	if s.level < LevelTenants || quota == 0 || wanted <= quota {
 		return nil
 	}
-	err := tooBusy(time.Second, storedtext.Quota, owner, kind, quota)
+	err := limit.Quota.Reached(time.Second, owner, kind, quota)
 	err.Procedure = fmt.Sprintf(storedtext.QuotaHint, kind)
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/limit"
 	"github.com/highwater/highwater/internal/storedtext"
 	"github.com/highwater/highwater/lease"
 )
@@ -17,11 +18,11 @@ func (s *State) enqueue(w *waiter, wait int64, quota lease.Quota) Result {
 		return Result{Err: err}
 	}
 	if s.waiters.Len() >= s.limits.waiters {
-		return Result{Err: tooBusy(time.Second, "the limit of %d waiters is reached", s.limits.waiters)}
+		return Result{Err: limit.Waiters.Reached(time.Second, s.limits.waiters)}
 	}
 	for _, name := range w.resources {
 		if n, _ := s.queueLengths.Get(w.queue(name)); n >= s.limits.queue {
-			err := tooBusy(time.Second, "the limit of %d waiters of one resource is reached: %s", s.limits.queue, name)
+			err := limit.Queue.Reached(time.Second, s.limits.queue, name)
 			return Result{Err: err}
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"github.com/highwater/highwater/internal/storedtext"
+	"github.com/highwater/highwater/internal/limit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -44,7 +44,7 @@ func (q sequence) frozenCount() int {
 
 func (s *State) checkSequenceLimits(c lease.Caller) *lease.Error {
 	if s.sequences.Len() >= s.limits.sequences {
-		return tooBusy(5*time.Second, storedtext.SequenceLimit, s.limits.sequences)
+		return limit.Sequences.Reached(5*time.Second, s.limits.sequences)
 	}
 	over := s.checkQuota(c.Name, "sequences", s.usage.of(c.Name).Sequences+1, c.Quota.Sequences)
 	return cmp.Or(over, s.checkMemory(c.Name))

@@ -3,6 +3,7 @@ package fsm
 import (
 	"time"
 
+	"github.com/highwater/highwater/internal/limit"
 	"github.com/highwater/highwater/internal/storedtext"
 	"github.com/highwater/highwater/lease"
 )
@@ -28,10 +29,10 @@ func (s *State) second() int64 {
 // checkGranting returns an error until grants have started. It is rare, because the leader holds requests until then.
 func (s *State) checkGranting() *lease.Error {
 	if !s.floorSet {
-		return tooBusy(time.Second, storedtext.NoFloor)
+		return limit.NoFloor.Reached(time.Second)
 	}
 	if s.now < s.grantsFrom {
-		return tooBusy(millis(s.grantsFrom-s.now), storedtext.FloorPending)
+		return limit.FloorPending.Reached(millis(s.grantsFrom - s.now))
 	}
 	return nil
 }
@@ -51,7 +52,7 @@ func (s *State) ceilingAt(now int64) lease.Token {
 // rateReached is the error at the ceiling, which rises with the next second of authority time.
 func (s *State) rateReached() *lease.Error {
 	rest := 1000 - (s.now-s.grantsFrom)%1000
-	return tooBusy(millis(rest), storedtext.RateLimit, lease.TokensPerSecond)
+	return limit.TokenRate.Reached(millis(rest), lease.TokensPerSecond)
 }
 
 // nextToken issues a token. Nothing else does.

@@ -2,34 +2,23 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"net/http"
-	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/highwater/highwater/internal/limit"
 	"github.com/highwater/highwater/internal/overload"
 	"github.com/highwater/highwater/lease"
 )
 
-// The limits that this package reports, besides those of package overload and clusterLimits.
+// The limits that this package reports, besides those of the packages overload and limit.
 const (
 	limitEventStreams overload.Limit = "event_streams"
 	limitBodySize     overload.Limit = "body_size"
 	limitOther        overload.Limit = "other"
 )
-
-// clusterLimits names the limit behind a too-busy error of the authority. Only the error's text crosses from the
-// leader, so the first entry whose text it contains wins.
-var clusterLimits = []struct {
-	text  string
-	limit overload.Limit
-}{
-	{"waiters of one", "waiters"}, {"its quota", "quota"}, {"memory limit", "state_memory"},
-	{"idempotency", "idempotency_keys"}, {"stored responses", "idempotency_keys"}, {"live leases", "leases"},
-	{"waiters", "waiters"}, {"sequences", "sequences"}, {"sessions", "sessions"}, {"rate limit", "token_rate"},
-	{"token floor", "token_floor"}, {"request queue", "leader_queue"},
-}
 
 // Estimates of the memory that a request uses, in bytes.
 const (
@@ -47,8 +36,8 @@ func newLimiter(c Config) *overload.Limiter {
 	}
 	limits := overload.New(overload.Config{Connections: connections, Memory: c.MemoryLimit, Logger: c.Logger})
 	limits.Declare(limitEventStreams, limitBodySize, limitOther)
-	for _, l := range clusterLimits {
-		limits.Declare(l.limit)
+	for _, l := range limit.All {
+		limits.Declare(overload.Limit(l.Label))
 	}
 	return limits
 }
@@ -59,13 +48,7 @@ func (a *api) reportLimit(e *lease.Error) {
 	case e.Code == lease.CodeTooLarge:
 		a.limits.Reached(limitBodySize, e.Detail)
 	case e.Code == lease.CodeTooBusy:
-		for _, l := range clusterLimits {
-			if strings.Contains(e.Detail, l.text) {
-				a.limits.Reached(l.limit, e.Detail)
-				return
-			}
-		}
-		a.limits.Reached(limitOther, e.Detail)
+		a.limits.Reached(cmp.Or(overload.Limit(e.Limit), limitOther), e.Detail)
 	}
 }
 

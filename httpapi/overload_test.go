@@ -108,11 +108,10 @@ func TestReachedLimitsAreCountedAndLogged(t *testing.T) {
 	check("header_size")
 	exchange(t, addr, "POST", "POST /v1/batch HTTP/1.1\r\nHost: "+addr+"\r\nContent-Length: 9000000\r\n\r\n")
 	check("body_size")
-	for limit, detail := range map[string]string{
-		"quota": "API key a would exceed its quota of waiters (1)", "state_memory": "the cluster is near its memory limit",
-		"waiters": "the limit of 9 waiters of one resource is reached: idempotency", "other": "a future limit",
-	} {
-		f.set(func(f *fake) { f.err = &lease.Error{Code: lease.CodeTooBusy, Detail: detail} })
+	for limit, label := range map[string]string{"quota": "quota", "leader_queue": "leader_queue", "other": ""} {
+		f.set(func(f *fake) {
+			f.err = &lease.Error{Code: lease.CodeTooBusy, Limit: label, Detail: "any text about waiters"}
+		})
 		send(t, addr, "POST", "/v1/leases/a", `{"holder":"h"}`)
 		check(limit)
 	}

@@ -101,6 +101,7 @@ type Error struct {
 	SupersededBy Token         // CodeLeaseLost: the next grant of the resource, where known
 	Oldest       EventID       // CodeEventsGone: the oldest retained event
 	HighWater    Token         // CodeStaleToken: the resource's mark
+	Limit        string        // CodeTooBusy, on a node: the limit's label in its metrics; the HTTP API omits it
 	Leader       string        // CodeNoLeader, CodeOutcomeUnknown: the leader as last known
 	Procedure    string        // suggested remedy, if any
 	RetryAfter   time.Duration // suggested delay before a retry

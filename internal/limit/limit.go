@@ -1,0 +1,66 @@
+// Package limit defines the cluster's limits: for each, the text of its too-busy error and its label in metrics.
+package limit
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/storedtext"
+	"github.com/highwater/highwater/lease"
+)
+
+// Limit is one reason for a too-busy error.
+type Limit struct {
+	Label  string
+	format string
+	detail *regexp.Regexp // matches the start of each detail that format produces
+}
+
+// All lists the limits. Several can have the same label.
+var All []Limit
+
+// The limits. Their errors can be stored as results of a batch, so the texts follow the rule of package storedtext.
+var (
+	Leases       = define("leases", storedtext.LeaseLimit)
+	Sequences    = define("sequences", storedtext.SequenceLimit)
+	Sessions     = define("sessions", "the limit of %d sessions is reached")
+	Waiters      = define("waiters", "the limit of %d waiters is reached")
+	Queue        = define("waiters", "the limit of %d waiters of one resource is reached: %s")
+	Keys         = define("idempotency_keys", "the limit of %d idempotency keys is reached")
+	Responses    = define("idempotency_keys", "the limit of %d MiB of stored responses is reached")
+	KeyShare     = define("idempotency_keys", "API key %s has used its share of the idempotency table")
+	Quota        = define("quota", storedtext.Quota)
+	Memory       = define("state_memory", storedtext.MemoryLimit)
+	TokenRate    = define("token_rate", storedtext.RateLimit)
+	NoFloor      = define("token_floor", storedtext.NoFloor)
+	FloorPending = define("token_floor", storedtext.FloorPending)
+	LeaderQueue  = define("leader_queue", "the leader's request queue is full (%d MiB)")
+)
+
+func define(label, format string) Limit {
+	pattern := strings.NewReplacer("%d", `\d+`, "%s", ".*").Replace(regexp.QuoteMeta(format))
+	l := Limit{label, format, regexp.MustCompile("^" + pattern)}
+	All = append(All, l)
+	return l
+}
+
+// Reached returns the limit's error, with the delay after which a retry may succeed.
+func (l Limit) Reached(retry time.Duration, args ...any) *lease.Error {
+	return &lease.Error{Code: lease.CodeTooBusy, Limit: l.Label, Detail: fmt.Sprintf(l.format, args...), RetryAfter: retry}
+}
+
+// Restore sets the label of an error that was forwarded or stored. The released encoding has no field for it, and a
+// new one would need a feature level, after which a cluster could not be rolled back.
+func Restore(e *lease.Error) {
+	if e.Code != lease.CodeTooBusy {
+		return
+	}
+	for _, l := range All {
+		if l.detail.MatchString(e.Detail) {
+			e.Limit = l.Label
+			return
+		}
+	}
+}
