@@ -21,13 +21,13 @@ const logInterval = 10 * time.Second
 // baseLayer holds what every part of a node uses.
 type baseLayer struct {
 	*lifecycle
-	cfg      Config
-	initial  member.List // --initial-cluster
-	serverID raft.ServerID
-	metrics  metrics
-	waits    waits
-	pools    pools
-	up       upcalls
+	cfg       Config
+	initial   member.List // --initial-cluster
+	serverID  raft.ServerID
+	metrics   metrics
+	waits     waits
+	freeLists freeLists
+	up        upcalls
 
 	store        *storage.Store
 	network      *peer.Network

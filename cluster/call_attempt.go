@@ -85,12 +85,12 @@ type call struct {
 
 func newCall(r request) *call { return &call{request: r, done: make(chan struct{}, 1)} }
 
-// pools recycle what each request needs. Every node has its own, because a channel or timer that was created
+// freeLists recycle what each request needs. Every node has its own, because a channel or timer that was created
 // in a simulation cannot be used outside it.
-type pools struct{ calls, timers sync.Pool }
+type freeLists struct{ calls, timers sync.Pool }
 
 // call is newCall with a recycled call, if there is one.
-func (p *pools) call(r request) *call {
+func (p *freeLists) call(r request) *call {
 	if c, ok := p.calls.Get().(*call); ok {
 		c.request = r
 		return c
@@ -99,7 +99,7 @@ func (p *pools) call(r request) *call {
 }
 
 // free recycles a call. It is safe only after a receive from done.
-func (p *pools) free(c *call) {
+func (p *freeLists) free(c *call) {
 	const keep = 8 << 10
 	data, done := c.data[:0], c.done
 	if cap(data) > keep {

@@ -116,7 +116,7 @@ func TestRenewalsOvertakeABacklogWithoutStarvingIt(t *testing.T) {
 }
 
 func TestForwardedCallIsWithdrawnWhenItsCallerLeaves(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, steady)
 		leader, follower := c.leader(), c.follower()
 		for _, name := range c.names {

@@ -74,7 +74,7 @@ func TestFollowerCatchesUpOverAThinLink(t *testing.T) {
 // Nothing commits until the follower has its snapshot, which takes so long that the leader steps down meanwhile.
 func TestQuorumReturnsAfterASlowSnapshot(t *testing.T) {
 	heavy(t)
-	simulated(t, testQuorumReturnsAfterASlowSnapshot)
+	simulateInParallel(t, testQuorumReturnsAfterASlowSnapshot)
 }
 func testQuorumReturnsAfterASlowSnapshot(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -166,7 +166,7 @@ func TestStalledSnapshotIsSentAgain(t *testing.T) {
 
 // The entry takes longer than stallTimeout, and each new term sends it from the start.
 func TestLargeEntryCommitsOverAThinLink(t *testing.T) {
-	simulated(t, testLargeEntryCommitsOverAThinLink)
+	simulateInParallel(t, testLargeEntryCommitsOverAThinLink)
 }
 func testLargeEntryCommitsOverAThinLink(t *testing.T) {
 	c := startCluster(t, 3, nil)

@@ -141,7 +141,7 @@ func TestQuorumNeedsNoDNS(t *testing.T) {
 }
 
 func TestClusterFormsAndFollowsMovesWithSlowDNS(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		names := &simNames{delay: 5 * time.Second}
 		c := names.start(t)
 		name := c.follower().cfg.NodeID
@@ -155,7 +155,7 @@ func TestClusterFormsAndFollowsMovesWithSlowDNS(t *testing.T) {
 // In Kubernetes, a deleted pod's name stops resolving, and a pod of another cluster can get its address.
 func TestLastAddressOfAMemberIsNoSplitBrain(t *testing.T) {
 	heavy(t)
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		names := &simNames{}
 		c := names.start(t)
 		name := c.follower().cfg.NodeID

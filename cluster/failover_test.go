@@ -139,7 +139,9 @@ func TestQuorumSufficesForAnEarlyElection(t *testing.T) {
 	}
 }
 
-func TestRestartedLeaderCountsAsGone(t *testing.T) { simulated(t, testRestartedLeaderCountsAsGone) }
+func TestRestartedLeaderCountsAsGone(t *testing.T) {
+	simulateInParallel(t, testRestartedLeaderCountsAsGone)
+}
 
 func testRestartedLeaderCountsAsGone(t *testing.T) {
 	f := startFailoverCluster(t, 3)

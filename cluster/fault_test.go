@@ -59,7 +59,9 @@ func (c *testCluster) otherLeader(name string) *Node {
 
 // The leader is killed while 32 clients acquire one name. One is granted, and the others get lease-held or an unknown
 // outcome.
-func TestAcquireWhileTheLeaderIsKilled(t *testing.T) { simulated(t, testAcquireWhileTheLeaderIsKilled) }
+func TestAcquireWhileTheLeaderIsKilled(t *testing.T) {
+	simulateInParallel(t, testAcquireWhileTheLeaderIsKilled)
+}
 func testAcquireWhileTheLeaderIsKilled(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	leader := c.leader()
@@ -98,7 +100,7 @@ func testAcquireWhileTheLeaderIsKilled(t *testing.T) {
 	}
 }
 
-func TestGrantOutlivesTheLeader(t *testing.T) { simulated(t, testGrantOutlivesTheLeader) }
+func TestGrantOutlivesTheLeader(t *testing.T) { simulateInParallel(t, testGrantOutlivesTheLeader) }
 func testGrantOutlivesTheLeader(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	leader := c.leader()
@@ -111,7 +113,7 @@ func testGrantOutlivesTheLeader(t *testing.T) {
 }
 
 // A partitioned leader expires, renews and grants nothing, and serves no linearizable read.
-func TestCutOffLeader(t *testing.T) { simulated(t, testCutOffLeader) }
+func TestCutOffLeader(t *testing.T) { simulateInParallel(t, testCutOffLeader) }
 func testCutOffLeader(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, c *Config) { c.LeaderWait = time.Second })
 	old := c.leader()
@@ -164,7 +166,9 @@ func testCutOffLeader(t *testing.T) {
 
 // The leader dies between commit and response. The follower retries with the next leader, and finds its first attempt's
 // lease with the same token. A retried release is found in the history.
-func TestLeaderDiesBeforeItResponds(t *testing.T) { simulated(t, testLeaderDiesBeforeItResponds) }
+func TestLeaderDiesBeforeItResponds(t *testing.T) {
+	simulateInParallel(t, testLeaderDiesBeforeItResponds)
+}
 func testLeaderDiesBeforeItResponds(t *testing.T) {
 	var stuck atomic.Pointer[chan struct{}] // if set, the leader blocks after the commit
 	reached := make(chan struct{}, 1)
@@ -219,7 +223,7 @@ func testLeaderDiesBeforeItResponds(t *testing.T) {
 }
 
 // A release whose entry was lost in a leader change is retried with the next leader.
-func TestReleaseIsSentAgain(t *testing.T) { simulated(t, testReleaseIsSentAgain) }
+func TestReleaseIsSentAgain(t *testing.T) { simulateInParallel(t, testReleaseIsSentAgain) }
 func testReleaseIsSentAgain(t *testing.T) {
 	stamped := make(chan struct{}, 1)
 	var armed atomic.Bool
@@ -251,7 +255,7 @@ func testReleaseIsSentAgain(t *testing.T) {
 // A lease expires even if no leader lasts.
 func TestLeaseExpiresDespiteElections(t *testing.T) {
 	heavy(t)
-	simulated(t, testLeaseExpiresDespiteElections)
+	simulateInParallel(t, testLeaseExpiresDespiteElections)
 }
 func testLeaseExpiresDespiteElections(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -281,7 +285,7 @@ func testLeaseExpiresDespiteElections(t *testing.T) {
 	}
 }
 
-func TestRemainingAfterAnElection(t *testing.T) { simulated(t, testRemainingAfterAnElection) }
+func TestRemainingAfterAnElection(t *testing.T) { simulateInParallel(t, testRemainingAfterAnElection) }
 func testRemainingAfterAnElection(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	ttl := 30 * time.Second
@@ -300,7 +304,9 @@ func testRemainingAfterAnElection(t *testing.T) {
 }
 
 // A lease expires without any traffic, and not early.
-func TestLeaseExpiresWithoutTraffic(t *testing.T) { simulated(t, testLeaseExpiresWithoutTraffic) }
+func TestLeaseExpiresWithoutTraffic(t *testing.T) {
+	simulateInParallel(t, testLeaseExpiresWithoutTraffic)
+}
 func testLeaseExpiresWithoutTraffic(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	n := c.leader()
@@ -331,7 +337,7 @@ func testLeaseExpiresWithoutTraffic(t *testing.T) {
 // When wall clocks jump, no lease expires early or late, and tokens still increase by one.
 func TestWallClocksDoNotMatter(t *testing.T) {
 	heavy(t)
-	simulated(t, testWallClocksDoNotMatter)
+	simulateInParallel(t, testWallClocksDoNotMatter)
 }
 func testWallClocksDoNotMatter(t *testing.T) {
 	var offset [3]atomic.Int64
@@ -368,7 +374,9 @@ func testWallClocksDoNotMatter(t *testing.T) {
 
 // One node of three is killed, and holders that renew at a third of their TTL
 // lose nothing.
-func TestHoldersSurviveTheDeathOfANode(t *testing.T) { simulated(t, testHoldersSurviveTheDeathOfANode) }
+func TestHoldersSurviveTheDeathOfANode(t *testing.T) {
+	simulateInParallel(t, testHoldersSurviveTheDeathOfANode)
+}
 func testHoldersSurviveTheDeathOfANode(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	ctx, cancel := context.WithCancel(c.context())
@@ -417,7 +425,7 @@ func testHoldersSurviveTheDeathOfANode(t *testing.T) {
 // No listing shows an expired lease.
 func TestListsShowNoEndedLease(t *testing.T) {
 	heavy(t)
-	simulated(t, testListsShowNoEndedLease)
+	simulateInParallel(t, testListsShowNoEndedLease)
 }
 func testListsShowNoEndedLease(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -454,7 +462,7 @@ func testListsShowNoEndedLease(t *testing.T) {
 
 // Without a quorum, every write gets a response in bounded time, and stale reads work.
 func TestNoQuorumRefusesWritesInBoundedTime(t *testing.T) {
-	simulated(t, testNoQuorumRefusesWritesInBoundedTime)
+	simulateInParallel(t, testNoQuorumRefusesWritesInBoundedTime)
 }
 func testNoQuorumRefusesWritesInBoundedTime(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, c *Config) { c.LeaderWait = 500 * time.Millisecond })
@@ -534,7 +542,7 @@ func TestForwardingToANonLeader(t *testing.T) {
 }
 
 // The first read on a fresh leader sees the last acknowledged write.
-func TestFirstReadOnAFreshLeader(t *testing.T) { simulated(t, testFirstReadOnAFreshLeader) }
+func TestFirstReadOnAFreshLeader(t *testing.T) { simulateInParallel(t, testFirstReadOnAFreshLeader) }
 func testFirstReadOnAFreshLeader(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	for i := range 5 {
@@ -559,7 +567,7 @@ func testFirstReadOnAFreshLeader(t *testing.T) {
 // A node's disk is replaced under its old name, and the only other node with the last grant dies. The new node does not
 // vote, so no token is issued twice.
 func TestDiskIsReplacedAndTheLeaderDies(t *testing.T) {
-	simulated(t, testDiskIsReplacedAndTheLeaderDies)
+	simulateInParallel(t, testDiskIsReplacedAndTheLeaderDies)
 }
 func testDiskIsReplacedAndTheLeaderDies(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, c *Config) { c.LeaderWait = 500 * time.Millisecond })
@@ -597,7 +605,7 @@ func testDiskIsReplacedAndTheLeaderDies(t *testing.T) {
 // The proposer is paused between stamping and proposing, while its node loses and regains leadership. The entry is
 // stored but changes nothing, not even the time, and its request is not applied.
 func TestPausedBetweenStampingAndProposing(t *testing.T) {
-	simulated(t, testPausedBetweenStampingAndProposing)
+	simulateInParallel(t, testPausedBetweenStampingAndProposing)
 }
 func testPausedBetweenStampingAndProposing(t *testing.T) {
 	var paused atomic.Pointer[Node] // the node whose next entry is held
@@ -660,7 +668,9 @@ func testPausedBetweenStampingAndProposing(t *testing.T) {
 
 // A follower's response waits in the socket of a paused leader. Under another leader the resource changes holders. A
 // linearizable read on the old leader must then return the new holder or an error.
-func TestResponseFromBeforeTheRead(t *testing.T) { simulated(t, testResponseFromBeforeTheRead) }
+func TestResponseFromBeforeTheRead(t *testing.T) {
+	simulateInParallel(t, testResponseFromBeforeTheRead)
+}
 func testResponseFromBeforeTheRead(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, c *Config) { c.LeaderWait = 300 * time.Millisecond })
 	old := c.leader()
@@ -701,7 +711,7 @@ func testResponseFromBeforeTheRead(t *testing.T) {
 // and a read sees every value that was acknowledged before it began.
 func TestLinearizableUnderChangesOfLeader(t *testing.T) {
 	heavy(t)
-	simulated(t, testLinearizableUnderChangesOfLeader)
+	simulateInParallel(t, testLinearizableUnderChangesOfLeader)
 }
 func testLinearizableUnderChangesOfLeader(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -808,7 +818,7 @@ func testLinearizableUnderChangesOfLeader(t *testing.T) {
 }
 
 // A stale read sees everything that was acknowledged longer ago than its reported age.
-func TestStaleReadsKnowTheirAge(t *testing.T) { simulated(t, testStaleReadsKnowTheirAge) }
+func TestStaleReadsKnowTheirAge(t *testing.T) { simulateInParallel(t, testStaleReadsKnowTheirAge) }
 func testStaleReadsKnowTheirAge(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	leader := c.leader()
@@ -837,7 +847,7 @@ func testStaleReadsKnowTheirAge(t *testing.T) {
 }
 
 // A cancelled request returns at once, wherever it waits.
-func TestCanceledRequestsReturn(t *testing.T) { simulated(t, testCanceledRequestsReturn) }
+func TestCanceledRequestsReturn(t *testing.T) { simulateInParallel(t, testCanceledRequestsReturn) }
 func testCanceledRequestsReturn(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	leader := c.leader()

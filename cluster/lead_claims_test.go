@@ -10,7 +10,7 @@ import (
 )
 
 // A waiter's node is alive, but its claims are lost. The sweep finds the waiter just as it is granted.
-func TestSweepNeverEndsAGrant(t *testing.T) { simulated(t, testSweepNeverEndsAGrant) }
+func TestSweepNeverEndsAGrant(t *testing.T) { simulateInParallel(t, testSweepNeverEndsAGrant) }
 func testSweepNeverEndsAGrant(t *testing.T) {
 	var beforeEntry atomic.Pointer[func()]
 	c := startCluster(t, 1, func(_ int, c *Config) {
@@ -40,7 +40,7 @@ func testSweepNeverEndsAGrant(t *testing.T) {
 
 // The first waiter blocks the second, and both are unclaimed. The second must not be granted and then abandoned.
 func TestSweepGrantsNoWaiterThatItRemoves(t *testing.T) {
-	simulated(t, testSweepGrantsNoWaiterThatItRemoves)
+	simulateInParallel(t, testSweepGrantsNoWaiterThatItRemoves)
 }
 func testSweepGrantsNoWaiterThatItRemoves(t *testing.T) {
 	c := startCluster(t, 1, nil)

@@ -14,7 +14,7 @@ import (
 // One node is down and behind the compacted log. Another has a wrong state, so the cluster stops.
 func TestSnapshotNeverSpreadsAWrongState(t *testing.T) {
 	heavy(t)
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, productionDefaults)
 		wrong := c.leader()
 		right, absent := c.node(c.others(wrong.cfg.NodeID)[0]), c.others(wrong.cfg.NodeID)[1]
@@ -60,7 +60,7 @@ func startWithoutDials(t *testing.T) (c *testCluster, allow func()) {
 }
 
 func TestDivergedLeaderStopsWithoutNewConnections(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c, allow := startWithoutDials(t)
 		l := c.leader()
 		corruptState(l, 0)
@@ -77,7 +77,7 @@ func TestDivergedLeaderStopsWithoutNewConnections(t *testing.T) {
 
 func TestSoundClusterServesAndCompactsWithoutNewConnections(t *testing.T) {
 	heavy(t)
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c, allow := startWithoutDials(t)
 		defer allow()
 		l := c.leader()
@@ -92,7 +92,7 @@ func TestSoundClusterServesAndCompactsWithoutNewConnections(t *testing.T) {
 }
 
 func TestLeaderStopsIfOnlyRaftConnectionsRemain(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c, allow := startWithoutDials(t)
 		l := c.leader()
 		for _, name := range c.others(l.cfg.NodeID) {

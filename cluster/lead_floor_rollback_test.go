@@ -19,11 +19,6 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-func productionDefaults(_ int, c *Config) {
-	c.RaftTimeout, c.AutoFloor = DefaultRaftTimeout, true
-	smallSegments(c)
-}
-
 // snapshotVolumes copies the data directories of running nodes. The returned function kills those nodes and puts the
 // copies back.
 func (c *testCluster) snapshotVolumes(names ...string) (restore func()) {
@@ -102,7 +97,7 @@ func TestTokensRiseAfterVolumesAreRestored(t *testing.T) {
 }
 
 func TestRestoredWaiterGetsNoOldToken(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, productionDefaults)
 		c.mustAcquire(c.leader(), "r", time.Second)
 		wait := acquire("r", "waiter", time.Hour)
@@ -122,7 +117,7 @@ func TestRestoredWaiterGetsNoOldToken(t *testing.T) {
 
 // Two nodes have kept running, but the new leader's only voter has forgotten what it stored.
 func TestTokensRiseAfterALaggingNodeIsElectedByARestoredOne(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, productionDefaults)
 		old := c.leader()
 		restored, lagging := c.others(old.cfg.NodeID)[0], c.others(old.cfg.NodeID)[1]
@@ -141,7 +136,7 @@ func TestTokensRiseAfterALaggingNodeIsElectedByARestoredOne(t *testing.T) {
 
 // The deposed leader has acknowledged an entry that it does not know to be committed.
 func TestNodeWhoseLogIsReplacedIsNoLongerTrusted(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, productionDefaults)
 		n := c.follower()
 		if n.trustGainedIn() == 0 {
@@ -188,7 +183,7 @@ func TestFailoverAndRollingRestartLeaveTheFloor(t *testing.T) {
 }
 
 func TestSmallTokensNeverJump(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, nil)
 		token, value := c.issue(c.leader(), 1)
 		for _, name := range c.names {

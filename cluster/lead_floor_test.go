@@ -11,7 +11,9 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-func TestAutomaticFloorFollowsTheClock(t *testing.T) { simulated(t, testAutomaticFloorFollowsTheClock) }
+func TestAutomaticFloorFollowsTheClock(t *testing.T) {
+	simulateInParallel(t, testAutomaticFloorFollowsTheClock)
+}
 func testAutomaticFloorFollowsTheClock(t *testing.T) {
 	clock := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 	c := startCluster(t, 3, func(i int, c *Config) {
@@ -33,7 +35,7 @@ func testAutomaticFloorFollowsTheClock(t *testing.T) {
 
 // The clocks were correct when the cluster formed, but are wrong when the first leader computes the floor. It waits
 // until they are set, and so do requests.
-func TestNoFloorFromAWrongClock(t *testing.T) { simulated(t, testNoFloorFromAWrongClock) }
+func TestNoFloorFromAWrongClock(t *testing.T) { simulateInParallel(t, testNoFloorFromAWrongClock) }
 func testNoFloorFromAWrongClock(t *testing.T) {
 	right := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 	var wrong, mend atomic.Bool
@@ -102,7 +104,7 @@ func TestChooseFloorStaysWithinValidTokens(t *testing.T) {
 }
 
 // A queue that is full of requests waiting for the floor must not make the leader give up setting it.
-func TestFloorIsNotGivenUp(t *testing.T) { simulated(t, testFloorIsNotGivenUp) }
+func TestFloorIsNotGivenUp(t *testing.T) { simulateInParallel(t, testFloorIsNotGivenUp) }
 func testFloorIsNotGivenUp(t *testing.T) {
 	p := newNode(Config{TokenFloor: 5}).newProposer(1)
 	p.queue.weight = fullQueue
@@ -132,7 +134,7 @@ func testFloorIsNotGivenUp(t *testing.T) {
 }
 
 // A floor can never be lowered, so a node with a wrong clock must not choose it.
-func TestWrongClockRaisesNothing(t *testing.T) { simulated(t, testWrongClockRaisesNothing) }
+func TestWrongClockRaisesNothing(t *testing.T) { simulateInParallel(t, testWrongClockRaisesNothing) }
 func testWrongClockRaisesNothing(t *testing.T) {
 	var ahead atomic.Int64
 	c := startCluster(t, 3, func(i int, config *Config) {
@@ -162,7 +164,7 @@ func testWrongClockRaisesNothing(t *testing.T) {
 // The floor can be raised through any node. Requests during the pause are held, not refused. Waiters are granted when
 // grants resume, with tokens above the floor.
 func TestRaiseFloorHoldsRequestsDuringThePause(t *testing.T) {
-	simulated(t, testRaiseFloorHoldsRequestsDuringThePause)
+	simulateInParallel(t, testRaiseFloorHoldsRequestsDuringThePause)
 }
 func testRaiseFloorHoldsRequestsDuringThePause(t *testing.T) {
 	c := startCluster(t, 3, nil)

@@ -9,7 +9,7 @@ import (
 )
 
 func TestEveryNodeSeesABrokenLinkBetweenFollowers(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, defaultTimeouts)
 		leader := c.leader()
 		rest := c.others(leader.cfg.NodeID)
@@ -34,7 +34,7 @@ func TestEveryNodeSeesABrokenLinkBetweenFollowers(t *testing.T) {
 }
 
 func TestConfiguredWarningsReachOtherNodes(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 2, func(_ int, config *Config) {
 			config.Warnings = func() []string { return []string{"its file is refused", "\xff" + strings.Repeat("x", 1<<17)} }
 		})

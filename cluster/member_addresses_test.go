@@ -22,7 +22,7 @@ import (
 // A node that restarts at a new address reports it to the leader, which can no longer dial it. This also works if that
 // node must lead next.
 func TestNewAddressIsReportedToTheLeader(t *testing.T) {
-	simulated(t, testNewAddressIsReportedToTheLeader)
+	simulateInParallel(t, testNewAddressIsReportedToTheLeader)
 }
 func testNewAddressIsReportedToTheLeader(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -52,7 +52,7 @@ func testNewAddressIsReportedToTheLeader(t *testing.T) {
 
 // The leader's first check of a member's new address fails. The member hears from the leader, so it has no reason to
 // report the address again, and the leader must retry.
-func TestNewAddressIsTriedAgain(t *testing.T) { simulated(t, testNewAddressIsTriedAgain) }
+func TestNewAddressIsTriedAgain(t *testing.T) { simulateInParallel(t, testNewAddressIsTriedAgain) }
 func testNewAddressIsTriedAgain(t *testing.T) {
 	var refuse atomic.Pointer[string] // refuse status requests to this address
 	var refused atomic.Int64
@@ -100,7 +100,7 @@ func (c refusingConn) Write(b []byte) (int, error) {
 
 // All nodes move at once, to addresses that no name resolves to. They find each other through --initial-cluster, and do
 // not need it afterwards.
-func TestAllAddressesChange(t *testing.T) { simulated(t, testAllAddressesChange) }
+func TestAllAddressesChange(t *testing.T) { simulateInParallel(t, testAllAddressesChange) }
 func testAllAddressesChange(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	first := c.mustAcquire(c.leader(), "a", time.Minute)
@@ -128,7 +128,7 @@ func testAllAddressesChange(t *testing.T) {
 // A node remembers another's former address, and only its own --initial-cluster has the current one. The third node is
 // down.
 func TestInitialClusterOverridesAnOutdatedAddress(t *testing.T) {
-	simulated(t, testInitialClusterOverridesAnOutdatedAddress)
+	simulateInParallel(t, testInitialClusterOverridesAnOutdatedAddress)
 }
 func testInitialClusterOverridesAnOutdatedAddress(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -154,7 +154,7 @@ func testInitialClusterOverridesAnOutdatedAddress(t *testing.T) {
 // The nodes restart with each other's addresses, as DHCP can cause after a power cut. Each address leads to the wrong
 // member.
 func TestNodesRestartWithEachOthersAddresses(t *testing.T) {
-	simulated(t, testNodesRestartWithEachOthersAddresses)
+	simulateInParallel(t, testNodesRestartWithEachOthersAddresses)
 }
 func testNodesRestartWithEachOthersAddresses(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -183,7 +183,9 @@ func testNodesRestartWithEachOthersAddresses(t *testing.T) {
 
 // Two nodes have swapped addresses, and both follow the leader before it corrects the first. The second then has no
 // reason to report its address again.
-func TestSwappedAddressesOfFollowers(t *testing.T) { simulated(t, testSwappedAddressesOfFollowers) }
+func TestSwappedAddressesOfFollowers(t *testing.T) {
+	simulateInParallel(t, testSwappedAddressesOfFollowers)
+}
 func testSwappedAddressesOfFollowers(t *testing.T) {
 	c := startCluster(t, 5, nil)
 	swapped := c.others(c.leader().cfg.NodeID)[:2]
@@ -208,7 +210,7 @@ func testSwappedAddressesOfFollowers(t *testing.T) {
 }
 
 // A wrong address is not adopted even if it leads to the node, and does not block another node's change.
-func TestWrongAddressIsNotAdopted(t *testing.T) { simulated(t, testWrongAddressIsNotAdopted) }
+func TestWrongAddressIsNotAdopted(t *testing.T) { simulateInParallel(t, testWrongAddressIsNotAdopted) }
 func testWrongAddressIsNotAdopted(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	wrong := "n1" // the first to be checked
@@ -260,7 +262,7 @@ func (c *testCluster) moveTo(name, to string) string {
 
 // A node that has moved but still advertises its old address reports that itself, because no other node can know.
 func TestOutdatedAdvertisedAddressIsReported(t *testing.T) {
-	simulated(t, testOutdatedAdvertisedAddressIsReported)
+	simulateInParallel(t, testOutdatedAdvertisedAddressIsReported)
 }
 func testOutdatedAdvertisedAddressIsReported(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -281,7 +283,7 @@ func testOutdatedAdvertisedAddressIsReported(t *testing.T) {
 
 // Two nodes have swapped addresses, and every --initial-cluster is outdated. Each finds the other at its own entry, and
 // reports where it listens.
-func TestOldListAfterASwap(t *testing.T) { simulated(t, testOldListAfterASwap) }
+func TestOldListAfterASwap(t *testing.T) { simulateInParallel(t, testOldListAfterASwap) }
 func testOldListAfterASwap(t *testing.T) {
 	for _, started := range []int{3, 2} { // they find each other without a third node
 		c := startCluster(t, 3, nil)
@@ -308,7 +310,7 @@ func testOldListAfterASwap(t *testing.T) {
 }
 
 // The third node was down during the swap, has moved too, and knows only the old addresses.
-func TestMovedWhileOthersSwapped(t *testing.T) { simulated(t, testMovedWhileOthersSwapped) }
+func TestMovedWhileOthersSwapped(t *testing.T) { simulateInParallel(t, testMovedWhileOthersSwapped) }
 func testMovedWhileOthersSwapped(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	addrs := []string{c.config("n2").ClusterAdvertise, c.config("n1").ClusterAdvertise}
@@ -326,7 +328,7 @@ func testMovedWhileOthersSwapped(t *testing.T) {
 
 // A node whose --cluster-advertise leads to another node reports that, even as a follower.
 func TestAdvertisingAnotherNodeIsReported(t *testing.T) {
-	simulated(t, testAdvertisingAnotherNodeIsReported)
+	simulateInParallel(t, testAdvertisingAnotherNodeIsReported)
 }
 func testAdvertisingAnotherNodeIsReported(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -346,7 +348,9 @@ func testAdvertisingAnotherNodeIsReported(t *testing.T) {
 }
 
 // A node with state takes another's former address, which is still in its --initial-cluster.
-func TestFormerAddressIsListedTwice(t *testing.T) { simulated(t, testFormerAddressIsListedTwice) }
+func TestFormerAddressIsListedTwice(t *testing.T) {
+	simulateInParallel(t, testFormerAddressIsListedTwice)
+}
 func testFormerAddressIsListedTwice(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	first, second := c.names[0], c.names[1]
@@ -396,7 +400,7 @@ func (c *testCluster) exitsAsCopy(copied Config, meanwhile func(*Node)) {
 // A copy of a member's data directory that runs at another address exits with the reason, and does not replace the
 // member.
 func TestCopyOfAMemberExitsAndDoesNotReplaceIt(t *testing.T) {
-	simulated(t, testCopyOfAMemberExitsAndDoesNotReplaceIt)
+	simulateInParallel(t, testCopyOfAMemberExitsAndDoesNotReplaceIt)
 }
 func testCopyOfAMemberExitsAndDoesNotReplaceIt(t *testing.T) {
 	for _, nodes := range []int{1, 3} { // in a cluster of one, both lead
@@ -428,7 +432,7 @@ func testCopyOfAMemberExitsAndDoesNotReplaceIt(t *testing.T) {
 
 // A copy that started first has moved the node. The original exits, even if the leader is that copy, which it never
 // contacts.
-func TestOriginalOfANodeThatMoved(t *testing.T) { simulated(t, testOriginalOfANodeThatMoved) }
+func TestOriginalOfANodeThatMoved(t *testing.T) { simulateInParallel(t, testOriginalOfANodeThatMoved) }
 func testOriginalOfANodeThatMoved(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	name := c.follower().cfg.NodeID
@@ -454,7 +458,7 @@ func testOriginalOfANodeThatMoved(t *testing.T) {
 }
 
 // A copy that advertises the member's own address also exits, even if it started first and no other node can tell it.
-func TestCopyWithUnchangedFlags(t *testing.T) { simulated(t, testCopyWithUnchangedFlags) }
+func TestCopyWithUnchangedFlags(t *testing.T) { simulateInParallel(t, testCopyWithUnchangedFlags) }
 func testCopyWithUnchangedFlags(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		c := startCluster(t, nodes, nil)

@@ -66,7 +66,7 @@ func (c *testCluster) ended(name, reason string) {
 
 // A cluster grows from three to five nodes, one at a time. It serves requests through the new ones, and continues
 // without two of the old ones.
-func TestJoinGrowsAServingCluster(t *testing.T) { simulated(t, testJoinGrowsAServingCluster) }
+func TestJoinGrowsAServingCluster(t *testing.T) { simulateInParallel(t, testJoinGrowsAServingCluster) }
 func testJoinGrowsAServingCluster(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	first := c.mustAcquire(c.leader(), "a", time.Minute)
@@ -115,7 +115,7 @@ func testJoinGrowsAServingCluster(t *testing.T) {
 }
 
 // A node that cannot join gets the reason and a remedy.
-func TestRefusedJoinGivesARemedy(t *testing.T) { simulated(t, testRefusedJoinGivesARemedy) }
+func TestRefusedJoinGivesARemedy(t *testing.T) { simulateInParallel(t, testRefusedJoinGivesARemedy) }
 func testRefusedJoinGivesARemedy(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	other := member.NewInstance()
@@ -164,7 +164,7 @@ func testRefusedJoinGivesARemedy(t *testing.T) {
 }
 
 // A node that joined with a wrong address becomes reachable once it restarts with the right one.
-func TestJoinedUnderAWrongAddress(t *testing.T) { simulated(t, testJoinedUnderAWrongAddress) }
+func TestJoinedUnderAWrongAddress(t *testing.T) { simulateInParallel(t, testJoinedUnderAWrongAddress) }
 func testJoinedUnderAWrongAddress(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	config := c.prepareJoin("n4")
@@ -180,7 +180,7 @@ func testJoinedUnderAWrongAddress(t *testing.T) {
 
 // A node is removed during a partition, and exits when it learns of that. It can rejoin under its old ID with an empty
 // disk. With its old disk, it is refused.
-func TestRemovedAndAddedAgain(t *testing.T) { simulated(t, testRemovedAndAddedAgain) }
+func TestRemovedAndAddedAgain(t *testing.T) { simulateInParallel(t, testRemovedAndAddedAgain) }
 func testRemovedAndAddedAgain(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	gone := c.follower().cfg.NodeID
@@ -227,7 +227,7 @@ func testRemovedAndAddedAgain(t *testing.T) {
 // either. It must not conclude that it was removed.
 func TestJoinerMeetsALaggingNode(t *testing.T) {
 	heavy(t)
-	simulated(t, testJoinerMeetsALaggingNode)
+	simulateInParallel(t, testJoinerMeetsALaggingNode)
 }
 func testJoinerMeetsALaggingNode(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -258,7 +258,7 @@ func testJoinerMeetsALaggingNode(t *testing.T) {
 // A removal is refused if the rest would lack a quorum, even if a node has only just died. The last node cannot be
 // removed.
 func TestRemovalThatLosesTheQuorumIsRefused(t *testing.T) {
-	simulated(t, testRemovalThatLosesTheQuorumIsRefused)
+	simulateInParallel(t, testRemovalThatLosesTheQuorumIsRefused)
 }
 func testRemovalThatLosesTheQuorumIsRefused(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -293,7 +293,7 @@ func testRemovalThatLosesTheQuorumIsRefused(t *testing.T) {
 
 // Leadership moves to the requested node.
 func TestMoveLeaderChoosesTheRequestedNode(t *testing.T) {
-	simulated(t, testMoveLeaderChoosesTheRequestedNode)
+	simulateInParallel(t, testMoveLeaderChoosesTheRequestedNode)
 }
 func testMoveLeaderChoosesTheRequestedNode(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -338,7 +338,7 @@ func testMoveLeaderChoosesTheRequestedNode(t *testing.T) {
 // The last two nodes shut down together. One transfers leadership to the other, which is gone before it leads. The
 // first still completes its shutdown.
 func TestShutdownWhileTheSuccessorStops(t *testing.T) {
-	simulated(t, testShutdownWhileTheSuccessorStops)
+	simulateInParallel(t, testShutdownWhileTheSuccessorStops)
 }
 func testShutdownWhileTheSuccessorStops(t *testing.T) {
 	var mute atomic.Value // the node whose messages are dropped
@@ -374,7 +374,7 @@ func testShutdownWhileTheSuccessorStops(t *testing.T) {
 // A new node becomes a voter even under a load at which its status is always hundreds of entries behind.
 func TestJoinerVotesUnderLoad(t *testing.T) {
 	heavy(t)
-	simulated(t, testJoinerVotesUnderLoad)
+	simulateInParallel(t, testJoinerVotesUnderLoad)
 }
 
 func testJoinerVotesUnderLoad(t *testing.T) {
@@ -401,7 +401,7 @@ func testJoinerVotesUnderLoad(t *testing.T) {
 // While one of three nodes is partitioned, the others are replaced, one under its old ID. It returns just as the leader
 // dies. The remaining two elect a leader, so it votes for a node that its own configuration lacks.
 func TestVoteForANodeOutsideTheConfiguration(t *testing.T) {
-	simulated(t, testVoteForANodeOutsideTheConfiguration)
+	simulateInParallel(t, testVoteForANodeOutsideTheConfiguration)
 }
 func testVoteForANodeOutsideTheConfiguration(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -440,7 +440,7 @@ func testVoteForANodeOutsideTheConfiguration(t *testing.T) {
 // receives the state. Each restart continues from there.
 func TestJoinerDiesAtEachStepAndResumes(t *testing.T) {
 	heavy(t)
-	simulated(t, testJoinerDiesAtEachStepAndResumes)
+	simulateInParallel(t, testJoinerDiesAtEachStepAndResumes)
 }
 func testJoinerDiesAtEachStepAndResumes(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -484,7 +484,7 @@ func testJoinerDiesAtEachStepAndResumes(t *testing.T) {
 }
 
 // A node that hears from the leader but cannot dial it reports that, although its log is complete.
-func TestLeaderIsNotReached(t *testing.T) { simulated(t, testLeaderIsNotReached) }
+func TestLeaderIsNotReached(t *testing.T) { simulateInParallel(t, testLeaderIsNotReached) }
 func testLeaderIsNotReached(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	c.prepareJoin("n4").Dial = func(context.Context, string) (net.Conn, error) { return nil, errors.New("a firewall") }
@@ -496,7 +496,9 @@ func testLeaderIsNotReached(t *testing.T) {
 }
 
 // An idle cluster reports no lag, although its last entries are membership changes.
-func TestNoLagAfterAChangeOfMembers(t *testing.T) { simulated(t, testNoLagAfterAChangeOfMembers) }
+func TestNoLagAfterAChangeOfMembers(t *testing.T) {
+	simulateInParallel(t, testNoLagAfterAChangeOfMembers)
+}
 func testNoLagAfterAChangeOfMembers(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, config *Config) { config.AutoFloor = true })
 	c.prepareJoinThrough("n4", c.leader())

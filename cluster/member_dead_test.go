@@ -39,7 +39,9 @@ func TestWhichDeadNodesAreRemoved(t *testing.T) {
 	}
 }
 
-func TestDeadNodeIsRemovedAndRejoins(t *testing.T) { simulated(t, testDeadNodeIsRemovedAndRejoins) }
+func TestDeadNodeIsRemovedAndRejoins(t *testing.T) {
+	simulateInParallel(t, testDeadNodeIsRemovedAndRejoins)
+}
 func testDeadNodeIsRemovedAndRejoins(t *testing.T) {
 	c := startJoinable(t, 4, func(config *Config) { config.RemoveDeadAfter = 5 * time.Second })
 	c.kill("n4")
@@ -53,7 +55,7 @@ func testDeadNodeIsRemovedAndRejoins(t *testing.T) {
 
 // The checks before a removal take seconds, and poll the node once more.
 func TestNodeThatReturnsDuringItsRemovalStays(t *testing.T) {
-	simulated(t, testNodeThatReturnsDuringItsRemovalStays)
+	simulateInParallel(t, testNodeThatReturnsDuringItsRemovalStays)
 }
 func testNodeThatReturnsDuringItsRemovalStays(t *testing.T) {
 	var silent atomic.Pointer[string] // the address at which nothing responds

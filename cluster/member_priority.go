@@ -25,9 +25,9 @@ const (
 	// probation is how long a voter must be fit to lead before it gets a handover. Each setback doubles it.
 	probation = 10 * time.Second
 	// The other times are multiples of it, so that tests can shorten them together.
-	longestProbation = 360 // an hour
-	provenTenure     = 60  // a node that has led for ten minutes has no setbacks
-	operatorsChoice  = 60  // a leader that an operator chose stays for ten minutes
+	maxProbationFactor = 360 // an hour
+	provenTenure       = 60  // a node that has led for ten minutes has no setbacks
+	operatorsChoice    = 60  // a leader that an operator chose stays for ten minutes
 )
 
 // preference moves leadership to the voter with the highest Config.LeaderPriority.
@@ -164,7 +164,7 @@ func (p *preference) whyUnfit(id string, responding map[string]peer.Status) stri
 
 // probationOf returns how long a voter must be fit to lead.
 func (p *preference) probationOf(r voterRecord) time.Duration {
-	return min(p.unit()<<min(r.setbacks, 16), longestProbation*p.unit())
+	return min(p.unit()<<min(r.setbacks, 16), maxProbationFactor*p.unit())
 }
 
 // earnedPriority returns a voter's priority if it has passed its probation, and otherwise 0.

@@ -72,7 +72,7 @@ func (c *testCluster) keepRenewing(n *Node, limit time.Duration) {
 
 func TestLeadershipMovesToTheHighestPriorityAndStays(t *testing.T) {
 	heavy(t)
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startWithPriorities(t, 0, 1, 2)
 		floor := c.leader().Status().Floor
 		if c.displace("n3"); c.leads("n3", testProbation) {
@@ -95,7 +95,7 @@ func TestLeadershipMovesToTheHighestPriorityAndStays(t *testing.T) {
 }
 
 func TestEqualPrioritiesCauseNoHandover(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startWithPriorities(t, 5, 5, 5)
 		term := c.leader().Status().Term
 		if time.Sleep(10 * testProbation); c.leader().Status().Term != term {
@@ -105,7 +105,7 @@ func TestEqualPrioritiesCauseNoHandover(t *testing.T) {
 }
 
 func TestLowPriorityDoesNotDelayAFailover(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startWithPriorities(t, 9, 0, 0)
 		c.wantLeads("n1", 5*testProbation)
 		c.waitReady(c.names...)
@@ -120,7 +120,7 @@ func TestLowPriorityDoesNotDelayAFailover(t *testing.T) {
 
 func TestOperatorsTransferOutlastsPriorities(t *testing.T) {
 	heavy(t)
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startWithPriorities(t, 1, 0, 0)
 		c.wantLeads("n1", 5*testProbation)
 		c.transfer("n2")
@@ -158,7 +158,7 @@ func TestStoppingLeaderHandsOverToTheNextPriority(t *testing.T) {
 // Without the doubling, it would lead about 25 times.
 func TestNodeThatCrashesWheneverItLeadsGetsFewHandovers(t *testing.T) {
 	heavy(t)
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startWithPriorities(t, 1, 0, 0)
 		c.keepRenewing(c.node("n2"), time.Second)
 		tenures := 0
@@ -176,7 +176,7 @@ func TestNodeThatCrashesWheneverItLeadsGetsFewHandovers(t *testing.T) {
 // The target looks healthy, but crashes when it stores its candidacy, so no other node ever sees it lead.
 func TestNodeThatCannotWinGetsFewHandovers(t *testing.T) {
 	heavy(t)
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startWithPriorities(t, 1, 0, 0)
 		c.displace("n1")
 		c.waitReady(c.names...)
@@ -233,7 +233,7 @@ func TestUnfitNodeGetsNoHandover(t *testing.T) {
 
 func TestLeaderWithASlowDiskLosesItsPriority(t *testing.T) {
 	heavy(t)
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startWithPriorities(t, 1, 0, 0)
 		c.wantLeads("n1", 5*testProbation)
 		c.slowSyncs(200*time.Millisecond, "n1")
@@ -248,7 +248,7 @@ func TestLeaderWithASlowDiskLosesItsPriority(t *testing.T) {
 }
 
 func TestQuarantinedVoterDoesNotPreventAHandover(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startWithPriorities(t, 1, 0, 0)
 		defer c.stopAll()
 		c.wantLeads("n1", 5*testProbation)

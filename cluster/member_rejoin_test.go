@@ -72,7 +72,7 @@ func (c *testCluster) mustRemove(name string) {
 }
 
 func TestWipedNodeJoinsOnlyAfterRemoval(t *testing.T) {
-	simulated(t, testWipedNodeJoinsOnlyAfterRemoval)
+	simulateInParallel(t, testWipedNodeJoinsOnlyAfterRemoval)
 }
 func testWipedNodeJoinsOnlyAfterRemoval(t *testing.T) {
 	c := startJoinable(t, 3, nil)
@@ -89,7 +89,9 @@ func testWipedNodeJoinsOnlyAfterRemoval(t *testing.T) {
 	c.votes(name)
 }
 
-func TestRemovedNodeRejoinsOnRestart(t *testing.T) { simulated(t, testRemovedNodeRejoinsOnRestart) }
+func TestRemovedNodeRejoinsOnRestart(t *testing.T) {
+	simulateInParallel(t, testRemovedNodeRejoinsOnRestart)
+}
 func testRemovedNodeRejoinsOnRestart(t *testing.T) {
 	c := startJoinable(t, 3, nil)
 	name := c.follower().cfg.NodeID
@@ -106,7 +108,7 @@ func testRemovedNodeRejoinsOnRestart(t *testing.T) {
 
 // Only a removal before the start is undone. This node is a member after its start, but never catches up.
 func TestNodeRemovedWhileCatchingUpDoesNotRejoin(t *testing.T) {
-	simulated(t, testNodeRemovedWhileCatchingUpDoesNotRejoin)
+	simulateInParallel(t, testNodeRemovedWhileCatchingUpDoesNotRejoin)
 }
 
 func testNodeRemovedWhileCatchingUpDoesNotRejoin(t *testing.T) {
@@ -155,7 +157,9 @@ func TestNodeThatNeverReachedALeaderStaysRemoved(t *testing.T) {
 }
 
 // One node's knowledge of a cluster survives its restart, and keeps all listed nodes from forming another.
-func TestNoSecondClusterOnceOneWasSeen(t *testing.T) { simulated(t, testNoSecondClusterOnceOneWasSeen) }
+func TestNoSecondClusterOnceOneWasSeen(t *testing.T) {
+	simulateInParallel(t, testNoSecondClusterOnceOneWasSeen)
+}
 func testNoSecondClusterOnceOneWasSeen(t *testing.T) {
 	c := startJoinable(t, 2, nil)
 	log := c.loseDisk("n1")
@@ -171,7 +175,7 @@ func testNoSecondClusterOnceOneWasSeen(t *testing.T) {
 }
 
 func TestListedNodeJoinsTheClusterAtJoin(t *testing.T) {
-	simulated(t, testListedNodeJoinsTheClusterAtJoin)
+	simulateInParallel(t, testListedNodeJoinsTheClusterAtJoin)
 }
 func testListedNodeJoinsTheClusterAtJoin(t *testing.T) {
 	c := startCluster(t, 1, nil)
@@ -201,7 +205,7 @@ func TestNoRejoinAfterRecovery(t *testing.T) {
 }
 
 func TestRejoinsAfterTheLeadersLastAppend(t *testing.T) {
-	simulated(t, testRejoinsAfterTheLeadersLastAppend)
+	simulateInParallel(t, testRejoinsAfterTheLeadersLastAppend)
 }
 func testRejoinsAfterTheLeadersLastAppend(t *testing.T) {
 	c := startCluster(t, 1, nil)
@@ -222,7 +226,7 @@ func testRejoinsAfterTheLeadersLastAppend(t *testing.T) {
 
 // Without a leader, each request to join takes long to fail.
 func TestEmptyNodeReportsTheSurvivorAsResponding(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startJoinable(t, 3, nil)
 		c.loseDisk("n1")
 		c.loseDisk("n2")

@@ -12,7 +12,9 @@ import (
 )
 
 // A node with a stalled disk responds to polls, but acknowledges no entry.
-func TestRemovalNeedsAHealthyQuorum(t *testing.T) { simulated(t, testRemovalNeedsAHealthyQuorum) }
+func TestRemovalNeedsAHealthyQuorum(t *testing.T) {
+	simulateInParallel(t, testRemovalNeedsAHealthyQuorum)
+}
 func testRemovalNeedsAHealthyQuorum(t *testing.T) {
 	c, gates := gated(t, 3)
 	leader := c.leader()
@@ -35,7 +37,9 @@ func testRemovalNeedsAHealthyQuorum(t *testing.T) {
 	c.ended(stalled, "was removed")
 }
 
-func TestNodeThatJustDiedIsNotPromoted(t *testing.T) { simulated(t, testNodeThatJustDiedIsNotPromoted) }
+func TestNodeThatJustDiedIsNotPromoted(t *testing.T) {
+	simulateInParallel(t, testNodeThatJustDiedIsNotPromoted)
+}
 func testNodeThatJustDiedIsNotPromoted(t *testing.T) {
 	c := startCluster(t, 1, nil)
 	leader := c.leader()
@@ -59,7 +63,7 @@ func testNodeThatJustDiedIsNotPromoted(t *testing.T) {
 
 // Each node transfers leadership before it is removed, and these two prefer each other as successors.
 func TestTwoRemovedLeadersDoNotTakeTurns(t *testing.T) {
-	simulated(t, testTwoRemovedLeadersDoNotTakeTurns)
+	simulateInParallel(t, testTwoRemovedLeadersDoNotTakeTurns)
 }
 func testTwoRemovedLeadersDoNotTakeTurns(t *testing.T) {
 	c := startCluster(t, 3, nil)

@@ -7,7 +7,7 @@ import (
 
 // The last poll still shows the best successor as healthy.
 func TestTransferJustAfterAFollowerDies(t *testing.T) {
-	simulated(t, testTransferJustAfterAFollowerDies)
+	simulateInParallel(t, testTransferJustAfterAFollowerDies)
 }
 func testTransferJustAfterAFollowerDies(t *testing.T) {
 	c := startCluster(t, 3, steady)
@@ -25,7 +25,7 @@ func testTransferJustAfterAFollowerDies(t *testing.T) {
 
 // The target dies between the check and the attempts. Writes must resume after each, and in later terms.
 func TestFailedTransfersLeaveTheLeaderWorking(t *testing.T) {
-	simulated(t, testFailedTransfersLeaveTheLeaderWorking)
+	simulateInParallel(t, testFailedTransfersLeaveTheLeaderWorking)
 }
 func testFailedTransfersLeaveTheLeaderWorking(t *testing.T) {
 	c := startCluster(t, 3, nil)

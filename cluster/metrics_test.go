@@ -12,7 +12,9 @@ import (
 
 // Each event is counted once across all nodes, and not again when they replay their logs. Every node reports the gauges
 // from its own state.
-func TestMetricsCountEachEventOnce(t *testing.T) { simulated(t, testMetricsCountEachEventOnce) }
+func TestMetricsCountEachEventOnce(t *testing.T) {
+	simulateInParallel(t, testMetricsCountEachEventOnce)
+}
 func testMetricsCountEachEventOnce(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	happened := func(kind lease.EventType) (n float64) {

@@ -89,7 +89,9 @@ func TestEveryNodeTakesEveryRequest(t *testing.T) {
 	}
 }
 
-func TestBadRequestsNeverReachTheLog(t *testing.T) { simulated(t, testBadRequestsNeverReachTheLog) }
+func TestBadRequestsNeverReachTheLog(t *testing.T) {
+	simulateInParallel(t, testBadRequestsNeverReachTheLog)
+}
 func testBadRequestsNeverReachTheLog(t *testing.T) {
 	c := startCluster(t, 1, nil)
 	n := c.leader()
@@ -209,7 +211,7 @@ func TestLogIsBoundedInBytes(t *testing.T) {
 
 // A sole voter hands Raft a request as it starts. If the node is closed first, Raft never takes that request.
 func TestCloseDoesNotWaitForARequestToRaft(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 1, nil)
 		c.kill("n1")
 		n1 := c.start("n1")
@@ -231,7 +233,7 @@ func TestCloseDoesNotWaitForARequestToRaft(t *testing.T) {
 	})
 }
 
-func TestCloseHandsOver(t *testing.T) { simulated(t, testCloseHandsOver) }
+func TestCloseHandsOver(t *testing.T) { simulateInParallel(t, testCloseHandsOver) }
 func testCloseHandsOver(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, c *Config) {
 		c.RaftTimeout = 2 * time.Second // an election without a handover takes this long
@@ -262,7 +264,7 @@ func testCloseHandsOver(t *testing.T) {
 }
 
 func TestTransferLeadershipChangesTheLeader(t *testing.T) {
-	simulated(t, testTransferLeadershipChangesTheLeader)
+	simulateInParallel(t, testTransferLeadershipChangesTheLeader)
 }
 func testTransferLeadershipChangesTheLeader(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -279,7 +281,7 @@ func testTransferLeadershipChangesTheLeader(t *testing.T) {
 }
 
 // An entry that this binary does not know stops every node, with a message.
-func TestUnknownEntryStopsTheNode(t *testing.T) { simulated(t, testUnknownEntryStopsTheNode) }
+func TestUnknownEntryStopsTheNode(t *testing.T) { simulateInParallel(t, testUnknownEntryStopsTheNode) }
 func testUnknownEntryStopsTheNode(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	c.leader().raft.Load().Apply([]byte{99, 1}, time.Second)
@@ -301,7 +303,7 @@ func testUnknownEntryStopsTheNode(t *testing.T) {
 	}
 }
 
-func TestStatusOfEveryNode(t *testing.T) { simulated(t, testStatusOfEveryNode) }
+func TestStatusOfEveryNode(t *testing.T) { simulateInParallel(t, testStatusOfEveryNode) }
 func testStatusOfEveryNode(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	c.mustAcquire(c.follower(), "a", time.Minute)
@@ -324,7 +326,9 @@ func testStatusOfEveryNode(t *testing.T) {
 }
 
 // While a cluster forms, the status names the node that is missing, and no other.
-func TestStatusOfAClusterThatForms(t *testing.T) { simulated(t, testStatusOfAClusterThatForms) }
+func TestStatusOfAClusterThatForms(t *testing.T) {
+	simulateInParallel(t, testStatusOfAClusterThatForms)
+}
 func testStatusOfAClusterThatForms(t *testing.T) {
 	c := openCluster(t, 2, func(_ int, config *Config) { config.InitialCluster += ",n3=127.0.0.1:1" })
 	c.eventually("n1 says who is missing", func() bool {

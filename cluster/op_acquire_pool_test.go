@@ -22,7 +22,7 @@ func startPoolCluster(t *testing.T) *testCluster {
 	return c
 }
 
-func TestPoolSurvivesTheLeader(t *testing.T) { simulated(t, testPoolSurvivesTheLeader) }
+func TestPoolSurvivesTheLeader(t *testing.T) { simulateInParallel(t, testPoolSurvivesTheLeader) }
 func testPoolSurvivesTheLeader(t *testing.T) {
 	c := startPoolCluster(t)
 	old := c.leader().cfg.NodeID
@@ -72,7 +72,7 @@ func testPoolSurvivesTheLeader(t *testing.T) {
 
 func TestMinHoldSurvivesTheLeader(t *testing.T) {
 	heavy(t)
-	simulated(t, testMinHoldSurvivesTheLeader)
+	simulateInParallel(t, testMinHoldSurvivesTheLeader)
 }
 func testMinHoldSurvivesTheLeader(t *testing.T) {
 	c := startPoolCluster(t)

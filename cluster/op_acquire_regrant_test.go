@@ -58,7 +58,7 @@ func TestRetryAfterAnEndedGrantReportsAnUnknownOutcome(t *testing.T) {
 
 // The first attempt queues, loses its response and times out. The retry queues again, and is granted.
 func TestWaitWhoseRetryWasGrantedReportsAnUnknownOutcome(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		var onQueued atomic.Pointer[func()]
 		var leader atomic.Pointer[Node]
 		c := startCluster(t, 3, func(_ int, c *Config) {

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-func TestRetryWithoutWaitCancels(t *testing.T) { simulated(t, testRetryWithoutWaitCancels) }
+func TestRetryWithoutWaitCancels(t *testing.T) { simulateInParallel(t, testRetryWithoutWaitCancels) }
 func testRetryWithoutWaitCancels(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	held := c.mustAcquire(c.leader(), "a", time.Hour)
@@ -47,7 +47,7 @@ func (d disconnectedAfter) Err() error {
 
 // A node that was frozen proposes an attempt whose client has since received the grant from another node.
 func TestDelayedAttemptKeepsDeliveredGrant(t *testing.T) {
-	simulated(t, testDelayedAttemptKeepsDeliveredGrant)
+	simulateInParallel(t, testDelayedAttemptKeepsDeliveredGrant)
 }
 func testDelayedAttemptKeepsDeliveredGrant(t *testing.T) {
 	c := startCluster(t, 1, nil)
@@ -96,7 +96,7 @@ func TestIsolatedNodeSendsWaitElsewhere(t *testing.T) {
 
 // A follower that has resent a wait looks for a duplicate in its own state. If that is wrong, it abandons the grant.
 func TestDivergedFollowerDeliversNoAbandonedGrant(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, nil)
 		l, f := c.leader(), c.follower()
 		held := c.mustAcquire(l, "a", time.Hour)

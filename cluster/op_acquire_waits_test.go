@@ -85,7 +85,7 @@ func (c *testCluster) granted(done <-chan answered) lease.Lease {
 }
 
 // Waiters are served in order across all nodes and a leader change. Each release wakes one.
-func TestQueueAcrossNodes(t *testing.T) { simulated(t, testQueueAcrossNodes) }
+func TestQueueAcrossNodes(t *testing.T) { simulateInParallel(t, testQueueAcrossNodes) }
 func testQueueAcrossNodes(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	held := c.mustAcquire(c.leader(), "a", time.Minute)
@@ -113,7 +113,7 @@ func testQueueAcrossNodes(t *testing.T) {
 }
 
 // A wait that times out is refused with its duration.
-func TestWaitTimesOut(t *testing.T) { simulated(t, testWaitTimesOut) }
+func TestWaitTimesOut(t *testing.T) { simulateInParallel(t, testWaitTimesOut) }
 func testWaitTimesOut(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	c.mustAcquire(c.leader(), "a", time.Minute)
@@ -132,7 +132,7 @@ func testWaitTimesOut(t *testing.T) {
 // A client that disconnects leaves the queue at once, and the next is granted. One with an idempotency key keeps its
 // position for a while.
 func TestDisconnectedClientLeavesTheQueue(t *testing.T) {
-	simulated(t, testDisconnectedClientLeavesTheQueue)
+	simulateInParallel(t, testDisconnectedClientLeavesTheQueue)
 }
 func testDisconnectedClientLeavesTheQueue(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -162,7 +162,7 @@ func testDisconnectedClientLeavesTheQueue(t *testing.T) {
 
 // Clients that disconnect at the moment of their grants leave nothing behind.
 func TestClientsDisconnectDuringTheirGrants(t *testing.T) {
-	simulated(t, testClientsDisconnectDuringTheirGrants)
+	simulateInParallel(t, testClientsDisconnectDuringTheirGrants)
 }
 func testClientsDisconnectDuringTheirGrants(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -191,7 +191,7 @@ func testClientsDisconnectDuringTheirGrants(t *testing.T) {
 // A client disconnects while its node knows no leader, and is granted meanwhile. The grant is abandoned once there is a
 // leader, however long that takes.
 func TestClientDisconnectsWithoutALeader(t *testing.T) {
-	simulated(t, testClientDisconnectsWithoutALeader)
+	simulateInParallel(t, testClientDisconnectsWithoutALeader)
 }
 func testClientDisconnectsWithoutALeader(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, config *Config) { config.LeaderWait = 100 * time.Millisecond })
@@ -219,7 +219,7 @@ func testClientDisconnectsWithoutALeader(t *testing.T) {
 
 // A client was granted while its node was partitioned, and got an unknown outcome. Without an idempotency key it cannot
 // retrieve the grant, so the node abandons that when it is back.
-func TestUnknownGrantIsAbandoned(t *testing.T) { simulated(t, testUnknownGrantIsAbandoned) }
+func TestUnknownGrantIsAbandoned(t *testing.T) { simulateInParallel(t, testUnknownGrantIsAbandoned) }
 func testUnknownGrantIsAbandoned(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	held := c.mustAcquire(c.leader(), "a", time.Hour)
@@ -244,7 +244,9 @@ func testUnknownGrantIsAbandoned(t *testing.T) {
 
 // The response that a request is queued is lost, and its node is partitioned until the wait or the resulting lease has
 // ended. The node's retry queues again, and that duplicate must be gone before the client gets a response.
-func TestDuplicateWaiterIsAbandoned(t *testing.T) { simulated(t, testDuplicateWaiterIsAbandoned) }
+func TestDuplicateWaiterIsAbandoned(t *testing.T) {
+	simulateInParallel(t, testDuplicateWaiterIsAbandoned)
+}
 func testDuplicateWaiterIsAbandoned(t *testing.T) {
 	for _, granted := range []bool{false, true} {
 		c := startCluster(t, 3, nil)
@@ -294,7 +296,7 @@ func testDuplicateWaiterIsAbandoned(t *testing.T) {
 
 // A disconnected client with an idempotency key keeps its position for a retry through any node, and loses it without
 // one. After a retry, abandoning the first attempt changes nothing.
-func TestPositionIsKeptForARetry(t *testing.T) { simulated(t, testPositionIsKeptForARetry) }
+func TestPositionIsKeptForARetry(t *testing.T) { simulateInParallel(t, testPositionIsKeptForARetry) }
 func testPositionIsKeptForARetry(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	held := c.mustAcquire(c.leader(), "a", time.Minute)
@@ -350,7 +352,9 @@ func TestWaitsAreShorterThanIdleLimits(t *testing.T) {
 
 // After --max-wait, a request with an idempotency key gets wait-again, and its retry keeps the position. One without a
 // key gets lease-held.
-func TestWaitAgainKeepsThePosition(t *testing.T) { simulated(t, testWaitAgainKeepsThePosition) }
+func TestWaitAgainKeepsThePosition(t *testing.T) {
+	simulateInParallel(t, testWaitAgainKeepsThePosition)
+}
 func testWaitAgainKeepsThePosition(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, config *Config) { config.MaxWait = time.Second })
 	held := c.mustAcquire(c.leader(), "a", time.Minute)
@@ -383,7 +387,7 @@ func testWaitAgainKeepsThePosition(t *testing.T) {
 // because no node saw it disconnect.
 func TestDeadNodesWaitersLeaveTheQueue(t *testing.T) {
 	heavy(t)
-	simulated(t, testDeadNodesWaitersLeaveTheQueue)
+	simulateInParallel(t, testDeadNodesWaitersLeaveTheQueue)
 }
 func testDeadNodesWaitersLeaveTheQueue(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -410,7 +414,7 @@ func testDeadNodesWaitersLeaveTheQueue(t *testing.T) {
 }
 
 // The leader dies while all nodes have waiters. Those on the other nodes keep their order.
-func TestQueueSurvivesTheLeader(t *testing.T) { simulated(t, testQueueSurvivesTheLeader) }
+func TestQueueSurvivesTheLeader(t *testing.T) { simulateInParallel(t, testQueueSurvivesTheLeader) }
 func testQueueSurvivesTheLeader(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	old := c.leader()
@@ -434,7 +438,7 @@ func testQueueSurvivesTheLeader(t *testing.T) {
 }
 
 // A waiter's session ends while it is queued, or at the moment of its grant.
-func TestWaitEndsWithItsSession(t *testing.T) { simulated(t, testWaitEndsWithItsSession) }
+func TestWaitEndsWithItsSession(t *testing.T) { simulateInParallel(t, testWaitEndsWithItsSession) }
 func testWaitEndsWithItsSession(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	n := c.follower()
@@ -460,7 +464,7 @@ func testWaitEndsWithItsSession(t *testing.T) {
 
 // Retrying a revocation with its idempotency key does not end the next holder's lease.
 func TestRetriedRevocationSparesTheNextHolder(t *testing.T) {
-	simulated(t, testRetriedRevocationSparesTheNextHolder)
+	simulateInParallel(t, testRetriedRevocationSparesTheNextHolder)
 }
 func testRetriedRevocationSparesTheNextHolder(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -480,7 +484,7 @@ func testRetriedRevocationSparesTheNextHolder(t *testing.T) {
 }
 
 // Authority time continues under any leader while only a lock delay is live, so that the delay ends.
-func TestLockDelayEnds(t *testing.T) { simulated(t, testLockDelayEnds) }
+func TestLockDelayEnds(t *testing.T) { simulateInParallel(t, testLockDelayEnds) }
 func testLockDelayEnds(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	r := acquire("a", "h", time.Minute)
@@ -512,7 +516,7 @@ func testLockDelayEnds(t *testing.T) {
 }
 
 // A node that shuts down responds to its waiters. Those with an idempotency key keep their position for another node.
-func TestWaitsEndWithTheNode(t *testing.T) { simulated(t, testWaitsEndWithTheNode) }
+func TestWaitsEndWithTheNode(t *testing.T) { simulateInParallel(t, testWaitsEndWithTheNode) }
 func testWaitsEndWithTheNode(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	c.mustAcquire(c.leader(), "a", time.Minute)
@@ -533,7 +537,7 @@ func testWaitsEndWithTheNode(t *testing.T) {
 }
 
 // A node that shuts down abandons a wait that was granted at the same moment, and does not report that lease as held.
-func TestGrantWhileTheNodeStops(t *testing.T) { simulated(t, testGrantWhileTheNodeStops) }
+func TestGrantWhileTheNodeStops(t *testing.T) { simulateInParallel(t, testGrantWhileTheNodeStops) }
 func testGrantWhileTheNodeStops(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	held := c.mustAcquire(c.leader(), "a", time.Minute)
@@ -587,7 +591,9 @@ func TestUnclaimedWaitersAreCountedInRounds(t *testing.T) {
 }
 
 // Every node serves the same events, and a stream can resume from an ID.
-func TestEventsAreTheSameOnEveryNode(t *testing.T) { simulated(t, testEventsAreTheSameOnEveryNode) }
+func TestEventsAreTheSameOnEveryNode(t *testing.T) {
+	simulateInParallel(t, testEventsAreTheSameOnEveryNode)
+}
 func testEventsAreTheSameOnEveryNode(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	from, err := c.node("n1").Position()
@@ -638,7 +644,9 @@ func testEventsAreTheSameOnEveryNode(t *testing.T) {
 
 // A node that was down catches up from a snapshot. Its event streams resume after their last event, its waiters get
 // their results, and it gets the new configuration.
-func TestEventsOverAnInstalledSnapshot(t *testing.T) { simulated(t, testEventsOverAnInstalledSnapshot) }
+func TestEventsOverAnInstalledSnapshot(t *testing.T) {
+	simulateInParallel(t, testEventsOverAnInstalledSnapshot)
+}
 func testEventsOverAnInstalledSnapshot(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	away := c.follower()
@@ -704,7 +712,9 @@ func testEventsOverAnInstalledSnapshot(t *testing.T) {
 }
 
 // A batch is one entry. Its operations run in order, and succeed or fail separately.
-func TestBatchRunsInOrderAsOneEntry(t *testing.T) { simulated(t, testBatchRunsInOrderAsOneEntry) }
+func TestBatchRunsInOrderAsOneEntry(t *testing.T) {
+	simulateInParallel(t, testBatchRunsInOrderAsOneEntry)
+}
 func testBatchRunsInOrderAsOneEntry(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	n := c.follower()
@@ -735,7 +745,7 @@ func testBatchRunsInOrderAsOneEntry(t *testing.T) {
 }
 
 // A grant of several resources can be renewed under any of their names, and the response has that name.
-func TestRenewedByAnotherName(t *testing.T) { simulated(t, testRenewedByAnotherName) }
+func TestRenewedByAnotherName(t *testing.T) { simulateInParallel(t, testRenewedByAnotherName) }
 func testRenewedByAnotherName(t *testing.T) {
 	c := startCluster(t, 1, nil)
 	n := c.leader()
@@ -758,7 +768,7 @@ func testRenewedByAnotherName(t *testing.T) {
 }
 
 func TestGrantReachesAFollowerBeforeItsEntry(t *testing.T) {
-	simulated(t, testGrantReachesAFollowerBeforeItsEntry)
+	simulateInParallel(t, testGrantReachesAFollowerBeforeItsEntry)
 }
 func testGrantReachesAFollowerBeforeItsEntry(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -774,7 +784,7 @@ func testGrantReachesAFollowerBeforeItsEntry(t *testing.T) {
 }
 
 func TestWaitThatCannotLeaveTheQueueHasAnUnknownOutcome(t *testing.T) {
-	simulated(t, testWaitThatCannotLeaveTheQueueHasAnUnknownOutcome)
+	simulateInParallel(t, testWaitThatCannotLeaveTheQueueHasAnUnknownOutcome)
 }
 
 func testWaitThatCannotLeaveTheQueueHasAnUnknownOutcome(t *testing.T) {

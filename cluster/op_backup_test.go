@@ -28,7 +28,7 @@ func (c *testCluster) backup(n *Node, stale bool) []byte {
 
 // A backup is taken through a follower, and restored through another node after further grants. Afterwards tokens and
 // values are larger, live leases have ended, and waiters have an error. A truncated file changes nothing.
-func TestBackupAndRestore(t *testing.T) { simulated(t, testBackupAndRestore) }
+func TestBackupAndRestore(t *testing.T) { simulateInParallel(t, testBackupAndRestore) }
 func testBackupAndRestore(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	first := c.mustAcquire(c.leader(), "a", time.Hour)
@@ -96,7 +96,7 @@ func testBackupAndRestore(t *testing.T) {
 
 // A backup of another cluster, or one whose floor the clock cannot guarantee, is refused with a remedy.
 func TestUnsafeRestoreIsRefusedWithARemedy(t *testing.T) {
-	simulated(t, testUnsafeRestoreIsRefusedWithARemedy)
+	simulateInParallel(t, testUnsafeRestoreIsRefusedWithARemedy)
 }
 func testUnsafeRestoreIsRefusedWithARemedy(t *testing.T) {
 	other := startCluster(t, 1, func(_ int, config *Config) { config.TokenFloor = 600_000_000_000_000 })
@@ -134,7 +134,7 @@ func testUnsafeRestoreIsRefusedWithARemedy(t *testing.T) {
 }
 
 // Without a quorum, a stale backup succeeds and any other is refused.
-func TestStaleBackupNeedsNoQuorum(t *testing.T) { simulated(t, testStaleBackupNeedsNoQuorum) }
+func TestStaleBackupNeedsNoQuorum(t *testing.T) { simulateInParallel(t, testStaleBackupNeedsNoQuorum) }
 func testStaleBackupNeedsNoQuorum(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, config *Config) { config.LeaderWait = 100 * time.Millisecond })
 	l := c.mustAcquire(c.leader(), "a", time.Hour)
@@ -164,7 +164,7 @@ func testStaleBackupNeedsNoQuorum(t *testing.T) {
 // state or all have the new one, and the response is true.
 func TestLeaderDiesDuringARestore(t *testing.T) {
 	heavy(t)
-	simulated(t, testLeaderDiesDuringARestore)
+	simulateInParallel(t, testLeaderDiesDuringARestore)
 }
 func testLeaderDiesDuringARestore(t *testing.T) {
 	type step struct {
@@ -254,7 +254,7 @@ func testLeaderDiesDuringARestore(t *testing.T) {
 // A node that restarts without a quorum has not applied its log. Its backup would look intact but lack acknowledged
 // writes.
 func TestNoBackupBeforeTheLogIsApplied(t *testing.T) {
-	simulated(t, testNoBackupBeforeTheLogIsApplied)
+	simulateInParallel(t, testNoBackupBeforeTheLogIsApplied)
 }
 func testNoBackupBeforeTheLogIsApplied(t *testing.T) {
 	c := startCluster(t, 3, nil)

@@ -142,13 +142,13 @@ func single[T any](found []T, age time.Duration, err error) (none T, _ time.Dura
 // read runs a query against the state that the next entry leaves.
 func (n *Node) read(ctx context.Context, query fsm.Query) (fsm.Answer, error) {
 	r := request{kind: callRead, retryable: true}
-	c := n.pools.call(r)
+	c := n.freeLists.call(r)
 	c.data = fsm.AppendQuery(c.data, query)
 	c, err := n.submit(ctx, r, c)
 	if err != nil {
 		return fsm.Answer{}, err
 	}
-	defer n.pools.free(c)
+	defer n.freeLists.free(c)
 	switch {
 	case c.refused != nil:
 		return fsm.Answer{}, c.refused

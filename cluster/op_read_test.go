@@ -47,7 +47,7 @@ func TestFreshnessWaitsForTheEntry(t *testing.T) {
 
 // A node that has heard from no leader since its start has not applied its log, so it has no state that a stale read
 // could use.
-func TestStaleReadsNeedAnAge(t *testing.T) { simulated(t, testStaleReadsNeedAnAge) }
+func TestStaleReadsNeedAnAge(t *testing.T) { simulateInParallel(t, testStaleReadsNeedAnAge) }
 func testStaleReadsNeedAnAge(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	l := c.mustAcquire(c.leader(), "r", time.Minute)

@@ -13,7 +13,7 @@ import (
 
 func TestRecoveryIsFinishedOnceInEachPause(t *testing.T) {
 	heavy(t)
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, nil)
 		held := c.mustAcquire(c.leader(), "held", time.Hour)
 		start := func(value lease.Token) {
@@ -78,7 +78,7 @@ func TestRecoveryIsFinishedOnceInEachPause(t *testing.T) {
 }
 
 func TestEveryNodeReportsHowASequenceStarted(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, nil)
 		leader := c.leader()
 		for _, name := range c.names {
@@ -106,7 +106,7 @@ func TestEveryNodeReportsHowASequenceStarted(t *testing.T) {
 }
 
 func TestFinishingEntryRulesOutLowerStarts(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c, _ := startWithPause(t, 1, "n1")
 		n := c.leader()
 		start := func(name string, value lease.Token) error {

@@ -159,13 +159,13 @@ func (n *Node) write(ctx context.Context, command fsm.Command) (fsm.Result, erro
 func (n *Node) send(ctx context.Context, r request, encode func([]byte) []byte) (
 	result fsm.Result, uncertain bool, err error,
 ) {
-	c := n.pools.call(r)
+	c := n.freeLists.call(r)
 	c.data = encode(c.data)
 	c, err = n.submit(ctx, r, c)
 	if err != nil {
 		return result, true, err
 	}
-	defer n.pools.free(c)
+	defer n.freeLists.free(c)
 	result = c.result
 	switch {
 	case c.refused != nil:

@@ -68,7 +68,7 @@ func TestEntryIsSentDuringTheLeadersWrite(t *testing.T) {
 // Of five nodes, one is down. The leader is cut off from two others while a long transfer to the last is under way, and
 // steps down within its term. The next election needs the vote of that last node.
 func TestFormerLeaderSendsNoHeartbeats(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 5, defaultTimeouts)
 		l := c.leader()
 		name, others := l.cfg.NodeID, c.others(l.cfg.NodeID)

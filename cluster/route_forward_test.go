@@ -184,7 +184,7 @@ func TestNewConnectionClosesTheOldOne(t *testing.T) {
 
 // The locator opens such a connection for its handshake.
 func TestConnectionWithoutAFrameReplacesNothing(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, steady)
 		leader, follower := c.leader(), c.follower()
 		c.mustAcquire(follower, "r", time.Minute)

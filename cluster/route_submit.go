@@ -125,7 +125,7 @@ func (w *deadline) until(t time.Time) <-chan time.Time {
 		t = w.end
 	}
 	if w.timer == nil {
-		w.timer, _ = w.node.pools.timers.Get().(*time.Timer)
+		w.timer, _ = w.node.freeLists.timers.Get().(*time.Timer)
 	}
 	if w.timer == nil {
 		w.timer = time.NewTimer(time.Until(t))
@@ -138,7 +138,7 @@ func (w *deadline) until(t time.Time) <-chan time.Time {
 func (w *deadline) stop() {
 	if w.timer != nil {
 		w.timer.Stop()
-		w.node.pools.timers.Put(w.timer)
+		w.node.freeLists.timers.Put(w.timer)
 	}
 }
 

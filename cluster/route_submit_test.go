@@ -17,7 +17,7 @@ import (
 
 // An acquire is granted, its response is lost, and its retry is refused because the leader's queue is full. That
 // refusal must not be the result, because a 429 would say that nothing changed.
-func TestRefusalAfterALostAnswer(t *testing.T) { simulated(t, testRefusalAfterALostAnswer) }
+func TestRefusalAfterALostAnswer(t *testing.T) { simulateInParallel(t, testRefusalAfterALostAnswer) }
 func testRefusalAfterALostAnswer(t *testing.T) {
 	c := startCluster(t, 3, func(i int, c *Config) { steady(i, c); c.LeaderWait = time.Second })
 	leader, follower := c.leader(), c.follower()
@@ -110,7 +110,7 @@ func scriptedLeader(t *testing.T, respond func(attempt int, c *call) outcome) *N
 	return n
 }
 
-func TestFailedReadIsNeverUnknown(t *testing.T) { simulated(t, testFailedReadIsNeverUnknown) }
+func TestFailedReadIsNeverUnknown(t *testing.T) { simulateInParallel(t, testFailedReadIsNeverUnknown) }
 func testFailedReadIsNeverUnknown(t *testing.T) {
 	n := scriptedLeader(t, func(int, *call) outcome { return outcomeUnknown })
 	if _, err := n.GetFloor(t.Context()); !errors.Is(err, lease.ErrNoLeader) || applied(err) != lease.AppliedNo {
@@ -119,7 +119,7 @@ func testFailedReadIsNeverUnknown(t *testing.T) {
 }
 
 func TestTooBusyAfterAnUnknownAttemptIsUnknown(t *testing.T) {
-	simulated(t, testTooBusyAfterAnUnknownAttemptIsUnknown)
+	simulateInParallel(t, testTooBusyAfterAnUnknownAttemptIsUnknown)
 }
 func testTooBusyAfterAnUnknownAttemptIsUnknown(t *testing.T) {
 	n := respondAfterUnknown(t, fsm.Result{Err: &lease.Error{Code: lease.CodeTooBusy}})
@@ -140,7 +140,7 @@ func respondAfterUnknown(t *testing.T, result fsm.Result) *Node {
 }
 
 func TestRefusalInARetriedBatchIsUnknown(t *testing.T) {
-	simulated(t, testRefusalInARetriedBatchIsUnknown)
+	simulateInParallel(t, testRefusalInARetriedBatchIsUnknown)
 }
 func testRefusalInARetriedBatchIsUnknown(t *testing.T) {
 	next := lease.Operation{Next: &lease.NextRequest{Name: "s", Count: 1}}
@@ -164,7 +164,7 @@ func testRefusalInARetriedBatchIsUnknown(t *testing.T) {
 }
 
 func TestBatchWithMissingResultsIsUnknown(t *testing.T) {
-	simulated(t, testBatchWithMissingResultsIsUnknown)
+	simulateInParallel(t, testBatchWithMissingResultsIsUnknown)
 }
 func testBatchWithMissingResultsIsUnknown(t *testing.T) {
 	n := scriptedLeader(t, func(int, *call) outcome { return outcomeDone })
@@ -177,7 +177,7 @@ func testBatchWithMissingResultsIsUnknown(t *testing.T) {
 
 // The first attempt removes the node, and its response is lost. A 404 would say that nothing was changed.
 func TestRetriedRemovalIsNeverReportedAsNotApplied(t *testing.T) {
-	simulated(t, testRetriedRemovalIsNeverReportedAsNotApplied)
+	simulateInParallel(t, testRetriedRemovalIsNeverReportedAsNotApplied)
 }
 
 func testRetriedRemovalIsNeverReportedAsNotApplied(t *testing.T) {
@@ -204,7 +204,7 @@ func testRetriedRemovalIsNeverReportedAsNotApplied(t *testing.T) {
 }
 
 func TestCommittedFloorIsNeverReportedAsNotApplied(t *testing.T) {
-	simulated(t, testCommittedFloorIsNeverReportedAsNotApplied)
+	simulateInParallel(t, testCommittedFloorIsNeverReportedAsNotApplied)
 }
 
 func testCommittedFloorIsNeverReportedAsNotApplied(t *testing.T) {
@@ -220,7 +220,9 @@ func testCommittedFloorIsNeverReportedAsNotApplied(t *testing.T) {
 	}
 }
 
-func TestCancelledRequestIsNotQueued(t *testing.T) { simulated(t, testCancelledRequestIsNotQueued) }
+func TestCancelledRequestIsNotQueued(t *testing.T) {
+	simulateInParallel(t, testCancelledRequestIsNotQueued)
+}
 func testCancelledRequestIsNotQueued(t *testing.T) {
 	n := scriptedLeader(t, func(int, *call) outcome { return outcomeDone })
 	ctx, cancel := context.WithCancel(t.Context())
@@ -234,7 +236,7 @@ func testCancelledRequestIsNotQueued(t *testing.T) {
 // An attempt is applied but its response is lost. The client's refresh takes over the queue position, and then
 // the node resends the first attempt, which takes it back.
 func TestResentWaitKeepsItsPositionAfterARefresh(t *testing.T) {
-	simulated(t, testResentWaitKeepsItsPositionAfterARefresh)
+	simulateInParallel(t, testResentWaitKeepsItsPositionAfterARefresh)
 }
 
 func testResentWaitKeepsItsPositionAfterARefresh(t *testing.T) {

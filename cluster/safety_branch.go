@@ -41,7 +41,7 @@ func (c *untrustedCampaign) allowed(last member.Entry) bool {
 	return true
 }
 
-// syncInterval bounds how much of the log a node can have seen committed without knowing that after a power failure.
+// syncInterval is how often the commit index is fsynced. A power failure can lose what it has gained since.
 const syncInterval = time.Second
 
 // syncCommitted makes the commit index durable while the node runs. A write of the log stores only the index that was

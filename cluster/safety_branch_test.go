@@ -14,11 +14,6 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-func shippedDefaults(i int, c *Config) {
-	productionDefaults(i, c)
-	defaultTimeouts(i, c)
-}
-
 // startOnLAN starts three nodes whose links and disks take a few milliseconds.
 func startOnLAN(t *testing.T) *testCluster {
 	c := startCluster(t, 3, shippedDefaults)
@@ -133,7 +128,7 @@ func startWithClock(t *testing.T, nodes int, offset *atomic.Int64) *testCluster 
 // as waiting: the next leader continues from the last entry's authority time either way.
 func TestRarelyUsedClusterStaysProtected(t *testing.T) {
 	heavy(t)
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		var waited atomic.Int64
 		c := startWithClock(t, 3, &waited)
 		for range 7 {
@@ -163,7 +158,7 @@ func TestRarelyUsedClusterStaysProtected(t *testing.T) {
 
 // A machine boots with its hardware clock in local time, and NTP corrects it a minute later.
 func TestClockThatWasAheadAtBootIsReported(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		var ahead atomic.Int64
 		c := startWithClock(t, 1, &ahead)
 		ahead.Store(int64(9 * time.Hour))
@@ -259,7 +254,7 @@ func TestWrongClockOfAMinorityDoesNotPreventTheAdvance(t *testing.T) {
 }
 
 func TestRaisingTheFloorRestoresProtectionAfterALongOutage(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		var down atomic.Int64
 		c := startWithClock(t, 1, &down)
 		down.Store(int64(200 * 24 * time.Hour))
@@ -299,7 +294,7 @@ func TestRestoresOfOneCopyShareNoTerm(t *testing.T) {
 }
 
 func TestLateNodeIsNotOverwrittenByASnapshot(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, productionDefaults)
 		restore := c.snapshotVolumes("n1", "n2")
 		token, _ := c.issue(c.leader(), 3)
@@ -330,7 +325,7 @@ func TestLateNodeIsNotOverwrittenByASnapshot(t *testing.T) {
 
 // n1 contradicts n3, but stops before n2's word makes that a majority. It may be about to return on n3's branch.
 func TestVoterThatIsDownDoesNotHelpToQuarantineANode(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, productionDefaults)
 		defer c.stopAll()
 		restore := c.snapshotVolumes("n1", "n2")
@@ -357,7 +352,7 @@ func TestVoterThatIsDownDoesNotHelpToQuarantineANode(t *testing.T) {
 
 func TestLongerLogThatCannotWinDelaysTheElectionOnlyForAWhile(t *testing.T) {
 	heavy(t)
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, productionDefaults)
 		ahead := c.leader().cfg.NodeID
 		restore := c.snapshotVolumes(c.others(ahead)...)
@@ -376,7 +371,7 @@ func TestLongerLogThatCannotWinDelaysTheElectionOnlyForAWhile(t *testing.T) {
 
 func TestWaitForALongerLogRestartsAfterAnOutage(t *testing.T) {
 	heavy(t)
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, productionDefaults)
 		defer c.stopAll()
 		ahead := c.leader().cfg.NodeID

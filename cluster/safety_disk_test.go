@@ -59,7 +59,7 @@ func (g *gate) freeze() (thaw func()) {
 
 // The leader's disk stalls. Another node leads, and the old leader reports why it is unready. Its requests in flight
 // get true responses, and it recovers.
-func TestLeaderWhoseDiskStalls(t *testing.T) { simulated(t, testLeaderWhoseDiskStalls) }
+func TestLeaderWhoseDiskStalls(t *testing.T) { simulateInParallel(t, testLeaderWhoseDiskStalls) }
 func testLeaderWhoseDiskStalls(t *testing.T) {
 	c, gates := gated(t, 3)
 	old := c.leader()
@@ -99,7 +99,7 @@ func testLeaderWhoseDiskStalls(t *testing.T) {
 
 // A follower with a stalled disk does not count for the leader, although Raft would acknowledge heartbeats. With the
 // third node down, no node may assume a quorum.
-func TestFollowerWhoseDiskStalls(t *testing.T) { simulated(t, testFollowerWhoseDiskStalls) }
+func TestFollowerWhoseDiskStalls(t *testing.T) { simulateInParallel(t, testFollowerWhoseDiskStalls) }
 func testFollowerWhoseDiskStalls(t *testing.T) {
 	c, gates := gated(t, 3)
 	leader, frozen := c.leader(), c.follower()
@@ -120,7 +120,7 @@ func testFollowerWhoseDiskStalls(t *testing.T) {
 
 // A write fails once, and the next would succeed. The node exits and writes nothing more, neither later entries nor a
 // vote. It restarts with all that it had.
-func TestFailedWriteEndsTheNode(t *testing.T) { simulated(t, testFailedWriteEndsTheNode) }
+func TestFailedWriteEndsTheNode(t *testing.T) { simulateInParallel(t, testFailedWriteEndsTheNode) }
 func testFailedWriteEndsTheNode(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		c, gates := gated(t, nodes)
@@ -153,7 +153,7 @@ func testFailedWriteEndsTheNode(t *testing.T) {
 
 // The leader's data directory is deleted. Another node leads, and the old leader prints a remedy. Once all directories
 // are gone, no write is acknowledged, because it would be lost with the processes. A backup still works.
-func TestDirectoriesAreGone(t *testing.T) { simulated(t, testDirectoriesAreGone) }
+func TestDirectoriesAreGone(t *testing.T) { simulateInParallel(t, testDirectoriesAreGone) }
 func testDirectoriesAreGone(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, config *Config) { config.LeaderWait = 500 * time.Millisecond })
 	old := c.leader()

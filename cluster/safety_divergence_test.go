@@ -188,7 +188,7 @@ func TestDivergedNodeIsRecoveredOnlyByForce(t *testing.T) {
 
 // The follower's state expires the lease early, and grants the resource to its waiter.
 func TestDivergedFollowerDeliversNoGrant(t *testing.T) {
-	simulated(t, testDivergedFollowerDeliversNoGrant)
+	simulateInParallel(t, testDivergedFollowerDeliversNoGrant)
 }
 func testDivergedFollowerDeliversNoGrant(t *testing.T) {
 	c := startCluster(t, 3, nil)

@@ -15,7 +15,7 @@ import (
 )
 
 func TestGrantsNeedAMajorityThatIsNotPaused(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, nil)
 		held := c.mustAcquire(c.leader(), "held", time.Hour)
 		var resumed atomic.Bool
@@ -70,7 +70,7 @@ func startWithPause(t *testing.T, nodes int, paused ...string) (c *testCluster, 
 }
 
 func TestRemovalMustNotLeaveGrantsToAPausedNode(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c, resume := startWithPause(t, 3, "n3")
 		nodetest.WantError(t, c.node("n1").RemoveNode(c.context(), "n2"), "would stop all grants; paused: n3")
 		c.mustAcquire(c.node("n1"), "r", time.Minute)
@@ -95,7 +95,7 @@ func TestPauseAllowsRemovalsThatStopNoGrants(t *testing.T) {
 }
 
 func TestPausedNodeGetsNoVoteThatWouldStopGrants(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := configureCluster(t, 2, nil)
 		var resumed atomic.Bool
 		c.config("n1").InitialCluster = "n1=" + c.config("n1").ClusterAdvertise
@@ -112,7 +112,7 @@ func TestPausedNodeGetsNoVoteThatWouldStopGrants(t *testing.T) {
 }
 
 func TestJoinersDoNotLiftAPause(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := configureCluster(t, 3, nil)
 		var resumed atomic.Bool
 		survivor := c.config("n1")

@@ -27,7 +27,7 @@ func statusOf(n *Node) (s peer.Status) {
 }
 
 // A node that is started with --join to another cluster exits with a remedy. The flag is harmless if it names its own.
-func TestStateOfAnotherCluster(t *testing.T) { simulated(t, testStateOfAnotherCluster) }
+func TestStateOfAnotherCluster(t *testing.T) { simulateInParallel(t, testStateOfAnotherCluster) }
 func testStateOfAnotherCluster(t *testing.T) {
 	const floor = lease.MaxToken / 2
 	c := startCluster(t, 1, func(_ int, config *Config) { config.AutoFloor, config.TokenFloor = false, floor })
@@ -62,7 +62,7 @@ func testStateOfAnotherCluster(t *testing.T) {
 }
 
 // A member with another cluster's state gets no vote.
-func TestMemberOfAnotherCluster(t *testing.T) { simulated(t, testMemberOfAnotherCluster) }
+func TestMemberOfAnotherCluster(t *testing.T) { simulateInParallel(t, testMemberOfAnotherCluster) }
 func testMemberOfAnotherCluster(t *testing.T) {
 	// The test needs the same leader throughout, even on a busy machine.
 	c := startCluster(t, 3, func(_ int, config *Config) { config.RaftTimeout = 2 * time.Second })
@@ -94,7 +94,7 @@ func testMemberOfAnotherCluster(t *testing.T) {
 }
 
 // The leader also reports a node that has only the member's name and address.
-func TestMemberReplacedByAnother(t *testing.T) { simulated(t, testMemberReplacedByAnother) }
+func TestMemberReplacedByAnother(t *testing.T) { simulateInParallel(t, testMemberReplacedByAnother) }
 func testMemberReplacedByAnother(t *testing.T) {
 	c := startCluster(t, 3, nil)
 	leader, name := c.leader(), c.follower().cfg.NodeID
@@ -125,7 +125,9 @@ func grownCluster(t *testing.T) *testCluster {
 
 // A cluster was grown from one node, whose --initial-cluster still lists only itself. With an empty disk it has no peer
 // to ask, and learns of its cluster when a member dials it.
-func TestEmptyFounderOfAGrownCluster(t *testing.T) { simulated(t, testEmptyFounderOfAGrownCluster) }
+func TestEmptyFounderOfAGrownCluster(t *testing.T) {
+	simulateInParallel(t, testEmptyFounderOfAGrownCluster)
+}
 func testEmptyFounderOfAGrownCluster(t *testing.T) {
 	c := grownCluster(t)
 	if healthy, warned := c.node("n1").health(); !healthy || !strings.Contains(warned, "its --initial-cluster lists 1 of 3 members") {
@@ -162,7 +164,7 @@ func testEmptyFounderOfAGrownCluster(t *testing.T) {
 // The three founders still list each other, but two were removed and all have empty disks. They do not form a second
 // cluster while the later members run the first.
 func TestEmptyFoundersFormNoSecondCluster(t *testing.T) {
-	simulated(t, testEmptyFoundersFormNoSecondCluster)
+	simulateInParallel(t, testEmptyFoundersFormNoSecondCluster)
 }
 func testEmptyFoundersFormNoSecondCluster(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -201,7 +203,7 @@ func testEmptyFoundersFormNoSecondCluster(t *testing.T) {
 
 // A second disk is replaced. The node that joined since does not know the founders, but dials the empty node.
 func TestEmptyFounderExitsWhenALaterMemberDialsIt(t *testing.T) {
-	simulated(t, testEmptyFounderExitsWhenALaterMemberDialsIt)
+	simulateInParallel(t, testEmptyFounderExitsWhenALaterMemberDialsIt)
 }
 func testEmptyFounderExitsWhenALaterMemberDialsIt(t *testing.T) {
 	c := startCluster(t, 3, nil)
@@ -271,7 +273,7 @@ func secondCluster(t *testing.T) (c *testCluster, n1 *Node, old string) {
 // no member, and forms a new cluster. That accepts no writes while the old one works, whichever node leads it.
 func TestEmptyFounderStartsBeforeItsCluster(t *testing.T) {
 	heavy(t)
-	simulated(t, testEmptyFounderStartsBeforeItsCluster)
+	simulateInParallel(t, testEmptyFounderStartsBeforeItsCluster)
 }
 func testEmptyFounderStartsBeforeItsCluster(t *testing.T) {
 	c, n1, _ := secondCluster(t)
@@ -338,7 +340,7 @@ func testEmptyFounderStartsBeforeItsCluster(t *testing.T) {
 // It accepts no writes under any leader, even without the node that is dialled and after the others restart.
 func TestSecondClusterStaysStopped(t *testing.T) {
 	heavy(t)
-	simulated(t, testSecondClusterStaysStopped)
+	simulateInParallel(t, testSecondClusterStaysStopped)
 }
 func testSecondClusterStaysStopped(t *testing.T) {
 	c, n1, old := secondCluster(t)

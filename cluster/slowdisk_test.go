@@ -12,10 +12,6 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-func defaultTimeouts(_ int, c *Config) {
-	c.RaftTimeout, c.LeaderWait = DefaultRaftTimeout, DefaultLeaderWait
-}
-
 // slowSyncs makes each fsync of the named nodes take about that long. A Bolt transaction has two.
 func (c *testCluster) slowSyncs(fsync time.Duration, names ...string) {
 	for _, name := range names {
@@ -78,7 +74,7 @@ func TestSlowDisksElectALeader(t *testing.T) {
 }
 
 func TestFailoverIsFastAgainAfterSlowElections(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, defaultTimeouts)
 		first := c.leader().cfg.NodeID
 		c.slowSyncs(250*time.Millisecond, c.names...)
@@ -109,7 +105,7 @@ func TestFailoverIsFastAgainAfterSlowElections(t *testing.T) {
 }
 
 func TestTransferOnSlowDisksTakesOneElection(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, defaultTimeouts)
 		old, next := c.leader(), c.follower()
 		c.slowSyncs(150*time.Millisecond, c.names...)
@@ -128,7 +124,7 @@ func TestTransferOnSlowDisksTakesOneElection(t *testing.T) {
 }
 
 func TestSlowDiskShowsInStatusAndMetrics(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, defaultTimeouts)
 		leader, slow := c.leader(), c.follower()
 		c.mustAcquire(leader, "ticks", time.Hour)

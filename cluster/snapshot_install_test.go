@@ -68,7 +68,7 @@ func TestFollowerRecoversFromAFailedInstallation(t *testing.T) {
 
 // A follower that has fallen behind the leader's log cannot get its own snapshot confirmed.
 func TestUnconfirmedSnapshotYieldsToTheLeaders(t *testing.T) {
-	simulated(t, testUnconfirmedSnapshotYieldsToTheLeaders)
+	simulateInParallel(t, testUnconfirmedSnapshotYieldsToTheLeaders)
 }
 func testUnconfirmedSnapshotYieldsToTheLeaders(t *testing.T) {
 	c := startCluster(t, 3, steady)
@@ -133,7 +133,7 @@ func TestNodeStartsAfterACrashAtAnyWriteOfAnInstallation(t *testing.T) {
 }
 
 func TestLeaderReplacesItsDeletedSnapshots(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startJoinable(t, 3, smallSegments)
 		c.issue(c.leader(), 5)
 		for _, n := range c.running() { // whichever leads has none

@@ -84,7 +84,7 @@ func (g snapshotGate) Write(p []byte) (int, error) {
 
 // If each snapshot were outdated by the time it is installed, a busy cluster's follower would never catch up.
 func TestLogIsKeptWhileASnapshotIsInstalled(t *testing.T) {
-	simulated(t, testLogIsKeptWhileASnapshotIsInstalled)
+	simulateInParallel(t, testLogIsKeptWhileASnapshotIsInstalled)
 }
 func testLogIsKeptWhileASnapshotIsInstalled(t *testing.T) {
 	var sent atomic.Int32

@@ -34,7 +34,7 @@ func TestRestartBesideASilentVoterWaitsForItOnce(t *testing.T) {
 }
 
 func TestSurveyIgnoresMembersOutsideItsList(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, shippedDefaults)
 		c.process("n3").powerOff()
 		n, began := c.node("n1"), time.Now()
@@ -45,7 +45,7 @@ func TestSurveyIgnoresMembersOutsideItsList(t *testing.T) {
 }
 
 func TestSurveyWaitsForASilentVoterAgainOnceTheMajorityIsNew(t *testing.T) {
-	simulated(t, func(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, shippedDefaults)
 		c.transfer("n1")
 		n := c.node("n1")

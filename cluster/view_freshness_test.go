@@ -13,7 +13,7 @@ func unreachable(context.Context, string) (net.Conn, error) { return nil, errors
 
 // A leader that reaches only a nonvoter may have been replaced, so its state is as old as the partition.
 func TestNonvoterDoesNotKeepALeaderFresh(t *testing.T) {
-	simulated(t, testNonvoterDoesNotKeepALeaderFresh)
+	simulateInParallel(t, testNonvoterDoesNotKeepALeaderFresh)
 }
 func testNonvoterDoesNotKeepALeaderFresh(t *testing.T) {
 	c := startCluster(t, 3, steady)

@@ -27,7 +27,7 @@ type trust struct {
 // TrustLostIn returns the last term in which a leader replaced part of this node's log, or 0.
 func (t *Transport) TrustLostIn() uint64 { return t.trust.lostIn.Load() }
 
-// skipFrom adds up to 2^32. Two skips from one term meet once in 2^26 times, and JSON numbers hold millions of skips.
+// skipFrom adds up to 2^32. Two nodes choose the same term with probability 2^-26. The limit keeps terms exact in JSON.
 func skipFrom(term uint64) uint64 {
 	return (term/member.TermStride + 2 + rand.Uint64N(1<<26)) * member.TermStride
 }

@@ -43,8 +43,8 @@ func mostlyWaits(t *testing.T) {
 	t.Parallel()
 }
 
-// simulated runs a test in simulated time, in parallel with others; see simulate.
-func simulated(t *testing.T, test func(t *testing.T)) {
+// simulateInParallel runs a test in simulated time, in parallel with others; see simulate.
+func simulateInParallel(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	t.Parallel()
 	simulate(t, test)
@@ -53,11 +53,8 @@ func simulated(t *testing.T, test func(t *testing.T)) {
 // runSimulated is t.Run for a simulated subtest.
 func runSimulated(t *testing.T, name string, test func(t *testing.T)) {
 	t.Helper()
-	t.Run(name, func(t *testing.T) { simulated(t, test) })
+	t.Run(name, func(t *testing.T) { simulateInParallel(t, test) })
 }
-
-// steady is for tests that need the same leader throughout, even on an overloaded machine.
-func steady(_ int, c *Config) { c.RaftTimeout = 2 * time.Second }
 
 var verbose = flag.Bool("nodelog", false, "print what nodes log")
 
