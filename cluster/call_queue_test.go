@@ -71,7 +71,8 @@ func TestFullQueueAdmitsSmallCalls(t *testing.T) {
 	if refused(maxSmallCall) || !refused(maxSmallCall+1) {
 		t.Error("a full queue must admit small calls, and no others")
 	}
-	if p.queue.weight = 2 * maxQueued; !refused(1) {
+	p.queue.weight = 2 * maxQueued
+	if !refused(1) {
 		t.Error("small calls have no limit")
 	}
 	if renewal := ownCall(fsm.Renew{Resource: "r", Token: 1}); !p.queue.add(renewal) || renewal.refused != nil {

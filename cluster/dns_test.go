@@ -111,7 +111,8 @@ func TestQuorumNeedsNoDNS(t *testing.T) {
 			c := names.start(t)
 			names.change(fault)
 			for range 40 {
-				if time.Sleep(time.Second); !c.allHealthy() {
+				time.Sleep(time.Second)
+				if !c.allHealthy() {
 					t.Fatalf("Status shows %+v, want all nodes healthy", c.leader().Status().Nodes)
 				}
 			}

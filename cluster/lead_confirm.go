@@ -55,7 +55,8 @@ func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confir
 		}
 		select {
 		case voterIsTrusted := <-responses:
-			if agreed++; voterIsTrusted {
+			agreed++
+			if voterIsTrusted {
 				trustedVoters++
 			}
 		case <-giveUp:

@@ -171,7 +171,8 @@ func TestFailoverAndRollingRestartLeaveTheFloor(t *testing.T) {
 				began := time.Now()
 				if round%4 < 2 {
 					next, _ := c.issue(c.node(c.others(name)[0]), 1)
-					if token++; next != token || time.Since(began) >= time.Second {
+					token++
+					if next != token || time.Since(began) >= time.Second {
 						t.Fatalf("round %d: token %d after %v, want %d", round, next, time.Since(began), token)
 					}
 				}

@@ -53,7 +53,8 @@ func (p *proposer) raiseLevel() {
 // initLevel gives a new cluster its feature level and memory budget before its first grant, if every member
 // responds. Otherwise reconcile does so later.
 func (p *proposer) initLevel() {
-	if p.node.peers.Poll(p.ctx); p.node.changing.Acquire(p.ctx) {
+	p.node.peers.Poll(p.ctx)
+	if p.node.changing.Acquire(p.ctx) {
 		p.raiseLevel()
 		p.node.changing.Unlock()
 		p.updateBudget()

@@ -94,7 +94,8 @@ func (w *window) remove(err error) (*flight, error) {
 		}
 	}
 	w.flights, w.bytes = slices.Delete(w.flights, 0, 1), w.bytes-f.size
-	if w.endStall(); w.empty() {
+	w.endStall()
+	if w.empty() {
 		n.appending.Unlock()
 	} else {
 		w.endStall = w.proposer.watchStall()

@@ -274,7 +274,8 @@ func (ms *membership) promote(rounds map[raft.ServerID]int) {
 			delete(rounds, id)
 			continue
 		}
-		if rounds[id]++; rounds[id] < promoteRounds {
+		rounds[id]++
+		if rounds[id] < promoteRounds {
 			continue
 		}
 		if n.unfit(n.ctx, m) != "" { // it may have died since its last response

@@ -84,7 +84,8 @@ func (p *preference) run() {
 // lead hands over if that is due, and otherwise records why not.
 func (p *preference) lead(l *leaderView) {
 	to, due, withheld := p.decide()
-	if p.withheld.Store(withheld); due {
+	p.withheld.Store(withheld)
+	if due {
 		p.handOver(l, to)
 		return
 	}
@@ -105,7 +106,8 @@ func (p *preference) noteLeader(id raft.ServerID) {
 		return
 	}
 	if r, ok := p.records[p.leader]; ok {
-		if r.setbacks++; time.Since(p.ledSince) >= provenTenure*p.unit() {
+		r.setbacks++
+		if time.Since(p.ledSince) >= provenTenure*p.unit() {
 			r.setbacks = 0
 		}
 		r.fitSince = time.Time{}

@@ -75,7 +75,8 @@ func TestLeadershipMovesToTheHighestPriorityAndStays(t *testing.T) {
 	simulateInParallel(t, func(t *testing.T) {
 		c := startWithPriorities(t, 0, 1, 2)
 		floor := c.leader().Status().Floor
-		if c.displace("n3"); c.leads("n3", testProbation) {
+		c.displace("n3")
+		if c.leads("n3", testProbation) {
 			t.Errorf("n3 leads within %v of its start, want it on probation", testProbation)
 		}
 		c.keepRenewing(c.node("n1"), DefaultRaftTimeout/3)
@@ -98,7 +99,8 @@ func TestEqualPrioritiesCauseNoHandover(t *testing.T) {
 	simulateInParallel(t, func(t *testing.T) {
 		c := startWithPriorities(t, 5, 5, 5)
 		term := c.leader().Status().Term
-		if time.Sleep(10 * testProbation); c.leader().Status().Term != term {
+		time.Sleep(10 * testProbation)
+		if c.leader().Status().Term != term {
 			t.Errorf("the term is %d, want %d as before", c.leader().Status().Term, term)
 		}
 	})
@@ -112,7 +114,8 @@ func TestLowPriorityDoesNotDelayAFailover(t *testing.T) {
 		time.Sleep(time.Second)
 		c.process("n1").crash()
 		began := time.Now()
-		if c.mustAcquire(c.node("n2"), "r", time.Minute); time.Since(began) >= DefaultRaftTimeout {
+		c.mustAcquire(c.node("n2"), "r", time.Minute)
+		if time.Since(began) >= DefaultRaftTimeout {
 			t.Errorf("the first grant took %v, want less than %v", time.Since(began), DefaultRaftTimeout)
 		}
 	})
@@ -277,7 +280,8 @@ func TestTransferPrefersANodeThatIsNotPaused(t *testing.T) {
 			c, _ := startWithPause(t, 3, paused)
 			c.transfer("n1")
 			time.Sleep(2 * time.Second) // until the polls show both as healthy
-			if c.transfer(""); c.leader().cfg.NodeID != want {
+			c.transfer("")
+			if c.leader().cfg.NodeID != want {
 				t.Errorf("MoveLeader chose %s, want %s", c.leader().cfg.NodeID, want)
 			}
 		})

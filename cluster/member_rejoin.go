@@ -45,7 +45,8 @@ func (r *rejoin) join() {
 	n := r.node
 	// A handshake stops this node if a member knows that it was removed after its start. The first to report the
 	// removal may not know, because it was down or behind.
-	if n.locator.ContactAll(n.ctx); n.ctx.Err() != nil {
+	n.locator.ContactAll(n.ctx)
+	if n.ctx.Err() != nil {
 		return
 	}
 	n.logger.Info("this node was removed earlier; requesting to rejoin")

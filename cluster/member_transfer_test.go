@@ -18,7 +18,8 @@ func testTransferJustAfterAFollowerDies(t *testing.T) {
 	if err := l.MoveLeader(c.context(), ""); err != nil {
 		t.Fatal(err)
 	}
-	if c.mustAcquire(l, "r", time.Minute); c.leader() == l {
+	c.mustAcquire(l, "r", time.Minute)
+	if c.leader() == l {
 		t.Error("leadership has not moved")
 	}
 }

@@ -269,9 +269,10 @@ func (n *Node) shutdown() error {
 func (n *Node) sendClaims() {
 	unready := 0
 	for n.sleep(claimInterval) {
+		unready++
 		if n.Ready() == nil {
 			unready = 0
-		} else if unready++; unready >= unreadyRounds {
+		} else if unready >= unreadyRounds {
 			n.waits.unready.Notify()
 		}
 		l := n.leader.current()

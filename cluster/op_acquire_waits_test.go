@@ -585,7 +585,8 @@ func TestUnclaimedWaitersAreCountedInRounds(t *testing.T) {
 	if ids := c.missed(waiting, []lease.RequestID{{3}}); len(ids) != 1 || ids[0] != (lease.RequestID{2}) {
 		t.Errorf("%v", ids)
 	}
-	if c.missed(nil, nil); len(c.seen) != 0 {
+	c.missed(nil, nil)
+	if len(c.seen) != 0 {
 		t.Error("the dead are remembered")
 	}
 }

@@ -183,7 +183,8 @@ func testLeaderDiesDuringARestore(t *testing.T) {
 	c := startCluster(t, 3, func(_ int, config *Config) {
 		var commands int // in the entry in flight; ticks and reads have none
 		config.hooks.stamped = func(n int) {
-			if commands = n; n > 0 {
+			commands = n
+			if n > 0 {
 				stop(false)
 			}
 		}

@@ -92,7 +92,8 @@ func (n *Node) readRecovery(ctx context.Context) (lease.Recovery, pauseID, error
 			unpaused = append(unpaused, m.ID+" does not respond")
 			continue
 		}
-		if runs = append(runs, status.Run); !status.Paused {
+		runs = append(runs, status.Run)
+		if !status.Paused {
 			unpaused = append(unpaused, m.ID+" is not paused")
 		}
 	}

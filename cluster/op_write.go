@@ -46,7 +46,8 @@ func (n *Node) Next(ctx context.Context, r lease.NextRequest) (lease.Range, erro
 // StartSequence sets the next value of a sequence. created is false if it existed and was frozen.
 func (n *Node) StartSequence(ctx context.Context, r lease.StartRequest) (_ lease.Sequence, created bool, _ error) {
 	result, err := n.writeValid(ctx, r.Check(), fsm.StartSequence{Sequence: r.Name, Start: r.Start, Key: r.Key, Caller: r.Caller})
-	if result.Sequence.Replayed = result.Replayed; err == nil {
+	result.Sequence.Replayed = result.Replayed
+	if err == nil {
 		result.Sequence.Start = lease.StartExplicit
 	}
 	return result.Sequence, result.Created, err

@@ -286,7 +286,8 @@ func (o *outbound) probed(term uint64, sent time.Time, data []byte) error {
 	f := frameReader{b: data}
 	index, age := f.uvarint(), f.uvarint()
 	if f.more() { // v0.3.0 and older send no digest
-		if digest := f.uvarint(); f.err == nil {
+		digest := f.uvarint()
+		if f.err == nil {
 			o.node.divergence.recordProbe(o.to, digestAt{index, digest})
 		}
 	}

@@ -129,7 +129,8 @@ func (in *inbound) requests(frame []byte) error {
 		case callClaims, callWithdraw:
 			if p := in.node.proposerFor(term); p != nil && c.kind == callClaims {
 				p.claims.record(c.data)
-			} else if id, _ := binary.Uvarint(c.data); p != nil {
+			} else if p != nil {
+				id, _ := binary.Uvarint(c.data)
 				p.queue.withdraw(forwarded{c.from, id})
 			}
 			c.data = nil
@@ -171,7 +172,8 @@ func (c *call) decode() *lease.Error {
 		if command, err = fsm.DecodeCommand(c.data); err != nil {
 			break
 		}
-		if c.request = requestFor(command); !fsm.TraitsOf(command).Forwardable() {
+		c.request = requestFor(command)
+		if !fsm.TraitsOf(command).Forwardable() {
 			err = fmt.Errorf("%T cannot be forwarded", command)
 		}
 	case callRead:

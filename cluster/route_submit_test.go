@@ -101,7 +101,8 @@ func scriptedLeader(t *testing.T, respond func(attempt int, c *call) outcome) *N
 	go func() {
 		for attempt := 0; p.pause(time.Millisecond); {
 			for _, c := range p.queue.take() {
-				if attempt++; c.take() {
+				attempt++
+				if c.take() {
 					c.finish(respond(attempt, c))
 				}
 			}
@@ -251,7 +252,8 @@ func testResentWaitKeepsItsPositionAfterARefresh(t *testing.T) {
 			return outcomeDone
 		}
 		command, _ := fsm.DecodeCommand(c.data)
-		if c.result = apply(command); attempt > 1 {
+		c.result = apply(command)
+		if attempt > 1 {
 			return outcomeDone
 		}
 		refresh := command.(fsm.Acquire)

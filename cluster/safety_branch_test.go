@@ -344,7 +344,8 @@ func TestVoterThatIsDownDoesNotHelpToQuarantineANode(t *testing.T) {
 		c.kill("n1")
 		c.start("n2")
 		c.eventually("n2 contradicts n3", func() bool { return dissents("n2") || late.store.Diverged() != "" })
-		if time.Sleep(time.Second); late.store.Diverged() != "" {
+		time.Sleep(time.Second)
+		if late.store.Diverged() != "" {
 			t.Errorf("n3 is quarantined, want it to wait for n1: %s", late.store.Diverged())
 		}
 	})

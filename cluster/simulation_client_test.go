@@ -85,7 +85,8 @@ func asked(r history.Record) history.Record {
 	}
 	switch r.Op {
 	case history.OpAcquire:
-		if request.Holder, request.Session = r.Holder, r.Session; r.Session == "" {
+		request.Holder, request.Session = r.Holder, r.Session
+		if r.Session == "" {
 			request.TTLMs = r.TTLMs
 		}
 	case history.OpSession:
@@ -117,7 +118,8 @@ func setOutcome(r *history.Record, err error) {
 	if e.Code != lease.CodeLeaseHeld {
 		return
 	}
-	if r.WaitedMs = e.Waited.Milliseconds(); len(e.BlockedBy) > 0 {
+	r.WaitedMs = e.Waited.Milliseconds()
+	if len(e.BlockedBy) > 0 {
 		r.HeldName = e.BlockedBy[0].Resource
 	}
 	if e.CurrentToken != 0 && !e.Replayed { // a replay names the holder at the first attempt

@@ -140,7 +140,8 @@ func (s *search) ordinaryDisk(name string) {
 	slot, r := s.slot(name), s.dice.fork()
 	s.slowDisk(name, func() time.Duration {
 		stalls := slot.stalls.Swap(false)
-		if slot.stalled.Store(stalls); stalls {
+		slot.stalled.Store(stalls)
+		if stalls {
 			return pick(r, maxWrite, maxWrite, r.between(20*time.Millisecond, maxWrite))
 		}
 		return time.Duration(float64(s.Write) * r.Float64() * r.Float64()) // mostly short, so that writes overtake
@@ -188,7 +189,8 @@ func (s *search) degrade(slot *slot, change, undo func(*memnet.Link)) func() {
 	change(&shown)
 	s.note("  from %v to %v, and back: %v: %+v", from, to, both, shown)
 	apply := func(f func(*memnet.Link)) {
-		if s.eachLink(from, to, f); both {
+		s.eachLink(from, to, f)
+		if both {
 			s.eachLink(to, from, f)
 		}
 	}

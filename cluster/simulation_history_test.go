@@ -28,11 +28,13 @@ func (s *search) checkHistory() {
 	period, rising := s.records, s.records
 	for _, l := range s.ledger.losses {
 		check(historyUntil(period, l.firstNew))
-		if period = history.Since(s.records, l.lastOld); l.mayRepeat {
+		period = history.Since(s.records, l.lastOld)
+		if l.mayRepeat {
 			found, rising = append(found, history.CheckRising(historyUntil(rising, l.firstNew))...), period
 		}
 	}
-	if check(period); len(s.ledger.losses) > 0 {
+	check(period)
+	if len(s.ledger.losses) > 0 {
 		found = append(history.CheckRising(rising), found...)
 	}
 	for _, v := range found {
@@ -109,7 +111,8 @@ func (t *tenures) committed(p *process, f *flight) (behind time.Duration) {
 		t.all = append(t.all, tenure{entry, entry.at, entry.at, now, now})
 	}
 	current := &t.all[len(t.all)-1]
-	if current.to = entry.at; now == current.now {
+	current.to = entry.at
+	if now == current.now {
 		current.to = current.last.at // the entry that abandons waiters does not advance time
 	}
 	current.last, current.now = entry, now

@@ -45,7 +45,8 @@ func (v *invariants) checkRaft(p *process) {
 	}
 	err, others := n.divergence.err(), slices.DeleteFunc(slices.Clone(n.divergence.dissenters.Load()), s.corrupted)
 	if rolledBack := s.rolledBack.Load() != 0; rolledBack && err != nil && !v.quarantined[p] {
-		if v.quarantined[p] = true; !s.ledger.outnumbered(p.name) {
+		v.quarantined[p] = true
+		if !s.ledger.outnumbered(p.name) {
 			s.violate("diverged", "no majority is on another branch than %s, but: %v", p.name, err)
 		}
 	} else if !rolledBack && (err != nil || len(others) > 0) && !s.corrupted(p.name) {

@@ -169,7 +169,8 @@ func (l *ledger) acknowledge(p *process, index uint64) {
 		return
 	}
 	// A leader can count a response that a node sent before its rollback. That entry is lost with the earlier ones.
-	if e.acknowledged, e.warned = sinceEpoch(), warned; l.onMajority(e) && !l.durable.includes(e) {
+	e.acknowledged, e.warned = sinceEpoch(), warned
+	if l.onMajority(e) && !l.durable.includes(e) {
 		if !e.includes(l.durable) {
 			s.violate("lost", "%s serves without entry %d of term %d, which was acknowledged and on a majority of disks",
 				p.name, l.durable.index, l.durable.term)

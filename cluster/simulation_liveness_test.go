@@ -210,7 +210,8 @@ func (s *search) describe() string {
 		if r := n.raft.Load(); r != nil {
 			fmt.Fprintf(&b, "; %v in term %d; log ends at %d; members", r.State(), r.CurrentTerm(), r.LastIndex())
 			for _, m := range n.members() {
-				if b.WriteString(" " + m.ID); !m.Voter {
+				b.WriteString(" " + m.ID)
+				if !m.Voter {
 					b.WriteString("(nonvoter)")
 				}
 			}

@@ -195,7 +195,8 @@ func (c *searchClient) batches() {
 // retries repeats a request with an idempotency key until its outcome is known, and sometimes after that.
 func (c *searchClient) retries() {
 	r := pick(c.dice, c.request("retries"), c.next())
-	if r.Key = c.unique(); r.Op == history.OpAcquire {
+	r.Key = c.unique()
+	if r.Op == history.OpAcquire {
 		r.WaitMs = pick[int64](c.dice, 0, 1000)
 	}
 	r = c.send(r)

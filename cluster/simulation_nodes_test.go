@@ -63,7 +63,8 @@ func (s *search) configure(t *testing.T) {
 		}
 		slot := &slot{name: c.NodeID, wake: task.NewSignal()}
 		c.Now = func() time.Time { return s.trueTime().Add(time.Duration(slot.clockError.Load())) }
-		if s.slots = append(s.slots, slot); s.has("dns") {
+		s.slots = append(s.slots, slot)
+		if s.has("dns") {
 			useNames(c, slot.dns.lookup)
 		}
 	})
@@ -75,7 +76,8 @@ func (s *search) configure(t *testing.T) {
 	s.tenures.serving = map[stampKey]*proposer{}
 	s.sim.onWrite, s.sim.wrapLog = s.invariants.checkRaft, s.watchLog
 	s.sim.onCommit = func(p *process, f *flight) {
-		if s.checkClock(p, f); s.tenures.served(p, f) {
+		s.checkClock(p, f)
+		if s.tenures.served(p, f) {
 			s.ledger.acknowledge(p, f.future.Index())
 		}
 	}
@@ -97,7 +99,8 @@ func (s *search) configure(t *testing.T) {
 		}
 	}
 	for i, slot := range s.slots {
-		if config := s.config(slot.name); i >= s.Nodes {
+		if i >= s.Nodes {
+			config := s.config(slot.name)
 			config.ClusterListener.Close()
 			config.ClusterListener = nil
 			s.makeSpare(slot)
@@ -153,7 +156,8 @@ func (s *search) supervise(slot *slot) {
 		case <-p.gone:
 		case <-n.Done():
 			exited := p.alive()
-			if p.crash(); exited {
+			p.crash()
+			if exited {
 				s.exited(slot, n)
 			}
 		case <-s.ctx.Done():

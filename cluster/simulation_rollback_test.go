@@ -34,7 +34,8 @@ const maxRollbacks = 4
 
 // faultRollback copies the volumes of some nodes. A little later, those nodes crash and restart on the copies.
 func (s *search) faultRollback(slot *slot) func() {
-	if s.rollbacks++; s.rollbacks > maxRollbacks {
+	s.rollbacks++
+	if s.rollbacks > maxRollbacks {
 		return nil
 	}
 	names := append(s.peers(slot), slot.name)
@@ -105,7 +106,8 @@ func (s *search) copyVolumes(names []string) (restores []func()) {
 		if method == "rolling" {
 			s.stopInTurn([]string{name})
 		}
-		if restores = append(restores, s.copyVolume(name)); method == "rolling" {
+		restores = append(restores, s.copyVolume(name))
+		if method == "rolling" {
 			s.slot(name).release()
 			time.Sleep(s.dice.between(50*time.Millisecond, time.Second))
 		}
@@ -139,7 +141,8 @@ func (s *search) stopInTurn(names []string) {
 
 // boot starts nodes in a random order, and returns the processes that ran before a majority of the others did.
 func (s *search) boot(names []string) (first []*process) {
-	if s.setClocks(names, 0); s.clocks.missetAtBoot && s.dice.chance(0.5) {
+	s.setClocks(names, 0)
+	if s.clocks.missetAtBoot && s.dice.chance(0.5) {
 		s.missetClocks(pick(s.dice, names, names[:1]))
 	}
 	for _, n := range s.running() {

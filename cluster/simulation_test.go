@@ -36,7 +36,8 @@ func TestRandomFaultsBreakNoInvariant(t *testing.T) {
 			return
 		}
 		cryptotest.SetGlobalRandom(t, seed)
-		if runSearch(t, seed, with, "run"); !t.Failed() {
+		runSearch(t, seed, with, "run")
+		if !t.Failed() {
 			fmt.Println("passed", seed)
 		}
 		return
@@ -232,17 +233,21 @@ func runSearch(t *testing.T, seed uint64, with, dir string) {
 				})
 			}
 		}
-		if s.startLoad(); s.Scenario != "" {
-			if s.play(); !s.quorumServes() {
+		s.startLoad()
+		if s.Scenario != "" {
+			s.play()
+			if !s.quorumServes() {
 				return
 			}
 		}
 		for _, length := range s.Storms {
-			if s.storm(length); !s.quorumServes() {
+			s.storm(length)
+			if !s.quorumServes() {
 				return
 			}
 		}
-		if s.repairAll(); s.converges() {
+		s.repairAll()
+		if s.converges() {
 			s.checkWarnings()
 			s.checkPriorities()
 		}

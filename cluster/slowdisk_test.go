@@ -64,7 +64,8 @@ func TestSlowDisksElectALeader(t *testing.T) {
 					}
 					fault(c.process(old.cfg.NodeID))
 					took := c.untilServed(c.node(rest[0]), limit)
-					if t.Log("outage:", took); took >= limit {
+					t.Log("outage:", took)
+					if took >= limit {
 						t.Errorf("no grant within %v", limit)
 					}
 				})

@@ -123,7 +123,8 @@ func testLogIsKeptWhileASnapshotIsInstalled(t *testing.T) {
 		status, _, _ := leader.peers.Latest(away)
 		return status.Healthy
 	})
-	if c.writeAndSnapshot(leader); c.writeAndSnapshot(leader) {
+	c.writeAndSnapshot(leader)
+	if c.writeAndSnapshot(leader) {
 		t.Error("the log is no longer truncated")
 	}
 }

@@ -165,7 +165,8 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 	}
 	s.HTTPAddr, s.Version, s.LastContact = reported.HTTPAddr, reported.Version, ago
 	s.Commit, s.Paused, s.LeaderPriority = reported.Commit, reported.Paused, reported.LeaderPriority
-	if s.setHealth(reported); ago >= peer.RecentContact {
+	s.setHealth(reported)
+	if ago >= peer.RecentContact {
 		s.setUnhealthy("not responding", n.network.LastFailure(m.ClusterAddr))
 	}
 	// The reported index is from the last poll, so compare it with the commit index of that time if the

@@ -69,7 +69,8 @@ func (c clocks) protect(info fsm.Info) (advance bool, doubt string) {
 		doubt = fmt.Sprintf("the clocks show %s, more than %d days after the time of the stored state",
 			at, maxFloorAdvance/tokensPerDay)
 	}
-	if advance = doubt == ""; c.err != nil {
+	advance = doubt == ""
+	if c.err != nil {
 		doubt = strings.Replace(c.err.Error(), "--token-floor: auto", "the automatic floor", 1)
 	}
 	return advance, doubt

@@ -38,7 +38,8 @@ func (w writer) optionalSessionID(id lease.SessionID) writer {
 
 // key omits the payload if there is no key.
 func (w writer) key(k lease.Key) writer {
-	if w = w.string(k.Text, lease.MaxKey); k.Text == "" {
+	w = w.string(k.Text, lease.MaxKey)
+	if k.Text == "" {
 		return w
 	}
 	return w.raw(k.Payload[:])

@@ -199,7 +199,8 @@ var (
 	perhaps = func(r *rapid.Generator[Result]) *rapid.Generator[Result] {
 		return rapid.Custom(func(t *rapid.T) Result {
 			v := r.Draw(t, "result")
-			if replayed := rapid.Bool().Draw(t, "replayed"); v.Err == nil {
+			replayed := rapid.Bool().Draw(t, "replayed")
+			if v.Err == nil {
 				v.Replayed = replayed
 			} else {
 				v.Err.Replayed = replayed

@@ -268,7 +268,8 @@ func golden(t *testing.T, path string, fresh []byte) []byte {
 		f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 		if err == nil {
 			_, err = f.Write(fresh)
-			if closeErr := f.Close(); err == nil {
+			closeErr := f.Close()
+			if err == nil {
 				err = closeErr
 			}
 		}

@@ -34,7 +34,8 @@ func scan[K, V any](i inspector, from K, walk func(*State, K, func(K, V) bool), 
 		i.read(func(s *State) {
 			n := 0
 			walk(s, from, func(key K, value V) bool {
-				if n++; n > scanStep {
+				n++
+				if n > scanStep {
 					from, more = key, true
 					return false
 				}
@@ -111,7 +112,8 @@ func (i inspector) Prefixes(prefix string, limit int) (out inspect.Prefixes) {
 				return false
 			}
 			segment, _, nested := strings.Cut(rest, "/")
-			if examined++; examined > inspect.MaxScan || nested && len(out.Prefixes) == limit {
+			examined++
+			if examined > inspect.MaxScan || nested && len(out.Prefixes) == limit {
 				out.Truncated = true
 				return false
 			}

@@ -87,7 +87,8 @@ func (n *issuedNumbers) check(t *rapid.T, before Info, after *State, results []R
 	}
 	live := map[lease.Token]bool{}
 	for _, l := range leasesOf(after) {
-		if live[l.token] = true; !n.leases[l.token] && l.token <= before.LastToken {
+		live[l.token] = true
+		if !n.leases[l.token] && l.token <= before.LastToken {
 			t.Fatalf("token %d became live after token %d was issued", l.token, before.LastToken)
 		}
 	}

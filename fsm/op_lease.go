@@ -130,7 +130,8 @@ func (c Revoke) apply(s *State) Result {
 		if err := checkAccess(c.Caller, c.Resource, m.token, m.owner, m.resources); err != nil {
 			return Result{Err: err}
 		}
-		if s.endMinHold(m); live == 0 {
+		s.endMinHold(m)
+		if live == 0 {
 			return Result{Token: m.token}
 		}
 	}

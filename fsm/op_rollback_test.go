@@ -63,7 +63,8 @@ func TestUnprotectedMarkStaysUntilTheFloorIsSettled(t *testing.T) {
 		if _, err := l.Snapshot().Backup().WriteTo(&backup); err != nil || strings.Contains(backup.String(), "xxxx") {
 			t.Errorf("the mark is in the backup: %v", err)
 		}
-		if l.at(0, settle...); l.Info().Unprotected != "" {
+		l.at(0, settle...)
+		if l.Info().Unprotected != "" {
 			t.Errorf("the mark survives %+v", settle)
 		}
 	}

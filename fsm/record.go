@@ -98,7 +98,8 @@ func (q sequence) describe(name string) lease.Sequence {
 // report is describe for a query. Results omit the kind of start, because their stored form has no place for it.
 func (q sequence) report(name string) lease.Sequence {
 	v := q.describe(name)
-	if v.Start = lease.StartAutomatic; q.explicitStart {
+	v.Start = lease.StartAutomatic
+	if q.explicitStart {
 		v.Start = lease.StartExplicit
 	}
 	return v

@@ -78,12 +78,14 @@ func (s *State) mergeHistory(from backupContents, previous *State) {
 	earlier := append(from.ended, from.live...)
 	skip := len(earlier) + previous.history.len() + previous.leases.byToken.Len() - s.limits.history
 	for _, e := range earlier {
-		if skip--; skip < 0 && !previous.leases.has(e.token) && !previous.history.has(e.token) {
+		skip--
+		if skip < 0 && !previous.leases.has(e.token) && !previous.history.has(e.token) {
 			add(e)
 		}
 	}
 	for e := range previous.history.view().all() {
-		if skip--; skip < 0 {
+		skip--
+		if skip < 0 {
 			add(&e)
 		}
 	}

@@ -11,7 +11,8 @@ import (
 // continueAbove moves the counter to a floor. If the rate limit leaves no room there, grants pause for delay, and
 // the limit then counts from the floor.
 func (s *State) continueAbove(floor lease.Token, delay int64) {
-	if from := max(s.grantsFrom, s.now+delay); s.now < s.grantsFrom || floor > s.ceiling()-1<<lease.FloorShift {
+	if s.now < s.grantsFrom || floor > s.ceiling()-1<<lease.FloorShift {
+		from := max(s.grantsFrom, s.now+delay)
 		s.rateFrom, s.grantsFrom = max(floor, s.ceilingAt(from)-1<<lease.FloorShift), from
 	}
 	s.floor, s.counter = floor, floor

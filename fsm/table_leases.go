@@ -150,7 +150,8 @@ func leasesIn(records packed.MapView) iter.Seq[*liveLease] {
 	return func(yield func(*liveLease) bool) {
 		var h liveLease
 		for key, record := range records.From("") {
-			if h.unpack(lease.Token(binary.BigEndian.Uint64(key)), record); !yield(&h) {
+			h.unpack(lease.Token(binary.BigEndian.Uint64(key)), record)
+			if !yield(&h) {
 				return
 			}
 		}
@@ -215,7 +216,8 @@ func (t *leaseTable) uncacheSlot(name string) {
 	}
 	pool, number, _ := lease.SplitSlot(name)
 	if set, ok := t.heldSlots.Get(pool); ok {
-		if set[number/64] &^= 1 << (number % 64); *set == (slotSet{}) {
+		set[number/64] &^= 1 << (number % 64)
+		if *set == (slotSet{}) {
 			t.heldSlots.Delete(pool)
 		}
 	}

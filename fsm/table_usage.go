@@ -124,7 +124,8 @@ func (l *ledger) add(owner string, sign int, u Usage) {
 		l.byOwner[strings.Clone(owner)] = own
 	}
 	l.total.add(sign, u)
-	if own.add(sign, u); *own == (Usage{}) {
+	own.add(sign, u)
+	if *own == (Usage{}) {
 		delete(l.byOwner, owner)
 	}
 }

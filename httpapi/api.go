@@ -87,7 +87,8 @@ func newAPI(c Config) *api {
 	}
 	a.limits = newLimiter(c)
 	a.metrics = newMetrics(a, c.Metrics)
-	if a.routes = a.router(routes); c.Profiling {
+	a.routes = a.router(routes)
+	if c.Profiling {
 		a.routes = a.router(append(slices.Clone(routes), profileRoute))
 	}
 	return a

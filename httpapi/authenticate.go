@@ -56,7 +56,8 @@ type authFailures struct {
 func (f *authFailures) add(logger hclog.Logger, client string, reason error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.count++; time.Since(f.loggedAt) >= time.Minute {
+	f.count++
+	if time.Since(f.loggedAt) >= time.Minute {
 		logger.Warn("rejected requests with a missing or unknown API key", "requests", f.count, "last_client", client,
 			"last_error", reason)
 		f.loggedAt, f.count = time.Now(), 0

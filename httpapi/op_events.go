@@ -129,7 +129,8 @@ func (a *api) streamEvents(caller *request, q eventsQuery) error {
 				s.cut("the next events are no longer retained")
 				return nil
 			}
-			if poll = more; len(events) < eventBatch {
+			poll = more
+			if len(events) < eventBatch {
 				poll = nil
 				pause.Reset(time.Duration(a.subscribers.Load()) * a.pollPause)
 			}
@@ -140,9 +141,10 @@ func (a *api) streamEvents(caller *request, q eventsQuery) error {
 				s.cut("the token is no longer valid; reconnect with a current one")
 				return nil
 			}
+			unready++
 			if a.authority.Ready() == nil {
 				unready = 0
-			} else if unready++; unready >= unreadyChecks {
+			} else if unready >= unreadyChecks {
 				s.cut(cutUnready)
 				return nil
 			}

@@ -222,7 +222,8 @@ func TestRowsMatchTheContract(t *testing.T) {
 				query = append(query, p.Value.Name)
 			}
 		}
-		if slices.Sort(query); !slices.Equal(query, slices.Sorted(slices.Values(r.query))) {
+		slices.Sort(query)
+		if !slices.Equal(query, slices.Sorted(slices.Values(r.query))) {
 			t.Errorf("%s accepts the parameters %v, and the contract lists %v", o.OperationID, r.query, query)
 		}
 		if public := o.Security != nil && len(*o.Security) == 0; public != r.public {

@@ -148,7 +148,8 @@ func (l *Lock) release(ctx context.Context) error {
 	if term == nil {
 		return nil
 	}
-	if term.end(client.ErrClosed); l.failing {
+	term.end(client.ErrClosed)
+	if l.failing {
 		return nil
 	}
 	err := l.client.Release(context.WithoutCancel(ctx), lease.ReleaseRequest{Resource: term.Resource, Token: term.Token})

@@ -31,7 +31,8 @@ func findPrecondition(body []byte) precondition {
 	}
 	var document any
 	decoder := json.NewDecoder(bytes.NewReader(body))
-	if decoder.UseNumber(); decoder.Decode(&document) != nil {
+	decoder.UseNumber()
+	if decoder.Decode(&document) != nil {
 		return precondition{}
 	}
 	var p precondition

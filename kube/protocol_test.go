@@ -17,7 +17,8 @@ func TestOnlyTheGuardsDenialOfThisTokenCounts(t *testing.T) {
 		"a webhook says fence stale token=41 high_water=42;":           {},
 	} {
 		got := parseDenial([]byte(status), 41)
-		if got.message = ""; got != want {
+		got.message = ""
+		if got != want {
 			t.Errorf("%s: got %+v, want %+v", status, got, want)
 		}
 	}

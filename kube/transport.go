@@ -129,7 +129,8 @@ func (t *fencingTransport) write(r *http.Request, term *term) (*http.Response, e
 		default:
 			return response, nil
 		}
-		if response.Body.Close(); !sleep(ctx, pause) {
+		response.Body.Close()
+		if !sleep(ctx, pause) {
 			return nil, ctx.Err()
 		}
 		body, unrepeatable := bodyOf(r)

@@ -229,7 +229,8 @@ func TestNodeListShowsMissingSigningKeysAndUnusableFiles(t *testing.T) {
 		testkit.Eventually(t, warning, func() error {
 			seen, err := c.Cluster(t.Context())
 			var out strings.Builder
-			if printNodes(&out, "", seen.Nodes); err == nil && strings.Count(out.String(), warning) != count {
+			printNodes(&out, "", seen.Nodes)
+			if err == nil && strings.Count(out.String(), warning) != count {
 				return errors.New(out.String())
 			}
 			return err

@@ -255,7 +255,8 @@ func (o *watch) Run(ctx context.Context, c *client.Client, out *streams) error {
 		if err != nil {
 			return err
 		}
-		if printed++; printed == o.Count {
+		printed++
+		if printed == o.Count {
 			return nil
 		}
 	}

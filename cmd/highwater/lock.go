@@ -133,7 +133,8 @@ func (l lockJob) attempt(ctx context.Context, out *streams) error {
 		TermMargin: l.TTL / 4, KillMargin: l.TTL / 8,
 	}, held)
 	if result.LeaseEnded {
-		if err = errEndedEarly; result.Started {
+		err = errEndedEarly
+		if result.Started {
 			err = lossOf(held)
 		}
 	}

@@ -116,7 +116,10 @@ func (n *nodePrune) pruneWhatIsPossible(ctx context.Context, c *client.Client, k
 		}
 		if err == nil {
 			removed = append(removed, surplus[0])
-		} else if failures++; failures == bestEffortAttempts {
+			continue
+		}
+		failures++
+		if failures == bestEffortAttempts {
 			return removed, err
 		}
 	}
@@ -174,7 +177,8 @@ func leftPaused(seen wire.Cluster) (paused []string) {
 		if n.Role == wire.RoleNonvoter {
 			continue
 		}
-		if voters++; n.Paused {
+		voters++
+		if n.Paused {
 			paused = append(paused, n.ID)
 		} else if n.Healthy {
 			granting++

@@ -13,7 +13,8 @@ import (
 
 func TestDeniedDataDirectoryNamesBothUsers(t *testing.T) {
 	t.Parallel()
-	if testkit.Requires(t, "install"); os.Geteuid() != 0 {
+	testkit.Requires(t, "install")
+	if os.Geteuid() != 0 {
 		t.Skip("requires root, to run as another user")
 	}
 	parent, err := os.MkdirTemp("", "owner") // other users cannot enter t.TempDir

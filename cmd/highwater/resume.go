@@ -42,7 +42,8 @@ func (r *resume) Run(ctx context.Context, out *streams) error {
 	done := resumption{resumeRisk: r.findRisk(ctx, views)}
 	if done.Warning != "" {
 		const advice = "run highwater finish-recovery; see Finish a recovery in docs/incidents.md"
-		if warn(out, done.text()); !r.Yes && declines(ctx, out, "Resume anyway?") {
+		warn(out, done.text())
+		if !r.Yes && declines(ctx, out, "Resume anyway?") {
 			return hint.With(errors.New("nothing was resumed"), advice)
 		}
 		out.note("hint: resuming anyway; if data was lost or restored, pause the nodes again at once, and " + advice)
@@ -176,7 +177,8 @@ func canGrant(members []wire.Node, paused func(wire.Node) bool) bool {
 		if n.Role == wire.RoleNonvoter {
 			continue
 		}
-		if voters++; n.Healthy && !paused(n) {
+		voters++
+		if n.Healthy && !paused(n) {
 			serving++
 		}
 	}

@@ -27,7 +27,8 @@ import (
 func main() {
 	log.SetFlags(0)
 	url := flag.String("database", "", "postgres:// `URL` of an empty database (default: a temporary SQLite file)")
-	if flag.Parse(); flag.NArg() > 0 {
+	flag.Parse()
+	if flag.NArg() > 0 {
 		flag.Usage()
 		os.Exit(2)
 	}

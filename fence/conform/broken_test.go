@@ -22,7 +22,8 @@ import (
 type authority struct{ last, end lease.Token }
 
 func (a *authority) Acquire(_ context.Context, resource, holder string) (lease.Lease, error) {
-	if a.last++; a.last == a.end {
+	a.last++
+	if a.last == a.end {
 		return lease.Lease{}, errors.New("no leader")
 	}
 	return lease.Lease{Resource: resource, Token: a.last, Holder: holder}, nil

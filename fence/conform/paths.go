@@ -312,7 +312,8 @@ func (f substitution) intoJSON(value any) (any, bool) {
 	case map[string]any:
 		for name, field := range v {
 			filled, ok := f.intoJSON(field)
-			if v[name] = filled; !ok {
+			v[name] = filled
+			if !ok {
 				delete(v, name)
 			}
 		}

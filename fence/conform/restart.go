@@ -56,7 +56,8 @@ func (r *run) restart() (state, error) {
 	for {
 		poll := *r // its failure must not end the run
 		poll.ctx = ctx
-		if after := poll.observe(r.Resource); poll.err == nil {
+		after := poll.observe(r.Resource)
+		if poll.err == nil {
 			return after, nil
 		}
 		select {

@@ -79,7 +79,8 @@ func parseSQL(sql string) ([]template, error) {
 		t.parts[len(t.parts)-1] += rest[:n]
 		rest = rest[n:]
 	}
-	if end(); len(all) == 0 {
+	end()
+	if len(all) == 0 {
 		return nil, fmt.Errorf("has no statement")
 	}
 	return all, nil

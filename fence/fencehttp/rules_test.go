@@ -206,11 +206,11 @@ func TestAmbiguousPathsAreGuardedOrRejected(t *testing.T) {
 			t.Errorf("PUT %s without a token: %v", path, a)
 		}
 		a = raw(t, p.url, line("PUT", path, "Content-Length: 0", "Fencing-Token: 41"))
-		if want := "200"; resource == "invoices/B" {
+		if resource == "invoices/B" {
 			if !a.is("412 stale-token") {
 				t.Errorf("PUT %s with 41: %v", path, a)
 			}
-		} else if !a.is(want) {
+		} else if !a.is("200") {
 			t.Errorf("PUT %s with 41: %v", path, a)
 		} else {
 			p.wantMark(resource, 41)

@@ -41,7 +41,8 @@ func inSavepoint(ctx context.Context, db DB, options pgx.TxOptions, fn func(pgx.
 	defer func() {
 		ctx, done := cancel.Cleanup(ctx)
 		defer done()
-		if _, failed := outer.Exec(ctx, end); err == nil {
+		_, failed := outer.Exec(ctx, end)
+		if err == nil {
 			err = failed
 		}
 	}()

@@ -80,7 +80,8 @@ func bind(expression, row string) (bound string, columns []string, err error) {
 			depth++
 			operand = takesUnit[last]
 		case c == ')':
-			if depth--; depth < 0 {
+			depth--
+			if depth < 0 {
 				return refuse("has an unmatched closing parenthesis")
 			}
 			operand = true

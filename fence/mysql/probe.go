@@ -88,7 +88,8 @@ func (p *Prober) connection(ctx context.Context) (*sql.Conn, error) {
 	if err := run(ctx, conn, settings(DefaultLockTimeout)...); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	if p.conn = conn; p.created {
+	p.conn = conn
+	if p.created {
 		err = p.lock(ctx)
 	}
 	return conn, err
@@ -187,7 +188,8 @@ func (p *Prober) About(ctx context.Context) (conform.About, error) {
 		return a, err
 	}
 	number, rest, _ := strings.Cut(version, "-")
-	if a.Server = "MySQL " + number; strings.Contains(rest, "MariaDB") {
+	a.Server = "MySQL " + number
+	if strings.Contains(rest, "MariaDB") {
 		a.Server = "MariaDB " + number
 	}
 	a.Access, err = access(ctx, conn)

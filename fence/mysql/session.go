@@ -68,7 +68,8 @@ func transact(ctx context.Context, conn *sql.Conn, do func(*sql.Tx) error) error
 		if err = do(tx); err == nil {
 			err = tx.Commit()
 		}
-		if tx.Rollback(); n == 10 || errorNumber(err) != errDeadlock {
+		tx.Rollback()
+		if n == 10 || errorNumber(err) != errDeadlock {
 			return err
 		}
 	}

@@ -23,7 +23,8 @@ func parseTable(text string) (t table, err error) {
 				return t, lease.BadRequest("table", "%s is not closed", text)
 			}
 			part, rest = strings.ReplaceAll(rest[1:n-1], "``", "`"), rest[n:]
-		} else if part, _, _ = strings.Cut(rest, "."); true {
+		} else {
+			part, _, _ = strings.Cut(rest, ".")
 			rest = rest[len(part):]
 		}
 		parts = append(parts, part)

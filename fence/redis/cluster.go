@@ -150,7 +150,8 @@ func connect(seed *goredis.Options, addr string) *goredis.Client {
 		CredentialsProvider: seed.CredentialsProvider, CredentialsProviderContext: seed.CredentialsProviderContext,
 		DialTimeout: seed.DialTimeout, ReadTimeout: seed.ReadTimeout, WriteTimeout: seed.WriteTimeout,
 	}
-	if host, _, _ := net.SplitHostPort(addr); o.TLSConfig == nil {
+	host, _, _ := net.SplitHostPort(addr)
+	if o.TLSConfig == nil {
 		o.Dialer = seed.Dialer
 	} else if net.ParseIP(host) == nil || net.ParseIP(o.TLSConfig.ServerName) != nil {
 		o.TLSConfig.ServerName = host // a bare IP address behind a named endpoint keeps the endpoint's name

@@ -28,7 +28,8 @@ func Above(ctx context.Context, rdb *goredis.Client, limit lease.Token) (all []f
 			}
 		}
 		return d.eachMark(ctx, func(_ node, m mark) error {
-			if resource, _ := fenceredis.ParseMarkKey(m.key); m.token > limit {
+			if m.token > limit {
+				resource, _ := fenceredis.ParseMarkKey(m.key)
 				all = append(all, fence.NamedMark{Resource: resource, Token: m.token})
 			}
 			return nil

@@ -92,7 +92,8 @@ func (s *Store) tryConditions(ctx context.Context) (broken string, err error) {
 func (s *Store) installed(ctx context.Context) (guard pointer, err error) {
 	guard, err = s.readGuard(ctx)
 	if err == nil && guard.etag == "" {
-		if err = ErrNotInstalled; s.used(ctx) {
+		err = ErrNotInstalled
+		if s.used(ctx) {
 			err = lost.Error(err, s.url(guardKey)+" is missing, which held the minimum mark")
 		}
 	}
@@ -198,7 +199,8 @@ func (s *Store) raise(ctx context.Context, key, resource string, to lease.Token)
 		if p.Number >= int64(to) {
 			return false
 		}
-		if attempts++; attempts == 2 && resource != "" {
+		attempts++
+		if attempts == 2 && resource != "" {
 			s.announce(ctx, resource, int64(to))
 		}
 		p.Resource, p.Mark, p.Lost = resource, fence.Mark{Number: int64(to)}, false

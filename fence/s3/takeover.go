@@ -25,7 +25,8 @@ func (s *Store) announce(ctx context.Context, resource string, token int64) {
 			guard.Announced = map[string]int64{}
 		}
 		// Dropping an announcement is safe, because nothing has been acknowledged on its strength.
-		if delete(guard.Announced, resource); len(guard.Announced) >= maxAnnounced {
+		delete(guard.Announced, resource)
+		if len(guard.Announced) >= maxAnnounced {
 			delete(guard.Announced, slices.MinFunc(slices.Collect(maps.Keys(guard.Announced)), func(a, b string) int {
 				return cmp.Compare(guard.Announced[a], guard.Announced[b])
 			}))

@@ -56,7 +56,8 @@ func Status(ctx context.Context, db *sql.DB) (State, error) {
 			r, err := sqlrows.Collect(ctx, db, func(r *Reported) []any {
 				return []any{&r.Table, &r.Rows, (*sqlrows.RFC3339)(&r.FirstAt), (*sqlrows.RFC3339)(&r.LastAt)}
 			}, "SELECT ?1, counted, first_at, last_at FROM fence_report WHERE name = ?1 AND counted > 0", t.Name)
-			if s.Reported = append(s.Reported, r...); err != nil {
+			s.Reported = append(s.Reported, r...)
+			if err != nil {
 				return s, err
 			}
 		}

@@ -105,7 +105,8 @@ func (s Sequence) ToSequence() lease.Sequence {
 		out.Last, out.Issued = *s.Last, true
 	}
 	if s.ExplicitStart != nil {
-		if out.Start = lease.StartAutomatic; *s.ExplicitStart {
+		out.Start = lease.StartAutomatic
+		if *s.ExplicitStart {
 			out.Start = lease.StartExplicit
 		}
 	}

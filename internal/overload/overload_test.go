@@ -68,7 +68,8 @@ func (s *server) start(t *testing.T, config *tls.Config) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.addr = l.Addr().String(); config != nil {
+	s.addr = l.Addr().String()
+	if config != nil {
 		l = tls.NewListener(l, config)
 	}
 	done := make(chan error)

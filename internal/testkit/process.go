@@ -67,7 +67,8 @@ func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	}()
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill() // it may have exited
-		if <-done; t.Failed() {
+		<-done
+		if t.Failed() {
 			t.Logf("output of %s:\n%s", cmd, Tail(p.Output.String()))
 		}
 	})

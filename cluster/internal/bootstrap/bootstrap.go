@@ -117,7 +117,8 @@ func formOrJoin(ctx context.Context, cfg Config, own member.Identity) (members m
 		}
 	}
 	cfg.Logger.Info("requesting to join the cluster", "node", own.NodeID, "instance", own.Instance)
-	if joined, err = Join(ctx, cfg); members != nil {
+	joined, err = Join(ctx, cfg)
+	if members != nil {
 		return members, "", nil
 	}
 	return nil, joined, err

@@ -98,7 +98,8 @@ func firstConnection(targets []target, connect func(target) (*trackedConn, Statu
 			if c.err == nil {
 				return c
 			}
-			if failed++; c.at == targets[0] {
+			failed++
+			if c.at == targets[0] {
 				first = c
 			}
 		case <-next:

@@ -55,7 +55,8 @@ func TestCertificateFailuresNameTheCauseAndTheSide(t *testing.T) {
 // queryUntilAnswered repeats a status query that times out, as it can on a stalled machine.
 func queryUntilAnswered(t *testing.T, from *Network, addr string) Failure {
 	for range 10 {
-		if from.Status(t.Context(), addr); from.LastFailure(addr).Cause != CauseTimeout {
+		from.Status(t.Context(), addr)
+		if from.LastFailure(addr).Cause != CauseTimeout {
 			break
 		}
 	}

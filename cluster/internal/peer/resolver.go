@@ -161,7 +161,8 @@ func (r *resolver) resolve(n *name, host string) {
 	ips, err := r.lookup(ctx, host)
 	r.mu.Lock()
 	changed, reached := (err == nil) != (n.err == nil), n.reached
-	if n.err, n.ended = err, time.Now(); err == nil {
+	n.err, n.ended = err, time.Now()
+	if err == nil {
 		n.ips, n.resolvedAt = ips, n.ended
 	}
 	close(n.pending)

@@ -30,7 +30,8 @@ func (p *Monitor) noteOutcome(m member.Member, asked time.Time, o outcome) {
 		return
 	}
 	if !known || c.outcome != o {
-		if c.since = time.Now(); o.timedOut {
+		c.since = time.Now()
+		if o.timedOut {
 			c.since = asked
 		}
 	}

@@ -69,7 +69,8 @@ func (f *follower) heard(sent time.Time, term uint64, accepted bool) {
 func (t *Transport) LedAt(term uint64) time.Time {
 	var times []time.Time
 	voters, needed := t.otherVoters()
-	if now := time.Now(); needed == 0 && t.checkTerm(term) == nil {
+	now := time.Now() // before the term is checked
+	if needed == 0 && t.checkTerm(term) == nil {
 		return now
 	}
 	for _, f := range voters {

@@ -77,7 +77,8 @@ func (t *Transport) continueStream(f *follower, id raft.ServerID, addr raft.Serv
 		go s.run()
 	}
 	last := req.Entries[len(req.Entries)-1]
-	if s.acked = max(s.acked, last.Index); s.sent < last.Index {
+	s.acked = max(s.acked, last.Index)
+	if s.sent < last.Index {
 		s.sent, s.sentTerm = last.Index, last.Term
 	}
 	s.wake.Notify()
@@ -173,7 +174,8 @@ func (s *stream) sendNext(conn *appendConn) bool {
 	}
 
 	f.mu.Lock()
-	if s.stuckAt = stuckAt; stuckAt != 0 {
+	s.stuckAt = stuckAt
+	if stuckAt != 0 {
 		s.changed.Broadcast()
 	}
 	if last > max(sendable, lastIndexOf(&req)) { // nothing signals a commit

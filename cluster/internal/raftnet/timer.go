@@ -72,7 +72,8 @@ func (t *Transport) countPreVote(req *raft.RequestPreVoteRequest, ordinary bool)
 	if t.raft() == nil || t.timer.preVote != req {
 		return
 	}
-	if t.timer.granted++; ordinary {
+	t.timer.granted++
+	if ordinary {
 		t.timer.ordinary++
 	}
 	if quorum := len(t.members().Voters())/2 + 1; ordinary && t.timer.ordinary == quorum {

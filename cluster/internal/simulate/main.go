@@ -64,7 +64,8 @@ func parse(args []string) (o options, err error) {
 		if o.duration, err = time.ParseDuration(text); err != nil || o.duration <= 0 {
 			return o, fmt.Errorf("DURATION: must be positive with a unit, such as 90s or 10m, not %q", text)
 		}
-		if flags.Parse(flags.Args()[1:]); flags.NArg() > 0 {
+		flags.Parse(flags.Args()[1:])
+		if flags.NArg() > 0 {
 			return o, fmt.Errorf("unexpected argument %q", flags.Arg(0))
 		}
 	}

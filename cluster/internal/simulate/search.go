@@ -46,7 +46,8 @@ func (s *search) run(ctx context.Context) error {
 	for i := range s.workers {
 		workers.Go(func() error { return s.work(ctx, filepath.Join(scratch, fmt.Sprint(i))) })
 	}
-	if err = workers.Wait(); s.replay {
+	err = workers.Wait()
+	if s.replay {
 		return err
 	}
 	fmt.Fprintf(s.out, "%v elapsed, %v of CPU time, %.0f runs a minute per core\n",
@@ -105,7 +106,8 @@ func (s *search) next(ctx context.Context) (seed uint64, ok bool) {
 		s.runs > 0 && s.started == s.runs || s.duration > 0 && time.Since(s.began) >= s.duration {
 		return 0, false
 	}
-	if seed = s.seed; !s.repeat {
+	seed = s.seed
+	if !s.repeat {
 		seed += uint64(s.started)
 	}
 	s.started++

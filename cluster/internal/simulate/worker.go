@@ -53,7 +53,8 @@ func (s *search) makeRun(seed uint64, dir string) (*result, error) {
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints all stacks
 	cmd.WaitDelay = stackTime
 	var err error
-	if r.output, err = cmd.CombinedOutput(); cmd.ProcessState == nil {
+	r.output, err = cmd.CombinedOutput()
+	if cmd.ProcessState == nil {
 		return nil, err
 	}
 	if line, _, _ := strings.Cut(string(r.output), "\n"); strings.HasPrefix(line, "-with: ") {

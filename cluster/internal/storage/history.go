@@ -103,7 +103,8 @@ func (s *Store) Commit(index uint64, others ...member.Entry) error {
 	defer h.changing.Unlock()
 	for end := s.entry(index); end.Index > h.committed.Index; {
 		from := h.committed
-		if h.committed = end; end.Term >= from.Term+member.TermStride {
+		h.committed = end
+		if end.Term >= from.Term+member.TermStride {
 			after := from.Index + uint64(sort.Search(int(end.Index-from.Index), func(i int) bool {
 				return s.entry(from.Index+uint64(i)).Term >= from.Term+member.TermStride
 			}))

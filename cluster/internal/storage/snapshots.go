@@ -152,7 +152,8 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64,
 	received := in != nil && in.index == index && in.term == term
 	if received {
 		covered, reaches, err := s.covers(index, term)
-		if in.Covered = covered; err != nil || covered {
+		in.Covered = covered
+		if err != nil || covered {
 			return nil, cmp.Or(err, errCovered)
 		}
 		in.Diverged = reaches

@@ -474,7 +474,8 @@ func TestNextSegmentCannotBeMade(t *testing.T) {
 	st.OnFailure(func(err error) { failed <- err })
 	count := 0
 	st.gate.hook = func() error {
-		if count++; count > 1 { // the append that fills the first one
+		count++
+		if count > 1 { // the append that fills the first one
 			return syscall.ENOSPC
 		}
 		return nil

@@ -118,7 +118,8 @@ func (c *cluster) wantZones(t *testing.T, namespace, want string) {
 	for _, node := range strings.Fields(c.plane.Kubectl(t, "get", "pods", "-n", namespace, "-o", "jsonpath={..nodeName}")) {
 		got = append(got, zones[node])
 	}
-	if slices.Sort(got); strings.Join(got, " ") != want {
+	slices.Sort(got)
+	if strings.Join(got, " ") != want {
 		t.Fatalf("the pods are in the zones %v, want %s", got, want)
 	}
 }

@@ -225,7 +225,8 @@ func scriptSurvivesToolsAndLineEndings(g *guard) {
 			for _, o.NoTransaction = range []bool{true, false} {
 				script, err := g.Plan(o)
 				g.must("Plan", err)
-				if script = regexp.MustCompile(r.pattern).ReplaceAllString(script, r.with); o.NoTransaction {
+				script = regexp.MustCompile(r.pattern).ReplaceAllString(script, r.with)
+				if o.NoTransaction {
 					g.admin(g.Isolation[0].Begin + script + "COMMIT")
 				} else {
 					g.must("the printed script", g.Client(script))

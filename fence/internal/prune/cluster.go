@@ -67,7 +67,8 @@ func (e *evidence) add(m Mark) {
 	if e.seen%(1<<e.thinned) == 0 {
 		e.spread = append(e.spread, m)
 	}
-	if e.seen++; len(e.spread) == sampleSize {
+	e.seen++
+	if len(e.spread) == sampleSize {
 		for i := range sampleSize / 2 {
 			e.spread[i] = e.spread[2*i]
 		}

@@ -105,7 +105,8 @@ func (r *run) chooseFloor(ctx context.Context) (lease.Token, error) {
 	var old lease.Token
 	err = r.eachPage(ctx, func(page []Mark) error {
 		for _, m := range page {
-			if found.add(m); m.Old {
+			found.add(m)
+			if m.Old {
 				old = max(old, m.Token)
 			}
 		}

@@ -98,7 +98,8 @@ func Rehearse(ctx context.Context, s Store, p conform.Pruning) (verdicts []error
 		}
 		for _, t := range p.Present {
 			err := tx.Enter(ctx, t)
-			if verdicts = append(verdicts, err); err != nil {
+			verdicts = append(verdicts, err)
+			if err != nil {
 				break
 			}
 		}

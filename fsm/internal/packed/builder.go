@@ -22,7 +22,8 @@ func (b *Builder) Add(key string, value []byte) bool {
 			return false
 		}
 	}
-	if b.tail.insert(i, key, value, true); b.tail.full() {
+	b.tail.insert(i, key, value, true)
+	if b.tail.full() {
 		// The largest key stays in the tail, as its lower bound.
 		last := len(b.tail.slots) - 1
 		b.built.appendLeaf(b.tail.slice(0, last))
@@ -52,7 +53,8 @@ func (m *Map) appendLeaf(p page) {
 	if m.root.children == nil {
 		m.addLevel()
 	}
-	if m.root.appendLeaf(leaf); m.root.full() {
+	m.root.appendLeaf(leaf)
+	if m.root.full() {
 		m.addLevel()
 		m.root.split(0, true)
 	}
@@ -61,9 +63,13 @@ func (m *Map) appendLeaf(p page) {
 func (n *node) appendLeaf(leaf *node) {
 	n.count += leaf.count
 	i := len(n.slots)
-	if child := n.children[i]; child.children == nil {
+	child := n.children[i]
+	if child.children == nil {
 		n.addChild(i, leaf.key(0), leaf)
-	} else if child.appendLeaf(leaf); child.full() {
+		return
+	}
+	child.appendLeaf(leaf)
+	if child.full() {
 		n.split(i, true)
 	}
 }

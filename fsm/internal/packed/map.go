@@ -186,7 +186,8 @@ func (m *Map) set(n *node, key string, value []byte, last bool) (old Record, rep
 	} else {
 		i := n.childFor(key)
 		child, last := m.own(&n.children[i]), last && i == len(n.slots)
-		if old, replaced = m.set(child, key, value, last); child.full() {
+		old, replaced = m.set(child, key, value, last)
+		if child.full() {
 			n.split(i, last)
 		}
 	}

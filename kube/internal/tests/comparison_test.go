@@ -193,11 +193,13 @@ func testRequestsBehaveAsWithoutTheGuard(t *testing.T, s *site) {
 		}
 		unsupported := p.kind == kinds[1] && (p.verb == "strategic" || p.verb == "apply" && p.subresource == "scale")
 		valid := p.unmarked && p.version == "current" && p.value >= 0 && !unsupported
-		if codes[got.code]++; valid && got.code/100 != 2 {
+		codes[got.code]++
+		if valid && got.code/100 != 2 {
 			t.Errorf("step %d, %+v, also fails without the guard: %+v", i, p, got)
 		}
 	}
-	if t.Log("status codes:", codes); codes[409] == 0 || codes[422] == 0 {
+	t.Log("status codes:", codes)
+	if codes[409] == 0 || codes[422] == 0 {
 		t.Error("the requests include no conflict, or no invalid one")
 	}
 }

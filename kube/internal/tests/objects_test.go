@@ -83,7 +83,8 @@ func testTheGuardChangesOnlyTheMark(t *testing.T, s *site) {
 	must(t, o.patch("{}"))
 	after := o.get(t)
 	unstructured.RemoveNestedField(after.Object, "metadata", "annotations", key)
-	if after.SetResourceVersion(before.GetResourceVersion()); !reflect.DeepEqual(before, after) {
+	after.SetResourceVersion(before.GetResourceVersion())
+	if !reflect.DeepEqual(before, after) {
 		t.Errorf("the seal changed\n%v to\n%v", before, after)
 	}
 

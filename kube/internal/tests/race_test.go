@@ -206,7 +206,8 @@ webhooks:
 	probe := s.object(t, s.takeOver(t).config, kinds[1], "probe")
 	must(t, probe.create())
 	testkit.Eventually(t, "the webhook", func() error {
-		if err := probe.patch("{}"); !called.Load() {
+		err := probe.patch("{}")
+		if !called.Load() {
 			return fmt.Errorf("the webhook was not called: %v", err)
 		}
 		return nil

@@ -177,7 +177,8 @@ func testANewCustomResourceCanBeWritten(t *testing.T, s *site) {
 		k.resource.Group = fmt.Sprintf("new%d.example.com", groups)
 		s.Apply(t, strings.ReplaceAll(widgetDefinition, "example.com", k.resource.Group))
 		testkit.Eventually(t, "the new kind", s.object(t, s.admin, k, "first").create)
-		if must(t, s.object(t, leader.config, k, "second").create()); refusals == 0 {
+		must(t, s.object(t, leader.config, k, "second").create())
+		if refusals == 0 {
 			return fmt.Errorf("the API server had the schemas of all %d kinds at once", groups)
 		}
 		return nil

@@ -20,7 +20,8 @@ func TestSummaryKeepsExemptionsAndDefects(t *testing.T) {
 1 more finding: see highwater fence status
 `
 	var out strings.Builder
-	if report.PrintSummary(&out); out.String() != want {
+	report.PrintSummary(&out)
+	if out.String() != want {
 		t.Errorf("got:\n%swant:\n%s", &out, want)
 	}
 }

@@ -128,7 +128,8 @@ func (t Target) PlanReset(ctx context.Context, resource, authority string, lastT
 // Reset carries out a plan. If the cluster has meanwhile reached one of the marks, its token may be in use, so
 // that mark is raised again.
 func (t Target) Reset(ctx context.Context, r Reset, lastToken LastToken) (Reset, error) {
-	if r.Applied = true; len(r.Marks) == 0 {
+	r.Applied = true
+	if len(r.Marks) == 0 {
 		return r, nil
 	}
 	lowered, err := use(ctx, t, func(g guard) ([]fence.NamedMark, error) {

@@ -133,7 +133,8 @@ func (s *shell) follow(page string, headings []string, prepare func(heading, com
 				return fmt.Errorf("%s:%d: $ %s\nprints\n%s\nbut the page says\n%s", page, b.Start, command, got, b.printed[k])
 			}
 			testkit.Eventually(s.t, "the output that the page shows", func() error {
-				if got = s.run(prepared); !observes.MatchString(command) || *updateDocs && time.Since(began) > time.Minute {
+				got = s.run(prepared)
+				if !observes.MatchString(command) || *updateDocs && time.Since(began) > time.Minute {
 					return nil
 				}
 				return differs()

@@ -148,7 +148,8 @@ func (i *issuer) awaitDue(ctx context.Context) bool {
 func (i *issuer) finish(ok bool, next time.Duration) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.failing = !ok; ok {
+	i.failing = !ok
+	if ok {
 		i.lastSuccess, i.keysAsOf = time.Now(), i.due
 	} else {
 		i.failures++

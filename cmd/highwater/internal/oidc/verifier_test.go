@@ -269,7 +269,8 @@ func TestCacheStaysWithinItsLimitAndDropsExpiredTokensFirst(t *testing.T) {
 		t.Error("expired tokens displaced a live one")
 	}
 	for i := range 3000 {
-		if add(strings.Repeat("y", 10_000+i), now.Add(time.Hour)); c.bytes > cacheBytes {
+		add(strings.Repeat("y", 10_000+i), now.Add(time.Hour))
+		if c.bytes > cacheBytes {
 			t.Fatalf("%d bytes", c.bytes)
 		}
 	}

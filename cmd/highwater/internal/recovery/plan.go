@@ -124,7 +124,8 @@ func (f Facts) Plan(given []Start) (*Plan, error) {
 			return nil, hint.With(fmt.Errorf("--endpoints: a node does not report how %q was started", q.Name),
 				"name only nodes of v0.6.0 or later, and run the command again")
 		case q.Start == lease.StartAutomatic:
-			if s.Action = ActionFollow; s.Start == 0 && !FollowsClocks(f.Recovery, p.Floor) {
+			s.Action = ActionFollow
+			if s.Start == 0 && !FollowsClocks(f.Recovery, p.Floor) {
 				p.Unchecked = append(p.Unchecked, q.Name)
 			}
 		case kept && !p.RaisesFloor:
@@ -141,7 +142,8 @@ func (f Facts) Plan(given []Start) (*Plan, error) {
 			return nil, hint.With(lease.BadRequest("--sequence", "the start of %q must be above %d, which may have been issued",
 				q.Name, q.Last), ChooseStart)
 		default:
-			if s.Action = ActionStart; !q.Issued {
+			s.Action = ActionStart
+			if !q.Issued {
 				p.CannotKnow = append(p.CannotKnow, fmt.Sprintf("Whether %d is below an earlier start of %s, "+
 					"which has issued no value. If so, the command fails after it has raised the floor.", s.Start, q.Name))
 			}

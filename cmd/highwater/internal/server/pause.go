@@ -28,7 +28,8 @@ type pause struct {
 
 func newPause(active bool, logger hclog.Logger, registry *prometheus.Registry) *pause {
 	p := &pause{logger: logger}
-	if p.active.Store(active); active {
+	p.active.Store(active)
+	if active {
 		logger.Warn("grants are paused until highwater resume; finish the recovery first", "hint", SeePaused)
 	}
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{

@@ -49,7 +49,8 @@ func TestFilesThatWouldBreakARestartAreReported(t *testing.T) {
 		must(t, errors.Join(configErr, err, write("/keys", line)(dir), os.Mkdir(dir+"/logs", 0o700)))
 		var log strings.Builder
 		check := &restartCheck{config: s, sources: sources, logger: hclog.New(&hclog.LoggerOptions{Output: &log})}
-		if check.update(); check.warnings() != nil {
+		check.update()
+		if check.warnings() != nil {
 			t.Fatalf("intact files cause a warning: %s", &log)
 		}
 		must(t, c.damage(dir))

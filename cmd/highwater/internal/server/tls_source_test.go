@@ -127,7 +127,8 @@ func TestClusterCertificateThatPeersWouldRejectIsNotAdopted(t *testing.T) {
 		}
 	}
 	must(t, os.Rename(stranger+"/ca.crt", files.CA))
-	if source.reload(time.Now()); source.current() == working {
+	source.reload(time.Now())
+	if source.current() == working {
 		t.Errorf("a certificate with its CA was not adopted: %s", &log)
 	}
 }

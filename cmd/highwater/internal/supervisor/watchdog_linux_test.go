@@ -46,7 +46,8 @@ func TestWatchdogLeavesTheProcessGroupBeforeTheCommandStarts(t *testing.T) {
 			if s.witness != nil { // the test itself runs on a terminal
 				s.witness.close()
 			}
-			if s.witness = nil; terminal {
+			s.witness = nil
+			if terminal {
 				s.witness = newWitness()
 			}
 

@@ -107,7 +107,8 @@ func (t Ticket) Finish(outcomeKnown bool) {
 	g, unlock := t.set.lock(t.token.Resource) // a gate is not evicted while it has requests in flight
 	defer unlock()
 	token := t.token.Number
-	if g.inFlight[token]--; g.inFlight[token] == 0 {
+	g.inFlight[token]--
+	if g.inFlight[token] == 0 {
 		delete(g.inFlight, token)
 	}
 	if len(g.inFlight) == 0 && !g.blockedSince.IsZero() {

@@ -120,7 +120,8 @@ func (s *Set) save(g *gate, mark fence.Mark, inFlight int64) error {
 	if err := s.store.Put(g.resource, changed, inFlight); err != nil {
 		return err
 	}
-	if g.mark = mark; inFlight != 0 {
+	g.mark = mark
+	if inFlight != 0 {
 		g.recorded = inFlight
 	}
 	return nil

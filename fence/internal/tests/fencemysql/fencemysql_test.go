@@ -112,7 +112,8 @@ func TestDeadlockIsRetried(t *testing.T) {
 			if _, err := tx.Exec("UPDATE free SET amount = 2 WHERE id = 'B-1042'"); err != nil {
 				return err
 			}
-			if runs++; runs == 1 {
+			runs++
+			if runs == 1 {
 				close(first)
 			}
 			_, err := tx.Exec("UPDATE free SET amount = 2 WHERE id = 'C-7'")

@@ -72,7 +72,8 @@ func (d *database) status(want func(mysql.State) bool) (s mysql.State) {
 	testkit.Eventually(d.t, "the status to list a blocker", func() (err error) {
 		time.Sleep(150 * time.Millisecond) // InnoDB refreshes its list only if nobody has read it for 0.1s
 		s, err = mysql.Status(d.t.Context(), d.root)
-		if testkit.Must(d.t, err); !want(s) {
+		testkit.Must(d.t, err)
+		if !want(s) {
 			return fmt.Errorf("the status is %+v", s)
 		}
 		return nil
@@ -300,7 +301,8 @@ func TestNoEvictLeavesTheBlockerToAnOperator(t *testing.T) {
 	if err := fencemysql.Seal(next, app); err != nil {
 		t.Error(err)
 	}
-	if o.NoEvict = false; !d.install(o).Evict {
+	o.NoEvict = false
+	if !d.install(o).Evict {
 		t.Error("eviction stays off")
 	}
 }

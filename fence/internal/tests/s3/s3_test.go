@@ -103,7 +103,8 @@ func TestWriterOvertakenBeforeItsSwapIsRejected(t *testing.T) {
 	s, _ := guarded(t)
 	calls := 0
 	err := s.Update(with(41, "a"), invoice, func([]byte) ([]byte, error) {
-		if calls++; calls == 1 { // the resource's first mark
+		calls++
+		if calls == 1 { // the resource's first mark
 			must(t, s.Write(with(42, "b"), invoice, []byte("b")))
 		}
 		return []byte("late"), nil
@@ -115,7 +116,8 @@ func TestWriterOvertakenBeforeItsSwapIsRejected(t *testing.T) {
 	// Writing the same content again must not restore the old ETag.
 	calls = 0
 	err = s.Update(with(42, "b"), invoice, func([]byte) ([]byte, error) {
-		if calls++; calls == 1 {
+		calls++
+		if calls == 1 {
 			must(t, s.Write(with(43, "c"), invoice, []byte("c")))
 			must(t, s.Write(with(43, "c"), invoice, []byte("b")))
 		}
@@ -342,7 +344,8 @@ type overtaking struct {
 func (o overtaking) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := o.RoundTripper.RoundTrip(r)
 	if err == nil && r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/mark/") {
-		if *o.puts--; *o.puts == 0 {
+		*o.puts--
+		if *o.puts == 0 {
 			resp.Body.Close()
 			o.do()
 			return nil, io.ErrUnexpectedEOF
