@@ -1050,8 +1050,11 @@ func withoutDetail(t interface{ Fatalf(string, ...any) }, results []Result) []Re
 			continue
 		}
 		e := *r.Err
-		e.Detail, e.Procedure = "", ""
+		e.Detail, e.Procedure, e.Limit = "", "", ""
 		out[i].Err = &e
+		if (r.Err.Code == lease.CodeTooBusy) != (r.Err.Limit != "") {
+			t.Fatalf("%v names the limit %q, want one exactly for too-busy", r.Err, r.Err.Limit)
+		}
 		if r.Err.Detail == "" {
 			t.Fatalf("an error without detail: %+v", r.Err)
 		}

@@ -75,7 +75,7 @@ func TestFinishRecoveryDoesOnlyWhatIsLeft(t *testing.T) {
 	finish := func(wantFloor lease.Token, wantRaised bool, wantFrozen []string, flags ...string) {
 		t.Helper()
 		code, text := runLine(t, append([]string{"finish-recovery", "--yes", "--json", "--guard", guard, at}, flags...)...)
-		var got recoveryPlan
+		var got recovery.Plan
 		err := json.Unmarshal([]byte(text), &got)
 		if err != nil || code != exitDone || got.Floor != wantFloor || got.RaisesFloor != wantRaised ||
 			!slices.Equal(got.NeedStart, wantFrozen) {

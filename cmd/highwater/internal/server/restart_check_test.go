@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/certs"
 )
@@ -45,7 +44,7 @@ func TestFilesThatWouldBreakARestartAreReported(t *testing.T) {
 		}
 		config, configErr := s.clusterConfig()
 		config.Logger = hclog.NewNullLogger()
-		sources, err := s.startTLS(t.Context(), &config, &apiConfig{Metrics: prometheus.NewRegistry()})
+		sources, err := s.loadTLS(&config, new(apiConfig))
 		must(t, errors.Join(configErr, err, write("/keys", line)(dir), os.Mkdir(dir+"/logs", 0o700)))
 		var log strings.Builder
 		check := &restartCheck{config: s, sources: sources, logger: hclog.New(&hclog.LoggerOptions{Output: &log})}
