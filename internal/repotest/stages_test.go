@@ -25,6 +25,7 @@ func newStagesSandbox(t *testing.T) stagesSandbox {
 	for _, name := range []string{"scripts/test-all", "scripts/test-stages", "scripts/test-flags"} {
 		s.write(name, testkit.Read(t, name))
 	}
+	s.write("go.mod", "module sandbox\n")
 	s.write("bin/docker", "#!/bin/sh\nexit 1\n")
 	s.write("fence/internal/tests/mysql/main_test.go", "package mysql\n")
 	s.git("init --initial-branch=main")
@@ -118,6 +119,19 @@ func TestChangedPathsChooseTheirStages(t *testing.T) {
 	want("changed", "lint server mysql fuzz")
 }
 
+func TestChangedPackageChoosesTheStagesOfItsImporters(t *testing.T) {
+	s := newStagesSandbox(t)
+	s.write("internal/durable/sync.go", "package durable\n")
+	s.write("cluster/internal/storage/store.go", "package storage\n\nimport _ \"sandbox/internal/durable\"\n")
+	s.write("cluster/node_test.go", "package cluster\n\nimport _ \"sandbox/cluster/internal/storage\"\n")
+	s.git("add .")
+	s.git("commit -m second")
+	s.write("internal/durable/sync.go", "// Package durable has changed.\npackage durable\n")
+	if got, want := s.listed("changed"), "lint server cluster"; got != want {
+		t.Errorf("test-all changed chose %q, want %q", got, want)
+	}
+}
+
 func TestFailedStageIsReportedAndLaterOnesRun(t *testing.T) {
 	s := newStagesSandbox(t)
 	s.write("bin/go", "#!/bin/sh\n")
@@ -149,7 +163,7 @@ esac`)
 // A stand-in for the go command says that each module imports package client, and records what is vetted.
 func TestCILintsKubernetesModulesOnlyAfterAChange(t *testing.T) {
 	s := newStagesSandbox(t)
-	for _, name := range []string{"scripts/install-test-tools", "bin/gofmt", "bin/shellcheck"} {
+	for _, name := range []string{"scripts/install-test-tools", "bin/gofmt", "bin/shellcheck", "bin/actionlint"} {
 		s.write(name, "#!/bin/sh\n")
 	}
 	s.write("bin/id", "#!/bin/sh\necho 0\n")
