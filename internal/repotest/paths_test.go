@@ -16,7 +16,8 @@ var releasedPaths = map[string][]string{
 	"chaos.md":       nil,
 	"controllers.md": nil,
 	"deploy.md": {
-		"#grow-the-volumes", "#rebuild-from-a-backup", "#replace-a-lost-volume", "#upgrade", "#workload-identity",
+		"#finish-a-recovery", "#grow-the-volumes", "#rebuild-from-a-backup", "#replace-a-lost-volume", "#upgrade",
+		"#workload-identity",
 	},
 	"deploy/highwater.service":      nil,
 	"deploy/kubernetes.yaml":        nil,
@@ -28,7 +29,7 @@ var releasedPaths = map[string][]string{
 	"incidents.md": {
 		"#a-certificate-has-expired", "#a-lease-is-stuck", "#a-limit-is-reached", "#a-node-is-unhealthy",
 		"#api-keys-are-refused", "#disk-problems", "#diverged-state", "#log-lines-are-dropped", "#no-leader",
-		"#nodes-are-missing", "#requests-fail", "#split-brain", "#the-cluster-is-slow",
+		"#nodes-are-missing", "#nodes-are-paused", "#requests-fail", "#split-brain", "#the-cluster-is-slow",
 		"#volumes-or-machines-were-restored-from-snapshots",
 	},
 	"install.md":                nil,
@@ -43,7 +44,7 @@ func isPointer(page string) bool { return strings.HasPrefix(page, "Moved to [") 
 
 func TestManualKeepsThePathsThatReleasesName(t *testing.T) {
 	// Messages name sections of these pages in words, not by URL, so a link to the section's new place is enough.
-	mayLink := map[string]bool{"operations.md": true, "guards/postgresql.md": true}
+	mayLink := map[string]bool{"deploy.md": true, "operations.md": true, "guards/postgresql.md": true}
 	for name, fragments := range releasedPaths {
 		page, err := os.ReadFile(testkit.Path("docs/" + name))
 		if err != nil {

@@ -29,7 +29,8 @@ func (b *benchmark) choose(systems map[string]contender) (chosen []*contender, r
 		if !offered || slices.ContainsFunc(chosen, func(other *contender) bool { return other.name == c.name }) {
 			continue
 		}
-		if chosen = append(chosen, &c); id == "baseline" {
+		chosen = append(chosen, &c)
+		if id == "baseline" {
 			baseline = &c
 		}
 	}

@@ -4,6 +4,7 @@ package chart
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,18 +13,20 @@ import (
 
 var dockerCommand = regexp.MustCompile(`(?m)^docker .*\n`)
 
-// manual returns the shell blocks under a heading of docs/deploy.md, which must have this many, so that a new block
+// manual returns the shell blocks under a heading of the chart's pages, which must have this many, so that a new block
 // cannot go untested. It omits the commands that build and push an image.
 func manual(t *testing.T, heading string, count int) []string {
 	t.Helper()
 	var blocks []string
-	for _, block := range testkit.Blocks(t, "docs/deploy.md", "sh") {
+	for _, block := range slices.Concat(
+		testkit.Blocks(t, "docs/deploy.md", "sh"), testkit.Blocks(t, "docs/operate/kubernetes-recovery.md", "sh"),
+	) {
 		if block.Heading == heading {
 			blocks = append(blocks, dockerCommand.ReplaceAllString(block.Text, ""))
 		}
 	}
 	if len(blocks) != count {
-		t.Fatalf("docs/deploy.md has %d shell blocks under %q, want %d", len(blocks), heading, count)
+		t.Fatalf("the manual has %d shell blocks under %q, want %d", len(blocks), heading, count)
 	}
 	return blocks
 }

@@ -58,7 +58,8 @@ func (p *Proxy) forward(in *net.TCPConn, target Target) {
 	if target.OnlyFrom != "" {
 		first := make([]byte, 64<<10)
 		n, _ := in.Read(first) // carry gets any error again
-		if request = io.MultiReader(bytes.NewReader(first[:n]), in); !bytes.Contains(first[:n], []byte(target.OnlyFrom)) {
+		request = io.MultiReader(bytes.NewReader(first[:n]), in)
+		if !bytes.Contains(first[:n], []byte(target.OnlyFrom)) {
 			link = new(Proxy)
 		}
 	}

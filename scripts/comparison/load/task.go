@@ -114,7 +114,8 @@ func Cyclers(endpoints []string, n int, wait time.Duration) Task {
 						r.Resource = newName()
 					}
 					held, err := c.Hold(ctx, r)
-					if report(resultOf(err)); err == nil {
+					report(resultOf(err))
+					if err == nil {
 						_ = held.Close()
 						report(OK)
 					}

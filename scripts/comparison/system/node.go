@@ -64,7 +64,8 @@ func (n *Node) start() error {
 			defer stop()
 			err = cmd.Start()
 		}
-		if started <- err; err == nil {
+		started <- err
+		if err == nil {
 			_ = cmd.Wait()
 		}
 	}()
