@@ -44,7 +44,8 @@ func startServers(t *testing.T) []string {
 	second := primary.TCPURL("second")
 	run(t, nil, "psql", second, "-c", jdbcTables+"GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA public TO app")
 	mariaDB := startMariaDB(t, "CREATE DATABASE billing CHARACTER SET utf8mb4; USE billing;"+jdbcTables+`
-		CREATE USER app IDENTIFIED BY 'app', reader IDENTIFIED BY 'app';
+		CREATE USER app IDENTIFIED BY 'app', reader IDENTIFIED BY 'app', operator IDENTIFIED BY 'app';
+		GRANT ALL ON *.* TO operator;
 		GRANT SELECT, INSERT, UPDATE ON billing.* TO app; GRANT SELECT ON billing.* TO reader`) + "/billing"
 	for _, target := range []string{postgres, second, "mysql://root@" + mariaDB} {
 		for _, table := range []string{"invoices", "guarded_lines"} {

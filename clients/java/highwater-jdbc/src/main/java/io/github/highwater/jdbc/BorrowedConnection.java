@@ -45,10 +45,10 @@ final class BorrowedConnection implements AutoCloseable {
   void requireGuard() throws SQLException {
     prepare();
     try {
+      dialect.requireGuard();
       if (connection.isReadOnly() || dialect.isReplica()) {
         throw new IllegalStateException("the data source is read-only; connect it to the primary");
       }
-      dialect.requireGuard();
     } finally {
       connection.rollback();
     }

@@ -43,7 +43,8 @@ public final class Guards {
    *
    * @throws UncheckedSqlException if it has no guard that the user may call
    * @throws IllegalArgumentException if it is not PostgreSQL, MariaDB or MySQL
-   * @throws IllegalStateException if it is a replica, or its connections are in a transaction
+   * @throws IllegalStateException if it has a guard but is a replica or read-only, or if its
+   *     connections are in a transaction
    * @throws UnavailableException if it cannot be reached, so that nothing is known
    */
   public static void check(DataSource dataSource) {

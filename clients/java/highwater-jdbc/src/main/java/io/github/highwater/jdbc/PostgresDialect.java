@@ -38,9 +38,14 @@ final class PostgresDialect implements Dialect {
 
   @Override
   public void requireGuard() throws SQLException {
+    // A missing guard is no error here, because that would fill the server's log.
     String query =
-        "SELECT has_function_privilege('fence.enter(text, bigint, text)', 'EXECUTE')::text";
-    if (!"true".equals(Statements.queryValue(connection, query))) {
+        "SELECT has_function_privilege(to_regprocedure('fence.enter(text, bigint, text)'), 'EXECUTE')::text";
+    String allowed = Statements.queryValue(connection, query);
+    if (allowed == null) {
+      throw new SQLException("function fence.enter does not exist", "42883");
+    }
+    if (!allowed.equals("true")) {
       throw new SQLException("permission denied for function fence.enter", "42501");
     }
   }

@@ -30,6 +30,11 @@ final class Coverage {
               "org.springframework.orm.jpa.JpaTransactionManager")
           .allMatch(name -> ClassUtils.isPresent(name, Coverage.class.getClassLoader()));
 
+  static final String IN_THE_LIST =
+      "in highwater.transactions.managers. That list also lets work under a lease read replicas, and so undo another holder's writes";
+  static final String REPLICA_REMEDY =
+      "Choose the replica with LazyConnectionDataSourceProxy.setReadOnlyDataSource, whose read-only transactions use the primary while they run under a lease";
+
   private final ConfigurableListableBeanFactory beans;
   private final HighwaterProperties.Transactions settings;
   private final Map<String, GuardedDatabase> managers = new ConcurrentSkipListMap<>();
@@ -46,16 +51,17 @@ final class Coverage {
 
   static IllegalStateException cannotFence(String name, String reasonAndRemedy, Throwable cause) {
     return new IllegalStateException(
-        "cannot fence transaction manager '"
-            + name
-            + "': "
-            + reasonAndRemedy
-            + ". If it writes no guarded table, list only the other managers in highwater.transactions.managers",
+        "cannot fence transaction manager '%s': %s. If it writes no guarded table, list only the other managers %s"
+            .formatted(name, reasonAndRemedy, IN_THE_LIST),
         cause);
   }
 
   boolean isEnabled() {
     return settings.enabled();
+  }
+
+  boolean listsManagers() {
+    return !settings.managers().isEmpty();
   }
 
   TransactionCounts counts() {
@@ -108,7 +114,7 @@ final class Coverage {
       return known.get();
     }
     String name = withoutScope(beanName);
-    var bean = new DataSourceBean(name, target, replaceable, !settings.managers().isEmpty());
+    var bean = new DataSourceBean(name, target, replaceable, this);
     DataSourceBean previous = dataSources.put(name, bean);
     if (previous != null) {
       bean.replaces(previous);
@@ -177,7 +183,7 @@ final class Coverage {
       }
     }
     fenceManagers();
-    if (JPA_PRESENT && settings.managers().isEmpty()) {
+    if (JPA_PRESENT && !listsManagers()) {
       PersistenceUnits.coverAll(beans, settings);
     }
     complete = true;
@@ -247,7 +253,7 @@ final class Coverage {
   }
 
   private boolean isSelected(String name) {
-    return settings.managers().isEmpty() || settings.managers().contains(name);
+    return !listsManagers() || settings.managers().contains(name);
   }
 
   private static String withoutScope(String name) {

@@ -1,9 +1,10 @@
 package io.github.highwater.spring;
 
 import io.github.highwater.Lease;
-import io.github.highwater.UnavailableException;
 import io.github.highwater.jdbc.Guards;
 import io.github.highwater.jdbc.UncheckedSqlException;
+import java.lang.System.Logger;
+import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.List;
@@ -14,39 +15,29 @@ import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 
 /**
  * One of the application's data sources, and whether it is fenced. Its transaction manager decides
- * that. One that has no manager is fenced if its database has a guard.
+ * that. One that has no manager is left alone until work under a lease borrows a connection, and is
+ * fenced if that connection can seal.
  */
 final class DataSourceBean {
-  /** Work under a lease could read outdated data through the bean. */
-  static final class Refusal extends IllegalStateException {
-    private static final long serialVersionUID = 1;
-
-    private Refusal(String message) {
-      super(message);
-    }
-  }
+  private static final Logger LOG = System.getLogger("io.github.highwater");
+  private static final String READ_ONLY_TRANSACTION = "25006";
 
   private final String name;
   private final DataSource target;
   private final DataSource proxy;
   private final boolean hooked;
-  private final boolean managersAreListed;
+  private final Coverage coverage;
   private final WeakIdentityMap<Boolean> sealed = new WeakIdentityMap<>();
   private volatile boolean managed;
-  private volatile Boolean fenced; // null until it is known
-  private volatile boolean otherProduct;
-  private volatile boolean refused;
+  private volatile Access access; // null until it is known, and always for a router
+  private volatile boolean warned;
   private volatile DataSource substitute;
 
-  /**
-   * Makes the proxy.
-   *
-   * @param replaceable whether the application can still be given a proxy in the target's place
-   */
-  DataSourceBean(String name, DataSource target, boolean replaceable, boolean managersAreListed) {
+  /** The bean is replaceable if the application can still be given a proxy in its place. */
+  DataSourceBean(String name, DataSource target, boolean replaceable, Coverage coverage) {
     this.name = name;
     this.target = target;
-    this.managersAreListed = managersAreListed;
+    this.coverage = coverage;
     var hook = new DataSourceHook(this);
     Optional<Object> standIn =
         replaceable ? Proxies.standIn(target, hook, InfrastructureProxy.class) : Optional.empty();
@@ -83,7 +74,7 @@ final class DataSourceBean {
 
   /** Records that a manager uses it. If several do, one that is fenced prevails. */
   synchronized void managedBy(boolean fencedManager) {
-    fenced = fencedManager || (managed && fenced);
+    access = fencedManager || (managed && isFenced()) ? Access.WRITER : Access.READER;
     managed = true;
   }
 
@@ -100,99 +91,92 @@ final class DataSourceBean {
   /** Takes the role of the instance that a scope has discarded. */
   synchronized void replaces(DataSourceBean previous) {
     if (previous.managed) {
-      managedBy(previous.fenced);
+      managedBy(previous.isFenced());
       substitute = previous.substitute;
     }
   }
 
-  /** Returns nothing if only the database can tell, and it has not been reached. */
-  Optional<Boolean> isFenced() {
-    return Optional.ofNullable(fenced);
+  /** Reports false if only a connection can tell whether it is fenced. */
+  boolean isKnown() {
+    return access != null;
   }
 
-  /** Reports whether work cannot read a guarded database through it before a seal. */
-  boolean sealsOnBorrow() {
-    return otherProduct || (hooked && (substitute != null || isFenced().orElse(refused)));
-  }
-
-  /**
-   * Finds out whether a data source without a manager leads to a guard.
-   *
-   * @throws Refusal if it leads to a replica, or to several databases
-   * @throws UnavailableException if the database cannot be reached
-   */
-  void inspect() {
-    if (inspectRouter()) {
-      return;
-    }
-    try (Connection connection = target.getConnection()) {
-      inspect(connection);
-    } catch (SQLException e) {
-      throw new UnavailableException(
-          "cannot reach the database of data source '" + name + "': " + e.getMessage(), e);
-    }
-  }
-
-  /** Like {@link #inspect()}, on a connection that nothing else uses. */
-  void inspect(Connection connection) throws SQLException {
-    if (inspectRouter()) {
-      return;
-    }
-    boolean replica;
-    try {
-      replica = Guards.isReplica(connection);
-      if (!replica) {
-        Guards.check(lending(connection));
-      }
-    } catch (IllegalArgumentException | UncheckedSqlException | IllegalStateException noGuard) {
-      if (connection.isClosed()) {
-        throw new SQLException(noGuard.getMessage(), noGuard);
-      }
-      otherProduct = noGuard instanceof IllegalArgumentException;
-      decide(false);
-      return;
-    }
-    decide(!replica || refuse("it is a replica, which can lack an earlier holder's writes"));
-  }
-
-  private boolean inspectRouter() {
-    boolean routes = DataSources.routes(target);
-    if (routes) {
-      decide(refuse("it could seal one database and read another"));
-    }
-    return routes;
-  }
-
-  private synchronized void decide(boolean guarded) {
-    if (!managed) {
-      fenced = guarded;
-    }
-  }
-
-  /** An application that lists its managers has declared where its guarded data is. */
-  private boolean refuse(String reason) {
-    if (managersAreListed) {
-      return false;
-    }
-    refused = true;
-    throw new Refusal(
-        "work under a lease cannot use data source '"
-            + name
-            + "': "
-            + reason
-            + ". Choose a replica with LazyConnectionDataSourceProxy.setReadOnlyDataSource. If work under a lease reads no guarded data through this bean, list the managers to fence in highwater.transactions.managers");
+  boolean isFenced() {
+    return access == Access.WRITER;
   }
 
   void markSealed(Lease lease) {
     sealed.put(lease, true);
   }
 
-  /** Makes any missing seal on a connection that has just been borrowed. */
-  void ensureSealed(Connection connection, List<Lease> leases) {
-    for (Lease lease : leases) {
-      if (sealed.get(lease) == null) {
-        Guards.of(lending(connection)).seal(lease, Seal.LIMIT);
-        markSealed(lease);
+  private List<Lease> unsealed(List<Lease> leases) {
+    return leases.stream().filter(lease -> sealed.get(lease) == null).toList();
+  }
+
+  /**
+   * Makes any missing seal for a connection that was just borrowed. Returns whether to fence it.
+   */
+  boolean seal(Connection connection, List<Lease> leases) throws SQLException {
+    Access known = access;
+    Access found = known != null ? known : Access.of(connection);
+    boolean routes = known == null && DataSources.routes(target); // the next one may lead elsewhere
+    List<Lease> missing = routes ? leases : unsealed(leases);
+    try {
+      if (found == Access.WRITER) {
+        missing.forEach(lease -> Guards.of(lending(connection)).seal(lease, Seal.LIMIT));
+      }
+    } catch (UncheckedSqlException e) {
+      if (known != null || !READ_ONLY_TRANSACTION.equals(e.getCause().getSQLState())) {
+        throw e;
+      }
+      found = Access.READER; // the session is read-only, which the driver does not know
+    }
+    if (known == null) {
+      refuseOrWarn(found);
+      access = routes ? access : found;
+    }
+    if (found == Access.READER && !missing.isEmpty()) {
+      sealThroughOthers(missing);
+    }
+    missing.forEach(this::markSealed);
+    return found == Access.WRITER;
+  }
+
+  private void refuseOrWarn(Access found) {
+    if (found == Access.REPLICA && !coverage.listsManagers()) {
+      throw new IllegalStateException(
+          "work under a lease cannot use data source '%s': it is a replica of a guarded database. %s. If the work reads no guarded data there, list the managers to fence %s"
+              .formatted(name, Coverage.REPLICA_REMEDY, Coverage.IN_THE_LIST));
+    }
+    if (found == Access.REPLICA || found == Access.UNKNOWN_REPLICA) {
+      warnOnce("it is a replica. " + Coverage.REPLICA_REMEDY);
+    } else if (found == Access.READER
+        && coverage.dataSources().stream().anyMatch(other -> other != this && !other.managed)) {
+      warnOnce("it cannot seal. If its database has a guard but no transaction manager, add one");
+    }
+  }
+
+  private void warnOnce(String reason) {
+    if (!warned) {
+      warned = true;
+      LOG.log(
+          Level.WARNING, "work can read outdated data from data source '" + name + "': " + reason);
+    }
+  }
+
+  /** Makes the managers' seals that were put off. Without a manager, it tries every data source. */
+  private void sealThroughOthers(List<Lease> leases) throws SQLException {
+    for (DataSourceBean other : coverage.dataSources()) {
+      if ((other.managed || coverage.databases().isEmpty())
+          && (other.isFenced() || !(other.isKnown() || DataSources.routes(other.target)))
+          && !other.unsealed(leases).isEmpty()) {
+        try {
+          other.proxy.getConnection().close();
+        } catch (SQLException | RuntimeException e) {
+          if (other.isFenced()) { // any other may well have no guard
+            throw e;
+          }
+        }
       }
     }
   }

@@ -2,13 +2,13 @@ package io.github.highwater.spring;
 
 import io.github.highwater.Lease;
 import java.sql.Connection;
+import java.sql.SQLException;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Optional;
 import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
-import org.springframework.aop.ProxyMethodInvocation;
 import org.springframework.core.InfrastructureProxy;
 
 /**
@@ -54,25 +54,18 @@ final class DataSourceHook implements MethodInterceptor {
               .getConnection((String) call.getArguments()[0], (String) call.getArguments()[1])
           : substitute.get().getConnection();
     }
-    if (bean.isFenced().isEmpty()) {
-      try (var probe = (Connection) ((ProxyMethodInvocation) call).invocableClone().proceed()) {
-        bean.inspect(probe);
-      }
-    }
-    if (!bean.isFenced().orElseThrow()) {
-      return call.proceed();
-    }
     Object result = call.proceed();
     if (!(result instanceof Connection connection)) {
       return result;
     }
     try {
-      bean.ensureSealed(connection, leases);
-    } catch (RuntimeException | Error e) {
+      return bean.seal(connection, leases)
+          ? FencedConnection.wrap(connection, call.getMethod().getReturnType(), leases)
+          : connection;
+    } catch (SQLException | RuntimeException | Error e) {
       try (connection) {
         throw e;
       }
     }
-    return FencedConnection.wrap(connection, call.getMethod().getReturnType(), leases);
   }
 }

@@ -38,9 +38,13 @@ final class DataSources {
     }
     if (from instanceof AbstractRoutingDataSource router) {
       DataSource fallback = router.getResolvedDefaultDataSource();
-      return (fallback != null && leadsTo(fallback, inner))
-          || router.getResolvedDataSources().values().stream()
-              .anyMatch(each -> leadsTo(each, inner));
+      try {
+        return (fallback != null && leadsTo(fallback, inner))
+            || router.getResolvedDataSources().values().stream()
+                .anyMatch(each -> leadsTo(each, inner));
+      } catch (IllegalStateException createsTargetsOnDemand) {
+        return false;
+      }
     }
     return unwrap(outer, to.getClass()).map(Proxies::<Object>target).orElse(null) == to;
   }

@@ -5,10 +5,7 @@ import io.github.highwater.jdbc.UncheckedSqlException;
 import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
 import java.util.List;
-import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionException;
-import java.util.concurrent.TimeUnit;
+import java.util.function.Predicate;
 import java.util.stream.Stream;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
@@ -21,7 +18,6 @@ import org.springframework.transaction.TransactionException;
  */
 final class GuardCheck implements SmartInitializingSingleton {
   private static final Logger LOG = System.getLogger("io.github.highwater");
-  private static final int INSPECTION_LIMIT_S = 10;
 
   private final ConfigurableListableBeanFactory beans;
   private final Coverage coverage;
@@ -47,8 +43,8 @@ final class GuardCheck implements SmartInitializingSingleton {
       beans.getBeansOfType(JdbcOperations.class);
       coverage.complete();
       coverage.databases().forEach(GuardCheck::check);
-      coverage.dataSources().stream().filter(bean -> !bean.isManaged()).forEach(GuardCheck::check);
       warnOfMissingHooks();
+      warnOfReplicas();
     }
     logCoverage(usesLeases);
   }
@@ -70,33 +66,6 @@ final class GuardCheck implements SmartInitializingSingleton {
     }
   }
 
-  /** The application may never use this pool, which may wait for its server without a limit. */
-  private static void check(DataSourceBean bean) {
-    try {
-      CompletableFuture.runAsync(bean::inspect, GuardCheck::startThread)
-          .orTimeout(INSPECTION_LIMIT_S, TimeUnit.SECONDS)
-          .join();
-    } catch (CompletionException e) {
-      if (e.getCause() instanceof DataSourceBean.Refusal refusal) {
-        if (!bean.isHooked()) {
-          throw refusal;
-        }
-        // The hook refuses only work under a lease, which may never use this bean.
-        LOG.log(Level.WARNING, refusal.getMessage());
-        return;
-      }
-      LOG.log(
-          Level.WARNING,
-          "cannot check data source '" + bean.name() + "' before its first use: " + e.getCause());
-    }
-  }
-
-  private static void startThread(Runnable work) {
-    var thread = new Thread(work, "highwater-check");
-    thread.setDaemon(true);
-    thread.start();
-  }
-
   private void warnOfMissingHooks() {
     coverage
         .databases()
@@ -108,25 +77,33 @@ final class GuardCheck implements SmartInitializingSingleton {
                 warnOfMissingHook("the data source of transaction manager '" + name + "'");
               }
             });
-    for (DataSourceBean bean : coverage.dataSources()) {
-      if (!bean.isManaged() && !bean.isHooked() && bean.isFenced().orElse(false)) {
-        warnOfMissingHook("data source '" + bean.name() + "'");
-      }
-    }
+    dataSources(bean -> !bean.isManaged() && !bean.isHooked())
+        .forEach(name -> warnOfMissingHook("data source '" + name + "'"));
   }
 
   private static void warnOfMissingHook(String dataSource) {
     LOG.log(
         Level.WARNING,
         dataSource
-            + " has no proxy, because it is not a bean of this context, or its class is final. Outside a transaction, the guard can reject its writes with 'fence unclaimed'. Make it a bean, wrapped as in new DelegatingDataSource(pool), or write in @Transactional methods");
+            + " has no proxy, because it is not a bean of this context, or its class is final. Outside a fenced manager's transaction, work under a lease may read outdated data from it, and a guard can reject its writes with 'fence unclaimed'. If it leads to a guard, make it a bean, wrapped as in new DelegatingDataSource(pool)");
+  }
+
+  /** Only a connection could tell which of them are replicas, and the work may never need one. */
+  private void warnOfReplicas() {
+    List<String> unchecked = dataSources(bean -> !isCovered(bean));
+    if (coverage.listsManagers() && !unchecked.isEmpty()) {
+      LOG.log(
+          Level.WARNING,
+          "highwater.transactions.managers is set, so work under a lease can read data sources %s even if they are replicas, and so undo another holder's writes. %s"
+              .formatted(unchecked, Coverage.REPLICA_REMEDY));
+    }
   }
 
   private void logCoverage(boolean usesLeases) {
     var managers = coverage.databases().keySet();
-    List<String> fenced = dataSources(Optional.of(true));
-    List<String> unknown = dataSources(Optional.empty());
-    List<String> unfenced = dataSources(Optional.of(false));
+    List<String> fenced = dataSources(GuardCheck::isCovered);
+    List<String> unknown = dataSources(bean -> !bean.isKnown());
+    List<String> unfenced = dataSources(bean -> bean.isKnown() && !isCovered(bean));
     String line =
         "fencing transaction managers "
             + managers
@@ -145,14 +122,11 @@ final class GuardCheck implements SmartInitializingSingleton {
   }
 
   /** A replica is covered by the primary that stands in for it. */
-  private List<String> dataSources(Optional<Boolean> fenced) {
-    return coverage.dataSources().stream()
-        .filter(
-            bean ->
-                bean.isFenced()
-                    .map(known -> known || (bean.isHooked() && bean.substitute().isPresent()))
-                    .equals(fenced))
-        .map(DataSourceBean::name)
-        .toList();
+  private static boolean isCovered(DataSourceBean bean) {
+    return bean.isFenced() || (bean.isHooked() && bean.substitute().isPresent());
+  }
+
+  private List<String> dataSources(Predicate<DataSourceBean> test) {
+    return coverage.dataSources().stream().filter(test).map(DataSourceBean::name).toList();
   }
 }

@@ -17,9 +17,6 @@ import org.springframework.transaction.support.TransactionTemplate;
 
 /** The database of a fenced transaction manager, and the uses of it that cannot be made safe. */
 class GuardedDatabase {
-  private static final String REPLICA_REMEDY =
-      "Choose the replica with LazyConnectionDataSourceProxy.setReadOnlyDataSource, whose read-only transactions use the primary while they run under a lease";
-
   private final AbstractPlatformTransactionManager manager;
   private final DataSource dataSource;
 
@@ -81,7 +78,7 @@ class GuardedDatabase {
     if (DataSources.routes(dataSource)) {
       return Optional.of(
           "its routing DataSource could seal one database and read another. Give each database a manager of its own. "
-              + REPLICA_REMEDY);
+              + Coverage.REPLICA_REMEDY);
     }
     return Optional.empty();
   }
@@ -91,7 +88,7 @@ class GuardedDatabase {
     if (Guards.isReplica(connection())) {
       throw new IllegalStateException(
           "read-only transactions go to a replica, which can lack an earlier holder's writes. "
-              + REPLICA_REMEDY);
+              + Coverage.REPLICA_REMEDY);
     }
   }
 

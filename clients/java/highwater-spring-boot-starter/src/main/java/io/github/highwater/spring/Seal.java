@@ -10,18 +10,17 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.HashMap;
-import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.Set;
 import java.util.function.Function;
 import javax.sql.DataSource;
+import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
- * Seals the databases for one thread's work under one lease.
+ * Seals the transaction managers' databases for one thread's work under one lease.
  *
  * <p>Threads that each hold a connection and wait for another can exhaust a pool for good. So a
  * thread that holds one seals on that. Where it cannot, it leaves the seal to the {@link
@@ -33,10 +32,9 @@ final class Seal {
 
   private final Coverage coverage;
   private final Map<String, GuardedDatabase> databases;
-  private final Map<DataSource, String> owners = new LinkedHashMap<>(); // for error messages
+  private final Map<DataSource, String> managers = new LinkedHashMap<>(); // for error messages
   private final Map<DataSource, Connection> usable = new HashMap<>();
-  private final Set<DataSource> optional = new HashSet<>(); // may be down while the work runs
-  private final boolean canDefer;
+  private boolean canDefer;
   private boolean holdsConnection;
   private boolean suspends;
   private boolean connectionsReturned; // guarded by this
@@ -44,8 +42,8 @@ final class Seal {
   private Seal(Coverage coverage, Map<String, GuardedDatabase> databases) {
     this.coverage = coverage;
     this.databases = databases;
-    // Any other data source could lead to the same database, and be read before the seal.
-    canDefer = coverage.dataSources().stream().allMatch(DataSourceBean::sealsOnBorrow);
+    // A data source without a hook could lead to the same database, and be read before the seal.
+    canDefer = coverage.dataSources().stream().allMatch(DataSourceBean::isHooked);
   }
 
   /**
@@ -82,7 +80,7 @@ final class Seal {
   }
 
   private void add(String manager, GuardedDatabase database) {
-    owners.put(database.dataSource(), "transaction manager '" + manager + "'");
+    managers.put(database.dataSource(), manager);
     suspends |= database.boundResource() != null;
     Optional<Connection> held = database.heldConnection();
     if (held.isPresent()) {
@@ -95,19 +93,23 @@ final class Seal {
     }
   }
 
+  /** Unless a bound connection is hidden, the work reads on it without passing the hook. */
   private void add(DataSourceBean bean) {
-    if (!bean.isHooked() && bean.isFenced().isEmpty()) {
-      bean.inspect();
-    }
-    if (TransactionSynchronizationManager.hasResource(bean.target())) {
+    if (TransactionSynchronizationManager.getResource(bean.target())
+        instanceof ConnectionHolder bound) {
+      boolean hidden = bean.isKnown() ? bean.isFenced() : mayHaveGuard(bound);
       holdsConnection = true;
-      suspends |= bean.isFenced().orElse(true);
+      suspends |= hidden;
+      canDefer &= hidden;
     }
-    if (!bean.isManaged() && bean.isFenced().orElse(false)) {
-      owners.put(bean.proxy(), "data source '" + bean.name() + "'");
-      if (canDefer) {
-        optional.add(bean.proxy()); // many jobs never use it, and the hook seals for the others
-      }
+  }
+
+  private static boolean mayHaveGuard(ConnectionHolder bound) {
+    try {
+      // After a suspension, Spring borrows again only when the holder is next used.
+      return bound.getConnectionHandle() != null && Access.of(bound.getConnection()) != Access.NONE;
+    } catch (SQLException | UnavailableException broken) {
+      return true;
     }
   }
 
@@ -142,7 +144,7 @@ final class Seal {
 
           @Override
           public Duration connectionWait() {
-            return owners.keySet().stream()
+            return managers.keySet().stream()
                 .map(dataSource -> Guards.of(dataSource).connectionWait())
                 .reduce(own.map(Sealer::connectionWait).orElse(Duration.ZERO), Duration::plus);
           }
@@ -158,23 +160,14 @@ final class Seal {
   }
 
   void apply(Lease lease, Duration limit) {
-    owners.forEach(
-        (dataSource, owner) -> {
+    managers.forEach(
+        (dataSource, manager) -> {
           try {
             apply(dataSource, lease, limit);
-          } catch (UnavailableException e) {
-            if (!optional.contains(dataSource)) {
-              throw e;
-            }
           } catch (UncheckedSqlException e) {
-            if (optional.contains(dataSource)) {
-              return;
-            }
             throw new UncheckedSqlException(
-                "cannot seal the database of "
-                    + owner
-                    + " (highwater.transactions.managers selects those to fence): "
-                    + e.getMessage(),
+                "cannot seal the database of transaction manager '%s' (highwater.transactions.managers selects those to fence): %s"
+                    .formatted(manager, e.getMessage()),
                 e.getCause());
           }
         });
