@@ -3,12 +3,14 @@ package java
 import (
 	"flag"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/pgtest"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 var springSeeds = flag.String("spring-seeds", "3 28 100 101", "the applications of TestSpringApplicationsKeepTheirBehaviour")
@@ -23,26 +25,41 @@ CREATE INDEX tags_by_account ON tags (account_id);`
 // TestSpringApplicationsKeepTheirBehaviour is the part of the comparison that CI runs.
 func TestSpringApplicationsKeepTheirBehaviour(t *testing.T) {
 	testkit.Requires(t, "mvn")
-	compileApplications(t, "boot3")
+	compileApplications(t, ".", "boot3")
 	env := append(applicationsOnPostgres(t), endpoints(clustertest.Single(t)))
 	compareApplications(t, "java", "boot3", env, strings.Fields(*springSeeds))
 }
 
-// compileApplications builds for "boot3" or "boot4". The latter needs the former, which compiles the libraries.
-func compileApplications(t *testing.T, boot string) {
+// compileApplications builds for "boot3" or "boot4". The latter needs the former, which compiles the libraries. The
+// directory is that of the parent pom.xml.
+func compileApplications(t *testing.T, directory, boot string) {
 	profiles := "-Papplications"
 	if boot == "boot4" {
 		profiles += ",boot4"
 	}
-	run(t, []string{shortLivedJVM}, "mvn", "-B", "-q", "-f", "pom.xml", profiles, "compile")
+	run(t, []string{shortLivedJVM}, "mvn", "-B", "-q", "-f", directory+"/pom.xml", profiles, "compile")
 }
 
-func compareApplications(t *testing.T, java, boot string, env, seeds []string) {
-	target := "spring-applications/target/" + boot
+// comparison returns the command that runs the applications, which were compiled below directory.
+func comparison(t *testing.T, java, directory, boot string, seeds []string) []string {
+	target := directory + "/spring-applications/target/" + boot
 	libraries, err := os.ReadFile(target + "/classpath")
 	must(t, err)
-	args := []string{java, "-cp", target + "/classes:" + string(libraries), "applications.Comparison"}
-	t.Log(run(t, append(env, shortLivedJVM), append(args, seeds...)...))
+	return append([]string{java, "-cp", target + "/classes:" + string(libraries), "applications.Comparison"}, seeds...)
+}
+
+// succeededJob matches the line of a job that returned, in a program that kept the starter's rule in every run.
+var succeededJob = regexp.MustCompile(`(?m)^SUCCEEDED .*\n`)
+
+// compareApplications fails the test if this checkout's starter breaks its rule, and returns the jobs that succeeded.
+func compareApplications(t *testing.T, java, boot string, env, seeds []string) []string {
+	command := comparison(t, java, ".", boot, seeds)
+	out, err := testbin.Command(t, append(env, shortLivedJVM), command...).CombinedOutput()
+	t.Log(succeededJob.ReplaceAllString(string(out), ""))
+	if err != nil {
+		t.Errorf("the comparison returned %v, want no failures", err)
+	}
+	return succeededJob.FindAllString(string(out), -1)
 }
 
 // applicationsOnPostgres starts a primary with the databases plain and guarded, and a streaming replica.

@@ -16,8 +16,8 @@ const newestJava = "/var/cache/highwater/java-newest/bin/java"
 
 func TestSpringApplicationsKeepTheirBehaviourOnEachPlatform(t *testing.T) {
 	testkit.Requires(t, "mvn", newestJava)
-	compileApplications(t, "boot3")
-	compileApplications(t, "boot4")
+	compileApplications(t, ".", "boot3")
+	compileApplications(t, ".", "boot4")
 	seed := 100
 	for _, platform := range []struct {
 		name, java, boot string

@@ -68,6 +68,7 @@ class Application {
             "spring.cloud.refresh.enabled=" + design.refreshes(),
             "pool.pool-name=accounts",
             "highwater.timeout=" + (design.poolFillsUp() ? "5s" : "60s"),
+            "highwater.transactions.managers=" + design.listedManagers(),
             "highwater.transactions.enabled=" + fencing)
         .initializers((GenericApplicationContext context) -> define(context, design, database))
         .run();
@@ -77,6 +78,7 @@ class Application {
     beans.registerBean("jobThreads", ExecutorConfigurationSupport.class, () -> threads(design));
     beans.registerBean(Design.class, () -> design);
     Pools.define(beans, design, database);
+    OtherSource.define(beans, design.other(), database);
     EarlyUsers.define(beans, design);
     if (design.batchMetadata() == Design.BatchMetadata.BEAN) {
       beans.registerBean(

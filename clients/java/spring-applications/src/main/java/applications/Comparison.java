@@ -35,38 +35,48 @@ public final class Comparison {
   private static final int BALANCE = 100;
 
   private final Client rival = Client.builder().build();
-  private final Database plain = database("plain", null);
-  private final Database guarded = database("guarded", rival);
+  private final Database plain = new Database("plain", null);
+  private final Database guarded = new Database("guarded", rival);
+  private int applications;
   private int failures;
   private int runs;
 
   private Comparison() {}
 
-  /** Prints each violation of the rule, and exits with 1 if there is one. */
-  public static void main(String[] seeds) {
+  /**
+   * Prints each violation of the rule, and exits with 1 if there is one. An argument is a seed, or
+   * "simple" for the simplest application with each kind of {@link OtherSource}.
+   */
+  public static void main(String[] arguments) {
     var comparison = new Comparison();
     comparison.check("a database without a guard", comparison::missingGuardIsRefusedAtStartup);
-    for (String seed : seeds) {
-      comparison.check("seed " + seed, () -> comparison.compare(Long.parseLong(seed)));
+    OtherSource.Kind[] kinds = OtherSource.Kind.values();
+    for (String argument : arguments) {
+      if (argument.equals("simple")) {
+        for (OtherSource.Kind kind : kinds) {
+          comparison.run("simple " + kind, Design.simple(kind), new SplittableRandom(0));
+        }
+      } else {
+        long seed = Long.parseLong(argument);
+        var random = new SplittableRandom(seed);
+        // Consecutive seeds cover all kinds.
+        Design design = Design.generate(random, kinds[Math.floorMod(seed, kinds.length)]);
+        comparison.run("seed " + seed, design, random);
+      }
     }
     System.out.printf(
         "%d applications, %d jobs, %d failures%n",
-        seeds.length, comparison.runs, comparison.failures);
+        comparison.applications, comparison.runs, comparison.failures);
     System.exit(comparison.failures == 0 ? 0 : 1);
   }
 
-  private static Database database(String name, Client client) {
-    return new Database(
-        System.getenv("TEST_PRIMARY_URL").replace("DATABASE", name),
-        System.getenv("TEST_REPLICA_URL").replace("DATABASE", name),
-        client);
+  private void run(String name, Design design, SplittableRandom random) {
+    System.out.println(name + ": " + design);
+    applications++;
+    check(name, () -> compare(name, design, Program.generate(random, design)));
   }
 
-  private void compare(long seed) {
-    var random = new SplittableRandom(seed);
-    Design design = Design.generate(random);
-    System.out.println("seed " + seed + ": " + design);
-    List<Program> programs = Program.generate(random, design);
+  private void compare(String name, Design design, List<Program> programs) {
     List<Program.Outcome> expected;
     try (var off = Application.start(design, plain, false)) {
       expected =
@@ -78,19 +88,11 @@ public final class Comparison {
           check("a refresh", () -> on.getBean(ContextRefresher.class).refresh());
         }
         Program program = programs.get(i);
-        Program.Outcome off = expected.get(i);
-        check(
-            program.alone(),
-            () -> requireSame(program.alone().run(on, design, guarded, true), off));
-        for (Program each : program.contested()) {
-          check(each, () -> requireRight(each, each.run(on, design, guarded, true), off));
+        if (program.access() == Work.Access.OTHER_SOURCE) { // the last one
+          check(name + ": an unused data source", () -> otherSourceWasLeftAlone(on));
         }
-        runs += 2 + program.contested().size();
+        compare(name, design, program, on, expected.get(i));
       }
-      Stream.of(Work.Access.READ_ONLY_THEN_WRITE, Work.Access.SECOND_POOL)
-          .filter(design::supports)
-          .map(Program::afterStalledPredecessor)
-          .forEach(each -> check(each, () -> requireSuccess(each.run(on, design, guarded, true))));
       if (design.openInView()) {
         check("requests that fill the pool", () -> everyRequestWrites(on));
       }
@@ -98,6 +100,55 @@ public final class Comparison {
         check("a full pool", () -> jobWaitsForAFullPool(on));
       }
       check(design.shutdown(), () -> leaseOutlivesItsJob(on, design));
+    }
+  }
+
+  /**
+   * If no run breaks the rule, this prints those that succeeded, to compare them between releases.
+   */
+  private void compare(
+      String name,
+      Design design,
+      Program program,
+      ConfigurableApplicationContext on,
+      Program.Outcome off) {
+    List<Program> variants = new ArrayList<>(List.of(program.alone()));
+    variants.addAll(program.contested());
+    if (program.access().reliesOnTheSeal()
+        && !program.readsLaggingReplica(design)
+        && off.failure() == null) {
+      variants.add(Program.afterStalledPredecessor(program.access()));
+    }
+    int failuresBefore = failures;
+    List<Program> succeeded = new ArrayList<>();
+    for (Program each : variants) {
+      check(
+          each,
+          () -> {
+            Program.Outcome got = each.run(on, design, guarded, true);
+            if (got.failure() == null) {
+              succeeded.add(each);
+            } else if (each.readsLaggingReplica(design)
+                && stackTrace(got.failure()).contains("it is a replica")) {
+              return;
+            }
+            switch (each.competitor()) {
+              case NEVER -> requireSame(got, off);
+              case BEFORE_THE_LEASE, AFTER_THE_READ -> requireRight(each, got, off);
+              case STALLED_PREDECESSOR -> requireSuccess(got);
+            }
+          });
+    }
+    runs += 1 + variants.size();
+    if (failures == failuresBefore) {
+      succeeded.forEach(each -> System.out.println("SUCCEEDED " + name + ": " + each));
+    }
+  }
+
+  private static void otherSourceWasLeftAlone(ConfigurableApplicationContext context) {
+    int borrows = context.getBean(OtherSource.class).borrows();
+    if (borrows != 0) {
+      throw new AssertionError("it was asked for " + borrows + " connections, want none");
     }
   }
 
@@ -142,23 +193,8 @@ public final class Comparison {
     if (plain.url().startsWith("jdbc:mariadb:")) {
       return; // there, one guard serves all databases of the server
     }
-    var design =
-        new Design(
-            Design.Pool.DEFAULT,
-            Design.Wrapper.NONE,
-            Design.Manager.JDBC,
-            Design.Injection.BY_INTERFACE,
-            Design.Shutdown.NOTHING_WAITS,
-            false,
-            false,
-            Design.Library.HIKARI,
-            Design.EarlyUser.NONE,
-            Design.BatchMetadata.NONE,
-            false,
-            false,
-            false);
     try {
-      Application.start(design, plain, true).close();
+      Application.start(Design.simple(OtherSource.Kind.NONE), plain, true).close();
     } catch (IllegalStateException e) {
       if (e.getMessage().contains("highwater fence install")) {
         return;

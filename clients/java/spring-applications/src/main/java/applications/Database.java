@@ -33,9 +33,9 @@ final class Database {
   private final JdbcTemplate replica; // null if the replica is the primary itself
   private final Client client; // null without a guard
 
-  Database(String url, String replicaUrl, Client client) {
-    this.url = url;
-    this.replicaUrl = replicaUrl;
+  Database(String name, Client client) {
+    url = url("TEST_PRIMARY_URL", name);
+    replicaUrl = url("TEST_REPLICA_URL", name);
     this.client = client;
     dataSource = new SingleConnectionDataSource(url, true);
     sql = new JdbcTemplate(dataSource);
@@ -43,6 +43,11 @@ final class Database {
         url.equals(replicaUrl)
             ? null
             : new JdbcTemplate(new SingleConnectionDataSource(replicaUrl, true));
+  }
+
+  /** Returns the URL of a database on the server that an environment variable names. */
+  static String url(String variable, String name) {
+    return System.getenv(variable).replace("DATABASE", name);
   }
 
   String url() {

@@ -16,7 +16,8 @@ record Design(
     BatchMetadata batchMetadata,
     boolean openInView,
     boolean refreshes,
-    boolean secondPool) {
+    boolean secondPool,
+    OtherSource.Kind other) {
   /** Druid's pool has a final method and lends connections of its own class. c3p0's is final. */
   enum Library {
     HIKARI,
@@ -74,7 +75,26 @@ record Design(
     NOTHING_WAITS
   }
 
-  static Design generate(RandomGenerator random) {
+  /** Returns a design with the default of everything else. */
+  static Design simple(OtherSource.Kind other) {
+    return new Design(
+        Pool.DEFAULT,
+        Wrapper.NONE,
+        Manager.JDBC,
+        Injection.BY_INTERFACE,
+        Shutdown.NOTHING_WAITS,
+        false,
+        false,
+        Library.HIKARI,
+        EarlyUser.NONE,
+        BatchMetadata.NONE,
+        false,
+        false,
+        false,
+        other);
+  }
+
+  static Design generate(RandomGenerator random, OtherSource.Kind other) {
     Pool pool = pick(random, Pool.values());
     Wrapper wrapper = pick(random, Wrapper.values());
     Manager manager = pick(random, Manager.DATA_SOURCE, Manager.JDBC, Manager.JPA, Manager.JPA);
@@ -97,7 +117,8 @@ record Design(
         jpa ? pick(random, BatchMetadata.values()) : BatchMetadata.NONE,
         jpa && random.nextBoolean(),
         hikari && random.nextBoolean(),
-        random.nextBoolean());
+        random.nextBoolean(),
+        other);
   }
 
   boolean supports(Work.Access access) {
@@ -110,7 +131,18 @@ record Design(
     if (access == Work.Access.SECOND_POOL) {
       return secondPool;
     }
+    if (access == Work.Access.OTHER_SOURCE) {
+      return other != OtherSource.Kind.NONE;
+    }
     return !access.needsJpa() || manager == Manager.JPA;
+  }
+
+  /** Returns the value of highwater.transactions.managers. */
+  String listedManagers() {
+    if (other != OtherSource.Kind.ON_DEMAND_ROUTER) {
+      return "";
+    }
+    return "transactionManager" + (batchMetadata == BatchMetadata.BEAN ? ",metadataManager" : "");
   }
 
   @SafeVarargs

@@ -71,6 +71,11 @@ record Program(
         access, "REQUIRED", Trigger.ANNOTATION, Competitor.STALLED_PREDECESSOR, false);
   }
 
+  /** The starter may refuse such a job even when it has no competitor. */
+  boolean readsLaggingReplica(Design design) {
+    return access == Work.Access.OTHER_SOURCE && design.other() == OtherSource.Kind.LAGGING_REPLICA;
+  }
+
   Program alone() {
     return new Program(access, propagation, trigger, Competitor.NEVER, onChildren);
   }
@@ -82,7 +87,7 @@ record Program(
   Outcome run(ApplicationContext context, Design design, Database database, boolean guarded) {
     String id = UUID.randomUUID().toString();
     database.createAccount(id);
-    if (design.wrapper() == Design.Wrapper.LAZY_WITH_REPLICA) {
+    if (design.wrapper() == Design.Wrapper.LAZY_WITH_REPLICA || readsLaggingReplica(design)) {
       database.freezeReplica(id);
     }
     var competed = new AtomicBoolean();

@@ -40,7 +40,8 @@ final class Work implements AutoCloseable {
     JPA_BATCH,
     JPA_EARLY_ENTITY,
     JPA_EARLY_VERSIONED_PARENT,
-    JPA_EARLY_PERSISTENCE_CONTEXT;
+    JPA_EARLY_PERSISTENCE_CONTEXT,
+    OTHER_SOURCE;
 
     boolean needsJpa() {
       return name().startsWith("JPA_");
@@ -57,6 +58,11 @@ final class Work implements AutoCloseable {
             true;
         default -> false;
       };
+    }
+
+    /** Reports whether it is tried after a stalled holder, whom only the seal can stop. */
+    boolean reliesOnTheSeal() {
+      return this == READ_ONLY_THEN_WRITE || this == SECOND_POOL || this == OTHER_SOURCE;
     }
 
     /** Reports whether it reads before it has the lease, and so must fail after a competitor. */
@@ -101,6 +107,7 @@ final class Work implements AutoCloseable {
       case AFTER_COMMIT_CALLBACK -> () -> in("REQUIRED", () -> afterCommit(() -> add(sql)));
       case SECOND_POOL ->
           () -> add(new JdbcTemplate(context.getBean("secondPool", DataSource.class)));
+      case OTHER_SOURCE -> this::addAfterReadingOtherSource;
       case JPA_TRANSACTION -> () -> in("REQUIRED", () -> change(shared().find(Account.class, id)));
       case JPA_FIND_THEN_SAVE ->
           () -> save(change(readOnly(() -> shared().find(Account.class, id))));
@@ -173,6 +180,13 @@ final class Work implements AutoCloseable {
 
   private void add(JdbcTemplate jdbc) {
     jdbc.update(UPDATE, read(jdbc) + AMOUNT, id);
+  }
+
+  private void addAfterReadingOtherSource() {
+    var other = new JdbcTemplate(context.getBean("other", DataSource.class));
+    other.execute("SELECT 1");
+    int amount = read(context.getBean(Design.class).other().isForeign() ? sql : other);
+    in("REQUIRED", () -> sql.update(UPDATE, amount + AMOUNT, id));
   }
 
   private void addOnOwnConnection() {
