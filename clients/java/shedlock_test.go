@@ -73,7 +73,7 @@ func TestShedLockStepsWorkAsPrinted(t *testing.T) {
 
 	deployed := testkit.Start(t, testbin.Command(t, append(on("production"), endpoints(clustertest.Single(t))),
 		"java", "-jar", filepath.Join(shop.dir, "target/shop.jar"), "--billing.cron=* * * * * *"))
-	deployed.AwaitOutput(t, strings.Split(block("text", "fencing"), ";")[0], 1)
+	deployed.AwaitOutput(t, strings.Split(testkit.BlockWith(t, "docs/reference/spring.md", "text", "fencing"), ";")[0], 1)
 	db := server.Open(t, "postgres", "production")
 	testkit.Until(t, "the job's write", func() bool {
 		var amount int
