@@ -113,11 +113,11 @@ public final class Comparison {
       ConfigurableApplicationContext on,
       Program.Outcome off) {
     List<Program> variants = new ArrayList<>(List.of(program.alone()));
-    variants.addAll(program.contested());
-    if (program.access().reliesOnTheSeal()
-        && !program.readsLaggingReplica(design)
-        && off.failure() == null) {
-      variants.add(Program.afterStalledPredecessor(program.access()));
+    if (off.failure() == null) { // otherwise the job may fail before the competitor's turn
+      variants.addAll(program.contested());
+      if (program.access().reliesOnTheSeal() && !program.readsLaggingReplica(design)) {
+        variants.add(Program.afterStalledPredecessor(program.access()));
+      }
     }
     int failuresBefore = failures;
     List<Program> succeeded = new ArrayList<>();
@@ -168,9 +168,6 @@ public final class Comparison {
   }
 
   private static void requireRight(Program program, Program.Outcome got, Program.Outcome alone) {
-    if (alone.failure() != null) {
-      return; // Spring rejects the program, perhaps before the competitor's turn
-    }
     Database.State state = got.state();
     int withJob = alone.state().total() + Database.COMPETITORS_AMOUNT;
     int least = got.failure() == null ? withJob : BALANCE + Database.COMPETITORS_AMOUNT;

@@ -8,6 +8,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import javax.sql.DataSource;
 import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 
@@ -92,16 +93,17 @@ final class OtherSource implements AutoCloseable {
 
   private DataSource dataSource(Kind kind) {
     return switch (kind) {
-      case ROUTER -> new Router(new Counted());
-      case FINAL_ROUTER -> new FinalRouter(new Counted());
+      case ROUTER -> new Router(new Counted(pool));
+      case FINAL_ROUTER -> new FinalRouter(new Counted(pool));
       case ON_DEMAND_ROUTER -> new OnDemandRouter();
-      default -> new Counted();
+      case DOWN -> new Counted(new DriverManagerDataSource(pool.getJdbcUrl())); // fails at once
+      default -> new Counted(pool);
     };
   }
 
   class Counted extends DelegatingDataSource {
-    Counted() {
-      super(pool);
+    Counted(DataSource target) {
+      super(target);
     }
 
     @Override
@@ -140,7 +142,7 @@ final class OtherSource implements AutoCloseable {
 
     @Override
     protected DataSource determineTargetDataSource() {
-      return new Counted();
+      return new Counted(pool);
     }
   }
 }
