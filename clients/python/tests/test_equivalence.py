@@ -239,8 +239,13 @@ def is_undecidable(program):
     """Two releases got one of two programs right that look alike to a helper, and silently lost a write of the other.
 
     A value that differs from the database, and was loaded before the lease, is either outdated or changed in place. And
-    an outdated value that was read under the lease, but before the block, may or may not end up in a write.
+    an outdated value that was read under the lease, but before the block, may or may not end up in a write. After a
+    query with a loader option, a collection that differs is either outdated or filtered.
     """
+    if program.rival in ("add_line", "remove_line"):
+        return bool(program.pending or {"log_in", "load_with_option"} & set(program.before))
+    if program.rival == "visit":
+        return bool(program.pending or "change_settings_in_place" in program.inside)
     if program.rival in ("add_five", "retag") and ("increment" in program.pending or program.pending and program.seal):
         return True
     is_flagged = "save_tags" in str(program.inside) or "retag" in program.pending
