@@ -12,6 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/highwater/highwater/internal/limit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -347,6 +348,7 @@ func TestEveryErrorFieldIsEncoded(t *testing.T) {
 	v := reflect.ValueOf(&e).Elem()
 	for i := range v.NumField() {
 		switch f := v.Field(i); {
+		case v.Type().Field(i).Name == "Limit": // see TestForwardedErrorNamesItsLimit
 		case f.CanInt():
 			f.SetInt(int64(i) + 1)
 		case f.Kind() == reflect.String:
@@ -364,6 +366,13 @@ func TestEveryErrorFieldIsEncoded(t *testing.T) {
 	r, err := DecodeResult(AppendResult(nil, Result{Err: &e}))
 	if err != nil || !reflect.DeepEqual(r.Err, &e) {
 		t.Errorf("got %+v, %v, want %+v", r.Err, err, e)
+	}
+}
+
+func TestForwardedErrorNamesItsLimit(t *testing.T) {
+	sent := limit.LeaderQueue.Reached(time.Second, 64)
+	if r, err := DecodeResult(AppendResult(nil, Result{Err: sent})); err != nil || !reflect.DeepEqual(r.Err, sent) {
+		t.Errorf("got %#v, %v, want %#v", r.Err, err, sent)
 	}
 }
 
