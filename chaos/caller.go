@@ -259,7 +259,8 @@ func (c *Caller) send(ctx context.Context, endpoint string, r Record) Record {
 	if c.proxied && (r.Op == OpRevoke || r.Op == OpEnd) {
 		r.Key = c.unique() // or else a second attempt would be refused because the first was applied
 	}
-	if got := c.exchange(ctx, &r, method, path, body); r.Status != 0 {
+	got := c.exchange(ctx, &r, method, path, body)
+	if r.Status != 0 {
 		readReply(&r, got)
 	}
 	turnedAway := r.Status >= http.StatusInternalServerError || r.Code == lease.CodeTooBusy

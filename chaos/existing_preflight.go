@@ -98,7 +98,8 @@ func (r *run) preflightCommands(ctx context.Context, load *Load) error {
 		return nil
 	}
 	members, err := e.unhealthyMembers(ctx, time.Time{})
-	if e.unhealthy = len(members); err != nil {
+	e.unhealthy = len(members)
+	if err != nil {
 		e.unhealthy = -1
 	}
 	return nil

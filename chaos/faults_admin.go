@@ -72,7 +72,8 @@ func transferAndOutlast(ctx context.Context, c *client.Client, to string) string
 	request, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	result, err := c.MoveLeader(request, to)
-	if result = "transfer to " + result; err != nil {
+	result = "transfer to " + result
+	if err != nil {
 		result = "no transfer: " + err.Error()
 	}
 	holding.Wait()

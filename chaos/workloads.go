@@ -234,7 +234,8 @@ func (w *worker) retries(ctx context.Context) {
 		if w.chance(3) {
 			w.resend(ctx, grant)
 		}
-		if w.release(ctx, grant); w.chance(2) {
+		w.release(ctx, grant)
+		if w.chance(2) {
 			w.resend(ctx, grant)
 		}
 	}

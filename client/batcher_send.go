@@ -129,7 +129,8 @@ func (b *batch) race(one *call, alone sender) (result, error) {
 	defer cancel()
 	var won atomic.Bool
 	defer context.AfterFunc(b.ctx, func() {
-		if <-b.done; one.value != nil {
+		<-b.done
+		if one.value != nil {
 			won.Store(true)
 			cancel()
 		}

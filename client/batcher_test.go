@@ -225,7 +225,8 @@ func TestBadMetadataDoesNotSplitABatch(t *testing.T) {
 		c := batching(t, s, client.Config{})
 		concurrently(20, func(i int) {
 			r, want := waitFor(0), error(nil)
-			if r.Metadata = []byte(`{"a": 1}`); i < len(bad) {
+			r.Metadata = []byte(`{"a": 1}`)
+			if i < len(bad) {
 				r.Metadata, want = []byte(bad[i]), lease.ErrBadRequest
 			}
 			_, err := c.Acquire(t.Context(), r)
@@ -251,7 +252,8 @@ func TestManyHoldersSurviveAFrozenNode(t *testing.T) {
 			}), client.Config{})
 			concurrently(400, func(int) { // more than fit in one batch
 				h, err := c.Hold(t.Context(), waitFor(0))
-				if wantError(t, err, nil); err == nil {
+				wantError(t, err, nil)
+				if err == nil {
 					time.Sleep(2 * shortTTL)
 					wantError(t, context.Cause(h.Context()), nil)
 					h.Detach()

@@ -49,11 +49,13 @@ func TestCloseEndsTheLeftoverAttemptsOfAWait(t *testing.T) {
 		c := newClient(t, new(script).then(frozen, granted), client.Config{})
 		h, err := c.Hold(context.Background(), waitFor(time.Hour))
 		check(t, err)
-		if synctest.Wait(); ended.Load() {
+		synctest.Wait()
+		if ended.Load() {
 			t.Error("the first attempt was closed, so its node may abandon the lease")
 		}
 		c.Close()
-		if synctest.Wait(); !ended.Load() || errors.Is(context.Cause(h.Context()), lease.ErrLeaseLost) {
+		synctest.Wait()
+		if !ended.Load() || errors.Is(context.Cause(h.Context()), lease.ErrLeaseLost) {
 			t.Errorf("the first attempt outlives Close, or the lease was lost: %v", context.Cause(h.Context()))
 		}
 	})

@@ -196,7 +196,8 @@ func (s *subscription) begin(from string) error {
 	if s.After == (lease.EventID{}) {
 		s.After = at
 	}
-	if s.begun = true; s.began != nil {
+	s.begun = true
+	if s.began != nil {
 		s.began(at)
 	}
 	return nil

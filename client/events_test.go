@@ -49,7 +49,8 @@ func TestEventsResumeAcrossNodes(t *testing.T) {
 		var last error
 		begun := 0
 		for e, err := range c.Events(t.Context(), client.EventsRequest{}, func(lease.EventID) { begun++ }) {
-			if last = err; err == nil {
+			last = err
+			if err == nil {
 				got = append(got, e.ID.Index)
 			}
 		}

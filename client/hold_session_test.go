@@ -107,7 +107,8 @@ func TestLostSessionCancelsItsLeases(t *testing.T) {
 		bubble(t, name, func(t *testing.T) {
 			session, leases, _ := holdSession(t, 1, map[string]step{"sessions": heartbeat, "leases": numbered})
 			deadline := leases[0].Deadline()
-			if <-leases[0].Context().Done(); time.Until(deadline) <= 0 {
+			<-leases[0].Context().Done()
+			if time.Until(deadline) <= 0 {
 				t.Error("cancelled too late")
 			}
 			wantCause(leases[0].Context(), t, lease.ErrLeaseLost)
@@ -142,7 +143,8 @@ func TestSessionReleasesLeasesOfFailedCalls(t *testing.T) {
 			t.Fatal("no error")
 		}
 		broken.Store(false)
-		if time.Sleep(time.Minute); releases.Load() != 2 {
+		time.Sleep(time.Minute)
+		if releases.Load() != 2 {
 			t.Errorf("%d releases, want 2", releases.Load())
 		}
 	})

@@ -135,7 +135,8 @@ func TestHoldCountsSuspend(t *testing.T) {
 		done, began := hold(t.Context(), t, s, client.Config{}).Context().Done(), time.Now()
 		synctest.Wait()
 		s.suspended.Store(int64(time.Hour))
-		if <-done; time.Since(began) > 250*time.Millisecond {
+		<-done
+		if time.Since(began) > 250*time.Millisecond {
 			t.Errorf("noticed after %v", time.Since(began))
 		}
 	})

@@ -41,7 +41,8 @@ func (k *keeper) start() error {
 			return err
 		}
 	}
-	if k.check(); k.ctx.Err() != nil {
+	k.check()
+	if k.ctx.Err() != nil {
 		return context.Cause(k.ctx)
 	}
 	go k.run()
@@ -61,7 +62,8 @@ func (k *keeper) renewLateGrant() error {
 		if denied := denial(err); denied != nil {
 			return denied
 		}
-		if k.record(expiry, err); !sleep(ctx, k.retryPause()) {
+		k.record(expiry, err)
+		if !sleep(ctx, k.retryPause()) {
 			return nil
 		}
 	}

@@ -35,7 +35,8 @@ func (s *leaderSearch) due(leader string) bool {
 	if leader != s.leader {
 		s.pause = 0
 	}
-	if s.forwarded++; s.forwarded < searchAfter || time.Since(s.began) < s.pause {
+	s.forwarded++
+	if s.forwarded < searchAfter || time.Since(s.began) < s.pause {
 		return false
 	}
 	s.forwarded, s.leader, s.began = 0, leader, time.Now()

@@ -42,7 +42,8 @@ func TestFencingIsALossAndClosingIsNot(t *testing.T) {
 		s := new(script).then(healthy)
 		check(t, hold(t.Context(), t, s, config).Close())
 		fence.Check(hold(t.Context(), t, s, config).Context(), &fence.StaleTokenError{Resource: "a/b", Token: 8})
-		if synctest.Wait(); len(causes) != 1 {
+		synctest.Wait()
+		if len(causes) != 1 {
 			t.Fatalf("causes = %v, want one", causes)
 		}
 		wantError(t, causes[0], fence.ErrFenced)
@@ -62,7 +63,8 @@ func TestListenerThatBlocksOrPanicsDelaysNoRenewal(t *testing.T) {
 		time.Sleep((renewals + 1) * shortTTL / 4)
 		wantCause(h.Context(), t, nil)
 		close(unblocked)
-		if synctest.Wait(); dropped == 0 || received+dropped != 2*renewals {
+		synctest.Wait()
+		if dropped == 0 || received+dropped != 2*renewals {
 			t.Errorf("%d events received and %d dropped, want %d together", received, dropped, 2*renewals)
 		}
 	})

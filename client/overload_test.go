@@ -170,9 +170,13 @@ func TestOnlyCallsThatCannotFinishAreRefused(t *testing.T) {
 				time.Sleep(time.Duration(i) * time.Second / 70)
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
-				if err := calls["next"](ctx, c); err == nil {
+				err := calls["next"](ctx, c)
+				if err == nil {
 					succeeded.Add(1)
-				} else if wantError(t, err, context.DeadlineExceeded); errors.Is(err, lease.ErrNoLeader) {
+					return
+				}
+				wantError(t, err, context.DeadlineExceeded)
+				if errors.Is(err, lease.ErrNoLeader) {
 					refused.Add(1)
 				}
 			})

@@ -104,7 +104,8 @@ func TestPolicyFollowsTheVectors(t *testing.T) {
 			for i, want := range test.Calls {
 				began := now + want.After.duration()
 				sent, result, end := vectors.run(cluster, want, began)
-				if now = end; !slices.Equal(sent, want.Sent) || result != want.Result || inMS(end-began) != want.Ends {
+				now = end
+				if !slices.Equal(sent, want.Sent) || result != want.Result || inMS(end-began) != want.Ends {
 					t.Errorf("call %d: sent %v, %s at %v; want %v, %s at %v",
 						i, sent, result, inMS(end-began), want.Sent, want.Result, want.Ends)
 				}

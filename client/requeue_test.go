@@ -144,7 +144,8 @@ func TestCampaignQueuesAgainIfItsLeaseEndsDuringTheSeal(t *testing.T) {
 	bubble(t, "revoked", func(t *testing.T) {
 		s, seals := byMethod(new(script).then(granted), lost, lost), 0
 		guard := fence.SealFunc(func(ctx context.Context) error {
-			if seals++; seals == 1 {
+			seals++
+			if seals == 1 {
 				<-ctx.Done()
 			}
 			return ctx.Err()

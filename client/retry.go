@@ -105,7 +105,8 @@ func (a *retrier[T]) runInline() (T, error) {
 		return got.value, nil
 	}
 	h := a.handOver()
-	if h.first <- got; prompt {
+	h.first <- got
+	if prompt {
 		takeOver()
 	}
 	<-h.done

@@ -40,7 +40,8 @@ func (h *Held) seal(guard fence.Sealer, limit waitLimit) error {
 		return cause
 	}
 	// A guard also rejects a live lease if its mark is above the cluster's tokens. Queueing again would not help.
-	if h.Close(); h.gone.Load() {
+	h.Close()
+	if h.gone.Load() {
 		return &lease.Error{Code: lease.CodeLeaseLost, Detail: "the lease ended during its seal: " + err.Error()}
 	}
 	return fmt.Errorf("cannot seal %s: %w", h.lease.Resource, err)

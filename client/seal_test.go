@@ -25,7 +25,8 @@ func TestStuckSealEndsAndReleasesTheLease(t *testing.T) {
 			s, r, began := new(script).then(defaultLease), waitFor(test.wait), time.Now()
 			r.Seal = fence.SealFunc(func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() })
 			_, err := newClient(t, s, client.Config{}).Hold(ctx, r)
-			if wantError(t, err, test.want); time.Since(began) != test.ends || s.count("DELETE") != 1 {
+			wantError(t, err, test.want)
+			if time.Since(began) != test.ends || s.count("DELETE") != 1 {
 				t.Errorf("%d releases after %v, want 1 after %v", s.count("DELETE"), time.Since(began), test.ends)
 			}
 		})

@@ -9,7 +9,8 @@ import (
 func TestSinceExcusesOnlyEarlierRequests(t *testing.T) {
 	at := func(ms int64, r Record) Record {
 		r.Name, r.Invoke, r.Return = "r", nanos(ms), nanos(ms+1)
-		if r.Outcome = OK; r.Code != "" {
+		r.Outcome = OK
+		if r.Code != "" {
 			r.Outcome = Refused
 		}
 		return r

@@ -88,7 +88,8 @@ func TestProxyFromTheEnvironmentIsUsed(t *testing.T) {
 	defer proxy.Close()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env = []string{"TEST_PROXY_CLIENT=1", "HTTP_PROXY=" + proxy.URL}
-	if testkit.Run(t, cmd); !proxied.Load() {
+	testkit.Run(t, cmd)
+	if !proxied.Load() {
 		t.Errorf("the proxy got no request for %s, want the client's", host)
 	}
 }
