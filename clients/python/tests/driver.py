@@ -1,4 +1,7 @@
-"""The driver of the behaviour scenarios, for the real and testing clients. clients/driver_test.go has its protocol."""
+"""The driver of the behaviour scenarios, for the real and testing clients.
+
+clients/internal/tests/driver_test.go has its protocol.
+"""
 
 import asyncio
 import json

@@ -20,7 +20,7 @@ import (
 func TestDocsPrintWhatTheyShow(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t, "starts the binary")
-	// Package clients runs the other examples of the page about pools.
+	// Package clients/internal/tests runs the other examples of the page about pools.
 	for _, page := range []string{"docs/reference/http-api.md", "README.md", "docs/develop/pools.md"} {
 		t.Run(page, func(t *testing.T) { runDoc(t, page) })
 	}

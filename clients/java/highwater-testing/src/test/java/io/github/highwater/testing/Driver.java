@@ -19,7 +19,7 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 
-/** The behaviour driver. clients/driver_test.go describes its protocol. */
+/** The behaviour driver. clients/internal/tests/driver_test.go describes its protocol. */
 public final class Driver {
   static final PrintStream OUT = new PrintStream(System.out, true, UTF_8);
 

@@ -1,0 +1,96 @@
+package tests
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/client/clienttest"
+	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/lease"
+)
+
+// goDriver performs instructions with the Go client, inside the test's process.
+type goDriver struct {
+	t      *testing.T
+	client *client.Client
+	holds  map[string]func() (*client.Held, error)
+	last   *lease.Error // the latest error
+}
+
+func newGoDriver(t *testing.T, c *client.Client) goDriver {
+	return goDriver{t, c, map[string]func() (*client.Held, error){}, new(lease.Error)}
+}
+
+func (d goDriver) perform(i instruction) string {
+	line, err := d.call(d.t.Context(), i)
+	if refusal, ok := errors.AsType[*lease.Error](err); ok {
+		*d.last = *refusal
+		return fmt.Sprintf("error %s %v %s", refusal.Code, err, refusal.Reason)
+	} else if err != nil {
+		return err.Error()
+	}
+	return line
+}
+
+func (d goDriver) call(ctx context.Context, i instruction) (string, error) {
+	switch i.Op {
+	case "hold":
+		r := lease.AcquireRequest{
+			Resource: i.Name, Holder: i.Holder, Metadata: i.Metadata,
+			Limit: i.Limit, MinHold: time.Duration(i.MinHoldMS) * time.Millisecond,
+			TTL: time.Duration(i.TTLMS) * time.Millisecond, Wait: time.Duration(i.WaitMS) * time.Millisecond,
+		}
+		if i.WaitMS < 0 {
+			r.Wait = client.WaitForever
+		}
+		d.holds[i.ID] = sync.OnceValues(func() (*client.Held, error) { return d.client.Hold(ctx, r) })
+		go d.holds[i.ID]()
+		return "started", nil
+	case "get":
+		l, err := d.client.Get(ctx, i.Name)
+		if errors.Is(err, lease.ErrNotHeld) {
+			return "free", nil
+		}
+		return fmt.Sprintf("held %d %s %s", l.Token, l.Holder, cmp.Or(string(l.Metadata), "null")), err
+	case "next":
+		values, err := d.client.Next(ctx, lease.NextRequest{Name: i.Name, Count: i.Count})
+		return fmt.Sprintf("values %d %d", values.First, values.Last), err
+	case "segment":
+		return "segment " + lease.NameSegment(i.Name), nil
+	case "revoke":
+		clienttest.Revoke(d.t, d.client, i.Name)
+		return "revoked", nil
+	case "take_over":
+		rival := clienttest.TakeOver(d.t, d.client, i.Name)
+		if slot, ok := rival.Slot(); ok {
+			return fmt.Sprint("held ", rival.Token(), " slot ", slot), nil
+		}
+		return fmt.Sprint("held ", rival.Token(), " slot none"), nil
+	case "problem":
+		fields, err := json.Marshal(wire.FromError(d.last))
+		return string(fields), err
+	}
+	held, err := d.holds[i.ID]()
+	switch {
+	case err != nil:
+		return "", err
+	case i.Op == "granted":
+		return fmt.Sprint("held ", held.Token()), nil
+	case i.Op == "slot":
+		if slot, ok := held.Slot(); ok {
+			return fmt.Sprint("slot ", slot, " ", held.Lease().Resource), nil
+		}
+		return "slot none " + held.Lease().Resource, nil
+	case i.Op == "lost":
+		<-held.Context().Done()
+		return "lost", nil
+	}
+	return "done", errors.Join(context.Cause(held.Context()), held.Close())
+}

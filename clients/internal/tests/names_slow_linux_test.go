@@ -1,0 +1,90 @@
+//go:build slow
+
+package tests
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
+)
+
+// The first address accepts connections, and never completes a handshake. The certificate has the name but no address.
+func TestNameFailsOverWithTLS(t *testing.T) {
+	takesSeconds(t)
+	dir, port := t.TempDir(), fmt.Sprint(testkit.FreePort(t))
+	run(t, nil, testbin.Current(t), "cert", "init", "--dir", dir)
+	run(t, nil, testbin.Current(t), "cert", "node", "--dir", dir, "--id", "n1", "--host", clusterName)
+	run(t, nil, testbin.Current(t), "cert", "client", "--dir", dir, "--name", "app")
+	c := launch(t, testbin.Current(t), 1,
+		"--http-advertise", clusterName+":"+port, "--tls-cert", dir+"/n1.crt", "--tls-key", dir+"/n1.key")
+	startRelayAt(t, addressesOfNodes[0]+":"+port, c.Addr(0)).silent.Store(true)
+	startRelayAt(t, addressesOfNodes[1]+":"+port, c.Addr(0))
+	name := newName(t, addressesOfNodes[:2]...)
+	env := []string{
+		endpoints("https://" + clusterName + ":" + port), "HIGHWATER_TLS_CA=" + dir + "/ca.crt",
+		"HIGHWATER_TLS_CERT=" + dir + "/app.crt", "HIGHWATER_TLS_KEY=" + dir + "/app.key",
+	}
+	holders := name.startAll(job{}, env...)
+	for _, l := range languages(t) {
+		// Without TLS files, the client begins with fetch. Node.js 20 does not report its socket.
+		if l.name == "typescript" && !strings.Contains(nodeJS, "oldest") {
+			l.name += "-fetch"
+			holders = append(holders, name.knownTo(l).start(t, job{}, env[0], "NODE_EXTRA_CA_CERTS="+dir+"/ca.crt"))
+		}
+	}
+	for _, w := range holders.expect("held") {
+		w.finish()
+	}
+	name.highwater(env, "acquire", "command")
+}
+
+// As localhost often does, the name has an IPv6 address on which the node does not listen.
+func TestNameWithAnAddressThatRefusesWorks(t *testing.T) {
+	t.Parallel()
+	name := newName(t, "::1", "127.0.0.1")
+	c := launch(t, testbin.Current(t), 1, "--http-advertise", clusterName+":8400")
+	c.AwaitReady(0)
+	env := endpoints(strings.Replace(c.Endpoint(0), "127.0.0.1", clusterName, 1))
+	c.finish(name.startAll(job{}, env).expect("held"))
+	name.highwater([]string{env}, "health")
+}
+
+// Nothing listens at the name's addresses, so a client that bypassed the proxy would fail.
+func TestNameBehindAProxyWorksAndCausesOneWarning(t *testing.T) {
+	t.Parallel()
+	name := newName(t, addressesOfNodes...)
+	c := launch(t, testbin.Current(t), 1, "--http-advertise", clusterName+":8400")
+	c.AwaitReady(0)
+	tunnel := startRelay(t, c.Addr(0))
+	proxy := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodConnect { // which fetch can use even for plain HTTP
+			c.proxy().ServeHTTP(w, r)
+		} else if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+			fmt.Fprint(conn, "HTTP/1.1 200 OK\r\n\r\n")
+			tunnel.serve(conn, c.Addr(0))
+		}
+	}))
+	env := endpoints(strings.Replace(c.Endpoint(0), "127.0.0.1", clusterName, 1))
+	for _, l := range languages(t) {
+		if l.name != "go" && (l.name != "typescript" || strings.Contains(nodeJS, "oldest")) {
+			continue // it uses no proxy
+		}
+		l = l.after("unset NO_PROXY no_proxy; export http_proxy=$HTTP_PROXY; exec 2>&1")
+		w := name.knownTo(l).start(t, job{}, env, "HTTP_PROXY="+proxy, "NODE_USE_ENV_PROXY=1")
+		const warning = clusterName + " has several addresses"
+		var output string
+		for w.lines.Scan() {
+			output += w.lines.Text() + "\n"
+			if strings.Contains(output, warning) {
+				w.stdin.Close()
+			}
+		}
+		if strings.Count(output, warning) != 1 || !strings.HasSuffix(output, "done\n") {
+			t.Errorf("%s printed:\n%swant one warning, and then done", l.name, output)
+		}
+	}
+}

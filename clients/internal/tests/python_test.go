@@ -1,0 +1,105 @@
+//go:build !java
+
+package tests
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+// strict selects the mode in which the client changes no other library.
+const strict = "HIGHWATER_PYTHON_STRICT=true"
+
+// unittest runs modules of python/tests.
+func unittest(t *testing.T, env []string, modules ...string) {
+	args := []string{"env", "-C", testkit.Path("clients/python/tests"), python, "-m", "unittest"}
+	run(t, env, append(args, modules...)...)
+}
+
+// pythonDatabases starts a node and a guarded database of each kind, and returns their settings.
+func pythonDatabases(t *testing.T) []string {
+	testkit.Requires(t, python, "sqlite3")
+	socket := startMariaDB(t, "CREATE DATABASE shop; USE shop; "+payments)
+	guardPayments(t, "mysql://root@/shop?socket="+socket)
+	file := filepath.Join(t.TempDir(), "shop.db")
+	run(t, nil, "sqlite3", file, payments)
+	guardPayments(t, "sqlite:"+file)
+	return []string{guardedPostgres(t), "MYSQL_SOCKET=" + socket, "SQLITE_FILE=" + file, startCluster(t, 1).via(0)}
+}
+
+func TestPythonHoldsLeasesAndFencesWrites(t *testing.T) {
+	t.Parallel()
+	env := pythonDatabases(t)
+	unittest(t, env, "test_client", "test_errors", "test_scopes", "test_fenced", "test_outcomes", "test_eviction")
+	unittest(t, env, "test_current_reads", "test_sealing", "test_increments")
+	run(t, env, python, testkit.Path("clients/python/tests/django_suite.py"))
+}
+
+func TestPythonTransactionsMatchTheLibrarysOwn(t *testing.T) {
+	t.Parallel()
+	unittest(t, pythonDatabases(t),
+		"test_own_transaction", "test_mappings", "test_objects", "test_outdated", "test_recipes", "test_seal_limits",
+		"test_unguarded")
+}
+
+func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {
+	t.Parallel()
+	releases := testkit.ByTier("", "", "3a977b4 705c7e0 be07ee1 bc50949") // whose clients run the same programs
+	unittest(t, append(pythonDatabases(t), "PROGRAM_RELEASES="+releases), "test_equivalence")
+}
+
+func TestPythonStrictModeRefusesWhatItCannotKnow(t *testing.T) {
+	t.Parallel()
+	env := append(pythonDatabases(t), strict)
+	unittest(t, env, "test_strict", "test_libraries.Fixture", "test_libraries.Page",
+		"test_unguarded.Unguarded.test_the_manuals_fixture_fills_and_empties_a_guarded_table")
+	if testkit.ByTier(false, false, true) {
+		unittest(t, env, "test_recipes", "test_equivalence")
+		run(t, env, python, testkit.Path("clients/python/tests/django_suite.py"))
+	}
+}
+
+func TestPythonServicesKeepTheirBehaviour(t *testing.T) {
+	t.Parallel()
+	unittest(t, pythonDatabases(t), "test_bystanders", "test_lingering", "test_libraries")
+}
+
+func TestPythonServersLoseNoWrite(t *testing.T) {
+	testkit.Requires(t, "redis-server")
+	t.Parallel()
+	env := pythonDatabases(t)
+	if testkit.ByTier(false, false, true) {
+		unittest(t, env, "test_servers", "test_fastapi")
+		unittest(t, append(env, strict), "test_servers", "test_fastapi")
+		return
+	}
+	unittest(t, env, "test_servers.Servers.test_uvicorn")
+	unittest(t, append(env, strict), "test_fastapi")
+}
+
+func TestPythonRuntimesKeepTheirLeases(t *testing.T) {
+	testkit.Requires(t, python)
+	t.Parallel()
+	unittest(t, []string{startCluster(t, 1).via(0)}, "test_runtimes")
+}
+
+func TestPythonWaitsFollowTheClientRules(t *testing.T) {
+	testkit.Requires(t, python)
+	t.Parallel()
+	unittest(t, []string{startCluster(t, 1).via(0)}, "test_waits", "test_events", "test_withdrawal", "test_coordination")
+}
+
+func TestPythonSchedulersRunJobsUnderLeases(t *testing.T) {
+	testkit.Requires(t, python, "redis-server")
+	t.Parallel()
+	unittest(t, []string{startCluster(t, 1).via(0)}, "test_schedulers")
+}
+
+func TestPythonRequestsFollowTheClientRules(t *testing.T) {
+	testkit.Requires(t, python)
+	t.Parallel()
+	unittest(t, nil, "test_connections", "test_retries", "test_statements", "test_tls", "test_package")
+	unittest(t, nil, "test_overload") // replaces its process's clock
+}
