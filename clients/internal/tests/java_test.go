@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit"
+
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
