@@ -21,7 +21,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// TestRandomFaultsBreakNoInvariant is the random search that docs/internals/simulation.md describes. As a worker of
+// TestRandomFaultsBreakNoInvariant is the random search that internal/simulate/README.md describes. As a worker of
 // scripts/simulate, it makes one run below the current directory. Otherwise a seed fixes only the mix of a run, because
 // the Go runtime is random too.
 func TestRandomFaultsBreakNoInvariant(t *testing.T) {

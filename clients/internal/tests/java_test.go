@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
-
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
