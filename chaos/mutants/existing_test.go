@@ -4,9 +4,7 @@ package mutants
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,15 +13,14 @@ import (
 	"github.com/highwater/highwater/chaos"
 	"github.com/highwater/highwater/chaos/internal/nginxtest"
 	"github.com/highwater/highwater/internal/plant"
-	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// runThrough runs highwater chaos against an endpoint, and returns its summary and its directory.
-func runThrough(t *testing.T, endpoint string, flags ...string) (s chaos.Summary, dir string) {
+// runThrough runs highwater chaos against an endpoint, and returns its summary.
+func runThrough(t *testing.T, endpoint string, flags ...string) (s chaos.Summary) {
 	t.Helper()
-	dir = filepath.Join(t.TempDir(), "run")
+	dir := filepath.Join(t.TempDir(), "run")
 	args := []string{testbin.Current(t), "chaos", "--json", "--endpoints", endpoint, "--dir", dir}
 	run := testbin.Command(t, nil, append(args, flags...)...)
 	run.Stderr = t.Output()
@@ -34,7 +31,7 @@ func runThrough(t *testing.T, endpoint string, flags ...string) (s chaos.Summary
 	if code := run.ProcessState.ExitCode(); code != min(1, len(s.Violations)) {
 		t.Errorf("highwater chaos exited with %d after %d violations", code, len(s.Violations))
 	}
-	return s, dir
+	return s
 }
 
 func reports(found []chaos.Violation, invariant, text string) bool {
@@ -49,7 +46,7 @@ func TestRepeatedTokenIsFoundThroughABalancer(t *testing.T) {
 	endpoint := nginxtest.Start(t, c.Endpoints()...)
 	var s chaos.Summary
 	for _, duration := range []string{"6s", "30s"} { // a busy machine needs longer
-		if s, _ = runThrough(t, endpoint, "--duration", duration, "--workloads=leases,queues"); reports(s.Violations, "I1", "twice") {
+		if s = runThrough(t, endpoint, "--duration", duration, "--workloads=leases,queues"); reports(s.Violations, "I1", "twice") {
 			return
 		}
 	}
@@ -58,7 +55,7 @@ func TestRepeatedTokenIsFoundThroughABalancer(t *testing.T) {
 
 func TestTwoClustersBehindOneAddressAreFound(t *testing.T) {
 	a, b := clustertest.Start(t, clustertest.Config{}), clustertest.Start(t, clustertest.Config{})
-	s, _ := runThrough(t, nginxtest.Start(t, slices.Concat(a.Endpoints(), b.Endpoints())...), "--duration=10s")
+	s := runThrough(t, nginxtest.Start(t, slices.Concat(a.Endpoints(), b.Endpoints())...), "--duration=10s")
 	if !reports(s.Violations, "I1", "") && !reports(s.Violations, "I2", "") {
 		t.Errorf("chaos reported %v, want a violation of I1 or I2", s.Violations)
 	}
@@ -70,29 +67,19 @@ func TestTwoClustersBehindOneAddressAreFound(t *testing.T) {
 func TestLossOfTheQuorumIsNotTolerated(t *testing.T) {
 	c := clustertest.Start(t, clustertest.Config{})
 	endpoint := nginxtest.Start(t, c.Endpoints()...)
-	command := fmt.Sprintf("kill -STOP %d %d; sleep 5; kill -CONT %[1]d %[2]d", c.Process(0).Pid(), c.Process(1).Pid())
-	var dir string
-	for range 3 {
-		var s chaos.Summary
-		s, dir = runThrough(t, endpoint, "--duration=7s", "--clients=2", "--workloads=leases", "--tolerate", command)
+	var s chaos.Summary
+	for _, seconds := range []int{6, 20} { // the outage must outlast a busy machine's stalls
+		command := fmt.Sprintf("kill -STOP %d %d; sleep %d; kill -CONT %[1]d %[2]d", c.Process(0).Pid(), c.Process(1).Pid(), seconds)
+		s = runThrough(t, endpoint, fmt.Sprintf("--duration=%ds", seconds), "--clients=2", "--workloads=leases", "--tolerate", command)
+		t.Logf("the machine stalled for %d ms, and the faults were %+v", s.StalledMS, s.Recoveries)
 		if len(s.Recoveries) == 0 || s.Recoveries[0].LeasesLost == 0 || s.Recoveries[0].OutageMS < 3000 {
-			t.Fatalf("the faults were %+v, want lost leases and an outage beyond the TTL", s.Recoveries)
-		}
-		if reports(s.Violations, "availability", "") {
-			return
+			t.Fatal("want lost leases and an outage beyond the TTL")
 		}
 		if s.Recoveries[0].Inconclusive == "" {
-			t.Fatalf("chaos reported %v for %+v, want a violation of availability, or a stall", s.Violations, s.Recoveries)
+			break
 		}
 	}
-	t.Log("the machine stalled in every run, so checking the last history without its stalls")
-	file, err := os.Open(filepath.Join(dir, "history.jsonl"))
-	testkit.Must(t, err)
-	records, err := chaos.ReadRecords(file)
-	testkit.Must(t, errors.Join(err, file.Close()))
-	records = slices.DeleteFunc(records, func(r chaos.Record) bool { return r.Op == chaos.OpStall })
-	found := chaos.Check(records, chaos.Rules{Availability: true})
-	if !reports(found, "availability", "") {
-		t.Errorf("Check found %v, want a violation of availability", found)
+	if !reports(s.Violations, "availability", "") {
+		t.Errorf("chaos reported %v, want a violation of availability", s.Violations)
 	}
 }

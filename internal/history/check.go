@@ -54,8 +54,8 @@ func Check(records []Record, rules Rules) []Violation {
 	checkMinHolds(x, &f)
 	checkRenewals(x, &f)
 	checkEffects(x, &f)
+	outages := FindOutages(records)
 	if rules.Late > 0 {
-		outages := FindOutages(records)
 		for _, g := range x.byToken {
 			checkExpiry(x, g, rules.Late, outages, &f)
 		}
@@ -66,7 +66,7 @@ func Check(records []Record, rules Rules) []Violation {
 	checkWrites(records, &f)
 	checkHolds(x, &f)
 	if rules.Availability {
-		checkAvailability(x, &f)
+		checkAvailability(x, outages, &f)
 	}
 	checkEvents(x, rules, &f)
 	checkLinear(x, &f)

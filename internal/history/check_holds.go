@@ -44,14 +44,14 @@ func checkHolds(x *index, f *findings) {
 }
 
 // checkAvailability checks that no managed lease is lost on a healthy cluster or under one tolerated fault.
-func checkAvailability(x *index, f *findings) {
+func checkAvailability(x *index, outages Outages, f *findings) {
 	for _, h := range x.holds {
-		if h.Code != lease.CodeLeaseLost || h.Isolated || x.forcedOut(h, h.Return) || x.stalledBefore(h) {
+		if h.Code != lease.CodeLeaseLost || h.Isolated || x.forcedOut(h, h.Return) || x.stallExcuses(h, outages) {
 			continue
 		}
 		faults := x.faultsBefore(h)
 		if len(faults) == 0 || len(faults) == 1 && faults[0].Tolerated {
-			f.add("availability", append(faults, h), "token %d was lost while a quorum was healthy", h.Token)
+			f.add("availability", append(faults, h), "token %d was lost with no fault, or one that must be tolerated", h.Token)
 		}
 	}
 }
@@ -61,9 +61,17 @@ func (x *index) faultsBefore(h *Record) []*Record {
 	return overlapping(x.faults, h.Return-nanos(h.TTLMs)*2/3, h.Return)
 }
 
-// stalledBefore reports whether the machine stalled during the last TTL of a managed lease.
-func (x *index) stalledBefore(h *Record) bool {
-	return x.stalled(h.Return-nanos(h.TTLMs), h.Return) > 0
+// stallExcuses reports whether a stall of the machine during the last TTL of a managed lease may have cost that lease.
+// It has not if the lease was lost in an outage that would have outlasted it anyway. The margin of half a TTL is for the
+// election that a stall can cause.
+func (x *index) stallExcuses(h *Record, outages Outages) bool {
+	ttl := nanos(h.TTLMs)
+	for _, o := range outages.overlapping(h.Return-ttl*2/3, h.Return) {
+		if o.To-o.From-x.stalled(min(o.From, h.Return-ttl), o.To) > ttl*3/2 {
+			return false
+		}
+	}
+	return x.stalled(h.Return-ttl, h.Return) > 0
 }
 
 // forcedOut reports whether a revocation or a restore may have ended a managed lease by the given time.

@@ -22,14 +22,14 @@ func Effects(records []Record) (all []Effect) {
 			relevant = append(relevant, r)
 		}
 	}
-	x := buildIndex(relevant, &findings{})
+	x, outages := buildIndex(relevant, &findings{}), FindOutages(records)
 	for _, fault := range x.faults {
-		all = append(all, x.effect(fault))
+		all = append(all, x.effect(fault, outages))
 	}
 	return all
 }
 
-func (x *index) effect(fault *Record) (e Effect) {
+func (x *index) effect(fault *Record, outages Outages) (e Effect) {
 	end := fault.Return + nanos(fault.RecoveryMs)
 	next := never // a loss from then on belongs to a later fault
 	for _, other := range x.faults {
@@ -48,7 +48,7 @@ func (x *index) effect(fault *Record) (e Effect) {
 		}
 		if h.Code == lease.CodeLeaseLost && h.Return < next && slices.Contains(x.faultsBefore(h), fault) {
 			e.Lost++
-			unexcused = unexcused || !x.stalledBefore(h)
+			unexcused = unexcused || !x.stallExcuses(h, outages)
 		}
 	}
 	e.Stalled = !unexcused && x.stalled(fault.Invoke-ttl, end) > 0

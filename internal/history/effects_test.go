@@ -45,3 +45,27 @@ func TestOutageThatNeverEndsLastsUntilTheLastRequest(t *testing.T) {
 		t.Errorf("the longest outage is %d ms, want 5000 ms", longest/ms)
 	}
 }
+
+func TestStallExcusesNoOutageThatWouldHaveCostTheLeaseAnyway(t *testing.T) {
+	lost := holdOf(5, 0, 9000)
+	lost.Code = lease.CodeLeaseLost
+	for name, c := range map[string]struct {
+		outageUntil int64 // it begins at 7000
+		stall       Record
+		excused     bool
+	}{
+		"short stall, long outage":  {12_000, stallOf(8000, 8200), false},
+		"long stall, longer outage": {30_000, stallOf(8000, 18_000), false},
+		"short stall, short outage": {11_000, stallOf(8000, 8200), true},
+		"stall for most of it":      {30_000, stallOf(8000, 28_000), true},
+		"stall that led to it":      {12_000, stallOf(5000, 6900), true},
+	} {
+		fault := during(7000, c.outageUntil, Record{Op: OpFault, Tolerated: true})
+		records := []Record{grantOf(6, 6999), lost, c.stall, fault, grantOf(7, c.outageUntil-1)}
+		found := Check(records, Rules{Availability: true})
+		violated := slices.ContainsFunc(found, func(v Violation) bool { return v.Invariant == "availability" })
+		if stalled := Effects(records)[0].Stalled; violated == c.excused || stalled != c.excused {
+			t.Errorf("%s: Check found %v and Stalled = %t, want excused = %t", name, found, stalled, c.excused)
+		}
+	}
+}

@@ -35,8 +35,13 @@ func FindOutages(records []Record) (all Outages) {
 
 // During returns the total and the longest duration of the outages that overlap an interval.
 func (o Outages) During(from, to int64) (total, longest int64) {
-	for i := sort.Search(len(o), func(i int) bool { return o[i].To > from }); i < len(o) && o[i].From < to; i++ {
-		total, longest = total+o[i].To-o[i].From, max(longest, o[i].To-o[i].From)
+	for _, one := range o.overlapping(from, to) {
+		total, longest = total+one.To-one.From, max(longest, one.To-one.From)
 	}
 	return total, longest
+}
+
+func (o Outages) overlapping(from, to int64) Outages {
+	o = o[sort.Search(len(o), func(i int) bool { return o[i].To > from }):]
+	return o[:sort.Search(len(o), func(i int) bool { return o[i].From >= to })]
 }
