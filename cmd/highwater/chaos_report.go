@@ -35,14 +35,13 @@ func printChaos(w io.Writer, s chaos.Summary) {
 	for _, v := range s.Violations {
 		fmt.Fprintf(w, "VIOLATED %v\n", v)
 	}
-	switch {
-	case len(s.Violations) > 0:
-	case inconclusive > 0:
-		fmt.Fprintf(w, "no violations, but %d of %d faults proved nothing about availability\n",
-			inconclusive, len(s.Recoveries))
-	default:
-		fmt.Fprintln(w, "no violations")
+	if len(s.Violations) > 0 {
+		return
 	}
+	if inconclusive > 0 {
+		fmt.Fprintf(w, "warning: %d of %d faults proved nothing about availability\n", inconclusive, len(s.Recoveries))
+	}
+	fmt.Fprintln(w, "no violations") // scripts match this line
 }
 
 // printFaults summarizes all attempts to inject one kind of fault.

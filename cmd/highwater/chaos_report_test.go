@@ -24,7 +24,8 @@ func TestChaosReportSaysWhatEachFaultProved(t *testing.T) {
        1 of 2 proved nothing about availability: the test machine stalled
 warning: a warning
 left behind: sequence chaos/s: a reason
-no violations, but 1 of 2 faults proved nothing about availability
+warning: 1 of 2 faults proved nothing about availability
+no violations
 `
 	var report strings.Builder
 	printChaos(&report, s)
@@ -33,7 +34,7 @@ no violations, but 1 of 2 faults proved nothing about availability
 	}
 	s.Recoveries = s.Recoveries[:1]
 	printChaos(&report, s)
-	if !strings.HasSuffix(report.String(), "\nno violations\n") {
+	if !strings.HasSuffix(report.String(), "a reason\nno violations\n") {
 		t.Errorf("without a stall, the report is\n%s\nwant it to end with only \"no violations\"", &report)
 	}
 }

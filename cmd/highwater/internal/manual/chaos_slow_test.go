@@ -33,7 +33,7 @@ func TestChaosTestsTheFirstClusterAsPrinted(t *testing.T) {
 	t.Log(report)
 	// A busy machine can stall, and holders may then lose their leases.
 	const want = `(?m)^ +[1-9]\d* × kill -STOP .* longest outage \d+ ms, longest recovery \d+ ms, leases lost: ` +
-		`(0\nno violations|\d+\n.* the test machine stalled\nno violations, but .*)\z`
+		`(0|\d+\n.* the test machine stalled\nwarning: .* proved nothing .*)\nno violations\z`
 	if !regexp.MustCompile(want).MatchString(report) {
 		t.Errorf("the report does not match %s", want)
 	}
