@@ -174,3 +174,18 @@ func TestLostLeaseIsAViolationOnlyForAToleratedCommand(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitingForARecoveryIsNoLackOfFaults(t *testing.T) {
+	for recoveryMs, want := range map[int64]bool{0: true, 15_000: false} {
+		config := Config{Duration: time.Minute, Dir: t.TempDir(), Commands: []string{"a", "b", "c", "d"}}
+		r := &run{Config: config, history: NewHistory(), existing: &existing{}}
+		for _, command := range config.Commands[:3] {
+			r.history.Add(Record{Op: OpFault, Name: command, Outcome: OK, RecoveryMs: recoveryMs})
+		}
+		got, err := r.check(Load{}, nil)
+		must(t, err)
+		if strings.Contains(fmt.Sprint(got.Violations), "3 faults, fewer") != want {
+			t.Errorf("with recoveries of %d ms, check found %v, want too few faults = %t", recoveryMs, got.Violations, want)
+		}
+	}
+}

@@ -88,6 +88,12 @@ func (r *run) check(load Load, left []Leftover) (Summary, error) {
 				Detail: fmt.Sprintf("%q never ran, because the run ended first", command)})
 		}
 	}
+	injecting := r.Duration
+	if r.existing != nil { // the user's cluster may take any time to recover, and no command runs meanwhile
+		for _, fault := range s.Recoveries {
+			injecting -= min(injecting, time.Duration(fault.RecoveryMS)*time.Millisecond)
+		}
+	}
 	mishaps := 0 // a run with all faults and workloads must lose some responses and delay some writers
 	if len(r.Endpoints)+len(r.Faults)+len(r.Workloads) == 0 && r.Clients >= 16 {
 		mishaps = seconds / 30
@@ -96,7 +102,7 @@ func (r *run) check(load Load, left []Leftover) (Summary, error) {
 		what        string
 		have, least int
 	}{
-		{"faults", done, min(len(r.selectedFaults()), 1+seconds/20)},
+		{"faults", done, min(len(r.selectedFaults()), 1+int(injecting/(20*time.Second)))},
 		{"handovers", s.Handovers, min(least[OpAcquire], seconds/10)},
 		{"unknown outcomes", s.Unknown, mishaps},
 		{"stale writes rejected", s.Fenced, mishaps},
