@@ -156,19 +156,21 @@ func (c *Client) eachPool(do func(*connect.Pool)) {
 var warnedNames sync.Map
 
 // warnOfUnusedAddresses warns once if the only endpoint names several machines, among which something else chooses.
-// One address of each family, as localhost has, is taken for one machine.
+// One address of each family is taken for one machine. So is localhost, to which hosts files can give more.
 func (r *router) warnOfUnusedAddresses(chooser string, addresses []string) {
+	addresses = slices.Compact(slices.Sorted(slices.Values(addresses)))
 	v6 := 0
 	for _, address := range addresses {
 		if strings.Contains(address, ":") {
 			v6++
 		}
 	}
-	if r.onlyName == "" || max(v6, len(addresses)-v6) < 2 {
+	if r.onlyName == "" || r.onlyName == "localhost" || max(v6, len(addresses)-v6) < 2 {
 		return
 	}
 	if _, warned := warnedNames.LoadOrStore(r.onlyName, true); !warned {
 		slog.Warn(fmt.Sprintf("highwater: %s has several addresses, but the client cannot choose among them through %s, "+
-			"so a frozen node can cost a lease; list every node as an endpoint", r.onlyName, chooser))
+			"so a frozen node can cost a lease; unless the name is a load balancer's, list every node as an endpoint",
+			r.onlyName, chooser))
 	}
 }
