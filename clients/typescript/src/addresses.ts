@@ -87,6 +87,12 @@ export class AddressBook {
     return this.entries.get(name)?.addresses ?? [];
   }
 
+  /** One address of each family is taken for one machine. So is localhost, to which hosts files can give more. */
+  namesSeveralMachines(name: string): boolean {
+    const addresses = this.of(name), v6 = addresses.filter((address) => address.includes(":")).length;
+    return name !== "localhost" && Math.max(v6, addresses.length - v6) > 1;
+  }
+
   /** Gives slot 0 to an address, if the name has it. */
   putFirst(name: string, address: string): void {
     moveTo(this.entries.get(name)?.addresses ?? [], 0, address);

@@ -51,7 +51,11 @@ export class Fetcher implements Network {
   slots(base: string): number {
     if (this.needsTlsFiles(base)) return this.own.slots(base);
     const peer = this.peers.get(base);
-    if (!peer?.address || !this.isDirect(peer)) return 1;
+    // Nothing would be gained for one machine, and the program's instrumentation and mocks would be bypassed.
+    if (!peer || !this.addresses.namesSeveralMachines(peer.hostname)) return 1;
+    // A handshake hangs. The socket is unknown, so it may lead to a proxy, which must not be bypassed.
+    if (peer.hidden && !peer.address && this.active) this.warn(base);
+    if (!peer.address || !this.isDirect(peer)) return 1;
     this.addresses.putFirst(peer.hostname, peer.address);
     return this.own.slots(base);
   }
@@ -72,12 +76,12 @@ export class Fetcher implements Network {
   /** If only the program's dispatcher has the CA or a credential, the attempt fails, and the call returns to fetch. */
   private async atAnotherAddress(base: string, message: Message, attempt: Attempt): Promise<Response> {
     const response = await this.own.exchange(base, message, attempt).catch((error) => {
-      if (/CERT|UNABLE_TO_VERIFY/.test(String(error.code))) this.warn(base);
+      if (this.worked && /CERT|UNABLE_TO_VERIFY/.test(String(error.code))) this.warn(base);
       throw error;
     });
     const keyRefused = message.headers.Authorization && response.header("content-type")?.includes("problem+json");
     if (!isDenial(response) || keyRefused) return response;
-    this.warn(base);
+    if (this.worked) this.warn(base);
     attempt.sent = false;
     throw new Error(`HTTP ${response.status} response to a request that bypassed fetch`);
   }
@@ -93,15 +97,13 @@ export class Fetcher implements Network {
     if (!this.isDirect(peer)) this.warn(base);
   }
 
-  /** One address of each family, as localhost has, is taken for one machine. */
   private warn(base: string): void {
-    const { hostname } = new URL(base), addresses = this.addresses.of(hostname);
-    const v6 = addresses.filter((address) => address.includes(":")).length;
-    if (this.warned || !this.worked || this.peers.size > 1 || Math.max(v6, addresses.length - v6) < 2) return;
+    const { hostname } = new URL(base);
+    if (this.warned || this.peers.size > 1 || !this.addresses.namesSeveralMachines(hostname)) return;
     this.warned = true;
     emitWarning(
       `${hostname} has several addresses, but the client cannot choose among them through fetch, so a frozen node ` +
-        "can cost a lease; list every node as an endpoint, or set useFetch to false",
+        "can cost a lease; unless the name is a load balancer's, list every node as an endpoint, or set useFetch to false",
       "HighwaterWarning",
     );
   }

@@ -9,6 +9,8 @@ export interface Peer {
   readonly port: number;
   /** Undefined if fetch has not connected, or has connected to another port. */
   address?: string;
+  /** Whether fetch has begun to connect without showing its socket. Node.js 20 shows no TLS socket until it is ready. */
+  hidden?: boolean;
 }
 
 /** What to do when fetch begins to connect to a host. */
@@ -36,13 +38,17 @@ function observe(): void {
   let next: Peer | undefined; // for which fetch is about to create a socket
   listen("undici:client:beforeConnect", ({ connectParams }) => {
     next = peerFor(connectParams);
+    if (next) next.hidden = true;
+    void Promise.resolve().then(() => (next = undefined)); // a later socket belongs to another library
     for (const notify of connecting) notify(connectParams.hostname);
   });
   // A frozen node never completes a TLS handshake, so fetch does not report that connection.
   listen("net.client.socket", ({ socket }) => {
     const peer = next;
     next = undefined;
-    if (peer) socket.once("connect", () => record(peer, socket));
+    if (!peer) return;
+    peer.hidden = false;
+    socket.once("connect", () => record(peer, socket));
   });
   listen("undici:client:connected", ({ connectParams, socket }) => record(peerFor(connectParams), socket));
   // A connection can be older than the client.

@@ -1,9 +1,11 @@
 // Names and connections, against small servers on the loopback interface.
 
 import assert from "node:assert/strict";
+import { channel } from "node:diagnostics_channel";
 import dns from "node:dns";
 import { once } from "node:events";
 import * as http from "node:http";
+import * as net from "node:net";
 import test from "node:test";
 import { setImmediate as settle } from "node:timers/promises";
 import { Client } from "highwater";
@@ -104,6 +106,33 @@ test("a fetch that hides its connections causes a warning", () => {
     assert.deepEqual([await client.next("ids"), await client.next("ids")], [7, 7]);
   });
 });
+
+test("a handshake that hangs on a socket that fetch hides causes a warning", () => withServer(() => {}, (port) => {
+  const hang = async (real, url, { signal }) => {
+    channel("undici:client:beforeConnect").publish({ connectParams: new URL(url) }); // all that Node.js 20 shows
+    await settle();
+    net.connect(port, "127.0.0.1").on("error", () => {}).destroy(); // the program's own connection
+    await once(signal, "abort");
+    throw signal.reason;
+  };
+  return withWarning(443, hang, async (client) => {
+    const call = assert.rejects(client.get("job"));
+    await once(process, "warning");
+    await client.close();
+    await call;
+  });
+}));
+
+test("fetch is not bypassed for a name of one machine", () => withServer((_, response) => response.end(), (port) => {
+  return withResolver(async (resolver) => {
+    resolver.addresses = ["127.0.0.1", "127.0.0.2"];
+    for (const [name, slots] of [["localhost", 1], ["cluster.invalid", 2]]) {
+      const base = `http://${name}:${port}`, fetcher = new Fetcher(undefined, [base]);
+      await fetcher.exchange(base, GET, new Attempt());
+      assert.equal(fetcher.slots(base), slots, name);
+    }
+  });
+}));
 
 test("a call returns to fetch if only that has the credential", () => {
   const statuses = [];
