@@ -66,16 +66,6 @@ func (f endpointFlags) client() (*client.Client, error) {
 	return client.New(config)
 }
 
-// clientOf returns a client that makes one attempt at one endpoint, or at each address of its name until one responds.
-func (f endpointFlags) clientOf(endpoint string) (*client.Client, error) {
-	config, err := f.config()
-	if err != nil {
-		return nil, err
-	}
-	config.Endpoints, config.RetryFor = []string{endpoint}, time.Nanosecond
-	return client.New(config)
-}
-
 // tokenArg is a token on the command line.
 type tokenArg lease.Token
 

@@ -27,7 +27,7 @@ func (f endpointFlags) findFrozen(ctx context.Context, views []view) (found froz
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	c, err := f.clientOf(views[at].Endpoint)
+	c, err := f.clientOf(views[at].destination)
 	if err != nil {
 		return frozenSequences{Failure: err.Error()}
 	}

@@ -67,16 +67,17 @@ func rankView(v wire.Cluster) int {
 // time, because a load balancer may choose another node.
 func (f endpointFlags) membership(ctx context.Context, c *client.Client) (wire.Cluster, error) {
 	seen, err := c.Cluster(ctx)
-	if err != nil {
+	if err != nil || rankView(seen) == viewCurrent {
 		return seen, err
 	}
+	all := f.destinations(ctx)
 	for end := time.Now().Add(retryFor); ctx.Err() == nil; time.Sleep(confirmInterval) {
-		for _, endpoint := range f.Endpoints {
+		for _, d := range all {
 			if rankView(seen) == viewCurrent {
 				break
 			}
 			bounded, cancel := context.WithTimeout(ctx, statusTimeout)
-			if v := f.ask(bounded, endpoint); v.Cluster != nil && rankView(*v.Cluster) > rankView(seen) {
+			if v := f.ask(bounded, d); v.Cluster != nil && rankView(*v.Cluster) > rankView(seen) {
 				seen = *v.Cluster
 			}
 			cancel()

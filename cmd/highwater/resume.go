@@ -48,22 +48,13 @@ func (r *resume) Run(ctx context.Context, out *streams) error {
 		}
 		out.note("hint: resuming anyway; if data was lost or restored, pause the nodes again at once, and " + advice)
 	}
-	var failures []error
-	var reached []string
-	for _, endpoint := range r.Endpoints {
-		node, err := r.resumeAt(ctx, endpoint)
-		if err != nil {
-			failures = append(failures, fmt.Errorf("%s: %w", endpoint, err))
-			continue
-		}
-		done.Nodes, reached = append(done.Nodes, node), append(reached, endpoint)
-	}
+	reached, failures := r.resumeAll(ctx, views, &done, out)
 	if len(reached) == 0 {
 		return errors.Join(failures...)
 	}
 	members := r.findStillPaused(ctx, reached, began, &done)
-	for _, endpoint := range reached {
-		r.resumeBehind(ctx, endpoint, &done)
+	for _, d := range reached {
+		r.resumeBehind(ctx, d, &done)
 	}
 	done.frozenSequences = r.findFrozen(ctx, views)
 	err := out.print(done, done.print)
@@ -76,6 +67,31 @@ func (r *resume) Run(ctx context.Context, out *streams) error {
 			strings.Join(done.StillPaused, ", "), effect)
 	}
 	return errors.Join(append(failures, err)...)
+}
+
+// resumeAll resumes the node of each view. An endpoint fails only if none of its addresses responds, because during a
+// recovery a name still has those of the stopped nodes.
+func (r *resume) resumeAll(
+	ctx context.Context, views []view, done *resumption, out *streams,
+) (reached []destination, failures []error) {
+	var failed []view
+	for _, v := range views {
+		if v.Address != "" && v.Cluster != nil && done.has(v.Cluster.Node) {
+			reached = append(reached, v.destination) // a node can have several addresses
+		} else if node, err := r.resumeAt(ctx, v.destination); err == nil {
+			done.Nodes, reached = append(done.Nodes, node), append(reached, v.destination)
+		} else {
+			failed = append(failed, view{destination: v.destination, err: fmt.Errorf("%s: %w", v.destination, err)})
+		}
+	}
+	for _, v := range failed {
+		if v.Address != "" && slices.ContainsFunc(reached, func(d destination) bool { return d.Endpoint == v.Endpoint }) {
+			out.note("warning: %v", v.err)
+		} else {
+			failures = append(failures, v.err)
+		}
+	}
+	return reached, failures
 }
 
 func (r resumption) print(w io.Writer) {
@@ -102,10 +118,10 @@ func checkOneCluster(views []view, outcome string) error {
 		"run highwater status, and see Split brain in docs/incidents.md")
 }
 
-func (r *resume) resumeAt(ctx context.Context, endpoint string) (wire.Resumed, error) {
+func (r *resume) resumeAt(ctx context.Context, d destination) (wire.Resumed, error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	c, err := r.clientOf(endpoint)
+	c, err := r.clientOf(d)
 	if err != nil {
 		return wire.Resumed{}, err
 	}
@@ -115,13 +131,13 @@ func (r *resume) resumeAt(ctx context.Context, endpoint string) (wire.Resumed, e
 
 // findStillPaused sets done.StillPaused, and returns the members. A node polls the others only once a second, so it may
 // not know that an earlier command has resumed one. This waits for polls that are newer than began.
-func (r *resume) findStillPaused(ctx context.Context, endpoints []string, began time.Time, done *resumption) []wire.Node {
+func (r *resume) findStillPaused(ctx context.Context, reached []destination, began time.Time, done *resumption) []wire.Node {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var members []wire.Node
 	for i := 0; ctx.Err() == nil; i++ {
 		elapsed := time.Since(began).Milliseconds()
-		if v := r.ask(ctx, endpoints[i%len(endpoints)]); v.Cluster != nil && len(v.Cluster.Nodes) > 0 {
+		if v := r.ask(ctx, reached[i%len(reached)]); v.Cluster != nil && len(v.Cluster.Nodes) > 0 {
 			members, done.StillPaused = v.Cluster.Nodes, nil
 			current := true
 			for _, n := range v.pausedMembers() {
@@ -139,13 +155,13 @@ func (r *resume) findStillPaused(ctx context.Context, endpoints []string, began 
 	return members
 }
 
-// resumeBehind resumes the nodes that are still paused, if endpoint is a load balancer that reaches them.
-func (r *resume) resumeBehind(ctx context.Context, endpoint string, done *resumption) {
-	if len(done.StillPaused) == 0 || !r.balances(ctx, endpoint) {
+// resumeBehind resumes the nodes that are still paused, if d is a load balancer that reaches them.
+func (r *resume) resumeBehind(ctx context.Context, d destination, done *resumption) {
+	if len(done.StillPaused) == 0 || !r.balances(ctx, d) {
 		return
 	}
 	for left, failures := balancerAttempts, 0; left > 0 && failures < 3 && len(done.StillPaused) > 0; left-- {
-		node, err := r.resumeAt(ctx, endpoint)
+		node, err := r.resumeAt(ctx, d)
 		if err != nil {
 			failures++
 			continue
@@ -157,13 +173,13 @@ func (r *resume) resumeBehind(ctx context.Context, endpoint string, done *resump
 	}
 }
 
-// balances reports whether several nodes respond at an endpoint. It only reads, which keeps the audit log clean.
-func (r *resume) balances(ctx context.Context, endpoint string) bool {
+// balances reports whether several nodes respond at d. It only reads, which keeps the audit log clean.
+func (r *resume) balances(ctx context.Context, d destination) bool {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	nodes := map[string]bool{}
 	for left := balancerProbes; left > 0 && len(nodes) < 2; left-- {
-		if v := r.ask(ctx, endpoint); v.Cluster != nil {
+		if v := r.ask(ctx, d); v.Cluster != nil {
 			nodes[v.Cluster.Node] = true
 		}
 	}

@@ -35,7 +35,7 @@ func (r *resume) findRisk(ctx context.Context, views []view) resumeRisk {
 		if v.Cluster == nil || failure != nil && ctx.Err() != nil {
 			continue
 		}
-		risk, err := r.riskAt(ctx, v.Endpoint)
+		risk, err := r.riskAt(ctx, v.destination)
 		switch {
 		case err == nil:
 			return risk
@@ -61,8 +61,8 @@ func (v view) pausedWhileOneIsDown() bool {
 		!canGrant(members, func(n wire.Node) bool { return n.Paused })
 }
 
-func (r *resume) riskAt(ctx context.Context, endpoint string) (risk resumeRisk, _ error) {
-	c, err := r.clientOf(endpoint)
+func (r *resume) riskAt(ctx context.Context, d destination) (risk resumeRisk, _ error) {
+	c, err := r.clientOf(d)
 	if err != nil {
 		return risk, err
 	}

@@ -22,12 +22,12 @@ const statusTimeout = 3 * time.Second
 
 type status struct{ clientFlags }
 
-// view is one endpoint's response.
+// view is one destination's response.
 type view struct {
-	Endpoint string        `json:"endpoint"`
-	Error    string        `json:"error,omitempty"`
-	Cluster  *wire.Cluster `json:"cluster,omitempty"`
-	err      error         // the cause of Error
+	destination
+	Error   string        `json:"error,omitempty"`
+	Cluster *wire.Cluster `json:"cluster,omitempty"`
+	err     error         // the cause of Error
 }
 
 // Run prints the endpoints' views in the order of the flag.
@@ -66,42 +66,43 @@ func endpointsByCluster(views []view) map[string][]string {
 	clusters := make(map[string][]string)
 	for _, v := range views {
 		if v.Cluster != nil && v.Cluster.ClusterID != "" {
-			clusters[v.Cluster.ClusterID] = append(clusters[v.Cluster.ClusterID], v.Endpoint)
+			clusters[v.Cluster.ClusterID] = append(clusters[v.Cluster.ClusterID], v.destination.String())
 		}
 	}
 	return clusters
 }
 
-// askAll asks all endpoints concurrently.
+// askAll asks all destinations concurrently.
 func (f endpointFlags) askAll(ctx context.Context) []view {
+	all := f.destinations(ctx)
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	views := make([]view, len(f.Endpoints))
+	views := make([]view, len(all))
 	var asked sync.WaitGroup
-	for i, endpoint := range f.Endpoints {
-		asked.Go(func() { views[i] = f.ask(ctx, endpoint) })
+	for i, d := range all {
+		asked.Go(func() { views[i] = f.ask(ctx, d) })
 	}
 	asked.Wait()
 	return views
 }
 
-// ask returns one endpoint's view, without failing over to another.
-func (f endpointFlags) ask(ctx context.Context, endpoint string) view {
-	c, err := f.clientOf(endpoint)
+// ask returns one destination's view, without failing over to another.
+func (f endpointFlags) ask(ctx context.Context, d destination) view {
+	c, err := f.clientOf(d)
 	if err != nil {
-		return view{Endpoint: endpoint, Error: err.Error(), err: err}
+		return view{destination: d, Error: err.Error(), err: err}
 	}
 	cluster, err := c.Cluster(ctx)
 	if err != nil {
-		return view{Endpoint: endpoint, Error: err.Error(), err: err}
+		return view{destination: d, Error: err.Error(), err: err}
 	}
 	cluster.FailureTolerance = new(cluster.Tolerance()) // older servers omit it, or count paused voters
-	return view{Endpoint: endpoint, Cluster: &cluster}
+	return view{destination: d, Cluster: &cluster}
 }
 
 func (v view) print(w io.Writer) {
 	if v.Cluster == nil {
-		fmt.Fprintf(w, "%s: %s\n", v.Endpoint, v.Error)
+		fmt.Fprintf(w, "%s: %s\n", v.destination, v.Error)
 		return
 	}
 	c := v.Cluster
@@ -109,7 +110,7 @@ func (v view) print(w io.Writer) {
 	if c.Leader != "" {
 		leader = "leader " + c.Leader
 	}
-	fmt.Fprintf(w, "%s: node %s, %s, term %d, ", v.Endpoint, c.Node, leader, c.Term)
+	fmt.Fprintf(w, "%s: node %s, %s, term %d, ", v.destination, c.Node, leader, c.Term)
 	if c.Leader == "" && c.CommitIndex == 0 {
 		fmt.Fprintln(w, "commit index unknown until a leader is elected")
 	} else {
