@@ -30,7 +30,7 @@ func TestNameFailsOverWithTLS(t *testing.T) {
 	}
 	holders := name.startAll(job{}, env...)
 	for _, l := range languages(t) {
-		// Without TLS files, the client begins with fetch. Node.js 20 does not report its socket.
+		// Without TLS files, the client begins with fetch. Node.js 20 does not report its socket, and only warns.
 		if l.name == "typescript" && !strings.Contains(nodeJS, "oldest") {
 			l.name += "-fetch"
 			holders = append(holders, name.knownTo(l).start(t, job{}, env[0], "NODE_EXTRA_CA_CERTS="+dir+"/ca.crt"))
@@ -40,6 +40,56 @@ func TestNameFailsOverWithTLS(t *testing.T) {
 		w.finish()
 	}
 	name.highwater(env, "acquire", "command")
+}
+
+// nameOf gives clusterName an address for each node, and returns the setting with that name as the only endpoint.
+func nameOf(t *testing.T, port string, nodes ...string) (name, []string) {
+	for i, node := range nodes {
+		startRelayAt(t, addressesOfNodes[i]+":"+port, node)
+	}
+	return newName(t, addressesOfNodes...), []string{endpoints("http://" + clusterName + ":" + port)}
+}
+
+func TestCommandsReachEveryNodeOfAName(t *testing.T) {
+	takesSeconds(t)
+	port := fmt.Sprint(testkit.FreePort(t))
+	c := launch(t, testbin.Current(t), 3, "--paused", "--http-advertise", clusterName+":"+port)
+	c.AwaitReady(0, 1, 2)
+	follower := (c.AwaitLeader() + 1) % 3
+	name, env := nameOf(t, port, c.Addr(follower), c.Addr((follower+1)%3), c.Addr((follower+2)%3))
+	if got := name.highwater(env, "resume", "--yes"); strings.Count(got, "resumed n") != 3 {
+		t.Fatalf("resume printed %q, want three resumed nodes", got)
+	}
+	name.highwater(env, "health", "--cluster", "--wait=1m")
+
+	must(t, c.Pause(follower))
+	if got := name.highwater(env, "status"); strings.Count(got, "failure tolerance") != 2 || !strings.Contains(got, "(127.0.0.2): ") {
+		t.Errorf("status printed %q, want two views and the frozen address", got)
+	}
+	name.highwater(env, "resume") // an address that does not respond is only a warning
+	got, _ := command(t, env, name.knownTo(language{command: []string{"highwater", "health", "--cluster"}}).command...).Output()
+	if !strings.HasPrefix(string(got), "degraded") {
+		t.Errorf("health --cluster printed %q, want degraded", got)
+	}
+}
+
+func TestRecoveryRefusesANameOfTwoClusters(t *testing.T) {
+	t.Parallel()
+	port := fmt.Sprint(testkit.FreePort(t))
+	var nodes []string
+	for range 2 {
+		c := launch(t, testbin.Current(t), 1, "--paused", "--http-advertise", clusterName+":"+port)
+		c.AwaitReady(0)
+		nodes = append(nodes, c.Addr(0))
+	}
+	name, env := nameOf(t, port, nodes...)
+	for _, step := range []string{"finish-recovery", "resume"} {
+		args := name.knownTo(language{command: []string{"highwater", step, "--yes"}}).command
+		got, err := command(t, env, args...).CombinedOutput()
+		if err == nil || !strings.Contains(string(got), "must belong to one cluster") {
+			t.Errorf("%s printed %q and returned %v, want a refusal of the two clusters", step, got, err)
+		}
+	}
 }
 
 // As localhost often does, the name has an IPv6 address on which the node does not listen.

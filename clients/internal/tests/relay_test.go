@@ -20,13 +20,18 @@ type relay struct {
 func startRelay(t *testing.T, target string) *relay { return startRelayAt(t, "127.0.0.1:0", target) }
 
 func startRelayAt(t *testing.T, address, target string) *relay {
+	return startBalancer(t, address, func() string { return target })
+}
+
+// startBalancer starts a relay that calls choose for the target of each connection.
+func startBalancer(t *testing.T, address string, choose func() string) *relay {
 	l, err := net.Listen("tcp", address)
 	must(t, err)
 	r := &relay{url: "http://" + l.Addr().String(), clients: map[net.Conn]bool{}}
 	t.Cleanup(func() { l.Close(); r.cutOff() })
 	go func() {
 		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
-			go r.serve(client, target)
+			go r.serve(client, choose())
 		}
 	}()
 	return r

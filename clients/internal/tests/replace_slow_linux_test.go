@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -72,7 +73,7 @@ func (m machines) follow(name name, env []string, word string) {
 	must(m.t, shell.Wait())
 }
 
-func TestHoldersAndWaitersWithANameSurviveTheReplacementOfEveryMachine(t *testing.T) {
+func TestHoldersAndWaitersSurviveTheReplacementOfEveryMachine(t *testing.T) {
 	takesSeconds(t)
 	const ttl = ttl + 4*time.Second // a transfer of leadership must fit too
 	m := machines{t, t.TempDir(), testkit.FreePort(t), testkit.FreePort(t), map[string]*testkit.Process{}}
@@ -98,10 +99,28 @@ func TestHoldersAndWaitersWithANameSurviveTheReplacementOfEveryMachine(t *testin
 		m.start(node)
 	}
 	waiters := name.enqueue(c, "queue", env...)
-	holders := name.startAll(job{TTLMS: ttl.Milliseconds()}, env...).expect("held")
+	hold := func(kind string, via func(language) language, urls ...string) (all workers) {
+		for _, l := range languages(t) {
+			l.name += "-" + kind
+			settings := append([]string{endpoints(urls...)}, env[1:]...)
+			all = append(all, via(l).start(t, job{TTLMS: ttl.Milliseconds()}, settings...))
+		}
+		return all.expect("held")
+	}
+	var firstBackend, connections atomic.Int32
+	startBalancer(t, fmt.Sprint("127.0.0.20:", m.port), func() string {
+		return fmt.Sprint(addresses[firstBackend.Load()+connections.Add(1)%3], ":", m.port)
+	})
+	holders := slices.Concat(
+		hold("name", name.knownTo, m.url(clusterName)),
+		hold("balancer", newName(t, "127.0.0.20").knownTo, m.url(clusterName)))
+	withOldList := hold("list", name.knownTo, config.Endpoints[:3]...)
 
 	m.follow(name, env, "for node in n4")
 	name.resolveTo(addresses[3:]...)
+	firstBackend.Store(3)
+	c.finish(withOldList)
+	holders = append(holders, hold("list", name.knownTo, config.Endpoints[3:]...)...)
 	c.take("record", ttl) // stands for the record's TTL: Go reads the file again after 5 s
 	c.take("record", ttl)
 	m.follow(name, env, "for node in n1")
