@@ -27,16 +27,18 @@ func TestTypeScriptHoldsLeasesAndFencesWrites(t *testing.T) {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
 			script := nodeScript(t, file+".test.js")
-			env, page := []string{node}, typeScriptPage
+			env, input := []string{node}, typeScriptPage
 			if file == "patterns" {
-				page = testkit.Path("docs/develop/recipes.md")
+				input = testkit.Path("docs/develop/recipes.md")
+			} else if file == "retries" {
+				input = testkit.Path("clients/testdata/retries.json")
 			} else if file == "counter" || file == "copies" {
 				env = append(env, guardedPostgres(t))
 			} else if file == "postgres" {
 				setting := guardedPostgres(t)
 				env = append(env, setting, "PGBOUNCER_URL="+pooled(t, strings.TrimPrefix(setting, "POSTGRES_URL=")))
 			}
-			run(t, env, "node", "--expose-gc", script, page)
+			run(t, env, "node", "--expose-gc", script, input)
 		})
 	}
 }

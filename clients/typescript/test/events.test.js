@@ -61,7 +61,7 @@ test("the oldest events beyond 4,096 are dropped and counted", async () => {
 });
 
 test("the manual's listener feeds Prometheus", async () => {
-  const page = readFileSync("../docs/develop/typescript-client.md", "utf8");
+  const page = readFileSync(process.argv[2], "utf8");
   const [recipe] = /import .* from "prom-client"[^`]*/.exec(page);
   const file = new URL("prometheus.js", import.meta.url);
   writeFileSync(file, `import { Client } from "highwater";\n${recipe}export { client };`);

@@ -1,4 +1,4 @@
-// The retry policy against testdata/retries.json, which describes its own format. Run it in the directory clients.
+// The retry policy against clients/testdata/retries.json, which describes its own format. Its path is the argument.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -10,7 +10,7 @@ import { Transport } from "../dist/http.js";
 import { Schedule } from "../dist/policy.js";
 
 const DAY_MS = 86400000;
-const { responses, cases } = JSON.parse(readFileSync("testdata/retries.json", "utf8"));
+const { responses, cases } = JSON.parse(readFileSync(process.argv[2], "utf8"));
 assert.ok(cases.length);
 
 function verdict({ outcome, retry_after: retryAfter = 0, position = 0, no_refresh: noRefresh = false }) {
