@@ -9,6 +9,10 @@
 //	err = fence.InTx(context.WithoutCancel(old.Context()), db, nil, save) // fence.ErrFenced
 //
 // The node uses real sockets and time, so it cannot run inside a [testing/synctest] bubble.
+//
+// One of the node's libraries reconfigures the standard logger during initialization, and this package undoes that. The
+// settings that an init function makes can still be lost on Windows, or if its package imports net or log/syslog. In
+// those cases, configure the logger in TestMain.
 package clienttest
 
 import (

@@ -1,0 +1,30 @@
+// Package saved holds the standard logger's settings from before capnslog replaced them. Package stdlog explains the
+// order of initialization.
+package saved
+
+import (
+	"io"
+	"log"
+	_ "net" // for the order
+	"os"
+	"reflect"
+)
+
+// The settings. They stay the defaults on Windows, where capnslog has fewer imports and is initialized first.
+var (
+	Output io.Writer = os.Stderr
+	Flags            = log.LstdFlags
+	Prefix string
+)
+
+func init() {
+	if !Redirected() {
+		Output, Flags, Prefix = log.Writer(), log.Flags(), log.Prefix()
+	}
+}
+
+// Redirected reports whether the standard logger writes to capnslog.
+func Redirected() bool {
+	output := reflect.TypeOf(log.Writer())
+	return output != nil && output.PkgPath() == "github.com/coreos/pkg/capnslog"
+}
