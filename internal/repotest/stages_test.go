@@ -127,7 +127,7 @@ func TestChangedPackageChoosesTheStagesOfItsImporters(t *testing.T) {
 	s.git("add .")
 	s.git("commit -m second")
 	s.write("internal/durable/sync.go", "// Package durable has changed.\npackage durable\n")
-	if got, want := s.listed("changed"), "lint server cluster"; got != want {
+	if got, want := s.listed("changed"), "lint server cluster simulation chaos compat"; got != want {
 		t.Errorf("test-all changed chose %q, want %q", got, want)
 	}
 }
