@@ -5,7 +5,9 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.TreeMap;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentSkipListMap;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -39,6 +41,7 @@ final class Coverage {
   private final HighwaterProperties.Transactions settings;
   private final Map<String, GuardedDatabase> managers = new ConcurrentSkipListMap<>();
   private final Map<String, DataSourceBean> dataSources = new ConcurrentSkipListMap<>();
+  private final Set<String> identities = ConcurrentHashMap.newKeySet();
   private final TransactionCounts counts = new TransactionCounts();
   private volatile boolean jpaStartsInBackground;
   private volatile boolean managersAreFenced;
@@ -94,6 +97,16 @@ final class Coverage {
           e);
     }
     return databases();
+  }
+
+  /** Records the {@link DatabaseIdentity} of a fenced manager's database. */
+  void addIdentity(String identity) {
+    identities.add(identity);
+  }
+
+  /** Reports whether a database is known to be a fenced manager's. */
+  boolean hasManager(String identity) {
+    return identities.contains(identity);
   }
 
   /** Returns the beans from which a data source takes its connections. */

@@ -1,13 +1,16 @@
 package io.github.highwater.spring;
 
 import io.github.highwater.Lease;
+import io.github.highwater.UnavailableException;
 import io.github.highwater.jdbc.Guards;
 import io.github.highwater.jdbc.UncheckedSqlException;
 import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.List;
+import java.util.Objects;
 import java.util.Optional;
 import javax.sql.DataSource;
 import org.springframework.core.InfrastructureProxy;
@@ -16,7 +19,7 @@ import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 /**
  * One of the application's data sources, and whether it is fenced. Its transaction manager decides
  * that. One that has no manager is left alone until work under a lease borrows a connection, and is
- * fenced if that connection can seal.
+ * fenced if that connection can seal. Without a hook, borrows go unseen, so it is sealed ahead.
  */
 final class DataSourceBean {
   private static final Logger LOG = System.getLogger("io.github.highwater");
@@ -28,8 +31,10 @@ final class DataSourceBean {
   private final boolean hooked;
   private final Coverage coverage;
   private final WeakIdentityMap<Boolean> sealed = new WeakIdentityMap<>();
+  private final WeakIdentityMap<Boolean> missedSeal = new WeakIdentityMap<>();
   private volatile boolean managed;
   private volatile Access access; // null until it is known, and always for a router
+  private volatile Boolean lacksManager; // likewise
   private volatile boolean warned;
   private volatile DataSource substitute;
 
@@ -116,14 +121,14 @@ final class DataSourceBean {
   /**
    * Makes any missing seal for a connection that was just borrowed. Returns whether to fence it.
    */
-  boolean seal(Connection connection, List<Lease> leases) throws SQLException {
+  boolean seal(Connection connection, List<Lease> leases, Duration limit) throws SQLException {
     Access known = access;
     Access found = known != null ? known : Access.of(connection);
     boolean routes = known == null && DataSources.routes(target); // the next one may lead elsewhere
     List<Lease> missing = routes ? leases : unsealed(leases);
     try {
       if (found == Access.WRITER) {
-        missing.forEach(lease -> Guards.of(lending(connection)).seal(lease, Seal.LIMIT));
+        missing.forEach(lease -> Guards.of(lending(connection)).seal(lease, limit));
       }
     } catch (UncheckedSqlException e) {
       if (known != null || !READ_ONLY_TRANSACTION.equals(e.getCause().getSQLState())) {
@@ -136,7 +141,12 @@ final class DataSourceBean {
       access = routes ? access : found;
     }
     if (found == Access.READER && !missing.isEmpty()) {
-      sealThroughOthers(missing);
+      sealThroughOthers(connection, missing, limit);
+    }
+    if (found == Access.WRITER && missing.stream().anyMatch(each -> missedSeal.get(each) != null)) {
+      throw new IllegalStateException(
+          "data source '%s' was unavailable when the work read through another that cannot seal, so that read may be outdated; take the lease again"
+              .formatted(name));
     }
     missing.forEach(this::markSealed);
     return found == Access.WRITER;
@@ -148,36 +158,76 @@ final class DataSourceBean {
           "work under a lease cannot use data source '%s': it is a replica of a guarded database. %s. If the work reads no guarded data there, list the managers to fence %s"
               .formatted(name, Coverage.REPLICA_REMEDY, Coverage.IN_THE_LIST));
     }
-    if (found == Access.REPLICA || found == Access.UNKNOWN_REPLICA) {
-      warnOnce("it is a replica. " + Coverage.REPLICA_REMEDY);
-    } else if (found == Access.READER
-        && coverage.dataSources().stream().anyMatch(other -> other != this && !other.managed)) {
-      warnOnce("it cannot seal. If its database has a guard but no transaction manager, add one");
-    }
-  }
-
-  private void warnOnce(String reason) {
-    if (!warned) {
+    if ((found == Access.REPLICA || found == Access.UNKNOWN_REPLICA) && !warned) {
       warned = true;
       LOG.log(
-          Level.WARNING, "work can read outdated data from data source '" + name + "': " + reason);
+          Level.WARNING,
+          "work can read outdated data from data source '%s': it is a replica. %s"
+              .formatted(name, Coverage.REPLICA_REMEDY));
     }
   }
 
-  /** Makes the managers' seals that were put off. Without a manager, it tries every data source. */
-  private void sealThroughOthers(List<Lease> leases) throws SQLException {
+  /** Seals for a connection that cannot. Any data source that can seal may lead to its database. */
+  private void sealThroughOthers(Connection reader, List<Lease> leases, Duration limit)
+      throws SQLException {
     for (DataSourceBean other : coverage.dataSources()) {
-      if ((other.managed || coverage.databases().isEmpty())
-          && (other.isFenced() || !(other.isKnown() || DataSources.routes(other.target)))
-          && !other.unsealed(leases).isEmpty()) {
-        try {
-          other.proxy.getConnection().close();
+      if ((other.isFenced() || !(other.isKnown() || DataSources.routes(other.target)))
+          && !other.unsealed(leases).isEmpty()
+          && (other.managed || lacksManager(reader))) {
+        try (Connection connection = other.target.getConnection()) {
+          other.seal(connection, leases, limit);
         } catch (SQLException | RuntimeException e) {
-          if (other.isFenced()) { // any other may well have no guard
+          if (other.isFenced()) {
             throw e;
           }
+          // It may well have no guard, so only work that goes on to use one there must fail.
+          leases.forEach(lease -> other.missedSeal.put(lease, true));
         }
       }
+    }
+  }
+
+  /** Reports whether a connection may lead to a guarded primary that no manager seals. */
+  private boolean lacksManager(Connection connection) throws SQLException {
+    Boolean lacks = lacksManager;
+    if (lacks == null) {
+      boolean hasManager = DatabaseIdentity.of(connection).filter(coverage::hasManager).isPresent();
+      Access found = Access.of(connection); // also ends the transaction of the previous query
+      lacks = !hasManager && (found == Access.WRITER || found == Access.READER);
+      lacksManager = DataSources.routes(target) ? null : lacks;
+    }
+    return lacks;
+  }
+
+  /** Reports whether the work could read it before any seal, unless it is sealed ahead. */
+  boolean needsSealAhead() {
+    return !hooked
+        && !managed
+        && !Objects.equals(lacksManager, false)
+        && !DataSources.routes(target);
+  }
+
+  /** Finds out whether it needs a seal ahead, if that is still unknown. */
+  void inspect() {
+    if (lacksManager == null) {
+      sealAhead(List.of(), Seal.LIMIT);
+    }
+  }
+
+  /** Seals before the work starts, if no hook will see the work's first borrow. */
+  void sealAhead(List<Lease> leases, Duration limit) {
+    if (!needsSealAhead()) {
+      return;
+    }
+    try (Connection connection = target.getConnection()) {
+      if (lacksManager(connection) && !leases.isEmpty()) {
+        seal(connection, leases, limit);
+      }
+    } catch (SQLException e) {
+      throw new UnavailableException(
+          "cannot reach data source '%s', which has no proxy and so is needed before work under a lease starts: %s. To let work run without it, wrap it as in new DelegatingDataSource(pool)"
+              .formatted(name, e.getMessage()),
+          e);
     }
   }
 

@@ -59,7 +59,7 @@ final class DataSourceHook implements MethodInterceptor {
       return result;
     }
     try {
-      return bean.seal(connection, leases)
+      return bean.seal(connection, leases, Seal.LIMIT)
           ? FencedConnection.wrap(connection, call.getMethod().getReturnType(), leases)
           : connection;
     } catch (SQLException | RuntimeException | Error e) {

@@ -4,7 +4,12 @@ import io.github.highwater.UnavailableException;
 import io.github.highwater.jdbc.UncheckedSqlException;
 import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
+import java.sql.Connection;
+import java.sql.SQLException;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Predicate;
 import java.util.stream.Stream;
 import org.springframework.beans.factory.SmartInitializingSingleton;
@@ -18,6 +23,7 @@ import org.springframework.transaction.TransactionException;
  */
 final class GuardCheck implements SmartInitializingSingleton {
   private static final Logger LOG = System.getLogger("io.github.highwater");
+  private static final int INSPECTION_LIMIT_S = 10;
 
   private final ConfigurableListableBeanFactory beans;
   private final Coverage coverage;
@@ -42,17 +48,26 @@ final class GuardCheck implements SmartInitializingSingleton {
       // With lazy initialization, the migrations run only once a bean depends on them.
       beans.getBeansOfType(JdbcOperations.class);
       coverage.complete();
-      coverage.databases().forEach(GuardCheck::check);
+      coverage.databases().forEach(this::check);
+      coverage.dataSources().stream()
+          .filter(DataSourceBean::needsSealAhead)
+          .forEach(GuardCheck::inspect);
       warnOfMissingHooks();
       warnOfReplicas();
     }
     logCoverage(usesLeases);
   }
 
-  private static void check(String manager, GuardedDatabase database) {
+  private void check(String manager, GuardedDatabase database) {
     try {
       database.checkServer();
-    } catch (UnavailableException | TransactionException e) {
+      try (Connection connection = database.dataSource().getConnection()) {
+        DatabaseIdentity.of(connection).ifPresent(coverage::addIdentity);
+        if (!connection.getAutoCommit()) {
+          connection.rollback();
+        }
+      }
+    } catch (UnavailableException | TransactionException | SQLException e) {
       // Without the starter, the application would start during an outage too.
       LOG.log(Level.WARNING, "cannot check the guard of transaction manager '" + manager + "'", e);
     } catch (IllegalArgumentException e) {
@@ -64,6 +79,23 @@ final class GuardCheck implements SmartInitializingSingleton {
     } catch (UncheckedSqlException | IllegalStateException e) {
       throw Coverage.cannotFence(manager, e.getMessage(), e);
     }
+  }
+
+  /** The first lease would need this pool. It may wait for its server without a limit. */
+  private static void inspect(DataSourceBean bean) {
+    try {
+      CompletableFuture.runAsync(bean::inspect, GuardCheck::startThread)
+          .orTimeout(INSPECTION_LIMIT_S, TimeUnit.SECONDS)
+          .join();
+    } catch (CompletionException e) {
+      LOG.log(Level.WARNING, "cannot check data source '" + bean.name() + "': " + e.getCause());
+    }
+  }
+
+  private static void startThread(Runnable work) {
+    var thread = new Thread(work, "highwater-check");
+    thread.setDaemon(true);
+    thread.start();
   }
 
   private void warnOfMissingHooks() {
@@ -85,7 +117,7 @@ final class GuardCheck implements SmartInitializingSingleton {
     LOG.log(
         Level.WARNING,
         dataSource
-            + " has no proxy, because it is not a bean of this context, or its class is final. Outside a fenced manager's transaction, work under a lease may read outdated data from it, and a guard can reject its writes with 'fence unclaimed'. If it leads to a guard, make it a bean, wrapped as in new DelegatingDataSource(pool)");
+            + " has no proxy, because it is not a bean of this context, or its class is final. Outside a fenced manager's transaction, a guard can reject its writes with 'fence unclaimed', and work under a lease can read outdated data from it if it is a replica or a router. If it leads to a guard, make it a bean, wrapped as in new DelegatingDataSource(pool)");
   }
 
   /** Only a connection could tell which of them are replicas, and the work may never need one. */

@@ -15,12 +15,14 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.function.Function;
+import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
- * Seals the transaction managers' databases for one thread's work under one lease.
+ * Seals the databases of the transaction managers, and of data sources without a hook, for one
+ * thread's work under one lease.
  *
  * <p>Threads that each hold a connection and wait for another can exhaust a pool for good. So a
  * thread that holds one seals on that. Where it cannot, it leaves the seal to the {@link
@@ -95,6 +97,7 @@ final class Seal {
 
   /** Unless a bound connection is hidden, the work reads on it without passing the hook. */
   private void add(DataSourceBean bean) {
+    bean.inspect();
     if (TransactionSynchronizationManager.getResource(bean.target())
         instanceof ConnectionHolder bound) {
       boolean hidden = bean.isKnown() ? bean.isFenced() : mayHaveGuard(bound);
@@ -144,7 +147,11 @@ final class Seal {
 
           @Override
           public Duration connectionWait() {
-            return managers.keySet().stream()
+            Stream<DataSource> ahead =
+                coverage.dataSources().stream()
+                    .filter(DataSourceBean::needsSealAhead)
+                    .map(DataSourceBean::target);
+            return Stream.concat(managers.keySet().stream(), ahead)
                 .map(dataSource -> Guards.of(dataSource).connectionWait())
                 .reduce(own.map(Sealer::connectionWait).orElse(Duration.ZERO), Duration::plus);
           }
@@ -171,6 +178,7 @@ final class Seal {
                 e.getCause());
           }
         });
+    coverage.dataSources().forEach(bean -> bean.sealAhead(List.of(lease), limit));
   }
 
   private void apply(DataSource dataSource, Lease lease, Duration limit) {

@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.highwater.HoldOptions;
+import io.github.highwater.UnavailableException;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.List;
@@ -39,23 +40,57 @@ class OtherDataSourcesTest extends CoverageFixture {
           .withBean("pool", DataSource.class, () -> pool(FIRST))
           .withUserConfiguration(Manager.class);
 
+  @ParameterizedTest
+  @MethodSource("io.github.highwater.spring.TestApplication#urls")
+  void unusedDataSourceIsNeverAskedForAConnection(String url) {
+    var reports = new Counted(url);
+    runner
+        .withBean("pool", DataSource.class, () -> pool(url))
+        .withUserConfiguration(Manager.class)
+        .withBean("reports", DataSource.class, () -> reports)
+        .withBean("reader", DataSource.class, () -> pool(asReader(url)))
+        .run(context -> underLease(context, () -> read(context, "reader")));
+    assertThat(reports.borrows).hasValue(0);
+  }
+
   @Test
-  void unusedDataSourceIsNeverAskedForAConnection() {
-    var borrows = new AtomicInteger();
-    class Counted extends DriverManagerDataSource {
-      @Override
-      public Connection getConnection() throws SQLException {
-        borrows.incrementAndGet();
-        return pool(FIRST).getConnection();
-      }
+  void finalPoolThatNeedsNoSealIsAskedOnlyAtStartup() {
+    for (String url : List.of(FIRST, FIRST + READ_ONLY, UNGUARDED, REPLICA)) {
+      var reports = new FinalPool(url);
+      with(reports)
+          .run(
+              context -> {
+                reports.borrows.set(0);
+                underLease(context, () -> requireSealed(FIRST));
+              });
+      assertThat(reports.borrows).as(url).hasValue(0);
     }
-    final class FinalCounted extends Counted {}
-    managed
-        .withBean("reports", DataSource.class, Counted::new)
-        .withBean("final", DataSource.class, FinalCounted::new)
-        .withBean("readOnly", DataSource.class, () -> pool(FIRST + READ_ONLY))
-        .run(context -> underLease(context, () -> read(context, "readOnly")));
-    assertThat(borrows).hasValue(0);
+  }
+
+  @Test
+  void finalPoolOfAnotherGuardedDatabaseIsSealedBeforeTheWork() {
+    with(new FinalPool(SECOND)).run(context -> underLease(context, () -> requireSealed(SECOND)));
+  }
+
+  @Test
+  void finalPoolThatCannotSealIsSealedThroughItsWriter() {
+    with(new FinalPool(SECOND + READ_ONLY))
+        .withBean("writer", DataSource.class, () -> pool(SECOND))
+        .run(context -> underLease(context, () -> requireSealed(SECOND)));
+  }
+
+  @Test
+  void workDoesNotStartUntilAFinalPoolHasBeenReached() {
+    var other = new FinalPool("jdbc:absent:");
+    with(other)
+        .run(
+            context -> {
+              assertThatThrownBy(() -> underLease(context, () -> {}))
+                  .isInstanceOf(UnavailableException.class)
+                  .hasMessageContainingAll("'other'", "DelegatingDataSource");
+              other.setUrl(SECOND);
+              underLease(context, () -> requireSealed(SECOND));
+            });
   }
 
   @Test
@@ -215,7 +250,7 @@ class OtherDataSourcesTest extends CoverageFixture {
     with(pool(url))
         .run(
             context -> {
-              Runnable job = () -> underLease(context, () -> readAfterTheSeal(context));
+              Runnable job = () -> underLease(context, () -> readAfterTheSeal(context, FIRST));
               in(context, "REQUIRED", () -> in(context, "NOT_SUPPORTED", job));
             });
   }
@@ -228,15 +263,45 @@ class OtherDataSourcesTest extends CoverageFixture {
         .withBean("other", DataSource.class, () -> pool(url))
         .withBean("replica", DataSource.class, () -> pool(REPLICA))
         .withBean("writer", DataSource.class, () -> pool(FIRST))
-        .run(context -> underLease(context, () -> readAfterTheSeal(context)));
+        .run(context -> underLease(context, () -> readAfterTheSeal(context, FIRST)));
+  }
+
+  @ParameterizedTest
+  @MethodSource("readers")
+  void managerOfAnotherDatabaseDoesNotReplaceTheWritersSeal(String url) {
+    with(pool(url.replace("/postgres?", "/second?")))
+        .withBean("down", DataSource.class, () -> pool("jdbc:absent:"))
+        .withBean("writer", DataSource.class, () -> pool(SECOND))
+        .run(context -> underLease(context, () -> readAfterTheSeal(context, SECOND)));
   }
 
   @Test
-  void readerIsNamedIfItsWriterMayHaveNoManager() {
-    with(pool(SECOND + READ_ONLY))
+  void readerWhoseManagerIsLeftOffTheListIsSealedThroughItsWriter() {
+    DataSource reader = pool(SECOND + READ_ONLY);
+    with(reader)
+        .withBean("reads", JdbcTransactionManager.class, () -> new JdbcTransactionManager(reader))
         .withBean("writer", DataSource.class, () -> pool(SECOND))
-        .run(context -> underLease(context, () -> read(context, "other")));
-    assertThat(warnings).singleElement().asString().contains("'other'", "transaction manager");
+        .withPropertyValues(LIST)
+        .run(context -> underLease(context, () -> readAfterTheSeal(context, SECOND)));
+  }
+
+  @Test
+  void writerThatWasDownDuringAReadIsRefusedToThatLease() {
+    var writer = new Counted("jdbc:absent:");
+    with(pool(SECOND + READ_ONLY))
+        .withBean("writer", DataSource.class, () -> writer)
+        .run(
+            context -> {
+              underLease(
+                  context,
+                  () -> {
+                    read(context, "other");
+                    writer.setUrl(SECOND);
+                    assertThatThrownBy(() -> read(context, "writer"))
+                        .hasStackTraceContaining("take the lease again");
+                  });
+              requireFenced(context, jdbc(context, "writer"), SECOND);
+            });
   }
 
   @Test
@@ -317,9 +382,9 @@ class OtherDataSourcesTest extends CoverageFixture {
     return managed.withBean("other", DataSource.class, () -> other);
   }
 
-  private void readAfterTheSeal(ApplicationContext context) {
+  private void readAfterTheSeal(ApplicationContext context, String url) {
     read(context, "other");
-    requireSealed(FIRST);
+    requireSealed(url);
   }
 
   /** ShedLock locks in this way. */
@@ -355,6 +420,27 @@ class OtherDataSourcesTest extends CoverageFixture {
     @Bean
     JdbcTransactionManager manager(DataSource pool) {
       return new JdbcTransactionManager(pool);
+    }
+  }
+
+  static class Counted extends DriverManagerDataSource {
+    final AtomicInteger borrows = new AtomicInteger();
+
+    Counted(String url) {
+      super(url);
+    }
+
+    @Override
+    public Connection getConnection() throws SQLException {
+      borrows.incrementAndGet();
+      return super.getConnection();
+    }
+  }
+
+  /** Like c3p0's, it cannot be replaced by a proxy. */
+  static final class FinalPool extends Counted {
+    FinalPool(String url) {
+      super(url);
     }
   }
 

@@ -1,0 +1,40 @@
+package io.github.highwater.spring;
+
+import java.sql.Connection;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.Optional;
+
+/** Tells whether two pools lead to the same guard, which their URLs cannot. */
+final class DatabaseIdentity {
+  private static final String POSTGRES =
+      "SELECT extract(epoch FROM pg_postmaster_start_time()) || ' ' || current_database()";
+
+  // One guard serves a whole server. The high bits of UUID_SHORT hold the server's start time.
+  private static final String MYSQL =
+      "SELECT CONCAT_WS(' ', @@hostname, @@port, @@server_id, UUID_SHORT() >> 24)";
+
+  private DatabaseIdentity() {}
+
+  /**
+   * Returns nothing if the server does not say. The result changes when the server restarts, so
+   * only equal results prove anything. With auto-commit off, the query can begin a transaction.
+   */
+  static Optional<String> of(Connection connection) throws SQLException {
+    String product = connection.getMetaData().getDatabaseProductName();
+    boolean postgres = product.equals("PostgreSQL");
+    if (!postgres && !product.equals("MariaDB") && !product.equals("MySQL")) {
+      return Optional.empty();
+    }
+    try (Statement statement = connection.createStatement();
+        ResultSet rows = statement.executeQuery(postgres ? POSTGRES : MYSQL)) {
+      return Optional.ofNullable(rows.next() ? rows.getString(1) : null);
+    } catch (SQLException compatibleProduct) {
+      if (postgres && !connection.getAutoCommit()) {
+        connection.rollback(); // the error has aborted the transaction
+      }
+      return Optional.empty();
+    }
+  }
+}
