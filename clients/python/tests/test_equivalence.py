@@ -30,7 +30,7 @@ from writers import SERVERS
 SEED, COUNT = int(os.environ.get("PROGRAM_SEED", 1)), int(os.environ.get("PROGRAM_COUNT", 12))
 RELEASES = os.environ.get("PROGRAM_RELEASES", "").split()
 IS_STRICT = os.environ.get("HIGHWATER_PYTHON_STRICT") == "true"
-GUESSING = "3a977b4", "705c7e0"  # see is_undecidable
+V0_4, V0_5, V0_7 = "3a977b4", "705c7e0", "bc50949"  # see was_guessed
 ROOT = Path(__file__).absolute().parents[3]
 
 
@@ -235,17 +235,20 @@ def released_verdicts(commit):
         return json.loads(subprocess.check_output([sys.executable, __file__], env=os.environ | {"PYTHONPATH": source}))
 
 
-def is_undecidable(program):
-    """Two releases got one of two programs right that look alike to a helper, and silently lost a write of the other.
+def was_guessed(commit, program):
+    """Report whether a release got the program right only by silently losing a write of another that looks alike.
 
     A value that differs from the database, and was loaded before the lease, is either outdated or changed in place. And
     an outdated value that was read under the lease, but before the block, may or may not end up in a write. After a
-    query with a loader option, a collection that differs is either outdated or filtered.
+    query with a loader option, a collection whose rows have changed may or may not have a filter.
     """
-    if program.rival in ("add_line", "remove_line"):
-        return bool(program.pending or {"log_in", "load_with_option"} & set(program.before))
+    may_filter = bool({"log_in", "load_with_option"} & set(program.before))
+    if commit not in (V0_4, V0_5):
+        return commit == V0_7 and program.rival == "reopen_line" and may_filter
+    if program.rival in ("add_line", "remove_line", "reopen_line"):
+        return may_filter
     if program.rival == "visit":
-        return bool(program.pending or "change_settings_in_place" in program.inside)
+        return bool(program.pending and program.seal == "elsewhere" or "change_settings_in_place" in program.inside)
     if program.rival in ("add_five", "retag") and ("increment" in program.pending or program.pending and program.seal):
         return True
     is_flagged = "save_tags" in str(program.inside) or "retag" in program.pending
@@ -266,7 +269,7 @@ class Equivalence(unittest.TestCase):
             print(commit, Counter(each if each in counts else "wrong" for each in earlier), "now", counts)
             self.assertGreater(earlier.count("right"), len(earlier) / 3, f"the client of {commit} hardly ran")
             for (case, verdict), before in zip(current, earlier, strict=True):
-                if before == "right" and not (commit in GUESSING and is_undecidable(case[-1])):
+                if before == "right" and not was_guessed(commit, case[-1]):
                     with self.subTest((commit, case)):
                         self.assertEqual(verdict, "right")
 

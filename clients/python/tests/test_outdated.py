@@ -9,7 +9,7 @@ from typing import Any
 
 from sqlalchemy import select
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
-from sqlalchemy.orm import Session, defer
+from sqlalchemy.orm import Session, defer, lazyload
 from sqlalchemy.orm.attributes import flag_modified
 from sqlalchemy.orm.exc import ObjectDeletedError
 
@@ -53,18 +53,29 @@ class Outdated(unittest.TestCase):
                 self.assertEqual((self.books.amount(bill.id), len(self.books.lines(bill.id))), (100, 3))
                 self.session.close()
 
-    def test_a_collection_that_has_all_its_rows_shows_a_rivals_change(self) -> None:
-        bill = self.load_after_a_login()
+    def test_a_collection_shows_a_rivals_change_to_a_member(self) -> None:
+        bill = self.session.get(EagerBill, self.name)
         self.books.reopen_line(self.name)
         with self.hold() as lease, fenced(self.session, lease):
             self.assertEqual([line.state for line in bill.lines], ["open", "open"])
 
-    def test_a_collection_is_refused_if_a_member_no_longer_matches_its_filter(self) -> None:
-        self.books.reopen_line(self.name)
-        bill = with_open_lines(self.session, self.name)
-        self.books.rival(self.name, "UPDATE bill_lines SET state = 'void' WHERE bill = ? AND number = 2")
-        with self.hold() as lease, fenced(self.session, lease):
-            self.assertRaisesRegex(highwater.BadRequest, "Bill.lines.*filter", getattr, bill, "lines")
+    def test_a_total_never_counts_a_line_that_no_longer_matches_its_filter(self) -> None:
+        def lazily(session: Session, name: str) -> Any:
+            return session.get(Bill, name, options=[lazyload(Bill.lines.and_(Line.state == "open"))])
+
+        for load, first_voided in product([with_open_lines, lazily], [1, 2]):
+            with self.subTest(load=load.__name__, first_voided=first_voided):
+                self.start()
+                self.books.reopen_line(self.name)
+                bill = load(self.session, self.name)
+                self.assertEqual(len(bill.lines), 2)
+                self.books.rival(
+                    self.name, f"UPDATE bill_lines SET state = 'void' WHERE bill = ? AND number >= {first_voided}"
+                )
+                with self.assertRaisesRegex(highwater.BadRequest, "Bill.lines.*filter"):
+                    with self.hold() as lease, fenced(self.session, lease):
+                        bill.amount = sum(line.number for line in bill.lines)
+                self.assertEqual(self.books.amount(self.name), 100)
 
     def test_a_block_can_use_a_doubtful_collection_once_it_has_loaded_it_again(self) -> None:
         for load in Session.refresh, Session.expire:

@@ -239,9 +239,7 @@ class Objects:
         else:
             is_whole = not self._loads.queries and (loaded == whole or prop.lazy in _EAGER)
         if not is_whole:
-            # Released programs use an unguarded collection that has all its rows, and that no query filters now.
-            if loaded != whole or again or self._is_guarded(state, prop.key):
-                self._unusable[state, prop.key] = _unsure(state, prop.key, _FILTERED)
+            self._unusable[state, prop.key] = _unsure(state, prop.key, _FILTERED)
         elif loaded != whole or prop.order_by and prop.key in state.unmodified:
             self._reload(state, prop)
 
