@@ -31,7 +31,7 @@ class History:
     explicit = False  # the application began the transaction, and so will end it
     transaction: Callable[[], object] | None = None  # a weak reference to SQLAlchemy's, once that has begun
     on_end: Callable[[], object] | None = None  # a driver's recording calls it
-    is_blank = False  # but for its queries, and no block has seen it, so the next transaction can reuse it
+    is_blank = False  # Only queries were recorded, and no block has used it, so the next transaction can reuse it
     has_work = False  # without looking at the queries
     may_commit = False  # a statement may have committed implicitly, as DDL does on MySQL
     raised_mark = False  # by the claim of a block that was then refused
