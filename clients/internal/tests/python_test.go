@@ -54,6 +54,7 @@ func TestPythonStrictModeRefusesWhatItCannotKnow(t *testing.T) {
 	t.Parallel()
 	env := append(pythonDatabases(t), strict)
 	unittest(t, env, "test_strict", "test_libraries.Fixture", "test_libraries.Page",
+		"test_current_reads.Caches.test_django_reads_from_the_guarded_database",
 		"test_unguarded.Unguarded.test_the_manuals_fixture_fills_and_empties_a_guarded_table")
 	if testkit.ByTier(false, false, true) {
 		unittest(t, env, "test_recipes", "test_equivalence")
