@@ -39,7 +39,7 @@ func (s *State) restoreFrom(from backupContents, atLeast lease.Token, delay int6
 	fresh := New()
 	fresh.scalars, fresh.limits, fresh.entry = s.scalars, s.limits, s.entry
 	fresh.keys = s.keys
-	fresh.sequences, fresh.creators, fresh.tombstones = s.sequences, s.creators, s.tombstones
+	fresh.sequences, fresh.frozen, fresh.creators, fresh.tombstones = s.sequences, s.frozen, s.creators, s.tombstones
 	fresh.delays, fresh.delayExpiries = s.delays, s.delayExpiries
 
 	fresh.continueAbove(max(s.counter, from.counter, atLeast), delay)

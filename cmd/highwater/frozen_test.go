@@ -31,8 +31,10 @@ func TestFrozenSequencesAreCounted(t *testing.T) {
 	wantFrozen(0)
 	backup := filepath.Join(t.TempDir(), "backup")
 	expect(t, exitDone, "", "snapshot", "save", backup, at)
-	expect(t, exitDone, "", "snapshot", "restore", backup, "--yes", at)
-	wantFrozen(3)
+	for range 2 { // the second finds them frozen
+		expect(t, exitDone, "", "snapshot", "restore", backup, "--yes", at)
+		wantFrozen(3)
+	}
 	expect(t, exitDone, "", "sequence", "start", "a", "20", at)
 	expect(t, exitDone, "", "sequence", "delete", "b", at)
 	wantFrozen(1)
