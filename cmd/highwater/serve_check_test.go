@@ -59,6 +59,7 @@ func TestServeCheckRunsBesideItsNode(t *testing.T) {
 	t.Parallel()
 	api, peers := testkit.FreeAddr(t), testkit.FreeAddr(t)
 	args := []string{"serve", "--node-id=n1", "--data-dir", t.TempDir(), "--http-addr", api, "--cluster-addr", peers}
+	args = append(args, "--log-store=wal") // whatever HIGHWATER_LOG_STORE says
 	start(t, append(args, "--initial-cluster=n1="+peers)...)
 	awaitReady(t, "http://"+api)
 	expect(t, exitDone, "the settings are valid", append(args, "--check")...)
