@@ -7,10 +7,12 @@ import unittest
 import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import AsyncExitStack, ExitStack
 from functools import partial
+from itertools import product
 from typing import Any
 
+from sqlalchemy import insert
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 import highwater
@@ -115,14 +117,35 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                 await asyncio.to_thread(succeed, "postgresql", invoice, 2)
         self.assertEqual(committed("postgresql", invoice), [2])
 
-    async def test_an_evicted_holder_is_told_before_its_socket_closes(self) -> None:
-        engine = create_async_engine(POSTGRES.replace("postgres:", "postgresql+asyncpg:", 1))
-        self.addAsyncCleanup(engine.dispose)
-        session, invoice = await self.enterAsyncContext(AsyncSession(engine)), uuid.uuid4().hex
+    async def test_a_holder_evicted_before_its_socket_closes_is_told_and_continues(self) -> None:
         fatal = b"SFATAL\0C57P01\0Mterminating connection due to administrator command\0\0"
-        with self.assertRaises(highwater.Evicted):
-            async with highwater.sqlalchemy.fenced_async(session, client.take_over(f"invoices/{invoice}")):
-                session.add(Payment(invoice=invoice, amount=1))
-                raw = await (await session.connection()).get_raw_connection()
-                raw.driver_connection._protocol.data_received(b"E" + (len(fatal) + 4).to_bytes(4) + fatal)
-        self.assertEqual(committed("postgresql", invoice), [])
+
+        async def pay(engine: Any, kind: str, explicit: bool, invoice: str, evicted: bool) -> None:
+            payment = {"invoice": invoice, "amount": -1 if evicted else 1}
+            async with AsyncExitStack() as stack:
+                target = await stack.enter_async_context(
+                    engine.connect() if kind == "connection" else AsyncSession(engine)
+                )
+                if explicit:
+                    await stack.enter_async_context(target.begin())
+                async with highwater.sqlalchemy.fenced_async(target, client.take_over(f"invoices/{invoice}")):
+                    if evicted:
+                        connection = target if kind == "connection" else await target.connection()
+                        protocol = (await connection.get_raw_connection()).driver_connection._protocol
+                        protocol.data_received(b"E" + (len(fatal) + 4).to_bytes(4) + fatal)
+                    if kind in ("connection", "statement"):
+                        await target.execute(insert(Payment).values(payment))
+                    else:
+                        target.add(Payment(**payment))
+                    if kind == "flush":
+                        await target.flush()
+
+        for kind, explicit in product(("connection", "statement", "flush", "final flush"), (False, True)):
+            engine = create_async_engine(POSTGRES.replace("postgres:", "postgresql+asyncpg:", 1), pool_size=1)
+            self.addAsyncCleanup(engine.dispose)
+            invoice = uuid.uuid4().hex
+            with self.subTest(kind, explicit=explicit):
+                with self.assertRaises(highwater.Evicted):
+                    await pay(engine, kind, explicit, invoice, evicted=True)
+                await pay(engine, kind, explicit, invoice, evicted=False)
+                self.assertEqual(committed("postgresql", invoice), [1])

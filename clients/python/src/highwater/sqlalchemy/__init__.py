@@ -144,6 +144,7 @@ def _fenced(target: Any, leases: Sequence[BaseLease], sealing: bool = False) -> 
         bind = {"bind": _routing.writer(session, _has_guard)} if session else {}
         connection: Any = session.connection(bind_arguments={**bind}) if session else target
         guard = _guard(target, connection, block, explicit, was_open)
+        stack.enter_context(_invalidating(connection, guard.origin.driver))
         interruptible.enter_context(drivers.interruptible(guard.origin.driver))
         is_used = session and not guard.origin.empty and not _strict.ENABLED
         objects = Objects(session, guard, leases, block.sealing) if is_used else None
@@ -191,6 +192,17 @@ def _transaction(target: Any, block: Block) -> Iterator[Any]:
             _roll_back(target.get_transaction())
         elif not found:
             transaction.close()  # unlike a rollback, this does not expire a Session's objects
+        raise
+
+
+@contextmanager
+def _invalidating(connection: Any, driver: Any) -> Iterator[None]:
+    """SQLAlchemy 1.4 misses one of asyncpg's disconnects, and would return the closed connection to its pool."""
+    try:
+        yield
+    except Exception as error:
+        if drivers.is_ending_asyncpg_session(error) and drivers.is_closed(driver) and not connection.closed:
+            connection.invalidate()
         raise
 
 
