@@ -83,6 +83,28 @@ func TestUpgradeDoesNotDeadlockWithFirstClaims(t *testing.T) {
 	}
 }
 
+// PostgreSQL releases a transaction's locks one by one. Two sessions stand for a writer between its table and settings.
+func TestScriptKeepsTheTableWhileAWriterFinishesItsCommit(t *testing.T) {
+	t.Parallel()
+	d := guardedBy(t, "be07ee1")
+	table, settings, installer := d.stall(lockTable), d.as("postgres"), d.as("postgres")
+	settings.ok("begin; " + claimNew)
+	script := installer.start("begin; " + migration(t, guards[0]) + "commit").blocked()
+	next := d.app().start("begin; " + lockTable).blocked()
+	commit := settings.start(fmt.Sprintf(`do $$ begin
+		while not exists (select from pg_stat_activity where pid = %d
+				and (wait_event = 'PgSleep' or pg_backend_pid() = any (pg_blocking_pids(pid)))) loop
+			perform pg_sleep(0.001), pg_stat_clear_snapshot();
+		end loop;
+	end $$; commit`, installer.conn.PgConn().PID()))
+	table.ok("commit")
+	commit.ok()
+	next.ok()
+	next.s.ok(claimNew + "commit")
+	script.ok()
+	d.want("select version::text from fence.settings", "7")
+}
+
 func TestFailedInstallSaysThatItsUpgradeRemains(t *testing.T) {
 	t.Parallel()
 	d, wrong := guardedBy(t, "be07ee1"), guards[0]
