@@ -13,7 +13,7 @@ import (
 func TestUpgradeFromThePreviousRelease(t *testing.T) {
 	c := newCluster(t, options{released: true})
 	old := released(t)
-	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, filepath.Dir(old.binary))+edit(t, manual(t, "Install", 1)[0], "v0.8.0", releaseVersion))
+	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, filepath.Dir(old.binary))+edit(t, manual(t, "Install", 1)[0], "v0.9.0", releaseVersion))
 	c.connect(t)
 	c.awaitVoters(t, 3)
 	c.wantVersion(t, releaseVersion)
@@ -25,7 +25,7 @@ func TestUpgradeFromThePreviousRelease(t *testing.T) {
 	c.underLoad(t, func() {
 		c.sh(t, manual(t, "Upgrade", 1)[0])
 		c.awaitVoters(t, 3)
-		c.wantVersion(t, "v0.8.0")
+		c.wantVersion(t, "v0.9.0")
 	})
 	// The reused values lack the defaults that the new chart has added.
 	spec := c.podTemplate(t)

@@ -24,7 +24,7 @@ const Release = "f211aba"
 
 // Releases are the commits that every later version must stay compatible with, oldest first. scripts/apidiff reads
 // this line.
-var Releases = []string{"f211aba", "3592315", "05ffddf", "3a977b4", "705c7e0", "be07ee1", "bc50949"}
+var Releases = []string{"f211aba", "3592315", "05ffddf", "3a977b4", "705c7e0", "be07ee1", "bc50949", "c39e614"}
 
 // Current returns the path of a binary built from this checkout. It skips the test under -short.
 func Current(t testing.TB) string {
