@@ -43,8 +43,9 @@ class Hold(Generic[L]):
     ) -> None:
         body = request.body or {}
         self._caller, self._own = Caller(), around_caller(request.name, body["holder"], targets)
+        self._has_min_hold = "min_hold_ms" in body
         # Holds with equal terms can share a grant. A minimum hold is there to keep the same holder out too.
-        self._terms = None if "min_hold_ms" in body else (cluster, request.name, body.get("limit"))
+        self._terms = None if self._has_min_hold else (cluster, request.name, body.get("limit"))
         self._runtime = runtime
         self._send = runtime.cluster.send
         self._request = request
@@ -224,8 +225,10 @@ class Hold(Generic[L]):
         # A repeated request that is granted only now would start a minimum hold in which nobody runs. So would a
         # waiter that stayed in the queue.
         if self._key == "unanswered" and (self._task.cancelled() or self._runtime.closed):
-            return await self._withdraw(min(timeout, CLEANUP_TIMEOUT)) if self._terms or self._request.wait else None
-        if self._key == "unanswered" and isinstance(self._task.exception(), OutcomeUnknown) and self._terms:
+            if self._has_min_hold and not self._request.wait:
+                return None
+            return await self._withdraw(min(timeout, CLEANUP_TIMEOUT))
+        if self._key == "unanswered" and isinstance(self._task.exception(), OutcomeUnknown) and not self._has_min_hold:
             await asyncio.wait([spawn(self._withdraw(self._timeout))], timeout=CLOSED_TIMEOUT)  # and then it continues
             return None
         if lease := self._lease:  # possibly created since close

@@ -12,9 +12,10 @@ from .._holding.lease import BaseLease
 from .._holding.transaction import Transaction
 from .._system.background import Caller
 from . import drivers
-from .guard import Guard, Origin, Query, SQLite
+from .guard import Guard, Origin, Query
 from .mysql import MySQL
 from .postgresql import PostgreSQL
+from .sqlite import SQLite
 
 _GUARDS: dict[str, type[Guard]] = {"postgresql": PostgreSQL, "mysql": MySQL, "mariadb": MySQL, "sqlite": SQLite}
 _READ_ONLY = "25006", "1792", "SQLITE_READONLY"
