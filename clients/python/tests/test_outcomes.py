@@ -19,7 +19,8 @@ import sqlalchemy
 from django.db import IntegrityError, connections, transaction
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
-import highwater
+import highwater.testing
+from highwater.sqlalchemy import _await
 from test_fenced import CONNECT, POSTGRES, SQLITE, committed
 from writers import SERVERS, Helper, client, dbapi, django, helpers, orm, psycopg3
 
@@ -80,6 +81,32 @@ class Outcomes(unittest.TestCase):
                         writer.execute("SELECT no_such_column")
                     notes = "".join(getattr(caught.exception, "__notes__", []))
                     self.assertEqual(("commit" in notes, writer.committed()), (commit, [1] if commit else []))
+
+    def test_a_lost_lease_says_whether_a_block_had_committed(self) -> None:
+        for (helper, database), commits in product(helpers(*CONNECT), [True, False]):
+            with self.subTest((helper, database, commits)), ExitStack() as stack:
+                writer = helper(stack, database)
+                writer.invoice = uuid.uuid4().hex
+                hold = client.hold(f"invoices/{writer.invoice}", seal=writer.target or database)
+                with self.assertRaises(highwater.LeaseLost) as caught, hold as lease:
+                    with suppress(KeyError), writer.fenced(lease):
+                        writer.pay(1)
+                        if not commits:
+                            raise KeyError
+                    client.revoke(lease.resource)
+                notes = "".join(getattr(caught.exception, "__notes__", []))
+                self.assertEqual(("commit" in notes, writer.committed()), (commits, [1] if commits else []))
+
+    def test_a_lost_lease_mentions_the_applications_own_commit(self) -> None:
+        with ExitStack() as stack:
+            writer = django(stack, "postgresql")
+            writer.invoice = uuid.uuid4().hex
+            with self.assertRaises(highwater.LeaseLost) as caught, client.hold(f"invoices/{writer.invoice}") as lease:
+                with transaction.atomic("postgresql"), writer.fenced(lease):
+                    writer.pay(1)
+                client.revoke(lease.resource)
+            self.assertIn("commit", caught.exception.__notes__[0])
+            self.assertEqual(writer.committed(), [1])
 
     def test_a_second_block_on_one_connection_is_refused(self) -> None:
         owners: list[Helper] = [dbapi, orm]
@@ -168,6 +195,26 @@ class Outcomes(unittest.TestCase):
 
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):
+    async def test_a_loss_that_cancels_the_block_mentions_its_commit(self) -> None:
+        async def lose() -> None:
+            kit.revoke(lease.resource)
+            await asyncio.Future()
+
+        kit = highwater.testing.AsyncClient()
+        engine = create_async_engine(POSTGRES.replace("postgres:", "postgresql+asyncpg:", 1))
+        self.addAsyncCleanup(engine.dispose)
+        for interrupts, note in (False, "already committed"), (True, "may have committed"):
+            invoice = uuid.uuid4().hex
+            with self.subTest(note):
+                with self.assertRaises(highwater.LeaseLost) as caught:
+                    async with engine.connect() as connection, kit.hold(f"invoices/{invoice}") as lease:
+                        async with highwater.sqlalchemy.fenced_async(connection, lease):
+                            await connection.execute(sqlalchemy.text(f"INSERT INTO payments VALUES ('{invoice}', 1)"))
+                            if interrupts:
+                                sqlalchemy.event.listen(connection.sync_connection, "commit", lambda _: _await(lose()))
+                        await lose()
+                self.assertIn(note, caught.exception.__notes__[0])
+
     async def test_repeated_cancellation_rolls_back(self) -> None:
         engine = create_async_engine(POSTGRES.replace("postgres:", "postgresql+asyncpg:", 1))
         self.addAsyncCleanup(engine.dispose)

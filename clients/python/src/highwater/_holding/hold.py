@@ -89,7 +89,12 @@ class Hold(Generic[L]):
 
     def finish(self, lease: L) -> None:
         """Raise if the block has ended normally, but its lease or its fenced writes are lost."""
-        lease.check()
+        try:
+            lease.check()
+        except LeaseLost as error:
+            if lease._commit_note:  # a new list, because the copies of an error share their notes
+                error.__notes__ = [*getattr(error, "__notes__", ()), lease._commit_note]
+            raise
         transactions, lease._claims.transactions = lease._claims.transactions, lease._claims.open()
         for each in transactions:
             if (loss := each.loss(lease.resource)) and loss[0] == logging.ERROR:

@@ -42,6 +42,7 @@ class BaseLease(ABC):
         self._sealed_at = 0  # the tick at which hold finished its seals, if it had any
         self._sealed_run = 0  # the same moment, in SQLAlchemy's count of queries
         self._claims = Claims()
+        self._commit_note = ""  # for the error of a hold that is lost after a fenced block may have committed
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.resource!r} token={self.token}>"

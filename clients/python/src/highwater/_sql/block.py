@@ -20,6 +20,7 @@ from .sqlite import SQLite
 _GUARDS: dict[str, type[Guard]] = {"postgresql": PostgreSQL, "mysql": MySQL, "mariadb": MySQL, "sqlite": SQLite}
 _READ_ONLY = "25006", "1792", "SQLITE_READONLY"
 _HARMLESS = "40001", *_READ_ONLY
+_MAY_HAVE_COMMITTED = "A fenced transaction may have committed under this lease."
 _in_use: dict[int, object] = {}  # by the ID of the connection
 _transactions: WeakValueDictionary[int, Transaction] = WeakValueDictionary()  # likewise
 
@@ -157,6 +158,7 @@ class Block:
                 lease.check()
         if leave:
             await guard.leave()
+        self._note_commit(_MAY_HAVE_COMMITTED)
         if not guard.origin.joined:
             self._stage = "committing"
         elif self._transaction and not self.sealing:
@@ -182,9 +184,16 @@ class Block:
 
     def committed(self) -> None:
         self._stage = "committed"
+        self._note_commit("A fenced transaction had already committed under this lease.")
         for lease in self._leases:
             self._guard.committed(lease)
         self._end()
+
+    def _note_commit(self, note: str) -> None:
+        """Without a note, a hold that is lost from here on would look like a rollback, and be retried."""
+        for lease in self._leases:
+            if lease._received:  # or else this is a seal
+                lease._commit_note = note
 
     def _end(self) -> None:
         if self._transaction and not self._guard.origin.joined:
@@ -205,6 +214,7 @@ class Block:
             if self._stage == "committed":
                 error.add_note("The fenced transaction had already committed.")
             elif self.committed_inside:
+                self._note_commit(_MAY_HAVE_COMMITTED)
                 error.add_note("The fenced block had called commit, so its earlier writes may be committed.")
             elif drivers.is_database_error(error) and not isinstance(error, HighwaterError):
                 clearer = self._explain(error, disconnected(error))
