@@ -9,6 +9,7 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
+from itertools import product
 from types import SimpleNamespace
 
 import psycopg
@@ -19,7 +20,7 @@ from sqlalchemy.orm import Session
 import highwater
 import highwater.testing
 import writers
-from bills import Bill, Books, Entry, client
+from bills import Bill, Books, Entry, Profile, client
 from counters import ASYNCPG, engine
 from events import PATIENCE
 from highwater.sqlalchemy import fenced
@@ -199,6 +200,33 @@ class Page(unittest.TestCase):
                 name, pool, arrived = books.new(), engine(books, database), threading.Barrier(24, timeout=PATIENCE)
                 self.assertEqual(sorted(threads.map(request, range(24))), list(range(101, 125)))
                 self.assertEqual(books.amount(name), 124)
+
+    def test_changes_to_the_user_that_a_login_loaded_are_saved(self) -> None:
+        def log_in(session: Session) -> Profile:
+            def edit(*_: object) -> None:
+                if any(isinstance(each, Bill) for each in session.dirty):  # only inside the block
+                    user.settings = {"visits": user.visits}
+
+            user = session.get(Profile, name)
+            user.visits = 3
+            sqlalchemy.event.listen(session, "before_flush", edit)
+            return user
+
+        def blocking() -> None:
+            with Session(engine(books, "postgresql"), future=True, expire_on_commit=expires) as session:
+                self.names["add"](session, log_in(session).id, 7)
+
+        async def asynchronous() -> None:
+            async with AsyncSession(pool := create_async_engine(ASYNCPG), expire_on_commit=expires) as session:
+                await self.names["add_async"](session, (await session.run_sync(log_in)).id, 7)
+            await pool.dispose()
+
+        self.names.update(client=client, async_client=highwater.testing.AsyncClient())
+        for uses_asyncio, expires in product([False, True], repeat=2):
+            with self.subTest(asyncio=uses_asyncio, expires=expires), Books("postgresql") as books:
+                name = books.new()
+                asyncio.run(asynchronous()) if uses_asyncio else blocking()
+                self.assertEqual((books.amount(name), books.settings(name)), (107, {"visits": 3}))
 
     def test_the_form_for_asyncio_adds_after_a_query(self):
         async def request(name):

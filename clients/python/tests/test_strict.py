@@ -85,12 +85,12 @@ class Sessions(unittest.TestCase):
                 self.start()
                 self.session.execute(text(f"INSERT INTO journal VALUES ('{self.name}', 'flushed')"))
                 kept = use()
-                with self.assertRaisesRegex(highwater.BadRequest, r"loaded or pending.*session\.close\(\)"):
+                with self.assertRaisesRegex(highwater.BadRequest, r"loaded or pending.*commit\(\).*expire_all\(\)"):
                     self.add_seven(self.session if seals else None)
                 self.assertEqual((self.books.journal(self.name), kept and vars(kept)["amount"]), ([], kept and 100))
                 self.session.commit()
                 self.assertEqual(self.books.journal(self.name), ["flushed"] + ["pending"] * (use is add))
-                self.session.close()
+                self.session.expire_all()
                 self.add_seven()
                 self.assertEqual(self.books.amount(self.name), 107)
 

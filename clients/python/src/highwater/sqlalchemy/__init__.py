@@ -39,7 +39,8 @@ def fenced(target: Any, *leases: BaseLease) -> Iterator[None]:
     Commits at the end or rolls back on an exception, including any work pending in the target's implicit transaction.
     In a transaction that the application began explicitly, the block is a savepoint, and the application commits.
     A Session's outdated objects are reloaded before the block uses them, on a best-effort basis. Strict mode refuses a
-    Session that holds objects: call `close` before you take the lease, and load everything inside the block.
+    Session that holds loaded objects: call `commit` and `expire_all` before you take the lease, and load everything
+    inside the block. That commit also saves the Session's changes so far.
 
     Args:
         target: The `Session` or `Connection` that the block writes through.

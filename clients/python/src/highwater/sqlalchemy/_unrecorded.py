@@ -20,7 +20,8 @@ def require_no_objects(target: Any) -> None:
     if objects := [*target.new, *target.deleted, *loaded]:
         raise _strict.refusal(
             f"the session holds a loaded or pending {type(objects[0]).__name__} from before the fenced block",
-            "Commit any changes, call session.close() before you take the lease, and load everything inside the block",
+            "Before you take the lease, read the keys that you need, and call session.commit(), which also saves the "
+            "changes so far, and session.expire_all(). Load everything else inside the block",
         )
 
 
@@ -41,10 +42,10 @@ def refusing_detached(session: Any) -> Iterator[None]:
 
 
 def unknown_owner(target: Any) -> Refusal:
-    name, end = ("session", "call session.close()") if isinstance(target, Session) else ("connection", "end it")
+    name = "session" if isinstance(target, Session) else "connection"
     return _strict.refusal(
         f"the {name} is in a transaction that the application may want to commit itself",
-        f"Commit any changes and {end} before you take the lease, or begin it with `with {name}.begin()`",
+        f"Commit it before you take the lease, or begin it with `with {name}.begin()`",
     )
 
 
