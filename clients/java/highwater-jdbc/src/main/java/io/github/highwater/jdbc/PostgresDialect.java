@@ -38,9 +38,9 @@ final class PostgresDialect implements Dialect {
 
   @Override
   public void requireGuard() throws SQLException {
-    // A missing guard is no error here, because that would fill the server's log.
+    // A missing guard or privilege is no error here, because that would fill the server's log.
     String query =
-        "SELECT has_function_privilege(to_regprocedure('fence.enter(text, bigint, text)'), 'EXECUTE')::text";
+        "SELECT CASE WHEN NOT has_schema_privilege(to_regnamespace('fence')::oid, 'USAGE') THEN 'false' ELSE has_function_privilege(to_regprocedure('fence.enter(text, bigint, text)'), 'EXECUTE')::text END";
     String allowed = Statements.queryValue(connection, query);
     if (allowed == null) {
       throw new SQLException("function fence.enter does not exist", "42883");

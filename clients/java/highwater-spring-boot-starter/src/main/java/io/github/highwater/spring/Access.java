@@ -3,18 +3,28 @@ package io.github.highwater.spring;
 import io.github.highwater.jdbc.Guards;
 import io.github.highwater.jdbc.UncheckedSqlException;
 import java.sql.Connection;
+import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.Statement;
 
 /** What a connection can do with guarded data. */
 enum Access {
   NONE, // its database has no guard
   READER, // it cannot seal, but may read a guarded primary
+  READ_ONLY, // likewise, because of a setting of the server that can change at any time
+  UNKNOWN_PRIMARY, // MariaDB and MySQL hide from some users whether there is a guard
+  UNKNOWN_REPLICA, // likewise
   REPLICA, // of a guarded database
-  UNKNOWN_REPLICA, // MariaDB and MySQL hide from some users whether there is a guard
   WRITER;
 
   private static final String PERMISSION_DENIED = "42501";
   private static final int MYSQL_NO_EXECUTE = 1370;
+  private static final String POSTGRES_READ_ONLY =
+      "SELECT current_setting('transaction_read_only') = 'on'";
+
+  // Each server runs one of the comments. Newer versions of MariaDB report read_only as a word.
+  private static final String MYSQL_READ_ONLY =
+      "SELECT CONCAT(@@read_only) NOT IN ('0', 'OFF') /*M! OR @@tx_read_only */ /*!80000 OR @@transaction_read_only */";
 
   /** Asks the database, and commits no write. Throws if the connection is broken. */
   static Access of(Connection connection) throws SQLException {
@@ -22,7 +32,7 @@ enum Access {
     try {
       replica = Guards.isReplica(connection);
       Guards.check(DataSourceBean.lending(connection));
-      return WRITER;
+      return isReadOnly(connection) ? READ_ONLY : WRITER;
     } catch (IllegalArgumentException otherProduct) {
       return NONE;
     } catch (IllegalStateException cannotWrite) {
@@ -33,9 +43,33 @@ enum Access {
       } else if (PERMISSION_DENIED.equals(e.getCause().getSQLState())) {
         return replica ? REPLICA : READER;
       } else if (e.getCause().getErrorCode() == MYSQL_NO_EXECUTE) {
-        return replica ? UNKNOWN_REPLICA : READER;
+        return replica ? UNKNOWN_REPLICA : UNKNOWN_PRIMARY;
       }
       return NONE;
     }
+  }
+
+  /** Reports whether it may read a guarded primary that it cannot seal. */
+  boolean needsAnotherSealer() {
+    return this == READER || this == READ_ONLY || this == UNKNOWN_PRIMARY;
+  }
+
+  /** Reports whether a new connection shows that a read-only period has ended. */
+  boolean isOutdatedBy(Connection connection) throws SQLException {
+    return (this == READ_ONLY || this == REPLICA) && !isReadOnly(connection);
+  }
+
+  /** Asks the server, because the driver knows only its own setting. */
+  private static boolean isReadOnly(Connection connection) throws SQLException {
+    boolean postgres = connection.getMetaData().getDatabaseProductName().equals("PostgreSQL");
+    boolean readOnly;
+    try (Statement statement = connection.createStatement();
+        ResultSet rows = statement.executeQuery(postgres ? POSTGRES_READ_ONLY : MYSQL_READ_ONLY)) {
+      readOnly = rows.next() && rows.getBoolean(1);
+    }
+    if (!connection.getAutoCommit()) {
+      connection.commit(); // drops the query's snapshot; a rollback would undo the pool's settings
+    }
+    return readOnly;
   }
 }

@@ -3,14 +3,12 @@ package io.github.highwater.spring;
 import io.github.highwater.Lease;
 import io.github.highwater.UnavailableException;
 import io.github.highwater.jdbc.Guards;
-import io.github.highwater.jdbc.UncheckedSqlException;
 import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
-import java.util.Objects;
 import java.util.Optional;
 import javax.sql.DataSource;
 import org.springframework.core.InfrastructureProxy;
@@ -20,10 +18,13 @@ import org.springframework.jdbc.datasource.SingleConnectionDataSource;
  * One of the application's data sources, and whether it is fenced. Its transaction manager decides
  * that. One that has no manager is left alone until work under a lease borrows a connection, and is
  * fenced if that connection can seal. Without a hook, borrows go unseen, so it is sealed ahead.
+ *
+ * <p>Only being fenced is final. A database can become writable or get a guard, so each lease
+ * examines any other data source again.
  */
 final class DataSourceBean {
   private static final Logger LOG = System.getLogger("io.github.highwater");
-  private static final String READ_ONLY_TRANSACTION = "25006";
+  private static final Duration WAIT_FOR_POSSIBLE_GUARD = Duration.ofSeconds(3);
 
   private final String name;
   private final DataSource target;
@@ -32,9 +33,12 @@ final class DataSourceBean {
   private final Coverage coverage;
   private final WeakIdentityMap<Boolean> sealed = new WeakIdentityMap<>();
   private final WeakIdentityMap<Boolean> missedSeal = new WeakIdentityMap<>();
+  private final WeakIdentityMap<Boolean> lentUnfenced = new WeakIdentityMap<>();
+  private final Probe probe = new Probe(this::borrowAndExamine);
   private volatile boolean managed;
   private volatile Access access; // null until it is known, and always for a router
-  private volatile Boolean lacksManager; // likewise
+  private volatile Access lastSeen; // whatever a manager has decided; never loses a guard
+  private volatile Boolean hasManager; // whether a fenced manager has the same database
   private volatile boolean warned;
   private volatile DataSource substitute;
 
@@ -122,38 +126,71 @@ final class DataSourceBean {
    * Makes any missing seal for a connection that was just borrowed. Returns whether to fence it.
    */
   boolean seal(Connection connection, List<Lease> leases, Duration limit) throws SQLException {
-    Access known = access;
-    Access found = known != null ? known : Access.of(connection);
-    boolean routes = known == null && DataSources.routes(target); // the next one may lead elsewhere
-    List<Lease> missing = routes ? leases : unsealed(leases);
-    try {
-      if (found == Access.WRITER) {
-        missing.forEach(lease -> Guards.of(lending(connection)).seal(lease, limit));
-      }
-    } catch (UncheckedSqlException e) {
-      if (known != null || !READ_ONLY_TRANSACTION.equals(e.getCause().getSQLState())) {
-        throw e;
-      }
-      found = Access.READER; // the session is read-only, which the driver does not know
-    }
-    if (known == null) {
+    // A router's next connection may lead elsewhere.
+    boolean routes = access == null && DataSources.routes(target);
+    List<Lease> newcomers =
+        routes ? leases : leases.stream().filter(each -> lentUnfenced.get(each) == null).toList();
+    Access found = access;
+    if (found == null
+        || (!managed
+            && found != Access.WRITER
+            && (!newcomers.isEmpty() || found.isOutdatedBy(connection)))) {
+      found = examine(connection);
       refuseOrWarn(found);
-      access = routes ? access : found;
     }
-    if (found == Access.READER && !missing.isEmpty()) {
-      sealThroughOthers(connection, missing, limit);
+    if (found == Access.WRITER) {
+      sealOn(connection, routes ? leases : unsealed(leases), limit);
+      return true;
     }
-    if (found == Access.WRITER && missing.stream().anyMatch(each -> missedSeal.get(each) != null)) {
+    if (found.needsAnotherSealer() && !newcomers.isEmpty()) {
+      sealThroughOthers(connection, newcomers, limit);
+    }
+    newcomers.forEach(lease -> lentUnfenced.put(lease, true));
+    if (!routes && found != Access.NONE) {
+      newcomers.forEach(lease -> missedSeal.put(lease, true));
+    }
+    return false;
+  }
+
+  private void sealOn(Connection connection, List<Lease> leases, Duration limit) {
+    leases.forEach(lease -> Guards.of(lending(connection)).seal(lease, limit));
+    if (leases.stream().anyMatch(each -> missedSeal.get(each) != null)) {
       throw new IllegalStateException(
-          "data source '%s' was unavailable when the work read through another that cannot seal, so that read may be outdated; take the lease again"
+          "data source '%s' was unavailable or could not seal when the work first read, so that read may be outdated; take the lease again"
               .formatted(name));
     }
-    missing.forEach(this::markSealed);
-    return found == Access.WRITER;
+    leases.forEach(this::markSealed);
+  }
+
+  private Access examine(Connection connection) throws SQLException {
+    Access found = Access.of(connection);
+    if (mayBeGuardedPrimary(found)) {
+      lastSeen = found;
+    }
+    if (!DataSources.routes(target)) {
+      remember(found);
+    }
+    return found;
+  }
+
+  private synchronized void remember(Access found) {
+    if (!managed && !isFenced()) {
+      access = isRefused(found) ? null : found;
+    }
+  }
+
+  private Access borrowAndExamine() throws SQLException {
+    try (Connection connection = target.getConnection()) {
+      return examine(connection);
+    }
+  }
+
+  private boolean isRefused(Access found) {
+    return found == Access.REPLICA && !coverage.listsManagers();
   }
 
   private void refuseOrWarn(Access found) {
-    if (found == Access.REPLICA && !coverage.listsManagers()) {
+    if (isRefused(found)) {
       throw new IllegalStateException(
           "work under a lease cannot use data source '%s': it is a replica of a guarded database. %s. If the work reads no guarded data there, list the managers to fence %s"
               .formatted(name, Coverage.REPLICA_REMEDY, Coverage.IN_THE_LIST));
@@ -171,45 +208,63 @@ final class DataSourceBean {
   private void sealThroughOthers(Connection reader, List<Lease> leases, Duration limit)
       throws SQLException {
     for (DataSourceBean other : coverage.dataSources()) {
-      if ((other.isFenced() || !(other.isKnown() || DataSources.routes(other.target)))
-          && !other.unsealed(leases).isEmpty()
-          && (other.managed || lacksManager(reader))) {
+      List<Lease> missing = other.unsealed(leases);
+      boolean maySeal = other.managed ? other.isFenced() : !DataSources.routes(other.target);
+      if (other.equals(this) || missing.isEmpty() || !maySeal) {
+        continue;
+      }
+      if (!other.managed && !lacksManager(reader)) {
+        continue;
+      }
+      if (other.isFenced() || other.provesToBeWriter(lastSeen)) {
         try (Connection connection = other.target.getConnection()) {
-          other.seal(connection, leases, limit);
-        } catch (SQLException | RuntimeException e) {
-          if (other.isFenced()) {
-            throw e;
-          }
-          // It may well have no guard, so only work that goes on to use one there must fail.
-          leases.forEach(lease -> other.missedSeal.put(lease, true));
+          other.sealOn(connection, missing, limit);
         }
+      } else {
+        // It may well have no guard, so only work that goes on to use one there must fail.
+        missing.forEach(lease -> other.missedSeal.put(lease, true));
       }
     }
   }
 
+  /** A reader that cannot even see a guard usually has none, and so waits only briefly. */
+  private boolean provesToBeWriter(Access reader) {
+    if (access != null && access != Access.READ_ONLY && access != Access.REPLICA) {
+      return isFenced(); // only its own use is worth another look
+    }
+    return probe.findsWriter(
+        reader == Access.UNKNOWN_PRIMARY
+            ? WAIT_FOR_POSSIBLE_GUARD
+            : Guards.of(target).connectionWait());
+  }
+
   /** Reports whether a connection may lead to a guarded primary that no manager seals. */
   private boolean lacksManager(Connection connection) throws SQLException {
-    Boolean lacks = lacksManager;
-    if (lacks == null) {
-      boolean hasManager = DatabaseIdentity.of(connection).filter(coverage::hasManager).isPresent();
-      Access found = Access.of(connection); // also ends the transaction of the previous query
-      lacks = !hasManager && (found == Access.WRITER || found == Access.READER);
-      lacksManager = DataSources.routes(target) ? null : lacks;
+    if (hasManager != null && !DataSources.routes(target)) {
+      return !hasManager && mayBeGuardedPrimary(lastSeen);
     }
-    return lacks;
+    boolean shared = DatabaseIdentity.of(connection).filter(coverage::hasManager).isPresent();
+    Access found = Access.of(connection); // also ends the transaction of the previous query
+    lastSeen = found;
+    hasManager = shared;
+    return !shared && mayBeGuardedPrimary(found);
+  }
+
+  private static boolean mayBeGuardedPrimary(Access access) {
+    return access == Access.WRITER || access.needsAnotherSealer();
   }
 
   /** Reports whether the work could read it before any seal, unless it is sealed ahead. */
   boolean needsSealAhead() {
     return !hooked
         && !managed
-        && !Objects.equals(lacksManager, false)
+        && (hasManager == null || (!hasManager && mayBeGuardedPrimary(lastSeen)))
         && !DataSources.routes(target);
   }
 
   /** Finds out whether it needs a seal ahead, if that is still unknown. */
   void inspect() {
-    if (lacksManager == null) {
+    if (hasManager == null) {
       sealAhead(List.of(), Seal.LIMIT);
     }
   }

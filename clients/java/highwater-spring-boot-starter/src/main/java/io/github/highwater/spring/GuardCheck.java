@@ -84,18 +84,12 @@ final class GuardCheck implements SmartInitializingSingleton {
   /** The first lease would need this pool. It may wait for its server without a limit. */
   private static void inspect(DataSourceBean bean) {
     try {
-      CompletableFuture.runAsync(bean::inspect, GuardCheck::startThread)
+      CompletableFuture.runAsync(bean::inspect, Probe::startThread)
           .orTimeout(INSPECTION_LIMIT_S, TimeUnit.SECONDS)
           .join();
     } catch (CompletionException e) {
       LOG.log(Level.WARNING, "cannot check data source '" + bean.name() + "': " + e.getCause());
     }
-  }
-
-  private static void startThread(Runnable work) {
-    var thread = new Thread(work, "highwater-check");
-    thread.setDaemon(true);
-    thread.start();
   }
 
   private void warnOfMissingHooks() {

@@ -5,7 +5,7 @@ import java.util.regex.Pattern;
 
 /**
  * What a statement means to a {@link FencedConnection}, judged by its first words. A write that is
- * taken for {@link #OTHER} gets no token, so the guard rejects it.
+ * taken for {@link #OTHER} gets no token, so an enforcing guard rejects it.
  */
 enum SqlKind {
   WRITE,
