@@ -25,7 +25,7 @@ func (c *untrustedCampaign) allowed(last member.Entry) bool {
 	for id, s := range n.survey(n.members().Voters()) {
 		ahead := s.LastEntry.Compare(last) > 0
 		if s.History == nil { // quarantined, or v0.4.0 or older
-			ahead = s.LastIndex > last.Index && s.Term >= last.Term && !strings.Contains(s.Reason, "has diverged")
+			ahead = s.LastIndex > last.Index && s.Term >= last.Term && !strings.Contains(s.Reason, hasDiverged)
 		}
 		if !ahead || n.store.History().Contradicts(s.History...) || n.transport.Refuses(s.LastEntry.Term) {
 			continue

@@ -24,6 +24,9 @@ const (
 	seeDivergence = "see Diverged state in docs/incidents.md"
 	// lastTokenIs is part of every reason for a quarantine, because the operator must continue above that token.
 	lastTokenIs = "; its last token is "
+	// hasDiverged is part of a quarantined node's status. It must not change, because released nodes look for it when
+	// they decide whether to campaign; see untrustedCampaign.
+	hasDiverged = "has diverged"
 )
 
 // safetyLayer adds the checks that can make a node refuse requests.
@@ -226,7 +229,7 @@ func (d *divergence) quarantine(reason string) {
 
 // refuseRequests makes every request fail with the reason for the quarantine.
 func (d *divergence) refuseRequests(reason string) {
-	e := unavailable(fmt.Sprintf("node %s has diverged: %s", d.node.cfg.NodeID, reason))
+	e := unavailable(fmt.Sprintf("node %s %s: %s", d.node.cfg.NodeID, hasDiverged, reason))
 	e.Procedure = "keep its data; " + seeDivergence
 	d.quarantined.Store(e)
 	d.node.logError("refusing all requests until this node is replaced", d.err())
