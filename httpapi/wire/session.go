@@ -2,7 +2,6 @@ package wire
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/highwater/highwater/lease"
 )
@@ -96,41 +95,6 @@ func (s Session) ToSession() (lease.Session, error) {
 	return out, err
 }
 
-// Waiter is one request in a queue.
-type Waiter struct {
-	Holder   string `json:"holder"`
-	Node     string `json:"node"`
-	WaitedMS int64  `json:"waited_ms"`
-	Session  string `json:"session,omitzero"`
-	// Limit is set if the request waits for a slot of a pool.
-	Limit int `json:"limit,omitzero"`
-}
-
-// Queue is the response to GET /v1/queues/{resource}. It lists the waiters in order of arrival.
-type Queue struct {
-	Waiters []Waiter `json:"waiters"`
-}
-
-// FromWaiters converts a queue to its response.
-func FromWaiters(waiters []lease.Waiter) Queue {
-	q := Queue{Waiters: make([]Waiter, len(waiters))}
-	for i, w := range waiters {
-		q.Waiters[i] = Waiter{w.Holder, w.Node, w.Waited.Milliseconds(), sessionText(w.Session), w.Limit}
-	}
-	return q
-}
-
-// ToWaiters reverses [FromWaiters].
-func (q Queue) ToWaiters() (all []lease.Waiter) {
-	for _, w := range q.Waiters {
-		all = append(all, lease.Waiter{
-			Holder: w.Holder, Node: w.Node, Waited: milliseconds(w.WaitedMS), Session: sessionID(w.Session),
-			Limit: w.Limit,
-		})
-	}
-	return all
-}
-
 // sessionText returns "" for the zero ID.
 func sessionText(id lease.SessionID) string {
 	if id == (lease.SessionID{}) {
@@ -145,32 +109,4 @@ func sessionID(text string) (id lease.SessionID) {
 		id, _ = lease.ParseSessionID("session", text)
 	}
 	return id
-}
-
-// Event is the data of one server-sent event. Its type and ID travel in the SSE fields "event" and "id".
-type Event struct {
-	Resource     string      `json:"resource"`
-	Token        lease.Token `json:"token,omitzero"` // absent for queued and left
-	Holder       string      `json:"holder"`
-	At           Time        `json:"at"`
-	Reason       string      `json:"reason,omitzero"`
-	SupersededBy lease.Token `json:"superseded_by,omitzero"`
-}
-
-// FromEvent converts an event to its data.
-func FromEvent(e lease.Event) Event {
-	return Event{e.Resource, e.Token, e.Holder, Time(e.At), e.Reason, e.SupersededBy}
-}
-
-// ToEvent reverses [FromEvent], given the event's type and ID.
-func (e Event) ToEvent(kind lease.EventType, id lease.EventID) lease.Event {
-	return lease.Event{
-		ID: id, Type: kind, Resource: e.Resource, Token: e.Token, Holder: e.Holder, At: time.Time(e.At),
-		Reason: e.Reason, SupersededBy: e.SupersededBy,
-	}
-}
-
-// Cut is the data of the "cut" event, with which the server ends a stream.
-type Cut struct {
-	Reason string `json:"reason"`
 }
