@@ -158,20 +158,21 @@ func (s *tlsSource) reload(now time.Time) {
 	}
 	s.stamps, s.retryAt, s.failure = stamps, time.Time{}, ""
 	loaded, err := s.load()
-	switch {
-	case err != nil:
+	if err != nil {
 		if s.failure = err.Error(); !same || s.failure != failure {
 			s.logger.Error("certificate reload failed; keeping the previous certificates", "error", err)
 		}
+		return
+	}
+	switch rejection := s.newRejection(loaded, now); {
 	case !loaded.validAt(now) && s.loaded.Load().validAt(now):
 		s.logger.Error("the new certificate has expired or is not valid yet; keeping the previous certificates",
 			loaded.validity()...)
 		if now.Before(loaded.leaf.NotBefore) {
 			s.retryAt = loaded.leaf.NotBefore
 		}
-	case s.check != nil && s.check(loaded.Config) != nil && s.check(s.current()) == nil && s.loaded.Load().validAt(now):
-		s.logger.Error("other nodes would reject the new certificate; keeping the previous certificates",
-			"error", s.check(loaded.Config))
+	case rejection != nil:
+		s.logger.Error("other nodes would reject the new certificate; keeping the previous certificates", "error", rejection)
 		s.retryAt = s.loaded.Load().expiring.NotAfter // then there is nothing to lose
 	default:
 		s.loaded.Store(loaded)
@@ -180,6 +181,15 @@ func (s *tlsSource) reload(now time.Time) {
 			s.logger.Info("reloaded the certificates", loaded.validity()...)
 		}
 	}
+}
+
+// newRejection returns why peers would reject the next files, provided that they accept the current ones.
+func (s *tlsSource) newRejection(next *loadedTLS, now time.Time) error {
+	current := s.loaded.Load()
+	if s.check == nil || !current.validAt(now) || s.check(current.Config) != nil {
+		return nil
+	}
+	return s.check(next.Config)
 }
 
 // checkFiles returns why the files on disk would not work, whether or not they have been adopted.
