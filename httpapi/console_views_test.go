@@ -31,7 +31,7 @@ func TestConsoleShowsPoolsVersionsAndWarnings(t *testing.T) {
 	node := New(Config{Authority: f, Cluster: func() wire.Cluster {
 		return wire.Cluster{Node: "n1", Leader: "n1", FailureTolerance: new(0), Nodes: []wire.Node{
 			{ID: "n1", Healthy: true, Version: "v0.3.0", Commit: "1a2b3c4d5e", OwnReason: "its API certificate expires"},
-			{ID: "n2", Version: "v0.2.0", OwnReason: "not responding: timed out"},
+			{ID: "n2", Version: "v0.2.0", OwnReason: "not responding: timed out", HTTPAddr: "n2:8400", ClusterAddr: "[::1]:8401"},
 		}}
 	}})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -52,7 +52,8 @@ func TestConsoleShowsPoolsVersionsAndWarnings(t *testing.T) {
 	b.open(server.URL + "/")
 	b.see("#health", "1 of 2 nodes healthy · 1 warning")
 	b.see("#nodes", "yes, its API certificate expires 0 v0.3.0+1a2b3c4")
-	b.see("#nodes", "no, not responding: timed out 0 v0.2.0")
+	b.see("#nodes", "no, not responding: timed out 0 v0.2.0 n2:8400 [::1]:8401")
+	b.see("header", "Stop refreshing")
 	b.open(server.URL + "/#resource=exports")
 	b.see("#slots", "2 slots held Slot Holder Token Expires in exports/2 w2 7 5 s exports/10 w10")
 	b.see("#queue", "Pool limit 1 late 1 s n1 11")

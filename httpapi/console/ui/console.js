@@ -47,11 +47,11 @@ function load() {
 }
 
 // A hidden page does not poll, which also frees its share of the browser's six connections per host.
-const refresh = () => (document.hidden || $('pause').checked || $('views').hidden ? stop() : load());
+const refresh = () => (document.hidden || $('stop-refreshing').checked || $('views').hidden ? stop() : load());
 
 function navigate() {
   const tab = currentTab(), fields = view(), { prefix = '', token, resource, session } = fields;
-  $('pause').checked = false;
+  $('stop-refreshing').checked = false;
   $('dialog').close();
   setText($('notice'), '');
   for (const link of $('tabs').children) {
@@ -104,7 +104,7 @@ $('search').addEventListener('input', ({ target }) => {
   for (const field of [$('resource'), $('token')]) if (field !== target) field.value = '';
 });
 $('logout').addEventListener('click', () => signOut(''));
-$('pause').addEventListener('change', refresh);
+$('stop-refreshing').addEventListener('change', refresh);
 document.addEventListener('visibilitychange', refresh);
 addEventListener('unauthenticated', ({ detail }) => signOut(hasKey() ? detail : ''));
 addEventListener('hashchange', navigate);

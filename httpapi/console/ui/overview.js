@@ -36,7 +36,7 @@ export function showCluster(response, section) {
       // Behind a gateway, the nodes' own addresses are usually unreachable.
       n.http_addr && location.pathname === '/' ? [n.id, `${location.protocol}//${n.http_addr}/`] : n.id,
       n.role, [n.healthy ? 'yes' : 'no', n.own_reason, seen].filter(Boolean).join(', '), n.lag,
-      n.commit ? `${n.version}+${n.commit.slice(0, 7)}` : n.version,
+      n.commit ? `${n.version}+${n.commit.slice(0, 7)}` : n.version, n.http_addr, n.cluster_addr,
     ];
   });
   const followers = nodes.filter((n) => n.role === 'follower' && n.healthy)
