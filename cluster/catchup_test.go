@@ -128,6 +128,65 @@ func (c *lostConn) Close() error {
 	return c.Conn.Close()
 }
 
+// bufferingConn behaves like a proxy with a large buffer. It takes large writes at once, and then blocks until it has
+// passed them all on.
+type bufferingConn struct {
+	net.Conn
+	pending []byte
+}
+
+func (c *bufferingConn) Write(b []byte) (n int, err error) {
+	if len(c.pending)+len(b) < 16<<10 {
+		return c.Conn.Write(b)
+	}
+	c.pending = append(c.pending, b...)
+	if len(c.pending) >= 1500<<10 {
+		err = c.flush()
+	}
+	return len(b), err
+}
+
+func (c *bufferingConn) Read(b []byte) (int, error) {
+	if err := c.flush(); err != nil {
+		return 0, err
+	}
+	return c.Conn.Read(b)
+}
+
+func (c *bufferingConn) flush() (err error) {
+	for len(c.pending) > 0 && err == nil {
+		var n int
+		n, err = c.Conn.Write(c.pending[:min(len(c.pending), 16<<10)])
+		c.pending = c.pending[n:]
+	}
+	return err
+}
+
+func TestSnapshotCrossesASlowProxy(t *testing.T) {
+	heavy(t)
+	simulateInParallel(t, testSnapshotCrossesASlowProxy)
+}
+func testSnapshotCrossesASlowProxy(t *testing.T) {
+	var armed atomic.Bool
+	c := startCluster(t, 3, func(_ int, config *Config) {
+		dial := config.Dial
+		config.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			conn, err := dial(ctx, addr)
+			if err != nil || !armed.Load() {
+				return conn, err
+			}
+			return &bufferingConn{Conn: conn}, nil
+		}
+	})
+	l, away := c.leader(), c.follower().cfg.NodeID
+	c.kill(away)
+	leases, _ := c.writeLargeSnapshot(l, 3)
+	armed.Store(true)
+	c.sim.link(l.cfg.NodeID, away, func(l *memnet.Link) { l.Rate = 110_000 })
+	f := c.start(away)
+	c.eventually("it has caught up", func() bool { return f.machine.Info().Leases == leases })
+}
+
 func TestStalledSnapshotIsSentAgain(t *testing.T) {
 	heavy(t)
 	t.Parallel()

@@ -3,6 +3,7 @@ package raftnet
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -29,6 +30,8 @@ type follower struct {
 	// It was still in followedTerm after followedAt.
 	followedTerm uint64
 	followedAt   time.Time
+
+	abandoned atomic.Int64 // snapshots since the last one that arrived
 }
 
 // window returns how many requests may be in flight. f.mu must be held.

@@ -19,7 +19,13 @@ import (
 
 // transferTimeout is how long an outgoing snapshot may make no progress. Raft writes 256 KiB at a time, which takes 2 s
 // on the slowest link, and the kernel can wait for room for several writes before it takes one.
-const transferTimeout = 10 * time.Second
+//
+// Behind a proxy with large buffers, a transfer that advances steadily can block its sender for much longer. So the
+// timeout doubles with each snapshot that is abandoned, up to maxDoublings times, until one arrives.
+const (
+	transferTimeout = 10 * time.Second
+	maxDoublings    = 5
+)
 
 // InstallSnapshot implements raft.Transport. A transfer continues after its term has ended: the follower needs the
 // snapshot under any leader, and starting again in each term could keep it from ever finishing.
@@ -38,8 +44,10 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress,
 	stop()
 	if err != nil {
 		t.awaitHeartbeat(id, addr, req.Term)
+		return err
 	}
-	return err
+	t.follower(id).abandoned.Store(0)
+	return nil
 }
 
 // transfer is the source of an outgoing snapshot. Each read shows that the connection has taken the previous data.
@@ -64,6 +72,7 @@ func (s *transfer) Read(p []byte) (int, error) {
 // A transfer from an earlier term holds nothing up, and is left alone.
 func (t *Transport) abandonIfStalled(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, term uint64, s *transfer) {
 	f := t.follower(id)
+	timeout := transferTimeout << min(f.abandoned.Load(), maxDoublings)
 	for task.Sleep(ctx, transferTimeout/10) && t.replicates(id, addr, term) {
 		idle := time.Since(s.readAt.Load())
 		if s.sent.Load() {
@@ -71,8 +80,9 @@ func (t *Transport) abandonIfStalled(ctx context.Context, id raft.ServerID, addr
 			idle = min(idle, time.Since(f.heartbeatAt))
 			f.mu.Unlock()
 		}
-		if idle > transferTimeout {
-			t.logger.Warn("abandoning a snapshot that makes no progress", "node", member.NodeID(id), "since", transferTimeout)
+		if idle > timeout {
+			t.logger.Warn("abandoning a snapshot that makes no progress", "node", member.NodeID(id), "since", timeout)
+			f.abandoned.Add(1)
 			t.network.Disconnect(id)
 			return
 		}
