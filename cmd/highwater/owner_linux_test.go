@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -43,5 +44,40 @@ func TestDeniedDataDirectoryNamesBothUsers(t *testing.T) {
 		if want := "hint: this process runs as user 65532, but " + c.want; err == nil || !strings.Contains(string(got), want) {
 			t.Errorf("%s: %v, want a failure with %q in:\n%s", cmd, err, want, got)
 		}
+	}
+}
+
+func TestServeCheckFindsEachFileOfAnotherUser(t *testing.T) {
+	t.Parallel()
+	testkit.Requires(t, "install")
+	if os.Geteuid() != 0 {
+		t.Skip("requires root, to run as another user")
+	}
+	const user = 65532
+	parent := t.TempDir()
+	must(t, os.Chmod(filepath.Dir(parent), 0o755))
+	program, dir := filepath.Join(parent, "highwater"), filepath.Join(parent, "data")
+	must(t, exec.Command("install", command(t), program).Run())
+	files := []string{"stable.db", "log-end", "wal/wal-meta.db", "wal/1.wal", "snapshots/1/state.bin"}
+	for _, name := range files {
+		must(t, exec.Command("install", "-D", "-m", "600", os.DevNull, filepath.Join(dir, name)).Run())
+	}
+	must(t, exec.Command("chown", "-R", strconv.Itoa(user), parent).Run())
+	must(t, os.Mkdir(filepath.Join(dir, "wal/lost+found"), 0o700))
+	check := func() ([]byte, error) {
+		cmd := exec.CommandContext(t.Context(), program, "serve", "--check", "--node-id=n1", "--log-store=wal", "--data-dir", dir)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: user, Gid: user}}
+		return cmd.CombinedOutput()
+	}
+	if got, err := check(); err != nil {
+		t.Fatalf("serve --check on the user's own files: %v, want success:\n%s", err, got)
+	}
+	for _, name := range files {
+		path := filepath.Join(dir, name)
+		must(t, os.Chown(path, 0, 0))
+		if got, err := check(); err == nil || !strings.Contains(string(got), path+": permission denied") {
+			t.Errorf("serve --check with root's %s: %v, want a failure that names it in:\n%s", name, err, got)
+		}
+		must(t, os.Chown(path, user, user))
 	}
 }

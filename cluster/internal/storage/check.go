@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,7 +13,7 @@ import (
 
 // CheckDir returns those errors of Open that show without opening a file, which a running node would have locked.
 func CheckDir(dir string, kind Kind) error {
-	if err := checkAccess(dir); err != nil {
+	if err := cmp.Or(checkAccess(dir), checkFiles(dir)); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
 	if !Exists(dir) {
@@ -27,7 +28,7 @@ func CheckDir(dir string, kind Kind) error {
 	return nil
 }
 
-// checkAccess checks that this process can write to a directory and the node's files in it, or else can create it.
+// checkAccess checks that this process can write to a directory, or else can create it.
 func checkAccess(dir string) error {
 	info, err := os.Stat(dir)
 	switch parent := filepath.Dir(dir); {
@@ -38,8 +39,23 @@ func checkAccess(dir string) error {
 	case !info.IsDir():
 		return fmt.Errorf("%s is not a directory", dir)
 	}
-	for _, name := range []string{"", stableFile, boltLogFile, walDir, snapshotDir} {
-		if err := durable.CheckWritable(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	return durable.CheckWritable(dir)
+}
+
+// checkFiles checks that this process can use the node's files. A running node may delete some meanwhile.
+func checkFiles(dir string) error {
+	for _, name := range []string{stableFile, boltLogFile, logEndFile, walDir, snapshotDir} {
+		// Unlike filepath.WalkDir, this follows a root that is a symbolic link.
+		err := fs.WalkDir(os.DirFS(dir), name, func(path string, _ fs.DirEntry, err error) error {
+			if filepath.Base(path) == "lost+found" { // the directory is a volume of its own
+				return fs.SkipDir
+			}
+			if err = cmp.Or(durable.CheckWritable(filepath.Join(dir, path)), err); errors.Is(err, fs.ErrNotExist) {
+				return nil
+			}
+			return err
+		})
+		if err != nil {
 			return err
 		}
 	}
