@@ -73,8 +73,8 @@ func openBoltLog(path string) (*raftboltdb.BoltStore, error) {
 	return b, synced(path, b, err)
 }
 
-// checkBoltMeta rejects a file with a corrupt meta page. Bolt would fall back to the other page and silently
-// lose the last write: a vote, or acknowledged entries.
+// checkBoltMeta rejects a file with a corrupt meta page or freelist. Bolt would fall back to the other meta page and
+// silently lose the last write: a vote, or acknowledged entries.
 func checkBoltMeta(path string) error {
 	f, err := os.Open(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -87,8 +87,12 @@ func checkBoltMeta(path string) error {
 	if platform.TryLockShared(f) != nil {
 		return nil // in use; opening it reports that
 	}
-	if info, err := f.Stat(); err != nil || info.Size() == 0 {
+	info, err := f.Stat()
+	if err != nil || info.Size() == 0 {
 		return err // Bolt initializes an empty file
 	}
-	return durable.CheckBoltMeta(f)
+	if err := durable.CheckBoltMeta(f); err != nil {
+		return err
+	}
+	return checkFreelist(f, info.Size())
 }
