@@ -1,15 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/alecthomas/kong"
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/setting"
+	"github.com/highwater/highwater/internal/keyfile"
 	"github.com/highwater/highwater/internal/textfile"
 	"github.com/highwater/highwater/lease"
 )
@@ -47,15 +50,34 @@ type clientTLSFlags struct {
 
 func (f clientTLSFlags) load() (*tls.Config, error) {
 	flags := [3]string{"--tls-cert", "--tls-key", "--tls-ca"}
-	return setting.TLSFiles{Cert: f.TLSCert, Key: f.TLSKey, CA: f.TLSCA, Flags: flags}.Load()
+	files := setting.TLSFiles{Cert: f.TLSCert, Key: f.TLSKey, CA: f.TLSCA, Flags: flags}
+	if !slices.ContainsFunc([]string{f.TLSCert, f.TLSKey, f.TLSCA}, isPipe) {
+		return files.Load()
+	}
+	config, err := readOnce(f, files.Load)
+	return config.Clone(), err
+}
+
+// apiKey returns "" if there is none, or if the client is to follow a file.
+func apiKey() (string, error) {
+	path := keyfile.FromEnvironment()
+	if setting.APIKey() != "" || !isPipe(path) {
+		return setting.APIKey(), nil
+	}
+	file, err := readOnce(path, func() (*keyfile.File, error) { return keyfile.Open(keyfile.Variable, path) })
+	if err != nil {
+		return "", err
+	}
+	return file.Key(), nil
 }
 
 // config returns the client's configuration.
 func (f endpointFlags) config() (client.Config, error) {
 	config, err := f.load()
+	key, keyErr := apiKey()
 	return client.Config{
-		Endpoints: f.Endpoints, APIKey: setting.APIKey(), TLS: config, GetTLS: f.follow(config), RetryFor: retryFor,
-	}, err
+		Endpoints: f.Endpoints, APIKey: key, TLS: config, GetTLS: f.follow(config), RetryFor: retryFor,
+	}, cmp.Or(err, keyErr)
 }
 
 func (f endpointFlags) client() (*client.Client, error) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 
 	"github.com/mattn/go-isatty"
 
@@ -14,6 +15,21 @@ import (
 func isTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	return ok && isatty.IsTerminal(f.Fd())
+}
+
+func isPipe(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode()&os.ModeNamedPipe != 0
+}
+
+// pipeReads holds the results of readOnce.
+var pipeReads sync.Map
+
+// readOnce returns the result of the first read of a source. Credentials in a pipe can be read only once, but a command
+// that asks every endpoint has a client for each.
+func readOnce[T any](source any, read func() (T, error)) (T, error) {
+	first, _ := pipeReads.LoadOrStore(source, sync.OnceValues(read))
+	return first.(func() (T, error))()
 }
 
 // spool is a temporary file that holds the contents of a pipe, so that they can be verified before they are used.
