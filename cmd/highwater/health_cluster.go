@@ -29,13 +29,27 @@ const pollTimeout = 5 * time.Second
 type clusterHealth struct {
 	State  string   `json:"state"`
 	Causes []string `json:"causes"`
+	// Warnings name the nodes that would not work after a restart.
+	Warnings []string `json:"warnings,omitempty"`
+
+	tlsFailed bool // the cluster is unavailable to this caller, but may be healthy
+}
+
+// degrade adds causes, any of which rules out the state healthy.
+func (c *clusterHealth) degrade(causes ...string) {
+	c.Causes = append(c.Causes, causes...)
+	if len(causes) > 0 && c.State == stateHealthy {
+		c.State = stateDegraded
+	}
 }
 
 func (c clusterHealth) print(w io.Writer) {
-	switch c.State {
-	case stateHealthy:
+	switch {
+	case c.tlsFailed:
+		fmt.Fprintln(w, c.State+": a certificate was rejected; check --tls-ca, --tls-cert and the nodes' API certificates")
+	case c.State == stateHealthy:
 		fmt.Fprintln(w, c.State)
-	case stateDegraded:
+	case c.State == stateDegraded:
 		fmt.Fprintln(w, c.State+": the cluster grants, but do not stop a node")
 	default:
 		fmt.Fprintln(w, c.State+": the cluster cannot grant")
@@ -57,6 +71,9 @@ func (h *health) runCluster(ctx context.Context, c *client.Client, out *streams)
 		if found.State == stateHealthy || !time.Now().Before(end) {
 			if err := out.print(found, found.print); err != nil {
 				return err
+			}
+			for _, warning := range found.Warnings {
+				out.note("warning: %s", warning)
 			}
 			return map[string]error{stateDegraded: exitStatus(exitFailed), stateUnavailable: exitStatus(exitNoLeader)}[found.State]
 		}
@@ -87,14 +104,17 @@ func (h *health) checkCluster(ctx context.Context, c *client.Client) (clusterHea
 		case isRefusal(err):
 			return clusterHealth{}, err
 		case err != nil:
-			return clusterHealth{stateUnavailable, []string{explain(err)}}, nil
+			return judgeUnreachable(h.askAll(ctx), err), nil
 		}
 		found, current := judgeCluster(seen, age)
 		if readErr != nil {
-			return clusterHealth{stateUnavailable, append([]string{explain(readErr)}, found.Causes...)}, nil
+			found.State, found.Causes = stateUnavailable, append([]string{explain(readErr)}, found.Causes...)
 		}
-		if current || age > pollTimeout {
-			return found, nil
+		if readErr != nil || current || age > pollTimeout {
+			views := h.askAll(ctx)
+			found.degrade(splitBrain(views)...)
+			found.degrade(h.unreachableVoters(ctx, seen, views)...)
+			return found, ctx.Err()
 		}
 		if err := sleep(ctx, healthInterval); err != nil {
 			return clusterHealth{}, err
@@ -124,13 +144,39 @@ func judgeCluster(seen wire.Cluster, maxAge time.Duration) (_ clusterHealth, cur
 	for _, link := range seen.BrokenLinks {
 		causes = append(causes, link.From+" cannot reach "+link.To)
 	}
-	switch {
-	case paused && granting <= len(voters)/2:
-		return clusterHealth{stateUnavailable, causes}, current
-	case len(causes) > 0:
-		return clusterHealth{stateDegraded, causes}, current
+	if len(causes) == 0 && len(seen.Nodes) > 1 && seen.Tolerance() == 0 {
+		causes = whyNoTolerance(seen)
 	}
-	return clusterHealth{stateHealthy, causes}, current
+	found := clusterHealth{State: stateHealthy, Causes: []string{}, Warnings: restartWarnings(seen)}
+	if paused && granting <= len(voters)/2 {
+		found.State = stateUnavailable
+	}
+	found.degrade(causes...)
+	return found, current
+}
+
+// whyNoTolerance explains why a cluster whose voters are all healthy cannot spare one.
+func whyNoTolerance(seen wire.Cluster) []string {
+	if seen.Leader == "" {
+		return []string{seen.Node + ": knows no leader"}
+	}
+	causes := []string{"the cluster tolerates no failure, because it has fewer than three voters"}
+	for _, n := range seen.Nodes {
+		if n.Role == wire.RoleNonvoter {
+			causes = append(causes, n.ID+": is not a voter yet")
+		}
+	}
+	return causes
+}
+
+// restartWarnings returns the warnings of the nodes that ask not to be restarted. The API has only their text.
+func restartWarnings(seen wire.Cluster) (warnings []string) {
+	for _, n := range seen.Nodes {
+		if own, _ := reasonsOf(n); strings.Contains(own, "do not restart") {
+			warnings = append(warnings, n.ID+": "+own)
+		}
+	}
+	return warnings
 }
 
 // isRefusal reports whether a request failed because of its API key or settings, and so says nothing about the cluster.

@@ -46,6 +46,10 @@ func TestClusterHealthJudgesAView(t *testing.T) {
 		"an unhealthy nonvoter": {func(v *wire.Cluster) {
 			v.Nodes = append(v.Nodes, wire.Node{ID: "n4", Role: wire.RoleNonvoter})
 		}, stateHealthy, "", true},
+		"a successor without a vote": {func(v *wire.Cluster) { v.Nodes[2].Role = wire.RoleNonvoter },
+			stateDegraded, "n3: is not a voter yet", true},
+		"two members": {func(v *wire.Cluster) { v.Nodes = v.Nodes[:2] }, stateDegraded, "tolerates no failure", true},
+		"one member":  {func(v *wire.Cluster) { v.Nodes = v.Nodes[:1] }, stateHealthy, "", true},
 		"an old poll": {func(v *wire.Cluster) { v.Nodes[1].LastContactMS = new(maxAge.Milliseconds() + 1) },
 			stateDegraded, "n2: has not responded", false},
 		"a broken link": {func(v *wire.Cluster) { v.BrokenLinks = []wire.Link{{From: "n2", To: "n3"}} },

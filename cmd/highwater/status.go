@@ -92,6 +92,7 @@ func (f endpointFlags) ask(ctx context.Context, d destination) view {
 	if err != nil {
 		return view{destination: d, Error: err.Error(), err: err}
 	}
+	defer c.Close()
 	cluster, err := c.Cluster(ctx)
 	if err != nil {
 		return view{destination: d, Error: err.Error(), err: err}
