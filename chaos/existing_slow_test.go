@@ -117,3 +117,28 @@ func TestRunNamesWhatIsLeftInAClusterThatIsDown(t *testing.T) {
 		t.Errorf("the faults were %+v, want one with a long outage and lost leases", s.Recoveries)
 	}
 }
+
+func TestNodeThatNeverReturnsIsNotTolerated(t *testing.T) {
+	t.Parallel()
+	c := clustertest.Start(t, ClusterConfig{Binary: program(t)})
+	s, err := Run(t.Context(), Config{
+		Duration: 8 * time.Second, Dir: t.TempDir(), Endpoints: c.Endpoints(), Workloads: []string{"sequences"}, Clients: 1,
+		Tolerate: []string{fmt.Sprint("kill -9 ", c.Process(0).Pid())},
+	})
+	if got := fmt.Sprint(s.Violations); err != nil || !strings.Contains(got, "recovery: the cluster did not recover") {
+		t.Errorf("Run returned %v and the violations %s, want one of recovery", err, got)
+	}
+}
+
+func TestLastCommandFinishesItsRepair(t *testing.T) {
+	t.Parallel()
+	c := clustertest.Start(t, ClusterConfig{Binary: program(t)})
+	command := fmt.Sprintf("kill -STOP %d && sleep 18 && kill -CONT %[1]d", c.Process(0).Pid())
+	s, err := Run(t.Context(), Config{
+		Duration: 8 * time.Second, Dir: t.TempDir(), Endpoints: c.Endpoints(), Workloads: []string{"sequences"}, Clients: 1,
+		Tolerate: []string{command},
+	})
+	if err != nil || s.Faults[command] != 1 || len(s.Violations) > 0 {
+		t.Errorf("Run returned %v, the faults %v and the violations %v, want only one fault", err, s.Faults, s.Violations)
+	}
+}

@@ -4,7 +4,6 @@ package chaos
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -18,6 +17,9 @@ import (
 
 // maxCommandOutput is how many bytes from the end of a command's output go into its record.
 const maxCommandOutput = 4 << 10
+
+// errCutShort is the error of a command that the run had to stop.
+var errCutShort = fmt.Errorf("it was still running %v after the end of the run", commandTime)
 
 // commandFault is a shell command that injects a fault and repairs it. Its output goes to a new file in dir. At the end
 // of the run it gets until repairCtx is cancelled to finish, and then SIGTERM.
@@ -53,7 +55,7 @@ func runCommand(ctx context.Context, command string, output *os.File) error {
 	sh.Cancel = func() error { return terminateForeground(sh.Process.Pid, input) }
 	sh.WaitDelay = 2 * time.Second
 	if err = sh.Run(); err != nil && ctx.Err() != nil {
-		return errors.New("it was still running at the end of the run")
+		return errCutShort
 	}
 	return err
 }

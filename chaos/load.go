@@ -88,7 +88,7 @@ const failureDelay = 20 * time.Millisecond
 
 // Run applies the load until ctx ends, and then waits for the outcome of the requests in flight.
 func (l Load) Run(ctx context.Context, history *History) {
-	defer recordStalls(history, "cpu", stallProbeInterval, cpuOverloaded)()
+	defer recordStalls(history, cpuStall, stallProbeInterval, cpuOverloaded)()
 	var all sync.WaitGroup
 	defer all.Wait()
 	apiKey := l.apiKey()

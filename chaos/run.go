@@ -53,9 +53,11 @@ type Config struct {
 	Note func(string)
 }
 
-// After Duration, the cluster has repairTime to recover, and the clients have responseTime for their last requests.
+// After Duration, the run's own cluster has repairTime to recover, a command has commandTime to finish, and the clients
+// have responseTime for their last requests.
 const (
 	repairTime   = 8 * time.Second
+	commandTime  = 5 * time.Minute
 	responseTime = 3 * time.Second
 )
 
@@ -74,8 +76,12 @@ type run struct {
 	existing *existing // nil otherwise
 	// guardedPostgres reports that the register's table exists.
 	guardedPostgres bool
-	// faultCtx is cancelled when Duration has passed, and repairCtx repairTime later.
+	// faultCtx is cancelled when Duration has passed, and repairCtx repairTime or commandTime later.
 	faultCtx, repairCtx context.Context
+	// unrecovered reports that the cluster did not recover from the latest fault.
+	unrecovered bool
+	// inconclusive names the checks that could not be made.
+	inconclusive []string
 
 	mu         sync.Mutex
 	violations []Violation
@@ -83,7 +89,7 @@ type run struct {
 }
 
 // Run applies load to a cluster, injects and repairs faults for Duration, and checks what the clients observed.
-// Violations are in the summary. An error means that the run could not be carried out.
+// The summary has the violations, or says why the run is inconclusive. An error means that it could not be carried out.
 //
 // With an existing cluster, it first checks that the workloads can run, and finally removes what they have created, even
 // if ctx is done.
@@ -123,12 +129,8 @@ func Run(ctx context.Context, config Config) (Summary, error) {
 // exercise runs the load and the faults.
 func (r *run) exercise(ctx context.Context, load *Load) error {
 	begun := time.Now()
-	var stop context.CancelFunc
-	r.faultCtx, stop = context.WithTimeout(ctx, r.Duration)
+	stop := r.setDeadlines(ctx)
 	defer stop()
-	r.repairCtx, stop = context.WithCancel(context.WithoutCancel(ctx))
-	defer stop()
-	context.AfterFunc(r.faultCtx, func() { time.AfterFunc(repairTime, stop) })
 
 	registers, err := r.registers()
 	defer func() {
@@ -151,7 +153,7 @@ func (r *run) exercise(ctx context.Context, load *Load) error {
 	if r.mayShareDisk() {
 		stopProbe = recordDiskStalls(r.history, filepath.Join(r.Dir, "disk-probe"))
 	}
-	loadCtx, stopLoad := context.WithCancel(r.repairCtx)
+	loadCtx, stopLoad := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopLoad()
 	var clients sync.WaitGroup
 	clients.Go(func() { load.Run(loadCtx, r.history) })
@@ -161,14 +163,33 @@ func (r *run) exercise(ctx context.Context, load *Load) error {
 	clients.Wait()
 	stopProbe()
 	if r.injector != nil {
-		ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), responseTime)
+		ctx, stop := withRunningTimeout(context.WithoutCancel(ctx), responseTime)
 		defer stop()
 		if err := r.injector.cluster.Agree(ctx); err != nil {
-			r.violated("agreement", err.Error())
+			r.waitFailed(ctx, "agreement", err.Error())
 		}
 		return r.injector.cluster.Close()
 	}
 	return nil
+}
+
+// setDeadlines creates faultCtx and repairCtx.
+func (r *run) setDeadlines(ctx context.Context) (stop func()) {
+	faultCtx, endFaults := context.WithTimeout(ctx, r.Duration)
+	repairCtx, endRepairs := context.WithCancelCause(context.WithoutCancel(ctx))
+	r.faultCtx, r.repairCtx = faultCtx, repairCtx
+	context.AfterFunc(faultCtx, func() {
+		if r.existing == nil {
+			endRepairs(runFor(repairCtx, repairTime))
+			return
+		}
+		pause(repairCtx, commandTime)
+		endRepairs(nil)
+	})
+	return func() {
+		endRepairs(nil)
+		endFaults()
+	}
 }
 
 // mayShareDisk reports whether a stall of this machine's disk can cost a lease that the check availability requires.

@@ -5,9 +5,14 @@ package chaos
 import (
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 // This test injects every kind of fault into real nodes.
@@ -55,5 +60,33 @@ func TestRunDegradedBreaksNoInvariant(t *testing.T) {
 		}
 		s := broken(t, Config{Seed: seed, Duration: time.Duration(size(15, 300)) * time.Second, Faults: left})
 		left = slices.DeleteFunc(left, func(kind string) bool { return s.Faults[kind] > 0 })
+	}
+}
+
+// The nodes keep running, but reach each other only through the starved process.
+func TestStarvedRunDoesNotBlameTheCluster(t *testing.T) {
+	mostlyWaits(t)
+	dir := t.TempDir()
+	log := filepath.Join(dir, "log")
+	if os.Geteuid() != 0 {
+		t.Skip("without root, the command runs in a child process")
+	}
+	p, err := StartProcess(program(t), log, "chaos", "--duration=15s", "--seed=1", "--faults=kill_leader",
+		"--workloads=sequences", "--clients=2", "--dir", filepath.Join(dir, "run"))
+	must(t, err)
+	printed := func() string {
+		text, err := os.ReadFile(log)
+		must(t, err)
+		return string(text)
+	}
+	testkit.Until(t, "the first fault", func() bool { return strings.Contains(printed(), "kill_leader") || !p.Running() })
+	for end := time.Now().Add(time.Minute); p.Running() && time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+		_ = p.Signal(syscall.SIGSTOP) // it may have exited
+		time.Sleep(1500 * time.Millisecond)
+		_ = p.Signal(syscall.SIGCONT)
+	}
+	<-p.Done()
+	if code := p.ExitCode(); code != 75 || !strings.Contains(printed(), "inconclusive: the chaos process was starved") {
+		t.Errorf("highwater chaos exited with %d, want 75 and the starvation in:\n%s", code, printed())
 	}
 }

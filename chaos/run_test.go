@@ -30,6 +30,9 @@ func broken(t *testing.T, config Config) Summary {
 	for _, v := range s.Violations {
 		t.Error(v)
 	}
+	for _, why := range s.Inconclusive {
+		t.Error("inconclusive:", why)
+	}
 	if err != nil || t.Failed() {
 		t.Fatalf("Run returned %d violations and %v, want neither; see %s", len(s.Violations), err, dir)
 	}
@@ -38,10 +41,10 @@ func broken(t *testing.T, config Config) Summary {
 	return s
 }
 
-// starved reports whether a run only missed its progress targets, on a machine that stalled.
+// starved reports whether a run was inconclusive or only missed its progress targets, on a machine that stalled.
 func starved(s Summary) bool {
 	unsafe := func(v Violation) bool { return v.Invariant != "least" && v.Invariant != "recovery" }
-	return s.StalledMS > 0 && len(s.Violations) > 0 && !slices.ContainsFunc(s.Violations, unsafe)
+	return s.StalledMS > 0 && len(s.Violations)+len(s.Inconclusive) > 0 && !slices.ContainsFunc(s.Violations, unsafe)
 }
 
 // Grants pause for a second after every restart of all nodes, which is longer than the time between two faults.

@@ -4,6 +4,7 @@ package chaos
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
@@ -50,10 +51,10 @@ func (r *run) injectFaults() {
 		}
 		all.Wait()
 		after := ""
-		recovered := r.awaitRecovery()
+		r.unrecovered = !r.awaitRecovery(together[0])
 		for _, record := range done {
 			record.RecoveryMs = (r.history.Now() - record.Return) / int64(time.Millisecond)
-			if recovered {
+			if !r.unrecovered {
 				after = fmt.Sprintf("; recovered in %d ms", record.RecoveryMs)
 			}
 			r.history.Add(record)
@@ -83,35 +84,72 @@ func (r *run) selectedFaults() (some []fault) {
 // inject injects and repairs one fault, and returns its record.
 func (r *run) inject(f fault, e episode) Record {
 	record := Record{Client: "faults", Op: OpFault, Name: f.kind, Invoke: r.history.Now(), Outcome: OK}
+	finished := r.noteOvertime(fmt.Sprintf("waiting up to %v for %q to finish", commandTime, f.kind))
 	detail, err := f.inject(e, r.faultCtx)
+	finished()
 	record.Return, record.Detail = r.history.Now(), detail
 	record.Tolerated = err == nil && f.tolerated
 	if err != nil {
 		// Some faults fail without a leader, or at the end of the run.
 		record.Outcome, record.Detail = Unknown, strings.TrimPrefix(fmt.Sprintf("%s: %v", detail, err), ": ")
 	}
-	if err != nil && r.existing != nil {
+	if errors.Is(err, errCutShort) {
+		r.violated("recovery", fmt.Sprintf("%q was cut short, and may not have repaired its fault: %v", f.kind, err))
+	} else if err != nil && r.existing != nil {
 		r.warn(fmt.Sprintf("%q failed, and may not have repaired its fault: %v", f.kind, err))
 	}
 	return record
 }
 
-// awaitRecovery waits until the cluster is healthy, and reports whether it is.
-func (r *run) awaitRecovery() bool {
+// noteOvertime tells the user of an existing cluster why the run continues, if Duration passes before finished is called.
+func (r *run) noteOvertime(why string) (finished func()) {
+	if r.existing == nil {
+		return func() {}
+	}
+	noted := make(chan struct{})
+	stop := context.AfterFunc(r.faultCtx, func() {
+		r.Note(why)
+		close(noted)
+	})
+	return func() {
+		if !stop() {
+			<-noted // calls of Note must not overlap
+		}
+	}
+}
+
+// returnTime is the least that a node gets to return after a command, in a run with Tolerate. A command can leave the
+// repair to a supervisor.
+const returnTime = time.Minute
+
+// awaitRecovery waits until the cluster is healthy after a fault, and reports whether it is.
+func (r *run) awaitRecovery(f fault) bool {
 	if r.existing == nil {
 		return r.awaitOwnCluster()
 	}
-	ctx := r.repairCtx
-	if len(r.Tolerate) == 0 { // a tolerated fault must never meet a cluster that is still degraded
-		var stop context.CancelFunc
-		ctx, stop = context.WithTimeout(ctx, 2*repairTime)
+	ctx, stop := context.WithCancel(context.WithoutCancel(r.faultCtx))
+	defer stop()
+	go func() {
 		defer stop()
-	}
-	if err := r.existing.awaitRecovery(ctx); err != nil {
+		if len(r.Tolerate) == 0 {
+			pause(ctx, 2*repairTime)
+			return
+		}
+		pause(ctx, returnTime)
+		select { // a tolerated fault must never meet a cluster that is still degraded
+		case <-r.faultCtx.Done():
+		case <-ctx.Done():
+		}
+	}()
+	finished := r.noteOvertime("waiting for the cluster to recover")
+	err := r.existing.awaitRecovery(ctx)
+	finished()
+	if err != nil && f.tolerated {
+		r.violated("recovery", fmt.Sprintf("the cluster did not recover from %q: %v", f.kind, err))
+	} else if err != nil {
 		r.warn(fmt.Sprintf("the run stopped waiting for the cluster to recover from a command: %v", err))
-		return false
 	}
-	return true
+	return err == nil
 }
 
 // awaitOwnCluster is awaitRecovery for the run's own nodes. One that has exited by itself is a violation, and is restarted.
@@ -125,10 +163,10 @@ func (r *run) awaitOwnCluster() bool {
 			}
 		}
 	}
-	ctx, stop := context.WithTimeout(r.repairCtx, 2*repairTime)
+	ctx, stop := withRunningTimeout(r.repairCtx, 2*repairTime)
 	defer stop()
 	if err := launcher.AwaitHealthy(ctx, c); err != nil {
-		r.violated("recovery", fmt.Sprintf("the cluster did not recover: %v", err))
+		r.waitFailed(ctx, "recovery", fmt.Sprintf("the cluster did not recover: %v", err))
 		return false
 	}
 	r.awaitGrants(ctx)

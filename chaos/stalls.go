@@ -16,6 +16,9 @@ const (
 	stallThreshold     = 100 * time.Millisecond
 )
 
+// cpuStall names the stalls in which timers were late, or the CPUs overloaded.
+const cpuStall = "cpu"
+
 // recordStalls records when the machine itself is paused or overloaded, until stop is called. That affects all
 // nodes and clients at once, so the checker must not blame the cluster. Time spent in probe counts as lost.
 // A period also counts if probe reports an overload for half of it.

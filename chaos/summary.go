@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -39,10 +38,12 @@ type Summary struct {
 	// Recoveries has each fault, in the order in which they were repaired.
 	Recoveries []Recovery  `json:"recoveries"`
 	Violations []Violation `json:"violations"`
+	// Inconclusive says why a run without violations did not test its claim. A run has passed only if both are empty.
+	Inconclusive []string `json:"inconclusive,omitzero"`
 	// Warnings say what the run did not test or could not finish, and Left what it did not remove. Neither is a violation.
 	Warnings []string   `json:"warnings,omitzero"`
 	Left     []Leftover `json:"left,omitzero"`
-	// Folder is set after a violation. It holds this summary, the history, the logs and a timeline.
+	// Folder is set unless the run has passed. It holds this summary, the history, the logs and a timeline.
 	Folder string `json:"folder,omitzero"`
 }
 
@@ -64,55 +65,14 @@ type Recovery struct {
 func (r *run) check(load Load, left []Leftover) (Summary, error) {
 	records := r.history.Records()
 	slices.SortStableFunc(records, func(a, b Record) int { return cmp.Compare(a.Return, b.Return) })
-	s := summarize(records)
+	s := summarize(records, r.Tolerate...)
 	s.Seed, s.DurationMS = r.Seed, r.Duration.Milliseconds()
 	if ids := r.history.clusters; r.existing != nil && len(ids) > 1 {
 		r.warn("the endpoints lead to different clusters, with the IDs " + strings.Join(ids, " and "))
 	}
 	s.Warnings, s.Left = r.warnings, left
-	least := load.least(r.Duration)
-	rules := Rules{Least: least, Late: 2 * time.Second, Availability: r.existing == nil || len(r.Tolerate) > 0}
-	s.Violations = append(r.violations, Check(records, rules)...)
-	seconds := int(r.Duration / time.Second)
-	done := 0
-	for _, n := range s.Faults {
-		done += n
-	}
-	for _, command := range slices.Concat(r.Commands, r.Tolerate) {
-		tried := slices.IndexFunc(records, func(f Record) bool { return f.Op == OpFault && f.Name == command })
-		if tried >= 0 && s.Faults[command] == 0 {
-			s.Violations = append(s.Violations, Violation{Invariant: "least",
-				Detail: fmt.Sprintf("%q never succeeded: %s", command, records[tried].Detail)})
-		} else if tried < 0 && slices.Contains(r.Tolerate, command) {
-			s.Violations = append(s.Violations, Violation{Invariant: "least",
-				Detail: fmt.Sprintf("%q never ran, because the run ended first", command)})
-		}
-	}
-	injecting := r.Duration
-	if r.existing != nil { // the user's cluster may take any time to recover, and no command runs meanwhile
-		for _, fault := range s.Recoveries {
-			injecting -= min(injecting, time.Duration(fault.RecoveryMS)*time.Millisecond)
-		}
-	}
-	mishaps := 0 // a run with all faults and workloads must lose some responses and delay some writers
-	if len(r.Endpoints)+len(r.Faults)+len(r.Workloads) == 0 && r.Clients >= 16 {
-		mishaps = seconds / 30
-	}
-	for _, of := range []struct {
-		what        string
-		have, least int
-	}{
-		{"faults", done, min(len(r.selectedFaults()), 1+int(injecting/(20*time.Second)))},
-		{"handovers", s.Handovers, min(least[OpAcquire], seconds/10)},
-		{"unknown outcomes", s.Unknown, mishaps},
-		{"stale writes rejected", s.Fenced, mishaps},
-	} {
-		if of.have < of.least {
-			s.Violations = append(s.Violations, Violation{Invariant: "least",
-				Detail: fmt.Sprintf("%d %s, fewer than %d required", of.have, of.what, of.least)})
-		}
-	}
-	if len(s.Violations) > 0 {
+	r.judge(&s, load, records)
+	if len(s.Violations)+len(s.Inconclusive) > 0 {
 		s.Folder = r.Dir
 	}
 	summary, err := json.Marshal(s)
@@ -121,7 +81,7 @@ func (r *run) check(load Load, left []Leftover) (Summary, error) {
 		os.WriteFile(filepath.Join(r.Dir, "summary.json"), summary, 0o644),
 		SaveRecords(filepath.Join(r.Dir, "history.jsonl"), records),
 	)
-	if len(s.Violations) > 0 {
+	if s.Folder != "" {
 		var violating []Record
 		for _, v := range s.Violations {
 			violating = append(violating, v.Records...)
@@ -132,7 +92,7 @@ func (r *run) check(load Load, left []Leftover) (Summary, error) {
 	return s, err
 }
 
-func recoveryOf(fault *Record, effect history.Effect, outages history.Outages) Recovery {
+func recoveryOf(fault *Record, effect history.Effect, outages history.Outages, tolerate []string) Recovery {
 	const ms = int64(time.Millisecond)
 	_, longest := outages.During(fault.Invoke, fault.Return+fault.RecoveryMs*ms)
 	r := Recovery{
@@ -140,6 +100,8 @@ func recoveryOf(fault *Record, effect history.Effect, outages history.Outages) R
 		LeasesLost: effect.Lost,
 	}
 	switch {
+	case fault.Outcome != OK && slices.Contains(tolerate, fault.Name):
+		r.Inconclusive = "the command failed"
 	case effect.Stalled:
 		r.Inconclusive = "the test machine stalled"
 	case fault.Tolerated && effect.Held+effect.Lost == 0:
@@ -148,7 +110,7 @@ func recoveryOf(fault *Record, effect history.Effect, outages history.Outages) R
 	return r
 }
 
-func summarize(records []Record) Summary {
+func summarize(records []Record, tolerate ...string) Summary {
 	s := Summary{Faults: map[string]int{}, Recoveries: []Recovery{}, Violations: []Violation{}}
 	outages := history.FindOutages(convert[history.Record](records))
 	effects := history.Effects(convert[history.Record](records))
@@ -165,7 +127,7 @@ func summarize(records []Record) Summary {
 			if r.Outcome == OK {
 				s.Faults[r.Name]++
 			}
-			s.Recoveries = append(s.Recoveries, recoveryOf(r, effects[len(s.Recoveries)], outages))
+			s.Recoveries = append(s.Recoveries, recoveryOf(r, effects[len(s.Recoveries)], outages, tolerate))
 		}
 		if !history.Op(r.Op).IsRequest() {
 			continue

@@ -28,8 +28,12 @@ func runThrough(t *testing.T, endpoint string, flags ...string) (s chaos.Summary
 	if json.Unmarshal(printed, &s) != nil {
 		t.Fatalf("highwater chaos returned %v and printed %q, want a summary", err, printed)
 	}
-	if code := run.ProcessState.ExitCode(); code != min(1, len(s.Violations)) {
-		t.Errorf("highwater chaos exited with %d after %d violations", code, len(s.Violations))
+	want := min(1, len(s.Violations))
+	if len(s.Inconclusive) > 0 {
+		want = 75
+	}
+	if code := run.ProcessState.ExitCode(); code != want {
+		t.Errorf("highwater chaos exited with %d after %d violations, want %d", code, len(s.Violations), want)
 	}
 	return s
 }

@@ -28,9 +28,12 @@ const (
 	maxChaosClients  = 1000
 )
 
+// exitInconclusive is the exit code of a run that found no violation, but did not test its claim.
+const exitInconclusive = 75
+
 type chaosCommand struct {
 	printFlags
-	Duration  time.Duration `default:"60s" help:"How long to inject faults: 5s to 1h. Checking takes up to 35s more."`
+	Duration  time.Duration `default:"60s" help:"How long to inject faults: 5s to 1h. The last repair and the checks follow."`
 	Seed      uint64        `placeholder:"N" help:"Seed for faults and requests. Default: random, and printed."`
 	Clients   int           `default:"16" help:"Number of concurrent clients."`
 	Workloads []string      `placeholder:"NAME" help:"Workloads to run: ${workloads}. Default: all."`
@@ -145,8 +148,18 @@ func (c *chaosCommand) Run(ctx context.Context, out *streams) error {
 	if err := out.print(result, func(w io.Writer) { printChaos(w, result) }); err != nil {
 		return err
 	}
+	return chaosVerdict(result, out)
+}
+
+// chaosVerdict returns nil only if the run tested its claim, and the claim held.
+func chaosVerdict(result chaos.Summary, out *streams) error {
 	if len(result.Violations) > 0 {
 		return hint.With(errors.New("the run found violations"), "see the history and logs in %s", result.Folder)
+	}
+	if len(result.Inconclusive) > 0 {
+		out.fail(hint.With(errors.New("the run was inconclusive"),
+			"repeat it on a quieter machine, or with a longer --duration; the history is in %s", result.Folder))
+		return exitStatus(exitInconclusive)
 	}
 	return nil
 }

@@ -35,7 +35,10 @@ func printChaos(w io.Writer, s chaos.Summary) {
 	for _, v := range s.Violations {
 		fmt.Fprintf(w, "VIOLATED %v\n", v)
 	}
-	if len(s.Violations) > 0 {
+	for _, why := range s.Inconclusive {
+		fmt.Fprintf(w, "inconclusive: %s\n", why)
+	}
+	if len(s.Violations)+len(s.Inconclusive) > 0 {
 		return
 	}
 	if inconclusive > 0 {

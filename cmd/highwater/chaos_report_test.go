@@ -38,3 +38,15 @@ no violations
 		t.Errorf("without a stall, the report is\n%s\nwant it to end with only \"no violations\"", &report)
 	}
 }
+
+func TestInconclusiveChaosRunDoesNotPass(t *testing.T) {
+	s := chaos.Summary{Inconclusive: []string{"a reason"}}
+	var report strings.Builder
+	printChaos(&report, s)
+	if got := report.String(); !strings.HasSuffix(got, "inconclusive: a reason\n") || strings.Contains(got, "no violations") {
+		t.Errorf("the report is\n%s\nwant the reason in place of \"no violations\"", got)
+	}
+	if err := chaosVerdict(s, &streams{Err: &report}); err != exitStatus(75) {
+		t.Errorf("chaosVerdict returned %v, want the exit code 75", err)
+	}
+}

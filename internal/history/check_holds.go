@@ -46,14 +46,20 @@ func checkHolds(x *index, f *findings) {
 // checkAvailability checks that no managed lease is lost on a healthy cluster or under one tolerated fault.
 func checkAvailability(x *index, outages Outages, f *findings) {
 	for _, h := range x.holds {
-		if h.Code != lease.CodeLeaseLost || h.Isolated || x.forcedOut(h, h.Return) || x.stallExcuses(h, outages) {
-			continue
-		}
-		faults := x.faultsBefore(h)
-		if len(faults) == 0 || len(faults) == 1 && faults[0].Tolerated {
-			f.add("availability", append(faults, h), "token %d was lost with no fault, or one that must be tolerated", h.Token)
+		if x.lostWithoutCause(h) && !x.stallExcuses(h, outages) {
+			f.add("availability", append(x.faultsBefore(h), h),
+				"token %d was lost with no fault, or one that must be tolerated", h.Token)
 		}
 	}
+}
+
+// lostWithoutCause reports whether a managed lease was lost, although nothing that the run did should have cost it.
+func (x *index) lostWithoutCause(h *Record) bool {
+	if h.Code != lease.CodeLeaseLost || h.Isolated || x.forcedOut(h, h.Return) {
+		return false
+	}
+	faults := x.faultsBefore(h)
+	return len(faults) == 0 || len(faults) == 1 && faults[0].Tolerated
 }
 
 // faultsBefore returns the faults in that part of a lost lease's TTL in which its client was trying to renew it.

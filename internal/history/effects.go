@@ -16,17 +16,33 @@ type Effect struct {
 
 // Effects returns the effect of each fault, in the order of the records.
 func Effects(records []Record) (all []Effect) {
+	x, outages := indexHolds(records), FindOutages(records)
+	for _, fault := range x.faults {
+		all = append(all, x.effect(fault, outages))
+	}
+	return all
+}
+
+// ExcusedLosses counts the lost leases that would violate availability, had the machine not stalled.
+func ExcusedLosses(records []Record) (n int) {
+	x, outages := indexHolds(records), FindOutages(records)
+	for _, h := range x.holds {
+		if x.lostWithoutCause(h) && x.stallExcuses(h, outages) {
+			n++
+		}
+	}
+	return n
+}
+
+// indexHolds indexes only the managed leases, and what can end them.
+func indexHolds(records []Record) *index {
 	var relevant []Record
 	for _, r := range records {
 		if r.Op == OpFault || r.Op == OpHold || r.Op == OpStall || r.Op == OpRevoke || r.Op == OpRestore {
 			relevant = append(relevant, r)
 		}
 	}
-	x, outages := buildIndex(relevant, &findings{}), FindOutages(records)
-	for _, fault := range x.faults {
-		all = append(all, x.effect(fault, outages))
-	}
-	return all
+	return buildIndex(relevant, &findings{})
 }
 
 func (x *index) effect(fault *Record, outages Outages) (e Effect) {

@@ -6,8 +6,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestChaosTestsTheFirstClusterAsPrinted(t *testing.T) {
@@ -23,17 +21,13 @@ func TestChaosTestsTheFirstClusterAsPrinted(t *testing.T) {
 		if !strings.Contains(c, "highwater chaos") {
 			return c
 		}
-		testkit.Until(t, "all nodes to accept the API key", func() bool {
-			return sh.run(`for url in ${HIGHWATER_ENDPOINTS//,/ }; do `+withKey+
-				`highwater status --endpoints $url > /dev/null || echo refused; done`) == ""
-		})
-		return c + " > report || { cat report; false; }"
+		return c + ` > report; echo "exit code $?" >> report`
 	})
 	report := sh.run("cat report")
 	t.Log(report)
-	// A busy machine can stall, and holders may then lose their leases.
+	// A busy machine can stall, and the run is then inconclusive.
 	const want = `(?m)^ +[1-9]\d* × kill -STOP .* longest outage \d+ ms, longest recovery \d+ ms, leases lost: ` +
-		`(0|\d+\n.* the test machine stalled\nwarning: .* proved nothing .*)\nno violations\z`
+		`(0\n(.* proved nothing .*\n)*no violations\nexit code 0|\d+\n(.* the test machine stalled\n)?(inconclusive: .*\n)+exit code 75)\z`
 	if !regexp.MustCompile(want).MatchString(report) {
 		t.Errorf("the report does not match %s", want)
 	}

@@ -1,0 +1,123 @@
+//go:build unix
+
+package chaos
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/history"
+)
+
+// judge adds the violations to a summary or, if there are none, the reasons why the run is inconclusive.
+func (r *run) judge(s *Summary, load Load, records []Record) {
+	serving := max(0, r.Duration-r.orderedOutage(records))
+	rules := Rules{Least: load.least(serving), Late: 2 * time.Second, Availability: r.existing == nil || len(r.Tolerate) > 0}
+	found := append(Check(records, rules),
+		atLeast("handovers", s.Handovers, min(rules.Least[OpAcquire], int(serving/(10*time.Second))))...)
+	s.Violations = r.violations
+	if r.existing == nil {
+		found = append(found, r.missingFaults(s)...)
+	} else {
+		s.Violations = slices.Concat(s.Violations, r.failedCommands(s, records), r.missingFaults(s))
+	}
+	// Too little work counts against a cluster only if the run controls that cluster, and was not starved itself.
+	excused := r.existing != nil || len(r.inconclusive) > 0 || isStarved(timeLost(records), r.Duration)
+	reasons := r.inconclusive
+	for _, v := range found {
+		if v.Invariant == "least" && excused {
+			reasons = append(reasons, v.Detail)
+		} else {
+			s.Violations = append(s.Violations, v)
+		}
+	}
+	if len(s.Violations) == 0 {
+		s.Inconclusive = append(reasons, r.untestedTolerance(s, records)...)
+	}
+}
+
+func atLeast(what string, have, least int) []Violation {
+	if have >= least {
+		return nil
+	}
+	return []Violation{{Invariant: "least", Detail: fmt.Sprintf("%d %s, fewer than %d required", have, what, least)}}
+}
+
+// orderedOutage returns for how long Commands kept the cluster from serving. Nobody ordered an outage that never ends.
+func (r *run) orderedOutage(records []Record) (sum time.Duration) {
+	if len(r.Commands) == 0 || r.unrecovered {
+		return 0
+	}
+	outages := history.FindOutages(convert[history.Record](records))
+	for i := range records {
+		if f := &records[i]; f.Op == OpFault && slices.Contains(r.Commands, f.Name) {
+			total, _ := outages.During(f.Invoke, f.Return+f.RecoveryMs*int64(time.Millisecond))
+			sum += time.Duration(total)
+		}
+	}
+	return sum
+}
+
+// failedCommands reports the commands that never succeeded, and those of Tolerate that never ran.
+func (r *run) failedCommands(s *Summary, records []Record) (found []Violation) {
+	for _, command := range slices.Concat(r.Commands, r.Tolerate) {
+		tried := slices.IndexFunc(records, func(f Record) bool { return f.Op == OpFault && f.Name == command })
+		if tried >= 0 && s.Faults[command] == 0 {
+			found = append(found, Violation{Invariant: "least",
+				Detail: fmt.Sprintf("%q never succeeded: %s", command, records[tried].Detail)})
+		} else if tried < 0 && slices.Contains(r.Tolerate, command) {
+			found = append(found, Violation{Invariant: "least",
+				Detail: fmt.Sprintf("%q never ran, because the run ended first", command)})
+		}
+	}
+	return found
+}
+
+// missingFaults reports a run with too few faults, or too few of their effects.
+func (r *run) missingFaults(s *Summary) []Violation {
+	done := 0
+	for _, n := range s.Faults {
+		done += n
+	}
+	injecting := r.Duration
+	if r.existing != nil { // the user's cluster may take any time to recover, and no command runs meanwhile
+		for _, fault := range s.Recoveries {
+			injecting -= min(injecting, time.Duration(fault.RecoveryMS)*time.Millisecond)
+		}
+	}
+	mishaps := 0 // a run with all faults and workloads must lose some responses and delay some writers
+	if len(r.Endpoints)+len(r.Faults)+len(r.Workloads) == 0 && r.Clients >= 16 {
+		mishaps = int(r.Duration / (30 * time.Second))
+	}
+	return slices.Concat(
+		atLeast("faults", done, min(len(r.selectedFaults()), 1+int(injecting/(20*time.Second)))),
+		atLeast("unknown outcomes", s.Unknown, mishaps),
+		atLeast("stale writes rejected", s.Fenced, mishaps),
+	)
+}
+
+// untestedTolerance returns why a run without violations has not shown that the cluster tolerates each of Tolerate.
+func (r *run) untestedTolerance(s *Summary, records []Record) (reasons []string) {
+	if len(r.Tolerate) == 0 {
+		return nil
+	}
+	if n := history.ExcusedLosses(convert[history.Record](records)); n > 0 {
+		reasons = append(reasons, fmt.Sprintf("leases lost while the test machine stalled: %d", n))
+	}
+	for _, command := range r.Tolerate {
+		conclusive, lost := false, false
+		for _, turn := range s.Recoveries {
+			if turn.Fault == command {
+				conclusive = conclusive || turn.Inconclusive == ""
+				lost = lost || turn.LeasesLost > 0
+			}
+		}
+		if lost {
+			reasons = append(reasons, fmt.Sprintf("%q may have cost a lease", command))
+		} else if !conclusive {
+			reasons = append(reasons, fmt.Sprintf("no turn of %q proved anything about availability", command))
+		}
+	}
+	return reasons
+}
