@@ -91,8 +91,11 @@ func once[T fence.SQLTx](
 		err = tx.Commit()
 		committed = err == nil
 	}
-	// fn may have lost a connection of its own; then the rollback works.
-	if !disconnected(err) || ctx.Err() != nil && !committing || rollback() == nil {
+	cancelled := ctx.Err() != nil && !committing
+	if cancelled || !disconnected(err) {
+		return err
+	}
+	if rollback() == nil { // fn has lost a connection of its own
 		return err
 	}
 	return &fence.EvictedError{Resource: tokens[0].Resource, Token: tokens[0].Number, InDoubt: committing, Cause: err}
