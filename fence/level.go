@@ -12,8 +12,8 @@ const (
 	LevelWhilePrivileges Level = "enforced while privileges hold"
 	// LevelCooperative: only writers that use the guard are protected.
 	LevelCooperative Level = "cooperative"
-	// LevelNone: nothing is rejected: the guard is missing, broken, or only
-	// reports.
+	// LevelNone: the guard is missing or broken, or only counts the writes
+	// without a token.
 	LevelNone Level = "not enforced"
 )
 

@@ -2,9 +2,9 @@ package fence
 
 import "time"
 
-// TableOptions selects a table to guard in PostgreSQL, MariaDB or MySQL. Table and Resource are required. Each
-// installation replaces the table's earlier options. Packages fence/postgres and fence/mysql call this type
-// InstallOptions, and document what is specific to their database.
+// TableOptions selects a table to guard in PostgreSQL, MariaDB or MySQL. Table and Resource are required, unless
+// Cooperative is set. Each installation replaces the table's earlier options. Packages fence/postgres and fence/mysql
+// call this type InstallOptions, and document what is specific to their database.
 type TableOptions struct {
 	// Table is the table's name as in SQL: invoices or billing.invoices, quoted if necessary.
 	Table string
@@ -32,6 +32,14 @@ type TableOptions struct {
 
 	// NoTransaction makes Plan return SQL for a migration tool's own transaction or connection. Install ignores it.
 	NoTransaction bool
+
+	// Operations is one of the table's [Exemptions].
+	Operations []string
+
+	// Cooperative installs only the marks and the means to present a token, and touches no table. A stale token is
+	// rejected, but a write without a token is not checked. It excludes Table, Resource, Mode and the exemptions.
+	// Writers are added to those of earlier cooperative installations; the installing role is always one.
+	Cooperative bool
 }
 
 // Exemptions are the writes to a guarded table that need no token.
@@ -42,6 +50,9 @@ type Exemptions struct {
 	AllowInsert bool `json:"allow_insert,omitempty"`
 	// Maintainers are the roles that may write without tokens after calling fence.maintenance with a reason.
 	Maintainers []string `json:"maintainers,omitempty"`
+	// Operations, if not nil, names which of "insert", "update" and "delete" need a token, in any letter case. The
+	// others are exempt. It must not be empty. Columns requires "update", and AllowInsert requires "insert".
+	Operations []string `json:"operations,omitempty"`
 }
 
 // MaintenanceRecord is one entry of an SQL guard's maintenance log.

@@ -67,10 +67,13 @@ type fenceInstall struct {
 
 // Help is shown by kong.
 func (*fenceInstall) Help() string {
-	return `Example:
+	return `Examples:
 
   highwater fence install postgres://db/shop --table invoices \
-    --resource "'invoices/' || id" --columns status,amount --allow-insert`
+    --resource "'invoices/' || id" --columns status,amount --allow-insert
+  highwater fence install postgres://db/shop --table outbox \
+    --resource "'jobs/outbox'" --operations update,delete
+  highwater fence install postgres://db/shop --cooperative --writer app`
 }
 
 // Run installs a guard, or prints the script that would.
@@ -79,6 +82,9 @@ func (i *fenceInstall) Run(ctx context.Context, out *streams) error {
 		script, err := i.Target.Plan(i.InstallOptions)
 		if err != nil {
 			return flagOf(err)
+		}
+		if i.Cooperative && len(i.Writer) == 0 && i.Target.HasWriters() {
+			out.note("only the role that runs this script may present tokens; name any other with --writer")
 		}
 		if out.JSON {
 			return out.print(map[string]string{"sql": script}, nil)
@@ -232,13 +238,12 @@ func (r *fenceRaise) Run(ctx context.Context, out *streams) (err error) {
 
 type fenceUninstall struct {
 	targetCommand
-	Table     string `placeholder:"T" help:"Table to stop guarding."`
-	DropMarks bool   `help:"Also drop the marks. A reinstalled guard then accepts old tokens."`
+	guards.UninstallOptions
 }
 
 // Run removes a guard.
 func (u *fenceUninstall) Run(ctx context.Context, out *streams) error {
-	revoked, err := u.Target.Uninstall(ctx, u.Table, u.DropMarks)
+	revoked, err := u.Target.Uninstall(ctx, u.UninstallOptions)
 	if err != nil {
 		return flagOf(err)
 	}
@@ -250,6 +255,11 @@ func (u *fenceUninstall) Run(ctx context.Context, out *streams) error {
 		if u.DropMarks {
 			marks = "dropped"
 		}
-		fmt.Fprintf(w, "uninstalled the guard of %s; marks %s\n", cmp.Or(u.Table, u.Target.Kind()), marks)
+		if u.Cooperative {
+			fmt.Fprintf(w, "uninstalled the cooperative guard; marks %s\n", marks)
+		}
+		if !u.Cooperative || u.Table != "" {
+			fmt.Fprintf(w, "uninstalled the guard of %s; marks %s\n", cmp.Or(u.Table, u.Target.Kind()), marks)
+		}
 	})
 }

@@ -42,6 +42,7 @@ const (
 	caseMaintenance       = 59
 	caseEviction          = 60
 	casePruning           = 61
+	caseOperations        = 62
 )
 
 // everyPath runs the core cases on each write path, with two new leases each.
@@ -55,7 +56,7 @@ func (r *run) everyPath() {
 		for range 3 {
 			r.expectWrite(caseEqualToken, path, "B writes again", b)
 		}
-		r.expectRejection(caseNoToken, path, "a write without a token", b.Resource)
+		r.expectNeedsToken(caseNoToken, path, "a write without a token")
 		if i > 0 {
 			continue
 		}
@@ -122,7 +123,9 @@ func (r *run) foreignTokens() {
 	_, b := r.acquirePair(r.Resource, "")
 	r.expectWrite(caseLargerToken, path, "B writes", b)
 	c := r.acquire(r.Resource+"/other", "C")
-	r.expectRejection(caseOtherResource, path, "a write with the larger token of another resource", b.Resource, c)
+	if r.checksRows() {
+		r.expectRejection(caseOtherResource, path, "a write with the larger token of another resource", b.Resource, c)
+	}
 	r.expectWrite(caseIndependence, path, "C writes to another resource", c)
 	r.expectWrite(caseIndependence, path, "B writes, below the token of another resource", b)
 	b.Holder = holder("C")
@@ -140,8 +143,10 @@ func (r *run) names() {
 		{"with a combining accent", strings.ReplaceAll(resource, "\u00e9", "e\u0301")},
 		{"percent-encoded", strings.ReplaceAll(resource, "-", "%2D")},
 	} {
-		what := "a write with the token of the same name " + variant.what
-		r.expectRejection(caseSimilarName, r.mainPath(), what, resource, r.acquire(variant.name, "C"))
+		if r.checksRows() {
+			what := "a write with the token of the same name " + variant.what
+			r.expectRejection(caseSimilarName, r.mainPath(), what, resource, r.acquire(variant.name, "C"))
+		}
 	}
 	quoted := r.acquire(r.Resource+`/it's "x" {y} $(z) 100% \ ; --`, "A")
 	r.expectWrite(caseQuotedName, r.mainPath(), "a write to a name with quotes", quoted)
@@ -160,8 +165,8 @@ func (r *run) comparisons() {
 	} {
 		resource := fmt.Sprintf("%s/number-%d", r.Resource, i+1)
 		if mark := r.mark(resource); mark.Number > c.large {
-			r.skip(fmt.Sprintf("comparison of numbers as %s (21): the mark %d of unused names is above %d",
-				c.as, mark.Number, c.large))
+			r.skip(fmt.Sprintf("comparison of numbers as %s (%d): the mark %d of unused names is above %d",
+				c.as, caseComparison, mark.Number, c.large))
 			continue
 		}
 		large := fence.Token{Resource: resource, Number: c.large, Holder: holder("B")}
@@ -176,7 +181,7 @@ func (r *run) comparisons() {
 func (r *run) deletion() {
 	t, ok := r.target.(Deleter)
 	if !ok {
-		r.skip("deletion (15, 16): this target has none")
+		r.skip(fmt.Sprintf("deletion (%d, %d): this target has none", caseDeletion, caseMarkOutlivesValue))
 		return
 	}
 	resource := r.Resource + "/deleted"
@@ -187,7 +192,9 @@ func (r *run) deletion() {
 	r.expectWrite(caseFirstToken, r.mainPath(), "A writes", a)
 	r.expectWrite(caseLargerToken, r.mainPath(), "B writes", b)
 	r.expectUnchanged(caseDeletion, "", "A deletes late", resource, func() error { return deleteWith(a) })
-	r.expectUnchanged(caseDeletion, "", "a deletion without a token", resource, func() error { return deleteWith() })
+	if r.checksRows() {
+		r.expectUnchanged(caseDeletion, "", "a deletion without a token", resource, func() error { return deleteWith() })
+	}
 	r.expectState(caseDeletion, "", "B deletes", resource, deleteWith(b), writtenBy(b, ""))
 	r.expectRejection(caseMarkOutlivesValue, r.mainPath(), "A writes late, after B deleted", resource, a)
 }

@@ -3,13 +3,14 @@ package conform
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/highwater/highwater/fence"
 )
 
-// Exempter is a SQL Target whose tables can have exemptions: unguarded columns, inserts without a token, and
-// maintenance.
+// Exempter is a SQL Target whose tables can have exemptions: unguarded columns and operations, inserts without a
+// token, and maintenance.
 type Exempter interface {
 	// ExemptTable creates a scratch table, which Close drops. It returns nil if no guarded table has an exemption.
 	ExemptTable(ctx context.Context) (*ExemptTable, error)
@@ -30,6 +31,10 @@ type ExemptTable struct {
 	Begin func(ctx context.Context, statements []Statement, tokens ...fence.Token) (Pending, error)
 	// Query is Database.Query.
 	Query func(ctx context.Context, statement Statement) (string, error)
+	// Operations has the --operations of each of the user's tables; an empty list stands for all three. GuardOnly
+	// replaces the scratch table's exemptions with one of those lists.
+	Operations [][]string
+	GuardOnly  func(ctx context.Context, operations []string) error
 }
 
 // exemptTarget presents an ExemptTable as a Target. A resource's value is its row count, value and note.
@@ -140,6 +145,7 @@ func (r *run) exemptions() {
 	})
 	r.firstClaim(t)
 	r.maintenance(t, a)
+	r.operations(table)
 }
 
 // steps runs each step with value in place of {value}. Only a token may move the mark.
@@ -184,7 +190,7 @@ func (r *run) firstClaim(t exemptTarget) {
 // maintenance checks that maintenance lasts one transaction, keeps the mark, and is recorded.
 func (r *run) maintenance(t exemptTarget, late fence.Token) {
 	if t.table.BeginMaintenance == "" {
-		r.skip("maintenance (59): the check's role is not a maintainer")
+		r.skip(fmt.Sprintf("maintenance (%d): the check's role is not a maintainer", caseMaintenance))
 		return
 	}
 	const reason = ProbeResource
@@ -199,5 +205,5 @@ func (r *run) maintenance(t exemptTarget, late fence.Token) {
 	after := must(r, count)
 	r.record(Result{Case: caseMaintenance, What: "maintenance is recorded", Expected: "a count above " + before,
 		Seen: after, OK: after != before})
-	r.skip("maintenance by other roles (59): the check has only one role")
+	r.skip(fmt.Sprintf("maintenance by other roles (%d): the check has only one role", caseMaintenance))
 }

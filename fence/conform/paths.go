@@ -179,13 +179,14 @@ func (o *userPaths) Read(ctx context.Context, resource string) (string, error) {
 	return o.send(ctx, o.read.HTTP, f)
 }
 
+func usesToken(t template) bool { return slices.Contains(t.names, "token") }
+
 // fill returns the statements with their arguments, and whether they present the token themselves.
 func (a action) fill(f substitution) (statements []Statement, presentsToken bool) {
 	values := map[string]any{"resource": f.resource, "value": f.value}
 	if f.token != "" {
 		values["token"] = f.token
 	}
-	usesToken := func(t template) bool { return slices.Contains(t.names, "token") }
 	all := a.statements
 	if presentsToken = slices.ContainsFunc(all, usesToken); presentsToken && f.token == "" {
 		if rest := slices.DeleteFunc(slices.Clone(all), usesToken); len(rest) > 0 {

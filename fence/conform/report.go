@@ -65,6 +65,9 @@ var promises = map[fence.Level]string{
 func (r Report) WriteText(w io.Writer) {
 	fmt.Fprintf(w, "Conformance of a guard against late writers\n\n")
 	if promise, ok := promises[r.Level]; ok && r.Holds {
+		if r.Cooperative {
+			fmt.Fprintln(w, "The guard is cooperative: a write without a token is not checked, unless its table is guarded.")
+		}
 		fmt.Fprintf(w, `%s. This requires
   that a new holder presents its token before it reads (case 38)
   after a restore of the target, before any write:     highwater fence raise %s --from-authority

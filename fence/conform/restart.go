@@ -41,7 +41,7 @@ func (r *run) sealAndRestart() {
 		OK: after.matches(before)})
 	for _, path := range r.target.Paths() {
 		r.expectRejection(caseRestart, path, lateName+" writes late, after the restart", r.Resource, late)
-		r.expectRejection(caseRestart, path, "a write without a token, after the restart", r.Resource)
+		r.expectNeedsToken(caseRestart, path, "a write without a token, after the restart")
 	}
 	r.expectWrite(caseRestart, path, currentName+" writes, after the restart", current)
 }

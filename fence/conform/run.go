@@ -106,6 +106,7 @@ func (r *run) all() (err error) {
 	}
 	r.record(Result{Case: caseLevel, What: "the guard's enforcement level", Expected: "a level that enforces something",
 		Seen: string(r.report.Level), OK: r.report.Level != fence.LevelNone})
+	r.noteCooperative()
 	if !r.Owners {
 		return r.runCases("your own write paths: list them with --paths", r.everyPath, r.races, r.invalidTokens,
 			r.foreignTokens, r.names, r.comparisons, r.deletion, r.overlaps, r.eviction, r.exemptions, r.lostUpdates,

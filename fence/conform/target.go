@@ -128,6 +128,9 @@ type About struct {
 	Findings []fence.Finding `json:"findings"`
 	// Access lists who can write to the guarded data. It reveals write paths that the check may have missed.
 	Access []Access `json:"access,omitempty"`
+	// Cooperative is set for a SQL database with a cooperative guard. Outside its guarded tables, if it has any, a write
+	// is accepted without a token of its resource.
+	Cooperative bool `json:"cooperative,omitzero"`
 }
 
 // Access is one account's write access to guarded data.

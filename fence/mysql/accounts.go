@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
@@ -84,9 +85,10 @@ func grantees(ctx context.Context, q sqlrows.Querier, procedure string) ([]strin
 // writePrivileges allow changing rows.
 var writePrivileges = []string{"INSERT", "UPDATE", "DELETE"}
 
-// writersOf returns the named writers or, if there are none, all accounts that may write to the table.
+// writersOf returns the named writers or, if there are none, all accounts that may write to the table. A cooperative
+// guard has only named ones.
 func writersOf(ctx context.Context, q sqlrows.Querier, t table, named []string) (writers []string, err error) {
-	if len(named) > 0 {
+	if len(named) > 0 || t.isCooperative() {
 		return named, nil
 	}
 	admins, err := administrators(ctx, q)
@@ -161,14 +163,28 @@ func (v *inspection) accounts() error {
 	if err != nil {
 		return err
 	}
+	writesWithoutTokens := func(a grant) bool {
+		return len(a.may(writePrivileges...)) > 0 && !slices.Contains(entering, a.who()) && !slices.Contains(entering, "PUBLIC")
+	}
+	if v.to.Cooperative {
+		var others []string
+		err := each(v.database, "", func(a grant) {
+			if writesWithoutTokens(a) {
+				others = append(others, a.who())
+			}
+		})
+		if err != nil {
+			return err
+		}
+		v.to.Findings = append(v.to.Findings, sqlguard.NotWriters(others)...)
+	}
 	for _, g := range v.guards {
 		err := each(g.schema, g.name, func(a grant) {
 			if privileges := a.may(privileges...); len(privileges) > 0 {
 				v.find(fence.Weakens, g.String(),
 					"%s can bypass or remove the guard: it has %s", a.who(), strings.Join(privileges, ", "))
 			}
-			if len(a.may(writePrivileges...)) > 0 && !slices.Contains(entering, a.who()) &&
-				!slices.Contains(entering, "PUBLIC") {
+			if writesWithoutTokens(a) {
 				v.find(fence.Note, g.String(), "%s can write to it but cannot call fence.enter; reinstall", a.who())
 			}
 		})
@@ -217,7 +233,7 @@ func access(ctx context.Context, q sqlrows.Querier) (all []conform.Access, err e
 		return nil, err
 	}
 	for _, g := range tables {
-		if g.table == probed {
+		if g.table == probed || g.isCooperative() {
 			continue
 		}
 		privileges, err := grants(ctx, q, g.schema, g.name)

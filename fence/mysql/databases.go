@@ -13,6 +13,12 @@ import (
 	"github.com/highwater/highwater/internal/shell"
 )
 
+// currentDatabase returns the connection's database, or "".
+func currentDatabase(ctx context.Context, q sqlrows.Querier) (name string, err error) {
+	err = q.QueryRowContext(ctx, "SELECT IFNULL(DATABASE(), '')").Scan(&name)
+	return name, err
+}
+
 // skipDropped stops inspecting the tables that are gone from databases other than the connection's. They say
 // nothing about the guard of the tables that remain.
 func (v *inspection) skipDropped() error {
@@ -21,9 +27,9 @@ func (v *inspection) skipDropped() error {
 		var dropped bool
 		err := v.conn.QueryRowContext(v.ctx, `SELECT
 			NOT EXISTS (SELECT 1 FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = ?)
-			OR CAST(IFNULL(DATABASE(), ?) AS BINARY) <> ? AND NOT EXISTS (
+			OR NOT ? AND CAST(IFNULL(DATABASE(), ?) AS BINARY) <> ? AND NOT EXISTS (
 				SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?)`,
-			g.schema, g.schema, g.schema, g.schema, g.name).Scan(&dropped)
+			g.schema, g.isCooperative(), g.schema, g.schema, g.schema, g.name).Scan(&dropped)
 		if err != nil {
 			return err
 		}
@@ -82,8 +88,8 @@ func (v *inspection) sharedNames() error {
 type markUsers struct{ own, others []guarded }
 
 func readMarkUsers(ctx context.Context, q sqlrows.Querier) (u markUsers, err error) {
-	var database string
-	if err := q.QueryRowContext(ctx, "SELECT IFNULL(DATABASE(), '')").Scan(&database); err != nil || database == "" {
+	database, err := currentDatabase(ctx, q)
+	if err != nil || database == "" {
 		return u, err
 	}
 	fields := func(g *guarded) []any { return []any{&g.schema, &g.name, &g.resource} }

@@ -13,8 +13,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Install guards a table. Call it again to upgrade or repair the guard, or to change its options; marks are
-// kept. While one of the guard's procedures is being replaced, writes that use it fail.
+// Install guards a table, or installs a cooperative guard. Call it again to upgrade or repair the guard, or to change its
+// options; marks are kept. While one of the guard's procedures is being replaced, writes that use it fail.
 //
 // An invalid option is a *lease.Error that names the field. Install returns fence.ErrBusy if open transactions
 // do not finish within LockTimeout. DDL commits implicitly, so after a failure Install removes what it added.
@@ -36,7 +36,7 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		if err != nil {
 			return err
 		}
-		if err = g.install(ctx, conn, o); err == nil {
+		if err = g.install(ctx, conn, o); err == nil && !o.Cooperative {
 			samples, err = sqlrows.Texts(ctx, conn,
 				"SELECT IFNULL(CAST(("+g.resource+"\n) AS CHAR), '') FROM "+g.qualify(g.name)+notAView+" LIMIT 3")
 		}
@@ -49,7 +49,9 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		return Inspection{}, err
 	}
 	report, err := Verify(ctx, db)
-	report.Installed, report.Samples = g.String(), samples
+	if !o.Cooperative {
+		report.Installed, report.Samples = g.String(), samples
+	}
 	return report, addHint(err, "the guard of "+g.String()+" is installed, but could not be inspected")
 }
 
@@ -60,6 +62,10 @@ func preflight(ctx context.Context, conn *sql.Conn, o InstallOptions) (g guarded
 	}
 	if err := installable(ctx, conn); err != nil {
 		return g, err
+	}
+	if o.Cooperative {
+		t, err := findCooperative(ctx, conn)
+		return o.guarded(t), err
 	}
 	t, err := find(ctx, conn, o.Table)
 	if err != nil {
@@ -177,7 +183,7 @@ func (g guarded) install(ctx context.Context, conn *sql.Conn, o InstallOptions) 
 	if err != nil {
 		return err
 	}
-	for _, other := range tables {
+	for _, other := range slices.DeleteFunc(tables, guarded.isCooperative) {
 		if err := run(ctx, conn, other.grantToOwner()); ignore(err, errNoTable) != nil {
 			return err
 		}

@@ -17,10 +17,13 @@ const leftoversSQL = `SELECT DISTINCT CONCAT(EVENT_OBJECT_SCHEMA, '.', EVENT_OBJ
 // missing returns the error for a server without the guard's tables.
 func missing(ctx context.Context, q sqlrows.Querier) error {
 	tables, err := sqlrows.Texts(ctx, q, leftoversSQL+" ORDER BY 1")
-	if err != nil || len(tables) == 0 {
-		return ErrNotInstalled
+	if err == nil && len(tables) > 0 {
+		return lost.Error(ErrNotInstalled, "its triggers remain on "+strings.Join(tables, ", "))
 	}
-	return lost.Error(ErrNotInstalled, "its triggers remain on "+strings.Join(tables, ", "))
+	if rows, err := sqlrows.Texts(ctx, q, hadCooperativeSQL); err == nil && len(rows) > 0 {
+		return lost.Error(ErrNotInstalled, "the procedures of a cooperative guard remain")
+	}
+	return ErrNotInstalled
 }
 
 // lostMarks reports marks that were lost and have not been raised since.

@@ -16,7 +16,7 @@ const DefaultLockTimeout = 3 * time.Second
 // InstallOptions selects the table to guard; [fence.TableOptions] describes the fields. All tables of a server share
 // marks. In MariaDB and MySQL:
 //
-//   - Table's database defaults to that of the connection.
+//   - Table's database defaults to that of the connection. A cooperative guard belongs to that database.
 //   - In Resource, || concatenates, whatever the server's sql_mode.
 //   - A writer or maintainer is app (a role, or app@%) or app@localhost.
 //   - LockTimeout must be whole seconds.
@@ -24,7 +24,8 @@ const DefaultLockTimeout = 3 * time.Second
 type InstallOptions fence.TableOptions
 
 func (o *InstallOptions) guarded(t table) guarded {
-	return guarded{t, o.Resource, o.Mode, o.Evict, o.NoEvict, Exemptions{o.Columns, o.AllowInsert, o.Maintainers}}
+	exemptions := Exemptions{o.Columns, o.AllowInsert, o.Maintainers, o.Operations}
+	return guarded{t, o.Resource, o.Mode, o.Evict, o.NoEvict, exemptions}
 }
 
 func (o *InstallOptions) check() error {
@@ -40,9 +41,15 @@ func (o *InstallOptions) check() error {
 	if slices.ContainsFunc(o.Maintainers, func(m string) bool { return strings.EqualFold(m, "public") }) {
 		return lease.BadRequest("maintainer", "must name an account or a role other than public")
 	}
+	if o.Cooperative {
+		return nil
+	}
 	if _, _, err := bind(o.Resource, "NEW"); err != nil {
 		return err
 	}
-	_, err := parseTable(o.Table)
+	t, err := parseTable(o.Table)
+	if t.isCooperative() {
+		return lease.BadRequest("table", "must not be %s, which is reserved", cooperativeName)
+	}
 	return err
 }

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,16 +9,16 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// Plan returns the SQL that Install runs, for use in a migration: mariadb DATABASE < PLAN. Writers must be
+// Plan returns the SQL that Install runs, for use in a migration: mariadb DATABASE < PLAN. A table's Writers must be
 // named. DDL commits implicitly, so a script that fails is not rolled back; it can be run again.
 func Plan(o InstallOptions) (string, error) {
 	if err := o.check(); err != nil {
 		return "", err
 	}
-	if len(o.Writers) == 0 {
+	if len(o.Writers) == 0 && !o.Cooperative {
 		return "", lease.BadRequest("writer", "must be given with --print")
 	}
-	t, err := parseTable(o.Table)
+	t, err := parseTable(cmp.Or(o.Table, cooperativeName))
 	if err != nil {
 		return "", err
 	}
@@ -51,8 +52,19 @@ func keepingSettings(script string) string {
 // writerProcedures are granted to every writer.
 var writerProcedures = []string{"enter", "leave", "blocker", "count_eviction", "evict", "take_over"}
 
-// prepare returns the statements that validate the options, register the table and grant privileges.
-func (g guarded) prepare(writers []string) (all []statement) {
+// computed returns the statements that run the SQL which a query returns, unless that is null.
+func computed(query string) []statement {
+	return []statement{
+		{sql: "SELECT IFNULL((" + query + "), 'DO 0') INTO @fence_computed"},
+		{sql: "PREPARE fence_computed FROM @fence_computed"}, {sql: "EXECUTE fence_computed"},
+	}
+}
+
+// register returns the statements that validate the options and register the table.
+func (g guarded) register() (all []statement) {
+	if g.isCooperative() {
+		return registerCooperative()
+	}
 	// Triggers are created without their database's name, so that a dump can be restored into another.
 	if g.schema != "" {
 		all = append(all, statement{sql: "USE " + quote(g.schema)})
@@ -66,10 +78,29 @@ func (g guarded) prepare(writers []string) (all []statement) {
 			option: "resource", requirement: "must be a deterministic expression over the row, with CHAR columns in RTRIM()"},
 		{sql: "DROP TEMPORARY TABLE fence.check_resource"},
 		{sql: g.selectColumns(), option: "columns", requirement: "must be columns of the table"},
-		{sql: fmt.Sprintf("CALL fence.protect(DATABASE(), %s, %s, %s)",
-			literal(g.name), literal(g.resource), literal(g.guardedColumns()))},
-		{sql: g.grantToOwner()},
 	}...)
+	return append(append(all, g.protect()...), statement{sql: g.grantToOwner()})
+}
+
+// protect calls fence.protect, or does its work for a table with exempt operations. Teaching them to the procedure would
+// take a new version of the guard, which refuses the printed scripts of every other application on the server.
+func (g guarded) protect() []statement {
+	name, resource := literal(g.name), literal(g.resource)
+	if len(g.Operations) == 0 {
+		return []statement{
+			{sql: fmt.Sprintf("CALL fence.protect(DATABASE(), %s, %s, %s)", name, resource, literal(g.guardedColumns()))},
+		}
+	}
+	return slices.Concat(
+		[]statement{{sql: fmt.Sprintf("SELECT CONCAT('fence refused: ', %s, ' cannot be guarded: ', (%s)) INTO @fence_why",
+			name, g.unfitQuery("DATABASE()"))}},
+		computed("SELECT IF(@fence_why IS NULL, NULL, 'CALL fence.refuse(5, @fence_why)')"),
+		[]statement{{sql: fmt.Sprintf("INSERT IGNORE INTO fence.protected VALUES (DATABASE(), %s, %s)", name, resource)}})
+}
+
+// prepare returns the statements that register the table and grant privileges.
+func (g guarded) prepare(writers []string) []statement {
+	all := g.register()
 	grant := func(option string, grantees []string, procedures ...string) {
 		for _, grantee := range grantees {
 			for _, p := range procedures {
@@ -86,7 +117,7 @@ func (g guarded) prepare(writers []string) (all []statement) {
 		all = append(all, g.maintainProcedure())
 		grant("maintainer", g.Maintainers, "maintenance", "next_maintainers", g.maintainedBy())
 	}
-	return all
+	return append(all, grantIsCooperative...)
 }
 
 // activate returns the statements that create the given triggers and then record the options.
@@ -95,12 +126,16 @@ func (g guarded) activate(triggers []statement) (all []statement) {
 		all = append([]statement{{sql: "LOCK TABLES " + quote(g.name) + " WRITE"}}, triggers...)
 		all = append(all, statement{sql: "UNLOCK TABLES"})
 	}
+	all = append(all, g.dropExemptTriggers()...)
 	if !g.noEvict {
 		all = append(all, statement{
 			sql: "DELETE FROM fence.no_evict WHERE table_schema = DATABASE() AND table_name = " + literal(g.name)})
 	}
 	if g.evict { // see sql/tables.sql
 		all = append(all, statement{sql: "DELETE FROM fence.no_evict WHERE table_schema = '' AND table_name = ''"})
+	}
+	if g.isCooperative() {
+		return all
 	}
 	return append(all, statement{sql: g.storeExemptions()},
 		statement{sql: "UPDATE fence.protected SET resource = " + literal(g.resource) +

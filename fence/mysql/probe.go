@@ -24,9 +24,10 @@ import (
 // first write, and drops it on Close.
 type Prober struct {
 	core
-	db      *sql.DB   // opens a new connection for every write
-	conn    *sql.Conn // for setup and cleanup; holds the lock
-	created bool
+	db       *sql.DB   // opens a new connection for every write
+	conn     *sql.Conn // for setup and cleanup; holds the lock
+	created  bool
+	database string // the user's, if the configuration names one
 }
 
 // core provides the methods that all SQL databases share.
@@ -47,7 +48,7 @@ func Probe(ctx context.Context, config *driver.Config) (*Prober, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Prober{db: sql.OpenDB(connector)}
+	p := &Prober{db: sql.OpenDB(connector), database: config.DBName}
 	p.db.SetMaxIdleConns(-1)
 	var localInfile bool
 	conn, err := p.connection(ctx)
@@ -133,6 +134,13 @@ func (p *Prober) create(ctx context.Context) error {
 		return explain(err)
 	}
 	p.created = true
+	registered, err := protected(ctx, conn)
+	if err != nil {
+		return explain(err)
+	}
+	if cooperative, tables := installations(registered, p.database); cooperative && !tables {
+		return nil // the scratch table has no triggers, like the application's tables
+	}
 	if err := guardScratch(ctx, conn, guarded{table: probed, resource: "resource"}); err != nil {
 		return err
 	}
@@ -147,7 +155,10 @@ func guardScratch(ctx context.Context, conn *sql.Conn, g guarded) error {
 		return err
 	}
 	all := []string{"USE " + quote(g.schema), g.grantToOwner()}
-	for _, s := range triggers {
+	for _, s := range append(triggers, g.dropExemptTriggers()...) {
+		if s.creates != nil {
+			all = append(all, s.creates.drop())
+		}
 		all = append(all, s.sql)
 	}
 	return explain(run(ctx, conn, all...))
@@ -178,7 +189,7 @@ func (p *Prober) About(ctx context.Context) (conform.About, error) {
 	if err != nil {
 		return a, err
 	}
-	a.Level, a.Findings = report.Level, report.Findings
+	a.Level, a.Findings, a.Cooperative = report.Level, report.Findings, report.Cooperative
 	conn, err := p.connection(ctx)
 	if err != nil {
 		return a, err

@@ -36,11 +36,21 @@ func (p *Prober) ExemptTable(ctx context.Context) (*conform.ExemptTable, error) 
 	if err != nil {
 		return nil, explain(err)
 	}
+	var operations [][]string
+	for _, g := range tables {
+		operations = append(operations, g.Operations)
+	}
 	return sqlprobe.Exempt(&p.core, conform.ExemptTable{
 		Name:             exempt.String(),
 		Upsert:           "ON DUPLICATE KEY UPDATE value = VALUES(value)",
 		BeginMaintenance: "CALL fence.maintenance({value})",
 		CountMaintenance: "SELECT COUNT(DISTINCT id) FROM fence.maintenance_log WHERE reason = {value}",
+		Operations:       operations,
+		GuardOnly: func(ctx context.Context, operations []string) error {
+			only := exempt
+			only.Exemptions = Exemptions{Operations: operations}
+			return guardScratch(ctx, p.conn, only)
+		},
 	}), nil
 }
 

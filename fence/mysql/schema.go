@@ -109,8 +109,8 @@ func (d dialect) schema(lockTimeout time.Duration) []statement {
 }
 
 func (d dialect) parse(lockTimeout time.Duration, files ...string) (all []statement) {
-	script := strings.NewReplacer("{version}", fmt.Sprint(version), "{unfit}", strings.TrimSpace(unfitSQL),
-		"{leftovers}", leftoversSQL, "{committing}", committingSQL,
+	script := strings.NewReplacer("{version}", fmt.Sprint(version), "{unfit}", unfitFor(nil),
+		"{leftovers}", leftoversSQL, "{had_cooperative}", hadCooperativeSQL, "{committing}", committingSQL,
 		"{lock_timeout}", fmt.Sprint(int(lockTimeout.Seconds())),
 	).Replace(strings.Join(files, "\n"))
 	isComment := func(line string) bool { return strings.HasPrefix(line, "--") }

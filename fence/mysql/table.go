@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/lease"
 )
@@ -92,10 +93,30 @@ func find(ctx context.Context, conn *sql.Conn, text string) (table, error) {
 // unfit returns why a table cannot be guarded, or "".
 func unfit(ctx context.Context, q sqlrows.Querier, g guarded) (string, error) {
 	var why sql.NullString
-	query := strings.NewReplacer("p_schema", literal(g.schema), "p_table", literal(g.name),
-		"p_columns", literal(g.guardedColumns())).Replace(unfitSQL)
-	err := q.QueryRowContext(ctx, query).Scan(&why)
+	err := q.QueryRowContext(ctx, g.unfitQuery(literal(g.schema))).Scan(&why)
 	return why.String, err
+}
+
+// unfitQuery returns sql/unfit.sql for the table. schema is an SQL expression.
+func (g guarded) unfitQuery(schema string) string {
+	return strings.NewReplacer("p_schema", schema, "p_table", literal(g.name),
+		"p_columns", literal(g.guardedColumns())).Replace(unfitFor(g.Operations))
+}
+
+// unfitFor completes sql/unfit.sql, without its comment. A foreign key's action is harmless if what it does to a row
+// needs no token.
+func unfitFor(operations []string) string {
+	const inert = "'RESTRICT', 'NO ACTION'"
+	onUpdate, onDelete, deletes := inert, inert, "DELETE_RULE = 'CASCADE'"
+	if !sqlguard.Guards(operations, sqlguard.Update) {
+		onUpdate, onDelete = onUpdate+", 'CASCADE', 'SET NULL'", onDelete+", 'SET NULL'"
+	}
+	if !sqlguard.Guards(operations, sqlguard.Delete) {
+		onDelete, deletes = onDelete+", 'CASCADE'", "FALSE"
+	}
+	query := strings.TrimSpace(unfitSQL[strings.Index(unfitSQL, "SELECT"):])
+	return strings.NewReplacer("{harmless_on_update}", onUpdate, "{harmless_on_delete}", onDelete,
+		"{deletes_guarded_rows}", deletes).Replace(query)
 }
 
 // sessionDependentColumn describes a column of the expression whose text depends on session settings, or returns "".

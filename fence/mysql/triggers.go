@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
@@ -29,19 +30,22 @@ const reportRow = "fence.report_row"
 // Rows are checked before the change, because the server keeps a change whose error is caught by a function or
 // another trigger. They are checked again after it, because a later trigger or AUTO_INCREMENT can alter the row.
 var events = []struct {
-	suffix, when string
-	body         func(rowChecks) string
+	suffix, operation, when string
+	body                    func(rowChecks) string
 }{
-	{"insert", "BEFORE INSERT", rowChecks.beforeInsert},
-	{"update", "BEFORE UPDATE", rowChecks.beforeUpdate},
-	{"delete", "BEFORE DELETE", rowChecks.beforeDelete},
-	{"inserted", "AFTER INSERT", rowChecks.afterInsert},
-	{"updated", "AFTER UPDATE", rowChecks.afterUpdate},
+	{"insert", sqlguard.Insert, "BEFORE INSERT", rowChecks.beforeInsert},
+	{"update", sqlguard.Update, "BEFORE UPDATE", rowChecks.beforeUpdate},
+	{"delete", sqlguard.Delete, "BEFORE DELETE", rowChecks.beforeDelete},
+	{"inserted", sqlguard.Insert, "AFTER INSERT", rowChecks.afterInsert},
+	{"updated", sqlguard.Update, "AFTER UPDATE", rowChecks.afterUpdate},
 }
 
 // triggers returns the statements that create the table's triggers. Without exemptions their text is the
 // same as in version 1, so upgrading one table leaves the others valid.
 func (g guarded) triggers() (all []statement, err error) {
+	if g.isCooperative() {
+		return nil, nil
+	}
 	c := rowChecks{guarded: g}
 	if c.oldName, _, err = bind(g.resource, "OLD"); err != nil {
 		return nil, err
@@ -50,6 +54,9 @@ func (g guarded) triggers() (all []statement, err error) {
 		return nil, err
 	}
 	for i, name := range g.triggerNames() {
+		if !sqlguard.Guards(g.Operations, events[i].operation) {
+			continue
+		}
 		when, body := events[i].when, c.block(events[i].body(c))
 		create := func(name string) statement {
 			return statement{
@@ -63,6 +70,18 @@ func (g guarded) triggers() (all []statement, err error) {
 		all = append(all, s)
 	}
 	return all, nil
+}
+
+// dropExemptTriggers returns the statements that drop an earlier installation's triggers on operations that now need
+// no token.
+func (g guarded) dropExemptTriggers() (all []statement) {
+	for i, name := range g.triggerNames() {
+		if !sqlguard.Guards(g.Operations, events[i].operation) {
+			all = append(all, statement{sql: "DROP TRIGGER IF EXISTS " + quote(name)},
+				statement{sql: "DROP TRIGGER IF EXISTS " + quote(standInName(name))})
+		}
+	}
+	return all
 }
 
 // rowChecks generates the bodies of a table's triggers.

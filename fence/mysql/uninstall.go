@@ -3,15 +3,28 @@ package mysql
 import (
 	"context"
 	"database/sql"
+	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/lease"
 )
 
 // Uninstall removes the guard from a table and keeps the marks. With dropMarks it removes everything that
-// Install created on the server, and fails if another table is still guarded.
+// Install created on the server, needs no table, and fails if another table is still guarded, or a database has a
+// cooperative guard.
 func Uninstall(ctx context.Context, db *sql.DB, name string, dropMarks bool) error {
+	return uninstall(ctx, db, dropMarks, func(conn *sql.Conn) (table, error) {
+		if name == "" && dropMarks {
+			return table{}, nil
+		}
+		return find(ctx, conn, name)
+	})
+}
+
+// uninstall removes the entry of fence.protected that entry returns, unless that is empty.
+func uninstall(ctx context.Context, db *sql.DB, dropMarks bool, entry func(*sql.Conn) (table, error)) error {
 	return change(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
 		if err := run(ctx, conn, lockInstallers); err != nil {
 			return err
@@ -19,37 +32,52 @@ func Uninstall(ctx context.Context, db *sql.DB, name string, dropMarks bool) err
 		if err := installed(ctx, conn); err != nil {
 			return err
 		}
-		t, err := find(ctx, conn, name)
+		t, err := entry(conn)
 		if err != nil {
 			return err
 		}
-		others := []string{}
-		guarded := false
-		tables, err := protected(ctx, conn)
-		if err != nil {
+		if err := checkUninstall(ctx, conn, t, dropMarks); err != nil {
 			return err
 		}
-		for _, g := range tables {
-			if g.table == t {
-				guarded = true
-			} else {
-				others = append(others, g.table.String())
+		if t != (table{}) {
+			if err := t.unguard(ctx, conn); err != nil || !dropMarks {
+				return err
 			}
-		}
-		if !guarded && !(dropMarks && len(others) == 0) { // the marks may be dropped later
-			return lease.BadRequest("table", "%s is not guarded", t)
-		}
-		if dropMarks && len(others) > 0 {
-			return lease.BadRequest("drop-marks", "the marks are still used by %s", strings.Join(others, ", "))
-		}
-		if err := t.unguard(ctx, conn); err != nil || !dropMarks {
-			return err
 		}
 		if err := dropDatabase(ctx, conn); err != nil {
 			return err
 		}
 		return run(ctx, conn, "DROP USER IF EXISTS "+account(owner))
 	})
+}
+
+// checkUninstall refuses to remove an entry that does not exist, or marks that another entry uses.
+func checkUninstall(ctx context.Context, conn *sql.Conn, t table, dropMarks bool) error {
+	all, err := protected(ctx, conn)
+	if err != nil {
+		return err
+	}
+	database, err := currentDatabase(ctx, conn)
+	if err != nil {
+		return err
+	}
+	var others []string
+	for _, g := range all {
+		if g.table != t {
+			others = append(others, g.String())
+		}
+	}
+	switch {
+	case dropMarks && slices.Contains(others, table{database, cooperativeName}.String()):
+		return sqlguard.StillCooperative()
+	case dropMarks && len(others) > 0:
+		return lease.BadRequest("drop-marks", "the marks are still used by %s", strings.Join(others, ", "))
+	case dropMarks, len(others) < len(all): // the marks may be dropped after the last entry
+		return nil
+	case t.isCooperative():
+		return sqlguard.NotCooperative()
+	}
+	return lease.BadRequest("table", "%s is not guarded", t)
 }
 
 // dropDatabase drops the database fence. Its procedures go first: DROP DATABASE would keep their grants.

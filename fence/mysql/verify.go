@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
@@ -33,6 +34,9 @@ type Inspection struct {
 	Writers []string `json:"writers"`
 	// Evict says whether a new token can end the session of a stalled holder.
 	Evict bool `json:"evict"`
+	// Cooperative is set if the connection's database has a cooperative guard, or without a database if any has. If it
+	// also has guarded tables, Level is theirs.
+	Cooperative bool `json:"cooperative,omitzero"`
 
 	// Install sets Installed to the table's qualified name, and Samples to the resource names of up to three rows. An
 	// empty sample stands for null: no token can write that row.
@@ -44,6 +48,7 @@ type Inspection struct {
 // administrator's privileges to see those of other accounts.
 func Verify(ctx context.Context, db *sql.DB) (Inspection, error) {
 	report := Inspection{Tables: []Table{}, Writers: []string{}}
+	v := &inspection{ctx: ctx, to: &report, best: fence.LevelEnforced}
 	err := onSession(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
 		if err := run(ctx, conn, lockInstallers); err != nil {
 			return err
@@ -51,7 +56,7 @@ func Verify(ctx context.Context, db *sql.DB) (Inspection, error) {
 		if err := installed(ctx, conn); err != nil {
 			return err
 		}
-		v := &inspection{ctx: ctx, conn: conn, to: &report}
+		v.conn = conn
 		for _, step := range []func() error{v.guard, v.lostMarks, v.eviction, v.tables, v.sharedNames, v.accounts, v.server} {
 			if err := step(); err != nil {
 				return err
@@ -59,15 +64,17 @@ func Verify(ctx context.Context, db *sql.DB) (Inspection, error) {
 		}
 		return nil
 	})
-	report.Level = fence.LevelOf(fence.LevelEnforced, report.Findings)
+	report.Level = fence.LevelOf(v.best, report.Findings)
 	return report, err
 }
 
 type inspection struct {
-	ctx    context.Context
-	conn   *sql.Conn
-	to     *Inspection
-	guards []guarded
+	ctx      context.Context
+	conn     *sql.Conn
+	to       *Inspection
+	guards   []guarded
+	database string      // the connection's, if it has one
+	best     fence.Level // the level if there are no findings
 }
 
 func (v *inspection) find(effect fence.Effect, subject, format string, args ...any) {
@@ -146,6 +153,7 @@ func (v *inspection) compare(have, want []object) {
 	}
 }
 
+// protected returns the guarded tables, and the entries of cooperative guards.
 func protected(ctx context.Context, q sqlrows.Querier) ([]guarded, error) {
 	fields := func(g *guarded) []any { return []any{&g.schema, &g.name, &g.resource, &g.mode} }
 	all, err := sqlrows.Collect(ctx, q, fields, `
@@ -169,7 +177,11 @@ func (v *inspection) tables() (err error) {
 	if err := v.skipDropped(); err != nil {
 		return err
 	}
-	if len(v.guards) == 0 {
+	if v.database, err = currentDatabase(v.ctx, v.conn); err != nil {
+		return err
+	}
+	v.cooperative()
+	if len(v.guards) == 0 && !v.to.Cooperative {
 		v.find(fence.Broken, "guard", "no table is guarded")
 	}
 	for _, g := range v.guards {
@@ -186,7 +198,10 @@ func (v *inspection) tables() (err error) {
 // options reports a table's mode and exemptions.
 func (v *inspection) options(g guarded) (err error) {
 	if g.mode == fence.Report {
-		v.find(fence.Broken, g.String(), "the mode is report: late writes are counted, not rejected")
+		v.find(fence.Broken, g.String(), sqlguard.ReportMode)
+	}
+	if sqlguard.Replaceable(fence.Exemptions(g.Exemptions)) {
+		v.find(fence.Weakens, g.String(), sqlguard.ReplaceWeakness)
 	}
 	if len(g.Maintainers) > 0 {
 		// Report who has the privilege now. A restored dump, for example, has no grants.

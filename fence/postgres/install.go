@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,8 +15,9 @@ import (
 	"github.com/highwater/highwater/internal/printable"
 )
 
-// Install guards a table atomically. Run it again to upgrade or repair the guard, or to change its options; marks
-// are kept. Without a superuser there are no event triggers, and the returned enforcement level says so.
+// Install guards a table, or installs the cooperative guard, atomically. Run it again to upgrade or repair the guard,
+// or to change its options; marks are kept. Without a superuser there are no event triggers, and the returned
+// enforcement level says so.
 //
 // A table that cannot be guarded is refused with SQLSTATE TF005. If its open writers outlast LockTimeout, the error
 // is fence.ErrBusy. After an error from the server nothing has changed, unless the message says otherwise.
@@ -35,7 +37,8 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 	}
 	report, err := confirm(ctx, conn, options)
 	if err != nil {
-		err = fmt.Errorf("the guard of %s is installed, but checking it failed: %w", options.Table, err)
+		err = fmt.Errorf("the guard of %s is installed, but checking it failed: %w",
+			cmp.Or(options.Table, "the database"), err)
 	}
 	for _, f := range revoked { // see revoked.sql
 		report.Findings = append(report.Findings,
@@ -75,6 +78,9 @@ func upgradeThenInstall(ctx context.Context, conn *pgx.Conn, options InstallOpti
 
 // confirm checks a committed installation and samples its resource names.
 func confirm(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspection, error) {
+	if options.Cooperative {
+		return Verify(ctx, conn)
+	}
 	if err := run(ctx, conn, options.recheckSQL()); err != nil {
 		return Inspection{}, err
 	}
@@ -99,27 +105,4 @@ func confirm(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 func relation(ctx context.Context, conn *pgx.Conn, table string) (oid uint32, err error) {
 	err = conn.QueryRow(ctx, "select coalesce(pg_catalog.to_regclass($1)::pg_catalog.oid, 0)", table).Scan(&oid)
 	return oid, err
-}
-
-// Uninstall removes the guard from a table, named as in SQL or, if it was dropped, as [Status] lists it. The marks
-// are kept, and the table's writers can still present tokens, unless dropMarks is set. That drops the schema fence,
-// and is refused while another table is guarded. A guard from before v0.7.0 revokes the permission of writers that
-// have no other table, so upgrade it first.
-func Uninstall(ctx context.Context, conn *pgx.Conn, table string, dropMarks bool) error {
-	if err := CheckWritable(ctx, conn); err != nil {
-		return err
-	}
-	if err := installed(ctx, conn); err != nil {
-		return err
-	}
-	rel, err := relation(ctx, conn, table)
-	if err != nil {
-		return err
-	}
-	sql := ownNames + "; SET LOCAL client_min_messages = warning; SET LOCAL " + lockTimeout(DefaultLockTimeout) +
-		dropEvents + fmt.Sprintf("SELECT fence.unprotect(coalesce(fence._name(%d), %s))", rel, literal(table))
-	if dropMarks { // the last table may have been uninstalled earlier
-		return run(ctx, conn, sql+" WHERE EXISTS (SELECT FROM fence.protected);\n"+script("drop"))
-	}
-	return run(ctx, conn, sql+";\n"+script("events"))
 }

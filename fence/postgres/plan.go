@@ -42,9 +42,11 @@ func Plan(options InstallOptions) (string, error) {
 		return oneStatement + options.installSQL(), nil
 	}
 	const begin = "BEGIN ISOLATION LEVEL READ COMMITTED;\n"
-	return "SET client_encoding = 'UTF8';\n" +
-		begin + options.installSQL() + "COMMIT;\n\n" +
-		begin + options.recheckSQL() + "COMMIT;\n", nil
+	sql := "SET client_encoding = 'UTF8';\n" + begin + options.installSQL() + "COMMIT;\n"
+	if options.Cooperative {
+		return sql, nil
+	}
+	return sql + "\n" + begin + options.recheckSQL() + "COMMIT;\n", nil
 }
 
 // oneStatement keeps Atlas from splitting the script, because the delimiter never occurs. Atlas replays migrations on
@@ -62,8 +64,11 @@ BEGIN
 END $$;
 `
 
-// installSQL creates or upgrades the schema, and guards the table.
+// installSQL creates or upgrades the schema, and guards the table or installs the cooperative guard.
 func (o InstallOptions) installSQL() string {
+	if o.Cooperative {
+		return o.withSchema("NULL", o.cooperativeSQL())
+	}
 	return o.withSchema(
 		"pg_catalog.to_regclass("+literal(o.Table)+")::pg_catalog.oid",
 		copySetting("search_path", "fence.saved_search_path")+o.protectSQL()) // the path resolves the table's name
@@ -112,6 +117,9 @@ func (o InstallOptions) protectSQL() string {
 	}
 	if len(o.Maintainers) > 0 {
 		args = append(args, "maintainers => "+array(o.Maintainers))
+	}
+	if len(o.Operations) > 0 {
+		args = append(args, "operations => "+array(o.Operations))
 	}
 	if o.Evict || o.NoEvict {
 		args = append(args, fmt.Sprint("evict => ", o.Evict))

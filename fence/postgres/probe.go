@@ -144,7 +144,7 @@ func (p *Prober) About(ctx context.Context) (a conform.About, err error) {
 		if err != nil {
 			return err
 		}
-		a.Level, a.Findings = report.Level, report.Findings
+		a.Level, a.Findings, a.Cooperative = report.Level, report.Findings, report.Cooperative
 		var version, database string
 		err = tx.QueryRow(ctx, "select current_setting('server_version'), current_database()").Scan(&version, &database)
 		if err != nil {

@@ -29,10 +29,19 @@ func (p *Prober) ExemptTable(ctx context.Context) (*conform.ExemptTable, error) 
 	if err != nil {
 		return nil, err
 	}
+	var operations [][]string
+	for _, t := range tables {
+		operations = append(operations, t.Operations)
+	}
 	return sqlprobe.Exempt(&p.core, conform.ExemptTable{
 		Name:             "fence_verify.exempt",
 		Upsert:           "ON CONFLICT (resource, n) DO UPDATE SET value = excluded.value",
 		BeginMaintenance: "SELECT fence.maintenance({value})",
 		CountMaintenance: "SELECT count(*) FROM fence.maintenance_log WHERE reason = {value}",
+		Operations:       operations,
+		GuardOnly: func(ctx context.Context, operations []string) error {
+			return run(ctx, p.conn,
+				ownNames+"; select fence.protect('fence_verify.exempt', 'resource', operations => "+array(operations)+")")
+		},
 	}), nil
 }

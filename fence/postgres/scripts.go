@@ -8,7 +8,7 @@ import (
 )
 
 // version is the value of fence.settings.version that the scripts install.
-const version = 7
+const version = 8
 
 //go:embed sql
 var scripts embed.FS
@@ -34,8 +34,8 @@ func script(names ...string) string {
 // schemaSQL creates or upgrades the schema fence. Each file builds on those before it.
 func schemaSQL() string {
 	return script("tables", "partitions", "integrity", "errors", "announce", "snapshot", "admit", "evict", "marks",
-		"maintenance", "report", "check", "catalog", "compile", "problems", "grants", "revoked", "protect", "ddl",
-		"ownership")
+		"maintenance", "report", "check", "catalog", "compile", "problems", "grants", "revoked", "protect",
+		"cooperative", "ddl", "ownership")
 }
 
 // dropEvents precedes DDL that the event triggers would refuse. events.sql restores them in the same transaction.

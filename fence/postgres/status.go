@@ -32,8 +32,8 @@ type State struct {
 	Reported    []Reported    `json:"reported"`
 	Maintenance []Maintenance `json:"maintenance"` // the latest 20, newest first
 
-	// Evict is false if a table has [InstallOptions.NoEvict], or if the guard predates eviction, or was upgraded from
-	// one that does and not installed with [InstallOptions.Evict] since.
+	// Evict is false if an installation has [InstallOptions.NoEvict], or if the guard predates eviction, or was upgraded
+	// from one that does and not installed with [InstallOptions.Evict] since.
 	Evict     bool                `json:"evict"`
 	Evictions int64               `json:"evictions"`          // the number of sessions ended
 	Blockers  []fence.Blocker     `json:"blockers,omitempty"` // the oldest 20

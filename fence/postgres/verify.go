@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/internal/printable"
 )
 
@@ -22,6 +23,7 @@ type Table struct {
 	AllowInsert bool       `json:"allow_insert,omitempty"`
 	Maintainers []string   `json:"maintainers,omitempty"`
 	NoEvict     bool       `json:"no_evict,omitempty"`
+	Operations  []string   `json:"operations,omitempty"`
 }
 
 // exemptions returns a note for each kind of write that needs no token.
@@ -29,6 +31,9 @@ func (t Table) exemptions() (notes []fence.Finding) {
 	note := func(text string) {
 		notes = append(notes,
 			fence.Finding{Effect: fence.Note, Subject: t.Name, Text: "exemption: " + printable.Line(text)})
+	}
+	if len(t.Operations) > 0 {
+		note(sqlguard.DescribeOperations(t.Operations))
 	}
 	if len(t.Columns) > 0 {
 		note("UPDATE needs a token only to change " + strings.Join(t.Columns, ", ") + " or the resource name")
@@ -50,6 +55,8 @@ type Inspection struct {
 	Tables   []Table         `json:"tables"`
 	// Writers are the roles that were granted fence.enter. They include the writers of tables whose guard was removed.
 	Writers []string `json:"writers"`
+	// Cooperative is set if the database has a cooperative guard. If it also has guarded tables, Level is theirs.
+	Cooperative bool `json:"cooperative,omitzero"`
 
 	// Install sets Installed to the table's qualified name, and Samples to the resource names of up to three rows.
 	// An empty sample stands for null: no token can write that row.
@@ -68,12 +75,13 @@ func Verify(ctx context.Context, conn *pgx.Conn) (report Inspection, err error) 
 }
 
 // tablesSQL reads the options through JSON, because older versions lack their columns.
-const tablesSQL = `
+var tablesSQL = `
 	select p.relname, p.resource, p.mode,
 	       array(select w from unnest(p.writers) w where w = 'public' or to_regrole(quote_ident(w)) is not null),
 	       coalesce(c.relowner::regrole::text, ''),
 	       (select count(*) from fence.protected q where q.root = p.root and q.rel <> p.rel)::int,
-	       x.guarded_columns, x.allow_insert is true, nullif(x.maintainers, '{}'), x.evict is false
+	       x.guarded_columns, x.allow_insert is true, nullif(x.maintainers, '{}'), x.evict is false,
+	       ` + script("operations") + `
 	from fence.protected p left join pg_class c on c.oid = p.rel,
 	     jsonb_to_record(to_jsonb(p))
 	       x (guarded_columns text[], allow_insert boolean, maintainers text[], evict boolean)
@@ -88,6 +96,7 @@ const writersSQL = `
 const evictsSQL = `
 	select version >= 4 and not to_jsonb(s) @> '{"no_evict": true}'
 	   and not exists (select from fence.protected p where to_jsonb(p) @> '{"evict": false}')
+	   and to_regclass('fence.cooperative_no_evict') is null
 	from fence.settings s`
 
 func inspect(ctx context.Context, tx pgx.Tx) (report Inspection, err error) {
@@ -103,7 +112,7 @@ func inspect(ctx context.Context, tx pgx.Tx) (report Inspection, err error) {
 	if report.Findings, err = changedFunctions(ctx, tx, report.Version); err != nil {
 		return report, err
 	}
-	findings, err := collect[fence.Finding](ctx, tx, script("findings"))
+	findings, err := collect[fence.Finding](ctx, tx, script("findings"), sqlguard.ReportMode)
 	if err != nil {
 		return report, err
 	}
@@ -111,8 +120,9 @@ func inspect(ctx context.Context, tx pgx.Tx) (report Inspection, err error) {
 	for _, t := range report.Tables {
 		report.Findings = append(report.Findings, t.exemptions()...)
 	}
-	report.Level = fence.LevelOf(fence.LevelEnforced, report.Findings)
-	return report, nil
+	best, err := report.readCooperative(ctx, tx)
+	report.Level = fence.LevelOf(best, report.Findings)
+	return report, err
 }
 
 // collect scans each row of a query into the fields of a T, by position.

@@ -3,6 +3,7 @@ package sqlite
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/fence"
@@ -13,14 +14,31 @@ import (
 )
 
 // Exemptions are the writes to a guarded table that need no token. Inserts and updates still need
-// PRAGMA recursive_triggers = ON: without it, OR REPLACE deletes rows without firing their triggers.
+// PRAGMA recursive_triggers = ON: without it, OR REPLACE deletes rows without firing their triggers. With
+// Operations, only transactions that present a token need it, so that other writers stay as they are; [Verify] reports
+// what that leaves open.
 //
 // A maintainer begins by inserting a row into fence_maintenance. SQLite has no users, so a role is a name that the
 // caller states; it is not authenticated.
 type Exemptions fence.Exemptions
 
 func (e Exemptions) describe() []string {
+	if len(e.Operations) > 0 {
+		return sqlguard.Describe(fence.Exemptions(e), "")
+	}
 	return sqlguard.Describe(fence.Exemptions(e), " (requires PRAGMA recursive_triggers = ON)")
+}
+
+// weakness says how an exempt operation can have the effect of a guarded one, or is empty if it cannot.
+func (e Exemptions) weakness() string {
+	switch {
+	case sqlguard.Replaceable(fence.Exemptions(e)):
+		return sqlguard.ReplaceWeakness
+	case slices.Contains(e.Operations, sqlguard.Delete):
+		return "warning: REPLACE can delete or overwrite a row without a token, " +
+			"unless its connection has PRAGMA recursive_triggers = ON"
+	}
+	return ""
 }
 
 // store returns the SQL that replaces a table's rows in fence_exemptions.
@@ -32,6 +50,7 @@ func (e Exemptions) store(table string) string {
 		}
 	}
 	add("column", e.Columns...)
+	add("operation", e.Operations...)
 	add("maintainer", e.Maintainers...)
 	if e.AllowInsert {
 		add("insert", "")
@@ -52,6 +71,8 @@ func loadExemptions(ctx context.Context, q sqlrows.Querier, table string) (e Exe
 			e.Columns = append(e.Columns, value)
 		case "maintainer":
 			e.Maintainers = append(e.Maintainers, value)
+		case "operation":
+			e.Operations = append(e.Operations, value)
 		case "insert":
 			e.AllowInsert = true
 		}

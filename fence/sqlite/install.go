@@ -16,7 +16,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// InstallOptions selects the table to guard. Table and Resource are required.
+// InstallOptions selects the table to guard. Table and Resource are required, unless Cooperative is set.
 type InstallOptions struct {
 	// Table is the table's name, without quotes.
 	Table string
@@ -29,6 +29,9 @@ type InstallOptions struct {
 	Exemptions *Exemptions
 	// NoTransaction makes Plan omit BEGIN and COMMIT. Install ignores it.
 	NoTransaction bool
+	// Cooperative installs only the marks and the means to present a token, and touches no table. A stale token is
+	// rejected, but a write without a token is not checked. It excludes all other options except NoTransaction.
+	Cooperative bool
 }
 
 func (o *InstallOptions) guarded() guarded {
@@ -41,19 +44,22 @@ func (o *InstallOptions) guarded() guarded {
 
 func (o *InstallOptions) check() error {
 	g := o.guarded()
-	err := sqlguard.CheckOptions(&fence.TableOptions{
-		Table: o.Table, Resource: o.Resource, Columns: g.Columns, Maintainers: g.Maintainers,
-	})
-	if err != nil {
+	shared := fence.TableOptions{
+		Table: o.Table, Resource: o.Resource, Mode: o.Mode, Cooperative: o.Cooperative,
+		Columns: g.Columns, AllowInsert: g.AllowInsert, Maintainers: g.Maintainers, Operations: g.Operations,
+	}
+	if err := sqlguard.CheckOptions(&shared); err != nil {
 		return err
 	}
+	g.Operations = shared.Operations
+	o.Mode, o.Exemptions = shared.Mode, &g.Exemptions
 	if timeZoneModifier.MatchString(o.Resource) {
 		return lease.BadRequest("resource", "must not use 'localtime' or 'utc', which depend on the time zone")
 	}
 	if isGuardName(o.Table) || strings.HasPrefix(strings.ToLower(o.Table), "sqlite_") {
 		return lease.BadRequest("table", "%s cannot be guarded: the prefixes fence_ and sqlite_ are reserved", o.Table)
 	}
-	return o.Mode.Check()
+	return nil
 }
 
 // timeZoneModifier matches date modifiers that SQLite accepts in an index until a row has a date.
@@ -78,13 +84,17 @@ DROP TABLE temp.fence_check;
 		fmt.Fprintf(&b, "INSERT INTO fence_report (name) SELECT %s WHERE NOT EXISTS (SELECT 1 FROM fence_report "+
 			"WHERE name = %[1]s);\n", literal(g.name))
 	}
-	for _, t := range g.triggers() {
+	triggers, exempt := g.triggers()
+	for _, name := range exempt {
+		fmt.Fprintf(&b, "DROP TRIGGER IF EXISTS %s;\n", quote(name))
+	}
+	for _, t := range triggers {
 		b.WriteString(t.plan())
 	}
 	return b.String()
 }
 
-// Plan returns the SQL that guards a table, for use in a migration. It is one transaction unless
+// Plan returns the SQL of an installation, for use in a migration. It is one transaction unless
 // NoTransaction is set. It does not support tables WITHOUT ROWID, and unlike Install it does not inspect the
 // table's other triggers; run Verify afterwards.
 func Plan(o InstallOptions) (string, error) {
@@ -92,18 +102,28 @@ func Plan(o InstallOptions) (string, error) {
 		return "", err
 	}
 	g := o.guarded()
-	script := refuseIfAny("no column "+rowid, // it would hide the real rowid
-		"SELECT 1 FROM pragma_table_xinfo("+literal(g.name)+") WHERE name = '"+rowid+"' COLLATE NOCASE") +
-		refuseIfAny("PRAGMA encoding is UTF-8", "SELECT 1 FROM pragma_encoding WHERE encoding <> 'UTF-8'") +
-		"SELECT " + rowid + " FROM " + quote(g.name) + " LIMIT 0;\n"
-	if len(g.Columns) > 0 {
-		script += refuseIfAny("the guarded columns exist and are not generated", g.unusableColumns())
+	script := refuseIfAny("PRAGMA encoding is UTF-8", "SELECT 1 FROM pragma_encoding WHERE encoding <> 'UTF-8'")
+	shared := lostPlan() + schemaPlan(g.Exemptions)
+	if o.Cooperative {
+		script += shared + cooperativePlan
+	} else {
+		script += g.requirements() + shared + g.store(g.name) + g.plan()
 	}
-	script += lostPlan() + schemaPlan(g.Exemptions) + g.store(g.name) + g.plan()
 	if o.NoTransaction {
 		return script, nil
 	}
 	return "BEGIN IMMEDIATE;\n" + script + "COMMIT;\n", nil
+}
+
+// requirements returns SQL that fails if the table cannot be guarded.
+func (g guarded) requirements() string {
+	script := refuseIfAny("no column "+rowid, // it would hide the real rowid
+		"SELECT 1 FROM pragma_table_xinfo("+literal(g.name)+") WHERE name = '"+rowid+"' COLLATE NOCASE") +
+		"SELECT " + rowid + " FROM " + quote(g.name) + " LIMIT 0;\n"
+	if len(g.Columns) > 0 {
+		script += refuseIfAny("the guarded columns exist and are not generated", g.unusableColumns())
+	}
+	return script
 }
 
 // refuseIfAny returns SQL that fails, naming the requirement, if query returns a row.
@@ -114,13 +134,16 @@ DROP TABLE temp.fence_check;
 `, quote(requirement), query)
 }
 
-// Install guards a table in one transaction. Call it again to upgrade or repair the guard, or to change its
-// options; marks are kept. It returns fence.ErrBusy if another writer does not finish in time.
+// Install guards a table, or installs the cooperative guard, in one transaction. Call it again to upgrade or repair the
+// guard, or to change its options; marks are kept. It returns fence.ErrBusy if another writer does not finish in time.
 //
 // It rejects views, virtual tables, and tables with a trigger that could skip the guard's triggers.
 func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, error) {
 	if err := o.check(); err != nil {
 		return Inspection{}, err
+	}
+	if o.Cooperative {
+		return installCooperative(ctx, db)
 	}
 	var samples []string
 	g := o.guarded()
@@ -134,18 +157,13 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		if err := g.checkColumns(ctx, tx); err != nil {
 			return err
 		}
-		if _, err := tx.ExecContext(ctx, lostPlan()); err != nil {
+		if err := installSchema(ctx, tx, g.Exemptions); err != nil {
 			return err
 		}
 		if err := unguard(ctx, tx, g.name); err != nil {
 			return err
 		}
-		for _, own := range ownTables { // earlier versions used other trigger names
-			if err := dropTriggers(ctx, tx, own); err != nil {
-				return err
-			}
-		}
-		if _, err := tx.ExecContext(ctx, schemaPlan(g.Exemptions)+g.store(g.name)+g.plan()); err != nil {
+		if _, err := tx.ExecContext(ctx, g.store(g.name)+g.plan()); err != nil {
 			return err
 		}
 		// The expression is safe to run: it comes from the file's owner, and an index has accepted it.
@@ -159,6 +177,20 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 	report, err := Verify(ctx, db)
 	report.Installed, report.Samples = g.name, samples
 	return report, err
+}
+
+// installSchema creates, upgrades or repairs the objects that all installations share.
+func installSchema(ctx context.Context, tx *sql.Tx, e Exemptions) error {
+	if _, err := tx.ExecContext(ctx, lostPlan()); err != nil {
+		return err
+	}
+	for _, own := range ownTables { // earlier versions used other trigger names
+		if err := dropTriggers(ctx, tx, own); err != nil {
+			return err
+		}
+	}
+	_, err := tx.ExecContext(ctx, schemaPlan(e))
+	return err
 }
 
 // installable refuses a database with a newer guard or with unrelated fence_ tables. It also refuses UTF-16, in which a

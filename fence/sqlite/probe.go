@@ -7,12 +7,14 @@ import (
 	"errors"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
 	"github.com/highwater/highwater/fence/fencesqlite"
 	"github.com/highwater/highwater/fence/internal/sqlprobe"
+	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
 
 // Prober is the conformance check's target for a database. It creates the scratch table highwater_verify at the
@@ -57,8 +59,16 @@ func (p *Prober) create(ctx context.Context) error {
 		if err := drop(ctx, tx); err != nil { // left by a check that was killed
 			return err
 		}
-		g := guarded{name: "highwater_verify", resource: "resource", key: []string{rowid}}
-		_, err := tx.ExecContext(ctx, probeSQL+g.plan())
+		registered, err := sqlrows.Texts(ctx, tx, "SELECT name FROM fence_protected")
+		if err != nil {
+			return err
+		}
+		script := probeSQL
+		// Under a cooperative guard alone, the scratch table has no triggers, like the application's tables.
+		if !slices.Equal(registered, []string{cooperativeTable}) {
+			script += guarded{name: "highwater_verify", resource: "resource", key: []string{rowid}}.plan()
+		}
+		_, err = tx.ExecContext(ctx, script)
 		return err
 	})
 	p.created = err == nil
@@ -94,7 +104,8 @@ func (p *Prober) About(ctx context.Context) (conform.About, error) {
 	if err != nil {
 		return conform.About{}, err
 	}
-	a := conform.About{Marks: "table fence_high_water of " + p.file, Level: report.Level, Findings: report.Findings}
+	a := conform.About{Marks: "table fence_high_water of " + p.file}
+	a.Level, a.Findings, a.Cooperative = report.Level, report.Findings, report.Cooperative
 	err = p.db.QueryRowContext(ctx, "SELECT 'SQLite ' || sqlite_version()").Scan(&a.Server)
 	return a, err
 }

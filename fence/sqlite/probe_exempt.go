@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"slices"
+	"strings"
 
 	"github.com/highwater/highwater/fence/conform"
 	"github.com/highwater/highwater/fence/internal/sqlprobe"
@@ -27,7 +28,23 @@ func (p *Prober) ExemptTable(ctx context.Context) (*conform.ExemptTable, error) 
 	table := sqlprobe.Exempt(&p.core, conform.ExemptTable{
 		Name:   g.name,
 		Upsert: "ON CONFLICT (resource, n) DO UPDATE SET value = excluded.value",
+		GuardOnly: func(ctx context.Context, operations []string) error {
+			only := g
+			only.Exemptions = Exemptions{Operations: operations}
+			return write(ctx, p.db, func(tx *sql.Tx) error {
+				_, err := tx.ExecContext(ctx, only.store(only.name)+only.plan())
+				return err
+			})
+		},
 	})
+	lists, err := sqlrows.Texts(ctx, p.db,
+		"SELECT group_concat(value) FROM fence_exemptions WHERE kind = 'operation' GROUP BY name")
+	if err != nil {
+		return nil, err
+	}
+	for _, list := range lists {
+		table.Operations = append(table.Operations, strings.Split(list, ","))
+	}
 	if slices.Contains(kinds, "maintainer") {
 		g.Maintainers = []string{"highwater_verify"}
 		table.BeginMaintenance = "INSERT INTO fence_maintenance (role, reason) VALUES ('highwater_verify', {value})"

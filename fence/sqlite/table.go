@@ -78,8 +78,8 @@ func unsafeTriggers(ctx context.Context, q sqlrows.Querier, table string) (all [
 			SELECT t.name FROM below JOIN sqlite_schema t ON t.type = 'table'
 			JOIN pragma_foreign_key_list(t.name) k ON k."table" = below.name COLLATE NOCASE)
 		SELECT name, sql, tbl_name = ?1 COLLATE NOCASE,
-			coalesce(rowid > (SELECT rowid FROM sqlite_schema WHERE type = 'trigger'
-			AND name = 'fence_' || ?1 || '_inserted'), 0)
+			coalesce(rowid > (SELECT min(rowid) FROM sqlite_schema WHERE type = 'trigger'
+			AND name IN ('fence_' || ?1 || '_inserted', 'fence_' || ?1 || '_updated')), 0)
 		FROM sqlite_schema WHERE type = 'trigger' AND tbl_name COLLATE NOCASE IN (SELECT name FROM below)
 			ORDER BY name`, table)
 	for _, t := range triggers {

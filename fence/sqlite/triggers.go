@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 )
 
 // guarded is a table with its guard.
@@ -26,7 +27,9 @@ const markedCause = "; its name has a mark in fence_high_water, or is null"
 // the final row, including the effects of defaults and other triggers.
 //
 // The expression is evaluated on the stored row in a subquery, so that its names can refer only to columns.
-func (g guarded) triggers() []object {
+//
+// exempt names the triggers that the table must not have, because their operation needs no token.
+func (g guarded) triggers() (all []object, exempt []string) {
 	row := func(version, condition, cause string) string {
 		var same []string
 		for _, k := range g.key {
@@ -49,9 +52,9 @@ func (g guarded) triggers() []object {
 	setting := " WHERE (SELECT recursive_triggers FROM pragma_recursive_triggers) IS NOT 1"
 	if g.mode == fence.Report { // a change without a token is counted with its row
 		anyClaim = ""
-		if len(g.Columns) == 0 && !g.AllowInsert {
-			setting += " AND EXISTS (SELECT 1 FROM fence_claim)"
-		}
+	}
+	if len(g.Operations) > 0 || g.mode == fence.Report && len(g.Columns) == 0 && !g.AllowInsert {
+		setting += " AND EXISTS (SELECT 1 FROM fence_claim)"
 	}
 	replaced := g.rejectIf("TF005 fence: PRAGMA recursive_triggers must be ON", setting)
 	changed, claimed, cause := "", "", ""
@@ -67,19 +70,22 @@ func (g guarded) triggers() []object {
 	if len(g.Maintainers) > 0 {
 		when = "\nWHEN NOT EXISTS (SELECT 1 FROM fence_maintenance WHERE role IN (" + literals(g.Maintainers, ", ") + "))"
 	}
-	var all []object
-	for _, t := range []struct{ name, event, body string }{
-		{"insert", "BEFORE INSERT", anyClaim + replaced},
-		{"inserted", "AFTER INSERT", row("NEW", claimed, cause)},
-		{"update", "BEFORE UPDATE", replaced + row("OLD", changed, "")},
-		{"updated", "AFTER UPDATE", row("NEW", changed, "")},
-		{"delete", "BEFORE DELETE", row("OLD", "", "")},
+	for _, t := range []struct{ name, operation, event, body string }{
+		{"insert", sqlguard.Insert, "BEFORE INSERT", anyClaim + replaced},
+		{"inserted", sqlguard.Insert, "AFTER INSERT", row("NEW", claimed, cause)},
+		{"update", sqlguard.Update, "BEFORE UPDATE", replaced + row("OLD", changed, "")},
+		{"updated", sqlguard.Update, "AFTER UPDATE", row("NEW", changed, "")},
+		{"delete", sqlguard.Delete, "BEFORE DELETE", row("OLD", "", "")},
 	} {
 		name := "fence_" + g.name + "_" + t.name
+		if !sqlguard.Guards(g.Operations, t.operation) {
+			exempt = append(exempt, name)
+			continue
+		}
 		all = append(all, object{"TRIGGER", name,
 			fmt.Sprintf("CREATE TRIGGER %s %s ON %s%s BEGIN%s\nEND", quote(name), t.event, quote(g.name), when, t.body)})
 	}
-	return all
+	return all, exempt
 }
 
 // changed returns the condition under which an UPDATE needs a token: it changes the value of a guarded

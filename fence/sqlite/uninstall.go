@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/lease"
 )
@@ -57,7 +58,7 @@ func unguard(ctx context.Context, tx *sql.Tx, table string) error {
 }
 
 // Uninstall removes the guard from a table and keeps the marks. With dropMarks it removes everything that
-// Install created, and fails if another table is still guarded.
+// Install created, needs no table, and fails if another table is still guarded or there is a cooperative guard.
 func Uninstall(ctx context.Context, db *sql.DB, table string, dropMarks bool) error {
 	return write(ctx, db, func(tx *sql.Tx) error {
 		if err := installed(ctx, tx); err != nil {
@@ -75,20 +76,28 @@ func Uninstall(ctx context.Context, db *sql.DB, table string, dropMarks bool) er
 		if err := unguard(ctx, tx, table); err != nil || !dropMarks {
 			return err
 		}
-		others, err := sqlrows.Texts(ctx, tx, `SELECT name FROM fence_protected UNION SELECT tbl_name FROM sqlite_schema
+		return dropSchema(ctx, tx)
+	})
+}
+
+// dropSchema drops the marks and all shared objects, unless an installation still uses them.
+func dropSchema(ctx context.Context, tx *sql.Tx) error {
+	others, err := sqlrows.Texts(ctx, tx, `SELECT name FROM fence_protected UNION SELECT tbl_name FROM sqlite_schema
 			WHERE type = 'trigger' AND name LIKE 'fence!_%' ESCAPE '!' AND tbl_name NOT LIKE 'fence!_%' ESCAPE '!' ORDER BY 1`)
-		if err != nil {
+	if err != nil {
+		return err
+	}
+	if slices.Contains(others, cooperativeTable) {
+		return sqlguard.StillCooperative()
+	}
+	if len(others) > 0 {
+		return lease.BadRequest("drop-marks", "the marks are still used by %s", strings.Join(others, ", "))
+	}
+	for _, name := range slices.Concat(optionalTables, ownTables) {
+		if _, err := tx.ExecContext(ctx, "DROP TABLE IF EXISTS "+name); err != nil {
 			return err
 		}
-		if len(others) > 0 {
-			return lease.BadRequest("drop-marks", "the marks are still used by %s", strings.Join(others, ", "))
-		}
-		for _, name := range slices.Concat(optionalTables, ownTables) {
-			if _, err := tx.ExecContext(ctx, "DROP TABLE IF EXISTS "+name); err != nil {
-				return err
-			}
-		}
-		_, err = tx.ExecContext(ctx, "DROP VIEW IF EXISTS fence_installed")
-		return err
-	})
+	}
+	_, err = tx.ExecContext(ctx, "DROP VIEW IF EXISTS fence_installed")
+	return err
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/internal/platform"
 )
@@ -29,6 +30,8 @@ type Inspection struct {
 	Level    fence.Level     `json:"level"`
 	Findings []fence.Finding `json:"findings"`
 	Tables   []Table         `json:"tables"`
+	// Cooperative is set if the database has a cooperative guard. If it also has guarded tables, Level is theirs.
+	Cooperative bool `json:"cooperative,omitzero"`
 
 	// Install sets Installed to the table's name, and Samples to the resource names of up to three rows. An empty
 	// sample stands for null: no token can write that row.
@@ -48,18 +51,18 @@ func Verify(ctx context.Context, db *sql.DB) (Inspection, error) {
 	if err := installed(ctx, tx); err != nil {
 		return report, err
 	}
-	report.Tables = []Table{}
+	report.Level, report.Tables = fence.LevelWhilePrivileges, []Table{}
 	report.Findings = []fence.Finding{{
 		Effect: fence.Weakens, Subject: "file",
 		Text: "SQLite has no users: anyone who can write the file can drop or disable the guard's triggers",
 	}}
 	v := inspection{ctx, tx, &report}
-	for _, step := range []func() error{v.settings, v.lostMarks, v.objects, v.tables, v.file} {
+	for _, step := range []func() error{v.settings, v.lostMarks, v.objects, v.tables, v.cooperative, v.file} {
 		if err := step(); err != nil {
-			return report, err
+			return Inspection{}, err
 		}
 	}
-	report.Level = fence.LevelOf(fence.LevelWhilePrivileges, report.Findings)
+	report.Level = fence.LevelOf(report.Level, report.Findings)
 	return report, nil
 }
 
@@ -158,17 +161,15 @@ func (v inspection) tables() error {
 	all, err := sqlrows.Collect(v.ctx, v.tx, fields,
 		`SELECT name, resource, key, CASE WHEN EXISTS (SELECT 1 FROM sqlite_schema AS s
 			WHERE s.type = 'trigger' AND s.tbl_name = p.name COLLATE NOCASE AND s.sql LIKE '%'||?||'%')
-			THEN 'report' ELSE 'enforce' END FROM fence_protected AS p ORDER BY name`, countPrefix)
+			THEN 'report' ELSE 'enforce' END FROM fence_protected AS p WHERE name <> ? ORDER BY name`,
+		countPrefix, cooperativeTable)
 	if err != nil {
 		return err
-	}
-	if len(all) == 0 {
-		v.find(fence.Broken, "guard", "no table is guarded")
 	}
 	maintained := false
 	for _, g := range all {
 		if g.mode == fence.Report {
-			v.find(fence.Broken, g.name, "the mode is report: late writes are counted, not rejected")
+			v.find(fence.Broken, g.name, sqlguard.ReportMode)
 		}
 		if err := json.Unmarshal(g.keyJSON, &g.key); err != nil {
 			v.find(fence.Broken, g.name, "its key in fence_protected is corrupt; reinstall")
@@ -181,6 +182,9 @@ func (v inspection) tables() error {
 			t.Exemptions = &g.Exemptions
 			v.find(fence.Note, g.name, "exemption: %s", text)
 		}
+		if text := g.weakness(); text != "" {
+			v.find(fence.Weakens, g.name, "%s", text)
+		}
 		v.to.Tables = append(v.to.Tables, t)
 		maintained = maintained || len(g.Maintainers) > 0
 		exists, err := hasTable(v.ctx, v.tx, g.name)
@@ -190,7 +194,8 @@ func (v inspection) tables() error {
 		if !exists {
 			v.find(fence.Broken, g.name, "the table was dropped or renamed; reinstall under its new name, or uninstall")
 		}
-		if err := v.compare(g.triggers()); err != nil {
+		triggers, _ := g.triggers()
+		if err := v.compare(triggers); err != nil {
 			return err
 		}
 		unsafe, err := unsafeTriggers(v.ctx, v.tx, g.name)

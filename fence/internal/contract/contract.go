@@ -75,6 +75,11 @@ type Database struct {
 	// CountsPerUpdate is how much report mode counts for an UPDATE of one row.
 	CountsPerUpdate int64
 	Shop            Shop
+	// Effects are the dialect's own ways to write the table jobs (id, state, note), which has the row 1, and the
+	// operations that make each need a token.
+	Effects map[string][]string
+	// SilentCascades is set if the actions of foreign keys fire no triggers.
+	SilentCascades bool
 }
 
 // Isolation is an isolation level.
@@ -108,6 +113,9 @@ func Run(t *testing.T, open Open) {
 		"GuardPassesTheConformanceCheck":        guardPassesTheConformanceCheck,
 		"ExemptionsPassTheConformanceCheck":     exemptionsPassTheConformanceCheck,
 		"PruneKeepsRejectionsAndLiveLeases":     pruneKeepsRejectionsAndLiveLeases,
+		"CooperativeGuardChecksOnlyTokens":      cooperativeGuardChecksOnlyTokens,
+		"OnlyListedOperationsNeedAToken":        onlyListedOperationsNeedAToken,
+		"WorkQueueProcessesEachOrderOnce":       workQueueProcessesEachOrderOnce,
 	}) {
 		run(t, open, name, scenario)
 	}

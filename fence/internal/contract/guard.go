@@ -224,6 +224,7 @@ func (g *guard) want(query string, want any) {
 // state is what the dialects' types State and Inspection have in common.
 type state struct {
 	Level                 fence.Level
+	Cooperative           bool
 	Findings              []fence.Finding
 	Tables                []struct{}
 	Marks, Highest, Least int64

@@ -2,6 +2,7 @@
 package sqlguard
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"slices"
@@ -12,31 +13,33 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// CheckOptions validates the options that mean the same in every database, and fills in the default mode.
+// CheckOptions validates the options that mean the same in every database, fills in the default mode, and normalizes
+// the operations.
 func CheckOptions(o *fence.TableOptions) error {
 	switch {
+	case o.Evict && o.NoEvict:
+		return lease.BadRequest("evict", "cannot be combined with no-evict")
+	case o.Cooperative:
+		return checkCooperative(o)
 	case o.Table == "":
 		return lease.BadRequest("table", "must name the table to guard")
 	case strings.TrimSpace(o.Resource) == "":
 		return lease.BadRequest("resource", "must be an SQL expression for the lease name, such as 'invoices/' || id")
-	case o.Evict && o.NoEvict:
-		return lease.BadRequest("evict", "cannot be combined with no-evict")
 	}
-	for _, given := range []struct {
-		field string
-		texts []string
-	}{
-		{"table", []string{o.Table}}, {"resource", []string{o.Resource}},
-		{"writer", o.Writers}, {"columns", o.Columns}, {"maintainer", o.Maintainers},
-	} {
-		if slices.Contains(given.texts, "") {
-			return lease.BadRequest(given.field, "must not contain an empty name")
-		}
-		if strings.ContainsRune(strings.Join(given.texts, ""), 0) {
-			return lease.BadRequest(given.field, "must not contain a NUL character")
-		}
+	return cmp.Or(
+		checkTexts("table", o.Table), checkTexts("resource", o.Resource), checkTexts("writer", o.Writers...),
+		checkTexts("columns", o.Columns...), checkTexts("maintainer", o.Maintainers...),
+		checkOperations(o), o.Mode.Check())
+}
+
+func checkTexts(field string, texts ...string) error {
+	if slices.Contains(texts, "") {
+		return lease.BadRequest(field, "must not contain an empty name")
 	}
-	return o.Mode.Check()
+	if strings.ContainsRune(strings.Join(texts, ""), 0) {
+		return lease.BadRequest(field, "must not contain a NUL character")
+	}
+	return nil
 }
 
 // CheckRaise validates the arguments of a raise. An empty resource stands for all.
@@ -47,8 +50,14 @@ func CheckRaise(resource string, to lease.Token) error {
 	return lease.CheckName("resource", resource)
 }
 
+// ReportMode is the finding about a table in report mode.
+const ReportMode = "the mode is report: writes without a token are counted but allowed; a stale token is still rejected"
+
 // Describe returns one sentence for each exemption. condition is appended to those about updates and inserts.
 func Describe(e fence.Exemptions, condition string) (all []string) {
+	if len(e.Operations) > 0 {
+		all = append(all, DescribeOperations(e.Operations))
+	}
 	if len(e.Columns) > 0 {
 		all = append(all, "an UPDATE needs a token only to change "+strings.Join(e.Columns, ", ")+
 			" or the resource name"+condition)

@@ -32,7 +32,7 @@ CREATE TABLE IF NOT EXISTS fence.settings (
   least        BIGINT  NOT NULL DEFAULT 0 CHECK (least BETWEEN 0 AND 999999999999999)
 ) ENGINE=InnoDB PARTITION BY KEY (one) PARTITIONS 1;
 
--- Has a row from when an installation finds a guard's triggers without its marks, until all marks are raised.
+-- Has a row from when an installation finds traces of a guard without its marks, until all marks are raised.
 CREATE TABLE IF NOT EXISTS fence.lost (
   one TINYINT      NOT NULL PRIMARY KEY,
   at  TIMESTAMP(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6)
@@ -40,7 +40,7 @@ CREATE TABLE IF NOT EXISTS fence.lost (
 
 SELECT IF(EXISTS (SELECT 1 FROM fence.settings)
       AND EXISTS (SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA = 'fence' AND TABLE_NAME = 'high_water'),
-    FALSE, EXISTS ({leftovers})) INTO @fence_lost;
+    FALSE, EXISTS ({leftovers}) OR EXISTS ({had_cooperative})) INTO @fence_lost;
 
 INSERT IGNORE INTO fence.lost (one) SELECT 1 FROM DUAL WHERE @fence_lost;
 

@@ -23,8 +23,8 @@ SELECT CASE
           AND LOCATE(HEX(LOWER(CONCAT('`', REPLACE(COLUMN_NAME, '`', '``'), '`'))), HEX(LOWER(p_columns)))),
       (SELECT CONCAT('its foreign key ', MIN(CONSTRAINT_NAME), ' changes guarded data without firing triggers')
          FROM information_schema.REFERENTIAL_CONSTRAINTS WHERE CONSTRAINT_SCHEMA = p_schema AND TABLE_NAME = p_table
-          AND (UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION'))
-          AND (p_columns = '' OR DELETE_RULE = 'CASCADE' OR HEX(CONSTRAINT_NAME) IN (
+          AND (UPDATE_RULE NOT IN ({harmless_on_update}) OR DELETE_RULE NOT IN ({harmless_on_delete}))
+          AND (p_columns = '' OR {deletes_guarded_rows} OR HEX(CONSTRAINT_NAME) IN (
             SELECT HEX(CONSTRAINT_NAME) FROM information_schema.KEY_COLUMN_USAGE
              WHERE TABLE_SCHEMA = p_schema AND TABLE_NAME = p_table AND REFERENCED_TABLE_NAME IS NOT NULL
                AND LOCATE(HEX(LOWER(CONCAT('`', REPLACE(COLUMN_NAME, '`', '``'), '`'))), HEX(LOWER(p_columns)))))))

@@ -1,5 +1,5 @@
 -- The transactions that can keep a newer token waiting, oldest first: session, role, resource, age in seconds, and
--- the command that ends it. Read-only, and valid for versions 2 to 6 of the schema.
+-- the command that ends it. Read-only, and valid for every released version of the schema.
 WITH locks AS MATERIALIZED (
   SELECT * FROM pg_locks
    WHERE pid IS DISTINCT FROM pg_backend_pid()

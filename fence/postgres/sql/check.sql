@@ -113,11 +113,19 @@ BEGIN
   RETURN true;
 END $$;
 
+-- The operations that need a token, which the first line of the table's trigger function records. A column of
+-- fence.protected would make an upgrade lock that table against its readers, who could then deadlock with it.
+CREATE OR REPLACE FUNCTION fence._operations(p fence.protected) RETURNS text[] LANGUAGE sql IMMUTABLE AS
+$$ SELECT coalesce(/* operations.sql */, '{insert,update,delete}') $$;
+
 CREATE OR REPLACE FUNCTION fence._no_truncate() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE v_table fence.protected;
 BEGIN
   IF fence._applied(TG_RELID) OR fence._in_maintenance(TG_RELID) THEN RETURN NULL; END IF;
-  IF (SELECT p.mode FROM fence.protected p WHERE p.rel = TG_RELID::regclass FOR SHARE) = 'report' THEN
+  SELECT * INTO v_table FROM fence.protected p WHERE p.rel = TG_RELID::regclass FOR SHARE;
+  IF 'delete' <> ALL (fence._operations(v_table)) THEN RETURN NULL; END IF;
+  IF v_table.mode = 'report' THEN
     PERFORM fence._count(TG_RELID, 'TF005');
   ELSE
     PERFORM fence._raise('TF005', format('fence refused: TRUNCATE of %s touches every resource', TG_RELID::regclass),

@@ -1,5 +1,8 @@
 -- Generating a table's trigger functions from its resource expression and options.
 
+-- Signatures before version 8.
+DROP FUNCTION IF EXISTS fence._guard_source(fence.protected, text, text), fence._compile(fence.protected);
+
 -- The expression of a probe view, with every identifier quoted: PL/pgSQL reserves extra words, such as "loop".
 CREATE OR REPLACE FUNCTION fence._select_list(p_view regclass) RETURNS text
 LANGUAGE sql STABLE SET quote_all_identifiers = on SET datestyle = ISO SET intervalstyle = postgres AS
@@ -98,8 +101,8 @@ CREATE OR REPLACE FUNCTION fence._filter_source(p_columns text[]) RETURNS text L
 $$ SELECT 'SELECT ' || fence._compare('record_image_ne', '$1', '$2', p_columns) $$;
 
 -- The body of a table's row trigger function. rows.go extracts the first assignment to fence_is from it.
-CREATE OR REPLACE FUNCTION fence._guard_source(p fence.protected, p_old text, p_new text) RETURNS text
-LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION fence._guard_source(p fence.protected, p_old text, p_new text, p_operations text[])
+RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
   -- A regclass constant ties a cached expression to the table, so open sessions reparse it after ALTER COLUMN TYPE.
   -- The planner removes the CASE.
@@ -121,7 +124,8 @@ BEGIN
            array_agg(attname::text)
       FROM pg_attribute WHERE attrelid = p.root AND attname = ANY (p.guarded_columns) GROUP BY 1) c (how, names);
   -- The marker is a literal, because migration tools drop lines that begin a comment.
-  RETURN chr(10) || '-- made by fence.protect version 3' || format($body$
+  RETURN chr(10) || '-- made by fence.protect version 3'
+    || coalesce(' for ' || array_to_string(p_operations, ','), '') || format($body$
 DECLARE
   fence_old ALIAS FOR OLD;
   fence_new ALIAS FOR NEW;
@@ -168,7 +172,8 @@ CREATE OR REPLACE FUNCTION fence._guard_settings(p fence.protected, p_expr text)
 $$;
 
 -- Creates a table's functions, and returns its registry row with columns, types and source filled in.
-CREATE OR REPLACE FUNCTION fence._compile(p fence.protected) RETURNS fence.protected LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION fence._compile(p fence.protected, p_operations text[]) RETURNS fence.protected
+LANGUAGE plpgsql AS $$
 DECLARE
   v_owner regrole := (SELECT proowner FROM pg_proc WHERE oid = 'fence.enter(text,bigint,text)'::regprocedure);
   v_expr  record := fence._parse(p.root, p.resource, v_owner);
@@ -176,7 +181,7 @@ BEGIN
   p.columns := v_expr.columns;
   p.types := ARRAY(SELECT fence._type(a) FROM pg_attribute a
                     WHERE a.attrelid = p.root AND a.attname = ANY (p.columns) ORDER BY a.attnum);
-  p.source := fence._guard_source(p, v_expr.old_name, v_expr.new_name);
+  p.source := fence._guard_source(p, v_expr.old_name, v_expr.new_name, p_operations);
   EXECUTE format('CREATE OR REPLACE FUNCTION %s() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER %s AS %L',
     p.fn, fence._guard_settings(p, v_expr.new_name), p.source);
   EXECUTE format('ALTER FUNCTION %s() OWNER TO %s', p.fn, v_owner);

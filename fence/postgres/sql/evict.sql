@@ -6,6 +6,7 @@
 CREATE OR REPLACE FUNCTION fence._evicts() RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
   SELECT NOT EXISTS (SELECT FROM fence.protected WHERE NOT evict UNION ALL SELECT FROM fence.settings WHERE no_evict)
+     AND to_regclass('fence.cooperative_no_evict') IS NULL
 $$;
 
 -- Whether a session is committing; null if the caller may not see that. Ending a session that waits for a synchronous

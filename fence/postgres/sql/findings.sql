@@ -1,9 +1,12 @@
--- The findings of Verify: effect, subject, text. Read-only, and valid for versions 2 to 6 of the schema.
+-- The findings of Verify: effect, subject, text. Read-only, and valid for every released version of the schema.
+-- $1 is the text about report mode.
 WITH guard AS (
   -- The role that the guard runs as.
   SELECT f.proowner AS owner, r.rolname, r.rolsuper, r.rolcanlogin
       FROM pg_proc f JOIN pg_roles r ON r.oid = f.proowner
       WHERE f.oid = to_regprocedure('fence.enter(text,bigint,text)')
+), cooperative AS (
+  SELECT to_regclass('fence.cooperative') IS NOT NULL AND NOT EXISTS (SELECT FROM fence.protected) AS alone
 ), events AS (
   -- An event trigger does not count if a less privileged role owns its function.
   SELECT e.name, t.evtenabled FROM (VALUES
@@ -36,19 +39,20 @@ SELECT effect, regexp_replace(subject, '[\x01-\x1f\x7f]', '?', 'g'),
     regexp_replace(text, '[\x01-\x1f\x7f]', '?', 'g') FROM (
   SELECT 1 AS n, 'broken' AS effect, relation AS subject, problem AS text FROM fence.verify()
   UNION ALL
-  SELECT 1, 'broken', 'guard', 'no table is guarded' WHERE NOT EXISTS (SELECT FROM fence.protected WHERE rel = root)
+  SELECT 1, 'broken', 'guard', 'no table is guarded'
+   WHERE NOT EXISTS (SELECT FROM fence.protected WHERE rel = root) AND NOT (SELECT alone FROM cooperative)
   UNION ALL
   SELECT 1, 'broken', 'guard', 'the marks were lost, so stale tokens are accepted; '
       'keep writers stopped and run highwater fence raise TARGET --from-authority'
     FROM fence.settings s WHERE /* lost.sql */
   UNION ALL
-  SELECT 1, 'broken', relname, 'the mode is report: late writes are counted but allowed' FROM rels
-      WHERE rel = root AND mode = 'report'
+  SELECT 1, 'broken', relname, $1 FROM rels WHERE rel = root AND mode = 'report'
   UNION ALL
-  SELECT 1, 'broken', t.tgrelid::regclass::text, 'has a guard trigger but is not registered: reinstall its guard'
+  SELECT DISTINCT 1, 'broken', t.tgrelid::regclass::text,
+      'has a guard trigger but is not registered: reinstall its guard'
     FROM pg_trigger t JOIN pg_proc f ON f.oid = t.tgfoid
-   WHERE t.tgname = 'fence_row' AND f.pronamespace = 'fence'::regnamespace AND f.proname LIKE 'guard\_%'
-       AND NOT EXISTS (SELECT FROM fence.protected p WHERE p.rel = t.tgrelid)
+   WHERE t.tgname IN ('fence_row', 'fence_update') AND f.pronamespace = 'fence'::regnamespace
+       AND f.proname LIKE 'guard\_%' AND NOT EXISTS (SELECT FROM fence.protected p WHERE p.rel = t.tgrelid)
   UNION ALL
   SELECT 1, 'broken', w.rel, format('the trigger %s is missing or not ENABLE ALWAYS: %s', w.name, w.why)
     FROM ours w WHERE NOT EXISTS (SELECT FROM pg_trigger t
@@ -72,7 +76,7 @@ SELECT effect, regexp_replace(subject, '[\x01-\x1f\x7f]', '?', 'g'),
   SELECT 2, 'note', 'guard',
       format('the event trigger %s is %s; only a superuser can install it', name,
       CASE WHEN evtenabled IS NULL THEN 'missing' ELSE 'not ENABLE ALWAYS' END)
-    FROM events WHERE evtenabled IS DISTINCT FROM 'A'
+    FROM events WHERE evtenabled IS DISTINCT FROM 'A' AND NOT (SELECT alone FROM cooperative)
   UNION ALL
   SELECT 2, 'note', 'guard', 'the setting event_triggers is off' WHERE current_setting('event_triggers', true) = 'off'
   UNION ALL
@@ -138,7 +142,8 @@ SELECT effect, regexp_replace(subject, '[\x01-\x1f\x7f]', '?', 'g'),
   UNION ALL
   SELECT 3, 'note', relname, 'warning: pg_restore --clean can duplicate its rows, because inserts need no token: '
       'add --single-transaction'
-    FROM fence.protected p WHERE rel = root AND to_jsonb(p) @> '{"allow_insert": true}'
+    FROM fence.protected p
+   WHERE rel = root AND (to_jsonb(p) @> '{"allow_insert": true}' OR 'insert' <> ALL (/* operations.sql */))
   UNION ALL
   SELECT 3, 'note', x.relname, format('%s has a write grant but is not a writer, so it cannot present tokens', x.role)
     FROM (SELECT rels.relname, rels.writers, unnest(fence._granted(rels.rel)) AS role FROM rels WHERE rel = root) x

@@ -38,6 +38,26 @@ BEGIN
   END LOOP;
 END $$;
 
+-- The writers of the cooperative guard, which a grant on another column records in the same way.
+CREATE OR REPLACE FUNCTION fence._cooperative_writers() RETURNS text[] LANGUAGE sql STABLE AS $$
+  SELECT ARRAY(SELECT CASE grantee WHEN 0 THEN 'public' ELSE pg_get_userbyid(grantee)::text END FROM (
+    SELECT x.grantee FROM pg_attribute, aclexplode(attacl) x
+     WHERE attrelid = 'fence.high_water'::regclass AND attname = 'holder'
+    INTERSECT SELECT x.grantee FROM pg_proc f, aclexplode(f.proacl) x
+     WHERE f.oid = 'fence.enter(text,bigint,text)'::regprocedure) w
+    WHERE to_regclass('fence.cooperative') IS NOT NULL)
+$$;
+
+-- A cooperative guard stands for the whole database, so these are the roles whose pg_dump it must not break: the owners
+-- of the database and of its tables, and the writers, which may create their tables later.
+CREATE OR REPLACE FUNCTION fence._cooperative_owners() RETURNS text[] LANGUAGE sql STABLE AS $$
+  SELECT ARRAY(SELECT rolname::text FROM pg_roles
+    WHERE to_regclass('fence.cooperative') IS NOT NULL AND NOT rolsuper
+      AND (rolname = ANY (fence._cooperative_writers()) OR oid IN (
+        SELECT datdba FROM pg_database WHERE datname = current_database()
+        UNION SELECT relowner FROM pg_class WHERE relkind IN ('r', 'p') AND relpersistence <> 't')))
+$$;
+
 -- Updates the grants of writers, table owners and maintainers. p_dropped are the previous writers of the table
 -- that changed.
 CREATE OR REPLACE FUNCTION fence._grant_writers(p_dropped text[]) RETURNS void LANGUAGE plpgsql AS $$
@@ -47,9 +67,9 @@ DECLARE
                     'fence._owner_sees_commit';
   v_tables  text := 'fence.settings, fence.protected, fence.protecting, fence.report, fence.report_queue, '
                     'fence.maintenance_log, fence.resets, fence.bulk_claims, fence.evictions';
-  v_writers text[] := ARRAY(SELECT DISTINCT unnest(writers) FROM fence.protected);
-  v_owners  text[] := ARRAY(SELECT DISTINCT pg_get_userbyid(c.relowner)
-                              FROM fence.protected p JOIN pg_class c ON c.oid = p.rel);
+  v_writers text[] := ARRAY(SELECT DISTINCT unnest(writers) FROM fence.protected) || fence._cooperative_writers();
+  v_owners  text[] := ARRAY(SELECT DISTINCT pg_get_userbyid(c.relowner)::text
+                              FROM fence.protected p JOIN pg_class c ON c.oid = p.rel) || fence._cooperative_owners();
   -- Roles that an administrator has let read the guard's tables, as for change data capture. Their access is kept.
   v_readers oid[] := ARRAY(
     SELECT x.grantee FROM pg_namespace, aclexplode(nspacl) x WHERE nspname = 'fence' AND x.grantee <> 0

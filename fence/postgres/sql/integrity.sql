@@ -88,7 +88,7 @@ BEGIN
     -- The table may be guarded on the publisher only.
     IF TG_OP = 'INSERT' AND NOT EXISTS (SELECT FROM fence.protected p WHERE p.rel = NEW.rel) AND EXISTS (
         SELECT FROM pg_trigger t
-         WHERE t.tgrelid = NEW.rel AND t.tgname = 'fence_row' AND t.tgfoid = to_regprocedure(NEW.fn || '()')) THEN
+         WHERE t.tgrelid = NEW.rel AND t.tgfoid = to_regprocedure(NEW.fn || '()')) THEN
       RETURN NEW;
     END IF;
   ELSIF TG_RELID = 'fence.settings'::regclass THEN

@@ -12,7 +12,7 @@ DECLARE
 BEGIN
   IF super THEN EXECUTE format('ALTER SCHEMA fence OWNER TO %I', owner); END IF;
   FOR r IN SELECT oid::regclass AS rel FROM pg_class
-            WHERE relnamespace = 'fence'::regnamespace AND relkind IN ('r', 'S')
+            WHERE relnamespace = 'fence'::regnamespace AND relkind IN ('r', 'S', 'v')
               AND pg_get_userbyid(relowner) <> owner LOOP
     EXECUTE format('ALTER TABLE %s OWNER TO %I', r.rel, owner);
   END LOOP;
@@ -32,7 +32,7 @@ BEGIN
   -- schema, such as one for backups, and revokes the rest.
   FOR r IN SELECT oid::regclass AS rel,
                   fence._others(relacl, ARRAY[relowner, coalesce(to_regrole('fence_owner'), relowner)]) AS others
-             FROM pg_class WHERE relnamespace = 'fence'::regnamespace AND relkind = 'r' LOOP
+             FROM pg_class WHERE relnamespace = 'fence'::regnamespace AND relkind IN ('r', 'v') LOOP
     CONTINUE WHEN r.others IS NULL;
     EXECUTE format('REVOKE INSERT, UPDATE, DELETE, TRUNCATE, REFERENCES, TRIGGER ON %s FROM %s CASCADE',
       r.rel, r.others);
@@ -54,7 +54,7 @@ BEGIN
   -- pg_dump also reads this counter, so any role that may read the schema's tables needs it.
   GRANT SELECT ON fence.evictions TO pg_monitor, PUBLIC;
   GRANT EXECUTE ON FUNCTION fence.verify, fence._problems, fence._expected_triggers, fence._unfit, fence._name,
-    fence._type, fence._attnums, fence._filter_source, fence._compare, fence._granted TO pg_monitor;
+    fence._type, fence._attnums, fence._filter_source, fence._compare, fence._granted, fence._operations TO pg_monitor;
   -- A partition's owner may create its truncate trigger. fence.maintenance checks its caller itself.
   GRANT EXECUTE ON FUNCTION fence._no_truncate, fence._same_columns, fence.maintenance TO PUBLIC;
   -- fence.enter calls these as the writer. They can do nothing that their caller cannot.
@@ -69,11 +69,11 @@ END $$;
 -- any one wait reaching lock_timeout. A table's lock has a queue.
 DO $$
 BEGIN
-  IF EXISTS (SELECT FROM fence.settings WHERE version <> 7) THEN LOCK TABLE fence.settings IN EXCLUSIVE MODE; END IF;
+  IF EXISTS (SELECT FROM fence.settings WHERE version <> 8) THEN LOCK TABLE fence.settings IN EXCLUSIVE MODE; END IF;
 END $$;
 
 -- Last, because it queues a deferred trigger, and a table with one pending cannot be altered.
 UPDATE fence.settings s
-   SET version = 7, lost = current_setting('fence.lost')::boolean OR /* lost.sql */,
+   SET version = 8, lost = current_setting('fence.lost')::boolean OR /* lost.sql */,
        no_evict = no_evict OR version < 4
- WHERE version <> 7 OR current_setting('fence.lost')::boolean;
+ WHERE version <> 8 OR current_setting('fence.lost')::boolean;

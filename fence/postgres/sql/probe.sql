@@ -24,4 +24,6 @@ BEGIN
   END LOOP;
 END $$;
 
-SELECT fence.protect('fence_verify.probe', 'resource');
+-- Under a cooperative guard alone, the scratch table has no triggers, like the application's tables.
+SELECT fence.protect('fence_verify.probe', 'resource')
+ WHERE to_regclass('fence.cooperative') IS NULL OR EXISTS (SELECT FROM fence.protected);

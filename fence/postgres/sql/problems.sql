@@ -16,9 +16,12 @@ RETURNS TABLE (name text, definition text, defect text, enabled boolean) LANGUAG
                    ELSE pg_get_triggerdef(t.oid) NOT LIKE '% WHEN ((fence._same_columns(%) AND ' || w.filter || '(%' END
            THEN 'does not fire on every write' END,
     t.tgenabled = 'A'
-  FROM (VALUES
-    (p.guarded_columns IS NULL,     'fence_row',      29, 'AFTER INSERT OR UPDATE OR DELETE', 'ROW', p.fn, NULL),
-    (p.guarded_columns IS NOT NULL, 'fence_row',      13, 'AFTER INSERT OR DELETE', 'ROW', p.fn, NULL),
+  FROM (
+    SELECT 1 + sum(o.type_bit), 'AFTER ' || string_agg(upper(o.name), ' OR ')
+      FROM (VALUES ('insert', 4), ('update', 16), ('delete', 8)) o (name, type_bit)
+     WHERE o.name = ANY (fence._operations(p)) AND (o.name <> 'update' OR p.guarded_columns IS NULL)
+  ) r (tgtype, events) CROSS JOIN LATERAL (VALUES
+    (r.events IS NOT NULL,          'fence_row', r.tgtype, r.events, 'ROW', p.fn, NULL),
     (p.guarded_columns IS NOT NULL, 'fence_update',   17, 'AFTER UPDATE', 'ROW', p.fn, p.fn || '_changed'),
     (true,                          'fence_truncate', 34, 'BEFORE TRUNCATE', 'STATEMENT', 'fence._no_truncate', NULL)
   ) w (applies, name, tgtype, events, level, fn, filter)

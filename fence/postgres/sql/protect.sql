@@ -1,8 +1,9 @@
 -- Guarding and unguarding a table.
 
--- Signatures of versions 2 and 3. Calls of fence.protect with their arguments still work.
+-- Signatures of earlier versions. Calls of fence.protect with their arguments still work.
 DROP FUNCTION IF EXISTS fence.protect(regclass, text, text, text[]), fence._arm(regclass),
-  fence.protect(regclass, text, text, text[], text[], boolean, text[]);
+  fence.protect(regclass, text, text, text[], text[], boolean, text[]),
+  fence.protect(regclass, text, text, text[], text[], boolean, text[], boolean);
 
 -- Locks a table against writers, and fails if it or a partition cannot be guarded.
 CREATE OR REPLACE FUNCTION fence._lock_guardable(p_tab regclass) RETURNS void LANGUAGE plpgsql AS $$
@@ -53,6 +54,27 @@ BEGIN
   RETURN v_column.attname;
 END $$;
 
+-- Validates the operations that are to need a token. Returns them in a fixed order, or null for all three.
+CREATE OR REPLACE FUNCTION fence._check_operations(p fence.protected, p_given text[]) RETURNS text[]
+LANGUAGE plpgsql AS $$
+DECLARE
+  v_all   text[] := '{insert,update,delete}';
+  v_named text[] := ARRAY(SELECT lower(trim(o) COLLATE "C") FROM unnest(coalesce(p_given, v_all)) o);
+BEGIN
+  IF v_named = '{}' OR NOT v_named <@ v_all THEN
+    RAISE 'fence: operations must list one or more of insert, update and delete, not %', p_given USING ERRCODE = 'TF005';
+  ELSIF p.guarded_columns IS NOT NULL AND 'update' <> ALL (v_named) THEN
+    RAISE 'fence: columns requires update among the operations' USING ERRCODE = 'TF005';
+  ELSIF p.allow_insert AND 'insert' <> ALL (v_named) THEN
+    RAISE 'fence: allow_insert requires insert among the operations' USING ERRCODE = 'TF005';
+  ELSIF 'update' = ANY (v_named) AND 'delete' <> ALL (v_named)
+      AND EXISTS (SELECT FROM pg_partitioned_table WHERE partrelid = p.root) THEN
+    RAISE 'fence: % is partitioned, so its updates cannot be guarded without its deletes', p.root USING ERRCODE = 'TF005',
+      HINT = 'Add delete to the operations: an UPDATE that moves a row to another partition runs as a delete and an insert.';
+  END IF;
+  RETURN nullif(ARRAY(SELECT o FROM unnest(v_all) o WHERE o = ANY (v_named)), v_all);
+END $$;
+
 -- Registers a table or partition with the options in p, and creates or repairs its triggers. Correct triggers stay,
 -- because dropping one blocks readers. The server clones row triggers from the root to its partitions.
 CREATE OR REPLACE FUNCTION fence._register(p fence.protected, p_rel regclass) RETURNS void LANGUAGE plpgsql AS $$
@@ -78,7 +100,8 @@ END $$;
 -- Only an explicit evict => true turns on the eviction that an upgrade left off.
 CREATE OR REPLACE FUNCTION fence.protect(tab regclass, resource text, mode text DEFAULT 'enforce',
   writers text[] DEFAULT NULL, columns text[] DEFAULT NULL, allow_insert boolean DEFAULT false,
-  maintainers text[] DEFAULT NULL, evict boolean DEFAULT NULL) RETURNS void LANGUAGE plpgsql
+  maintainers text[] DEFAULT NULL, evict boolean DEFAULT NULL, operations text[] DEFAULT NULL)
+RETURNS void LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET quote_all_identifiers = off
 SET client_min_messages = warning SET jit = off AS $$
 DECLARE
@@ -113,7 +136,7 @@ BEGIN
   v_new.allow_insert := allow_insert;
   v_new.evict := evict IS NOT FALSE;
   v_new.maintainers := ARRAY(SELECT DISTINCT unnest(maintainers) ORDER BY 1);
-  v_new := fence._compile(v_new);
+  v_new := fence._compile(v_new, fence._check_operations(v_new, operations));
 
   -- A partition's copy of a row trigger can only be replaced through the root.
   FOR v_rel IN SELECT fence._tree(tab) LOOP
@@ -124,6 +147,9 @@ BEGIN
       EXECUTE format('DROP TRIGGER %I ON %s', v_name, tab);
     END LOOP;
   END LOOP;
+  IF NOT EXISTS (SELECT FROM fence._expected_triggers(v_new) e WHERE e.name = 'fence_row') THEN
+    EXECUTE format('DROP TRIGGER IF EXISTS fence_row ON %s', tab);
+  END IF;
   -- The WHEN clause of fence_update contains the table's OID and the columns' names and positions.
   IF v_new.guarded_columns IS NULL OR strpos(v_old.source, format('%L::regclass', tab::oid)) = 0 OR
       (v_new.guarded_columns, v_new.guarded_attnums) IS DISTINCT FROM (v_old.guarded_columns, v_old.guarded_attnums)

@@ -9,10 +9,11 @@ BEGIN
     ON CONFLICT (rel, role, code) DO UPDATE SET transactions = r.transactions + excluded.transactions,
       first_at = least(r.first_at, excluded.first_at), last_at = greatest(r.last_at, excluded.last_at);
   END IF;
+EXCEPTION WHEN serialization_failure THEN NULL;   -- another transaction has folded since the snapshot
 END $$;
 
--- Counts a transaction once per table and code. Every 256th folds the queue, unless its isolation level could make
--- that fail.
+-- Counts a transaction once per table and code. Every 256th folds the queue, except under SERIALIZABLE, where reading
+-- the queue could abort other writers.
 CREATE OR REPLACE FUNCTION fence._count(p_rel oid, p_code text) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
   v_xid  text := pg_current_xact_id()::text;
@@ -25,7 +26,7 @@ BEGIN
   INSERT INTO fence.report_queue VALUES (
     coalesce((SELECT root::text FROM fence.protected WHERE rel = p_rel::regclass), p_rel::regclass::text),
     fence._caller(), p_code, clock_timestamp());
-  IF v_xid::numeric % 256 = 0 AND current_setting('transaction_isolation') = 'read committed' THEN
+  IF v_xid::numeric % 256 = 0 AND current_setting('transaction_isolation') <> 'serializable' THEN
     PERFORM fence._fold();
   END IF;
   RETURN true;

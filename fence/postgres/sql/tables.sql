@@ -33,8 +33,8 @@ BEGIN
       USING ERRCODE = '42501', HINT = 'Ask a member of that role to install the guard.';
   ELSE
     IF to_regclass('fence.settings') IS NOT NULL THEN EXECUTE 'SELECT version FROM fence.settings' INTO have; END IF;
-    IF have > 7 THEN
-      RAISE 'fence: the installed guard has version %, newer than this installer''s 7', have
+    IF have > 8 THEN
+      RAISE 'fence: the installed guard has version %, newer than this installer''s 8', have
         USING ERRCODE = 'TF005', HINT = 'Upgrade highwater.';
     END IF;
   END IF;
@@ -61,7 +61,7 @@ BEGIN
     ALTER TABLE fence.settings ADD no_evict boolean NOT NULL DEFAULT false;
   END IF;
 END $$;
-INSERT INTO fence.settings (version) VALUES (7) ON CONFLICT DO NOTHING;
+INSERT INTO fence.settings (version) VALUES (8) ON CONFLICT DO NOTHING;
 
 -- The high-water marks. Names compare byte for byte, hence COLLATE "C" here and in every comparison. Only a prune
 -- removes a mark, after raising fence.settings.least above it.

@@ -68,6 +68,10 @@ type (
 	uninstaller interface {
 		uninstall(ctx context.Context, table string, dropMarks bool) error
 	}
+	// cooperativeUninstaller is implemented by every kind that guards tables.
+	cooperativeUninstaller interface {
+		uninstallCooperative(ctx context.Context, dropMarks bool) error
+	}
 	pruner interface {
 		prune(ctx context.Context, p fence.Prune) (fence.Pruned, error)
 	}

@@ -15,12 +15,15 @@ type InstallOptions struct {
 	Table    string `placeholder:"T" help:"Table to guard."`
 	Resource string `placeholder:"EXPR" help:"Immutable SQL expression for a row's lease name, such as 'invoices/' || id."`
 
+	Cooperative bool `help:"Guard no table: reject stale tokens, but do not check writes without a token."`
+
+	Operations  []string `sep:"none" placeholder:"LIST" help:"Which of insert,update,delete need a token. Default: all three."`
 	Columns     []string `placeholder:"COLUMN" help:"Guard only these columns and the resource name on UPDATE."`
 	AllowInsert bool     `help:"Allow INSERT without a token until the row's resource is first claimed."`
 	Maintainer  []string `placeholder:"ROLE" sep:"none" help:"Role that may run maintenance. Repeatable."`
-	Writer      []string `placeholder:"ROLE" sep:"none" help:"Role that may present tokens. Repeatable. Default: the owner and roles with write grants."`
+	Writer      []string `placeholder:"ROLE" sep:"none" help:"Role that may present tokens. Repeatable. Default: the owner and roles with write grants; with --cooperative, only the installing role."`
 
-	Mode          string        `default:"enforce" enum:"enforce,report" help:"enforce rejects writes without a token; report counts them."`
+	Mode          *fence.Mode   `enum:"enforce,report" placeholder:"MODE" help:"enforce, the default, rejects writes without a token; report counts them."`
 	LockTimeout   time.Duration `default:"3s" help:"How long a new token waits for older transactions: 1ms to 24h (MySQL, MariaDB: whole seconds)."`
 	NoEvict       bool          `help:"Never end the session of a stalled holder; a new token fails after --lock-timeout instead."`
 	Evict         bool          `help:"Turn eviction on for a guard that was upgraded from before v0.3.0. Other guards evict by default."`
@@ -35,7 +38,8 @@ func (o *InstallOptions) check(k kind) error {
 	}{
 		{"table", o.Table != ""}, {"resource", o.Resource != ""}, {"writer", len(o.Writer) > 0},
 		{"columns", len(o.Columns) > 0}, {"allow-insert", o.AllowInsert}, {"maintainer", len(o.Maintainer) > 0},
-		{"mode", o.Mode == string(fence.Report)}, {"no-transaction", o.NoTransaction},
+		{"mode", o.mode() == fence.Report}, {"no-transaction", o.NoTransaction},
+		{"cooperative", o.Cooperative}, {"operations", o.Operations != nil},
 	} {
 		if flag.given && !k.tables {
 			return onlyForTables(flag.name, k)
@@ -55,11 +59,27 @@ func (o *InstallOptions) check(k kind) error {
 	return nil
 }
 
+// mode is empty if the flag is absent.
+func (o *InstallOptions) mode() fence.Mode {
+	if o.Mode == nil {
+		return ""
+	}
+	return *o.Mode
+}
+
+// operations splits the flag at commas and spaces. It is nil only if the flag is absent.
+func (o *InstallOptions) operations() []string {
+	if o.Operations == nil {
+		return nil
+	}
+	return append([]string{}, strings.Fields(strings.ReplaceAll(strings.Join(o.Operations, ","), ",", " "))...)
+}
+
 func (o *InstallOptions) tableOptions() fence.TableOptions {
 	return fence.TableOptions{
-		Table: o.Table, Resource: o.Resource, Writers: o.Writer, Mode: fence.Mode(o.Mode), LockTimeout: o.LockTimeout,
+		Table: o.Table, Resource: o.Resource, Writers: o.Writer, Mode: o.mode(), LockTimeout: o.LockTimeout,
 		Columns: o.Columns, AllowInsert: o.AllowInsert, Maintainers: o.Maintainer, NoTransaction: o.NoTransaction,
-		NoEvict: o.NoEvict, Evict: o.Evict,
+		NoEvict: o.NoEvict, Evict: o.Evict, Operations: o.operations(), Cooperative: o.Cooperative,
 	}
 }
 
@@ -82,6 +102,9 @@ func (t Target) Plan(o InstallOptions) (string, error) {
 	return t.kind.plan(o)
 }
 
+// HasWriters reports whether only certain roles of the target may present tokens.
+func (t Target) HasWriters() bool { return supports[privilegeReader](t) }
+
 // Install installs, upgrades or reconfigures the guard.
 func (t Target) Install(ctx context.Context, o InstallOptions) (Report, error) {
 	if !supports[installer](t) {
@@ -99,27 +122,4 @@ func (t Target) Install(ctx context.Context, o InstallOptions) (Report, error) {
 		}
 	}
 	return use(ctx, t, func(g installer) (Report, error) { return g.install(ctx, o) })
-}
-
-// Uninstall removes the guard. It returns a finding for each privilege that a role has lost.
-func (t Target) Uninstall(ctx context.Context, table string, dropMarks bool) ([]fence.Finding, error) {
-	switch {
-	case !supports[uninstaller](t):
-		return nil, t.unsupported("uninstall")
-	case t.kind.tables && table == "":
-		return nil, lease.BadRequest("table", "is required")
-	case !t.kind.tables && table != "":
-		return nil, onlyForTables("table", t.kind)
-	}
-	return use(ctx, t, func(g uninstaller) ([]fence.Finding, error) {
-		reader, ok := g.(privilegeReader)
-		if !ok {
-			return nil, g.uninstall(ctx, table, dropMarks)
-		}
-		before := reader.privileges(ctx)
-		if err := g.uninstall(ctx, table, dropMarks); err != nil {
-			return nil, err
-		}
-		return before.without(reader.privileges(ctx)), nil
-	})
 }

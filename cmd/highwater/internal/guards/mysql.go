@@ -104,6 +104,10 @@ func (g mysqlGuard) uninstall(ctx context.Context, table string, dropMarks bool)
 	return mysql.Uninstall(ctx, g.db, table, dropMarks)
 }
 
+func (g mysqlGuard) uninstallCooperative(ctx context.Context, dropMarks bool) error {
+	return mysql.UninstallCooperative(ctx, g.db, dropMarks)
+}
+
 func (g mysqlGuard) privileges(ctx context.Context) privileges {
 	got, _ := mysql.Verify(ctx, g.db)
 	return mysqlPrivileges(got)
@@ -177,6 +181,10 @@ func mysqlConfig(target string) (*driver.Config, error) {
 }
 
 func mysqlInstalled(w io.Writer, got mysql.Inspection) {
+	if got.Installed == "" {
+		printCooperativeInstalled(w, got.Writers)
+		return
+	}
 	for _, t := range got.Tables {
 		if t.Name == got.Installed {
 			fmt.Fprintf(w, "%s is guarded, mode %s\nwriters: %s\n", t.Name, t.Mode, strings.Join(got.Writers, ", "))
@@ -186,6 +194,10 @@ func mysqlInstalled(w io.Writer, got mysql.Inspection) {
 }
 
 func mysqlTables(w io.Writer, got mysql.Inspection) {
+	if got.Cooperative && len(got.Tables) == 0 {
+		printCooperativeWriters(w, got.Writers)
+		return
+	}
 	printRows(w, "TABLE\tMODE\tRESOURCE", got.Tables, func(t mysql.Table) []any {
 		return []any{t.Name, t.Mode, t.Resource}
 	})

@@ -91,6 +91,10 @@ func (g postgresGuard) uninstall(ctx context.Context, table string, dropMarks bo
 	return postgres.Uninstall(ctx, g.conn, table, dropMarks)
 }
 
+func (g postgresGuard) uninstallCooperative(ctx context.Context, dropMarks bool) error {
+	return postgres.UninstallCooperative(ctx, g.conn, dropMarks)
+}
+
 func (g postgresGuard) privileges(ctx context.Context) (p privileges) {
 	got, _ := postgres.Verify(ctx, g.conn)
 	p.addWriters(got.Writers)
@@ -147,6 +151,10 @@ func postgresConfig(target string) (*pgx.ConnConfig, error) {
 
 func postgresInstalled(got postgres.Inspection) Report {
 	return Report{got.Level, got.Findings, got, func(w io.Writer) {
+		if got.Installed == "" {
+			printCooperativeInstalled(w, got.Writers)
+			return
+		}
 		for _, t := range got.Tables {
 			if t.Name == got.Installed {
 				fmt.Fprintf(w, "%s is guarded, mode %s\nwriters: %s\n", t.Name, t.Mode, strings.Join(t.Writers, ", "))
@@ -158,6 +166,10 @@ func postgresInstalled(got postgres.Inspection) Report {
 }
 
 func postgresTables(w io.Writer, got postgres.Inspection) {
+	if got.Cooperative && len(got.Tables) == 0 {
+		printCooperativeWriters(w, got.Writers)
+		return
+	}
 	printRows(w, "TABLE\tMODE\tRESOURCE\tWRITERS\tOWNER\tPARTITIONS", got.Tables, func(t postgres.Table) []any {
 		return []any{t.Name, t.Mode, t.Resource, strings.Join(t.Writers, ","), t.Owner, t.Partitions}
 	})

@@ -35,13 +35,13 @@ func (r Report) Print(w io.Writer) {
 	})
 }
 
-// PrintSummary writes the report with only the findings that let writes through: defects and exemptions.
-// It also keeps warnings.
+// PrintSummary writes the report with only the findings that let writes through: defects, exemptions and a
+// cooperative guard. It also keeps warnings.
 func (r Report) PrintSummary(w io.Writer) {
 	all := len(r.findings)
 	r.findings = slices.DeleteFunc(slices.Clone(r.findings), func(f fence.Finding) bool {
-		return f.Effect != fence.Broken && !strings.HasPrefix(f.Text, "exemption: ") &&
-			!strings.HasPrefix(f.Text, "warning: ")
+		label, _, _ := strings.Cut(f.Text, ": ")
+		return f.Effect != fence.Broken && !slices.Contains([]string{"exemption", "cooperative", "warning"}, label)
 	})
 	r.Print(w)
 	if more := all - len(r.findings); more == 1 {
@@ -132,6 +132,19 @@ func printMaintenance[M mysql.Maintenance | postgres.Maintenance | sqlite.Mainte
 			return []any{"", m.At, m.Role, m.Reason}
 		})
 	}
+}
+
+const cooperativeInstalled = "the cooperative guard is installed; no table was changed"
+
+func printCooperativeInstalled(w io.Writer, writers []string) {
+	fmt.Fprintln(w, cooperativeInstalled)
+	printCooperativeWriters(w, writers)
+	fmt.Fprintln(w, "name every other role that writes under a lease with --writer, or it cannot present tokens")
+}
+
+func printCooperativeWriters(w io.Writer, writers []string) {
+	all := append([]string{"the installing role"}, writers...)
+	fmt.Fprintf(w, "writers: %s\n", printable.Line(strings.Join(all, ", ")))
 }
 
 // printSamples writes the resource names of a few rows, so that a wrong expression is noticed.

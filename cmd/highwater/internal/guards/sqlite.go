@@ -62,7 +62,7 @@ func (g sqliteGuard) status(ctx context.Context) (Report, error) {
 		Blockers []fence.Blocker `json:"blockers,omitempty"`
 	}{got, blockers}
 	return Report{got.Level, got.Findings, value, func(w io.Writer) {
-		sqliteTables(w, got.Tables)
+		sqliteTables(w, got.Inspection)
 		printMarks(w, got.Marks, got.Highest, got.Least)
 		printBlockers(w, blockers)
 		printResets(w, got.Resets)
@@ -75,7 +75,7 @@ func (g sqliteGuard) status(ctx context.Context) (Report, error) {
 
 func (g sqliteGuard) verify(ctx context.Context) (Report, error) {
 	got, err := sqlite.Verify(ctx, g.db)
-	return Report{got.Level, got.Findings, got, func(w io.Writer) { sqliteTables(w, got.Tables) }}, err
+	return Report{got.Level, got.Findings, got, func(w io.Writer) { sqliteTables(w, got) }}, err
 }
 
 func (g sqliteGuard) floor(ctx context.Context) (lease.Token, error) { return sqlite.Floor(ctx, g.db) }
@@ -100,6 +100,10 @@ func (g sqliteGuard) uninstall(ctx context.Context, table string, dropMarks bool
 	return sqlite.Uninstall(ctx, g.db, table, dropMarks)
 }
 
+func (g sqliteGuard) uninstallCooperative(ctx context.Context, dropMarks bool) error {
+	return sqlite.UninstallCooperative(ctx, g.db, dropMarks)
+}
+
 func (g sqliteGuard) seal(ctx context.Context) error { return fencesqlite.Seal(ctx, g.db) }
 
 func (g sqliteGuard) close(_ context.Context, operation error) error {
@@ -115,8 +119,10 @@ func (g sqliteGuard) close(_ context.Context, operation error) error {
 
 func sqliteOptions(o InstallOptions) sqlite.InstallOptions {
 	return sqlite.InstallOptions{
-		Table: o.Table, Resource: o.Resource, Mode: fence.Mode(o.Mode), NoTransaction: o.NoTransaction,
-		Exemptions: &sqlite.Exemptions{Columns: o.Columns, AllowInsert: o.AllowInsert, Maintainers: o.Maintainer},
+		Table: o.Table, Resource: o.Resource, Mode: o.mode(), NoTransaction: o.NoTransaction, Cooperative: o.Cooperative,
+		Exemptions: &sqlite.Exemptions{
+			Columns: o.Columns, AllowInsert: o.AllowInsert, Maintainers: o.Maintainer, Operations: o.operations(),
+		},
 	}
 }
 
@@ -141,6 +147,10 @@ func sqliteFile(target string) (string, error) {
 }
 
 func sqliteInstalled(w io.Writer, got sqlite.Inspection) {
+	if got.Installed == "" {
+		fmt.Fprintln(w, cooperativeInstalled)
+		return
+	}
 	for _, t := range got.Tables {
 		if t.Name == got.Installed {
 			fmt.Fprintf(w, "%s is guarded, mode %s\n", t.Name, t.Mode)
@@ -149,8 +159,11 @@ func sqliteInstalled(w io.Writer, got sqlite.Inspection) {
 	printSamples(w, got.Samples)
 }
 
-func sqliteTables(w io.Writer, tables []sqlite.Table) {
-	printRows(w, "TABLE\tMODE\tRESOURCE", tables, func(t sqlite.Table) []any {
+func sqliteTables(w io.Writer, got sqlite.Inspection) {
+	if got.Cooperative && len(got.Tables) == 0 {
+		return
+	}
+	printRows(w, "TABLE\tMODE\tRESOURCE", got.Tables, func(t sqlite.Table) []any {
 		return []any{t.Name, t.Mode, t.Resource}
 	})
 }

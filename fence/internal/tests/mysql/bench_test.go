@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencemysql"
+	"github.com/highwater/highwater/fence/internal/contract"
 	"github.com/highwater/highwater/fence/internal/cost"
 	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/internal/testkit/mytest"
@@ -36,4 +37,12 @@ func BenchmarkCostAgainstRelease(b *testing.B) {
 	for step, name := range []string{"same token", "new token"} {
 		b.Run(name, func(b *testing.B) { cost.Compare(b, 1, update(before, step), update(now, step)) })
 	}
+}
+
+func BenchmarkCostWithoutToken(b *testing.B) {
+	contract.CostWithoutToken(b, func(b testing.TB) contract.Database {
+		d := emptyOn(b, server)
+		d.exec("SET GLOBAL innodb_flush_log_at_trx_commit = 1")
+		return d.contract()
+	})
 }

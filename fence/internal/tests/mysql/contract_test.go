@@ -86,6 +86,15 @@ func (d *database) contract() contract.Database {
 			(SELECT COUNT(*) FROM fence.exemptions WHERE table_schema = 'fence_verify')`,
 		PruneHasWaited: "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'UPDATE fence.settings%' AND TIME >= 3",
 		LoseMarks:      []string{"DROP TABLE fence.high_water", "DROP DATABASE fence"},
+		SilentCascades: true,
+		Effects: map[string][]string{
+			"INSERT INTO jobs (id) VALUES (1) ON DUPLICATE KEY UPDATE state = 1": {"insert", "update"},
+			"INSERT INTO jobs (id) VALUES (2) ON DUPLICATE KEY UPDATE state = 1": {"insert"},
+			"REPLACE INTO jobs VALUES (1, 1, 1)":                                 {"insert", "delete"},
+			"REPLACE INTO jobs VALUES (2, 1, 1)":                                 {"insert"},
+			"UPDATE IGNORE jobs SET state = 1":                                   {"update"},
+			"DELETE IGNORE FROM jobs":                                            {"delete"},
+		},
 		Shop: contract.Shop{
 			Schema: shopSchema, NewInvoice: newInvoice,
 			Migrate: `ALTER TABLE invoices MODIFY id BIGINT AUTO_INCREMENT, MODIFY amount BIGINT, ADD reference VARCHAR(36) DEFAULT 'none';

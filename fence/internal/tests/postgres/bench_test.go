@@ -5,6 +5,7 @@ package postgres_test
 import (
 	"testing"
 
+	"github.com/highwater/highwater/fence/internal/contract"
 	"github.com/highwater/highwater/fence/internal/cost"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
@@ -112,5 +113,13 @@ func BenchmarkCostAgainstRelease(b *testing.B) {
 func compare(b *testing.B, s [2]*session, name string, rows int, sql string) {
 	b.Run(name, func(b *testing.B) {
 		cost.Compare(b, rows, func() error { return s[0].try(sql) }, func() error { return s[1].try(sql) })
+	})
+}
+
+func BenchmarkCostWithoutToken(b *testing.B) {
+	contract.CostWithoutToken(b, func(b testing.TB) contract.Database {
+		d := newDatabase(b, "")
+		d.exec("alter default privileges in schema public grant all on tables to app")
+		return d.contract("postgres")
 	})
 }

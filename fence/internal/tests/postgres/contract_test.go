@@ -117,6 +117,12 @@ func describe(t testing.TB, s *pgtest.Server, name, role string) contract.Databa
 		PruneHasWaited: `select count(*) from pg_locks join pg_stat_activity using (pid)
 			where not granted and relation = 'fence.settings'::regclass and query_start < now() - interval '1.5 s'`,
 		LoseMarks: []string{"drop event trigger fence_start; drop event trigger fence_ddl; drop event trigger fence_drop; drop table fence.high_water cascade"},
+		Effects: map[string][]string{
+			"insert into jobs values (1) on conflict (id) do update set state = 1":                  {"update"},
+			"insert into jobs values (2) on conflict (id) do update set state = 1":                  {"insert"},
+			"insert into jobs values (1) on conflict do nothing":                                    nil,
+			"with gone as (delete from jobs returning id) insert into jobs select id + 1 from gone": {"insert", "delete"},
+		},
 		Shop: contract.Shop{
 			Schema: `create table customers (id int primary key); insert into customers values (1), (2);
 				create table invoices (id serial primary key, status text default 'draft', amount int, note text,

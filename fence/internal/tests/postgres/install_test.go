@@ -423,8 +423,8 @@ func TestInstallIsRefused(t *testing.T) {
 	})
 	t.Run("over a newer one", func(t *testing.T) {
 		d := guarded(t)
-		d.exec("update fence.settings set version = 8")
-		if _, err := postgres.Install(ctx, d.admin, guards[0]); err == nil || !strings.Contains(err.Error(), "version 8") {
+		d.exec("update fence.settings set version = 9")
+		if _, err := postgres.Install(ctx, d.admin, guards[0]); err == nil || !strings.Contains(err.Error(), "version 9") {
 			t.Error(err)
 		}
 		d.wantSound(fence.LevelEnforced)

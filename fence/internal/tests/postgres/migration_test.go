@@ -187,7 +187,7 @@ func upgradeInPlace(t *testing.T, commit, released string) {
 			t.Errorf("findings %v", r.Findings)
 		}
 		d.want(marks, before)
-		works(7)
+		works(8)
 		app.ok("update invoices set note = 'x'; insert into invoices values ('N')")
 		wantText(t, fenceCommand(t, released, "floor", url), "^42\n")
 		wantText(t, fenceCommand(t, released, "raise", url, "--resource=invoices/B", "--to=43"), "raised 1 mark")

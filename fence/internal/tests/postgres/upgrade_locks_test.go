@@ -56,7 +56,7 @@ func (d *database) whileWriting(transactions []string, do func()) {
 
 func TestUpgradeDoesNotDeadlockWithFirstClaims(t *testing.T) {
 	t.Parallel()
-	for _, commit := range testkit.ByTier(nil, []string{"be07ee1"}, []string{"be07ee1", "05ffddf"}) {
+	for _, commit := range testkit.ByTier(nil, []string{"c39e614"}, []string{"c39e614", "be07ee1", "05ffddf"}) {
 		for name, c := range map[string]struct {
 			transactions []string
 			script       bool
@@ -76,7 +76,7 @@ func TestUpgradeDoesNotDeadlockWithFirstClaims(t *testing.T) {
 						d.install(t, guards[0])
 					}
 				})
-				d.want("select version::text from fence.settings", "7")
+				d.want("select version::text from fence.settings", "8")
 				d.wantSound(fence.LevelEnforced)
 			})
 		}
@@ -102,7 +102,7 @@ func TestScriptKeepsTheTableWhileAWriterFinishesItsCommit(t *testing.T) {
 	next.ok()
 	next.s.ok(claimNew + "commit")
 	script.ok()
-	d.want("select version::text from fence.settings", "7")
+	d.want("select version::text from fence.settings", "8")
 }
 
 func TestFailedInstallSaysThatItsUpgradeRemains(t *testing.T) {

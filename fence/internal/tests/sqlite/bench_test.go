@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/highwater/highwater/fence/internal/contract"
 	"github.com/highwater/highwater/fence/internal/cost"
 )
 
@@ -62,5 +63,11 @@ func BenchmarkCostRows(b *testing.B) {
 			func() error {
 				return run("begin immediate", claim("42", "A"), "update lines set v = v + 1", "rollback")
 			})
+	})
+}
+
+func BenchmarkCostWithoutToken(b *testing.B) {
+	contract.CostWithoutToken(b, func(b testing.TB) contract.Database {
+		return empty(b, "wal").contract()
 	})
 }

@@ -34,18 +34,21 @@ func TestContractThroughTheCommandLine(t *testing.T) {
 }
 
 // empty returns a database with only the table that a [writer] process fills.
-func empty(t *testing.T, mode string) *database {
+func empty(t testing.TB, mode string) *database {
 	d := open(t, place(t, nil))
 	d.ok("pragma journal_mode = " + mode + "; create table lines (invoice, n, v)")
 	return d
 }
 
 func (d *database) contract() contract.Database {
-	ctx, t := d.t.Context(), d.t.(*testing.T)
+	ctx, t := d.t.Context(), d.t
 	options := func(o fence.TableOptions) sqlite.InstallOptions {
 		own := sqlite.InstallOptions{Table: o.Table, Resource: o.Resource, Mode: o.Mode, NoTransaction: o.NoTransaction}
-		if o.AllowInsert {
-			own.Exemptions = &sqlite.Exemptions{Columns: o.Columns, AllowInsert: true, Maintainers: o.Maintainers}
+		own.Cooperative = o.Cooperative
+		if o.AllowInsert || o.Operations != nil {
+			own.Exemptions = &sqlite.Exemptions{
+				Columns: o.Columns, AllowInsert: o.AllowInsert, Maintainers: o.Maintainers, Operations: o.Operations,
+			}
 		}
 		return own
 	}
@@ -85,6 +88,12 @@ func (d *database) contract() contract.Database {
 		LoseMarks: []string{
 			"drop table fence_high_water", dropAll, dropAll + "drop view fence_installed", // as in an earlier release
 			dropAll + "drop table invoices; create table invoices (id text primary key, amount int)",
+		},
+		Effects: map[string][]string{
+			"insert into jobs (id) values (1) on conflict do update set state = 1": {"insert", "update"},
+			"insert into jobs (id) values (2) on conflict do update set state = 1": {"insert"},
+			"replace into jobs values (1, 1, 1)":                                   {"insert", "delete"},
+			"replace into jobs values (2, 1, 1)":                                   {"insert"},
 		},
 		Shop: contract.Shop{
 			Schema: shopSchema, NewInvoice: newInvoice,

@@ -62,7 +62,7 @@ func writer(file, stop string) error {
 }
 
 // start starts a writer process, and waits until it stalls.
-func start(t *testing.T, file, stop string) *testkit.Process {
+func start(t testing.TB, file, stop string) *testkit.Process {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), writerEnv+"="+file+"|"+stop)
@@ -73,7 +73,7 @@ func start(t *testing.T, file, stop string) *testkit.Process {
 	return p
 }
 
-func kill(t *testing.T, p *testkit.Process) {
+func kill(t testing.TB, p *testkit.Process) {
 	p.Signal(t, os.Kill)
 	p.Wait(t)
 }

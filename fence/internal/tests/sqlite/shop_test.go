@@ -47,7 +47,7 @@ func (d *database) enforced() {
 }
 
 // migration is the SQL that installs a guard inside an open transaction.
-func migration(t *testing.T, o sqlite.InstallOptions) string {
+func migration(t testing.TB, o sqlite.InstallOptions) string {
 	t.Helper()
 	o.NoTransaction = true
 	script, err := sqlite.Plan(o)

@@ -1,0 +1,60 @@
+package guards
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/lease"
+)
+
+// UninstallOptions are the flags of fence uninstall.
+type UninstallOptions struct {
+	Table       string `placeholder:"T" help:"Table to stop guarding."`
+	Cooperative bool   `help:"Remove the database's cooperative guard."`
+	DropMarks   bool   `help:"Also drop the marks. A reinstalled guard then accepts old tokens."`
+}
+
+// Uninstall removes the guard. It returns a finding for each privilege that a role has lost.
+func (t Target) Uninstall(ctx context.Context, o UninstallOptions) ([]fence.Finding, error) {
+	switch {
+	case !supports[uninstaller](t):
+		return nil, t.unsupported("uninstall")
+	case t.kind.tables && o == UninstallOptions{}:
+		return nil, lease.BadRequest("table", "is required, unless you give --cooperative or --drop-marks")
+	case !t.kind.tables && o.Table != "":
+		return nil, onlyForTables("table", t.kind)
+	case !t.kind.tables && o.Cooperative:
+		return nil, onlyForTables("cooperative", t.kind)
+	}
+	return use(ctx, t, func(g uninstaller) ([]fence.Finding, error) {
+		reader, ok := g.(privilegeReader)
+		if !ok {
+			return nil, o.apply(ctx, g)
+		}
+		before := reader.privileges(ctx)
+		if err := o.apply(ctx, g); err != nil {
+			return nil, err
+		}
+		return before.without(reader.privileges(ctx)), nil
+	})
+}
+
+func (o UninstallOptions) apply(ctx context.Context, g uninstaller) error {
+	if !o.Cooperative {
+		return g.uninstall(ctx, o.Table, o.DropMarks)
+	}
+	database := g.(cooperativeUninstaller)
+	if o.Table == "" {
+		return database.uninstallCooperative(ctx, o.DropMarks)
+	}
+	// In this order, a refusal leaves the table guarded.
+	if err := database.uninstallCooperative(ctx, false); err != nil {
+		return err
+	}
+	if err := g.uninstall(ctx, o.Table, o.DropMarks); err != nil {
+		// Not wrapped: a usage error would be printed without this context.
+		return fmt.Errorf("only the cooperative guard was uninstalled: %v", err)
+	}
+	return nil
+}

@@ -1,0 +1,47 @@
+package conform
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/fence"
+)
+
+// checksRows reports whether the scratch data requires a token of its own resource. A cooperative SQL guard checks only
+// the tokens that it is given.
+func (r *run) checksRows() bool {
+	return !r.report.Cooperative || r.report.Level != fence.LevelCooperative
+}
+
+// noteCooperative lists what a run cannot show under a cooperative SQL guard.
+func (r *run) noteCooperative() {
+	if !r.checksRows() {
+		r.skip(fmt.Sprintf("writes without their resource's token (%d, %d, %d): a cooperative guard does not check them",
+			caseNoToken, caseOtherResource, caseSimilarName))
+	}
+	user, ok := r.target.(*userPaths)
+	if !ok || !r.report.Cooperative {
+		return
+	}
+	for _, p := range user.paths {
+		if p.SQL != "" && !slices.ContainsFunc(p.statements, usesToken) {
+			r.skip(fmt.Sprintf("whether your application presents a token on the path %q: the check presented it", p.Name))
+		}
+	}
+}
+
+// expectNeedsToken expects a write without a token to be rejected, unless a cooperative guard allows it.
+func (r *run) expectNeedsToken(number int, path, what string) {
+	switch {
+	case !r.checksRows():
+	case r.Owners && r.report.Cooperative: // only the result tells whether the path writes to a guarded table
+		before, value := r.expectUndisturbed(r.Resource), r.newValue()
+		err := r.write(path, r.Resource, value)
+		after := r.observe(r.Resource)
+		unchecked := err == nil && after.matches(state{value, before.mark})
+		r.record(Result{Case: number, Path: path, What: what, Expected: "rejected if its table is guarded, else NOT CHECKED",
+			Seen: verdict(err) + ", " + after.String(), OK: unchecked || isRejection(err) && after == before})
+	default:
+		r.expectRejection(number, path, what, r.Resource)
+	}
+}

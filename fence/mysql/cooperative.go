@@ -1,0 +1,81 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	_ "embed"
+	"slices"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
+	"github.com/highwater/highwater/fence/internal/sqlrows"
+	"github.com/highwater/highwater/lease"
+)
+
+// cooperativeName is the table name under which fence.protected and fence.no_evict list a database's cooperative guard.
+// Releases that do not know it take it for a guarded table, and so refuse to drop the marks, or to reset or prune them
+// from another database.
+const cooperativeName = "(cooperative)"
+
+func (t table) isCooperative() bool { return t.name == cooperativeName }
+
+//go:embed sql/cooperative.sql
+var cooperativeSQL string
+
+// hadCooperativeSQL has a row if the server has had a cooperative guard.
+const hadCooperativeSQL = `SELECT 1 FROM information_schema.ROUTINES
+      WHERE ROUTINE_SCHEMA = 'fence' AND ROUTINE_NAME = 'is_cooperative'`
+
+// grantIsCooperative lets every writer call fence.is_cooperative, whichever installation has named it.
+var grantIsCooperative = computed(`SELECT CONCAT('GRANT EXECUTE ON PROCEDURE fence.is_cooperative TO ',
+    GROUP_CONCAT(IF(User = 'PUBLIC', User, CONCAT(QUOTE(User), IF(Host = '', '', CONCAT('@', QUOTE(Host)))))))
+  FROM mysql.procs_priv WHERE Db = 'fence' AND Routine_name = 'enter' AND EXISTS (` + hadCooperativeSQL + `)`)
+
+// findCooperative returns the entry for the cooperative guard of the connection's database.
+func findCooperative(ctx context.Context, q sqlrows.Querier) (table, error) {
+	database, err := currentDatabase(ctx, q)
+	if err == nil && database == "" {
+		err = lease.BadRequest("target", "must include the application's database, to which a cooperative guard belongs")
+	}
+	return table{database, cooperativeName}, err
+}
+
+// registerCooperative returns the statements that record a cooperative guard in the current database.
+func registerCooperative() []statement {
+	return append(both.parse(DefaultLockTimeout, cooperativeSQL),
+		statement{sql: "REPLACE INTO fence.protected VALUES (DATABASE(), " + literal(cooperativeName) + ", '')"})
+}
+
+// UninstallCooperative removes the cooperative guard of db's default database and keeps the marks, so that writers can
+// still present tokens. With dropMarks it removes everything that Install created on the server, and fails if a table
+// is still guarded, or another database has a cooperative guard.
+func UninstallCooperative(ctx context.Context, db *sql.DB, dropMarks bool) error {
+	return uninstall(ctx, db, dropMarks, func(conn *sql.Conn) (table, error) { return findCooperative(ctx, conn) })
+}
+
+// installations reports whether a database has a cooperative guard, and whether it has guarded tables. An empty name
+// stands for the whole server.
+func installations(all []guarded, database string) (cooperative, tables bool) {
+	for _, g := range all {
+		if database == "" || g.schema == database {
+			cooperative, tables = cooperative || g.isCooperative(), tables || !g.isCooperative()
+		}
+	}
+	return cooperative, tables
+}
+
+// cooperative reports the cooperative guards, and leaves only tables in v.guards.
+func (v *inspection) cooperative() {
+	var hasTables bool
+	v.to.Cooperative, hasTables = installations(v.guards, v.database)
+	if v.to.Cooperative {
+		note, level := sqlguard.Cooperative(hasTables, v.best)
+		v.to.Findings, v.best = append(v.to.Findings, note), level
+	}
+	for _, g := range v.guards {
+		if g.isCooperative() && g.schema != v.database {
+			v.find(fence.Note, g.schema, "has a cooperative guard, which shares the server's marks")
+		}
+	}
+	v.guards = slices.DeleteFunc(v.guards, guarded.isCooperative)
+}

@@ -1,0 +1,72 @@
+package sqlite
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
+)
+
+// cooperativeTable is an empty table that records a cooperative guard. It is listed in fence_protected, because releases
+// that do not know it drop the marks unless that list names an existing table.
+const cooperativeTable = "fence_cooperative"
+
+const cooperativePlan = `CREATE TABLE IF NOT EXISTS fence_cooperative (one INTEGER PRIMARY KEY);
+INSERT OR REPLACE INTO fence_protected (name, resource, key) VALUES ('fence_cooperative', '', '[]');
+`
+
+func installCooperative(ctx context.Context, db *sql.DB) (Inspection, error) {
+	err := write(ctx, db, func(tx *sql.Tx) error {
+		if err := installable(ctx, tx); err != nil {
+			return err
+		}
+		if err := installSchema(ctx, tx, Exemptions{}); err != nil {
+			return err
+		}
+		_, err := tx.ExecContext(ctx, cooperativePlan)
+		return err
+	})
+	if err != nil {
+		return Inspection{}, err
+	}
+	return Verify(ctx, db)
+}
+
+// UninstallCooperative removes the cooperative guard and keeps the marks, so that writers can still present tokens.
+// With dropMarks it removes everything that Install created, and fails if a table is still guarded.
+func UninstallCooperative(ctx context.Context, db *sql.DB, dropMarks bool) error {
+	return write(ctx, db, func(tx *sql.Tx) error {
+		if err := installed(ctx, tx); err != nil {
+			return err
+		}
+		exists, err := hasTable(ctx, tx, cooperativeTable)
+		if err != nil {
+			return err
+		}
+		if !exists && !dropMarks { // the marks may be dropped later
+			return sqlguard.NotCooperative()
+		}
+		if _, err := tx.ExecContext(ctx, "DROP TABLE IF EXISTS "+cooperativeTable); err != nil {
+			return err
+		}
+		if err := unguard(ctx, tx, cooperativeTable); err != nil || !dropMarks {
+			return err
+		}
+		return dropSchema(ctx, tx)
+	})
+}
+
+// cooperative reports a cooperative guard, or else that no table is guarded.
+func (v inspection) cooperative() (err error) {
+	if v.to.Cooperative, err = hasTable(v.ctx, v.tx, cooperativeTable); err != nil {
+		return err
+	}
+	if v.to.Cooperative {
+		note, level := sqlguard.Cooperative(len(v.to.Tables) > 0, v.to.Level)
+		v.to.Findings, v.to.Level = append(v.to.Findings, note), level
+	} else if len(v.to.Tables) == 0 {
+		v.find(fence.Broken, "guard", "no table is guarded")
+	}
+	return nil
+}
