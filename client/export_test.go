@@ -1,6 +1,10 @@
 package client
 
-import "time"
+import (
+	"time"
+
+	"github.com/highwater/highwater/client/internal/connect"
+)
 
 // UseTestClock makes c follow the clock of a synctest bubble, plus the time that the system was suspended.
 func (c *Client) UseTestClock(suspended func() time.Duration) {
@@ -24,3 +28,8 @@ func (c *Client) LimitWaits(n int) { c.room.places = n }
 
 // RunInline makes c schedule attempts on a custom transport as it does on the default one.
 func (c *Client) RunInline() { c.inline = true }
+
+// UseNetwork makes c's default transport use a simulated network.
+func (c *Client) UseNetwork(lookup connect.LookupFunc, dial connect.ConnectFunc) {
+	c.router.dialer.UseNetwork(lookup, dial)
+}

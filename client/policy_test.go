@@ -25,10 +25,11 @@ func inMS(d time.Duration) ms { return ms(d.Round(time.Millisecond).Milliseconds
 type retryVectors struct {
 	Responses map[string]vectorResponse
 	Cases     []struct {
-		Name      string
-		Endpoints int
-		Random    float64
-		Calls     []vectorCall
+		Name          string
+		Endpoints     int
+		MoreAddresses int `json:"more_addresses"`
+		Random        float64
+		Calls         []vectorCall
 	}
 }
 
@@ -100,6 +101,7 @@ func TestPolicyFollowsTheVectors(t *testing.T) {
 	for _, test := range vectors.Cases {
 		t.Run(test.Name, func(t *testing.T) {
 			cluster := policy.NewCluster(test.Endpoints, func() float64 { return test.Random })
+			cluster.Resize(test.Endpoints + test.MoreAddresses)
 			var now time.Duration
 			for i, want := range test.Calls {
 				began := now + want.After.duration()

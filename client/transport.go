@@ -112,12 +112,14 @@ func (c *Client) exchange(
 	return resp, progress.connecting.Load() && !progress.connected.Load(), err
 }
 
-// suspectConnections makes later requests use new connections: behind a TCP balancer, the idle ones may all lead to a
-// failed node.
+// suspectConnections makes later requests use new connections: the idle ones may all lead to a failed node, which a
+// TCP balancer chose, or which was the only address of a name to accept them.
 func (c *Client) suspectConnections() {
 	if c.config.HTTP != nil {
 		c.config.HTTP.CloseIdleConnections()
+		return
 	}
+	c.router.dialer.EndDetours()
 	c.eachPool((*connect.Pool).Suspect)
 }
 

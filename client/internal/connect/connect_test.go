@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -98,6 +99,21 @@ func TestEveryAddressIsTried(t *testing.T) {
 	})
 }
 
+func TestSlotReturnsToItsOwnAddress(t *testing.T) {
+	for _, end := range []func(*Dialer){(*Dialer).EndDetours, func(*Dialer) { time.Sleep(detourLife) }} {
+		synctest.Test(t, func(t *testing.T) {
+			d := simulated(t.Context(), func(context.Context, string) ([]string, error) {
+				return []string{"drop", "good"}, nil
+			})
+			wantDial(t, d, "db", "good", stagger)
+			synctest.Wait()
+			d.connect = func(_ context.Context, _, address string) (net.Conn, error) { return addressed{to: address}, nil }
+			end(d)
+			wantDial(t, d, "db", "drop", 0)
+		})
+	}
+}
+
 func TestAddressesKeepTheirSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var found string
@@ -131,6 +147,36 @@ func TestNewLimitKeepsAnIdleConnectionAndAppliesToLaterOnes(t *testing.T) {
 	get(t, p, server.URL)
 	if got := p.transport.Load().MaxConnsPerHost; got != 1 {
 		t.Errorf("the limit is %d after a new connection, want 1", got)
+	}
+}
+
+func TestNewSettingsKeepAConnectionWhileNoOtherOpens(t *testing.T) {
+	for name, change := range map[string]func(*Pool){
+		"limit": func(p *Pool) { p.SetLimit(5) },
+		"TLS":   func(p *Pool) { p.GetTLS = sync.OnceValue(func() *tls.Config { return new(tls.Config) }) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				io.WriteString(w, r.RemoteAddr)
+			}))
+			defer server.Close()
+			p := NewPool(NewDialer(t.Context(), func() {}), 0, nil, 9)
+			client := &http.Client{Transport: p}
+			unread, err := client.Get(server.URL)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer unread.Body.Close()
+			server.Listener.Close()
+			change(p)
+			if _, err := client.Get(server.URL); !errors.Is(err, syscall.ECONNREFUSED) {
+				t.Fatalf("an overlapping request returned %v, want a refused connection", err)
+			}
+			first, _ := io.ReadAll(unread.Body)
+			if last := get(t, p, server.URL); last != string(first) {
+				t.Errorf("used %s and then %s, want one connection", first, last)
+			}
+		})
 	}
 }
 

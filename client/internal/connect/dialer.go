@@ -21,6 +21,8 @@ const (
 	lookupGrace = 50 * time.Millisecond
 	// stagger is how long one address is tried alone before the next one is tried too.
 	stagger = 250 * time.Millisecond
+	// detourLife is how long a slot avoids an address that did not accept a connection.
+	detourLife = 5 * time.Second
 )
 
 // Dialer connects to hosts by name. It looks a name up for each connection, but uses the previous addresses if the
@@ -30,18 +32,31 @@ const (
 type Dialer struct {
 	life     context.Context // ends background work
 	resolved func()
-	lookup   func(ctx context.Context, host string) ([]string, error)
-	connect  func(ctx context.Context, network, address string) (net.Conn, error)
+	lookup   LookupFunc
+	connect  ConnectFunc
 
 	mu    sync.Mutex
 	hosts map[string]*host
 }
 
+// LookupFunc returns the addresses of a host.
+type LookupFunc func(ctx context.Context, host string) ([]string, error)
+
+// ConnectFunc connects to one address.
+type ConnectFunc func(ctx context.Context, network, address string) (net.Conn, error)
+
 // host is what is known of a name.
 type host struct {
-	addresses []string         // by slot, from the last lookup that succeeded; replaced but never modified
-	slow      map[int][]string // by slot: those that were outrun by a later one, and are now tried last
-	running   *lookup          // nil if there is none
+	addresses []string       // by slot, from the last lookup that succeeded; replaced but never modified
+	detours   map[int]detour // by slot
+	running   *lookup        // nil if there is none
+}
+
+// detour saves a burst of connections from waiting for the same silent address. It must not last, because it makes
+// two slots lead to one node.
+type detour struct {
+	outrun []string // by a later address, and now tried last
+	ends   time.Time
 }
 
 // lookup is one query of the resolver. Concurrent connections share it.
@@ -59,6 +74,11 @@ func NewDialer(life context.Context, resolved func()) *Dialer {
 		lookup:  net.DefaultResolver.LookupHost,
 		connect: (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext,
 	}
+}
+
+// UseNetwork replaces the system's resolver and sockets with simulated ones. Call it before any other method.
+func (d *Dialer) UseNetwork(lookup LookupFunc, connect ConnectFunc) {
+	d.lookup, d.connect = lookup, connect
 }
 
 // LookUp starts a lookup in the background, unless the Dialer has ended.
@@ -94,9 +114,18 @@ func (d *Dialer) Dial(ctx context.Context, network, address string, slot int) (n
 	if winner > 0 {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.hosts[name].slow[slot] = addresses[:winner]
+		d.hosts[name].detours[slot] = detour{addresses[:winner], time.Now().Add(detourLife)}
 	}
 	return conn, err
+}
+
+// EndDetours makes every slot try its own address first again, because the one that stood in for it may have failed.
+func (d *Dialer) EndDetours() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, h := range d.hosts {
+		clear(h.detours)
+	}
 }
 
 // resolve returns the addresses of a name, in the order in which to try them.
@@ -127,10 +156,14 @@ func (d *Dialer) resolve(ctx context.Context, name string, slot int) ([]string, 
 		return nil, cmp.Or[error](err, &net.DNSError{Err: "no addresses", Name: name})
 	}
 	// The others are tried backwards, so that the next slot, which a failover uses, does not lead to the same node.
-	next, slow := slot%len(h.addresses)+1, h.slow[slot]
+	next := slot%len(h.addresses) + 1
 	addresses := slices.Concat(h.addresses[next:], h.addresses[:next])
 	slices.Reverse(addresses)
-	slices.SortStableFunc(addresses, func(a, b string) int { return slices.Index(slow, a) - slices.Index(slow, b) })
+	if via := h.detours[slot]; time.Now().Before(via.ends) {
+		slices.SortStableFunc(addresses, func(a, b string) int {
+			return slices.Index(via.outrun, a) - slices.Index(via.outrun, b)
+		})
+	}
 	return addresses, nil
 }
 
@@ -138,7 +171,7 @@ func (d *Dialer) resolve(ctx context.Context, name string, slot int) ([]string, 
 func (d *Dialer) refresh(ctx context.Context, name string) (*host, *lookup) {
 	h := d.hosts[name]
 	if h == nil {
-		h = &host{slow: map[int][]string{}}
+		h = &host{detours: map[int]detour{}}
 		d.hosts[name] = h
 	}
 	if _, err := netip.ParseAddr(name); err == nil {

@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -17,6 +18,8 @@ const (
 	replaceGrace = 100 * time.Millisecond
 	// spareLife is how long that connection waits for a request.
 	spareLife = time.Second
+	// maxSuccessors limits how many changes of the settings one request follows.
+	maxSuccessors = 3
 )
 
 // Pool is an HTTP/1.1 transport for one address of an endpoint. It is safe for concurrent use.
@@ -27,11 +30,13 @@ type Pool struct {
 	dialer    *Dialer
 	slot      int
 	limit     atomic.Int64
-	transport atomic.Pointer[http.Transport] // replaced when the TLS configuration or the limit changes
+	transport atomic.Pointer[http.Transport] // the one that requests try first
 	address   atomic.Pointer[string]         // of the endpoint or its proxy; nil until it has been reached
 	spare     chan net.Conn                  // opened by replace, for the next dial
 
 	mu        sync.Mutex
+	newest    *http.Transport // has the latest limit and TLS configuration; see successor
+	config    *tls.Config     // of newest
 	suspect   bool
 	replacing chan struct{} // closed when requests may proceed; nil if they need not wait
 }
@@ -39,32 +44,43 @@ type Pool struct {
 // NewPool returns a pool whose connections go to the address in a slot of the dialer. It has at most limit
 // of them, unless that is zero.
 func NewPool(dialer *Dialer, slot int, config *tls.Config, limit int) *Pool {
-	p := &Pool{dialer: dialer, slot: slot, spare: make(chan net.Conn, 1)}
+	p := &Pool{dialer: dialer, slot: slot, config: config, spare: make(chan net.Conn, 1)}
 	p.SetLimit(limit)
-	p.transport.Store(p.newTransport(config))
+	p.newest = p.newTransport(config)
+	p.transport.Store(p.newest)
 	return p
 }
 
 // SetLimit changes the limit. That costs the open connections, so it takes effect when a new one is needed anyway.
 func (p *Pool) SetLimit(limit int) { p.limit.Store(int64(limit)) }
 
-// errReconfigured is the result of a dial by a transport that has been replaced.
-var errReconfigured = errors.New("the TLS configuration has changed")
+// errReconfigured is the result of a dial by a transport whose settings are outdated.
+var errReconfigured = errors.New("the connection settings have changed")
 
-func (p *Pool) newTransport(given *tls.Config) (t *http.Transport) {
+// successor returns a transport with the latest settings, which cannot be changed in one that is in use. Only that
+// transport opens connections. It takes over after its first response: until then, the old connections may be the only
+// ones that work.
+func (p *Pool) successor() *http.Transport {
+	var config *tls.Config
+	if p.GetTLS != nil {
+		config = p.GetTLS()
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	config = cmp.Or(config, p.config)
+	if config != p.config || p.newest.MaxConnsPerHost != int(p.limit.Load()) {
+		p.newest, p.config = p.newTransport(config), config
+	}
+	return p.newest
+}
+
+func (p *Pool) newTransport(config *tls.Config) (t *http.Transport) {
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-		if p.GetTLS != nil {
-			if current := p.GetTLS(); current != nil && current != given {
-				p.transport.CompareAndSwap(t, p.newTransport(current))
-				return nil, errReconfigured
-			}
-		}
-		if t.MaxConnsPerHost != int(p.limit.Load()) {
-			p.transport.CompareAndSwap(t, p.newTransport(given))
+		if p.successor() != t {
+			return nil, errReconfigured
 		}
 		return p.dial(ctx, network, address)
 	}
-	config := given
 	// A configuration that is shared with another client may offer HTTP/2, which this transport would not speak.
 	if config != nil && slices.Contains(config.NextProtos, "h2") {
 		config = config.Clone()
@@ -115,22 +131,36 @@ func (p *Pool) RoundTrip(r *http.Request) (*http.Response, error) {
 	if replacing != nil {
 		<-replacing
 	}
-	resp, err := p.send(r)
-	if !errors.Is(err, errReconfigured) || r.GetBody == nil {
-		return resp, err
+	if r.GetBody == nil && r.Body != nil { // an upload cannot be handed on
+		return p.send(p.successor(), r)
 	}
-	r = r.Clone(r.Context())
-	if r.Body, err = r.GetBody(); err != nil {
-		return nil, err
+	resp, err := p.send(p.transport.Load(), r)
+	for i := 0; i < maxSuccessors && errors.Is(err, errReconfigured); i++ {
+		if r.Body != nil {
+			r = r.Clone(r.Context())
+			if r.Body, err = r.GetBody(); err != nil {
+				return nil, err
+			}
+		}
+		resp, err = p.send(p.successor(), r)
 	}
-	return p.send(r)
+	return resp, err
 }
 
-func (p *Pool) send(r *http.Request) (*http.Response, error) {
-	t := p.transport.Load()
+func (p *Pool) send(t *http.Transport, r *http.Request) (*http.Response, error) {
 	resp, err := t.RoundTrip(r)
-	if t != p.transport.Load() {
-		t.CloseIdleConnections()
+	if t == p.transport.Load() {
+		return resp, err
+	}
+	p.mu.Lock()
+	unused := t
+	if t == p.newest && err == nil {
+		unused = p.transport.Swap(t)
+	}
+	outdated := unused != p.newest && unused != p.transport.Load()
+	p.mu.Unlock()
+	if outdated {
+		unused.CloseIdleConnections()
 	}
 	return resp, err
 }
@@ -160,6 +190,10 @@ func (p *Pool) replace(proceed chan struct{}) {
 // CloseIdleConnections closes the idle connections, and until the next request those that become idle.
 func (p *Pool) CloseIdleConnections() {
 	p.closeSpare()
+	p.mu.Lock()
+	newest := p.newest
+	p.mu.Unlock()
+	newest.CloseIdleConnections()
 	p.transport.Load().CloseIdleConnections()
 }
 

@@ -83,7 +83,7 @@ func (c *Call) Start(now time.Duration) (Attempt, bool) {
 			return Attempt{}, false
 		}
 		c.failovers++
-		a.Endpoint, a.Reconnect = (a.Endpoint+1)%endpoints, c.failovers >= endpoints
+		a.Endpoint, a.Reconnect = (a.Endpoint+1)%endpoints, c.failovers >= c.cluster.listed
 	}
 	c.newest, c.open = a, append(c.open, a)
 	if c.Kind == Write {
@@ -116,16 +116,16 @@ func (c *Call) hedgeDelay(now time.Duration, h health) time.Duration {
 	return min(max(delay, c.Patience, min(2*latency, maxHedgeDelay)), c.share(2))
 }
 
-// reachedMajority reports whether every endpoint has been tried and most have an open attempt, so that a healthy node
-// has the call already. That does not follow for one or two endpoints, which may be load balancers.
+// reachedMajority reports whether every endpoint has been tried and most listed ones have an open attempt, so that a
+// healthy node has the call already. That does not follow for one or two, which may be load balancers.
 func (c *Call) reachedMajority() bool {
-	endpoints, reached := c.cluster.size(), 0
-	for endpoint := range endpoints {
+	listed, reached := c.cluster.listed, 0
+	for endpoint := range listed {
 		if slices.ContainsFunc(c.open, func(a Attempt) bool { return a.Endpoint == endpoint }) {
 			reached++
 		}
 	}
-	return endpoints >= minNodes && c.failovers+1 >= endpoints && 2*reached > endpoints
+	return listed >= minNodes && c.failovers+1 >= c.cluster.size() && 2*reached > listed
 }
 
 // Settled ends the call with an attempt that succeeded or was Decided.

@@ -29,6 +29,9 @@ const (
 // Cluster is what the calls of one client have learned. It is safe for concurrent use.
 type Cluster struct {
 	random func() float64
+	// listed is how many endpoints the user gave. They come first. The others are further addresses of their names,
+	// which may all be those of one load balancer.
+	listed int
 
 	mu        sync.Mutex
 	endpoints int
@@ -51,7 +54,7 @@ type health struct {
 // NewCluster returns the state of a new client. random returns numbers in [0, 1).
 func NewCluster(endpoints int, random func() float64) *Cluster {
 	return &Cluster{
-		endpoints: endpoints, random: random, health: health{budget: fullBudget},
+		listed: endpoints, endpoints: endpoints, random: random, health: health{budget: fullBudget},
 		slowSince: Never, lastProbe: -probeInterval,
 	}
 }

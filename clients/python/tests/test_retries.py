@@ -60,6 +60,7 @@ class Vectors(unittest.TestCase):
         self.assertTrue(VECTORS["cases"])
         for case in VECTORS["cases"]:
             health, now = Health(case["endpoints"], lambda: case.get("random", 0)), 0
+            health.resize(case["endpoints"] + case.get("more_addresses", 0))
             for index, want in enumerate(case["calls"]):
                 with self.subTest(case["name"], call=index):
                     began = now + seconds(want, "after")

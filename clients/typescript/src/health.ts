@@ -18,6 +18,8 @@ export interface Condition {
 export class Health {
   /** The endpoint at which calls begin. */
   preferred = 0;
+  /** The endpoints that the user gave come first. The others are further addresses, perhaps of one load balancer. */
+  readonly listed: number;
   private lastWrite = 0; // when an attempt of a write last began
   private lastProbe = -Infinity; // the same for a hopeless write, until it or a later call is settled
   private readonly condition: Condition = { latency: 0, sustained: 0, budget: FULL_BUDGET };
@@ -25,7 +27,9 @@ export class Health {
   private sampled = 0;
   private charged = 0;
 
-  constructor(public endpoints: number, readonly random: () => number = Math.random) {}
+  constructor(public endpoints: number, readonly random: () => number = Math.random) {
+    this.listed = endpoints;
+  }
 
   /** Changes the number of endpoints. A call in progress may still name one that is gone. */
   resize(endpoints: number): void {

@@ -111,7 +111,7 @@ export class Schedule {
         return undefined;
       }
       plan.endpoint = (plan.endpoint + 1) % health.endpoints;
-      plan.reconnect = ++this.failovers >= health.endpoints;
+      plan.reconnect = ++this.failovers >= health.listed;
     }
     this.newest = plan;
     this.open.push(plan);
@@ -193,13 +193,13 @@ export class Schedule {
   }
 
   /**
-   * Reports whether every endpoint has been tried and most have an open attempt, so that a healthy node has the call
-   * already. That does not follow for one or two endpoints, which may be load balancers.
+   * Reports whether every endpoint has been tried and most listed ones have an open attempt, so that a healthy node has
+   * the call already. That does not follow for one or two, which may be load balancers.
    */
   private reachedMajority(): boolean {
-    const { endpoints } = this.health;
-    return endpoints >= MIN_NODES && this.failovers + 1 >= endpoints &&
-      2 * new Set(this.open.map((plan) => plan.endpoint)).size > endpoints;
+    const { endpoints, listed } = this.health;
+    return listed >= MIN_NODES && this.failovers + 1 >= endpoints &&
+      2 * new Set(this.open.map((plan) => plan.endpoint).filter((endpoint) => endpoint < listed)).size > listed;
   }
 
   /** Reports whether no attempt should follow one with this outcome. */

@@ -52,9 +52,10 @@ function run(health, call, began) {
   return [sent, schedule.refused ? "refused" : schedule.inDoubt ? "unknown" : "not-applied", now];
 }
 
-for (const { name, endpoints, random, calls } of cases) {
+for (const { name, endpoints, more_addresses: more = 0, random, calls } of cases) {
   test(name, () => {
     const health = new Health(endpoints, () => random);
+    health.resize(endpoints + more);
     let now = 0;
     for (const call of calls) {
       const began = now + (call.after ?? 0), [sent, result, end] = run(health, call, began);

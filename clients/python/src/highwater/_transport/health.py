@@ -15,6 +15,8 @@ class Health:
     """It reads no clock: every `now` is in seconds since an arbitrary origin. `random` returns numbers in [0, 1)."""
 
     def __init__(self, endpoints: int, random: Callable[[], float]) -> None:
+        # The endpoints that the user gave come first. The others are further addresses, perhaps of one load balancer.
+        self.listed = endpoints
         self.endpoints = endpoints
         self.random = random
         self.preferred = 0  # the endpoint at which calls begin

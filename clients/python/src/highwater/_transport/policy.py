@@ -117,7 +117,7 @@ class Schedule:
                 self._fail_over_in(now, MIN_DELAY)
                 return None
             self._failovers += 1
-            plan.endpoint, plan.reconnect = (plan.endpoint + 1) % health.endpoints, self._failovers >= health.endpoints
+            plan.endpoint, plan.reconnect = (plan.endpoint + 1) % health.endpoints, self._failovers >= health.listed
         self._newest = plan
         self._open.append(plan)
         if self._kind == "write":
@@ -185,9 +185,10 @@ class Schedule:
         return min(max(delay, self._patience, min(2 * latency, MAX_HEDGE_DELAY)), self._share(2))
 
     def _reached_majority(self) -> bool:
-        """Report whether a healthy node has the call already. One or two endpoints may be load balancers."""
-        endpoints, reached = self._health.endpoints, {plan.endpoint for plan in self._open}
-        return MIN_NODES <= endpoints <= self._failovers + 1 and 2 * len(reached) > endpoints
+        """Report whether a healthy node has the call already. One or two listed endpoints may be load balancers."""
+        listed = self._health.listed
+        reached = {plan.endpoint for plan in self._open if plan.endpoint < listed}
+        return listed >= MIN_NODES and self._failovers + 1 >= self._health.endpoints and 2 * len(reached) > listed
 
     def _is_final(self, now: float, outcome: Outcome) -> bool:
         """Report whether no attempt should follow one with this outcome."""

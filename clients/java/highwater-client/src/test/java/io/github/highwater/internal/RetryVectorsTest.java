@@ -130,6 +130,7 @@ class RetryVectorsTest {
   private void check(Map<String, Object> test) {
     now = 0;
     Health health = new Health((int) number(test, "endpoints"), () -> number(test, "random"));
+    health.resize((int) (number(test, "endpoints") + number(test, "more_addresses")));
     for (Object item : Json.array(test, "calls")) {
       var call = Json.object(item);
       now += number(call, "after");

@@ -14,6 +14,9 @@ public final class Health {
   // How long an idle client still refuses writes because of its last sample.
   private static final double STALE_AFTER = 4000;
 
+  // The endpoints that the user gave come first. The others are further addresses of their names,
+  // which may all be those of one load balancer.
+  final int listed;
   int endpoints;
   final DoubleSupplier random;
   int preferred; // the endpoint at which calls begin
@@ -29,6 +32,7 @@ public final class Health {
   private double charged;
 
   public Health(int endpoints, DoubleSupplier random) {
+    this.listed = endpoints;
     this.endpoints = endpoints;
     this.random = random;
   }

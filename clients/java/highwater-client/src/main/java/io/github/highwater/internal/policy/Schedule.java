@@ -103,7 +103,7 @@ public final class Schedule {
       failovers++;
       endpoint = (endpoint + 1) % health.endpoints;
     }
-    boolean reconnect = failOver && failovers >= health.endpoints;
+    boolean reconnect = failOver && failovers >= health.listed;
     newest = new Attempt(newest.number() + 1, endpoint, now, failOver, hedge, reconnect);
     open.add(newest);
     if (kind == CallKind.WRITE) {
@@ -206,13 +206,14 @@ public final class Schedule {
   }
 
   /**
-   * Reports whether every endpoint has been tried and most have an open attempt, so that a healthy
-   * node has the call already. That does not follow for one or two, which may be load balancers.
+   * Reports whether every endpoint has been tried and most listed ones have an open attempt, so
+   * that a healthy node has the call already. One or two may be load balancers.
    */
   private boolean reachedMajority() {
-    return health.endpoints >= MIN_NODES
+    var reached = open.stream().mapToInt(Attempt::endpoint).filter(each -> each < health.listed);
+    return health.listed >= MIN_NODES
         && failovers + 1 >= health.endpoints
-        && 2 * open.stream().mapToInt(Attempt::endpoint).distinct().count() > health.endpoints;
+        && 2 * reached.distinct().count() > health.listed;
   }
 
   /** Reports whether no attempt should follow one with this outcome. */
