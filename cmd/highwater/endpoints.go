@@ -48,9 +48,13 @@ type clientTLSFlags struct {
 	TLSKey  string `name:"tls-key" placeholder:"FILE" help:"TLS key of the client certificate."`
 }
 
-func (f clientTLSFlags) load() (*tls.Config, error) {
+func (f clientTLSFlags) files() setting.TLSFiles {
 	flags := [3]string{"--tls-cert", "--tls-key", "--tls-ca"}
-	files := setting.TLSFiles{Cert: f.TLSCert, Key: f.TLSKey, CA: f.TLSCA, Flags: flags}
+	return setting.TLSFiles{Cert: f.TLSCert, Key: f.TLSKey, CA: f.TLSCA, Flags: flags}
+}
+
+func (f clientTLSFlags) load() (*tls.Config, error) {
+	files := f.files()
 	if !slices.ContainsFunc([]string{f.TLSCert, f.TLSKey, f.TLSCA}, isPipe) {
 		return files.Load()
 	}
@@ -76,7 +80,7 @@ func (f endpointFlags) config() (client.Config, error) {
 	config, err := f.load()
 	key, keyErr := apiKey()
 	return client.Config{
-		Endpoints: f.Endpoints, APIKey: key, TLS: config, GetTLS: f.follow(config), RetryFor: retryFor,
+		Endpoints: f.Endpoints, APIKey: key, TLS: config, GetTLS: f.files().Follow(config), RetryFor: retryFor,
 	}, cmp.Or(err, keyErr)
 }
 

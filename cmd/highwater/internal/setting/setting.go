@@ -2,13 +2,13 @@
 package setting
 
 import (
-	"os"
-	"strings"
-
 	"github.com/alecthomas/kong"
 
-	"github.com/highwater/highwater/internal/textfile"
+	"github.com/highwater/highwater/internal/clientenv"
 )
+
+// TLSFiles names the PEM files of a node or a command.
+type TLSFiles = clientenv.TLSFiles
 
 // URLs is a repeatable flag of URLs, separated by commas or white space.
 type URLs []string
@@ -17,12 +17,10 @@ type URLs []string
 func (l *URLs) Decode(ctx *kong.DecodeContext) error {
 	var text string
 	err := ctx.Scan.PopValueInto("URL", &text)
-	for _, url := range strings.FieldsFunc(text, func(r rune) bool { return r == ',' || textfile.IsPadding(r) }) {
-		*l = append(*l, textfile.CleanSetting(url))
-	}
+	*l = append(*l, clientenv.SplitURLs(text)...)
 	return err
 }
 
 // APIKey has no flag, because every user of a machine can read command lines. If it is empty, package client
 // reads HIGHWATER_API_KEY_FILE.
-func APIKey() string { return textfile.CleanSetting(os.Getenv("HIGHWATER_API_KEY")) }
+func APIKey() string { return clientenv.APIKey() }

@@ -1,7 +1,9 @@
-package setting
+package clientenv
 
 import (
 	"crypto/tls"
+	"os"
+	"sync"
 
 	"github.com/highwater/highwater/internal/textfile"
 	"github.com/highwater/highwater/lease"
@@ -40,4 +42,39 @@ func (f TLSFiles) Load() (*tls.Config, error) {
 		config.ClientAuth = tls.RequireAndVerifyClientCert
 	}
 	return config, nil
+}
+
+// Follow returns a function for client.Config.GetTLS, which loads the files again whenever they have changed. While
+// they are invalid, it returns the last good configuration, at first current.
+func (f TLSFiles) Follow(current *tls.Config) func() *tls.Config {
+	var mu sync.Mutex
+	var loaded [3]string
+	return func() *tls.Config {
+		mu.Lock()
+		defer mu.Unlock()
+		if contents, ok := f.contents(); ok && contents != loaded {
+			if config, err := f.Load(); err == nil {
+				current, loaded = config, contents
+			}
+		}
+		return current
+	}
+}
+
+// contents fails for a file that is not regular. A pipe can be read only once, and opening it again may block.
+func (f TLSFiles) contents() (all [3]string, ok bool) {
+	for i, path := range []string{f.CA, f.Cert, f.Key} {
+		if path == "" {
+			continue
+		}
+		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+			return all, false
+		}
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return all, false
+		}
+		all[i] = string(text)
+	}
+	return all, true
 }
