@@ -103,8 +103,9 @@ func TestNameWithAnAddressThatRefusesWorks(t *testing.T) {
 	name.highwater([]string{env}, "health")
 }
 
-// Nothing listens at the name's addresses, so a client that bypassed the proxy would fail.
-func TestNameBehindAProxyWorksAndCausesOneWarning(t *testing.T) {
+// Nothing listens at the name's addresses, so a client that bypassed the proxy would fail. TypeScript does not look
+// the name up, and so cannot warn.
+func TestNameBehindAProxyWorksAndCausesOneWarningInGo(t *testing.T) {
 	t.Parallel()
 	name := newName(t, addressesOfNodes...)
 	c := launch(t, testbin.Current(t), 1, "--http-advertise", clusterName+":8400")
@@ -126,15 +127,19 @@ func TestNameBehindAProxyWorksAndCausesOneWarning(t *testing.T) {
 		l = l.after("unset NO_PROXY no_proxy; export http_proxy=$HTTP_PROXY; exec 2>&1")
 		w := name.knownTo(l).start(t, job{}, env, "HTTP_PROXY="+proxy, "NODE_USE_ENV_PROXY=1")
 		const warning = clusterName + " has several addresses"
+		want := 0
+		if l.name == "go" {
+			want = 1
+		}
 		var output string
 		for w.lines.Scan() {
 			output += w.lines.Text() + "\n"
-			if strings.Contains(output, warning) {
+			if strings.Count(output, warning) >= want {
 				w.stdin.Close()
 			}
 		}
-		if strings.Count(output, warning) != 1 || !strings.HasSuffix(output, "done\n") {
-			t.Errorf("%s printed:\n%swant one warning, and then done", l.name, output)
+		if strings.Count(output, warning) != want || !strings.HasSuffix(output, "done\n") {
+			t.Errorf("%s printed:\n%swant %d warnings, and then done", l.name, output, want)
 		}
 	}
 }

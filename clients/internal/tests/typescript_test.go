@@ -60,7 +60,7 @@ func TestTypeScriptFencesAWriteOnEachRuntime(t *testing.T) {
 	commands := map[string]string{
 		"node": "node",
 		"bun":  "set -- " + others + `/@oven/*/bin/bun; "$1" --no-install`,
-		"deno": "set -- " + others + `/@deno/*/deno; "$1" run --cached-only --allow-{net,env,read,sys=hostname}`,
+		"deno": "set -- " + others + `/@deno/*/deno; "$1" run --cached-only --allow-{net,env,read,sys}`,
 	}
 	for _, runtime := range testkit.ByTier([]string{"node"}, []string{"node"}, []string{"node", "bun", "deno"}) {
 		env := []string{startCluster(t, 1).via(0), guardedPostgres(t), "DO_NOT_TRACK=1", "DENO_NO_UPDATE_CHECK=1"}

@@ -82,6 +82,10 @@ export class AddressBook {
     return entry;
   }
 
+  lookupInProgress(name: string): Promise<void> | undefined {
+    return this.entries.get(name)?.running;
+  }
+
   /** Returns the known addresses of a name, by slot. */
   of(name: string): readonly string[] {
     return this.entries.get(name)?.addresses ?? [];

@@ -90,10 +90,11 @@ export class Fetcher implements Network {
   private readonly isDirect = ({ hostname, address }: Peer): boolean =>
     !!address && this.addresses.of(hostname).includes(address);
 
+  /** It starts no lookup, which could not be cancelled, and would keep the process alive if the resolver is silent. */
   private async warnUnlessDirect(base: string): Promise<void> {
     const peer = this.peers.get(base);
     if (!peer || this.peers.size > 1 || this.isDirect(peer)) return;
-    await this.addresses.refresh(peer.hostname).running;
+    await this.addresses.lookupInProgress(peer.hostname);
     if (!this.isDirect(peer)) this.warn(base);
   }
 

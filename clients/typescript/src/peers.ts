@@ -13,12 +13,12 @@ export interface Peer {
   hidden?: boolean;
 }
 
-/** What to do when fetch begins to connect to a host. */
+/** What to do when fetch begins to connect to a host, unless it asks a proxy for a tunnel. */
 export const connecting = new Set<(hostname: string) => void>();
 
 interface Event {
   connectParams: { protocol: string; host: string; hostname: string };
-  request: { origin: unknown };
+  request: { origin: unknown; method: string };
   socket: Socket;
 }
 
@@ -36,11 +36,18 @@ export function peerOf(endpoint: string): Peer {
 function observe(): void {
   const peerFor = ({ protocol, host }: Event["connectParams"]): Peer | undefined => peers.get(`${protocol}//${host}`);
   let next: Peer | undefined; // for which fetch is about to create a socket
+  let latest = { tunnelled: false }; // the connection that fetch has begun last
   listen("undici:client:beforeConnect", ({ connectParams }) => {
     next = peerFor(connectParams);
     if (next) next.hidden = true;
-    void Promise.resolve().then(() => (next = undefined)); // a later socket belongs to another library
-    for (const notify of connecting) notify(connectParams.hostname);
+    const connection = latest = { tunnelled: false };
+    void Promise.resolve().then(() => {
+      next = undefined; // a later socket belongs to another library
+      if (!connection.tunnelled) for (const notify of connecting) notify(connectParams.hostname);
+    });
+  });
+  listen("undici:request:create", ({ request }) => {
+    if (request.method === "CONNECT") latest.tunnelled = true;
   });
   // A frozen node never completes a TLS handshake, so fetch does not report that connection.
   listen("net.client.socket", ({ socket }) => {

@@ -101,11 +101,31 @@ function withWarning(port, replacement, body) {
   });
 }
 
-test("a fetch that hides its connections causes a warning", () => {
-  return withWarning(80, async () => new Response(VALUE), async (client) => {
-    assert.deepEqual([await client.next("ids"), await client.next("ids")], [7, 7]);
-  });
-});
+for (const [kind, publish] of Object.entries({
+  "a mocked fetch": () => {},
+  "a proxy's tunnel"(url) {
+    channel("undici:client:beforeConnect").publish({ connectParams: new URL(url) });
+    channel("undici:request:create").publish({ request: { method: "CONNECT" } });
+  },
+})) {
+  test(`${kind} causes no lookup, which would delay the exit`, () => withResolver(async (resolver) => {
+    const real = fetch;
+    let lookups = 0;
+    resolver.fault = () => lookups++;
+    global.fetch = async (url) => {
+      publish(url);
+      await settle();
+      return new Response(VALUE);
+    };
+    try {
+      assert.equal(await new Client("http://cluster.invalid").next("ids"), 7);
+      await settle();
+    } finally {
+      global.fetch = real;
+    }
+    assert.equal(lookups, 0);
+  }));
+}
 
 test("a handshake that hangs on a socket that fetch hides causes a warning", () => withServer(() => {}, (port) => {
   const hang = async (real, url, { signal }) => {
