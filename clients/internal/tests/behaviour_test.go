@@ -26,6 +26,8 @@ func TestClientsAndKitsBehaveAlike(t *testing.T) {
 			"a minimum hold outlasts its lease": minHoldOutlastsItsLease,
 			"a waiter follows a minimum hold":   waiterFollowsAMinHold,
 			"ranges do not overlap":             rangesDoNotOverlap,
+			"a sequence starts above a value":   sequenceStartsAboveAValue,
+			"a live sequence is left alone":     liveSequenceIsLeftAlone,
 			"bad input names the field":         badInputNamesTheField,
 			"any text gives a name segment":     anyTextGivesASegment,
 		} {

@@ -23,6 +23,7 @@ import (
 //	leave      "done", once the hold has returned
 //	get        "free" or "held TOKEN HOLDER METADATA"
 //	next       "values FIRST LAST"
+//	ensure     "ensured"
 //	segment    "segment RESULT"
 //	revoke     "revoked" (kits only)
 //	take_over  "held TOKEN slot N" or "held TOKEN slot none" (kits only)
@@ -36,6 +37,7 @@ type instruction struct {
 	WaitMS   int64           `json:"wait_ms"` // -1 is unlimited
 	Metadata json.RawMessage `json:"metadata"`
 	Count    int             `json:"count"`
+	Above    int64           `json:"above"`
 
 	Limit     int   `json:"limit"` // 0 is none
 	MinHoldMS int64 `json:"min_hold_ms"`
@@ -85,7 +87,11 @@ func eachDriver(t *testing.T, test func(driver)) {
 }
 
 func startDriver(t *testing.T, c *cluster, args ...string) func(instruction) string {
-	w := startWorker(t, "the driver", []string{c.via(0)}, args...)
+	return startDriverWith(t, c.via(0), args...)
+}
+
+func startDriverWith(t *testing.T, setting string, args ...string) func(instruction) string {
+	w := startWorker(t, "the driver", []string{setting}, args...)
 	return func(i instruction) string {
 		if err := json.NewEncoder(w.stdin).Encode(i); err != nil {
 			return err.Error()

@@ -62,6 +62,8 @@ func (d goDriver) call(ctx context.Context, i instruction) (string, error) {
 	case "next":
 		values, err := d.client.Next(ctx, lease.NextRequest{Name: i.Name, Count: i.Count})
 		return fmt.Sprintf("values %d %d", values.First, values.Last), err
+	case "ensure":
+		return "ensured", d.client.EnsureSequence(ctx, i.Name, lease.Token(i.Above))
 	case "segment":
 		return "segment " + lease.NameSegment(i.Name), nil
 	case "revoke":

@@ -90,6 +90,9 @@ def perform(command: dict[str, Any]) -> str:
         case "next":
             values = call(client.next_range(name, command["count"]))
             return f"values {values[0]} {values[-1]}"
+        case "ensure":
+            call(client.ensure_sequence(name, above=command["above"]))
+            return "ensured"
         case "segment":
             return f"segment {highwater.name_segment(name)}"
         case "revoke":

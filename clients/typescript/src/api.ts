@@ -151,6 +151,36 @@ export function allocate(sequence: string, count: number): Request<{ first: numb
   };
 }
 
+export interface Sequence {
+  name: string;
+  /** Null before the first value. */
+  last: number | null;
+  frozen: boolean;
+}
+
+export function getSequence(name: string): Request<Sequence> {
+  return {
+    kind: "read",
+    method: "GET",
+    path: `/v1/sequences/${escapeName(name)}`,
+    decode(response: Sequence) {
+      expect(response.name === name && (response.last === null || Number.isSafeInteger(response.last)));
+      return response;
+    },
+  };
+}
+
+export function startSequence(name: string, start: number): Request<void> {
+  return {
+    kind: "write",
+    method: "PUT",
+    path: `/v1/sequences/${escapeName(name)}`,
+    body: { start },
+    idempotencyKey: randomUUID(),
+    decode: (response: Sequence) => expect(response.name === name),
+  };
+}
+
 function decodeGrant(terms: Terms & { slot?: number }, response: LeaseResponse, sent: Stopwatch): Grant {
   const { resource, holder, ttlMs, slot } = terms;
   const { token } = response;

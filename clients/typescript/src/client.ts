@@ -15,6 +15,7 @@ import { Lease } from "./lease.js";
 import { nextBackoff } from "./policy.js";
 import { Renewer } from "./renewer.js";
 import { type Guard, seal, validateGuard } from "./seal.js";
+import * as sequences from "./sequences.js";
 import * as settings from "./settings.js";
 import { tlsFiles } from "./tls.js";
 import * as validate from "./validate.js";
@@ -42,6 +43,12 @@ export interface LeaseOptions extends RequestOptions {
   minHoldMs?: number;
   /** A guard that commits the token before the callback runs, so that no earlier holder can write after that. */
   seal?: Guard;
+}
+
+/** The options of {@link Client.ensureSequence}. */
+export interface SequenceOptions extends RequestOptions {
+  /** The highest value in your own data, or 0. */
+  above: number;
 }
 
 /** One call of `withLease`. */
@@ -165,6 +172,19 @@ export class Client {
     validate.options(options, ["signal"]);
     const request = api.allocate(validate.name("sequence", sequence), validate.count("count", count, 100_000));
     return this.send(request, options);
+  }
+
+  /**
+   * Makes a sequence's next value exceed `above`. It starts a sequence that is missing or frozen, and never changes a
+   * live one. Many processes can call it at once. It cannot check a live sequence that has not issued a value yet,
+   * because nodes do not report its start.
+   *
+   * @throws `HighwaterError` with the code `sequence-exists` if a live sequence would next issue `above` or less.
+   */
+  async ensureSequence(name: string, options: SequenceOptions): Promise<void> {
+    validate.options(options, ["above", "signal"]);
+    const above = validate.count("above", options.above, sequences.MAX_ABOVE, 0);
+    await sequences.ensure((request) => this.send(request, options), validate.name("sequence", name), above);
   }
 
   /**

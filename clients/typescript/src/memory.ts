@@ -45,6 +45,8 @@ const KINDS = {
   "not-held": { title: "The resource is not held", status: 404 },
   "lease-held": { title: "The resource is held", status: 409 },
   "lease-lost": { title: "The lease has ended", status: 410 },
+  "sequence-unknown": { title: "The sequence does not exist", status: 404 },
+  "sequence-exists": { title: "The sequence exists", status: 409 },
 };
 
 function problem(code: keyof typeof KINDS, detail: string, fields?: object): Problem {
@@ -81,7 +83,7 @@ export class MemoryCluster implements Sender {
   private readonly minHolds = new Map<string, number>();
   private readonly waiters = new Set<Waiter>();
   private minHoldTimer?: NodeJS.Timeout;
-  private readonly sequences = new Map<string, number>();
+  private readonly sequences = new Map<string, { last: number; issued: boolean }>();
 
   async send<T>(request: Request<T>, { signal }: SendOptions): Promise<T> {
     if (signal?.aborted) throw signal.reason;
@@ -160,7 +162,11 @@ export class MemoryCluster implements Sender {
     const [route, token] = path.split("?token=");
     const [, , collection, ...segments] = route.split("/");
     const name = decodeURIComponent(segments.join("/"));
-    if (collection === "sequences") return this.allocate(name, (body as { count: number }).count);
+    if (collection === "sequences") {
+      if (method === "GET") return this.getSequence(name);
+      if (method === "PUT") return this.startSequence(name, (body as { start: number }).start);
+      return this.allocate(name, (body as { count: number }).count);
+    }
     if (collection === "batch") {
       const { operations } = body as { operations: Held[] };
       const apply = kind === "release" ? this.release : this.find;
@@ -219,9 +225,21 @@ export class MemoryCluster implements Sender {
     });
   }
 
+  private getSequence(name: string): object {
+    const sequence = this.sequences.get(name);
+    if (!sequence) throw refusal("sequence-unknown", "the sequence does not exist");
+    return { name, last: sequence.issued ? sequence.last : null, frozen: false };
+  }
+
+  private startSequence(name: string, start: number): object {
+    if (this.sequences.has(name)) throw refusal("sequence-exists", "the sequence is already in use");
+    this.sequences.set(name, { last: start - 1, issued: false });
+    return this.getSequence(name);
+  }
+
   private allocate(name: string, count: number): object {
-    const previous = this.sequences.get(name) ?? Math.max(lastValues.get(name) ?? 0, floor());
-    this.sequences.set(name, previous + count);
+    const previous = this.sequences.get(name)?.last ?? Math.max(lastValues.get(name) ?? 0, floor());
+    this.sequences.set(name, { last: previous + count, issued: true });
     lastValues.set(name, Math.max(lastValues.get(name) ?? 0, previous + count));
     return { name, first: previous + 1, last: previous + count };
   }

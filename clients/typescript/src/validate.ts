@@ -32,9 +32,9 @@ export function flag(field: string, value: unknown): boolean {
   return value;
 }
 
-export function count(field: string, value: number, most: number): number {
-  if (!Number.isInteger(value) || value < 1 || value > most) {
-    throw new BadRequest(`${field} must be an integer from 1 to ${most}, not ${describe(value)}`);
+export function count(field: string, value: number, most: number, least = 1): number {
+  if (!Number.isInteger(value) || value < least || value > most) {
+    throw new BadRequest(`${field} must be an integer from ${least} to ${most}, not ${describe(value)}`);
   }
   return value;
 }

@@ -50,6 +50,10 @@ const operations = {
     const { first, last } = await client.nextRange(name, count);
     return `values ${first} ${last}`;
   },
+  async ensure({ name, above }) {
+    await client.ensureSequence(name, { above });
+    return "ensured";
+  },
   segment: ({ name }) => `segment ${nameSegment(name)}`,
   revoke({ name }) {
     client.revoke(name);

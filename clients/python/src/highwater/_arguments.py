@@ -68,9 +68,9 @@ def name_segment(text: str) -> str:
     return f"{escaped[:63]}={hashlib.sha256(data).hexdigest()}"
 
 
-def count(field: str, value: int, most: int) -> int:
-    if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= most:
-        raise BadRequest(f"{field} must be an integer from 1 to {most}, not {value!r}")
+def count(field: str, value: int, most: int, least: int = 1) -> int:
+    if isinstance(value, bool) or not isinstance(value, int) or not least <= value <= most:
+        raise BadRequest(f"{field} must be an integer from {least} to {most}, not {value!r}")
     return value
 
 

@@ -7,7 +7,7 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Hashable, Iterable, Iterator, Mapping
 from typing import Any, Self, TypeVar
 
-from . import _arguments, _imports, _seal
+from . import _arguments, _imports, _seal, _sequences
 from ._arguments import Duration
 from ._errors import HighwaterError
 from ._holding.hold import Hold, L
@@ -96,6 +96,10 @@ class _BaseClient:
     def _allocate(self, sequence: str, count: int) -> Job[range]:
         request = api.allocate(_arguments.name("sequence", sequence), _arguments.count("count", count, 100_000))
         return Job(self._send(request))
+
+    def _ensure_sequence(self, name: str, above: int) -> Job[None]:
+        above = _arguments.count("above", above, _sequences.MAX_ABOVE, least=0)
+        return Job(_sequences.ensure(self._send, _arguments.name("sequence", name), above))
 
     def _get(self, resource: str) -> Job[LeaseInfo | None]:
         request = api.get(_arguments.name("resource", resource))
@@ -194,6 +198,17 @@ class Client(_BaseClient):
         """Return `count` consecutive values of a sequence, from 1 to 100,000. No other call gets any of them."""
         return self._logged(self._allocate(sequence, count).result())
 
+    def ensure_sequence(self, name: str, above: int) -> None:
+        """Make a sequence's next value exceed `above`, which is the highest value in your own data, or 0.
+
+        It starts a sequence that is missing or frozen, and never changes a live one. Many processes can call it at
+        once. It cannot check a live sequence that has not issued a value yet, because nodes do not report its start.
+
+        Raises:
+            HighwaterError: With the code `sequence-exists`, if a live sequence would next issue `above` or less.
+        """
+        self._logged(self._ensure_sequence(name, above).result())
+
 
 class AsyncClient(_BaseClient):
     """An asyncio client. It is safe to share between event loops. Closing it is optional."""
@@ -258,6 +273,10 @@ class AsyncClient(_BaseClient):
     async def next_range(self, sequence: str, count: int) -> range:
         """Return `count` consecutive values of a sequence, from 1 to 100,000. No other call gets any of them."""
         return self._logged(await self._allocate(sequence, count).wait())
+
+    async def ensure_sequence(self, name: str, above: int) -> None:
+        """Make a sequence's next value exceed `above`. The rules and errors are those of `Client.ensure_sequence`."""
+        self._logged(await self._ensure_sequence(name, above).wait())
 
 
 class _Runtimes:

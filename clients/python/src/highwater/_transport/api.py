@@ -133,6 +133,23 @@ def allocate(sequence: str, count: int) -> Request[range]:
     return Request("write", "POST", path, {"count": count}, decode, secrets.token_hex(16), name=sequence)
 
 
+def get_sequence(name: str) -> Request[tuple[int | None, bool]]:
+    """The result is the last value, or None before the first, and whether the sequence is frozen."""
+    def decode(response: Any, _: float) -> tuple[int | None, bool]:
+        _expect(response["name"] == name and isinstance(response["last"], int | None))
+        return response["last"], response["frozen"]
+
+    return Request("read", "GET", f"/v1/sequences/{quote(name)}", None, decode, name=name)
+
+
+def start_sequence(name: str, start: int) -> Request[None]:
+    def decode(response: Any, _: float) -> None:
+        _expect(response["name"] == name)
+
+    path = f"/v1/sequences/{quote(name)}"
+    return Request("write", "PUT", path, {"start": start}, decode, secrets.token_hex(16), name=name)
+
+
 def _expiry(response: Any, sent: float, ttl: float) -> float:
     """The node responded after `sent`, so this is never later than the cluster's expiry."""
     return sent + min(ttl, int(response["remaining_ms"]) / 1000)

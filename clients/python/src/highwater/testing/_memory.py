@@ -26,6 +26,8 @@ _PROBLEMS = {
     "not-held": (404, "The resource is not held"),
     "lease-held": (409, "The resource is held"),
     "lease-lost": (410, "The lease has ended"),
+    "sequence-unknown": (404, "The sequence does not exist"),
+    "sequence-exists": (409, "The sequence exists"),
 }
 
 # Shared, because a process's test clients may share a database.
@@ -80,6 +82,7 @@ class MemoryCluster:
         self._min_holds: dict[str, float] = {}  # when each ends
         self._waiters: dict[asyncio.Future[Body], Request[Any]] = {}  # oldest first
         self._sequences: dict[str, int] = {}  # the last value of each
+        self._starts: dict[str, int] = {}  # of the sequences that were started explicitly
         self._timers: dict[str, asyncio.TimerHandle] = {}  # that end the minimum holds
 
     async def send(
@@ -134,13 +137,25 @@ class MemoryCluster:
                 return {"results": [self._current(each["resource"], each["token"]) for each in body["operations"]]}
             case "POST", "sequences":
                 return self._allocate(name, body["count"])
+            case "GET", "sequences":
+                return self._sequence(name) or _problem("sequence-unknown", "the sequence does not exist")
+            case "PUT", "sequences":
+                if self._sequence(name):
+                    return _problem("sequence-exists", "the sequence is already in use")
+                self._starts[name] = body["start"]
+                return {"name": name}
         raise NotImplementedError(f"{request.method} {request.path}")
+
+    def _sequence(self, name: str) -> Body | None:
+        exists = name in self._sequences or name in self._starts
+        return {"name": name, "last": self._sequences.get(name), "frozen": False} if exists else None
 
     def _allocate(self, name: str, count: int) -> Body:
         global _last_value
-        previous = self._sequences.get(name) or max(_floor(), _last_value)
+        previous = self._sequences.get(name) or self._starts.get(name, max(_floor(), _last_value) + 1) - 1
         self._sequences[name] = previous + count
-        _last_value = max(_last_value, previous + count)
+        if name not in self._starts:
+            _last_value = max(_last_value, previous + count)
         return {"name": name, "first": previous + 1, "last": previous + count}
 
     async def _acquire(self, request: Request[Any], body: Body) -> Body:

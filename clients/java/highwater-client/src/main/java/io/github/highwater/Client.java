@@ -53,6 +53,21 @@ public interface Client extends AutoCloseable {
   Range nextRange(String sequence, int count);
 
   /**
+   * Makes a sequence's next value exceed {@code above}. It starts a sequence that is missing or
+   * frozen, and never changes a live one. Many processes can call it at once. It cannot check a
+   * live sequence that has not issued a value yet, because nodes do not report its start.
+   *
+   * @param above the highest value in your own data, or 0
+   * @throws HighwaterException with the code {@code sequence-exists} if a live sequence would next
+   *     issue {@code above} or less
+   * @throws UnsupportedOperationException in your own implementation of this interface, unless it
+   *     overrides this method
+   */
+  default void ensureSequence(String name, long above) {
+    throw new UnsupportedOperationException(getClass().getName() + " must override ensureSequence");
+  }
+
+  /**
    * Checks that a node is ready to serve requests. This does not check the API key.
    *
    * @throws UnavailableException if none is ready within the timeout

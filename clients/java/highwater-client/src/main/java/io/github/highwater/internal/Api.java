@@ -85,6 +85,31 @@ public final class Api {
         });
   }
 
+  /** The state of a sequence. Its last value is 0 until it has issued one. */
+  record Sequence(long last, boolean issued, boolean frozen) {}
+
+  static Request<Sequence> getSequence(String name) {
+    return read(
+        path("sequences", name),
+        (response, sent) -> {
+          Object last = response.get("last");
+          expect(name.equals(response.get("name")) && (last == null || last instanceof Long));
+          boolean frozen = Boolean.TRUE.equals(response.get("frozen"));
+          return new Sequence(Json.integer(response, "last"), last != null, frozen);
+        });
+  }
+
+  static Request<Boolean> startSequence(String name, long start) {
+    return new Request<>(
+        CallKind.WRITE,
+        "PUT",
+        path("sequences", name),
+        Map.of("start", start),
+        UUID.randomUUID().toString(),
+        0,
+        (response, sent) -> expect(name.equals(response.get("name"))));
+  }
+
   static Request<List<Result<Grant>>> renew(List<Grant> grants) {
     return batch(
         CallKind.RENEWAL,

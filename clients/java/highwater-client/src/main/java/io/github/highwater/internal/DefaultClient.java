@@ -72,6 +72,12 @@ public final class DefaultClient implements Client {
   }
 
   @Override
+  public void ensureSequence(String name, long above) {
+    Validate.name("sequence", name);
+    new SequenceStarter(this, name).ensure(above);
+  }
+
+  @Override
   public void ping(Duration timeout) {
     call(Api.ready(), (double) Validate.duration("timeout", timeout, 100).toMillis());
   }
@@ -126,7 +132,7 @@ public final class DefaultClient implements Client {
     return adopted;
   }
 
-  private <T> T call(Request<T> request, double limitMs) {
+  <T> T call(Request<T> request, double limitMs) {
     context.callers().checkCancelled();
     return start(request, limitMs).await();
   }

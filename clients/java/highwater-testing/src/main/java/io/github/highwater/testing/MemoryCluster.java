@@ -12,6 +12,7 @@ import io.github.highwater.internal.Stopwatch;
 import io.github.highwater.internal.net.Loop;
 import java.net.URLDecoder;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.Map;
 import java.util.Optional;
@@ -33,6 +34,7 @@ final class MemoryCluster implements Sender {
   private final Map<String, Double> minHolds = new HashMap<>(); // when each one ends
   private final Set<Acquire> waiters = new LinkedHashSet<>();
   private final Map<String, Long> sequences = new HashMap<>();
+  private final Set<String> issued = new HashSet<>(); // the sequences that have issued a value
 
   private record Held(long token, long ttlMs, Map<String, Object> response, Loop.Timer expiry) {}
 
@@ -75,6 +77,8 @@ final class MemoryCluster implements Sender {
                       .map(this::apply)
                       .toList()));
       case "POST sequences" -> respond.accept(allocate(name, Json.integer(body, "count")));
+      case "GET sequences" -> respond.accept(getSequence(name));
+      case "PUT sequences" -> respond.accept(startSequence(name, Json.integer(body, "start")));
       case "GET readyz" -> respond.accept(Map.of("ready", true));
       default -> throw new IllegalArgumentException("no route for " + request.path());
     }
@@ -146,10 +150,23 @@ final class MemoryCluster implements Sender {
     return held.response();
   }
 
+  private Map<String, Object> getSequence(String name) {
+    if (issued.contains(name)) {
+      return Map.of("name", name, "last", sequences.get(name));
+    }
+    return sequences.containsKey(name) ? Map.of("name", name) : Refusals.sequenceUnknown(name);
+  }
+
+  private Map<String, Object> startSequence(String name, long start) {
+    Long existing = sequences.putIfAbsent(name, start - 1);
+    return existing == null ? getSequence(name) : Refusals.sequenceExists(name);
+  }
+
   private Map<String, Object> allocate(String name, long count) {
     long previous =
         sequences.getOrDefault(name, Math.max(lastValues.getOrDefault(name, 0L), floor()));
     sequences.put(name, previous + count);
+    issued.add(name);
     lastValues.merge(name, previous + count, Math::max);
     return Map.of("name", name, "first", previous + 1, "last", previous + count);
   }

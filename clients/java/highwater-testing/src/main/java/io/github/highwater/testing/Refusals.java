@@ -18,6 +18,14 @@ final class Refusals {
     return problem;
   }
 
+  static Map<String, Object> sequenceUnknown(String name) {
+    return problem("sequence-unknown", 404, "The sequence does not exist", name + " is unknown");
+  }
+
+  static Map<String, Object> sequenceExists(String name) {
+    return problem("sequence-exists", 409, "The sequence exists", name + " is already in use");
+  }
+
   /** Returns a map to which the caller may add fields. */
   static Map<String, Object> held(String reason, String detail, long remainingMs) {
     var problem = problem("lease-held", 409, "The resource is held", detail);

@@ -130,6 +130,11 @@ public final class TestClient implements Client {
   }
 
   @Override
+  public void ensureSequence(String name, long above) {
+    client.ensureSequence(name, above);
+  }
+
+  @Override
   public void ping(Duration timeout) {
     client.ping(timeout);
   }

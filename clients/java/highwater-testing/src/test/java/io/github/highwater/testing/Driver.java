@@ -101,6 +101,10 @@ public final class Driver {
         Range range = client.nextRange(name, (int) Json.integer(instruction, "count"));
         yield "values " + range.first() + " " + range.last();
       }
+      case "ensure" -> {
+        client.ensureSequence(name, Json.integer(instruction, "above"));
+        yield "ensured";
+      }
       case "segment" -> "segment " + Names.segment(name);
       case "revoke" -> {
         ((TestClient) client).revoke(name);

@@ -1,0 +1,49 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// EnsureSequence makes a sequence's next value exceed above, which is the highest value in your own data, or 0. It
+// starts a sequence that is missing or frozen, and never changes a live one. Many processes can call it at once.
+//
+// It returns [lease.ErrSequenceExists] if a live sequence would next issue above or less. It cannot check a live
+// sequence that has not issued a value yet, because nodes do not report its start, and then returns nil.
+func (c *Client) EnsureSequence(ctx context.Context, name string, above lease.Token) error {
+	if above < 0 || above >= lease.MaxToken {
+		return lease.BadRequest("above", "must be an integer from 0 to %d, not %d", lease.MaxToken-1, above)
+	}
+	state, err := c.Sequence(ctx, name)
+	if errors.Is(err, lease.ErrSequenceUnknown) || state.Frozen {
+		err = c.startAtLeast(ctx, name, max(above, state.Last)+1)
+		if !errors.Is(err, lease.ErrSequenceExists) {
+			return err
+		}
+		state, err = c.Sequence(ctx, name) // another process has started it
+	}
+	if err != nil || !state.Issued || state.Last >= above {
+		return err
+	}
+	return &lease.Error{Code: lease.CodeSequenceExists, Detail: fmt.Sprintf(
+		"sequence %q would next issue %d, which is not above %d; stop the programs that use it, "+
+			"delete it with \"highwater sequence delete\", and try again", name, state.Last+1, above)}
+}
+
+// startAtLeast starts a sequence at start, or at the lowest value that the cluster allows. For a sequence that was
+// deleted, or frozen before its first value, only the text of the refusal tells that value.
+func (c *Client) startAtLeast(ctx context.Context, name string, start lease.Token) error {
+	_, err := c.StartSequence(ctx, lease.StartRequest{Name: name, Start: start})
+	refusal, ok := errors.AsType[*lease.Error](err)
+	if !ok || refusal.Field != "start" {
+		return err
+	}
+	var lowest lease.Token
+	if n, _ := fmt.Sscanf(refusal.Detail, "must be an integer from %d", &lowest); n == 1 && lowest > start {
+		_, err = c.StartSequence(ctx, lease.StartRequest{Name: name, Start: lowest})
+	}
+	return err
+}

@@ -1,0 +1,159 @@
+package tests
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/client/clienttest"
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/lease"
+)
+
+func (d driver) ensure(name string, above int64, want string) string {
+	d.t.Helper()
+	return d.expect(instruction{Op: "ensure", Name: name, Above: above}, want)
+}
+
+func (d driver) wantNext(name string, want int64) {
+	d.t.Helper()
+	d.expect(instruction{Op: "next", Name: name, Count: 1}, fmt.Sprint("values ", want, " ", want))
+}
+
+func sequenceStartsAboveAValue(d driver) {
+	for _, above := range []int64{0, 999, int64(lease.MaxToken) - 1} {
+		name := fmt.Sprint(d.name(), "/é ?", above)
+		d.ensure(name, above, "ensured")
+		d.ensure(name, above, "ensured")
+		d.wantNext(name, above+1)
+	}
+	for _, above := range []int64{-1, int64(lease.MaxToken)} {
+		if message := d.ensure(d.name(), above, "error bad-request"); !strings.Contains(message, "above") {
+			d.t.Errorf("ensure above %d failed with %q, want the field's name", above, message)
+		}
+	}
+}
+
+func liveSequenceIsLeftAlone(d driver) {
+	d.ensure(d.name(), 10, "ensured")
+	d.ensure(d.name(), 50, "ensured") // the documented limit: a node does not report the start
+	d.wantNext(d.name(), 11)
+	d.ensure(d.name(), 0, "ensured")
+	d.ensure(d.name(), 11, "ensured")
+	message := d.ensure(d.name(), 12, "error sequence-exists")
+	if !strings.Contains(message, "would next issue 12") || !strings.Contains(message, "highwater sequence delete") {
+		d.t.Errorf("ensure above 12 failed with %q, want the next value and the remedy", message)
+	}
+	d.wantNext(d.name(), 12)
+}
+
+// realDrivers starts a driver of each real client. Their names can be part of a sequence's name.
+func realDrivers(t *testing.T, endpoint string) map[string]driver {
+	all, commands := map[string]driver{}, map[string][]string{}
+	if javaCommand != nil {
+		commands["java"] = javaCommand(t, "Driver", "real")
+	} else {
+		testkit.Requires(t, python)
+		commands["python"] = []string{python, testkit.Path("clients/python/tests/driver.py"), "blocking"}
+		commands["typescript"] = []string{"node", nodeScript(t, "driver.js"), "real"}
+		c, err := client.New(client.Config{Endpoints: []string{endpoint}, RetryFor: patience})
+		must(t, err)
+		t.Cleanup(func() { c.Close() })
+		all["go"] = driver{t: t, perform: newGoDriver(t, c).perform}
+	}
+	for name, args := range commands {
+		all[name] = driver{t: t, perform: startDriverWith(t, endpoints(endpoint), args...)}
+	}
+	return all
+}
+
+// startAt100 starts a sequence, and takes some of its values.
+func (c *cluster) startAt100(name string, issued int) error {
+	_, err := c.admin.StartSequence(c.t.Context(), lease.StartRequest{Name: name, Start: 100})
+	if err == nil && issued > 0 {
+		_, err = c.admin.Next(c.t.Context(), lease.NextRequest{Name: name, Count: issued, Key: lease.Key{Text: name}})
+	}
+	return err
+}
+
+func TestEnsureRestartsAFrozenOrDeletedSequenceAboveItsValues(t *testing.T) {
+	takesSeconds(t)
+	c := startCluster(t, 1)
+	drivers := realDrivers(t, c.Endpoint(0))
+	cases := map[string]struct {
+		issued      int
+		deleted     bool
+		above, want int64
+	}{
+		"/frozen-behind":  {issued: 5, above: 200, want: 201},
+		"/frozen-ahead":   {issued: 5, above: 102, want: 105},
+		"/frozen-unused":  {want: 100},
+		"/deleted-behind": {issued: 5, deleted: true, above: 200, want: 201},
+		"/deleted-ahead":  {issued: 5, deleted: true, want: 105},
+	}
+	for language := range drivers {
+		for name, test := range cases {
+			must(t, c.startAt100(language+name, test.issued))
+			if test.deleted {
+				must(t, c.admin.DeleteSequence(t.Context(), lease.DeleteSequenceRequest{Name: language + name}))
+			}
+		}
+	}
+	var backup bytes.Buffer
+	must(t, c.admin.Backup(t.Context(), &backup, false))
+	_, err := c.admin.Restore(t.Context(), &backup, lease.RestoreRequest{})
+	must(t, err)
+	for language, d := range drivers {
+		for name, test := range cases {
+			d.expect(instruction{Op: "next", Name: language + name, Count: 1}, "error sequence-frozen")
+			d.ensure(language+name, test.above, "ensured")
+			d.wantNext(language+name, test.want)
+		}
+	}
+}
+
+// A rival starts the sequence, and takes the value 100, between the client's read and its start. The node is of the
+// first release.
+func TestEnsureChecksASequenceThatARivalHasJustStarted(t *testing.T) {
+	takesSeconds(t)
+	c := launch(t, testbin.Released(t), 1)
+	c.AwaitReady(0)
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: c.Addr(0)})
+	var oneAtATime sync.Mutex // a hedge must not overtake the rival
+	gateway := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		oneAtATime.Lock()
+		defer oneAtATime.Unlock()
+		if r.Method == http.MethodPut {
+			c.startAt100(strings.TrimPrefix(r.URL.Path, "/v1/sequences/"), 1) // fails for a hedge
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	for language, d := range realDrivers(t, gateway) {
+		d.ensure(language+"/ahead", 7, "ensured")
+		d.wantNext(language+"/ahead", 101)
+		d.ensure(language+"/behind", 101, "error sequence-exists")
+	}
+}
+
+func TestTwentyCallersEnsureOneSequence(t *testing.T) {
+	t.Parallel()
+	c := clienttest.New(t)
+	var callers sync.WaitGroup
+	for i := range 20 {
+		callers.Go(func() {
+			ensured := c.EnsureSequence(t.Context(), "ids", 40)
+			got, err := c.Next(t.Context(), lease.NextRequest{Name: "ids", Key: lease.Key{Text: fmt.Sprint(i)}})
+			if ensured != nil || err != nil || got.First <= 40 || got.First > 60 {
+				t.Errorf("EnsureSequence returned %v, and Next %d, %v; want 41 to 60", ensured, got.First, err)
+			}
+		})
+	}
+	callers.Wait()
+}

@@ -1,0 +1,73 @@
+package io.github.highwater.internal;
+
+import io.github.highwater.HighwaterException;
+import java.util.Optional;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** Starts a sequence above an application's own data. A port of client/sequences_ensure.go. */
+record SequenceStarter(DefaultClient client, String name) {
+  private static final long MAX_ABOVE = 999_999_999_999_998L; // leaves one value to issue
+  private static final Pattern LOWEST = Pattern.compile("must be an integer from (\\d{1,15}) ");
+
+  void ensure(long above) {
+    if (above < 0 || above > MAX_ABOVE) {
+      throw new IllegalArgumentException("above must be from 0 to " + MAX_ABOVE + ", not " + above);
+    }
+    Optional<Api.Sequence> found = find();
+    if (found.isPresent() && !found.get().frozen()) {
+      check(found.get(), above);
+      return;
+    }
+    try {
+      startAtLeast(Math.max(above, found.map(Api.Sequence::last).orElse(0L)) + 1);
+    } catch (HighwaterException e) {
+      if (!e.code().equals("sequence-exists")) {
+        throw e;
+      }
+      check(call(Api.getSequence(name)), above); // another process has started it
+    }
+  }
+
+  private Optional<Api.Sequence> find() {
+    try {
+      return Optional.of(call(Api.getSequence(name)));
+    } catch (HighwaterException e) {
+      if (!e.code().equals("sequence-unknown")) {
+        throw e;
+      }
+      return Optional.empty();
+    }
+  }
+
+  /**
+   * For a sequence that was deleted, or frozen before its first value, only a refusal tells the
+   * lowest start.
+   */
+  private void startAtLeast(long start) {
+    try {
+      call(Api.startSequence(name, start));
+    } catch (HighwaterException e) {
+      Matcher detail = LOWEST.matcher(Json.string(e.problem(), "detail"));
+      long lowest = detail.find() ? Long.parseLong(detail.group(1)) : 0;
+      if (!Json.string(e.problem(), "field").equals("start") || lowest <= start) {
+        throw e;
+      }
+      call(Api.startSequence(name, lowest));
+    }
+  }
+
+  private void check(Api.Sequence live, long above) {
+    if (live.issued() && live.last() < above) {
+      String message =
+          "sequence %s would next issue %s, which is not above %s; stop the programs that use it, "
+                  .formatted(name, live.last() + 1, above)
+              + "delete it with \"highwater sequence delete\", and try again";
+      throw new HighwaterException("sequence-exists", message, null);
+    }
+  }
+
+  private <T> T call(Request<T> request) {
+    return client.call(request, client.timeoutMs);
+  }
+}

@@ -1,0 +1,43 @@
+// Starts a sequence above an application's own data. A port of client/sequences_ensure.go.
+
+import * as api from "./api.js";
+import { BadRequest, HighwaterError, PREFIX } from "./errors.js";
+import type { Request } from "./http.js";
+
+/** Leaves one value to issue. */
+export const MAX_ABOVE = 1e15 - 2;
+
+type Send = <T>(request: Request<T>) => Promise<T>;
+
+export async function ensure(send: Send, name: string, above: number): Promise<void> {
+  let state = await send(api.getSequence(name)).catch((error) => rethrowUnless("sequence-unknown", error));
+  if (!state || state.frozen) {
+    try {
+      return await startAtLeast(send, name, Math.max(above, state?.last ?? 0) + 1);
+    } catch (error) {
+      rethrowUnless("sequence-exists", error);
+    }
+    state = await send(api.getSequence(name)); // another process has started it
+  }
+  if (state.last === null || state.last >= above) return;
+  const detail = `sequence ${name} would next issue ${state.last + 1}, which is not above ${above}; ` +
+    'stop the programs that use it, delete it with "highwater sequence delete", and try again';
+  throw new HighwaterError(detail, { problem: { type: `${PREFIX}sequence-exists`, detail } });
+}
+
+/** For a sequence that was deleted, or frozen before its first value, only a refusal tells the lowest start. */
+async function startAtLeast(send: Send, name: string, start: number): Promise<void> {
+  try {
+    await send(api.startSequence(name, start));
+  } catch (error) {
+    if (!(error instanceof BadRequest) || error.problem?.field !== "start") throw error;
+    const lowest = Number(/must be an integer from (\d{1,15}) /.exec(error.message)?.[1] ?? 0);
+    if (lowest <= start) throw error;
+    await send(api.startSequence(name, lowest));
+  }
+}
+
+function rethrowUnless(code: string, error: unknown): undefined {
+  if (error instanceof HighwaterError && error.code === code) return undefined;
+  throw error;
+}
