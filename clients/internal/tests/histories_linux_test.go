@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -38,7 +39,7 @@ func TestLeaseSurvivesTheFreezingOfTheNodeThatRestartedFirst(t *testing.T) {
 		port := fmt.Sprint(":", testkit.FreePort(t))
 		earliest = append(earliest, startRelayAt(t, addressesOfNodes[0]+port, node))
 		holders = append(holders, name.knownTo(l).start(t, renewing, endpoints("http://"+clusterName+port)))
-		testkit.Until(t, l.name+" tries every address twice", func() bool { return refusals.Load() > 6 })
+		testkit.Until(t, l.name+" to try every address twice", func() bool { return refusals.Load() > 6 })
 		for _, address := range addressesOfNodes[1:] {
 			startRelayAt(t, address+port, node)
 		}
@@ -61,16 +62,21 @@ func TestLeaseSurvivesABalancerWithThreeAddressesThatKeepsPickingAFrozenNode(t *
 	var holders workers
 	attempts := map[string]*atomic.Int32{} // since the node froze
 	var frozen atomic.Bool
+	var renewed sync.Map // by language
 	for _, l := range languages(t) {
 		count, port := new(atomic.Int32), fmt.Sprint(":", testkit.FreePort(t))
 		attempts[l.name] = count
 		balancer := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if frozen.Load() && count.Add(1) <= badPicks {
+				t.Logf("%s reaches the frozen node at %s", l.name, time.Now().Format(time.StampMilli))
 				io.Copy(io.Discard, r.Body)
 				<-r.Context().Done()
 				return
 			}
 			c.proxy().ServeHTTP(w, r)
+			if r.Header.Get("Idempotency-Key") == "" {
+				renewed.Store(l.name, true)
+			}
 		})}
 		defer balancer.Close()
 		for _, address := range addressesOfNodes {
@@ -82,6 +88,11 @@ func TestLeaseSurvivesABalancerWithThreeAddressesThatKeepsPickingAFrozenNode(t *
 		holders = append(holders, name.knownTo(l).start(t, job{TTLMS: ttl.Milliseconds()}, env))
 	}
 	holders.expect("held")
+	// A slow start must not count: it uses up some of the first TTL, and makes the cluster look slow.
+	renewed.Clear()
+	for _, w := range holders {
+		testkit.Until(t, w.name+" to renew", func() bool { _, ok := renewed.Load(w.name); return ok })
+	}
 	frozen.Store(true)
 	c.outlast(ttl)
 	for language, count := range attempts {
