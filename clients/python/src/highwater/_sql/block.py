@@ -153,6 +153,8 @@ class Block:
         outcome = await guard.outcome()
         if outcome in ("unknown", "rolled back"):
             raise ended_inside(outcome == "unknown")
+        if outcome == "committed" and await guard.is_cooperative():  # nothing has checked the writes since then
+            raise ended_inside(True)
         for lease in self._leases:  # a hold that has ended meanwhile keeps its lease for this transaction
             if outcome == "open" and (self.sealing or lease._is_lost()):
                 lease.check()

@@ -47,6 +47,7 @@ class Guard:
     database: object = None  # identifies the database, once the tokens have been presented
     id = 0  # of the transaction, on PostgreSQL
     _GUARDS = ""  # a query for `guards`, which takes lower-case names separated by commas
+    _COOPERATIVE = ""  # a query that returns a row if the database has a cooperative guard
 
     def __init__(self, query: Query, origin: Origin) -> None:
         self.query = query
@@ -62,10 +63,16 @@ class Guard:
     async def guards(self, names: Iterable[str] = ()) -> bool | None:
         """Report whether one of the tables, or by default any, has a guard. Return None if the account cannot see that.
 
-        A view that is named counts, because its tables may have one.
+        A view that is named counts, because its tables may have one. With a cooperative guard, every table counts.
         """
         found = (await self.query(self._GUARDS, (",".join(names).lower(),)))[0]
-        return None if found is None else bool(found)
+        if found or await self.is_cooperative():
+            return True
+        return None if found is None else False
+
+    async def is_cooperative(self) -> bool:
+        """Report whether the database has a cooperative guard, which accepts any write without a token."""
+        return bool(await self.query(self._COOPERATIVE, ()))
 
     async def present(self, leases: Sequence[BaseLease], enter_all: EnterAll) -> None:
         """Claim the resources in a transaction that sees all writes of earlier holders, or raise.

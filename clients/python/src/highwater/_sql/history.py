@@ -83,11 +83,11 @@ class History:
     @contextmanager
     def paused(self) -> Iterator[None]:
         """Leave out a helper's own statements."""
-        self._paused = True
+        was_paused, self._paused = self._paused, True
         try:
             yield
         finally:
-            self._paused = False
+            self._paused = was_paused
 
 
 def can_repeat(sql: str) -> bool:

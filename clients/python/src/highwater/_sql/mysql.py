@@ -38,10 +38,27 @@ class MySQL(Guard):
         "name FROM information_schema.triggers WHERE left(trigger_name, 5) = 'fence' UNION ALL "
         "SELECT FALSE, table_name FROM information_schema.views WHERE table_schema = DATABASE()) AS known"
     )
+    # On MariaDB, a failed CALL would end the claims. MySQL can hide a routine that the account may call.
+    _MAY_BE_COOPERATIVE = (
+        "SELECT 1 /*M! FROM information_schema.routines "
+        "WHERE routine_schema = 'fence' AND routine_name = 'is_cooperative' */"
+    )
     _prefix = ""  # of the statement that makes a claim
 
     async def identify(self) -> object:
         return (await self.query(self._MAY_HAVE_SNAPSHOT, ()))[1]
+
+    async def is_cooperative(self) -> bool:
+        with self.origin.history.paused():  # a CALL would count as the application's work
+            if not await self.query(self._MAY_BE_COOPERATIVE, ()):
+                return False
+            try:
+                await self.query("CALL fence.is_cooperative(DATABASE())", ())
+            except Exception as error:
+                if drivers.code(error) not in ("1049", "1305", "1370"):  # no such database, routine or privilege
+                    raise
+                return False
+            return bool(await self.query("SELECT 1 FROM DUAL WHERE @fence_cooperative", ()))
 
     async def present(self, leases: Sequence[BaseLease], enter_all: EnterAll) -> None:
         origin = self.origin

@@ -29,6 +29,7 @@ class PostgreSQL(Guard):
         "THEN left(tgname, 5) = 'fence' OR relkind = 'v' AND relnamespace <> 'information_schema'::regnamespace "
         "ELSE left(tgname, 5) = 'fence' AND names = '{}' END"
     )
+    _COOPERATIVE = "SELECT 1 FROM pg_class WHERE relname = 'cooperative' AND relnamespace = to_regnamespace('fence')"
     _FINDS_MISSED_WRITES = (
         "SELECT 1 FROM pg_proc WHERE proname = '_missed_locker' AND pronamespace = 'fence'::regnamespace"
     )

@@ -13,6 +13,7 @@ class SQLite(Guard):
         "WHERE (type = 'trigger' AND name GLOB 'fence_*' OR type = 'view' AND names <> ',,') "
         "AND (names = ',,' OR instr(names, ',' || lower(tbl_name) || ','))"
     )
+    _COOPERATIVE = "SELECT 1 FROM sqlite_master WHERE name = 'fence_cooperative'"
 
     async def configure(self, in_transaction: bool) -> None:
         self.database = (await self.query("PRAGMA database_list", ()))[2]

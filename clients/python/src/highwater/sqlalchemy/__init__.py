@@ -22,7 +22,7 @@ from .._scope import async_scope, scope
 from .._sql import drivers, private
 from .._sql.block import Block, ended_inside, exclusive, guard_for
 from .._sql.guard import Guard, Origin
-from .._sql.history import of_driver
+from .._sql.history import History, of_driver
 from .._system.background import Job, complete
 from . import _reads, _recording, _routing, _unrecorded
 from ._objects import Objects
@@ -275,9 +275,14 @@ async def _query(connection: Any, sql: str, parameters: tuple[Any, ...]) -> Sequ
     return result.returns_rows and result.first() or ()
 
 
+def _history(connection: Any) -> History:
+    recorded = of_driver(connection.connection.driver_connection)
+    return recorded if recorded.complete else _recording.history(connection)
+
+
 def _has_guard(connection: Any) -> bool:
     with suppress(Refusal):  # no guard supports this database
-        origin = Origin(connection, None, of_driver(None))
+        origin = Origin(connection, None, _history(connection))
         return bool(complete(guard_for(connection.dialect.name, partial(_query, connection), origin).guards()))
     return False
 
@@ -285,7 +290,7 @@ def _has_guard(connection: Any) -> bool:
 def _guard(target: Any, connection: Any, block: Block, explicit: bool, was_open: bool) -> Guard:
     driver, root = connection.connection.driver_connection, connection.get_transaction()
     is_orm = target is not connection
-    history = of_driver(driver) if of_driver(driver).complete else _recording.history(connection)
+    history = _history(connection)
     # A Session on a connection that was in a transaction does not commit that. Test fixtures work in this way.
     _, own, commits, _ = private.joined_connections(target.get_transaction())[connection] if is_orm else [0, root, 1, 0]
     is_outer = own is not root or not commits
