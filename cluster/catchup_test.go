@@ -162,22 +162,27 @@ func (c *bufferingConn) flush() (err error) {
 	return err
 }
 
-func TestSnapshotCrossesASlowProxy(t *testing.T) {
-	heavy(t)
-	simulateInParallel(t, testSnapshotCrossesASlowProxy)
-}
-func testSnapshotCrossesASlowProxy(t *testing.T) {
-	var armed atomic.Bool
-	c := startCluster(t, 3, func(_ int, config *Config) {
+// startWithWrappedConns starts three nodes, and wraps the connections that they dial while armed is set.
+func startWithWrappedConns(t *testing.T, armed *atomic.Bool, wrap func(net.Conn) net.Conn) *testCluster {
+	return startCluster(t, 3, func(_ int, config *Config) {
 		dial := config.Dial
 		config.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			conn, err := dial(ctx, addr)
 			if err != nil || !armed.Load() {
 				return conn, err
 			}
-			return &bufferingConn{Conn: conn}, nil
+			return wrap(conn), nil
 		}
 	})
+}
+
+func TestSnapshotCrossesASlowProxy(t *testing.T) {
+	heavy(t)
+	simulateInParallel(t, testSnapshotCrossesASlowProxy)
+}
+func testSnapshotCrossesASlowProxy(t *testing.T) {
+	var armed atomic.Bool
+	c := startWithWrappedConns(t, &armed, func(conn net.Conn) net.Conn { return &bufferingConn{Conn: conn} })
 	l, away := c.leader(), c.follower().cfg.NodeID
 	c.kill(away)
 	leases, _ := c.writeLargeSnapshot(l, 3)
@@ -194,16 +199,9 @@ func TestStalledSnapshotIsSentAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				var armed, lost atomic.Bool
-				c := startCluster(t, 3, func(_ int, config *Config) {
-					dial := config.Dial
-					config.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-						conn, err := dial(ctx, addr)
-						if err != nil || !armed.Load() {
-							return conn, err
-						}
-						lose := func() bool { return lost.CompareAndSwap(false, true) }
-						return &lostConn{Conn: conn, lose: lose, hasRoom: hasRoom, closed: make(chan struct{})}, nil
-					}
+				c := startWithWrappedConns(t, &armed, func(conn net.Conn) net.Conn {
+					lose := func() bool { return lost.CompareAndSwap(false, true) }
+					return &lostConn{Conn: conn, lose: lose, hasRoom: hasRoom, closed: make(chan struct{})}
 				})
 				l, away := c.leader(), c.follower().cfg.NodeID
 				c.kill(away)
