@@ -153,7 +153,7 @@ func (n *Node) openNetwork() (err error) {
 		FeatureLevel:   fsm.NewestLevel,
 		InitialCluster: n.initial,
 		TokenFloor:     n.cfg.tokenFloor(),
-		Paused:         n.cfg.Paused,
+		Paused:         n.paused,
 		Identity:       n.store.Identity,
 		Members:        n.membership.committed,
 		MemberAt:       n.membership.includedAt.Load,

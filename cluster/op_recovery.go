@@ -34,6 +34,18 @@ func (n *Node) CheckPause() error {
 	return nil
 }
 
+// HasStoredPause reports whether the data directory holds a pause, from [Recovery.Pause] or [StorePause]. That has the
+// effect of [Config.Paused].
+func (n *Node) HasStoredPause() bool { return n.store.Paused() }
+
+// ClearStoredPause durably removes that pause, if there is one. After an error, the node is still paused.
+func (n *Node) ClearStoredPause() error {
+	if !n.store.Paused() {
+		return nil
+	}
+	return n.store.SavePaused(false)
+}
+
 // GetRecovery returns what the cluster knows toward FinishRecovery. It refuses unless the cluster is paused.
 func (n *Node) GetRecovery(ctx context.Context) (lease.Recovery, error) {
 	recovery, _, err := n.readRecovery(ctx)

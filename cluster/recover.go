@@ -27,6 +27,8 @@ type Recovery struct {
 	LogStore LogStore
 	// TokenFloor is a lower bound on the new floor, in addition to the clock and the survivor's last token.
 	TokenFloor lease.Token
+	// Pause stores a pause in the data directory, until [Node.ClearStoredPause]. An earlier one stays in any case.
+	Pause bool
 	// DryRun only reports what the survivor has.
 	DryRun bool
 	// Force proceeds even if something listens at another member's address, or the node has diverged.
@@ -43,6 +45,7 @@ type Recovered struct {
 	LastToken               lease.Token
 	Floor                   lease.Token
 	LeasesEnded             int
+	Paused                  bool // the data directory holds a pause
 }
 
 // Recover turns a stopped survivor of a lost quorum into a single-node cluster. It restores the node's own
@@ -76,7 +79,7 @@ func Recover(r Recovery) (done Recovered, err error) {
 	if !id.Bootstrapped {
 		return done, fmt.Errorf("--data-dir: %s belongs to no cluster", r.DataDir)
 	}
-	done.OldClusterID = id.ClusterID
+	done.OldClusterID, done.Paused = id.ClusterID, st.Paused()
 	if reason := st.Diverged(); reason != "" && !r.DryRun && !r.Force {
 		return done, hint.With(fmt.Errorf("node %s has diverged: %s", id.NodeID, reason),
 			"recover another node or, to continue from this one's data, stop all nodes and use --force; "+seeDivergence)
@@ -114,6 +117,12 @@ func Recover(r Recovery) (done Recovered, err error) {
 	if err := st.CheckSpace(false); err != nil {
 		return done, hint.With(err, "nothing has changed; free some space and try again")
 	}
+	if r.Pause { // first, so that no crash leaves a recovered node without it
+		if err := st.SavePaused(true); err != nil {
+			return done, err
+		}
+		done.Paused = true
+	}
 	if done.Floor, err = r.rewrite(st, own, floor); err != nil {
 		return done, err
 	}
@@ -122,6 +131,18 @@ func Recover(r Recovery) (done Recovered, err error) {
 	}
 	done.ClusterID = st.Identity().ClusterID
 	return done, nil
+}
+
+// StorePause stores a pause in the data directory of a stopped node, like [Recovery.Pause], and changes nothing else.
+func StorePause(dataDir string, logStore LogStore) error {
+	if !storage.Exists(dataDir) {
+		return fmt.Errorf("--data-dir: %s contains no node data", dataDir)
+	}
+	st, err := storage.Open(storage.Options{Dir: dataDir, Kind: storage.Kind(logStore)})
+	if err != nil {
+		return err
+	}
+	return errors.Join(st.SavePaused(true), st.Close(), storage.RestoreOwner(dataDir))
 }
 
 // floor returns a floor above everything that the lost nodes can have issued.

@@ -10,7 +10,7 @@ import (
 
 const seePaused = "see Nodes are paused in docs/incidents.md"
 
-func (n *baseLayer) paused() bool { return n.cfg.Paused != nil && n.cfg.Paused() }
+func (n *baseLayer) paused() bool { return n.cfg.Paused != nil && n.cfg.Paused() || n.store.Paused() }
 
 // pauseRefusal returns an error if the voters that respond are a majority only with paused ones. So a node that an
 // operator forgot to pause issues nothing, even if it leads, and one that is paused by mistake causes no outage.

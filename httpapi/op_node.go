@@ -29,8 +29,20 @@ type Resumer interface {
 	Resume() (wasPaused bool)
 }
 
+// StoredResumer is a [Resumer] whose pause can outlast a restart.
+type StoredResumer interface {
+	Resumer
+	// ClearStoredPause is called before Resume. If it fails, the node is not resumed.
+	ClearStoredPause() error
+}
+
 var resume = operation[none, wire.Resumed]{
 	call: callMethod(func(a Resumer, _ context.Context, _ none) (wire.Resumed, error) {
+		if stored, ok := a.(StoredResumer); ok {
+			if err := stored.ClearStoredPause(); err != nil {
+				return wire.Resumed{}, err
+			}
+		}
 		node, _ := a.Names()
 		return wire.Resumed{Node: node, WasPaused: a.Resume()}, nil
 	}),

@@ -53,7 +53,7 @@ type cli struct {
 	Snapshot snapshotCommands `cmd:"" group:"cluster" help:"Save, inspect and restore backups."`
 	Health   health           `cmd:"" group:"cluster" help:"Exit with 0 if the first endpoint is ready, or with --cluster if all voters are healthy."`
 	Floor    floor            `cmd:"" group:"cluster" help:"Show or raise the token floor."`
-	Resume   resume           `cmd:"" group:"cluster" help:"Resume grants on the nodes that were started with --paused. Warns if no recovery was finished."`
+	Resume   resume           `cmd:"" group:"cluster" help:"Resume grants on the nodes that were started with --paused or recovered with --pause. Warns if no recovery was finished."`
 	Bench    bench            `cmd:"" group:"cluster" help:"Measure throughput and latency."`
 
 	Chaos chaosCommand `cmd:"" group:"cluster" help:"Inject faults into a cluster and check the clients' history."`

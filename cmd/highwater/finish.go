@@ -23,6 +23,7 @@ type finishRecovery struct {
 	clientFlags
 	Guard    []guards.Target `sep:"none" placeholder:"TARGET" help:"Continue above the marks of this guard. Repeat it for each guard."`
 	Sequence []startArg      `sep:"none" env:"-" placeholder:"NAME=START" help:"Issue no value of this sequence below START. Repeatable."`
+	Resume   bool            `env:"-" help:"Then resume the cluster. Fails and leaves it paused if a sequence is unchecked. Waits up to a minute for a leader."`
 	DryRun   bool            `help:"Show the plan, and change nothing."`
 	Yes      bool            `help:"Do not ask for confirmation."`
 }
@@ -34,7 +35,8 @@ Sequences without an explicit start continue above the floor. The others are fro
 next value: choose one above the highest value in your own data. Small tokens stay small, so with them every sequence
 needs --sequence.
 
-The cluster must be paused. It is safe to interrupt the command and to repeat it. Afterwards, run highwater resume.
+The cluster must be paused. It is safe to interrupt the command and to repeat it. Add --resume, or run
+highwater resume afterwards.
 TARGET is ` + targetForms + `.
 
   highwater finish-recovery --guard postgres://admin@db/shop --sequence invoice-numbers=20000`
@@ -70,7 +72,12 @@ func (f *finishRecovery) Validate() error {
 }
 
 // Run reads everything before it changes anything, so that a guard that is down or a wrong start leaves no trace.
-func (f *finishRecovery) Run(ctx context.Context, c *client.Client, out *streams) error {
+func (f *finishRecovery) Run(ctx context.Context, out *streams) error {
+	c, err := f.connect(ctx, out)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
 	facts, err := f.readFacts(ctx, c)
 	if err != nil {
 		return err
@@ -100,16 +107,42 @@ func (f *finishRecovery) Run(ctx context.Context, c *client.Client, out *streams
 	if err := carryOut(ctx, c, plan); err != nil {
 		return hint.With(err, notFinished+"; %s", cmp.Or(hint.Of(err), "it is safe to run this command again"))
 	}
-	return out.print(plan, func(w io.Writer) { printFinished(w, plan) })
+	if f.Resume {
+		return f.thenResume(ctx, out, plan)
+	}
+	return out.print(plan, func(w io.Writer) {
+		printFinished(w, plan)
+		fmt.Fprintln(w, "Next, run highwater resume, with every node's URL or their load balancer in --endpoints.")
+		fmt.Fprintln(w, removePausedSetting)
+	})
+}
+
+// connect returns a client that begins with the endpoints that serve, because the others may be lost machines.
+func (f *finishRecovery) connect(ctx context.Context, out *streams) (*client.Client, error) {
+	views := f.askAll(ctx)
+	if f.Resume {
+		views = f.awaitLeader(ctx, out, views)
+	}
+	if err := checkOneCluster(views, "nothing was changed"); err != nil {
+		return nil, err
+	}
+	ordered := f.endpointFlags
+	ordered.Endpoints = nil
+	for _, v := range servingFirst(views) {
+		if !slices.Contains(ordered.Endpoints, v.Endpoint) {
+			ordered.Endpoints = append(ordered.Endpoints, v.Endpoint)
+		}
+	}
+	return ordered.client()
 }
 
 func (f *finishRecovery) readFacts(ctx context.Context, c *client.Client) (facts recovery.Facts, err error) {
-	if err := checkOneCluster(f.askAll(ctx), "nothing was changed"); err != nil {
-		return facts, err
-	}
 	if facts.Recovery, err = c.Recovery(ctx); errors.Is(err, &lease.Error{Code: lease.CodeNotFound}) {
 		return facts, hint.With(errors.New("--endpoints: the node is older than v0.6.0, and cannot finish a recovery"),
 			"name only upgraded nodes in --endpoints (one is enough), or follow Finish a recovery in that release's manual")
+	} else if f.Resume && errors.Is(err, &lease.Error{Code: lease.CodeRefused}) {
+		return facts, hint.With(err, "if an earlier run has resumed the cluster, only run highwater resume, "+
+			"for any node that it missed; otherwise %s", remedy(err))
 	} else if err != nil {
 		return facts, err
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/highwater/highwater/internal/shell"
 )
 
+const removePausedSetting = "If a node's settings have HIGHWATER_PAUSED, remove it once the node is resumed."
+
 func printPlan(w io.Writer, p *recovery.Plan) {
 	fmt.Fprintf(w, "The cluster is paused, and its last token is %d.\n", p.LastToken)
 	for _, g := range p.Guards {
@@ -63,6 +65,4 @@ func printFinished(w io.Writer, p *recovery.Plan) {
 		fmt.Fprintf(w, "unchecked: %s continues above %d; if your data has a higher value, "+
 			"run this command again and add --sequence %s\n", name, p.Floor, shell.Quote(name+"=START"))
 	}
-	fmt.Fprintln(w, "Next, run highwater resume, with every node's URL or their load balancer in --endpoints.")
-	fmt.Fprintln(w, "Then remove HIGHWATER_PAUSED from every node's settings.")
 }

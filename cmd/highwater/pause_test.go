@@ -94,14 +94,15 @@ func TestNodeThatWasNotPausedWaitsForAMajority(t *testing.T) {
 	wantPaused(t, n.client(2))
 }
 
-func TestResumeRefusesTwoClustersAndReportsAStoppedNode(t *testing.T) {
+func TestResumeRefusesTwoClustersAndIgnoresALostMachine(t *testing.T) {
 	t.Parallel()
 	n, first := startAlone(t, "--paused")
 	_, second := startAlone(t, "--paused")
 	expect(t, exitFailed, "nothing was resumed", "resume", first, second)
 	n.kill(0)
-	expect(t, exitNoLeader, "resumed n1", "resume", first, second)
-	expect(t, exitNoLeader, n.Addr(0), "resume", first, second)
+	expect(t, exitNoLeader, n.Addr(0), "resume", first)
+	expect(t, exitDone, "resumed n1", "resume", first, second)
+	expect(t, exitDone, "ignoring "+n.Endpoint(0), "resume", first, second)
 }
 
 // The state machine still grants to a restored waiter, with a token that may have been used since the snapshot.

@@ -14,14 +14,12 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-const seeFinish = "Once it runs, use highwater finish-recovery, then highwater resume. Last, start the other nodes " +
-	"with empty data directories and --join. See Finish a recovery in docs/incidents.md."
-
 type recoverCommand struct {
 	printFlags
 	DataDir    string   `required:"" help:"The survivor's data directory. Stop the node first."`
 	NodeID     string   `name:"node-id" required:"" help:"The survivor's --node-id."`
 	TokenFloor floorArg `default:"auto" placeholder:"auto|N" help:"Issue tokens above N, as well as above the automatic floor and all known tokens."`
+	Pause      bool     `env:"-" help:"Store a pause in the data directory, so that the node issues nothing until it is resumed, even if it restarts. Recommended."`
 	DryRun     bool     `help:"Only print the last log entry. Choose the survivor with the highest term, then the highest index."`
 	Force      bool     `help:"Continue even if something is listening at another member's address, or the node has diverged."`
 	LogStore   string   `enum:"wal,bolt" default:"wal" help:"The survivor's --log-store: wal or bolt."`
@@ -47,6 +45,7 @@ type recoveredView struct {
 	LastToken    lease.Token `json:"last_token"`
 	Floor        lease.Token `json:"floor"`
 	LeasesEnded  int         `json:"leases_ended"`
+	Paused       bool        `json:"paused,omitzero"`
 }
 
 func (r *recoverCommand) Run(ctx context.Context, out *streams) error {
@@ -61,7 +60,7 @@ func (r *recoverCommand) Run(ctx context.Context, out *streams) error {
 	}
 	view := recoveredView{
 		done.OldClusterID, done.ClusterID, done.Members, done.Index, done.Term,
-		done.LastToken, done.Floor, done.LeasesEnded,
+		done.LastToken, done.Floor, done.LeasesEnded, done.Paused,
 	}
 	return out.print(view, func(w io.Writer) {
 		if r.DryRun {
@@ -73,10 +72,21 @@ func (r *recoverCommand) Run(ctx context.Context, out *streams) error {
 		fmt.Fprintf(w, "Kept entries up to %d, last token %d. Later writes are lost.\n", done.Index, done.LastToken)
 		fmt.Fprintf(w, "Leases ended: %d. Tokens continue above %d. Sequences with an explicit start are frozen.\n",
 			done.LeasesEnded, done.Floor)
-		fmt.Fprintln(w, "Start this node with --paused. Do not recover another: two clusters would issue the same tokens.")
+		fmt.Fprintln(w, "Do not recover another node: two clusters would issue the same tokens.")
 		fmt.Fprintln(w, "Keep the other nodes stopped: a majority of them could continue as the old cluster.")
-		fmt.Fprintln(w, seeFinish)
+		printAfterRecovery(w, done.Paused)
 	})
+}
+
+func printAfterRecovery(w io.Writer, paused bool) {
+	if paused {
+		fmt.Fprintln(w, "Start this node. It stays paused until it is resumed, even if it restarts.")
+	} else {
+		fmt.Fprintln(w, "Start this node with --paused. Otherwise it serves at once, and can repeat sequence values.")
+		fmt.Fprintln(w, "It is safer to use highwater recover --pause, which stores the pause in the data directory.")
+	}
+	fmt.Fprintln(w, "Once it runs, use highwater finish-recovery --resume. Last, start the other nodes "+
+		"with empty data directories and --join. See Finish a recovery in docs/incidents.md.")
 }
 
 // recoverSurvivor begins with a dry run, which shows whether the tokens are small.
@@ -85,7 +95,7 @@ func (r *recoverCommand) recoverSurvivor(
 ) (cluster.Recovered, error) {
 	request := cluster.Recovery{
 		NodeID: r.NodeID, DataDir: r.DataDir, LogStore: cluster.LogStore(r.LogStore),
-		TokenFloor: lease.Token(r.TokenFloor), DryRun: true, Force: r.Force, Logger: logger,
+		TokenFloor: lease.Token(r.TokenFloor), Pause: r.Pause, DryRun: true, Force: r.Force, Logger: logger,
 	}
 	found, err := cluster.Recover(request)
 	if err != nil {

@@ -36,6 +36,7 @@ type rebuiltView struct {
 	ClusterID    string      `json:"cluster_id"`
 	Floor        lease.Token `json:"floor"`
 	Frozen       []string    `json:"frozen"`
+	Paused       bool        `json:"paused,omitzero"`
 }
 
 // rebuild makes an empty data directory a single-node cluster with the contents of a backup. Unlike a restore into a
@@ -64,6 +65,11 @@ func (r *recoverCommand) rebuild(ctx context.Context, out *streams, logger hclog
 	if err != nil {
 		return err
 	}
+	if r.Pause { // before the move, so that no crash leaves a rebuilt node without it
+		if err := cluster.StorePause(staging, cluster.LogStore(r.LogStore)); err != nil {
+			return err
+		}
+	}
 	if err := moveNodeData(staging, r.DataDir); err != nil {
 		return err
 	}
@@ -75,16 +81,15 @@ func (r *recoverCommand) rebuild(ctx context.Context, out *streams, logger hclog
 		return err
 	}
 	view := rebuiltView{
-		backup.ClusterID, result.OldClusterID, restored.Floor.Floor, append([]string{}, restored.Frozen...),
+		backup.ClusterID, result.OldClusterID, restored.Floor.Floor, append([]string{}, restored.Frozen...), result.Paused,
 	}
 	return out.print(view, func(w io.Writer) {
 		fmt.Fprintf(w, "Rebuilt %s as single-node cluster %s, from a backup of cluster %s taken at %s.\n",
 			r.NodeID, view.ClusterID, view.OldClusterID, backup.TakenAt.Format(time.RFC3339))
 		fmt.Fprintf(w, "No lease is restored. Tokens continue above %d.\n", view.Floor)
 		printFrozen(w, view.Frozen)
-		fmt.Fprintln(w, "Start this node with --paused.")
 		fmt.Fprintln(w, "Never start the old cluster again: two clusters would issue the same tokens.")
-		fmt.Fprintln(w, seeFinish)
+		printAfterRecovery(w, view.Paused)
 	})
 }
 

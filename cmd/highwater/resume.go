@@ -31,9 +31,10 @@ type resumption struct {
 	StillPaused []string       `json:"still_paused,omitempty"`
 	resumeRisk
 	frozenSequences
+	members []wire.Node
 }
 
-// Run resumes every node that the endpoints reach, and fails if any endpoint does not respond.
+// Run resumes every node that the endpoints reach, and fails if an endpoint that may be a member does not respond.
 func (r *resume) Run(ctx context.Context, out *streams) error {
 	began, views := time.Now(), r.askAll(ctx)
 	if err := checkOneCluster(views, "nothing was resumed"); err != nil {
@@ -48,50 +49,71 @@ func (r *resume) Run(ctx context.Context, out *streams) error {
 		}
 		out.note("hint: resuming anyway; if data was lost or restored, pause the nodes again at once, and " + advice)
 	}
-	reached, failures := r.resumeAll(ctx, views, &done, out)
-	if len(reached) == 0 {
-		return errors.Join(failures...)
+	failure := r.resumeCluster(ctx, views, began, &done, out)
+	if len(done.Nodes) == 0 {
+		return failure
 	}
-	members := r.findStillPaused(ctx, reached, began, &done)
-	for _, d := range reached {
-		r.resumeBehind(ctx, d, &done)
-	}
-	done.frozenSequences = r.findFrozen(ctx, views)
 	err := out.print(done, done.print)
 	if len(done.StillPaused) > 0 {
-		effect := ""
-		if !canGrant(members, func(n wire.Node) bool { return slices.Contains(done.StillPaused, n.ID) }) {
-			effect = "; the cluster still refuses grants"
-		}
-		out.note("warning: still paused: %s%s\nhint: run highwater resume again, with each node's own URL in --endpoints",
-			strings.Join(done.StillPaused, ", "), effect)
+		out.note("warning: %s\nhint: run highwater resume again, with each node's own URL in --endpoints", done.remainder())
 	}
-	return errors.Join(append(failures, err)...)
+	return errors.Join(failure, err)
 }
 
-// resumeAll resumes the node of each view. An endpoint fails only if none of its addresses responds, because during a
-// recovery a name still has those of the stopped nodes.
-func (r *resume) resumeAll(
-	ctx context.Context, views []view, done *resumption, out *streams,
-) (reached []destination, failures []error) {
-	var failed []view
+// resumeCluster resumes the nodes of views, which were requested at began, and records the result in done.
+//
+// During a recovery, the endpoints and the addresses of their names still include the lost machines. So one that does
+// not respond is no failure if every member is known to be resumed, or if another address of its name responds.
+func (r *resume) resumeCluster(ctx context.Context, views []view, began time.Time, done *resumption, out *streams) error {
+	reached, failed := r.resumeAll(ctx, views, done)
+	if len(reached) > 0 {
+		done.members = r.findStillPaused(ctx, reached, began, done)
+		for _, d := range reached {
+			r.resumeBehind(ctx, d, done)
+		}
+		done.frozenSequences = r.findFrozen(ctx, views)
+	}
+	var failures []error
+	for _, v := range failed {
+		switch {
+		case v.Address != "" && slices.ContainsFunc(reached, func(d destination) bool { return d.Endpoint == v.Endpoint }):
+			out.note("warning: %v", v.err)
+		case !v.isMember() && done.coversAllMembers():
+			out.note("ignoring %s, which cannot be reached: no member of the cluster is still paused", v.destination)
+		default:
+			failures = append(failures, v.err)
+		}
+	}
+	return errors.Join(failures...)
+}
+
+// resumeAll resumes the node of each view.
+func (r *resume) resumeAll(ctx context.Context, views []view, done *resumption) (reached []destination, failed []view) {
 	for _, v := range views {
 		if v.Address != "" && v.Cluster != nil && done.has(v.Cluster.Node) {
 			reached = append(reached, v.destination) // a node can have several addresses
 		} else if node, err := r.resumeAt(ctx, v.destination); err == nil {
 			done.Nodes, reached = append(done.Nodes, node), append(reached, v.destination)
 		} else {
-			failed = append(failed, view{destination: v.destination, err: fmt.Errorf("%s: %w", v.destination, err)})
+			v.err = fmt.Errorf("%s: %w", v.destination, err)
+			failed = append(failed, v)
 		}
 	}
-	for _, v := range failed {
-		if v.Address != "" && slices.ContainsFunc(reached, func(d destination) bool { return d.Endpoint == v.Endpoint }) {
-			out.note("warning: %v", v.err)
-		} else {
-			failures = append(failures, v.err)
-		}
+	return reached, failed
+}
+
+// coversAllMembers reports whether each member has itself confirmed that it is not paused.
+func (r resumption) coversAllMembers() bool {
+	return len(r.members) > 0 && !slices.ContainsFunc(r.members, func(n wire.Node) bool { return !r.has(n.ID) })
+}
+
+// remainder names the nodes that are still paused, and their effect.
+func (r resumption) remainder() string {
+	text := "still paused: " + strings.Join(r.StillPaused, ", ")
+	if !canGrant(r.members, func(n wire.Node) bool { return slices.Contains(r.StillPaused, n.ID) }) {
+		text += "; the cluster still refuses grants"
 	}
-	return reached, failures
+	return text
 }
 
 func (r resumption) print(w io.Writer) {
@@ -137,7 +159,7 @@ func (r *resume) findStillPaused(ctx context.Context, reached []destination, beg
 	var members []wire.Node
 	for i := 0; ctx.Err() == nil; i++ {
 		elapsed := time.Since(began).Milliseconds()
-		if v := r.ask(ctx, reached[i%len(reached)]); v.Cluster != nil && len(v.Cluster.Nodes) > 0 {
+		if v := r.ask(ctx, reached[i%len(reached)]); v.isMember() && len(v.Cluster.Nodes) > 0 {
 			members, done.StillPaused = v.Cluster.Nodes, nil
 			current := true
 			for _, n := range v.pausedMembers() {
@@ -206,4 +228,13 @@ func (v view) pausedMembers() []wire.Node {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(v.Cluster.Nodes), func(n wire.Node) bool { return !n.Paused })
+}
+
+// isMember is false for an endpoint that does not respond, and for an empty node that waits to join.
+func (v view) isMember() bool { return v.Cluster != nil && v.Cluster.ClusterID != "" }
+
+// servingFirst reorders views so that no request waits for a lost machine or an empty node while another can respond.
+func servingFirst(views []view) []view {
+	serving := slices.DeleteFunc(slices.Clone(views), func(v view) bool { return !v.serves() })
+	return append(serving, slices.DeleteFunc(slices.Clone(views), view.serves)...)
 }

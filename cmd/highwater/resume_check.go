@@ -31,7 +31,7 @@ func (r *resume) findRisk(ctx context.Context, views []view) resumeRisk {
 	ctx, cancel := context.WithTimeout(ctx, recoveryCheckTimeout)
 	defer cancel()
 	var failure error
-	for _, v := range views {
+	for _, v := range servingFirst(views) {
 		if v.Cluster == nil || failure != nil && ctx.Err() != nil {
 			continue
 		}

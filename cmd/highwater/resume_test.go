@@ -95,6 +95,7 @@ func TestResumeSaysThatItCannotCheckWhileANodeIsDown(t *testing.T) {
 	n.kill(2)
 	n.shows(t, "n3: not responding", "node", "list")
 	expect(t, exitDone, "warning: cannot check whether a recovery was finished", "resume", n.at(0))
+	expect(t, exitNoLeader, n.Addr(2), "resume", n.at(0, 1, 2)) // a member may still be paused
 }
 
 func TestOnlyTheAdminKeyStartsASequenceDuringAPause(t *testing.T) {

@@ -32,6 +32,9 @@ type record struct {
 	member.Identity `json:",inline"`
 	// Diverged is why the node is quarantined. Releases that lack the field refuse the directory.
 	Diverged string `json:"diverged,omitempty"`
+	// Paused is the pause of a recovery. Releases that lack the field refuse the directory, but call it corrupt. They
+	// quote the field's name, so that carries the correct advice.
+	Paused bool `json:"paused_keep_this_data_and_use_a_newer_highwater,omitzero"`
 }
 
 // decodeRecord rejects unknown fields, because a newer version may rely on them.
@@ -118,10 +121,10 @@ func (s *Store) AdoptNodeID(nodeID string) error {
 
 // SaveIdentity stores i. The instance ID never changes.
 func (s *Store) SaveIdentity(i member.Identity) error {
-	r := s.record.Load()
-	i.Instance = r.Instance
-	r.Identity = i
-	return s.save(r)
+	return s.update(func(r *record) {
+		i.Instance = r.Instance
+		r.Identity = i
+	})
 }
 
 // Diverged returns why the node is quarantined, or "".
@@ -129,8 +132,23 @@ func (s *Store) Diverged() string { return s.record.Load().Diverged }
 
 // SaveDiverged stores the value that Diverged returns.
 func (s *Store) SaveDiverged(reason string) error {
+	return s.update(func(r *record) { r.Diverged = reason })
+}
+
+// Paused reports whether the directory holds the pause of a recovery.
+func (s *Store) Paused() bool { return s.record.Load().Paused }
+
+// SavePaused stores the value that Paused returns.
+func (s *Store) SavePaused(paused bool) error {
+	return s.update(func(r *record) { r.Paused = paused })
+}
+
+// update changes a part of the record, without undoing a concurrent change of another part.
+func (s *Store) update(change func(*record)) error {
+	s.updating.Lock()
+	defer s.updating.Unlock()
 	r := s.record.Load()
-	r.Diverged = reason
+	change(&r)
 	return s.save(r)
 }
 

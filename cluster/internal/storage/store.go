@@ -90,8 +90,9 @@ type Store struct {
 	open      openFiles
 	onCorrupt func()
 
-	record task.Value[record] // as on disk
-	nodeID task.Value[string] // as given at this start
+	record   task.Value[record] // as on disk
+	updating task.Lock          // held while record changes
+	nodeID   task.Value[string] // as given at this start
 }
 
 // Exists reports whether dir holds a node's data.
@@ -108,6 +109,7 @@ func Open(o Options) (_ *Store, err error) {
 	}
 	o.Logger = cmp.Or(o.Logger, hclog.NewNullLogger())
 	s := &Store{dir: o.Dir, logger: o.Logger, gate: writeGate{logger: o.Logger, hook: o.BeforeWrite}}
+	s.updating = make(task.Lock, 1)
 	// Bolt panics on corrupt pages and faults on missing ones. It then keeps its locks, so Close would hang.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {

@@ -76,6 +76,9 @@ func startNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 		api.Listener.Close()
 		return nil, err
 	}
+	if opened.HasStoredPause() { // the cluster has observed it from the start, and the API does not serve yet
+		pause.begin()
+	}
 	api.Metrics.MustRegister(opened)
 	n := &Node{cluster: opened, logger: config.Logger, failed: make(chan error, 1), stopping: make(chan struct{})}
 	if api.Keys != nil { // only now is the data directory locked
@@ -126,7 +129,7 @@ var (
 	_ httpapi.Recoverer       = authority{}
 	_ httpapi.StartsRecoverer = authority{}
 	_ httpapi.PauseChecker    = authority{}
-	_ httpapi.Resumer         = authority{}
+	_ httpapi.StoredResumer   = authority{}
 )
 
 func (a authority) AddNode(ctx context.Context, n wire.AddNode) (string, error) {

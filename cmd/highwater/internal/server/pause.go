@@ -20,7 +20,8 @@ var errPaused = &lease.Error{
 }
 
 // pause keeps a node from returning new tokens and sequence values. It begins only with the process, so no request is
-// in flight then. Neither it nor its end is stored, because a restored disk would bring back an outdated record.
+// in flight then. It comes from --paused or from the data directory. The end of --paused is not stored, because a
+// restored disk would bring back an outdated record.
 type pause struct {
 	active atomic.Bool
 	logger hclog.Logger
@@ -28,14 +29,19 @@ type pause struct {
 
 func newPause(active bool, logger hclog.Logger, registry *prometheus.Registry) *pause {
 	p := &pause{logger: logger}
-	p.active.Store(active)
 	if active {
-		logger.Warn("grants are paused until highwater resume; finish the recovery first", "hint", SeePaused)
+		p.begin()
 	}
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "highwater_paused", Help: "1 from a start with --paused until the node is resumed.",
+		Name: "highwater_paused", Help: "1 from a start with --paused, or after recover --pause, until the node is resumed.",
 	}, func() float64 { return float64(len(p.warnings())) }))
 	return p
+}
+
+func (p *pause) begin() {
+	if !p.active.Swap(true) {
+		p.logger.Warn("grants are paused until highwater resume; finish the recovery first", "hint", SeePaused)
+	}
 }
 
 func (p *pause) warnings() []string {
