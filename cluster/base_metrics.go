@@ -17,6 +17,9 @@ type metrics struct {
 	commits   prometheus.Histogram
 	requests  prometheus.Histogram
 	waits     prometheus.Histogram
+	// lastBackup is not stored. A failed write would stop the node, and a backup is the way to rescue the state of
+	// one whose disk has failed.
+	lastBackup prometheus.Gauge
 }
 
 func newMetrics() metrics {
@@ -43,6 +46,10 @@ func newMetrics() metrics {
 			Name:    "highwater_wait_duration_seconds",
 			Help:    "Time that granted requests spent queued, on the node that received them.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 4, 12),
+		}),
+		lastBackup: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "highwater_last_backup_timestamp_seconds",
+			Help: "Unix time at which this node last sent a complete backup; 0 if it has sent none since it started.",
 		}),
 	}
 	for _, kind := range lease.EventTypes {

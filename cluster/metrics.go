@@ -67,7 +67,7 @@ func (n *Node) Describe(descs chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (n *Node) Collect(out chan<- prometheus.Metric) {
 	m := n.metrics
-	for _, c := range []prometheus.Collector{m.events, m.elections, m.commits, m.requests, m.waits} {
+	for _, c := range []prometheus.Collector{m.events, m.elections, m.commits, m.requests, m.waits, m.lastBackup} {
 		c.Collect(out)
 	}
 	for name, u := range n.machine.Usage() {

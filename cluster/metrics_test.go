@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"io"
 	"testing"
 	"time"
 
@@ -70,4 +71,24 @@ func testMetricsCountEachEventOnce(t *testing.T) {
 			t.Error("no disk")
 		}
 	}
+}
+
+func TestOnlyACompleteBackupSetsItsTimestamp(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
+		c := startCluster(t, 1, nil)
+		n := c.leader()
+		r, w := io.Pipe()
+		go func() {
+			_, err := ReadBackupHeader(r)
+			r.CloseWithError(err)
+		}()
+		err := n.Backup(c.context(), w, false)
+		if got := testutil.ToFloat64(n.metrics.lastBackup); err == nil || got != 0 {
+			t.Errorf("an interrupted backup returned %v and set the timestamp %v, want an error and 0", err, got)
+		}
+		err = n.Backup(c.context(), io.Discard, false)
+		if got, want := testutil.ToFloat64(n.metrics.lastBackup), float64(n.cfg.Now().Unix()); err != nil || got != want {
+			t.Errorf("a complete backup returned %v and set the timestamp %v, want %v", err, got, want)
+		}
+	})
 }

@@ -78,8 +78,11 @@ func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) error {
 	if _, err := w.Write(binary.BigEndian.AppendUint64(b, xxhash.Sum64(b))); err != nil {
 		return err
 	}
-	_, err = frozen.Backup().WriteTo(w)
-	return err
+	if _, err := frozen.Backup().WriteTo(w); err != nil {
+		return err
+	}
+	n.metrics.lastBackup.Set(float64(n.cfg.Now().Unix()))
+	return nil
 }
 
 // ReadBackupHeader reads the header and leaves r at the snapshot.
