@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
@@ -65,7 +64,7 @@ func (c *certNode) Validate() error {
 		return err
 	}
 	for _, host := range c.Host {
-		if net.ParseIP(host) == nil && !isHostname(host) {
+		if net.ParseIP(host) == nil && !certs.IsHostname(host) {
 			return lease.BadRequest("--host", "must be a host name or an IP address without a port, not %q", host)
 		}
 	}
@@ -83,9 +82,6 @@ func (c *certClient) Validate() error {
 }
 
 func checkDays(days int) error { return checkRange("--days", days, 1, 36500) }
-
-// isHostname reports whether a string is valid as a certificate's DNS name. The first label may be a wildcard.
-var isHostname = regexp.MustCompile(`^(\*\.)?([A-Za-z0-9_-]{1,63}\.)*[A-Za-z0-9_-]{1,63}$`).MatchString
 
 func (c *certInit) Run(out *streams) error {
 	made, err := certs.NewCA(c.Dir, c.Days)

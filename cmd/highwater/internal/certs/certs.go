@@ -15,12 +15,16 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"time"
 
 	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/textfile"
 )
+
+// IsHostname reports whether a string is valid as a certificate's DNS name. The first label may be a wildcard.
+var IsHostname = regexp.MustCompile(`^(\*\.)?([A-Za-z0-9_-]{1,63}\.)*[A-Za-z0-9_-]{1,63}$`).MatchString
 
 // NewCA generates ca.crt and ca.key.
 func NewCA(dir string, days int) (Issued, error) {
@@ -78,13 +82,18 @@ type issuer struct {
 
 // Sign issues NAME.crt and NAME.key from the CA in dir. The certificate does not outlive the CA.
 func Sign(dir, name string, template *x509.Certificate) (Issued, error) {
+	return SignInto(dir, dir, name, template)
+}
+
+// SignInto is Sign with the CA in another directory.
+func SignInto(dir, caDir, name string, template *x509.Certificate) (Issued, error) {
 	var ca issuer
-	block, err := readPEM(filepath.Join(dir, "ca.crt"))
+	block, err := readPEM(filepath.Join(caDir, "ca.crt"))
 	if err == nil {
 		ca.cert, err = x509.ParseCertificate(block)
 	}
 	if err == nil {
-		block, err = readPEM(filepath.Join(dir, "ca.key"))
+		block, err = readPEM(filepath.Join(caDir, "ca.key"))
 	}
 	if err == nil {
 		ca.key, err = x509.ParsePKCS8PrivateKey(block)
@@ -135,6 +144,23 @@ func issue(dir, name string, template *x509.Certificate, by *issuer) (Issued, er
 		return Issued{}, err
 	}
 	return made, nil
+}
+
+// Hosts returns the names and IP addresses in a certificate file.
+func Hosts(path string) ([]string, error) {
+	block, err := readPEM(path)
+	if err != nil {
+		return nil, err
+	}
+	cert, err := x509.ParseCertificate(block)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	hosts := cert.DNSNames
+	for _, ip := range cert.IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	return hosts, nil
 }
 
 func readPEM(path string) ([]byte, error) {
