@@ -458,7 +458,8 @@ paths:
       summary: Resume grants on this node
       description: |
         A node that starts with `--paused` refuses acquires, sequence values and batches that contain either, as
-        `no-leader`. This ends the pause of the node that responds, until its next start. It requires the `admin`
+        `no-leader`. This ends the pause of the node that responds, until its next start with that flag. It also
+        durably clears a pause that `highwater recover --pause` has stored. It requires the `admin`
         permission, and no leader.
       parameters: [{$ref: "#/components/parameters/key"}]
       responses:

@@ -1,5 +1,5 @@
 # Prometheus alert rules. Use one job per cluster, with a name that starts with "highwater".
-# Test with: promtool test rules alerts_test.yml
+# Test with: promtool test rules alerts_test.yml alerts_backup_test.yml
 groups:
   - name: highwater
     rules:
@@ -230,3 +230,12 @@ groups:
           summary: "{{ $labels.job }}: {{ $value | humanize }} unauthorized requests per second"
           description: The audit log names keys that lack a permission. The node's log shows sources of unknown keys.
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#api-keys-are-refused
+      - alert: HighwaterBackupMissing
+        # For daily backups. A node reports 0 until its first backup after a start, so the range remembers earlier ones.
+        expr: time() - max by (job) (max_over_time(highwater_last_backup_timestamp_seconds[25h])) > 25 * 3600
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: no backup in the last day"
+          description: A rebuild would lack the newer sequences. Take a backup, and repair or schedule the daily one.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-backup-is-missing

@@ -54,13 +54,17 @@ const (
 // Paths through the page.
 const (
 	thenFinish      = " > Finish a recovery > Resume"
-	thenJoin        = thenFinish + " > Join the other nodes"
-	recoverQuorum   = "Recover from a lost quorum" + thenJoin
-	rebuildBackup   = "Rebuild a lost cluster > With a backup" + thenJoin
+	thenJoin        = " > Join the other nodes"
+	recoverQuorum   = "Recover from a lost quorum"
+	rebuildBackup   = "Rebuild a lost cluster > With a backup"
 	rebuildEmpty    = "Rebuild a lost cluster > Without a backup" + thenFinish
+	rebuildByHand   = "Rebuild a lost cluster > Form a new cluster > Without a backup" + thenFinish
 	restoredVolumes = "Volumes or machines were restored from snapshots" + thenFinish
 	keepOldCluster  = "Split brain > Keep the old cluster" + thenFinish
 )
+
+// byHand ends the name of an incident whose cluster was set up without highwater init.
+const byHand = " in a cluster set up by hand"
 
 // incident says how to cause an incident, which sections resolve it, and what must be true afterwards.
 type incident struct{ name, headings, cause, check string }
@@ -71,6 +75,10 @@ var incidents = []incident{
 		`highwater renew invoices/B-1042 --token "$TOKEN"`},
 	{"lost quorum", recoverQuorum, working + lostQuorum, recovered + `[ "$(highwater next order-ids)" -gt "$TOKEN" ]`},
 	{"rebuild", rebuildBackup, working + lostFiles, recovered},
+	{"lost quorum" + byHand, recoverQuorum + thenJoin, working + lostQuorum, recovered},
+	{"no backup" + byHand, rebuildByHand, working + lostFiles, recovered},
+	{"missing backup", "A backup is missing", working, `curl -fsS --cacert certs/ca.crt -H "Authorization: Bearer $HIGHWATER_API_KEY" \
+		https://10.0.0.{1,2,3}:8400/metrics | grep '^highwater_last_backup_timestamp_seconds [1-9]'`},
 	{"no backup", rebuildEmpty, smallTokens + working + lostFiles, staysSmall},
 	{"restored and a sequence forgotten", restoredVolumes + " > A sequence is frozen",
 		smallTokens + working + restoredAll + "FORGET=1", staysSmall},
@@ -89,7 +97,7 @@ var incidents = []incident{
 	{"new cluster", "Split brain > Keep the new cluster" + thenFinish, working + splitBrain +
 		`unused_value() { echo $(($(highwater sequence list invoice | tr -dc 0-9) + 1)) | tee start; }`, recovered},
 	{"states differ", "Nodes say that their states differ > One node has diverged" + thenFinish, statesDiffer, recovered},
-	{"no majority", recoverQuorum, statesDiffer + `export HIGHWATER_LOG_STORE=bolt
+	{"no majority", recoverQuorum, statesDiffer + `export HIGHWATER_LOG_STORE=bolt LAST
 		LAST=$(highwater status | grep -oE 'last token (is )?[0-9]+' | tr -dc '0-9\n' | sort -n | tail -n 1)`,
 		recovered + `[ "$LAST" -ge "$TOKEN" ]`},
 	{"same level", "If no node reports a higher level",
@@ -117,12 +125,14 @@ sequences() { [ -n "$FORGET" ] || echo --sequence invoice-numbers=$(unused_value
 `
 
 // asReader changes a command as a reader would, who copies numbers, confirms, and is slower than the application.
-func asReader(_, command string) string {
+func asReader(heading, command string) string {
+	if heading == "One node has diverged" && command == "highwater node list" {
+		return "DIVERGED=$(diverged_token); " + command
+	}
 	for _, change := range [][2]string{
 		{`^highwater health --cluster --wait 30s$`, `$0 || [ $$? = "$$DOWN" ]`},
 		{`--token \d+`, "--token $$TOKEN"},
 		{`--to \d+`, "--to $$((TOKEN + 1))"},
-		{`^highwater node list$`, "DIVERGED=$$(diverged_token); $0"},
 		{`--at-least \d+`, "--at-least $$DIVERGED"},
 		{`(restore current --token-floor) \d+`, "$1 $$FLOOR"},
 		{`(--other-cluster --token-floor) \d+`, "$1 $$(($$(backup_token) + 1))"},
@@ -137,16 +147,32 @@ func asReader(_, command string) string {
 	return command
 }
 
+// afterResuming matches the steps of a recovery that "Join the other nodes" replaces.
+var afterResuming = regexp.MustCompile(`^(for n in 1 2;|highwater node list)`)
+
 // resolve causes each incident in turn in one cluster, and follows the page while an application keeps retrying.
 func resolve(t *testing.T, released string, incidents ...incident) {
+	resolveAs(t, released, func(_ *shell, heading, command string) string { return asReader(heading, command) }, incidents...)
+}
+
+// resolveAs is resolve for a reader who changes the commands in other ways.
+func resolveAs(t *testing.T, released string, reader func(sh *shell, heading, command string) string, incidents ...incident) {
 	sh := newMachines(t, "RELEASED="+released)
+	if !strings.HasSuffix(incidents[0].name, byHand) {
+		sh.must("one_configuration")
+	}
 	sh.must(`ln -s "$RELEASED" highwater.old; highwater fence install file:invoices` + readerFunctions)
 	sh.follow(incidentsPage, []string{"Incidents"}, nil)
 	for _, incident := range incidents {
 		t.Log("incident:", incident.name)
 		sh.must(incident.cause + "\nhighwater fence raise file:invoices --to ${MARK:-$TOKEN}")
 		for heading := range strings.SplitSeq(incident.headings, " > ") {
-			sh.follow(incidentsPage, []string{heading}, asReader)
+			sh.follow(incidentsPage, []string{heading}, func(heading, command string) string {
+				if strings.HasSuffix(incident.headings, heading+thenJoin) && afterResuming.MatchString(command) {
+					return skipped
+				}
+				return reader(sh, heading, command)
+			})
 		}
 		sh.must("served\n" + incident.check + "\nTOKEN=$NEXT")
 		sh.checkNothingRepeats()

@@ -5,7 +5,7 @@ package manual
 import "testing"
 
 // machines defines stand-ins for ssh, scp, systemctl, systemd-run and journalctl, and prepares four hosts with one
-// address each, as in docs/operate/first-cluster.md.
+// address each, by hand as in docs/operate/security.md. one_configuration replaces their files with those of init.
 // Each host has its own binary, which starts as this one. Its settings lack a final newline, as some editors leave them.
 const machines = `
 for i in 1 2 3 4 5; do ip addr add 10.0.0.$i/32 dev lo; done
@@ -30,7 +30,12 @@ exec cp "${@:1:$#-1}" $MACHINES/${to%%:*}/etc
 END
 cat > bin/systemctl <<'END'
 #!/bin/bash
-if [ "$1" != start ] && [ -f $M/pid ]; then
+active() { [ -f $M/pid ] && [ -e /proc/$(cat $M/pid)/exe ]; }
+case $1 in
+  is-active) active; exit ;;
+  start | enable) ! active || exit 0 ;;
+esac
+if active; then
   kill $(cat $M/pid) 2> /dev/null
   tail -s 0.05 --pid=$(cat $M/pid) -f /dev/null
   rm $M/pid
@@ -55,12 +60,15 @@ cat > bin/journalctl <<'END'
 #!/bin/bash
 exec cat $M/journal
 END
+echo '#!/bin/sh' > bin/chown # the namespace has only one user
 chmod +x bin/*
 highwater cert init
 rights=(--right 'admin:*' --right 'operate:*' --right 'lease:*' --right 'sequence:*')
 (umask 077; highwater key new --name operator "${rights[@]}" > operator)
 highwater key new --name application --right 'lease:*' --right 'sequence:*' > application
 tail -qn 1 operator application > keys
+echo "export HIGHWATER_ENDPOINTS=https://10.0.0.1:8400,https://10.0.0.2:8400,https://10.0.0.3:8400 \
+  HIGHWATER_TLS_CA=certs/ca.crt HIGHWATER_API_KEY=$(head -n 1 operator)" > operator.env
 for i in 1 2 3 4; do
   highwater cert node --id n$i --host 10.0.0.$i
   mkdir -p n$i/etc
@@ -84,6 +92,16 @@ HIGHWATER_RAFT_TIMEOUT=1s
 END
   truncate -s -1 n$i/etc/highwater.env
 done
+one_configuration() {
+  rm -r certs keys operator operator.env n?/etc/*
+  highwater init --dir cluster n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
+  ln -s cluster/{certs,keys,operator.env} .
+  for n in n1 n2 n3; do
+    cp cluster/$n/* $n/etc
+    tail -n 1 application >> $n/etc/keys
+    printf HIGHWATER_RAFT_TIMEOUT=1s >> $n/etc/highwater.env
+  done
+}
 start() { for n; do ssh n$n systemctl start highwater; done; }
 stop() { for n; do ssh n$n systemctl stop highwater; done; }
 await() {

@@ -51,7 +51,7 @@ func runDoc(t *testing.T, page string) {
 func TestFirstClusterWorksAsPrinted(t *testing.T) {
 	t.Parallel()
 	sh := newIsolatedShell(t)
-	sh.follow("docs/operate/first-cluster.md", nil, func(_, c string) string {
+	sh.follow("docs/operate/first-cluster.md", []string{"On one machine"}, func(_, c string) string {
 		if strings.HasPrefix(c, "go build") {
 			build := `(cd "$CHECKOUT"; ` + strings.Replace(c, "/usr/local/bin", t.TempDir(), 1) + ")"
 			return testkit.ByTier("true", "true", build) // the other commands run the binary that is already built
@@ -66,5 +66,6 @@ var waiter = regexp.MustCompile(`/v1/leases/(\S+) .*wait_ms.*&$`)
 func TestAlertsFireWhenTheyShould(t *testing.T) {
 	testkit.Requires(t, "promtool")
 	t.Parallel()
-	testkit.Run(t, exec.Command("promtool", "test", "rules", testkit.Path("docs/prometheus/alerts_test.yml")))
+	testkit.Run(t, exec.Command("promtool", "test", "rules", testkit.Path("docs/prometheus/alerts_test.yml"),
+		testkit.Path("docs/prometheus/alerts_backup_test.yml")))
 }

@@ -34,6 +34,12 @@ func TestRunbooksWorkOneAfterAnother(t *testing.T) {
 	for name, series := range map[string][]incident{
 		"rebuilds": {backup, backup, backup, empty, restored, split},
 		"quorums":  {quorum, restored, quorum, rollback},
+		"by hand": {
+			{"rebuild" + byHand, rebuildBackup + thenJoin, backup.cause, recovered},
+			{"lost quorum", recoverQuorum + thenJoin, quorum.cause, recovered},
+			{"no backup", rebuildByHand, empty.cause, recovered},
+			split,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -94,6 +94,9 @@ func (s *shell) must(script string) {
 // omitted stands for output that a page does not show. The command must then succeed.
 const omitted = "…"
 
+// skipped replaces a command that follow is not to run.
+const skipped = ""
+
 // succeed runs one command line, and ends the test unless its status is 0.
 func (s *shell) succeed(command string) {
 	s.t.Helper()
@@ -120,6 +123,9 @@ func (s *shell) follow(page string, headings []string, prepare func(heading, com
 			prepared := command
 			if prepare != nil {
 				prepared = prepare(b.Heading, command)
+			}
+			if prepared == skipped {
+				continue
 			}
 			if b.printed[k] == omitted {
 				s.succeed(prepared)

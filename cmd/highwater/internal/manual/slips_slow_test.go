@@ -1,0 +1,107 @@
+//go:build slow
+
+package manual
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/testbin"
+)
+
+// slipFunctions are the mistakes. still_paused fails if the application has got a number since the nodes were stopped.
+// kill_often kills a command ever later, and calls after_kill each time, until the command ends by itself.
+const slipFunctions = `
+numbers() { grep -cE '^[a-z-]+ [0-9]+$' issued; }
+still_paused() { retried; [ "$(numbers)" = "$STOPPED_AT" ]; }
+responds() { curl -fsS --cacert certs/ca.crt https://10.0.0.$1:8400/livez; }
+survivor_ready() { await highwater health --endpoints https://10.0.0.3:8400; }
+crash_survivor() { kill -KILL $(cat n3/pid); await '! ssh n3 systemctl is-active'; start 3; survivor_ready; }
+kill_often() {
+  local ms status
+  for ((ms = 10; ; ms += ms / 3)); do
+    status=0; timeout --foreground -s KILL ${ms}e-3 "$@" || status=$?
+    [ $status = 137 ] || break
+    after_kill
+  done
+  [ $ms -gt 10 ]
+}
+`
+
+// slip is what happens before the steps that recover, finish, and check. BACKUP is set during a rebuild.
+type slip struct{ name, beforeRecover, beforeFinish, beforeCheck string }
+
+var slips = []slip{
+	{
+		name:         "the survivor restarts",
+		beforeFinish: "survivor_ready; crash_survivor; still_paused; highwater finish-recovery --yes $(sequences); crash_survivor",
+		beforeCheck:  "served; crash_survivor",
+	},
+	{
+		name: "the others start before the recovery",
+		beforeRecover: `start 1 2; await responds 1; still_paused
+			[ "$BACKUP" ] || { highwater recover --pause --data-dir n3/data --node-id n3 2>&1 | grep 'still running'; stop 1 2; }`,
+	},
+	{
+		name: "the others start before the recovery is finished",
+		beforeFinish: `start 1 2; await "grep 'could end the pause' n3/journal"; still_paused
+			crash_survivor; await healthy 2`,
+	},
+	{
+		name:         "another node starts with its old data",
+		beforeFinish: `survivor_ready; cp -a old-data n1/data; start 1; still_paused; stop 1; [ -z "$BACKUP" ] || rm -r n1/data`,
+	},
+	{
+		name: "each command is killed and repeated",
+		// A node that is started on what a killed command has left must issue nothing.
+		beforeRecover: `after_kill() {
+				[ -e n3/data/stable.db ] || return 0
+				start 3; await '! ssh n3 systemctl is-active || responds 3'
+				still_paused; stop 3
+			}
+			kill_often highwater recover --pause --yes --data-dir n3/data --node-id n3 ${BACKUP:+--from-backup rescued}
+			[ -z "$BACKUP" ] || rm -r n3/data`,
+		beforeFinish: `survivor_ready; still_paused; after_kill() { :; }
+			kill_often highwater finish-recovery --resume --yes --guard file:invoices $(sequences); served; RESUMED=1`,
+		beforeCheck: `await healthy 3; eval "$START_OTHERS"`,
+	},
+}
+
+func (s slip) read(sh *shell, heading, command string) string {
+	command = asReader(heading, command)
+	switch {
+	case strings.Contains(command, "--pause"):
+		sh.must("retried; STOPPED_AT=$(numbers)\n" + s.beforeRecover)
+	case strings.Contains(command, "finish-recovery"):
+		sh.must(s.beforeFinish + "\n[ \"$RESUMED\" ] || still_paused")
+		// As the page says, the reader repeats it if a node has joined meanwhile.
+		return `[ "$RESUMED" ] || { ` + command + ` 2> refusal; } || { cat refusal; grep 'joined meanwhile' refusal && ` + command + "; }"
+	case strings.HasPrefix(command, "for n in 1 2;"):
+		sh.must("START_OTHERS=$(cat <<'END'\n" + command + "\nEND\n)")
+	case command == "highwater node list":
+		sh.must(s.beforeCheck)
+	}
+	return command
+}
+
+func TestRunbooksRepeatNothingDespiteSlips(t *testing.T) {
+	t.Parallel()
+	const before = slipFunctions + working + "stop 1; cp -a n1/data old-data; start 1; await healthy 3\n"
+	for _, runbook := range []incident{
+		// In both, the recovered data lacks the latest numbers.
+		{"lost quorum", recoverQuorum, before + "stop 3; served\n" + lostQuorum, recovered},
+		{"rebuild", rebuildBackup, before + "BACKUP=1; highwater snapshot save earlier; served\n" + lostFiles, recovered},
+	} {
+		for _, slip := range slips {
+			t.Run(runbook.name+"/"+slip.name, func(t *testing.T) {
+				t.Parallel()
+				resolveAs(t, testbin.Current(t), func(sh *shell, heading, command string) string {
+					if strings.Contains(command, "snapshot save") {
+						return "mv earlier rescued"
+					}
+					return slip.read(sh, heading, command)
+				}, runbook)
+			})
+		}
+	}
+}
