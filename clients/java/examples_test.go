@@ -3,7 +3,10 @@
 package java
 
 import (
+	"database/sql"
+	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -18,59 +21,103 @@ import (
 	"github.com/highwater/highwater/internal/version"
 )
 
-func TestSpringBillingRejectsTheLateWrite(t *testing.T) {
+func TestSpringBillingProcessesEachChargeOnce(t *testing.T) {
 	testkit.Requires(t, "mvn")
-	jar := buildSpringBilling(t)
+	const unfenced = "UPDATE charges SET billed = false"
+	t.Run("cooperative", func(t *testing.T) {
+		_, err := runBillingQueue(t, buildSpringBilling(t, "--cooperative")).Exec(unfenced)
+		must(t, err)
+	})
+	t.Run("enforced", func(t *testing.T) {
+		db := runBillingQueue(t, buildSpringBilling(t, "--operations"))
+		for _, write := range []string{unfenced, "DELETE FROM charges", "UPDATE invoices SET amount = 0"} {
+			if _, err := db.Exec(write); err == nil || !strings.Contains(err.Error(), "TF002") {
+				t.Errorf("%s without a token returned %v, want TF002", write, err)
+			}
+		}
+	})
+}
+
+// runBillingQueue freezes one instance between a read and its write, while another serves requests and takes over.
+func runBillingQueue(t *testing.T, jar string) *sql.DB {
 	server := pgtest.Start(t)
 	postgres, db := server.TCPURL("postgres"), server.Open(t, "postgres", "postgres")
-	execute := func(statement string) {
-		_, err := db.Exec(statement)
-		must(t, err)
-	}
-	amount := func() (n int) {
-		must(t, db.QueryRow("SELECT amount FROM invoices").Scan(&n))
+	number := func(query string) (n int) {
+		must(t, db.QueryRow(query).Scan(&n))
 		return n
 	}
-	execute("CREATE USER app PASSWORD 'app'; ALTER DATABASE postgres OWNER TO app")
+	billed := func() int { return number("SELECT count(*) FROM charges WHERE billed") }
+	_, err := db.Exec("CREATE USER app PASSWORD 'app'; ALTER DATABASE postgres OWNER TO app")
+	must(t, err)
 	env := []string{shortLivedJVM, endpoints(clustertest.Single(t)), "SPRING_DATASOURCE_URL=" + jdbcURL(t, postgres)}
+	latePort, port := fmt.Sprint(testkit.FreePort(t)), fmt.Sprint(testkit.FreePort(t))
 
-	pausing := testbin.Command(t, env, "java", "-jar", jar, "--billing.pause=true")
+	pausing := testbin.Command(t, env, "java", "-jar", jar, "--billing.pause=true", "--server.port="+latePort)
 	stdin, err := pausing.StdinPipe()
 	must(t, err)
 	late := testkit.Start(t, pausing)
 	late.AwaitOutput(t, "read amount 100", 1)
+	successor := testkit.Start(t, testbin.Command(t, env, "java", "-jar", jar, "--server.port="+port))
+	successor.AwaitOutput(t, "Started BillingApplication", 1)
+
+	// Each look at the progress adds and edits a charge, so that requests arrive in every phase.
+	charges := 0
+	requestUntil := func(what string, holds func() bool) {
+		testkit.Until(t, what, func() bool {
+			addAndEditCharge(t, port)
+			charges++
+			return holds()
+		})
+	}
+	requestUntil("requests beside the stalled job", func() bool { return charges >= 10 })
 	testkit.Pause(t, late.Cmd.Process.Pid)
-	execute("INSERT INTO charges (invoice_id, amount) VALUES ('B-1042', 7)")
-
-	successor := testkit.Start(t, testbin.Command(t, env, "java", "-jar", jar))
-	successor.AwaitOutput(t, "wrote amount 112", 1)
-	testkit.Until(t, "the successor's commit", func() bool { return amount() == 112 })
-	successor.Signal(t, syscall.SIGTERM)
-	successor.AwaitOutput(t, "Shutdown completed", 1)
-
+	requestUntil("the successor's commit", func() bool { return billed() > 0 })
 	late.Signal(t, syscall.SIGCONT)
 	_, err = io.WriteString(stdin, "\n")
 	must(t, err)
+	resumedAt := charges
+	requestUntil("a run after the first instance has resumed", func() bool { return billed() > resumedAt+10 })
 	late.AwaitOutput(t, "EvictedException", 1)
-	if got := amount(); got != 112 {
-		t.Errorf("the amount is %d after the late write, want 112", got)
-	}
 
-	execute("INSERT INTO charges (invoice_id, amount) VALUES ('B-1042', 1)")
-	late.AwaitOutput(t, "wrote amount 113", 1)
-	testkit.Until(t, "the commit of the first JVM's next job", func() bool { return amount() == 113 })
-	if _, err := db.Exec("UPDATE invoices SET amount = 0"); err == nil || !strings.Contains(err.Error(), "TF002") {
-		t.Errorf("a write without a token returned %v, want TF002", err)
+	successor.Signal(t, syscall.SIGTERM)
+	successor.AwaitOutput(t, "Shutdown completed", 1)
+	addAndEditCharge(t, latePort)
+	charges++
+	// The migration has added an invoice of 100, and one charge of 5.
+	testkit.Until(t, "the first instance to empty the queue", func() bool { return billed() == charges+1 })
+	if got, want := number("SELECT amount FROM invoices"), 105+7*charges; got != want {
+		t.Errorf("the amount is %d after %d charges of 7, want %d", got, charges, want)
+	}
+	if got := number("SELECT count(*) FROM charges WHERE note = 'edited'"); got != charges {
+		t.Errorf("%d charges have their note, want %d", got, charges)
 	}
 	asOwner := strings.Replace(postgres, "postgres:secret", "app:app", 1)
 	run(t, nil, "env", "highwater", "fence", "verify", "--static", asOwner)
+	return db
 }
 
-// buildSpringBilling runs the first shell block of the example's README on a copy, and returns the jar's path.
-func buildSpringBilling(t *testing.T) string {
+func addAndEditCharge(t *testing.T, port string) {
+	client := http.Client{Timeout: testkit.Patience}
+	post := func(path string) string {
+		response, err := client.Post("http://127.0.0.1:"+port+path, "text/plain", nil)
+		must(t, err)
+		defer response.Body.Close()
+		body, err := io.ReadAll(response.Body)
+		must(t, err)
+		if response.StatusCode != http.StatusOK {
+			t.Fatalf("POST %s returned %s, want 200: %s", path, response.Status, body)
+		}
+		return string(body)
+	}
+	id := post("/invoices/B-1042/charges?amount=7")
+	post("/charges/" + id + "?note=edited")
+}
+
+// buildSpringBilling runs the README's shell block that has the option on a copy, and returns the jar's path.
+func buildSpringBilling(t *testing.T, option string) string {
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS(testkit.Path("examples/spring-billing"))))
-	script := testkit.Blocks(t, "examples/spring-billing/README.md", "sh")[0].Text
+	script := testkit.BlockWith(t, "examples/spring-billing/README.md", "sh", option)
 	run(t, []string{shortLivedJVM}, "sh", "-ec", `cd "$0"; `+script, dir)
 	return filepath.Join(dir, "target", "billing.jar")
 }

@@ -62,7 +62,29 @@ func startServers(t *testing.T) []string {
 		shortLivedJVM, endpoints(node), "TLS_FILES=" + files, "TEST_JDBC_URLS=" + strings.Join(urls, " "),
 		"TEST_SECOND_URL=" + jdbcURL(t, second), "TEST_UNGUARDED_URL=" + jdbcURL(t, primary.TCPURL("unguarded")),
 		"TEST_REPLICA_URL=" + jdbcURL(t, startReplica(t, primary).TCPURL("postgres")),
+		"TEST_SHARED_URLS=" + strings.Join(sharedTables(t, primary), " "),
 	}
+}
+
+// sharedTables returns the JDBC URLs of databases whose invoices can be inserted without a token.
+func sharedTables(t *testing.T, primary *pgtest.Server) (urls []string) {
+	for name, options := range map[string][]string{
+		"cooperative": {"--cooperative", "--writer", "app"},
+		"queue":       {"--table", "invoices", "--resource", "id", "--operations", "update,delete"},
+	} {
+		postgres := primary.TCPURL(name)
+		run(t, nil, "psql", primary.TCPURL("postgres"), "-c", "CREATE DATABASE "+name)
+		run(t, nil, "psql", postgres, "-c", jdbcTables+"GRANT SELECT, INSERT, UPDATE ON invoices TO app")
+		// Each has its own server, because one guard serves all databases of a server.
+		mariaDB := startMariaDB(t, "CREATE DATABASE "+name+" CHARACTER SET utf8mb4; USE "+name+";"+jdbcTables+
+			"CREATE USER app IDENTIFIED BY 'app'; GRANT SELECT, INSERT, UPDATE ON "+name+".* TO app") + "/" + name
+		for _, target := range []string{postgres, "mysql://root@" + mariaDB} {
+			run(t, nil, append([]string{"env", "highwater", "fence", "install", target}, options...)...)
+		}
+		urls = append(urls,
+			jdbcURL(t, postgres), jdbcURL(t, "mariadb://"+mariaDB)+"&sslMode=disable", jdbcURL(t, "mysql://"+mariaDB))
+	}
+	return urls
 }
 
 // TestClientSurvivesFaults runs the client's JUnit tests that need servers.

@@ -61,7 +61,6 @@ func TestShedLockStepsWorkAsPrinted(t *testing.T) {
 	shop.add("src/main/resources/application.properties", block("properties", "spring.flyway"))
 	shop.add("src/test/java/shop/TestLocks.java", shopHeader+block("java", "class TestLocks"))
 	shop.add("src/test/resources/config/application.properties", block("properties", "transactions.enabled"))
-	shop.run(nil, block("sh", "V3__enforce_guard.sql"))
 	shop.run(nil, "mvn -B -q package -DfailIfNoTests")
 
 	server := pgtest.Start(t)
@@ -80,13 +79,21 @@ func TestShedLockStepsWorkAsPrinted(t *testing.T) {
 		must(t, db.QueryRow("SELECT amount FROM invoices").Scan(&amount))
 		return amount == 107
 	})
-	if _, err := db.Exec("UPDATE invoices SET amount = 0"); err == nil || !strings.Contains(err.Error(), "TF002") {
-		t.Errorf("a write without a token returned %v, want TF002", err)
-	}
+	const unfenced = "UPDATE invoices SET amount = 0"
+	_, err = db.Exec(unfenced)
+	must(t, err)
 
+	shop.run(nil, block("sh", "V3__report_guard.sql"))
+	shop.run(nil, block("sh", "V4__enforce_guard.sql"))
 	fixtures := strings.TrimSuffix(strings.TrimSpace(block("java", "class BillingTest")), "}")
 	shop.add("src/test/java/shop/BillingTest.java", shopHeader+fixtures+billsTwice)
 	shop.run(on("tests"), "mvn -B -q test -Dtest=BillingTest")
+	enforced := server.Open(t, "postgres", "tests")
+	_, err = enforced.Exec("INSERT INTO invoices (id, amount) VALUES ('B-1043', 1)")
+	must(t, err)
+	if _, err := enforced.Exec(unfenced); err == nil || !strings.Contains(err.Error(), "TF002") {
+		t.Errorf("a write without a token returned %v, want TF002", err)
+	}
 }
 
 // project is a directory that a test edits as a user would.

@@ -6,6 +6,7 @@ import jakarta.persistence.Id;
 import jakarta.persistence.ManyToOne;
 import jakarta.persistence.Table;
 
+/** The note is not mapped, so that the job's update cannot undo a request's edit. */
 @Entity
 @Table(name = "charges")
 class Charge {

@@ -7,6 +7,7 @@ CREATE TABLE charges (
     id         bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
     invoice_id text NOT NULL REFERENCES invoices,
     amount     bigint NOT NULL,
+    note       text,
     billed     boolean NOT NULL DEFAULT false
 );
 
