@@ -3,7 +3,7 @@ module github.com/highwater/highwater/kube
 go 1.26.0
 
 require (
-	github.com/highwater/highwater v0.0.0-20261228045522-fc536766f15b
+	github.com/highwater/highwater v0.0.0-20261231021943-c39e6141e8ea
 	google.golang.org/protobuf v1.36.12
 	k8s.io/api v0.37.4
 	k8s.io/apimachinery v0.37.4
@@ -56,5 +56,5 @@ require (
 	sigs.k8s.io/structured-merge-diff/v6 v6.4.2 // indirect
 )
 
-// Users' builds ignore the next line, and get the commit required above. Raise that before using a newer API.
+// Users' builds ignore the next line, and get the latest release, as required above. So use no newer API.
 replace github.com/highwater/highwater => ../

@@ -1,4 +1,5 @@
-# The README's commands, and go vet. CONTRIBUTING.md describes the other tests, which need root and database servers.
+# The README's commands, go vet and govulncheck. CONTRIBUTING.md describes the other tests, which need root and database
+# servers.
 name: Test
 
 on:
@@ -23,3 +24,4 @@ jobs:
       - run: go run ./examples/invoice-worker
       - run: go test -short ./...
       - run: go vet ./...
+      - run: go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./...

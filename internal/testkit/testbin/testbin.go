@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -25,6 +26,20 @@ const Release = "f211aba"
 // Releases are the commits that every later version must stay compatible with, oldest first. scripts/apidiff reads
 // this line.
 var Releases = []string{"f211aba", "3592315", "05ffddf", "3a977b4", "705c7e0", "be07ee1", "bc50949", "c39e614"}
+
+// Latest returns the commit of the latest release.
+func Latest() string { return Releases[len(Releases)-1] }
+
+// VersionOf returns the version under which the changelog lists a released commit.
+func VersionOf(t testing.TB, commit string) string {
+	t.Helper()
+	section := regexp.MustCompile(`(?m)^## (v\S+)\n\nReleased as commit ` + commit)
+	match := section.FindStringSubmatch(testkit.Read(t, "CHANGELOG.md"))
+	if match == nil {
+		t.Fatalf("CHANGELOG.md has no release with the commit %s", commit)
+	}
+	return match[1]
+}
 
 // Current returns the path of a binary built from this checkout. It skips the test under -short.
 func Current(t testing.TB) string {

@@ -1,0 +1,62 @@
+package repotest
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
+)
+
+// Users of package kube get the client that it requires. A pseudo-version resolves in a repository without tags.
+func TestKubeRequiresTheLatestRelease(t *testing.T) {
+	testkit.SkipIfShort(t, "requires the git history")
+	cmd := exec.Command("git", "log", "-1", "--abbrev=12", "--date=format-local:%Y%m%d%H%M%S", "--format=%cd-%h", testbin.Latest())
+	cmd.Env = append(os.Environ(), "TZ=UTC")
+	want := "github.com/highwater/highwater v0.0.0-" + strings.TrimSpace(testkit.Run(t, cmd))
+	if !strings.Contains(testkit.Read(t, "kube/go.mod"), want+"\n") {
+		t.Errorf("kube/go.mod does not require the latest release, want %s", want)
+	}
+}
+
+func TestTagReleasesCreatesOnlyMissingTags(t *testing.T) {
+	testkit.SkipIfShort(t, "requires the git history")
+	clone := t.TempDir()
+	git := func(args ...string) string {
+		t.Helper()
+		return strings.TrimSpace(testkit.Run(t, exec.Command("git", append([]string{"-C", clone}, args...)...)))
+	}
+	git("clone", "--quiet", "--shared", "--no-tags", "--no-checkout", testkit.Path("."), ".")
+	testkit.Must(t, os.Mkdir(filepath.Join(clone, "scripts"), 0o755))
+	for _, file := range []string{"scripts/tag-releases", "CHANGELOG.md"} {
+		testkit.Must(t, os.WriteFile(filepath.Join(clone, file), []byte(testkit.Read(t, file)), 0o644))
+	}
+	script := func() *exec.Cmd { return exec.Command("bash", filepath.Join(clone, "scripts/tag-releases")) }
+	wantTag := func(tag, commit string) {
+		t.Helper()
+		if got := git("rev-parse", tag); !strings.HasPrefix(got, commit) {
+			t.Errorf("%s names %s, want %s", tag, got, commit)
+		}
+	}
+
+	git("tag", "--no-sign", "v0.1.0", testbin.Latest())
+	if out, err := script().CombinedOutput(); err == nil || git("tag") != "v0.1.0" {
+		t.Errorf("with a wrong tag, the script printed %q and left the tags %q, want a failure and no new tag", out, git("tag"))
+	}
+	wantTag("v0.1.0", testbin.Latest())
+
+	git("tag", "--delete", "v0.1.0")
+	for range 2 {
+		testkit.Run(t, script())
+	}
+	for _, commit := range testbin.Releases {
+		wantTag(testbin.VersionOf(t, commit), commit)
+	}
+	wantTag("kube/"+testbin.VersionOf(t, testbin.Latest()), testbin.Latest())
+	if git("tag", "--list", "kube/v0.1.0") != "" {
+		t.Error("kube/v0.1.0 exists, want no tag for a release without that module")
+	}
+}
