@@ -24,6 +24,7 @@ import (
 	"github.com/highwater/highwater/deploy/kubetest/chart/kubelet"
 	"github.com/highwater/highwater/deploy/kubetest/controlplane"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // patience bounds every wait. It is long, because the machine may be busy.
@@ -46,7 +47,7 @@ type cluster struct {
 
 type options struct {
 	helm3    bool
-	released bool // the image of the previous release is needed
+	released string // the commit of a release whose image is needed
 }
 
 func newCluster(t *testing.T, o options) *cluster {
@@ -56,8 +57,8 @@ func newCluster(t *testing.T, o options) *cluster {
 	registry := map[string]*kubelet.Image{
 		"REGISTRY/highwater:v0.9.0": image, "REGISTRY/highwater:NEW_TAG": image, "highwater:local": image,
 	}
-	if o.released {
-		registry["REGISTRY/highwater:"+releaseVersion] = released(t).image(t)
+	if o.released != "" {
+		registry["REGISTRY/highwater:"+testbin.VersionOf(t, o.released)] = released(t, o.released).image(t)
 	}
 	helm := "helm"
 	if o.helm3 {

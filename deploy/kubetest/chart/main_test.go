@@ -14,8 +14,11 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// The previous release.
-const releaseVersion, releaseCommit = "v0.6.0", "be07ee1"
+// oldRelease is v0.6.0. Later charts have defaults that its values lack, and its image cannot pause.
+const oldRelease = "be07ee1"
+
+// upgradedReleases are the commits from which the tests upgrade.
+var upgradedReleases = []string{testbin.Latest(), oldRelease}
 
 var (
 	root = testkit.Path(".")
@@ -27,13 +30,16 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// download fetches what the tests need from the network: the control plane, and the modules of both versions.
+// download fetches what the tests need from the network: the control plane, and the modules of all versions.
 func download() error {
 	cmd := exec.Command("sh", "-ec", `deploy/kubetest/tools/build > /dev/null
 		go mod download
 		release=$(mktemp -d); trap 'rm -r "$release"' EXIT
-		git archive "$0" go.mod go.sum | tar -xC "$release"
-		go -C "$release" mod download`, releaseCommit)
+		for commit; do
+			git archive "$commit" go.mod go.sum | tar -xC "$release"
+			go -C "$release" mod download
+		done`, "sh")
+	cmd.Args = append(cmd.Args, upgradedReleases...)
 	cmd.Dir, cmd.Stderr = root, os.Stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("prepare the tests: %w", err)
@@ -49,11 +55,11 @@ type build struct {
 
 func current(t *testing.T) build { return build{root, testbin.Current(t)} }
 
-func released(t *testing.T) build {
+func released(t *testing.T, commit string) build {
 	source := t.TempDir()
 	testkit.Run(t, exec.Command("sh", "-c", `git -C "$0" archive "$1" Dockerfile deploy/helm | tar -xC "$2"`,
-		root, releaseCommit, source))
-	return build{source, testbin.ReleasedAt(t, releaseCommit)}
+		root, commit, source))
+	return build{source, testbin.ReleasedAt(t, commit)}
 }
 
 func (b build) image(t *testing.T) *kubelet.Image {

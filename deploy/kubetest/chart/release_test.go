@@ -8,26 +8,36 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-func TestUpgradeFromThePreviousRelease(t *testing.T) {
-	c := newCluster(t, options{released: true})
-	old := released(t)
+func TestUpgradeFromARelease(t *testing.T) {
+	t.Parallel()
+	for _, commit := range upgradedReleases {
+		t.Run(commit, func(t *testing.T) { upgradeFrom(t, commit) })
+	}
+}
+
+func upgradeFrom(t *testing.T, commit string) {
+	c := newCluster(t, options{released: commit})
+	old, releaseVersion := released(t, commit), testbin.VersionOf(t, commit)
 	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, filepath.Dir(old.binary))+edit(t, manual(t, "Install", 1)[0], "v0.9.0", releaseVersion))
 	c.connect(t)
 	c.awaitVoters(t, 3)
 	c.wantVersion(t, releaseVersion)
 
-	c.withoutRestart(t, threePods, func() {
-		c.refused(t, manual(t, "Rebuild from a backup", 2)[1], "--pause requires an image of v0.7.0")
-	})
+	if commit == oldRelease {
+		c.withoutRestart(t, threePods, func() {
+			c.refused(t, manual(t, "Rebuild from a backup", 2)[1], "--pause requires an image of v0.7.0")
+		})
+	}
 
 	c.underLoad(t, func() {
 		c.sh(t, manual(t, "Upgrade", 1)[0])
 		c.awaitVoters(t, 3)
 		c.wantVersion(t, "v0.9.0")
 	})
-	// The reused values lack the defaults that the new chart has added.
+	// The reused values may lack the defaults that the new chart has added.
 	spec := c.podTemplate(t)
 	if group := spec.SecurityContext.FSGroup; group == nil || *group != 65532 || len(spec.TopologySpreadConstraints) != 1 {
 		t.Fatalf("the upgrade left %v and %v", spec.SecurityContext, spec.TopologySpreadConstraints)
@@ -40,12 +50,12 @@ func TestUpgradeFromThePreviousRelease(t *testing.T) {
 	})
 }
 
-// Helm 3 accepted the duplicate that the previous chart rendered. Its patch must not remove both entries.
+// Helm 3 accepted the duplicate that the old chart rendered. Its patch must not remove both entries.
 func TestHelm3KeepsAnOverriddenVariable(t *testing.T) {
 	c := newCluster(t, options{helm3: true})
 	c.sh(t, fmt.Sprintf(`helm install highwater %s/deploy/helm/highwater \
 			--set 'extraEnv[0].name=HIGHWATER_LOG_FORMAT,extraEnv[0].value=text'
-		helm upgrade highwater deploy/helm/highwater --reuse-values`, released(t).source))
+		helm upgrade highwater deploy/helm/highwater --reuse-values`, released(t, oldRelease).source))
 	var values []string
 	for _, variable := range c.podTemplate(t).Containers[0].Env {
 		if variable.Name == "HIGHWATER_LOG_FORMAT" {
