@@ -40,6 +40,7 @@ export class Fetcher implements Network {
       const response = await viaFetch(base, message, attempt);
       if (!this.worked && response.status < 300) {
         this.worked = true;
+        this.learnAddresses(base);
         void this.warnUnlessDirect(base);
       }
       return response;
@@ -90,7 +91,15 @@ export class Fetcher implements Network {
   private readonly isDirect = ({ hostname, address }: Peer): boolean =>
     !!address && this.addresses.of(hostname).includes(address);
 
-  /** It starts no lookup, which could not be cancelled, and would keep the process alive if the resolver is silent. */
+  /**
+   * fetch may have reused a connection that is older than the client. Behind a proxy or a mock, there is no lookup: it
+   * cannot be cancelled, and would keep the process alive if the resolver is silent.
+   */
+  private learnAddresses(base: string): void {
+    const peer = this.peers.get(base);
+    if (peer?.address && !this.addresses.of(peer.hostname).length) this.addresses.refresh(peer.hostname);
+  }
+
   private async warnUnlessDirect(base: string): Promise<void> {
     const peer = this.peers.get(base);
     if (!peer || this.peers.size > 1 || this.isDirect(peer)) return;

@@ -80,6 +80,21 @@ test("addresses keep their slots", () => withResolver(async (resolver) => {
 
 const VALUE = '{"name":"ids","first":7,"last":7}';
 
+test("addresses are remembered although fetch had connected before the client existed", () => {
+  const respond = ({ method }, response) => {
+    response.writeHead(200, { Connection: method === "GET" ? "keep-alive" : "close" }).end(VALUE);
+  };
+  return withServer(respond, (port) => withResolver(async (resolver) => {
+    const endpoint = `http://cluster.invalid:${port}`;
+    await (await fetch(`${endpoint}/readyz`)).text();
+    await settle();
+    const client = new Client(endpoint);
+    await client.next("ids");
+    resolver.fault = FAULTS.failing;
+    assert.equal(await client.next("ids"), 7);
+  }));
+});
+
 /** Runs a test with a client whose endpoint has two addresses, and with a replaced fetch. It must cause one warning. */
 function withWarning(port, replacement, body) {
   return withResolver(async (resolver) => {
