@@ -88,7 +88,8 @@ func TestLeaseSurvivesABalancerWithThreeAddressesThatKeepsPickingAFrozenNode(t *
 		holders = append(holders, name.knownTo(l).start(t, job{TTLMS: ttl.Milliseconds()}, env))
 	}
 	holders.expect("held")
-	// A slow start must not count: it uses up some of the first TTL, and makes the cluster look slow.
+	// Starting the workers loads the machine. After two responses of a second each, a client hedges too rarely for five
+	// bad picks, until a quick response resets its latency.
 	renewed.Clear()
 	for _, w := range holders {
 		testkit.Until(t, w.name+" to renew", func() bool { _, ok := renewed.Load(w.name); return ok })
