@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	_ "embed"
 	"slices"
+	"strings"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/sqlguard"
@@ -40,9 +41,10 @@ func findCooperative(ctx context.Context, q sqlrows.Querier) (table, error) {
 	return table{database, cooperativeName}, err
 }
 
-// registerCooperative returns the statements that record a cooperative guard in the current database.
+// registerCooperative returns the statements that record a cooperative guard in the current database. Recreating the
+// procedure drops its grants, so they are restored at once, before a later statement can fail.
 func registerCooperative() []statement {
-	return append(both.parse(DefaultLockTimeout, cooperativeSQL),
+	return append(slices.Concat(both.parse(DefaultLockTimeout, cooperativeSQL), grantIsCooperative),
 		statement{sql: "REPLACE INTO fence.protected VALUES (DATABASE(), " + literal(cooperativeName) + ", '')"})
 }
 
@@ -78,4 +80,22 @@ func (v *inspection) cooperative() {
 		}
 	}
 	v.guards = slices.DeleteFunc(v.guards, guarded.isCooperative)
+}
+
+// unawareWriters warns of writers that cannot ask whether their database has a cooperative guard, such as those that
+// an older release has added.
+func (v *inspection) unawareWriters() error {
+	if !v.to.Cooperative {
+		return nil
+	}
+	aware, err := grantees(v.ctx, v.conn, "is_cooperative")
+	if err != nil {
+		return err
+	}
+	unaware := slices.DeleteFunc(slices.Clone(v.to.Writers), func(name string) bool { return slices.Contains(aware, name) })
+	if len(unaware) > 0 {
+		v.find(fence.Note, "guard", "warning: %s cannot call fence.is_cooperative, which the Python client needs; "+
+			"reinstall with --cooperative", strings.Join(unaware, ", "))
+	}
+	return nil
 }

@@ -57,7 +57,9 @@ func Verify(ctx context.Context, db *sql.DB) (Inspection, error) {
 			return err
 		}
 		v.conn = conn
-		for _, step := range []func() error{v.guard, v.lostMarks, v.eviction, v.tables, v.sharedNames, v.accounts, v.server} {
+		for _, step := range []func() error{
+			v.guard, v.lostMarks, v.eviction, v.tables, v.sharedNames, v.accounts, v.unawareWriters, v.server,
+		} {
 			if err := step(); err != nil {
 				return err
 			}

@@ -4,6 +4,7 @@ package mysql_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
@@ -49,6 +50,32 @@ func TestCooperativeGuardBelongsToOneDatabase(t *testing.T) {
 	other.exec("DROP DATABASE " + own.name)
 	guardtest.WantText(t, fmt.Sprint(other.verify().Findings), `--table '`+own.name+`.\(cooperative\)'`)
 	testkit.Must(t, mysql.Uninstall(ctx, other.root, own.name+".(cooperative)", true))
+}
+
+// SQLAlchemy's helper saves outdated changes if its account cannot see the cooperative guard.
+func TestWritersSeeTheCooperativeGuardOrStatusWarns(t *testing.T) {
+	t.Parallel()
+	s := mytest.Start(t)
+	d := unguardedOn(t, s)
+	d.install(mysql.InstallOptions{Cooperative: true, Writers: []string{d.app + "@localhost"}})
+	wantSeen := func(after string) {
+		t.Helper()
+		_, err := s.Open(t, d.app, d.name).Exec("CALL fence.is_cooperative(DATABASE())")
+		if findings := fmt.Sprint(d.verify().Findings); err != nil || strings.Contains(findings, "is_cooperative") {
+			t.Errorf("after %s, the writer got %v and Verify found %s, want no error and no warning", after, err, findings)
+		}
+	}
+	script, err := mysql.Plan(mysql.InstallOptions{Cooperative: true, Writers: []string{"misspelled"}})
+	testkit.Must(t, err)
+	if _, err := s.Try("USE " + d.name + ";\n" + script); err == nil {
+		t.Fatal("the script accepted an unknown writer, want an error")
+	}
+	wantSeen("a failed script")
+
+	d.exec("DROP PROCEDURE fence.is_cooperative")
+	guardtest.WantText(t, fmt.Sprint(d.verify().Findings), d.app+"@localhost cannot call fence.is_cooperative")
+	d.install(mysql.InstallOptions{Cooperative: true})
+	wantSeen("reinstalling")
 }
 
 func TestStatusNamesReplaceIfOnlyUpdatesAreGuarded(t *testing.T) {
