@@ -8,9 +8,10 @@ import (
 )
 
 // checksRows reports whether the scratch data requires a token of its own resource. A cooperative SQL guard checks only
-// the tokens that it is given.
+// the tokens that it is given. If it is broken, its level does not tell whether tables are guarded too, but the run fails
+// for that level anyway.
 func (r *run) checksRows() bool {
-	return !r.report.Cooperative || r.report.Level != fence.LevelCooperative
+	return !r.report.Cooperative || r.report.Level != fence.LevelCooperative && r.report.Level != fence.LevelNone
 }
 
 // noteCooperative lists what a run cannot show under a cooperative SQL guard.

@@ -83,7 +83,8 @@ func Uninstall(ctx context.Context, db *sql.DB, table string, dropMarks bool) er
 // dropSchema drops the marks and all shared objects, unless an installation still uses them.
 func dropSchema(ctx context.Context, tx *sql.Tx) error {
 	others, err := sqlrows.Texts(ctx, tx, `SELECT name FROM fence_protected UNION SELECT tbl_name FROM sqlite_schema
-			WHERE type = 'trigger' AND name LIKE 'fence!_%' ESCAPE '!' AND tbl_name NOT LIKE 'fence!_%' ESCAPE '!' ORDER BY 1`)
+			WHERE type = 'trigger' AND name LIKE 'fence!_%' ESCAPE '!' AND tbl_name NOT LIKE 'fence!_%' ESCAPE '!'
+			OR type = 'table' AND name = ? ORDER BY 1`, cooperativeTable)
 	if err != nil {
 		return err
 	}

@@ -42,6 +42,7 @@ func cooperativeGuardChecksOnlyTokens(g *guard) {
 		"the printed script installs it":             cooperativeScript,
 		"verify finds a forgotten path":              verifyFindsAForgottenPath,
 		"marks are raised, pruned and lost":          cooperativeMarks,
+		"verify blames only a broken level":          verifyOfABrokenCooperative,
 		"releases do not weaken it":                  releasesKeepCooperative,
 	}
 	for name, scenario := range all {
@@ -111,6 +112,9 @@ func tablesComeAndGo(g *guard) {
 func uninstallingCooperative(g *guard) {
 	a := g.invoice()
 	g.ok(g.tx(a.claim(42)))
+	if g.Embedded { // as a tool does that empties all of the application's tables
+		g.admin("DELETE FROM fence_protected")
+	}
 	g.commandFails(exitUsage, "still used by the cooperative guard", "uninstall", "--drop-marks")
 	g.command("uninstall", "--cooperative")
 	g.commandFails(exitUsage, "no cooperative guard", "uninstall", "--cooperative")
@@ -173,14 +177,29 @@ func cooperativeMarks(g *guard) {
 	f.wantState(fmt.Sprint(1, newest.Number))
 	f.Want(fence.ErrFenced, old)
 
-	g.admin("DROP TABLE " + g.Schema + "high_water")
-	reconnect(g.Admin) // SQLite's connection would not see that another process recreates the table
-	g.commandFails(exitFailure, "lost its marks", "status")
-	guardtest.WantText(g.t, g.command(g.cooperativeFlags()...), "level: not enforced", "the marks were lost")
+	g.loseCooperativeMarks()
 	g.command("raise", fmt.Sprint("--to=", newest.Number+1))
 	guardtest.WantText(g.t, g.command("floor"), fmt.Sprint(newest.Number+1))
 	guardtest.WantText(g.t, g.command("status"), "level: cooperative")
 	f.Want(fence.ErrFenced, newest)
+}
+
+// loseCooperativeMarks drops the marks and reinstalls the guard.
+func (g *guard) loseCooperativeMarks() {
+	g.admin("DROP TABLE " + g.Schema + "high_water")
+	reconnect(g.Admin) // SQLite's connection would not see that another process recreates the table
+	g.commandFails(exitFailure, "lost its marks", "status")
+	guardtest.WantText(g.t, g.command(g.cooperativeFlags()...), "level: not enforced", "the marks were lost")
+}
+
+func verifyOfABrokenCooperative(g *guard) {
+	g.loseCooperativeMarks()
+	p := g.Probe(1)
+	r, err := conform.Run(g.t.Context(), p, guardtest.NewAuthority(), conform.Options{Resource: conform.ProbeResource})
+	if failed := r.Failed(); len(failed) != 1 || failed[0].Seen != string(fence.LevelNone) {
+		g.t.Errorf("the check of a broken guard returned %v and %v, want only its level to fail", err, failed)
+	}
+	g.must("Close", p.Close())
 }
 
 // A release may refuse a command, or carry it out.
