@@ -12,7 +12,7 @@ import (
 
 func (d *database) probe() *mysql.Prober {
 	d.t.Helper()
-	p, err := mysql.Probe(context.Background(), d.server.Config(d.t, "root", ""))
+	p, err := mysql.Probe(context.Background(), d.server.Config(d.t, "root", d.name))
 	testkit.Must(d.t, err)
 	return p
 }
