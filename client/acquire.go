@@ -26,10 +26,12 @@ type Grant struct {
 //
 // The error is [lease.ErrLeaseHeld] if a resource is unavailable. If the lease ends before the response arrives,
 // Acquire queues again for the rest of r.Wait; without a wait, or with r.Key, the error is [lease.ErrLeaseLost].
+// That error is also possible with Config.OneAttempt, or if the call is cancelled.
 //
 // If ctx ends first, Acquire withdraws the request before it returns: it leaves the queue, or releases a grant that
 // was in flight. That can take 3 s when no node responds. Without a wait, Acquire does not outlast the deadline of ctx,
 // but finishes the withdrawal in the background; and it withdraws nothing with r.MinHold, r.Key or Config.OneAttempt.
+// With either of the last two, the caller resolves an unknown outcome.
 func (c *Client) Acquire(ctx context.Context, r lease.AcquireRequest) (Grant, error) {
 	if r.Seal != nil {
 		return Grant{}, errSealNeedsHold()

@@ -16,4 +16,33 @@
 // [Lock.Wrap] adds the fencing token to every write, and the admission policies in guard.yaml reject older tokens.
 // [Reconciler] and [Lock.Context] put the token into a context, for the guards of package fence.
 // docs/develop/controllers.md says how to install the guard, and what it cannot stop.
+//
+// # Marks and seals
+//
+// The controller impersonates its own service account, and adds the token as the extra field highwater-token. The
+// policies compare the token with the object's own mark, and with a shared mark on a service account that exists only
+// for this purpose. The API server checks a write against the version of the object that it replaces, so a concurrent
+// write cannot slip past the object's mark. It reads the shared mark from its cache, and a new leader waits until the
+// API server that it uses has the raised mark there.
+//
+// A delete, a scale request and most status writes cannot set an annotation. The wrapped client first seals the object
+// with an empty patch, which raises its mark, and then repeats the request. The seal changes the object's resource
+// version. If the request has a precondition on the version that the seal replaced, the client updates that
+// precondition. A leader seals each object only once, except that every scale request needs its own seal.
+//
+// The guard's RBAC rules let the controller impersonate itself with the token's field, and patch the shared mark. The
+// guard denies the controller's other changes to that service account, but not labels, annotations or pull secrets
+// that other policies add.
+//
+// # Rare differences from a Lease
+//
+//   - Scaling an object that others change during every round trip fails with a conflict after 30 s of retries,
+//     because a Scale does not show the mark. Patch the object instead.
+//   - A request that needs a seal fails if its body is a stream, is CBOR with a resource version, or is a JSON patch
+//     that tests all annotations. Seal the object first, with the merge patch {}.
+//   - In a Protobuf string that is not UTF-8, invalid bytes become U+FFFD, because the mark is a JSON patch. Use a
+//     binary field.
+//   - A standby that freezes shortly before a handover can get the lease, which delays the others by LeaseDuration.
+//   - A standby checks Highwater and the API server every 2 s, and logs failures. It leaves the lease's queue while it
+//     cannot reach the API server.
 package kube

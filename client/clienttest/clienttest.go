@@ -33,6 +33,9 @@ const patience = time.Minute
 //
 // Tokens start at the Unix time in units of 10 µs. They therefore exceed those of earlier runs, so that tests can
 // reuse a guarded database, and stay below those of any cluster with the automatic floor.
+//
+// Sequences start above the Unix time in the same units, as in the other languages' kits. A later run repeats an
+// earlier run's values only if that run allocated more than 100,000 values for each second between the two.
 func New(t testing.TB) *client.Client {
 	t.Helper()
 	endpoint, err := startNode(t, lease.Token(time.Now().UnixMicro()/10))

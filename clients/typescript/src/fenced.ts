@@ -18,6 +18,15 @@ const inUse = (): WeakSet<object> => sharedSet("inUse");
  *
  * The connection is one of node-postgres or mysql2/promise, and must not be in a transaction already. The guard's
  * errors are those of `present`. If the database ends the session, as it does for a newer token, the error is Evicted.
+ * The driver then emits an `error` event, which would end the process without a listener. `fenced` and `present`
+ * therefore add a listener to the connection, and leave it there.
+ *
+ * On PostgreSQL above READ COMMITTED, `fenced` first seals the lease in a transaction of its own. It does so once for
+ * each lease and connection.
+ *
+ * `fenced` must be sure that all of its statements use one connection. It therefore accepts your own wrapper around a
+ * connection only if the wrapper's `query(text, values)` calls one node-postgres client before any `await`. A wrapper
+ * costs five more round trips, and you must add the `error` listener yourself.
  *
  * @param connection - One connection that no other task is using. A pool is refused.
  * @param leases - The lease of each resource that `work` writes to.

@@ -1,4 +1,11 @@
-"""What an open transaction has run. No server shows whether replacing its snapshot would lose anything."""
+"""What an open transaction has run. No server shows whether replacing its snapshot would lose anything.
+
+If the transaction has run only plain queries, which neither write nor lock rows, the helper replaces its snapshot. With
+psycopg and no SQLAlchemy, or in an explicit transaction on PostgreSQL, the snapshot stays.
+
+If the transaction has only written, the helper checks it by sealing on a second connection. That needs MariaDB's
+innodb_snapshot_isolation, which MySQL lacks.
+"""
 
 import re
 from collections.abc import Callable, Iterator

@@ -4,6 +4,28 @@ Every block compares all objects with the database. What is equal is never touch
 that could undo the application's own doing, and then the block cannot use it. That holds for every table, with one
 exception: a pending change to a row of a table without a guard is saved as SQLAlchemy would save it.
 
+A view counts as guarded, because its tables may be. So does every table of a database with a cooperative guard, or if
+the account cannot see the guard's triggers, which on MySQL takes the privilege TRIGGER.
+
+A version counter keeps its old value, so that SQLAlchemy's own check still fails. The object of a deleted row expires
+for the length of the block, except for its primary key.
+
+In these cases, a reload would undo the application's change or come too late, so the block raises BadRequest:
+
+- An attribute has a pending change, and has also changed in the database.
+- After a seal on another connection, the application read an outdated column before the block.
+- The block attaches a detached object with `add` or `merge(load=False)`, and changes it although it is outdated.
+- The block uses a collection whose rows have changed, and which may have been loaded with a filter. Any earlier query
+  with a loader option can cause that doubt. `session.refresh` inside the block removes it.
+
+SQLAlchemy keeps no original of a JSON value or a MutableDict. If such a value differs from the database, either the
+application or another holder may have changed it. The helper can tell which if the change was made under the lease, or
+if the session loaded the value under a lease or after its first block. Otherwise:
+
+- If a MutableDict was changed or `flag_modified` was called before the lease, a guarded table raises BadRequest.
+- A block reads the stored value of plain JSON, and the object gets its own back afterwards. Saving it with
+  `flag_modified` raises BadRequest. An assignment or `seal=session` drops the object's value, and logs a warning.
+
 These rules are frozen. Each case that was added to them has traded a false refusal for a lost write.
 """
 

@@ -39,7 +39,8 @@ import javax.sql.DataSource;
  *       SQLException};
  *   <li>{@link IllegalStateException} if the connection is already in a transaction, which stays
  *       open. On PostgreSQL, one that has neither written nor locked a row is taken for the pool's
- *       own, and committed.
+ *       own, and committed. So is one that has used no table on MariaDB and MySQL. Any other may
+ *       hold the caller's work.
  * </ul>
  */
 public final class Fenced {

@@ -20,7 +20,8 @@ import org.springframework.jdbc.datasource.SingleConnectionDataSource;
  * fenced if that connection can seal. Without a hook, borrows go unseen, so it is sealed ahead.
  *
  * <p>Only being fenced is final. A database can become writable or get a guard, so each lease
- * examines any other data source again.
+ * examines any other data source again. While its server or session is read-only, each borrow also
+ * costs one query.
  */
 final class DataSourceBean {
   private static final Logger LOG = System.getLogger("io.github.highwater");

@@ -10,6 +10,9 @@ import java.util.concurrent.TimeoutException;
 /**
  * Examines a data source that the work may never use. A pool can take long to report that its
  * database is down, so an attempt has a thread of its own, and only the first gets much time.
+ *
+ * <p>The first run waits as long as the pool does, or up to 3 s if the reader cannot see a guard.
+ * Later runs wait up to 250 ms.
  */
 final class Probe {
   private static final Duration LATER_WAIT = Duration.ofMillis(250);
