@@ -1,7 +1,7 @@
 // Package policy decides when and where a client sends the attempts of a call. It does no I/O and reads no clock: every
 // now is the time since an arbitrary origin.
 //
-// docs/internals/writing-a-client.md states the rules, and clients/testdata/retries.json defines them for all clients.
+// clients/writing-a-client.md states the rules, and clients/testdata/retries.json defines them for all clients.
 package policy
 
 import (

@@ -1,5 +1,5 @@
 // Decides when and where the attempts of a call are sent. A port of client/internal/policy/call.go, without I/O or a
-// clock. Times are in milliseconds. docs/internals/writing-a-client.md states the rules.
+// clock. Times are in milliseconds. clients/writing-a-client.md states the rules.
 
 import type { Condition, Health } from "./health.js";
 

@@ -1,6 +1,6 @@
 """When and where the attempts of a call are sent. It does no I/O and reads no clock. Times are in seconds.
 
-A port of client/internal/policy/call.go. docs/internals/writing-a-client.md states the rules, and
+A port of client/internal/policy/call.go. clients/writing-a-client.md states the rules, and
 clients/testdata/retries.json defines them.
 """
 
