@@ -14,6 +14,18 @@
 // Further transactions of the older token queue behind it. After 2 seconds it ends the sessions that it waits for,
 // if its own role may, unless the guard was installed with [InstallOptions.NoEvict].
 //
+// A committing session is spared: it may be waiting for a synchronous replica, and ending it would make a write
+// visible that a failover could still lose. The server can end only a session, not one transaction, so that check can
+// race with the holder's commit.
+//
+// fence.enter_many claims in a fixed order, which prevents deadlocks between its calls. An operation that is exempt
+// runs no trigger.
+//
+// Above READ COMMITTED, the guard checks the snapshot precisely for a transaction's first 15 claims only. Creating a
+// mark has two costs there. SERIALIZABLE tracks the search for a missing row by index page, so similar names
+// conflict. The transaction also locks the one row of fence.settings, to detect a change since its snapshot, so N
+// concurrent ones create about N multixact members each.
+//
 // # Limits
 //
 // The guard does not stop superusers, the owner of the schema fence, or anyone who writes the server's files.

@@ -14,6 +14,9 @@
 // COMMIT fails until the claim is deleted, so a later transaction cannot reuse it. The triggers reject
 // connections whose settings could bypass them or lose a commit; see fencesqlite.Settings.
 //
+// It is a deferred foreign key that makes COMMIT fail, so repairing another violation in the same transaction can
+// cancel it out. The triggers' error messages are fixed texts, which cannot include the mark.
+//
 // # Limits
 //
 // SQLite has no users. Anyone who can write the file can drop or disable the triggers, or bypass them with

@@ -6,6 +6,10 @@
 //   - A live lease whose token is below the floor has a mark. The floor is at most the cluster's last token + 1, read
 //     before the leases are listed, so the listing has every such lease. The transaction that raises the floor gives
 //     each a mark. Marks are removed only while the floor is the one that the listing was made for.
+//
+// Both rules assume that all writers use one cluster. To check that, a run compares the marks with the cluster's live
+// leases, and a sample of them with its history of tokens. It then removes marks in batches, except those of leased
+// resources.
 package prune
 
 import (
