@@ -22,8 +22,9 @@ func (r *run) judge(s *Summary, load Load, records []Record) {
 	} else {
 		s.Violations = slices.Concat(s.Violations, r.failedCommands(s, records), r.missingFaults(s))
 	}
-	// Too little work counts against a cluster only if the run controls that cluster, and was not starved itself.
-	excused := r.existing != nil || len(r.inconclusive) > 0 || isStarved(timeLost(records), r.Duration)
+	// Too little work counts against the cluster, unless the run was starved, or disturbed a cluster that then recovered.
+	disturbed := len(r.Commands) > 0 || len(r.Tolerate) > 0 && s.StalledMS > 0
+	excused := disturbed && !r.unrecovered || len(r.inconclusive) > 0 || isStarved(timeLost(records), r.Duration)
 	reasons := r.inconclusive
 	for _, v := range found {
 		if v.Invariant == "least" && excused {

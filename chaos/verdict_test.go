@@ -70,12 +70,14 @@ func TestToleranceMustBeShownForEachCommand(t *testing.T) {
 	}
 }
 
-func TestTooFewRecordsAreAViolationOnlyInALocalRunThatWasNotStarved(t *testing.T) {
+func TestTooFewRecordsAreAViolationUnlessTheRunExplainsThem(t *testing.T) {
 	local, breaking := Config{Duration: 20 * time.Second}, Config{Duration: 20 * time.Second, Commands: []string{"stop"}}
 	next := func(at time.Duration, value lease.Token) Record {
 		return between(at, at, Record{Op: OpNext, Name: "s", Count: 1, First: value, Last: value})
 	}
 	outage := between(2, 18, Record{Op: OpFault, Name: "stop"})
+	brief := between(19, 20, Record{Op: OpFault, Name: "stop"})
+	tolerating := Config{Duration: 20 * time.Second, Tolerate: []string{"stop"}}
 	starvation := between(2, 18, Record{Op: OpStall, Name: cpuStall, WaitedMs: 15_000})
 	for name, c := range map[string]struct {
 		run   *run
@@ -83,13 +85,21 @@ func TestTooFewRecordsAreAViolationOnlyInALocalRunThatWasNotStarved(t *testing.T
 		want  string
 	}{
 		"an ordered outage":   {&run{Config: breaking, existing: &existing{}}, outage, "passed"},
-		"an endless outage":   {&run{Config: breaking, existing: &existing{}, unrecovered: true}, outage, "inconclusive [2 successful"},
+		"an endless outage":   {&run{Config: breaking, existing: &existing{}, unrecovered: true}, outage, "violated [least: 2 successful"},
+		"a short outage":      {&run{Config: breaking, existing: &existing{}}, brief, "inconclusive [2 successful"},
+		"no command":          {&run{Config: local, existing: &existing{}}, next(20, 3), "violated [least: 3 successful"},
+		"a tolerated fault":   {&run{Config: tolerating, existing: &existing{}}, brief, "violated [least: 2 successful"},
 		"a local run":         {&run{Config: local}, outage, "violated [least: 2 successful"},
 		"a starved local run": {&run{Config: local}, starvation, "inconclusive [2 successful"},
 	} {
 		if got := verdictOf(t, c.run, "sequences", next(1, 1), c.cause, next(19, 2)); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: the run is %s, want %s", name, got, c.want)
 		}
+	}
+	stall := between(2, 3, Record{Op: OpStall, WaitedMs: 200})
+	got := verdictOf(t, &run{Config: tolerating, existing: &existing{}}, "sequences", next(1, 1), brief, stall)
+	if !strings.HasPrefix(got, "inconclusive [1 successful") {
+		t.Errorf("a run with a tolerated fault and a stall is %s, want inconclusive", got)
 	}
 }
 
