@@ -48,7 +48,7 @@ func splitBrain(views []view) (causes []string) {
 // A failed endpoint alone is no cause, because its machine may have been removed. Without one, no voter is tried, because
 // a load balancer may be the only way to them.
 func (f endpointFlags) unreachableVoters(ctx context.Context, seen wire.Cluster, views []view) []string {
-	failed := slices.DeleteFunc(slices.Clone(views), func(v view) bool { return v.err == nil })
+	failed := slices.DeleteFunc(slices.Clone(views), func(v view) bool { return v.err == nil || v.inUnusableFamily(views) })
 	if len(failed) == 0 {
 		return nil
 	}
@@ -67,6 +67,18 @@ func (f endpointFlags) unreachableVoters(ctx context.Context, seen wire.Cluster,
 	}
 	tried.Wait()
 	return slices.DeleteFunc(causes, func(cause string) bool { return cause == "" })
+}
+
+// inUnusableFamily reports whether a failed address belongs to a name that responds only in the other address family, as
+// a dual-stack load balancer does to a caller without IPv6.
+func (v view) inUnusableFamily(views []view) bool {
+	responds := func(ipv6 bool) bool {
+		return slices.ContainsFunc(views, func(other view) bool {
+			return other.err == nil && other.Endpoint == v.Endpoint && strings.Contains(other.Address, ":") == ipv6
+		})
+	}
+	ipv6 := strings.Contains(v.Address, ":")
+	return !v.failedOnCertificate() && !isRefusal(v.err) && !responds(ipv6) && responds(!ipv6)
 }
 
 // tryVoter returns why the API at an advertised address is unusable, given at least one endpoint that failed.

@@ -93,3 +93,27 @@ func TestAdvertisedAddressIsTriedOnlyAfterAFailureAndWithoutTheAPIKey(t *testing
 		}
 	}
 }
+
+func TestBalancerStaysHealthyForACallerWithOneAddressFamily(t *testing.T) {
+	t.Parallel()
+	seen := wire.Cluster{Node: "n1", Nodes: []wire.Node{{ID: "n2", Healthy: true, HTTPAddr: testkit.FreeAddr(t)}}}
+	const endpoint = "https://balancer.example"
+	up := func(address string) view { return view{destination: destination{endpoint, address}, Cluster: &seen} }
+	down := func(address, why string) view {
+		return view{destination: destination{endpoint, address}, Error: why, err: errors.New(why)}
+	}
+	for name, c := range map[string]struct {
+		views []view
+		want  int
+	}{
+		"no IPv6":             {[]view{up("127.0.0.1"), up("127.0.0.2"), down("::1", "unreachable")}, 0},
+		"no IPv4":             {[]view{down("127.0.0.1", "unreachable"), down("127.0.0.2", "unreachable"), up("::1")}, 0},
+		"one address is down": {[]view{up("127.0.0.1"), down("127.0.0.2", "refused"), up("::1")}, 1},
+		"a bad certificate":   {[]view{up("127.0.0.1"), down("::1", "tls: failed to verify certificate")}, 1},
+		"the name is down":    {[]view{{Cluster: &seen}, down("127.0.0.1", "refused"), down("::1", "refused")}, 1},
+	} {
+		if causes := (endpointFlags{}).unreachableVoters(t.Context(), seen, c.views); len(causes) != c.want {
+			t.Errorf("%s: unreachableVoters returned %q, want %d causes", name, causes, c.want)
+		}
+	}
+}
