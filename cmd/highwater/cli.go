@@ -52,7 +52,7 @@ type cli struct {
 	Node     nodeCommands     `cmd:"" group:"cluster" help:"List, add and remove nodes."`
 	Leader   leaderCommands   `cmd:"" group:"cluster" help:"Transfer leadership."`
 	Snapshot snapshotCommands `cmd:"" group:"cluster" help:"Save, inspect and restore backups."`
-	Health   health           `cmd:"" group:"cluster" help:"Exit with 0 if the first endpoint is ready, or with --cluster if all voters are healthy."`
+	Health   health           `cmd:"" group:"cluster" help:"Exit with 0 if the first endpoint is ready, or with --cluster if a node may stop."`
 	Floor    floor            `cmd:"" group:"cluster" help:"Show or raise the token floor."`
 	Resume   resume           `cmd:"" group:"cluster" help:"Resume grants on the nodes that were started with --paused or recovered with --pause. Warns if no recovery was finished."`
 	Bench    bench            `cmd:"" group:"cluster" help:"Measure throughput and latency."`
