@@ -21,7 +21,7 @@ type Rules struct {
 
 // Violation is a broken invariant and the records that show it.
 type Violation struct {
-	Invariant string   `json:"invariant"` // I1 to I8, or another name listed in docs/chaos.md
+	Invariant string   `json:"invariant"` // I1 to I8, or another name listed in README.md
 	Detail    string   `json:"detail"`
 	Records   []Record `json:"records,omitzero"`
 }

@@ -10,5 +10,5 @@
 //   - The run: [Run] schedules faults under load, and passes the history to [Check]. For a cluster that it did not
 //     start, it also checks beforehand that the load can run, and cleans up afterwards (existing*.go).
 //
-// docs/chaos.md lists the workloads, faults and checks, and README.md describes the history format.
+// docs/chaos.md lists the workloads and faults, and README.md describes the checks and the history format.
 package chaos

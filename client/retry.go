@@ -84,6 +84,9 @@ func (a *retrier[T]) attemptInTurn(ctx context.Context, at policy.Attempt, t *tu
 
 // runInline makes the first attempt on the calling goroutine, with one context and one timer. If that attempt is slow,
 // run continues in the background, and cancels it when it ends.
+//
+// With a transport that the user supplies, every attempt gets its own goroutine instead, because that transport may
+// ignore cancellation.
 func (a *retrier[T]) runInline() (T, error) {
 	at, _ := a.start()
 	ctx, cancel := context.WithCancelCause(a.ctx)

@@ -24,6 +24,8 @@ const (
 var errQueueFull = limit.LeaderQueue.Reached(time.Second, maxQueued>>20)
 
 // callQueue holds calls for the proposer. Only the proposer may call take, hold and release.
+//
+// If a caller gives up while its call still waits here or at a follower, the call is withdrawn.
 type callQueue struct {
 	admit func(*call) *lease.Error // returns the reason to refuse a call, or nil
 	wake  task.Signal

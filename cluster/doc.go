@@ -31,7 +31,8 @@
 //
 // Authority time is the state machine's clock. A leader continues it from its first entry, using its
 // monotonic clock. Each entry names the term that it was stamped in and has no effect if Raft stores it under
-// another, so a leader can safely be paused at any point.
+// another, so a leader can safely be paused at any point. Otherwise, a node that lost and regained leadership between
+// stamping and storing an entry would commit an outdated time.
 //
 // # Trust
 //

@@ -11,7 +11,7 @@ import (
 )
 
 // The waiters of a dead node must leave their queues. Each node therefore claims its waits with the leader,
-// outside the log, and the leader abandons the unclaimed ones.
+// outside the log, and the leader abandons the unclaimed ones. Claims are frequent, and need no durability.
 const (
 	// claimInterval is the length of a round.
 	claimInterval = 500 * time.Millisecond

@@ -15,6 +15,13 @@ const never = time.Hour
 
 // window holds a proposer's entries in flight, oldest first. Raft stores them in that order, so their stamps are ordered
 // too. While there are any, it holds Node.appending and times the oldest.
+//
+// The leader waits until the window is empty:
+//   - before a leadership transfer, so that no request's outcome becomes unknown;
+//   - before an entry that depends on the result of the previous one: a term's first entry, a digest confirmation, the
+//     removal of unclaimed waiters, and a tick, which only advances authority time;
+//   - after a new token floor or a restore. Both suspend grants briefly, and once the leader has applied them, it knows
+//     to hold later grants back instead of having them refused.
 type window struct {
 	proposer *proposer
 	flights  []*flight

@@ -16,10 +16,18 @@ import (
 	"github.com/highwater/highwater/cluster/internal/task"
 )
 
-// Priorities play no part in elections. A leader hands over afterwards, as for an operator's transfer.
+// Priorities play no part in elections. A leader hands over afterwards, as for an operator's transfer, once it has
+// led for 10 s. The target must have been fit to lead for its whole probation, without a restart.
 //
 // Every node keeps its own record of the others, because any of them may lead next, and a node that crashes again and
-// again would forget a record of itself.
+// again would forget a record of itself. The records are not in the log, so priorities need no feature level, and a
+// restart loses them. A setback is a handover that fails, or a tenure that is shorter than provenTenure.
+//
+// The leader writes before it hands over. Otherwise, in an idle cluster, a node with a slow disk would get leadership,
+// warn, lose it, and get it again once its warning had lapsed.
+//
+// A transfer tells its target whether an operator asked for it, so that the target does not hand leadership straight
+// back. The old leader could not enforce that, because an operator usually transfers leadership in order to stop it.
 
 const (
 	// probation is how long a voter must be fit to lead before it gets a handover. Each setback doubles it.

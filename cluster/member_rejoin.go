@@ -12,6 +12,9 @@ import (
 
 // rejoin adds a node back that was removed before this start. The node keeps its data directory and identity,
 // which is safe because it has forgotten no vote and no entry.
+//
+// Its peers report how long ago the removal was at most, and the node compares that with its own uptime, so the clocks
+// need not agree.
 type rejoin struct {
 	node    *memberLayer
 	allowed atomic.Bool // until the node is known to be a member; a later removal stops it

@@ -17,6 +17,10 @@ import (
 // because a restored disk would bring back the flag of an earlier recovery. So the restore's generation is derived from
 // the run IDs of the voters. A pause begins only with a process, so if the same processes are still paused, they have
 // issued nothing in between.
+//
+// During a pause, the node that receives a sequence's start checks for the admin permission, because forwarded commands
+// do not carry it to the leader. Without API keys every start is accepted, since released command lines send the same
+// request as applications do.
 
 // pauseID identifies the voters' processes. It includes those that are not paused, so that resuming one keeps it.
 type pauseID string
@@ -60,6 +64,11 @@ func (n *Node) FinishRecovery(ctx context.Context, r lease.FloorRequest) (lease.
 }
 
 // FinishRecoveryWithStarts is FinishRecovery, with r.Starts in the same log entry.
+//
+// The starts are only lower bounds. Each is staged like a backup's sequence whose last value is one below it, so the
+// entry leaves the sequence frozen and refuses any lower start. The caller then unfreezes each with an ordinary start.
+// An interruption leaves sequences frozen, and an application that retries its own start cannot get in between, even
+// without API keys. Unfreezing in the same entry would need a new feature level, and prevent no more repeats.
 func (n *Node) FinishRecoveryWithStarts(ctx context.Context, r lease.FinishRequest) (lease.Floor, error) {
 	if err := r.Check(); err != nil {
 		return lease.Floor{}, err

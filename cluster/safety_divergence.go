@@ -92,6 +92,8 @@ func (d *divergence) run() {
 
 // judge evaluates the latest reports. It returns the reason for a quarantine if a majority contradicts this node. A
 // voter's history counts only if it was queried since that time.
+//
+// A voter that is down must not count, because it may return on another copy of its disk.
 func (d *divergence) judge(voters member.List, since time.Time) (reason string) {
 	n := d.node
 	var dissenters []string

@@ -30,6 +30,9 @@ const (
 
 // resolver keeps DNS out of the quorum. It looks names up in the background, and remembers where each member was last
 // reached. A dial waits for a lookup only if no address is known.
+//
+// Another node may have a remembered address by now. So that address is used only when the handshake can check for an
+// expected server ID, and a node of another cluster that responds there is not reported as a split brain.
 type resolver struct {
 	lookup func(ctx context.Context, host string) ([]string, error) // nil leaves names to Config.Dial
 	logger hclog.Logger
@@ -138,6 +141,8 @@ func (r *resolver) get(addr string) name {
 }
 
 // refresh starts a lookup unless one is in progress or has just ended.
+//
+// Each member's name is looked up about once a second.
 func (r *resolver) refresh(addr, host string) name {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -138,6 +138,9 @@ func (t *Transport) solicit(ctx context.Context, voter member.Member, term uint6
 
 // preVoteEarly adapts a request for an early election, so that Raft grants it only if the candidate is a better one
 // than this node: its log is longer, or as long and its ID lower. It returns false if the request must be refused.
+//
+// All followers notice a crash together, and a split vote would cost a whole timeout. A voter without evidence grants a
+// pre-vote only once its own timeout has passed.
 func (t *Transport) preVoteEarly(r *raft.Raft, req *raft.RequestPreVoteRequest) bool {
 	e := t.evidence.Load()
 	if e == nil || req.Term != e.term+1 || !t.holds(e) {

@@ -35,6 +35,9 @@ const (
 )
 
 // stream replicates commands to one follower, within one term. Its fields are guarded by the follower's mutex.
+//
+// Each stream has its own window and limit of bytes, and reads from the log. A slow follower therefore receives more
+// entries in each request, and does not delay the others.
 type stream struct {
 	transport *Transport
 	follower  *follower

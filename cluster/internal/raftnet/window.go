@@ -24,6 +24,9 @@ type Window struct {
 }
 
 // windowFor returns the window that keeps a link busy without queueing for a disk that takes write for each entry.
+//
+// That is one entry, plus the number of writes that fit into the round trip. The round trip is that of the fastest
+// recent heartbeat, so that a busy machine is not mistaken for a distant one.
 func windowFor(roundTrip, write time.Duration) Window {
 	gap := max(write, minGap, roundTrip/(MaxWindow-1))
 	return Window{Entries: 1 + int(roundTrip/gap), Gap: gap}

@@ -20,6 +20,9 @@ import (
 const keptSkips = 32
 
 // history is what the node knows about its branch of the log, even after compaction. Reading it needs no disk.
+//
+// A node stores a skip before it acknowledges a request of the new branch. So TrimHistory is safe: the node has
+// acknowledged nothing of that branch, and another branch may need it for a quorum.
 type history struct {
 	changing  task.Lock
 	skips     member.History // as stored

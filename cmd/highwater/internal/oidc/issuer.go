@@ -16,7 +16,7 @@ import (
 // timing bounds the rate of an issuer's fetches.
 type timing struct {
 	refresh            time.Duration // between fetches that succeed
-	minRetry, maxRetry time.Duration // after a failure
+	minRetry, maxRetry time.Duration // after a failure; the delay doubles from one to the other
 	demand             time.Duration // between fetches for new key IDs, and between those for other tokens
 	patience           time.Duration // how long after the start of a fetch requests wait for it
 }

@@ -66,6 +66,8 @@ func canVerify(key jose.JSONWebKey) bool {
 var tenantID = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
 
 // signsFor reports whether the restrictions in a JWK allow it to verify the tokens of issuer.
+//
+// They do not if its use or key_ops is not for signatures, or if its issuer names another Microsoft Entra tenant.
 func signsFor(issuer string, jwk []byte) bool {
 	var key struct {
 		Use        string   `json:"use"`
