@@ -13,7 +13,9 @@ const incidentsPage = "docs/incidents.md"
 
 func TestRunbooksHaveNoPipelines(t *testing.T) {
 	command := regexp.MustCompile(`(?m)^\$ (?:.*\\\n)*.*`)
-	for _, b := range testkit.Blocks(t, incidentsPage, "console") {
+	blocks := testkit.Blocks(t, incidentsPage, "console")
+	blocks = append(blocks, testkit.Blocks(t, "docs/operate/upgrading.md", "console")...)
+	for _, b := range blocks {
 		for _, line := range command.FindAllString(b.Text, -1) {
 			if strings.Contains(strings.ReplaceAll(line, "||", ""), "|") {
 				t.Errorf("%q has a pipeline, in which one omission goes unnoticed: %s", b.Heading, line)

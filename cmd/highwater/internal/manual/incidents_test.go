@@ -11,7 +11,19 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-const incidentsPage = "docs/incidents.md"
+const (
+	incidentsPage = "docs/incidents.md"
+	upgradingPage = "docs/operate/upgrading.md"
+	rollBackLevel = "Roll back across a feature level"
+)
+
+// pageOf returns the page that has the runbook with that heading.
+func pageOf(heading string) string {
+	if heading == rollBackLevel {
+		return upgradingPage
+	}
+	return incidentsPage
+}
 
 // Parts of the scripts in incidents. Each fault strikes a cluster that works, and leaves in TOKEN a lease from before.
 const (
@@ -104,7 +116,7 @@ var incidents = []incident{
 		`for n in 1 2 3; do ln -sf "$RELEASED" n$n/highwater; done
 		` + working + `stop 3; ln -sf "$(command -v highwater)" n3/highwater; start 3; await healthy 3`,
 		leaseSurvives + `cmp "$RELEASED" /proc/$(cat n3/pid)/exe`},
-	{"higher level", "If the level is higher", working, recovered + `cmp "$RELEASED" /proc/$(cat n1/pid)/exe`},
+	{"higher level", rollBackLevel, working, recovered + `cmp "$RELEASED" /proc/$(cat n1/pid)/exe`},
 	{"certificate", "A certificate has expired",
 		working + `sabotage certificate n2/etc/n2.crt certs/ca.crt certs/ca.key
 		await "highwater node list | grep 'n2:.*certificate expired'"`,
@@ -167,7 +179,7 @@ func resolveAs(t *testing.T, released string, reader func(sh *shell, heading, co
 		t.Log("incident:", incident.name)
 		sh.must(incident.cause + "\nhighwater fence raise file:invoices --to ${MARK:-$TOKEN}")
 		for heading := range strings.SplitSeq(incident.headings, " > ") {
-			sh.follow(incidentsPage, []string{heading}, func(heading, command string) string {
+			sh.follow(pageOf(heading), []string{heading}, func(heading, command string) string {
 				if strings.HasSuffix(incident.headings, heading+thenJoin) && afterResuming.MatchString(command) {
 					return skipped
 				}
@@ -190,7 +202,7 @@ func TestEveryIncidentWithCommandsIsRun(t *testing.T) {
 	for _, incident := range incidents {
 		run = append(run, strings.Split(incident.headings, " > ")...)
 	}
-	for _, b := range readBlocks(t, incidentsPage) {
+	for _, b := range slices.Concat(readBlocks(t, incidentsPage), readBlocks(t, upgradingPage)) {
 		if !slices.Contains(run, b.Heading) {
 			t.Errorf("no test causes the incident %q", b.Heading)
 		}

@@ -30,7 +30,7 @@ func TestRunbooksWorkOneAfterAnother(t *testing.T) {
 	backup := incident{"rebuild", rebuildBackup, settled + lostFiles, recovered}
 	empty := incident{"no backup", rebuildEmpty, settled + lostFiles, recovered}
 	split := incident{"old cluster", keepOldCluster, settled + splitBrain, recovered}
-	rollback := incident{"higher level", "If the level is higher", settled, recovered}
+	rollback := incident{"higher level", rollBackLevel, settled, recovered}
 	for name, series := range map[string][]incident{
 		"rebuilds": {backup, backup, backup, empty, restored, split},
 		"quorums":  {quorum, restored, quorum, rollback},
