@@ -62,9 +62,9 @@ func (f *finishRecovery) thenResume(ctx context.Context, out *streams, plan *rec
 // resumeIfSafe fails where resume would warn and ask, because --yes has confirmed only the plan.
 func (f *finishRecovery) resumeIfSafe(ctx context.Context, out *streams, plan *recovery.Plan) (done resumption, _ error) {
 	const staysPaused = "the cluster stays paused"
-	if len(plan.Unchecked) > 0 {
+	if unchecked := slices.Concat(plan.Unchecked, plan.Unprotected); len(unchecked) > 0 {
 		err := fmt.Errorf("%s, because these sequences are unchecked and could repeat values: %s",
-			staysPaused, strings.Join(plan.Unchecked, ", "))
+			staysPaused, strings.Join(unchecked, ", "))
 		return done, hint.With(err, "run this command again, and add --sequence NAME=START for each, above your own data")
 	}
 	r := resume{clientFlags: f.clientFlags}

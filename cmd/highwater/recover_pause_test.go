@@ -63,6 +63,22 @@ func TestFinishRecoveryDoesNotResumeWithAnUncheckedSequence(t *testing.T) {
 	expect(t, exitDone, "700000\n", "next", "orders", at)
 }
 
+// The cluster may have forgotten values of "fresh", and would accept the application's start at 1 again.
+func TestFinishRecoveryDoesNotResumeIfAnApplicationCouldUnfreezeASequence(t *testing.T) {
+	t.Parallel()
+	n, at := startAlone(t)
+	expect(t, exitDone, "", "sequence", "start", "fresh", "1", at)
+	expect(t, exitDone, "", "sequence", "start", "used", "1", at)
+	expect(t, exitDone, "1\n", "next", "used", at)
+	n.restart(0, "--paused")
+	for range 2 {
+		expect(t, exitFailed, "could repeat values: fresh\nhint:", "finish-recovery", "--resume", "--yes", at)
+		wantPaused(t, n.client(0))
+	}
+	expect(t, exitDone, "resumed n1", "finish-recovery", "--resume", "--yes", "--sequence=fresh=50", at)
+	expect(t, exitDone, "50\n", "next", "fresh", at)
+}
+
 func TestFinishRecoveryDoesNotResumeUnlessItsCheckPasses(t *testing.T) {
 	t.Parallel()
 	n, _ := startAlone(t, "--paused")

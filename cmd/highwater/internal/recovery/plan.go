@@ -54,6 +54,8 @@ type Plan struct {
 	// Unchecked has the sequences without an explicit start or --sequence, if the floor may be below their values.
 	Unchecked  []string `json:"unchecked_sequences"`
 	CannotKnow []string `json:"cannot_know"`
+	// Unprotected has those of NeedStart that an application's own first start would unfreeze.
+	Unprotected []string `json:"-"`
 }
 
 // Sequence is what a plan does with one sequence.
@@ -135,6 +137,7 @@ func (f Facts) Plan(given []Start) (*Plan, error) {
 		case s.Start == 0:
 			s.Action, p.NeedStart = ActionFreeze, append(p.NeedStart, q.Name)
 			if !q.Issued {
+				p.Unprotected = append(p.Unprotected, q.Name)
 				p.CannotKnow = append(p.CannotKnow, fmt.Sprintf("Whether an application starts %s itself. The cluster "+
 					"remembers none of its values, so that would unfreeze it and repeat them. Add --sequence for it.", q.Name))
 			}
