@@ -26,7 +26,7 @@ type InstallOptions struct {
 	Mode          *fence.Mode   `enum:"enforce,report" placeholder:"MODE" help:"enforce, the default, rejects writes without a token; report counts them."`
 	LockTimeout   time.Duration `default:"3s" help:"How long a new token waits for older transactions: 1ms to 24h (MySQL, MariaDB: whole seconds)."`
 	NoEvict       bool          `help:"Never end the session of a stalled holder; a new token fails after --lock-timeout instead."`
-	Evict         bool          `help:"Turn eviction on for a guard that was upgraded from before v0.3.0. Other guards evict by default."`
+	Evict         bool          `help:"Turn eviction on if an upgrade has left it off, as fence status says. Other guards evict by default."`
 	NoTransaction bool          `help:"With --print: omit BEGIN and COMMIT, for a migration tool's transaction."`
 }
 
