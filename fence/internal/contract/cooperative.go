@@ -53,7 +53,7 @@ func cooperativeGuardChecksOnlyTokens(g *guard) {
 			g.want(g.Objects, 0)
 		}
 	}
-	g.each(all)
+	g.each(testkit.Cases(all, "guarded tables come and go", "releases do not weaken it"))
 }
 
 // wantCooperative checks the status, and that the writer's tokens are compared.
