@@ -128,7 +128,7 @@ func TestRecoverCommandMakesAClusterOfTheSurvivor(t *testing.T) {
 	n.kill(0)
 
 	code, text := runLine(t, args...)
-	for _, want := range []string{"n1 as single-node cluster", "previously n1, n2, n3", held.Token.String(), "Leases ended: 1", "Do not recover another", "finish-recovery, then highwater resume. Last, start the other nodes"} {
+	for _, want := range []string{"n1 as single-node cluster", "previously n1, n2, n3", held.Token.String(), "Leases ended: 1", "Do not recover another", "recover --pause", "finish-recovery --resume. Last, start the other nodes"} {
 		if code != 0 || !strings.Contains(text, want) {
 			t.Fatalf("recover: exit code %d, want 0 and %q in: %s", code, want, text)
 		}
