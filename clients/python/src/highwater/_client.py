@@ -276,7 +276,8 @@ class AsyncClient(_BaseClient):
 
     async def ensure_sequence(self, name: str, above: int) -> None:
         """Make a sequence's next value exceed `above`. The rules and errors are those of `Client.ensure_sequence`."""
-        self._logged(await self._ensure_sequence(name, above).wait())
+        await self._ensure_sequence(name, above).wait()
+        self._logged(None)
 
 
 class _Runtimes:
