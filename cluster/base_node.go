@@ -65,7 +65,7 @@ const surveyTimeout = 2 * time.Second
 
 // survey queries the other members in the list now, and returns the statuses of those that respond, by node ID.
 func (n *baseLayer) survey(members member.List) map[string]peer.Status {
-	if len(members) < 2 {
+	if len(members.Without(n.cfg.NodeID)) == 0 { // a nonvoter may be asking the only voter
 		return nil
 	}
 	return n.peers.Survey(n.ctx, members, min(n.pollTimeout(), surveyTimeout))

@@ -77,6 +77,19 @@ func TestRecoveryIsFinishedOnceInEachPause(t *testing.T) {
 	})
 }
 
+func TestNonvoterReportsTheRecoveryOfALoneSurvivor(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
+		c, _ := startWithPause(t, 1, "n1")
+		c.prepareJoinThrough("n2", c.node("n1")).Paused = nil
+		c.start("n2")
+		c.waitReady("n2")
+		_, err := c.node("n2").GetRecovery(c.context())
+		if voters := c.node("n2").members().Voters(); err != nil || len(voters) != 1 {
+			t.Errorf("GetRecovery on n2: %v with the voters %v, want success while only n1 votes", err, voters)
+		}
+	})
+}
+
 func TestEveryNodeReportsHowASequenceStarted(t *testing.T) {
 	simulateInParallel(t, func(t *testing.T) {
 		c := startCluster(t, 3, nil)
