@@ -72,18 +72,19 @@ func (r *recoverCommand) Run(ctx context.Context, out *streams) error {
 		fmt.Fprintf(w, "Kept entries up to %d, last token %d. Later writes are lost.\n", done.Index, done.LastToken)
 		fmt.Fprintf(w, "Leases ended: %d. Tokens continue above %d. Sequences with an explicit start are frozen.\n",
 			done.LeasesEnded, done.Floor)
-		fmt.Fprintln(w, "Do not recover another node: two clusters would issue the same tokens.")
-		fmt.Fprintln(w, "Keep the other nodes stopped: a majority of them could continue as the old cluster.")
+		fmt.Fprintln(w, "Keep the other nodes stopped: a majority of them could continue as the old cluster. "+
+			"Do not recover another: two clusters would issue the same tokens.")
 		printAfterRecovery(w, done.Paused)
 	})
 }
 
+// printAfterRecovery prints the next steps. Released versions of deploy/helm/recover hide them by their first words.
 func printAfterRecovery(w io.Writer, paused bool) {
 	if paused {
 		fmt.Fprintln(w, "Start this node. It stays paused until it is resumed, even if it restarts.")
 	} else {
-		fmt.Fprintln(w, "Start this node with --paused. Otherwise it serves at once, and can repeat sequence values.")
-		fmt.Fprintln(w, "It is safer to use highwater recover --pause, which stores the pause in the data directory.")
+		fmt.Fprintln(w, "Start this node with --paused. Otherwise it serves at once, and can repeat sequence values. "+
+			"It is safer to use highwater recover --pause, which stores the pause in the data directory.")
 	}
 	fmt.Fprintln(w, "Once it runs, use highwater finish-recovery --resume. Last, start the other nodes "+
 		"with empty data directories and --join. See Finish a recovery in docs/incidents.md.")
