@@ -19,7 +19,7 @@ func (c *chart) Run() error {
 	var missing error
 	for _, s := range []struct{ title, caption string }{
 		{rateTitle, "Operations per second: higher is better"},
-		{failoverTitle, "Milliseconds without grants after the leader is killed or frozen: lower is better"},
+		{failoverTitle, "Milliseconds without grants after the leader fails: lower is better"},
 	} {
 		t, err := table.Find(string(c.File), s.title)
 		switch {
