@@ -1,0 +1,59 @@
+package blocktest
+
+import (
+	"flag"
+	"math/rand/v2"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+var seed = flag.Uint64("block-seed", 1, "seed of the longer bodies of fenced blocks")
+
+// steps does not have "raise", which can only be last.
+var steps = []string{"write", "commit", "rollback", "begin", "error", "truncate", "close", "evict"}
+
+// jobs are bodies that real jobs have.
+var jobs = []string{
+	"write write", "write raise", "write error", "write evict write",
+	"write commit", "write commit raise", "write commit close", "write rollback commit",
+	"truncate write", "write truncate raise",
+	"begin write commit evict write",                // a function with its own transaction
+	"write evict error rollback write commit raise", // a handler that stores the failure
+	"error rollback write commit begin error",       // a loop that ends a transaction for each item
+}
+
+// Bodies returns the bodies of jobs and seeded random ones, and in the slow tier every sequence of up to three steps.
+// None has a step that is in without.
+func Bodies(without ...string) (bodies [][]string) {
+	excluded := func(step string) bool { return slices.Contains(without, step) }
+	steps := slices.DeleteFunc(slices.Clone(steps), excluded)
+	var extend func(body []string, more int)
+	extend = func(body []string, more int) {
+		bodies = append(bodies, body)
+		if more > 0 {
+			bodies = append(bodies, append(slices.Clone(body), "raise"))
+			for _, step := range steps {
+				extend(append(slices.Clone(body), step), more-1)
+			}
+		}
+	}
+	extend(nil, testkit.ByTier(0, 0, 3))
+	for _, job := range jobs {
+		bodies = append(bodies, strings.Fields(job))
+	}
+	random := rand.New(rand.NewPCG(*seed, 0))
+	weighted := append(steps, "write", "write")
+	for range testkit.ByTier(2, 2, 100) {
+		body := make([]string, 4+random.IntN(4))
+		for i := range body {
+			body[i] = weighted[random.IntN(len(weighted))]
+		}
+		if random.IntN(2) == 0 {
+			body[len(body)-1] = "raise"
+		}
+		bodies = append(bodies, body)
+	}
+	return slices.DeleteFunc(bodies, func(body []string) bool { return slices.ContainsFunc(body, excluded) })
+}

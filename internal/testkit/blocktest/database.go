@@ -1,0 +1,133 @@
+package blocktest
+
+import (
+	"database/sql"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	_ "modernc.org/sqlite" // the driver
+
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/mytest"
+	"github.com/highwater/highwater/internal/testkit/pgtest"
+	"github.com/highwater/highwater/internal/testkit/testbin"
+)
+
+// Database has a guard, the table "items" that blocks write to, and the unguarded table "staging" that they truncate.
+type Database struct {
+	Kind    string `json:"kind"`    // postgresql, mysql or sqlite
+	Guard   string `json:"guard"`   // cooperative or enforcing
+	Address string `json:"address"` // PostgreSQL's URL, the socket for MariaDB's root, or SQLite's file
+	Name    string `json:"name"`    // on its server
+	admin   *sql.DB
+}
+
+func (db *Database) String() string { return db.Kind + "/" + db.Guard }
+
+// isChecked has expressions that say whether the current transaction has presented a token.
+var isChecked = map[string]string{
+	"postgresql": "EXISTS (SELECT " + markLocks + " AND pid = pg_backend_pid())",
+	"mysql":      "is_checked()",
+	"sqlite":     "EXISTS (SELECT 1 FROM fence_claim)",
+}
+
+const markLocks = "FROM pg_locks WHERE relation = to_regclass('fence.high_water') AND mode LIKE 'Row%'"
+
+const mysqlIsChecked = `CREATE FUNCTION is_checked() RETURNS boolean READS SQL DATA BEGIN
+	DECLARE v_number, v_xa bigint;
+	CALL fence.current_transaction(v_number, v_xa);
+	RETURN IFNULL(v_number = SUBSTRING_INDEX(@fence_claims, ';', 1), FALSE);
+END`
+
+// Databases creates a database with each kind of guard on each server, and likewise two files of SQLite.
+func Databases(t *testing.T, postgres *pgtest.Server, mysql *mytest.Server) (all []*Database) {
+	for _, guard := range []string{"cooperative", "enforcing"} {
+		add := func(db *Database, target string) {
+			db.admin.SetMaxOpenConns(1)
+			db.exec(t, `CREATE TABLE items (name varchar(32), step int, checked boolean, PRIMARY KEY (name, step));
+				CREATE TABLE staging (name varchar(32) PRIMARY KEY)`)
+			options := []string{"--cooperative"}
+			if guard == "enforcing" {
+				options = []string{"--table", "items", "--resource", "name"}
+			}
+			testbin.Run(t, nil, append([]string{testbin.Current(t), "fence", "install", target}, options...)...)
+			all = append(all, db)
+		}
+		name := postgres.Database(t, "")
+		url := postgres.TCPURL(name)
+		add(&Database{"postgresql", guard, url, name, postgres.Open(t, "postgres", name)}, url)
+
+		name = mysql.Database(t)
+		db := &Database{"mysql", guard, mysql.Socket(t), name, mysql.Open(t, "root", name)}
+		add(db, "mysql://root@/"+name+"?socket="+db.Address)
+		db.exec(t, mysqlIsChecked)
+
+		file := filepath.Join(t.TempDir(), "blocks.db")
+		admin, err := sql.Open("sqlite", file+"?_pragma=foreign_keys(1)&_pragma=recursive_triggers(1)&_pragma=journal_mode(wal)")
+		testkit.Must(t, err)
+		t.Cleanup(func() { admin.Close() })
+		add(&Database{"sqlite", guard, file, "", admin}, "sqlite:"+file)
+	}
+	return all
+}
+
+func (db *Database) exec(t *testing.T, statements string) {
+	t.Helper()
+	_, err := db.admin.Exec(statements)
+	testkit.Must(t, err)
+}
+
+func (db *Database) statement(step, resource string, index int) string {
+	switch {
+	case step == "write":
+		return fmt.Sprintf("INSERT INTO items VALUES ('%s', %d, %s)", resource, index, isChecked[db.Kind])
+	case step == "error":
+		return "INSERT INTO no_such_table VALUES (1)"
+	case step == "truncate" && db.Kind == "sqlite":
+		return "DELETE FROM staging"
+	case step == "truncate":
+		return "TRUNCATE TABLE staging"
+	}
+	return ""
+}
+
+// evict does what a successor does, without its grace period: it ends the session that has locked the mark, if there is
+// one, and raises the mark. On SQLite, an open transaction keeps the successor out.
+func (db *Database) evict(t *testing.T, resource string) {
+	claim := "'" + resource + "', 999999999999999"
+	switch db.Kind {
+	case "postgresql":
+		db.exec(t, "SELECT pg_terminate_backend(pid) "+markLocks+"; SELECT fence.enter("+claim+")")
+	case "mysql":
+		enter := "CALL fence.enter(" + claim + ", NULL); COMMIT"
+		if _, busy := db.admin.Exec("BEGIN; SET @fence_wait = 0, @slot = -1; " + enter); busy != nil {
+			db.exec(t, "CALL fence.blocker("+claim+", @slot, @session)")
+			_, _ = db.admin.Exec("KILL @session") // it may have just closed; otherwise the next statement fails
+			db.exec(t, enter)
+		}
+	case "sqlite":
+		_, err := db.admin.Exec("BEGIN IMMEDIATE; INSERT INTO fence_claim (resource, token) VALUES (" + claim + "); " +
+			"DELETE FROM fence_claim; COMMIT")
+		if err != nil && !strings.Contains(err.Error(), "database is locked") {
+			t.Fatal(err)
+		}
+	}
+}
+
+func (db *Database) observe(t *testing.T, resource string, r *Result) {
+	where := " WHERE name = '" + resource + "'"
+	testkit.Must(t, db.admin.QueryRow("SELECT count(*) = 0 FROM staging"+where).Scan(&r.Truncated))
+	rows, err := db.admin.Query("SELECT step, checked FROM items" + where)
+	testkit.Must(t, err)
+	defer rows.Close()
+	r.Saved = map[int]bool{}
+	for rows.Next() {
+		var step int
+		var checked bool
+		testkit.Must(t, rows.Scan(&step, &checked))
+		r.Saved[step], r.Unchecked = true, r.Unchecked || !checked
+	}
+	testkit.Must(t, rows.Err())
+}
