@@ -47,7 +47,7 @@ type cli struct {
 	Next     next     `cmd:"" group:"sequences" help:"Print the next values of a sequence, one per line."`
 	Sequence sequence `cmd:"" group:"sequences" help:"Manage sequences."`
 
-	Init     initCommand      `cmd:"" group:"cluster" help:"Write the settings, certificates and API keys of a secured cluster (offline)."`
+	Init     initCommand      `cmd:"" group:"cluster" help:"Write or update the settings, certificates and API keys of a secured cluster."`
 	Status   status           `cmd:"" group:"cluster" help:"Show each node's view of the cluster. Works without a leader."`
 	Node     nodeCommands     `cmd:"" group:"cluster" help:"List, add and remove nodes."`
 	Leader   leaderCommands   `cmd:"" group:"cluster" help:"Transfer leadership."`

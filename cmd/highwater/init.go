@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -8,24 +9,45 @@ import (
 
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/internal/shell"
+	"github.com/highwater/highwater/lease"
 )
 
 type initCommand struct {
 	printFlags
-	Nodes []string `arg:"" name:"node" sep:"none" help:"ID=HOST or ID=HOST:PORT. HOST is a name or an IP address. PORT is the API's, 8400 by default, and the cluster port is the next one."`
+	Nodes []string `arg:"" optional:"" name:"node" sep:"none" help:"ID=HOST or ID=HOST:PORT. HOST is a name or an IP address. PORT is the API's, 8400 by default, and the cluster port is the next one."`
 	Dir   string   `default:"cluster" env:"-" help:"Directory of the generated files. Default: ${default}."`
 	Name  []string `env:"-" placeholder:"NAME" help:"The cluster's DNS name, to add to every certificate. Repeatable."`
+
+	Update bool     `env:"-" help:"Bring every node's directory and operator.env up to date. ID=HOST adds a node, or changes its address."`
+	Renew  bool     `env:"-" help:"With --update: issue new certificates, which keep their names."`
+	Forget []string `env:"-" placeholder:"ID" help:"With --update: drop a node that was removed from the cluster. Repeatable."`
+	Yes    bool     `env:"-" help:"With --update: do not ask before dropping an address while no node answers."`
 }
 
 // Help is shown by kong.
 func (*initCommand) Help() string {
-	return `Writes a CA, API keys, a directory to copy to each node, and operator.env for your shell. To add a node, run it again
-with the same --dir. It never changes an existing file.
+	return `Writes a CA, API keys, a directory to copy to each node, and operator.env for your shell. Make every later change in
+--dir, run the command with --update, and copy again. Without --update, it changes no existing file. It contacts the
+cluster only before an update drops an address.
 
-  highwater init --dir cluster n1=10.0.0.1 n2=10.0.0.2 n3=node3.example`
+  highwater init --dir cluster n1=10.0.0.1 n2=10.0.0.2 n3=node3.example
+  highwater init --dir cluster --update                after a change to cluster/keys
+  highwater init --dir cluster --update n4=10.0.0.4`
 }
 
-func (c *initCommand) Run(out *streams) (err error) {
+func (c *initCommand) Validate() error {
+	switch {
+	case c.Update:
+		return nil
+	case c.Renew || c.Yes || len(c.Forget) > 0:
+		return lease.BadRequest("--update", "is required with --renew, --forget and --yes")
+	case len(c.Nodes) == 0:
+		return lease.BadRequest("node", "give at least one ID=HOST, such as n1=10.0.0.1, or --update")
+	}
+	return nil
+}
+
+func (c *initCommand) Run(ctx context.Context, out *streams) (err error) {
 	nodes, names := make([]setup.Node, len(c.Nodes)), make([]string, len(c.Name))
 	for i, text := range c.Nodes {
 		if nodes[i], err = setup.ParseNode(text); err != nil {
@@ -37,12 +59,15 @@ func (c *initCommand) Run(out *streams) (err error) {
 			return err
 		}
 	}
+	if c.Update {
+		return c.update(ctx, out, setup.Request{Nodes: nodes, Names: names, Forget: c.Forget, Renew: c.Renew})
+	}
 	done, err := setup.Write(c.Dir, nodes, names)
 	if err != nil {
 		return err
 	}
-	for _, name := range done.NewNames {
-		out.note("warning: the earlier nodes' certificates lack %s; issue them again with highwater cert node", name)
+	for _, warning := range done.Warnings {
+		out.note("warning: %s", warning)
 	}
 	return out.print(done, func(w io.Writer) {
 		for _, id := range done.Unchanged {
@@ -55,42 +80,61 @@ func (c *initCommand) Run(out *streams) (err error) {
 }
 
 func (c *initCommand) printNextSteps(w io.Writer, done setup.Result) {
-	var dirs, urls, copies, starts, inPlace []string
+	var dirs []string
 	for _, n := range done.Written {
-		dirs, urls = append(dirs, n.Dir), append(urls, n.URL())
-		if n.InPlace {
-			inPlace = append(inPlace, fmt.Sprintf("(set -a; . %s; exec highwater serve) 2> %s &",
-				shellPath(n.Dir, setup.SettingsFile), shellPath(n.Dir, "log")))
-			continue
-		}
-		host := n.Host
-		if strings.Contains(host, ":") {
-			host = "[" + host + "]"
-		}
-		copies = append(copies, fmt.Sprintf("scp -p %s/* %s", shellPath(n.Dir), shell.Quote("root@"+host+":"+setup.InstallDir+"/")))
-		starts = append(starts, fmt.Sprintf("ssh root@%s 'chown -R highwater %s && systemctl enable --now highwater'",
-			n.Host, setup.InstallDir))
-	}
-	step := func(title string, commands ...string) {
-		if len(commands) > 0 {
-			fmt.Fprintf(w, "\n%s\n  %s\n", title, strings.Join(commands, "\n  "))
-		}
+		dirs = append(dirs, n.Dir)
 	}
 	fmt.Fprintf(w, "Wrote %s.\n", strings.Join(dirs, ", "))
 	if done.NewCluster {
 		fmt.Fprintf(w, "Keep the directory %s safe, and off the nodes: it has the CA's key and your API key.\n", c.Dir)
 	} else {
 		fmt.Fprintf(w, "The auth file is a copy of %s. If the running nodes' auth file has changed since, "+
-			"first copy theirs into %s.\n", done.AuthFile, strings.Join(dirs, ", "))
+			"first copy theirs over it, and run this command with --update.\n", done.AuthFile)
 	}
-	step("Copy each node's files to its machine:", copies...)
-	step("Start each node:", starts...)
-	step("Nodes that share a machine run from their directories, so do not move those. Start each:", inPlace...)
-	step("To check the cluster:", ". "+shellPath(done.OperatorFile), "highwater health --cluster --wait 1m")
-	if !done.NewCluster {
-		fmt.Fprintf(w, "\nThen add %s to the endpoints in %s and of your clients.\n", strings.Join(urls, ","), done.OperatorFile)
-		fmt.Fprintln(w, "Add it to HIGHWATER_JOIN on the other nodes too, so that they find the cluster if they lose their disks.")
+	printStep(w, "Copy each node's files to its machine:", copyCommands(done.Written)...)
+	printStart(w, done.Written)
+	printCheck(w, done.OperatorFile)
+}
+
+func printStep(w io.Writer, title string, commands ...string) {
+	if len(commands) > 0 {
+		fmt.Fprintf(w, "\n%s\n  %s\n", title, strings.Join(commands, "\n  "))
 	}
+}
+
+// copyCommands work for new and running machines. The files arrive in a subdirectory and get their owner there, so a
+// node never finds one that is incomplete or unreadable.
+func copyCommands(nodes []setup.Written) (commands []string) {
+	for _, n := range nodes {
+		if n.InPlace {
+			continue
+		}
+		host := n.Host
+		if strings.Contains(host, ":") {
+			host = "[" + host + "]"
+		}
+		commands = append(commands, fmt.Sprintf("scp -rp %s %s && ssh root@%s 'cd %s && chown -R highwater . && mv ./%s/* .'",
+			shellPath(n.Dir), shell.Quote("root@"+host+":"+setup.InstallDir+"/"), n.Host, setup.InstallDir, n.ID))
+	}
+	return commands
+}
+
+func printStart(w io.Writer, nodes []setup.Written) {
+	var services, inPlace []string
+	for _, n := range nodes {
+		if n.InPlace {
+			inPlace = append(inPlace, fmt.Sprintf("(set -a; . %s; exec highwater serve) 2> %s &",
+				shellPath(n.Dir, setup.SettingsFile), shellPath(n.Dir, "log")))
+		} else {
+			services = append(services, fmt.Sprintf("ssh root@%s systemctl enable --now highwater", n.Host))
+		}
+	}
+	printStep(w, "Start each new node:", services...)
+	printStep(w, "Nodes that share a machine run from their directories, so do not move those. Start each:", inPlace...)
+}
+
+func printCheck(w io.Writer, operatorFile string) {
+	printStep(w, "To check the cluster:", ". "+shellPath(operatorFile), "highwater health --cluster --wait 1m")
 }
 
 // shellPath returns a path that a shell neither searches for nor passes on as an option or a remote file.

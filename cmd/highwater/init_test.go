@@ -28,6 +28,15 @@ func filesBelow(t *testing.T, dir string) map[string]string {
 	return files
 }
 
+func wantHosts(t *testing.T, dir, id string, want ...string) {
+	t.Helper()
+	chain, err := certs.Read(filepath.Join(dir, id, id+".crt"))
+	must(t, err)
+	if got := certs.Hosts(chain[0]); !slices.Equal(got, want) {
+		t.Errorf("the certificate of %s is for %q, want %q", id, got, want)
+	}
+}
+
 func TestInitRefusesBadNodesBeforeItWritesAnything(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "cluster")
@@ -82,13 +91,11 @@ func TestInitAddsANodeAndChangesNoFile(t *testing.T) {
 	expect(t, exitDone, "auth file has changed since", "init", "--dir", dir, "n1=a", "n3=c")
 
 	after := filesBelow(t, dir)
-	const joins = "HIGHWATER_INITIAL_CLUSTER=n1=a:8401,n2=b:8401\nHIGHWATER_JOIN=https://a:8400,https://b:8400,https://c:8400\n"
+	const joins = "HIGHWATER_INITIAL_CLUSTER=n1=a:8401,n2=b:8401,n3=c:8401\nHIGHWATER_JOIN=https://a:8400,https://b:8400,https://c:8400\n"
 	if !strings.Contains(after["n3/highwater.env"], joins) || after["n3/keys"] != before["keys"] {
 		t.Errorf("n3 has\n%s%s\nwant the current auth file and\n%s", after["n3/highwater.env"], after["n3/keys"], joins)
 	}
-	if hosts, err := certs.Hosts(filepath.Join(dir, "n3", "n3.crt")); !slices.Equal(hosts, []string{"c", "all.example"}) {
-		t.Errorf("the certificate of n3 is for %q, %v; want its host and the cluster's name", hosts, err)
-	}
+	wantHosts(t, dir, "n3", "c", "all.example")
 	maps.DeleteFunc(after, func(path, _ string) bool { return strings.HasPrefix(path, "n3/") })
 	if !maps.Equal(before, after) {
 		t.Error("adding n3 changed files outside its directory")
@@ -107,4 +114,29 @@ func TestInitDoesNotReplaceWhatIsMissing(t *testing.T) {
 			t.Errorf("without %s, init changed the directory", missing)
 		}
 	}
+}
+
+func TestInitWarnsOfWhatItDoesNotUpdate(t *testing.T) {
+	t.Parallel()
+	d := newClusterDir(t, "n1=a", "n2=b")
+	if printed := d.unchanged(exitDone, "", "n2=b", "n1=a"); strings.Contains(printed, "warning") {
+		t.Errorf("a repeated init printed a warning, want none:\n%s", printed)
+	}
+	d.unchanged(exitDone, "member list, n1=a:8401,n2=b:8401", "n1=a")
+	d.addKey("app")
+	d.unchanged(exitDone, "outdated: "+d.path("n1/keys"), "n1=a", "n2=b")
+	must(t, os.RemoveAll(d.path("n2")))
+	d.init(exitDone, "member list, n1=a:8401,n2=b:8401", "n2=c")
+}
+
+func TestInitNoticesAClusterAroundItsDirectory(t *testing.T) {
+	t.Parallel()
+	d := newClusterDir(t, "n1=a")
+	for _, inner := range []string{d.path("cluster"), d.path("n1/cluster")} {
+		expect(t, exitFailed, "second CA", "init", "--dir", inner, "n2=b")
+		if pathExists(inner) {
+			t.Errorf("init created %s, want nothing written", inner)
+		}
+	}
+	expect(t, exitDone, "second CA", "init", "--dir", d.path("staging"), "n1=b")
 }

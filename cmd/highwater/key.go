@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"path/filepath"
 
 	"github.com/go-json-experiment/json"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/httpapi/auth"
 	"github.com/highwater/highwater/lease"
 )
@@ -21,6 +23,8 @@ type keyNew struct {
 	Right []string `required:"" sep:"none" placeholder:"VERB:PREFIX" help:"Permission, such as lease:invoices/. Repeatable. Verbs: read, lease, sequence, operate, admin."`
 
 	Quota map[string]int `mapsep:"," placeholder:"KIND=N" help:"Limit leases, sessions, waiters or sequences."`
+
+	AddTo string `env:"-" placeholder:"FILE" help:"Append the line to this auth file, such as cluster/keys, and print only the API key."`
 
 	Issuer   string `placeholder:"URL" help:"Accept tokens (JWTs) of this OpenID Connect issuer, and generate no API key."`
 	Subject  string `help:"Subject of those tokens, such as system:serviceaccount:billing:worker. It may end in *."`
@@ -64,6 +68,12 @@ type newKey struct {
 
 func (k *keyNew) Run(out *streams) error {
 	if line, ok := k.identity(); ok {
+		if line.Subject == "*" {
+			out.note("warning: --subject * admits everyone who can get a token from this issuer")
+		}
+		if k.AddTo != "" {
+			return k.add(out, newKey{Line: line})
+		}
 		return printIdentity(out, line)
 	}
 	secret, line, err := auth.New(k.Name, k.Right)
@@ -71,6 +81,9 @@ func (k *keyNew) Run(out *streams) error {
 		return err
 	}
 	line.Quota = k.Quota
+	if k.AddTo != "" {
+		return k.add(out, newKey{secret, line})
+	}
 	text, err := json.Marshal(line, json.Deterministic(true))
 	if err != nil {
 		return err
@@ -82,14 +95,28 @@ func (k *keyNew) Run(out *streams) error {
 	})
 }
 
+// add appends the line to the file of --add-to, and prints the API key if there is one.
+func (k *keyNew) add(out *streams, made newKey) error {
+	if err := setup.AddKey(k.AddTo, made.Line); err != nil {
+		return fmt.Errorf("--add-to: %w", err)
+	}
+	out.note("Added a line for %s to %s.", k.Name, k.AddTo)
+	if dir := filepath.Dir(k.AddTo); setup.IsCluster(dir) {
+		out.note("To give it to the nodes, run: highwater init --dir %s --update", shellPath(dir))
+	}
+	return out.print(made, func(w io.Writer) {
+		if made.Key != "" {
+			out.note("API key for %s (shown only once):", k.Name)
+			fmt.Fprintln(w, made.Key)
+		}
+	})
+}
+
 // printIdentity writes only the line to stdout, so that it can be appended to the auth file.
 func printIdentity(out *streams, line auth.Line) error {
 	text, err := json.Marshal(line, json.Deterministic(true))
 	if err != nil {
 		return err
-	}
-	if line.Subject == "*" {
-		out.note("warning: --subject * admits everyone who can get a token from this issuer")
 	}
 	out.note("Add this line to --auth-file on every node:")
 	out.note("")

@@ -11,11 +11,14 @@ description: |
   A Raft cluster that issues leases, fencing tokens and sequences over HTTP,
   and its command-line client.
 depends: [passwd]
-recommends: [ca-certificates]
+recommends: [ca-certificates, logrotate]
 contents:
   - {src: highwater, dst: /usr/bin/highwater}
   - {src: deb/highwater.service, dst: /usr/lib/systemd/system/highwater.service}
+  # Never change highwater.env, not even a comment. Every node has its own version, so dpkg would ask which to keep, and
+  # an unattended upgrade would fail at that question.
   - {src: deb/highwater.env, dst: /etc/highwater/highwater.env, type: config|noreplace, file_info: {mode: 0600}}
+  - {src: deb/logrotate, dst: /etc/logrotate.d/highwater, type: config|noreplace}
   - {src: completion/highwater.bash, dst: /usr/share/bash-completion/completions/highwater}
   - {src: completion/highwater.zsh, dst: /usr/share/zsh/vendor-completions/_highwater}
   - {src: completion/highwater.fish, dst: /usr/share/fish/vendor_completions.d/highwater.fish}

@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/cluster"
@@ -35,7 +36,11 @@ func NewCA(dir string, days int) (Issued, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return Issued{}, err
 	}
-	return issue(dir, "ca", template, nil)
+	pair, err := generate(template, nil)
+	if err != nil {
+		return Issued{}, err
+	}
+	return pair.save(dir, "ca")
 }
 
 // Node returns the template of a node's certificate.
@@ -82,11 +87,21 @@ type issuer struct {
 
 // Sign issues NAME.crt and NAME.key from the CA in dir. The certificate does not outlive the CA.
 func Sign(dir, name string, template *x509.Certificate) (Issued, error) {
-	return SignInto(dir, dir, name, template)
+	pair, err := NewPair(dir, template)
+	if err != nil {
+		return Issued{}, err
+	}
+	return pair.save(dir, name)
 }
 
-// SignInto is Sign with the CA in another directory.
-func SignInto(dir, caDir, name string, template *x509.Certificate) (Issued, error) {
+// Pair is a certificate and its TLS key, in PEM.
+type Pair struct {
+	Certificate, Key []byte
+	NotAfter         time.Time
+}
+
+// NewPair is Sign without writing files.
+func NewPair(caDir string, template *x509.Certificate) (Pair, error) {
 	var ca issuer
 	block, err := readPEM(filepath.Join(caDir, "ca.crt"))
 	if err == nil {
@@ -99,15 +114,15 @@ func SignInto(dir, caDir, name string, template *x509.Certificate) (Issued, erro
 		ca.key, err = x509.ParsePKCS8PrivateKey(block)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return Issued{}, hint.With(err, "create a CA with highwater cert init")
+		return Pair{}, hint.With(err, "create a CA with highwater cert init")
 	}
 	if err != nil {
-		return Issued{}, err
+		return Pair{}, err
 	}
 	if template.NotAfter.After(ca.cert.NotAfter) {
 		template.NotAfter = ca.cert.NotAfter
 	}
-	return issue(dir, name, template, &ca)
+	return generate(template, &ca)
 }
 
 // Issued names the files of a new certificate. It is the JSON output of the cert commands.
@@ -117,50 +132,71 @@ type Issued struct {
 	NotAfter    time.Time `json:"not_after"`
 }
 
-// issue generates a TLS key and its certificate, which is self-signed if by is nil.
-func issue(dir, name string, template *x509.Certificate, by *issuer) (Issued, error) {
+// generate returns a new TLS key and its certificate, which is self-signed if by is nil.
+func generate(template *x509.Certificate, by *issuer) (Pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return Issued{}, err
+		return Pair{}, err
 	}
 	if by == nil {
 		by = &issuer{template, key}
 	}
 	certificate, err := x509.CreateCertificate(rand.Reader, template, by.cert, key.Public(), by.key)
 	if err != nil {
-		return Issued{}, err
+		return Pair{}, err
 	}
 	secret, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
+		return Pair{}, err
+	}
+	return Pair{
+		Certificate: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}),
+		Key:         pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}),
+		NotAfter:    template.NotAfter.UTC().Truncate(time.Second),
+	}, nil
+}
+
+func (p Pair) save(dir, name string) (Issued, error) {
+	made := Issued{filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key"), p.NotAfter}
+	if err := writePEM(made.Key, p.Key, 0o600); err != nil {
 		return Issued{}, err
 	}
-	certPath, keyPath := filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")
-	made := Issued{certPath, keyPath, template.NotAfter.UTC().Truncate(time.Second)}
-	if err := writePEM(made.Key, "PRIVATE KEY", secret, 0o600); err != nil {
-		return Issued{}, err
-	}
-	if err := writePEM(made.Certificate, "CERTIFICATE", certificate, 0o644); err != nil {
+	if err := writePEM(made.Certificate, p.Certificate, 0o644); err != nil {
 		os.Remove(made.Key) // useless alone, and it would block a retry
 		return Issued{}, err
 	}
 	return made, nil
 }
 
-// Hosts returns the names and IP addresses in a certificate file.
-func Hosts(path string) ([]string, error) {
-	block, err := readPEM(path)
+// Read returns the certificates in a file, of which there is at least one.
+func Read(path string) (all []*x509.Certificate, _ error) {
+	data, err := textfile.ReadPEM(path)
 	if err != nil {
 		return nil, err
 	}
-	cert, err := x509.ParseCertificate(block)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		cert, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+		all = append(all, cert)
 	}
-	hosts := cert.DNSNames
+	if all == nil {
+		return nil, fmt.Errorf("%s: must contain a certificate in PEM", path)
+	}
+	return all, nil
+}
+
+// Hosts returns the names and IP addresses in a certificate.
+func Hosts(cert *x509.Certificate) []string {
+	hosts := slices.Clone(cert.DNSNames)
 	for _, ip := range cert.IPAddresses {
 		hosts = append(hosts, ip.String())
 	}
-	return hosts, nil
+	return hosts
 }
 
 func readPEM(path string) ([]byte, error) {
@@ -176,12 +212,12 @@ func readPEM(path string) ([]byte, error) {
 }
 
 // writePEM creates a file. It never overwrites one, because replacing a CA's key would invalidate all its certificates.
-func writePEM(path, kind string, data []byte, mode fs.FileMode) error {
+func writePEM(path string, data []byte, mode fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
 	}
-	err = pem.Encode(f, &pem.Block{Type: kind, Bytes: data})
+	_, err = f.Write(data)
 	if err == nil {
 		err = f.Sync()
 	}

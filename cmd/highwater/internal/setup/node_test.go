@@ -27,12 +27,16 @@ func FuzzNodeSurvivesItsSettings(f *testing.F) {
 		if err != nil {
 			return
 		}
-		c := configuration{initialCluster: n.ID + "=" + n.clusterAddr()}
-		s := parseSettings(earlierLines + "\n" + c.nodeSettings(Written{Node: n}))
-		if got, err := ParseNode(s["NODE_ID"] + "=" + s["HTTP_ADVERTISE"]); err != nil || got != n {
+		c := &configuration{}
+		s := c.add(n, nil).settings
+		if s.text = earlierLines + "\n" + s.text; s.check() != nil {
+			return
+		}
+		s.set("INITIAL_CLUSTER", formatList(c.memberList(nil)))
+		if got, err := ParseNode(s.get("NODE_ID") + "=" + s.get("HTTP_ADVERTISE")); err != nil || got != n {
 			t.Errorf("the settings of %v are read as %v, %v", n, got, err)
 		}
-		config := cluster.Config{NodeID: n.ID, DataDir: "data", InitialCluster: s["INITIAL_CLUSTER"], HTTPAdvertise: n.apiAddr()}
+		config := cluster.Config{NodeID: n.ID, DataDir: "data", InitialCluster: s.get("INITIAL_CLUSTER"), HTTPAdvertise: n.apiAddr()}
 		if err := config.Validate(); err != nil {
 			t.Errorf("the settings of %v are invalid: %v", n, err)
 		}

@@ -1,6 +1,8 @@
 package setup
 
 import (
+	"cmp"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,85 +12,130 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/certs"
-	"github.com/highwater/highwater/httpapi/auth"
 	"github.com/highwater/highwater/internal/hint"
-	"github.com/highwater/highwater/internal/textfile"
 )
 
-// configuration is what the nodes of a cluster have in common. It is stored only in their directories.
+// configuration is a cluster's directory.
 type configuration struct {
 	dir, absoluteDir string
 
-	nodes          []Node // that had a directory before this run
-	initialCluster string
-	urls           []string
-	names          []string // of the cluster, in every certificate
-	joinKey        string
+	members  []*member
+	names    []string // of the cluster, in every certificate
+	warnings []string
 }
 
-// readConfiguration reads what earlier runs have written. The result has no nodes if there were none.
+// member is a node that has a directory, or is getting one.
+type member struct {
+	Written
+	settings *envFile
+	cert     *x509.Certificate // nil if it has none
+	hosts    []string          // that its next certificate keeps
+	isNew    bool
+	moved    bool
+}
+
+// peerAddr returns the address of the cluster port, which the user may have put on another network.
+func (m *member) peerAddr() string {
+	return cmp.Or(m.settings.get("CLUSTER_ADVERTISE"), m.clusterAddr())
+}
+
+// IsCluster reports whether highwater init has written a cluster into dir.
+func IsCluster(dir string) bool {
+	if !exists(filepath.Join(dir, certsDir, caFile)) {
+		return false
+	}
+	ids, _ := nodeDirs(dir)
+	return len(ids) > 0
+}
+
+// nodeDirs returns the names of the nodes' directories. Hidden ones are unfinished.
+func nodeDirs(dir string) (ids []string, _ error) {
+	entries, err := os.ReadDir(dir)
+	for _, entry := range entries {
+		if !strings.HasPrefix(entry.Name(), ".") && exists(filepath.Join(dir, entry.Name(), SettingsFile)) {
+			ids = append(ids, entry.Name())
+		}
+	}
+	return ids, err
+}
+
+// readConfiguration reads what earlier runs have written. The result has no members if there were none.
 func readConfiguration(dir string) (*configuration, error) {
 	absolute, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
 	}
 	c := &configuration{dir: dir, absoluteDir: filepath.ToSlash(absolute)}
-	entries, err := os.ReadDir(dir)
+	ids, err := nodeDirs(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	for _, entry := range entries {
-		if exists(filepath.Join(dir, entry.Name(), SettingsFile)) {
-			if err := c.readNode(entry.Name()); err != nil {
-				return nil, err
-			}
+	for _, id := range ids {
+		m, err := c.readMember(id)
+		if err != nil {
+			return nil, err
 		}
+		c.members, c.names = append(c.members, m), union(c.names, m.hosts...)
+	}
+	for _, m := range c.members {
+		c.names = slices.DeleteFunc(c.names, func(name string) bool {
+			return name == m.Host || m.cert != nil && !slices.Contains(m.hosts, name)
+		})
 	}
 	return c, nil
 }
 
-func (c *configuration) readNode(id string) error {
-	path := filepath.Join(c.dir, id, SettingsFile)
-	text, err := textfile.Read(path)
+func (c *configuration) readMember(id string) (*member, error) {
+	s, err := readEnvFile(c.path(id, SettingsFile))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	settings := parseSettings(string(text))
-	for _, name := range []string{"NODE_ID", "HTTP_ADVERTISE", "INITIAL_CLUSTER", "JOIN", "API_KEY"} {
-		if settings[name] == "" {
-			return fmt.Errorf("%s: must set HIGHWATER_%s", path, name)
+	for _, name := range []string{"NODE_ID", "HTTP_ADVERTISE"} {
+		if s.get(name) == "" {
+			return nil, fmt.Errorf("%s: must set HIGHWATER_%s", s.path, name)
 		}
 	}
-	if settings["NODE_ID"] != id {
-		return fmt.Errorf("%s: must be in a directory that is named after its node, %s", path, settings["NODE_ID"])
+	if s.get("NODE_ID") != id {
+		return nil, fmt.Errorf("%s: must be in a directory that is named after its node, %s", s.path, s.get("NODE_ID"))
 	}
-	n, err := ParseNode(id + "=" + settings["HTTP_ADVERTISE"])
+	n, err := ParseNode(id + "=" + s.get("HTTP_ADVERTISE"))
 	if err != nil {
-		return fmt.Errorf("%s: HIGHWATER_HTTP_ADVERTISE must be HOST:PORT, not %q", path, settings["HTTP_ADVERTISE"])
+		return nil, fmt.Errorf("%s: HIGHWATER_HTTP_ADVERTISE must be HOST:PORT, not %q", s.path, s.get("HTTP_ADVERTISE"))
 	}
-	names, err := certs.Hosts(filepath.Join(c.dir, id, id+".crt"))
-	if err != nil {
-		return err
+	inPlace := s.get("DATA_DIR") != "" && strings.HasSuffix(s.get("AUTH_FILE"), "/"+id+"/"+authFile)
+	m := &member{Written: Written{n, c.path(id), inPlace}, settings: s}
+	chain, err := certs.Read(c.path(id, id+".crt"))
+	if err == nil {
+		m.cert, m.hosts = chain[0], certs.Hosts(chain[0])
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return nil, hint.With(err, "restore the file, or delete it so that --update issues a new one")
 	}
-	if c.nodes == nil {
-		c.initialCluster, c.joinKey, c.names = settings["INITIAL_CLUSTER"], settings["API_KEY"], names
+	return m, nil
+}
+
+func (c *configuration) path(parts ...string) string {
+	return filepath.Join(c.dir, filepath.Join(parts...))
+}
+
+func (c *configuration) warn(format string, args ...any) {
+	c.warnings = union(c.warnings, fmt.Sprintf(format, args...))
+}
+
+// member returns nil if no member has that ID.
+func (c *configuration) member(id string) *member {
+	for _, m := range c.members {
+		if m.ID == id {
+			return m
+		}
 	}
-	c.names = slices.DeleteFunc(slices.Clone(c.names), func(name string) bool {
-		return name == n.Host || !slices.Contains(names, name)
-	})
-	c.nodes = append(c.nodes, n)
-	c.urls = union(c.urls, strings.Fields(strings.ReplaceAll(settings["JOIN"], ",", " "))...)
 	return nil
 }
 
-// checkJoinKey fails if a new node would get an auth file or an API key that does not work.
-func (c *configuration) checkJoinKey() error {
-	path := filepath.Join(c.dir, authFile)
-	keys, err := auth.Open(path)
-	if err == nil && keys.Find(c.joinKey) == nil {
-		err = fmt.Errorf("%s: must accept the API key in %s", path, filepath.Join(c.dir, c.nodes[0].ID, SettingsFile))
+func (c *configuration) nodes() (nodes []Node) {
+	for _, m := range c.members {
+		nodes = append(nodes, m.Node)
 	}
-	return hint.With(err, "copy the current files from that cluster's nodes")
+	return nodes
 }
 
 func exists(path string) bool {
@@ -97,7 +144,7 @@ func exists(path string) bool {
 }
 
 // union appends the values that list lacks.
-func union(list []string, values ...string) []string {
+func union[T comparable](list []T, values ...T) []T {
 	for _, value := range values {
 		if !slices.Contains(list, value) {
 			list = append(list, value)

@@ -1,4 +1,6 @@
-// Package setup writes the files of a secured cluster, for highwater init. It uses no network, and replaces no file.
+// Package setup writes and updates the files of a secured cluster, for highwater init. It uses no network.
+//
+// Those files are its only state. [Write] adds to them, and [Plan] works out which to replace.
 package setup
 
 import (
@@ -9,13 +11,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/go-json-experiment/json"
-
 	"github.com/highwater/highwater/cmd/highwater/internal/certs"
-	"github.com/highwater/highwater/httpapi/auth"
-	"github.com/highwater/highwater/internal/durable"
 	"github.com/highwater/highwater/internal/hint"
-	"github.com/highwater/highwater/internal/platform"
+	"github.com/highwater/highwater/internal/shell"
 )
 
 const (
@@ -24,12 +22,17 @@ const (
 	// SettingsFile is the name of a node's settings.
 	SettingsFile = "highwater.env"
 
+	// auditLog has a name that users are unlikely to have chosen, because deploy/deb/logrotate deletes its old lines.
+	auditLog = "/var/log/highwater/init-audit.jsonl"
+
+	defaultDir   = "cluster"
+	forgottenDir = ".forgotten"
 	operatorFile = "operator.env"
 	authFile     = "keys"
 	certsDir     = "certs"
 	caFile       = "ca.crt"
 
-	// The directory above and these periods are the defaults of highwater cert.
+	// certsDir and these periods are the defaults of highwater cert.
 	caDays   = 3650
 	nodeDays = 825
 )
@@ -43,9 +46,10 @@ type Result struct {
 	AuthFile     string    `json:"auth_file"`
 	// NewNames are the given names that the earlier nodes' certificates lack.
 	NewNames []string `json:"new_names,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Written is a node's new directory.
+// Written is a node's directory.
 type Written struct {
 	Node
 	Dir string `json:"dir"`
@@ -53,68 +57,108 @@ type Written struct {
 	InPlace bool `json:"in_place"`
 }
 
-// Write gives each node that lacks one a directory in dir. The first call also creates the CA and the API keys, and
-// its nodes form the cluster. Those of later calls join it. names are further hosts for the certificates.
+// Write gives each node that lacks one a directory in dir, and changes no file. The first call also creates the CA and
+// the API keys, and its nodes form the cluster. Those of later calls join it. names are further hosts for the certificates.
 func Write(dir string, nodes []Node, names []string) (Result, error) {
 	c, err := readConfiguration(dir)
 	if err != nil {
 		return Result{}, fmt.Errorf("--dir: %w", err)
 	}
-	result, err := c.plan(nodes, names)
-	if err != nil || len(result.Written) == 0 {
-		return result, err
+	r := Result{NewCluster: c.members == nil, OperatorFile: c.path(operatorFile), AuthFile: c.path(authFile)}
+	known := len(c.names)
+	c.names = union(c.names, names...)
+	if !r.NewCluster {
+		r.NewNames = c.names[known:]
+		c.warnOfContradictions(nodes, r.NewNames)
 	}
-	if err := c.write(result); err != nil {
-		return Result{}, fmt.Errorf("--dir: %w", err)
-	}
-	return result, nil
-}
-
-// plan checks the nodes, and adds their addresses and the names to c.
-func (c *configuration) plan(nodes []Node, names []string) (Result, error) {
-	r := Result{
-		NewCluster: c.nodes == nil, OperatorFile: filepath.Join(c.dir, operatorFile), AuthFile: filepath.Join(c.dir, authFile),
-	}
-	var members []string
+	var added []*member
 	for i, n := range nodes {
 		if err := n.checkBeside(nodes[:i]); err != nil {
 			return r, err
 		}
-		if slices.Contains(c.nodes, n) {
+		if slices.Contains(c.nodes(), n) {
 			r.Unchanged = append(r.Unchanged, n.ID)
 			continue
 		}
-		if err := n.checkBeside(c.nodes); err != nil {
+		if err := n.checkBeside(c.nodes()); err != nil {
+			if c.member(n.ID) != nil {
+				err = hint.With(err, "to change its address, add --update")
+			}
 			return r, err
 		}
-		inPlace := slices.ContainsFunc(slices.Concat(c.nodes, nodes), n.sharesMachineWith)
-		r.Written = append(r.Written, Written{n, filepath.Join(c.dir, n.ID), inPlace})
-		c.urls, members = union(c.urls, n.URL()), append(members, n.ID+"="+n.clusterAddr())
+		m := c.add(n, nodes)
+		added, r.Written = append(added, m), append(r.Written, m.Written)
 	}
-	known := len(c.names)
-	c.names = union(c.names, names...)
 	if r.NewCluster {
-		c.initialCluster = strings.Join(members, ",")
-		return r, nil
+		err = c.writeCluster()
+	} else {
+		err = c.writeAdded(added)
 	}
-	r.NewNames = c.names[known:]
-	return r, c.checkJoinKey()
+	if err != nil {
+		return r, fmt.Errorf("--dir: %w", err)
+	}
+	c.warnIfOutdated()
+	r.Warnings = c.warnings
+	return r, nil
 }
 
-// write prepares everything in a temporary directory, so that an error or a crash leaves no node with half of its files.
-func (c *configuration) write(r Result) error {
-	var entries []string
-	if r.NewCluster {
-		entries = []string{certsDir, authFile, operatorFile}
+// warnOfContradictions compares the arguments with what earlier runs have written.
+func (c *configuration) warnOfContradictions(nodes []Node, newNames []string) {
+	for _, name := range newNames {
+		c.warn("the earlier nodes' certificates lack %s; add it with: %s --name %[1]s", name, c.updateCommand())
 	}
-	for _, n := range r.Written {
-		entries = append(entries, n.ID)
+	listed := c.listed()
+	unlisted := func(n Node) bool { return !slices.Contains(listed, entry{n.ID, n.clusterAddr()}) }
+	known := func(n Node) bool { return slices.ContainsFunc(listed, func(e entry) bool { return e.id == n.ID }) }
+	differs := len(nodes) != len(listed) || slices.ContainsFunc(nodes, unlisted)
+	if differs && slices.ContainsFunc(nodes, known) { // arguments that only add nodes say nothing about the others
+		c.warn("the arguments differ from the existing nodes' member list, %s, which only --update changes", formatList(listed))
 	}
-	for _, name := range entries {
-		if path := filepath.Join(c.dir, name); exists(path) {
-			return hint.With(fmt.Errorf("%s already exists", path), "a new cluster needs a new directory; "+
-				"to add a node, use the one that highwater init wrote, with the other nodes' directories in it")
+}
+
+func (c *configuration) warnIfOutdated() {
+	u, err := Plan(c.dir, Request{})
+	if err != nil {
+		c.warn("cannot tell whether the nodes' directories are outdated: %v", err)
+		return
+	}
+	var paths []string
+	for _, change := range u.Changes {
+		paths = append(paths, change.Path)
+	}
+	if paths != nil {
+		c.warn("these files are outdated: %s; before you copy any, run: %s", strings.Join(paths, ", "), c.updateCommand())
+	}
+}
+
+func (c *configuration) updateCommand() string {
+	return "highwater init --dir " + shell.Quote(c.dir) + " --update"
+}
+
+// checkNesting notices a new cluster inside the directory of another. It fails if the name shows that the other was meant.
+func (c *configuration) checkNesting() error {
+	name := filepath.Base(c.absoluteDir)
+	for outer := filepath.Dir(c.absoluteDir); outer != filepath.Dir(outer); outer = filepath.Dir(outer) {
+		if !IsCluster(outer) {
+			continue
 		}
+		if name == defaultDir || name == filepath.Base(outer) {
+			return hint.With(fmt.Errorf("%s would be a second cluster, with a second CA, inside %s", c.dir, outer),
+				"to change the existing cluster, use --dir %s --update; put a new one elsewhere", shell.Quote(outer))
+		}
+		c.warn("%s is a second cluster, with a second CA, inside %s", c.dir, outer)
+	}
+	return nil
+}
+
+// writeCluster prepares everything in a temporary directory, so that an error leaves nothing behind.
+func (c *configuration) writeCluster() error {
+	entries := []string{certsDir, authFile, operatorFile}
+	for _, m := range c.members {
+		entries = append(entries, m.ID)
+	}
+	if err := errors.Join(c.checkNesting(), c.checkVacant(entries...)); err != nil {
+		return err
 	}
 	if err := os.MkdirAll(c.dir, 0o700); err != nil {
 		return err
@@ -124,82 +168,59 @@ func (c *configuration) write(r Result) error {
 		return err
 	}
 	defer os.RemoveAll(staging)
-	shared := c.dir
-	if r.NewCluster {
-		shared = staging
-		if err := c.writeShared(staging); err != nil {
-			return err
-		}
+	if _, err := certs.NewCA(filepath.Join(staging, certsDir), caDays); err != nil {
+		return err
 	}
-	for _, n := range r.Written {
-		if err := c.writeNode(filepath.Join(staging, n.ID), shared, n); err != nil {
-			return err
-		}
+	staged := *c
+	staged.dir = staging
+	u := &Update{c: &staged, keys: &keyFile{path: staged.path(authFile)}}
+	if err := u.plan(Request{}); err != nil {
+		return err
+	}
+	if err := u.Apply(); err != nil {
+		return err
 	}
 	for _, name := range entries {
-		if err := os.Rename(filepath.Join(staging, name), filepath.Join(c.dir, name)); err != nil {
+		if err := rename(staged.path(name), c.path(name)); err != nil {
 			return err
 		}
 	}
-	if !platform.Unix { // Windows cannot sync a directory
-		return nil
-	}
-	return durable.SyncDir(c.dir)
+	return nil
 }
 
-// writeShared creates the CA, the auth file and the operator's settings, and sets c.joinKey.
-func (c *configuration) writeShared(dir string) error {
-	if _, err := certs.NewCA(filepath.Join(dir, certsDir), caDays); err != nil {
-		return err
-	}
-	operatorKey, operatorLine, err := newKey("operator", "admin:*", "operate:*", "lease:*", "sequence:*")
+// writeAdded creates the directories of further nodes. Their lists keep every node that an earlier one names.
+func (c *configuration) writeAdded(added []*member) error {
+	keys, err := readKeys(c.path(authFile))
 	if err != nil {
 		return err
 	}
-	joinKey, joinLine, err := newKey("join", "admin:*")
-	if err != nil {
-		return err
+	joinKey := c.joinKey(keys)
+	if joinKey == "" {
+		return hint.With(fmt.Errorf("%s: must accept the API key in %s", keys.path, c.members[0].settings.path),
+			"copy the current files from that cluster's nodes, or issue a new key with --update")
 	}
-	c.joinKey = joinKey
-	return errors.Join(create(dir, authFile, operatorLine+joinLine), create(dir, operatorFile, c.operatorSettings(operatorKey)))
-}
-
-func newKey(name string, rights ...string) (key, authLine string, _ error) {
-	key, line, err := auth.New(name, rights)
-	if err != nil {
-		return "", "", err
+	var urls []string
+	for _, m := range c.members {
+		urls = union(urls, m.settings.list("JOIN")...)
 	}
-	text, err := json.Marshal(line)
-	return key, string(text) + "\n", err
-}
-
-// writeNode creates a node's directory from the CA and the auth file in shared.
-func (c *configuration) writeNode(dir, shared string, n Written) error {
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		return err
-	}
-	ca, template := filepath.Join(shared, certsDir), certs.Node(n.ID, union([]string{n.Host}, c.names...), nodeDays)
-	if _, err := certs.SignInto(dir, ca, n.ID, template); err != nil {
-		return hint.With(err, "a new node needs the cluster's CA and its key in %s", ca)
-	}
-	for _, source := range []string{filepath.Join(ca, caFile), filepath.Join(shared, authFile)} {
-		content, err := os.ReadFile(source)
-		if err != nil {
-			return err
-		}
-		if err := create(dir, filepath.Base(source), string(content)); err != nil {
+	u := &Update{c: c, keys: keys}
+	for _, m := range added {
+		m.settings.set("INITIAL_CLUSTER", formatList(c.memberList(nil)))
+		m.settings.set("JOIN", strings.Join(union(urls, c.urls()...), ","))
+		m.settings.set("API_KEY", joinKey)
+		if err := u.planNode(m, Request{}); err != nil {
 			return err
 		}
 	}
-	return create(dir, SettingsFile, c.nodeSettings(n))
+	return u.Apply()
 }
 
-// create writes a new file that only its owner can read.
-func create(dir, name, content string) error {
-	f, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
+func (c *configuration) checkVacant(names ...string) error {
+	for _, name := range names {
+		if exists(c.path(name)) {
+			return hint.With(fmt.Errorf("%s already exists", c.path(name)), "a new cluster or node needs a new directory; "+
+				"to add a node, use the --dir that highwater init wrote, with the other nodes' directories in it")
+		}
 	}
-	_, err = f.WriteString(content)
-	return errors.Join(err, f.Sync(), f.Close())
+	return nil
 }

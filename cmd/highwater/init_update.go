@@ -1,0 +1,162 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/lease"
+)
+
+func (c *initCommand) update(ctx context.Context, out *streams, request setup.Request) error {
+	u, err := setup.Plan(c.Dir, request)
+	if err != nil {
+		return err
+	}
+	if len(u.Dropped) > 0 {
+		if err := c.checkDropped(ctx, out, u); err != nil {
+			return err
+		}
+	}
+	if err := u.Apply(); err != nil {
+		return hint.With(err, "correct that, and run the same command again before you copy anything")
+	}
+	for _, warning := range u.Warnings {
+		out.note("warning: %s", warning)
+	}
+	return out.print(u, func(w io.Writer) { c.printUpdate(w, u) })
+}
+
+// checkDropped fails unless a majority of the cluster's members stays listed. Otherwise the listed machines could form
+// a second cluster, while the others continue as the first.
+func (c *initCommand) checkDropped(ctx context.Context, out *streams, u *setup.Update) error {
+	views, failures, err := askForMembers(ctx, u.Access)
+	if err != nil {
+		return err
+	}
+	if len(views) == 0 {
+		return c.confirmUnchecked(ctx, out, u, failures)
+	}
+	for _, v := range views {
+		unlisted := slices.DeleteFunc(slices.Clone(v.Nodes), func(n wire.Node) bool { return u.Lists(n.ID, n.ClusterAddr) })
+		if listed := len(v.Nodes) - len(unlisted); 2*listed <= len(v.Nodes) {
+			return hint.With(fmt.Errorf("a majority of the members must stay listed, but dropping %s leaves %d of %d, "+
+				"so a second cluster could form", strings.Join(u.Dropped, ", "), listed, len(v.Nodes)),
+				"run highwater node remove before --forget, and move and restart one node at a time; "+
+					"to move half of the nodes or more, stop all of them first")
+		}
+		for _, n := range unlisted {
+			moves := slices.ContainsFunc(u.Nodes, func(w setup.Written) bool { return w.ID == n.ID })
+			warning := fmt.Sprintf("%s is still a member, but gets no more updates; run: highwater node remove %[1]s", n.ID)
+			if !moves && !slices.Contains(u.Warnings, warning) {
+				u.Warnings = append(u.Warnings, warning)
+			}
+		}
+	}
+	return nil
+}
+
+// confirmUnchecked asks the user, unless a failure shows that the cluster runs.
+func (c *initCommand) confirmUnchecked(ctx context.Context, out *streams, u *setup.Update, failures []error) error {
+	dropped := strings.Join(u.Dropped, ", ")
+	if at := slices.IndexFunc(failures, isRefusal); at >= 0 {
+		return hint.With(fmt.Errorf("cannot ask the cluster before dropping %s: %v", dropped, failures[at]),
+			"the nodes must accept the API key in %s; if it is new, copy the nodes' directories first", u.OperatorFile)
+	}
+	warning := fmt.Sprintf("no node answers, so it is unknown whether a majority of the members stays listed without %s; "+
+		"if the cluster still runs there, a second one can form\n%v", dropped, errors.Join(failures...))
+	if c.Yes {
+		u.Warnings = append(u.Warnings, warning)
+		return nil
+	}
+	warn(out, warning)
+	if !isTerminal(os.Stdin) || !isTerminal(out.Err) {
+		return lease.BadRequest("--yes", "is required without a terminal, to drop an address while no node answers")
+	}
+	if !agrees(ctx, out.Err, "Update anyway?") {
+		return errors.New("nothing was changed")
+	}
+	return nil
+}
+
+// askForMembers returns the most current views of each cluster at the endpoints, and why endpoints gave none.
+func askForMembers(ctx context.Context, access setup.Access) (best []wire.Cluster, failures []error, _ error) {
+	trusted, err := access.TLS.Load()
+	if err != nil {
+		return nil, nil, err
+	}
+	views, errs := make([]wire.Cluster, len(access.Endpoints)), make([]error, len(access.Endpoints))
+	var asked sync.WaitGroup
+	for i, endpoint := range access.Endpoints {
+		asked.Go(func() {
+			for _, key := range access.APIKeys {
+				config := client.Config{Endpoints: []string{endpoint}, APIKey: key, TLS: trusted, OneAttempt: true}
+				if views[i], errs[i] = askMember(ctx, config); !isRefusal(errs[i]) {
+					break
+				}
+			}
+		})
+	}
+	asked.Wait()
+	for i, v := range views {
+		outranks := func(other wire.Cluster) bool { return other.ClusterID == v.ClusterID && rankView(other) > rankView(v) }
+		if errs[i] != nil {
+			failures = append(failures, fmt.Errorf("%s: %w", access.Endpoints[i], errs[i]))
+		} else if !slices.ContainsFunc(views, outranks) {
+			best = append(best, v)
+		}
+	}
+	return best, failures, ctx.Err()
+}
+
+func askMember(ctx context.Context, config client.Config) (wire.Cluster, error) {
+	c, err := client.New(config)
+	if err != nil {
+		return wire.Cluster{}, err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	v, err := c.Cluster(ctx)
+	if err == nil && rankView(v) <= viewInitial {
+		err = errors.New("the node belongs to no cluster yet")
+	}
+	return v, err
+}
+
+// printUpdate gives the copy command for every node, because an earlier change may not have reached its machine.
+func (c *initCommand) printUpdate(w io.Writer, u *setup.Update) {
+	if len(u.Changes) == 0 {
+		fmt.Fprintf(w, "Nothing changed: %s is up to date.\n", c.Dir)
+	} else {
+		fmt.Fprintln(w, "Changed:")
+	}
+	for _, change := range u.Changes {
+		fmt.Fprintf(w, "  %s: %s\n", change.Path, change.What)
+	}
+	for _, name := range u.NewKeys {
+		fmt.Fprintf(w, "Issued a new %s key. It works once the nodes have their new files.\n", name)
+	}
+	printStep(w, fmt.Sprintf("The copy replaces whatever was edited on the machines, so bring such edits into %s first.\n"+
+		"Copy each node's files to its machine:", c.Dir), copyCommands(u.Nodes)...)
+	printStart(w, slices.DeleteFunc(slices.Clone(u.Nodes), func(n setup.Written) bool { return !slices.Contains(u.Added, n.ID) }))
+	if len(u.Restart) == 0 {
+		fmt.Fprintln(w, "\nNo node needs a restart for this update.")
+	} else {
+		fmt.Fprintf(w, "\nThen restart these nodes, one at a time, and check the cluster after each: %s\n", strings.Join(u.Restart, ", "))
+	}
+	fmt.Fprintln(w, "Your own edits of a node's settings, and an earlier change of its address, take effect when it restarts.")
+	printCheck(w, u.OperatorFile)
+	if len(u.Added)+len(u.Dropped) > 0 {
+		fmt.Fprintln(w, "\nAlso update the cluster's DNS name, its load balancer, or your clients' endpoints.")
+	}
+}

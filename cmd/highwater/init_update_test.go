@@ -1,0 +1,242 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/httpapi/auth"
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+// clusterDir is a directory that highwater init has written.
+type clusterDir struct {
+	t   *testing.T
+	dir string
+}
+
+func newClusterDir(t *testing.T, args ...string) clusterDir {
+	d := clusterDir{t, t.TempDir()}
+	d.init(exitDone, "", args...)
+	return d
+}
+
+func (d clusterDir) path(name string) string { return filepath.Join(d.dir, name) }
+func (d clusterDir) read(name string) string { return filesBelow(d.t, d.dir)[name] }
+
+func (d clusterDir) edit(name, pattern, replacement string) {
+	text := regexp.MustCompile(pattern).ReplaceAllString(d.read(name), replacement)
+	must(d.t, os.WriteFile(d.path(name), []byte(text), 0o600))
+}
+
+func (d clusterDir) init(code int, want string, args ...string) string {
+	d.t.Helper()
+	return expect(d.t, code, want, append([]string{"init", "--dir", d.dir}, args...)...)
+}
+
+// unchanged runs an init that must change no file.
+func (d clusterDir) unchanged(code int, want string, args ...string) string {
+	d.t.Helper()
+	before := filesBelow(d.t, d.dir)
+	printed := d.init(code, want, args...)
+	if !maps.Equal(before, filesBelow(d.t, d.dir)) {
+		d.t.Fatalf("init %q changed files, want none changed:\n%s", args, printed)
+	}
+	return printed
+}
+
+// update also checks that a second run changes nothing.
+func (d clusterDir) update(want string, args ...string) string {
+	d.t.Helper()
+	args = append(args, "--update")
+	printed := d.init(exitDone, want, args...)
+	d.unchanged(exitDone, "Nothing changed", args...)
+	return printed
+}
+
+func (d clusterDir) wantText(name string, parts ...string) {
+	d.t.Helper()
+	for _, part := range parts {
+		if got := d.read(name); !strings.Contains(got, part) {
+			d.t.Errorf("%s has\n%s\nwant %q in it", name, got, part)
+		}
+	}
+}
+
+var findAPIKey = regexp.MustCompile(`hwk_\S+`).FindString
+
+func (d clusterDir) addKey(name string) string {
+	return findAPIKey(expect(d.t, exitDone, "--update", "key", "new", "--name", name, "--right=lease:*", "--add-to", d.path("keys")))
+}
+
+func (d clusterDir) wantAccepted(want bool, keys ...string) {
+	d.t.Helper()
+	for _, name := range []string{"keys", "n1/keys", "n2/keys"} {
+		file, err := auth.Open(d.path(name))
+		must(d.t, err)
+		for _, key := range keys {
+			if got := file.Find(key) != nil; got != want {
+				d.t.Errorf("%s accepts %q: %v, want %v", name, key, got, want)
+			}
+		}
+	}
+}
+
+// onLoopback returns the argument for the node nI at a free port.
+func onLoopback(t *testing.T, i int) string {
+	return fmt.Sprintf("n%d=127.0.7.%[1]d:%d", i, testkit.FreePort(t))
+}
+
+func TestUpdateAddsRevokesAndRotatesKeys(t *testing.T) {
+	t.Parallel()
+	d := newClusterDir(t, "n1=a", "n2=b")
+	own := func() []string {
+		return []string{findAPIKey(d.read("operator.env")), findAPIKey(d.read("n1/highwater.env")), findAPIKey(d.read("n2/highwater.env"))}
+	}
+	d.edit("keys", `\z`, "# no final newline")
+	old := append(own(), d.addKey("app"))
+	d.update("n2/keys: added app")
+	d.wantAccepted(true, old...)
+
+	d.edit("keys", `\{.*\n`, "")
+	if printed := d.update("Issued a new join key"); findAPIKey(printed) != "" {
+		t.Errorf("the update printed a secret:\n%s", printed)
+	}
+	d.wantAccepted(false, old...)
+	d.wantAccepted(true, own()...)
+	d.wantText("keys", "# no final newline\n")
+
+	must(t, os.Remove(d.path("operator.env")))
+	d.update("earlier key named operator")
+	d.wantAccepted(true, own()...)
+	d.edit("operator.env", `hwk_\S+`, `"$$(pass show highwater)"`)
+	d.unchanged(exitDone, "Nothing changed", "--update")
+}
+
+func TestKeyIsAddedOnlyWhereItWillWork(t *testing.T) {
+	d := newClusterDir(t, "n1=a")
+	add := func(code int, want string, args ...string) {
+		t.Helper()
+		expect(t, code, want, append([]string{"key", "new", "--name=app", "--right=lease:*"}, args...)...)
+	}
+	identity := []string{"--issuer=https://issuer.example", "--subject=s", "--add-to", d.path("keys")}
+	add(exitDone, "Added", identity...)
+	before := filesBelow(t, d.dir)
+	add(exitFailed, "already has that issuer", identity...)
+	add(exitFailed, "no such file", "--add-to", d.path("key"))
+	add(exitFailed, "line 1", "--add-to", d.path("operator.env"))
+	add(exitFailed, "is a copy", "--add-to", d.path("n1/keys"))
+	t.Setenv("HIGHWATER_ADD_TO", d.path("keys"))
+	add(exitDone, "Add this line")
+	if !maps.Equal(before, filesBelow(t, d.dir)) {
+		t.Error("key new changed a file, want none changed")
+	}
+}
+
+func TestRenewedCertificatesKeepTheirNamesAndTheCA(t *testing.T) {
+	t.Parallel()
+	d := newClusterDir(t, "n1=a", "--name=all.example")
+	d.init(exitDone, "", "n2=b", "--name=own.example")
+	before := filesBelow(t, d.dir)
+	d.init(exitDone, "valid until", "--update", "--renew")
+	for name, wantSame := range map[string]bool{"n1/n1.crt": false, "n2/n2.key": false, "certs/ca.crt": true, "certs/ca.key": true} {
+		if same := d.read(name) == before[name]; same != wantSame {
+			t.Errorf("%s is unchanged: %v, want %v", name, same, wantSame)
+		}
+	}
+	d.update("No node needs a restart", "--name=new.example")
+	wantHosts(t, d.dir, "n1", "a", "all.example", "new.example")
+	wantHosts(t, d.dir, "n2", "b", "all.example", "own.example", "new.example")
+}
+
+func TestUpdateListsEveryNodeAndKeepsTheUsersText(t *testing.T) {
+	t.Parallel()
+	d := newClusterDir(t, "n1=a", "--name=all.example")
+	const own = "# don't remove\n#HIGHWATER_JOIN=x\nGOMEMLIMIT=1GiB\nHIGHWATER_AUDIT_LOG=/var/log/highwater/audit\n"
+	d.edit("n1/highwater.env", `.*_AUDIT_LOG.*\n`, own)
+	d.edit("n1/highwater.env", `\n`, "\r\n")
+	d.edit("operator.env", `=(https.*)`, "=\"$1,\\\nhttps://all.example\" # and the balancer")
+	printed := d.update("after each: n1\n", "n3=c", "n2=fd00::2")
+	if !strings.Contains(printed, "another node sets HIGHWATER_AUDIT_LOG") {
+		t.Errorf("the update printed\n%s\nwant a warning of the setting that the new nodes lack", printed)
+	}
+	const urls = "'https://a:8400,https://c:8400,https://[fd00::2]:8400"
+	for _, id := range []string{"n1", "n2", "n3"} {
+		d.wantText(id+"/highwater.env", "CLUSTER='n1=a:8401,n3=c:8401,n2=[fd00::2]:8401'\n", "JOIN="+urls+"'\n")
+	}
+	d.wantText("n1/highwater.env", own)
+	d.wantText("operator.env", urls+",https://all.example' # and the balancer\n")
+	wantHosts(t, d.dir, "n3", "c", "all.example")
+}
+
+func TestUpdateChecksEverythingBeforeItWrites(t *testing.T) {
+	t.Parallel()
+	for want, damage := range map[string]func(clusterDir){
+		"keys: line 3":         func(d clusterDir) { d.edit("keys", `\z`, "hwk_secret") },
+		"must give admin:*":    func(d clusterDir) { d.edit("keys", `\["admin:\*"\]`, `["read:*"]`) },
+		"--forget n2":          func(d clusterDir) { must(t, os.RemoveAll(d.path("n2"))) },
+		"ca.key":               func(d clusterDir) { must(t, os.Remove(d.path("certs/ca.key"))) },
+		"the CA that signed":   func(d clusterDir) { d.edit("certs/ca.crt", `(?s).+`, newClusterDir(t, "n1=a").read("certs/ca.crt")) },
+		"line 1: must set one": func(d clusterDir) { d.edit("operator.env", `\nexport`, "") },
+		"names https://d:8400": func(d clusterDir) { d.edit("n2/highwater.env", `JOIN=`, "JOIN=https://d:8400,") },
+		"n3 already exists":    func(d clusterDir) { must(t, os.Mkdir(d.path("n3"), 0o700)) },
+		"must be a regular file": func(d clusterDir) {
+			must(t, os.Remove(d.path("n2/keys")))
+			must(t, os.Mkdir(d.path("n2/keys"), 0o700))
+		},
+	} {
+		d := newClusterDir(t, "n1=a", "n2=b")
+		damage(d)
+		d.unchanged(exitFailed, want, "--update", "--renew", "n3=c")
+	}
+	d := newClusterDir(t, "n1=a", "n2=b")
+	for args, want := range map[string]string{
+		"--renew":                          "--update: is required",
+		"--update --forget=n9":             "must name a node",
+		"--update --forget=../n1":          "must be a node's ID",
+		"--update --forget=n1 --forget=n2": "at least one",
+		"--update --forget=n1 n1=a":        "also given an address",
+		"--update n1=b":                    "share a port",
+		"--update n1=b:9000":               "share a machine",
+	} {
+		d.unchanged(exitUsage, want, strings.Fields(args)...)
+	}
+}
+
+func TestUpdateNeedsConsentToDropAnAddressIfNoNodeAnswers(t *testing.T) {
+	t.Parallel()
+	d := newClusterDir(t, onLoopback(t, 1), onLoopback(t, 2), onLoopback(t, 3), onLoopback(t, 4))
+	d.edit("n2/highwater.env", `HTTP_ADDR=[^:]+`, "HTTP_ADDR=0.0.0.0")
+	must(t, os.RemoveAll(d.path("n4")))
+	d.unchanged(exitUsage, "no node answers", "--update", "--forget=n4")
+	d.update("after each: n2\n", "--yes", "--forget=n3", "--forget=n4", "n2=127.0.7.9:9000")
+	d.wantText("n2/highwater.env", "HTTP_ADDR=0.0.0.0:9000\n", "CLUSTER_ADDR=127.0.7.9:9001\n")
+	d.wantText("n1/highwater.env", ",n2=127.0.7.9:9001\n", ",https://127.0.7.9:9000\n")
+	d.wantText("operator.env", ",https://127.0.7.9:9000\n")
+	d.wantText(".forgotten/n3/1/highwater.env", "NODE_ID=n3")
+	wantHosts(t, d.dir, "n2", "127.0.7.9")
+}
+
+func TestUpdateKeepsAMajorityOfTheMembersListed(t *testing.T) {
+	t.Parallel()
+	d := newClusterDir(t, onLoopback(t, 1), onLoopback(t, 2), onLoopback(t, 3))
+	with := func(settings, args string) *exec.Cmd {
+		return exec.Command("sh", "-ac", `. "$1"; exec "$0" `+args, command(t), d.path(settings))
+	}
+	for _, id := range []string{"n1", "n2", "n3"} {
+		testkit.Start(t, with(id+"/highwater.env", "serve --data-dir "+t.TempDir()))
+	}
+	testkit.Run(t, with("operator.env", "health --wait 1m"))
+	d.unchanged(exitFailed, "leaves 1 of 3", "--update", "--yes", "--forget=n1", "--forget=n2", onLoopback(t, 4), onLoopback(t, 5))
+	d.unchanged(exitFailed, "leaves 1 of 3", "--update", "--yes", onLoopback(t, 1), onLoopback(t, 2))
+	d.update("n3 is still a member", "--forget=n3")
+	d.edit("operator.env", `hwk_`, "hwk_unknown")
+	d.unchanged(exitFailed, "leaves 1 of 3", "--update", "--yes", "--forget=n2")
+	d.edit("n1/highwater.env", `hwk_`, "hwk_unknown")
+	d.unchanged(exitFailed, "cannot ask the cluster", "--update", "--yes", "--forget=n2")
+}

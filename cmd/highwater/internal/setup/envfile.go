@@ -1,0 +1,118 @@
+package setup
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/clientenv"
+	"github.com/highwater/highwater/internal/shell"
+	"github.com/highwater/highwater/internal/textfile"
+)
+
+// envFile is a highwater.env or an operator.env. Setting a variable leaves the rest of its text as the user wrote it.
+// Its methods take and return names without the prefix HIGHWATER_.
+type envFile struct {
+	path, text string
+	exported   bool     // new lines begin with "export"
+	changed    []string // the variables that set has changed, with their prefix
+}
+
+func readEnvFile(path string) (*envFile, error) {
+	text, err := textfile.Read(path)
+	return &envFile{path: path, text: string(text)}, err
+}
+
+// quoting matches the parts of a value that can continue on the next line.
+const quoting = `'[^']*'|"(?:[^"\\]|\\(?s:.))*"|\\(?s:.)`
+
+var (
+	quoted = regexp.MustCompile(quoting)
+	// The groups are "export", the name, the value, and a comment.
+	assignmentLine = regexp.MustCompile(`(?m)^[\t\pZ\p{Cf}]*(export[ \t]+)?HIGHWATER_(\w+)[ \t]*=` +
+		`((?:` + quoting + `|.)*?)(?:[ \t]+(#.*)?)?$`)
+	furtherAssignment = regexp.MustCompile(`[\s;]HIGHWATER_\w+=`)
+)
+
+// assignment is a variable's line. Its value is text[start:end].
+type assignment struct {
+	name       string
+	start, end int
+	needsShell bool // it has "export" or a comment, which systemd misreads
+}
+
+func (f *envFile) assignments() (all []assignment) {
+	for _, at := range assignmentLine.FindAllStringSubmatchIndex(f.text, -1) {
+		all = append(all, assignment{f.text[at[4]:at[5]], at[6], at[7], at[2] >= 0 || at[8] >= 0})
+	}
+	return all
+}
+
+// find returns a variable's last assignment, which is the one that counts.
+func (f *envFile) find(name string) (_ assignment, ok bool) {
+	for _, a := range slices.Backward(f.assignments()) {
+		if a.name == name {
+			return a, true
+		}
+	}
+	return assignment{}, false
+}
+
+// get returns a value without its quotes, or "". It expands no variable.
+func (f *envFile) get(name string) string {
+	a, _ := f.find(name)
+	value := strings.ReplaceAll(f.text[a.start:a.end], "\\\n", "")
+	return textfile.CleanSetting(quoted.ReplaceAllStringFunc(value, func(part string) string {
+		if part[0] == '\\' {
+			return part[1:]
+		}
+		return part[1 : len(part)-1]
+	}))
+}
+
+func (f *envFile) list(name string) []string { return clientenv.SplitURLs(f.get(name)) }
+
+// set writes a value so that both systemd and a shell can read it.
+func (f *envFile) set(name, value string) {
+	a, found := f.find(name)
+	if found && f.get(name) == value {
+		return
+	}
+	f.changed = union(f.changed, "HIGHWATER_"+name)
+	if found {
+		f.text = f.text[:a.start] + shell.Quote(value) + f.text[a.end:]
+		return
+	}
+	f.text += missingNewline(f.text)
+	if strings.HasSuffix(f.text, "\\\n") {
+		f.text += "\n"
+	}
+	if f.exported {
+		f.text += "export "
+	}
+	f.text += "HIGHWATER_" + name + "=" + shell.Quote(value) + "\n"
+}
+
+// check fails if set could overwrite or overlook a variable.
+func (f *envFile) check() error {
+	for _, a := range f.assignments() {
+		value := f.text[a.start:a.end]
+		if furtherAssignment.MatchString(value) || strings.ContainsAny(quoted.ReplaceAllString(value, ""), `'"`) {
+			return fmt.Errorf("%s: must set one variable, and close its quotes", f.locate(a))
+		}
+	}
+	return nil
+}
+
+func (f *envFile) locate(a assignment) string {
+	return fmt.Sprintf("%s: line %d", f.path, 1+strings.Count(f.text[:a.start], "\n"))
+}
+
+// missingNewline returns what must follow text before another line can.
+func missingNewline(text string) string {
+	if text == "" || strings.HasSuffix(text, "\n") {
+		return ""
+	}
+	return "\n"
+}

@@ -1,0 +1,218 @@
+package setup
+
+import (
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/highwater/highwater/cluster"
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/textfile"
+	"github.com/highwater/highwater/lease"
+)
+
+// entry is an element of HIGHWATER_INITIAL_CLUSTER.
+type entry struct{ id, addr string }
+
+func (e entry) String() string { return e.id + "=" + e.addr }
+
+// url returns where the node's API is, unless the user has changed its ports.
+func (e entry) url() string {
+	host, port, _ := net.SplitHostPort(e.addr)
+	number, _ := strconv.Atoi(port)
+	return Node{Host: host, Port: number - 1}.URL()
+}
+
+func formatList(list []entry) string {
+	var parts []string
+	for _, e := range list {
+		parts = append(parts, e.String())
+	}
+	return strings.Join(parts, ",")
+}
+
+func (m *member) listed() (list []entry) {
+	for part := range strings.SplitSeq(m.settings.get("INITIAL_CLUSTER"), ",") {
+		if id, addr, ok := strings.Cut(part, "="); ok {
+			list = append(list, entry{textfile.CleanSetting(id), textfile.CleanSetting(addr)})
+		}
+	}
+	return list
+}
+
+// listed returns the entries of all members' lists. If those disagree, it can have several for one ID.
+func (c *configuration) listed() (list []entry) {
+	for _, m := range c.members {
+		list = union(list, m.listed()...)
+	}
+	return list
+}
+
+// memberList returns every node that is listed or has a directory, at its current address. Listed nodes keep their order.
+func (c *configuration) memberList(without []string) (list []entry) {
+	all := c.listed()
+	for _, m := range c.members {
+		all = append(all, entry{id: m.ID})
+	}
+	seen := slices.Clone(without)
+	for _, e := range all {
+		if m := c.member(e.id); m != nil {
+			e.addr = m.peerAddr()
+		}
+		if !slices.Contains(seen, e.id) {
+			list, seen = append(list, e), append(seen, e.id)
+		}
+	}
+	return list
+}
+
+// urls returns the members' API URLs, in the order of memberList.
+func (c *configuration) urls() (urls []string) {
+	for _, e := range c.memberList(nil) {
+		if m := c.member(e.id); m != nil {
+			urls = append(urls, m.URL())
+		}
+	}
+	return urls
+}
+
+// Lists reports whether the updated settings name a node at that cluster address.
+func (u *Update) Lists(id, clusterAddr string) bool {
+	m := u.c.member(id)
+	return m != nil && strings.EqualFold(m.peerAddr(), clusterAddr)
+}
+
+const missingHint = "restore the directory from a backup, write it again with %s=HOST, " +
+	"or, if the node was removed from the cluster, add --forget %[1]s"
+
+// planMembers adds, moves and forgets nodes, and makes every list name all that remain.
+func (u *Update) planMembers(r Request) error {
+	c := u.c
+	before, nodeURLs := union(c.listed(), c.memberList(nil)...), c.urls()
+	unknown, err := u.forget(r, before)
+	if err != nil {
+		return err
+	}
+	if err := c.place(r.Nodes); err != nil {
+		return err
+	}
+	after := c.memberList(r.Forget)
+	for _, e := range before {
+		if c.member(e.id) == nil && !slices.Contains(r.Forget, e.id) {
+			return hint.With(fmt.Errorf("%s is missing, but the member list names %s", c.path(e.id, SettingsFile), e), missingHint, e.id)
+		}
+		if !slices.Contains(after, e) {
+			u.Dropped, nodeURLs = append(u.Dropped, e.String()), append(nodeURLs, e.url())
+		}
+	}
+	if len(c.members) == 0 {
+		return lease.BadRequest("--forget", "must leave at least one node")
+	}
+	if err := u.planURLs(r, nodeURLs, unknown); err != nil {
+		return err
+	}
+	for _, m := range c.members {
+		// A running node warns for as long as the list with which it started lacks a majority of the members.
+		remaining := slices.DeleteFunc(m.listed(), func(e entry) bool { return c.member(e.id) == nil })
+		if m.isNew {
+			u.Added = append(u.Added, m.ID)
+		} else if m.moved || 2*len(remaining) <= len(after) {
+			u.Restart = append(u.Restart, m.ID)
+		}
+		m.settings.set("INITIAL_CLUSTER", formatList(after))
+		u.Nodes = append(u.Nodes, m.Written)
+	}
+	return nil
+}
+
+// forget takes nodes out of the configuration. It returns the IDs of which the directory has no trace.
+func (u *Update) forget(r Request, known []entry) (unknown []string, _ error) {
+	for _, id := range union(nil, r.Forget...) {
+		if err := cluster.CheckNodeID("--forget", id); err != nil {
+			return nil, lease.BadRequest("--forget", "must be a node's ID, such as n1, not %q", id)
+		}
+		if slices.ContainsFunc(r.Nodes, func(n Node) bool { return strings.EqualFold(n.ID, id) }) {
+			return nil, lease.BadRequest("--forget", "must not name %s, which is also given an address", id)
+		}
+		if !slices.ContainsFunc(known, func(e entry) bool { return e.id == id }) && !exists(u.c.path(forgottenDir, id)) {
+			unknown = append(unknown, id)
+		}
+		u.forgotten = append(u.forgotten, id)
+		if u.c.member(id) != nil {
+			u.Changes = append(u.Changes, Change{u.c.path(id), "moved into " + u.c.path(forgottenDir, id)})
+		}
+		u.c.members = slices.DeleteFunc(u.c.members, func(m *member) bool { return m.ID == id })
+	}
+	return unknown, nil
+}
+
+// place moves the given nodes that exist, and adds the others.
+func (c *configuration) place(given []Node) error {
+	for i, n := range given {
+		if err := n.checkBeside(given[:i]); err != nil {
+			return err
+		}
+		if m := c.member(n.ID); m != nil && m.Node != n {
+			m.move(n)
+		}
+	}
+	for _, n := range given {
+		if c.member(n.ID) == nil {
+			c.add(n, given)
+		}
+	}
+	for i, m := range c.members {
+		if err := m.checkBeside(c.nodes()[:i]); err != nil {
+			return err
+		}
+		for _, other := range c.members[:i] {
+			if m.Host == other.Host && !m.InPlace && !other.InPlace {
+				return lease.BadRequest(m.String(), "must not share a machine with %s, because both use %s", other, InstallDir)
+			}
+		}
+	}
+	return nil
+}
+
+// planURLs puts the members' URLs in place of nodeURLs, in HIGHWATER_JOIN and in the operator's endpoints.
+//
+// Another URL stays if the certificates have its host, as they do for a load balancer. The rest are nodes without a
+// directory, which v0.9.0 listed without their IDs. So forgetting such a node drops them.
+func (u *Update) planURLs(r Request, nodeURLs, unknownIDs []string) error {
+	hosts, current, files := slices.Clone(r.Names), u.c.urls(), []*envFile{u.operator}
+	for _, m := range u.c.members {
+		hosts, files = union(hosts, m.hosts...), append(files, m.settings)
+	}
+	hasNoDirectory := func(id string) bool { return !exists(u.c.path(id)) }
+	var orphans []string
+	for _, f := range files {
+		name, urls := "JOIN", slices.Clone(current)
+		if f == u.operator {
+			name = "ENDPOINTS"
+		}
+		for _, text := range f.list(name) {
+			parsed, err := url.Parse(text)
+			switch plain := strings.ToLower(strings.TrimRight(text, "/")); {
+			case slices.Contains(nodeURLs, plain) || slices.Contains(current, plain):
+			case err != nil || parsed.Host == "":
+				return fmt.Errorf("%s: HIGHWATER_%s must list URLs such as %s, not %q", f.path, name, current[0], text)
+			case slices.Contains(hosts, strings.ToLower(parsed.Hostname())):
+				urls = union(urls, text)
+			case slices.ContainsFunc(r.Forget, hasNoDirectory):
+				orphans = union(orphans, text)
+			default:
+				return hint.With(fmt.Errorf("%s names %s, but that node's directory is missing", f.path, text),
+					missingHint+"; for a load balancer, add --name %[2]s", "ID", parsed.Hostname())
+			}
+		}
+		f.set(name, strings.Join(urls, ","))
+	}
+	if len(unknownIDs) > len(orphans) {
+		return lease.BadRequest("--forget", "must name a node of %s, not %s", u.c.dir, strings.Join(unknownIDs, ", "))
+	}
+	u.Dropped = append(u.Dropped, orphans...)
+	return nil
+}

@@ -1,0 +1,216 @@
+package setup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/highwater/highwater/internal/clientenv"
+	"github.com/highwater/highwater/internal/hint"
+)
+
+// Request is what an update does besides bringing the directories up to date.
+type Request struct {
+	Nodes  []Node   // to add or to move
+	Names  []string // to add to every certificate
+	Forget []string
+	Renew  bool
+}
+
+// Update is a checked set of changes, and the JSON output of highwater init --update.
+type Update struct {
+	Changes []Change  `json:"changes"`
+	Nodes   []Written `json:"nodes"` // all that the directory has afterwards
+	Added   []string  `json:"added"`
+	Restart []string  `json:"restart"`
+	// Dropped are the addresses that the lists lose. The caller must check them against the cluster before Apply.
+	Dropped      []string `json:"dropped"`
+	NewKeys      []string `json:"new_keys"` // their names
+	OperatorFile string   `json:"operator_env"`
+	Warnings     []string `json:"warnings,omitempty"`
+	Access       Access   `json:"-"`
+
+	c         *configuration
+	keys      *keyFile
+	operator  *envFile
+	files     []file
+	forgotten []string
+}
+
+// Change describes what happens to a file or a directory. It contains no secret.
+type Change struct {
+	Path string `json:"path"`
+	What string `json:"what"`
+}
+
+// Access is how to reach the cluster as it was before the update.
+type Access struct {
+	Endpoints []string
+	TLS       clientenv.TLSFiles
+	// APIKeys are the operator's and the join key. The nodes may not have received a new one yet.
+	APIKeys []string
+}
+
+// Plan works out how to bring the cluster in dir up to date. It writes nothing.
+func Plan(dir string, r Request) (*Update, error) {
+	c, err := readConfiguration(dir)
+	if err != nil {
+		return nil, fmt.Errorf("--dir: %w", err)
+	}
+	if c.members == nil {
+		return nil, hint.With(fmt.Errorf("--dir: %s contains no node's directory", dir),
+			"name the directory that highwater init wrote, which is --dir . if you are in it; "+
+				"restore a lost node's directory from a backup, or from its machine's %s; for a new cluster, omit --update", InstallDir)
+	}
+	u := &Update{c: c, OperatorFile: c.path(operatorFile)}
+	if u.keys, err = readKeys(c.path(authFile)); err != nil {
+		return nil, err
+	}
+	return u, u.plan(r)
+}
+
+// plan orders the files so that a run after a kill can still tell what is left to do:
+//
+//   - A moved node follows the other nodes and operator.env, because only its settings may say whose the old URL was.
+//   - The auth file is last, so that it never accepts a key whose secret was not saved.
+func (u *Update) plan(r Request) error {
+	if err := u.readOperator(); err != nil {
+		return err
+	}
+	for _, m := range u.c.members {
+		if err := m.settings.check(); err != nil {
+			return err
+		}
+	}
+	if err := u.planMembers(r); err != nil {
+		return err
+	}
+	if err := u.planKeys(); err != nil {
+		return err
+	}
+	u.replace(u.operator.file())
+	for _, moved := range []bool{false, true} {
+		for _, m := range u.c.members {
+			if m.moved != moved {
+				continue
+			}
+			if err := u.planNode(m, r); err != nil {
+				return err
+			}
+		}
+	}
+	if u.NewKeys != nil {
+		u.replace(u.authFileAt(u.keys.path))
+	}
+	slices.SortFunc(u.Changes, func(a, b Change) int { return cmp.Compare(a.Path, b.Path) })
+	u.Warnings = u.c.warnings
+	return nil
+}
+
+// readOperator reads operator.env, or begins a new one.
+func (u *Update) readOperator() error {
+	c := u.c
+	ca := path.Join(c.absoluteDir, certsDir, caFile)
+	f, err := readEnvFile(c.path(operatorFile))
+	f.exported = true
+	if errors.Is(err, fs.ErrNotExist) {
+		f.set("ENDPOINTS", "")
+		f.set("TLS_CA", ca)
+	} else if err != nil {
+		return err
+	}
+	// What only a shell can compute is in the environment, if the user has sourced the file.
+	value := func(name string) string {
+		if written := f.get(name); written == "" || isLiteral(written) {
+			return written
+		}
+		return clientenv.Get("HIGHWATER_" + name)
+	}
+	if exists(value("TLS_CA")) { // it does not if the directory has moved
+		ca = value("TLS_CA")
+	}
+	u.operator, u.Access = f, Access{
+		Endpoints: union(f.list("ENDPOINTS"), c.urls()...),
+		APIKeys:   union(nil, value("API_KEY"), c.members[0].settings.get("API_KEY")),
+		TLS: clientenv.TLSFiles{
+			Cert: value("TLS_CERT"), Key: value("TLS_KEY"), CA: ca,
+			Flags: [3]string{"HIGHWATER_TLS_CERT", "HIGHWATER_TLS_KEY", "HIGHWATER_TLS_CA"},
+		},
+	}
+	return f.check()
+}
+
+func (u *Update) planNode(m *member, r Request) error {
+	ca, err := u.c.caCopy(m)
+	if err != nil {
+		return err
+	}
+	files, err := u.c.newCertificate(m, r)
+	if err != nil {
+		return err
+	}
+	files = append(files, ca, u.authFileAt(u.c.path(m.ID, authFile)), m.settings.file())
+	if !m.isNew {
+		u.c.warnOfIneffectiveSettings(m)
+		u.replace(files...)
+		return nil
+	}
+	u.files = append(u.files, file{path: u.c.path(m.ID), entries: files})
+	u.Changes = append(u.Changes, Change{m.Dir, "new directory for " + m.String()})
+	return u.c.checkVacant(m.ID)
+}
+
+func (u *Update) authFileAt(path string) file {
+	return file{path: path, content: u.keys.content(), what: describeKeys(path, u.keys.content())}
+}
+
+func (f *envFile) file() file {
+	what := cmp.Or(strings.Join(f.changed, ", "), "converted to UTF-8 with LF line endings")
+	return file{path: f.path, content: f.text, what: what}
+}
+
+// replace plans to write the files that differ from those on disk.
+func (u *Update) replace(files ...file) {
+	for _, f := range files {
+		if old, err := os.ReadFile(f.path); err != nil || string(old) != f.content {
+			u.files, u.Changes = append(u.files, f), append(u.Changes, Change{f.path, f.what})
+		}
+	}
+}
+
+// Apply makes the changes. After an error or a kill, the same request completes them.
+func (u *Update) Apply() error {
+	// These directories also let a later run tell a repeated --forget from a mistyped one.
+	for _, id := range u.forgotten {
+		if err := os.MkdirAll(u.c.path(forgottenDir, id), 0o700); err != nil {
+			return err
+		}
+	}
+	if err := writeAll(u.files); err != nil {
+		return err
+	}
+	for _, id := range u.forgotten {
+		if err := u.c.setAside(id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// setAside keeps a forgotten node's directory, because it can have the user's files, or the node's data.
+func (c *configuration) setAside(id string) error {
+	if !exists(c.path(id, SettingsFile)) {
+		return nil
+	}
+	for n := 1; ; n++ {
+		if to := c.path(forgottenDir, id, strconv.Itoa(n)); !exists(to) {
+			return rename(c.path(id), to)
+		}
+	}
+}
