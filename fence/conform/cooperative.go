@@ -11,7 +11,8 @@ import (
 // the tokens that it is given. If it is broken, its level does not tell whether tables are guarded too, but the run fails
 // for that level anyway.
 func (r *run) checksRows() bool {
-	return !r.report.Cooperative || r.report.Level != fence.LevelCooperative && r.report.Level != fence.LevelNone
+	hasGuardedTables := r.report.Level != fence.LevelCooperative && r.report.Level != fence.LevelNone
+	return !r.report.Cooperative || hasGuardedTables
 }
 
 // noteCooperative lists what a run cannot show under a cooperative SQL guard.

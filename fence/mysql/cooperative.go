@@ -44,7 +44,8 @@ func findCooperative(ctx context.Context, q sqlrows.Querier) (table, error) {
 // registerCooperative returns the statements that record a cooperative guard in the current database. Recreating the
 // procedure drops its grants, so they are restored at once, before a later statement can fail.
 func registerCooperative() []statement {
-	return append(slices.Concat(both.parse(DefaultLockTimeout, cooperativeSQL), grantIsCooperative),
+	return append(slices.Concat(refuseIf("'the server'", unfitServerQuery), both.parse(DefaultLockTimeout, cooperativeSQL),
+		grantIsCooperative),
 		statement{sql: "REPLACE INTO fence.protected VALUES (DATABASE(), " + literal(cooperativeName) + ", '')"})
 }
 
@@ -52,34 +53,55 @@ func registerCooperative() []statement {
 // still present tokens. With dropMarks it removes everything that Install created on the server, and fails if a table
 // is still guarded, or another database has a cooperative guard.
 func UninstallCooperative(ctx context.Context, db *sql.DB, dropMarks bool) error {
-	return uninstall(ctx, db, dropMarks, func(conn *sql.Conn) (table, error) { return findCooperative(ctx, conn) })
+	return UninstallCooperativeAndTable(ctx, db, "", dropMarks)
+}
+
+// UninstallCooperativeAndTable is [UninstallCooperative] and, unless the table's name is empty, [Uninstall]. If either is
+// refused, nothing changes.
+func UninstallCooperativeAndTable(ctx context.Context, db *sql.DB, name string, dropMarks bool) error {
+	return uninstall(ctx, db, dropMarks, func(conn *sql.Conn) ([]table, error) {
+		cooperative, err := findCooperative(ctx, conn)
+		if err != nil || name == "" {
+			return []table{cooperative}, err
+		}
+		t, err := find(ctx, conn, name)
+		return []table{t, cooperative}, err // the table is first, because only it waits for a lock
+	})
 }
 
 // installations reports whether a database has a cooperative guard, and whether it has guarded tables. An empty name
 // stands for the whole server.
 func installations(all []guarded, database string) (cooperative, tables bool) {
 	for _, g := range all {
-		if database == "" || g.schema == database {
+		if g.within(database) && g.table != probed {
 			cooperative, tables = cooperative || g.isCooperative(), tables || !g.isCooperative()
 		}
 	}
 	return cooperative, tables
 }
 
-// cooperative reports the cooperative guards, and leaves only tables in v.guards.
-func (v *inspection) cooperative() {
-	var hasTables bool
-	v.to.Cooperative, hasTables = installations(v.guards, v.database)
-	if v.to.Cooperative {
-		note, level := sqlguard.Cooperative(hasTables, v.best)
-		v.to.Findings, v.best = append(v.to.Findings, note), level
-	}
-	for _, g := range v.guards {
+// cooperative reports the cooperative guards among the entries, or that the database has no guard at all.
+func (v *inspection) cooperative(entries []guarded) error {
+	for _, g := range entries {
 		if g.isCooperative() && g.schema != v.database {
 			v.find(fence.Note, g.schema, "has a cooperative guard, which shares the server's marks")
 		}
 	}
-	v.guards = slices.DeleteFunc(v.guards, guarded.isCooperative)
+	var hasTables bool
+	v.to.Cooperative, hasTables = installations(entries, v.database)
+	if !v.to.Cooperative {
+		if !hasTables {
+			v.find(fence.Broken, "guard", "no table is guarded")
+		}
+		return nil
+	}
+	note, level := sqlguard.Cooperative(hasTables, v.best)
+	v.to.Findings, v.best = append(v.to.Findings, note), level
+	why, err := unfitServer(v.ctx, v.conn)
+	if why != "" {
+		v.find(fence.Broken, "server", "%s", why)
+	}
+	return err
 }
 
 // unawareWriters warns of writers that cannot ask whether their database has a cooperative guard, such as those that

@@ -19,19 +19,28 @@ func currentDatabase(ctx context.Context, q sqlrows.Querier) (name string, err e
 	return name, err
 }
 
-// skipDropped stops inspecting the tables that are gone from databases other than the connection's. They say
-// nothing about the guard of the tables that remain.
-func (v *inspection) skipDropped() error {
-	var remaining []guarded
-	for _, g := range v.guards {
+// scopeOf returns the application's database that a default database stands for, or "" for the whole server.
+func scopeOf(database string) string {
+	if database == "fence" {
+		return ""
+	}
+	return database
+}
+
+func (t table) within(scope string) bool { return scope == "" || t.schema == scope }
+
+// withoutDropped reports and omits the entries that are gone with their database, or from one that is not judged. They
+// say nothing about the guard of the tables that remain.
+func (v *inspection) withoutDropped(entries []guarded) (remaining []guarded, err error) {
+	for _, g := range entries {
 		var dropped bool
+		tableElsewhere := !g.isCooperative() && !g.within(v.database)
 		err := v.conn.QueryRowContext(v.ctx, `SELECT
 			NOT EXISTS (SELECT 1 FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = ?)
-			OR NOT ? AND CAST(IFNULL(DATABASE(), ?) AS BINARY) <> ? AND NOT EXISTS (
-				SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?)`,
-			g.schema, g.isCooperative(), g.schema, g.schema, g.schema, g.name).Scan(&dropped)
+			OR (? AND NOT EXISTS (SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?))`,
+			g.schema, tableElsewhere, g.schema, g.name).Scan(&dropped)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if dropped {
 			v.find(fence.Note, g.String(), "there is no such table; if it was dropped, run %s", g.uninstallCommand())
@@ -39,8 +48,7 @@ func (v *inspection) skipDropped() error {
 			remaining = append(remaining, g)
 		}
 	}
-	v.guards = remaining
-	return nil
+	return remaining, nil
 }
 
 func (t table) uninstallCommand() string {
@@ -59,12 +67,12 @@ func (v *inspection) sharedNames() error {
 	if err != nil {
 		return err
 	}
-	for _, g := range v.guards {
+	for _, g := range v.listed {
 		unregistered = slices.DeleteFunc(unregistered, func(name string) bool { return name == g.String() })
 	}
 	for _, g := range v.guards {
 		var others []string
-		for _, other := range v.guards {
+		for _, other := range v.listed {
 			if other.schema != g.schema && mayOverlap(g.resource, other.resource) {
 				others = append(others, other.String())
 			}

@@ -48,7 +48,7 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 	if err != nil {
 		return Inspection{}, err
 	}
-	report, err := Verify(ctx, db)
+	report, err := verify(ctx, db, g.schema)
 	if !o.Cooperative {
 		report.Installed, report.Samples = g.String(), samples
 	}
@@ -65,6 +65,13 @@ func preflight(ctx context.Context, conn *sql.Conn, o InstallOptions) (g guarded
 	}
 	if o.Cooperative {
 		t, err := findCooperative(ctx, conn)
+		if err != nil {
+			return g, err
+		}
+		why, err := unfitServer(ctx, conn)
+		if why != "" {
+			err = lease.BadRequest("target", "the server cannot be guarded: %s", why)
+		}
 		return o.guarded(t), err
 	}
 	t, err := find(ctx, conn, o.Table)

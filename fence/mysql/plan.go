@@ -91,11 +91,15 @@ func (g guarded) protect() []statement {
 			{sql: fmt.Sprintf("CALL fence.protect(DATABASE(), %s, %s, %s)", name, resource, literal(g.guardedColumns()))},
 		}
 	}
-	return slices.Concat(
-		[]statement{{sql: fmt.Sprintf("SELECT CONCAT('fence refused: ', %s, ' cannot be guarded: ', (%s)) INTO @fence_why",
-			name, g.unfitQuery("DATABASE()"))}},
-		computed("SELECT IF(@fence_why IS NULL, NULL, 'CALL fence.refuse(5, @fence_why)')"),
-		[]statement{{sql: fmt.Sprintf("INSERT IGNORE INTO fence.protected VALUES (DATABASE(), %s, %s)", name, resource)}})
+	return append(refuseIf(name, g.unfitQuery("DATABASE()")),
+		statement{sql: fmt.Sprintf("INSERT IGNORE INTO fence.protected VALUES (DATABASE(), %s, %s)", name, resource)})
+}
+
+// refuseIf returns statements that fail with TF005 if a query returns why the subject, an SQL string, cannot be guarded.
+func refuseIf(subject, query string) []statement {
+	why := fmt.Sprintf("SELECT CONCAT('fence refused: ', %s, ' cannot be guarded: ', (%s)) INTO @fence_why", subject, query)
+	return append([]statement{{sql: why}},
+		computed("SELECT IF(@fence_why IS NULL, NULL, 'CALL fence.refuse(5, @fence_why)')")...)
 }
 
 // prepare returns the statements that register the table and grant privileges.

@@ -48,7 +48,7 @@ func Probe(ctx context.Context, config *driver.Config) (*Prober, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Prober{db: sql.OpenDB(connector), database: config.DBName}
+	p := &Prober{db: sql.OpenDB(connector), database: scopeOf(config.DBName)}
 	p.db.SetMaxIdleConns(-1)
 	var localInfile bool
 	conn, err := p.connection(ctx)

@@ -97,6 +97,21 @@ func unfit(ctx context.Context, q sqlrows.Querier, g guarded) (string, error) {
 	return why.String, err
 }
 
+// unfitServerCases are those of sql/unfit.sql that apply to a cooperative guard too.
+const unfitServerCases = `/*!80000 WHEN 4 > (SELECT COUNT(*) FROM performance_schema.setup_consumers WHERE ENABLED = 'YES'
+                AND NAME IN ('global_instrumentation', 'thread_instrumentation', 'events_transactions_current'))
+           + (SELECT COUNT(*) FROM performance_schema.setup_instruments WHERE ENABLED = 'YES' AND NAME = 'transaction')
+      THEN 'performance_schema must record transactions (events_transactions_current)' */`
+
+const unfitServerQuery = "SELECT CASE WHEN FALSE THEN NULL " + unfitServerCases + " END"
+
+// unfitServer returns why no token can be presented on the server, or "".
+func unfitServer(ctx context.Context, q sqlrows.Querier) (string, error) {
+	var why sql.NullString
+	err := q.QueryRowContext(ctx, unfitServerQuery).Scan(&why)
+	return why.String, err
+}
+
 // unfitQuery returns sql/unfit.sql for the table. schema is an SQL expression.
 func (g guarded) unfitQuery(schema string) string {
 	return strings.NewReplacer("p_schema", schema, "p_table", literal(g.name),
@@ -116,7 +131,7 @@ func unfitFor(operations []string) string {
 	}
 	query := strings.TrimSpace(unfitSQL[strings.Index(unfitSQL, "SELECT"):])
 	return strings.NewReplacer("{harmless_on_update}", onUpdate, "{harmless_on_delete}", onDelete,
-		"{deletes_guarded_rows}", deletes).Replace(query)
+		"{deletes_guarded_rows}", deletes, "{server}", unfitServerCases).Replace(query)
 }
 
 // sessionDependentColumn describes a column of the expression whose text depends on session settings, or returns "".

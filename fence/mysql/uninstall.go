@@ -15,16 +15,17 @@ import (
 // Install created on the server, needs no table, and fails if another table is still guarded, or a database has a
 // cooperative guard.
 func Uninstall(ctx context.Context, db *sql.DB, name string, dropMarks bool) error {
-	return uninstall(ctx, db, dropMarks, func(conn *sql.Conn) (table, error) {
+	return uninstall(ctx, db, dropMarks, func(conn *sql.Conn) ([]table, error) {
 		if name == "" && dropMarks {
-			return table{}, nil
+			return nil, nil
 		}
-		return find(ctx, conn, name)
+		t, err := find(ctx, conn, name)
+		return []table{t}, err
 	})
 }
 
-// uninstall removes the entry of fence.protected that entry returns, unless that is empty.
-func uninstall(ctx context.Context, db *sql.DB, dropMarks bool, entry func(*sql.Conn) (table, error)) error {
+// uninstall removes the entries of fence.protected that list returns. DDL cannot be rolled back, so it checks all first.
+func uninstall(ctx context.Context, db *sql.DB, dropMarks bool, list func(*sql.Conn) ([]table, error)) error {
 	return change(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
 		if err := run(ctx, conn, lockInstallers); err != nil {
 			return err
@@ -32,17 +33,20 @@ func uninstall(ctx context.Context, db *sql.DB, dropMarks bool, entry func(*sql.
 		if err := installed(ctx, conn); err != nil {
 			return err
 		}
-		t, err := entry(conn)
+		entries, err := list(conn)
 		if err != nil {
 			return err
 		}
-		if err := checkUninstall(ctx, conn, t, dropMarks); err != nil {
+		if err := checkUninstall(ctx, conn, entries, dropMarks); err != nil {
 			return err
 		}
-		if t != (table{}) {
-			if err := t.unguard(ctx, conn); err != nil || !dropMarks {
+		for _, t := range entries {
+			if err := t.unguard(ctx, conn); err != nil {
 				return err
 			}
+		}
+		if !dropMarks {
+			return nil
 		}
 		if err := dropDatabase(ctx, conn); err != nil {
 			return err
@@ -52,7 +56,7 @@ func uninstall(ctx context.Context, db *sql.DB, dropMarks bool, entry func(*sql.
 }
 
 // checkUninstall refuses to remove an entry that does not exist, or marks that another entry uses.
-func checkUninstall(ctx context.Context, conn *sql.Conn, t table, dropMarks bool) error {
+func checkUninstall(ctx context.Context, conn *sql.Conn, entries []table, dropMarks bool) error {
 	all, err := protected(ctx, conn)
 	if err != nil {
 		return err
@@ -63,7 +67,7 @@ func checkUninstall(ctx context.Context, conn *sql.Conn, t table, dropMarks bool
 	}
 	var others []string
 	for _, g := range all {
-		if g.table != t {
+		if !slices.Contains(entries, g.table) {
 			others = append(others, g.String())
 		}
 	}
@@ -72,12 +76,19 @@ func checkUninstall(ctx context.Context, conn *sql.Conn, t table, dropMarks bool
 		return sqlguard.StillCooperative()
 	case dropMarks && len(others) > 0:
 		return lease.BadRequest("drop-marks", "the marks are still used by %s", strings.Join(others, ", "))
-	case dropMarks, len(others) < len(all): // the marks may be dropped after the last entry
+	case dropMarks && len(entries) < 2: // the marks may be dropped after the last entry
 		return nil
-	case t.isCooperative():
-		return sqlguard.NotCooperative()
 	}
-	return lease.BadRequest("table", "%s is not guarded", t)
+	for _, t := range entries {
+		switch {
+		case slices.ContainsFunc(all, func(g guarded) bool { return g.table == t }):
+		case t.isCooperative():
+			return sqlguard.NotCooperative()
+		case !dropMarks:
+			return lease.BadRequest("table", "%s is not guarded", t)
+		}
+	}
+	return nil
 }
 
 // dropDatabase drops the database fence. Its procedures go first: DROP DATABASE would keep their grants.

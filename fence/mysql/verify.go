@@ -45,8 +45,12 @@ type Inspection struct {
 }
 
 // Verify checks, without writing, that the guard is intact, and reports who could bypass it. It needs an
-// administrator's privileges to see those of other accounts.
-func Verify(ctx context.Context, db *sql.DB) (Inspection, error) {
+// administrator's privileges to see those of other accounts. It lists all guarded tables of the server, but judges only
+// those of db's default database. If there is none, or it is fence, it judges them all.
+func Verify(ctx context.Context, db *sql.DB) (Inspection, error) { return verify(ctx, db, "") }
+
+// verify judges the given database instead of the default one, unless that is empty.
+func verify(ctx context.Context, db *sql.DB, database string) (Inspection, error) {
 	report := Inspection{Tables: []Table{}, Writers: []string{}}
 	v := &inspection{ctx: ctx, to: &report, best: fence.LevelEnforced}
 	err := onSession(ctx, db, DefaultLockTimeout, func(conn *sql.Conn) error {
@@ -56,7 +60,14 @@ func Verify(ctx context.Context, db *sql.DB) (Inspection, error) {
 		if err := installed(ctx, conn); err != nil {
 			return err
 		}
+		current, err := currentDatabase(ctx, conn)
+		if err != nil {
+			return err
+		}
 		v.conn = conn
+		if scopeOf(current) != "" {
+			v.database = cmp.Or(database, current)
+		}
 		for _, step := range []func() error{
 			v.guard, v.lostMarks, v.eviction, v.tables, v.sharedNames, v.accounts, v.unawareWriters, v.server,
 		} {
@@ -74,8 +85,9 @@ type inspection struct {
 	ctx      context.Context
 	conn     *sql.Conn
 	to       *Inspection
-	guards   []guarded
-	database string      // the connection's, if it has one
+	listed   []guarded   // the server's guarded tables
+	guards   []guarded   // those that are judged
+	database string      // the one that is judged, or empty for all
 	best     fence.Level // the level if there are no findings
 }
 
@@ -172,24 +184,30 @@ func protected(ctx context.Context, q sqlrows.Querier) ([]guarded, error) {
 }
 
 // tables inspects the guarded tables.
-func (v *inspection) tables() (err error) {
-	if v.guards, err = protected(v.ctx, v.conn); err != nil {
+func (v *inspection) tables() error {
+	entries, err := protected(v.ctx, v.conn)
+	if err != nil {
 		return err
 	}
-	if err := v.skipDropped(); err != nil {
+	if entries, err = v.withoutDropped(entries); err != nil {
 		return err
 	}
-	if v.database, err = currentDatabase(v.ctx, v.conn); err != nil {
+	if err := v.cooperative(entries); err != nil {
 		return err
 	}
-	v.cooperative()
-	if len(v.guards) == 0 && !v.to.Cooperative {
-		v.find(fence.Broken, "guard", "no table is guarded")
-	}
-	for _, g := range v.guards {
-		if err := v.options(g); err != nil {
+	v.listed = slices.DeleteFunc(entries, guarded.isCooperative)
+	for _, g := range v.listed {
+		listed, err := v.describe(g)
+		if err != nil {
 			return err
 		}
+		v.to.Tables = append(v.to.Tables, listed)
+		if !g.within(v.database) && g.table != probed {
+			v.find(fence.Note, g.String(), "is in another database, so it was not inspected")
+			continue
+		}
+		v.guards = append(v.guards, g)
+		v.options(g, listed)
 		if err := v.table(g); err != nil {
 			return err
 		}
@@ -197,30 +215,33 @@ func (v *inspection) tables() (err error) {
 	return nil
 }
 
-// options reports a table's mode and exemptions.
-func (v *inspection) options(g guarded) (err error) {
+// describe names the maintainers who have the privilege now. A restored dump, for example, has no grants.
+func (v *inspection) describe(g guarded) (t Table, err error) {
+	if len(g.Maintainers) > 0 {
+		g.Maintainers, err = grantees(v.ctx, v.conn, g.maintainedBy())
+	}
+	t = Table{Name: g.String(), Resource: g.resource, Mode: g.mode}
+	if len(g.describe()) > 0 {
+		t.Exemptions = &g.Exemptions
+	}
+	return t, err
+}
+
+// options reports a table's mode, and the exemptions that are in effect.
+func (v *inspection) options(g guarded, listed Table) {
 	if g.mode == fence.Report {
 		v.find(fence.Broken, g.String(), sqlguard.ReportMode)
 	}
 	if sqlguard.Replaceable(fence.Exemptions(g.Exemptions)) {
 		v.find(fence.Weakens, g.String(), sqlguard.ReplaceWeakness)
 	}
-	if len(g.Maintainers) > 0 {
-		// Report who has the privilege now. A restored dump, for example, has no grants.
-		if g.Maintainers, err = grantees(v.ctx, v.conn, g.maintainedBy()); err != nil {
-			return err
-		}
-		if len(g.Maintainers) == 0 {
-			v.find(fence.Note, g.String(), "its maintainers have lost their privilege; reinstall")
-		}
+	inEffect := cmp.Or(listed.Exemptions, &Exemptions{})
+	if len(g.Maintainers) > 0 && len(inEffect.Maintainers) == 0 {
+		v.find(fence.Note, g.String(), "its maintainers have lost their privilege; reinstall")
 	}
-	t := Table{Name: g.String(), Resource: g.resource, Mode: g.mode}
-	for _, text := range g.describe() {
-		t.Exemptions = &g.Exemptions
+	for _, text := range inEffect.describe() {
 		v.find(fence.Note, g.String(), "exemption: %s", text)
 	}
-	v.to.Tables = append(v.to.Tables, t)
-	return nil
 }
 
 // table checks that a table can still be guarded, and has its triggers.

@@ -23,30 +23,47 @@ func Uninstall(ctx context.Context, conn *pgx.Conn, table string, dropMarks bool
 	case dropMarks && table == "":
 		return uninstall(ctx, conn, "", true)
 	}
-	rel, err := relation(ctx, conn, table)
+	statement, err := unprotectSQL(ctx, conn, table, dropMarks)
 	if err != nil {
 		return err
 	}
+	return uninstall(ctx, conn, statement, dropMarks)
+}
+
+func unprotectSQL(ctx context.Context, conn *pgx.Conn, table string, dropMarks bool) (string, error) {
+	rel, err := relation(ctx, conn, table)
 	statement := fmt.Sprintf("SELECT fence.unprotect(coalesce(fence._name(%d), %s))", rel, literal(table))
 	if dropMarks { // the last table may have been uninstalled earlier
 		statement += " WHERE EXISTS (SELECT FROM fence.protected)"
 	}
-	return uninstall(ctx, conn, statement, dropMarks)
+	return statement, err
 }
 
 // UninstallCooperative removes the cooperative guard. The marks are kept, and its writers can still present tokens,
 // unless dropMarks is set. That drops the schema fence, and is refused while a table is guarded.
 func UninstallCooperative(ctx context.Context, conn *pgx.Conn, dropMarks bool) error {
+	return UninstallCooperativeAndTable(ctx, conn, "", dropMarks)
+}
+
+// UninstallCooperativeAndTable is [UninstallCooperative] and, unless the table's name is empty, [Uninstall]. If either is
+// refused, nothing changes.
+func UninstallCooperativeAndTable(ctx context.Context, conn *pgx.Conn, table string, dropMarks bool) error {
+	var ofDatabase, ofTable string
 	cooperative, err := checkUninstall(ctx, conn)
 	switch {
 	case err != nil:
 		return err
 	case cooperative:
-		return uninstall(ctx, conn, "SELECT fence.uninstall_cooperative()", dropMarks)
-	case dropMarks: // it may have been uninstalled earlier
-		return uninstall(ctx, conn, "", true)
+		ofDatabase = "SELECT fence.uninstall_cooperative();\n"
+	case !dropMarks || table != "": // the marks alone may be dropped later
+		return sqlguard.NotCooperative()
 	}
-	return sqlguard.NotCooperative()
+	if table != "" {
+		if ofTable, err = unprotectSQL(ctx, conn, table, dropMarks); err != nil {
+			return err
+		}
+	}
+	return uninstall(ctx, conn, ofDatabase+ofTable, dropMarks)
 }
 
 // checkUninstall fails unless the database has a guard that can be changed.

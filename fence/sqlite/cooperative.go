@@ -36,6 +36,12 @@ func installCooperative(ctx context.Context, db *sql.DB) (Inspection, error) {
 // UninstallCooperative removes the cooperative guard and keeps the marks, so that writers can still present tokens.
 // With dropMarks it removes everything that Install created, and fails if a table is still guarded.
 func UninstallCooperative(ctx context.Context, db *sql.DB, dropMarks bool) error {
+	return UninstallCooperativeAndTable(ctx, db, "", dropMarks)
+}
+
+// UninstallCooperativeAndTable is [UninstallCooperative] and, unless the table's name is empty, [Uninstall]. If either is
+// refused, nothing changes.
+func UninstallCooperativeAndTable(ctx context.Context, db *sql.DB, table string, dropMarks bool) error {
 	return write(ctx, db, func(tx *sql.Tx) error {
 		if err := installed(ctx, tx); err != nil {
 			return err
@@ -44,8 +50,13 @@ func UninstallCooperative(ctx context.Context, db *sql.DB, dropMarks bool) error
 		if err != nil {
 			return err
 		}
-		if !exists && !dropMarks { // the marks may be dropped later
+		if !exists && (!dropMarks || table != "") { // the marks alone may be dropped later
 			return sqlguard.NotCooperative()
+		}
+		if table != "" {
+			if err := uninstallTable(ctx, tx, table, dropMarks); err != nil {
+				return err
+			}
 		}
 		if _, err := tx.ExecContext(ctx, "DROP TABLE IF EXISTS "+cooperativeTable); err != nil {
 			return err

@@ -64,20 +64,24 @@ func Uninstall(ctx context.Context, db *sql.DB, table string, dropMarks bool) er
 		if err := installed(ctx, tx); err != nil {
 			return err
 		}
-		guards, err := sqlrows.Texts(ctx, tx, `SELECT name FROM fence_protected WHERE name = ?1
-			UNION ALL SELECT name FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ?1 COLLATE NOCASE
-			AND name LIKE 'fence!_%' ESCAPE '!'`, table)
-		if err != nil {
-			return err
-		}
-		if len(guards) == 0 && !dropMarks || isGuardName(table) { // the marks may be dropped later
-			return lease.BadRequest("table", "%s is not guarded", table)
-		}
-		if err := unguard(ctx, tx, table); err != nil || !dropMarks {
+		if err := uninstallTable(ctx, tx, table, dropMarks); err != nil || !dropMarks {
 			return err
 		}
 		return dropSchema(ctx, tx)
 	})
+}
+
+func uninstallTable(ctx context.Context, tx *sql.Tx, table string, dropMarks bool) error {
+	guards, err := sqlrows.Texts(ctx, tx, `SELECT name FROM fence_protected WHERE name = ?1
+		UNION ALL SELECT name FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ?1 COLLATE NOCASE
+		AND name LIKE 'fence!_%' ESCAPE '!'`, table)
+	if err != nil {
+		return err
+	}
+	if len(guards) == 0 && !dropMarks || isGuardName(table) { // the marks may be dropped later
+		return lease.BadRequest("table", "%s is not guarded", table)
+	}
+	return unguard(ctx, tx, table)
 }
 
 // dropSchema drops the marks and all shared objects, unless an installation still uses them.

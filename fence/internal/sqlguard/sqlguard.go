@@ -22,7 +22,7 @@ func CheckOptions(o *fence.TableOptions) error {
 	case o.Cooperative:
 		return checkCooperative(o)
 	case o.Table == "":
-		return lease.BadRequest("table", "must name the table to guard")
+		return lease.BadRequest("table", "must name the table to guard, unless you give --cooperative")
 	case strings.TrimSpace(o.Resource) == "":
 		return lease.BadRequest("resource", "must be an SQL expression for the lease name, such as 'invoices/' || id")
 	}

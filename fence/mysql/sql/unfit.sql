@@ -12,10 +12,7 @@ SELECT CASE
     WHEN NOT EXISTS (SELECT 1 FROM information_schema.TABLES
                       WHERE TABLE_SCHEMA = p_schema AND TABLE_NAME = p_table AND ENGINE = 'InnoDB')
       THEN 'its engine must be InnoDB'
-    /*!80000 WHEN 4 > (SELECT COUNT(*) FROM performance_schema.setup_consumers WHERE ENABLED = 'YES'
-                AND NAME IN ('global_instrumentation', 'thread_instrumentation', 'events_transactions_current'))
-           + (SELECT COUNT(*) FROM performance_schema.setup_instruments WHERE ENABLED = 'YES' AND NAME = 'transaction')
-      THEN 'performance_schema must record transactions (events_transactions_current)' */
+    {server}
     ELSE COALESCE(
       (SELECT CONCAT('its column ', MIN(COLUMN_NAME), ' is generated, which the columns option does not support')
          FROM information_schema.COLUMNS
