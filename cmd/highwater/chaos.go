@@ -28,9 +28,6 @@ const (
 	maxChaosClients  = 1000
 )
 
-// exitInconclusive is the exit code of a run that found no violation, but did not test its claim.
-const exitInconclusive = 75
-
 type chaosCommand struct {
 	printFlags
 	Duration  time.Duration `default:"60s" help:"How long to inject faults: 5s to 1h. The last repair and the checks follow."`

@@ -24,6 +24,8 @@ const (
 	exitNoLeader = 69 // no node reachable, or no leader
 	exitHeld     = 75 // not acquired: held by another
 	exitLost     = 76 // the lease or session has ended
+
+	exitInconclusive = 75 // a check found no fault, but could not test its claim
 )
 
 // cli declares all commands. Every flag can also be set in the environment, as HIGHWATER_ and its name in upper case.
@@ -195,9 +197,9 @@ func parse(parser *kong.Kong, args []string) (*kong.Context, error) {
 	return command, nil
 }
 
-// ownArgs omits the command that lock runs, whose arguments need not be UTF-8.
+// ownArgs omits the command that lock or fence trace runs, whose arguments need not be UTF-8.
 func ownArgs(args []string) []string {
-	if end := slices.Index(args, "--"); end > 0 && args[0] == "lock" {
+	if end := slices.Index(args, "--"); end > 0 && (args[0] == "lock" || slices.Equal(args[:2], []string{"fence", "trace"})) {
 		return args[:end]
 	}
 	return args

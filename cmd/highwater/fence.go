@@ -22,6 +22,7 @@ type fenceCommands struct {
 	Install   fenceInstall   `cmd:"" help:"Install, upgrade or reconfigure a guard."`
 	Status    fenceStatus    `cmd:"" help:"Show a guard's enforcement level, exemptions and marks."`
 	Verify    fenceVerify    `cmd:"" help:"Test that a guard rejects late writes."`
+	Trace     fenceTrace     `cmd:"" help:"Find the writes that a job makes without a token."`
 	Floor     fenceFloor     `cmd:"" help:"Print the highest mark, for highwater floor --at-least."`
 	Raise     fenceRaise     `cmd:"" help:"Raise marks, so that lower tokens are rejected."`
 	Reset     fenceReset     `cmd:"" help:"Lower marks that the cluster never issued."`

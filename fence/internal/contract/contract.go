@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -47,6 +48,10 @@ type Database struct {
 
 	// Client runs a script in the database's command-line client, as the administrator.
 	Client func(script string) error
+	// Pipe is Client with the default options, and ignores errors.
+	Pipe func(script string)
+	// Page is the guard's page of the manual.
+	Page string
 	// Exec, if set, runs every script in place of Admin and Writer. It rolls back after an error.
 	Exec func(script string) error
 	// Restarts are the ways to stop the server and start it again, the most abrupt one last.
@@ -68,6 +73,8 @@ type Database struct {
 	Schema string
 	// Objects counts the objects of a guard, and ProbeObjects those of a conformance check.
 	Objects, ProbeObjects string
+	// TraceObjects counts the objects of a trace, and TraceLog names its table.
+	TraceObjects, TraceLog string
 	// PruneHasWaited counts the prunes that have waited for a lock for longer than they would by default.
 	PruneHasWaited string
 	// LoseMarks are scripts that drop the marks, as a careless migration would.
@@ -118,6 +125,9 @@ func Run(t *testing.T, open Open) {
 		"WorkQueueProcessesEachOrderOnce":       workQueueProcessesEachOrderOnce,
 	}) {
 		run(t, open, name, scenario)
+	}
+	if testkit.ByTier(false, false, true) {
+		run(t, open, "TraceFailsClosedAndLeavesNothing", traceFailsClosedAndLeavesNothing)
 	}
 }
 

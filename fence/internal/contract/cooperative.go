@@ -43,6 +43,8 @@ func cooperativeGuardChecksOnlyTokens(g *guard) {
 		"verify finds a forgotten path":              verifyFindsAForgottenPath,
 		"marks are raised, pruned and lost":          cooperativeMarks,
 		"verify blames only a broken level":          verifyOfABrokenCooperative,
+		"a trace counts committed writes":            traceCountsCommittedWrites,
+		"the manual's script is safe":                manualScriptStopsAtAStaleToken,
 		"releases do not weaken it":                  releasesKeepCooperative,
 	}
 	for name, scenario := range all {
@@ -53,7 +55,7 @@ func cooperativeGuardChecksOnlyTokens(g *guard) {
 			g.want(g.Objects, 0)
 		}
 	}
-	g.each(testkit.Cases(all, "guarded tables come and go", "releases do not weaken it"))
+	g.each(testkit.Cases(all, "guarded tables come and go", "a trace counts committed writes", "the manual's script is safe"))
 }
 
 // wantCooperative checks the status, and that the writer's tokens are compared.
@@ -97,19 +99,43 @@ func tablesComeAndGo(g *guard) {
 	out, _ := g.attempt(testbin.Current(g.t), "uninstall", "--cooperative", "--drop-marks")
 	guardtest.WantText(g.t, out, `still (guard|used by) \S*items`)
 	g.commandFails(exitUsage, "still used by the cooperative guard", "uninstall", "--table=items", "--drop-marks")
+	for _, marks := range []string{"--drop-marks=false", "--drop-marks"} {
+		if out, code := g.attempt(testbin.Current(g.t), "uninstall", "--cooperative", "--table=typo", marks); code == 0 {
+			g.t.Errorf("uninstalling an unknown table with %s succeeded, want an error: %s", marks, out)
+		}
+		g.wantCooperative(g.About.Level)
+	}
 	g.fails(a.addItem(), a.unclaimed())
 	g.must("Uninstall", g.Uninstall("items", false))
 	g.wantCooperative(fence.LevelCooperative)
 
 	g.install(items)
 	g.command("uninstall", "--cooperative")
+	g.commandFails(exitUsage, "no cooperative guard", "uninstall", "--cooperative", "--table=items")
 	g.wantSound()
 	g.fails(a.addItem(), a.unclaimed())
 	g.command(g.cooperativeFlags()...)
 	g.command("uninstall", "--cooperative", "--table=items")
+	g.wantBroken(g.status(), "^guard$", "no table is guarded")
+}
+
+// The manual's script is piped into the database's client, which by default may continue after an error.
+func manualScriptStopsAtAStaleToken(g *guard) {
+	script, a := testkit.BlockWith(g.t, g.Page, "sql", "'invoices/B-1042', 42"), invoice{g, "B-1042"}
+	g.admin("INSERT INTO invoices VALUES ('B-1042', 0)")
+	g.Pipe(script)
+	g.want(a.amount(), 107)
+	g.ok(g.tx(a.claim(43) + a.set(200)))
+	g.Pipe(script)
+	g.want(a.amount(), 200)
 }
 
 func uninstallingCooperative(g *guard) {
+	g.install(items)
+	g.command("uninstall", "--cooperative", "--table=items", "--drop-marks")
+	g.wantNotInstalled()
+	g.command(g.cooperativeFlags()...)
+
 	a := g.invoice()
 	g.ok(g.tx(a.claim(42)))
 	if g.Embedded { // as a tool does that empties all of the application's tables

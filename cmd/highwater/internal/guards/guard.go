@@ -70,7 +70,7 @@ type (
 	}
 	// cooperativeUninstaller is implemented by every kind that guards tables.
 	cooperativeUninstaller interface {
-		uninstallCooperative(ctx context.Context, dropMarks bool) error
+		uninstallCooperative(ctx context.Context, alsoTable string, dropMarks bool) error
 	}
 	pruner interface {
 		prune(ctx context.Context, p fence.Prune) (fence.Pruned, error)

@@ -15,6 +15,7 @@ import (
 
 	driver "github.com/go-sql-driver/mysql"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/trace"
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
 	"github.com/highwater/highwater/fence/fencemysql"
@@ -65,6 +66,9 @@ func (g mysqlGuard) install(ctx context.Context, o InstallOptions) (Report, erro
 
 func (g mysqlGuard) status(ctx context.Context) (Report, error) {
 	got, err := mysql.Status(ctx, g.db)
+	if err == nil {
+		got.Findings = append(got.Findings, trace.Findings(ctx, g.traced())...)
+	}
 	return Report{got.Level, got.Findings, got, func(w io.Writer) {
 		mysqlTables(w, got.Inspection)
 		printMarks(w, got.Marks, got.Highest, got.Least)
@@ -76,6 +80,8 @@ func (g mysqlGuard) status(ctx context.Context) (Report, error) {
 		printMaintenance(w, got.Maintenance)
 	}}, err
 }
+
+func (g mysqlGuard) traced() trace.Database { return trace.MySQL(g.db) }
 
 func (g mysqlGuard) verify(ctx context.Context) (Report, error) {
 	got, err := mysql.Verify(ctx, g.db)
@@ -104,8 +110,8 @@ func (g mysqlGuard) uninstall(ctx context.Context, table string, dropMarks bool)
 	return mysql.Uninstall(ctx, g.db, table, dropMarks)
 }
 
-func (g mysqlGuard) uninstallCooperative(ctx context.Context, dropMarks bool) error {
-	return mysql.UninstallCooperative(ctx, g.db, dropMarks)
+func (g mysqlGuard) uninstallCooperative(ctx context.Context, alsoTable string, dropMarks bool) error {
+	return mysql.UninstallCooperativeAndTable(ctx, g.db, alsoTable, dropMarks)
 }
 
 func (g mysqlGuard) privileges(ctx context.Context) privileges {

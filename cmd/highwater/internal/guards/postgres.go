@@ -3,6 +3,7 @@ package guards
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"io"
@@ -11,7 +12,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/trace"
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
 	"github.com/highwater/highwater/fence/fencepgx"
@@ -30,7 +33,12 @@ var postgresKind = kind{
 			return nil, err
 		}
 		conn, err := postgres.Connect(ctx, config)
-		return postgresGuard{conn}, err
+		if err != nil {
+			return nil, err
+		}
+		config = conn.Config() // as Connect has adapted it to poolers
+		config.RuntimeParams["client_encoding"] = "UTF8"
+		return postgresGuard{conn, stdlib.OpenDB(*config)}, nil
 	},
 	check: func(_ context.Context, target string) error {
 		return cmp.Or(checkPassword(target), errorOf(postgresConfig(target)))
@@ -50,7 +58,10 @@ func postgresPlan(o InstallOptions) (string, error) {
 	return postgres.Plan(postgres.InstallOptions(o.tableOptions()))
 }
 
-type postgresGuard struct{ conn *pgx.Conn }
+type postgresGuard struct {
+	conn *pgx.Conn
+	pool *sql.DB // for a trace; it connects on first use
+}
 
 func (g postgresGuard) install(ctx context.Context, o InstallOptions) (Report, error) {
 	got, err := postgres.Install(ctx, g.conn, postgres.InstallOptions(o.tableOptions()))
@@ -59,8 +70,13 @@ func (g postgresGuard) install(ctx context.Context, o InstallOptions) (Report, e
 
 func (g postgresGuard) status(ctx context.Context) (Report, error) {
 	got, err := postgres.Status(ctx, g.conn)
+	if err == nil {
+		got.Findings = append(got.Findings, trace.Findings(ctx, g.traced())...)
+	}
 	return Report{got.Level, got.Findings, got, func(w io.Writer) { postgresState(w, got) }}, err
 }
+
+func (g postgresGuard) traced() trace.Database { return trace.Postgres(g.pool) }
 
 func (g postgresGuard) verify(ctx context.Context) (Report, error) {
 	got, err := postgres.Verify(ctx, g.conn)
@@ -91,8 +107,8 @@ func (g postgresGuard) uninstall(ctx context.Context, table string, dropMarks bo
 	return postgres.Uninstall(ctx, g.conn, table, dropMarks)
 }
 
-func (g postgresGuard) uninstallCooperative(ctx context.Context, dropMarks bool) error {
-	return postgres.UninstallCooperative(ctx, g.conn, dropMarks)
+func (g postgresGuard) uninstallCooperative(ctx context.Context, alsoTable string, dropMarks bool) error {
+	return postgres.UninstallCooperativeAndTable(ctx, g.conn, alsoTable, dropMarks)
 }
 
 func (g postgresGuard) privileges(ctx context.Context) (p privileges) {
@@ -114,6 +130,7 @@ func (g postgresGuard) seal(ctx context.Context) error {
 // close gives the driver time to cancel an interrupted statement before the process exits. The server would otherwise
 // keep waiting for that statement's lock, with writers queued behind it.
 func (g postgresGuard) close(ctx context.Context, operation error) error {
+	g.pool.Close()
 	g.conn.Close(context.WithoutCancel(ctx))
 	select {
 	case <-g.conn.PgConn().CleanupDone():

@@ -8,6 +8,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/trace"
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
 	"github.com/highwater/highwater/fence/fencesqlite"
@@ -57,6 +58,9 @@ func (g sqliteGuard) install(ctx context.Context, o InstallOptions) (Report, err
 func (g sqliteGuard) status(ctx context.Context) (Report, error) {
 	blockers := sqliteBlockers(ctx, g.file) // before the first query opens the file
 	got, err := sqlite.Status(ctx, g.db)
+	if err == nil {
+		got.Findings = append(got.Findings, trace.Findings(ctx, g.traced())...)
+	}
 	value := struct {
 		sqlite.State
 		Blockers []fence.Blocker `json:"blockers,omitempty"`
@@ -72,6 +76,8 @@ func (g sqliteGuard) status(ctx context.Context) (Report, error) {
 		printMaintenance(w, got.Maintenance)
 	}}, err
 }
+
+func (g sqliteGuard) traced() trace.Database { return trace.SQLite(g.db, g.file) }
 
 func (g sqliteGuard) verify(ctx context.Context) (Report, error) {
 	got, err := sqlite.Verify(ctx, g.db)
@@ -100,8 +106,8 @@ func (g sqliteGuard) uninstall(ctx context.Context, table string, dropMarks bool
 	return sqlite.Uninstall(ctx, g.db, table, dropMarks)
 }
 
-func (g sqliteGuard) uninstallCooperative(ctx context.Context, dropMarks bool) error {
-	return sqlite.UninstallCooperative(ctx, g.db, dropMarks)
+func (g sqliteGuard) uninstallCooperative(ctx context.Context, alsoTable string, dropMarks bool) error {
+	return sqlite.UninstallCooperativeAndTable(ctx, g.db, alsoTable, dropMarks)
 }
 
 func (g sqliteGuard) seal(ctx context.Context) error { return fencesqlite.Seal(ctx, g.db) }

@@ -2,7 +2,6 @@ package guards
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/lease"
@@ -44,17 +43,5 @@ func (o UninstallOptions) apply(ctx context.Context, g uninstaller) error {
 	if !o.Cooperative {
 		return g.uninstall(ctx, o.Table, o.DropMarks)
 	}
-	database := g.(cooperativeUninstaller)
-	if o.Table == "" {
-		return database.uninstallCooperative(ctx, o.DropMarks)
-	}
-	// In this order, a refusal leaves the table guarded.
-	if err := database.uninstallCooperative(ctx, false); err != nil {
-		return err
-	}
-	if err := g.uninstall(ctx, o.Table, o.DropMarks); err != nil {
-		// Not wrapped: a usage error would be printed without this context.
-		return fmt.Errorf("only the cooperative guard was uninstalled: %v", err)
-	}
-	return nil
+	return g.(cooperativeUninstaller).uninstallCooperative(ctx, o.Table, o.DropMarks)
 }

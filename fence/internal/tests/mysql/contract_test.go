@@ -73,6 +73,8 @@ func (d *database) contract() contract.Database {
 		Sealer: fencemysql.Guard(app), ErrNotInstalled: mysql.ErrNotInstalled,
 
 		Client:   func(script string) error { _, err := d.server.Try(script, d.name); return err },
+		Pipe:     func(script string) { d.server.Try(script, d.name) },
+		Page:     "docs/guards/mysql.md",
 		Restarts: []func(testing.TB){d.server.Restart, d.server.Crash},
 		Waiting:  d.waiting,
 
@@ -84,6 +86,9 @@ func (d *database) contract() contract.Database {
 		ProbeObjects: `SELECT (SELECT COUNT(*) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = 'fence_verify') +
 			(SELECT COUNT(*) FROM fence.protected WHERE table_schema = 'fence_verify') +
 			(SELECT COUNT(*) FROM fence.exemptions WHERE table_schema = 'fence_verify')`,
+		TraceObjects: `SELECT (SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE TRIGGER_NAME LIKE 'fence_trace%') +
+			(SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_NAME LIKE 'fence_trace%')`,
+		TraceLog:       "fence_trace_log",
 		PruneHasWaited: "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'UPDATE fence.settings%' AND TIME >= 3",
 		LoseMarks:      []string{"DROP TABLE fence.high_water", "DROP DATABASE fence"},
 		SilentCascades: true,

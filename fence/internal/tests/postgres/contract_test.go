@@ -102,6 +102,8 @@ func describe(t testing.TB, s *pgtest.Server, name, role string) contract.Databa
 			s.Feed(t, writeFile(t, script), "psql", "-Xq", "-v", "ON_ERROR_STOP=1", name)
 			return nil
 		},
+		Pipe:     func(script string) { s.Feed(t, writeFile(t, script), "psql", "-X", name) },
+		Page:     "docs/guards/postgresql.md",
 		Restarts: []func(testing.TB){s.Restart, s.Crash},
 		Waiting: func() (waiting bool) {
 			testkit.Must(t, admin.QueryRow("select exists (select from pg_locks where not granted)").Scan(&waiting))
@@ -112,6 +114,7 @@ func describe(t testing.TB, s *pgtest.Server, name, role string) contract.Databa
 		Maintenance: "select fence.maintenance('backfill'); %s", CountsPerUpdate: 1,
 		Objects: `select (select count(*) from pg_namespace where nspname = 'fence') + (select count(*) from pg_event_trigger) +
 			(select count(*) from pg_shdepend where refobjid = 'fence_owner'::regrole)`,
+		TraceObjects: "select count(*) from pg_namespace where nspname = 'fence_trace'", TraceLog: "fence_trace.log",
 		ProbeObjects: `select (select count(*) from pg_namespace where nspname = 'fence_verify') +
 			(select count(*) from fence.protected where relname like 'fence_verify%')`,
 		PruneHasWaited: `select count(*) from pg_locks join pg_stat_activity using (pid)

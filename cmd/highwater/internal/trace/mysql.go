@@ -1,0 +1,163 @@
+package trace
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"strings"
+
+	driver "github.com/go-sql-driver/mysql"
+
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/lease"
+)
+
+// MySQL describes the default database of a MariaDB or MySQL connection.
+func MySQL(db *sql.DB) Database {
+	return mysql{pool{db, "SET SESSION sql_mode = 'NO_ENGINE_SUBSTITUTION', lock_wait_timeout = " + lockSeconds}}
+}
+
+type mysql struct{ pool }
+
+func (m mysql) lock(ctx context.Context) (held, error) {
+	var name string
+	if err := m.scan(ctx, "SELECT IFNULL(DATABASE(), '')", &name); err != nil {
+		return held{}, err
+	}
+	if name == "" || name == "fence" {
+		return held{}, lease.BadRequest("TARGET", "must include the application's database")
+	}
+	conn, err := m.db.Conn(ctx)
+	if err != nil {
+		return held{}, err
+	}
+	// It waits briefly, because the server may not have noticed yet that the previous trace was killed.
+	lock := fmt.Sprint("fence_trace_", crc32.ChecksumIEEE([]byte(name)))
+	var mine bool
+	if err := conn.QueryRowContext(ctx, "SELECT GET_LOCK(?, 1)", lock).Scan(&mine); err != nil || !mine {
+		conn.Close()
+		return held{}, cmp.Or(err, errRunning)
+	}
+	return held{ping: conn.PingContext, release: func() { conn.Close(); m.reconnect() }}, nil
+}
+
+// check tries the privileges without which a trigger would reject writes, or the log could not be removed.
+func (m mysql) check(ctx context.Context) (name string, err error) {
+	var guarded bool
+	err = m.scan(ctx, "SELECT DATABASE(), COUNT(*) > 0 FROM fence.protected WHERE table_schema = DATABASE()", &name, &guarded)
+	if (err == nil && !guarded) || isMissing(err) {
+		return "", errNoGuard
+	}
+	// The server checks a privilege before it looks for the table.
+	for _, statement := range []string{
+		"CALL fence.current_transaction(@fence_trace, @fence_trace)",
+		"DROP TABLE IF EXISTS fence_trace_absent",
+		"INSERT INTO fence_trace_absent SELECT * FROM fence_trace_absent",
+		"CREATE TRIGGER fence_trace_absent AFTER INSERT ON fence_trace_absent FOR EACH ROW DO 0",
+	} {
+		if err == nil || isMissing(err) {
+			err = m.exec(ctx, statement)
+		}
+	}
+	if err != nil && !isMissing(err) {
+		return "", hint.With(err, "connect as an administrator; docs/guards/trace.md lists the required privileges")
+	}
+	return name, nil
+}
+
+// isMissing reports whether a table or its database does not exist.
+func isMissing(err error) bool {
+	server, ok := errors.AsType[*driver.MySQLError](err)
+	return ok && (server.Number == 1146 || server.Number == 1049)
+}
+
+const mysqlTriggers = "information_schema.TRIGGERS WHERE TRIGGER_NAME REGEXP '^fence_trace_[0-9]+$'"
+
+// tables identifies a table's storage by its IDs in InnoDB's dictionary, one for each partition. The joins are made
+// here, because information_schema ignores the case of names.
+func (m mysql) tables(ctx context.Context) (all []table, err error) {
+	var key, value string
+	triggers, storage := map[string]string{}, map[string]string{}
+	err = m.each(ctx, "SELECT EVENT_OBJECT_TABLE, CONCAT_WS(' ', TRIGGER_NAME, CREATED) FROM "+mysqlTriggers+
+		" AND EVENT_OBJECT_SCHEMA = DATABASE() ORDER BY 2", []any{&key, &value}, func() { triggers[key] += value + " " })
+	if err != nil {
+		return nil, err
+	}
+	err = m.each(ctx, `SELECT NAME, TABLE_ID FROM /*M! information_schema.INNODB_SYS_TABLES */
+		/*!80000 information_schema.INNODB_TABLES */ ORDER BY 2`, []any{&key, &value}, func() {
+		name, _, _ := strings.Cut(strings.Replace(key, "#P#", "#p#", 1), "#p#")
+		storage[name] += value + " "
+	})
+	if err != nil {
+		return nil, err
+	}
+	var t table
+	var engine string
+	err = m.each(ctx, `SELECT TABLE_SCHEMA, TABLE_NAME, IFNULL(ENGINE, ''),
+		/*M! CONCAT(BINARY CONVERT(TABLE_SCHEMA USING filename), '/', BINARY CONVERT(TABLE_NAME USING filename)) */
+		/*!80000 CONCAT(TABLE_SCHEMA, '/', TABLE_NAME) */
+		FROM information_schema.TABLES WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME <> 'fence_trace_log'
+		AND TABLE_TYPE NOT IN ('VIEW', 'SEQUENCE', 'TEMPORARY') ORDER BY 2`,
+		[]any{&t.schema, &t.name, &engine, &key}, func() {
+			t.bare, t.triggers, t.obstacle = t.name, triggers[t.name], ""
+			t.storage = cmp.Or(storage[key], storage[strings.ToLower(key)]) // see lower_case_table_names
+			if engine != "InnoDB" {
+				t.obstacle = "its engine is not InnoDB, so a rollback may not undo its writes"
+			} else if t.storage == "" {
+				t.obstacle = "InnoDB does not list it under its name, so a TRUNCATE would not be seen"
+			}
+			all = append(all, t)
+		})
+	return all, err
+}
+
+func (mysql) log() string { return "fence_trace_log" }
+
+// The key is no AUTO_INCREMENT column, whose lock would make writers wait for each other.
+func (mysql) createLog() []string {
+	return []string{
+		"CREATE TABLE fence_trace_log (id BIGINT UNSIGNED PRIMARY KEY, " + logColumns + ") ENGINE=InnoDB CHARSET=utf8mb4",
+		fmt.Sprintf("INSERT INTO fence_trace_log (id, number) VALUES (0, %d)", firstRow),
+	}
+}
+
+func (mysql) dropLog() []string { return []string{"DROP TABLE IF EXISTS fence_trace_log"} }
+
+// mysqlTrigger has the guard check the session's latest claim. A failed check is slow, so it is remembered for the rest
+// of the statement. SELECT … INTO does that, because a SET can end a claim. The errors 1146 and 1305 mean that the log
+// or the guard was dropped after a trace was killed.
+const mysqlTrigger = `CREATE TRIGGER %s AFTER %s ON %s FOR EACH ROW
+BEGIN
+  DECLARE v_token BOOLEAN DEFAULT FALSE;
+  DECLARE EXIT HANDLER FOR 1146 BEGIN END;
+  IF LOCATE('=', @fence_claims) > 0 AND NOT @fence_trace <=> CONCAT(NOW(6), @fence_entered) THEN
+    BEGIN
+      DECLARE EXIT HANDLER FOR SQLSTATE 'TF001', SQLSTATE 'TF002', 1146, 1305
+        SELECT CONCAT(NOW(6), @fence_entered) INTO @fence_trace;
+      CALL fence.check_row(CONVERT(UNHEX(SUBSTRING_INDEX(SUBSTRING_INDEX(@fence_claims, '=', 1), ';', -1)) USING utf8mb4));
+      SET v_token = TRUE;
+    END;
+  END IF;
+  INSERT INTO fence_trace_log (id, number, with_token, without_token, role)
+    VALUES (UUID_SHORT(), %d, v_token, NOT v_token, IF(v_token, NULL, USER()));
+END`
+
+func (mysql) createTriggers(t table, first int) (all []string) {
+	quoted := "`" + strings.ReplaceAll(t.name, "`", "``") + "`"
+	for i, operation := range rowOperations {
+		all = append(all, fmt.Sprintf(mysqlTrigger, triggerName(first+i), operation, quoted, first+i))
+	}
+	return all
+}
+
+// objects covers the server if the connection has no application's database, as fence status does.
+func (mysql) objects() string {
+	const inScope = "(IFNULL(DATABASE(), 'fence') = 'fence' OR CAST(%s AS BINARY) = DATABASE())"
+	return "SELECT CONCAT(TRIGGER_SCHEMA, '.', EVENT_OBJECT_TABLE), CONCAT('DROP TRIGGER ', TRIGGER_NAME) FROM " +
+		mysqlTriggers + " AND " + fmt.Sprintf(inScope, "TRIGGER_SCHEMA") +
+		" UNION ALL SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME), '' FROM information_schema.COLUMNS" +
+		" WHERE TABLE_NAME = 'fence_trace_log' AND COLUMN_NAME = 'without_token' AND " + fmt.Sprintf(inScope, "TABLE_SCHEMA")
+}

@@ -1,0 +1,145 @@
+package trace
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+
+	"github.com/highwater/highwater/internal/hint"
+)
+
+// Postgres describes a PostgreSQL database. It keeps no state in a session, and sends no NOTIFY, so that it works behind
+// a pooler, and does not make PREPARE TRANSACTION fail.
+func Postgres(db *sql.DB) Database {
+	return postgres{pool{db, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = pg_catalog; " +
+		"SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = '" + lockSeconds + "s'"}}
+}
+
+type postgres struct{ pool }
+
+const (
+	notOwner           = "this role does not own it"
+	postgresPrivileges = "connect as a superuser, or as the tables' owner with CREATE on the database"
+)
+
+// lock holds an advisory lock in a transaction, which pins a pooler's connection. That has no snapshot, so it does not
+// delay VACUUM or CREATE INDEX CONCURRENTLY.
+func (p postgres) lock(ctx context.Context) (held, error) {
+	tx, err := p.db.BeginTx(ctx, nil)
+	if err != nil {
+		return held{}, err
+	}
+	// It waits briefly, because the server may not have noticed yet that the previous trace was killed.
+	_, err = tx.ExecContext(ctx, p.setup+`; SET LOCAL lock_timeout = '1s';
+		SELECT set_config(name, '0', true) FROM pg_settings
+		 WHERE name IN ('idle_in_transaction_session_timeout', 'transaction_timeout');
+		SELECT pg_advisory_xact_lock(hashtext('highwater'), hashtext('fence trace'))`)
+	if err != nil {
+		tx.Rollback()
+		var server interface{ SQLState() string }
+		if errors.As(err, &server) && server.SQLState() == "55P03" {
+			err = errRunning
+		}
+		return held{}, err
+	}
+	return held{
+		ping:    func(ctx context.Context) error { _, err := tx.ExecContext(ctx, "SELECT 1"); return err },
+		release: func() { tx.Rollback() },
+	}, nil
+}
+
+// check reads only the catalog, because the tables' owner may have no access to a guard that a superuser installed.
+func (p postgres) check(ctx context.Context) (name string, err error) {
+	var guarded, mayCreate bool
+	err = p.scan(ctx, `SELECT current_database(), has_database_privilege(current_database(), 'CREATE'),
+		EXISTS (SELECT FROM pg_views WHERE schemaname = 'fence' AND viewname = 'cooperative')
+		OR EXISTS (SELECT FROM pg_trigger WHERE tgname = 'fence_truncate')`, &name, &mayCreate, &guarded)
+	switch {
+	case err != nil || !guarded:
+		return "", cmp.Or(err, errNoGuard)
+	case !mayCreate:
+		return "", hint.With(errors.New("this role lacks the privilege CREATE on the database"), postgresPrivileges)
+	}
+	return name, nil
+}
+
+const postgresTriggers = `pg_trigger t WHERE t.tgfoid IN (
+	SELECT oid FROM pg_proc WHERE proname = 'count_rows' AND pronamespace = to_regnamespace('fence_trace'))`
+
+// tables lists partitions too: a statement fires only the triggers of the table that it names. A trigger's xmin shows
+// if it was disabled for a while.
+func (p postgres) tables(ctx context.Context) (all []table, err error) {
+	var t table
+	err = p.each(ctx, `
+		WITH RECURSIVE remote (oid) AS (
+			SELECT oid FROM pg_class WHERE relkind = 'f'
+			UNION SELECT i.inhparent FROM pg_inherits i JOIN remote ON remote.oid = i.inhrelid)
+		SELECT c.oid::regclass::text, n.nspname, c.relname, coalesce(pg_partition_root(c.oid)::text, ''),
+		       CASE WHEN NOT (pg_has_role(c.relowner, 'USAGE') AND has_schema_privilege(n.oid, 'USAGE')) THEN '`+notOwner+`'
+		            WHEN c.oid IN (SELECT oid FROM remote) THEN 'it is a foreign table, or includes one' ELSE '' END,
+		       (SELECT coalesce(string_agg(concat(t.oid, '/', t.xmin), ' ' ORDER BY t.oid), '')
+		          FROM `+postgresTriggers+` AND t.tgrelid = c.oid)
+		  FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+		 WHERE c.relkind IN ('r', 'p', 'f') AND c.relpersistence <> 't'
+		   AND n.nspname NOT IN ('pg_catalog', 'information_schema', 'fence', 'fence_trace') ORDER BY 1`,
+		[]any{&t.name, &t.schema, &t.bare, &t.root, &t.obstacle, &t.triggers}, func() { all = append(all, t) })
+	return all, err
+}
+
+func (postgres) log() string { return "fence_trace.log" }
+
+// postgresFunction tests for a claim as fence._check does, in each of the settings that fence._slot chooses from. It
+// cannot call them, because only the guard's owner may. Writers only append, so they never block or abort each other.
+//
+// A statement without a token counts even if it changed no row, because it would with other data.
+const postgresFunction = `
+CREATE FUNCTION fence_trace.count_rows() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE v_rows bigint := 1;
+BEGIN
+  IF TG_OP <> 'TRUNCATE' THEN SELECT count(*) INTO v_rows FROM changed; END IF;
+  IF EXISTS (SELECT FROM generate_series(0, 63) slot
+      WHERE nullif(current_setting('fence.claims_' || slot, true), '')::jsonb ->> 'x' = pg_current_xact_id()::text) THEN
+    INSERT INTO fence_trace.log (number, with_token) VALUES (TG_ARGV[0]::int, v_rows);
+  ELSE
+    INSERT INTO fence_trace.log (number, without_token, role, statement) VALUES (TG_ARGV[0]::int, greatest(v_rows, 1),
+      coalesce(nullif(current_setting('role'), 'none'), session_user), left(current_query(), 500));
+  END IF;
+  RETURN NULL;
+END $$`
+
+func (postgres) createLog() []string {
+	return []string{
+		"CREATE SCHEMA fence_trace",
+		"CREATE UNLOGGED TABLE fence_trace.log (" + logColumns + ")",
+		fmt.Sprintf("INSERT INTO fence_trace.log (number) VALUES (%d)", firstRow),
+		postgresFunction,
+		"REVOKE ALL ON FUNCTION fence_trace.count_rows FROM PUBLIC",
+	}
+}
+
+func (postgres) dropLog() []string {
+	return []string{
+		"DROP FUNCTION IF EXISTS fence_trace.count_rows", "DROP TABLE IF EXISTS fence_trace.log",
+		"DROP SCHEMA IF EXISTS fence_trace",
+	}
+}
+
+func (postgres) createTriggers(t table, first int) (all []string) {
+	const newRows, oldRows = "REFERENCING NEW TABLE changed", "REFERENCING OLD TABLE changed"
+	rows := map[string]string{"insert": newRows, "update": newRows, "delete": oldRows}
+	for i, operation := range operations {
+		// ALWAYS includes the sessions that have set session_replication_role, as bulk loaders do.
+		all = append(all, fmt.Sprintf(`CREATE TRIGGER %s AFTER %s ON %s %s EXECUTE FUNCTION fence_trace.count_rows(%d);
+			ALTER TABLE ONLY %[3]s ENABLE ALWAYS TRIGGER %[1]s`, triggerName(first+i), operation, t.name, rows[operation], first+i))
+	}
+	return all
+}
+
+func (postgres) objects() string {
+	return `SELECT t.tgrelid::regclass::text, format('DROP TRIGGER %I ON %s', t.tgname, t.tgrelid::regclass)
+		FROM ` + postgresTriggers + ` UNION ALL SELECT 'fence_trace.log', ''
+		FROM pg_proc WHERE proname = 'count_rows' AND pronamespace = to_regnamespace('fence_trace')`
+}

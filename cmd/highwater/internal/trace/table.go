@@ -1,0 +1,56 @@
+package trace
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// table is one of the application's tables.
+type table struct {
+	name         string // as reported
+	schema, bare string // without quotes
+	root         string // the name of the partitioned table that it belongs to, if any
+	obstacle     string // why it cannot be watched, if so
+	triggers     string // identifies the trace's triggers on it; empty if it has none
+	storage      string // changes with a TRUNCATE that fires no trigger
+}
+
+// Tables returns a number of tables with its noun.
+func Tables(n int) string {
+	if n == 1 {
+		return "1 table"
+	}
+	return fmt.Sprintf("%d tables", n)
+}
+
+// resolve returns the name of the one table that each argument of --ignore stands for. The schema, quotes and case may
+// be left out if that is unambiguous.
+func resolve(arguments []string, all []table) (names []string, err error) {
+	for _, argument := range arguments {
+		found := matching(all, func(name string) bool { return name == argument })
+		if len(found) == 0 {
+			plain := strings.NewReplacer(`"`, "", "`", "").Replace(strings.TrimSpace(argument))
+			found = matching(all, func(name string) bool { return strings.EqualFold(name, plain) })
+		}
+		switch len(found) {
+		case 0:
+			return nil, lease.BadRequest("--ignore", "must name one table of the database, which has no %q", argument)
+		case 1:
+			names = append(names, found[0])
+		default:
+			return nil, lease.BadRequest("--ignore", "%q is ambiguous; use %s", argument, strings.Join(found, " or "))
+		}
+	}
+	return names, nil
+}
+
+func matching(all []table, matches func(string) bool) (names []string) {
+	for _, t := range all {
+		if matches(t.name) || matches(t.bare) || matches(t.schema+"."+t.bare) {
+			names = append(names, t.name)
+		}
+	}
+	return names
+}
