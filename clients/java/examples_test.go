@@ -93,6 +93,21 @@ func runBillingQueue(t *testing.T, jar string) *sql.DB {
 	}
 	asOwner := strings.Replace(postgres, "postgres:secret", "app:app", 1)
 	run(t, nil, "env", "highwater", "fence", "verify", "--static", asOwner)
+
+	// The charge is added while no instance runs, so that the trace sees only the job.
+	late.Signal(t, syscall.SIGTERM)
+	late.Wait(t)
+	_, err = db.Exec("INSERT INTO charges (invoice_id, amount) VALUES ('B-1042', 7)")
+	must(t, err)
+	trace := testkit.Start(t, testbin.Command(t, nil, "env", "highwater", "fence", "trace", asOwner, "--yes"))
+	trace.AwaitOutput(t, "ready", 1)
+	traced := testkit.Start(t, testbin.Command(t, env, "java", "-jar", jar, "--server.port="+port))
+	traced.Await(t, "the traced run", func() bool { return billed() == charges+2 })
+	trace.Signal(t, syscall.SIGINT)
+	code, seen := trace.Wait(t), strings.Join(strings.Fields(trace.Output.String()), " ")
+	if want := "public.charges update 1 0 public.invoices update 1 0"; code != 0 || !strings.Contains(seen, want) {
+		t.Errorf("the trace exited with %d and printed\n%swant 0 and %s", code, trace.Output, want)
+	}
 	return db
 }
 

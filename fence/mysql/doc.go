@@ -5,18 +5,7 @@
 // check tokens, plus triggers on the guarded tables. It needs no running Highwater process. Both servers use
 // the same SQL, with version comments where they differ.
 //
-// # How it works
-//
-// fence.enter compares a token with the resource's mark, raises the mark if the token is larger, and locks it
-// until the transaction ends. Row triggers then require a claim that equals the mark, unless one of the
-// table's [Exemptions] applies. Marks are always read with a lock, because a plain read could return an older
-// snapshot.
-//
-// Claims are kept in session variables, which outlive transactions. Each claim therefore carries a
-// transaction number and is ignored in any other transaction; see fence.current_transaction in sql/claims.sql.
-//
-// fence.take_over calls fence.enter, and after a grace period ends the sessions that block it with lower tokens.
-// It runs with the caller's privileges. sql/announce.sql explains how it finds them.
+// docs/internals/guards.md explains how it works, and how to change its SQL.
 //
 // # Limits
 //
