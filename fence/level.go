@@ -26,9 +26,20 @@ const (
 	// Weakens: a non-administrator could let late writes through.
 	// The level is at most LevelWhilePrivileges.
 	Weakens Effect = "weakens"
-	// Note: informational; the level is unchanged. Exemptions are notes
-	// whose text begins with "exemption: ".
+	// Note: informational; the level is unchanged.
 	Note Effect = "note"
+)
+
+// FindingKind marks the findings that whoever installs a guard must see, besides the broken ones.
+type FindingKind string
+
+const (
+	// KindExemption describes writes that need no token.
+	KindExemption FindingKind = "exemption"
+	// KindCooperative describes a limit of a cooperative guard.
+	KindCooperative FindingKind = "cooperative"
+	// KindWarning calls for an action.
+	KindWarning FindingKind = "warning"
 )
 
 // Finding is one thing that an inspection of a guard found.
@@ -36,6 +47,8 @@ type Finding struct {
 	Effect  Effect `json:"effect"`
 	Subject string `json:"subject"` // a table, a role, a setting, or the guard
 	Text    string `json:"text"`
+	// Kind is empty for most findings. Otherwise Text begins with it and a colon.
+	Kind FindingKind `json:"kind,omitzero"`
 }
 
 // LevelOf returns level, lowered as the findings require.

@@ -2,6 +2,7 @@ package fencehttp
 
 import (
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/finding"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -40,7 +41,7 @@ func (p *Proxy) Status() (Status, error) {
 	for _, r := range p.rules {
 		s.Rules = append(s.Rules, r.Text)
 		if r.Exempt() {
-			find(fence.Note, "rule "+r.Text, "exemption: matching requests need no token")
+			s.Findings = append(s.Findings, finding.Exemption("rule "+r.Text, "matching requests need no token"))
 		}
 		guards = guards || !r.Exempt()
 	}

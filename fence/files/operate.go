@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/finding"
 	"github.com/highwater/highwater/fence/internal/lost"
 	"github.com/highwater/highwater/fence/internal/resets"
 	"github.com/highwater/highwater/fence/internal/writer"
@@ -177,8 +178,8 @@ func inspect(dir string) ([]fence.Finding, error) {
 	}
 	if owner.Uid != 0 {
 		if path := ownedByRoot(dir); path != "" {
-			found = append(found, fence.Finding{Effect: fence.Note, Subject: path, Text: fmt.Sprintf(
-				"warning: belongs to root, which locks out the owner; run chown -R %d on the directory", owner.Uid)})
+			found = append(found, finding.Warning(path, fmt.Sprintf(
+				"belongs to root, which locks out the owner; run chown -R %d on the directory", owner.Uid)))
 		}
 	}
 	for _, name := range []string{dataDir, markDir, lockDir} {

@@ -116,7 +116,7 @@ func (v *inspection) unawareWriters() error {
 	}
 	unaware := slices.DeleteFunc(slices.Clone(v.to.Writers), func(name string) bool { return slices.Contains(aware, name) })
 	if len(unaware) > 0 {
-		v.find(fence.Note, "guard", "warning: %s cannot call fence.is_cooperative, which the Python client needs; "+
+		v.warn("guard", "%s cannot call fence.is_cooperative, which the Python client needs; "+
 			"reinstall with --cooperative", strings.Join(unaware, ", "))
 	}
 	return nil

@@ -83,7 +83,7 @@ func (v *inspection) sharedNames() error {
 			}
 		}
 		if len(others) > 0 && g.schema != probed.schema {
-			v.find(fence.Note, g.String(), "warning: shares its marks with %s, so a token for one locks out writers "+
+			v.warn(g.String(), "shares its marks with %s, so a token for one locks out writers "+
 				"of the other; unless that is intended, begin each --resource with a different prefix, or use "+
 				"another server", strings.Join(others, ", "))
 		}

@@ -107,14 +107,14 @@ func (v *inspection) eviction() error {
 		return err
 	}
 	if galera {
-		v.find(fence.Note, "server", "warning: eviction is off, because Galera commits the transaction that runs "+
+		v.warn("server", "eviction is off, because Galera commits the transaction that runs "+
 			"KILL: a stalled holder blocks its successor")
 		return nil
 	}
 	tables, err := noEvictTables(v.ctx, v.conn)
 	v.to.Evict = err == nil && len(tables) == 0
 	if len(tables) > 0 && tables[0] == "" {
-		v.find(fence.Note, "guard", "warning: eviction is off, because the guard was upgraded from before v0.3.0; "+
+		v.warn("guard", "eviction is off, because the guard was upgraded from before v0.3.0; "+
 			"upgrade its writers, then run highwater fence install with --evict")
 		tables = tables[1:]
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/finding"
 	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 )
@@ -94,6 +95,10 @@ type inspection struct {
 func (v *inspection) find(effect fence.Effect, subject, format string, args ...any) {
 	v.to.Findings = append(v.to.Findings, fence.Finding{Effect: effect, Subject: subject, Text: fmt.Sprintf(format,
 		args...)})
+}
+
+func (v *inspection) warn(subject, format string, args ...any) {
+	v.to.Findings = append(v.to.Findings, finding.Warning(subject, fmt.Sprintf(format, args...)))
 }
 
 // guard inspects the database fence and its account.
@@ -233,14 +238,15 @@ func (v *inspection) options(g guarded, listed Table) {
 		v.find(fence.Broken, g.String(), sqlguard.ReportMode)
 	}
 	if sqlguard.Replaceable(fence.Exemptions(g.Exemptions)) {
-		v.find(fence.Weakens, g.String(), sqlguard.ReplaceWeakness)
+		v.to.Findings = append(v.to.Findings,
+			finding.New(fence.Weakens, fence.KindWarning, g.String(), sqlguard.ReplaceWeakness))
 	}
 	inEffect := cmp.Or(listed.Exemptions, &Exemptions{})
 	if len(g.Maintainers) > 0 && len(inEffect.Maintainers) == 0 {
 		v.find(fence.Note, g.String(), "its maintainers have lost their privilege; reinstall")
 	}
 	for _, text := range inEffect.describe() {
-		v.find(fence.Note, g.String(), "exemption: %s", text)
+		v.to.Findings = append(v.to.Findings, finding.Exemption(g.String(), text))
 	}
 }
 

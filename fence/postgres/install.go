@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/finding"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/printable"
 )
@@ -41,8 +42,7 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 			cmp.Or(options.Table, "the database"), err)
 	}
 	for _, f := range revoked { // see revoked.sql
-		report.Findings = append(report.Findings,
-			fence.Finding{Effect: fence.Note, Subject: printable.Line(f.Subject), Text: "warning: " + printable.Line(f.Text)})
+		report.Findings = append(report.Findings, finding.Warning(printable.Line(f.Subject), printable.Line(f.Text)))
 	}
 	return report, hint.With(err, "run the installation again")
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/finding"
 	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/internal/printable"
 )
@@ -29,8 +30,7 @@ type Table struct {
 // exemptions returns a note for each kind of write that needs no token.
 func (t Table) exemptions() (notes []fence.Finding) {
 	note := func(text string) {
-		notes = append(notes,
-			fence.Finding{Effect: fence.Note, Subject: t.Name, Text: "exemption: " + printable.Line(text)})
+		notes = append(notes, finding.Exemption(t.Name, printable.Line(text)))
 	}
 	if len(t.Operations) > 0 {
 		note(sqlguard.DescribeOperations(t.Operations))
@@ -116,7 +116,12 @@ func inspect(ctx context.Context, tx pgx.Tx) (report Inspection, err error) {
 	if err != nil {
 		return report, err
 	}
-	report.Findings = append(report.Findings, findings...)
+	for _, f := range findings {
+		if f.Kind == fence.KindWarning {
+			f = finding.Warning(f.Subject, f.Text)
+		}
+		report.Findings = append(report.Findings, f)
+	}
 	for _, t := range report.Tables {
 		report.Findings = append(report.Findings, t.exemptions()...)
 	}

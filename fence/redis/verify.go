@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
+	"github.com/highwater/highwater/fence/internal/finding"
 	"github.com/highwater/highwater/fence/internal/lost"
 	"github.com/highwater/highwater/lease"
 )
@@ -62,11 +63,12 @@ func (d *deployment) verify(ctx context.Context) (Inspection, error) {
 
 // inspect adds one node's findings and marks to r.
 func (d *deployment) inspect(ctx context.Context, n node, r *Inspection) error {
+	where := ""
+	if d.clustered {
+		where = " (on " + n.Options().Addr + ")"
+	}
 	find := func(effect fence.Effect, subject, format string, args ...any) {
-		text := fmt.Sprintf(format, args...)
-		if d.clustered {
-			text += " (on " + n.Options().Addr + ")"
-		}
+		text := fmt.Sprintf(format, args...) + where
 		r.Findings = append(r.Findings, fence.Finding{Effect: effect, Subject: subject, Text: text})
 	}
 	s, lib := n.info, n.library
@@ -78,8 +80,8 @@ func (d *deployment) inspect(ctx context.Context, n node, r *Inspection) error {
 		find(fence.Broken, "guard", "has the minimum mark %d, not %d; run highwater fence install TARGET",
 			lib.least, d.least)
 	case lib.shortcoming() != "":
-		find(fence.Note, "guard", "warning: is from an earlier release, which %s; run highwater fence install TARGET",
-			lib.shortcoming())
+		r.Findings = append(r.Findings, finding.Warning("guard",
+			"is from an earlier release, which "+lib.shortcoming()+"; run highwater fence install TARGET"+where))
 	case lib.code != code(lib.least):
 		find(fence.Broken, "guard", "the library %s differs from this version's; reinstall it", lib.name)
 	}

@@ -35,7 +35,7 @@ func (e Exemptions) weakness() string {
 	case sqlguard.Replaceable(fence.Exemptions(e)):
 		return sqlguard.ReplaceWeakness
 	case slices.Contains(e.Operations, sqlguard.Delete):
-		return "warning: REPLACE can delete or overwrite a row without a token, " +
+		return "REPLACE can delete or overwrite a row without a token, " +
 			"unless its connection has PRAGMA recursive_triggers = ON"
 	}
 	return ""

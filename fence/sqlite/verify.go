@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/finding"
 	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/internal/platform"
@@ -180,10 +181,10 @@ func (v inspection) tables() error {
 		t := Table{Name: g.name, Resource: g.resource, Mode: g.mode}
 		for _, text := range g.describe() {
 			t.Exemptions = &g.Exemptions
-			v.find(fence.Note, g.name, "exemption: %s", text)
+			v.to.Findings = append(v.to.Findings, finding.Exemption(g.name, text))
 		}
 		if text := g.weakness(); text != "" {
-			v.find(fence.Weakens, g.name, "%s", text)
+			v.to.Findings = append(v.to.Findings, finding.New(fence.Weakens, fence.KindWarning, g.name, text))
 		}
 		v.to.Tables = append(v.to.Tables, t)
 		maintained = maintained || len(g.Maintainers) > 0

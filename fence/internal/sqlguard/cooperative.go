@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/finding"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/printable"
 	"github.com/highwater/highwater/lease"
@@ -28,8 +29,8 @@ func checkCooperative(o *fence.TableOptions) error {
 // Cooperative returns the note about a cooperative guard, and the best level that its database can have. If the
 // database also has guarded tables, that is their level.
 func Cooperative(hasTables bool, ofTables fence.Level) (fence.Finding, fence.Level) {
-	note := fence.Finding{Effect: fence.Note, Subject: "guard",
-		Text: "cooperative: a stale token is rejected, but a write without a token is not checked"}
+	note := finding.New(fence.Note, fence.KindCooperative, "guard",
+		"a stale token is rejected, but a write without a token is not checked")
 	if !hasTables {
 		return note, fence.LevelCooperative
 	}
@@ -43,8 +44,8 @@ func NotWriters(roles []string) []fence.Finding {
 	if len(roles) == 0 {
 		return nil
 	}
-	return []fence.Finding{{Effect: fence.Note, Subject: "guard", Text: "cooperative: " +
-		printable.Line(strings.Join(roles, ", ")) + " can write to tables, but cannot present tokens"}}
+	return []fence.Finding{finding.New(fence.Note, fence.KindCooperative, "guard",
+		printable.Line(strings.Join(roles, ", "))+" can write to tables, but cannot present tokens")}
 }
 
 // NotCooperative is the error for uninstalling a cooperative guard where there is none.

@@ -64,4 +64,4 @@ func Replaceable(e fence.Exemptions) bool {
 }
 
 // ReplaceWeakness is the finding about a table that is [Replaceable].
-const ReplaceWeakness = "warning: REPLACE can overwrite a row without a token; add delete to --operations"
+const ReplaceWeakness = "REPLACE can overwrite a row without a token; add delete to --operations"

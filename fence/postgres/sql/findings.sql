@@ -1,5 +1,5 @@
--- The findings of Verify: effect, subject, text. Read-only, and valid for every released version of the schema.
--- $1 is the text about report mode.
+-- The findings of Verify: effect, subject, text, kind. Read-only, and valid for every released version of the schema.
+-- $1 is the text about report mode. Below, the effect 'warning' stands for a note of that kind.
 WITH guard AS (
   -- The role that the guard runs as.
   SELECT f.proowner AS owner, r.rolname, r.rolsuper, r.rolcanlogin
@@ -35,8 +35,8 @@ WITH guard AS (
   SELECT oid, rolname, rolcanlogin, rolcreaterole FROM pg_roles WHERE NOT rolsuper
 )
 -- Control characters in names could forge report lines.
-SELECT effect, regexp_replace(subject, '[\x01-\x1f\x7f]', '?', 'g'),
-    regexp_replace(text, '[\x01-\x1f\x7f]', '?', 'g') FROM (
+SELECT replace(effect, 'warning', 'note'), regexp_replace(subject, '[\x01-\x1f\x7f]', '?', 'g'),
+    regexp_replace(text, '[\x01-\x1f\x7f]', '?', 'g'), CASE effect WHEN 'warning' THEN effect ELSE '' END FROM (
   SELECT 1 AS n, 'broken' AS effect, relation AS subject, problem AS text FROM fence.verify()
   UNION ALL
   SELECT 1, 'broken', 'guard', 'no table is guarded'
@@ -124,23 +124,23 @@ SELECT effect, regexp_replace(subject, '[\x01-\x1f\x7f]', '?', 'g'),
       ('pg_create_subscription', 'apply unchecked rows')) x (name, may) JOIN pg_roles f ON f.rolname = x.name, people r
    WHERE r.rolcanlogin AND pg_has_role(r.oid, f.oid, 'MEMBER')
   UNION ALL
-  SELECT 3, 'note', 'guard', 'warning: eviction is off, because the guard was upgraded from before v0.3.0; '
+  SELECT 3, 'warning', 'guard', 'eviction is off, because the guard was upgraded from before v0.3.0; '
       'upgrade its writers, then run highwater fence install with --evict'
     FROM fence.settings s WHERE to_jsonb(s) @> '{"no_evict": true}'
   UNION ALL
   -- The trigger function contains the OID that the table had at installation.
-  SELECT 3, 'note', relname, 'warning: was restored from a dump, with marks as old as the dump: '
+  SELECT 3, 'warning', relname, 'was restored from a dump, with marks as old as the dump: '
       'reinstall its guard, and run highwater fence raise TARGET --from-authority'
     FROM fence.protected
    WHERE rel = root AND source ~ 'fence.protect version 3' AND strpos(source, format('%L::regclass', rel::oid)) = 0
   UNION ALL
-  SELECT 3, 'note', names[1], format('warning: shares its resource names with %s%s; '
+  SELECT 3, 'warning', names[1], format('shares its resource names with %s%s; '
       'if their rows are unrelated, as for tenants, give each table its own prefix in --resource',
       array_to_string(names[2:10], ', '), ' and ' || nullif(greatest(cardinality(names) - 10, 0), 0) || ' more')
     FROM (SELECT array_agg(relname ORDER BY relname) AS names FROM fence.protected WHERE rel = root
            GROUP BY regexp_replace(resource, '(''[^'']*'')|::text|[\s"()]', '\1', 'g') HAVING count(*) > 1) shared
   UNION ALL
-  SELECT 3, 'note', relname, 'warning: pg_restore --clean can duplicate its rows, because inserts need no token: '
+  SELECT 3, 'warning', relname, 'pg_restore --clean can duplicate its rows, because inserts need no token: '
       'add --single-transaction'
     FROM fence.protected p
    WHERE rel = root AND (to_jsonb(p) @> '{"allow_insert": true}' OR 'insert' <> ALL (/* operations.sql */))
@@ -152,7 +152,7 @@ SELECT effect, regexp_replace(subject, '[\x01-\x1f\x7f]', '?', 'g'),
          WHERE r.rolname = x.role AND has_function_privilege(r.oid, 'fence.enter(text,bigint,text)', 'EXECUTE'))
   UNION ALL
   -- From version 4, fence.enter runs as its caller, who needs more than the one grant.
-  SELECT 3, 'note', r.rolname, 'warning: was granted fence.enter by hand, which is not enough to present tokens: '
+  SELECT 3, 'warning', r.rolname, 'was granted fence.enter by hand, which is not enough to present tokens: '
       'reinstall and list it and the other writers with --writer'
     FROM people r WHERE has_function_privilege(r.oid, 'fence.enter(text,bigint,text)', 'EXECUTE')
         AND NOT has_function_privilege(r.oid, to_regprocedure('fence._claim(text,bigint,text,boolean)'), 'EXECUTE')

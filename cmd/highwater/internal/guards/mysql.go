@@ -58,7 +58,7 @@ func (g mysqlGuard) install(ctx context.Context, o InstallOptions) (Report, erro
 	before := g.privileges(ctx)
 	got, err := mysql.Install(ctx, g.db, mysql.InstallOptions(o.tableOptions()))
 	for _, lost := range before.without(mysqlPrivileges(got)) {
-		lost.Text = "warning: " + lost.Text
+		lost.Kind, lost.Text = fence.KindWarning, "warning: "+lost.Text
 		got.Findings = append(got.Findings, lost)
 	}
 	return Report{got.Level, got.Findings, got, func(w io.Writer) { mysqlInstalled(w, got) }}, err

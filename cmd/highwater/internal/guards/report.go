@@ -31,6 +31,9 @@ type Report struct {
 func (r Report) Print(w io.Writer) {
 	r.text(w)
 	printRows(w, "level: "+string(r.Level), r.findings, func(f fence.Finding) []any {
+		if f.Effect != fence.Note { // the effect already says that it matters
+			f.Text = strings.TrimPrefix(f.Text, string(f.Kind)+": ")
+		}
 		return []any{"  " + f.Effect, f.Subject, f.Text}
 	})
 }
@@ -40,8 +43,7 @@ func (r Report) Print(w io.Writer) {
 func (r Report) PrintSummary(w io.Writer) {
 	all := len(r.findings)
 	r.findings = slices.DeleteFunc(slices.Clone(r.findings), func(f fence.Finding) bool {
-		label, _, _ := strings.Cut(f.Text, ": ")
-		return f.Effect != fence.Broken && !slices.Contains([]string{"exemption", "cooperative", "warning"}, label)
+		return f.Effect != fence.Broken && f.Kind == ""
 	})
 	r.Print(w)
 	if more := all - len(r.findings); more == 1 {

@@ -1,0 +1,19 @@
+// Package finding creates the findings that have a kind.
+package finding
+
+import "github.com/highwater/highwater/fence"
+
+// New begins the text with the kind, because programs that predate the field look for it there.
+func New(effect fence.Effect, kind fence.FindingKind, subject, text string) fence.Finding {
+	return fence.Finding{Effect: effect, Subject: subject, Text: string(kind) + ": " + text, Kind: kind}
+}
+
+// Warning returns a note that calls for an action.
+func Warning(subject, text string) fence.Finding {
+	return New(fence.Note, fence.KindWarning, subject, text)
+}
+
+// Exemption returns a note about writes that need no token.
+func Exemption(subject, text string) fence.Finding {
+	return New(fence.Note, fence.KindExemption, subject, text)
+}
