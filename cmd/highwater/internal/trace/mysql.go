@@ -86,8 +86,11 @@ func (m mysql) tables(ctx context.Context) (all []table, err error) {
 	if err != nil {
 		return nil, err
 	}
-	err = m.each(ctx, `SELECT NAME, TABLE_ID FROM /*M! information_schema.INNODB_SYS_TABLES */
-		/*!80000 information_schema.INNODB_TABLES */ ORDER BY 2`, []any{&key, &value}, func() {
+	// The dictionary encodes names as file names. MariaDB can do the same, and MySQL has the tablespaces' plain names.
+	err = m.each(ctx, `SELECT /*M! NAME, TABLE_ID FROM information_schema.INNODB_SYS_TABLES */
+		/*!80000 IF(t.SPACE_TYPE = 'Single', s.NAME, t.NAME), t.TABLE_ID
+		FROM information_schema.INNODB_TABLES t JOIN information_schema.INNODB_TABLESPACES_BRIEF s USING (SPACE) */
+		ORDER BY 2`, []any{&key, &value}, func() {
 		name, _, _ := strings.Cut(strings.Replace(key, "#P#", "#p#", 1), "#p#")
 		storage[name] += value + " "
 	})
