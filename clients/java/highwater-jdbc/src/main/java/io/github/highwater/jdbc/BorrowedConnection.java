@@ -60,19 +60,32 @@ final class BorrowedConnection implements AutoCloseable {
     PRESENTED.put(this, leases);
     T result;
     try {
-      result = work.call(connection);
+      result = work.call(claim.watch(connection));
       claim.beforeCommit();
       dialect.leave();
     } catch (SQLException | RuntimeException e) {
-      RuntimeException error =
-          e instanceof SQLException sql ? SqlErrors.unchecked(sql) : (RuntimeException) e;
-      throw rollBack(error) ? error : claim.rollbackFailed(error);
+      throw abort(
+          claim, e instanceof SQLException sql ? SqlErrors.unchecked(sql) : (RuntimeException) e);
     } catch (Throwable e) { // includes the checked exceptions that Kotlin and Lombok can throw
       rollBack(e);
       throw e;
     }
     commit(claim);
     return result;
+  }
+
+  /** Rolls back, and returns the error to report. */
+  private RuntimeException abort(Claim claim, RuntimeException error) {
+    try {
+      claim.examineFailure(error);
+    } catch (SQLException e) {
+      SQLException first = SqlErrors.find(error).orElse(e);
+      boolean closedUnseen = SqlErrors.wasClosed(first) && !CommitWatcher.canWatch(connection);
+      if (closedUnseen || !SqlErrors.endsSession(e)) {
+        claim.markPartlyCommitted();
+      }
+    }
+    return claim.explain(rollBack(error) ? error : claim.rollbackFailed(error));
   }
 
   private void prepare() throws SQLException {
@@ -142,7 +155,7 @@ final class BorrowedConnection implements AutoCloseable {
       connection.commit();
     } catch (SQLException e) {
       rollBack(e);
-      throw claim.commitFailed(SqlErrors.unchecked(e));
+      throw claim.explain(claim.commitFailed(SqlErrors.unchecked(e)));
     }
     claim.afterCommit();
   }

@@ -19,8 +19,8 @@ import java.util.List;
  * Fenced} or the Spring Boot starter, which are built on this class.
  *
  * <p>Call {@link #present}, do the work, call {@link #beforeCommit}, commit, and call {@link
- * #afterCommit}. Roll back if anything before the commit throws. A claim never ends its
- * transaction, and is not thread-safe.
+ * #afterCommit}. Roll back if anything before the commit throws, and call {@link #afterRollback}. A
+ * claim never ends its transaction, and is not thread-safe.
  */
 public final class Claim {
   /** The order in which the guards lock several resources; another could deadlock with it. */
@@ -30,8 +30,9 @@ public final class Claim {
 
   private final Dialect dialect;
   private final List<Lease> leases;
-  private boolean endedEarly;
-  private boolean split; // an inner transaction has committed or rolled back part of the work
+  private boolean endedEarly; // part of the work ran without the claim, so it cannot succeed
+  private boolean split; // part of the work may be committed, so no failure means a rollback
+  private boolean checked; // by beforeCommit, after which MySQL cannot be asked again
   private Exception renewalError;
 
   private Claim(Dialect dialect, Collection<? extends Lease> leases) {
@@ -112,9 +113,17 @@ public final class Claim {
   }
 
   /**
-   * Presents the tokens again if the framework has run an inner transaction on the same connection,
-   * which ends the claim. The leases must have been sealed. Part of the work may then be committed,
-   * so each later failure of the claim is an {@link OutcomeUnknownException}. This method never
+   * Records that part of the work may be committed, which a session that has ended cannot reveal.
+   * Each later failure of the claim is an {@link OutcomeUnknownException}.
+   */
+  public void markPartlyCommitted() {
+    split = true;
+  }
+
+  /**
+   * Presents the tokens again if an inner transaction on the same connection, or MySQL's DDL, has
+   * ended the claim. The leases must have been sealed. Part of the work may then be committed, so
+   * each later failure of the claim is an {@link OutcomeUnknownException}. This method never
    * throws: {@link #beforeCommit} reports its failure.
    */
   public void afterInnerTransaction() {
@@ -153,11 +162,13 @@ public final class Claim {
 
   private void checkTransaction() {
     try {
-      endedEarly = !dialect.isSameTransaction();
+      endedEarly |= !dialect.isSameTransaction();
+      checked = true;
     } catch (SQLException e) {
       throw SqlErrors.endsSession(e) ? evicted(e) : SqlErrors.unchecked(e);
     }
     if (endedEarly) {
+      split = true;
       fenceRemainder();
     } else {
       leases.forEach(Lease::check);
@@ -188,6 +199,56 @@ public final class Claim {
   }
 
   /**
+   * Checks that the caller will not take the loss of a lease for a complete rollback. While the
+   * leases are held, the work's own error stands, as it would without a claim.
+   *
+   * @throws OutcomeUnknownException if the claim was lost, and part of the work may be committed
+   */
+  public void afterRollback() {
+    if (endedEarly || renewalError != null) {
+      throw notAtomic(renewalError);
+    }
+    if (split) {
+      try {
+        leases.forEach(Lease::check);
+      } catch (LeaseLostException e) {
+        throw notAtomic(e);
+      }
+    }
+  }
+
+  /** Returns the connection to give the work, such that its commits can be noticed. */
+  Connection watch(Connection connection) throws SQLException {
+    if (CommitWatcher.canWatch(connection)) {
+      return CommitWatcher.watch(connection, this);
+    }
+    dialect.markTransaction();
+    return connection;
+  }
+
+  /** Asks the server whether failed work had ended its transaction. Roll back afterwards. */
+  void examineFailure(RuntimeException error) throws SQLException {
+    if (!split && !checked) {
+      split = dialect.endedBefore(error);
+    }
+  }
+
+  /**
+   * If part of the work may be committed, replaces an error that means a rollback. The work's own
+   * exception keeps its type, because the application may catch it.
+   */
+  RuntimeException explain(RuntimeException error) {
+    if (!split || error instanceof OutcomeUnknownException) {
+      return error;
+    }
+    if (error instanceof HighwaterException) {
+      return notAtomic(error);
+    }
+    error.addSuppressed(notAtomic(null));
+    return error;
+  }
+
+  /**
    * Returns an {@link OutcomeUnknownException} if a failed commit may have succeeded, or else the
    * given error.
    */
@@ -206,7 +267,9 @@ public final class Claim {
    */
   public RuntimeException rollbackFailed(RuntimeException error) {
     boolean ended = SqlErrors.find(error).filter(SqlErrors::endsSession).isPresent();
-    return ended && !(error instanceof EvictedException) ? evicted(error) : error;
+    boolean explained =
+        error instanceof EvictedException || (split && error instanceof OutcomeUnknownException);
+    return ended && !explained ? evicted(error) : error;
   }
 
   private HighwaterException evicted(Throwable cause) {
@@ -224,7 +287,7 @@ public final class Claim {
     return new OutcomeUnknownException(
         "the transaction with "
             + this
-            + " was ended early by COMMIT, ROLLBACK, DDL or an ignored deadlock; any part of its work may be committed",
+            + " was ended early by COMMIT, ROLLBACK, DDL, an ignored deadlock or closing its connection; any part of its work may be committed",
         cause);
   }
 

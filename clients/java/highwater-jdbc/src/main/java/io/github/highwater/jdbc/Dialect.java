@@ -41,6 +41,16 @@ interface Dialect {
   /** Reports whether the remembered transaction is still open. Forgets it on MySQL. */
   boolean isSameTransaction() throws SQLException;
 
+  /** Makes {@link #endedBefore} more exact, for work whose calls of commit go unseen. */
+  default void markTransaction() throws SQLException {}
+
+  /**
+   * Reports whether the remembered transaction is known to have ended before the work failed with
+   * an error. May roll back. An exception from a session that is still alive also means that it may
+   * have ended.
+   */
+  boolean endedBefore(RuntimeException error) throws SQLException;
+
   /** Clears what the claims would leave in the session. */
   void leave() throws SQLException;
 }

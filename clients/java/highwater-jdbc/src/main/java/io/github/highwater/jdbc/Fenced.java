@@ -24,9 +24,11 @@ import javax.sql.DataSource;
  * level. The work must not commit, roll back or close the connection, but may use savepoints. A
  * nested call is a separate transaction, and needs a {@linkplain Guards sealed} lease.
  *
- * <p>A call that returns has committed. One that throws has rolled back, except after {@link
- * OutcomeUnknownException}; a rollback cannot undo what the work itself committed. It throws the
- * work's own unchecked exception, or:
+ * <p>A call that returns has committed. It throws {@link OutcomeUnknownException} if a failed
+ * commit may have succeeded, or if the work ended the transaction itself. The work's own unchecked
+ * exception is rethrown after a rollback, and has a suppressed {@code OutcomeUnknownException} if
+ * the work may have committed part of its changes. The other exceptions mean that nothing was
+ * saved:
  *
  * <ul>
  *   <li>{@link StaleTokenException} if another holder has taken over;

@@ -97,6 +97,12 @@ final class MysqlDialect implements Dialect {
   }
 
   @Override
+  public boolean endedBefore(RuntimeException error) throws SQLException {
+    boolean endedByError = SqlErrors.find(error).filter(SqlErrors::mayRollBack).isPresent();
+    return !endedByError && !isSameTransaction();
+  }
+
+  @Override
   public void leave() throws SQLException {
     Statements.execute(connection, "CALL fence.leave()");
   }

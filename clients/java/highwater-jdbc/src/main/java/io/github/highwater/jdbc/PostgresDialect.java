@@ -9,6 +9,7 @@ import java.sql.SQLException;
 final class PostgresDialect implements Dialect {
   private final Connection connection;
   private String transactionId;
+  private boolean hasSavepoint;
 
   PostgresDialect(Connection connection) {
     this.connection = connection;
@@ -79,6 +80,32 @@ final class PostgresDialect implements Dialect {
   @Override
   public boolean isSameTransaction() throws SQLException {
     return transactionId.equals(assignedTransactionId());
+  }
+
+  /** Only a savepoint can identify an aborted transaction, but it costs a subtransaction. */
+  @Override
+  public void markTransaction() throws SQLException {
+    Statements.execute(connection, "SAVEPOINT highwater_claim");
+    hasSavepoint = true;
+  }
+
+  @Override
+  public boolean endedBefore(RuntimeException error) throws SQLException {
+    try {
+      return !isSameTransaction();
+    } catch (SQLException e) {
+      if (!SqlErrors.hasState(e, "25P02")) {
+        throw e;
+      }
+    }
+    if (hasSavepoint) {
+      Statements.execute(connection, "ROLLBACK TO SAVEPOINT highwater_claim");
+      return false;
+    }
+    connection.rollback(); // an aborted transaction accepts no query
+    String status =
+        Statements.queryValue(connection, "SELECT pg_xact_status('" + transactionId + "')");
+    return "committed".equals(status);
   }
 
   private String assignedTransactionId() throws SQLException {

@@ -26,6 +26,7 @@ final class SqlErrors {
   private static final int OUTDATED_SNAPSHOT = 1020;
   private static final int COMMIT_FAILED = 1180;
   private static final int LOCK_TIMEOUT = 1205;
+  private static final int MARIADB_DRIVER_CLOSED = 1220;
   private static final int READ_ONLY_SERVER = 1290;
   private static final int DOES_NOT_EXIST = 1305;
   private static final int NO_EXECUTE = 1370;
@@ -57,6 +58,16 @@ final class SqlErrors {
   /** Reports a deadlock or an outdated snapshot, after which a new transaction can succeed. */
   static boolean isConflict(SQLException error) {
     return hasState(error, "40001", "40P01") || error.getErrorCode() == OUTDATED_SNAPSHOT;
+  }
+
+  /** Reports an error with which MariaDB and MySQL can roll back the whole transaction. */
+  static boolean mayRollBack(SQLException error) {
+    return isConflict(error) || error.getErrorCode() == LOCK_TIMEOUT;
+  }
+
+  /** Reports that a driver refused a call because its connection had already been closed. */
+  static boolean wasClosed(SQLException error) {
+    return hasState(error, "08003") || error.getErrorCode() == MARIADB_DRIVER_CLOSED;
   }
 
   /** Reports that a schema, routine or savepoint does not exist, or is hidden from this user. */

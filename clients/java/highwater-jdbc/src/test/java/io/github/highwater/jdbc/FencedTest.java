@@ -6,6 +6,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.assertj.core.api.Assertions.catchThrowable;
 
 import com.zaxxer.hikari.HikariDataSource;
+import com.zaxxer.hikari.util.DriverDataSource;
 import io.github.highwater.GuardBusyException;
 import io.github.highwater.HoldOptions;
 import io.github.highwater.Lease;
@@ -23,6 +24,7 @@ import java.sql.Savepoint;
 import java.sql.Statement;
 import java.time.Duration;
 import java.util.List;
+import java.util.Properties;
 import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -274,6 +276,34 @@ class FencedTest {
     try (Connection c = rival.getConnection()) {
       assertThat(Statements.queryValue(c, "SELECT count(*) FROM notes WHERE id = '" + id + "'"))
           .isEqualTo(takenOver ? "0" : "1");
+    }
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"commit", "auto-commit", "SQL"})
+  void failureAfterTheWorksCommitIsNotReportedAsARollback(String how) throws Exception {
+    Fenced.Work work =
+        c -> {
+          add(c, 5);
+          switch (how) {
+            case "commit" -> c.commit();
+            case "auto-commit" -> c.setAutoCommit(true);
+            default -> Statements.execute(c, "COMMIT");
+          }
+          String endSession =
+              postgres ? "SELECT pg_terminate_backend(pg_backend_pid())" : "KILL CONNECTION_ID()";
+          Statements.execute(c, how.equals("SQL") ? "INSERT INTO notes VALUES (NULL)" : endSession);
+        };
+    assertThatThrownBy(() -> Fenced.run(pool, lease, work))
+        .isInstanceOf(OutcomeUnknownException.class);
+    assertThat(amount()).isEqualTo(105);
+  }
+
+  @Test
+  void workWithoutAPoolGetsTheDriversOwnClass() throws Exception {
+    var unpooled = new DriverDataSource(url, null, new Properties(), null, null);
+    try (Connection own = unpooled.getConnection()) {
+      Fenced.run(unpooled, lease, c -> assertThat(c).hasSameClassAs(own));
     }
   }
 
