@@ -6,7 +6,8 @@ import java.util.concurrent.CopyOnWriteArrayList;
 
 /**
  * Binds a sealed lease to a thread, whose transactions then present its token. Scopes can be
- * nested, and other threads do not inherit them. {@link LeaseTemplate} opens them.
+ * nested, and other threads inherit them only through a {@link LeaseTaskDecorator}. {@link
+ * LeaseTemplate} opens them.
  */
 public final class LeaseScope {
   private static final ThreadLocal<List<LeaseScope>> OPEN =
@@ -27,6 +28,11 @@ public final class LeaseScope {
     LeaseScope scope = new LeaseScope(lease, suspension);
     scope.threadScopes.add(scope);
     return scope;
+  }
+
+  /** Returns this thread's scopes, the outermost first. */
+  static List<LeaseScope> all() {
+    return List.copyOf(OPEN.get());
   }
 
   static List<Lease> leases() {
