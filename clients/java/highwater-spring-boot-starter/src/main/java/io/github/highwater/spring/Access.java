@@ -61,7 +61,7 @@ enum Access {
 
   /** Asks the server, because the driver knows only its own setting. */
   private static boolean isReadOnly(Connection connection) throws SQLException {
-    boolean postgres = connection.getMetaData().getDatabaseProductName().equals("PostgreSQL");
+    boolean postgres = DatabaseIdentity.isPostgres(connection);
     boolean readOnly;
     try (Statement statement = connection.createStatement();
         ResultSet rows = statement.executeQuery(postgres ? POSTGRES_READ_ONLY : MYSQL_READ_ONLY)) {

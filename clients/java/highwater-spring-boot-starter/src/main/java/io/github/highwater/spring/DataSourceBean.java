@@ -33,7 +33,8 @@ final class DataSourceBean {
   private final boolean hooked;
   private final Coverage coverage;
   private final WeakIdentityMap<Boolean> sealed = new WeakIdentityMap<>();
-  private final WeakIdentityMap<Boolean> missedSeal = new WeakIdentityMap<>();
+  private final WeakIdentityMap<Boolean> missedPostgresSeal = new WeakIdentityMap<>();
+  private final WeakIdentityMap<Boolean> missedMysqlSeal = new WeakIdentityMap<>();
   private final WeakIdentityMap<Boolean> lentUnfenced = new WeakIdentityMap<>();
   private final Probe probe = new Probe(this::borrowAndExamine);
   private volatile boolean managed;
@@ -148,17 +149,34 @@ final class DataSourceBean {
     }
     newcomers.forEach(lease -> lentUnfenced.put(lease, true));
     if (!routes && found != Access.NONE) {
-      newcomers.forEach(lease -> missedSeal.put(lease, true));
+      markSealMissed(connection, newcomers);
     }
     return false;
   }
 
-  private void sealOn(Connection connection, List<Lease> leases, Duration limit) {
+  private void markSealMissed(Connection reader, List<Lease> leases) throws SQLException {
+    for (Lease lease : leases) {
+      missedSeal(reader).put(lease, true);
+    }
+  }
+
+  /**
+   * Returns the leases whose work may have read a connection's database before this bean's seal.
+   * Only the product rules that out, because two servers of one product can share their data.
+   */
+  private WeakIdentityMap<Boolean> missedSeal(Connection connection) throws SQLException {
+    return DatabaseIdentity.isPostgres(connection) ? missedPostgresSeal : missedMysqlSeal;
+  }
+
+  private void sealOn(Connection connection, List<Lease> leases, Duration limit)
+      throws SQLException {
     leases.forEach(lease -> Guards.of(lending(connection)).seal(lease, limit));
-    if (leases.stream().anyMatch(each -> missedSeal.get(each) != null)) {
-      throw new IllegalStateException(
-          "data source '%s' was unavailable or could not seal when the work first read, so that read may be outdated; take the lease again"
-              .formatted(name));
+    for (Lease lease : leases) {
+      if (missedSeal(connection).get(lease) != null) {
+        throw new IllegalStateException(
+            "data source '%s' was unavailable or could not seal when the work first read, so that read may be outdated; take the lease again"
+                .formatted(name));
+      }
     }
     leases.forEach(this::markSealed);
   }
@@ -223,7 +241,7 @@ final class DataSourceBean {
         }
       } else {
         // It may well have no guard, so only work that goes on to use one there must fail.
-        missing.forEach(lease -> other.missedSeal.put(lease, true));
+        other.markSealMissed(reader, missing);
       }
     }
   }

@@ -17,6 +17,10 @@ final class DatabaseIdentity {
 
   private DatabaseIdentity() {}
 
+  static boolean isPostgres(Connection connection) throws SQLException {
+    return connection.getMetaData().getDatabaseProductName().equals("PostgreSQL");
+  }
+
   /**
    * Returns nothing if the server does not say. The result changes when the server restarts, so
    * only equal results prove anything. With auto-commit off, the query can begin a transaction.

@@ -7,6 +7,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
@@ -16,6 +17,7 @@ import org.junit.jupiter.params.provider.Arguments;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.context.ApplicationContext;
+import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 
 /** The database of a data source without a manager changes while the application runs. */
@@ -95,6 +97,48 @@ class ChangingDatabasesTest extends CoverageFixture {
               recovered.complete(null);
               requireFenced(context, jdbc(context, "unused"), SECOND);
             });
+  }
+
+  @Test
+  void readFromMariaDbDoesNotOutdateASlowPoolOfPostgres() {
+    readBeforePoolConnects(
+        SECOND,
+        slow -> {
+          assertThat(slow.update("INSERT INTO invoices VALUES (?, 0)", id)).isOne();
+          requireSealed(SECOND);
+        });
+  }
+
+  @Test
+  void readFromMariaDbMayOutdateASlowPoolOfMariaDb() {
+    readBeforePoolConnects(
+        MARIADB,
+        slow ->
+            assertThatThrownBy(() -> slow.execute("SELECT 1"))
+                .hasStackTraceContaining("take the lease again"));
+  }
+
+  private void readBeforePoolConnects(String url, Consumer<JdbcTemplate> restOfJob) {
+    var hasRead = new CompletableFuture<Void>();
+    class Slow extends DriverManagerDataSource {
+      @Override
+      public Connection getConnection() throws SQLException {
+        hasRead.join();
+        return pool(url).getConnection();
+      }
+    }
+    other.setUrl(MARIADB_READER);
+    application
+        .withBean("slow", DataSource.class, Slow::new)
+        .run(
+            context ->
+                underLease(
+                    context,
+                    () -> {
+                      read(context);
+                      hasRead.complete(null);
+                      restOfJob.accept(jdbc(context, "slow"));
+                    }));
   }
 
   @Test
