@@ -2,6 +2,8 @@
 package java
 
 import (
+	"io"
+	"net"
 	"net/url"
 	"strings"
 	"testing"
@@ -30,3 +32,30 @@ func startReplica(t *testing.T, primary *pgtest.Server) *pgtest.Server {
 }
 
 func endpoints(node string) string { return "HIGHWATER_ENDPOINTS=" + node }
+
+// overTCP returns a TCP address that leads to a Unix socket, which JDBC drivers cannot dial.
+func overTCP(t *testing.T, socket string) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	t.Cleanup(func() { listener.Close() })
+	forward := func(to, from net.Conn) {
+		io.Copy(to, from)
+		to.Close()
+	}
+	go func() {
+		for {
+			driver, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			server, err := net.Dial("unix", socket)
+			if err != nil {
+				driver.Close()
+				continue
+			}
+			go forward(server, driver)
+			go forward(driver, server)
+		}
+	}()
+	return listener.Addr().String()
+}

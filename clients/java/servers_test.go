@@ -4,8 +4,6 @@ package java
 
 import (
 	"crypto/tls"
-	"io"
-	"net"
 	"regexp"
 	"strings"
 	"testing"
@@ -18,6 +16,7 @@ import (
 
 const jdbcTables = `
 CREATE TABLE invoices (id varchar(100) PRIMARY KEY, amount int NOT NULL);
+CREATE TABLE staging (id varchar(100) PRIMARY KEY);
 CREATE TABLE notes (id varchar(100) PRIMARY KEY);
 CREATE TABLE guarded_lines (id varchar(100), n int, PRIMARY KEY (id, n));
 CREATE TABLE plain_lines (id varchar(100), n int, PRIMARY KEY (id, n));`
@@ -38,14 +37,14 @@ func startServers(t *testing.T) []string {
 	primary := pgtest.Start(t)
 	postgres, db := primary.TCPURL("postgres"), primary.Open(t, "postgres", "postgres")
 	_, err := db.Exec(jdbcTables + `CREATE USER app PASSWORD 'app'; CREATE USER reader PASSWORD 'app';
-		GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA public TO app`)
+		GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA public TO app; ALTER TABLE staging OWNER TO app`)
 	must(t, err)
 	run(t, nil, "psql", postgres, "-c", "CREATE DATABASE second", "-c", "CREATE DATABASE unguarded")
 	second := primary.TCPURL("second")
 	run(t, nil, "psql", second, "-c", jdbcTables+"GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA public TO app")
 	mariaDB := startMariaDB(t, "CREATE DATABASE billing CHARACTER SET utf8mb4; USE billing;"+jdbcTables+`
 		CREATE USER app IDENTIFIED BY 'app', reader IDENTIFIED BY 'app', operator IDENTIFIED BY 'app';
-		GRANT ALL ON *.* TO operator;
+		GRANT ALL ON *.* TO operator; GRANT ALL ON staging TO app; GRANT CREATE TEMPORARY TABLES ON billing.* TO app;
 		GRANT SELECT, INSERT, UPDATE ON billing.* TO app; GRANT SELECT ON billing.* TO reader`) + "/billing"
 	for _, target := range []string{postgres, second, "mysql://root@" + mariaDB} {
 		for _, table := range []string{"invoices", "guarded_lines"} {
@@ -103,33 +102,9 @@ func TestClientSurvivesFaults(t *testing.T) {
 	}
 }
 
-// startMariaDB starts a server, runs setup, and returns a TCP address that leads to its Unix socket, which JDBC drivers
-// cannot dial.
+// startMariaDB starts a server, runs setup, and returns its TCP address.
 func startMariaDB(t *testing.T, setup string) string {
 	mariaDB := mytest.Start(t)
 	mariaDB.Run(t, setup)
-	socket := mariaDB.Socket(t)
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	t.Cleanup(func() { listener.Close() })
-	forward := func(to, from net.Conn) {
-		io.Copy(to, from)
-		to.Close()
-	}
-	go func() {
-		for {
-			driver, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			server, err := net.Dial("unix", socket)
-			if err != nil {
-				driver.Close()
-				continue
-			}
-			go forward(server, driver)
-			go forward(driver, server)
-		}
-	}()
-	return listener.Addr().String()
+	return overTCP(t, mariaDB.Socket(t))
 }

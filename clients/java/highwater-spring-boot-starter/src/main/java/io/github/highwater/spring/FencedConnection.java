@@ -12,6 +12,8 @@ import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.ArrayDeque;
+import java.util.Deque;
 import java.util.List;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
@@ -26,11 +28,13 @@ import org.springframework.util.ReflectionUtils;
  *
  * <p>Tokens are presented before each write, and an auto-commit write gets a transaction of its own
  * for that. Reads need none, because the connection was borrowed after the seal. A transaction that
- * calls the guard itself, as a manager's does, is left alone.
+ * calls the guard itself, as a manager's does, needs no further token. A manager's claim is told of
+ * the work's own commits, and is renewed after DDL that commits.
  */
 final class FencedConnection implements InvocationHandler, MethodInterceptor {
   private final Connection target;
   private final List<Lease> borrowedUnder;
+  private final Deque<Claim> claims = new ArrayDeque<>(); // of managers, the innermost first
   private List<Lease> presented = List.of(); // by this class, in the open transaction
   private boolean claimsItself; // in the open transaction
   private boolean controlledBySql;
@@ -47,6 +51,23 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     return type.isInterface()
         ? proxy(connection, fenced)
         : Proxies.standIn(connection, fenced).orElse(connection);
+  }
+
+  /**
+   * Watches a connection for a claim until the returned action runs. Does nothing if the connection
+   * has passed no hook.
+   */
+  static Runnable watch(Connection connection, Claim claim) {
+    try {
+      if (!connection.isWrapperFor(FencedConnection.class)) {
+        return () -> {};
+      }
+      FencedConnection fenced = connection.unwrap(FencedConnection.class);
+      fenced.claims.push(claim);
+      return () -> fenced.claims.remove(claim);
+    } catch (SQLException | UnsupportedOperationException opaqueWrapper) {
+      return () -> {};
+    }
   }
 
   /** Undoes {@link #wrap}, and returns any other value unchanged. */
@@ -79,8 +100,14 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
         var statement = (Statement) forward(proxy, target, method, args);
         return proxy(statement, new FencedStatement((Connection) proxy, statement, kind(args)));
       }
+      case "isWrapperFor", "unwrap" -> {
+        if (args[0] == FencedConnection.class) {
+          return method.getName().equals("unwrap") ? this : true;
+        }
+      }
       case "commit" -> {
         checkLeases();
+        claims.forEach(Claim::markPartlyCommitted);
         transactionEnds();
       }
       case "rollback" -> {
@@ -90,6 +117,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       }
       case "setAutoCommit" -> {
         if ((Boolean) args[0]) {
+          claims.forEach(Claim::markPartlyCommitted);
           transactionEnds();
         }
       }
@@ -117,25 +145,44 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
   private Object execute(SqlKind kind, Statement statement, Execution execution) throws Throwable {
     claimsItself |= kind == SqlKind.CLAIM && !target.getAutoCommit();
     controlledBySql |= kind == SqlKind.CONTROL;
-    if (claimsItself
-        || controlledBySql
-        || readOnly
-        || (kind != SqlKind.WRITE && kind != SqlKind.CALL)) {
+    if (kind == SqlKind.COMMIT || kind == SqlKind.CONTROL) {
+      claims.forEach(Claim::markPartlyCommitted);
+    }
+    boolean ddl = kind == SqlKind.DDL || kind == SqlKind.TRUNCATE;
+    if (!ddl && kind != SqlKind.WRITE && kind != SqlKind.CALL) {
       return execution.run();
+    }
+    if (ddl && !claims.isEmpty() && !DatabaseIdentity.isPostgres(target)) {
+      return betweenTransactions(claims.peek(), execution);
     }
     // The connection may have outlived a scope, or moved to another thread.
     List<Lease> leases = LeaseScope.leases().stream().filter(borrowedUnder::contains).toList();
-    if (leases.isEmpty()) {
+    if (leases.isEmpty() || claimsItself || readOnly) {
       return execution.run();
     }
-    if (target.getAutoCommit()) {
-      return kind == SqlKind.WRITE
-          ? inOwnTransaction(leases, statement, execution)
-          : execution.run();
+    boolean autoCommit = target.getAutoCommit();
+    boolean mayForbidTransaction = kind == SqlKind.DDL || (kind == SqlKind.CALL && autoCommit);
+    if (mayForbidTransaction || controlledBySql) {
+      leases.forEach(Lease::check);
+      return execution.run();
+    }
+    if (autoCommit) {
+      return inOwnTransaction(leases, statement, execution);
     }
     presented = leases; // even if that fails, so that the earlier writes cannot commit
     present(leases);
     return execution.run();
+  }
+
+  /** Runs DDL that commits a manager's transaction, as it does even if it then fails. */
+  private Object betweenTransactions(Claim claim, Execution ddl) throws Throwable {
+    claim.beforeCommit();
+    claims.forEach(Claim::markPartlyCommitted);
+    try {
+      return ddl.run();
+    } finally {
+      claim.afterInnerTransaction();
+    }
   }
 
   private Object inOwnTransaction(List<Lease> leases, Statement statement, Execution execution)
@@ -236,7 +283,8 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
             () -> forward(proxy, statement, method, args));
       }
       if (name.equals("addBatch") && args != null && prepared != SqlKind.WRITE) {
-        prepared = kind(args);
+        SqlKind added = kind(args);
+        prepared = added == SqlKind.OTHER ? prepared : added;
       }
       return forward(proxy, statement, method, args);
     }

@@ -24,6 +24,7 @@ final class ManagedTransaction implements TransactionSynchronization {
   private final Object resource;
   private final List<Runnable> cleanups = new ArrayList<>();
   private Claim claim; // null without a lease, and in a read-only transaction
+  private Runnable stopWatching = () -> {};
   private RuntimeException refusal;
   private RuntimeException completionError;
   private boolean commitSent;
@@ -67,6 +68,7 @@ final class ManagedTransaction implements TransactionSynchronization {
       database.requirePrimary();
     } else {
       claim = Claim.present(database.connection(), leases);
+      stopWatching = FencedConnection.watch(database.connection(), claim);
     }
   }
 
@@ -97,6 +99,12 @@ final class ManagedTransaction implements TransactionSynchronization {
     if (claim != null && !finished && database.sharesConnections()) {
       claim.afterInnerTransaction();
     }
+  }
+
+  /** The next commit is the manager's own. */
+  @Override
+  public void beforeCompletion() {
+    stopWatching.run();
   }
 
   @Override
@@ -159,7 +167,11 @@ final class ManagedTransaction implements TransactionSynchronization {
       return;
     }
     try {
-      claim.afterCommit();
+      if (committed) {
+        claim.afterCommit();
+      } else {
+        claim.afterRollback();
+      }
     } catch (OutcomeUnknownException e) {
       throw counts.failed(e);
     }

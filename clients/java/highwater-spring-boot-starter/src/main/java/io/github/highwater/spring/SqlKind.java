@@ -9,6 +9,11 @@ import java.util.regex.Pattern;
  */
 enum SqlKind {
   WRITE,
+  /** A write that is also {@link #DDL}. */
+  TRUNCATE,
+  /** Commits on MariaDB and MySQL. On PostgreSQL, some of it cannot run in a transaction. */
+  DDL,
+  COMMIT,
   /** A procedure call, which may write, but may also commit. */
   CALL,
   /** A call of the guard: the transaction presents its own tokens. */
@@ -21,6 +26,8 @@ enum SqlKind {
       Pattern.compile("(?i)\\w+\\s+fence\\.(enter|take_over|maintenance)");
   private static final Pattern WRITES = Pattern.compile("(?i)\\b(insert|update|delete|merge)\\b");
   private static final Pattern LOCK_TABLES = Pattern.compile("(?i)lock\\s+tables\\b");
+  private static final Pattern SESSION_ONLY =
+      Pattern.compile("(?i)(create|drop)[^a-z]+(or\\s+replace\\s+)?(temporary|prepare)\\b");
 
   static SqlKind of(String sql) {
     int start = firstWord(sql);
@@ -34,6 +41,10 @@ enum SqlKind {
     return switch (sql.substring(start, end).toLowerCase(Locale.ROOT)) {
       case "insert", "update", "delete", "merge", "replace" -> WRITE;
       case "with" -> WRITES.matcher(sql).find() ? WRITE : OTHER;
+      case "truncate" -> TRUNCATE;
+      case "create", "alter", "drop", "rename", "analyze", "optimize" ->
+          startsWith(SESSION_ONLY, sql, start) ? OTHER : DDL;
+      case "commit" -> COMMIT;
       case "call" -> CALL;
       case "begin", "start", "xa" -> CONTROL;
       case "lock" -> startsWith(LOCK_TABLES, sql, start) ? CONTROL : OTHER;

@@ -22,6 +22,12 @@ class SqlKindTest {
           CLAIM   | CALL fence.take_over('a', 1, 'b')
           CONTROL | START TRANSACTION
           CONTROL | LOCK TABLES t WRITE
+          COMMIT  | COMMIT
+          TRUNCATE| truncate t
+          DDL     | DROP TABLE temporary
+          DDL     | RENAME TABLE a TO b
+          OTHER   | CREATE OR REPLACE TEMPORARY TABLE t (a int)
+          OTHER   | DROP /*!40005 TEMPORARY */ TABLE t
           OTHER   | LOCK TABLE t
           OTHER   | WITH a AS (SELECT updated FROM t) SELECT * FROM a
           OTHER   | (SELECT 'fence.enter' FROM t) FOR UPDATE
