@@ -4,7 +4,6 @@ import io.github.highwater.spring.HighwaterAutoConfiguration;
 import io.github.highwater.spring.HighwaterProperties;
 import io.github.highwater.spring.LeaseTemplate;
 import net.javacrumbs.shedlock.core.LockProvider;
-import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.context.annotation.Bean;
@@ -25,12 +24,6 @@ public final class HighwaterShedLockAutoConfiguration {
   HighwaterLockProvider highwaterLockProvider(
       LeaseTemplate leases, HighwaterProperties properties) {
     return new HighwaterLockProvider(leases, properties.shedlock().leaseTtl());
-  }
-
-  @Bean
-  @Lazy(false)
-  LockSettingsCheck highwaterLockSettingsCheck(ConfigurableListableBeanFactory beans) {
-    return new LockSettingsCheck(beans);
   }
 
   @Bean

@@ -18,8 +18,8 @@ import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils.MethodFilter;
 
 /**
- * Logs at startup each job whose lock other providers accept but the cluster does not, because it
- * may not be due for days. Such a job can only fail, so the rest of the application still starts.
+ * Logs at startup each job that will run without a lease, or whose lock other providers accept but
+ * the cluster does not. The job may not be due for days. The rest of the application still starts.
  */
 final class LockSettingsCheck implements SmartInitializingSingleton {
   private static final Logger LOG = System.getLogger(HighwaterLockProvider.class.getName());
@@ -35,12 +35,33 @@ final class LockSettingsCheck implements SmartInitializingSingleton {
   @Override
   public void afterSingletonsInstantiated() {
     var extractor = beans.getBeanProvider(ExtendedLockConfigurationExtractor.class).getIfUnique();
-    if (extractor == null) {
-      return; // there is no @EnableSchedulerLock
-    }
+    var providers = new LockProviders(beans);
     for (String name : beans.getBeanNamesForType(Object.class, true, false)) {
-      jobsOf(name).forEach(job -> check(extractor, job));
+      for (Method job : jobsOf(name)) {
+        if (extractor == null) {
+          warn(job, "@EnableSchedulerLock is missing; add it to a configuration class");
+          continue;
+        }
+        providers
+            .foreignProviderOf(AutoProxyUtils.determineTargetClass(beans, name), job)
+            .ifPresentOrElse(
+                provider ->
+                    warn(
+                        job,
+                        "its LockProvider is "
+                            + provider
+                            + "; remove that bean, or exclude the auto-configuration that defines it"),
+                () -> check(extractor, job));
+      }
     }
+  }
+
+  private static void warn(Method job, String reasonAndRemedy) {
+    LOG.log(
+        Level.WARNING,
+        ClassUtils.getQualifiedMethodName(job)
+            + " will run without a Highwater lease, so its writes are not fenced: "
+            + reasonAndRemedy);
   }
 
   private Set<Method> jobsOf(String bean) {

@@ -46,7 +46,9 @@ class LockProviderTest {
       new ApplicationContextRunner()
           .withConfiguration(
               AutoConfigurations.of(
-                  HighwaterAutoConfiguration.class, HighwaterShedLockAutoConfiguration.class))
+                  HighwaterAutoConfiguration.class,
+                  HighwaterShedLockAutoConfiguration.class,
+                  JobCheckAutoConfiguration.class))
           .withBean(Client.class, () -> client);
 
   @AfterEach

@@ -65,6 +65,7 @@ class ManualTest {
       import org.springframework.context.annotation.*;
       import org.springframework.jdbc.core.*;
       import org.springframework.scheduling.annotation.*;
+      import org.springframework.scheduling.concurrent.*;
       import org.springframework.stereotype.*;
       import org.springframework.transaction.annotation.*;
       """;
