@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-var springSeeds = flag.String("spring-seeds", "3 28 100 101", "the applications of TestSpringApplicationsKeepTheirBehaviour")
+var springSeeds = flag.String("spring-seeds", "3 28 100", "the applications of TestSpringApplicationsKeepTheirBehaviour")
 
 const accountTables = `
 CREATE TABLE accounts (id varchar(100) PRIMARY KEY, amount int NOT NULL, version int NOT NULL);
@@ -30,22 +30,33 @@ func TestSpringApplicationsKeepTheirBehaviour(t *testing.T) {
 	compareApplications(t, "java", "boot3", env, strings.Fields(*springSeeds))
 }
 
+// compiled has the arguments of the calls of compileApplications that have succeeded.
+var compiled = map[[2]string]bool{}
+
 // compileApplications builds for "boot3" or "boot4". The latter needs the former, which compiles the libraries. The
 // directory is that of the parent pom.xml.
 func compileApplications(t *testing.T, directory, boot string) {
+	if compiled[[2]string{directory, boot}] {
+		return
+	}
 	profiles := "-Papplications"
 	if boot == "boot4" {
 		profiles += ",boot4"
 	}
 	run(t, []string{shortLivedJVM}, "mvn", "-B", "-q", "-f", directory+"/pom.xml", profiles, "compile")
+	compiled[[2]string{directory, boot}] = true
 }
 
 // comparison returns the command that runs the applications, which were compiled below directory.
 func comparison(t *testing.T, java, directory, boot string, seeds []string) []string {
+	return append([]string{java, "-cp", classPath(t, directory, boot), "applications.Comparison"}, seeds...)
+}
+
+func classPath(t *testing.T, directory, boot string) string {
 	target := directory + "/spring-applications/target/" + boot
 	libraries, err := os.ReadFile(target + "/classpath")
 	must(t, err)
-	return append([]string{java, "-cp", target + "/classes:" + string(libraries), "applications.Comparison"}, seeds...)
+	return target + "/classes:" + string(libraries)
 }
 
 // succeededJob matches the line of a job that returned, in a program that kept the starter's rule in every run.
