@@ -14,6 +14,7 @@ import java.util.logging.Logger;
 import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.spring.annotation.LockProviderToUse;
 import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
+import net.javacrumbs.shedlock.util.TrackingLockProviderWrapper;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
@@ -89,7 +90,8 @@ class UnfencedJobsTest {
     @Bean
     @Lazy
     LockProvider wrapped(LeaseTemplate leases) {
-      return new HighwaterLockProvider(leases, Duration.ofSeconds(15))::lock;
+      var provider = new HighwaterLockProvider(leases, Duration.ofSeconds(15));
+      return new TrackingLockProviderWrapper(provider);
     }
   }
 

@@ -91,7 +91,7 @@ class DdlTest extends DatabaseFixture {
         () -> {
           client.expire(id);
           for (String late : List.of("TRUNCATE staging", "DROP TABLE staging", "CALL reload()")) {
-            assertThatThrownBy(() -> sql.execute(late), late)
+            assertThatThrownBy(() -> sql.execute(late), "%s", late)
                 .isInstanceOf(LeaseLostException.class);
           }
         });

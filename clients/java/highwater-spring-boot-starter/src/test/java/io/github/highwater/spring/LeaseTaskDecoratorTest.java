@@ -19,8 +19,6 @@ import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 
 class LeaseTaskDecoratorTest extends DatabaseFixture {
   private final ThreadPoolTaskExecutor executor = new ThreadPoolTaskExecutor(); // has one thread
-  private final Runnable write = () -> add(5);
-  private final Runnable transaction = () -> in("REQUIRED", status -> add(7));
 
   LeaseTaskDecoratorTest() {
     super(TestApplication.urls()[0], "jdbc");
@@ -37,13 +35,14 @@ class LeaseTaskDecoratorTest extends DatabaseFixture {
   void taskHasTheLeasesOfItsSubmitterOnly() {
     Runnable job =
         () -> {
-          executor.submitCompletable(write).join();
-          executor.submitCompletable(transaction).join();
+          executor.submitCompletable(this::write).join();
+          executor.submitCompletable(this::writeInTransaction).join();
           assertThat(executor.submitCompletable(LeaseScope::currentLease).join())
               .isSameAs(LeaseScope.currentLease());
         };
     leases.run(lease, () -> leases.run(id + "/2", HoldOptions.noWait(), job));
-    assertThatThrownBy(executor.submit(write)::get).hasStackTraceContaining("fence unclaimed");
+    assertThatThrownBy(() -> executor.submit(this::write).get())
+        .hasStackTraceContaining("fence unclaimed");
     assertThat(amount()).isEqualTo(112);
   }
 
@@ -53,7 +52,7 @@ class LeaseTaskDecoratorTest extends DatabaseFixture {
         lease,
         () -> {
           successorAdds(1);
-          for (Runnable task : List.of(write, transaction)) {
+          for (Runnable task : List.<Runnable>of(this::write, this::writeInTransaction)) {
             for (Future<?> future :
                 List.of(executor.submit(task), executor.submitCompletable(task))) {
               assertThatThrownBy(future::get).hasCauseInstanceOf(LeaseLostException.class);
@@ -67,7 +66,7 @@ class LeaseTaskDecoratorTest extends DatabaseFixture {
   void taskThatRunsOnItsSubmittersThreadJoinsItsTransaction() {
     fenced(
         status -> {
-          new LeaseTaskDecorator().decorate(write).run();
+          new LeaseTaskDecorator().decorate(this::write).run();
           assertThat(LeaseScope.currentLease()).isSameAs(lease);
         });
     assertThat(amount()).isEqualTo(105);
@@ -81,9 +80,17 @@ class LeaseTaskDecoratorTest extends DatabaseFixture {
   @Test
   void asyncMethodIsFenced() {
     try (var async = new AnnotationConfigApplicationContext(JobThreads.class, Worker.class)) {
-      leases.run(lease, () -> async.getBean(Worker.class).run(write).join());
+      leases.run(lease, () -> async.getBean(Worker.class).run(this::write).join());
     }
     assertThat(amount()).isEqualTo(105);
+  }
+
+  private void write() {
+    add(5);
+  }
+
+  private void writeInTransaction() {
+    in("REQUIRED", status -> add(7));
   }
 
   @EnableAsync
