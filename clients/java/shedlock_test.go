@@ -3,6 +3,7 @@
 package java
 
 import (
+	"database/sql"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
+	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/internal/testkit/pgtest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
@@ -57,11 +59,13 @@ func TestShedLockStepsWorkAsPrinted(t *testing.T) {
 		"</dependencies>", block("xml", "highwater-shedlock")+"</dependencies>", 1))
 	shop.add("src/main/resources/application.properties", block("properties", "highwater.endpoints"))
 	shop.remove("src/main/java/shop/Locks.java")
-	shop.run(nil, block("sh", "V2__guard.sql"))
+	shop.run(nil, block("sh", "postgresql/V2__guard.sql"))
+	shop.run(nil, block("sh", "mariadb/V2__guard.sql"))
 	shop.add("src/main/resources/application.properties", block("properties", "spring.flyway"))
 	shop.add("src/test/java/shop/TestLocks.java", shopHeader+block("java", "class TestLocks"))
 	shop.add("src/test/resources/config/application.properties", block("properties", "transactions.enabled"))
 	shop.run(nil, "mvn -B -q package -DfailIfNoTests")
+	t.Run("MariaDB", func(t *testing.T) { deployOnMariaDB(t, shop) })
 
 	server := pgtest.Start(t)
 	run(t, nil, "psql", server.TCPURL("postgres"), "-c", "CREATE USER app PASSWORD 'app'",
@@ -70,15 +74,8 @@ func TestShedLockStepsWorkAsPrinted(t *testing.T) {
 		return []string{shortLivedJVM, "SPRING_DATASOURCE_URL=" + jdbcURL(t, server.TCPURL(database))}
 	}
 
-	deployed := testkit.Start(t, testbin.Command(t, append(on("production"), endpoints(clustertest.Single(t))),
-		"java", "-jar", filepath.Join(shop.dir, "target/shop.jar"), "--billing.cron=* * * * * *"))
-	deployed.AwaitOutput(t, strings.Split(testkit.BlockWith(t, "docs/reference/spring.md", "text", "fencing"), ";")[0], 1)
 	db := server.Open(t, "postgres", "production")
-	testkit.Until(t, "the job's write", func() bool {
-		var amount int
-		must(t, db.QueryRow("SELECT amount FROM invoices").Scan(&amount))
-		return amount == 107
-	})
+	deploy(t, shop, db, append(on("production"), endpoints(clustertest.Single(t))))
 	const unfenced = "UPDATE invoices SET amount = 0"
 	_, err = db.Exec(unfenced)
 	must(t, err)
@@ -92,6 +89,45 @@ func TestShedLockStepsWorkAsPrinted(t *testing.T) {
 	_, err = enforced.Exec("INSERT INTO invoices (id, amount) VALUES ('B-1043', 1)")
 	must(t, err)
 	if _, err := enforced.Exec(unfenced); err == nil || !strings.Contains(err.Error(), "TF002") {
+		t.Errorf("a write without a token returned %v, want TF002", err)
+	}
+}
+
+// deploy starts the application, and waits until its job has written.
+func deploy(t *testing.T, shop project, db *sql.DB, env []string) {
+	deployed := testkit.Start(t, testbin.Command(t, env,
+		"java", "-jar", filepath.Join(shop.dir, "target/shop.jar"), "--billing.cron=* * * * * *"))
+	deployed.AwaitOutput(t, strings.Split(testkit.BlockWith(t, "docs/reference/spring.md", "text", "fencing"), ";")[0], 1)
+	testkit.Until(t, "the job's write", func() bool {
+		var amount int
+		must(t, db.QueryRow("SELECT amount FROM invoices").Scan(&amount))
+		return amount == 107
+	})
+}
+
+// deployOnMariaDB also verifies the guard, because Flyway could drop the comments that the server executes.
+func deployOnMariaDB(t *testing.T, shop project) {
+	server := mytest.Start(t)
+	server.Run(t, `CREATE DATABASE production CHARACTER SET utf8mb4; CREATE USER app IDENTIFIED BY 'app';
+		GRANT SELECT, INSERT, UPDATE, DELETE ON production.* TO app`)
+	address := overTCP(t, server.Socket(t)) + "/production"
+	env := []string{
+		shortLivedJVM, endpoints(clustertest.Single(t)), "SPRING_DATASOURCE_URL=jdbc:mariadb://" + address,
+		"SPRING_DATASOURCE_USERNAME=app", "SPRING_DATASOURCE_PASSWORD=app",
+		"SPRING_FLYWAY_USER=root", "SPRING_FLYWAY_PASSWORD=",
+	}
+	db := server.Open(t, "root", "production")
+	deploy(t, shop, db, env)
+	run(t, env, "env", "highwater", "fence", "verify", "mysql://root@"+address)
+
+	enforce := strings.NewReplacer("postgres://", "mysql://", "--no-transaction", "--writer app@%", "postgresql", "mariadb")
+	for _, migration := range []string{"V3__report_guard.sql", "V4__enforce_guard.sql"} {
+		project{t, shop.dir}.run(nil, enforce.Replace(testkit.BlockWith(t, springPage, "sh", migration)))
+	}
+	files := "filesystem:" + shop.dir + "/src/main/resources/db/vendor/mariadb"
+	deploy(t, shop, db, append(env, "SPRING_FLYWAY_LOCATIONS=classpath:db/migration,"+files)) // only migrates
+	run(t, env, "env", "highwater", "fence", "verify", "--static", "mysql://root@"+address)
+	if _, err := db.Exec("UPDATE invoices SET amount = 0"); err == nil || !strings.Contains(err.Error(), "TF002") {
 		t.Errorf("a write without a token returned %v, want TF002", err)
 	}
 }
