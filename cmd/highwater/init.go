@@ -113,8 +113,9 @@ func copyCommands(nodes []setup.Written) (commands []string) {
 		if strings.Contains(host, ":") {
 			host = "[" + host + "]"
 		}
-		commands = append(commands, fmt.Sprintf("scp -rp %s %s && ssh root@%s 'cd %s && chown -R highwater . && mv ./%s/* .'",
-			shellPath(n.Dir), shell.Quote("root@"+host+":"+setup.InstallDir+"/"), n.Host, setup.InstallDir, n.ID))
+		install := fmt.Sprintf("cd %s && chown -R highwater . && mv ./%s/* . && rm -r ./%[2]s", setup.InstallDir, n.ID)
+		commands = append(commands, fmt.Sprintf("scp -rp %s %s && ssh root@%s '%s'",
+			shellPath(n.Dir), shell.Quote("root@"+host+":"+setup.InstallDir+"/"), n.Host, install))
 	}
 	return commands
 }

@@ -136,7 +136,7 @@ func askMember(ctx context.Context, config client.Config) (wire.Cluster, error) 
 // printUpdate gives the copy command for every node, because an earlier change may not have reached its machine.
 func (c *initCommand) printUpdate(w io.Writer, u *setup.Update) {
 	if len(u.Changes) == 0 {
-		fmt.Fprintf(w, "Nothing changed: %s is up to date.\n", c.Dir)
+		fmt.Fprintf(w, "Nothing changed: %s is up to date.\n", shellPath(c.Dir))
 	} else {
 		fmt.Fprintln(w, "Changed:")
 	}
@@ -147,7 +147,7 @@ func (c *initCommand) printUpdate(w io.Writer, u *setup.Update) {
 		fmt.Fprintf(w, "Issued a new %s key. It works once the nodes have their new files.\n", name)
 	}
 	printStep(w, fmt.Sprintf("The copy replaces whatever was edited on the machines, so bring such edits into %s first.\n"+
-		"Copy each node's files to its machine:", c.Dir), copyCommands(u.Nodes)...)
+		"Copy each node's files to its machine:", shellPath(c.Dir)), copyCommands(u.Nodes)...)
 	printStart(w, slices.DeleteFunc(slices.Clone(u.Nodes), func(n setup.Written) bool { return !slices.Contains(u.Added, n.ID) }))
 	if len(u.Restart) == 0 {
 		fmt.Fprintln(w, "\nNo node needs a restart for this update.")

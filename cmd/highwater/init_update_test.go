@@ -114,6 +114,10 @@ func TestUpdateAddsRevokesAndRotatesKeys(t *testing.T) {
 	must(t, os.Remove(d.path("operator.env")))
 	d.update("earlier key named operator")
 	d.wantAccepted(true, own()...)
+	d.edit("operator.env", `hwk_\S+`, "")
+	d.edit("n2/highwater.env", `.*API_KEY.*\n`, "")
+	d.update("Issued a new operator key")
+	d.wantAccepted(true, own()...)
 	d.edit("operator.env", `hwk_\S+`, `"$$(pass show highwater)"`)
 	d.unchanged(exitDone, "Nothing changed", "--update")
 }

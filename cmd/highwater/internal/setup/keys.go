@@ -114,13 +114,11 @@ func (c *configuration) joinKey(keys *keyFile) string {
 	return ""
 }
 
-// planKeys replaces the operator's key and the join key if their lines are gone. It leaves a key alone that the user
-// keeps elsewhere, such as in a key file or a password manager.
+// planKeys replaces the operator's key and the join key if they or their lines are gone.
 func (u *Update) planKeys() (err error) {
-	key := u.operator.get("API_KEY")
-	revoked := isLiteral(key) && !u.keys.accepts(key)
-	if revoked || !exists(u.operator.path) {
-		if key, err = u.issue("operator", "admin:*", "operate:*", "lease:*", "sequence:*"); err != nil {
+	if u.needsKey(u.operator) {
+		key, err := u.issue("operator", "admin:*", "operate:*", "lease:*", "sequence:*")
+		if err != nil {
 			return err
 		}
 		u.operator.set("API_KEY", key)
@@ -132,8 +130,7 @@ func (u *Update) planKeys() (err error) {
 			return hint.With(fmt.Errorf("%s: must give admin:* to the API key in %s", u.keys.path, m.settings.path),
 				"a node needs that permission to join; restore it, or delete the key's line to get a new key")
 		}
-		inKeyFile := key == "" && m.settings.get("API_KEY_FILE") != ""
-		if inKeyFile || u.keys.accepts(key) {
+		if !u.needsKey(m.settings) {
 			continue
 		}
 		if joinKey == "" {
@@ -149,8 +146,17 @@ func (u *Update) planKeys() (err error) {
 	return nil
 }
 
-// isLiteral reports whether a value is set, and needs no shell to compute it.
-func isLiteral(value string) bool { return value != "" && !strings.ContainsAny(value, "$`") }
+// needsKey is false for an API key that works, and for one that the user keeps in a key file or a password manager.
+func (u *Update) needsKey(f *envFile) bool {
+	key := f.get("API_KEY")
+	if key == "" {
+		return f.get("API_KEY_FILE") == ""
+	}
+	return isLiteral(key) && !u.keys.accepts(key)
+}
+
+// isLiteral reports whether a value needs no shell to compute it.
+func isLiteral(value string) bool { return !strings.ContainsAny(value, "$`") }
 
 func (u *Update) issue(name string, rights ...string) (key string, _ error) {
 	if slices.ContainsFunc(keyLines(u.keys.text), func(l keyLine) bool { return l.Name == name }) {

@@ -119,15 +119,16 @@ func (u *Update) readOperator() error {
 	ca := path.Join(c.absoluteDir, certsDir, caFile)
 	f, err := readEnvFile(c.path(operatorFile))
 	f.exported = true
-	if errors.Is(err, fs.ErrNotExist) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if f.assignments() == nil {
 		f.set("ENDPOINTS", "")
 		f.set("TLS_CA", ca)
-	} else if err != nil {
-		return err
 	}
 	// What only a shell can compute is in the environment, if the user has sourced the file.
 	value := func(name string) string {
-		if written := f.get(name); written == "" || isLiteral(written) {
+		if written := f.get(name); isLiteral(written) {
 			return written
 		}
 		return clientenv.Get("HIGHWATER_" + name)
