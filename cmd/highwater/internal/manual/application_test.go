@@ -21,8 +21,8 @@ import (
 // applicationFunctions start the application in a shell of newMachines, and wait for it. retried returns once it has
 // tried every node again, and served once it has got more numbers of every kind.
 //
-// receipt is a second application, which starts its sequence above its own data as the manual teaches. No recovery names
-// that sequence. It discards a value each time, as a failed transaction would.
+// receipt is a second application, which starts its sequence above its own data as the manual teaches. It
+// discards a value each time, as a failed transaction would.
 const applicationFunctions = `
 start_application() {
   touch issued

@@ -57,8 +57,8 @@ func TestRunbookRestoreBesideAReleasedNodeKeepsItsLeases(t *testing.T) {
 		t.Run(old, func(t *testing.T) {
 			t.Parallel()
 			sh := newMachines(t, "RELEASED="+released)
-			sh.follow(incidentsPage, []string{"Incidents"}, nil)
-			sh.must(`ln -sf "$RELEASED" ` + old + "/highwater\n" + working + restoredMajority + `start 1 2; await healthy 2
+			sh.setUpWithInit()
+			sh.must("install_package highwater-old " + old[1:] + "\n" + working + restoredMajority + `start 1 2; await healthy 2
 				AFTER=$(highwater acquire invoices/B-1042 --ttl 1h); start 3
 				await "grep 'logs contradict\|has diverged\|contradicts committed' n?/journal"
 				stop 1 2; start 1 2
@@ -67,30 +67,34 @@ func TestRunbookRestoreBesideAReleasedNodeKeepsItsLeases(t *testing.T) {
 	}
 }
 
+// The tests in life_slow_test.go follow the other sections of Membership.
 func TestRunbookOperationsWorkAsPrinted(t *testing.T) {
 	t.Parallel()
 	sh := newMachines(t)
+	sh.setUpWithInit()
 	sh.must("start 1 2 3")
-	steps := []struct{ heading, command, before string }{
-		{"Transfer leadership", "highwater leader", "await healthy 3"},
-		{"Remove a node", "ssh n4", `await "grep 'was removed from the cluster' n4/journal"`},
-		{"Replace a node", "highwater node remove",
-			`stop 2; rm -r n2/data; start 2; await "grep 'with another data directory' n2/journal"`},
-		{"Replace a node", "ssh n2 sed", "await healthy 3"},
-		{"Back up", "highwater snapshot save", "use; start_application"},
-	}
-	prepare := func(heading, command string) string {
-		if len(steps) > 0 && heading == steps[0].heading && strings.HasPrefix(command, steps[0].command) {
-			sh.must(steps[0].before)
-			steps = steps[1:]
-		}
-		return command
-	}
-	sh.follow("docs/operate/membership.md", nil, prepare)
-	sh.follow("docs/operate/backups.md", nil, prepare)
+	sh.follow(membershipPage, []string{"Check health", "Transfer leadership", "Upgrade or restart"}, nil)
+	sh.must(`stop 2; rm -r n2/lib/highwater; start 2; await "grep 'waiting to join' n2/journal"`)
+	sh.follow(membershipPage, []string{"Replace a node"}, nil)
+	sh.must("cmp cluster/n2/highwater.env n2/etc/highwater.env; await healthy 3; use; start_application")
+	sh.follow("docs/operate/backups.md", nil, nil)
 	sh.must("served")
 	sh.checkNothingRepeats()
-	if len(steps) > 0 {
-		t.Errorf("%q has no command %q", steps[0].heading, steps[0].command)
-	}
+}
+
+func TestRunbookOperationsWorkInAClusterSetUpByHand(t *testing.T) {
+	t.Parallel()
+	sh := newMachines(t)
+	sh.setUpByHand()
+	sh.must("start 1 2 3; await healthy 3; sed -i /application/d keys")
+	sh.follow(byHandPage, []string{"Change keys or certificates", "Add a node"}, nil)
+	sh.must(`await 'HIGHWATER_API_KEY=$(cat application) highwater floor 2>&1 | grep unauthenticated'
+		highwater node remove n4; await "grep 'was removed from the cluster' n4/journal"
+		stop 2; rm -r n2/lib/highwater; start 2; await "grep 'with another data directory' n2/journal"`)
+	sh.follow(byHandPage, []string{"Replace a node", "Change an address"}, func(_, command string) string {
+		if strings.HasPrefix(command, "ssh n2 sed") {
+			sh.must("await healthy 3")
+		}
+		return command
+	})
 }

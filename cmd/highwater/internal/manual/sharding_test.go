@@ -4,6 +4,8 @@ package manual
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -37,13 +39,14 @@ const (
 
 // shardStandIns makes each host a directory, and each minute 0.6 s.
 const shardStandIns = `
-ssh() { (cd "$1" && bash -c "$2"); }
+scp() { cp "$1" "$2" "${3%%:*}"; }
+ssh() { (cd "$1" && bash -c "${2#*highwater . &&}"); }
 sleep() { command sleep "$1e-2"; }
 `
 
-// shard is a cluster of three processes, each with its own auth file.
+// shard is a cluster of three processes from highwater init, each with its own auth file.
 type shard struct {
-	*clustertest.Cluster
+	dir         string
 	urls, hosts []string
 }
 
@@ -53,6 +56,7 @@ type sharding struct {
 	dir            string
 	secrets, lines map[string]string // by API key name
 	a, b           shard
+	trusted        *x509.CertPool
 	guard          *files.Dir
 }
 
@@ -72,10 +76,11 @@ func newSharding(t *testing.T) *sharding {
 		s.secrets[name], s.lines[name] = secret, string(text)
 	}
 	s.check(os.WriteFile(filepath.Join(s.dir, "billing.key"), []byte(s.secrets["billing"]), 0o600))
-	s.a = s.startShard("5000000000", s.lines["operator"], s.lines["billing"], s.lines["mail"])
-	s.b = s.startShard("0", s.lines["operator"], s.lines["search"])
-	s.a.AwaitReady(0, 1, 2)
-	s.b.AwaitReady(0, 1, 2)
+	s.trusted = x509.NewCertPool()
+	s.a = s.startShard("a", "5000000000", s.lines["operator"], s.lines["billing"], s.lines["mail"])
+	s.b = s.startShard("b", "0", s.lines["operator"], s.lines["search"])
+	s.awaitKey("operator", s.a)
+	s.awaitKey("operator", s.b)
 	s.check(files.Install(filepath.Join(s.dir, "guard")))
 	var err error
 	s.guard, err = files.Open(filepath.Join(s.dir, "guard"))
@@ -88,20 +93,32 @@ func (s *sharding) check(err error) {
 	must(s, err)
 }
 
-func (s *sharding) startShard(floor string, authLines ...string) shard {
-	c := shard{Cluster: clustertest.New(s, clustertest.Config{TokenFloor: floor})}
-	for i := range c.Size() {
-		host := s.TempDir()
-		s.check(os.WriteFile(filepath.Join(host, "keys"), []byte(strings.Join(authLines, "\n")), 0o600))
-		c.urls, c.hosts = append(c.urls, c.Endpoint(i)), append(c.hosts, host)
-		c.UseFlags(i, testbin.Current(s), "--auth-file", filepath.Join(host, "keys"))
-		s.check(c.Start(i))
+func (s *sharding) startShard(name, floor string, authLines ...string) shard {
+	c, highwater := shard{dir: filepath.Join(s.dir, "cluster-"+name)}, testbin.Current(s)
+	args := []string{"init", "--dir", c.dir}
+	for i := 1; i <= 3; i++ {
+		// Only the API's port is reserved, so each node has its own address.
+		id, addr := fmt.Sprint(name, i), fmt.Sprintf("127.0.%d.%d:%d", name[0], i, testkit.FreePort(s))
+		args, c.hosts, c.urls = append(args, id+"="+addr), append(c.hosts, id), append(c.urls, "https://"+addr)
+	}
+	testkit.Run(s, exec.Command(highwater, args...))
+	s.check(os.WriteFile(filepath.Join(c.dir, "keys"), []byte(strings.Join(authLines, "\n")), 0o600))
+	testkit.Run(s, exec.Command(highwater, "init", "--dir", c.dir, "--update"))
+	ca, err := os.ReadFile(filepath.Join(c.dir, "certs", "ca.crt"))
+	s.check(err)
+	s.trusted.AppendCertsFromPEM(ca)
+	for _, id := range c.hosts {
+		node := exec.Command("sh", "-ac", `. ./highwater.env; exec "$@"`, "sh",
+			highwater, "serve", "--auth-file=keys", "--data-dir=data", "--raft-timeout=1s", "--token-floor", floor)
+		node.Dir = filepath.Join(s.dir, id)
+		s.check(os.CopyFS(node.Dir, os.DirFS(filepath.Join(c.dir, id))))
+		testkit.Start(s, node)
 	}
 	return c
 }
 
 func (s *sharding) client(key string, urls ...string) *client.Client {
-	c, err := client.New(client.Config{Endpoints: urls, APIKey: s.secrets[key]})
+	c, err := client.New(client.Config{Endpoints: urls, APIKey: s.secrets[key], TLS: &tls.Config{RootCAs: s.trusted}})
 	s.check(err)
 	return c
 }
@@ -113,10 +130,10 @@ func (s *sharding) move(from, to shard, steps ...int) {
 	if len(blocks) != openTarget+1 {
 		s.Fatalf("the document has %d sh blocks", len(blocks))
 	}
-	script := shardStandIns + blocks[0].Text + "AUTH_FILE=keys\n"
+	script := shardStandIns + blocks[0].Text
 	for name, c := range map[string]shard{"FROM": from, "TO": to} {
-		script += fmt.Sprintf("%s=%q\n", name, strings.Join(c.urls, ","))
-		script += fmt.Sprintf("%s_HOSTS=%q\n", name, strings.Join(c.hosts, " "))
+		script += fmt.Sprintf("%s=%q\n", name, c.dir)
+		script += fmt.Sprintf("%s_NODES=%q\n", name, strings.Join(c.hosts, " "))
 	}
 	for _, step := range steps {
 		script += blocks[step].Text
@@ -125,13 +142,17 @@ func (s *sharding) move(from, to shard, steps ...int) {
 	defer cancel()
 	sh := exec.CommandContext(ctx, "bash", "-euc", script)
 	sh.Dir = s.dir
-	sh.Env = append(os.Environ(), "HIGHWATER_API_KEY="+s.secrets["operator"],
-		"PATH="+filepath.Dir(testbin.Current(s))+":"+os.Getenv("PATH"))
+	sh.Env = append(os.Environ(), "PATH="+filepath.Dir(testbin.Current(s))+":"+os.Getenv("PATH"))
 	if out, err := sh.CombinedOutput(); err != nil {
 		s.Fatalf("%v\n%s", err, out)
 	}
-	for _, url := range to.urls {
-		c := s.client("billing", url)
+	s.awaitKey("billing", to)
+}
+
+// awaitKey waits until every node serves a request with that API key.
+func (s *sharding) awaitKey(key string, at shard) {
+	for _, url := range at.urls {
+		c := s.client(key, url)
 		testkit.Eventually(s.T, url+" accepts the API key", func() error {
 			_, err := c.Floor(s.Context())
 			return err

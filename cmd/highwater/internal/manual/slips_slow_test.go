@@ -14,7 +14,7 @@ import (
 const slipFunctions = `
 numbers() { grep -cE '^[a-z-]+ [0-9]+$' issued; }
 still_paused() { retried; [ "$(numbers)" = "$STOPPED_AT" ]; }
-responds() { curl -fsS --cacert certs/ca.crt https://10.0.0.$1:8400/livez; }
+responds() { curl -fsS --cacert "$HIGHWATER_TLS_CA" https://10.0.0.$1:8400/livez; }
 survivor_ready() { await highwater health --endpoints https://10.0.0.3:8400; }
 crash_survivor() { kill -KILL $(cat n3/pid); await '! ssh n3 systemctl is-active'; start 3; survivor_ready; }
 kill_often() {
@@ -40,7 +40,7 @@ var slips = []slip{
 	{
 		name: "the others start before the recovery",
 		beforeRecover: `start 1 2; await responds 1; still_paused
-			[ "$BACKUP" ] || { highwater recover --pause --data-dir n3/data --node-id n3 2>&1 | grep 'still running'; stop 1 2; }`,
+			[ "$BACKUP" ] || { ssh n3 highwater recover --pause --data-dir /var/lib/highwater --node-id n3 2>&1 | grep 'still running'; stop 1 2; }`,
 	},
 	{
 		name: "the others start before the recovery is finished",
@@ -49,18 +49,18 @@ var slips = []slip{
 	},
 	{
 		name:         "another node starts with its old data",
-		beforeFinish: `survivor_ready; cp -a old-data n1/data; start 1; still_paused; stop 1; [ -z "$BACKUP" ] || rm -r n1/data`,
+		beforeFinish: `survivor_ready; cp -a old-data n1/lib/highwater; start 1; still_paused; stop 1; [ -z "$BACKUP" ] || rm -r n1/lib/highwater`,
 	},
 	{
 		name: "each command is killed and repeated",
 		// A node that is started on what a killed command has left must issue nothing.
 		beforeRecover: `after_kill() {
-				[ -e n3/data/stable.db ] || return 0
+				[ -e n3/lib/highwater/stable.db ] || return 0
 				start 3; await '! ssh n3 systemctl is-active || responds 3'
 				still_paused; stop 3
 			}
-			kill_often highwater recover --pause --yes --data-dir n3/data --node-id n3 ${BACKUP:+--from-backup rescued}
-			[ -z "$BACKUP" ] || rm -r n3/data`,
+			kill_often highwater recover --pause --yes --data-dir n3/lib/highwater --node-id n3 ${BACKUP:+--from-backup rescued}
+			[ -z "$BACKUP" ] || rm -r n3/lib/highwater`,
 		beforeFinish: `survivor_ready; still_paused; after_kill() { :; }
 			kill_often highwater finish-recovery --resume --yes --guard file:invoices $(sequences); served; RESUMED=1`,
 		beforeCheck: `await healthy 3; eval "$START_OTHERS"`,
@@ -86,7 +86,7 @@ func (s slip) read(sh *shell, heading, command string) string {
 
 func TestRunbooksRepeatNothingDespiteSlips(t *testing.T) {
 	t.Parallel()
-	const before = slipFunctions + working + "stop 1; cp -a n1/data old-data; start 1; await healthy 3\n"
+	const before = slipFunctions + working + "stop 1; cp -a n1/lib/highwater old-data; start 1; await healthy 3\n"
 	for _, runbook := range []incident{
 		// In both, the recovered data lacks the latest numbers.
 		{"lost quorum", recoverQuorum, before + "stop 3; served\n" + lostQuorum, recovered},

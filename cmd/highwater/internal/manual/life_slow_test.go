@@ -1,0 +1,174 @@
+//go:build slow
+
+package manual
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
+)
+
+const (
+	changesPage    = "docs/operate/changes.md"
+	membershipPage = "docs/operate/membership.md"
+	securityPage   = "docs/operate/security.md"
+
+	// firstInit is v0.9.0, whose init could not update a directory.
+	firstInit = "5a944dae"
+)
+
+// lifeFunctions check a cluster after a change. The files accepted and revoked list API keys. hold keeps a lease through
+// the cluster's name, which publish points at the current nodes.
+const lifeFunctions = `
+addresses() { (. cluster/operator.env; grep -oE '10\.0\.0\.[0-9]' <<< "$HIGHWATER_ENDPOINTS"); }
+publish() { addresses | sed 's/$/ highwater.example/' > /etc/hosts.new; mv /etc/hosts.new /etc/hosts; }
+hold() {
+  rm -f held
+  HIGHWATER_API_KEY=$(head -n 1 application) highwater lock life --ttl 20s --endpoints https://highwater.example:8400 \
+    -- sh -c 'touch held; exec sleep 3600' >> holder.log 2>&1 &
+  HOLDER=$!
+  await '[ -e held ]'
+  HELD=$(token_of_life)
+}
+token_of_life() { highwater get life --json | grep -oE '"token":[0-9]+' | tr -dc 0-9; }
+responds_with() {
+  curl -sS -o /dev/null -w '%{http_code}' --cacert "$HIGHWATER_TLS_CA" -H "Authorization: Bearer $3" \
+    --resolve highwater.example:8400:$2 https://highwater.example:8400/v1/cluster | grep $1
+}
+settled() {
+  local address key
+  . cluster/operator.env
+  publish
+  await healthy $(addresses | wc -l)
+  for address in $(addresses); do
+    for key in $(cat accepted); do await responds_with 200 $address $key; done
+    for key in $(cat revoked); do await responds_with 401 $address $key; done
+  done
+  await 'highwater health --cluster > health 2>&1 && ! grep warning health'
+  cat holder.log
+  kill -0 $HOLDER
+  [ "$(token_of_life)" = "$HELD" ]
+}
+touch accepted revoked
+`
+
+// life is a cluster whose operator follows the manual, while an application holds a lease.
+type life struct {
+	*shell
+	replaced int
+}
+
+// change follows a section. It keeps the API key that one creates.
+func (l *life) change(page, heading string) {
+	l.t.Helper()
+	l.t.Log(heading)
+	l.follow(page, []string{heading}, func(_, command string) string {
+		if strings.HasPrefix(command, "highwater key new") {
+			return command + " >> accepted"
+		}
+		return command
+	})
+}
+
+// followFor follows a section of Membership for another node than its example.
+func (l *life) followFor(heading, example string, node int) {
+	l.t.Helper()
+	id := fmt.Sprint("n", node)
+	l.follow(membershipPage, []string{heading}, func(_, command string) string {
+		command = strings.ReplaceAll(command, example, id)
+		if strings.HasPrefix(command, "highwater node remove") {
+			return command + " | sed s/" + id + "/" + example + "/"
+		}
+		return command
+	})
+}
+
+// replaceMachine destroys n1, n2 and n3 in turn, and checks the cluster before and after.
+func (l *life) replaceMachine() {
+	l.t.Helper()
+	node := l.replaced%3 + 1
+	l.replaced++
+	l.must(fmt.Sprintf("settled; new_machine %d; await healthy $(($(addresses | wc -l) - 1))", node))
+	l.followFor("Replace a machine", "n2", node)
+	l.must("settled")
+}
+
+// The cluster begins as v0.9.0 left it, with keys that were added and revoked only on the machines.
+func TestClusterLivesThroughEveryChange(t *testing.T) {
+	t.Parallel()
+	l := life{shell: newMachines(t, "RELEASED="+testbin.ReleasedAt(t, firstInit))}
+	l.must(lifeFunctions + readerFunctions + `install_package highwater-old 1 2 3
+		"$RELEASED" init --dir cluster n1=10.0.0.1 n2=10.0.0.2 --name highwater.example > printed
+		highwater key new --name leaked --right 'admin:*' --add-to cluster/keys > revoked
+		"$RELEASED" init --dir cluster n3=10.0.0.3 >> printed
+		grep '^ *scp ' printed | bash -e
+		highwater key new --name application --right 'lease:*' --right 'sequence:*' > application
+		head -n 1 application > accepted
+		sed -i /leaked/d n?/etc/keys; tail -n 1 application | tee -a n?/etc/keys
+		echo HIGHWATER_RAFT_TIMEOUT=1s | tee -a n?/etc/highwater.env
+		grep '^ *ssh ' printed | bash -e
+		. cluster/operator.env; publish; await healthy 3; hold`)
+	l.change(changesPage, "Bring back edits from the machines")
+	for node := 1; node <= 3; node++ {
+		l.followFor("Upgrade or restart", "n3", node)
+		l.must(fmt.Sprintf(`cmp "$(command -v highwater)" /proc/$(cat n%d/pid)/exe`, node))
+	}
+	l.replaceMachine()
+
+	for _, step := range []struct{ before, page, heading, after string }{
+		{"", securityPage, "Create API keys", "[ $(wc -l < accepted) = 2 ]"},
+		{"tail -n 1 accepted >> revoked; sed -i '$d' accepted", securityPage, "Rotate or revoke a key", ""},
+		{"grep -ho 'hwk_.*' cluster/{operator,n1/highwater}.env >> revoked", securityPage, "Rotate the join key or the operator's", ""},
+		{"cp n1/etc/n1.crt old.crt", securityPage, "Renew the certificates", `[ "$(< old.crt)" != "$(< n1/etc/n1.crt)" ]`},
+		{"new_machine 4 5", membershipPage, "Add a node", "grep n5= n1/etc/highwater.env"},
+		{"highwater leader transfer --to n1", membershipPage, "Remove a node", "[ $(addresses | wc -l) = 3 ]"},
+		{"", membershipPage, "Change an address", "highwater node list | grep 10.0.0.9:8401"},
+		{"cp n1/etc/ca.crt old.crt", securityPage, "Rotate the CA", `[[ $(< n1/etc/ca.crt) != *"$(< old.crt)"* ]]`},
+	} {
+		l.must(step.before)
+		l.change(step.page, step.heading)
+		l.must(step.after)
+		l.replaceMachine()
+	}
+
+	l.must("use; start_application; highwater fence install file:invoices; highwater fence raise file:invoices --to $TOKEN; new_machine 1 2")
+	l.follow(incidentsPage, []string{recoverQuorum}, func(heading, command string) string {
+		if command == "highwater node list" {
+			return command + " | sed s/10.0.0.9/10.0.0.3/g"
+		}
+		return asReader(heading, command)
+	})
+	l.must("served\n" + recovered + `STATUS=0; wait $HOLDER || STATUS=$?; [ $STATUS = 76 ]
+		BEFORE=$HELD; hold; [ $HELD -gt $BEFORE ]`)
+	l.replaceMachine()
+	l.checkNothingRepeats()
+	l.must("grep RAFT_TIMEOUT n2/etc/highwater.env; kill $HOLDER; wait $HOLDER || true")
+}
+
+func TestClusterThatBeganAloneOutlivesItsMachines(t *testing.T) {
+	t.Parallel()
+	l := life{shell: newMachines(t)}
+	l.must(lifeFunctions + `highwater init --dir cluster n1=10.0.0.1 --name highwater.example
+		highwater key new --name application --right 'lease:*' --add-to cluster/keys > application`)
+	l.must(`highwater init --dir cluster --update | grep '^ *scp ' | bash -e
+		start 1; . cluster/operator.env; await healthy 1
+		highwater init --dir cluster --update n2=10.0.0.2 n3=10.0.0.3; setting HIGHWATER_RAFT_TIMEOUT=1s`)
+	l.change(changesPage, "Update and copy")
+	// While the others are down, nothing but its own member list tells the new n1 that it is not alone.
+	l.must(`start 2 3; . cluster/operator.env; publish; await healthy 3
+		highwater init --dir cluster --update | grep '^ *scp ' > copy
+		new_machine 1; rm n1/journal; bash -e copy; stop 2 3; start 1
+		await "grep 'waiting to form a cluster.*n2.*n3' n1/journal"
+		start 2 3; await healthy 2; highwater node remove n1; hold; settled; new_machine 4 5 6`)
+	l.follow(membershipPage, []string{"Replace every machine"}, func(_, command string) string {
+		if strings.Contains(command, "--forget") {
+			l.must(testkit.BlockWith(t, membershipPage, "sh", "for node in n4") + "publish")
+			l.must(testkit.BlockWith(t, membershipPage, "sh", "for node in n1"))
+		}
+		return command
+	})
+	l.must(`settled; [ "$(echo cluster/n?)" = "$(echo cluster/n{4,5,6})" ]; kill $HOLDER; wait $HOLDER || true`)
+}
