@@ -56,8 +56,7 @@ func denial(err error) error {
 	return err
 }
 
-// reconsider makes a 401 worth retrying if the key came from a file. The file may have been replaced, and a token can
-// be refused by one node alone, whose clock or signing keys differ.
+// reconsider has the key file read again after a 401, because it may have been replaced.
 func (c *Client) reconsider(f *failure) *failure {
 	if c.keyFile != nil && f.err.Code == lease.CodeUnauthenticated {
 		c.keyFile.Expire()

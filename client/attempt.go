@@ -162,7 +162,9 @@ func (r request) refused(resp *http.Response) *failure {
 		f.outcome = decided
 	case problem.Code == lease.CodeTooBusy && problem.Applied != lease.AppliedUnknown:
 		f.outcome = policy.Busy
-	case problem.Code == lease.CodeUnauthenticated, problem.Code == lease.CodeForbidden:
+	case problem.Code == lease.CodeUnauthenticated:
+		f.outcome = policy.KeyUnknown
+	case problem.Code == lease.CodeForbidden:
 		f.outcome = policy.Denied
 	case resp.StatusCode == http.StatusServiceUnavailable && problem.Applied == lease.AppliedNo:
 		f.outcome = unavailable

@@ -26,7 +26,7 @@ const (
 	// minNodes is how many nodes to expect behind fewer endpoints, which may be load balancers.
 	minNodes = 3
 
-	// KeyGrace is how long a wait keeps its place while its key file holds a key that is refused.
+	// KeyGrace is how long a call continues after 401s while its key may yet be accepted.
 	KeyGrace = 10 * time.Second
 )
 
@@ -58,8 +58,9 @@ type Call struct {
 	// These restart when a node confirms that the wait is queued.
 	since       time.Duration
 	failovers   int
-	refusals    int // Busy and KeyRefused
-	oldKeyUntil int // the last attempt that began before the first KeyRefused
+	refusals    int   // Busy responses and 401s
+	refusers    []int // the endpoints that have sent a 401
+	oldKeyUntil int   // the last attempt that began before the first 401
 	backoff     time.Duration
 	retryAfter  time.Duration // the longest of this round
 	brief       bool          // a failure of this round asked for at most briefRetryAfter
@@ -149,7 +150,10 @@ func (c *Call) Failed(now time.Duration, a Attempt, f Failure) {
 		c.noRefresh = f.NoRefresh
 	case Busy:
 		c.refusals++
-	case KeyRefused:
+	case KeyUnknown, KeyRefused:
+		if !slices.Contains(c.refusers, a.Endpoint) {
+			c.refusers = append(c.refusers, a.Endpoint)
+		}
 		if a.Number > c.oldKeyUntil {
 			c.refusals++
 		}
@@ -159,7 +163,7 @@ func (c *Call) Failed(now time.Duration, a Attempt, f Failure) {
 	case c.final(now, f.Outcome):
 		c.Due = Never
 		// A read has no outcome to learn, and a waiter without a valid key could not renew its lease.
-		c.refused = c.Kind == Read || c.Kind == Wait && (f.Outcome == Denied || f.Outcome == KeyRefused)
+		c.refused = c.Kind == Read || (c.Kind == Wait && f.Outcome.blamesKey())
 	case c.noRefresh && c.newestOpen():
 		c.Due = Never
 	case f.Outcome == Queued && c.newestOpen():
@@ -183,9 +187,12 @@ func (c *Call) final(now time.Duration, o Outcome) bool {
 	case Busy:
 		// An overload is worth waiting out to learn what became of another attempt. Waits are limited per node.
 		return !c.InDoubt() && (c.Kind != Wait || c.refusals >= max(c.cluster.size(), minNodes))
-	case KeyRefused:
-		// Every endpoint gets a key that was read after the first refusal.
-		return c.refusals > c.cluster.size() && (c.Kind != Wait || !c.InDoubt() || now-c.since >= KeyGrace)
+	case KeyUnknown, KeyRefused:
+		triedAll := c.refusals > c.cluster.size()        // with a key that was read after the first refusal
+		minority := 2*len(c.refusers) < c.cluster.size() // the others may be electing a leader
+		awaitsFile := o == KeyRefused && c.Kind == Wait && c.InDoubt()
+		inGrace := (minority || awaitsFile) && now-c.since < KeyGrace
+		return triedAll && !inGrace
 	}
 	return c.Once && c.inDoubt
 }
@@ -245,7 +252,7 @@ func (c *Call) failOverIn(now, d time.Duration) {
 
 // refreshIn repeats a wait at the same node. Unless that is frozen, the previous attempt then returns Queued.
 func (c *Call) refreshIn(now, d time.Duration) {
-	c.Due, c.failOver, c.brief = now+d, false, false
+	c.Due, c.failOver, c.brief, c.refusers = now+d, false, false, nil
 	c.since, c.failovers, c.refusals, c.oldKeyUntil, c.backoff, c.retryAfter = c.Due, 0, 0, 0, 0, 0
 }
 

@@ -35,13 +35,16 @@ type Outcome string
 const (
 	Decided     Outcome = "decided"     // the cluster's state refuses the call, which settles all of its attempts
 	Rejected    Outcome = "rejected"    // another attempt would be rejected too
-	Denied      Outcome = "denied"      // likewise, because of the API key
-	KeyRefused  Outcome = "key-refused" // a 401 for a key from a file, which may since have been replaced
+	Denied      Outcome = "denied"      // likewise, because the API key lacks a permission
+	KeyUnknown  Outcome = "key-unknown" // a 401, although another node may accept the key
+	KeyRefused  Outcome = "key-refused" // likewise for a key from a file, which may since have been replaced
 	Busy        Outcome = "busy"        // a limit of the node or of the cluster is reached
 	Unavailable Outcome = "unavailable" // another attempt may succeed
 	Unknown     Outcome = "unknown"     // the attempt may have been applied, or may yet be
 	Queued      Outcome = "queued"      // the wait keeps its place in the queue
 )
+
+func (o Outcome) blamesKey() bool { return o == Denied || o == KeyUnknown || o == KeyRefused }
 
 // Failure is the result of an attempt that did not settle its call.
 type Failure struct {

@@ -85,7 +85,8 @@ export class Transport {
       this.key.expire(); // the file may have been replaced
       return new Failure("key-refused", error);
     }
-    if (code === "unauthenticated" || code === "forbidden") return new Failure("denied", error);
+    if (code === "unauthenticated") return new Failure("key-unknown", error);
+    if (code === "forbidden") return new Failure("denied", error);
     if (code === "outcome-unknown" || (response.status === 503 && problem?.applied !== "no")) {
       // Retry-After does not count: the node has lost its leader, and holds the next attempt until there is another.
       return new Failure("unknown", error);

@@ -10,7 +10,7 @@ const MIN_BACKOFF = 25, MAX_BACKOFF = 1000;
 const SHORT_TIMEOUT = 4000, NODE_RETRY_AFTER = 1000;
 const BRIEF_RETRY_AFTER = 4000; // short enough for a waiter to keep its place, and for a release to be tried again
 const MIN_NODES = 3; // how many nodes to expect behind fewer endpoints, which may be load balancers
-const KEY_GRACE = 10_000; // how long a wait keeps its place while its key file holds a key that is refused
+const KEY_GRACE = 10_000; // how long a call continues after 401s while its key may yet be accepted
 const HOUR = 3_600_000;
 
 /** A release can also be the withdrawal of an acquire. */
@@ -20,8 +20,9 @@ export type Kind = "read" | "write" | "wait" | "renewal" | "release";
 export type Outcome =
   | "decided" // the cluster's state refuses the call, which settles all of its attempts
   | "rejected" // another attempt would be rejected too
-  | "denied" // likewise, because of the API key
-  | "key-refused" // a 401 for a key from a file, which may since have been replaced
+  | "denied" // likewise, because the API key lacks a permission
+  | "key-unknown" // a 401, although another node may accept the key
+  | "key-refused" // likewise for a key from a file, which may since have been replaced
   | "busy" // a limit of the node or of the cluster is reached
   | "unavailable" // another attempt may succeed
   | "unknown" // the attempt may have been applied, or may yet be
@@ -82,8 +83,9 @@ export class Schedule {
   // These restart when a node confirms that the wait is queued.
   private since: number;
   private failovers = 0;
-  private refusals = 0; // "busy" and "key-refused"
-  private oldKeyUntil = 0; // the last attempt that began before the first "key-refused"
+  private refusals = 0; // "busy" responses and 401s
+  private readonly refusers = new Set<number>(); // the endpoints that have sent a 401
+  private oldKeyUntil = 0; // the last attempt that began before the first 401
   private backoff = 0;
   private retryAfter = 0; // the longest of this round
   private brief = false; // a failure of this round asked for at most BRIEF_RETRY_AFTER
@@ -141,15 +143,17 @@ export class Schedule {
     this.brief ||= retryAfter <= BRIEF_RETRY_AFTER;
     if (outcome === "queued") this.noRefresh = noRefresh;
     if (outcome === "busy") this.refusals++;
-    if (outcome === "key-refused" && plan.number > this.oldKeyUntil) {
-      this.refusals++;
+    if (outcome === "key-unknown" || outcome === "key-refused") {
+      this.refusers.add(plan.endpoint);
+      if (plan.number > this.oldKeyUntil) this.refusals++;
       this.oldKeyUntil ||= this.newest.number;
     }
 
     if (this.final(now, outcome)) {
       this.due = Infinity;
       // A read has no outcome to learn, and a waiter without a valid key could not renew its lease.
-      this.refused = this.kind === "read" || (this.kind === "wait" && ["denied", "key-refused"].includes(outcome));
+      const blamesKey = ["denied", "key-unknown", "key-refused"].includes(outcome);
+      this.refused = this.kind === "read" || (this.kind === "wait" && blamesKey);
     } else if (this.noRefresh && this.newestOpen) {
       this.due = Infinity;
     } else if (outcome === "queued") {
@@ -209,9 +213,14 @@ export class Schedule {
       case "busy":
         // An overload is worth waiting out to learn what became of another attempt. Waits are limited per node.
         return !this.inDoubt && (!waits || this.refusals >= Math.max(endpoints, MIN_NODES));
-      case "key-refused":
-        // Every endpoint gets a key that was read after the first refusal.
-        return this.refusals > endpoints && (!waits || !this.inDoubt || now - this.since >= KEY_GRACE);
+      case "key-unknown":
+      case "key-refused": {
+        const triedAll = this.refusals > endpoints; // with a key that was read after the first refusal
+        const minority = 2 * this.refusers.size < endpoints; // the others may be electing a leader
+        const awaitsFile = outcome === "key-refused" && waits && this.inDoubt;
+        const inGrace = (minority || awaitsFile) && now - this.since < KEY_GRACE;
+        return triedAll && !inGrace;
+      }
       default:
         return outcome === "rejected" || outcome === "denied";
     }
@@ -258,5 +267,6 @@ export class Schedule {
     this.due = this.since = now + delay;
     this.failOver = this.brief = false;
     this.failovers = this.refusals = this.oldKeyUntil = this.backoff = this.retryAfter = 0;
+    this.refusers.clear();
   }
 }

@@ -147,6 +147,6 @@ test("a waiter whose token has expired fails at its next refresh", async () => {
   const wait = queue({ "highwater-wait-refresh": "true" });
   const nodes = simulate(() => (now < 2500 ? wait() : refusal(401, "unauthenticated")));
   const call = track(nodes.client().withLease("a", FOREVER, assert.fail));
-  await advanceTo(3000);
+  await advanceTo(3010); // it first tries the other endpoints
   assert.deepEqual([call.result, nodes.open], ["Unauthenticated", 0]);
 });

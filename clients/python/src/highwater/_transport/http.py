@@ -121,7 +121,9 @@ class Attempt(Generic[T]):
         if code == "unauthenticated" and self.pool.api_key.path:
             self.pool.api_key.expire()  # the file may have been replaced
             return Failure("key-refused", error=error)
-        if code in ("unauthenticated", "forbidden"):
+        if code == "unauthenticated":
+            return Failure("key-unknown", error=error)
+        if code == "forbidden":
             return Failure("denied", error=error)
         if code == "outcome-unknown" or unavailable and problem.get("applied") != "no":
             # Retry-After does not count: the node has lost its leader, and holds the next attempt until there is one.

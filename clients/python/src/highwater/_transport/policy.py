@@ -18,15 +18,16 @@ MIN_BACKOFF, MAX_BACKOFF = 0.025, 1.0  # after a round of endpoints; the first r
 SHORT_TIMEOUT, NODE_RETRY_AFTER = 4.0, 1.0
 BRIEF_RETRY_AFTER = 4.0  # short enough for a waiter to keep its place, and for a release to be tried again
 MIN_NODES = 3  # how many nodes to expect behind fewer endpoints, which may be load balancers
-KEY_GRACE = 10.0  # how long a wait keeps its place while its key file holds a key that is refused
+KEY_GRACE = 10.0  # how long a call continues after 401s while its key may yet be accepted
 
 Kind = Literal["read", "write", "wait", "renewal", "release"]  # withdrawing an acquire is a release
 
 Outcome = Literal[
     "decided",  # the cluster's state refuses the call, which settles all of its attempts
     "rejected",  # another attempt would be rejected too
-    "denied",  # likewise, because of the API key
-    "key-refused",  # a 401 for a key from a file, which may since have been replaced
+    "denied",  # likewise, because the API key lacks a permission
+    "key-unknown",  # a 401, although another node may accept the key
+    "key-refused",  # likewise for a key from a file, which may since have been replaced
     "busy",  # a limit of the node or of the cluster is reached
     "unavailable",  # another attempt may succeed
     "unknown",  # the attempt may have been applied, or may yet be
@@ -90,8 +91,9 @@ class Schedule:
         # These restart when a node confirms that the wait is queued.
         self._since = now
         self._failovers = 0
-        self._refusals = 0  # busy and key-refused
-        self._old_key_until = 0  # the last attempt that began before the first key-refused
+        self._refusals = 0  # busy responses and 401s
+        self._refusers: set[int] = set()  # the endpoints that have sent a 401
+        self._old_key_until = 0  # the last attempt that began before the first 401
         self._backoff = 0.0
         self._retry_after = 0.0  # the longest of this round
         self._brief = False  # a failure of this round asked for at most BRIEF_RETRY_AFTER
@@ -149,14 +151,17 @@ class Schedule:
             self._no_refresh = verdict.no_refresh
         elif outcome == "busy":
             self._refusals += 1
-        elif outcome == "key-refused" and plan.number > self._old_key_until:
-            self._refusals += 1
+        elif outcome in ("key-unknown", "key-refused"):
+            self._refusers.add(plan.endpoint)
+            if plan.number > self._old_key_until:
+                self._refusals += 1
             self._old_key_until = self._old_key_until or self._newest.number
 
         if self._is_final(now, outcome):
             self.due = math.inf
             # A read has no outcome to learn, and a waiter without a valid key could not renew its lease.
-            self.refused = self._kind == "read" or self._kind == "wait" and outcome in ("denied", "key-refused")
+            blames_key = outcome in ("denied", "key-unknown", "key-refused")
+            self.refused = self._kind == "read" or (self._kind == "wait" and blames_key)
         elif self._no_refresh and newest_open:
             self.due = math.inf
         elif outcome == "queued":
@@ -196,9 +201,12 @@ class Schedule:
         if outcome == "busy":
             # An overload is worth waiting out to learn what became of another attempt. Waits are limited per node.
             return not self.in_doubt and (not waits or self._refusals >= max(endpoints, MIN_NODES))
-        if outcome == "key-refused":
-            # Every endpoint gets a key that was read after the first refusal.
-            return self._refusals > endpoints and (not waits or not self.in_doubt or now - self._since >= KEY_GRACE)
+        if outcome in ("key-unknown", "key-refused"):
+            tried_all = self._refusals > endpoints  # with a key that was read after the first refusal
+            minority = 2 * len(self._refusers) < endpoints  # the others may be electing a leader
+            awaits_file = outcome == "key-refused" and waits and self.in_doubt
+            in_grace = (minority or awaits_file) and now - self._since < KEY_GRACE
+            return tried_all and not in_grace
         return outcome in ("rejected", "denied")
 
     def _pause(self, now: float) -> float:
@@ -229,3 +237,4 @@ class Schedule:
         self.due, self._fail_over = now + delay, False
         self._since, self._failovers, self._refusals, self._backoff, self._retry_after = self.due, 0, 0, 0, 0
         self._old_key_until, self._brief = 0, False
+        self._refusers.clear()

@@ -76,7 +76,7 @@ record Reply<T>(Result<T> result, Verdict verdict) {
       return failure(error, Outcome.DECIDED, 0);
     }
     if (error instanceof UnauthenticatedException) {
-      return failure(error, key.expire() ? Outcome.KEY_REFUSED : Outcome.DENIED, 0);
+      return failure(error, key.expire() ? Outcome.KEY_REFUSED : Outcome.KEY_UNKNOWN, 0);
     }
     if (error instanceof ForbiddenException) {
       return failure(error, Outcome.DENIED, 0);

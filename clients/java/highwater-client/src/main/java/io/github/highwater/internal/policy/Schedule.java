@@ -4,6 +4,7 @@ import static java.lang.Math.max;
 import static java.lang.Math.min;
 
 import java.util.ArrayList;
+import java.util.BitSet;
 import java.util.List;
 import java.util.Optional;
 
@@ -31,7 +32,7 @@ public final class Schedule {
   private static final double BRIEF_RETRY_AFTER = 4000;
   // How many nodes to expect behind fewer endpoints, which may be load balancers.
   private static final int MIN_NODES = 3;
-  // How long a wait keeps its place while its key file holds an API key that is refused.
+  // How long a call continues after 401s while its API key may yet be accepted.
   private static final double KEY_GRACE = 10_000;
   private static final double HOUR = 3_600_000;
 
@@ -52,8 +53,9 @@ public final class Schedule {
   // These restart when a node confirms that the wait is queued.
   private double since;
   private int failovers;
-  private int refusals; // BUSY and KEY_REFUSED
-  private int oldKeyUntil; // the last attempt that began before the first KEY_REFUSED
+  private int refusals; // BUSY responses and 401s
+  private final BitSet refusers = new BitSet(); // the endpoints that have sent a 401
+  private int oldKeyUntil; // the last attempt that began before the first 401
   private double backoff;
   private double retryAfter; // the longest of this round
   private boolean brief; // a failure of this round asked for at most BRIEF_RETRY_AFTER
@@ -133,6 +135,7 @@ public final class Schedule {
   /** Records any other result of an attempt. */
   public void failed(double now, Attempt attempt, Verdict verdict, int waiters) {
     Outcome outcome = verdict.outcome();
+    boolean unauthenticated = outcome == Outcome.KEY_UNKNOWN || outcome == Outcome.KEY_REFUSED;
     open.removeIf(other -> other.number() == attempt.number());
     endedInDoubt |= outcome == Outcome.UNKNOWN || outcome == Outcome.QUEUED;
     retryAfter = max(retryAfter, verdict.retryAfter());
@@ -141,15 +144,18 @@ public final class Schedule {
       noRefresh = verdict.noRefresh();
     } else if (outcome == Outcome.BUSY) {
       refusals++;
-    } else if (outcome == Outcome.KEY_REFUSED && attempt.number() > oldKeyUntil) {
-      refusals++;
+    } else if (unauthenticated) {
+      refusers.set(attempt.endpoint());
+      if (attempt.number() > oldKeyUntil) {
+        refusals++;
+      }
       oldKeyUntil = oldKeyUntil == 0 ? newest.number() : oldKeyUntil;
     }
 
     if (isFinal(now, outcome)) {
       due = NEVER;
       // A read has no outcome to learn, and a waiter that is denied could not renew its lease.
-      boolean denied = outcome == Outcome.DENIED || outcome == Outcome.KEY_REFUSED;
+      boolean denied = outcome == Outcome.DENIED || unauthenticated;
       refused = kind == CallKind.READ || (kind == CallKind.WAIT && denied);
     } else if (noRefresh && newestOpen()) {
       due = NEVER;
@@ -223,9 +229,15 @@ public final class Schedule {
       case REJECTED, DENIED -> true;
       // An overload is worth waiting out to learn an outcome. Waits are limited per node.
       case BUSY -> !inDoubt() && (!waits || refusals >= max(health.endpoints, MIN_NODES));
-      // Every endpoint gets an API key that was read after the first refusal.
-      case KEY_REFUSED ->
-          refusals > health.endpoints && (!waits || !inDoubt() || now - since >= KEY_GRACE);
+      case KEY_UNKNOWN, KEY_REFUSED -> {
+        // Every endpoint gets an API key that was read after the first refusal.
+        boolean triedAll = refusals > health.endpoints;
+        // The others may be electing a leader.
+        boolean minority = 2 * refusers.cardinality() < health.endpoints;
+        boolean awaitsFile = outcome == Outcome.KEY_REFUSED && waits && inDoubt();
+        boolean inGrace = (minority || awaitsFile) && now - since < KEY_GRACE;
+        yield triedAll && !inGrace;
+      }
       default -> false;
     };
   }
@@ -282,6 +294,7 @@ public final class Schedule {
     failOver = false;
     failovers = 0;
     refusals = 0;
+    refusers.clear();
     oldKeyUntil = 0;
     backoff = 0;
     retryAfter = 0;
