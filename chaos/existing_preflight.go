@@ -8,11 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/tlserror"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -122,7 +122,7 @@ func (p probe) explain(who string, err error) error {
 		remedy = fmt.Sprintf("give the API key the permission %s:%s, or select other --workloads", p.permission, namespace)
 	case errors.Is(err, lease.ErrTooBusy):
 		status, remedy = "HTTP 429 ", cmp.Or(remedy, "raise that quota or limit, or select other --workloads")
-	case strings.Contains(err.Error(), "tls: "): // the client reports only the text of a connection's error
+	case tlserror.RejectedCertificate(err) != nil:
 		remedy = "pass the nodes' CA as --tls-ca, and --tls-cert and --tls-key if they require a client certificate"
 	}
 	remedy = cmp.Or(remedy, "check that --endpoints leads to a running cluster, and that any proxy forwards all of /v1/")

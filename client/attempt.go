@@ -3,7 +3,6 @@ package client
 import (
 	"compress/gzip"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client/internal/policy"
+	"github.com/highwater/highwater/internal/tlserror"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -83,7 +83,10 @@ func (c *Client) roundTrip(ctx context.Context, to *route, r request) (*http.Res
 	}
 	switch {
 	case err != nil && (unsent || isConnectError(err) || r.method == http.MethodGet):
-		return nil, notApplied("no node responded: " + err.Error())
+		failed := notApplied("no node responded: " + err.Error())
+		// Other causes stay text: callers would mistake an attempt's timeout for their own context's.
+		failed.err.Cause = tlserror.RejectedCertificate(err)
+		return nil, failed
 	case err != nil:
 		return nil, r.inDoubt("no response: " + err.Error())
 	case resp.StatusCode/100 != 2:
@@ -96,12 +99,11 @@ func (c *Client) roundTrip(ctx context.Context, to *route, r request) (*http.Res
 
 // isConnectError reports whether err proves that no server read the request.
 func isConnectError(err error) bool {
-	if op, ok := errors.AsType[*net.OpError](err); ok {
-		// In TLS 1.3 the server rejects a client certificate after the client has finished its handshake.
-		return op.Op == "dial" || op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate")
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
+		return true
 	}
-	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	return untrusted
+	// In TLS 1.3 the server rejects a client certificate after the client has finished its handshake.
+	return tlserror.RejectedCertificate(err) != nil
 }
 
 func decodeResponse[T any](r request, resp *http.Response, decode decoder[T]) (T, *failure) {

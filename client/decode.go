@@ -12,6 +12,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/lowstart"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -188,6 +189,7 @@ func decodeProblem(resp *http.Response, body []byte) (*lease.Error, bool) {
 	// The status that was sent decides, should the body say another.
 	problem.Status = resp.StatusCode
 	e := explainUnknownField(problem.ToError())
+	lowstart.Restore(e)
 	if e.RetryAfter == 0 {
 		e.RetryAfter = retryAfter(resp.Header)
 	}

@@ -234,6 +234,7 @@ func unsettled(last *lease.Error) *lease.Error {
 		Detail:     "an earlier attempt may have been applied; last error: " + last.Error(),
 		Leader:     last.Leader,
 		RetryAfter: last.RetryAfter,
+		Cause:      last.Cause,
 	}
 }
 

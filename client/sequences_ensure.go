@@ -34,16 +34,11 @@ func (c *Client) EnsureSequence(ctx context.Context, name string, above lease.To
 }
 
 // startAtLeast starts a sequence at start, or at the lowest value that the cluster allows. For a sequence that was
-// deleted, or frozen before its first value, only the text of the refusal tells that value.
+// deleted, or frozen before its first value, only the refusal tells that value.
 func (c *Client) startAtLeast(ctx context.Context, name string, start lease.Token) error {
 	_, err := c.StartSequence(ctx, lease.StartRequest{Name: name, Start: start})
-	refusal, ok := errors.AsType[*lease.Error](err)
-	if !ok || refusal.Field != "start" {
-		return err
-	}
-	var lowest lease.Token
-	if n, _ := fmt.Sscanf(refusal.Detail, "must be an integer from %d", &lowest); n == 1 && lowest > start {
-		_, err = c.StartSequence(ctx, lease.StartRequest{Name: name, Start: lowest})
+	if refusal, ok := errors.AsType[*lease.Error](err); ok && refusal.LowestStart > start {
+		_, err = c.StartSequence(ctx, lease.StartRequest{Name: name, Start: refusal.LowestStart})
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/limit"
+	"github.com/highwater/highwater/internal/lowstart"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -254,5 +255,6 @@ func (r *reader) error() *lease.Error {
 	e.RetryAfter = r.duration()
 	e.Applied = lease.Applied(r.string(unlimited))
 	limit.Restore(e)
+	lowstart.Restore(e)
 	return e
 }

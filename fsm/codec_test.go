@@ -349,6 +349,8 @@ func TestEveryErrorFieldIsEncoded(t *testing.T) {
 	for i := range v.NumField() {
 		switch f := v.Field(i); {
 		case v.Type().Field(i).Name == "Limit": // see TestForwardedErrorNamesItsLimit
+		case v.Type().Field(i).Name == "LowestStart": // see TestEveryNodeReportsTheLowestStart in cmd/highwater
+		case v.Type().Field(i).Name == "Cause": // only a client sets it
 		case f.CanInt():
 			f.SetInt(int64(i) + 1)
 		case f.Kind() == reflect.String:

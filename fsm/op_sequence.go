@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"github.com/highwater/highwater/internal/lowstart"
 	"github.com/highwater/highwater/internal/storedtext"
 	"github.com/highwater/highwater/lease"
 )
@@ -95,8 +96,7 @@ func (c StartSequence) apply(s *State) Result {
 	case known && !q.frozen:
 		return Result{Err: refuse(lease.CodeSequenceExists, storedtext.SequenceExists)}
 	case c.Start <= q.last:
-		return Result{Err: lease.BadRequest("start", "must be an integer from %d to %d: smaller values may have "+
-			"been issued", q.last+1, int64(lease.MaxToken))}
+		return Result{Err: lowstart.Refusal(q.last + 1)}
 	case !known:
 		if err := s.checkSequenceLimits(c.Caller); err != nil {
 			return Result{Err: err}

@@ -1202,6 +1202,7 @@ components:
         status: {type: integer, minimum: 400, maximum: 599}
         detail: {type: string}
         field: {type: string}
+        lowest_start: {type: integer, format: int64, minimum: 1, description: "The lowest allowed start, if a sequence's start was too low. Nodes before v0.10.0 omit it."}
         holder: {type: string}
         current_token: {$ref: "#/components/schemas/Token"}
         remaining_ms: {$ref: "#/components/schemas/Duration"}

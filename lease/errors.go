@@ -90,6 +90,7 @@ type Error struct {
 	Detail string
 
 	Field        string        // CodeBadRequest: the invalid parameter
+	LowestStart  Token         // CodeBadRequest for a sequence's start that is too low: the lowest allowed one
 	Holder       string        // CodeLeaseHeld: who holds it
 	CurrentToken Token         // CodeLeaseHeld, CodeLeaseLost: the token that now holds the resource
 	Remaining    time.Duration // CodeLeaseHeld: time to the holder's deadline
@@ -108,6 +109,8 @@ type Error struct {
 	Applied      Applied       // set for every code that is a 5xx
 	// Replayed reports that this is the result of an earlier request with the same idempotency key.
 	Replayed bool
+	// Cause is the error of package tls, if the client or a node rejected the other's certificate. Nodes never set it.
+	Cause error `json:"-"`
 }
 
 // Blocker is an unavailable resource in a multi-resource acquire. Holder and CurrentToken are zero if it is not
@@ -132,6 +135,9 @@ func (e *Error) Error() string {
 
 // Hint returns the suggested remedy, e.Procedure. It is not part of the error text.
 func (e *Error) Hint() string { return e.Procedure }
+
+// Unwrap returns e.Cause.
+func (e *Error) Unwrap() error { return e.Cause }
 
 // Is compares codes only, so errors.Is(err, ErrLeaseHeld) matches any lease-held error.
 func (e *Error) Is(target error) bool {

@@ -13,11 +13,12 @@ import (
 	"sync"
 
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/tlserror"
 )
 
-// failedOnCertificate reports whether either side rejected a certificate. The client keeps only the text of that error.
+// failedOnCertificate reports whether either side rejected a certificate.
 func (v view) failedOnCertificate() bool {
-	return strings.Contains(v.Error, "tls: ") && strings.Contains(v.Error, "certificate")
+	return tlserror.RejectedCertificate(v.err) != nil
 }
 
 // judgeUnreachable describes a cluster whose members could not be listed, because of err.

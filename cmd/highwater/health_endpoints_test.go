@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
@@ -102,6 +103,7 @@ func TestBalancerStaysHealthyForACallerWithOneAddressFamily(t *testing.T) {
 	down := func(address, why string) view {
 		return view{destination: destination{endpoint, address}, Error: why, err: errors.New(why)}
 	}
+	untrusted := view{destination: destination{endpoint, "::1"}, err: new(tls.CertificateVerificationError)}
 	for name, c := range map[string]struct {
 		views []view
 		want  int
@@ -109,7 +111,7 @@ func TestBalancerStaysHealthyForACallerWithOneAddressFamily(t *testing.T) {
 		"no IPv6":             {[]view{up("127.0.0.1"), up("127.0.0.2"), down("::1", "unreachable")}, 0},
 		"no IPv4":             {[]view{down("127.0.0.1", "unreachable"), down("127.0.0.2", "unreachable"), up("::1")}, 0},
 		"one address is down": {[]view{up("127.0.0.1"), down("127.0.0.2", "refused"), up("::1")}, 1},
-		"a bad certificate":   {[]view{up("127.0.0.1"), down("::1", "tls: failed to verify certificate")}, 1},
+		"a bad certificate":   {[]view{up("127.0.0.1"), untrusted}, 1},
 		"the name is down":    {[]view{{Cluster: &seen}, down("127.0.0.1", "refused"), down("::1", "refused")}, 1},
 	} {
 		if causes := (endpointFlags{}).unreachableVoters(t.Context(), seen, c.views); len(causes) != c.want {

@@ -64,6 +64,7 @@ type Problem struct {
 	Status       int          `json:"status,omitzero"` // absent if there was no HTTP response
 	Detail       string       `json:"detail,omitzero"`
 	Field        string       `json:"field,omitzero"`
+	LowestStart  lease.Token  `json:"lowest_start,omitzero"`
 	Holder       string       `json:"holder,omitzero"`
 	CurrentToken lease.Token  `json:"current_token,omitzero"`
 	RemainingMS  *int64       `json:"remaining_ms,omitzero"`
@@ -109,7 +110,7 @@ func FromError(e *lease.Error) Problem {
 	}
 	p := Problem{
 		Type: problemURN + string(e.Code), Title: kind.title, Status: kind.status,
-		Detail: e.Detail, Field: e.Field, Holder: e.Holder, CurrentToken: e.CurrentToken,
+		Detail: e.Detail, Field: e.Field, LowestStart: e.LowestStart, Holder: e.Holder, CurrentToken: e.CurrentToken,
 		Reason: e.Reason, SupersededBy: e.SupersededBy, HighWater: e.HighWater, Leader: e.Leader,
 		Procedure: e.Procedure, Replayed: e.Replayed,
 	}
@@ -165,7 +166,7 @@ func applied(e *lease.Error) lease.Applied {
 func (p Problem) ToError() *lease.Error {
 	e := &lease.Error{
 		Code:   lease.Code(strings.TrimPrefix(p.Type, problemURN)),
-		Detail: p.Detail, Field: p.Field, Holder: p.Holder, CurrentToken: p.CurrentToken,
+		Detail: p.Detail, Field: p.Field, LowestStart: p.LowestStart, Holder: p.Holder, CurrentToken: p.CurrentToken,
 		Reason: p.Reason, SupersededBy: p.SupersededBy, HighWater: p.HighWater, Leader: p.Leader,
 		Procedure: p.Procedure, RetryAfter: milliseconds(p.RetryAfterMS), Applied: p.Applied, Replayed: p.Replayed,
 	}
@@ -196,6 +197,7 @@ func (p Problem) ToError() *lease.Error {
 func (p Problem) Append(b []byte) []byte {
 	e := encoder(b).text(`{"type":`, p.Type).text(`,"title":`, p.Title).int(`,"status":`, int64(p.Status))
 	e = e.optionalText(`,"detail":`, p.Detail).optionalText(`,"field":`, p.Field)
+	e = e.optionalInt(`,"lowest_start":`, int64(p.LowestStart))
 	e = e.optionalText(`,"holder":`, p.Holder).optionalInt(`,"current_token":`, int64(p.CurrentToken))
 	if p.RemainingMS != nil {
 		e = e.int(`,"remaining_ms":`, *p.RemainingMS)

@@ -2,7 +2,9 @@ package tests
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
@@ -83,10 +85,36 @@ func (c *cluster) startAt100(name string, issued int) error {
 	return err
 }
 
+// withOneSourceOfTheLowestStart returns an endpoint whose bad-request problems have no text. For names that end in
+// older-node, they lack the field instead.
+func (c *cluster) withOneSourceOfTheLowestStart(t *testing.T) string {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: c.Addr(0)})
+	proxy.ModifyResponse = func(r *http.Response) error {
+		if r.StatusCode != http.StatusBadRequest {
+			return nil
+		}
+		defer r.Body.Close()
+		var problem map[string]json.RawMessage
+		if err := json.NewDecoder(r.Body).Decode(&problem); err != nil {
+			return err
+		}
+		if strings.HasSuffix(r.Request.URL.Path, "older-node") {
+			delete(problem, "lowest_start")
+		} else {
+			delete(problem, "detail")
+		}
+		body, err := json.Marshal(problem)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		r.Header.Del("Content-Length")
+		return err
+	}
+	return serve(t, proxy)
+}
+
 func TestEnsureRestartsAFrozenOrDeletedSequenceAboveItsValues(t *testing.T) {
 	takesSeconds(t)
 	c := startCluster(t, 1)
-	drivers := realDrivers(t, c.Endpoint(0))
+	drivers := realDrivers(t, c.withOneSourceOfTheLowestStart(t))
 	cases := map[string]struct {
 		issued      int
 		deleted     bool
@@ -96,6 +124,7 @@ func TestEnsureRestartsAFrozenOrDeletedSequenceAboveItsValues(t *testing.T) {
 		"/frozen-ahead":   {issued: 5, above: 102, want: 105},
 		"/frozen-unused":  {want: 100},
 		"/deleted-behind": {issued: 5, deleted: true, above: 200, want: 201},
+		"/older-node":     {issued: 5, deleted: true, want: 105},
 		"/deleted-ahead":  {issued: 5, deleted: true, want: 105},
 	}
 	for language := range drivers {

@@ -10,6 +10,8 @@ export interface Problem {
   detail?: string;
   /** The parameter that was invalid. */
   field?: string;
+  /** The lowest allowed start, if a sequence's start was too low. */
+  lowest_start?: number;
   /** Why the resource is unavailable, or how the lease ended. */
   reason?: string;
   /** The holder of the resource's current lease. */

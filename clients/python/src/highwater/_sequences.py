@@ -41,7 +41,15 @@ async def _start_at_least(send: Send, name: str, start: int) -> None:
     try:
         await send(api.start_sequence(name, start))
     except BadRequest as error:
-        lowest = re.search(r"must be an integer from (\d{1,15}) ", str(error.problem.get("detail")))
-        if error.problem.get("field") != "start" or not lowest or int(lowest[1]) <= start:
+        lowest = _lowest_start(error)
+        if error.problem.get("field") != "start" or not start < lowest <= MAX_ABOVE + 1:
             raise
-        await send(api.start_sequence(name, int(lowest[1])))
+        await send(api.start_sequence(name, lowest))
+
+
+def _lowest_start(refusal: BadRequest) -> int:
+    """Return the lowest start that a refusal allows, or 0. Nodes before v0.10.0 have it only in their text."""
+    if "lowest_start" in refusal.problem:
+        return int(refusal.problem["lowest_start"])
+    found = re.search(r"must be an integer from (\d{1,15}) ", str(refusal.problem.get("detail")))
+    return int(found[1]) if found else 0

@@ -48,13 +48,22 @@ record SequenceStarter(DefaultClient client, String name) {
     try {
       call(Api.startSequence(name, start));
     } catch (HighwaterException e) {
-      Matcher detail = LOWEST.matcher(Json.string(e.problem(), "detail"));
-      long lowest = detail.find() ? Long.parseLong(detail.group(1)) : 0;
-      if (!Json.string(e.problem(), "field").equals("start") || lowest <= start) {
+      long lowest = lowestStart(e);
+      boolean usable = lowest > start && lowest <= MAX_ABOVE + 1;
+      if (!Json.string(e.problem(), "field").equals("start") || !usable) {
         throw e;
       }
       call(Api.startSequence(name, lowest));
     }
+  }
+
+  /** Returns 0 if the refusal names none. Nodes before v0.10.0 have it only in their text. */
+  private static long lowestStart(HighwaterException refusal) {
+    if (refusal.problem().containsKey("lowest_start")) {
+      return Json.integer(refusal.problem(), "lowest_start");
+    }
+    Matcher detail = LOWEST.matcher(Json.string(refusal.problem(), "detail"));
+    return detail.find() ? Long.parseLong(detail.group(1)) : 0;
   }
 
   private void check(Api.Sequence live, long above) {

@@ -1,0 +1,30 @@
+// Package lowstart defines the refusal of a sequence's start that is too low.
+package lowstart
+
+import (
+	"fmt"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// detail must never change: clients of v0.9.0 parse it, and so does Restore.
+const detail = "must be an integer from %d to %d: smaller values may have been issued"
+
+// Refusal returns the error for a start below lowest.
+func Refusal(lowest lease.Token) *lease.Error {
+	e := lease.BadRequest("start", detail, lowest, lease.MaxToken)
+	e.LowestStart = lowest
+	return e
+}
+
+// Restore sets LowestStart in a refusal that came in an older format: the response of a node before v0.10.0, or the
+// encoding in which nodes store and forward errors. A new field in the latter would need a feature level.
+func Restore(e *lease.Error) {
+	if e.Field != "start" || e.LowestStart != 0 {
+		return
+	}
+	var lowest, highest lease.Token
+	if _, err := fmt.Sscanf(e.Detail, detail, &lowest, &highest); err == nil {
+		e.LowestStart = lowest
+	}
+}

@@ -1,0 +1,22 @@
+// Package tlserror classifies the errors of TLS connections.
+package tlserror
+
+import (
+	"crypto/tls"
+	"errors"
+	"net"
+	"strings"
+)
+
+// RejectedCertificate returns the error in err's chain with which either side rejected a certificate, or nil.
+func RejectedCertificate(err error) error {
+	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return untrusted
+	}
+	// Package tls does not export the type of a peer's alert, so only its name tells which it is.
+	alert, ok := errors.AsType[*net.OpError](err)
+	if ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate") {
+		return alert
+	}
+	return nil
+}
