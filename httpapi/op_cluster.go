@@ -20,7 +20,14 @@ var clusterRoutes = []route{
 }
 
 var getCluster = operation[none, wire.Cluster]{
-	call: func(q *request, _ none) (wire.Cluster, error) { return q.api.cluster(), nil },
+	call: func(q *request, _ none) (wire.Cluster, error) {
+		view := q.api.cluster()
+		view.KeysDigest = "none"
+		if q.api.keys != nil {
+			view.KeysDigest = q.api.keys.Digest()
+		}
+		return view, nil
+	},
 }
 
 var getFloor = operation[none, wire.Floor]{

@@ -967,6 +967,7 @@ components:
         floor: {type: integer, format: int64, minimum: 0}
         feature_level: {type: integer, minimum: 0}
         frozen_sequence_count: {type: integer, minimum: 0, description: "How many sequences are frozen. It is absent if none is, and on nodes before v0.8.0."}
+        keys_digest: {type: string, description: "Equal on nodes that have the same API keys, permissions and quotas, and `none` without an auth file. Nodes before v0.10.0 omit it."}
         failure_tolerance:
           type: integer
           minimum: 0

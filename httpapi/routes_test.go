@@ -109,7 +109,7 @@ func TestResponsesMatchTheirRoutes(t *testing.T) {
 		{"POST", "/v1/cluster/restore?token_floor=auto&other_cluster=false", "x", 200, "", lease.RestoreRequest{}},
 		{"POST", "/v1/cluster/restore?token_floor=99&other_cluster=true&force", strings.Repeat("x", 2<<20), 200, "", lease.RestoreRequest{AtLeast: 99, OtherCluster: true, Force: true}},
 		{"GET", "/v1/cluster", "", 200,
-			`{"cluster_id":"c","node":"n1","term":0,"commit_index":0,"last_token":0,"floor":0,"feature_level":1,"nodes":[]}`, nil},
+			`{"cluster_id":"c","node":"n1","term":0,"commit_index":0,"last_token":0,"floor":0,"feature_level":1,"nodes":[],"keys_digest":"none"}`, nil},
 		{"GET", "/livez", "", 200, `{"live":true}`, nil},
 		{"GET", "/readyz", "", 200, `{"ready":true}`, nil},
 	} {

@@ -29,7 +29,7 @@ const pollTimeout = 5 * time.Second
 type clusterHealth struct {
 	State  string   `json:"state"`
 	Causes []string `json:"causes"`
-	// Warnings name the nodes that would not work after a restart.
+	// Warnings are problems that do not change the state.
 	Warnings []string `json:"warnings,omitempty"`
 
 	tlsFailed bool // the cluster is unavailable to this caller, but may be healthy
@@ -114,6 +114,7 @@ func (h *health) checkCluster(ctx context.Context, c *client.Client) (clusterHea
 			views := h.askAll(ctx)
 			found.degrade(splitBrain(views)...)
 			found.degrade(h.unreachableVoters(ctx, seen, views)...)
+			found.Warnings = append(found.Warnings, endpointWarnings(ctx, views)...)
 			return found, ctx.Err()
 		}
 		if err := sleep(ctx, healthInterval); err != nil {
@@ -148,6 +149,9 @@ func judgeCluster(seen wire.Cluster, maxAge time.Duration) (_ clusterHealth, cur
 		causes = whyNoTolerance(seen)
 	}
 	found := clusterHealth{State: stateHealthy, Causes: []string{}, Warnings: restartWarnings(seen)}
+	if len(seen.Nodes) == 1 {
+		found.Warnings = append(found.Warnings, seen.Nodes[0].ID+" is the only member, so the cluster tolerates no failure")
+	}
 	if paused && granting <= len(voters)/2 {
 		found.State = stateUnavailable
 	}

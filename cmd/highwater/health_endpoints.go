@@ -96,12 +96,15 @@ func (f endpointFlags) tryVoter(ctx context.Context, address string, failed []vi
 	return f.probe(ctx, &url.URL{Scheme: scheme, Host: address, Path: "/readyz"})
 }
 
-// leadsTo reports whether a destination has the port of a host:port, and one of its IP addresses.
+// leadsTo reports whether a destination has the port of a host:port, and its name or one of its IP addresses.
 func (d destination) leadsTo(ctx context.Context, address string) bool {
 	host, port, _ := net.SplitHostPort(address)
 	u, err := url.Parse(d.Endpoint)
 	if err != nil || port != cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme]) {
 		return false
+	}
+	if strings.EqualFold(host, cmp.Or(d.Address, u.Hostname())) { // the name of a stopped pod has no address
+		return true
 	}
 	ours, _ := net.DefaultResolver.LookupHost(ctx, cmp.Or(d.Address, u.Hostname()))
 	theirs, _ := net.DefaultResolver.LookupHost(ctx, host)

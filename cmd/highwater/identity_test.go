@@ -239,7 +239,7 @@ func TestNodeListShowsMissingSigningKeysAndUnusableFiles(t *testing.T) {
 	awaitNodes(3, "cannot fetch the signing keys of "+issuer.URL)
 	issuer.Override(nil)
 	write("{")
-	awaitNodes(3, "do not restart it: its auth-file is unusable")
+	awaitNodes(3, "do not restart it: its auth-file is unusable, so revoked keys may still work")
 	write(identity + static)
 	awaitNodes(0, "do not restart")
 	awaitNodes(0, "signing keys")

@@ -46,5 +46,8 @@ func (s *serve) check(out *streams) error {
 		out.fail(withOwnerHint(err, s.DataDir))
 		return exitStatus(exitUsage)
 	}
+	if warning := s.JoinKeyWarning(); warning != "" {
+		out.note("warning: %s", warning)
+	}
 	return out.print(nil, func(w io.Writer) { fmt.Fprintln(w, "the settings are valid") })
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -64,4 +65,30 @@ func TestServeCheckRunsBesideItsNode(t *testing.T) {
 	awaitReady(t, "http://"+api)
 	expect(t, exitDone, "the settings are valid", append(args, "--check")...)
 	expect(t, exitUsage, `was created with "wal"`, append(args, "--check", "--log-store=bolt")...)
+}
+
+func TestServeCheckWarnsOfARefusedJoinKey(t *testing.T) {
+	dir := t.TempDir()
+	adminLine, admin := authLine(t, "--name=join", "--right=admin:*")
+	readerLine, reader := authLine(t, "--name=reader", "--right=read:*")
+	for name, text := range map[string]string{"keys": adminLine + readerLine, "new": admin + "\r\n", "old": "hwk_old"} {
+		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	}
+	for _, c := range []struct{ key, file, warning string }{
+		{key: admin + "\n", file: dir + "/old"},
+		{file: dir + "/new"},
+		{key: "header.claims.signature"},
+		{key: "hwk_old", warning: "refuses the join key in HIGHWATER_API_KEY,"},
+		{file: dir + "/old", warning: "refuses the join key in HIGHWATER_API_KEY_FILE,"},
+		{key: reader, warning: "does not give admin:*"},
+		{warning: "gives a join key"},
+	} {
+		t.Setenv("HIGHWATER_API_KEY", c.key)
+		t.Setenv("HIGHWATER_API_KEY_FILE", c.file)
+		got := expect(t, exitDone, c.warning, "serve", "--check", "--node-id=n1", "--data-dir", dir+"/data",
+			"--auth-file", dir+"/keys", "--join=http://127.0.0.1:1")
+		if strings.Contains(got, "warning") != (c.warning != "") || strings.Contains(got, "hwk_") {
+			t.Errorf("serve --check printed %q, want the warning %q and no key", got, c.warning)
+		}
+	}
 }

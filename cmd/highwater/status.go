@@ -34,10 +34,12 @@ type view struct {
 func (s *status) Run(ctx context.Context, out *streams) error {
 	views := s.askAll(ctx)
 	frozen := s.findFrozen(ctx, views)
+	warnings := endpointWarnings(ctx, views)
 	if err := out.print(struct {
 		Views []view `json:"views"`
 		frozenSequences
-	}{views, frozen}, func(w io.Writer) {
+		Warnings []string `json:"warnings,omitempty"`
+	}{views, frozen, warnings}, func(w io.Writer) {
 		for _, v := range views {
 			v.print(w)
 		}
@@ -45,6 +47,9 @@ func (s *status) Run(ctx context.Context, out *streams) error {
 		frozen.print(w)
 	}); err != nil {
 		return err
+	}
+	for _, warning := range warnings {
+		out.note("warning: %s", warning)
 	}
 	if clusters := endpointsByCluster(views); len(clusters) > 1 {
 		out.note("warning: split brain; the endpoints belong to %d clusters:", len(clusters))

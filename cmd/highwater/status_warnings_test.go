@@ -1,11 +1,15 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -44,4 +48,47 @@ func TestStatusShowsPrioritiesPausesAndOneWarningForTheCluster(t *testing.T) {
 	expect(t, exitDone, "resumed n3", "resume", n.at(2))
 	n.shows(t, `n3: no handover until 2\S+Z: an operator has made n1 the leader\n`, "node", "list")
 	n.shows(t, `(?s)(failure tolerance: 1\n.*){3}`, "status")
+}
+
+func TestStatusAndHealthWarnOfDifferingKeys(t *testing.T) {
+	operator, key := authLine(t, "--name=operator", "--right=admin:*")
+	revoked, revokedKey := authLine(t, "--name=revoked", "--right=admin:*")
+	t.Setenv("HIGHWATER_API_KEY", key)
+	n := newNodes(t)
+	for i, text := range []string{operator, "# a comment\n" + operator, revoked + operator} {
+		path := filepath.Join(t.TempDir(), "keys")
+		must(t, os.WriteFile(path, []byte(text), 0o600))
+		n.startWith(i, "--auth-file", path)
+	}
+	all := n.at(0, 1, 2)
+	const warning = "the nodes' API keys differ (n1, n2: "
+	expect(t, exitDone, "healthy\nwarning: "+warning, "health", "--cluster", "--wait=1m", all)
+	expect(t, exitDone, "warning: "+warning, "status", all)
+	expect(t, exitDone, `"warnings":["`+warning, "status", "--json", all)
+	if got := expect(t, exitDone, "", "status", n.at(0, 1)); strings.Contains(got, "differ") {
+		t.Errorf("for nodes with the same keys, status printed %q, want no warning", got)
+	}
+	t.Setenv("HIGHWATER_API_KEY", revokedKey)
+	expect(t, exitDone, n.Endpoint(0)+" refuses your key", "status", all)
+	expect(t, exitFailed, n.Endpoint(0)+" refuses your key", "health", "--cluster", all)
+}
+
+func TestOneSurvivorIsHealthyWithWarnings(t *testing.T) {
+	t.Parallel()
+	missing := "http://" + testkit.FreeAddr(t)
+	at, stray := "--endpoints="+startSingle(t)+","+missing, "warning: "+missing+" does not respond, and is not"
+	awaitHealth(t, []string{at}, exitDone, "healthy\n", "is the only member", stray)
+	expect(t, exitDone, stray, "status", at)
+}
+
+func TestOlderAndStoppedMembersCauseNoEndpointWarning(t *testing.T) {
+	members := []wire.Node{{ID: "n3", HTTPAddr: "n3.invalid:8400"}}
+	views := []view{
+		{Cluster: &wire.Cluster{ClusterID: "c", Node: "n1", Nodes: members, KeysDigest: "0a0b0c0d"}},
+		{Cluster: &wire.Cluster{ClusterID: "c", Node: "n2", Nodes: members}},
+		{destination: destination{Endpoint: "https://n3.invalid:8400"}, err: errors.New("no such host")},
+	}
+	if got := endpointWarnings(t.Context(), views); len(got) > 0 {
+		t.Errorf("endpointWarnings returned %q, want none", got)
+	}
 }

@@ -164,6 +164,7 @@ type table map[credential]*Key
 type contents struct {
 	keys    table
 	issuers map[string]*subjects
+	digest  string
 }
 
 // Keys holds the API keys of an auth file. Only one goroutine may reload it; the other methods are safe for
@@ -215,7 +216,7 @@ func (k *Keys) Reload() (changed bool, err error) {
 			key.revoked, key.revoke = was.revoked, was.revoke // a new quota interrupts nothing
 		}
 	}
-	k.loaded.Store(&contents{read, indexIdentities(read)})
+	k.loaded.Store(&contents{read, indexIdentities(read), read.digest()})
 	for c, was := range old {
 		if key := read[c]; key == nil || key.revoked != was.revoked {
 			was.revoke()

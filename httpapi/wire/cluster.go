@@ -29,6 +29,9 @@ type Cluster struct {
 	FailureTolerance *int `json:"failure_tolerance,omitzero"`
 	// FrozenSequenceCount is how many sequences issue nothing until they are restarted. Servers before v0.8.0 omit it.
 	FrozenSequenceCount int `json:"frozen_sequence_count,omitzero"`
+	// KeysDigest is equal on nodes that have the same API keys, permissions and quotas. It is "none" on a node without
+	// an auth file. Servers before v0.10.0 omit it.
+	KeysDigest string `json:"keys_digest,omitzero"`
 }
 
 // Link is one direction between two nodes, by node ID.

@@ -1,7 +1,13 @@
 package server
 
 import (
+	"strings"
+
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/setting"
+	"github.com/highwater/highwater/httpapi/auth"
+	"github.com/highwater/highwater/internal/keyfile"
 )
 
 // Check returns why a node with these settings would not start, or would not work. It opens no port, takes no lock and
@@ -20,4 +26,36 @@ func (s *Config) Check() error {
 		return err
 	}
 	return config.CheckDataDir()
+}
+
+// JoinKeyWarning says why members with this node's auth file would not let it join, or returns "". That is no error,
+// because a node that has its data does not join again. Call it after Check, which reports unusable files.
+func (s *Config) JoinKeyWarning() string {
+	if len(s.Join) == 0 || s.AuthFile == "" {
+		return ""
+	}
+	keys, err := auth.Open(s.AuthFile)
+	if err != nil {
+		return err.Error()
+	}
+	secret, source := setting.APIKey(), "HIGHWATER_API_KEY"
+	if path := keyfile.FromEnvironment(); secret == "" && path != "" {
+		file, err := keyfile.Open(keyfile.Variable, path)
+		if err != nil {
+			return err.Error()
+		}
+		secret, source = file.Key(), keyfile.Variable
+	}
+	const effect = ", so this node could not join a cluster with the same keys"
+	switch key := keys.Find(secret); {
+	case secret == "":
+		return "neither HIGHWATER_API_KEY nor " + keyfile.Variable + " gives a join key" + effect
+	case key == nil && strings.Count(secret, ".") >= 2:
+		return "" // a workload's token cannot be verified without the network
+	case key == nil:
+		return "--auth-file refuses the join key in " + source + effect
+	case !key.May(auth.Admin, "*"):
+		return "--auth-file does not give admin:* to the join key in " + source + effect
+	}
+	return ""
 }

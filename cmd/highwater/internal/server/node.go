@@ -107,7 +107,8 @@ func startNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 	if api.Keys != nil {
 		go api.Keys.Watch(n.stopping, func(_ bool, err error) {
 			if err != nil {
-				n.logger.Error("auth file reload failed; keeping the previous API keys", "error", err)
+				n.logger.Error("auth file reload failed; keeping the previous API keys, so revoked keys may still work",
+					"error", err)
 				return
 			}
 			n.logger.Info("reloaded the API keys")

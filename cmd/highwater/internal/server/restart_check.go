@@ -92,7 +92,11 @@ func (c *restartCheck) warnings() []string {
 		return nil
 	}
 	setting, _, _ := strings.Cut(*problem, ":")
-	return []string{"do not restart it: its " + setting + " is unusable, see its log"}
+	effect := ""
+	if setting == "auth-file" {
+		effect = ", so revoked keys may still work"
+	}
+	return []string{"do not restart it: its " + setting + " is unusable" + effect + ", see its log"}
 }
 
 func (c *restartCheck) addMetric(registry *prometheus.Registry) {
