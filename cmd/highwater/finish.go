@@ -172,31 +172,3 @@ func (f *finishRecovery) confirm(ctx context.Context, out *streams, plan *recove
 	}
 	return nil
 }
-
-// carryOut can stop at any point: its first step is atomic, and leaves each sequence that needs a start frozen. That
-// step also rules out lower starts, so an application that retries its own cannot get in before the second.
-func carryOut(ctx context.Context, c *client.Client, p *recovery.Plan) error {
-	if p.RaisesFloor {
-		request := lease.FinishRequest{FloorRequest: lease.FloorRequest{AtLeast: p.Floor}, Starts: p.LowestStarts()}
-		now, err := c.FinishRecoveryWithStarts(ctx, request)
-		if bad, ok := errors.AsType[*lease.Error](err); ok && bad.Field == "starts" { // a node of v0.6.0
-			now, err = c.FinishRecovery(ctx, request.FloorRequest)
-		}
-		if err != nil {
-			return err
-		}
-		p.Floor = now.Floor
-	}
-	for _, s := range p.Sequences {
-		if !s.Starts() {
-			continue
-		}
-		_, err := c.StartSequence(ctx, lease.StartRequest{Name: s.Name, Start: s.Start})
-		if bad, ok := errors.AsType[*lease.Error](err); ok && bad.Code == lease.CodeBadRequest {
-			return hint.With(lease.BadRequest("--sequence", "the start of %q %s", s.Name, bad.Detail), recovery.ChooseStart)
-		} else if err != nil {
-			return fmt.Errorf("--sequence %s=%d: %w", s.Name, s.Start, err)
-		}
-	}
-	return nil
-}

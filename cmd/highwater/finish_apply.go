@@ -1,0 +1,76 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/lease"
+)
+
+// carryOut can stop at any point: its first step is atomic, and leaves each sequence that needs a start frozen.
+func carryOut(ctx context.Context, c *client.Client, p *recovery.Plan) error {
+	bounded, err := raisePlannedFloor(ctx, c, p)
+	if err != nil {
+		return err
+	}
+	for _, s := range p.Sequences {
+		if !s.Starts() {
+			continue
+		}
+		_, err := c.StartSequence(ctx, lease.StartRequest{Name: s.Name, Start: s.Start})
+		if errors.Is(err, lease.ErrSequenceExists) {
+			err = checkRivalStart(ctx, c, s, bounded)
+		}
+		if bad, ok := errors.AsType[*lease.Error](err); ok && bad.LowestStart != 0 {
+			return hint.With(lease.BadRequest("--sequence", "the start of %q must be an integer from %d to %d: "+
+				"smaller values may have been issued", s.Name, bad.LowestStart, lease.MaxToken), recovery.ChooseStart)
+		} else if err != nil {
+			return fmt.Errorf("--sequence %s=%d: %w", s.Name, s.Start, err)
+		}
+	}
+	return nil
+}
+
+// raisePlannedFloor reports whether the same step has made the cluster refuse any start below the plan's.
+func raisePlannedFloor(ctx context.Context, c *client.Client, p *recovery.Plan) (bounded bool, _ error) {
+	if !p.RaisesFloor {
+		return false, nil
+	}
+	// If another run has finished while this one waited for confirmation, the cluster ignores the request.
+	before, err := c.Recovery(ctx)
+	if err != nil {
+		return false, err
+	}
+	bounded = !before.Finished || p.Floor > before.LastToken
+	request := lease.FinishRequest{FloorRequest: lease.FloorRequest{AtLeast: p.Floor}, Starts: p.LowestStarts()}
+	now, err := c.FinishRecoveryWithStarts(ctx, request)
+	if bad, ok := errors.AsType[*lease.Error](err); ok && bad.Field == "starts" { // a node of v0.6.0
+		bounded = false
+		now, err = c.FinishRecovery(ctx, request.FloorRequest)
+	}
+	if err != nil {
+		return false, err
+	}
+	p.Floor = now.Floor
+	return bounded, nil
+}
+
+// checkRivalStart accepts a sequence that another caller has started first, as an application can without API keys, if
+// its next value is at least the plan's.
+func checkRivalStart(ctx context.Context, c *client.Client, s recovery.Sequence, bounded bool) error {
+	live, err := c.Sequence(ctx, s.Name)
+	const started = "another caller has just started it at "
+	switch {
+	case err != nil:
+		return err
+	case live.Issued && live.Last+1 < s.Start:
+		return &lease.Error{Code: lease.CodeSequenceExists, Detail: started + (live.Last + 1).String()}
+	case !live.Issued && !bounded:
+		return &lease.Error{Code: lease.CodeSequenceExists, Detail: started + "a value that the cluster does not report"}
+	}
+	return nil
+}
