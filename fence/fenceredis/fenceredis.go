@@ -12,8 +12,8 @@
 // The guard is cooperative: a plain SET bypasses it. Let nothing but this package
 // write to the keys of a resource.
 //
-// go-redis retries a command after a connection failure, although it may have run.
-// Set MaxRetries to -1 for commands that must not run twice, such as INCR.
+// After a timeout or a broken connection, a write may have run. Exec and ExecAll
+// then return the error, and resend only an unconditional SET, SETEX or PSETEX.
 package fenceredis
 
 import (
@@ -32,7 +32,7 @@ import (
 )
 
 // DB is a *redis.Client, a *redis.ClusterClient or a *redis.Conn. Do not pass a pipeline: its replies arrive too late
-// to be translated.
+// to be translated. A wrapper must also have the client's Process method, or go-redis can run a write twice.
 type DB interface {
 	FCall(ctx context.Context, function string, keys []string, args ...any) *redis.Cmd
 }
@@ -77,7 +77,8 @@ func Exec(ctx context.Context, db DB, resource, key, command string, args ...any
 		return failed(ctx, err)
 	}
 	header := []any{strconv.FormatInt(t.Number, 10), t.Holder, command}
-	cmd := db.FCall(ctx, "fence_exec", []string{MarkKey(resource), key}, append(header, args...)...)
+	keys := []string{MarkKey(resource), key}
+	cmd := call(ctx, db, isRepeatable(command, args), "fence_exec", keys, append(header, args...))
 	cmd.SetErr(fence.Check(ctx, Translate(cmd.Err())))
 	return cmd
 }
@@ -97,6 +98,7 @@ type Write struct {
 func ExecAll(ctx context.Context, db DB, writes ...Write) *redis.Cmd {
 	var keys []string
 	var args []any
+	repeatable := true
 	for _, w := range writes {
 		t, err := writer.TokenFor(ctx, w.Resource)
 		if err != nil {
@@ -105,8 +107,9 @@ func ExecAll(ctx context.Context, db DB, writes ...Write) *redis.Cmd {
 		keys = append(keys, MarkKey(w.Resource), w.Key)
 		args = append(args, strconv.FormatInt(t.Number, 10), t.Holder, 1+len(w.Args), w.Command)
 		args = append(args, w.Args...)
+		repeatable = repeatable && isRepeatable(w.Command, w.Args)
 	}
-	cmd := db.FCall(ctx, "fence_exec_all", keys, args...)
+	cmd := call(ctx, db, repeatable, "fence_exec_all", keys, args)
 	replies, err := cmd.Slice()
 	for i := 0; err == nil && i < len(replies); i++ {
 		err, _ = replies[i].(error)

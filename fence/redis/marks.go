@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fenceredis"
+	"github.com/highwater/highwater/fence/internal/redisonce"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
@@ -174,7 +175,7 @@ func (d *deployment) raiseAll(ctx context.Context, to lease.Token) (raised int64
 	return raised, d.markIntact(ctx)
 }
 
-func raise(ctx context.Context, rdb fenceredis.DB, key string, to lease.Token) (int64, error) {
-	n, err := rdb.FCall(ctx, "fence_raise", []string{key}, to.String()).Int64()
+func raise(ctx context.Context, rdb redisonce.Processor, key string, to lease.Token) (int64, error) {
+	n, err := redisonce.FCall(ctx, rdb, "fence_raise", []string{key}, to.String()).Int64()
 	return n, fenceredis.Translate(err)
 }

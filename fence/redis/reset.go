@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fenceredis"
+	"github.com/highwater/highwater/fence/internal/redisonce"
 	"github.com/highwater/highwater/fence/internal/resets"
 	"github.com/highwater/highwater/lease"
 )
@@ -50,7 +51,7 @@ func Reset(ctx context.Context, rdb *goredis.Client, r fence.Reset) (lowered []f
 			if err != nil {
 				return err
 			}
-			return d.keys.LPush(ctx, resetsKey, text).Err()
+			return redisonce.Process(ctx, d.keys, goredis.NewCmd(ctx, "lpush", resetsKey, text))
 		}
 		user := cmp.Or(rdb.Options().Username, "default")
 		lowered, err = resets.Run(r, user, record, func(m fence.NamedMark) (bool, error) {
