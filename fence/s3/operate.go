@@ -141,10 +141,8 @@ func (s *Store) Status(ctx context.Context) (State, error) {
 
 // list calls yield for every key in a folder, in byte order.
 func (s *Store) list(ctx context.Context, folder string, yield func(key string) error) error {
-	ctx, cancel := context.WithCancel(ctx) // ends the listing
-	defer cancel()
 	options := minio.ListObjectsOptions{Prefix: s.prefix + folder, Recursive: true}
-	for object := range s.client.ListObjects(ctx, s.bucket, options) {
+	for object := range s.client.ListObjectsIter(ctx, s.bucket, options) {
 		if object.Err != nil {
 			return s.requires(object.Err, folder, "s3:ListBucket")
 		}
@@ -152,7 +150,7 @@ func (s *Store) list(ctx context.Context, folder string, yield func(key string) 
 			return err
 		}
 	}
-	return nil
+	return ctx.Err() // minio-go reports no error if ctx ends between two pages
 }
 
 // pointers calls yield for every resource's pointer.
