@@ -36,3 +36,14 @@ func TestVolumeRollbackKeepsTokensRising(t *testing.T) {
 		})
 	}
 }
+
+func TestLastFaultDoesNotUseUpTheTimeToRecover(t *testing.T) {
+	mostlyWaits(t)
+	usedUp, cancel := context.WithCancel(t.Context())
+	cancel()
+	in := &injector{cluster: startCluster(t, ClusterConfig{})}
+	r := &run{Config: Config{Note: func(string) {}}, repairCtx: usedUp, injector: in}
+	if !r.awaitOwnCluster() {
+		t.Errorf("awaitOwnCluster found %v and %q, want a recovery", r.violations, r.inconclusive)
+	}
+}

@@ -53,8 +53,8 @@ type Config struct {
 	Note func(string)
 }
 
-// After Duration, the run's own cluster has repairTime to recover, a command has commandTime to finish, and the clients
-// have responseTime for their last requests.
+// After Duration, a built-in fault has repairTime to finish, a command has commandTime, and the clients have
+// responseTime for their last requests. The cluster has twice repairTime to recover from the end of each fault.
 const (
 	repairTime   = 8 * time.Second
 	commandTime  = 5 * time.Minute

@@ -163,7 +163,8 @@ func (r *run) awaitOwnCluster() bool {
 			}
 		}
 	}
-	ctx, stop := withRunningTimeout(r.repairCtx, 2*repairTime)
+	// The time counts from the end of the fault, which may itself have used up repairCtx.
+	ctx, stop := withRunningTimeout(context.WithoutCancel(r.repairCtx), 2*repairTime)
 	defer stop()
 	if err := launcher.AwaitHealthy(ctx, c); err != nil {
 		r.waitFailed(ctx, "recovery", fmt.Sprintf("the cluster did not recover: %v", err))
