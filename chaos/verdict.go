@@ -23,8 +23,11 @@ func (r *run) judge(s *Summary, load Load, records []Record) {
 		s.Violations = slices.Concat(s.Violations, r.failedCommands(s, records), r.missingFaults(s))
 	}
 	// Too little work counts against the cluster, unless the run was starved, or disturbed a cluster that then recovered.
-	disturbed := len(r.Commands) > 0 || len(r.Tolerate) > 0 && s.StalledMS > 0
-	excused := disturbed && !r.unrecovered || len(r.inconclusive) > 0 || isStarved(timeLost(records), r.Duration)
+	stalledWhileTolerating := len(r.Tolerate) > 0 && s.StalledMS > 0
+	disturbed := len(r.Commands) > 0 || stalledWhileTolerating
+	recoveredFromDisturbance := disturbed && !r.unrecovered
+	starved := len(r.inconclusive) > 0 || isStarved(timeLost(records), r.Duration)
+	excused := starved || recoveredFromDisturbance
 	reasons := r.inconclusive
 	for _, v := range found {
 		if v.Invariant == "least" && excused {

@@ -28,7 +28,8 @@ func (h *Held) seal(guard fence.Sealer, limit waitLimit) error {
 	ctx, began := h.Context(), time.Now()
 	err := h.trySeal(guard, limit)
 	for backoff := minBackoff; errors.Is(err, fence.ErrBusy); backoff = min(2*backoff, maxBackoff) {
-		if limit.left() == 0 && time.Since(began) > h.client.config.RetryFor || !sleep(ctx, backoff) {
+		outOfTime := limit.left() == 0 && time.Since(began) > h.client.config.RetryFor
+		if outOfTime || !sleep(ctx, backoff) {
 			break
 		}
 		err = h.trySeal(guard, limit)
@@ -36,7 +37,11 @@ func (h *Held) seal(guard fence.Sealer, limit waitLimit) error {
 	if sealed = err == nil && ctx.Err() == nil; sealed {
 		return nil
 	}
-	if cause := context.Cause(&h.ctx); ctx.Err() != nil && !errors.Is(cause, fence.ErrFenced) || err == nil {
+	ended := ctx.Err() != nil // read first, so that it implies a cause
+	cause := context.Cause(&h.ctx)
+	sealedTooLate := err == nil
+	interrupted := ended && !errors.Is(cause, fence.ErrFenced)
+	if sealedTooLate || interrupted {
 		return cause
 	}
 	// A guard also rejects a live lease if its mark is above the cluster's tokens. Queueing again would not help.
