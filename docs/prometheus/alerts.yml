@@ -31,7 +31,7 @@ groups:
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#nodes-are-missing
       - alert: HighwaterEvenMembers
         # A member that was removed and never replaced leaves all the others ready.
-        expr: max by (job) (highwater_members) % 2 == 0
+        expr: max by (job) (highwater_members) and max by (job) (highwater_members) % 2 == 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -134,13 +134,16 @@ groups:
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-lease-is-stuck
       - alert: HighwaterLimitNear
         expr: |
-          highwater_leases > 9e6 or highwater_sessions > 9e4 or highwater_waiters > 9e4 or highwater_sequences > 9e4
-            or highwater_tokens_left < 1e14
-            or highwater_idempotency_keys - highwater_leases > 3.2e6
+          label_replace(highwater_leases > 9e6, "limit", "leases", "", "")
+            or label_replace(highwater_sessions > 9e4, "limit", "sessions", "", "")
+            or label_replace(highwater_waiters > 9e4, "limit", "waiters", "", "")
+            or label_replace(highwater_sequences > 9e4, "limit", "sequences", "", "")
+            or label_replace(highwater_tokens_left < 1e14, "limit", "tokens", "", "")
+            or label_replace(highwater_idempotency_keys - highwater_leases > 3.2e6, "limit", "idempotency_keys", "", "")
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} is within 10% of a limit"
+          summary: "{{ $labels.instance }} is near the limit of {{ $labels.limit }}"
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-limit-is-reached
       - alert: HighwaterMemoryNear
         expr: max by (job) (highwater_state_bytes / (highwater_state_limit_bytes > 0)) > 0.75

@@ -22,3 +22,12 @@ tests:
           - {labels: '{job="never"}', value: 1}
           - {labels: '{job="once"}', value: 1}
           - {labels: '{job="restarted"}', value: 1}
+    alert_rule_test:
+      - alertname: HighwaterBackupMissing
+        eval_time: 47h
+        exp_alerts:
+          - exp_labels: {severity: warning, job: never}
+            exp_annotations:
+              summary: "never: no backup in the last day"
+              description: A rebuild would lack the newer sequences. Take a backup, and repair or schedule the daily one.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-backup-is-missing

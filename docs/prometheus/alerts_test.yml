@@ -68,6 +68,209 @@ tests:
           - {labels: '{alertname="HighwaterIssuerUnreachable"}', value: 1}
           - {labels: '{alertname="HighwaterCertificateEnds"}', value: 1}
           - {labels: '{alertname="HighwaterRefusedKeys"}', value: 1}
+    alert_rule_test:
+      - alertname: HighwaterNoLeader
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: highwater}
+            exp_annotations:
+              summary: "highwater: no node is ready"
+              description: Leases cannot be granted or renewed. Run `highwater status`, and start the missing nodes.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#no-leader
+          - exp_labels: {severity: critical, job: highwater-b}
+            exp_annotations:
+              summary: "highwater-b: no node is ready"
+              description: Leases cannot be granted or renewed. Run `highwater status`, and start the missing nodes.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#no-leader
+      - alertname: HighwaterNodeNotReady
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater, instance: n1}
+            exp_annotations:
+              summary: "n1 is not ready"
+              description: Its /readyz response gives the reason. Losing another node may stop the cluster.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-node-is-unhealthy
+          - exp_labels: {severity: warning, job: highwater, instance: n2}
+            exp_annotations:
+              summary: "n2 is not ready"
+              description: Its /readyz response gives the reason. Losing another node may stop the cluster.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-node-is-unhealthy
+          - exp_labels: {severity: warning, job: highwater, instance: n3}
+            exp_annotations:
+              summary: "n3 is not ready"
+              description: Its /readyz response gives the reason. Losing another node may stop the cluster.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-node-is-unhealthy
+          - exp_labels: {severity: warning, job: highwater-b, instance: m1}
+            exp_annotations:
+              summary: "m1 is not ready"
+              description: Its /readyz response gives the reason. Losing another node may stop the cluster.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-node-is-unhealthy
+      - alertname: HighwaterDiverged
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: highwater, instance: n1}
+            exp_annotations:
+              summary: "n1 has diverged and stopped serving"
+              description: Keep its data. Follow the runbook, which needs its last token before it is replaced.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#diverged-state
+      - alertname: HighwaterStatesDiffer
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: highwater}
+            exp_annotations:
+              summary: "highwater: nodes disagree about the state"
+              description: Without a majority nothing is granted. Keep all data, and start the missing nodes.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#diverged-state
+      - alertname: HighwaterRollbackUnprotected
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater}
+            exp_annotations:
+              summary: "highwater: tokens can repeat if storage is restored from snapshots"
+              description: The token floor cannot follow the clocks. `highwater node list` gives the reason.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#tokens-are-not-protected
+      - alertname: HighwaterRestartWouldFail
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater, instance: n1}
+            exp_annotations:
+              summary: "n1 would not work after a restart"
+              description: Repair the file that its log names before any restart.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-node-is-unhealthy
+      - alertname: HighwaterPaused
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater, instance: n1}
+            exp_annotations:
+              summary: "n1 is paused, and grants nothing"
+              description: Finish the recovery before you resume it.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#nodes-are-paused
+      - alertname: HighwaterSequenceFrozen
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater}
+            exp_annotations:
+              summary: "highwater: 2 sequences are frozen, and issue nothing"
+              description: Restart each above the highest value in your own data. highwater status names them.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-sequence-is-frozen
+      - alertname: HighwaterElections
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater}
+            exp_annotations:
+              summary: "highwater: frequent leader elections"
+              description: Check for slow disks, packet loss and CPU starvation. Requests are delayed during elections.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#the-cluster-is-slow
+      - alertname: HighwaterSlowCommits
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater}
+            exp_annotations:
+              summary: "highwater: p99 commit latency is 509.4ms"
+              description: >-
+                Check disk latency in highwater_raft_leader_dispatch_log_seconds
+                and highwater_raft_rpc_append_entries_store_logs_seconds.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#the-cluster-is-slow
+      - alertname: HighwaterFailures
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater}
+            exp_annotations:
+              summary: "highwater: 6.667 failed requests per second"
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#requests-fail
+      - alertname: HighwaterLongQueue
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater}
+            exp_annotations:
+              summary: "highwater: 2000 requests are waiting for one resource"
+              description: Its holder may be stuck. The limit is 10,000 waiters per resource.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-lease-is-stuck
+      - alertname: HighwaterLimitNear
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater, instance: n1, limit: tokens}
+            exp_annotations:
+              summary: "n1 is near the limit of tokens"
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-limit-is-reached
+      - alertname: HighwaterMemoryNear
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater}
+            exp_annotations:
+              summary: "highwater: the state uses 80% of its memory"
+              description: Refusals can start at 90%. See highwater_api_key_usage, or give every node more memory.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-limit-is-reached
+      - alertname: HighwaterQuotaNear
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater, api_key: a, kind: leases}
+            exp_annotations:
+              summary: "highwater: API key a is near its quota of leases"
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-limit-is-reached
+      - alertname: HighwaterDiskSpace
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater, instance: n1}
+            exp_annotations:
+              summary: "n1: 1GiB free in the data directory"
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#disk-problems
+      - alertname: HighwaterSlowDisk
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater, instance: n1}
+            exp_annotations:
+              summary: "n1: a durable write takes 80ms"
+              description: Requests and elections wait for the disks of a majority.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#disk-problems
+      - alertname: HighwaterAuditLost
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater, instance: n1}
+            exp_annotations:
+              summary: "n1 is dropping audit log lines"
+              description: The node is still serving requests. Its log gives the cause.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#log-lines-are-dropped
+      - alertname: HighwaterLogLost
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater, instance: n1}
+            exp_annotations:
+              summary: "n1 is dropping log lines"
+              description: The node is still serving requests. Check the program or disk that takes its stderr.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#log-lines-are-dropped
+      - alertname: HighwaterOldKeys
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater, instance: n1}
+            exp_annotations:
+              summary: "n1 cannot reload its auth file"
+              description: Removed API keys are still accepted. The node's log gives the cause and the line.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#api-keys-are-refused
+      - alertname: HighwaterIssuerUnreachable
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater, instance: n1, issuer: "https://a"}
+            exp_annotations:
+              summary: "n1 cannot fetch the signing keys of https://a"
+              description: Tokens signed with a new key fail, and withdrawn keys are still accepted. The node's log gives the cause.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#api-keys-are-refused
+      - alertname: HighwaterCertificateEnds
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater, instance: n1, port: api}
+            exp_annotations:
+              summary: "n1: api certificate expires in 9d 23h 55m 0s"
+              description: Replace the certificate files. The node reloads them automatically.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-certificate-has-expired
+      - alertname: HighwaterRefusedKeys
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater}
+            exp_annotations:
+              summary: "highwater: 6.667 unauthorized requests per second"
+              description: The audit log names keys that lack a permission. The node's log shows sources of unknown keys.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#api-keys-are-refused
 
   - name: only a lasting overload raises an alert
     interval: 1m
@@ -80,6 +283,15 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{limit="connections"}', value: 1}
+    alert_rule_test:
+      - alertname: HighwaterOverloaded
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: n1, limit: connections}
+            exp_annotations:
+              summary: "n1 keeps reaching its limit of connections"
+              description: Requests are delayed or refused. See docs/reference/limits.md.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#a-limit-is-reached
 
   - name: a pod stays Pending, so its target disappears
     interval: 15s
@@ -96,6 +308,15 @@ tests:
         eval_time: 8m
         exp_samples:
           - {labels: '{alertname="HighwaterTooFewReady",job="highwater"}', value: 1}
+    alert_rule_test:
+      - alertname: HighwaterTooFewReady
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater}
+            exp_annotations:
+              summary: "highwater: only 2 of the members are ready and scraped"
+              description: Run `highwater node list`. If all are healthy, Prometheus lacks a target.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#nodes-are-missing
 
   - name: a removed member is not replaced
     interval: 1m
@@ -108,6 +329,15 @@ tests:
         eval_time: 25m
         exp_samples:
           - {labels: '{alertname="HighwaterEvenMembers"}', value: 1}
+    alert_rule_test:
+      - alertname: HighwaterEvenMembers
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater}
+            exp_annotations:
+              summary: "highwater has 2 members"
+              description: An even number tolerates no more failures than one member fewer. Check for a pod that is Pending.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#nodes-are-missing
 
   - name: all pods of one cluster disappear, and then those of the other
     interval: 15s
