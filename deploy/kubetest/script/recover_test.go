@@ -44,10 +44,10 @@ func TestRecoverReadsTheOutputOfTheBinary(t *testing.T) {
 			`\d+ \d+ highwater-1 SAME\n`,
 		},
 		// The binary's advice for machines must not appear among the script's own.
-		{"recover_volume highwater-1 ''", `Recovered highwater-1 .*\nKept .*\nLeases ended.*`},
+		{"recover_volume highwater-1 ''", `\{.*\}\nRecovered highwater-1 as cluster [0-9a-f]{8,}\. .*\nTokens continue above \d{15}\. .*`},
 		{
 			"recover_volume highwater-0 backups --from-backup /backup/daily",
-			`Rebuilt highwater-0 .*\nNo lease is restored.*\nNever start the old cluster.*`,
+			`\{.*"frozen":.*\}\nRecovered highwater-0 as cluster [0-9a-f]{8,}\. .*\nTokens continue above \d{15}\. .*\nNever start the old cluster.*`,
 		},
 	} {
 		cmd := testbin.Command(t, nil, "bash", "-c", local+c.script)
