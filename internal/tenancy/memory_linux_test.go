@@ -1,4 +1,4 @@
-//go:build docker || overload
+//go:build docker
 
 package tenancy
 

@@ -1,4 +1,4 @@
-//go:build overload
+//go:build docker
 
 package tenancy
 
@@ -16,9 +16,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// TestOverloadInContainersOf256MiB depends on timing, so it needs Docker and an otherwise idle machine:
-//
-//	go test -tags integration,overload -v -run TestOverload ./internal/tenancy
+// TestOverloadInContainersOf256MiB depends on timing, so it needs Docker and an otherwise idle machine. Stage containers
+// runs after the parallel stages.
 func TestOverloadInContainersOf256MiB(t *testing.T) {
 	s := newSite(t)
 	nodes := s.startContainers()
