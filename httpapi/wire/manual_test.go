@@ -2,6 +2,7 @@ package wire
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -15,7 +16,7 @@ func TestManualListsEveryErrorCode(t *testing.T) {
 			t.Errorf("docs/reference/errors.md lacks %s with status %d", code, kind.status)
 		}
 	}
-	if rows := strings.Count(page, "\n| `"); rows != len(kinds) {
+	if rows := len(regexp.MustCompile("\n\\| `[a-z-]+` ").FindAllString(page, -1)); rows != len(kinds) {
 		t.Errorf("docs/reference/errors.md has %d codes, and the API %d", rows, len(kinds))
 	}
 }
