@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"reflect"
-	"strings"
+	"regexp"
 
 	"github.com/highwater/highwater/lease"
 )
@@ -129,8 +129,11 @@ const (
 // fields, read by reflection so that this package needs neither. Bun's pgdriver has one method for all.
 type driverError struct{ state, detail, where string }
 
+// guardFunction matches the signature of one of the guard's functions. The server translates the words around it.
+var guardFunction = regexp.MustCompile(`\bfence\.\w+\(`)
+
 // inGuard says whether the error occurred inside the guard.
-func (e driverError) inGuard() bool { return strings.Contains(e.where, "function fence.") }
+func (e driverError) inGuard() bool { return guardFunction.MatchString(e.where) }
 
 func readDriverError(err error) driverError {
 	var bun interface{ Field(code byte) string }
