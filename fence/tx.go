@@ -3,18 +3,22 @@ package fence
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"math/rand/v2"
+	"reflect"
 	"time"
 
 	"github.com/highwater/highwater/fence/internal/cancel"
 	"github.com/highwater/highwater/fence/internal/claim"
+	"github.com/highwater/highwater/lease"
 )
 
 // Tx is one transaction of a PostgreSQL driver.
 type Tx interface {
 	Exec(ctx context.Context, query string, args ...any) error
 	Commit(ctx context.Context) error
-	// Rollback aborts the transaction unless it was committed. It can be called twice.
+	// Rollback aborts the transaction unless it was committed. It can be called twice. If the function of [Run] has
+	// ended the transaction, the errors of Commit and Rollback should match lease.ErrOutcomeUnknown.
 	Rollback(ctx context.Context) error
 }
 
@@ -67,19 +71,21 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 		return err
 	}
 	if fn != nil {
-		err := fn(tx)
-		// fn may have lost a connection of its own; then the rollback works.
-		if disconnected(err) && rollback(ctx, tx) != nil {
-			return sessionEnded{err, false}
-		}
-		if err != nil {
-			return err
-		}
+		err = fn(tx)
 	}
-	if err := ctx.Err(); err != nil { // nothing is in doubt yet
-		return err
+	if err == nil {
+		err = ctx.Err() // nothing is in doubt yet
 	}
-	return commitError(tx.Commit(ctx))
+	if err == nil {
+		return commitError(tx.Commit(ctx))
+	}
+	switch failed := rollback(ctx, tx); {
+	case errors.Is(failed, lease.ErrOutcomeUnknown):
+		return claim.Ended(err)
+	case failed != nil && disconnected(err): // if the rollback works, fn has lost a connection of its own
+		return sessionEnded{err, false}
+	}
+	return err
 }
 
 func rollback(ctx context.Context, tx Tx) error {
@@ -125,12 +131,21 @@ func Seal(ctx context.Context, db *sql.DB) error {
 // read-only, because presenting a token locks its mark. Errors pass
 // through [Check]; without a token, the error is [ErrNoToken]. After a serialization failure (40001) or a
 // deadlock (40P01), fn runs again in a new transaction, so it must be safe to repeat. A rejected token is never
-// retried. fn must not commit or roll back the transaction itself.
+// retried. fn must not commit or roll back the transaction itself. If it calls Commit or Rollback, the outcome is
+// unknown; InTx does not notice a COMMIT or ROLLBACK that fn sends as SQL.
 //
 // If a newer token ends the session, the error is an [*EvictedError]. After an error that matches
 // lease.ErrOutcomeUnknown the commit may have succeeded; after any other, the transaction was rolled back.
 func InTx(ctx context.Context, db *sql.DB, options *sql.TxOptions, fn func(*sql.Tx) error) error {
-	return InTxOf(ctx, func(ctx context.Context) (*sql.Tx, error) { return db.BeginTx(ctx, options) }, fn)
+	begin := func(ctx context.Context) (*sql.Tx, error) { return db.BeginTx(ctx, options) }
+	return InTxOf(ctx, begin, func(tx *sql.Tx) error {
+		err := fn(tx)
+		// Bun's driver reports success for the commit of a failed transaction, in which this statement fails.
+		if err == nil && reflect.TypeOf(db.Driver()).String() == "pgdriver.Driver" {
+			_, err = tx.ExecContext(ctx, "select 1")
+		}
+		return err
+	})
 }
 
 // SQLTx is a *sql.Tx, or an ORM's transaction that is built on one. ExecContext must pass the query and its arguments
@@ -146,13 +161,14 @@ type SQLTx interface {
 func InTxOf[T SQLTx](ctx context.Context, begin func(context.Context) (T, error), fn func(T) error) error {
 	adapt := func(ctx context.Context) (*sqlTx[T], error) {
 		tx, err := begin(ctx)
-		return &sqlTx[T]{own: tx}, err
+		return &sqlTx[T]{own: tx, began: ctx}, err
 	}
 	return Run(ctx, adapt, func(tx *sqlTx[T]) error { return fn(tx.own) })
 }
 
 type sqlTx[T SQLTx] struct {
 	own   T
+	began context.Context
 	ended bool // an ORM runs its rollback hooks even if the transaction has ended
 }
 
@@ -164,7 +180,7 @@ func (tx *sqlTx[T]) Exec(ctx context.Context, query string, args ...any) error {
 func (tx *sqlTx[T]) Commit(context.Context) error {
 	err := tx.own.Commit()
 	tx.ended = err == nil
-	return err
+	return tx.explain(err)
 }
 
 func (tx *sqlTx[T]) Rollback(context.Context) error {
@@ -172,5 +188,12 @@ func (tx *sqlTx[T]) Rollback(context.Context) error {
 		return nil
 	}
 	tx.ended = true
-	return tx.own.Rollback()
+	return tx.explain(tx.own.Rollback())
+}
+
+func (tx *sqlTx[T]) explain(err error) error {
+	if claim.EndedByCall(tx.began, err) {
+		return claim.Ended(err)
+	}
+	return err
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/cancel"
 	"github.com/highwater/highwater/fence/internal/claim"
 	"github.com/highwater/highwater/fence/internal/writer"
+	"github.com/highwater/highwater/lease"
 )
 
 // attempts bounds how often a transaction is run after a deadlock or an outdated snapshot.
@@ -31,7 +32,9 @@ const attempts = 10
 // token, InTx returns fence.ErrNoToken.
 //
 // After a deadlock (1213) or an outdated snapshot (1020), fn runs again in a new transaction, up to 10 times in
-// all. A rejected token is never retried. fn must not commit or roll back the transaction itself.
+// all. A rejected token is never retried. fn must not commit or roll back the transaction itself, or run DDL such as
+// TRUNCATE, which commits. The error then matches lease.ErrOutcomeUnknown, except that under an enforcing guard, fn
+// can succeed after a statement that commits.
 //
 // Like [Enter], InTx evicts a stalled holder of an older token. If its own session is ended, it returns a
 // *fence.EvictedError.
@@ -82,20 +85,18 @@ func once[T fence.SQLTx](
 	if err := enter(ctx, tx, &claims, tokens); err != nil {
 		return err
 	}
-	if err = fn(tx); err == nil {
-		// A leftover claim is void in the next transaction, but clear it before the connection returns to the pool.
-		_, err = tx.ExecContext(ctx, "CALL fence.leave()")
-	}
+	err = runBlock(ctx, tx, fn)
 	committing := err == nil
 	if committing {
 		err = tx.Commit()
 		committed = err == nil
 	}
 	cancelled := ctx.Err() != nil && !committing
-	if cancelled || !disconnected(err) {
+	interrupted := committing && isConnectionException(err)
+	if cancelled || !(interrupted || disconnected(err)) {
 		return err
 	}
-	if rollback() == nil { // fn has lost a connection of its own
+	if errors.Is(err, lease.ErrOutcomeUnknown) || rollback() == nil { // fn may have lost a connection of its own
 		return err
 	}
 	return &fence.EvictedError{Resource: tokens[0].Resource, Token: tokens[0].Number, InDoubt: committing, Cause: err}
@@ -107,6 +108,13 @@ func disconnected(err error) bool {
 	n := errorNumber(err)
 	return network || n == errKilled || n == errInterrupted ||
 		errors.Is(err, mysql.ErrInvalidConn) || errors.Is(err, driver.ErrBadConn)
+}
+
+// isConnectionException reports whether err has SQLSTATE class 08, after which the driver closes the connection. Such
+// an error names its cause, such as a shutdown or an oversized packet, so it matters only during a commit.
+func isConnectionException(err error) bool {
+	e, ok := errors.AsType[*mysql.MySQLError](err)
+	return ok && string(e.SQLState[:2]) == "08"
 }
 
 // confirm presents the tokens again, in a transaction that it rolls back, and adds the guard's verdict to the error.
@@ -212,6 +220,7 @@ const (
 	errLockTimeout = 1205
 	errDeadlock    = 1213
 	errNoProcedure = 1305
+	errNoSavepoint = 1305
 	errInterrupted = 1317
 	errNoExecute   = 1370
 	errReadOnly    = 1792

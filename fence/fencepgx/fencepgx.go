@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/claim"
 )
 
 // DB starts transactions: a *pgxpool.Pool or a *pgx.Conn.
@@ -48,6 +49,16 @@ func Guard(db DB) fence.Sealer {
 }
 
 type tx struct{ pgx.Tx }
+
+func (t tx) Commit(ctx context.Context) error   { return explain(t.Tx.Commit(ctx)) }
+func (t tx) Rollback(ctx context.Context) error { return explain(t.Tx.Rollback(ctx)) }
+
+func explain(err error) error {
+	if errors.Is(err, pgx.ErrTxClosed) {
+		return claim.Ended(err)
+	}
+	return err
+}
 
 func (t tx) Exec(ctx context.Context, query string, args ...any) error {
 	_, err := t.Tx.Exec(ctx, query, args...)

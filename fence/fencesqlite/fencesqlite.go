@@ -3,6 +3,7 @@
 package fencesqlite
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -27,7 +28,8 @@ const Settings = "PRAGMA foreign_keys = ON; PRAGMA recursive_triggers = ON; PRAG
 
 // InTx presents every token of ctx, runs fn and commits, in one transaction. Errors pass through [Translate].
 // It returns fence.ErrNoToken if ctx has no token, and a *fence.BusyError, with nothing changed, if another
-// writer does not finish within PRAGMA busy_timeout. A rejected token is never retried.
+// writer does not finish within PRAGMA busy_timeout. A rejected token is never retried. If the transaction ends
+// inside fn, the error matches lease.ErrOutcomeUnknown.
 //
 // The connection keeps [Settings] afterwards. Apply them to every connection of db, so that all behave alike.
 func InTx(ctx context.Context, db *sql.DB, fn func(*sql.Tx) error) error {
@@ -62,7 +64,17 @@ func inTx(ctx context.Context, db *sql.DB, tokens []fence.Token, fn func(*sql.Tx
 		return err
 	}
 	defer tx.Rollback()
-	if err := fn(tx); err != nil {
+	if _, err := tx.ExecContext(ctx, "SAVEPOINT fence_block"); err != nil {
+		return err
+	}
+	err = fn(tx)
+	// Some errors roll the transaction back, and each later statement then commits by itself.
+	_, released := tx.ExecContext(ctx, "RELEASE fence_block")
+	isMissing := released != nil && strings.Contains(released.Error(), "no such savepoint")
+	if isMissing || claim.EndedByCall(ctx, released) {
+		return claim.Ended(cmp.Or(err, released))
+	}
+	if err != nil {
 		return err
 	}
 	if err := Leave(ctx, tx); err != nil {

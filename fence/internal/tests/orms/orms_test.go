@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/uptrace/bun"
+	"github.com/uptrace/bun/dialect/pgdialect"
 	"github.com/uptrace/bun/driver/pgdriver"
 
 	"github.com/highwater/highwater/fence"
@@ -47,6 +49,25 @@ func withPgdriver(t *testing.T, admin *pgx.Conn) *sql.DB {
 
 func holding(t *testing.T, resource string, token int64) context.Context {
 	return fence.WithToken(t.Context(), fence.Token{Resource: resource, Number: token})
+}
+
+func TestPgdriverDoesNotReportAFailedTransactionAsCommitted(t *testing.T) {
+	_, admin := unguardedPostgres(t)
+	_, err := postgres.Install(t.Context(), admin, postgres.InstallOptions{Table: "invoices", Resource: resource})
+	must(t, err)
+	ctx, db := holding(t, "invoices/1", 41), withPgdriver(t, admin)
+	ignoreDuplicate := func(tx *sql.Tx) error {
+		_, _ = tx.Exec("INSERT INTO invoices VALUES (1, 0)")
+		return nil
+	}
+	for name, err := range map[string]error{
+		"InTx":      fence.InTx(ctx, db, nil, ignoreDuplicate),
+		"fencedBun": fencedBun(ctx, bun.NewDB(db, pgdialect.New()), func(tx bun.Tx) error { return ignoreDuplicate(tx.Tx) }),
+	} {
+		if refusal, _ := errors.AsType[pgdriver.Error](err); refusal.Field('C') != "25P02" {
+			t.Errorf("%s returned %v, want 25P02", name, err)
+		}
+	}
 }
 
 func TestPgdriverReportsBusyAndEviction(t *testing.T) {

@@ -25,6 +25,7 @@ import (
 	"github.com/highwater/highwater/fence/mysql"
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/testkit/mytest"
+	"github.com/highwater/highwater/lease"
 )
 
 // Invoice is the model for GORM, sqlx and bun.
@@ -87,6 +88,7 @@ func withGORM(t *testing.T, fenced recipe[*gorm.DB, *gorm.DB], dialector gorm.Di
 		return tx.Model(&Invoice{ID: id}).Update("amount", gorm.Expr("amount + 1")).Error
 	}
 	return orm{pool, blockOf(fenced, db, add), func(t *testing.T, ctx context.Context, id int) {
+		wantError(t, fenced(ctx, db, func(tx *gorm.DB) error { return tx.Commit().Error }), lease.ErrOutcomeUnknown)
 		// The handle's scope excludes the row.
 		must(t, fenced(ctx, db.Where("amount < 0"), func(tx *gorm.DB) error { return add(ctx, tx, id) }))
 		must(t, fenced(ctx, db, func(tx *gorm.DB) error {
@@ -106,6 +108,7 @@ func withBun(fenced recipe[*bun.DB, bun.Tx], db *bun.DB) orm {
 		return err
 	}
 	return orm{db.DB, blockOf(fenced, db, add), func(t *testing.T, ctx context.Context, id int) {
+		wantError(t, fenced(ctx, db, bun.Tx.Commit), lease.ErrOutcomeUnknown)
 		must(t, fenced(ctx, db, func(tx bun.Tx) error {
 			nested, err := tx.BeginTx(ctx, nil)
 			must(t, err)
@@ -123,6 +126,7 @@ func withSqlx(fenced recipe[*sqlx.DB, *sqlx.Tx], db *sqlx.DB) orm {
 	return orm{db.DB, blockOf(fenced, db, add), func(t *testing.T, ctx context.Context, id int) {
 		wantError(t, fenced(ctx, db, func(tx *sqlx.Tx) error { return errors.Join(add(ctx, tx, id), tx.Rollback()) }),
 			sql.ErrTxDone)
+		wantError(t, fenced(ctx, db, (*sqlx.Tx).Commit), lease.ErrOutcomeUnknown)
 	}}
 }
 
@@ -137,6 +141,8 @@ func withEnt(fenced recipe[*ent.Client, *ent.Tx], name string, pool *sql.DB) orm
 			wantError(t, err, ent.ErrTxStarted)
 			return errors.Join(add(ctx, tx, id), tx.Rollback())
 		}), sql.ErrTxDone)
+
+		wantError(t, fenced(ctx, client, (*ent.Tx).Commit), lease.ErrOutcomeUnknown)
 
 		client.Use(func(ent.Mutator) ent.Mutator {
 			return ent.MutateFunc(func(context.Context, ent.Mutation) (ent.Value, error) { return nil, errAbort })

@@ -1,0 +1,23 @@
+package claim
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// Ended adds an unknown outcome to the error of a block whose own function has ended the transaction, and with it the
+// claims.
+func Ended(cause error) error {
+	return fmt.Errorf("%w: the transaction ended inside the fenced block, so its writes may be committed; do not "+
+		"commit, roll back, run DDL or ignore a database error there: %w", lease.ErrOutcomeUnknown, cause)
+}
+
+// EndedByCall reports whether err shows that the block has called Commit or Rollback. Once ctx has ended, it shows
+// nothing, because database/sql then rolls back by itself.
+func EndedByCall(ctx context.Context, err error) bool {
+	return errors.Is(err, sql.ErrTxDone) && ctx.Err() == nil
+}
