@@ -103,16 +103,15 @@ class Drivers(unittest.TestCase):
         with ThreadPoolExecutor() as pool:
             list(pool.map(test, SERVERS))
 
-    def test_a_rollback_inside_the_block_is_no_unknown_outcome(self):
-        for helper in writers.dbapi, writers.orm:
-            for database in SERVERS:
-                with self.subTest((helper, database)), ExitStack() as stack:
-                    writer = helper(stack, database)
-                    with self.assertRaisesRegex(highwater.HighwaterError, "nothing was committed") as caught:
-                        with writer.fenced(writer.take_over()):
-                            writer.pay(1)
-                            writer.target.rollback()
-                    self.assertNotIsInstance(caught.exception, highwater.OutcomeUnknown)
+    def test_a_sessions_rollback_inside_the_block_is_no_unknown_outcome(self):
+        for database in SERVERS:
+            with self.subTest(database), ExitStack() as stack:
+                writer = writers.orm(stack, database)
+                with self.assertRaisesRegex(highwater.HighwaterError, "nothing was committed") as caught:
+                    with writer.fenced(writer.take_over()):
+                        writer.pay(1)
+                        writer.target.rollback()
+                self.assertNotIsInstance(caught.exception, highwater.OutcomeUnknown)
 
     def test_ddl_inside_a_block_on_mariadb_is_an_unknown_outcome(self):
         with ExitStack() as stack:

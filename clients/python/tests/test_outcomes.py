@@ -16,7 +16,7 @@ import psycopg
 import psycopg2.extras
 import pymysql.cursors
 import sqlalchemy
-from django.db import IntegrityError, connections, transaction
+from django.db import IntegrityError, close_old_connections, connections, transaction
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 import highwater.testing
@@ -67,6 +67,32 @@ class Outcomes(unittest.TestCase):
                     writer.pay(1)
                     cursor.connection.commit()
                 self.assertEqual(writer.committed(), [1])
+
+    def test_a_last_commit_succeeds_on_mariadb_after_a_caught_duplicate(self) -> None:
+        with ExitStack() as stack:
+            writer = dbapi(stack, "mysql")
+            with writer.fenced(writer.take_over()):
+                writer.pay(1)
+                self.assertRaises(pymysql.IntegrityError, writer.pay, 1)
+                writer.target.commit()
+            self.assertEqual(writer.committed(), [1])
+
+    def test_a_session_cannot_commit_after_a_rollback_inside_the_block(self) -> None:
+        for database in CONNECT:
+            with self.subTest(database), ExitStack() as stack:
+                writer = orm(stack, database)
+                with self.assertRaisesRegex(highwater.HighwaterError, "nothing"), writer.fenced(writer.take_over()):
+                    writer.target.rollback()
+                    self.assertRaises(highwater.HighwaterError, writer.target.commit)
+                writer.target.commit()
+
+    def test_a_connection_that_django_closes_inside_the_block_is_no_eviction(self) -> None:
+        for database in "default", "mysql", "sqlite":
+            with self.subTest(database), ExitStack() as stack:
+                writer = django(stack, database)
+                with self.assertRaisesRegex(highwater.HighwaterError, "closed the database connection.*nothing"):
+                    with writer.fenced(writer.take_over()):
+                        close_old_connections()
 
     def test_a_failure_after_a_commit_inside_the_block_says_so(self) -> None:
         owners: list[Helper] = [dbapi, orm]  # Django forbids a commit in a block

@@ -50,6 +50,13 @@ def ended_inside(may_be_committed: bool) -> HighwaterError:
     return HighwaterError(f"the transaction was rolled back inside the fenced block, so nothing was committed{advice}")
 
 
+def _closed_inside(may_be_committed: bool) -> HighwaterError:
+    what = "the application closed the database connection inside the fenced block"
+    if may_be_committed:
+        return OutcomeUnknown(f"{what}, whose writes may be committed; close it after the block")
+    return HighwaterError(f"{what}, so nothing was committed; close it after the block")
+
+
 def _is_busy(error: BaseException) -> bool:
     return drivers.code(error).startswith(("55P03", "1205", "SQLITE_BUSY"))
 
@@ -72,11 +79,12 @@ class Block:
             raise BadRequest(f"leases must be one or more leases from hold(), not {', '.join(strangers) or 'none'}")
         self._leases = sorted(leases, key=lambda lease: lease.resource)  # a fixed order avoids deadlocks
         self._lease = self._leases[0]  # the one that errors name
-        self._stage: Literal["entering", "running", "committing", "committed"] = "entering"
+        self._stage: Literal["entering", "running", "finishing", "committing", "committed"] = "entering"
         self.sealing = sealing or seal_attempt.is_empty_block()
         self.withdrawn = False  # it did not start, and has left the open transaction as it was
         self.has_claimed = False
-        self.committed_inside = False  # the application has, so a later error does not imply a rollback
+        self.committed_inside = False  # the application may have, so a later error does not imply a rollback
+        self.closed_inside = False  # the application has closed the connection
         self._transaction: Transaction | None = None
 
     def join(self, is_managed: bool) -> None:
@@ -151,8 +159,9 @@ class Block:
         """Call this after the last write, and then commit."""
         guard = self._guard
         outcome = await guard.outcome()
-        if outcome in ("unknown", "rolled back"):
-            raise ended_inside(outcome == "unknown")
+        self._stage, self.committed_inside = "finishing", outcome != "open"
+        if outcome == "unknown":
+            raise ended_inside(True)
         if outcome == "committed" and await guard.is_cooperative():  # nothing has checked the writes since then
             raise ended_inside(True)
         for lease in self._leases:  # a hold that has ended meanwhile keeps its lease for this transaction
@@ -166,11 +175,13 @@ class Block:
         elif self._transaction and not self.sealing:
             self._transaction.wrote = True
 
-    async def failed(self) -> None:
-        """Find out whether a block that raised had committed. This may roll back its transaction."""
+    async def failed(self, error: BaseException) -> None:
+        """Find out whether a block that used the driver itself may have committed. Then roll back."""
+        if self._stage != "running" or not self._guard.origin.exposed:
+            return
         with suppress(Exception):  # must not hide the block's error
-            if self._stage == "running" and not self._guard.origin.joined:
-                self.committed_inside = await self._guard.was_committed()
+            self.closed_inside = drivers.was_closed(self._guard.origin.driver)
+            self.committed_inside = self.closed_inside or await self._guard.ended_before(error)
 
     async def _enter_all(self, guard: Guard) -> None:
         for self._lease in self._leases:
@@ -213,12 +224,15 @@ class Block:
         try:
             yield
         except BaseException as error:
+            is_drivers = drivers.is_database_error(error) and not isinstance(error, HighwaterError)
             if self._stage == "committed":
                 error.add_note("The fenced transaction had already committed.")
             elif self.committed_inside:
                 self._note_commit(_MAY_HAVE_COMMITTED)
-                error.add_note("The fenced block had called commit, so its earlier writes may be committed.")
-            elif drivers.is_database_error(error) and not isinstance(error, HighwaterError):
+                if is_drivers and self.closed_inside:
+                    raise _closed_inside(True) from error
+                error.add_note("The transaction ended inside the fenced block, so its writes may be committed.")
+            elif is_drivers:
                 clearer = self._explain(error, disconnected(error))
                 if isinstance(clearer, (OutcomeUnknown, BadRequest)):  # a handler for the driver's error would retry
                     raise clearer from error
@@ -234,6 +248,8 @@ class Block:
 
     def _explain(self, error: BaseException, disconnected: bool) -> HighwaterError | None:
         code, resource, token = drivers.code(error), self._lease.resource, self._lease.token
+        if self.closed_inside:
+            return _closed_inside(False)
         if disconnected and self._stage == "committing":
             return OutcomeUnknown(
                 f"the database connection was lost while committing with token {token} for {resource!r}; "

@@ -70,6 +70,24 @@ def is_closed(connection: Any) -> bool:
     return bool(getattr(connection, "closed", False) or not getattr(connection, "open", True))
 
 
+def was_closed(connection: Any) -> bool:
+    """Report whether the application has closed the connection, as opposed to the server or the network."""
+    if hasattr(connection, "executescript"):  # sqlite3
+        with suppress(connection.ProgrammingError):
+            connection.cursor().close()
+            return False
+        return True
+    if not is_closed(connection):
+        return False
+    if hasattr(connection, "closed"):  # psycopg2 has the value 2 for a broken connection
+        return connection.closed == 1 and not getattr(connection, "broken", False)
+    if hasattr(connection, "fetchrow"):  # asyncpg does not say, but only an open transaction can be evicted
+        with suppress(Exception):  # its pool has taken it back
+            return not connection.is_in_transaction()
+        return False
+    return not hasattr(connection, "connect") or bool(private.pymysql_was_closed(connection))
+
+
 def is_disconnected(connection: Any, error: BaseException) -> bool:
     """mysqlclient still calls such a connection open."""
     return is_closed(connection) or code(error) in ("1927", "2006", "2013") or is_ending_asyncpg_session(error)

@@ -18,7 +18,7 @@ Query: TypeAlias = Callable[[str, tuple[Any, ...]], Awaitable[Sequence[Any]]]
 """Runs a statement with %s placeholders, and returns its first row, which is empty if there is none."""
 
 EnterAll: TypeAlias = Callable[[], Awaitable[None]]
-Outcome: TypeAlias = Literal["open", "committed", "rolled back", "unknown"]
+Outcome: TypeAlias = Literal["open", "committed", "unknown"]
 
 
 @dataclass
@@ -38,6 +38,7 @@ class Origin:
     cursor: Callable[[], Any] | None = None  # opens a DB-API cursor, if the driver's connection cannot
     covered: Collection[BaseLease] = ()  # leases for which its snapshot needs no check
     in_savepoint: bool = False  # of the helper, so it cannot be restarted
+    exposed: bool = False  # the block uses the driver itself, so only the server knows whether it ends the transaction
     unrecorded: bool = False  # only strict mode keeps its history from being known
 
 
@@ -100,15 +101,21 @@ class Guard:
         return None
 
     async def watch(self) -> None:
-        """Remember the transaction, for outcome."""
+        """Remember the transaction, for outcome and ended_before."""
 
     async def outcome(self) -> Outcome:
-        """Report what became of the transaction. If it has ended, COMMIT would succeed without committing it."""
+        """Report what became of the transaction. If it has ended, COMMIT would succeed without committing it.
+
+        After a rollback the outcome is unknown, because the block may have committed a later transaction.
+        """
         return "open"
 
-    async def was_committed(self) -> bool:
-        """Report whether a block that failed had committed the transaction. This may roll back an open one."""
-        return False
+    async def before_commit(self) -> None:
+        """Call this before the block's own commit, if the driver allows that."""
+
+    async def ended_before(self, error: BaseException) -> bool:
+        """Report whether an exposed transaction had ended when its block failed. This may undo the block's work."""
+        return await self.outcome() != "open"
 
     async def leave(self) -> None:
         """Withdraw the tokens, if the guard requires that before the commit."""

@@ -18,7 +18,9 @@ KEPT = 5000  # queries of one transaction; with more, it counts as having work
 LONG = 2000  # characters; longer queries may total KEPT times this
 
 _VERB = re.compile(r"(?:[\s(]|/\*(?!M?!).*?\*/|--[^\n]*\n)*+(\w*)", re.DOTALL)
-_NEVER_COMMIT = {"insert", "update", "delete", "replace", "savepoint", "release", "rollback"}
+_COMMITS = set("""alter analyze begin check commit create drop flush grant lock optimize rename repair revoke start
+    truncate""".split())
+_TEMPORARY = re.compile(r"\s+(or\s+replace\s+)?temporary\b")
 _WRITE = re.compile(r"\b(insert|update|delete|merge|replace|call|load|execute|statement)\b")
 _LOCK_OR_SEVERAL = re.compile(r"\bfor\s+(update|share|no\s+key|key\s+share)\b|\bin\s+share\s+mode\b|;\s*\S")
 _CALL = re.compile(r"(?<![\w$])([\w$]++)[`\"]?\s*\(")
@@ -40,7 +42,6 @@ class History:
     on_end: Callable[[], object] | None = None  # a driver's recording calls it
     is_blank = False  # Only queries were recorded, and no block has used it, so the next transaction can reuse it
     has_work = False  # without looking at the queries
-    may_commit = False  # a statement may have committed implicitly, as DDL does on MySQL
     raised_mark = False  # by the claim of a block that was then refused
     _paused = False
     _long_text = 0  # characters
@@ -57,7 +58,6 @@ class History:
             verb = _verb(text(sql[:2000]))
             if verb not in ("select", "with", "show") and not (verb == "set" and self.mysql):
                 self.has_work, self.is_blank = True, False
-                self.may_commit |= verb not in _NEVER_COMMIT
                 return verb in ("insert", "update", "delete")
         if len(self.queries) < (10 if self.has_work else KEPT):  # after work, only the time of the first read matters
             self.queries.append((tick(), sql, parameters))
@@ -102,6 +102,12 @@ def can_repeat(sql: str) -> bool:
     (history := History(mysql=False)).add(sql)
     has_work, calls, _ = history.summary()
     return not has_work and calls <= _HARMLESS
+
+
+def commits_on_mysql(sql: str) -> bool:
+    """Report whether a statement commits the open transaction, as DDL does even if it fails."""
+    verb = _VERB.match(start := text(sql[:2000]))
+    return bool(verb and verb[1] in _COMMITS and not _TEMPORARY.match(start, verb.end()))
 
 
 def of_driver(connection: Any) -> History:

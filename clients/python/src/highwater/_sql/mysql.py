@@ -10,7 +10,6 @@ from .._errors import BadRequest, HighwaterError
 from .._holding.lease import BaseLease
 from . import drivers
 from .guard import EnterAll, Guard, Outcome, Query, claim, outdated
-from .history import of_driver
 
 
 class MySQL(Guard):
@@ -44,6 +43,7 @@ class MySQL(Guard):
         "WHERE routine_schema = 'fence' AND routine_name = 'is_cooperative' */"
     )
     _prefix = ""  # of the statement that makes a claim
+    _open_at_commit: bool | None = None  # whether the transaction lasted until the block first called commit
 
     async def identify(self) -> object:
         return (await self.query(self._MAY_HAVE_SNAPSHOT, ()))[1]
@@ -176,22 +176,40 @@ class MySQL(Guard):
         await _call(lambda sql, parameters: self.query(self._prefix + sql, parameters), lease, evict=True)
 
     async def watch(self) -> None:
-        self._commits, self._history = await self._count("Com_commit"), of_driver(self.origin.driver)
-        self._history.may_commit = not self._history.complete
+        self._commits, self._rollbacks = await self._count("Com_commit"), await self._count("Handler_rollback")
         await self.query(f"SAVEPOINT highwater_{id(self)}", ())
 
+    async def before_commit(self) -> None:
+        if self._open_at_commit is None:
+            self._open_at_commit = await self._release()
+
     async def outcome(self) -> Outcome:
+        if self._open_at_commit is not None:
+            return "committed" if self._open_at_commit else "unknown"
+        if await self._release():
+            return "open"
+        # A COMMIT statement also succeeds after a rollback. The counter includes the rollback of one failed statement.
+        lost_nothing = await self._count("Handler_rollback") == self._rollbacks
+        return "committed" if lost_nothing and await self._ran_commit() else "unknown"
+
+    async def ended_before(self, error: BaseException) -> bool:
+        if self._open_at_commit is not None:
+            return True
+        if drivers.code(error) in ("1020", "1213"):  # an outdated snapshot or a deadlock, which itself rolls back
+            return await self._ran_commit()
+        return not await self._release()
+
+    async def _release(self) -> bool:
+        """Release the savepoint, and report whether it still existed."""
         try:
             await self.query(f"RELEASE SAVEPOINT highwater_{id(self)}", ())
         except Exception as error:
-            if drivers.code(error) != "1305":  # no such savepoint
+            if drivers.code(error) != "1305":
                 raise
-            if await self.was_committed():
-                return "committed"
-            return "unknown" if self._history.may_commit else "rolled back"  # by DDL, or by a deadlock
-        return "open"
+            return False
+        return True
 
-    async def was_committed(self) -> bool:
+    async def _ran_commit(self) -> bool:
         return await self._count("Com_commit") != self._commits
 
     async def leave(self) -> None:

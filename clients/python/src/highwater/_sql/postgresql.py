@@ -6,6 +6,7 @@ from contextlib import suppress
 
 from .. import _strict
 from .._holding.lease import BaseLease
+from . import drivers
 from .guard import EnterAll, Guard, Outcome, claim, outdated
 
 
@@ -116,14 +117,21 @@ class PostgreSQL(Guard):
         _, end, *running = map(int, re.findall(r"\d+", str(self._snapshot)))  # some drivers return bytes
         return transaction < end and transaction not in running
 
+    async def watch(self) -> None:
+        if self.origin.exposed:  # an aborted transaction accepts no query, so only a savepoint can identify it
+            await self.query("SAVEPOINT highwater_block", ())
+
     async def outcome(self) -> Outcome:
         # This fails in an aborted transaction. It returns no text, which a driver might not decode.
         is_open, committed = await self.query(
             "SELECT s = 'in progress' AS is_open, s = 'committed' AS committed "
             "FROM pg_xact_status(CAST(%s AS bigint)::text::xid8) s", (self.id,),
         )
-        return "open" if is_open else "committed" if committed else "rolled back"
+        return "open" if is_open else "committed" if committed else "unknown"
 
-    async def was_committed(self) -> bool:
-        await self.query("ROLLBACK", ())  # the failure may have aborted a transaction
-        return await self.outcome() == "committed"
+    async def ended_before(self, error: BaseException) -> bool:
+        try:
+            await self.query("ROLLBACK TO SAVEPOINT highwater_block", ())
+        except Exception as failure:
+            return drivers.code(failure) in ("25P01", "3B001")  # no transaction, or no such savepoint
+        return False

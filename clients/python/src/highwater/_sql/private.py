@@ -25,6 +25,7 @@ def _reader(*paths: str) -> Callable[[Any], Any]:
 open_managers = _reader("_num_transactions")
 asyncpg_transaction, asyncpg_state, asyncpg_managed = map(_reader, ("_top_xact", "_state.name", "_managed"))
 asyncpg_transport, pymysql_socket = _reader("_transport"), _reader("_sock")
+pymysql_was_closed = _reader("_closed")
 # Django
 test_state = _reader("_TestState")
 # SQLAlchemy

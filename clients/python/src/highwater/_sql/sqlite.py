@@ -40,7 +40,7 @@ class SQLite(Guard):
 
     async def outcome(self) -> Outcome:
         # A claim cannot be committed.
-        return "open" if await self.query("SELECT 1 FROM fence_claim", ()) else "rolled back"
+        return "open" if await self.query("SELECT 1 FROM fence_claim", ()) else "unknown"
 
     async def leave(self) -> None:
         await self.query("DELETE FROM fence_claim", ())

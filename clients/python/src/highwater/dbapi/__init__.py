@@ -34,7 +34,7 @@ def fenced(connection: Any, *leases: BaseLease) -> Iterator[Any]:
         BadRequest: The block cannot run safely, for example in a read-only transaction.
     """
     adapter = Connection(connection, database_of(connection), Block(leases))
-    with _fenced(adapter), closing(connection.cursor()) as cursor:
+    with _fenced(adapter), adapter.watching_commits(), closing(connection.cursor()) as cursor:
         yield cursor
 
 

@@ -17,7 +17,7 @@ from .._sql.block import Block, exclusive, guard_for
 from .._sql.guard import Origin
 from .._sql.history import of_driver
 from .._sql.mysql import has_begun
-from .._system.background import Job
+from .._system.background import Job, complete
 
 _DRIVERS = {
     "psycopg": "postgresql", "psycopg2": "postgresql", "pymysql": "mysql", "MySQLdb": "mysql", "sqlite3": "sqlite",
@@ -67,6 +67,25 @@ class Connection:
         with exclusive(self.driver), self.block.explained(disconnected), drivers.interruptible(self.driver):
             yield
 
+    @contextmanager
+    def watching_commits(self) -> Iterator[None]:
+        """Enclose a blocking driver's block. After a commit, MySQL does not show which transaction that committed."""
+        def commit() -> None:
+            if is_running:  # the application may have kept this function
+                complete(self._guard.before_commit())
+            original()
+
+        if self.database != "mysql":
+            yield
+            return
+        original, attributes, is_running = self.driver.commit, getattr(self.driver, "__dict__", {}), True
+        own, attributes["commit"] = attributes.get("commit"), commit
+        try:
+            yield
+        finally:
+            is_running = False
+            attributes.update(commit=own) if own else attributes.pop("commit")
+
     async def __aenter__(self) -> None:
         block, history, mysql = self.block, of_driver(self.driver), self.database == "mysql"
         with history.paused():
@@ -74,9 +93,10 @@ class Connection:
         self._joins = joins = is_open and (self.autocommit or history.explicit or self._is_managed())
         if joins:
             block.join(self._is_managed())
-        guard = guard_for(self.database, self.query, Origin(
+        self._guard = guard = guard_for(self.database, self.query, Origin(
             self.driver, self.driver, history, fresh=not is_open, joined=joins, watch=self._watch, wait=self._wait,
             empty=block.sealing and not joins, survives=is_open and (block.sealing or mysql),
+            exposed=not block.sealing,
         ))
         if self.database == "sqlite":  # nothing tells its transactions apart, so each block counts as a new one
             guard.id = next(_numbers)
@@ -94,15 +114,13 @@ class Connection:
 
     async def __aexit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
         if error is not None:
-            if isinstance(error, Exception) and not self._manager:  # anything else may leave no usable connection
-                await self.block.failed()
-            return await self._roll_back(error)
+            return await self._fail(error)
         try:
             await self.block.finish()
             if not self._manager:
                 await (self.query("RELEASE SAVEPOINT highwater") if self._joins else self._end("commit"))
         except BaseException as failure:
-            await self._roll_back(failure)
+            await self._fail(failure)
             raise
         return bool(self._manager and await self._leave_manager(None, None, None))
 
@@ -178,6 +196,14 @@ class Connection:
     async def _end(self, verb: str) -> None:
         # Under autocommit some drivers ignore these methods. Inside `with`, psycopg2 must learn of the end.
         await _result(self.query(verb) if self.autocommit and not self._is_managed() else getattr(self.driver, verb)())
+
+    async def _fail(self, error: BaseException) -> bool:
+        try:
+            if isinstance(error, Exception):  # anything else may leave no usable connection
+                await self.block.failed(error)
+        finally:
+            is_handled = await self._roll_back(error)
+        return is_handled
 
     async def _roll_back(self, error: BaseException) -> bool:
         """Report whether the error was psycopg's request for a rollback, which is not raised further."""

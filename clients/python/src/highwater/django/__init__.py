@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 from functools import partial
 from typing import Any
 
@@ -16,7 +16,7 @@ from .._scope import scope
 from .._sql import drivers, private
 from .._sql.block import Block, guard_for
 from .._sql.guard import Origin
-from .._sql.history import of_driver
+from .._sql.history import commits_on_mysql, of_driver
 from .._system.background import complete
 from ._testdb import withdraw_tokens
 
@@ -57,6 +57,10 @@ def _block(block: Block, leases: tuple[BaseLease, ...], using: str) -> Iterator[
             cursor.execute(sql, parameters)
             return cursor.description and cursor.fetchone() or ()
 
+    def note_commit(execute: Callable[..., Any], sql: str, *arguments: Any) -> Any:
+        block.committed_inside |= commits_on_mysql(sql)
+        return execute(sql, *arguments)
+
     def watch() -> Transaction:
         ended = Transaction(session, lambda: "" if connection.connection is session else "closed")
         # A task can be inside the transaction of the thread that runs its sync_to_async calls.
@@ -91,8 +95,10 @@ def _block(block: Block, leases: tuple[BaseLease, ...], using: str) -> Iterator[
             complete(block.start())
             _fenced[connection] = outer + leases
             try:
-                yield
+                with connection.execute_wrapper(note_commit) if connection.vendor == "mysql" else nullcontext():
+                    yield
             finally:
+                block.closed_inside = connection.closed_in_transaction
                 _fenced.update({connection: outer}) if outer else _fenced.pop(connection)
             complete(block.finish(leave=not outer))  # leaving would also withdraw the outer block's tokens
 

@@ -24,7 +24,7 @@ from .._sql.block import Block, ended_inside, exclusive, guard_for
 from .._sql.guard import Guard, Origin
 from .._sql.history import History, of_driver
 from .._system.background import Job, complete
-from . import _reads, _recording, _routing, _unrecorded
+from . import _commits, _reads, _recording, _routing, _unrecorded
 from ._objects import Objects
 
 __all__ = ["fenced", "fenced_async"]
@@ -166,7 +166,7 @@ def _fenced(target: Any, leases: Sequence[BaseLease], sealing: bool = False) -> 
         if explicit:  # after the claim, because this flushes
             transaction = stack.enter_context(_savepoint(target, guard, bind))
         complete(block.start())
-        with _watching_commits(connection, block):
+        with _commits.watching(target, connection, block):
             yield
         if not transaction.is_active:
             raise ended_inside(block.committed_inside)
@@ -209,7 +209,7 @@ def _invalidating(connection: Any, driver: Any) -> Iterator[None]:
 
 @contextmanager
 def _savepoint(target: Any, guard: Guard, bind: dict[str, Any]) -> Iterator[Any]:
-    savepoint = None
+    outer, savepoint = target.get_transaction(), None
     try:
         savepoint = target.begin_nested()
         if bind:
@@ -219,6 +219,8 @@ def _savepoint(target: Any, guard: Guard, bind: dict[str, Any]) -> Iterator[Any]
         _roll_back(savepoint)
         with suppress(Exception):
             complete(guard.leave())
+        if target.get_transaction() is not outer:  # the block began this one, which has no token
+            _roll_back(target.get_transaction())
         raise
 
 
@@ -253,20 +255,6 @@ def _commit(session: Any, transaction: Any, finish: Callable[[], None]) -> None:
 
 def _has_changes(session: Any) -> bool:
     return bool(session.new or session.dirty or session.deleted)
-
-
-@contextmanager
-def _watching_commits(connection: Any, block: Block) -> Iterator[None]:
-    """A Session gives up its connection when it commits, so the guard cannot be asked afterwards."""
-    def committing(_: object) -> None:
-        if connection.dialect.name != "sqlite":  # its guard makes that commit fail
-            block.committed_inside = True
-
-    event.listen(connection, "commit", committing)
-    try:
-        yield
-    finally:
-        event.remove(connection, "commit", committing)
 
 
 async def _query(connection: Any, sql: str, parameters: tuple[Any, ...]) -> Sequence[Any]:

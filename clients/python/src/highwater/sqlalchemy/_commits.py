@@ -1,0 +1,58 @@
+"""Notes a commit inside a fenced block, and refuses any that follows the end of the block's transaction.
+
+A Session gives up its connection when its transaction ends, so the guard cannot be asked afterwards. Its next statement
+begins a transaction that has no token, and whose writes a cooperative guard would accept.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any
+
+from sqlalchemy import event
+
+from .._sql.block import Block, ended_inside
+from .._sql.history import commits_on_mysql
+
+
+@contextmanager
+def watching(target: Any, connection: Any, block: Block) -> Iterator[None]:
+    """Enclose the block of a Session or Connection, whose tokens were presented on `connection`."""
+    outer, root = target.get_transaction(), connection.get_transaction()
+
+    def listen(source: Any, name: str, listener: Callable[..., None]) -> None:
+        if not event.contains(source, name, listener):
+            event.listen(source, name, listener)
+            listeners.callback(event.remove, source, name, listener)
+
+    def watch(used: Any) -> None:
+        listen(used, "commit", connection_commits)
+        if used.dialect.name in ("mysql", "mariadb"):
+            listen(used, "before_cursor_execute", executes)
+
+    def executes(_connection: object, _cursor: object, sql: str, *_: object) -> None:
+        block.committed_inside |= commits_on_mysql(sql)
+
+    def connection_commits(used: Any) -> None:
+        if not root.is_active or used.dialect.name == "sqlite":  # whose guard would make the commit fail
+            used.connection.rollback()  # after a failed commit, SQLAlchemy assumes that the database has done so
+            raise ended_inside(block.committed_inside)
+        block.committed_inside = True
+
+    def session_began(_session: object, _transaction: object, used: Any) -> None:
+        if not outer.is_active:
+            watch(used)
+
+    def session_commits(_: object) -> None:
+        if not outer.is_active:
+            raise ended_inside(block.committed_inside)
+
+    def session_committed(_: object) -> None:
+        block.committed_inside |= not outer.is_active  # or else it was a savepoint
+
+    with ExitStack() as listeners:
+        watch(connection)
+        if target is not connection:
+            listen(target, "after_begin", session_began)
+            listen(target, "before_commit", session_commits)
+            listen(target, "after_commit", session_committed)
+        yield
