@@ -11,11 +11,13 @@ import * as validate from "./validate.js";
  */
 export type Outcome = "committed" | "aborted" | "elsewhere" | "disconnected";
 
+export const ROLLED_BACK = "the transaction was rolled back because a statement failed or ended it";
+
 export interface Transaction {
   /** Begins the transaction and presents the tokens. Refuses a connection that is in a transaction. */
   open(leases: Lease[]): Promise<void>;
   /** Runs after the callback. If it rejects, no COMMIT is sent. */
-  leave?(): Promise<void>;
+  leave(): Promise<void>;
   commit(): Promise<Outcome>;
   /** Never rejects, and sends nothing unless `open` began a transaction. */
   rollback(cause?: unknown): Promise<Outcome>;
@@ -49,7 +51,7 @@ export class Block {
       result = validate.finished(await work());
       if (this.broken) throw this.broken;
       for (const lease of this.leases) lease.checkHeld();
-      await this.transaction.leave?.();
+      await this.transaction.leave();
     } catch (error) {
       throw this.explain(error, await this.transaction.rollback(error));
     }
@@ -64,9 +66,7 @@ export class Block {
       return this.transaction.rollback(error); // a COMMIT that timed out in the driver may still have succeeded
     });
     if (outcome === "committed") return;
-    if (outcome === "aborted") {
-      throw cause ?? new HighwaterError("the transaction was rolled back because a statement failed or ended it");
-    }
+    if (outcome === "aborted") throw cause ?? new HighwaterError(ROLLED_BACK);
     // node-postgres refuses a statement on a closed client without sending it.
     if (/not queryable/.test(serverError(cause).message)) throw sessionEnded(this.broken ?? cause, this.leases[0]);
     const why = outcome === "elsewhere" ? "transaction ended elsewhere or is still open" : "database session ended";
@@ -86,6 +86,9 @@ export class Block {
 
 export function sessionEnded(cause: unknown, { resource, token }: Lease): HighwaterError {
   const { state = "08", message } = serverError(cause);
+  if (/Client was closed/.test(message)) {
+    return new HighwaterError("the application closed the connection; the transaction was rolled back", { cause });
+  }
   const ended = `the database session of token ${token} for ${resource} ended`;
   if (!/^(57P01|08|70100)/.test(state)) {
     const rolledBack = new HighwaterError(`${ended} (${message}); the transaction was rolled back`, { cause });

@@ -15,6 +15,12 @@ function isOneOf(error: unknown, ...numbers: number[]): boolean {
   return numbers.includes(serverError(error).number ?? 0);
 }
 
+/** Reports whether the application has closed the connection, perhaps after a commit. mysql2 has no call for this. */
+function wasClosed(wrapper: MysqlConnection): boolean {
+  const { connection } = wrapper as unknown as { connection: Record<string, unknown> };
+  return Boolean(connection._closing) && !connection._fatalError && !connection._protocolError;
+}
+
 /** START TRANSACTION would commit an open transaction. */
 export async function requireIdle(connection: MysqlConnection): Promise<void> {
   const [{ serverStatus }] = await connection.query("DO 0") as [{ serverStatus: number }];
@@ -64,7 +70,7 @@ export class MysqlTransaction implements Transaction {
     const succeeds = (text: string): Promise<boolean> => this.connection.query(text).then(() => true, () => false);
     const undone = this.state === "claiming" || isOneOf(cause, DEADLOCK, OUTDATED) ||
       await succeeds("RELEASE SAVEPOINT highwater");
-    if (!await succeeds("ROLLBACK")) return "disconnected";
+    if (!await succeeds("ROLLBACK")) return !undone && wasClosed(this.connection) ? "elsewhere" : "disconnected";
     return undone ? "aborted" : "elsewhere";
   }
 

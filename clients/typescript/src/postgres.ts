@@ -1,16 +1,20 @@
 // A fenced transaction on PostgreSQL. The server only warns about a nested BEGIN, or a COMMIT with nothing to commit,
 // so the success of those statements proves nothing.
 
-import { endsSession, type Outcome, sessionEnded, type Transaction } from "./block.js";
+import { endsSession, type Outcome, ROLLED_BACK, sessionEnded, type Transaction } from "./block.js";
 import { claimAll, enterCall, enterOn } from "./claims.js";
+import { CommitWatch } from "./commits.js";
 import { firstRow, NOT_ONE_CONNECTION, type Queryable, type Row, serverError } from "./drivers.js";
-import { BadRequest } from "./errors.js";
+import { BadRequest, HighwaterError } from "./errors.js";
 import type { Lease } from "./lease.js";
 
 const MAX_BEGINS = 3; // per block, before its callback runs
 const IN_TRANSACTION = "connection must not be in a transaction already; use present() to join one";
-const CURRENT_ID = "pg_current_xact_id()::text AS id, current_setting('transaction_isolation') AS isolation";
+const CURRENT_ID = "pg_current_xact_id()::text AS id";
+const ISOLATION = "current_setting('transaction_isolation') AS isolation";
 const IS_FIRST = "(now() = statement_timestamp())::text AS first";
+const IS_COOPERATIVE = "EXISTS (SELECT FROM pg_class WHERE relname = 'cooperative' AND " +
+  "relnamespace = to_regnamespace('fence'))::text AS cooperative";
 
 /** The leases that each connection has sealed. A later snapshot contains every write of their predecessors. */
 const sealed = new WeakMap<Queryable, WeakSet<Lease>>();
@@ -22,15 +26,15 @@ function isClient(connection: Queryable): boolean {
 
 /** Refuses anything but one connection outside a transaction. */
 export async function requireIdle(connection: Queryable): Promise<void> {
-  if (!isClient(connection)) return requireIdleWrapper(connection);
+  if (!isClient(connection)) return void await requireIdleWrapper(connection);
   if (firstRow(await connection.query(`SELECT ${IS_FIRST}`)).first !== "true") throw new BadRequest(IN_TRANSACTION);
 }
 
 /**
  * To the server, a pool with one free connection looks like one connection. But an idle node-postgres client converts a
- * statement's values before `query` returns, whereas a pool first waits for a connection.
+ * statement's values before `query` returns, whereas a pool first waits for a connection. Returns the isolation level.
  */
-async function requireIdleWrapper(wrapper: Queryable): Promise<void> {
+async function requireIdleWrapper(wrapper: Queryable): Promise<Row[string]> {
   const probe = async () => {
     let converted = false;
     const toPostgres = (): string => {
@@ -38,20 +42,21 @@ async function requireIdleWrapper(wrapper: Queryable): Promise<void> {
       return "highwater.in_transaction";
     };
     const pending = wrapper.query(
-      "SELECT pg_backend_pid()::text AS pid, current_setting($1, true) AS nested", [{ toPostgres }],
+      `SELECT pg_backend_pid()::text AS pid, current_setting($1, true) AS nested, ${ISOLATION}`, [{ toPostgres }],
     );
-    const immediate = converted, result = await pending, { pid, nested } = firstRow(result);
-    return { immediate, pid, nested, stub: !converted && !pid && Array.isArray(result?.rows) };
+    const immediate = converted, result = await pending, { pid, nested, isolation } = firstRow(result);
+    return { immediate, pid, nested, isolation, stub: !converted && !pid && Array.isArray(result?.rows) };
   };
   await wrapper.query("SELECT set_config('highwater.in_transaction', 'on', true)");
   const [first, second] = await Promise.all([probe(), probe()]).catch((cause) => {
     throw endsSession(cause) ? cause : new BadRequest(NOT_ONE_CONNECTION, { cause });
   });
-  if (first.stub) return; // a unit test's, with no database behind it
+  if (first.stub) return undefined; // a unit test's, with no database behind it
   // One client queues the second statement, unless it pipelines. Behind PgBouncer, its backend can change.
   const single = first.pid && first.immediate && (!second.immediate || first.pid === second.pid);
   if (!single) throw new BadRequest(NOT_ONE_CONNECTION);
   if (first.nested === "on") throw new BadRequest(IN_TRANSACTION);
+  return first.isolation;
 }
 
 /**
@@ -72,6 +77,9 @@ export async function sealOn(connection: Queryable, leases: Lease[]): Promise<vo
 export class PostgresTransaction implements Transaction {
   private begun = false;
   private id?: string | null; // undefined on a stub, which returns no rows
+  private isolation?: string | null;
+  private watch?: CommitWatch;
+  private hasSavepoint = false; // without a watch, nothing else identifies a transaction that has failed
 
   constructor(private readonly connection: Queryable) {}
 
@@ -80,12 +88,15 @@ export class PostgresTransaction implements Transaction {
    * last commit. Such a transaction, which is still empty, starts again after a seal.
    */
   async open(leases: Lease[]): Promise<void> {
-    if (!isClient(this.connection)) await requireIdleWrapper(this.connection);
+    if (!isClient(this.connection)) this.isolation = await requireIdleWrapper(this.connection);
     for (let begins = 1; ; begins++) {
-      const keepsSnapshot = await this.begin(), known = sealed.get(this.connection);
+      await this.begin();
+      const keepsSnapshot = this.isolation === "repeatable read" || this.isolation === "serializable";
+      const known = sealed.get(this.connection);
       if (!keepsSnapshot || leases.every((lease) => known?.has(lease))) {
         try {
-          return await enterOn(this.connection, leases);
+          await enterOn({ query: (text, values) => this.claim(text, values) }, leases);
+          break;
         } catch (error) {
           if (begins === MAX_BEGINS || serverError(error).state !== "40001") throw error;
         }
@@ -95,10 +106,32 @@ export class PostgresTransaction implements Transaction {
       this.id = undefined;
       await sealOn(this.connection, leases);
     }
+    this.watch = CommitWatch.start(this.connection);
+    if (this.watch || !this.id) return;
+    await this.connection.query("SAVEPOINT highwater");
+    this.hasSavepoint = true;
+  }
+
+  /** The callback may commit only under an enforcing guard, which rejects the writes that follow. */
+  async leave(): Promise<void> {
+    if (!this.id || (this.watch && !this.watch.sawCommit)) return;
+    const { id, status, cooperative } = firstRow(await this.connection.query(
+      `SELECT pg_current_xact_id_if_assigned()::text AS id, pg_xact_status($1::xid8) AS status, ${IS_COOPERATIVE}`,
+      [this.id],
+    ).catch((cause) => {
+      throw serverError(cause).state === "25P02" ? new HighwaterError(ROLLED_BACK, { cause }) : cause;
+    }));
+    if (id === this.id) return;
+    if (status === "aborted") throw new HighwaterError("the callback rolled back, and may have written afterwards");
+    if (status !== "committed" || cooperative === "true") {
+      throw new HighwaterError("the callback must not commit, because no token protects the writes that follow");
+    }
   }
 
   /** Returns "aborted" if a statement had failed, or if something else has rolled the transaction back. */
   async commit(): Promise<Outcome> {
+    this.watch?.stop();
+    this.hasSavepoint = false;
     if (!isClient(this.connection)) {
       const { command } = await this.connection.query("COMMIT");
       return command === "ROLLBACK" ? "aborted" : this.outcome("committed");
@@ -117,28 +150,38 @@ export class PostgresTransaction implements Transaction {
 
   async rollback(): Promise<Outcome> {
     if (!this.begun) return "aborted";
+    const hadEnded = this.hasSavepoint && await this.connection.query("ROLLBACK TO SAVEPOINT highwater").then(
+      () => false, (error) => !endsSession(error) || /Client was closed/.test(serverError(error).message),
+    );
+    const isConnected = await this.connection.query("ROLLBACK").then(() => true, () => false);
+    this.watch?.stop();
+    if (hadEnded || this.watch?.sawCommit) return "elsewhere";
+    if (isConnected) return this.outcome("aborted");
     // A session that ended before the transaction had an ID had presented no token, so it was not evicted.
-    return this.connection.query("ROLLBACK")
-      .then(() => this.outcome("aborted"), () => (this.id ? "disconnected" : "aborted"));
+    return this.id ? "disconnected" : "aborted";
   }
 
-  /** Returns whether all statements read the snapshot of the first one. Leaves the caller's own transaction open. */
-  private async begin(): Promise<boolean> {
-    let row: Row;
-    if (isClient(this.connection)) {
-      [, row] = await this.several(`BEGIN; SELECT ${CURRENT_ID}, ${IS_FIRST}`).catch((error) => {
-        this.begun = serverError(error).state !== "25P02"; // the caller's transaction had failed
-        throw error;
-      });
-      if (row.first !== "true") throw new BadRequest(IN_TRANSACTION);
-      this.begun = true;
-    } else {
+  /** Leaves the caller's own transaction open. */
+  private async begin(): Promise<void> {
+    if (!isClient(this.connection)) {
       this.begun = true;
       await this.connection.query("BEGIN");
-      row = firstRow(await this.connection.query(`SELECT ${CURRENT_ID}`));
+      return;
     }
+    const [, row] = await this.several(`BEGIN; SELECT ${CURRENT_ID}, ${ISOLATION}, ${IS_FIRST}`).catch((error) => {
+      this.begun = serverError(error).state !== "25P02"; // the caller's transaction had failed
+      throw error;
+    });
+    if (row.first !== "true") throw new BadRequest(IN_TRANSACTION);
+    this.begun = true;
     this.id = row.id;
-    return row.isolation === "repeatable read" || row.isolation === "serializable";
+    this.isolation = row.isolation;
+  }
+
+  /** Adds the transaction's ID to the SELECT that presents a token, which saves a wrapper a round trip. */
+  private async claim(select: string, values?: unknown[]): Promise<void> {
+    const { id } = firstRow(await this.connection.query(`${select}, ${CURRENT_ID}`, values));
+    this.id ??= id;
   }
 
   private async outcome(assumed: Outcome): Promise<Outcome> {

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
 import test from "node:test";
 import { BadRequest, Client, Evicted, fenced, GuardBusy, OutcomeUnknown, present, StaleToken } from "highwater";
 import { TestClient } from "highwater/testing";
@@ -80,6 +81,20 @@ eitherWay("the result is true if the callback ends the transaction", async (s) =
   await assert.rejects(ending(2, "ROLLBACK"), /rolled back/);
   await assert.rejects(ending(3, "COMMIT", fail), OutcomeUnknown);
   await s.expectAmounts(1, 3);
+});
+
+scenario("a callback that rolls back and throws keeps its error", async ({ db, lease, write, expectAmounts }) => {
+  await assert.rejects(fenced(db, lease, () => write(1).then(() => db.query("ROLLBACK")).then(fail)), RangeError);
+  await expectAmounts();
+});
+
+scenario("with the manual's allOrThrow, no task writes after the rollback", async ({ db, lease }) => {
+  const [source] = /async function allOrThrow[^`]*/.exec(readFileSync(process.argv[2], "utf8"));
+  const allOrThrow = new Function(`return ${source}`)();
+  await db.query("CREATE TEMPORARY TABLE saved (n int)");
+  const save = () => db.query("INSERT INTO saved VALUES (1)");
+  await assert.rejects(fenced(db, lease, () => allOrThrow([fail(), save().then(save)])), RangeError);
+  assert.equal((await db.query("TABLE saved")).rowCount, 0);
 });
 
 eitherWay("a refused COMMIT is a plain failure", async ({ connection, db, lease, write, expectAmounts }) => {

@@ -1,8 +1,6 @@
 // Runs each recipe of the page that the argument names through the same scenarios, with the real libraries.
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { integer, pgTable, text } from "drizzle-orm/pg-core";
 import { BadRequest, Evicted, fenced } from "highwater";
@@ -11,12 +9,9 @@ import mysql from "mysql2/promise";
 import pg from "pg";
 import { DataTypes } from "sequelize";
 import { EntitySchema } from "typeorm";
+import { load, recipes } from "./recipes.js";
 
 const { POSTGRES_URL, MYSQL_URL, PRISMA_MODULES } = process.env;
-const blocks = [...readFileSync(process.argv[2], "utf8").matchAll(/```ts\n(.*?)```/gs)].map((match) => match[1]);
-const usage = blocks.find((block) => block.startsWith("const seal"));
-const recipes = new Map(blocks.filter((block) => block.includes("guarded") && block.includes("url"))
-  .map((block) => [/from "([^"/]+)/.exec(block)[1], block]));
 
 const columns = { invoice: { type: "text", primary: true }, amount: { type: "int", primary: true } };
 const entities = ["payments", "notes"].map((name) => new EntitySchema({ name, columns }));
@@ -55,35 +50,6 @@ const LIBRARIES = {
 assert.deepEqual([...recipes.keys()], Object.keys(LIBRARIES));
 if (parseInt(process.versions.node) < 22) delete LIBRARIES.kysely; // which requires it
 if (parseInt(process.versions.node) < 24 || !PRISMA_MODULES) delete LIBRARIES["@prisma"]; // its client is TypeScript
-
-/** Generates Prisma's client in a directory that has Prisma's modules, and returns that directory. */
-function generatePrisma() {
-  const cwd = new URL("prisma/", import.meta.url);
-  mkdirSync(cwd);
-  symlinkSync(PRISMA_MODULES, new URL("node_modules", cwd));
-  const model = (name) => `model ${name} {\n  invoice String\n  amount Int\n  @@id([invoice, amount])\n}`;
-  writeFileSync(new URL("schema.prisma", cwd), `
-    datasource db {\n  provider = "postgresql"\n}
-    generator client {\n  provider = "prisma-client"\n  output = "generated/prisma"\n  importFileExtension = "ts"\n}
-    ${model("payments")}\n${model("notes")}`);
-  // Generating needs neither the engine for migrations, which Prisma would download, nor a check for updates.
-  const env = { ...process.env, PRISMA_SCHEMA_ENGINE_BINARY: "/bin/true", CHECKPOINT_DISABLE: "1" };
-  execFileSync(process.execPath, ["node_modules/prisma/build/index.js", "generate"], { cwd, env });
-  return cwd;
-}
-
-/** Returns a function that runs the recipe. */
-async function load(name) {
-  const imports = /^import .*\n/gm, recipe = recipes.get(name);
-  const file = new URL(`recipe-${name}.js`, name === "@prisma" ? generatePrisma() : import.meta.url);
-  writeFileSync(file, `import { fenced, present } from "highwater";
-    ${recipe.match(imports).join("")}
-    export default async (url, max, entities) => {
-      ${recipe.replace(imports, "")}
-      return { db: typeof db === "undefined" ? pool : db, guarded, async hold(client, resource, work) { ${usage} } };
-    };`);
-  return (await import(file)).default;
-}
 
 /** Runs a statement on a new connection, which sees only what was committed. */
 async function observe(url, statement) {

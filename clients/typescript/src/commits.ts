@@ -1,0 +1,45 @@
+// Notices a commit by the callback of `fenced`, in the responses that a node-postgres client receives. That costs no
+// round trip, and still works when the connection is closed or its transaction has failed.
+
+import { has } from "./drivers.js";
+
+interface Response {
+  /** The tag of a completed statement. */
+  text?: string;
+  /** "I" if the session is outside a transaction. */
+  status?: string;
+}
+
+type Responses = Record<"on" | "off", (event: string, listener: (response: Response) => void) => unknown>;
+
+export class CommitWatch {
+  /** A COMMIT has succeeded, or a statement outside a transaction. */
+  sawCommit = false;
+  private lastTag?: string;
+
+  /** Returns undefined for a wrapper, and for the native client. */
+  static start(client: object): CommitWatch | undefined {
+    const { connection } = client as { connection?: unknown };
+    return has(connection, "off") && has(connection, "sync") ? new CommitWatch(connection as Responses) : undefined;
+  }
+
+  private constructor(private readonly responses: Responses) {
+    responses.on("commandComplete", this.onComplete);
+    responses.on("readyForQuery", this.onReady);
+  }
+
+  stop(): void {
+    this.responses.off("commandComplete", this.onComplete);
+    this.responses.off("readyForQuery", this.onReady);
+  }
+
+  private readonly onComplete = ({ text }: Response): void => {
+    if (text === "COMMIT") this.sawCommit = true;
+    this.lastTag = text;
+  };
+
+  private readonly onReady = ({ status }: Response): void => {
+    if (status === "I" && this.lastTag && this.lastTag !== "ROLLBACK") this.sawCommit = true;
+    this.lastTag = undefined;
+  };
+}
