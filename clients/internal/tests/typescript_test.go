@@ -54,22 +54,6 @@ func TestTypeScriptLibraries(t *testing.T) {
 	run(t, env, "node", nodeScript(t, "mysql.test.js"))
 }
 
-func TestTypeScriptFencesAWriteOnEachRuntime(t *testing.T) {
-	t.Parallel()
-	const others = nodeTools + "/runtimes/node_modules"
-	commands := map[string]string{
-		"node": "node",
-		"bun":  "set -- " + others + `/@oven/*/bin/bun; "$1" --no-install`,
-		"deno": "set -- " + others + `/@deno/*/deno; "$1" run --cached-only --allow-{net,env,read,sys}`,
-	}
-	for _, runtime := range testkit.ByTier([]string{"node"}, []string{"node"}, []string{"node", "bun", "deno"}) {
-		env := []string{startCluster(t, 1).via(0), guardedPostgres(t), "DO_NOT_TRACK=1", "DENO_NO_UPDATE_CHECK=1"}
-		if out := run(t, env, "bash", "-c", commands[runtime]+` "$0"`, nodeScript(t, "smoke.js")); out != "ok\n" {
-			t.Errorf("smoke.js printed %q on %s, want ok", out, runtime)
-		}
-	}
-}
-
 func TestTypeScriptWithoutFetch(t *testing.T) {
 	t.Parallel()
 	run(t, []string{startCluster(t, 1).via(0)}, "node", nodeScript(t, "client.test.js"), "no-fetch")

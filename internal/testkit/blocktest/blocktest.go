@@ -85,7 +85,7 @@ func Check(t *testing.T, db *Database, helper Helper, lacks ...string) {
 		}
 		r := Run(t, db, helper, body)
 		if err := Judge(r); err != nil {
-			t.Errorf("%v: %v: %+v", body, err, r)
+			t.Errorf("%v: %+v", err, r)
 		}
 		if r.Failed {
 			deadEnds = append(deadEnds, strings.Join(body[:len(r.Steps)+1], " "))

@@ -1,0 +1,106 @@
+//go:build !java
+
+package tests
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/fencemysql"
+	"github.com/highwater/highwater/fence/fencepgx"
+	"github.com/highwater/highwater/fence/fencesqlite"
+	"github.com/highwater/highwater/internal/testkit/blocktest"
+	"github.com/highwater/highwater/lease"
+)
+
+// goBlock runs a body in a fenced transaction.
+type goBlock func(ctx context.Context, body func(blocktest.Do) error) error
+
+// goHelper returns a helper for one database. "raw" is database/sql with BEGIN, COMMIT and ROLLBACK as statements. That
+// ROLLBACK also stands for an ignored error that rolls back, such as a deadlock.
+func goHelper(name string) blocktest.Helper {
+	var block goBlock
+	return func(t *testing.T, db *blocktest.Database, resource string, body func(blocktest.Do) error) (blocktest.Outcome, string) {
+		if block == nil && name == "pgx" {
+			block = pgxBlock(t, db)
+		} else if block == nil {
+			block = sqlBlock(t, db, name == "raw")
+		}
+		ctx := fence.WithToken(t.Context(), fence.Token{Resource: resource, Number: 1})
+		switch err := block(ctx, body); {
+		case err == nil:
+			return blocktest.Success, ""
+		case errors.Is(err, lease.ErrOutcomeUnknown):
+			return blocktest.Unknown, err.Error()
+		default:
+			return blocktest.RolledBack, err.Error()
+		}
+	}
+}
+
+// goSteps sends a step that is not in calls as a statement.
+func goSteps(exec func(string) error, calls map[string]func() error) blocktest.Do {
+	return func(step, statement string) error {
+		switch {
+		case step == "raise":
+			return errors.New("the job failed")
+		case step == "error":
+			_ = exec(statement)
+			return nil
+		case statement != "":
+			return exec(statement)
+		case calls[step] != nil:
+			return calls[step]()
+		}
+		return exec(step)
+	}
+}
+
+func sqlBlock(t *testing.T, db *blocktest.Database, raw bool) goBlock {
+	driver, source, inTx := "pgx", db.Address, fence.InTx
+	switch db.Kind {
+	case "mysql":
+		driver, source, inTx = "mysql", fmt.Sprintf("root@unix(%s)/%s", db.Address, db.Name), fencemysql.InTx
+	case "sqlite":
+		driver = "sqlite"
+		inTx = func(ctx context.Context, db *sql.DB, _ *sql.TxOptions, fn func(*sql.Tx) error) error {
+			return fencesqlite.InTx(ctx, db, fn)
+		}
+	}
+	pool, err := sql.Open(driver, source)
+	must(t, err)
+	t.Cleanup(func() { pool.Close() })
+	return func(ctx context.Context, body func(blocktest.Do) error) error {
+		return inTx(ctx, pool, nil, func(tx *sql.Tx) error {
+			calls := map[string]func() error{"commit": tx.Commit, "rollback": tx.Rollback}
+			if raw {
+				calls = nil
+			}
+			return body(goSteps(func(text string) error { _, err := tx.Exec(text); return err }, calls))
+		})
+	}
+}
+
+func pgxBlock(t *testing.T, db *blocktest.Database) goBlock {
+	pool, err := pgxpool.New(t.Context(), db.Address)
+	must(t, err)
+	t.Cleanup(pool.Close)
+	return func(ctx context.Context, body func(blocktest.Do) error) error {
+		defer func() { _ = pool.Ping(t.Context()) }() // drops a connection that was closed after its return to the pool
+		return fencepgx.InTx(ctx, pool, pgx.TxOptions{}, func(tx pgx.Tx) error {
+			return body(goSteps(func(text string) error { _, err := tx.Exec(ctx, text); return err }, map[string]func() error{
+				"begin":    func() error { _, err := tx.Begin(ctx); return err },
+				"commit":   func() error { return tx.Commit(ctx) },
+				"rollback": func() error { return tx.Rollback(ctx) },
+				"close":    func() error { return tx.Conn().Close(ctx) },
+			}))
+		})
+	}
+}

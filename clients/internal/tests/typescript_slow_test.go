@@ -1,0 +1,21 @@
+//go:build slow && !java
+
+package tests
+
+import "testing"
+
+func TestTypeScriptFencesAWriteOnEachRuntime(t *testing.T) {
+	t.Parallel()
+	const others = nodeTools + "/runtimes/node_modules"
+	commands := map[string]string{
+		"node": "node",
+		"bun":  "set -- " + others + `/@oven/*/bin/bun; "$1" --no-install`,
+		"deno": "set -- " + others + `/@deno/*/deno; "$1" run --cached-only --allow-{net,env,read,sys}`,
+	}
+	for runtime := range commands {
+		env := []string{startCluster(t, 1).via(0), guardedPostgres(t), "DO_NOT_TRACK=1", "DENO_NO_UPDATE_CHECK=1"}
+		if out := run(t, env, "bash", "-c", commands[runtime]+` "$0"`, nodeScript(t, "smoke.js")); out != "ok\n" {
+			t.Errorf("smoke.js printed %q on %s, want ok", out, runtime)
+		}
+	}
+}
