@@ -216,6 +216,11 @@ def _savepoint(target: Any, guard: Guard, bind: dict[str, Any]) -> Iterator[Any]
             target.connection(bind_arguments={**bind})  # sends the SAVEPOINT, which must precede the guard's own
         yield savepoint
     except BaseException:
+        # DDL drops every savepoint on MySQL. One that stayed open would fail later, and so hide the block's error.
+        inner = None
+        while savepoint and savepoint.is_active and target.get_nested_transaction() not in (savepoint, inner):
+            inner = target.get_nested_transaction()
+            _roll_back(inner)
         _roll_back(savepoint)
         with suppress(Exception):
             complete(guard.leave())
