@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"syscall"
 	"time"
 
@@ -48,6 +49,11 @@ func (f *fenceTrace) Validate() (err error) {
 
 // Run traces the command, or whatever writes until a signal arrives.
 func (f *fenceTrace) Run(ctx context.Context, out *streams) error {
+	if !signal.Ignored(syscall.SIGHUP) { // closing the terminal must not leave the triggers
+		var stop func()
+		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
+	}
 	result, err := f.Target.Trace(ctx, trace.Options{
 		Ignore:  f.Ignore,
 		Confirm: func(database string, tables int) error { return f.confirm(ctx, out, database, tables) },

@@ -3,6 +3,7 @@ package contract
 import (
 	"os"
 	"strings"
+	"syscall"
 
 	"github.com/highwater/highwater/fence/internal/guardtest"
 )
@@ -74,7 +75,8 @@ func traceRefusals(g *guard) {
 	first := g.trace()
 	g.trace("--", "true").Want(exitFailure, "", "another trace is running")
 	g.writeFenced()
-	first.Stop(0, fencedInsert)
+	first.Signal(g.t, syscall.SIGHUP)
+	first.Want(0, fencedInsert)
 }
 
 func traceOfCommands(g *guard) {
@@ -125,6 +127,9 @@ func traceBesideOpenTransactions(g *guard) {
 	g.writeFenced()
 	open.ok(open.Begin + "INSERT INTO plain VALUES (1)")
 	trace.Stop(exitInconclusive, fencedInsert, "could not be removed")
+	if !g.Embedded {
+		guardtest.WantText(g.t, g.command("status"), "on 1 table")
+	}
 	open.ok("ROLLBACK")
 	g.trace("--", "true").Want(exitInconclusive, "", "nothing was written")
 

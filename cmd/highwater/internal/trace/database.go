@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/highwater/highwater/fence"
@@ -50,6 +51,8 @@ const (
 
 	// lockSeconds limits each wait for a table's lock.
 	lockSeconds = "5"
+	// maxLockedTables is how many of those waits may fail before the removal of the triggers stops.
+	maxLockedTables = 3
 	// queryTimeout ends the wait for a server that has stopped responding.
 	queryTimeout = 5 * time.Minute
 )
@@ -141,10 +144,17 @@ func removeTriggers(ctx context.Context, d Database) error {
 	if err != nil {
 		return err
 	}
+	var failed []string
 	for name, statements := range drops {
-		if err := d.exec(ctx, statements...); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+		if failure := d.exec(ctx, statements...); failure != nil {
+			failed, err = append(failed, name), failure
 		}
+		if len(failed) == maxLockedTables {
+			break
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", strings.Join(failed, ", "), err)
 	}
 	return nil
 }

@@ -54,6 +54,7 @@ func (m mysql) check(ctx context.Context) (name string, err error) {
 	// The server checks a privilege before it looks for the table.
 	for _, statement := range []string{
 		"CALL fence.current_transaction(@fence_trace, @fence_trace)",
+		"SELECT 1 /*!80000 FROM performance_schema.data_locks, performance_schema.events_transactions_current */ LIMIT 0",
 		"DROP TABLE IF EXISTS fence_trace_absent",
 		"INSERT INTO fence_trace_absent SELECT * FROM fence_trace_absent",
 		"CREATE TRIGGER fence_trace_absent AFTER INSERT ON fence_trace_absent FOR EACH ROW DO 0",
@@ -132,6 +133,9 @@ func (mysql) dropLog() []string { return []string{"DROP TABLE IF EXISTS fence_tr
 // mysqlTrigger has the guard check the session's latest claim. A failed check is slow, so it is remembered for the rest
 // of the statement. SELECT … INTO does that, because a SET can end a claim. The errors 1146 and 1305 mean that the log
 // or the guard was dropped after a trace was killed.
+//
+// A rollback to a savepoint can release the mark's lock, and leave the claim. The guard's check would lock the mark again,
+// which nothing does without a trace. Only MySQL shows whether the lock is still held.
 const mysqlTrigger = `CREATE TRIGGER %s AFTER %s ON %s FOR EACH ROW
 BEGIN
   DECLARE v_token BOOLEAN DEFAULT FALSE;
@@ -140,6 +144,16 @@ BEGIN
     BEGIN
       DECLARE EXIT HANDLER FOR SQLSTATE 'TF001', SQLSTATE 'TF002', 1146, 1305
         SELECT CONCAT(NOW(6), @fence_entered) INTO @fence_trace;
+      /*!80000 IF NOT @fence_trace_locked <=> CONCAT(NOW(6), @fence_entered) THEN
+        IF EXISTS (SELECT 1 FROM performance_schema.events_transactions_current
+                    WHERE THREAD_ID = PS_CURRENT_THREAD_ID() AND NUMBER_OF_ROLLBACK_TO_SAVEPOINT > 0) THEN
+          IF NOT EXISTS (SELECT 1 FROM performance_schema.data_locks
+              WHERE THREAD_ID = PS_CURRENT_THREAD_ID() AND OBJECT_SCHEMA = 'fence' AND OBJECT_NAME = 'high_water') THEN
+            SIGNAL SQLSTATE 'TF002';
+          END IF;
+        END IF;
+        SELECT CONCAT(NOW(6), @fence_entered) INTO @fence_trace_locked;
+      END IF; */
       CALL fence.check_row(CONVERT(UNHEX(SUBSTRING_INDEX(SUBSTRING_INDEX(@fence_claims, '=', 1), ';', -1)) USING utf8mb4));
       SET v_token = TRUE;
     END;

@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/highwater/highwater/internal/hint"
 )
@@ -72,19 +73,25 @@ const postgresTriggers = `pg_trigger t WHERE t.tgfoid IN (
 // if it was disabled for a while.
 func (p postgres) tables(ctx context.Context) (all []table, err error) {
 	var t table
+	var ancestors string
 	err = p.each(ctx, `
-		WITH RECURSIVE remote (oid) AS (
-			SELECT oid FROM pg_class WHERE relkind = 'f'
-			UNION SELECT i.inhparent FROM pg_inherits i JOIN remote ON remote.oid = i.inhrelid)
-		SELECT c.oid::regclass::text, n.nspname, c.relname, coalesce(pg_partition_root(c.oid)::text, ''),
+		WITH RECURSIVE tree (child, ancestor) AS (
+			SELECT inhrelid, inhparent FROM pg_inherits
+			UNION SELECT child, inhparent FROM pg_inherits JOIN tree ON inhrelid = ancestor)
+		SELECT c.oid::regclass::text, n.nspname, c.relname,
+		       array_to_string(ARRAY(SELECT ancestor::regclass FROM tree WHERE child = c.oid), chr(1)),
 		       CASE WHEN NOT (pg_has_role(c.relowner, 'USAGE') AND has_schema_privilege(n.oid, 'USAGE')) THEN '`+notOwner+`'
-		            WHEN c.oid IN (SELECT oid FROM remote) THEN 'it is a foreign table, or includes one' ELSE '' END,
+		            WHEN c.relkind = 'f' OR c.oid IN (SELECT ancestor FROM tree JOIN pg_foreign_table ON ftrelid = child)
+		            THEN 'it is a foreign table, or includes one' ELSE '' END,
 		       (SELECT coalesce(string_agg(concat(t.oid, '/', t.xmin), ' ' ORDER BY t.oid), '')
 		          FROM `+postgresTriggers+` AND t.tgrelid = c.oid)
 		  FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 		 WHERE c.relkind IN ('r', 'p', 'f') AND c.relpersistence <> 't'
 		   AND n.nspname NOT IN ('pg_catalog', 'information_schema', 'fence', 'fence_trace') ORDER BY 1`,
-		[]any{&t.name, &t.schema, &t.bare, &t.root, &t.obstacle, &t.triggers}, func() { all = append(all, t) })
+		[]any{&t.name, &t.schema, &t.bare, &ancestors, &t.obstacle, &t.triggers}, func() {
+			t.ancestors = strings.Split(ancestors, "\x01")
+			all = append(all, t)
+		})
 	return all, err
 }
 
@@ -117,6 +124,13 @@ func (postgres) createLog() []string {
 		fmt.Sprintf("INSERT INTO fence_trace.log (number) VALUES (%d)", firstRow),
 		postgresFunction,
 		"REVOKE ALL ON FUNCTION fence_trace.count_rows FROM PUBLIC",
+		// A role that can dump the guard must be able to dump the log, or its pg_dump fails.
+		`DO $$ DECLARE v_role regrole; BEGIN
+		  FOR v_role IN SELECT r.oid FROM pg_roles r, pg_class c WHERE c.relnamespace = to_regnamespace('fence')
+		      AND c.relname = 'settings' AND r.rolname !~ '^pg_' AND has_table_privilege(r.oid, c.oid, 'SELECT') LOOP
+		    EXECUTE format('GRANT USAGE ON SCHEMA fence_trace TO %1$s; GRANT SELECT ON fence_trace.log TO %1$s', v_role);
+		  END LOOP;
+		END $$`,
 	}
 }
 

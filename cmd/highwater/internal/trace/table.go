@@ -9,12 +9,12 @@ import (
 
 // table is one of the application's tables.
 type table struct {
-	name         string // as reported
-	schema, bare string // without quotes
-	root         string // the name of the partitioned table that it belongs to, if any
-	obstacle     string // why it cannot be watched, if so
-	triggers     string // identifies the trace's triggers on it; empty if it has none
-	storage      string // changes with a TRUNCATE that fires no trigger
+	name         string   // as reported
+	schema, bare string   // without quotes
+	ancestors    []string // the names of the tables through which its rows can be written
+	obstacle     string   // why it cannot be watched, if so
+	triggers     string   // identifies the trace's triggers on it; empty if it has none
+	storage      string   // changes with a TRUNCATE that fires no trigger
 }
 
 // Tables returns a number of tables with its noun.

@@ -84,7 +84,11 @@ func (t *trace) prepare(ctx context.Context, o Options) (err error) {
 	if t.ignored, err = resolve(o.Ignore, all); err != nil {
 		return err
 	}
-	t.result.Ignored = t.ignored
+	for _, x := range all {
+		if t.ignores(x) {
+			t.result.Ignored = append(t.result.Ignored, x.name)
+		}
+	}
 	all = slices.DeleteFunc(all, t.ignores)
 	t.watched = slices.DeleteFunc(slices.Clone(all), func(x table) bool { return x.obstacle != "" })
 	if len(t.watched) == 0 && len(all) > 0 && all[0].obstacle == notOwner {
@@ -97,7 +101,7 @@ func (t *trace) prepare(ctx context.Context, o Options) (err error) {
 }
 
 func (t *trace) ignores(x table) bool {
-	return slices.Contains(t.ignored, x.name) || slices.Contains(t.ignored, x.root)
+	return slices.ContainsFunc(t.ignored, func(name string) bool { return name == x.name || slices.Contains(x.ancestors, name) })
 }
 
 // addTriggers locks one table at a time, so that it cannot deadlock with a running application. A statement is never

@@ -22,7 +22,7 @@ func TestTraceLeavesTheJobsResultsAlone(t *testing.T) {
 	// These are the privileges that the manual lists.
 	d.account("tracer", "SELECT, INSERT, CREATE, DROP, TRIGGER")
 	d.exec("GRANT SELECT, EXECUTE ON fence.* TO tracer@localhost; GRANT PROCESS ON *.* TO tracer@localhost; " +
-		"SET GLOBAL log_bin_trust_function_creators = 1")
+		"GRANT SELECT ON performance_schema.* TO tracer@localhost; SET GLOBAL log_bin_trust_function_creators = 1")
 	trace, app := guardtest.StartTrace(t, strings.Replace(d.target(), "root@", "tracer@", 1), "--ignore=old"), d.as(d.app)
 	app.ok("SET autocommit = 0")
 	for i, before := range []string{d.enter(42, "Ä") + "DO 0", "DO 0", "COMMIT"} {
@@ -42,6 +42,11 @@ func TestTraceLeavesTheJobsResultsAlone(t *testing.T) {
 	d.exec(begin + d.enter(42, "A") + "ALTER TABLE parts TRUNCATE PARTITION p1; INSERT INTO parts VALUES (1); COMMIT; " +
 		"LOCK TABLES orders WRITE; DELETE FROM orders; UNLOCK TABLES")
 	trace.Stop(1, "orders insert 4/2, orders delete 0/6, parts truncate 0/1, parts insert 0/1")
+
+	trace = guardtest.StartTrace(t, d.target(), "--ignore=old")
+	app.ok(d.enter(42, "A") + "SAVEPOINT s; INSERT INTO parts VALUES (1); ROLLBACK TO s; INSERT INTO parts VALUES (1); COMMIT")
+	app.ok("SAVEPOINT s; " + d.enter(42, "A") + "ROLLBACK TO s; INSERT INTO orders (n) VALUES (1), (2); COMMIT")
+	trace.Stop(1, "orders insert 0/2, parts insert 1/0")
 
 	guardtest.StartTrace(t, d.target(), "--", "true").Want(75, "", "old could not be watched")
 

@@ -32,6 +32,15 @@ func TestTraceSeesEveryWayToWrite(t *testing.T) {
 	trace.Stop(1, "plain insert 0/1, plain delete 0/1", `"statement":"[^"]*where false`, `"causes":\[\]`)
 }
 
+func TestTraceAllowsDumpsAndNamesIgnoredChildren(t *testing.T) {
+	t.Parallel()
+	d := guarded(t)
+	d.exec("set local role tabowner; create table child () inherits (plain)")
+	trace := guardtest.StartTrace(t, target(t, "postgres", d.name), "--ignore=plain")
+	server.Run(t, "pg_dump", "--username=tabowner", d.name)
+	trace.Stop(75, "", `"ignored":\["public.child","public.plain"\]`)
+}
+
 func TestTraceNamesTheTablesThatItCannotSee(t *testing.T) {
 	t.Parallel()
 	d := guarded(t)
