@@ -7,12 +7,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
 
 // endpointWarnings returns the problems that only a comparison of the endpoints' views can show.
 func endpointWarnings(ctx context.Context, views []view) []string {
-	return append(differingKeys(views), strayEndpoints(ctx, views)...)
+	return slices.Concat(differingKeys(views), uncomparedKeys(ctx, views), strayEndpoints(ctx, views))
 }
 
 // differingKeys returns a warning if the nodes have different API keys. A node before v0.10.0 shows that only by
@@ -46,6 +47,59 @@ func differingKeys(views []view) []string {
 	}
 	return []string{fmt.Sprintf("the nodes' API keys differ (%s), so a revoked key may still work; "+
 		"give every node the same auth file", strings.Join(findings, "; "))}
+}
+
+// uncomparedKeys returns warnings that name the members of which differingKeys knows nothing, if any node has API keys.
+func uncomparedKeys(ctx context.Context, views []view) (warnings []string) {
+	var best wire.Cluster
+	var older []string
+	for _, v := range views {
+		switch {
+		case v.Cluster == nil || v.Cluster.KeysDigest == "none":
+		case v.Cluster.KeysDigest == "":
+			older = append(older, v.Cluster.Node)
+		case rankView(*v.Cluster) > rankView(best):
+			best = *v.Cluster
+		}
+	}
+	if best.KeysDigest == "" {
+		return nil
+	}
+	name := func(ids []string, advice string) {
+		if len(ids) > 0 {
+			slices.Sort(ids)
+			warnings = append(warnings, fmt.Sprintf("the API keys of %s were not compared, so a revoked key may still work there; %s",
+				strings.Join(slices.Compact(ids), ", "), advice))
+		}
+	}
+	name(older, "a node before v0.10.0 does not report them")
+	name(omittedMembers(ctx, best.Nodes, views), "list every member in the endpoints, or run highwater node remove for a retired one")
+	return warnings
+}
+
+// omittedMembers returns the healthy members to which no endpoint leads. It returns none unless the endpoints have the
+// addresses of several members, because one node or a load balancer is not meant as a complete list.
+func omittedMembers(ctx context.Context, members []wire.Node, views []view) (ids []string) {
+	unheard := func(n wire.Node) bool {
+		return n.Healthy && !slices.ContainsFunc(views, func(v view) bool { return v.Cluster != nil && v.Cluster.Node == n.ID })
+	}
+	if len(views) < 2 || !slices.ContainsFunc(members, unheard) {
+		return nil // without looking up any name
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	listed := 0
+	for _, n := range members {
+		if slices.ContainsFunc(views, func(v view) bool { return v.leadsTo(ctx, n.HTTPAddr) }) {
+			listed++
+		} else if unheard(n) {
+			ids = append(ids, n.ID)
+		}
+	}
+	if listed < 2 {
+		return nil
+	}
+	return ids
 }
 
 // strayEndpoints returns a warning for each silent endpoint that is no member's address. The members' own reports

@@ -65,8 +65,11 @@ func TestStatusAndHealthWarnOfDifferingKeys(t *testing.T) {
 	expect(t, exitDone, "healthy\nwarning: "+warning, "health", "--cluster", "--wait=1m", all)
 	expect(t, exitDone, "warning: "+warning, "status", all)
 	expect(t, exitDone, `"warnings":["`+warning, "status", "--json", all)
-	if got := expect(t, exitDone, "", "status", n.at(0, 1)); strings.Contains(got, "differ") {
-		t.Errorf("for nodes with the same keys, status printed %q, want no warning", got)
+	const omitted = "warning: the API keys of n3 were not compared"
+	expect(t, exitDone, omitted, "health", "--cluster", "--wait=1m", n.at(0, 1))
+	n.shows(t, `(?s)(failure tolerance: 1\n.*){3}`, "status")
+	if got := expect(t, exitDone, omitted, "status", n.at(0, 1)); strings.Contains(got, "differ") {
+		t.Errorf("for nodes with the same keys, status printed %q, want no difference", got)
 	}
 	t.Setenv("HIGHWATER_API_KEY", revokedKey)
 	expect(t, exitDone, n.Endpoint(0)+" refuses your key", "status", all)
@@ -81,14 +84,31 @@ func TestOneSurvivorIsHealthyWithWarnings(t *testing.T) {
 	expect(t, exitDone, stray, "status", at)
 }
 
-func TestOlderAndStoppedMembersCauseNoEndpointWarning(t *testing.T) {
-	members := []wire.Node{{ID: "n3", HTTPAddr: "n3.invalid:8400"}}
-	views := []view{
-		{Cluster: &wire.Cluster{ClusterID: "c", Node: "n1", Nodes: members, KeysDigest: "0a0b0c0d"}},
-		{Cluster: &wire.Cluster{ClusterID: "c", Node: "n2", Nodes: members}},
-		{destination: destination{Endpoint: "https://n3.invalid:8400"}, err: errors.New("no such host")},
+func TestMembersWhoseKeysWereNotComparedAreNamed(t *testing.T) {
+	members := []wire.Node{
+		{ID: "n1", HTTPAddr: "127.0.0.1:1", Healthy: true}, {ID: "n2", HTTPAddr: "127.0.0.1:2", Healthy: true},
+		{ID: "n3", HTTPAddr: "n3.invalid:3", Healthy: true}, {ID: "down", HTTPAddr: "127.0.0.1:4"},
 	}
-	if got := endpointWarnings(t.Context(), views); len(got) > 0 {
-		t.Errorf("endpointWarnings returned %q, want none", got)
+	at := func(address, id, digest string) view {
+		seen := &wire.Cluster{ClusterID: "c", Node: id, Nodes: members, KeysDigest: digest}
+		return view{destination: destination{Endpoint: "https://" + address}, Cluster: seen}
+	}
+	n1, n2 := at("127.0.0.1:1", "n1", "0a"), at("127.0.0.1:2", "n2", "0a")
+	stopped := view{destination: destination{Endpoint: "https://n3.invalid:3"}, err: errors.New("no such host")}
+	for name, c := range map[string]struct {
+		views []view
+		want  string
+	}{
+		"an omitted member": {[]view{n1, n2}, `^the API keys of n3 were not compared.*endpoints.*$`},
+		"an older member":   {[]view{n1, n2, at("n3.invalid:3", "n3", "")}, `^the API keys of n3 were not compared.*v0.10.0.*$`},
+		"every member":      {[]view{n1, n2, at("n3.invalid:3", "n3", "0a")}, `^$`},
+		"a stopped member":  {[]view{n1, n2, stopped}, `^$`},
+		"one node":          {[]view{n1, n1}, `^$`},
+		"a load balancer":   {[]view{at("127.0.0.8:1", "n1", "0a"), at("127.0.0.9:1", "n2", "0a")}, `^$`},
+		"no auth file":      {[]view{at("127.0.0.1:1", "n1", "none"), at("127.0.0.1:2", "n2", "")}, `^$`},
+	} {
+		if got := strings.Join(endpointWarnings(t.Context(), c.views), "\n"); !regexp.MustCompile(c.want).MatchString(got) {
+			t.Errorf("with %s, the warnings are %q, want %s", name, got, c.want)
+		}
 	}
 }
