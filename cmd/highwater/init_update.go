@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +29,7 @@ func (c *initCommand) update(ctx context.Context, out *streams, request setup.Re
 		}
 	}
 	if err := u.Apply(); err != nil {
-		return hint.With(err, "correct that, and run the same command again before you copy anything")
+		return hint.With(err, "%s", cmp.Or(hint.Of(err), "correct that, and run the same command again before you copy anything"))
 	}
 	for _, warning := range u.Warnings {
 		out.note("warning: %s", warning)
@@ -66,14 +67,25 @@ func (c *initCommand) checkDropped(ctx context.Context, out *streams, u *setup.U
 }
 
 // confirmUnchecked asks the user, unless a failure shows that the cluster runs.
-func (c *initCommand) confirmUnchecked(ctx context.Context, out *streams, u *setup.Update, failures []error) error {
+func (c *initCommand) confirmUnchecked(ctx context.Context, out *streams, u *setup.Update, failures []view) error {
 	dropped := strings.Join(u.Dropped, ", ")
-	if at := slices.IndexFunc(failures, isRefusal); at >= 0 {
-		return hint.With(fmt.Errorf("cannot ask the cluster before dropping %s: %v", dropped, failures[at]),
-			"the nodes must accept the API key in %s; if it is new, copy the nodes' directories first", u.OperatorFile)
+	var causes []error
+	for _, v := range failures {
+		cause := fmt.Errorf("%s: %v", v.Endpoint, v.err)
+		refusal := fmt.Errorf("cannot ask the cluster before dropping %s: %v", dropped, cause)
+		switch {
+		case isRefusal(v.err):
+			return hint.With(refusal, "the nodes must accept the API key in %s; if it is new, first run --update "+
+				"without dropping an address, then copy the nodes' directories, and try again", u.OperatorFile)
+		case v.failedOnCertificate() && !slices.Contains(u.Access.Omitted, v.Endpoint):
+			return hint.With(refusal, "a server runs there; if its certificate has expired, first run --update --renew "+
+				"without dropping an address, and copy; otherwise check the TLS settings in %s; "+
+				"only if that server is no node of this cluster, delete its URL from that file", u.OperatorFile)
+		}
+		causes = append(causes, cause)
 	}
 	warning := fmt.Sprintf("no node answers, so it is unknown whether a majority of the members stays listed without %s; "+
-		"if the cluster still runs there, a second one can form\n%v", dropped, errors.Join(failures...))
+		"if the cluster still runs there, a second one can form\n%v", dropped, errors.Join(causes...))
 	if c.Yes {
 		u.Warnings = append(u.Warnings, warning)
 		return nil
@@ -89,7 +101,7 @@ func (c *initCommand) confirmUnchecked(ctx context.Context, out *streams, u *set
 }
 
 // askForMembers returns the most current views of each cluster at the endpoints, and why endpoints gave none.
-func askForMembers(ctx context.Context, access setup.Access) (best []wire.Cluster, failures []error, _ error) {
+func askForMembers(ctx context.Context, access setup.Access) (best []wire.Cluster, failures []view, _ error) {
 	trusted, err := access.TLS.Load()
 	if err != nil {
 		return nil, nil, err
@@ -110,7 +122,7 @@ func askForMembers(ctx context.Context, access setup.Access) (best []wire.Cluste
 	for i, v := range views {
 		outranks := func(other wire.Cluster) bool { return other.ClusterID == v.ClusterID && rankView(other) > rankView(v) }
 		if errs[i] != nil {
-			failures = append(failures, fmt.Errorf("%s: %w", access.Endpoints[i], errs[i]))
+			failures = append(failures, view{destination: destination{Endpoint: access.Endpoints[i]}, err: errs[i]})
 		} else if !slices.ContainsFunc(views, outranks) {
 			best = append(best, v)
 		}

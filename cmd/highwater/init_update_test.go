@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"maps"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -238,9 +240,55 @@ func TestUpdateKeepsAMajorityOfTheMembersListed(t *testing.T) {
 	testkit.Run(t, with("operator.env", "health --wait 1m"))
 	d.unchanged(exitFailed, "leaves 1 of 3", "--update", "--yes", "--forget=n1", "--forget=n2", onLoopback(t, 4), onLoopback(t, 5))
 	d.unchanged(exitFailed, "leaves 1 of 3", "--update", "--yes", onLoopback(t, 1), onLoopback(t, 2))
+	d.edit("operator.env", `\z`, "export HIGHWATER_TLS_CA="+newClusterDir(t, "n1=a").path("certs/ca.crt"))
+	d.unchanged(exitFailed, "--renew", "--update", "--yes", "--forget=n1,n2,n3", onLoopback(t, 4))
+	d.edit("operator.env", `.+\z`, "")
 	d.update("n3 is still a member", "--forget=n3")
-	d.edit("operator.env", `hwk_`, "hwk_unknown")
-	d.unchanged(exitFailed, "leaves 1 of 3", "--update", "--yes", "--forget=n2")
-	d.edit("n1/highwater.env", `hwk_`, "hwk_unknown")
-	d.unchanged(exitFailed, "cannot ask the cluster", "--update", "--yes", "--forget=n2")
+
+	// An interrupted rotation can leave the key that the nodes accept in any one file.
+	holders := []string{"operator.env", "n1/highwater.env", "n2/highwater.env", ".forgotten/n3/1/highwater.env"}
+	for _, name := range holders {
+		d.edit(name, `hwk_`, "hwk_unknown")
+	}
+	for _, name := range holders {
+		d.edit(name, `hwk_unknown`, "hwk_")
+		d.unchanged(exitFailed, "leaves 1 of 3", "--update", "--yes", "--forget=n2")
+		d.edit(name, `hwk_`, "hwk_unknown")
+	}
+	d.unchanged(exitFailed, "first run --update without", "--update", "--yes", "--forget=n2")
+}
+
+func TestUpdateDropsAnUnrelatedServerOnlyOnceItIsNoEndpoint(t *testing.T) {
+	t.Parallel()
+	unrelated := httptest.NewTLSServer(http.NotFoundHandler())
+	defer unrelated.Close()
+	d, moved := newClusterDir(t, "n1="+unrelated.Listener.Addr().String()), onLoopback(t, 1)
+	d.unchanged(exitFailed, "delete its URL", "--update", "--yes", moved)
+	must(t, os.Remove(d.path("operator.env")))
+	d.unchanged(exitFailed, "a server runs", "--update", "--yes", moved)
+	d.update("Issued a new operator key")
+	d.edit("operator.env", `https://.*`, "")
+	d.unchanged(exitUsage, "no node answers", "--update", moved)
+	d.update("no node answers", "--yes", moved)
+}
+
+func TestUpdateWarnsThatAMissingCertificateLosesItsNames(t *testing.T) {
+	t.Parallel()
+	d := newClusterDir(t, "n1=a", "--name=all.example")
+	must(t, os.Remove(d.path("n1/n1.crt")))
+	d.init(exitDone, "n1.crt was missing, so the new one is only for a;", "--update", "--renew")
+	if printed := d.update("", "--name=all.example", "n2=b"); strings.Contains(printed, "warning") {
+		t.Errorf("adding a name and a node printed a warning, want none:\n%s", printed)
+	}
+}
+
+func TestUpdateWarnsOfTheOperatorsCAAfterAMove(t *testing.T) {
+	t.Parallel()
+	d := clusterDir{t, filepath.Join(t.TempDir(), "other")}
+	must(t, os.Rename(newClusterDir(t, "n1=a").dir, d.dir))
+	d.unchanged(exitDone, "does not exist; set it to "+d.path("certs/ca.crt"), "--update")
+	d.edit("operator.env", `TLS_CA=.*`, "TLS_CA=~/other/certs/ca.crt")
+	if printed := d.update(""); strings.Contains(printed, "warning") {
+		t.Errorf("for a path that the shell expands, the update printed a warning, want none:\n%s", printed)
+	}
 }

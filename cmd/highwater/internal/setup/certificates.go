@@ -62,6 +62,10 @@ func (c *configuration) newCertificate(m *member, r Request) ([]file, error) {
 	if time.Until(pair.NotAfter) < expiryNotice {
 		c.warn("the CA is valid only until %s; see Rotate the CA in docs/operate/security.md", until)
 	}
+	if m.cert == nil && !m.isNew {
+		c.warn("%s was missing, so the new one is only for %s; if clients use another name, such as the cluster's, "+
+			"add it with --name before you copy", certPath, strings.Join(hosts, ", "))
+	}
 	issued := fmt.Sprintf("issued for %s, valid until %s", strings.Join(hosts, ", "), until)
 	return []file{
 		{path: keyPath, content: string(pair.Key), what: "new TLS key"},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -75,6 +76,13 @@ func AddKey(path string, line auth.Line) error {
 	if outer := filepath.Join(path, "..", ".."); IsCluster(outer) && exists(filepath.Join(path, "..", SettingsFile)) {
 		return hint.With(fmt.Errorf("%s is a copy, which the next update replaces", path), "use %s", filepath.Join(outer, authFile))
 	}
+	if dir := filepath.Dir(path); IsCluster(dir) {
+		unlock, err := lock(dir)
+		if err != nil {
+			return err
+		}
+		defer unlock()
+	}
 	f, err := readKeys(path)
 	if err != nil {
 		return err
@@ -93,7 +101,7 @@ func AddKey(path string, line auth.Line) error {
 		return err
 	}
 	if slices.Contains(raw, 0) { // UTF-16, to which UTF-8 cannot be appended
-		return writeAll([]file{{path: path, content: f.content()}})
+		return writeAll([]file{{path: path, content: f.content()}}, nil)
 	}
 	// Appending loses no line that another command adds at the same time.
 	out, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
@@ -112,6 +120,20 @@ func (c *configuration) joinKey(keys *keyFile) string {
 		}
 	}
 	return ""
+}
+
+// nodeKeys returns the API keys in the settings of all nodes, including forgotten ones.
+func (c *configuration) nodeKeys() (keys []string) {
+	for _, m := range c.members {
+		keys = union(keys, m.settings.get("API_KEY"))
+	}
+	forgotten, _ := fs.Glob(os.DirFS(c.path(forgottenDir)), "*/*/"+SettingsFile)
+	for _, name := range forgotten {
+		if settings, err := readEnvFile(c.path(forgottenDir, name)); err == nil {
+			keys = union(keys, settings.get("API_KEY"))
+		}
+	}
+	return keys
 }
 
 // planKeys replaces the operator's key and the join key if they or their lines are gone.

@@ -22,6 +22,7 @@ type configuration struct {
 	members  []*member
 	names    []string // of the cluster, in every certificate
 	warnings []string
+	inputs   map[string]string // from readInputs, before anything was parsed
 }
 
 // member is a node that has a directory, or is getting one.
@@ -66,6 +67,7 @@ func readConfiguration(dir string) (*configuration, error) {
 		return nil, err
 	}
 	c := &configuration{dir: dir, absoluteDir: filepath.ToSlash(absolute)}
+	c.inputs = c.readInputs()
 	ids, err := nodeDirs(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err

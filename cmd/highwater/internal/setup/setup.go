@@ -27,6 +27,7 @@ const (
 
 	defaultDir   = "cluster"
 	forgottenDir = ".forgotten"
+	lockFile     = ".init.lock"
 	operatorFile = "operator.env"
 	authFile     = "keys"
 	certsDir     = "certs"
@@ -151,7 +152,7 @@ func (c *configuration) checkNesting() error {
 	return nil
 }
 
-// writeCluster prepares everything in a temporary directory, so that an error leaves nothing behind.
+// writeCluster prepares everything in a temporary directory, so that an error leaves no partial cluster.
 func (c *configuration) writeCluster() error {
 	entries := []string{certsDir, authFile, operatorFile}
 	for _, m := range c.members {
@@ -163,6 +164,11 @@ func (c *configuration) writeCluster() error {
 	if err := os.MkdirAll(c.dir, 0o700); err != nil {
 		return err
 	}
+	unlock, err := lock(c.dir)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	staging, err := os.MkdirTemp(c.dir, ".init-")
 	if err != nil {
 		return err
@@ -177,7 +183,7 @@ func (c *configuration) writeCluster() error {
 	if err := u.plan(Request{}); err != nil {
 		return err
 	}
-	if err := u.Apply(); err != nil {
+	if err := writeAll(u.files, nil); err != nil {
 		return err
 	}
 	for _, name := range entries {

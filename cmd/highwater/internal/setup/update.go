@@ -53,8 +53,11 @@ type Change struct {
 type Access struct {
 	Endpoints []string
 	TLS       clientenv.TLSFiles
-	// APIKeys are the operator's and the join key. The nodes may not have received a new one yet.
+	// APIKeys are the operator's and every node's. During a rotation, the nodes may accept only one of them.
 	APIKeys []string
+	// Omitted are the Endpoints that the list in operator.env lacks. The user deletes one there to say that an
+	// unrelated server has taken it over.
+	Omitted []string
 }
 
 // Plan works out how to bring the cluster in dir up to date. It writes nothing.
@@ -122,6 +125,10 @@ func (u *Update) readOperator() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	var omitted []string
+	if _, found := f.find("ENDPOINTS"); found {
+		omitted = slices.DeleteFunc(c.urls(), func(url string) bool { return slices.Contains(f.list("ENDPOINTS"), url) })
+	}
 	if f.assignments() == nil {
 		f.set("ENDPOINTS", "")
 		f.set("TLS_CA", ca)
@@ -133,12 +140,15 @@ func (u *Update) readOperator() error {
 		}
 		return clientenv.Get("HIGHWATER_" + name)
 	}
-	if exists(value("TLS_CA")) { // it does not if the directory has moved
-		ca = value("TLS_CA")
+	if named := value("TLS_CA"); exists(named) {
+		ca = named
+	} else if named != "" && named[0] != '~' { // as after the directory has moved
+		c.warn("%s: HIGHWATER_TLS_CA names %s, which does not exist; set it to %s", f.path, named, ca)
 	}
 	u.operator, u.Access = f, Access{
 		Endpoints: union(f.list("ENDPOINTS"), c.urls()...),
-		APIKeys:   union(nil, value("API_KEY"), c.members[0].settings.get("API_KEY")),
+		APIKeys:   union([]string{value("API_KEY")}, c.nodeKeys()...),
+		Omitted:   omitted,
 		TLS: clientenv.TLSFiles{
 			Cert: value("TLS_CERT"), Key: value("TLS_KEY"), CA: ca,
 			Flags: [3]string{"HIGHWATER_TLS_CERT", "HIGHWATER_TLS_KEY", "HIGHWATER_TLS_CA"},
@@ -185,15 +195,23 @@ func (u *Update) replace(files ...file) {
 	}
 }
 
-// Apply makes the changes. After an error or a kill, the same request completes them.
+// Apply makes the changes, unless a file has changed since Plan. After an error or a kill, the same request completes them.
 func (u *Update) Apply() error {
+	if u.files == nil && u.forgotten == nil {
+		return nil // the directory may be read-only
+	}
+	unlock, err := lock(u.c.dir)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	// These directories also let a later run tell a repeated --forget from a mistyped one.
 	for _, id := range u.forgotten {
 		if err := os.MkdirAll(u.c.path(forgottenDir, id), 0o700); err != nil {
 			return err
 		}
 	}
-	if err := writeAll(u.files); err != nil {
+	if err := writeAll(u.files, u.c.checkInputs); err != nil {
 		return err
 	}
 	for _, id := range u.forgotten {

@@ -28,7 +28,7 @@ func TestUpdateCanBeRepeatedAfterEachFile(t *testing.T) {
 		testkit.Must(t, os.Truncate(filepath.Join(dir, authFile), 0))
 		killed := plan()
 		total = len(killed.files)
-		testkit.Must(t, writeAll(killed.files[:done]))
+		testkit.Must(t, writeAll(killed.files[:done], nil))
 		for _, f := range killed.files[done:] {
 			testkit.Must(t, f.createAt(stagingPath(f.path)))
 		}

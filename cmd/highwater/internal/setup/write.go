@@ -21,8 +21,9 @@ type file struct {
 }
 
 // writeAll prepares every file under a hidden name, and then renames them in order. So a full disk or a missing
-// permission changes nothing, and no reader finds half of a file or of a directory.
-func writeAll(files []file) error {
+// permission changes nothing, and no reader finds half of a file or of a directory. An error from check, which is
+// optional and runs just before the first rename, also changes nothing.
+func writeAll(files []file, check func() error) error {
 	var renames [][2]string
 	for _, f := range files {
 		if target, err := filepath.EvalSymlinks(f.path); err == nil {
@@ -37,6 +38,11 @@ func writeAll(files []file) error {
 			return err
 		}
 		renames = union(renames, [2]string{staged, f.path}) // several links can lead to one file
+	}
+	if check != nil {
+		if err := check(); err != nil {
+			return err
+		}
 	}
 	for _, r := range renames {
 		if err := rename(r[0], r[1]); err != nil {

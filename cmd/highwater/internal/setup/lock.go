@@ -1,0 +1,58 @@
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/rogpeppe/go-internal/lockedfile"
+
+	"github.com/highwater/highwater/internal/hint"
+)
+
+// lock waits until no other command writes to a cluster's directory. The system releases the lock if its holder is
+// killed. The empty file stays, because a waiter would otherwise lock a file that later commands cannot find.
+func lock(dir string) (unlock func(), _ error) {
+	path := filepath.Join(dir, lockFile)
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err == nil {
+		err = errors.Join(keepOwner(f, dir), f.Close()) // one run by root must not lock the owner out
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return nil, err
+	}
+	return lockedfile.MutexAt(path).Lock()
+}
+
+// readInputs returns, by path, the contents of the files on which a plan depends. It leaves errors to their parsers.
+func (c *configuration) readInputs() map[string]string {
+	paths := []string{c.path(authFile), c.path(operatorFile), c.path(certsDir, caFile), c.path(certsDir, "ca.key")}
+	ids, _ := nodeDirs(c.dir)
+	for _, id := range ids {
+		for _, name := range []string{SettingsFile, authFile, caFile, id + ".crt", id + ".key"} {
+			paths = append(paths, c.path(id, name))
+		}
+	}
+	inputs := map[string]string{}
+	for _, path := range paths {
+		content, _ := os.ReadFile(path)
+		inputs[path] = string(content)
+	}
+	return inputs
+}
+
+// checkInputs fails if an editor or another command has changed a file since c was read.
+func (c *configuration) checkInputs() error {
+	now := c.readInputs()
+	for _, path := range slices.Concat(slices.Sorted(maps.Keys(c.inputs)), slices.Sorted(maps.Keys(now))) {
+		if now[path] != c.inputs[path] {
+			return hint.With(fmt.Errorf("%s changed while this command ran, so nothing was written", path),
+				"run the same command again")
+		}
+	}
+	return nil
+}
