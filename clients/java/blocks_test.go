@@ -19,7 +19,7 @@ func TestBlocksReportWhatWasSaved(t *testing.T) {
 		"java", "-cp", classPath(t, ".", "boot3"), "applications.Blocks", clustertest.Single(t))
 	postgres := pgtest.Start(t)
 	sample := []string{"pooled", "spring-jdbc", "spring-auto-commit"}
-	helpers := testkit.ByTier(nil, sample, append(sample, "unpooled", "spring-jpa"))
+	helpers := testkit.ByTier(nil, sample, append(sample, "unpooled", "druid", "spring-jpa"))
 	for _, db := range blocktest.Databases(t, postgres, mytest.Start(t)) {
 		check := func(driver, location string, names []string) {
 			for _, name := range names {
@@ -28,8 +28,8 @@ func TestBlocksReportWhatWasSaved(t *testing.T) {
 					switch name {
 					case "spring-auto-commit":
 						checkEachStatement(t, db, helper)
-					case "unpooled":
-						checkWithoutPool(t, db, helper)
+					case "unpooled", "druid":
+						checkWithoutProxy(t, db, helper)
 					default:
 						blocktest.Check(t, db, helper)
 					}
@@ -49,15 +49,13 @@ func TestBlocksReportWhatWasSaved(t *testing.T) {
 	}
 }
 
-// checkWithoutPool allows an unknown outcome after a caught eviction, which looks as if the work had closed the connection.
-func checkWithoutPool(t *testing.T, db *blocktest.Database, helper blocktest.Helper) {
-	for _, body := range blocktest.Bodies() {
-		r := blocktest.Run(t, db, helper, body)
-		cannotKnow := r.Outcome == blocktest.Unknown && strings.Contains(strings.Join(r.Steps, " "), "evict error")
-		if err := blocktest.Judge(r); err != nil && !cannotKnow {
-			t.Errorf("%v: %+v", err, r)
-		}
-	}
+// checkWithoutProxy allows a hidden commit, and an unknown outcome after a caught eviction, which looks as if the work had
+// closed the connection.
+func checkWithoutProxy(t *testing.T, db *blocktest.Database, helper blocktest.Helper) {
+	blocktest.CheckExcept(t, db, helper, func(r blocktest.Result) bool {
+		caughtEviction := r.Outcome == blocktest.Unknown && strings.Contains(strings.Join(r.Steps, " "), "evict error")
+		return caughtEviction || db.Kind == "postgresql" && r.HidesCommit()
+	})
 }
 
 // checkEachStatement judges a Spring job without a manager's transaction, whose errors promise no rollback.

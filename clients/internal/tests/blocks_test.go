@@ -35,7 +35,10 @@ func TestFencedBlocksReportWhatWasSaved(t *testing.T) {
 				t.Run(h.name+"/"+db.String(), func(t *testing.T) {
 					helper := find(h.name)
 					if slow || db.Guard == "cooperative" {
-						blocktest.Check(t, db, helper, strings.Fields(h.lacks)...)
+						isLimit := func(r blocktest.Result) bool {
+							return (h.name == "asyncpg" || h.name == "wrapper") && r.HidesCommit()
+						}
+						blocktest.CheckExcept(t, db, helper, isLimit, strings.Fields(h.lacks)...)
 					}
 					for step := range strings.FieldsSeq(h.mayEndWith) {
 						r := blocktest.Run(t, db, helper, []string{"write", step})
@@ -68,9 +71,9 @@ func TestFencedBlocksReportWhatWasSaved(t *testing.T) {
 			{"psycopg", "postgresql", "", "commit"},
 			{"mysqlclient", "mysql", "", "commit"},
 			{"autocommit", all, "", ""},
-			{"joined", all, "", ""},
+			{"joined", all, "export", ""},
 			{"connection", all, "", ""},
-			{"joined-session", all, "", ""},
+			{"joined-session", all, "export", ""},
 			{"asyncpg", "postgresql", "", "commit"},
 			{"async-psycopg", "postgresql", "", ""},
 			{"async-session", "postgresql", "", ""},

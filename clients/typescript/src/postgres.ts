@@ -79,7 +79,7 @@ export class PostgresTransaction implements Transaction {
   private id?: string | null; // undefined on a stub, which returns no rows
   private isolation?: string | null;
   private watch?: CommitWatch;
-  private hasSavepoint = false; // without a watch, nothing else identifies a transaction that has failed
+  private isUnwatched = false; // the callback has started, and only the server knows whether it ends the transaction
 
   constructor(private readonly connection: Queryable) {}
 
@@ -107,9 +107,7 @@ export class PostgresTransaction implements Transaction {
       await sealOn(this.connection, leases);
     }
     this.watch = CommitWatch.start(this.connection);
-    if (this.watch || !this.id) return;
-    await this.connection.query("SAVEPOINT highwater");
-    this.hasSavepoint = true;
+    this.isUnwatched = !this.watch && Boolean(this.id);
   }
 
   /** The callback may commit only under an enforcing guard, which rejects the writes that follow. */
@@ -131,7 +129,7 @@ export class PostgresTransaction implements Transaction {
   /** Returns "aborted" if a statement had failed, or if something else has rolled the transaction back. */
   async commit(): Promise<Outcome> {
     this.watch?.stop();
-    this.hasSavepoint = false;
+    this.isUnwatched = false;
     if (!isClient(this.connection)) {
       const { command } = await this.connection.query("COMMIT");
       return command === "ROLLBACK" ? "aborted" : this.outcome("committed");
@@ -150,15 +148,23 @@ export class PostgresTransaction implements Transaction {
 
   async rollback(): Promise<Outcome> {
     if (!this.begun) return "aborted";
-    const hadEnded = this.hasSavepoint && await this.connection.query("ROLLBACK TO SAVEPOINT highwater").then(
-      () => false, (error) => !endsSession(error) || /Client was closed/.test(serverError(error).message),
-    );
+    const hadEnded = this.isUnwatched && await this.hasEnded();
     const isConnected = await this.connection.query("ROLLBACK").then(() => true, () => false);
     this.watch?.stop();
     if (hadEnded || this.watch?.sawCommit) return "elsewhere";
     if (isConnected) return this.outcome("aborted");
     // A session that ended before the transaction had an ID had presented no token, so it was not evicted.
     return this.id ? "disconnected" : "aborted";
+  }
+
+  /** A failed transaction accepts no query. A savepoint would identify it, but forbids pg_export_snapshot(). */
+  private async hasEnded(): Promise<boolean> {
+    try {
+      const { id } = firstRow(await this.connection.query("SELECT pg_current_xact_id_if_assigned()::text AS id"));
+      return id !== this.id;
+    } catch (error) {
+      return /Client was closed/.test(serverError(error).message);
+    }
   }
 
   /** Leaves the caller's own transaction open. */

@@ -8,6 +8,7 @@ package blocktest
 import (
 	"crypto/rand"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -75,16 +76,40 @@ func (r Result) only(steps ...string) bool {
 	return !slices.ContainsFunc(r.Body, func(step string) bool { return !slices.Contains(steps, step) })
 }
 
+// HidesCommit reports a documented limit of the helpers that can only ask PostgreSQL: the block's transaction was rolled
+// back, a later one saved changes, and the block ended in a third, which was aborted and so could not be identified.
+func (r Result) HidesCommit() bool {
+	steps := strings.Join(r.Steps, " ")
+	if r.Failed && r.Body[len(r.Steps)] == "write" {
+		steps += " error"
+	}
+	return r.Outcome == RolledBack && hiddenCommit.MatchString(steps)
+}
+
+// After an error, "commit" rolls back too.
+var hiddenCommit = regexp.MustCompile(
+	`^((write|truncate|begin) )*(rollback|error.* (rollback|commit)).* (write|truncate).* (commit|begin).* error( evict)*$`)
+
 // Check runs the tier's [Bodies] through a helper, except those with one of the steps that it lacks.
 func Check(t *testing.T, db *Database, helper Helper, lacks ...string) {
+	CheckExcept(t, db, helper, func(Result) bool { return false }, lacks...)
+}
+
+// CheckExcept is [Check] for a helper with a documented limit, whose results it does not judge.
+func CheckExcept(t *testing.T, db *Database, helper Helper, isLimit func(Result) bool, lacks ...string) {
 	var deadEnds []string // prefixes whose last step fails, so that the rest of a body makes no difference
+	if db.Kind == "postgresql" && !slices.Contains(lacks, "export") { // which a savepoint around the body would forbid
+		if r := Run(t, db, helper, []string{"export"}); r.Outcome != Success {
+			t.Errorf("a block that exports its snapshot: got %+v, want success", r)
+		}
+	}
 	for _, body := range Bodies(lacks...) {
 		text := strings.Join(body, " ")
 		if slices.ContainsFunc(deadEnds, func(prefix string) bool { return strings.HasPrefix(text, prefix) }) {
 			continue
 		}
 		r := Run(t, db, helper, body)
-		if err := Judge(r); err != nil {
+		if err := Judge(r); err != nil && !isLimit(r) {
 			t.Errorf("%v: %+v", err, r)
 		}
 		if r.Failed {

@@ -83,6 +83,8 @@ func (db *Database) statement(step, resource string, index int) string {
 	switch {
 	case step == "write":
 		return fmt.Sprintf("INSERT INTO items VALUES ('%s', %d, %s)", resource, index, isChecked[db.Kind])
+	case step == "export":
+		return "SELECT pg_export_snapshot()"
 	case step == "error":
 		return "INSERT INTO no_such_table VALUES (1)"
 	case step == "truncate" && db.Kind == "sqlite":

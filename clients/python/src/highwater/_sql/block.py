@@ -181,7 +181,7 @@ class Block:
             return
         with suppress(Exception):  # must not hide the block's error
             self.closed_inside = drivers.was_closed(self._guard.origin.driver)
-            self.committed_inside = self.closed_inside or await self._guard.ended_before(error)
+            self.committed_inside |= self.closed_inside or await self._guard.ended_before(error)
 
     async def _enter_all(self, guard: Guard) -> None:
         for self._lease in self._leases:

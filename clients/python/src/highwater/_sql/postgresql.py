@@ -118,7 +118,9 @@ class PostgreSQL(Guard):
         return transaction < end and transaction not in running
 
     async def watch(self) -> None:
-        if self.origin.exposed:  # an aborted transaction accepts no query, so only a savepoint can identify it
+        # The application's transaction must survive a failure. Only a joined block is in a savepoint anyway; any other
+        # can call pg_export_snapshot(), which a savepoint forbids.
+        if self.origin.exposed and self.origin.joined:
             await self.query("SAVEPOINT highwater_block", ())
 
     async def outcome(self) -> Outcome:
@@ -130,6 +132,18 @@ class PostgreSQL(Guard):
         return "open" if is_open else "committed" if committed else "unknown"
 
     async def ended_before(self, error: BaseException) -> bool:
+        if self.origin.joined:
+            return await self._lost_savepoint()
+        try:
+            return await self.outcome() != "open"
+        except Exception as failure:
+            if drivers.code(failure) != "25P02":
+                raise
+        # An aborted transaction accepts no query, so the server cannot say whether it is still the block's own.
+        await self._restart("ROLLBACK")
+        return await self.outcome() == "committed"
+
+    async def _lost_savepoint(self) -> bool:
         try:
             await self.query("ROLLBACK TO SAVEPOINT highwater_block", ())
         except Exception as failure:

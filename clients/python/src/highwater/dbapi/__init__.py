@@ -34,7 +34,7 @@ def fenced(connection: Any, *leases: BaseLease) -> Iterator[Any]:
         BadRequest: The block cannot run safely, for example in a read-only transaction.
     """
     adapter = Connection(connection, database_of(connection), Block(leases))
-    with _fenced(adapter), adapter.watching_commits(), closing(connection.cursor()) as cursor:
+    with _fenced(adapter), adapter.watching_ends(), closing(connection.cursor()) as cursor:
         yield cursor
 
 
@@ -50,6 +50,7 @@ async def fenced_async(connection: Any, *leases: BaseLease) -> AsyncIterator[Any
         stack.push_async_callback(adapter.block.await_releases)
         stack.enter_context(adapter.explained())
         await stack.enter_async_context(adapter)
+        stack.enter_context(adapter.watching_ends())
         yield connection if isinstance(adapter, Asyncpg) else await stack.enter_async_context(connection.cursor())
 
 

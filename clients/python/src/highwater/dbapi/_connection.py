@@ -4,7 +4,7 @@ import asyncio
 import inspect
 import itertools
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import partial
 from typing import Any
 
@@ -18,6 +18,7 @@ from .._sql.guard import Origin
 from .._sql.history import of_driver
 from .._sql.mysql import has_begun
 from .._system.background import Job, complete
+from . import _ends
 
 _DRIVERS = {
     "psycopg": "postgresql", "psycopg2": "postgresql", "pymysql": "mysql", "MySQLdb": "mysql", "sqlite3": "sqlite",
@@ -67,24 +68,14 @@ class Connection:
         with exclusive(self.driver), self.block.explained(disconnected), drivers.interruptible(self.driver):
             yield
 
-    @contextmanager
-    def watching_commits(self) -> Iterator[None]:
-        """Enclose a blocking driver's block. After a commit, MySQL does not show which transaction that committed."""
-        def commit() -> None:
-            if is_running:  # the application may have kept this function
-                complete(self._guard.before_commit())
-            original()
-
-        if self.database != "mysql":
-            yield
-            return
-        original, attributes, is_running = self.driver.commit, getattr(self.driver, "__dict__", {}), True
-        own, attributes["commit"] = attributes.get("commit"), commit
-        try:
-            yield
-        finally:
-            is_running = False
-            attributes.update(commit=own) if own else attributes.pop("commit")
+    def watching_ends(self) -> AbstractContextManager[None]:
+        """Enclose the body of the block."""
+        if self.database == "mysql":  # after a commit, it does not show which transaction that committed
+            return _ends.before_each_call(self.driver, "commit", lambda: complete(self._guard.before_commit()))
+        if self.database == "sqlite" or self._joins or isinstance(self, Asyncpg):
+            return nullcontext()
+        watch = _ends.on_psycopg if hasattr(self.driver, "pgconn") else _ends.on_psycopg2
+        return watch(self.driver, self.block)
 
     async def __aenter__(self) -> None:
         block, history, mysql = self.block, of_driver(self.driver), self.database == "mysql"

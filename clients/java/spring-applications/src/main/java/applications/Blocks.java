@@ -1,5 +1,7 @@
 package applications;
 
+import com.alibaba.druid.pool.DruidDataSource;
+import com.alibaba.druid.pool.DruidPooledConnection;
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.highwater.Client;
 import io.github.highwater.HighwaterException;
@@ -87,10 +89,18 @@ final class Blocks {
     switch (helper) {
       case "pooled" -> Fenced.run(pool, lease, this::body);
       case "unpooled" -> Fenced.run(new DriverManagerDataSource(url), lease, this::body);
+      case "druid" -> runWithCast(lease);
       case "spring-jdbc", "spring-jpa" ->
           leases.run(lease, () -> transaction.executeWithoutResult(status -> springBody(pool)));
       case "spring-auto-commit" -> leases.run(lease, () -> springBody(pool));
       default -> throw new AssertionError("unknown helper " + helper);
+    }
+  }
+
+  private void runWithCast(Lease lease) {
+    try (var pool = new DruidDataSource()) {
+      pool.setUrl(url);
+      Fenced.run(pool, lease, connection -> body((DruidPooledConnection) connection));
     }
   }
 
@@ -113,7 +123,7 @@ final class Blocks {
       boolean commitsImplicitly = step.equals("truncate") && !url.startsWith("jdbc:postgresql:");
       committedItself |= step.equals("commit") || commitsImplicitly;
       switch (step) {
-        case "write", "truncate" -> execute(connection, stepAndSql[1]);
+        case "write", "truncate", "export" -> execute(connection, stepAndSql[1]);
         case "error" -> {
           try {
             execute(connection, stepAndSql[1]);

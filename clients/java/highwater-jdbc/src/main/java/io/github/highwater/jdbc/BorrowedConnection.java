@@ -60,7 +60,7 @@ final class BorrowedConnection implements AutoCloseable {
     PRESENTED.put(this, leases);
     T result;
     try {
-      result = work.call(claim.watch(connection));
+      result = work.call(CommitWatcher.watch(connection, claim));
       claim.beforeCommit();
       dialect.leave();
     } catch (SQLException | RuntimeException e) {
@@ -81,7 +81,9 @@ final class BorrowedConnection implements AutoCloseable {
     } catch (SQLException e) {
       SQLException first = SqlErrors.find(error).orElse(e);
       boolean closedUnseen = SqlErrors.wasClosed(first) && !CommitWatcher.canWatch(connection);
-      if (closedUnseen || !SqlErrors.endsSession(e)) {
+      // A pool that has discarded a broken connection can refuse it without a SQLSTATE.
+      boolean sessionEnded = SqlErrors.endsSession(first) || SqlErrors.endsSession(e);
+      if (closedUnseen || !sessionEnded) {
         claim.markPartlyCommitted();
       }
     }

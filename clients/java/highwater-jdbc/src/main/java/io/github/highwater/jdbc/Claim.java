@@ -217,15 +217,6 @@ public final class Claim {
     }
   }
 
-  /** Returns the connection to give the work, such that its commits can be noticed. */
-  Connection watch(Connection connection) throws SQLException {
-    if (CommitWatcher.canWatch(connection)) {
-      return CommitWatcher.watch(connection, this);
-    }
-    dialect.markTransaction();
-    return connection;
-  }
-
   /** Asks the server whether failed work had ended its transaction. Roll back afterwards. */
   void examineFailure(RuntimeException error) throws SQLException {
     if (!split && !checked) {

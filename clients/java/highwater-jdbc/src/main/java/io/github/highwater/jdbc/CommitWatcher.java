@@ -23,15 +23,19 @@ final class CommitWatcher implements InvocationHandler {
   }
 
   /**
-   * Without a pool, the work may cast the connection to its driver's class, which a proxy lacks.
+   * The work may cast a connection to its driver's or pool's class, which a proxy lacks. Only these
+   * classes offer nothing beyond their interfaces.
    */
   static boolean canWatch(Connection connection) {
-    return Stream.of("org.postgresql.", "org.mariadb.", "com.mysql.")
-        .noneMatch(connection.getClass().getName()::startsWith);
+    Class<?> type = connection.getClass();
+    return Proxy.isProxyClass(type) || type.getName().startsWith("com.zaxxer.hikari.");
   }
 
-  /** Returns a proxy with all of the connection's public interfaces. */
+  /** Returns a proxy with the connection's public interfaces, or else the connection itself. */
   static Connection watch(Connection connection, Claim claim) {
+    if (!canWatch(connection)) {
+      return connection;
+    }
     Stream<Class<?>> declared =
         Stream.<Class<?>>iterate(connection.getClass(), Objects::nonNull, Class::getSuperclass)
             .flatMap(type -> Stream.of(type.getInterfaces()));

@@ -41,9 +41,6 @@ interface Dialect {
   /** Reports whether the remembered transaction is still open. Forgets it on MySQL. */
   boolean isSameTransaction() throws SQLException;
 
-  /** Makes {@link #endedBefore} more exact, for work whose calls of commit go unseen. */
-  default void markTransaction() throws SQLException {}
-
   /**
    * Reports whether the remembered transaction is known to have ended before the work failed with
    * an error. May roll back. An exception from a session that is still alive also means that it may

@@ -9,7 +9,6 @@ import java.sql.SQLException;
 final class PostgresDialect implements Dialect {
   private final Connection connection;
   private String transactionId;
-  private boolean hasSavepoint;
 
   PostgresDialect(Connection connection) {
     this.connection = connection;
@@ -82,13 +81,7 @@ final class PostgresDialect implements Dialect {
     return transactionId.equals(assignedTransactionId());
   }
 
-  /** Only a savepoint can identify an aborted transaction, but it costs a subtransaction. */
-  @Override
-  public void markTransaction() throws SQLException {
-    Statements.execute(connection, "SAVEPOINT highwater_claim");
-    hasSavepoint = true;
-  }
-
+  /** A savepoint would identify an aborted transaction too, but forbids pg_export_snapshot(). */
   @Override
   public boolean endedBefore(RuntimeException error) throws SQLException {
     try {
@@ -97,10 +90,6 @@ final class PostgresDialect implements Dialect {
       if (!SqlErrors.hasState(e, "25P02")) {
         throw e;
       }
-    }
-    if (hasSavepoint) {
-      Statements.execute(connection, "ROLLBACK TO SAVEPOINT highwater_claim");
-      return false;
     }
     connection.rollback(); // an aborted transaction accepts no query
     String status =

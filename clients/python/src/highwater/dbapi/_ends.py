@@ -1,0 +1,50 @@
+"""Notices in the driver that a block has ended its transaction, where the server cannot say so afterwards."""
+
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from typing import Any
+
+from .._sql.block import Block
+
+_IDLE, _OPEN, _ABORTED = 0, 2, 3  # transaction states of libpq
+
+
+@contextmanager
+def before_each_call(driver: Any, method: str, hook: Callable[[], None]) -> Iterator[None]:
+    def hooked(*args: Any, **kwargs: Any) -> Any:
+        if is_running:  # the application may have kept this function
+            hook()
+        return original(*args, **kwargs)
+
+    original, attributes, is_running = getattr(driver, method), getattr(driver, "__dict__", {}), True
+    own, attributes[method] = attributes.get(method), hooked
+    try:
+        yield
+    finally:
+        is_running = False
+        attributes.update({method: own}) if own else attributes.pop(method)
+
+
+def on_psycopg(driver: Any, block: Block) -> AbstractContextManager[None]:
+    """Every operation passes through `wait`, including the one that begins another transaction."""
+    def check() -> None:
+        block.committed_inside |= driver.pgconn.transaction_status == _IDLE
+
+    is_current = driver.pgconn.transaction_status == _OPEN  # in a pipeline, the status can lag
+    return before_each_call(driver, "wait", check) if is_current else nullcontext()
+
+
+@contextmanager
+def on_psycopg2(driver: Any, block: Block) -> Iterator[None]:
+    """A named cursor costs nothing until it is used. After commit() or rollback(), the driver itself refuses it."""
+    cursor = None
+    with suppress(TypeError):  # a subclass's method may take no name
+        cursor = driver.cursor("highwater_block")
+    try:
+        yield
+    finally:
+        if cursor is not None and driver.info.transaction_status == _ABORTED:
+            try:
+                cursor.scroll(0)
+            except driver.Error as error:
+                block.committed_inside |= isinstance(error, driver.ProgrammingError)
