@@ -3,6 +3,7 @@ package fencemysql
 import (
 	"cmp"
 	"context"
+	"database/sql"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/claim"
@@ -11,9 +12,18 @@ import (
 // DDL commits a transaction and a deadlock rolls it back, after which statements, COMMIT and ROLLBACK still succeed. A
 // savepoint shows whether it is still the same transaction. Only MariaDB runs the comments, in the same round trip.
 const (
-	rollbacks = "(SELECT VARIABLE_VALUE FROM information_schema.SESSION_STATUS WHERE VARIABLE_NAME = 'HANDLER_ROLLBACK')"
+	// implicitCommits matches the counters of statements that commit implicitly.
+	implicitCommits = "Variable_name RLIKE '^Com_(alter|analyze|check$|create|drop|flush|grant|lock|optimize|rename|repair|" +
+		"revoke|truncate)' AND Variable_name NOT LIKE '%temporary%'"
+	// counts has one row on MariaDB. undone includes each failed statement, as well as a deadlock.
+	counts = "(SELECT SUM(IF(Variable_name = 'Handler_rollback', Variable_value, 0)) undone, " +
+		"SUM(IF(Variable_name = 'Com_rollback', Variable_value, 0)) rollbacks, " +
+		"SUM(IF(Variable_name = 'Com_commit' OR " + implicitCommits + ", Variable_value, 0)) commits " +
+		"FROM information_schema.SESSION_STATUS WHERE Variable_value <> '0') counts"
+	lostNothing = "SELECT undone = @fence_undone OR rollbacks = @fence_rollbacks AND commits > @fence_commits FROM " + counts
 
-	startBlock = "/*M! BEGIN NOT ATOMIC SELECT " + rollbacks + " INTO @fence_rollbacks; */ SAVEPOINT fence_block /*M! ; END */"
+	startBlock = "/*M! BEGIN NOT ATOMIC SELECT * INTO @fence_undone, @fence_rollbacks, @fence_commits FROM " + counts +
+		"; */ SAVEPOINT fence_block /*M! ; END */"
 	// A leftover claim is void in the next transaction. MariaDB only infers where that starts, so clear it there.
 	endBlock = "/*M! BEGIN NOT ATOMIC CALL fence.leave(); */ RELEASE SAVEPOINT fence_block /*M! ; END */"
 )
@@ -50,10 +60,41 @@ func committedSafely(ctx context.Context, tx fence.SQLTx) bool {
 	}
 	// A SQLTx returns no rows, but SELECT INTO counts them as affected.
 	result, err := tx.ExecContext(ctx,
-		"SELECT 1 INTO @fence_safe FROM DUAL WHERE "+condition+" /*M! AND "+rollbacks+" - @fence_rollbacks = 0 */")
+		"SELECT 1 INTO @fence_safe FROM DUAL WHERE "+condition+" /*M! AND ("+lostNothing+") */")
 	if err != nil {
 		return false
 	}
 	n, err := result.RowsAffected()
-	return err == nil && n == 1
+	return err == nil && n == 1 && !endedByServer(ctx, tx)
+}
+
+// endedByServer reports whether no statement in the session's life can have ended its last transaction. On MySQL, counts
+// from the start of the block would cost every block another round trip.
+func endedByServer(ctx context.Context, tx fence.SQLTx) bool {
+	querier, ok := tx.(interface {
+		QueryContext(context.Context, string, ...any) (*sql.Rows, error)
+	})
+	if !ok {
+		return false
+	}
+	rows, err := querier.QueryContext(ctx,
+		"SHOW SESSION STATUS WHERE Variable_name IN ('Com_begin', 'Com_commit', 'Com_rollback') OR "+implicitCommits)
+	if err != nil {
+		return true
+	}
+	defer rows.Close()
+	var unended int64
+	for rows.Next() {
+		var name string
+		var count int64
+		if err := rows.Scan(&name, &count); err != nil {
+			return true
+		}
+		if name == "Com_begin" {
+			unended += count
+		} else {
+			unended -= count
+		}
+	}
+	return rows.Err() != nil || unended == 1
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/highwater/highwater/fence/fencemysql"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -43,5 +44,64 @@ func TestOutcomesAroundTheCommit(t *testing.T) {
 		if !errors.Is(err, last) || errors.Is(err, lease.ErrOutcomeUnknown) != (last != nil) {
 			t.Errorf("InTx returned %v for %v after a COMMIT, want the same, and an unknown outcome if it failed", err, last)
 		}
+	}
+}
+
+func TestBlockCanEndWithACommitAfterAnIgnoredDuplicate(t *testing.T) {
+	db = guarded(t)
+	number += 10
+	for _, last := range []string{"ANALYZE TABLE free", "COMMIT"} {
+		err := fencemysql.InTx(with(t, "invoices/C-7", number, ""), db, nil, func(tx *sql.Tx) error {
+			if _, err := tx.Exec("INSERT INTO invoices VALUES ('C-7', 1)"); err == nil {
+				t.Error("the duplicate was accepted")
+			}
+			_, err := tx.Exec(last)
+			return err
+		})
+		if err != nil {
+			t.Errorf("InTx that ends with %s returned %v, want nil", last, err)
+		}
+	}
+}
+
+func TestIgnoredDeadlockIsNoSuccess(t *testing.T) {
+	db = guarded(t)
+	number += 10
+	const update = "UPDATE free SET amount = amount + 1 WHERE id = ?"
+	rival, err := db.Begin()
+	testkit.Must(t, err)
+	defer rival.Rollback()
+	for range 50 { // the server rolls back the transaction with fewer changes
+		_, err = rival.Exec(update, "B-1042")
+		testkit.Must(t, err)
+	}
+	err = fencemysql.InTx(with(t, "invoices/C-7", number, ""), db, nil, func(tx *sql.Tx) error {
+		_, err := tx.Exec(update, "C-7")
+		testkit.Must(t, err)
+		won := make(chan error)
+		go func() {
+			_, err := rival.Exec(update, "C-7")
+			won <- err
+		}()
+		_, _ = tx.Exec(update, "B-1042")
+		testkit.Must(t, <-won)
+		return nil
+	})
+	if !errors.Is(err, lease.ErrOutcomeUnknown) {
+		t.Errorf("InTx returned %v, want an unknown outcome", err)
+	}
+}
+
+func TestFailureWithOpenRowsKeepsItsError(t *testing.T) {
+	db = guarded(t)
+	number += 10
+	failure := errors.New("the job failed")
+	err := fencemysql.InTx(with(t, "invoices/C-7", number, ""), db, nil, func(tx *sql.Tx) error {
+		_, err := tx.Query("SELECT id FROM free")
+		testkit.Must(t, err)
+		return failure
+	})
+	if err != failure {
+		t.Errorf("InTx returned %v, want %v", err, failure)
 	}
 }
