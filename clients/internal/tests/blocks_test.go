@@ -92,7 +92,7 @@ func TestFencedBlocksReportWhatWasSaved(t *testing.T) {
 		check(t, runner.Helper, testkit.First(3, []blockHelper{
 			{"pg", "postgresql", "", "commit"},
 			{"mysql2", "mysql", "", ""},
-			{"knex", "postgresql", "begin close", ""},
+			{"knex", "postgresql", "begin close", "commit"},
 			{"wrapper", "postgresql", "", "commit"},
 			{"typeorm", "postgresql", "close", ""},
 			{"sequelize", "postgresql", "begin close", ""},

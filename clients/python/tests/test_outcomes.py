@@ -68,14 +68,29 @@ class Outcomes(unittest.TestCase):
                     cursor.connection.commit()
                 self.assertEqual(writer.committed(), [1])
 
-    def test_a_last_commit_succeeds_on_mariadb_after_a_caught_duplicate(self) -> None:
+    def test_a_last_commit_succeeds_on_mariadb_after_a_caught_duplicate_or_ddl(self) -> None:
+        for duplicate, statement in product([True, False], ["DO 0", "COMMIT", "DROP TABLE IF EXISTS absent"]):
+            with self.subTest((duplicate, statement)), ExitStack() as stack:
+                writer = dbapi(stack, "mysql")
+                with writer.fenced(writer.take_over()):
+                    writer.pay(1)
+                    if duplicate:
+                        self.assertRaises(pymysql.IntegrityError, writer.pay, 1)
+                    writer.execute(statement)
+                    if statement != "COMMIT":
+                        writer.target.commit()
+                self.assertEqual(writer.committed(), [1])
+
+    def test_django_keeps_a_wrapper_that_the_block_adds(self) -> None:
+        def wrapper(execute: Callable[..., Any], *arguments: Any) -> Any:
+            return execute(*arguments)
+
         with ExitStack() as stack:
-            writer = dbapi(stack, "mysql")
+            writer, wrappers = django(stack, "mysql"), connections["mysql"].execute_wrappers
+            stack.callback(wrappers.clear)
             with writer.fenced(writer.take_over()):
-                writer.pay(1)
-                self.assertRaises(pymysql.IntegrityError, writer.pay, 1)
-                writer.target.commit()
-            self.assertEqual(writer.committed(), [1])
+                wrappers.append(wrapper)
+            self.assertEqual(wrappers, [wrapper])
 
     def test_a_session_cannot_commit_after_a_rollback_inside_the_block(self) -> None:
         for database in CONNECT:

@@ -97,12 +97,12 @@ func Check(t *testing.T, db *Database, helper Helper, lacks ...string) {
 
 // CheckExcept is [Check] for a helper with a documented limit, whose results it does not judge.
 func CheckExcept(t *testing.T, db *Database, helper Helper, isLimit func(Result) bool, lacks ...string) {
-	var deadEnds []string // prefixes whose last step fails, so that the rest of a body makes no difference
 	if db.Kind == "postgresql" && !slices.Contains(lacks, "export") { // which a savepoint around the body would forbid
 		if r := Run(t, db, helper, []string{"export"}); r.Outcome != Success {
 			t.Errorf("a block that exports its snapshot: got %+v, want success", r)
 		}
 	}
+	var deadEnds []string // prefixes whose last step fails, so that the rest of a body makes no difference
 	for _, body := range Bodies(lacks...) {
 		text := strings.Join(body, " ")
 		if slices.ContainsFunc(deadEnds, func(prefix string) bool { return strings.HasPrefix(text, prefix) }) {

@@ -113,6 +113,9 @@ class Guard:
     async def before_commit(self) -> None:
         """Call this before the block's own commit, if the driver allows that."""
 
+    async def before_statement(self, sql: str) -> None:
+        """Call this before each of the block's own statements, if the driver allows that."""
+
     async def ended_before(self, error: BaseException) -> bool:
         """Report whether an exposed transaction had ended when its block failed. This may undo the block's work."""
         return await self.outcome() != "open"

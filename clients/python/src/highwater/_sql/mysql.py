@@ -10,6 +10,7 @@ from .._errors import BadRequest, HighwaterError
 from .._holding.lease import BaseLease
 from . import drivers
 from .guard import EnterAll, Guard, Outcome, Query, claim, outdated
+from .history import commits_on_mysql
 
 
 class MySQL(Guard):
@@ -183,9 +184,14 @@ class MySQL(Guard):
         if self._open_at_commit is None:
             self._open_at_commit = await self._release()
 
+    async def before_statement(self, sql: str) -> None:
+        """Discount the failed statements that the transaction has survived, while the savepoint can still prove it."""
+        if commits_on_mysql(sql) and await self._count("Handler_rollback") != self._rollbacks and await self._release():
+            await self.watch()
+
     async def outcome(self) -> Outcome:
-        if self._open_at_commit is not None:
-            return "committed" if self._open_at_commit else "unknown"
+        if self._open_at_commit:
+            return "committed"
         if await self._release():
             return "open"
         # A COMMIT statement also succeeds after a rollback. The counter includes the rollback of one failed statement.

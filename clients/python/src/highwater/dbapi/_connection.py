@@ -17,7 +17,7 @@ from .._sql.block import Block, exclusive, guard_for
 from .._sql.guard import Origin
 from .._sql.history import of_driver
 from .._sql.mysql import has_begun
-from .._system.background import Job, complete
+from .._system.background import Job
 from . import _ends
 
 _DRIVERS = {
@@ -70,8 +70,8 @@ class Connection:
 
     def watching_ends(self) -> AbstractContextManager[None]:
         """Enclose the body of the block."""
-        if self.database == "mysql":  # after a commit, it does not show which transaction that committed
-            return _ends.before_each_call(self.driver, "commit", lambda: complete(self._guard.before_commit()))
+        if self.database == "mysql":
+            return _ends.on_mysql(self.driver, self._guard)
         if self.database == "sqlite" or self._joins or isinstance(self, Asyncpg):
             return nullcontext()
         watch = _ends.on_psycopg if hasattr(self.driver, "pgconn") else _ends.on_psycopg2

@@ -5,15 +5,17 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from typing import Any
 
 from .._sql.block import Block
+from .._sql.guard import Guard
+from .._system.background import complete
 
 _IDLE, _OPEN, _ABORTED = 0, 2, 3  # transaction states of libpq
 
 
 @contextmanager
-def before_each_call(driver: Any, method: str, hook: Callable[[], None]) -> Iterator[None]:
+def _before_each_call(driver: Any, method: str, hook: Callable[..., None]) -> Iterator[None]:
     def hooked(*args: Any, **kwargs: Any) -> Any:
         if is_running:  # the application may have kept this function
-            hook()
+            hook(*args, **kwargs)
         return original(*args, **kwargs)
 
     original, attributes, is_running = getattr(driver, method), getattr(driver, "__dict__", {}), True
@@ -25,13 +27,24 @@ def before_each_call(driver: Any, method: str, hook: Callable[[], None]) -> Iter
         attributes.update({method: own}) if own else attributes.pop(method)
 
 
+@contextmanager
+def on_mysql(driver: Any, guard: Guard) -> Iterator[None]:
+    """After a commit, the server does not show which transaction that committed."""
+    def check(sql: str = "", *_args: object, **_kwargs: object) -> None:
+        complete(guard.before_statement(sql))
+
+    with _before_each_call(driver, "commit", lambda: complete(guard.before_commit())):
+        with _before_each_call(driver, "query", check):
+            yield
+
+
 def on_psycopg(driver: Any, block: Block) -> AbstractContextManager[None]:
     """Every operation passes through `wait`, including the one that begins another transaction."""
-    def check() -> None:
+    def check(*_args: object, **_kwargs: object) -> None:
         block.committed_inside |= driver.pgconn.transaction_status == _IDLE
 
     is_current = driver.pgconn.transaction_status == _OPEN  # in a pipeline, the status can lag
-    return before_each_call(driver, "wait", check) if is_current else nullcontext()
+    return _before_each_call(driver, "wait", check) if is_current else nullcontext()
 
 
 @contextmanager

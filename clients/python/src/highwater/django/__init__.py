@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager, nullcontext
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from typing import Any
 
@@ -94,10 +94,13 @@ def _block(block: Block, leases: tuple[BaseLease, ...], using: str) -> Iterator[
             complete(block.enter(guard))
             complete(block.start())
             _fenced[connection] = outer + leases
+            if connection.vendor == "mysql":  # execute_wrapper() would remove the last one, which the block may add
+                connection.execute_wrappers.insert(0, note_commit)
             try:
-                with connection.execute_wrapper(note_commit) if connection.vendor == "mysql" else nullcontext():
-                    yield
+                yield
             finally:
+                if note_commit in connection.execute_wrappers:
+                    connection.execute_wrappers.remove(note_commit)
                 block.closed_inside = connection.closed_in_transaction
                 _fenced.update({connection: outer}) if outer else _fenced.pop(connection)
             complete(block.finish(leave=not outer))  # leaving would also withdraw the outer block's tokens
