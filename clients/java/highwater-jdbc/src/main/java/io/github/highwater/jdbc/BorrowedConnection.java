@@ -81,9 +81,7 @@ final class BorrowedConnection implements AutoCloseable {
     } catch (SQLException e) {
       SQLException first = SqlErrors.find(error).orElse(e);
       boolean closedUnseen = SqlErrors.wasClosed(first) && !CommitWatcher.canWatch(connection);
-      // A pool that has discarded a broken connection can refuse it without a SQLSTATE.
-      boolean sessionEnded = SqlErrors.endsSession(first) || SqlErrors.endsSession(e);
-      if (closedUnseen || !sessionEnded) {
+      if (closedUnseen || !SqlErrors.endsSession(e)) {
         claim.markPartlyCommitted();
       }
     }

@@ -104,7 +104,8 @@ public final class Claim {
 
   /**
    * Restores the claim on MariaDB, where a failed statement ends it. Call this only after a
-   * successful rollback to a savepoint, which proves that the transaction is still open.
+   * successful rollback to a savepoint, which proves that the transaction is still open, or before
+   * the transaction's first write.
    */
   public void afterSavepointRollback() {
     if (dialect.losesClaims()) {

@@ -65,9 +65,11 @@ final class SqlErrors {
     return isConflict(error) || error.getErrorCode() == LOCK_TIMEOUT;
   }
 
-  /** Reports that a driver refused a call because its connection had already been closed. */
+  /** Reports that a driver or pool refused a call because its connection was already closed. */
   static boolean wasClosed(SQLException error) {
-    return hasState(error, "08003") || error.getErrorCode() == MARIADB_DRIVER_CLOSED;
+    return error.getSQLState() == null
+        || hasState(error, "08003")
+        || error.getErrorCode() == MARIADB_DRIVER_CLOSED;
   }
 
   /** Reports that a schema, routine or savepoint does not exist, or is hidden from this user. */

@@ -37,6 +37,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
   private final Deque<Claim> claims = new ArrayDeque<>(); // of managers, the innermost first
   private List<Lease> presented = List.of(); // by this class, in the open transaction
   private boolean claimsItself; // in the open transaction
+  private boolean followsDdl; // a claim was renewed, and nothing has been written since
   private boolean controlledBySql;
   private boolean readOnly;
 
@@ -140,6 +141,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
   private void transactionEnds() {
     presented = List.of();
     claimsItself = false;
+    followsDdl = false;
   }
 
   private Object execute(SqlKind kind, Statement statement, Execution execution) throws Throwable {
@@ -154,6 +156,11 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     }
     if (ddl && !claims.isEmpty() && !DatabaseIdentity.isPostgres(target)) {
       return betweenTransactions(claims.peek(), execution);
+    }
+    if (followsDdl && !claims.isEmpty()) {
+      followsDdl = false;
+      // On MariaDB, a SET since then has ended the claim, as that of foreign_key_checks does.
+      claims.peek().afterSavepointRollback();
     }
     // The connection may have outlived a scope, or moved to another thread.
     List<Lease> leases = LeaseScope.leases().stream().filter(borrowedUnder::contains).toList();
@@ -182,6 +189,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       return ddl.run();
     } finally {
       claim.afterInnerTransaction();
+      followsDdl = true;
     }
   }
 

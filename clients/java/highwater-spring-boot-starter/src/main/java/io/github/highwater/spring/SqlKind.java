@@ -26,8 +26,9 @@ enum SqlKind {
       Pattern.compile("(?i)\\w+\\s+fence\\.(enter|take_over|maintenance)");
   private static final Pattern WRITES = Pattern.compile("(?i)\\b(insert|update|delete|merge)\\b");
   private static final Pattern LOCK_TABLES = Pattern.compile("(?i)lock\\s+tables\\b");
-  private static final Pattern SESSION_ONLY =
-      Pattern.compile("(?i)(create|drop)[^a-z]+(or\\s+replace\\s+)?(temporary|prepare)\\b");
+  private static final Pattern NOT_DDL =
+      Pattern.compile(
+          "(?i)[^a-z]*(or\\s+replace\\s+)?(temporary|prepare|format|select|with|insert|update|delete)\\b");
 
   static SqlKind of(String sql) {
     int start = firstWord(sql);
@@ -43,13 +44,19 @@ enum SqlKind {
       case "with" -> WRITES.matcher(sql).find() ? WRITE : OTHER;
       case "truncate" -> TRUNCATE;
       case "create", "alter", "drop", "rename", "analyze", "optimize" ->
-          startsWith(SESSION_ONLY, sql, start) ? OTHER : DDL;
+          continuesAsDdl(sql.substring(end)) ? DDL : OTHER;
       case "commit" -> COMMIT;
       case "call" -> CALL;
       case "begin", "start", "xa" -> CONTROL;
       case "lock" -> startsWith(LOCK_TABLES, sql, start) ? CONTROL : OTHER;
       default -> OTHER;
     };
+  }
+
+  /** The next word can follow a comment, or be inside one that the server runs. */
+  private static boolean continuesAsDdl(String rest) {
+    boolean runsComment = rest.stripLeading().startsWith("/*!");
+    return !startsWith(NOT_DDL, rest, runsComment ? 0 : firstWord(rest));
   }
 
   private static boolean startsWith(Pattern pattern, String sql, int start) {

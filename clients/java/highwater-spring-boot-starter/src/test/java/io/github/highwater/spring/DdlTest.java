@@ -40,6 +40,33 @@ class DdlTest extends DatabaseFixture {
   }
 
   @Test
+  void reloadCanSwitchForeignKeysOff() {
+    String set = postgres ? "SET LOCAL lock_timeout = 1000" : "SET foreign_key_checks = ";
+    fenced(
+        status -> {
+          sql.execute(set + 0);
+          truncate();
+          sql.execute(set + 1);
+          add(5);
+        });
+    assertThat(amount()).isEqualTo(105);
+  }
+
+  @Test
+  void savepointSurvivesWhatOnlyLooksLikeDdl() {
+    fenced(
+        status -> {
+          add(5);
+          sql.execute("SAVEPOINT own");
+          add(7);
+          sql.execute("CREATE /* x */ TEMPORARY TABLE IF NOT EXISTS scratch (n int)");
+          sql.execute((postgres ? "EXPLAIN " : "") + "ANALYZE SELECT 1");
+          sql.execute("ROLLBACK TO SAVEPOINT own");
+        });
+    assertThat(amount()).isEqualTo(105);
+  }
+
+  @Test
   void lossAfterDdlIsARollbackOnlyOnPostgres() {
     sql.update("INSERT INTO staging VALUES (?)", id);
     assertThatThrownBy(
