@@ -37,7 +37,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
   private final Deque<Claim> claims = new ArrayDeque<>(); // of managers, the innermost first
   private List<Lease> presented = List.of(); // by this class, in the open transaction
   private boolean claimsItself; // in the open transaction
-  private boolean followsDdl; // a claim was renewed, and nothing has been written since
+  private Claim renewed; // after DDL, until the next write, which can be JPA's final flush
   private boolean controlledBySql;
   private boolean readOnly;
 
@@ -141,7 +141,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
   private void transactionEnds() {
     presented = List.of();
     claimsItself = false;
-    followsDdl = false;
+    renewed = null;
   }
 
   private Object execute(SqlKind kind, Statement statement, Execution execution) throws Throwable {
@@ -157,10 +157,10 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     if (ddl && !claims.isEmpty() && !DatabaseIdentity.isPostgres(target)) {
       return betweenTransactions(claims.peek(), execution);
     }
-    if (followsDdl && !claims.isEmpty()) {
-      followsDdl = false;
+    if (renewed != null) {
       // On MariaDB, a SET since then has ended the claim, as that of foreign_key_checks does.
-      claims.peek().afterSavepointRollback();
+      renewed.afterSavepointRollback();
+      renewed = null;
     }
     // The connection may have outlived a scope, or moved to another thread.
     List<Lease> leases = LeaseScope.leases().stream().filter(borrowedUnder::contains).toList();
@@ -189,7 +189,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       return ddl.run();
     } finally {
       claim.afterInnerTransaction();
-      followsDdl = true;
+      renewed = claim;
     }
   }
 

@@ -58,11 +58,12 @@ class DdlTest extends DatabaseFixture {
         status -> {
           add(5);
           sql.execute("SAVEPOINT own");
-          add(7);
+          sql.update("INSERT INTO staging VALUES (?)", id);
           sql.execute("CREATE /* x */ TEMPORARY TABLE IF NOT EXISTS scratch (n int)");
           sql.execute((postgres ? "EXPLAIN " : "") + "ANALYZE SELECT 1");
           sql.execute("ROLLBACK TO SAVEPOINT own");
         });
+    assertThat(staged()).doesNotContain(id);
     assertThat(amount()).isEqualTo(105);
   }
 
