@@ -17,7 +17,7 @@ const (
 	securityPage   = "docs/operate/security.md"
 
 	// firstInit is v0.9.0, whose init could not update a directory.
-	firstInit = "5a944dae"
+	firstInit = "5a944da"
 )
 
 // lifeFunctions check a cluster after a change. The files accepted and revoked list API keys. hold keeps a lease through
