@@ -80,10 +80,16 @@ func TestStarvedRunDoesNotBlameTheCluster(t *testing.T) {
 		return string(text)
 	}
 	testkit.Until(t, "the first fault", func() bool { return strings.Contains(printed(), "kill_leader") || !p.Running() })
-	for end := time.Now().Add(time.Minute); p.Running() && time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+	// A starved process takes long to exit, so it runs freely once it has reported a fault without a recovery.
+	gaveUp := func() bool {
+		text := printed()
+		return strings.Count(text, "kill_leader:") > strings.Count(text, "; recovered in")
+	}
+	for end := time.Now().Add(3 * time.Minute); p.Running() && !gaveUp() && time.Now().Before(end); {
 		_ = p.Signal(syscall.SIGSTOP) // it may have exited
 		time.Sleep(1500 * time.Millisecond)
 		_ = p.Signal(syscall.SIGCONT)
+		time.Sleep(5 * time.Millisecond)
 	}
 	<-p.Done()
 	if code := p.ExitCode(); code != 75 || !strings.Contains(printed(), "inconclusive: the chaos process was starved") {
