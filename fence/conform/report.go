@@ -107,7 +107,10 @@ func (r Report) WriteText(w io.Writer) {
 	table.Flush()
 
 	list(w, "Findings and exemptions", r.Findings, func(f fence.Finding) string {
-		return fmt.Sprintf("%s: %s %s", f.Effect, f.Subject, f.Text)
+		if f.Effect != fence.Note { // the effect already says that it matters
+			f.Text = strings.TrimPrefix(f.Text, string(f.Kind)+": ")
+		}
+		return fmt.Sprintf("%s: %s: %s", f.Effect, f.Subject, f.Text)
 	})
 	if len(r.Access) > 0 {
 		fmt.Fprintf(w, "\nWrite access, and the listed paths that used it:\n")

@@ -17,3 +17,18 @@ func TestReportEscapesUserText(t *testing.T) {
 		t.Errorf("%d of 5 values are escaped:\n%q", n, &out)
 	}
 }
+
+func TestReportLabelsAWeaknessOnce(t *testing.T) {
+	var report Report
+	report.Findings = []fence.Finding{
+		{Effect: fence.Weakens, Subject: "invoices", Kind: "warning", Text: "warning: REPLACE can delete rows"},
+		{Effect: fence.Note, Subject: "guard", Kind: "warning", Text: "warning: eviction is off"},
+	}
+	var out strings.Builder
+	report.WriteText(&out)
+	for _, want := range []string{"weakens: invoices: REPLACE can delete rows", "note: guard: warning: eviction is off"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("WriteText printed:\n%s\nwant %q", &out, want)
+		}
+	}
+}
