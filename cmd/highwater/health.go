@@ -9,11 +9,14 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/tlserror"
 	"github.com/highwater/highwater/lease"
 )
 
 // healthInterval is the pause between the attempts of health --wait.
 const healthInterval = 200 * time.Millisecond
+
+const certificateHint = "a certificate was rejected; check --tls-ca, --tls-cert and the nodes' API certificates"
 
 type health struct {
 	clientFlags
@@ -41,9 +44,13 @@ func (h *health) Run(ctx context.Context, c *client.Client, out *streams) error 
 			return err
 		}
 	}
-	if h.Wait == 0 && errors.Is(err, lease.ErrNoLeader) && remedy(err) == "" && !out.JSON {
+	needsHint := errors.Is(err, lease.ErrNoLeader) && remedy(err) == "" && !out.JSON
+	switch {
+	case needsHint && tlserror.RejectedCertificate(err) != nil:
+		return hint.With(err, certificateHint)
+	case needsHint && h.Wait == 0:
 		return hint.With(err, "a node that has just started needs a few seconds: add --wait 1m")
-	} else if err != nil {
+	case err != nil:
 		return err
 	}
 	return out.print(map[string]bool{"ready": true}, func(w io.Writer) { fmt.Fprintln(w, "ready") })

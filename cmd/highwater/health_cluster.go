@@ -46,7 +46,7 @@ func (c *clusterHealth) degrade(causes ...string) {
 func (c clusterHealth) print(w io.Writer) {
 	switch {
 	case c.tlsFailed:
-		fmt.Fprintln(w, c.State+": a certificate was rejected; check --tls-ca, --tls-cert and the nodes' API certificates")
+		fmt.Fprintln(w, c.State+": "+certificateHint)
 	case c.State == stateHealthy:
 		fmt.Fprintln(w, c.State)
 	case c.State == stateDegraded:

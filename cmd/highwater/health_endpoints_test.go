@@ -54,6 +54,10 @@ func TestClusterHealthChecksEachAPICertificate(t *testing.T) {
 	awaitHealth(t, flags(ca, n.Addr(0), byName), exitFailed, "degraded", "n3: its API", "x509")
 	awaitHealth(t, flags(filepath.Join(foreign, "ca.crt"), n.Addr(0), removed), exitNoLeader,
 		"unavailable: a certificate was rejected", "unknown authority")
+	code, got := runLine(t, append([]string{"health"}, flags(filepath.Join(foreign, "ca.crt"), n.Addr(0))...)...)
+	if code != exitNoLeader || !strings.Contains(got, "check --tls-ca") {
+		t.Errorf("health with another CA exited with %d: %s; want %d and a hint at --tls-ca", code, got, exitNoLeader)
+	}
 
 	const piped = `HIGHWATER_API_KEY_FILE=<(echo key) "$0" health --cluster --wait=1m --tls-ca <(cat "$1") --endpoints "$2"`
 	testkit.Run(t, exec.CommandContext(t.Context(), "bash", "-c", piped, command(t), ca, "https://"+n.Addr(0)))
