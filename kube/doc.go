@@ -33,16 +33,4 @@
 // The guard's RBAC rules let the controller impersonate itself with the token's field, and patch the shared mark. The
 // guard denies the controller's other changes to that service account, but not labels, annotations or pull secrets
 // that other policies add.
-//
-// # Rare differences from a Lease
-//
-//   - Scaling an object that others change during every round trip fails with a conflict after 30 s of retries,
-//     because a Scale does not show the mark. Patch the object instead.
-//   - A request that needs a seal fails if its body is a stream, is CBOR with a resource version, or is a JSON patch
-//     that tests all annotations. Seal the object first, with the merge patch {}.
-//   - In a Protobuf string that is not UTF-8, invalid bytes become U+FFFD, because the mark is a JSON patch. Use a
-//     binary field.
-//   - A standby that freezes shortly before a handover can get the lease, which delays the others by LeaseDuration.
-//   - A standby checks Highwater and the API server every 2 s, and logs failures. It leaves the lease's queue while it
-//     cannot reach the API server.
 package kube
