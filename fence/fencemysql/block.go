@@ -15,11 +15,13 @@ const (
 	// implicitCommits matches the counters of statements that commit implicitly.
 	implicitCommits = "Variable_name RLIKE '^Com_(alter|analyze|check$|create|drop|flush|grant|lock|optimize|rename|repair|" +
 		"revoke|truncate)' AND Variable_name NOT LIKE '%temporary%'"
-	// counts has one row on MariaDB. undone includes each failed statement, as well as a deadlock.
+	// counts has one row on MariaDB. undone includes each failed statement, as well as a deadlock. The WHERE clause
+	// changes no sum, but spares the server the other variables in every block.
 	counts = "(SELECT SUM(IF(Variable_name = 'Handler_rollback', Variable_value, 0)) undone, " +
 		"SUM(IF(Variable_name = 'Com_rollback', Variable_value, 0)) rollbacks, " +
 		"SUM(IF(Variable_name = 'Com_commit' OR " + implicitCommits + ", Variable_value, 0)) commits " +
-		"FROM information_schema.SESSION_STATUS WHERE Variable_value <> '0') counts"
+		"FROM information_schema.SESSION_STATUS " +
+		"WHERE (Variable_name LIKE 'Com%' OR Variable_name = 'Handler_rollback') AND Variable_value <> '0') counts"
 	lostNothing = "SELECT undone = @fence_undone OR rollbacks = @fence_rollbacks AND commits > @fence_commits FROM " + counts
 
 	startBlock = "/*M! BEGIN NOT ATOMIC SELECT * INTO @fence_undone, @fence_rollbacks, @fence_commits FROM " + counts +
