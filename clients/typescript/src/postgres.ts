@@ -149,12 +149,26 @@ export class PostgresTransaction implements Transaction {
   async rollback(): Promise<Outcome> {
     if (!this.begun) return "aborted";
     const hadEnded = this.isUnwatched && await this.hasEnded();
-    const isConnected = await this.connection.query("ROLLBACK").then(() => true, () => false);
+    const isConnected = await this.sendRollback();
     this.watch?.stop();
     if (hadEnded || this.watch?.sawCommit) return "elsewhere";
     if (isConnected) return this.outcome("aborted");
     // A session that ended before the transaction had an ID had presented no token, so it was not evicted.
     return this.id ? "disconnected" : "aborted";
+  }
+
+  /**
+   * Reports whether ROLLBACK succeeded. If it gets an eviction's error, node-postgres has not seen the socket close yet,
+   * and its pool would lend the connection again. A further statement fails only once it has.
+   */
+  private async sendRollback(): Promise<boolean> {
+    try {
+      await this.connection.query("ROLLBACK");
+      return true;
+    } catch (error) {
+      if (endsSession(error)) await this.connection.query("SELECT 1").catch(() => {});
+      return false;
+    }
   }
 
   /** A failed transaction accepts no query. A savepoint would identify it, but forbids pg_export_snapshot(). */

@@ -203,6 +203,22 @@ scenario("a session that ends during a statement rejects", async ({ db, lease, w
   await expectAmounts();
 });
 
+scenario("a session that ends just before ROLLBACK does not reach the pool's next user", async ({ lease }) => {
+  const pool = new pg.Pool({ connectionString: POSTGRES_URL, max: 1 }).on("error", () => {});
+  try {
+    const db = await pool.connect();
+    const block = fenced(db, lease, () => {
+      // This blocks the event loop, so that the driver has not yet read the server's last message.
+      execFileSync("psql", ["-Xc", `SELECT pg_terminate_backend(${db.processID}, 60000)`, POSTGRES_URL]);
+      return fail();
+    }).finally(() => db.release());
+    const [, next] = await Promise.all([assert.rejects(block, RangeError), pool.query("SELECT 1 AS one")]);
+    assert.deepEqual(next.rows, [{ one: 1 }]);
+  } finally {
+    await pool.end();
+  }
+});
+
 scenario("a session that ends during COMMIT is an unknown outcome", async ({ db, lease }) => {
   await db.query(`CREATE TEMPORARY TABLE fatal (n int);
     CREATE FUNCTION pg_temp.exit() RETURNS trigger LANGUAGE plpgsql
