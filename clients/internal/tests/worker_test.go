@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/highwater/highwater/internal/testkit"
 )
@@ -99,8 +100,18 @@ func startWorker(t testing.TB, name string, env []string, args ...string) *worke
 	stdout, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
-	t.Cleanup(func() { cmd.Wait() })
-	return &worker{cmd, t, name, stdin, bufio.NewScanner(stdout)}
+	w := &worker{cmd, t, name, stdin, bufio.NewScanner(stdout)}
+	t.Cleanup(func() {
+		defer time.AfterFunc(patience, func() { stdout.Close() }).Stop() // a child may keep the pipe open
+		for t.Failed() && w.lines.Scan() {
+			t.Logf("%s also printed %q", name, w.lines.Text())
+		}
+		err := cmd.Wait()
+		if t.Failed() {
+			t.Logf("%s ended with %v (%v)", name, cmd.ProcessState, err)
+		}
+	})
+	return w
 }
 
 // expect reads a line that must start with one of the prefixes, and returns the rest.
