@@ -30,8 +30,8 @@ func TestSerializableTransactionsOnDifferentResourcesDoNotAbortEachOther(t *test
 }
 
 // A backend loads the JIT compiler when it first uses it.
+// The test does not run in parallel: its tokens are not sealed, so another test's commit can outdate their snapshots.
 func TestTheGuardCompilesNothing(t *testing.T) {
-	t.Parallel()
 	d := evicting(t, "postgres", long)
 	s := d.as("postgres")
 	for level, begin := range append([]string{"begin; "}, snapshotLevels...) {
