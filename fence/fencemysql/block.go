@@ -1,7 +1,6 @@
 package fencemysql
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 
@@ -9,69 +8,105 @@ import (
 	"github.com/highwater/highwater/fence/internal/claim"
 )
 
-// DDL commits a transaction and a deadlock rolls it back, after which statements, COMMIT and ROLLBACK still succeed. A
-// savepoint shows whether it is still the same transaction. Only MariaDB runs the comments, in the same round trip.
+// A transaction can end inside a block without the driver's knowledge: DDL commits it, and a deadlock rolls it back.
+// Later statements, COMMIT and ROLLBACK still succeed. So a block begins with a savepoint, and if that is missing at the
+// end, its transaction has ended. Only MariaDB runs the text in /*M! */, in the same round trip.
 const (
-	// implicitCommits matches the counters of statements that commit implicitly.
-	implicitCommits = "Variable_name RLIKE '^Com_(alter|analyze|check$|create|drop|flush|grant|lock|optimize|rename|repair|" +
-		"revoke|truncate)' AND Variable_name NOT LIKE '%temporary%'"
-	// counts has one row on MariaDB. undone includes each failed statement, as well as a deadlock. The WHERE clause
-	// changes no sum, but spares the server the other variables in every block.
-	counts = "(SELECT SUM(IF(Variable_name = 'Handler_rollback', Variable_value, 0)) undone, " +
-		"SUM(IF(Variable_name = 'Com_rollback', Variable_value, 0)) rollbacks, " +
-		"SUM(IF(Variable_name = 'Com_commit' OR " + implicitCommits + ", Variable_value, 0)) commits " +
-		"FROM information_schema.SESSION_STATUS " +
-		"WHERE (Variable_name LIKE 'Com%' OR Variable_name = 'Handler_rollback') AND Variable_value <> '0') counts"
-	lostNothing = "SELECT undone = @fence_undone OR rollbacks = @fence_rollbacks AND commits > @fence_commits FROM " + counts
-
-	startBlock = "/*M! BEGIN NOT ATOMIC SELECT * INTO @fence_undone, @fence_rollbacks, @fence_commits FROM " + counts +
-		"; */ SAVEPOINT fence_block /*M! ; END */"
+	startBlock = "/*M! BEGIN NOT ATOMIC " + saveCounters + "; */ SAVEPOINT fence_block /*M! ; END */"
 	// A leftover claim is void in the next transaction. MariaDB only infers where that starts, so clear it there.
-	endBlock = "/*M! BEGIN NOT ATOMIC CALL fence.leave(); */ RELEASE SAVEPOINT fence_block /*M! ; END */"
+	leaveAndRelease = "CALL fence.leave(); */ RELEASE SAVEPOINT fence_block /*M! ; END */"
+	endBlock        = "/*M! BEGIN NOT ATOMIC " + leaveAndRelease
+	// endFailedBlock also saves the session's last error, which the server keeps until a statement uses a table.
+	endFailedBlock = "/*M! BEGIN NOT ATOMIC SELECT @@error_count > 0, 0 INTO @fence_failed, @fence_error; " +
+		"GET DIAGNOSTICS CONDITION 1 @fence_error = MYSQL_ERRNO; " + leaveAndRelease
 )
 
-// runBlock calls fn, and reports an unknown outcome if the transaction has ended meanwhile.
+// These conditions on the columns of inBlock say how a transaction ended on MariaDB.
+const (
+	// lostNothing holds if nothing was undone. A failed statement, such as an ignored duplicate, looks like a deadlock, so
+	// it also holds if the block sent a statement that commits, and no ROLLBACK.
+	lostNothing = "undone = 0 OR rollbacks = 0 AND commits > 0"
+
+	// committedBeforeError holds if the last statement failed, and an earlier one committed, as BEGIN also does. If the
+	// last one succeeded, the commit can be a cleanup after the failure, such as a deferred DROP TABLE.
+	committedBeforeError = "@fence_failed AND commits + begins > 0"
+
+	// savedNothing holds if the transaction lasted until the block's last statement, at which the server rolled it back.
+	savedNothing = "@fence_error IN (1020, 1213) " + // errOutdated, errDeadlock
+		// No statement ended it earlier. SET can do so by switching autocommit on.
+		"AND commits + begins + rollbacks + sets = 0 " +
+		// Nor did another deadlock, after which each write commits by itself. One deadlock undoes a statement and its
+		// transaction. A binary log adds to that count, but also gives each commit a new GTID.
+		"AND (undone <= 2 OR @@log_bin AND @@sql_log_bin AND BINARY @@last_gtid = @fence_gtid)"
+)
+
+// runBlock calls fn. If the transaction has ended meanwhile, it reports an unknown outcome, unless the result of fn
+// still describes what was saved.
 func runBlock[T fence.SQLTx](ctx context.Context, tx T, fn func(T) error) error {
 	if _, err := tx.ExecContext(ctx, startBlock); err != nil {
 		return err
 	}
-	err := fn(tx)
-	if retryable(err) {
-		return err
+	if err := fn(tx); err != nil {
+		return afterFailure(ctx, tx, err)
 	}
-	_, released := tx.ExecContext(ctx, endBlock)
-	isMissing := errorNumber(released) == errNoSavepoint
+	_, err := tx.ExecContext(ctx, endBlock)
+	ended := errorNumber(err) == errNoSavepoint
 	switch {
-	case isMissing && err == nil && committedSafely(ctx, tx):
+	case ended && committedSafely(ctx, tx):
 		return nil
-	case isMissing, claim.EndedByCall(ctx, released):
-		return claim.Ended(cmp.Or(err, released))
+	case ended, claim.EndedByCall(ctx, err):
+		return claim.Ended(err)
 	}
-	return cmp.Or(err, released)
+	return err
+}
+
+// afterFailure returns the error of a block's function, with an unknown outcome if some of its changes may be saved.
+func afterFailure(ctx context.Context, tx fence.SQLTx, failure error) error {
+	_, err := tx.ExecContext(ctx, endFailedBlock)
+	ended := errorNumber(err) == errNoSavepoint
+	var unknown bool
+	if retryable(failure) { // that explains the end, so only evidence of a commit prevents the retry
+		unknown = ended && holds(ctx, tx, "FALSE"+onMariaDB("OR", committedBeforeError))
+	} else {
+		unknown = claim.EndedByCall(ctx, err) || ended && !holds(ctx, tx, "FALSE"+onMariaDB("OR", savedNothing))
+	}
+	if unknown {
+		return claim.Ended(failure)
+	}
+	return failure
 }
 
 // committedSafely reports whether a transaction ended without a rollback, and under an enforcing guard, which has
 // rejected any later write.
 func committedSafely(ctx context.Context, tx fence.SQLTx) bool {
-	condition := "NOT @fence_cooperative"
+	enforcing := "NOT @fence_cooperative"
 	_, err := tx.ExecContext(ctx, "CALL fence.is_cooperative(DATABASE())")
 	if n := errorNumber(err); n == errNoProcedure || n == errNoExecute { // the server has never had such a guard
-		condition = "TRUE"
+		enforcing = "TRUE"
 	} else if err != nil {
 		return false
 	}
-	// A SQLTx returns no rows, but SELECT INTO counts them as affected.
-	result, err := tx.ExecContext(ctx,
-		"SELECT 1 INTO @fence_safe FROM DUAL WHERE "+condition+" /*M! AND ("+lostNothing+") */")
+	return holds(ctx, tx, enforcing+onMariaDB("AND", lostNothing)) && !endedByServer(ctx, tx)
+}
+
+// onMariaDB returns an operator and a condition on the columns of inBlock, in a form that MySQL skips.
+func onMariaDB(operator, condition string) string {
+	return " /*M! " + operator + " (SELECT " + condition + " FROM " + inBlock + ") */"
+}
+
+// holds reports whether the server confirms a condition. A SQLTx returns no rows, but SELECT INTO counts them as affected.
+func holds(ctx context.Context, tx fence.SQLTx, condition string) bool {
+	result, err := tx.ExecContext(ctx, "SELECT 1 INTO @fence_safe FROM DUAL WHERE "+condition)
 	if err != nil {
 		return false
 	}
 	n, err := result.RowsAffected()
-	return err == nil && n == 1 && !endedByServer(ctx, tx)
+	return err == nil && n == 1
 }
 
-// endedByServer reports whether no statement in the session's life can have ended its last transaction. On MySQL, counts
-// from the start of the block would cost every block another round trip.
+// endedByServer reports whether the session has sent one more BEGIN, in its whole life, than statements that end a
+// transaction. The server must then have rolled one back. This is the only check on MySQL, where counts from the start
+// of the block would cost every block another round trip.
 func endedByServer(ctx context.Context, tx fence.SQLTx) bool {
 	querier, ok := tx.(interface {
 		QueryContext(context.Context, string, ...any) (*sql.Rows, error)
@@ -79,6 +114,8 @@ func endedByServer(ctx context.Context, tx fence.SQLTx) bool {
 	if !ok {
 		return false
 	}
+	const implicitCommits = "Variable_name RLIKE '^Com_(alter|analyze|check$|create|drop|flush|grant|lock|optimize|" +
+		"rename|repair|revoke|truncate)' AND Variable_name NOT LIKE '%temporary%'"
 	rows, err := querier.QueryContext(ctx,
 		"SHOW SESSION STATUS WHERE Variable_name IN ('Com_begin', 'Com_commit', 'Com_rollback') OR "+implicitCommits)
 	if err != nil {

@@ -211,7 +211,8 @@ func withResource(err error, resource string) error {
 
 // retryable reports whether the database has rolled back a transaction that can succeed when run again.
 func retryable(err error) bool {
-	return errorNumber(err) == errDeadlock || errorNumber(err) == errOutdated
+	n := errorNumber(err)
+	return (n == errDeadlock || n == errOutdated) && !errors.Is(err, lease.ErrOutcomeUnknown)
 }
 
 // Server error numbers.

@@ -16,7 +16,9 @@ var server *mytest.Server
 func TestMain(m *testing.M) { mytest.Main(m, &server) }
 
 // guarded is a database whose invoices are guarded, and a user who may write them.
-func guarded(t testing.TB) *sql.DB {
+func guarded(t testing.TB) *sql.DB { return guardedOn(t, server) }
+
+func guardedOn(t testing.TB, server *mytest.Server) *sql.DB {
 	t.Helper()
 	name := server.Database(t)
 	root := server.Open(t, "root", name)

@@ -1,0 +1,48 @@
+package fencemysql
+
+// MariaDB does not say how a transaction ended, but each session counts its statements by kind. This file has the SQL
+// that compares those counters with their values at the start of a block.
+//
+// Every block pays for the first reading, whose cost grows with the number of counters. Over 50 kinds of statement
+// commit, so their sum is taken from the guard, which has just computed it: see fence.current_transaction in
+// fence/mysql/sql/claims.sql. Only a block whose transaction has ended reads them all.
+const (
+	// namedCounters are the counters that are needed one by one, and namedColumns turns their rows into columns.
+	namedCounters = "'Handler_rollback', 'Com_rollback', 'Com_begin', 'Com_set_option', 'Com_unlock_tables'"
+	namedColumns  = "SUM(IF(Variable_name = 'Handler_rollback', Variable_value, 0)) undone, " +
+		"SUM(IF(Variable_name = 'Com_rollback', Variable_value, 0)) rollbacks, " +
+		"SUM(IF(Variable_name = 'Com_begin', Variable_value, 0)) begins, " +
+		"SUM(IF(Variable_name = 'Com_set_option', Variable_value, 0)) sets, " +
+		"SUM(IF(Variable_name = 'Com_unlock_tables', Variable_value, 0)) unlocks"
+
+	// saveCounters must directly follow the claim. It does not use SET, which can void a claim.
+	saveCounters = "SELECT " + namedColumns + ", SUBSTRING_INDEX(@fence_claims, ';', 1), @@last_gtid " +
+		"INTO @fence_undone, @fence_rollbacks, @fence_begins, @fence_sets, @fence_unlocks, @fence_start, @fence_gtid " +
+		"FROM information_schema.SESSION_STATUS WHERE Variable_name IN (" + namedCounters + ")"
+
+	// commitsAtStart takes the named counters out of the guard's transaction number. That number is twice its sum, plus
+	// 1 if autocommit is on, in which case the sum lacks two of them.
+	commitsAtStart = "(@fence_start DIV 2 - @fence_rollbacks - @fence_begins - @fence_unlocks - " +
+		"IF(@fence_start MOD 2, 0, @fence_sets + @fence_undone))"
+
+	// isCommitCounter matches the rest of the guard's sum, so it must leave out the same counters as the guard.
+	isCommitCounter = "LEFT(Variable_name, 4) = 'Com_' AND LEFT(Variable_name, 9) NOT IN ('Com_show_', 'Com_stmt_') " +
+		"AND Variable_name NOT IN (" + namedCounters + ", " + harmlessCounters + ")"
+	harmlessCounters = `'Com_admin_commands', 'Com_call_procedure', 'Com_change_db', 'Com_checksum', 'Com_compound_sql',
+		'Com_create_temporary_table', 'Com_dealloc_sql', 'Com_delete', 'Com_delete_multi', 'Com_do',
+		'Com_drop_temporary_table', 'Com_empty_query', 'Com_execute_immediate', 'Com_execute_sql', 'Com_get_diagnostics',
+		'Com_ha_close', 'Com_ha_open', 'Com_ha_read', 'Com_help', 'Com_insert', 'Com_insert_select', 'Com_kill', 'Com_load',
+		'Com_prepare_sql', 'Com_release_savepoint', 'Com_replace', 'Com_replace_select', 'Com_resignal',
+		'Com_rollback_to_savepoint', 'Com_savepoint', 'Com_select', 'Com_signal', 'Com_update', 'Com_update_multi',
+		'Com_xa_recover'`
+
+	// inBlock is a table with one row, which counts what has happened since saveCounters:
+	//
+	//   - commits: COMMIT, and statements that commit implicitly, such as DDL.
+	//   - rollbacks, begins, sets: the statements ROLLBACK, BEGIN and SET.
+	//   - undone: rollbacks in a storage engine, whether of a transaction or of one failed statement.
+	inBlock = "(SELECT commits - " + commitsAtStart + " commits, rollbacks - @fence_rollbacks rollbacks, " +
+		"begins - @fence_begins begins, sets - @fence_sets sets, undone - @fence_undone undone " +
+		"FROM (SELECT " + namedColumns + ", SUM(IF(" + isCommitCounter + ", Variable_value, 0)) commits " +
+		"FROM information_schema.SESSION_STATUS) totals) in_block"
+)
