@@ -3,12 +3,14 @@ package main
 import (
 	"fmt"
 	"maps"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -38,7 +40,24 @@ func (d clusterDir) edit(name, pattern, replacement string) {
 
 func (d clusterDir) init(code int, want string, args ...string) string {
 	d.t.Helper()
+	if slices.Contains(args, "--update") {
+		d.requireLoopback()
+	}
 	return expect(d.t, code, want, append([]string{"init", "--dir", d.dir}, args...)...)
+}
+
+// requireLoopback keeps an update, which dials the directory's URLs, from reaching another machine.
+func (d clusterDir) requireLoopback() {
+	d.t.Helper()
+	urls := regexp.MustCompile(`https?://(?:\[([^]]+)|([\w.-]+))`)
+	for name, text := range filesBelow(d.t, d.dir) {
+		for _, match := range urls.FindAllStringSubmatch(text, -1) {
+			host := match[1] + match[2]
+			if strings.HasSuffix(name, ".env") && host != "localhost" && !net.ParseIP(host).IsLoopback() {
+				d.t.Fatalf("%s names the host %s, want only loopback addresses in a test of --update", name, host)
+			}
+		}
+	}
 }
 
 // unchanged runs an init that must change no file.
@@ -96,7 +115,7 @@ func onLoopback(t *testing.T, i int) string {
 
 func TestUpdateAddsRevokesAndRotatesKeys(t *testing.T) {
 	t.Parallel()
-	d := newClusterDir(t, "n1=a", "n2=b")
+	d := newClusterDir(t, onLoopback(t, 1), onLoopback(t, 2))
 	own := func() []string {
 		return []string{findAPIKey(d.read("operator.env")), findAPIKey(d.read("n1/highwater.env")), findAPIKey(d.read("n2/highwater.env"))}
 	}
@@ -125,7 +144,7 @@ func TestUpdateAddsRevokesAndRotatesKeys(t *testing.T) {
 }
 
 func TestKeyIsAddedOnlyWhereItWillWork(t *testing.T) {
-	d := newClusterDir(t, "n1=a")
+	d := newClusterDir(t, onLoopback(t, 1))
 	add := func(code int, want string, args ...string) {
 		t.Helper()
 		expect(t, code, want, append([]string{"key", "new", "--name=app", "--right=lease:*"}, args...)...)
@@ -146,8 +165,8 @@ func TestKeyIsAddedOnlyWhereItWillWork(t *testing.T) {
 
 func TestRenewedCertificatesKeepTheirNamesAndTheCA(t *testing.T) {
 	t.Parallel()
-	d := newClusterDir(t, "n1=a", "--name=all.example")
-	d.init(exitDone, "", "n2=b", "--name=own.example")
+	d := newClusterDir(t, onLoopback(t, 1), "--name=all.localhost")
+	d.init(exitDone, "", onLoopback(t, 2), "--name=own.localhost")
 	before := filesBelow(t, d.dir)
 	d.init(exitDone, "valid until", "--update", "--renew")
 	for name, wantSame := range map[string]bool{"n1/n1.crt": false, "n2/n2.key": false, "certs/ca.crt": true, "certs/ca.key": true} {
@@ -155,60 +174,64 @@ func TestRenewedCertificatesKeepTheirNamesAndTheCA(t *testing.T) {
 			t.Errorf("%s is unchanged: %v, want %v", name, same, wantSame)
 		}
 	}
-	d.update("No node needs a restart", "--name=new.example")
-	wantHosts(t, d.dir, "n1", "a", "all.example", "new.example")
-	wantHosts(t, d.dir, "n2", "b", "all.example", "own.example", "new.example")
+	d.update("No node needs a restart", "--name=new.localhost")
+	wantHosts(t, d.dir, "n1", "all.localhost", "new.localhost", "127.0.7.1")
+	wantHosts(t, d.dir, "n2", "all.localhost", "own.localhost", "new.localhost", "127.0.7.2")
 }
 
 func TestUpdateListsEveryNodeAndKeepsTheUsersText(t *testing.T) {
 	t.Parallel()
-	d := newClusterDir(t, "n1=a", "--name=all.example")
+	port := testkit.FreePort(t)
+	withPorts := strings.NewReplacer("API", fmt.Sprint(port), "PEER", fmt.Sprint(port+1)).Replace
+	d := newClusterDir(t, withPorts("n1=127.0.7.1:API"), "--name=localhost")
 	const own = "# don't remove\n#HIGHWATER_JOIN=x\nGOMEMLIMIT=1GiB\nHIGHWATER_AUDIT_LOG=/var/log/highwater/audit\n"
 	d.edit("n1/highwater.env", `.*_AUDIT_LOG.*\n`, own)
 	d.edit("n1/highwater.env", `\n`, "\r\n")
-	d.edit("operator.env", `=(https.*)`, "=\"$1,\\\nhttps://all.example\" # and the balancer")
-	printed := d.update("after each: n1\n", "n3=c", "n2=fd00::2")
+	d.edit("operator.env", `=(https.*)`, withPorts("=\"$1,\\\nhttps://localhost:API\" # and the balancer"))
+	printed := d.update("after each: n1\n", withPorts("n3=127.0.7.3:API"), withPorts("n2=[::1]:API"))
 	if !strings.Contains(printed, "another node sets HIGHWATER_AUDIT_LOG") {
 		t.Errorf("the update printed\n%s\nwant a warning of the setting that the new nodes lack", printed)
 	}
-	const urls = "'https://a:8400,https://c:8400,https://[fd00::2]:8400"
+	urls := withPorts("'https://127.0.7.1:API,https://127.0.7.3:API,https://[::1]:API")
 	for _, id := range []string{"n1", "n2", "n3"} {
-		d.wantText(id+"/highwater.env", "CLUSTER='n1=a:8401,n3=c:8401,n2=[fd00::2]:8401'\n", "JOIN="+urls+"'\n")
+		d.wantText(id+"/highwater.env", withPorts("CLUSTER='n1=127.0.7.1:PEER,n3=127.0.7.3:PEER,n2=[::1]:PEER'\n"), "JOIN="+urls+"'\n")
 	}
 	d.wantText("n1/highwater.env", own)
-	d.wantText("operator.env", urls+",https://all.example' # and the balancer\n")
-	wantHosts(t, d.dir, "n3", "c", "all.example")
+	d.wantText("operator.env", urls+withPorts(",https://localhost:API' # and the balancer\n"))
+	wantHosts(t, d.dir, "n3", "localhost", "127.0.7.3")
 }
 
 func TestUpdateChecksEverythingBeforeItWrites(t *testing.T) {
 	t.Parallel()
 	for want, damage := range map[string]func(clusterDir){
-		"keys: line 3":         func(d clusterDir) { d.edit("keys", `\z`, "hwk_secret") },
-		"must give admin:*":    func(d clusterDir) { d.edit("keys", `\["admin:\*"\]`, `["read:*"]`) },
-		"--forget n2":          func(d clusterDir) { must(t, os.RemoveAll(d.path("n2"))) },
-		"ca.key":               func(d clusterDir) { must(t, os.Remove(d.path("certs/ca.key"))) },
-		"the CA that signed":   func(d clusterDir) { d.edit("certs/ca.crt", `(?s).+`, newClusterDir(t, "n1=a").read("certs/ca.crt")) },
+		"keys: line 3":      func(d clusterDir) { d.edit("keys", `\z`, "hwk_secret") },
+		"must give admin:*": func(d clusterDir) { d.edit("keys", `\["admin:\*"\]`, `["read:*"]`) },
+		"--forget n2":       func(d clusterDir) { must(t, os.RemoveAll(d.path("n2"))) },
+		"ca.key":            func(d clusterDir) { must(t, os.Remove(d.path("certs/ca.key"))) },
+		"the CA that signed": func(d clusterDir) {
+			d.edit("certs/ca.crt", `(?s).+`, newClusterDir(t, onLoopback(t, 1)).read("certs/ca.crt"))
+		},
 		"line 1: must set one": func(d clusterDir) { d.edit("operator.env", `\nexport`, "") },
-		"names https://d:8400": func(d clusterDir) { d.edit("n2/highwater.env", `JOIN=`, "JOIN=https://d:8400,") },
+		"names https://[::1]":  func(d clusterDir) { d.edit("n2/highwater.env", `JOIN=`, "JOIN=https://[::1],") },
 		"n3 already exists":    func(d clusterDir) { must(t, os.Mkdir(d.path("n3"), 0o700)) },
 		"must be a regular file": func(d clusterDir) {
 			must(t, os.Remove(d.path("n2/keys")))
 			must(t, os.Mkdir(d.path("n2/keys"), 0o700))
 		},
 	} {
-		d := newClusterDir(t, "n1=a", "n2=b")
+		d := newClusterDir(t, onLoopback(t, 1), onLoopback(t, 2))
 		damage(d)
-		d.unchanged(exitFailed, want, "--update", "--renew", "n3=c")
+		d.unchanged(exitFailed, want, "--update", "--renew", onLoopback(t, 3))
 	}
-	d := newClusterDir(t, "n1=a", "n2=b")
+	n1, n2 := onLoopback(t, 1), onLoopback(t, 2)
+	d := newClusterDir(t, n1, n2)
 	for args, want := range map[string]string{
 		"--renew":                          "--update: is required",
 		"--update --forget=n9":             "must name a node",
 		"--update --forget=../n1":          "must be a node's ID",
 		"--update --forget=n1 --forget=n2": "at least one",
-		"--update --forget=n1 n1=a":        "also given an address",
-		"--update n1=b":                    "share a port",
-		"--update n1=b:9000":               "share a machine",
+		"--update --forget=n1 " + n1:       "also given an address",
+		"--update n1" + n2[2:]:             "share a port",
 	} {
 		d.unchanged(exitUsage, want, strings.Fields(args)...)
 	}
@@ -220,10 +243,12 @@ func TestUpdateNeedsConsentToDropAnAddressIfNoNodeAnswers(t *testing.T) {
 	d.edit("n2/highwater.env", `HTTP_ADDR=[^:]+`, "HTTP_ADDR=0.0.0.0")
 	must(t, os.RemoveAll(d.path("n4")))
 	d.unchanged(exitUsage, "no node answers", "--update", "--forget=n4")
-	d.update("after each: n2\n", "--yes", "--forget=n3", "--forget=n4", "n2=127.0.7.9:9000")
-	d.wantText("n2/highwater.env", "HTTP_ADDR=0.0.0.0:9000\n", "CLUSTER_ADDR=127.0.7.9:9001\n")
-	d.wantText("n1/highwater.env", ",n2=127.0.7.9:9001\n", ",https://127.0.7.9:9000\n")
-	d.wantText("operator.env", ",https://127.0.7.9:9000\n")
+	port := testkit.FreePort(t)
+	api, peer := fmt.Sprint(port), fmt.Sprint(port+1)
+	d.update("after each: n2\n", "--yes", "--forget=n3", "--forget=n4", "n2=127.0.7.9:"+api)
+	d.wantText("n2/highwater.env", "HTTP_ADDR=0.0.0.0:"+api+"\n", "CLUSTER_ADDR=127.0.7.9:"+peer+"\n")
+	d.wantText("n1/highwater.env", ",n2=127.0.7.9:"+peer+"\n", ",https://127.0.7.9:"+api+"\n")
+	d.wantText("operator.env", ",https://127.0.7.9:"+api+"\n")
 	d.wantText(".forgotten/n3/1/highwater.env", "NODE_ID=n3")
 	wantHosts(t, d.dir, "n2", "127.0.7.9")
 }
@@ -240,7 +265,7 @@ func TestUpdateKeepsAMajorityOfTheMembersListed(t *testing.T) {
 	testkit.Run(t, with("operator.env", "health --wait 1m"))
 	d.unchanged(exitFailed, "leaves 1 of 3", "--update", "--yes", "--forget=n1", "--forget=n2", onLoopback(t, 4), onLoopback(t, 5))
 	d.unchanged(exitFailed, "leaves 1 of 3", "--update", "--yes", onLoopback(t, 1), onLoopback(t, 2))
-	d.edit("operator.env", `\z`, "export HIGHWATER_TLS_CA="+newClusterDir(t, "n1=a").path("certs/ca.crt"))
+	d.edit("operator.env", `\z`, "export HIGHWATER_TLS_CA="+newClusterDir(t, onLoopback(t, 1)).path("certs/ca.crt"))
 	d.unchanged(exitFailed, "--renew", "--update", "--yes", "--forget=n1,n2,n3", onLoopback(t, 4))
 	d.edit("operator.env", `.+\z`, "")
 	d.update("n3 is still a member", "--forget=n3")
@@ -274,10 +299,10 @@ func TestUpdateDropsAnUnrelatedServerOnlyOnceItIsNoEndpoint(t *testing.T) {
 
 func TestUpdateWarnsThatAMissingCertificateLosesItsNames(t *testing.T) {
 	t.Parallel()
-	d := newClusterDir(t, "n1=a", "--name=all.example")
+	d := newClusterDir(t, onLoopback(t, 1), "--name=all.localhost")
 	must(t, os.Remove(d.path("n1/n1.crt")))
-	d.init(exitDone, "n1.crt was missing, so the new one is only for a;", "--update", "--renew")
-	if printed := d.update("", "--name=all.example", "n2=b"); strings.Contains(printed, "warning") {
+	d.init(exitDone, "n1.crt was missing, so the new one is only for 127.0.7.1;", "--update", "--renew")
+	if printed := d.update("", "--name=all.localhost", onLoopback(t, 2)); strings.Contains(printed, "warning") {
 		t.Errorf("adding a name and a node printed a warning, want none:\n%s", printed)
 	}
 }
@@ -285,7 +310,7 @@ func TestUpdateWarnsThatAMissingCertificateLosesItsNames(t *testing.T) {
 func TestUpdateWarnsOfTheOperatorsCAAfterAMove(t *testing.T) {
 	t.Parallel()
 	d := clusterDir{t, filepath.Join(t.TempDir(), "other")}
-	must(t, os.Rename(newClusterDir(t, "n1=a").dir, d.dir))
+	must(t, os.Rename(newClusterDir(t, onLoopback(t, 1)).dir, d.dir))
 	d.unchanged(exitDone, "does not exist; set it to "+d.path("certs/ca.crt"), "--update")
 	d.edit("operator.env", `TLS_CA=.*`, "TLS_CA=~/other/certs/ca.crt")
 	if printed := d.update(""); strings.Contains(printed, "warning") {

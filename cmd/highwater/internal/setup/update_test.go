@@ -49,6 +49,16 @@ func TestUpdateCanBeRepeatedAfterEachFile(t *testing.T) {
 	}
 }
 
+func TestNodeCannotMoveToTheMachineOfAnother(t *testing.T) {
+	dir := t.TempDir()
+	_, err := Write(dir, []Node{{"n1", "a", defaultPort}, {"n2", "b", defaultPort}}, nil)
+	testkit.Must(t, err)
+	_, err = Plan(dir, Request{Nodes: []Node{{"n1", "b", 9000}}})
+	if err == nil || !strings.Contains(err.Error(), "share a machine") {
+		t.Errorf("Plan returned %v, want a refusal to share a machine", err)
+	}
+}
+
 func FuzzSettingAVariableKeepsTheOthers(f *testing.F) {
 	for _, seed := range []string{"HIGHWATER_A=1", "export HIGHWATER_A = 'a b' # it's\nHIGHWATER_B=\"c,\\\nd\"\n", "HIGHWATER_A=\\\n"} {
 		f.Add(seed)
