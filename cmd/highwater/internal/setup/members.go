@@ -3,7 +3,6 @@ package setup
 import (
 	"fmt"
 	"net"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -174,45 +173,5 @@ func (c *configuration) place(given []Node) error {
 			}
 		}
 	}
-	return nil
-}
-
-// planURLs puts the members' URLs in place of nodeURLs, in HIGHWATER_JOIN and in the operator's endpoints.
-//
-// Another URL stays if the certificates have its host, as they do for a load balancer. The rest are nodes without a
-// directory, which v0.9.0 listed without their IDs. So forgetting such a node drops them.
-func (u *Update) planURLs(r Request, nodeURLs, unknownIDs []string) error {
-	hosts, current, files := slices.Clone(r.Names), u.c.urls(), []*envFile{u.operator}
-	for _, m := range u.c.members {
-		hosts, files = union(hosts, m.hosts...), append(files, m.settings)
-	}
-	hasNoDirectory := func(id string) bool { return !exists(u.c.path(id)) }
-	var orphans []string
-	for _, f := range files {
-		name, urls := "JOIN", slices.Clone(current)
-		if f == u.operator {
-			name = "ENDPOINTS"
-		}
-		for _, text := range f.list(name) {
-			parsed, err := url.Parse(text)
-			switch plain := strings.ToLower(strings.TrimRight(text, "/")); {
-			case slices.Contains(nodeURLs, plain) || slices.Contains(current, plain):
-			case err != nil || parsed.Host == "":
-				return fmt.Errorf("%s: HIGHWATER_%s must list URLs such as %s, not %q", f.path, name, current[0], text)
-			case slices.Contains(hosts, strings.ToLower(parsed.Hostname())):
-				urls = union(urls, text)
-			case slices.ContainsFunc(r.Forget, hasNoDirectory):
-				orphans = union(orphans, text)
-			default:
-				return hint.With(fmt.Errorf("%s names %s, but that node's directory is missing", f.path, text),
-					missingHint+"; for a load balancer, add --name %[2]s", "ID", parsed.Hostname())
-			}
-		}
-		f.set(name, strings.Join(urls, ","))
-	}
-	if len(unknownIDs) > len(orphans) {
-		return lease.BadRequest("--forget", "must name a node of %s, not %s", u.c.dir, strings.Join(unknownIDs, ", "))
-	}
-	u.Dropped = append(u.Dropped, orphans...)
 	return nil
 }

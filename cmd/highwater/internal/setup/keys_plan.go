@@ -1,0 +1,115 @@
+package setup
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/httpapi/auth"
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/textfile"
+)
+
+// joinKey returns a member's API key that the auth file accepts, or "".
+func (c *configuration) joinKey(keys *keyFile) string {
+	for _, m := range c.members {
+		if key := m.settings.get("API_KEY"); keys.accepts(key) {
+			return key
+		}
+	}
+	return ""
+}
+
+// nodeKeys returns the API keys in the settings of all nodes, including forgotten ones.
+func (c *configuration) nodeKeys() (keys []string) {
+	for _, m := range c.members {
+		keys = union(keys, m.settings.get("API_KEY"))
+	}
+	forgotten, _ := fs.Glob(os.DirFS(c.path(forgottenDir)), "*/*/"+SettingsFile)
+	for _, name := range forgotten {
+		if settings, err := readEnvFile(c.path(forgottenDir, name)); err == nil {
+			keys = union(keys, settings.get("API_KEY"))
+		}
+	}
+	return keys
+}
+
+// planKeys replaces the operator's key and the join key if they or their lines are gone.
+func (u *Update) planKeys() (err error) {
+	if u.needsKey(u.operator) {
+		key, err := u.issue("operator", "admin:*", "operate:*", "lease:*", "sequence:*")
+		if err != nil {
+			return err
+		}
+		u.operator.set("API_KEY", key)
+	}
+	joinKey := u.c.joinKey(u.keys)
+	for _, m := range u.c.members {
+		key := m.settings.get("API_KEY")
+		if u.keys.accepts(key) && !u.keys.accepted.Find(key).May(auth.Admin, "*") {
+			return hint.With(fmt.Errorf("%s: must give admin:* to the API key in %s", u.keys.path, m.settings.path),
+				"a node needs that permission to join; restore it, or delete the key's line to get a new key")
+		}
+		if !u.needsKey(m.settings) {
+			continue
+		}
+		if joinKey == "" {
+			if joinKey, err = u.issue("join", "admin:*"); err != nil {
+				return err
+			}
+		}
+		m.settings.set("API_KEY", joinKey)
+	}
+	if len(keyLines(u.keys.content())) == 0 {
+		return fmt.Errorf("%s: must contain at least one key", u.keys.path)
+	}
+	return nil
+}
+
+// needsKey is false for an API key that works, and for one that the user keeps in a key file or a password manager.
+func (u *Update) needsKey(f *envFile) bool {
+	key := f.get("API_KEY")
+	if key == "" {
+		return f.get("API_KEY_FILE") == ""
+	}
+	return isLiteral(key) && !u.keys.accepts(key)
+}
+
+// isLiteral reports whether a value needs no shell to compute it.
+func isLiteral(value string) bool { return !strings.ContainsAny(value, "$`") }
+
+func (u *Update) issue(name string, rights ...string) (key string, _ error) {
+	if slices.ContainsFunc(keyLines(u.keys.text), func(l keyLine) bool { return l.Name == name }) {
+		u.c.warn("%s has an earlier key named %s, which works until you delete its line", u.keys.path, name)
+	}
+	key, line, err := auth.New(name, rights)
+	if err != nil {
+		return "", err
+	}
+	u.NewKeys = append(u.NewKeys, name)
+	return key, u.keys.add(line)
+}
+
+// describeKeys names the keys that the auth file at path gains and loses if it gets that content.
+func describeKeys(path, content string) string {
+	old, _ := textfile.Read(path) // a copy that cannot be read has no keys to lose
+	var parts []string
+	describe := func(verb string, lines, others []keyLine) {
+		var names []string
+		for _, line := range lines {
+			if !slices.Contains(others, line) {
+				names = append(names, line.Name)
+			}
+		}
+		if names != nil {
+			parts = append(parts, verb+" "+strings.Join(names, ", "))
+		}
+	}
+	before, after := keyLines(string(old)), keyLines(content)
+	describe("removed", before, after)
+	describe("added", after, before)
+	return cmp.Or(strings.Join(parts, "; "), "the same keys, with other comments or layout")
+}
