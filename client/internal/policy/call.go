@@ -191,10 +191,15 @@ func (c *Call) final(now time.Duration, o Outcome) bool {
 		triedAll := c.refusals > c.cluster.size()        // with a key that was read after the first refusal
 		minority := 2*len(c.refusers) < c.cluster.size() // the others may be electing a leader
 		awaitsFile := o == KeyRefused && c.Kind == Wait && c.InDoubt()
-		inGrace := (minority || awaitsFile) && now-c.since < KeyGrace
+		inGrace := (minority || awaitsFile || c.mayBeQueued()) && now-c.since < KeyGrace
 		return triedAll && !inGrace
 	}
 	return c.Once && c.inDoubt
+}
+
+// mayBeQueued reports whether a wait is open at an endpoint that has not refused its key.
+func (c *Call) mayBeQueued() bool {
+	return c.Kind == Wait && slices.ContainsFunc(c.open, func(a Attempt) bool { return !slices.Contains(c.refusers, a.Endpoint) })
 }
 
 // pause returns the time between two rounds of endpoints.

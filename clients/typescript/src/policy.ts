@@ -218,7 +218,8 @@ export class Schedule {
         const triedAll = this.refusals > endpoints; // with a key that was read after the first refusal
         const minority = 2 * this.refusers.size < endpoints; // the others may be electing a leader
         const awaitsFile = outcome === "key-refused" && waits && this.inDoubt;
-        const inGrace = (minority || awaitsFile) && now - this.since < KEY_GRACE;
+        const mayBeQueued = waits && this.open.some((plan) => !this.refusers.has(plan.endpoint));
+        const inGrace = (minority || awaitsFile || mayBeQueued) && now - this.since < KEY_GRACE;
         return triedAll && !inGrace;
       }
       default:

@@ -205,7 +205,8 @@ class Schedule:
             tried_all = self._refusals > endpoints  # with a key that was read after the first refusal
             minority = 2 * len(self._refusers) < endpoints  # the others may be electing a leader
             awaits_file = outcome == "key-refused" and waits and self.in_doubt
-            in_grace = (minority or awaits_file) and now - self._since < KEY_GRACE
+            may_be_queued = waits and any(plan.endpoint not in self._refusers for plan in self._open)
+            in_grace = (minority or awaits_file or may_be_queued) and now - self._since < KEY_GRACE
             return tried_all and not in_grace
         return outcome in ("rejected", "denied")
 

@@ -235,7 +235,8 @@ public final class Schedule {
         // The others may be electing a leader.
         boolean minority = 2 * refusers.cardinality() < health.endpoints;
         boolean awaitsFile = outcome == Outcome.KEY_REFUSED && waits && inDoubt();
-        boolean inGrace = (minority || awaitsFile) && now - since < KEY_GRACE;
+        boolean mayBeQueued = waits && open.stream().anyMatch(a -> !refusers.get(a.endpoint()));
+        boolean inGrace = (minority || awaitsFile || mayBeQueued) && now - since < KEY_GRACE;
         yield triedAll && !inGrace;
       }
       default -> false;
