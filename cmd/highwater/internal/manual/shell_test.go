@@ -59,14 +59,15 @@ func newShell(t *testing.T, wrapper []string, env ...string) *shell {
 	return &shell{t, cmd.Dir, input, bufio.NewReader(output)}
 }
 
-// newIsolatedShell starts a shell in a network namespace, where it has all ports and addresses to itself.
+// newIsolatedShell starts a shell in a network namespace, where it has all ports and addresses to itself. Its mounts
+// are its own too.
 func newIsolatedShell(t *testing.T, env ...string) *shell {
 	t.Helper()
 	testkit.Requires(t, "unshare", "ip")
-	if out, err := exec.Command("unshare", "--net", "--map-root-user", "true").CombinedOutput(); err != nil {
+	if out, err := exec.Command("unshare", "--net", "--mount", "--map-root-user", "true").CombinedOutput(); err != nil {
 		t.Skipf("requires a network namespace (unshare, on Linux): %v %s", err, out)
 	}
-	sh := newShell(t, []string{"unshare", "--net", "--map-root-user"}, env...)
+	sh := newShell(t, []string{"unshare", "--net", "--mount", "--map-root-user"}, env...)
 	sh.must("ip link set lo up")
 	return sh
 }
@@ -97,10 +98,14 @@ const omitted = "…"
 // skipped replaces a command that follow is not to run.
 const skipped = ""
 
-// succeed runs one command line, and ends the test unless its status is 0.
+// nodesDiffer begins a warning that a reader with a current directory must never get.
+const nodesDiffer = "warning: the running nodes differ"
+
+// succeed runs one command line, and ends the test unless its status is 0, or if it prints nodesDiffer.
 func (s *shell) succeed(command string) {
 	s.t.Helper()
-	if printed := s.run(command + "\necho status $?"); !strings.HasSuffix(printed, "status 0") {
+	printed := s.run(command + "\necho status $?")
+	if !strings.HasSuffix(printed, "status 0") || strings.Contains(printed, nodesDiffer) {
 		s.t.Fatalf("$ %s\n%s", command, printed)
 	}
 }

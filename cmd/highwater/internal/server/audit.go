@@ -1,11 +1,15 @@
 package server
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"sync"
+	"syscall"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/highwater/highwater/internal/logbuf"
 )
@@ -18,24 +22,31 @@ type auditFile struct {
 	mu      sync.Mutex
 	file    *os.File
 	checked time.Time
-	torn    bool // the last write may have left a partial line
+	torn    bool // the file may end in a partial line, or is not open yet
 }
 
 // openAudit opens the file of --audit-log. The path "-" selects stderr, which also has the node's log.
-func openAudit(path string, stderr io.Writer) (io.Writer, error) {
+//
+// A full disk is no error: it does not stop a running node, so it must not keep that node from restarting.
+func openAudit(path string, stderr io.Writer, logger hclog.Logger) (io.Writer, error) {
 	if path == "-" {
 		if buffer, ok := stderr.(*logbuf.Writer); ok {
 			return buffer.Direct(), nil // the audit log has a buffer and a count of lost lines of its own
 		}
 		return stderr, nil
 	}
-	a := &auditFile{path: path, checked: time.Now()}
+	a := &auditFile{path: path, checked: time.Now(), torn: true}
 	if err := a.open(); err != nil {
-		return nil, fmt.Errorf("--audit-log: %w", err)
+		noRoom := errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+		if a.file == nil && !noRoom {
+			return nil, fmt.Errorf("--audit-log: %w", err)
+		}
+		logger.Warn("cannot write the audit log; dropping its lines until that works again", "error", err)
 	}
 	return a, nil
 }
 
+// open replaces a.file if the path can be opened, even if writing to it then fails.
 func (a *auditFile) open() error {
 	file, err := os.OpenFile(a.path, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
@@ -47,16 +58,13 @@ func (a *auditFile) open() error {
 		_, _ = file.ReadAt(last, info.Size()-1)
 	}
 	if last[0] != '\n' {
-		if _, err := file.WriteString("\n"); err != nil {
-			file.Close()
-			return err
-		}
+		_, err = file.WriteString("\n")
 	}
 	if a.file != nil {
 		a.file.Close()
 	}
-	a.file = file
-	return nil
+	a.file, a.torn = file, err != nil
+	return err
 }
 
 // Write appends lines.

@@ -6,13 +6,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 )
 
 // Lines are appended to an existing file, even after a partial line, and a file that is moved away is recreated.
 func TestAuditFileSurvivesRotationAndPartialLines(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit")
 	must(t, os.WriteFile(path, []byte("before\nhalf a li"), 0o600))
-	to, err := openAudit(path, nil)
+	to, err := openAudit(path, nil, hclog.NewNullLogger())
 	must(t, err)
 	write := func(line string) {
 		t.Helper()
@@ -31,7 +33,7 @@ func TestAuditFileSurvivesRotationAndPartialLines(t *testing.T) {
 			t.Errorf("%s has %q, %v; want %q", name, got, err, want)
 		}
 	}
-	if _, err := openAudit(filepath.Join(path, "none"), nil); err == nil || !strings.Contains(err.Error(), "--audit-log") {
+	if _, err := openAudit(filepath.Join(path, "none"), nil, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), "--audit-log") {
 		t.Errorf("a file that cannot be made: %v", err)
 	}
 }

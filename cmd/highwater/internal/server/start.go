@@ -56,7 +56,7 @@ func (s *Config) Start(ctx context.Context, logger hclog.Logger, stderr io.Write
 		}
 	}
 	if s.AuditLog != "" {
-		if api.Audit, err = openAudit(s.AuditLog, stderr); err != nil {
+		if api.Audit, err = openAudit(s.AuditLog, stderr, logger); err != nil {
 			return nil, err
 		}
 	}
