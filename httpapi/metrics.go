@@ -52,11 +52,22 @@ func newMetrics(a *api, r *prometheus.Registry) metrics {
 		}
 		return float64(a.audit.out.Dropped())
 	})
-	r.MustRegister(m.requests, m.operations, m.durations, streams, lost, limitCollector{a.limits})
+	r.MustRegister(m.requests, m.operations, m.durations, streams, lost, limitCollector{a.limits}, digestCollector{a})
 	if keys := a.keys; keys != nil {
 		r.MustRegister(quotaCollector{keys})
 	}
 	return m
+}
+
+var digestDesc = prometheus.NewDesc("highwater_api_keys_info",
+	"Always 1; the label is equal on nodes that have the same API keys, permissions and quotas.", []string{"digest"}, nil)
+
+type digestCollector struct{ api *api }
+
+func (digestCollector) Describe(descs chan<- *prometheus.Desc) { descs <- digestDesc }
+
+func (c digestCollector) Collect(out chan<- prometheus.Metric) {
+	out <- prometheus.MustNewConstMetric(digestDesc, prometheus.GaugeValue, 1, c.api.keysDigest())
 }
 
 var quotaDesc = prometheus.NewDesc("highwater_api_key_quota", "Quotas in this node's auth file.",

@@ -45,6 +45,7 @@ func TestMetricsHaveBoundedLabels(t *testing.T) {
 	for _, want := range []string{
 		`highwater_leases 7`,
 		`highwater_event_streams 0`,
+		`highwater_api_keys_info{digest="none"} 1`,
 		`highwater_http_requests_total{method="POST",result="ok",route="/v1/leases/{name}"} 2`,
 		`highwater_http_requests_total{method="POST",result="bad-request",route="/v1/leases/{name}"} 1`,
 		`highwater_http_requests_total{method="POST",result="lease-held",route="/v1/leases/{name}"} 1`,

@@ -22,12 +22,16 @@ var clusterRoutes = []route{
 var getCluster = operation[none, wire.Cluster]{
 	call: func(q *request, _ none) (wire.Cluster, error) {
 		view := q.api.cluster()
-		view.KeysDigest = "none"
-		if q.api.keys != nil {
-			view.KeysDigest = q.api.keys.Digest()
-		}
+		view.KeysDigest = q.api.keysDigest()
 		return view, nil
 	},
+}
+
+func (a *api) keysDigest() string {
+	if a.keys == nil {
+		return "none"
+	}
+	return a.keys.Digest()
 }
 
 var getFloor = operation[none, wire.Floor]{

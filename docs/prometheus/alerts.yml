@@ -208,6 +208,15 @@ groups:
           summary: "{{ $labels.instance }} cannot reload its auth file"
           description: Removed API keys are still accepted. The node's log gives the cause and the line.
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#api-keys-are-refused
+      - alert: HighwaterKeysDiffer
+        # The delay leaves time to copy an auth file to every node, or for Kubernetes to update a mounted Secret.
+        expr: count by (job) (count by (job, digest) (highwater_api_keys_info)) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the nodes' API keys differ"
+          description: A revoked key may still work. `highwater status` names the nodes. Give them all the same auth file.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#api-keys-are-refused
       - alert: HighwaterIssuerUnreachable
         expr: time() - highwater_issuer_last_success_timestamp_seconds > 360
         for: 5m

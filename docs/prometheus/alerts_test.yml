@@ -372,3 +372,22 @@ tests:
               summary: "highwater: Prometheus has no node to scrape"
               description: All pods are Pending or gone, or service discovery is broken. No other alert can fire.
               runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#nodes-are-missing
+
+  - name: one cluster's node misses a new auth file, and another's gets it three minutes late
+    interval: 1m
+    input_series:
+      - {series: 'highwater_api_keys_info{job="highwater",instance="n1",digest="new"}', values: "1x10"}
+      - {series: 'highwater_api_keys_info{job="highwater",instance="n2",digest="old"}', values: "1x10"}
+      - {series: 'highwater_api_keys_info{job="highwater-b",instance="m1",digest="b-new"}', values: "1x10"}
+      - {series: 'highwater_api_keys_info{job="highwater-b",instance="m2",digest="b-old"}', values: "1x2 stale"}
+      - {series: 'highwater_api_keys_info{job="highwater-b",instance="m2",digest="b-new"}', values: "_x3 1x7"}
+    alert_rule_test:
+      - {alertname: HighwaterKeysDiffer, eval_time: 2m45s}
+      - alertname: HighwaterKeysDiffer
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: highwater}
+            exp_annotations:
+              summary: "highwater: the nodes' API keys differ"
+              description: A revoked key may still work. `highwater status` names the nodes. Give them all the same auth file.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#api-keys-are-refused
