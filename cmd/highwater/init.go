@@ -27,8 +27,8 @@ type initCommand struct {
 // Help is shown by kong.
 func (*initCommand) Help() string {
 	return `Writes a CA, API keys, a directory to copy to each node, and operator.env for your shell. Make every later change in
---dir, run the command with --update, and copy again. Without --update, it changes no existing file. It contacts the
-cluster only before an update drops an address.
+--dir, run the command with --update, and copy again. Without --update, it changes no existing file. An update asks
+the running nodes, and warns if their API keys or members differ from the directory's. It also works offline.
 
   highwater init --dir cluster n1=10.0.0.1 n2=10.0.0.2 n3=node3.example
   highwater init --dir cluster --update                after a change to cluster/keys

@@ -9,9 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 
-	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
@@ -23,10 +21,21 @@ func (c *initCommand) update(ctx context.Context, out *streams, request setup.Re
 	if err != nil {
 		return err
 	}
+	views, err := askNodes(ctx, u.Access, u.Access.Endpoints)
 	if len(u.Dropped) > 0 {
-		if err := c.checkDropped(ctx, out, u); err != nil {
+		if err != nil {
 			return err
 		}
+		if err := c.checkDropped(ctx, out, u, views); err != nil {
+			return err
+		}
+	}
+	found := compareSettled(ctx, u, c.Forget, views)
+	if err != nil {
+		found.unknown = []string{explain(err)}
+	}
+	if err := ctx.Err(); err != nil {
+		return err
 	}
 	if err := u.Apply(); err != nil {
 		return hint.With(err, "%s", cmp.Or(hint.Of(err), "correct that, and run the same command again before you copy anything"))
@@ -34,20 +43,17 @@ func (c *initCommand) update(ctx context.Context, out *streams, request setup.Re
 	for _, warning := range u.Warnings {
 		out.note("warning: %s", warning)
 	}
-	return out.print(u, func(w io.Writer) { c.printUpdate(w, u) })
+	return c.printUpdate(out, u, found)
 }
 
 // checkDropped fails unless a majority of the cluster's members stays listed. Otherwise the listed machines could form
 // a second cluster, while the others continue as the first.
-func (c *initCommand) checkDropped(ctx context.Context, out *streams, u *setup.Update) error {
-	views, failures, err := askForMembers(ctx, u.Access)
-	if err != nil {
-		return err
+func (c *initCommand) checkDropped(ctx context.Context, out *streams, u *setup.Update, views []view) error {
+	current := currentViews(views)
+	if len(current) == 0 {
+		return c.confirmUnchecked(ctx, out, u, views)
 	}
-	if len(views) == 0 {
-		return c.confirmUnchecked(ctx, out, u, failures)
-	}
-	for _, v := range views {
+	for _, v := range current {
 		unlisted := slices.DeleteFunc(slices.Clone(v.Nodes), func(n wire.Node) bool { return u.Lists(n.ID, n.ClusterAddr) })
 		if listed := len(v.Nodes) - len(unlisted); 2*listed <= len(v.Nodes) {
 			return hint.With(fmt.Errorf("a majority of the members must stay listed, but dropping %s leaves %d of %d, "+
@@ -71,7 +77,7 @@ func (c *initCommand) confirmUnchecked(ctx context.Context, out *streams, u *set
 	dropped := strings.Join(u.Dropped, ", ")
 	var causes []error
 	for _, v := range failures {
-		cause := fmt.Errorf("%s: %v", v.Endpoint, v.err)
+		cause := fmt.Errorf("%s: %v", v.Endpoint, cmp.Or(v.err, errNoCluster))
 		refusal := fmt.Errorf("cannot ask the cluster before dropping %s: %v", dropped, cause)
 		switch {
 		case isRefusal(v.err):
@@ -100,57 +106,35 @@ func (c *initCommand) confirmUnchecked(ctx context.Context, out *streams, u *set
 	return nil
 }
 
-// askForMembers returns the most current views of each cluster at the endpoints, and why endpoints gave none.
-func askForMembers(ctx context.Context, access setup.Access) (best []wire.Cluster, failures []view, _ error) {
-	trusted, err := access.TLS.Load()
-	if err != nil {
-		return nil, nil, err
+// printUpdate puts the comparison's warning directly above the copy commands, where it cannot scroll away. It goes to
+// stderr, so that it is also seen if a script picks those commands from the output.
+func (c *initCommand) printUpdate(out *streams, u *setup.Update, found comparison) error {
+	warnings := found.warnings(shellPath(c.Dir))
+	if out.JSON {
+		u.Warnings = append(u.Warnings, warnings...)
+		return out.print(struct {
+			*setup.Update
+			NotCompared []string `json:"not_compared,omitempty"`
+		}{u, found.unknown}, nil)
 	}
-	views, errs := make([]wire.Cluster, len(access.Endpoints)), make([]error, len(access.Endpoints))
-	var asked sync.WaitGroup
-	for i, endpoint := range access.Endpoints {
-		asked.Go(func() {
-			for _, key := range access.APIKeys {
-				config := client.Config{Endpoints: []string{endpoint}, APIKey: key, TLS: trusted, OneAttempt: true}
-				if views[i], errs[i] = askMember(ctx, config); !isRefusal(errs[i]) {
-					break
-				}
-			}
-		})
+	if err := out.print(nil, func(w io.Writer) { c.printChanges(w, u, found) }); err != nil {
+		return err
 	}
-	asked.Wait()
-	for i, v := range views {
-		outranks := func(other wire.Cluster) bool { return other.ClusterID == v.ClusterID && rankView(other) > rankView(v) }
-		if errs[i] != nil {
-			failures = append(failures, view{destination: destination{Endpoint: access.Endpoints[i]}, err: errs[i]})
-		} else if !slices.ContainsFunc(views, outranks) {
-			best = append(best, v)
-		}
+	for _, warning := range warnings {
+		out.note("\nwarning: %s", warning)
 	}
-	return best, failures, ctx.Err()
+	return out.print(nil, func(w io.Writer) { printStepsAfterUpdate(w, u) })
 }
 
-func askMember(ctx context.Context, config client.Config) (wire.Cluster, error) {
-	c, err := client.New(config)
-	if err != nil {
-		return wire.Cluster{}, err
-	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	v, err := c.Cluster(ctx)
-	if err == nil && rankView(v) <= viewInitial {
-		err = errors.New("the node belongs to no cluster yet")
-	}
-	return v, err
-}
-
-// printUpdate gives the copy command for every node, because an earlier change may not have reached its machine.
-func (c *initCommand) printUpdate(w io.Writer, u *setup.Update) {
-	if len(u.Changes) == 0 {
-		fmt.Fprintf(w, "Nothing changed: %s is up to date.\n", shellPath(c.Dir))
-	} else {
+func (c *initCommand) printChanges(w io.Writer, u *setup.Update, found comparison) {
+	dir := shellPath(c.Dir)
+	switch {
+	case len(u.Changes) > 0:
 		fmt.Fprintln(w, "Changed:")
+	case found.differences == nil && found.unknown == nil:
+		fmt.Fprintf(w, "Nothing changed: %s is up to date.\n", dir)
+	default:
+		fmt.Fprintf(w, "Nothing changed in %s.\n", dir)
 	}
 	for _, change := range u.Changes {
 		fmt.Fprintf(w, "  %s: %s\n", change.Path, change.What)
@@ -158,8 +142,20 @@ func (c *initCommand) printUpdate(w io.Writer, u *setup.Update) {
 	for _, name := range u.NewKeys {
 		fmt.Fprintf(w, "Issued a new %s key. It works once the nodes have their new files.\n", name)
 	}
-	printStep(w, fmt.Sprintf("The copy replaces whatever was edited on the machines, so bring such edits into %s first.\n"+
-		"Copy each node's files to its machine:", shellPath(c.Dir)), copyCommands(u.Nodes)...)
+	if found.responded {
+		printStep(w, "The update could not compare everything with "+dir+":", found.unknown...)
+	} else {
+		printStep(w, "The update could not compare any node with "+dir+". If the cluster runs, make sure that this is "+
+			"its newest directory:", found.unknown...)
+	}
+	if copyCommands(u.Nodes) != nil {
+		fmt.Fprintf(w, "\nThe copy replaces whatever was edited on the machines, so bring such edits into %s first.\n", dir)
+	}
+}
+
+// printStepsAfterUpdate gives the copy command for every node, because an earlier change may not have reached its machine.
+func printStepsAfterUpdate(w io.Writer, u *setup.Update) {
+	printStep(w, "Copy each node's files to its machine:", copyCommands(u.Nodes)...)
 	printStart(w, slices.DeleteFunc(slices.Clone(u.Nodes), func(n setup.Written) bool { return !slices.Contains(u.Added, n.ID) }))
 	if len(u.Restart) == 0 {
 		fmt.Fprintln(w, "\nNo node needs a restart for this update.")

@@ -262,13 +262,15 @@ func TestUpdateKeepsAMajorityOfTheMembersListed(t *testing.T) {
 	for _, id := range []string{"n1", "n2", "n3"} {
 		testkit.Start(t, with(id+"/highwater.env", "serve --data-dir "+t.TempDir()))
 	}
-	testkit.Run(t, with("operator.env", "health --wait 1m"))
+	testkit.Run(t, with("operator.env", "health --cluster --wait 1m"))
+	d.unchanged(exitDone, "is up to date", "--update")
 	d.unchanged(exitFailed, "leaves 1 of 3", "--update", "--yes", "--forget=n1", "--forget=n2", onLoopback(t, 4), onLoopback(t, 5))
 	d.unchanged(exitFailed, "leaves 1 of 3", "--update", "--yes", onLoopback(t, 1), onLoopback(t, 2))
 	d.edit("operator.env", `\z`, "export HIGHWATER_TLS_CA="+newClusterDir(t, onLoopback(t, 1)).path("certs/ca.crt"))
 	d.unchanged(exitFailed, "--renew", "--update", "--yes", "--forget=n1,n2,n3", onLoopback(t, 4))
 	d.edit("operator.env", `.+\z`, "")
-	d.update("n3 is still a member", "--forget=n3")
+	d.init(exitDone, "n3 is still a member", "--update", "--forget=n3")
+	d.unchanged(exitDone, "n3 is a member, but was not in the directory", "--update", "--forget=n3", "--json")
 
 	// An interrupted rotation can leave the key that the nodes accept in any one file.
 	holders := []string{"operator.env", "n1/highwater.env", "n2/highwater.env", ".forgotten/n3/1/highwater.env"}
@@ -285,13 +287,14 @@ func TestUpdateKeepsAMajorityOfTheMembersListed(t *testing.T) {
 
 func TestUpdateDropsAnUnrelatedServerOnlyOnceItIsNoEndpoint(t *testing.T) {
 	t.Parallel()
+	testkit.SkipIfShort(t, "waits for a node to reload its files")
 	unrelated := httptest.NewTLSServer(http.NotFoundHandler())
 	defer unrelated.Close()
 	d, moved := newClusterDir(t, "n1="+unrelated.Listener.Addr().String()), onLoopback(t, 1)
 	d.unchanged(exitFailed, "delete its URL", "--update", "--yes", moved)
 	must(t, os.Remove(d.path("operator.env")))
 	d.unchanged(exitFailed, "a server runs", "--update", "--yes", moved)
-	d.update("Issued a new operator key")
+	d.init(exitDone, "a certificate from another CA", "--update")
 	d.edit("operator.env", `https://.*`, "")
 	d.unchanged(exitUsage, "no node answers", "--update", moved)
 	d.update("no node answers", "--yes", moved)

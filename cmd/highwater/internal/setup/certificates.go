@@ -31,7 +31,7 @@ func (c *configuration) caCopy(m *member) (file, error) {
 		return file{}, hint.With(err, caHint, c.path(certsDir))
 	}
 	content, err := os.ReadFile(source)
-	return file{path: c.path(m.ID, caFile), content: string(content), what: "copied from " + source}, err
+	return file{path: c.path(m.ID, caFile), content: string(content), what: "copied from " + source, format: certificateFormat}, err
 }
 
 // newCertificate returns a TLS key and a certificate for m, or nothing if it can keep its own.
@@ -68,7 +68,7 @@ func (c *configuration) newCertificate(m *member, r Request) ([]file, error) {
 	}
 	issued := fmt.Sprintf("issued for %s, valid until %s", strings.Join(hosts, ", "), until)
 	return []file{
-		{path: keyPath, content: string(pair.Key), what: "new TLS key"},
-		{path: certPath, content: string(pair.Certificate), what: issued, mode: 0o644},
+		{path: keyPath, content: string(pair.Key), what: "new TLS key", format: tlsKeyFormat},
+		{path: certPath, content: string(pair.Certificate), what: issued, format: certificateFormat, mode: 0o644},
 	}, nil
 }

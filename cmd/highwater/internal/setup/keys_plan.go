@@ -40,6 +40,9 @@ func (c *configuration) nodeKeys() (keys []string) {
 // planKeys replaces the operator's key and the join key if they or their lines are gone.
 func (u *Update) planKeys() (err error) {
 	if u.needsKey(u.operator) {
+		if err := u.c.checkReplaceableKey(u.operator); err != nil {
+			return err
+		}
 		key, err := u.issue("operator", "admin:*", "operate:*", "lease:*", "sequence:*")
 		if err != nil {
 			return err
@@ -55,6 +58,9 @@ func (u *Update) planKeys() (err error) {
 		}
 		if !u.needsKey(m.settings) {
 			continue
+		}
+		if err := u.c.checkReplaceableKey(m.settings); err != nil {
+			return err
 		}
 		if joinKey == "" {
 			if joinKey, err = u.issue("join", "admin:*"); err != nil {

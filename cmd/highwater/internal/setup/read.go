@@ -94,7 +94,7 @@ func (c *configuration) readMember(id string) (*member, error) {
 	}
 	for _, name := range []string{"NODE_ID", "HTTP_ADVERTISE"} {
 		if s.get(name) == "" {
-			return nil, fmt.Errorf("%s: must set HIGHWATER_%s", s.path, name)
+			return nil, hint.With(fmt.Errorf("%s: must set HIGHWATER_%s", s.path, name), "if the file is encrypted, decrypt it first")
 		}
 	}
 	if s.get("NODE_ID") != id {

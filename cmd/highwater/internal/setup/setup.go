@@ -218,7 +218,7 @@ func (c *configuration) writeAdded(added []*member) error {
 			return err
 		}
 	}
-	return u.Apply()
+	return u.write()
 }
 
 func (c *configuration) checkVacant(names ...string) error {

@@ -35,6 +35,7 @@ type Update struct {
 	OperatorFile string   `json:"operator_env"`
 	Warnings     []string `json:"warnings,omitempty"`
 	Access       Access   `json:"-"`
+	Before       Baseline `json:"-"`
 
 	c         *configuration
 	keys      *keyFile
@@ -86,6 +87,7 @@ func (u *Update) plan(r Request) error {
 	if err := u.readOperator(); err != nil {
 		return err
 	}
+	u.Before = u.c.baseline(u.Access.TLS.CA)
 	for _, m := range u.c.members {
 		if err := m.settings.check(); err != nil {
 			return err
@@ -111,9 +113,21 @@ func (u *Update) plan(r Request) error {
 	if u.NewKeys != nil {
 		u.replace(u.authFileAt(u.keys.path))
 	}
-	slices.SortFunc(u.Changes, func(a, b Change) int { return cmp.Compare(a.Path, b.Path) })
+	for _, f := range u.files {
+		if f.entries != nil {
+			continue
+		}
+		if err := f.format.check(f.path); err != nil {
+			return err
+		}
+	}
+	u.sortChanges()
 	u.Warnings = u.c.warnings
 	return nil
+}
+
+func (u *Update) sortChanges() {
+	slices.SortFunc(u.Changes, func(a, b Change) int { return cmp.Compare(a.Path, b.Path) })
 }
 
 // readOperator reads operator.env, or begins a new one.
@@ -123,7 +137,7 @@ func (u *Update) readOperator() error {
 	f, err := readEnvFile(c.path(operatorFile))
 	f.exported = true
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+		return cmp.Or(settingsFormat.check(f.path), err)
 	}
 	var omitted []string
 	if _, found := f.find("ENDPOINTS"); found {
@@ -178,12 +192,12 @@ func (u *Update) planNode(m *member, r Request) error {
 }
 
 func (u *Update) authFileAt(path string) file {
-	return file{path: path, content: u.keys.content(), what: describeKeys(path, u.keys.content())}
+	return file{path: path, content: u.keys.content(), what: describeKeys(path, u.keys.content()), format: authFormat}
 }
 
 func (f *envFile) file() file {
 	what := cmp.Or(strings.Join(f.changed, ", "), "converted to UTF-8 with LF line endings")
-	return file{path: f.path, content: f.text, what: what}
+	return file{path: f.path, content: f.text, what: what, format: settingsFormat}
 }
 
 // replace plans to write the files that differ from those on disk.
@@ -197,6 +211,11 @@ func (u *Update) replace(files ...file) {
 
 // Apply makes the changes, unless a file has changed since Plan. After an error or a kill, the same request completes them.
 func (u *Update) Apply() error {
+	u.protectSecrets() // first, because a replaced file keeps its mode
+	return u.write()
+}
+
+func (u *Update) write() error {
 	if u.files == nil && u.forgotten == nil {
 		return nil // the directory may be read-only
 	}

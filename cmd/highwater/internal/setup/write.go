@@ -16,6 +16,7 @@ import (
 type file struct {
 	path, content string
 	what          string      // for Change
+	format        format      // of the file that it may replace
 	mode          fs.FileMode // of a new file; the default is 0600
 	entries       []file
 }

@@ -1,0 +1,150 @@
+package main
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/tlserror"
+	"github.com/highwater/highwater/lease"
+)
+
+// reloadTime is enough for a node to load the auth file and the certificates that it has just been given.
+const reloadTime = 1500 * time.Millisecond
+
+// comparison is what the running nodes show about a cluster's directory, as it was before an update.
+type comparison struct {
+	differences []string
+	unknown     []string // what could not be compared, and why
+	responded   bool     // some node gave its view
+}
+
+// compareSettled asks again before it reports a difference, because a script's previous copy may have only just ended.
+// It does not wait for a silent endpoint twice.
+func compareSettled(ctx context.Context, u *setup.Update, forget []string, views []view) comparison {
+	first := compareWithNodes(u, forget, views)
+	if first.differences == nil {
+		return first
+	}
+	select {
+	case <-time.After(reloadTime):
+	case <-ctx.Done():
+	}
+	responds := func(v view) bool { return v.Cluster != nil || isRefusal(v.err) || v.failedOnCertificate() }
+	var endpoints []string
+	for _, v := range views {
+		if responds(v) {
+			endpoints = append(endpoints, v.Endpoint)
+		}
+	}
+	again, _ := askNodes(ctx, u.Access, endpoints) // without a second response, the first counts
+	for _, v := range again {
+		if responds(v) {
+			views[slices.Index(u.Access.Endpoints, v.Endpoint)] = v
+		}
+	}
+	return compareWithNodes(u, forget, views)
+}
+
+func compareWithNodes(u *setup.Update, forget []string, views []view) (c comparison) {
+	for _, v := range views {
+		c.responded = c.responded || v.Cluster != nil
+		switch {
+		case v.Cluster == nil:
+			c.judgeFailure(u, forget, v)
+		case v.Cluster.KeysDigest == "":
+			c.cannotTell("%s is older than v0.10.0, and does not report its API keys", v.Cluster.Node)
+		case !slices.Contains(u.Before.KeyDigests, v.Cluster.KeysDigest):
+			c.differs("%s has other API keys", v.Cluster.Node)
+		}
+	}
+	current := currentViews(views)
+	for _, v := range current {
+		c.compareMembers(u.Before.Members, forget, v.Nodes)
+	}
+	if c.responded && current == nil {
+		c.cannotTell("no node that responds belongs to a cluster yet")
+	}
+	if c.responded && u.Before.OtherCA != "" {
+		c.differs("they were verified with %s, which differs from this directory's CA", u.Before.OtherCA)
+	}
+	return c
+}
+
+// judgeFailure tells a sign of rotated credentials from failures that a current directory can meet too, such as an
+// expired certificate.
+func (c *comparison) judgeFailure(u *setup.Update, forget []string, v view) {
+	name, id := v.Endpoint, u.Before.IDs[v.Endpoint]
+	if id != "" {
+		name = id + " at " + v.Endpoint
+	}
+	hasKey := slices.ContainsFunc(u.Access.APIKeys, func(key string) bool { return key != "" })
+	_, otherCA := errors.AsType[x509.UnknownAuthorityError](v.err)
+	alert, rejectsOurs := tlserror.RejectedCertificate(v.err).(*net.OpError)
+	switch {
+	case slices.Contains(forget, id): // it should have stopped
+	case hasKey && errors.Is(v.err, &lease.Error{Code: lease.CodeUnauthenticated}):
+		c.differs("%s refuses the directory's API keys", name)
+	case otherCA && !slices.Contains(u.Access.Omitted, v.Endpoint):
+		c.differs("%s has a certificate from another CA", name)
+	case rejectsOurs && u.Access.TLS.Cert != "" && !strings.Contains(alert.Error(), "expired"):
+		c.differs("%s refuses your client certificate", name)
+	default:
+		// The client reports every failed connection as no-leader, although the cluster may have one.
+		c.cannotTell("%s: %s", name, strings.TrimPrefix(explain(v.err), "no-leader: no node responded: "))
+	}
+}
+
+func (c *comparison) compareMembers(listed map[string]string, forget []string, members []wire.Node) {
+	absent := maps.Clone(listed)
+	for _, n := range members {
+		delete(absent, n.ID)
+		if addr, ok := listed[n.ID]; !ok {
+			c.differs("%s is a member, but was not in the directory", n.ID)
+		} else if !strings.EqualFold(addr, n.ClusterAddr) {
+			c.differs("%s is a member at %s, not at %s", n.ID, n.ClusterAddr, addr)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(absent)) {
+		switch {
+		case slices.Contains(forget, id):
+		case len(members) < 3: // a recovery leaves one member, and the others need their files before they can join
+			c.cannotTell("%s is not a member: it has yet to join, as after a recovery, or this directory predates its removal", id)
+		default:
+			c.differs("%s is in the directory, but is not a member", id)
+		}
+	}
+}
+
+func (c *comparison) differs(format string, args ...any) {
+	c.differences = appendOnce(c.differences, fmt.Sprintf(format, args...))
+}
+
+func (c *comparison) cannotTell(format string, args ...any) {
+	c.unknown = appendOnce(c.unknown, fmt.Sprintf(format, args...))
+}
+
+func appendOnce(list []string, text string) []string {
+	if slices.Contains(list, text) {
+		return list
+	}
+	return append(list, text)
+}
+
+// warnings returns one warning for all differences, or none.
+func (c *comparison) warnings(dir string) []string {
+	if c.differences == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("the running nodes differ from %s, as it was before this update:\n  %s\n"+
+		"Either an earlier update has not been copied, or this directory is outdated and the copy would undo later changes.\n"+
+		"Find out which before you copy: see If the nodes differ in docs/operate/changes.md.", dir, strings.Join(c.differences, "\n  "))}
+}

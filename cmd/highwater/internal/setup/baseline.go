@@ -1,0 +1,60 @@
+package setup
+
+import (
+	"crypto/x509"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/certs"
+	"github.com/highwater/highwater/httpapi/auth"
+)
+
+// Baseline is what the directory said about the cluster before the update. Running nodes should agree with it.
+type Baseline struct {
+	// Members are the cluster addresses, by node ID.
+	Members map[string]string
+	// IDs are the nodes' IDs, by API URL.
+	IDs map[string]string
+	// KeyDigests are those of the nodes' copies of the auth file, which the last update wrote, and of the file itself,
+	// which the user may have edited since. If a node has one of them, the copy undoes nothing unexpected there.
+	KeyDigests []string
+	// OtherCA is the CA file in operator.env, if it belongs to another cluster directory and differs from this one's.
+	// A copied directory still names its original's, so connecting with that would not reveal a rotation.
+	OtherCA string
+}
+
+func (c *configuration) baseline(trustedCA string) Baseline {
+	b := Baseline{Members: map[string]string{}, IDs: map[string]string{}}
+	for _, m := range c.members {
+		b.IDs[m.URL()] = m.ID
+	}
+	for _, e := range c.memberList(nil) {
+		b.Members[e.id] = e.addr
+	}
+	for _, keys := range c.authFiles() {
+		b.KeyDigests = union(b.KeyDigests, keys.Digest())
+	}
+	if dir, ok := strings.CutSuffix(filepath.Clean(trustedCA), filepath.Join(certsDir, caFile)); ok && IsCluster(dir) {
+		trusted, _ := certs.Read(trustedCA)
+		own, _ := certs.Read(c.path(certsDir, caFile))
+		if !slices.EqualFunc(trusted, own, (*x509.Certificate).Equal) {
+			b.OtherCA = trustedCA
+		}
+	}
+	return b
+}
+
+// authFiles returns the auth file and the members' copies, leaving out those that no node could have loaded.
+func (c *configuration) authFiles() (files []*auth.Keys) {
+	paths := []string{c.path(authFile)}
+	for _, m := range c.members {
+		paths = append(paths, c.path(m.ID, authFile))
+	}
+	for _, path := range paths {
+		if keys, err := auth.Open(path); err == nil {
+			files = append(files, keys)
+		}
+	}
+	return files
+}
