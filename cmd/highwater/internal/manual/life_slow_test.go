@@ -12,7 +12,6 @@ import (
 )
 
 const (
-	changesPage    = "docs/operate/changes.md"
 	membershipPage = "docs/operate/membership.md"
 	securityPage   = "docs/operate/security.md"
 
@@ -38,6 +37,9 @@ responds_with() {
   curl -sS -o /dev/null -w '%{http_code}' --cacert "$HIGHWATER_TLS_CA" -H "Authorization: Bearer $3" \
     --resolve highwater.example:8400:$2 https://highwater.example:8400/v1/cluster | grep $1
 }
+keys_metric() {
+  curl -sS --cacert "$HIGHWATER_TLS_CA" -H "Authorization: Bearer $HIGHWATER_API_KEY" https://$1:8400/metrics | grep ^highwater_api_keys_info
+}
 settled() {
   local address key
   . cluster/operator.env
@@ -47,6 +49,7 @@ settled() {
     for key in $(cat accepted); do await responds_with 200 $address $key; done
     for key in $(cat revoked); do await responds_with 401 $address $key; done
   done
+  await '[ $(for address in $(addresses); do keys_metric $address; done | uniq | wc -l) = 1 ]'
   await 'highwater health --cluster > health 2>&1 && ! grep warning health'
   cat holder.log
   kill -0 $HOLDER
@@ -78,6 +81,9 @@ func (l *life) followFor(heading, example string, node int) {
 	l.t.Helper()
 	id := fmt.Sprint("n", node)
 	l.follow(membershipPage, []string{heading}, func(_, command string) string {
+		if strings.HasPrefix(command, "copy_files") {
+			return command
+		}
 		command = strings.ReplaceAll(command, example, id)
 		if strings.HasPrefix(command, "highwater node remove") {
 			return command + " | sed s/" + id + "/" + example + "/"
@@ -155,10 +161,12 @@ func TestClusterThatBeganAloneOutlivesItsMachines(t *testing.T) {
 		highwater key new --name application --right 'lease:*' --add-to cluster/keys > application`)
 	l.must(`highwater init --dir cluster --update | grep '^ *scp ' | bash -e
 		start 1; . cluster/operator.env; await healthy 1
+		cp -a cluster alone
 		highwater init --dir cluster --update n2=10.0.0.2 n3=10.0.0.3; setting HIGHWATER_RAFT_TIMEOUT=1s`)
 	l.change(changesPage, "Update and copy")
 	// While the others are down, nothing but its own member list tells the new n1 that it is not alone.
 	l.must(`start 2 3; . cluster/operator.env; publish; await healthy 3
+		highwater init --dir alone --update 2>&1 | grep 'n3 is a member, but was not in the directory'
 		highwater init --dir cluster --update | grep '^ *scp ' > copy
 		new_machine 1; rm n1/journal; bash -e copy; stop 2 3; start 1
 		await "grep 'waiting to form a cluster.*n2.*n3' n1/journal"
@@ -171,4 +179,25 @@ func TestClusterThatBeganAloneOutlivesItsMachines(t *testing.T) {
 		return command
 	})
 	l.must(`settled; [ "$(echo cluster/n?)" = "$(echo cluster/n{4,5,6})" ]; kill $HOLDER; wait $HOLDER || true`)
+}
+
+func TestLostDirectoryIsRebuiltAndItsOldCopiesAreNoticed(t *testing.T) {
+	t.Parallel()
+	l := life{shell: newMachines(t)}
+	l.setUpWithInit()
+	l.must(lifeFunctions + `start 1 2 3; publish; await healthy 3; hold
+		head -n 1 application > accepted; echo $HIGHWATER_API_KEY > revoked
+		METRIC=$(keys_metric 10.0.0.1); mv cluster lost
+		warns() { highwater init --dir $1 --update 2> warning && grep "$2" warning; }`)
+	l.change(changesPage, "Copy with sudo")
+	l.change(changesPage, "If the directory is lost")
+	l.must(`settled; [ "$(keys_metric 10.0.0.1)" != "$METRIC" ]; warns lost 'n3 has other API keys'`)
+	l.change(securityPage, "Rotate the join key or the operator's")
+	l.must(`settled; warns lost 'n3 at .* refuses'; cp -a cluster old-ca`)
+	l.change(securityPage, "Rotate the CA")
+	l.must(`warns old-ca "differs from this directory's CA"
+		sed -i s,/cluster/,/old-ca/, old-ca/operator.env; warns old-ca 'n3 at .* from another CA'
+		chmod -R a+r cluster`)
+	l.replaceMachine()
+	l.must(`[ -z "$(find n?/etc -type f -perm -o=r ! -name '*.crt')" ]; kill $HOLDER; wait $HOLDER || true`)
 }

@@ -10,7 +10,13 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-const byHandPage = "docs/operate/by-hand.md"
+const (
+	byHandPage  = "docs/operate/by-hand.md"
+	changesPage = "docs/operate/changes.md"
+)
+
+// copyFunction returns the manual's definition of copy_files.
+func copyFunction(t *testing.T) string { return readBlocks(t, changesPage)[0].commands[0] + "\n" }
 
 // newMachines returns a shell with the functions of testdata/machines.sh, and three machines that have only the package.
 func newMachines(t *testing.T, env ...string) *shell {
@@ -20,6 +26,7 @@ func newMachines(t *testing.T, env ...string) *shell {
 	}
 	sh := newShell(t, []string{"unshare", "--net", "--mount"}, env...)
 	sh.must(`. "$CHECKOUT/cmd/highwater/internal/manual/testdata/machines.sh"` + applicationFunctions)
+	sh.must(copyFunction(t))
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(sh.run("tail -n 15 n?/journal"))

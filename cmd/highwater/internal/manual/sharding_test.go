@@ -130,7 +130,7 @@ func (s *sharding) move(from, to shard, steps ...int) {
 	if len(blocks) != openTarget+1 {
 		s.Fatalf("the document has %d sh blocks", len(blocks))
 	}
-	script := shardStandIns + blocks[0].Text
+	script := shardStandIns + copyFunction(s.T) + blocks[0].Text
 	for name, c := range map[string]shard{"FROM": from, "TO": to} {
 		script += fmt.Sprintf("%s=%q\n", name, c.dir)
 		script += fmt.Sprintf("%s_NODES=%q\n", name, strings.Join(c.hosts, " "))
@@ -143,7 +143,7 @@ func (s *sharding) move(from, to shard, steps ...int) {
 	sh := exec.CommandContext(ctx, "bash", "-euc", script)
 	sh.Dir = s.dir
 	sh.Env = append(os.Environ(), "PATH="+filepath.Dir(testbin.Current(s))+":"+os.Getenv("PATH"))
-	if out, err := sh.CombinedOutput(); err != nil {
+	if out, err := sh.CombinedOutput(); err != nil || strings.Contains(string(out), nodesDiffer) {
 		s.Fatalf("%v\n%s", err, out)
 	}
 	s.awaitKey("billing", to)
