@@ -33,7 +33,7 @@ func TestPythonHoldsLeasesAndFencesWrites(t *testing.T) {
 	t.Parallel()
 	env := pythonDatabases(t)
 	unittest(t, env, "test_client", "test_errors", "test_scopes", "test_fenced", "test_outcomes", "test_eviction")
-	unittest(t, env, "test_current_reads", "test_sealing", "test_increments")
+	unittest(t, env, "test_current_reads", "test_sealing", "test_increments", "test_rollbacks")
 	run(t, env, python, testkit.Path("clients/python/tests/django_suite.py"))
 }
 

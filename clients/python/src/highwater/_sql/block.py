@@ -20,6 +20,7 @@ from .sqlite import SQLite
 _GUARDS: dict[str, type[Guard]] = {"postgresql": PostgreSQL, "mysql": MySQL, "mariadb": MySQL, "sqlite": SQLite}
 _READ_ONLY = "25006", "1792", "SQLITE_READONLY"
 _HARMLESS = "40001", *_READ_ONLY
+_OUT_OF_SYNC = "2014"  # mysqlclient has a result that was not read
 _MAY_HAVE_COMMITTED = "A fenced transaction may have committed under this lease."
 _in_use: dict[int, object] = {}  # by the ID of the connection
 _transactions: WeakValueDictionary[int, Transaction] = WeakValueDictionary()  # likewise
@@ -85,6 +86,7 @@ class Block:
         self.has_claimed = False
         self.committed_inside = False  # the application may have, so a later error does not imply a rollback
         self.closed_inside = False  # the application has closed the connection
+        self._abandoned = ""  # the note for its error, if it could not roll back
         self._transaction: Transaction | None = None
 
     def join(self, is_managed: bool) -> None:
@@ -183,6 +185,15 @@ class Block:
             self.closed_inside = drivers.was_closed(self._guard.origin.driver)
             self.committed_inside |= self.closed_inside or await self._guard.ended_before(error)
 
+    def abandon(self, close: Callable[[], object]) -> None:
+        """Close a connection on which the block's changes could not be rolled back."""
+        seal_attempt.dropped_work()
+        try:
+            close()
+            self._abandoned = "The rollback failed, so the connection was closed, which ends its whole transaction."
+        except Exception:
+            self._abandoned = "The rollback failed. You must close the connection, or its next commit saves the block."
+
     async def _enter_all(self, guard: Guard) -> None:
         for self._lease in self._leases:
             try:
@@ -225,6 +236,8 @@ class Block:
             yield
         except BaseException as error:
             is_drivers = drivers.is_database_error(error) and not isinstance(error, HighwaterError)
+            if self._abandoned:
+                error.add_note(self._abandoned)
             if self._stage == "committed":
                 error.add_note("The fenced transaction had already committed.")
             elif self.committed_inside:
@@ -255,6 +268,8 @@ class Block:
                 f"the database connection was lost while committing with token {token} for {resource!r}; "
                 "the outcome of the commit is unknown", resource=resource, token=token,
             )
+        if self._abandoned or code == _OUT_OF_SYNC:  # this side has closed the connection, as an ORM does too
+            return None
         # A server gives no reason for ending a session. Other SQLSTATEs, such as a timeout's, name another cause.
         if disconnected and self.has_claimed and re.fullmatch(r"|57P01|08...|0|1317|1927|20\d\d", code):
             return Evicted(

@@ -70,6 +70,19 @@ def is_closed(connection: Any) -> bool:
     return bool(getattr(connection, "closed", False) or not getattr(connection, "open", True))
 
 
+def close(connection: Any) -> None:
+    """Close a connection without waiting for its running statement."""
+    if hasattr(connection, "fetchrow"):  # asyncpg
+        connection.terminate()
+    elif hasattr(connection, "pgconn"):  # psycopg's own method can be a coroutine, or return it to its pool
+        connection.pgconn.finish()
+    else:
+        connection.close()
+    if hasattr(connection, "get_autocommit"):  # MySQL's drivers raise if the application then closes it too
+        close_again = connection.close
+        connection.close = lambda: close_again() if connection.open else None
+
+
 def was_closed(connection: Any) -> bool:
     """Report whether the application has closed the connection, as opposed to the server or the network."""
     if hasattr(connection, "executescript"):  # sqlite3

@@ -1,7 +1,7 @@
 """Fenced transactions on a driver's connection: psycopg 2 or 3, asyncpg, PyMySQL, mysqlclient or sqlite3."""
 
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, closing, contextmanager
+from contextlib import AsyncExitStack, contextmanager, suppress
 from typing import Any
 
 from .._holding import seal_attempt
@@ -34,8 +34,15 @@ def fenced(connection: Any, *leases: BaseLease) -> Iterator[Any]:
         BadRequest: The block cannot run safely, for example in a read-only transaction.
     """
     adapter = Connection(connection, database_of(connection), Block(leases))
-    with _fenced(adapter), adapter.watching_ends(), closing(connection.cursor()) as cursor:
-        yield cursor
+    with _fenced(adapter), adapter.watching_ends():
+        cursor = connection.cursor()
+        try:
+            yield cursor
+        except BaseException:
+            with suppress(Exception):  # must not hide the block's error
+                cursor.close()
+            raise
+        cursor.close()
 
 
 @async_scope

@@ -12,7 +12,7 @@ from .. import _strict
 from .._errors import BadRequest
 from .._holding import seal_attempt
 from .._holding.transaction import Fate, Transaction, Wait
-from .._sql import drivers, private
+from .._sql import drivers, private, rollback
 from .._sql.block import Block, exclusive, guard_for
 from .._sql.guard import Origin
 from .._sql.history import of_driver
@@ -113,7 +113,9 @@ class Connection:
         except BaseException as failure:
             await self._fail(failure)
             raise
-        return bool(self._manager and await self._leave_manager(None, None, None))
+        if self._manager:
+            await self._commit_manager()
+        return False
 
     async def query(self, sql: str, parameters: tuple[Any, ...] = ()) -> Sequence[Any]:
         cursor = self.driver.cursor()
@@ -166,7 +168,7 @@ class Connection:
             self._manager = manager = self.driver.transaction()
             try:
                 await manager.__aenter__() if self._is_async else manager.__enter__()
-            except asyncio.CancelledError:
+            except (asyncio.CancelledError, TimeoutError):
                 if not self._joins:
                     self._abandon()
                 raise
@@ -174,7 +176,11 @@ class Connection:
             await self.query("SAVEPOINT highwater")
         elif not self._was_open and (self.autocommit or self.database == "sqlite"):
             level = getattr(getattr(self.driver, "isolation_level", None), "name", "")  # psycopg adds it to each BEGIN
-            await self.query(f"BEGIN ISOLATION LEVEL {level.replace('_', ' ')}" if level else "BEGIN")
+            try:
+                await self.query(f"BEGIN ISOLATION LEVEL {level.replace('_', ' ')}" if level else "BEGIN")
+            except BaseException as error:  # an interrupted BEGIN may have reached the server
+                await self._roll_back(error)
+                raise
 
     def _abandon(self) -> None:
         """If the driver still counts a cancelled BEGIN, each later block is a savepoint that is never committed."""
@@ -183,6 +189,18 @@ class Connection:
 
     async def _leave_manager(self, *exception: Any) -> Any:
         return await self._manager.__aexit__(*exception) if self._is_async else self._manager.__exit__(*exception)
+
+    async def _commit_manager(self) -> None:
+        """A manager forgets its transaction or savepoint even if the commit timed out, or was never sent."""
+        try:
+            await self._leave_manager(None, None, None)
+        except BaseException:
+            async with rollback.closing_on_failure(self.block, self._guard):
+                if self._joins:
+                    raise  # the savepoint can no longer be rolled back
+                if not rollback.is_idle(self.driver):
+                    await self.query("ROLLBACK")
+            raise
 
     async def _end(self, verb: str) -> None:
         # Under autocommit some drivers ignore these methods. Inside `with`, psycopg2 must learn of the end.
@@ -198,14 +216,18 @@ class Connection:
 
     async def _roll_back(self, error: BaseException) -> bool:
         """Report whether the error was psycopg's request for a rollback, which is not raised further."""
-        with suppress(Exception):  # a broken connection must not hide the first error
+        async with rollback.closing_on_failure(self.block, self._guard):
             if self._manager:
-                return bool(await self._leave_manager(type(error), error, error.__traceback__))
+                is_handled = await self._leave_manager(type(error), error, error.__traceback__)
+                if hasattr(self.driver, "pgconn") and self.driver.pgconn.transaction_status == _ACTIVE:
+                    self.block.abandon(partial(drivers.close, self.driver))  # psycopg only logs a rollback's failure
+                return bool(is_handled)
             if self._joins:
                 await self.query("ROLLBACK TO SAVEPOINT highwater")
-                await self.query("RELEASE SAVEPOINT highwater")
-                if self.database == "mysql":
-                    await self.query("CALL fence.leave()")
+                with suppress(Exception):  # nothing is pending any more
+                    await self.query("RELEASE SAVEPOINT highwater")
+                    if self.database == "mysql":
+                        await self.query("CALL fence.leave()")
             elif not (self._was_open and self.block.withdrawn):
                 if self._was_open:
                     seal_attempt.dropped_work()

@@ -13,7 +13,7 @@ from .._errors import BadRequest
 from .._holding.lease import BaseLease
 from .._holding.transaction import Transaction
 from .._scope import scope
-from .._sql import drivers, private
+from .._sql import drivers, private, rollback
 from .._sql.block import Block, guard_for
 from .._sql.guard import Origin
 from .._sql.history import commits_on_mysql, of_driver
@@ -61,6 +61,11 @@ def _block(block: Block, leases: tuple[BaseLease, ...], using: str) -> Iterator[
         block.committed_inside |= commits_on_mysql(sql)
         return execute(sql, *arguments)
 
+    def close_if_pending(_kind: object, error: BaseException | None, _traceback: object) -> None:
+        """After a failed rollback to its savepoint, Django relies on an outer atomic block. There may be none."""
+        if error and connection.needs_rollback and complete(rollback.may_be_pending(block, guard, error)):
+            block.abandon(partial(drivers.close, session))  # Django's own close would let the next commit succeed
+
     def watch() -> Transaction:
         ended = Transaction(session, lambda: "" if connection.connection is session else "closed")
         # A task can be inside the transaction of the thread that runs its sync_to_async calls.
@@ -88,6 +93,8 @@ def _block(block: Block, leases: tuple[BaseLease, ...], using: str) -> Iterator[
         complete(guard.configure(connection.in_atomic_block))
         if in_test and not outer:
             cleanup.callback(withdraw_tokens, connection)
+        if not commits and not connection.in_atomic_block:
+            cleanup.push(close_if_pending)
         with transaction.atomic(using):
             if commits:
                 transaction.on_commit(block.committed, using)  # runs before the application's hooks, which can fail

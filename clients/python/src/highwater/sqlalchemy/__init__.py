@@ -26,6 +26,7 @@ from .._sql.history import History, of_driver
 from .._system.background import Job, complete
 from . import _commits, _reads, _recording, _routing, _unrecorded
 from ._objects import Objects
+from ._rollback import Rollback
 
 __all__ = ["fenced", "fenced_async"]
 
@@ -140,11 +141,13 @@ def _fenced(target: Any, leases: Sequence[BaseLease], sealing: bool = False) -> 
             _unrecorded.require_no_objects(target)
         explicit, was_open = _recording.is_explicit(target), target.in_transaction()
         interruptible = stack.enter_context(ExitStack())  # outlasts a rollback
+        rollback = Rollback(block)
         if not explicit:
-            transaction = stack.enter_context(_transaction(target, block))
+            transaction = stack.enter_context(_transaction(target, block, rollback))
         bind = {"bind": _routing.writer(session, _has_guard)} if session else {}
         connection: Any = session.connection(bind_arguments={**bind}) if session else target
         guard = _guard(target, connection, block, explicit, was_open)
+        rollback.bind(connection, guard)
         stack.enter_context(_invalidating(connection, guard.origin.driver))
         interruptible.enter_context(drivers.interruptible(guard.origin.driver))
         is_used = session and not guard.origin.empty and not _strict.ENABLED
@@ -159,12 +162,12 @@ def _fenced(target: Any, leases: Sequence[BaseLease], sealing: bool = False) -> 
             complete(block.enter(guard, objects.enter if objects else lambda: None))
         except BaseException:
             if explicit and not block.withdrawn:  # the outer block must not commit what is left of its transaction
-                _roll_back(target.get_transaction())
+                rollback.run(target.get_transaction())
             raise
         if objects:
             stack.enter_context(objects.watching())
         if explicit:  # after the claim, because this flushes
-            transaction = stack.enter_context(_savepoint(target, guard, bind))
+            transaction = stack.enter_context(_savepoint(target, guard, bind, rollback))
         complete(block.start())
         with _commits.watching(target, connection, block):
             yield
@@ -180,7 +183,7 @@ def _fenced(target: Any, leases: Sequence[BaseLease], sealing: bool = False) -> 
 
 
 @contextmanager
-def _transaction(target: Any, block: Block) -> Iterator[Any]:
+def _transaction(target: Any, block: Block, rollback: Rollback) -> Iterator[Any]:
     """Yield the implicit transaction or a new one, and clean up after a failure."""
     found = target.get_transaction()
     transaction = found or target.begin()
@@ -190,7 +193,7 @@ def _transaction(target: Any, block: Block) -> Iterator[Any]:
         if not block.withdrawn and (block.has_claimed or not isinstance(error, Refusal)):
             if found:
                 seal_attempt.dropped_work()
-            _roll_back(target.get_transaction())
+            rollback.run(target.get_transaction())
         elif not found:
             transaction.close()  # unlike a rollback, this does not expire a Session's objects
         raise
@@ -208,7 +211,7 @@ def _invalidating(connection: Any, driver: Any) -> Iterator[None]:
 
 
 @contextmanager
-def _savepoint(target: Any, guard: Guard, bind: dict[str, Any]) -> Iterator[Any]:
+def _savepoint(target: Any, guard: Guard, bind: dict[str, Any], rollback: Rollback) -> Iterator[Any]:
     outer, savepoint = target.get_transaction(), None
     try:
         savepoint = target.begin_nested()
@@ -220,19 +223,13 @@ def _savepoint(target: Any, guard: Guard, bind: dict[str, Any]) -> Iterator[Any]
         inner = None
         while savepoint and savepoint.is_active and target.get_nested_transaction() not in (savepoint, inner):
             inner = target.get_nested_transaction()
-            _roll_back(inner)
-        _roll_back(savepoint)
+            rollback.run(inner)
+        rollback.run(savepoint)
         with suppress(Exception):
             complete(guard.leave())
         if target.get_transaction() is not outer:  # the block began this one, which has no token
-            _roll_back(target.get_transaction())
+            rollback.run(target.get_transaction())
         raise
-
-
-def _roll_back(transaction: Any) -> None:
-    if transaction:
-        with suppress(Exception):  # a broken connection must not hide the first error
-            transaction.rollback()
 
 
 def _commit(session: Any, transaction: Any, finish: Callable[[], None]) -> None:

@@ -15,7 +15,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from .._errors import BadRequest
 from .._scope import async_scope, scope
 from .._sql.suspension import Run, Suspension
-from ..sqlalchemy import _has_guard, _is_async, _recording, _roll_back, _routing, _through_run_sync
+from ..sqlalchemy import _has_guard, _is_async, _recording, _routing, _through_run_sync
 
 __all__ = ["unguarded", "unguarded_async"]
 
@@ -94,6 +94,12 @@ async def unguarded_async(target: Any, *, forget_marks: bool = False) -> AsyncIt
             target = await stack.enter_async_context(target() if callable(target) else target.connect())
         async with _through_run_sync(target, lambda blocking: unguarded(blocking, forget_marks=forget_marks)):
             yield target
+
+
+def _roll_back(transaction: Any) -> None:
+    if transaction:
+        with suppress(Exception):  # a broken connection must not hide the first error
+            transaction.rollback()
 
 
 def _require_test_database(database: str, run: Run) -> None:

@@ -1,0 +1,58 @@
+"""What follows a rollback that has failed.
+
+On a connection that stayed in the block's transaction, the next commit would save the block's changes, and a later
+write under autocommit would be lost. But a rollback also fails if the server has already rolled back, as after a
+deadlock, and the application may then retry on that connection.
+"""
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from typing import Any
+
+from . import drivers
+from .block import Block
+from .guard import Guard
+from .mysql import MySQL, has_begun
+from .postgresql import PostgreSQL
+
+_IDLE = 0  # a transaction state of libpq
+
+
+@asynccontextmanager
+async def closing_on_failure(
+    block: Block, guard: Guard, close: Callable[[], object] | None = None,
+) -> AsyncIterator[None]:
+    """Enclose a rollback. Its error must not hide the block's, so only an interruption is raised."""
+    try:
+        yield
+    except BaseException as failure:
+        if await may_be_pending(block, guard, failure):
+            block.abandon(close or (lambda: drivers.close(guard.origin.driver)))
+        if not isinstance(failure, Exception):
+            raise
+
+
+async def may_be_pending(block: Block, guard: Guard, failure: BaseException) -> bool:
+    """Report whether the connection may still have changes that the failed rollback should have undone."""
+    driver, code = guard.origin.driver, drivers.code(failure)
+    if drivers.is_disconnected(driver, failure) or drivers.was_closed(driver) or is_idle(driver):
+        return False
+    if isinstance(guard, PostgreSQL):  # the server's error has aborted the transaction, which its owner must end
+        return not (code and guard.origin.joined)
+    if code != "1305" and "no such savepoint" not in str(failure):
+        return True
+    # The savepoint ended with its transaction, but the block may have begun another.
+    if block.committed_inside:  # its error promises no rollback, and the application ends that transaction
+        return False
+    with suppress(Exception):  # an ORM can refuse statements until the application has rolled back
+        return not isinstance(guard, MySQL) or await has_begun(guard.query)
+    return False
+
+
+def is_idle(driver: Any) -> bool:
+    """Report whether the driver knows that it is outside a transaction. Those of MySQL do not after an error."""
+    if hasattr(driver, "executescript"):  # sqlite3
+        return not driver.in_transaction
+    if hasattr(driver, "fetchrow"):  # asyncpg
+        return not driver.is_in_transaction()
+    return getattr(getattr(driver, "info", None), "transaction_status", None) == _IDLE
