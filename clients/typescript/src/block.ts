@@ -8,8 +8,9 @@ import * as validate from "./validate.js";
 /**
  * "elsewhere" means that another statement ended the transaction, or that it is open on another connection.
  * "disconnected" means that the server cannot be asked.
+ * "open" means that the rollback failed, and that only the caller can close the connection.
  */
-export type Outcome = "committed" | "aborted" | "elsewhere" | "disconnected";
+export type Outcome = "committed" | "aborted" | "elsewhere" | "disconnected" | "open";
 
 export const ROLLED_BACK = "the transaction was rolled back because a statement failed or ended it";
 
@@ -19,7 +20,10 @@ export interface Transaction {
   /** Runs after the callback. If it rejects, no COMMIT is sent. */
   leave(): Promise<void>;
   commit(): Promise<Outcome>;
-  /** Never rejects, and sends nothing unless `open` began a transaction. */
+  /**
+   * Never rejects, and sends nothing unless `open` began a transaction. If ROLLBACK fails, it closes the connection,
+   * whose next user would otherwise continue the transaction.
+   */
   rollback(cause?: unknown): Promise<Outcome>;
 }
 
@@ -67,6 +71,7 @@ export class Block {
     });
     if (outcome === "committed") return;
     if (outcome === "aborted") throw cause ?? new HighwaterError(ROLLED_BACK);
+    if (outcome === "open") throw leftOpen(cause ?? new HighwaterError(ROLLED_BACK));
     // node-postgres refuses a statement on a closed client without sending it.
     if (/not queryable/.test(serverError(cause).message)) throw sessionEnded(this.broken ?? cause, this.leases[0]);
     const why = outcome === "elsewhere" ? "transaction ended elsewhere or is still open" : "database session ended";
@@ -75,6 +80,7 @@ export class Block {
 
   /** Returns the error of a block that failed before its COMMIT. */
   private explain(error: unknown, outcome: Outcome): unknown {
+    if (outcome === "open") return leftOpen(error);
     if (outcome === "committed" || outcome === "elsewhere") {
       const state = outcome === "elsewhere" ? "ended elsewhere or is still open" : "was committed by another statement";
       return new OutcomeUnknown(`the block failed, but its transaction ${state}: ${String(error)}`, { cause: error });
@@ -82,6 +88,11 @@ export class Block {
     if (outcome === "aborted" || (error !== this.broken && !endsSession(error))) return error;
     return sessionEnded(serverError(error).state ? error : this.broken ?? error, this.leases[0]);
   }
+}
+
+function leftOpen(cause: unknown): OutcomeUnknown {
+  const message = "the rollback failed, so you must close the connection, or its next user can commit the failed block";
+  return new OutcomeUnknown(`${message}: ${String(cause)}`, { cause });
 }
 
 export function sessionEnded(cause: unknown, { resource, token }: Lease): HighwaterError {

@@ -36,7 +36,8 @@ export type Row = Record<string, string | null | undefined>;
 export type Emitter = Partial<Record<"on" | "off", (event: "error", listener: (error: unknown) => void) => unknown>>;
 
 export const NOT_ONE_CONNECTION = "connection must be one client of node-postgres or mysql2/promise, such as the " +
-  "result of pool.connect() or pool.getConnection(); with an ORM or postgres.js, call present() in its transaction";
+  "result of pool.connect() or pool.getConnection(). With an ORM or postgres.js on PostgreSQL, call present() in " +
+  "its transaction; on MariaDB or MySQL, take a mysql2 connection from the ORM, and pass connection.promise()";
 
 export function has(value: unknown, method: string): boolean {
   return typeof (value as Record<string, unknown> | undefined)?.[method] === "function";

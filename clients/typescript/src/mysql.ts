@@ -70,8 +70,10 @@ export class MysqlTransaction implements Transaction {
     const succeeds = (text: string): Promise<boolean> => this.connection.query(text).then(() => true, () => false);
     const undone = this.state === "claiming" || isOneOf(cause, DEADLOCK, OUTDATED) ||
       await succeeds("RELEASE SAVEPOINT highwater");
-    if (!await succeeds("ROLLBACK")) return !undone && wasClosed(this.connection) ? "elsewhere" : "disconnected";
-    return undone ? "aborted" : "elsewhere";
+    if (await succeeds("ROLLBACK")) return undone ? "aborted" : "elsewhere";
+    const outcome = !undone && wasClosed(this.connection) ? "elsewhere" : "disconnected";
+    this.connection.destroy();
+    return outcome;
   }
 
   private claim({ resource, token, holder }: Lease): Promise<unknown> {

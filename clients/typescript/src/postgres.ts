@@ -4,12 +4,13 @@
 import { endsSession, type Outcome, ROLLED_BACK, sessionEnded, type Transaction } from "./block.js";
 import { claimAll, enterCall, enterOn } from "./claims.js";
 import { CommitWatch } from "./commits.js";
-import { firstRow, NOT_ONE_CONNECTION, type Queryable, type Row, serverError } from "./drivers.js";
+import { firstRow, has, NOT_ONE_CONNECTION, type Queryable, type Row, serverError } from "./drivers.js";
 import { BadRequest, HighwaterError } from "./errors.js";
 import type { Lease } from "./lease.js";
 
 const MAX_BEGINS = 3; // per block, before its callback runs
 const IN_TRANSACTION = "connection must not be in a transaction already; use present() to join one";
+const MARKER = "highwater.in_transaction";
 const CURRENT_ID = "pg_current_xact_id()::text AS id";
 const ISOLATION = "current_setting('transaction_isolation') AS isolation";
 const IS_FIRST = "(now() = statement_timestamp())::text AS first";
@@ -24,6 +25,13 @@ function isClient(connection: Queryable): boolean {
   return "connectionParameters" in connection;
 }
 
+/** Reports false for a wrapper. It does not wait for the server: a pool already drops a client that is closing. */
+function close(connection: Queryable): boolean {
+  if (!isClient(connection) || !has(connection, "end")) return false;
+  (connection as Queryable & { end(done: () => void): void }).end(() => {});
+  return true;
+}
+
 /** Refuses anything but one connection outside a transaction. */
 export async function requireIdle(connection: Queryable): Promise<void> {
   if (!isClient(connection)) return void await requireIdleWrapper(connection);
@@ -31,32 +39,48 @@ export async function requireIdle(connection: Queryable): Promise<void> {
 }
 
 /**
- * To the server, a pool with one free connection looks like one connection. But an idle node-postgres client converts a
- * statement's values before `query` returns, whereas a pool first waits for a connection. Returns the isolation level.
+ * Refuses a wrapper unless it forwards to one client that is outside a transaction, and returns its isolation level.
+ * Through a pool, BEGIN and COMMIT could reach different connections. The server cannot tell us which it is, because a
+ * pool with one free connection looks like one client. So this sends two probes together, and watches when they start.
  */
 async function requireIdleWrapper(wrapper: Queryable): Promise<Row[string]> {
-  const probe = async () => {
-    let converted = false;
-    const toPostgres = (): string => {
-      converted = true;
-      return "highwater.in_transaction";
-    };
-    const pending = wrapper.query(
-      `SELECT pg_backend_pid()::text AS pid, current_setting($1, true) AS nested, ${ISOLATION}`, [{ toPostgres }],
-    );
-    const immediate = converted, result = await pending, { pid, nested, isolation } = firstRow(result);
-    return { immediate, pid, nested, isolation, stub: !converted && !pid && Array.isArray(result?.rows) };
-  };
-  await wrapper.query("SELECT set_config('highwater.in_transaction', 'on', true)");
-  const [first, second] = await Promise.all([probe(), probe()]).catch((cause) => {
+  // A local setting ends with its transaction, so a probe sees this one only if the caller has a transaction open.
+  await wrapper.query(`SELECT set_config('${MARKER}', 'on', true)`);
+  const [first, second] = await Promise.all([probe(wrapper), probe(wrapper)]).catch((cause) => {
     throw endsSession(cause) ? cause : new BadRequest(NOT_ONE_CONNECTION, { cause });
   });
-  if (first.stub) return undefined; // a unit test's, with no database behind it
-  // One client queues the second statement, unless it pipelines. Behind PgBouncer, its backend can change.
-  const single = first.pid && first.immediate && (!second.immediate || first.pid === second.pid);
-  if (!single) throw new BadRequest(NOT_ONE_CONNECTION);
-  if (first.nested === "on") throw new BadRequest(IN_TRANSACTION);
-  return first.isolation;
+  if (first.isStub) return undefined;
+  // An idle client starts a statement at once, whereas a pool first waits for a connection.
+  const reachesClient = first.startedAtOnce && Boolean(first.row.pid);
+  // One client queues the second probe or, if it pipelines, sends it to the same server process. Comparing only the
+  // processes would refuse a client behind PgBouncer.
+  const reachesAnother = second.startedAtOnce && first.row.pid !== second.row.pid;
+  if (!reachesClient || reachesAnother) throw new BadRequest(NOT_ONE_CONNECTION);
+  if (first.row.nested === "on") throw new BadRequest(IN_TRANSACTION);
+  return first.row.isolation;
+}
+
+interface Probe {
+  row: Row;
+  /** The driver started the statement before `query` returned. */
+  startedAtOnce: boolean;
+  /** The wrapper belongs to a unit test, and has no driver behind it. */
+  isStub: boolean;
+}
+
+/** node-postgres calls a parameter's `toPostgres` method when it starts the statement, which reveals that moment. */
+async function probe(wrapper: Queryable): Promise<Probe> {
+  let started = false;
+  const toPostgres = (): string => {
+    started = true;
+    return MARKER;
+  };
+  const pending = wrapper.query(
+    `SELECT pg_backend_pid()::text AS pid, current_setting($1, true) AS nested, ${ISOLATION}`, [{ toPostgres }],
+  );
+  const startedAtOnce = started;
+  const result = await pending, row = firstRow(result);
+  return { row, startedAtOnce, isStub: !started && !row.pid && Array.isArray(result?.rows) };
 }
 
 /**
@@ -149,25 +173,25 @@ export class PostgresTransaction implements Transaction {
   async rollback(): Promise<Outcome> {
     if (!this.begun) return "aborted";
     const hadEnded = this.isUnwatched && await this.hasEnded();
-    const isConnected = await this.sendRollback();
+    const sent = await this.sendRollback();
     this.watch?.stop();
+    if (sent === "open") return sent;
     if (hadEnded || this.watch?.sawCommit) return "elsewhere";
-    if (isConnected) return this.outcome("aborted");
+    if (sent === "aborted") return this.outcome("aborted");
     // A session that ended before the transaction had an ID had presented no token, so it was not evicted.
     return this.id ? "disconnected" : "aborted";
   }
 
-  /**
-   * Reports whether ROLLBACK succeeded. If it gets an eviction's error, node-postgres has not seen the socket close yet,
-   * and its pool would lend the connection again. A further statement fails only once it has.
-   */
-  private async sendRollback(): Promise<boolean> {
+  private async sendRollback(): Promise<"aborted" | "disconnected" | "open"> {
     try {
       await this.connection.query("ROLLBACK");
-      return true;
+      return "aborted";
     } catch (error) {
-      if (endsSession(error)) await this.connection.query("SELECT 1").catch(() => {});
-      return false;
+      if (!endsSession(error)) return close(this.connection) ? "disconnected" : "open";
+      // After an eviction's error, node-postgres has not seen the socket close yet, and its pool would lend the
+      // connection again. A further statement fails only once it has.
+      await this.connection.query("SELECT 1").catch(() => {});
+      return "disconnected";
     }
   }
 

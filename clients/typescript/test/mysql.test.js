@@ -53,7 +53,7 @@ scenario("an open transaction is refused, and neither committed nor rolled back"
 });
 
 scenario("the callback API, a nested block and present are refused", async ({ db, lease }) => {
-  await assert.rejects(fenced(db.connection, lease, assert.fail), { name: "BadRequest", message: /mysql2\/promise/ });
+  await assert.rejects(fenced(db.connection, lease, assert.fail), { name: "BadRequest", message: /\.promise\(\)/ });
   await fenced(db, lease, () => assert.rejects(fenced(db.connection.promise(), lease, assert.fail), BadRequest));
   await assert.rejects(present(db, lease), BadRequest);
 });
@@ -100,6 +100,14 @@ scenario("concurrent first blocks of one lease all commit", async (s) => {
 scenario("a session that ends during a statement is Evicted", async (s) => {
   await assert.rejects(fenced(s.db, s.lease, () => s.write(1).then(() => s.db.query("KILL CONNECTION_ID()"))), Evicted);
   assert.deepEqual(await s.amounts(), []);
+});
+
+scenario("a connection whose ROLLBACK fails is closed", async ({ db, lease, write, amounts }) => {
+  const query = db.query.bind(db);
+  db.query = (text, values) => query(text === "ROLLBACK" ? "KILL QUERY CONNECTION_ID()" : text, values);
+  await assert.rejects(fenced(db, lease, () => write(1).then(() => Promise.reject(new RangeError()))), RangeError);
+  await assert.rejects(db.commit(), /closed state/);
+  assert.deepEqual(await amounts(), []);
 });
 
 scenario("a foreign lock makes the guard busy, and a cancelled seal closes its connection", async (s) => {

@@ -219,6 +219,36 @@ scenario("a session that ends just before ROLLBACK does not reach the pool's nex
   }
 });
 
+/** Starts a statement that waits for `admin`, after which every statement of `db` reaches its query_timeout. */
+async function stall(db, admin) {
+  await admin.query("SELECT pg_advisory_lock($1)", [db.processID]);
+  db.connectionParameters.query_timeout = 20;
+  await db.query("SELECT pg_advisory_lock($1)", [db.processID]);
+}
+
+for (const [statement, onTimeout, expected] of [
+  ["ROLLBACK", undefined, { name: "Error", message: "Query read timeout" }],
+  ["COMMIT", () => {}, OutcomeUnknown],
+]) {
+  scenario(`a client whose ${statement} times out leaves its pool`, async (s) => {
+    const pool = new pg.Pool({ connectionString: POSTGRES_URL, max: 1 }), db = await pool.connect();
+    try {
+      const work = () => s.write(1, db).then(() => stall(db, s.admin)).catch(onTimeout);
+      await assert.rejects(fenced(db, s.lease, work).finally(() => db.release()), expected);
+      assert.equal(pool.totalCount, 0);
+      await s.expectAmounts();
+    } finally {
+      await pool.end();
+    }
+  });
+
+  scenario(`the caller is told to close a wrapper whose ${statement} times out`, async ({ db, admin, lease }) => {
+    await assert.rejects(fenced(wrap(db), lease, () => stall(db, admin).catch(onTimeout)), {
+      name: "OutcomeUnknown", message: /must close the connection.*Query read timeout/,
+    });
+  });
+}
+
 scenario("a session that ends during COMMIT is an unknown outcome", async ({ db, lease }) => {
   await db.query(`CREATE TEMPORARY TABLE fatal (n int);
     CREATE FUNCTION pg_temp.exit() RETURNS trigger LANGUAGE plpgsql

@@ -16,7 +16,7 @@ const { POSTGRES_URL, MYSQL_URL, PRISMA_MODULES } = process.env;
 const columns = { invoice: { type: "text", primary: true }, amount: { type: "int", primary: true } };
 const entities = ["payments", "notes"].map((name) => new EntitySchema({ name, columns }));
 
-// insert takes a transaction's handle or the library's pool. `own` means that the recipe uses fenced.
+// insert takes a transaction's handle or the library's pool. `own` means that the pool is a driver's.
 const LIBRARIES = {
   pg: {
     own: true,
@@ -46,6 +46,12 @@ const LIBRARIES = {
   },
   postgres: { insert: (tx, table, row) => tx`INSERT INTO ${tx(table)} ${tx(row)}`, close: (db) => db.end() },
   "@prisma": { insert: (tx, table, data) => tx[table].create({ data }), close: (db) => db.$disconnect() },
+  "knex-mysql2": {
+    url: MYSQL_URL,
+    evicted: Evicted,
+    insert: (on, table, row, db) => (on === db ? db(table) : db(table).connection(on)).insert(row),
+    close: (db) => db.destroy(),
+  },
 };
 assert.deepEqual([...recipes.keys()], Object.keys(LIBRARIES));
 if (parseInt(process.versions.node) < 22) delete LIBRARIES.kysely; // which requires it
@@ -76,13 +82,13 @@ const SCENARIOS = {
     await assert.rejects(other.guarded(old, pay(1)), { name: "StaleToken" });
   },
 
-  async "an evicted worker survives"({ open, resource, pay, expect, own }) {
+  async "an evicted worker survives"({ open, resource, pay, expect, evicted }) {
     const [stalled, successor] = [await open(), await open()], old = newClient().takeOver(resource);
     let succession;
     await assert.rejects(stalled.guarded(old, async (tx) => {
       await pay(1)(tx);
       await (succession = successor.hold(newClient(), resource, pay(2)));
-    }), own ? Evicted : Error);
+    }), evicted);
     await succession; // a library may reject before the callback has returned
     await assert.rejects(stalled.guarded(old, pay(3)), { name: "StaleToken" });
     await stalled.hold(newClient(), resource, pay(4));
@@ -134,19 +140,21 @@ const SCENARIOS = {
 for (const url of [POSTGRES_URL, MYSQL_URL]) await observe(url, "CREATE TABLE notes (invoice text, amount int)");
 
 describe("recipes", { concurrency: true }, () => {
-  for (const [name, { insert, close, own, url = POSTGRES_URL }] of Object.entries(LIBRARIES)) {
+  for (const [name, { insert, close, own, evicted = own ? Evicted : Error, url = POSTGRES_URL }] of Object.entries(LIBRARIES)) {
     test(name, { concurrency: 1 }, async (t) => {
       const recipe = await load(name);
       for (const [index, [title, scenario]] of Object.entries(SCENARIOS).entries()) {
         const invoice = `${name}-${index}`;
+        let opened;
         await t.test(title, (t) => scenario({
           own,
+          evicted,
           resource: `invoices/${invoice}`,
-          pay: (amount) => (tx) => insert(tx, "payments", { invoice, amount }),
-          note: (amount) => (tx) => insert(tx, "notes", { invoice, amount }),
+          pay: (amount) => (tx) => insert(tx, "payments", { invoice, amount }, opened.db),
+          note: (amount) => (tx) => insert(tx, "notes", { invoice, amount }, opened.db),
           async open(max = 1) {
-            const opened = await recipe(url, max, entities);
-            t.after(() => close(opened.db));
+            const { db } = opened = await recipe(url, max, entities);
+            t.after(() => close(db));
             return opened;
           },
           async expect(table, amounts) {
