@@ -81,6 +81,21 @@ class Outcomes(unittest.TestCase):
                         writer.target.commit()
                 self.assertEqual(writer.committed(), [1])
 
+    def test_the_statements_that_a_block_and_a_seal_add_on_mariadb(self) -> None:
+        def received() -> int:
+            cursor.execute("SHOW SESSION STATUS LIKE 'Questions'")
+            return int(cursor.fetchone()[1])
+
+        with ExitStack() as stack:
+            writer = dbapi(stack, "mysql", partial(CONNECT["mysql"], autocommit=True))
+            cursor, others = writer.target.cursor(), len(["BEGIN", "COMMIT", "SHOW"])
+            start = received()
+            with client.hold(uuid.uuid4().hex, seal=writer.target) as lease:
+                sealed = received()
+                with writer.fenced(lease):
+                    pass
+            self.assertEqual((sealed - start - others, received() - sealed - others), (4, 7))
+
     def test_django_keeps_a_wrapper_that_the_block_adds(self) -> None:
         def wrapper(execute: Callable[..., Any], *arguments: Any) -> Any:
             return execute(*arguments)

@@ -15,7 +15,7 @@ from .._system.background import Job
 from .history import History
 
 Query: TypeAlias = Callable[[str, tuple[Any, ...]], Awaitable[Sequence[Any]]]
-"""Runs a statement with %s placeholders, and returns its first row, which is empty if there is none."""
+"""Runs a statement with %s placeholders, and returns the values of all its rows in one sequence."""
 
 EnterAll: TypeAlias = Callable[[], Awaitable[None]]
 Outcome: TypeAlias = Literal["open", "committed", "unknown"]

@@ -10,7 +10,7 @@ from .._errors import BadRequest, HighwaterError
 from .._holding.lease import BaseLease
 from . import drivers
 from .guard import EnterAll, Guard, Outcome, Query, claim, outdated
-from .history import commits_on_mysql
+from .history import commits_on_mysql, text
 
 
 class MySQL(Guard):
@@ -22,7 +22,7 @@ class MySQL(Guard):
     # Each server runs one of the comments. MySQL does not show whether a transaction is open.
     _MAY_HAVE_SNAPSHOT = (
         "SELECT /*M! @@in_transaction AND @@tx_isolation */ /*!80000 @@transaction_isolation */ = 'REPEATABLE-READ', "
-        "CONCAT_WS(' ', @@hostname, @@port, @@socket)"
+        "CONCAT_WS(' ', @@hostname, @@port, @@socket), 0 /*M! + 1 */ AS is_mariadb"
     )
     # MariaDB can refuse to lock a row that has changed since the snapshot, and does so by default from 11.6.
     _CHECK_SNAPSHOT = "SET STATEMENT innodb_snapshot_isolation = ON FOR "
@@ -43,6 +43,8 @@ class MySQL(Guard):
         "SELECT 1 /*M! FROM information_schema.routines "
         "WHERE routine_schema = 'fence' AND routine_name = 'is_cooperative' */"
     )
+    _LEAVE = "CALL fence.leave()"
+    _is_mariadb = True  # until the server has said otherwise
     _prefix = ""  # of the statement that makes a claim
     _open_at_commit: bool | None = None  # whether the transaction lasted until the block first called commit
 
@@ -63,7 +65,7 @@ class MySQL(Guard):
 
     async def present(self, leases: Sequence[BaseLease], enter_all: EnterAll) -> None:
         origin = self.origin
-        may_have_snapshot, self.database = await self.query(self._MAY_HAVE_SNAPSHOT, ())
+        may_have_snapshot, self.database, self._is_mariadb = await self.query(self._MAY_HAVE_SNAPSHOT, ())
         if origin.fresh or not may_have_snapshot:
             await enter_all()
         elif origin.empty:
@@ -100,7 +102,7 @@ class MySQL(Guard):
             await self.query("ROLLBACK AND CHAIN", ())
         elif (await self.query("SELECT @@innodb_rollback_on_timeout", ()))[0]:
             raise HighwaterError("the server may have rolled the transaction back")
-        await self.leave()
+        await self.query(self._LEAVE, ())
 
     async def _can_restart(self) -> bool:
         history = self.origin.history
@@ -110,7 +112,7 @@ class MySQL(Guard):
         if history.complete:
             return not calls or not await self.query(self._STORED, (",".join(calls),))
         # These count the rows that the connection has ever written.
-        return not any([await self._count(f"Handler_{kind}") for kind in ("write", "update", "delete")])
+        return not any(await self._counts("Handler_write", "Handler_update", "Handler_delete"))
 
     async def _require_current_snapshot(self, lease: BaseLease) -> None:
         """Make a claim that leaves the mark as the snapshot shows it, or that creates the first mark.
@@ -177,7 +179,9 @@ class MySQL(Guard):
         await _call(lambda sql, parameters: self.query(self._prefix + sql, parameters), lease, evict=True)
 
     async def watch(self) -> None:
-        self._commits, self._rollbacks = await self._count("Com_commit"), await self._count("Handler_rollback")
+        if self.origin.empty:  # nothing runs that could end the transaction
+            return
+        self._commits, self._rollbacks = await self._counts("Com_commit", "Handler_rollback")
         await self.query(f"SAVEPOINT highwater_{id(self)}", ())
 
     async def before_commit(self) -> None:
@@ -192,17 +196,17 @@ class MySQL(Guard):
     async def outcome(self) -> Outcome:
         if self._open_at_commit:
             return "committed"
-        if await self._release():
+        if self.origin.empty or await self._release():
             return "open"
         # A COMMIT statement also succeeds after a rollback. The counter includes the rollback of one failed statement.
-        lost_nothing = await self._count("Handler_rollback") == self._rollbacks
-        return "committed" if lost_nothing and await self._ran_commit() else "unknown"
+        commits, rollbacks = await self._counts("Com_commit", "Handler_rollback")
+        return "committed" if rollbacks == self._rollbacks and commits != self._commits else "unknown"
 
     async def ended_before(self, error: BaseException) -> bool:
         if self._open_at_commit is not None:
             return True
         if drivers.code(error) in ("1020", "1213"):  # an outdated snapshot or a deadlock, which itself rolls back
-            return await self._ran_commit()
+            return await self._count("Com_commit") != self._commits
         return not await self._release()
 
     async def _release(self) -> bool:
@@ -215,14 +219,19 @@ class MySQL(Guard):
             return False
         return True
 
-    async def _ran_commit(self) -> bool:
-        return await self._count("Com_commit") != self._commits
-
     async def leave(self) -> None:
-        await self.query("CALL fence.leave()", ())
+        # A claim ends with its transaction. MySQL identifies that exactly, whereas MariaDB's guard has to infer it.
+        if self.origin.joined or self._is_mariadb:
+            await self.query(self._LEAVE, ())
 
     async def _count(self, counter: str) -> int:
-        return int((await self.query(f"SHOW SESSION STATUS LIKE '{counter}'", ()))[1])
+        return (await self._counts(counter))[0]
+
+    async def _counts(self, *counters: str) -> list[int]:
+        names = ", ".join(f"'{counter}'" for counter in counters)
+        values = await self.query(f"SHOW SESSION STATUS WHERE Variable_name IN ({names})", ())
+        found = dict(zip(map(text, values[::2]), values[1::2], strict=True))
+        return [int(found[counter.lower()]) for counter in counters]
 
 
 async def has_begun(query: Query) -> bool:

@@ -127,8 +127,8 @@ class Connection:
             elif any(kind.__name__.endswith("RawCursor") for kind in cursor.__class__.__mro__):  # of psycopg
                 sql = _numbered(sql, parameters)
             await _result(cursor.execute(sql, parameters))
-            row = await _result(cursor.fetchone()) if cursor.description or sql.startswith("SELECT") else None
-            return list(row.values()) if isinstance(row, dict) else row or ()
+            rows = await _result(cursor.fetchall()) if cursor.description or sql.startswith("SELECT") else ()
+            return [value for row in rows for value in (row.values() if isinstance(row, dict) else row)]
         finally:
             await _result(cursor.close())
 
@@ -268,7 +268,7 @@ class Asyncpg(Connection):
         self.driver, self.database, self.block, self._is_async, self.autocommit = driver, database, block, True, True
 
     async def query(self, sql: str, parameters: tuple[Any, ...] = ()) -> Sequence[Any]:
-        return tuple(await self.driver.fetchrow(_numbered(sql, parameters), *parameters) or ())
+        return [value for row in await self.driver.fetch(_numbered(sql, parameters), *parameters) for value in row]
 
     def _is_managed(self) -> bool:
         return bool(private.asyncpg_managed(private.asyncpg_transaction(self.driver)))

@@ -55,7 +55,7 @@ def _block(block: Block, leases: tuple[BaseLease, ...], using: str) -> Iterator[
     async def query(sql: str, parameters: tuple[Any, ...]) -> Sequence[Any]:
         with connection.cursor() as cursor:
             cursor.execute(sql, parameters)
-            return cursor.description and cursor.fetchone() or ()
+            return [value for row in cursor.fetchall() for value in row] if cursor.description else ()
 
     def note_commit(execute: Callable[..., Any], sql: str, *arguments: Any) -> Any:
         block.committed_inside |= commits_on_mysql(sql)
@@ -83,7 +83,7 @@ def _block(block: Block, leases: tuple[BaseLease, ...], using: str) -> Iterator[
         block.join(connection.in_atomic_block and connection.commit_on_exit)
     guard = guard_for(connection.vendor, query, Origin(
         connection, session, of_driver(session), fresh=commits, joined=not commits, watch=None if in_test else watch,
-        covered=leases if in_test else outer, in_savepoint=not commits,
+        covered=leases if in_test else outer, in_savepoint=not commits, empty=block.sealing and commits,
         connect=lambda: closing(connection.get_new_connection(connection.get_connection_params())),
     ))
     if router.routers and not isinstance(router.routers[0], _ReadFromWriter):

@@ -262,7 +262,7 @@ def _has_changes(session: Any) -> bool:
 async def _query(connection: Any, sql: str, parameters: tuple[Any, ...]) -> Sequence[Any]:
     named = {f"p{i}": value for i, value in enumerate(parameters)}
     result = connection.execute(text(sql % tuple(f":{name}" for name in named)), named)
-    return result.returns_rows and result.first() or ()
+    return [value for row in result for value in row] if result.returns_rows else ()
 
 
 def _history(connection: Any) -> History:
