@@ -30,6 +30,8 @@ func TestBlocksReportWhatWasSaved(t *testing.T) {
 						checkEachStatement(t, db, helper)
 					case "unpooled", "druid":
 						checkWithoutProxy(t, db, helper)
+					case "pooled":
+						blocktest.CheckExcept(t, db, helper, blocktest.Result.DeadlockHidesCommit)
 					default:
 						blocktest.Check(t, db, helper)
 					}
@@ -54,14 +56,14 @@ func TestBlocksReportWhatWasSaved(t *testing.T) {
 func checkWithoutProxy(t *testing.T, db *blocktest.Database, helper blocktest.Helper) {
 	blocktest.CheckExcept(t, db, helper, func(r blocktest.Result) bool {
 		caughtEviction := r.Outcome == blocktest.Unknown && strings.Contains(strings.Join(r.Steps, " "), "evict error")
-		return caughtEviction || db.Kind == "postgresql" && r.HidesCommit()
+		return caughtEviction || r.DeadlockHidesCommit() || db.Kind == "postgresql" && r.HidesCommit()
 	})
 }
 
 // checkEachStatement judges a Spring job without a manager's transaction, whose errors promise no rollback.
 func checkEachStatement(t *testing.T, db *blocktest.Database, helper blocktest.Helper) {
 	isChange := func(step string) bool { return step == "write" || step == "truncate" }
-	for _, body := range append(blocktest.Bodies(), []string{"evict", "truncate", "write"}) {
+	for _, body := range append(db.Bodies(), []string{"evict", "truncate", "write"}) {
 		r := blocktest.Run(t, db, helper, body)
 		evicted := slices.Index(r.Steps, "evict")
 		healthy := !slices.ContainsFunc(body, func(step string) bool { return !isChange(step) })

@@ -20,6 +20,26 @@ type blockHelper struct {
 	mayEndWith string
 }
 
+// isLimit reports whether the manual lists a result among those that the helper can get wrong.
+func (h blockHelper) isLimit(r blocktest.Result) bool {
+	switch h.name {
+	case "asyncpg", "wrapper":
+		return r.HidesCommit()
+	case "pymysql", "mysqlclient", "autocommit", "joined", "mysql2", "knex-mysql2":
+		return r.DeadlockHidesCommit()
+	}
+	return false
+}
+
+// outcomeAfter returns the outcome of a block that ends with a step of mayEndWith.
+func (h blockHelper) outcomeAfter(step string, db *blocktest.Database) blocktest.Outcome {
+	commits := step == "commit" || db.Kind == "mysql"
+	if commits && db.Guard == "cooperative" && h.name != "knex" { // Knex itself refuses statements after a commit
+		return blocktest.Unknown
+	}
+	return blocktest.Success
+}
+
 func TestFencedBlocksReportWhatWasSaved(t *testing.T) {
 	testkit.Requires(t, python)
 	t.Parallel()
@@ -35,15 +55,13 @@ func TestFencedBlocksReportWhatWasSaved(t *testing.T) {
 				t.Run(h.name+"/"+db.String(), func(t *testing.T) {
 					helper := find(h.name)
 					if slow || db.Guard == "cooperative" {
-						isLimit := func(r blocktest.Result) bool {
-							return (h.name == "asyncpg" || h.name == "wrapper") && r.HidesCommit()
-						}
-						blocktest.CheckExcept(t, db, helper, isLimit, strings.Fields(h.lacks)...)
+						blocktest.CheckExcept(t, db, helper, h.isLimit, strings.Fields(h.lacks)...)
 					}
 					for step := range strings.FieldsSeq(h.mayEndWith) {
+						want := h.outcomeAfter(step, db)
 						r := blocktest.Run(t, db, helper, []string{"write", step})
-						if db.Guard == "enforcing" && r.Outcome != blocktest.Success {
-							t.Errorf("a block that ends with %s: got %+v, want success", step, r)
+						if err := blocktest.Judge(r); err != nil || r.Outcome != want {
+							t.Errorf("a block that ends with %s: got %+v (%v), want %s", step, r, err, want)
 						}
 					}
 				})
@@ -86,17 +104,20 @@ func TestFencedBlocksReportWhatWasSaved(t *testing.T) {
 	}
 
 	t.Run("typescript", func(t *testing.T) {
-		const control = "begin commit rollback close"
+		// node-postgres streams only with another package, and the manual rules out its timeout where an ORM rolls back.
+		const faults = "stream timeout "
+		const control = faults + "begin commit rollback close"
 		runner := blocktest.Start(t, "env", "PRISMA_MODULES="+nodeTools+"/prisma/node_modules",
 			"node", nodeScript(t, "blocks.js"), typeScriptPage)
 		check(t, runner.Helper, testkit.First(3, []blockHelper{
-			{"pg", "postgresql", "", "commit"},
+			{"pg", "postgresql", "stream", "commit"},
 			{"mysql2", "mysql", "", ""},
-			{"knex", "postgresql", "begin close", "commit"},
-			{"wrapper", "postgresql", "", "commit"},
-			{"typeorm", "postgresql", "close", ""},
-			{"sequelize", "postgresql", "begin close", ""},
-			{"drizzle-orm", "postgresql", "begin commit close", ""},
+			{"knex", "postgresql", faults + "begin close", "commit"},
+			{"wrapper", "postgresql", "stream", "commit"},
+			{"knex-mysql2", "mysql", faults + "close", ""},
+			{"typeorm", "postgresql", "stream close", ""},
+			{"sequelize", "postgresql", faults + "begin close", ""},
+			{"drizzle-orm", "postgresql", faults + "begin commit close", ""},
 			{"kysely", "postgresql", control, ""},
 			{"postgres", "postgresql", control, ""},
 			{"@prisma", "postgresql", control, ""},

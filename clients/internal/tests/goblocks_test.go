@@ -3,11 +3,13 @@
 package tests
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -27,43 +29,59 @@ type goBlock func(ctx context.Context, body func(blocktest.Do) error) error
 // ROLLBACK also stands for an ignored error that rolls back, such as a deadlock.
 func goHelper(name string) blocktest.Helper {
 	var block goBlock
-	return func(t *testing.T, db *blocktest.Database, resource string, body func(blocktest.Do) error) (blocktest.Outcome, string) {
+	var write func(string) error
+	return func(t *testing.T, db *blocktest.Database, resource string, body func(blocktest.Do) error) blocktest.Report {
 		if block == nil && name == "pgx" {
-			block = pgxBlock(t, db)
+			block, write = pgxBlock(t, db)
 		} else if block == nil {
-			block = sqlBlock(t, db, name == "raw")
+			block, write = sqlBlock(t, db, name == "raw")
 		}
 		ctx := fence.WithToken(t.Context(), fence.Token{Resource: resource, Number: 1})
 		switch err := block(ctx, body); {
 		case err == nil:
-			return blocktest.Success, ""
+			return blocktest.Report{Outcome: blocktest.Success, Write: write}
 		case errors.Is(err, lease.ErrOutcomeUnknown):
-			return blocktest.Unknown, err.Error()
+			return blocktest.Report{Outcome: blocktest.Unknown, Detail: err.Error(), Write: write}
 		default:
-			return blocktest.RolledBack, err.Error()
+			return blocktest.Report{Outcome: blocktest.RolledBack, Detail: err.Error(), Write: write}
 		}
+	}
+}
+
+type sendSQL func(ctx context.Context, statement string) error
+
+func withoutResult[T any](send func(context.Context, string, ...any) (T, error)) sendSQL {
+	return func(ctx context.Context, statement string) error {
+		_, err := send(ctx, statement)
+		return err
 	}
 }
 
 // goSteps sends a step that is not in calls as a statement.
-func goSteps(exec func(string) error, calls map[string]func() error) blocktest.Do {
+func goSteps(ctx context.Context, exec, query sendSQL, calls map[string]func() error) blocktest.Do {
+	var timeout error
 	return func(step, statement string) error {
 		switch {
 		case step == "raise":
-			return errors.New("the job failed")
+			return cmp.Or(timeout, errors.New("the job failed"))
 		case step == "error":
-			_ = exec(statement)
+			_ = exec(ctx, statement)
 			return nil
-		case statement != "":
-			return exec(statement)
+		case step == "timeout":
+			short, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
+			defer cancel()
+			timeout = exec(short, statement)
+			return nil
+		case step == "stream":
+			return query(ctx, statement)
 		case calls[step] != nil:
 			return calls[step]()
 		}
-		return exec(step)
+		return exec(ctx, cmp.Or(statement, step))
 	}
 }
 
-func sqlBlock(t *testing.T, db *blocktest.Database, raw bool) goBlock {
+func sqlBlock(t *testing.T, db *blocktest.Database, raw bool) (goBlock, func(string) error) {
 	driver, source, inTx := "pgx", db.Address, fence.InTx
 	switch db.Kind {
 	case "mysql":
@@ -77,30 +95,32 @@ func sqlBlock(t *testing.T, db *blocktest.Database, raw bool) goBlock {
 	pool, err := sql.Open(driver, source)
 	must(t, err)
 	t.Cleanup(func() { pool.Close() })
+	write := func(text string) error { _, err := pool.Exec(text); return err }
 	return func(ctx context.Context, body func(blocktest.Do) error) error {
 		return inTx(ctx, pool, nil, func(tx *sql.Tx) error {
 			calls := map[string]func() error{"commit": tx.Commit, "rollback": tx.Rollback}
 			if raw {
 				calls = nil
 			}
-			return body(goSteps(func(text string) error { _, err := tx.Exec(text); return err }, calls))
+			return body(goSteps(ctx, withoutResult(tx.ExecContext), withoutResult(tx.QueryContext), calls))
 		})
-	}
+	}, write
 }
 
-func pgxBlock(t *testing.T, db *blocktest.Database) goBlock {
+func pgxBlock(t *testing.T, db *blocktest.Database) (goBlock, func(string) error) {
 	pool, err := pgxpool.New(t.Context(), db.Address)
 	must(t, err)
 	t.Cleanup(pool.Close)
+	write := func(text string) error { _, err := pool.Exec(t.Context(), text); return err }
 	return func(ctx context.Context, body func(blocktest.Do) error) error {
 		defer func() { _ = pool.Ping(t.Context()) }() // drops a connection that was closed after its return to the pool
 		return fencepgx.InTx(ctx, pool, pgx.TxOptions{}, func(tx pgx.Tx) error {
-			return body(goSteps(func(text string) error { _, err := tx.Exec(ctx, text); return err }, map[string]func() error{
+			return body(goSteps(ctx, withoutResult(tx.Exec), withoutResult(tx.Query), map[string]func() error{
 				"begin":    func() error { _, err := tx.Begin(ctx); return err },
 				"commit":   func() error { return tx.Commit(ctx) },
 				"rollback": func() error { return tx.Rollback(ctx) },
 				"close":    func() error { return tx.Conn().Close(ctx) },
 			}))
 		})
-	}
+	}, write
 }

@@ -1,14 +1,14 @@
 // Package blocktest runs generated bodies through a helper's fenced block, and judges what the helper reports by the
-// rows in the database. Two rules must hold:
+// rows in the database. Three rules must hold:
 //
 //   - Success means that the block's changes were committed, and that the guard checked each row change.
 //   - An error that means a rollback means that nothing was saved.
+//   - The next write on the block's connection or pool is saved or fails, and saves nothing of a block that rolled back.
 package blocktest
 
 import (
 	"crypto/rand"
-	"errors"
-	"regexp"
+	"database/sql"
 	"slices"
 	"strings"
 	"testing"
@@ -24,78 +24,32 @@ const (
 	Unknown    Outcome = "unknown"
 )
 
-// Do performs a step inside a block. A step with a statement runs it, and step "error" ignores its failure. The steps
-// "begin", "commit", "rollback" and "close" are the library's own calls, and do nothing if it has none. "raise" fails.
+// Do performs a step inside a block. A step runs its statement and fails with it, except for these:
+//
+//   - "begin", "commit", "rollback" and "close" are the library's own calls, and do nothing if it has none.
+//   - "error" ignores its statement's failure.
+//   - "timeout" does too. Its statement is blocked or slow, so it sets a short timeout, in the driver if that has one.
+//   - "stream" starts a query whose rows are fetched on demand, and leaves them unread.
+//   - "raise" fails: with the error of "timeout" if there was one, and otherwise with the job's own.
 type Do func(step, statement string) error
 
-// Helper runs body in one fenced block, under a new lease on the resource. detail is the text of the block's error.
-type Helper func(t *testing.T, db *Database, resource string, body func(Do) error) (outcome Outcome, detail string)
+// Helper runs body in one fenced block, under a new lease on the resource.
+type Helper func(t *testing.T, db *Database, resource string, body func(Do) error) Report
 
-// Result describes one block. Its maps are indexed like Body.
-type Result struct {
-	Body      []string
-	Steps     []string // the part of Body that completed
-	Failed    bool     // the next step failed, and its error left the body
-	Outcome   Outcome
-	Detail    string
-	Saved     map[int]bool // the writes that are in the database
-	Unchecked bool         // one of those was made in a transaction that had not presented the token
-	Truncated bool         // a truncation was saved
+// Report is how a block ended.
+type Report struct {
+	Outcome Outcome
+	Detail  string // the text of the block's error
+	// Write commits a statement through the block's connection or pool, without a lease. It is called once.
+	Write func(statement string) error
 }
 
-// Judge returns the rule that a block has broken, if any.
-func Judge(r Result) error {
-	switch {
-	case r.Outcome == RolledBack && (len(r.Saved) > 0 || r.Truncated):
-		return errors.New("it reported a rollback, but changes were saved")
-	case r.Outcome == Success && r.Unchecked:
-		return errors.New("it succeeded, but saved an unchecked write")
-	case r.Outcome == Success && (r.Failed || r.lostWrite()):
-		return errors.New("it succeeded, but a step failed or a write was lost")
-	case r.Outcome != Success && r.only("write"):
-		return errors.New("a healthy block failed")
-	case r.Outcome == Unknown && r.only("write", "error", "evict", "raise") && r.Failed:
-		return errors.New("an ordinary failure was not reported as a rollback")
-	}
-	return nil
-}
-
-// lostWrite excuses a write between "begin" and "rollback", which can be a savepoint.
-func (r Result) lostWrite() bool {
-	for i, step := range r.Steps {
-		undone := slices.Contains(r.Steps[:i], "begin") && slices.Contains(r.Steps[i:], "rollback")
-		if step == "write" && !r.Saved[i] && !undone {
-			return true
-		}
-	}
-	return false
-}
-
-// only reports whether the body has no other steps than these.
-func (r Result) only(steps ...string) bool {
-	return !slices.ContainsFunc(r.Body, func(step string) bool { return !slices.Contains(steps, step) })
-}
-
-// HidesCommit reports a documented limit of the helpers that can only ask PostgreSQL: the block's transaction was rolled
-// back, a later one saved changes, and the block ended in a third, which was aborted and so could not be identified.
-func (r Result) HidesCommit() bool {
-	steps := strings.Join(r.Steps, " ")
-	if r.Failed && r.Body[len(r.Steps)] == "write" {
-		steps += " error"
-	}
-	return r.Outcome == RolledBack && hiddenCommit.MatchString(steps)
-}
-
-// After an error, "commit" rolls back too.
-var hiddenCommit = regexp.MustCompile(
-	`^((write|truncate|begin) )*(rollback|error.* (rollback|commit)).* (write|truncate).* (commit|begin).* error( evict)*$`)
-
-// Check runs the tier's [Bodies] through a helper, except those with one of the steps that it lacks.
+// Check runs the tier's [Database.Bodies] through a helper, except those with one of the steps that it lacks.
 func Check(t *testing.T, db *Database, helper Helper, lacks ...string) {
 	CheckExcept(t, db, helper, func(Result) bool { return false }, lacks...)
 }
 
-// CheckExcept is [Check] for a helper with a documented limit, whose results it does not judge.
+// CheckExcept is [Check] for a helper with a documented limit, whose outcomes it does not judge.
 func CheckExcept(t *testing.T, db *Database, helper Helper, isLimit func(Result) bool, lacks ...string) {
 	if db.Kind == "postgresql" && !slices.Contains(lacks, "export") { // which a savepoint around the body would forbid
 		if r := Run(t, db, helper, []string{"export"}); r.Outcome != Success {
@@ -103,7 +57,7 @@ func CheckExcept(t *testing.T, db *Database, helper Helper, isLimit func(Result)
 		}
 	}
 	var deadEnds []string // prefixes whose last step fails, so that the rest of a body makes no difference
-	for _, body := range Bodies(lacks...) {
+	for _, body := range db.Bodies(lacks...) {
 		text := strings.Join(body, " ")
 		if slices.ContainsFunc(deadEnds, func(prefix string) bool { return strings.HasPrefix(text, prefix) }) {
 			continue
@@ -118,22 +72,71 @@ func CheckExcept(t *testing.T, db *Database, helper Helper, isLimit func(Result)
 	}
 }
 
-// Run runs one body. A database serves one block at a time.
+// Run runs one body and then an ordinary write, which must follow the third rule. A database serves one block at a time.
 func Run(t *testing.T, db *Database, helper Helper, body []string) Result {
-	r, resource := Result{Body: body}, rand.Text()
-	db.exec(t, "INSERT INTO staging VALUES ('"+resource+"')")
-	r.Outcome, r.Detail = helper(t, db, resource, func(do Do) error {
-		for i, step := range body {
-			if step == "evict" {
-				db.evict(t, resource)
-			} else if err := do(step, db.statement(step, resource, i)); err != nil {
-				r.Failed = true
-				return err
-			}
-			r.Steps = body[:i+1]
-		}
-		return nil
-	})
-	db.observe(t, resource, &r)
+	b := &block{t: t, db: db, resource: rand.Text(), result: Result{Kind: db.Kind, Body: body}}
+	db.exec(t, "INSERT INTO staging VALUES ('"+b.resource+"')")
+	defer b.unblock() // if the helper ends the test
+	report := helper(t, db, b.resource, b.run)
+	b.unblock()
+
+	before := db.observe(t, b.resource, b.runs, b.result)
+	laterError := report.Write("INSERT INTO later VALUES ('" + b.resource + "')")
+	r := db.observe(t, b.resource, b.runs, b.result)
+	r.Outcome, r.Detail, r.LaterError = report.Outcome, report.Detail, laterError
+	r.SavedLate = len(r.Saved) != len(before.Saved) || r.Truncated != before.Truncated
+	if err := judgeLater(r); err != nil {
+		t.Errorf("%v: %+v", err, r)
+	}
 	return r
+}
+
+// block is a body in progress.
+type block struct {
+	t        *testing.T
+	db       *Database
+	resource string
+	result   Result
+	runs     int     // Go's helpers can run a body again after a deadlock
+	blocker  *sql.Tx // has the lock that step "timeout" waits for
+}
+
+func (b *block) run(do Do) error {
+	r := &b.result
+	b.runs++
+	r.Steps, r.Failed = nil, false
+	for i, step := range r.Body {
+		perform := func() error { return do(step, b.db.statement(step, b.resource, b.runs, i)) }
+		if err := b.step(step, perform); err != nil {
+			r.Failed = true
+			return err
+		}
+		r.Steps = r.Body[:i+1]
+	}
+	return nil
+}
+
+// step adds what other sessions do during a step.
+func (b *block) step(step string, perform func() error) error {
+	switch {
+	case step == "evict":
+		b.db.evict(b.t, b.resource)
+		return nil
+	case step == "deadlock" && b.runs > 1:
+		return nil
+	case step == "deadlock":
+		return b.db.deadlock(b.t, perform)
+	case step == "timeout" && b.db.Kind == "postgresql":
+		b.blocker = b.db.rival(b.t) // until the block ends, so that its COMMIT or ROLLBACK can time out too
+	case step == "timeout" && b.db.Kind == "mysql":
+		b.blocker = b.db.rival(b.t)
+		defer b.unblock() // mysql2's ROLLBACK waits for the statement without a limit
+	}
+	return perform()
+}
+
+func (b *block) unblock() {
+	if b.blocker != nil {
+		b.blocker.Rollback()
+	}
 }

@@ -24,9 +24,18 @@ var jobs = []string{
 	"error rollback write commit begin error",       // a loop that ends a transaction for each item
 }
 
-// Bodies returns the bodies of jobs and seeded random ones, and in the slow tier every sequence of up to three steps.
-// None has a step that is in without.
-func Bodies(without ...string) (bodies [][]string) {
+// faults are the only bodies with "deadlock", "timeout" or "stream", because those steps are slow.
+var faults = []string{
+	"write deadlock", "write timeout raise", "write stream raise",
+	"write truncate deadlock", "write timeout", "write stream", "stream write",
+}
+
+// Bodies returns the bodies of jobs and faults. The slow tier adds seeded random ones, and every sequence of up to
+// three steps. None has a step that is in without.
+func (db *Database) Bodies(without ...string) (bodies [][]string) {
+	if db.Kind == "sqlite" { // which has one writer at a time
+		without = append(slices.Clone(without), "deadlock")
+	}
 	excluded := func(step string) bool { return slices.Contains(without, step) }
 	steps := slices.DeleteFunc(slices.Clone(steps), excluded)
 	var extend func(body []string, more int)
@@ -40,12 +49,12 @@ func Bodies(without ...string) (bodies [][]string) {
 		}
 	}
 	extend(nil, testkit.ByTier(0, 0, 3))
-	for _, job := range jobs {
+	for _, job := range slices.Concat(jobs, testkit.First(3, faults)) {
 		bodies = append(bodies, strings.Fields(job))
 	}
 	random := rand.New(rand.NewPCG(*seed, 0))
 	weighted := append(steps, "write", "write")
-	for range testkit.ByTier(2, 2, 100) {
+	for range testkit.ByTier(0, 0, 100) {
 		body := make([]string, 4+random.IntN(4))
 		for i := range body {
 			body[i] = weighted[random.IntN(len(weighted))]

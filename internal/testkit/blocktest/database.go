@@ -15,7 +15,8 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// Database has a guard, the table "items" that blocks write to, and the unguarded table "staging" that they truncate.
+// Database has a guard and the table "items" that blocks write to. Its other tables are unguarded: blocks truncate
+// "staging" and wait for the rows of "contended", and the write after each block goes to "later".
 type Database struct {
 	Kind    string `json:"kind"`    // postgresql, mysql or sqlite
 	Guard   string `json:"guard"`   // cooperative or enforcing
@@ -25,6 +26,13 @@ type Database struct {
 }
 
 func (db *Database) String() string { return db.Kind + "/" + db.Guard }
+
+const tables = `CREATE TABLE items (name varchar(32), run int, step int, checked boolean, PRIMARY KEY (name, run, step));
+	CREATE TABLE staging (name varchar(32) PRIMARY KEY);
+	CREATE TABLE later (name varchar(32) PRIMARY KEY);
+	CREATE TABLE contended (id int PRIMARY KEY, n int);
+	INSERT INTO contended WITH RECURSIVE ids (id) AS (SELECT 1 UNION ALL SELECT id + 1 FROM ids WHERE id < 50)
+		SELECT id, 0 FROM ids`
 
 // isChecked has expressions that say whether the current transaction has presented a token.
 var isChecked = map[string]string{
@@ -46,8 +54,7 @@ func Databases(t *testing.T, postgres *pgtest.Server, mysql *mytest.Server) (all
 	for _, guard := range []string{"cooperative", "enforcing"} {
 		add := func(db *Database, target string) {
 			db.admin.SetMaxOpenConns(1)
-			db.exec(t, `CREATE TABLE items (name varchar(32), step int, checked boolean, PRIMARY KEY (name, step));
-				CREATE TABLE staging (name varchar(32) PRIMARY KEY)`)
+			db.exec(t, tables)
 			options := []string{"--cooperative"}
 			if guard == "enforcing" {
 				options = []string{"--table", "items", "--resource", "name"}
@@ -57,10 +64,12 @@ func Databases(t *testing.T, postgres *pgtest.Server, mysql *mytest.Server) (all
 		}
 		name := postgres.Database(t, "")
 		url := postgres.TCPURL(name)
-		add(&Database{"postgresql", guard, url, name, postgres.Open(t, "postgres", name)}, url)
+		db := &Database{"postgresql", guard, url, name, postgres.Open(t, "postgres", name)}
+		add(db, url)
+		db.exec(t, postgresDeadlock+";"+postgresBlocked)
 
 		name = mysql.Database(t)
-		db := &Database{"mysql", guard, mysql.Socket(t), name, mysql.Open(t, "root", name)}
+		db = &Database{"mysql", guard, mysql.Socket(t), name, mysql.Open(t, "root", name)}
 		add(db, "mysql://root@/"+name+"?socket="+db.Address)
 		db.exec(t, mysqlIsChecked)
 
@@ -79,10 +88,10 @@ func (db *Database) exec(t *testing.T, statements string) {
 	testkit.Must(t, err)
 }
 
-func (db *Database) statement(step, resource string, index int) string {
+func (db *Database) statement(step, resource string, run, index int) string {
 	switch {
 	case step == "write":
-		return fmt.Sprintf("INSERT INTO items VALUES ('%s', %d, %s)", resource, index, isChecked[db.Kind])
+		return fmt.Sprintf("INSERT INTO items VALUES ('%s', %d, %d, %s)", resource, run, index, isChecked[db.Kind])
 	case step == "export":
 		return "SELECT pg_export_snapshot()"
 	case step == "error":
@@ -91,6 +100,19 @@ func (db *Database) statement(step, resource string, index int) string {
 		return "DELETE FROM staging"
 	case step == "truncate":
 		return "TRUNCATE TABLE staging"
+	case step == "stream":
+		return "SELECT a.id FROM contended a, contended b"
+	case step == "deadlock" && db.Kind == "postgresql":
+		return "SELECT deadlock()"
+	case step == "deadlock":
+		return "UPDATE contended SET n = 1 WHERE id IN (1, 2)"
+	case step == "timeout" && db.Kind == "postgresql":
+		return "SELECT blocked()"
+	case step == "timeout" && db.Kind == "sqlite":
+		return "UPDATE contended SET n = (WITH RECURSIVE many AS (SELECT 1 UNION ALL SELECT 1 FROM many LIMIT 1e7) " +
+			"SELECT count(*) FROM many)"
+	case step == "timeout":
+		return "UPDATE contended SET n = 1 WHERE id = 2"
 	}
 	return ""
 }
@@ -118,18 +140,22 @@ func (db *Database) evict(t *testing.T, resource string) {
 	}
 }
 
-func (db *Database) observe(t *testing.T, resource string, r *Result) {
+// observe adds to a result what the database has saved.
+func (db *Database) observe(t *testing.T, resource string, lastRun int, r Result) Result {
 	where := " WHERE name = '" + resource + "'"
-	testkit.Must(t, db.admin.QueryRow("SELECT count(*) = 0 FROM staging"+where).Scan(&r.Truncated))
-	rows, err := db.admin.Query("SELECT step, checked FROM items" + where)
+	row := db.admin.QueryRow("SELECT count(*) = 0, EXISTS (SELECT 1 FROM later" + where + ") FROM staging" + where)
+	testkit.Must(t, row.Scan(&r.Truncated, &r.LaterSaved))
+	rows, err := db.admin.Query("SELECT run, step, checked FROM items" + where)
 	testkit.Must(t, err)
 	defer rows.Close()
 	r.Saved = map[int]bool{}
 	for rows.Next() {
-		var step int
+		var run, step int
 		var checked bool
-		testkit.Must(t, rows.Scan(&step, &checked))
+		testkit.Must(t, rows.Scan(&run, &step, &checked))
 		r.Saved[step], r.Unchecked = true, r.Unchecked || !checked
+		r.Repeated = r.Repeated || run < lastRun
 	}
 	testkit.Must(t, rows.Err())
+	return r
 }

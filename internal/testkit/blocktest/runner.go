@@ -17,7 +17,8 @@ import (
 //
 // A block starts with a JSON object that has "helper", "resource" and the fields of [Database]. Inside the block, the
 // runner prints "next" and reads a step, followed by a space and its statement; see [Do]. Step "return" ends the body.
-// Once the block has ended, it prints the [Outcome], a space and the error's text.
+// Once the block has ended, it prints the [Outcome], a space and the error's text. It then reads step "write" for
+// [Report.Write], and prints "next" or that write's error.
 type Runner struct {
 	in  io.Writer
 	out *bufio.Scanner
@@ -38,7 +39,7 @@ func Start(t *testing.T, command ...string) *Runner {
 
 // Helper returns one of the runner's helpers.
 func (r *Runner) Helper(name string) Helper {
-	return func(t *testing.T, db *Database, resource string, body func(Do) error) (Outcome, string) {
+	return func(t *testing.T, db *Database, resource string, body func(Do) error) Report {
 		send := func(step, statement string) error {
 			fmt.Fprintln(r.in, step, statement)
 			if !r.out.Scan() {
@@ -66,6 +67,6 @@ func (r *Runner) Helper(name string) Helper {
 		if outcome != Success && outcome != RolledBack && outcome != Unknown {
 			t.Fatalf("the runner printed %q, want an outcome", r.out.Text())
 		}
-		return outcome, detail
+		return Report{outcome, detail, func(statement string) error { return send("write", statement) }}
 	}
 }

@@ -42,12 +42,23 @@ final class Blocks {
   private final Client client;
   private final String helper;
   private final String url;
+  private final ApplicationContext context;
+  private final DataSource pool;
   private boolean committedItself;
+  private SQLException timeout;
 
   private Blocks(Client client, String helper, String url) {
     this.client = client;
     this.helper = helper;
     this.url = url;
+    boolean jpa = helper.equals("spring-jpa");
+    context = APPLICATIONS.computeIfAbsent(jpa + url, key -> start(jpa));
+    pool =
+        switch (helper) {
+          case "unpooled" -> new DriverManagerDataSource(url);
+          case "druid" -> druid(url);
+          default -> context.getBean(DataSource.class);
+        };
   }
 
   public static void main(String[] args) {
@@ -56,8 +67,10 @@ final class Blocks {
         Map<String, Object> start = new Yaml().load(INPUT.nextLine()); // JSON is YAML
         String[] helperAndUrl = start.get("helper").toString().split(" ", 2);
         Lease lease = client.hold(start.get("resource").toString(), HoldOptions.noWait());
-        System.out.println(new Blocks(client, helperAndUrl[0], helperAndUrl[1]).outcome(lease));
+        var block = new Blocks(client, helperAndUrl[0], helperAndUrl[1]);
+        System.out.println(block.outcome(lease));
         lease.release();
+        System.out.println(block.writeLater(INPUT.nextLine().split(" ", 2)[1]));
       }
     }
   }
@@ -71,6 +84,19 @@ final class Blocks {
     }
   }
 
+  private String writeLater(String sql) {
+    try (Connection connection = pool.getConnection()) {
+      execute(connection, sql);
+      return "next";
+    } catch (SQLException e) {
+      return e.toString().replace('\n', ' ');
+    } finally {
+      if (pool instanceof DruidDataSource druid) {
+        druid.close();
+      }
+    }
+  }
+
   /** In Spring, an exception that is not Highwater's means what it does without the starter. */
   private boolean meansRollback(RuntimeException error) {
     if (helper.startsWith("spring") && !(error instanceof HighwaterException)) {
@@ -81,30 +107,25 @@ final class Blocks {
   }
 
   private void run(Lease lease) {
-    boolean jpa = helper.equals("spring-jpa");
-    ApplicationContext context = APPLICATIONS.computeIfAbsent(jpa + url, key -> start(jpa));
-    DataSource pool = context.getBean(DataSource.class);
     LeaseTemplate leases = context.getBean(LeaseTemplate.class);
     var transaction = new TransactionTemplate(context.getBean(PlatformTransactionManager.class));
     switch (helper) {
-      case "pooled" -> Fenced.run(pool, lease, this::body);
-      case "unpooled" -> Fenced.run(new DriverManagerDataSource(url), lease, this::body);
-      case "druid" -> runWithCast(lease);
+      case "pooled", "unpooled" -> Fenced.run(pool, lease, this::body);
+      case "druid" -> Fenced.run(pool, lease, lent -> body((DruidPooledConnection) lent));
       case "spring-jdbc", "spring-jpa" ->
-          leases.run(lease, () -> transaction.executeWithoutResult(status -> springBody(pool)));
-      case "spring-auto-commit" -> leases.run(lease, () -> springBody(pool));
+          leases.run(lease, () -> transaction.executeWithoutResult(status -> springBody()));
+      case "spring-auto-commit" -> leases.run(lease, this::springBody);
       default -> throw new AssertionError("unknown helper " + helper);
     }
   }
 
-  private void runWithCast(Lease lease) {
-    try (var pool = new DruidDataSource()) {
-      pool.setUrl(url);
-      Fenced.run(pool, lease, connection -> body((DruidPooledConnection) connection));
-    }
+  private static DataSource druid(String url) {
+    var pool = new DruidDataSource();
+    pool.setUrl(url);
+    return pool;
   }
 
-  private void springBody(DataSource pool) {
+  private void springBody() {
     Connection connection = DataSourceUtils.getConnection(pool);
     try {
       body(connection);
@@ -123,7 +144,7 @@ final class Blocks {
       boolean commitsImplicitly = step.equals("truncate") && !url.startsWith("jdbc:postgresql:");
       committedItself |= step.equals("commit") || commitsImplicitly;
       switch (step) {
-        case "write", "truncate", "export" -> execute(connection, stepAndSql[1]);
+        case "write", "truncate", "export", "deadlock" -> execute(connection, stepAndSql[1]);
         case "error" -> {
           try {
             execute(connection, stepAndSql[1]);
@@ -131,11 +152,29 @@ final class Blocks {
             // The job carries on.
           }
         }
+        case "timeout" -> {
+          connection.setNetworkTimeout(Runnable::run, 20);
+          try {
+            execute(connection, stepAndSql[1]);
+          } catch (SQLException e) {
+            timeout = e;
+          }
+        }
+        case "stream" -> {
+          Statement unclosed = connection.createStatement();
+          unclosed.setFetchSize(url.startsWith("jdbc:mysql:") ? Integer.MIN_VALUE : 1);
+          unclosed.executeQuery(stepAndSql[1]);
+        }
         case "begin" -> connection.setAutoCommit(false);
         case "commit" -> connection.commit();
         case "rollback" -> connection.rollback();
         case "close" -> connection.close();
-        case "raise" -> throw new ArithmeticException("the job's own error");
+        case "raise" -> {
+          if (timeout != null) {
+            throw timeout;
+          }
+          throw new ArithmeticException("the job's own error");
+        }
         case "return" -> {
           return;
         }

@@ -1,0 +1,44 @@
+package blocktest
+
+import "slices"
+
+// HidesCommit reports a documented limit of the helpers that can only ask PostgreSQL whether a block has committed.
+// An example is "rollback write commit begin error". The server says that the block's own transaction was rolled back.
+// The helper would notice that the connection is in another one, but an aborted transaction answers no query.
+func (r Result) HidesCommit() bool {
+	// The block's own transaction is rolled back. After an error, "commit" does that too.
+	end := slices.IndexFunc(r.Steps, oneOf("commit", "rollback"))
+	if end < 0 || r.Steps[end] == "commit" && !slices.Contains(r.Steps[:end], "error") {
+		return false
+	}
+	// A second transaction makes a change. Then "commit" ends it or, under autocommit, "begin" starts a third.
+	second := r.Steps[end+1:]
+	change := slices.IndexFunc(second, oneOf("write", "truncate"))
+	if change < 0 || !slices.ContainsFunc(second[change:], oneOf("commit", "begin")) {
+		return false
+	}
+	return r.Outcome == RolledBack && r.lastStatementFailed()
+}
+
+func (r Result) lastStatementFailed() bool {
+	if r.Failed && r.Body[len(r.Steps)] == "write" {
+		return true
+	}
+	for _, step := range slices.Backward(r.Steps) {
+		if step != "evict" { // which runs on another connection
+			return step == "error"
+		}
+	}
+	return false
+}
+
+// DeadlockHidesCommit reports a documented limit on MariaDB and MySQL. TRUNCATE commits, which a helper notices because
+// its savepoint is gone. If a deadlock follows, that seems to explain the missing savepoint.
+func (r Result) DeadlockHidesCommit() bool {
+	truncate := slices.Index(r.Steps, "truncate")
+	return r.Kind == "mysql" && truncate >= 0 && slices.Contains(r.Body[truncate:], "deadlock")
+}
+
+func oneOf(steps ...string) func(string) bool {
+	return func(step string) bool { return slices.Contains(steps, step) }
+}
