@@ -134,6 +134,13 @@ class Blocking(unittest.TestCase):
                     writer.execute("COPY (SELECT 1) TO STDOUT")
                 self.assertTrue(writer.target.closed)
 
+    def test_a_failed_pipeline_is_rolled_back(self) -> None:
+        with psycopg.connect(POSTGRES, autocommit=True) as connection:
+            with self.assertRaises(psycopg.DataError), connection.pipeline():
+                with highwater.dbapi.fenced(connection, client.take_over("pipeline")) as cursor:
+                    cursor.execute("SELECT 1 / 0")
+            self.assertEqual(connection.info.transaction_status.name, "IDLE")
+
     def test_an_interrupted_rollback_closes_the_connection(self) -> None:
         with ExitStack() as stack:
             writer = dbapi(stack, "mysql")

@@ -231,8 +231,15 @@ class Connection:
             elif not (self._was_open and self.block.withdrawn):
                 if self._was_open:
                     seal_attempt.dropped_work()
-                await self._end("rollback")
+                await (self._roll_back_psycopg() if hasattr(self.driver, "pgconn") else self._end("rollback"))
         return False
+
+    async def _roll_back_psycopg(self) -> None:
+        """A failed pipeline would skip a ROLLBACK statement. The method first raises that pipeline's unread error."""
+        try:
+            await _result(self.driver.rollback())
+        except self.driver.Error:
+            await _result(self.driver.rollback())
 
     @property
     def _wait(self) -> Wait:
