@@ -33,6 +33,7 @@ import (
 
 // DB is a *redis.Client, a *redis.ClusterClient or a *redis.Conn. Do not pass a pipeline: its replies arrive too late
 // to be translated. A wrapper must also have the client's Process method, or go-redis can run a write twice.
+// A write that must not be resent then goes through Process, and bypasses the wrapper's FCall.
 type DB interface {
 	FCall(ctx context.Context, function string, keys []string, args ...any) *redis.Cmd
 }

@@ -89,6 +89,18 @@ func withGORM(t *testing.T, fenced recipe[*gorm.DB, *gorm.DB], dialector gorm.Di
 	}
 	return orm{pool, blockOf(fenced, db, add), func(t *testing.T, ctx context.Context, id int) {
 		wantError(t, fenced(ctx, db, func(tx *gorm.DB) error { return tx.Commit().Error }), lease.ErrOutcomeUnknown)
+		timed := db.Session(&gorm.Session{})
+		timed.DefaultTransactionTimeout = 200 * time.Millisecond
+		err := fenced(ctx, timed, func(tx *gorm.DB) error {
+			for {
+				if err := add(ctx, tx, id); err != nil {
+					return err
+				}
+			}
+		})
+		if err == nil || errors.Is(err, lease.ErrOutcomeUnknown) {
+			t.Errorf("a transaction that timed out returned %v, want a rollback", err)
+		}
 		// The handle's scope excludes the row.
 		must(t, fenced(ctx, db.Where("amount < 0"), func(tx *gorm.DB) error { return add(ctx, tx, id) }))
 		must(t, fenced(ctx, db, func(tx *gorm.DB) error {
