@@ -1,11 +1,13 @@
 package fence_test
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
@@ -30,6 +32,27 @@ func TestCommitWithoutAResponseHasAnUnknownOutcome(t *testing.T) {
 		if !errors.Is(err, cause) || errors.Is(err, lease.ErrOutcomeUnknown) != unknown ||
 			errors.Is(err, fence.ErrEvicted) || ctx.Err() != nil {
 			t.Errorf("%v: %v", cause, err)
+		}
+	}
+}
+
+type failingRollback struct {
+	failingCommit
+	rollback error
+}
+
+func (tx failingRollback) Rollback(context.Context) error { return tx.rollback }
+
+func TestRunSaysWhenTheCallerMustCloseTheConnection(t *testing.T) {
+	ctx := fence.WithToken(t.Context(), fence.Token{Resource: "invoices/B-1042", Number: 41})
+	for rollback, open := range map[error]bool{context.DeadlineExceeded: true, nil: false, io.EOF: false, sql.ErrTxDone: false} {
+		tx := failingRollback{failingCommit{context.DeadlineExceeded}, rollback}
+		for _, result := range []error{nil, errors.New("the job failed")} {
+			err := fence.Run(ctx, func(context.Context) (failingRollback, error) { return tx, nil },
+				func(failingRollback) error { return result })
+			if want := cmp.Or(result, tx.err); !errors.Is(err, want) || strings.Contains(err.Error(), "must close") != open {
+				t.Errorf("Run with the rollback's error %v returned %v, want %v, and advice to close: %v", rollback, err, want, open)
+			}
 		}
 	}
 }

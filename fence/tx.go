@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"reflect"
+	"sync"
 	"time"
 
 	"github.com/highwater/highwater/fence/internal/cancel"
@@ -18,7 +19,8 @@ type Tx interface {
 	Exec(ctx context.Context, query string, args ...any) error
 	Commit(ctx context.Context) error
 	// Rollback aborts the transaction unless it was committed. It can be called twice. If the function of [Run] has
-	// ended the transaction, the errors of Commit and Rollback should match lease.ErrOutcomeUnknown.
+	// ended the transaction, the errors of Commit and Rollback should match lease.ErrOutcomeUnknown. If Rollback fails
+	// and the transaction may still be open, it must close the connection, whose next user could commit the changes.
 	Rollback(ctx context.Context) error
 }
 
@@ -66,9 +68,10 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 	}
 	var claims claim.Set
 	defer claims.End()
-	defer rollback(ctx, tx)
+	abort := sync.OnceValue(func() error { return rollback(ctx, tx) })
+	defer abort()
 	if err := enter(ctx, tx, &claims, tokens, fn == nil); err != nil {
-		return err
+		return afterRollback(err, abort())
 	}
 	if fn != nil {
 		err = fn(tx)
@@ -77,15 +80,29 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 		err = ctx.Err() // nothing is in doubt yet
 	}
 	if err == nil {
-		return commitError(tx.Commit(ctx))
+		if err = commitError(tx.Commit(ctx)); errors.Is(err, lease.ErrOutcomeUnknown) {
+			return afterRollback(err, abort()) // the commit may not have been sent
+		}
+		return err
 	}
-	switch failed := rollback(ctx, tx); {
+	failed := abort()
+	switch {
 	case errors.Is(failed, lease.ErrOutcomeUnknown):
 		return claim.Ended(err)
 	case failed != nil && disconnected(err): // if the rollback works, fn has lost a connection of its own
 		return sessionEnded{err, false}
 	}
-	return err
+	return afterRollback(err, failed)
+}
+
+// afterRollback adds a rollback's failure to err, unless it shows that the transaction or its session has ended.
+func afterRollback(err, failed error) error {
+	var pgx interface{ SafeToRetry() bool } // closes its connection after any failed rollback
+	if failed == nil || disconnected(failed) || errors.As(failed, &pgx) ||
+		errors.Is(failed, sql.ErrTxDone) || errors.Is(failed, lease.ErrOutcomeUnknown) {
+		return err
+	}
+	return claim.LeftOpen(err, failed)
 }
 
 func rollback(ctx context.Context, tx Tx) error {
@@ -140,9 +157,10 @@ func InTx(ctx context.Context, db *sql.DB, options *sql.TxOptions, fn func(*sql.
 	begin := func(ctx context.Context) (*sql.Tx, error) { return db.BeginTx(ctx, options) }
 	return InTxOf(ctx, begin, func(tx *sql.Tx) error {
 		err := fn(tx)
-		// Bun's driver reports success for the commit of a failed transaction, in which this statement fails.
+		// Bun's driver reports success for the commit of a failed transaction, in which this statement fails. Unlike
+		// a query, it also works while fn has left Rows open.
 		if err == nil && reflect.TypeOf(db.Driver()).String() == "pgdriver.Driver" {
-			_, err = tx.ExecContext(ctx, "select 1")
+			_, err = tx.ExecContext(ctx, "unlisten fence_block")
 		}
 		return err
 	})

@@ -37,13 +37,15 @@ const attempts = 10
 // can succeed after a statement that commits.
 //
 // Like [Enter], InTx evicts a stalled holder of an older token. If its own session is ended, it returns a
-// *fence.EvictedError.
+// *fence.EvictedError. If the server refuses to commit or to roll back, InTx closes the connection.
 func InTx(ctx context.Context, db *sql.DB, options *sql.TxOptions, fn func(*sql.Tx) error) error {
-	return InTxOf(ctx, func(ctx context.Context) (*sql.Tx, error) { return db.BeginTx(ctx, options) }, fn)
+	begin := func(ctx context.Context) (*connTx, error) { return beginConnTx(ctx, db, options) }
+	return InTxOf(ctx, begin, func(tx *connTx) error { return fn(tx.Tx) })
 }
 
 // InTxOf is [InTx] for an ORM's own transaction. begin can be called several times, and must return a new transaction
-// that has run no query. docs/develop/go-orms.md has a recipe for each ORM.
+// that has run no query. docs/develop/go-orms.md has a recipe for each ORM. InTxOf cannot close a connection, so its
+// error says if the caller must.
 func InTxOf[T fence.SQLTx](ctx context.Context, begin func(context.Context) (T, error), fn func(T) error) error {
 	tokens := fence.Tokens(ctx)
 	if len(tokens) == 0 {
@@ -68,7 +70,7 @@ func InTxOf[T fence.SQLTx](ctx context.Context, begin func(context.Context) (T, 
 
 func once[T fence.SQLTx](
 	ctx context.Context, tokens []fence.Token, begin func(context.Context) (T, error), fn func(T) error,
-) error {
+) (err error) {
 	tx, err := begin(ctx)
 	if err != nil {
 		return err
@@ -77,9 +79,17 @@ func once[T fence.SQLTx](
 	defer claims.End()
 	// An ORM runs its rollback hooks even if the transaction has ended.
 	committed, rollback := false, sync.OnceValue(tx.Rollback)
+	var commitErr error
 	defer func() {
-		if !committed {
-			rollback()
+		if committed {
+			return
+		}
+		failed := rollback()
+		if errors.Is(failed, sql.ErrTxDone) { // database/sql sends no ROLLBACK after a failed COMMIT
+			failed = commitErr
+		}
+		if _, closes := any(tx).(*connTx); !closes && refused(failed) && !retryable(err) {
+			err = claim.LeftOpen(err, failed)
 		}
 	}()
 	if err := enter(ctx, tx, &claims, tokens); err != nil {
@@ -88,8 +98,8 @@ func once[T fence.SQLTx](
 	err = runBlock(ctx, tx, fn)
 	committing := err == nil
 	if committing {
-		err = tx.Commit()
-		committed = err == nil
+		commitErr = tx.Commit()
+		err, committed = commitErr, commitErr == nil
 	}
 	cancelled := ctx.Err() != nil && !committing
 	interrupted := committing && isConnectionException(err)
@@ -100,6 +110,12 @@ func once[T fence.SQLTx](
 		return err
 	}
 	return &fence.EvictedError{Resource: tokens[0].Resource, Token: tokens[0].Number, InDoubt: committing, Cause: err}
+}
+
+// refused reports whether the server has failed a statement and kept the session. The driver closes its connection
+// after any other failure.
+func refused(err error) bool {
+	return errorNumber(err) != 0 && errorNumber(err) != errKilled && !isConnectionException(err)
 }
 
 // disconnected reports whether err can mean that the session was ended.

@@ -20,7 +20,8 @@ type DB interface {
 // commits. Retries and errors are those of [fence.InTx].
 //
 // If db is a connection with an open transaction, the block is a savepoint in it, and options must be empty. Nothing
-// is then committed or retried, and a lost session is reported as the driver's error.
+// is then committed or retried, and a lost session is reported as the driver's error. If a failed block cannot be
+// rolled back to its savepoint, as when fn has left Rows open, InTx closes the connection.
 func InTx(ctx context.Context, db DB, options pgx.TxOptions, fn func(pgx.Tx) error) error {
 	if inTransaction(db) {
 		return fence.Check(ctx, inSavepoint(ctx, db, options, fn))

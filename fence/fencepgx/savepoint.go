@@ -42,6 +42,10 @@ func inSavepoint(ctx context.Context, db DB, options pgx.TxOptions, fn func(pgx.
 		ctx, done := cancel.Cleanup(ctx)
 		defer done()
 		_, failed := outer.Exec(ctx, end)
+		// The caller could commit the block's changes, unless the transaction has ended or is aborted.
+		if conn := outer.Conn(); failed != nil && !conn.IsClosed() && conn.PgConn().TxStatus() == 'T' {
+			conn.Close(ctx)
+		}
 		if err == nil {
 			err = failed
 		}

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"strings"
@@ -63,7 +64,7 @@ func inTx(ctx context.Context, db *sql.DB, tokens []fence.Token, fn func(*sql.Tx
 	if err != nil {
 		return err
 	}
-	defer tx.Rollback()
+	defer func() { abandon(ctx, conn, tx.Rollback()) }()
 	if _, err := tx.ExecContext(ctx, "SAVEPOINT fence_block"); err != nil {
 		return err
 	}
@@ -80,7 +81,21 @@ func inTx(ctx context.Context, db *sql.DB, tokens []fence.Token, fn func(*sql.Tx
 	if err := Leave(ctx, tx); err != nil {
 		return err
 	}
-	return tx.Commit()
+	err = tx.Commit()
+	abandon(ctx, conn, err)
+	return err
+}
+
+// abandon ends the transaction if its commit or rollback has failed, because database/sql would return it to the pool.
+// Closing the connection is the last resort: that destroys a database in memory.
+func abandon(ctx context.Context, conn *sql.Conn, failure error) {
+	if failure == nil || errors.Is(failure, sql.ErrTxDone) || errors.Is(failure, ctx.Err()) {
+		return // it has ended, or database/sql is ending it
+	}
+	_, err := conn.ExecContext(context.WithoutCancel(ctx), "ROLLBACK")
+	if err != nil && !strings.Contains(err.Error(), "no transaction is active") {
+		_ = conn.Raw(func(any) error { return driver.ErrBadConn }) // makes the pool close the connection
+	}
 }
 
 // begin returns a transaction in which the guard has admitted the tokens.
@@ -94,7 +109,7 @@ func begin(ctx context.Context, conn *sql.Conn, tokens []fence.Token) (*sql.Tx, 
 		return nil, err
 	}
 	if err := Enter(ctx, tx, tokens...); err != nil {
-		tx.Rollback()
+		abandon(ctx, conn, tx.Rollback())
 		return nil, err
 	}
 	return tx, nil

@@ -21,3 +21,9 @@ func Ended(cause error) error {
 func EndedByCall(ctx context.Context, err error) bool {
 	return errors.Is(err, sql.ErrTxDone) && ctx.Err() == nil
 }
+
+// LeftOpen adds a failed rollback to the error of a block whose connection the helper cannot close.
+func LeftOpen(cause, rollback error) error {
+	return fmt.Errorf("%w; the transaction could not be ended (%v), so unless the driver has closed its connection, you "+
+		"must close that or its pool", cause, rollback)
+}

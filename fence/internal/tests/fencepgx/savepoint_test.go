@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencepgx"
 	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestHelpersNeverEndTheCallersTransaction(t *testing.T) {
@@ -69,5 +70,30 @@ func TestHelpersNeverEndTheCallersTransaction(t *testing.T) {
 		wantSum(1)
 		must(nil, outer.Rollback(ctx))
 		wantSum(0)
+	}
+}
+
+func TestCallerCannotCommitABlockThatFailedToRollBack(t *testing.T) {
+	ctx := fence.WithToken(t.Context(), fence.Token{Resource: "a", Number: 42})
+	conn := server.Connect(t, "postgres", server.Database(t, ""))
+	_, err := conn.Exec(ctx, "create table jobs (n int)")
+	testkit.Must(t, err)
+	_, err = postgres.Install(ctx, conn, postgres.InstallOptions{Table: "jobs", Resource: "'a'"})
+	testkit.Must(t, err)
+	outer, err := conn.Begin(ctx)
+	testkit.Must(t, err)
+	failure := errors.New("the job failed")
+	var unread pgx.Rows
+	err = fencepgx.InTx(ctx, conn, pgx.TxOptions{}, func(tx pgx.Tx) (err error) {
+		unread, err = tx.Query(ctx, "insert into jobs values (1) returning n")
+		testkit.Must(t, err)
+		return failure
+	})
+	if err != failure {
+		t.Errorf("InTx returned %v, want %v", err, failure)
+	}
+	unread.Close()
+	if outer.Commit(ctx) == nil {
+		t.Error("the caller committed the failed block's row, want an error")
 	}
 }

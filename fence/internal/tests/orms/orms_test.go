@@ -90,3 +90,21 @@ func TestPgdriverReportsBusyAndEviction(t *testing.T) {
 		}
 	}
 }
+
+func TestPgdriverCommitsWithUnclosedRows(t *testing.T) {
+	other, admin := unguardedPostgres(t)
+	_, err := postgres.Install(t.Context(), admin, postgres.InstallOptions{Table: "invoices", Resource: resource})
+	must(t, err)
+	ctx, db := holding(t, "invoices/1", 41), withPgdriver(t, admin)
+	add := func(tx *sql.Tx) error {
+		_, err := tx.Query("UPDATE invoices SET amount = amount + 1 WHERE id = 1 RETURNING amount")
+		return err
+	}
+	must(t, fence.InTx(ctx, db, nil, add))
+	must(t, fence.InTx(ctx, db, nil, add)) // the connection is still usable
+	var amount int
+	must(t, other.QueryRow("SELECT amount FROM invoices WHERE id = 1").Scan(&amount))
+	if amount != 102 {
+		t.Errorf("the amount is %d, want 102", amount)
+	}
+}

@@ -1,0 +1,76 @@
+package fencemysql
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"sync/atomic"
+)
+
+// connTx is a transaction that closes its connection if it fails to end. A plain *sql.Tx returns the connection to the
+// pool even if the server has refused ROLLBACK, and the next BEGIN then commits its changes.
+type connTx struct {
+	*sql.Tx
+	conn   *sql.Conn
+	ctx    context.Context
+	cancel context.CancelFunc // ends ctx
+	ending atomic.Bool
+}
+
+// beginConnTx is like db.BeginTx, which also skips pooled connections that turn out to be broken.
+func beginConnTx(ctx context.Context, db *sql.DB, options *sql.TxOptions) (*connTx, error) {
+	for retries := db.Stats().OpenConnections + 2; ; retries-- {
+		conn, err := db.Conn(ctx)
+		if err != nil {
+			return nil, err
+		}
+		tx, err := beginOn(ctx, conn, options)
+		if err == nil {
+			return tx, nil
+		}
+		conn.Close()
+		if retries == 0 || !errors.Is(err, driver.ErrBadConn) {
+			return nil, err
+		}
+	}
+}
+
+// beginOn lets ctx interrupt BEGIN. If ctx ends later, it rolls back in place of database/sql, which ignores a failure.
+func beginOn(ctx context.Context, conn *sql.Conn, options *sql.TxOptions) (*connTx, error) {
+	detached, interrupt := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, interrupt)
+	begun, err := conn.BeginTx(detached, options)
+	if !stop() {
+		err = ctx.Err()
+	}
+	if err != nil {
+		return nil, err
+	}
+	tx := &connTx{Tx: begun, conn: conn}
+	tx.ctx, tx.cancel = context.WithCancel(ctx)
+	context.AfterFunc(tx.ctx, func() { tx.Rollback() })
+	return tx, nil
+}
+
+func (tx *connTx) Commit() error {
+	if err := tx.ctx.Err(); err != nil {
+		return err
+	}
+	return tx.end(tx.Tx.Commit)
+}
+
+func (tx *connTx) Rollback() error { return tx.end(tx.Tx.Rollback) }
+
+func (tx *connTx) end(commitOrRollBack func() error) error {
+	if tx.ending.Swap(true) {
+		return sql.ErrTxDone
+	}
+	defer tx.cancel()
+	defer tx.conn.Close()
+	err := commitOrRollBack()
+	if err != nil && !errors.Is(err, sql.ErrTxDone) && !retryable(err) {
+		_ = tx.conn.Raw(func(any) error { return driver.ErrBadConn }) // makes the pool close the connection
+	}
+	return err
+}
