@@ -14,6 +14,8 @@ import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.MethodIntrospector;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.annotation.AnnotationUtils;
+import org.springframework.scheduling.annotation.SchedulingConfigurer;
+import org.springframework.scheduling.config.ScheduledTaskHolder;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils.MethodFilter;
 
@@ -35,6 +37,9 @@ final class LockSettingsCheck implements SmartInitializingSingleton {
   @Override
   public void afterSingletonsInstantiated() {
     var extractor = beans.getBeanProvider(ExtendedLockConfigurationExtractor.class).getIfUnique();
+    if (extractor == null && !schedulesTasks()) {
+      return; // as when a profile leaves out both scheduling and locking
+    }
     var providers = new LockProviders(beans);
     for (String name : beans.getBeanNamesForType(Object.class, true, false)) {
       for (Method job : jobsOf(name)) {
@@ -54,6 +59,14 @@ final class LockSettingsCheck implements SmartInitializingSingleton {
                 () -> check(extractor, job));
       }
     }
+  }
+
+  /** A configurer adds its tasks only after this check. */
+  private boolean schedulesTasks() {
+    boolean configured =
+        beans.getBeanNamesForType(SchedulingConfigurer.class, true, false).length > 0;
+    return beans.getBeansOfType(ScheduledTaskHolder.class, false, false).values().stream()
+        .anyMatch(scheduler -> configured || !scheduler.getScheduledTasks().isEmpty());
   }
 
   private static void warn(Method job, String reasonAndRemedy) {

@@ -23,6 +23,10 @@ import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.context.annotation.Primary;
+import org.springframework.scheduling.annotation.EnableScheduling;
+import org.springframework.scheduling.annotation.Scheduled;
+import org.springframework.scheduling.annotation.SchedulingConfigurer;
+import org.springframework.scheduling.config.ScheduledTaskRegistrar;
 import org.springframework.util.ClassUtils;
 
 class UnfencedJobsTest {
@@ -36,10 +40,17 @@ class UnfencedJobsTest {
 
   @Test
   void jobWithoutEnableSchedulerLockIsNamed() {
-    assertThat(logAtStartup(Job.class))
+    assertThat(logAtStartup(Job.class, Timer.class, Scheduling.class))
         .singleElement()
         .asString()
         .contains("Job.run", "@EnableSchedulerLock");
+    assertThat(logAtStartup(Job.class, Configurer.class, Scheduling.class)).hasSize(1);
+  }
+
+  @Test
+  void instanceThatSchedulesNothingNeedsNoLocks() {
+    assertThat(logAtStartup(Job.class, Timer.class)).isEmpty();
+    assertThat(logAtStartup(Job.class, Scheduling.class)).isEmpty();
   }
 
   @Test
@@ -76,6 +87,21 @@ class UnfencedJobsTest {
       logger.setFilter(null);
     }
     return logged;
+  }
+
+  @EnableScheduling
+  static class Scheduling {}
+
+  static class Timer {
+    @Scheduled(cron = "@yearly")
+    public void tick() {}
+  }
+
+  static class Configurer implements SchedulingConfigurer {
+    @Override
+    public void configureTasks(ScheduledTaskRegistrar tasks) {
+      tasks.addCronTask(() -> {}, "@yearly");
+    }
   }
 
   static class Company {
