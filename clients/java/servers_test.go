@@ -45,7 +45,7 @@ func startServers(t *testing.T) []string {
 	mariaDB := startMariaDB(t, "CREATE DATABASE billing CHARACTER SET utf8mb4; USE billing;"+jdbcTables+`
 		CREATE USER app IDENTIFIED BY 'app', reader IDENTIFIED BY 'app', operator IDENTIFIED BY 'app';
 		GRANT ALL ON *.* TO operator; GRANT ALL ON staging TO app; GRANT CREATE TEMPORARY TABLES ON billing.* TO app;
-		GRANT SELECT, INSERT, UPDATE ON billing.* TO app; GRANT SELECT ON billing.* TO reader`) + "/billing"
+		GRANT SELECT, INSERT, UPDATE, LOCK TABLES ON billing.* TO app; GRANT SELECT ON billing.* TO reader`) + "/billing"
 	for _, target := range []string{postgres, second, "mysql://root@" + mariaDB} {
 		for _, table := range []string{"invoices", "guarded_lines"} {
 			run(t, nil, "env", "highwater", "fence", "install", target, "--table", table, "--resource", "id")

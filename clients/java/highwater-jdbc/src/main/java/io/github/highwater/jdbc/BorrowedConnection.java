@@ -58,12 +58,14 @@ final class BorrowedConnection implements AutoCloseable {
     prepare();
     Claim claim = claim(leases, false);
     PRESENTED.put(this, leases);
+    var watcher = new CommitWatcher(connection, claim);
     T result;
     try {
-      result = work.call(CommitWatcher.watch(connection, claim));
+      result = work.call(watcher.connection());
       claim.beforeCommit();
       dialect.leave();
     } catch (SQLException | RuntimeException e) {
+      watcher.closeStatements(e);
       throw abort(
           claim, e instanceof SQLException sql ? SqlErrors.unchecked(sql) : (RuntimeException) e);
     } catch (Throwable e) { // includes the checked exceptions that Kotlin and Lombok can throw
@@ -168,7 +170,20 @@ final class BorrowedConnection implements AutoCloseable {
     } catch (SQLException e) {
       reason.addSuppressed(e);
       restoreAutoCommit = false; // that would commit whatever is still open
+      endSession(reason);
       return false;
+    }
+  }
+
+  /** A pool may keep a closed connection as it is, and its next user would commit the changes. */
+  private void endSession(Throwable reason) {
+    try {
+      if (!connection.isClosed() && !connection.getAutoCommit()) {
+        connection.abort(Runnable::run);
+      }
+    } catch (SQLException | RuntimeException e) {
+      reason.addSuppressed(
+          new SQLException("the transaction may still be open, so you must close its pool", e));
     }
   }
 

@@ -6,18 +6,26 @@ import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.Collections;
+import java.util.List;
 import java.util.Objects;
+import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.stream.Stream;
 
 /**
  * Tells a claim when the work commits or closes its connection. The server cannot be asked about
- * that once the session has ended.
+ * that once the session has ended, or while one of the work's statements is streaming its result.
  */
 final class CommitWatcher implements InvocationHandler {
   private final Connection target;
   private final Claim claim;
+  private final Set<Statement> statements =
+      Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
 
-  private CommitWatcher(Connection target, Claim claim) {
+  CommitWatcher(Connection target, Claim claim) {
     this.target = target;
     this.claim = claim;
   }
@@ -32,12 +40,12 @@ final class CommitWatcher implements InvocationHandler {
   }
 
   /** Returns a proxy with the connection's public interfaces, or else the connection itself. */
-  static Connection watch(Connection connection, Claim claim) {
-    if (!canWatch(connection)) {
-      return connection;
+  Connection connection() {
+    if (!canWatch(target)) {
+      return target;
     }
     Stream<Class<?>> declared =
-        Stream.<Class<?>>iterate(connection.getClass(), Objects::nonNull, Class::getSuperclass)
+        Stream.<Class<?>>iterate(target.getClass(), Objects::nonNull, Class::getSuperclass)
             .flatMap(type -> Stream.of(type.getInterfaces()));
     Class<?>[] interfaces =
         Stream.concat(Stream.of(Connection.class), declared)
@@ -45,10 +53,18 @@ final class CommitWatcher implements InvocationHandler {
             .distinct()
             .toArray(Class<?>[]::new);
     return (Connection)
-        Proxy.newProxyInstance(
-            connection.getClass().getClassLoader(),
-            interfaces,
-            new CommitWatcher(connection, claim));
+        Proxy.newProxyInstance(target.getClass().getClassLoader(), interfaces, this);
+  }
+
+  /** Connector/J refuses every statement, even a rollback, until a streaming result is closed. */
+  void closeStatements(Throwable reason) {
+    for (Statement statement : List.copyOf(statements)) {
+      try {
+        statement.close();
+      } catch (SQLException e) {
+        reason.addSuppressed(e);
+      }
+    }
   }
 
   @Override
@@ -68,7 +84,11 @@ final class CommitWatcher implements InvocationHandler {
       default -> {}
     }
     try {
-      return method.invoke(target, args);
+      Object result = method.invoke(target, args);
+      if (result instanceof Statement statement) {
+        statements.add(statement);
+      }
+      return result;
     } catch (InvocationTargetException e) {
       throw e.getCause();
     }

@@ -182,6 +182,50 @@ class FencedTest {
   }
 
   @Test
+  void failedRollbackEndsTheSession() throws Exception {
+    var failure = new IllegalStateException("the job failed");
+    Callable<?> refuse =
+        () -> {
+          throw new SQLException("the rollback was refused", "HY000");
+        };
+    Fenced.Work work =
+        c -> {
+          add(c, 5);
+          throw failure;
+        };
+    try (Connection c = DriverManager.getConnection(url)) {
+      DataSource keeping =
+          lending(lending(c, "rollback", refuse).getConnection(), "close", () -> null);
+      assertThatThrownBy(() -> Fenced.run(keeping, lease, work)).isSameAs(failure);
+      assertThatThrownBy(c::commit).isInstanceOf(SQLException.class);
+    }
+    DataSource pooled = lending(pool.getConnection(), "rollback", refuse);
+    assertThatThrownBy(() -> Fenced.run(pooled, lease, work)).isSameAs(failure);
+    Fenced.run(pool, lease, c -> add(c, 7));
+    assertThat(amount()).isEqualTo(107);
+  }
+
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void openStreamDoesNotHideTheOutcome(boolean commits) throws Exception {
+    Fenced.Work work =
+        c -> {
+          add(c, 5);
+          if (commits) {
+            Statements.execute(c, "COMMIT");
+          }
+          Statement stream = c.createStatement();
+          stream.setFetchSize(url.startsWith("jdbc:mysql:") ? Integer.MIN_VALUE : 1);
+          assertThat(stream.executeQuery("SELECT 1 UNION SELECT 2").next()).isTrue();
+          Statements.execute(c, "INSERT INTO notes VALUES (NULL)");
+        };
+    assertThatThrownBy(() -> Fenced.run(pool, lease, work))
+        .isInstanceOf(commits ? OutcomeUnknownException.class : UncheckedSqlException.class);
+    Fenced.run(pool, lease, c -> add(c, 7));
+    assertThat(amount()).isEqualTo(commits ? 112 : 107);
+  }
+
+  @Test
   void lostLeaseCannotCommit() throws Exception {
     assertThatThrownBy(
             () ->

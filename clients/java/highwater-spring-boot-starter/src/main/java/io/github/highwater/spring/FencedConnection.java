@@ -32,6 +32,8 @@ import org.springframework.util.ReflectionUtils;
  * the work's own commits, and is renewed after DDL that commits.
  */
 final class FencedConnection implements InvocationHandler, MethodInterceptor {
+  private static final int TABLE_NOT_LOCKED = 1100; // on MariaDB and MySQL
+
   private final Connection target;
   private final List<Lease> borrowedUnder;
   private final Deque<Claim> claims = new ArrayDeque<>(); // of managers, the innermost first
@@ -40,6 +42,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
   private Claim renewed; // after DDL, until the next write, which can be JPA's final flush
   private boolean controlledBySql;
   private boolean readOnly;
+  private boolean managed; // a manager has presented tokens on this connection
 
   private FencedConnection(Connection target, List<Lease> leases) {
     this.target = target;
@@ -65,6 +68,7 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       }
       FencedConnection fenced = connection.unwrap(FencedConnection.class);
       fenced.claims.push(claim);
+      fenced.managed = true;
       return () -> fenced.claims.remove(claim);
     } catch (SQLException | UnsupportedOperationException opaqueWrapper) {
       return () -> {};
@@ -125,7 +129,14 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       case "setReadOnly" -> readOnly = (Boolean) args[0];
       default -> {}
     }
-    return forward(proxy, target, method, args);
+    try {
+      return forward(proxy, target, method, args);
+    } catch (SQLException e) {
+      if (managed && args == null && List.of("commit", "rollback").contains(method.getName())) {
+        rollBack(e);
+      }
+      throw e;
+    }
   }
 
   private void checkLeases() {
@@ -174,10 +185,10 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
       return execution.run();
     }
     if (autoCommit) {
-      return inOwnTransaction(leases, statement, execution);
+      return inOwnTransaction(leases, kind, statement, execution);
     }
     presented = leases; // even if that fails, so that the earlier writes cannot commit
-    present(leases);
+    present(leases, kind);
     return execution.run();
   }
 
@@ -193,14 +204,14 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     }
   }
 
-  private Object inOwnTransaction(List<Lease> leases, Statement statement, Execution execution)
-      throws Throwable {
+  private Object inOwnTransaction(
+      List<Lease> leases, SqlKind kind, Statement statement, Execution execution) throws Throwable {
     int fetchSize = statement.getFetchSize();
     target.setAutoCommit(false);
     // Restoring auto-commit commits, also the part of a failed batch that MySQL would have kept.
     AutoCloseable restore = () -> target.setAutoCommit(true);
     try (restore) {
-      present(leases);
+      present(leases, kind);
       statement.setFetchSize(0); // the commit would close a cursor over returned rows
       Object result = execution.run();
       statement.setFetchSize(fetchSize);
@@ -219,19 +230,31 @@ final class FencedConnection implements InvocationHandler, MethodInterceptor {
     }
   }
 
-  private void present(List<Lease> leases) throws SQLException {
+  private void present(List<Lease> leases, SqlKind kind) throws SQLException {
     try {
       Claim.presentForStatement(target, leases);
     } catch (UncheckedSqlException e) {
-      throw e.getCause(); // the caller knows how to handle a deadlock or a broken connection
+      if (kind != SqlKind.TRUNCATE || e.getCause().getErrorCode() != TABLE_NOT_LOCKED) {
+        throw e.getCause(); // the caller knows how to handle a deadlock or a broken connection
+      }
+      leases.forEach(Lease::check); // LOCK TABLES has put the guard's tables out of reach
     }
   }
 
+  /** Ends the session if the rollback fails, because restoring auto-commit would then commit. */
   private void rollBack(Throwable reason) {
     try {
-      target.rollback();
-    } catch (SQLException e) {
-      reason.addSuppressed(e);
+      if (!target.isClosed() && !target.getAutoCommit()) {
+        target.rollback();
+      }
+    } catch (SQLException failure) {
+      reason.addSuppressed(new SQLException("could not roll back", failure));
+      try {
+        target.abort(Runnable::run); // closing would only return it to its pool
+      } catch (SQLException | RuntimeException e) {
+        reason.addSuppressed(
+            new SQLException("the transaction may still be open, so you must close its pool", e));
+      }
     }
   }
 

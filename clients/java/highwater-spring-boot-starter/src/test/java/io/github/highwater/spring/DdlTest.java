@@ -126,6 +126,26 @@ class DdlTest extends DatabaseFixture {
     assertThat(staged()).contains(id);
   }
 
+  @Test
+  void lockedTableCanBeTruncatedWhileTheLeaseIsHeld() {
+    sql.update("INSERT INTO staging VALUES (?)", id);
+    leases.run(
+        lease,
+        () -> {
+          // Each statement borrows the thread's last connection again.
+          sql.execute(postgres ? "SELECT 1" : "LOCK TABLES staging WRITE");
+          try {
+            sql.execute("TRUNCATE staging");
+            client.expire(id);
+            assertThatThrownBy(() -> sql.execute("TRUNCATE staging"))
+                .isInstanceOf(LeaseLostException.class);
+          } finally {
+            sql.execute(postgres ? "SELECT 1" : "UNLOCK TABLES");
+          }
+        });
+    assertThat(staged()).isEmpty();
+  }
+
   private void truncate() {
     if (manager.equals("jpa")) {
       entities.createNativeQuery("TRUNCATE TABLE staging").executeUpdate();
