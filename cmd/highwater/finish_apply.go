@@ -26,8 +26,7 @@ func carryOut(ctx context.Context, c *client.Client, p *recovery.Plan) error {
 			err = checkRivalStart(ctx, c, s, bounded)
 		}
 		if bad, ok := errors.AsType[*lease.Error](err); ok && bad.LowestStart != 0 {
-			return hint.With(lease.BadRequest("--sequence", "the start of %q must be an integer from %d to %d: "+
-				"smaller values may have been issued", s.Name, bad.LowestStart, lease.MaxToken), recovery.ChooseStart)
+			return hint.With(lease.BadRequest("--sequence", "the start of %q %s", s.Name, bad.Detail), recovery.ChooseStart)
 		} else if err != nil {
 			return fmt.Errorf("--sequence %s=%d: %w", s.Name, s.Start, err)
 		}
