@@ -84,8 +84,9 @@ func preflight(ctx context.Context, conn *sql.Conn, o InstallOptions) (g guarded
 		err = lease.BadRequest("table", "%s cannot be guarded: %s", t.name, why)
 	}
 	if strings.HasPrefix(why, "its foreign key") {
-		err = hint.With(err, "use RESTRICT; for SET NULL or ON UPDATE CASCADE, you can instead pass --columns "+
-			"without the key's columns")
+		err = hint.With(err, "use RESTRICT, or exempt the key's action: pass --operations without delete for ON DELETE "+
+			"CASCADE, and for other actions --operations without update, or --columns without the key's columns; "+
+			"--cooperative allows any key, but checks only transactions that present a token")
 	}
 	if err != nil {
 		return g, err

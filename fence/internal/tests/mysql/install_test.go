@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/mytest"
 	"github.com/highwater/highwater/lease"
@@ -83,6 +85,9 @@ func TestInstallRefusesWhatItCannotGuard(t *testing.T) {
 	for _, c := range all {
 		_, err := mysql.Install(context.Background(), d.root, mysql.InstallOptions{Table: c.table, Resource: c.resource})
 		wantField(t, err, c.field, c.text)
+		if strings.HasPrefix(c.text, "its foreign key") {
+			guardtest.WantText(t, hint.Of(err), "RESTRICT", "--operations", "--columns", "--cooperative")
+		}
 		d.want("SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = '"+d.name+"'", "0")
 		d.want("SELECT COUNT(*) FROM fence.protected WHERE table_schema = '"+d.name+"'", "0")
 	}
