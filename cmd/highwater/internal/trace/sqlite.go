@@ -69,6 +69,12 @@ func (s sqlite) check(ctx context.Context) (string, error) {
 
 const sqliteTriggers = "sqlite_schema WHERE type = 'trigger' AND rtrim(name, '0123456789') = 'fence_trace_'"
 
+// ftsShadowTables lists the tables in which FTS3 and FTS4 keep their data. A trigger on one can crash the writer. Our
+// driver lacks these modules, so it reports those tables as ordinary ones.
+const ftsShadowTables = `SELECT v.name || '_' || suffix.column1
+	 FROM sqlite_schema AS v, (VALUES ('content'), ('docsize'), ('segdir'), ('segments'), ('stat')) AS suffix
+	WHERE lower(v.sql) GLOB 'create virtual table*using*fts[34]*'`
+
 // tables names each of the guard's own tables, because an application's can have the same prefix.
 func (s sqlite) tables(ctx context.Context) (all []table, err error) {
 	t := table{schema: "main"}
@@ -78,7 +84,7 @@ func (s sqlite) tables(ctx context.Context) (all []table, err error) {
 		 WHERE l.schema = 'main' AND l.type IN ('table', 'virtual') AND l.name NOT GLOB 'sqlite_*' AND l.name NOT IN (
 		       'fence_claim', 'fence_cooperative', 'fence_exemptions', 'fence_high_water', 'fence_lost', 'fence_maintenance',
 		       'fence_maintenance_log', 'fence_never', 'fence_protected', 'fence_report', 'fence_resets', 'fence_settings',
-		       'fence_trace_log') ORDER BY 1`,
+		       'fence_trace_log') AND l.name NOT IN (`+ftsShadowTables+`) ORDER BY 1`,
 		[]any{&t.name, &t.bare, &t.obstacle, &t.triggers}, func() { all = append(all, t) })
 	return all, err
 }
