@@ -138,7 +138,7 @@ func traceBesideOpenTransactions(g *guard) {
 	if g.Embedded {
 		g.trace("--", "true").Want(exitFailure, "", "holds the write lock")
 	} else {
-		g.trace("--", "true").Want(exitInconclusive, "", "plain could not be watched")
+		g.trace("--", "true").Want(exitInconclusive, "", "plain could not be watched", `--ignore (public\.)?plain `)
 	}
 }
 

@@ -75,11 +75,11 @@ func (p postgres) tables(ctx context.Context) (all []table, err error) {
 	var t table
 	var ancestors string
 	err = p.each(ctx, `
-		WITH RECURSIVE tree (child, ancestor) AS (
-			SELECT inhrelid, inhparent FROM pg_inherits
-			UNION SELECT child, inhparent FROM pg_inherits JOIN tree ON inhrelid = ancestor)
+		WITH RECURSIVE tree (child, ancestor, distance) AS (
+			SELECT inhrelid, inhparent, 1 FROM pg_inherits
+			UNION SELECT child, inhparent, distance + 1 FROM pg_inherits JOIN tree ON inhrelid = ancestor)
 		SELECT c.oid::regclass::text, n.nspname, c.relname,
-		       array_to_string(ARRAY(SELECT ancestor::regclass FROM tree WHERE child = c.oid), chr(1)),
+		       array_to_string(ARRAY(SELECT ancestor::regclass FROM tree WHERE child = c.oid ORDER BY distance DESC), chr(1)),
 		       CASE WHEN NOT (pg_has_role(c.relowner, 'USAGE') AND has_schema_privilege(n.oid, 'USAGE')) THEN '`+notOwner+`'
 		            WHEN c.relkind = 'f' OR c.oid IN (SELECT ancestor FROM tree JOIN pg_foreign_table ON ftrelid = child)
 		            THEN 'it is a foreign table, or includes one' ELSE '' END,
@@ -89,7 +89,7 @@ func (p postgres) tables(ctx context.Context) (all []table, err error) {
 		 WHERE c.relkind IN ('r', 'p', 'f') AND c.relpersistence <> 't'
 		   AND n.nspname NOT IN ('pg_catalog', 'information_schema', 'fence', 'fence_trace') ORDER BY 1`,
 		[]any{&t.name, &t.schema, &t.bare, &ancestors, &t.obstacle, &t.triggers}, func() {
-			t.ancestors = strings.Split(ancestors, "\x01")
+			t.ancestors = strings.FieldsFunc(ancestors, func(r rune) bool { return r == '\x01' })
 			all = append(all, t)
 		})
 	return all, err

@@ -11,10 +11,18 @@ import (
 type table struct {
 	name         string   // as reported
 	schema, bare string   // without quotes
-	ancestors    []string // the names of the tables through which its rows can be written
+	ancestors    []string // the names of the tables through which its rows can be written, the most distant first
 	obstacle     string   // why it cannot be watched, if so
 	triggers     string   // identifies the trace's triggers on it; empty if it has none
 	storage      string   // changes with a TRUNCATE that fires no trigger
+}
+
+// root names the table that the application knows: for a chunk of TimescaleDB, that is its hypertable.
+func (t table) root() string {
+	if len(t.ancestors) > 0 {
+		return t.ancestors[0]
+	}
+	return t.name
 }
 
 // Tables returns a number of tables with its noun.

@@ -113,7 +113,8 @@ func (t *trace) addTriggers(ctx context.Context) error {
 			return errors.New("the trace was interrupted before it was ready")
 		}
 		if err := t.exec(lasting, t.createTriggers(x, i*len(operations))...); err != nil {
-			return fmt.Errorf("%s could not be watched, so nothing was run: %w", x.name, err)
+			return fmt.Errorf("%s could not be watched, so nothing was run: %w; --ignore %s leaves it out",
+				x.name, err, x.root())
 		}
 	}
 	all, err := t.tables(lasting)

@@ -52,3 +52,22 @@ func TestTraceNamesTheTablesThatItCannotSee(t *testing.T) {
 	d.exec("alter table plain disable trigger all; delete from plain; alter table plain enable trigger all")
 	trace.Stop(75, "plain update 1/0", "other.plain could not be watched", "public.plain .* triggers were changed")
 }
+
+// The event trigger refuses triggers on child tables, as TimescaleDB does on a hypertable's chunks.
+func TestTraceNamesTheTableToIgnoreIfAChildRefusesTriggers(t *testing.T) {
+	t.Parallel()
+	d := guarded(t)
+	d.exec(`create table metrics (n int); create schema chunks;
+		create table chunks.year () inherits (metrics); create table chunks.day () inherits (chunks.year);
+		create function refuse() returns event_trigger language plpgsql as $$ begin
+		  if current_query() like '% ON chunks.%' then raise feature_not_supported; end if;
+		end $$;
+		create event trigger refuse on ddl_command_start when tag in ('CREATE TRIGGER') execute function refuse()`)
+	url := target(t, "postgres", d.name)
+	guardtest.StartTrace(t, url, "--", "true").Want(75, "", "chunks.day could not be watched.*--ignore public.metrics ")
+
+	trace := guardtest.StartTrace(t, url, "--ignore=public.metrics")
+	d.app().ok(enter(42) + "update plain set amount = 1")
+	d.exec("create table chunks.next () inherits (metrics); insert into metrics values (1)")
+	trace.Stop(0, "plain update 1/0")
+}
