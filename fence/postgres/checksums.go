@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/jackc/pgx/v5"
 
@@ -36,10 +35,7 @@ func changedFunctions(ctx context.Context, tx pgx.Tx, installed int) (findings [
 	if err != nil {
 		return nil, err
 	}
-	want := currentChecksums()
-	if installed < version {
-		want = releasedChecksums(max(installed, 2))
-	}
+	want := recordedChecksums(min(max(installed, 2), version))
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		if have[name] != want[name] {
 			findings = append(findings, fence.Finding{Effect: fence.Broken, Subject: "fence." + name,
@@ -75,14 +71,3 @@ func checksum(definer bool, settings []string, body string) string {
 	slices.Sort(lines[1:])
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(append(lines, normalize(body)), "\n"))))
 }
-
-var currentChecksums = sync.OnceValue(func() map[string]string {
-	function := regexp.MustCompile(`(?s)CREATE OR REPLACE FUNCTION fence\.(\w+)\((.*?)\sAS\s\$\$(.*?)\$\$`)
-	sums := map[string]string{}
-	for _, f := range function.FindAllStringSubmatch(schemaSQL(), -1) {
-		clauses := strings.Split(strings.Join(strings.Fields(f[2]), " "), " SET ")
-		clauses = slices.DeleteFunc(clauses, func(c string) bool { return strings.HasPrefix(c, "lock_timeout ") })
-		sums[f[1]] = checksum(strings.Contains(clauses[0], "SECURITY DEFINER"), clauses[1:], f[3])
-	}
-	return sums
-})

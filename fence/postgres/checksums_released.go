@@ -2,9 +2,8 @@ package postgres
 
 import "maps"
 
-// releasedChecksums returns the checksums of a version's functions by name. They verify guards that have not been
-// upgraded.
-func releasedChecksums(version int) map[string]string {
+// recordedChecksums returns the checksums of a version's functions by name.
+func recordedChecksums(version int) map[string]string {
 	sums := map[string]string{}
 	for v := range version + 1 {
 		maps.Copy(sums, checksumChanges[v])
@@ -14,6 +13,7 @@ func releasedChecksums(version int) map[string]string {
 }
 
 // checksumChanges holds the functions that each version has added or changed. An empty checksum removes one.
+// TestRoutinesMatchTheirVersion prints the entries of a new version.
 var checksumChanges = map[int]map[string]string{
 	2: {
 		"_admit":         "0373948dd9f45c3e87152f734ada7b123931d3d9678150e14f22f22274bf3f19",
@@ -192,5 +192,24 @@ var checksumChanges = map[int]map[string]string{
 		"_watch_privileges": "1b8dace962e669f34d58955dae47f8d063fc9b2599aa8b7a77e48d7c0100e67c",
 		"protect":           "e2409955be2e36bcdcf0a883ba1d71a1d3fde7fc63c252d912c263aaa1758fd0",
 		"unprotect":         "1633669fa69c492a4faa84e789140180f3d12a8cca421d2612ed4e4ee892d443",
+	},
+	8: {
+		"_check_operations":     "1350c7818cdc1b0f91a580d4d2664b3961064d7c931c454026252d4d40035bec",
+		"_compile":              "646ca9e689e4d6ca3cd756abe796e6270b474841bc89dfcf5d0424957e03ecee",
+		"_cooperative_owners":   "cbd130cbe145bbb300927e062d38b03a409fd6a10739ae72b6fb04db5dec59b8",
+		"_cooperative_writers":  "244f2be285173e030557c47d4a039fa82de567ff21864a62a14290558eda196e",
+		"_count":                "5412502234d037239ea00178ad5f95c3d552d63c0cbf7c99a4b982c0d1e4f7ab",
+		"_evicts":               "b5758f06443c652ef2d4e8bdbae60cef737d8ba2d689e54262c852719fff65d6",
+		"_expected_triggers":    "184ee2378792b5ec73578d964c2c887b693d2a3961bbe96524ff0ebed9bb3b8a",
+		"_fold":                 "9d325a689ad874e77cbaf229c136296cb8050f6573a286cd490898ff9961acd8",
+		"_grant_writers":        "7f11280f06b2bc1f6ed4d4e6bd971884bf21bff8fe63bd58b61878a619daa0c3",
+		"_guard_source":         "77cca70650c05e8af8bdeed322e3113c2c2ebf9a096f2cb655b3022c15c83cac",
+		"_install_cooperative":  "1954e839bef822231fef8b9bc6c34fdec36b8b982510bed06e1de5a7aa133443",
+		"_known":                "0d37328f5fe6e8ab6960f512cd696ebd7950540eeb3811ca38b423c97dd034cb",
+		"_no_truncate":          "e032dc4f1b866d397270122b73aeda6b974633b649d672b4d8fa3a8eeefa7304",
+		"_operations":           "e22313c658be29530b9402443e272d474e8d5428f73eef2089925229ba80c5ee",
+		"_set_flag":             "b72bf52872f504f6cbfeb1a6577bd8591795a2c69bd8bdf77b43010ac8d1f918",
+		"protect":               "269bda716a50b35331c43f96cb8a93e8e842db6dff0f845052887242e1221050",
+		"uninstall_cooperative": "81148486e843de753ad69b89d42b51463262e6f4468229777ae7b6296919e62c",
 	},
 }
