@@ -17,11 +17,13 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// jobsShop is the rest of the page's application. It waits for its input in the middle of an item.
-const jobsShop = `import sys
+// jobsShop is the rest of the page's application. It waits for a line of input in the middle of an item. If that is
+// "revoked", it also waits until the job has learnt of it.
+const jobsShop = `import sys, __main__
 def price_of(order):
     print("pricing", flush=True, file=sys.stderr)
-    sys.stdin.read()
+    if sys.stdin.readline() == "revoked":
+        __main__.lease.lost.wait()
     return 7
 def send_receipt(order):
     print("receipt sent", flush=True, file=sys.stderr)
@@ -37,7 +39,8 @@ func TestJobsPageFindsAndRemovesALateWrite(t *testing.T) {
 		_, err := db.Exec(script)
 		testkit.Must(t, err)
 	}
-	execute(`CREATE USER app PASSWORD 'app'; CREATE TABLE orders (id serial PRIMARY KEY, billed boolean DEFAULT false);
+	execute(`CREATE USER app PASSWORD 'app';
+		CREATE TABLE orders (id serial PRIMARY KEY, billed boolean DEFAULT false, error text);
 		CREATE TABLE charges (order_id int, amount int); GRANT ALL ON orders, charges TO app`)
 	env := []string{startCluster(t, 1).via(0), strict, "PYTHONPATH=" + testkit.Path("clients/python/src"),
 		"DATABASE_URL=" + strings.Replace(admin, "postgres:secret", "app:app", 1)}
@@ -50,11 +53,12 @@ func TestJobsPageFindsAndRemovesALateWrite(t *testing.T) {
 	step := func(word string) *exec.Cmd { return shell(testkit.BlockWith(t, page, "sh", word)) }
 	save := func(name, text string) { testkit.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644)) }
 	const addOrder = "INSERT INTO orders DEFAULT VALUES;"
+	const twoOrders = "TRUNCATE orders, charges;" + addOrder + addOrder
 
 	// wantAfterFreeze stops one run in the first of two items, and lets a successor do both.
 	wantAfterFreeze := func(job string, wantLate int) {
 		t.Helper()
-		execute(addOrder + addOrder)
+		execute(twoOrders)
 		cmd := shell("exec python job.py")
 		input, err := cmd.StdinPipe()
 		testkit.Must(t, err)
@@ -65,11 +69,34 @@ func TestJobsPageFindsAndRemovesALateWrite(t *testing.T) {
 		frozen.Signal(t, syscall.SIGCONT)
 		testkit.Must(t, input.Close())
 		code, late := frozen.Wait(t), 0
-		testkit.Must(t, db.QueryRow("SELECT (SELECT count(*) FROM charges) - (SELECT count(*) FROM orders)").Scan(&late))
+		testkit.Must(t, db.QueryRow("SELECT (SELECT count(*) FROM charges) - count(*) + count(error) FROM orders").Scan(&late))
 		if late != wantLate || code == 0 || strings.Contains(frozen.Output.String(), "receipt sent") {
 			t.Errorf("%s made %d late writes and exited with %d, want %d, a failure and no receipt:\n%s",
 				job, late, code, wantLate, frozen.Output)
 		}
+	}
+
+	// traceRevoked traces a run whose lease is revoked in the second of two items.
+	traceRevoked := func() (code int, result string) {
+		t.Helper()
+		execute(twoOrders)
+		cmd, out := shell("exec "+testkit.BlockWith(t, page, "sh", "fence trace")), new(testkit.Output)
+		cmd.Stdout = out
+		input, err := cmd.StdinPipe()
+		testkit.Must(t, err)
+		trace := testkit.Start(t, cmd)
+		_, err = io.WriteString(input, "\n")
+		testkit.Must(t, err)
+		trace.AwaitOutput(t, "pricing", 2)
+		testkit.Run(t, step("highwater revoke"))
+		_, err = io.WriteString(input, "revoked")
+		testkit.Must(t, err)
+		testkit.Must(t, input.Close())
+		code = trace.Wait(t)
+		if !strings.Contains(trace.Output.String(), "LeaseLost") {
+			t.Errorf("the revoked job printed\n%swant LeaseLost", trace.Output)
+		}
+		return code, out.String()
 	}
 
 	correct := testkit.BlockWith(t, page, "python", "lease.check()")
@@ -94,6 +121,29 @@ func TestJobsPageFindsAndRemovesALateWrite(t *testing.T) {
 		t.Errorf("the trace of the corrected job printed\n%swant the limits of its result", out)
 	}
 	wantAfterFreeze("the corrected job", 0)
+
+	withoutHandler, _, _ := strings.Cut(correct, "        except ")
+	save("job.py", withoutHandler+testkit.BlockWith(t, page, "python", `own.execute("UPDATE orders SET error`))
+	execute(addOrder)
+	if out := testkit.Run(t, step("fence trace")); !strings.Contains(out, page+"#a-run-that-loses-its-lease") {
+		t.Errorf("the trace of an ordinary run printed\n%swant a link to the second trace", out)
+	}
+	wantAfterFreeze("the job with an unfenced handler", 1)
+	want := testkit.BlockWith(t, page, "text", "the command failed")
+	if code, out := traceRevoked(); code != 1 || out != want {
+		t.Errorf("with an unfenced handler, the trace exited with %d and printed\n%swant 1 and\n%s", code, out, want)
+	}
+
+	save("job.py", withoutHandler+testkit.BlockWith(t, page, "python", `cursor.execute("UPDATE orders SET error`))
+	want = "the command failed: exit status 1\n"
+	code, result := traceRevoked()
+	if _, causes, _ := strings.Cut(result, "inconclusive: "); code != 75 || causes != want {
+		t.Errorf("with a fenced handler, the trace exited with %d and printed\n%swant 75 and only the cause %s", code, result, want)
+	}
+	if !strings.Contains(result, "public.charges  insert     1") {
+		t.Errorf("with a fenced handler, the trace printed\n%swant the first item's charge", result)
+	}
+	wantAfterFreeze("the job with a fenced handler", 0)
 
 	testkit.Run(t, step("--operations"))
 	save("job.py", forgetful)

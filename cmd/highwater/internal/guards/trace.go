@@ -51,6 +51,7 @@ func PrintTrace(w io.Writer, r trace.Result) {
 	switch r.Verdict {
 	case trace.Fenced:
 		fmt.Fprintln(w, "every write had a token; this covers only what ran, and not whether each token was for the right rows")
+		fmt.Fprintln(w, "also trace a run that loses its lease; see docs/develop/jobs.md#a-run-that-loses-its-lease")
 	case trace.Unfenced:
 		fmt.Fprintln(w, "NOT FENCED: a holder that has lost its lease can still make the writes without a token; see docs/develop/jobs.md")
 	}

@@ -1,0 +1,67 @@
+"""These tests look for writes without a token, including those that the guard allows."""
+
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from unittest import mock
+from urllib.parse import quote
+
+from django.core.management import CommandError
+from django.db import connection
+from django.test import TransactionTestCase
+
+import highwater.testing
+from shop.models import Invoice
+from shop.tests import bill
+
+
+@contextmanager
+def traced() -> Iterator[None]:
+    """Fail unless the block commits a write, and each of its writes has a token."""
+    # The name is that of the test database. The rest comes from PGHOST and libpq's other variables.
+    command = ["highwater", "fence", "trace", "postgres:///" + quote(connection.settings_dict["NAME"]), "--yes"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, encoding="utf-8") as trace:
+        assert trace.stdout
+        output = ""
+        try:
+            for line in trace.stdout:
+                if line.startswith("ready"):
+                    break
+                output += line
+            else:
+                raise AssertionError(f"the trace did not start:\n{output}")
+            yield
+        finally:
+            trace.terminate()
+            output += trace.stdout.read()
+    if trace.returncode != 0:
+        raise AssertionError(f"the trace exited with {trace.returncode}:\n{output}")
+
+
+class TraceTests(TransactionTestCase):
+    """A trace counts only committed writes, so a TestCase would show it none."""
+
+    fixtures = ["invoices"]
+
+    def setUp(self) -> None:
+        self.leases = highwater.testing.Client()
+        self.enterContext(mock.patch("highwater.Client", return_value=self.leases))
+
+    def test_an_ordinary_run_writes_only_with_a_token(self) -> None:
+        with traced():
+            bill(5)
+
+    def test_a_run_that_loses_its_lease_writes_only_with_a_token(self) -> None:
+        def successor_bills() -> None:
+            self.leases.revoke("invoices/B-1042")
+            bill(7)
+
+        # The worker reads a line after it has taken the lease.
+        self.enterContext(mock.patch("sys.stdin", readline=successor_bills))
+        with traced(), self.assertRaisesRegex(CommandError, "stale token"):
+            bill(5, "--pause")
+
+    def test_a_write_after_the_fenced_block_is_found(self) -> None:
+        with self.assertRaisesRegex(AssertionError, "no token: update on public.shop_invoice"), traced():
+            bill(5)
+            Invoice.objects.update(note="billed")
