@@ -1,12 +1,15 @@
 package contract
 
 import (
+	"database/sql"
 	"fmt"
 	"testing"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/cost"
+	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // CostWithoutToken measures what each installation adds to the inserts of a writer that has no lease. open returns an
@@ -40,5 +43,56 @@ func CostWithoutToken(b *testing.B, open func(testing.TB) Database) {
 				cost.Compare(b, rows, unguarded, guarded)
 			})
 		}
+	}
+}
+
+// CostOfFencing measures each way to fence a transaction with one update, whose token is already the mark. d is an empty
+// database. The baseline is the same transaction without any check.
+func CostOfFencing(b *testing.B, d Database) {
+	for _, table := range []string{"marks", "unguarded", "guarded"} {
+		_, err := d.Admin.Exec(fmt.Sprintf("CREATE TABLE %s (id VARCHAR(64) PRIMARY KEY, n BIGINT); "+
+			"INSERT INTO %[1]s VALUES ('job', 42)", table))
+		testkit.Must(b, err)
+	}
+	// The command has the default options, unlike d.Install.
+	install := func(args ...string) { guardtest.Fence(b, testbin.Current(b), nil, append(args, d.Target)...) }
+	const update = "UPDATE unguarded SET n = n + 1 WHERE id = 'job'"
+	compare := func(name string, fenced func() error) {
+		b.Run(name, func(b *testing.B) { cost.Compare(b, 1, d.transaction(update), fenced) })
+	}
+	ctx := fence.WithToken(b.Context(), fence.Token{Resource: "job", Number: 42, Holder: "worker"})
+	inTx := func(statement string) func() error {
+		return func() error {
+			return d.InTx(ctx, nil, func(tx *sql.Tx) error {
+				_, err := tx.Exec(statement)
+				return err
+			})
+		}
+	}
+
+	install((&guard{Database: d}).cooperativeFlags()...)
+	if !d.Embedded {
+		compare("locking read by hand", d.transaction("SELECT n FROM marks WHERE id = 'job' FOR UPDATE", update))
+		compare("cooperative/claim in SQL", d.transaction(fmt.Sprintf(d.Claim, "'job'", 42, "'worker'"), update))
+	}
+	compare("cooperative/InTx", inTx(update))
+	install("install", "--table=guarded", "--resource=id")
+	compare("enforcing/InTx", inTx("UPDATE guarded SET n = n + 1 WHERE id = 'job'"))
+}
+
+// transaction returns a function that commits the statements as the writer, with a round trip for each.
+func (d Database) transaction(statements ...string) func() error {
+	return func() error {
+		tx, err := d.Writer.Begin()
+		if err != nil {
+			return err
+		}
+		defer tx.Rollback()
+		for _, s := range statements {
+			if _, err := tx.Exec(s); err != nil {
+				return err
+			}
+		}
+		return tx.Commit()
 	}
 }

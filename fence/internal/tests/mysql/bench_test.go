@@ -46,3 +46,12 @@ func BenchmarkCostWithoutToken(b *testing.B) {
 		return d.contract()
 	})
 }
+
+// durable undoes the options with which a test's server avoids fsync.
+var durable = []string{"--innodb-flush-log-at-trx-commit=1", "--innodb-flush-method=O_DIRECT", "--sync-binlog=1",
+	"--loose-debug-no-sync=0"}
+
+func BenchmarkCostFencing(b *testing.B) {
+	b.Run("durable", func(b *testing.B) { contract.CostOfFencing(b, emptyOn(b, mytest.Start(b, durable...)).contract()) })
+	b.Run("not durable", func(b *testing.B) { contract.CostOfFencing(b, emptyOn(b, mytest.Start(b)).contract()) })
+}

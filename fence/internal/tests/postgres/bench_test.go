@@ -123,3 +123,14 @@ func BenchmarkCostWithoutToken(b *testing.B) {
 		return d.contract("postgres")
 	})
 }
+
+func BenchmarkCostFencing(b *testing.B) {
+	for _, c := range []struct{ name, commit string }{{"durable", "on"}, {"not durable", "off"}} {
+		b.Run(c.name, func(b *testing.B) {
+			d := newDatabase(b, "")
+			d.exec("alter default privileges in schema public grant all on tables to app")
+			d.exec("alter database " + d.name + " set synchronous_commit = " + c.commit)
+			contract.CostOfFencing(b, d.contract("postgres"))
+		})
+	}
+}

@@ -71,3 +71,5 @@ func BenchmarkCostWithoutToken(b *testing.B) {
 		return empty(b, "wal").contract()
 	})
 }
+
+func BenchmarkCostFencing(b *testing.B) { contract.CostOfFencing(b, empty(b, "wal").contract()) }
