@@ -5,6 +5,7 @@ package mytest
 import (
 	"cmp"
 	"database/sql"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -78,9 +79,15 @@ func Start(t testing.TB, options ...string) *Server {
 	return s
 }
 
-// Main runs the tests of a package with a [New] server.
+// Main runs the tests of a package with a [New] server. For benchmarks, that server syncs its commits.
 func Main(m *testing.M, server **Server) {
-	*server = New()
+	flag.Parse()
+	var options []string
+	if flag.Lookup("test.bench").Value.String() != "" {
+		options = []string{"--innodb-flush-log-at-trx-commit=1", "--innodb-flush-method=O_DIRECT", "--sync-binlog=1",
+			"--loose-debug-no-sync=0"}
+	}
+	*server = New(options...)
 	defer (*server).Close()
 	m.Run()
 }

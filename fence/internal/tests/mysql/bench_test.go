@@ -41,17 +41,11 @@ func BenchmarkCostAgainstRelease(b *testing.B) {
 
 func BenchmarkCostWithoutToken(b *testing.B) {
 	contract.CostWithoutToken(b, func(b testing.TB) contract.Database {
-		d := emptyOn(b, server)
-		d.exec("SET GLOBAL innodb_flush_log_at_trx_commit = 1")
-		return d.contract()
+		return emptyOn(b, server).contract()
 	})
 }
 
-// durable undoes the options with which a test's server avoids fsync.
-var durable = []string{"--innodb-flush-log-at-trx-commit=1", "--innodb-flush-method=O_DIRECT", "--sync-binlog=1",
-	"--loose-debug-no-sync=0"}
-
 func BenchmarkCostFencing(b *testing.B) {
-	b.Run("durable", func(b *testing.B) { contract.CostOfFencing(b, emptyOn(b, mytest.Start(b, durable...)).contract()) })
+	b.Run("durable", func(b *testing.B) { contract.CostOfFencing(b, emptyOn(b, server).contract()) })
 	b.Run("not durable", func(b *testing.B) { contract.CostOfFencing(b, emptyOn(b, mytest.Start(b)).contract()) })
 }
