@@ -7,23 +7,31 @@ package fencemysql
 // commit, so their sum is taken from the guard, which has just computed it: see fence.current_transaction in
 // fence/mysql/sql/claims.sql. Only a block whose transaction has ended reads them all.
 const (
-	// namedCounters are the counters that are needed one by one, and namedColumns turns their rows into columns.
+	// namedCounters are the counters that are needed one by one, and namedColumns makes columns of those for inBlock.
 	namedCounters = "'Handler_rollback', 'Com_rollback', 'Com_begin', 'Com_set_option', 'Com_unlock_tables'"
 	namedColumns  = "SUM(IF(Variable_name = 'Handler_rollback', Variable_value, 0)) undone, " +
 		"SUM(IF(Variable_name = 'Com_rollback', Variable_value, 0)) rollbacks, " +
 		"SUM(IF(Variable_name = 'Com_begin', Variable_value, 0)) begins, " +
-		"SUM(IF(Variable_name = 'Com_set_option', Variable_value, 0)) sets, " +
-		"SUM(IF(Variable_name = 'Com_unlock_tables', Variable_value, 0)) unlocks"
+		"SUM(IF(Variable_name = 'Com_set_option', Variable_value, 0)) sets"
 
-	// saveCounters must directly follow the claim. It does not use SET, which can void a claim.
-	saveCounters = "SELECT " + namedColumns + ", SUBSTRING_INDEX(@fence_claims, ';', 1), @@last_gtid " +
-		"INTO @fence_undone, @fence_rollbacks, @fence_begins, @fence_sets, @fence_unlocks, @fence_start, @fence_gtid " +
+	// saveCounters must directly follow the claim. It does not use SET, which can void a claim. One JSON object costs the
+	// server less than namedColumns.
+	saveCounters = "SELECT JSON_OBJECTAGG(Variable_name, Variable_value), @fence_claims, @@last_gtid " +
+		"INTO @fence_counters, @fence_start, @fence_gtid " +
 		"FROM information_schema.SESSION_STATUS WHERE Variable_name IN (" + namedCounters + ")"
 
-	// commitsAtStart takes the named counters out of the guard's transaction number. That number is twice its sum, plus
-	// 1 if autocommit is on, in which case the sum lacks two of them.
-	commitsAtStart = "(@fence_start DIV 2 - @fence_rollbacks - @fence_begins - @fence_unlocks - " +
-		"IF(@fence_start MOD 2, 0, @fence_sets + @fence_undone))"
+	// saved is a table with one row: the named counters and the guard's transaction number, as of saveCounters.
+	saved = "(SELECT JSON_VALUE(@fence_counters, '$.HANDLER_ROLLBACK') undone, " +
+		"JSON_VALUE(@fence_counters, '$.COM_ROLLBACK') rollbacks, " +
+		"JSON_VALUE(@fence_counters, '$.COM_BEGIN') begins, " +
+		"JSON_VALUE(@fence_counters, '$.COM_SET_OPTION') sets, " +
+		"JSON_VALUE(@fence_counters, '$.COM_UNLOCK_TABLES') unlocks, " +
+		"SUBSTRING_INDEX(@fence_start, ';', 1) guard) saved"
+
+	// savedCommits takes the named counters out of the guard's transaction number. That number is twice its sum, plus 1
+	// if autocommit is on, in which case the sum lacks two of them.
+	savedCommits = "(saved.guard DIV 2 - saved.rollbacks - saved.begins - saved.unlocks - " +
+		"IF(saved.guard MOD 2, 0, saved.sets + saved.undone))"
 
 	// isCommitCounter matches the rest of the guard's sum, so it must leave out the same counters as the guard.
 	isCommitCounter = "LEFT(Variable_name, 4) = 'Com_' AND LEFT(Variable_name, 9) NOT IN ('Com_show_', 'Com_stmt_') " +
@@ -41,8 +49,8 @@ const (
 	//   - commits: COMMIT, and statements that commit implicitly, such as DDL.
 	//   - rollbacks, begins, sets: the statements ROLLBACK, BEGIN and SET.
 	//   - undone: rollbacks in a storage engine, whether of a transaction or of one failed statement.
-	inBlock = "(SELECT commits - " + commitsAtStart + " commits, rollbacks - @fence_rollbacks rollbacks, " +
-		"begins - @fence_begins begins, sets - @fence_sets sets, undone - @fence_undone undone " +
-		"FROM (SELECT " + namedColumns + ", SUM(IF(" + isCommitCounter + ", Variable_value, 0)) commits " +
-		"FROM information_schema.SESSION_STATUS) totals) in_block"
+	inBlock = "(SELECT total.commits - " + savedCommits + " commits, total.rollbacks - saved.rollbacks rollbacks, " +
+		"total.begins - saved.begins begins, total.sets - saved.sets sets, total.undone - saved.undone undone " +
+		"FROM " + saved + ", (SELECT " + namedColumns + ", SUM(IF(" + isCommitCounter + ", Variable_value, 0)) commits " +
+		"FROM information_schema.SESSION_STATUS) total) in_block"
 )

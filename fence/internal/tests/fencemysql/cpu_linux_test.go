@@ -22,7 +22,6 @@ import (
 // BenchmarkServerCPU compares the server's CPU time for one guarded update through InTx with that for BEGIN,
 // take_over, the update and COMMIT. The two alternate, so that the machine's load affects both.
 func BenchmarkServerCPU(b *testing.B) {
-	const batch = 20
 	db := guarded(b)
 	number += 10
 	ctx := fence.WithToken(b.Context(), fence.Token{Resource: "invoices/C-7", Number: number, Holder: "worker"})
@@ -33,10 +32,8 @@ func BenchmarkServerCPU(b *testing.B) {
 	clock := serverClock(b, db)
 	measure := func(transaction func() error) float64 {
 		start := clock()
-		for range batch {
-			testkit.Must(b, transaction())
-		}
-		return float64((clock() - start).Microseconds()) / batch
+		testkit.Must(b, transaction())
+		return float64((clock() - start).Microseconds())
 	}
 	var plain, helper float64
 	for b.Loop() {

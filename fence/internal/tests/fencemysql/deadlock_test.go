@@ -71,6 +71,11 @@ func checkDeadlockBodies(t *testing.T, on *mytest.Server) {
 			mustExec(t, admin, "DELETE FROM free_lines")
 			mustExec(t, pool, "SET "+autocommit)
 			err := runBody(t, pool, admin, c.body)
+			var claims sql.NullString
+			testkit.Must(t, pool.QueryRow("SELECT @fence_claims").Scan(&claims))
+			if claims.Valid && on.MariaDB() {
+				t.Errorf("%s: InTx left the claims %q, want none", c.body, claims.String)
+			}
 			saved := savedLines(t, admin)
 			got, truthful := "rollback", saved == 0
 			if err == nil {
