@@ -21,6 +21,10 @@ type strike struct {
 	node string
 }
 
+// maxReactions limits the faults that events provoke in one storm. A fault that restarts several nodes causes several
+// events, so their number could grow exponentially.
+const maxReactions = 64
+
 // storm injects and repairs faults for about d. The faults that are in progress at its end remain.
 //
 // Faults come at random times, in bursts, and just after events. Repairs and the end of the storm can follow events
@@ -42,7 +46,7 @@ func (s *search) storm(d time.Duration) {
 	}
 	end, endAfter := time.Now().Add(d), pick(r, "", eventElected, eventInstall, eventInstall, eventMembers)
 	earliestEnd, next := time.Now().Add(d/3), time.Now()
-	began := next
+	began, reactions := next, 0
 	var strikes []strike
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -53,7 +57,8 @@ func (s *search) storm(d time.Duration) {
 				end = earlier(end, s.soon())
 			}
 			s.hastenRepairs(e)
-			if r.chance(s.Reactions) && (e.kind != eventSnapshot || r.chance(0.1)) {
+			if reactions < maxReactions && r.chance(s.Reactions) && (e.kind != eventSnapshot || r.chance(0.1)) {
+				reactions++
 				strikes = append(strikes, strike{s.soon(), pick(r, e.node, e.node, s.leaderName(), s.anyName())})
 			}
 		case <-timer.C:

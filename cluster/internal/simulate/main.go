@@ -37,6 +37,7 @@ type options struct {
 	repeat, first bool
 	replay, twice bool
 	hang          time.Duration
+	memory        int64 // replaces maxWorkerMemory in tests
 	keep          string
 	with, without string
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -44,6 +45,8 @@ func (s *search) makeRun(seed uint64, dir string) (*result, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), s.hang)
 	defer cancel()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
 	cmd := exec.CommandContext(ctx, s.command[0], s.command[1:]...)
 	cmd.Dir = dir
 	cmd.Env = append(cmd.Environ(), workerEnv...)
@@ -52,11 +55,16 @@ func (s *search) makeRun(seed uint64, dir string) (*result, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}                    // Ctrl-C must not look like a violation
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints all stacks
 	cmd.WaitDelay = stackTime
-	var err error
-	r.output, err = cmd.CombinedOutput()
-	if cmd.ProcessState == nil {
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
+	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
+	go watchMemory(ctx, cmd.Process.Pid, cmp.Or(s.memory, maxWorkerMemory), stop)
+	if err := cmd.Wait(); cmd.ProcessState == nil {
+		return nil, err
+	}
+	r.output = output.Bytes()
 	if line, _, _ := strings.Cut(string(r.output), "\n"); strings.HasPrefix(line, "-with: ") {
 		return nil, errors.New(line) // only the worker knows the faults
 	}
@@ -66,6 +74,8 @@ func (s *search) makeRun(seed uint64, dir string) (*result, error) {
 	case len(violations) > 0:
 		r.cause, _, _ = strings.Cut(string(violations), "\n")
 	case cmd.ProcessState.Success() && bytes.Contains(r.output, fmt.Appendln(nil, "passed", seed)):
+	case errors.Is(context.Cause(ctx), errMemory):
+		r.cause = context.Cause(ctx).Error()
 	case ctx.Err() != nil:
 		r.cause = "hang: the run did not end"
 	case crashLine.Match(r.output):

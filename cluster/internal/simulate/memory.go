@@ -1,0 +1,28 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/highwater/highwater/cluster/internal/task"
+)
+
+// maxWorkerMemory is in bytes. It is above the GOMEMLIMIT of workerEnv, so garbage alone does not reach it.
+const maxWorkerMemory = 5 << 30
+
+var errMemory = errors.New("memory")
+
+// watchMemory calls stop if a process's resident memory exceeds limit before ctx is done. It needs Linux's /proc. The
+// worker cannot watch itself, because that would change its run.
+func watchMemory(ctx context.Context, pid int, limit int64, stop context.CancelCauseFunc) {
+	for task.Sleep(ctx, 200*time.Millisecond) {
+		var size, resident int64 // in pages
+		statm, _ := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
+		if _, err := fmt.Sscan(string(statm), &size, &resident); err == nil && resident*int64(os.Getpagesize()) > limit {
+			stop(fmt.Errorf("%w: the run used more than %d MiB", errMemory, limit>>20))
+		}
+	}
+}
