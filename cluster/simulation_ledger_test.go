@@ -126,6 +126,9 @@ func (l *ledger) apply(p *process, info fsm.Info) {
 	defer l.mu.Unlock()
 	e := l.disks[p.name][info.Index]
 	if known := l.byDigest[info.Digest]; known != nil && known != e { // from a snapshot
+		if n := p.node.Load(); n != nil && n.raft.Load() != nil {
+			s.slot(p.name).installing = &installation{p, l.disks[p.name]}
+		}
 		e, l.disks[p.name] = known, diskContents{}
 		for ; known != nil; known = known.previous {
 			l.disks[p.name][known.index] = known
@@ -144,6 +147,39 @@ func (l *ledger) apply(p *process, info fsm.Info) {
 			e.appliedBy, p.name, e.index, e.term, e.info, info)
 	}
 	l.applied[p] = e
+}
+
+// installation is a received snapshot that the state machine has read, but that Raft has not acknowledged yet. The node
+// may still discard it if it stops.
+type installation struct {
+	by     *process
+	before diskContents
+}
+
+// certain returns what a node's disk is sure to have after a restart.
+func (l *ledger) certain(name string) diskContents {
+	if in := l.search.slot(name).installing; in != nil {
+		return in.before
+	}
+	return l.disks[name]
+}
+
+// installed records that a node is about to acknowledge a snapshot, and must keep it.
+func (l *ledger) installed(name string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if slot := l.search.slot(name); slot.installing != nil && slot.installing.by.alive() {
+		slot.installing = nil
+	}
+}
+
+// restart forgets an interrupted installation. If the node has kept that snapshot, it applies it again.
+func (l *ledger) restart(name string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if slot := l.search.slot(name); slot.installing != nil {
+		l.disks[name], slot.installing = slot.installing.before, nil
+	}
 }
 
 // checkCommit checks an entry that is applied for the first time.
@@ -203,8 +239,8 @@ func (l *ledger) lose(leader *process, e *ledgerEntry) {
 
 func (l *ledger) onMajority(e *ledgerEntry) bool {
 	copies := 0
-	for _, disk := range l.disks {
-		if disk[e.index] == e {
+	for name := range l.disks {
+		if l.certain(name)[e.index] == e {
 			copies++
 		}
 	}
@@ -215,11 +251,11 @@ func (l *ledger) onMajority(e *ledgerEntry) bool {
 func (l *ledger) copyDisk(name string) (rollBack func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	contents := maps.Clone(l.disks[name])
+	contents := maps.Clone(l.certain(name))
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.disks[name] = contents
+		l.disks[name], l.search.slot(name).installing = contents, nil
 		for l.durable != nil && (l.durable.acknowledged == 0 || !l.onMajority(l.durable)) {
 			l.durable = l.durable.parent
 		}

@@ -39,6 +39,8 @@ type slot struct {
 	dns        nameServer
 	slowReads  atomic.Bool    // see faultSlowRead
 	readsDone  task.Broadcast // ends the slow reads in progress
+
+	installing *installation // guarded by the ledger's mutex
 }
 
 // is reports whether the slot has the data directory of a server.
@@ -233,6 +235,9 @@ func (l eventLog) Write(line []byte) (int, error) {
 		case e.kind != eventReturn || l.search.slot(l.node).starting.Swap(false):
 			l.search.raise(event{e.kind, l.node})
 		}
+	}
+	if bytes.Contains(line, []byte("Installed remote snapshot")) {
+		l.search.ledger.installed(l.node)
 	}
 	return l.search.log.Write(line)
 }
