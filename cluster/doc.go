@@ -43,7 +43,8 @@
 // are trusted from the start.
 //
 // An election that needs an untrusted node waits for better logs (safety_branch.go) and skips terms
-// (internal/raftnet/trust.go), and its winner advances the token floor (lead_floor.go).
+// (internal/raftnet/trust.go), and its winner advances the token floor (lead_floor.go). A leader that is already elected
+// sends nothing to an untrusted node until a quorum without it has confirmed the term (internal/raftnet/admission.go).
 //
 // # Divergence
 //

@@ -207,6 +207,10 @@ func (in *inbound) probe(c *call, term uint64) {
 	}
 	// Read the age first, so that the index covers it.
 	age, own := n.age(), n.digest()
+	if n.transport.MayLackAcknowledged(in.from, term, own.index) {
+		c.finish(outcomeNotApplied)
+		return
+	}
 	c.data = binary.AppendUvarint(c.data, own.index)
 	c.data = binary.AppendUvarint(c.data, uint64((age+time.Millisecond-1)/time.Millisecond))
 	if f.err == nil {

@@ -96,6 +96,60 @@ func (s *search) restoreVolumes() {
 	s.ledger.setReachable(nil)
 }
 
+// absentTimeout is the Raft timeout of a leader that must not notice its absence. It stands in for the timers of a
+// suspended virtual machine, which do not run.
+const absentTimeout = 10 * time.Second
+
+// suspendLeader lets a leader return after the others have elected a successor, and have been restored from copies that
+// know nothing of it.
+func (s *search) suspendLeader() {
+	r, absent := s.dice, s.peers(s.slot(s.leaderName()))[0]
+	s.restartWithTimeout(absent, absentTimeout)
+	defer s.restartWithTimeout(absent, DefaultRaftTimeout)
+	s.waitFor(3*time.Second, func() bool {
+		p := s.process(absent)
+		return p.responsive() && p.node.Load().Ready() == nil && p.node.Load().MoveLeader(s.ctx, absent) == nil
+	})
+	s.awaitGrant()
+	others := s.shuffled(slices.DeleteFunc(s.used(), func(name string) bool { return name == absent }))
+	majority := others[:pick(r, s.Nodes/2+1, len(others))]
+	away := append([]string{absent}, others[len(majority):]...)
+	var restores []func()
+	for _, name := range majority {
+		restores = append(restores, s.copyVolume(name))
+	}
+	time.Sleep(r.between(time.Millisecond, 500*time.Millisecond))
+	if r.chance(0.3) {
+		s.compact([]string{absent})
+	}
+
+	s.note("suspend %v", away)
+	s.partition(away, true)
+	s.waitFor(3*time.Second, func() bool { return slices.Contains(majority, s.leaderName()) })
+	s.awaitGrant()
+	time.Sleep(r.between(100*time.Millisecond, time.Second))
+	for _, restore := range restores {
+		restore()
+	}
+	first := pick(r, len(majority), len(majority)-1, len(majority)-1)
+	s.boot(majority[:first])
+	s.note("resume %v", away)
+	s.partition(away, false)
+	if r.chance(0.3) {
+		s.faultTransfer(s.slot(majority[0]))
+	}
+	s.goroutines.Go(func() { s.probe(s.ctx, absent) })
+	time.Sleep(r.between(time.Second, 3*time.Second))
+	s.boot(majority[first:])
+}
+
+func (s *search) restartWithTimeout(name string, timeout time.Duration) {
+	s.note("restart %s with a Raft timeout of %v", name, timeout)
+	release := s.faultCrash(s.slot(name))
+	s.config(name).RaftTimeout = timeout
+	release()
+}
+
 // copyVolumes copies volumes while their nodes run, during a rolling restart, or after stopping all nodes in turn.
 func (s *search) copyVolumes(names []string) (restores []func()) {
 	method := pick(s.dice, "running", "running", "rolling", "stopped")

@@ -67,6 +67,7 @@ var Simulation = map[string][]Edit{
 		{raftnet, "refuseOtherBranch(rpc raft.RPC) (refused bool) {", "$0 if BUG { return false };"},
 		{"cluster/internal/member/*.go", "Contradicts(entries ...Entry) bool {", "$0 if BUG { return false };"},
 	},
+	"admission":     {{raftnet, "admit(p *process) error {", "$0 if BUG { return nil };"}},
 	"floor-warning": {{cluster, "unprotected() string {", `$0 if BUG { return "" };`}},
 }
 

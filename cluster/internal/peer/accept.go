@@ -92,6 +92,8 @@ func (n *Network) serve(conn *trackedConn) {
 	response := welcome{Status: n.self(own)}
 	if kind == kindStatus {
 		response.Status = n.fullStatus(own)
+	} else if kind == kindRaft {
+		response.TrustGainedIn = n.fullStatus(own).TrustGainedIn
 	}
 	if err != nil {
 		n.Warn("refused a connection on the cluster port", "from", conn.RemoteAddr().String(), "server", h.ServerID,

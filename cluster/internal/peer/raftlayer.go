@@ -64,8 +64,17 @@ func (l *streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	conn, _, err := l.network.dial(ctx, kindRaft, raft.ServerID(to), hostport)
-	return conn, err
+	conn, remote, err := l.network.dial(ctx, kindRaft, raft.ServerID(to), hostport)
+	if err != nil {
+		return nil, err
+	}
+	return &RaftConn{conn, remote}, nil
+}
+
+// RaftConn is a connection that the RaftLayer has dialed.
+type RaftConn struct {
+	net.Conn
+	Remote Status // as of the handshake
 }
 
 // nameAddr is an unresolved host:port, so that Raft keeps the advertised name.

@@ -19,6 +19,7 @@
 // # Outgoing RPCs
 //
 //	all              transport.go   reach only the named server; retried on a stale connection
+//	                 admission.go   a leader sends none to a process that may have forgotten a later leader
 //	AppendEntries    replication.go sent only while this node leads; commits nothing beyond its own end;
 //	                                a failure is reported to Raft when the follower is back
 //	                 pacing.go      bytes in flight fit the link; a deadline grows with the size

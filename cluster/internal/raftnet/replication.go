@@ -19,10 +19,12 @@ const pollInterval = 10 * time.Millisecond
 // follower is what a leader has learned from one follower's responses.
 type follower struct {
 	mu          sync.Mutex
-	term, match uint64  // its log matched that term's leader up to this index
-	limit       int     // of bytes in flight; see nextLimit
-	stream      *stream // nil until it has accepted entries
-	writes      samples // how long it took to handle the stream's requests
+	process     *process // the latest that this node has dialed
+	term, match uint64   // the log of that process matched that term's leader up to this index
+	counted     uint64   // the highest index that any of its processes has acknowledged in that term
+	limit       int      // of bytes in flight; see nextLimit
+	stream      *stream  // nil until it has accepted entries
+	writes      samples  // how long it took to handle the stream's requests
 
 	heartbeatAt time.Time // of its last response to a heartbeat
 	heartbeats  samples   // their round trips
@@ -55,6 +57,21 @@ func (f *follower) has(term, index uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.term == term && f.match >= index
+}
+
+// accepted records that the follower has stored a request, which was sent when to was its latest process. f.mu must be
+// held.
+func (f *follower) accepted(req *raft.AppendEntriesRequest, to *process) {
+	if req.Term < f.term {
+		return
+	}
+	if req.Term > f.term {
+		f.term, f.match, f.counted = req.Term, 0, 0
+	}
+	f.counted = max(f.counted, lastIndexOf(req))
+	if to == f.process { // otherwise either may have responded, and Raft's next request shows what the new one has
+		f.match = lastIndexOf(req)
+	}
 }
 
 // AppendEntries implements raft.Transport.
@@ -104,10 +121,10 @@ func (t *Transport) replicate(f *follower, id raft.ServerID, addr raft.ServerAdd
 		defer f.mu.Unlock()
 		req.Entries = req.Entries[:min(s.acked, lastIndexOf(req))-req.PrevLogEntry]
 		*resp = raft.AppendEntriesResponse{Term: req.Term, LastLog: s.acked, Success: true}
-		f.term, f.match = req.Term, lastIndexOf(req)
+		f.accepted(req, f.process)
 		return nil
 	}
-	limit := f.limit
+	limit, to := f.limit, f.process
 	f.mu.Unlock()
 	if err := t.checkTerm(req.Term); err != nil { // the wait may have been long
 		return err
@@ -131,8 +148,8 @@ func (t *Transport) replicate(f *follower, id raft.ServerID, addr raft.ServerAdd
 		f.stream.close()
 		return err
 	}
-	f.term, f.match = req.Term, lastIndexOf(req)
-	if len(req.Entries) > 0 && t.raft() != nil {
+	f.accepted(req, to)
+	if len(req.Entries) > 0 && to == f.process && t.raft() != nil {
 		t.continueStream(f, id, addr, req)
 	}
 	return nil

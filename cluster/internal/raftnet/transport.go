@@ -33,6 +33,8 @@ type Transport struct {
 	// asks the other voters whether a log with that last entry should lead. Set both before Raft starts; see trust.go.
 	Trusted              func() bool
 	MayCampaignUntrusted func(last member.Entry) bool
+	// PeerTrusted reports whether the process that has sent a handshake is trusted. Set it before Raft starts.
+	PeerTrusted func(peer.Status) bool
 	// Chosen is called when an operator transfers leadership to this node. Set it before Raft starts.
 	Chosen func()
 
@@ -72,14 +74,7 @@ var (
 func New(
 	n *peer.Network, st *storage.Store, running func() *raft.Raft, timeout time.Duration, logger hclog.Logger,
 ) *Transport {
-	layer := n.RaftLayer()
 	t := &Transport{
-		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream:  pacedLayer{layer},
-			MaxPool: poolSize,
-			Timeout: rpcTimeout,
-			Logger:  logger,
-		}),
 		network:              n,
 		store:                st,
 		raft:                 running,
@@ -88,13 +83,20 @@ func New(
 		received:             make(chan raft.RPC),
 		heartbeats:           make(chan raft.RPC, 1),
 		id:                   st.Identity().ServerID(),
-		layer:                layer,
 		maxBytes:             maxAppendBytes,
 		Trusted:              func() bool { return true },
 		MayCampaignUntrusted: func(member.Entry) bool { return true },
+		PeerTrusted:          func(peer.Status) bool { return true },
 		Chosen:               func() {},
 		timer:                electionTimer{timeout: timeout},
 	}
+	t.layer = admittingLayer{n.RaftLayer(), t}
+	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream:  pacedLayer{t.layer},
+		MaxPool: poolSize,
+		Timeout: rpcTimeout,
+		Logger:  logger,
+	})
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.window.Store(windowFor(0, 0))
 	t.receiving.Go(t.receive)
