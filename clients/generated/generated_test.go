@@ -93,7 +93,7 @@ func TestGeneratedWorkerSurvivesTheLeadersDeath(t *testing.T) {
 		cmd := testbin.Command(t, env, "ruby", "-I", dir+"/highwater_api/lib", filepath.Join(dir, "worker.rb"), "B-1042")
 		stdin, err := cmd.StdinPipe()
 		must(t, err)
-		return testkit.Start(t, cmd), stdin
+		return testkit.Start(t, testkit.Pausable(cmd)), stdin
 	}
 	first, toFirst := start()
 	first.AwaitOutput(t, "holding token", 1)

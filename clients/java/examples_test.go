@@ -55,7 +55,7 @@ func runBillingQueue(t *testing.T, jar string) *sql.DB {
 	pausing := testbin.Command(t, env, "java", "-jar", jar, "--billing.pause=true", "--server.port="+latePort)
 	stdin, err := pausing.StdinPipe()
 	must(t, err)
-	late := testkit.Start(t, pausing)
+	late := testkit.Start(t, testkit.Pausable(pausing))
 	late.AwaitOutput(t, "read amount 100", 1)
 	successor := testkit.Start(t, testbin.Command(t, env, "java", "-jar", jar, "--server.port="+port))
 	successor.AwaitOutput(t, "Started BillingApplication", 1)

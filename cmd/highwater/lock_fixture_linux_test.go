@@ -76,7 +76,7 @@ func (c *lockCase) sh(script string, options ...func(*exec.Cmd)) *testkit.Proces
 	for _, option := range options {
 		option(cmd)
 	}
-	return testkit.Start(c, cmd)
+	return testkit.Start(c, testkit.Pausable(cmd))
 }
 
 func (c *lockCase) exits(p *testkit.Process, want int) {

@@ -6,16 +6,32 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
 )
 
+// Pausable prepares a command for [Pause], and returns it. Its process gets a process group of its own: if the shell
+// that started a test exits, the kernel sends SIGHUP to every orphaned group that has a stopped process. Ctrl-C does
+// not reach that group, so on Linux the process is killed when the test binary exits.
+func Pausable(cmd *exec.Cmd) *exec.Cmd {
+	if cmd.SysProcAttr == nil {
+		cmd.SysProcAttr = &syscall.SysProcAttr{}
+	}
+	cmd.SysProcAttr.Setpgid = !cmd.SysProcAttr.Setsid // a new session is also a new group
+	dieWithTest(cmd.SysProcAttr)
+	return cmd
+}
+
 // Pause sends SIGSTOP to a process and, on Linux, waits until all of its threads have stopped. The signal wakes only
 // one thread, which then stops the others. Until that thread is scheduled, they still read, write and send requests.
 func Pause(t testing.TB, pid int) {
 	t.Helper()
+	if group, err := syscall.Getpgid(pid); err == nil && group == syscall.Getpgrp() {
+		t.Fatalf("process %d is in the test's process group, want it started with testkit.Pausable", pid)
+	}
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatalf("pause process %d: %v", pid, err)
 	}

@@ -93,7 +93,7 @@ type worker struct {
 }
 
 func startWorker(t testing.TB, name string, env []string, args ...string) *worker {
-	cmd := command(t, env, args...)
+	cmd := testkit.Pausable(command(t, env, args...))
 	cmd.Stderr = t.Output()
 	stdin, err := cmd.StdinPipe()
 	must(t, err)

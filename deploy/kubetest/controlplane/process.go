@@ -36,7 +36,7 @@ func output(t testing.TB, cmd *exec.Cmd) string {
 func (p *Plane) start(t testing.TB, program string, args ...string) *testkit.Process {
 	cmd := Command(filepath.Join(p.Bin, program), args...)
 	cmd.Env = append(os.Environ(), "GOGC=400")
-	return testkit.Start(t, cmd)
+	return testkit.Start(t, testkit.Pausable(cmd))
 }
 
 // await waits until a GET of a component's URL succeeds.

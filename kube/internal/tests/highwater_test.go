@@ -43,7 +43,7 @@ func build(t *testing.T, dir, pkg string) string {
 func start(t *testing.T, env []string, program string, args ...string) *testkit.Process {
 	cmd := controlplane.Command(program, args...)
 	cmd.Env = append(os.Environ(), env...)
-	return testkit.Start(t, cmd)
+	return testkit.Start(t, testkit.Pausable(cmd))
 }
 
 type highwater struct {
