@@ -62,7 +62,7 @@ func TestJobsPageFindsAndRemovesALateWrite(t *testing.T) {
 		cmd := shell("exec python job.py")
 		input, err := cmd.StdinPipe()
 		testkit.Must(t, err)
-		frozen := testkit.Start(t, cmd)
+		frozen := testkit.Start(t, testkit.Pausable(cmd))
 		frozen.AwaitOutput(t, "pricing", 1)
 		testkit.Pause(t, cmd.Process.Pid)
 		testkit.Run(t, shell("exec python job.py"))

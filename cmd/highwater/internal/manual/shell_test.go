@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/platform"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
@@ -43,6 +44,9 @@ func newShell(t *testing.T, wrapper []string, env ...string) *shell {
 	t.Helper()
 	args := append(wrapper, "bash", "-c", shellLoop)
 	cmd := exec.Command(args[0], args[1:]...)
+	// Some pages stop a process; see testkit.Pausable. The shell must survive the test binary, to kill its jobs when its
+	// input ends.
+	platform.SetProcessGroup(cmd)
 	cmd.Env = append(os.Environ(), "CHECKOUT="+testkit.Path("."), "PATH="+filepath.Dir(testbin.Current(t))+":"+os.Getenv("PATH"))
 	cmd.Dir, cmd.Env = t.TempDir(), append(cmd.Env, env...)
 	input, err := cmd.StdinPipe()
