@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
@@ -17,7 +19,7 @@ import (
 )
 
 // The leader alone applies the rule, so it also holds during an upgrade.
-func TestLeaderThatWasAwayRepeatsNoToken(t *testing.T) {
+func TestLeaderThatWasAwayGrantsNothingInItsOldTerm(t *testing.T) {
 	t.Parallel()
 	for name, c := range testkit.Cases(map[string]struct {
 		nodes   int
@@ -76,6 +78,16 @@ func testAbsentLeader(t *testing.T, c *clustertest.Cluster) {
 		testkit.Eventually(t, "a restored node to start", func() error { return c.Live(t.Context(), i) })
 	}
 	testkit.Must(t, c.Resume(0))
+	// One attempt only: a retry could collect an entry that the next term commits; see docs/operate/failures.md.
+	once, err := client.New(client.Config{Endpoints: []string{c.Endpoint(0)}, RetryFor: time.Nanosecond, AttemptTimeout: 2 * time.Second})
+	testkit.Must(t, err)
+	l, err := once.Acquire(t.Context(), lease.AcquireRequest{Resource: "late", Holder: "test", TTL: time.Hour})
+	if err == nil && l.Token <= last {
+		t.Fatalf("n1 granted token %d on its return, want an error or one above its successor's %d", l.Token, last)
+	}
+	testkit.Until(t, "a leader to advance the floor", func() bool {
+		return slices.ContainsFunc(c.Others(), func(i int) bool { return strings.Contains(c.Log(i), "advanced the token floor") })
+	})
 	if got := grant(0); got <= last {
 		t.Errorf("n1 granted token %d, want one above its successor's %d", got, last)
 	}
