@@ -15,7 +15,7 @@ type connTx struct {
 	conn   *sql.Conn
 	ctx    context.Context
 	cancel context.CancelFunc // ends ctx
-	ending atomic.Bool
+	open   atomic.Bool        // from BEGIN until the first call of end
 }
 
 // beginConnTx is like db.BeginTx, which also skips pooled connections that turn out to be broken.
@@ -40,17 +40,27 @@ func beginConnTx(ctx context.Context, db *sql.DB, options *sql.TxOptions) (*conn
 func beginOn(ctx context.Context, conn *sql.Conn, options *sql.TxOptions) (*connTx, error) {
 	detached, interrupt := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, interrupt)
-	begun, err := conn.BeginTx(detached, options)
+	tx := &connTx{conn: conn}
+	begun, err := conn.BeginTx(txParent{detached, tx.releaseIfEndedDirectly}, options)
 	if !stop() {
 		err = ctx.Err()
 	}
 	if err != nil {
 		return nil, err
 	}
-	tx := &connTx{Tx: begun, conn: conn}
+	tx.Tx = begun
+	tx.open.Store(true)
 	tx.ctx, tx.cancel = context.WithCancel(ctx)
 	context.AfterFunc(tx.ctx, func() { tx.Rollback() })
 	return tx, nil
+}
+
+// releaseIfEndedDirectly frees the connection of a function that has ended the *sql.Tx itself. That function may use
+// the pool next, and would wait forever if the pool is full.
+func (tx *connTx) releaseIfEndedDirectly() {
+	if tx.open.Load() {
+		go tx.conn.Close() // waits until the transaction has ended
+	}
 }
 
 func (tx *connTx) Commit() error {
@@ -63,7 +73,7 @@ func (tx *connTx) Commit() error {
 func (tx *connTx) Rollback() error { return tx.end(tx.Tx.Rollback) }
 
 func (tx *connTx) end(commitOrRollBack func() error) error {
-	if tx.ending.Swap(true) {
+	if !tx.open.Swap(false) {
 		return sql.ErrTxDone
 	}
 	defer tx.cancel()
@@ -74,3 +84,21 @@ func (tx *connTx) end(commitOrRollBack func() error) error {
 	}
 	return err
 }
+
+// txParent is a context that reports the end of a *sql.Tx, which has no hook for that. A Tx derives a context from it,
+// and cancels that one when it ends. Package context links the two through AfterFunc, and then stops that link.
+type txParent struct {
+	context.Context
+	onEnd func()
+}
+
+func (p txParent) AfterFunc(f func()) func() bool {
+	stop := context.AfterFunc(p.Context, f)
+	return func() bool {
+		p.onEnd()
+		return stop()
+	}
+}
+
+// Value hides the embedded context's cancellation, to which package context would otherwise link directly.
+func (p txParent) Value(key any) any { return context.WithoutCancel(p.Context).Value(key) }

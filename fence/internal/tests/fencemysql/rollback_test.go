@@ -56,3 +56,21 @@ func TestRefusedRollbackIsNotCommittedLater(t *testing.T) {
 		t.Errorf("InTxOf returned %v, want %v with advice to close the connection", err, failure)
 	}
 }
+
+func TestFunctionThatEndsItsTransactionCanUseAFullPool(t *testing.T) {
+	pool := guarded(t)
+	pool.SetMaxOpenConns(1)
+	number += 10
+	failure := errors.New("the job failed")
+	for i, end := range []func(*sql.Tx) error{(*sql.Tx).Rollback, (*sql.Tx).Commit} {
+		err := fencemysql.InTx(with(t, "invoices/C-7", number, ""), pool, nil, func(tx *sql.Tx) error {
+			testkit.Must(t, end(tx))
+			testkit.Until(t, "the connection is released", func() bool { return pool.Stats().InUse == 0 })
+			mustExec(t, pool, insertLine)
+			return failure
+		})
+		if saved := savedLines(t, pool); !errors.Is(err, failure) || saved != i+1 {
+			t.Errorf("InTx returned %v, and %d writes were saved, want %v and %d", err, saved, failure, i+1)
+		}
+	}
+}
