@@ -25,8 +25,8 @@ const (
 // These conditions on the columns of inBlock say how a transaction ended on MariaDB.
 const (
 	// lostNothing holds if nothing was undone. A failed statement, such as an ignored duplicate, looks like a deadlock, so
-	// it also holds if the block sent a statement that commits, and no ROLLBACK.
-	lostNothing = "undone = 0 OR rollbacks = 0 AND commits > 0"
+	// it also holds if the block certainly sent COMMIT or DDL, and no ROLLBACK.
+	lostNothing = "undone = 0 OR rollbacks = 0 AND commits > administrative"
 
 	// committedBeforeError holds if the last statement failed, and an earlier one committed, as BEGIN also does. If the
 	// last one succeeded, the commit can be a cleanup after the failure, such as a deferred DROP TABLE.
@@ -115,8 +115,6 @@ func endedByServer(ctx context.Context, tx fence.SQLTx) bool {
 	if !ok {
 		return false
 	}
-	const implicitCommits = "Variable_name RLIKE '^Com_(alter|analyze|check$|create|drop|flush|grant|lock|optimize|" +
-		"rename|repair|revoke|truncate)' AND Variable_name NOT LIKE '%temporary%'"
 	rows, err := querier.QueryContext(ctx,
 		"SHOW SESSION STATUS WHERE Variable_name IN ('Com_begin', 'Com_commit', 'Com_rollback') OR "+implicitCommits)
 	if err != nil {

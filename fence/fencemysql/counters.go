@@ -44,13 +44,21 @@ const (
 		'Com_rollback_to_savepoint', 'Com_savepoint', 'Com_select', 'Com_signal', 'Com_update', 'Com_update_multi',
 		'Com_xa_recover'`
 
+	// implicitCommits matches the counters of DDL and of the other common statements that commit.
+	implicitCommits = "Variable_name RLIKE '^Com_(alter|analyze|check$|create|drop|flush|grant|lock|optimize|" +
+		"rename|repair|revoke|truncate)' AND Variable_name NOT LIKE '%temporary%'"
+	// isAdministrative matches what else the guard takes for a commit, such as CACHE INDEX, RESET and XA.
+	isAdministrative = isCommitCounter + " AND Variable_name <> 'Com_commit' AND NOT (" + implicitCommits + ")"
+
 	// inBlock is a table with one row, which counts what has happened since saveCounters:
 	//
 	//   - commits: COMMIT, and statements that commit implicitly, such as DDL.
 	//   - rollbacks, begins, sets: the statements ROLLBACK, BEGIN and SET.
 	//   - undone: rollbacks in a storage engine, whether of a transaction or of one failed statement.
+	//   - administrative: an upper bound on such statements among the commits. It covers the session's whole life.
 	inBlock = "(SELECT total.commits - " + savedCommits + " commits, total.rollbacks - saved.rollbacks rollbacks, " +
-		"total.begins - saved.begins begins, total.sets - saved.sets sets, total.undone - saved.undone undone " +
-		"FROM " + saved + ", (SELECT " + namedColumns + ", SUM(IF(" + isCommitCounter + ", Variable_value, 0)) commits " +
+		"total.begins - saved.begins begins, total.sets - saved.sets sets, total.undone - saved.undone undone, administrative " +
+		"FROM " + saved + ", (SELECT " + namedColumns + ", SUM(IF(" + isCommitCounter + ", Variable_value, 0)) commits, " +
+		"SUM(IF(" + isAdministrative + ", Variable_value, 0)) administrative " +
 		"FROM information_schema.SESSION_STATUS) total) in_block"
 )

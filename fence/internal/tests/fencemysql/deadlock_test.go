@@ -90,6 +90,22 @@ func checkDeadlockBodies(t *testing.T, on *mytest.Server) {
 	}
 }
 
+func TestAdministrativeStatementDoesNotHideADeadlock(t *testing.T) {
+	var name string
+	testkit.Must(t, guarded(t).QueryRow("SELECT DATABASE()").Scan(&name))
+	pool, admin := server.Open(t, "root", name), server.Open(t, "root", name)
+	pool.SetMaxOpenConns(1)
+	mustExec(t, admin, "CREATE TABLE ballast (n INT)")
+	if server.MariaDB() { // on MySQL, a connection that has run DDL misses every ignored deadlock
+		mustExec(t, pool, "TRUNCATE ballast")
+	}
+	number += 10
+	err := runBody(t, pool, admin, "write, deadlock, CACHE INDEX ballast IN default")
+	if !errors.Is(err, lease.ErrOutcomeUnknown) {
+		t.Errorf("InTx saved %d writes and returned %v, want an unknown outcome", savedLines(t, admin), err)
+	}
+}
+
 const insertLine = "INSERT INTO free_lines VALUES ('C-7', 1)"
 
 func savedLines(t *testing.T, db *sql.DB) (n int) {
