@@ -201,3 +201,21 @@ func TestLostDirectoryIsRebuiltAndItsOldCopiesAreNoticed(t *testing.T) {
 	l.replaceMachine()
 	l.must(`[ -z "$(find n?/etc -type f -perm -o=r ! -name '*.crt')" ]; kill $HOLDER; wait $HOLDER || true`)
 }
+
+func TestOutdatedDirectoryIsRebuiltWithoutALostMachine(t *testing.T) {
+	t.Parallel()
+	l := life{shell: newMachines(t)}
+	l.setUpWithInit()
+	l.must(lifeFunctions + `start 1 2 3; publish; await healthy 3; hold; cp -a cluster outdated`)
+	l.change(securityPage, "Create API keys")
+	l.must(`settled; rm -r cluster; mv outdated cluster; new_machine 3; await healthy 2`)
+	withoutN3 := strings.NewReplacer("n1 n2 n3", "n1 n2",
+		"highwater health --cluster --wait 1m", "await 'highwater health --cluster 2>&1 | grep degraded'")
+	l.follow(changesPage, []string{"If the directory is lost"}, func(_, command string) string {
+		return strings.Replace(withoutN3.Replace(command), "--update", "--update --forget n3", 1)
+	})
+	l.must(`await highwater node remove n3`)
+	l.follow(securityPage, []string{"Rotate the CA"}, func(_, command string) string { return withoutN3.Replace(command) })
+	l.succeed(`highwater init --dir cluster --update n3=10.0.0.3`)
+	l.must(`copy_files cluster n1 n2 n3; start 3; settled; kill $HOLDER; wait $HOLDER || true`)
+}
