@@ -17,7 +17,6 @@ type invariants struct {
 	terms       map[raft.ServerID]uint64 // the latest of each node, across restarts
 	leaders     map[uint64]raft.ServerID // by term
 	quarantined map[*process]bool
-	outnumbered []*process           // just before some volume went back
 	config      member.Configuration // the latest that any node has seen committed
 }
 
@@ -47,7 +46,7 @@ func (v *invariants) checkRaft(p *process) {
 	err, others := n.divergence.err(), slices.DeleteFunc(slices.Clone(n.divergence.dissenters.Load()), s.corrupted)
 	if rolledBack := s.rolledBack.Load() != 0; rolledBack && err != nil && !v.quarantined[p] {
 		v.quarantined[p] = true
-		if !s.ledger.outnumbered(p.name) && !slices.Contains(v.outnumbered, p) {
+		if !s.ledger.outnumbered(p.name) {
 			s.violate("diverged", "no majority is on another branch than %s, but: %v", p.name, err)
 		}
 	} else if !rolledBack && (err != nil || len(others) > 0) && !s.corrupted(p.name) {
@@ -55,19 +54,6 @@ func (v *invariants) checkRaft(p *process) {
 	}
 	if c := n.membership.committed(); c.Index > v.config.Index {
 		v.config = c
-	}
-}
-
-// noteOutnumbered records the processes that a majority contradicts, before a volume goes back. They may already have
-// that node's response, and rightly quarantine themselves when their poll ends.
-func (v *invariants) noteOutnumbered() {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	s := v.search
-	for _, name := range s.used() {
-		if s.ledger.outnumbered(name) {
-			v.outnumbered = append(v.outnumbered, s.process(name))
-		}
 	}
 }
 

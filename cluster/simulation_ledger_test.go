@@ -6,9 +6,11 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/fsm"
 )
 
@@ -28,6 +30,7 @@ type ledger struct {
 	// durable is the last acknowledged entry that no rollback has taken from a majority. It must never be lost.
 	durable *ledgerEntry
 	losses  []loss
+	former  []formerDisk
 	// reachable are processes that restored nodes must not outvote, if they have every acknowledged entry.
 	reachable []*process
 }
@@ -54,6 +57,13 @@ type ledgerEntry struct {
 
 // diskContents are the entries in a node's log or snapshot, by index.
 type diskContents map[uint64]*ledgerEntry
+
+// formerDisk is what a node's disk had until a rollback.
+type formerDisk struct {
+	name     string
+	contents diskContents
+	until    time.Time
+}
 
 // before returns the last entry before an index, or nil. A snapshot does not show Raft's own entries at its end.
 func (d diskContents) before(index uint64) (e *ledgerEntry) {
@@ -255,6 +265,7 @@ func (l *ledger) copyDisk(name string) (rollBack func()) {
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
+		l.former = append(l.former, formerDisk{name, l.disks[name], time.Now()})
 		l.disks[name], l.search.slot(name).installing = contents, nil
 		for l.durable != nil && (l.durable.acknowledged == 0 || !l.onMajority(l.durable)) {
 			l.durable = l.durable.parent
@@ -310,10 +321,16 @@ func (l *ledger) agreeing(names []string) int {
 	return max(1+l.agreeing(with), l.agreeing(names[1:]))
 }
 
-// outnumbered reports whether a node's disk is in conflict with a majority.
+// outnumbered reports whether a node's disk is in conflict with a majority. A disk that has just been restored also
+// counts as it was, because a node judges by recent responses.
 func (l *ledger) outnumbered(name string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	against := slices.DeleteFunc(l.search.used(), func(other string) bool { return !l.conflict(name, other) })
+	against := slices.DeleteFunc(l.search.used(), func(other string) bool {
+		return !l.conflict(name, other) && !slices.ContainsFunc(l.former, func(d formerDisk) bool {
+			return other != name && d.name == other && time.Since(d.until) < peer.RecentContact &&
+				(d.contents.overruledBy(l.disks[name]) || l.disks[name].overruledBy(d.contents))
+		})
+	})
 	return len(against) > l.search.Nodes/2
 }

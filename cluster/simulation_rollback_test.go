@@ -25,7 +25,6 @@ func (s *search) copyVolume(name string) (restore func()) {
 		s.config(name).DataDir = copied
 		s.rolledBack.CompareAndSwap(0, sinceEpoch())
 		s.invariants.forgetTerm(s.slot(name))
-		s.invariants.noteOutnumbered()
 		rollBack()
 	}
 }
