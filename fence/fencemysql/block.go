@@ -17,9 +17,8 @@ const (
 	// as fence.leave would at a higher cost. The comment names that call because applications' mocks expect it.
 	leaveAndRelease = "DO @fence_claims := NULL; */ RELEASE SAVEPOINT fence_block /*M! ; END */ /* CALL fence.leave() */"
 	endBlock        = "/*M! BEGIN NOT ATOMIC " + leaveAndRelease
-	// endFailedBlock also saves the session's last error, which the server keeps until a statement uses a table.
-	endFailedBlock = "/*M! BEGIN NOT ATOMIC SELECT @@error_count > 0, 0 INTO @fence_failed, @fence_error; " +
-		"GET DIAGNOSTICS CONDITION 1 @fence_error = MYSQL_ERRNO; " + leaveAndRelease
+	// endFailedBlock also saves whether the last statement failed, which the server knows until another uses a table.
+	endFailedBlock = "/*M! BEGIN NOT ATOMIC DO @fence_failed := @@error_count > 0; " + leaveAndRelease
 )
 
 // These conditions on the columns of inBlock say how a transaction ended on MariaDB.
@@ -31,14 +30,6 @@ const (
 	// committedBeforeError holds if the last statement failed, and an earlier one committed, as BEGIN also does. If the
 	// last one succeeded, the commit can be a cleanup after the failure, such as a deferred DROP TABLE.
 	committedBeforeError = "@fence_failed AND commits + begins > 0"
-
-	// savedNothing holds if the transaction lasted until the block's last statement, at which the server rolled it back.
-	savedNothing = "@fence_error IN (1020, 1213) " + // errOutdated, errDeadlock
-		// No statement ended it earlier. SET can do so by switching autocommit on.
-		"AND commits + begins + rollbacks + sets = 0 " +
-		// Nor did another deadlock, after which each write commits by itself. One deadlock undoes a statement and its
-		// transaction. A binary log adds to that count, but also gives each commit a new GTID.
-		"AND (undone <= 2 OR @@log_bin AND @@sql_log_bin AND BINARY @@last_gtid = @fence_gtid)"
 )
 
 // runBlock calls fn. If the transaction has ended meanwhile, it reports an unknown outcome, unless the result of fn
@@ -68,8 +59,8 @@ func afterFailure(ctx context.Context, tx fence.SQLTx, failure error) error {
 	var unknown bool
 	if retryable(failure) { // that explains the end, so only evidence of a commit prevents the retry
 		unknown = ended && holds(ctx, tx, "FALSE"+onMariaDB("OR", committedBeforeError))
-	} else {
-		unknown = claim.EndedByCall(ctx, err) || ended && !holds(ctx, tx, "FALSE"+onMariaDB("OR", savedNothing))
+	} else { // even if a deadlock ended it, the counters cannot rule out a later write that committed by itself
+		unknown = ended || claim.EndedByCall(ctx, err)
 	}
 	if unknown {
 		return claim.Ended(failure)

@@ -11,13 +11,12 @@ const (
 	namedCounters = "'Handler_rollback', 'Com_rollback', 'Com_begin', 'Com_set_option', 'Com_unlock_tables'"
 	namedColumns  = "SUM(IF(Variable_name = 'Handler_rollback', Variable_value, 0)) undone, " +
 		"SUM(IF(Variable_name = 'Com_rollback', Variable_value, 0)) rollbacks, " +
-		"SUM(IF(Variable_name = 'Com_begin', Variable_value, 0)) begins, " +
-		"SUM(IF(Variable_name = 'Com_set_option', Variable_value, 0)) sets"
+		"SUM(IF(Variable_name = 'Com_begin', Variable_value, 0)) begins"
 
 	// saveCounters must directly follow the claim. It does not use SET, which can void a claim. One JSON object costs the
 	// server less than namedColumns.
-	saveCounters = "SELECT JSON_OBJECTAGG(Variable_name, Variable_value), @fence_claims, @@last_gtid " +
-		"INTO @fence_counters, @fence_start, @fence_gtid " +
+	saveCounters = "SELECT JSON_OBJECTAGG(Variable_name, Variable_value), @fence_claims " +
+		"INTO @fence_counters, @fence_start " +
 		"FROM information_schema.SESSION_STATUS WHERE Variable_name IN (" + namedCounters + ")"
 
 	// saved is a table with one row: the named counters and the guard's transaction number, as of saveCounters.
@@ -53,11 +52,11 @@ const (
 	// inBlock is a table with one row, which counts what has happened since saveCounters:
 	//
 	//   - commits: COMMIT, and statements that commit implicitly, such as DDL.
-	//   - rollbacks, begins, sets: the statements ROLLBACK, BEGIN and SET.
+	//   - rollbacks, begins: the statements ROLLBACK and BEGIN.
 	//   - undone: rollbacks in a storage engine, whether of a transaction or of one failed statement.
 	//   - administrative: an upper bound on such statements among the commits. It covers the session's whole life.
 	inBlock = "(SELECT total.commits - " + savedCommits + " commits, total.rollbacks - saved.rollbacks rollbacks, " +
-		"total.begins - saved.begins begins, total.sets - saved.sets sets, total.undone - saved.undone undone, administrative " +
+		"total.begins - saved.begins begins, total.undone - saved.undone undone, administrative " +
 		"FROM " + saved + ", (SELECT " + namedColumns + ", SUM(IF(" + isCommitCounter + ", Variable_value, 0)) commits, " +
 		"SUM(IF(" + isAdministrative + ", Variable_value, 0)) administrative " +
 		"FROM information_schema.SESSION_STATUS) total) in_block"

@@ -29,8 +29,8 @@ var deadlockBodies = []struct{ body, mariaDB, mySQL string }{
 	{"write, COMMIT, deadlock, return", "unknown", "limit"},
 	{"write, BEGIN, deadlock, return", "unknown", "limit"},
 
-	{"write, deadlock, raise", "rollback", "unknown"},
-	{"UPDATE invoices SET amount = amount + 1 WHERE id = 'C-7', deadlock, raise", "rollback", "unknown"},
+	{"write, deadlock, raise", "unknown", ""},
+	{"UPDATE invoices SET amount = amount + 1 WHERE id = 'C-7', deadlock, raise", "unknown", ""},
 	{"write, TRUNCATE staging, deadlock, raise", "unknown", ""},
 	{"write, BEGIN, deadlock, raise", "unknown", ""},
 	{"write, SET autocommit = 0, SET autocommit = 1, deadlock, raise", "unknown", ""},
@@ -64,8 +64,7 @@ func checkDeadlockBodies(t *testing.T, on *mytest.Server) {
 			if !on.MariaDB() {
 				want = cmp.Or(c.mySQL, want)
 			}
-			// Without autocommit, a write between two deadlocks is not saved, so either report of a failure is true.
-			if want == "limit" || autocommit == "autocommit = 0" && strings.Count(c.body, "deadlock") == 2 {
+			if want == "limit" {
 				continue
 			}
 			mustExec(t, admin, "DELETE FROM free_lines")
