@@ -21,11 +21,12 @@ func TestNodeStartsWhileTheAuditLogsDiskIsFull(t *testing.T) {
 				highwater serve --node-id n1 --data-dir data --initial-cluster n1=127.0.0.1:8401 --audit-log log/audit 2> journal &
 				highwater health --wait 1m || ! cat journal
 				highwater next lost
-				grep 'cannot write the audit log.*no space left' journal
-				curl -sS $HIGHWATER_ENDPOINTS/metrics | grep -x 'highwater_audit_lost_lines_total 1'
+				await() { timeout 3m sh -c "until $1; do sleep 0.05; done"; } # both logs are written in the background
+				await "grep 'cannot write the audit log.*no space left' journal"
+				await "curl -sS $HIGHWATER_ENDPOINTS/metrics | grep -x 'highwater_audit_lost_lines_total [1-9][0-9]*'" # one for each attempt
 				rm log/other
 				highwater next kept
-				grep '^{.*"sequence":"kept"' log/audit`)
+				await "grep '^{.*sequence.:.kept' log/audit"`)
 		})
 	}
 }
