@@ -907,8 +907,10 @@ func (m *model) run(c Command) Result {
 		if m.sequences[c.Sequence] != nil {
 			return Result{Err: &lease.Error{Code: "sequence-exists"}}
 		}
-		if int64(c.Start) <= m.deleted[c.Sequence].last {
-			return bad("start")
+		if last := m.deleted[c.Sequence].last; int64(c.Start) <= last {
+			r := bad("start")
+			r.Err.LowestStart = lease.Token(last + 1)
+			return r
 		}
 		q, err := m.newSequence(int64(c.Start)-1, true, c.Caller)
 		if err != nil {

@@ -16,7 +16,9 @@ import (
 )
 
 // TestMain scales the number of random logs by tier, unless -rapid.checks is given. With -short, rapid makes a fifth.
+// They are the same in every run, unless -rapid.seed is given.
 func TestMain(m *testing.M) {
+	_ = flag.Set("rapid.seed", "1") // a number
 	flag.Parse()
 	if checks := flag.Lookup("rapid.checks"); checks.Value.String() == checks.DefValue {
 		_ = checks.Value.Set(testkit.ByTier("25", "25", checks.DefValue)) // these are numbers

@@ -336,9 +336,11 @@ func TestHalfWrittenSnapshotsAreCleared(t *testing.T) {
 // covers a segment that is truncated at its end, whose index raft-wal can lose.
 func TestLogAgainstModel(t *testing.T) {
 	if os.Getenv("HIGHWATER_SOAK") == "" {
-		checks := flag.Lookup("rapid.checks")
-		defer checks.Value.Set(checks.Value.String())
-		checks.Value.Set("10")
+		for name, value := range map[string]string{"rapid.checks": "10", "rapid.seed": "1"} {
+			setting := flag.Lookup(name).Value
+			defer setting.Set(setting.String())
+			setting.Set(value)
+		}
 	}
 	for _, kind := range bothKinds {
 		t.Run(string(kind), func(t *testing.T) {
