@@ -15,8 +15,9 @@ import (
 
 // returnToRestoredNodes lets n1 lead, and cuts it off without its noticing. A majority then elects a successor, which
 // issues a token and a value. That majority is restored from earlier copies, and all of
-// it but the last node starts. n1 can thus reach a quorum, and no other node can without it.
-func returnToRestoredNodes(t *testing.T, size int, compact bool) (c *testCluster, token, value lease.Token) {
+// it but the last node starts. n1 can thus reach a quorum, and no other node can without it. cutOff runs as soon as n1
+// is cut off.
+func returnToRestoredNodes(t *testing.T, size int, compact bool, cutOff func(*testCluster)) (c *testCluster, token, value lease.Token) {
 	c = startCluster(t, size, func(i int, c *Config) {
 		productionDefaults(i, c)
 		if i == 0 {
@@ -35,6 +36,7 @@ func returnToRestoredNodes(t *testing.T, size int, compact bool) (c *testCluster
 	for _, name := range away {
 		c.net.isolate(name, majority...)
 	}
+	cutOff(c)
 	token, value = c.issue(c.otherLeader("n1"), 20)
 	restore()
 	for _, name := range majority[:len(majority)-1] {
@@ -48,7 +50,7 @@ func TestLeaderThatWasAwayServesNothingWithRestoredNodes(t *testing.T) {
 	for _, size := range testkit.First(2, []int{3, 5}) {
 		for _, compact := range []bool{false, true} {
 			runSimulated(t, fmt.Sprintf("nodes=%d snapshot=%t", size, compact), func(t *testing.T) {
-				c, token, value := returnToRestoredNodes(t, size, compact)
+				c, token, value := returnToRestoredNodes(t, size, compact, func(*testCluster) {})
 				old, restored := c.node("n1"), c.node(c.names[size/2])
 				last := restored.store.LastEntry()
 				for name, request := range map[string]func(context.Context) error{
@@ -85,10 +87,64 @@ func TestLeaderThatWasAwayServesNothingWithRestoredNodes(t *testing.T) {
 	}
 }
 
+// With five nodes, n2 has the request too, and its timer fires long before that of n1.
+func TestRequestThatALeaderStoredWhileAwayRepeatsNothing(t *testing.T) {
+	for _, size := range []int{3, 5} {
+		for _, op := range []string{"Acquire", "Next"} {
+			runSimulated(t, fmt.Sprintf("nodes=%d %s", size, op), func(t *testing.T) {
+				request := func(ctx context.Context, n *Node) (lease.Token, error) {
+					if op == "Next" {
+						r, err := n.Next(ctx, lease.NextRequest{Name: "s", Count: 1, Key: lease.Key{Text: "late"}})
+						return r.Last, err
+					}
+					l, err := n.Acquire(ctx, withKey(acquire("r", "late", time.Minute), "late"))
+					return l.Token, err
+				}
+				retried := make(chan lease.Token, 1)
+				c, token, value := returnToRestoredNodes(t, size, false, func(c *testCluster) {
+					ctx, old := c.context(), c.node("n1")
+					before := old.store.LastEntry()
+					go func() {
+						got, err := request(ctx, old)
+						for err != nil && sleep(ctx, 100*time.Millisecond) {
+							got, err = request(ctx, old)
+						}
+						retried <- got
+					}()
+					c.eventually("the request is stored", func() bool {
+						return c.node(c.names[size/2-1]).store.LastEntry().Index > before.Index
+					})
+				})
+				last := map[string]lease.Token{"Acquire": token, "Next": value}[op]
+				if got := <-retried; got <= last {
+					t.Errorf("a retry of %s got %d, want more than the successor's %d", op, got, last)
+				}
+				c.stopAll()
+			})
+		}
+	}
+}
+
+func TestChangeOfTheMembersOutlivesTheDiscardedRequestBeforeIt(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
+		c, _, _ := returnToRestoredNodes(t, 3, false, func(c *testCluster) {
+			old := c.node("n1")
+			r, before := old.raft.Load(), old.store.LastEntry().Index
+			go old.Acquire(c.context(), acquire("r", "late", time.Hour))
+			c.eventually("the request is stored", func() bool { return r.LastIndex() > before })
+			r.RemoveServer(c.node("n3").serverID, 0, 0)
+			c.eventually("the removal is stored", func() bool { return len(old.members()) == 2 })
+		})
+		c.eventually("n2 learns of the removal", func() bool { return len(c.node("n2").members()) == 2 })
+		c.mustAcquire(c.leader(), "r", time.Minute)
+		c.stopAll()
+	})
+}
+
 // With its leader's vote, the node would win the term that it has forgotten.
 func TestRestoredNodeGetsNoHandoverFromALeaderThatWasAway(t *testing.T) {
 	simulateInParallel(t, func(t *testing.T) {
-		c, _, _ := returnToRestoredNodes(t, 3, false)
+		c, _, _ := returnToRestoredNodes(t, 3, false, func(*testCluster) {})
 		old, restored := c.node("n1"), c.node("n2")
 		old.transport.StepDown(c.context(), old.leader.current().term)
 		c.eventually("n1 steps down", func() bool { return !old.established() })

@@ -11,7 +11,8 @@ import (
 // an ordinary restart nothing that only it has was acknowledged.
 const maxDeference = 30 * time.Second
 
-// untrustedCampaign keeps untrusted nodes from outvoting one that has more of the log.
+// untrustedCampaign keeps untrusted nodes from outvoting one that has more of the log, or that knows the end of the same
+// log to be uncommitted.
 type untrustedCampaign struct {
 	node  *viewLayer
 	last  member.Entry // the end of this node's log when it began to wait
@@ -23,7 +24,7 @@ type untrustedCampaign struct {
 func (c *untrustedCampaign) allowed(last member.Entry) bool {
 	n := c.node
 	for id, s := range n.survey(n.members().Voters()) {
-		ahead := s.LastEntry.Compare(last) > 0
+		ahead := s.LastEntry.Compare(last) > 0 || s.LastEntry == last && s.WouldDiscard
 		if s.History == nil { // quarantined, or v0.4.0 or older
 			ahead = s.LastIndex > last.Index && s.Term >= last.Term && !strings.Contains(s.Reason, hasDiverged)
 		}

@@ -25,6 +25,7 @@ type ledger struct {
 	byDigest map[uint64]*ledgerEntry // the applied ones
 	disks    map[string]diskContents
 	applied  map[*process]*ledgerEntry // the last of each
+	leaders  map[uint64]*process       // by term
 	newest   *ledgerEntry              // the last to be applied for the first time
 	latest   *ledgerEntry              // the last to be acknowledged
 	// durable is the last acknowledged entry that no rollback has taken from a majority. It must never be lost.
@@ -76,13 +77,13 @@ func (d diskContents) before(index uint64) (e *ledgerEntry) {
 // loss is a change of branch: acknowledged entries are missing from the next one to be acknowledged.
 type loss struct {
 	lastOld, firstNew int64 // the times of the two acknowledgements
-	mayRepeat         bool  // see clocksExcuse
+	mayRepeat         bool  // see clocksExcuse and inheritsRequests
 }
 
 func newLedger(s *search) *ledger {
 	return &ledger{
 		search: s, entries: map[entryID]*ledgerEntry{}, byDigest: map[uint64]*ledgerEntry{},
-		disks: map[string]diskContents{}, applied: map[*process]*ledgerEntry{},
+		disks: map[string]diskContents{}, applied: map[*process]*ledgerEntry{}, leaders: map[uint64]*process{},
 	}
 }
 
@@ -236,7 +237,7 @@ func (l *ledger) acknowledge(p *process, index uint64) {
 // lose records that a leader has acknowledged an entry of another branch than the last.
 func (l *ledger) lose(leader *process, e *ledgerEntry) {
 	s, last := l.search, l.latest
-	excused := s.clocksExcuse(last, e)
+	excused := s.clocksExcuse(last, e) || l.inheritsRequests(last, e)
 	s.note("%s serves without entry %d of term %d; tokens may repeat: %v", leader.name, last.index, last.term, excused)
 	l.losses = append(l.losses, loss{last.acknowledged, e.acknowledged, excused})
 	for _, p := range l.reachable {
@@ -245,6 +246,36 @@ func (l *ledger) lose(leader *process, e *ledgerEntry) {
 				leader.name, last.index, last.term, p.name)
 		}
 	}
+}
+
+// inheritsRequests reports whether the branch of e has committed requests that the branch of last had overruled, because
+// the process that appended them did not lead next. Only that process could have discarded them, so they can repeat
+// tokens; see docs/operate/failures.md.
+func (l *ledger) inheritsRequests(last, e *ledgerEntry) bool {
+	for next := e.term; e != nil && e.previous != nil; e = e.previous {
+		old := e.previous
+		if old.term != e.term {
+			next = e.term
+		}
+		if old.appliedBy == "" || old.parent == nil {
+			continue
+		}
+		if last.includes(old) {
+			break
+		}
+		issued := old.info.LastToken > old.parent.info.LastToken || old.info.Keys > old.parent.info.Keys
+		if issued && old.acknowledged == 0 && old.term < min(next, last.term) && l.leaders[old.term] != l.leaders[next] {
+			return true
+		}
+	}
+	return false
+}
+
+// noteLeader records the process that appends a term's entries.
+func (l *ledger) noteLeader(p *process, term uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.leaders[term] = p
 }
 
 func (l *ledger) onMajority(e *ledgerEntry) bool {

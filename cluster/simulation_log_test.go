@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highwater/highwater/cluster/internal/storage"
 )
 
 // maxRead is the longest that a slow read of the log takes.
@@ -62,7 +64,7 @@ func (l watchedLog) StoreLogs(entries []*raft.Log) (err error) {
 	s, p, n := l.search, l.process, l.process.node.Load()
 	defer func() {
 		if err == nil && len(entries) > 0 && p.alive() {
-			s.ledger.store(p.name, entries)
+			s.ledger.store(p.name, l.withReplacements(entries))
 		}
 	}()
 	if n == nil || n.raft.Load() == nil || len(entries) == 0 || !p.alive() {
@@ -77,8 +79,23 @@ func (l watchedLog) StoreLogs(entries []*raft.Log) (err error) {
 	}
 	if r.State() != raft.Leader { // the reads left from its leadership are most harmful now
 		defer s.slot(p.name).readsDone.Notify()
+	} else {
+		s.ledger.noteLeader(p, last.Term)
 	}
 	return l.LogStore.StoreLogs(entries)
+}
+
+// withReplacements adds what a leader has stored with its term's first entry, in place of entries that it discarded.
+func (l watchedLog) withReplacements(entries []*raft.Log) []*raft.Log {
+	for entries[0].Type == raft.LogNoop || entries[0].Type == raft.LogConfiguration {
+		previous := new(raft.Log)
+		if l.LogStore.GetLog(entries[0].Index-1, previous) != nil || previous.Term != entries[0].Term ||
+			previous.Type == raft.LogCommand || storage.IsSynthetic(previous) {
+			break
+		}
+		entries = append([]*raft.Log{previous}, entries...)
+	}
+	return entries
 }
 
 // IsMonotonic implements raft.MonotonicLogStore, which embedding would hide.

@@ -5,7 +5,11 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
+
+	"github.com/highwater/highwater/internal/history"
+	"github.com/highwater/highwater/lease"
 )
 
 // copyVolume copies a node's data directory, as a volume snapshot would. restore crashes the node if it runs, and puts
@@ -138,9 +142,31 @@ func (s *search) suspendLeader() {
 	if r.chance(0.3) {
 		s.faultTransfer(s.slot(majority[0]))
 	}
-	s.goroutines.Go(func() { s.probe(s.ctx, absent) })
+	var granted atomic.Bool
+	returned := s.process(absent)
+	s.goroutines.Go(func() { granted.Store(s.insist(returned)) })
 	time.Sleep(r.between(time.Second, 3*time.Second))
 	s.boot(majority[first:])
+	if r.chance(0.5) { // otherwise it restarts before it notices
+		s.waitFor(3*absentTimeout, granted.Load)
+	}
+}
+
+// insist retries an acquire with one idempotency key, and reports whether it succeeded before the process exited.
+func (s *search) insist(p *process) bool {
+	r := history.Record{Client: "probe", Op: history.OpAcquire, Endpoint: p.name, Invoke: sinceEpoch()}
+	r.Name = fmt.Sprint("insist/", r.Invoke)
+	for ; p.responsive(); time.Sleep(100 * time.Millisecond) {
+		l, err := p.node.Load().Acquire(s.ctx, withKey(acquire(r.Name, r.Name, 5*time.Second), r.Name))
+		if err == nil {
+			l.Replayed = false // the record spans all attempts
+			r.Holder, r.Outcome, r.Return = r.Name, history.OK, sinceEpoch()
+			setResult(&r, lease.OperationResult{Lease: l})
+			s.record(r)
+			return true
+		}
+	}
+	return false
 }
 
 func (s *search) restartWithTimeout(name string, timeout time.Duration) {

@@ -68,6 +68,7 @@ var Simulation = map[string][]Edit{
 		{"cluster/internal/member/*.go", "Contradicts(entries ...Entry) bool {", "$0 if BUG { return false };"},
 	},
 	"admission":     {{raftnet, "admit(p *process) error {", "$0 if BUG { return nil };"}},
+	"discard":       {{raftnet, "discardable() []*raft.Log {", "$0 if BUG { return nil };"}},
 	"floor-warning": {{cluster, "unprotected() string {", `$0 if BUG { return "" };`}},
 }
 

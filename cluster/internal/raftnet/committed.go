@@ -41,6 +41,7 @@ func (l watchedLog) DeleteRange(first, last uint64) error {
 	l.transport.history() // while the log still has them
 	if r := l.transport.raft(); r != nil && last > r.CommitIndex() {
 		l.transport.trust.lostIn.Store(r.CurrentTerm())
+		l.transport.own.forget()
 	}
 	return l.LogStore.DeleteRange(first, last)
 }

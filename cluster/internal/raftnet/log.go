@@ -11,8 +11,14 @@ type watchedLog struct {
 }
 
 // StoreLogs implements raft.LogStore.
-func (l watchedLog) StoreLogs(entries []*raft.Log) error {
+func (l watchedLog) StoreLogs(entries []*raft.Log) (err error) {
 	t := l.transport
+	if t.awaitsDiscard() {
+		defer t.own.discardedIn.Store(entries[0].Term)
+		if entries, err = t.discard(entries); err != nil {
+			return err
+		}
+	}
 	var committed uint64
 	if r := t.raft(); r != nil && len(entries) > 0 {
 		committed = max(r.CommitIndex(), t.committedWith(entries))
@@ -20,6 +26,9 @@ func (l watchedLog) StoreLogs(entries []*raft.Log) error {
 		if r.State() == raft.Leader {
 			t.writing.Store(&entries)
 			t.wakeStreams()
+			t.own.add(entries, committed)
+		} else {
+			t.own.forget()
 		}
 	}
 	if err := l.LogStore.StoreLogs(entries); err != nil {

@@ -58,6 +58,7 @@ type Transport struct {
 	timer         electionTimer
 	branch        branch
 	trust         trust
+	own           ownEntries
 	reconfiguring sync.Mutex
 	ctx           context.Context // done after Close
 	cancel        context.CancelFunc

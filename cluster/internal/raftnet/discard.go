@@ -1,0 +1,96 @@
+package raftnet
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highwater/highwater/cluster/internal/task"
+)
+
+// A leader that is cut off still appends requests to its own log, while its successor issues the tokens that they would
+// get. If the other nodes are then restored, that log wins the untrusted election, and those requests are applied
+// before the floor can advance. So the winner of such an election first discards them.
+//
+// Only the process that appended an entry can do that, because only it knows that it never committed the entry. No later
+// leader has committed it either, unless a rollback has lost that leader's entries: they would have cost this node the
+// election.
+
+// ownEntries is the end of the log, as far as this process has appended it as a leader. The first may be committed.
+type ownEntries struct {
+	mu      sync.Mutex
+	entries []*raft.Log
+
+	discardedIn atomic.Uint64 // the last term for which discard's result is stored
+}
+
+func (o *ownEntries) add(entries []*raft.Log, committed uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.entries = append(slices.DeleteFunc(o.entries, func(e *raft.Log) bool {
+		return e.Index <= committed || e.Index >= entries[0].Index
+	}), entries...)
+}
+
+// forget must be called when another leader changes the log.
+func (o *ownEntries) forget() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.entries = nil
+}
+
+// discardable returns this process's own entries from the first command that it has not committed.
+func (t *Transport) discardable() []*raft.Log {
+	committed := max(t.raft().CommitIndex(), t.store.History().Last().Index)
+	t.own.mu.Lock()
+	defer t.own.mu.Unlock()
+	first := slices.IndexFunc(t.own.entries, func(e *raft.Log) bool { return e.Index > committed && e.Type == raft.LogCommand })
+	if first < 0 {
+		return nil
+	}
+	return slices.Clone(t.own.entries[first:])
+}
+
+// WouldDiscard reports whether this node would discard entries if it won an untrusted election. A node with the same
+// log would commit them, and must let this one win.
+func (t *Transport) WouldDiscard() bool { return t.raft() != nil && len(t.discardable()) > 0 }
+
+// awaitsDiscard reports whether this node has won an untrusted election, and has not completed that term's first write.
+func (t *Transport) awaitsDiscard() bool {
+	r, term := t.raft(), t.trust.term.Load()
+	return t.own.discardedIn.Load() != term && r != nil && r.CurrentTerm() == term && r.State() == raft.Leader
+}
+
+// discard deletes the discardable entries, and returns what must be stored instead of first, the first write of a term.
+//
+// Raft has already numbered that write, so a no-op of the new term takes the place of each command. A change of the
+// members stays, because Raft already follows it.
+func (t *Transport) discard(first []*raft.Log) ([]*raft.Log, error) {
+	entries := t.discardable()
+	if len(entries) == 0 {
+		return first, nil
+	}
+	from, to := entries[0].Index, entries[len(entries)-1].Index
+	t.logger.Warn("discarding entries that this node could not commit in an earlier term", "from", from, "to", to)
+	for i, old := range entries {
+		entries[i] = &raft.Log{Index: old.Index, Term: first[0].Term, Type: raft.LogNoop, AppendedAt: first[0].AppendedAt}
+		if old.Type == raft.LogConfiguration {
+			entries[i].Type, entries[i].Data = old.Type, old.Data
+		}
+	}
+	return append(entries, first...), t.store.Log.DeleteRange(from, to)
+}
+
+// GetLog implements raft.LogStore. Raft starts to replicate before a term's first write, and a request must not mix
+// discarded entries with their replacements.
+func (l watchedLog) GetLog(index uint64, entry *raft.Log) error {
+	for l.transport.awaitsDiscard() {
+		if !task.Sleep(l.transport.ctx, time.Millisecond) {
+			return raft.ErrTransportShutdown
+		}
+	}
+	return l.LogStore.GetLog(index, entry)
+}
