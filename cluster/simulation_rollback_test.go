@@ -129,6 +129,9 @@ func (s *search) suspendLeader() {
 
 	s.note("suspend %v", away)
 	s.partition(away, true)
+	var granted atomic.Bool
+	old := s.process(absent)
+	s.goroutines.Go(func() { granted.Store(s.insist(old)) }) // at once, before a tick fills the window
 	s.waitFor(3*time.Second, func() bool { return slices.Contains(majority, s.leaderName()) })
 	s.awaitGrant()
 	time.Sleep(r.between(100*time.Millisecond, time.Second))
@@ -142,9 +145,7 @@ func (s *search) suspendLeader() {
 	if r.chance(0.3) {
 		s.faultTransfer(s.slot(majority[0]))
 	}
-	var granted atomic.Bool
-	returned := s.process(absent)
-	s.goroutines.Go(func() { granted.Store(s.insist(returned)) })
+	s.goroutines.Go(func() { s.probe(s.ctx, absent) })
 	time.Sleep(r.between(time.Second, 3*time.Second))
 	s.boot(majority[first:])
 	if r.chance(0.5) { // otherwise it restarts before it notices
