@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/internal/history"
 	"github.com/highwater/highwater/lease"
@@ -71,7 +73,7 @@ func (s *search) quorumServes() bool {
 	if s.AutoFloor || s.has("restore") { // a restore raises a small floor to the automatic one
 		limit += 2 * floorTime
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, limit)
+	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
 	granted := make(chan struct{}, len(connected))
 	for _, name := range connected {
@@ -84,9 +86,13 @@ func (s *search) quorumServes() bool {
 			granted <- struct{}{}
 		})
 	}
+	var inherited time.Duration // from an election that the faults have prolonged, and that is still in progress
 	for began := time.Now(); s.isQuorum(connected); {
-		if ctx.Err() != nil {
-			s.violate("liveness", "the quorum %v granted nothing for %v%s", connected, limit, s.describe())
+		if time.Since(began) < DefaultRaftTimeout {
+			inherited = max(inherited, s.prolongedElection(connected))
+		}
+		if ctx.Err() != nil || time.Since(began) >= limit+inherited {
+			s.violate("liveness", "the quorum %v granted nothing for %v%s", connected, limit+inherited, s.describe())
 			return false
 		}
 		select {
@@ -99,6 +105,17 @@ func (s *search) quorumServes() bool {
 	}
 	s.note("%v are not a quorum", connected)
 	return true
+}
+
+// prolongedElection returns how much longer than usual the slowest of some nodes may wait for votes. Raft waits for up
+// to twice its timeout.
+func (s *search) prolongedElection(names []string) (longest time.Duration) {
+	for _, n := range s.running() {
+		if r := n.raft.Load(); r != nil && r.State() == raft.Candidate && slices.Contains(names, n.cfg.NodeID) {
+			longest = max(longest, 2*(r.ReloadableConfig().ElectionTimeout-n.cfg.RaftTimeout))
+		}
+	}
+	return longest
 }
 
 // silence stops a node from being heard, unless a fault has done so already.
