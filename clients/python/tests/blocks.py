@@ -157,6 +157,19 @@ async def autocommit(database: Database, lease: Lease, joined: bool = False) -> 
 
 
 @cache
+def lasting_connection(database: Database) -> Any:
+    return database.connect(autocommit=True)
+
+
+async def reused(database: Database, lease: Lease) -> None:
+    """Keep one connection for all blocks, so that a count of round trips leaves out those of connecting."""
+    connection = lasting_connection(database)
+    async with reported(lambda sql: connection.cursor().execute(sql)):
+        with highwater.dbapi.fenced(connection, lease) as cursor:
+            await body(*senders(connection, cursor.execute))
+
+
+@cache
 def engine(database: Database) -> Any:
     if database.kind == "sqlite":
         return create_engine(f"sqlite:///{database.address}", future=True)
@@ -239,6 +252,7 @@ HELPERS: dict[str, Callable[[Database, Lease], Any]] = {
     "mysqlclient": partial(dbapi, MySQLdb),
     "autocommit": autocommit,
     "joined": partial(autocommit, joined=True),
+    "reused": reused,
     "session": orm,
     "connection": partial(orm, core=True),
     "joined-session": partial(orm, joined=True),

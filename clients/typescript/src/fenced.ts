@@ -27,7 +27,7 @@ const inUse = (): WeakSet<object> => sharedSet("inUse");
  *
  * `fenced` must be sure that all of its statements use one connection. It therefore accepts your own wrapper around a
  * connection only if the wrapper's `query(text, values)` calls one node-postgres client before any `await`. A wrapper
- * costs five more round trips, and you must add the `error` listener yourself.
+ * costs more round trips, and you must add the `error` listener yourself.
  *
  * @param connection - One connection that no other task is using. A pool is refused.
  * @param leases - The lease of each resource that `work` writes to.
