@@ -231,29 +231,6 @@ func TestEnterClaimsForOneTransaction(t *testing.T) {
 	}
 }
 
-func BenchmarkCostTransaction(b *testing.B) {
-	db = guarded(b)
-	ctx := fence.WithToken(b.Context(), fence.Token{Resource: "invoices/C-7", Number: 900_000_000_000_000})
-	for _, c := range []struct{ name, flush string }{{"durable", "1"}, {"not durable", "2"}} {
-		b.Run(c.name, func(b *testing.B) {
-			if _, err := server.Open(b, "root", "").Exec("SET GLOBAL innodb_flush_log_at_trx_commit = " + c.flush); err != nil {
-				b.Fatal(err)
-			}
-			cost.Compare(b, 1, func() error {
-				tx, err := db.Begin()
-				if err != nil {
-					return err
-				}
-				defer tx.Rollback()
-				if _, err := tx.Exec("UPDATE free SET amount = amount + 1 WHERE id = 'C-7'"); err != nil {
-					return err
-				}
-				return tx.Commit()
-			}, func() error { return fencemysql.InTx(ctx, db, nil, update) })
-		})
-	}
-}
-
 // Many statements of one row each in one transaction; the figures are for one statement.
 func BenchmarkCostStatements(b *testing.B) {
 	const statements = 100
