@@ -76,8 +76,8 @@ func TestJobsPageFindsAndRemovesALateWrite(t *testing.T) {
 		}
 	}
 
-	// traceRevoked traces a run whose lease is revoked in the second of two items.
-	traceRevoked := func() (code int, result string) {
+	// traceRevoked traces a run whose lease is revoked in the second of two items. With evict, it also loses its session.
+	traceRevoked := func(evict bool) (code int, result string) {
 		t.Helper()
 		execute(twoOrders)
 		cmd, out := shell("exec "+testkit.BlockWith(t, page, "sh", "fence trace")), new(testkit.Output)
@@ -88,13 +88,19 @@ func TestJobsPageFindsAndRemovesALateWrite(t *testing.T) {
 		_, err = io.WriteString(input, "\n")
 		testkit.Must(t, err)
 		trace.AwaitOutput(t, "pricing", 2)
-		testkit.Run(t, step("highwater revoke"))
+		revoked := testkit.Run(t, step("highwater revoke"))
+		wantError := "LeaseLost"
+		if evict {
+			_, token, _ := strings.Cut(revoked, "--to ")
+			testkit.Run(t, shell(strings.Replace(testkit.BlockWith(t, page, "sh", "fence raise"), "TOKEN", strings.Fields(token)[0], 1)))
+			wantError = "Evicted"
+		}
 		_, err = io.WriteString(input, "revoked")
 		testkit.Must(t, err)
 		testkit.Must(t, input.Close())
 		code = trace.Wait(t)
-		if !strings.Contains(trace.Output.String(), "LeaseLost") {
-			t.Errorf("the revoked job printed\n%swant LeaseLost", trace.Output)
+		if !strings.Contains(trace.Output.String(), wantError) {
+			t.Errorf("the revoked job printed\n%swant %s", trace.Output, wantError)
 		}
 		return code, out.String()
 	}
@@ -130,13 +136,21 @@ func TestJobsPageFindsAndRemovesALateWrite(t *testing.T) {
 	}
 	wantAfterFreeze("the job with an unfenced handler", 1)
 	want := testkit.BlockWith(t, page, "text", "the command failed")
-	if code, out := traceRevoked(); code != 1 || out != want {
+	if code, out := traceRevoked(false); code != 1 || out != want {
 		t.Errorf("with an unfenced handler, the trace exited with %d and printed\n%swant 1 and\n%s", code, out, want)
+	}
+
+	save("job.py", withoutHandler+strings.Replace(testkit.BlockWith(t, page, "python", `own.execute("UPDATE orders SET error`),
+		"except Exception as error:", "except psycopg.Error as error:\n            logging.exception('failed')", 1))
+	for evict, want := range map[bool]int{false: 75, true: 1} {
+		if code, out := traceRevoked(evict); code != want {
+			t.Errorf("with a handler for database errors and evict=%t, the trace exited with %d and printed\n%swant %d", evict, code, out, want)
+		}
 	}
 
 	save("job.py", withoutHandler+testkit.BlockWith(t, page, "python", `cursor.execute("UPDATE orders SET error`))
 	want = "the command failed: exit status 1\n"
-	code, result := traceRevoked()
+	code, result := traceRevoked(false)
 	if _, causes, _ := strings.Cut(result, "inconclusive: "); code != 75 || causes != want {
 		t.Errorf("with a fenced handler, the trace exited with %d and printed\n%swant 75 and only the cause %s", code, result, want)
 	}
