@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"hash/crc32"
 	"maps"
 	"slices"
@@ -324,15 +323,17 @@ func (l *ledger) conflict(a, b string) bool {
 }
 
 func (d diskContents) overruledBy(other diskContents) bool {
-	starts := map[uint64]uint64{} // the first index of each term
+	var starts []*ledgerEntry // the first entry of each term
 	for _, e := range other {
-		starts[e.term] = min(e.index, cmp.Or(starts[e.term], e.index))
+		if i := slices.IndexFunc(starts, func(start *ledgerEntry) bool { return start.term == e.term }); i < 0 {
+			starts = append(starts, e)
+		} else if e.index < starts[i].index {
+			starts[i] = e
+		}
 	}
-	for term, index := range starts {
-		for _, e := range d {
-			if e.committed && e.index >= index && e.term < term {
-				return true
-			}
+	for _, e := range d {
+		if e.committed && slices.ContainsFunc(starts, func(start *ledgerEntry) bool { return e.index >= start.index && e.term < start.term }) {
+			return true
 		}
 	}
 	return false
