@@ -21,7 +21,8 @@
 //	all              transport.go   reach only the named server; retried on a stale connection
 //	                 admission.go   a leader sends none to a process that may have forgotten a later leader
 //	AppendEntries    replication.go sent only while this node leads; commits nothing beyond its own end;
-//	                                a failure is reported to Raft when the follower is back
+//	                                a failure is reported to Raft when the follower is back;
+//	                                a later term in the response becomes this node's
 //	                 discard.go     after an untrusted election, without the requests that this node failed to commit
 //	                 pacing.go      bytes in flight fit the link; a deadline grows with the size
 //	                 nonvoter.go    carries only committed entries to a nonvoter or a removed node

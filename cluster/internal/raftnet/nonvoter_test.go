@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highwater/highwater/cluster/internal/nodetest"
 	"github.com/highwater/highwater/cluster/internal/storage"
 )
 
@@ -28,4 +29,26 @@ func TestUncommittedRemovalInARequestTakesTheVote(t *testing.T) {
 			t.Errorf("%s: voter = %t", name, got)
 		}
 	}
+}
+
+// A node can skip terms before it learns of its removal, and rejoin later.
+func TestNonvoterWithALaterTermCatchesUp(t *testing.T) {
+	t.Parallel()
+	nodes := formRaft(t, newSeeds(t, "n1", "n2", "n3")...)
+	leader := waitLeader(t, nodes...)
+	nonvoter := others(nodes, leader)[0]
+	if err := leader.raft.DemoteVoter(nonvoter.transport.id, 0, nodetest.Timeout).Error(); err != nil {
+		t.Fatal(err)
+	}
+	leader.apply(t, 1, 1)
+	nonvoter.kept.wait(t, "e1")
+	skipped := skipFrom(leader.raft.CurrentTerm())
+	nonvoter.transport.call(raft.RPC{Command: nonvoter.transport.moveTo(skipped)})
+
+	leader = waitLeader(t, nodes...)
+	if term := leader.raft.CurrentTerm(); term <= skipped {
+		t.Errorf("the leader has term %d, want more than the nonvoter's %d", term, skipped)
+	}
+	leader.apply(t, 2, 2)
+	nonvoter.kept.wait(t, "e2")
 }

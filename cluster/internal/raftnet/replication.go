@@ -140,6 +140,9 @@ func (t *Transport) replicate(f *follower, id raft.ServerID, addr raft.ServerAdd
 	}
 	began := time.Now()
 	err := t.send(id, addr, req, resp)
+	if err == nil && resp.Term > req.Term {
+		t.adoptTerm(resp.Term)
+	}
 	accepted := err == nil && resp.Success
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -159,6 +162,15 @@ func (t *Transport) send(id raft.ServerID, addr raft.ServerAddress,
 	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	return retryStale(func() error { return t.NetworkTransport.AppendEntries(id, peer.RaftAddress(id, addr), req, resp) })
+}
+
+// adoptTerm moves Raft to a follower's later term. Raft (v1.7.3, handleStaleTerm) only steps down. Candidates ask no
+// nonvoter, and do not wait for a slow voter, so such a follower would depose one leader after another until their terms
+// had caught up. After a skip (trust.go), they never would. Every leader begins with an append, so snapshots need no rule.
+//
+// It does not wait, because Raft's Shutdown waits for the caller. A request that arrives late changes nothing.
+func (t *Transport) adoptTerm(term uint64) {
+	go t.pass(raft.RPC{Command: t.moveTo(term), RespChan: make(chan raft.RPCResponse, 1)})
 }
 
 // awaitHeartbeat delays a replication error until the follower responds to a heartbeat or no longer needs
