@@ -25,6 +25,8 @@ func (h blockHelper) isLimit(r blocktest.Result) bool {
 	switch h.name {
 	case "asyncpg", "wrapper":
 		return r.HidesCommit()
+	case "psycopg", "psycopg2", "async-psycopg":
+		return r.RollsBackAfterCommit()
 	case "pymysql", "mysqlclient", "autocommit", "joined", "mysql2", "knex-mysql2":
 		return r.DeadlockHidesCommit()
 	}

@@ -89,3 +89,19 @@ func TestOnlyACommitBetweenTwoFailedTransactionsIsHidden(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyATruncationAfterTheCommitMayBeRolledBack(t *testing.T) {
+	for body, want := range map[string]bool{
+		"commit truncate rollback":       true,
+		"commit truncate error rollback": true,
+		"write commit truncate rollback": false, // that write is missing too
+		"truncate commit rollback":       false,
+		"truncate rollback":              false,
+		"commit rollback truncate":       false,
+		"commit truncate rollback raise": false,
+	} {
+		if got := ran(body, Result{Outcome: Success}).RollsBackAfterCommit(); got != want {
+			t.Errorf("RollsBackAfterCommit of %q: got %v, want %v", body, got, want)
+		}
+	}
+}

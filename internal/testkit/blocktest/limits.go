@@ -39,6 +39,17 @@ func (r Result) DeadlockHidesCommit() bool {
 	return r.Kind == "mysql" && truncate >= 0 && slices.Contains(r.Body[truncate:], "deadlock")
 }
 
+// RollsBackAfterCommit reports a documented result of the drivers that begin a transaction by themselves. In "commit
+// truncate rollback", the block's own transaction has committed. The helper does not report on the second one.
+func (r Result) RollsBackAfterCommit() bool {
+	commit, truncate := slices.Index(r.Steps, "commit"), slices.Index(r.Steps, "truncate")
+	if commit < 0 || truncate < commit || !slices.Contains(r.Steps[truncate:], "rollback") {
+		return false
+	}
+	r.Truncated = true // nothing else may be wrong
+	return r.Outcome == Success && Judge(r) == nil
+}
+
 func oneOf(steps ...string) func(string) bool {
 	return func(step string) bool { return slices.Contains(steps, step) }
 }
