@@ -252,6 +252,52 @@ func testLeaderDiesDuringARestore(t *testing.T) {
 	}
 }
 
+// The last entry of a restore is applied, but its response is lost. Another restore completes before the retry.
+func TestRetryAfterAnotherRestoreReportsAnUnknownOutcome(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
+		var onCommit atomic.Pointer[func()]
+		c := startCluster(t, 3, func(_ int, c *Config) {
+			c.hooks.committed = func(entry *flight) {
+				if slices.ContainsFunc(entry.calls, func(c *call) bool { return c.pausesGrants }) {
+					if f := onCommit.Swap(nil); f != nil {
+						(*f)()
+					}
+				}
+			}
+		})
+		l, f := c.leader(), c.follower()
+		c.mustAcquire(l, "r", time.Hour)
+		backup := c.backup(l, false)
+		restore := func(n *Node) error {
+			_, err := n.Restore(c.context(), bytes.NewReader(backup), lease.RestoreRequest{})
+			return err
+		}
+		second := make(chan error, 1)
+		onCommit.Store(new(func() {
+			c.net.cut(l.cfg.NodeID, f.cfg.NodeID)
+			f.forwardClient.connect(f.leader.current()).close()
+			go func() { second <- restore(l) }()
+		}))
+		first := make(chan error, 1)
+		go func() { first <- restore(f) }()
+		generations := map[lease.Generation]bool{}
+		c.eventually("both restores are applied", func() bool {
+			generations[l.machine.Info().Position.Generation] = true
+			return len(generations) == 3
+		})
+		c.net.healAll()
+
+		e, _ := errors.AsType[*lease.Error](<-first)
+		if e == nil || e.Applied != lease.AppliedUnknown || !strings.Contains(e.Detail, "superseded") ||
+			strings.Contains(e.Procedure, "nothing") {
+			t.Errorf("the first restore was applied, and reports %+v", e)
+		}
+		if err := <-second; err != nil {
+			t.Errorf("the second restore: %v", err)
+		}
+	})
+}
+
 // A node that restarts without a quorum has not applied its log. Its backup would look intact but lack acknowledged
 // writes.
 func TestNoBackupBeforeTheLogIsApplied(t *testing.T) {

@@ -67,7 +67,7 @@ func (n *Node) Restore(ctx context.Context, file io.Reader, r lease.RestoreReque
 		return none, err
 	}
 	before := n.machine.Info().Leases
-	if _, err := n.write(ctx, final); err != nil {
+	if err := n.applyRestore(ctx, final); err != nil {
 		return none, err
 	}
 	n.logger.Info("restored a backup",
@@ -78,6 +78,21 @@ func (n *Node) Restore(ctx context.Context, file io.Reader, r lease.RestoreReque
 	}
 	done.Floor, err = n.awaitGranting(ctx)
 	return done, err
+}
+
+// applyRestore writes the last entry. The state recognizes a retry only until the next restore, so a refusal says nothing
+// about an earlier attempt.
+func (n *Node) applyRestore(ctx context.Context, final fsm.Command) error {
+	encode, err := n.encoder(ctx, final)
+	if err != nil {
+		return err
+	}
+	_, uncertain, err := n.send(ctx, requestFor(final), encode)
+	if refusal, ok := errors.AsType[*lease.Error](err); ok && uncertain && refusal.Code == lease.CodeRefused {
+		refusal.Procedure = "run the restore again"
+		return n.unsettled(refusal)
+	}
+	return err
 }
 
 func (n *Node) frozenSequences(ctx context.Context) (names []string, err error) {
