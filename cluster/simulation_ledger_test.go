@@ -309,11 +309,17 @@ func (l *ledger) setReachable(processes []*process) {
 	l.reachable = processes
 }
 
-// isRight reports whether a node without a wrong state has had this one.
+// isRight reports whether a node without a wrong state has had this one. It ignores the events, as the digest does.
+// They alone stay wrong if the node had no lease to forget, and the next entry raises the floor over the skipped token.
 func (l *ledger) isRight(info fsm.Info) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.byDigest[info.Digest] != nil && l.byDigest[info.Digest].info == info
+	e := l.byDigest[info.Digest]
+	if e == nil {
+		return false
+	}
+	info.Position = e.info.Position
+	return e.info == info
 }
 
 // conflict reports whether two disks are on different branches: one has a committed entry that the other's leader
