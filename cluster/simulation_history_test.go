@@ -26,8 +26,12 @@ func (s *search) checkHistory() {
 			history.CheckExpiry(records, expiryTolerance, outages))
 	}
 	period, rising := s.records, s.records
-	for _, l := range s.ledger.losses {
-		check(historyUntil(period, l.firstNew))
+	for i, l := range s.ledger.losses {
+		until := historyUntil(s.records, l.firstNew)
+		if i > 0 { // after the cut, because a later branch may repeat the token of a lease that must be left out
+			until = history.Since(until, s.ledger.losses[i-1].lastOld)
+		}
+		check(until)
 		period = history.Since(s.records, l.lastOld)
 		if l.mayRepeat {
 			found, rising = append(found, history.CheckRising(historyUntil(rising, l.firstNew))...), period
