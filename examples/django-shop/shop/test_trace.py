@@ -2,17 +2,19 @@
 
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
 from unittest import mock
 from urllib.parse import quote
 
 from django.core.management import CommandError
 from django.db import connection
+from django.db.models.signals import pre_save
 from django.test import TransactionTestCase
 
 import highwater.testing
 from shop.models import Invoice
-from shop.tests import bill
+from shop.tests import amount, bill
 
 
 @contextmanager
@@ -60,6 +62,22 @@ class TraceTests(TransactionTestCase):
         self.enterContext(mock.patch("sys.stdin", readline=successor_bills))
         with traced(), self.assertRaisesRegex(CommandError, "stale token"):
             bill(5, "--pause")
+
+    def test_an_evicted_run_writes_only_with_a_token(self) -> None:
+        def successor_bills() -> None:
+            with closing(connection), highwater.django.fenced(self.leases.take_over("invoices/B-1042")):
+                Invoice.objects.filter(pk="B-1042").update(amount=107)
+
+        def stall(sender: type[Invoice], **details: object) -> None:
+            with ThreadPoolExecutor() as other:  # each thread has its own connection
+                other.submit(successor_bills).result()
+
+        # The worker saves the invoice inside its transaction.
+        pre_save.connect(stall, sender=Invoice)
+        self.addCleanup(pre_save.disconnect, stall, sender=Invoice)
+        with traced(), self.assertRaisesRegex(CommandError, "evicts it"):
+            bill(5)
+        self.assertEqual(amount(), 107)
 
     def test_a_write_after_the_fenced_block_is_found(self) -> None:
         with self.assertRaisesRegex(AssertionError, "no token: update on public.shop_invoice"), traced():
