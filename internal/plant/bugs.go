@@ -20,8 +20,12 @@ var Simulation = map[string][]Edit{
 	"commit-limit":      {{raftnet, "func limitCommit(req *raft.AppendEntriesRequest) {", "$0 if BUG { return };"}},
 	"compacted-entries": {{raftnet, "t.dropCompacted(req)", "if !BUG { $0 }"}},
 	"snapshot-deadline": {{raftnet, "defer time.AfterFunc(rpcTimeout, r.stalled).Stop()", "if !BUG { $0 }"}},
-	"term-check":        {{raftnet, "checkTerm(term uint64) error {", "$0 if BUG { return nil };"}},
 	"withhold":          {{raftnet, "!isVoter(r, id, req, committed)", "$0 && !BUG"}},
+	"term-check": { // loops that wait keep their check, because a node could not stop without it
+		{raftnet, "if t.checkTerm(req.Term) != nil", "$0 && !BUG"},
+		{raftnet, "{ // the wait may have been long", "&& !BUG $0"},
+		{"cluster/internal/raftnet/replication.go", "(req.Term); err != nil {", "(req.Term); err != nil && !BUG {"},
+	},
 	"election-timer": {{
 		raftnet, "timeoutAfter(failures uint64) time.Duration {", "$0 if BUG { return t.timeout };",
 	}},
