@@ -96,14 +96,17 @@ class Blocking(unittest.TestCase):
                 self.assertEqual(writer.committed(), [])
 
     def test_sqlalchemy_replaces_a_connection_whose_rollback_fails(self) -> None:
-        for is_orm, joined in product([False, True], repeat=2):
-            with self.subTest((is_orm, joined)), ExitStack() as stack:
+        for is_orm, joined, nested in product([False, True], repeat=3):
+            with self.subTest((is_orm, joined, nested)), ExitStack() as stack:
                 writer = alchemy(stack, "mysql", is_orm, interrupted)
                 lease = writer.take_over()
                 if joined:
                     writer.target.begin()
                 with ExitStack() as fault, self.assertRaises(KeyError), writer.fenced(lease):
                     writer.pay(1)
+                    if nested:
+                        writer.target.begin_nested()
+                        writer.pay(3)
                     fault.enter_context(mock.patch.object(Interrupted, "fails", True))
                     raise KeyError
                 if joined:
@@ -112,6 +115,35 @@ class Blocking(unittest.TestCase):
                 with writer.fenced(lease):
                     writer.pay(2)
                 self.assertEqual(writer.committed(), [2])
+
+    def test_sqlalchemy_saves_the_block_after_one_that_failed_in_open_savepoints(self) -> None:
+        for database, is_orm, depth in product(CONNECT, [False, True], [1, 2]):
+            with self.subTest((database, is_orm, depth)), ExitStack() as stack:
+                connect = mock.Mock(side_effect=CONNECT[database])
+                writer = alchemy(stack, database, is_orm, lambda: connect())
+                lease = writer.take_over()
+                with self.assertRaises(ValueError), writer.fenced(lease):
+                    for amount in range(depth):
+                        writer.target.begin_nested()
+                        writer.pay(amount)
+                    raise ValueError
+                with writer.fenced(lease):
+                    writer.pay(9)
+                self.assertEqual((writer.committed(), connect.call_count), ([9], 1))
+
+    def test_sqlalchemy_refuses_the_transaction_that_a_failed_block_has_left(self) -> None:
+        with ExitStack() as stack:
+            writer = orm(stack, "mysql")
+            lease = writer.take_over()
+            with mock.patch.object(sqlalchemy.orm.SessionTransaction, "rollback", side_effect=TimeoutError):
+                with self.assertRaises(KeyError), writer.fenced(lease):
+                    raise KeyError
+            with self.assertRaisesRegex(highwater.BadRequest, "earlier fenced block"), writer.fenced(lease):
+                writer.pay(1)
+            writer.target.close()
+            with writer.fenced(lease):
+                writer.pay(2)
+            self.assertEqual(writer.committed(), [2])
 
     def test_sqlalchemy_rolls_back_a_commit_that_times_out(self) -> None:
         for is_orm in False, True:

@@ -26,7 +26,7 @@ from .._sql.history import History, of_driver
 from .._system.background import Job, complete
 from . import _commits, _reads, _recording, _routing, _unrecorded
 from ._objects import Objects
-from ._rollback import Rollback
+from ._rollback import Rollback, require_none_left
 
 __all__ = ["fenced", "fenced_async"]
 
@@ -137,6 +137,7 @@ def _fenced(target: Any, leases: Sequence[BaseLease], sealing: bool = False) -> 
         raise BadRequest(f"target must be a Session or Connection, not {type(target).__name__}")
     block, session = Block(leases, sealing), target if isinstance(target, Session) else None
     with exclusive(target), block.explained(_disconnected), ExitStack() as stack:
+        require_none_left(target)
         if _strict.ENABLED:
             _unrecorded.require_no_objects(target)
         explicit, was_open = _recording.is_explicit(target), target.in_transaction()

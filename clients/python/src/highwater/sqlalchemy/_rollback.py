@@ -1,16 +1,27 @@
 """Rolls back a failed block of a Session or Connection, and invalidates a connection on which that fails."""
 
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import Any
+from weakref import WeakSet
 
 from sqlalchemy.engine import TwoPhaseTransaction
 from sqlalchemy.exc import DBAPIError
+from sqlalchemy.orm import SessionTransaction
 
+from .._errors import Refusal
 from .._sql import drivers
 from .._sql.block import Block
 from .._sql.guard import Guard
 from .._sql.rollback import closing_on_failure, may_be_pending
 from .._system.background import complete
+
+_failed: WeakSet[Any] = WeakSet()  # the transactions and savepoints of failed blocks
+
+
+def require_none_left(target: Any) -> None:
+    """Refuse what a failed block could not end. It would pass for the application's, and nobody would commit it."""
+    if target.get_transaction() in _failed or target.get_nested_transaction() in _failed:
+        raise Refusal("an earlier fenced block failed and could not end its transaction; close the session first")
 
 
 class Rollback:
@@ -25,30 +36,52 @@ class Rollback:
 
     def run(self, transaction: Any) -> None:
         """Roll back a transaction or a savepoint of SQLAlchemy, which can be None."""
-        try:
-            if self._has_connection() and self._is_own:
-                complete(self._roll_back_driver())
-        finally:
+        with ExitStack() as steps:  # which run in reverse order, even after an interruption
             if transaction:
-                with suppress(Exception):  # must not hide the block's error
-                    self._roll_back(transaction)
+                _failed.add(transaction)
+                steps.callback(self._roll_back, transaction)
+            steps.callback(lambda: complete(self._roll_back_driver()))
+            for savepoint in reversed(_savepoints_in(transaction)):
+                steps.callback(_roll_back_inner, savepoint)
 
     def _has_connection(self) -> bool:
         return self._connection is not None and not (self._connection.closed or self._connection.invalidated)
 
     def _roll_back(self, transaction: Any) -> None:
-        try:
-            transaction.rollback()
-        except DBAPIError as failure:
-            if self._has_connection() and complete(may_be_pending(self._block, self._guard, failure)):
-                self._block.abandon(self._connection.invalidate)
+        with suppress(Exception):  # must not hide the block's error
+            try:
+                transaction.rollback()
+            except DBAPIError as failure:
+                if self._has_connection() and complete(may_be_pending(self._block, self._guard, failure)):
+                    self._block.abandon(self._connection.invalidate)
 
     async def _roll_back_driver(self) -> None:
         """Precede SQLAlchemy's own rollback.
 
         That sends nothing after a failed commit. And once a Session reports a failure, its connection is in the pool.
         """
+        if not (self._has_connection() and self._is_own):
+            return
         async with closing_on_failure(self._block, self._guard, self._connection.invalidate):
             self._connection.connection.rollback()
         if drivers.is_closed(self._guard.origin.driver):  # which SQLAlchemy has not seen
             self._connection.invalidate()
+
+
+def _savepoints_in(transaction: Any) -> list[Any]:
+    """Return the open savepoints of a Session's outermost transaction, from the innermost.
+
+    The Session would roll back to them itself, but if that failed, it would stay in the transaction.
+    """
+    savepoints = []
+    if isinstance(transaction, SessionTransaction) and not transaction.nested:
+        inner = transaction.session.get_nested_transaction()
+        while inner and inner is not transaction:
+            savepoints.append(inner)
+            inner = inner.parent
+    return savepoints
+
+
+def _roll_back_inner(savepoint: Any) -> None:
+    with suppress(Exception):  # the rollback of the whole transaction follows
+        savepoint.rollback()
