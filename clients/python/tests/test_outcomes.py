@@ -10,8 +10,10 @@ from contextlib import ExitStack, closing, suppress
 from functools import partial
 from itertools import product
 from typing import Any
+from unittest import mock
 
 import anyio
+import MySQLdb
 import psycopg
 import psycopg2.extras
 import pymysql.cursors
@@ -22,7 +24,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 import highwater.testing
 from highwater.sqlalchemy import _await
 from test_fenced import CONNECT, POSTGRES, SQLITE, committed
-from writers import SERVERS, Helper, client, dbapi, django, helpers, orm, psycopg3
+from writers import SERVERS, Helper, client, dbapi, django, helpers, mysqlclient, orm, psycopg3
 
 
 class Outcomes(unittest.TestCase):
@@ -49,6 +51,65 @@ class Outcomes(unittest.TestCase):
                     writer.execute("""CREATE CONSTRAINT TRIGGER at_commit AFTER INSERT ON once INITIALLY DEFERRED
                         FOR EACH ROW EXECUTE FUNCTION pg_temp.disconnect()""")
                     writer.execute("INSERT INTO once VALUES (1)")
+
+    def test_a_commit_that_the_server_refuses_raises_the_drivers_error(self) -> None:
+        for helper, database in helpers("postgresql"):
+            with self.subTest(helper), ExitStack() as stack:
+                writer = helper(stack, database)
+                with self.assertRaises(Exception) as caught, writer.fenced(writer.take_over()):
+                    writer.execute("CREATE TEMPORARY TABLE once (n int UNIQUE INITIALLY DEFERRED)")
+                    writer.execute("INSERT INTO once VALUES (1), (1)")
+                self.assertIn(type(caught.exception).__name__, ["IntegrityError", "UniqueViolation"])
+                self.assertEqual(getattr(caught.exception, "__notes__", []), [])
+
+    def test_any_other_error_of_a_commit_is_an_unknown_outcome(self) -> None:
+        for number, is_refusal in (2026, False), (1053, False), (9001, False), (1213, True), (3101, True):
+            with self.subTest(number), ExitStack() as stack:
+                writer = mysqlclient(stack, "mysql")
+                writer.target.commit = mock.Mock(side_effect=MySQLdb.OperationalError(number, "failed"))
+                with self.assertRaises(MySQLdb.OperationalError if is_refusal else highwater.OutcomeUnknown):
+                    with writer.fenced(writer.take_over()):
+                        writer.pay(1)
+
+    def test_django_saves_the_block_after_an_interrupted_commit(self) -> None:
+        def commit(driver: Any) -> None:
+            driver.pgconn.send_query(b"COMMIT")
+            raise TimeoutError  # as a signal's handler does
+
+        for database in "default", "postgresql":
+            with self.subTest(database), ExitStack() as stack:
+                writer = django(stack, database)
+                with ExitStack() as fault, self.assertRaises(highwater.OutcomeUnknown):
+                    with writer.fenced(writer.take_over()):
+                        fault.enter_context(mock.patch.object(psycopg.Connection, "commit", commit))
+                with writer.fenced(writer.take_over()):
+                    writer.pay(1)
+                self.assertEqual(committed("postgresql", writer.invoice), [1])
+
+    def test_a_failed_hook_of_sqlalchemy_says_that_the_block_committed(self) -> None:
+        def hook(session: Any) -> None:
+            with session.bind.connect() as other:
+                other.execute(sqlalchemy.text("SELECT no_such_column"))
+
+        for database in CONNECT:
+            with self.subTest(database), ExitStack() as stack:
+                writer = orm(stack, database)
+                sqlalchemy.event.listen(writer.target, "after_commit", hook)
+                with self.assertRaisesRegex(Exception, "no_such") as caught, writer.fenced(writer.take_over()):
+                    writer.pay(1)
+                self.assertIn("already committed", caught.exception.__notes__[0])
+                self.assertEqual(writer.committed(), [1])
+
+    def test_a_limit_on_selected_rows_does_not_matter(self) -> None:
+        for helper, database in helpers("mysql"):
+            with self.subTest(helper), ExitStack() as stack:
+                writer = helper(stack, database)
+                lease = writer.take_over()
+                with writer.fenced(lease):
+                    writer.execute("SET sql_select_limit = 1")
+                with writer.fenced(lease):
+                    writer.pay(1)
+                self.assertEqual(writer.committed(), [1])
 
     def test_a_rollback_inside_the_block_is_not_a_success(self) -> None:
         for helper, database in helpers(*CONNECT):

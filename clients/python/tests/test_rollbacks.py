@@ -206,6 +206,8 @@ class Blocking(unittest.TestCase):
                 connection.fails = True
                 raise KeyError
             self.assertIn("must close the connection", caught.exception.__notes__[0])
+            with self.assertRaisesRegex(highwater.BadRequest, "earlier fenced block"):
+                highwater.dbapi.fenced(connection, client.take_over("open")).__enter__()
 
     def test_a_lost_savepoint_closes_the_connection_only_if_the_block_continued(self) -> None:
         for helper, continues in product([dbapi, mysqlclient, orm], [False, True]):
@@ -251,6 +253,21 @@ class Asyncpg(unittest.IsolatedAsyncioTestCase):
                 await asyncio.gather(self.connection.execute("SELECT pg_sleep(1)"), self.pay(2))
         self.assertNotIsInstance(caught.exception, highwater.Evicted)
         self.assertTrue(self.connection.is_closed())
+
+    async def test_a_stale_token_leaves_the_connection_open(self) -> None:
+        await self.connection.execute("SELECT fence.enter($1, 999999999999999)", self.invoice)
+        send = asyncpg.Connection.execute
+
+        async def execute(connection: Any, sql: str) -> None:
+            for _ in range(10):  # enough turns of the event loop for a pending cancellation to arrive
+                await asyncio.sleep(0)
+            await send(connection, sql)
+
+        with mock.patch.object(asyncpg.Connection, "execute", execute), self.assertRaises(highwater.StaleToken):
+            async with highwater.testing.AsyncClient().hold(self.invoice) as lease:
+                await self.enterAsyncContext(highwater.dbapi.fenced_async(self.connection, lease))
+        self.assertTrue(lease.lost.is_set())
+        self.assertFalse(self.connection.is_closed() or self.connection.is_in_transaction())
 
     async def test_a_begin_that_times_out_closes_the_connection(self) -> None:
         self.time_out("BEGIN", is_sent=True)

@@ -87,6 +87,8 @@ class Block:
         self.committed_inside = False  # the application may have, so a later error does not imply a rollback
         self.closed_inside = False  # the application has closed the connection
         self._abandoned = ""  # the note for its error, if it could not roll back
+        self.left_open = False  # it could neither roll back nor close the connection
+        self._stale: StaleToken | None = None  # the guard's rejection of `_lease`
         self._transaction: Transaction | None = None
 
     def join(self, is_managed: bool) -> None:
@@ -192,6 +194,7 @@ class Block:
             close()
             self._abandoned = "The rollback failed, so the connection was closed, which ends its whole transaction."
         except Exception:
+            self.left_open = True
             self._abandoned = "The rollback failed. You must close the connection, or its next commit saves the block."
 
     async def _enter_all(self, guard: Guard) -> None:
@@ -200,7 +203,7 @@ class Block:
                 await guard.enter(self._lease)
             except Exception as error:
                 if stale := await self._rejection(guard, error):
-                    self._lease._lose(stale)
+                    self._stale = stale
                     raise stale from error
                 raise
             self.has_claimed = True
@@ -255,6 +258,8 @@ class Block:
                 error.add_note("This interrupted the commit of a fenced block, whose outcome is unknown.")
             raise
         finally:
+            if self._stale:  # only now, because the loss cancels an asynchronous holder, even during its rollback
+                self._lease._lose(self._stale)
             self._end()
         if self._stage == "committing":
             self.committed()
@@ -263,9 +268,10 @@ class Block:
         code, resource, token = drivers.code(error), self._lease.resource, self._lease.token
         if self.closed_inside:
             return _closed_inside(False)
-        if disconnected and self._stage == "committing":
+        if self._stage == "committing" and (disconnected or not drivers.refuses_commit(error)):
+            what = "the database connection was lost" if disconnected else "an error occurred"
             return OutcomeUnknown(
-                f"the database connection was lost while committing with token {token} for {resource!r}; "
+                f"{what} while committing with token {token} for {resource!r}; "
                 "the outcome of the commit is unknown", resource=resource, token=token,
             )
         if self._abandoned or code == _OUT_OF_SYNC:  # this side has closed the connection, as an ORM does too

@@ -1,5 +1,6 @@
 """Facts about database errors and connections, whichever driver made them and whichever framework wrapped them."""
 
+import re
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing, suppress
 from typing import Any
@@ -7,6 +8,10 @@ from typing import Any
 from .._errors import HighwaterError
 from .._holding import seal_attempt
 from . import private
+
+_SERVER_CODE = re.compile(r"[0-9A-Z]{5}|[134]\d{3}|SQLITE_\w+")  # MySQL's other numbers come from a driver or a proxy
+# These report the end of a session, an interruption or a failure midway, any of which can follow the commit.
+_NO_VERDICT = re.compile(r"08...|57P..|40003|1053|115[2-9]|116[01]|1180|1184|1317|1927|1969")
 
 
 def is_database_error(error: BaseException) -> bool:
@@ -32,6 +37,11 @@ def code(error: BaseException) -> str:
             if value := getattr(cause, attribute, None):
                 return str(value)
     return ""
+
+
+def refuses_commit(error: BaseException) -> bool:
+    """Report whether the error of a COMMIT is the server's refusal. After any other, the commit may have succeeded."""
+    return bool(_SERVER_CODE.fullmatch(code(error))) and not _NO_VERDICT.fullmatch(code(error))
 
 
 def hint(error: BaseException) -> str:

@@ -231,6 +231,8 @@ class MySQL(Guard):
         names = ", ".join(f"'{counter}'" for counter in counters)
         values = await self.query(f"SHOW SESSION STATUS WHERE Variable_name IN ({names})", ())
         found = dict(zip(map(text, values[::2]), values[1::2], strict=True))
+        if 0 < len(found) < len(counters):  # sql_select_limit also applies to SHOW, which has no LIMIT to override it
+            return [await self._count(counter) for counter in counters]
         return [int(found[counter.lower()]) for counter in counters]
 
 

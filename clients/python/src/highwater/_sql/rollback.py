@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
+from .._errors import Refusal
 from . import drivers
 from .block import Block
 from .guard import Guard
@@ -47,6 +48,10 @@ async def may_be_pending(block: Block, guard: Guard, failure: BaseException) -> 
     with suppress(Exception):  # an ORM can refuse statements until the application has rolled back
         return not isinstance(guard, MySQL) or await has_begun(guard.query)
     return False
+
+
+def left_behind() -> Refusal:
+    return Refusal("an earlier fenced block failed and could not end its transaction; close the session or connection")
 
 
 def is_idle(driver: Any) -> bool:

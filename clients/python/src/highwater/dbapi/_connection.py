@@ -26,6 +26,7 @@ _DRIVERS = {
 _IDLE, _ACTIVE, _BROKEN = 0, 1, 4  # transaction states of libpq
 _PSYCOPG2_BEGAN = 2
 _numbers = itertools.count(1)
+_left_open: dict[int, Any] = {}  # by ID, the connections that a failed block could neither roll back nor close
 
 
 def database_of(connection: Any) -> str:
@@ -66,7 +67,11 @@ class Connection:
     def explained(self) -> Iterator[None]:
         disconnected = partial(drivers.is_disconnected, self.driver)
         with exclusive(self.driver), self.block.explained(disconnected), drivers.interruptible(self.driver):
-            yield
+            try:
+                yield
+            finally:
+                if self.block.left_open:
+                    _left_open[id(self.driver)] = self.driver
 
     def watching_ends(self) -> AbstractContextManager[None]:
         """Enclose the body of the block."""
@@ -81,6 +86,9 @@ class Connection:
         block, history, mysql = self.block, of_driver(self.driver), self.database == "mysql"
         with history.paused():
             self._was_open = is_open = await self._in_transaction()
+        if is_open and id(self.driver) in _left_open:
+            raise rollback.left_behind()
+        _left_open.pop(id(self.driver), None)
         self._joins = joins = is_open and (self.autocommit or history.explicit or self._is_managed())
         if joins:
             block.join(self._is_managed())

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -66,6 +66,13 @@ def _block(block: Block, leases: tuple[BaseLease, ...], using: str) -> Iterator[
         if error and connection.needs_rollback and complete(rollback.may_be_pending(block, guard, error)):
             block.abandon(partial(drivers.close, session))  # Django's own close would let the next commit succeed
 
+    def close_unless_restored(_kind: object, error: BaseException | None, _traceback: object) -> None:
+        """An interrupted atomic block can leave autocommit off. Later blocks would then be savepoints, and be lost."""
+        if error and connection.connection is session:
+            with suppress(Exception):  # must not hide the block's error
+                if not connection.get_autocommit() or connection.vendor == "mysql" and not session.get_autocommit():
+                    connection.close()
+
     def watch() -> Transaction:
         ended = Transaction(session, lambda: "" if connection.connection is session else "closed")
         # A task can be inside the transaction of the thread that runs its sync_to_async calls.
@@ -93,7 +100,9 @@ def _block(block: Block, leases: tuple[BaseLease, ...], using: str) -> Iterator[
         complete(guard.configure(connection.in_atomic_block))
         if in_test and not outer:
             cleanup.callback(withdraw_tokens, connection)
-        if not commits and not connection.in_atomic_block:
+        if commits:
+            cleanup.push(close_unless_restored)
+        elif not connection.in_atomic_block:
             cleanup.push(close_if_pending)
         with transaction.atomic(using):
             if commits:

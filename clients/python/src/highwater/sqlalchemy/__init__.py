@@ -180,7 +180,8 @@ def _fenced(target: Any, leases: Sequence[BaseLease], sealing: bool = False) -> 
                 objects.finish(outlive=explicit or not session.expire_on_commit)
             complete(block.finish())
 
-        _commit(session, transaction, finish)
+        with _commits.noting_success(connection, block):
+            _commit(session, transaction, finish)
 
 
 @contextmanager

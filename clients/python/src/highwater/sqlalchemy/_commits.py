@@ -1,4 +1,4 @@
-"""Notes a commit inside a fenced block, and refuses any that follows the end of the block's transaction.
+"""Notes the commits of a fenced block, and refuses any that follows the end of the block's transaction.
 
 A Session gives up its connection when its transaction ends, so the guard cannot be asked afterwards. Its next statement
 begins a transaction that has no token, and whose writes a cooperative guard would accept.
@@ -56,3 +56,22 @@ def watching(target: Any, connection: Any, block: Block) -> Iterator[None]:
             listen(target, "before_commit", session_commits)
             listen(target, "after_commit", session_committed)
         yield
+
+
+@contextmanager
+def noting_success(connection: Any, block: Block) -> Iterator[None]:
+    """Enclose the block's own commit. A Session can fail after it: in a hook, or in another database's commit."""
+    def sends(*_: object) -> None:
+        sent.append(True)
+
+    sent: list[bool] = []
+    name = "commit_twophase" if hasattr(connection.get_transaction(), "xid") else "commit"
+    event.listen(connection, name, sends)
+    try:
+        yield
+    except BaseException:
+        if sent and connection.get_transaction() is None:  # a transaction whose commit fails stays until its rollback
+            block.committed()
+        raise
+    finally:
+        event.remove(connection, name, sends)

@@ -8,11 +8,10 @@ from sqlalchemy.engine import TwoPhaseTransaction
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import SessionTransaction
 
-from .._errors import Refusal
 from .._sql import drivers
 from .._sql.block import Block
 from .._sql.guard import Guard
-from .._sql.rollback import closing_on_failure, may_be_pending
+from .._sql.rollback import closing_on_failure, left_behind, may_be_pending
 from .._system.background import complete
 
 _failed: WeakSet[Any] = WeakSet()  # the transactions and savepoints of failed blocks
@@ -21,7 +20,7 @@ _failed: WeakSet[Any] = WeakSet()  # the transactions and savepoints of failed b
 def require_none_left(target: Any) -> None:
     """Refuse what a failed block could not end. It would pass for the application's, and nobody would commit it."""
     if target.get_transaction() in _failed or target.get_nested_transaction() in _failed:
-        raise Refusal("an earlier fenced block failed and could not end its transaction; close the session first")
+        raise left_behind()
 
 
 class Rollback:
