@@ -6,6 +6,7 @@ import (
 	"errors"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -420,6 +421,24 @@ func TestDecodeRefusesMalformedCommands(t *testing.T) {
 	}
 }
 
+func TestDecodeRefusesMalformedBatches(t *testing.T) {
+	release := AppendCommand(nil, Release{Resource: "a", Token: 1})
+	for want, bodies := range map[string][][]byte{
+		"exceeds the maximum":  slices.Repeat([][]byte{release}, lease.MaxOperations+1),
+		"a batch in a batch":   {{batchKind, 99}}, // malformed, so decoding it would give another error
+		"command 1 of a batch": {release, nil},
+	} {
+		w := writer{batchKind}.uint(uint64(len(bodies)))
+		for _, body := range bodies {
+			w = w.bytes(body, unlimited)
+		}
+		_, err := DecodeCommand(w.key(lease.Key{}).caller(lease.Caller{}, NewestLevel))
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("DecodeCommand() = %v, want %q", err, want)
+		}
+	}
+}
+
 // A command that no node could decode never gets into the log.
 func TestAppendPanicsOnAnUndecodableCommand(t *testing.T) {
 	long := strings.Repeat("x", lease.MaxMetadata+1)
@@ -430,6 +449,7 @@ func TestAppendPanicsOnAnUndecodableCommand(t *testing.T) {
 		"renewed":          func() { AppendCommand(nil, Renew{Resource: long}) },
 		"released":         func() { AppendCommand(nil, Release{Resource: long}) },
 		"sequence":         func() { AppendCommand(nil, Next{Sequence: long}) },
+		"nested batch":     func() { AppendCommand(nil, Batch{Commands: do(Batch{})}) },
 		"no command":       func() { AppendCommand(nil, nil) },
 		"time below zero":  func() { AppendEntry(nil, 1, -1, 0) },
 		"time of no clock": func() { AppendEntry(nil, 1, maxTime+1, 0) },

@@ -21,6 +21,7 @@ func TestAdvanceFloorRaisesTokensAndSequences(t *testing.T) {
 	held := l.ok(0, acquire("held", 60_000)).Lease
 	l.at(0, Next{Sequence: "plain", Count: 5}, Next{Sequence: "deleted", Count: 5}, DeleteSequence{Sequence: "deleted"},
 		StartSequence{Sequence: "started", Start: 7})
+	l.refused(10, AdvanceFloor{Floor: lease.MaxToken + 1}, lease.CodeBadRequest)
 	l.ok(10, AdvanceFloor{Floor: floor, Delay: 1001})
 	l.refused(1010, acquire("free", 1000), lease.CodeTooBusy)
 	l.ok(1010, Renew{Resource: "held", Token: held.Token})
@@ -44,6 +45,17 @@ func TestAdvanceFloorLowersNothing(t *testing.T) {
 	if l.ok(0, acquire("b", 1000)).Lease.Token != token+1 || l.ok(0, Next{Sequence: "s", Count: 1}).Range.First != value+1 {
 		t.Errorf("%+v", l.Info())
 	}
+}
+
+func TestNewFloorPausesGrantsOnlyAboveTheRateLimit(t *testing.T) {
+	l := newPoolLog(t)
+	l.ok(0, RaiseLevel{LevelRollback})
+	l.want(1000, do(AdvanceFloor{Floor: 10, Delay: 500}, waiting("a", 1), waiting("a", 2)), "ok", "w1 a #11", "waits")
+	l.want(1000, do(AdvanceFloor{Floor: 5_000_000, Delay: 500}, Release{Resource: "a", Token: 11}, waiting("a", 3)),
+		"ok", "ok", "too-busy")
+	l.want(1400, do(AdvanceFloor{Floor: 1, Delay: 500}), "ok") // during a pause, any floor extends it
+	l.want(1899, nil)
+	l.want(1900, nil, "then w2 a #5000001")
 }
 
 func TestUnprotectedMarkStaysUntilTheFloorIsSettled(t *testing.T) {

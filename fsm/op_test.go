@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/lease"
@@ -26,6 +27,34 @@ func TestEveryCommandReportsItsKindAndKey(t *testing.T) {
 		got := filled.Interface().(Command).traits()
 		if int(got.kind) != kind || got.key != key || got.caller.Name != caller.Name {
 			t.Errorf("%T of kind %d has traits %+v", c, kind, got)
+		}
+	}
+}
+
+func TestTraitsSayHowACommandIsSubmitted(t *testing.T) {
+	limited := lease.Caller{Quota: lease.Quota{Leases: 1}}
+	for _, c := range []struct {
+		command Command
+		want    string
+	}{
+		{SetFloor{}, "retryable"},
+		{Acquire{}, "forwardable retryable grants"},
+		{Acquire{Caller: limited}, "forwardable retryable grants quota"},
+		{Renew{}, "forwardable retryable urgent"},
+		{Release{}, "forwardable retryable urgent"},
+		{RenewSession{}, "forwardable retryable urgent"},
+		{Revoke{Caller: limited}, "forwardable"},
+		{Batch{Commands: do(Renew{})}, "forwardable retryable urgent"},
+		{Batch{Commands: do(Renew{}, Acquire{})}, "forwardable grants"},
+	} {
+		traits := TraitsOf(c.command)
+		for name, got := range map[string]bool{
+			"forwardable": traits.Forwardable(), "retryable": traits.Retryable(), "grants": traits.Grants(),
+			"urgent": traits.Urgent(), "quota": HasQuota(c.command),
+		} {
+			if want := strings.Contains(c.want, name); got != want {
+				t.Errorf("%T%+[1]v: %s = %t, want %t", c.command, name, got, want)
+			}
 		}
 	}
 }

@@ -82,6 +82,7 @@ func TestPoolNeverExceedsItsLimit(t *testing.T) {
 	l.want(0, do(releaseSlot(0, 1), releaseSlot(0, 1), inPool(2, 4), inPool(2, 5)), "ok", "ok", "w4 p/0 #3", "waits")
 	l.want(0, do(releaseSlot(0, 1)), "ok") // late, and frees nothing
 	l.want(0, do(waiting("p", 6)), "w6 p #4")
+	l.want(0, do(noWait(inPool(2, 6))), "held 0s") // its lease on p is no slot
 }
 
 func TestPoolServesInOrderOfArrival(t *testing.T) {
@@ -119,6 +120,8 @@ func TestRetryGetsTheSameSlot(t *testing.T) {
 			t.Errorf("got %+v", r)
 		}
 	}
+	retry := keyed(inPool(9, 4), "k")
+	l.want(0, do(Abandon{retry.Request}, retry, releaseSlot(2, 3), retry), "ok", "w3 p/2 #3", "ok", "lease-lost")
 }
 
 func TestNeitherReadersNorWritersStarve(t *testing.T) {
@@ -134,6 +137,42 @@ func TestNeitherReadersNorWritersStarve(t *testing.T) {
 	l.want(0, do(releaseSlot(0, 2)), "ok", "then w3 p/0 #3", "then w4 p/1 #4")
 	l.want(0, do(releaseSlot(0, 3), releaseSlot(1, 4)), "ok", "ok", "then w5 p/0 #5")
 	l.want(0, do(releaseSlot(0, 5)), "ok", "then w6 p/0 #6")
+}
+
+func TestPoolIgnoresTheWaitersOfOtherNames(t *testing.T) {
+	l := newPoolLog(t)
+	for i, name := range []string{"o", "o", "q", "q"} { // a holder and a waiter, sorted before and after p
+		a := waiting(name, 10+i)
+		a.Limit = 1
+		l.ok(0, a)
+	}
+	l.want(0, do(inPool(1, 1), inPool(1, 2), releaseSlot(0, 3)), "w1 p/0 #3", "waits", "ok", "then w2 p/0 #4")
+}
+
+func TestPoolWaiterGetsNoSlotThatIsStillTaken(t *testing.T) {
+	l := newPoolLog(t)
+	direct := waiting("p/0", 3)
+	l.want(0, do(holding("p/0", 1), inPool(1, 2), direct, Abandon{direct.Request}),
+		"w1 p/0 #1", "waits", "waits", "ok", "then held 1s")
+	l.want(0, do(releaseSlot(0, 1)), "ok")
+	l.want(5001, nil, "then w2 p/0 #2")
+}
+
+func TestStalledPoolWaiterIsNotOvertaken(t *testing.T) {
+	stalled := func() poolLog {
+		l := newPoolLog(t)
+		l.want(0, do(inPool(1, 1), inPool(1, 2), waiting("a", 3)), "w1 p/0 #1", "waits", "w3 a #2")
+		l.limits.leases = 0 // for one entry, because snapshots have no limits
+		l.want(0, do(releaseSlot(0, 1)), "ok")
+		return l
+	}
+	l := stalled()
+	l.want(0, do(noWait(waiting("p/0", 4))), "queued 0s")
+	l.want(1000, nil, "then w2 p/0 #3")
+
+	l = stalled()
+	l.want(0, do(waitingForAll(4, "a", "p/0"), Release{Resource: "a", Token: 2}), "waits", "ok")
+	l.want(0, do(Abandon{inPool(1, 2).Request}), "ok", "then queued 0s", "then w4 a #3")
 }
 
 func TestLargePoolReusesItsLowestFreeSlot(t *testing.T) {
@@ -165,6 +204,18 @@ func TestMinHoldOutlivesItsLease(t *testing.T) {
 	next.MinHold = 2000
 	l.want(5000, do(next), "waits")
 	l.want(5001, do(releaseSlot(0, 5), noWait(inPool(1, 7))), "ok", "min-hold 2s", "then w6 p/0 #5")
+}
+
+func TestFullPoolNamesTheDelayThatEndsFirst(t *testing.T) {
+	l := newPoolLog(t)
+	short := holding("p/2", 2)
+	short.MinHold = 3000
+	l.at(0, holding("p/1", 1), short, holding("p/3", 3), waitingForAll(4, "p/0", "p/1", "p/4"))
+	l.want(2000, do(noWait(inPool(5, 5))), "min-hold 1s")
+
+	l = newPoolLog(t)
+	l.at(0, inPool(1, 1), inPool(1, 2))
+	l.want(60_001, nil, "then held 0s") // the slot became free too late
 }
 
 func TestRevokeLiftsAMinHold(t *testing.T) {

@@ -19,6 +19,17 @@ func waiting(resource string, n int) Acquire {
 	}
 }
 
+func waitingForAll(n int, resources ...string) Acquire {
+	a := waiting("", n)
+	a.Resources = resources
+	return a
+}
+
+func requestedBy(c lease.Caller, a Acquire) Acquire {
+	a.Caller = c
+	return a
+}
+
 func keyed(a Acquire, key string) Acquire {
 	a.Key = lease.Key{Text: key, Payload: [16]byte{1}}
 	return a
@@ -386,5 +397,51 @@ func TestSettledWaitNamesTheNodeOfItsRequest(t *testing.T) {
 	out, err := l.Apply(l.index+1, 1, entryOf(1, 0, 0, retry, Release{Resource: "a", Token: 1}))
 	if got := out.Settled; err != nil || len(got) != 2 || got[0].Node != "n1" || got[1].Node != "n2" {
 		t.Errorf("settled %+v, %v", got, err)
+	}
+}
+
+func TestWaiterMustBeFirstInEveryQueue(t *testing.T) {
+	l := newPoolLog(t)
+	first := waitingForAll(3, "a", "b")
+	l.want(0, do(waiting("a", 1), waiting("c", 2), first, waitingForAll(4, "b", "c"), Release{Resource: "c", Token: 2}),
+		"w1 a #1", "w2 c #2", "waits", "waits", "ok")
+	l.want(0, do(Abandon{first.Request}), "ok", "then held 1m0s", "then w4 b #3")
+}
+
+// The order is that of released versions. It is stored in the events, so replicas must agree on it.
+func TestExhaustedTokensEndEveryWaitInAFixedOrder(t *testing.T) {
+	for _, c := range []struct {
+		waiters []Command
+		want    []byte
+	}{
+		{do(waiting("p/0", 1), waiting("p/0", 2), waiting("p/1", 3)), []byte{1, 3, 2}},
+		{do(waiting("p/0", 1), inPool(1, 2), inPool(2, 3), inPool(1, 4)), []byte{1, 2, 3, 4}},
+	} {
+		l := newLog(t, lease.MaxToken-1)
+		l.at(0, append(do(RaiseLevel{levelPools}, waitingForAll(0, "p/0", "p/1")), c.waiters...)...)
+		out, err := l.Apply(l.index+1, 1, entryOf(1, 0, 0, releaseSlot(0, lease.MaxToken)))
+		var got []byte
+		for _, s := range out.Settled {
+			if describe(s.Result) == string(lease.CodeTokensExhausted) {
+				got = append(got, s.Request[15])
+			}
+		}
+		if err != nil || !slices.Equal(got, c.want) {
+			t.Errorf("the release rejected waiters %v, %v; want %v", got, err, c.want)
+		}
+	}
+}
+
+func TestPlacesReportWhatBecameOfEachWait(t *testing.T) {
+	l := newLog(t, 0)
+	var requests []lease.RequestID
+	for n := range 7 {
+		l.ok(0, waiting("a", n))
+		requests = append(requests, waiting("a", n).Request)
+	}
+	l.at(0, Revoke{Resource: "a"}, Revoke{Resource: "a"}, Revoke{Resource: "a"})
+	got := l.Query(Places{requests[2:]}).Places
+	if got[0].Lost == nil || got[1].Granted.Token != 4 || got[3].Waits == nil || got[3].Waits.Position != 2 {
+		t.Errorf("Places = %+v, want a lost lease, token 4, and positions 1 to 3", got)
 	}
 }

@@ -136,6 +136,7 @@ func TestRestoreContinuesAboveBothHistories(t *testing.T) {
 // its sequences continue above their values.
 func TestRestoreOfAnotherGeneration(t *testing.T) {
 	other := newLog(t, 1_000_000)
+	other.at(0, acquire("a", 60_000), Revoke{Resource: "a"})
 	held := other.ok(0, acquire("a", 60_000)).Lease
 	other.ok(0, Next{Sequence: "s", Count: 100})
 	other.ok(0, StartSequence{Sequence: "told", Start: 50})
@@ -154,6 +155,10 @@ func TestRestoreOfAnotherGeneration(t *testing.T) {
 		t.Errorf("value %d", got)
 	}
 	l.refused(0, Next{Sequence: "told", Count: 1}, lease.CodeSequenceFrozen)
+	if got := l.Query(GetToken{held.Token - 1}).Token.State; got != lease.StateRevoked {
+		t.Errorf("the backup's ended lease is %s, want revoked", got)
+	}
+	l.ok(0, acquire("b", 1000)) // its lease had no lock delay
 }
 
 // One restore is staged at a time. It expires, and is included in snapshots.
@@ -173,7 +178,8 @@ func TestStagedRestoreIsExclusiveAndExpires(t *testing.T) {
 	l.refused(0, done, lease.CodeRefused)
 	l.refused(0, Stage{Restore: first, Number: 1, Records: chunks[0]}, lease.CodeRefused)
 	done.Restore = second
-	for _, c := range []Restore{{AtLeast: -1}, {AtLeast: lease.MaxToken}, {Delay: -1}, {}} {
+	l.refused(0, Restore{Restore: second, Chunks: 2, Generation: done.Generation}, lease.CodeRefused)
+	for _, c := range []Restore{{AtLeast: -1}, {AtLeast: lease.MaxToken}, {Delay: -1}, {Delay: maxTTL + 1}, {}} {
 		c.Restore, c.Chunks = second, 1
 		if c != (Restore{Restore: second, Chunks: 1}) {
 			c.Generation = lease.Generation{1}
@@ -182,9 +188,39 @@ func TestStagedRestoreIsExclusiveAndExpires(t *testing.T) {
 	}
 	l.at(maxStaged + 1)
 	l.refused(maxStaged+1, done, lease.CodeRefused)
+	l.refused(maxStaged+1, Stage{Restore: second, Number: 1}, lease.CodeRefused)
 	// The last entry refuses invalid records.
-	l.ok(maxStaged+1, Stage{Restore: second, Records: []byte{recordEvent, 0, 0, 0, 0}})
-	l.refused(maxStaged+1, done, lease.CodeBadRequest)
+	for _, records := range [][]byte{{recordEvent, 0, 0, 0, 0}, {recordScalars, 0, 0, 0, 0}, {recordScalars, 9}} {
+		l.ok(maxStaged+1, Stage{Restore: second, Records: records})
+		l.refused(maxStaged+1, done, lease.CodeBadRequest)
+	}
+}
+
+func TestRestoreRefusesWhatTheClusterCannotContinue(t *testing.T) {
+	deleted := newTenantLog(t)
+	deleted.at(0, Next{Sequence: "s", Count: 1}, DeleteSequence{Sequence: "s"})
+	for _, c := range []struct {
+		from, into *testLog
+		want       lease.Code
+	}{
+		{deleted, newLog(t, 0), lease.CodeRefused}, // level 1 cannot store the tombstone
+		{newLog(t, lease.MaxToken), newLog(t, 0), lease.CodeTokensExhausted},
+		{newLog(t, 0), newLog(t, lease.MaxToken), lease.CodeTokensExhausted},
+	} {
+		c.into.ok(0, Stage{Records: bytes.Join(chunksOf(t, bytesOf(t, c.from.State)), nil)})
+		c.into.refused(0, Restore{Chunks: 1, Generation: lease.Generation{1}}, c.want)
+	}
+}
+
+// Snapshots store the numbers, so replicas must agree on them.
+func TestRestoreNumbersOnlyTheHistoryThatFits(t *testing.T) {
+	l := newLog(t, 0)
+	l.limits.history = 1
+	l.at(0, acquire("a", 1000), Revoke{Resource: "a"}, acquire("a", 1000), Stage{})
+	l.ok(0, Restore{Chunks: 1, Generation: lease.Generation{1}})
+	if e, _ := l.history.get(2); e.order != 1 {
+		t.Errorf("the only lease in the history has number %d, want 1", e.order)
+	}
 }
 
 // A backup that is truncated or altered anywhere is rejected.

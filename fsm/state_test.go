@@ -385,6 +385,16 @@ func TestFloorPrecedesTheFirstGrant(t *testing.T) {
 		t.Errorf("before a floor: %+v", err)
 	}
 	l.refused(10, Next{Sequence: "s", Count: 1}, lease.CodeTooBusy)
+	l.ok(10, RaiseLevel{LevelRollback})
+	for _, c := range do(
+		StartSequence{Sequence: "s", Start: 1}, RaiseFloor{AtLeast: 1}, AdvanceFloor{Floor: 1},
+		Restore{Generation: lease.Generation{1}},
+	) {
+		l.refused(10, c, lease.CodeTooBusy)
+	}
+	if a := l.Query(GetFloor{}); a.Err == nil {
+		t.Errorf("GetFloor = %+v before there is one, want an error", a.Floor)
+	}
 	if i := l.Info(); i.FloorSet || i.Live {
 		t.Errorf("info %+v", i)
 	}
@@ -393,6 +403,9 @@ func TestFloorPrecedesTheFirstGrant(t *testing.T) {
 	}
 	l.ok(10, SetFloor{Floor: 1000, Delay: 1000})
 	l.ok(500, SetFloor{Floor: 5000, Delay: 0}) // changes nothing
+	if a := l.Query(GetFloor{}); a.Floor.Floor != 1000 {
+		t.Errorf("GetFloor = %+v, %v; want 1000", a.Floor, a.Err)
+	}
 	if i := l.Info(); !i.FloorSet || i.Floor != 1000 || i.LastToken != 1000 || i.GrantsFrom != 1010 || i.Deadline != 1010 || !i.Live {
 		t.Errorf("info %+v", i)
 	}
@@ -553,6 +566,17 @@ func TestSequencesIssueRangesThatNeverOverlap(t *testing.T) {
 	}
 }
 
+func TestExplicitStartIgnoresTheFloorAndTheRateLimit(t *testing.T) {
+	for _, start := range []lease.Token{5, 1 << 40} {
+		l := newTenantLog(t)
+		l.ok(0, StartSequence{Sequence: "s", Start: start})
+		l.ok(0, DeleteSequence{Sequence: "s"})
+		if got := l.ok(0, Next{Sequence: "s", Count: 1}).Range.First; got != start {
+			t.Errorf("the deleted sequence resumes at %d, want %d", got, start)
+		}
+	}
+}
+
 // An out-of-range value is refused with its range, even if the receiving node accepted it or it overflows a Duration.
 func TestLimitsOfRequests(t *testing.T) {
 	l := newLog(t, 0)
@@ -571,6 +595,8 @@ func TestLimitsOfRequests(t *testing.T) {
 		Acquire
 		field string
 	}{
+		{Acquire{Holder: "w", TTL: 1000}, "resources"},
+		{keyed(acquire("a", 1000), "k"), "request"},
 		{Acquire{Resources: []string{""}, Holder: "w", TTL: 1000}, "resource"},
 		{Acquire{Resources: []string{"a//b"}, Holder: "w", TTL: 1000}, "resource"},
 		{Acquire{Resources: []string{"a\xff"}, Holder: "w", TTL: 1000}, "resource"},
@@ -581,6 +607,8 @@ func TestLimitsOfRequests(t *testing.T) {
 			t.Errorf("%+v: %+v", c.Acquire, err)
 		}
 	}
+	l.refused(0, Batch{}, lease.CodeBadRequest)
+	l.refused(0, CreateSession{Holder: "s", TTL: 1000}, lease.CodeBadRequest)
 	l.ok(0, acquire("min", 1000))
 	l.ok(0, acquire("max", 86_400_000))
 }

@@ -68,6 +68,42 @@ func TestWaiterOverLeaseQuotaYieldsItsTurn(t *testing.T) {
 	}
 }
 
+func TestWaitersBehindARejectedOneKeepTheirOrder(t *testing.T) {
+	l := newPoolLog(t)
+	limited := lease.Caller{Name: "noisy", Quota: lease.Quota{Leases: 1}}
+	l.at(0, waitingForAll(0, "a", "b", "p/0"), acquireAs(limited, "other"),
+		requestedBy(limited, waitingForAll(1, "a", "b")), waitingForAll(2, "a", "b"),
+		requestedBy(limited, inPool(1, 3)), inPool(1, 4))
+	l.want(0, do(releaseSlot(0, 1)), "ok", "then too-busy", "then w2 a #3", "then too-busy", "then w4 p/0 #4")
+}
+
+func TestSlotOfARejectedWaiterStaysFree(t *testing.T) {
+	const slots = minCachedSlot + 1
+	l := newPoolLog(t)
+	for n := range slots {
+		l.ok(0, inPool(slots, n))
+	}
+	limited := lease.Caller{Name: "noisy", Quota: lease.Quota{Leases: 1}}
+	l.at(0, acquireAs(limited, "other"), requestedBy(limited, inPool(slots, slots)), releaseSlot(slots-1, slots))
+	l.ok(0, noWait(inPool(slots, slots+1)))
+}
+
+func TestQuotaIsIgnoredBelowLevel2(t *testing.T) {
+	l := poolLog{newLog(t, 0)}
+	limited := lease.Caller{Name: "noisy", Quota: lease.Quota{Leases: 1}}
+	l.at(0, waiting("a", 1), requestedBy(limited, waiting("a", 2)))
+	l.ok(0, requestedBy(limited, waitingForAll(3, "b", "c")))
+	l.want(0, do(RaiseLevel{LevelTenants}, Release{Resource: "a", Token: 1}), "ok", "ok", "then w2 a #3")
+}
+
+func TestShrunkBudgetStillAdmitsASmallUser(t *testing.T) {
+	l := newTenantLog(t)
+	l.ok(0, SetBudget{16 << 10})
+	l.fill("noisy", func(i int) Command { return acquireAs(noisy, i) })
+	l.ok(0, SetBudget{8 << 10})
+	l.ok(0, acquireAs(quiet, "a"))
+}
+
 func TestFillingTheIdempotencyTableRefusesOnlyTheFiller(t *testing.T) {
 	for name, shrink := range map[string]func(*limits){
 		"keys":      func(l *limits) { l.keys = 100 },
@@ -261,6 +297,23 @@ func TestReplicasAgreeWhenABackupHasTooManySequences(t *testing.T) {
 	}
 	if a, b := replica(), replica(); !bytes.Equal(a, b) {
 		t.Error("the replicas differ")
+	}
+}
+
+func TestRestoreAtTheSequenceLimitRepeatsNoValue(t *testing.T) {
+	source, l := newTenantLog(t), newTenantLog(t)
+	source.at(0, Next{Sequence: "extra", Count: 100}, StartSequence{Sequence: "shared", Start: 50})
+	l.limits.sequences = 1
+	l.ok(0, StartSequence{Sequence: "shared", Start: 1})
+	l.restored(0, bytesOf(t, source.State), Restore{Generation: lease.Generation{1}})
+	if i := l.Info(); i.Sequences != 1 || i.Frozen != 1 || l.tombstones.Len() != 1 {
+		t.Errorf("got %d sequences, %d frozen and %d tombstones, want 1 each", i.Sequences, i.Frozen, l.tombstones.Len())
+	}
+	l.refused(0, StartSequence{Sequence: "shared", Start: 49}, lease.CodeBadRequest)
+	l.ok(0, StartSequence{Sequence: "shared", Start: 50})
+	l.ok(0, DeleteSequence{Sequence: "shared"})
+	if got := l.ok(0, Next{Sequence: "extra", Count: 1}).Range.First; got != 1101 {
+		t.Errorf("the sequence that did not fit resumes at %d, want 1101", got)
 	}
 }
 
