@@ -4,8 +4,12 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/go-json-experiment/json"
 
@@ -45,6 +49,32 @@ func TestPermissionsCoverOnlyTheirPrefix(t *testing.T) {
 	}
 }
 
+func TestVerbIncludesAtMostRead(t *testing.T) {
+	for held, included := range map[Verb][]Verb{
+		Read: {Read}, Lease: {Lease, Read}, Sequence: {Sequence, Read}, Operate: {Operate, Read}, Admin: {Admin},
+	} {
+		k := key(t, string(held)+":*")
+		for _, verb := range verbs {
+			got := []bool{k.May(verb, "a"), k.MayAll(verb, "a/"), k.MayAny(verb)}
+			if want := slices.Contains(included, verb); slices.Contains(got, !want) {
+				t.Errorf("with %s:*, May, MayAll and MayAny of %s = %v, want %t", held, verb, got, want)
+			}
+		}
+	}
+}
+
+func TestCallerOperatesOnlyWhereItsKeyMay(t *testing.T) {
+	for rights, want := range map[string]lease.Caller{
+		"lease:* admin:*":      {Name: "a"},
+		"lease:a/ operate:b/":  {Name: "a", OperateOn: []string{"b/"}},
+		"operate:b/ operate:*": {Name: "a", Operate: true},
+	} {
+		if got := key(t, strings.Fields(rights)...).Caller(); !reflect.DeepEqual(got, want) {
+			t.Errorf("with %s, Caller() = %+v, want %+v", rights, got, want)
+		}
+	}
+}
+
 func TestInvalidPermissionsAreRefused(t *testing.T) {
 	for _, s := range []string{"", "lease", "lease:", "write:a/", "lease:/", "lease:a//", "lease:../", "lease:a*", "LEASE:a", "lease:a\nb", " lease:a", "admin:a/"} {
 		if _, err := ParseRight("right", s); !errors.Is(err, lease.ErrBadRequest) {
@@ -78,7 +108,7 @@ func TestReloadAdoptsOnlyAValidFile(t *testing.T) {
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := keys.Reload(); err == nil || keys.Find(a) != keyA || !keys.Old() {
+	if _, err := keys.Reload(); !errors.Is(err, os.ErrNotExist) || keys.Find(a) != keyA || !keys.Old() {
 		t.Errorf("no file: %v", err)
 	}
 	write(lineA, "", lineB)
@@ -123,6 +153,9 @@ func TestBadFilesAreRefused(t *testing.T) {
 		"wrong right":  strings.Replace(good, "read:*", "read", 1),
 		"no name":      strings.Replace(good, `"a"`, `""`, 1),
 		"not yet text": "\xff",
+		"odd hash":     `{"name":"a","sha256":"` + strings.Repeat("0", 65) + `","rights":["read:*"]}`,
+		"audience":     strings.Replace(good, `{`, `{"audience":"x",`, 1),
+		"many operate": strings.Replace(good, `[`, `[`+strings.Repeat(`"operate:a",`, lease.MaxOperateOn+1), 1),
 	} {
 		if _, err := parse([]byte(text)); err == nil {
 			t.Errorf("%s was accepted: %s", name, text)
@@ -131,6 +164,39 @@ func TestBadFilesAreRefused(t *testing.T) {
 	if _, err := Open(filepath.Join(t.TempDir(), "none")); err == nil {
 		t.Errorf("a file that is not there was accepted")
 	}
+}
+
+func TestOpenRefusesAnEmptyFile(t *testing.T) {
+	if _, err := Open(os.DevNull); err == nil || !strings.Contains(err.Error(), "contains no keys") {
+		t.Errorf("Open() = %v, want an error that the file contains no keys", err)
+	}
+}
+
+func TestWatchReportsEachChangeAndErrorOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		keys, _, _ := openWithVerifier(t, identityLine("a", "a", ""))
+		reports := make(chan error, 10)
+		go keys.Watch(t.Context().Done(), func(_ bool, err error) { reports <- err })
+		wantOneReport := func(want error) {
+			t.Helper()
+			time.Sleep(3*reloadEvery + time.Millisecond)
+			if len(reports) != 1 {
+				t.Fatalf("Watch made %d reports, want 1", len(reports))
+			}
+			if err := <-reports; !errors.Is(err, want) {
+				t.Errorf("Watch reported %v, want %v", err, want)
+			}
+		}
+		time.Sleep(reloadEvery + time.Millisecond) // the file is unchanged
+		if err := os.Remove(keys.path); err != nil {
+			t.Fatal(err)
+		}
+		wantOneReport(os.ErrNotExist)
+		if err := os.WriteFile(keys.path, []byte(identityLine("b", "b", "")), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		wantOneReport(nil)
+	})
 }
 
 func key(t *testing.T, rights ...string) *Key {

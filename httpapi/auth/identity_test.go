@@ -79,6 +79,14 @@ func TestTheMostSpecificLineNamesAToken(t *testing.T) {
 	}
 }
 
+func TestNoTokenIsAcceptedWithoutAVerifier(t *testing.T) {
+	keys, _, _ := openWithVerifier(t, identityLine("a", "a", ""))
+	keys.UseVerifier(nil)
+	if key, _, err := keys.Authenticate(t.Context(), "a.highwater.ok"); key != nil || err == nil {
+		t.Errorf("Authenticate() = %+v, %v; want an error", key, err)
+	}
+}
+
 func TestReloadRevokesOnlyChangedIdentities(t *testing.T) {
 	_, apiKey := newKey(t, "svc", "read:*")
 	keys, verifier, replace := openWithVerifier(t, identityLine("a", "a", "")+identityLine("b", "b", ""))
@@ -103,6 +111,9 @@ func TestInvalidIdentityLinesNameTheField(t *testing.T) {
 	for text, want := range map[string]string{
 		with("http://issuer.example.org"):                    "issuer: must use https",
 		with("http://127.0.0.1.example.org"):                 "issuer: must use https",
+		with("ftp://localhost"):                              "issuer: must use https",
+		with("https://[::1"):                                 "issuer: must be a URL",
+		with(testIssuer + strings.Repeat("/a", 512)):         "issuer: must be a URL",
 		with("issuer.example.org"):                           "issuer: must be a URL",
 		with("https://issuer.example.org?a"):                 "issuer: must be a URL",
 		with("https://issuer.example.org/ "):                 "issuer: must be a URL",
@@ -111,6 +122,7 @@ func TestInvalidIdentityLinesNameTheField(t *testing.T) {
 		identityLine("a", "", ""):                            "subject: is required",
 		identityLine("a", "a:*:b", ""):                       "subject: may have * only at its end",
 		identityLine("a", "a ", ""):                          "subject: must not have",
+		identityLine("a", "a\tb", ""):                        "subject: must not have",
 		identityLine("a", "a", "*"):                          "audience: must not contain *",
 		identityLine("a", strings.Repeat("s", 1025), ""):     "subject: must be at most",
 		good + identityLine("b", "s", "highwater"):           "line 2: subject: an earlier line",

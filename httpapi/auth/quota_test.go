@@ -24,6 +24,14 @@ func TestInvalidQuotaNamesTheField(t *testing.T) {
 	}
 }
 
+func TestParseQuotaRefusesLimitsOutOfRange(t *testing.T) {
+	for n, valid := range map[int]bool{0: false, 1: true, lease.MaxQuota: true, lease.MaxQuota + 1: false} {
+		if _, err := ParseQuota("quota", map[string]int{"leases": n}); (err == nil) != valid {
+			t.Errorf("ParseQuota(%d leases) = %v, want valid = %t", n, err, valid)
+		}
+	}
+}
+
 func TestChangingAQuotaDoesNotInterruptRequests(t *testing.T) {
 	keys := &Keys{path: filepath.Join(t.TempDir(), "keys")}
 	keys.loaded.Store(&contents{})
