@@ -36,16 +36,6 @@ func (t *Transport) Refuses(term uint64) bool {
 	return term != 0 && term == t.branch.refusedTerm.Load()
 }
 
-// DeleteRange implements raft.LogStore. Compaction deletes only committed entries.
-func (l watchedLog) DeleteRange(first, last uint64) error {
-	l.transport.history() // while the log still has them
-	if r := l.transport.raft(); r != nil && last > r.CommitIndex() {
-		l.transport.trust.lostIn.Store(r.CurrentTerm())
-		l.transport.own.forget()
-	}
-	return l.LogStore.DeleteRange(first, last)
-}
-
 // history updates and returns the store's History.
 func (t *Transport) history() member.History {
 	if r := t.raft(); r != nil {

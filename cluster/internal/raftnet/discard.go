@@ -4,11 +4,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/highwater/highwater/cluster/internal/task"
 )
 
 // A leader that is cut off still appends requests to its own log, while its successor issues the tokens that they would
@@ -82,15 +79,4 @@ func (t *Transport) discard(first []*raft.Log) ([]*raft.Log, error) {
 		}
 	}
 	return append(entries, first...), t.store.Log.DeleteRange(from, to)
-}
-
-// GetLog implements raft.LogStore. Raft starts to replicate before a term's first write, and a request must not mix
-// discarded entries with their replacements.
-func (l watchedLog) GetLog(index uint64, entry *raft.Log) error {
-	for l.transport.awaitsDiscard() {
-		if !task.Sleep(l.transport.ctx, time.Millisecond) {
-			return raft.ErrTransportShutdown
-		}
-	}
-	return l.LogStore.GetLog(index, entry)
 }

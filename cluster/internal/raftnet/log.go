@@ -1,6 +1,12 @@
 package raftnet
 
-import "github.com/hashicorp/raft"
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highwater/highwater/cluster/internal/task"
+)
 
 // Log returns the log store that Raft must use, so that the transport sees each write begin.
 func (t *Transport) Log() raft.LogStore { return watchedLog{t.store.Log, t} }
@@ -36,6 +42,27 @@ func (l watchedLog) StoreLogs(entries []*raft.Log) (err error) {
 	}
 	// A leader serves only after its first commit. So whoever acknowledges a request has recorded that leader's branch.
 	return t.store.Commit(committed)
+}
+
+// GetLog implements raft.LogStore. Raft starts to replicate before a term's first write, and a request must not mix
+// discarded entries with their replacements.
+func (l watchedLog) GetLog(index uint64, entry *raft.Log) error {
+	for l.transport.awaitsDiscard() {
+		if !task.Sleep(l.transport.ctx, time.Millisecond) {
+			return raft.ErrTransportShutdown
+		}
+	}
+	return l.LogStore.GetLog(index, entry)
+}
+
+// DeleteRange implements raft.LogStore. Compaction deletes only committed entries.
+func (l watchedLog) DeleteRange(first, last uint64) error {
+	l.transport.history() // while the log still has them
+	if r := l.transport.raft(); r != nil && last > r.CommitIndex() {
+		l.transport.trust.lostIn.Store(r.CurrentTerm())
+		l.transport.own.forget()
+	}
+	return l.LogStore.DeleteRange(first, last)
 }
 
 // IsMonotonic implements raft.MonotonicLogStore, which embedding would hide.
