@@ -51,12 +51,6 @@ type admittingConn struct {
 	process   *process
 }
 
-// These bytes start a candidate's requests in Raft's wire format. All other requests are a leader's.
-const (
-	requestVoteRPC    = 1
-	requestPreVoteRPC = 4
-)
-
 // Write goes by the request, not by this node's state, which may have changed since Raft made it. A candidate's request
 // fits one write, so every write before the admission starts a request.
 func (c *admittingConn) Write(b []byte) (int, error) {

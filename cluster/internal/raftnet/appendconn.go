@@ -10,9 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// appendEntriesRPC is the byte that starts an AppendEntries request in Raft's wire format.
-const appendEntriesRPC = 0
-
 // appendConn is the client's end of a connection with several appends in flight. One goroutine may send while another
 // receives. The server is raft.NetworkTransport, which responds in order. Its own client for this purpose gives
 // requests of all sizes the same deadline.
