@@ -11,7 +11,7 @@
 //
 //	call_*    One attempt of a request, and its frames, queues and waits
 //	base_*    Configuration, errors, goroutines, and the handles of storage, network and Raft
-//	view_*    What the node knows of the leader, the age of its state and the clocks
+//	view_*    What the node knows of the leader, the age of its state, trust and the clocks
 //	safety_*  Checks that can refuse requests or delay an election
 //	lead_*    Appending to the log
 //	route_*   Carrying a request to the leader, until its outcome is known

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/highwater/highwater/cluster/internal/member"
-	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/lease"
 )
@@ -18,15 +16,6 @@ import (
 
 // protectInterval is how often a serving leader checks whether the floor must advance.
 const protectInterval = 5 * time.Second
-
-// isTrusted interprets a voter's status. Older versions do not report it, and an upgrade must not advance the floor.
-func isTrusted(s peer.Status) bool { return s.TrustGainedIn != 0 || s.FeatureLevel < fsm.LevelRollback }
-
-// peerTrusted implements raftnet.Transport.PeerTrusted. v0.10.0 and older report their trust only when they are polled.
-func (n *leadLayer) peerTrusted(s peer.Status) bool {
-	polled, _, _ := n.peers.Latest(member.NodeID(s.ServerID))
-	return isTrusted(s) || polled.Run == s.Run && isTrusted(polled)
-}
 
 // protectTokens advances the floor as far as the clocks allow, and records why that may not be enough. It runs before
 // the leader serves, and returns false if the proposer must stop.

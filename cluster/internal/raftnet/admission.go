@@ -97,12 +97,3 @@ func (t *Transport) admit(p *process) error {
 	}
 	return raft.ErrLeadershipLost
 }
-
-// MayLackAcknowledged reports whether a follower may lack an entry after index that it acknowledged in term, before it
-// restarted. Raft still counts that acknowledgement, so the follower must not gain trust by reaching index.
-func (t *Transport) MayLackAcknowledged(id raft.ServerID, term, index uint64) bool {
-	f := t.follower(id)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.term == term && f.counted > max(f.match, index)
-}

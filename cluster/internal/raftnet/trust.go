@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/member"
 )
 
-// This file applies trust, which the comment of package cluster defines, to elections. An untrusted node marks its
+// This file has the transport's part of trust, which the comment of package cluster defines. An untrusted node marks its
 // votes. A candidate that needs such a vote, or is untrusted itself, first makes sure that no reachable voter has a
 // better log. It then skips a random number of terms, so that no forgotten leader had its term. A term from the clock
 // would repeat whenever the clock does.
@@ -26,6 +26,15 @@ type trust struct {
 
 // TrustLostIn returns the last term in which a leader replaced part of this node's log, or 0.
 func (t *Transport) TrustLostIn() uint64 { return t.trust.lostIn.Load() }
+
+// MayLackAcknowledged reports whether a follower may lack an entry after index that it acknowledged in term, before it
+// restarted. Raft still counts that acknowledgement, so the follower must not gain trust by reaching index.
+func (t *Transport) MayLackAcknowledged(id raft.ServerID, term, index uint64) bool {
+	f := t.follower(id)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.term == term && f.counted > max(f.match, index)
+}
 
 // skipFrom adds up to 2^32. Two nodes choose the same term with probability 2^-26. The limit keeps terms exact in JSON.
 func skipFrom(term uint64) uint64 {
