@@ -70,11 +70,13 @@ func (n *Node) applied(o fsm.Outcome, size int) {
 	if hook := n.cfg.hooks.applied; hook != nil {
 		hook(n.machine.Info())
 	}
-	n.divergence.digests.add(n.digest())
+	at := n.digest()
+	n.divergence.digests.add(at)
 	n.freshness.settle()
 	n.waits.settle(o.Settled, n.established())
 	n.stateChanged.Notify()
 	n.snapshots.applied(o, size)
+	n.snapshots.countSegments(at.index)
 }
 
 // restored runs after a snapshot has replaced the state.

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/cluster/internal/storage"
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/lease"
 )
@@ -94,6 +95,7 @@ func TestRaftErrorsAreClassified(t *testing.T) {
 func scriptedLeader(t *testing.T, respond func(attempt int, c *call) outcome) *Node {
 	n := newNode(Config{LeaderWait: time.Second})
 	t.Cleanup(n.cancel)
+	n.store = new(storage.Store)
 	p := n.newProposer(1)
 	p.queue.release()
 	n.proposer.Store(p)

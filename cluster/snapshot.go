@@ -19,6 +19,9 @@ const (
 	// A snapshot is taken after snapshotBytes of log, counting entryWeight extra for each entry.
 	snapshotBytes = 64 << 20
 	entryWeight   = 4 << 10
+	// A mostly empty segment of the log counts as shortSegmentWeight. Three of them and the current one fill
+	// snapshotBytes of the disk.
+	shortSegmentWeight = snapshotBytes / 3
 	// Replay time depends on the number of operations, so a snapshot is also taken when their weight reaches
 	// snapshotBytes or, if that is more, the size of the last snapshot. This bounds the extra disk writes.
 	operationWeight = 256
@@ -37,6 +40,7 @@ type snapshotter struct {
 	lastSize   atomic.Int64 // bytes in the last snapshot
 	catchingUp atomic.Bool  // a follower may still need the log after a snapshot that it was sent
 	wake       task.Signal
+	counted    uint64 // the index of the last call of countSegments
 }
 
 // applied counts an entry of size bytes.
@@ -47,6 +51,13 @@ func (s *snapshotter) applied(o fsm.Outcome, size int) {
 	}
 	s.operations.Add(int64(operations))
 	s.add(int64(size) + entryWeight)
+}
+
+// countSegments counts the short segments before an applied entry, which a snapshot can now free. The replay after a
+// restart counts them again.
+func (s *snapshotter) countSegments(index uint64) {
+	s.add(int64(s.node.store.ShortSegments(s.counted, index)) * shortSegmentWeight)
+	s.counted = index
 }
 
 func (s *snapshotter) add(size int64) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/task"
 	"github.com/highwater/highwater/fsm"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -126,5 +128,37 @@ func testLogIsKeptWhileASnapshotIsInstalled(t *testing.T) {
 	c.writeAndSnapshot(leader)
 	if c.writeAndSnapshot(leader) {
 		t.Error("the log is no longer truncated")
+	}
+}
+
+// Each discard starts a segment, which takes 16 MiB outside tests.
+func TestDiscardsDoNotFillTheDisk(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		runSimulated(t, fmt.Sprint("leader restarts=", restarts), func(t *testing.T) {
+			c := startCluster(t, 3, defaultTimeouts)
+			defer c.stopAll()
+			c.transfer("n1")
+			c.kill("n3")
+			for round := range testkit.ByTier(5, 5, 14) {
+				n := c.node("n1")
+				c.process("n2").crash()
+				go n.Next(c.context(), lease.NextRequest{Name: "s", Count: 1})
+				c.eventually("n1 has an entry to discard", n.transport.WouldDiscard)
+				c.start("n2")
+				c.eventually("the entry is gone", func() bool { return !n.transport.WouldDiscard() })
+				c.waitReady("n1", "n2")
+				if restarts {
+					c.process("n1").crash()
+					c.start("n1")
+					c.waitReady("n1", "n2")
+				}
+				testkit.Must(t, c.leader().MoveLeader(c.context(), "n1"))
+				c.waitReady("n1", "n2")
+				c.eventually(fmt.Sprintf("n1 has at most 4 segments after %d discards", round+1), func() bool {
+					segments, err := filepath.Glob(filepath.Join(c.config("n1").DataDir, "wal", "*.wal"))
+					return err == nil && len(segments) <= 4
+				})
+			}
+		})
 	}
 }

@@ -76,13 +76,42 @@ func (w segmentWriter) Append(entries []types.LogEntry) error {
 	return w.store.Stable.SetUint64(usedSegmentsKey, w.id+1)
 }
 
-// segmentList passes raft-wal's background updates of its segment list through the write gate.
+// segmentList passes raft-wal's background updates of its segment list through the write gate, and notes the short
+// segments.
 type segmentList struct {
 	types.MetaStore
 	store *Store
 	path  string
 }
 
+func (l segmentList) Load(dir string) (types.PersistentState, error) {
+	list, err := l.MetaStore.Load(dir)
+	l.noteShort(list)
+	return list, err
+}
+
 func (l segmentList) CommitState(list types.PersistentState) error {
+	l.noteShort(list)
 	return l.store.gate.do(l.path, func() error { return l.MetaStore.CommitState(list) })
+}
+
+func (l segmentList) noteShort(list types.PersistentState) {
+	var ends []uint64
+	for _, info := range list.Segments {
+		if !info.SealTime.IsZero() && info.IndexStart < uint64(info.SizeLimit)/2 {
+			ends = append(ends, info.MaxIndex)
+		}
+	}
+	l.store.shortEnds.Store(ends)
+}
+
+// ShortSegments counts the mostly empty segments whose last entry is at from or later, and before to. raft-wal starts a
+// segment whenever the end of the log is deleted, and the previous one keeps its preallocated size. It does no I/O.
+func (s *Store) ShortSegments(from, to uint64) (count int) {
+	for _, end := range s.shortEnds.Load() {
+		if from <= end && end < to {
+			count++
+		}
+	}
+	return count
 }

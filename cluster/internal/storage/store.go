@@ -89,6 +89,7 @@ type Store struct {
 	history   history
 	open      openFiles
 	onCorrupt func()
+	shortEnds task.Value[[]uint64] // see ShortSegments
 
 	record   task.Value[record] // as on disk
 	updating task.Lock          // held while record changes
