@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/member"
+	"github.com/highwater/highwater/cluster/internal/peer"
 )
 
 // maxDeference is how long a candidate waits for a voter with a better log. That voter may be unable to win, and after
@@ -23,7 +24,13 @@ type untrustedCampaign struct {
 // allowed implements raftnet.Transport.MayCampaignUntrusted.
 func (c *untrustedCampaign) allowed(last member.Entry) bool {
 	n := c.node
-	for id, s := range n.survey(n.members().Voters()) {
+	voters := n.members().Voters()
+	others := n.survey(voters)
+	mayEnd := termMayEndAt(last, others, len(voters))
+	for id, s := range others {
+		if mayEnd && s.LastEntry.Term == last.Term {
+			continue
+		}
 		ahead := s.LastEntry.Compare(last) > 0 || s.LastEntry == last && s.WouldDiscard
 		if s.History == nil { // quarantined, or v0.4.0 or older
 			ahead = s.LastIndex > last.Index && s.Term >= last.Term && !strings.Contains(s.Reason, hasDiverged)
@@ -40,6 +47,25 @@ func (c *untrustedCampaign) allowed(last member.Entry) bool {
 		return time.Since(c.since) > maxDeference
 	}
 	return true
+}
+
+// termMayEndAt reports whether a candidate need not wait for any log that ends in the same term as its own. That term's
+// leader may be unable to win, but it must report what it has committed. Both of these must hold:
+//
+//   - The candidate has all of that, so it lacks nothing that was acknowledged.
+//   - It has no more, or a majority of the voters has the rest too. Any successor then inherited those entries, and
+//     cannot have issued their tokens for other requests.
+func termMayEndAt(last member.Entry, others map[string]peer.Status, voters int) bool {
+	copies, uncommitted := 1, uint64(0)
+	for _, s := range others {
+		if s.LastEntry.Term == last.Term && s.LastEntry.Index >= last.Index {
+			copies++
+		}
+		if s.FirstUncommitted.Term == last.Term {
+			uncommitted = s.FirstUncommitted.Index
+		}
+	}
+	return uncommitted != 0 && (last.Index == uncommitted-1 || last.Index >= uncommitted && copies > voters/2)
 }
 
 // syncInterval is how often the commit index is fsynced. A power failure can lose what it has gained since.

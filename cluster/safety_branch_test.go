@@ -9,7 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/cluster/internal/member"
+	"github.com/highwater/highwater/cluster/internal/memnet"
 	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
@@ -393,4 +396,87 @@ func TestWaitForALongerLogRestartsAfterAnOutage(t *testing.T) {
 			t.Errorf("the longer log was outvoted after %v, want at least %v", took, maxDeference)
 		}
 	})
+}
+
+func TestFormerLeaderThatCannotWinDelaysNoElection(t *testing.T) {
+	for _, size := range testkit.First(2, []int{3, 5}) {
+		for _, fault := range []string{"stalled disk", "cannot dial"} {
+			for _, replicated := range []bool{false, true} {
+				runSimulated(t, fmt.Sprintf("nodes=%d %s replicated=%t", size, fault, replicated), func(t *testing.T) {
+					testFormerLeaderThatCannotWin(t, size, fault == "stalled disk", replicated)
+				})
+			}
+		}
+	}
+}
+
+// If replicated is set, the followers have stored the leader's last request, but their responses are lost.
+func testFormerLeaderThatCannotWin(t *testing.T, size int, stalled, replicated bool) {
+	c := startCluster(t, size, productionDefaults)
+	defer c.stopAll()
+	old := c.leader()
+	name, followers := old.cfg.NodeID, c.others(old.cfg.NodeID)
+	held := c.mustAcquire(old, "job", lease.DefaultTTL)
+	time.Sleep(5 * time.Millisecond) // for the slower followers' responses
+	before := old.store.LastEntry()
+	for _, f := range followers {
+		c.net.drop(f, name)
+		if !replicated {
+			c.net.drop(name, f)
+		}
+	}
+	go old.Acquire(c.context(), acquire("r", "late", time.Minute))
+	c.eventually("the request is stored", func() bool {
+		return old.store.LastEntry() != before && (!replicated || c.node(followers[0]).store.LastEntry() == old.store.LastEntry())
+	})
+	restarted := followers[:size/2]
+	if stalled {
+		c.slowDisk(name, func() time.Duration { return time.Hour })
+		defer c.slowDisk(name, nil)
+		old.raft.Load().Barrier(0) // the write that stalls
+		restarted = followers
+	}
+	began := time.Now()
+	for _, f := range restarted {
+		c.process(f).crash()
+	}
+	for _, f := range followers {
+		c.sim.link(name, f, func(l *memnet.Link) { l.Reject = !stalled })
+		c.net.sever(name, f)
+		c.net.heal(name, f)
+	}
+	for _, f := range restarted {
+		c.start(f)
+	}
+	leader := c.otherLeader(name)
+	if took := time.Since(began); took > lease.DefaultTTL/2 {
+		t.Errorf("a leader after %v, want one in time to renew a lease of %v", took, lease.DefaultTTL)
+	}
+	if _, err := leader.Renew(c.context(), lease.RenewRequest{Resource: "job", Token: held.Token}); err != nil {
+		t.Errorf("Renew: %v", err)
+	}
+}
+
+func TestTermMayEndOnlyWhereNothingIsLostOrRepeated(t *testing.T) {
+	at := func(index uint64) member.Entry { return member.Entry{Index: index, Term: 5} }
+	for name, c := range map[string]struct {
+		last, uncommitted, follower member.Entry // the leader's log ends at 12
+		voters                      int
+		want                        bool
+	}{
+		"exactly what is committed":    {at(9), at(10), at(8), 5, true},
+		"a committed entry is missing": {at(8), at(10), at(12), 5, false},
+		"uncommitted on three of five": {at(10), at(10), at(10), 5, true},
+		"uncommitted on two of five":   {at(10), at(10), at(9), 5, false},
+		"uncommitted on two of four":   {at(10), at(10), at(9), 4, false},
+		"uncommitted on two of three":  {at(10), at(10), at(9), 3, true},
+		"a log of another term":        {at(10), at(10), member.Entry{Index: 12, Term: 4}, 5, false},
+		"the leader has restarted":     {at(10), member.Entry{}, at(12), 5, false},
+		"a report about another term":  {at(9), member.Entry{Index: 10, Term: 4}, at(12), 5, false},
+	} {
+		others := map[string]peer.Status{"n1": {LastEntry: at(12), FirstUncommitted: c.uncommitted}, "n2": {LastEntry: c.follower}}
+		if got := termMayEndAt(c.last, others, c.voters); got != c.want {
+			t.Errorf("%s: termMayEndAt = %t, want %t", name, got, c.want)
+		}
+	}
 }

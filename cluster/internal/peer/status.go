@@ -58,9 +58,12 @@ type Status struct {
 	History   member.History `json:"history,omitempty"`
 	LastEntry member.Entry   `json:"last_entry,omitzero"`
 	// WouldDiscard means that the log ends with requests that this process appended as a leader, and has not committed.
-	WouldDiscard bool   `json:"would_discard,omitempty"`
-	Healthy      bool   `json:"healthy,omitempty"`
-	Reason       string `json:"reason,omitempty"` // why it is unhealthy, or a warning
+	WouldDiscard bool `json:"would_discard,omitempty"`
+	// FirstUncommitted is the first entry that this process appended as a leader, and has not committed. v0.11.0 and older
+	// report none.
+	FirstUncommitted member.Entry `json:"first_uncommitted,omitzero"`
+	Healthy          bool         `json:"healthy,omitempty"`
+	Reason           string       `json:"reason,omitempty"` // why it is unhealthy, or a warning
 	// OwnReason and ClusterWarning are the parts of Reason, if it has a warning about the whole cluster. v0.6.0 and
 	// older report neither.
 	OwnReason      string `json:"own_reason,omitempty"`

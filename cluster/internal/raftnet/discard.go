@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highwater/highwater/cluster/internal/member"
 )
 
 // A leader that is cut off still appends requests to its own log, while its successor issues the tokens that they would
@@ -16,9 +18,11 @@ import (
 // leader has committed it either, unless a rollback has lost that leader's entries: they would have cost this node the
 // election.
 
-// ownEntries is the end of the log, as far as this process has appended it as a leader. The first may be committed.
+// ownEntries is the end of the log, as far as this process has appended it as a leader.
 type ownEntries struct {
-	mu      sync.Mutex
+	mu sync.Mutex
+	// entries is empty, or consecutive up to the log's last entry, counting a write in progress. No other leader has
+	// changed the log since the first was appended. Those at the front may be committed.
 	entries []*raft.Log
 
 	discardedIn atomic.Uint64 // the last term for which discard's result is stored
@@ -39,21 +43,36 @@ func (o *ownEntries) forget() {
 	o.entries = nil
 }
 
-// discardable returns this process's own entries from the first command that it has not committed.
-func (t *Transport) discardable() []*raft.Log {
+// uncommitted returns this process's own entries that it has not committed.
+func (t *Transport) uncommitted() []*raft.Log {
 	committed := max(t.raft().CommitIndex(), t.store.History().Last().Index)
 	t.own.mu.Lock()
 	defer t.own.mu.Unlock()
-	first := slices.IndexFunc(t.own.entries, func(e *raft.Log) bool { return e.Index > committed && e.Type == raft.LogCommand })
+	return slices.DeleteFunc(slices.Clone(t.own.entries), func(e *raft.Log) bool { return e.Index <= committed })
+}
+
+// discardable returns the uncommitted entries from the first command.
+func (t *Transport) discardable() []*raft.Log {
+	entries := t.uncommitted()
+	first := slices.IndexFunc(entries, func(e *raft.Log) bool { return e.Type == raft.LogCommand })
 	if first < 0 {
 		return nil
 	}
-	return slices.Clone(t.own.entries[first:])
+	return entries[first:]
+}
+
+// FirstUncommitted returns the first entry that this process has appended as a leader and not committed, or zero. Its
+// write may be in progress. Raft must be running.
+func (t *Transport) FirstUncommitted() member.Entry {
+	if entries := t.uncommitted(); len(entries) > 0 {
+		return member.Entry{Index: entries[0].Index, Term: entries[0].Term}
+	}
+	return member.Entry{}
 }
 
 // WouldDiscard reports whether this node would discard entries if it won an untrusted election. A node with the same
-// log would commit them, and must let this one win.
-func (t *Transport) WouldDiscard() bool { return t.raft() != nil && len(t.discardable()) > 0 }
+// log would commit them. Raft must be running.
+func (t *Transport) WouldDiscard() bool { return len(t.discardable()) > 0 }
 
 // awaitsDiscard reports whether this node has won an untrusted election, and has not completed that term's first write.
 func (t *Transport) awaitsDiscard() bool {
