@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,27 +38,39 @@ func (p *proposer) confirm(index uint64, askTrust bool) (confirmed, trusted bool
 	return false, false
 }
 
+// silentVoterWait is how long a confirmed leader waits for the trust of voters that seem to be down. One that responds to
+// polls may be far away, and gets the Raft timeout.
+const silentVoterWait = DefaultRaftTimeout
+
 // poll is one attempt of confirm.
 func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confirmed, trusted bool) {
 	n := p.node
 	ctx, cancel := context.WithTimeout(p.ctx, n.pollTimeout())
 	defer cancel()
-	others, quorum := voters.Without(n.cfg.NodeID), len(voters)/2+1
-	responses := n.collectAgreement(ctx, others, index, askTrust)
-	agreed, trustedVoters := len(voters)-len(others), 0
+	pending, quorum := voters.Without(n.cfg.NodeID), len(voters)/2+1
+	responses := n.collectAgreement(ctx, pending, index, askTrust)
+	agreed, trustedVoters := len(voters)-len(pending), 0
 	if n.trustGainedIn() != 0 {
 		trustedVoters = agreed
 	}
-	var giveUp <-chan time.Time
-	for agreed < quorum || askTrust && trustedVoters < quorum && trustedVoters+len(voters)-agreed >= quorum {
+	responds := func(m member.Member) bool {
+		_, ok := n.peers.Recent(m)
+		return ok
+	}
+	var giveUp, checkSilence <-chan time.Time
+	for agreed < quorum || askTrust && trustedVoters < quorum && trustedVoters+len(pending) >= quorum {
 		if agreed >= quorum && giveUp == nil { // the rest can only save a pause
-			giveUp = time.After(n.cfg.RaftTimeout)
+			giveUp, checkSilence = time.After(n.cfg.RaftTimeout), time.Tick(silentVoterWait)
 		}
 		select {
-		case voterIsTrusted := <-responses:
-			agreed++
-			if voterIsTrusted {
+		case a := <-responses:
+			agreed, pending = agreed+1, pending.Without(a.node)
+			if a.trusted {
 				trustedVoters++
+			}
+		case <-checkSilence:
+			if !slices.ContainsFunc(pending, responds) {
+				return true, false
 			}
 		case <-giveUp:
 			return true, false
@@ -68,22 +81,27 @@ func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confir
 	return true, trustedVoters >= quorum
 }
 
+// agreement says that a member has reported this node's digest.
+type agreement struct {
+	node    string
+	trusted bool // isTrusted of that report
+}
+
 // collectAgreement queries members until ctx is done. The channel gets one value for each that reports this node's
-// digest at index or later: isTrusted of that report. Unless needStatus is set, a routine comparison counts too, so
-// that no new connection is needed.
-func (n *leadLayer) collectAgreement(ctx context.Context, members member.List, index uint64, needStatus bool) <-chan bool {
-	agreed := make(chan bool, len(members))
+// digest at index or later. Unless needStatus is set, a routine comparison counts too, so that no new connection is needed.
+func (n *leadLayer) collectAgreement(ctx context.Context, members member.List, index uint64, needStatus bool) <-chan agreement {
+	agreed := make(chan agreement, len(members))
 	for _, m := range members {
 		n.spawn(func() {
 			for backoff := time.Millisecond / 4; ; backoff = min(2*backoff, maxBackoff) {
 				if !needStatus && n.divergence.agreedAt(m) >= index {
-					agreed <- false
+					agreed <- agreement{node: m.ID}
 					return
 				}
 				s, err := n.network.StatusOf(ctx, m.ServerID(), m.ClusterAddr)
 				if err == nil && s.ForeignCluster == "" && s.AppliedIndex >= index &&
 					n.divergence.digests.compare(digestAt{s.AppliedIndex, s.Digest}) == verdictAgrees {
-					agreed <- isTrusted(s)
+					agreed <- agreement{m.ID, isTrusted(s)}
 					return
 				}
 				if !task.Sleep(ctx, backoff) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/nodetest"
+	"github.com/highwater/highwater/cluster/internal/peer"
 )
 
 // One node is down and behind the compacted log. Another has a wrong state, so the cluster stops.
@@ -110,4 +111,36 @@ func TestLeaderStopsIfOnlyRaftConnectionsRemain(t *testing.T) {
 		c.wantQuarantined(l)
 		c.kill(l.cfg.NodeID)
 	})
+}
+
+// The leader is trusted and n2 is not, so only n3 can save the advance of the floor.
+func TestLeaderWaitsForTheTrustOfADistantVoterButNotOfADeadOne(t *testing.T) {
+	for _, fault := range []string{"distant", "crashed", "powered off"} {
+		runSimulated(t, fault, func(t *testing.T) {
+			c := startCluster(t, 3, steady)
+			defer c.stopAll()
+			c.transfer("n1")
+			leader := c.node("n1")
+			c.process("n2").crash()
+			c.config("n2").Dial = unreachable // it gains no trust without a probe
+			n2, index := c.start("n2"), leader.machine.Info().Index
+			c.eventually("n2 has caught up", func() bool { return n2.machine.Info().Index >= index })
+			switch fault {
+			case "distant":
+				c.net.delay("n1", "n3", 150*time.Millisecond)
+				c.net.delay("n3", "n1", 150*time.Millisecond)
+			case "crashed":
+				c.process("n3").crash()
+			default:
+				c.process("n3").powerOff()
+			}
+			time.Sleep(peer.RecentContact)
+			began := time.Now()
+			confirmed, trusted := leader.proposer.Load().poll(leader.members().Voters(), index, true)
+			took, lives := time.Since(began), fault == "distant"
+			if waited := took > silentVoterWait*3/2; !confirmed || trusted != lives || waited != lives {
+				t.Errorf("poll = %t, %t after %v, want a confirmation, with trust and a longer wait: %t", confirmed, trusted, took, lives)
+			}
+		})
+	}
 }
