@@ -46,3 +46,14 @@ func TestOnlyTheEventsOfARightStateMayDiffer(t *testing.T) {
 		}
 	}
 }
+
+func TestInheritedRequestsExcuseOnlyTokensBelowTheNewFloor(t *testing.T) {
+	var records []history.Record
+	for i, token := range []lease.Token{7, 7, 101, 101} {
+		records = append(records, history.Record{Op: history.OpAcquire, Outcome: history.OK, Return: int64(i), Token: token})
+	}
+	got := loss{lastOld: 0, inheritedUpTo: 100}.withoutInherited(records)
+	if len(got) != 3 || got[0].Return != 0 || got[1].Token != 101 {
+		t.Errorf("withoutInherited left %v, want all but the second grant", got)
+	}
+}

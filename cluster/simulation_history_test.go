@@ -35,6 +35,8 @@ func (s *search) checkHistory() {
 		period = history.Since(s.records, l.lastOld)
 		if l.mayRepeat {
 			found, rising = append(found, history.CheckRising(historyUntil(rising, l.firstNew))...), period
+		} else if l.inheritedUpTo != 0 {
+			rising = l.withoutInherited(rising)
 		}
 	}
 	check(period)
@@ -48,6 +50,13 @@ func (s *search) checkHistory() {
 		}
 		s.violate(v.Invariant, "%s", detail)
 	}
+}
+
+// withoutInherited leaves out the tokens and values that clients received after the loss, from before the floor advanced.
+func (l loss) withoutInherited(records []history.Record) []history.Record {
+	return slices.DeleteFunc(slices.Clone(records), func(r history.Record) bool {
+		return r.Outcome == history.OK && r.Return > l.lastOld && max(r.Token, r.Last) <= l.inheritedUpTo
+	})
 }
 
 // historyUntil returns the history as it was known at a time.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/fsm"
+	"github.com/highwater/highwater/lease"
 )
 
 // ledger is the simulator's own record of which entries each disk has, and of the order in which nodes applied them.
@@ -24,7 +25,7 @@ type ledger struct {
 	byDigest map[uint64]*ledgerEntry // the applied ones
 	disks    map[string]diskContents
 	applied  map[*process]*ledgerEntry // the last of each
-	leaders  map[uint64]*process       // by term
+	leaders  map[uint64]election       // by term
 	newest   *ledgerEntry              // the last to be applied for the first time
 	latest   *ledgerEntry              // the last to be acknowledged
 	// durable is the last acknowledged entry that no rollback has taken from a majority. It must never be lost.
@@ -33,6 +34,16 @@ type ledger struct {
 	former  []formerDisk
 	// reachable are processes that restored nodes must not outvote, if they have every acknowledged entry.
 	reachable []*process
+	// awaited is a former leader for which the nodes in awaitedBy must wait, at least until awaitedUntil.
+	awaited      *process
+	awaitedBy    []string
+	awaitedUntil time.Time
+}
+
+// election is the start of a term.
+type election struct {
+	process *process          // the winner
+	unable  map[*process]bool // former leaders that may have had no chance to win instead
 }
 
 // entryID includes the data, because restored nodes can use an index and a term again.
@@ -76,13 +87,15 @@ func (d diskContents) before(index uint64) (e *ledgerEntry) {
 // loss is a change of branch: acknowledged entries are missing from the next one to be acknowledged.
 type loss struct {
 	lastOld, firstNew int64 // the times of the two acknowledgements
-	mayRepeat         bool  // see clocksExcuse and inheritsRequests
+	mayRepeat         bool  // see clocksExcuse
+	// inheritedUpTo is the new branch's floor if inheritsRequests holds. Only what it issued below that may repeat.
+	inheritedUpTo lease.Token
 }
 
 func newLedger(s *search) *ledger {
 	return &ledger{
 		search: s, entries: map[entryID]*ledgerEntry{}, byDigest: map[uint64]*ledgerEntry{},
-		disks: map[string]diskContents{}, applied: map[*process]*ledgerEntry{}, leaders: map[uint64]*process{},
+		disks: map[string]diskContents{}, applied: map[*process]*ledgerEntry{}, leaders: map[uint64]election{},
 	}
 }
 
@@ -236,9 +249,12 @@ func (l *ledger) acknowledge(p *process, index uint64) {
 // lose records that a leader has acknowledged an entry of another branch than the last.
 func (l *ledger) lose(leader *process, e *ledgerEntry) {
 	s, last := l.search, l.latest
-	excused := s.clocksExcuse(last, e) || l.inheritsRequests(last, e)
-	s.note("%s serves without entry %d of term %d; tokens may repeat: %v", leader.name, last.index, last.term, excused)
-	l.losses = append(l.losses, loss{last.acknowledged, e.acknowledged, excused})
+	lost := loss{lastOld: last.acknowledged, firstNew: e.acknowledged, mayRepeat: s.clocksExcuse(last, e)}
+	if l.inheritsRequests(last, e) {
+		lost.inheritedUpTo = e.info.Floor
+	}
+	s.note("%s serves without entry %d of term %d: %+v", leader.name, last.index, last.term, lost)
+	l.losses = append(l.losses, lost)
 	for _, p := range l.reachable {
 		if p.alive() && l.disks[p.name][last.index] == last {
 			s.violate("outvoted", "%s serves without entry %d of term %d, although %s has it and was reachable",
@@ -248,7 +264,7 @@ func (l *ledger) lose(leader *process, e *ledgerEntry) {
 }
 
 // inheritsRequests reports whether the branch of e has committed requests that the branch of last had overruled, because
-// the process that appended them did not lead next. Only that process could have discarded them, so they can repeat
+// the process that appended them could not lead next. Only that process could have discarded them, so they can repeat
 // tokens; see docs/operate/failures.md.
 func (l *ledger) inheritsRequests(last, e *ledgerEntry) bool {
 	for next := e.term; e != nil && e.previous != nil; e = e.previous {
@@ -263,18 +279,35 @@ func (l *ledger) inheritsRequests(last, e *ledgerEntry) bool {
 			break
 		}
 		issued := old.info.LastToken > old.parent.info.LastToken || old.info.Keys > old.parent.info.Keys
-		if issued && old.acknowledged == 0 && old.term < min(next, last.term) && l.leaders[old.term] != l.leaders[next] {
+		if issued && old.acknowledged == 0 && old.term < min(next, last.term) && l.leaders[next].unable[l.leaders[old.term].process] {
 			return true
 		}
 	}
 	return false
 }
 
-// noteLeader records the process that appends a term's entries.
+// noteLeader records the process that appends a term's entries, and the former leaders that it may pass over: those that
+// have exited and, with five nodes, those that a fault may have kept from winning.
 func (l *ledger) noteLeader(p *process, term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.leaders[term] = p
+	if l.leaders[term].process == p {
+		return
+	}
+	unable := map[*process]bool{}
+	for _, e := range l.leaders {
+		old := e.process
+		awaited := old == l.awaited && slices.Contains(l.awaitedBy, p.name) && time.Now().Before(l.awaitedUntil)
+		unable[old] = old != p && (!old.alive() || l.search.Nodes > 3 && !awaited)
+	}
+	l.leaders[term] = election{p, unable}
+}
+
+// setAwaited records that some nodes can campaign from now on, and that no fault hides a former leader from them.
+func (l *ledger) setAwaited(p *process, by []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.awaited, l.awaitedBy, l.awaitedUntil = p, by, time.Now().Add(maxDeference)
 }
 
 func (l *ledger) onMajority(e *ledgerEntry) bool {

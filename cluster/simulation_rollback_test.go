@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/cluster/internal/memnet"
 	"github.com/highwater/highwater/internal/history"
 	"github.com/highwater/highwater/lease"
 )
@@ -116,11 +117,17 @@ func (s *search) suspendLeader() {
 	})
 	s.awaitGrant()
 	others := s.shuffled(slices.DeleteFunc(s.used(), func(name string) bool { return name == absent }))
-	majority := others[:pick(r, s.Nodes/2+1, len(others))]
+	majority := others[:pick(r, s.Nodes/2+1, s.Nodes/2+1, len(others))]
 	away := append([]string{absent}, others[len(majority):]...)
 	var restores []func()
-	for _, name := range majority {
-		restores = append(restores, s.copyVolume(name))
+	copyMajority := func() {
+		for _, name := range majority {
+			restores = append(restores, s.copyVolume(name))
+		}
+	}
+	current := r.chance(0.4) // the copies have all that it has committed, so their nodes need not wait for it
+	if !current {
+		copyMajority()
 	}
 	time.Sleep(r.between(time.Millisecond, 500*time.Millisecond))
 	if r.chance(0.3) {
@@ -129,9 +136,17 @@ func (s *search) suspendLeader() {
 
 	s.note("suspend %v", away)
 	s.partition(away, true)
+	if current && r.chance(0.5) { // some also store its next entries, but it gets no response
+		s.eachLink([]string{absent}, majority[:1+r.IntN(len(majority))], func(l *memnet.Link) { l.Cut = false })
+	}
 	var granted atomic.Bool
 	old := s.process(absent)
 	s.goroutines.Go(func() { granted.Store(s.insist(old)) }) // at once, before a tick fills the window
+	if current {
+		time.Sleep(r.between(5*time.Millisecond, 50*time.Millisecond))
+		s.partition(away, true)
+		copyMajority()
+	}
 	s.waitFor(3*time.Second, func() bool { return slices.Contains(majority, s.leaderName()) })
 	s.awaitGrant()
 	time.Sleep(r.between(100*time.Millisecond, time.Second))
@@ -142,13 +157,14 @@ func (s *search) suspendLeader() {
 	s.boot(majority[:first])
 	s.note("resume %v", away)
 	s.partition(away, false)
+	s.ledger.setAwaited(old, away)
 	if r.chance(0.3) {
 		s.faultTransfer(s.slot(majority[0]))
 	}
 	s.goroutines.Go(func() { s.probe(s.ctx, absent) })
 	time.Sleep(r.between(time.Second, 3*time.Second))
 	s.boot(majority[first:])
-	if r.chance(0.5) { // otherwise it restarts before it notices
+	if r.chance(0.5) || len(away) > 1 && r.chance(0.8) { // otherwise it restarts before it notices
 		s.waitFor(3*absentTimeout, granted.Load)
 	}
 }
