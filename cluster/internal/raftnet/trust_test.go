@@ -10,6 +10,8 @@ import (
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/nodetest"
 	"github.com/highwater/highwater/cluster/internal/peer"
+	"github.com/highwater/highwater/cluster/internal/storage"
+	"github.com/highwater/highwater/cluster/internal/task"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -90,7 +92,12 @@ func TestRestartedFollowerMustRegainWhatItAcknowledged(t *testing.T) {
 	leader.processOf(peer.Status{ServerID: id, Run: "first"})
 	want("after another connection", term, 8, false)
 
+	old := &stream{wake: task.NewSignal()}
+	leader.follower(id).stream = old
 	second := leader.processOf(peer.Status{ServerID: id, Run: "second"})
+	if !old.closed {
+		t.Error("the first process's stream is open, want none of its acknowledgements to count for the second")
+	}
 	want("after a restart", term, 8, true)
 	want("after a restart", term, 10, false)
 	want("after a restart", term+1, 8, false)
@@ -100,4 +107,40 @@ func TestRestartedFollowerMustRegainWhatItAcknowledged(t *testing.T) {
 	want("while the second catches up", term, 9, true)
 	acknowledge(second, 11)
 	want("when the second has caught up", term, 9, false)
+}
+
+func TestOrdinaryElectionNeedsTrustAndAnEntrySinceTheLastSkip(t *testing.T) {
+	for _, c := range []struct {
+		candidate, voter bool // is trusted
+		term             uint64
+		want             bool
+	}{{true, true, 4, true}, {false, true, 4, false}, {true, false, 4, false}, {true, true, skipFrom(3), false}} {
+		resp := &raft.RequestPreVoteResponse{Granted: true}
+		(&Transport{Trusted: func() bool { return c.voter }}).markUntrusted(raft.RPCResponse{Response: resp})
+		candidate := &Transport{Trusted: func() bool { return c.candidate }}
+		if got := candidate.isOrdinary(&raft.RequestPreVoteRequest{Term: c.term, LastLogTerm: 3}, resp); got != c.want {
+			t.Errorf("isOrdinary = %t for %+v", got, c)
+		}
+	}
+}
+
+func TestUntrustedCampaignYields(t *testing.T) {
+	// Each runs while the candidate asks the voters, and returns the result of MayCampaignUntrusted.
+	for name, meanwhile := range map[string]func(*fakeLeader) bool{
+		"to a better log": func(*fakeLeader) bool { return false },
+		"to a leader": func(n2 *fakeLeader) bool {
+			return n2.send(&raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 1, PrevLogTerm: 1})
+		},
+		"to a later term": func(n2 *fakeLeader) bool { return n2.requestVote(2) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f, n2 := newFollower(t, storage.WAL)
+			f.transport.MayCampaignUntrusted = func(member.Entry) bool { return meanwhile(n2) }
+			f.transport.campaignUntrusted(&raft.RequestPreVoteRequest{Term: 2, LastLogIndex: 1, LastLogTerm: 1})
+			if term := f.raft.CurrentTerm(); term > 2 {
+				t.Errorf("campaignUntrusted moved to term %d, want no skip", term)
+			}
+		})
+	}
 }
