@@ -2,6 +2,7 @@
 #   highwater key new --name prometheus --right read:metrics
 global:
   scrape_interval: 15s
+  evaluation_interval: 15s # the default, 1m, delays an alert by up to two minutes
 rule_files:
   - alerts.yml
 scrape_configs:
