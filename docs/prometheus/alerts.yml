@@ -29,6 +29,16 @@ groups:
           summary: "{{ $labels.job }}: only {{ $value }} of the members are ready and scraped"
           description: Run `highwater node list`. If all are healthy, Prometheus lacks a target.
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#nodes-are-missing
+      - alert: HighwaterLowTolerance
+        # Nodes stay ready over their open connections, even if they could not open those that an election needs.
+        # A node that is cut off reports 0, so take the best view. The delay outlasts a rolling restart.
+        expr: max by (job) (highwater_failure_tolerance) < floor((max by (job) (highwater_members) - 1) / 2)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the failure tolerance is only {{ $value }}"
+          description: Do not stop a node. `highwater health --cluster` names the cause, such as a firewall between nodes.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#the-failure-tolerance-is-low
       - alert: HighwaterEvenMembers
         # A member that was removed and never replaced leaves all the others ready.
         expr: max by (job) (highwater_members) and max by (job) (highwater_members) % 2 == 0

@@ -391,3 +391,40 @@ tests:
               summary: "highwater: the nodes' API keys differ"
               description: A revoked key may still work. `highwater status` names the nodes. Give them all the same auth file.
               runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#api-keys-are-refused
+
+  - name: a firewall drops new connections in a cluster of three, and to one node of five
+    interval: 1m
+    input_series:
+      - {series: 'highwater_members{job="three",instance="n1"}', values: "3x10"}
+      - {series: 'highwater_failure_tolerance{job="three",instance="n1"}', values: "1 0x9"}
+      - {series: 'highwater_members{job="five",instance="n1"}', values: "5x10"}
+      - {series: 'highwater_failure_tolerance{job="five",instance="n1"}', values: "2 1x9"}
+      - {series: 'highwater_failure_tolerance{job="five",instance="n2"}', values: "2 0x9"}
+    alert_rule_test:
+      - {alertname: HighwaterLowTolerance, eval_time: 5m45s}
+      - alertname: HighwaterLowTolerance
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: three}
+            exp_annotations:
+              summary: "three: the failure tolerance is only 0"
+              description: Do not stop a node. `highwater health --cluster` names the cause, such as a firewall between nodes.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#the-failure-tolerance-is-low
+          - exp_labels: {severity: warning, job: five}
+            exp_annotations:
+              summary: "five: the failure tolerance is only 1"
+              description: Do not stop a node. `highwater health --cluster` names the cause, such as a firewall between nodes.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#the-failure-tolerance-is-low
+
+  - name: a single node, a fourth member and a rolling restart of four minutes have enough tolerance
+    interval: 1m
+    input_series:
+      - {series: 'highwater_members{job="one",instance="n1"}', values: "1x10"}
+      - {series: 'highwater_failure_tolerance{job="one",instance="n1"}', values: "0x10"}
+      - {series: 'highwater_members{job="four",instance="n1"}', values: "4x10"}
+      - {series: 'highwater_failure_tolerance{job="four",instance="n1"}', values: "1x10"}
+      - {series: 'highwater_members{job="rolling",instance="n1"}', values: "3x10"}
+      - {series: 'highwater_failure_tolerance{job="rolling",instance="n1"}', values: "1 stale 0 0 0 1x5"}
+      - {series: 'highwater_failure_tolerance{job="rolling",instance="n2"}', values: "1 0 0 stale 0 1x5"}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertname="HighwaterLowTolerance",alertstate="firing"}[10m])', eval_time: 10m}

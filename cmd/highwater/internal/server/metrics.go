@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/httpapi/auth"
 	"github.com/highwater/highwater/internal/logbuf"
 	"github.com/highwater/highwater/internal/version"
@@ -33,6 +34,13 @@ func addDroppedLines(registry *prometheus.Registry, logs io.Writer) {
 			Name: "highwater_log_lost_lines_total", Help: "Log lines that could not be written to stderr.",
 		}, func() float64 { return float64(buffer.Dropped()) }))
 	}
+}
+
+// addTolerance exports the failure tolerance that the API reports.
+func addTolerance(registry *prometheus.Registry, status func() cluster.Status) {
+	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "highwater_failure_tolerance", Help: "How many more voters can fail before grants stop, as this node sees it.",
+	}, func() float64 { return float64(*wireCluster(status()).FailureTolerance) }))
 }
 
 // addKeys exports whether the loaded API keys are outdated.

@@ -80,6 +80,7 @@ func startNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 		pause.begin()
 	}
 	api.Metrics.MustRegister(opened)
+	addTolerance(api.Metrics, opened.Status)
 	n := &Node{cluster: opened, logger: config.Logger, failed: make(chan error, 1), stopping: make(chan struct{})}
 	if api.Keys != nil { // only now is the data directory locked
 		n.tokens = oidc.New(oidc.Config{
