@@ -1,6 +1,7 @@
 package fencehttp
 
 import (
+	"crypto/tls"
 	"net/http"
 	"net/url"
 	"strings"
@@ -35,6 +36,15 @@ type Config struct {
 	//   - / \ % ; ? # or a control character within a segment, encoded or not, and invalid UTF-8;
 	//   - a + that is not written as %2B.
 	Rules []string
+	// LiteralPaths declares that the service decodes a path once and takes it literally, as an object store does. Of
+	// the list above, the proxy then rejects only:
+	//
+	//   - an empty segment other than the last, and . or .. between slashes or backslashes;
+	//   - an encoded slash, a control character and invalid UTF-8;
+	//   - a + that is not written as %2B, if a space in its place would select another resource.
+	LiteralPaths bool
+	// TLS, if set, makes [Proxy.Serve] serve HTTP/1.1 over TLS.
+	TLS *tls.Config
 	// StateDir is the directory for the marks. It is created if necessary, and only one proxy can use it.
 	StateDir string
 	// DrainTimeout is how long a request waits for older ones before it gets 503 draining. Zero means
@@ -52,7 +62,7 @@ type Config struct {
 	// MemoryLimit is the memory that the process may use, in bytes, or zero if there is no limit. It determines how
 	// many connections and how many bytes of buffered requests the proxy allows.
 	MemoryLimit int64
-	// Logger receives failures, reached limits and changes to marks. The default discards them.
+	// Logger receives failures, rejections, reached limits and changes to marks. The default discards them.
 	Logger hclog.Logger
 }
 
@@ -70,6 +80,10 @@ func (p *Proxy) configure(c Config) (err error) {
 	}
 	if p.rules, err = rules.Parse(c.Rules); err != nil {
 		return err
+	}
+	p.match = p.rules.Match
+	if c.LiteralPaths {
+		p.match = p.rules.MatchLiteral
 	}
 	if c.BackendHeader != "" {
 		name, value, ok := strings.Cut(c.BackendHeader, ":")

@@ -4,6 +4,9 @@
 //   - [Proxy] runs in front of an unmodified service and stores the marks itself.
 //   - [Transport] sends a writer's token and translates rejections into the errors of package fence.
 //
+// A program that cannot send a header uses the proxy as its HTTP proxy, with the URL http://fence:TOKEN@HOST:PORT. Its
+// requests must name the host of Config.Target.
+//
 // # How the proxy orders requests
 //
 // Config.Rules map a request to a resource. A token below the resource's mark is rejected, and an equal one is

@@ -27,9 +27,12 @@ type exchange struct {
 	status      int
 
 	// These are set only for a request that needs a token.
-	aborted    context.Context // see gate.Ticket
-	bodyFailed atomic.Bool     // the client's streamed body could not be read
+	aborted context.Context // see gate.Ticket
+	body    bodyState       // of a streamed body
 }
+
+// bodyState records whether a client's body was read to its end, or could not be read.
+type bodyState struct{ complete, failed atomic.Bool }
 
 type exchangeKey struct{}
 
@@ -74,7 +77,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, ticket gate.Tick
 		defer close(interrupted)
 		cancel()
 		// Otherwise only net/http is reading, and its timeout would cancel every later request of the connection.
-		if streamed {
+		if streamed && !x.body.complete.Load() {
 			_ = control.SetReadDeadline(time.Now())
 		}
 		_ = control.SetWriteDeadline(time.Now())
@@ -86,16 +89,18 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, ticket gate.Tick
 			_ = control.SetWriteDeadline(time.Time{})
 		}
 	}()
+	out := &drainingWriter{ResponseWriter: w, control: control, stall: p.stall}
 	if streamed {
-		r.Body = &deadlineBody{r.Body, ctx, control, p.stall, &x.bodyFailed}
+		r.Body = &deadlineBody{r.Body, ctx, control, p.stall, &x.body}
 		// The service may respond before it has read the body. Without full duplex, net/http would then discard the
-		// rest of the body, the transport would close its connection, and the outcome would be unknown. Afterwards
-		// net/http cannot always find the client's next request, so that connection is not reused.
+		// rest of the body, the transport would close its connection, and the outcome would be unknown. After such a
+		// response net/http cannot always find the client's next request, so that connection is not reused. Neither
+		// is one whose read may have been interrupted above.
 		if control.EnableFullDuplex() == nil && r.ProtoMajor == 1 {
-			w.Header().Set("Connection", "close")
+			out.mustClose = func() bool { return !x.body.complete.Load() || ticket.Aborted.Err() != nil }
 		}
 	}
-	p.backend.ServeHTTP(&drainingWriter{ResponseWriter: w, control: control, stall: p.stall}, r)
+	p.backend.ServeHTTP(out, r)
 	completed = true
 	_ = control.SetWriteDeadline(time.Time{})
 }
@@ -107,7 +112,7 @@ func (p *Proxy) rewrite(pr *httputil.ProxyRequest) {
 		Scheme: p.target.Scheme, Host: p.target.Host, Path: in.Path, RawPath: in.RawPath, RawQuery: in.RawQuery,
 		ForceQuery: in.ForceQuery,
 	}
-	pr.Out.Host = ""
+	pr.Out.Host = signedHost(pr.In)
 	// A service that expects no body with this method could parse it as the next request.
 	switch pr.In.Method {
 	case http.MethodPost, http.MethodPut, http.MethodPatch:
@@ -120,6 +125,9 @@ func (p *Proxy) rewrite(pr *httputil.ProxyRequest) {
 	}
 	pr.Out.Header["X-Forwarded-For"] = pr.In.Header["X-Forwarded-For"]
 	pr.SetXForwarded()
+	if p.tls != nil && in.Scheme != "http" { // Request.TLS is nil behind the limiter
+		pr.Out.Header.Set("X-Forwarded-Proto", "https")
+	}
 	if p.secret.name != "" {
 		pr.Out.Header.Set(p.secret.name, p.secret.value)
 	}
@@ -158,7 +166,7 @@ func (p *Proxy) backendFailed(w http.ResponseWriter, r *http.Request, err error)
 		e.Applied, e.Detail = lease.AppliedNo, "the service cannot be reached"
 	case x.aborted != nil && x.aborted.Err() != nil:
 		e.Detail = "the proxy aborted the request because it blocked a larger token for too long"
-	case x.bodyFailed.Load():
+	case x.body.failed.Load():
 		e.Detail = "the request's body was truncated, invalid or too slow"
 	}
 	if x.aborted == nil && rules.IsRead(r.Method) { // a read that needs a token has side effects
@@ -201,21 +209,25 @@ type deadlineBody struct {
 	ctx     context.Context // of the request to the service
 	control *http.ResponseController
 	stall   time.Duration
-	failed  *atomic.Bool
+	state   *bodyState
 }
 
 func (b *deadlineBody) Read(p []byte) (int, error) {
+	if b.state.complete.Load() { // the deadline may belong to the connection's next request by now
+		return 0, io.EOF
+	}
 	if err := b.ctx.Err(); err != nil {
 		return 0, err
 	}
 	_ = b.control.SetReadDeadline(time.Now().Add(b.stall))
 	n, err := b.ReadCloser.Read(p)
 	if err != nil && err != io.EOF {
-		b.failed.Store(true)
+		b.state.failed.Store(true)
 	}
 	if err != nil {
 		// After the body, net/http keeps reading to detect a disconnect or the next request.
 		_ = b.control.SetReadDeadline(time.Time{})
+		b.state.complete.Store(err == io.EOF && !b.state.failed.Load())
 	}
 	return n, err
 }
@@ -227,10 +239,19 @@ type drainingWriter struct {
 	control *http.ResponseController
 	stall   time.Duration
 	failed  bool
+	// mustClose, if set, reports whether the connection must end with the response.
+	mustClose func() bool
 }
 
 // Unwrap supports http.ResponseController.
 func (w *drainingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (w *drainingWriter) WriteHeader(status int) {
+	if status >= http.StatusOK && w.mustClose != nil && w.mustClose() {
+		w.Header().Set("Connection", "close")
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
 
 func (w *drainingWriter) Write(b []byte) (int, error) {
 	if !w.failed {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -72,7 +71,7 @@ func (p *Proxy) bufferBody(w http.ResponseWriter, r *http.Request, token fence.T
 	}
 	control := http.NewResponseController(w)
 	body := make([]byte, r.ContentLength)
-	_, err := io.ReadFull(&deadlineBody{r.Body, context.Background(), control, p.stall, new(atomic.Bool)}, body)
+	_, err := io.ReadFull(&deadlineBody{r.Body, context.Background(), control, p.stall, new(bodyState)}, body)
 	if evicted, ok := errors.AsType[*lease.Error](err); ok {
 		return evicted
 	} else if err != nil {

@@ -3,6 +3,7 @@ package fencehttp
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -35,22 +36,25 @@ const (
 // Proxy guards one HTTP service. Call [Proxy.Serve], which also limits connections and evicts slow clients, or use it
 // as an http.Handler.
 type Proxy struct {
-	rules    rules.Rules
-	store    *store.Store
-	gates    *gate.Set
-	backend  *httputil.ReverseProxy
-	target   *url.URL
-	secret   struct{ name, value string } // Config.BackendHeader
-	adminKey string
-	logger   hclog.Logger
-	limits   *overload.Limiter
-	http     http.Server
-	stall    time.Duration
+	rules      rules.Rules
+	match      func(*http.Request) (rules.Result, error)
+	store      *store.Store
+	gates      *gate.Set
+	backend    *httputil.ReverseProxy
+	target     *url.URL
+	secret     struct{ name, value string } // Config.BackendHeader
+	adminKey   string
+	logger     hclog.Logger
+	rejections *rejectionLog
+	tls        *tls.Config
+	limits     *overload.Limiter
+	http       http.Server
+	stall      time.Duration
 }
 
 // New creates a proxy and opens its state directory. The caller must call Shutdown or Close.
 func New(c Config) (*Proxy, error) {
-	p := &Proxy{logger: c.Logger, stall: stallTimeout}
+	p := &Proxy{logger: c.Logger, tls: c.TLS, stall: stallTimeout}
 	if p.logger == nil {
 		p.logger = hclog.NewNullLogger()
 	}
@@ -58,6 +62,7 @@ func New(c Config) (*Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
+	p.rejections = &rejectionLog{logger: p.logger, quotas: map[lease.Code]logQuota{}}
 	p.limits = newLimiter(c.MemoryLimit, p.logger)
 	if p.store, err = store.Open(c.StateDir); err != nil {
 		return nil, err
@@ -87,6 +92,9 @@ func New(c Config) (*Proxy, error) {
 // Serve accepts connections on l until Shutdown or Close, and then closes l and returns http.ErrServerClosed. Call it
 // only once.
 func (p *Proxy) Serve(l net.Listener) error {
+	if p.tls != nil {
+		l = tlsListener{l, p}
+	}
 	return p.limits.Serve(&p.http, l)
 }
 
@@ -115,12 +123,20 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if e := problem(err); e.Code == lease.CodeInternal {
 		p.logger.Error("a guarded request was refused", "method", r.Method, "path", r.URL.Path, "error", err)
 		err = &lease.Error{Code: lease.CodeInternal, Applied: e.Applied, Detail: "see the proxy's log"}
+	} else if e.Code != lease.CodeTooBusy { // which is logged as a limit
+		p.logRejection(r, e)
 	}
 	Error(w, err)
 }
 
 // handle serves a request, or returns why it is rejected.
 func (p *Proxy) handle(w http.ResponseWriter, r *http.Request) error {
+	if err := p.checkDestination(r); err != nil {
+		return err
+	}
+	if err := adoptCredentials(r); err != nil {
+		return err
+	}
 	if strings.HasPrefix(r.URL.EscapedPath(), adminPrefix) {
 		return p.serveAdmin(w, r)
 	}
@@ -166,7 +182,7 @@ func (p *Proxy) resourceOf(r *http.Request) (string, error) {
 	if err := checkHeaders(r, p.secret.name); err != nil {
 		return "", err
 	}
-	match, err := p.rules.Match(r)
+	match, err := p.match(r)
 	if err != nil {
 		return "", err
 	}

@@ -3,11 +3,8 @@ package rules
 import (
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/highwater/highwater/lease"
 )
@@ -25,13 +22,30 @@ func IsRead(method string) bool {
 
 // Match applies the rules to a request. An error means that the request must be rejected.
 func (all Rules) Match(r *http.Request) (Result, error) {
+	return all.match(r, r.URL.EscapedPath(), checkPortable)
+}
+
+// MatchLiteral is Match for a service that decodes a path once, and takes it literally.
+func (all Rules) MatchLiteral(r *http.Request) (Result, error) {
 	path := r.URL.EscapedPath()
+	result, err := all.match(r, path, checkLiteral)
+	if err != nil || !strings.Contains(path, "+") {
+		return result, err
+	}
+	// Even object stores disagree about +, so it must make no difference.
+	if other, err := all.match(r, strings.ReplaceAll(path, "+", "%20"), checkLiteral); err != nil || other != result {
+		return Result{}, lease.BadRequest("path", "%v", errPlus)
+	}
+	return result, nil
+}
+
+func (all Rules) match(r *http.Request, path string, check segmentCheck) (Result, error) {
 	if r.URL.Opaque != "" || !strings.HasPrefix(path, "/") || r.Method == http.MethodConnect ||
 		r.Method == http.MethodTrace {
 		return Result{}, noRule("CONNECT, TRACE and requests without a path are not allowed")
 	}
 	guarded := !IsRead(r.Method) || slices.ContainsFunc(all, func(x Rule) bool { return x.guards(r.Method) })
-	segments, err := decodePath(path)
+	segments, err := decodePath(path, check)
 	if err != nil {
 		if guarded {
 			return Result{}, lease.BadRequest("path", "%v", err)
@@ -93,38 +107,4 @@ func (r *Rule) match(segments []string, equal func(a, b string) bool) (map[strin
 
 func noRule(format string, args ...any) error {
 	return &lease.Error{Code: lease.CodeNoRule, Detail: fmt.Sprintf(format, args...)}
-}
-
-// decodePath splits and decodes an escaped path. It rejects anything that services interpret differently.
-func decodePath(path string) ([]string, error) {
-	segments := strings.Split(path[1:], "/")
-	for i, raw := range segments {
-		text, err := decodeSegment(raw, i == len(segments)-1)
-		if err != nil {
-			return nil, err
-		}
-		segments[i] = text
-	}
-	return segments, nil
-}
-
-func decodeSegment(raw string, last bool) (string, error) {
-	if raw == "" && last {
-		return "", nil
-	}
-	if strings.Contains(raw, "+") {
-		return "", fmt.Errorf("must have %%2B in place of +, which some services decode as a space")
-	}
-	text, err := url.PathUnescape(raw)
-	switch {
-	case err != nil, !utf8.ValidString(text):
-		return "", fmt.Errorf("must be valid percent-encoded UTF-8")
-	case text == "":
-		return "", fmt.Errorf("must not have an empty segment")
-	case strings.HasSuffix(text, "."), strings.HasPrefix(text, " "), strings.HasSuffix(text, " "):
-		return "", fmt.Errorf("must not have a segment that ends in a dot, or begins or ends with a space")
-	case strings.ContainsAny(text, `/\%;?#`), strings.ContainsFunc(text, unicode.IsControl):
-		return "", fmt.Errorf(`must not have / \ %% ; ? # or a control character within a segment, encoded or not`)
-	}
-	return text, nil
 }

@@ -112,7 +112,7 @@ func parseSegment(segment string, last bool) (element, error) {
 		if strings.Contains(segment, "%") {
 			return element{}, fmt.Errorf("the segment %q must be written as it is, without %%", segment)
 		}
-		if _, err := decodeSegment(segment, last); err != nil {
+		if _, err := decodeSegment(segment, last, checkPortable); err != nil {
 			return element{}, fmt.Errorf("the path %w", err)
 		}
 		return element{text: segment}, nil
