@@ -3,11 +3,13 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
 
+	"github.com/alecthomas/kong"
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -39,8 +41,14 @@ type targetCommand struct {
 	Target guards.Target `arg:"" help:"Guarded store: ${targets}."`
 }
 
+// tlsLoader is a command that has --tls-ca.
+type tlsLoader interface{ load() (*tls.Config, error) }
+
 // AfterApply is called by kong before the command runs.
-func (c *targetCommand) AfterApply(out *streams) error {
+func (c *targetCommand) AfterApply(command *kong.Context, out *streams) error {
+	if flags, ok := command.Selected().Target.Addr().Interface().(tlsLoader); ok {
+		c.Target.Trust(flags.load)
+	}
 	out.Target = c.Target
 	return c.printFlags.AfterApply(out)
 }
@@ -166,7 +174,12 @@ func (c *unissuedCheck) fail(out *streams, err error) {
 	}
 }
 
-type fenceFloor struct{ targetCommand }
+type fenceFloor struct {
+	targetCommand
+	TLSCA string `name:"tls-ca" placeholder:"FILE" help:"CA bundle that verifies a proxy, besides the system roots."`
+}
+
+func (f *fenceFloor) load() (*tls.Config, error) { return clientTLSFlags{TLSCA: f.TLSCA}.load() }
 
 // Run prints the highest mark.
 func (f *fenceFloor) Run(ctx context.Context, out *streams) error {

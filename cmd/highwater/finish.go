@@ -150,6 +150,7 @@ func (f *finishRecovery) readFacts(ctx context.Context, c *client.Client) (facts
 		return facts, err
 	}
 	for _, target := range f.Guard {
+		target.Trust(f.load)
 		mark, err := target.Floor(ctx)
 		if err != nil {
 			return facts, hint.With(fmt.Errorf("--guard %s: %s; nothing was changed", target, explain(err)),

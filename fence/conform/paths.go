@@ -70,7 +70,8 @@ type userPaths struct {
 // "read" has the same form as a path, or is a string of SQL. It must return only the value. The format of a number
 // may differ from what was written.
 //
-// guard is the Prober of the guard's package. It supplies the marks and the level, and Close closes it.
+// guard is the Prober of the guard's package. It supplies the marks and the level, and Close closes it. If it is an
+// http.RoundTripper, it also sends the requests of the http paths.
 func OwnersPaths(file []byte, resource string, guard Target) (Target, error) {
 	if err := lease.CheckName("--resource", resource); err != nil {
 		return nil, err
@@ -80,7 +81,9 @@ func OwnersPaths(file []byte, resource string, guard Target) (Target, error) {
 	if err != nil {
 		return nil, lease.BadRequest("--paths", "%v", err)
 	}
-	return &userPaths{Target: guard, resource: resource, read: list.Read.action, paths: list.Paths}, nil
+	paths := &userPaths{Target: guard, resource: resource, read: list.Read.action, paths: list.Paths}
+	paths.http.Transport, _ = guard.(http.RoundTripper)
+	return paths, nil
 }
 
 // text describes an action for WritePlan.

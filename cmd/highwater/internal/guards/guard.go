@@ -2,6 +2,7 @@ package guards
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
@@ -34,8 +35,8 @@ var kinds = map[string]kind{
 	"postgres":   postgresKind,
 	"postgresql": postgresKind,
 	"file":       filesKind,
-	"http":       httpKind,
-	"https":      httpKind,
+	"http":       httpKind(http.DefaultTransport),
+	"https":      httpKind(http.DefaultTransport),
 	"mariadb":    mysqlKind,
 	"mysql":      mysqlKind,
 	"redis":      redisKind,

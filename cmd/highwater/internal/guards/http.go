@@ -22,38 +22,42 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// httpKind is a running highwater fence proxy.
-var httpKind = kind{
-	name: "an HTTP service", zero: httpGuard{},
-	open: func(_ context.Context, target string) (guard, error) { return httpGuard{target: target}, nil },
-	check: func(_ context.Context, target string) (invalid error) {
-		if u, err := url.Parse(target); err != nil || u.Host == "" || strings.Trim(u.Path, "/") != "" {
-			invalid = lease.BadRequest("TARGET", "must be http://HOST:PORT or https://HOST:PORT, without a path")
-		}
-		return cmp.Or(checkPassword(target), invalid)
-	},
-	probe: func(_ context.Context, target string) (conform.Target, error) {
-		return httpProbe{httpRemote(target)}, nil
-	},
+// httpKind is a running highwater fence proxy, which is reached through transport.
+func httpKind(transport http.RoundTripper) kind {
+	return kind{
+		name: "an HTTP service", zero: httpGuard{},
+		open: func(_ context.Context, target string) (guard, error) {
+			return httpGuard{remote: httpRemote(target, transport)}, nil
+		},
+		check: func(_ context.Context, target string) (invalid error) {
+			if u, err := url.Parse(target); err != nil || u.Host == "" || strings.Trim(u.Path, "/") != "" {
+				invalid = lease.BadRequest("TARGET", "must be http://HOST:PORT or https://HOST:PORT, without a path")
+			}
+			return cmp.Or(checkPassword(target), invalid)
+		},
+		probe: func(_ context.Context, target string) (conform.Target, error) {
+			return httpProbe{httpRemote(target, transport), transport}, nil
+		},
+	}
 }
 
 type httpGuard struct {
 	connectionless
-	target string
+	remote fencehttp.Remote
 }
 
 func (g httpGuard) verify(ctx context.Context) (Report, error) { return g.status(ctx) }
 
 func (g httpGuard) floor(ctx context.Context) (lease.Token, error) {
-	return httpRemote(g.target).Floor(ctx)
+	return g.remote.Floor(ctx)
 }
 
 func (g httpGuard) raise(ctx context.Context, resource string, to lease.Token) (int64, error) {
-	return asAdmin(g.target, func(remote fencehttp.Remote) (int64, error) { return remote.Raise(ctx, resource, to) })
+	return asAdmin(g.remote, func(remote fencehttp.Remote) (int64, error) { return remote.Raise(ctx, resource, to) })
 }
 
 func (g httpGuard) above(ctx context.Context, limit lease.Token) ([]fence.NamedMark, error) {
-	marks, err := asAdmin(g.target, func(remote fencehttp.Remote) ([]fence.NamedMark, error) {
+	marks, err := asAdmin(g.remote, func(remote fencehttp.Remote) ([]fence.NamedMark, error) {
 		return remote.Above(ctx, limit)
 	})
 	if errors.Is(err, &lease.Error{Code: lease.CodeNotFound}) {
@@ -66,20 +70,19 @@ func (g httpGuard) above(ctx context.Context, limit lease.Token) ([]fence.NamedM
 }
 
 func (g httpGuard) reset(ctx context.Context, r fence.Reset) ([]fence.NamedMark, error) {
-	return asAdmin(g.target, func(remote fencehttp.Remote) ([]fence.NamedMark, error) { return remote.Reset(ctx, r) })
+	return asAdmin(g.remote, func(remote fencehttp.Remote) ([]fence.NamedMark, error) { return remote.Reset(ctx, r) })
 }
 
 func (g httpGuard) seal(ctx context.Context) error {
-	return fencehttp.Guard(http.DefaultClient, g.target).Seal(ctx)
+	return fencehttp.Seal(ctx, g.remote.HTTP, g.remote.URL)
 }
 
 // errUnlisted means that a proxy did not list its marks. It may still report the highest one.
 var errUnlisted = errors.New("cannot list the marks")
 
 // asAdmin runs an operation that needs the admin key.
-func asAdmin[T any](target string, do func(fencehttp.Remote) (T, error)) (result T, err error) {
+func asAdmin[T any](remote fencehttp.Remote, do func(fencehttp.Remote) (T, error)) (result T, err error) {
 	const remedy = "set HIGHWATER_FENCE_KEY to the content of admin.key in the proxy's --state-dir"
-	remote := httpRemote(target)
 	if remote.Key == "" {
 		return result, hint.With(errors.New("HIGHWATER_FENCE_KEY is not set"), remedy)
 	}
@@ -90,13 +93,13 @@ func asAdmin[T any](target string, do func(fencehttp.Remote) (T, error)) (result
 }
 
 // httpRemote takes the admin key from the environment, because other users can read a command line.
-func httpRemote(target string) fencehttp.Remote {
+func httpRemote(target string, transport http.RoundTripper) fencehttp.Remote {
 	key := textfile.CleanSetting(os.Getenv("HIGHWATER_FENCE_KEY"))
-	return fencehttp.Remote{URL: strings.TrimSuffix(target, "/"), Key: key}
+	return fencehttp.Remote{URL: strings.TrimSuffix(target, "/"), Key: key, HTTP: &http.Client{Transport: transport}}
 }
 
 func (g httpGuard) status(ctx context.Context) (Report, error) {
-	got, err := httpRemote(g.target).Status(ctx)
+	got, err := g.remote.Status(ctx)
 	return Report{got.Level, got.Findings, got, func(w io.Writer) {
 		for _, rule := range got.Rules {
 			fmt.Fprintf(w, "rule: %s\n", printable.Line(rule))
@@ -112,7 +115,10 @@ func (g httpGuard) status(ctx context.Context) (Report, error) {
 }
 
 // httpProbe gives the conformance check a proxy's marks. The write paths come from --paths.
-type httpProbe struct{ remote fencehttp.Remote }
+type httpProbe struct {
+	remote            fencehttp.Remote
+	http.RoundTripper // for those paths
+}
 
 func (p httpProbe) About(ctx context.Context) (conform.About, error) {
 	got, err := p.remote.Status(ctx)
@@ -128,7 +134,7 @@ func (p httpProbe) Write(context.Context, string, string, string, ...fence.Token
 }
 
 func (p httpProbe) Seal(ctx context.Context, token fence.Token) error {
-	return fencehttp.Seal(fence.WithToken(ctx, token), http.DefaultClient, p.remote.URL)
+	return fencehttp.Seal(fence.WithToken(ctx, token), p.remote.HTTP, p.remote.URL)
 }
 
 func (p httpProbe) Read(context.Context, string) (string, error) { return "", errors.ErrUnsupported }

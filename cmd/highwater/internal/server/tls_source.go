@@ -7,6 +7,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,7 +26,7 @@ const (
 
 // tlsSource keeps the TLS configuration of one port up to date with its files. Handshakes never wait for the disk.
 type tlsSource struct {
-	port   string // "api" or "cluster"
+	port   string // "api", "cluster" or "proxy"
 	files  setting.TLSFiles
 	logger hclog.Logger
 	loaded atomic.Pointer[loadedTLS]
@@ -61,7 +62,7 @@ func (s *tlsSource) load() (*loadedTLS, error) {
 	}
 	pair := config.Certificates[0]
 	roots := config.RootCAs
-	if s.port == "api" { // its CA file verifies clients, not the node
+	if s.port != "cluster" { // its CA file verifies clients, not the node
 		roots = issuerOf(pair)
 	}
 	return &loadedTLS{config, pair.Leaf, firstToExpire(pair, roots)}, nil
@@ -234,6 +235,19 @@ func (s *tlsSource) server() *tls.Config {
 		MinVersion:         tls.VersionTLS12,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.current(), nil },
 	}
+}
+
+// ProxyTLS returns the configuration for the listener of highwater fence proxy. It follows the files as a node does,
+// until stop is called.
+func ProxyTLS(files setting.TLSFiles, logger hclog.Logger) (config *tls.Config, stop func(), err error) {
+	source, err := newTLSSource("proxy", files, logger)
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var watcher sync.WaitGroup
+	watcher.Go(func() { source.watch(ctx) })
+	return source.server(), func() { cancel(); watcher.Wait() }, nil
 }
 
 // tlsSources are those of one node.

@@ -1,0 +1,60 @@
+package guards
+
+import (
+	"crypto/tls"
+	"errors"
+	"net/http"
+	"strings"
+	"sync"
+
+	"github.com/highwater/highwater/internal/hint"
+)
+
+// Trust lets the RootCAs that load returns verify a proxy's certificate, in addition to the system's CAs. It does
+// nothing for other kinds of target.
+func (t *Target) Trust(load func() (*tls.Config, error)) {
+	if !strings.HasPrefix(t.text, "https:") {
+		return
+	}
+	t.kind = httpKind(privateCA(sync.OnceValues(func() (http.RoundTripper, error) {
+		config, err := load()
+		if err != nil {
+			return nil, err
+		}
+		transport := http.DefaultTransport.(*http.Transport).Clone()
+		transport.TLSClientConfig = &tls.Config{RootCAs: config.RootCAs}
+		return transport, nil
+	})))
+}
+
+// privateCA returns the transport for servers that the system's CAs do not verify. It is the second choice because its
+// files are those of the cluster, and a command that needs no cluster must work without them.
+type privateCA func() (http.RoundTripper, error)
+
+func (load privateCA) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := http.DefaultTransport.RoundTrip(r)
+	if !isUntrusted(err) {
+		return resp, err
+	}
+	transport, err := load()
+	if err != nil {
+		return nil, err
+	}
+	if r.GetBody != nil { // nothing was sent, but the body was closed
+		r = r.Clone(r.Context())
+		if r.Body, err = r.GetBody(); err != nil {
+			return nil, err
+		}
+	}
+	resp, err = transport.RoundTrip(r)
+	if isUntrusted(err) {
+		err = hint.With(err, "add the CA of the proxy's certificate to the file of --tls-ca, "+
+			"and use a host name that the certificate has")
+	}
+	return resp, err
+}
+
+func isUntrusted(err error) bool {
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	return untrusted
+}
