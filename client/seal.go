@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/sealing"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -53,6 +54,9 @@ func (h *Held) seal(guard fence.Sealer, limit waitLimit) error {
 }
 
 func (h *Held) trySeal(guard fence.Sealer, wait waitLimit) error {
+	if _, ok := guard.(sealing.SelfLimited); ok {
+		return guard.Seal(h.Context())
+	}
 	limit := max(minSealTime, h.client.config.RetryFor)
 	if left := wait.left(); left != WaitForever {
 		limit = max(limit, left)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/internal/sealing"
 )
 
 func TestStuckSealEndsAndReleasesTheLease(t *testing.T) {
@@ -31,4 +32,16 @@ func TestStuckSealEndsAndReleasesTheLease(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSealWithItsOwnLimitCanOutlastAMinute(t *testing.T) {
+	bubble(t, "two minutes", func(t *testing.T) {
+		r := waitFor(0)
+		r.Seal = sealing.SelfLimited(func(ctx context.Context) error { time.Sleep(2 * time.Minute); return ctx.Err() })
+		held, err := newClient(t, new(script).then(defaultLease), client.Config{}).Hold(t.Context(), r)
+		if err != nil {
+			t.Fatalf("Hold returned %v, want a sealed lease", err)
+		}
+		held.Close()
+	})
 }

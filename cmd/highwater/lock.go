@@ -9,13 +9,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/setting"
 	"github.com/highwater/highwater/cmd/highwater/internal/supervisor"
-	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/sealing"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -81,9 +82,10 @@ type lockJob struct {
 	authority *client.Client
 	targets   []sealTarget
 	waitUntil time.Time
+	note      func(string) // prints without blocking
 }
 
-// Run holds the lease while the command runs. It prints nothing until the job is gone, because stderr may block.
+// Run holds the lease while the command runs. It never waits for stderr until the job is gone, because that may block.
 func (l *lock) Run(ctx context.Context, out *streams) (err error) {
 	job := lockJob{lock: l}
 	if job.path, err = l.Command.lookPath(); err != nil {
@@ -92,9 +94,12 @@ func (l *lock) Run(ctx context.Context, out *streams) (err error) {
 	if job.authority, err = l.client(); err != nil {
 		return err
 	}
-	if job.targets, err = parseSealTargets(ctx, l.Seal); err != nil {
+	if job.targets, err = parseSealTargets(ctx, l.Seal, l); err != nil {
 		return err
 	}
+	var notes sync.WaitGroup
+	defer notes.Wait()
+	job.note = func(text string) { notes.Go(func() { out.note("highwater: %s", text) }) }
 	job.waitUntil = time.Now().Add(l.Wait)
 	err = job.attempt(ctx, out)
 	for err == errEndedEarly && job.waitLeft() > 0 {
@@ -163,8 +168,8 @@ func (l lockJob) attempt(ctx context.Context, out *streams) error {
 func (l lockJob) acquire(ctx context.Context) (*client.Held, time.Duration, error) {
 	c := l.authority
 	r := lease.AcquireRequest{Resource: string(l.Name), Holder: l.Holder, TTL: l.TTL, Wait: l.waitLeft()}
-	r.Seal = fence.SealFunc(func(ctx context.Context) error {
-		return sealAll(ctx, l.targets, max(l.waitLeft(), minSealTime))
+	r.Seal = sealing.SelfLimited(func(ctx context.Context) error {
+		return sealAll(ctx, l.targets, max(l.waitLeft(), minSealTime), l.note)
 	})
 	held, err := c.Hold(ctx, l.applyTo(r))
 	if !errors.Is(err, &lease.Error{Code: lease.CodeRefused}) || l.MinHold == 0 || l.Limit != nil {

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/guards"
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/fencehttp"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
@@ -16,6 +18,9 @@ const (
 	// minSealTime is how long the seals may take if less than that is left of --wait. Without a limit, one stuck
 	// host would keep the lease, and all others would skip the job without a word.
 	minSealTime = 30 * time.Second
+	// minDrainTime outlasts a proxy with default settings. That lets an older write run for as long as a quarantine,
+	// then aborts it, and then quarantines its resource.
+	minDrainTime = 2*fencehttp.DefaultQuarantine + minSealTime
 	// sealRetryDelay is the pause after a busy guard. Each attempt has already waited in the guard.
 	sealRetryDelay = 100 * time.Millisecond
 )
@@ -28,7 +33,7 @@ type sealTarget struct {
 
 // parseSealTargets validates the values of --seal. kong does not parse them, because its errors quote the value of
 // an environment variable, password included.
-func parseSealTargets(ctx context.Context, values []string) ([]sealTarget, error) {
+func parseSealTargets(ctx context.Context, values []string, flags tlsLoader) ([]sealTarget, error) {
 	targets := make([]sealTarget, len(values))
 	for i, value := range values {
 		t := &targets[i]
@@ -36,6 +41,7 @@ func parseSealTargets(ctx context.Context, values []string) ([]sealTarget, error
 		if err != nil {
 			return nil, lease.BadRequest("--seal", "%v", err)
 		}
+		t.target.Trust(flags.load)
 		t.present, err = t.target.Sealer(ctx)
 		if bad, ok := errors.AsType[*lease.Error](err); ok && bad.Field == "TARGET" {
 			return nil, hint.With(lease.BadRequest("--seal", "%s: %s", t.target, bad.Detail), "%s", hint.Of(err))
@@ -48,18 +54,29 @@ func parseSealTargets(ctx context.Context, values []string) ([]sealTarget, error
 
 // sealAll presents the token of ctx to each target in turn. It names no holder, because a guard would then reject the
 // job's writes under any other name.
-func sealAll(ctx context.Context, targets []sealTarget, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
+//
+// The targets share limit. A proxy that is draining gets at least minDrainTime, which does not count against the others.
+func sealAll(ctx context.Context, targets []sealTarget, limit time.Duration, note func(string)) error {
 	tokens := fence.Tokens(ctx)
 	for i := range tokens {
 		tokens[i].Holder = ""
 	}
 	ctx = fence.WithToken(ctx, tokens...)
+	end := time.Now().Add(limit)
 	for _, t := range targets {
-		err := t.seal(ctx)
-		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			err = fmt.Errorf("gave up after %v: %w", limit.Round(time.Second), err)
+		began := time.Now()
+		allowed := limit
+		err := t.seal(ctx, end, func(err error) bool { return isBusy(err) && !isDraining(err) })
+		if isDraining(err) {
+			allowed = max(end.Sub(began), minDrainTime)
+			reason, _ := errors.AsType[*lease.Error](err)
+			why, _, _ := strings.Cut(reason.Detail, ";") // the rest says to retry
+			note(fmt.Sprintf("waiting up to %v to seal %s: %s", allowed.Round(time.Second), t.target, why))
+			err = t.seal(ctx, began.Add(allowed), isBusy)
+			end = end.Add(min(time.Since(began), minDrainTime))
+		}
+		if late, ok := errors.AsType[sealTimeout](err); ok {
+			err = fmt.Errorf("gave up after %v: %w", allowed.Round(time.Second), late.error)
 		}
 		if err != nil {
 			return t.failure(err)
@@ -68,22 +85,34 @@ func sealAll(ctx context.Context, targets []sealTarget, limit time.Duration) err
 	return nil
 }
 
-// seal retries while an older write is in progress, until ctx is done.
-func (t sealTarget) seal(ctx context.Context) error {
+// sealTimeout holds the last error of a seal whose time ran out.
+type sealTimeout struct{ error }
+
+// seal presents the token, and repeats that until end for as long as retry accepts the error.
+func (t sealTarget) seal(ctx context.Context, end time.Time, retry func(error) bool) error {
+	ctx, cancel := context.WithDeadline(ctx, end)
+	defer cancel()
 	err := t.present(ctx)
-	for errors.Is(err, fence.ErrBusy) {
+	for retry(err) && ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
-			return err
 		case <-time.After(sealRetryDelay):
+			// An attempt that ctx cuts short says less than the previous one.
+			if next := t.present(ctx); next == nil || ctx.Err() == nil {
+				err = next
+			}
 		}
-		// An attempt that ctx cuts short says less than the previous one.
-		if next := t.present(ctx); next == nil || ctx.Err() == nil {
-			err = next
-		}
+	}
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return sealTimeout{err}
 	}
 	return err
 }
+
+func isBusy(err error) bool { return errors.Is(err, fence.ErrBusy) }
+
+// isDraining reports whether a proxy is waiting for an older write, or for the end of a quarantine.
+func isDraining(err error) bool { return errors.Is(err, &lease.Error{Code: lease.CodeDraining}) }
 
 // failure describes a failed seal. It does not wrap cause, whose error code could become an exit code that describes
 // the lease.

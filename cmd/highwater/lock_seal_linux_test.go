@@ -236,10 +236,44 @@ func TestSealRetriesABusyGuardUntilItsLimit(t *testing.T) {
 					return fence.ErrBusy
 				}
 				return nil
-			}}}, minSealTime)
+			}}}, minSealTime, func(note string) { t.Errorf("printed %q, want no note", note) })
 			if !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("busy for %v: %v", busyFor, err)
 			}
 		}
 	})
+}
+
+func TestSealOutlastsAQuarantineWhileOtherGuardsKeepTheirLimit(t *testing.T) {
+	quarantine := fmt.Errorf("%w: %w", fence.ErrBusy, &lease.Error{Code: lease.CodeDraining, Detail: "in quarantine; retry"})
+	for _, c := range []struct {
+		limit, proxyFree, otherFree, ends time.Duration
+		want                              string
+	}{
+		{minSealTime, 2 * time.Minute, 140 * time.Second, 140 * time.Second, "<nil>"},
+		{minSealTime, time.Hour, 0, 150 * time.Second, "gave up after 2m30s"},
+		{minSealTime, time.Minute, time.Hour, 90 * time.Second, "gave up after 30s"},
+		{5 * time.Minute, time.Hour, 0, 5 * time.Minute, "gave up after 5m0s"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			busy := func(until time.Duration, err error) sealTarget {
+				return sealTarget{present: func(context.Context) error {
+					if time.Since(began) < until {
+						return err
+					}
+					return nil
+				}}
+			}
+			var notes []string
+			err := sealAll(t.Context(), []sealTarget{busy(c.proxyFree, quarantine), busy(c.otherFree, fence.ErrBusy)},
+				c.limit, func(note string) { notes = append(notes, note) })
+			if took := time.Since(began); !strings.Contains(fmt.Sprint(err), c.want) || took != c.ends {
+				t.Errorf("sealAll returned %v after %v, want %s after %v", err, took, c.want, c.ends)
+			}
+			if len(notes) != 1 || !strings.HasSuffix(notes[0], ": in quarantine") {
+				t.Errorf("sealAll printed %q, want the reason once", notes)
+			}
+		})
+	}
 }
