@@ -35,7 +35,7 @@ type State struct {
 	Resets []fence.ResetRecord `json:"resets,omitempty"`
 }
 
-// Install tests that the service supports conditional writes, and creates the guard's object. It is idempotent.
+// Install tests that the service supports atomic conditional writes, and creates the guard's object. It is idempotent.
 func (s *Store) Install(ctx context.Context) error {
 	broken, err := s.tryConditions(ctx)
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *Store) tryConditions(ctx context.Context) (broken string, err error) {
 			return "", err
 		}
 	}
-	return "", nil
+	return s.tryOverlap(ctx, key)
 }
 
 // installed returns the guard's object, or an error that matches ErrNotInstalled.

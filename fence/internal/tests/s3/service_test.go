@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,6 +22,9 @@ type mockBucket struct {
 	objects map[string][]byte
 	// fail returns the status that a request fails with, or 0.
 	fail func(method, key string) int
+	// checksEarly makes a PUT check its condition before it reads the body, and not again.
+	checksEarly bool
+	mu          sync.Mutex
 }
 
 var errorCodes = map[int]string{
@@ -30,7 +34,18 @@ var errorCodes = map[int]string{
 
 func (b *mockBucket) RoundTrip(r *http.Request) (_ *http.Response, err error) {
 	w, key := httptest.NewRecorder(), r.URL.Path
+	b.mu.Lock()
 	content, exists := b.objects[key]
+	b.mu.Unlock()
+	var body []byte
+	if r.Body != nil {
+		body, err = io.ReadAll(r.Body)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.checksEarly {
+		content, exists = b.objects[key]
+	}
 	etag := fmt.Sprintf(`"%x"`, sha256.Sum256(content))
 	status := b.fail(r.Method, key)
 	switch match := r.Header.Get("If-Match"); {
@@ -38,7 +53,7 @@ func (b *mockBucket) RoundTrip(r *http.Request) (_ *http.Response, err error) {
 	case match != "" && match != etag, exists && r.Header.Get("If-None-Match") != "":
 		status = http.StatusPreconditionFailed
 	case r.Method == http.MethodPut:
-		b.objects[key], err = io.ReadAll(r.Body)
+		b.objects[key] = body
 	case r.Method == http.MethodDelete:
 		delete(b.objects, key)
 		w.WriteHeader(http.StatusNoContent)
@@ -96,6 +111,29 @@ func TestFailedPutsLoseNoContent(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestInstallRefusesAStoreThatChecksBeforeItReadsTheBody(t *testing.T) {
+	const firstOverlapping = 5 // among the PUTs of an install
+	for failures, want := range map[int]string{0: "accepts two overlapping", 1: "accepts two overlapping", 1000: "cannot test"} {
+		onMock(t, func(t *testing.T, s *s3.Store, b *mockBucket) {
+			puts := 0
+			b.checksEarly, b.fail = true, func(method, _ string) int {
+				if method != "PUT" {
+					return 0
+				}
+				puts++
+				if puts >= firstOverlapping && puts < firstOverlapping+failures {
+					return 500
+				}
+				return 0
+			}
+			if err := s.Install(t.Context()); !strings.Contains(fmt.Sprint(err), want) || len(b.objects) != 0 {
+				t.Errorf("with %d failed PUTs, Install returned %v and left %d objects; want %q and none",
+					failures, err, len(b.objects), want)
+			}
+		})
 	}
 }
 
