@@ -174,7 +174,7 @@ func inspect(dir string) ([]fence.Finding, error) {
 		broken("has mode %04o: others may write into it; chmod 700", mode)
 	} else if mode&0o055 != 0 {
 		found = append(found, fence.Finding{Effect: fence.Note, Subject: dir,
-			Text: fmt.Sprintf("has mode %04o: others may read it", mode)})
+			Text: fmt.Sprintf("has mode %04o: others may look into it, but the guard makes its files readable only by the owner", mode)})
 	}
 	if owner.Uid != 0 {
 		if path := ownedByRoot(dir); path != "" {

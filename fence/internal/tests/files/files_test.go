@@ -419,6 +419,19 @@ func TestWritableSubdirectoryBreaksTheGuard(t *testing.T) {
 	}
 }
 
+func TestStatusSaysThatOnlyTheOwnerCanReadInAnOpenDirectory(t *testing.T) {
+	d, dir := guarded(t)
+	must(t, os.Chmod(dir, 0o755))
+	must(t, d.Write(with(41, "a"), invoice, []byte("a")))
+	file, err := os.Stat(filepath.Join(dir, "data", "invoices%2FB-1042"))
+	must(t, err)
+	s, err := files.Status(dir)
+	must(t, err)
+	if file.Mode() != 0o600 || !strings.Contains(fmt.Sprint(s.Findings), "readable only by the owner") {
+		t.Errorf("the file has mode %v, and Status found %v; want both to allow only the owner", file.Mode(), s.Findings)
+	}
+}
+
 func TestHardLinkedTemporaryFileIsNotOverwritten(t *testing.T) {
 	d, dir := guarded(t)
 	temp := filepath.Join(dir, "data", ".new-invoices%2FB-1042")
