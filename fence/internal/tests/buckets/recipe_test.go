@@ -1,0 +1,182 @@
+//go:build slow
+
+package buckets
+
+import (
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/highwater/highwater/fence/fencehttp"
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+const (
+	lock      = "highwater lock exports --seal http://proxy:8080 -- "
+	awsDirect = "AWS_CA_BUNDLE=certs/ca.crt aws --endpoint-url https://store:9000 "
+	viaProxy  = "http_proxy=http://fence:$FENCING_TOKEN@proxy:8080 "
+	aws       = viaProxy + "aws --endpoint-url http://store:9000 "
+	rclone    = viaProxy + "rclone --s3-endpoint http://store:9000 "
+
+	bulkDelete = `s3api delete-objects --bucket exports --delete "Objects=[{Key=a/kept}]"`
+)
+
+// stale returns the job of a lock command, with a token that has been superseded.
+func stale(command string) string {
+	_, job, _ := strings.Cut(command, " -- ")
+	return "FENCING_TOKEN=1 " + job
+}
+
+func withTLS(text string) string {
+	return strings.NewReplacer("http://proxy:8080", "https://proxy:8080 --tls-ca proxy-certs/ca.crt",
+		"http://fence", "https://fence", "rclone ", "rclone --ca-cert proxy-certs/ca.crt ").Replace(text)
+}
+
+func TestPolicyClosesTheDirectPath(t *testing.T) {
+	s := newSite(t)
+	check := "AWS_CA_BUNDLE=certs/ca.crt " + testkit.BlockWith(t, page, "sh", "direct-write")
+	kept := s.generate(t, "out", map[string]int{"a/kept": 10})
+	s.run(t, awsDirect+"s3 sync out s3://exports/")
+	// The page warns that a bucket policy does not suffice.
+	must(t, s.admin.SetBucketPolicy(t.Context(), "exports", `{"Version": "2012-10-17", "Statement": [
+		{"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::exports/*"}]}`))
+	s.run(t, check)
+
+	s.run(t, testkit.BlockWith(t, page, "sh", "policy create"))
+	s.fails(t, "AccessDenied", check)
+	for _, write := range []string{
+		"s3 rm s3://exports/a/kept",
+		"s3api delete-object --bucket exports --key a/kept --version-id null",
+		"s3api copy-object --bucket exports --key a/kept --copy-source exports/direct-write",
+		"s3api create-multipart-upload --bucket exports --key a/kept",
+	} {
+		s.fails(t, "AccessDenied", awsDirect+write)
+	}
+	if out := s.run(t, awsDirect+bulkDelete); !strings.Contains(out, "AccessDenied") {
+		t.Errorf("a direct bulk delete printed %s, want AccessDenied", out)
+	}
+	s.wantObjects(t, kept)
+}
+
+func TestToolsWriteOnlyWithTheCurrentToken(t *testing.T) {
+	s := newGuardedSite(t)
+	sizes := map[string]int{
+		"empty": 0, "streamed": 200 << 10, "multipart": 20 << 20,
+		"t/at=2027-01-01 10%3A00/a": 1, "a+b;c?d#e&f,(é)'*[1]~@$!.": 2, " Inc./x ": 3,
+	}
+	for _, tool := range []string{"s3 sync", "rclone"} {
+		for _, secure := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s TLS %v", tool, secure), func(t *testing.T) {
+				command, flags := testkit.BlockWith(t, page, "sh", tool), ""
+				if secure {
+					command, flags = withTLS(command), tlsFlags
+				}
+				proxy := s.startProxy(t, flags)
+				s.emptyBucket(t)
+				current := s.generate(t, "out", sizes)
+				s.run(t, command)
+				s.generate(t, "out", map[string]int{"empty": 5, "streamed": 201 << 10, "multipart": 21 << 20})
+				s.fails(t, "412", "RCLONE_RETRIES=1 RCLONE_LOW_LEVEL_RETRIES=1 "+stale(command))
+				s.wantObjects(t, current)
+				proxy.AwaitOutput(t, "code=stale-token", 1)
+			})
+		}
+	}
+}
+
+func TestSDKsWriteOnlyWithTheCurrentToken(t *testing.T) {
+	s := newGuardedSite(t)
+	s.startProxy(t, "")
+	s.writePrograms(t)
+	for name, job := range map[string]string{
+		"boto3": "python put.py", "Node.js": "node put.mjs", "Java": "java -cp '" + tools + "/s3-java/*' Put.java",
+	} {
+		t.Run(name, func(t *testing.T) {
+			var current map[string][]byte
+			for _, size := range []int{100, 5 << 20} { // SDKs send Expect with a large body
+				current = s.generate(t, "out", map[string]int{"report.csv": size})
+				s.run(t, lock+job)
+				s.wantObjects(t, current)
+			}
+			s.generate(t, "out", map[string]int{"report.csv": 100})
+			s.fails(t, "412", stale(lock+job))
+			s.wantObjects(t, current)
+		})
+	}
+}
+
+// writePrograms completes the page's examples, so that they upload out/report.csv.
+func (s *site) writePrograms(t *testing.T) {
+	s.write(t, "put.py", []byte(`import os
+token, report = os.environ["FENCING_TOKEN"], open("out/report.csv", "rb").read()
+`+testkit.BlockWith(t, page, "python", "boto3")))
+	s.run(t, "ln -s "+tools+"/s3-node/node_modules .")
+	s.write(t, "put.mjs", []byte(`import { readFileSync } from "node:fs";
+		const token = process.env.FENCING_TOKEN, report = readFileSync("out/report.csv");
+		`+testkit.BlockWith(t, page, "js", "S3Client")))
+	s.write(t, "Put.java", []byte(`import java.net.URI;
+		import java.nio.file.*;
+		import software.amazon.awssdk.core.sync.RequestBody;
+		import software.amazon.awssdk.http.apache5.*;
+		import software.amazon.awssdk.services.s3.S3Client;
+		class Put { public static void main(String[] args) throws Exception {
+		long token = Long.parseLong(System.getenv("FENCING_TOKEN"));
+		byte[] report = Files.readAllBytes(Path.of("out/report.csv"));
+		`+testkit.BlockWith(t, page, "java", "S3Client")+"}}"))
+}
+
+func TestBulkDeleteNeedsALeaseOnTheWholeBucket(t *testing.T) {
+	s := newGuardedSite(t)
+	kept := s.generate(t, "out", map[string]int{"a/kept": 10})
+	t.Run("a lease on each prefix", func(t *testing.T) {
+		s.startProxy(t, "", "/exports/{key...} => exports", "/exports/{job}/{key...} => exports/{job}",
+			"--rule '* /exports => exports'", "")
+		s.run(t, "FENCING_TOKEN=2; "+rclone+"--s3-no-check-bucket sync out/a store:exports/a")
+		s.fails(t, "403", "FENCING_TOKEN=2; "+aws+bulkDelete)
+		s.wantObjects(t, kept)
+	})
+	s.startProxy(t, "")
+	s.run(t, lock+"true")
+	s.fails(t, "412", "FENCING_TOKEN=1; "+aws+bulkDelete)
+	s.wantObjects(t, kept)
+	s.run(t, lock+"sh -c '"+aws+bulkDelete+"'")
+	if left := s.run(t, "mc ls --recursive admin/exports"); left != "" {
+		t.Errorf("the holder's bulk delete left %s, want nothing", left)
+	}
+}
+
+// MinIO locks an object during a PUT, so the two PUTs of the check take turns.
+func TestPackagesGuardAcceptsMinIO(t *testing.T) {
+	newSite(t).run(t, `export AWS_ENDPOINT_URL_S3=https://store:9000
+		highwater fence install s3://exports/guarded; highwater fence verify s3://exports/guarded`)
+}
+
+// With default settings, the proxy disconnects the frozen upload, and then quarantines the bucket.
+func TestSuccessorOutlastsAFrozenUploadAndKeepsItsObjects(t *testing.T) {
+	s := newGuardedSite(t)
+	s.startProxy(t, "")
+	sizes := map[string]int{}
+	for i := range 6 {
+		sizes[fmt.Sprint(i)] = 4 << 20
+	}
+	s.generate(t, "old", sizes)
+	current := s.generate(t, "out", sizes)
+	old := s.start(t, "FENCING_TOKEN=1; exec env "+rclone+
+		"--s3-no-check-bucket --bwlimit 1M --retries 1 --low-level-retries 1 sync old store:exports")
+	old.Await(t, "an upload to begin", func() bool {
+		status, err := fencehttp.Remote{URL: "http://127.0.0.1:8080"}.Status(t.Context())
+		return err == nil && status.UnderWay > 0
+	})
+	testkit.Pause(t, old.Cmd.Process.Pid)
+
+	said := s.run(t, "exec 2>&1\n"+testkit.BlockWith(t, page, "sh", "rclone"))
+	if !strings.Contains(said, "waiting up to 2m30s to seal http://proxy:8080: an older write") {
+		t.Errorf("the successor printed %q, want the reason for its wait", said)
+	}
+	old.Signal(t, syscall.SIGCONT)
+	if code := old.Wait(t); code == 0 || !strings.Contains(old.Output.String(), "412") {
+		t.Errorf("the resumed sync exited with %d, want a failure with 412", code)
+	}
+	s.wantObjects(t, current)
+}
