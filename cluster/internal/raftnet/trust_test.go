@@ -144,3 +144,19 @@ func TestUntrustedCampaignYields(t *testing.T) {
 		})
 	}
 }
+
+// MayCampaignUntrusted keeps the time of its wait without a lock.
+func TestUntrustedCampaignsDoNotOverlap(t *testing.T) {
+	candidate, calls := new(Transport), 0
+	candidate.MayCampaignUntrusted = func(member.Entry) bool {
+		calls++
+		if calls == 1 {
+			candidate.campaignUntrusted(new(raft.RequestPreVoteRequest))
+		}
+		return false
+	}
+	candidate.campaignUntrusted(new(raft.RequestPreVoteRequest))
+	if calls != 1 {
+		t.Errorf("MayCampaignUntrusted had %d overlapping calls, want 1", calls)
+	}
+}
