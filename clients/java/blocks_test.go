@@ -8,8 +8,6 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/blocktest"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
-	"github.com/highwater/highwater/internal/testkit/mytest"
-	"github.com/highwater/highwater/internal/testkit/pgtest"
 )
 
 func TestBlocksReportWhatWasSaved(t *testing.T) {
@@ -17,37 +15,66 @@ func TestBlocksReportWhatWasSaved(t *testing.T) {
 	compileApplications(t, ".", "boot3")
 	runner := blocktest.Start(t, "env", shortLivedJVM,
 		"java", "-cp", classPath(t, ".", "boot3"), "applications.Blocks", clustertest.Single(t))
-	postgres := pgtest.Start(t)
 	sample := []string{"pooled", "spring-jdbc", "spring-auto-commit"}
 	helpers := testkit.ByTier(nil, sample, append(sample, "unpooled", "druid", "spring-jpa"))
-	for _, db := range blocktest.Databases(t, postgres, mytest.Start(t)) {
-		check := func(driver, location string, names []string) {
-			for _, name := range names {
-				helper := runner.Helper(name + " jdbc:" + driver + "://" + location)
-				t.Run(db.Guard+"/"+driver+"/"+name, func(t *testing.T) {
-					switch name {
-					case "spring-auto-commit":
-						checkEachStatement(t, db, helper)
-					case "unpooled", "druid":
-						checkWithoutProxy(t, db, helper)
-					case "pooled":
-						blocktest.CheckExcept(t, db, helper, blocktest.Result.DeadlockHidesCommit)
-					default:
-						blocktest.Check(t, db, helper)
+	slow := testkit.ByTier(false, false, true)
+	for _, db := range append(blocktest.Databases(t), blocktest.TLSDatabases(t)...) {
+		drivers := []string{"postgresql"}
+		switch db.Kind {
+		case "sqlite":
+			continue
+		case "mysql":
+			drivers = testkit.First(1, []string{"mariadb", "mysql"})
+		}
+		for _, driver := range drivers {
+			source := blocksURL(t, driver, db)
+			for _, name := range helpers {
+				helper, subtest := runner.Helper(name+" "+source), name+"/"+db.String()+"/"+driver
+				if !db.TLS && (driver != "mysql" || name == "unpooled") {
+					generated := helper
+					if driver == "mysql" {
+						// By default it sends "begin" as a SET, after which the transaction still locks the mark, but its
+						// rows look unchecked.
+						generated = runner.Helper(name + " " + source + "&useLocalSessionState=true")
 					}
-				})
+					t.Run("generated/"+subtest, func(t *testing.T) { checkGenerated(t, db, name, generated) })
+				}
+				if name != "spring-auto-commit" && (slow || db.Guard == "cooperative") { // that job is no transaction
+					sweep := blocktest.Sweep{Helper: helper}
+					if name != "spring-jdbc" { // only its manager has NESTED transactions
+						sweep.Lacks = []string{"nest"}
+					}
+					t.Run("sweep/"+subtest, func(t *testing.T) { sweep.Check(t, db) })
+				}
 			}
 		}
-		switch db.Kind {
-		case "postgresql":
-			check("postgresql", postgres.Addr()+"/"+db.Name+"?user=postgres&password=secret", helpers)
-		case "mysql":
-			location := overTCP(t, db.Address) + "/" + db.Name + "?user=root"
-			check("mariadb", location, helpers)
-			// This driver's errors differ. By default it sends "begin" as a SET, after which the transaction still locks
-			// the mark, but its rows look unchecked.
-			check("mysql", location+"&useLocalSessionState=true", testkit.ByTier(nil, nil, []string{"unpooled"}))
-		}
+	}
+}
+
+// blocksURL returns the URL of a database for a driver: postgresql, mariadb, or mysql for MySQL's Connector/J.
+func blocksURL(t *testing.T, driver string, db *blocktest.Database) string {
+	if driver == "postgresql" {
+		_, location, _ := strings.Cut(db.Address, "@")
+		return "jdbc:postgresql://" + location + "?user=postgres&password=secret"
+	}
+	url := "jdbc:" + driver + "://" + overTCP(t, db.Address) + "/" + db.Name + "?user=root"
+	if db.TLS && driver == "mariadb" { // the other drivers use TLS if the server offers it
+		url += "&sslMode=trust"
+	}
+	return url
+}
+
+// checkGenerated runs the bodies that mostly break the rules.
+func checkGenerated(t *testing.T, db *blocktest.Database, name string, helper blocktest.Helper) {
+	switch name {
+	case "spring-auto-commit":
+		checkEachStatement(t, db, helper)
+	case "unpooled", "druid":
+		checkWithoutProxy(t, db, helper)
+	case "pooled":
+		blocktest.CheckExcept(t, db, helper, blocktest.Result.DeadlockHidesCommit)
+	default:
+		blocktest.Check(t, db, helper)
 	}
 }
 
@@ -63,7 +90,7 @@ func checkWithoutProxy(t *testing.T, db *blocktest.Database, helper blocktest.He
 // checkEachStatement judges a Spring job without a manager's transaction, whose errors promise no rollback.
 func checkEachStatement(t *testing.T, db *blocktest.Database, helper blocktest.Helper) {
 	isChange := func(step string) bool { return step == "write" || step == "truncate" }
-	for _, body := range append(db.Bodies(), []string{"evict", "truncate", "write"}) {
+	for _, body := range append(db.Bodies(), []string{"truncate", "write", "write"}, []string{"evict", "truncate", "write"}) {
 		r := blocktest.Run(t, db, helper, body)
 		evicted := slices.Index(r.Steps, "evict")
 		healthy := !slices.ContainsFunc(body, func(step string) bool { return !isChange(step) })

@@ -8,6 +8,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"regexp"
 	"testing"
 	"time"
 
@@ -26,17 +27,19 @@ import (
 type goBlock func(ctx context.Context, body func(blocktest.Do) error) error
 
 // goHelper returns a helper for one database. "raw" is database/sql with BEGIN, COMMIT and ROLLBACK as statements. That
-// ROLLBACK also stands for an ignored error that rolls back, such as a deadlock.
+// ROLLBACK also stands for an ignored error that rolls back, such as a deadlock. "orm" is InTxOf, as an ORM uses it.
 func goHelper(name string) blocktest.Helper {
 	var block goBlock
 	var write func(string) error
-	return func(t *testing.T, db *blocktest.Database, resource string, body func(blocktest.Do) error) blocktest.Report {
+	return func(t *testing.T, db *blocktest.Database, call blocktest.Call, body func(blocktest.Do) error) blocktest.Report {
 		if block == nil && name == "pgx" {
 			block, write = pgxBlock(t, db)
 		} else if block == nil {
-			block, write = sqlBlock(t, db, name == "raw")
+			block, write = sqlBlock(t, db, name)
 		}
-		ctx := fence.WithToken(t.Context(), fence.Token{Resource: resource, Number: 1})
+		ctx, cancel := context.WithCancel(fence.WithToken(t.Context(), fence.Token{Resource: call.Resource, Number: 1}))
+		t.Cleanup(cancel) // any earlier, it would end a transaction that the helper has left open
+		call.OnCancel(cancel)
 		switch err := block(ctx, body); {
 		case err == nil:
 			return blocktest.Report{Outcome: blocktest.Success, Write: write}
@@ -57,6 +60,8 @@ func withoutResult[T any](send func(context.Context, string, ...any) (T, error))
 	}
 }
 
+var duplicateKey = regexp.MustCompile("[Dd]uplicate|UNIQUE")
+
 // goSteps sends a step that is not in calls as a statement.
 func goSteps(ctx context.Context, exec, query sendSQL, calls map[string]func() error) blocktest.Do {
 	var timeout error
@@ -66,6 +71,11 @@ func goSteps(ctx context.Context, exec, query sendSQL, calls map[string]func() e
 			return cmp.Or(timeout, errors.New("the job failed"))
 		case step == "error":
 			_ = exec(ctx, statement)
+			return nil
+		case step == "duplicate":
+			if err := exec(ctx, statement); err != nil && !duplicateKey.MatchString(err.Error()) {
+				return err
+			}
 			return nil
 		case step == "timeout":
 			short, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
@@ -81,11 +91,19 @@ func goSteps(ctx context.Context, exec, query sendSQL, calls map[string]func() e
 	}
 }
 
-func sqlBlock(t *testing.T, db *blocktest.Database, raw bool) (goBlock, func(string) error) {
+func sqlBlock(t *testing.T, db *blocktest.Database, name string) (goBlock, func(string) error) {
 	driver, source, inTx := "pgx", db.Address, fence.InTx
 	switch db.Kind {
 	case "mysql":
 		driver, source, inTx = "mysql", fmt.Sprintf("root@unix(%s)/%s", db.Address, db.Name), fencemysql.InTx
+		if db.TLS {
+			source += "?tls=skip-verify"
+		}
+		if name == "orm" {
+			inTx = func(ctx context.Context, db *sql.DB, _ *sql.TxOptions, fn func(*sql.Tx) error) error {
+				return fencemysql.InTxOf(ctx, func(ctx context.Context) (*sql.Tx, error) { return db.BeginTx(ctx, nil) }, fn)
+			}
+		}
 	case "sqlite":
 		driver = "sqlite"
 		inTx = func(ctx context.Context, db *sql.DB, _ *sql.TxOptions, fn func(*sql.Tx) error) error {
@@ -99,7 +117,7 @@ func sqlBlock(t *testing.T, db *blocktest.Database, raw bool) (goBlock, func(str
 	return func(ctx context.Context, body func(blocktest.Do) error) error {
 		return inTx(ctx, pool, nil, func(tx *sql.Tx) error {
 			calls := map[string]func() error{"commit": tx.Commit, "rollback": tx.Rollback}
-			if raw {
+			if name == "raw" {
 				calls = nil
 			}
 			return body(goSteps(ctx, withoutResult(tx.ExecContext), withoutResult(tx.QueryContext), calls))
@@ -113,13 +131,21 @@ func pgxBlock(t *testing.T, db *blocktest.Database) (goBlock, func(string) error
 	t.Cleanup(pool.Close)
 	write := func(text string) error { _, err := pool.Exec(t.Context(), text); return err }
 	return func(ctx context.Context, body func(blocktest.Do) error) error {
-		defer func() { _ = pool.Ping(t.Context()) }() // drops a connection that was closed after its return to the pool
+		var savepoint pgx.Tx
+		var closed bool
+		defer func() {
+			if closed {
+				_ = pool.Ping(t.Context()) // drops a connection that was closed after its return to the pool
+			}
+		}()
 		return fencepgx.InTx(ctx, pool, pgx.TxOptions{}, func(tx pgx.Tx) error {
 			return body(goSteps(ctx, withoutResult(tx.Exec), withoutResult(tx.Query), map[string]func() error{
-				"begin":    func() error { _, err := tx.Begin(ctx); return err },
-				"commit":   func() error { return tx.Commit(ctx) },
-				"rollback": func() error { return tx.Rollback(ctx) },
-				"close":    func() error { return tx.Conn().Close(ctx) },
+				"begin":     func() error { _, err := tx.Begin(ctx); return err },
+				"commit":    func() error { return tx.Commit(ctx) },
+				"rollback":  func() error { return tx.Rollback(ctx) },
+				"close":     func() error { closed = true; return tx.Conn().Close(ctx) },
+				"savepoint": func() (err error) { savepoint, err = tx.Begin(ctx); return err },
+				"undo":      func() error { return savepoint.Rollback(ctx) },
 			}))
 		})
 	}, write

@@ -17,7 +17,7 @@ func TestRoundTripsMatchTheManual(t *testing.T) {
 	node := blocktest.Start(t, "node", nodeScript(t, "blocks.js"), typeScriptPage)
 	for _, db := range blocktest.CountedDatabases(t) {
 		db.CheckRoundTrips(t, "Go, `InTx` for `database/sql`", goHelper("sql"))
-		db.CheckRoundTrips(t, "Python, `dbapi.fenced` with autocommit on", py.Helper("reused"))
+		db.CheckRoundTrips(t, "Python, `dbapi.fenced` with autocommit on", py.Helper("autocommit"))
 		db.CheckRoundTrips(t, "Python, `django.fenced`", py.Helper("django"))
 		db.CheckRoundTrips(t, "Python, `sqlalchemy.fenced` with `pool_pre_ping`", py.Helper("session"))
 		if db.Kind == "mysql" {

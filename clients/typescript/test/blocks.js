@@ -1,7 +1,7 @@
 // Runs fenced blocks for internal/testkit/blocktest, whose type Runner describes the protocol. The argument is the page
 // with the recipes.
 
-import { once } from "node:events";
+import { EventEmitter, on, once } from "node:events";
 import { createInterface } from "node:readline";
 import { fenced, OutcomeUnknown } from "highwater";
 import { TestClient } from "highwater/testing";
@@ -18,7 +18,8 @@ function timeOut(client, text) {
   return client.query(text);
 }
 
-// Each returns the calls of a transaction's handle. A step without one is sent as a statement.
+// Each returns the calls of a transaction's handle. A step without one is sent as a statement. `savepoint` returns the
+// savepoint's handle, and `nest` passes it to a callback.
 const CALLS = {
   pg: (tx) => ({ run: (text) => tx.query(text), timeout: (text) => timeOut(tx, text), close: () => tx.end() }),
   wrapper: (tx) => CALLS.pg(tx),
@@ -34,20 +35,28 @@ const CALLS = {
     },
   }),
   "knex-mysql2": (connection, db) => ({ run: (text) => db.raw(text).connection(connection) }),
-  knex: (tx) => ({ run: (text) => tx.raw(text), commit: () => tx.commit(), rollback: () => tx.rollback() }),
+  knex: (tx) => ({
+    run: (text) => tx.raw(text), commit: () => tx.commit(), rollback: () => tx.rollback(),
+    savepoint: () => tx.transaction(), nest: (work) => tx.transaction(work),
+  }),
   typeorm: ({ queryRunner: tx }) => ({
     run: (text) => tx.query(text),
     timeout: async (text) => timeOut(await tx.connect(), text),
     begin: () => tx.startTransaction(), commit: () => tx.commitTransaction(), rollback: () => tx.rollbackTransaction(),
+    savepoint: () => tx.startTransaction().then(() => tx.manager), nest: (work) => tx.manager.transaction(work),
   }),
   sequelize: (tx) => ({
     run: (text) => tx.sequelize.query(text, { transaction: tx }),
     commit: () => tx.commit(), rollback: () => tx.rollback(),
+    savepoint: () => tx.sequelize.transaction({ transaction: tx }),
+    nest: (work) => tx.sequelize.transaction({ transaction: tx }, work),
   }),
-  "drizzle-orm": (tx) => ({ run: (text) => tx.execute(text), rollback: () => tx.rollback() }),
+  "drizzle-orm": (tx) => ({
+    run: (text) => tx.execute(text), rollback: () => tx.rollback(), nest: (work) => tx.transaction(work),
+  }),
   kysely: (tx) => ({ run: async (text) => (await import("kysely")).sql.raw(text).execute(tx) }),
-  postgres: (tx) => ({ run: (text) => tx.unsafe(text) }),
-  "@prisma": (tx) => ({ run: (text) => tx.$executeRawUnsafe(text) }),
+  postgres: (tx) => ({ run: (text) => tx.unsafe(text), nest: (work) => tx.savepoint(work) }),
+  "@prisma": (tx) => ({ run: (text) => tx.$executeRawUnsafe(text), nest: (work) => tx.$transaction(work) }),
 };
 
 /** Runs a statement on a library's pool. Most have the same call for that as in a transaction. */
@@ -57,22 +66,40 @@ function runOnPool(helper, db, text) {
 
 const respond = console.log;
 console.log = console.error; // where libraries log
-const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+const client = new TestClient(), input = new EventEmitter(), lines = on(input, "line");
+let lease; // of the latest block
 
-const readStep = async () => /(\w+) (.*)/.exec((await lines.next()).value).slice(1);
+// Only the loss of its lease cancels a block.
+createInterface({ input: process.stdin }).on("line", (line) => {
+  if (line !== "cancel") return void input.emit("line", line);
+  client.revoke(lease.resource);
+  respond("cancelled");
+}).on("close", () => process.exit());
 
-async function body(calls) {
-  let failure = new Error("the job failed");
+const readStep = async () => /(\S+) (.*)/.exec((await lines.next()).value[0]).slice(1);
+const isDuplicateKey = (error) => /duplicate|unique/i.test(`${error} ${error.cause}`);
+
+async function body(tx, callsOf) {
+  let failure = new Error("the job failed"), calls = callsOf(tx);
+  const savepointSteps = {
+    nest: () => calls.nest((inner) => body(inner, callsOf)),
+    savepoint: async () => calls = callsOf(await calls.savepoint()),
+    async undo() {
+      await calls.rollback();
+      calls = callsOf(tx);
+    },
+  };
   for (;;) {
     respond("next");
     const [step, statement] = await readStep();
     if (step === "return") return;
     if (step === "raise") throw failure;
     try {
-      await (calls[step] ?? calls.run)(statement || step);
+      await (savepointSteps[step] ?? calls[step] ?? calls.run)(statement || step);
     } catch (error) {
+      const isExpected = step === "error" || (["duplicate", "nest"].includes(step) && isDuplicateKey(error));
       if (step === "timeout") failure = error;
-      else if (step !== "error") throw error;
+      else if (!isExpected) throw error;
     }
   }
 }
@@ -92,14 +119,22 @@ function wrapperRecipe(connectionString) {
   };
 }
 
-const client = new TestClient(), recipes = { wrapper: wrapperRecipe }, opened = {};
-for await (const line of lines) {
-  const { helper, resource, kind, address, name } = JSON.parse(line);
-  const url = kind === "mysql" ? `mysql://root@localhost/${name}?socketPath=${address}` : address;
+function urlOf({ helper, kind, address, name, tls }) {
+  if (kind === "mysql") {
+    return `mysql://root@localhost/${name}?socketPath=${address}${tls ? '&ssl={"rejectUnauthorized":false}' : ""}`;
+  }
+  return tls ? `${address}?sslmode=${helper === "postgres" ? "require" : "no-verify"}` : address;
+}
+
+const recipes = { wrapper: wrapperRecipe }, opened = {};
+for await (const [line] of lines) {
+  const request = JSON.parse(line), { helper } = request, url = urlOf(request);
+  lease = client.takeOver(request.resource);
   recipes[helper] ??= await load(helper);
-  const { db, guarded } = opened[helper + url] ??= await recipes[helper](url, 1, []);
+  const max = helper === "drizzle-orm" ? 10 : 1; // Drizzle never releases a connection whose BEGIN fails
+  const { db, guarded } = opened[helper + url] ??= await recipes[helper](url, max, []);
   let running;
-  const outcome = await guarded(client.takeOver(resource), (tx) => running = body(CALLS[helper](tx, db))).then(
+  const outcome = await guarded(lease, (tx) => running = body(tx, (handle) => CALLS[helper](handle, db))).then(
     () => "success",
     (error) => `${error instanceof OutcomeUnknown ? "unknown" : "rolled-back"} ${JSON.stringify(String(error))}`,
   );

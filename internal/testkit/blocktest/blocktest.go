@@ -4,12 +4,15 @@
 //   - Success means that the block's changes were committed, and that the guard checked each row change.
 //   - An error that means a rollback means that nothing was saved.
 //   - The next write on the block's connection or pool is saved or fails, and saves nothing of a block that rolled back.
+//
+// Most bodies of [Check] break the manual's rules for a block. Those of [Sweep] keep them, and meet faults.
 package blocktest
 
 import (
 	"crypto/rand"
 	"database/sql"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -31,10 +34,23 @@ const (
 //   - "timeout" does too. Its statement is blocked or slow, so it sets a short timeout, in the driver if that has one.
 //   - "stream" starts a query whose rows are fetched on demand, and leaves them unread.
 //   - "raise" fails: with the error of "timeout" if there was one, and otherwise with the job's own.
+//   - "savepoint" makes a savepoint with the library's call, and "undo" rolls back to it.
+//   - "duplicate" ignores a duplicate key, but no other failure.
+//   - "nest" runs the following steps in a savepoint that the library ends, as in a `with` statement or a callback. If one
+//     of them fails with a duplicate key, as "conflict" does, the body continues outside that savepoint.
 type Do func(step, statement string) error
 
-// Helper runs body in one fenced block, under a new lease on the resource.
-type Helper func(t *testing.T, db *Database, resource string, body func(Do) error) Report
+// Helper runs body in one fenced block, under a new lease on the call's resource.
+type Helper func(t *testing.T, db *Database, call Call, body func(Do) error) Report
+
+// Call has the parameters of one block.
+type Call struct {
+	Resource string `json:"resource"`
+	// Continues asks for the session or connection of the previous block, in whatever state that block has left it.
+	Continues bool `json:"continues"`
+	// OnCancel registers the function that cancels the block, in the way that is usual in the helper's language.
+	OnCancel func(cancel func()) `json:"-"`
+}
 
 // Report is how a block ended.
 type Report struct {
@@ -74,17 +90,11 @@ func CheckExcept(t *testing.T, db *Database, helper Helper, isLimit func(Result)
 
 // Run runs one body and then an ordinary write, which must follow the third rule. A database serves one block at a time.
 func Run(t *testing.T, db *Database, helper Helper, body []string) Result {
-	b := &block{t: t, db: db, resource: rand.Text(), result: Result{Kind: db.Kind, Body: body}}
-	db.exec(t, "INSERT INTO staging VALUES ('"+b.resource+"')")
-	defer b.unblock() // if the helper ends the test
-	report := helper(t, db, b.resource, b.run)
-	b.unblock()
-
-	before := db.observe(t, b.resource, b.runs, b.result)
-	laterError := report.Write("INSERT INTO later VALUES ('" + b.resource + "')")
-	r := db.observe(t, b.resource, b.runs, b.result)
-	r.Outcome, r.Detail, r.LaterError = report.Outcome, report.Detail, laterError
-	r.SavedLate = len(r.Saved) != len(before.Saved) || r.Truncated != before.Truncated
+	b := newBlock(t, db, body)
+	r := b.runThrough(helper)
+	if b.runs == 0 {
+		t.Fatalf("the block did not start: %s", r.Detail)
+	}
 	if err := judgeLater(r); err != nil {
 		t.Errorf("%v: %+v", err, r)
 	}
@@ -99,13 +109,45 @@ type block struct {
 	result   Result
 	runs     int     // Go's helpers can run a body again after a deadlock
 	blocker  *sql.Tx // has the lock that step "timeout" waits for
+
+	continues bool // see [Call]
+	trap      trap
 }
+
+func newBlock(t *testing.T, db *Database, body []string) *block {
+	return &block{t: t, db: db, resource: rand.Text(), result: Result{Kind: db.Kind, Body: body}}
+}
+
+// runThrough runs the block and the ordinary write.
+func (b *block) runThrough(helper Helper) Result {
+	b.db.exec(b.t, "INSERT INTO staging VALUES ('"+b.resource+"')")
+	defer b.unblock() // if the helper ends the test
+	b.db.relay.trap.Store(&b.trap)
+	report := helper(b.t, b.db, Call{b.resource, b.continues, b.trap.setCancel}, b.run)
+	b.db.relay.trap.Store(nil)
+	request, lastTrips := b.trap.disarm()
+	b.unblock()
+
+	before := b.observe()
+	laterError := report.Write("INSERT INTO later VALUES ('" + b.resource + "')")
+	r := b.observe()
+	r.Outcome, r.Detail, r.LaterError, r.lastTrips = report.Outcome, report.Detail, laterError, lastTrips
+	r.SavedLate = len(r.Saved) != len(before.Saved) || r.Truncated != before.Truncated
+	if request != "" {
+		r.Fault, r.Request = b.trap.fault, strconv.Quote(request)
+	}
+	return r
+}
+
+func (b *block) observe() Result { return b.db.observe(b.t, b.resource, b.runs, b.result) }
 
 func (b *block) run(do Do) error {
 	r := &b.result
 	b.runs++
 	r.Steps, r.Failed = nil, false
+	defer b.trap.enter(len(r.Body) + 1)
 	for i, step := range r.Body {
+		b.trap.enter(i + 1)
 		perform := func() error { return do(step, b.db.statement(step, b.resource, b.runs, i)) }
 		if err := b.step(step, perform); err != nil {
 			r.Failed = true

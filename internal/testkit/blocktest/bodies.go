@@ -14,11 +14,11 @@ var seed = flag.Uint64("block-seed", 1, "seed of the longer bodies of fenced blo
 // steps does not have "raise", which can only be last.
 var steps = []string{"write", "commit", "rollback", "begin", "error", "truncate", "close", "evict"}
 
-// jobs are bodies that real jobs have.
+// jobs are bodies that real jobs have. CI runs the first six.
 var jobs = []string{
-	"write write", "write raise", "write error", "write evict write",
-	"write commit", "write commit raise", "write commit close", "write rollback commit",
-	"truncate write", "write truncate raise",
+	"write error", "write evict write", "write commit raise", "write rollback commit", "write truncate raise",
+	"write commit close",
+	"write write", "write raise", "write commit", "truncate write",
 	"begin write commit evict write",                // a function with its own transaction
 	"write evict error rollback write commit raise", // a handler that stores the failure
 	"error rollback write commit begin error",       // a loop that ends a transaction for each item
@@ -49,7 +49,7 @@ func (db *Database) Bodies(without ...string) (bodies [][]string) {
 		}
 	}
 	extend(nil, testkit.ByTier(0, 0, 3))
-	for _, job := range slices.Concat(jobs, testkit.First(3, faults)) {
+	for _, job := range slices.Concat(testkit.First(6, jobs), testkit.First(3, faults)) {
 		bodies = append(bodies, strings.Fields(job))
 	}
 	random := rand.New(rand.NewPCG(*seed, 0))

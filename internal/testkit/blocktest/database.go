@@ -22,10 +22,17 @@ type Database struct {
 	Guard   string `json:"guard"`   // cooperative or enforcing
 	Address string `json:"address"` // PostgreSQL's URL, the socket for MariaDB's root, or SQLite's file
 	Name    string `json:"name"`    // on its server
+	TLS     bool   `json:"tls"`     // the helper must use it, without verifying the certificate
 	admin   *sql.DB
+	relay   relay // through which Address leads to the server
 }
 
-func (db *Database) String() string { return db.Kind + "/" + db.Guard }
+func (db *Database) String() string {
+	if db.TLS {
+		return db.Kind + "/tls"
+	}
+	return db.Kind + "/" + db.Guard
+}
 
 const tables = `CREATE TABLE items (name varchar(32), run int, step int, checked boolean, PRIMARY KEY (name, run, step));
 	CREATE TABLE staging (name varchar(32) PRIMARY KEY);
@@ -49,37 +56,68 @@ const mysqlIsChecked = `CREATE FUNCTION is_checked() RETURNS boolean READS SQL D
 	RETURN IFNULL(v_number = SUBSTRING_INDEX(@fence_claims, ';', 1), FALSE);
 END`
 
-// Databases creates a database with each kind of guard on each server, and likewise two files of SQLite.
-func Databases(t *testing.T, postgres *pgtest.Server, mysql *mytest.Server) (all []*Database) {
+// Databases creates a database with each kind of guard on new servers, and likewise two files of SQLite.
+func Databases(t *testing.T) (all []*Database) {
+	postgres, mysql := pgtest.Start(t), mytest.Start(t)
 	for _, guard := range []string{"cooperative", "enforcing"} {
-		add := func(db *Database, target string) {
-			db.admin.SetMaxOpenConns(1)
-			db.exec(t, tables)
-			options := []string{"--cooperative"}
-			if guard == "enforcing" {
-				options = []string{"--table", "items", "--resource", "name"}
-			}
-			testbin.Run(t, nil, append([]string{testbin.Current(t), "fence", "install", target}, options...)...)
-			all = append(all, db)
-		}
-		name := postgres.Database(t, "")
-		url := postgres.TCPURL(name)
-		db := &Database{"postgresql", guard, url, name, postgres.Open(t, "postgres", name)}
-		add(db, url)
-		db.exec(t, postgresDeadlock+";"+postgresBlocked)
-
-		name = mysql.Database(t)
-		db = &Database{"mysql", guard, mysql.Socket(t), name, mysql.Open(t, "root", name)}
-		add(db, "mysql://root@/"+name+"?socket="+db.Address)
-		db.exec(t, mysqlIsChecked)
-
-		file := filepath.Join(t.TempDir(), "blocks.db")
-		admin, err := sql.Open("sqlite", file+"?_pragma=foreign_keys(1)&_pragma=recursive_triggers(1)&_pragma=journal_mode(wal)")
-		testkit.Must(t, err)
-		t.Cleanup(func() { admin.Close() })
-		add(&Database{"sqlite", guard, file, "", admin}, "sqlite:"+file)
+		all = append(all, onPostgres(t, postgres, guard), onMySQL(t, mysql, guard), onSQLite(t, guard))
 	}
 	return all
+}
+
+// TLSDatabases creates databases on new servers that have self-signed certificates. Only the slow tier has any.
+func TLSDatabases(t *testing.T) []*Database {
+	if testkit.ByTier(true, true, false) {
+		return nil
+	}
+	postgres, mysql := pgtest.Start(t), mytest.Start(t)
+	postgres.OfferTLS(t)
+	mysql.OfferTLS(t)
+	all := []*Database{onPostgres(t, postgres, "cooperative"), onMySQL(t, mysql, "cooperative")}
+	for _, db := range all {
+		db.TLS = true
+	}
+	return all
+}
+
+func onPostgres(t *testing.T, server *pgtest.Server, guard string) *Database {
+	name := server.Database(t, "")
+	db := &Database{Kind: "postgresql", Guard: guard, Name: name, admin: server.Open(t, "postgres", name)}
+	url := server.TCPURL(name)
+	db.Address = strings.Replace(url, server.Addr(), db.relay.listen(t, "tcp", "127.0.0.1:0", server.Addr()), 1)
+	db.install(t, url)
+	db.exec(t, postgresDeadlock+";"+postgresBlocked)
+	return db
+}
+
+func onMySQL(t *testing.T, server *mytest.Server, guard string) *Database {
+	name, socket := server.Database(t), server.Socket(t)
+	db := &Database{Kind: "mysql", Guard: guard, Name: name, admin: server.Open(t, "root", name)}
+	db.Address = db.relay.listen(t, "unix", socket+"-"+name, socket)
+	db.install(t, "mysql://root@/"+name+"?socket="+socket)
+	db.exec(t, mysqlIsChecked)
+	return db
+}
+
+func onSQLite(t *testing.T, guard string) *Database {
+	file := filepath.Join(t.TempDir(), "blocks.db")
+	admin, err := sql.Open("sqlite", file+"?_pragma=foreign_keys(1)&_pragma=recursive_triggers(1)&_pragma=journal_mode(wal)")
+	testkit.Must(t, err)
+	t.Cleanup(func() { admin.Close() })
+	db := &Database{Kind: "sqlite", Guard: guard, Address: file, admin: admin}
+	db.install(t, "sqlite:"+file)
+	return db
+}
+
+// install creates the tables and the guard.
+func (db *Database) install(t *testing.T, target string) {
+	db.admin.SetMaxOpenConns(1)
+	db.exec(t, tables)
+	options := []string{"--cooperative"}
+	if db.Guard == "enforcing" {
+		options = []string{"--table", "items", "--resource", "name"}
+	}
+	testbin.Run(t, nil, append([]string{testbin.Current(t), "fence", "install", target}, options...)...)
 }
 
 func (db *Database) exec(t *testing.T, statements string) {
@@ -92,6 +130,12 @@ func (db *Database) statement(step, resource string, run, index int) string {
 	switch {
 	case step == "write":
 		return fmt.Sprintf("INSERT INTO items VALUES ('%s', %d, %d, %s)", resource, run, index, isChecked[db.Kind])
+	case step == "duplicate", step == "conflict":
+		return "INSERT INTO staging VALUES ('" + resource + "')"
+	case step == "sql-savepoint":
+		return "SAVEPOINT own"
+	case step == "sql-undo":
+		return "ROLLBACK TO SAVEPOINT own"
 	case step == "export":
 		return "SELECT pg_export_snapshot()"
 	case step == "error":

@@ -3,6 +3,7 @@ package blocktest
 import (
 	"errors"
 	"slices"
+	"strings"
 )
 
 // Result describes one block, and the ordinary write that followed it.
@@ -22,6 +23,10 @@ type Result struct {
 
 	LaterError error // of the ordinary write
 	LaterSaved bool
+
+	Fault     fault
+	Request   string // the quoted start of the request that met the fault, or ""
+	lastTrips int    // the round trips that followed the body
 }
 
 // Judge returns the rule that a block has broken by what it reported, if any.
@@ -56,6 +61,42 @@ func judgeLater(r Result) error {
 	}
 	return nil
 }
+
+// judgeCorrect returns the promise that a helper has broken for a block that keeps the rules, if any. After a fault,
+// the block and the ordinary write may fail.
+func judgeCorrect(r Result, afterFault bool) error {
+	saved, complete := len(r.Saved) > 0, r.savedAll()
+	// The manual's third rule describes this. The transaction keeps its lock on the mark.
+	forgetsToken := r.Kind == "mysql" && slices.ContainsFunc(r.Steps, oneOf("duplicate", "conflict"))
+	want := Success
+	if r.Failed && r.Body[len(r.Steps)] == "raise" || forgetsToken && strings.Contains(r.Detail, "fence unclaimed") {
+		want = RolledBack
+	}
+	switch {
+	case saved && !complete:
+		return errors.New("it saved a part of the block, or a block that failed")
+	case r.Repeated:
+		return errors.New("it repeated a write that was saved")
+	case r.Unchecked && !forgetsToken:
+		return errors.New("it saved an unchecked write")
+	case r.Outcome == Success && !saved:
+		return errors.New("it succeeded, but its changes were lost")
+	case r.Outcome == RolledBack && saved:
+		return errors.New("it reported a rollback, but changes were saved")
+	case r.SavedLate:
+		return errors.New("the next write committed the block's changes")
+	case r.LaterError == nil && !r.LaterSaved:
+		return errors.New("the next write succeeded, but was lost")
+	case !afterFault && r.Outcome != want:
+		return errors.New("without a fault, its outcome must be " + string(want))
+	case !afterFault && r.LaterError != nil:
+		return errors.New("a healthy connection was left unusable")
+	}
+	return nil
+}
+
+// savedAll reports whether the body ran to its end, and all of its changes were saved.
+func (r Result) savedAll() bool { return len(r.Steps) == len(r.Body) && !r.lostChange() }
 
 // lostChange reports whether a change is missing that the body did not undo. "begin" can be a savepoint, so the
 // "rollback" that matches it undoes the changes between the two.

@@ -105,3 +105,39 @@ func TestOnlyATruncationAfterTheCommitMayBeRolledBack(t *testing.T) {
 		}
 	}
 }
+
+func TestADeadlockExcusesOnlyAFalseRollback(t *testing.T) {
+	first, both := map[int]bool{0: true}, map[int]bool{0: true, 2: true}
+	for i, r := range []Result{
+		{Outcome: RolledBack, Saved: first},
+		{Outcome: Success, Saved: first},
+		{Outcome: RolledBack},
+		{Outcome: RolledBack, Saved: both},
+		{Outcome: RolledBack, Saved: first, Repeated: true},
+		{Outcome: RolledBack, Saved: first, Unchecked: true},
+	} {
+		r.Kind, r.Truncated = "mysql", true
+		if got, want := ran("write truncate write deadlock", r).DeadlockHidesCommit(), i == 0; got != want {
+			t.Errorf("DeadlockHidesCommit of %+v: got %v, want %v", r, got, want)
+		}
+	}
+}
+
+func TestACorrectBlockIsSavedWhollyOrNotAtAll(t *testing.T) {
+	first, closed := map[int]bool{0: true}, errors.New("the connection is closed")
+	checkVerdicts(t, func(r Result) error { return judgeCorrect(r, true) }, []verdict{
+		{"write", Result{Outcome: Unknown, Saved: first, LaterError: closed}, ""},
+		{"write", Result{Outcome: RolledBack, LaterSaved: true}, ""},
+		{"write write", Result{Outcome: Unknown, Saved: first}, "a part"},
+		{"write raise", Result{Outcome: Unknown, Saved: first}, "that failed"},
+		{"write", Result{Outcome: Success}, "changes were lost"},
+		{"write", Result{Outcome: RolledBack, Saved: first}, "were saved"},
+		{"write", Result{Outcome: Unknown, Saved: first, SavedLate: true}, "committed"},
+		{"write", Result{Outcome: RolledBack}, "was lost"},
+	})
+	checkVerdicts(t, func(r Result) error { return judgeCorrect(r, false) }, []verdict{
+		{"write", Result{Outcome: RolledBack, LaterSaved: true}, "must be success"},
+		{"write raise", Result{Outcome: Unknown, LaterSaved: true}, "must be rolled-back"},
+		{"write raise", Result{Outcome: RolledBack, LaterError: closed}, "unusable"},
+	})
+}

@@ -34,9 +34,24 @@ func (r Result) lastStatementFailed() bool {
 
 // DeadlockHidesCommit reports a documented limit on MariaDB and MySQL. TRUNCATE commits, which a helper notices because
 // its savepoint is gone. If a deadlock follows, that seems to explain the missing savepoint.
+// The helper then reports a rollback, although exactly the changes up to the truncation were saved.
 func (r Result) DeadlockHidesCommit() bool {
 	truncate := slices.Index(r.Steps, "truncate")
-	return r.Kind == "mysql" && truncate >= 0 && slices.Contains(r.Body[truncate:], "deadlock")
+	if r.Kind != "mysql" || truncate < 0 || !r.Failed || r.Body[len(r.Steps)] != "deadlock" {
+		return false
+	}
+	for i, step := range r.Steps {
+		if step == "write" && r.Saved[i] != (i < truncate) {
+			return false
+		}
+	}
+	return r.Outcome == RolledBack && r.Truncated && !r.Unchecked && !r.Repeated
+}
+
+// lostCommitResponse reports that the connection was cut after the commit, and that only the outcome is wrong.
+func (r Result) lostCommitResponse() bool {
+	r.Outcome = Success
+	return r.Fault.kind == cutAfter && r.Fault.phase > len(r.Body) && judgeCorrect(r, true) == nil
 }
 
 // RollsBackAfterCommit reports a documented result of the drivers that begin a transaction by themselves. In "commit

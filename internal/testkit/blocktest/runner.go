@@ -9,19 +9,24 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/highwater/highwater/internal/testkit"
 )
 
 // Runner is a process that runs the blocks of another language. It responds to each line of its input with one line.
 //
-// A block starts with a JSON object that has "helper", "resource" and the fields of [Database]. Inside the block, the
+// A block starts with a JSON object that has "helper" and the fields of [Call] and [Database]. Inside the block, the
 // runner prints "next" and reads a step, followed by a space and its statement; see [Do]. Step "return" ends the body.
 // Once the block has ended, it prints the [Outcome], a space and the error's text. It then reads step "write" for
 // [Report.Write], and prints "next" or that write's error.
+//
+// The line "cancel" can arrive at any time. The runner then cancels its block, if one is running, and prints "cancelled".
 type Runner struct {
-	in  io.Writer
-	out *bufio.Scanner
+	cmd       *exec.Cmd
+	in        io.Writer
+	responses chan string
+	cancelled chan struct{}
 }
 
 // Start starts a runner for the length of a test.
@@ -34,38 +39,68 @@ func Start(t *testing.T, command ...string) *Runner {
 	testkit.Must(t, err)
 	testkit.Must(t, cmd.Start())
 	t.Cleanup(func() { cmd.Wait() })
-	return &Runner{in, bufio.NewScanner(out)}
+	r := &Runner{cmd, in, make(chan string, 1), make(chan struct{})}
+	go r.read(out)
+	return r
+}
+
+func (r *Runner) read(out io.Reader) {
+	defer close(r.responses)
+	defer close(r.cancelled)
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		if lines.Text() == "cancelled" {
+			r.cancelled <- struct{}{}
+		} else {
+			r.responses <- lines.Text()
+		}
+	}
+}
+
+func (r *Runner) cancel() {
+	fmt.Fprintln(r.in, "cancel")
+	<-r.cancelled
+}
+
+// exchange sends a line, and returns the response.
+func (r *Runner) exchange(t *testing.T, line string) string {
+	fmt.Fprintln(r.in, line)
+	select {
+	case response, ok := <-r.responses:
+		if ok {
+			return response
+		}
+		t.Fatalf("the runner exited at %s", line)
+	case <-time.After(testkit.Patience):
+		r.cmd.Process.Kill() // or each later test would wait as long
+		t.Fatalf("the runner did not respond to %s", line)
+	}
+	return ""
 }
 
 // Helper returns one of the runner's helpers.
 func (r *Runner) Helper(name string) Helper {
-	return func(t *testing.T, db *Database, resource string, body func(Do) error) Report {
+	return func(t *testing.T, db *Database, call Call, body func(Do) error) Report {
+		var response string
 		send := func(step, statement string) error {
-			fmt.Fprintln(r.in, step, statement)
-			if !r.out.Scan() {
-				t.Fatalf("the runner exited at %s", step)
-			}
-			if r.out.Text() != "next" {
-				return errors.New(r.out.Text())
+			if response = r.exchange(t, step+" "+statement); response != "next" {
+				return errors.New(response)
 			}
 			return nil
 		}
 		start, err := json.Marshal(struct {
 			*Database
-			Helper   string `json:"helper"`
-			Resource string `json:"resource"`
-		}{db, name, resource})
+			Call
+			Helper string `json:"helper"`
+		}{db, call, name})
 		testkit.Must(t, err)
-		if err := send(string(start), ""); err != nil {
-			t.Fatalf("the block did not start: %v", err)
-		}
-		if body(send) == nil {
+		call.OnCancel(r.cancel)
+		if send(string(start), "") == nil && body(send) == nil {
 			_ = send("return", "") // its response is the outcome
 		}
-		word, detail, _ := strings.Cut(r.out.Text(), " ")
+		word, detail, _ := strings.Cut(response, " ")
 		outcome := Outcome(word)
 		if outcome != Success && outcome != RolledBack && outcome != Unknown {
-			t.Fatalf("the runner printed %q, want an outcome", r.out.Text())
+			t.Fatalf("the runner printed %q, want an outcome", response)
 		}
 		return Report{outcome, detail, func(statement string) error { return send("write", statement) }}
 	}

@@ -1,5 +1,5 @@
-// Package mytest runs the installed MariaDB or MySQL server for tests. Each server has its own directory,
-// listens only on a Unix socket, and exits if the test binary crashes.
+// Package mytest runs a server for tests: MySQL if its mysqld is first on PATH, or else MariaDB. Each server has its
+// own directory, listens only on a Unix socket, and exits if the test binary crashes.
 package mytest
 
 import (
@@ -55,7 +55,8 @@ type Server struct {
 // arguments of the server. TestMain must call [Server.Close].
 func New(options ...string) *Server {
 	s := &Server{kind: mariaDB, options: options}
-	if locate(s.server) == "" && locate(mySQL.server) != "" {
+	// MariaDB installs mysqld as a link to its own server.
+	if path, err := filepath.EvalSymlinks(locate(mySQL.server)); err == nil && filepath.Base(path) == mySQL.server {
 		s.kind = mySQL
 	}
 	return s
@@ -154,6 +155,16 @@ func (s *Server) Restart(t testing.TB) {
 	s.need(t)
 	s.Stop()
 	testkit.Must(t, s.start())
+}
+
+// OfferTLS restarts the server with a self-signed certificate.
+func (s *Server) OfferTLS(t testing.TB) {
+	t.Helper()
+	s.need(t)
+	certificate, key, err := s.home.Certificate()
+	testkit.Must(t, err)
+	s.options = append(s.options, "--ssl-cert="+certificate, "--ssl-key="+key)
+	s.Restart(t)
 }
 
 // Crash kills the server with SIGKILL and starts it again.

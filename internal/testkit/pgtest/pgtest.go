@@ -180,6 +180,16 @@ func (s *Server) Restart(t testing.TB) {
 	testkit.Must(t, s.start())
 }
 
+// OfferTLS restarts the server with a self-signed certificate.
+func (s *Server) OfferTLS(t testing.TB) {
+	t.Helper()
+	s.need(t)
+	certificate, key, err := s.home.Certificate()
+	testkit.Must(t, err)
+	s.config = append(s.config, "ssl=on", "ssl_cert_file="+certificate, "ssl_key_file="+key)
+	s.Restart(t)
+}
+
 // Crash kills all the server's processes with SIGKILL, and starts it again.
 func (s *Server) Crash(t testing.TB) {
 	t.Helper()

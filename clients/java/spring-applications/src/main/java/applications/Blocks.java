@@ -14,10 +14,13 @@ import io.github.highwater.spring.LeaseTemplate;
 import java.nio.charset.StandardCharsets;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.Savepoint;
 import java.sql.Statement;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Scanner;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.springframework.context.ApplicationContext;
@@ -36,8 +39,10 @@ import org.yaml.snakeyaml.Yaml;
 
 /** Runs the fenced blocks that blocks_test.go dictates, in the protocol of blocktest.Runner. */
 final class Blocks {
-  private static final Scanner INPUT = new Scanner(System.in, StandardCharsets.UTF_8);
+  private static final BlockingQueue<String> INPUT = new LinkedBlockingQueue<>();
   private static final Map<String, ApplicationContext> APPLICATIONS = new HashMap<>();
+  private static DruidDataSource druid;
+  private static Thread cancellable; // the thread that is in a block
 
   private final Client client;
   private final String helper;
@@ -46,8 +51,9 @@ final class Blocks {
   private final DataSource pool;
   private boolean committedItself;
   private SQLException timeout;
+  private Savepoint savepoint;
 
-  private Blocks(Client client, String helper, String url) {
+  private Blocks(Client client, String helper, String url, boolean continues) {
     this.client = client;
     this.helper = helper;
     this.url = url;
@@ -56,31 +62,74 @@ final class Blocks {
     pool =
         switch (helper) {
           case "unpooled" -> new DriverManagerDataSource(url);
-          case "druid" -> druid(url);
+          case "druid" -> continues ? druid : newDruid(url);
           default -> context.getBean(DataSource.class);
         };
   }
 
   public static void main(String[] args) {
+    var reader = new Thread(Blocks::readInput);
+    reader.setDaemon(true);
+    reader.start();
     try (Client client = Client.builder().endpoints(args[0]).build()) {
-      while (INPUT.hasNextLine()) {
-        Map<String, Object> start = new Yaml().load(INPUT.nextLine()); // JSON is YAML
+      for (String line = nextLine(); !line.isEmpty(); line = nextLine()) {
+        Map<String, Object> start = new Yaml().load(line); // JSON is YAML
         String[] helperAndUrl = start.get("helper").toString().split(" ", 2);
         Lease lease = client.hold(start.get("resource").toString(), HoldOptions.noWait());
-        var block = new Blocks(client, helperAndUrl[0], helperAndUrl[1]);
+        boolean continues = (Boolean) start.get("continues");
+        var block = new Blocks(client, helperAndUrl[0], helperAndUrl[1], continues);
         System.out.println(block.outcome(lease));
         lease.release();
-        System.out.println(block.writeLater(INPUT.nextLine().split(" ", 2)[1]));
+        System.out.println(block.writeLater(nextLine().split(" ", 2)[1]));
       }
     }
   }
 
+  private static void readInput() {
+    var lines = new Scanner(System.in, StandardCharsets.UTF_8);
+    while (lines.hasNextLine()) {
+      String line = lines.nextLine();
+      if (line.equals("cancel")) {
+        cancel();
+      } else {
+        INPUT.add(line);
+      }
+    }
+    INPUT.add("");
+  }
+
+  /** Keeps an interruption pending, as work that never waits would. */
+  private static String nextLine() {
+    try {
+      return INPUT.take();
+    } catch (InterruptedException e) {
+      String line = nextLine();
+      Thread.currentThread().interrupt();
+      return line;
+    }
+  }
+
+  private static synchronized void cancel() {
+    if (cancellable != null) {
+      cancellable.interrupt();
+    }
+    System.out.println("cancelled");
+  }
+
+  private static synchronized void setCancellable(Thread thread) {
+    cancellable = thread;
+    Thread.interrupted();
+  }
+
   private String outcome(Lease lease) {
+    setCancellable(Thread.currentThread());
     try {
       run(lease);
       return "success";
     } catch (RuntimeException e) {
       return (meansRollback(e) ? "rolled-back " : "unknown ") + e.toString().replace('\n', ' ');
+    } finally {
+      setCancellable(null);
     }
   }
 
@@ -90,10 +139,6 @@ final class Blocks {
       return "next";
     } catch (SQLException e) {
       return e.toString().replace('\n', ' ');
-    } finally {
-      if (pool instanceof DruidDataSource druid) {
-        druid.close();
-      }
     }
   }
 
@@ -119,10 +164,29 @@ final class Blocks {
     }
   }
 
-  private static DataSource druid(String url) {
-    var pool = new DruidDataSource();
-    pool.setUrl(url);
-    return pool;
+  private static DataSource newDruid(String url) {
+    if (druid != null) {
+      druid.close();
+    }
+    druid = new DruidDataSource();
+    druid.setUrl(url);
+    return druid;
+  }
+
+  private void nest() {
+    var nested = new TransactionTemplate(context.getBean(PlatformTransactionManager.class));
+    nested.setPropagationBehavior(TransactionTemplate.PROPAGATION_NESTED);
+    try {
+      nested.executeWithoutResult(status -> springBody());
+    } catch (UncategorizedSQLException e) {
+      if (!isDuplicateKey(e.getSQLException())) {
+        throw e;
+      }
+    }
+  }
+
+  private static boolean isDuplicateKey(SQLException error) {
+    return String.valueOf(error.getSQLState()).startsWith("23");
   }
 
   private void springBody() {
@@ -139,12 +203,25 @@ final class Blocks {
   private void body(Connection connection) throws SQLException {
     while (true) {
       System.out.println("next");
-      String[] stepAndSql = INPUT.nextLine().split(" ", 2);
+      String[] stepAndSql = nextLine().split(" ", 2);
       String step = stepAndSql[0];
       boolean commitsImplicitly = step.equals("truncate") && !url.startsWith("jdbc:postgresql:");
       committedItself |= step.equals("commit") || commitsImplicitly;
       switch (step) {
         case "write", "truncate", "export", "deadlock" -> execute(connection, stepAndSql[1]);
+        case "conflict", "sql-savepoint", "sql-undo" -> execute(connection, stepAndSql[1]);
+        case "savepoint" -> savepoint = connection.setSavepoint();
+        case "undo" -> connection.rollback(savepoint);
+        case "nest" -> nest();
+        case "duplicate" -> {
+          try {
+            execute(connection, stepAndSql[1]);
+          } catch (SQLException e) {
+            if (!isDuplicateKey(e)) {
+              throw e;
+            }
+          }
+        }
         case "error" -> {
           try {
             execute(connection, stepAndSql[1]);
