@@ -152,7 +152,8 @@ func Seal(ctx context.Context, db *sql.DB) error {
 // unknown; InTx does not notice a COMMIT or ROLLBACK that fn sends as SQL.
 //
 // If a newer token ends the session, the error is an [*EvictedError]. After an error that matches
-// lease.ErrOutcomeUnknown the commit may have succeeded; after any other, the transaction was rolled back.
+// lease.ErrOutcomeUnknown the commit may have succeeded; after any other, nothing was committed. If the rollback
+// failed too, the error says that the caller must close the pool, whose next transaction could commit the changes.
 func InTx(ctx context.Context, db *sql.DB, options *sql.TxOptions, fn func(*sql.Tx) error) error {
 	begin := func(ctx context.Context) (*sql.Tx, error) { return db.BeginTx(ctx, options) }
 	return InTxOf(ctx, begin, func(tx *sql.Tx) error {
