@@ -139,7 +139,7 @@ func TestFencedBlocksReportWhatWasSaved(t *testing.T) {
 			{"sequelize", "postgresql", faults + "begin close", ""},
 			{"drizzle-orm", "postgresql", faults + "begin commit close savepoint", ""},
 			{"kysely", "postgresql", savepoints + control, ""},
-			{"postgres", "postgresql", control + " savepoint", ""},
+			{"postgres", "postgresql", control + " savepoint sql-undo", ""}, // it continues only after its own savepoints
 			{"@prisma", "postgresql", control + " savepoint", ""},
 		}))
 	})
