@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/setting"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/internal/keyfile"
 	"github.com/highwater/highwater/internal/textfile"
 	"github.com/highwater/highwater/lease"
@@ -90,6 +91,10 @@ func (f endpointFlags) client() (*client.Client, error) {
 		return nil, err
 	}
 	return client.New(config)
+}
+
+func (f endpointFlags) nodes() survey.Endpoints {
+	return survey.Endpoints{URLs: f.Endpoints, Config: f.config}
 }
 
 // tokenArg is a token on the command line.

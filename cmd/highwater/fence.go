@@ -13,6 +13,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/guards"
 	"github.com/highwater/highwater/cmd/highwater/internal/setting"
 	"github.com/highwater/highwater/internal/hint"
@@ -169,7 +170,7 @@ type unissuedCheck struct {
 
 func (c *unissuedCheck) fail(out *streams, err error) {
 	if err != nil {
-		c.Failure = explain(err)
+		c.Failure = errtext.Explain(err)
 		out.note("warning: the marks were not compared with the cluster's last token: %s", c.Failure)
 	}
 }

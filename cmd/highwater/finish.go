@@ -11,8 +11,10 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/guards"
 	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
@@ -119,7 +121,7 @@ func (f *finishRecovery) Run(ctx context.Context, out *streams) error {
 
 // connect returns a client that begins with the endpoints that serve, because the others may be lost machines.
 func (f *finishRecovery) connect(ctx context.Context, out *streams) (*client.Client, error) {
-	views := f.askAll(ctx)
+	views := f.nodes().AskAll(ctx)
 	if f.Resume {
 		views = f.awaitLeader(ctx, out, views)
 	}
@@ -128,7 +130,7 @@ func (f *finishRecovery) connect(ctx context.Context, out *streams) (*client.Cli
 	}
 	ordered := f.endpointFlags
 	ordered.Endpoints = nil
-	for _, v := range servingFirst(views) {
+	for _, v := range survey.ServingFirst(views) {
 		if !slices.Contains(ordered.Endpoints, v.Endpoint) {
 			ordered.Endpoints = append(ordered.Endpoints, v.Endpoint)
 		}
@@ -153,7 +155,7 @@ func (f *finishRecovery) readFacts(ctx context.Context, c *client.Client) (facts
 		target.Trust(f.load)
 		mark, err := target.Floor(ctx)
 		if err != nil {
-			return facts, hint.With(fmt.Errorf("--guard %s: %s; nothing was changed", target, explain(err)),
+			return facts, hint.With(fmt.Errorf("--guard %s: %s; nothing was changed", target, errtext.Explain(err)),
 				"%s", target.Complete(hint.Of(err)))
 		}
 		facts.Guards = append(facts.Guards, recovery.GuardMark{Target: target.String(), Mark: mark})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
@@ -24,16 +25,16 @@ type resumedPlan struct {
 }
 
 // awaitLeader replaces views until an endpoint serves or rejects the API key. It leaves errors to the next request.
-func (f *finishRecovery) awaitLeader(ctx context.Context, out *streams, views []view) []view {
-	decides := func(v view) bool {
-		return v.serves() || errors.Is(v.err, &lease.Error{Code: lease.CodeUnauthenticated})
+func (f *finishRecovery) awaitLeader(ctx context.Context, out *streams, views []survey.View) []survey.View {
+	decides := func(v survey.View) bool {
+		return v.Serves() || errors.Is(v.Err, &lease.Error{Code: lease.CodeUnauthenticated})
 	}
 	if !slices.ContainsFunc(views, decides) {
 		out.note("waiting up to a minute for a leader")
 	}
 	end := time.Now().Add(survivorStartTimeout)
 	for !slices.ContainsFunc(views, decides) && time.Now().Before(end) && sleep(ctx, healthInterval) == nil {
-		views = f.askAll(ctx)
+		views = f.nodes().AskAll(ctx)
 	}
 	return views
 }
@@ -68,19 +69,19 @@ func (f *finishRecovery) resumeIfSafe(ctx context.Context, out *streams, plan *r
 		return done, hint.With(err, "run this command again, and add --sequence NAME=START for each, above your own data")
 	}
 	r := resume{clientFlags: f.clientFlags}
-	began, views := time.Now(), r.askAll(ctx)
+	began, views := time.Now(), r.nodes().AskAll(ctx)
 	if err := checkOneCluster(views, staysPaused); err != nil {
 		return done, err
 	}
 	risk := r.findRisk(ctx, views)
-	if !slices.ContainsFunc(views, view.serves) {
+	if !slices.ContainsFunc(views, survey.View.Serves) {
 		risk.Warning = "no endpoint has a leader"
 	}
 	if risk.Warning != "" {
 		return done, hint.With(fmt.Errorf("%s: %s", staysPaused, risk.Warning),
 			"a node may have restarted or joined meanwhile; run this command again")
 	}
-	err := r.resumeCluster(ctx, servingFirst(views), began, &done, out)
+	err := r.resumeCluster(ctx, survey.ServingFirst(views), began, &done, out)
 	if err == nil && len(done.StillPaused) > 0 {
 		err = errors.New(done.remainder())
 	}

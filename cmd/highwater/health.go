@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/tlserror"
 	"github.com/highwater/highwater/lease"
@@ -34,7 +35,7 @@ func (h *health) Run(ctx context.Context, c *client.Client, out *streams) error 
 		return h.runCluster(ctx, c, out)
 	}
 	ready := func() error {
-		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+		ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
 		defer cancel()
 		return c.Ready(ctx)
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -10,8 +9,9 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
-	"github.com/highwater/highwater/lease"
 )
 
 // The states that health --cluster reports.
@@ -91,7 +91,7 @@ func (h *health) runCluster(ctx context.Context, c *client.Client, out *streams)
 func (h *health) checkCluster(ctx context.Context, c *client.Client) (clusterHealth, error) {
 	began := time.Now()
 	_, readErr := c.Floor(ctx) // a linearizable read succeeds only if a quorum commits
-	if isRefusal(readErr) {
+	if survey.IsRefusal(readErr) {
 		return clusterHealth{}, readErr
 	}
 	for {
@@ -101,17 +101,17 @@ func (h *health) checkCluster(ctx context.Context, c *client.Client) (clusterHea
 		switch {
 		case ctx.Err() != nil:
 			return clusterHealth{}, ctx.Err()
-		case isRefusal(err):
+		case survey.IsRefusal(err):
 			return clusterHealth{}, err
 		case err != nil:
-			return judgeUnreachable(h.askAll(ctx), err), nil
+			return judgeUnreachable(h.nodes().AskAll(ctx), err), nil
 		}
 		found, current := judgeCluster(seen, age)
 		if readErr != nil {
-			found.State, found.Causes = stateUnavailable, append([]string{explain(readErr)}, found.Causes...)
+			found.State, found.Causes = stateUnavailable, append([]string{errtext.Explain(readErr)}, found.Causes...)
 		}
 		if readErr != nil || current || age > pollTimeout {
-			views := h.askAll(ctx)
+			views := h.nodes().AskAll(ctx)
 			found.degrade(splitBrain(views)...)
 			found.degrade(h.unreachableVoters(ctx, seen, views)...)
 			found.Warnings = append(found.Warnings, endpointWarnings(ctx, views)...)
@@ -181,10 +181,4 @@ func restartWarnings(seen wire.Cluster) (warnings []string) {
 		}
 	}
 	return warnings
-}
-
-// isRefusal reports whether a request failed because of its API key or settings, and so says nothing about the cluster.
-func isRefusal(err error) bool {
-	known, ok := errors.AsType[*lease.Error](err)
-	return ok && slices.Contains([]lease.Code{lease.CodeUnauthenticated, lease.CodeForbidden, lease.CodeBadRequest}, known.Code)
 }

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/testkit"
 )
@@ -89,9 +90,9 @@ func TestAdvertisedAddressIsTriedOnlyAfterAFailureAndWithoutTheAPIKey(t *testing
 	}))
 	defer voter.Close()
 	seen := wire.Cluster{Node: "n1", Nodes: []wire.Node{{ID: "n2", Healthy: true, HTTPAddr: voter.Listener.Addr().String()}}}
-	balancer := view{Cluster: &seen}
-	removed := view{destination: destination{Endpoint: "http://" + testkit.FreeAddr(t)}, err: errors.New("refused")}
-	for want, views := range [][]view{{balancer}, {balancer, removed}} {
+	balancer := survey.View{Cluster: &seen}
+	removed := survey.View{Destination: survey.Destination{Endpoint: "http://" + testkit.FreeAddr(t)}, Err: errors.New("refused")}
+	for want, views := range [][]survey.View{{balancer}, {balancer, removed}} {
 		causes := endpointFlags{}.unreachableVoters(t.Context(), seen, views)
 		if got := requests.Load(); len(causes) > 0 || got != int64(want) {
 			t.Errorf("unreachableVoters returned %q after %d requests, want no cause after %d", causes, got, want)
@@ -103,20 +104,22 @@ func TestBalancerStaysHealthyForACallerWithOneAddressFamily(t *testing.T) {
 	t.Parallel()
 	seen := wire.Cluster{Node: "n1", Nodes: []wire.Node{{ID: "n2", Healthy: true, HTTPAddr: testkit.FreeAddr(t)}}}
 	const endpoint = "https://balancer.example"
-	up := func(address string) view { return view{destination: destination{endpoint, address}, Cluster: &seen} }
-	down := func(address, why string) view {
-		return view{destination: destination{endpoint, address}, Error: why, err: errors.New(why)}
+	up := func(address string) survey.View {
+		return survey.View{Destination: survey.Destination{Endpoint: endpoint, Address: address}, Cluster: &seen}
 	}
-	untrusted := view{destination: destination{endpoint, "::1"}, err: new(tls.CertificateVerificationError)}
+	down := func(address, why string) survey.View {
+		return survey.View{Destination: survey.Destination{Endpoint: endpoint, Address: address}, Error: why, Err: errors.New(why)}
+	}
+	untrusted := survey.View{Destination: survey.Destination{Endpoint: endpoint, Address: "::1"}, Err: new(tls.CertificateVerificationError)}
 	for name, c := range map[string]struct {
-		views []view
+		views []survey.View
 		want  int
 	}{
-		"no IPv6":             {[]view{up("127.0.0.1"), up("127.0.0.2"), down("::1", "unreachable")}, 0},
-		"no IPv4":             {[]view{down("127.0.0.1", "unreachable"), down("127.0.0.2", "unreachable"), up("::1")}, 0},
-		"one address is down": {[]view{up("127.0.0.1"), down("127.0.0.2", "refused"), up("::1")}, 1},
-		"a bad certificate":   {[]view{up("127.0.0.1"), untrusted}, 1},
-		"the name is down":    {[]view{{Cluster: &seen}, down("127.0.0.1", "refused"), down("::1", "refused")}, 1},
+		"no IPv6":             {[]survey.View{up("127.0.0.1"), up("127.0.0.2"), down("::1", "unreachable")}, 0},
+		"no IPv4":             {[]survey.View{down("127.0.0.1", "unreachable"), down("127.0.0.2", "unreachable"), up("::1")}, 0},
+		"one address is down": {[]survey.View{up("127.0.0.1"), down("127.0.0.2", "refused"), up("::1")}, 1},
+		"a bad certificate":   {[]survey.View{up("127.0.0.1"), untrusted}, 1},
+		"the name is down":    {[]survey.View{{Cluster: &seen}, down("127.0.0.1", "refused"), down("::1", "refused")}, 1},
 	} {
 		if causes := (endpointFlags{}).unreachableVoters(t.Context(), seen, c.views); len(causes) != c.want {
 			t.Errorf("%s: unreachableVoters returned %q, want %d causes", name, causes, c.want)

@@ -8,18 +8,19 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 )
 
 var errNoCluster = errors.New("the node belongs to no cluster yet")
 
 // askNodes returns each endpoint's view, or why it gave none. It tries the API keys until one is accepted.
-func askNodes(ctx context.Context, access setup.Access, endpoints []string) ([]view, error) {
+func askNodes(ctx context.Context, access setup.Access, endpoints []string) ([]survey.View, error) {
 	trusted, err := access.TLS.Load()
 	if err != nil {
 		return nil, err
 	}
-	views := make([]view, len(endpoints))
+	views := make([]survey.View, len(endpoints))
 	var asked sync.WaitGroup
 	for i, endpoint := range endpoints {
 		asked.Go(func() {
@@ -27,8 +28,8 @@ func askNodes(ctx context.Context, access setup.Access, endpoints []string) ([]v
 			v.Endpoint = endpoint
 			for _, key := range access.APIKeys {
 				config := client.Config{Endpoints: []string{endpoint}, APIKey: key, TLS: trusted, OneAttempt: true}
-				v.Cluster, v.err = askNode(ctx, config)
-				if !isRefusal(v.err) {
+				v.Cluster, v.Err = askNode(ctx, config)
+				if !survey.IsRefusal(v.Err) {
 					break
 				}
 			}
@@ -44,7 +45,7 @@ func askNode(ctx context.Context, config client.Config) (*wire.Cluster, error) {
 		return nil, err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
 	defer cancel()
 	v, err := c.Cluster(ctx)
 	if err != nil {
@@ -54,13 +55,13 @@ func askNode(ctx context.Context, config client.Config) (*wire.Cluster, error) {
 }
 
 // currentViews returns the most current views of each cluster that has formed.
-func currentViews(views []view) (best []wire.Cluster) {
+func currentViews(views []survey.View) (best []wire.Cluster) {
 	for _, v := range views {
-		outranks := func(other view) bool {
+		outranks := func(other survey.View) bool {
 			return other.Cluster != nil && other.Cluster.ClusterID == v.Cluster.ClusterID &&
-				rankView(*other.Cluster) > rankView(*v.Cluster)
+				survey.Rank(*other.Cluster) > survey.Rank(*v.Cluster)
 		}
-		if v.Cluster != nil && rankView(*v.Cluster) > viewInitial && !slices.ContainsFunc(views, outranks) {
+		if v.Cluster != nil && survey.Rank(*v.Cluster) > survey.RankInitial && !slices.ContainsFunc(views, outranks) {
 			best = append(best, *v.Cluster)
 		}
 	}

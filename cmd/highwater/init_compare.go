@@ -11,7 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/tlserror"
 	"github.com/highwater/highwater/lease"
@@ -29,7 +31,7 @@ type comparison struct {
 
 // compareSettled asks again before it reports a difference, because a script's previous copy may have only just ended.
 // It does not wait for a silent endpoint twice.
-func compareSettled(ctx context.Context, u *setup.Update, forget []string, views []view) comparison {
+func compareSettled(ctx context.Context, u *setup.Update, forget []string, views []survey.View) comparison {
 	first := compareWithNodes(u, forget, views)
 	if first.differences == nil {
 		return first
@@ -38,7 +40,9 @@ func compareSettled(ctx context.Context, u *setup.Update, forget []string, views
 	case <-time.After(reloadTime):
 	case <-ctx.Done():
 	}
-	responds := func(v view) bool { return v.Cluster != nil || isRefusal(v.err) || v.failedOnCertificate() }
+	responds := func(v survey.View) bool {
+		return v.Cluster != nil || survey.IsRefusal(v.Err) || v.FailedOnCertificate()
+	}
 	var endpoints []string
 	for _, v := range views {
 		if responds(v) {
@@ -54,7 +58,7 @@ func compareSettled(ctx context.Context, u *setup.Update, forget []string, views
 	return compareWithNodes(u, forget, views)
 }
 
-func compareWithNodes(u *setup.Update, forget []string, views []view) (c comparison) {
+func compareWithNodes(u *setup.Update, forget []string, views []survey.View) (c comparison) {
 	for _, v := range views {
 		c.responded = c.responded || v.Cluster != nil
 		switch {
@@ -81,17 +85,17 @@ func compareWithNodes(u *setup.Update, forget []string, views []view) (c compari
 
 // judgeFailure tells a sign of rotated credentials from failures that a current directory can meet too, such as an
 // expired certificate.
-func (c *comparison) judgeFailure(u *setup.Update, forget []string, v view) {
+func (c *comparison) judgeFailure(u *setup.Update, forget []string, v survey.View) {
 	name, id := v.Endpoint, u.Before.IDs[v.Endpoint]
 	if id != "" {
 		name = id + " at " + v.Endpoint
 	}
 	hasKey := slices.ContainsFunc(u.Access.APIKeys, func(key string) bool { return key != "" })
-	_, otherCA := errors.AsType[x509.UnknownAuthorityError](v.err)
-	alert, rejectsOurs := tlserror.RejectedCertificate(v.err).(*net.OpError)
+	_, otherCA := errors.AsType[x509.UnknownAuthorityError](v.Err)
+	alert, rejectsOurs := tlserror.RejectedCertificate(v.Err).(*net.OpError)
 	switch {
 	case slices.Contains(forget, id): // it should have stopped
-	case hasKey && errors.Is(v.err, &lease.Error{Code: lease.CodeUnauthenticated}):
+	case hasKey && errors.Is(v.Err, &lease.Error{Code: lease.CodeUnauthenticated}):
 		c.differs("%s refuses the directory's API keys", name)
 	case otherCA && !slices.Contains(u.Access.Omitted, v.Endpoint):
 		c.differs("%s has a certificate from another CA", name)
@@ -99,7 +103,7 @@ func (c *comparison) judgeFailure(u *setup.Update, forget []string, v view) {
 		c.differs("%s refuses your client certificate", name)
 	default:
 		// The client reports every failed connection as no-leader, although the cluster may have one.
-		c.cannotTell("%s: %s", name, strings.TrimPrefix(explain(v.err), "no-leader: no node responded: "))
+		c.cannotTell("%s: %s", name, strings.TrimPrefix(errtext.Explain(v.Err), "no-leader: no node responded: "))
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
@@ -39,8 +40,8 @@ func TestUpdateWarnsOfAnOldCopyAboveTheCopyCommand(t *testing.T) {
 	})
 	u, err := setup.Plan(d.dir, setup.Request{})
 	must(t, err)
-	beforeReload := view{destination: destination{Endpoint: u.Access.Endpoints[0]}, Cluster: &wire.Cluster{KeysDigest: "old"}}
-	if got := compareSettled(t.Context(), u, nil, []view{beforeReload}); got.differences != nil {
+	beforeReload := survey.View{Destination: survey.Destination{Endpoint: u.Access.Endpoints[0]}, Cluster: &wire.Cluster{KeysDigest: "old"}}
+	if got := compareSettled(t.Context(), u, nil, []survey.View{beforeReload}); got.differences != nil {
 		t.Errorf("compareSettled found %q, want no difference once the node has reloaded its keys", got.differences)
 	}
 
@@ -70,17 +71,19 @@ func TestComparisonWarnsOnlyOfSignsOfAnotherDirectory(t *testing.T) {
 		Members: map[string]string{"n1": "a", "n2": "b", "n3": "c", "n4": "d"}, IDs: map[string]string{"url": "n1"}, KeyDigests: []string{"same"},
 	}}
 	u.Access.APIKeys, u.Access.TLS.Cert = []string{"key"}, "client.crt"
-	seen := func(digest string, addrs ...string) view {
+	seen := func(digest string, addrs ...string) survey.View {
 		c := &wire.Cluster{ClusterID: "c", Node: "n1", KeysDigest: digest}
 		for i, addr := range addrs {
 			c.Nodes = append(c.Nodes, wire.Node{ID: fmt.Sprint("n", i+1), ClusterAddr: addr})
 		}
-		return view{Cluster: c}
+		return survey.View{Cluster: c}
 	}
-	untrusted := func(err error) view { return view{err: &tls.CertificateVerificationError{Err: err}} }
-	alert := func(text string) view { return view{err: &net.OpError{Op: "remote error", Err: errors.New(text)}} }
+	untrusted := func(err error) survey.View { return survey.View{Err: &tls.CertificateVerificationError{Err: err}} }
+	alert := func(text string) survey.View {
+		return survey.View{Err: &net.OpError{Op: "remote error", Err: errors.New(text)}}
+	}
 	for name, c := range map[string]struct {
-		view                     view
+		view                     survey.View
 		forget, differs, unknown string
 	}{
 		"equal":            {view: seen("same", "A", "b", "c", "d")},
@@ -91,14 +94,14 @@ func TestComparisonWarnsOnlyOfSignsOfAnotherDirectory(t *testing.T) {
 		"recovered":        {view: seen("same", "a"), unknown: "n2 is not a member"},
 		"not formed":       {view: seen("other"), differs: "n1 has other API keys", unknown: "a cluster yet"},
 		"older release":    {view: seen("", "a", "b", "c", "d"), unknown: "older than v0.10.0"},
-		"keys rotated":     {view: view{err: &lease.Error{Code: lease.CodeUnauthenticated}}, differs: "n1 at url refuses"},
+		"keys rotated":     {view: survey.View{Err: &lease.Error{Code: lease.CodeUnauthenticated}}, differs: "n1 at url refuses"},
 		"CA rotated":       {view: untrusted(x509.UnknownAuthorityError{}), differs: "another CA"},
 		"node expired":     {view: untrusted(x509.CertificateInvalidError{Reason: x509.Expired}), unknown: "expired"},
 		"client untrusted": {view: alert("tls: unknown certificate authority"), differs: "client certificate"},
 		"client expired":   {view: alert("tls: expired certificate"), unknown: "expired"},
 	} {
 		c.view.Endpoint = "url"
-		got := compareWithNodes(u, strings.Fields(c.forget), []view{c.view})
+		got := compareWithNodes(u, strings.Fields(c.forget), []survey.View{c.view})
 		has := func(list []string, want string) bool {
 			return (list == nil) == (want == "") && strings.Contains(strings.Join(list, "\n"), want)
 		}

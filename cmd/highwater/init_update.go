@@ -10,7 +10,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
@@ -32,7 +34,7 @@ func (c *initCommand) update(ctx context.Context, out *streams, request setup.Re
 	}
 	found := compareSettled(ctx, u, c.Forget, views)
 	if err != nil {
-		found.unknown = []string{explain(err)}
+		found.unknown = []string{errtext.Explain(err)}
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -48,7 +50,7 @@ func (c *initCommand) update(ctx context.Context, out *streams, request setup.Re
 
 // checkDropped fails unless a majority of the cluster's members stays listed. Otherwise the listed machines could form
 // a second cluster, while the others continue as the first.
-func (c *initCommand) checkDropped(ctx context.Context, out *streams, u *setup.Update, views []view) error {
+func (c *initCommand) checkDropped(ctx context.Context, out *streams, u *setup.Update, views []survey.View) error {
 	current := currentViews(views)
 	if len(current) == 0 {
 		return c.confirmUnchecked(ctx, out, u, views)
@@ -73,17 +75,17 @@ func (c *initCommand) checkDropped(ctx context.Context, out *streams, u *setup.U
 }
 
 // confirmUnchecked asks the user, unless a failure shows that the cluster runs.
-func (c *initCommand) confirmUnchecked(ctx context.Context, out *streams, u *setup.Update, failures []view) error {
+func (c *initCommand) confirmUnchecked(ctx context.Context, out *streams, u *setup.Update, failures []survey.View) error {
 	dropped := strings.Join(u.Dropped, ", ")
 	var causes []error
 	for _, v := range failures {
-		cause := fmt.Errorf("%s: %v", v.Endpoint, cmp.Or(v.err, errNoCluster))
+		cause := fmt.Errorf("%s: %v", v.Endpoint, cmp.Or(v.Err, errNoCluster))
 		refusal := fmt.Errorf("cannot ask the cluster before dropping %s: %v", dropped, cause)
 		switch {
-		case isRefusal(v.err):
+		case survey.IsRefusal(v.Err):
 			return hint.With(refusal, "the nodes must accept the API key in %s; if it is new, first run --update "+
 				"without dropping an address, then copy the nodes' directories, and try again", u.OperatorFile)
-		case v.failedOnCertificate() && !slices.Contains(u.Access.Omitted, v.Endpoint):
+		case v.FailedOnCertificate() && !slices.Contains(u.Access.Omitted, v.Endpoint):
 			return hint.With(refusal, "a server runs there; if its certificate has expired, first run --update --renew "+
 				"without dropping an address, and copy; otherwise check the TLS settings in %s; "+
 				"only if that server is no node of this cluster, delete its URL from that file", u.OperatorFile)

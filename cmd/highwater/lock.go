@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/setting"
 	"github.com/highwater/highwater/cmd/highwater/internal/supervisor"
 	"github.com/highwater/highwater/internal/hint"
@@ -194,7 +195,7 @@ func lossOf(held *client.Held) error {
 	if !errors.Is(loss, lease.ErrLeaseLost) {
 		detail := "not renewed in time, so the command was terminated"
 		if failure != nil {
-			detail += "; the last renewal failed: " + explain(failure)
+			detail += "; the last renewal failed: " + errtext.Explain(failure)
 		} else {
 			detail += "; no node responded to the renewal"
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cluster"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/warnings"
 	"github.com/highwater/highwater/lease"
@@ -36,53 +37,26 @@ func (n *nodeList) Run(ctx context.Context, c *client.Client, out *streams) erro
 	})
 }
 
-// How far a node's list of members can be trusted, in rising order.
-const (
-	viewEmpty      = iota // it waits to join, or for its first snapshot
-	viewInitial           // it has no cluster, and lists its --initial-cluster
-	viewLeaderless        // it may be cut off
-	viewJoining           // it has not replayed the log up to its own entry
-	viewBehind            // it is a member, but unhealthy
-	viewCurrent
-)
-
-func rankView(v wire.Cluster) int {
-	self := slices.IndexFunc(v.Nodes, func(n wire.Node) bool { return n.ID == v.Node })
-	switch {
-	case len(v.Nodes) == 0:
-		return viewEmpty
-	case v.ClusterID == "" && v.Leader == "":
-		return viewInitial
-	case v.Leader == "":
-		return viewLeaderless
-	case self < 0:
-		return viewJoining
-	case !v.Nodes[self].Healthy:
-		return viewBehind
-	}
-	return viewCurrent
-}
-
 // membership returns the best view that the endpoints have. While that is a joining node's, it asks again for a short
 // time, because a load balancer may choose another node.
 func (f endpointFlags) membership(ctx context.Context, c *client.Client) (wire.Cluster, error) {
 	seen, err := c.Cluster(ctx)
-	if err != nil || rankView(seen) == viewCurrent {
+	if err != nil || survey.Rank(seen) == survey.RankCurrent {
 		return seen, err
 	}
-	all := f.destinations(ctx)
+	all := f.nodes().Destinations(ctx)
 	for end := time.Now().Add(retryFor); ctx.Err() == nil; time.Sleep(confirmInterval) {
 		for _, d := range all {
-			if rankView(seen) == viewCurrent {
+			if survey.Rank(seen) == survey.RankCurrent {
 				break
 			}
-			bounded, cancel := context.WithTimeout(ctx, statusTimeout)
-			if v := f.ask(bounded, d); v.Cluster != nil && rankView(*v.Cluster) > rankView(seen) {
+			bounded, cancel := context.WithTimeout(ctx, survey.Timeout)
+			if v := f.nodes().Ask(bounded, d); v.Cluster != nil && survey.Rank(*v.Cluster) > survey.Rank(seen) {
 				seen = *v.Cluster
 			}
 			cancel()
 		}
-		if rank := rankView(seen); rank != viewEmpty && rank != viewJoining {
+		if rank := survey.Rank(seen); rank != survey.RankEmpty && rank != survey.RankJoining {
 			return seen, nil
 		}
 		if time.Now().After(end) {

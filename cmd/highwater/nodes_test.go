@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
@@ -171,8 +172,8 @@ func TestNodeCommandsUseAMembersView(t *testing.T) {
 func TestSurvivorsViewOutranksThatOfAnEmptyNode(t *testing.T) {
 	nodes := []wire.Node{{ID: "n1"}, {ID: "n3"}}
 	empty, survivor := wire.Cluster{Node: "n1", Nodes: nodes}, wire.Cluster{ClusterID: "c", Node: "n3", Nodes: nodes}
-	if rankView(survivor) <= rankView(empty) {
-		t.Errorf("the survivor has rank %d, and the empty node %d", rankView(survivor), rankView(empty))
+	if survey.Rank(survivor) <= survey.Rank(empty) {
+		t.Errorf("the survivor has rank %d, and the empty node %d", survey.Rank(survivor), survey.Rank(empty))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
 )
@@ -30,13 +31,13 @@ type resumption struct {
 	Nodes       []wire.Resumed `json:"nodes"`
 	StillPaused []string       `json:"still_paused,omitempty"`
 	resumeRisk
-	frozenSequences
+	survey.FrozenSequences
 	members []wire.Node
 }
 
 // Run resumes every node that the endpoints reach, and fails if an endpoint that may be a member does not respond.
 func (r *resume) Run(ctx context.Context, out *streams) error {
-	began, views := time.Now(), r.askAll(ctx)
+	began, views := time.Now(), r.nodes().AskAll(ctx)
 	if err := checkOneCluster(views, "nothing was resumed"); err != nil {
 		return err
 	}
@@ -64,38 +65,38 @@ func (r *resume) Run(ctx context.Context, out *streams) error {
 //
 // During a recovery, the endpoints and the addresses of their names still include the lost machines. So one that does
 // not respond is no failure if every member is known to be resumed, or if another address of its name responds.
-func (r *resume) resumeCluster(ctx context.Context, views []view, began time.Time, done *resumption, out *streams) error {
+func (r *resume) resumeCluster(ctx context.Context, views []survey.View, began time.Time, done *resumption, out *streams) error {
 	reached, failed := r.resumeAll(ctx, views, done)
 	if len(reached) > 0 {
 		done.members = r.findStillPaused(ctx, reached, began, done)
 		for _, d := range reached {
 			r.resumeBehind(ctx, d, done)
 		}
-		done.frozenSequences = r.findFrozen(ctx, views)
+		done.FrozenSequences = r.nodes().FindFrozen(ctx, views)
 	}
 	var failures []error
 	for _, v := range failed {
 		switch {
-		case v.Address != "" && slices.ContainsFunc(reached, func(d destination) bool { return d.Endpoint == v.Endpoint }):
-			out.note("warning: %v", v.err)
-		case !v.isMember() && done.coversAllMembers():
-			out.note("ignoring %s, which cannot be reached: no member of the cluster is still paused", v.destination)
+		case v.Address != "" && slices.ContainsFunc(reached, func(d survey.Destination) bool { return d.Endpoint == v.Endpoint }):
+			out.note("warning: %v", v.Err)
+		case !v.IsMember() && done.coversAllMembers():
+			out.note("ignoring %s, which cannot be reached: no member of the cluster is still paused", v.Destination)
 		default:
-			failures = append(failures, v.err)
+			failures = append(failures, v.Err)
 		}
 	}
 	return errors.Join(failures...)
 }
 
 // resumeAll resumes the node of each view.
-func (r *resume) resumeAll(ctx context.Context, views []view, done *resumption) (reached []destination, failed []view) {
+func (r *resume) resumeAll(ctx context.Context, views []survey.View, done *resumption) (reached []survey.Destination, failed []survey.View) {
 	for _, v := range views {
 		if v.Address != "" && v.Cluster != nil && done.has(v.Cluster.Node) {
-			reached = append(reached, v.destination) // a node can have several addresses
-		} else if node, err := r.resumeAt(ctx, v.destination); err == nil {
-			done.Nodes, reached = append(done.Nodes, node), append(reached, v.destination)
+			reached = append(reached, v.Destination) // a node can have several addresses
+		} else if node, err := r.resumeAt(ctx, v.Destination); err == nil {
+			done.Nodes, reached = append(done.Nodes, node), append(reached, v.Destination)
 		} else {
-			v.err = fmt.Errorf("%s: %w", v.destination, err)
+			v.Err = fmt.Errorf("%s: %w", v.Destination, err)
 			failed = append(failed, v)
 		}
 	}
@@ -124,7 +125,7 @@ func (r resumption) print(w io.Writer) {
 			fmt.Fprintln(w, node.Node, "was not paused")
 		}
 	}
-	r.frozenSequences.print(w)
+	printFoundFrozen(w, r.FrozenSequences)
 }
 
 func (r resumption) has(id string) bool {
@@ -132,18 +133,18 @@ func (r resumption) has(id string) bool {
 }
 
 // checkOneCluster refuses endpoints that belong to several clusters. outcome says what was therefore not done.
-func checkOneCluster(views []view, outcome string) error {
-	if len(endpointsByCluster(views)) <= 1 {
+func checkOneCluster(views []survey.View, outcome string) error {
+	if len(survey.ByCluster(views)) <= 1 {
 		return nil
 	}
 	return hint.With(errors.New("--endpoints: must belong to one cluster; "+outcome),
 		"run highwater status, and see Split brain in docs/incidents.md")
 }
 
-func (r *resume) resumeAt(ctx context.Context, d destination) (wire.Resumed, error) {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+func (r *resume) resumeAt(ctx context.Context, d survey.Destination) (wire.Resumed, error) {
+	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
 	defer cancel()
-	c, err := r.clientOf(d)
+	c, err := r.nodes().ClientOf(d)
 	if err != nil {
 		return wire.Resumed{}, err
 	}
@@ -153,16 +154,16 @@ func (r *resume) resumeAt(ctx context.Context, d destination) (wire.Resumed, err
 
 // findStillPaused sets done.StillPaused, and returns the members. A node polls the others only once a second, so it may
 // not know that an earlier command has resumed one. This waits for polls that are newer than began.
-func (r *resume) findStillPaused(ctx context.Context, reached []destination, began time.Time, done *resumption) []wire.Node {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+func (r *resume) findStillPaused(ctx context.Context, reached []survey.Destination, began time.Time, done *resumption) []wire.Node {
+	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
 	defer cancel()
 	var members []wire.Node
 	for i := 0; ctx.Err() == nil; i++ {
 		elapsed := time.Since(began).Milliseconds()
-		if v := r.ask(ctx, reached[i%len(reached)]); v.isMember() && len(v.Cluster.Nodes) > 0 {
+		if v := r.nodes().Ask(ctx, reached[i%len(reached)]); v.IsMember() && len(v.Cluster.Nodes) > 0 {
 			members, done.StillPaused = v.Cluster.Nodes, nil
 			current := true
-			for _, n := range v.pausedMembers() {
+			for _, n := range pausedMembers(v) {
 				if !done.has(n.ID) {
 					done.StillPaused = append(done.StillPaused, n.ID)
 					current = current && n.LastContactMS != nil && *n.LastContactMS <= elapsed
@@ -178,7 +179,7 @@ func (r *resume) findStillPaused(ctx context.Context, reached []destination, beg
 }
 
 // resumeBehind resumes the nodes that are still paused, if d is a load balancer that reaches them.
-func (r *resume) resumeBehind(ctx context.Context, d destination, done *resumption) {
+func (r *resume) resumeBehind(ctx context.Context, d survey.Destination, done *resumption) {
 	if len(done.StillPaused) == 0 || !r.balances(ctx, d) {
 		return
 	}
@@ -196,12 +197,12 @@ func (r *resume) resumeBehind(ctx context.Context, d destination, done *resumpti
 }
 
 // balances reports whether several nodes respond at d. It only reads, which keeps the audit log clean.
-func (r *resume) balances(ctx context.Context, d destination) bool {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+func (r *resume) balances(ctx context.Context, d survey.Destination) bool {
+	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
 	defer cancel()
 	nodes := map[string]bool{}
 	for left := balancerProbes; left > 0 && len(nodes) < 2; left-- {
-		if v := r.ask(ctx, d); v.Cluster != nil {
+		if v := r.nodes().Ask(ctx, d); v.Cluster != nil {
 			nodes[v.Cluster.Node] = true
 		}
 	}
@@ -223,18 +224,9 @@ func canGrant(members []wire.Node, paused func(wire.Node) bool) bool {
 	return serving > voters/2
 }
 
-func (v view) pausedMembers() []wire.Node {
+func pausedMembers(v survey.View) []wire.Node {
 	if v.Cluster == nil {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(v.Cluster.Nodes), func(n wire.Node) bool { return !n.Paused })
-}
-
-// isMember is false for an endpoint that does not respond, and for an empty node that waits to join.
-func (v view) isMember() bool { return v.Cluster != nil && v.Cluster.ClusterID != "" }
-
-// servingFirst reorders views so that no request waits for a lost machine or an empty node while another can respond.
-func servingFirst(views []view) []view {
-	serving := slices.DeleteFunc(slices.Clone(views), func(v view) bool { return !v.serves() })
-	return append(serving, slices.DeleteFunc(slices.Clone(views), view.serves)...)
 }

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
@@ -24,24 +26,24 @@ type resumeRisk struct {
 
 // findRisk asks each endpoint in turn whether the recovery is finished. If the cluster grants already, resuming the
 // remaining nodes adds no risk.
-func (r *resume) findRisk(ctx context.Context, views []view) resumeRisk {
-	if !slices.ContainsFunc(views, func(v view) bool { return len(v.pausedMembers()) > 0 }) {
+func (r *resume) findRisk(ctx context.Context, views []survey.View) resumeRisk {
+	if !slices.ContainsFunc(views, func(v survey.View) bool { return len(pausedMembers(v)) > 0 }) {
 		return resumeRisk{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, recoveryCheckTimeout)
 	defer cancel()
 	var failure error
-	for _, v := range servingFirst(views) {
+	for _, v := range survey.ServingFirst(views) {
 		if v.Cluster == nil || failure != nil && ctx.Err() != nil {
 			continue
 		}
-		risk, err := r.riskAt(ctx, v.destination)
+		risk, err := r.riskAt(ctx, v.Destination)
 		switch {
 		case err == nil:
 			return risk
 		case errors.Is(err, &lease.Error{Code: lease.CodeForbidden}): // so is resuming
 			return resumeRisk{}
-		case errors.Is(err, &lease.Error{Code: lease.CodeRefused}) && !v.pausedWhileOneIsDown():
+		case errors.Is(err, &lease.Error{Code: lease.CodeRefused}) && !pausedWhileOneIsDown(v):
 			return resumeRisk{}
 		case errors.Is(err, &lease.Error{Code: lease.CodeNotFound}):
 			err = errors.New("the node is older than v0.6.0")
@@ -50,19 +52,19 @@ func (r *resume) findRisk(ctx context.Context, views []view) resumeRisk {
 			failure = err
 		}
 	}
-	return resumeRisk{Warning: "cannot check whether a recovery was finished: " + explain(failure)}
+	return resumeRisk{Warning: "cannot check whether a recovery was finished: " + errtext.Explain(failure)}
 }
 
 // pausedWhileOneIsDown reports whether the pause may stop grants only because a member is missing. The cluster then
 // refuses to report on a recovery.
-func (v view) pausedWhileOneIsDown() bool {
+func pausedWhileOneIsDown(v survey.View) bool {
 	members := v.Cluster.Nodes
 	return slices.ContainsFunc(members, func(n wire.Node) bool { return !n.Healthy }) &&
 		!canGrant(members, func(n wire.Node) bool { return n.Paused })
 }
 
-func (r *resume) riskAt(ctx context.Context, d destination) (risk resumeRisk, _ error) {
-	c, err := r.clientOf(d)
+func (r *resume) riskAt(ctx context.Context, d survey.Destination) (risk resumeRisk, _ error) {
+	c, err := r.nodes().ClientOf(d)
 	if err != nil {
 		return risk, err
 	}
@@ -73,7 +75,7 @@ func (r *resume) riskAt(ctx context.Context, d destination) (risk resumeRisk, _ 
 	risk.Warning = "no recovery was finished during this pause, so tokens and sequence values can be issued twice"
 	for q, err := range c.Sequences(ctx, "") {
 		if err != nil {
-			risk.Warning += "; cannot list the sequences: " + explain(err)
+			risk.Warning += "; cannot list the sequences: " + errtext.Explain(err)
 		} else if !q.Frozen && (q.Start != lease.StartAutomatic || !recovery.FollowsClocks(state, q.Last)) {
 			risk.Sequences = append(risk.Sequences, q.Name)
 		}

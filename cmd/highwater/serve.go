@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/server"
 	"github.com/highwater/highwater/lease"
 )
@@ -35,7 +36,7 @@ func (s *serve) Run(ctx context.Context, out *streams) error {
 	}
 	if err = withOwnerHint(err, s.DataDir); err != nil && s.LogFormat == "json" {
 		// A reader of the JSON log sees no other output of the process.
-		logger.Error("node exited", "error", explain(err), "hint", remedy(err))
+		logger.Error("node exited", "error", errtext.Explain(err), "hint", remedy(err))
 		return exitStatus(exitCode(err))
 	}
 	return err

@@ -7,23 +7,24 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
 
 // endpointWarnings returns the problems that only a comparison of the endpoints' views can show.
-func endpointWarnings(ctx context.Context, views []view) []string {
+func endpointWarnings(ctx context.Context, views []survey.View) []string {
 	return slices.Concat(differingKeys(views), uncomparedKeys(ctx, views), strayEndpoints(ctx, views))
 }
 
 // differingKeys returns a warning if the nodes have different API keys. A node before v0.10.0 shows that only by
 // refusing the caller's.
-func differingKeys(views []view) []string {
+func differingKeys(views []survey.View) []string {
 	var digests, findings []string
 	nodes, accepted := map[string][]string{}, false
 	for _, v := range views {
-		if errors.Is(v.err, &lease.Error{Code: lease.CodeUnauthenticated}) {
-			findings = append(findings, v.destination.String()+" refuses your key")
+		if errors.Is(v.Err, &lease.Error{Code: lease.CodeUnauthenticated}) {
+			findings = append(findings, v.Destination.String()+" refuses your key")
 		}
 		accepted = accepted || v.Cluster != nil
 		if v.Cluster == nil || v.Cluster.KeysDigest == "" {
@@ -50,7 +51,7 @@ func differingKeys(views []view) []string {
 }
 
 // uncomparedKeys returns warnings that name the members of which differingKeys knows nothing, if any node has API keys.
-func uncomparedKeys(ctx context.Context, views []view) (warnings []string) {
+func uncomparedKeys(ctx context.Context, views []survey.View) (warnings []string) {
 	var best wire.Cluster
 	var older []string
 	for _, v := range views {
@@ -58,7 +59,7 @@ func uncomparedKeys(ctx context.Context, views []view) (warnings []string) {
 		case v.Cluster == nil || v.Cluster.KeysDigest == "none":
 		case v.Cluster.KeysDigest == "":
 			older = append(older, v.Cluster.Node)
-		case rankView(*v.Cluster) > rankView(best):
+		case survey.Rank(*v.Cluster) > survey.Rank(best):
 			best = *v.Cluster
 		}
 	}
@@ -79,18 +80,18 @@ func uncomparedKeys(ctx context.Context, views []view) (warnings []string) {
 
 // omittedMembers returns the healthy members to which no endpoint leads. It returns none unless the endpoints have the
 // addresses of several members, because one node or a load balancer is not meant as a complete list.
-func omittedMembers(ctx context.Context, members []wire.Node, views []view) (ids []string) {
+func omittedMembers(ctx context.Context, members []wire.Node, views []survey.View) (ids []string) {
 	unheard := func(n wire.Node) bool {
-		return n.Healthy && !slices.ContainsFunc(views, func(v view) bool { return v.Cluster != nil && v.Cluster.Node == n.ID })
+		return n.Healthy && !slices.ContainsFunc(views, func(v survey.View) bool { return v.Cluster != nil && v.Cluster.Node == n.ID })
 	}
 	if len(views) < 2 || !slices.ContainsFunc(members, unheard) {
 		return nil // without looking up any name
 	}
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
 	defer cancel()
 	listed := 0
 	for _, n := range members {
-		if slices.ContainsFunc(views, func(v view) bool { return v.leadsTo(ctx, n.HTTPAddr) }) {
+		if slices.ContainsFunc(views, func(v survey.View) bool { return v.LeadsTo(ctx, n.HTTPAddr) }) {
 			listed++
 		} else if unheard(n) {
 			ids = append(ids, n.ID)
@@ -104,7 +105,7 @@ func omittedMembers(ctx context.Context, members []wire.Node, views []view) (ids
 
 // strayEndpoints returns a warning for each silent endpoint that is no member's address. The members' own reports
 // cannot mention it, although it may be a node that has failed to join.
-func strayEndpoints(ctx context.Context, views []view) (warnings []string) {
+func strayEndpoints(ctx context.Context, views []survey.View) (warnings []string) {
 	var members []string
 	for _, v := range views {
 		if v.Cluster != nil && v.Cluster.ClusterID != "" {
@@ -118,15 +119,15 @@ func strayEndpoints(ctx context.Context, views []view) (warnings []string) {
 	}
 	slices.Sort(members)
 	members = slices.Compact(members)
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
 	defer cancel()
 	for _, v := range views {
-		responded := v.err == nil || isRefusal(v.err) || v.failedOnCertificate()
-		if responded || v.inUnusableFamily(views) {
+		responded := v.Err == nil || survey.IsRefusal(v.Err) || v.FailedOnCertificate()
+		if responded || inUnusableFamily(v, views) {
 			continue
 		}
-		if !slices.ContainsFunc(members, func(address string) bool { return v.leadsTo(ctx, address) }) {
-			warnings = append(warnings, v.destination.String()+" does not respond, and is not the address of a member; "+
+		if !slices.ContainsFunc(members, func(address string) bool { return v.LeadsTo(ctx, address) }) {
+			warnings = append(warnings, v.Destination.String()+" does not respond, and is not the address of a member; "+
 				"start its node, or remove it from the endpoints")
 		}
 	}

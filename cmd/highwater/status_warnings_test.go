@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/testkit"
 )
@@ -89,23 +90,23 @@ func TestMembersWhoseKeysWereNotComparedAreNamed(t *testing.T) {
 		{ID: "n1", HTTPAddr: "127.0.0.1:1", Healthy: true}, {ID: "n2", HTTPAddr: "127.0.0.1:2", Healthy: true},
 		{ID: "n3", HTTPAddr: "n3.invalid:3", Healthy: true}, {ID: "down", HTTPAddr: "127.0.0.1:4"},
 	}
-	at := func(address, id, digest string) view {
+	at := func(address, id, digest string) survey.View {
 		seen := &wire.Cluster{ClusterID: "c", Node: id, Nodes: members, KeysDigest: digest}
-		return view{destination: destination{Endpoint: "https://" + address}, Cluster: seen}
+		return survey.View{Destination: survey.Destination{Endpoint: "https://" + address}, Cluster: seen}
 	}
 	n1, n2 := at("127.0.0.1:1", "n1", "0a"), at("127.0.0.1:2", "n2", "0a")
-	stopped := view{destination: destination{Endpoint: "https://n3.invalid:3"}, err: errors.New("no such host")}
+	stopped := survey.View{Destination: survey.Destination{Endpoint: "https://n3.invalid:3"}, Err: errors.New("no such host")}
 	for name, c := range map[string]struct {
-		views []view
+		views []survey.View
 		want  string
 	}{
-		"an omitted member": {[]view{n1, n2}, `^the API keys of n3 were not compared.*endpoints.*$`},
-		"an older member":   {[]view{n1, n2, at("n3.invalid:3", "n3", "")}, `^the API keys of n3 were not compared.*v0.10.0.*$`},
-		"every member":      {[]view{n1, n2, at("n3.invalid:3", "n3", "0a")}, `^$`},
-		"a stopped member":  {[]view{n1, n2, stopped}, `^$`},
-		"one node":          {[]view{n1, n1}, `^$`},
-		"a load balancer":   {[]view{at("127.0.0.8:1", "n1", "0a"), at("127.0.0.9:1", "n2", "0a")}, `^$`},
-		"no auth file":      {[]view{at("127.0.0.1:1", "n1", "none"), at("127.0.0.1:2", "n2", "")}, `^$`},
+		"an omitted member": {[]survey.View{n1, n2}, `^the API keys of n3 were not compared.*endpoints.*$`},
+		"an older member":   {[]survey.View{n1, n2, at("n3.invalid:3", "n3", "")}, `^the API keys of n3 were not compared.*v0.10.0.*$`},
+		"every member":      {[]survey.View{n1, n2, at("n3.invalid:3", "n3", "0a")}, `^$`},
+		"a stopped member":  {[]survey.View{n1, n2, stopped}, `^$`},
+		"one node":          {[]survey.View{n1, n1}, `^$`},
+		"a load balancer":   {[]survey.View{at("127.0.0.8:1", "n1", "0a"), at("127.0.0.9:1", "n2", "0a")}, `^$`},
+		"no auth file":      {[]survey.View{at("127.0.0.1:1", "n1", "none"), at("127.0.0.1:2", "n2", "")}, `^$`},
 	} {
 		if got := strings.Join(endpointWarnings(t.Context(), c.views), "\n"); !regexp.MustCompile(c.want).MatchString(got) {
 			t.Errorf("with %s, the warnings are %q, want %s", name, got, c.want)

@@ -10,6 +10,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/daemon"
+	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/guards"
 	"github.com/highwater/highwater/cmd/highwater/internal/setting"
 	"github.com/highwater/highwater/httpapi/wire"
@@ -82,7 +83,7 @@ func (s *streams) fail(err error) {
 		writeJSON(s.Err, problem)
 		return
 	}
-	s.note("highwater: %s", explain(err))
+	s.note("highwater: %s", errtext.Explain(err))
 	if h := remedy(err); h != "" {
 		s.note("hint: %s", s.Target.Complete(h))
 	}
@@ -107,39 +108,6 @@ func (s *streams) misused(err error, command string) {
 		err = hint.With(lease.BadRequest("", "%v", err), "%s", hint.Of(err))
 	}
 	s.fail(err)
-}
-
-// explain formats an error for the terminal.
-func explain(err error) string {
-	var known *lease.Error
-	if !errors.As(err, &known) {
-		return err.Error()
-	}
-	switch known.Code {
-	case lease.CodeBadRequest:
-		return strings.TrimPrefix(known.Field+": "+known.Detail, ": ")
-	case lease.CodeLeaseHeld:
-		what := fmt.Sprintf("held by %s with token %d for another %v",
-			known.Holder, known.CurrentToken, known.Remaining)
-		if known.Holder == "" {
-			what = fmt.Sprintf("%s: %s", known.Reason, known.Detail)
-		}
-		if known.Waited > 0 {
-			what += fmt.Sprintf("; waited %v", known.Waited)
-		}
-		return what
-	case lease.CodeLeaseLost, lease.CodeSessionLost:
-		text := err.Error()
-		if known.Reason != "" {
-			text += ": " + string(known.Reason)
-		}
-		if known.SupersededBy != 0 {
-			text += fmt.Sprintf(", superseded by token %d", known.SupersededBy)
-		}
-		return text
-	default:
-		return err.Error()
-	}
 }
 
 // remedy returns the hint to print after err, or "".

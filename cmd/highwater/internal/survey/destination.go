@@ -1,44 +1,46 @@
-package main
+package survey
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/highwater/highwater/client"
 )
 
-// destination is where a command that must reach every node finds one: an endpoint, or one address of its name.
-type destination struct {
+// Destination is where a command that must reach every node finds one: an endpoint, or one address of its name.
+type Destination struct {
 	Endpoint string `json:"endpoint"`
 	Address  string `json:"address,omitempty"` // set only if the name stands for several machines
 }
 
-func (d destination) String() string {
+func (d Destination) String() string {
 	if d.Address == "" {
 		return d.Endpoint
 	}
 	return d.Endpoint + " (" + d.Address + ")"
 }
 
-// destinations looks up the endpoints' names. The result is in the order of the flag.
-func (f endpointFlags) destinations(ctx context.Context) []destination {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+// Destinations looks up the endpoints' names. The result is in the order of the flag.
+func (e Endpoints) Destinations(ctx context.Context) []Destination {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	found := make([][]destination, len(f.Endpoints))
+	found := make([][]Destination, len(e.URLs))
 	var lookups sync.WaitGroup
-	for i, endpoint := range f.Endpoints {
+	for i, endpoint := range e.URLs {
 		lookups.Go(func() {
 			for _, address := range machinesOf(ctx, endpoint) {
-				found[i] = append(found[i], destination{endpoint, address.String()})
+				found[i] = append(found[i], Destination{endpoint, address.String()})
 			}
 			if found[i] == nil {
-				found[i] = []destination{{Endpoint: endpoint}}
+				found[i] = []Destination{{Endpoint: endpoint}}
 			}
 		})
 	}
@@ -68,9 +70,9 @@ func machinesOf(ctx context.Context, endpoint string) []netip.Addr {
 	return addresses
 }
 
-// clientOf returns a client that makes one attempt at a destination.
-func (f endpointFlags) clientOf(d destination) (*client.Client, error) {
-	config, err := f.config()
+// ClientOf returns a client that makes one attempt at a destination.
+func (e Endpoints) ClientOf(d Destination) (*client.Client, error) {
+	config, err := e.Config()
 	if err != nil {
 		return nil, err
 	}
@@ -87,4 +89,19 @@ func (f endpointFlags) clientOf(d destination) (*client.Client, error) {
 		}
 	}
 	return client.New(config)
+}
+
+// LeadsTo reports whether a destination has the port of a host:port, and its name or one of its IP addresses.
+func (d Destination) LeadsTo(ctx context.Context, address string) bool {
+	host, port, _ := net.SplitHostPort(address)
+	u, err := url.Parse(d.Endpoint)
+	if err != nil || port != cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme]) {
+		return false
+	}
+	if strings.EqualFold(host, cmp.Or(d.Address, u.Hostname())) { // the name of a stopped pod has no address
+		return true
+	}
+	ours, _ := net.DefaultResolver.LookupHost(ctx, cmp.Or(d.Address, u.Hostname()))
+	theirs, _ := net.DefaultResolver.LookupHost(ctx, host)
+	return slices.ContainsFunc(ours, func(ip string) bool { return slices.Contains(theirs, ip) })
 }

@@ -1,0 +1,49 @@
+// Package survey asks each node for its own view of the cluster, for the commands that must not rely on one response.
+package survey
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/client"
+)
+
+// Timeout bounds the request to each endpoint. A node responds at once, from its local view.
+const Timeout = 3 * time.Second
+
+// Endpoints is how a command reaches the nodes.
+type Endpoints struct {
+	URLs []string
+	// Config returns the settings for a new client.
+	Config func() (client.Config, error)
+}
+
+// AskAll asks all destinations concurrently.
+func (e Endpoints) AskAll(ctx context.Context) []View {
+	all := e.Destinations(ctx)
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	views := make([]View, len(all))
+	var asked sync.WaitGroup
+	for i, d := range all {
+		asked.Go(func() { views[i] = e.Ask(ctx, d) })
+	}
+	asked.Wait()
+	return views
+}
+
+// Ask returns one destination's view, without failing over to another.
+func (e Endpoints) Ask(ctx context.Context, d Destination) View {
+	c, err := e.ClientOf(d)
+	if err != nil {
+		return View{Destination: d, Error: err.Error(), Err: err}
+	}
+	defer c.Close()
+	cluster, err := c.Cluster(ctx)
+	if err != nil {
+		return View{Destination: d, Error: err.Error(), Err: err}
+	}
+	cluster.FailureTolerance = new(cluster.Tolerance()) // older servers omit it, or count paused voters
+	return View{Destination: d, Cluster: &cluster}
+}
