@@ -13,7 +13,6 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
-	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
@@ -23,18 +22,18 @@ func (c *initCommand) update(ctx context.Context, out *streams, request setup.Re
 	if err != nil {
 		return err
 	}
-	views, err := askNodes(ctx, u.Access, u.Access.Endpoints)
+	views, err := setup.AskNodes(ctx, u.Access, u.Access.Endpoints)
 	if len(u.Dropped) > 0 {
 		if err != nil {
 			return err
 		}
-		if err := c.checkDropped(ctx, out, u, views); err != nil {
+		if err := c.confirmDropped(ctx, out, u, views); err != nil {
 			return err
 		}
 	}
-	found := compareSettled(ctx, u, c.Forget, views)
+	found := setup.CompareSettled(ctx, u, c.Forget, views)
 	if err != nil {
-		found.unknown = []string{errtext.Explain(err)}
+		found.Unknown = []string{errtext.Explain(err)}
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -48,52 +47,12 @@ func (c *initCommand) update(ctx context.Context, out *streams, request setup.Re
 	return c.printUpdate(out, u, found)
 }
 
-// checkDropped fails unless a majority of the cluster's members stays listed. Otherwise the listed machines could form
-// a second cluster, while the others continue as the first.
-func (c *initCommand) checkDropped(ctx context.Context, out *streams, u *setup.Update, views []survey.View) error {
-	current := currentViews(views)
-	if len(current) == 0 {
-		return c.confirmUnchecked(ctx, out, u, views)
+// confirmDropped asks the user if no node could say whether the update may drop its addresses.
+func (c *initCommand) confirmDropped(ctx context.Context, out *streams, u *setup.Update, views []survey.View) error {
+	warning, err := u.CheckDropped(views)
+	if warning == "" {
+		return err
 	}
-	for _, v := range current {
-		unlisted := slices.DeleteFunc(slices.Clone(v.Nodes), func(n wire.Node) bool { return u.Lists(n.ID, n.ClusterAddr) })
-		if listed := len(v.Nodes) - len(unlisted); 2*listed <= len(v.Nodes) {
-			return hint.With(fmt.Errorf("a majority of the members must stay listed, but dropping %s leaves %d of %d, "+
-				"so a second cluster could form", strings.Join(u.Dropped, ", "), listed, len(v.Nodes)),
-				"run highwater node remove before --forget, and move and restart one node at a time; "+
-					"to move half of the nodes or more, stop all of them first")
-		}
-		for _, n := range unlisted {
-			moves := slices.ContainsFunc(u.Nodes, func(w setup.Written) bool { return w.ID == n.ID })
-			warning := fmt.Sprintf("%s is still a member, but gets no more updates; run: highwater node remove %[1]s", n.ID)
-			if !moves && !slices.Contains(u.Warnings, warning) {
-				u.Warnings = append(u.Warnings, warning)
-			}
-		}
-	}
-	return nil
-}
-
-// confirmUnchecked asks the user, unless a failure shows that the cluster runs.
-func (c *initCommand) confirmUnchecked(ctx context.Context, out *streams, u *setup.Update, failures []survey.View) error {
-	dropped := strings.Join(u.Dropped, ", ")
-	var causes []error
-	for _, v := range failures {
-		cause := fmt.Errorf("%s: %v", v.Endpoint, cmp.Or(v.Err, errNoCluster))
-		refusal := fmt.Errorf("cannot ask the cluster before dropping %s: %v", dropped, cause)
-		switch {
-		case survey.IsRefusal(v.Err):
-			return hint.With(refusal, "the nodes must accept the API key in %s; if it is new, first run --update "+
-				"without dropping an address, then copy the nodes' directories, and try again", u.OperatorFile)
-		case v.FailedOnCertificate() && !slices.Contains(u.Access.Omitted, v.Endpoint):
-			return hint.With(refusal, "a server runs there; if its certificate has expired, first run --update --renew "+
-				"without dropping an address, and copy; otherwise check the TLS settings in %s; "+
-				"only if that server is no node of this cluster, delete its URL from that file", u.OperatorFile)
-		}
-		causes = append(causes, cause)
-	}
-	warning := fmt.Sprintf("no node answers, so it is unknown whether a majority of the members stays listed without %s; "+
-		"if the cluster still runs there, a second one can form\n%v", dropped, errors.Join(causes...))
 	if c.Yes {
 		u.Warnings = append(u.Warnings, warning)
 		return nil
@@ -110,14 +69,14 @@ func (c *initCommand) confirmUnchecked(ctx context.Context, out *streams, u *set
 
 // printUpdate puts the comparison's warning directly above the copy commands, where it cannot scroll away. It goes to
 // stderr, so that it is also seen if a script picks those commands from the output.
-func (c *initCommand) printUpdate(out *streams, u *setup.Update, found comparison) error {
-	warnings := found.warnings(shellPath(c.Dir))
+func (c *initCommand) printUpdate(out *streams, u *setup.Update, found setup.Comparison) error {
+	warnings := warningsOf(found, shellPath(c.Dir))
 	if out.JSON {
 		u.Warnings = append(u.Warnings, warnings...)
 		return out.print(struct {
 			*setup.Update
 			NotCompared []string `json:"not_compared,omitempty"`
-		}{u, found.unknown}, nil)
+		}{u, found.Unknown}, nil)
 	}
 	if err := out.print(nil, func(w io.Writer) { c.printChanges(w, u, found) }); err != nil {
 		return err
@@ -128,12 +87,12 @@ func (c *initCommand) printUpdate(out *streams, u *setup.Update, found compariso
 	return out.print(nil, func(w io.Writer) { printStepsAfterUpdate(w, u) })
 }
 
-func (c *initCommand) printChanges(w io.Writer, u *setup.Update, found comparison) {
+func (c *initCommand) printChanges(w io.Writer, u *setup.Update, found setup.Comparison) {
 	dir := shellPath(c.Dir)
 	switch {
 	case len(u.Changes) > 0:
 		fmt.Fprintln(w, "Changed:")
-	case found.differences == nil && found.unknown == nil:
+	case found.Differences == nil && found.Unknown == nil:
 		fmt.Fprintf(w, "Nothing changed: %s is up to date.\n", dir)
 	default:
 		fmt.Fprintf(w, "Nothing changed in %s.\n", dir)
@@ -144,11 +103,11 @@ func (c *initCommand) printChanges(w io.Writer, u *setup.Update, found compariso
 	for _, name := range u.NewKeys {
 		fmt.Fprintf(w, "Issued a new %s key. It works once the nodes have their new files.\n", name)
 	}
-	if found.responded {
-		printStep(w, "The update could not compare everything with "+dir+":", found.unknown...)
+	if found.Responded {
+		printStep(w, "The update could not compare everything with "+dir+":", found.Unknown...)
 	} else {
 		printStep(w, "The update could not compare any node with "+dir+". If the cluster runs, make sure that this is "+
-			"its newest directory:", found.unknown...)
+			"its newest directory:", found.Unknown...)
 	}
 	if copyCommands(u.Nodes) != nil {
 		fmt.Fprintf(w, "\nThe copy replaces whatever was edited on the machines, so bring such edits into %s first.\n", dir)
@@ -169,4 +128,14 @@ func printStepsAfterUpdate(w io.Writer, u *setup.Update) {
 	if len(u.Added)+len(u.Dropped) > 0 {
 		fmt.Fprintln(w, "\nAlso update the cluster's DNS name, its load balancer, or your clients' endpoints.")
 	}
+}
+
+// warningsOf returns one warning for all differences, or none.
+func warningsOf(c setup.Comparison, dir string) []string {
+	if c.Differences == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("the running nodes differ from %s, as it was before this update:\n  %s\n"+
+		"Either an earlier update has not been copied, or this directory is outdated and the copy would undo later changes.\n"+
+		"Find out which before you copy: see If the nodes differ in docs/operate/changes.md.", dir, strings.Join(c.Differences, "\n  "))}
 }

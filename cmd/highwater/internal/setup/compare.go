@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
-	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/tlserror"
@@ -22,18 +21,18 @@ import (
 // reloadTime is enough for a node to load the auth file and the certificates that it has just been given.
 const reloadTime = 1500 * time.Millisecond
 
-// comparison is what the running nodes show about a cluster's directory, as it was before an update.
-type comparison struct {
-	differences []string
-	unknown     []string // what could not be compared, and why
-	responded   bool     // some node gave its view
+// Comparison is what the running nodes show about a cluster's directory, as it was before an update.
+type Comparison struct {
+	Differences []string
+	Unknown     []string // what could not be compared, and why
+	Responded   bool     // some node gave its view
 }
 
-// compareSettled asks again before it reports a difference, because a script's previous copy may have only just ended.
+// CompareSettled asks again before it reports a difference, because a script's previous copy may have only just ended.
 // It does not wait for a silent endpoint twice.
-func compareSettled(ctx context.Context, u *setup.Update, forget []string, views []survey.View) comparison {
+func CompareSettled(ctx context.Context, u *Update, forget []string, views []survey.View) Comparison {
 	first := compareWithNodes(u, forget, views)
-	if first.differences == nil {
+	if first.Differences == nil {
 		return first
 	}
 	select {
@@ -49,7 +48,7 @@ func compareSettled(ctx context.Context, u *setup.Update, forget []string, views
 			endpoints = append(endpoints, v.Endpoint)
 		}
 	}
-	again, _ := askNodes(ctx, u.Access, endpoints) // without a second response, the first counts
+	again, _ := AskNodes(ctx, u.Access, endpoints) // without a second response, the first counts
 	for _, v := range again {
 		if responds(v) {
 			views[slices.Index(u.Access.Endpoints, v.Endpoint)] = v
@@ -58,9 +57,9 @@ func compareSettled(ctx context.Context, u *setup.Update, forget []string, views
 	return compareWithNodes(u, forget, views)
 }
 
-func compareWithNodes(u *setup.Update, forget []string, views []survey.View) (c comparison) {
+func compareWithNodes(u *Update, forget []string, views []survey.View) (c Comparison) {
 	for _, v := range views {
-		c.responded = c.responded || v.Cluster != nil
+		c.Responded = c.Responded || v.Cluster != nil
 		switch {
 		case v.Cluster == nil:
 			c.judgeFailure(u, forget, v)
@@ -74,10 +73,10 @@ func compareWithNodes(u *setup.Update, forget []string, views []survey.View) (c 
 	for _, v := range current {
 		c.compareMembers(u.Before.Members, forget, v.Nodes)
 	}
-	if c.responded && current == nil {
+	if c.Responded && current == nil {
 		c.cannotTell("no node that responds belongs to a cluster yet")
 	}
-	if c.responded && u.Before.OtherCA != "" {
+	if c.Responded && u.Before.OtherCA != "" {
 		c.differs("they were verified with %s, which differs from this directory's CA", u.Before.OtherCA)
 	}
 	return c
@@ -85,7 +84,7 @@ func compareWithNodes(u *setup.Update, forget []string, views []survey.View) (c 
 
 // judgeFailure tells a sign of rotated credentials from failures that a current directory can meet too, such as an
 // expired certificate.
-func (c *comparison) judgeFailure(u *setup.Update, forget []string, v survey.View) {
+func (c *Comparison) judgeFailure(u *Update, forget []string, v survey.View) {
 	name, id := v.Endpoint, u.Before.IDs[v.Endpoint]
 	if id != "" {
 		name = id + " at " + v.Endpoint
@@ -107,7 +106,7 @@ func (c *comparison) judgeFailure(u *setup.Update, forget []string, v survey.Vie
 	}
 }
 
-func (c *comparison) compareMembers(listed map[string]string, forget []string, members []wire.Node) {
+func (c *Comparison) compareMembers(listed map[string]string, forget []string, members []wire.Node) {
 	absent := maps.Clone(listed)
 	for _, n := range members {
 		delete(absent, n.ID)
@@ -128,12 +127,12 @@ func (c *comparison) compareMembers(listed map[string]string, forget []string, m
 	}
 }
 
-func (c *comparison) differs(format string, args ...any) {
-	c.differences = appendOnce(c.differences, fmt.Sprintf(format, args...))
+func (c *Comparison) differs(format string, args ...any) {
+	c.Differences = appendOnce(c.Differences, fmt.Sprintf(format, args...))
 }
 
-func (c *comparison) cannotTell(format string, args ...any) {
-	c.unknown = appendOnce(c.unknown, fmt.Sprintf(format, args...))
+func (c *Comparison) cannotTell(format string, args ...any) {
+	c.Unknown = appendOnce(c.Unknown, fmt.Sprintf(format, args...))
 }
 
 func appendOnce(list []string, text string) []string {
@@ -141,14 +140,4 @@ func appendOnce(list []string, text string) []string {
 		return list
 	}
 	return append(list, text)
-}
-
-// warnings returns one warning for all differences, or none.
-func (c *comparison) warnings(dir string) []string {
-	if c.differences == nil {
-		return nil
-	}
-	return []string{fmt.Sprintf("the running nodes differ from %s, as it was before this update:\n  %s\n"+
-		"Either an earlier update has not been copied, or this directory is outdated and the copy would undo later changes.\n"+
-		"Find out which before you copy: see If the nodes differ in docs/operate/changes.md.", dir, strings.Join(c.differences, "\n  "))}
 }

@@ -1,21 +1,17 @@
-package main
+package setup
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 
 	"github.com/highwater/highwater/client"
-	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 )
 
-var errNoCluster = errors.New("the node belongs to no cluster yet")
-
-// askNodes returns each endpoint's view, or why it gave none. It tries the API keys until one is accepted.
-func askNodes(ctx context.Context, access setup.Access, endpoints []string) ([]survey.View, error) {
+// AskNodes returns each endpoint's view, or why it gave none. It tries the API keys until one is accepted.
+func AskNodes(ctx context.Context, access Access, endpoints []string) ([]survey.View, error) {
 	trusted, err := access.TLS.Load()
 	if err != nil {
 		return nil, err
