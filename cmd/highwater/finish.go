@@ -106,7 +106,7 @@ func (f *finishRecovery) Run(ctx context.Context, out *streams) error {
 	if err := f.confirm(ctx, out, plan); err != nil {
 		return err
 	}
-	if err := carryOut(ctx, c, plan); err != nil {
+	if err := recovery.CarryOut(ctx, c, plan); err != nil {
 		return hint.With(err, notFinished+"; %s", cmp.Or(hint.Of(err), "it is safe to run this command again"))
 	}
 	if f.Resume {
@@ -123,9 +123,9 @@ func (f *finishRecovery) Run(ctx context.Context, out *streams) error {
 func (f *finishRecovery) connect(ctx context.Context, out *streams) (*client.Client, error) {
 	views := f.nodes().AskAll(ctx)
 	if f.Resume {
-		views = f.awaitLeader(ctx, out, views)
+		views = f.recovering(out).AwaitLeader(ctx, views)
 	}
-	if err := checkOneCluster(views, "nothing was changed"); err != nil {
+	if err := recovery.CheckOneCluster(views, "nothing was changed"); err != nil {
 		return nil, err
 	}
 	ordered := f.endpointFlags
@@ -174,4 +174,31 @@ func (f *finishRecovery) confirm(ctx context.Context, out *streams, plan *recove
 		return hint.With(errors.New("nothing was changed"), notFinished)
 	}
 	return nil
+}
+
+// resumedPlan is the JSON output of finish-recovery --resume.
+type resumedPlan struct {
+	*recovery.Plan
+	Resumed *recovery.Resumption `json:"resumed,omitzero"` // nil if no node was resumed
+}
+
+// thenResume resumes the cluster after the plan has been carried out, and prints the result of both.
+func (f *finishRecovery) thenResume(ctx context.Context, out *streams, plan *recovery.Plan) error {
+	// If the command is killed once it has resumed, this is how the operator knows that the recovery was finished.
+	if !out.JSON {
+		if err := out.print(nil, func(w io.Writer) { printFinished(w, plan) }); err != nil {
+			return err
+		}
+	}
+	done, failure := f.recovering(out).ResumeIfSafe(ctx, plan)
+	result := resumedPlan{Plan: plan}
+	if len(done.Nodes) > 0 {
+		result.Resumed = &done
+	}
+	return errors.Join(failure, out.print(result, func(w io.Writer) {
+		if result.Resumed != nil {
+			printResumed(w, recovery.Resumption{Nodes: done.Nodes}) // the frozen sequences have been named above
+			fmt.Fprintln(w, removePausedSetting)
+		}
+	}))
 }

@@ -1,5 +1,5 @@
-// Package recovery plans what highwater finish-recovery does: the token floor, which can never be lowered, and how each
-// sequence continues. It does no I/O.
+// Package recovery has the logic of highwater finish-recovery and highwater resume. A Plan decides, without any I/O, the
+// token floor, which can never be lowered, and how each sequence continues. CarryOut applies it, and Cluster resumes the nodes.
 package recovery
 
 import (

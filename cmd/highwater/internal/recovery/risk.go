@@ -1,15 +1,12 @@
-package main
+package recovery
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
-	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
@@ -18,17 +15,17 @@ import (
 // recoveryCheckTimeout bounds resume's check. A node without a leader takes 5 s to say so.
 const recoveryCheckTimeout = 10 * time.Second
 
-// resumeRisk is the part of resume's result that says why resuming may repeat tokens and values.
-type resumeRisk struct {
+// Risk is the part of resume's result that says why resuming may repeat tokens and values.
+type Risk struct {
 	Warning   string   `json:"recovery_warning,omitzero"`
 	Sequences []string `json:"sequences_at_risk,omitempty"`
 }
 
-// findRisk asks each endpoint in turn whether the recovery is finished. If the cluster grants already, resuming the
+// FindRisk asks each endpoint in turn whether the recovery is finished. If the cluster grants already, resuming the
 // remaining nodes adds no risk.
-func (r *resume) findRisk(ctx context.Context, views []survey.View) resumeRisk {
+func (r Cluster) FindRisk(ctx context.Context, views []survey.View) Risk {
 	if !slices.ContainsFunc(views, func(v survey.View) bool { return len(pausedMembers(v)) > 0 }) {
-		return resumeRisk{}
+		return Risk{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, recoveryCheckTimeout)
 	defer cancel()
@@ -42,9 +39,9 @@ func (r *resume) findRisk(ctx context.Context, views []survey.View) resumeRisk {
 		case err == nil:
 			return risk
 		case errors.Is(err, &lease.Error{Code: lease.CodeForbidden}): // so is resuming
-			return resumeRisk{}
+			return Risk{}
 		case errors.Is(err, &lease.Error{Code: lease.CodeRefused}) && !pausedWhileOneIsDown(v):
-			return resumeRisk{}
+			return Risk{}
 		case errors.Is(err, &lease.Error{Code: lease.CodeNotFound}):
 			err = errors.New("the node is older than v0.6.0")
 		}
@@ -52,7 +49,7 @@ func (r *resume) findRisk(ctx context.Context, views []survey.View) resumeRisk {
 			failure = err
 		}
 	}
-	return resumeRisk{Warning: "cannot check whether a recovery was finished: " + errtext.Explain(failure)}
+	return Risk{Warning: "cannot check whether a recovery was finished: " + errtext.Explain(failure)}
 }
 
 // pausedWhileOneIsDown reports whether the pause may stop grants only because a member is missing. The cluster then
@@ -63,8 +60,8 @@ func pausedWhileOneIsDown(v survey.View) bool {
 		!canGrant(members, func(n wire.Node) bool { return n.Paused })
 }
 
-func (r *resume) riskAt(ctx context.Context, d survey.Destination) (risk resumeRisk, _ error) {
-	c, err := r.nodes().ClientOf(d)
+func (r Cluster) riskAt(ctx context.Context, d survey.Destination) (risk Risk, _ error) {
+	c, err := r.ClientOf(d)
 	if err != nil {
 		return risk, err
 	}
@@ -76,21 +73,9 @@ func (r *resume) riskAt(ctx context.Context, d survey.Destination) (risk resumeR
 	for q, err := range c.Sequences(ctx, "") {
 		if err != nil {
 			risk.Warning += "; cannot list the sequences: " + errtext.Explain(err)
-		} else if !q.Frozen && (q.Start != lease.StartAutomatic || !recovery.FollowsClocks(state, q.Last)) {
+		} else if !q.Frozen && (q.Start != lease.StartAutomatic || !FollowsClocks(state, q.Last)) {
 			risk.Sequences = append(risk.Sequences, q.Name)
 		}
 	}
 	return risk, nil
-}
-
-func (r resumeRisk) text() string {
-	const shown = 50
-	text := r.Warning
-	if n := len(r.Sequences); n > 0 {
-		text += "\nsequences at risk: " + strings.Join(r.Sequences[:min(n, shown)], ", ")
-		if n > shown {
-			text += fmt.Sprintf(", and %d more", n-shown)
-		}
-	}
-	return text
 }

@@ -1,4 +1,4 @@
-package main
+package recovery
 
 import (
 	"context"
@@ -6,13 +6,12 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/client"
-	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
 
-// carryOut can stop at any point: its first step is atomic, and leaves each sequence that needs a start frozen.
-func carryOut(ctx context.Context, c *client.Client, p *recovery.Plan) error {
+// CarryOut can stop at any point: its first step is atomic, and leaves each sequence that needs a start frozen.
+func CarryOut(ctx context.Context, c *client.Client, p *Plan) error {
 	bounded, err := raisePlannedFloor(ctx, c, p)
 	if err != nil {
 		return err
@@ -26,7 +25,7 @@ func carryOut(ctx context.Context, c *client.Client, p *recovery.Plan) error {
 			err = checkRivalStart(ctx, c, s, bounded)
 		}
 		if bad, ok := errors.AsType[*lease.Error](err); ok && bad.LowestStart != 0 {
-			return hint.With(lease.BadRequest("--sequence", "the start of %q %s", s.Name, bad.Detail), recovery.ChooseStart)
+			return hint.With(lease.BadRequest("--sequence", "the start of %q %s", s.Name, bad.Detail), ChooseStart)
 		} else if err != nil {
 			return fmt.Errorf("--sequence %s=%d: %w", s.Name, s.Start, err)
 		}
@@ -35,7 +34,7 @@ func carryOut(ctx context.Context, c *client.Client, p *recovery.Plan) error {
 }
 
 // raisePlannedFloor reports whether the same step has made the cluster refuse any start below the plan's.
-func raisePlannedFloor(ctx context.Context, c *client.Client, p *recovery.Plan) (bounded bool, _ error) {
+func raisePlannedFloor(ctx context.Context, c *client.Client, p *Plan) (bounded bool, _ error) {
 	if !p.RaisesFloor {
 		return false, nil
 	}
@@ -60,7 +59,7 @@ func raisePlannedFloor(ctx context.Context, c *client.Client, p *recovery.Plan) 
 
 // checkRivalStart accepts a sequence that another caller has started first, as an application can without API keys, if
 // its next value is at least the plan's.
-func checkRivalStart(ctx context.Context, c *client.Client, s recovery.Sequence, bounded bool) error {
+func checkRivalStart(ctx context.Context, c *client.Client, s Sequence, bounded bool) error {
 	live, err := c.Sequence(ctx, s.Name)
 	const started = "another caller has just started it at "
 	switch {

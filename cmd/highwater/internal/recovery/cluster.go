@@ -1,0 +1,80 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
+	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/lease"
+)
+
+// survivorStartTimeout is how long finish-recovery --resume waits for a node that has just been started.
+const survivorStartTimeout = time.Minute
+
+// The pauses between two requests that wait for a leader, or for the nodes to poll each other.
+const (
+	leaderInterval = 200 * time.Millisecond
+	pollInterval   = 100 * time.Millisecond
+)
+
+// Cluster is the cluster that is being recovered.
+type Cluster struct {
+	survey.Endpoints
+	// Note shows a message to the operator.
+	Note func(format string, args ...any)
+}
+
+// AwaitLeader replaces views until an endpoint serves or rejects the API key. It leaves errors to the next request.
+func (r Cluster) AwaitLeader(ctx context.Context, views []survey.View) []survey.View {
+	decides := func(v survey.View) bool {
+		return v.Serves() || errors.Is(v.Err, &lease.Error{Code: lease.CodeUnauthenticated})
+	}
+	if !slices.ContainsFunc(views, decides) {
+		r.Note("waiting up to a minute for a leader")
+	}
+	end := time.Now().Add(survivorStartTimeout)
+	for !slices.ContainsFunc(views, decides) && time.Now().Before(end) {
+		select {
+		case <-time.After(leaderInterval):
+		case <-ctx.Done():
+			return views
+		}
+		views = r.AskAll(ctx)
+	}
+	return views
+}
+
+// CheckOneCluster refuses endpoints that belong to several clusters. outcome says what was therefore not done.
+func CheckOneCluster(views []survey.View, outcome string) error {
+	if len(survey.ByCluster(views)) <= 1 {
+		return nil
+	}
+	return hint.With(errors.New("--endpoints: must belong to one cluster; "+outcome),
+		"run highwater status, and see Split brain in docs/incidents.md")
+}
+
+// canGrant reports whether the voters that respond and are not paused are a majority.
+func canGrant(members []wire.Node, paused func(wire.Node) bool) bool {
+	voters, serving := 0, 0
+	for _, n := range members {
+		if n.Role == wire.RoleNonvoter {
+			continue
+		}
+		voters++
+		if n.Healthy && !paused(n) {
+			serving++
+		}
+	}
+	return serving > voters/2
+}
+
+func pausedMembers(v survey.View) []wire.Node {
+	if v.Cluster == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(v.Cluster.Nodes), func(n wire.Node) bool { return !n.Paused })
+}
