@@ -20,3 +20,9 @@ func RejectedCertificate(err error) error {
 	}
 	return nil
 }
+
+// IsExpiry reports whether a peer's alert says that our certificate has expired.
+func IsExpiry(alert *net.OpError) bool {
+	const certificateExpired = tls.AlertError(45) // RFC 8446, section 6
+	return alert.Err.Error() == certificateExpired.Error()
+}

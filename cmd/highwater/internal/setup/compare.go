@@ -98,7 +98,7 @@ func (c *Comparison) judgeFailure(u *Update, forget []string, v survey.View) {
 		c.differs("%s refuses the directory's API keys", name)
 	case otherCA && !slices.Contains(u.Access.Omitted, v.Endpoint):
 		c.differs("%s has a certificate from another CA", name)
-	case rejectsOurs && u.Access.TLS.Cert != "" && !strings.Contains(alert.Error(), "expired"):
+	case rejectsOurs && u.Access.TLS.Cert != "" && !tlserror.IsExpiry(alert):
 		c.differs("%s refuses your client certificate", name)
 	default:
 		// The client reports every failed connection as no-leader, although the cluster may have one.
