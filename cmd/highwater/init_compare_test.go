@@ -13,10 +13,10 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-func TestUpdateWarnsOfAnOldCopyAboveTheCopyCommand(t *testing.T) {
-	t.Parallel()
+// startWithOldCopy runs the node of d, and returns a copy of that directory too.
+func startWithOldCopy(t *testing.T) (d, old clusterDir) {
 	binary := command(t)
-	d, old := newClusterDir(t, onLoopback(t, 1)), clusterDir{t, t.TempDir()}
+	d, old = newClusterDir(t, onLoopback(t, 1)), clusterDir{t, t.TempDir()}
 	with := func(settings, args string) *exec.Cmd {
 		return exec.Command("sh", "-ac", `eval "$1"; exec "$0" `+args, binary,
 			strings.ReplaceAll(d.read(settings), setup.InstallDir, d.path("n1")))
@@ -24,7 +24,12 @@ func TestUpdateWarnsOfAnOldCopyAboveTheCopyCommand(t *testing.T) {
 	must(t, os.CopyFS(old.dir, os.DirFS(d.dir)))
 	testkit.Start(t, with("n1/highwater.env", "serve --audit-log=- --data-dir "+t.TempDir()))
 	testkit.Run(t, with("operator.env", "health --wait 1m"))
+	return d, old
+}
 
+func TestUpdateWarnsOfAnOldCopyAboveTheCopyCommand(t *testing.T) {
+	t.Parallel()
+	d, old := startWithOldCopy(t)
 	d.addKey("newer")
 	if printed := d.init(exitDone, "added newer", "--update"); strings.Contains(printed, "warning") {
 		t.Errorf("adding a key to the current directory printed a warning, want none:\n%s", printed)
@@ -45,6 +50,26 @@ func TestUpdateWarnsOfAnOldCopyAboveTheCopyCommand(t *testing.T) {
 		t.Errorf("the old copy's update printed\n%s\nwant a match of %s", printed, want)
 	}
 	old.unchanged(exitDone, "Nothing changed in", "--update")
+}
+
+func TestUpdateWarnsOfANameThatTheCopyWouldRemove(t *testing.T) {
+	t.Parallel()
+	d, old := startWithOldCopy(t)
+	addName := func(d clusterDir) {
+		t.Helper()
+		if printed := d.init(exitDone, "issued for", "--update", "--name=new.localhost"); strings.Contains(printed, "differ") {
+			t.Errorf("the update that adds the name printed\n%s\nwant no difference", printed)
+		}
+	}
+	addName(d)
+	testkit.Until(t, "the old copy's update warns of the name", func() bool {
+		return strings.Contains(old.unchanged(exitDone, "", "--update"), "n1 has a certificate for new.localhost, which")
+	})
+	d.unchanged(exitDone, "is up to date", "--update")
+	old.edit("n1/highwater.env", `HIGHWATER_TLS_CERT=.*n1.crt`, "${0}.public")
+	old.unchanged(exitDone, "is up to date", "--update")
+	old.edit("n1/highwater.env", `\.public`, "")
+	addName(old)
 }
 
 func TestUpdateSaysThatItCouldNotCompare(t *testing.T) {

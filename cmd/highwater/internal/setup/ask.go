@@ -2,8 +2,12 @@ package setup
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"net/http/httptrace"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
@@ -22,6 +26,12 @@ func AskNodes(ctx context.Context, access Access, endpoints []string) ([]survey.
 		asked.Go(func() {
 			v := &views[i]
 			v.Endpoint = endpoint
+			var served atomic.Pointer[x509.Certificate] // a dial can outlast its request
+			ctx := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{TLSHandshakeDone: func(s tls.ConnectionState, err error) {
+				if err == nil {
+					served.Store(s.PeerCertificates[0])
+				}
+			}})
 			for _, key := range access.APIKeys {
 				config := client.Config{Endpoints: []string{endpoint}, APIKey: key, TLS: trusted, OneAttempt: true}
 				v.Cluster, v.Err = askNode(ctx, config)
@@ -29,6 +39,7 @@ func AskNodes(ctx context.Context, access Access, endpoints []string) ([]survey.
 					break
 				}
 			}
+			v.Certificate = served.Load()
 		})
 	}
 	asked.Wait()

@@ -42,6 +42,7 @@ func (c *configuration) newCertificate(m *member, r Request) ([]file, error) {
 		return nil, err
 	}
 	hosts := union(nil, slices.Concat([]string{m.Host, peerHost}, m.hosts, c.names, r.Names)...)
+	m.nextHosts = hosts
 	certPath, keyPath := c.path(m.ID, m.ID+".crt"), c.path(m.ID, m.ID+".key")
 	_, unusable := textfile.KeyPair(certPath, keyPath) // as after a kill between the two files
 	lacks := func(host string) bool { return !slices.Contains(certs.Hosts(m.cert), host) }

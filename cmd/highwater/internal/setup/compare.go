@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"path"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/certs"
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
@@ -68,6 +70,7 @@ func compareWithNodes(u *Update, forget []string, views []survey.View) (c Compar
 		case !slices.Contains(u.Before.KeyDigests, v.Cluster.KeysDigest):
 			c.differs("%s has other API keys", v.Cluster.Node)
 		}
+		c.compareNames(u, v)
 	}
 	current := currentViews(views)
 	for _, v := range current {
@@ -103,6 +106,28 @@ func (c *Comparison) judgeFailure(u *Update, forget []string, v survey.View) {
 	default:
 		// The client reports every failed connection as no-leader, although the cluster may have one.
 		c.cannotTell("%s: %s", name, strings.TrimPrefix(errtext.Explain(v.Err), "no-leader: no node responded: "))
+	}
+}
+
+// compareNames finds the names that the copy would take from a node's certificate, other than a moved node's old host.
+// A load balancer has its own certificate, and so does a node whose settings name another file.
+func (c *Comparison) compareNames(u *Update, v survey.View) {
+	if v.Certificate == nil {
+		return
+	}
+	for _, m := range u.c.members {
+		if m.ID != u.Before.IDs[v.Endpoint] || path.Base(m.settings.get("TLS_CERT")) != m.ID+".crt" {
+			continue
+		}
+		known := m.nextHosts
+		if m.cert != nil {
+			known = slices.Concat(known, certs.Hosts(m.cert))
+		}
+		for _, name := range certs.Hosts(v.Certificate) {
+			if !slices.Contains(known, name) {
+				c.differs("%s has a certificate for %s, which the directory's lacks", m.ID, name)
+			}
+		}
 	}
 }
 

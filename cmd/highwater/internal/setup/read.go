@@ -28,11 +28,12 @@ type configuration struct {
 // member is a node that has a directory, or is getting one.
 type member struct {
 	Written
-	settings *envFile
-	cert     *x509.Certificate // nil if it has none
-	hosts    []string          // that its next certificate keeps
-	isNew    bool
-	moved    bool
+	settings  *envFile
+	cert      *x509.Certificate // nil if it has none
+	hosts     []string          // that its next certificate keeps
+	nextHosts []string          // all that its certificate needs after the update
+	isNew     bool
+	moved     bool
 }
 
 // peerAddr returns the address of the cluster port, which the user may have put on another network.

@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"crypto/x509"
 	"errors"
 	"slices"
 
@@ -15,6 +16,8 @@ type View struct {
 	Error   string        `json:"error,omitempty"`
 	Cluster *wire.Cluster `json:"cluster,omitempty"`
 	Err     error         `json:"-"` // the cause of Error
+	// Certificate is the one that the destination served, if the caller has recorded it.
+	Certificate *x509.Certificate `json:"-"`
 }
 
 // Serves reports whether the endpoint's own node is healthy and knows a leader.
