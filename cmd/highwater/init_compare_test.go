@@ -72,6 +72,31 @@ func TestUpdateWarnsOfANameThatTheCopyWouldRemove(t *testing.T) {
 	addName(old)
 }
 
+func TestUpdateWithAComputedCAIgnoresAnotherClustersShell(t *testing.T) {
+	t.Parallel()
+	d, old := startWithOldCopy(t)
+	other := newClusterDir(t, onLoopback(t, 1))
+	update := func(shellCA, want string) {
+		t.Helper()
+		cmd := exec.Command(command(t), "init", "--update", "--dir", old.dir)
+		cmd.Env = append(os.Environ(), "HIGHWATER_TLS_CA="+shellCA)
+		if printed, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(printed), want) {
+			t.Errorf("with %s in the shell, the update returned %v and printed\n%s\nwant %q", shellCA, err, printed, want)
+		}
+	}
+	old.update("was world-readable")
+	old.edit("operator.env", `TLS_CA=.*`, "TLS_CA=$$PWD/certs/ca.crt")
+	update(other.path("certs/ca.crt"), "is up to date")
+	update(other.path("n1/ca.crt"), "is up to date")
+
+	// The directory now has another CA than the node. Only a bundle of the user's own excuses that.
+	for _, name := range []string{"certs/ca.crt", "n1/ca.crt", "n1/n1.crt", "n1/n1.key"} {
+		must(t, os.WriteFile(old.path(name), []byte(other.read(name)), 0o600))
+	}
+	update(d.path("certs/ca.crt"), "from another CA")
+	update(d.path("n1/ca.crt"), "is up to date")
+}
+
 func TestUpdateSaysThatItCouldNotCompare(t *testing.T) {
 	t.Parallel()
 	d := newClusterDir(t, onLoopback(t, 1))

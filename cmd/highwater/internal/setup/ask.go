@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/certs"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 )
@@ -19,6 +20,10 @@ func AskNodes(ctx context.Context, access Access, endpoints []string) ([]survey.
 	trusted, err := access.TLS.Load()
 	if err != nil {
 		return nil, err
+	}
+	further, _ := certs.Read(access.shellCA) // a server that needed it is reported below
+	for _, ca := range further {
+		trusted.RootCAs.AddCert(ca)
 	}
 	views := make([]survey.View, len(endpoints))
 	var asked sync.WaitGroup

@@ -35,7 +35,7 @@ func (c *configuration) baseline(trustedCA string) Baseline {
 	for _, keys := range c.authFiles() {
 		b.KeyDigests = union(b.KeyDigests, keys.Digest())
 	}
-	if dir, ok := strings.CutSuffix(filepath.Clean(trustedCA), filepath.Join(certsDir, caFile)); ok && IsCluster(dir) {
+	if isClusterCA(trustedCA) {
 		trusted, _ := certs.Read(trustedCA)
 		own, _ := certs.Read(c.path(certsDir, caFile))
 		if !slices.EqualFunc(trusted, own, (*x509.Certificate).Equal) {
@@ -43,6 +43,12 @@ func (c *configuration) baseline(trustedCA string) Baseline {
 		}
 	}
 	return b
+}
+
+// isClusterCA reports whether path is the CA file of a directory that highwater init wrote.
+func isClusterCA(path string) bool {
+	dir, ok := strings.CutSuffix(filepath.Clean(path), filepath.Join(certsDir, caFile))
+	return ok && IsCluster(dir)
 }
 
 // authFiles returns the auth file and the members' copies, leaving out those that no node could have loaded.

@@ -59,6 +59,8 @@ type Access struct {
 	// Omitted are the Endpoints that the list in operator.env lacks. The user deletes one there to say that an
 	// unrelated server has taken it over.
 	Omitted []string
+	// shellCA is a bundle from the environment, which is trusted in addition to TLS.CA.
+	shellCA string
 }
 
 // Plan works out how to bring the cluster in dir up to date. It writes nothing.
@@ -154,15 +156,22 @@ func (u *Update) readOperator() error {
 		}
 		return clientenv.Get("HIGHWATER_" + name)
 	}
-	if named := value("TLS_CA"); exists(named) {
+	var shellCA string
+	switch named := value("TLS_CA"); {
+	case exists(named) && isLiteral(f.get("TLS_CA")):
 		ca = named
-	} else if named != "" && named[0] != '~' { // as after the directory has moved
+	case exists(named): // but the shell may have sourced another cluster's file
+		if !isClusterCA(named) {
+			shellCA = named
+		}
+	case named != "" && named[0] != '~': // as after the directory has moved
 		c.warn("%s: HIGHWATER_TLS_CA names %s, which does not exist; set it to %s", f.path, named, ca)
 	}
 	u.operator, u.Access = f, Access{
 		Endpoints: union(f.list("ENDPOINTS"), c.urls()...),
 		APIKeys:   union([]string{value("API_KEY")}, c.nodeKeys()...),
 		Omitted:   omitted,
+		shellCA:   shellCA,
 		TLS: clientenv.TLSFiles{
 			Cert: value("TLS_CERT"), Key: value("TLS_KEY"), CA: ca,
 			Flags: [3]string{"HIGHWATER_TLS_CERT", "HIGHWATER_TLS_KEY", "HIGHWATER_TLS_CA"},
