@@ -15,11 +15,11 @@ func TestUpdateLeavesNoSecretWorldReadable(t *testing.T) {
 			must(t, os.Chmod(d.path(name), 0o664))
 		}
 		must(t, os.Chmod(d.path("keys"), 0o640))
-		if printed := d.update("now has mode 0600", args...); !strings.Contains(printed, "never commit") {
+		if printed := d.update("now has mode 0660", args...); !strings.Contains(printed, "never commit") {
 			t.Errorf("the update printed\n%s\nwant a warning against committing secrets", printed)
 		}
 		for name := range filesBelow(t, d.dir) {
-			want := os.FileMode(0o600)
+			want := os.FileMode(0o660)
 			if name == "keys" {
 				want = 0o640
 			} else if strings.HasSuffix(name, ".crt") || name == ".init.lock" {

@@ -81,3 +81,22 @@ func TestServeCheckFindsEachFileOfAnotherUser(t *testing.T) {
 		must(t, os.Chown(path, user, user))
 	}
 }
+
+func TestColleaguesTakeTurnsToUpdateTheirGroupsDirectory(t *testing.T) {
+	t.Parallel()
+	testkit.Requires(t, "install")
+	if os.Geteuid() != 0 {
+		t.Skip("requires root, to run as another user")
+	}
+	d, program := newClusterDir(t, onLoopback(t, 1)), filepath.Join(t.TempDir(), "highwater")
+	testkit.Run(t, exec.Command("sh", "-ec", `install "$0" "$1"; cd "$2"; chmod 755 ..
+		chown -R 65531:65530 .; chmod -R g=u,o=rX .; chmod 770 .`, command(t), program, d.dir))
+	for _, user := range []uint32{65531, 65532, 65531} {
+		cmd := exec.Command(program, "init", "--dir", d.dir, "--update", "--renew")
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: user, Gid: user, Groups: []uint32{65530}}}
+		testkit.Run(t, cmd)
+		if got := strings.TrimSpace(testkit.Run(t, exec.Command("stat", "-c", "%g %a", d.path("n1/n1.key")))); got != "65530 660" {
+			t.Fatalf("after an update by user %d, the TLS key has the group and mode %s, want 65530 660", user, got)
+		}
+	}
+}

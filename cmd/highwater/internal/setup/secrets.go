@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -28,16 +29,19 @@ func isWorldReadable(path string) bool {
 	return platform.Unix && err == nil && info.Mode().IsRegular() && info.Mode()&0o004 != 0
 }
 
-// protectSecrets makes world-readable secrets private. Git keeps no modes, and the copy would carry those of a clone to
-// the machines. A failure is only a warning, because the directory may be read-only.
+// protectSecrets removes the world's access to secrets. Git keeps no modes, and the copy would carry those of a clone to
+// the machines. The group's access stays, because a team may share the directory.
+// A failure is only a warning, because the directory may be read-only.
 func (u *Update) protectSecrets() {
-	const what = "was world-readable, now has mode 0600"
 	for _, path := range u.c.secretFiles() {
-		if !isWorldReadable(path) {
+		info, err := os.Stat(path)
+		if err != nil || !isWorldReadable(path) {
 			continue
 		}
+		mode := info.Mode().Perm() &^ 0o007
+		what := fmt.Sprintf("was world-readable, now has mode %04o", mode)
 		u.Warnings = union(u.Warnings, u.c.dir+" had world-readable secrets, as after git clone; never commit them in clear text")
-		if os.Chmod(path, 0o600) != nil || isWorldReadable(path) { // some file systems ignore modes
+		if os.Chmod(path, mode) != nil || isWorldReadable(path) { // some file systems ignore modes
 			u.Warnings = append(u.Warnings, "cannot change the mode of "+path+", so it stays world-readable, and so would a copy")
 		} else if i := slices.IndexFunc(u.Changes, func(c Change) bool { return c.Path == path }); i >= 0 {
 			u.Changes[i].What += "; " + what

@@ -87,11 +87,15 @@ func (f file) createAt(path string) error {
 }
 
 // keepOwner gives f the owner of the file at old, so that a node that runs in place can read what root has updated.
+// Other users can keep only the group, through which their colleagues read the file.
 func keepOwner(f *os.File, old string) error {
+	uid, gid, err := platform.Owner(old)
 	if os.Geteuid() != 0 {
+		if err == nil {
+			_ = f.Chown(-1, gid) // fails unless the user is a member
+		}
 		return nil
 	}
-	uid, gid, err := platform.Owner(old)
 	if err != nil {
 		return err
 	}
