@@ -1,5 +1,4 @@
-# The README's commands, go vet and govulncheck. CONTRIBUTING.md describes the other tests, which need root and database
-# servers.
+# The README's commands, go vet, govulncheck, and CI's part of three stages. CONTRIBUTING.md describes the other tests.
 name: Test
 
 on:
@@ -25,3 +24,36 @@ jobs:
       - run: go test -short ./...
       - run: go vet ./...
       - run: go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./...
+
+  raft:
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [cluster, simulation]
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # tests build earlier releases
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - run: scripts/test-all --ci ${{ matrix.stage }}
+
+  postgres:
+    runs-on: ubuntu-latest
+    container:
+      image: golang:1.26-bookworm # the tests expect Debian's servers
+      options: --init # reaps the servers that tests kill
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: apt-get update
+      - run: apt-get install -y --no-install-recommends postgresql postgresql-15-partman pgbouncer mariadb-server procps
+      - run: useradd --create-home tester && chown -R tester .
+      - run: runuser -u tester -- scripts/test-all --ci --no-install postgres
