@@ -11,6 +11,8 @@ import signal
 import sqlite3
 import sys
 import threading
+import time
+import traceback
 import warnings
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, nullcontext, suppress
@@ -73,6 +75,15 @@ def on_signal(*_: object) -> None:
         raise TimeLimit
 
 
+def interrupt(thread: int) -> None:
+    """Let PyMySQL begin to wait first. As the manual says, an earlier signal makes it lose count of its responses."""
+    while True:
+        calls = [frame.f_code for frame, _ in traceback.walk_stack(sys._current_frames()[thread])]
+        if any(call.co_name == "readinto" for call in calls) or all("pymysql" not in c.co_filename for c in calls):
+            return signal.pthread_kill(thread, signal.SIGUSR1)
+        time.sleep(0.001)
+
+
 def respond(*words: str) -> None:
     os.write(1, " ".join(words).encode() + b"\n")  # in one piece, because two threads respond
 
@@ -94,7 +105,7 @@ def cancellable() -> Iterator[None]:
     if task:
         cancellers.append(partial(task.get_loop().call_soon_threadsafe, lambda: cancellers and task.cancel()))
     else:
-        cancellers.append(partial(signal.pthread_kill, threading.get_ident(), signal.SIGUSR1))
+        cancellers.append(partial(interrupt, threading.get_ident()))
     try:
         yield
     finally:
