@@ -71,6 +71,25 @@ class Outcomes(unittest.TestCase):
                     with writer.fenced(writer.take_over()):
                         writer.pay(1)
 
+    def test_a_commit_is_judged_wherever_the_driver_keeps_the_code(self) -> None:
+        def connector(errno: int) -> Exception:  # as MariaDB's reports it
+            error = MySQLdb.OperationalError("failed")
+            error.errno, error.sqlstate = errno, "HY000"
+            return error
+
+        def pg8000(sqlstate: str) -> Exception:
+            return MySQLdb.OperationalError({"S": "ERROR", "C": sqlstate})
+
+        for error, is_refusal in (
+            (connector(2026), False), (connector(1205), True), (pg8000("57P01"), False), (pg8000("40001"), True),
+        ):
+            with self.subTest((error, is_refusal)), ExitStack() as stack:
+                writer = mysqlclient(stack, "mysql")
+                writer.target.commit = mock.Mock(side_effect=error)
+                with self.assertRaises(MySQLdb.OperationalError if is_refusal else highwater.OutcomeUnknown):
+                    with writer.fenced(writer.take_over()):
+                        writer.pay(1)
+
     def test_django_saves_the_block_after_an_interrupted_commit(self) -> None:
         def commit(driver: Any) -> None:
             driver.pgconn.send_query(b"COMMIT")

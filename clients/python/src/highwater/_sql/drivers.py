@@ -41,7 +41,13 @@ def code(error: BaseException) -> str:
 
 def refuses_commit(error: BaseException) -> bool:
     """Report whether the error of a COMMIT is the server's refusal. After any other, the commit may have succeeded."""
-    return bool(_SERVER_CODE.fullmatch(code(error))) and not _NO_VERDICT.fullmatch(code(error))
+    found = code(error)
+    for cause in _causes(error):
+        if cause.args and isinstance(cause.args[0], dict):  # pg8000 passes on the fields of the server's error
+            found = str(cause.args[0].get("C", found))
+        elif getattr(cause, "sqlstate", None) and (number := getattr(cause, "errno", None)):
+            found = str(number)  # MariaDB's connector also gives its own errors a SQLSTATE
+    return bool(_SERVER_CODE.fullmatch(found)) and not _NO_VERDICT.fullmatch(found)
 
 
 def hint(error: BaseException) -> str:
