@@ -158,6 +158,9 @@ func (p *Proxy) handle(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer release()
+	if _, found := proxyPassword(r); found {
+		w = metadataWriter{w}
+	}
 	if resource == "" {
 		p.backend.ServeHTTP(w, r.WithContext(new(exchange).context(r.Context())))
 		return nil

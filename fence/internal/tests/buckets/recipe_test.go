@@ -126,6 +126,15 @@ token, report = os.environ["FENCING_TOKEN"], open("out/report.csv", "rb").read()
 		`+testkit.BlockWith(t, page, "java", "S3Client")+"}}"))
 }
 
+func TestMetadataReadsAsItWasWritten(t *testing.T) {
+	s := newGuardedSite(t)
+	s.startProxy(t, "")
+	s.run(t, "FENCING_TOKEN=1; "+aws+"s3api put-object --bucket exports --key a --metadata mtime=7")
+	if got := s.run(t, "FENCING_TOKEN=1; "+aws+"s3api head-object --bucket exports --key a --query Metadata.mtime"); got != `"7"` {
+		t.Errorf(`head-object gave the metadata %s, want "7"`, got)
+	}
+}
+
 func TestBulkDeleteNeedsALeaseOnTheWholeBucket(t *testing.T) {
 	s := newGuardedSite(t)
 	kept := s.generate(t, "out", map[string]int{"a/kept": 10})
