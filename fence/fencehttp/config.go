@@ -7,8 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/highwater/highwater/fence/fencehttp/internal/rules"
 	"github.com/highwater/highwater/lease"
@@ -42,6 +43,8 @@ type Config struct {
 	//   - an empty segment other than the last, and . or .. between slashes or backslashes;
 	//   - an encoded slash, a control character and invalid UTF-8;
 	//   - a + that is not written as %2B, if a space in its place would select another resource.
+	//
+	// It also rejects S3's bulk delete, a POST with ?delete, if its path has more than one segment.
 	LiteralPaths bool
 	// TLS, if set, makes [Proxy.Serve] serve HTTP/1.1 over TLS.
 	TLS *tls.Config
