@@ -66,7 +66,7 @@ func (l *rejectionLog) takeLine(code lease.Code) (omitted int, ok bool) {
 // logRejection leaves out the query, which can hold a signature, and another host's path, which can be a secret.
 func (p *Proxy) logRejection(r *http.Request, e *lease.Error) {
 	fields := []any{"client", r.RemoteAddr, "method", loggable(r.Method)}
-	if !p.isForAnotherHost(r) {
+	if !p.isForAnotherHost(r) && (r.URL.Host == "" || address(r.URL) == address(p.target)) {
 		fields = append(fields, "path", loggable(r.URL.EscapedPath()))
 	}
 	p.rejections.add(e, fields...)
