@@ -52,16 +52,16 @@ func (c *untrustedCampaign) allowed(last member.Entry) bool {
 // termMayEndAt reports whether a candidate need not wait for any log that ends in the same term as its own. That term's
 // leader may be unable to win, but it must report what it has committed. Both of these must hold:
 //
-//   - The candidate has all of that, so it lacks nothing that was acknowledged.
-//   - It has no more, or a majority of the voters has the rest too. Any successor then inherited those entries, and
-//     cannot have issued their tokens for other requests.
+//   - The candidate has all of that, and all that the leader may still commit, so it lacks nothing that a client gets.
+//   - It has only committed entries, or a majority of the voters has the rest too. Any successor then inherited those
+//     entries, and cannot have issued their tokens for other requests.
 func termMayEndAt(last member.Entry, others map[string]peer.Status, voters int) bool {
 	copies, uncommitted := 1, uint64(0)
 	for _, s := range others {
 		if s.LastEntry.Term == last.Term && s.LastEntry.Index >= last.Index {
 			copies++
 		}
-		if s.FirstUncommitted.Term == last.Term {
+		if s.FirstUncommitted.Term == last.Term && s.MayCommit <= last.Index {
 			uncommitted = s.FirstUncommitted.Index
 		}
 	}

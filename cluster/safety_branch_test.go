@@ -457,6 +457,47 @@ func testFormerLeaderThatCannotWin(t *testing.T, size int, stalled, replicated b
 	}
 }
 
+// The followers' responses reach the leader while its disk stalls, and the followers are then restored.
+func TestRestoredFollowersWaitForWhatAStalledLeaderMayStillCommit(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := startCluster(t, 3, productionDefaults)
+		defer c.stopAll()
+		old := c.leader()
+		name, followers := old.cfg.NodeID, c.others(old.cfg.NodeID)
+		c.issue(old, 1)
+		time.Sleep(20 * time.Millisecond) // for the slower follower
+		before, restore := old.store.LastEntry(), c.snapshotVolumes(followers...)
+		for _, f := range followers {
+			c.net.drop(f, name)
+		}
+		go old.Acquire(c.context(), acquire("job", "A", time.Hour))
+		c.eventually("the request is replicated", func() bool {
+			return old.store.LastEntry() != before && c.node(followers[0]).store.LastEntry() == old.store.LastEntry()
+		})
+		if got, want := old.transport.MayCommit(), old.store.LastEntry().Index; got != want {
+			t.Errorf("with the responses in flight, MayCommit() = %d, want %d", got, want)
+		}
+		c.slowDisk(name, func() time.Duration { return time.Hour })
+		defer c.slowDisk(name, nil)
+		old.raft.Load().Barrier(0) // the write that stalls
+		time.Sleep(time.Millisecond)
+		for _, f := range followers {
+			c.net.heal(name, f)
+		}
+		time.Sleep(20 * time.Millisecond)
+		restore()
+		for _, f := range followers {
+			c.start(f)
+		}
+		time.Sleep(4 * time.Second)
+		for _, f := range followers {
+			if last := c.node(f).store.LastEntry(); last.Term != before.Term {
+				t.Errorf("the log of %s ends at %v, want no new term without A's grant", f, last)
+			}
+		}
+	})
+}
+
 func TestTermMayEndOnlyWhereNothingIsLostOrRepeated(t *testing.T) {
 	at := func(index uint64) member.Entry { return member.Entry{Index: index, Term: 5} }
 	for name, c := range map[string]struct {

@@ -219,6 +219,7 @@ func (n *Node) addStatus(s *peer.Status) {
 		return
 	}
 	s.Term, s.LastIndex, s.CommitIndex = r.CurrentTerm(), r.LastIndex(), r.CommitIndex()
+	s.MayCommit = n.transport.MayCommit() // first, because the commit index is final only after a step-down
 	s.WouldDiscard, s.FirstUncommitted = n.transport.WouldDiscard(), n.transport.FirstUncommitted()
 	if l.self {
 		s.Role, s.Withheld = peer.RoleLeader, n.preference.withheld.Load()

@@ -62,8 +62,10 @@ type Status struct {
 	// FirstUncommitted is the first entry that this process appended as a leader, and has not committed. v0.11.0 and older
 	// report none.
 	FirstUncommitted member.Entry `json:"first_uncommitted,omitzero"`
-	Healthy          bool         `json:"healthy,omitempty"`
-	Reason           string       `json:"reason,omitempty"` // why it is unhealthy, or a warning
+	// MayCommit is the index up to which it could still commit without a further request, or 0 once it has stepped down.
+	MayCommit uint64 `json:"may_commit,omitzero"`
+	Healthy   bool   `json:"healthy,omitempty"`
+	Reason    string `json:"reason,omitempty"` // why it is unhealthy, or a warning
 	// OwnReason and ClusterWarning are the parts of Reason, if it has a warning about the whole cluster. v0.6.0 and
 	// older report neither.
 	OwnReason      string `json:"own_reason,omitempty"`

@@ -74,6 +74,28 @@ func (f *follower) accepted(req *raft.AppendEntriesRequest, to *process) {
 	}
 }
 
+// MayCommit returns the highest index that a follower has acknowledged to this leader or has in flight on its stream, or 0
+// if this node does not lead. Raft counts those responses once a stalled write returns, even if their senders have been
+// restored since. Raft must be running.
+func (t *Transport) MayCommit() (index uint64) {
+	term := t.raft().CurrentTerm()
+	if t.checkTerm(term) != nil {
+		return 0
+	}
+	for _, value := range t.followers.Range {
+		f := value.(*follower)
+		f.mu.Lock()
+		if f.term == term {
+			index = max(index, f.counted)
+		}
+		if s := f.stream; s != nil && s.serves(s.addr, term) {
+			index = max(index, s.sent)
+		}
+		f.mu.Unlock()
+	}
+	return index
+}
+
 // AppendEntries implements raft.Transport.
 func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress,
 	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
