@@ -89,7 +89,7 @@ func TestColleaguesTakeTurnsToUpdateTheirGroupsDirectory(t *testing.T) {
 		t.Skip("requires root, to run as another user")
 	}
 	d, program := newClusterDir(t, onLoopback(t, 1)), filepath.Join(t.TempDir(), "highwater")
-	testkit.Run(t, exec.Command("sh", "-ec", `install "$0" "$1"; cd "$2"; chmod 755 ..
+	testkit.Run(t, exec.Command("sh", "-ec", `install "$0" "$1"; cd "$2"; chmod 755 ..; rm .init.lock
 		chown -R 65531:65530 .; chmod -R g=u,o=rX .; chmod 770 .`, command(t), program, d.dir))
 	for _, user := range []uint32{65531, 65532, 65531} {
 		cmd := exec.Command(program, "init", "--dir", d.dir, "--update", "--renew")
