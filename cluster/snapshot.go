@@ -40,7 +40,7 @@ type snapshotter struct {
 	lastSize   atomic.Int64 // bytes in the last snapshot
 	catchingUp atomic.Bool  // a follower may still need the log after a snapshot that it was sent
 	wake       task.Signal
-	counted    uint64 // the index of the last call of countSegments
+	counted    atomic.Uint64 // the index of the last call of countSegments
 }
 
 // applied counts an entry of size bytes.
@@ -56,8 +56,7 @@ func (s *snapshotter) applied(o fsm.Outcome, size int) {
 // countSegments counts the short segments before an applied entry, which a snapshot can now free. The replay after a
 // restart counts them again.
 func (s *snapshotter) countSegments(index uint64) {
-	s.add(int64(s.node.store.ShortSegments(s.counted, index)) * shortSegmentWeight)
-	s.counted = index
+	s.add(int64(s.node.store.ShortSegments(s.counted.Swap(index), index)) * shortSegmentWeight)
 }
 
 func (s *snapshotter) add(size int64) {
