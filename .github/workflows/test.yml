@@ -19,7 +19,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x
+          check-latest: true
       - run: go run ./examples/invoice-worker
       - run: go test -short ./...
       - run: go vet ./...
@@ -39,7 +40,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x
+          check-latest: true
       - run: scripts/test-all --ci ${{ matrix.stage }}
 
   postgres:
