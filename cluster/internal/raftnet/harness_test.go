@@ -35,6 +35,7 @@ type seed struct {
 	dial      func(ctx context.Context, addr string) (net.Conn, error)
 
 	beforeWrite atomic.Pointer[func()] // called once, before the next write
+	patient     atomic.Bool            // see seedConn
 
 	st  *storage.Store
 	net *peer.Network
@@ -43,10 +44,31 @@ type seed struct {
 func newSeeds(t testing.TB, ids ...string) (seeds []*seed) {
 	for i, id := range ids {
 		s := &seed{t: t, id: id, dir: t.TempDir(), addr: testkit.FreeAddr(t), kind: bothKinds[i%2]}
+		s.dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+			if err != nil {
+				return nil, err
+			}
+			return seedConn{conn, s}, nil
+		}
 		t.Cleanup(s.stop)
 		seeds = append(seeds, s)
 	}
 	return seeds
+}
+
+// seedConn extends the deadlines of a patient seed. A busy machine can need longer than rpcTimeout for a response. Raft
+// then retries, but a test that plays a member sends each request only once.
+type seedConn struct {
+	net.Conn
+	seed *seed
+}
+
+func (c seedConn) SetDeadline(deadline time.Time) error {
+	if c.seed.patient.Load() && deadline.After(time.Now()) {
+		deadline = deadline.Add(nodetest.Timeout)
+	}
+	return c.Conn.SetDeadline(deadline)
 }
 
 func (s *seed) start() {
@@ -328,6 +350,7 @@ type fakeLeader struct {
 	follower  *raftNode
 	transport *Transport
 	header    raft.RPCHeader
+	seed      *seed
 }
 
 // newFollower starts n1 of three, of which n2 is the test.
@@ -351,9 +374,10 @@ func newFollowerOfTwo(t *testing.T) (f *raftNode, n2, n3 *fakeLeader) {
 
 // impersonate lets the test speak for a member that runs no Raft.
 func impersonate(t *testing.T, s *seed, follower *raftNode) *fakeLeader {
+	s.patient.Store(true)
 	transport := New(s.net, s.st, noRaft, time.Second, hclog.NewNullLogger())
 	t.Cleanup(func() { transport.Close() })
-	return &fakeLeader{t, follower, transport, transport.header()}
+	return &fakeLeader{t, follower, transport, transport.header(), s}
 }
 
 // serve passes the member's incoming RPCs to handle until the test ends.

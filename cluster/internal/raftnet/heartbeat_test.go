@@ -17,6 +17,7 @@ func TestTermNeverFalls(t *testing.T) {
 	acknowledged := make(chan bool, 1)
 	go func() { acknowledged <- leader.send(&raft.AppendEntriesRequest{Term: 11}) }()
 	<-blocked
+	candidate.seed.patient.Store(false)
 	if candidate.requestVote(12) { // must time out
 		t.Error("voted while another goroutine was changing the term")
 	}
