@@ -172,7 +172,8 @@ case "$*" in
   *" vet "*) echo "vetted $2" ;;
 esac`)
 	s.write("scripts/new", "#!/bin/sh\n")
-	s.write("kube/go.mod", "module kube\n")
+	s.write("kube/go.mod", "require github.com/highwater/highwater v0.1.0\n")
+	s.write("internal/testkit/testbin/testbin.go", `var Releases = []string{"f211aba", "latest"}`+"\n")
 	s.git("tag f211aba") // the stage checks the scripts that are newer
 	commit := func(path string) {
 		s.write(path, "changed\n")
@@ -187,19 +188,19 @@ esac`)
 		}
 	}
 	commit("kube/a.go")
-	want("after a change in the last commit", "--ci lint", true)
+	want("without the release in the history", "--ci lint", true)
+	s.git("tag latest")
+	s.write("kube/go.mod", "require github.com/highwater/highwater v0.2.0\n")
 	commit("client/a.go")
-	want("after a change elsewhere", "--ci lint", false)
+	want("after a release and a change elsewhere", "--ci lint", false)
 	if out, _ := s.testAll("kubernetes"); !strings.Contains(out, "vetted kube/") { // the sandbox lacks the rest of that stage
 		t.Errorf("test-all kubernetes did not lint kube:\n%s", out)
 	}
-	s.git("switch -c work")
+	s.write("kube/b.go", "package kube\n")
+	want("with an untracked file", "--ci lint", true)
 	commit("kube/b.go")
 	commit("client/b.go")
-	want("after an earlier change on the branch", "--ci lint", true)
-	s.git("switch main")
-	s.write("kube/new.go", "package kube\n")
-	want("with an untracked file", "--ci lint", true)
+	want("after a change before main's last commit", "--ci lint", true)
 }
 
 func TestContributingIndexesEveryScript(t *testing.T) {
