@@ -18,7 +18,6 @@ const (
 	excuseClockWarning    excuse = "clock-warning"
 	excuseClockUndetected excuse = "clock-undetected"
 	excuseOldLeaderExited excuse = "old-leader-exited"
-	excuseOldLeaderLost   excuse = "old-leader-lost"
 	excuseWrongLeader     excuse = "wrong-leader"
 	excuseReplacedLog     excuse = "replaced-log"
 	excuseNoQuorum        excuse = "no-quorum"
@@ -28,8 +27,7 @@ const (
 
 var allExcuses = []excuse{
 	excuseNewerDataDown, excuseNewerDataHidden, excuseLateCommit, excuseClockWarning, excuseClockUndetected,
-	excuseOldLeaderExited, excuseOldLeaderLost, excuseWrongLeader, excuseReplacedLog, excuseNoQuorum,
-	excuseLongElection, excusePriorityWait,
+	excuseOldLeaderExited, excuseWrongLeader, excuseReplacedLog, excuseNoQuorum, excuseLongElection, excusePriorityWait,
 }
 
 // excuse records that the run has used an excuse.

@@ -35,17 +35,13 @@ type ledger struct {
 	started []*process
 	// reachable are processes that restored nodes must not outvote, if they have every acknowledged entry.
 	reachable []*process
-	// awaited is a former leader for which the nodes in awaitedBy must wait, at least until awaitedUntil.
-	awaited      *process
-	awaitedBy    []string
-	awaitedUntil time.Time
 }
 
 // election is the start of a term.
 type election struct {
-	process *process            // the winner
-	at      int64               // on the history's clock; the terms of two branches do not show their order
-	unable  map[*process]excuse // former leaders that may have had no chance to win instead
+	process *process          // the winner
+	at      int64             // on the history's clock; the terms of two branches do not show their order
+	exited  map[*process]bool // former leaders that had no chance to win instead
 }
 
 // entryID includes the data, because restored nodes can use an index and a term again.
@@ -284,8 +280,7 @@ func (l *ledger) lossExcuse(leader *process, last, e *ledgerEntry) excuse {
 }
 
 // inheritanceExcuse returns "" unless the branch of e has committed requests that the branch of last had overruled, because
-// the process that appended them could not lead next. Only that process could have discarded them, so they can repeat
-// tokens.
+// the process that appended them had exited. Only that process could have discarded them, so they can repeat tokens.
 func (l *ledger) inheritanceExcuse(last, e *ledgerEntry) excuse {
 	for next := e.term; e != nil && e.previous != nil; e = e.previous {
 		old := e.previous
@@ -299,42 +294,26 @@ func (l *ledger) inheritanceExcuse(last, e *ledgerEntry) excuse {
 			break
 		}
 		issued := old.info.LastToken > old.parent.info.LastToken || old.info.Keys > old.parent.info.Keys
-		x := l.leaders[next].unable[l.leaders[old.term].process]
-		if x != "" && issued && old.acknowledged == 0 && old.term < min(next, last.term) {
-			return x
+		exited := l.leaders[next].exited[l.leaders[old.term].process]
+		if exited && issued && old.acknowledged == 0 && old.term < min(next, last.term) {
+			return excuseOldLeaderExited
 		}
 	}
 	return ""
 }
 
-// noteLeader records the process that appends a term's entries, and the former leaders that it may pass over: those that
-// have exited and, with five nodes, those that a fault may have kept from winning.
+// noteLeader records the process that appends a term's entries, and the former leaders that have exited.
 func (l *ledger) noteLeader(p *process, term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.leaders[term].process == p {
 		return
 	}
-	unable := map[*process]excuse{}
+	exited := map[*process]bool{}
 	for _, e := range l.leaders {
-		old := e.process
-		awaited := old == l.awaited && slices.Contains(l.awaitedBy, p.name) && time.Now().Before(l.awaitedUntil)
-		switch {
-		case old == p:
-		case !old.alive():
-			unable[old] = excuseOldLeaderExited
-		case l.search.Nodes > 3 && !awaited:
-			unable[old] = excuseOldLeaderLost
-		}
+		exited[e.process] = e.process != p && !e.process.alive()
 	}
-	l.leaders[term] = election{p, sinceEpoch(), unable}
-}
-
-// setAwaited records that some nodes can campaign from now on, and that no fault hides a former leader from them.
-func (l *ledger) setAwaited(p *process, by []string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.awaited, l.awaitedBy, l.awaitedUntil = p, by, time.Now().Add(maxDeference)
+	l.leaders[term] = election{p, sinceEpoch(), exited}
 }
 
 func (l *ledger) onMajority(e *ledgerEntry) bool {

@@ -157,7 +157,6 @@ func (s *search) suspendLeader() {
 	s.boot(majority[:first])
 	s.note("resume %v", away)
 	s.partition(away, false)
-	s.ledger.setAwaited(old, away)
 	if r.chance(0.3) {
 		s.faultTransfer(s.slot(majority[0]))
 	}
