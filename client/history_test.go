@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -10,10 +11,11 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
-var historySeeds = flag.Uint64("history-seeds", 8, "the number of histories of faults for each kind of endpoint")
+var historySeeds = flag.Uint64("history-seeds", 0, "the number of histories of faults for each kind of endpoint; 0 uses the tier's")
 
 var allNodes = []int{0, 1, 2}
 
@@ -117,7 +119,7 @@ func eachHistory(t *testing.T, test func(*history)) {
 		"list": {list: true}, "name": {}, "balancer": {balancers: 1}, "balancer with three addresses": {balancers: 3},
 	} {
 		bubble(t, name+"/new client", func(t *testing.T) { test(newHistory(t, front, 0)) })
-		for seed := range *historySeeds {
+		for seed := range cmp.Or(*historySeeds, testkit.ByTier[uint64](1, 3, 8)) {
 			bubble(t, fmt.Sprint(name, "/seed ", seed), func(t *testing.T) {
 				h := newHistory(t, front, seed)
 				h.live(1 + h.random.IntN(4))

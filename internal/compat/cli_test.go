@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
@@ -39,7 +40,7 @@ func addFlags(t *testing.T, f facts, binary, command string) string {
 
 func TestFlagsAndVariablesAreKept(t *testing.T) {
 	t.Parallel()
-	testbin.EachRelease(t, testFlagsAndVariablesAreKept)
+	testbin.EachRelease(t, testkit.Ends(testbin.Releases), testFlagsAndVariablesAreKept)
 }
 
 func testFlagsAndVariablesAreKept(t *testing.T, _, old string) {
@@ -132,7 +133,7 @@ func runScript(t *testing.T, old, cli, node string) facts {
 
 func TestExitCodesAndJSONOutputAreKept(t *testing.T) {
 	t.Parallel()
-	testbin.EachRelease(t, testExitCodesAndJSONOutputAreKept)
+	testbin.EachRelease(t, testkit.Ends(testbin.Releases), testExitCodesAndJSONOutputAreKept)
 }
 
 func testExitCodesAndJSONOutputAreKept(t *testing.T, commit, old string) {

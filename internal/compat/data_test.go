@@ -77,7 +77,7 @@ func wantAbove(t *testing.T, got, earlier string) {
 
 func TestReleasedDataDirectoryOpensIntact(t *testing.T) {
 	t.Parallel()
-	testbin.EachRelease(t, testReleasedDataDirectoryOpensIntact)
+	testbin.EachRelease(t, testbin.Releases, testReleasedDataDirectoryOpensIntact)
 }
 
 func testReleasedDataDirectoryOpensIntact(t *testing.T, commit, old string) {

@@ -17,7 +17,7 @@ import (
 // httpapi hold the server to its document.
 func TestRoutesAndFieldsAreKept(t *testing.T) {
 	t.Parallel()
-	testbin.EachRelease(t, testRoutesAndFieldsAreKept)
+	testbin.EachRelease(t, testbin.Releases, testRoutesAndFieldsAreKept)
 }
 
 func testRoutesAndFieldsAreKept(t *testing.T, _, old string) {

@@ -18,3 +18,9 @@ func Cases[K comparable, V any](all map[K]V, inCI ...K) map[K]V {
 
 // First is [Cases] for a list, of which CI runs the first inCI.
 func First[T any](inCI int, all []T) []T { return ByTier(all[:1], all[:inCI], all) }
+
+// Ends selects from a list of two or more. The slow tier runs them all, and the others only the first and the last.
+func Ends[T any](all []T) []T {
+	ends := []T{all[0], all[len(all)-1]}
+	return ByTier(ends, ends, all)
+}

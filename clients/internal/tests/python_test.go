@@ -3,6 +3,8 @@
 package tests
 
 import (
+	"cmp"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -47,7 +49,8 @@ func TestPythonTransactionsMatchTheLibrarysOwn(t *testing.T) {
 func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {
 	t.Parallel()
 	releases := testkit.ByTier("", "", "3a977b4 705c7e0 be07ee1 bc50949 c39e614 5a944da 4281ba7 d2492c0 1937033") // whose clients run the same programs
-	unittest(t, append(pythonDatabases(t), "PROGRAM_RELEASES="+releases), "test_equivalence")
+	count := cmp.Or(os.Getenv("PROGRAM_COUNT"), testkit.ByTier("4", "4", "12"))
+	unittest(t, append(pythonDatabases(t), "PROGRAM_COUNT="+count, "PROGRAM_RELEASES="+releases), "test_equivalence")
 }
 
 func TestPythonStrictModeRefusesWhatItCannotKnow(t *testing.T) {

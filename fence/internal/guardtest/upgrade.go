@@ -46,18 +46,9 @@ func CheckUpgrade(t *testing.T, released, target string, env []string, write fun
 }
 
 // Releases returns the commits of the releases to test. CI has only the oldest and the newest.
-func Releases() []string {
-	all := testbin.Releases
-	ends := []string{all[0], all[len(all)-1]}
-	return testkit.ByTier(ends, ends, all)
-}
+func Releases() []string { return testkit.Ends(testbin.Releases) }
 
 // EachRelease runs test as a parallel subtest with the commit and binary of each of [Releases].
 func EachRelease(t *testing.T, test func(t *testing.T, commit, binary string)) {
-	for _, commit := range Releases() {
-		t.Run(commit, func(t *testing.T) {
-			t.Parallel()
-			test(t, commit, testbin.ReleasedAt(t, commit))
-		})
-	}
+	testbin.EachRelease(t, Releases(), test)
 }

@@ -58,9 +58,9 @@ func Released(t testing.TB) string {
 	return ReleasedAt(t, Release)
 }
 
-// EachRelease runs test as a parallel subtest for each of [Releases], with its commit and binary.
-func EachRelease(t *testing.T, test func(t *testing.T, commit, binary string)) {
-	for _, commit := range Releases {
+// EachRelease runs test as a parallel subtest for each of the commits, with its binary.
+func EachRelease(t *testing.T, commits []string, test func(t *testing.T, commit, binary string)) {
+	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			test(t, commit, ReleasedAt(t, commit))
