@@ -108,8 +108,8 @@ func major(conn *pgx.Conn) (version int) {
 	return version
 }
 
-// database belongs to one test. Such tests run in parallel, unless they restart the server or change a role's
-// server-wide permissions.
+// database belongs to one test. Such tests run in parallel, unless they restart the server, change a role's
+// server-wide permissions, or need more than their sixth of the server's 100 connections.
 type database struct {
 	t     testing.TB
 	name  string
