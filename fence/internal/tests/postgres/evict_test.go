@@ -69,7 +69,7 @@ func (d *database) wantEvictions(n int) {
 }
 
 func TestSuccessorEvictsEveryKindOfOlderClaim(t *testing.T) {
-	// Not parallel: each subtest opens about 30 sessions.
+	// Not parallel: each subtest holds over 20 sessions.
 	for _, installer := range []string{"postgres", "tabowner"} {
 		t.Run(installer, func(t *testing.T) {
 			t.Parallel()
@@ -118,7 +118,7 @@ func TestSuccessorEvictsEveryKindOfOlderClaim(t *testing.T) {
 }
 
 func TestOnlyAnOlderClaimOfTheResourceIsEvicted(t *testing.T) {
-	// Not parallel: it opens about 30 sessions.
+	// Not parallel: it holds about 30 sessions.
 	d := evicting(t, "postgres", 2500*time.Millisecond)
 	const twin, other = "invoices/21899", "invoices/166532"
 	d.want(fmt.Sprintf("select (hashtext('%s') = hashtext('%s'))::text", twin, other), "true")

@@ -109,7 +109,7 @@ func major(conn *pgx.Conn) (version int) {
 }
 
 // database belongs to one test. Such tests run in parallel, unless they restart the server, change a role's
-// server-wide permissions, or need more than their sixth of the server's 100 connections.
+// server-wide permissions, or need over a quarter of the server's 100 connections.
 type database struct {
 	t     testing.TB
 	name  string

@@ -134,84 +134,87 @@ func TestInstallHintsWorkWithoutASuperuser(t *testing.T) {
 
 func TestReleasedGuardWorksAndUpgradesInPlace(t *testing.T) {
 	t.Parallel()
-	guardtest.EachRelease(t, upgradeInPlace)
+	guardtest.EachRelease(t, func(t *testing.T, commit, released string) {
+		for role := range installers {
+			t.Run(role, func(t *testing.T) { upgradeInPlace(t, commit, released, role) })
+		}
+	})
 }
 
-func upgradeInPlace(t *testing.T, commit, released string) {
+func upgradeInPlace(t *testing.T, commit, released, role string) {
 	from := map[string]int{"f211aba": 2, "3592315": 3, "05ffddf": 4, "3a977b4": 5, "705c7e0": 6, "be07ee1": 6, "bc50949": 7, "c39e614": 7, "5a944da": 8, "4281ba7": 8, "d2492c0": 8, "1937033": 8}[commit]
-	for role, level := range installers {
-		d := owned(t)
-		d.admin = d.as(role).conn
-		url := target(t, role, d.name)
-		for _, g := range []postgres.InstallOptions{guards[0], guards[2]} {
-			fenceCommand(t, released, "install", url, "--table", g.Table, "--resource", g.Resource)
-		}
-		app := d.app()
-		works := func(version int) {
-			t.Helper()
-			app.ok(enter(42) + "update invoices set amount = amount + 1 where id = 'A'")
-			app.ok(enter(42) + "update parts set v = 1 where id = 'A'")
-			app.fails(enter(41), "TF001")
-			app.fails("select fence.enter('invoices/new', 29)", "TF001")
-			app.fails(set(-1), "TF002")
-			app.fails("update parts set v = 2", "TF002")
-			if s, err := postgres.Status(t.Context(), d.admin); err != nil || s.Level != level || s.Version != version {
-				t.Fatalf("%+v, %v", s, err)
-			}
-			p := d.probe(role)
-			token := fence.Token{Resource: "fence-verify/1", Number: 50}
-			if err := errors.Join(p.Write(t.Context(), "insert", token.Resource, "x", token), p.Close()); err != nil {
-				t.Error(err)
-			}
-		}
-		if _, err := postgres.Raise(t.Context(), d.admin, "", 30); err != nil {
-			t.Fatal(err)
-		}
-		works(from)
-		high, err := postgres.Above(t.Context(), d.admin, 41)
-		if err != nil || len(high) != 1 {
-			t.Fatal(high, err)
-		}
-		if from < 4 {
-			_, err = postgres.Reset(t.Context(), d.admin, fence.Reset{Marks: high, To: 41})
-			wantText(t, hint.Of(err), "fence install")
-		}
-		if from < 6 {
-			contract.WantTooOldToPrune(t, d.contract(role))
-		}
-		const marks = "select json_agg(h order by resource)::text from fence.high_water h"
-		before := d.text(marks)
-
-		r := d.install(t, shared("invoices", "amount"))
-		if finds(r, fence.Note, "public.parts", "another version") != (from == 2) { // later triggers are current
-			t.Errorf("findings %v", r.Findings)
-		}
-		d.want(marks, before)
-		works(8)
-		app.ok("update invoices set note = 'x'; insert into invoices values ('N')")
-		wantText(t, fenceCommand(t, released, "floor", url), "^42\n")
-		wantText(t, fenceCommand(t, released, "raise", url, "--resource=invoices/B", "--to=43"), "raised 1 mark")
-		stalled := d.stall(enter(42) + "update parts set v = 2 where id = 'A'")
-		if from < 4 {
-			d.wantEvictionLeftOff(url, r)
-			app.fails(enter(43), "55P03")
-			stalled.ok("commit")
-			wantText(t, fenceCommand(t, testbin.Current(t), "install", url, "--evict", "--table=invoices",
-				"--resource='invoices/' || id"), "is guarded")
-			d.install(t, shared("invoices", "amount")) // it stays on
-			stalled = d.stall(enter(42))
-		}
-		if s := d.status(); !s.Evict || finds(s.Inspection, fence.Note, "guard", "--evict") {
-			t.Errorf("eviction is off: %+v", s)
-		}
-		app.ok(enter(43)) // what released clients send
-		stalled.wantEnded("42")
-		d.as("tabowner").ok("create table parts_9 partition of parts for values in (9)")
-		if r := d.install(t, guards[2]); r.Level != level || finds(r, fence.Note, "public.parts", "another version") {
-			t.Errorf("findings %v", r.Findings)
-		}
-		contract.PruneAfterRelease(t, d.contract(role), released)
+	level := installers[role]
+	d := owned(t)
+	d.admin = d.as(role).conn
+	url := target(t, role, d.name)
+	for _, g := range []postgres.InstallOptions{guards[0], guards[2]} {
+		fenceCommand(t, released, "install", url, "--table", g.Table, "--resource", g.Resource)
 	}
+	app := d.app()
+	works := func(version int) {
+		t.Helper()
+		app.ok(enter(42) + "update invoices set amount = amount + 1 where id = 'A'")
+		app.ok(enter(42) + "update parts set v = 1 where id = 'A'")
+		app.fails(enter(41), "TF001")
+		app.fails("select fence.enter('invoices/new', 29)", "TF001")
+		app.fails(set(-1), "TF002")
+		app.fails("update parts set v = 2", "TF002")
+		if s, err := postgres.Status(t.Context(), d.admin); err != nil || s.Level != level || s.Version != version {
+			t.Fatalf("%+v, %v", s, err)
+		}
+		p := d.probe(role)
+		token := fence.Token{Resource: "fence-verify/1", Number: 50}
+		if err := errors.Join(p.Write(t.Context(), "insert", token.Resource, "x", token), p.Close()); err != nil {
+			t.Error(err)
+		}
+	}
+	if _, err := postgres.Raise(t.Context(), d.admin, "", 30); err != nil {
+		t.Fatal(err)
+	}
+	works(from)
+	high, err := postgres.Above(t.Context(), d.admin, 41)
+	if err != nil || len(high) != 1 {
+		t.Fatal(high, err)
+	}
+	if from < 4 {
+		_, err = postgres.Reset(t.Context(), d.admin, fence.Reset{Marks: high, To: 41})
+		wantText(t, hint.Of(err), "fence install")
+	}
+	if from < 6 {
+		contract.WantTooOldToPrune(t, d.contract(role))
+	}
+	const marks = "select json_agg(h order by resource)::text from fence.high_water h"
+	before := d.text(marks)
+
+	r := d.install(t, shared("invoices", "amount"))
+	if finds(r, fence.Note, "public.parts", "another version") != (from == 2) { // later triggers are current
+		t.Errorf("findings %v", r.Findings)
+	}
+	d.want(marks, before)
+	works(8)
+	app.ok("update invoices set note = 'x'; insert into invoices values ('N')")
+	wantText(t, fenceCommand(t, released, "floor", url), "^42\n")
+	wantText(t, fenceCommand(t, released, "raise", url, "--resource=invoices/B", "--to=43"), "raised 1 mark")
+	stalled := d.stall(enter(42) + "update parts set v = 2 where id = 'A'")
+	if from < 4 {
+		d.wantEvictionLeftOff(url, r)
+		app.fails(enter(43), "55P03")
+		stalled.ok("commit")
+		wantText(t, fenceCommand(t, testbin.Current(t), "install", url, "--evict", "--table=invoices",
+			"--resource='invoices/' || id"), "is guarded")
+		d.install(t, shared("invoices", "amount")) // it stays on
+		stalled = d.stall(enter(42))
+	}
+	if s := d.status(); !s.Evict || finds(s.Inspection, fence.Note, "guard", "--evict") {
+		t.Errorf("eviction is off: %+v", s)
+	}
+	app.ok(enter(43)) // what released clients send
+	stalled.wantEnded("42")
+	d.as("tabowner").ok("create table parts_9 partition of parts for values in (9)")
+	if r := d.install(t, guards[2]); r.Level != level || finds(r, fence.Note, "public.parts", "another version") {
+		t.Errorf("findings %v", r.Findings)
+	}
+	contract.PruneAfterRelease(t, d.contract(role), released)
 }
 
 // wantEvictionLeftOff checks that an upgrade and the commands after it say that eviction is off, and leave it so.
