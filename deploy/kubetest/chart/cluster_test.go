@@ -55,7 +55,7 @@ func newCluster(t *testing.T, o options) *cluster {
 	now := current(t)
 	image := now.image(t)
 	registry := map[string]*kubelet.Image{
-		"REGISTRY/highwater:v0.13.0": image, "REGISTRY/highwater:NEW_TAG": image, "highwater:local": image,
+		"REGISTRY/highwater:v0.14.0": image, "REGISTRY/highwater:NEW_TAG": image, "highwater:local": image,
 	}
 	if o.released != "" {
 		registry["REGISTRY/highwater:"+testbin.VersionOf(t, o.released)] = released(t, o.released).image(t)

@@ -57,7 +57,7 @@ func upgrade(t *testing.T, c *cluster) {
 	c.sh(t, manual(t, "Upgrade", 1)[0])
 	c.wantImage(t, "NEW_TAG")
 	c.sh(t, edit(t, manual(t, "Roll back", 1)[0], "REVISION", fmt.Sprint(before)))
-	c.wantImage(t, "v0.13.0")
+	c.wantImage(t, "v0.14.0")
 }
 
 func drain(t *testing.T, c *cluster) {

@@ -69,7 +69,7 @@ func rollbackAfterARefusedFixIsGood(t *testing.T, c *cluster) {
 
 	c.sh(t, edit(t, manual(t, "Roll back", 1)[0], "REVISION", ""))
 	c.awaitVoters(t, 5)
-	c.wantImage(t, "v0.13.0")
+	c.wantImage(t, "v0.14.0")
 
 	// The hook of a rollback to the bad revision cannot start, which leaves the release pending.
 	good, _ := c.revision(t)

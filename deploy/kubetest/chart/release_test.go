@@ -21,7 +21,7 @@ func TestUpgradeFromARelease(t *testing.T) {
 func upgradeFrom(t *testing.T, commit string) {
 	c := newCluster(t, options{released: commit})
 	old, releaseVersion := released(t, commit), testbin.VersionOf(t, commit)
-	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, filepath.Dir(old.binary))+edit(t, manual(t, "Install", 1)[0], "v0.13.0", releaseVersion))
+	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, filepath.Dir(old.binary))+edit(t, manual(t, "Install", 1)[0], "v0.14.0", releaseVersion))
 	c.connect(t)
 	c.awaitVoters(t, 3)
 	c.wantVersion(t, releaseVersion)
@@ -35,7 +35,7 @@ func upgradeFrom(t *testing.T, commit string) {
 	c.underLoad(t, func() {
 		c.sh(t, manual(t, "Upgrade", 1)[0])
 		c.awaitVoters(t, 3)
-		c.wantVersion(t, "v0.13.0")
+		c.wantVersion(t, "v0.14.0")
 	})
 	// The reused values may lack the defaults that the new chart has added.
 	spec := c.podTemplate(t)
