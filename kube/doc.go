@@ -15,7 +15,7 @@
 //
 // [Lock.Wrap] adds the fencing token to every write, and the admission policies in guard.yaml reject older tokens.
 // [Reconciler] and [Lock.Context] put the token into a context, for the guards of package fence.
-// docs/develop/controllers.md says how to install the guard, and what it cannot stop.
+// README.md says how to install the guard, and what it cannot stop.
 //
 // # Marks and seals
 //

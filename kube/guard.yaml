@@ -1,4 +1,4 @@
-# The guard for Kubernetes objects; see docs/develop/controllers.md. It requires Kubernetes 1.36 or later.
+# The guard for Kubernetes objects; see kube/README.md. It requires Kubernetes 1.36 or later.
 #
 # Edit the two lists that are marked CHOOSE. Then fill in three names, and apply the result:
 #

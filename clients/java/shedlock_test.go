@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-const springPage = "docs/develop/spring.md"
+const springPage = "clients/java/spring.md"
 
 // shopHeader has what an IDE would add to the manual's classes.
 const shopHeader = `package shop;
@@ -97,7 +97,7 @@ func TestShedLockStepsWorkAsPrinted(t *testing.T) {
 func deploy(t *testing.T, shop project, db *sql.DB, env []string) {
 	deployed := testkit.Start(t, testbin.Command(t, env,
 		"java", "-jar", filepath.Join(shop.dir, "target/shop.jar"), "--billing.cron=* * * * * *"))
-	deployed.AwaitOutput(t, strings.Split(testkit.BlockWith(t, "docs/reference/spring.md", "text", "fencing"), ";")[0], 1)
+	deployed.AwaitOutput(t, strings.Split(testkit.BlockWith(t, "clients/java/spring-reference.md", "text", "fencing"), ";")[0], 1)
 	testkit.Until(t, "the job's write", func() bool {
 		var amount int
 		must(t, db.QueryRow("SELECT amount FROM invoices").Scan(&amount))

@@ -77,6 +77,22 @@ func TestManualIndexListsEveryPage(t *testing.T) {
 	}
 }
 
+func TestClientsGuideListsThePagesBesideIt(t *testing.T) {
+	pages := repositoryFiles(t, ".md")
+	for _, dir := range []string{"clients/java/", "clients/python/", "clients/typescript/", "kube/"} {
+		guide := dir + "README.md"
+		if got := strings.Count(pages["docs/README.md"], "](../"+dir); got != 1 {
+			t.Errorf("docs/README.md has %d links into %s, want one, to %s", got, dir, guide)
+		}
+		for name := range pages {
+			page, ok := strings.CutPrefix(name, dir)
+			if ok && name != guide && !strings.Contains(pages[guide], "]("+page+")") {
+				t.Errorf("%s does not link to %s", guide, page)
+			}
+		}
+	}
+}
+
 func TestManualCitesExistingTests(t *testing.T) {
 	var source strings.Builder
 	for _, text := range repositoryFiles(t, "_test.go") {

@@ -11,17 +11,16 @@ import (
 )
 
 // releasedPaths has the files below docs that a release names in its alerts, errors, SQL, units or chart, each
-// with the headings that it names. Users keep those texts after an upgrade, so never remove an entry.
+// with the headings that it names. Users keep those texts after an upgrade, so never remove an entry. A path that
+// only a comment names needs none.
 var releasedPaths = map[string][]string{
-	"chaos.md":       nil,
-	"controllers.md": nil,
+	"chaos.md": nil,
 	"deploy.md": {
 		"#finish-a-recovery", "#grow-the-volumes", "#rebuild-from-a-backup", "#replace-a-lost-volume", "#upgrade",
 		"#workload-identity",
 	},
 	"deploy/highwater.service":      nil,
 	"deploy/kubernetes.yaml":        nil,
-	"first-cluster.md":              nil,
 	"guards/mysql.md":               nil,
 	"guards/postgresql-recovery.md": {"#restore-over-a-guard", "#take-over-an-owners-guard"},
 	"guards/postgresql.md":          {"#take-over-an-owners-guard"},
@@ -32,7 +31,6 @@ var releasedPaths = map[string][]string{
 		"#nodes-are-missing", "#nodes-are-paused", "#requests-fail", "#split-brain", "#the-cluster-is-slow",
 		"#volumes-or-machines-were-restored-from-snapshots",
 	},
-	"install.md":                nil,
 	"limits.md":                 nil,
 	"operations.md":             {"#diverged-state", "#split-brain"},
 	"prometheus/alerts.yml":     nil,

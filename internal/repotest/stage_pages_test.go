@@ -11,12 +11,13 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// A source file reads a page if one of its strings is the page's path. The clients' tests name pages from docs or from
-// docs/develop.
+// A source file reads a page if one of its strings is the page's path. Python's and Java's tests name the pages
+// beside their code without a directory.
 func TestChangedPageChoosesTheStagesThatReadIt(t *testing.T) {
 	testkit.Requires(t, "bash")
 	pages := repositoryFiles(t, ".md")
 	path := regexp.MustCompile(`"(?:\.\./)*(\w[\w/-]*\.md)"`)
+	homes := map[string]string{".py": "clients/python/", ".java": "clients/java/", ".ts": "clients/typescript/"}
 	var readers strings.Builder
 	for _, suffix := range []string{".go", ".py", ".java", ".ts"} {
 		for name, text := range repositoryFiles(t, suffix) {
@@ -25,10 +26,7 @@ func TestChangedPageChoosesTheStagesThatReadIt(t *testing.T) {
 				continue
 			}
 			for _, match := range path.FindAllStringSubmatch(text, -1) {
-				if suffix != ".go" && strings.HasPrefix(match[0], `"../`) {
-					continue // a client's own README
-				}
-				for _, dir := range []string{"", "docs/", "docs/develop/"} {
+				for _, dir := range []string{homes[suffix], "", "docs/", "docs/develop/"} {
 					if _, ok := pages[dir+match[1]]; ok {
 						readers.WriteString(name + " " + dir + match[1] + "\n")
 						break

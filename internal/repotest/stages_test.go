@@ -187,6 +187,7 @@ esac`)
 			t.Errorf("%s, test-all %s returned %v, want kube linted: %t\n%s", when, args, err, linted, out)
 		}
 	}
+	s.write("kube/doc.go", "// See guide.md.\n")
 	commit("kube/a.go")
 	want("without the release in the history", "--ci lint", true)
 	s.git("tag latest")
@@ -196,6 +197,9 @@ esac`)
 	if out, _ := s.testAll("kubernetes"); !strings.Contains(out, "vetted kube/") { // the sandbox lacks the rest of that stage
 		t.Errorf("test-all kubernetes did not lint kube:\n%s", out)
 	}
+	s.write("kube/doc.go", "// See README.md.\n")
+	commit("kube/README.md")
+	want("after a change of only a page, and of a comment that names one", "--ci lint", false)
 	s.write("kube/b.go", "package kube\n")
 	want("with an untracked file", "--ci lint", true)
 	commit("kube/b.go")

@@ -18,9 +18,8 @@ func TestPackagesCarryTheSameNumber(t *testing.T) {
 		{"deploy/helm/highwater/Chart.yaml", `(?m)^appVersion: v(\S+)`},
 		{"clients/python/pyproject.toml", `(?m)^version = "(.*)"`},
 		{"clients/typescript/package.json", `(?m)^  "version": "(.*)"`},
-		{"docs/develop/typescript-client.md", `highwater-(\d\S*)\.tgz`},
 		{"clients/typescript/README.md", `highwater-(\d\S*)\.tgz`},
-		{"docs/develop/java-client.md", `<version>(.*)</version>`},
+		{"clients/java/spring.md", `<version>(.*)</version>`},
 		{"clients/java/README.md", `<version>(.*)</version>`},
 	} {
 		text, err := os.ReadFile(filepath.Join("../..", p.file))

@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-var typeScriptPage = testkit.Path("docs/develop/typescript-client.md")
+var typeScriptPage = testkit.Path("clients/typescript/README.md")
 
 func TestTypeScriptHoldsLeasesAndFencesWrites(t *testing.T) {
 	t.Parallel()
@@ -29,7 +29,7 @@ func TestTypeScriptHoldsLeasesAndFencesWrites(t *testing.T) {
 			script := nodeScript(t, file+".test.js")
 			env, input := []string{node}, typeScriptPage
 			if file == "patterns" {
-				input = testkit.Path("docs/develop/recipes.md")
+				input = testkit.Path("clients/typescript/recipes.md")
 			} else if file == "retries" {
 				input = testkit.Path("clients/testdata/retries.json")
 			} else if file == "counter" || file == "copies" {

@@ -14,7 +14,7 @@ import highwater.testing
 from highwater._system.events import MAX_QUEUED, Events
 
 PATIENCE = 180  # seconds for any one event; only a failing test waits this long
-PAGE = Path(__file__).absolute().parents[3] / "docs/develop/recipes.md"
+PAGE = Path(__file__).absolute().parents[1] / "recipes.md"
 
 
 class Listener(unittest.TestCase):

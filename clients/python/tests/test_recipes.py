@@ -1,4 +1,4 @@
-"""Each recipe of docs/develop/python-client.md passes the same scenarios, on a pool of one connection."""
+"""Each recipe of README.md passes the same scenarios, on a pool of one connection."""
 
 import asyncio
 import re
@@ -21,7 +21,7 @@ from counters import ASYNCPG, unaware
 from test_eviction import succeed
 from test_fenced import CONNECT, MYSQL, MYSQLCLIENT, POSTGRES, committed
 
-PAGE = Path(__file__).absolute().parents[3] / "docs/develop/python-client.md"
+PAGE = Path(__file__).absolute().parents[1] / "README.md"
 recipes = {"highwater": highwater, "Session": Session, "AsyncSession": AsyncSession}
 exec(re.search(r"```python\n(def with_django.*?)```", PAGE.read_text(), re.S)[1], recipes)
 ONE = {"pool_size": 1, "max_overflow": 0, "pool_timeout": 180, "future": True}

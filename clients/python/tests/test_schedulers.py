@@ -11,7 +11,7 @@ from pathlib import Path
 
 PATIENCE = 180  # seconds for any one event; only a failing test waits this long
 HERE = Path(__file__).absolute().parent
-PAGE = HERE.parents[2] / "docs/develop/recipes.md"
+PAGE = HERE.parent / "recipes.md"
 HOSTS = "a", "b"
 
 

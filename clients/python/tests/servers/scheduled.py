@@ -1,4 +1,4 @@
-"""One host that runs a recipe of docs/develop/recipes.md ten times a second. It logs each start and run."""
+"""One host that runs a recipe of recipes.md ten times a second. It logs each start and run."""
 
 import re
 import subprocess
@@ -19,7 +19,7 @@ def log(line: str) -> None:
 
 
 def run_recipe(marker: str) -> None:
-    text = page.read_text() + page.with_name("pools.md").read_text()
+    text = page.read_text() + (page.parents[2] / "docs/develop/pools.md").read_text()
     [recipe] = [code for code in re.findall(r"```python\n(.*?)```", text, re.S) if marker in code]
     exec(recipe, names)
 

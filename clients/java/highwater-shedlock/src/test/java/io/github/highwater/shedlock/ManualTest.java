@@ -86,13 +86,16 @@ class ManualTest {
   @BeforeAll
   static void compileExamples() throws IOException {
     var source = new StringBuilder(IMPORTS);
-    var pages = List.of("develop/java-client.md", "develop/recipes.md", "develop/spring.md");
+    var pages = List.of("README.md", "recipes.md", "spring.md");
     for (String name : pages) {
-      String page = Files.readString(Path.of("../../../docs", name));
+      String page = Files.readString(Path.of("..", name));
       var blocks = Pattern.compile("(?s)```java\\R(.*?)```").matcher(page).results().toList();
       assertThat(blocks).as("the examples of %s", name).isNotEmpty();
       for (var block : blocks) {
         String code = block.group(1);
+        if (code.startsWith("import ")) {
+          continue; // a complete program, for readmeExampleCompiles
+        }
         boolean isClass = code.startsWith("@") || code.startsWith("class ");
         source.append(isClass ? code : STATEMENTS.formatted(source.length(), code));
       }
