@@ -213,7 +213,7 @@ func TestRunbookForRestoredVolumesRepeatsNothing(t *testing.T) {
 }
 
 func TestEveryIncidentWithCommandsIsRun(t *testing.T) {
-	run := []string{"Incidents"}
+	run := []string{"Incidents", "Roll the proxy back to v0.12.0"} // see proxy_slow_test.go
 	for _, incident := range incidents {
 		run = append(run, strings.Split(incident.headings, " > ")...)
 	}
