@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/lease"
 )
@@ -72,18 +73,35 @@ func (p *proposer) sweepUnclaimed() {
 		if n.machine.Info().Waiters == 0 {
 			continue
 		}
-		unclaimed := map[lease.RequestID]bool{}
-		for _, id := range p.claims.missed(n.machine.Query(fsm.Waiting{}).Requests, n.waits.ids()) {
+		unclaimed, waiting := map[lease.RequestID]bool{}, n.machine.Query(fsm.Waiting{}).Requests
+		for _, id := range p.claims.missed(waiting, n.waits.ids()) {
 			unclaimed[id] = true
 		}
 		if len(unclaimed) > 0 {
 			p.claims.unclaimed.Store(&unclaimed)
 			p.queue.wake.Notify()
 		}
+		p.sweepOrphans(waiting) // in case an earlier leader removed their node
 	}
 }
 
-// abandon removes unclaimed waiters from their queues. It returns false if the proposer must stop.
+// isOrphan reports whether a waiter's node was removed, and no retry can take over its position. It gets no grace,
+// because a grant would reach nobody, and block the queue for a whole TTL.
+func isOrphan(w fsm.Request, members member.List) bool {
+	_, isMember := members.Find(w.Node)
+	return !isMember && !w.Keyed
+}
+
+// sweepOrphans makes the proposer call abandon before its next entry, if any of the waiters is an orphan.
+func (p *proposer) sweepOrphans(waiting []fsm.Request) {
+	members := p.node.members()
+	if slices.ContainsFunc(waiting, func(w fsm.Request) bool { return isOrphan(w, members) }) {
+		p.claims.unclaimed.CompareAndSwap(nil, new(map[lease.RequestID]bool))
+		p.queue.wake.Notify()
+	}
+}
+
+// abandon removes unclaimed waiters and orphans from their queues. It returns false if the proposer must stop.
 //
 // An Abandon would also end a grant, which the waiter's node may be alive to deliver. So nothing may grant a waiter
 // between the check that it still waits and its Abandon. The entry is therefore alone in flight, has no other
@@ -94,8 +112,9 @@ func (p *proposer) abandon(unclaimed map[lease.RequestID]bool) bool {
 		return false
 	}
 	var calls []*call
+	members := p.node.members()
 	for _, w := range slices.Backward(p.node.machine.Query(fsm.Waiting{}).Requests) {
-		if unclaimed[w.ID] && len(calls) < maxAbandoned {
+		if (unclaimed[w.ID] || isOrphan(w, members)) && len(calls) < maxAbandoned {
 			p.node.logger.Info("removing unclaimed waiter from queue", "request", w.ID)
 			calls = append(calls, ownCall(fsm.Abandon{Request: w.ID}))
 		}

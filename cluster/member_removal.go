@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/cluster/internal/task"
+	"github.com/highwater/highwater/fsm"
 )
 
 // selfRemovalDelay lets other changes go before a leader's own removal. Two nodes that are both being removed would
@@ -55,6 +56,9 @@ func (ms *membership) remove(ctx context.Context, id string, stillWanted func() 
 		return err
 	}
 	ms.noteRemoval(gone.ServerID(), proposed)
+	if p := n.proposer.Load(); p != nil { // a release may follow before the next round
+		p.sweepOrphans(n.machine.Query(fsm.Waiting{}).Requests)
+	}
 	n.logger.Info("removed a node", "node", id, "instance", gone.Instance)
 	n.leader.wake.Notify()
 	return nil

@@ -48,7 +48,13 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 	}
 	w := n.waits.add(command.Request)
 	begun, how := time.Now(), requestFor(boxed)
-	// uncertain means that submit has retried after an unknown outcome, so two attempts may have been applied.
+	// Four facts decide what follows:
+	//
+	//   - Queued: the result comes from a later entry. Otherwise, send has returned it.
+	//   - confirmed: the leader has sent the grant. One that only this node's state shows is verified first.
+	//   - uncertain: submit has retried after an unknown outcome, so a second attempt may be queued too.
+	//   - keyed: the client can resume the wait. With uncertain, wait-again can then mean that the second attempt has
+	//     the position, which is kept for the client's retry. After any other result, that attempt is abandoned.
 	result, uncertain, err := n.send(ctx, how, encode)
 	if result.Queued {
 		w.queued.Store(true)
@@ -65,6 +71,9 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 	// Three cases remain. First, the state machine ended the wait without a grant, so there is nothing to give up.
 	if err == nil && result.Err != nil {
 		n.waits.remove(command.Request)
+		if !keyed && w.queued.Load() && endedEarly(result.Err, command) {
+			return lease.Lease{}, unavailable("the wait was interrupted, because the node is stopping or was cut off from the leader")
+		}
 		return lease.Lease{}, result.Err
 	}
 	// Second, the request may be queued or granted, but this response does not deliver a grant: the client has gone,
@@ -87,6 +96,12 @@ func (n *Node) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.Lease
 		n.metrics.waits.Observe(result.Lease.Waited.Seconds())
 	}
 	return result.Lease, err
+}
+
+// endedEarly reports whether a waiter was abandoned. The state machine gives it the same error as a wait that has run
+// out, which a client without an idempotency key would not retry.
+func endedEarly(err *lease.Error, c fsm.Acquire) bool {
+	return err.Code == lease.CodeLeaseHeld && err.Waited.Milliseconds() < c.Wait
 }
 
 // acquireCommand converts the fields that an acquire has both alone and in a batch.
@@ -172,7 +187,8 @@ func (n *Node) waitAgain(id lease.RequestID, begun time.Time) *lease.Error {
 }
 
 // EndWaits responds to all waiting requests before the node stops. Those with an idempotency key keep their
-// position for a retry on another node, and the others leave the queue. It is idempotent.
+// position for a retry on another node, and the others leave the queue and fail with [lease.CodeNoLeader].
+// It is idempotent.
 func (n *Node) EndWaits() { n.waits.drain() }
 
 // leaveQueue abandons a wait. That also abandons a concurrent grant, which must not be reported as held.

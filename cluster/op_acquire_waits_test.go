@@ -528,8 +528,8 @@ func testWaitsEndWithTheNode(t *testing.T) {
 	if o := <-keyed; !errors.As(o.err, &e) || e.Reason != lease.ReasonWaitAgain {
 		t.Errorf("%+v", o)
 	}
-	if o := <-plain; !errors.As(o.err, &e) || e.Reason != lease.ReasonHeld {
-		t.Errorf("%+v", o)
+	if o := <-plain; !errors.Is(o.err, lease.ErrNoLeader) || applied(o.err) != lease.AppliedNo {
+		t.Errorf("Acquire without a key returned %v, want no-leader with applied: no", o.err)
 	}
 	if q := c.queue("a"); len(q) != 1 || q[0] != "keyed" {
 		t.Errorf("%v", q)

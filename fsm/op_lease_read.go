@@ -141,11 +141,13 @@ type Waiting struct{}
 type Request struct {
 	ID   lease.RequestID
 	Node string
+	// Keyed means that it has an idempotency key, so that a retry on another node can take over its position.
+	Keyed bool
 }
 
 func (Waiting) answer(s *State) (a Answer) {
 	for _, w := range s.waiters.Scan {
-		a.Requests = append(a.Requests, Request{w.request, w.node})
+		a.Requests = append(a.Requests, Request{w.request, w.node, w.key != ""})
 	}
 	return a
 }

@@ -56,7 +56,7 @@ paths:
         immediately, or after 5 s if it sent an idempotency key. No request waits longer than the node's
         `--max-wait`, 50 s by default. Without a key, the wait then ends as if `wait_ms` had passed. A keyed wait
         returns 409 `wait-again` instead, and 503 if the node becomes unready. Retry it within 5 s to keep the queue
-        position.
+        position. A wait without a key returns 503 if the node shuts down.
         `Highwater-Wait-Refresh: true` on a `wait-again` response means that an open wait is safe to resend.
 
         To cancel a keyed wait, retry it without `wait_ms`. A 409 confirms that it left the queue. A 201 means
