@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -106,6 +107,20 @@ func testLeaderWhoseDiskStalls(t *testing.T) {
 	if l, _, err := old.GetLease(c.context(), "c", false); err != nil || l.Token != after.Token {
 		t.Errorf("%+v, %v", l, err)
 	}
+}
+
+func TestStatusOfAStalledLeaderNamesNoLeader(t *testing.T) {
+	simulateInParallel(t, func(t *testing.T) {
+		c, gates := gated(t, 3)
+		n := c.leader()
+		defer gates[n.cfg.NodeID].freeze()()
+		go n.Acquire(c.context(), acquire("a", "h", time.Hour))
+		c.eventually("the disk is stalled", n.store.Stalled)
+		s := n.Status()
+		if s.Leader != "" || slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return n.Role == RoleLeader }) {
+			t.Errorf("Status returned leader %q and nodes %+v, want no leader", s.Leader, s.Nodes)
+		}
+	})
 }
 
 // A follower with a stalled disk does not count for the leader, although Raft would acknowledge heartbeats. With the

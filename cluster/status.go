@@ -90,6 +90,9 @@ func (n *Node) ClusterID() string { return n.store.Identity().ClusterID }
 func (n *Node) Status() Status {
 	info := n.machine.Info()
 	l := n.leader.current()
+	if l.self && n.store.Stalled() { // it has stopped leading, but Raft cannot step down during a write
+		l = &leaderView{}
+	}
 	s := Status{
 		ClusterID:    n.store.Identity().ClusterID,
 		Node:         n.cfg.NodeID,
