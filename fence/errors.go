@@ -125,6 +125,8 @@ const (
 	stateNotAccepting  = "57P03"
 	stateUnknown       = "40003"
 	stateInternal      = "XX000" // also from Pgpool-II, when it loses its server
+	stateDiskFull      = "53100"
+	stateIOError       = "58030"
 )
 
 // driverError holds the fields of a PostgreSQL error. In pgx and lib/pq, SQLState is a method, and Detail and Where are

@@ -50,6 +50,7 @@ func commitError(err error) error {
 		return err
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded),
 		state == stateUnknown, state == stateInternal,
+		state == stateDiskFull, state == stateIOError, // the commit's record may have reached the log
 		strings.HasPrefix(state, "57P"): // the server is shutting down
 		return claim.InDoubt(err)
 	}

@@ -119,7 +119,7 @@ func once[T fence.SQLTx](
 // Numbers in the 2000s and 9000s come from a proxy. clients/testdata/commit-errors.csv has the cases.
 func provesNothing(err error) bool {
 	n := errorNumber(err)
-	return n == errMidCommit || n == errTimeLimit || n/1000 == 2 || n/1000 == 9
+	return n == errMidCommit || n == errBinaryLog || n == errTimeLimit || n/1000 == 2 || n/1000 == 9
 }
 
 // refused reports whether the server has failed a statement and kept the session. The driver closes its connection
@@ -251,6 +251,7 @@ const (
 	errNoSavepoint = 1305
 	errInterrupted = 1317
 	errNoExecute   = 1370
+	errBinaryLog   = 1598
 	errReadOnly    = 1792
 	errKilled      = 1927
 	errTimeLimit   = 1969

@@ -12,7 +12,7 @@ from . import private
 _SERVER_CODE = re.compile(r"[0-9A-Z]{5}|[134]\d{3}|SQLITE_\w+")  # MySQL's other numbers come from a driver or a proxy
 # These report the end of a session, an interruption or a failure midway, any of which can follow the commit.
 # clients/testdata/commit-errors.csv has the cases.
-_NO_VERDICT = re.compile(r"08...|57P..|40003|XX000|1053|115[2-9]|116[01]|1180|1184|1317|1927|1969")
+_NO_VERDICT = re.compile(r"08...|57P..|40003|53100|58030|XX000|1053|115[2-9]|116[01]|1180|1184|1317|1598|1927|1969")
 
 
 def is_database_error(error: BaseException) -> bool:

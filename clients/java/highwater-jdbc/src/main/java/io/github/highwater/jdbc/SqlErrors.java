@@ -30,6 +30,7 @@ final class SqlErrors {
   private static final int READ_ONLY_SERVER = 1290;
   private static final int DOES_NOT_EXIST = 1305;
   private static final int NO_EXECUTE = 1370;
+  private static final int BINARY_LOG_FAILED = 1598;
   private static final int KILLED = 1927;
 
   private SqlErrors() {}
@@ -89,7 +90,9 @@ final class SqlErrors {
     boolean fromDriverOrProxy =
         hasState(error, "HY000", "S1000")
             && (number <= 0 || number / 1000 == 2 || number / 1000 == 9);
-    return !(endsSession(error) || interrupted || fromDriverOrProxy || number == COMMIT_FAILED);
+    boolean failedMidway =
+        hasState(error, "53100", "58030") || number == COMMIT_FAILED || number == BINARY_LOG_FAILED;
+    return !(endsSession(error) || interrupted || fromDriverOrProxy || failedMidway);
   }
 
   /** Translates the error of presenting a lease's token. */
