@@ -30,10 +30,12 @@ type lock struct {
 	Holder  string        `help:"Holder name (informational). Default: USER@HOST."`
 	Wait    time.Duration `default:"0s" help:"How long to wait if the lease is held (up to 24h)."`
 	Seal    []string      `sep:"none" placeholder:"TARGET" help:"Seal this guard before the command starts. Repeatable."`
-	Quiet   bool          `short:"q" help:"Print nothing if the lease is held. The exit code is still 75."`
+	Quiet   bool          `short:"q" help:"Print nothing if the lease is held. The exit code stays the same."`
 	grantFlags
 
 	FenceProxy *string `placeholder:"URL" help:"Seal this fence proxy, and give the command http_proxy and HTTP_PROXY with the token."`
+
+	ConflictExitCode int `short:"E" default:"75" placeholder:"N" help:"Exit code if the lease is held (0 to 255)."`
 }
 
 // Help is called by kong.
@@ -46,7 +48,7 @@ A command that reads guarded data needs --seal, which makes the guard reject ear
 ` + targetForms + `.
 
 Exits with the command's code, or with 75 if the lease is held, 76 if it was lost after the command started, and 69 if
-the cluster is unavailable.
+the cluster is unavailable. If the command can exit with 75 itself, choose another code with --conflict-exit-code.
 
 Examples:
 
@@ -62,6 +64,9 @@ func (l *lock) Validate() (err error) {
 	l.Holder = cmp.Or(l.Holder, defaultHolder())
 	if l.Name == "" && len(l.Command) == 0 {
 		return nil // kong reports the missing arguments
+	}
+	if l.ConflictExitCode < 0 || l.ConflictExitCode > 255 {
+		return lease.BadRequest("--conflict-exit-code", "must be 0 to 255")
 	}
 	l.Command, err = l.Command.expand()
 	return cmp.Or(err, checkWait(l.Wait), checkTTL(l.TTL), l.grantFlags.check(),
@@ -116,10 +121,14 @@ func (l *lock) Run(ctx context.Context, out *streams) (err error) {
 	for err == errEndedEarly && job.waitLeft() > 0 {
 		err = job.attempt(ctx, out)
 	}
-	if l.Quiet && errors.Is(err, lease.ErrLeaseHeld) {
-		return exitStatus(exitHeld)
+	if !errors.Is(err, lease.ErrLeaseHeld) {
+		return err
 	}
-	return err
+	if !l.Quiet {
+		notes.Wait()
+		out.fail(err)
+	}
+	return exitStatus(l.ConflictExitCode)
 }
 
 // waitLeft returns the rest of --wait, rounded up to whole milliseconds.

@@ -196,6 +196,13 @@ func testLockMinHold(t *testing.T, endpoint string) {
 				c.Errorf("held: %t, log %q", c.held(), c.read("log"))
 			}
 		},
+		"exits with the conflict code only for a skipped run": func(c *lockCase) {
+			c.exits(c.sh("highwater lock $NAME --min-hold 1h --conflict-exit-code 9 -c 'exit 75'"), 75)
+			c.exits(c.sh("highwater lock $NAME --conflict-exit-code 9 false 2>errors"), 9)
+			c.matches("errors", `^highwater: .*minimum hold.*\n$`)
+			c.exits(c.sh("highwater lock -E 0 -q $NAME false 2>errors"), 0)
+			c.matches("errors", `^$`)
+		},
 		"of acquire lasts until it is revoked": func(c *lockCase) {
 			c.exits(c.sh("highwater release $NAME --token $(highwater acquire $NAME --ttl 1h --min-hold 1h)"), 0)
 			c.exits(c.sh("highwater acquire $NAME 2>refusal"), exitHeld)

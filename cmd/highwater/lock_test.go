@@ -135,6 +135,8 @@ func TestLockRejectsBadArgumentsBeforeAcquiring(t *testing.T) {
 		"a/b --limit 0 -- true":      "--limit: must be 1 to 1024",
 		"a/b --limit 1025 -- true":   "--limit: must be 1 to 1024",
 		"a/b -- no-such-command":     `cannot run "no-such-command"`,
+		"a/b -E 256 -- true":         "--conflict-exit-code: must be 0 to 255",
+		"a/b -E-1 -- true":           "--conflict-exit-code: must be 0 to 255",
 		"-- caf\xe9 true":            "UTF-8",
 	} {
 		var g grantor
