@@ -22,7 +22,8 @@ type fenceProxy struct {
 	Listen        string        `required:"" placeholder:"ADDR" help:"Address to listen on, as HOST:PORT."`
 	Rule          []string      `required:"" sep:"none" placeholder:"'METHODS /path/{x} => invoices/{x}'" help:"Maps requests to a resource. Repeatable, or one on each line; the first match wins. Unmatched writes are rejected."`
 	LiteralPaths  bool          `help:"The service decodes a path once and takes it literally, as an object store does. Allows punctuation in paths."`
-	S3            bool          `name:"s3" env:"HIGHWATER_S3" help:"The service is an S3 store. Implies --literal-paths, and checks the keys of a bulk delete."`
+	S3            bool          `name:"s3" env:"HIGHWATER_S3" help:"The service is an S3 store. Implies --literal-paths and --http1, and checks the keys of a bulk delete."`
+	HTTP1         bool          `name:"http1" env:"HIGHWATER_HTTP1" help:"Use only HTTP/1.1 to an HTTPS service, such as nginx. Not for a service that responds while it reads a request."`
 	StateDir      string        `required:"" placeholder:"D" help:"Directory that stores the marks."`
 	DrainTimeout  time.Duration `default:"10s" help:"How long a new token waits for older requests."`
 	Quarantine    time.Duration `default:"1m" help:"How long new tokens are blocked after a request with an unknown outcome. Must exceed the slowest request."`
@@ -102,7 +103,7 @@ func (p *fenceProxy) Run(ctx context.Context, out *streams) error {
 	config := fencehttp.Config{
 		Target: p.Target, Rules: rules, StateDir: p.StateDir, DrainTimeout: p.DrainTimeout,
 		BackendHeader: p.BackendHeader, MemoryLimit: server.AdoptMemoryLimit(), Logger: logger,
-		Quarantine: p.Quarantine, LiteralPaths: p.LiteralPaths, S3: p.S3,
+		Quarantine: p.Quarantine, LiteralPaths: p.LiteralPaths, S3: p.S3, HTTP1: p.HTTP1,
 	}
 	if len(p.Authority) > 0 {
 		cluster, err := p.connect()

@@ -47,7 +47,8 @@ type Config struct {
 	//
 	// It also rejects S3's bulk delete, a POST with ?delete, if its path has more than one segment.
 	LiteralPaths bool
-	// S3 declares that the service is an S3 store, with buckets in the path. It implies LiteralPaths, and the proxy then
+	// S3 declares that the service is an S3 store, with buckets in the path. It implies LiteralPaths and HTTP1, and the
+	// proxy then
 	//
 	//   - matches each key of a bulk delete as a DELETE, and requires that they belong to one resource;
 	//   - responds with 407 instead of 428 to a program that uses it as its HTTP proxy;
@@ -76,8 +77,13 @@ type Config struct {
 	// BackendHeader is an optional secret, "Name: value". It is sent with every request, and replaces any such header
 	// from the client. A service that can be reached directly must reject requests without it.
 	BackendHeader string
-	// Transport sends requests to the service. The default prefers HTTP/1.1, and ignores proxies in the environment.
+	// Transport sends requests to the service. The default offers HTTP/2 to an HTTPS service, and ignores proxies in the
+	// environment.
 	Transport http.RoundTripper
+	// HTTP1 limits the default Transport to HTTP/1.1. That avoids quarantines when a server such as nginx retires an
+	// HTTP/2 connection. Do not set it for gRPC, or for a service that responds while it reads the request's body: with
+	// HTTP/1.1, its server may discard the rest.
+	HTTP1 bool
 	// MemoryLimit is the memory that the process may use, in bytes, or zero if there is no limit. It determines how
 	// many connections and how many bytes of buffered requests the proxy allows.
 	MemoryLimit int64

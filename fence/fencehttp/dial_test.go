@@ -1,16 +1,15 @@
 package fencehttp_test
 
 import (
+	"bufio"
 	"crypto/tls"
-	"errors"
+	"fmt"
 	"io"
 	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -19,48 +18,56 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-func TestHTTP1IsPreferredButNotRequired(t *testing.T) {
-	for name, c := range map[string]struct {
-		protocols         []string
-		requires, content string
-		version           int
-		handshakes        int32
-	}{
-		"both":            {[]string{"h2", "http/1.1"}, "", "text/plain", 1, 2},
-		"both, with gRPC": {[]string{"h2", "http/1.1"}, "", "application/grpc", 2, 2},
-		"selects only h2": {[]string{"h2"}, "", "text/plain", 2, 3},
-		"requires h2":     {[]string{"h2"}, "h2", "text/plain", 2, 3},
-		"no ALPN":         {[]string{}, "", "text/plain", 1, 3},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := newService(t)
-			var handshakes atomic.Int32
-			server := httptest.NewUnstartedServer(s)
-			server.EnableHTTP2, server.Config.ErrorLog = true, log.New(io.Discard, "", 0)
-			server.TLS = &tls.Config{NextProtos: c.protocols, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-				handshakes.Add(1)
-				if c.requires != "" && !slices.Contains(hello.SupportedProtos, c.requires) {
-					return nil, errors.New("no common protocol")
-				}
-				return nil, nil
-			}}
-			server.StartTLS()
-			defer server.Close()
-			p := start(t, s, func(c *fencehttp.Config) {
-				c.Target, c.Transport = server.URL, fencehttp.NewTransport(server.Client().Transport.(*http.Transport))
-			})
-			for range 2 { // a DELETE with a body gets a connection of its own
-				p.want("200", "DELETE", "/invoices/B", "x", token(42, "Content-Type", c.content))
+// startSecure starts a service that offers HTTP/2, and makes the default transport trust it.
+func startSecure(t *testing.T, s *service) func(*fencehttp.Config) {
+	server := httptest.NewUnstartedServer(s)
+	server.EnableHTTP2, server.TLS = true, &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	standard := http.DefaultTransport
+	t.Cleanup(func() { http.DefaultTransport = standard })
+	http.DefaultTransport = server.Client().Transport
+	return func(c *fencehttp.Config) { c.Target = server.URL }
+}
+
+func TestServiceThatRespondsWhileItReadsGetsTheWholeBody(t *testing.T) {
+	s := newService(t)
+	s.handler = func(w http.ResponseWriter, r *http.Request) {
+		for lines := bufio.NewScanner(r.Body); lines.Scan(); {
+			fmt.Fprintln(w, lines.Text())
+		}
+	}
+	body := strings.Repeat("line\n", 10_000)
+	if got := start(t, s, startSecure(t, s)).put("200", body, 42); got.body != body {
+		t.Errorf("the service read %d bytes, want %d", len(got.body), len(body))
+	}
+}
+
+func TestOnlyHTTP1AndS3RuleOutHTTP2(t *testing.T) {
+	for _, c := range []struct {
+		http1, s3 bool
+		want      int
+	}{{false, false, 2}, {true, false, 1}, {false, true, 1}} {
+		s := newService(t)
+		p := start(t, s, startSecure(t, s), func(config *fencehttp.Config) { config.HTTP1, config.S3 = c.http1, c.s3 })
+		for _, header := range []string{"Accept", "If-Match"} {
+			p.want("200", "PUT", "/invoices/B", "x", token(42, header, "*"))
+			if got := s.last(t).ProtoMajor; got != c.want {
+				t.Errorf("with HTTP1 %v, S3 %v and %s, the service got HTTP/%d, want %d", c.http1, c.s3, header, got, c.want)
 			}
-			if got := s.last(t).ProtoMajor; got != c.version || handshakes.Load() != c.handshakes {
-				t.Errorf("HTTP/%d after %d handshakes, want HTTP/%d after %d", got, handshakes.Load(), c.version, c.handshakes)
-			}
-			if c.requires == "" {
-				p.want("200", "GET", "/feed", "", headers("Connection", "Upgrade", "Upgrade", "websocket"))
-			}
-			untrusting := start(t, s, func(c *fencehttp.Config) { c.Target = server.URL })
-			untrusting.put("502 backend-failed", "x", 42)
-		})
+		}
+		p.want("200", "GET", "/feed", "", headers("Connection", "Upgrade", "Upgrade", "websocket"))
+	}
+}
+
+func TestUntrustedServiceGetsNoRequest(t *testing.T) {
+	s := newService(t)
+	server := httptest.NewUnstartedServer(s)
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.StartTLS()
+	defer server.Close()
+	for _, http1 := range []bool{false, true} {
+		start(t, s, func(c *fencehttp.Config) { c.Target, c.HTTP1 = server.URL, http1 }).put("502 backend-failed", "x", 42)
 	}
 }
 

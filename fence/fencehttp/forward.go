@@ -126,7 +126,6 @@ func (p *Proxy) rewrite(pr *httputil.ProxyRequest) {
 	default:
 		pr.Out.Close = pr.In.ContentLength != 0
 	}
-	pr.Out.Close = pr.Out.Close || p.spoilsConnection(pr.In)
 	if len(pr.In.Trailer) > 0 {
 		pr.Out.Trailer = maps.Clone(pr.In.Trailer)
 		pr.Out.Body = &trailerFilter{pr.Out.Body, pr.In.Trailer, pr.Out.Trailer}

@@ -82,7 +82,10 @@ func New(c Config) (*Proxy, error) {
 		return nil, errors.Join(err, p.store.Close())
 	}
 	if c.Transport == nil {
-		c.Transport = newTransport(http.DefaultTransport.(*http.Transport))
+		c.Transport = newTransport(http.DefaultTransport.(*http.Transport), c.HTTP1 || c.S3)
+	}
+	if c.S3 {
+		c.Transport = newStoreTransport(c.Transport)
 	}
 	debug := p.logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug})
 	p.backend = &httputil.ReverseProxy{

@@ -134,10 +134,36 @@ func (p *Proxy) challenge(w http.ResponseWriter, r *http.Request, e *lease.Error
 	return true
 }
 
-// spoilsConnection reports whether a request must be the last on its connection to the store. MinIO closes that
-// unannounced after it has refused a conditional write, and the next request there would have an unknown outcome.
-func (p *Proxy) spoilsConnection(r *http.Request) bool {
-	return p.s3 && !rules.IsRead(r.Method) && r.Header.Get("If-Match")+r.Header.Get("If-None-Match") != ""
+// storeTransport gives each conditional write a connection of its own. MinIO closes that unannounced after it has refused
+// the write, and the next request there would have an unknown outcome.
+type storeTransport struct{ pooled, unpooled http.RoundTripper }
+
+func newStoreTransport(pooled http.RoundTripper) storeTransport {
+	t, ok := pooled.(*http.Transport)
+	if !ok {
+		return storeTransport{pooled, closingTransport{pooled}}
+	}
+	// Unlike DisableKeepAlives, this sends no "Connection: close". With that header, MinIO resets the connection if it
+	// refuses a large body, and its response can be lost.
+	t = t.Clone()
+	t.MaxIdleConnsPerHost = -1
+	return storeTransport{pooled, t}
+}
+
+func (t storeTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if !rules.IsRead(r.Method) && r.Header.Get("If-Match")+r.Header.Get("If-None-Match") != "" {
+		return t.unpooled.RoundTrip(r)
+	}
+	return t.pooled.RoundTrip(r)
+}
+
+// closingTransport asks a transport whose pool cannot be configured to use each connection once.
+type closingTransport struct{ http.RoundTripper }
+
+func (t closingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	last := *r
+	last.Close = true
+	return t.RoundTripper.RoundTrip(&last)
 }
 
 const metadataPrefix = "X-Amz-Meta-"

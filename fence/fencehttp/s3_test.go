@@ -118,14 +118,23 @@ func TestEachOptionAddsOnlyItsOwnCases(t *testing.T) {
 }
 
 func TestConditionalWriteIsTheLastOnItsConnectionToAStore(t *testing.T) {
-	for _, s3 := range []bool{false, true} {
+	type wrapped struct{ http.RoundTripper }
+	for _, c := range []struct {
+		s3        bool
+		transport http.RoundTripper
+		announced bool
+	}{{false, nil, false}, {true, nil, false}, {true, new(http.Transport), false}, {true, wrapped{new(http.Transport)}, true}} {
 		s := newService(t)
-		p := start(t, s, func(c *fencehttp.Config) { c.S3 = s3 })
+		p := start(t, s, func(config *fencehttp.Config) { config.S3, config.Transport = c.s3, c.transport })
 		for header, conditional := range map[string]bool{"If-Match": true, "If-None-Match": true, "Accept": false} {
 			for _, method := range []string{"PUT", "POST", "DELETE", "GET"} {
 				p.want("200", method, "/invoices/B", "", token(42, header, "*"))
-				if got := s.last(t).Close; got != (s3 && conditional && method != "GET") {
-					t.Errorf("%s with S3 %v and %s: Close = %v, want %v", method, s3, header, got, !got)
+				first := s.last(t)
+				p.want("200", method, "/invoices/B", "", token(42, header, "*"))
+				last, want := s.last(t).RemoteAddr != first.RemoteAddr, c.s3 && conditional && method != "GET"
+				if last != want || first.Close != (want && c.announced) {
+					t.Errorf("%s with %s and %+v: last on its connection %v, announced %v; want %v and %v",
+						method, header, c, last, first.Close, want, want && c.announced)
 				}
 			}
 		}
