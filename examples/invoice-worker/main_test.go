@@ -9,15 +9,8 @@ import (
 	"github.com/highwater/highwater/internal/testkit/pgtest"
 )
 
-const story = `three nodes are up; invoice B-1042 has amount 100
-worker-A holds the lease with token 1, and stalls
-the cluster's leader stops
-worker-B waits for the lease to expire
-worker-B holds the lease with token 2, and writes 107
-worker-A's write of 105 finally reaches the database
-the database rejects it: fence stale token=1 high_water=2 resource=invoices/B-1042
-invoice B-1042 has amount 107
-`
+// story is the output that the README shows.
+func story(t *testing.T) string { return testkit.BlockWith(t, "README.md", "text", "worker-A") }
 
 const evictionStory = `worker-C holds the lease with token 3, writes 110, and stalls inside its transaction
 worker-D waits for the lease to expire
@@ -37,13 +30,13 @@ func tell(t *testing.T, url, story string) {
 func TestSQLiteRejectsTheLateWrite(t *testing.T) {
 	testkit.SkipIfShort(t, "waits for a lease to expire")
 	t.Parallel()
-	tell(t, "", story)
+	tell(t, "", story(t))
 }
 
 func TestPostgreSQLRejectsTheLateWriteAndEvictsAStalledWorker(t *testing.T) {
 	t.Parallel()
 	url := pgtest.Start(t).TCPURL("postgres")
-	tell(t, url, story+evictionStory)
+	tell(t, url, story(t)+evictionStory)
 
 	db, err := openDatabase(t.Context(), url, "")
 	if err != nil {
