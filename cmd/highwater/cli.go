@@ -26,6 +26,7 @@ const (
 	exitLost     = 76 // the lease or session has ended
 
 	exitInconclusive = 75 // a check found no fault, but could not test its claim
+	exitBusy         = 75 // another apply is in progress
 )
 
 // cli declares all commands. Every flag can also be set in the environment, as HIGHWATER_ and its name in upper case.
@@ -50,6 +51,7 @@ type cli struct {
 	Sequence sequence `cmd:"" group:"sequences" help:"Manage sequences."`
 
 	Init     initCommand      `cmd:"" group:"cluster" help:"Write or update the settings, certificates and API keys of a secured cluster."`
+	Apply    applyCommand     `cmd:"" group:"cluster" help:"Make the machines match the directory that init wrote, over ssh."`
 	Status   status           `cmd:"" group:"cluster" help:"Show each node's view of the cluster. Works without a leader."`
 	Node     nodeCommands     `cmd:"" group:"cluster" help:"List, add and remove nodes."`
 	Leader   leaderCommands   `cmd:"" group:"cluster" help:"Transfer leadership."`
@@ -69,6 +71,8 @@ type cli struct {
 
 	Key  key  `cmd:"" group:"security" help:"Generate API keys."`
 	Cert cert `cmd:"" group:"security" help:"Generate a CA and TLS certificates."`
+
+	HasData hasData `cmd:"" hidden:"" help:"Print whether a data directory may hold a member's state."`
 
 	Completion  completion       `cmd:"" help:"Print a shell completion script."`
 	Version     version          `cmd:"" help:"Print the version."`

@@ -64,7 +64,7 @@ func (c clusterHealth) print(w io.Writer) {
 func (h *health) runCluster(ctx context.Context, c *client.Client, out *streams) error {
 	end, reported := time.Now().Add(h.Wait), ""
 	for {
-		found, err := h.checkCluster(ctx, c)
+		found, err := checkCluster(ctx, c, h.nodes())
 		if err != nil {
 			return err
 		}
@@ -88,7 +88,7 @@ func (h *health) runCluster(ctx context.Context, c *client.Client, out *streams)
 }
 
 // checkCluster returns an error only if it cannot judge the cluster, as without an API key.
-func (h *health) checkCluster(ctx context.Context, c *client.Client) (clusterHealth, error) {
+func checkCluster(ctx context.Context, c *client.Client, nodes survey.Endpoints) (clusterHealth, error) {
 	began := time.Now()
 	_, readErr := c.Floor(ctx) // a linearizable read succeeds only if a quorum commits
 	if survey.IsRefusal(readErr) {
@@ -97,23 +97,23 @@ func (h *health) checkCluster(ctx context.Context, c *client.Client) (clusterHea
 	for {
 		// A node's view can show a member as healthy that stopped just before this command began.
 		age := time.Since(began)
-		seen, err := h.membership(ctx, c)
+		seen, err := bestView(ctx, c, nodes)
 		switch {
 		case ctx.Err() != nil:
 			return clusterHealth{}, ctx.Err()
 		case survey.IsRefusal(err):
 			return clusterHealth{}, err
 		case err != nil:
-			return judgeUnreachable(h.nodes().AskAll(ctx), err), nil
+			return judgeUnreachable(nodes.AskAll(ctx), err), nil
 		}
 		found, current := judgeCluster(seen, age)
 		if readErr != nil {
 			found.State, found.Causes = stateUnavailable, append([]string{errtext.Explain(readErr)}, found.Causes...)
 		}
 		if readErr != nil || current || age > pollTimeout {
-			views := h.nodes().AskAll(ctx)
+			views := nodes.AskAll(ctx)
 			found.degrade(splitBrain(views)...)
-			found.degrade(h.unreachableVoters(ctx, seen, views)...)
+			found.degrade(unreachableVoters(ctx, nodes, seen, views)...)
 			found.Warnings = append(found.Warnings, endpointWarnings(ctx, views)...)
 			return found, ctx.Err()
 		}

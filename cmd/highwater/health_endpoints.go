@@ -42,7 +42,7 @@ func splitBrain(views []survey.View) (causes []string) {
 // unreachableVoters returns a cause for each voter that is healthy to its peers, but whose API this caller cannot use.
 // A failed endpoint alone is no cause, because its machine may have been removed. Without one, no voter is tried, because
 // a load balancer may be the only way to them.
-func (f endpointFlags) unreachableVoters(ctx context.Context, seen wire.Cluster, views []survey.View) []string {
+func unreachableVoters(ctx context.Context, nodes survey.Endpoints, seen wire.Cluster, views []survey.View) []string {
 	failed := slices.DeleteFunc(slices.Clone(views), func(v survey.View) bool { return v.Err == nil || inUnusableFamily(v, views) })
 	if len(failed) == 0 {
 		return nil
@@ -55,7 +55,7 @@ func (f endpointFlags) unreachableVoters(ctx context.Context, seen wire.Cluster,
 			continue
 		}
 		tried.Go(func() {
-			if err := f.tryVoter(ctx, n.HTTPAddr, failed); err != nil {
+			if err := tryVoter(ctx, nodes, n.HTTPAddr, failed); err != nil {
 				causes[i] = fmt.Sprintf("%s: its API cannot be used: %v", n.ID, err)
 			}
 		})
@@ -77,7 +77,7 @@ func inUnusableFamily(v survey.View, views []survey.View) bool {
 }
 
 // tryVoter returns why the API at an advertised address is unusable, given at least one endpoint that failed.
-func (f endpointFlags) tryVoter(ctx context.Context, address string, failed []survey.View) error {
+func tryVoter(ctx context.Context, nodes survey.Endpoints, address string, failed []survey.View) error {
 	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
 	defer cancel()
 	for _, v := range failed {
@@ -87,12 +87,12 @@ func (f endpointFlags) tryVoter(ctx context.Context, address string, failed []su
 		}
 	}
 	scheme, _, _ := strings.Cut(failed[0].Endpoint, "://")
-	return f.probe(ctx, &url.URL{Scheme: scheme, Host: address, Path: "/readyz"})
+	return probe(ctx, nodes, &url.URL{Scheme: scheme, Host: address, Path: "/readyz"})
 }
 
 // probe sends no API key, because the user did not choose the address. Package client would find one in the environment.
-func (f endpointFlags) probe(ctx context.Context, u *url.URL) error {
-	config, err := f.load()
+func probe(ctx context.Context, nodes survey.Endpoints, u *url.URL) error {
+	config, err := nodes.Config()
 	if err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (f endpointFlags) probe(ctx context.Context, u *url.URL) error {
 	if err != nil {
 		return err
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, DisableKeepAlives: true}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config.TLS, DisableKeepAlives: true}
 	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return fmt.Errorf("%s: %w", u, err)

@@ -93,7 +93,7 @@ func TestAdvertisedAddressIsTriedOnlyAfterAFailureAndWithoutTheAPIKey(t *testing
 	balancer := survey.View{Cluster: &seen}
 	removed := survey.View{Destination: survey.Destination{Endpoint: "http://" + testkit.FreeAddr(t)}, Err: errors.New("refused")}
 	for want, views := range [][]survey.View{{balancer}, {balancer, removed}} {
-		causes := endpointFlags{}.unreachableVoters(t.Context(), seen, views)
+		causes := unreachableVoters(t.Context(), endpointFlags{}.nodes(), seen, views)
 		if got := requests.Load(); len(causes) > 0 || got != int64(want) {
 			t.Errorf("unreachableVoters returned %q after %d requests, want no cause after %d", causes, got, want)
 		}
@@ -121,7 +121,7 @@ func TestBalancerStaysHealthyForACallerWithOneAddressFamily(t *testing.T) {
 		"a bad certificate":   {[]survey.View{up("127.0.0.1"), untrusted}, 1},
 		"the name is down":    {[]survey.View{{Cluster: &seen}, down("127.0.0.1", "refused"), down("::1", "refused")}, 1},
 	} {
-		if causes := (endpointFlags{}).unreachableVoters(t.Context(), seen, c.views); len(causes) != c.want {
+		if causes := unreachableVoters(t.Context(), endpointFlags{}.nodes(), seen, c.views); len(causes) != c.want {
 			t.Errorf("%s: unreachableVoters returned %q, want %d causes", name, causes, c.want)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
@@ -26,9 +27,12 @@ type initCommand struct {
 
 // Help is shown by kong.
 func (*initCommand) Help() string {
-	return `Writes a CA, API keys, a directory to copy to each node, and operator.env for your shell. Make every later change in
---dir, run the command with --update, and copy again. Without --update, it changes no existing file. An update asks
-the running nodes, and warns if their API keys or members differ from the directory's. It also works offline.
+	return `Writes a CA, API keys, a directory to copy to each node, and operator.env for your shell. Then run highwater apply, which
+starts the nodes, and brings them every later change that you make in --dir.
+
+If you copy the files with your own tooling, run this command with --update after each change. Without that flag, it
+changes no existing file. An update asks the running nodes, and warns if their API keys or members differ from the
+directory's. It also works offline.
 
   highwater init --dir cluster n1=10.0.0.1 n2=10.0.0.2 n3=node3.example
   highwater init --dir cluster --update                after a change to cluster/keys
@@ -47,17 +51,26 @@ func (c *initCommand) Validate() error {
 	return nil
 }
 
-func (c *initCommand) Run(ctx context.Context, out *streams) (err error) {
-	nodes, names := make([]setup.Node, len(c.Nodes)), make([]string, len(c.Name))
-	for i, text := range c.Nodes {
+// parseNodes reads the ID=HOST arguments and the values of --name.
+func parseNodes(arguments, flags []string) (nodes []setup.Node, names []string, err error) {
+	nodes, names = make([]setup.Node, len(arguments)), make([]string, len(flags))
+	for i, text := range arguments {
 		if nodes[i], err = setup.ParseNode(text); err != nil {
-			return err
+			return nil, nil, err
 		}
 	}
-	for i, text := range c.Name {
+	for i, text := range flags {
 		if names[i], err = setup.ParseHost("--name", text); err != nil {
-			return err
+			return nil, nil, err
 		}
+	}
+	return nodes, names, nil
+}
+
+func (c *initCommand) Run(ctx context.Context, out *streams) error {
+	nodes, names, err := parseNodes(c.Nodes, c.Name)
+	if err != nil {
+		return err
 	}
 	if c.Update {
 		return c.update(ctx, out, setup.Request{Nodes: nodes, Names: names, Forget: c.Forget, Renew: c.Renew})
@@ -90,6 +103,14 @@ func (c *initCommand) printNextSteps(w io.Writer, done setup.Result) {
 	} else {
 		fmt.Fprintf(w, "The auth file is a copy of %s. If the running nodes' auth file has changed since, "+
 			"first copy theirs over it, and run this command with --update.\n", done.AuthFile)
+	}
+	if !slices.ContainsFunc(done.Written, func(n setup.Written) bool { return n.InPlace }) {
+		flags := " --package FILE.deb"
+		if done.NewCluster {
+			flags = " --new-cluster" + flags
+		}
+		printStep(w, "Next, install and start the nodes:", "highwater apply --dir "+shellPath(c.Dir)+flags)
+		fmt.Fprintln(w, "\nOr, with your own tooling, or without Debian and systemd, take the following steps.")
 	}
 	printStep(w, "Copy each node's files to its machine:", copyCommands(done.Written)...)
 	printStart(w, done.Written)

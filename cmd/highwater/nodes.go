@@ -37,21 +37,25 @@ func (n *nodeList) Run(ctx context.Context, c *client.Client, out *streams) erro
 	})
 }
 
-// membership returns the best view that the endpoints have. While that is a joining node's, it asks again for a short
-// time, because a load balancer may choose another node.
 func (f endpointFlags) membership(ctx context.Context, c *client.Client) (wire.Cluster, error) {
+	return bestView(ctx, c, f.nodes())
+}
+
+// bestView returns the best view that the endpoints have. While that is a joining node's, it asks again for a short
+// time, because a load balancer may choose another node.
+func bestView(ctx context.Context, c *client.Client, nodes survey.Endpoints) (wire.Cluster, error) {
 	seen, err := c.Cluster(ctx)
 	if err != nil || survey.Rank(seen) == survey.RankCurrent {
 		return seen, err
 	}
-	all := f.nodes().Destinations(ctx)
+	all := nodes.Destinations(ctx)
 	for end := time.Now().Add(retryFor); ctx.Err() == nil; time.Sleep(confirmInterval) {
 		for _, d := range all {
 			if survey.Rank(seen) == survey.RankCurrent {
 				break
 			}
 			bounded, cancel := context.WithTimeout(ctx, survey.Timeout)
-			if v := f.nodes().Ask(bounded, d); v.Cluster != nil && survey.Rank(*v.Cluster) > survey.Rank(seen) {
+			if v := nodes.Ask(bounded, d); v.Cluster != nil && survey.Rank(*v.Cluster) > survey.Rank(seen) {
 				seen = *v.Cluster
 			}
 			cancel()

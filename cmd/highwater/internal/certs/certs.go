@@ -29,18 +29,23 @@ var IsHostname = regexp.MustCompile(`^(\*\.)?([A-Za-z0-9_-]{1,63}\.)*[A-Za-z0-9_
 
 // NewCA generates ca.crt and ca.key.
 func NewCA(dir string, days int) (Issued, error) {
-	template := newTemplate("highwater CA", days)
-	template.IsCA = true
-	template.MaxPathLenZero = true
-	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return Issued{}, err
 	}
-	pair, err := generate(template, nil)
+	pair, err := NewCAPair(days)
 	if err != nil {
 		return Issued{}, err
 	}
 	return pair.save(dir, "ca")
+}
+
+// NewCAPair is NewCA without writing files.
+func NewCAPair(days int) (Pair, error) {
+	template := newTemplate("highwater CA", days)
+	template.IsCA = true
+	template.MaxPathLenZero = true
+	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
+	return generate(template, nil)
 }
 
 // Node returns the template of a node's certificate.
@@ -169,11 +174,16 @@ func (p Pair) save(dir, name string) (Issued, error) {
 }
 
 // Read returns the certificates in a file, of which there is at least one.
-func Read(path string) (all []*x509.Certificate, _ error) {
+func Read(path string) ([]*x509.Certificate, error) {
 	data, err := textfile.ReadPEM(path)
 	if err != nil {
 		return nil, err
 	}
+	return Parse(path, data)
+}
+
+// Parse is Read for a file's content. Errors begin with path.
+func Parse(path string, data []byte) (all []*x509.Certificate, _ error) {
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
 			continue
@@ -188,6 +198,14 @@ func Read(path string) (all []*x509.Certificate, _ error) {
 		return nil, fmt.Errorf("%s: must contain a certificate in PEM", path)
 	}
 	return all, nil
+}
+
+// Encode returns certificates in PEM.
+func Encode(all ...*x509.Certificate) (text []byte) {
+	for _, cert := range all {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})...)
+	}
+	return text
 }
 
 // Hosts returns the names and IP addresses in a certificate.

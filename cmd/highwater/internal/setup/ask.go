@@ -2,6 +2,7 @@ package setup
 
 import (
 	"context"
+	"crypto/tls"
 	"slices"
 	"sync"
 
@@ -11,15 +12,24 @@ import (
 	"github.com/highwater/highwater/httpapi/wire"
 )
 
-// AskNodes returns each endpoint's view, or why it gave none. It tries the API keys until one is accepted.
-func AskNodes(ctx context.Context, access Access, endpoints []string) ([]survey.View, error) {
-	trusted, err := access.TLS.Load()
+// LoadTLS returns the configuration with which to connect to the nodes.
+func (a Access) LoadTLS() (*tls.Config, error) {
+	config, err := a.TLS.Load()
 	if err != nil {
 		return nil, err
 	}
-	further, _ := certs.Read(access.shellCA) // a server that needed it is reported below
-	for _, ca := range further {
-		trusted.RootCAs.AddCert(ca)
+	fromShell, _ := certs.Read(a.shellCA) // a connection that needed it fails later
+	for _, ca := range append(fromShell, a.further...) {
+		config.RootCAs.AddCert(ca)
+	}
+	return config, nil
+}
+
+// AskNodes returns each endpoint's view, or why it gave none. It tries the API keys until one is accepted.
+func AskNodes(ctx context.Context, access Access, endpoints []string) ([]survey.View, error) {
+	trusted, err := access.LoadTLS()
+	if err != nil {
+		return nil, err
 	}
 	views := make([]survey.View, len(endpoints))
 	var asked sync.WaitGroup

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"crypto/x509"
 	"fmt"
 	"net"
@@ -22,7 +23,7 @@ const (
 // caCopy returns m's copy of the CA's certificates. It fails if they would reject the certificate that m has now.
 func (c *configuration) caCopy(m *member) (file, error) {
 	source := c.path(certsDir, caFile)
-	bundle, err := certs.Read(source)
+	bundle, content, err := c.trustedCAs()
 	signed := func(ca *x509.Certificate) bool { return m.cert.CheckSignatureFrom(ca) == nil }
 	if err == nil && m.cert != nil && !slices.ContainsFunc(bundle, signed) {
 		err = fmt.Errorf("%s: must contain the CA that signed %s", source, c.path(m.ID, m.ID+".crt"))
@@ -30,8 +31,22 @@ func (c *configuration) caCopy(m *member) (file, error) {
 	if err != nil {
 		return file{}, hint.With(err, caHint, c.path(certsDir))
 	}
-	content, err := os.ReadFile(source)
-	return file{path: c.path(m.ID, caFile), content: string(content), what: "copied from " + source, format: certificateFormat}, err
+	return file{path: c.path(m.ID, caFile), content: string(content), what: "copied from " + source, format: certificateFormat}, nil
+}
+
+// trustedCAs returns the certificates that the CA file has after the update, and its content.
+func (c *configuration) trustedCAs() (_ []*x509.Certificate, content []byte, _ error) {
+	path := c.path(certsDir, caFile)
+	if c.bundle != nil {
+		bundle, err := certs.Parse(path, c.bundle)
+		return bundle, c.bundle, err
+	}
+	bundle, err := certs.Read(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	content, err = os.ReadFile(path)
+	return bundle, content, err
 }
 
 // newCertificate returns a TLS key and a certificate for m, or nothing if it can keep its own.
@@ -52,7 +67,7 @@ func (c *configuration) newCertificate(m *member, r Request) ([]file, error) {
 		}
 		return nil, nil
 	}
-	pair, err := certs.NewPair(c.path(certsDir), certs.Node(m.ID, hosts, nodeDays))
+	pair, err := certs.NewPair(cmp.Or(c.signer, c.path(certsDir)), certs.Node(m.ID, hosts, nodeDays))
 	until := pair.NotAfter.Format(time.DateOnly)
 	if err == nil && time.Until(pair.NotAfter) < 0 {
 		err = fmt.Errorf("the CA expired on %s", until)

@@ -28,12 +28,29 @@ func readEnvFile(path string) (*envFile, error) {
 const quoting = `'[^']*'|"(?:[^"\\]|\\(?s:.))*"|\\(?s:.)`
 
 var (
-	quoted = regexp.MustCompile(quoting)
-	// The groups are "export", the name, the value, and a comment.
-	assignmentLine = regexp.MustCompile(`(?m)^[\t\pZ\p{Cf}]*(export[ \t]+)?HIGHWATER_(\w+)[ \t]*=` +
-		`((?:` + quoting + `|.)*?)(?:[ \t]+(#.*)?)?$`)
+	quoted            = regexp.MustCompile(quoting)
+	assignmentLine    = assignmentPattern("HIGHWATER_")
+	anyAssignmentLine = assignmentPattern("")
 	furtherAssignment = regexp.MustCompile(`[\s;]HIGHWATER_\w+=`)
 )
+
+// assignmentPattern has the groups "export", the name without prefix, the value, and a comment.
+func assignmentPattern(prefix string) *regexp.Regexp {
+	return regexp.MustCompile(`(?m)^[\t\pZ\p{Cf}]*(export[ \t]+)?` + prefix + `(\w+)[ \t]*=` +
+		`((?:` + quoting + `|.)*?)(?:[ \t]+(#.*)?)?$`)
+}
+
+// Variables returns the values in a file of settings, by their full names. It expands no variable.
+func Variables(content []byte) map[string]string {
+	if text, err := textfile.Decode(content); err == nil {
+		content = text
+	}
+	f, values := &envFile{text: string(content)}, map[string]string{}
+	for _, a := range f.matches(anyAssignmentLine) {
+		values[a.name] = f.value(a)
+	}
+	return values
+}
 
 // assignment is a variable's line. Its value is text[start:end].
 type assignment struct {
@@ -42,8 +59,10 @@ type assignment struct {
 	needsShell bool // it has "export" or a comment, which systemd misreads
 }
 
-func (f *envFile) assignments() (all []assignment) {
-	for _, at := range assignmentLine.FindAllStringSubmatchIndex(f.text, -1) {
+func (f *envFile) assignments() []assignment { return f.matches(assignmentLine) }
+
+func (f *envFile) matches(line *regexp.Regexp) (all []assignment) {
+	for _, at := range line.FindAllStringSubmatchIndex(f.text, -1) {
 		all = append(all, assignment{f.text[at[4]:at[5]], at[6], at[7], at[2] >= 0 || at[8] >= 0})
 	}
 	return all
@@ -62,6 +81,10 @@ func (f *envFile) find(name string) (_ assignment, ok bool) {
 // get returns a value without its quotes, or "". It expands no variable.
 func (f *envFile) get(name string) string {
 	a, _ := f.find(name)
+	return f.value(a)
+}
+
+func (f *envFile) value(a assignment) string {
 	value := strings.ReplaceAll(f.text[a.start:a.end], "\\\n", "")
 	return textfile.CleanSetting(quoted.ReplaceAllStringFunc(value, func(part string) string {
 		if part[0] == '\\' {

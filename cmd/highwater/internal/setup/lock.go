@@ -33,7 +33,7 @@ func lock(dir string) (unlock func(), _ error) {
 
 // readInputs returns, by path, the contents of the files on which a plan depends. It leaves errors to their parsers.
 func (c *configuration) readInputs() map[string]string {
-	paths := []string{c.path(authFile), c.path(operatorFile), c.path(certsDir, caFile), c.path(certsDir, "ca.key")}
+	paths := []string{c.path(authFile), c.path(operatorFile), c.path(certsDir, caFile), c.path(certsDir, caKeyFile)}
 	ids, _ := nodeDirs(c.dir)
 	for _, id := range ids {
 		for _, name := range []string{SettingsFile, authFile, caFile, id + ".crt", id + ".key"} {

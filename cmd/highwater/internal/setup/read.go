@@ -23,6 +23,10 @@ type configuration struct {
 	names    []string // of the cluster, in every certificate
 	warnings []string
 	inputs   map[string]string // from readInputs, before anything was parsed
+
+	inherit bool   // from Request
+	bundle  []byte // the next content of the CA file, if a rotation changes it
+	signer  string // the directory of the CA that signs, if a rotation changes it
 }
 
 // member is a node that has a directory, or is getting one.
@@ -32,6 +36,7 @@ type member struct {
 	cert      *x509.Certificate // nil if it has none
 	hosts     []string          // that its next certificate keeps
 	nextHosts []string          // all that its certificate needs after the update
+	inherited []file            // that a new member gets from the others
 	isNew     bool
 	moved     bool
 }

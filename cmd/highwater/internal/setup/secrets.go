@@ -14,7 +14,7 @@ import (
 // secretFiles returns the paths of the files that hold API keys, their hashes, or TLS keys.
 func (c *configuration) secretFiles() (paths []string) {
 	ids, _ := nodeDirs(c.dir)
-	for _, dir := range append(ids, ".", certsDir, forgottenDir+"/*/*") {
+	for _, dir := range append(ids, ".", certsDir, certsDir+"/"+nextCADir, forgottenDir+"/*/*") {
 		for _, name := range []string{operatorFile, SettingsFile, authFile, "*.key"} {
 			matches, _ := fs.Glob(os.DirFS(c.dir), path.Join(dir, name))
 			for _, match := range matches {

@@ -49,6 +49,9 @@ func (c *configuration) add(n Node, given []Node) *member {
 		s.set("AUDIT_LOG", audit)
 		s.set("NO_AUDIT_RENEWALS", "true")
 	}
+	if c.inherit {
+		c.bequeath(m)
+	}
 	for _, other := range c.members {
 		for _, a := range other.settings.assignments() {
 			if _, found := s.find(a.name); !found && !other.isNew {

@@ -1,4 +1,4 @@
-// Package setup writes and updates the files of a secured cluster, for highwater init. It uses no network.
+// Package setup writes and updates the files of a secured cluster, for highwater init and highwater apply.
 //
 // Those files are its only state. [Write] adds to them, and [Plan] works out which to replace.
 package setup
@@ -31,7 +31,9 @@ const (
 	operatorFile = "operator.env"
 	authFile     = "keys"
 	certsDir     = "certs"
+	nextCADir    = "next" // in certsDir, during a rotation
 	caFile       = "ca.crt"
+	caKeyFile    = "ca.key"
 
 	// certsDir and these periods are the defaults of highwater cert.
 	caDays   = 3650

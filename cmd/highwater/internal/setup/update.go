@@ -2,6 +2,7 @@ package setup
 
 import (
 	"cmp"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,6 +22,10 @@ type Request struct {
 	Names  []string // to add to every certificate
 	Forget []string
 	Renew  bool
+	// RotateCA is "", or a step of replacing the CA: Trust, Sign or Finish.
+	RotateCA string
+	// Inherit gives each new node the settings and files on which all others agree, for a caller that starts it at once.
+	Inherit bool
 }
 
 // Update is a checked set of changes, and the JSON output of highwater init --update.
@@ -42,6 +47,8 @@ type Update struct {
 	operator  *envFile
 	files     []file
 	forgotten []string
+	// rotated means that the rotation of the CA is complete, so its directory must go.
+	rotated bool
 }
 
 // Change describes what happens to a file or a directory. It contains no secret.
@@ -61,6 +68,8 @@ type Access struct {
 	Omitted []string
 	// shellCA is a bundle from the environment, which is trusted in addition to TLS.CA.
 	shellCA string
+	// further are trusted too.
+	further []*x509.Certificate
 }
 
 // Plan works out how to bring the cluster in dir up to date. It writes nothing.
@@ -95,6 +104,11 @@ func (u *Update) plan(r Request) error {
 			return err
 		}
 	}
+	if err := u.planRotation(r.RotateCA); err != nil {
+		return err
+	}
+	r.Renew = r.Renew || r.RotateCA == Sign
+	u.c.inherit = r.Inherit
 	if err := u.planMembers(r); err != nil {
 		return err
 	}
@@ -195,7 +209,7 @@ func (u *Update) planNode(m *member, r Request) error {
 		u.replace(files...)
 		return nil
 	}
-	u.files = append(u.files, file{path: u.c.path(m.ID), entries: files})
+	u.files = append(u.files, file{path: u.c.path(m.ID), entries: append(files, m.inherited...)})
 	u.Changes = append(u.Changes, Change{m.Dir, "new directory for " + m.String()})
 	return u.c.checkVacant(m.ID)
 }
@@ -225,7 +239,7 @@ func (u *Update) Apply() error {
 }
 
 func (u *Update) write() error {
-	if u.files == nil && u.forgotten == nil {
+	if u.files == nil && u.forgotten == nil && !u.rotated {
 		return nil // the directory may be read-only
 	}
 	unlock, err := lock(u.c.dir)
@@ -246,6 +260,9 @@ func (u *Update) write() error {
 		if err := u.c.setAside(id); err != nil {
 			return err
 		}
+	}
+	if u.rotated {
+		return os.RemoveAll(u.c.path(certsDir, nextCADir))
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ type file struct {
 	format        format      // of the file that it may replace
 	mode          fs.FileMode // of a new file; the default is 0600
 	entries       []file
+	subdir        string // of an entry that lies deeper in the new directory
 }
 
 // writeAll prepares every file under a hidden name, and then renames them in order. So a full disk or a missing
@@ -65,7 +66,8 @@ func (f file) createAt(path string) error {
 			return err
 		}
 		for _, entry := range f.entries {
-			if err := entry.createAt(filepath.Join(path, filepath.Base(entry.path))); err != nil {
+			to := filepath.Join(path, entry.subdir, filepath.Base(entry.path))
+			if err := cmp.Or(os.MkdirAll(filepath.Dir(to), 0o700), entry.createAt(to)); err != nil {
 				return err
 			}
 		}

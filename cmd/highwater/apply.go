@@ -1,0 +1,190 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cluster"
+	"github.com/highwater/highwater/cmd/highwater/internal/apply"
+	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
+	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/lease"
+)
+
+// applyCommand reads no flag from the environment, where a permission to do something dangerous would be forgotten.
+type applyCommand struct {
+	printFlags
+	Nodes []string `arg:"" optional:"" name:"node" sep:"none" help:"ID=HOST or ID=HOST:PORT: add a node, or change its address."`
+	Dir   string   `default:"cluster" env:"-" help:"The directory that init wrote. Default: ${default}."`
+
+	Yes    bool          `env:"-" help:"Do not ask before carrying out the plan."`
+	DryRun bool          `env:"-" help:"Only check, and print the plan."`
+	SSH    string        `name:"ssh" default:"ssh" env:"-" placeholder:"COMMAND" help:"How to connect. The node's host is appended, unless the command contains {id} or {host}. Default: ${default}."`
+	Sudo   bool          `env:"-" help:"Become root with sudo, which must not ask for a password."`
+	Wait   time.Duration `default:"1m" env:"-" help:"How long each step waits for a node to serve, or for the cluster to be healthy."`
+
+	Package           string `env:"-" placeholder:"FILE.deb" help:"Install this package, to upgrade or roll back, or on a new machine."`
+	Restart           bool   `env:"-" help:"Restart every node, even if nothing has changed."`
+	MaxRestarts       *int   `env:"-" placeholder:"N" help:"Restart at most this many nodes, such as 1 for a canary."`
+	RaiseFeatureLevel bool   `env:"-" help:"Allow the step that lets the feature level rise, after which a rollback is impossible."`
+
+	NewCluster bool     `env:"-" help:"Form the cluster, on the first day."`
+	Remove     []string `env:"-" placeholder:"ID" help:"Remove a node from the cluster and the directory, and disable its service. Repeatable."`
+	Replace    []string `env:"-" placeholder:"ID" help:"Let a node whose machine or data is lost join as a new member. Repeatable."`
+	Start      []string `env:"-" placeholder:"ID" help:"Start a node that someone has stopped. Repeatable."`
+	Overwrite  []string `env:"-" placeholder:"ID" help:"Discard a machine's version of its files, even if that revives a revoked API key. Repeatable."`
+
+	Renew    bool     `env:"-" help:"Issue new certificates, which keep their names."`
+	Name     []string `env:"-" placeholder:"NAME" help:"The cluster's DNS name, to add to every certificate. Repeatable."`
+	RotateCA string   `name:"rotate-ca" env:"-" placeholder:"STEP" help:"Replace the CA, in three runs: trust, then sign, then finish."`
+}
+
+// Help is shown by kong.
+func (*applyCommand) Help() string {
+	return `Edit the directory, and run this command. It checks each machine, shows its plan, and asks. API keys and certificates go to
+every machine at once. Settings and packages go to one node at a time, with a restart. It is safe to interrupt and repeat.
+Store the directory again after each run.
+
+  highwater apply --new-cluster --package highwater.deb    the first start
+  highwater apply                                          after an edit of API keys or settings
+  highwater apply --package highwater.deb                  upgrade, or roll back
+  highwater apply n4=10.0.0.4 n5=10.0.0.5                  grow
+
+Exit codes: 0 the machines match and the cluster is healthy, 1 refused or left work
+undone, 2 usage, 75 another run is in progress.`
+}
+
+// request validates the flags.
+func (c *applyCommand) request() (r apply.Request, err error) {
+	r = apply.Request{
+		Dir: c.Dir, Renew: c.Renew, RotateCA: c.RotateCA, Package: c.Package,
+		Remove: c.Remove, Replace: c.Replace, Start: c.Start, Overwrite: c.Overwrite,
+		NewCluster: c.NewCluster, Restart: c.Restart, RaiseFeatureLevel: c.RaiseFeatureLevel, MaxRestarts: c.MaxRestarts,
+		Sudo: c.Sudo, Wait: c.Wait,
+	}
+	if r.Nodes, r.Names, err = parseNodes(c.Nodes, c.Name); err != nil {
+		return r, err
+	}
+	if r.SSH, err = apply.ParseSSH(c.SSH); err != nil {
+		return r, lease.BadRequest("--ssh", "%v", err)
+	}
+	for flag, ids := range map[string][]string{"--remove": c.Remove, "--replace": c.Replace, "--start": c.Start, "--overwrite": c.Overwrite} {
+		for _, id := range ids {
+			if cluster.CheckNodeID(flag, id) != nil {
+				return r, lease.BadRequest(flag, "must be a node's ID, such as n1, not %q", id)
+			}
+		}
+	}
+	switch info, err := os.Stat(c.Package); {
+	case c.Package != "" && (err != nil || info.IsDir()):
+		return r, lease.BadRequest("--package", "must be a file that exists, not %q", c.Package)
+	case !slices.Contains([]string{"", setup.Trust, setup.Sign, setup.Finish}, c.RotateCA):
+		return r, lease.BadRequest("--rotate-ca", "must be trust, sign or finish, not %q", c.RotateCA)
+	case c.MaxRestarts != nil && *c.MaxRestarts < 0:
+		return r, lease.BadRequest("--max-restarts", "must be 0 or more, not %d", *c.MaxRestarts)
+	case c.Wait < time.Second:
+		return r, lease.BadRequest("--wait", "must be at least 1s, not %v", c.Wait)
+	}
+	return r, checkWait(c.Wait)
+}
+
+func (c *applyCommand) Run(ctx context.Context, out *streams) error {
+	request, err := c.request()
+	if err != nil {
+		return err
+	}
+	switch err := c.apply(ctx, out, request); {
+	case err == nil, errors.As(err, new(exitStatus)):
+		return err
+	case errors.Is(err, apply.ErrBusy):
+		out.fail(hint.With(err, "run the same command again when that one has finished"))
+		return exitStatus(exitBusy)
+	case ctx.Err() != nil:
+		return hint.With(errors.New("interrupted"), "run the same command again")
+	default: // without the code of a node's or a file's error, which would select another exit code
+		return hint.With(errors.New(errtext.Explain(err)), "%s", hint.Of(err))
+	}
+}
+
+func (c *applyCommand) apply(ctx context.Context, out *streams, request apply.Request) error {
+	run, err := apply.Prepare(ctx, request, whyNoNodeMayStop)
+	if err != nil {
+		return err
+	}
+	defer run.Close()
+	asks := len(run.Plan) > 0 && !c.Yes && !c.DryRun
+	shown := out
+	if out.JSON && asks && isTerminal(os.Stdin) {
+		shown = &streams{Out: out.Err, Err: out.Err}
+	}
+	if err := printApplyPlan(shown, run.Result); err != nil {
+		return err
+	}
+	switch {
+	case c.DryRun:
+		return cmp.Or(out.print(run.Result, func(io.Writer) {}), statusOf(run.Result))
+	case asks && !isTerminal(os.Stdin):
+		return hint.With(errors.New("the plan was not confirmed, so nothing was changed"), "without a terminal, add --yes")
+	case asks && !agrees(ctx, out.Err, "Continue?"):
+		return errors.New("nothing was changed")
+	}
+	err = run.Execute(ctx, func(text string) { out.note("%s", text) })
+	if run.DirectoryChanged {
+		out.note("Store %s again, because it has changed.", shellPath(c.Dir))
+	}
+	if err != nil {
+		return err
+	}
+	if len(run.NotDone) > 0 {
+		out.note("highwater: not finished:\n  %s", strings.Join(run.NotDone, "\n  "))
+		return cmp.Or(out.print(run.Result, func(io.Writer) {}), statusOf(run.Result))
+	}
+	return out.print(run.Result, func(w io.Writer) { fmt.Fprintln(w, "The machines match the directory, and the cluster is healthy.") })
+}
+
+// printApplyPlan prints nothing with --json, whose one value follows the run.
+func printApplyPlan(out *streams, r apply.Result) error {
+	if out.JSON {
+		return nil
+	}
+	for _, warning := range r.Warnings {
+		out.note("warning: %s", warning)
+	}
+	return out.print(nil, func(w io.Writer) {
+		for _, step := range r.Plan {
+			fmt.Fprintln(w, step.Text)
+		}
+		for _, text := range r.NotDone {
+			fmt.Fprintln(w, "NOT DONE:", text)
+		}
+		if len(r.Plan)+len(r.NotDone) == 0 {
+			fmt.Fprintln(w, "Nothing to change.")
+		}
+	})
+}
+
+func statusOf(r apply.Result) error {
+	if len(r.NotDone) > 0 {
+		return exitStatus(exitFailed)
+	}
+	return nil
+}
+
+// whyNoNodeMayStop is an [apply.HealthCheck].
+func whyNoNodeMayStop(ctx context.Context, c *client.Client, nodes survey.Endpoints) ([]string, error) {
+	found, err := checkCluster(ctx, c, nodes)
+	if err != nil || found.State == stateHealthy {
+		return nil, err
+	}
+	return append([]string{found.State}, found.Causes...), nil
+}

@@ -1,0 +1,175 @@
+package apply
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
+	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/hint"
+)
+
+// directory is the cluster's directory, and the update that a run has planned for it.
+type directory struct {
+	path   string
+	nodes  map[string]setup.Files // before the update
+	update *setup.Update
+	record directoryRecord
+	stored []byte // the record on disk; nil before the first run
+	// changed means that the run has written to the directory.
+	changed bool
+}
+
+// readDirectory plans the update. It writes nothing.
+func readDirectory(r Request) (*directory, error) {
+	d := &directory{path: r.Dir}
+	var err error
+	if d.nodes, err = setup.ReadNodes(r.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("--dir: %w", err)
+	}
+	if len(d.nodes) == 0 {
+		return nil, hint.With(fmt.Errorf("--dir: %s contains no node's directory that you can read", r.Dir),
+			"name the directory that highwater init wrote, which is --dir . if you are in it")
+	}
+	d.update, err = setup.Plan(r.Dir, setup.Request{
+		Nodes: r.Nodes, Names: r.Names, Renew: r.Renew, RotateCA: r.RotateCA, Inherit: true,
+		Forget: slices.DeleteFunc(slices.Clone(r.Remove), func(id string) bool { return !d.lists(id) }),
+	})
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(d.update.Nodes, func(n setup.Written) bool { return n.InPlace }) {
+		return nil, hint.With(errors.New("nodes that share a machine run from their directories"), "use highwater init --update")
+	}
+	for _, id := range slices.Concat(r.Start, r.Replace, r.Overwrite) {
+		if !slices.ContainsFunc(d.update.Nodes, func(n setup.Written) bool { return n.ID == id }) {
+			return nil, fmt.Errorf("%s has no node %s", r.Dir, id)
+		}
+	}
+	return d, d.readRecord()
+}
+
+// lists reports whether a node has a directory, or is in another's member list.
+func (d *directory) lists(id string) bool {
+	for other, files := range d.nodes {
+		if other == id || slices.Contains(listedIDs(settingsOf(files)), id) {
+			return true
+		}
+	}
+	return false
+}
+
+func (d *directory) recordPath() string { return filepath.Join(d.path, directoryRecordFile) }
+
+// readRecord adopts a directory that has none.
+func (d *directory) readRecord() (err error) {
+	d.stored, err = os.ReadFile(d.recordPath())
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		d.record = directoryRecord{Version: recordVersion, Adopted: map[string]checksums{}}
+		for id, files := range d.nodes {
+			d.record.Adopted[id] = checksumsOf(files)
+		}
+	case err != nil:
+		return err
+	default:
+		record, err := decodeRecord[directoryRecord](d.stored)
+		if errors.Is(err, errNewerRecord) {
+			return hint.With(fmt.Errorf("%s %w", d.recordPath(), err), "use that release")
+		} else if err != nil {
+			return hint.With(fmt.Errorf("%s %w", d.recordPath(), err), "restore it from where you store the directory")
+		}
+		d.record = *record
+	}
+	hosts := map[string]string{}
+	maps.Copy(hosts, d.record.Hosts)
+	for id, files := range d.nodes {
+		hosts[id], _, _ = net.SplitHostPort(settingsOf(files)["HIGHWATER_HTTP_ADVERTISE"])
+	}
+	for _, n := range d.update.Nodes {
+		hosts[n.ID] = n.Host
+	}
+	d.record.Hosts = hosts
+	return nil
+}
+
+// checkDropped fails if the addresses that the member lists lose could let a second cluster form.
+func (d *directory) checkDropped(ctx context.Context, access setup.Access, removed []string) error {
+	if len(d.update.Dropped) == 0 {
+		return nil
+	}
+	views, err := setup.AskNodes(ctx, access, access.Endpoints)
+	if err != nil {
+		return err
+	}
+	u := *d.update // the plan says more than the warnings that the check adds
+	doubt, err := u.CheckDropped(withoutRemoved(views, removed, d.update.Lists))
+	if doubt != "" {
+		return hint.With(errors.New(doubt), "if every node is stopped, make that change with highwater init --update, and then apply it")
+	}
+	return err
+}
+
+// withoutRemoved returns the views as they will be after a removal, if three healthy voters stay listed. So the old
+// half of a cluster can be removed in one run once the new half serves.
+func withoutRemoved(views []survey.View, removed []string, lists func(id, clusterAddr string) bool) []survey.View {
+	views = slices.Clone(views)
+	for i, v := range views {
+		if v.Cluster == nil {
+			continue
+		}
+		after := *v.Cluster
+		after.Nodes = slices.DeleteFunc(slices.Clone(after.Nodes), func(n wire.Node) bool { return slices.Contains(removed, n.ID) })
+		staying := slices.DeleteFunc(slices.Clone(after.Nodes), func(n wire.Node) bool {
+			return !n.Healthy || n.Role == wire.RoleNonvoter || !lists(n.ID, n.ClusterAddr)
+		})
+		if len(staying) >= 3 {
+			views[i].Cluster = &after
+		}
+	}
+	return views
+}
+
+// commit writes the record and then the update, unless the directory has changed since it was read.
+func (d *directory) commit() error {
+	nodes, _ := setup.ReadNodes(d.path) // an error leaves them different
+	stored, _ := os.ReadFile(d.recordPath())
+	same := func(a, b setup.Files) bool { return maps.EqualFunc(a, b, bytes.Equal) }
+	if !bytes.Equal(stored, d.stored) || !maps.EqualFunc(nodes, d.nodes, same) || d.update.CheckInputs() != nil {
+		return hint.With(fmt.Errorf("%s changed while this command ran, so nothing was changed", d.path), "run the same command again")
+	}
+	if err := d.saveRecord(); err != nil {
+		return err
+	}
+	d.changed = d.changed || len(d.update.Changes) > 0
+	return d.update.Apply()
+}
+
+// addRevision must precede saveRecord, and that the first machine's record of the revision.
+func (d *directory) addRevision(revision string) {
+	if !slices.Contains(d.record.Revisions, revision) {
+		d.record.Revisions = append(d.record.Revisions, revision)
+	}
+}
+
+// saveRecord writes only a record that has changed, because the directory may be read-only.
+func (d *directory) saveRecord() error {
+	content := encodeRecord(d.record)
+	if old, err := decodeRecord[directoryRecord](d.stored); err == nil && bytes.Equal(encodeRecord(*old), content) {
+		return nil
+	}
+	if err := setup.WriteFile(d.recordPath(), content); err != nil {
+		return err
+	}
+	d.stored, d.changed = content, true
+	return nil
+}

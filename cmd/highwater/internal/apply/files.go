@@ -1,0 +1,178 @@
+package apply
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/go-json-experiment/json"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/certs"
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/httpapi/auth"
+	"github.com/highwater/highwater/internal/textfile"
+)
+
+// A node's files, besides its certificate and TLS key.
+const (
+	settingsFile = setup.SettingsFile
+	authFile     = "keys"
+	caFile       = "ca.crt"
+)
+
+// missing is the checksum of a file that does not exist.
+const missing = "missing"
+
+// pauseLine is what the runbooks add to a machine's settings during a recovery.
+var pauseLine = regexp.MustCompile(`(?m)^[ \t]*HIGHWATER_PAUSED=.*$`)
+
+// indentation is what a node ignores in a PEM file.
+var indentation = regexp.MustCompile(`(?m)^[ \t]+`)
+
+func sha256Of(content []byte) string {
+	sum := sha256.Sum256(content)
+	return hex.EncodeToString(sum[:])
+}
+
+// checksum is part of the records' format. In the settings, it ignores a pause, comments and empty lines.
+func checksum(files setup.Files, name string) string {
+	content, exists := files[name]
+	if !exists {
+		return missing
+	}
+	if name != settingsFile {
+		return sha256Of(content)
+	}
+	var lines [][]byte
+	for line := range bytes.Lines(content) {
+		if line = bytes.TrimRight(line, "\r\n"); len(bytes.TrimSpace(line)) > 0 && line[0] != '#' && !pauseLine.Match(line) {
+			lines = append(lines, line)
+		}
+	}
+	return sha256Of(bytes.Join(lines, []byte("\n")))
+}
+
+func checksumsOf(files setup.Files) checksums {
+	sums := checksums{}
+	for name := range files {
+		sums[name] = []string{checksum(files, name)}
+	}
+	return sums
+}
+
+// differing returns the names of the files in want that have lacks, or has with other content.
+func differing(have, want setup.Files) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(want)), func(name string) bool { return checksum(have, name) == checksum(want, name) })
+}
+
+func pick(files setup.Files, names []string) setup.Files {
+	picked := setup.Files{}
+	for _, name := range names {
+		if content, exists := files[name]; exists {
+			picked[name] = content
+		}
+	}
+	return picked
+}
+
+// withPauseOf returns want, with any pause that the settings in have contain.
+func withPauseOf(have, want setup.Files) setup.Files {
+	pause := pauseLine.FindAll(have[settingsFile], -1)
+	if pause == nil {
+		return want
+	}
+	want = maps.Clone(want)
+	want[settingsFile] = fmt.Appendf(nil, "%s\n%s\n", bytes.TrimSpace(want[settingsFile]), bytes.Join(pause, []byte("\n")))
+	return want
+}
+
+func settingsOf(files setup.Files) map[string]string { return setup.Variables(files[settingsFile]) }
+
+// casOf returns the CAs that a node trusts. The first is the one that signs.
+func casOf(files setup.Files) []*x509.Certificate {
+	text, _ := textfile.Decode(files[caFile])
+	text = indentation.ReplaceAll(text, nil)
+	trusted, _ := certs.Parse(caFile, text) // a node with an invalid file trusts none
+	return trusted
+}
+
+func trusts(bundle []*x509.Certificate, ca *x509.Certificate) bool {
+	return slices.ContainsFunc(bundle, ca.Equal)
+}
+
+func overlap(a, b []*x509.Certificate) bool {
+	return slices.ContainsFunc(a, func(ca *x509.Certificate) bool { return trusts(b, ca) })
+}
+
+// apiKeys returns the names in a node's auth file, by an identifier of the API key or workload identity. That is part
+// of the records' format, and does not depend on the name or the permissions.
+func apiKeys(files setup.Files) map[string]string {
+	names := map[string]string{}
+	text, _ := textfile.Decode(files[authFile])
+	for text := range bytes.Lines(text) {
+		var line auth.Line
+		if json.Unmarshal(text, &line) != nil {
+			continue // a comment, or a line that no node accepts
+		}
+		credential := strings.ToLower(line.SHA256)
+		if credential == "" {
+			credential = strings.Join([]string{line.Issuer, line.Subject, cmp.Or(line.Audience, auth.DefaultAudience)}, "\n")
+		}
+		names[sha256Of([]byte(credential))[:16]] = line.Name
+	}
+	return names
+}
+
+// changedVariables returns the names whose values differ, in order.
+func changedVariables(a, b map[string]string) (names []string) {
+	for _, name := range slices.Concat(slices.Collect(maps.Keys(a)), slices.Collect(maps.Keys(b))) {
+		first, inA := a[name]
+		if second, inB := b[name]; first != second || inA != inB {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// describe lists files, with the names of the API keys and settings that differ. It shows no value, because some are secret.
+func describe(have, want setup.Files, names []string) string {
+	var parts []string
+	for _, name := range names {
+		var details []string
+		switch {
+		case checksum(have, name) == checksum(want, name):
+			details = []string{"which the node cannot read"}
+		case name == settingsFile:
+			details = changedVariables(settingsOf(have), settingsOf(want))
+		case name == authFile:
+			details = slices.Concat(keysOnlyIn(want, have, "+"), keysOnlyIn(have, want, "-"))
+			if details == nil {
+				details = []string{"permissions or comments"}
+			}
+		}
+		if details != nil {
+			name += " (" + strings.Join(details, " ") + ")"
+		}
+		parts = append(parts, name)
+	}
+	return strings.Join(parts, ", ")
+}
+
+func keysOnlyIn(files, others setup.Files, sign string) (names []string) {
+	theirs := apiKeys(others)
+	for id, name := range apiKeys(files) {
+		if _, shared := theirs[id]; !shared {
+			names = append(names, sign+name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}

@@ -1,0 +1,286 @@
+package apply
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// plan is what a run does, in the order of its fields. With refusals, it does nothing.
+type plan struct {
+	refusals []string
+	// machines are those of the facts, with the failures that their checks have shown. Carrying out the plan updates them.
+	machines []*machine
+
+	copies []fileCopy
+	// evictions are of members that do not serve, so that they neither hold a successor's ID nor count for the quorum.
+	evictions []removal
+	// together start at once, because none serves without a quorum. The joiners follow one at a time.
+	together, joiners []*machine
+	removals          []removal
+	restarts          []restart
+
+	// forms means that the nodes in together form a new cluster.
+	forms bool
+	// revoked is for the machines' records.
+	revoked []string
+	// undone is what keeps the machines from matching the directory even after this plan.
+	undone []string
+	notes  []string
+}
+
+// fileCopy has no names if it only updates the machine's record.
+type fileCopy struct {
+	*machine
+	names []string
+}
+
+type removal struct {
+	*machine
+	// replaced means that the machine is the successor's, so its service stays.
+	replaced bool
+}
+
+type restart struct {
+	*machine
+	reasons []string
+}
+
+// decide is a pure function.
+func decide(given *facts) plan {
+	if refused := refusals(given); refused != nil {
+		return plan{refusals: refused}
+	}
+	p := planner{facts: *given}
+	p.acceptChecks()
+	if p.refusals != nil {
+		return plan{refusals: p.refusals}
+	}
+	p.forms = p.NewCluster && p.isFirstDay()
+	p.listOutsiders()
+	frozen := p.whyFrozen()
+	withheld := map[string]bool{} // the nodes whose settings wait for their restart
+	for _, m := range usable(p.machines) {
+		withheld[m.id] = p.planNode(m, frozen != "")
+	}
+	if frozen == "" {
+		p.planRemovals()
+		p.limitRestarts()
+		p.keepRollbackPossible()
+	} else {
+		p.leave("no node is started, restarted or removed, because %s", frozen)
+		p.restarts = nil
+	}
+	for _, m := range usable(p.machines) {
+		p.planCopy(m, withheld[m.id])
+	}
+	p.listRevoked()
+	p.plan.machines = p.machines
+	return p.plan
+}
+
+type planner struct {
+	facts
+	plan
+	machines []*machine // hides those of both
+}
+
+func (p *planner) leave(format string, args ...any) {
+	p.undone = append(p.undone, fmt.Sprintf(format, args...))
+}
+
+// acceptChecks refuses files that fail their check, unless the node is sick anyway. Its full or failed disk must not
+// keep a revoked API key alive on the other machines.
+func (p *planner) acceptChecks() {
+	for _, given := range p.facts.machines {
+		m := new(*given)
+		p.machines = append(p.machines, m)
+		switch problem := p.judgeCheck(m); {
+		case m.failure != "":
+		case problem != "" && p.cluster.hasLeader() && !m.isNew() && !p.cluster.serves(m.id):
+			m.failure = problem
+		case problem != "":
+			p.refusals = append(p.refusals, m.id+": "+problem)
+		case m.check.level < p.featureLevel():
+			p.refusals = append(p.refusals, fmt.Sprintf("%s: that binary does not support the cluster's feature level, %d", m.id, p.featureLevel()))
+		default:
+			for _, note := range m.check.notes {
+				p.notes = append(p.notes, m.id+": "+note)
+			}
+		}
+	}
+}
+
+// listOutsiders reports the nodes that the run cannot update.
+func (p *planner) listOutsiders() {
+	for _, m := range p.machines {
+		if m.failure != "" {
+			p.leave("%s cannot be used, so it keeps its old API keys and settings: %s", m.id, m.failure)
+		}
+	}
+	for _, n := range p.cluster.current.Nodes {
+		if !slices.Contains(idsOf(p.machines), n.ID) && !slices.Contains(p.Remove, n.ID) {
+			p.leave("%s is a member, but not in the directory, so it keeps its old API keys: add --remove %[1]s", n.ID)
+		}
+	}
+}
+
+// whyFrozen returns why the run may only copy files, or "".
+func (p *planner) whyFrozen() string {
+	paused := p.cluster.paused()
+	for _, m := range usable(p.machines) {
+		if pauseLine.Match(m.have[settingsFile]) && !slices.Contains(paused, m.id) {
+			paused = append(paused, m.id)
+		}
+	}
+	switch {
+	case paused != nil:
+		return "these nodes are paused or have HIGHWATER_PAUSED, so a recovery is unfinished: " + strings.Join(paused, ", ")
+	case len(usable(p.machines)) <= len(p.machines)/2: // another run could hold the other locks
+		return "half of the machines or more cannot be used"
+	}
+	return ""
+}
+
+// planNode decides whether a node starts or restarts. It reports whether the node's settings must wait for a restart,
+// even one that this run leaves out: a reboot would otherwise try them while nobody watches.
+func (p *planner) planNode(m *machine, frozen bool) (withheld bool) {
+	if m.isStopped() {
+		p.planStart(m, frozen)
+		return false
+	}
+	reasons, replaced := p.restartReasons(m), slices.Contains(p.Replace, m.id)
+	wasRemoved := p.cluster.hasLeader() && !p.cluster.isMember(m.id) && !m.isNew() && !replaced
+	switch {
+	case p.forms && (m.crashing || reasons != nil) && !frozen:
+		p.together = append(p.together, m)
+		return false
+	case wasRemoved && slices.Contains(p.Start, m.id):
+		reasons = append(reasons, "--start")
+	case wasRemoved: // a restart would undo its removal
+		p.leave("%s is no member: add --remove %[1]s, or --start %[1]s to let it join", m.id)
+		return reasons != nil
+	case !m.hasData && !m.isNew() && p.cluster.isMember(m.id) && !replaced:
+		p.leave("%s", lostData(m))
+		return reasons != nil
+	case !m.hasData && !p.cluster.hasLeader() && reasons != nil: // it could form a second cluster
+		p.leave("%s", nothingToJoin(m))
+		return true
+	}
+	if reasons != nil {
+		p.restarts = append(p.restarts, restart{m, reasons})
+	}
+	if m.stale && reasons == nil {
+		p.notes = append(p.notes, m.id+" runs another binary than the one on its disk; --restart changes that")
+	}
+	return reasons != nil
+}
+
+func lostData(m *machine) string {
+	return fmt.Sprintf("%s is a member, but has lost its data. If that is gone for good, add --replace %[1]s", m.id)
+}
+
+func nothingToJoin(m *machine) string {
+	return m.id + " is empty, and no cluster responds that it could join. On the first day, add --new-cluster"
+}
+
+func (p *planner) planStart(m *machine, frozen bool) {
+	replaced := slices.Contains(p.Replace, m.id)
+	switch {
+	case frozen:
+		p.leave("%s is not started", m.id)
+	case !m.isNew() && !replaced && !slices.Contains(p.Start, m.id):
+		p.leave("%s is stopped, perhaps for a recovery. If it should run, add --start %[1]s", m.id)
+	case m.hasData && !m.enabled:
+		p.leave("%s is disabled and has data, as during a recovery. Only the runbook can say whether it may start", m.id)
+	case m.hasData || p.forms:
+		p.together = append(p.together, m)
+	case !p.cluster.hasLeader():
+		p.leave("%s", nothingToJoin(m))
+	case p.cluster.isMember(m.id) && !replaced:
+		p.leave("%s", lostData(m))
+	default:
+		p.joiners = append(p.joiners, m)
+	}
+}
+
+func (p *plan) starts(m *machine) bool {
+	return slices.Contains(p.together, m) || slices.Contains(p.joiners, m)
+}
+
+func (p *planner) planRemovals() {
+	for _, m := range usable(p.machines) {
+		if slices.Contains(p.Replace, m.id) && p.cluster.isMember(m.id) && !m.hasData {
+			p.evictions = append(p.evictions, removal{m, true})
+		}
+	}
+	for _, m := range slices.SortedStableFunc(slices.Values(p.leaving), p.byLeaderLast) {
+		switch {
+		case p.cluster.member(m.id).Healthy:
+			p.removals = append(p.removals, removal{machine: m})
+		case p.cluster.hasLeader() && !p.cluster.isMember(m.id) && m.failure == "" && !m.enabled && m.isStopped():
+			// An earlier run has removed it.
+		default:
+			p.evictions = append(p.evictions, removal{machine: m})
+		}
+	}
+}
+
+func (p *planner) byLeaderLast(a, b *machine) int {
+	switch p.cluster.current.Leader {
+	case a.id:
+		return 1
+	case b.id:
+		return -1
+	}
+	return 0
+}
+
+func (p *planner) limitRestarts() {
+	slices.SortStableFunc(p.restarts, func(a, b restart) int { return p.cluster.byRestartOrder(a.machine, b.machine) })
+	if p.MaxRestarts == nil || len(p.restarts) <= *p.MaxRestarts {
+		return
+	}
+	var later []string
+	for _, r := range p.restarts[*p.MaxRestarts:] {
+		later = append(later, r.id)
+	}
+	p.leave("--max-restarts leaves out %s", strings.Join(later, ", "))
+	p.restarts = p.restarts[:*p.MaxRestarts]
+}
+
+// planCopy sends API keys and certificates at once, because a node reloads them.
+func (p *planner) planCopy(m *machine, withheld bool) {
+	if m.isBlank() && !p.starts(m) {
+		return
+	}
+	const address = "HIGHWATER_CLUSTER_ADVERTISE"
+	moves := m.running != nil && m.running[address] != settingsOf(m.want)[address] // its new certificate lacks the old one
+	names := slices.DeleteFunc(m.outdated(), func(name string) bool {
+		return withheld && (name == settingsFile || moves && slices.Contains(m.certificateFiles(), name))
+	})
+	recorded := p.record.knows(m.record)
+	for name, sums := range checksumsOf(m.have) {
+		recorded = recorded && slices.Equal(m.record.Files[name], sums)
+	}
+	if len(names) > 0 || !recorded {
+		p.copies = append(p.copies, fileCopy{m, names})
+	}
+}
+
+// listRevoked collects the API keys that any machine has or had, and that the directory lacks.
+func (p *planner) listRevoked() {
+	current := apiKeys(p.machines[0].want)
+	for _, m := range p.machines {
+		p.revoked = slices.AppendSeq(p.revoked, maps.Keys(apiKeys(m.have)))
+		if m.record != nil {
+			p.revoked = append(p.revoked, m.record.Revoked...)
+		}
+	}
+	slices.Sort(p.revoked)
+	p.revoked = slices.DeleteFunc(slices.Compact(p.revoked), func(id string) bool {
+		_, found := current[id]
+		return found
+	})
+}

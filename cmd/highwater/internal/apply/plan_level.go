@@ -1,0 +1,62 @@
+package apply
+
+import "slices"
+
+// keepRollbackPossible leaves out the steps after which the feature level would rise, unless the request allows that.
+//
+// It rises once every member responds and supports a higher one. So a member holds it back by running an old binary, or
+// by not running, and its restart, start or removal can each be the step that ends the chance of a rollback.
+func (p *planner) keepRollbackPossible() {
+	level := p.featureLevel()
+	if level == 0 { // no run has seen it, and no node responds, but it cannot exceed what each binary supports
+		for _, m := range usable(p.machines) {
+			if m.hasData && (level == 0 || m.installedLevel < level) {
+				level = m.installedLevel
+			}
+		}
+	}
+	isNewer := func(m *machine) bool { return m.check.level > level }
+	if p.RaiseFeatureLevel || p.forms || level == 0 || !slices.ContainsFunc(usable(p.machines), isNewer) {
+		return
+	}
+
+	// holders are certain to hold the level back. A machine that cannot be inspected may return with a newer binary.
+	holders := map[string]bool{}
+	for _, m := range usable(slices.Concat(p.machines, p.leaving)) {
+		isMember := p.cluster.isMember(m.id) || !p.cluster.exists() && m.hasData
+		if isMember && (m.running == nil || m.runningLevel <= level || !m.hasData) {
+			holders[m.id] = true
+		}
+	}
+	// raises reports whether a step must be left out. Otherwise, it notes whether the node holds the level back afterwards.
+	raises := func(m *machine, verb string, holdsAfterwards bool) bool {
+		mayHold := holders[m.id] || m.failure != "" && p.cluster.isMember(m.id)
+		isLast := len(holders) == 0 || len(holders) == 1 && holders[m.id]
+		switch {
+		case holdsAfterwards:
+			holders[m.id] = true
+		case mayHold && isLast:
+			p.leave("%s is not %s, because that lets the feature level rise above %d, which makes a rollback impossible. "+
+				"Watch the upgraded nodes under load, and then add --raise-feature-level", m.id, verb, level)
+			return true
+		default:
+			delete(holders, m.id)
+		}
+		return false
+	}
+	skipRemoval := func(r removal) bool {
+		skip := raises(r.machine, "removed", false)
+		if skip && r.replaced {
+			p.joiners = slices.DeleteFunc(p.joiners, func(m *machine) bool { return m == r.machine })
+			p.restarts = slices.DeleteFunc(p.restarts, func(other restart) bool { return other.machine == r.machine })
+		}
+		return skip
+	}
+	skipStart := func(m *machine) bool { return raises(m, "started", !isNewer(m)) }
+
+	p.evictions = slices.DeleteFunc(p.evictions, skipRemoval)
+	p.together = slices.DeleteFunc(p.together, skipStart)
+	p.joiners = slices.DeleteFunc(p.joiners, skipStart)
+	p.removals = slices.DeleteFunc(p.removals, skipRemoval)
+	p.restarts = slices.DeleteFunc(p.restarts, func(r restart) bool { return raises(r.machine, "restarted", !isNewer(r.machine)) })
+}

@@ -1,0 +1,56 @@
+package apply
+
+import (
+	"slices"
+	"strings"
+)
+
+var (
+	// joinSettings matter only to a node without data.
+	joinSettings = []string{"HIGHWATER_JOIN", "HIGHWATER_INITIAL_CLUSTER", "HIGHWATER_API_KEY"}
+	// incidentalVariables are those of a recovery, and those that systemd or a wrapper script sets for each start.
+	incidentalVariables = []string{
+		"HIGHWATER_PAUSED", "HIGHWATER_TOKEN_FLOOR",
+		"INVOCATION_ID", "JOURNAL_STREAM", "SYSTEMD_EXEC_PID", "NOTIFY_SOCKET", "MEMORY_PRESSURE_WATCH", "MEMORY_PRESSURE_WRITE",
+		"STATE_DIRECTORY", "LOGS_DIRECTORY", "RUNTIME_DIRECTORY", "CACHE_DIRECTORY", "CONFIGURATION_DIRECTORY", "CREDENTIALS_DIRECTORY",
+		"PATH", "LANG", "TERM", "PWD", "SHLVL", "_",
+	}
+)
+
+// restartReasons compares the running process with the next one, so it also finds what an interrupted run or a copy by
+// hand has left to do. It returns nil if the node needs no restart.
+func (f *facts) restartReasons(m *machine) (reasons []string) {
+	if m.crashing {
+		if len(m.outdated()) > 0 || m.check.installs || f.Restart {
+			return []string{"a repair"}
+		}
+		return nil
+	}
+	for _, name := range changedVariables(m.running, m.check.environment) {
+		if !slices.Contains(incidentalVariables, name) && !(m.hasData && slices.Contains(joinSettings, name)) {
+			reasons = append(reasons, name)
+		}
+	}
+	if f.Package != "" && (m.check.installs || m.stale) {
+		reasons = append(reasons, "the package")
+	}
+	// A node warns for as long as the list with which it started lacks a majority of the members.
+	started, next := listedIDs(m.running), listedIDs(m.check.environment)
+	remaining := slices.DeleteFunc(slices.Clone(started), func(id string) bool { return !slices.Contains(next, id) })
+	if m.hasData && started != nil && next != nil && 2*len(remaining) <= len(next) {
+		reasons = append(reasons, "its member list")
+	}
+	if f.Restart {
+		reasons = append(reasons, "--restart")
+	}
+	return reasons
+}
+
+func listedIDs(environment map[string]string) (ids []string) {
+	for entry := range strings.SplitSeq(environment["HIGHWATER_INITIAL_CLUSTER"], ",") {
+		if id, _, ok := strings.Cut(entry, "="); ok {
+			ids = append(ids, strings.TrimSpace(id))
+		}
+	}
+	return ids
+}

@@ -1,0 +1,202 @@
+package apply
+
+import (
+	"cmp"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+)
+
+// refusals returns why nothing at all may be changed: one machine that is ahead proves that the directory is outdated
+// for all. It needs no machine's check, so that the wrong machine never gets a secret.
+func refusals(f *facts) (all []string) {
+	for _, m := range usable(f.machines) {
+		reasons := []string{f.wrongMachine(m)}
+		if reasons[0] == "" {
+			reasons = []string{f.wrongBinary(m), pauseInDirectory(m), dataLeftBehind(m), f.wrongReplacement(m)}
+			if !m.isBlank() {
+				reasons = append(reasons, f.skippedRotationStep(m), f.operatorLockedOut(m), f.revivedKeys(m), f.lostEdits(m))
+			}
+		}
+		for _, reason := range reasons {
+			if reason != "" {
+				all = append(all, m.id+": "+reason)
+			}
+		}
+	}
+	for _, m := range usable(f.leaving) {
+		ours := f.record.knows(m.record) || overlap(casOf(m.have), f.cas)
+		if !m.isBlank() && (settingsOf(m.have)["HIGHWATER_NODE_ID"] != m.id || !ours) {
+			all = append(all, m.id+": ssh leads to the machine of another node or cluster")
+		}
+	}
+	if f.cluster.isSplit() {
+		all = append(all, "the nodes belong to different clusters: see Split brain in docs/incidents.md")
+	}
+	allRun := !slices.ContainsFunc(f.machines, func(m *machine) bool { return m.running == nil })
+	if f.NewCluster && !f.cluster.exists() && !allRun && !f.isFirstDay() {
+		all = append(all, f.whyNoNewCluster()...)
+	}
+	return all
+}
+
+func (f *facts) whyNoNewCluster() (reasons []string) {
+	for _, m := range f.machines {
+		if m.failure != "" {
+			reasons = append(reasons, fmt.Sprintf("--new-cluster needs every machine, but %s cannot be used: %s", m.id, m.failure))
+		}
+	}
+	if reasons == nil || f.hasFormed() {
+		reasons = append(reasons, "--new-cluster is only for the first day, on machines that have never run a node. "+
+			"If the cluster is lost, see docs/incidents.md")
+	}
+	return reasons
+}
+
+func (f *facts) wrongMachine(m *machine) string {
+	if id := settingsOf(m.have)["HIGHWATER_NODE_ID"]; !m.isBlank() && id != m.id {
+		return "ssh leads to the machine of " + cmp.Or(id, "another node")
+	}
+	if !m.isBlank() && !f.record.knows(m.record) && !overlap(casOf(m.have), slices.Concat(casOf(m.want), casOf(m.before))) {
+		return "the machine has another CA: it belongs to another cluster, or this directory predates a rotation"
+	}
+	listens, _, _ := net.SplitHostPort(settingsOf(m.want)["HIGHWATER_CLUSTER_ADDR"])
+	if ip, err := netip.ParseAddr(listens); err == nil && listens == m.host && !ip.IsLoopback() && !slices.Contains(m.addresses, ip) {
+		return "ssh leads to a machine that does not have the address " + listens
+	}
+	if _, responds := f.cluster.views[m.id]; responds && m.isBlank() {
+		return "the node responds, but ssh leads to a machine without settings"
+	}
+	if m.newerRecord {
+		return path.Join(setup.InstallDir, machineRecordFile) + " " + errNewerRecord.Error()
+	}
+	return ""
+}
+
+func (f *facts) wrongBinary(m *machine) string {
+	switch {
+	case !m.installed && f.Package == "":
+		return "Highwater is not installed: add --package"
+	case f.Package != "" && !slices.Contains([]string{"", "/usr/bin/highwater", "/bin/highwater"}, m.binary):
+		return m.binary + " would take precedence over the package"
+	}
+	return ""
+}
+
+func pauseInDirectory(m *machine) string {
+	if _, paused := settingsOf(m.before)["HIGHWATER_PAUSED"]; paused {
+		return "delete HIGHWATER_PAUSED in the directory: it belongs only on the machines, during a recovery"
+	}
+	return ""
+}
+
+func dataLeftBehind(m *machine) string {
+	if !m.hasData || m.isBlank() {
+		return ""
+	}
+	const problem = " differs, so the node would start without its data: change it by hand"
+	store := func(settings map[string]string) string { return cmp.Or(settings["HIGHWATER_LOG_STORE"], "wal") }
+	have, want := settingsOf(m.have), settingsOf(m.want)
+	switch {
+	case path.Clean(m.dataDir(have)) != path.Clean(m.dataDir(want)):
+		return "HIGHWATER_DATA_DIR" + problem
+	case store(have) != store(want):
+		return "HIGHWATER_LOG_STORE" + problem
+	}
+	return ""
+}
+
+func (f *facts) wrongReplacement(m *machine) string {
+	switch {
+	case slices.Contains(f.Replace, m.id) && m.hasData && !f.cluster.serves(m.id):
+		return "it has data, which apply never moves: see Replace a node in docs/operate/membership.md"
+	case f.runsElsewhere(m):
+		return "it still runs on another machine: shut that one down first"
+	}
+	return ""
+}
+
+// skippedRotationStep keeps the nodes from rejecting each other's certificates.
+func (f *facts) skippedRotationStep(m *machine) string {
+	theirs, ours := casOf(m.have), casOf(m.want)
+	if len(theirs) == 0 || len(ours) == 0 {
+		return ""
+	}
+	certificatesChange := slices.ContainsFunc(f.machines, func(other *machine) bool {
+		return other.failure != "" || other != m && slices.Contains(differing(other.have, other.want), other.id+".crt")
+	})
+	dropsCA := slices.ContainsFunc(theirs, func(ca *x509.Certificate) bool { return !trusts(ours, ca) })
+	switch {
+	case certificatesChange && !(trusts(theirs, ours[0]) && trusts(ours, theirs[0])):
+		return "a step of the CA's rotation has not reached this machine, so the nodes would reject each other"
+	case (dropsCA || !ours[0].Equal(theirs[0])) && len(usable(f.machines)) < len(f.machines):
+		return "this step of the CA's rotation needs every machine"
+	}
+	return ""
+}
+
+func (f *facts) operatorLockedOut(m *machine) string {
+	if f.clientCert == nil || settingsOf(m.want)["HIGHWATER_TLS_CLIENT_CA"] != path.Join(setup.InstallDir, caFile) {
+		return ""
+	}
+	signed := func(ca *x509.Certificate) bool { return f.clientCert.CheckSignatureFrom(ca) == nil }
+	if slices.ContainsFunc(casOf(m.have), signed) && !slices.ContainsFunc(casOf(m.want), signed) {
+		return "it would reject your client certificate, which is from the old CA: replace that, and every other client's, first"
+	}
+	return ""
+}
+
+func (f *facts) revivedKeys(m *machine) string {
+	if m.record == nil || slices.Contains(f.Overwrite, m.id) {
+		return ""
+	}
+	var names []string
+	for id, name := range apiKeys(m.want) {
+		if slices.Contains(m.record.Revoked, id) {
+			names = append(names, name)
+		}
+	}
+	if names == nil {
+		return ""
+	}
+	slices.Sort(names)
+	return fmt.Sprintf("the revoked API key of %s would work again", strings.Join(names, ", "))
+}
+
+// lostEdits finds files that would be replaced, although they did not come from this directory.
+func (f *facts) lostEdits(m *machine) string {
+	// A machine that has the directory's files, as after a copy by hand, has nothing to lose.
+	if slices.Contains(f.Overwrite, m.id) || m.before != nil && len(differing(m.have, m.before)) == 0 {
+		return ""
+	}
+	expected, cause := f.record.Adopted[m.id], "not from this directory, or changed here before the first apply"
+	if f.record.knows(m.record) {
+		expected, cause = m.record.Files, "edited on the machine"
+	} else if m.record != nil {
+		expected, cause = nil, "applied from another copy of the directory, so this one is OUTDATED"
+	}
+	unknown := slices.DeleteFunc(differing(m.have, m.want), func(name string) bool { return expected.accept(name, checksum(m.have, name)) })
+	if len(unknown) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s: %s. To discard the machine's version, add --overwrite %s", describe(m.have, m.want, unknown), cause, m.id)
+}
+
+// judgeCheck returns what is wrong with a machine's new files or package.
+func (f *facts) judgeCheck(m *machine) string {
+	inUse := settingsOf(m.have) // a rollback may leave settings that the older release ignores
+	unknown := slices.DeleteFunc(slices.Clone(m.check.unknown), func(name string) bool {
+		_, found := inUse[name]
+		return found
+	})
+	if len(unknown) > 0 {
+		return "unknown setting " + strings.Join(unknown, ", ")
+	}
+	return m.check.failure
+}

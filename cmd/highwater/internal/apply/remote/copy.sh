@@ -1,0 +1,28 @@
+#!/bin/bash
+# Usage: copy.sh [FILE SHA256]... Installs the files in the archive on stdin, unless a given file has another checksum.
+#
+# The archive has two records. The first accepts both the old and the new files, so an interruption is not taken for an edit.
+while [ $# -gt 0 ]; do
+  if [ "$(sha256sum < "$CONF/$1")" != "$2  -" ]; then
+    echo "$CONF/$1 was edited while this command ran" >&2
+    exit 1
+  fi
+  shift 2
+done
+
+new=$CONF/.new
+rm -rf "$new"
+mkdir -m 700 "$new"
+trap 'rm -rf "$new"' EXIT
+tar -C "$new" --touch -xf -
+cd "$new" || exit
+chown -R highwater .
+find . -type f -exec sync {} +
+mv -fT .during "$CONF/.applied"
+sync "$CONF"
+find . -type f ! -path ./.after -print0 | sort -z | while IFS= read -r -d '' name; do
+  mkdir -p "$(dirname "$CONF/$name")"
+  mv -fT "$name" "$CONF/$name"
+done
+mv -fT .after "$CONF/.applied"
+sync "$CONF"

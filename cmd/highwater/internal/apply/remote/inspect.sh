@@ -1,0 +1,28 @@
+#!/bin/bash
+# Usage: inspect.sh FILE... Prints NAME=VALUE for the service, and for the given files in its configuration directory.
+systemctl show highwater -p LoadState -p ActiveState -p UnitFileState -p ExecMainStatus -p Environment
+echo "addresses=$(hostname -I)"
+
+binary=$(command -v highwater) || true
+echo "binary=$binary"
+[ -z "$binary" ] || echo "installed_version=$("$binary" version --json 2> /dev/null)"
+
+pid=$(systemctl show highwater -p MainPID --value)
+if [ "$pid" != 0 ]; then # the process can exit at any moment
+  echo "environment=$(base64 -w0 "/proc/$pid/environ" 2> /dev/null)"
+  if [[ $(readlink "/proc/$pid/exe") = *' (deleted)' ]] && ! cmp -s "/proc/$pid/exe" "$binary"; then
+    echo "replaced_version=$("/proc/$pid/exe" version --json 2> /dev/null)"
+  fi
+fi
+
+index=0
+for name; do
+  if [ -e "$CONF/$name" ]; then
+    content=$(base64 -w0 "$CONF/$name")
+    echo "file$index=$content"
+    if id highwater &> /dev/null && ! setpriv --reuid highwater --regid "$(id -g highwater)" --init-groups test -r "$CONF/$name"; then
+      echo "unreadable$index=true"
+    fi
+  fi
+  index=$((index + 1))
+done

@@ -1,0 +1,28 @@
+#!/bin/bash
+# Usage: service.sh ACTION. Acts on the node's service or its package.
+property() { systemctl show highwater -p "$1" --value; }
+
+# systemd restarts a node unless someone has stopped it, or its settings are invalid.
+has_invalid_settings() {
+  systemctl is-enabled --quiet highwater && [ "$(property ActiveState)" = failed ] && [ "$(property ExecMainStatus)" = 2 ]
+}
+
+case $1 in
+  ping) ;;
+  log) journalctl -t highwater -n 2 -o cat ;;
+  install) DEBIAN_FRONTEND=noninteractive dpkg -i --force-confold "$WORK/highwater.deb" ;;
+  enable) systemctl enable --quiet highwater ;;
+  disable) systemctl disable --quiet highwater ;;
+  start) systemctl enable --quiet --now highwater ;;
+  stop) systemctl stop highwater ;;
+  expect-running)
+    if [[ $(property ActiveState) != activ* ]] && ! has_invalid_settings; then
+      echo "someone has stopped it" >&2
+      exit 1
+    fi
+    ;;
+  restart) # but do not start it if someone has stopped it
+    if has_invalid_settings; then systemctl start highwater; else systemctl try-restart highwater; fi
+    ;;
+  *) exit 2 ;;
+esac

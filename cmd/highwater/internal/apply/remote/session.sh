@@ -1,0 +1,36 @@
+#!/bin/bash
+# Runs the other scripts, as they arrive on stdin. The braces make bash read all of this one first.
+#
+# A request is the line "SIZE SCRIPT :ARGUMENT...", in base64 except for SIZE, and then SIZE bytes of input.
+# The response is the line "TAG CODE :STDOUT :STDERR". A step runs only once it has arrived in full, and then to its end.
+{
+  trap '' HUP PIPE
+  export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+  umask 022
+  cd / || exit
+  if [ "$(id -u)" != 0 ]; then
+    echo "the ssh user is not root: add --sudo" >&2
+    exit 1
+  fi
+  WORK=$(mktemp -d /var/tmp/highwater-apply.XXXXXXXX) || exit
+  # The package is unpacked elsewhere, because /var/tmp often forbids running programs.
+  export WORK CONF=/etc/highwater PACKAGE=/var/cache/${WORK##*/} LOCK=/run/highwater-apply.lock
+  trap 'rm -rf "$WORK" "$PACKAGE"' EXIT
+  # The steps inherit this descriptor, so the lock lasts until both the connection and its last step have ended.
+  exec 9>> "$LOCK"
+
+  read -r tag
+  printf '\n%s 0 : :\n' "$tag"
+  while read -r -t 900 -a request; do
+    timeout 900 head -c "${request[0]}" > "$WORK/in" || exit
+    [ "$(stat -c %s "$WORK/in")" = "${request[0]}" ] || exit
+    base64 -d <<< "${request[1]}" > "$WORK/step" || exit
+    arguments=()
+    for argument in "${request[@]:2}"; do
+      arguments+=("$(base64 -d <<< "${argument#:}")")
+    done
+    bash -euo pipefail "$WORK/step" "${arguments[@]}" < "$WORK/in" > "$WORK/out" 2> "$WORK/err"
+    echo "$tag $? :$(base64 -w0 "$WORK/out") :$(base64 -w0 "$WORK/err")"
+  done
+  exit
+}

@@ -1,0 +1,96 @@
+package setup
+
+import (
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/certs"
+)
+
+// Files are the contents of a node's directory, by their paths in it, with slashes.
+type Files map[string][]byte
+
+// ReadNodes returns the files of each node in a cluster's directory, by ID.
+func ReadNodes(dir string) (map[string]Files, error) {
+	ids, err := nodeDirs(dir)
+	if err != nil {
+		return nil, err
+	}
+	nodes := map[string]Files{}
+	for _, id := range ids {
+		if nodes[id], err = readFiles(filepath.Join(dir, id)); err != nil {
+			return nil, err
+		}
+	}
+	return nodes, nil
+}
+
+// readFiles omits hidden files, and follows links to files.
+func readFiles(dir string) (Files, error) {
+	files := Files{}
+	return files, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		path, hidden := filepath.Join(dir, name), name != "." && strings.HasPrefix(entry.Name(), ".")
+		switch {
+		case hidden && entry.IsDir():
+			return fs.SkipDir
+		case err != nil:
+			return &fs.PathError{Op: "read", Path: path, Err: err}
+		case hidden:
+			return nil
+		}
+		info, err := os.Stat(path)
+		if err == nil && info.Mode().IsRegular() {
+			files[name], err = os.ReadFile(path)
+		}
+		return err
+	})
+}
+
+// NodeFiles returns the files that a node's directory has after the update, given those that it has before.
+func (u *Update) NodeFiles(id string, before Files) Files {
+	after := Files{}
+	maps.Copy(after, before)
+	for _, planned := range u.files {
+		for _, f := range append([]file{planned}, planned.entries...) {
+			if name, err := filepath.Rel(u.c.path(id), f.path); err == nil && f.entries == nil && filepath.IsLocal(name) {
+				after[filepath.ToSlash(name)] = []byte(f.content)
+			}
+		}
+	}
+	return after
+}
+
+// AccessDuring returns how to reach the nodes while they get the update's files. It has the new API keys before the old
+// ones, and trusts the CAs of both times. It does not trust another cluster directory's, which a copy's operator.env names.
+func (u *Update) AccessDuring() Access {
+	a, own := u.Access, u.c.path(certsDir, caFile)
+	if isClusterCA(a.TLS.CA) {
+		a.TLS.CA = own
+	}
+	a.further, _, _ = u.c.trustedCAs() // Plan has read them
+	a.further = append(a.further, u.Before.CAs...)
+	var current []string
+	if key := u.operator.get("API_KEY"); isLiteral(key) {
+		current = append(current, key)
+	} else if key := u.Access.APIKeys[0]; u.keys.accepts(key) {
+		current = append(current, key)
+	}
+	for _, m := range u.c.members {
+		copied, _ := certs.Read(u.c.path(m.ID, caFile)) // a new node has none
+		a.further, current = append(a.further, copied...), union(current, m.settings.get("API_KEY"))
+	}
+	a.APIKeys = slices.DeleteFunc(union(current, a.APIKeys...), func(key string) bool { return key == "" })
+	return a
+}
+
+// CheckInputs fails if an editor or another command has changed a file on which the update depends.
+func (u *Update) CheckInputs() error { return u.c.checkInputs() }
+
+// WriteFile atomically replaces a file that holds no secret, or creates it.
+func WriteFile(path string, content []byte) error {
+	return writeAll([]file{{path: path, content: string(content), mode: 0o644}}, nil)
+}

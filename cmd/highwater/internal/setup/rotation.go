@@ -1,0 +1,92 @@
+package setup
+
+import (
+	"crypto/x509"
+	"errors"
+	"os"
+	"slices"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/certs"
+	"github.com/highwater/highwater/internal/hint"
+)
+
+// The steps of replacing the CA, in order. Each can be repeated. Until the last, the new CA has a directory of its own.
+const (
+	Trust  = "trust"  // adds a new CA to the trusted ones
+	Sign   = "sign"   // issues every certificate from it
+	Finish = "finish" // stops trusting the others
+)
+
+// planRotation plans the changes in the CA's directory. They precede those of the nodes, which follow from them.
+func (u *Update) planRotation(step string) error {
+	c := u.c
+	begun := exists(c.path(certsDir, nextCADir))
+	switch {
+	case step == "", step == Finish && !begun:
+		return nil
+	case step == Sign && !begun:
+		return errors.New("--rotate-ca trust must come first")
+	}
+	trusted, _, err := c.trustedCAs()
+	if err != nil {
+		return hint.With(err, caHint, c.path(certsDir))
+	}
+	next, err := u.nextCA(begun)
+	if err != nil {
+		return err
+	}
+	at := slices.IndexFunc(trusted, next.Equal)
+	switch {
+	case step == Trust && at < 0:
+		u.trust("added the new CA", append(trusted, next)...)
+	case step == Trust:
+	case at < 0:
+		return errors.New("--rotate-ca trust must come first")
+	case step == Sign:
+		key, err := os.ReadFile(c.path(certsDir, nextCADir, caKeyFile))
+		if err != nil {
+			return err
+		}
+		c.signer = c.path(certsDir, nextCADir)
+		u.replace(file{path: c.path(certsDir, caKeyFile), content: string(key), what: "the new CA's key", format: tlsKeyFormat})
+		u.trust("the new CA signs", slices.Insert(slices.Delete(trusted, at, at+1), 0, next)...)
+	case at > 0:
+		return errors.New("--rotate-ca sign must come first")
+	default:
+		u.trust("removed the old CA", next)
+		u.rotated, u.Changes = true, append(u.Changes, Change{c.path(certsDir, nextCADir), "deleted"})
+	}
+	return nil
+}
+
+// nextCA reads the new CA or, unless the rotation has begun, generates it.
+func (u *Update) nextCA(begun bool) (*x509.Certificate, error) {
+	dir, path := u.c.path(certsDir, nextCADir), u.c.path(certsDir, nextCADir, caFile)
+	if begun {
+		next, err := certs.Read(path)
+		if err != nil {
+			return nil, err
+		}
+		return next[0], nil
+	}
+	pair, err := certs.NewCAPair(caDays)
+	if err != nil {
+		return nil, err
+	}
+	u.Changes = append(u.Changes, Change{dir, "new CA"})
+	u.files = append(u.files, file{path: dir, entries: []file{
+		{path: path, content: string(pair.Certificate), mode: 0o644},
+		{path: u.c.path(certsDir, nextCADir, caKeyFile), content: string(pair.Key)},
+	}})
+	next, err := certs.Parse(path, pair.Certificate)
+	if err != nil {
+		return nil, err
+	}
+	return next[0], nil
+}
+
+// trust replaces the CA file. Its first certificate is the one that signs.
+func (u *Update) trust(what string, all ...*x509.Certificate) {
+	u.c.bundle = certs.Encode(all...)
+	u.replace(file{path: u.c.path(certsDir, caFile), content: string(u.c.bundle), what: what, format: certificateFormat})
+}
