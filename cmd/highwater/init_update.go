@@ -137,5 +137,5 @@ func warningsOf(c setup.Comparison, dir string) []string {
 	}
 	return []string{fmt.Sprintf("the running nodes differ from %s, as it was before this update:\n  %s\n"+
 		"Either an earlier update has not been copied, or this directory is outdated and the copy would undo later changes.\n"+
-		"Find out which before you copy: see If the nodes differ in docs/operate/changes.md.", dir, strings.Join(c.Differences, "\n  "))}
+		"Find out which before you copy: see If the nodes differ in docs/operate/own-tooling.md.", dir, strings.Join(c.Differences, "\n  "))}
 }

@@ -135,7 +135,7 @@ func (r *Run) listMachines(ctx context.Context) error {
 	if err := r.dir.checkDropped(ctx, r.cluster.access, f.Remove); err != nil {
 		return err
 	}
-	f.record, f.cas = r.dir.record, u.Before.CAs
+	f.record, f.cas, f.now = r.dir.record, u.Before.CAs, time.Now()
 	if chain, err := certs.Read(r.cluster.access.TLS.Cert); err == nil {
 		f.clientCert = chain[0]
 	}

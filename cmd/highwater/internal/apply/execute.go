@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/httpapi/auth"
 )
 
 // reloadTime is enough for a node to load the auth file and the certificates that it has just been given.
@@ -117,8 +119,8 @@ func (r *Run) put(ctx context.Context, m *machine, files setup.Files, isNew bool
 // copyFiles serves every machine at once, and continues after a failure: the others must still lose a revoked API key.
 func (r *Run) copyFiles(ctx context.Context) {
 	var copying sync.WaitGroup
-	reloads := false
-	for _, c := range r.plan.copies {
+	reloads, failures := false, make([]error, len(r.plan.copies))
+	for i, c := range r.plan.copies {
 		reloads = reloads || c.running != nil && len(c.names) > 0
 		copying.Go(func() {
 			var err error
@@ -128,16 +130,16 @@ func (r *Run) copyFiles(ctx context.Context) {
 			if err == nil {
 				err = r.put(ctx, c.machine, pick(c.want, c.names), c.isNew())
 			}
-			if err != nil {
-				c.failure = err.Error()
-			} else if len(c.names) > 0 {
+			if err == nil && len(c.names) > 0 {
 				r.progress("copied to " + c.id)
 			}
+			failures[i] = err
 		})
 	}
 	copying.Wait()
-	for _, c := range r.plan.copies {
-		if c.failure != "" {
+	for i, c := range r.plan.copies {
+		if failures[i] != nil {
+			c.failure = failures[i].Error()
 			r.NotDone = append(r.NotDone, fmt.Sprintf("the copy to %s failed, so it may keep its old API keys and settings: %s", c.id, c.failure))
 		}
 	}
@@ -150,6 +152,12 @@ func (r *Run) copyFiles(ctx context.Context) {
 func (r *Run) changeNodes(ctx context.Context) error {
 	if r.plan.forms && len(usable(r.plan.together)) < len(r.plan.together) {
 		return errors.New("no node was started, because a new cluster needs every machine")
+	}
+	for _, m := range usable(r.plan.enables) {
+		r.progress("enabling " + m.id)
+		if err := r.service(ctx, m, "enable"); err != nil {
+			return fmt.Errorf("%s was not enabled: %w", m.id, err)
+		}
 	}
 	if err := r.remove(ctx, r.plan.evictions); err != nil {
 		return err
@@ -241,18 +249,21 @@ func (r *Run) removeOne(ctx context.Context, m removal) error {
 	return nil
 }
 
-// verify waits until every node votes and has the same API keys, and the cluster can spare one.
+// verify waits until every node votes and has loaded the directory's API keys, and the cluster can spare one.
 func (r *Run) verify(ctx context.Context) error {
+	keys, err := auth.Open(filepath.Join(r.dir.path, r.facts.machines[0].id, authFile))
+	if err != nil {
+		return err
+	}
 	var problems []string
 	done, err := r.cluster.await(ctx, r.facts.Wait, func() bool {
 		problems = nil
 		for _, m := range r.facts.machines {
 			if !r.cluster.votes(m.id) {
 				problems = append(problems, m.id+" does not serve: "+r.cluster.whyNotServing(m.id))
+			} else if digest := r.cluster.views[m.id].KeysDigest; digest != keys.Digest() && digest != "" { // as before v0.10.0
+				problems = append(problems, m.id+" has not loaded the directory's API keys")
 			}
-		}
-		if !r.cluster.hasSameKeys() {
-			problems = append(problems, "the nodes' API keys differ")
 		}
 		return problems == nil
 	})

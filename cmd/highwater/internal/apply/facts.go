@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/httpapi/wire"
@@ -21,6 +22,7 @@ type facts struct {
 	cluster  clusterState
 	// cas are those that the directory had before the update.
 	cas []*x509.Certificate
+	now time.Time
 	// clientCert is the operator's, for mutual TLS.
 	clientCert *x509.Certificate
 }
@@ -173,16 +175,6 @@ func (c clusterState) paused() (ids []string) {
 	return ids
 }
 
-// hasSameKeys ignores nodes before v0.10.0, which do not report theirs.
-func (c clusterState) hasSameKeys() bool {
-	digests := map[string]bool{}
-	for _, v := range c.views {
-		digests[v.KeysDigest] = true
-	}
-	delete(digests, "")
-	return len(digests) <= 1
-}
-
 // byRestartOrder puts nodes that do not serve first, and the leader last, so that leadership moves only once.
 func (c clusterState) byRestartOrder(a, b *machine) int {
 	rank := func(m *machine) int {
@@ -213,6 +205,12 @@ func (f *facts) featureLevel() int {
 		return f.cluster.current.FeatureLevel
 	}
 	return max(f.cluster.current.FeatureLevel, f.record.FeatureLevel)
+}
+
+// trustsAfterExpiry reports whether the run begins to replace a CA that has expired. No node passes its check before the
+// next step.
+func (f *facts) trustsAfterExpiry() bool {
+	return f.RotateCA == setup.Trust && len(f.cas) > 0 && f.now.After(f.cas[0].NotAfter)
 }
 
 // runsElsewhere reports whether the cluster hears from a node that cannot be on this machine.

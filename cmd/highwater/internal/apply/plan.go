@@ -14,6 +14,8 @@ type plan struct {
 	machines []*machine
 
 	copies []fileCopy
+	// enables are of nodes that run, but would not after a reboot.
+	enables []*machine
 	// evictions are of members that do not serve, so that they neither hold a successor's ID nor count for the quorum.
 	evictions []removal
 	// together start at once, because none serves without a quorum. The joiners follow one at a time.
@@ -59,6 +61,9 @@ func decide(given *facts) plan {
 	}
 	p.forms = p.NewCluster && p.isFirstDay()
 	p.listOutsiders()
+	if p.trustsAfterExpiry() {
+		p.leave("the CA has expired, so the nodes serve only after --rotate-ca sign")
+	}
 	frozen := p.whyFrozen()
 	withheld := map[string]bool{} // the nodes whose settings wait for their restart
 	for _, m := range usable(p.machines) {
@@ -100,6 +105,9 @@ func (p *planner) acceptChecks() {
 		case m.failure != "":
 		case problem != "" && p.cluster.hasLeader() && !m.isNew() && !p.cluster.serves(m.id):
 			m.failure = problem
+			if slices.Contains(m.outdated(), authFile) { // it must not accept that key after its repair either
+				p.copies = append(p.copies, fileCopy{m, []string{authFile}})
+			}
 		case problem != "":
 			p.refusals = append(p.refusals, m.id+": "+problem)
 		case m.check.level < p.featureLevel():
@@ -116,7 +124,11 @@ func (p *planner) acceptChecks() {
 func (p *planner) listOutsiders() {
 	for _, m := range p.machines {
 		if m.failure != "" {
-			p.leave("%s cannot be used, so it keeps its old API keys and settings: %s", m.id, m.failure)
+			kept := "API keys and settings"
+			if slices.ContainsFunc(p.copies, func(c fileCopy) bool { return c.machine == m }) {
+				kept = "settings"
+			}
+			p.leave("%s cannot be used, so it keeps its old %s: %s", m.id, kept, m.failure)
 		}
 	}
 	for _, n := range p.cluster.current.Nodes {
@@ -170,6 +182,11 @@ func (p *planner) planNode(m *machine, frozen bool) (withheld bool) {
 	}
 	if reasons != nil {
 		p.restarts = append(p.restarts, restart{m, reasons})
+	}
+	if !m.enabled && !frozen && (replaced || slices.Contains(p.Start, m.id)) {
+		p.enables = append(p.enables, m)
+	} else if !m.enabled {
+		p.notes = append(p.notes, fmt.Sprintf("%s is disabled, so it would not start after a reboot; --start %[1]s enables it", m.id))
 	}
 	if m.stale && reasons == nil {
 		p.notes = append(p.notes, m.id+" runs another binary than the one on its disk; --restart changes that")

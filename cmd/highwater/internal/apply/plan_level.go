@@ -16,7 +16,8 @@ func (p *planner) keepRollbackPossible() {
 		}
 	}
 	isNewer := func(m *machine) bool { return m.check.level > level }
-	if p.RaiseFeatureLevel || p.forms || level == 0 || !slices.ContainsFunc(usable(p.machines), isNewer) {
+	anyNewer := slices.ContainsFunc(usable(p.machines), func(m *machine) bool { return isNewer(m) || m.runningLevel > level })
+	if p.RaiseFeatureLevel || p.forms || level == 0 || !anyNewer {
 		return
 	}
 

@@ -10,7 +10,7 @@ import (
 
 // Step is a line of a plan. It contains no secret.
 type Step struct {
-	// Action is update, copy, remove, start, restart or caution.
+	// Action is update, copy, enable, remove, start, restart or caution.
 	Action string `json:"action"`
 	Node   string `json:"node,omitempty"`
 	Text   string `json:"text"`
@@ -39,6 +39,9 @@ func (p plan) steps(f *facts, changes []setup.Change) (steps []Step) {
 		} else if len(c.names) > 0 {
 			add("copy", c.id, "copy to %s: %s", c.id, describe(c.have, c.want, c.names))
 		}
+	}
+	for _, m := range p.enables {
+		add("enable", m.id, "enable %s, so that it starts after a reboot", m.id)
 	}
 	remove(p.evictions)
 	for _, m := range slices.Concat(p.together, p.joiners) {

@@ -198,5 +198,8 @@ func (f *facts) judgeCheck(m *machine) string {
 	if len(unknown) > 0 {
 		return "unknown setting " + strings.Join(unknown, ", ")
 	}
+	if f.trustsAfterExpiry() && f.Package == "" && !slices.Contains(m.outdated(), settingsFile) {
+		return ""
+	}
 	return m.check.failure
 }

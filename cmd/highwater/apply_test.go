@@ -1,0 +1,74 @@
+package main
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+func TestApplyChecksItsFlagsAndDirectoryBeforeItConnects(t *testing.T) {
+	t.Parallel()
+	d := newClusterDir(t, "n1=a.invalid", "n2=b.invalid")
+	before := filesBelow(t, d.dir)
+	for _, c := range []struct {
+		code int
+		want string
+		args []string
+	}{
+		{exitUsage, "must be one ID=HOST", []string{"n4"}},
+		{exitUsage, "the host must be", []string{"n4=-oProxyCommand"}},
+		{exitUsage, "--ssh: must be a command", []string{"--ssh", "ssh 'x"}},
+		{exitUsage, "--remove: must be a node's ID", []string{"--remove", "../n1"}},
+		{exitUsage, "--package: must be a file", []string{"--package", d.path("none.deb")}},
+		{exitUsage, "--rotate-ca: must be trust", []string{"--rotate-ca", "all"}},
+		{exitUsage, "--max-restarts: must be 0 or more", []string{"--max-restarts=-1"}},
+		{exitUsage, "--wait: must be", []string{"--wait", "0s"}},
+		{exitFailed, "has no node n9", []string{"--start", "n9"}},
+		{exitFailed, "trust must come first", []string{"--rotate-ca", "sign"}},
+		{exitFailed, "must not share a port", []string{"n3=a.invalid"}},
+		{exitFailed, "nodes that share a machine", []string{"n3=c.invalid", "n4=c.invalid:9000"}},
+	} {
+		expect(t, c.code, c.want, append([]string{"apply", "--yes", "--ssh=no-such-ssh", "--dir", d.dir}, c.args...)...)
+	}
+	if !maps.Equal(before, filesBelow(t, d.dir)) {
+		t.Error("a refused apply changed the directory")
+	}
+	expect(t, exitFailed, "contains no node's directory", "apply", "--dir", d.path("none"))
+	must(t, os.WriteFile(d.path("applied.json"), []byte(`{"version":2}`), 0o600))
+	expect(t, exitFailed, "newer release", "apply", "--ssh=no-such-ssh", "--dir", d.dir)
+}
+
+func TestApplyWritesNothingWithoutConfirmation(t *testing.T) {
+	t.Parallel()
+	d := newClusterDir(t, "n1="+testkit.FreeAddr(t))
+	d.addKey("app")
+	before := filesBelow(t, d.dir)
+	apply := []string{"apply", "--ssh=no-such-ssh", "--dir", d.dir, "--rotate-ca=trust"}
+	expect(t, exitFailed, "without a terminal, add --yes", apply...)
+	expect(t, exitFailed, `"not_done":["n1 cannot be used`, append(apply, "--dry-run", "--json")...)
+	if !maps.Equal(before, filesBelow(t, d.dir)) {
+		t.Error("apply changed the directory, want nothing written")
+	}
+	expect(t, exitFailed, `"applied":true,"directory_changed":true`, append(apply, "--yes", "--json")...)
+	d.wantText("n1/keys", `"app"`)
+}
+
+func TestInitNamesApplyAsTheNextStep(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	expect(t, exitDone, "highwater apply --dir "+dir+" --new-cluster", "init", "--dir", dir, "n1=a")
+}
+
+func TestHasDataPrintsWhatApplyExpects(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, want := range []string{"false\n", "true\n"} {
+		if got := expect(t, exitDone, "", "has-data", "--", dir); got != want {
+			t.Errorf("has-data printed %q, want %q", got, want)
+		}
+		must(t, os.WriteFile(filepath.Join(dir, "unknown"), nil, 0o600))
+	}
+}

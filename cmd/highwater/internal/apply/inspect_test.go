@@ -1,0 +1,73 @@
+package apply
+
+import (
+	"encoding/base64"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
+	"github.com/highwater/highwater/httpapi/wire"
+)
+
+func encoded(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
+
+func TestStoppedNodeIsToldFromOneThatCrashes(t *testing.T) {
+	for state, want := range map[string]bool{
+		"enabled inactive 0": false, "enabled deactivating 0": false, "enabled failed 9": false, "disabled failed 2": false,
+		"enabled activating 1": true, "enabled failed 2": true,
+	} {
+		fields := strings.Fields(state)
+		var m machine
+		m.readService(report{"UnitFileState": fields[0], "ActiveState": fields[1], "ExecMainStatus": fields[2]})
+		if m.crashing != want || m.isStopped() == want {
+			t.Errorf("%s: crashing is %t and isStopped %t, want %t and the opposite", state, m.crashing, m.isStopped(), want)
+		}
+	}
+}
+
+func TestReplacedBinaryKeepsItsFeatureLevel(t *testing.T) {
+	var m machine
+	m.readService(report{
+		"environment":       encoded("HIGHWATER_DATA_DIR=/srv\x00"),
+		"installed_version": `{"max_feature_level":4}`, "replaced_version": `{"version":"v0.2.0"}`,
+	})
+	if !m.stale || m.installedLevel != 4 || m.runningLevel != 2 {
+		t.Errorf("readService found stale %t and the levels %d and %d, want true, 4 and 2", m.stale, m.installedLevel, m.runningLevel)
+	}
+}
+
+func TestCheckOutput(t *testing.T) {
+	for _, c := range []struct{ code, output, failure, unknown string }{
+		{"0", "the settings are valid\n", "", ""},
+		{"0", "highwater: ignoring unknown environment variable HIGHWATER_X\nthe settings are valid\n", "", "HIGHWATER_X"},
+		{"2", "See \"highwater serve --help\".\nhighwater: --raft-timeout: bad\n", "highwater serve --check exited with 2: --raft-timeout: bad", ""},
+		{"2", "highwater: unknown flag --check\n", "", ""},
+	} {
+		var got checkResult
+		got.read(report{"code": c.code, "output": encoded(c.output), "environment": encoded("A=1\x00")})
+		if got.failure != c.failure || strings.Join(got.unknown, " ") != c.unknown {
+			t.Errorf("%q gives the failure %q and the unknown settings %q, want %q and %q", c.output, got.failure, got.unknown, c.failure, c.unknown)
+		}
+	}
+}
+
+func TestHalfOfAClusterLeavesOnlyIfThreeVotersStay(t *testing.T) {
+	for _, c := range []struct{ members, removed, unhealthy, want string }{
+		{"n1 n2 n3 n4 n5 n6", "n1 n2 n3", "", "n4 n5 n6"},
+		{"n1 n2 n3 n4 n5 n6", "n1 n2 n3", "n6", "n1 n2 n3 n4 n5 n6"},
+		{"n1 n2 n3", "n2 n3", "", "n1 n2 n3"},
+	} {
+		var view wire.Cluster
+		for id := range strings.FieldsSeq(c.members) {
+			view.Nodes = append(view.Nodes, wire.Node{ID: id, Role: wire.RoleFollower, Healthy: id != c.unhealthy})
+		}
+		var got []string
+		for _, n := range withoutRemoved([]survey.View{{Cluster: &view}}, strings.Fields(c.removed), func(string, string) bool { return true })[0].Cluster.Nodes {
+			got = append(got, n.ID)
+		}
+		if !slices.Equal(got, strings.Fields(c.want)) {
+			t.Errorf("withoutRemoved(%+v) returned the members %s", c, got)
+		}
+	}
+}

@@ -1,0 +1,143 @@
+package apply
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/certs"
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/httpapi/wire"
+)
+
+const all = "n1 n2 n3"
+
+// renew gives nodes certificates from the first of these CAs.
+func (w world) renew(cas string) {
+	w.write(all, caFile, cas)
+	w.each(all, func(m *machine) { m.want[m.id+".crt"] = []byte("renewed") })
+}
+
+func (w world) trustBoth() {
+	w.write(all, caFile, oldCA+newCA)
+	w.copied(all)
+}
+
+func TestRefusals(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(world)
+		want   string
+	}{
+		"another node's machine": {func(w world) { w.node("n2").have = w.node("n3").have }, "n2: ssh leads to the machine of n3"},
+		"another cluster's machine": {func(w world) {
+			w.Overwrite = []string{"n2"}
+			w.node("n2").have[caFile], w.node("n2").record = []byte(newCA), nil
+		}, "n2: the machine has another CA"},
+		"a blank machine at another address": {func(w world) {
+			w.addBlank("n4")
+			w.node("n4").addresses = []netip.Addr{netip.MustParseAddr("10.0.0.5")}
+		}, "n4: ssh leads to a machine that does not have the address 10.0.0.4"},
+		"a blank machine for a node that responds": {func(w world) { w.node("n2").have = nil }, "n2: the node responds"},
+		"a node that still runs elsewhere": {func(w world) {
+			w.wipe("n2")
+			w.Replace, w.cluster.current.Nodes[1].Healthy = []string{"n2"}, true
+		}, "n2: it still runs on another machine"},
+		"removing another node's machine": {func(w world) {
+			w.remove("n3")
+			w.node("n3").have = w.node("n2").have
+		}, "n3: ssh leads to the machine of another node or cluster"},
+		"removing another cluster's machine": {func(w world) {
+			w.remove("n3")
+			w.node("n3").have[caFile], w.node("n3").record = []byte(newCA), nil
+		}, "n3: ssh leads to the machine of another node or cluster"},
+		"split brain": {func(w world) { w.cluster.views["n3"] = wire.Cluster{ClusterID: "other"} }, "different clusters"},
+
+		"an edit on a machine": {func(w world) { w.edit("n2", "HIGHWATER_PPROF=true") }, "n2: highwater.env (HIGHWATER_PPROF): edited on the machine"},
+		"a deleted file":       {func(w world) { delete(w.node("n2").have, "n2.key") }, "n2: n2.key: edited on the machine"},
+		"an edit before the adoption": {func(w world) {
+			w.adopt()
+			w.node("n2").have[authFile] = []byte(keyLine("join"))
+		}, "n2: keys (+app): not from this directory"},
+		"an outdated directory": {func(w world) {
+			w.edit("n3", "HIGHWATER_PPROF=true")
+			w.node("n3").record = &machineRecord{Revision: "later", Files: checksumsOf(w.node("n3").have)}
+		}, "OUTDATED"},
+		"an old auth file": {func(w world) {
+			old := w.node("n1").want[authFile]
+			w.revokeApp()
+			w.node("n1").record.Revoked = decide(w.facts).revoked
+			w.copied(all)
+			w.write(all, authFile, string(old))
+		}, "n1: the revoked API key of app would work again"},
+		"a newer record": {func(w world) { w.node("n1").newerRecord = true }, "newer release"},
+
+		"no package":               {func(w world) { w.node("n2").installed = false }, "n2: Highwater is not installed"},
+		"a binary that hides it":   {func(w world) { w.offer(testLevel); w.node("n2").binary = "/usr/local/bin/highwater" }, "take precedence"},
+		"a binary below the level": {func(w world) { w.offer(testLevel - 1) }, "does not support the cluster's feature level, 4"},
+		"a binary below the level of a stopped cluster": {func(w world) {
+			w.stop(all)
+			w.record.FeatureLevel = testLevel
+			w.offer(testLevel - 1)
+		}, "does not support the cluster's feature level, 4"},
+		"an invalid setting":       {func(w world) { w.node("n3").check.failure = "bad" }, "n3: bad"},
+		"one on a new machine":     {func(w world) { w.addBlank("n4"); w.node("n4").check.failure = "bad" }, "n4: bad"},
+		"a misspelt setting":       {func(w world) { w.node("n3").check.unknown = []string{"HIGHWATER_X"} }, "n3: unknown setting HIGHWATER_X"},
+		"a pause in the directory": {func(w world) { w.set("n3", "HIGHWATER_PAUSED=true") }, "n3: delete HIGHWATER_PAUSED"},
+		"another data directory":   {func(w world) { w.set("n3", "HIGHWATER_DATA_DIR=/srv") }, "n3: HIGHWATER_DATA_DIR differs"},
+		"another log store":        {func(w world) { w.set("n3", "HIGHWATER_LOG_STORE=bolt") }, "n3: HIGHWATER_LOG_STORE differs"},
+		"replacing a node with data": {func(w world) {
+			w.stop("n2")
+			w.Replace = []string{"n2"}
+		}, "n2: it has data, which apply never moves"},
+
+		"a new cluster after a wipe": {func(w world) { w.wipe(all); w.NewCluster = true }, "only for the first day"},
+		"a new cluster beside data": {func(w world) {
+			w.firstDay()
+			w.NewCluster, w.node("n3").hasData = true, true
+		}, "only for the first day"},
+		"a new cluster on machines that were used": {func(w world) {
+			w.adopt()
+			w.stop(all)
+			w.each(all, func(m *machine) { m.hasData = false })
+			w.NewCluster = true
+		}, "only for the first day"},
+		"a new cluster without a machine": {func(w world) { w.firstDay(); w.halt("n3"); w.NewCluster = true }, "needs every machine"},
+
+		"a CA that signs before it is trusted": {func(w world) { w.renew(newCA + oldCA) }, "a step of the CA's rotation has not reached"},
+		"signing without a machine":            {func(w world) { w.trustBoth(); w.renew(newCA + oldCA); w.halt("n3") }, "needs every machine"},
+		"finishing before the machines sign":   {func(w world) { w.trustBoth(); w.renew(newCA) }, "a step of the CA's rotation has not reached"},
+		"finishing without a machine": {func(w world) {
+			w.renew(newCA + oldCA)
+			w.copied(all)
+			w.write(all, caFile, newCA)
+			w.halt("n3")
+		}, "needs every machine"},
+		"finishing with the operator's old certificate": {func(w world) {
+			w.renew(newCA + oldCA)
+			w.set(all, "HIGHWATER_TLS_CLIENT_CA=/etc/highwater/ca.crt")
+			w.copied(all)
+			w.write(all, caFile, newCA)
+			signedByOld, _ := certs.Parse(caFile, []byte(oldCA))
+			w.clientCert = signedByOld[0]
+		}, "would reject your client certificate"},
+	} {
+		w := newWorld()
+		c.change(w)
+		p := decide(w.facts)
+		if got := strings.Join(p.refusals, "\n"); !strings.Contains(got, c.want) || p.steps(&facts{}, nil) != nil {
+			t.Errorf("%s: decide refused with %q and planned %q, want %q and no step", name, got, summary(p), c.want)
+		}
+	}
+}
+
+func TestRevokedKeysAreCollectedFromEveryMachine(t *testing.T) {
+	w := newWorld()
+	w.revokeApp()
+	w.node("n3").record.Revoked = []string{"earlier"}
+	app := slices.Collect(maps.Keys(apiKeys(setup.Files{authFile: []byte(keyLine("app"))})))[0]
+	if got, want := decide(w.facts).revoked, slices.Sorted(slices.Values([]string{app, "earlier"})); !slices.Equal(got, want) {
+		t.Errorf("decide listed %q as revoked, want %q", got, want)
+	}
+}
