@@ -2,18 +2,17 @@ package main
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
-	"fmt"
-	"net"
 	"net/http"
-	"regexp"
-	"strings"
+	"os"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/server"
 	"github.com/highwater/highwater/cmd/highwater/internal/setting"
 	"github.com/highwater/highwater/fence/fencehttp"
-	"github.com/highwater/highwater/internal/textfile"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -67,27 +66,20 @@ func (p *fenceProxy) Validate() error {
 	return nil
 }
 
-// ruleSuffix matches a separator or a comment, which would become part of the resource's name.
-var ruleSuffix = regexp.MustCompile(`[,;\\]$|\s#`)
-
-// splitRules splits the values that have several rules into lines. A single rule may span lines.
-func splitRules(values []string) (rules []string, _ error) {
-	for _, value := range values {
-		if strings.Count(value, "=>") < 2 {
-			rules = append(rules, value)
-			continue
-		}
-		for line := range strings.FieldsFuncSeq(value, func(c rune) bool { return c == '\n' || c == '\r' }) {
-			rule := textfile.CleanSetting(line)
-			if ruleSuffix.MatchString(rule) {
-				return nil, lease.BadRequest("--rule", "%q: must be alone on its line, without a separator or a comment", rule)
-			}
-			if rule != "" {
-				rules = append(rules, rule)
-			}
-		}
+// checkCertFile reports an SSL_CERT_FILE that cannot be used, which Go ignores in silence. The proxy still starts,
+// because it may not need the file.
+func checkCertFile(logger hclog.Logger) {
+	path := os.Getenv("SSL_CERT_FILE")
+	if path == "" {
+		return
 	}
-	return rules, nil
+	text, err := os.ReadFile(path)
+	if err == nil && !x509.NewCertPool().AppendCertsFromPEM(text) {
+		err = errors.New("it has no PEM certificate")
+	}
+	if err != nil {
+		logger.Error("SSL_CERT_FILE cannot be used, so its CAs are not trusted", "file", path, "error", err)
+	}
 }
 
 // Run guards a service until ctx ends.
@@ -96,10 +88,11 @@ func (p *fenceProxy) Run(ctx context.Context, out *streams) error {
 	if out.daemon != nil {
 		out.daemon.SetStopTimeout(p.DrainTimeout)
 	}
-	rules, err := splitRules(p.Rule)
+	rules, err := splitRules(p.Rule, logger)
 	if err != nil {
 		return err
 	}
+	checkCertFile(logger)
 	config := fencehttp.Config{
 		Target: p.Target, Rules: rules, StateDir: p.StateDir, DrainTimeout: p.DrainTimeout,
 		BackendHeader: p.BackendHeader, MemoryLimit: server.AdoptMemoryLimit(), Logger: logger,
@@ -127,14 +120,9 @@ func (p *fenceProxy) Run(ctx context.Context, out *streams) error {
 	if err != nil {
 		return flagOf(err)
 	}
-	listener, err := net.Listen("tcp", p.Listen)
+	listener, err := listenForProxy(ctx, p.Listen)
 	if err != nil {
-		return errors.Join(fmt.Errorf("--listen: %w", err), proxy.Close())
-	}
-	// A second descriptor keeps the socket open while requests drain. New connections then wait until the exit, instead
-	// of using up their retries.
-	if socket, err := listener.(*net.TCPListener).File(); err == nil {
-		defer socket.Close()
+		return errors.Join(err, proxy.Close())
 	}
 	logger.Info("guarding", "at", scheme+listener.Addr().String())
 	served := make(chan error, 1)
@@ -143,8 +131,10 @@ func (p *fenceProxy) Run(ctx context.Context, out *streams) error {
 	case err := <-served:
 		return errors.Join(err, proxy.Close())
 	case <-ctx.Done():
-		logger.Info("shutting down")
 	}
+	release := holdConnections(listener)
+	defer release()
+	logger.Info("shutting down")
 	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.DrainTimeout)
 	defer cancel()
 	err = proxy.Shutdown(stopping)

@@ -9,11 +9,11 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/highwater/highwater/fence/fencehttp"
 	"github.com/highwater/highwater/internal/testkit"
@@ -21,15 +21,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-func TestRulesAreSplitIntoLines(t *testing.T) {
-	got, err := splitRules([]string{"PUT,POST /a => a\r\n\r\n  '* /b => b'\n", "PUT /c\n => c"})
-	must(t, err)
-	if want := []string{"PUT,POST /a => a", "* /b => b", "PUT /c\n => c"}; !slices.Equal(got, want) {
-		t.Errorf("splitRules = %q, want %q", got, want)
-	}
-}
-
-func TestConnectionsWaitWhileTheProxyStops(t *testing.T) {
+func TestConnectionsAreNeitherAcceptedNorRefusedWhileTheProxyStops(t *testing.T) {
 	arrived, resume := make(chan struct{}), make(chan struct{})
 	backend := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { close(arrived); <-resume }))
 	defer backend.Close()
@@ -50,14 +42,15 @@ func TestConnectionsWaitWhileTheProxyStops(t *testing.T) {
 	}
 	proxy.Signal(t, syscall.SIGTERM)
 	io.Copy(io.Discard, idle) // closed after the listener
-	if conn, err := net.Dial("tcp", addr); err != nil {
-		t.Errorf("connecting during the shutdown: %v, want success", err)
-	} else {
-		conn.Close()
+	if _, err := net.DialTimeout("tcp", addr, 100*time.Millisecond); !os.IsTimeout(err) {
+		t.Errorf("connecting during the shutdown returned %v, want a timeout", err)
 	}
 	close(resume)
 	if err, code := <-written, proxy.Wait(t); err != nil || code != exitDone {
 		t.Errorf("the write returned %v, and the proxy %d; want success", err, code)
+	}
+	if _, err := net.Dial("tcp", addr); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("connecting after the exit returned %v, want ECONNREFUSED", err)
 	}
 }
 
