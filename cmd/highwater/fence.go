@@ -122,8 +122,11 @@ type fenceStatus struct {
 // Validate is called by kong.
 func (s *fenceStatus) Validate() error { return checkName("--resource", s.Resource) }
 
-// errCannotSave ends status after it has printed its report.
-var errCannotSave = errors.New("the proxy cannot save marks")
+// These end status after it has printed its report.
+var (
+	errCannotSave    = errors.New("the proxy cannot save marks")
+	errCannotConfirm = errors.New("the proxy's credentials or its CA for the cluster are wrong")
+)
 
 // Run shows the guard, or one mark.
 func (s *fenceStatus) Run(ctx context.Context, out *streams) error {
@@ -139,10 +142,15 @@ func (s *fenceStatus) Run(ctx context.Context, out *streams) error {
 		return err
 	}
 	err = s.print(ctx, out, report.Value, report.Print)
-	if proxy, ok := report.Value.(fencehttp.Status); ok && err == nil && proxy.StateError != "" {
+	switch proxy, _ := report.Value.(fencehttp.Status); {
+	case err != nil:
+		return err
+	case proxy.StateError != "":
 		return errCannotSave
+	case proxy.AuthorityRefused:
+		return errCannotConfirm
 	}
-	return err
+	return nil
 }
 
 // print adds the marks that the cluster never issued. Status must work while the cluster is down, so a failure

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
@@ -132,5 +133,34 @@ func TestProxyRefusesSettingsThatWouldRemoveItsProtection(t *testing.T) {
 		if code == exitDone || !strings.Contains(got, want) {
 			t.Errorf("%q: exit code %d, %s; want a failure with %q", flags, code, got, want)
 		}
+	}
+}
+
+// refusingCluster rejects the proxy's API key once the channel is closed.
+type refusingCluster chan struct{}
+
+func (c refusingCluster) Get(context.Context, string) (lease.Lease, error) {
+	<-c
+	return lease.Lease{}, &lease.Error{Code: lease.CodeUnauthenticated, Detail: "the API key is unknown"}
+}
+
+func TestStatusAndSealSayThatTheClusterRefusesTheProxy(t *testing.T) {
+	cluster := make(refusingCluster)
+	proxy, err := fencehttp.New(fencehttp.Config{
+		Target: service(t).URL, Rules: []string{"PUT /a => a"}, StateDir: t.TempDir(), Authority: cluster,
+	})
+	must(t, err)
+	defer proxy.Close()
+	front := httptest.NewServer(proxy)
+	defer front.Close()
+	expect(t, exitDone, "not checked yet", "fence", "status", front.URL)
+	close(cluster)
+	err = fencehttp.Seal(fence.WithToken(t.Context(), fence.Token{Resource: "a", Number: 1}), nil, front.URL)
+	if !errors.Is(err, fence.ErrBusy) || !strings.Contains(err.Error(), "API key is unknown") || strings.Contains(err.Error(), "older write") {
+		t.Errorf("Seal returned %v, want ErrBusy with the cluster's reason and no other", err)
+	}
+	expect(t, exitFailed, "credentials", "fence", "status", front.URL)
+	if got := expect(t, exitFailed, "authority_refused", "fence", "status", "--json", front.URL); strings.Contains(got, "urn:") {
+		t.Errorf("status --json printed a second document:\n%s", got)
 	}
 }

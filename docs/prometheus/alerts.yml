@@ -292,6 +292,21 @@ groups:
           summary: "{{ $labels.instance }}: the proxy cannot reach its service"
           description: Requests get 502. Check the service and its certificate. The proxy's log has the error.
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/operate/proxy.md#the-service-is-unreachable
+      - alert: HighwaterProxyServiceFailing
+        # A store that denies every write still serves reads, so those do not count in its favour. The delay exceeds the
+        # range, so that one failure on an idle proxy stays silent.
+        expr: |
+          (sum without (class) (increase(highwater_proxy_write_responses_total{class=~"5xx|denied|none"}[10m])) > 0
+            or sum without (class) (increase(highwater_proxy_read_responses_total{class=~"5xx|denied|none"}[10m]))
+                + highwater_proxy_overdue_requests > 0
+              unless sum without (class) (increase(highwater_proxy_read_responses_total{class=~"[1-4]xx"}[10m])) > 0)
+          unless sum without (class) (increase(highwater_proxy_write_responses_total{class=~"[1-4]xx"}[10m])) > 0
+        for: 12m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the service fails every write through the proxy"
+          description: It denies them, returns server errors or hangs. Check the service and the proxy's secret. The proxy's log says which.
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/operate/proxy.md#the-service-fails-every-write
       - alert: HighwaterProxyClusterUnreachable
         expr: |
           increase(highwater_proxy_confirmation_failures_total[2m]) > 0

@@ -83,6 +83,65 @@ tests:
               summary: "rare: the proxy cannot reach its service"
               description: Requests get 502. Check the service and its certificate. The proxy's log has the error.
               runbook_url: https://github.com/highwater/highwater/blob/main/docs/operate/proxy.md#the-service-is-unreachable
+  - name: the secret is wrong, or the service fails or hangs
+    interval: 1m
+    input_series:
+      - {series: 'highwater_proxy_read_responses_total{job="fence-proxy",instance="secret",class="none"}', values: "0x30"}
+      - {series: 'highwater_proxy_overdue_requests{job="fence-proxy",instance="secret"}', values: "0x30"}
+      - {series: 'highwater_proxy_write_responses_total{job="fence-proxy",instance="secret",class="denied"}', values: "0+3x30"}
+      - {series: 'highwater_proxy_read_responses_total{job="fence-proxy",instance="secret",class="2xx"}', values: "0+9x30"}
+      - {series: 'highwater_proxy_read_responses_total{job="fence-proxy",instance="errors",class="none"}', values: "0x30"}
+      - {series: 'highwater_proxy_overdue_requests{job="fence-proxy",instance="errors"}', values: "0x30"}
+      - {series: 'highwater_proxy_read_responses_total{job="fence-proxy",instance="errors",class="5xx"}', values: "0+3x30"}
+      - {series: 'highwater_proxy_read_responses_total{job="fence-proxy",instance="timeouts",class="none"}', values: "0+1x30"}
+      - {series: 'highwater_proxy_overdue_requests{job="fence-proxy",instance="timeouts"}', values: "0x30"}
+      - {series: 'highwater_proxy_read_responses_total{job="fence-proxy",instance="hangs",class="none"}', values: "0x30"}
+      - {series: 'highwater_proxy_overdue_requests{job="fence-proxy",instance="hangs"}', values: "0 1x29"}
+    alert_rule_test:
+      - alertname: HighwaterProxyServiceFailing
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: fence-proxy, instance: secret}
+            exp_annotations:
+              summary: "secret: the service fails every write through the proxy"
+              description: It denies them, returns server errors or hangs. Check the service and the proxy's secret. The proxy's log says which.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/operate/proxy.md#the-service-fails-every-write
+          - exp_labels: {severity: critical, job: fence-proxy, instance: errors}
+            exp_annotations:
+              summary: "errors: the service fails every write through the proxy"
+              description: It denies them, returns server errors or hangs. Check the service and the proxy's secret. The proxy's log says which.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/operate/proxy.md#the-service-fails-every-write
+          - exp_labels: {severity: critical, job: fence-proxy, instance: timeouts}
+            exp_annotations:
+              summary: "timeouts: the service fails every write through the proxy"
+              description: It denies them, returns server errors or hangs. Check the service and the proxy's secret. The proxy's log says which.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/operate/proxy.md#the-service-fails-every-write
+          - exp_labels: {severity: critical, job: fence-proxy, instance: hangs}
+            exp_annotations:
+              summary: "hangs: the service fails every write through the proxy"
+              description: It denies them, returns server errors or hangs. Check the service and the proxy's secret. The proxy's log says which.
+              runbook_url: https://github.com/highwater/highwater/blob/main/docs/operate/proxy.md#the-service-fails-every-write
+  - name: one job's errors, a single denial and a long poll are silent
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highwater",instance="n1"}', values: "1x40"}
+      - {series: 'highwater_ready{job="highwater",instance="n1"}', values: "1x40"}
+      - {series: 'highwater_proxy_read_responses_total{job="fence-proxy",instance="shared",class="none"}', values: "0x30"}
+      - {series: 'highwater_proxy_overdue_requests{job="fence-proxy",instance="shared"}', values: "0x30"}
+      - {series: 'highwater_proxy_write_responses_total{job="fence-proxy",instance="shared",class="denied"}', values: "0+3x30"}
+      - {series: 'highwater_proxy_write_responses_total{job="fence-proxy",instance="shared",class="2xx"}', values: "0+1x30"}
+      - {series: 'highwater_proxy_read_responses_total{job="fence-proxy",instance="shared",class="denied"}', values: "0+3x30"}
+      - {series: 'highwater_proxy_read_responses_total{job="fence-proxy",instance="conditional",class="none"}', values: "0x30"}
+      - {series: 'highwater_proxy_overdue_requests{job="fence-proxy",instance="conditional"}', values: "0x30"}
+      - {series: 'highwater_proxy_write_responses_total{job="fence-proxy",instance="conditional",class="4xx"}', values: "0+3x30"}
+      - {series: 'highwater_proxy_read_responses_total{job="fence-proxy",instance="idle",class="none"}', values: "0x30"}
+      - {series: 'highwater_proxy_overdue_requests{job="fence-proxy",instance="idle"}', values: "0x30"}
+      - {series: 'highwater_proxy_write_responses_total{job="fence-proxy",instance="idle",class="denied"}', values: "0x3 1x26"}
+      - {series: 'highwater_proxy_read_responses_total{job="fence-proxy",instance="polling",class="none"}', values: "0x30"}
+      - {series: 'highwater_proxy_overdue_requests{job="fence-proxy",instance="polling"}', values: "1x30"}
+      - {series: 'highwater_proxy_read_responses_total{job="fence-proxy",instance="polling",class="2xx"}', values: "0+1x30"}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m, exp_samples: []}
   - name: the cluster fails some reads of a busy proxy, and the only run of a rare job
     interval: 1m
     input_series:

@@ -1,6 +1,9 @@
 package fencehttp_test
 
 import (
+	"bufio"
+	"io"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -34,5 +37,39 @@ func TestDisconnectIsNoticedBehindAnUnreadBody(t *testing.T) {
 			receive(t, s.aborted)
 			p.awaitLimit("abandoned_request")
 		})
+	}
+}
+
+func TestUpgradedStreamOutlastsItsClientsLastByte(t *testing.T) {
+	testkit.SkipIfShort(t, "takes over a second")
+	s := newService(t)
+	p := start(t, s, func(c *fencehttp.Config) { c.Quarantine = time.Millisecond })
+	p.serve()
+	arrived, proceed := make(chan struct{}), make(chan struct{})
+	s.handler = func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut {
+			close(arrived)
+			<-s.over
+			return
+		}
+		conn, _, _ := http.NewResponseController(w).Hijack()
+		defer conn.Close()
+		io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: feed\r\n\r\n")
+		<-proceed
+		io.WriteString(conn, "news")
+	}
+	stream := p.dial(line("GET", "/feed", "Connection: Upgrade", "Upgrade: feed")).(*net.TCPConn)
+	in := bufio.NewReader(stream)
+	wantResponse(t, in, http.StatusSwitchingProtocols)
+	stream.CloseWrite()
+
+	// The abort of a later request shows that the time for the stream's has passed.
+	later := p.dial(line("PUT", "/invoices/B", "Fencing-Token: 42"))
+	receive(t, arrived)
+	later.Close()
+	p.awaitLimit("abandoned_request")
+	close(proceed)
+	if got, err := io.ReadAll(in); string(got) != "news" {
+		t.Errorf("the stream delivered %q, %v; want news", got, err)
 	}
 }

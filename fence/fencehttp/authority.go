@@ -31,10 +31,9 @@ func (p *Proxy) confirm(ctx context.Context, t fence.Token) error {
 	if err := p.gates.Check(t); err != nil { // needs no read
 		return err
 	}
-	holds, err := p.leases.Holds(ctx, t.Resource, lease.Token(t.Number))
+	// net/http also cancels ctx if the client has only closed its sending side, and still awaits the response.
+	holds, err := p.leases.Holds(context.WithoutCancel(ctx), t.Resource, lease.Token(t.Number))
 	switch {
-	case ctx.Err() != nil:
-		return ctx.Err()
 	case errors.Is(err, errForbidden) && !p.rules.CanProduce(t.Resource):
 		return &lease.Error{Code: lease.CodeForbidden,
 			Detail: fmt.Sprintf("no rule of the proxy produces the name %s, and it may not read that lease", t.Resource)}
@@ -69,7 +68,7 @@ func (p *Proxy) checkAuthority(ctx context.Context) {
 		case errors.Is(err, errForbidden): // not repeated: the key may cover all names that are in use
 			p.logger.Error("the proxy's API key needs the permission read for every lease that a rule produces", "error", err)
 			return
-		case errors.Is(err, &lease.Error{Code: lease.CodeUnauthenticated}), tlserror.RejectedCertificate(err) != nil:
+		case isCredentialError(err):
 			level, message = hclog.Error, "the credentials or the CA for the cluster are wrong, so writes get 503"
 		}
 		if message != logged {
@@ -82,6 +81,11 @@ func (p *Proxy) checkAuthority(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// isCredentialError reports whether a read of the cluster failed because of the proxy's API key, certificate or CA.
+func isCredentialError(err error) bool {
+	return errors.Is(err, &lease.Error{Code: lease.CodeUnauthenticated}) || tlserror.RejectedCertificate(err) != nil
 }
 
 // readExamples reads one lease for each rule.

@@ -1,6 +1,8 @@
 package fencehttp_test
 
 import (
+	"context"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
@@ -97,17 +99,13 @@ func TestNewTokensWaitUnlessTheLastStopWasOrderly(t *testing.T) {
 		before func(*simulated)
 		reason string
 	}{
-		"restart":       {func(*simulated) {}, ""},
-		"new rules":     {changeRules, ""},
-		"unfinished":    {func(p *simulated) { p.quarantine("/invoices/C", 7) }, ""},
-		"both":          {func(p *simulated) { p.quarantine("/invoices/C", 7); changeRules(p) }, "the rules changed"},
-		"new directory": {func(p *simulated) { p.config.StateDir = p.t.TempDir() }, "the state directory is new"},
-		"long stop":     {func(p *simulated) { p.Close(); time.Sleep(61 * time.Second) }, "the state directory shows no"},
-		"crash or backup": {func(p *simulated) {
-			backup := p.t.TempDir()
-			testkit.Must(p.t, os.CopyFS(backup, os.DirFS(p.config.StateDir)))
-			p.config.StateDir = backup
-		}, "the state directory shows no"},
+		"restart":         {func(*simulated) {}, ""},
+		"new rules":       {changeRules, ""},
+		"unfinished":      {func(p *simulated) { p.quarantine("/invoices/C", 7) }, ""},
+		"both":            {func(p *simulated) { p.quarantine("/invoices/C", 7); changeRules(p) }, "the rules changed"},
+		"new directory":   {func(p *simulated) { p.config.StateDir = p.t.TempDir() }, "the state directory is new"},
+		"long stop":       {func(p *simulated) { p.Close(); time.Sleep(61 * time.Second) }, "the state directory shows no"},
+		"crash or backup": {(*simulated).crash, "the state directory shows no"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, p *simulated) {
@@ -166,5 +164,64 @@ func TestStopInTheFutureIsNotRecent(t *testing.T) {
 		p.config.StateDir, p.config.Authority = dir, p
 		p.restart()
 		p.wantLogged("no recent orderly stop", 1)
+	})
+}
+
+func TestClientThatOnlyStopsSendingGetsItsResponse(t *testing.T) {
+	simulate(t, func(t *testing.T, p *simulated) {
+		p.useAuthority()
+		p.leases["invoices/B"] = 42
+		ctx, closeSendingSide := context.WithCancel(t.Context()) // net/http cannot tell it from a disconnect
+		closeSendingSide()
+		r := httptest.NewRequestWithContext(ctx, "PUT", "/invoices/B", nil)
+		r.Header = token(42)
+		p.ServeHTTP(httptest.NewRecorder(), r)
+		p.wantMetrics(`requests_total{result="forwarded"} 1`)
+	})
+}
+
+func TestStatusSaysWhatTheClusterHasConfirmed(t *testing.T) {
+	for code, refused := range map[lease.Code]bool{
+		lease.CodeUnauthenticated: true, lease.CodeNoLeader: false, lease.CodeForbidden: false,
+	} {
+		simulate(t, func(t *testing.T, p *simulated) {
+			respond := make(chan struct{})
+			p.config.Authority = authorityFunc(func() error { <-respond; return &lease.Error{Code: code} })
+			p.restart()
+			if got := p.status(); !got.AuthorityUnchecked || got.AuthorityRefused {
+				t.Errorf("before the first response, the status is %+v, want only AuthorityUnchecked", got)
+			}
+			close(respond)
+			time.Sleep(time.Second)
+			if got := p.status(); got.AuthorityUnchecked || got.AuthorityRefused != refused {
+				t.Errorf("after %s, the status is %+v, want it checked and AuthorityRefused %v", code, got, refused)
+			}
+		})
+	}
+}
+
+type authorityFunc func() error
+
+func (f authorityFunc) Get(context.Context, string) (lease.Lease, error) { return lease.Lease{}, f() }
+
+func TestUnreadableLeaseIsNoFailureOfTheCluster(t *testing.T) {
+	simulate(t, func(t *testing.T, p *simulated) {
+		p.useAuthority()
+		p.outage = &lease.Error{Code: lease.CodeForbidden}
+		p.put("403 forbidden", 42)
+		p.wantMetrics("confirmation_failures_total 0", `requests_total{result="rejected"} 1`)
+	})
+}
+
+func TestTitleSaysWhoRefusedTheToken(t *testing.T) {
+	simulate(t, func(t *testing.T, p *simulated) {
+		p.useAuthority()
+		p.leases["invoices/B"] = 42
+		p.put("200", 42)
+		for number, want := range map[int]string{41: "accepted a larger token", 43: "does not hold the lease"} {
+			if got := p.put("412 stale-token", number).problem.Title; !strings.HasSuffix(got, want) {
+				t.Errorf("token %d got the title %q, want %q", number, got, want)
+			}
+		}
 	})
 }

@@ -31,6 +31,8 @@ type Config struct {
 	// An unmatched write is rejected with 403 no-rule, and an unmatched read is forwarded. A protocol upgrade, such as
 	// WebSocket, needs an exemption, because the proxy cannot check what follows. CONNECT is always rejected.
 	//
+	// If the rules differ from those of an earlier proxy whose requests may still run, all tokens wait for Quarantine.
+	//
 	// Each path segment is decoded once and compared byte for byte. Services disagree about the following, so they are
 	// rejected with 400 in writes, and in reads if any rule guards their method:
 	//
@@ -53,6 +55,7 @@ type Config struct {
 	//   - matches each key of a bulk delete as a DELETE, and requires that they belong to one resource;
 	//   - responds with 407 instead of 428 to a program that uses it as its HTTP proxy;
 	//   - rejects a request whose signature covers BackendHeader, or that asks the store to unpack an archive;
+	//   - rejects MinIO's forced deletion of a prefix, unless all keys below it belong to the request's resource;
 	//   - does not reuse a connection to the store after a conditional write.
 	S3 bool
 	// Authority, if set, must confirm that the token of a write or a seal holds the resource's lease. Otherwise the

@@ -25,6 +25,7 @@ type exchange struct {
 	failed      bool
 	status      int
 	result      result
+	responded   func() // see watchForHang
 
 	// These are set only for a request that needs a token.
 	aborted context.Context // see abortWhenAbandoned
@@ -105,11 +106,34 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, ticket gate.Tick
 	_ = control.SetWriteDeadline(time.Time{})
 }
 
+// forwardUnguarded sends a request that needs no token to the service.
+func (p *Proxy) forwardUnguarded(w http.ResponseWriter, r *http.Request) {
+	x, completed := new(exchange), false
+	p.unguarded.Add(1)
+	defer func() {
+		if !rules.IsRead(r.Method) && !(completed && x.outcomeKnown()) {
+			p.noteUnrecordedRequest()
+		}
+		p.unguarded.Add(-1)
+	}()
+	if r.Header.Get("Upgrade") == "" { // a stream's client may close its sending side, and still receive
+		ctx, unwatch := p.abortWhenAbandoned(r.Context(), r)
+		defer unwatch()
+		r = r.WithContext(ctx)
+	}
+	p.send(w, r, x)
+	completed = true
+}
+
 // send exchanges a request with the service, and counts its result.
 func (p *Proxy) send(w http.ResponseWriter, r *http.Request, x *exchange) {
-	x.result = resultForwarded
-	defer func() { p.count(r, x.result) }() // ReverseProxy panics if the response breaks off
-	p.backend.ServeHTTP(w, r.WithContext(x.context(r.Context())))
+	r = r.WithContext(x.context(r.Context()))
+	x.result, x.responded = resultForwarded, p.watchForHang(r)
+	defer func() { // ReverseProxy panics if the response breaks off
+		x.responded()
+		p.count(r, x.result)
+	}()
+	p.backend.ServeHTTP(w, r)
 }
 
 // rewrite builds the request that the service receives.
@@ -143,7 +167,10 @@ func (p *Proxy) rewrite(pr *httputil.ProxyRequest) {
 // modifyResponse records the service's status. It reduces URLs that point at the service to their paths, so that a
 // client that follows them does not bypass the proxy.
 func (p *Proxy) modifyResponse(resp *http.Response) error {
-	exchangeOf(resp.Request.Context()).status = resp.StatusCode
+	x := exchangeOf(resp.Request.Context())
+	x.status = resp.StatusCode
+	x.responded()
+	p.observe(resp.Request, classOf(x.status))
 	for _, name := range []string{"Location", "Content-Location"} {
 		u, err := url.Parse(resp.Header.Get(name))
 		if err == nil && address(u) == address(p.target) {
@@ -158,8 +185,11 @@ func (p *Proxy) modifyResponse(resp *http.Response) error {
 func (p *Proxy) backendFailed(w http.ResponseWriter, r *http.Request, err error) {
 	x := exchangeOf(r.Context())
 	x.failed, x.result = true, resultBackendFailed
-	if x.body.failed.Load() || x.aborted == nil && r.Context().Err() != nil { // not a fault of the service
+	if x.body.failed.Load() { // not a fault of the service
 		x.result = resultAbandoned
+	} else if x.aborted == nil && r.Context().Err() != nil {
+		x.result = resultAbandoned
+		p.observe(r, classNone)
 	}
 	if !errors.Is(err, context.Canceled) {
 		p.log.warn("backend request failed", "method", loggable(r.Method), "path", loggable(r.URL.Path), "error", err)

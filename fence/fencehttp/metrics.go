@@ -67,6 +67,9 @@ func (p *Proxy) serveMetrics(http.ResponseWriter, *http.Request) (any, error) {
 
 	writeMetric(&out, "ready", "Whether marks can be saved.", ready)
 	writeCounters(&out, "requests_total", "Seals and requests for the service.", "result", results)
+	writeCounters(&out, "read_responses_total", "The service's responses to reads.", "class", p.reads.byClass())
+	writeCounters(&out, "write_responses_total", "The service's responses to writes.", "class", p.writes.byClass())
+	writeMetric(&out, "overdue_requests", "Requests that have waited a quarantine for the service.", p.overdue.Load())
 	writeMetric(&out, "requests_in_flight", "Guarded requests that the service has not finished.", inFlight)
 	writeMetric(&out, "quarantined_resources", "Resources in quarantine.", len(quarantined))
 	writeMetric(&out, "confirmations_total", "Reads of a lease from the cluster.", reads.Reads)

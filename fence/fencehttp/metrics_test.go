@@ -34,20 +34,12 @@ func TestMetricsAndStatusShowFailures(t *testing.T) {
 	})
 }
 
-func TestClientThatLeavesIsNoFailureOfTheServiceOrTheCluster(t *testing.T) {
+func TestClientThatLeavesIsNoFailureOfTheService(t *testing.T) {
 	simulate(t, func(t *testing.T, p *simulated) {
-		p.useAuthority()
 		p.service = func(*http.Request) (*http.Response, error) { return nil, io.ErrUnexpectedEOF }
 		ctx, leave := context.WithCancel(t.Context())
 		leave()
-		for _, method := range []string{"GET", "PUT"} {
-			r := httptest.NewRequestWithContext(ctx, method, "/invoices/B", nil)
-			r.Header = token(42)
-			func() {
-				defer func() { _ = recover() }() // http.ErrAbortHandler
-				p.ServeHTTP(httptest.NewRecorder(), r)
-			}()
-		}
-		p.wantMetrics(`requests_total{result="abandoned"} 2`)
+		p.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/invoices/B", nil))
+		p.wantMetrics(`requests_total{result="abandoned"} 1`, `requests_total{result="backend_failed"} 0`)
 	})
 }

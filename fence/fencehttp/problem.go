@@ -12,7 +12,14 @@ import (
 
 // Error responds with the RFC 9457 problem for err. An error of package fence gets the status that fence.HTTPStatus
 // returns, and a *lease.Error its own. Any other error becomes a 500 without details.
-func Error(w http.ResponseWriter, err error) { writeProblem(w, wire.FromError(problem(err))) }
+func Error(w http.ResponseWriter, err error) {
+	e := problem(err)
+	response := wire.FromError(e)
+	if e.Code == lease.CodeStaleToken && e.HighWater == 0 { // the cluster refused the token, and no mark did
+		response.Title = "The token does not hold the lease"
+	}
+	writeProblem(w, response)
+}
 
 func writeProblem(w http.ResponseWriter, p wire.Problem) {
 	h := w.Header()

@@ -44,20 +44,27 @@ type Proxy struct {
 
 	stall, drainTimeout, quarantine time.Duration
 
-	store      *store.Store
-	adminKey   string
-	doubtUntil time.Time // see reviewLastStop
-	gates      *gate.Set
-	leases     *confirm.Cache // nil without an authority
-	stopReads  context.CancelFunc
-	checking   sync.WaitGroup // checkAuthority
-	backend    *httputil.ReverseProxy
-	limits     *overload.Limiter
-	http       http.Server
+	store     *store.Store
+	adminKey  string
+	gates     *gate.Set
+	leases    *confirm.Cache // nil without an authority
+	stopReads context.CancelFunc
+	checking  sync.WaitGroup // checkAuthority
+	backend   *httputil.ReverseProxy
+	limits    *overload.Limiter
+	http      http.Server
 
-	logger  hclog.Logger
-	log     *boundedLog
-	results [len(resultLabels)]atomic.Uint64
+	// These are for restart.go.
+	doubtUntil      time.Time                 // until when the state may lack an earlier proxy's requests
+	waitUntil       time.Time                 // until when tokens wait for those
+	unguarded       atomic.Int64              // requests in flight that need no token
+	unrecordedUntil atomic.Pointer[time.Time] // see noteUnrecordedRequest
+
+	logger        hclog.Logger
+	log           *boundedLog
+	results       [len(resultLabels)]atomic.Uint64
+	reads, writes responses
+	overdue       atomic.Int64 // see watchForHang
 }
 
 // New creates a proxy and opens its state directory. The caller must call Shutdown or Close.
@@ -120,6 +127,7 @@ func (p *Proxy) Serve(l net.Listener) error {
 func (p *Proxy) Shutdown(ctx context.Context) error {
 	err := p.http.Shutdown(ctx)
 	if err != nil {
+		p.noteUnrecordedRequest()
 		err = fmt.Errorf("requests still in flight; their resources will be quarantined after a restart: %w", err)
 	}
 	return errors.Join(err, p.Close())

@@ -60,6 +60,9 @@ func (p *Proxy) handle(w http.ResponseWriter, r *http.Request) error {
 	if err := checkUpgrade(r, match.Exempt); err != nil {
 		return err
 	}
+	if err := p.checkPurge(r, match.Resource); err != nil {
+		return err
+	}
 	token, err := tokenFor(r, match.Resource)
 	if err != nil {
 		return err
@@ -95,9 +98,7 @@ func (p *Proxy) pass(w http.ResponseWriter, r *http.Request, token fence.Token) 
 		w = metadataWriter{w}
 	}
 	if token.Resource == "" {
-		ctx, unwatch := p.abortWhenAbandoned(r.Context(), r)
-		defer unwatch()
-		p.send(w, r.WithContext(ctx), new(exchange))
+		p.forwardUnguarded(w, r)
 		return nil
 	}
 	if err := p.confirm(r.Context(), token); err != nil {

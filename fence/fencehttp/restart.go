@@ -2,25 +2,38 @@ package fencehttp
 
 import "time"
 
-// reviewLastStop decides whether an earlier proxy may have forwarded requests that the state does not show. With an
-// authority, new tokens then wait for them. Without one, waiting would not help, because the marks may be lost too.
+// reviewLastStop decides whether an earlier proxy may have forwarded requests that the state does not show, and makes
+// tokens wait for them.
+//
+// If the rules have changed, every token waits: such a request may have needed no token, or that of another resource.
+// If the state may be outdated, new tokens wait, but only with an authority. Without one, waiting would not help,
+// because the marks may be lost too.
 func (p *Proxy) reviewLastStop() {
-	stopped, rules := p.store.TakeStop()
-	_, quarantined := p.gates.Activity()
+	now, rules := time.Now(), p.rules.String()
+	end := now.Add(p.quarantine)
+	last := p.store.Start(rules, end)
+	if last.Unsettled {
+		p.noteUnrecordedRequest()
+	}
 	var doubt string
-	switch age := time.Since(stopped); {
+	switch age := now.Sub(last.Stopped); {
+	case last.OtherRules:
+		p.doubtUntil, p.waitUntil = end, end
+		p.gates.DelayAllTokens(end)
+		p.logger.Warn("all tokens wait for one quarantine, because an earlier proxy's requests may still run",
+			"reason", "the rules changed after a crash, or while requests were unfinished", "wait", p.quarantine.String())
+		return
 	case p.store.IsNew():
 		doubt = "the state directory is new"
 	case age < 0 || age > p.quarantine: // it may be a backup
 		doubt = "the state directory shows no recent orderly stop"
-	case len(quarantined) > 0 && rules != p.rules.String(): // they may be recorded under names that no longer apply
-		doubt = "the rules changed while requests were unfinished"
 	default:
 		return
 	}
-	p.doubtUntil = time.Now().Add(p.quarantine)
+	p.doubtUntil = end
 	if p.leases != nil {
-		p.gates.DelayNewTokens(p.doubtUntil)
+		p.waitUntil = end
+		p.gates.DelayNewTokens(end)
 		p.logger.Warn("new tokens wait for one quarantine, because an earlier proxy's requests may still run",
 			"reason", doubt, "wait", p.quarantine.String())
 	} else if p.store.IsNew() {
@@ -29,9 +42,19 @@ func (p *Proxy) reviewLastStop() {
 	}
 }
 
-// recordStop tells the next proxy that the state shows every request that may still run.
+// noteUnrecordedRequest notes that for one quarantine, the service may be running a request that no gate knows of.
+func (p *Proxy) noteUnrecordedRequest() { p.unrecordedUntil.Store(new(time.Now().Add(p.quarantine))) }
+
+// recordStop tells the next proxy what it need not wait for. Without these records it waits, so a failure is safe.
 func (p *Proxy) recordStop() {
-	if !time.Now().Before(p.doubtUntil) {
-		_ = p.store.RecordStop(p.rules.String()) // without the record, the next proxy waits
+	now := time.Now()
+	if !now.Before(p.doubtUntil) {
+		_ = p.store.RecordStop(p.rules.String())
+	}
+	unguarded := p.unguarded.Load() // first, because a request is noted before it leaves this count
+	inFlight, quarantined := p.gates.Activity()
+	until := p.unrecordedUntil.Load()
+	if unguarded == 0 && inFlight == 0 && len(quarantined) == 0 && (until == nil || !now.Before(*until)) {
+		_ = p.store.RecordSettled()
 	}
 }

@@ -42,6 +42,18 @@ func (p *Proxy) checkS3(r *http.Request) error {
 	return nil
 }
 
+// purgeHeader makes MinIO delete everything below the path of a DELETE.
+const purgeHeader = "X-Minio-Force-Delete"
+
+// checkPurge rejects the deletion of a prefix that has more than the data of the request's resource.
+func (p *Proxy) checkPurge(r *http.Request, resource string) error {
+	if !p.s3 || r.Method != http.MethodDelete || r.Header.Get(purgeHeader) == "" ||
+		p.rules.OwnsSubtree(resource, r.URL.EscapedPath()) {
+		return nil
+	}
+	return lease.BadRequest(purgeHeader, "must not be sent for a prefix with keys that need another lease, or match no rule")
+}
+
 // extractHeader makes MinIO unpack an uploaded archive into the bucket.
 const extractHeader = metadataPrefix + "Snowball-Auto-Extract"
 

@@ -140,3 +140,38 @@ func TestConditionalWriteIsTheLastOnItsConnectionToAStore(t *testing.T) {
 		}
 	}
 }
+
+func TestPurgeMustStayWithinItsResource(t *testing.T) {
+	const region, job = "* /b/reports/{region}/{key...} => reports/{region}", "* /b/{job}/{key...} => {job}"
+	for _, c := range []struct {
+		want, path string
+		rules      []string
+	}{
+		{"400 bad-request", "/b/reports/", []string{region, job}},
+		{"400 bad-request", "/b/reports/eu", []string{region, job}},
+		{"200", "/b/reports/eu/", []string{region, job}},
+		{"200", "/b/daily/", []string{region, job}},
+		{"200", "/b/daily/old", []string{region, job}},
+		{"200", "/b", []string{"* /b => all", "* /b/{key...} => all"}},
+		{"400 bad-request", "/b", []string{"* /b => -", job}},
+		{"400 bad-request", "/b/a", []string{"* /b/{key...} => {key}"}},
+		{"400 bad-request", "/b/a", []string{"* /b/{name} => {name}"}},
+		{"400 bad-request", "/b/a", []string{"* /b/{name} => {name}", "* /b/{name}/{part} => {name}"}},
+		{"200", "/b/a", []string{"DELETE /b/{job} => {job}", job}},
+		{"200", "/b/a/", []string{"* /b/a/tmp/{key...} => -", "GET /b/a/log => log", job, "* /{key...} => rest"}},
+		{"200", "/b/a/", []string{"PUT,DELETE /b/{job}/{key...} => {job}"}},
+		{"400 bad-request", "/b/a/", []string{"DELETE /b/{key...} => cleaner", job}},
+		{"400 bad-request", "/b/a", []string{"DELETE /b/{job} => {job}", "PUT /b/{job}/{key...} => {job}"}},
+		{"200", "/b/tmp/x", []string{"* /b/tmp/{key...} => -", job}},
+	} {
+		simulate(t, func(t *testing.T, p *simulated) {
+			p.config.S3, p.config.Rules = true, c.rules
+			p.restart()
+			p.want(c.want, "DELETE", c.path, "", token(42, "X-Minio-Force-Delete", "true"))
+			p.want("200", "DELETE", c.path, "", token(42))
+			if t.Failed() {
+				t.Fatalf("the rules were %q", c.rules)
+			}
+		})
+	}
+}

@@ -28,7 +28,11 @@ type Status struct {
 	// Authority reports whether the cluster confirms tokens, and AuthorityError why the latest read failed, if it did.
 	Authority      bool   `json:"authority,omitzero"`
 	AuthorityError string `json:"authority_error,omitzero"`
-	// StartWaitMS is for how many more milliseconds new tokens wait after the start; see Config.Authority.
+	// AuthorityUnchecked reports that no read has finished since the start. AuthorityRefused reports that the latest one
+	// failed because of the proxy's API key, certificate or CA.
+	AuthorityUnchecked bool `json:"authority_unchecked,omitzero"`
+	AuthorityRefused   bool `json:"authority_refused,omitzero"`
+	// StartWaitMS is for how many more milliseconds tokens wait after the start; see Config.Authority and Config.Rules.
 	StartWaitMS int64 `json:"start_wait_ms,omitzero"`
 }
 
@@ -71,10 +75,12 @@ func (p *Proxy) Status() (Status, error) {
 		s.StateError = err.Error()
 		find(fence.Broken, "state", "marks cannot be saved, so writes get 500: "+s.StateError)
 	}
+	s.StartWaitMS = max(time.Until(p.waitUntil).Milliseconds(), 0)
 	if p.leases != nil {
-		s.Authority, s.StartWaitMS = true, max(time.Until(p.doubtUntil).Milliseconds(), 0)
-		if err := p.leases.Stats().Err; err != nil {
-			s.AuthorityError = loggable(err.Error())
+		reads := p.leases.Stats()
+		s.Authority, s.AuthorityUnchecked = true, reads.Reads == 0
+		if reads.Err != nil {
+			s.AuthorityError, s.AuthorityRefused = loggable(reads.Err.Error()), isCredentialError(reads.Err)
 		}
 	}
 	s.Level = fence.LevelOf(s.Level, s.Findings)

@@ -176,13 +176,18 @@ func seal(ctx context.Context, client *http.Client, proxy string, token fence.To
 	err = expectStatus(resp, http.StatusNoContent)
 	switch {
 	case errors.Is(err, &lease.Error{Code: lease.CodeTooBusy}), errors.Is(err, lease.ErrNoLeader):
-		return fmt.Errorf("%w: %w", fence.ErrBusy, err)
+		return unavailableError{err}
 	case resp.StatusCode < http.StatusInternalServerError && !errors.Is(err, errForbidden):
 		return hint.With(err, "use the address of highwater fence proxy; if the service has the middleware, "+
 			"seal its database")
 	}
 	return err
 }
+
+// unavailableError is fence.ErrBusy, because a retry can succeed. It lacks that error's text, which blames an older write.
+type unavailableError struct{ error }
+
+func (e unavailableError) Unwrap() []error { return []error{fence.ErrBusy, e.error} }
 
 // expectStatus returns an error unless the response has the given status.
 func expectStatus(resp *http.Response, status int) error {

@@ -109,6 +109,8 @@ func (g httpGuard) status(ctx context.Context) (Report, error) {
 		}
 		if got.AuthorityError != "" {
 			fmt.Fprintf(w, "authority: the last confirmation failed: %s\n", printable.Line(got.AuthorityError))
+		} else if got.AuthorityUnchecked {
+			fmt.Fprintln(w, "authority: not checked yet; the proxy's first read of the cluster takes up to 10 s")
 		} else if got.Authority {
 			fmt.Fprintln(w, "authority: the cluster confirms each token")
 		}

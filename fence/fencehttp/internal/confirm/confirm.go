@@ -51,6 +51,7 @@ type confirmation struct {
 
 // Stats describes the reads so far.
 type Stats struct {
+	// Failures leaves out leases that the API key may not read, because any client can name one.
 	Reads, Failures uint64
 	// Err is why the latest read failed, or nil.
 	Err error
@@ -129,7 +130,9 @@ func (c *Cache) record(resource string, found confirmation, err error) {
 	c.stats.Reads++
 	c.stats.Err = err
 	if err != nil {
-		c.stats.Failures++
+		if !errors.Is(err, &lease.Error{Code: lease.CodeForbidden}) {
+			c.stats.Failures++
+		}
 		return
 	}
 	delete(c.leases, resource)

@@ -51,6 +51,13 @@ func newGate(resource string) *gate {
 	return g
 }
 
+// block notes that a larger token waits for the requests in flight, if there are any.
+func (g *gate) block() {
+	if len(g.inFlight) > 0 && g.blockedSince.IsZero() {
+		g.blockedSince = time.Now()
+	}
+}
+
 // hasOlder reports whether the service may be running a request with a smaller token.
 func (g *gate) hasOlder(token int64) bool {
 	if g.quarantined != 0 && g.quarantined < token && time.Now().Before(g.quarantineEnd) {
@@ -143,7 +150,8 @@ func (s *Set) admit(ctx context.Context, g *gate, t fence.Token, forward bool, l
 			return err
 		}
 		// The mark stays during this wait. Otherwise a retry would equal it, and pass.
-		if left := time.Until(s.delayEnd); left > 0 && t.Number > g.mark.Number {
+		if left := time.Until(s.delayEnd); left > 0 && (t.Number > g.mark.Number || s.delayAll) {
+			g.block() // this wait counts towards the abort of a hung request
 			const cause = "the proxy has just started, and an earlier proxy's requests may still run"
 			if err := s.sleep(ctx, g, left, timeout.C, s.delayEnd, cause); err != nil {
 				return err
@@ -171,9 +179,7 @@ func (s *Set) wait(ctx context.Context, g *gate, timeout <-chan time.Time) error
 	cause := "the resource is in quarantine because the outcome of an older write is unknown"
 	if len(g.inFlight) > 0 {
 		cause = "an older write is in progress"
-		if g.blockedSince.IsZero() {
-			g.blockedSince = time.Now()
-		}
+		g.block()
 		if next = time.Until(g.blockedSince.Add(s.quarantine)); next <= 0 && g.aborted.Err() == nil {
 			g.abort()
 			s.limits.Reached(limitAbort, "aborted requests that blocked a larger token", "resource", g.resource)

@@ -43,7 +43,7 @@ func (s *Set) Raise(resource string, to int64) (raised int64, busy bool, err err
 		return 0, false, err
 	}
 	if to > s.effective(g.mark).Number {
-		if err := s.save(g, fence.Mark{Number: to}, 0); err != nil {
+		if err := s.setMark(g, to, 0); err != nil {
 			return 0, false, err
 		}
 		raised = 1
@@ -69,9 +69,26 @@ func (s *Set) Lower(m fence.NamedMark, to int64) (bool, error) {
 	}
 	// A request with an unknown outcome must now count as older than every valid token, also after a restart.
 	older := max(to-1, 1)
-	if err := s.save(g, fence.Mark{Number: to}, min(g.recorded, older)); err != nil {
+	if err := s.setMark(g, to, min(g.recorded, older)); err != nil {
 		return false, err
 	}
 	g.quarantined = min(g.quarantined, older)
 	return true, nil
+}
+
+// setMark is save for an operator's change. A token that equals its mark skips the wait of DelayNewTokens, so the rest
+// of that wait becomes a quarantine of all smaller tokens.
+func (s *Set) setMark(g *gate, to, inFlight int64) error {
+	delayed := time.Now().Before(s.delayEnd)
+	if delayed {
+		inFlight = max(to-1, 1)
+	}
+	if err := s.save(g, fence.Mark{Number: to}, inFlight); err != nil || !delayed {
+		return err
+	}
+	g.quarantined = inFlight
+	if g.quarantineEnd.Before(s.delayEnd) {
+		g.quarantineEnd = s.delayEnd
+	}
+	return nil
 }

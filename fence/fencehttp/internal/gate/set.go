@@ -26,6 +26,7 @@ type Set struct {
 	limits                   *overload.Limiter
 	drainTimeout, quarantine time.Duration
 	delayEnd                 time.Time // see DelayNewTokens
+	delayAll                 bool      // see DelayAllTokens
 
 	mu    sync.Mutex
 	gates map[string]*gate
@@ -67,6 +68,9 @@ func NewSet(st *store.Store, drainTimeout, quarantine time.Duration, limits *ove
 
 // DelayNewTokens makes every token above its resource's stored mark wait until end. Call it before any request.
 func (s *Set) DelayNewTokens(end time.Time) { s.delayEnd = end }
+
+// DelayAllTokens is DelayNewTokens, but includes the tokens that equal their mark.
+func (s *Set) DelayAllTokens(end time.Time) { s.delayEnd, s.delayAll = end, true }
 
 // Close records which requests have finished. The others will be quarantined by the next Set.
 func (s *Set) Close() error {

@@ -20,10 +20,13 @@ var (
 
 // Keys of the settings bucket.
 const (
-	versionKey  = "version"
-	leastKey    = "least"
-	stopKey     = "stopped" // the Unix time in milliseconds, and the rules; releases before v0.13.0 ignore it
-	resetPrefix = "reset/"  // followed by a counter
+	versionKey = "version"
+	leastKey   = "least"
+	stopKey    = "stopped" // the Unix time in milliseconds, and the rules; releases before v0.13.0 ignore it
+	// runningKey exists while the service may be running a request. It has the Unix time in milliseconds until which
+	// that may have passed under other rules, and the rules. Releases before v0.14.0 ignore it.
+	runningKey  = "running"
+	resetPrefix = "reset/" // followed by a counter
 )
 
 func put(b *bolt.Bucket, name string, number int64, text string) error {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"time"
 
 	bolt "go.etcd.io/bbolt"
@@ -9,6 +10,47 @@ import (
 // IsNew reports whether Open created the state.
 func (s *Store) IsNew() bool { return s.created }
 
+// LastRun is what the state says about earlier proxies.
+type LastRun struct {
+	// Stopped is the time of RecordStop, or long past.
+	Stopped time.Time
+	// Unsettled reports whether the service may still be running their requests, and OtherRules whether those passed
+	// under other rules than the starting proxy's.
+	Unsettled, OtherRules bool
+}
+
+// Start records that a proxy is about to forward requests under these rules. Earlier proxies' requests will have
+// finished by settledAt.
+//
+// It removes the record of RecordStop, so that neither a crash nor a later backup leaves that behind. A record that is
+// corrupt or cannot be removed counts as none.
+func (s *Store) Start(rules string, settledAt time.Time) (last LastRun) {
+	var stopped int64
+	_ = s.db.View(func(tx *bolt.Tx) error { // apart from the update, which fails on a full disk
+		var stoppedWith string
+		stopped, stoppedWith, _ = get(tx.Bucket(settingsBucket), stopKey)
+		mixedUntil, earlier, err := get(tx.Bucket(settingsBucket), runningKey)
+		if inFlight, _ := tx.Bucket(inFlightBucket).Cursor().First(); earlier == "" && inFlight != nil {
+			earlier = stoppedWith // v0.13.0 records its rules only there
+		}
+		last.Unsettled = earlier != "" || err != nil
+		last.OtherRules = last.Unsettled && (earlier != rules || time.Now().UnixMilli() < mixedUntil)
+		return nil
+	})
+	var mixedUntil int64
+	if last.OtherRules {
+		mixedUntil = settledAt.UnixMilli()
+	}
+	err := s.update(func(tx *bolt.Tx) error {
+		settings := tx.Bucket(settingsBucket)
+		return errors.Join(settings.Delete([]byte(stopKey)), put(settings, runningKey, mixedUntil, rules))
+	})
+	if err == nil {
+		last.Stopped = time.UnixMilli(stopped)
+	}
+	return last
+}
+
 // RecordStop records that a proxy with these rules is stopping in an orderly way.
 func (s *Store) RecordStop(rules string) error {
 	return s.update(func(tx *bolt.Tx) error {
@@ -16,16 +58,7 @@ func (s *Store) RecordStop(rules string) error {
 	})
 }
 
-// TakeStop returns the record of RecordStop and removes it, so that neither a crash nor a later backup leaves it behind.
-// The time is long past if there is no record, or if it cannot be removed.
-func (s *Store) TakeStop() (at time.Time, rules string) {
-	var millis int64
-	err := s.update(func(tx *bolt.Tx) error {
-		millis, rules, _ = get(tx.Bucket(settingsBucket), stopKey) // a corrupt record counts as none
-		return tx.Bucket(settingsBucket).Delete([]byte(stopKey))
-	})
-	if err != nil {
-		return time.Time{}, ""
-	}
-	return time.UnixMilli(millis), rules
+// RecordSettled records that the service has finished the requests of this proxy and of all earlier ones.
+func (s *Store) RecordSettled() error {
+	return s.update(func(tx *bolt.Tx) error { return tx.Bucket(settingsBucket).Delete([]byte(runningKey)) })
 }

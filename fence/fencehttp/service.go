@@ -1,0 +1,116 @@
+package fencehttp
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/highwater/highwater/fence/fencehttp/internal/rules"
+)
+
+// statusClass groups the service's responses. The first five follow the first digit of the status.
+type statusClass int
+
+const (
+	class5xx    statusClass = 4
+	classDenied statusClass = 5 // 401 and 403, which are not in the class 4xx
+	classNone   statusClass = 6 // the client left before the service responded
+)
+
+var classLabels = [...]string{"1xx", "2xx", "3xx", "4xx", class5xx: "5xx", classDenied: "denied", classNone: "none"}
+
+func classOf(status int) statusClass {
+	if status == http.StatusUnauthorized || status == http.StatusForbidden {
+		return classDenied
+	}
+	return min(max(statusClass(status/100-1), 0), class5xx)
+}
+
+// suspiciousStreak is how many requests in a row must be denied or get no response before the proxy logs a warning. A
+// single one is ordinary.
+const suspiciousStreak = 5
+
+// responses counts how the service has responded to reads, or to writes. They are kept apart because a store that
+// denies every write still serves reads.
+type responses struct {
+	classes [len(classLabels)]atomic.Uint64
+	streak  atomic.Int64 // of failures
+}
+
+func (r *responses) byClass() map[string]uint64 {
+	counts := map[string]uint64{}
+	for class, label := range classLabels {
+		counts[label] = r.classes[class].Load()
+	}
+	return counts
+}
+
+// observe counts a response of the service, and warns if the service seems to be failing.
+func (p *Proxy) observe(r *http.Request, class statusClass) {
+	counts := &p.writes
+	if rules.IsRead(r.Method) {
+		counts = &p.reads
+	}
+	counts.classes[class].Add(1)
+	if class < class5xx {
+		counts.streak.Store(0)
+		p.reads.streak.Store(0)
+		return
+	}
+	suspicious := counts.streak.Add(1) >= suspiciousStreak
+	switch {
+	case class == class5xx:
+		p.warnOfService("the service responded with a server error", r)
+	case class == classDenied && suspicious:
+		p.warnOfService("the service keeps denying requests; check the secret in --backend-header, and the jobs' credentials", r)
+	case suspicious:
+		p.warnOfService("clients keep leaving before the service responds", r)
+	}
+}
+
+func (p *Proxy) warnOfService(message string, r *http.Request) {
+	fields := []any{"method", loggable(r.Method), "path", loggable(r.URL.Path)}
+	if status := exchangeOf(r.Context()).status; status != 0 {
+		fields = append(fields, "status", status)
+	}
+	p.log.warn(message, fields...)
+}
+
+// watchForHang counts a request as overdue once the service has neither read from it nor responded for a quarantine,
+// and until stop is called. It replaces the request's body.
+func (p *Proxy) watchForHang(r *http.Request) (stop func()) {
+	method, path := r.Method, r.URL.Path
+	watching, cancel := context.WithCancel(context.Background())
+	timer := time.AfterFunc(p.quarantine, func() {
+		if watching.Err() != nil {
+			return
+		}
+		p.overdue.Add(1)
+		defer p.overdue.Add(-1)
+		p.log.warn("the service has not responded for as long as a quarantine", "method", loggable(method), "path", loggable(path))
+		<-watching.Done()
+	})
+	if r.ContentLength != 0 {
+		r.Body = &watchedBody{r.Body, timer, p.quarantine}
+	}
+	return func() {
+		timer.Stop()
+		cancel()
+	}
+}
+
+// watchedBody restarts a timer that is still running after each read. The wait for the client does not count.
+type watchedBody struct {
+	io.ReadCloser
+	timer  *time.Timer
+	period time.Duration
+}
+
+func (b *watchedBody) Read(p []byte) (int, error) {
+	if b.timer.Stop() {
+		defer b.timer.Reset(b.period)
+	}
+	return b.ReadCloser.Read(p)
+}
