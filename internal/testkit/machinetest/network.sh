@@ -45,7 +45,8 @@ END
 mkdir -p by-name base/etc/{systemd/system,ssh/sshd_config.d} base/root/.ssh
 cp home/.ssh/id_ed25519.pub base/root/.ssh/authorized_keys
 touch base/etc/{machine-id,resolv.conf}
-echo 'KexAlgorithms curve25519-sha256' > base/etc/ssh/sshd_config.d/test.conf # the default takes far more CPU time
+# The default algorithms take far more CPU time.
+printf '%s\n' 'KexAlgorithms curve25519-sha256' 'Ciphers aes128-gcm@openssh.com' > base/etc/ssh/sshd_config.d/test.conf
 # These units would change the real kernel or use the real console, or run at a random time.
 for unit in {apt-daily,apt-daily-upgrade,dpkg-db-backup,e2scrub_all,fstrim,logrotate}.timer getty.target \
   {console-getty,getty-static,getty@,e2scrub_reap}.service \

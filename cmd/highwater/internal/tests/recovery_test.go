@@ -1,0 +1,77 @@
+//go:build slow && linux
+
+package tests
+
+import (
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+var startAll = strings.Fields("--start n1 --start n2 --start n3")
+
+func (c *cluster) runOnAll(script string) {
+	c.t.Helper()
+	for _, id := range three {
+		c.RunOn(id, script)
+	}
+}
+
+func TestStoppedNodesStartOnlyWhenAsked(t *testing.T) {
+	c := startCluster(t)
+	c.RunOn("n2", "systemctl stop highwater")
+	c.newKey("cluster", "app")
+	c.apply(undone)
+	c.want("the running nodes", c.active(), "n1", "n3")
+	c.want("the machines with the new key", c.having("keys", `"app"`), three...)
+
+	c.runOnAll("systemctl stop highwater")
+	c.apply(undone)
+	c.want("the running nodes", c.active())
+	c.apply(done, startAll...)
+	c.wantVoters(three...)
+
+	// A recovery disables the nodes whose data must not return.
+	c.RunOn("n2", "systemctl disable --now highwater")
+	c.changesNothing(undone, "--start", "n2")
+	c.RunOn("n2", "systemctl enable --now highwater")
+	c.sh("highwater health --cluster --wait 2m")
+
+	// Someone stops the leader while a run has yet to restart it.
+	leader := c.view().Leader
+	c.set("REMOVE_DEAD_AFTER=30m")
+	run := c.stopAtFirstRestart("--wait", "15s")
+	c.sh("highwater health --cluster --wait 2m")
+	c.RunOn(leader, "systemctl stop highwater")
+	run.Signal(t, syscall.SIGCONT)
+	if got, active := c.exitCode(run), c.active(); got != undone || slices.Contains(active, leader) {
+		t.Errorf("apply exited with %d and left %v running, want %d and no %s", got, active, undone, leader)
+	}
+}
+
+func TestApplyRevokesKeysDuringARecoveryWithoutDisturbingIt(t *testing.T) {
+	c := newCluster(t)
+	c.Boot(three...)
+	app := c.init("n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+	c.apply(done, "--new-cluster", "--package", c.deb)
+
+	c.runOnAll(`systemctl stop highwater; printf '\nHIGHWATER_PAUSED=true\n' >> /etc/highwater/highwater.env`)
+	c.revoke("holder", "join")
+	c.apply(undone, append(startAll, "--overwrite", "n1")...)
+	c.want("the running nodes", c.active())
+	c.want("the machines that are still paused", c.having("highwater.env", "PAUSED=true"), three...)
+
+	c.runOnAll("systemctl start highwater")
+	c.sh("highwater health --wait 2m")
+	before := c.starts(three...)
+	c.set("REMOVE_DEAD_AFTER=30m")
+	c.apply(undone, "--wait", "5s")
+	c.want("the restarted nodes", c.restartedSince(before))
+	c.want("the nodes that accept the revoked key", c.accepting(app, three...))
+
+	c.sh("highwater finish-recovery --resume --yes")
+	c.runOnAll("sed -i /HIGHWATER_PAUSED/d /etc/highwater/highwater.env")
+	c.apply(done)
+	c.want("the nodes that run with the setting", c.runningWith("REMOVE_DEAD_AFTER=30m"), three...)
+}
