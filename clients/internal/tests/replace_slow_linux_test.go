@@ -51,7 +51,7 @@ func (m machines) start(node string) {
 // follow runs the block of the procedure that contains word. The test stands in for ssh and systemctl.
 func (m machines) follow(name name, env []string, word string) {
 	const ssh = `ssh() { echo "ssh $*"; read -r; }`
-	script := ssh + "\n" + testkit.BlockWith(m.t, "docs/operate/membership.md", "sh", word)
+	script := ssh + "\n" + testkit.BlockWith(m.t, "docs/operate/own-tooling.md", "sh", word)
 	bash := name.knownTo(language{command: []string{"bash", "-ec", script}})
 	shell := startWorker(m.t, "the procedure", env, bash.command...)
 	for shell.lines.Scan() {

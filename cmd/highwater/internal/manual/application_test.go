@@ -58,7 +58,7 @@ func application() {
 		nodes = append(nodes, c)
 	}
 	keys := map[string]*lease.Key{"token": {}, "invoice-numbers": {}, "order-ids": {}}
-	for end := time.Now().Add(15 * time.Minute); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
+	for end := time.Now().Add(15 * time.Minute); time.Now().Before(end); time.Sleep(400 * time.Millisecond) {
 		var round sync.WaitGroup
 		for kind, key := range keys {
 			round.Go(func() {

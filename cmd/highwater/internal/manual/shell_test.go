@@ -32,10 +32,10 @@ type shell struct {
 	output *bufio.Reader
 }
 
-// shellLoop runs commands that end with a zero byte, and ends the output of each with the byte 1. It finally stops its
-// jobs, and the nodes whose process IDs are in n?/pid.
+// shellLoop runs commands that end with a zero byte, and ends the output of each with the byte 1. It finally kills its
+// jobs.
 const shellLoop = `exec 3<&0 < /dev/null 2>&1
-trap 'kill -KILL $(jobs -p) $(cat n?/pid 2> /dev/null) 2> /dev/null; wait' EXIT
+trap 'kill -KILL $(jobs -p) 2> /dev/null; wait' EXIT
 while IFS= read -r -d '' next_command <&3; do eval "$next_command" 3<&-; printf '\1'; done`
 
 // newShell starts a shell in an empty directory, through the command in wrapper if there is one. It has highwater on
@@ -44,11 +44,18 @@ func newShell(t *testing.T, wrapper []string, env ...string) *shell {
 	t.Helper()
 	args := append(wrapper, "bash", "-c", shellLoop)
 	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(testbin.Current(t))+":"+os.Getenv("PATH"))
+	cmd.Dir = t.TempDir()
+	return startShell(t, cmd, env...)
+}
+
+// startShell starts a command that runs shellLoop.
+func startShell(t *testing.T, cmd *exec.Cmd, env ...string) *shell {
+	t.Helper()
 	// Some pages stop a process; see testkit.Pausable. The shell must survive the test binary, to kill its jobs when its
 	// input ends.
 	platform.SetProcessGroup(cmd)
-	cmd.Env = append(os.Environ(), "CHECKOUT="+testkit.Path("."), "PATH="+filepath.Dir(testbin.Current(t))+":"+os.Getenv("PATH"))
-	cmd.Dir, cmd.Env = t.TempDir(), append(cmd.Env, env...)
+	cmd.Env = append(append(cmd.Env, "CHECKOUT="+testkit.Path(".")), env...)
 	input, err := cmd.StdinPipe()
 	must(t, err)
 	output, err := cmd.StdoutPipe()
@@ -114,6 +121,11 @@ func (s *shell) succeed(command string) {
 	}
 }
 
+// confirmed answers the question of highwater apply, as a reader with a terminal would.
+func confirmed(command string) string {
+	return strings.ReplaceAll(command, "highwater apply ", "highwater apply --yes ")
+}
+
 // observes matches commands that change nothing. A reader is slower than the nodes, so a test repeats these until they
 // print what the page says.
 var observes = regexp.MustCompile(`^(highwater node list|cat \S+\.log)\b`)
@@ -136,6 +148,7 @@ func (s *shell) follow(page string, headings []string, prepare func(heading, com
 			if prepared == skipped {
 				continue
 			}
+			prepared = confirmed(prepared)
 			if b.printed[k] == omitted {
 				s.succeed(prepared)
 				continue
@@ -213,6 +226,7 @@ func rewriteBlock(t *testing.T, page string, index int, b block) {
 // normal replaces what differs from run to run.
 func normal(printed string) string {
 	for _, differs := range [][2]string{
+		{`(?m)^(Created symlink|Removed) "?/etc/systemd/.*`, ""}, // systemctl says so only the first time
 		{`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z`, "TIME"},
 		{`"(remaining|waited|retry_after)_ms":\d+`, `"${1}_ms":N`},
 		{`[0-9a-f]{32}`, "SESSION"},

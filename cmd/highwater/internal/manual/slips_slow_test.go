@@ -5,8 +5,6 @@ package manual
 import (
 	"strings"
 	"testing"
-
-	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // slipFunctions are the mistakes. still_paused fails if the application has got a number since the nodes were stopped.
@@ -16,7 +14,7 @@ numbers() { grep -cE '^[a-z-]+ [0-9]+$' issued; }
 still_paused() { retried; [ "$(numbers)" = "$STOPPED_AT" ]; }
 responds() { curl -fsS --cacert "$HIGHWATER_TLS_CA" https://10.0.0.$1:8400/livez; }
 survivor_ready() { await highwater health --endpoints https://10.0.0.3:8400; }
-crash_survivor() { kill -KILL $(cat n3/pid); await '! ssh n3 systemctl is-active'; start 3; survivor_ready; }
+crash_survivor() { machine run n3 systemctl kill --signal KILL highwater; stop 3; start 3; survivor_ready; }
 kill_often() {
   local ms status
   for ((ms = 10; ; ms += ms / 3)); do
@@ -28,14 +26,14 @@ kill_often() {
 }
 `
 
-// slip is what happens before the steps that recover, finish, and check. BACKUP is set during a rebuild.
-type slip struct{ name, beforeRecover, beforeFinish, beforeCheck string }
+// slip is what happens before the steps that recover and finish, and after the last. BACKUP is set during a rebuild.
+type slip struct{ name, beforeRecover, beforeFinish, atTheEnd string }
 
 var slips = []slip{
 	{
 		name:         "the survivor restarts",
 		beforeFinish: "survivor_ready; crash_survivor; still_paused; highwater finish-recovery --yes $(sequences); crash_survivor",
-		beforeCheck:  "served; crash_survivor",
+		atTheEnd:     "served; crash_survivor",
 	},
 	{
 		name: "the others start before the recovery",
@@ -44,7 +42,7 @@ var slips = []slip{
 	},
 	{
 		name: "the others start before the recovery is finished",
-		beforeFinish: `start 1 2; await "grep 'could end the pause' n3/journal"; still_paused
+		beforeFinish: `start 1 2; await "logged n3 'could end the pause'"; still_paused
 			crash_survivor; await healthy 2`,
 	},
 	{
@@ -56,14 +54,14 @@ var slips = []slip{
 		// A node that is started on what a killed command has left must issue nothing.
 		beforeRecover: `after_kill() {
 				[ -e n3/lib/highwater/stable.db ] || return 0
-				start 3; await '! ssh n3 systemctl is-active || responds 3'
+				start 3; await '! machine run n3 systemctl is-active highwater || responds 3'
 				still_paused; stop 3
 			}
 			kill_often highwater recover --pause --yes --data-dir n3/lib/highwater --node-id n3 ${BACKUP:+--from-backup rescued}
 			[ -z "$BACKUP" ] || rm -r n3/lib/highwater`,
 		beforeFinish: `survivor_ready; still_paused; after_kill() { :; }
 			kill_often highwater finish-recovery --resume --yes --guard file:invoices $(sequences); served; RESUMED=1`,
-		beforeCheck: `await healthy 3; eval "$START_OTHERS"`,
+		atTheEnd: `eval "$START_OTHERS"`,
 	},
 }
 
@@ -76,10 +74,8 @@ func (s slip) read(sh *shell, heading, command string) string {
 		sh.must(s.beforeFinish + "\n[ \"$RESUMED\" ] || still_paused")
 		// As the page says, the reader repeats it if a node has joined meanwhile.
 		return `[ "$RESUMED" ] || { ` + command + ` 2> refusal; } || { cat refusal; grep 'joined meanwhile' refusal && ` + command + "; }"
-	case strings.HasPrefix(command, "for n in 1 2;"):
-		sh.must("START_OTHERS=$(cat <<'END'\n" + command + "\nEND\n)")
-	case command == "highwater node list":
-		sh.must(s.beforeCheck)
+	case startsOthers.MatchString(command):
+		sh.must("START_OTHERS+=$(cat <<'END'\n" + confirmed(command) + "\nEND\n)$'\\n'")
 	}
 	return command
 }
@@ -95,7 +91,12 @@ func TestRunbooksRepeatNothingDespiteSlips(t *testing.T) {
 		for _, slip := range slips {
 			t.Run(runbook.name+"/"+slip.name, func(t *testing.T) {
 				t.Parallel()
-				resolveAs(t, testbin.Current(t), func(sh *shell, heading, command string) string {
+				runbook := runbook
+				runbook.check = slip.atTheEnd + `
+					await healthy 3; served
+					for n in n1 n2 n3; do machine run $n systemctl is-enabled highwater; done
+					` + runbook.check
+				resolveAs(t, func(sh *shell, heading, command string) string {
 					if strings.Contains(command, "snapshot save") {
 						return "mv earlier rescued"
 					}
