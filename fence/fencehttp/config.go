@@ -56,6 +56,7 @@ type Config struct {
 	//   - responds with 407 instead of 428 to a program that uses it as its HTTP proxy;
 	//   - rejects a request whose signature covers BackendHeader, or that asks the store to unpack an archive;
 	//   - rejects MinIO's forced deletion of a prefix, unless all keys below it belong to the request's resource;
+	//   - cuts off an upload whose client has left, or is silent while a larger token waits, so that no quarantine follows;
 	//   - does not reuse a connection to the store after a conditional write.
 	S3 bool
 	// Authority, if set, must confirm that the token of a write or a seal holds the resource's lease. Otherwise the

@@ -20,7 +20,8 @@
 //
 // A request is finished only when the service's response is complete, so a client's disconnect is not propagated.
 // If the connection to the service breaks or the proxy crashes, the outcome is unknown and larger tokens are blocked
-// for Config.Quarantine. For that reason in-flight requests are recorded on disk before they are forwarded.
+// for Config.Quarantine. For that reason in-flight requests are recorded on disk before they are forwarded. With
+// Config.S3, an unfinished upload needs no quarantine: the proxy cuts it off, and waits for the store's response.
 //
 // # Limits
 //
@@ -28,3 +29,7 @@
 // share marks. Tokens do not authenticate. Without Config.Authority, anyone who reaches a guard can lock out the holder
 // with a large number, and the token of one lease passes for that of another.
 package fencehttp
+
+// The writer's side is in transport.go, the client of the admin API in remote.go, and the middleware in middleware.go.
+// They share headers.go and problem.go with the proxy, to which all other files belong. A request passes through
+// request.go, authority.go, internal/gate and forward.go.

@@ -30,6 +30,8 @@ type exchange struct {
 	// These are set only for a request that needs a token.
 	aborted context.Context // see abortWhenAbandoned
 	body    bodyState       // of a streamed body
+	upload  *upload         // nil unless the body may be cut
+	settled bool            // the store has responded to a cut
 }
 
 type exchangeKey struct{}
@@ -48,7 +50,7 @@ func (x *exchange) outcomeKnown() bool {
 	if x.connections.Load() == 0 {
 		return true // it was never sent
 	}
-	return !x.failed && x.connections.Load() == 1 && !isGatewayError(x.status)
+	return (!x.failed || x.settled) && x.connections.Load() == 1 && !isGatewayError(x.status)
 }
 
 // isGatewayError reports whether a status may come from a load balancer or cache that stopped waiting for the service.
@@ -98,7 +100,10 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, ticket gate.Tick
 		// response net/http cannot always find the client's next request, so that connection is not reused. Neither
 		// is one whose read may have been interrupted above.
 		if control.EnableFullDuplex() == nil && r.ProtoMajor == 1 {
-			out.mustClose = func() bool { return !x.body.complete.Load() || aborted.Err() != nil }
+			var finish func()
+			r, x.upload, finish = p.holdUpload(r, control, ticket.Superseded)
+			defer finish()
+			out.mustClose = func() bool { return !x.body.complete.Load() || aborted.Err() != nil || x.upload.isHeld() }
 		}
 	}
 	p.send(out, r, x)
@@ -170,6 +175,10 @@ func (p *Proxy) modifyResponse(resp *http.Response) error {
 	x := exchangeOf(resp.Request.Context())
 	x.status = resp.StatusCode
 	x.responded()
+	if x.upload.isCut() {
+		x.settled = p.settleCut(resp)
+		return errCut // a live tool retries after 502, but not after the store's 400
+	}
 	p.observe(resp.Request, classOf(x.status))
 	for _, name := range []string{"Location", "Content-Location"} {
 		u, err := url.Parse(resp.Header.Get(name))
@@ -185,13 +194,15 @@ func (p *Proxy) modifyResponse(resp *http.Response) error {
 func (p *Proxy) backendFailed(w http.ResponseWriter, r *http.Request, err error) {
 	x := exchangeOf(r.Context())
 	x.failed, x.result = true, resultBackendFailed
-	if x.body.failed.Load() { // not a fault of the service
+	if x.body.failed.Load() || x.upload.isCut() { // not a fault of the service
 		x.result = resultAbandoned
 	} else if x.aborted == nil && r.Context().Err() != nil {
 		x.result = resultAbandoned
 		p.observe(r, classNone)
 	}
-	if !errors.Is(err, context.Canceled) {
+	if x.upload.isCut() {
+		p.limits.Reached(cutUpload, errCut.Error(), "client", r.RemoteAddr, "outcome_known", x.outcomeKnown())
+	} else if !errors.Is(err, context.Canceled) {
 		p.log.warn("backend request failed", "method", loggable(r.Method), "path", loggable(r.URL.Path), "error", err)
 	}
 	e := &lease.Error{Code: lease.CodeBackendFailed, Applied: lease.AppliedUnknown,
@@ -203,6 +214,8 @@ func (p *Proxy) backendFailed(w http.ResponseWriter, r *http.Request, err error)
 		e.Detail = "the proxy aborted the request because " + errClientLeft.Error()
 	case x.aborted != nil && x.aborted.Err() != nil:
 		e.Detail = "the proxy aborted the request because it blocked a larger token for too long"
+	case x.upload.isCut():
+		e.Detail = errCut.Error()
 	case x.body.failed.Load():
 		e.Detail = "the request's body was truncated, invalid or too slow"
 	}

@@ -13,6 +13,7 @@ const (
 	adminBodySize    overload.Limit = "admin_body_size"
 	bulkDeleteSize   overload.Limit = "bulk_delete_size"
 	abandonedRequest overload.Limit = "abandoned_request"
+	cutUpload        overload.Limit = "cut_upload"
 )
 
 func newLimiter(memory int64, logger hclog.Logger) *overload.Limiter {
@@ -20,7 +21,7 @@ func newLimiter(memory int64, logger hclog.Logger) *overload.Limiter {
 	// It is allowed four times the memory of a connection to a node.
 	connections := overload.ConnectionLimit((memory+3)/4, 2)
 	limits := overload.New(overload.Config{Connections: connections, Memory: memory, Logger: logger})
-	limits.Declare(adminBodySize, bulkDeleteSize, abandonedRequest)
+	limits.Declare(adminBodySize, bulkDeleteSize, abandonedRequest, cutUpload)
 	return limits
 }
 

@@ -68,15 +68,18 @@ func (p *Proxy) handle(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	var buffer int64
-	if token.Resource != "" && hasSmallBody(r) {
+	small := token.Resource != "" && hasSmallBody(r)
+	if small {
 		buffer = r.ContentLength
+	} else if token.Resource != "" {
+		buffer = p.tailBuffer(r)
 	}
 	release, err := p.reserve(r, buffer)
 	if err != nil {
 		return err
 	}
 	defer release()
-	if buffer > 0 {
+	if small {
 		if err := p.bufferSmallBody(w, r, token); err != nil {
 			return err
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// This file has all that the proxy knows about S3. Two cases apply even without Config.S3: metadataWriter, and the path
-// of a bulk delete.
+// This file and s3_upload.go have all that the proxy knows about S3. Two cases apply even without Config.S3:
+// metadataWriter, and the path of a bulk delete.
 
 // maxBulkDelete limits the body of a bulk delete, in bytes. S3 allows 1,000 keys of 1,024 bytes.
 const maxBulkDelete = 2 << 20

@@ -35,7 +35,9 @@ type gate struct {
 	recorded int64         // the token that the store has as in flight, or 0
 
 	blockedSince time.Time       // when a larger token began to wait for inFlight, or zero
-	aborted      context.Context // cancelled when that wait has lasted as long as a quarantine
+	superseded   context.Context // cancelled when that wait begins
+	supersede    context.CancelFunc
+	aborted      context.Context // cancelled when it has lasted as long as a quarantine
 	abort        context.CancelFunc
 
 	quarantined   int64 // the largest token with an unknown outcome
@@ -47,7 +49,7 @@ type gate struct {
 
 func newGate(resource string) *gate {
 	g := &gate{resource: resource, inFlight: map[int64]int{}, finished: make(chan struct{})}
-	g.aborted, g.abort = context.WithCancel(context.Background())
+	g.unblock()
 	return g
 }
 
@@ -55,7 +57,15 @@ func newGate(resource string) *gate {
 func (g *gate) block() {
 	if len(g.inFlight) > 0 && g.blockedSince.IsZero() {
 		g.blockedSince = time.Now()
+		g.supersede()
 	}
+}
+
+// unblock prepares a gate without requests in flight for new ones.
+func (g *gate) unblock() {
+	g.blockedSince = time.Time{}
+	g.superseded, g.supersede = context.WithCancel(context.Background())
+	g.aborted, g.abort = context.WithCancel(context.Background())
 }
 
 // hasOlder reports whether the service may be running a request with a smaller token.
@@ -73,6 +83,8 @@ func (g *gate) hasOlder(token int64) bool {
 
 // Ticket is an admitted request. Larger tokens wait until Finish is called.
 type Ticket struct {
+	// Superseded is cancelled as soon as a larger token waits for the request.
+	Superseded context.Context
 	// Aborted is cancelled when the request has blocked a larger token for too long and must be interrupted.
 	Aborted context.Context
 
@@ -89,7 +101,7 @@ func (s *Set) Enter(ctx context.Context, t fence.Token) (Ticket, error) {
 		return Ticket{}, err
 	}
 	g.inFlight[t.Number]++
-	return Ticket{g.aborted, s, t}, nil
+	return Ticket{g.superseded, g.aborted, s, t}, nil
 }
 
 // Check returns the error with which the current mark rejects t, if it does. It changes nothing.
@@ -125,8 +137,7 @@ func (t Ticket) Finish(outcomeKnown bool) {
 		delete(g.inFlight, token)
 	}
 	if len(g.inFlight) == 0 && !g.blockedSince.IsZero() {
-		g.blockedSince = time.Time{}
-		g.aborted, g.abort = context.WithCancel(context.Background())
+		g.unblock()
 	}
 	g.lastFinish = time.Now()
 	if !outcomeKnown {

@@ -1,0 +1,234 @@
+package fencehttp
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/highwater/highwater/fence/fencehttp/internal/awschunked"
+)
+
+const (
+	// cutAfterSilence is how long an upload's client may send nothing while a larger token waits.
+	cutAfterSilence = 500 * time.Millisecond
+	// cutTimeout is how long the store may take to respond to a cut.
+	cutTimeout = 5 * time.Second
+	// maxTail is how many bytes are read ahead, from the last byte of an upload's data.
+	maxTail = 64 << 10
+)
+
+var (
+	errCut = errors.New("the proxy cut off the upload, because its client had left or was silent")
+
+	// These match only PutObject and UploadPart. A store may apply any other request without the end of its body.
+	uploadPath  = regexp.MustCompile(`^/[^/]+/.*[^/]$`)
+	uploadQuery = regexp.MustCompile(`^((partNumber|uploadId|x-id|` +
+		`X-Amz-(Algorithm|Credential|Date|Expires|Security-Token|SignedHeaders|Signature))=[^&;]*(&|$))*$`)
+)
+
+// uploadSize returns the declared size of the data of a streamed upload that may be cut, or zero for any other request.
+// chunked reports whether its body has the encoding aws-chunked.
+func (p *Proxy) uploadSize(r *http.Request) (size int64, chunked bool) {
+	if !p.s3 || r.Method != http.MethodPut || r.Header["X-Amz-Copy-Source"] != nil ||
+		!uploadPath.MatchString(r.URL.Path) || !uploadQuery.MatchString(r.URL.RawQuery) {
+		return 0, false
+	}
+	chunked = strings.HasPrefix(r.Header.Get("X-Amz-Content-Sha256"), "STREAMING-")
+	declared := strings.Join(r.Header["X-Amz-Decoded-Content-Length"], ",")
+	if declared == "" && !chunked {
+		return max(r.ContentLength, 0), false
+	}
+	size, err := strconv.ParseInt(declared, 10, 64)
+	if err != nil || size <= 0 || r.ContentLength >= 0 && size > r.ContentLength {
+		return 0, false
+	}
+	return size, chunked
+}
+
+// tailBuffer returns the memory that an upload needs for reading ahead, in bytes.
+func (p *Proxy) tailBuffer(r *http.Request) int64 {
+	if size, _ := p.uploadSize(r); size == 0 || size == r.ContentLength {
+		return 0
+	}
+	return maxTail
+}
+
+// upload is a request body that the proxy can cut off, so that a larger token need not wait for a dead or frozen client.
+//
+// It holds back the last byte of the data until the rest of the body has arrived. The last byte of the body would not
+// do: stores commit aws-chunked data before its trailer, and MinIO loops if a cut falls within that.
+//
+// Some stores change the object when they notice a cut. So a cut closes only the sending half of the connection, and
+// the outcome is known once the store has responded.
+type upload struct {
+	io.ReadCloser // the client's body
+	control       *http.ResponseController
+	chunks        *awschunked.Counter // nil if every byte is data
+	left          int64               // how much more data may be forwarded before the last byte
+	rest          io.Reader           // follows the release
+
+	finished context.Context            // ends with the exchange
+	sender   atomic.Pointer[halfCloser] // set if the connection to the store allows a cut
+	released atomic.Bool                // the last byte is no longer held back
+	cut      atomic.Bool
+
+	mu           sync.Mutex
+	waitingSince time.Time // when the current read of the client began, or zero
+	interrupted  bool
+}
+
+// isHeld and isCut are false for a nil upload.
+func (u *upload) isHeld() bool { return u != nil && !u.released.Load() }
+func (u *upload) isCut() bool  { return u != nil && u.cut.Load() }
+
+type halfCloser interface{ CloseWrite() error }
+
+// holdUpload replaces the body of an upload that may be cut, and returns the request to forward. The caller must call
+// finish when the exchange has ended. For any other request, u is nil.
+func (p *Proxy) holdUpload(
+	r *http.Request, control *http.ResponseController, superseded context.Context,
+) (_ *http.Request, u *upload, finish func()) {
+	size, chunked := p.uploadSize(r)
+	if size == 0 {
+		return r, nil, func() {}
+	}
+	finished, cancel := context.WithCancel(r.Context())
+	u = &upload{ReadCloser: r.Body, control: control, left: size - 1, finished: finished}
+	if chunked {
+		u.chunks = new(awschunked.Counter)
+	}
+	var conn atomic.Pointer[halfCloser]
+	r = r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{
+		GotConn: func(info httptrace.GotConnInfo) {
+			if c, ok := info.Conn.(halfCloser); ok {
+				conn.Store(&c)
+			}
+		},
+		WroteHeaderField: func(name string, _ []string) {
+			if name == "Host" { // HTTP/2 has :authority instead, and other requests share its connection
+				u.sender.Store(conn.Load())
+			}
+		},
+	}))
+	r.Body = u
+	unwatch := context.AfterFunc(superseded, u.interruptWhenSilent)
+	return r, u, func() {
+		unwatch()
+		u.mu.Lock() // waits for a use of control, which must not outlive the handler
+		defer u.mu.Unlock()
+		cancel()
+	}
+}
+
+func (u *upload) Read(p []byte) (int, error) {
+	if u.left > 0 {
+		n, err := u.readClient(p[:min(int64(len(p)), u.left)])
+		if err != nil && err != io.EOF {
+			return 0, u.cutOff(err)
+		}
+		data := n
+		if u.chunks != nil {
+			data = u.chunks.Count(p[:n])
+		}
+		u.left -= int64(data)
+		return n, err // the store refuses a body that ends early
+	}
+	if u.rest == nil {
+		tail, err := io.ReadAll(io.LimitReader(readerFunc(u.readClient), maxTail))
+		if err != nil {
+			return 0, u.cutOff(err)
+		}
+		u.rest = io.MultiReader(bytes.NewReader(tail), u.ReadCloser)
+		u.released.Store(true)
+	}
+	return u.rest.Read(p)
+}
+
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+// readClient fails if it was interrupted, even if data arrived at that moment.
+func (u *upload) readClient(p []byte) (int, error) {
+	u.mu.Lock()
+	u.waitingSince = time.Now()
+	u.mu.Unlock()
+	n, err := u.ReadCloser.Read(p)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.waitingSince = time.Time{}
+	if u.interrupted {
+		return 0, errCut
+	}
+	return n, err
+}
+
+// interruptWhenSilent interrupts a read that has waited for the client for cutAfterSilence. While the store is slow to
+// take the data, there is no such read.
+func (u *upload) interruptWhenSilent() {
+	for u.finished.Err() == nil {
+		next := cutAfterSilence
+		u.mu.Lock()
+		if !u.waitingSince.IsZero() && u.sender.Load() != nil {
+			if silent := time.Since(u.waitingSince); silent < cutAfterSilence {
+				next -= silent
+			} else {
+				u.interrupt()
+			}
+		}
+		u.mu.Unlock()
+		select {
+		case <-time.After(next):
+		case <-u.finished.Done():
+		}
+	}
+}
+
+// interrupt makes every read of the client fail, unless the exchange has ended. The caller holds u.mu.
+func (u *upload) interrupt() {
+	if u.finished.Err() == nil {
+		u.interrupted = true
+		_ = u.control.SetReadDeadline(time.Now())
+	}
+}
+
+// cutOff tells the store that no more data will come, and returns cause. It first waits for the store's response,
+// because the transport closes the connection when a read fails.
+func (u *upload) cutOff(cause error) error {
+	u.mu.Lock()
+	u.interrupt() // or net/http would wait for the rest of the body before it closes the client's connection
+	u.mu.Unlock()
+	sender := u.sender.Load()
+	if sender == nil || u.finished.Err() != nil {
+		return cause
+	}
+	u.cut.Store(true)
+	if (*sender).CloseWrite() == nil {
+		select {
+		case <-u.finished.Done():
+		case <-time.After(cutTimeout):
+		}
+	}
+	return cause
+}
+
+// settleCut reads the response to a cut, and reports whether it shows that the store has finished. A gateway's own
+// response says nothing about the store behind it.
+func (p *Proxy) settleCut(resp *http.Response) bool {
+	_, err := io.Copy(io.Discard, resp.Body)
+	if resp.StatusCode < http.StatusMultipleChoices {
+		p.log.error("the store accepted an upload that was cut off, so the object may be truncated",
+			"path", loggable(resp.Request.URL.Path))
+	}
+	return err == nil && (resp.Header.Get("X-Amz-Request-Id") != "" ||
+		strings.HasPrefix(resp.Header.Get("Content-Type"), "application/xml")) // Garage sends no request ID
+}
