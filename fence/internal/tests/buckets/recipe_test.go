@@ -8,7 +8,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/highwater/highwater/fence/fencehttp"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -191,31 +190,45 @@ func TestPackagesGuardAcceptsMinIO(t *testing.T) {
 		highwater fence install s3://exports/guarded; highwater fence verify s3://exports/guarded`)
 }
 
-// With default settings, the proxy disconnects the frozen upload, and then quarantines its resource.
-func TestSuccessorOutlastsAFrozenUploadAndKeepsItsObjects(t *testing.T) {
+func TestSuccessorOfARealToolWaitsForNoQuarantine(t *testing.T) {
 	s := newGuardedSite(t)
-	s.startProxy(t, "--quarantine 1m", authority, "")
-	sizes := map[string]int{}
-	for i := range 6 {
-		sizes[fmt.Sprint(i)] = 4 << 20
+	for tool := range uploaders {
+		for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {
+			t.Run(fmt.Sprint(tool, " ", signal), func(t *testing.T) { testTakeover(t, s, tool, signal) })
+		}
 	}
-	s.generate(t, "old", sizes)
-	current := s.generate(t, "out", sizes)
-	old := s.start(t, "FENCING_TOKEN=1; exec env "+rclone+
-		"--bwlimit 1M --retries 1 --low-level-retries 1 sync old store:exports/daily")
-	old.Await(t, "an upload to begin", func() bool {
-		status, err := fencehttp.Remote{URL: "http://127.0.0.1:8080"}.Status(t.Context())
-		return err == nil && status.UnderWay > 0
-	})
-	testkit.Pause(t, old.Cmd.Process.Pid)
+}
 
-	said := s.run(t, "exec 2>&1\n"+testkit.BlockWith(t, page, "sh", "rclone"))
-	if !strings.Contains(said, "waiting up to 2m30s to seal http://proxy:8080: an older write") {
-		t.Errorf("the successor printed %q, want the reason for its wait", said)
+func TestPurgeCannotReachAnotherLeasesKeys(t *testing.T) {
+	s := newGuardedSite(t)
+	s.startProxy(t, "--rule '* /exports/daily/eu/{key...} => exports/daily/eu'")
+	kept := s.generate(t, "out", map[string]int{"eu/kept": 10, "old/a": 10})
+	s.run(t, "mc cp --recursive out/ admin/exports/daily/")
+	const purge = "highwater lock exports/daily --fence-proxy http://proxy:8080 -- mc rm --force --purge job/exports/daily/"
+	s.fails(t, "ERROR", purge)
+	s.fails(t, "ERROR", purge+"eu")
+	s.wantObjects(t, kept)
+	s.run(t, purge+"old")
+	if left := s.run(t, "mc ls --recursive admin/exports"); strings.Contains(left, "old/a") {
+		t.Errorf("the holder's purge of its own prefix left %s, want only eu/kept", left)
 	}
-	old.Signal(t, syscall.SIGCONT)
-	if code := old.Wait(t); code == 0 || !strings.Contains(old.Output.String(), "412") {
-		t.Errorf("the resumed sync exited with %d, want a failure with 412", code)
+}
+
+func TestRefusedLargeConditionalWritesCauseNoQuarantine(t *testing.T) {
+	s := newGuardedSite(t)
+	s.startProxy(t, "")
+	// Unlike boto3, this sends the body without waiting for 100 Continue.
+	s.write(t, "put.py", []byte(`import boto3, botocore.config
+s3 = boto3.client("s3", endpoint_url="http://store:9000", config=botocore.config.Config(retries={"total_max_attempts": 1}))
+s3.meta.events.register("before-send.s3.PutObject", lambda request, **_: request.headers.pop("Expect", None) and None)
+for _ in range(200):
+    try:
+        s3.put_object(Bucket="exports", Key="daily/a", Body=bytes(1 << 20), IfNoneMatch="*")
+    except (s3.exceptions.ClientError, botocore.exceptions.ConnectionClosedError):
+        pass`))
+	s.run(t, "highwater lock exports/daily --fence-proxy http://proxy:8080 -- python put.py")
+	metrics := s.run(t, "curl -fsS http://proxy:8080/.highwater/fence/metrics")
+	if !strings.Contains(metrics, `write_responses_total{class="4xx"} 199`) || !strings.Contains(metrics, `{limit="quarantine"} 0`) {
+		t.Errorf("the metrics are\n%s\nwant 199 refusals and no quarantine", metrics)
 	}
-	s.wantObjects(t, current)
 }

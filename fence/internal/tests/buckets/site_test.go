@@ -32,18 +32,18 @@ const (
 
 // site has what the page assumes: a cluster, MinIO with a bucket and a user, and configured tools.
 type site struct {
-	dir   string
-	env   []string
-	admin *minio.Client
+	dir, endpoint string
+	env           []string
+	admin         *minio.Client
 }
 
 func newSite(t testing.TB) *site {
 	testkit.Requires(t, tools+"/s3/bin/minio")
-	dir := t.TempDir()
-	s := &site{dir: dir, env: []string{ // nothing else is inherited, such as the user's credentials or proxy
+	dir, endpoint := t.TempDir(), clustertest.Single(t)
+	s := &site{dir: dir, endpoint: endpoint, env: []string{ // nothing else is inherited, such as the user's credentials or proxy
 		"PATH=" + filepath.Dir(testbin.Current(t)) + ":" + tools + "/s3/bin:" + tools + "/node/newest/bin:" + os.Getenv("PATH"),
 		"HOME=" + dir, "LANG=C.UTF-8", "SSL_CERT_FILE=" + dir + "/certs/ca.crt",
-		"HIGHWATER_ENDPOINTS=" + clustertest.Single(t),
+		"HIGHWATER_ENDPOINTS=" + endpoint,
 		"HIGHWATER_QUARANTINE=100ms", // or each new proxy would wait for a minute
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_REGION=us-east-1",
 		"AWS_ACCESS_KEY_ID=exporter", "AWS_SECRET_ACCESS_KEY=exporter-secret",
