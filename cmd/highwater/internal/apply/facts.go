@@ -71,14 +71,23 @@ type checkResult struct {
 	installs bool
 }
 
-// isBlank reports whether the machine has no settings.
-func (m *machine) isBlank() bool {
-	for name := range settingsOf(m.have) {
+func hasSettings(variables map[string]string) bool {
+	for name := range variables {
 		if strings.HasPrefix(name, "HIGHWATER_") {
-			return false
+			return true
 		}
 	}
-	return true
+	return false
+}
+
+func (m *machine) isBlank() bool { return !hasSettings(settingsOf(m.have)) }
+
+// currentSettings returns those of the machine's file, and of any process. They differ after a copy by hand.
+func (m *machine) currentSettings() []map[string]string {
+	if m.running == nil {
+		return []map[string]string{settingsOf(m.have)}
+	}
+	return []map[string]string{settingsOf(m.have), m.running}
 }
 
 // isNew reports whether the node has never served on this machine.

@@ -71,7 +71,10 @@ func inspect(ctx context.Context, s *session, m *machine) error {
 	m.readFiles(r, names)
 	m.readService(r)
 
-	dirs := []string{m.dataDir(settingsOf(m.have)), m.dataDir(settingsOf(m.want))}
+	dirs := []string{m.dataDir(settingsOf(m.want))}
+	for _, settings := range m.currentSettings() {
+		dirs = append(dirs, m.dataDir(settings))
+	}
 	output, err = s.run(ctx, step{script: "has-data", args: slices.Compact(dirs)})
 	m.hasData = err == nil && strings.TrimSpace(output) != "false"
 	return err
@@ -110,7 +113,7 @@ func (m *machine) readService(r report) {
 	}
 	m.installedLevel = r.level("installed_version")
 	m.runningLevel = m.installedLevel
-	if environment := r.environment(); environment["HIGHWATER_DATA_DIR"] != "" { // otherwise it is starting or exiting
+	if environment := r.environment(); hasSettings(environment) { // otherwise it is starting or exiting
 		m.running = environment
 		if _, m.stale = r["replaced_version"]; m.stale {
 			m.runningLevel = r.level("replaced_version")

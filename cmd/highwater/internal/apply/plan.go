@@ -76,6 +76,12 @@ func decide(given *facts) plan {
 	} else {
 		p.leave("no node is started, restarted or removed, because %s", frozen)
 		p.restarts = nil
+		for _, m := range p.leaving {
+			p.refusals = append(p.refusals, fmt.Sprintf("%s cannot be removed, because %s", m.id, frozen))
+		}
+	}
+	if p.refusals != nil { // a member that the directory had forgotten would get no more API keys
+		return plan{refusals: p.refusals}
 	}
 	for _, m := range usable(p.machines) {
 		p.planCopy(m, withheld[m.id])

@@ -1,8 +1,12 @@
 package apply
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+)
 
 // keepRollbackPossible leaves out the steps after which the feature level would rise, unless the request allows that.
+// If one is a removal, it refuses the run.
 //
 // It rises once every member responds and supports a higher one. So a member holds it back by running an old binary, or
 // by not running, and its restart, start or removal can each be the step that ends the chance of a rollback.
@@ -37,8 +41,13 @@ func (p *planner) keepRollbackPossible() {
 		case holdsAfterwards:
 			holders[m.id] = true
 		case mayHold && isLast:
-			p.leave("%s is not %s, because that lets the feature level rise above %d, which makes a rollback impossible. "+
+			why := fmt.Sprintf("%s is not %s, because that lets the feature level rise above %d, which makes a rollback impossible. "+
 				"Watch the upgraded nodes under load, and then add --raise-feature-level", m.id, verb, level)
+			if slices.Contains(p.leaving, m) {
+				p.refusals = append(p.refusals, why)
+			} else {
+				p.undone = append(p.undone, why)
+			}
 			return true
 		default:
 			delete(holders, m.id)

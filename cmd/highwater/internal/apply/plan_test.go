@@ -212,7 +212,6 @@ func TestPlanDisturbsNoRecovery(t *testing.T) {
 		"a paused node": {func(w world) {
 			w.cluster.views["n2"] = wire.Cluster{ClusterID: "c", Nodes: []wire.Node{{ID: "n2", Paused: true}}}
 			w.set(all, setting)
-			w.remove("n3")
 		}, "", "a recovery is unfinished"},
 	})
 }
@@ -226,16 +225,9 @@ func TestPlanKeepsARollbackPossible(t *testing.T) {
 		"a setting after apt":                {func(w world) { w.upgraded("n2 n3"); w.unpacked("n1"); w.set("n1", setting) }, "", asks},
 		"a setting beside a canary":          {func(w world) { w.upgraded("n2"); w.set(all, setting) }, "restart n2, restart n3, restart n1", ""},
 		"a machine that cannot be inspected": {func(w world) { w.offer(testLevel + 1); w.halt("n3") }, "restart n2", asks},
-		"removing the last old node":         {func(w world) { w.upgraded("n1 n2"); w.remove("n3") }, "", asks},
+		"removing it with the flag":          {func(w world) { w.upgraded("n1 n2"); w.remove("n3"); w.RaiseFeatureLevel = true }, "remove n3", ""},
 		"removing one of two":                {func(w world) { w.upgraded("n1"); w.remove("n3") }, "remove n3", ""},
-		"removing a dead node":               {func(w world) { w.upgraded("n1 n2"); w.halt("n3"); w.remove("n3") }, "", asks},
-		"removing it during a rollback": {func(w world) {
-			w.upgraded("n1 n2")
-			w.halt("n3")
-			w.remove("n3")
-			w.offer(testLevel)
-		}, "restart n2, restart n1", asks},
-		"replacing it": {func(w world) { w.upgraded(all); w.wipe("n3"); w.Replace = []string{"n3"} }, "", asks},
+		"replacing the last node":            {func(w world) { w.upgraded(all); w.wipe("n3"); w.Replace = []string{"n3"} }, "", asks},
 		"an old node joins first": {func(w world) {
 			w.upgraded("n1 n2")
 			w.addBlank("n4")

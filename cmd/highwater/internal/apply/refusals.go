@@ -102,12 +102,14 @@ func dataLeftBehind(m *machine) string {
 	}
 	const problem = " differs, so the node would start without its data: change it by hand"
 	store := func(settings map[string]string) string { return cmp.Or(settings["HIGHWATER_LOG_STORE"], "wal") }
-	have, want := settingsOf(m.have), settingsOf(m.want)
-	switch {
-	case path.Clean(m.dataDir(have)) != path.Clean(m.dataDir(want)):
-		return "HIGHWATER_DATA_DIR" + problem
-	case store(have) != store(want):
-		return "HIGHWATER_LOG_STORE" + problem
+	want := settingsOf(m.want)
+	for _, have := range m.currentSettings() {
+		switch {
+		case path.Clean(m.dataDir(have)) != path.Clean(m.dataDir(want)):
+			return "HIGHWATER_DATA_DIR" + problem
+		case store(have) != store(want):
+			return "HIGHWATER_LOG_STORE" + problem
+		}
 	}
 	return ""
 }

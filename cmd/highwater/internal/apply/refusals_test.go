@@ -81,16 +81,27 @@ func TestRefusals(t *testing.T) {
 			w.record.FeatureLevel = testLevel
 			w.offer(testLevel - 1)
 		}, "does not support the cluster's feature level, 4"},
-		"an invalid setting":       {func(w world) { w.node("n3").check.failure = "bad" }, "n3: bad"},
-		"one on a new machine":     {func(w world) { w.addBlank("n4"); w.node("n4").check.failure = "bad" }, "n4: bad"},
-		"a misspelt setting":       {func(w world) { w.node("n3").check.unknown = []string{"HIGHWATER_X"} }, "n3: unknown setting HIGHWATER_X"},
-		"a pause in the directory": {func(w world) { w.set("n3", "HIGHWATER_PAUSED=true") }, "n3: delete HIGHWATER_PAUSED"},
-		"another data directory":   {func(w world) { w.set("n3", "HIGHWATER_DATA_DIR=/srv") }, "n3: HIGHWATER_DATA_DIR differs"},
-		"another log store":        {func(w world) { w.set("n3", "HIGHWATER_LOG_STORE=bolt") }, "n3: HIGHWATER_LOG_STORE differs"},
+		"an invalid setting":          {func(w world) { w.node("n3").check.failure = "bad" }, "n3: bad"},
+		"one on a new machine":        {func(w world) { w.addBlank("n4"); w.node("n4").check.failure = "bad" }, "n4: bad"},
+		"a misspelt setting":          {func(w world) { w.node("n3").check.unknown = []string{"HIGHWATER_X"} }, "n3: unknown setting HIGHWATER_X"},
+		"a pause in the directory":    {func(w world) { w.set("n3", "HIGHWATER_PAUSED=true") }, "n3: delete HIGHWATER_PAUSED"},
+		"another data directory":      {func(w world) { w.set("n3", "HIGHWATER_DATA_DIR=/srv") }, "n3: HIGHWATER_DATA_DIR differs"},
+		"another log store":           {func(w world) { w.set("n3", "HIGHWATER_LOG_STORE=bolt") }, "n3: HIGHWATER_LOG_STORE differs"},
+		"one that was copied by hand": {func(w world) { w.set("n3", "HIGHWATER_DATA_DIR=/srv"); w.copied("n3") }, "n3: HIGHWATER_DATA_DIR differs"},
 		"replacing a node with data": {func(w world) {
 			w.stop("n2")
 			w.Replace = []string{"n2"}
 		}, "n2: it has data, which apply never moves"},
+
+		"removing the last old node": {func(w world) { w.upgraded("n1 n2"); w.remove("n3") }, "add --raise-feature-level"},
+		"removing a dead node":       {func(w world) { w.upgraded("n1 n2"); w.halt("n3"); w.remove("n3") }, "add --raise-feature-level"},
+		"removing it during a rollback": {func(w world) {
+			w.upgraded("n1 n2")
+			w.halt("n3")
+			w.remove("n3")
+			w.offer(testLevel)
+		}, "add --raise-feature-level"},
+		"removing during a recovery": {func(w world) { w.edit("n1", "HIGHWATER_PAUSED=true"); w.remove("n3") }, "n3 cannot be removed"},
 
 		"a new cluster after a wipe": {func(w world) { w.wipe(all); w.NewCluster = true }, "only for the first day"},
 		"a new cluster beside data": {func(w world) {

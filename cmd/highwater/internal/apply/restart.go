@@ -38,7 +38,8 @@ func (r *Run) restartAll(ctx context.Context) error {
 // restart gives a node its package and its remaining files, and restarts it. If a node that worked fails, it gets its
 // previous files back.
 func (r *Run) restart(ctx context.Context, m *machine) error {
-	worked := !m.crashing && !r.cluster.isExpendable(m.id, len(r.facts.machines))
+	// A node that does not serve may restart in a degraded cluster, since that may be its repair, unless the quorum needs it.
+	worked := r.cluster.serves(m.id) || !m.crashing && !r.cluster.hasQuorumWithout(m.id, len(r.facts.machines))
 	previous := pick(m.have, m.outdated())
 	if err := r.prepareRestart(ctx, m, worked); err != nil {
 		return fmt.Errorf("%s was not restarted: %s", m.id, errtext.Explain(err))
@@ -114,9 +115,9 @@ func (r *Run) countLocks(ctx context.Context) int {
 	return int(held.Load())
 }
 
-// isExpendable reports whether a node does not serve, and its restart cannot cost the cluster its quorum.
-func (c clusterState) isExpendable(id string, nodes int) bool {
+// hasQuorumWithout reports whether the other voters serve without a node, or the directory has no other.
+func (c clusterState) hasQuorumWithout(id string, nodes int) bool {
 	others := slices.DeleteFunc(slices.Clone(c.current.Nodes), func(n wire.Node) bool { return n.ID == id || n.Role == wire.RoleNonvoter })
 	serving := slices.DeleteFunc(slices.Clone(others), func(n wire.Node) bool { return !c.serves(n.ID) })
-	return !c.serves(id) && (nodes == 1 || len(serving) > (len(others)+1)/2)
+	return nodes == 1 || len(serving) > (len(others)+1)/2
 }
