@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
-	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 const (
@@ -22,6 +21,7 @@ const (
 	// The stale write comes first, because the holder's would restore a mark that was lost.
 	staleIsRejected = "gets 412 through_proxy $STALE daily/a\n"
 	holderWrites    = "gets 200 through_proxy $HOLDER daily/a\n"
+	isConfirming    = "await 'highwater fence status $PROXY | grep \"the cluster confirms each token\"'\n"
 )
 
 // proxyReader follows proxyPage, with the functions of testdata/proxy.sh.
@@ -39,38 +39,48 @@ func (r *proxyReader) section(heading string, before func(command string)) {
 		if before != nil {
 			before(command)
 		}
-		return strings.Replace(command, "sleep 60", "sleep 2", 1) // the test's quarantine
+		return withoutPauses.Replace(command)
 	})
 }
+
+// withoutPauses waits for the proxy's start and for the test's quarantine, instead of the page's times.
+var withoutPauses = strings.NewReplacer("sleep 10 &&", "await", "sleep 60", "sleep 2")
+
+// block returns the page's shell block that has a word.
+func (r *proxyReader) block(word string) string { return testkit.BlockWith(r.t, proxyPage, "sh", word) }
 
 func TestProxyProceduresKeepLateWritesOut(t *testing.T) {
 	testkit.Requires(t, s3Tools+"/minio", "curl", "jq", "openssl", "prometheus", "promtool")
 	t.Parallel()
-	r := &proxyReader{shell: newMachines(t, "RELEASED="+testbin.ReleasedAt(t, lastWithoutProxyUnit))}
+	r := &proxyReader{shell: newMachines(t)}
+	r.addRelease(lastWithoutProxyUnit)
 	r.setUpWithInit()
-	r.must("start 1 2 3; await healthy 3; ln -s " + s3Tools + `/{minio,mc} /run/bin
+	r.must("start 1 2 3; await healthy 3; adopt; mkdir tools; ln -s " + s3Tools + `/{minio,mc} tools; PATH=$PWD/tools:$PATH
 		. "$CHECKOUT/cmd/highwater/internal/manual/testdata/proxy.sh"`)
-	r.must(testkit.BlockWith(t, "docs/guards/s3.md", "sh", "policy create"))
+	r.must(testkit.BlockWith(t, "docs/guards/s3.md", "sh", "policy create") + r.block("PROXY=http:"))
 
 	r.install()
 	r.watch()
 	for _, heading := range []string{"Restart", "Upgrade and roll back"} {
-		r.must("before=$(< proxy/pid); take_over")
+		r.must("before=$(pid_of proxy highwater-proxy); take_over")
 		r.section(heading, nil)
-		r.must(`[ "$(< proxy/pid)" != "$before" ]; ` + staleIsRejected + holderWrites)
+		r.must(`[ "$(pid_of proxy highwater-proxy)" != "$before" ]; ` + staleIsRejected + holderWrites)
 	}
+	r.checkFailsForAWrongAPIKey()
 	r.changeRule()
 	r.rotateSecret()
 
-	r.must("new_proxy_machine")
+	// From here on, the proxy serves TLS.
+	r.must("new_proxy_machine\n" + r.block("--tls-cert") + r.block("PROXY=https:"))
 	r.section("Replace the machine", nil)
-	r.must(staleIsRejected + "await " + holderWrites)
+	r.must(isConfirming + staleIsRejected + "await " + holderWrites)
+	r.section("Watch", nil)
 
 	r.must(`ssh proxy "systemctl stop highwater-proxy && rm -r /var/lib/highwater-fence"
 		sed -i "s/ --authority [^']*//; /AUTHORITY/d" highwater-proxy/proxy.env`)
 	r.section("Without `--authority`", nil)
 	r.must("take_over; " + staleIsRejected + holderWrites)
-	r.rollBack()
+	r.rollBackAndUpgrade()
 
 	for _, b := range readBlocks(t, proxyPage) {
 		if !slices.Contains(r.followed, b.Heading) {
@@ -79,21 +89,35 @@ func TestProxyProceduresKeepLateWritesOut(t *testing.T) {
 	}
 }
 
+// install replaces a proxy of v0.12.0, which has a mark.
 func (r *proxyReader) install() {
+	r.must(`machine install highwater-old.deb proxy; ssh proxy install -d -o nobody /srv/marks; start_by_hand /srv/marks
+		earlier=$(highwater acquire exports/earlier); gets 200 through_proxy $earlier earlier/a`)
 	r.section("Install", func(command string) {
-		if strings.Contains(command, "dpkg") {
+		if strings.Contains(command, "mv ") {
 			// A reader is slower than the nodes' reload of their API keys.
 			r.must(`for n in 1 2 3; do
 			  await curl -fsS --cacert cluster/certs/ca.crt --oauth2-bearer "$(< proxy-api-key)" https://10.0.0.$n:8400/v1/cluster
 			done`)
-			r.must(testkit.BlockWith(r.t, proxyPage, "sh", "PROXY_ARGS") +
-				`printf '%s\n' SSL_CERT_FILE=/etc/highwater-proxy/ca.crt HIGHWATER_QUARANTINE=2s >> highwater-proxy/proxy.env`)
+			r.must(r.block("PROXY_ARGS='https") + `stop_by_hand
+				printf '%s\n' SSL_CERT_FILE=/etc/highwater-proxy/ca.crt HIGHWATER_QUARANTINE=2s >> highwater-proxy/proxy.env`)
 		}
 	})
-	r.must("take_over; await " + holderWrites + staleIsRejected + `gets 403 direct none
-		await "grep 'the cluster confirms tokens' proxy/journal"
-		[ "$(stat -c %U proxy/lib/highwater-fence/guard.db)" = highwater-proxy ]
-		[ ! -e proxy/lib/highwater ]`)
+	r.must(isConfirming + "take_over; await " + holderWrites + staleIsRejected + `gets 403 direct none
+		highwater fence status $PROXY --resource exports/earlier | grep "^mark: *$earlier"
+		[ "$(ssh proxy stat -c %U /var/lib/highwater-fence/guard.db)" = highwater-proxy ]
+		ssh proxy test ! -e /var/lib/highwater`)
+}
+
+func (r *proxyReader) checkFailsForAWrongAPIKey() {
+	r.must("cp highwater-proxy/proxy.env correct.env; sed -i '/^HIGHWATER_API_KEY=/s/$/x/' highwater-proxy/proxy.env")
+	r.follow(proxyPage, []string{"Restart"}, func(_, command string) string {
+		if strings.Contains(command, "fence status") {
+			return command + "; [ $? = 1 ]"
+		}
+		return command
+	})
+	r.must("cp correct.env highwater-proxy/proxy.env")
 }
 
 func (r *proxyReader) watch() {
@@ -103,7 +127,7 @@ func (r *proxyReader) watch() {
 	check := regexp.MustCompile(`CMD, /bin/(.*)]`).FindStringSubmatch(testkit.BlockWith(r.t, proxyPage, "yaml", "healthcheck"))
 	r.succeed("ssh proxy " + strings.ReplaceAll(check[1], ",", ""))
 
-	metrics := r.run("curl -fsS http://proxy:8080/.highwater/fence/metrics | tee metrics")
+	metrics := r.run("curl -fsS $PROXY/.highwater/fence/metrics | tee metrics")
 	r.succeed("promtool check metrics < metrics")
 	page := testkit.Read(r.t, proxyPage)
 	for _, name := range regexp.MustCompile(`highwater_proxy_\w+`).FindAllString(page+testkit.Read(r.t, "docs/prometheus/alerts.yml"), -1) {
@@ -125,7 +149,7 @@ func (r *proxyReader) watch() {
 func (r *proxyReader) changeRule() {
 	r.must(`old=$(highwater acquire exports/reports --ttl 1h); gets 200 through_proxy $old reports/eu/a
 		sed -i /^HIGHWATER_RULE/d highwater-proxy/proxy.env
-		cat >> highwater-proxy/proxy.env <<END` + "\n" + testkit.BlockWith(r.t, proxyPage, "sh", "{region}") + "END")
+		cat >> highwater-proxy/proxy.env <<END` + "\n" + r.block("{region}") + "END")
 	r.section("Restart", nil)
 	r.must(holderWrites + `gets 412 through_proxy $old reports/eu/a
 		await gets 200 through_proxy $(highwater acquire exports/reports/eu --ttl 1h) reports/eu/a`)
@@ -134,19 +158,25 @@ func (r *proxyReader) changeRule() {
 func (r *proxyReader) rotateSecret() {
 	r.must("old=$(< proxy-secret); gets 200 direct $old")
 	r.section("Rotate the secret", func(command string) {
-		if !strings.HasPrefix(command, "curl") { // which waits for the proxy to start
+		if !strings.Contains(command, "fence status") { // which waits for the proxy to start
 			r.must(holderWrites + "gets 403 direct none")
 		}
 	})
 	r.must(holderWrites + "gets 403 direct $old; gets 200 direct $(< proxy-secret)")
 }
 
-func (r *proxyReader) rollBack() {
-	r.section("Roll back to v0.12.0", nil)
-	r.must(`[ "$(ssh proxy highwater --version)" = v0.12.0 ]
-		SSL_CERT_FILE=/etc/highwater-proxy/ca.crt HIGHWATER_BACKEND_HEADER="Referer: $(< proxy-secret)" ssh proxy \
-		  "exec highwater fence proxy https://store:9000 --listen :8080 --state-dir /var/lib/highwater-fence \
-		    --rule '* /exports/{job}/{key...} => exports/{job}'" 2>> proxy/journal &
-		await highwater fence status http://proxy:8080
-		` + staleIsRejected + holderWrites)
+// rollBackAndUpgrade runs without --authority, so that only the marks reject the stale token.
+func (r *proxyReader) rollBackAndUpgrade() {
+	r.follow("docs/operate/upgrading.md", []string{"Roll the proxy back to v0.12.0"}, nil)
+	r.must(`[ "$(ssh proxy highwater --version)" = v0.12.0 ]; start_by_hand /var/lib/highwater-fence
+		` + r.block("PROXY=http:") + staleIsRejected + "take_over; " + holderWrites)
+
+	r.must("stop_by_hand\n" + r.block("PROXY=https:"))
+	r.follow(proxyPage, []string{"Install"}, func(_, command string) string {
+		if !strings.HasPrefix(command, "scp ") && !strings.Contains(command, "fence status") {
+			return skipped // steps 1 and 2, and the marks are in place
+		}
+		return withoutPauses.Replace(command)
+	})
+	r.must("machine halt proxy; machine boot proxy; await highwater fence status $PROXY\n" + staleIsRejected + "await " + holderWrites)
 }
