@@ -141,7 +141,11 @@ var encodings = map[string]func(g *guardedStore, r *http.Request, data []byte) *
 	},
 	"signed chunks and trailer": func(g *guardedStore, r *http.Request, data []byte) *http.Request {
 		r.Trailer = checksum(data)
-		return signer.StreamingSignV4(r, g.user, g.password, "", region, r.ContentLength, time.Now().UTC(), hasher{sha256.New()})
+		r = signer.StreamingSignV4(r, g.user, g.password, "", region, r.ContentLength, time.Now().UTC(), hasher{sha256.New()})
+		body, _ := io.ReadAll(r.Body)
+		body = bytes.Replace(body, []byte("==\n\r\nx-amz-"), []byte("==\r\nx-amz-"), 1) // Versity refuses minio-go's extra newline
+		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+		return r
 	},
 	"unsigned chunks and trailer": unsignedChunks,
 	"the same in HTTP's chunks": func(g *guardedStore, r *http.Request, data []byte) *http.Request {
