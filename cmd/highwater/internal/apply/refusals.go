@@ -200,6 +200,12 @@ func (f *facts) judgeCheck(m *machine) string {
 	if len(unknown) > 0 {
 		return "unknown setting " + strings.Join(unknown, ", ")
 	}
+	for _, name := range changedVariables(inUse, settingsOf(m.want)) {
+		_, wanted := settingsOf(m.want)[name]
+		if _, arrives := m.check.environment[name]; wanted && !arrives && m.check.failure == "" {
+			return "systemd ignores the line of " + name + `: write it as NAME=VALUE, without "export"`
+		}
+	}
 	if f.trustsAfterExpiry() && f.Package == "" && !slices.Contains(m.outdated(), settingsFile) {
 		return ""
 	}

@@ -81,9 +81,13 @@ func TestRefusals(t *testing.T) {
 			w.record.FeatureLevel = testLevel
 			w.offer(testLevel - 1)
 		}, "does not support the cluster's feature level, 4"},
-		"an invalid setting":          {func(w world) { w.node("n3").check.failure = "bad" }, "n3: bad"},
-		"one on a new machine":        {func(w world) { w.addBlank("n4"); w.node("n4").check.failure = "bad" }, "n4: bad"},
-		"a misspelt setting":          {func(w world) { w.node("n3").check.unknown = []string{"HIGHWATER_X"} }, "n3: unknown setting HIGHWATER_X"},
+		"an invalid setting":   {func(w world) { w.node("n3").check.failure = "bad" }, "n3: bad"},
+		"one on a new machine": {func(w world) { w.addBlank("n4"); w.node("n4").check.failure = "bad" }, "n4: bad"},
+		"a misspelt setting":   {func(w world) { w.node("n3").check.unknown = []string{"HIGHWATER_X"} }, "n3: unknown setting HIGHWATER_X"},
+		"a line for a shell": {func(w world) {
+			w.set("n3", "export HIGHWATER_PPROF=true")
+			w.node("n3").check.environment = w.node("n3").running
+		}, "n3: systemd ignores the line of HIGHWATER_PPROF"},
 		"a pause in the directory":    {func(w world) { w.set("n3", "HIGHWATER_PAUSED=true") }, "n3: delete HIGHWATER_PAUSED"},
 		"another data directory":      {func(w world) { w.set("n3", "HIGHWATER_DATA_DIR=/srv") }, "n3: HIGHWATER_DATA_DIR differs"},
 		"another log store":           {func(w world) { w.set("n3", "HIGHWATER_LOG_STORE=bolt") }, "n3: HIGHWATER_LOG_STORE differs"},
