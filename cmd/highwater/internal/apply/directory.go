@@ -116,6 +116,9 @@ func (d *directory) checkDropped(ctx context.Context, access setup.Access, remov
 	if doubt != "" {
 		return hint.With(errors.New(doubt), "if every node is stopped, make that change with highwater init --update, and then apply it")
 	}
+	if slices.ContainsFunc(views, survey.View.IsMember) {
+		return hint.With(err, "remove or move fewer nodes at once; to replace every machine, add the new ones in an earlier run")
+	}
 	return err
 }
 
