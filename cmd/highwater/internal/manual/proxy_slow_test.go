@@ -118,6 +118,7 @@ func (r *proxyReader) checkFailsForAWrongAPIKey() {
 		return command
 	})
 	r.must("cp correct.env highwater-proxy/proxy.env")
+	r.section("Restart", nil)
 }
 
 func (r *proxyReader) watch() {
