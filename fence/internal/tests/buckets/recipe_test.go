@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -194,7 +196,7 @@ func TestSuccessorOfARealToolWaitsForNoQuarantine(t *testing.T) {
 	s := newGuardedSite(t)
 	for tool := range uploaders {
 		for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {
-			t.Run(fmt.Sprint(tool, " ", signal), func(t *testing.T) { testTakeover(t, s, tool, signal) })
+			t.Run(tool+" "+unix.SignalName(signal), func(t *testing.T) { testTakeover(t, s, tool, signal) })
 		}
 	}
 }
