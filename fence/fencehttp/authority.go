@@ -22,6 +22,10 @@ type Authority interface {
 
 var errForbidden = &lease.Error{Code: lease.CodeForbidden}
 
+// promptConfirmation is shorter than a client's timeout. After a slower confirmation, a client that seems to have left may
+// have given up and sent a newer write, which its first one must not overwrite.
+const promptConfirmation = 250 * time.Millisecond
+
 // confirm rejects a token that does not hold its resource's lease, if the proxy has an authority. It changes no mark.
 // A token that equals the mark is no exception: in a restored directory, that can be a stale holder's.
 func (p *Proxy) confirm(ctx context.Context, t fence.Token) error {
@@ -32,7 +36,11 @@ func (p *Proxy) confirm(ctx context.Context, t fence.Token) error {
 		return err
 	}
 	// net/http also cancels ctx if the client has only closed its sending side, and still awaits the response.
+	began := time.Now()
 	holds, err := p.leases.Holds(context.WithoutCancel(ctx), t.Resource, lease.Token(t.Number))
+	if holds && ctx.Err() != nil && time.Since(began) > promptConfirmation {
+		err = errors.New("it was slow to respond, and the client may have left")
+	}
 	switch {
 	case errors.Is(err, errForbidden) && !p.rules.CanProduce(t.Resource):
 		return &lease.Error{Code: lease.CodeForbidden,

@@ -167,17 +167,26 @@ func TestStopInTheFutureIsNotRecent(t *testing.T) {
 	})
 }
 
-func TestClientThatOnlyStopsSendingGetsItsResponse(t *testing.T) {
-	simulate(t, func(t *testing.T, p *simulated) {
-		p.useAuthority()
-		p.leases["invoices/B"] = 42
-		ctx, closeSendingSide := context.WithCancel(t.Context()) // net/http cannot tell it from a disconnect
-		closeSendingSide()
-		r := httptest.NewRequestWithContext(ctx, "PUT", "/invoices/B", nil)
-		r.Header = token(42)
-		p.ServeHTTP(httptest.NewRecorder(), r)
-		p.wantMetrics(`requests_total{result="forwarded"} 1`)
-	})
+func TestClientThatStopsSendingIsServedUnlessItMayHaveGivenUp(t *testing.T) {
+	for _, c := range []struct {
+		delay, patience time.Duration
+		want            int
+	}{{100 * time.Millisecond, 0, 200}, {2 * time.Second, time.Second, 503}, {2 * time.Second, time.Hour, 200}} {
+		simulate(t, func(t *testing.T, p *simulated) {
+			p.useAuthority()
+			p.config.Authority = authorityFunc(func() error { time.Sleep(c.delay); return nil })
+			p.restart()
+			ctx, cancel := context.WithTimeout(t.Context(), c.patience) // a closed sending side looks like a disconnect
+			defer cancel()
+			r, w := httptest.NewRequestWithContext(ctx, "PUT", "/invoices/B", nil), httptest.NewRecorder()
+			r.Header = token(42)
+			p.ServeHTTP(w, r)
+			if w.Code != c.want || (p.status().Marks == 0) != (c.want == 503) {
+				t.Errorf("%+v: the write got %d %s, and left %d marks", c, w.Code, w.Body, p.status().Marks)
+			}
+			time.Sleep(time.Minute) // for the check at the start
+		})
+	}
 }
 
 func TestStatusSaysWhatTheClusterHasConfirmed(t *testing.T) {
@@ -200,9 +209,12 @@ func TestStatusSaysWhatTheClusterHasConfirmed(t *testing.T) {
 	}
 }
 
+// authorityFunc gives every lease to token 42, unless it fails.
 type authorityFunc func() error
 
-func (f authorityFunc) Get(context.Context, string) (lease.Lease, error) { return lease.Lease{}, f() }
+func (f authorityFunc) Get(context.Context, string) (lease.Lease, error) {
+	return lease.Lease{Token: 42}, f()
+}
 
 func TestUnreadableLeaseIsNoFailureOfTheCluster(t *testing.T) {
 	simulate(t, func(t *testing.T, p *simulated) {

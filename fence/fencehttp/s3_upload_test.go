@@ -33,11 +33,14 @@ type transfer struct {
 	body    *io.PipeReader
 	done    chan struct{}
 	halfway chan struct{} // closed by CloseWrite
+	// interrupt is the effect of a deadline that has passed.
+	interrupt func()
 
 	// These describe the store. It reads the body after readDelay, and responds to a cut with onCut, unless that is nil.
 	hostField string
 	readDelay time.Duration
 	onCut     *http.Response
+	refuse    chan struct{} // closing it makes the store respond at once
 
 	mu       sync.Mutex
 	received int
@@ -50,7 +53,7 @@ func (x *transfer) CloseWrite() error              { close(x.halfway); return ni
 
 func (x *transfer) SetReadDeadline(at time.Time) error {
 	if !at.IsZero() && !at.After(time.Now()) {
-		x.body.Close()
+		x.interrupt()
 	}
 	return nil
 }
@@ -85,6 +88,8 @@ func (x *transfer) roundTrip(r *http.Request) (*http.Response, error) {
 		cut = x.halfway
 	}
 	select {
+	case <-x.refuse:
+		return &http.Response{StatusCode: http.StatusForbidden, Request: r, Body: http.NoBody}, nil
 	case <-cut:
 		x.onCut.Request = r
 		return x.onCut, nil
@@ -119,6 +124,7 @@ func (p *simulated) beginUpload(sent string, changes ...func(*http.Request, *tra
 	x := &transfer{ResponseRecorder: httptest.NewRecorder(), done: make(chan struct{}), halfway: make(chan struct{}),
 		hostField: "Host", onCut: storeResponse(http.StatusBadRequest, "X-Amz-Request-Id", "1")}
 	x.body, x.send = io.Pipe()
+	x.interrupt = func() { x.body.Close() }
 	ctx := context.WithValue(context.Background(), transferKey{}, x)
 	r := httptest.NewRequestWithContext(ctx, "PUT", "/invoices/B/report", x.body)
 	r.Header, r.ContentLength = token(42), uploadSize
@@ -374,6 +380,43 @@ func TestTakeoverCutsNoOtherUpload(t *testing.T) {
 	})
 }
 
+func TestWaitForAQuarantineDoesNotCutTheSuccessorsUpload(t *testing.T) {
+	simulateUploads(t, func(t *testing.T, p *simulated) {
+		p.beginUpload(data(10), withTarget("POST", "/invoices/B/a")).leave()
+		p.sealTime(43)
+		successor := p.beginUpload(data(10), func(r *http.Request, _ *transfer) { r.Header = token(43) })
+		time.Sleep(20 * time.Second)
+		if got := successor.finish(data(uploadSize - 10)); got != http.StatusOK {
+			t.Errorf("the successor's upload got %d, want 200", got)
+		}
+	})
+}
+
+func TestBodyThatEndsAtItsInterruptionIsStillCut(t *testing.T) {
+	simulateUploads(t, func(t *testing.T, p *simulated) {
+		x := p.beginUpload(data(uploadSize), func(_ *http.Request, x *transfer) { x.interrupt = func() { x.send.Close() } })
+		p.seal("204", "invoices/B", 43)
+		if got := x.finish(""); got != http.StatusBadGateway || x.forwarded() != uploadSize-1 || x.Header().Get("Connection") != "close" {
+			t.Errorf("the upload got %d %v after %d bytes, want 502 and a close before its last byte", got, x.Header(), x.forwarded())
+		}
+		p.wantMetrics(`requests_total{result="abandoned"} 1`)
+	})
+}
+
+func TestUploadIsLeftAloneAfterItsResponse(t *testing.T) {
+	simulateUploads(t, func(t *testing.T, p *simulated) {
+		x := p.beginUpload(data(10), func(_ *http.Request, x *transfer) {
+			x.refuse, x.interrupt = make(chan struct{}), func() { t.Error("the client's connection was used after its handler") }
+		})
+		close(x.refuse)
+		<-x.done
+		x.leave()
+		if x.Code != http.StatusForbidden || x.wasCut() {
+			t.Errorf("the upload got %d, cut %v; want 403 and no cut", x.Code, x.wasCut())
+		}
+	})
+}
+
 func TestTokenThatTheClusterRefusesCutsNothing(t *testing.T) {
 	simulateUploads(t, func(t *testing.T, p *simulated) {
 		p.useAuthority()
@@ -463,13 +506,22 @@ func TestStopCutsNoUpload(t *testing.T) {
 	testkit.Must(t, receive(t, stopped))
 }
 
-func TestTailOfAnUploadNeedsAReservation(t *testing.T) {
+func TestOnlyAnEncodedUploadNeedsMemoryForItsTail(t *testing.T) {
 	s := newService(t)
 	incompleteBody(s)
-	p := start(t, s, smallMemory, func(c *fencehttp.Config) { c.S3 = true })
-	p.serve()
-	for range 150 { // over 9 MiB
-		p.dial(line("PUT", "/invoices/B", "Fencing-Token: 42", "Content-Length: 200000", "X-Amz-Decoded-Content-Length: 100000"))
+	const uploads = 150 // whose tails have over 9 MiB
+	begin := func(header string) *proxy {
+		p := start(t, s, smallMemory, func(c *fencehttp.Config) { c.S3 = true })
+		p.serve()
+		for range uploads {
+			p.dial(line("PUT", "/invoices/B", "Fencing-Token: 42", "Content-Length: 200000", header))
+		}
+		return p
 	}
-	p.awaitLimit("slow_client")
+	plain := begin("Accept: */*")
+	testkit.Until(t, "the plain uploads to arrive", func() bool { return s.requests() == uploads })
+	if plain.reached("slow_client") {
+		t.Error("a plain upload was evicted, want it to need no memory")
+	}
+	begin("X-Amz-Decoded-Content-Length: 100000").awaitLimit("slow_client")
 }
