@@ -114,6 +114,11 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, ticket gate.Tick
 // forwardUnguarded sends a request that needs no token to the service.
 func (p *Proxy) forwardUnguarded(w http.ResponseWriter, r *http.Request) {
 	x, completed := new(exchange), false
+	// A stream's client may close its sending side, and still receive. No change of the rules can guard a stream.
+	if r.Header.Get("Upgrade") != "" {
+		p.send(w, r, x)
+		return
+	}
 	p.unguarded.Add(1)
 	defer func() {
 		if !rules.IsRead(r.Method) && !(completed && x.outcomeKnown()) {
@@ -121,12 +126,9 @@ func (p *Proxy) forwardUnguarded(w http.ResponseWriter, r *http.Request) {
 		}
 		p.unguarded.Add(-1)
 	}()
-	if r.Header.Get("Upgrade") == "" { // a stream's client may close its sending side, and still receive
-		ctx, unwatch := p.abortWhenAbandoned(r.Context(), r)
-		defer unwatch()
-		r = r.WithContext(ctx)
-	}
-	p.send(w, r, x)
+	ctx, unwatch := p.abortWhenAbandoned(r.Context(), r)
+	defer unwatch()
+	p.send(w, r.WithContext(ctx), x)
 	completed = true
 }
 

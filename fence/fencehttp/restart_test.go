@@ -82,6 +82,7 @@ func TestAllTokensWaitIfTheRulesChangedWhileARequestMayRun(t *testing.T) {
 		"a write runs":                  {steps{running, change}, true},
 		"a write runs, same rules":      {steps{running}, false},
 		"a guarded write runs":          {steps{func(p *simulated) { p.hang("PUT", "/invoices/C", token(7)) }, change}, true},
+		"an open stream":                {steps{func(p *simulated) { p.hang("GET", "/feed", headers("Upgrade", "websocket")) }, change}, false},
 		"an unknown outcome":            {steps{failed, change}, true},
 		"an old unknown outcome":        {steps{failed, later, change}, false},
 		"a crash":                       {steps{crash, change}, true},

@@ -380,10 +380,13 @@ func TestTakeoverCutsNoOtherUpload(t *testing.T) {
 	})
 }
 
-func TestWaitForAQuarantineDoesNotCutTheSuccessorsUpload(t *testing.T) {
+func TestWaitAfterAStartDoesNotCutTheSuccessorsUpload(t *testing.T) {
 	simulateUploads(t, func(t *testing.T, p *simulated) {
-		p.beginUpload(data(10), withTarget("POST", "/invoices/B/a")).leave()
-		p.sealTime(43)
+		p.leases["invoices/B"], p.config.Authority = 43, p
+		p.restart()
+		if got := p.sealTime(43); got != fencehttp.DefaultQuarantine {
+			t.Fatalf("the seal took %v, want one quarantine", got)
+		}
 		successor := p.beginUpload(data(10), func(r *http.Request, _ *transfer) { r.Header = token(43) })
 		time.Sleep(20 * time.Second)
 		if got := successor.finish(data(uploadSize - 10)); got != http.StatusOK {
