@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/highwater/highwater/httpapi/wire"
 )
 
 // plan is what a run does, in the order of its fields. With refusals, it does nothing.
@@ -71,6 +73,7 @@ func decide(given *facts) plan {
 	}
 	if frozen == "" {
 		p.planRemovals()
+		p.keepQuorum()
 		p.limitRestarts()
 		p.keepRollbackPossible()
 	} else {
@@ -101,7 +104,16 @@ func (p *planner) leave(format string, args ...any) {
 	p.undone = append(p.undone, fmt.Sprintf(format, args...))
 }
 
-// acceptChecks refuses files that fail their check, unless the node is sick anyway. Its full or failed disk must not
+// isSick reports whether a machine is to blame for its failed check, and not the directory: its node does not serve, or
+// it would get only the auth file, which passes elsewhere.
+func (p *planner) isSick(m *machine) bool {
+	passes := func(other *machine) bool { return p.judgeCheck(other) == "" }
+	onlyKeys := p.Package == "" && !slices.ContainsFunc(m.outdated(), func(name string) bool { return name != authFile })
+	return p.cluster.hasLeader() && !m.isNew() &&
+		(!p.cluster.serves(m.id) || onlyKeys && slices.ContainsFunc(usable(p.facts.machines), passes))
+}
+
+// acceptChecks refuses files that fail their check, unless the machine is sick anyway. Its full or failed disk must not
 // keep a revoked API key alive on the other machines.
 func (p *planner) acceptChecks() {
 	for _, given := range p.facts.machines {
@@ -109,7 +121,7 @@ func (p *planner) acceptChecks() {
 		p.machines = append(p.machines, m)
 		switch problem := p.judgeCheck(m); {
 		case m.failure != "":
-		case problem != "" && p.cluster.hasLeader() && !m.isNew() && !p.cluster.serves(m.id):
+		case problem != "" && p.isSick(m):
 			m.failure = problem
 			if slices.Contains(m.outdated(), authFile) { // it must not accept that key after its repair either
 				p.copies = append(p.copies, fileCopy{m, []string{authFile}})
@@ -247,6 +259,27 @@ func (p *planner) planRemovals() {
 		default:
 			p.evictions = append(p.evictions, removal{machine: m})
 		}
+	}
+}
+
+// keepQuorum refuses a removal that the cluster would refuse too, but only after the directory had forgotten the node.
+func (p *planner) keepQuorum() {
+	voters, unfit := len(p.joiners), []string{}
+	for _, n := range p.cluster.current.Nodes {
+		if n.Role == wire.RoleNonvoter || slices.Contains(p.Remove, n.ID) || slices.Contains(idsOf(p.joiners), n.ID) {
+			continue
+		}
+		voters++
+		if !n.Healthy && !slices.Contains(idsOf(p.together), n.ID) && !slices.Contains(p.Replace, n.ID) {
+			unfit = append(unfit, n.ID)
+		}
+	}
+	if len(unfit) == 0 || voters-len(unfit) > voters/2 {
+		return
+	}
+	for _, r := range p.removals {
+		p.refusals = append(p.refusals, fmt.Sprintf("%s cannot be removed, because no quorum would remain; first repair or remove %s",
+			r.id, strings.Join(unfit, ", ")))
 	}
 }
 

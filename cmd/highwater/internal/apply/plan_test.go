@@ -166,6 +166,15 @@ func TestPlanOfMembers(t *testing.T) {
 			w.halt("n3")
 			w.remove("n2 n3")
 		}, "copy n4 *, copy n5 *, remove n3, join n4, join n5, remove n2", ""},
+		"a removal with a start that keeps the quorum": {func(w world) {
+			w.stop("n2")
+			w.remove("n3")
+			w.Start = []string{"n2"}
+		}, "start n2, remove n3", ""},
+		"a serving node that fails its check keeps no key alive": {func(w world) {
+			w.write(all, authFile, keyLine("join"))
+			w.node("n3").check.failure = "bad"
+		}, "copy n3 keys, copy n1 keys, copy n2 keys", "n3 cannot be used"},
 		"an interrupted removal": {func(w world) { w.expel("n3"); w.remove("n3") }, "remove n3", ""},
 		"a finished removal": {func(w world) {
 			w.stop("n3")

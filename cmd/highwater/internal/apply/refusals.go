@@ -1,12 +1,14 @@
 package apply
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/x509"
 	"fmt"
 	"net"
 	"net/netip"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -190,6 +192,9 @@ func (f *facts) lostEdits(m *machine) string {
 	return fmt.Sprintf("%s: %s. To discard the machine's version, add --overwrite %s", describe(m.have, m.want, unknown), cause, m.id)
 }
 
+// malformedSetting matches a line that begins like a setting, but is no assignment. Its group leaves out any value.
+var malformedSetting = regexp.MustCompile(`(?m)^[ \t]*(?:export[ \t]+)?(HIGHWATER_\w*)(?:[ \t]*[^\w=\s].*|[ \t]+\w.*|[ \t\r]*)$`)
+
 // judgeCheck returns what is wrong with a machine's new files or package.
 func (f *facts) judgeCheck(m *machine) string {
 	inUse := settingsOf(m.have) // a rollback may leave settings that the older release ignores
@@ -204,6 +209,11 @@ func (f *facts) judgeCheck(m *machine) string {
 		_, wanted := settingsOf(m.want)[name]
 		if _, arrives := m.check.environment[name]; wanted && !arrives && m.check.failure == "" {
 			return "systemd ignores the line of " + name + `: write it as NAME=VALUE, without "export"`
+		}
+	}
+	for _, line := range malformedSetting.FindAllSubmatch(m.want[settingsFile], -1) {
+		if !bytes.Contains(m.have[settingsFile], line[0]) {
+			return "systemd ignores the line of " + string(line[1]) + ": write it as NAME=VALUE, with only letters, digits and _ in the name"
 		}
 	}
 	if f.trustsAfterExpiry() && f.Package == "" && !slices.Contains(m.outdated(), settingsFile) {

@@ -81,13 +81,22 @@ func TestRefusals(t *testing.T) {
 			w.record.FeatureLevel = testLevel
 			w.offer(testLevel - 1)
 		}, "does not support the cluster's feature level, 4"},
-		"an invalid setting":   {func(w world) { w.node("n3").check.failure = "bad" }, "n3: bad"},
+		"an invalid setting":   {func(w world) { w.set("n3", "HIGHWATER_PPROF=x"); w.node("n3").check.failure = "bad" }, "n3: bad"},
 		"one on a new machine": {func(w world) { w.addBlank("n4"); w.node("n4").check.failure = "bad" }, "n4: bad"},
-		"a misspelt setting":   {func(w world) { w.node("n3").check.unknown = []string{"HIGHWATER_X"} }, "n3: unknown setting HIGHWATER_X"},
+		"a misspelt setting":   {func(w world) { w.set("n3", "HIGHWATER_X=1"); w.node("n3").check.unknown = []string{"HIGHWATER_X"} }, "n3: unknown setting HIGHWATER_X"},
 		"a line for a shell": {func(w world) {
 			w.set("n3", "export HIGHWATER_PPROF=true")
 			w.node("n3").check.environment = w.node("n3").running
 		}, "n3: systemd ignores the line of HIGHWATER_PPROF"},
+		"a space for =":                   {func(w world) { w.set("n3", "HIGHWATER_PPROF true") }, "n3: systemd ignores the line of HIGHWATER_PPROF:"},
+		"a colon for =":                   {func(w world) { w.set("n3", "HIGHWATER_PPROF: true") }, "n3: systemd ignores the line of HIGHWATER_PPROF:"},
+		"only a name":                     {func(w world) { w.set("n3", "HIGHWATER_PPROF") }, "n3: systemd ignores the line of HIGHWATER_PPROF:"},
+		"a dash in a name":                {func(w world) { w.set("n3", "HIGHWATER_LOG-LEVEL=warn") }, "n3: systemd ignores the line of HIGHWATER_LOG:"},
+		"a removal that leaves no quorum": {func(w world) { w.stop("n2"); w.remove("n3") }, "n3 cannot be removed, because no quorum"},
+		"an auth file that fails everywhere": {func(w world) {
+			w.write("n1 n2 n3", authFile, keyLine("join"))
+			w.each("n1 n2 n3", func(m *machine) { m.check.failure = "bad" })
+		}, "n3: bad"},
 		"a pause in the directory":    {func(w world) { w.set("n3", "HIGHWATER_PAUSED=true") }, "n3: delete HIGHWATER_PAUSED"},
 		"another data directory":      {func(w world) { w.set("n3", "HIGHWATER_DATA_DIR=/srv") }, "n3: HIGHWATER_DATA_DIR differs"},
 		"another log store":           {func(w world) { w.set("n3", "HIGHWATER_LOG_STORE=bolt") }, "n3: HIGHWATER_LOG_STORE differs"},

@@ -28,6 +28,8 @@ const (
 	packageTimeout = 10 * time.Minute
 )
 
+var errNoResponse = errors.New("no response")
+
 // step is a call of a script in the directory remote. Its arguments travel as data, but show in the machine's list of
 // processes, so secrets belong in the input.
 type step struct {
@@ -85,6 +87,9 @@ func connect(ctx context.Context, command []string) (*session, error) {
 	tag := rand.Text()
 	go s.readResponses(output, tag)
 	_, err = s.exchange(ctx, connectTimeout, script("session"), []byte(tag+"\n"))
+	if errors.Is(err, errNoResponse) { // the questions of several ssh processes share one terminal
+		err = fmt.Errorf("%w; if ssh asked about a host key or a password, first make it log in without asking", err)
+	}
 	return s, err
 }
 
@@ -143,18 +148,21 @@ func (s *session) exchange(ctx context.Context, timeout time.Duration, request .
 			_, _ = s.stdin.Write(part) // fails only if ssh has exited
 		}
 	}()
-	cause := "the connection was closed"
+	cause := errors.New("the connection was closed")
 	select {
 	case r, open := <-s.responses:
 		if open {
 			return r, nil
 		}
 	case <-time.After(timeout):
-		cause = fmt.Sprintf("no response within %v", timeout)
+		cause = fmt.Errorf("%w within %v", errNoResponse, timeout)
 	case <-ctx.Done():
 	}
 	s.end()
-	s.lost = cmp.Or(ctx.Err(), errors.New("ssh failed: "+cmp.Or(oneLine(s.stderr.String()), cause)))
+	if said := oneLine(s.stderr.String()); said != "" {
+		cause = errors.New(said)
+	}
+	s.lost = cmp.Or(ctx.Err(), fmt.Errorf("ssh failed: %w", cause))
 	return response{}, s.lost
 }
 

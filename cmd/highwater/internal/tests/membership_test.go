@@ -77,6 +77,10 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 	if _, err := os.Stat(c.Path("n5", "/var/lib/highwater/wal")); err != nil {
 		t.Errorf("the log of the removed node: %v, want it kept", err)
 	}
+
+	c.RunOn("n5", "rm -r /var/lib/highwater /etc/highwater")
+	c.apply(done, "n5=10.0.0.5")
+	c.wantVoters("n1", "n2", "n3", "n5")
 }
 
 func TestMachinesAreReplacedOnlyWhenAskedAndCanMove(t *testing.T) {

@@ -14,6 +14,8 @@ import (
 func TestSettingRestartsOneNodeAtATimeAndTheLeaderLast(t *testing.T) {
 	c := startCluster(t)
 	c.neverTwoDown()
+	c.RunOn("n2", `cd /etc/systemd/system; mkdir -p highwater.service.d
+		printf '%s\n' '[Service]' 'Environment="OTHER=a b$c\\$d"' > highwater.service.d/other.conf; systemctl daemon-reload`)
 	before, leader := c.starts(three...), c.view().Leader
 	c.set("REMOVE_DEAD_AFTER=30m")
 	c.apply(done)

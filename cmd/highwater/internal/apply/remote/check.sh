@@ -28,7 +28,9 @@ options=(
 )
 if [ "$(property LoadState)" = loaded ]; then # with the user's drop-ins
   for name in Environment ReadWritePaths SupplementaryGroups; do
-    options+=(-p "$name=$(property "$name")")
+    # systemctl escapes $ and ` for a shell, which systemd-run does not accept.
+    # shellcheck disable=SC2016
+    options+=(-p "$name=$(property "$name" | sed -E 's/(\\\\)|\\([$`])/\1\2/g')")
   done
   while read -r file _; do
     [ "$file" != "$CONF/highwater.env" ] || file=$staged/highwater.env

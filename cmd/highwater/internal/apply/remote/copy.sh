@@ -10,6 +10,7 @@ while [ $# -gt 0 ]; do
   shift 2
 done
 
+mkdir -p "$CONF" # an operator erases it after a removal
 new=$CONF/.new
 rm -rf "$new"
 mkdir -m 700 "$new"
