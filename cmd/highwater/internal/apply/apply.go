@@ -238,5 +238,6 @@ func (r *Run) inspect(ctx context.Context) error {
 		f.cluster = c.clusterState
 		return (c.hasLeader() || !c.exists()) && !slices.ContainsFunc(f.machines, f.runsElsewhere)
 	})
+	f.setAsideReimaged()
 	return err
 }

@@ -175,6 +175,12 @@ func TestPlanOfMembers(t *testing.T) {
 			w.write(all, authFile, keyLine("join"))
 			w.node("n3").check.failure = "bad"
 		}, "copy n3 keys, copy n1 keys, copy n2 keys", "n3 cannot be used"},
+		"a reimaged member keeps no key alive": {func(w world) {
+			w.write(all, authFile, keyLine("join"))
+			w.wipe("n3")
+			w.node("n3").installed = false
+			w.setAsideReimaged()
+		}, "copy n1 keys, copy n2 keys", "add --replace n3 and --package"},
 		"an interrupted removal": {func(w world) { w.expel("n3"); w.remove("n3") }, "remove n3", ""},
 		"a finished removal": {func(w world) {
 			w.stop("n3")

@@ -81,6 +81,19 @@ func (f *facts) wrongMachine(m *machine) string {
 	return ""
 }
 
+// setAsideReimaged makes a member's machine unusable if it has lost even the package, unless the run is about it. A
+// refusal would keep a revoked API key alive on the other machines.
+func (f *facts) setAsideReimaged() {
+	if f.Package != "" || len(f.Nodes) > 0 {
+		return
+	}
+	for _, m := range usable(f.machines) {
+		if !m.installed && m.isNew() && f.cluster.isMember(m.id) && !f.runsElsewhere(m) && !slices.Contains(f.Replace, m.id) {
+			m.failure = fmt.Sprintf("Highwater is not installed: add --replace %s and --package", m.id)
+		}
+	}
+}
+
 func (f *facts) wrongBinary(m *machine) string {
 	switch {
 	case !m.installed && f.Package == "":

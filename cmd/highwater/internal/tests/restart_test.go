@@ -4,6 +4,7 @@ package tests
 
 import (
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -14,8 +15,6 @@ import (
 func TestSettingRestartsOneNodeAtATimeAndTheLeaderLast(t *testing.T) {
 	c := startCluster(t)
 	c.neverTwoDown()
-	c.RunOn("n2", `cd /etc/systemd/system; mkdir -p highwater.service.d
-		printf '%s\n' '[Service]' 'Environment="OTHER=a b$c\\$d"' > highwater.service.d/other.conf; systemctl daemon-reload`)
 	before, leader := c.starts(three...), c.view().Leader
 	c.set("REMOVE_DEAD_AFTER=30m")
 	c.apply(done)
@@ -138,4 +137,23 @@ func TestInterruptedRunIsFinishedByTheSameCommand(t *testing.T) {
 	c.wantOneRestartSince(before)
 	c.restoreAddresses()
 	c.apply(done)
+}
+
+func TestDropInsOfTheUnitAreRespected(t *testing.T) {
+	c := startCluster(t)
+	c.RunOn("n2", `useradd --system svc; chown -R svc /etc/highwater; mkdir -p /etc/systemd/system/highwater.service.d
+		printf '%s\n' '[Service]' User=svc Group=adm LogsDirectoryMode=0750 'Environment="OTHER=a b$c"' \
+			> /etc/systemd/system/highwater.service.d/site.conf
+		systemctl daemon-reload; systemctl restart highwater`)
+	wantOwners := func(after string) {
+		t.Helper()
+		got := c.RunOn("n2", "stat -c %U:%G:%a /var/lib/highwater /var/log/highwater; stat -c %U /etc/highwater/highwater.env")
+		c.want("the owners and modes after "+after, strings.Fields(got), "svc:adm:700", "svc:adm:750", "svc")
+	}
+	c.wantVoters(three...)
+	c.changesNothing(done, "--dry-run")
+	wantOwners("a dry run")
+	c.set("REMOVE_DEAD_AFTER=30m", "n2")
+	c.apply(done)
+	wantOwners("a restart")
 }

@@ -6,8 +6,7 @@
 staged=$WORK/etc
 mkdir "$staged" "$WORK/new"
 tar -C "$WORK/new" --touch -xf -
-user=root # the package creates the other
-if id highwater &> /dev/null; then user=highwater; fi
+user=$(node_user)
 chown -R "$user" "$WORK/new"
 [ ! -d "$CONF" ] || find "$CONF/" -mindepth 1 -maxdepth 1 -size -4096 -exec cp -a -t "$staged" {} +
 cp -a --remove-destination "$WORK/new/." "$staged"
@@ -27,6 +26,11 @@ options=(
   -p StateDirectory=highwater -p StateDirectoryMode=0700 -p LogsDirectory=highwater -p LogsDirectoryMode=0700
 )
 if [ "$(property LoadState)" = loaded ]; then # with the user's drop-ins
+  # systemd gives the live directories this group and these modes, so they must be the service's own.
+  for name in Group StateDirectoryMode LogsDirectoryMode; do
+    value=$(property "$name")
+    [ -z "$value" ] || options+=(-p "$name=$value")
+  done
   for name in Environment ReadWritePaths SupplementaryGroups; do
     # systemctl escapes $ and ` for a shell, which systemd-run does not accept.
     # shellcheck disable=SC2016

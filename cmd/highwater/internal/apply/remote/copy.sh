@@ -17,7 +17,7 @@ mkdir -m 700 "$new"
 trap 'rm -rf "$new"' EXIT
 tar -C "$new" --touch -xf -
 cd "$new" || exit
-chown -R highwater .
+chown -R "$(node_user)" .
 find . -type f -exec sync {} +
 mv -fT .during "$CONF/.applied"
 sync "$CONF"

@@ -7,6 +7,7 @@ binary=$(command -v highwater) || true
 echo "binary=$binary"
 [ -z "$binary" ] || echo "installed_version=$("$binary" version --json 2> /dev/null)"
 
+user=$(node_user)
 pid=$(systemctl show highwater -p MainPID --value)
 if [ "$pid" != 0 ]; then # the process can exit at any moment
   echo "environment=$(base64 -w0 "/proc/$pid/environ" 2> /dev/null)"
@@ -20,7 +21,7 @@ for name; do
   if [ -e "$CONF/$name" ]; then
     content=$(base64 -w0 "$CONF/$name")
     echo "file$index=$content"
-    if id highwater &> /dev/null && ! setpriv --reuid highwater --regid "$(id -g highwater)" --init-groups test -r "$CONF/$name"; then
+    if ! setpriv --reuid "$user" --regid "$(id -g "$user")" --init-groups test -r "$CONF/$name"; then
       echo "unreadable$index=true"
     fi
   fi

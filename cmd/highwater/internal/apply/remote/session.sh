@@ -16,6 +16,14 @@
   # The package is unpacked elsewhere, because /var/tmp often forbids running programs.
   export WORK CONF=/etc/highwater PACKAGE=/var/cache/${WORK##*/} LOCK=/run/highwater-apply.lock
   trap 'rm -rf "$WORK" "$PACKAGE"' EXIT
+  # node_user prints the service's user, which a drop-in can change. It is root until the package has created that.
+  # shellcheck disable=SC2317 # the steps call it
+  node_user() {
+    local name
+    name=$(systemctl show highwater -p User --value)
+    id -un -- "${name:-highwater}" 2> /dev/null || echo root
+  }
+  export -f node_user
   # The steps inherit this descriptor, so the lock lasts until both the connection and its last step have ended.
   exec 9>> "$LOCK"
 
