@@ -43,6 +43,8 @@ const shortSleep = `sleep() { command sleep "$1e-2"; }` + "\n"
 type shard struct {
 	dir  string
 	urls []string
+	// overwrite lets highwater apply revive a revoked API key, as "Move back" says.
+	overwrite string
 }
 
 // sharding is two clusters and a guard. At first a owns invoices/, and its tokens are ahead of b's.
@@ -91,6 +93,7 @@ func (s *sharding) startShard(name string, offset int, floor string, authLines .
 	for i := 1; i <= 3; i++ {
 		s.network.Boot(fmt.Sprintf("%s%d=%d", name, i, offset+i))
 		nodes += fmt.Sprintf(" %s%d=10.0.0.%d", name, i, offset+i)
+		c.overwrite += fmt.Sprintf(" --overwrite %s%d", name, i)
 		c.urls = append(c.urls, fmt.Sprintf("https://10.0.0.%d:8400", offset+i))
 	}
 	s.network.Run("highwater init --dir " + c.dir + nodes)
@@ -121,6 +124,9 @@ func (s *sharding) move(from, to shard, steps ...int) {
 	script := "set -u\n" + shortSleep + blocks[0].Text + fmt.Sprintf("FROM=%q TO=%q\n", from.dir, to.dir)
 	for _, step := range steps {
 		script += confirmed(blocks[step].Text)
+	}
+	if to.dir == s.a.dir {
+		script = strings.TrimSpace(script) + " && exit 1; highwater apply --yes --dir " + to.dir + to.overwrite
 	}
 	s.network.Run(script)
 }
