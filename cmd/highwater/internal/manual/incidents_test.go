@@ -131,7 +131,7 @@ var incidents = []incident{
 		leaseSurvives},
 	{"all certificates", "A certificate has expired",
 		working + `for n in n1 n2 n3; do expire $n; done
-		await "! highwater health" && await "[ \$(highwater status 2>&1 | grep -c 'has expired') -ge 3 ]"`,
+		for n in 1 2 3; do await "! highwater health --endpoints https://10.0.0.$n:8400"; done`,
 		leaseSurvives},
 	{"stuck lease", "A lease is stuck", working,
 		tokensIncrease + `[ "$(highwater fence floor file:invoices)" -gt "$TOKEN" ]`},
