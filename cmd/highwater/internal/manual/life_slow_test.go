@@ -129,7 +129,7 @@ func TestClusterLivesThroughEveryChange(t *testing.T) {
 		{"cp n1/etc/n1.crt old.crt", securityPage, "Renew the certificates", `[ "$(< old.crt)" != "$(< n1/etc/n1.crt)" ]`},
 		{"bare_machine 4 5", membershipPage, "Add a node", "grep n5= n1/etc/highwater.env"},
 		{"highwater leader transfer --to n1", membershipPage, "Remove a node", "[ $(addresses | wc -l) = 3 ]"},
-		{"machine halt n3; machine boot n3=9", membershipPage, "Change an address", "highwater node list | grep 10.0.0.9:8401"},
+		{"machine halt n3; machine boot n3=9", membershipPage, "Change an address", "await 'highwater node list | grep 10.0.0.9:8401'"},
 		{"cp n1/etc/ca.crt old.crt", securityPage, "Rotate the CA", `[[ $(< n1/etc/ca.crt) != *"$(< old.crt)"* ]]`},
 	} {
 		l.must(step.before)
@@ -179,7 +179,7 @@ func TestClusterLivesThroughEveryChangeWithOwnTooling(t *testing.T) {
 		{"highwater leader transfer --to n1", "Remove a node", "[ $(addresses | wc -l) = 3 ]"},
 		{"", "Copy with sudo", ""},
 		{"", "Replace a node", "[ -d n2/lib/highwater.old/wal ]"},
-		{"machine halt n3; machine boot n3=9", "Change an address", "highwater node list | grep 10.0.0.9:8401"},
+		{"machine halt n3; machine boot n3=9", "Change an address", "await 'highwater node list | grep 10.0.0.9:8401'"},
 		{"cp n1/etc/ca.crt old.crt", "Rotate the CA", `[[ $(< n1/etc/ca.crt) != *"$(< old.crt)"* ]]`},
 	} {
 		l.must(step.before)
