@@ -73,7 +73,7 @@ type upload struct {
 	io.ReadCloser // the client's body
 	control       *http.ResponseController
 	chunks        *awschunked.Counter // nil if every byte is data
-	left          int64               // how much more data may be forwarded before the last byte
+	left          int64               // how much more data may be forwarded before the body has ended
 	rest          io.Reader           // follows the release
 
 	finished context.Context            // ends with the exchange
@@ -105,6 +105,8 @@ func (p *Proxy) holdUpload(
 	u = &upload{ReadCloser: r.Body, control: control, left: size - 1, finished: finished}
 	if chunked {
 		u.chunks = new(awschunked.Counter)
+	} else if size == r.ContentLength { // the last byte completes the body, so it needs no write of its own
+		u.left = size
 	}
 	var conn atomic.Pointer[halfCloser]
 	r = r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{
@@ -140,6 +142,7 @@ func (u *upload) Read(p []byte) (int, error) {
 			data = u.chunks.Count(p[:n])
 		}
 		u.left -= int64(data)
+		u.released.Store(err == io.EOF)
 		return n, err // the store refuses a body that ends early
 	}
 	if u.rest == nil {

@@ -397,9 +397,9 @@ func TestWaitAfterAStartDoesNotCutTheSuccessorsUpload(t *testing.T) {
 
 func TestBodyThatEndsAtItsInterruptionIsStillCut(t *testing.T) {
 	simulateUploads(t, func(t *testing.T, p *simulated) {
-		x := p.beginUpload(data(uploadSize), func(_ *http.Request, x *transfer) { x.interrupt = func() { x.send.Close() } })
+		x := p.beginUpload("1\r\nx\r\n0\r\n\r\n", awsChunked(1), func(_ *http.Request, x *transfer) { x.interrupt = func() { x.send.Close() } })
 		p.seal("204", "invoices/B", 43)
-		if got := x.finish(""); got != http.StatusBadGateway || x.forwarded() != uploadSize-1 || x.Header().Get("Connection") != "close" {
+		if got := x.finish(""); got != http.StatusBadGateway || x.forwarded() != 0 || x.Header().Get("Connection") != "close" {
 			t.Errorf("the upload got %d %v after %d bytes, want 502 and a close before its last byte", got, x.Header(), x.forwarded())
 		}
 		p.wantMetrics(`requests_total{result="abandoned"} 1`)
@@ -475,6 +475,19 @@ func TestCutWorksOnRealConnections(t *testing.T) {
 		if _, err := io.ReadAll(in); err != nil || p.reached("body_timeout") {
 			t.Errorf("the frozen connection ended with %v, body_timeout %v; want a close and no timeout", err, p.reached("body_timeout"))
 		}
+	}
+}
+
+func TestCompleteUploadKeepsItsConnection(t *testing.T) {
+	s := newService(t)
+	incompleteBody(s)
+	p := start(t, s, func(c *fencehttp.Config) { c.S3 = true })
+	p.serve()
+	conn := p.dial("")
+	in := bufio.NewReader(conn)
+	for range 20 {
+		io.WriteString(conn, line("PUT", "/invoices/B", "Fencing-Token: 42", fmt.Sprint("Content-Length: ", uploadSize))+data(uploadSize))
+		wantResponse(t, in, http.StatusOK)
 	}
 }
 
