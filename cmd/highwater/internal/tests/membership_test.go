@@ -62,10 +62,11 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 	c.want("the restarted nodes", c.restartedSince(before))
 
 	// Forgetting a member does not remove it.
-	c.sh("highwater init --dir cluster --update --forget n5")
+	c.sh("highwater leader transfer --to n1; highwater init --dir cluster --update --forget n5") // n5 is no endpoint now
 	c.apply(undone)
 	c.want("the members", c.members(anyNode), "n1", "n2", "n3", "n5")
 
+	c.sh("highwater leader transfer --to n5")
 	for range 2 {
 		c.apply(done, "--remove", "n4", "--remove", "n5")
 	}
