@@ -4,6 +4,7 @@ package manual
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"testing"
@@ -16,7 +17,7 @@ import (
 func TestTutorialWorksAsPrinted(t *testing.T) {
 	t.Parallel()
 	const page = "docs/tutorial.md"
-	testkit.Requires(t, "sqlite3")
+	testkit.Requires(t, "sqlite3", "pkill")
 	reader, text := newIsolatedShell(t), testkit.Read(t, page)
 	program := regexp.MustCompile("(?s)Save this as `(\\S+)`:\n\n```go\n(.*?)```.*?```sh\n(.*?)```").FindStringSubmatch(text)
 	if program == nil {
@@ -26,5 +27,11 @@ func TestTutorialWorksAsPrinted(t *testing.T) {
 	builder := newShell(t, nil, "WORK="+reader.dir, "GOSUMDB=off", "GOWORK=off")
 	builder.must(`cd "$WORK"; export GOPROXY=file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)`)
 	builder.must(program[3])
+	t.Cleanup(func() { // the page's nodes are no children of the shell, so they would outlive it
+		files, _ := filepath.Glob(filepath.Join(reader.dir, "trial/n?/pid"))
+		for _, file := range files {
+			_ = exec.Command("pkill", "-KILL", "--pidfile", file, "--exact", "highwater").Run() // one may be dead already
+		}
+	})
 	reader.follow(page, nil, nil)
 }
