@@ -158,8 +158,10 @@ func BenchmarkProxyCPU(b *testing.B) {
 					s.startProxy(b, "", authority, "", ":8080", ":8081", "highwater fence proxy", "exec "+released+" fence proxy"),
 				}
 				files := s.generate(b, "out", load.sizes())
+				ports := []string{":8080", ":8081"}
 				for b.Loop() {
-					for _, port := range []string{":8080", ":8081"} {
+					slices.Reverse(ports) // so that neither is always first
+					for _, port := range ports {
 						s.emptyBucket(b)
 						s.run(b, "FENCING_TOKEN=1; "+strings.ReplaceAll(tools[tool], ":8080", port))
 					}
