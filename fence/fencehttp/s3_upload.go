@@ -22,8 +22,11 @@ const (
 	cutAfterSilence = 500 * time.Millisecond
 	// cutTimeout is how long the store may take to respond to a cut.
 	cutTimeout = 5 * time.Second
-	// maxTail is how many bytes are read ahead, from the last byte of an upload's data.
+	// maxTail is how many bytes are read ahead at the end of an upload's data.
 	maxTail = 64 << 10
+	// nearEnd is how many bytes of aws-chunked data may join that tail. Reaching the very last byte would take further
+	// small writes, because the framing is not known in advance.
+	nearEnd = 512
 )
 
 var (
@@ -132,7 +135,7 @@ func (p *Proxy) holdUpload(
 }
 
 func (u *upload) Read(p []byte) (int, error) {
-	if u.left > 0 {
+	if u.left > 0 && (u.chunks == nil || u.left > nearEnd) {
 		n, err := u.readClient(p[:min(int64(len(p)), u.left)])
 		if err != nil && err != io.EOF {
 			return 0, u.cutOff(err)

@@ -299,8 +299,8 @@ func TestLastByteOfTheDataWaitsForTheWholeBody(t *testing.T) {
 	for _, frozen := range []bool{false, true} {
 		simulateUploads(t, func(t *testing.T, p *simulated) {
 			x := p.beginUpload(chunks+last, awsChunked(10_000))
-			if got, want := x.forwarded(), len(chunks)-len("x\r\n"); got != want {
-				t.Errorf("the store has received %d bytes, want %d", got, want)
+			if got, want := x.forwarded(), len(chunks)-len("x\r\n"); got > want || got < want-8<<10 {
+				t.Errorf("the store has received %d bytes, want %d or slightly fewer", got, want)
 			}
 			want, status := len(chunks+last+trailer), http.StatusOK
 			if frozen {
@@ -337,7 +337,7 @@ func TestUploadThatIsNotHeldBackDrains(t *testing.T) {
 
 func TestBodyThatEndsBeforeItsDataIsLeftToTheStore(t *testing.T) {
 	simulateUploads(t, func(t *testing.T, p *simulated) {
-		x := p.beginUpload("1\r\nx\r\n0\r\n\r\n", awsChunked(100))
+		x := p.beginUpload("1\r\nx\r\n0\r\n\r\n", awsChunked(uploadSize))
 		if got := x.finish(""); got != http.StatusOK || x.wasCut() {
 			t.Errorf("the upload got %d, cut %v; want the store's response", got, x.wasCut())
 		}
