@@ -39,6 +39,8 @@ func TestApplyChecksItsFlagsAndDirectoryBeforeItConnects(t *testing.T) {
 	expect(t, exitFailed, "contains no node's directory", "apply", "--dir", d.path("none"))
 	must(t, os.WriteFile(d.path("applied.json"), []byte(`{"version":2}`), 0o600))
 	expect(t, exitFailed, "newer release", "apply", "--ssh=no-such-ssh", "--dir", d.dir)
+	must(t, os.RemoveAll(d.path("n2")))
+	expect(t, exitFailed, "--forget n2 to highwater init --update", "apply", "--ssh=no-such-ssh", "--dir", d.dir)
 }
 
 func TestApplyWritesNothingWithoutConfirmation(t *testing.T) {

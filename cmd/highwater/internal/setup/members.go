@@ -87,8 +87,9 @@ func (u *Update) Lists(id, clusterAddr string) bool {
 	return m != nil && strings.EqualFold(m.peerAddr(), clusterAddr)
 }
 
+// missingHint names init, because apply shows it too, and has no --forget.
 const missingHint = "restore the directory from a backup, write it again with %s=HOST, " +
-	"or, if the node was removed from the cluster, add --forget %[1]s"
+	"or, if the node was removed from the cluster, add --forget %[1]s to highwater init --update"
 
 // whyAbsent returns the error for a listed node whose settings were not found.
 func (c *configuration) whyAbsent(e entry) error {
