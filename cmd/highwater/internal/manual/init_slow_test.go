@@ -2,7 +2,19 @@
 
 package manual
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+func TestTheREADMEsTwoCommandsStartACluster(t *testing.T) {
+	t.Parallel()
+	sh := newOperator(t)
+	sh.must("bare_machine 1 2 3; mkdir dist; mv highwater-linux-amd64.deb dist")
+	sh.must(confirmed(testkit.BlockWith(t, "README.md", "sh", "highwater apply")))
+	sh.must(". cluster/operator.env; highwater health --cluster; highwater lock report -- true")
+}
 
 func TestThreeMachinesStartAsPrintedAndRotateTheirAuditLogs(t *testing.T) {
 	t.Parallel()
