@@ -32,4 +32,5 @@ package fencehttp
 
 // The writer's side is in transport.go, the client of the admin API in remote.go, and the middleware in middleware.go.
 // They share headers.go and problem.go with the proxy, to which all other files belong. A request passes through
-// request.go, authority.go, internal/gate and forward.go.
+// request.go, authority.go, internal/gate and forward.go. What the proxy knows about S3 is in s3.go, s3_upload.go,
+// internal/awschunked and internal/bulk.
