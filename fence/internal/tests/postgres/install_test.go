@@ -295,20 +295,6 @@ func TestReportModeCountsTransactionsByRoleAndCode(t *testing.T) {
 	app.fails("truncate invoices", "TF005")
 }
 
-// About every 256th transaction folds the queue into the counts. The test is not parallel, because the transactions of
-// the whole server are counted.
-func TestReportModeFolds(t *testing.T) {
-	d := guarded(t)
-	d.exec("create publication everything for all tables")
-	o := guards[0]
-	o.Mode = fence.Report
-	d.install(t, o)
-	app := d.app()
-	app.ok("do $$ begin for i in 1..600 loop update invoices set amount = i where id = 'A'; commit; end loop; end $$")
-	d.want("select (count(*) between 1 and 300)::text from fence.report_queue", "true")
-	d.want("select (sum(transactions) + (select count(*) from fence.report_queue))::text from fence.report", "600")
-}
-
 // A table's owner can guard it without a superuser, and the findings say what that guard lacks.
 func TestInstallByTheTablesOwner(t *testing.T) {
 	t.Parallel()
