@@ -124,8 +124,9 @@ func run(ctx context.Context, conn *pgx.Conn, sql string) error {
 }
 
 // retryable lists the SQLSTATEs of races with writers and other installers: a deadlock, a concurrent rename, a
-// schema created twice, and "tuple concurrently updated".
-var retryable = []string{"40P01", "40001", "23505", "XX000"}
+// schema or role created twice, and "tuple concurrently updated". The second CREATE fails with 23505 if it had to wait
+// for the first to commit, and otherwise with 42P06 or 42710.
+var retryable = []string{"40P01", "40001", "23505", "42P06", "42710", "XX000"}
 
 // transact runs do in a transaction, up to 10 times.
 func transact(ctx context.Context, conn *pgx.Conn, do func(pgx.Tx) error) error {

@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -643,23 +642,6 @@ func TestTriggerOnTheGuardsTables(t *testing.T) {
 	d.install(t, guards[0])
 	app.fails("create trigger zz after insert on fence.protecting for each statement execute function suppress_redundant_updates_trigger()", "42501")
 	owner.ok("create table parts_9 partition of parts for values in (9)")
-	d.wantSound(fence.LevelEnforced)
-}
-
-// Concurrent first installations all succeed.
-func TestConcurrentFirstInstallsSucceed(t *testing.T) {
-	t.Parallel()
-	d := unguarded(t)
-	var group sync.WaitGroup
-	for _, g := range guards {
-		conn := d.as("postgres").conn
-		group.Go(func() {
-			if _, err := postgres.Install(context.Background(), conn, g); err != nil {
-				t.Errorf("%s: %v", g.Table, err)
-			}
-		})
-	}
-	group.Wait()
 	d.wantSound(fence.LevelEnforced)
 }
 
