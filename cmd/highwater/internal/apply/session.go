@@ -86,9 +86,13 @@ func connect(ctx context.Context, command []string) (*session, error) {
 	}()
 	tag := rand.Text()
 	go s.readResponses(output, tag)
-	_, err = s.exchange(ctx, connectTimeout, script("session"), []byte(tag+"\n"))
-	if errors.Is(err, errNoResponse) { // the questions of several ssh processes share one terminal
+	greeting, err := s.exchange(ctx, connectTimeout, script("session"), []byte(tag+"\n"))
+	switch {
+	case errors.Is(err, errNoResponse): // the questions of several ssh processes share one terminal
 		err = fmt.Errorf("%w; if ssh asked about a host key or a password, first make it log in without asking", err)
+	case greeting.code != 0:
+		s.end()
+		err = errors.New("the connection has a terminal, which would corrupt files; use --ssh 'ssh -T', without -tt")
 	}
 	return s, err
 }

@@ -75,6 +75,22 @@ func TestApplyReachesMachinesThroughAJumpHostWithSudo(t *testing.T) {
 	c.changesNothing(undone, "--restart")
 }
 
+func TestApplyRefusesAConnectionWithATerminal(t *testing.T) {
+	c := newCluster(t)
+	c.newMachines(three...)
+	c.init("n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+	c.sh("echo 'RequestTTY force' >> ~/.ssh/config")
+
+	run := c.begin("--new-cluster")
+	if code := c.exitCode(run); code != undone || !strings.Contains(run.Output.String(), "--ssh 'ssh -T'") {
+		t.Fatalf("apply exited with %d, want %d and the remedy:\n%s", code, undone, run.Output)
+	}
+	c.want("the running nodes", c.active())
+
+	c.apply(done, "--new-cluster", "--ssh", "ssh -T")
+	c.wantVoters(three...)
+}
+
 func TestApplyPresentsTheOperatorsCertificate(t *testing.T) {
 	c := newCluster(t)
 	const issue = "rm -f cluster/certs/operator.*; highwater cert client --dir cluster/certs --name operator"

@@ -8,6 +8,12 @@
   export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
   umask 022
   cd / || exit
+  read -r tag
+  # A terminal alters binary data. It also merges stderr into stdout, so this refusal must be a response.
+  if [ -t 0 ]; then
+    printf '\n%s 1 : :\n' "$tag"
+    exit 1
+  fi
   if [ "$(id -u)" != 0 ]; then
     echo "the ssh user is not root: add --sudo" >&2
     exit 1
@@ -27,7 +33,6 @@
   # The steps inherit this descriptor, so the lock lasts until both the connection and its last step have ended.
   exec 9>> "$LOCK"
 
-  read -r tag
   printf '\n%s 0 : :\n' "$tag"
   while read -r -t 900 -a request; do
     timeout 900 head -c "${request[0]}" > "$WORK/in" || exit
