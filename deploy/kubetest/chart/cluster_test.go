@@ -25,6 +25,7 @@ import (
 	"github.com/highwater/highwater/deploy/kubetest/controlplane"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/internal/version"
 )
 
 // patience bounds every wait. It is long, because the machine may be busy.
@@ -55,7 +56,7 @@ func newCluster(t *testing.T, o options) *cluster {
 	now := current(t)
 	image := now.image(t)
 	registry := map[string]*kubelet.Image{
-		"REGISTRY/highwater:v0.14.0": image, "REGISTRY/highwater:NEW_TAG": image, "highwater:local": image,
+		"REGISTRY/highwater:" + version.Number: image, "REGISTRY/highwater:NEW_TAG": image, "highwater:local": image,
 	}
 	if o.released != "" {
 		registry["REGISTRY/highwater:"+testbin.VersionOf(t, o.released)] = released(t, o.released).image(t)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/highwater/highwater/deploy/kubetest/controlplane"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/version"
 )
 
 func TestPlannedWorkCostsNoLease(t *testing.T) {
@@ -57,7 +58,7 @@ func upgrade(t *testing.T, c *cluster) {
 	c.sh(t, manual(t, "Upgrade", 1)[0])
 	c.wantImage(t, "NEW_TAG")
 	c.sh(t, edit(t, manual(t, "Roll back", 1)[0], "REVISION", fmt.Sprint(before)))
-	c.wantImage(t, "v0.14.0")
+	c.wantImage(t, version.Number)
 }
 
 func drain(t *testing.T, c *cluster) {

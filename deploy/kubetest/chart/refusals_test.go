@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/version"
 )
 
 // changeNoPod is an upgrade that leaves the nodes' pod template as it is.
@@ -69,7 +70,7 @@ func rollbackAfterARefusedFixIsGood(t *testing.T, c *cluster) {
 
 	c.sh(t, edit(t, manual(t, "Roll back", 1)[0], "REVISION", ""))
 	c.awaitVoters(t, 5)
-	c.wantImage(t, "v0.14.0")
+	c.wantImage(t, version.Number)
 
 	// The hook of a rollback to the bad revision cannot start, which leaves the release pending.
 	good, _ := c.revision(t)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/internal/version"
 )
 
 func TestUpgradeFromARelease(t *testing.T) {
@@ -21,7 +22,7 @@ func TestUpgradeFromARelease(t *testing.T) {
 func upgradeFrom(t *testing.T, commit string) {
 	c := newCluster(t, options{released: commit})
 	old, releaseVersion := released(t, commit), testbin.VersionOf(t, commit)
-	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, filepath.Dir(old.binary))+edit(t, manual(t, "Install", 1)[0], "v0.14.0", releaseVersion))
+	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, filepath.Dir(old.binary))+edit(t, manual(t, "Install", 1)[0], version.Number, releaseVersion))
 	c.connect(t)
 	c.awaitVoters(t, 3)
 	c.wantVersion(t, releaseVersion)
@@ -35,7 +36,7 @@ func upgradeFrom(t *testing.T, commit string) {
 	c.underLoad(t, func() {
 		c.sh(t, manual(t, "Upgrade", 1)[0])
 		c.awaitVoters(t, 3)
-		c.wantVersion(t, "v0.14.0")
+		c.wantVersion(t, version.Number)
 	})
 	// The reused values may lack the defaults that the new chart has added.
 	spec := c.podTemplate(t)
@@ -67,13 +68,13 @@ func TestHelm3KeepsAnOverriddenVariable(t *testing.T) {
 	}
 }
 
-func (c *cluster) wantVersion(t *testing.T, version string) {
+func (c *cluster) wantVersion(t *testing.T, want string) {
 	t.Helper()
 	testkit.Within(t, patience, "the upgrade", func() error {
 		members, err := c.members()
 		for _, m := range members {
-			if m.Version != version {
-				return fmt.Errorf("%s runs %s, want %s", m.ID, m.Version, version)
+			if m.Version != want {
+				return fmt.Errorf("%s runs %s, want %s", m.ID, m.Version, want)
 			}
 		}
 		return err
