@@ -3,6 +3,9 @@ package cluster
 import (
 	"testing"
 
+	"github.com/hashicorp/raft"
+
+	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/internal/history"
 	"github.com/highwater/highwater/lease"
@@ -57,6 +60,25 @@ func TestLossHasNoExcuseIfTheOutvotedNodeWasReachable(t *testing.T) {
 		}
 		if got := l.lossExcuse(c.leader, c.last, c.next); got != c.want {
 			t.Errorf("%s: lossExcuse = %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestBarrierThatEndsASnapshotCanBeOverruled(t *testing.T) {
+	command, state := &raft.Log{Index: 1, Term: 1, Data: []byte("grant")}, fsm.Info{Index: 1, Digest: 7}
+	for snapshotEnd, want := range map[uint64]bool{1: false, 2: true} {
+		s := &search{evidence: newEvidence(t, t.TempDir())}
+		l := newLedger(s)
+		for _, name := range []string{"n2", "n3"} {
+			l.store(name, []*raft.Log{command, {Index: 2, Term: 1, Type: raft.LogBarrier}})
+		}
+		l.apply(&process{name: "n2"}, state, member.Entry{})
+		l.noteCommit("n2", 2)
+		l.apply(&process{name: "n1"}, state, member.Entry{Index: snapshotEnd, Term: 1})
+
+		l.store("n2", []*raft.Log{{Index: 2, Term: 100, Type: raft.LogNoop}}) // after a rollback
+		if got := l.conflict("n1", "n2"); got != want {
+			t.Errorf("conflict with a snapshot up to entry %d = %t, want %t", snapshotEnd, got, want)
 		}
 	}
 }

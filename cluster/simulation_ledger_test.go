@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"hash/crc32"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/lease"
@@ -74,7 +76,7 @@ type formerDisk struct {
 	until    time.Time
 }
 
-// before returns the last entry before an index, or nil. A snapshot does not show Raft's own entries at its end.
+// before returns the last entry before an index, or nil. A disk lacks a configuration that ends its snapshot.
 func (d diskContents) before(index uint64) (e *ledgerEntry) {
 	for ; index > 0 && e == nil; index-- {
 		e = d[index-1]
@@ -138,19 +140,25 @@ func (l *ledger) store(name string, entries []*raft.Log) {
 
 // apply checks the state of a process after an entry or a snapshot. An entry must give the same state everywhere, which
 // it does not if it follows entries of another branch.
-func (l *ledger) apply(p *process, info fsm.Info) {
+//
+// snapshot is the snapshot's last entry, or zero. That can be a barrier, which the state does not show.
+func (l *ledger) apply(p *process, info fsm.Info, snapshot member.Entry) {
 	s := l.search
 	if info.Index == 0 || s.corrupted(p.name) { // a state that was made wrong is exempt, but must not spread
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	e := l.disks[p.name][info.Index]
-	if known := l.byDigest[info.Digest]; known != nil && known != e { // from a snapshot
+	e, known := l.disks[p.name][info.Index], l.byDigest[info.Digest]
+	end := cmp.Or(l.entries[entryID{index: snapshot.Index, term: snapshot.Term}], known)
+	if known != nil && (known != e || l.disks[p.name][end.index] != end) { // from a snapshot
 		if n := p.node.Load(); n != nil && n.raft.Load() != nil {
 			s.slot(p.name).installing = &installation{p, l.disks[p.name]}
 		}
 		e, l.disks[p.name] = known, diskContents{}
+		for ; end != nil && end.index > known.index; end = end.previous {
+			l.disks[p.name][end.index] = end
+		}
 		for ; known != nil; known = known.previous {
 			l.disks[p.name][known.index] = known
 		}

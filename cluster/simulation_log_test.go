@@ -1,11 +1,15 @@
 package cluster
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/storage"
 )
 
@@ -33,6 +37,23 @@ func (s *search) watchLog(p *process, log raft.LogStore) raft.LogStore {
 		s.ledger.store(p.name, entries)
 	}
 	return watchedLog{log, s, p}
+}
+
+// restoredSnapshot returns the last entry of the snapshot that the calling process has just read, or zero. It reads the
+// directory, because the node may not be open yet.
+func restoredSnapshot(p *process) (last member.Entry) {
+	if !calledFrom("(*Node).restored") {
+		return last
+	}
+	dirs, _ := os.ReadDir(filepath.Join(p.dir, "snapshots"))
+	for _, dir := range dirs {
+		var e member.Entry
+		_, err := fmt.Sscanf(dir.Name(), "%d-%d-", &e.Term, &e.Index)
+		if err == nil && filepath.Ext(dir.Name()) == "" && e.Compare(last) > 0 {
+			last = e
+		}
+	}
+	return last
 }
 
 // faultSlowRead delays some of a leader's reads for replication, so that its log can change under a request.

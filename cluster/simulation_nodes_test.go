@@ -92,7 +92,7 @@ func (s *search) configure(t *testing.T) {
 		}
 	}
 	s.sim.onApply = func(p *process, info fsm.Info) {
-		s.ledger.apply(p, info)
+		s.ledger.apply(p, info, restoredSnapshot(p))
 		if c := s.wrongLeader(p); c != nil {
 			c.served.Store(sinceEpoch())
 		}
