@@ -60,6 +60,8 @@ type simCluster struct {
 	onApply  func(*process, fsm.Info)     // after each change of its state
 	onStamp  func(p *process, writes int) // before it proposes an entry, other than a term's first
 	onCommit func(*process, *flight)      // after any entry that it proposed
+	// If set, onEnd is called when a process has crashed or shut down, before its directory is copied.
+	onEnd func(*process)
 	// If set, wrapLog returns the log that a process's Raft uses.
 	wrapLog func(*process, raft.LogStore) raft.LogStore
 

@@ -323,6 +323,9 @@ func (p *process) bury() {
 	delete(c.nodes, p.name)
 	c.mu.Unlock()
 	awaitIdle()
+	if c.sim.onEnd != nil {
+		c.sim.onEnd(p)
+	}
 	original, _, _ := strings.Cut(p.dir, "~")
 	dir := fmt.Sprint(original, "~", p.crashes)
 	if err := os.CopyFS(dir, os.DirFS(p.dir)); err != nil {

@@ -83,6 +83,23 @@ func TestBarrierThatEndsASnapshotCanBeOverruled(t *testing.T) {
 	}
 }
 
+func TestLedgerKnowsWhatANodeHadCommittedWhenItEnded(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := startCluster(t, 3, productionDefaults)
+		defer c.stopAll()
+		leader, l := c.leader(), newLedger(nil)
+		c.issue(leader, 1)
+		name, index := leader.cfg.NodeID, leader.raft.Load().CommitIndex()
+		l.store(name, []*raft.Log{{Index: index}})
+		c.sim.onEnd = l.noteEnd
+
+		c.process(name).crash()
+		if !l.disks[name][index].committed {
+			t.Errorf("entry %d does not count as committed", index)
+		}
+	})
+}
+
 func TestOnlyTheEventsOfARightStateMayDiffer(t *testing.T) {
 	right := fsm.Info{Digest: 1, LastToken: 7}
 	l := &ledger{byDigest: map[uint64]*ledgerEntry{right.Digest: {info: right}}}

@@ -121,6 +121,13 @@ func (l *ledger) noteCommit(name string, index uint64) {
 	l.disks[name][index].commit()
 }
 
+// noteEnd records the last commit index of a process. The node may have stored it without a write that checkRaft sees.
+func (l *ledger) noteEnd(p *process) {
+	if n := p.node.Load(); n != nil && n.raft.Load() != nil {
+		l.noteCommit(p.name, n.raft.Load().CommitIndex())
+	}
+}
+
 // store records a completed write of the log, which replaces any later entries.
 func (l *ledger) store(name string, entries []*raft.Log) {
 	l.mu.Lock()

@@ -77,6 +77,7 @@ func (s *search) configure(t *testing.T) {
 	s.ledger = newLedger(s)
 	s.tenures.serving = map[stampKey]*proposer{}
 	s.sim.onWrite, s.sim.wrapLog = s.invariants.checkRaft, s.watchLog
+	s.sim.onEnd = s.ledger.noteEnd
 	s.sim.onCommit = func(p *process, f *flight) {
 		s.checkClock(p, f)
 		if s.tenures.served(p, f) {
