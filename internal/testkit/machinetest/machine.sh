@@ -80,6 +80,15 @@ create_disk() {
   echo "${1//[^0-9]/}" > "$dir/number"
 }
 
+# plug makes the operator forget its unanswered ARP requests, or its next connection would fail with them.
+plug() {
+  local name
+  for name; do
+    ip link set "to-$name" up
+    ip neighbour flush to "10.0.0.$(< "$all/$name/number")"
+  done
+}
+
 power_on() {
   local name=${1%=*} dir=$all/${1%=*} number
   unpowered "$name" || fail "$name is already running"
@@ -98,13 +107,14 @@ power_on() {
   await "$name to start; see $dir/console" runs_systemd "$name"
 
   # The hardware address follows from the number, so that the others' neighbour caches stay valid.
-  ip link add "to-$name" master lan up type veth peer name eth0 address "$(printf 02:00:00:00:00:%02x "$number")" netns $!
+  ip link add "to-$name" master lan type veth peer name eth0 address "$(printf 02:00:00:00:00:%02x "$number")" netns $!
   run "$name" ip -batch - << END
 link set lo up
 address add 10.0.0.$number/24 dev eth0
 address add fd00::$number/64 dev eth0 nodad
 link set eth0 up
 END
+  plug "$name"
 }
 
 boot() {
@@ -145,11 +155,10 @@ install_package() {
 
 shopt -s nullglob
 case $1 in
-  boot | destroy | run) "$@" ;;
+  boot | destroy | plug | run) "$@" ;;
   become-init) become_init "$2" ;;
   halt) if [ "$2" = --all ]; then names=("$all"/*); halt "${names[@]##*/}"; else "$@"; fi ;;
   install) install_package "${@:2}" ;;
-  plug) for name in "${@:2}"; do ip link set "to-$name" up; done ;;
   unplug) for name in "${@:2}"; do ip link set "to-$name" down; done ;;
   *) fail "unknown command $1" ;;
 esac

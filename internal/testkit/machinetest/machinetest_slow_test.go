@@ -24,6 +24,25 @@ func TestNoRouteLeadsOutOfTheNetwork(t *testing.T) {
 	}
 }
 
+// A connection that begins after the last ARP request of an earlier attempt fails with that attempt.
+func TestPluggedMachineIsReachableAtOnce(t *testing.T) {
+	t.Parallel()
+	network := machinetest.New(t)
+	network.Boot("n1", "n2") // n2 keeps the bridge up
+	network.Unplug("n1")
+	network.Run(`ip neighbour flush dev lan
+		for _ in {1..1800}; do
+			echo > /dev/udp/10.0.0.1/9
+			# The kernel counts three requests from 4 to 6.
+			if [[ $(ip -s neighbour show 10.0.0.1) = *'probes 6 INCOMPLETE'* ]]; then
+				machine plug n1
+				exec ssh n1 true
+			fi
+			sleep 0.1
+		done
+		echo 'the last ARP request was never pending'; exit 1`)
+}
+
 func TestPackagedNodeRunsUnderItsUnitAndSurvivesAPowerCut(t *testing.T) {
 	t.Parallel()
 	network := machinetest.New(t)
