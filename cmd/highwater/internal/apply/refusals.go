@@ -149,11 +149,13 @@ func (f *facts) skippedRotationStep(m *machine) string {
 		return other.failure != "" || other != m && slices.Contains(differing(other.have, other.want), other.id+".crt")
 	})
 	dropsCA := slices.ContainsFunc(theirs, func(ca *x509.Certificate) bool { return !trusts(ours, ca) })
+	missing := slices.IndexFunc(f.machines, func(other *machine) bool { return other.failure != "" })
 	switch {
 	case certificatesChange && !(trusts(theirs, ours[0]) && trusts(ours, theirs[0])):
 		return "a step of the CA's rotation has not reached this machine, so the nodes would reject each other"
-	case (dropsCA || !ours[0].Equal(theirs[0])) && len(usable(f.machines)) < len(f.machines):
-		return "this step of the CA's rotation needs every machine"
+	case (dropsCA || !ours[0].Equal(theirs[0])) && missing >= 0:
+		other := f.machines[missing]
+		return fmt.Sprintf("this step of the CA's rotation needs every machine, but %s cannot be used: %s", other.id, other.failure)
 	}
 	return ""
 }

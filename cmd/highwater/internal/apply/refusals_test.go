@@ -130,14 +130,14 @@ func TestRefusals(t *testing.T) {
 		"a new cluster without a machine": {func(w world) { w.firstDay(); w.halt("n3"); w.NewCluster = true }, "needs every machine"},
 
 		"a CA that signs before it is trusted": {func(w world) { w.renew(newCA + oldCA) }, "a step of the CA's rotation has not reached"},
-		"signing without a machine":            {func(w world) { w.trustBoth(); w.renew(newCA + oldCA); w.halt("n3") }, "needs every machine"},
+		"signing without a machine":            {func(w world) { w.trustBoth(); w.renew(newCA + oldCA); w.halt("n3") }, "but n3 cannot be used: no route"},
 		"finishing before the machines sign":   {func(w world) { w.trustBoth(); w.renew(newCA) }, "a step of the CA's rotation has not reached"},
 		"finishing without a machine": {func(w world) {
 			w.renew(newCA + oldCA)
 			w.copied(all)
 			w.write(all, caFile, newCA)
 			w.halt("n3")
-		}, "needs every machine"},
+		}, "needs every machine, but n3 cannot be used: no route"},
 		"finishing with the operator's old certificate": {func(w world) {
 			w.renew(newCA + oldCA)
 			w.set(all, "HIGHWATER_TLS_CLIENT_CA=/etc/highwater/ca.crt")
