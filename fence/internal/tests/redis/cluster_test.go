@@ -51,6 +51,8 @@ func startCluster(t *testing.T) (servers []*redistest.Server, nodes []guard) {
 	for i := range 3 {
 		server := redistest.Start(t, append(redistest.Durable, "--cluster-enabled", "yes")...)
 		g := guard{t, server.Client(t)}
+		// Equal epochs are raised in the background, and a former owner with the higher epoch takes a moved slot back.
+		g.ok(g.rdb.Do(t.Context(), "CLUSTER", "SET-CONFIG-EPOCH", i+1).Err())
 		if i < 2 {
 			g.ok(g.rdb.ClusterAddSlotsRange(t.Context(), i*8192, i*8192+8191).Err())
 		}
