@@ -3,7 +3,7 @@ module github.com/highwater/highwater/kube
 go 1.26.0
 
 require (
-	github.com/highwater/highwater v0.0.0-20270103032538-ddd7e4d4cf04
+	github.com/highwater/highwater v0.0.0-20270104124338-053a71c8e80d
 	google.golang.org/protobuf v1.36.12
 	k8s.io/api v0.37.4
 	k8s.io/apimachinery v0.37.4
