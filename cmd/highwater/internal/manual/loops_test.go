@@ -24,6 +24,7 @@ func eachPage(t *testing.T, check func(page, text string)) {
 
 func TestOnlyOnePageCopiesTheDirectoryByHand(t *testing.T) {
 	eachPage(t, func(page, text string) {
+		text = strings.ReplaceAll(text, "[`copy_files`](own-tooling.md", "") // a link to the function is no use of it
 		if page != toolingPage && (strings.Contains(text, "copy_files") || strings.Contains(text, "scp -r")) {
 			t.Errorf("%s has copy_files or scp -r, want highwater apply", page)
 		}
