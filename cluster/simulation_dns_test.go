@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +14,45 @@ import (
 type nameServer struct {
 	fault    atomic.Pointer[lookupFault] // nil while it works
 	repaired task.Broadcast
+
+	mu      sync.Mutex
+	records map[string]nameRecord // by host; any other is at 127.0.0.1
+}
+
+// nameRecord is the address of a name, and what is cached for it.
+type nameRecord struct {
+	ip     string
+	cached string // empty if the name did not exist
+	until  time.Time
+}
+
+func (r nameRecord) response() string {
+	if time.Now().Before(r.until) {
+		return r.cached
+	}
+	return r.ip
+}
+
+// publish changes the address of a name after a delay. Until then, lookups get the same response, or do not find it.
+func (d *nameServer) publish(host, ip string, delay time.Duration, notFound bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.records == nil {
+		d.records = map[string]nameRecord{}
+	}
+	r := nameRecord{ip: ip, until: time.Now().Add(delay)}
+	if !notFound {
+		r.cached = d.records[host].response()
+	}
+	d.records[host] = r
+}
+
+func (d *nameServer) flushCache() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for host, r := range d.records {
+		d.records[host] = nameRecord{ip: r.ip}
+	}
 }
 
 type lookupFault struct {
@@ -31,7 +71,16 @@ func (d *nameServer) lookup(ctx context.Context, host string) ([]string, error) 
 			return nil, &net.DNSError{Err: "i/o timeout", Name: host, IsTimeout: true}
 		}
 	}
-	return []string{"127.0.0.1"}, nil
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch r, published := d.records[host]; {
+	case !published:
+		return []string{"127.0.0.1"}, nil
+	case r.response() == "":
+		return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
+	default:
+		return []string{r.response()}, nil
+	}
 }
 
 // faultDNS makes the lookups of one node, or of all, fail or hang.
@@ -48,6 +97,10 @@ func (s *search) faultDNS(one *slot) func() {
 func repairDNS(slots []*slot) {
 	for _, slot := range slots {
 		slot.dns.fault.Store(nil)
+		slot.dns.flushCache()
+		if m := slot.moving.Load(); m != nil {
+			m.uncached.Store(true)
+		}
 		slot.dns.repaired.Notify()
 	}
 }

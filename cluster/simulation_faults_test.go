@@ -38,6 +38,7 @@ var searchFaults = []searchFault{
 	{"reset", 0.25, (*search).faultReset},
 	{"firewall", 0.15, (*search).faultFirewall},
 	{"dns", 0.1, (*search).faultDNS},
+	{"move", 0.1, (*search).faultMove},
 	{"delay", 0.3, (*search).faultDelay},
 	{"thin", 0.2, (*search).faultThin},
 	{"transfer", 0.35, (*search).faultTransfer},

@@ -52,8 +52,11 @@ func (s *search) quorumServes() bool {
 		s.silence(s.slot(name))
 	}
 	s.repairOnly(connected)
-	if s.has("membership") {
-		repairDNS(s.slots) // a node must have reached a new member once
+	if s.has("membership") { // a node must have reached a new member once
+		repairDNS(s.slots)
+	} else if s.has("move") && !s.canFindEachOther(connected) {
+		s.note("all of them have moved, so DNS is repaired")
+		repairDNS(s.slots)
 	}
 	if s.CalmSync > 0 {
 		slow := pick(s.dice, connected, connected, connected[:1])
@@ -72,6 +75,9 @@ func (s *search) quorumServes() bool {
 	limit := serveWithin + serveSyncs*s.CalmSync
 	if s.AutoFloor || s.has("restore") { // a restore raises a small floor to the automatic one
 		limit += 2 * floorTime
+	}
+	if s.has("move") {
+		limit += followTime
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()

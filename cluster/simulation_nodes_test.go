@@ -37,6 +37,8 @@ type slot struct {
 
 	clockError atomic.Int64 // of its wall clock, as a time.Duration
 	dns        nameServer
+	moving     atomic.Pointer[pendingMove] // made at its next start
+	moved      atomic.Bool
 	slowReads  atomic.Bool    // see faultSlowRead
 	readsDone  task.Broadcast // ends the slow reads in progress
 
@@ -66,10 +68,16 @@ func (s *search) configure(t *testing.T) {
 		slot := &slot{name: c.NodeID, wake: task.NewSignal()}
 		c.Now = func() time.Time { return s.trueTime().Add(time.Duration(slot.clockError.Load())) }
 		s.slots = append(s.slots, slot)
-		if s.has("dns") {
+		if s.has("move") {
+			usePodNames(c)
+			c.hooks.lookup = slot.dns.lookup
+		} else if s.has("dns") {
 			useNames(c, slot.dns.lookup)
 		}
 	})
+	if s.has("move") {
+		s.placeAll()
+	}
 	s.invariants = invariants{
 		search: s,
 		terms:  map[raft.ServerID]uint64{}, leaders: map[uint64]raft.ServerID{}, quarantined: map[*process]bool{},
@@ -103,9 +111,10 @@ func (s *search) configure(t *testing.T) {
 	}
 	for i, slot := range s.slots {
 		if i >= s.Nodes {
-			config := s.config(slot.name)
-			config.ClusterListener.Close()
-			config.ClusterListener = nil
+			if config := s.config(slot.name); config.ClusterListener != nil {
+				config.ClusterListener.Close()
+				config.ClusterListener = nil
+			}
 			s.makeSpare(slot)
 		}
 	}
@@ -141,6 +150,9 @@ func (s *search) supervise(slot *slot) {
 			case <-s.ctx.Done():
 			}
 			continue
+		}
+		if m := slot.moving.Swap(nil); m != nil {
+			s.move(slot, m)
 		}
 		s.note("start %s", slot.name)
 		slot.closing.Store(false)

@@ -200,6 +200,7 @@ type search struct {
 	invariants invariants
 	ledger     *ledger
 	clocks     wallClocks
+	addresses  addressPool
 	slots      []*slot
 	events     chan event
 	trap       atomic.Pointer[trap]
@@ -226,7 +227,7 @@ func runSearch(t *testing.T, seed uint64, with, dir string) *search {
 		if !s.converges() {
 			return
 		}
-		if s.has("dns") {
+		if s.has("dns") || s.has("move") {
 			for _, n := range s.running() {
 				s.eventually("the addresses are stored", func() bool {
 					return len(storage.ReadNote[map[string]string](n.store, storage.NoteLastIPs)) == s.Nodes-1
@@ -250,6 +251,9 @@ func runSearch(t *testing.T, seed uint64, with, dir string) *search {
 		if s.converges() {
 			s.checkWarnings()
 			s.checkPriorities()
+		}
+		if s.has("move") {
+			s.checkAddresses()
 		}
 	})
 	s.checkHistory()

@@ -2,6 +2,7 @@ package memnet
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -61,7 +62,7 @@ func (b *blocked) wakeAt(at time.Time) {
 }
 
 func connect(from *Host, l *listener) (near, far *conn) {
-	near = &conn{host: from, addr: "dialer:0", share: rand.Float64()}
+	near = &conn{host: from, addr: address(net.JoinHostPort(cmp.Or(from.source, "127.0.0.1"), "0")), share: rand.Float64()}
 	far = &conn{host: l.host, addr: l.addr, share: near.share, peer: near}
 	near.peer = far
 	from.network.conns[near], from.network.conns[far] = struct{}{}, struct{}{}

@@ -15,7 +15,11 @@ type Host struct {
 	paused    bool
 	unplugged bool
 	kills     int
+	source    string // the IP address that its connections come from
 }
+
+// SetSource sets the IP address from which the host's later connections seem to come. It need not listen there.
+func (h *Host) SetSource(ip string) { h.network.update(func() { h.source = ip }) }
 
 // SetPaused stops or continues the host's process. While it is paused, its calls block regardless of deadlines,
 // but its kernel still accepts connections and buffers data.
@@ -88,6 +92,11 @@ func (h *Host) Listen(addr string) (net.Listener, error) {
 	}
 	n.listeners[addr] = &listener{host: h, addr: address(addr), ready: task.NewSignal()}
 	return n.listeners[addr], nil
+}
+
+// Abandon makes later dials to a host:port hang, until a host listens there again. Its listener must be closed.
+func (n *Network) Abandon(addr string) {
+	n.update(func() { n.listeners[addr] = &listener{host: &Host{network: n, unplugged: true}, closed: true} })
 }
 
 type listener struct {

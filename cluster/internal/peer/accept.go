@@ -95,6 +95,12 @@ func (n *Network) serve(conn *trackedConn) {
 	} else if kind == kindRaft {
 		response.TrustGainedIn = n.fullStatus(own).TrustGainedIn
 	}
+	if err == nil && h.HasState && h.ClusterID == own.ClusterID {
+		n.resolver.calledBy(h.Status, conn.RemoteAddr())
+		if kind == kindStatus {
+			response.LastIPs = n.resolver.lastIPs()
+		}
+	}
 	if err != nil {
 		n.Warn("refused a connection on the cluster port", "from", conn.RemoteAddr().String(), "server", h.ServerID,
 			"reason", cmp.Or(n.diagnoseCertificates(err).Detail, err.Error()))

@@ -63,7 +63,10 @@ type welcome struct {
 	Removed bool `json:"removed,omitempty"`
 	// RemovedWithinMS is an upper bound on the age of that removal, or 0 if the acceptor knows none.
 	RemovedWithinMS int64 `json:"removed_within_ms,omitempty"`
-	Status          `json:",inline"`
+	// LastIPs has the IP addresses at which the acceptor last reached members with names, by host:port. Only status
+	// queries from its own cluster get it. v0.14.0 and older send none.
+	LastIPs map[string]string `json:"last_ips,omitempty"`
+	Status  `json:",inline"`
 }
 
 func writeHello(w io.Writer, kind connKind, v any) error {

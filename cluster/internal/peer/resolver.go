@@ -33,6 +33,8 @@ const (
 //
 // Another node may have a remembered address by now. So that address is used only when the handshake can check for an
 // expected server ID, and a node of another cluster that responds there is not reported as a split brain.
+//
+// hints.go finds a member that has moved before DNS does.
 type resolver struct {
 	lookup func(ctx context.Context, host string) ([]string, error) // nil leaves names to Config.Dial
 	logger hclog.Logger
@@ -48,6 +50,9 @@ type resolver struct {
 type name struct {
 	reached string // the IP address at which a member last responded
 	usedAt  time.Time
+
+	hints    hints
+	adoption *adoption // nil until a dial waits for it
 
 	ips        []string // from the last successful lookup
 	resolvedAt time.Time
@@ -193,6 +198,19 @@ func (r *resolver) reached(addr string, at target) {
 	}
 }
 
+// lastIPs returns where members last responded, by host:port.
+func (r *resolver) lastIPs() map[string]string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	ips := map[string]string{}
+	for addr, known := range r.names {
+		if known.reached != "" && time.Since(known.usedAt) <= forgetName {
+			ips[addr] = known.reached
+		}
+	}
+	return ips
+}
+
 // LookupFailure describes why the name in a host:port does not resolve. It returns "" if it does, or is an IP address.
 func (n *Network) LookupFailure(addr string) string {
 	if err := n.resolver.get(addr).err; err != nil {
@@ -210,15 +228,7 @@ func (n *Network) KeepIPs(ctx context.Context, save func(map[string]string) erro
 		case <-ctx.Done():
 			return
 		}
-		ips := map[string]string{}
-		r.mu.Lock()
-		for addr, known := range r.names {
-			if known.reached != "" && time.Since(known.usedAt) <= forgetName {
-				ips[addr] = known.reached
-			}
-		}
-		r.mu.Unlock()
-		if err := save(ips); err != nil {
+		if err := save(r.lastIPs()); err != nil {
 			r.logger.Warn("cannot store the members' IP addresses", "error", err)
 		}
 	}
