@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/fence/fencehttp"
 )
 
-// Disconnected is the error of a seal whose connection to a proxy was refused or broke, as it does during a restart.
+// Disconnected is the error of a seal whose connection to a proxy was refused, ignored or broke, as it does during a restart.
 type Disconnected struct{ Err error }
 
 func (d Disconnected) Error() string { return d.Err.Error() }
@@ -38,6 +38,8 @@ func (t sealTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 // isDisconnect leaves out what waiting does not repair, such as an unknown host name or a bad certificate.
 func isDisconnect(err error) bool {
 	_, socket := errors.AsType[*os.SyscallError](err)
-	return socket || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
-		strings.Contains(err.Error(), "server closed idle connection") // net/http does not export it
+	op, _ := errors.AsType[*net.OpError](err)
+	ignored := op != nil && op.Op == "dial" && op.Timeout() // as by a proxy that is stopping
+	return socket || ignored || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, net.ErrClosed) || strings.Contains(err.Error(), "server closed idle connection") // net/http does not export it
 }
