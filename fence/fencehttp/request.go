@@ -71,8 +71,6 @@ func (p *Proxy) handle(w http.ResponseWriter, r *http.Request) error {
 	small := token.Resource != "" && hasSmallBody(r)
 	if small {
 		buffer = r.ContentLength
-	} else if token.Resource != "" {
-		buffer = p.tailBuffer(r)
 	}
 	release, err := p.reserve(r, buffer)
 	if err != nil {

@@ -22,7 +22,8 @@ const (
 	cutAfterSilence = 500 * time.Millisecond
 	// cutTimeout is how long the store may take to respond to a cut.
 	cutTimeout = 5 * time.Second
-	// maxTail is how many bytes are read ahead at the end of an upload's data.
+	// maxTail is how many bytes are read ahead at the end of an upload's data. Real tails have under 1 KiB, and the
+	// connection limit bounds the others, so no memory is reserved for them.
 	maxTail = 64 << 10
 	// nearEnd is how many bytes of aws-chunked data may join that tail. Reaching the very last byte would take further
 	// small writes, because the framing is not known in advance.
@@ -55,14 +56,6 @@ func (p *Proxy) uploadSize(r *http.Request) (size int64, chunked bool) {
 		return 0, false
 	}
 	return size, chunked
-}
-
-// tailBuffer returns the memory that an upload needs for reading ahead, in bytes.
-func (p *Proxy) tailBuffer(r *http.Request) int64 {
-	if size, _ := p.uploadSize(r); size == 0 || size == r.ContentLength {
-		return 0
-	}
-	return maxTail
 }
 
 // upload is a request body that the proxy can cut off, so that a larger token need not wait for a dead or frozen client.
@@ -119,7 +112,7 @@ func (p *Proxy) holdUpload(
 			}
 		},
 		WroteHeaderField: func(name string, _ []string) {
-			if name == "Host" { // HTTP/2 has :authority instead, and other requests share its connection
+			if name == "Host" { // HTTP/2 has :authority instead, and cannot end a request by closing half of its connection
 				u.sender.Store(conn.Load())
 			}
 		},

@@ -522,22 +522,18 @@ func TestStopCutsNoUpload(t *testing.T) {
 	testkit.Must(t, receive(t, stopped))
 }
 
-func TestOnlyAnEncodedUploadNeedsMemoryForItsTail(t *testing.T) {
+func TestSlowEncodedUploadsNeedNoReservation(t *testing.T) {
 	s := newService(t)
 	incompleteBody(s)
-	const uploads = 150 // whose tails have over 9 MiB
-	begin := func(header string) *proxy {
-		p := start(t, s, smallMemory, func(c *fencehttp.Config) { c.S3 = true })
-		p.serve()
-		for range uploads {
-			p.dial(line("PUT", "/invoices/B", "Fencing-Token: 42", "Content-Length: 200000", header))
-		}
-		return p
+	p := start(t, s, smallMemory, func(c *fencehttp.Config) { c.S3 = true })
+	p.serve()
+	const uploads = 150 // whose longest tails would have over 9 MiB
+	for range uploads {
+		p.dial(line("PUT", "/invoices/B", "Fencing-Token: 42", "Content-Length: 200000", "X-Amz-Decoded-Content-Length: 100000"))
 	}
-	plain := begin("Accept: */*")
-	testkit.Until(t, "the plain uploads to arrive", func() bool { return s.requests() == uploads })
-	if plain.reached("slow_client") {
-		t.Error("a plain upload was evicted, want it to need no memory")
+	limited := func() bool { return p.reached("slow_client") || p.reached("request_memory") }
+	testkit.Until(t, "the uploads to arrive", func() bool { return s.requests() == uploads || limited() })
+	if limited() {
+		t.Error("an upload was evicted or refused, want all to be forwarded")
 	}
-	begin("X-Amz-Decoded-Content-Length: 100000").awaitLimit("slow_client")
 }
