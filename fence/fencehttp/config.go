@@ -81,15 +81,14 @@ type Config struct {
 	// BackendHeader is an optional secret, "Name: value". It is sent with every request, and replaces any such header
 	// from the client. A service that can be reached directly must reject requests without it.
 	BackendHeader string
-	// Transport sends requests to the service. The default offers HTTP/2 to an HTTPS service, and ignores proxies in the
-	// environment.
+	// Transport sends requests to the service. The default offers HTTP/2 to an HTTPS service, gives each request in flight
+	// a connection of its own, and ignores proxies in the environment.
 	Transport http.RoundTripper
-	// HTTP1 limits the default Transport to HTTP/1.1. That avoids quarantines when a server such as nginx retires an
-	// HTTP/2 connection. Do not set it for gRPC, or for a service that responds while it reads the request's body: with
-	// HTTP/1.1, its server may discard the rest.
+	// HTTP1 limits the default Transport to HTTP/1.1. Do not set it for gRPC, or for a service that responds while it
+	// reads the request's body: with HTTP/1.1, its server may discard the rest.
 	HTTP1 bool
 	// MemoryLimit is the memory that the process may use, in bytes, or zero if there is no limit. It determines how
-	// many connections and how many bytes of buffered requests the proxy allows.
+	// many connections the proxy allows, and how many bytes of requests and responses it buffers.
 	MemoryLimit int64
 	// Logger receives failures, rejections, reached limits and changes to marks. The default discards them.
 	Logger hclog.Logger

@@ -89,3 +89,48 @@ func TestFailedHandshakeIsLoggedButAPortCheckIsNot(t *testing.T) {
 		t.Errorf("the log is\n%swant one failed handshake, for a bad certificate", got)
 	}
 }
+
+// peers records the address from which each request reaches the service. The header X-Hang makes it hang.
+func peers(s *service) <-chan string {
+	from := make(chan string, 100)
+	s.handler = func(w http.ResponseWriter, r *http.Request) {
+		from <- r.RemoteAddr
+		switch r.Header.Get("X-Hang") {
+		case "within the response":
+			http.NewResponseController(w).Flush()
+			fallthrough
+		case "before the response":
+			<-r.Context().Done()
+		}
+	}
+	return from
+}
+
+// A connection whose peer has died looks like one with a request that hangs.
+func TestHTTP2ConnectionIsReusedOnlyAfterACompleteResponse(t *testing.T) {
+	for _, hang := range []string{"before the response", "within the response"} {
+		s := newService(t)
+		from := peers(s)
+		p := start(t, s, startSecure(t, s))
+		hung := p.begin("GET", "/invoices/B", "", headers("X-Hang", hang))
+		suspect := receive(t, from)
+		write := func() string {
+			p.put("200", "x", 42)
+			return receive(t, from)
+		}
+		if write() == suspect {
+			t.Errorf("a write shared the connection of a request that hangs %s", hang)
+		}
+		testkit.Until(t, "an idle connection to be reused", func() bool {
+			previous := write()
+			return write() == previous
+		})
+		hung.cancel()
+		receive(t, hung.err)
+		for range 20 {
+			if write() == suspect {
+				t.Fatalf("a write reused the connection of a request that hung %s", hang)
+			}
+		}
+	}
+}

@@ -27,7 +27,7 @@ type exchange struct {
 	result      result
 	responded   func() // see watchForHang
 
-	// These are set only for a request that needs a token.
+	// These are set only if isGuarded.
 	aborted context.Context // see abortWhenAbandoned
 	body    bodyState       // of a streamed body
 	upload  *upload         // nil unless the body may be cut
@@ -44,6 +44,9 @@ func (x *exchange) context(ctx context.Context) context.Context {
 }
 
 func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{}).(*exchange) }
+
+// isGuarded reports whether the request needs a token, and has been admitted by a gate.
+func (x *exchange) isGuarded() bool { return x.aborted != nil }
 
 // outcomeKnown reports whether the service has certainly finished with the request.
 func (x *exchange) outcomeKnown() bool {
@@ -198,7 +201,7 @@ func (p *Proxy) backendFailed(w http.ResponseWriter, r *http.Request, err error)
 	x.failed, x.result = true, resultBackendFailed
 	if x.body.failed.Load() || x.upload.isCut() { // not a fault of the service
 		x.result = resultAbandoned
-	} else if x.aborted == nil && r.Context().Err() != nil {
+	} else if !x.isGuarded() && r.Context().Err() != nil {
 		x.result = resultAbandoned
 		p.observe(r, classNone)
 	}
@@ -212,16 +215,16 @@ func (p *Proxy) backendFailed(w http.ResponseWriter, r *http.Request, err error)
 	switch {
 	case x.connections.Load() == 0:
 		e.Applied, e.Detail = lease.AppliedNo, "the service cannot be reached"
-	case x.aborted != nil && context.Cause(x.aborted) == errClientLeft:
+	case x.isGuarded() && context.Cause(x.aborted) == errClientLeft:
 		e.Detail = "the proxy aborted the request because " + errClientLeft.Error()
-	case x.aborted != nil && x.aborted.Err() != nil:
+	case x.isGuarded() && x.aborted.Err() != nil:
 		e.Detail = "the proxy aborted the request because it blocked a larger token for too long"
 	case x.upload.isCut():
 		e.Detail = errCut.Error()
 	case x.body.failed.Load():
 		e.Detail = "the request's body was truncated, invalid or too slow"
 	}
-	if x.aborted == nil && rules.IsRead(r.Method) { // a read that needs a token has side effects
+	if !x.isGuarded() && rules.IsRead(r.Method) { // a read that needs a token has side effects
 		e.Applied = lease.AppliedNo
 	}
 	Error(w, e)

@@ -89,7 +89,7 @@ func New(c Config) (*Proxy, error) {
 		return nil, errors.Join(err, p.store.Close())
 	}
 	if c.Transport == nil {
-		c.Transport = newTransport(http.DefaultTransport.(*http.Transport), c.HTTP1 || c.S3)
+		c.Transport = newTransport(c, p.target.Scheme == "https")
 	}
 	if c.S3 {
 		c.Transport = newStoreTransport(c.Transport)

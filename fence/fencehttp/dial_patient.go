@@ -1,0 +1,59 @@
+package fencehttp
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"time"
+)
+
+// responseGrace is how long the transport may take to read a response that arrived before a write failed.
+const responseGrace = time.Second
+
+// patientConn delays the error of a write. A service that refuses an upload can respond and reset the connection. If the
+// transport saw the failed write first, it would discard that response, and the outcome would be unknown.
+type patientConn struct {
+	net.Conn // not *net.TCPConn, whose ReadFrom would bypass Write
+	halfCloser
+
+	reading     context.Context // ends when no more of a response can be read
+	stopReading context.CancelFunc
+	hurried     atomic.Bool
+}
+
+func newPatientConn(tcp *net.TCPConn) *patientConn {
+	c := &patientConn{Conn: tcp, halfCloser: tcp}
+	c.reading, c.stopReading = context.WithCancel(context.Background())
+	return c
+}
+
+func (c *patientConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if err != nil {
+		c.stopReading()
+	}
+	return n, err
+}
+
+func (c *patientConn) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
+	if err != nil && !c.hurried.Load() {
+		select {
+		case <-c.reading.Done():
+		case <-time.After(responseGrace):
+		}
+	}
+	return n, err
+}
+
+// SetWriteDeadline switches the delay off. crypto/tls calls it before its closing alert, which the transport can send
+// while it has locked its pool.
+func (c *patientConn) SetWriteDeadline(t time.Time) error {
+	c.hurried.Store(!t.IsZero())
+	return c.Conn.SetWriteDeadline(t)
+}
+
+func (c *patientConn) Close() error {
+	c.stopReading()
+	return c.Conn.Close()
+}
