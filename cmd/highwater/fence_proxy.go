@@ -22,7 +22,7 @@ type fenceProxy struct {
 	Rule          []string      `required:"" sep:"none" placeholder:"'METHODS /path/{x} => invoices/{x}'" help:"Maps requests to a resource. Repeatable, or one on each line; the first match wins. Unmatched writes are rejected."`
 	LiteralPaths  bool          `help:"The service decodes a path once and takes it literally, as an object store does. Allows punctuation in paths."`
 	S3            bool          `name:"s3" env:"HIGHWATER_S3" help:"The service is an S3 store. Implies --literal-paths and --http1, and checks the keys of a bulk delete."`
-	HTTP1         bool          `name:"http1" env:"HIGHWATER_HTTP1" help:"Use only HTTP/1.1 to an HTTPS service, such as nginx. Not for a service that responds while it reads a request."`
+	HTTP1         bool          `name:"http1" env:"HIGHWATER_HTTP1" help:"Use only HTTP/1.1 to an HTTPS service. Not for a service that responds while it reads a request."`
 	StateDir      string        `required:"" placeholder:"D" help:"Directory that stores the marks."`
 	DrainTimeout  time.Duration `default:"10s" help:"How long a new token waits for older requests."`
 	Quarantine    time.Duration `default:"1m" help:"How long new tokens are blocked after a request with an unknown outcome. Must exceed the slowest request."`
@@ -115,6 +115,10 @@ func (p *fenceProxy) Run(ctx context.Context, out *streams) error {
 		}
 		defer stop()
 		config.TLS, config.CertificateExpiry, scheme = reloading, expiry, "https://"
+	}
+	// A first start that failed after creating the state directory would keep the next from warning that it is new.
+	if err := checkListen(p.Listen); err != nil {
+		return err
 	}
 	proxy, err := fencehttp.New(config)
 	if err != nil {

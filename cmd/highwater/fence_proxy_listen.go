@@ -8,20 +8,24 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// listenForProxy returns a usage error for a malformed address, because a service manager must not retry that.
+// checkListen returns a usage error for a malformed address, because a service manager must not retry that.
+func checkListen(addr string) error {
+	_, port, err := net.SplitHostPort(addr)
+	if err == nil {
+		_, err = net.LookupPort("tcp", port)
+	}
+	if err != nil && addr != "" { // which selects any port
+		return lease.BadRequest("--listen", "must be HOST:PORT or :PORT, such as :8080, not %q", addr)
+	}
+	return nil
+}
+
 func listenForProxy(ctx context.Context, addr string) (*net.TCPListener, error) {
 	var config net.ListenConfig
 	config.SetMultipathTCP(false) // such a socket takes no filter; see holdConnections
 	listener, err := config.Listen(context.WithoutCancel(ctx), "tcp", addr)
-	if err == nil {
-		return listener.(*net.TCPListener), nil
+	if err != nil {
+		return nil, fmt.Errorf("--listen: %w", err)
 	}
-	_, port, malformed := net.SplitHostPort(addr)
-	if malformed == nil {
-		_, malformed = net.LookupPort("tcp", port)
-	}
-	if malformed != nil {
-		return nil, lease.BadRequest("--listen", "must be HOST:PORT or :PORT, such as :8080, not %q", addr)
-	}
-	return nil, fmt.Errorf("--listen: %w", err)
+	return listener.(*net.TCPListener), nil
 }

@@ -47,6 +47,14 @@ func TestOnlyMalformedProxySettingsAreUsageErrors(t *testing.T) {
 	expect(t, exitUsage, "or a comment", proxyLine(t, "8080", "PUT /a => a# all jobs")...)
 }
 
+func TestMalformedListenAddressLeavesNoState(t *testing.T) {
+	state := t.TempDir()
+	expect(t, exitUsage, "--listen", "fence", "proxy", "http://127.0.0.1:1", "--listen", "8080", "--state-dir", state, "--rule", "PUT /a => a")
+	if files, err := os.ReadDir(state); err != nil || len(files) > 0 {
+		t.Errorf("the state directory has %v (%v), want nothing", files, err)
+	}
+}
+
 func TestUnusableCertFileIsLoggedAtTheStart(t *testing.T) {
 	dir := t.TempDir()
 	pki(t, dir, "init")
