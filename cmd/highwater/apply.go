@@ -11,12 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/cmd/highwater/internal/apply"
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
-	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
@@ -117,7 +115,7 @@ func (c *applyCommand) Run(ctx context.Context, out *streams) error {
 }
 
 func (c *applyCommand) apply(ctx context.Context, out *streams, request apply.Request) error {
-	run, err := apply.Prepare(ctx, request, whyNoNodeMayStop)
+	run, err := apply.Prepare(ctx, request)
 	if err != nil {
 		return err
 	}
@@ -178,13 +176,4 @@ func statusOf(r apply.Result) error {
 		return exitStatus(exitFailed)
 	}
 	return nil
-}
-
-// whyNoNodeMayStop is an [apply.HealthCheck].
-func whyNoNodeMayStop(ctx context.Context, c *client.Client, nodes survey.Endpoints) ([]string, error) {
-	found, err := checkCluster(ctx, c, nodes)
-	if err != nil || found.State == stateHealthy {
-		return nil, err
-	}
-	return append([]string{found.State}, found.Causes...), nil
 }

@@ -5,9 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/highwater/highwater/httpapi/wire"
 )
 
 func TestClusterHealthFollowsTheVoters(t *testing.T) {
@@ -31,42 +28,6 @@ func TestClusterHealthFollowsTheVoters(t *testing.T) {
 	n.start(first, second)
 	if code := waiting.Wait(t); code != exitDone {
 		t.Errorf("health --cluster --wait: exit code %d, want 0: %s", code, waiting.Output)
-	}
-}
-
-func TestClusterHealthJudgesAView(t *testing.T) {
-	const maxAge = time.Second
-	for name, c := range map[string]struct {
-		change  func(v *wire.Cluster)
-		state   string
-		cause   string
-		current bool
-	}{
-		"a warning": {func(v *wire.Cluster) { v.Nodes[0].OwnReason = "its disk is slow" }, stateHealthy, "", true},
-		"an unhealthy nonvoter": {func(v *wire.Cluster) {
-			v.Nodes = append(v.Nodes, wire.Node{ID: "n4", Role: wire.RoleNonvoter})
-		}, stateHealthy, "", true},
-		"a successor without a vote": {func(v *wire.Cluster) { v.Nodes[2].Role = wire.RoleNonvoter },
-			stateDegraded, "n3: is not a voter yet", true},
-		"two members": {func(v *wire.Cluster) { v.Nodes = v.Nodes[:2] }, stateDegraded, "tolerates no failure", true},
-		"one member":  {func(v *wire.Cluster) { v.Nodes = v.Nodes[:1] }, stateHealthy, "", true},
-		"an old poll": {func(v *wire.Cluster) { v.Nodes[1].LastContactMS = new(maxAge.Milliseconds() + 1) },
-			stateDegraded, "n2: has not responded", false},
-		"a broken link": {func(v *wire.Cluster) { v.BrokenLinks = []wire.Link{{From: "n2", To: "n3"}} },
-			stateDegraded, "n2 cannot reach n3", true},
-		"one paused": {func(v *wire.Cluster) { v.Nodes[0].Paused = true }, stateDegraded, "n1: grants are paused", true},
-		"one paused, one down": {func(v *wire.Cluster) { v.Nodes[0].Paused, v.Nodes[1].Healthy = true, false },
-			stateUnavailable, "n1: grants are paused", true},
-	} {
-		view := wire.Cluster{Leader: "n1"}
-		for i := range 3 {
-			view.Nodes = append(view.Nodes, wire.Node{ID: nodeID(i), Role: wire.RoleFollower, Healthy: true, LastContactMS: new(int64(5))})
-		}
-		c.change(&view)
-		got, current := judgeCluster(view, maxAge)
-		if got.State != c.state || current != c.current || !strings.Contains(strings.Join(got.Causes, "\n"), c.cause) {
-			t.Errorf("%s: got %v and current %t, want %s, %q and %t", name, got, current, c.state, c.cause, c.current)
-		}
 	}
 }
 

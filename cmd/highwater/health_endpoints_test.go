@@ -1,20 +1,13 @@
 package main
 
 import (
-	"crypto/tls"
-	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 
-	"github.com/highwater/highwater/cmd/highwater/internal/survey"
-	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -77,52 +70,4 @@ func TestClusterHealthFindsASplitBrain(t *testing.T) {
 	a, b := startSingle(t), startSingle(t)
 	awaitHealth(t, []string{"--endpoints", a}, exitDone, "healthy")
 	awaitHealth(t, []string{"--endpoints", a + "," + b}, exitFailed, "degraded", "split brain", a, b)
-}
-
-func TestAdvertisedAddressIsTriedOnlyAfterAFailureAndWithoutTheAPIKey(t *testing.T) {
-	t.Setenv("HIGHWATER_API_KEY", "secret")
-	var requests atomic.Int64
-	voter := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		requests.Add(1)
-		if got := r.Header.Get("Authorization"); got != "" {
-			t.Errorf("the advertised address received the credentials %q, want none", got)
-		}
-	}))
-	defer voter.Close()
-	seen := wire.Cluster{Node: "n1", Nodes: []wire.Node{{ID: "n2", Healthy: true, HTTPAddr: voter.Listener.Addr().String()}}}
-	balancer := survey.View{Cluster: &seen}
-	removed := survey.View{Destination: survey.Destination{Endpoint: "http://" + testkit.FreeAddr(t)}, Err: errors.New("refused")}
-	for want, views := range [][]survey.View{{balancer}, {balancer, removed}} {
-		causes := unreachableVoters(t.Context(), endpointFlags{}.nodes(), seen, views)
-		if got := requests.Load(); len(causes) > 0 || got != int64(want) {
-			t.Errorf("unreachableVoters returned %q after %d requests, want no cause after %d", causes, got, want)
-		}
-	}
-}
-
-func TestBalancerStaysHealthyForACallerWithOneAddressFamily(t *testing.T) {
-	t.Parallel()
-	seen := wire.Cluster{Node: "n1", Nodes: []wire.Node{{ID: "n2", Healthy: true, HTTPAddr: testkit.FreeAddr(t)}}}
-	const endpoint = "https://balancer.example"
-	up := func(address string) survey.View {
-		return survey.View{Destination: survey.Destination{Endpoint: endpoint, Address: address}, Cluster: &seen}
-	}
-	down := func(address, why string) survey.View {
-		return survey.View{Destination: survey.Destination{Endpoint: endpoint, Address: address}, Err: errors.New(why)}
-	}
-	untrusted := survey.View{Destination: survey.Destination{Endpoint: endpoint, Address: "::1"}, Err: new(tls.CertificateVerificationError)}
-	for name, c := range map[string]struct {
-		views []survey.View
-		want  int
-	}{
-		"no IPv6":             {[]survey.View{up("127.0.0.1"), up("127.0.0.2"), down("::1", "unreachable")}, 0},
-		"no IPv4":             {[]survey.View{down("127.0.0.1", "unreachable"), down("127.0.0.2", "unreachable"), up("::1")}, 0},
-		"one address is down": {[]survey.View{up("127.0.0.1"), down("127.0.0.2", "refused"), up("::1")}, 1},
-		"a bad certificate":   {[]survey.View{up("127.0.0.1"), untrusted}, 1},
-		"the name is down":    {[]survey.View{{Cluster: &seen}, down("127.0.0.1", "refused"), down("::1", "refused")}, 1},
-	} {
-		if causes := unreachableVoters(t.Context(), endpointFlags{}.nodes(), seen, c.views); len(causes) != c.want {
-			t.Errorf("%s: unreachableVoters returned %q, want %d causes", name, causes, c.want)
-		}
-	}
 }

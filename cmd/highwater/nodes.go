@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -13,7 +12,6 @@ import (
 	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
-	"github.com/highwater/highwater/internal/warnings"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -38,39 +36,7 @@ func (n *nodeList) Run(ctx context.Context, c *client.Client, out *streams) erro
 }
 
 func (f endpointFlags) membership(ctx context.Context, c *client.Client) (wire.Cluster, error) {
-	return bestView(ctx, c, f.nodes())
-}
-
-// bestView returns the best view that the endpoints have. While that is a joining node's, it asks again for a short
-// time, because a load balancer may choose another node.
-func bestView(ctx context.Context, c *client.Client, nodes survey.Endpoints) (wire.Cluster, error) {
-	seen, err := c.Cluster(ctx)
-	if err != nil || survey.Rank(seen) == survey.RankCurrent {
-		return seen, err
-	}
-	all := nodes.Destinations(ctx)
-	for end := time.Now().Add(retryFor); ctx.Err() == nil; time.Sleep(confirmInterval) {
-		for _, d := range all {
-			if survey.Rank(seen) == survey.RankCurrent {
-				break
-			}
-			bounded, cancel := context.WithTimeout(ctx, survey.Timeout)
-			if v := nodes.Ask(bounded, d); v.Cluster != nil && survey.Rank(*v.Cluster) > survey.Rank(seen) {
-				seen = *v.Cluster
-			}
-			cancel()
-		}
-		if rank := survey.Rank(seen); rank != survey.RankEmpty && rank != survey.RankJoining {
-			return seen, nil
-		}
-		if time.Now().After(end) {
-			break
-		}
-	}
-	return seen, cmp.Or[error](ctx.Err(), &lease.Error{
-		Code: lease.CodeNoLeader, Detail: "no endpoint knows the current members",
-		Procedure: "add a member to --endpoints, or wait until the node has joined",
-	})
+	return f.nodes().BestView(ctx, c)
 }
 
 // printNodes prints the table of members, and below it their own problems. It has a column of priorities if any is set.
@@ -104,7 +70,7 @@ func printNodes(w io.Writer, indent string, nodes []wire.Node) {
 	}
 	table.Flush()
 	for _, n := range nodes {
-		if own, _ := reasonsOf(n); own != "" {
+		if own, _ := survey.ReasonsOf(n); own != "" {
 			fmt.Fprintf(w, "%s%s: %s\n", indent, n.ID, own)
 		}
 		if n.HandoverWithheldUntil != "" {
@@ -115,18 +81,10 @@ func printNodes(w io.Writer, indent string, nodes []wire.Node) {
 	}
 }
 
-// reasonsOf returns a node's own problems, and its warning about the whole cluster.
-func reasonsOf(n wire.Node) (own, shared string) {
-	if n.OwnReason == "" && n.ClusterWarning == "" { // the endpoint may be v0.6.0 or older
-		return warnings.Split(n.Reason)
-	}
-	return n.OwnReason, n.ClusterWarning
-}
-
 // printClusterWarning prints the first warning about the whole cluster that a node has, and reports whether one had.
 func printClusterWarning(w io.Writer, nodes []wire.Node) bool {
 	for _, n := range nodes {
-		if _, shared := reasonsOf(n); shared != "" {
+		if _, shared := survey.ReasonsOf(n); shared != "" {
 			fmt.Fprintln(w, "warning:", shared)
 			return true
 		}

@@ -123,7 +123,7 @@ func strayEndpoints(ctx context.Context, views []survey.View) (warnings []string
 	defer cancel()
 	for _, v := range views {
 		responded := v.Err == nil || survey.IsRefusal(v.Err) || v.FailedOnCertificate()
-		if responded || inUnusableFamily(v, views) {
+		if responded || survey.InUnusableFamily(v, views) {
 			continue
 		}
 		if !slices.ContainsFunc(members, func(address string) bool { return v.LeadsTo(ctx, address) }) {

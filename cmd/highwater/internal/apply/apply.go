@@ -79,7 +79,7 @@ type Run struct {
 }
 
 // Prepare inspects the machines and plans a run. It changes nothing, so neither has a run that it refuses.
-func Prepare(ctx context.Context, request Request, health HealthCheck) (_ *Run, err error) {
+func Prepare(ctx context.Context, request Request) (_ *Run, err error) {
 	r := &Run{facts: facts{Request: request}, revision: strings.ToLower(rand.Text()[:16]), sessions: map[string]*session{}}
 	defer func() {
 		if err != nil {
@@ -95,7 +95,7 @@ func Prepare(ctx context.Context, request Request, health HealthCheck) (_ *Run, 
 	if r.dir, err = readDirectory(request); err != nil {
 		return nil, err
 	}
-	r.cluster = &cluster{nodes: r.dir.update.Nodes, access: r.dir.update.AccessDuring(), health: health}
+	r.cluster = &cluster{nodes: r.dir.update.Nodes, access: r.dir.update.AccessDuring()}
 	for _, part := range []func(context.Context) error{r.listMachines, r.connect, r.lock, r.inspect} {
 		if err := cmp.Or(part(ctx), ctx.Err()); err != nil {
 			return nil, err

@@ -16,16 +16,11 @@ import (
 
 const pollInterval = 250 * time.Millisecond
 
-// HealthCheck returns why the cluster cannot spare a node, as highwater health --cluster does. The error says why it
-// cannot tell.
-type HealthCheck func(context.Context, *client.Client, survey.Endpoints) (causes []string, _ error)
-
 // cluster asks the nodes' APIs. Its state is the result of the last survey.
 type cluster struct {
 	clusterState
 	nodes  []setup.Written
 	access setup.Access
-	health HealthCheck
 }
 
 func (c *cluster) survey(ctx context.Context) error {
@@ -127,9 +122,9 @@ func (c *cluster) checkHealth(ctx context.Context) error {
 		return err
 	}
 	defer api.Close()
-	causes, err := c.health(ctx, api, nodes)
-	if err == nil && len(causes) > 0 {
-		err = errors.New(strings.Join(causes, "; "))
+	found, err := nodes.CheckCluster(ctx, api)
+	if err == nil && found.State != survey.Healthy {
+		err = errors.New(strings.Join(append([]string{found.State}, found.Causes...), "; "))
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-package main
+package survey
 
 import (
 	"context"
@@ -11,16 +11,15 @@ import (
 	"sync"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
-	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 )
 
 // judgeUnreachable describes a cluster whose members could not be listed, because of err.
-func judgeUnreachable(views []survey.View, err error) clusterHealth {
-	if !slices.ContainsFunc(views, survey.View.FailedOnCertificate) {
-		return clusterHealth{State: stateUnavailable, Causes: []string{errtext.Explain(err)}}
+func judgeUnreachable(views []View, err error) Health {
+	if !slices.ContainsFunc(views, View.FailedOnCertificate) {
+		return Health{State: Unavailable, Causes: []string{errtext.Explain(err)}}
 	}
-	found := clusterHealth{State: stateUnavailable, tlsFailed: true}
+	found := Health{State: Unavailable, TLSFailed: true}
 	for _, v := range views {
 		if v.Err != nil {
 			found.degrade(fmt.Sprintf("%s: %s", v.Destination, v.Err))
@@ -30,8 +29,8 @@ func judgeUnreachable(views []survey.View, err error) clusterHealth {
 }
 
 // splitBrain returns a cause for each cluster, if the endpoints belong to several.
-func splitBrain(views []survey.View) (causes []string) {
-	if clusters := survey.ByCluster(views); len(clusters) > 1 {
+func splitBrain(views []View) (causes []string) {
+	if clusters := ByCluster(views); len(clusters) > 1 {
 		for _, id := range slices.Sorted(maps.Keys(clusters)) {
 			causes = append(causes, fmt.Sprintf("split brain: cluster %s is at %s", id, strings.Join(clusters[id], ", ")))
 		}
@@ -42,15 +41,15 @@ func splitBrain(views []survey.View) (causes []string) {
 // unreachableVoters returns a cause for each voter that is healthy to its peers, but whose API this caller cannot use.
 // A failed endpoint alone is no cause, because its machine may have been removed. Without one, no voter is tried, because
 // a load balancer may be the only way to them.
-func unreachableVoters(ctx context.Context, nodes survey.Endpoints, seen wire.Cluster, views []survey.View) []string {
-	failed := slices.DeleteFunc(slices.Clone(views), func(v survey.View) bool { return v.Err == nil || inUnusableFamily(v, views) })
+func unreachableVoters(ctx context.Context, nodes Endpoints, seen wire.Cluster, views []View) []string {
+	failed := slices.DeleteFunc(slices.Clone(views), func(v View) bool { return v.Err == nil || InUnusableFamily(v, views) })
 	if len(failed) == 0 {
 		return nil
 	}
 	causes := make([]string, len(seen.Nodes))
 	var tried sync.WaitGroup
 	for i, n := range seen.Nodes {
-		reached := slices.ContainsFunc(views, func(v survey.View) bool { return v.Cluster != nil && v.Cluster.Node == n.ID })
+		reached := slices.ContainsFunc(views, func(v View) bool { return v.Cluster != nil && v.Cluster.Node == n.ID })
 		if reached || !n.Healthy || n.Role == wire.RoleNonvoter {
 			continue
 		}
@@ -64,25 +63,25 @@ func unreachableVoters(ctx context.Context, nodes survey.Endpoints, seen wire.Cl
 	return slices.DeleteFunc(causes, func(cause string) bool { return cause == "" })
 }
 
-// inUnusableFamily reports whether a failed address belongs to a name that responds only in the other address family, as
+// InUnusableFamily reports whether a failed address belongs to a name that responds only in the other address family, as
 // a dual-stack load balancer does to a caller without IPv6.
-func inUnusableFamily(v survey.View, views []survey.View) bool {
+func InUnusableFamily(v View, views []View) bool {
 	responds := func(ipv6 bool) bool {
-		return slices.ContainsFunc(views, func(other survey.View) bool {
+		return slices.ContainsFunc(views, func(other View) bool {
 			return other.Err == nil && other.Endpoint == v.Endpoint && strings.Contains(other.Address, ":") == ipv6
 		})
 	}
 	ipv6 := strings.Contains(v.Address, ":")
-	return !v.FailedOnCertificate() && !survey.IsRefusal(v.Err) && !responds(ipv6) && responds(!ipv6)
+	return !v.FailedOnCertificate() && !IsRefusal(v.Err) && !responds(ipv6) && responds(!ipv6)
 }
 
 // tryVoter returns why the API at an advertised address is unusable, given at least one endpoint that failed.
-func tryVoter(ctx context.Context, nodes survey.Endpoints, address string, failed []survey.View) error {
-	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
+func tryVoter(ctx context.Context, nodes Endpoints, address string, failed []View) error {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	for _, v := range failed {
 		// The probe would miss a refused API key, and a certificate that lacks only the name that clients use.
-		if (v.FailedOnCertificate() || survey.IsRefusal(v.Err)) && v.LeadsTo(ctx, address) {
+		if (v.FailedOnCertificate() || IsRefusal(v.Err)) && v.LeadsTo(ctx, address) {
 			return v.Err
 		}
 	}
@@ -91,7 +90,7 @@ func tryVoter(ctx context.Context, nodes survey.Endpoints, address string, faile
 }
 
 // probe sends no API key, because the user did not choose the address. Package client would find one in the environment.
-func probe(ctx context.Context, nodes survey.Endpoints, u *url.URL) error {
+func probe(ctx context.Context, nodes Endpoints, u *url.URL) error {
 	config, err := nodes.Config()
 	if err != nil {
 		return err

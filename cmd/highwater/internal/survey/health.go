@@ -1,0 +1,144 @@
+package survey
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
+	"github.com/highwater/highwater/httpapi/wire"
+)
+
+// The states that health --cluster reports.
+const (
+	Healthy     = "healthy"
+	Degraded    = "degraded"
+	Unavailable = "unavailable"
+)
+
+// pollTimeout is how long the nodes get to poll each other again. They do so every second, and report a silent node
+// after three.
+const pollTimeout = 5 * time.Second
+
+const recheckInterval = 200 * time.Millisecond
+
+// Health is the result of health --cluster.
+type Health struct {
+	State  string   `json:"state"`
+	Causes []string `json:"causes"`
+	// Warnings are problems that do not change the state.
+	Warnings []string `json:"warnings,omitempty"`
+
+	// TLSFailed means that the cluster is unavailable to this caller, but may be healthy.
+	TLSFailed bool `json:"-"`
+	// Views are the endpoints' responses, if one of them could list the members.
+	Views []View `json:"-"`
+}
+
+// degrade adds causes, any of which rules out the state healthy.
+func (c *Health) degrade(causes ...string) {
+	c.Causes = append(c.Causes, causes...)
+	if len(causes) > 0 && c.State == Healthy {
+		c.State = Degraded
+	}
+}
+
+// CheckCluster finds out whether the cluster can spare a node. It returns an error only if it cannot judge the cluster, as
+// without an API key.
+func (e Endpoints) CheckCluster(ctx context.Context, c *client.Client) (Health, error) {
+	began := time.Now()
+	_, readErr := c.Floor(ctx) // a linearizable read succeeds only if a quorum commits
+	if IsRefusal(readErr) {
+		return Health{}, readErr
+	}
+	for {
+		// A node's view can show a member as healthy that stopped just before this command began.
+		age := time.Since(began)
+		seen, err := e.BestView(ctx, c)
+		switch {
+		case ctx.Err() != nil:
+			return Health{}, ctx.Err()
+		case IsRefusal(err):
+			return Health{}, err
+		case err != nil:
+			return judgeUnreachable(e.AskAll(ctx), err), nil
+		}
+		found, current := Judge(seen, age)
+		if readErr != nil {
+			found.State, found.Causes = Unavailable, append([]string{errtext.Explain(readErr)}, found.Causes...)
+		}
+		if readErr != nil || current || age > pollTimeout {
+			found.Views = e.AskAll(ctx)
+			found.degrade(splitBrain(found.Views)...)
+			found.degrade(unreachableVoters(ctx, e, seen, found.Views)...)
+			return found, ctx.Err()
+		}
+		select {
+		case <-time.After(recheckInterval):
+		case <-ctx.Done():
+			return Health{}, ctx.Err()
+		}
+	}
+}
+
+// Judge judges a cluster that has a quorum, by one node's view. A voter counts as healthy only if it responded to
+// a poll within maxAge. The result is current unless some voter has neither done that nor been found unhealthy.
+func Judge(seen wire.Cluster, maxAge time.Duration) (_ Health, current bool) {
+	voters := slices.DeleteFunc(slices.Clone(seen.Nodes), func(n wire.Node) bool { return n.Role == wire.RoleNonvoter })
+	causes, paused, granting, current := []string{}, false, 0, true
+	for _, n := range voters {
+		switch {
+		case !n.Healthy:
+			own, _ := ReasonsOf(n)
+			causes = append(causes, n.ID+": "+own)
+		case n.LastContactMS == nil || *n.LastContactMS > maxAge.Milliseconds():
+			causes, current = append(causes, n.ID+": has not responded since this check began"), false
+		case n.Paused:
+			causes = append(causes, n.ID+": grants are paused")
+		default:
+			granting++
+		}
+		paused = paused || n.Paused
+	}
+	for _, link := range seen.BrokenLinks {
+		causes = append(causes, link.From+" cannot reach "+link.To)
+	}
+	if len(causes) == 0 && len(seen.Nodes) > 1 && seen.Tolerance() == 0 {
+		causes = whyNoTolerance(seen)
+	}
+	found := Health{State: Healthy, Causes: []string{}, Warnings: restartWarnings(seen)}
+	if len(seen.Nodes) == 1 {
+		found.Warnings = append(found.Warnings, seen.Nodes[0].ID+" is the only member, so the cluster tolerates no failure")
+	}
+	if paused && granting <= len(voters)/2 {
+		found.State = Unavailable
+	}
+	found.degrade(causes...)
+	return found, current
+}
+
+// whyNoTolerance explains why a cluster whose voters are all healthy cannot spare one.
+func whyNoTolerance(seen wire.Cluster) []string {
+	if seen.Leader == "" {
+		return []string{seen.Node + ": knows no leader"}
+	}
+	causes := []string{"the cluster tolerates no failure, because it has fewer than three voters"}
+	for _, n := range seen.Nodes {
+		if n.Role == wire.RoleNonvoter {
+			causes = append(causes, n.ID+": is not a voter yet")
+		}
+	}
+	return causes
+}
+
+// restartWarnings returns the warnings of the nodes that ask not to be restarted. The API has only their text.
+func restartWarnings(seen wire.Cluster) (warnings []string) {
+	for _, n := range seen.Nodes {
+		if own, _ := ReasonsOf(n); strings.Contains(own, "do not restart") {
+			warnings = append(warnings, n.ID+": "+own)
+		}
+	}
+	return warnings
+}
