@@ -9,7 +9,10 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"text/tabwriter"
 	"time"
+
+	"github.com/alecthomas/kong"
 
 	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/cmd/highwater/internal/apply"
@@ -19,7 +22,8 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// applyCommand reads no flag from the environment, where a permission to do something dangerous would be forgotten.
+// applyCommand reads only how to connect from the environment, where a permission to do something dangerous would be
+// forgotten.
 type applyCommand struct {
 	printFlags
 	Nodes []string `arg:"" optional:"" name:"node" sep:"none" help:"ID=HOST or ID=HOST:PORT: add a node, or change its address."`
@@ -27,8 +31,8 @@ type applyCommand struct {
 
 	Yes    bool          `env:"-" help:"Do not ask before carrying out the plan."`
 	DryRun bool          `env:"-" help:"Only check, and print the plan."`
-	SSH    string        `name:"ssh" default:"ssh" env:"-" placeholder:"COMMAND" help:"How to connect. The node's host is appended, unless the command contains {id} or {host}. Default: ${default}."`
-	Sudo   bool          `env:"-" help:"Become root with sudo, which must not ask for a password."`
+	SSH    string        `name:"ssh" default:"ssh" placeholder:"COMMAND" help:"How to connect. The node's host is appended, unless the command contains {id} or {host}. Default: ${default}."`
+	Sudo   bool          `help:"Become root with sudo, which must not ask for a password."`
 	Wait   time.Duration `default:"1m" env:"-" help:"How long each step waits for a node to serve, or for the cluster to be healthy."`
 
 	Package           string `env:"-" placeholder:"FILE.deb" help:"Install this package, to upgrade or roll back, or on a new machine."`
@@ -68,7 +72,7 @@ func (c *applyCommand) request() (r apply.Request, err error) {
 		Dir: c.Dir, Renew: c.Renew, RotateCA: c.RotateCA, Package: c.Package,
 		Remove: c.Remove, Replace: c.Replace, Start: c.Start, Overwrite: c.Overwrite,
 		NewCluster: c.NewCluster, Restart: c.Restart, RaiseFeatureLevel: c.RaiseFeatureLevel, MaxRestarts: c.MaxRestarts,
-		Sudo: c.Sudo, Wait: c.Wait,
+		Sudo: c.Sudo, Wait: c.Wait, Terminal: hasTerminal(),
 	}
 	if r.Nodes, r.Names, err = parseNodes(c.Nodes, c.Name); err != nil {
 		return r, err
@@ -96,11 +100,34 @@ func (c *applyCommand) request() (r apply.Request, err error) {
 	return r, checkWait(c.Wait)
 }
 
-func (c *applyCommand) Run(ctx context.Context, out *streams) error {
+// hasTerminal reports whether ssh can ask questions, which it does even if its input is redirected.
+func hasTerminal() bool {
+	tty, err := os.Open("/dev/tty")
+	if err != nil {
+		return isTerminal(os.Stdin)
+	}
+	tty.Close()
+	return true
+}
+
+// serveSettings returns the variables of the flags of serve. No secret has a flag.
+func serveSettings(model *kong.Application) (names []string) {
+	for _, command := range model.Children {
+		if command.Name == "serve" {
+			for _, flag := range command.Flags {
+				names = append(names, flag.Envs...)
+			}
+		}
+	}
+	return names
+}
+
+func (c *applyCommand) Run(ctx context.Context, command *kong.Context, out *streams) error {
 	request, err := c.request()
 	if err != nil {
 		return err
 	}
+	request.PublicSettings = serveSettings(command.Model)
 	switch err := c.apply(ctx, out, request); {
 	case err == nil, errors.As(err, new(exitStatus)):
 		return err
@@ -115,7 +142,7 @@ func (c *applyCommand) Run(ctx context.Context, out *streams) error {
 }
 
 func (c *applyCommand) apply(ctx context.Context, out *streams, request apply.Request) error {
-	run, err := apply.Prepare(ctx, request)
+	run, err := apply.Prepare(ctx, request, func(text string) { out.note("%s", text) })
 	if err != nil {
 		return err
 	}
@@ -136,7 +163,7 @@ func (c *applyCommand) apply(ctx context.Context, out *streams, request apply.Re
 	case asks && !agrees(ctx, out.Err, "Continue?"):
 		return errors.New("nothing was changed")
 	}
-	err = run.Execute(ctx, func(text string) { out.note("%s", text) })
+	err = run.Execute(ctx)
 	if run.DirectoryChanged {
 		out.note("Store %s again, because it has changed.", shellPath(c.Dir))
 	}
@@ -159,8 +186,19 @@ func printApplyPlan(out *streams, r apply.Result) error {
 		out.note("warning: %s", warning)
 	}
 	return out.print(nil, func(w io.Writer) {
+		if len(r.Plan) > 0 {
+			table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+			for _, n := range r.Nodes {
+				fmt.Fprintf(table, "%s\t%s\t%s\n", n.ID, n.Host, n.Versions())
+			}
+			fmt.Fprintln(table)
+			table.Flush()
+		}
 		for _, step := range r.Plan {
 			fmt.Fprintln(w, step.Text)
+			for _, detail := range step.Details {
+				fmt.Fprintln(w, "   ", detail)
+			}
 		}
 		for _, text := range r.NotDone {
 			fmt.Fprintln(w, "NOT DONE:", text)

@@ -29,7 +29,8 @@ const (
 	exitBusy         = 75 // another apply is in progress
 )
 
-// cli declares all commands. Every flag can also be set in the environment, as HIGHWATER_ and its name in upper case.
+// cli declares all commands. A flag can also be set in the environment, as HIGHWATER_ and its name in upper case, unless
+// it has the tag env:"-". Of the flags of apply, only --ssh, --sudo and --json can.
 type cli struct {
 	Serve serve `cmd:"" help:"Run one node of a cluster."`
 	Dev   dev   `cmd:"" help:"Run a development cluster in one process."`
@@ -72,7 +73,8 @@ type cli struct {
 	Key  key  `cmd:"" group:"security" help:"Generate API keys."`
 	Cert cert `cmd:"" group:"security" help:"Generate a CA and TLS certificates."`
 
-	HasData hasData `cmd:"" hidden:"" help:"Print whether a data directory may hold a member's state."`
+	HasData       hasData       `cmd:"" hidden:"" help:"Print whether a data directory may hold a member's state."`
+	CheckSettings checkSettings `cmd:"" hidden:"" help:"Print the result of serve --check for this environment, as JSON."`
 
 	Completion  completion       `cmd:"" help:"Print a shell completion script."`
 	Version     version          `cmd:"" help:"Print the version."`

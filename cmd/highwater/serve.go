@@ -18,11 +18,8 @@ type serve struct {
 
 // Run serves until ctx is cancelled or the node fails. It returns nil only in the first case.
 func (s *serve) Run(ctx context.Context, out *streams) error {
-	if s.NodeID == "" {
-		return lease.BadRequest("--node-id", "must not be empty")
-	}
-	if s.DataDir == "" {
-		return lease.BadRequest("--data-dir", "must not be empty")
+	if err := s.checkRequired(); err != nil {
+		return err
 	}
 	if s.Check {
 		return s.check(out)
@@ -40,6 +37,16 @@ func (s *serve) Run(ctx context.Context, out *streams) error {
 		return exitStatus(exitCode(err))
 	}
 	return err
+}
+
+func (s *serve) checkRequired() error {
+	if s.NodeID == "" {
+		return lease.BadRequest("--node-id", "must not be empty")
+	}
+	if s.DataDir == "" {
+		return lease.BadRequest("--data-dir", "must not be empty")
+	}
+	return nil
 }
 
 func (s *serve) check(out *streams) error {

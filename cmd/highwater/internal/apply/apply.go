@@ -4,10 +4,12 @@
 //
 //   - [Prepare] gathers the facts: from the directory, from the nodes' APIs, and from each machine, over one ssh session
 //     that holds the machine's lock and runs the scripts in the directory remote.
-//   - decide, a pure function, turns the facts into a plan or a refusal.
+//   - decide, a pure function, turns the facts into a refusal, or a plan: one ordered list of steps.
 //   - [Run.Execute] carries the plan out. Nothing is written before that.
 //
 // A run keeps no state of its progress. After an interruption, the next one finds what is left to do.
+//
+// The machines and the APIs are behind the interfaces connection and nodeAPI. The tests replace both with a simulation.
 package apply
 
 import (
@@ -51,11 +53,17 @@ type Request struct {
 	SSH  SSH
 	Sudo bool
 	Wait time.Duration // for each step
+
+	// Terminal means that ssh can ask the user questions, which only one process can do at a time.
+	Terminal bool
+	// PublicSettings are the variables whose values a plan may show.
+	PublicSettings []string
 }
 
 // Result describes a run, and is the JSON output of highwater apply. It contains no secret.
 type Result struct {
-	Plan []Step `json:"plan"`
+	Nodes []Node `json:"nodes"`
+	Plan  []Step `json:"plan"`
 	// NotDone is what keeps the machines from matching the directory, or the cluster from being healthy.
 	NotDone  []string `json:"not_done"`
 	Warnings []string `json:"warnings"`
@@ -65,44 +73,65 @@ type Result struct {
 	DirectoryChanged bool `json:"directory_changed"`
 }
 
-// Run is a plan, and the sessions that hold the machines' locks until Close.
+// Run is a plan, and the connections that hold the machines' locks until Close.
 type Run struct {
 	Result
 
-	facts    facts
-	plan     plan
-	revision string
-	dir      *directory
-	cluster  *cluster
-	sessions map[string]*session // by node ID
-	progress func(string)
+	facts       facts
+	plan        plan
+	revision    string
+	dir         *directory
+	cluster     *cluster
+	dial        dialer
+	connections map[string]connection // by node ID
+	locked      []*machine            // those of facts.machines that the plan could use
+	progress    func(string)
 }
 
-// Prepare inspects the machines and plans a run. It changes nothing, so neither has a run that it refuses.
-func Prepare(ctx context.Context, request Request) (_ *Run, err error) {
-	r := &Run{facts: facts{Request: request}, revision: strings.ToLower(rand.Text()[:16]), sessions: map[string]*session{}}
+// dialer connects to a node's machine.
+type dialer func(ctx context.Context, id, host string) (connection, error)
+
+// Prepare inspects the machines and plans a run. It changes nothing, so neither has a run that it refuses. It and
+// [Run.Execute] report what they are doing to progress.
+func Prepare(ctx context.Context, request Request, progress func(string)) (*Run, error) {
+	dial := func(ctx context.Context, id, host string) (connection, error) {
+		return connect(ctx, request.SSH.command(id, host, request.Sudo))
+	}
+	return prepare(ctx, request, dial, httpAPI{}, progress)
+}
+
+func prepare(ctx context.Context, request Request, dial dialer, api nodeAPI, progress func(string)) (_ *Run, err error) {
+	r := &Run{facts: facts{Request: request}, revision: strings.ToLower(rand.Text()[:16]), dial: dial}
+	var reporting sync.Mutex
+	r.progress = func(text string) {
+		reporting.Lock()
+		defer reporting.Unlock()
+		progress(text)
+	}
 	defer func() {
 		if err != nil {
 			r.Close()
 		}
 	}()
-	var deb []byte
+	var offered *deb
 	if request.Package != "" {
-		if deb, err = os.ReadFile(request.Package); err != nil {
+		content, err := os.ReadFile(request.Package)
+		if err != nil {
 			return nil, fmt.Errorf("--package: %w", err)
 		}
+		offered = parseDeb(content)
 	}
 	if r.dir, err = readDirectory(request); err != nil {
 		return nil, err
 	}
-	r.cluster = &cluster{nodes: r.dir.update.Nodes, access: r.dir.update.AccessDuring()}
+	r.cluster = &cluster{api: api, nodes: r.dir.update.Nodes, access: r.dir.update.AccessDuring()}
 	for _, part := range []func(context.Context) error{r.listMachines, r.connect, r.lock, r.inspect} {
 		if err := cmp.Or(part(ctx), ctx.Err()); err != nil {
 			return nil, err
 		}
 	}
 	if refusals(&r.facts) == nil {
-		r.onEach(usable(r.facts.machines), func(m *machine, s *session) error { return check(ctx, s, m, deb) })
+		r.onEach(usable(r.facts.machines), func(m *machine, c connection) error { return check(ctx, c, m, offered, r.progress) })
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -110,7 +139,8 @@ func Prepare(ctx context.Context, request Request) (_ *Run, err error) {
 	if r.plan = decide(&r.facts); r.plan.refusals != nil {
 		return nil, errors.New("refused, and nothing was changed:\n  " + strings.Join(r.plan.refusals, "\n  "))
 	}
-	r.Plan, r.NotDone = r.plan.steps(&r.facts, r.dir.update.Changes), slices.Clone(r.plan.undone)
+	r.locked = usable(r.facts.machines)
+	r.Nodes, r.Plan, r.NotDone = r.plan.nodes(&r.facts), r.plan.lines(&r.facts), slices.Clone(r.plan.undone)
 	r.Warnings = slices.Concat(r.dir.update.Warnings, r.plan.notes)
 	return r, nil
 }
@@ -118,8 +148,8 @@ func Prepare(ctx context.Context, request Request) (_ *Run, err error) {
 // Close releases the machines' locks.
 func (r *Run) Close() {
 	var closing sync.WaitGroup
-	for _, s := range r.sessions {
-		closing.Go(s.close)
+	for _, c := range r.connections {
+		closing.Go(c.close)
 	}
 	closing.Wait()
 }
@@ -132,10 +162,10 @@ func (r *Run) listMachines(ctx context.Context) error {
 	if len(r.cluster.access.APIKeys) == 0 {
 		r.cluster.access.APIKeys = []string{""} // the client reads HIGHWATER_API_KEY_FILE
 	}
-	if err := r.dir.checkDropped(ctx, r.cluster.access, f.Remove); err != nil {
+	if err := r.dir.checkDropped(ctx, r.cluster, f.Remove); err != nil {
 		return err
 	}
-	f.record, f.cas, f.now = r.dir.record, u.Before.CAs, time.Now()
+	f.record, f.changes, f.cas, f.now = r.dir.record, u.Changes, u.Before.CAs, time.Now()
 	if chain, err := certs.Read(r.cluster.access.TLS.Cert); err == nil {
 		f.clientCert = chain[0]
 	}
@@ -166,68 +196,9 @@ func (r *Run) listMachines(ctx context.Context) error {
 
 func (r *Run) allMachines() []*machine { return slices.Concat(r.facts.machines, r.facts.leaving) }
 
-// onEach works on machines concurrently. An error makes only that machine unusable.
-func (r *Run) onEach(machines []*machine, work func(*machine, *session) error) {
-	var working sync.WaitGroup
-	for _, m := range machines {
-		s := r.sessions[m.id]
-		working.Go(func() {
-			if err := work(m, s); err != nil {
-				m.failure = err.Error()
-			}
-		})
-	}
-	working.Wait()
-}
-
-func (r *Run) connect(ctx context.Context) error {
-	var mu sync.Mutex
-	connected := map[string]*session{}
-	// Through a jump host, sshd drops connections once ten wait to authenticate.
-	waiting := make(chan struct{}, 8)
-	r.onEach(r.allMachines(), func(m *machine, _ *session) error {
-		waiting <- struct{}{}
-		s, err := connect(ctx, r.facts.SSH.command(m.id, m.host, r.facts.Sudo))
-		<-waiting
-		if err == nil {
-			mu.Lock()
-			connected[m.id] = s
-			mu.Unlock()
-		}
-		return err
-	})
-	r.sessions = connected
-	return nil
-}
-
-// lock takes the locks in order, so that one of two simultaneous runs gets all.
-func (r *Run) lock(ctx context.Context) error {
-	host, _ := os.Hostname()
-	operator := strings.Join(strings.Fields(cmp.Or(os.Getenv("USER"), "someone")+"@"+host), "_")
-	machines := usable(r.allMachines())
-	slices.SortFunc(machines, func(a, b *machine) int { return cmp.Compare(a.id, b.id) })
-	for _, m := range machines {
-		output, err := r.sessions[m.id].run(ctx, step{script: "lock", args: []string{operator + " " + r.revision + " " + m.id}})
-		failed, _ := errors.AsType[*stepError](err)
-		holder := strings.Fields(output)
-		switch {
-		case err == nil:
-		case failed == nil || failed.code != 75:
-			m.failure = err.Error()
-		case len(holder) != 3:
-			return fmt.Errorf("%w on %s", ErrBusy, m.id)
-		case holder[1] == r.revision:
-			return fmt.Errorf("ssh leads to the same machine for %s and %s, so nothing was changed", holder[2], m.id)
-		default:
-			return fmt.Errorf("%w on %s, started by %s", ErrBusy, m.id, holder[0])
-		}
-	}
-	return nil
-}
-
 func (r *Run) inspect(ctx context.Context) error {
 	f, c := &r.facts, r.cluster
-	r.onEach(usable(r.allMachines()), func(m *machine, s *session) error { return inspect(ctx, s, m) })
+	r.onEach(usable(r.allMachines()), func(m *machine, over connection) error { return inspect(ctx, over, m) })
 	// After an interrupted rotation, only the machines may still have the join key that they accept.
 	for _, m := range usable(f.machines) {
 		if key := settingsOf(m.have)["HIGHWATER_API_KEY"]; key != "" && f.record.knows(m.record) && !slices.Contains(c.access.APIKeys, key) {
@@ -238,6 +209,9 @@ func (r *Run) inspect(ctx context.Context) error {
 		f.cluster = c.clusterState
 		return (c.hasLeader() || !c.exists()) && !slices.ContainsFunc(f.machines, f.runsElsewhere)
 	})
+	for _, m := range usable(f.machines) {
+		m.hasData = m.hasData || f.hasDataElsewhere(m)
+	}
 	f.setAsideReimaged()
 	return err
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
@@ -19,6 +18,7 @@ const pollInterval = 250 * time.Millisecond
 // cluster asks the nodes' APIs. Its state is the result of the last survey.
 type cluster struct {
 	clusterState
+	api    nodeAPI
 	nodes  []setup.Written
 	access setup.Access
 }
@@ -28,7 +28,7 @@ func (c *cluster) survey(ctx context.Context) error {
 	for _, n := range c.nodes {
 		urls = append(urls, n.URL())
 	}
-	responses, err := setup.AskNodes(ctx, c.access, urls)
+	responses, err := c.api.ask(ctx, c.access, urls)
 	if err != nil {
 		return err
 	}
@@ -77,9 +77,9 @@ func (c *cluster) whyNotServing(id string) string {
 	return "it is not a healthy voter"
 }
 
-// connect returns a client with the directory's newest API key. It tries the nodes that serve first, so that no request
-// waits for a lost machine. With strangers, it also has the members that are not in the directory.
-func (c *cluster) connect(strangers bool) (*client.Client, survey.Endpoints, error) {
+// urls returns those of the nodes that serve first, so that no request waits for a lost machine. With strangers, it adds
+// the members that are not in the directory.
+func (c *cluster) urls(strangers bool) []string {
 	var serving, others []string
 	for _, n := range c.nodes {
 		if c.serves(n.ID) {
@@ -93,14 +93,7 @@ func (c *cluster) connect(strangers bool) (*client.Client, survey.Endpoints, err
 			others = append(others, url)
 		}
 	}
-	tls, err := c.access.LoadTLS()
-	if err != nil {
-		return nil, survey.Endpoints{}, err
-	}
-	config := client.Config{Endpoints: append(serving, others...), APIKey: c.access.APIKeys[0], TLS: tls, RetryFor: 2 * time.Second}
-	nodes := survey.Endpoints{URLs: config.Endpoints, Config: func() (client.Config, error) { return config, nil }}
-	api, err := client.New(config)
-	return api, nodes, err
+	return append(serving, others...)
 }
 
 // awaitHealthy returns why the cluster still cannot spare a node after that time.
@@ -117,12 +110,7 @@ func (c *cluster) awaitHealthy(ctx context.Context, limit time.Duration) error {
 }
 
 func (c *cluster) checkHealth(ctx context.Context) error {
-	api, nodes, err := c.connect(true)
-	if err != nil {
-		return err
-	}
-	defer api.Close()
-	found, err := nodes.CheckCluster(ctx, api)
+	found, err := c.api.health(ctx, c.access, c.urls(true))
 	if err == nil && found.State != survey.Healthy {
 		err = errors.New(strings.Join(append([]string{found.State}, found.Causes...), "; "))
 	}
@@ -130,8 +118,9 @@ func (c *cluster) checkHealth(ctx context.Context) error {
 }
 
 // remove succeeds if the node is no member afterwards. It retries, because the cluster may still be settling from the
-// previous change, and because a leader that removes itself may not report its success.
-func (c *cluster) remove(ctx context.Context, id string) error {
+// previous change, and because a leader that removes itself may not report its success. Before each attempt, it
+// calls permitted, and returns any error of that.
+func (c *cluster) remove(ctx context.Context, id string, permitted func() error) error {
 	const attempts, pause = 4, 2 * time.Second
 	gone := func() bool { return c.hasLeader() && !c.isMember(id) }
 	var failure error
@@ -142,14 +131,12 @@ func (c *cluster) remove(ctx context.Context, id string) error {
 		if attempt == attempts {
 			return failure
 		}
-		api, _, err := c.connect(false)
-		if err != nil {
+		if err := permitted(); err != nil {
 			return err
 		}
-		if failure = api.RemoveNode(ctx, id); failure == nil {
+		if failure = c.api.remove(ctx, c.access, c.urls(false), id); failure == nil {
 			failure = errors.New("it is still listed as a member")
 		}
-		api.Close()
 	}
 }
 

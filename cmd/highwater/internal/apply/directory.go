@@ -103,11 +103,11 @@ func (d *directory) readRecord() (err error) {
 }
 
 // checkDropped fails if the addresses that the member lists lose could let a second cluster form.
-func (d *directory) checkDropped(ctx context.Context, access setup.Access, removed []string) error {
+func (d *directory) checkDropped(ctx context.Context, c *cluster, removed []string) error {
 	if len(d.update.Dropped) == 0 {
 		return nil
 	}
-	views, err := setup.AskNodes(ctx, access, access.Endpoints)
+	views, err := c.api.ask(ctx, c.access, c.access.Endpoints)
 	if err != nil {
 		return err
 	}
@@ -157,7 +157,8 @@ func (d *directory) commit() error {
 	return d.update.Apply()
 }
 
-// addRevision must precede saveRecord, and that the first machine's record of the revision.
+// addRevision notes a run. The caller must save the record before it gives any machine that revision. Otherwise, after
+// an interruption, the machine would be ahead of the directory, which the next run would refuse as outdated.
 func (d *directory) addRevision(revision string) {
 	if !slices.Contains(d.record.Revisions, revision) {
 		d.record.Revisions = append(d.record.Revisions, revision)

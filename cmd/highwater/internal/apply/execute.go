@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -14,23 +13,86 @@ import (
 
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
-	"github.com/highwater/highwater/httpapi/auth"
+	"github.com/highwater/highwater/internal/hint"
 )
 
-// reloadTime is enough for a node to load the auth file and the certificates that it has just been given.
-const reloadTime = 1500 * time.Millisecond
+const (
+	// reloadTime is enough for a node to load the auth file and the certificates that it has just been given.
+	reloadTime = 1500 * time.Millisecond
+	// dpkgPatience is how long an installation waits for dpkg's lock, which unattended-upgrades can hold for minutes.
+	dpkgPatience = 5 * time.Minute
+)
 
-// Execute carries out the plan, and reports each step to progress. What fails on a machine is added to NotDone.
-// An error means that the directory could not be written, or that ctx has ended.
-func (r *Run) Execute(ctx context.Context, progress func(string)) error {
-	var mu sync.Mutex
-	r.progress = func(text string) {
-		mu.Lock()
-		defer mu.Unlock()
-		progress(text)
-	}
+// Execute carries out the plan. What fails on a machine is added to NotDone. An error means that the directory could
+// not be written, or that ctx has ended.
+func (r *Run) Execute(ctx context.Context) error {
 	defer func() { r.DirectoryChanged = r.dir.changed }()
-	if len(r.Plan)+len(r.plan.copies) > 0 {
+	err := r.takeSteps(ctx)
+	if !r.Applied {
+		return err
+	}
+	if err == nil && len(r.NotDone) == 0 {
+		err = r.verify(ctx)
+	}
+	if err != nil {
+		r.NotDone = append(r.NotDone, errtext.Explain(err))
+	}
+	return cmp.Or(ctx.Err(), r.recordOutcome(ctx))
+}
+
+// takeSteps stops at the first failure, except that of a copy.
+func (r *Run) takeSteps(ctx context.Context) error {
+	for pending := slices.Clone(r.plan.steps); len(pending) > 0; {
+		if pending[0].action == actRestart { // leadership can move, and only restarts remain
+			if err := r.cluster.survey(ctx); err != nil {
+				return err
+			}
+			slices.SortStableFunc(pending, r.cluster.byRestartOrder)
+		}
+		first, count := pending[0], 1
+		if first.action == actCopy || first.action == actStart {
+			count = len(r.plan.with(first.action))
+		}
+		err := r.take(ctx, pending[:count])
+		pending = pending[count:]
+		if err != nil && first.action == actRestart && len(pending) > 0 {
+			err = fmt.Errorf("%w. Not restarted: %s", err, strings.Join(idsOf(machinesOf(pending)), ", "))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// take carries out steps with one action at once. It skips a machine whose copy has failed.
+func (r *Run) take(ctx context.Context, steps []step) error {
+	switch s := steps[0]; {
+	case s.action == actUpdate:
+		return r.updateDirectory(ctx)
+	case s.action == actCopy:
+		r.copyFiles(ctx, steps)
+		return nil
+	case s.action == actStart || s.action == actJoin:
+		return r.start(ctx, machinesOf(steps))
+	case s.failure != "" && !slices.Contains(r.facts.leaving, s.machine):
+		return nil
+	case s.action == actEnable:
+		return r.enable(ctx, s.machine)
+	case s.action == actRestart:
+		return r.restart(ctx, s.machine)
+	default:
+		return r.remove(ctx, s)
+	}
+}
+
+func (r *Run) updateDirectory(ctx context.Context) error {
+	// The user may have taken long to confirm. While any lock remains, that machine must still lose a revoked API key.
+	if len(r.locked) > 0 && r.countLocks(ctx) == 0 {
+		lost := errors.New("this run has lost its connections to the machines, so nothing was changed")
+		return cmp.Or(ctx.Err(), hint.With(lost, "run the same command again"))
+	}
+	if len(r.Plan)+len(r.plan.with(actCopy)) > 0 {
 		r.dir.addRevision(r.revision)
 	}
 	r.dir.record.Formed = r.facts.hasFormed()
@@ -43,16 +105,7 @@ func (r *Run) Execute(ctx context.Context, progress func(string)) error {
 	for _, warning := range r.dir.update.Warnings[warned:] {
 		r.warn("%s", warning)
 	}
-
-	r.copyFiles(ctx)
-	err := r.changeNodes(ctx)
-	if err == nil && len(r.NotDone) == 0 {
-		err = r.verify(ctx)
-	}
-	if err != nil {
-		r.NotDone = append(r.NotDone, errtext.Explain(err))
-	}
-	return cmp.Or(ctx.Err(), r.recordOutcome(ctx))
+	return nil
 }
 
 func (r *Run) warn(format string, args ...any) {
@@ -69,7 +122,7 @@ func (r *Run) noteCluster() {
 
 // service runs an action of remote/service.sh.
 func (r *Run) service(ctx context.Context, m *machine, action string) error {
-	_, err := r.sessions[m.id].run(ctx, step{script: "service", args: []string{action}})
+	_, err := r.connections[m.id].run(ctx, call{script: "service", args: []string{action}})
 	return err
 }
 
@@ -79,14 +132,27 @@ func (r *Run) install(ctx context.Context, m *machine) error {
 		return nil
 	}
 	r.progress("installing the package on " + m.id)
-	_, err := r.sessions[m.id].run(ctx, step{script: "service", args: []string{"install"}, timeout: packageTimeout})
-	m.check.installs = err != nil
-	return err
+	for end, told := time.Now().Add(dpkgPatience), false; ; told = true {
+		_, err := r.connections[m.id].run(ctx, call{script: "service", args: []string{"install"}, timeout: packageTimeout})
+		if failed, _ := errors.AsType[*scriptError](err); failed == nil || failed.code != exitLocked || time.Now().After(end) {
+			m.check.installs = err != nil
+			return err
+		}
+		if !told {
+			r.progress(fmt.Sprintf("another program holds dpkg's lock on %s; waiting for up to %.0f minutes", m.id, dpkgPatience.Minutes()))
+		}
+		if err := sleep(ctx, 2*time.Second); err != nil {
+			return err
+		}
+		if err := r.checkLocks(ctx); err != nil {
+			return err
+		}
+	}
 }
 
 // lastLog returns the end of a sentence about a failed node.
 func (r *Run) lastLog(ctx context.Context, m *machine) string {
-	output, _ := r.sessions[m.id].run(ctx, step{script: "service", args: []string{"log"}}) // the failure matters more
+	output, _ := r.connections[m.id].run(ctx, call{script: "service", args: []string{"log"}}) // the failure matters more
 	return "Its log ends with: " + cmp.Or(oneLine(output), "nothing")
 }
 
@@ -108,7 +174,7 @@ func (r *Run) put(ctx context.Context, m *machine, files setup.Files, isNew bool
 	}
 	content := setup.Files{".during": encodeRecord(during), ".after": encodeRecord(after)}
 	maps.Copy(content, files)
-	if _, err := r.sessions[m.id].run(ctx, step{script: "copy", args: unchanged, input: archive(content)}); err != nil {
+	if _, err := r.connections[m.id].run(ctx, call{script: "copy", args: unchanged, input: archive(content)}); err != nil {
 		return err
 	}
 	m.have, m.record = have, &after
@@ -117,14 +183,14 @@ func (r *Run) put(ctx context.Context, m *machine, files setup.Files, isNew bool
 }
 
 // copyFiles serves every machine at once, and continues after a failure: the others must still lose a revoked API key.
-func (r *Run) copyFiles(ctx context.Context) {
+func (r *Run) copyFiles(ctx context.Context, copies []step) {
 	var copying sync.WaitGroup
-	reloads, failures := false, make([]error, len(r.plan.copies))
-	for i, c := range r.plan.copies {
+	reloads, failures := false, make([]error, len(copies))
+	for i, c := range copies {
 		reloads = reloads || c.running != nil && len(c.names) > 0
 		copying.Go(func() {
 			var err error
-			if !c.installed && r.plan.starts(c.machine) { // the package creates the files' owner
+			if !c.installed && r.plan.has(c.id, actStart, actJoin) { // the package creates the files' owner
 				err = r.install(ctx, c.machine)
 			}
 			if err == nil {
@@ -137,7 +203,7 @@ func (r *Run) copyFiles(ctx context.Context) {
 		})
 	}
 	copying.Wait()
-	for i, c := range r.plan.copies {
+	for i, c := range copies {
 		if failures[i] != nil {
 			c.failure = failures[i].Error()
 			r.NotDone = append(r.NotDone, fmt.Sprintf("the copy to %s failed, so it may keep its old API keys and settings: %s", c.id, c.failure))
@@ -148,137 +214,9 @@ func (r *Run) copyFiles(ctx context.Context) {
 	}
 }
 
-// changeNodes stops at the first failure.
-func (r *Run) changeNodes(ctx context.Context) error {
-	if r.plan.forms && len(usable(r.plan.together)) < len(r.plan.together) {
-		return errors.New("no node was started, because a new cluster needs every machine")
-	}
-	for _, m := range usable(r.plan.enables) {
-		r.progress("enabling " + m.id)
-		if err := r.service(ctx, m, "enable"); err != nil {
-			return fmt.Errorf("%s was not enabled: %w", m.id, err)
-		}
-	}
-	if err := r.remove(ctx, r.plan.evictions); err != nil {
-		return err
-	}
-	if err := r.start(ctx, usable(r.plan.together)...); err != nil {
-		return err
-	}
-	for _, m := range usable(r.plan.joiners) {
-		if err := r.start(ctx, m); err != nil {
-			return err
-		}
-	}
-	if err := r.remove(ctx, r.plan.removals); err != nil {
-		return err
-	}
-	return r.restartAll(ctx)
-}
-
-// start waits until the nodes vote, which a healthy cluster does not imply.
-func (r *Run) start(ctx context.Context, group ...*machine) error {
-	if len(group) == 0 {
-		return nil
-	}
-	for _, m := range group {
-		if err := r.install(ctx, m); err != nil {
-			return fmt.Errorf("%s was not started: %w", m.id, err)
-		}
-	}
-	for _, m := range group {
-		r.progress("starting " + m.id)
-		var err error
-		if !m.isStopped() { // an earlier attempt to form the cluster has started it with other settings
-			err = r.service(ctx, m, "stop")
-		}
-		if err == nil {
-			err = r.service(ctx, m, "start")
-		}
-		if err != nil {
-			return fmt.Errorf("%s was not started: %w", m.id, err)
-		}
-	}
-	lags := func(m *machine) bool { return !r.cluster.votes(m.id) }
-	if done, err := r.cluster.await(ctx, r.facts.Wait, func() bool { return !slices.ContainsFunc(group, lags) }); done || err != nil {
-		return err
-	}
-	group = slices.DeleteFunc(slices.Clone(group), func(m *machine) bool { return !lags(m) })
-	silent := slices.IndexFunc(group, func(m *machine) bool { return r.cluster.failures[m.id] != "" })
-	m := group[max(silent, 0)] // the others may only be waiting for it
-	return fmt.Errorf("%s was started, but does not serve: %s. %s", m.id, r.cluster.whyNotServing(m.id), r.lastLog(ctx, m))
-}
-
-func (r *Run) remove(ctx context.Context, removals []removal) error {
-	for _, m := range removals {
-		if m.replaced && m.failure != "" {
-			continue
-		}
-		r.progress("removing " + m.id)
-		if err := r.removeOne(ctx, m); err != nil {
-			return fmt.Errorf("%s was not removed: %s", m.id, errtext.Explain(err))
-		}
-	}
-	return nil
-}
-
-func (r *Run) removeOne(ctx context.Context, m removal) error {
-	ours := !m.replaced && m.failure == ""
-	if ours && m.enabled { // first, because a removed node joins again at its next start
-		if err := r.service(ctx, m.machine, "disable"); err != nil {
-			return err
-		}
-	}
-	if err := r.cluster.remove(ctx, m.id); err != nil {
-		if ours && m.enabled && r.cluster.isMember(m.id) { // a member must survive a reboot
-			err = errors.Join(err, r.service(ctx, m.machine, "enable"))
-		}
-		return err
-	}
-	switch {
-	case m.replaced:
-	case !ours:
-		r.warn("the machine of %s cannot be used: %s. If it ever boots, the node joins again with its old API keys, "+
-			"unless you rotate the join key", m.id, m.failure)
-	case m.installed && (m.hasData || !m.isBlank() || !m.isStopped()):
-		if err := r.service(ctx, m.machine, "stop"); err != nil {
-			return err
-		}
-		r.warn("the machine of %s still has its data, the join key and a valid certificate", m.id)
-	}
-	return nil
-}
-
-// verify waits until every node votes and has loaded the directory's API keys, and the cluster can spare one.
-func (r *Run) verify(ctx context.Context) error {
-	keys, err := auth.Open(filepath.Join(r.dir.path, r.facts.machines[0].id, authFile))
-	if err != nil {
-		return err
-	}
-	var problems []string
-	done, err := r.cluster.await(ctx, r.facts.Wait, func() bool {
-		problems = nil
-		for _, m := range r.facts.machines {
-			if !r.cluster.votes(m.id) {
-				problems = append(problems, m.id+" does not serve: "+r.cluster.whyNotServing(m.id))
-			} else if digest := r.cluster.views[m.id].KeysDigest; digest != keys.Digest() && digest != "" { // as before v0.10.0
-				problems = append(problems, m.id+" has not loaded the directory's API keys")
-			}
-		}
-		return problems == nil
-	})
-	if !done {
-		return cmp.Or(err, errors.New(strings.Join(problems, "; ")))
-	}
-	if err := r.cluster.awaitHealthy(ctx, r.facts.Wait); err != nil {
-		return fmt.Errorf("the cluster is not healthy: %s", errtext.Explain(err))
-	}
-	return nil
-}
-
 // recordOutcome notes that the cluster exists, and which nodes have served, so that no later run takes them for new.
 func (r *Run) recordOutcome(ctx context.Context) error {
-	served := slices.DeleteFunc(usable(r.plan.machines), func(m *machine) bool {
+	served := slices.DeleteFunc(usable(r.facts.machines), func(m *machine) bool {
 		return m.record == nil || !m.record.New || !r.cluster.serves(m.id)
 	})
 	if len(served) > 0 {
@@ -288,7 +226,7 @@ func (r *Run) recordOutcome(ctx context.Context) error {
 	if err := r.dir.saveRecord(); err != nil {
 		return err
 	}
-	r.onEach(served, func(m *machine, _ *session) error { return r.put(ctx, m, nil, false) })
+	r.onEach(served, func(m *machine, _ connection) error { return r.put(ctx, m, nil, false) })
 	for _, m := range served {
 		if m.failure != "" {
 			r.NotDone = append(r.NotDone, fmt.Sprintf("the record on %s was not updated: %s", m.id, m.failure))

@@ -17,8 +17,9 @@ import (
 type facts struct {
 	Request
 	record   directoryRecord
-	machines []*machine // of the nodes that the directory has after the update
-	leaving  []*machine // of the nodes in Request.Remove
+	changes  []setup.Change // of the update
+	machines []*machine     // of the nodes that the directory has after the update
+	leaving  []*machine     // of the nodes in Request.Remove
 	cluster  clusterState
 	// cas are those that the directory had before the update.
 	cas []*x509.Certificate
@@ -35,23 +36,31 @@ type machine struct {
 	// failure is why the machine cannot be used. The fields below may then be unset.
 	failure string
 
-	addresses   []netip.Addr
-	have        setup.Files // of those in want
-	unreadable  []string    // the files that the node's user cannot read
-	record      *machineRecord
-	newerRecord bool
-	hasData     bool
+	addresses     []netip.Addr
+	have          setup.Files       // of those in want
+	foundSettings map[string]string // those in have, before the run changed any
+	unreadable    []string          // the files that the node's user cannot read
+	record        *machineRecord
+	newerRecord   bool
+	hasData       bool
 
-	installed      bool   // it has both a binary and the unit
-	binary         string // its path, or ""
-	installedLevel int    // the highest feature level that it supports
-	unitDataDir    string // applies unless the settings name another
-	enabled        bool
+	installed        bool   // it has both a binary and the unit
+	binary           string // its path, or ""
+	unitBinary       string // the one that the unit runs, without links, or "" if that is unknown
+	installedVersion string
+	installedLevel   int    // the highest feature level that it supports
+	unitDataDir      string // applies unless the settings name another
+	// otherDataDirs are where a drop-in may have put the data, with a flag or a mount.
+	otherDataDirs []string
+	enabled       bool
 	// crashing means that the node does not run, although nobody has stopped it.
 	crashing bool
+	// gaveUp means that it is crashing, and that systemd no longer restarts it, because its settings were invalid.
+	gaveUp bool
 	// running is the environment of the node's process, or nil.
-	running      map[string]string
-	runningLevel int
+	running        map[string]string
+	runningVersion string
+	runningLevel   int
 	// stale means that the binary was replaced after the process started.
 	stale bool
 
@@ -64,8 +73,9 @@ type checkResult struct {
 	// unknown are the settings that the binary would ignore.
 	unknown []string
 	notes   []string
-	// environment is what the node would get at its next start, and level the feature level that it would support.
+	// environment is what the node would get at its next start. It would then have this version and feature level.
 	environment map[string]string
+	version     string
 	level       int
 	// installs means that the package differs from the installed one.
 	installs bool
@@ -185,7 +195,7 @@ func (c clusterState) paused() (ids []string) {
 }
 
 // byRestartOrder puts nodes that do not serve first, and the leader last, so that leadership moves only once.
-func (c clusterState) byRestartOrder(a, b *machine) int {
+func (c clusterState) byRestartOrder(a, b step) int {
 	rank := func(m *machine) int {
 		switch {
 		case !c.serves(m.id):
@@ -195,7 +205,7 @@ func (c clusterState) byRestartOrder(a, b *machine) int {
 		}
 		return 2
 	}
-	return cmp.Compare(rank(a), rank(b))
+	return cmp.Compare(rank(a.machine), rank(b.machine))
 }
 
 // hasFormed reports whether anything shows that the cluster has existed.
@@ -220,6 +230,12 @@ func (f *facts) featureLevel() int {
 // next step.
 func (f *facts) trustsAfterExpiry() bool {
 	return f.RotateCA == setup.Trust && len(f.cas) > 0 && f.now.After(f.cas[0].NotAfter)
+}
+
+// hasDataElsewhere reports whether a node shows that it has data, although none was found. A unit can hide the place.
+func (f *facts) hasDataElsewhere(m *machine) bool {
+	view, responds := f.cluster.views[m.id]
+	return m.running != nil && f.cluster.member(m.id).Healthy && (!responds || view.ClusterID != "")
 }
 
 // runsElsewhere reports whether the cluster hears from a node that cannot be on this machine.

@@ -6,9 +6,9 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"maps"
 	"net/netip"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -41,29 +41,31 @@ func (r report) environment() map[string]string {
 	return parseReport(string(r.decoded("environment")), "\x00")
 }
 
-// level returns the highest feature level in the output of highwater version --json, or 0.
-func (r report) level(name string) int {
+// binary returns the version and the highest feature level in the output of highwater version --json, or zero values.
+func (r report) binary(name string) (version string, level int) {
 	var info struct {
 		Version string `json:"version"`
 		Level   int    `json:"max_feature_level"`
 	}
 	switch {
 	case json.Unmarshal([]byte(r[name]), &info) != nil:
-		return 0
+		return "", 0
 	case info.Level > 0:
-		return info.Level
+		return info.Version, info.Level
 	case strings.HasPrefix(info.Version, "v0.1."): // releases before v0.3.0 do not say
-		return 1
+		return info.Version, 1
 	}
-	return 2
+	return info.Version, 2
 }
 
 var unitDataDir = regexp.MustCompile(`(?:^| )HIGHWATER_DATA_DIR=(\S+)|"HIGHWATER_DATA_DIR=([^"]+)"`)
 
+var dataDirFlag = regexp.MustCompile(` --data-dir[ =](/\S+)`)
+
 // inspect fills in the facts about a machine. It sends no secret, and changes nothing.
-func inspect(ctx context.Context, s *session, m *machine) error {
+func inspect(ctx context.Context, c connection, m *machine) error {
 	names := append(slices.Sorted(maps.Keys(m.want)), machineRecordFile)
-	output, err := s.run(ctx, step{script: "inspect", args: names})
+	output, err := c.run(ctx, call{script: "inspect", args: names})
 	if err != nil {
 		return err
 	}
@@ -71,13 +73,21 @@ func inspect(ctx context.Context, s *session, m *machine) error {
 	m.readFiles(r, names)
 	m.readService(r)
 
-	dirs := []string{m.dataDir(settingsOf(m.want))}
+	dirs := append(slices.Clone(m.otherDataDirs), m.dataDir(settingsOf(m.want)))
 	for _, settings := range m.currentSettings() {
 		dirs = append(dirs, m.dataDir(settings))
 	}
-	output, err = s.run(ctx, step{script: "has-data", args: slices.Compact(dirs)})
+	output, err = c.run(ctx, call{script: "has-data", args: slices.Compact(dirs)})
 	m.hasData = err == nil && strings.TrimSpace(output) != "false"
 	return err
+}
+
+// inspectService returns the present state of a machine's service, without its files.
+func inspectService(ctx context.Context, c connection) (*machine, error) {
+	output, err := c.run(ctx, call{script: "inspect"})
+	m := new(machine)
+	m.readService(parseReport(output, "\n"))
+	return m, err
 }
 
 func (m *machine) readFiles(r report, names []string) {
@@ -98,7 +108,7 @@ func (m *machine) readFiles(r report, names []string) {
 			m.unreadable = append(m.unreadable, name)
 		}
 	}
-	m.want = withPauseOf(m.have, m.want)
+	m.foundSettings, m.want = settingsOf(m.have), withPauseOf(m.have, m.want)
 }
 
 func (m *machine) readService(r report) {
@@ -108,67 +118,37 @@ func (m *machine) readService(r report) {
 		}
 	}
 	m.binary, m.installed = r["binary"], r["binary"] != "" && r["LoadState"] != "not-found"
-	if found := unitDataDir.FindStringSubmatch(r["Environment"]); found != nil {
-		m.unitDataDir = found[1] + found[2]
-	}
-	m.installedLevel = r.level("installed_version")
-	m.runningLevel = m.installedLevel
+	m.readDataDirs(r)
+	m.unitBinary = r["unit_binary"]
+	m.installedVersion, m.installedLevel = r.binary("installed_version")
+	m.runningVersion, m.runningLevel = m.installedVersion, m.installedLevel
 	if environment := r.environment(); hasSettings(environment) { // otherwise it is starting or exiting
 		m.running = environment
 		if _, m.stale = r["replaced_version"]; m.stale {
-			m.runningLevel = r.level("replaced_version")
+			m.runningVersion, m.runningLevel = r.binary("replaced_version")
 		}
 	}
 	m.enabled = r["UnitFileState"] == "enabled"
 	// systemd restarts a node unless someone has stopped it, or its settings are invalid.
 	retried := r["ActiveState"] == "active" || r["ActiveState"] == "activating"
-	m.crashing = m.enabled && m.running == nil && (retried || r["ActiveState"] == "failed" && r["ExecMainStatus"] == "2")
+	m.gaveUp = m.enabled && m.running == nil && r["ActiveState"] == "failed" && r["ExecMainStatus"] == "2"
+	m.crashing = m.enabled && m.running == nil && retried || m.gaveUp
 }
 
-// check tries a machine's new files, with the binary of the package if there is one. An error means that the machine
-// cannot be used, and says nothing about the files.
-func check(ctx context.Context, s *session, m *machine, deb []byte) error {
-	m.check.level = m.installedLevel
-	if deb != nil {
-		output, err := s.run(ctx, step{script: "unpack", input: deb, timeout: packageTimeout})
-		if failed, ok := errors.AsType[*stepError](err); ok {
-			m.check.failure = "--package: " + failed.Error()
-			return nil
-		} else if err != nil {
-			return err
+func (m *machine) readDataDirs(r report) {
+	if found := unitDataDir.FindStringSubmatch(r["Environment"]); found != nil {
+		m.unitDataDir = found[1] + found[2]
+	}
+	dir := m.dataDir(m.foundSettings)
+	if found := dataDirFlag.FindStringSubmatch(r["command"]); found != nil {
+		dir, m.otherDataDirs = found[1], found[1:]
+	}
+	for mount := range strings.FieldsSeq(r["BindPaths"]) { // each is [-]SOURCE:DESTINATION[:OPTIONS]
+		if parts := strings.Split(strings.TrimPrefix(mount, "-"), ":"); len(parts) > 1 {
+			if rest, below := strings.CutPrefix(path.Clean(dir)+"/", path.Clean(parts[1])+"/"); below {
+				m.otherDataDirs = append(m.otherDataDirs, path.Join(parts[0], rest))
+			}
 		}
-		r := parseReport(output, "\n")
-		m.check.level, m.check.installs = r.level("version"), r["installed"] == ""
-	}
-	output, err := s.run(ctx, step{script: "check", input: archive(pick(m.want, m.outdated()))})
-	if err == nil {
-		m.check.read(parseReport(output, "\n"))
-	}
-	return err
-}
-
-var unknownSetting = regexp.MustCompile(`unknown environment variable (\w+)`)
-
-func (c *checkResult) read(r report) {
-	output := string(r.decoded("output"))
-	for line := range strings.Lines(output) {
-		line = strings.TrimPrefix(strings.TrimSpace(line), "warning: ")
-		if found := unknownSetting.FindStringSubmatch(line); found != nil {
-			c.unknown = append(c.unknown, found[1])
-		}
-		if line != "" && line != "the settings are valid" && !strings.HasPrefix(line, `See "highwater`) {
-			c.notes = append(c.notes, strings.TrimPrefix(line, "highwater: "))
-		}
-	}
-	c.environment = r.environment()
-	switch {
-	case strings.Contains(output, "unknown flag --check"):
-		c.notes = []string{"releases before v0.8.0 cannot check their settings"}
-	case r["code"] != "0":
-		c.failure = fmt.Sprintf("highwater serve --check exited with %s: %s", r["code"], oneLine(strings.Join(c.notes, "; ")))
-	}
-	if c.failure == "" && len(c.environment) == 0 {
-		c.failure = "systemd-run did not report the node's environment"
 	}
 }
 

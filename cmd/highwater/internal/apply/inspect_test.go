@@ -41,7 +41,7 @@ func TestCheckOutput(t *testing.T) {
 	for _, c := range []struct{ code, output, failure, unknown string }{
 		{"0", "the settings are valid\n", "", ""},
 		{"0", "highwater: ignoring unknown environment variable HIGHWATER_X\nthe settings are valid\n", "", "HIGHWATER_X"},
-		{"2", "See \"highwater serve --help\".\nhighwater: --raft-timeout: bad\n", "highwater serve --check exited with 2: --raft-timeout: bad", ""},
+		{"2", "See \"highwater serve --help\".\nhighwater: --raft-timeout: bad\n", "highwater serve --check failed: --raft-timeout: bad; exit code 2", ""},
 		{"2", "highwater: unknown flag --check\n", "", ""},
 	} {
 		var got checkResult

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,54 +10,13 @@ import (
 	"github.com/highwater/highwater/httpapi/wire"
 )
 
-// plan is what a run does, in the order of its fields. With refusals, it does nothing.
-type plan struct {
-	refusals []string
-	// machines are those of the facts, with the failures that their checks have shown. Carrying out the plan updates them.
-	machines []*machine
-
-	copies []fileCopy
-	// enables are of nodes that run, but would not after a reboot.
-	enables []*machine
-	// evictions are of members that do not serve, so that they neither hold a successor's ID nor count for the quorum.
-	evictions []removal
-	// together start at once, because none serves without a quorum. The joiners follow one at a time.
-	together, joiners []*machine
-	removals          []removal
-	restarts          []restart
-
-	// forms means that the nodes in together form a new cluster.
-	forms bool
-	// revoked is for the machines' records.
-	revoked []string
-	// undone is what keeps the machines from matching the directory even after this plan.
-	undone []string
-	notes  []string
-}
-
-// fileCopy has no names if it only updates the machine's record.
-type fileCopy struct {
-	*machine
-	names []string
-}
-
-type removal struct {
-	*machine
-	// replaced means that the machine is the successor's, so its service stays.
-	replaced bool
-}
-
-type restart struct {
-	*machine
-	reasons []string
-}
-
 // decide is a pure function.
-func decide(given *facts) plan {
-	if refused := refusals(given); refused != nil {
+func decide(f *facts) plan {
+	if refused := refusals(f); refused != nil {
 		return plan{refusals: refused}
 	}
-	p := planner{facts: *given}
+	p := planner{facts: f, sick: map[string]string{}}
+	p.add(step{action: actUpdate})
 	p.acceptChecks()
 	if p.refusals != nil {
 		return plan{refusals: p.refusals}
@@ -68,7 +28,7 @@ func decide(given *facts) plan {
 	}
 	frozen := p.whyFrozen()
 	withheld := map[string]bool{} // the nodes whose settings wait for their restart
-	for _, m := range usable(p.machines) {
+	for _, m := range p.fit() {
 		withheld[m.id] = p.planNode(m, frozen != "")
 	}
 	if frozen == "" {
@@ -78,7 +38,7 @@ func decide(given *facts) plan {
 		p.keepRollbackPossible()
 	} else {
 		p.leave("no node is started, restarted or removed, because %s", frozen)
-		p.restarts = nil
+		p.drop(func(s step) bool { return s.action == actRestart })
 		for _, m := range p.leaving {
 			p.refusals = append(p.refusals, fmt.Sprintf("%s cannot be removed, because %s", m.id, frozen))
 		}
@@ -86,18 +46,23 @@ func decide(given *facts) plan {
 	if p.refusals != nil { // a member that the directory had forgotten would get no more API keys
 		return plan{refusals: p.refusals}
 	}
-	for _, m := range usable(p.machines) {
+	for _, m := range p.fit() {
 		p.planCopy(m, withheld[m.id])
 	}
 	p.listRevoked()
-	p.plan.machines = p.machines
 	return p.plan
 }
 
 type planner struct {
-	facts
+	*facts
 	plan
-	machines []*machine // hides those of both
+	// sick has the problems of the machines that are to blame for their failed checks, by node ID.
+	sick map[string]string
+}
+
+// fit returns the machines that are usable, and not sick.
+func (p *planner) fit() []*machine {
+	return slices.DeleteFunc(usable(p.machines), func(m *machine) bool { return p.sick[m.id] != "" })
 }
 
 func (p *planner) leave(format string, args ...any) {
@@ -110,21 +75,18 @@ func (p *planner) isSick(m *machine) bool {
 	passes := func(other *machine) bool { return p.judgeCheck(other) == "" }
 	onlyKeys := p.Package == "" && !slices.ContainsFunc(m.outdated(), func(name string) bool { return name != authFile })
 	return p.cluster.hasLeader() && !m.isNew() &&
-		(!p.cluster.serves(m.id) || onlyKeys && slices.ContainsFunc(usable(p.facts.machines), passes))
+		(!p.cluster.serves(m.id) || onlyKeys && slices.ContainsFunc(usable(p.machines), passes))
 }
 
 // acceptChecks refuses files that fail their check, unless the machine is sick anyway. Its full or failed disk must not
 // keep a revoked API key alive on the other machines.
 func (p *planner) acceptChecks() {
-	for _, given := range p.facts.machines {
-		m := new(*given)
-		p.machines = append(p.machines, m)
+	for _, m := range usable(p.machines) {
 		switch problem := p.judgeCheck(m); {
-		case m.failure != "":
 		case problem != "" && p.isSick(m):
-			m.failure = problem
+			p.sick[m.id] = problem
 			if slices.Contains(m.outdated(), authFile) { // it must not accept that key after its repair either
-				p.copies = append(p.copies, fileCopy{m, []string{authFile}})
+				p.add(step{action: actCopy, machine: m, names: []string{authFile}})
 			}
 		case problem != "":
 			p.refusals = append(p.refusals, m.id+": "+problem)
@@ -141,12 +103,12 @@ func (p *planner) acceptChecks() {
 // listOutsiders reports the nodes that the run cannot update.
 func (p *planner) listOutsiders() {
 	for _, m := range p.machines {
-		if m.failure != "" {
+		if failure := cmp.Or(m.failure, p.sick[m.id]); failure != "" {
 			kept := "API keys and settings"
-			if slices.ContainsFunc(p.copies, func(c fileCopy) bool { return c.machine == m }) {
+			if p.has(m.id, actCopy) {
 				kept = "settings"
 			}
-			p.leave("%s cannot be used, so it keeps its old %s: %s", m.id, kept, m.failure)
+			p.leave("%s cannot be used, so it keeps its old %s: %s", m.id, kept, failure)
 		}
 	}
 	for _, n := range p.cluster.current.Nodes {
@@ -159,7 +121,7 @@ func (p *planner) listOutsiders() {
 // whyFrozen returns why the run may only copy files, or "".
 func (p *planner) whyFrozen() string {
 	paused := p.cluster.paused()
-	for _, m := range usable(p.machines) {
+	for _, m := range p.fit() {
 		if pauseLine.Match(m.have[settingsFile]) && !slices.Contains(paused, m.id) {
 			paused = append(paused, m.id)
 		}
@@ -167,7 +129,7 @@ func (p *planner) whyFrozen() string {
 	switch {
 	case paused != nil:
 		return "these nodes are paused or have HIGHWATER_PAUSED, so a recovery is unfinished: " + strings.Join(paused, ", ")
-	case len(usable(p.machines)) <= len(p.machines)/2: // another run could hold the other locks
+	case len(p.fit()) <= len(p.machines)/2: // another run could hold the other locks
 		return "half of the machines or more cannot be used"
 	}
 	return ""
@@ -184,7 +146,7 @@ func (p *planner) planNode(m *machine, frozen bool) (withheld bool) {
 	wasRemoved := p.cluster.hasLeader() && !p.cluster.isMember(m.id) && !m.isNew() && !replaced
 	switch {
 	case p.forms && (m.crashing || reasons != nil) && !frozen:
-		p.together = append(p.together, m)
+		p.add(step{action: actStart, machine: m})
 		return false
 	case wasRemoved && slices.Contains(p.Start, m.id):
 		reasons = append(reasons, "--start")
@@ -199,10 +161,12 @@ func (p *planner) planNode(m *machine, frozen bool) (withheld bool) {
 		return true
 	}
 	if reasons != nil {
-		p.restarts = append(p.restarts, restart{m, reasons})
+		p.add(step{action: actRestart, machine: m, reasons: reasons})
+	} else if m.gaveUp {
+		p.leave("%s has exited because of its settings. If it should run with those that it has now, add --start %[1]s", m.id)
 	}
 	if !m.enabled && !frozen && (replaced || slices.Contains(p.Start, m.id)) {
-		p.enables = append(p.enables, m)
+		p.add(step{action: actEnable, machine: m})
 	} else if !m.enabled {
 		p.notes = append(p.notes, fmt.Sprintf("%s is disabled, so it would not start after a reboot; --start %[1]s enables it", m.id))
 	}
@@ -230,54 +194,50 @@ func (p *planner) planStart(m *machine, frozen bool) {
 	case m.hasData && !m.enabled:
 		p.leave("%s is disabled and has data, as during a recovery. Only the runbook can say whether it may start", m.id)
 	case m.hasData || p.forms:
-		p.together = append(p.together, m)
+		p.add(step{action: actStart, machine: m})
 	case !p.cluster.hasLeader():
 		p.leave("%s", nothingToJoin(m))
 	case p.cluster.isMember(m.id) && !replaced:
 		p.leave("%s", lostData(m))
 	default:
-		p.joiners = append(p.joiners, m)
+		p.add(step{action: actJoin, machine: m})
 	}
 }
 
-func (p *plan) starts(m *machine) bool {
-	return slices.Contains(p.together, m) || slices.Contains(p.joiners, m)
-}
-
 func (p *planner) planRemovals() {
-	for _, m := range usable(p.machines) {
+	for _, m := range p.fit() {
 		if slices.Contains(p.Replace, m.id) && p.cluster.isMember(m.id) && !m.hasData {
-			p.evictions = append(p.evictions, removal{m, true})
+			p.add(step{action: actEvict, machine: m, replaced: true})
 		}
 	}
 	for _, m := range slices.SortedStableFunc(slices.Values(p.leaving), p.byLeaderLast) {
 		switch {
 		case p.cluster.member(m.id).Healthy:
-			p.removals = append(p.removals, removal{machine: m})
+			p.add(step{action: actRemove, machine: m})
 		case p.cluster.hasLeader() && !p.cluster.isMember(m.id) && m.failure == "" && !m.enabled && m.isStopped():
 			// An earlier run has removed it.
 		default:
-			p.evictions = append(p.evictions, removal{machine: m})
+			p.add(step{action: actEvict, machine: m})
 		}
 	}
 }
 
 // keepQuorum refuses a removal that the cluster would refuse too, but only after the directory had forgotten the node.
 func (p *planner) keepQuorum() {
-	voters, unfit := len(p.joiners), []string{}
+	voters, unfit := len(p.with(actJoin)), []string{}
 	for _, n := range p.cluster.current.Nodes {
-		if n.Role == wire.RoleNonvoter || slices.Contains(p.Remove, n.ID) || slices.Contains(idsOf(p.joiners), n.ID) {
+		if n.Role == wire.RoleNonvoter || slices.Contains(p.Remove, n.ID) || p.has(n.ID, actJoin) {
 			continue
 		}
 		voters++
-		if !n.Healthy && !slices.Contains(idsOf(p.together), n.ID) && !slices.Contains(p.Replace, n.ID) {
+		if !n.Healthy && !p.has(n.ID, actStart) && !slices.Contains(p.Replace, n.ID) {
 			unfit = append(unfit, n.ID)
 		}
 	}
 	if len(unfit) == 0 || voters-len(unfit) > voters/2 {
 		return
 	}
-	for _, r := range p.removals {
+	for _, r := range p.with(actRemove) {
 		p.refusals = append(p.refusals, fmt.Sprintf("%s cannot be removed, because no quorum would remain; first repair or remove %s",
 			r.id, strings.Join(unfit, ", ")))
 	}
@@ -294,21 +254,19 @@ func (p *planner) byLeaderLast(a, b *machine) int {
 }
 
 func (p *planner) limitRestarts() {
-	slices.SortStableFunc(p.restarts, func(a, b restart) int { return p.cluster.byRestartOrder(a.machine, b.machine) })
-	if p.MaxRestarts == nil || len(p.restarts) <= *p.MaxRestarts {
+	restarts := p.with(actRestart)
+	slices.SortStableFunc(restarts, p.cluster.byRestartOrder)
+	if p.MaxRestarts == nil || len(restarts) <= *p.MaxRestarts {
 		return
 	}
-	var later []string
-	for _, r := range p.restarts[*p.MaxRestarts:] {
-		later = append(later, r.id)
-	}
-	p.leave("--max-restarts leaves out %s", strings.Join(later, ", "))
-	p.restarts = p.restarts[:*p.MaxRestarts]
+	later := machinesOf(restarts[*p.MaxRestarts:])
+	p.leave("--max-restarts leaves out %s", strings.Join(idsOf(later), ", "))
+	p.drop(func(s step) bool { return s.action == actRestart && slices.Contains(later, s.machine) })
 }
 
 // planCopy sends API keys and certificates at once, because a node reloads them.
 func (p *planner) planCopy(m *machine, withheld bool) {
-	if m.isBlank() && !p.starts(m) {
+	if m.isBlank() && !p.has(m.id, actStart, actJoin) {
 		return
 	}
 	const address = "HIGHWATER_CLUSTER_ADVERTISE"
@@ -321,7 +279,7 @@ func (p *planner) planCopy(m *machine, withheld bool) {
 		recorded = recorded && slices.Equal(m.record.Files[name], sums)
 	}
 	if len(names) > 0 || !recorded {
-		p.copies = append(p.copies, fileCopy{m, names})
+		p.add(step{action: actCopy, machine: m, names: names})
 	}
 }
 

@@ -13,21 +13,21 @@ import (
 func (p *planner) keepRollbackPossible() {
 	level := p.featureLevel()
 	if level == 0 { // no run has seen it, and no node responds, but it cannot exceed what each binary supports
-		for _, m := range usable(p.machines) {
+		for _, m := range p.fit() {
 			if m.hasData && (level == 0 || m.installedLevel < level) {
 				level = m.installedLevel
 			}
 		}
 	}
 	isNewer := func(m *machine) bool { return m.check.level > level }
-	anyNewer := slices.ContainsFunc(usable(p.machines), func(m *machine) bool { return isNewer(m) || m.runningLevel > level })
+	anyNewer := slices.ContainsFunc(p.fit(), func(m *machine) bool { return isNewer(m) || m.runningLevel > level })
 	if p.RaiseFeatureLevel || p.forms || level == 0 || !anyNewer {
 		return
 	}
 
 	// holders are certain to hold the level back. A machine that cannot be inspected may return with a newer binary.
 	holders := map[string]bool{}
-	for _, m := range usable(slices.Concat(p.machines, p.leaving)) {
+	for _, m := range slices.Concat(p.fit(), usable(p.leaving)) {
 		isMember := p.cluster.isMember(m.id) || !p.cluster.exists() && m.hasData
 		if isMember && (m.running == nil || m.runningLevel <= level || !m.hasData) {
 			holders[m.id] = true
@@ -54,19 +54,17 @@ func (p *planner) keepRollbackPossible() {
 		}
 		return false
 	}
-	skipRemoval := func(r removal) bool {
-		skip := raises(r.machine, "removed", false)
-		if skip && r.replaced {
-			p.joiners = slices.DeleteFunc(p.joiners, func(m *machine) bool { return m == r.machine })
-			p.restarts = slices.DeleteFunc(p.restarts, func(other restart) bool { return other.machine == r.machine })
+	staying := map[string]bool{} // the members that are not removed, so that their successors cannot join
+	p.drop(func(s step) bool {
+		switch s.action {
+		case actEvict, actRemove:
+			staying[s.id] = raises(s.machine, "removed", false)
+			return staying[s.id]
+		case actStart, actJoin:
+			return staying[s.id] || raises(s.machine, "started", !isNewer(s.machine))
+		case actRestart:
+			return staying[s.id] || raises(s.machine, "restarted", !isNewer(s.machine))
 		}
-		return skip
-	}
-	skipStart := func(m *machine) bool { return raises(m, "started", !isNewer(m)) }
-
-	p.evictions = slices.DeleteFunc(p.evictions, skipRemoval)
-	p.together = slices.DeleteFunc(p.together, skipStart)
-	p.joiners = slices.DeleteFunc(p.joiners, skipStart)
-	p.removals = slices.DeleteFunc(p.removals, skipRemoval)
-	p.restarts = slices.DeleteFunc(p.restarts, func(r restart) bool { return raises(r.machine, "restarted", !isNewer(r.machine)) })
+		return false
+	})
 }

@@ -21,7 +21,7 @@ var (
 // hand has left to do. It returns nil if the node needs no restart.
 func (f *facts) restartReasons(m *machine) (reasons []string) {
 	if m.crashing {
-		if len(m.outdated()) > 0 || m.check.installs || f.Restart {
+		if len(m.outdated()) > 0 || m.check.installs || f.Restart || slices.Contains(f.Start, m.id) {
 			return []string{"a repair"}
 		}
 		return nil

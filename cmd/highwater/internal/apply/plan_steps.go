@@ -1,68 +1,91 @@
 package apply
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
-	"strings"
-
-	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 )
 
-// Step is a line of a plan. It contains no secret.
-type Step struct {
-	// Action is update, copy, enable, remove, start, restart or caution.
-	Action string `json:"action"`
-	Node   string `json:"node,omitempty"`
-	Text   string `json:"text"`
+// action is the kind of a step. A run takes its steps in the order of these constants.
+type action int
+
+const (
+	// actUpdate writes the directory. Every plan begins with it.
+	actUpdate action = iota
+	// actCopy gives a machine its files and its record. These steps run at once.
+	actCopy
+	// actEnable is for a node that runs, but would not after a reboot.
+	actEnable
+	// actEvict removes a member that does not serve, so that it neither holds a successor's ID nor counts for the quorum.
+	actEvict
+	// actStart is for a member or a founder. These steps run at once, because no node serves without a quorum.
+	actStart
+	// actJoin starts an empty node, which joins the cluster.
+	actJoin
+	// actRemove removes a healthy member.
+	actRemove
+	actRestart
+)
+
+// step is one action on one node.
+type step struct {
+	action   action
+	*machine // nil for actUpdate
+	// names are the files of a copy. Without any, it only updates the machine's record.
+	names []string
+	// replaced means that the machine of an evicted member is its successor's, so the service stays.
+	replaced bool
+	// reasons are those for a restart.
+	reasons []string
 }
 
-// steps describes the plan, including the changes of the directory.
-func (p plan) steps(f *facts, changes []setup.Change) (steps []Step) {
-	add := func(action, node, format string, args ...any) {
-		steps = append(steps, Step{action, node, fmt.Sprintf(format, args...)})
-	}
-	remove := func(all []removal) {
-		for _, r := range all {
-			if r.replaced {
-				add("remove", r.id, "remove %s from the cluster, so that its successor can join", r.id)
-			} else {
-				add("remove", r.id, "remove %s from the cluster, and disable its service", r.id)
-			}
+// plan is what a run does. With refusals, it does nothing.
+type plan struct {
+	refusals []string
+	// steps are printed and carried out in this order, except that the restarts follow a leader that moves.
+	steps []step
+
+	// forms means that the nodes of actStart form a new cluster.
+	forms bool
+	// revoked is for the machines' records.
+	revoked []string
+	// undone is what keeps the machines from matching the directory even after this plan.
+	undone []string
+	notes  []string
+}
+
+// add puts a step after the others with its action.
+func (p *plan) add(s step) {
+	p.steps = append(p.steps, s)
+	slices.SortStableFunc(p.steps, func(a, b step) int { return cmp.Compare(a.action, b.action) })
+}
+
+// with returns the part of the list that has an action.
+func (p *plan) with(a action) []step {
+	byAction := func(s step, a action) int { return cmp.Compare(s.action, a) }
+	from, _ := slices.BinarySearchFunc(p.steps, a, byAction)
+	to, _ := slices.BinarySearchFunc(p.steps, a+1, byAction)
+	return p.steps[from:to]
+}
+
+// has reports whether a node has a step with one of the actions.
+func (p *plan) has(id string, actions ...action) bool {
+	return slices.ContainsFunc(p.steps, func(s step) bool { return slices.Contains(actions, s.action) && s.id == id })
+}
+
+// drop deletes the steps for which a function returns true. It asks about each, in order.
+func (p *plan) drop(unwanted func(step) bool) {
+	var kept []step
+	for _, s := range p.steps {
+		if !unwanted(s) {
+			kept = append(kept, s)
 		}
 	}
-	for _, change := range changes {
-		add("update", "", "update %s: %s", change.Path, change.What)
+	p.steps = kept
+}
+
+func machinesOf(steps []step) (machines []*machine) {
+	for _, s := range steps {
+		machines = append(machines, s.machine)
 	}
-	for _, c := range p.copies {
-		if c.isBlank() {
-			add("copy", c.id, "copy to %s: %s", c.id, strings.Join(c.names, ", "))
-		} else if len(c.names) > 0 {
-			add("copy", c.id, "copy to %s: %s", c.id, describe(c.have, c.want, c.names))
-		}
-	}
-	for _, m := range p.enables {
-		add("enable", m.id, "enable %s, so that it starts after a reboot", m.id)
-	}
-	remove(p.evictions)
-	for _, m := range slices.Concat(p.together, p.joiners) {
-		text := "start " + m.id
-		if m.check.installs {
-			text = "install the package, and " + text
-		}
-		if p.forms {
-			text += " as part of a NEW CLUSTER"
-		}
-		add("start", m.id, "%s", text)
-	}
-	remove(p.removals)
-	for _, r := range p.restarts {
-		add("restart", r.id, "restart %s, for %s", r.id, strings.Join(r.reasons, ", "))
-	}
-	if len(p.restarts) > 0 && len(f.machines) == 1 {
-		add("caution", "", "caution: the cluster has no other node, so requests pause during the restart")
-	}
-	if f.RotateCA == setup.Sign {
-		add("caution", "", "caution: clients that do not trust the new CA yet will be locked out, and lose their leases")
-	}
-	return steps
+	return machines
 }

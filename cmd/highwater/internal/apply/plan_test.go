@@ -3,7 +3,6 @@ package apply
 import (
 	"fmt"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
@@ -16,25 +15,20 @@ const setting = "HIGHWATER_PPROF=true"
 // summary shows a plan in one line. "copy n1 *" is a copy of every file, and "record n1" one of none.
 func summary(p plan) string {
 	var parts []string
-	for _, c := range p.copies {
-		switch len(c.names) {
-		case 0:
-			parts = append(parts, "record "+c.id)
-		case len(c.want):
-			parts = append(parts, "copy "+c.id+" *")
-		default:
-			parts = append(parts, "copy "+c.id+" "+strings.Join(c.names, " "))
-		}
-	}
-	for _, step := range p.steps(&facts{}, nil) {
+	verbs := map[action]string{actEnable: "enable", actEvict: "remove", actStart: "start", actJoin: "join", actRemove: "remove", actRestart: "restart"}
+	for _, s := range p.steps {
 		switch {
-		case step.Action == "copy":
-		case step.Action == "start" && p.forms:
-			parts = append(parts, "form "+step.Node)
-		case step.Action == "start" && slices.Contains(idsOf(p.joiners), step.Node):
-			parts = append(parts, "join "+step.Node)
+		case s.action == actUpdate:
+		case s.action == actStart && p.forms:
+			parts = append(parts, "form "+s.id)
+		case s.action != actCopy:
+			parts = append(parts, verbs[s.action]+" "+s.id)
+		case len(s.names) == 0:
+			parts = append(parts, "record "+s.id)
+		case len(s.names) == len(s.want):
+			parts = append(parts, "copy "+s.id+" *")
 		default:
-			parts = append(parts, step.Action+" "+step.Node)
+			parts = append(parts, "copy "+s.id+" "+strings.Join(s.names, " "))
 		}
 	}
 	return strings.Join(parts, ", ")
@@ -60,7 +54,7 @@ func checkPlans(t *testing.T, cases map[string]planCase) {
 		if !reflect.DeepEqual(w.machines, untouched.machines) {
 			t.Errorf("%s: decide changed its facts", name)
 		}
-		if text := fmt.Sprint(p.steps(w.facts, nil), p.undone, p.notes); strings.Contains(text, "hwk_") {
+		if text := fmt.Sprint(p.lines(w.facts), p.undone, p.notes); strings.Contains(text, "hwk_") {
 			t.Errorf("%s: the plan contains an API key: %s", name, text)
 		}
 	}

@@ -95,11 +95,14 @@ func (f *facts) setAsideReimaged() {
 }
 
 func (f *facts) wrongBinary(m *machine) string {
+	packaged := []string{"", packagedBinary, "/bin/highwater"}
 	switch {
 	case !m.installed && f.Package == "":
 		return "Highwater is not installed: add --package"
-	case f.Package != "" && !slices.Contains([]string{"", "/usr/bin/highwater", "/bin/highwater"}, m.binary):
+	case f.Package != "" && !slices.Contains(packaged, m.binary):
 		return m.binary + " would take precedence over the package"
+	case f.Package != "" && !slices.Contains(packaged, m.unitBinary):
+		return "its unit runs " + m.unitBinary + ", which would take precedence over the package: see Debian package in docs/operate/install.md"
 	}
 	return ""
 }

@@ -150,7 +150,7 @@ func TestRefusals(t *testing.T) {
 		w := newWorld()
 		c.change(w)
 		p := decide(w.facts)
-		if got := strings.Join(p.refusals, "\n"); !strings.Contains(got, c.want) || p.steps(&facts{}, nil) != nil {
+		if got := strings.Join(p.refusals, "\n"); !strings.Contains(got, c.want) || p.steps != nil {
 			t.Errorf("%s: decide refused with %q and planned %q, want %q and no step", name, got, summary(p), c.want)
 		}
 	}

@@ -1,39 +1,14 @@
 package apply
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-	"sync"
-	"sync/atomic"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/httpapi/wire"
 )
-
-// restartAll orders the nodes again before each restart, because leadership can move.
-func (r *Run) restartAll(ctx context.Context) error {
-	var pending []*machine
-	for _, planned := range r.plan.restarts {
-		pending = append(pending, planned.machine)
-	}
-	for pending = usable(pending); len(pending) > 0; pending = pending[1:] {
-		if err := r.cluster.survey(ctx); err != nil {
-			return err
-		}
-		slices.SortStableFunc(pending, r.cluster.byRestartOrder)
-		if err := r.restart(ctx, pending[0]); err != nil {
-			if len(pending) > 1 {
-				err = fmt.Errorf("%w. Not restarted: %s", err, strings.Join(idsOf(pending[1:]), ", "))
-			}
-			return err
-		}
-	}
-	return nil
-}
 
 // restart gives a node its package and its remaining files, and restarts it. If a node that worked fails, it gets its
 // previous files back.
@@ -78,8 +53,8 @@ func (r *Run) prepareRestart(ctx context.Context, m *machine, needsHealth bool) 
 	if paused := r.cluster.paused(); paused != nil {
 		return fmt.Errorf("%s is paused", paused[0])
 	}
-	if r.countLocks(ctx) <= len(r.facts.machines)/2 {
-		return cmp.Or(ctx.Err(), errors.New("this run has lost its lock on half of the machines or more"))
+	if err := r.checkLocks(ctx); err != nil {
+		return err
 	}
 	if err := r.service(ctx, m, "expect-running"); err != nil {
 		return err
@@ -99,20 +74,6 @@ func (r *Run) restartAndWait(ctx context.Context, m *machine) error {
 		return err
 	}
 	return errors.New(r.cluster.whyNotServing(m.id))
-}
-
-func (r *Run) countLocks(ctx context.Context) int {
-	var held atomic.Int64
-	var asking sync.WaitGroup
-	for _, m := range usable(r.facts.machines) {
-		asking.Go(func() {
-			if _, err := r.sessions[m.id].run(ctx, step{script: "service", args: []string{"ping"}, timeout: pingTimeout}); err == nil {
-				held.Add(1)
-			}
-		})
-	}
-	asking.Wait()
-	return int(held.Load())
 }
 
 // hasQuorumWithout reports whether the other voters serve without a node, or the directory has no other.

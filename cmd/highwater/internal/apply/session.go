@@ -12,50 +12,68 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 )
 
 //go:embed remote/*.sh
 var scripts embed.FS
 
-// Limits of one step. They only end the wait for a machine that hangs.
+// Limits of one call. They only end the wait for a machine that hangs.
 const (
 	connectTimeout = 30 * time.Second
 	pingTimeout    = 15 * time.Second
-	stepTimeout    = 2 * time.Minute
+	callTimeout    = 2 * time.Minute
 	packageTimeout = 10 * time.Minute
 )
 
+// keepAliveInterval is far below the silence after which remote/session.sh ends. An upload reports its progress as often.
+const keepAliveInterval = 5 * time.Second
+
 var errNoResponse = errors.New("no response")
 
-// step is a call of a script in the directory remote. Its arguments travel as data, but show in the machine's list of
+// connection serves one machine for a whole run. So the machine that was inspected is the one that is changed, and its
+// lock cannot outlive the run. It is not safe for concurrent use.
+type connection interface {
+	// run returns what the script has printed, also with a *scriptError.
+	run(context.Context, call) (string, error)
+	close()
+}
+
+// call is a call of a script in the directory remote. Its arguments travel as data, but show in the machine's list of
 // processes, so secrets belong in the input.
-type step struct {
+type call struct {
 	script  string
 	args    []string
 	input   []byte
-	timeout time.Duration // the default is stepTimeout
+	timeout time.Duration // the default is callTimeout
+	// uploaded, if set, is told now and then how many bytes of a slow input have been sent.
+	uploaded func(int)
 }
 
-// stepError means that a script has run and failed. After any other error of a session, its outcome is unknown.
-type stepError struct {
+// scriptError means that a script has run and failed. After any other error of a connection, its outcome is unknown.
+type scriptError struct {
 	code   int
 	stderr string
 }
 
-func (e *stepError) Error() string {
+func (e *scriptError) Error() string {
 	return cmp.Or(e.stderr, fmt.Sprintf("a step exited with %d", e.code))
 }
 
-// session is the one connection that serves a machine for a whole run. So the machine that was inspected is the one that
-// is changed, and its lock cannot outlive the run. It is not safe for concurrent use.
+// session is a connection over ssh, to remote/session.sh.
 type session struct {
 	kill      context.CancelFunc
 	stdin     io.WriteCloser
-	responses chan response // closed when ssh has exited
-	stderr    bytes.Buffer  // of ssh; read it only after that
+	writing   sync.Mutex    // keeps a request in one piece
+	responses chan response // closed when ssh has exited; read the next two fields only after that
+	stderr    bytes.Buffer  // of ssh
+	login     string        // what the login printed, unless the session began
 	lost      error
 }
 
@@ -71,6 +89,12 @@ func connect(ctx context.Context, command []string) (*session, error) {
 	ssh := exec.CommandContext(life, command[0], command[1:]...)
 	output, stdout := io.Pipe()
 	ssh.Stdout, ssh.Stderr = stdout, &s.stderr
+	ssh.Cancel = func() error { // SIGTERM lets ssh restore the terminal, if it is asking for a passphrase
+		if err := ssh.Process.Signal(syscall.SIGTERM); err != nil {
+			return ssh.Process.Kill() // Windows has no such signal
+		}
+		return nil
+	}
 	ssh.WaitDelay = time.Second // a jump host's ssh, or a shared connection, can keep the pipes open
 	var err error
 	if s.stdin, err = ssh.StdinPipe(); err == nil {
@@ -86,15 +110,35 @@ func connect(ctx context.Context, command []string) (*session, error) {
 	}()
 	tag := rand.Text()
 	go s.readResponses(output, tag)
-	greeting, err := s.exchange(ctx, connectTimeout, script("session"), []byte(tag+"\n"))
+	greeting, err := s.exchange(ctx, append(script("session"), tag+"\n"...), call{timeout: connectTimeout})
 	switch {
-	case errors.Is(err, errNoResponse): // the questions of several ssh processes share one terminal
+	case errors.Is(err, errNoResponse):
 		err = fmt.Errorf("%w; if ssh asked about a host key or a password, first make it log in without asking", err)
 	case greeting.code != 0:
 		s.end()
 		err = errors.New("the connection has a terminal, which would corrupt files; use --ssh 'ssh -T', without -tt")
+	case err == nil:
+		go s.keepAlive(life)
 	}
 	return s, err
+}
+
+// keepAlive sends empty lines. Without them, the machine soon releases its lock.
+func (s *session) keepAlive(ctx context.Context) {
+	for sleep(ctx, keepAliveInterval) == nil {
+		s.send([]byte("\n"), nil, new(atomic.Int64))
+	}
+}
+
+// send counts the bytes of the input. It ignores errors, which occur only if ssh has exited.
+func (s *session) send(request, input []byte, sent *atomic.Int64) {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	_, _ = s.stdin.Write(request)
+	for part := range slices.Chunk(input, 64<<10) {
+		n, _ := s.stdin.Write(part)
+		sent.Add(int64(n))
+	}
 }
 
 func script(name string) []byte {
@@ -107,13 +151,16 @@ func script(name string) []byte {
 
 func (s *session) readResponses(output io.Reader, tag string) {
 	defer close(s.responses)
-	for lines := bufio.NewReader(output); ; {
+	for lines, begun := bufio.NewReader(output), false; ; {
 		line, err := lines.ReadString('\n')
+		if r, ok := parseResponse(line, tag); ok && err == nil {
+			begun, s.login = true, ""
+			s.responses <- r
+		} else if !begun {
+			s.login = oneLine(s.login + " " + line)
+		}
 		if err != nil {
 			return
-		}
-		if r, ok := parseResponse(line, tag); ok { // a login script may print too
-			s.responses <- r
 		}
 	}
 }
@@ -129,42 +176,51 @@ func parseResponse(line, tag string) (_ response, ok bool) {
 	return response{code, string(stdout), string(stderr)}, cmp.Or(badCode, badStdout, badStderr) == nil
 }
 
-// run returns what the step has printed, also with a *stepError.
-func (s *session) run(ctx context.Context, st step) (string, error) {
-	request := fmt.Appendf(nil, "%d %s", len(st.input), base64.StdEncoding.EncodeToString(script(st.script)))
-	for _, arg := range st.args {
+func (s *session) run(ctx context.Context, c call) (string, error) {
+	request := fmt.Appendf(nil, "%d %s", len(c.input), base64.StdEncoding.EncodeToString(script(c.script)))
+	for _, arg := range c.args {
 		request = base64.StdEncoding.AppendEncode(append(request, " :"...), []byte(arg))
 	}
-	r, err := s.exchange(ctx, cmp.Or(st.timeout, stepTimeout), append(request, '\n'), st.input)
+	r, err := s.exchange(ctx, append(request, '\n'), c)
 	if err == nil && r.code != 0 {
-		err = &stepError{r.code, oneLine(r.stderr)}
+		err = &scriptError{r.code, oneLine(r.stderr)}
 	}
 	return r.stdout, err
 }
 
-// exchange ends the session if it gets no response.
-func (s *session) exchange(ctx context.Context, timeout time.Duration, request ...[]byte) (response, error) {
+// exchange sends a request and the call's input. It ends the session if it gets no response.
+func (s *session) exchange(ctx context.Context, request []byte, c call) (response, error) {
 	if err := cmp.Or(s.lost, ctx.Err()); err != nil {
 		return response{}, err
 	}
-	go func() {
-		for _, part := range request {
-			_, _ = s.stdin.Write(part) // fails only if ssh has exited
+	var sent atomic.Int64
+	go s.send(request, c.input, &sent)
+	timeout := cmp.Or(c.timeout, callTimeout)
+	expired, tick := time.After(timeout), time.Tick(keepAliveInterval)
+	var cause error
+	for cause == nil {
+		select {
+		case r, open := <-s.responses:
+			if open {
+				return r, nil
+			}
+			cause = errors.New("the connection was closed")
+		case <-tick:
+			if c.uploaded != nil {
+				c.uploaded(int(sent.Load()))
+			}
+		case <-expired:
+			cause = fmt.Errorf("%w within %v", errNoResponse, timeout)
+		case <-ctx.Done():
+			cause = ctx.Err()
 		}
-	}()
-	cause := errors.New("the connection was closed")
-	select {
-	case r, open := <-s.responses:
-		if open {
-			return r, nil
-		}
-	case <-time.After(timeout):
-		cause = fmt.Errorf("%w within %v", errNoResponse, timeout)
-	case <-ctx.Done():
 	}
 	s.end()
 	if said := oneLine(s.stderr.String()); said != "" {
 		cause = errors.New(said)
+	}
+	if s.login != "" {
+		cause = fmt.Errorf("%w; the login printed: %s", cause, s.login)
 	}
 	s.lost = cmp.Or(ctx.Err(), fmt.Errorf("ssh failed: %w", cause))
 	return response{}, s.lost

@@ -3,6 +3,7 @@ package setup
 import (
 	"bytes"
 	"maps"
+	"net"
 	"path"
 	"slices"
 	"strings"
@@ -19,6 +20,13 @@ func (c *configuration) bequeath(m *member) {
 	for _, other := range earlier {
 		theirs, _ := readFiles(other.Dir) // the caller of Plan reads them too, and reports the error
 		values, files = append(values, Variables([]byte(other.settings.text))), append(files, theirs)
+	}
+
+	for _, name := range []string{"HTTP_ADDR", "CLUSTER_ADDR"} {
+		if host, agreed := chosenWildcard(earlier, name); agreed {
+			_, port, _ := net.SplitHostPort(m.settings.get(name))
+			m.settings.set(name, net.JoinHostPort(host, port))
+		}
 	}
 
 	own, first := Variables([]byte(m.settings.text)), earlier[0].settings
@@ -44,4 +52,15 @@ func (c *configuration) bequeath(m *member) {
 			m.inherited = append(m.inherited, file{path: c.path(m.ID, name), subdir: path.Dir(name), content: string(files[0][name])})
 		}
 	}
+}
+
+// chosenWildcard returns the host, such as 0.0.0.0, with which the user makes every member listen on all interfaces.
+// Behind NAT, a machine does not have the address under which the others know it.
+func chosenWildcard(members []*member, setting string) (wildcard string, agreed bool) {
+	wildcard, _, _ = net.SplitHostPort(members[0].settings.get(setting))
+	differs := func(m *member) bool {
+		host, _, err := net.SplitHostPort(m.settings.get(setting))
+		return err != nil || host != wildcard || host == m.listener().Host
+	}
+	return wildcard, (wildcard == "" || net.ParseIP(wildcard).IsUnspecified()) && !slices.ContainsFunc(members, differs)
 }

@@ -11,18 +11,26 @@ while [ $# -gt 0 ]; do
 done
 
 mkdir -p "$CONF" # an operator erases it after a removal
+user=$(node_user)
+# let_node_enter DIRECTORY gives the node a directory that is closed to it. That opens it to no other user.
+let_node_enter() {
+  setpriv --reuid "$user" --regid "$(id -g "$user")" --init-groups test -x "$1" || { chown "$user" "$1" && chmod u+rx "$1"; }
+}
+let_node_enter "$CONF"
 new=$CONF/.new
 rm -rf "$new"
 mkdir -m 700 "$new"
 trap 'rm -rf "$new"' EXIT
 tar -C "$new" --touch -xf -
 cd "$new" || exit
-chown -R "$(node_user)" .
+chown -R "$user" .
 find . -type f -exec sync {} +
 mv -fT .during "$CONF/.applied"
 sync "$CONF"
 find . -type f ! -path ./.after -print0 | sort -z | while IFS= read -r -d '' name; do
-  mkdir -p "$(dirname "$CONF/$name")"
+  directory=$(dirname "$CONF/$name")
+  mkdir -p "$directory"
+  [ "$directory" = "$CONF/." ] || let_node_enter "$directory"
   mv -fT "$name" "$CONF/$name"
 done
 mv -fT .after "$CONF/.applied"

@@ -1,7 +1,17 @@
 #!/bin/bash
 # Usage: inspect.sh FILE... Prints NAME=VALUE for the service, and for the given files in its configuration directory.
-systemctl show highwater -p LoadState -p ActiveState -p UnitFileState -p ExecMainStatus -p Environment
-echo "addresses=$(hostname -I)"
+systemctl show highwater -p LoadState -p ActiveState -p UnitFileState -p ExecMainStatus -p Environment -p BindPaths
+echo "addresses=$(hostname -I) $(ip -o address show dev lo 2> /dev/null | tr '/\n' '  ')"
+
+command=$(systemctl show highwater -p ExecStart --value | head -n 1)
+if [ -z "$command" ]; then # systemd reads no drop-in before the unit is installed
+  command=$(sed -n 's/^\s*ExecStart\s*=//p' /etc/systemd/system/highwater.service.d/*.conf 2> /dev/null | tail -n 1) || true
+fi
+echo "command=$command"
+# A script may be a wrapper, which runs any binary.
+if [[ $command =~ (^|[\ =])(/[^\ ]+)\ serve(\ |$) ]] && ! cmp -s -n 2 "${BASH_REMATCH[2]}" <(echo '#!'); then
+  echo "unit_binary=$(realpath -m "${BASH_REMATCH[2]}")"
+fi
 
 binary=$(command -v highwater) || true
 echo "binary=$binary"

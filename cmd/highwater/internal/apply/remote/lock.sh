@@ -5,3 +5,13 @@ if ! flock -w 5 9; then
   exit 75
 fi
 printf '%s\n' "$1" > "$LOCK"
+
+# A power cut leaves a run's temporary files behind, and they include keys. A live session has locked its directory by
+# the time that it has a step.
+for directory in /var/{tmp,cache}/highwater-apply.*; do
+  owner=/var/tmp/${directory##*/}
+  if [ -O "$directory" ] && [ ! -L "$directory" ] && [ -n "$(ls -A "$directory")" ]; then
+    if [ ! -e "$owner" ] || flock -n "$owner" true; then rm -rf "$directory" || true; fi
+  fi
+done
+rm -rf "$CONF/.new" || true # a read-only disk must not keep the machine from being inspected

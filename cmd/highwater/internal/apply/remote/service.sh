@@ -10,7 +10,13 @@ has_invalid_settings() {
 case $1 in
   ping) ;;
   log) journalctl -t highwater -n 2 -o cat ;;
-  install) DEBIAN_FRONTEND=noninteractive dpkg -i --force-confold "$WORK/highwater.deb" ;;
+  install) # exits with 75 if another program has dpkg's lock
+    if ! errors=$(DEBIAN_FRONTEND=noninteractive dpkg -i --force-confold "$WORK/highwater.deb" 2>&1 > /dev/null); then
+      echo "$errors" >&2
+      [[ $errors = *'locked by another process'* ]] || exit 1
+      exit 75
+    fi
+    ;;
   enable) systemctl enable --quiet highwater ;;
   disable) systemctl disable --quiet highwater ;;
   start) systemctl enable --quiet --now highwater ;;

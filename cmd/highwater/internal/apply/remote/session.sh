@@ -3,6 +3,8 @@
 #
 # A request is the line "SIZE SCRIPT :ARGUMENT...", in base64 except for SIZE, and then SIZE bytes of input.
 # The response is the line "TAG CODE :STDOUT :STDERR". A step runs only once it has arrived in full, and then to its end.
+#
+# An empty line only shows that the connection works. After 50 seconds of silence, the session ends, and so does its lock.
 {
   trap '' HUP PIPE
   export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
@@ -22,6 +24,8 @@
   # The package is unpacked elsewhere, because /var/tmp often forbids running programs.
   export WORK CONF=/etc/highwater PACKAGE=/var/cache/${WORK##*/} LOCK=/run/highwater-apply.lock
   trap 'rm -rf "$WORK" "$PACKAGE"' EXIT
+  exec 8< "$WORK" # this lock tells lock.sh that the directory is in use
+  flock 8
   # node_user prints the service's user, which a drop-in can change. It is root until the package has created that.
   # shellcheck disable=SC2317 # the steps call it
   node_user() {
@@ -34,8 +38,12 @@
   exec 9>> "$LOCK"
 
   printf '\n%s 0 : :\n' "$tag"
-  while read -r -t 900 -a request; do
-    timeout 900 head -c "${request[0]}" > "$WORK/in" || exit
+  silence=50 part=262144
+  while read -r -t $silence -a request; do
+    [ "${#request[@]}" != 0 ] || continue
+    for ((left = request[0]; left > 0; left -= part)); do # in parts, so that a slow upload outlasts a stalled one
+      timeout $silence head -c $((left < part ? left : part)) || exit
+    done > "$WORK/in"
     [ "$(stat -c %s "$WORK/in")" = "${request[0]}" ] || exit
     base64 -d <<< "${request[1]}" > "$WORK/step" || exit
     arguments=()

@@ -1,0 +1,101 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/go-json-experiment/json"
+)
+
+// Verdict is the output of highwater check-settings. Other releases read it, so its fields must stay.
+type Verdict struct {
+	// Problem is why the node would not start, or "".
+	Problem string `json:"problem"`
+	// Unknown are the variables that the node would ignore.
+	Unknown  []string `json:"unknown"`
+	Warnings []string `json:"warnings"`
+}
+
+// check tries a machine's new files, with the binary of the package if there is one. An error means that the machine
+// cannot be used, and says nothing about the files.
+func check(ctx context.Context, c connection, m *machine, offered *deb, progress func(string)) error {
+	m.check.version, m.check.level = m.installedVersion, m.installedLevel
+	if offered != nil {
+		err := upload(ctx, c, m, offered, progress)
+		if failed, ok := errors.AsType[*scriptError](err); ok {
+			m.check.failure = "--package: " + failed.Error()
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	output, err := c.run(ctx, call{script: "check", input: archive(pick(m.want, m.outdated()))})
+	if err == nil {
+		m.check.read(parseReport(output, "\n"))
+	}
+	return err
+}
+
+// upload unpacks the package on a machine, unless that has installed the very same one.
+func upload(ctx context.Context, c connection, m *machine, offered *deb, progress func(string)) error {
+	if offered.binary != "" && m.installed {
+		output, err := c.run(ctx, call{script: "has-package", args: []string{offered.binary}})
+		if err != nil || strings.TrimSpace(output) == "true" {
+			return err
+		}
+	}
+	size := len(offered.content)
+	progress(fmt.Sprintf("uploading the package to %s (%.0f MB)", m.id, float64(size)/1e6))
+	output, err := c.run(ctx, call{script: "unpack", input: offered.content, timeout: packageTimeout, uploaded: func(sent int) {
+		progress(fmt.Sprintf("uploading the package to %s: %d%%", m.id, 100*int64(sent)/int64(max(size, 1))))
+	}})
+	if err != nil {
+		return err
+	}
+	r := parseReport(output, "\n")
+	m.check.version, m.check.level = r.binary("version")
+	m.check.installs = r["installed"] == ""
+	return nil
+}
+
+func (c *checkResult) read(r report) {
+	var v Verdict
+	if text, found := r["verdict"]; !found {
+		v = verdictOfMessages(r["code"], string(r.decoded("output")))
+	} else if err := json.Unmarshal([]byte(text), &v); err != nil {
+		v.Problem = "its verdict cannot be read: " + err.Error()
+	}
+	c.unknown, c.notes, c.environment = v.Unknown, v.Warnings, r.environment()
+	for _, name := range v.Unknown {
+		c.notes = append(c.notes, "ignoring unknown environment variable "+name)
+	}
+	if v.Problem != "" {
+		c.failure = "highwater serve --check failed: " + oneLine(v.Problem)
+	} else if len(c.environment) == 0 {
+		c.failure = "systemd-run did not report the node's environment"
+	}
+}
+
+var unknownSetting = regexp.MustCompile(`unknown environment variable (\w+)`)
+
+// verdictOfMessages reads the result of highwater serve --check, which is all that a binary before v0.15.0 offers.
+func verdictOfMessages(code, output string) (v Verdict) {
+	for line := range strings.Lines(output) {
+		line = strings.TrimPrefix(strings.TrimSpace(line), "warning: ")
+		if found := unknownSetting.FindStringSubmatch(line); found != nil {
+			v.Unknown = append(v.Unknown, found[1])
+		} else if line != "" && line != "the settings are valid" && !strings.HasPrefix(line, `See "highwater`) {
+			v.Warnings = append(v.Warnings, strings.TrimPrefix(line, "highwater: "))
+		}
+	}
+	switch {
+	case strings.Contains(output, "unknown flag --check"):
+		v.Warnings = []string{"releases before v0.8.0 cannot check their settings"}
+	case code != "0":
+		v.Problem, v.Warnings = strings.Join(append(v.Warnings, "exit code "+code), "; "), nil
+	}
+	return v
+}

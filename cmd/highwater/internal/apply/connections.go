@@ -1,0 +1,108 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+)
+
+// exitLocked is the exit code of a script for which another program holds a lock.
+const exitLocked = 75
+
+// onEach works on machines concurrently. An error makes only that machine unusable.
+func (r *Run) onEach(machines []*machine, work func(*machine, connection) error) {
+	var working sync.WaitGroup
+	for _, m := range machines {
+		working.Go(func() {
+			if err := work(m, r.connections[m.id]); err != nil {
+				m.failure = err.Error()
+			}
+		})
+	}
+	working.Wait()
+}
+
+func (r *Run) connect(ctx context.Context) error {
+	atOnce := 8 // through a jump host, sshd drops connections once ten wait to authenticate
+	if r.facts.Terminal {
+		atOnce = 1
+	}
+	r.connections = map[string]connection{}
+	var mu sync.Mutex
+	var connecting sync.WaitGroup
+	defer connecting.Wait()
+	slots := make(chan struct{}, atOnce)
+	for _, m := range r.allMachines() {
+		slots <- struct{}{}
+		if ctx.Err() != nil {
+			break
+		}
+		r.progress(fmt.Sprintf("connecting to %s (%s)", m.id, m.host))
+		connecting.Go(func() {
+			defer func() { <-slots }()
+			c, err := r.dial(ctx, m.id, m.host)
+			if err != nil {
+				m.failure = err.Error()
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			r.connections[m.id] = c
+		})
+	}
+	return nil
+}
+
+// lock takes the locks in order, so that one of two simultaneous runs gets all.
+func (r *Run) lock(ctx context.Context) error {
+	host, _ := os.Hostname()
+	operator := strings.Join(strings.Fields(cmp.Or(os.Getenv("USER"), "someone")+"@"+host), "_")
+	machines := usable(r.allMachines())
+	slices.SortFunc(machines, func(a, b *machine) int { return cmp.Compare(a.id, b.id) })
+	for _, m := range machines {
+		output, err := r.connections[m.id].run(ctx, call{script: "lock", args: []string{operator + " " + r.revision + " " + m.id}})
+		failed, _ := errors.AsType[*scriptError](err)
+		holder := strings.Fields(output)
+		switch {
+		case err == nil:
+		case failed == nil || failed.code != exitLocked:
+			m.failure = err.Error()
+		case len(holder) != 3:
+			return fmt.Errorf("%w on %s", ErrBusy, m.id)
+		case holder[1] == r.revision:
+			return fmt.Errorf("ssh leads to the same machine for %s and %s, so nothing was changed", holder[2], m.id)
+		default:
+			return fmt.Errorf("%w on %s, started by %s", ErrBusy, m.id, holder[0])
+		}
+	}
+	return nil
+}
+
+// countLocks returns on how many of the nodes' machines the run still holds the lock.
+func (r *Run) countLocks(ctx context.Context) int {
+	var held atomic.Int64
+	var asking sync.WaitGroup
+	for _, m := range r.locked {
+		asking.Go(func() {
+			if _, err := r.connections[m.id].run(ctx, call{script: "service", args: []string{"ping"}, timeout: pingTimeout}); err == nil {
+				held.Add(1)
+			}
+		})
+	}
+	asking.Wait()
+	return int(held.Load())
+}
+
+// checkLocks fails if another run could hold the locks of the other machines, and so change the cluster too.
+func (r *Run) checkLocks(ctx context.Context) error {
+	if r.countLocks(ctx) <= len(r.facts.machines)/2 {
+		return cmp.Or(ctx.Err(), errors.New("this run has lost its lock on half of the machines or more"))
+	}
+	return nil
+}

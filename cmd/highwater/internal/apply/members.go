@@ -1,0 +1,108 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
+)
+
+func (r *Run) enable(ctx context.Context, m *machine) error {
+	r.progress("enabling " + m.id)
+	if err := r.changeService(ctx, m, "enable"); err != nil {
+		return fmt.Errorf("%s was not enabled: %w", m.id, err)
+	}
+	return nil
+}
+
+// changeService is service for a run that still holds its locks.
+func (r *Run) changeService(ctx context.Context, m *machine, action string) error {
+	if err := r.checkLocks(ctx); err != nil {
+		return err
+	}
+	return r.service(ctx, m, action)
+}
+
+// start waits until the nodes vote, which a healthy cluster does not imply.
+func (r *Run) start(ctx context.Context, planned []*machine) error {
+	group := usable(planned)
+	if r.plan.forms && len(group) < len(planned) {
+		return errors.New("no node was started, because a new cluster needs every machine")
+	}
+	if len(group) == 0 {
+		return nil
+	}
+	for _, each := range []func(context.Context, *machine) error{r.installWhileLocked, r.startOne} {
+		for _, m := range group {
+			if err := each(ctx, m); err != nil {
+				return fmt.Errorf("%s was not started: %w", m.id, err)
+			}
+		}
+	}
+	lags := func(m *machine) bool { return !r.cluster.votes(m.id) }
+	if done, err := r.cluster.await(ctx, r.facts.Wait, func() bool { return !slices.ContainsFunc(group, lags) }); done || err != nil {
+		return err
+	}
+	group = slices.DeleteFunc(group, func(m *machine) bool { return !lags(m) })
+	silent := slices.IndexFunc(group, func(m *machine) bool { return r.cluster.failures[m.id] != "" })
+	m := group[max(silent, 0)] // the others may only be waiting for it
+	return fmt.Errorf("%s was started, but does not serve: %s. %s", m.id, r.cluster.whyNotServing(m.id), r.lastLog(ctx, m))
+}
+
+func (r *Run) installWhileLocked(ctx context.Context, m *machine) error {
+	if !m.check.installs {
+		return nil
+	}
+	if err := r.checkLocks(ctx); err != nil {
+		return err
+	}
+	return r.install(ctx, m)
+}
+
+func (r *Run) startOne(ctx context.Context, m *machine) error {
+	r.progress("starting " + m.id)
+	if !m.isStopped() { // an earlier attempt to form the cluster has started it with other settings
+		if err := r.changeService(ctx, m, "stop"); err != nil {
+			return err
+		}
+	}
+	return r.changeService(ctx, m, "start")
+}
+
+func (r *Run) remove(ctx context.Context, s step) error {
+	r.progress("removing " + s.id)
+	if err := r.removeAndStop(ctx, s); err != nil {
+		return fmt.Errorf("%s was not removed: %s", s.id, errtext.Explain(err))
+	}
+	return nil
+}
+
+func (r *Run) removeAndStop(ctx context.Context, s step) error {
+	m := s.machine
+	ours := !s.replaced && m.failure == ""
+	if ours && m.enabled { // first, because a removed node joins again at its next start
+		if err := r.changeService(ctx, m, "disable"); err != nil {
+			return err
+		}
+	}
+	if err := r.cluster.remove(ctx, m.id, func() error { return r.checkLocks(ctx) }); err != nil {
+		if ours && m.enabled && r.cluster.isMember(m.id) { // a member must survive a reboot
+			err = errors.Join(err, r.service(ctx, m, "enable"))
+		}
+		return err
+	}
+	switch {
+	case s.replaced:
+	case !ours:
+		r.warn("the machine of %s cannot be used: %s. If it ever boots, the node joins again with its old API keys, "+
+			"unless you rotate the join key", m.id, m.failure)
+	case m.installed && (m.hasData || !m.isBlank() || !m.isStopped()):
+		if err := r.changeService(ctx, m, "stop"); err != nil {
+			return err
+		}
+		r.warn("the machine of %s still has its data, the join key and a valid certificate", m.id)
+	}
+	return nil
+}

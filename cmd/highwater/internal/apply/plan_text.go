@@ -1,0 +1,181 @@
+package apply
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+)
+
+// Step is a line of a plan. It contains no secret.
+type Step struct {
+	// Action is update, copy, enable, remove, start, restart or caution.
+	Action string `json:"action"`
+	Node   string `json:"node,omitempty"`
+	Text   string `json:"text"`
+	// Details are the settings and API keys that the step changes.
+	Details []string `json:"details,omitempty"`
+}
+
+// Node is what a plan means for a node's version. A version is empty if it is unknown, or if the node has no binary.
+type Node struct {
+	ID            string `json:"id"`
+	Host          string `json:"host"`
+	VersionBefore string `json:"version_before"`
+	VersionAfter  string `json:"version_after"`
+	Downgrade     bool   `json:"downgrade"`
+}
+
+// Versions describes the change, as in "v0.15.0 -> v0.14.0 (DOWNGRADE)".
+func (n Node) Versions() string {
+	if n.VersionBefore == n.VersionAfter {
+		return cmp.Or(n.VersionBefore, "no known version")
+	}
+	text := cmp.Or(n.VersionBefore, "none") + " -> " + cmp.Or(n.VersionAfter, "unknown")
+	if n.Downgrade {
+		text += " (DOWNGRADE)"
+	}
+	return text
+}
+
+func (p *plan) nodes(f *facts) (nodes []Node) {
+	for _, m := range slices.Concat(f.machines, f.leaving) {
+		nodes = append(nodes, p.node(f, m))
+	}
+	return nodes
+}
+
+func (p *plan) node(f *facts, m *machine) Node {
+	n := Node{ID: m.id, Host: m.host, VersionBefore: m.runningVersion}
+	if member := f.cluster.member(m.id); member.Healthy || m.failure != "" {
+		n.VersionBefore = cmp.Or(member.Version, n.VersionBefore)
+	}
+	n.VersionAfter = n.VersionBefore
+	// The inspection knows the version of the binary on the PATH, but a unit can name another.
+	if p.has(m.id, actStart, actJoin, actRestart) && (m.unitBinary == "" || m.unitBinary == m.binary || f.Package != "") {
+		n.VersionAfter = m.check.version
+	}
+	before, after := releaseOf(n.VersionBefore), releaseOf(n.VersionAfter)
+	n.Downgrade = after != nil && slices.Compare(after, before) < 0
+	return n
+}
+
+var releaseNumber = regexp.MustCompile(`\d+\.\d+\.\d+`)
+
+// releaseOf returns the three numbers of a version, or nil.
+func releaseOf(version string) (numbers []int) {
+	for part := range strings.SplitSeq(releaseNumber.FindString(version), ".") {
+		if number, err := strconv.Atoi(part); err == nil {
+			numbers = append(numbers, number)
+		}
+	}
+	return numbers
+}
+
+// lines describes the steps, and adds the cautions.
+func (p *plan) lines(f *facts) (lines []Step) {
+	for _, s := range p.steps {
+		lines = append(lines, p.linesOf(f, s)...)
+	}
+	caution := func(text string) { lines = append(lines, Step{Action: "caution", Text: "caution: " + text}) }
+	if len(p.with(actRestart)) > 0 && len(f.machines) == 1 {
+		caution("the cluster has no other node, so requests pause during the restart")
+	}
+	if f.RotateCA == setup.Sign {
+		caution("clients that do not trust the new CA yet will be locked out, and lose their leases")
+	}
+	return lines
+}
+
+func (p *plan) linesOf(f *facts, s step) (lines []Step) {
+	line := func(action, text string, details ...string) []Step { return []Step{{action, s.id, text, details}} }
+	switch s.action {
+	case actUpdate:
+		for _, change := range f.changes {
+			lines = append(lines, Step{Action: "update", Text: "update " + change.Path + ": " + change.What})
+		}
+	case actCopy:
+		if s.isBlank() {
+			return line("copy", "copy to "+s.id+": "+strings.Join(s.names, ", "))
+		} else if len(s.names) > 0 {
+			return line("copy", "copy to "+s.id+": "+describe(s.have, s.want, s.names), f.copyDetails(s)...)
+		}
+	case actEnable:
+		return line("enable", "enable "+s.id+", so that it starts after a reboot")
+	case actEvict, actRemove:
+		if s.replaced {
+			return line("remove", "remove "+s.id+" from the cluster, so that its successor can join")
+		}
+		return line("remove", "remove "+s.id+" from the cluster, and disable its service")
+	case actStart, actJoin:
+		text := "start " + s.id
+		if s.check.installs {
+			text = "install the package, and " + text
+		}
+		if p.forms {
+			text += " as part of a NEW CLUSTER"
+		}
+		return line("start", text, p.versionDetails(f, s.machine)...)
+	case actRestart:
+		before, after := s.running, s.check.environment
+		if before == nil {
+			before, after = settingsOf(s.have), settingsOf(s.want)
+		}
+		details := append(p.versionDetails(f, s.machine), f.settingDetails(before, after)...)
+		return line("restart", "restart "+s.id+", for "+strings.Join(s.reasons, ", "), details...)
+	}
+	return lines
+}
+
+func (p *plan) versionDetails(f *facts, m *machine) []string {
+	switch n := p.node(f, m); {
+	case n.VersionBefore != n.VersionAfter:
+		return []string{"version: " + n.Versions()}
+	case m.check.installs || m.stale:
+		return []string{"version: another build of " + n.Versions()}
+	}
+	return nil
+}
+
+func (f *facts) copyDetails(s step) (details []string) {
+	if slices.Contains(s.names, authFile) {
+		details = slices.Concat(keysOnlyIn(s.want, s.have, "add the API key "), keysOnlyIn(s.have, s.want, "revoke the API key "))
+	}
+	if slices.Contains(s.names, settingsFile) {
+		details = append(details, f.settingDetails(settingsOf(s.have), settingsOf(s.want))...)
+	}
+	return details
+}
+
+// credential matches a value that may contain an API key, or a URL's password.
+var credential = regexp.MustCompile(`hwk_|@`)
+
+// settingDetails shows the values of only those variables that are known to be no secret.
+func (f *facts) settingDetails(before, after map[string]string) (details []string) {
+	before, after = maps.Clone(before), maps.Clone(after)
+	for _, name := range incidentalVariables {
+		delete(before, name)
+		delete(after, name)
+	}
+	for _, name := range changedVariables(before, after) {
+		show := func(variables map[string]string) string {
+			switch value, found := variables[name]; {
+			case !found:
+				return "(unset)"
+			case !slices.Contains(f.PublicSettings, name) || credential.MatchString(value):
+				return "(hidden)"
+			case value == "" || strings.ContainsAny(value, " \t\r\n"):
+				return strconv.Quote(value)
+			default:
+				return strings.ToValidUTF8(value, "?")
+			}
+		}
+		details = append(details, fmt.Sprintf("%s: %s -> %s", name, show(before), show(after)))
+	}
+	return details
+}

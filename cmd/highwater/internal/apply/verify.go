@@ -1,0 +1,87 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
+	"github.com/highwater/highwater/httpapi/auth"
+)
+
+// verify waits until every node votes and has loaded the directory's API keys, and the cluster can spare one. It also
+// checks what each process runs with.
+func (r *Run) verify(ctx context.Context) error {
+	keys, err := auth.Open(filepath.Join(r.dir.path, r.facts.machines[0].id, authFile))
+	if err != nil {
+		return err
+	}
+	var problems []string
+	done, err := r.cluster.await(ctx, r.facts.Wait, func() bool {
+		problems = nil
+		for _, m := range r.facts.machines {
+			digest := r.cluster.views[m.id].KeysDigest // a node before v0.10.0 reports none, so its keys cannot be compared
+			if !r.cluster.votes(m.id) {
+				problems = append(problems, m.id+" does not serve: "+r.cluster.whyNotServing(m.id))
+			} else if digest != "" && digest != keys.Digest() {
+				problems = append(problems, m.id+" has not loaded the directory's API keys")
+			}
+		}
+		return problems == nil
+	})
+	if !done {
+		return cmp.Or(err, errors.New(strings.Join(problems, "; ")))
+	}
+	r.onEach(r.facts.machines, func(m *machine, c connection) error {
+		return cmp.Or(r.checkVersion(m), checkSettings(ctx, c, m))
+	})
+	for _, m := range r.facts.machines {
+		if m.failure != "" {
+			problems = append(problems, m.id+": "+m.failure)
+		}
+	}
+	if problems != nil {
+		return errors.New(strings.Join(problems, "; "))
+	}
+	if err := r.cluster.awaitHealthy(ctx, r.facts.Wait); err != nil {
+		return fmt.Errorf("the cluster is not healthy: %s", errtext.Explain(err))
+	}
+	return nil
+}
+
+// checkVersion fails if a node has said in the last survey that it runs another version than the package has.
+func (r *Run) checkVersion(m *machine) error {
+	for _, n := range r.cluster.views[m.id].Nodes {
+		if n.ID == m.id && r.facts.Package != "" && n.Version != "" && !slices.Equal(releaseOf(n.Version), releaseOf(m.check.version)) {
+			return fmt.Errorf("it runs %s, but the package has %s: check ExecStart in systemctl cat highwater", n.Version, m.check.version)
+		}
+	}
+	return nil
+}
+
+// checkSettings compares a node's process with the environment that its check had. It ignores other variables than
+// those that the machine's settings have or had, because a wrapper or PassEnvironment= can add any.
+func checkSettings(ctx context.Context, c connection, m *machine) error {
+	now, err := inspectService(ctx, c)
+	if err != nil {
+		return err
+	}
+	if now.running == nil {
+		return errors.New("its service does not run")
+	}
+	managed := settingsOf(m.want)
+	maps.Copy(managed, m.foundSettings)
+	differing := slices.DeleteFunc(changedVariables(now.running, m.check.environment), func(name string) bool {
+		_, found := managed[name]
+		return !found || slices.Contains(incidentalVariables, name) || slices.Contains(joinSettings, name)
+	})
+	if len(differing) > 0 {
+		return fmt.Errorf("its process does not have the directory's %s", strings.Join(differing, ", "))
+	}
+	return nil
+}
