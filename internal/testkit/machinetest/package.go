@@ -33,11 +33,26 @@ func ReleasedPackage(t testing.TB, commit string) string {
 	})
 }
 
-// The parts of nfpm.yaml that name files in deploy.
+// The parts of nfpm.yaml that name files.
 var (
-	contentLine = regexp.MustCompile(`(?m)^ *- \{src: (deb/[^,]+), dst: ([^,}]+)(.*)$`)
-	scriptLine  = regexp.MustCompile(`(?m)^ *(?:pre|post)\w+: (deb/\w+)$`)
+	fileSections = regexp.MustCompile(`(?m)^(?:contents|scripts):.*(?:\n(?:[ #-].*)?)*`)
+	contentLine  = regexp.MustCompile(`(?m)^ *- \{src: (deb/[^,]+), dst: ([^,}]+)((?:, type: config[|a-z]*)?(?:, file_info: \{mode: 0600\})?)\}$`)
+	scriptLine   = regexp.MustCompile(`(?m)^ *(?:pre|post)\w+: (deb/\w+)$`)
+	// otherLine matches headings, comments, the binary, and the files that build leaves out.
+	otherLine = regexp.MustCompile(`^(contents:|scripts:| *(#.*)?| *- \{src: (highwater, dst: /usr/bin/highwater\}|(completion/|\.\./manual,).*))$`)
 )
+
+// unknownEntries returns the lines of nfpm.yaml that build would otherwise skip or misread.
+func unknownEntries(definition string) (lines []string) {
+	for _, section := range fileSections.FindAllString(definition, -1) {
+		for line := range strings.SplitSeq(section, "\n") {
+			if !contentLine.MatchString(line) && !scriptLine.MatchString(line) && !otherLine.MatchString(line) {
+				lines = append(lines, line)
+			}
+		}
+	}
+	return lines
+}
 
 // build follows deploy/deb/nfpm.yaml and scripts/release, but leaves out the manual and the completions. It uses
 // dpkg-deb without compression, because nfpm takes minutes to compile and seconds to run.
@@ -54,6 +69,9 @@ func build(t testing.TB, binary string, readDeploy func(name string) string) str
 	testkit.Run(t, exec.Command("install", "-D", binary, filepath.Join(root, "usr/bin/highwater")))
 
 	definition, conffiles := readDeploy("deb/nfpm.yaml"), ""
+	if unknown := unknownEntries(definition); unknown != nil {
+		t.Fatalf("nfpm.yaml has the entries %q, want only those that machinetest can follow", unknown)
+	}
 	for _, line := range contentLine.FindAllStringSubmatch(definition, -1) {
 		source, path, options, mode := line[1], line[2], line[3], "644"
 		if strings.Contains(options, "type: config") {
