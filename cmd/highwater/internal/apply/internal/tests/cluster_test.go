@@ -123,8 +123,8 @@ func exited(p *testkit.Process) bool {
 	}
 }
 
-// apply ends the test unless the command exits with the wanted code.
-func (c *cluster) apply(want int, args ...string) {
+// apply ends the test unless the command exits with the wanted code. It returns what the command has printed.
+func (c *cluster) apply(want int, args ...string) string {
 	c.t.Helper()
 	run := c.begin(args...)
 	if got := c.exitCode(run); got != want {
@@ -134,6 +134,7 @@ func (c *cluster) apply(want int, args ...string) {
 		c.t.Errorf("apply %q printed %q, want no secret", args, secret)
 	}
 	c.t.Logf("apply %q:\n%s", args, run.Output)
+	return run.Output.String()
 }
 
 // changesNothing is apply for a run that must leave every machine's files and service as they were.
