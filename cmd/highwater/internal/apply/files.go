@@ -51,8 +51,9 @@ func checksum(files setup.Files, name string) string {
 		return sha256Of(content)
 	}
 	var lines [][]byte
+	mayPause := bytes.Contains(content, []byte("HIGHWATER_PAUSED")) // the pattern is slow
 	for line := range bytes.Lines(content) {
-		if line = bytes.TrimRight(line, "\r\n"); len(bytes.TrimSpace(line)) > 0 && line[0] != '#' && !pauseLine.Match(line) {
+		if line = bytes.TrimRight(line, "\r\n"); len(bytes.TrimSpace(line)) > 0 && line[0] != '#' && !(mayPause && pauseLine.Match(line)) {
 			lines = append(lines, line)
 		}
 	}

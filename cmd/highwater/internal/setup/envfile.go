@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/highwater/highwater/internal/clientenv"
 	"github.com/highwater/highwater/internal/shell"
@@ -61,10 +62,33 @@ type assignment struct {
 
 func (f *envFile) assignments() []assignment { return f.matches(assignmentLine) }
 
-func (f *envFile) matches(line *regexp.Regexp) (all []assignment) {
+// parsed remembers the latest results of matches. The patterns are slow, and a plan reads each file hundreds of times.
+var parsed struct {
+	sync.Mutex
+	results map[parseKey][]assignment
+}
+
+type parseKey struct {
+	line *regexp.Regexp
+	text string
+}
+
+// matches returns a slice that the caller must not change.
+func (f *envFile) matches(line *regexp.Regexp) []assignment {
+	parsed.Lock()
+	defer parsed.Unlock()
+	key := parseKey{line, f.text}
+	all, found := parsed.results[key]
+	if found {
+		return all
+	}
 	for _, at := range line.FindAllStringSubmatchIndex(f.text, -1) {
 		all = append(all, assignment{f.text[at[4]:at[5]], at[6], at[7], at[2] >= 0 || at[8] >= 0})
 	}
+	if parsed.results == nil || len(parsed.results) > 1000 {
+		parsed.results = map[parseKey][]assignment{}
+	}
+	parsed.results[key] = all
 	return all
 }
 
@@ -86,6 +110,9 @@ func (f *envFile) get(name string) string {
 
 func (f *envFile) value(a assignment) string {
 	value := strings.ReplaceAll(f.text[a.start:a.end], "\\\n", "")
+	if !strings.ContainsAny(value, `'"\`) {
+		return textfile.CleanSetting(value)
+	}
 	return textfile.CleanSetting(quoted.ReplaceAllStringFunc(value, func(part string) string {
 		if part[0] == '\\' {
 			return part[1:]
