@@ -4,6 +4,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
@@ -72,5 +73,43 @@ func TestHasDataPrintsWhatApplyExpects(t *testing.T) {
 			t.Errorf("has-data printed %q, want %q", got, want)
 		}
 		must(t, os.WriteFile(filepath.Join(dir, "unknown"), nil, 0o600))
+	}
+}
+
+func TestApplyTakesItsCommandFromTheEnvironmentAndNeverFromTheDirectory(t *testing.T) {
+	testkit.Requires(t, "echo")
+	d := newClusterDir(t, "n1="+testkit.FreeAddr(t))
+	operator, err := os.ReadFile(d.path("operator.env"))
+	must(t, err)
+	must(t, os.WriteFile(d.path("operator.env"), append(operator, "export HIGHWATER_SSH='echo directory'\n"...), 0o600))
+	apply := []string{"apply", "--dry-run", "--dir", d.dir}
+	t.Setenv("HIGHWATER_SSH", `echo "the environment"`)
+	t.Setenv("HIGHWATER_SUDO", "true")
+	expect(t, exitFailed, "printed: the environment 127.0.0.1 sudo -n bash", apply...)
+	expect(t, exitFailed, "printed: flag 127.0.0.1 bash", append(apply, "--ssh=echo flag", "--sudo=false")...)
+
+	must(t, os.Unsetenv("HIGHWATER_SSH"))
+	t.Setenv("PATH", t.TempDir())
+	expect(t, exitFailed, `"ssh": executable file not found`, apply...)
+}
+
+func TestCheckSettingsPrintsWhatApplyExpects(t *testing.T) {
+	t.Setenv("HIGHWATER_NODE_ID", "n1")
+	t.Setenv("HIGHWATER_DATA_DIR", t.TempDir())
+	t.Setenv("HIGHWATER_INITIAL_CLUSTER", "n1=127.0.0.1:8401")
+	expect(t, exitDone, `{"problem":"","unknown":[`, "check-settings")
+	t.Setenv("HIGHWATER_RAFT_TIMOUT", "1s")
+	expect(t, exitDone, `"HIGHWATER_RAFT_TIMOUT"`, "check-settings")
+	for _, value := range []string{"soon", "1ms"} {
+		t.Setenv("HIGHWATER_RAFT_TIMEOUT", value)
+		expect(t, exitDone, `--raft-timeout: `, "check-settings")
+	}
+}
+
+func TestPlanMayShowTheSettingsOfServeButNoKey(t *testing.T) {
+	t.Parallel()
+	got := serveSettings(newParser(t.Context(), new(streams)).Model)
+	if !slices.Contains(got, "HIGHWATER_RAFT_TIMEOUT") || slices.Contains(got, "HIGHWATER_API_KEY") {
+		t.Errorf("serveSettings returned %q, want HIGHWATER_RAFT_TIMEOUT, and no HIGHWATER_API_KEY", got)
 	}
 }

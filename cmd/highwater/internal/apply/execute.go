@@ -126,13 +126,17 @@ func (r *Run) service(ctx context.Context, m *machine, action string) error {
 	return err
 }
 
-// install installs the package, if the machine needs it.
-func (r *Run) install(ctx context.Context, m *machine) error {
+// install installs the package, if the machine needs it. Before each attempt, it calls permitted, and returns any error
+// of that.
+func (r *Run) install(ctx context.Context, m *machine, permitted func(context.Context) error) error {
 	if !m.check.installs {
 		return nil
 	}
 	r.progress("installing the package on " + m.id)
 	for end, told := time.Now().Add(dpkgPatience), false; ; told = true {
+		if err := permitted(ctx); err != nil {
+			return err
+		}
 		_, err := r.connections[m.id].run(ctx, call{script: "service", args: []string{"install"}, timeout: packageTimeout})
 		if failed, _ := errors.AsType[*scriptError](err); failed == nil || failed.code != exitLocked || time.Now().After(end) {
 			m.check.installs = err != nil
@@ -142,9 +146,6 @@ func (r *Run) install(ctx context.Context, m *machine) error {
 			r.progress(fmt.Sprintf("another program holds dpkg's lock on %s; waiting for up to %.0f minutes", m.id, dpkgPatience.Minutes()))
 		}
 		if err := sleep(ctx, 2*time.Second); err != nil {
-			return err
-		}
-		if err := r.checkLocks(ctx); err != nil {
 			return err
 		}
 	}
@@ -191,7 +192,7 @@ func (r *Run) copyFiles(ctx context.Context, copies []step) {
 		copying.Go(func() {
 			var err error
 			if !c.installed && r.plan.has(c.id, actStart, actJoin) { // the package creates the files' owner
-				err = r.install(ctx, c.machine)
+				err = r.install(ctx, c.machine, context.Context.Err) // the other connections are busy, so it cannot check their locks
 			}
 			if err == nil {
 				err = r.put(ctx, c.machine, pick(c.want, c.names), c.isNew())

@@ -184,6 +184,16 @@ func (c clusterState) votes(id string) bool {
 	return c.serves(id) && c.member(id).Role != wire.RoleNonvoter
 }
 
+// otherVersion returns the version that a node says it runs, if that is not the one that its check has found.
+func (c clusterState) otherVersion(m *machine) string {
+	for _, n := range c.views[m.id].Nodes {
+		if n.ID == m.id && !slices.Equal(releaseOf(n.Version), releaseOf(m.check.version)) {
+			return n.Version
+		}
+	}
+	return ""
+}
+
 // paused returns the nodes that say so themselves.
 func (c clusterState) paused() (ids []string) {
 	for _, id := range slices.Sorted(maps.Keys(c.views)) {

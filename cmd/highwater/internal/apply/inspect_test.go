@@ -52,6 +52,29 @@ func TestCheckOutput(t *testing.T) {
 	}
 }
 
+func TestVerdictIsPreferredToMessages(t *testing.T) {
+	var got checkResult
+	got.read(report{"verdict": `{"problem":"bad","unknown":["HIGHWATER_X"],"warnings":[],"later":1}`, "environment": encoded("A=1\x00")})
+	if got.failure != "highwater serve --check failed: bad" || !slices.Equal(got.unknown, []string{"HIGHWATER_X"}) {
+		t.Errorf("read found the failure %q and the unknown settings %q, want those of the verdict", got.failure, got.unknown)
+	}
+}
+
+func TestDataDirectoriesOfADropIn(t *testing.T) {
+	for want, r := range map[string]report{
+		"":                 {"command": "/usr/bin/highwater serve", "BindPaths": "/a:/var/lib/high:rbind"},
+		"/srv/a":           {"command": "{ path=/usr/bin/highwater ; argv[]=/usr/bin/highwater serve --data-dir=/srv/a ; pid=0 }"},
+		"/srv/b/highwater": {"BindPaths": "/a:/b:rbind -/srv/b:/var/lib:rbind"},
+		"/data/c /srv/d/c": {"command": "/usr/bin/highwater serve --data-dir /data/c", "BindPaths": "/srv/d:/data"},
+	} {
+		var m machine
+		m.readService(r)
+		if got := strings.Join(m.otherDataDirs, " "); got != want {
+			t.Errorf("readService(%v) found the directories %q, want %q", r, got, want)
+		}
+	}
+}
+
 func TestHalfOfAClusterLeavesOnlyIfThreeVotersStay(t *testing.T) {
 	for _, c := range []struct{ members, removed, unhealthy, want string }{
 		{"n1 n2 n3 n4 n5 n6", "n1 n2 n3", "", "n4 n5 n6"},

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,7 +35,7 @@ func (r *Run) start(ctx context.Context, planned []*machine) error {
 	if len(group) == 0 {
 		return nil
 	}
-	for _, each := range []func(context.Context, *machine) error{r.installWhileLocked, r.startOne} {
+	for _, each := range []func(context.Context, *machine) error{r.installWhileLocked, r.stopFounder, r.startOne} {
 		for _, m := range group {
 			if err := each(ctx, m); err != nil {
 				return fmt.Errorf("%s was not started: %w", m.id, err)
@@ -52,22 +53,25 @@ func (r *Run) start(ctx context.Context, planned []*machine) error {
 }
 
 func (r *Run) installWhileLocked(ctx context.Context, m *machine) error {
-	if !m.check.installs {
+	return r.install(ctx, m, r.checkLocks)
+}
+
+// stopFounder stops a node that an earlier attempt to form the cluster has started with other settings.
+func (r *Run) stopFounder(ctx context.Context, m *machine) error {
+	if m.isStopped() {
 		return nil
 	}
-	if err := r.checkLocks(ctx); err != nil {
+	if err := cmp.Or(r.checkLocks(ctx), r.cluster.survey(ctx)); err != nil {
 		return err
 	}
-	return r.install(ctx, m)
+	if r.cluster.exists() {
+		return errors.New("the cluster has formed since the plan was made: run the same command again")
+	}
+	return r.service(ctx, m, "stop")
 }
 
 func (r *Run) startOne(ctx context.Context, m *machine) error {
 	r.progress("starting " + m.id)
-	if !m.isStopped() { // an earlier attempt to form the cluster has started it with other settings
-		if err := r.changeService(ctx, m, "stop"); err != nil {
-			return err
-		}
-	}
 	return r.changeService(ctx, m, "start")
 }
 
@@ -87,7 +91,7 @@ func (r *Run) removeAndStop(ctx context.Context, s step) error {
 			return err
 		}
 	}
-	if err := r.cluster.remove(ctx, m.id, func() error { return r.checkLocks(ctx) }); err != nil {
+	if err := r.cluster.remove(ctx, m.id, func() error { return r.checkRemoval(ctx, s) }); err != nil {
 		if ours && m.enabled && r.cluster.isMember(m.id) { // a member must survive a reboot
 			err = errors.Join(err, r.service(ctx, m, "enable"))
 		}
@@ -105,4 +109,15 @@ func (r *Run) removeAndStop(ctx context.Context, s step) error {
 		r.warn("the machine of %s still has its data, the join key and a valid certificate", m.id)
 	}
 	return nil
+}
+
+// checkRemoval keeps --replace from evicting a member that has turned out to serve, from this machine or another.
+func (r *Run) checkRemoval(ctx context.Context, s step) error {
+	if err := r.checkLocks(ctx); err != nil || !s.replaced {
+		return err
+	}
+	if down, err := r.cluster.await(ctx, settleTime, func() bool { return !r.cluster.member(s.id).Healthy }); down || err != nil {
+		return err
+	}
+	return errors.New("it is a healthy member; if it still runs on another machine, shut that one down first")
 }

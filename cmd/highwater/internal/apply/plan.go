@@ -23,6 +23,7 @@ func decide(f *facts) plan {
 	}
 	p.forms = p.NewCluster && p.isFirstDay()
 	p.listOutsiders()
+	outsiders := slices.Clone(p.undone)
 	if p.trustsAfterExpiry() {
 		p.leave("the CA has expired, so the nodes serve only after --rotate-ca sign")
 	}
@@ -41,6 +42,9 @@ func decide(f *facts) plan {
 		p.drop(func(s step) bool { return s.action == actRestart })
 		for _, m := range p.leaving {
 			p.refusals = append(p.refusals, fmt.Sprintf("%s cannot be removed, because %s", m.id, frozen))
+		}
+		if p.refusals != nil { // these say what to repair
+			p.refusals = append(p.refusals, outsiders...)
 		}
 	}
 	if p.refusals != nil { // a member that the directory had forgotten would get no more API keys
@@ -69,13 +73,12 @@ func (p *planner) leave(format string, args ...any) {
 	p.undone = append(p.undone, fmt.Sprintf(format, args...))
 }
 
-// isSick reports whether a machine is to blame for its failed check, and not the directory: its node does not serve, or
-// it would get only the auth file, which passes elsewhere.
+// isSick reports whether a machine is to blame for its failed check, and not the directory: the cluster serves without
+// its node, or it would get only the auth file, which passes elsewhere.
 func (p *planner) isSick(m *machine) bool {
 	passes := func(other *machine) bool { return p.judgeCheck(other) == "" }
 	onlyKeys := p.Package == "" && !slices.ContainsFunc(m.outdated(), func(name string) bool { return name != authFile })
-	return p.cluster.hasLeader() && !m.isNew() &&
-		(!p.cluster.serves(m.id) || onlyKeys && slices.ContainsFunc(usable(p.machines), passes))
+	return !m.isNew() && (p.cluster.hasLeader() && !p.cluster.serves(m.id) || onlyKeys && slices.ContainsFunc(usable(p.machines), passes))
 }
 
 // acceptChecks refuses files that fail their check, unless the machine is sick anyway. Its full or failed disk must not
@@ -204,10 +207,17 @@ func (p *planner) planStart(m *machine, frozen bool) {
 	}
 }
 
+// restoresQuorum reports whether the plan starts members of a cluster that has no leader.
+func (p *planner) restoresQuorum() bool { return !p.cluster.hasLeader() && len(p.with(actStart)) > 0 }
+
 func (p *planner) planRemovals() {
+	evict := actEvict
+	if p.restoresQuorum() { // a removal needs it
+		evict = actRemove
+	}
 	for _, m := range p.fit() {
 		if slices.Contains(p.Replace, m.id) && p.cluster.isMember(m.id) && !m.hasData {
-			p.add(step{action: actEvict, machine: m, replaced: true})
+			p.add(step{action: evict, machine: m, replaced: true})
 		}
 	}
 	for _, m := range slices.SortedStableFunc(slices.Values(p.leaving), p.byLeaderLast) {
@@ -217,7 +227,7 @@ func (p *planner) planRemovals() {
 		case p.cluster.hasLeader() && !p.cluster.isMember(m.id) && m.failure == "" && !m.enabled && m.isStopped():
 			// An earlier run has removed it.
 		default:
-			p.add(step{action: actEvict, machine: m})
+			p.add(step{action: evict, machine: m})
 		}
 	}
 }
@@ -234,7 +244,7 @@ func (p *planner) keepQuorum() {
 			unfit = append(unfit, n.ID)
 		}
 	}
-	if len(unfit) == 0 || voters-len(unfit) > voters/2 {
+	if p.restoresQuorum() || len(unfit) == 0 || voters-len(unfit) > voters/2 {
 		return
 	}
 	for _, r := range p.with(actRemove) {

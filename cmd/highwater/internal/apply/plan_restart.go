@@ -31,7 +31,7 @@ func (f *facts) restartReasons(m *machine) (reasons []string) {
 			reasons = append(reasons, name)
 		}
 	}
-	if f.Package != "" && (m.check.installs || m.stale) {
+	if f.Package != "" && (m.check.installs || m.stale || f.cluster.otherVersion(m) != "") {
 		reasons = append(reasons, "the package")
 	}
 	// A node warns for as long as the list with which it started lacks a majority of the members.

@@ -21,7 +21,7 @@ const (
 	actStart
 	// actJoin starts an empty node, which joins the cluster.
 	actJoin
-	// actRemove removes a healthy member.
+	// actRemove removes a member that is healthy, or whose removal must wait for the starts.
 	actRemove
 	actRestart
 )

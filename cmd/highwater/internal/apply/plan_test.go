@@ -116,13 +116,15 @@ func TestPlanOfRestarts(t *testing.T) {
 		"a setting that a rollback ignores": {func(w world) {
 			w.node("n3").check.unknown = []string{"HIGHWATER_API_KEY"}
 		}, "", ""},
-		"a list of five":      {func(w world) { w.set("n3", "HIGHWATER_INITIAL_CLUSTER=n1=a,n2=b,n3=c,n4=d,n5=e") }, "copy n3 highwater.env", ""},
-		"a list of six":       {func(w world) { w.set("n3", "HIGHWATER_INITIAL_CLUSTER=n1=a,n2=b,n3=c,n4=d,n5=e,n6=f") }, "restart n3", ""},
-		"--restart":           {func(w world) { w.Restart = true }, rolling, ""},
-		"a package":           {func(w world) { w.offer(testLevel) }, rolling, ""},
-		"a canary":            {func(w world) { w.offer(testLevel); w.set(all, setting); w.MaxRestarts = new(1) }, "restart n2", "leaves out n3, n1"},
-		"an upgrade by apt":   {func(w world) { w.node("n2").stale = true }, "", ""},
-		"a failed node first": {func(w world) { w.crash("n3"); w.set(all, setting) }, "restart n3, restart n2, restart n1", ""},
+		"a list of five":                {func(w world) { w.set("n3", "HIGHWATER_INITIAL_CLUSTER=n1=a,n2=b,n3=c,n4=d,n5=e") }, "copy n3 highwater.env", ""},
+		"a list of six":                 {func(w world) { w.set("n3", "HIGHWATER_INITIAL_CLUSTER=n1=a,n2=b,n3=c,n4=d,n5=e,n6=f") }, "restart n3", ""},
+		"--restart":                     {func(w world) { w.Restart = true }, rolling, ""},
+		"a package":                     {func(w world) { w.offer(testLevel) }, rolling, ""},
+		"a canary":                      {func(w world) { w.offer(testLevel); w.set(all, setting); w.MaxRestarts = new(1) }, "restart n2", "leaves out n3, n1"},
+		"an upgrade by apt":             {func(w world) { w.node("n2").stale = true }, "", ""},
+		"a node that has exited with 2": {func(w world) { w.crash("n2"); w.node("n2").gaveUp = true }, "", "add --start n2"},
+		"and was repaired by hand":      {func(w world) { w.crash("n2"); w.node("n2").gaveUp, w.Start = true, []string{"n2"} }, "restart n2", ""},
+		"a failed node first":           {func(w world) { w.crash("n3"); w.set(all, setting) }, "restart n3, restart n2, restart n1", ""},
 		"a move keeps the old certificate": {func(w world) {
 			w.set("n3", "HIGHWATER_CLUSTER_ADVERTISE=10.0.0.9:8401")
 			w.write("n3", "n3.crt", "moved")
@@ -175,6 +177,15 @@ func TestPlanOfMembers(t *testing.T) {
 			w.node("n3").installed = false
 			w.setAsideReimaged()
 		}, "copy n1 keys, copy n2 keys", "add --replace n3 and --package"},
+		"a removal waits for the starts that restore the quorum": {func(w world) {
+			w.stop("n2 n3")
+			w.remove("n2")
+			w.Start, w.cluster.current.Leader = []string{"n3"}, ""
+		}, "start n3, remove n2", ""},
+		"without a leader, a node that fails its check keeps no key alive": {func(w world) {
+			w.revokeApp()
+			w.cluster.current.Leader, w.node("n3").check.failure = "", "bad"
+		}, "copy n3 keys, copy n1 keys, copy n2 keys", "n3 cannot be used"},
 		"an interrupted removal": {func(w world) { w.expel("n3"); w.remove("n3") }, "remove n3", ""},
 		"a finished removal": {func(w world) {
 			w.stop("n3")

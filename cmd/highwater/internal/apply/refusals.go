@@ -38,6 +38,9 @@ func refusals(f *facts) (all []string) {
 			all = append(all, m.id+": ssh leads to the machine of another node or cluster")
 		}
 	}
+	if reason := f.uncheckedRotationStep(); reason != "" {
+		all = append(all, reason)
+	}
 	if f.cluster.isSplit() {
 		all = append(all, "the nodes belong to different clusters: see Split brain in docs/incidents.md")
 	}
@@ -152,13 +155,31 @@ func (f *facts) skippedRotationStep(m *machine) string {
 		return other.failure != "" || other != m && slices.Contains(differing(other.have, other.want), other.id+".crt")
 	})
 	dropsCA := slices.ContainsFunc(theirs, func(ca *x509.Certificate) bool { return !trusts(ours, ca) })
-	missing := slices.IndexFunc(f.machines, func(other *machine) bool { return other.failure != "" })
 	switch {
 	case certificatesChange && !(trusts(theirs, ours[0]) && trusts(ours, theirs[0])):
-		return "a step of the CA's rotation has not reached this machine, so the nodes would reject each other"
-	case (dropsCA || !ours[0].Equal(theirs[0])) && missing >= 0:
-		other := f.machines[missing]
-		return fmt.Sprintf("this step of the CA's rotation needs every machine, but %s cannot be used: %s", other.id, other.failure)
+		return "a step of the CA's rotation has not reached this machine, so the nodes would reject each other: " +
+			"first complete that step"
+	case dropsCA || !ours[0].Equal(theirs[0]):
+		return f.missingForRotation()
+	}
+	return ""
+}
+
+// uncheckedRotationStep refuses a step of which skippedRotationStep can ask no machine. The step would discard the old
+// CA or its key, although a machine may trust no other.
+func (f *facts) uncheckedRotationStep() string {
+	inspected := slices.ContainsFunc(usable(f.machines), func(m *machine) bool { return !m.isBlank() })
+	if inspected || f.RotateCA != setup.Sign && f.RotateCA != setup.Finish {
+		return ""
+	}
+	return f.missingForRotation()
+}
+
+func (f *facts) missingForRotation() string {
+	for _, m := range f.machines {
+		if m.failure != "" {
+			return fmt.Sprintf("this step of the CA's rotation needs every machine, but %s cannot be used: %s", m.id, m.failure)
+		}
 	}
 	return ""
 }

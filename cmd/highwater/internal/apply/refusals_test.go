@@ -73,9 +73,11 @@ func TestRefusals(t *testing.T) {
 		}, "n1: the revoked API key of app would work again"},
 		"a newer record": {func(w world) { w.node("n1").newerRecord = true }, "newer release"},
 
-		"no package":               {func(w world) { w.node("n2").installed = false }, "n2: Highwater is not installed"},
-		"a binary that hides it":   {func(w world) { w.offer(testLevel); w.node("n2").binary = "/usr/local/bin/highwater" }, "take precedence"},
-		"a binary below the level": {func(w world) { w.offer(testLevel - 1) }, "does not support the cluster's feature level, 4"},
+		"no package":                        {func(w world) { w.node("n2").installed = false }, "n2: Highwater is not installed"},
+		"a binary that hides it":            {func(w world) { w.offer(testLevel); w.node("n2").binary = "/usr/local/bin/highwater" }, "take precedence"},
+		"a unit that runs another":          {func(w world) { w.offer(testLevel); w.node("n2").unitBinary = "/opt/highwater" }, "n2: its unit runs /opt/highwater"},
+		"a removal without enough machines": {func(w world) { w.halt("n2"); w.remove("n3") }, "n2 cannot be used, so it keeps its old API keys and settings: no route"},
+		"a binary below the level":          {func(w world) { w.offer(testLevel - 1) }, "does not support the cluster's feature level, 4"},
 		"a binary below the level of a stopped cluster": {func(w world) {
 			w.stop(all)
 			w.record.FeatureLevel = testLevel

@@ -5,64 +5,108 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/httpapi/wire"
 )
 
-// restart gives a node its package and its remaining files, and restarts it. If a node that worked fails, it gets its
-// previous files back.
+// restart gives a node its package and its remaining files, and restarts it. If a node that worked then fails, it gets
+// its previous files back. If another node fails, the run only stops.
 func (r *Run) restart(ctx context.Context, m *machine) error {
-	// A node that does not serve may restart in a degraded cluster, since that may be its repair, unless the quorum needs it.
-	worked := r.cluster.serves(m.id) || !m.crashing && !r.cluster.hasQuorumWithout(m.id, len(r.facts.machines))
 	previous := pick(m.have, m.outdated())
-	if err := r.prepareRestart(ctx, m, worked); err != nil {
+	worked, err := r.prepareRestart(ctx, m)
+	if err != nil {
 		return fmt.Errorf("%s was not restarted: %s", m.id, errtext.Explain(err))
 	}
+	// The preparation can take minutes, so this check is the one that counts. Nothing may come between it and the stop.
+	if worked, err = r.awaitSpare(ctx, m, worked); err != nil {
+		err = fmt.Errorf("%s was not restarted: %s", m.id, errtext.Explain(err))
+		if failed := r.restore(ctx, m, previous); failed != nil { // a reboot must not try the new ones unwatched
+			err = fmt.Errorf("%w. It keeps the new settings for its next start: %v", err, failed)
+		}
+		return err
+	}
 	failure := r.restartAndWait(ctx, m)
-	if failure == nil && worked {
-		failure = r.cluster.awaitHealthy(ctx, r.facts.Wait)
+	if failure == nil {
+		if err := r.checkVersion(m); err != nil {
+			return fmt.Errorf("%s was restarted, but %w", m.id, err)
+		}
+		if worked {
+			failure = r.cluster.awaitHealthy(ctx, r.facts.Wait)
+		}
 	}
 	if failure == nil || ctx.Err() != nil {
 		return ctx.Err()
+	}
+	if runs, err := r.observe(ctx, m); err == nil && runs && !r.cluster.isToBlame(m.id) {
+		return fmt.Errorf("%s was restarted, but %s: %s", m.id, r.cluster.othersDown(m.id), errtext.Explain(failure))
 	}
 	failure = fmt.Errorf("%s failed after its restart: %s. %s", m.id, errtext.Explain(failure), r.lastLog(ctx, m))
 	if len(previous) == 0 || !worked {
 		return failure
 	}
-	r.progress(m.id + " failed; restoring its previous settings")
-	if err := r.put(ctx, m, previous, m.isNew()); err != nil {
-		return fmt.Errorf("%w. Its previous settings COULD NOT BE RESTORED: %v", failure, err)
-	}
-	if err := r.restartAndWait(ctx, m); err != nil {
-		return fmt.Errorf("%w. It has its previous settings, and STILL DOES NOT SERVE: %v", failure, err)
-	}
-	return fmt.Errorf("%w. It has its previous settings, and serves again", failure)
+	return fmt.Errorf("%w. %s", failure, r.undo(ctx, m, previous))
 }
 
-// prepareRestart checks again what may have changed since the plan, and then installs.
-func (r *Run) prepareRestart(ctx context.Context, m *machine, needsHealth bool) error {
-	if needsHealth {
-		if err := r.cluster.awaitHealthy(ctx, r.facts.Wait); err != nil {
-			return fmt.Errorf("the cluster cannot spare it: %s", errtext.Explain(err))
-		}
-		if err := r.cluster.survey(ctx); err != nil {
-			return err
-		}
+// prepareRestart changes nothing in a cluster that cannot spare the node. It reports whether the node works.
+func (r *Run) prepareRestart(ctx context.Context, m *machine) (worked bool, err error) {
+	if worked, err = r.awaitSpare(ctx, m, r.cluster.serves(m.id)); err != nil {
+		return false, err
 	}
-	if paused := r.cluster.paused(); paused != nil {
-		return fmt.Errorf("%s is paused", paused[0])
+	if err := r.installWhileLocked(ctx, m); err != nil {
+		return false, err
 	}
 	if err := r.checkLocks(ctx); err != nil {
-		return err
+		return false, err
 	}
-	if err := r.service(ctx, m, "expect-running"); err != nil {
-		return err
+	return worked, r.put(ctx, m, pick(m.want, m.outdated()), m.isNew())
+}
+
+// awaitSpare waits until a node may stop, and reports whether it works. The last thing that it does is to ask the nodes.
+//
+// A node that works needs a healthy cluster. Another may restart in a degraded one, since that may be its repair. But
+// one that runs counts as working unless the others are known to be a quorum.
+func (r *Run) awaitSpare(ctx context.Context, m *machine, worked bool) (works bool, _ error) {
+	for end := time.Now().Add(r.facts.Wait); ; {
+		if err := r.changeService(ctx, m, "expect-running"); err != nil {
+			return false, err
+		}
+		runs, err := r.observe(ctx, m)
+		if err != nil {
+			return false, err
+		}
+		if paused := r.cluster.paused(); paused != nil {
+			return false, fmt.Errorf("%s is paused", paused[0])
+		}
+		if !worked && (!runs && !r.cluster.serves(m.id) || r.cluster.hasQuorumWithout(m.id)) {
+			return false, nil
+		}
+		switch err := r.cluster.checkHealth(ctx); {
+		case err == nil:
+			return true, nil
+		case time.Now().Before(end):
+		case r.cluster.serves(m.id):
+			return false, fmt.Errorf("the cluster cannot spare it: %s", errtext.Explain(err))
+		default:
+			return false, fmt.Errorf("the cluster may need it: %s. If the restart is its repair, stop it by hand, and add --start %s",
+				errtext.Explain(err), m.id)
+		}
+		if err := sleep(ctx, pollInterval); err != nil {
+			return false, err
+		}
 	}
-	if err := r.install(ctx, m); err != nil {
-		return err
+}
+
+// observe reports whether a node has a process, and then surveys the cluster.
+func (r *Run) observe(ctx context.Context, m *machine) (runs bool, _ error) {
+	now, err := inspectService(ctx, r.connections[m.id])
+	if err != nil {
+		return false, err
 	}
-	return r.put(ctx, m, pick(m.want, m.outdated()), m.isNew())
+	return now.running != nil, r.cluster.survey(ctx)
 }
 
 func (r *Run) restartAndWait(ctx context.Context, m *machine) error {
@@ -76,9 +120,80 @@ func (r *Run) restartAndWait(ctx context.Context, m *machine) error {
 	return errors.New(r.cluster.whyNotServing(m.id))
 }
 
+func (r *Run) restore(ctx context.Context, m *machine, previous setup.Files) error {
+	if len(previous) == 0 {
+		return nil
+	}
+	if err := r.checkLocks(ctx); err != nil {
+		return err
+	}
+	return r.put(ctx, m, previous, m.isNew())
+}
+
+// undo restarts a failed node with its previous files, and returns a sentence about the outcome.
+func (r *Run) undo(ctx context.Context, m *machine, previous setup.Files) string {
+	r.progress(m.id + " failed; restoring its previous settings")
+	if err := r.restore(ctx, m, previous); err != nil {
+		return fmt.Sprintf("Its previous settings COULD NOT BE RESTORED: %v", err)
+	}
+	runs, err := true, r.checkLocks(ctx)
+	if err == nil {
+		runs, err = r.observe(ctx, m)
+	}
+	// A node whose API is unreachable can still vote.
+	view, responds := r.cluster.views[m.id]
+	if idle := !runs || responds && view.Leader == ""; err == nil && !idle && !r.cluster.hasQuorumWithout(m.id) {
+		err = errors.New("the quorum may need it")
+	}
+	if err != nil {
+		return fmt.Sprintf("It has its previous settings for its next start, but was NOT RESTARTED AGAIN: %v", err)
+	}
+	if err := r.restartAndWait(ctx, m); err != nil {
+		return fmt.Sprintf("It has its previous settings, and STILL DOES NOT SERVE: %v", err)
+	}
+	return "It has its previous settings, and serves again"
+}
+
+// otherVoters returns the IDs of the voters besides one.
+func (c clusterState) otherVoters(id string) (ids []string) {
+	for _, n := range c.current.Nodes {
+		if n.ID != id && n.Role != wire.RoleNonvoter {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
 // hasQuorumWithout reports whether the other voters serve without a node, or the directory has no other.
-func (c clusterState) hasQuorumWithout(id string, nodes int) bool {
-	others := slices.DeleteFunc(slices.Clone(c.current.Nodes), func(n wire.Node) bool { return n.ID == id || n.Role == wire.RoleNonvoter })
-	serving := slices.DeleteFunc(slices.Clone(others), func(n wire.Node) bool { return !c.serves(n.ID) })
-	return nodes == 1 || len(serving) > (len(others)+1)/2
+func (c *cluster) hasQuorumWithout(id string) bool {
+	others := c.otherVoters(id)
+	serving := slices.DeleteFunc(slices.Clone(others), func(id string) bool { return !c.serves(id) || c.views[id].Leader == "" })
+	return len(c.nodes) == 1 || len(serving) > (len(others)+1)/2
+}
+
+// isToBlame reports whether a running node is itself a reason why the cluster is not healthy.
+func (c *cluster) isToBlame(id string) bool {
+	if c.serves(id) {
+		return slices.ContainsFunc(c.current.BrokenLinks, func(link wire.Link) bool { return link.From == id || link.To == id })
+	}
+	if _, responds := c.views[id]; !responds { // if no node does, the fault is more likely on the operator's side
+		return len(c.views) > 0 || len(c.nodes) == 1
+	}
+	others := c.otherVoters(id)
+	responding := slices.DeleteFunc(slices.Clone(others), func(id string) bool { return c.views[id].ClusterID == "" })
+	return c.hasLeader() || 2*(len(responding)+1) > len(others)+1 // then a quorum was within its reach
+}
+
+// othersDown names the nodes besides one that do not serve.
+func (c *cluster) othersDown(id string) string {
+	var down []string
+	for _, n := range c.nodes {
+		if n.ID != id && (c.failures[n.ID] != "" || c.hasLeader() && !c.serves(n.ID)) {
+			down = append(down, n.ID)
+		}
+	}
+	if down == nil {
+		return "the cluster is not healthy"
+	}
+	return "another node does not serve (" + strings.Join(down, ", ") + ")"
 }

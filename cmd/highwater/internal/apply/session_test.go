@@ -1,11 +1,17 @@
 package apply
 
 import (
+	"context"
 	"encoding/base64"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/highwater/highwater/internal/testkit"
 )
@@ -56,10 +62,44 @@ func FuzzResponse(f *testing.F) {
 	})
 }
 
-func TestFailedConnectionGivesTheReasonOfSSH(t *testing.T) {
+func TestFailedConnectionShowsWhatSSHAndTheLoginPrinted(t *testing.T) {
 	testkit.Requires(t, "sh")
-	_, err := connect(t.Context(), []string{"sh", "-c", "echo Welcome; echo 'Permission denied' >&2; exit 255"})
-	if err == nil || !strings.Contains(err.Error(), "Permission denied") {
-		t.Errorf("connect returned %v, want the message of ssh", err)
+	_, err := connect(t.Context(), []string{"sh", "-c", "echo Please login; printf 'as admin'; echo 'Permission denied' >&2; exit 255"})
+	if want := "Permission denied; the login printed: Please login as admin"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("connect returned %v, want %q", err, want)
+	}
+}
+
+func TestSSHGetsTheChanceToRestoreTheTerminal(t *testing.T) {
+	testkit.Requires(t, "sh")
+	dir := t.TempDir()
+	exists := func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return err == nil
+	}
+	ctx, interrupt := context.WithCancel(t.Context())
+	var connecting sync.WaitGroup
+	connecting.Go(func() {
+		_, _ = connect(ctx, []string{"sh", "-c", `cd "$0"; trap ': > restored; exit' TERM; : > asking; sleep 100 <&- >&- 2>&- & trap 'kill $!' EXIT; wait`, dir})
+	})
+	testkit.Until(t, "ssh to ask", func() bool { return exists("asking") })
+	interrupt()
+	connecting.Wait()
+	if !exists("restored") {
+		t.Error("ssh was killed, want it to get SIGTERM")
+	}
+}
+
+func TestOneMachineAtATimeIsConnectedOnATerminal(t *testing.T) {
+	for terminal, want := range map[bool]time.Duration{false: time.Second, true: 3 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &Run{facts: *newWorld().facts, progress: func(string) {}}
+			r.facts.Terminal = terminal
+			r.dial = func(ctx context.Context, _, _ string) (connection, error) { return nil, sleep(ctx, time.Second) }
+			began := time.Now()
+			if err := r.connect(t.Context()); err != nil || time.Since(began) != want {
+				t.Errorf("with Terminal %t, three connections took %v, with error %v; want %v", terminal, time.Since(began), err, want)
+			}
+		})
 	}
 }

@@ -56,10 +56,8 @@ func (r *Run) verify(ctx context.Context) error {
 
 // checkVersion fails if a node has said in the last survey that it runs another version than the package has.
 func (r *Run) checkVersion(m *machine) error {
-	for _, n := range r.cluster.views[m.id].Nodes {
-		if n.ID == m.id && r.facts.Package != "" && n.Version != "" && !slices.Equal(releaseOf(n.Version), releaseOf(m.check.version)) {
-			return fmt.Errorf("it runs %s, but the package has %s: check ExecStart in systemctl cat highwater", n.Version, m.check.version)
-		}
+	if runs := r.cluster.otherVersion(m); runs != "" && r.facts.Package != "" {
+		return fmt.Errorf("it runs %s, but the package has %s: check ExecStart in systemctl cat highwater", runs, m.check.version)
 	}
 	return nil
 }
