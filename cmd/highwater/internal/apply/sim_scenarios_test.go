@@ -1,0 +1,151 @@
+package apply
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+)
+
+// scenario runs a script against a simulated cluster that highwater apply has adopted. n3 is the leader. At the end,
+// a run without flags must succeed.
+func scenario(t *testing.T, size int, script func(*sim)) {
+	t.Helper()
+	s := simulate(t, 1, func(s *sim) {
+		s.startByHand(size)
+		s.finish(Request{})
+		s.leader = s.members[2]
+		script(s)
+		s.finish(Request{})
+	})
+	if s.violation != "" || t.Failed() {
+		t.Errorf("the simulation found the violation %q, after these events:\n%s", s.violation, strings.Join(s.events, "\n"))
+	}
+}
+
+// on causes a fault when the run first makes a change.
+func (r *simRun) on(change string, fault func()) *simRun {
+	r.after = func(text string) {
+		if strings.HasPrefix(text, change) {
+			r.after = nil
+			fault()
+		}
+	}
+	return r
+}
+
+// want runs the command, which must say a text and stop only these nodes. The empty text stands for exit code 0.
+func (r *simRun) want(text string, stopped ...string) outcome {
+	r.t.Helper()
+	o := r.apply()
+	if !strings.Contains(o.text, text) || text == "" && o.text != "" || !slices.Equal(r.stopped, stopped) {
+		r.t.Errorf("apply stopped %v and ended with %q, want %v and %q", r.stopped, o.text, stopped, text)
+	}
+	return o
+}
+
+func (s *sim) wantSetting(id, name, want string) {
+	s.t.Helper()
+	if got := settingsOf(s.machine(id).files)[name]; got != want {
+		s.t.Errorf("the machine of %s has %s=%s, want %q", id, name, got, want)
+	}
+}
+
+func TestRestartedNodeIsNotBlamedForAnotherOne(t *testing.T) {
+	for _, size := range []int{3, 5} {
+		scenario(t, size, func(s *sim) {
+			s.set(s.nodeIDs(), "HIGHWATER_MAX_WAIT", "9s")
+			s.newRun(Request{}).on("restart n1", func() { s.powerOff(s.machine("n3")) }).want("another node does not serve (n3)", "n1")
+			s.wantSetting("n1", "HIGHWATER_MAX_WAIT", "9s")
+		})
+	}
+}
+
+func TestNodeIsNotRestartedIfAnotherDiesDuringItsInstallation(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		s.set(s.nodeIDs(), "HIGHWATER_MAX_WAIT", "9s")
+		s.machine("n1").slowness = 20 * time.Second
+		s.newRun(Request{Package: s.packagePath(oldRelease)}).on("install n1", func() { s.machine("n2").stop() }).want("cannot spare it")
+		s.wantSetting("n1", "HIGHWATER_MAX_WAIT", "")
+	})
+}
+
+func TestSettingIsUndoneWithoutARestartIfTheQuorumNeedsTheNode(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		s.set(s.nodeIDs(), harmfulSetting, closesAPI)
+		s.harmed = true
+		s.newRun(Request{}).on("restart n1", func() { s.machine("n3").stop() }).want("NOT RESTARTED AGAIN", "n1")
+		s.wantSetting("n1", harmfulSetting, "")
+	})
+}
+
+func TestNewCADoesNotSignWhileNoMachineCanBeAsked(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		trust := s.newRun(Request{RotateCA: setup.Trust})
+		trust.sshDown[s.machine("n3")] = true
+		trust.want("n3 cannot be used")
+		sign := s.newRun(Request{RotateCA: setup.Sign})
+		for _, m := range s.machines {
+			sign.sshDown[m] = true
+		}
+		sign.want("refused, and nothing was changed:\n  this step of the CA's rotation needs every machine")
+	})
+}
+
+func TestRunThatHasLostItsLocksChangesNothingMore(t *testing.T) {
+	scenario(t, 5, func(s *sim) {
+		s.machine("n5").stop()
+		s.pass(5 * time.Second)
+		r := s.newRun(Request{Remove: []string{"n5"}})
+		r.on("disable n5", func() { r.sever(false, s.machines[:2]...) }).want("lost its lock")
+		if s.member("n5") == nil {
+			t.Error("n5 was removed, want it to stay a member")
+		}
+
+		s.finish(r.request)
+		s.revoke()
+		r = s.newRun(Request{})
+		r.confirming = func() { r.sever(true, s.machines...) }
+		if !r.want("lost its connections").refused {
+			t.Error("the run has updated the directory, want no change")
+		}
+	})
+}
+
+func TestInstallationWaitsFiveMinutesForDpkg(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		request := Request{Package: s.packagePath(oldRelease)}
+		s.machine("n1").dpkgBusyUntil = time.Now().Add(9 * time.Minute)
+		s.newRun(request).want("locked by another process")
+		s.newRun(request).want("", "n1", "n2", "n3")
+	})
+}
+
+func TestRunFailsIfANodeComesBackWithAnotherVersion(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		request := Request{Package: s.packagePath(oldRelease)}
+		s.machine("n1").pinned = currentRelease
+		s.newRun(request).want("it runs v0.15.0, but the package has v0.14.0", "n1")
+		s.finish(request)
+	})
+}
+
+func TestNodeThatServesHasDataWhereverItsUnitKeepsThat(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		s.machine("n2").hidesData = true
+		s.newRun(Request{Replace: []string{"n2"}}).want("")
+	})
+}
+
+func TestReplacementDoesNotEvictAMemberThatHasComeBack(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		n2 := s.machine("n2")
+		n2.hidesData, n2.cutOff = true, true
+		s.pass(5 * time.Second)
+		r := s.newRun(Request{Replace: []string{"n2"}})
+		r.confirming = func() { n2.cutOff = false }
+		r.want("n2 was not removed: it is a healthy member")
+	})
+}
