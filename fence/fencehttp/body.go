@@ -109,19 +109,10 @@ type drainingWriter struct {
 	control *http.ResponseController
 	stall   time.Duration
 	failed  bool
-	// mustClose, if set, reports whether the connection must end with the response.
-	mustClose func() bool
 }
 
 // Unwrap supports http.ResponseController.
 func (w *drainingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-func (w *drainingWriter) WriteHeader(status int) {
-	if status >= http.StatusOK && w.mustClose != nil && w.mustClose() {
-		w.Header().Set("Connection", "close")
-	}
-	w.ResponseWriter.WriteHeader(status)
-}
 
 func (w *drainingWriter) Write(b []byte) (int, error) {
 	if !w.failed {

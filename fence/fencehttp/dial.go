@@ -30,13 +30,20 @@ func newTransport(c Config, secure bool) http.RoundTripper {
 	}
 	switch {
 	case c.HTTP1 || c.S3:
-		t.Protocols, t.TLSNextProto = new(http.Protocols), nil
-		t.Protocols.SetHTTP1(true)
-		if t.TLSClientConfig != nil { // Clone has copied the offer of HTTP/2
-			t.TLSClientConfig.NextProtos = []string{"http/1.1"}
-		}
+		return onlyHTTP1(t)
 	case secure:
 		return newExclusiveTransport(t, c.MemoryLimit)
+	}
+	return t
+}
+
+// onlyHTTP1 returns a copy of t that does not offer HTTP/2.
+func onlyHTTP1(t *http.Transport) *http.Transport {
+	t = t.Clone()
+	t.Protocols, t.TLSNextProto = new(http.Protocols), nil
+	t.Protocols.SetHTTP1(true)
+	if t.TLSClientConfig != nil { // Clone has copied the offer of HTTP/2
+		t.TLSClientConfig.NextProtos = []string{"http/1.1"}
 	}
 	return t
 }

@@ -19,8 +19,10 @@ const (
 // connection whose peer has died.
 //
 // It lends each request a whole http.Transport. Unlike an http.ClientConn, that redials a connection which the service
-// has retired, closes an idle one, and selects HTTP/1.1 for a protocol upgrade.
+// has retired, closes an idle one, and traces each attempt.
 type exclusiveTransport struct {
+	upgrades *http.Transport // HTTP/2 has no Upgrade header, and net/http avoids it only for a WebSocket
+
 	mu           sync.Mutex
 	wide, narrow transportPool
 	maxWide      int64
@@ -41,7 +43,7 @@ func newExclusiveTransport(model *http.Transport, memory int64) *exclusiveTransp
 		t.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: window}
 		return transportPool{model: t}
 	}
-	e := &exclusiveTransport{wide: pool(wideWindow), narrow: pool(narrowWindow), maxWide: math.MaxInt64}
+	e := &exclusiveTransport{upgrades: onlyHTTP1(model), wide: pool(wideWindow), narrow: pool(narrowWindow), maxWide: math.MaxInt64}
 	if memory > 0 {
 		e.maxWide = memory / 8 / wideWindow
 	}
@@ -49,11 +51,14 @@ func newExclusiveTransport(model *http.Transport, memory int64) *exclusiveTransp
 }
 
 func (e *exclusiveTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Header.Get("Upgrade") != "" {
+		return e.upgrades.RoundTrip(r)
+	}
 	pool, t := e.borrow()
 	resp, err := t.RoundTrip(r)
-	if err != nil || resp.StatusCode == http.StatusSwitchingProtocols { // whose body is the connection
+	if err != nil {
 		e.giveBack(pool, t, false)
-		return resp, err
+		return nil, err
 	}
 	body := &releasingBody{ReadCloser: resp.Body}
 	body.release = sync.OnceFunc(func() { e.giveBack(pool, t, body.complete) })

@@ -95,21 +95,17 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, ticket gate.Tick
 			_ = control.SetWriteDeadline(time.Time{})
 		}
 	}()
-	out := &drainingWriter{ResponseWriter: w, control: control, stall: p.stall}
 	if streamed {
 		r.Body = &deadlineBody{r.Body, ctx, control, p.stall, &x.body}
-		// The service may respond before it has read the body. Without full duplex, net/http would then discard the
-		// rest of the body, the transport would close its connection, and the outcome would be unknown. After such a
-		// response net/http cannot always find the client's next request, so that connection is not reused. Neither
-		// is one whose read may have been interrupted above.
-		if control.EnableFullDuplex() == nil && r.ProtoMajor == 1 {
+		if allowEarlyResponse(w, r) {
 			var finish func()
 			r, x.upload, finish = p.holdUpload(r, control, ticket.Superseded)
 			defer finish()
-			out.mustClose = func() bool { return !x.body.complete.Load() || aborted.Err() != nil || x.upload.isHeld() }
+			// A connection whose read may have been interrupted above is not reused either.
+			w = closingWriter{w, func() bool { return !x.body.complete.Load() || aborted.Err() != nil || x.upload.isHeld() }}
 		}
 	}
-	p.send(out, r, x)
+	p.send(&drainingWriter{ResponseWriter: w, control: control, stall: p.stall}, r, x)
 	completed = true
 	_ = control.SetWriteDeadline(time.Time{})
 }
@@ -131,7 +127,12 @@ func (p *Proxy) forwardUnguarded(w http.ResponseWriter, r *http.Request) {
 	}()
 	ctx, unwatch := p.abortWhenAbandoned(r.Context(), r)
 	defer unwatch()
-	p.send(w, r.WithContext(ctx), x)
+	r = r.WithContext(ctx)
+	if r.ContentLength != 0 && allowEarlyResponse(w, r) {
+		body := &endingBody{ReadCloser: r.Body}
+		r.Body, w = body, closingWriter{w, func() bool { return !body.ended.Load() }}
+	}
+	p.send(w, r, x)
 	completed = true
 }
 

@@ -8,10 +8,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/fence/fencehttp"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestConnectionIsReusedOnlyAfterACompleteUpload(t *testing.T) {
+	for name, rule := range map[string]string{"guarded": "* /invoices/{id} => {id}", "exempt": "* /invoices/{id} => -"} {
+		t.Run(name, func(t *testing.T) { testReuse(t, rule) })
+	}
+}
+
+func testReuse(t *testing.T, rule string) {
 	s := newService(t)
 	s.handler = func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/invoices/early" {
@@ -21,7 +28,7 @@ func TestConnectionIsReusedOnlyAfterACompleteUpload(t *testing.T) {
 		}
 		io.Copy(io.Discard, r.Body)
 	}
-	p := start(t, s)
+	p := start(t, s, func(c *fencehttp.Config) { c.Rules = []string{rule} })
 	p.serve()
 	conn, body := p.dial(""), strings.Repeat("x", 200<<10)
 	in := bufio.NewReader(conn)

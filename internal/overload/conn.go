@@ -201,6 +201,14 @@ func (c *conn) abort() {
 	c.limiter.conns.remove(c)
 }
 
+// CloseWrite lets a tunnel pass on a half-close. Without it, httputil.ReverseProxy would end both directions.
+func (c *conn) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
 func (c *conn) Close() error {
 	defer c.limiter.conns.remove(c)
 	return c.Conn.Close()
