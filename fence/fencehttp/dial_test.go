@@ -1,9 +1,7 @@
 package fencehttp_test
 
 import (
-	"bufio"
 	"crypto/tls"
-	"fmt"
 	"io"
 	"log"
 	"net"
@@ -28,19 +26,6 @@ func startSecure(t *testing.T, s *service) func(*fencehttp.Config) {
 	t.Cleanup(func() { http.DefaultTransport = standard })
 	http.DefaultTransport = server.Client().Transport
 	return func(c *fencehttp.Config) { c.Target = server.URL }
-}
-
-func TestServiceThatRespondsWhileItReadsGetsTheWholeBody(t *testing.T) {
-	s := newService(t)
-	s.handler = func(w http.ResponseWriter, r *http.Request) {
-		for lines := bufio.NewScanner(r.Body); lines.Scan(); {
-			fmt.Fprintln(w, lines.Text())
-		}
-	}
-	body := strings.Repeat("line\n", 10_000)
-	if got := start(t, s, startSecure(t, s)).put("200", body, 42); got.body != body {
-		t.Errorf("the service read %d bytes, want %d", len(got.body), len(body))
-	}
 }
 
 func TestOnlyHTTP1AndS3RuleOutHTTP2(t *testing.T) {

@@ -31,6 +31,27 @@
 package fencehttp
 
 // The writer's side is in transport.go, the client of the admin API in remote.go, and the middleware in middleware.go.
-// They share headers.go and problem.go with the proxy, to which all other files belong. A request passes through
-// request.go, authority.go, internal/gate and forward.go. What the proxy knows about S3 is in s3.go, s3_upload.go,
-// internal/awschunked and internal/bulk.
+// They share headers.go and problem.go with the proxy, to which all other files belong. A request passes through these:
+//
+//  1. request.go checks it, with host.go, credentials.go, headers.go, s3.go and internal/rules, and reserves its memory.
+//  2. authority.go confirms its token, and internal/gate admits it.
+//  3. forward.go exchanges it with the service, and decides whether its outcome is known. abort.go ends it if its client
+//     has long left, and service.go counts the response.
+//  4. dial.go and the files named after it make the connection.
+//
+// A guarded request's body of up to 64 KiB is read before step 2, and becomes a bufferedBody (body.go). Any other is
+// streamed. These wrappers are then around it, from the client's side to the service's:
+//
+//  1. deadlineBody (body.go) fails a read if the client stalls, and records whether the body was complete. A request
+//     without a token has an endingBody (duplex.go) instead, which only records that.
+//  2. upload (s3_upload.go) holds back the last byte of an S3 upload, and cuts the upload off if its client is gone.
+//  3. watchedBody (service.go) notes that the service is still reading, so that the request is not overdue.
+//  4. trailerFilter (body.go) forwards only the announced trailers.
+//
+// The response passes through these, from the service's side to the client's:
+//
+//  1. drainingWriter (body.go) lets a guarded response be read to its end after its client has left.
+//  2. closingWriter (duplex.go) ends the client's connection if the response precedes the end of the body.
+//  3. metadataWriter (s3.go) spells the names of S3's metadata in lower case.
+//
+// A change to any of this needs a row in the table of fence/internal/tests/fencehttp/conversations.

@@ -2,16 +2,12 @@ package fencehttp_test
 
 import (
 	"bufio"
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httptrace"
-	"net/textproto"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -334,70 +330,6 @@ func TestConcurrentWritersAreOrderedByToken(t *testing.T) {
 	p.wantMark("invoices/B", 60)
 }
 
-func TestBodiesAndTrailersAreStreamed(t *testing.T) {
-	s := newService(t)
-	p := start(t, s)
-	s.handler = func(w http.ResponseWriter, r *http.Request) {
-		c := http.NewResponseController(w)
-		c.EnableFullDuplex()
-		w.Header().Set("Connection", "close") // the connection cannot be reused after such a stream
-		w.Header().Set("Trailer", "X-Sum")
-		w.Header().Set("Link", "</style>")
-		w.WriteHeader(http.StatusEarlyHints)
-		w.Header().Del("Link")
-		w.WriteHeader(http.StatusCreated)
-		io.WriteString(w, "first")
-		c.Flush()
-		sum := sha256.New()
-		n, err := io.Copy(sum, r.Body)
-		fmt.Fprintf(w, " %d %v %x", n, err, sum.Sum(nil))
-		w.Header().Set("X-Sum", r.Trailer.Get("X-Length"))
-	}
-	body, feed := io.Pipe()
-	hints := 0
-	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: func(code int, _ textproto.MIMEHeader) error {
-		if code == http.StatusEarlyHints {
-			hints++
-		}
-		return nil
-	}})
-	r, err := http.NewRequestWithContext(ctx, "PUT", p.url+"/invoices/B", body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.Header = token(42)
-	r.Trailer = http.Header{"X-Length": nil}
-	resp, err := http.DefaultTransport.RoundTrip(r) // the response precedes the end of the body
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	first := make([]byte, 5)
-	if _, err := io.ReadFull(resp.Body, first); err != nil || string(first) != "first" || hints != 1 {
-		t.Fatalf("%q, %v, %d hints", first, err, hints)
-	}
-	block, sum := bytes.Repeat([]byte("x"), 1<<20), sha256.New()
-	for range 20 {
-		sum.Write(block)
-		if _, err := feed.Write(block); err != nil {
-			t.Fatal(err)
-		}
-	}
-	r.Trailer.Set("X-Length", "20 MiB")
-	feed.Close()
-	rest, err := io.ReadAll(resp.Body)
-	if want := fmt.Sprintf(" %d <nil> %x", 20<<20, sum.Sum(nil)); err != nil || string(rest) != want {
-		t.Errorf("%q, %v, want %q", rest, err, want)
-	}
-	if got := resp.Trailer.Get("X-Sum"); got != "20 MiB" || resp.StatusCode != http.StatusCreated {
-		t.Errorf("trailer %q, status %d", got, resp.StatusCode)
-	}
-	s.mu.Lock()
-	s.handler = nil
-	s.mu.Unlock()
-	p.put("200", "next", 43)
-}
-
 func TestContinueIsSentOnlyForAnAdmittedToken(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)
@@ -554,38 +486,6 @@ func TestConnectionIsReusableAfterAnAbort(t *testing.T) {
 	}
 	if reused == 0 {
 		t.Error("no connection stayed open")
-	}
-}
-
-func TestProtocolUpgradeNeedsAnExemption(t *testing.T) {
-	s := newService(t)
-	p := start(t, s)
-	s.handler = func(w http.ResponseWriter, r *http.Request) {
-		conn, rw, err := w.(http.Hijacker).Hijack()
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		defer conn.Close()
-		io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: echo\r\n\r\n")
-		line, _ := rw.ReadString('\n')
-		io.WriteString(conn, line)
-	}
-	conn, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(long))
-	io.WriteString(conn, line("GET", "/feed", "Connection: Upgrade", "Upgrade: echo"))
-	in := bufio.NewReader(conn)
-	resp, err := http.ReadResponse(in, nil)
-	if err != nil || resp.StatusCode != http.StatusSwitchingProtocols {
-		t.Fatalf("%v, %v", resp, err)
-	}
-	io.WriteString(conn, "hello\n")
-	if got, err := in.ReadString('\n'); got != "hello\n" {
-		t.Errorf("%q, %v", got, err)
 	}
 }
 

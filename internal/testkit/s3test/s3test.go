@@ -89,7 +89,7 @@ func (s *Server) Client(t testing.TB) *minio.Client { return s.ClientThrough(t, 
 func (s *Server) ClientThrough(t testing.TB, transport http.RoundTripper) *minio.Client {
 	t.Helper()
 	c, err := minio.New(s.Endpoint, &minio.Options{
-		Creds: credentials.NewStaticV4(AccessKey, SecretKey, ""), Region: "us-east-1", Transport: transport,
+		Creds: credentials.NewStaticV4(AccessKey, SecretKey, ""), Region: region, Transport: transport,
 	})
 	if err != nil {
 		t.Fatal(err)

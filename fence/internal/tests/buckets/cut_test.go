@@ -7,13 +7,10 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
 	"crypto/tls"
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"hash"
-	"hash/crc32"
 	"io"
 	"net"
 	"net/http"
@@ -24,7 +21,6 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencehttp"
@@ -33,10 +29,7 @@ import (
 	"github.com/highwater/highwater/internal/textfile"
 )
 
-const (
-	region   = "us-east-1"
-	dataSize = 300 << 10
-)
+const dataSize = 300 << 10
 
 // guardedStore is a real store behind a proxy with TLS. The proxy runs in the test's process, under its race detector.
 type guardedStore struct {
@@ -113,60 +106,12 @@ func (c storeConn) Write(p []byte) (int, error) {
 
 func (c storeConn) CloseWrite() error { return c.Conn.(*net.TCPConn).CloseWrite() }
 
-type hasher struct{ hash.Hash }
-
-func (hasher) Close() {}
-
-func checksum(data []byte) http.Header {
-	sum := crc32.NewIEEE()
-	sum.Write(data)
-	return http.Header{"x-amz-checksum-crc32": {base64.StdEncoding.EncodeToString(sum.Sum(nil))}}
-}
-
-// encodings sign a request in each of the ways that tools send data.
-var encodings = map[string]func(g *guardedStore, r *http.Request, data []byte) *http.Request{
-	"signed": func(g *guardedStore, r *http.Request, data []byte) *http.Request {
-		r.Header.Set("X-Amz-Content-Sha256", fmt.Sprintf("%x", sha256.Sum256(data)))
-		return signer.SignV4(*r, g.user, g.password, "", region)
-	},
-	"unsigned": func(g *guardedStore, r *http.Request, _ []byte) *http.Request {
-		r.Header.Set("X-Amz-Content-Sha256", "UNSIGNED-PAYLOAD")
-		return signer.SignV4(*r, g.user, g.password, "", region)
-	},
-	"presigned": func(g *guardedStore, r *http.Request, _ []byte) *http.Request {
-		return signer.PreSignV4(*r, g.user, g.password, "", region, 3600)
-	},
-	"signed chunks": func(g *guardedStore, r *http.Request, _ []byte) *http.Request {
-		return signer.StreamingSignV4(r, g.user, g.password, "", region, r.ContentLength, time.Now().UTC(), hasher{sha256.New()})
-	},
-	"signed chunks and trailer": func(g *guardedStore, r *http.Request, data []byte) *http.Request {
-		r.Trailer = checksum(data)
-		r = signer.StreamingSignV4(r, g.user, g.password, "", region, r.ContentLength, time.Now().UTC(), hasher{sha256.New()})
-		body, _ := io.ReadAll(r.Body)
-		body = bytes.Replace(body, []byte("==\n\r\nx-amz-"), []byte("==\r\nx-amz-"), 1) // Versity refuses minio-go's extra newline
-		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
-		return r
-	},
-	"unsigned chunks and trailer": unsignedChunks,
-	"the same in HTTP's chunks": func(g *guardedStore, r *http.Request, data []byte) *http.Request {
-		r = unsignedChunks(g, r, data)
-		r.ContentLength = -1
-		return r
-	},
-}
-
-func unsignedChunks(g *guardedStore, r *http.Request, data []byte) *http.Request {
-	r.Header.Set("X-Amz-Content-Sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER")
-	return signer.SignV4Trailer(*r, g.user, g.password, "", region, checksum(data))
-}
-
 // request returns the bytes that a tool would send to its HTTP proxy.
 func (g *guardedStore) request(t *testing.T, method, target, encoding string, data []byte, token int) []byte {
 	r, err := http.NewRequest(method, "http://"+g.admin.EndpointURL().Host+"/exports/"+target, bytes.NewReader(data))
 	must(t, err)
-	r = encodings[encoding](g, r, data)
+	r = s3test.Encodings[encoding](s3test.Key{ID: g.user, Secret: g.password}, r, data)
 	r.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString(fmt.Append(nil, "fence:", token)))
-	r.Trailer = nil // it is in the body
 	var text bytes.Buffer
 	must(t, r.WriteProxy(&text))
 	return text.Bytes()
@@ -248,7 +193,7 @@ func (g *guardedStore) beginMultipart(t *testing.T, key string) (id string) {
 
 func TestCutUploadChangesNothingAfterTheSeal(t *testing.T) {
 	eachStore(t, func(t *testing.T, g *guardedStore) {
-		for encoding := range encodings {
+		for encoding := range s3test.Encodings {
 			for _, fate := range []string{"killed", "frozen"} {
 				for place, missing := range map[string]int{"within the data": dataSize / 2, "before the last byte": 1} {
 					t.Run(encoding+", "+fate+" "+place, func(t *testing.T) {
