@@ -3,6 +3,7 @@
 package tests
 
 import (
+	"io"
 	"os"
 	"strings"
 	"testing"
@@ -130,5 +131,37 @@ func TestLocksEndSoonAfterTheConnectionsStall(t *testing.T) {
 	_, err := os.Stat(c.Dir + "/cluster/applied.json")
 	if got := c.exitCode(run); got != undone || c.machineStates() != before || err == nil {
 		t.Errorf("apply exited with %d, want %d and no change:\n%s", got, undone, run.Output)
+	}
+}
+
+func TestPassphraseIsAskedForOneMachineAtATimeAndNotEchoed(t *testing.T) {
+	testkit.Requires(t, "script")
+	c := newCluster(t)
+	c.newMachines(three...)
+	c.init("n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+	const passphrase = "open-sesame"
+	c.sh("ssh-keygen -q -p -a 1 -f ~/.ssh/id_ed25519 -N " + passphrase)
+	terminal := c.command("script", "--quiet", "--return", "--command", "highwater apply --new-cluster --dry-run; stty -a", "/dev/null")
+	keyboard, err := terminal.StdinPipe()
+	testkit.Must(t, err)
+	run := testkit.Start(t, terminal)
+	for count := 1; count <= 3; count++ {
+		run.AwaitOutput(t, "Enter passphrase", count)
+		_, err := io.WriteString(keyboard, passphrase+"\n")
+		testkit.Must(t, err)
+	}
+	run.Wait(t)
+	if output := run.Output.String(); strings.Contains(output, passphrase) || !strings.Contains(output, "NEW CLUSTER") || !strings.Contains(output, " echo ") {
+		t.Errorf("the terminal shows\n%s\nwant a plan, no passphrase, and echo switched on again", output)
+	}
+}
+
+func TestTrialIsWipedAsTheManualSays(t *testing.T) {
+	c := newCluster(t)
+	c.newMachines(three...)
+	for range 2 {
+		c.init("n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+		c.apply(done, "--new-cluster")
+		c.sh(testkit.BlockWith(t, "docs/operate/changes.md", "sh", "rm -r cluster"))
 	}
 }
