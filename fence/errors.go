@@ -1,6 +1,7 @@
 package fence
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -129,9 +130,12 @@ const (
 	stateIOError       = "58030"
 )
 
-// driverError holds the fields of a PostgreSQL error. In pgx and lib/pq, SQLState is a method, and Detail and Where are
+// driverError holds the fields of a PostgreSQL error. In pgx and lib/pq, SQLState is a method, and the others are
 // fields, read by reflection so that this package needs neither. Bun's pgdriver has one method for all.
-type driverError struct{ state, detail, where string }
+type driverError struct {
+	state, detail, where string
+	severity             string // in English, if the driver keeps that
+}
 
 // guardFunction matches the signature of one of the guard's functions. The server translates the words around it.
 var guardFunction = regexp.MustCompile(`\bfence\.\w+\(`)
@@ -142,7 +146,7 @@ func (e driverError) inGuard() bool { return guardFunction.MatchString(e.where) 
 func readDriverError(err error) driverError {
 	var bun interface{ Field(code byte) string }
 	if errors.As(err, &bun) {
-		return driverError{bun.Field('C'), bun.Field('D'), bun.Field('W')}
+		return driverError{bun.Field('C'), bun.Field('D'), bun.Field('W'), cmp.Or(bun.Field('V'), bun.Field('S'))}
 	}
 	var s interface{ SQLState() string }
 	if !errors.As(err, &s) {
@@ -158,7 +162,7 @@ func readDriverError(err error) driverError {
 		}
 		return ""
 	}
-	return driverError{s.SQLState(), field("Detail"), field("Where")}
+	return driverError{s.SQLState(), field("Detail"), field("Where"), cmp.Or(field("SeverityUnlocalized"), field("Severity"))}
 }
 
 // Translate wraps a guard's rejection in the matching error of this package. It returns other errors,

@@ -42,7 +42,8 @@ func disconnected(err error) bool {
 func commitError(err error) error {
 	var pgx interface{ SafeToRetry() bool }
 	unsent := errors.As(err, &pgx) && pgx.SafeToRetry()
-	state := readDriverError(err).state
+	reported := readDriverError(err)
+	state := reported.state
 	switch {
 	case disconnected(err):
 		return sessionEnded{err, !unsent}
@@ -50,7 +51,7 @@ func commitError(err error) error {
 		return err
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded),
 		state == stateUnknown, state == stateInternal,
-		state == stateDiskFull, state == stateIOError, // the commit's record may have reached the log
+		reported.severity == "PANIC", state == stateDiskFull, state == stateIOError, // the commit's record may have reached the log
 		strings.HasPrefix(state, "57P"): // the server is shutting down
 		return claim.InDoubt(err)
 	}

@@ -37,15 +37,35 @@ func TestCommitWithoutAResponseHasAnUnknownOutcome(t *testing.T) {
 	}
 }
 
+// Each driver keeps an error's severity in its own way.
+type (
+	pgxError struct {
+		driverError
+		Severity, SeverityUnlocalized string
+	}
+	pqError struct {
+		driverError
+		Severity string
+	}
+	bunFields map[byte]string
+)
+
+func (e *bunFields) Error() string          { return e.Field('C') }
+func (e *bunFields) Field(code byte) string { return (*e)[code] }
+
 func TestCommitErrorsMatchTheSharedTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := fence.WithToken(t.Context(), fence.Token{Resource: "invoices/B-1042", Number: 41})
 		for _, row := range testkit.CommitErrors(t, "postgresql") {
-			cause := &driverError{Code: row.State}
-			err := fence.Run(ctx, func(context.Context) (failingCommit, error) { return failingCommit{cause}, nil },
-				func(failingCommit) error { return nil })
-			if !errors.Is(err, cause) || errors.Is(err, lease.ErrOutcomeUnknown) != row.Unknown {
-				t.Errorf("Run returned %v, want %v, and an unknown outcome: %v", err, cause, row.Unknown)
+			for _, cause := range []error{
+				&pgxError{driverError{Code: row.State}, "translated", row.Severity}, &pqError{driverError{Code: row.State}, row.Severity},
+				&bunFields{'C': row.State, 'S': "translated", 'V': row.Severity},
+			} {
+				err := fence.Run(ctx, func(context.Context) (failingCommit, error) { return failingCommit{cause}, nil },
+					func(failingCommit) error { return nil })
+				if !errors.Is(err, cause) || errors.Is(err, lease.ErrOutcomeUnknown) != row.Unknown {
+					t.Errorf("Run returned %v for a %T, want %v, and an unknown outcome: %v", err, cause, cause, row.Unknown)
+				}
 			}
 		}
 	})

@@ -9,9 +9,10 @@ import (
 
 // CommitError is a row of clients/testdata/commit-errors.csv.
 type CommitError struct {
-	State   string
-	Number  uint16
-	Unknown bool // the transaction may have committed
+	State    string
+	Number   uint16
+	Severity string // of PostgreSQL, or empty
+	Unknown  bool   // the transaction may have committed
 }
 
 // CommitErrors returns the rows for "postgresql" or "mysql".
@@ -26,7 +27,7 @@ func CommitErrors(t testing.TB, source string) []CommitError {
 		if row[0] == source {
 			number, err := strconv.ParseUint(row[2], 10, 16)
 			Must(t, err)
-			found = append(found, CommitError{row[1], uint16(number), row[3] == "unknown"})
+			found = append(found, CommitError{row[1], uint16(number), row[4], row[3] == "unknown"})
 		}
 	}
 	if len(found) == 0 {

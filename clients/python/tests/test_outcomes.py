@@ -67,12 +67,13 @@ class Outcomes(unittest.TestCase):
         table = (Path(__file__).absolute().parents[2] / "testdata/commit-errors.csv").read_text()
         rows = [line.split(",") for line in table.splitlines() if line.startswith(SERVERS)]
         self.assertTrue(rows)
-        for database, state, number, outcome, cause in rows:
+        for database, state, number, outcome, severity, cause in rows:
             with self.subTest(cause, state=state, number=number), ExitStack() as stack:
                 if database == "mysql":
                     writer, error = mysqlclient(stack, database), MySQLdb.OperationalError(int(number), cause)
                 else:
                     writer, error = psycopg3(stack, database), psycopg.errors.lookup(state)(cause)
+                    error._info = {psycopg.pq.DiagnosticField.SEVERITY_NONLOCALIZED: severity.encode()}
                 writer.target.commit = mock.Mock(side_effect=error)
                 with self.assertRaises(highwater.OutcomeUnknown if outcome == "unknown" else type(error)):
                     with writer.fenced(writer.take_over()):
@@ -84,11 +85,17 @@ class Outcomes(unittest.TestCase):
             error.errno, error.sqlstate = errno, "HY000"
             return error
 
-        def pg8000(sqlstate: str) -> Exception:
-            return MySQLdb.OperationalError({"S": "ERROR", "C": sqlstate})
+        def pg8000(sqlstate: str, severity: str = "ERROR") -> Exception:
+            return MySQLdb.OperationalError({"V": severity, "C": sqlstate})
+
+        def asyncpg(severity: str) -> Exception:
+            error = MySQLdb.OperationalError("failed")
+            error.sqlstate, error.severity_en = "42501", severity
+            return error
 
         for error, is_refusal in (
             (connector(2026), False), (connector(1205), True), (pg8000("57P01"), False), (pg8000("40001"), True),
+            (pg8000("42501", "PANIC"), False), (asyncpg("PANIC"), False), (asyncpg("ERROR"), True),
         ):
             with self.subTest((error, is_refusal)), ExitStack() as stack:
                 writer = mysqlclient(stack, "mysql")

@@ -44,11 +44,20 @@ def refuses_commit(error: BaseException) -> bool:
     """Report whether the error of a COMMIT is the server's refusal. After any other, the commit may have succeeded."""
     found = code(error)
     for cause in _causes(error):
+        if _severity(cause) == "PANIC":  # whatever the code, the commit's record may have reached the log
+            return False
         if cause.args and isinstance(cause.args[0], dict):  # pg8000 passes on the fields of the server's error
             found = str(cause.args[0].get("C", found))
         elif getattr(cause, "sqlstate", None) and (number := getattr(cause, "errno", None)):
             found = str(number)  # MariaDB's connector also gives its own errors a SQLSTATE
     return bool(_SERVER_CODE.fullmatch(found)) and not _NO_VERDICT.fullmatch(found)
+
+
+def _severity(error: BaseException) -> object:
+    """Return the severity of PostgreSQL's error, in English, from pg8000, asyncpg or psycopg."""
+    if error.args and isinstance(error.args[0], dict):
+        return error.args[0].get("V")
+    return getattr(error, "severity_en", None) or getattr(getattr(error, "diag", None), "severity_nonlocalized", None)
 
 
 def hint(error: BaseException) -> str:

@@ -92,7 +92,22 @@ final class SqlErrors {
             && (number <= 0 || number / 1000 == 2 || number / 1000 == 9);
     boolean failedMidway =
         hasState(error, "53100", "58030") || number == COMMIT_FAILED || number == BINARY_LOG_FAILED;
-    return !(endsSession(error) || interrupted || fromDriverOrProxy || failedMidway);
+    return !(endsSession(error)
+        || interrupted
+        || fromDriverOrProxy
+        || failedMidway
+        || isPanic(error));
+  }
+
+  /**
+   * Reports PostgreSQL's severity PANIC, after which the commit's record may have reached the log,
+   * whatever the SQLSTATE. The driver's message begins with the severity, but in the server's
+   * language. In any language, the driver chains the loss of the connection that follows.
+   */
+  private static boolean isPanic(SQLException error) {
+    SQLException next = error.getNextException();
+    return String.valueOf(error.getMessage()).startsWith("PANIC: ")
+        || (next != null && hasState(next, "08006"));
   }
 
   /** Translates the error of presenting a lease's token. */
