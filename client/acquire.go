@@ -33,8 +33,8 @@ type Grant struct {
 // but finishes the withdrawal in the background; and it withdraws nothing with r.MinHold, r.Key or Config.OneAttempt.
 // With either of the last two, the caller resolves an unknown outcome.
 func (c *Client) Acquire(ctx context.Context, r lease.AcquireRequest) (Grant, error) {
-	if r.Seal != nil {
-		return Grant{}, errSealNeedsHold()
+	if err := checkWithoutHold(r); err != nil {
+		return Grant{}, err
 	}
 	if r.Wait == 0 {
 		return c.grant(c.acquire(ctx, r))
@@ -48,8 +48,17 @@ func (c *Client) Acquire(ctx context.Context, r lease.AcquireRequest) (Grant, er
 	})
 }
 
-func errSealNeedsHold() error {
-	return lease.BadRequest("Seal", "requires Hold, which renews the lease while it seals")
+// checkWithoutHold refuses the fields that only Hold implements.
+func checkWithoutHold(r lease.AcquireRequest) error {
+	switch {
+	case r.Seal != nil:
+		return lease.BadRequest("Seal", "requires Hold, which renews the lease while it seals")
+	case r.Replacing != 0:
+		return lease.BadRequest("Replacing", "requires Hold")
+	case r.MaxHold != 0:
+		return lease.BadRequest("MaxHold", "requires Hold, whose renewals it limits")
+	}
+	return nil
 }
 
 // grant converts the result of an acquire or a renewal.
@@ -94,7 +103,7 @@ func (c *Client) acquire(ctx context.Context, r lease.AcquireRequest) (_ timed[l
 		return timed[lease.Lease]{}, err
 	}
 	// A cluster that does not support Limit or MinHold would refuse the other calls of a batch too.
-	if r.Key.Text != "" || r.Wait > 0 || len(r.With) > 0 || r.Limit > 0 || r.MinHold > 0 {
+	if r.Key.Text != "" || r.Wait > 0 || len(r.With) > 0 || r.Limit > 0 || r.MinHold > 0 || r.Replacing != 0 {
 		return c.acquireAlone(ctx, r)
 	}
 	batched := true
@@ -112,8 +121,9 @@ func (c *Client) acquire(ctx context.Context, r lease.AcquireRequest) (_ timed[l
 }
 
 func (c *Client) acquireAlone(ctx context.Context, r lease.AcquireRequest) (timed[lease.Lease], error) {
+	queues := r.Wait > 0 && r.Replacing == 0
 	var place *queuePlace
-	if r.Wait > 0 && r.Key.Text == "" && !c.config.OneAttempt { // await can queue again
+	if queues && r.Key.Text == "" && !c.config.OneAttempt { // await can queue again
 		place = new(queuePlace)
 	}
 	ownKey := r.Key.Text == "" && (r.Wait > 0 || !c.config.OneAttempt)
@@ -127,7 +137,7 @@ func (c *Client) acquireAlone(ctx context.Context, r lease.AcquireRequest) (time
 	}
 	limit := waitLimit{time.Now(), r.Wait}
 	got, err := c.sendAcquire(ctx, r, place, false)
-	if r.Wait > 0 && ctx.Err() != nil && (err == nil || errors.Is(err, lease.ErrOutcomeUnknown)) {
+	if queues && ctx.Err() != nil && (err == nil || errors.Is(err, lease.ErrOutcomeUnknown)) {
 		cleanup, cancel := context.WithTimeout(forCleanup(ctx), withdrawTimeout)
 		defer cancel()
 		return timed[lease.Lease]{}, withContext(ctx, c.withdraw(cleanup, r))
@@ -136,7 +146,7 @@ func (c *Client) acquireAlone(ctx context.Context, r lease.AcquireRequest) (time
 	if ownKey && r.MinHold == 0 && ctx.Err() != nil && errors.Is(err, lease.ErrOutcomeUnknown) {
 		return timed[lease.Lease]{}, withdrawByDeadline(ctx, func(ctx context.Context) error { return c.withdraw(ctx, r) })
 	}
-	if errors.Is(err, lease.ErrLeaseHeld) && limit.left() > waitSlack && !c.config.OneAttempt {
+	if queues && errors.Is(err, lease.ErrLeaseHeld) && limit.left() > waitSlack && !c.config.OneAttempt {
 		// The waiter was dropped, and a later attempt may have queued it again.
 		cleanup, cancel := context.WithTimeout(forCleanup(ctx), withdrawTimeout)
 		defer cancel()
@@ -171,6 +181,9 @@ func (c *Client) sendAcquire(
 	req := request{
 		method: http.MethodPost, path: leasePath(r.Resource), key: r.Key.Text, once: r.Key.Text == "",
 		wait: min(r.Wait, lease.MaxWait), persistent: r.Wait == WaitForever, urgent: urgent,
+	}
+	if r.Replacing != 0 {
+		return c.sendReplacement(ctx, r, req)
 	}
 	decode := decodeAcquired(r.Resource, r.Limit)
 	if len(r.With) > 0 {

@@ -18,10 +18,14 @@ var batchRequest = request{method: http.MethodPost, path: "/v1/batch"}
 // refused does not undo the others.
 func (c *Client) Batch(ctx context.Context, r lease.BatchRequest) ([]lease.OperationResult, error) {
 	for i, o := range r.Operations {
-		if a := o.Acquire; a != nil && (len(a.With) > 0 || a.Wait != 0) {
+		if o.Acquire == nil {
+			continue
+		}
+		if len(o.Acquire.With) > 0 || o.Acquire.Wait != 0 {
 			return nil, lease.BadRequest(fmt.Sprintf("operations[%d]", i), "must name one resource and must not wait")
-		} else if a != nil && a.Seal != nil {
-			return nil, errSealNeedsHold()
+		}
+		if err := checkWithoutHold(*o.Acquire); err != nil {
+			return nil, err
 		}
 	}
 	body, err := encode("operations", wire.FromBatch(r.Operations))

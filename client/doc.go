@@ -50,8 +50,9 @@
 //
 // With more than four calls in progress, the client combines Acquire, Renew, Release and Next calls into batches. A
 // call then waits for the previous request of its kind, for at most 10 ms, or up to 1 s for background renewals and
-// while the cluster is slow. An invalid or forbidden call fails alone. Calls with a Key, Wait, With, Limit, MinHold or
-// httptrace context are never batched, nor is the acquire of [HeldSession.Hold]. See also Config.DisableBatching.
+// while the cluster is slow. An invalid or forbidden call fails alone. Calls with a Key, Wait, With, Limit, MinHold,
+// Replacing or httptrace context are never batched, nor is the acquire of [HeldSession.Hold]. See also
+// Config.DisableBatching.
 //
 //   - A call whose context ends before its batch is sent is not applied. After that, its outcome is unknown: retries
 //     still include it, and the client releases a lease that one returns for it.

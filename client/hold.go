@@ -38,6 +38,12 @@ type Held struct {
 // Hold queues again for the rest of r.Wait, unless r.Key is set. If the seal fails, Hold releases the lease and
 // returns the guard's error. It retries [fence.ErrBusy] for r.Wait or Config.RetryFor, whichever ends later.
 // A guard that does not respond is given a minute, or as long as a finite r.Wait or RetryFor allows.
+//
+// With r.Replacing, Hold takes over from a reservation under a new token. A queued waiter goes first. If the
+// reservation belongs to an API key of another name, the error has [lease.CodeForbidden]. The job can be delivered
+// again after it has finished, so it must check under its lease whether the work is done.
+//
+// If r.MaxHold passes before the lease is sealed, Hold fails with [lease.ErrNoLeader], and does not queue again.
 func (c *Client) Hold(ctx context.Context, r lease.AcquireRequest) (*Held, error) {
 	return await(ctx, c, r, c.acquire, func(got timed[lease.Lease], limit waitLimit) (*Held, error) {
 		h, err := c.startHolding(ctx, r, got)
@@ -60,7 +66,8 @@ func (c *Client) startHolding(ctx context.Context, r lease.AcquireRequest, got t
 	h := c.newHeld(ctx, got.value, r.Limit > 0)
 	h.keeper = &keeper{
 		clock: c.clock, ttl: got.value.TTL, lost: lease.CodeLeaseLost, expiry: expiry(got),
-		ctx: h.ctx.Context, cancel: h.cancel, late: c.listener.late(h.subject()),
+		limit: holdLimit{r.MaxHold, c.clock.now()},
+		ctx:   h.ctx.Context, cancel: h.cancel, late: c.listener.late(h.subject()),
 		renew: func(ctx context.Context) (instant, error) {
 			renewal := lease.RenewRequest{Resource: h.lease.Resource, Token: h.Token(), TTL: r.TTL}
 			renewed, err := c.renew(ctx, renewal, true)
@@ -102,7 +109,7 @@ func (h *Held) check() {
 // Context returns the context for work done under the lease. It carries the fencing token for package fence.
 // It is cancelled at the latest when an eighth of the TTL is left, and [context.Cause] then matches one of:
 //
-//   - [lease.ErrLeaseLost]: the lease was revoked, or could not be renewed in time
+//   - [lease.ErrLeaseLost]: the lease was revoked, could not be renewed in time, or has reached its MaxHold
 //   - [fence.ErrFenced]: a guard rejected the token
 //   - [ErrClosed]: Close, Detach or [Client.Close] was called
 //   - the cause of the context passed to Hold

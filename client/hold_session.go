@@ -61,8 +61,9 @@ func (s *HeldSession) ID() lease.SessionID { return s.id }
 // [ErrClosed], or the cause of the context passed to HoldSession.
 func (s *HeldSession) Context() context.Context { return &s.ctx }
 
-// Hold is [Client.Hold] for a lease that the session keeps alive. r.TTL must be zero, and r.Holder defaults to the
-// session's. The lease's context ends with ctx or with the session; the lease is held until either is closed.
+// Hold is [Client.Hold] for a lease that the session keeps alive. r.TTL and r.MaxHold must be zero, and r.Holder
+// defaults to the session's. The lease's context ends with ctx or with the session; the lease is held until either is
+// closed.
 func (s *HeldSession) Hold(ctx context.Context, r lease.AcquireRequest) (*Held, error) {
 	if cause := s.leaseCause(); cause != nil {
 		return nil, cause

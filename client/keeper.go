@@ -16,6 +16,7 @@ type keeper struct {
 	lost   lease.Code                             // of the cause when it is lost
 	renew  func(context.Context) (instant, error) // returns the new expiry
 	late   func(left time.Duration)               // called once for each expiry that comes within half of the TTL
+	limit  holdLimit
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	woken  chan struct{}
@@ -82,7 +83,7 @@ func (k *keeper) run() {
 			reported = awaited
 			k.late(left)
 		}
-		if !renewing && left <= k.renewAt() {
+		if !renewing && left <= k.renewAt() && k.ctx.Err() == nil {
 			renewing = true
 			go func() {
 				k.renewWithin(left - k.margin())
@@ -102,7 +103,7 @@ func (k *keeper) run() {
 			renewing = false
 		case <-k.woken:
 		case <-awaited:
-		case <-time.After(wake):
+		case <-time.After(min(wake, k.limit.left(k.clock))):
 		}
 	}
 }
@@ -145,10 +146,13 @@ func (k *keeper) record(expiry instant, err error) {
 	}
 }
 
-// check returns the time left until the expiry, and cancels the context if that is within the margin.
+// check returns the time left until the expiry, and cancels the context if that is within the margin, or at the limit.
 func (k *keeper) check() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if k.limit.left(k.clock) <= 0 && k.ctx.Err() == nil {
+		k.cancel(k.limit.reached())
+	}
 	left := k.clock.until(k.expiry)
 	if left <= k.margin() && k.ctx.Err() == nil {
 		cause := &lease.Error{Code: k.lost, Detail: "not renewed before its deadline"}

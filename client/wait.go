@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -74,7 +75,13 @@ func await[T any](
 	limit, dropped := waitLimit{time.Now(), r.Wait}, false
 	for backoff := time.Duration(0); ; backoff = min(max(2*backoff, minBackoff), maxBackoff) {
 		var got timed[lease.Lease]
-		if got, err = c.waitInTurn(ctx, r, acquire); err == nil {
+		if r.Replacing != 0 {
+			got, err = c.replaceOrWait(ctx, r, acquire)
+			r.Replacing = 0
+		} else {
+			got, err = c.waitInTurn(ctx, r, acquire)
+		}
+		if err == nil {
 			ready, err = prepare(got, limit)
 		}
 		ended := isLost(err) && !errors.Is(err, lease.ErrSessionLost)
@@ -85,16 +92,22 @@ func await[T any](
 		switch {
 		case !ended && !dropped, ctx.Err() != nil, c.closed():
 			return ready, err
+		case isMaxHold(err): // the next lease would fare no better
+			return ready, endedUnused(err)
 		case r.Key.Text != "", c.config.OneAttempt: // the caller retries, and a key would only replay this result
 			return ready, err
 		case r.Wait == 0:
-			return ready, notApplied("the lease ended before it could be used: " + err.Error()).err
+			return ready, endedUnused(err)
 		}
 		if err := c.pause(ctx, min(backoff, limit.left())); err != nil {
 			return ready, err
 		}
 		r.Wait = limit.left()
 	}
+}
+
+func endedUnused(cause error) error {
+	return notApplied("the lease ended before it could be used: " + cause.Error()).err
 }
 
 // checkAcquire sets the default TTL and validates r.
@@ -106,7 +119,7 @@ func checkAcquire(r *lease.AcquireRequest) error {
 	if checked.Wait == WaitForever {
 		checked.Wait = lease.MaxWait
 	}
-	return checked.Check()
+	return cmp.Or(checked.Check(), checkReplacing(*r), checkMaxHold(*r))
 }
 
 // pause sleeps between two acquires. It fails if ctx ends or the client is closed.

@@ -1,0 +1,47 @@
+package client
+
+import (
+	"errors"
+	"math"
+	"time"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// maxHoldField is the Field of the errors that concern MaxHold.
+const maxHoldField = "MaxHold"
+
+// holdLimit is the MaxHold of a lease. The zero value is no limit.
+type holdLimit struct {
+	length  time.Duration
+	granted instant
+}
+
+func (l holdLimit) left(c clock) time.Duration {
+	if l.length == 0 {
+		return math.MaxInt64
+	}
+	return l.length + min(c.until(l.granted), 0) // adding length to the instant could overflow
+}
+
+// reached returns the cause of the loss.
+func (l holdLimit) reached() error {
+	detail := "the lease has reached its limit of " + l.length.String()
+	return &lease.Error{Code: lease.CodeLeaseLost, Field: maxHoldField, Detail: detail}
+}
+
+// isMaxHold reports whether err is the loss of a lease at its limit.
+func isMaxHold(err error) bool {
+	loss, ok := errors.AsType[*lease.Error](err)
+	return ok && loss.Code == lease.CodeLeaseLost && loss.Field == maxHoldField
+}
+
+func checkMaxHold(r lease.AcquireRequest) error {
+	switch {
+	case r.MaxHold < 0:
+		return lease.BadRequest(maxHoldField, "must be positive, or 0 for no limit, not %v", r.MaxHold)
+	case r.MaxHold > 0 && r.Session != (lease.SessionID{}):
+		return lease.BadRequest(maxHoldField, "cannot be combined with a session, which would keep the lease alive")
+	}
+	return nil
+}

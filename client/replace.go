@@ -1,0 +1,66 @@
+package client
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/lease"
+)
+
+// checkReplacing validates r.Replacing. A batch can acquire only one resource, and a pool could grant another slot.
+func checkReplacing(r lease.AcquireRequest) error {
+	switch {
+	case r.Replacing == 0:
+		return nil
+	case r.Limit != 0:
+		return lease.BadRequest("Replacing", "cannot be combined with Limit")
+	case len(r.With) > 0:
+		return lease.BadRequest("Replacing", "cannot be combined with With")
+	}
+	return lease.CheckToken("Replacing", r.Replacing)
+}
+
+// replaceOrWait ends a reservation and acquires its resource in one step. If somebody else has the resource, it then
+// waits like any other acquire. The first step skips the wait room, whose waits may all be behind the reservation.
+func (c *Client) replaceOrWait(ctx context.Context, r lease.AcquireRequest, acquire acquirer) (timed[lease.Lease], error) {
+	limit := waitLimit{time.Now(), r.Wait}
+	got, err := acquire(ctx, r)
+	r.Replacing, r.Wait = 0, limit.left()
+	if r.Wait == 0 || !errors.Is(err, lease.ErrLeaseHeld) {
+		return got, err
+	}
+	return c.waitInTurn(ctx, r, acquire)
+}
+
+// sendReplacement turns req, which is the request for r, into a batch that first releases r.Replacing, and sends it.
+// A batch cannot queue, so the wait only makes it outlast an outage.
+func (c *Client) sendReplacement(ctx context.Context, r lease.AcquireRequest, req request) (timed[lease.Lease], error) {
+	r.Wait = 0
+	operations := []lease.Operation{
+		{Release: &lease.ReleaseRequest{Resource: r.Resource, Token: r.Replacing}}, {Acquire: &r},
+	}
+	body, err := encode("metadata", wire.FromBatch(operations))
+	if err != nil {
+		return timed[lease.Lease]{}, err
+	}
+	req.path, req.body = batchRequest.path, body
+	if req.key != "" { // a wait that follows is another request, and needs the caller's key
+		req.key = fmt.Sprintf("%x", sha256.Sum256([]byte(req.key)))
+	}
+	got, err := sendTimed(ctx, c, req, decodeResults(operations))
+	if err != nil {
+		return timed[lease.Lease]{}, err
+	}
+	switch released, acquired := got.value[0], got.value[1]; {
+	case acquired.Err == nil:
+		return timed[lease.Lease]{acquired.Lease, got.sent}, nil
+	case acquired.Err.Code == lease.CodeLeaseHeld && released.Err != nil && released.Err.Code == lease.CodeForbidden:
+		return timed[lease.Lease]{}, released.Err
+	default:
+		return timed[lease.Lease]{}, acquired.Err
+	}
+}
