@@ -33,6 +33,9 @@ type lock struct {
 	Quiet   bool          `short:"q" help:"Print nothing if the lease is held. The exit code stays the same."`
 	grantFlags
 
+	MaxHold   time.Duration `default:"0s" help:"Terminate the command this long after the grant, and exit with 76. Default: no limit."`
+	Replacing tokenArg      `env:"-" placeholder:"TOKEN" help:"End the reservation that acquire printed this token for, and take its place under a new token."`
+
 	FenceProxy *string `placeholder:"URL" help:"Seal this fence proxy, and give the command http_proxy and HTTP_PROXY with the token."`
 
 	ConflictExitCode int `short:"E" default:"75" placeholder:"N" help:"Exit code if the lease is held (0 to 255)."`
@@ -56,6 +59,7 @@ Examples:
   highwater lock exports --limit 5 --wait 1h -- ./export
   highwater lock invoices/42 --seal postgres://app@db/shop -- ./save
   highwater lock exports/daily --fence-proxy http://proxy:8080 -- ./upload
+  highwater lock exports/42 --replacing "$TOKEN" --max-hold 1h -- ./export
   highwater lock cron/report --min-hold 30s --quiet -c './report | gzip > report.gz'`
 }
 
@@ -67,6 +71,12 @@ func (l *lock) Validate() (err error) {
 	}
 	if l.ConflictExitCode < 0 || l.ConflictExitCode > 255 {
 		return lease.BadRequest("--conflict-exit-code", "must be 0 to 255")
+	}
+	if l.MaxHold < 0 {
+		return lease.BadRequest("--max-hold", "must be positive, or 0s for no limit, not %v", l.MaxHold)
+	}
+	if l.Replacing != 0 && l.Limit != nil {
+		return lease.BadRequest("--replacing", "cannot be combined with --limit")
 	}
 	l.Command, err = l.Command.expand()
 	return cmp.Or(err, checkWait(l.Wait), checkTTL(l.TTL), l.grantFlags.check(),
@@ -144,11 +154,8 @@ func (l lockJob) attempt(ctx context.Context, out *streams) error {
 	}
 	defer s.Close()
 	held, keepFor, err := l.acquire(ctx)
-	if errors.Is(err, lease.ErrLeaseLost) {
-		err = errEndedEarly
-	}
 	if err != nil {
-		return cmp.Or(context.Cause(ctx), err)
+		return cmp.Or(context.Cause(ctx), notGranted(err))
 	}
 	granted := time.Now()
 	lockGranted(held)
@@ -158,10 +165,7 @@ func (l lockJob) attempt(ctx context.Context, out *streams) error {
 		TermMargin: l.TTL / 4, KillMargin: l.TTL / 8,
 	}, held)
 	if result.LeaseEnded {
-		err = errEndedEarly
-		if result.Started {
-			err = lossOf(held)
-		}
+		err = l.endOf(held, result.Started)
 	}
 
 	var releaseErr error
@@ -188,6 +192,7 @@ func (l lockJob) attempt(ctx context.Context, out *streams) error {
 func (l lockJob) acquire(ctx context.Context) (*client.Held, time.Duration, error) {
 	c := l.authority
 	r := lease.AcquireRequest{Resource: string(l.Name), Holder: l.Holder, TTL: l.TTL, Wait: l.waitLeft()}
+	r.Replacing, r.MaxHold = lease.Token(l.Replacing), l.MaxHold
 	r.Seal = sealing.SelfLimited(func(ctx context.Context) error {
 		return sealAll(ctx, l.targets, max(l.waitLeft(), minSealWait), l.note)
 	})
@@ -205,6 +210,34 @@ func (l lockJob) acquire(ctx context.Context) (*client.Held, time.Duration, erro
 		return nil, 0, err
 	}
 	return held, l.MinHold, nil
+}
+
+// notGranted converts the error of an acquire into one whose exit code says that the command did not run.
+func notGranted(err error) error {
+	if errors.Is(err, lease.ErrLeaseLost) {
+		return errEndedEarly
+	}
+	if unknown, ok := errors.AsType[*lease.Error](err); ok && unknown.Code == lease.CodeOutcomeUnknown {
+		err = &lease.Error{Code: lease.CodeNoLeader, Detail: "the cluster is unavailable: " + unknown.Detail, Cause: unknown.Cause}
+		return hint.With(err, "the command did not run; if the lease was granted, it expires at the end of its TTL")
+	}
+	return err
+}
+
+// endOf explains why the supervisor terminated the job, or did not start it.
+func (l lockJob) endOf(held *client.Held, started bool) error {
+	loss, ok := errors.AsType[*lease.Error](context.Cause(held.Context()))
+	switch atLimit := ok && loss.Field == "MaxHold"; {
+	case atLimit && started:
+		detail := fmt.Sprintf("the lease has reached its --max-hold of %v, so the command was terminated", l.MaxHold)
+		return &lease.Error{Code: lease.CodeLeaseLost, Detail: detail}
+	case atLimit:
+		detail := fmt.Sprintf("the lease reached its --max-hold of %v before it could be used", l.MaxHold)
+		return &lease.Error{Code: lease.CodeNoLeader, Detail: detail}
+	case started:
+		return lossOf(held)
+	}
+	return errEndedEarly
 }
 
 // lossOf explains why the supervisor terminated the job. It does that before the client counts the lease as lost.

@@ -87,6 +87,35 @@ func TestLockStartsNothingAfterItsRenewalIsRefused(t *testing.T) {
 	}
 }
 
+func TestLockReportsAnAcquireInDoubtAsAnOutage(t *testing.T) {
+	var attempts atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if attempts.Add(1) == 1 {
+			panic(http.ErrAbortHandler)
+		}
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusNotFound)
+		fmt.Fprint(w, `{"type":"urn:highwater:problem:not-found"}`)
+	}))
+	defer server.Close()
+	var stderr bytes.Buffer
+	code := run(t.Context(), []string{"lock", "a/b", "--endpoints", server.URL, "--", "true"}, io.Discard, &stderr)
+	if code != exitNoLeader || !strings.Contains(stderr.String(), "did not run") {
+		t.Errorf("lock: exit code %d, %q; want %d, and that the command did not run", code, &stderr, exitNoLeader)
+	}
+}
+
+func TestLockStartsNothingAfterItsMaxHold(t *testing.T) {
+	lockGranted = func(held *client.Held) { <-held.Context().Done() }
+	defer func() { lockGranted = func(*client.Held) {} }()
+	var g grantor
+	code, stderr := g.run(t.Context(), t, "lock", "a/b", "--max-hold", "50ms", "--wait", "1h", "--", "true")
+	if code != exitNoLeader || !strings.Contains(stderr, "50ms") || g.releases.Load() == 0 {
+		t.Errorf("lock: exit code %d after %d releases, %q; want %d, a release and the limit",
+			code, g.releases.Load(), stderr, exitNoLeader)
+	}
+}
+
 func TestLockSaysWhyItCouldNotRenew(t *testing.T) {
 	testkit.SkipIfShort(t, "takes over a second")
 	t.Setenv("HIGHWATER_API_KEY", "expiring")
@@ -125,19 +154,23 @@ func TestLockPassesArgumentsThatAreNotUTF8(t *testing.T) {
 
 func TestLockRejectsBadArgumentsBeforeAcquiring(t *testing.T) {
 	for args, want := range map[string]string{
-		"":                           "<name>",
-		"a/b":                        "COMMAND: is required",
-		"a/b --":                     "COMMAND: is required",
-		"a/b -c":                     "exactly one argument",
-		"a/b --tll 5s -- true":       "unknown flag --tll",
-		"a/b --min-hold 25h -- true": "--min-hold: must be 0s to 24h",
-		"a/b --min-hold=-1s -- true": "--min-hold: must be 0s to 24h",
-		"a/b --limit 0 -- true":      "--limit: must be 1 to 1024",
-		"a/b --limit 1025 -- true":   "--limit: must be 1 to 1024",
-		"a/b -- no-such-command":     `cannot run "no-such-command"`,
-		"a/b -E 256 -- true":         "--conflict-exit-code: must be 0 to 255",
-		"a/b -E-1 -- true":           "--conflict-exit-code: must be 0 to 255",
-		"-- caf\xe9 true":            "UTF-8",
+		"":                                    "<name>",
+		"a/b":                                 "COMMAND: is required",
+		"a/b --":                              "COMMAND: is required",
+		"a/b -c":                              "exactly one argument",
+		"a/b --tll 5s -- true":                "unknown flag --tll",
+		"a/b --min-hold 25h -- true":          "--min-hold: must be 0s to 24h",
+		"a/b --min-hold=-1s -- true":          "--min-hold: must be 0s to 24h",
+		"a/b --limit 0 -- true":               "--limit: must be 1 to 1024",
+		"a/b --limit 1025 -- true":            "--limit: must be 1 to 1024",
+		"a/b --max-hold=-1s -- true":          "--max-hold: must be positive",
+		"a/b --replacing 0 -- true":           "--replacing: must be an integer from 1",
+		"a/b --replacing= -- true":            "--replacing: must be an integer from 1",
+		"a/b --replacing 7 --limit 2 -- true": "--replacing: cannot be combined with --limit",
+		"a/b -- no-such-command":              `cannot run "no-such-command"`,
+		"a/b -E 256 -- true":                  "--conflict-exit-code: must be 0 to 255",
+		"a/b -E-1 -- true":                    "--conflict-exit-code: must be 0 to 255",
+		"-- caf\xe9 true":                     "UTF-8",
 	} {
 		var g grantor
 		code, stderr := g.run(t.Context(), t, strings.Fields("lock "+args)...)

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+func testLockReservations(t *testing.T, endpoint string) {
+	runLockCases(t, endpoint, map[string]func(*lockCase){
+		"runs under a new token, which a nested lock leaves alone": func(c *lockCase) {
+			c.write("job", `echo $FENCING_TOKEN >token
+				HIGHWATER_REPLACING=$FENCING_TOKEN highwater lock $NAME true; echo $? >nested
+				highwater lock $NAME --replacing $(cat reserved) true; echo $? >second`)
+			c.exits(c.sh("highwater acquire $NAME --ttl 1h >reserved && highwater lock $NAME --replacing $(cat reserved) ./job"), 0)
+			if reserved, token := c.pid("reserved"), c.pid("token"); token <= reserved || c.held() {
+				c.Errorf("token %d followed %d, and is still held: %t", token, reserved, c.held())
+			}
+			c.matches("nested", "^"+strconv.Itoa(exitHeld))
+			c.matches("second", "^"+strconv.Itoa(exitHeld))
+		},
+		"follows the manual": func(c *lockCase) {
+			c.write("export", `[ $FENCING_TOKEN -gt $TOKEN ]`)
+			example := testkit.BlockWith(c.T, "docs/develop/lock.md", "sh", "--replacing")
+			c.exits(c.sh("set -ae\n"+strings.ReplaceAll(example, "exports/42", c.name)), 0)
+		},
+		"ends a hung job at its limit": func(c *lockCase) {
+			c.exits(c.sh("highwater lock $NAME --ttl 1h --max-hold 1s ./idle 2>errors"), exitLost)
+			c.matches("errors", `--max-hold of 1s`)
+			if c.held() {
+				c.Error("the lease was not released")
+			}
+		},
+	})
+}
