@@ -4,6 +4,7 @@ clients/internal/tests/driver_test.go has its protocol.
 """
 
 import asyncio
+import contextlib
 import json
 import math
 import sys
@@ -17,7 +18,7 @@ import highwater.testing
 mode = sys.argv[1]
 package: Any = highwater.testing if mode.startswith("testing") else highwater
 asynchronous = mode.endswith("asyncio")
-client = (package.AsyncClient if asynchronous else package.Client)(timeout=60)
+client = (package.AsyncClient if asynchronous else package.Client)(timeout=int(sys.argv[2]) / 1000 if sys.argv[2:] else 60)
 loop = asyncio.new_event_loop()
 threading.Thread(target=loop.run_forever, daemon=True).start()
 
@@ -34,6 +35,7 @@ class Hold:
             command["name"], holder=command["holder"], ttl=command["ttl_ms"] / 1000, metadata=command["metadata"],
             wait=math.inf if command["wait_ms"] < 0 else command["wait_ms"] / 1000,
             limit=command["limit"] or None, min_hold=command["min_hold_ms"] / 1000,
+            replacing=command["token"] or None, max_hold=command["max_hold_ms"] / 1000,
         )
         self.lease: Future[Any] = Future()
         self.leave: Future[None] = Future()
@@ -55,9 +57,11 @@ class Hold:
             self.leave.result()
 
     async def hold_async(self) -> None:
-        async with self.scope as lease:
-            self.lease.set_result(lease)
-            await asyncio.shield(asyncio.wrap_future(self.leave))
+        self.task = asyncio.current_task()
+        with contextlib.suppress(asyncio.CancelledError):
+            async with self.scope as lease:
+                self.lease.set_result(lease)
+                await asyncio.shield(asyncio.wrap_future(self.leave))
 
 
 holds: dict[object, Hold] = {}
@@ -82,6 +86,16 @@ def perform(command: dict[str, Any]) -> str:
             holds[key].leave.set_result(None)
             holds[key].left.result()
             return "done"
+        case "cancel":
+            loop.call_soon_threadsafe(holds[key].task.cancel)
+            holds[key].left.result()
+            return "cancelled"
+        case "reserve":
+            terms = {"holder": command["holder"], "ttl": command["ttl_ms"] / 1000, "metadata": command["metadata"]}
+            return f"held {call(client.reserve(name, **terms))}"
+        case "release":
+            call(client.release(name, command["token"]))
+            return "released"
         case "get":
             if not (lease := call(client.get(name))):
                 return "free"

@@ -18,6 +18,7 @@ Duration: TypeAlias = float | timedelta
 
 MAX_NAME = 512  # bytes
 MAX_POOL_NAME = MAX_NAME - len("/1023")
+MAX_TOKEN = 10**15 - 1
 
 
 def seconds(field: str, value: Duration, least: float) -> float:
@@ -33,6 +34,21 @@ def wait(value: Duration) -> float:
         return math.inf if value == math.inf else seconds("wait", value, 0)
     except BadRequest:
         raise BadRequest(f"wait must be 0 to 86400 seconds or math.inf, not {value!r}") from None
+
+
+def max_hold(value: Duration | None) -> float:
+    """Return math.inf if there is no limit. It is not sent to the cluster, so it can exceed a day."""
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
+    if value is not None and (isinstance(value, bool) or not isinstance(value, (int, float)) or not value >= 0):
+        raise BadRequest(f"max_hold must be a positive number of seconds, or None for no limit, not {value!r}")
+    return value or math.inf
+
+
+def replacing(value: int | None, limit: int | None) -> int | None:
+    if value is not None and limit is not None:
+        raise BadRequest("replacing cannot be combined with limit")
+    return None if value is None else count("replacing", value, MAX_TOKEN)
 
 
 def string(field: str, value: str) -> str:

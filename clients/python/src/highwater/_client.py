@@ -9,7 +9,7 @@ from typing import Any, Self, TypeVar
 
 from . import _arguments, _imports, _seal, _sequences
 from ._arguments import Duration
-from ._errors import HighwaterError
+from ._errors import HighwaterError, LeaseLost
 from ._holding.hold import Hold, L
 from ._holding.lease import AsyncLease, Lease
 from ._holding.lingering import settle
@@ -77,10 +77,34 @@ class _BaseClient:
 
     def _hold(
         self, resource: str, wait: Duration, body: dict[str, Any], seal: object, lease: Callable[[api.Grant], L],
+        replacing: int | None, max_hold: Duration | None,
     ) -> Hold[L]:
         longest = _arguments.MAX_POOL_NAME if "limit" in body else _arguments.MAX_NAME
         request = api.acquire(_arguments.name("resource", resource, longest), body, _arguments.wait(wait))
-        return Hold(self._runtime(), request, self._timeout, lease, self._cluster_id, lambda: _seal.connections(seal))
+        return Hold(
+            self._runtime(), request, self._timeout, lease, self._cluster_id, lambda: _seal.connections(seal),
+            _arguments.replacing(replacing, body.get("limit")), _arguments.max_hold(max_hold),
+        )
+
+    def _reservation(
+        self, resource: str, ttl: Duration, holder: str | None, metadata: Mapping[str, Any] | None,
+    ) -> Hold[Lease]:
+        body = _arguments.acquire_body(ttl, holder, metadata, None, 0)
+        request = api.acquire(_arguments.name("resource", resource), body, 0)
+        return Hold(self._runtime(), request, self._timeout, Lease, None, list)
+
+    def _release(self, resource: str, token: int) -> Job[None]:
+        token = _arguments.count("token", token, _arguments.MAX_TOKEN)
+        request = api.release_one(_arguments.name("resource", resource), token)
+
+        async def release() -> None:
+            try:
+                await self._send(request)
+            except LeaseLost as error:
+                if error.problem["type"].endswith(":token-unknown"):
+                    raise
+
+        return Job(release())
 
     async def _acquire(self, hold: Hold[L], seal: object, task: asyncio.Task[Any] | None) -> L:
         sealers = _seal.sealers(seal, asynchronous=bool(task))
@@ -144,7 +168,7 @@ class Client(_BaseClient):
     def hold(
         self, resource: str, *, ttl: Duration = 15, wait: Duration = 0, holder: str | None = None,
         metadata: Mapping[str, Any] | None = None, limit: int | None = None, min_hold: Duration = 0,
-        seal: object = None,
+        seal: object = None, replacing: int | None = None, max_hold: Duration | None = None,
     ) -> Iterator[Lease]:
         """Acquire a lease, renew it during the block, and release it afterwards. It also works as a decorator.
 
@@ -166,14 +190,21 @@ class Client(_BaseClient):
                 write after the block has read. It takes a driver's connection or pool, a SQLAlchemy engine, session
                 or connection, a Django database alias, the URL of an HTTP guard, a function of the lease, or a list
                 of those. A seal that fails or runs out of time releases the lease.
+            replacing: The token that `reserve` returned. The reservation ends, and this lease begins under a new
+                token, in one step. If it has already ended, the resource is acquired as usual. A job can be delivered
+                again after it has finished, so check in the block whether the work is done. Not with `limit`.
+            max_hold: This long after the grant, renewals stop and the lease is lost, so that a job that hangs cannot
+                keep it. By default, and with 0, there is no limit.
 
         Raises:
             LeaseHeld: The resource was still taken after `wait`.
+            Forbidden: The API key lacks the permission, or the reservation belongs to an API key of another name.
             LeaseLost: The lease was lost before the block finished.
             Unavailable: No node served the request in time, or a seal ran out of time.
             BadRequest: An argument is invalid, or a transaction that presented the lease was closed without a commit.
         """
-        hold = self._hold(resource, wait, _arguments.acquire_body(ttl, holder, metadata, limit, min_hold), seal, Lease)
+        body = _arguments.acquire_body(ttl, holder, metadata, limit, min_hold)
+        hold = self._hold(resource, wait, body, seal, Lease, replacing, max_hold)
         try:
             lease = background.complete(self._acquire(hold, seal, None))
             yield lease
@@ -185,6 +216,32 @@ class Client(_BaseClient):
                 # The garbage collector can end an abandoned block on the background thread, which must not wait.
                 if not background.is_current_thread():
                     self._log_release(hold.resource, closing.result())
+
+    def reserve(
+        self, resource: str, *, ttl: Duration, holder: str | None = None, metadata: Mapping[str, Any] | None = None,
+    ) -> int:
+        """Take a resource for a job that has yet to start, and return the token for its `hold(replacing=)`.
+
+        Nobody renews a reservation, so `ttl` must cover the job's time in its queue. Never write with this token.
+        The arguments are those of `hold`.
+
+        Raises:
+            LeaseHeld: The resource is reserved or held.
+        """
+        hold = self._reservation(resource, ttl, holder, metadata)
+        try:
+            return hold.detach(self._logged(hold.acquire().result()))
+        except BaseException:
+            self._log_release(resource, hold.close().result())
+            raise
+
+    def release(self, resource: str, token: int) -> None:
+        """Give up a reservation. It is no error if that has already been released or replaced, or has expired.
+
+        Raises:
+            LeaseLost: The token was never issued for this resource.
+        """
+        self._logged(self._release(resource, token).result())
 
     def get(self, resource: str) -> LeaseInfo | None:
         """Return the resource's current lease, or None if nobody holds it."""
@@ -230,7 +287,7 @@ class AsyncClient(_BaseClient):
     async def hold(
         self, resource: str, *, ttl: Duration = 15, wait: Duration = 0, holder: str | None = None,
         metadata: Mapping[str, Any] | None = None, limit: int | None = None, min_hold: Duration = 0,
-        seal: object = None,
+        seal: object = None, replacing: int | None = None, max_hold: Duration | None = None,
     ) -> AsyncIterator[AsyncLease]:
         """Acquire a lease, renew it during the `async with` block, and release it afterwards.
 
@@ -245,7 +302,9 @@ class AsyncClient(_BaseClient):
                 block.reschedule(0)
 
         body = _arguments.acquire_body(ttl, holder, metadata, limit, min_hold)
-        hold = self._hold(resource, wait, body, seal, lambda grant: AsyncLease(grant, loop, cancel_block))
+        hold = self._hold(
+            resource, wait, body, seal, lambda grant: AsyncLease(grant, loop, cancel_block), replacing, max_hold,
+        )
         try:
             lease = await self._acquire(hold, seal, asyncio.current_task())
             try:
@@ -261,6 +320,22 @@ class AsyncClient(_BaseClient):
             inside = False
             if not hold.inherited:
                 self._log_release(hold.resource, await hold.close().complete())
+
+    async def reserve(
+        self, resource: str, *, ttl: Duration, holder: str | None = None, metadata: Mapping[str, Any] | None = None,
+    ) -> int:
+        """Take a resource for a job that has yet to start. The rules and errors are those of `Client.reserve`."""
+        hold = self._reservation(resource, ttl, holder, metadata)
+        try:
+            return hold.detach(self._logged(await hold.acquire().wait()))
+        except BaseException:
+            self._log_release(resource, await hold.close().complete())
+            raise
+
+    async def release(self, resource: str, token: int) -> None:
+        """Give up a reservation. The rules and errors are those of `Client.release`."""
+        await self._release(resource, token).wait()
+        self._logged(None)
 
     async def get(self, resource: str) -> LeaseInfo | None:
         """Return the resource's current lease, or None if nobody holds it."""

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import logging
+import math
 import os
 import secrets
 from collections.abc import Callable, Hashable
@@ -39,13 +40,17 @@ class Hold(Generic[L]):
 
     def __init__(
         self, runtime: Runtime, request: Request[api.Grant], timeout: float, new_lease: Callable[[api.Grant], L],
-        cluster: Hashable, targets: Callable[[], list[object]],
+        cluster: Hashable, targets: Callable[[], list[object]], replacing: int | None = None,
+        max_hold: float = math.inf,
     ) -> None:
+        """With None for `cluster`, the hold continues no lease that an open transaction keeps."""
         body = request.body or {}
         self._caller, self._own = Caller(), around_caller(request.name, body["holder"], targets)
         self._has_min_hold = "min_hold_ms" in body
         # Holds with equal terms can share a grant. A minimum hold is there to keep the same holder out too.
-        self._terms = None if self._has_min_hold else (cluster, request.name, body.get("limit"))
+        self._terms = None if self._has_min_hold or cluster is None else (cluster, request.name, body.get("limit"))
+        self._replacing = replacing  # the reservation that the request with the current idempotency key ends
+        self._max_hold = max_hold
         self._runtime = runtime
         self._send = runtime.cluster.send
         self._request = request
@@ -101,6 +106,11 @@ class Hold(Generic[L]):
                 raise BadRequest(loss[1])
         report_losses(self._runtime, lease, transactions)
 
+    def detach(self, lease: L) -> int:
+        """Stop renewing the lease, and return its token. Call this instead of close, which would release it."""
+        lease._release()
+        return lease.token
+
     def close(self) -> Job[HighwaterError | None]:
         """End the lease for its holder now, and release it or leave it to linger. The result is the release's error."""
         healthy = self._lease is not None and not self._lease._is_lost()
@@ -112,8 +122,12 @@ class Hold(Generic[L]):
         self._task = asyncio.current_task()
         with self._runtime.call(cleanup=lambda: self._end(CLOSED_TIMEOUT)):
             if failure:
-                if self._lease and self._lease._claims.open() or not await self._discard():
+                unused = self._lease
+                limit = unused._loss() if unused and unused._is_at_limit() else None
+                if unused and unused._claims.open() or not (await self._discard() or limit):
                     raise failure
+                self._last_try |= bool(limit)  # the next lease would fare no better
+                failure = limit or failure
                 await self._start_over(failure)
             elif earlier := await settle(self._request.name, self._runtime, self._terms, self._own):
                 lease = self._receive(earlier._grant)
@@ -121,6 +135,9 @@ class Hold(Generic[L]):
                 return lease
             if not self._request.wait:
                 return await self._obtain()
+            if self._replacing and not failure:  # without a place, which may all be taken by the reservation's waiters
+                with contextlib.suppress(LeaseHeld, LeaseLost):
+                    return await self._try(self._left())
             name = self._runtime, self._request.name, (self._request.body or {}).get("limit")
             with self._runtime.places.ticket(name) as ticket:
                 return await self._wait_in_process(ticket) or await self._obtain()
@@ -170,11 +187,12 @@ class Hold(Generic[L]):
         """Raises LeaseLost if the grant cannot be used."""
         if self._key == "answered":  # the cluster would replay that response
             self._request, self._key = replace(self._request, key=secrets.token_hex(16)), "unused"
+            self._replacing = None
         request = self._request
         if request.wait:
             request = replace(request, kind="wait" if wait else "write", wait=wait, began=now())
         try:
-            grant = await self._send(request, self._timeout, polling, self._use_key)
+            grant = await self._ask(request, self._timeout, polling, self._use_key)
         except (LeaseHeld, LeaseLost):
             self._key = "answered"
             raise
@@ -186,8 +204,20 @@ class Hold(Generic[L]):
             raise LeaseLost(str(error)) from error
         return self._receive(grant)
 
+    async def _ask(
+        self, request: Request[api.Grant], timeout: float, polling: bool = False,
+        on_start: Callable[[], None] | None = None,
+    ) -> api.Grant:
+        if not self._replacing:
+            return await self._send(request, timeout, polling, on_start)
+        result = await self._send(api.replace(request, self._replacing), timeout, polling, on_start)
+        if isinstance(result, HighwaterError):
+            raise result
+        return result
+
     def _receive(self, grant: api.Grant) -> L:
         self._grant, self._lease, self._granted_at = grant, self._new_lease(grant), now()
+        self._lease._max_hold, self._lease._limit = self._max_hold, self._granted_at + self._max_hold
         self._runtime.renewer.add(self._lease)
         return self._lease
 
@@ -230,7 +260,7 @@ class Hold(Generic[L]):
         # A repeated request that is granted only now would start a minimum hold in which nobody runs. So would a
         # waiter that stayed in the queue.
         if self._key == "unanswered" and (self._task.cancelled() or self._runtime.closed):
-            if self._has_min_hold and not self._request.wait:
+            if self._has_min_hold and (self._replacing or not self._request.wait):
                 return None
             return await self._withdraw(min(timeout, CLEANUP_TIMEOUT))
         if self._key == "unanswered" and isinstance(self._task.exception(), OutcomeUnknown) and not self._has_min_hold:
@@ -247,7 +277,7 @@ class Hold(Generic[L]):
     async def _withdraw(self, timeout: float) -> HighwaterError | None:
         """Repeating the request without a wait leaves the queue, or reveals a grant to release."""
         with contextlib.suppress(HighwaterError):
-            self._grant = await self._send(replace(self._request, kind="release", wait=0), timeout)
+            self._grant = await self._ask(replace(self._request, kind="release", wait=0), timeout)
         return await self._release_grant(timeout)
 
     async def _release_grant(self, timeout: float) -> HighwaterError | None:

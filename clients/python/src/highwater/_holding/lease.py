@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import copy
+import math
 import os
 import threading
 import weakref
@@ -37,6 +38,7 @@ class BaseLease(ABC):
         self._received = False  # whether its block has started
         self._late = False  # whether the listener knows that its renewal is late
         self._released = False
+        self._max_hold = self._limit = math.inf  # the latter is when the former has passed
         self._cause: LeaseLost | None = None
         self._renewal_error: HighwaterError | None = None
         self._sealed_at = 0  # the tick at which hold finished its seals, if it had any
@@ -58,10 +60,15 @@ class BaseLease(ABC):
         """Evaluate the deadline now: after a pause, the holder may run before the background thread does."""
         if os.getpid() != self._pid:
             return LeaseLost(f"the lease on {self.resource!r} belongs to the parent process")
-        if self._has_run_out():
+        if self._is_at_limit():
+            self._lose(LeaseLost(f"the lease on {self.resource!r} has reached its max_hold of {self._max_hold:g} s"))
+        elif self._has_run_out():
             why = f": {self._renewal_error}" if self._renewal_error else ""
             self._lose(LeaseLost(f"the lease on {self.resource!r} was not renewed in time{why}"))
         return self._cause
+
+    def _is_at_limit(self) -> bool:
+        return native.now() >= self._limit
 
     def _has_run_out(self) -> bool:
         return self._grant.left() <= MARGIN

@@ -30,6 +30,7 @@ class Lingering:
         self._runtime, self._key, self._caller, self._release = runtime, key, caller, release
         self.lease = Lease(ended._grant)
         self.lease._claims, self.lease._received = ended._claims, True
+        self.lease._max_hold, self.lease._limit = ended._max_hold, ended._limit
         self._names, self._pid = {name, ended.resource}, os.getpid()
         self._transactions: set[Transaction] = set()
         self._task: asyncio.Task[None] | None = None

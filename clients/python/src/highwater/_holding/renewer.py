@@ -57,7 +57,8 @@ class Renewer:
         moment = now()
         return [
             lease for lease in self._leases
-            if lease._released or lease._cause or lease._grant.expiry - moment <= NEARLY_DUE * lease._grant.ttl
+            if lease._released or lease._cause or lease._limit <= moment
+            or lease._grant.expiry - moment <= NEARLY_DUE * lease._grant.ttl
         ]
 
     def _review(self) -> None:

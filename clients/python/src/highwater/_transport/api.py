@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 from urllib.parse import quote
 
-from .._errors import HighwaterError, from_problem
+from .._errors import Forbidden, HighwaterError, LeaseHeld, from_problem
 from .._system.native import now
 from .http import Request
 
@@ -64,6 +64,23 @@ def acquire(name: str, body: dict[str, Any], wait: float) -> Request[Grant]:
     return Request("wait" if wait else "write", "POST", path, body, decode, secrets.token_hex(16), wait, name)
 
 
+def replace(acquire: Request[Grant], token: int) -> Request[Grant | HighwaterError]:
+    """Return a batch that releases a reservation just before the acquire. The result is the acquire's."""
+    def decode(response: Any, sent: float) -> Grant | HighwaterError:
+        released, acquired = response["results"]
+        error, denial = from_problem(acquired, name), from_problem(released, name)
+        if isinstance(error, LeaseHeld) and isinstance(denial, Forbidden):
+            return denial
+        return error or acquire.decode(acquired, sent)
+
+    name = acquire.name
+    body = {"operations": [
+        {"op": "release", "resource": name, "token": token},
+        {"op": "acquire", "resource": name, **(acquire.body or {})},
+    ]}
+    return Request(acquire.kind, "POST", "/v1/batch", body, decode, acquire.key, acquire.wait, name, acquire.began)
+
+
 def batches(items: list[T], grant: Callable[[T], Grant]) -> list[list[T]]:
     """Split renewals or releases into requests of at most MAX_BATCH_BYTES."""
     split: list[list[T]] = []
@@ -104,14 +121,21 @@ def release(grants: list[Grant]) -> Request[list[None | HighwaterError]]:
         return error
 
     def decode(response: Any, _: float) -> list[None | HighwaterError]:
-        results = response["results"] if len(grants) > 1 else [response]
-        return [decode_one(grant, result) for grant, result in zip(grants, results, strict=True)]
+        return [decode_one(grant, result) for grant, result in zip(grants, response["results"], strict=True)]
 
     if len(grants) == 1:
-        path = f"/v1/leases/{quote(grants[0].resource)}?token={grants[0].token}"
-        return Request("release", "DELETE", path, None, decode, name=grants[0].resource)
+        return release_one(grants[0].resource, grants[0].token)
     operations = [{"op": "release", "resource": grant.resource, "token": grant.token} for grant in grants]
     return Request("release", "POST", "/v1/batch", {"operations": operations}, decode)
+
+
+def release_one(resource: str, token: int) -> Request[list[None | HighwaterError]]:
+    """The result has the form of a batch's, but a refusal is raised."""
+    def decode(response: Any, _: float) -> list[None | HighwaterError]:
+        _expect(response["released"])
+        return [None]
+
+    return Request("release", "DELETE", f"/v1/leases/{quote(resource)}?token={token}", None, decode, name=resource)
 
 
 def get(resource: str) -> Request[LeaseInfo]:

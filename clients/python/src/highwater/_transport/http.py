@@ -45,7 +45,8 @@ class Request(Generic[T_co]):
         if self.body is None:
             return b""
         wait_ms = int(min(self.wait - (now() - self.began), max_wait) * 1000)
-        body = self.body | {"wait_ms": wait_ms} if wait_ms > 0 else self.body
+        queues = wait_ms > 0 and self.path != "/v1/batch"  # a batch's wait only makes it outlast an outage
+        body = self.body | {"wait_ms": wait_ms} if queues else self.body
         return _encoder.encode(body).encode()
 
 

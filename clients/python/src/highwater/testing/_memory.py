@@ -6,6 +6,7 @@ import json
 import math
 import re
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any, TypeVar
 
 from .._errors import from_problem
@@ -24,6 +25,7 @@ DAY_MS = 86_400_000
 _PROBLEMS = {
     "bad-request": (400, "Invalid request"),
     "not-held": (404, "The resource is not held"),
+    "token-unknown": (404, "Unknown token"),
     "lease-held": (409, "The resource is held"),
     "lease-lost": (410, "The lease has ended"),
     "sequence-unknown": (404, "The sequence does not exist"),
@@ -70,15 +72,25 @@ def _depth(value: object) -> int:
     return 1 + max(map(_depth, value), default=0) if isinstance(value, list) else 0
 
 
+def _check_metadata(body: Body) -> Body | None:
+    if len(json.dumps(body.get("metadata"), ensure_ascii=False, separators=(",", ":")).encode()) > MAX_METADATA:
+        return _problem("bad-request", f"must be at most {MAX_METADATA} bytes long", field="metadata")
+    if _depth(body.get("metadata")) > MAX_METADATA_DEPTH:
+        return _problem("bad-request", f"must be nested at most {MAX_METADATA_DEPTH} deep", field="metadata")
+    return None
+
+
 def _is_pool(request: Request[Any]) -> bool:
     return "limit" in (request.body or {})
 
 
 class MemoryCluster:
-    """Leases never expire here: a hold renews its lease until it releases it."""
+    """Leases and minimum holds end in real time."""
 
     def __init__(self) -> None:
         self._leases: dict[str, Body] = {}
+        self._expiries: dict[str, asyncio.TimerHandle] = {}  # of the leases, except for a rival's
+        self._issued: dict[int, str] = {}  # the resource of each token
         self._min_holds: dict[str, float] = {}  # when each ends
         self._waiters: dict[asyncio.Future[Body], Request[Any]] = {}  # oldest first
         self._sequences: dict[str, int] = {}  # the last value of each
@@ -95,8 +107,9 @@ class MemoryCluster:
         return request.decode(response, now())
 
     async def close(self) -> None:
-        while self._timers:
-            self._timers.popitem()[1].cancel()
+        for timers in self._timers, self._expiries:
+            while timers:
+                timers.popitem()[1].cancel()
 
     def revoke(self, resource: str) -> int:
         """End the resource's lease and minimum hold without serving the waiters. Return the lease's token, or 0."""
@@ -104,6 +117,7 @@ class MemoryCluster:
             _raise_problem(_NOT_HELD, resource)
         if self._min_holds.pop(resource, None) and (timer := self._timers.pop(resource, None)):
             timer.cancel()
+        self._cancel_expiry(resource)
         return int(self._leases.pop(resource, {}).get("token", 0))
 
     def is_free(self, resource: str) -> bool:
@@ -111,6 +125,7 @@ class MemoryCluster:
 
     def grant_forever(self, resource: str, holder: str) -> Grant:
         lease = self._grant(resource, {"holder": holder, "ttl_ms": DAY_MS}, "")
+        self._cancel_expiry(resource)
         number = re.search(r"/(0|[1-9][0-9]*)\Z", resource)
         slot = int(number[1]) if number and int(number[1]) < MAX_SLOTS else None
         return Grant(resource, holder, lease["token"], DAY_MS / 1000, math.inf, slot)
@@ -124,17 +139,14 @@ class MemoryCluster:
         name, body = request.name, request.body or {}
         match request.method, request.path.split("/")[2]:
             case "POST", "leases":
-                return await self._acquire(request, body)
+                return _check_metadata(body) or await self._acquire(request, body)
             case "GET", "leases":
                 return copy.deepcopy(self._leases.get(name, _NOT_HELD))
             case "DELETE", "leases":
-                if self._current(name, int(request.path.rpartition("=")[2])) is _REVOKED:
-                    return _REVOKED
-                del self._leases[name]
-                self.serve_waiters()
-                return {"released": True}
+                return self._release(name, int(request.path.rpartition("=")[2]))
             case "POST", "batch":
-                return {"results": [self._current(each["resource"], each["token"]) for each in body["operations"]]}
+                invalid = next(filter(None, map(_check_metadata, body["operations"])), None)
+                return invalid or {"results": [await self._apply(request, each) for each in body["operations"]]}
             case "POST", "sequences":
                 return self._allocate(name, body["count"])
             case "GET", "sequences":
@@ -145,6 +157,35 @@ class MemoryCluster:
                 self._starts[name] = body["start"]
                 return {"name": name}
         raise NotImplementedError(f"{request.method} {request.path}")
+
+    async def _apply(self, batch: Request[Any], operation: Body) -> Body:
+        resource = operation["resource"]
+        if operation["op"] == "acquire":
+            return await self._acquire(replace(batch, name=resource, body=operation, wait=0), operation)
+        if operation["op"] == "release":
+            return self._release(resource, operation["token"])
+        if (lease := self._current(resource, operation["token"])) is not _REVOKED:
+            self._expire_later(lease)
+        return lease
+
+    def _release(self, resource: str, token: int) -> Body:
+        if self._issued.get(token) != resource:
+            return _problem("token-unknown", f"token {token} was not issued for this resource")
+        if self._current(resource, token) is _REVOKED:
+            return _REVOKED
+        del self._leases[resource]
+        self._cancel_expiry(resource)
+        self.serve_waiters()
+        return {"released": True}
+
+    def _expire_later(self, lease: Body) -> None:
+        resource, loop = lease["resource"], asyncio.get_running_loop()
+        self._cancel_expiry(resource)
+        self._expiries[resource] = loop.call_later(lease["ttl_ms"] / 1000, self._release, resource, lease["token"])
+
+    def _cancel_expiry(self, resource: str) -> None:
+        if timer := self._expiries.pop(resource, None):
+            timer.cancel()
 
     def _sequence(self, name: str) -> Body | None:
         exists = name in self._sequences or name in self._starts
@@ -159,10 +200,6 @@ class MemoryCluster:
         return {"name": name, "first": previous + 1, "last": previous + count}
 
     async def _acquire(self, request: Request[Any], body: Body) -> Body:
-        if len(json.dumps(body.get("metadata"), ensure_ascii=False, separators=(",", ":")).encode()) > MAX_METADATA:
-            return _problem("bad-request", f"must be at most {MAX_METADATA} bytes long", field="metadata")
-        if _depth(body.get("metadata")) > MAX_METADATA_DEPTH:
-            return _problem("bad-request", f"must be nested at most {MAX_METADATA_DEPTH} deep", field="metadata")
         resources = candidates(request.name, body)
         for resource in resources:
             if self._leases.get(resource, {}).get("key") == request.key:  # a cancelled wait asks whether it was granted
@@ -207,7 +244,8 @@ class MemoryCluster:
 
     def _grant(self, resource: str, body: Body, key: str) -> Body:
         lease = body | {"resource": resource, "token": _next_token(), "remaining_ms": body["ttl_ms"], "key": key}
-        self._leases[resource] = lease
+        self._leases[resource], self._issued[lease["token"]] = lease, resource
+        self._expire_later(lease)
         if min_hold := body.get("min_hold_ms", 0) / 1000:
             self._min_holds[resource] = now() + min_hold
             self._timers[resource] = asyncio.get_running_loop().call_later(min_hold, self._end_min_hold, resource)
