@@ -18,7 +18,8 @@ import highwater.testing
 mode = sys.argv[1]
 package: Any = highwater.testing if mode.startswith("testing") else highwater
 asynchronous = mode.endswith("asyncio")
-client = (package.AsyncClient if asynchronous else package.Client)(timeout=int(sys.argv[2]) / 1000 if sys.argv[2:] else 60)
+timeout = int(sys.argv[2]) / 1000 if sys.argv[2:] else 60
+client = (package.AsyncClient if asynchronous else package.Client)(timeout=timeout)
 loop = asyncio.new_event_loop()
 threading.Thread(target=loop.run_forever, daemon=True).start()
 

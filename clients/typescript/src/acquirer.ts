@@ -81,23 +81,27 @@ export class Acquirer {
     const request = api.acquire(wanted, waitMs), limit = new WaitLimit(waitMs);
     let grant: api.Grant | undefined, sent = true;
     try {
-      grant = await this.cluster.send(request, { timeoutMs: this.timeoutMs, signal, onUnsent: () => (sent = false) });
+      const { cluster, timeoutMs } = this;
+      const result = await cluster.send(request, { timeoutMs, signal, onUnsent: () => (sent = false) });
+      if (result instanceof HighwaterError) throw result;
+      grant = result;
       // The expiry counts from the start of the attempt, so a long wait leaves little of it.
       for (let tries = 0; tries < 3 && grant.left() <= DUE; tries++) grant = await this.renew(grant, signal);
       return grant;
     } catch (error) {
       // A release does not end a minimum hold, and the withdrawal would start one if the acquire never arrived.
-      const undoable = sent && (waitMs > 0 || !wanted.minHoldMs);
-      if (!grant && undoable && (signal.aborted || limit.cutShortBy(error))) grant = await this.withdraw(request);
+      const queues = waitMs > 0 && !wanted.replacing, undoable = sent && (queues || !wanted.minHoldMs);
+      const abandoned = signal.aborted || (queues && limit.cutShortBy(error));
+      if (!grant && undoable && abandoned) grant = await this.withdraw(request);
       if (grant) await this.release(grant, CLEANUP_TIMEOUT_MS);
       throw error;
     }
   }
 
   /** Repeating an acquire without a wait leaves the queue, or reveals a grant to release. */
-  private withdraw(request: Request<api.Grant>): Promise<api.Grant | undefined> {
+  private withdraw(request: Request<api.Grant | HighwaterError>): Promise<api.Grant | undefined> {
     return this.cluster.send({ ...request, kind: "release", waitMs: 0 }, { timeoutMs: CLEANUP_TIMEOUT_MS })
-      .catch(() => undefined);
+      .then((result) => result instanceof HighwaterError ? undefined : result, () => undefined);
   }
 
   private async renew(grant: api.Grant, signal: Signal): Promise<api.Grant> {

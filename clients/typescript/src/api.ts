@@ -3,7 +3,7 @@
 import { Buffer } from "node:buffer";
 import { randomUUID } from "node:crypto";
 import type { Stopwatch } from "./clock.js";
-import { fromProblem, type HighwaterError } from "./errors.js";
+import { Forbidden, fromProblem, type HighwaterError, LeaseHeld } from "./errors.js";
 import type { Request } from "./http.js";
 
 const MAX_BATCH_BYTES = 16_000; // a node that is short of memory can refuse a batch above 16 KiB
@@ -20,6 +20,8 @@ export interface Acquisition extends Terms {
   metadata: unknown;
   limit?: number;
   minHoldMs: number;
+  /** The token of a reservation to end in the same step. */
+  replacing?: number;
 }
 
 export interface Grant extends Terms {
@@ -68,7 +70,24 @@ export function candidates(name: string, limit?: number): string[] {
   return limit ? Array.from({ length: limit }, (_, slot) => `${name}/${slot}`) : [name];
 }
 
-export function acquire({ metadata, limit, minHoldMs, ...terms }: Acquisition, waitMs: number): Request<Grant> {
+/** With `replacing`, this is a batch, whose refusal of the acquire is a result. */
+export function acquire({ replacing, ...wanted }: Acquisition, waitMs: number): Request<Grant | HighwaterError> {
+  const request = acquireAlone(wanted, waitMs), { resource } = wanted;
+  if (!replacing) return request;
+  const operations = [{ op: "release", resource, token: replacing }, { op: "acquire", resource, ...request.body }];
+  return {
+    ...request,
+    path: "/v1/batch",
+    body: { operations },
+    decode({ results: [released, acquired] }: { results: unknown[] }, sent) {
+      const error = fromProblem(acquired), denial = fromProblem(released);
+      if (error instanceof LeaseHeld && denial instanceof Forbidden) return denial;
+      return error ?? request.decode(acquired, sent);
+    },
+  };
+}
+
+function acquireAlone({ metadata, limit, minHoldMs, ...terms }: Acquisition, waitMs: number): Request<Grant> {
   return {
     kind: waitMs ? "wait" : "write",
     method: "POST",
@@ -118,7 +137,7 @@ export function renew(grants: Grant[]): Request<(Grant | HighwaterError)[]> {
 }
 
 /** The result has an error for each lease that a batch did not release. */
-export function release(grants: Grant[]): Request<(HighwaterError | void)[]> {
+export function release(grants: Pick<Grant, "resource" | "token">[]): Request<(HighwaterError | void)[]> {
   if (grants.length === 1) {
     return {
       kind: "release",

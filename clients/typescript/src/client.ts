@@ -5,7 +5,7 @@ import { Acquirer, CLEANUP_TIMEOUT_MS, WaitLimit } from "./acquirer.js";
 import { AddressBook } from "./addresses.js";
 import * as api from "./api.js";
 import { Connections } from "./connections.js";
-import { ClientClosed, HighwaterError, LeaseHeld, LeaseLost, StaleToken, Unavailable } from "./errors.js";
+import { BadRequest, ClientClosed, HighwaterError, LeaseHeld, LeaseLost, StaleToken, Unavailable } from "./errors.js";
 import { Events } from "./events.js";
 import { Cluster, type Sender } from "./failover.js";
 import { Fetcher } from "./fetch.js";
@@ -43,6 +43,24 @@ export interface LeaseOptions extends RequestOptions {
   minHoldMs?: number;
   /** A guard that commits the token before the callback runs, so that no earlier holder can write after that. */
   seal?: Guard;
+  /**
+   * The token that {@link Client.reserve} returned. The reservation ends, and this lease begins under a new token, in
+   * one step. If it has already ended, the resource is acquired as usual. A job can be delivered again after it has
+   * finished, so check in the callback whether the work is done. It cannot be combined with `limit`.
+   */
+  replacing?: number;
+  /** This long after the grant, renewals stop and the lease is lost, even if the job hangs. Default: 0, no limit. */
+  maxHoldMs?: number;
+}
+
+/** The options of {@link Client.reserve}. */
+export interface ReserveOptions extends RequestOptions {
+  /** How long the reservation lasts: 1 s to 24 h. Nobody renews it, so it must cover the job's time in its queue. */
+  ttlMs: number;
+  /** Holder name (informational). Default: HIGHWATER_HOLDER, or HOST:PID. */
+  holder?: string;
+  /** A JSON object of up to 4 KiB, stored with the reservation. */
+  metadata?: object;
 }
 
 /** The options of {@link Client.ensureSequence}. */
@@ -55,6 +73,7 @@ export interface SequenceOptions extends RequestOptions {
 interface Job<T> {
   wanted: api.Acquisition;
   limit: WaitLimit;
+  maxHoldMs: number;
   /** The previous try lost its place in the queue. */
   dropped?: boolean;
   guard?: Guard;
@@ -115,25 +134,63 @@ export class Client {
   async withLease<T>(name: string, options: LeaseOptions, work: (lease: Lease) => T | Promise<T>): Promise<T> {
     const wanted = acquisition(name, options);
     const waitMs = options.waitMs === Infinity ? Infinity : validate.milliseconds("waitMs", options.waitMs ?? 0, 0);
-    const limit = new WaitLimit(waitMs);
+    const limit = new WaitLimit(waitMs), maxHoldMs = validate.maxHoldMs(options.maxHoldMs ?? 0);
     validateGuard(options.seal);
     validate.work(work);
 
-    const signal = this.beginCall(options.signal), job = { wanted, limit, guard: options.seal, work, signal };
+    const signal = this.beginCall(options.signal);
+    const job = { wanted, limit, maxHoldMs, guard: options.seal, work, signal };
     try {
       for (let backoffMs = 0, waits = waitMs > 0; ; backoffMs = nextBackoff(backoffMs)) {
-        const ticket = waits ? this.acquirer.enqueue(wanted) : undefined;
+        // A replacement needs no place in the wait room, which may be full of the reservation's waiters.
+        const ticket = waits && !wanted.replacing ? this.acquirer.enqueue(wanted) : undefined;
         // Thousands of calls may be here, so they wait before they need any more memory.
         if (ticket && !ticket.admitted && !ticket.polls) await ticket.change(limit.leftMs(), signal);
         const result = await this.tryOnce(job, ticket);
         if (!(result instanceof Unused)) return result.value;
-        const { cause } = result;
-        if (!waits) throw new Unavailable(`the lease on ${name} ended before it could be used`, { cause });
+        if (!waits) throw endedUnused(name, result.cause);
+        wanted.replacing = undefined;
         await pause(Math.min(backoffMs, limit.leftMs()), signal);
         waits = limit.leftMs() > 0;
       }
     } finally {
       this.endCall(signal);
+    }
+  }
+
+  /**
+   * Takes a resource for a job that has yet to start, and returns the token for that job's `replacing` option. Never
+   * write with this token.
+   *
+   * @throws `LeaseHeld` if the resource is reserved or held.
+   */
+  async reserve(name: string, options: ReserveOptions): Promise<number> {
+    validate.options(options, ["ttlMs", "holder", "metadata", "signal"]);
+    validate.milliseconds("ttlMs", options.ttlMs, 1000); // it has no default
+    const wanted = acquisition(name, options), signal = this.beginCall(options.signal);
+    try {
+      return (await this.acquirer.acquire(wanted, 0, signal)).token;
+    } catch (error) {
+      if (signal.aborted) throw error;
+      if (error instanceof LeaseLost) throw endedUnused(name, error);
+      throw error instanceof LeaseHeld ? explainHeld(name, error) : error;
+    } finally {
+      this.endCall(signal);
+    }
+  }
+
+  /**
+   * Gives up a reservation. It is no error if that has already been released or replaced, or has expired.
+   *
+   * @throws `LeaseLost` if the token was never issued for this resource.
+   */
+  async release(name: string, token: number, options: RequestOptions = {}): Promise<void> {
+    validate.options(options, ["signal"]);
+    validate.count("token", token, validate.MAX_TOKEN);
+    try {
+      await this.send(api.release([{ resource: validate.name("resource", name), token }]), options);
+    } catch (error) {
+      if (!(error instanceof LeaseLost && error.problem?.type.endsWith(":lease-lost"))) throw error;
     }
   }
 
@@ -237,16 +294,19 @@ export class Client {
   }
 
   private async tryOnce<T>(job: Job<T>, ticket?: Ticket): Promise<{ value: T } | Unused> {
-    const attempts = ticket ? new Cancellation(job.signal) : undefined; // only a wait leaves attempts to close
+    const replacingForMs = job.wanted.replacing ? job.limit.leftMs() : 0;
+    // Only a wait leaves attempts to close.
+    const attempts = ticket || replacingForMs ? new Cancellation(job.signal) : undefined;
     let grant: api.Grant | undefined;
     try {
       grant = await (ticket && attempts
         ? this.acquirer.waitInTurn(job.wanted, ticket, job.limit, attempts)
-        : this.acquirer.acquire(job.wanted, 0, job.signal));
+        : this.acquirer.acquire(job.wanted, replacingForMs, attempts ?? job.signal));
       attempts?.unlink(); // a node gives up the grant of a waiter that disconnects
-      return await this.hold(job, new Lease(grant));
+      return await this.hold(job, new Lease(grant, job.maxHoldMs));
     } catch (error) {
       if (grant || job.signal.aborted) throw error;
+      if (replacingForMs && error instanceof LeaseHeld) return new Unused(error); // the next try queues
       job.dropped = job.limit.cutShortBy(error, job.dropped);
       if (error instanceof LeaseLost || job.dropped) return new Unused(error);
       throw error instanceof LeaseHeld ? explainHeld(job.wanted.resource, error) : error;
@@ -280,6 +340,8 @@ export class Client {
       return { value };
     } catch (error) {
       if (!started && !signal.aborted) {
+        const cause = lease.reachedLimit(); // the next lease would fare no better
+        if (cause) throw new Unavailable(`${cause.message} before it could be used`, { cause });
         // A guard also rejects a live lease if its mark is above the cluster's tokens. Queueing again would not help.
         const ended = !lease.held() && !(error instanceof StaleToken);
         if (!await release() || ended) return new Unused(error);
@@ -294,14 +356,22 @@ export class Client {
   }
 }
 
+function endedUnused(name: string, cause: unknown): Unavailable {
+  return new Unavailable(`the lease on ${name} ended before it could be used`, { cause });
+}
+
 function explainHeld(name: string, { message, problem }: LeaseHeld): LeaseHeld {
   const why = problem?.holder ? `is held by ${problem.holder}` : `is unavailable: ${message}`;
   return new LeaseHeld(`${name} ${why}`, { problem });
 }
 
 function acquisition(name: string, options: LeaseOptions): api.Acquisition {
-  validate.options(options, ["ttlMs", "waitMs", "holder", "metadata", "limit", "minHoldMs", "seal", "signal"]);
+  validate.options(options, [
+    "ttlMs", "waitMs", "holder", "metadata", "limit", "minHoldMs", "maxHoldMs", "replacing", "seal", "signal",
+  ]);
   const limit = options.limit === undefined ? undefined : validate.count("limit", options.limit, validate.MAX_LIMIT);
+  const { replacing } = options;
+  if (replacing !== undefined && limit) throw new BadRequest("replacing cannot be combined with limit");
   return {
     resource: validate.name("resource", name, limit ? validate.MAX_POOL_NAME : validate.MAX_NAME),
     holder: validate.text("holder", options.holder ?? (env.HIGHWATER_HOLDER?.trim() || `${hostname()}:${pid}`), 256),
@@ -309,5 +379,6 @@ function acquisition(name: string, options: LeaseOptions): api.Acquisition {
     minHoldMs: validate.milliseconds("minHoldMs", options.minHoldMs ?? 0, 0),
     metadata: validate.metadata(options.metadata),
     limit,
+    replacing: replacing === undefined ? undefined : validate.count("replacing", replacing, validate.MAX_TOKEN),
   };
 }

@@ -46,7 +46,8 @@ export class Transport {
     const headers: Record<string, string> = { "Content-Type": "application/json" }, key = this.key.current();
     if (key) headers.Authorization = `Bearer ${key}`;
     if (idempotencyKey) headers["Idempotency-Key"] = idempotencyKey;
-    const body = request.body && JSON.stringify(waitMs ? { ...request.body, wait_ms: waitMs } : request.body);
+    const queues = waitMs && path !== "/v1/batch"; // a batch's wait only makes it outlast an outage
+    const body = request.body && JSON.stringify(queues ? { ...request.body, wait_ms: waitMs } : request.body);
     const sent = new Stopwatch();
     let response: Response;
     try {

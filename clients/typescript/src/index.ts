@@ -7,7 +7,7 @@
 
 // index.mts lists the same names.
 export type { LeaseInfo } from "./api.js";
-export { Client, type LeaseOptions, type RequestOptions, type SequenceOptions } from "./client.js";
+export { Client, type LeaseOptions, type RequestOptions, type ReserveOptions, type SequenceOptions } from "./client.js";
 export type { Queryable } from "./drivers.js";
 export {
   BadRequest, ClientClosed, Evicted, Forbidden, GuardBusy, HighwaterError, LeaseHeld, LeaseLost, OutcomeUnknown,

@@ -1,4 +1,5 @@
 import type { Grant } from "./api.js";
+import { Stopwatch } from "./clock.js";
 import { identify } from "./copies.js";
 import { HighwaterError, LeaseLost } from "./errors.js";
 import type { Events } from "./events.js";
@@ -25,6 +26,7 @@ export class Lease {
   /** @internal How many `fenced` blocks have presented the token and are still open. */
   transactions = 0;
   private late = false;
+  private readonly maxHold?: { ms: number; granted: Stopwatch };
   // A signal and an error's stack trace are expensive, so neither is created until the holder asks.
   private controller?: AbortController;
   private reason?: () => unknown;
@@ -32,7 +34,8 @@ export class Lease {
   private renewalError?: HighwaterError;
 
   /** @internal */
-  constructor(grant: Grant) {
+  constructor(grant: Grant, maxHoldMs = Infinity) {
+    if (maxHoldMs < Infinity) this.maxHold = { ms: maxHoldMs, granted: new Stopwatch() };
     this.grant = grant;
     this.resource = grant.resource;
     this.slot = grant.slot;
@@ -61,10 +64,19 @@ export class Lease {
 
   /** @internal Evaluates the deadline now. */
   held(): boolean {
+    const limit = this.ended ? undefined : this.reachedLimit();
+    if (limit) this.end(limit);
     if (!this.ended && this.grant.left() <= MARGIN) {
       this.end(new LeaseLost(`the lease on ${this.resource} was not renewed in time`, { cause: this.renewalError }));
     }
     return !this.ended;
+  }
+
+  /** @internal Returns the loss if `maxHoldMs` has passed. */
+  reachedLimit(): LeaseLost | undefined {
+    const { maxHold, resource } = this;
+    if (!maxHold || maxHold.granted.elapsedMs() < maxHold.ms) return undefined;
+    return new LeaseLost(`the lease on ${resource} has reached its maxHoldMs of ${maxHold.ms}`);
   }
 
   /** @internal */

@@ -1,4 +1,4 @@
-// The part of the HTTP API that Client uses, served from memory. Leases never expire, because Client releases them.
+// The part of the HTTP API that Client uses, served from memory. Leases and minimum holds end in real time.
 
 import { offAbort, onAbort, type Signal } from "./abort.js";
 import { candidates } from "./api.js";
@@ -19,6 +19,12 @@ interface Held extends Body {
   resource: string;
   token: number;
   remaining_ms: number;
+}
+
+interface Operation extends Body {
+  op: "acquire" | "renew" | "release";
+  resource: string;
+  token: number;
 }
 
 interface Waiter {
@@ -43,6 +49,7 @@ function nextToken(): number {
 const KINDS = {
   "bad-request": { title: "Invalid request", status: 400 },
   "not-held": { title: "The resource is not held", status: 404 },
+  "token-unknown": { title: "Unknown token", status: 404 },
   "lease-held": { title: "The resource is held", status: 409 },
   "lease-lost": { title: "The lease has ended", status: 410 },
   "sequence-unknown": { title: "The sequence does not exist", status: 404 },
@@ -79,10 +86,14 @@ export const REVOKED = problem("lease-lost", "the lease has ended", { reason: "r
 
 export class MemoryCluster implements Sender {
   private readonly leases = new Map<string, Held>();
-  /** When each minimum hold ends, on the monotonic clock. */
+  /** The resource of each token. */
+  private readonly issued = new Map<number, string>();
+  /** When each lease expires, on the monotonic clock. */
+  private readonly expiries = new Map<string, number>();
+  /** When each minimum hold ends, on the same clock. */
   private readonly minHolds = new Map<string, number>();
   private readonly waiters = new Set<Waiter>();
-  private minHoldTimer?: NodeJS.Timeout;
+  private timer?: NodeJS.Timeout;
   private readonly sequences = new Map<string, { last: number; issued: boolean }>();
 
   async send<T>(request: Request<T>, { signal }: SendOptions): Promise<T> {
@@ -105,6 +116,8 @@ export class MemoryCluster implements Sender {
   grant(resource: string, body: Body): Held {
     const lease = { ...body, resource, token: nextToken(), remaining_ms: body.ttl_ms };
     this.leases.set(resource, lease);
+    this.issued.set(lease.token, resource);
+    this.expiries.set(resource, monotonicMs() + body.ttl_ms);
     this.minHolds.delete(resource);
     if (body.min_hold_ms) this.minHolds.set(resource, monotonicMs() + body.min_hold_ms);
     return lease;
@@ -114,14 +127,20 @@ export class MemoryCluster implements Sender {
   revoke(resource: string): number {
     this.serveWaiters();
     const token = this.minHolds.delete(resource) ? this.leases.get(resource)?.token ?? 0 : this.get(resource).token;
-    this.leases.delete(resource);
+    this.end(resource);
     this.serveWaiters();
     return token;
   }
 
-  /** Ends the minimum holds that are over, and grants what is free to the waiters, oldest first. */
+  private end(resource: string): void {
+    this.leases.delete(resource);
+    this.expiries.delete(resource);
+  }
+
+  /** Ends the leases and minimum holds that are over, and grants what is free to the waiters, oldest first. */
   private serveWaiters(): void {
     const now = monotonicMs();
+    for (const [resource, end] of this.expiries) if (end <= now) this.end(resource);
     for (const [resource, end] of this.minHolds) if (end <= now) this.minHolds.delete(resource);
     for (const waiter of this.waiters) {
       const lease = this.grantIfFree(waiter.resources, waiter.body);
@@ -129,10 +148,10 @@ export class MemoryCluster implements Sender {
       this.waiters.delete(waiter);
       waiter.granted(lease);
     }
-    const next = [...this.minHolds.values()].reduce((a, b) => Math.min(a, b), Infinity);
+    const next = [...this.minHolds.values(), ...this.expiries.values()].reduce((a, b) => Math.min(a, b), Infinity);
     // A timer keeps the process alive, so there is one only while somebody waits.
-    clearTimeout(this.minHoldTimer);
-    if (this.waiters.size && next < Infinity) this.minHoldTimer = setTimeout(() => this.serveWaiters(), next - now);
+    clearTimeout(this.timer);
+    if (this.waiters.size && next < Infinity) this.timer = setTimeout(() => this.serveWaiters(), next - now);
   }
 
   private grantIfFree(resources: string[], body: Body): Held | undefined {
@@ -158,7 +177,7 @@ export class MemoryCluster implements Sender {
     return held("another holder has the lease", "held", remainingMs, { holder, current_token: token });
   }
 
-  private route({ kind, method, path, body, waitMs = 0 }: Request<unknown>, signal?: Signal): unknown {
+  private route({ method, path, body, waitMs = 0 }: Request<unknown>, signal?: Signal): unknown {
     const [route, token] = path.split("?token=");
     const [, , collection, ...segments] = route.split("/");
     const name = decodeURIComponent(segments.join("/"));
@@ -167,19 +186,33 @@ export class MemoryCluster implements Sender {
       if (method === "PUT") return this.startSequence(name, (body as { start: number }).start);
       return this.allocate(name, (body as { count: number }).count);
     }
+    this.serveWaiters();
     if (collection === "batch") {
-      const { operations } = body as { operations: Held[] };
-      const apply = kind === "release" ? this.release : this.find;
-      return { results: operations.map((one) => apply.call(this, one.resource, one.token) ?? REVOKED) };
+      const { operations } = body as { operations: Operation[] };
+      for (const { metadata } of operations) checkMetadata(metadata ?? {});
+      return { results: operations.map((operation) => this.apply(operation)) };
     }
     if (method === "GET") return this.get(name);
     if (method === "POST") return this.acquire(name, body as Body, waitMs, signal);
-    return this.release(name, Number(token)) ?? Promise.reject(fromProblem(REVOKED));
+    const response = this.release(name, Number(token)), error = fromProblem(response);
+    if (error) throw error;
+    return response;
   }
 
-  private release(resource: string, token: number): object | undefined {
-    if (!this.find(resource, token)) return undefined;
-    this.leases.delete(resource);
+  private apply({ op, resource, token, ...body }: Operation): unknown {
+    if (op === "acquire") return this.grantIfFree([resource], body) ?? this.unavailable(resource, body, 0).problem;
+    if (op === "release") return this.release(resource, token);
+    const lease = this.find(resource, token);
+    if (lease) this.expiries.set(resource, monotonicMs() + lease.ttl_ms);
+    return lease ?? REVOKED;
+  }
+
+  private release(resource: string, token: number): object {
+    if (this.issued.get(token) !== resource) {
+      return problem("token-unknown", `token ${token} was not issued for this resource`);
+    }
+    if (!this.find(resource, token)) return REVOKED;
+    this.end(resource);
     this.serveWaiters();
     return { released: true };
   }
@@ -191,7 +224,6 @@ export class MemoryCluster implements Sender {
 
   private acquire(name: string, body: Body, waitMs: number, signal?: Signal): Held | Promise<Held> {
     checkMetadata(body.metadata ?? {});
-    this.serveWaiters();
     const resources = candidates(name, body.limit);
     const lease = this.grantIfFree(resources, body);
     if (lease) return lease;

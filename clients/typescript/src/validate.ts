@@ -6,6 +6,9 @@ export const MAX_MS = 86_400_000;
 /** The most slots of a pool. */
 export const MAX_LIMIT = 1024;
 
+/** The largest token. */
+export const MAX_TOKEN = 10 ** 15 - 1;
+
 /** In bytes. A pool's name leaves room for "/1023". */
 export const MAX_NAME = 512, MAX_POOL_NAME = 507;
 
@@ -25,6 +28,14 @@ export function milliseconds(field: string, value: number, least: number): numbe
     throw new BadRequest(`${field} must be a number from ${least} to ${MAX_MS}, not ${describe(value)}`);
   }
   return Math.round(value);
+}
+
+/** Returns Infinity if there is no limit. It is not sent to the cluster, so it can exceed a day. */
+export function maxHoldMs(value: number): number {
+  if (typeof value !== "number" || !(value >= 0)) {
+    throw new BadRequest(`maxHoldMs must be a positive number, or 0 for no limit, not ${describe(value)}`);
+  }
+  return value || Infinity;
 }
 
 export function flag(field: string, value: unknown): boolean {

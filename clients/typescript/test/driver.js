@@ -5,17 +5,19 @@ import { createInterface } from "node:readline";
 import { Client, nameSegment } from "highwater";
 import { TestClient } from "highwater/testing";
 
-const client = process.argv[2] === "testing" ? new TestClient() : new Client({ timeoutMs: 60000 });
+const [mode, timeoutMs = 60000] = process.argv.slice(2);
+const client = mode === "testing" ? new TestClient() : new Client({ timeoutMs: Number(timeoutMs) });
 const holds = new Map();
 let problem; // of the latest error
 
 const operations = {
-  hold({ id, name, holder, ttl_ms: ttlMs, wait_ms: waitMs, metadata, limit, min_hold_ms: minHoldMs }) {
-    const hold = {};
+  hold({ id, name, holder, ttl_ms: ttlMs, wait_ms: waitMs, metadata, limit, min_hold_ms: minHoldMs, ...rest }) {
+    const hold = { stop: new AbortController() };
     const left = new Promise((resolve) => (hold.leave = resolve));
     hold.entered = new Promise((resolve, reject) => {
       const options = {
         holder, ttlMs, waitMs: waitMs < 0 ? Infinity : waitMs, metadata, limit: limit || undefined, minHoldMs,
+        maxHoldMs: rest.max_hold_ms, replacing: rest.token || undefined, signal: hold.stop.signal,
       };
       hold.returned = client.withLease(name, options, (lease) => {
         resolve(lease);
@@ -41,6 +43,17 @@ const operations = {
     holds.get(id).leave();
     await holds.get(id).returned;
     return "done";
+  },
+  async cancel({ id }) {
+    holds.get(id).stop.abort();
+    await holds.get(id).returned.catch(() => {});
+    return "cancelled";
+  },
+  reserve: async ({ name, holder, ttl_ms: ttlMs, metadata }) =>
+    `held ${await client.reserve(name, { holder, ttlMs, metadata })}`,
+  async release({ name, token }) {
+    await client.release(name, token);
+    return "released";
   },
   async get({ name }) {
     const lease = await client.get(name);

@@ -1,17 +1,17 @@
-// Runs the recipes for elections and for two leases, from the page that the argument names, on a real cluster.
+// Runs the recipes from the page that the argument names, on a real cluster.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import test from "node:test";
-import { Client, Evicted, LeaseLost } from "highwater";
+import { BadRequest, Client, Evicted, fenced, LeaseHeld, LeaseLost, Unavailable } from "highwater";
 import { TestClient } from "highwater/testing";
 
 const blocks = [...readFileSync(process.argv[2], "utf8").matchAll(/```ts\n(.*?)```/gs)].map((match) => match[1]);
 const file = new URL("recipe-patterns.js", import.meta.url);
 writeFileSync(file, blocks.filter((block) => block.includes("export async function")).join(""));
-const { campaign, findLeader, withBoth } = await import(file);
+const { campaign, findLeader, withBoth, startExport, runExport } = await import(file);
 const newClient = () => new Client({ timeoutMs: 60000 });
 
 test("one candidate leads at a time, and the others can find it", async () => {
@@ -92,4 +92,31 @@ test("a cancelled acquire starts no minimum hold", async (t) => {
   const client = newClient(), options = { minHoldMs: 3600000 };
   await assert.rejects(client.withLease("cron/lost", { ...options, signal: stop.signal }, assert.fail), { name: "AbortError" });
   assert.equal(await client.withLease("cron/lost", options, () => "ran"), "ran");
+});
+
+test("a reserved job runs once, under a new token", async () => {
+  const client = newClient(), queue = [], saved = [];
+  await assert.rejects(startExport(client, 42, () => Promise.reject(new RangeError("the queue is down"))), RangeError);
+  await startExport(client, 42, (job) => queue.push(job));
+  await assert.rejects(startExport(client, 42, assert.fail), LeaseHeld);
+  await Promise.all([1, 2, 3].map(() => runExport(client, queue[0], () => saved.length, ({ token }) => saved.push(token))));
+  assert.equal(saved.length, 1);
+  assert.ok(saved[0] > queue[0].token);
+});
+
+test("a reservation needs a TTL, and its token is no lease", async () => {
+  const client = new TestClient();
+  await assert.rejects(client.reserve("a", {}), { name: "BadRequest", message: /ttlMs/ });
+  const token = await client.reserve("a", { ttlMs: 60000 });
+  await assert.rejects(fenced({ query: assert.fail }, token, assert.fail), BadRequest);
+});
+
+test("a limit that passes during the seal is not followed by another wait", async () => {
+  const client = new TestClient();
+  let seals = 0;
+  const seal = (lease) => (seals++, lease.signal.aborted || once(lease.signal, "abort"));
+  const job = client.withLease("a", { waitMs: Infinity, maxHoldMs: 20, seal }, assert.fail);
+  await assert.rejects(job, (error) => error instanceof Unavailable && error.message.includes("maxHoldMs"));
+  assert.ok(seals <= 1);
+  assert.equal(await client.get("a"), undefined);
 });
