@@ -1,6 +1,7 @@
 package io.github.highwater;
 
 import java.time.Duration;
+import java.util.Map;
 import java.util.Optional;
 
 /**
@@ -39,6 +40,39 @@ public interface Client extends AutoCloseable {
     } catch (LeaseHeldException e) {
       return Optional.empty();
     }
+  }
+
+  /** Like {@link #reserve(String, Duration, String, Map)}, with the client's holder name. */
+  default long reserve(String name, Duration ttl) {
+    return reserve(name, ttl, null, Map.of());
+  }
+
+  /**
+   * Takes a resource for a job that has yet to start, and returns the token for that job's {@link
+   * HoldOptions#replacing(long)}. Never write with this token.
+   *
+   * @param ttl 1 s to 24 h. Nobody renews a reservation, so it must cover the job's time in its
+   *     queue
+   * @param holder the holder's name, or null for the client's
+   * @param metadata as for {@link HoldOptions#metadata(Map)}
+   * @throws LeaseHeldException if the resource is reserved or held
+   * @throws UnsupportedOperationException in your own implementation of this interface, unless it
+   *     overrides this method
+   */
+  default long reserve(String name, Duration ttl, String holder, Map<String, ?> metadata) {
+    throw new UnsupportedOperationException(getClass().getName() + " must override reserve");
+  }
+
+  /**
+   * Gives up a reservation. It is no error if that has already been released or replaced, or has
+   * expired.
+   *
+   * @throws LeaseLostException if the token was never issued for this resource
+   * @throws UnsupportedOperationException in your own implementation of this interface, unless it
+   *     overrides this method
+   */
+  default void release(String name, long token) {
+    throw new UnsupportedOperationException(getClass().getName() + " must override release");
   }
 
   /** Returns the current lease on a resource, if there is one. */

@@ -5,6 +5,7 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.OptionalLong;
 
 /**
  * The terms of a lease. Options are immutable: each setter returns a copy, and throws {@link
@@ -22,9 +23,11 @@ public final class HoldOptions {
   private final String holder;
   private final Map<String, Object> metadata;
   private final Sealer sealer;
+  private final long replacing;
+  private final Duration maxHold;
 
   private HoldOptions(Duration maxWait) {
-    this(maxWait, Duration.ofSeconds(15), Duration.ZERO, 0, null, Map.of(), null);
+    this(maxWait, Duration.ofSeconds(15), Duration.ZERO, 0, null, Map.of(), null, 0, Duration.ZERO);
   }
 
   private HoldOptions(
@@ -34,7 +37,12 @@ public final class HoldOptions {
       int limit,
       String holder,
       Map<String, Object> metadata,
-      Sealer sealer) {
+      Sealer sealer,
+      long replacing,
+      Duration maxHold) {
+    if (replacing != 0 && limit != 0) {
+      throw new IllegalArgumentException("replacing cannot be combined with limit");
+    }
     this.maxWait = maxWait;
     this.ttl = ttl;
     this.minHold = minHold;
@@ -42,6 +50,8 @@ public final class HoldOptions {
     this.holder = holder;
     this.metadata = metadata;
     this.sealer = sealer;
+    this.replacing = replacing;
+    this.maxHold = maxHold;
   }
 
   /** Fails at once if the resource is taken. */
@@ -67,7 +77,8 @@ public final class HoldOptions {
   /** Sets how long the lease lasts without renewal: 1 s to 24 h. The default is 15 s. */
   public HoldOptions ttl(Duration ttl) {
     Validate.duration("ttl", ttl, 1000);
-    return new HoldOptions(maxWait, ttl, minHold, limit, holder, metadata, sealer);
+    return new HoldOptions(
+        maxWait, ttl, minHold, limit, holder, metadata, sealer, replacing, maxHold);
   }
 
   /** Returns the TTL. */
@@ -78,7 +89,8 @@ public final class HoldOptions {
   /** Keeps the resource unavailable for up to 24 h after the grant, even once it is released. */
   public HoldOptions minHold(Duration minHold) {
     Validate.duration("minHold", minHold, 0);
-    return new HoldOptions(maxWait, ttl, minHold, limit, holder, metadata, sealer);
+    return new HoldOptions(
+        maxWait, ttl, minHold, limit, holder, metadata, sealer, replacing, maxHold);
   }
 
   /** Returns the minimum hold, which is zero by default. */
@@ -86,10 +98,47 @@ public final class HoldOptions {
     return minHold;
   }
 
+  /**
+   * Stops renewing this long after the grant, and reports the lease lost, so that a job that hangs
+   * cannot keep it. Zero, the default, is no limit.
+   */
+  public HoldOptions maxHold(Duration maxHold) {
+    if (Objects.requireNonNull(maxHold, "maxHold").isNegative()) {
+      throw new IllegalArgumentException(
+          "maxHold must be positive, or zero for no limit, not " + maxHold);
+    }
+    return new HoldOptions(
+        maxWait, ttl, minHold, limit, holder, metadata, sealer, replacing, maxHold);
+  }
+
+  /** Returns the limit on the hold, which is zero if there is none. */
+  public Duration maxHold() {
+    return maxHold;
+  }
+
+  /**
+   * Ends a reservation, and begins the lease under a new token, in one step. If the reservation has
+   * already ended, the resource is acquired as usual. A job can be delivered again after it has
+   * finished, so check under the lease whether the work is done.
+   *
+   * @param token what {@link Client#reserve} returned
+   * @throws IllegalArgumentException together with {@link #limit(int)}
+   */
+  public HoldOptions replacing(long token) {
+    Validate.token("replacing", token);
+    return new HoldOptions(maxWait, ttl, minHold, limit, holder, metadata, sealer, token, maxHold);
+  }
+
+  /** Returns the token of the reservation to replace, if one was set. */
+  public OptionalLong replacing() {
+    return replacing == 0 ? OptionalLong.empty() : OptionalLong.of(replacing);
+  }
+
   /** Makes the name a pool of 1 to 1,024 slots. The lease is on the lowest free one. */
   public HoldOptions limit(int limit) {
     Validate.count("limit", limit, Validate.MAX_LIMIT);
-    return new HoldOptions(maxWait, ttl, minHold, limit, holder, metadata, sealer);
+    return new HoldOptions(
+        maxWait, ttl, minHold, limit, holder, metadata, sealer, replacing, maxHold);
   }
 
   /** Returns the size of the pool, or 0 for a single resource. */
@@ -100,7 +149,8 @@ public final class HoldOptions {
   /** Sets the holder's name, of up to 256 bytes. The default is the client's. */
   public HoldOptions holder(String holder) {
     Validate.holder(holder);
-    return new HoldOptions(maxWait, ttl, minHold, limit, holder, metadata, sealer);
+    return new HoldOptions(
+        maxWait, ttl, minHold, limit, holder, metadata, sealer, replacing, maxHold);
   }
 
   /** Returns the holder's name, if one was set. */
@@ -114,7 +164,7 @@ public final class HoldOptions {
    */
   public HoldOptions metadata(Map<String, ?> metadata) {
     Map<String, Object> copy = Validate.metadata(metadata);
-    return new HoldOptions(maxWait, ttl, minHold, limit, holder, copy, sealer);
+    return new HoldOptions(maxWait, ttl, minHold, limit, holder, copy, sealer, replacing, maxHold);
   }
 
   /** Returns the metadata, which is empty by default. */
@@ -125,7 +175,8 @@ public final class HoldOptions {
   /** Commits the token to a guard before the lease is returned. */
   public HoldOptions seal(Sealer sealer) {
     Objects.requireNonNull(sealer, "sealer");
-    return new HoldOptions(maxWait, ttl, minHold, limit, holder, metadata, sealer);
+    return new HoldOptions(
+        maxWait, ttl, minHold, limit, holder, metadata, sealer, replacing, maxHold);
   }
 
   /** Returns the sealer, if one was set. */

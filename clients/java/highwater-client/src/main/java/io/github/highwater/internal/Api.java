@@ -2,8 +2,10 @@ package io.github.highwater.internal;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import io.github.highwater.ForbiddenException;
 import io.github.highwater.HighwaterException;
 import io.github.highwater.HoldOptions;
+import io.github.highwater.LeaseHeldException;
 import io.github.highwater.LeaseInfo;
 import io.github.highwater.Range;
 import io.github.highwater.internal.policy.CallKind;
@@ -51,7 +53,41 @@ public final class Api {
   }
 
   /** The options must name the holder. */
-  static Request<Grant> acquire(String name, HoldOptions options, double waitMs) {
+  static Request<Result<Grant>> acquire(String name, HoldOptions options, double waitMs) {
+    return write(
+        path("leases", name),
+        terms(options),
+        waitMs,
+        (response, sent) -> Result.of(granted(name, options, response, sent)));
+  }
+
+  /** Returns a batch that releases a reservation just before the acquire, and gives its result. */
+  static Request<Result<Grant>> replace(String name, HoldOptions options, double waitMs) {
+    long token = options.replacing().orElseThrow();
+    Map<String, Object> release = Map.of("op", "release", "resource", name, "token", token);
+    Map<String, Object> acquire = terms(options);
+    acquire.put("op", "acquire");
+    acquire.put("resource", name);
+    return write(
+        "/v1/batch",
+        Map.of("operations", List.of(release, acquire)),
+        waitMs,
+        (response, sent) -> {
+          List<?> items = Json.array(response, "results");
+          expect(items.size() == 2);
+          Map<String, Object> acquired = Json.object(items.get(1));
+          HighwaterException denial = Problem.toException(Json.object(items.get(0)));
+          HighwaterException error = Problem.toException(acquired);
+          if (error instanceof LeaseHeldException && denial instanceof ForbiddenException) {
+            return Result.failed(denial);
+          }
+          return error != null
+              ? Result.failed(error)
+              : Result.of(granted(name, options, acquired, sent));
+        });
+  }
+
+  private static Map<String, Object> terms(HoldOptions options) {
     Map<String, Object> body = new LinkedHashMap<>();
     body.put("holder", options.holder().orElseThrow());
     body.put("ttl_ms", options.ttl().toMillis());
@@ -65,11 +101,7 @@ public final class Api {
     if (options.minHold().toMillis() > 0) {
       body.put("min_hold_ms", options.minHold().toMillis());
     }
-    return write(
-        path("leases", name),
-        body,
-        waitMs,
-        (response, sent) -> granted(name, options, response, sent));
+    return body;
   }
 
   static Request<Range> allocate(String sequence, int count) {
@@ -129,7 +161,12 @@ public final class Api {
           (grant, response, sent) -> released(grant, response));
     }
     Grant grant = grants.get(0);
-    String path = path("leases", grant.resource()) + "?token=" + grant.token();
+    return release(grant.resource(), grant.token(), List.of(Result.of(grant)));
+  }
+
+  /** Releases one lease, and gives the result if the cluster confirms that. */
+  static <T> Request<T> release(String name, long token, T result) {
+    String path = path("leases", name) + "?token=" + token;
     return new Request<>(
         CallKind.RELEASE,
         "DELETE",
@@ -137,7 +174,7 @@ public final class Api {
         null,
         null,
         0,
-        (response, sent) -> List.of(Result.of(released(grant, response))));
+        (response, sent) -> released(result, response));
   }
 
   /** Returns the result of one operation of a batch, which may have failed as a whole. */
@@ -258,9 +295,9 @@ public final class Api {
         old.resource(), old.holder(), old.token(), old.slot(), old.ttlMs(), remainingMs, sent);
   }
 
-  private static Grant released(Grant grant, Map<String, Object> response) {
+  private static <T> T released(T result, Map<String, Object> response) {
     expect(Boolean.TRUE.equals(response.get("released")));
-    return grant;
+    return result;
   }
 
   private static long remaining(Map<String, Object> response, long ttlMs) {

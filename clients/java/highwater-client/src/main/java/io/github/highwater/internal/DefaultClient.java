@@ -4,9 +4,11 @@ import io.github.highwater.Client;
 import io.github.highwater.HighwaterException;
 import io.github.highwater.HoldOptions;
 import io.github.highwater.LeaseInfo;
+import io.github.highwater.LeaseLostException;
 import io.github.highwater.Range;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 
 /** The client, on top of real nodes or the testing kit's. */
@@ -48,6 +50,35 @@ public final class DefaultClient implements Client {
           .run();
     } finally {
       context.callers().leave();
+    }
+  }
+
+  @Override
+  public long reserve(String name, Duration ttl, String holder, Map<String, ?> metadata) {
+    Validate.name("resource", name);
+    HoldOptions options =
+        HoldOptions.noWait()
+            .ttl(ttl)
+            .holder(holder == null ? this.holder : holder)
+            .metadata(metadata);
+    context.callers().enter();
+    try {
+      return new Hold(this, name, options).reserve();
+    } finally {
+      context.callers().leave();
+    }
+  }
+
+  @Override
+  public void release(String name, long token) {
+    Validate.name("resource", name);
+    Validate.token("token", token);
+    try {
+      call(Api.release(name, token, true), timeoutMs);
+    } catch (LeaseLostException e) {
+      if (Json.string(e.problem(), "type").equals(Problem.PREFIX + "token-unknown")) {
+        throw e;
+      }
     }
   }
 
@@ -114,11 +145,14 @@ public final class DefaultClient implements Client {
     return new Pending<>(context, sender, request, limitMs);
   }
 
-  /** Starts renewing a grant. */
-  HeldLease adopt(Grant grant, Runnable afterRelease) {
+  /** Starts renewing a grant, until maxHold has passed unless that is zero. */
+  HeldLease adopt(Grant grant, Duration maxHold, Runnable afterRelease) {
     HeldLease adopted =
         new HeldLease(
             grant,
+            maxHold.isZero()
+                ? null
+                : new HoldLimit("the hold on " + grant.resource(), "maxHold", maxHold),
             context.events(),
             (lease, wasHeld) -> {
               renewer.remove(lease);

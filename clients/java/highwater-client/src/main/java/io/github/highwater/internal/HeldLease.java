@@ -20,6 +20,7 @@ public final class HeldLease implements Lease {
 
   private final Events events;
   private final Owner owner;
+  private final HoldLimit limit; // null for none
   private volatile Grant grant;
 
   // The loop takes this lock, so it is not the lease's own, which the application could hold.
@@ -32,7 +33,12 @@ public final class HeldLease implements Lease {
   private HighwaterException renewalError;
 
   public HeldLease(Grant grant, Events events, Owner owner) {
+    this(grant, null, events, owner);
+  }
+
+  HeldLease(Grant grant, HoldLimit limit, Events events, Owner owner) {
     this.grant = grant;
+    this.limit = limit;
     this.events = events;
     this.owner = owner;
   }
@@ -60,6 +66,9 @@ public final class HeldLease implements Lease {
   @Override
   public boolean isHeld() {
     synchronized (lock) {
+      if (loss == null && !released && isAtLimit()) {
+        limit.end(this);
+      }
       if (loss == null && !released && grant.left() <= Grant.MARGIN) {
         markLost(ended("was not renewed in time", renewalError));
       }
@@ -133,6 +142,10 @@ public final class HeldLease implements Lease {
         late = false;
       }
     }
+  }
+
+  boolean isAtLimit() {
+    return limit != null && limit.isReached();
   }
 
   Grant grant() {

@@ -11,8 +11,12 @@ import io.github.highwater.UnavailableException;
 import io.github.highwater.internal.net.Loop;
 import io.github.highwater.internal.policy.Schedule;
 import java.util.List;
+import java.util.function.BiFunction;
 
-/** One call of {@code hold}, on the caller's thread. It queues until it has a usable lease. */
+/**
+ * One call of {@code hold} or {@code reserve}, on the caller's thread. It queues until it has a
+ * usable lease.
+ */
 final class Hold {
   // How much earlier than the client a node may end a wait.
   private static final double SLACK_MS = 100;
@@ -23,6 +27,7 @@ final class Hold {
   private final HoldOptions options;
   private final double waitMs;
   private final double began = Loop.now();
+  private boolean replaces; // this try also ends a reservation
   private boolean dropped; // the previous try lost its place in the queue
   private RuntimeException setback; // why the previous try gave no lease
 
@@ -30,6 +35,7 @@ final class Hold {
     this.client = client;
     this.name = name;
     this.options = options;
+    replaces = options.replacing().isPresent();
     callers = client.context.callers();
     waitMs = options.maxWait().map(wait -> (double) wait.toMillis()).orElse(Schedule.NEVER);
   }
@@ -42,18 +48,39 @@ final class Hold {
         return lease;
       }
       if (!waits) {
-        throw new UnavailableException(
-            "the lease on " + name + " ended before it could be used", setback);
+        throw endedUnused(setback);
       }
+      replaces = false;
       callers.sleep(Math.min(backoffMs, leftMs()));
     }
+  }
+
+  /** Returns the token of a lease that nobody renews. */
+  long reserve() {
+    try {
+      return acquire(0, (grant, afterRelease) -> grant.token());
+    } catch (LeaseHeldException e) {
+      throw explainHeld(e);
+    } catch (LeaseLostException e) {
+      throw endedUnused(e);
+    }
+  }
+
+  private UnavailableException endedUnused(RuntimeException cause) {
+    return new UnavailableException(
+        "the lease on " + name + " ended before it could be used", cause);
   }
 
   /** Returns null if the call should queue again. */
   private HeldLease tryOnce(boolean waits) {
     try {
-      return waits ? waitInTurn() : acquire(0);
+      // A replacement needs no place in the wait room, which may be full of the reservation's
+      // waiters.
+      return waits && !replaces ? waitInTurn() : acquire(waits ? leftMs() : 0);
     } catch (HighwaterException e) {
+      if (waits && replaces && e instanceof LeaseHeldException) {
+        return null;
+      }
       // An overload that refused a waiter's refreshes can also refuse its return.
       dropped = cutShortBy(e) || (dropped && e instanceof TooBusyException && leftMs() > SLACK_MS);
       if (!dropped && !(e instanceof LeaseLostException)) {
@@ -95,24 +122,35 @@ final class Hold {
     }
   }
 
-  /** Throws LeaseLostException if the grant cannot be used. */
   private HeldLease acquire(double forMs) {
+    return acquire(
+        forMs, (grant, afterRelease) -> client.adopt(grant, options.maxHold(), afterRelease));
+  }
+
+  /**
+   * Throws LeaseLostException if the grant cannot be used.
+   *
+   * @param use takes the grant, and what to run once that is released
+   */
+  private <T> T acquire(double forMs, BiFunction<Grant, Runnable, T> use) {
     callers.checkCancelled();
-    Request<Grant> request = Api.acquire(name, options, forMs);
-    Pending<Grant> pending = client.start(request, client.timeoutMs);
+    Request<Result<Grant>> request =
+        replaces ? Api.replace(name, options, forMs) : Api.acquire(name, options, forMs);
+    Pending<Result<Grant>> pending = client.start(request, client.timeoutMs);
     try {
-      return client.adopt(refresh(pending.await()), forMs > 0 ? pending::cancel : () -> {});
+      return use.apply(refresh(pending.await().get()), forMs > 0 ? pending::cancel : () -> {});
     } catch (HighwaterException e) {
-      Result<Grant> result = pending.join();
+      Result<Grant> result = Result.flatten(pending.join());
       boolean inDoubt = result.error() instanceof OutcomeUnknownException;
       // A withdrawal can itself cause the grant, whose minimum hold no release would end. Only
       // leaving a queue is worth that risk.
       boolean harmless = options.minHold().isZero();
+      boolean queued = forMs > 0 && !replaces;
       boolean abandoned = inDoubt && callers.cancelled();
       if (result.error() == null) {
         client.releaser.release(result.value(), DefaultClient.CLEANUP_MS);
         pending.cancel();
-      } else if (forMs > 0 ? abandoned || cutShortBy(e) : abandoned && harmless) {
+      } else if (queued ? abandoned || cutShortBy(e) : abandoned && harmless) {
         withdraw(request);
       } else if (inDoubt && harmless) {
         withdrawInBackground(request);
@@ -122,15 +160,16 @@ final class Hold {
   }
 
   /** Leaves the queue, or releases a grant whose response was lost. */
-  private void withdraw(Request<Grant> request) {
-    Result<Grant> result = client.start(request.withdrawal(), DefaultClient.CLEANUP_MS).join();
+  private void withdraw(Request<Result<Grant>> request) {
+    Result<Grant> result =
+        Result.flatten(client.start(request.withdrawal(), DefaultClient.CLEANUP_MS).join());
     if (result.error() == null) {
       client.releaser.release(result.value(), DefaultClient.CLEANUP_MS);
     }
   }
 
   /** A call that has reached its timeout must not keep its caller any longer. */
-  private void withdrawInBackground(Request<Grant> request) {
+  private void withdrawInBackground(Request<Result<Grant>> request) {
     callers.enter();
     client
         .context
@@ -174,8 +213,18 @@ final class Hold {
     } catch (RuntimeException e) {
       // A guard whose mark is above the cluster's tokens rejects a live lease, and the next too.
       boolean ended = !lease.isHeld() && !(e instanceof StaleTokenException);
+      boolean atLimit = lease.isAtLimit();
       boolean wasLive = lease.discard();
       callers.checkCancelled();
+      if (atLimit) { // the next lease would fare no better
+        throw new UnavailableException(
+            "the lease on "
+                + name
+                + " reached its maxHold of "
+                + options.maxHold()
+                + " before it could be used",
+            e);
+      }
       if (wasLive && !ended) {
         throw e;
       }

@@ -22,6 +22,11 @@ public record Request<T>(
     double waitMs,
     BiFunction<Map<String, Object>, Stopwatch, T> decoder) {
 
+  /** A batch cannot queue, so its wait only makes it outlast an outage. */
+  boolean mayQueue() {
+    return !path.equals("/v1/batch");
+  }
+
   /** Repeating an acquire without a wait leaves the queue, or reveals a grant to release. */
   Request<T> withdrawal() {
     return new Request<>(CallKind.RELEASE, method, path, body, idempotencyKey, 0, decoder);

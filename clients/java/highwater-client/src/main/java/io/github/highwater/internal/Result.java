@@ -12,6 +12,11 @@ public record Result<T>(T value, HighwaterException error) {
     return new Result<>(null, error);
   }
 
+  /** Merges the failure of a request with that of the operation inside it. */
+  static <T> Result<T> flatten(Result<Result<T>> outer) {
+    return outer.error() == null ? outer.value() : failed(outer.error());
+  }
+
   /** Returns the value, or throws the error with this thread's stack instead of the loop's. */
   public T get() {
     if (error != null) {

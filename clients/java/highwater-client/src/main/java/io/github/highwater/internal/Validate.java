@@ -22,6 +22,7 @@ public final class Validate {
   /** The most slots of a pool. */
   public static final int MAX_LIMIT = 1024;
 
+  private static final long MAX_TOKEN = 999_999_999_999_999L;
   private static final int MAX_NAME = 512;
   private static final int MAX_POOL_NAME = MAX_NAME - "/1023".length();
   private static final int MAX_METADATA = 4096;
@@ -52,6 +53,13 @@ public final class Validate {
   public static void count(String field, int value, int most) {
     if (value < 1 || value > most) {
       throw new IllegalArgumentException(field + " must be from 1 to " + most + ", not " + value);
+    }
+  }
+
+  public static void token(String field, long value) {
+    if (value < 1 || value > MAX_TOKEN) {
+      throw new IllegalArgumentException(
+          field + " must be from 1 to " + MAX_TOKEN + ", not " + value);
     }
   }
 

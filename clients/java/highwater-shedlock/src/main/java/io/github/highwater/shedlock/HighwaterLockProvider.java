@@ -2,7 +2,7 @@ package io.github.highwater.shedlock;
 
 import io.github.highwater.HighwaterException;
 import io.github.highwater.HoldOptions;
-import io.github.highwater.LeaseLostException;
+import io.github.highwater.internal.HoldLimit;
 import io.github.highwater.internal.Validate;
 import io.github.highwater.spring.LeaseScope;
 import io.github.highwater.spring.LeaseTemplate;
@@ -149,23 +149,13 @@ public final class HighwaterLockProvider implements ExtensibleLockProvider, Auto
       this.scope = scope;
       this.extended = extended;
       // Time spent in evicting a stalled holder does not count against the job.
-      schedule(this::overrun, configuration.getLockAtMostFor());
+      Duration length = configuration.getLockAtMostFor();
+      var limit = new HoldLimit("job " + configuration.getName(), "lockAtMostFor", length);
+      schedule(() -> limit.end(scope.lease()), length);
     }
 
     private void schedule(Runnable action, Duration delay) {
       pending = timer.schedule(action, TimeUnit.NANOSECONDS.convert(delay), TimeUnit.NANOSECONDS);
-    }
-
-    private void overrun() {
-      scope
-          .lease()
-          .markLost(
-              new LeaseLostException(
-                  "job "
-                      + configuration.getName()
-                      + " ran longer than its lockAtMostFor of "
-                      + configuration.getLockAtMostFor(),
-                  null));
     }
 
     @Override

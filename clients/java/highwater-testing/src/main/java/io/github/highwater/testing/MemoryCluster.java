@@ -31,6 +31,7 @@ final class MemoryCluster implements Sender {
 
   private final Loop loop;
   private final Map<String, Held> leases = new HashMap<>();
+  private final Map<Long, String> resources = new HashMap<>(); // of each token
   private final Map<String, Double> minHolds = new HashMap<>(); // when each one ends
   private final Set<Acquire> waiters = new LinkedHashSet<>();
   private final Map<String, Long> sequences = new HashMap<>();
@@ -94,6 +95,7 @@ final class MemoryCluster implements Sender {
     Loop.Timer expiry = loop.timer(() -> release(resource, token));
     expiry.set((double) ttlMs);
     leases.put(resource, new Held(token, ttlMs, response, expiry));
+    resources.put(token, resource);
     minHolds.remove(resource);
     double minHoldMs = (double) Json.integer(terms, "min_hold_ms");
     if (minHoldMs > 0) {
@@ -124,6 +126,9 @@ final class MemoryCluster implements Sender {
   }
 
   Map<String, Object> release(String resource, long token) {
+    if (!resource.equals(resources.get(token))) {
+      return Refusals.tokenUnknown(token);
+    }
     if (!holds(resource, token)) {
       return Refusals.lost("expired");
     }
@@ -135,9 +140,14 @@ final class MemoryCluster implements Sender {
     return leases.containsKey(resource) && leases.get(resource).token() == token;
   }
 
-  /** Applies a renewal or release of a batch. */
+  /** Applies an operation of a batch. */
   private Map<String, Object> apply(Map<String, Object> operation) {
     String resource = Json.string(operation, "resource");
+    if (Json.string(operation, "op").equals("acquire")) {
+      Map<String, Object> response = new HashMap<>();
+      new Acquire(resource, operation, response::putAll).start(0);
+      return response;
+    }
     long token = Json.integer(operation, "token");
     if (Json.string(operation, "op").equals("release")) {
       return release(resource, token);

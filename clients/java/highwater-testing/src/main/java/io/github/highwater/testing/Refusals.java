@@ -18,6 +18,11 @@ final class Refusals {
     return problem;
   }
 
+  static Map<String, Object> tokenUnknown(long token) {
+    String detail = "token " + token + " was not issued for this resource";
+    return problem("token-unknown", 404, "Unknown token", detail);
+  }
+
   static Map<String, Object> sequenceUnknown(String name) {
     return problem("sequence-unknown", 404, "The sequence does not exist", name + " is unknown");
   }

@@ -120,6 +120,16 @@ public final class TestClient implements Client {
   }
 
   @Override
+  public long reserve(String name, Duration ttl, String holder, Map<String, ?> metadata) {
+    return client.reserve(name, ttl, holder, metadata);
+  }
+
+  @Override
+  public void release(String name, long token) {
+    client.release(name, token);
+  }
+
+  @Override
   public Optional<LeaseInfo> get(String name) {
     return client.get(name);
   }

@@ -25,6 +25,7 @@ public final class Driver {
 
   private final Client client;
   private final Map<String, CompletableFuture<Lease>> holds = new HashMap<>();
+  private final Map<String, Thread> threads = new HashMap<>();
   private Map<String, Object> problem = Map.of();
 
   private Driver(Client client) {
@@ -32,10 +33,9 @@ public final class Driver {
   }
 
   public static void main(String[] args) {
+    Duration timeout = Duration.ofMillis(args.length > 1 ? Long.parseLong(args[1]) : 60_000);
     try (Client client =
-        args[0].equals("testing")
-            ? new TestClient()
-            : Client.builder().timeout(Duration.ofMinutes(1)).build()) {
+        args[0].equals("testing") ? new TestClient() : Client.builder().timeout(timeout).build()) {
       new BufferedReader(new InputStreamReader(System.in, UTF_8))
           .lines()
           .map(new Driver(client)::respond)
@@ -82,7 +82,8 @@ public final class Driver {
         holds.put(
             id,
             CompletableFuture.supplyAsync(
-                () -> hold(name, instruction), task -> new Thread(task).start()));
+                () -> hold(name, instruction), task -> threads.put(id, new Thread(task))));
+        threads.get(id).start();
         yield "started";
       }
       case "granted" -> "held " + hold.join().token();
@@ -95,6 +96,19 @@ public final class Driver {
       case "leave" -> {
         hold.join().close();
         yield "done";
+      }
+      case "cancel" -> {
+        threads.get(id).interrupt();
+        yield hold.handle((lease, error) -> "cancelled").join();
+      }
+      case "reserve" -> {
+        Duration ttl = Duration.ofMillis(Json.integer(instruction, "ttl_ms"));
+        String holder = Json.string(instruction, "holder");
+        yield "held " + client.reserve(name, ttl, holder, Json.object(instruction.get("metadata")));
+      }
+      case "release" -> {
+        client.release(name, Json.integer(instruction, "token"));
+        yield "released";
       }
       case "get" -> client.get(name).map(Driver::held).orElse("free");
       case "next" -> {
@@ -120,9 +134,11 @@ public final class Driver {
   }
 
   private Lease hold(String name, Map<String, Object> instruction) {
+    long token = Json.integer(instruction, "token");
     return client.hold(
         name,
-        pooled(instruction)
+        (token == 0 ? pooled(instruction) : pooled(instruction).replacing(token))
+            .maxHold(Duration.ofMillis(Json.integer(instruction, "max_hold_ms")))
             .holder(Json.string(instruction, "holder"))
             .minHold(Duration.ofMillis(Json.integer(instruction, "min_hold_ms")))
             .metadata(Json.object(instruction.get("metadata"))));

@@ -15,6 +15,7 @@ import io.github.highwater.Lease;
 import io.github.highwater.LeaseLostException;
 import io.github.highwater.Sealer;
 import io.github.highwater.StaleTokenException;
+import io.github.highwater.UnavailableException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -53,6 +54,20 @@ class LeaseTest {
     assertEquals(Optional.empty(), client.tryHold("a", NOW));
     lease.onLoss(losses::add);
     assertEquals(1, losses.size());
+  }
+
+  @Test
+  void limitThatPassesDuringTheSealIsNotFollowedByAnotherWait() {
+    Sealer stuck =
+        (lease, limit) -> {
+          var lost = new CompletableFuture<LeaseLostException>();
+          lease.onLoss(lost::complete);
+          throw lost.join();
+        };
+    var options = HoldOptions.waitingForever().maxHold(Duration.ofMillis(10)).seal(stuck);
+    var error = assertThrows(UnavailableException.class, () -> client.hold("a", options));
+    assertTrue(error.getMessage().contains("maxHold"), error.getMessage());
+    assertEquals(Optional.empty(), client.get("a"));
   }
 
   @Test

@@ -1,0 +1,33 @@
+package io.github.highwater.internal;
+
+import io.github.highwater.Lease;
+import io.github.highwater.LeaseLostException;
+import java.time.Duration;
+import java.util.concurrent.TimeUnit;
+
+/**
+ * How long a job may keep its lease: a hold's {@code maxHold}, or ShedLock's {@code lockAtMostFor}.
+ */
+public final class HoldLimit {
+  private final Stopwatch started = Stopwatch.start();
+  private final String job;
+  private final String setting;
+  private final Duration length;
+
+  /** Starts counting. The job's and the setting's names are for the error. */
+  public HoldLimit(String job, String setting, Duration length) {
+    this.job = job;
+    this.setting = setting;
+    this.length = length;
+  }
+
+  /** Reports the lease lost, which stops its renewals. Its holder can still release it. */
+  public void end(Lease lease) {
+    lease.markLost(
+        new LeaseLostException(job + " ran longer than its " + setting + " of " + length, null));
+  }
+
+  boolean isReached() {
+    return started.elapsedMs() >= (double) TimeUnit.MILLISECONDS.convert(length);
+  }
+}
