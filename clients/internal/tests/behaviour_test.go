@@ -30,6 +30,10 @@ func TestClientsAndKitsBehaveAlike(t *testing.T) {
 			"a live sequence is left alone":     liveSequenceIsLeftAlone,
 			"bad input names the field":         badInputNamesTheField,
 			"any text gives a name segment":     anyTextGivesASegment,
+			"a job replaces its reservation":    jobReplacesItsReservation,
+			"a job outlives its reservation":    jobOutlivesItsReservation,
+			"a waiter precedes a reserved job":  waiterPrecedesAReservedJob,
+			"a hold ends at its limit":          holdEndsAtItsLimit,
 		} {
 			d.t.Run(name, func(t *testing.T) { scenario(driver{t, d.cluster, d.perform}) })
 		}
@@ -172,17 +176,20 @@ func rangesDoNotOverlap(d driver) {
 
 func badInputNamesTheField(d driver) {
 	for field, i := range map[string]instruction{
-		"resource": {Name: "a/../b"},
-		"ttl":      {TTLMS: 5},
-		"limit":    {Limit: 1025},
-		"507":      {Limit: 1, Name: strings.Repeat("x", 508)},
-		"min":      {MinHoldMS: 86_400_001},
-		"holder":   {Holder: strings.Repeat("x", 257)},
-		"metadata": {Metadata: fmt.Appendf(nil, `{"text":"%s"}`, strings.Repeat("x", 4096))},
+		"resource":  {Name: "a/../b"},
+		"ttl":       {TTLMS: 5},
+		"limit":     {Limit: 1025},
+		"507":       {Limit: 1, Name: strings.Repeat("x", 508)},
+		"min":       {MinHoldMS: 86_400_001},
+		"max":       {MaxHoldMS: -1},
+		"replacing": {Token: -1},
+		"combined":  {Token: 1, Limit: 2},
+		"holder":    {Holder: strings.Repeat("x", 257)},
+		"metadata":  {Metadata: fmt.Appendf(nil, `{"text":"%s"}`, strings.Repeat("x", 4096))},
 	} {
 		i.ID = "a"
 		d.start(i)
-		if message := d.await("granted", "a", "error bad-request"); !strings.Contains(message, field) {
+		if message := d.await("granted", "a", "error bad-request"); !strings.Contains(strings.ToLower(message), field) {
 			d.t.Errorf("the error does not name %s: %s", field, message)
 		}
 	}

@@ -64,7 +64,7 @@ func TestKitsMatchANode(t *testing.T) {
 				node: side{perform: node, numbers: map[int64]int{}, firsts: map[string]int64{}},
 				kit:  side{perform: kit, numbers: map[int64]int{}, firsts: map[string]int64{}},
 			}
-			operations := []func(){d.hold, d.hold, d.hold, d.leave, d.leave, d.revoke, d.takeOver, d.next, d.unusualHold}
+			operations := []func(){d.hold, d.hold, d.hold, d.leave, d.leave, d.revoke, d.takeOver, d.next, d.unusualHold, d.reserve}
 			for range *kitSteps {
 				pick(d.rand, operations...)()
 			}
@@ -87,7 +87,14 @@ func (s side) token(token int64) string {
 	return fmt.Sprint("#", s.numbers[token])
 }
 
+// result performs an instruction whose Token, if any, is a number in order of appearance.
 func (s side) result(i instruction) string {
+	for token, number := range s.numbers {
+		if int64(number) == i.Token {
+			i.Token = token
+			break
+		}
+	}
 	words := strings.SplitN(s.perform(i), " ", 3)
 	number := func(word int) int64 {
 		n, _ := strconv.ParseInt(words[word], 10, 64)
@@ -197,6 +204,24 @@ func (d *differential) hold() {
 	refusal, refused := strings.CutPrefix(d.try(terms), "error lease-held ")
 	if refused && len(d.waiting) < 4 && d.rand.IntN(3) == 0 {
 		d.enqueue(terms, queueLength(refusal)+1)
+	}
+}
+
+// reserve makes a reservation, and then replaces it, releases it, or does both in either order.
+func (d *differential) reserve() {
+	i := d.newHold(instruction{Name: d.resource(), Metadata: pick(d.rand, nil, json.RawMessage(`{"job":7}`))})
+	i.Op = "reserve"
+	if !strings.HasPrefix(d.both(i), "held") {
+		return
+	}
+	token := int64(len(d.node.numbers))
+	replace := func() { d.try(instruction{Name: pick(d.rand, i.Name, i.Name, d.resource()), Token: token}) }
+	release := func() {
+		d.both(instruction{Op: "release", Name: pick(d.rand, i.Name, i.Name, d.resource()), Token: token})
+	}
+	for range 2 {
+		pick(d.rand, replace, release)()
+		d.inspect()
 	}
 }
 

@@ -21,6 +21,9 @@ import (
 //	slot       "slot N RESOURCE", or "slot none RESOURCE" without a limit
 //	lost       "lost", once the holder is told
 //	leave      "done", once the hold has returned
+//	cancel     "cancelled", once a hold that has not been granted has returned (not for Python's blocking client)
+//	reserve    "held TOKEN"
+//	release    "released"
 //	get        "free" or "held TOKEN HOLDER METADATA"
 //	next       "values FIRST LAST"
 //	ensure     "ensured"
@@ -41,9 +44,12 @@ type instruction struct {
 
 	Limit     int   `json:"limit"` // 0 is none
 	MinHoldMS int64 `json:"min_hold_ms"`
+	MaxHoldMS int64 `json:"max_hold_ms"`
+	Token     int64 `json:"token"` // of the reservation to replace or release; 0 is none
 }
 
-// driver is a client under test.
+// driver is a client under test. Its program's arguments are a mode and, optionally, the client's timeout in
+// milliseconds, which defaults to a minute.
 type driver struct {
 	t       *testing.T
 	cluster *cluster // nil for a kit

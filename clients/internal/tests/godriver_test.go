@@ -18,14 +18,15 @@ import (
 
 // goDriver performs instructions with the Go client, inside the test's process.
 type goDriver struct {
-	t      *testing.T
-	client *client.Client
-	holds  map[string]func() (*client.Held, error)
-	last   *lease.Error // the latest error
+	t       *testing.T
+	client  *client.Client
+	holds   map[string]func() (*client.Held, error)
+	cancels map[string]func()
+	last    *lease.Error // the latest error
 }
 
 func newGoDriver(t *testing.T, c *client.Client) goDriver {
-	return goDriver{t, c, map[string]func() (*client.Held, error){}, new(lease.Error)}
+	return goDriver{t, c, map[string]func() (*client.Held, error){}, map[string]func(){}, new(lease.Error)}
 }
 
 func (d goDriver) perform(i instruction) string {
@@ -46,13 +47,31 @@ func (d goDriver) call(ctx context.Context, i instruction) (string, error) {
 			Resource: i.Name, Holder: i.Holder, Metadata: i.Metadata,
 			Limit: i.Limit, MinHold: time.Duration(i.MinHoldMS) * time.Millisecond,
 			TTL: time.Duration(i.TTLMS) * time.Millisecond, Wait: time.Duration(i.WaitMS) * time.Millisecond,
+			Replacing: lease.Token(i.Token), MaxHold: time.Duration(i.MaxHoldMS) * time.Millisecond,
 		}
 		if i.WaitMS < 0 {
 			r.Wait = client.WaitForever
 		}
+		ctx, cancel := context.WithCancel(ctx)
+		d.cancels[i.ID] = cancel
 		d.holds[i.ID] = sync.OnceValues(func() (*client.Held, error) { return d.client.Hold(ctx, r) })
 		go d.holds[i.ID]()
 		return "started", nil
+	case "cancel":
+		d.cancels[i.ID]()
+		_, _ = d.holds[i.ID]()
+		return "cancelled", nil
+	case "reserve":
+		grant, err := d.client.Acquire(ctx, lease.AcquireRequest{
+			Resource: i.Name, Holder: i.Holder, Metadata: i.Metadata, TTL: time.Duration(i.TTLMS) * time.Millisecond,
+		})
+		return fmt.Sprint("held ", grant.Token), err
+	case "release":
+		err := d.client.Release(ctx, lease.ReleaseRequest{Resource: i.Name, Token: lease.Token(i.Token)})
+		if errors.Is(err, lease.ErrLeaseLost) { // only Go reports a reservation that has expired
+			err = nil
+		}
+		return "released", err
 	case "get":
 		l, err := d.client.Get(ctx, i.Name)
 		if errors.Is(err, lease.ErrNotHeld) {

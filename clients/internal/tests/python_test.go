@@ -67,7 +67,7 @@ func TestPythonStrictModeRefusesWhatItCannotKnow(t *testing.T) {
 
 func TestPythonServicesKeepTheirBehaviour(t *testing.T) {
 	t.Parallel()
-	unittest(t, pythonDatabases(t), "test_bystanders", "test_lingering", "test_libraries")
+	unittest(t, pythonDatabases(t), "test_bystanders", "test_lingering", "test_libraries", "test_reservations", "test_readers")
 }
 
 func TestPythonServersLoseNoWrite(t *testing.T) {

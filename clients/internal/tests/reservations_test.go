@@ -1,0 +1,111 @@
+package tests
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+// These are scenarios of TestClientsAndKitsBehaveAlike.
+
+// reserve reserves the test's name for the holder "request", and returns the token.
+func (d driver) reserve(i instruction) (token int64) {
+	d.t.Helper()
+	i.Op, i.Name, i.Holder = "reserve", d.name(), "request"
+	fmt.Sscan(d.expect(i, "held"), &token)
+	return token
+}
+
+func (d driver) release(token int64) {
+	d.t.Helper()
+	d.expect(instruction{Op: "release", Name: d.name(), Token: token}, "released")
+}
+
+// grantedAbove waits for a hold to begin, whose token must exceed an earlier one.
+func (d driver) grantedAbove(id string, earlier int64) int64 {
+	d.t.Helper()
+	token := d.granted(id)
+	if token <= earlier {
+		d.t.Errorf("%s has token %d, want one above %d", id, token, earlier)
+	}
+	return token
+}
+
+// awaitQueue returns once a refusal shows that the test's name has that many waiters.
+func (d driver) awaitQueue(length int) {
+	testkit.Until(d.t, "the waits to be queued", func() bool {
+		d.start(instruction{ID: "probe"})
+		d.await("granted", "probe", "error lease-held")
+		return queueLength(d.perform(instruction{Op: "problem"})) == length
+	})
+}
+
+func jobReplacesItsReservation(d driver) {
+	reserved := d.reserve(instruction{Metadata: []byte(`{"job":7}`)})
+	d.get(fmt.Sprintf(`held %d request {"job":7}`, reserved))
+	click := instruction{Op: "reserve", Name: d.name(), Holder: "second click"}
+	if message := d.expect(click, "error lease-held"); !strings.Contains(message, "request") {
+		d.t.Errorf("the error does not name the holder: %s", message)
+	}
+	d.start(instruction{ID: "invalid", Token: reserved, Metadata: fmt.Appendf(nil, `{"a":"%4096s"}`, "")})
+	d.await("granted", "invalid", "error bad-request")
+	d.get(fmt.Sprint("held ", reserved))
+
+	d.start(instruction{ID: "first", Token: reserved, WaitMS: -1})
+	first := d.grantedAbove("first", reserved)
+	d.start(instruction{ID: "second", Token: reserved})
+	if message := d.await("granted", "second", "error lease-held"); !strings.Contains(message, "first") {
+		d.t.Errorf("the error does not name the holder: %s", message)
+	}
+	d.release(reserved)
+	d.get(fmt.Sprintf("held %d first null", first))
+
+	d.start(instruction{ID: "patient", Token: reserved, WaitMS: -1})
+	d.awaitQueue(1)
+	d.await("leave", "first", "done")
+	d.grantedAbove("patient", first)
+	d.await("leave", "patient", "done")
+	d.get("free")
+}
+
+func jobOutlivesItsReservation(d driver) {
+	released := d.reserve(instruction{})
+	d.expect(instruction{Op: "release", Name: d.name() + "/other", Token: released}, "error")
+	d.release(released)
+	d.release(released)
+	d.get("free")
+	revoked := d.reserve(instruction{})
+	d.revoke(d.name())
+	d.release(revoked)
+	for _, token := range []int64{released, revoked, 999_999_999_999_999} {
+		d.start(instruction{ID: "a", Token: token})
+		d.grantedAbove("a", revoked)
+		d.await("leave", "a", "done")
+	}
+}
+
+func waiterPrecedesAReservedJob(d driver) {
+	reserved := d.reserve(instruction{})
+	d.start(instruction{ID: "waiter", WaitMS: -1})
+	d.awaitQueue(1)
+	d.start(instruction{ID: "job", Token: reserved})
+	d.await("granted", "job", "error lease-held")
+	d.grantedAbove("waiter", reserved)
+	d.await("leave", "waiter", "done")
+}
+
+var maxHoldOption = regexp.MustCompile(`(?i)max_?hold`)
+
+func holdEndsAtItsLimit(d driver) {
+	d.start(instruction{ID: "a", MaxHoldMS: 500})
+	token := d.granted("a")
+	d.await("lost", "a", "lost")
+	if message := d.await("leave", "a", "error lease-lost"); !maxHoldOption.MatchString(message) {
+		d.t.Errorf("the error does not name the limit: %s", message)
+	}
+	d.start(instruction{ID: "b", MaxHoldMS: 48 * 3_600_000})
+	d.grantedAbove("b", token)
+	d.await("leave", "b", "done")
+}
