@@ -243,8 +243,9 @@ class MemoryCluster:
         return self._grant(resource, body, request.key) if resource else None
 
     def _grant(self, resource: str, body: Body, key: str) -> Body:
-        lease = body | {"resource": resource, "token": _next_token(), "remaining_ms": body["ttl_ms"], "key": key}
-        self._leases[resource], self._issued[lease["token"]] = lease, resource
+        token = _next_token()
+        lease = body | {"resource": resource, "token": token, "remaining_ms": body["ttl_ms"], "key": key}
+        self._leases[resource], self._issued[token] = lease, resource
         self._expire_later(lease)
         if min_hold := body.get("min_hold_ms", 0) / 1000:
             self._min_holds[resource] = now() + min_hold
