@@ -165,6 +165,9 @@ func (l *Locator) followHints(ctx context.Context) {
 
 // checkHint adopts a hint if the member responds there. The query names no server, so that whichever node has the
 // address neither refuses it nor takes it for a sign of split brain.
+//
+// A member that follows no hints itself must wait for DNS. Otherwise it would be ready while others of its release cannot
+// reach it, and a rollback would go on to restart the last node that can.
 func (n *Network) checkHint(ctx context.Context, id raft.ServerID, addr, ip string) {
 	ctx, cancel := context.WithTimeout(ctx, PollInterval)
 	defer cancel()
@@ -174,6 +177,9 @@ func (n *Network) checkHint(ctx context.Context, id raft.ServerID, addr, ip stri
 		return
 	}
 	conn.Close()
+	if w.LastIPs == nil {
+		return
+	}
 	confirmed := w.ServerID == id && w.ClusterID == n.cfg.Identity().ClusterID && w.ClusterAddr == addr
 	if confirmed && n.resolver.adopt(addr, ip, w.Run) {
 		n.cfg.Logger.Info("a member responds at an address that DNS does not have",
