@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// stagesSandbox is a repository that has only the scripts, on a machine without a Docker engine.
+// stagesSandbox is a repository that has only the scripts.
 type stagesSandbox struct {
 	t   *testing.T
 	dir string
@@ -26,7 +26,6 @@ func newStagesSandbox(t *testing.T) stagesSandbox {
 		s.write(name, testkit.Read(t, name))
 	}
 	s.write("go.mod", "module sandbox\n")
-	s.write("bin/docker", "#!/bin/sh\nexit 1\n")
 	s.write("fence/internal/tests/mysql/main_test.go", "package mysql\n")
 	s.git("init --initial-branch=main")
 	s.git("add .")
@@ -69,16 +68,13 @@ func (s stagesSandbox) listed(args string) string {
 
 func TestArgumentsChooseStagesOrAreRefused(t *testing.T) {
 	s := newStagesSandbox(t)
-	const omission = "no Docker engine is running: containers\n"
 	for _, c := range []struct {
 		args, want, unwanted string
 		fails                bool
 	}{
-		{"", omission, "\ncontainers", false},
-		{"kubernetes", "\nkubernetes", "Docker", false},
-		{"--strict", omission, "\nlint", true},
-		{"lint containers", omission, "\nlint", true},
-		{"--strict --ci", "\ncluster", "\nfuzz", false},
+		{"", "\ncontainers", "left out", false},
+		{"kubernetes", "\nkubernetes", "\nlint", false},
+		{"--ci", "\ncluster", "\nfuzz", false},
 		{"--ci fuzz", "CI runs no part of stage fuzz", "STAGE", true},
 		{"lnit", "unknown argument lnit", "STAGE", true},
 		{"changed mian", "mian is not a commit", "STAGE", true},
