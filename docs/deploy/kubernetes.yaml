@@ -24,7 +24,7 @@
 # Scale down:     first run highwater node prune --keep highwater-0,highwater-1,highwater-2, then lower replicas.
 # Lost volume:    run highwater node remove POD. The empty pod then joins.
 # Lost quorum:    run deploy/helm/recover highwater NAMESPACE --pause, and then the commands that it prints. It also
-#                 works without Helm. See docs/deploy.md.
+#                 works without Helm. See docs/operate/kubernetes-recovery.md.
 # Pod identity:   set automountServiceAccountToken to true and HIGHWATER_KUBERNETES_API to
 #                 https://kubernetes.default.svc, then follow Workload identity in docs/deploy.md.
 # Prometheus:     see docs/deploy.md. Scrape annotations cannot supply the API key and CA.
@@ -128,8 +128,8 @@ spec:
             - {name: HIGHWATER_CLUSTER_TLS_CA, value: /tls/ca.crt}
             - {name: HIGHWATER_AUTH_FILE, value: /keys/keys}
             - {name: HIGHWATER_LOG_FORMAT, value: json}
-            # For commands run with kubectl exec.
-            - {name: HIGHWATER_ENDPOINTS, value: "https://$(HIGHWATER_NODE_ID).highwater-nodes:8400"}
+            # For commands run with kubectl exec, which must work without DNS. The certificates need --host 127.0.0.1.
+            - {name: HIGHWATER_ENDPOINTS, value: "https://127.0.0.1:8400"}
             - {name: HIGHWATER_TLS_CA, value: /tls/ca.crt}
           ports:
             - {name: api, containerPort: 8400}

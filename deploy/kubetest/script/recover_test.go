@@ -58,6 +58,35 @@ func TestRecoverReadsTheOutputOfTheBinary(t *testing.T) {
 	}
 }
 
+// pods replaces Kubernetes with a list of pods, of which highwater-0 stays ready until the file noticed exists.
+const pods = `source "$SCRIPT"
+name=highwater discard=
+kube() {
+  case $1:$2 in
+    get:pods) echo "other-0 True"; echo "highwater-1 False"; [ -e noticed ] || echo "highwater-0 True" ;;
+    exec:highwater-0) health ;;
+    *) echo "unexpected: $*"; exit 9 ;;
+  esac
+}
+exec 2>&1
+`
+
+func TestRecoverAsksANodeForTheQuorum(t *testing.T) {
+	for _, c := range []struct{ script, want string }{
+		{"health() { echo ready; }", "recover: the cluster has a quorum, according to highwater-0\n"},
+		{"health() { echo ready; }; discard=1", "continues with 'highwater-0'"},
+		{"health() { touch noticed; return 1; }", "continues with ''"},
+		{"health() { echo Forbidden; return 1; }; notice_seconds=0", "cannot tell whether the cluster has a quorum: highwater-0 stays ready, but: Forbidden\n"},
+	} {
+		cmd := exec.Command("bash", "-c", pods+c.script+`; check_quorum; echo "continues with '$ready'"`)
+		cmd.Dir, cmd.Env = t.TempDir(), append(os.Environ(), "SCRIPT="+testkit.Path("deploy/helm/recover"))
+		got, err := cmd.Output()
+		if continues := strings.HasPrefix(c.want, "continues"); !strings.Contains(string(got), c.want) || continues != (err == nil) {
+			t.Errorf("with %s, check_quorum printed %q and returned %v, want %q", c.script, got, err, c.want)
+		}
+	}
+}
+
 // An application that starts its own sequence unfreezes it, so the plan's list does not show which sequences are safe.
 func TestRecoverWarnsOfEverySequenceWithoutAStart(t *testing.T) {
 	cmd := exec.Command("bash", "-c", `source "$SCRIPT"; pause=1 was_paused= name=n namespace=ns service=url; print_next_steps`)

@@ -16,6 +16,11 @@ therefore be missing.
 {{ include "highwater.name" . }}-nodes.{{ .Release.Namespace }}.svc
 {{- end }}
 
+{{/* A name that the certificate's wildcard covers, and that each node's hosts file gives to loopback. It needs no DNS. */}}
+{{- define "highwater.localName" -}}
+local.{{ include "highwater.domain" . }}
+{{- end }}
+
 {{- define "highwater.tlsSecret" -}}
 {{ .Values.tls.secretName | default (printf "%s-tls" (include "highwater.name" .)) | quote }}
 {{- end }}
@@ -116,7 +121,7 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{/* The environment of client commands. */}}
+{{/* The environment of the commands in Jobs. */}}
 {{- define "highwater.clientEnv" -}}
 - {name: HIGHWATER_TLS_CA, value: /tls/ca.crt}
 - name: HIGHWATER_API_KEY

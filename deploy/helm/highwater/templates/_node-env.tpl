@@ -60,7 +60,13 @@ its patch would remove both entries.
 {{- if $identity.issuerCA }}
 - {name: HIGHWATER_ISSUER_CA, value: /issuer-ca/ca.crt}
 {{- end }}
-# For joining, and for commands run with kubectl exec.
-- {name: HIGHWATER_ENDPOINTS, value: "https://{{ $host }}:8400"}
+# For commands run with kubectl exec. The API key is also for joining.
+- {name: HIGHWATER_ENDPOINTS, value: "https://{{ include "highwater.localName" . }}:8400"}
+{{- /* Unlike a variable, the file follows the Secret. Images before v0.4.0 cannot read it. */}}
+{{- if regexMatch "^v?0\\.[1-3]\\." (toString .Values.image.tag) }}
 {{ include "highwater.clientEnv" . }}
+{{- else }}
+- {name: HIGHWATER_TLS_CA, value: /tls/ca.crt}
+- {name: HIGHWATER_API_KEY_FILE, value: /keys/admin}
+{{- end }}
 {{- end }}

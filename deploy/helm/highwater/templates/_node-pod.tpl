@@ -16,6 +16,7 @@ spec:
   {{- /* The API server fills in this old alias. Unless Helm owns it, it keeps the account in use after its deletion. */}}
   serviceAccount: {{ include "highwater.name" . }}-nodes
   {{- end }}
+  hostAliases: [{ip: 127.0.0.1, hostnames: [{{ include "highwater.localName" . }}]}]
   automountServiceAccountToken: {{ $identity.enabled | default false }}
   {{- with .Values.priorityClassName }}
   priorityClassName: {{ quote . }}
@@ -78,7 +79,7 @@ spec:
       secret:
         secretName: {{ include "highwater.keysSecret" . }}
         defaultMode: 0440
-        items: [{key: keys, path: keys}]
+        items: [{key: keys, path: keys}, {key: admin, path: admin}]
     {{- if $identity.issuerCA }}
     - name: issuer-ca
       configMap: {name: {{ include "highwater.name" . }}-issuer-ca}
