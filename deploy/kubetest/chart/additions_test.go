@@ -4,24 +4,30 @@ package chart
 
 import (
 	"encoding/json"
-	"path/filepath"
+	"fmt"
 	"strings"
 	"testing"
 
-	batchv1 "k8s.io/api/batch/v1"
-	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/highwater/highwater/deploy/kubetest/chart/nodes"
+	"github.com/highwater/highwater/deploy/kubetest/controlplane"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
-// The stand-in for the kubelet enforces no network policy and has no image of rclone. So the API server only admits the
-// manifests that the manual adds to the chart, and this test compares them with what is running.
 func TestManualsAdditionsFitTheChart(t *testing.T) {
-	c := install(t, options{})
-	restrictTheClusterPort(t, c)
-	backUp(t, c)
-	copyABackup(t, c)
+	c := install(t, options{images: []nodes.Image{
+		nodes.ImageOf(t, "rclone/rclone:1.68", rclone, nodes.ImageConfig{Entrypoint: []string{"/bin/rclone"}}),
+	}})
+	step(t, "RestrictTheClusterPort", func(t *testing.T) { restrictTheClusterPort(t, c) })
+	step(t, "CopyABackup", func(t *testing.T) {
+		backUp(t, c)
+		copyABackup(t, c)
+	})
 }
+
+const rclone = "/var/cache/highwater/s3/bin/rclone"
 
 // admit runs a block of the manual as a dry run on the server, and decodes the object that it would create.
 func (c *cluster) admit(t *testing.T, block string, object any) {
@@ -30,6 +36,7 @@ func (c *cluster) admit(t *testing.T, block string, object any) {
 	must(t, json.Unmarshal([]byte(c.sh(t, block)), object))
 }
 
+// The nodes enforce no network policy. So the API server only admits the manual's, and this compares it with the pods.
 func restrictTheClusterPort(t *testing.T, c *cluster) {
 	var policy networkingv1.NetworkPolicy
 	c.admit(t, manual(t, "Restrict the cluster port", 1)[0], &policy)
@@ -58,21 +65,11 @@ func restrictTheClusterPort(t *testing.T, c *cluster) {
 // copyABackup requires a backup on the volume.
 func copyABackup(t *testing.T, c *cluster) {
 	blocks := manual(t, "Copy a backup off its volume", 2)
-	c.sh(t, "cd; touch rclone.conf\n"+blocks[0])
-	var job batchv1.Job
-	c.admit(t, blocks[1], &job)
-	pod := job.Spec.Template.Spec
-	// The namespace enforces its security level on pods, and not on Jobs.
-	text, err := json.Marshal(corev1.Pod{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}, ObjectMeta: metav1.ObjectMeta{Name: "copy"}, Spec: pod,
-	})
-	must(t, err)
-	c.admit(t, "kubectl create -f - << 'EOF'\n"+string(text)+"\nEOF", new(corev1.Pod))
-
-	if got, want := *pod.SecurityContext.RunAsUser, *c.podTemplate(t).SecurityContext.RunAsUser; got != want {
-		t.Errorf("the Job runs as user %d, want %d, who owns the backup", got, want)
-	}
-	file := strings.TrimPrefix(pod.Containers[0].Args[1], pod.Containers[0].VolumeMounts[0].MountPath)
-	c.sh(t, "highwater snapshot inspect "+filepath.Join(c.volume(t, pod.Volumes[0].PersistentVolumeClaim.ClaimName), file))
-	c.sh(t, "kubectl get secret "+pod.Volumes[1].Secret.SecretName)
+	offsite, addr := t.TempDir(), fmt.Sprint(nodes.Gateway, ":", testkit.FreePort(t))
+	start(t, controlplane.Command(rclone, "serve", "webdav", offsite, "--addr="+addr, "--config=")).AwaitOutput(t, "started on", 1)
+	c.sh(t, fmt.Sprintf("cd; printf '[offsite]\\ntype = webdav\\nurl = http://%s\\n' > rclone.conf\n", addr)+blocks[0])
+	job := strings.Fields(c.sh(t, blocks[1]))[0]
+	c.sh(t, "kubectl wait "+job+" --for=condition=Complete --timeout=5m")
+	c.sh(t, fmt.Sprintf(`copy=$(echo %s/BUCKET/copy-backup-*); cmp "$copy" %s/highwater-daily; highwater snapshot inspect "$copy"`,
+		offsite, c.volume(t, "backups")))
 }

@@ -23,12 +23,12 @@ type application struct {
 }
 
 func (c *cluster) application(t *testing.T, sequence string) *application {
-	// An application's key may not start a sequence during a pause, but the operator's may.
-	lines := strings.Split(c.sh(t, fmt.Sprintf("highwater key new --name %s --right sequence:%[1]s 2> /dev/null", sequence)), "\n")
-	c.sh(t, fmt.Sprintf(`echo '%s' >> ~/highwater-secrets/keys/keys
-		kubectl create secret generic highwater-keys --from-file=$HOME/highwater-secrets/keys --dry-run=client -o yaml |
-			kubectl replace -f -`, lines[len(lines)-1]))
-	a, key, url := &application{}, lines[0], c.endpoint+"/v1/sequences/"+sequence
+	if c.applicationKey == "" { // it may not start a sequence during a pause, but the operator's may
+		c.applicationKey = c.sh(t, "highwater key new --name application --right 'sequence:*' --add-to ~/highwater-secrets/keys/keys 2> /dev/null")
+		c.sh(t, `kubectl create secret generic highwater-keys --from-file=$HOME/highwater-secrets/keys --dry-run=client -o yaml |
+			kubectl replace -f -`)
+	}
+	a, key, url := &application{}, c.applicationKey, endpoint+"/v1/sequences/"+sequence
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {

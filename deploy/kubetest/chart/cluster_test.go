@@ -19,13 +19,11 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/highwater/highwater/deploy/kubetest/chart/kubelet"
+	"github.com/highwater/highwater/deploy/kubetest/chart/nodes"
 	"github.com/highwater/highwater/deploy/kubetest/controlplane"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
-	"github.com/highwater/highwater/internal/version"
 )
 
 // patience bounds every wait. It is long, because the machine may be busy.
@@ -34,54 +32,40 @@ const patience = 6 * time.Minute
 // cluster is a Kubernetes cluster, and the shell of an operator who follows the manual: the release is highwater, in the
 // namespace default, which enforces the Pod Security level restricted.
 type cluster struct {
-	*kubelet.Kubelet
-	plane    *controlplane.Plane
-	home     string
-	binary   string
-	env      []string
-	endpoint string // the Service's URL on loopback
+	*nodes.Cluster
+	home   string
+	binary string
+	env    []string
 
 	// These are set by connect.
 	client *http.Client
 	key    string
+
+	applicationKey string // see application
 }
 
+// endpoint is the URL of the chart's Service.
+const endpoint = "https://highwater.default.svc:8400"
+
+const helm3 = "/var/cache/highwater/helm3/bin"
+
 type options struct {
-	helm3    bool
-	released string // the commit of a release whose image is needed
+	helm3  bool
+	images []nodes.Image // besides the current one
 }
 
 func newCluster(t *testing.T, o options) *cluster {
-	t.Parallel()
-	now := current(t)
-	image := now.image(t)
-	registry := map[string]*kubelet.Image{
-		"REGISTRY/highwater:" + version.Number: image, "REGISTRY/highwater:NEW_TAG": image, "highwater:local": image,
-	}
-	if o.released != "" {
-		registry["REGISTRY/highwater:"+testbin.VersionOf(t, o.released)] = released(t, o.released).image(t)
-	}
-	helm := "helm"
+	c := &cluster{home: t.TempDir(), binary: testbin.Current(t)}
+	c.Cluster = nodes.Start(t, append(o.images, currentImage())...)
+	c.Kubectl(t, "label", "namespace", "default", "pod-security.kubernetes.io/enforce=restricted")
+	path := []string{filepath.Dir(c.binary), nodes.Bin, os.Getenv("PATH")}
 	if o.helm3 {
-		helm = "helm3"
+		path = slices.Insert(path, 0, helm3)
 	}
-	c := &cluster{home: t.TempDir(), binary: now.binary}
-	must(t, os.Symlink(filepath.Join(controlplane.Build(t, helm), helm), filepath.Join(c.home, "helm")))
-	c.plane = controlplane.Start(t, controlplane.Options{
-		Controllers: true, Scheduler: true,
-		// This is the default before Kubernetes 1.37, and the harder case: a rollout restarts a pod while another is down.
-		ControllerManagerFlags: []string{"--feature-gates=MaxUnavailableStatefulSet=false"},
-	})
-	c.plane.Kubectl(t, "label", "namespace", "default", "pod-security.kubernetes.io/enforce=restricted")
-	c.Kubelet = kubelet.Start(t, c.plane, 6, registry)
-	c.endpoint = "https://" + c.Expose("default", "highwater", 8400)
-	c.env = []string{
-		"HOME=" + c.home, "KUBECONFIG=" + c.plane.Servers[0].Kubeconfig,
-		"PATH=" + strings.Join([]string{c.home, filepath.Dir(c.binary), c.plane.Bin, os.Getenv("PATH")}, ":"),
-	}
+	c.env = []string{"HOME=" + c.home, "KUBECONFIG=" + c.Servers[0].Kubeconfig, "PATH=" + strings.Join(path, ":")}
 	t.Cleanup(func() {
 		if t.Failed() {
-			c.try(t, "kubectl get pods,jobs,pvc -o wide; helm history highwater; kubectl events --types=Warning | tail")
+			c.try(t, "set +e; kubectl get nodes,pods,jobs,pvc -A -o wide; helm history highwater; kubectl events --types=Warning | tail")
 		}
 	})
 	return c
@@ -151,7 +135,7 @@ func (c *cluster) refused(t *testing.T, script string, phrases ...string) {
 // highwater returns a command that reaches the Service with the operator's API key.
 func (c *cluster) highwater(args ...string) *exec.Cmd {
 	cmd := controlplane.Command(c.binary,
-		slices.Concat(args[:1], []string{"--endpoints=" + c.endpoint, "--tls-ca=" + c.secret("tls/ca.crt")}, args[1:])...)
+		slices.Concat(args[:1], []string{"--endpoints=" + endpoint, "--tls-ca=" + c.secret("tls/ca.crt")}, args[1:])...)
 	cmd.Env = append(slices.Clone(c.env), "HIGHWATER_API_KEY="+c.key)
 	return cmd
 }
@@ -189,7 +173,7 @@ func wantStatus(t *testing.T, err error, status string, phrases ...string) {
 
 // call is a request of the operator to the Service.
 func (c *cluster) call(method, path, body string, result any) error {
-	return c.request(c.key, method, c.endpoint+path, body, result)
+	return c.request(c.key, method, endpoint+path, body, result)
 }
 
 type member struct {
@@ -208,8 +192,8 @@ func (c *cluster) members() ([]member, error) {
 // pods returns the pods of the nodes by name.
 func (c *cluster) pods(t *testing.T) map[string]*corev1.Pod {
 	t.Helper()
-	list, err := c.Client.CoreV1().Pods("default").List(t.Context(), metav1.ListOptions{LabelSelector: "apps.kubernetes.io/pod-index"})
-	must(t, err)
+	var list corev1.PodList
+	must(t, c.Get("/api/v1/namespaces/default/pods?labelSelector=apps.kubernetes.io/pod-index", &list))
 	pods := map[string]*corev1.Pod{}
 	for _, pod := range list.Items {
 		pods[pod.Name] = &pod
@@ -217,8 +201,19 @@ func (c *cluster) pods(t *testing.T) map[string]*corev1.Pod {
 	return pods
 }
 
-func ready(pod *corev1.Pod) bool {
-	return pod != nil && pod.DeletionTimestamp == nil && len(pod.Status.ContainerStatuses) > 0 && pod.Status.ContainerStatuses[0].Ready
+func ready(pod *corev1.Pod) bool { return !readySince(pod).IsZero() }
+
+// readySince returns the zero time unless a pod is ready and is not being deleted. When a machine halts, only this
+// condition changes, and not the status of its containers.
+func readySince(pod *corev1.Pod) time.Time {
+	if pod != nil && pod.DeletionTimestamp == nil {
+		for _, condition := range pod.Status.Conditions {
+			if condition.Type == corev1.PodReady && condition.Status == corev1.ConditionTrue {
+				return condition.LastTransitionTime.Time
+			}
+		}
+	}
+	return time.Time{}
 }
 
 // awaitVoters waits until there are n pods, all are ready, and they are exactly the healthy voters.
@@ -277,19 +272,18 @@ var threePods = []string{"highwater-0", "highwater-1", "highwater-2"}
 
 func (c *cluster) volume(t *testing.T, claim string) string {
 	t.Helper()
-	object, err := c.Client.CoreV1().PersistentVolumeClaims("default").Get(t.Context(), claim, metav1.GetOptions{})
-	must(t, err)
-	return c.VolumeDir(object)
+	var object corev1.PersistentVolumeClaim
+	must(t, c.Get("/api/v1/namespaces/default/persistentvolumeclaims/"+claim, &object))
+	return c.VolumeDir(&object)
 }
 
-// loseVolumes breaks pods, and empties their volumes.
+// loseVolumes halts the machines of pods, and empties their volumes. Kubernetes has not noticed when it returns.
 func (c *cluster) loseVolumes(t *testing.T, pods ...string) {
 	t.Helper()
 	for _, pod := range pods {
 		c.Break(pod)
 	}
 	for _, pod := range pods {
-		c.awaitDown(t, pod)
 		files, err := filepath.Glob(filepath.Join(c.volume(t, "data-"+pod), "*"))
 		must(t, err)
 		for _, file := range files {
@@ -298,11 +292,29 @@ func (c *cluster) loseVolumes(t *testing.T, pods ...string) {
 	}
 }
 
+// awaitEveryPod waits until a request with an API key has the wanted status at every node. A kubelet takes a minute or two to
+// update a Secret.
+func (c *cluster) awaitEveryPod(t *testing.T, key, path string, want int) {
+	t.Helper()
+	for name, pod := range c.pods(t) {
+		testkit.Within(t, patience, name+" to have the Secret", func() error {
+			err := c.request(key, "GET", podURL(pod)+path, "", nil)
+			if err == nil && want == http.StatusOK || err != nil && strings.HasPrefix(err.Error(), fmt.Sprint(want)) {
+				return nil
+			}
+			time.Sleep(time.Second) // a node limits the rate of failures
+			return fmt.Errorf("GET %s returned %v, want the status %d", path, err, want)
+		})
+	}
+}
+
+func podURL(pod *corev1.Pod) string { return "https://" + pod.Status.PodIP + ":8400" }
+
 // wantImage fails the test unless every node's pod has this tag.
 func (c *cluster) wantImage(t *testing.T, tag string) {
 	t.Helper()
 	for name, pod := range c.pods(t) {
-		if image := pod.Spec.Containers[0].Image; image != "REGISTRY/highwater:"+tag {
+		if image := pod.Spec.Containers[0].Image; image != registry+"/highwater:"+tag {
 			t.Fatalf("%s runs %s, want the tag %s", name, image, tag)
 		}
 	}

@@ -20,7 +20,7 @@ func TestDisastersRepeatNothing(t *testing.T) {
 	c.witness(t) // compares tokens across all subtests
 	step(t, "LostQuorum", func(t *testing.T) {
 		script := manual(t, "Recover from a lost quorum", 1)[0]
-		c.withoutRestart(t, threePods, func() { c.refused(t, script, "has a quorum") })
+		c.withoutRestart(t, threePods, func() { c.refused(t, script, "has a quorum, according to") })
 		c.survive(t, func(*application) {
 			c.loseQuorum(t)
 		}, func() {
@@ -47,7 +47,7 @@ func TestDisastersRepeatNothing(t *testing.T) {
 					c.Repair(pod)
 				}
 				c.awaitVoters(t, 3)
-				c.refused(t, blocks[0], "has a quorum")
+				c.refused(t, blocks[0], "has a quorum, according to")
 				c.sh(t, blocks[1])
 			})
 		})
@@ -117,6 +117,18 @@ func (c *cluster) survive(t *testing.T, disaster func(*application), recovery fu
 	w.awaitProgress(t)
 	holder.lost(t)
 	app.await(t, 20000)
+}
+
+// Kubernetes counts the pod of a dead machine as ready for about a minute.
+func TestRecoveryJustAfterMachinesHaveDied(t *testing.T) {
+	c := install(t, options{})
+	w := c.witness(t)
+	c.loseVolumes(t, "highwater-0", "highwater-1")
+	if pods := c.pods(t); !ready(pods["highwater-0"]) || !ready(pods["highwater-1"]) {
+		t.Fatal("Kubernetes has already noticed the dead machines")
+	}
+	c.sh(t, printedCommands(t, c.sh(t, manual(t, "Recover from a lost quorum", 1)[0])))
+	w.awaitProgress(t)
 }
 
 // loseQuorum leaves only highwater-2 with its data.

@@ -9,9 +9,10 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/highwater/highwater/deploy/kubetest/chart/kubelet"
+	"github.com/highwater/highwater/deploy/kubetest/chart/nodes"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/internal/version"
 )
 
 // oldRelease is v0.6.0. Later charts have defaults that its values lack, and its image cannot pause.
@@ -25,20 +26,30 @@ var (
 	must = testkit.Must
 )
 
+// registry replaces the manual's placeholder. Its images are on the nodes, and nothing can be pulled from it.
+const registry = "registry.invalid"
+
+const imageFile = "highwater.tar"
+
 func TestMain(m *testing.M) {
-	kubelet.Isolate(download)
+	nodes.Isolate(prepare)
 	m.Run()
 }
 
-// download fetches what the tests need from the network: the control plane, and the modules of all versions.
-func download() error {
-	cmd := exec.Command("sh", "-ec", `deploy/kubetest/tools/build > /dev/null
+// prepare does what needs the network. It fetches the modules of all versions, and builds the Dockerfile into dir.
+func prepare(dir string) error {
+	cmd := exec.Command("sh", "-ec", `archive=$1 image=$2 tag=$3; shift 3
 		go mod download
 		release=$(mktemp -d); trap 'rm -r "$release"' EXIT
 		for commit; do
 			git archive "$commit" go.mod go.sum | tar -xC "$release"
 			go -C "$release" mod download
-		done`, "sh")
+		done
+		deploy/testbed/engine --online scripts/docker-bases
+		DOCKER_BUILDKIT=0 deploy/testbed/engine docker build --quiet --build-arg GO_IMAGE=highwater.invalid/golang \
+			--tag "$image:$tag" --tag "$image:NEW_TAG" --tag highwater:local .
+		deploy/testbed/engine docker save "$image:$tag" "$image:NEW_TAG" highwater:local > "$archive"`,
+		"sh", filepath.Join(dir, imageFile), registry+"/highwater", version.Number)
 	cmd.Args = append(cmd.Args, upgradedReleases...)
 	cmd.Dir, cmd.Stderr = root, os.Stderr
 	if err := cmd.Run(); err != nil {
@@ -47,21 +58,19 @@ func download() error {
 	return nil
 }
 
-// build is a version of Highwater.
-type build struct {
-	source string // directory with its Dockerfile and deploy/helm
-	binary string
+// currentImage is what the Dockerfile builds.
+func currentImage() nodes.Image { return nodes.Image(filepath.Join(os.TempDir(), imageFile)) }
+
+// releasedImage has a release's binary, with the settings that every release's Dockerfile has.
+func releasedImage(t *testing.T, commit string) nodes.Image {
+	return nodes.ImageOf(t, registry+"/highwater:"+testbin.VersionOf(t, commit), testbin.ReleasedAt(t, commit), nodes.ImageConfig{
+		User: "65532:65532", Env: []string{"PATH=/bin", "HIGHWATER_DATA_DIR=/data"}, Entrypoint: []string{"/bin/highwater"},
+	})
 }
 
-func current(t *testing.T) build { return build{root, testbin.Current(t)} }
-
-func released(t *testing.T, commit string) build {
+// releasedSource returns a directory with a release's deploy/helm.
+func releasedSource(t *testing.T, commit string) string {
 	source := t.TempDir()
-	testkit.Run(t, exec.Command("sh", "-c", `git -C "$0" archive "$1" Dockerfile deploy/helm | tar -xC "$2"`,
-		root, commit, source))
-	return build{source, testbin.ReleasedAt(t, commit)}
-}
-
-func (b build) image(t *testing.T) *kubelet.Image {
-	return kubelet.NewImage(t, b.binary, filepath.Join(b.source, "Dockerfile"))
+	testkit.Run(t, exec.Command("sh", "-c", `git -C "$0" archive "$1" deploy/helm | tar -xC "$2"`, root, commit, source))
+	return source
 }

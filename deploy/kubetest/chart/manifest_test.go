@@ -24,10 +24,8 @@ func TestPlainManifestFormsAClusterAndRecovers(t *testing.T) {
 		script += match[1]
 	}
 	c.sh(t, script+"kubectl rollout status statefulset highwater")
-	if list := c.sh(t, "kubectl -n locks exec highwater-0 -- highwater node list"); strings.Count(list, "follower") != 2 {
-		t.Fatal("the cluster does not have two followers")
-	}
 	c.wantZones(t, "locks", "a b c")
+	c.withoutDNS(t, func() { c.wantNodeList(t, "kubectl -n locks exec highwater-0 -- highwater node list") })
 
 	c.Break("highwater-0")
 	c.Break("highwater-1")
@@ -35,8 +33,8 @@ func TestPlainManifestFormsAClusterAndRecovers(t *testing.T) {
 		kubectl -n locks wait pod/highwater-2 --for=condition=Ready=false --timeout=5m`)
 	recovery := edit(t, regexp.MustCompile(`deploy/helm/recover [^,]*`).FindString(manifest), "NAMESPACE", "locks")
 	commands := printedCommands(t, c.sh(t, recovery+" --yes"))
-	next := "HIGHWATER_API_KEY=$(head -n 1 ~/operator) highwater next orders --tls-ca ~/certs/ca.crt --endpoints https://" +
-		c.Expose("locks", "highwater", 8400)
+	c.ResolveIn("locks")
+	next := "HIGHWATER_API_KEY=$(head -n 1 ~/operator) highwater next orders --tls-ca ~/certs/ca.crt --endpoints https://highwater:8400"
 	c.refused(t, next, "paused")
 	if output := c.sh(t, commands); strings.Contains(output, "warning") {
 		t.Fatal("a printed command warned")

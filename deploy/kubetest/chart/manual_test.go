@@ -14,7 +14,7 @@ import (
 var dockerCommand = regexp.MustCompile(`(?m)^docker .*\n`)
 
 // manual returns the shell blocks under a heading of the chart's pages, which must have this many, so that a new block
-// cannot go untested. It omits the commands that build and push an image.
+// cannot go untested. It omits the commands that build and push an image, and replaces REGISTRY.
 func manual(t *testing.T, heading string, count int) []string {
 	t.Helper()
 	var blocks []string
@@ -22,7 +22,7 @@ func manual(t *testing.T, heading string, count int) []string {
 		testkit.Blocks(t, "docs/deploy.md", "sh"), testkit.Blocks(t, "docs/operate/kubernetes-recovery.md", "sh"),
 	) {
 		if block.Heading == heading {
-			blocks = append(blocks, dockerCommand.ReplaceAllString(block.Text, ""))
+			blocks = append(blocks, strings.ReplaceAll(dockerCommand.ReplaceAllString(block.Text, ""), "REGISTRY", registry))
 		}
 	}
 	if len(blocks) != count {

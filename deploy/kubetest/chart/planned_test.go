@@ -122,7 +122,7 @@ func loseMachineAndVolume(t *testing.T, c *cluster) {
 // checkThatReadyMeansVoter probes a joining pod much more often than Kubernetes does. A rollout relies on readiness
 // alone: before 1.34, it ignores minReadySeconds for this chart. The returned function waits for the result.
 func (c *cluster) checkThatReadyMeansVoter(t *testing.T, pod string) (wait func()) {
-	url, result := "https://"+c.pods(t)[pod].Status.PodIP+":8400/readyz", make(chan error, 1)
+	url, result := podURL(c.pods(t)[pod])+"/readyz", make(chan error, 1)
 	go func() {
 		for c.request("", http.MethodGet, url, "", nil) != nil && t.Context().Err() == nil {
 			time.Sleep(50 * time.Millisecond)
@@ -177,7 +177,7 @@ func backUp(t *testing.T, c *cluster) {
 
 // scrape does what the Prometheus Operator would do with the PodMonitor.
 func scrape(t *testing.T, c *cluster) {
-	c.plane.Apply(t, `
+	c.Apply(t, `
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: podmonitors.monitoring.coreos.com}
@@ -191,19 +191,19 @@ spec:
 	c.sh(t, `kubectl wait crd/podmonitors.monitoring.coreos.com --for=condition=Established
 		helm upgrade highwater deploy/helm/highwater --reuse-values --set podMonitor.enabled=true`)
 	monitor := func(template string) string {
-		return c.plane.Kubectl(t, "get", "podmonitor/highwater", "--template="+template)
+		return c.Kubectl(t, "get", "podmonitor/highwater", "--template="+template)
 	}
 	endpoint := func(template string) string {
 		return monitor("{{range .spec.podMetricsEndpoints}}" + template + "{{end}}")
 	}
 	secret := func(ref string) string {
 		name, key, _ := strings.Cut(endpoint("{{"+ref+".name}} {{"+ref+".key}}"), " ")
-		return c.plane.Kubectl(t, "get", "secret/"+name, fmt.Sprintf("--template={{index .data %q | base64decode}}", key))
+		return c.Kubectl(t, "get", "secret/"+name, fmt.Sprintf("--template={{index .data %q | base64decode}}", key))
 	}
 	client := httpsClient([]byte(secret(".tlsConfig.ca.secret")), endpoint("{{.tlsConfig.serverName}}"))
 	scraper := &cluster{client: client}
 	key, selector := secret(".authorization.credentials"), monitor("{{range $k, $v := .spec.selector.matchLabels}}{{$k}}={{$v}},{{end}}")
-	targets := strings.Fields(c.plane.Kubectl(t, "get", "pods", "--selector="+strings.TrimSuffix(selector, ","),
+	targets := strings.Fields(c.Kubectl(t, "get", "pods", "--selector="+strings.TrimSuffix(selector, ","),
 		"--output=jsonpath="+endpoint(`{range .items[*]}{{.scheme}}://{.status.podIP}:`+
 			`{.spec.containers[0].ports[?(@.name=="{{.port}}")].containerPort}{{.path}} {end}`)))
 	if len(targets) != 3 {

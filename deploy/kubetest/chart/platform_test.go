@@ -3,6 +3,7 @@
 package chart
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,8 +11,10 @@ import (
 	"syscall"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/highwater/highwater/deploy/kubetest/chart/nodes"
 )
 
 const platformValues = `
@@ -36,13 +39,16 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata: {name: team}
-spec: {policyName: team, validationActions: [Deny]}
+spec:
+  policyName: team
+  validationActions: [Deny]
+  matchResources: {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}}
 `
 
 func TestChartFitsAPlatformWithRules(t *testing.T) {
 	c := newCluster(t, options{})
 	c.unevenZones(t)
-	c.plane.Apply(t, requireTeamLabel)
+	c.Apply(t, requireTeamLabel)
 	must(t, os.WriteFile(filepath.Join(c.home, "values.yaml"), []byte(platformValues), 0o644))
 	c.sh(t, edit(t, manual(t, "Install", 1)[0], "--wait", "--wait --values ~/values.yaml"))
 	c.connect(t)
@@ -94,20 +100,33 @@ func TestChartFitsAPlatformWithRules(t *testing.T) {
 
 func (c *cluster) podTemplate(t *testing.T) corev1.PodSpec {
 	t.Helper()
-	set, err := c.Client.AppsV1().StatefulSets("default").Get(t.Context(), "highwater", metav1.GetOptions{})
-	must(t, err)
+	var set appsv1.StatefulSet
+	must(t, c.Get("/apis/apps/v1/namespaces/default/statefulsets/highwater", &set))
 	return set.Spec.Template.Spec
 }
 
-// zones has the zone of each of the stand-in's nodes.
+// zones has the zone of each node.
 var zones = map[string]string{"node-0": "a", "node-1": "a", "node-2": "a", "node-3": "a", "node-4": "b", "node-5": "c"}
+
+// ballast is a pod that only reserves a node's capacity.
+const ballast = `
+apiVersion: v1
+kind: Pod
+metadata: {name: ballast-%[1]s, namespace: kube-system}
+spec:
+  nodeName: %[1]s
+  containers: [{name: ballast, image: %q, resources: {requests: {cpu: %dm, memory: "%d"}}}]
+`
 
 // unevenZones creates three zones, of which the first has so much more free capacity that the scheduler prefers it.
 func (c *cluster) unevenZones(t *testing.T) {
 	for node, zone := range zones {
-		c.plane.Kubectl(t, "label", "node", node, corev1.LabelTopologyZone+"="+zone)
+		c.Kubectl(t, "label", "node", node, corev1.LabelTopologyZone+"="+zone)
 		if zone != "a" {
-			c.plane.Kubectl(t, "patch", "node", node, "--subresource=status", `--patch={"status":{"allocatable":{"cpu":"600m","memory":"600Mi"}}}`)
+			var object corev1.Node
+			must(t, c.Get("/api/v1/nodes/"+node, &object))
+			free := object.Status.Allocatable
+			c.Apply(t, fmt.Sprintf(ballast, node, nodes.Pause, free.Cpu().MilliValue()-600, free.Memory().Value()-600<<20))
 		}
 	}
 }
@@ -115,7 +134,7 @@ func (c *cluster) unevenZones(t *testing.T) {
 func (c *cluster) wantZones(t *testing.T, namespace, want string) {
 	t.Helper()
 	var got []string
-	for _, node := range strings.Fields(c.plane.Kubectl(t, "get", "pods", "-n", namespace, "-o", "jsonpath={..nodeName}")) {
+	for _, node := range strings.Fields(c.Kubectl(t, "get", "pods", "-n", namespace, "-o", "jsonpath={..nodeName}")) {
 		got = append(got, zones[node])
 	}
 	slices.Sort(got)

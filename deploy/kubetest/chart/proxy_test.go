@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/deploy/kubetest/chart/nodes"
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -25,7 +26,7 @@ func TestProxyManifestRejectsLateWritesAcrossPods(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(c.home, "proxy.yaml"), []byte(manifest), 0o644))
 	c.sh(t, "cd; echo the-secret > proxy-secret\n"+testkit.BlockWith(t, proxyPage, "sh", "kubectl apply"))
 
-	proxy := c.Expose("default", "fence-proxy", 8080)
+	proxy := "fence-proxy:8080"
 	acquire := func(t *testing.T, resource string) string {
 		return strings.TrimSpace(testkit.Run(t, c.highwater("acquire", resource, "--ttl=1h")))
 	}
@@ -85,7 +86,7 @@ func TestProxyManifestRejectsLateWritesAcrossPods(t *testing.T) {
 
 // startStore returns the URL of a service that pods can reach, and that requires the proxy's secret.
 func (c *cluster) startStore(t *testing.T, secret string) string {
-	listener, err := net.Listen("tcp", c.Gateway()+":0")
+	listener, err := net.Listen("tcp", nodes.Gateway+":0")
 	must(t, err)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Referer() != secret {

@@ -7,22 +7,23 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/highwater/highwater/deploy/kubetest/chart/nodes"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/internal/version"
 )
 
 func TestUpgradeFromARelease(t *testing.T) {
-	t.Parallel()
 	for _, commit := range upgradedReleases {
 		t.Run(commit, func(t *testing.T) { upgradeFrom(t, commit) })
 	}
 }
 
 func upgradeFrom(t *testing.T, commit string) {
-	c := newCluster(t, options{released: commit})
-	old, releaseVersion := released(t, commit), testbin.VersionOf(t, commit)
-	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", old.source, filepath.Dir(old.binary))+edit(t, manual(t, "Install", 1)[0], version.Number, releaseVersion))
+	c := newCluster(t, options{images: []nodes.Image{releasedImage(t, commit)}})
+	releaseVersion := testbin.VersionOf(t, commit)
+	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", releasedSource(t, commit), filepath.Dir(testbin.ReleasedAt(t, commit)))+
+		edit(t, manual(t, "Install", 1)[0], version.Number, releaseVersion))
 	c.connect(t)
 	c.awaitVoters(t, 3)
 	c.wantVersion(t, releaseVersion)
@@ -56,7 +57,7 @@ func TestHelm3KeepsAnOverriddenVariable(t *testing.T) {
 	c := newCluster(t, options{helm3: true})
 	c.sh(t, fmt.Sprintf(`helm install highwater %s/deploy/helm/highwater \
 			--set 'extraEnv[0].name=HIGHWATER_LOG_FORMAT,extraEnv[0].value=text'
-		helm upgrade highwater deploy/helm/highwater --reuse-values`, released(t, oldRelease).source))
+		helm upgrade highwater deploy/helm/highwater --reuse-values`, releasedSource(t, oldRelease)))
 	var values []string
 	for _, variable := range c.podTemplate(t).Containers[0].Env {
 		if variable.Name == "HIGHWATER_LOG_FORMAT" {

@@ -1,15 +1,15 @@
-// Package controlplane runs a real Kubernetes control plane on loopback, for tests. It has no nodes.
+// Package controlplane runs a real Kubernetes control plane, for tests. It starts no nodes.
 //
-// The first use compiles Kubernetes, which takes about 15 minutes of CPU time. Tests that call Start therefore
-// carry the build tag kubernetes. They need Linux and a checkout of this repository.
+// By default, it listens on loopback, and its first use compiles Kubernetes, which takes about 15 minutes of CPU time.
+// Tests that call Start therefore carry the build tag kubernetes. They need Linux and a checkout of this repository.
 package controlplane
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -23,15 +23,17 @@ const Issuer = "https://kubernetes.default.svc.cluster.local"
 type Options struct {
 	// APIServers is the number of API servers, which share one etcd. The default is 1.
 	APIServers int
-	// APIServerFlags follow the default flags, and so override them.
-	APIServerFlags []string
 	// Controllers adds the controller manager.
 	Controllers bool
-	// Scheduler adds the scheduler.
-	Scheduler bool
-	// ControllerManagerFlags follow the controller manager's default flags.
-	ControllerManagerFlags []string
+	// Bin is a directory with the programs. By default, they are compiled.
+	Bin string
+	// NodeAddress is an IP address of this machine that kubelets can reach. If it is set, the API servers listen there,
+	// and the scheduler and all controllers run.
+	NodeAddress string
 }
+
+// ServiceRange has the addresses of Services.
+const ServiceRange = "10.96.0.0/24"
 
 // Plane is a running control plane. It authorizes requests with RBAC.
 type Plane struct {
@@ -44,6 +46,7 @@ type Plane struct {
 	Etcd *os.Process
 
 	dir    string
+	ip     string       // of the API servers
 	client *http.Client // acts as the administrator
 }
 
@@ -62,26 +65,27 @@ type Server struct {
 // their logs are printed.
 func Start(t testing.TB, options Options) *Plane {
 	t.Helper()
-	programs := []string{"etcd", "kube-apiserver", "kubectl"}
-	if options.Controllers {
-		programs = append(programs, "kube-controller-manager")
+	p := &Plane{Bin: options.Bin, dir: t.TempDir(), ip: cmp.Or(options.NodeAddress, "127.0.0.1")}
+	if p.Bin == "" {
+		p.Bin = build(t, options.Controllers)
 	}
-	if options.Scheduler {
-		programs = append(programs, "kube-scheduler")
-	}
-	p := &Plane{Bin: Build(t, programs...), dir: t.TempDir()}
 	p.CAFile = p.file("ca.crt")
 	p.writeCredentials(t)
 	etcd := p.startEtcd(t)
-	for range max(options.APIServers, 1) {
-		p.Servers = append(p.Servers, p.startAPIServer(t, etcd, options.APIServerFlags))
+	// Endpoints cannot be on loopback, and without kubelets, no node sends heartbeats.
+	serverFlag, controllers := "--endpoint-reconciler-type=none", "*,-node-lifecycle-controller"
+	if options.NodeAddress != "" {
+		serverFlag, controllers = "--kubelet-preferred-address-types=InternalIP", "*"
 	}
-	if options.Scheduler {
+	for range max(options.APIServers, 1) {
+		p.Servers = append(p.Servers, p.startAPIServer(t, etcd, serverFlag))
+	}
+	if options.NodeAddress != "" {
 		// The scheduler can miss that a pod's claim was bound, and would then try again only after five minutes.
 		p.start(t, "kube-scheduler", append(p.componentFlags(), "--pod-max-in-unschedulable-pods-duration=5s")...)
 	}
-	if options.Controllers {
-		p.startControllers(t, options.ControllerManagerFlags)
+	if options.Controllers || options.NodeAddress != "" {
+		p.startControllers(t, controllers)
 	}
 	return p
 }
@@ -90,29 +94,28 @@ func (p *Plane) file(name string) string { return filepath.Join(p.dir, name) }
 
 func (p *Plane) startEtcd(t testing.TB) (url string) {
 	url, peer := "http://"+testkit.FreeAddr(t), "http://"+testkit.FreeAddr(t)
-	etcd := p.start(t, "etcd", "--data-dir="+p.file("etcd"), "--unsafe-no-fsync", "--log-level=warn",
+	etcd := p.start(t, "etcd", "--data-dir="+p.file("etcd"), "--unsafe-no-fsync", "--logger=zap", "--log-level=warn",
 		"--listen-client-urls="+url, "--advertise-client-urls="+url,
 		"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer, "--initial-cluster=default="+peer,
 	)
 	p.Etcd = etcd.Cmd.Process
-	p.await(t, etcd, url+"/readyz")
+	p.await(t, etcd, url+"/health")
 	return url
 }
 
-func (p *Plane) startAPIServer(t testing.TB, etcd string, extra []string) *Server {
+func (p *Plane) startAPIServer(t testing.TB, etcd string, extra ...string) *Server {
 	port := testkit.FreePort(t)
 	server := p.start(t, "kube-apiserver", append([]string{
 		"--etcd-servers=" + etcd,
-		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprintf("--secure-port=%d", port),
-		"--endpoint-reconciler-type=none", // endpoints cannot be on loopback
-		"--service-cluster-ip-range=10.96.0.0/24",
+		"--bind-address=" + p.ip, "--advertise-address=" + p.ip, fmt.Sprintf("--secure-port=%d", port),
+		"--service-cluster-ip-range=" + ServiceRange,
 		"--tls-cert-file=" + p.file("server.crt"), "--tls-private-key-file=" + p.file("server.key"),
 		"--client-ca-file=" + p.CAFile, "--authorization-mode=RBAC",
 		"--service-account-issuer=" + Issuer,
 		"--service-account-key-file=" + p.file("tokens.key"),
 		"--service-account-signing-key-file=" + p.file("tokens.key"),
 	}, extra...)...)
-	s := &Server{URL: fmt.Sprintf("https://127.0.0.1:%d", port), Process: server.Cmd.Process, plane: p}
+	s := &Server{URL: fmt.Sprintf("https://%s:%d", p.ip, port), Process: server.Cmd.Process, plane: p}
 	s.Kubeconfig = s.kubeconfig(t, map[string]string{
 		"client-certificate": p.file("admin.crt"), "client-key": p.file("admin.key"),
 	})
@@ -125,14 +128,12 @@ func (p *Plane) componentFlags() []string {
 	return []string{"--kubeconfig=" + p.Servers[0].Kubeconfig, "--leader-elect=false", "--secure-port=0"}
 }
 
-func (p *Plane) startControllers(t testing.TB, extra []string) {
+func (p *Plane) startControllers(t testing.TB, controllers string) {
 	s := p.Servers[0]
-	manager := p.start(t, "kube-controller-manager", slices.Concat(p.componentFlags(), []string{
-		// The lifecycle controller would evict the pods of nodes that send no heartbeats.
-		"--controllers=*,-node-lifecycle-controller",
-		"--root-ca-file=" + p.CAFile, "--service-account-private-key-file=" + p.file("tokens.key"),
-		"--flex-volume-plugin-dir=" + p.file("flex"),
-	}, extra)...)
+	manager := p.start(t, "kube-controller-manager", append(p.componentFlags(), "--controllers="+controllers,
+		"--root-ca-file="+p.CAFile, "--service-account-private-key-file="+p.file("tokens.key"),
+		"--flex-volume-plugin-dir="+p.file("flex"),
+	)...)
 	p.await(t, manager, s.URL+"/api/v1/namespaces/default/serviceaccounts/default")
 }
 

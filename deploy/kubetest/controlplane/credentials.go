@@ -50,7 +50,7 @@ func (p *Plane) writeCredentials(t testing.TB) {
 	p.issue(t, "server", ca, &x509.Certificate{
 		Subject:     pkix.Name{CommonName: "kube-apiserver"},
 		DNSNames:    []string{"localhost", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"},
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		IPAddresses: []net.IP{net.ParseIP(p.ip), net.IPv4(10, 96, 0, 1)}, // the first of ServiceRange
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	})
 	admin := p.issue(t, "admin", ca, &x509.Certificate{

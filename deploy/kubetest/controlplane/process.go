@@ -12,10 +12,13 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// Build compiles those of the programs that are not cached, and returns their directory. The script tools/build lists
-// the programs, which include helm and helm3.
-func Build(t testing.TB, programs ...string) string {
+// build compiles those of the programs that are not cached, and returns their directory.
+func build(t testing.TB, controllers bool) string {
 	t.Helper()
+	programs := []string{"etcd", "kube-apiserver", "kubectl"}
+	if controllers {
+		programs = append(programs, "kube-controller-manager")
+	}
 	return output(t, Command(testkit.Path("deploy/kubetest/tools/build"), programs...))
 }
 

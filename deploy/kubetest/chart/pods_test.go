@@ -1,0 +1,118 @@
+//go:build kubernetes
+
+package chart
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+const listNodes = "kubectl exec highwater-0 -- highwater node list"
+
+func TestPodsOutpaceDNSAndFollowTheirSecrets(t *testing.T) {
+	c := install(t, options{})
+	step(t, "EachPodIsReplaced", func(t *testing.T) {
+		c.underLoad(t, func() {
+			for _, pod := range threePods {
+				c.replacePods(t, pod)
+			}
+		})
+	})
+	step(t, "TwoPodsAreReplacedAtOnce", func(t *testing.T) {
+		c.underLoad(t, func() { c.replacePods(t, "highwater-0", "highwater-1") })
+	})
+	step(t, "CommandsNeedNoDNS", func(t *testing.T) {
+		c.withoutDNS(t, func() { c.wantNodeList(t, listNodes) })
+	})
+	step(t, "AdminKeyIsRotated", func(t *testing.T) {
+		c.withoutRestart(t, threePods, func() { rotateAdminKey(t, c) })
+	})
+}
+
+// readyAfterStart is how soon Kubernetes must count a replaced pod as ready: 5 s for the node, 3 s for the periods of two
+// probes, and 1 s because its timestamps are rounded. Waiting for DNS would take up to 30 s.
+const readyAfterStart = 9 * time.Second
+
+// replacePods deletes pods, and requires that their successors are ready in time, at other addresses.
+func (c *cluster) replacePods(t *testing.T, names ...string) {
+	t.Helper()
+	old := c.pods(t)
+	c.sh(t, "kubectl delete pod "+strings.Join(names, " "))
+	c.awaitVoters(t, 3)
+	for _, name := range names {
+		pod := c.pods(t)[name]
+		took := readySince(pod).Sub(pod.Status.ContainerStatuses[0].State.Running.StartedAt.Time)
+		t.Logf("%s moved from %s to %s, and was ready %v after its start", name, old[name].Status.PodIP, pod.Status.PodIP, took)
+		if took > readyAfterStart || pod.Status.PodIP == old[name].Status.PodIP {
+			t.Errorf("want another address, and at most %v", readyAfterStart)
+		}
+	}
+}
+
+func (c *cluster) wantNodeList(t *testing.T, command string) {
+	t.Helper()
+	if list := c.sh(t, command); strings.Count(list, "follower") != 2 {
+		t.Fatal("the list does not have two followers")
+	}
+}
+
+// withoutDNS runs do while no query gets a response, as happens to some while a machine with a DNS pod is down.
+func (c *cluster) withoutDNS(t *testing.T, do func()) {
+	t.Helper()
+	c.sh(t, `kubectl -n kube-system scale deployment/coredns --replicas=0
+		kubectl -n kube-system wait pods -l app=coredns --for=delete --timeout=5m`)
+	do()
+	c.sh(t, `kubectl -n kube-system scale deployment/coredns --replicas=2
+		kubectl -n kube-system rollout status deployment/coredns --timeout=5m`)
+	c.AwaitDNS()
+}
+
+func rotateAdminKey(t *testing.T, c *cluster) {
+	firstLine := func(file string) string {
+		text, err := os.ReadFile(c.secret(file))
+		must(t, err)
+		line, _, _ := strings.Cut(string(text), "\n")
+		return line
+	}
+	blocks, old := manual(t, "Rotate the chart's API key", 2), firstLine("keys/admin")
+	c.sh(t, blocks[0])
+	c.awaitEveryPod(t, firstLine("new-admin"), "/v1/cluster", http.StatusOK)
+	c.wantNodeList(t, listNodes)
+	c.sh(t, blocks[1])
+	c.wantNodeList(t, listNodes)
+	backUp(t, c) // a Job has the new key at once
+	c.awaitEveryPod(t, old, "/v1/cluster", http.StatusUnauthorized)
+	c.wantNodeList(t, listNodes)
+}
+
+// A node takes its limit from the pod's cgroup, and refuses new state before the kernel would kill it.
+func TestFullNodesStayWithinTheirMemoryLimit(t *testing.T) {
+	c := newCluster(t, options{})
+	c.sh(t, edit(t, manual(t, "Install", 1)[0], "--wait", "--wait --set resources.limits.memory=256Mi,resources.requests.memory=256Mi"))
+	c.connect(t)
+	c.awaitVoters(t, 3)
+	c.withoutRestart(t, threePods, func() {
+		h, batches := c.hold(t), 0
+		metadata := fmt.Sprintf(`{"x":%q}`, strings.Repeat("x", 4000))
+		testkit.Within(t, patience, "a refusal for lack of memory", func() error {
+			batches++
+			operations := make([]string, 200)
+			for i := range operations {
+				operations[i] = fmt.Sprintf(`{"op":"acquire","resource":"%d/%d","holder":"h","ttl_ms":3600000,"metadata":%s}`, batches, i, metadata)
+			}
+			err := c.call("POST", "/v1/batch", `{"operations":[`+strings.Join(operations, ",")+`]}`, nil)
+			if err != nil && strings.HasPrefix(err.Error(), "429") && strings.Contains(err.Error(), "memory limit") {
+				return nil
+			}
+			return fmt.Errorf("batch %d returned %v", batches, err)
+		})
+		c.awaitVoters(t, 3)
+		h.kept(t)
+	})
+}
