@@ -20,6 +20,8 @@ const (
 	// progressBytes is how much a transfer must advance for its stalls so far to be forgiven. Sending a byte now and
 	// then does not keep a connection safe.
 	progressBytes = 64 << 10
+	// halfClosedSilence is how long a client may send nothing after the server has closed its own side.
+	halfClosedSilence = 5 * time.Second
 )
 
 var (
@@ -43,6 +45,7 @@ type conn struct {
 	stalled, moved    atomic.Int64
 	header            atomic.Pointer[Reservation]
 	evicted, timedOut atomic.Bool
+	halfClosed        atomic.Bool
 	// A deadline that has passed when it is set is how the server interrupts a transfer. The client was not too slow.
 	readInterrupted, writeInterrupted atomic.Bool
 }
@@ -115,6 +118,9 @@ func (c *conn) Read(p []byte) (int, error) {
 		}
 		c.header.Store(reservation)
 	}
+	if c.halfClosed.Load() {
+		_ = c.Conn.SetReadDeadline(time.Now().Add(halfClosedSilence))
+	}
 	var n int
 	var err error
 	if !c.evicted.Load() {
@@ -125,7 +131,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	switch {
 	case n == 0 && c.evicted.Load():
 		return 0, errEvicted
-	case err == nil, !header && c.readInterrupted.Load():
+	case err == nil, c.halfClosed.Load(), !header && c.readInterrupted.Load():
 	case !header:
 		c.reportTimeout(err, BodyTimeout, "a request body did not arrive in time")
 	case c.moved.Load() == 0 && http.ConnState(c.state.Load()) == http.StateIdle:
@@ -202,11 +208,17 @@ func (c *conn) abort() {
 }
 
 // CloseWrite lets a tunnel pass on a half-close. Without it, httputil.ReverseProxy would end both directions.
+//
+// Reads then fail after a short silence. The other end has usually closed completely, and an idle client would keep the
+// tunnel's place for good.
 func (c *conn) CloseWrite() error {
-	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
+	half, ok := c.Conn.(interface{ CloseWrite() error })
+	if !ok {
+		return errors.ErrUnsupported
 	}
-	return errors.ErrUnsupported
+	c.halfClosed.Store(true)
+	_ = c.Conn.SetReadDeadline(time.Now().Add(halfClosedSilence)) // for a read in progress
+	return half.CloseWrite()
 }
 
 func (c *conn) Close() error {
