@@ -1,5 +1,5 @@
 // Package machinetest boots Debian machines that run a real systemd and sshd, in namespaces, on a network with no route
-// out. It needs root, and the Debian root that scripts/install-test-tools caches without --ci, so it serves the slow tier.
+// out. It needs root, and the Debian root that scripts/install-test-tools caches.
 //
 // The machine n1 has the addresses 10.0.0.1 and fd00::1. The operator's machine, at 10.0.0.254 and fd00::254, has the
 // programs and files of the real system, and its own copy of /etc. There, ssh and scp log in as root, to an address or to

@@ -1,4 +1,4 @@
-//go:build slow && linux
+//go:build (integration || slow) && linux
 
 package tests
 
