@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"crypto/sha256"
+	"debug/elf"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"regexp"
 	"runtime"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
@@ -34,8 +36,7 @@ func ImageOf(t testing.TB, tag, program string, config ImageConfig) Image {
 		testkit.Run(t, exec.Command("install", "-D", from, filepath.Join(dir, "root", to)))
 	}
 	install(program, config.Entrypoint[0])
-	libraries, _ := exec.Command("ldd", program).Output() // fails for a static program
-	for _, library := range regexp.MustCompile(`/\S+`).FindAllString(string(libraries), -1) {
+	for _, library := range libraries(t, program) {
 		install(library, library)
 	}
 	testkit.Run(t, exec.Command("tar", "-C", filepath.Join(dir, "root"), "-cf", filepath.Join(dir, "layer.tar"), "."))
@@ -55,6 +56,21 @@ func ImageOf(t testing.TB, tag, program string, config ImageConfig) Image {
 	archive := filepath.Join(dir, "image.tar")
 	testkit.Run(t, exec.Command("tar", "-C", dir, "-cf", archive, "layer.tar", "config.json", "manifest.json"))
 	return Image(archive)
+}
+
+// libraries includes the dynamic loader, which ldd omits for a program that needs nothing else.
+func libraries(t testing.TB, program string) []string {
+	file, err := elf.Open(program)
+	must(t, err)
+	defer file.Close()
+	section := file.Section(".interp")
+	if section == nil {
+		return nil
+	}
+	loader, err := section.Data()
+	must(t, err)
+	needed := regexp.MustCompile(`/\S+`).FindAllString(testkit.Run(t, exec.Command("ldd", program)), -1)
+	return append(needed, strings.TrimRight(string(loader), "\x00"))
 }
 
 // Pause is an image whose process only waits.
