@@ -3,6 +3,7 @@
 package chart
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -106,11 +107,12 @@ func TestFullNodesStayWithinTheirMemoryLimit(t *testing.T) {
 			for i := range operations {
 				operations[i] = fmt.Sprintf(`{"op":"acquire","resource":"%d/%d","holder":"h","ttl_ms":3600000,"metadata":%s}`, batches, i, metadata)
 			}
-			err := c.call("POST", "/v1/batch", `{"operations":[`+strings.Join(operations, ",")+`]}`, nil)
-			if err != nil && strings.HasPrefix(err.Error(), "429") && strings.Contains(err.Error(), "memory limit") {
+			var results json.RawMessage
+			err := c.call("POST", "/v1/batch", `{"operations":[`+strings.Join(operations, ",")+`]}`, &results)
+			if strings.Contains(string(results), "memory limit") {
 				return nil
 			}
-			return fmt.Errorf("batch %d returned %v", batches, err)
+			return fmt.Errorf("batch %d returned %.200s, %v", batches, results, err)
 		})
 		c.awaitVoters(t, 3)
 		h.kept(t)
