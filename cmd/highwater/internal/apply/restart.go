@@ -32,7 +32,7 @@ func (r *Run) restart(ctx context.Context, m *machine) error {
 	failure := r.restartAndWait(ctx, m)
 	if failure == nil {
 		if err := r.checkVersion(m); err != nil {
-			return fmt.Errorf("%s was restarted, but %w", m.id, err)
+			return fmt.Errorf("%s has the wrong version after its restart: %w", m.id, err)
 		}
 		if worked {
 			failure = r.cluster.awaitHealthy(ctx, r.facts.Wait)

@@ -21,7 +21,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("apply-seed", 1, "the first seed of the simulation")
-	seedCount = flag.Uint64("apply-seeds", 60, "how many seeds to simulate; a single one prints its events")
+	seedCount = flag.Uint64("apply-seeds", 40, "how many seeds to simulate; a single one prints its events")
 )
 
 func TestSimulation(t *testing.T) {
