@@ -88,7 +88,7 @@ export class MemoryCluster implements Sender {
   private readonly leases = new Map<string, Held>();
   /** The resource of each token. */
   private readonly issued = new Map<number, string>();
-  /** When each lease expires, on the monotonic clock. */
+  /** When each lease expires, on the monotonic clock. A rival's never does. */
   private readonly expiries = new Map<string, number>();
   /** When each minimum hold ends, on the same clock. */
   private readonly minHolds = new Map<string, number>();
@@ -113,13 +113,21 @@ export class MemoryCluster implements Sender {
   }
 
   /** Replaces the resource's lease and minimum hold, if it has them. */
-  grant(resource: string, body: Body): Held {
+  private grant(resource: string, body: Body): Held {
     const lease = { ...body, resource, token: nextToken(), remaining_ms: body.ttl_ms };
     this.leases.set(resource, lease);
     this.issued.set(lease.token, resource);
     this.expiries.set(resource, monotonicMs() + body.ttl_ms);
     this.minHolds.delete(resource);
     if (body.min_hold_ms) this.minHolds.set(resource, monotonicMs() + body.min_hold_ms);
+    return lease;
+  }
+
+  /** Like `grant`, but the lease never expires, so its waiters need no timer. */
+  grantForever(resource: string, body: Body): Held {
+    const lease = this.grant(resource, body);
+    this.expiries.delete(resource);
+    this.serveWaiters();
     return lease;
   }
 

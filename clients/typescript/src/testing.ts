@@ -31,7 +31,8 @@ export class TestClient extends Client {
    */
   takeOver(name: string): Lease {
     const resource = validate.name("resource", name);
-    const { holder, token, ttl_ms: ttlMs } = this.memory.grant(resource, { holder: "rival", ttl_ms: 86_400_000 });
+    const holder = "rival", ttlMs = 86_400_000;
+    const { token } = this.memory.grantForever(resource, { holder, ttl_ms: ttlMs });
     const number = Number(/\/(0|[1-9]\d{0,3})$/.exec(resource)?.[1]);
     const slot = number < validate.MAX_LIMIT ? number : undefined;
     const rival = new Lease({ resource, holder, token, ttlMs, slot, left: () => 1 });

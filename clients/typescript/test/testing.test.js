@@ -52,6 +52,15 @@ test("a cancelled wait leaves the queue", async () => {
   assert.equal(await client.get("a"), undefined);
 });
 
+test("a wait behind the rival does not keep the process alive", () => {
+  const script = `const client = new (require("highwater/testing").TestClient)();
+    client.takeOver("a");
+    client.withLease("a", { waitMs: Infinity }, () => {});
+    setImmediate(() => { console.log(process.getActiveResourcesInfo().includes("Timeout")); process.exit(); })`;
+  const options = { cwd: new URL(".", import.meta.url), encoding: "utf8" };
+  assert.match(execFileSync(process.execPath, ["--input-type=commonjs", "-e", script], options), /false/);
+});
+
 test("tokens grow between runs, whatever the test does to the date and the settings", () => {
   const script = `Date.now = () => 4e12;
     console.log(new (require("highwater/testing").TestClient)().takeOver("a").token)`;
