@@ -242,6 +242,21 @@ class Page(unittest.TestCase):
 
 
 class Fixture(unittest.TestCase):
+    def test_a_name_can_be_reserved_again_in_a_tests_transaction(self):
+        factory = (lambda connection, **_: Session(connection, future=True)) if IS_OLD else Session
+        fixture = contextmanager(run_blocks("testing.md", "def session_for", Session=factory)["session_for_a_test"])
+        for database in SERVERS:
+            with self.subTest(database), Books(database) as books, self.assertNoLogs("highwater"):
+                name = books.new()
+                with fixture(engine(books, database)) as session:
+                    for seal in None, session, None:
+                        token = client.reserve(f"bills/{name}", ttl=600)
+                        self.assertRaises(highwater.LeaseHeld, client.reserve, f"bills/{name}", ttl=600)
+                        with client.hold(f"bills/{name}", replacing=token, seal=seal) as lease, fenced(session, lease):
+                            session.get(Bill, name).amount += 7
+                    self.assertEqual(session.get(Bill, name).amount, 121)
+                self.assertEqual((books.amount(name), client.get(f"bills/{name}")), (100, None))
+
     def test_requests_seal_and_write_in_a_tests_transaction(self):
         def request(session, name, seal):
             with client.hold(f"bills/{name}", seal=seal) as lease, fenced(session, lease):

@@ -19,7 +19,7 @@ from .._transport import api
 from .._transport.http import Request
 from .._transport.policy import next_backoff
 from .lease import BaseLease
-from .lingering import Lingering, around_caller, report_losses, settle
+from .lingering import Lingering, around_caller, end_shared, report_losses, settle
 from .places import Ticket
 from .renewer import DUE
 from .runtime import Runtime
@@ -43,9 +43,10 @@ class Hold(Generic[L]):
         cluster: Hashable, targets: Callable[[], list[object]], replacing: int | None = None,
         max_hold: float = math.inf,
     ) -> None:
-        """With None for `cluster`, the hold continues no lease that an open transaction keeps."""
+        """With None for `cluster`, this is a reservation, and continues no lease that an open transaction keeps."""
         body = request.body or {}
         self._caller, self._own = Caller(), around_caller(request.name, body["holder"], targets)
+        self._reserves = cluster is None
         self._has_min_hold = "min_hold_ms" in body
         # Holds with equal terms can share a grant. A minimum hold is there to keep the same holder out too.
         self._terms = None if self._has_min_hold or cluster is None else (cluster, request.name, body.get("limit"))
@@ -133,6 +134,8 @@ class Hold(Generic[L]):
                 lease = self._receive(earlier._grant)
                 lease._claims = earlier._claims
                 return lease
+            elif self._reserves:
+                await end_shared(self._own)
             if not self._request.wait:
                 return await self._obtain()
             if self._replacing and not failure:  # without a place, which may all be taken by the reservation's waiters

@@ -149,6 +149,14 @@ async def settle(name: str, runtime: Runtime, key: Hashable = None, own: Collect
     return None
 
 
+async def end_shared(own: Collection[Lingering]) -> None:
+    """Release the leases that only a test's transaction keeps, for a reservation, which cannot continue them."""
+    for each in own:
+        is_kept = each in _by_name.get((os.getpid(), each.lease.resource), ())
+        if is_kept and all(transaction.is_shared for transaction in each.lease._claims.open()):
+            await asyncio.shield(each.end())
+
+
 @atexit.register
 def _exit() -> None:
     async def finish() -> None:
