@@ -41,7 +41,7 @@ func (l *keyLog) record(next step) step {
 			l.byPath = map[string]map[string]bool{"/v1/batch": {}, "/v1/leases/a/b": {}}
 		}
 		if r.Method == http.MethodPost {
-			l.byPath[r.URL.Path][r.Header["idempotency-key"][0]] = true
+			l.byPath[r.URL.Path][map[string][]string(r.Header)["idempotency-key"][0]] = true
 		}
 		l.mu.Unlock()
 		return next(r)
