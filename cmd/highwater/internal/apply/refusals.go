@@ -154,9 +154,10 @@ func (f *facts) skippedRotationStep(m *machine) string {
 	certificatesChange := slices.ContainsFunc(f.machines, func(other *machine) bool {
 		return other.failure != "" || other != m && slices.Contains(differing(other.have, other.want), other.id+".crt")
 	})
+	othersDropCA := f.RotateCA == setup.Finish && len(f.machines) > 1 // and this machine's copy could fail again
 	dropsCA := slices.ContainsFunc(theirs, func(ca *x509.Certificate) bool { return !trusts(ours, ca) })
 	switch {
-	case certificatesChange && !(trusts(theirs, ours[0]) && trusts(ours, theirs[0])):
+	case (certificatesChange || othersDropCA) && !(trusts(theirs, ours[0]) && trusts(ours, theirs[0])):
 		return "a step of the CA's rotation has not reached this machine, so the nodes would reject each other: " +
 			"first complete that step"
 	case dropsCA || !ours[0].Equal(theirs[0]):

@@ -94,6 +94,18 @@ func TestNewCADoesNotSignWhileNoMachineCanBeAsked(t *testing.T) {
 	})
 }
 
+func TestOldCAIsNotDroppedWhileOneMachineStillNeedsIt(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		s.newRun(Request{RotateCA: setup.Trust}).want("")
+		s.machine("n1").diesInCopy = true
+		s.newRun(Request{RotateCA: setup.Sign}).want("the copy to n1 failed")
+		s.endFaults()
+		s.newRun(Request{RotateCA: setup.Finish}).want("n1: a step of the CA's rotation has not reached this machine")
+		s.newRun(Request{}).want("")
+		s.newRun(Request{RotateCA: setup.Finish}).want("")
+	})
+}
+
 func TestRunThatHasLostItsLocksChangesNothingMore(t *testing.T) {
 	scenario(t, 5, func(s *sim) {
 		s.machine("n5").stop()
