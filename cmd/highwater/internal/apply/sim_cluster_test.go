@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/httpapi/auth"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/lease"
 )
 
 // The model's times, which follow those of real nodes.
@@ -198,7 +199,7 @@ func (s *sim) digest(keys []byte) string {
 var (
 	errSimTimeout = errors.New("timeout")
 	errSimRefused = errors.New("connection refused")
-	errSimKey     = errors.New("unauthenticated")
+	errSimKey     = &lease.Error{Code: lease.CodeUnauthenticated, Detail: "the API key is unknown"}
 )
 
 // reach returns the machine whose node responds at a URL.

@@ -146,6 +146,9 @@ func (s *sim) finish(request Request) {
 		if last.refused && impossible.MatchString(last.text) {
 			request = Request{}
 		}
+		if strings.HasPrefix(last.text, "cannot ask the cluster before dropping") { // whose hint says to copy the new API key first
+			s.newRun(Request{}).apply()
+		}
 		if advice := stopByHand.FindStringSubmatch(last.text); advice != nil {
 			s.machine(advice[1]).stop()
 		}
