@@ -52,7 +52,7 @@ type call struct {
 	args    []string
 	input   []byte
 	timeout time.Duration // the default is callTimeout
-	// uploaded, if set, is told now and then how many bytes of a slow input have been sent.
+	// uploaded, if set, is called periodically with the number of bytes of the input that have been sent.
 	uploaded func(int)
 }
 
@@ -119,6 +119,8 @@ func connect(ctx context.Context, command []string) (*session, error) {
 		err = errors.New("the connection has a terminal, which would corrupt files; use --ssh 'ssh -T', without -tt")
 	case err == nil:
 		go s.keepAlive(life)
+	default:
+		s.end() // which exchange has not done if ctx ended before it began
 	}
 	return s, err
 }

@@ -90,6 +90,19 @@ func TestSSHGetsTheChanceToRestoreTheTerminal(t *testing.T) {
 	}
 }
 
+func TestSSHEndsIfTheRunIsInterruptedAsItStarts(t *testing.T) {
+	testkit.Requires(t, "sleep")
+	ctx, interrupt := context.WithCancel(t.Context())
+	interrupt()
+	s, err := connect(ctx, []string{"sleep", "100"})
+	select {
+	case <-s.responses:
+	default:
+		s.end()
+		t.Errorf("connect returned %v while ssh still ran, want it ended", err)
+	}
+}
+
 func TestOneMachineAtATimeIsConnectedOnATerminal(t *testing.T) {
 	for terminal, want := range map[bool]time.Duration{false: time.Second, true: 3 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {

@@ -28,7 +28,7 @@ type simRun struct {
 	connections      []*simConnection
 	steps            int
 	faultsAt         []int             // the steps before which a fault strikes
-	after            func(text string) // is told of each change, for a scripted fault
+	after            func(text string) // is called after each change, for a scripted fault
 	confirming       func()            // is called while the user reads the plan
 	// onlyRevokes means that nothing else is to be done, so that no fault is a reason to refuse.
 	onlyRevokes bool
