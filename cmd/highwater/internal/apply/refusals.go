@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/certs"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 )
 
@@ -154,16 +155,28 @@ func (f *facts) skippedRotationStep(m *machine) string {
 	certificatesChange := slices.ContainsFunc(f.machines, func(other *machine) bool {
 		return other.failure != "" || other != m && slices.Contains(differing(other.have, other.want), other.id+".crt")
 	})
-	othersDropCA := f.RotateCA == setup.Finish && len(f.machines) > 1 // and this machine's copy could fail again
+	// The others would reject this node until its own copy has succeeded, and that could fail again.
+	stranded := f.RotateCA == setup.Finish && len(f.machines) > 1 && hasCertificateOfAnotherCA(m)
 	dropsCA := slices.ContainsFunc(theirs, func(ca *x509.Certificate) bool { return !trusts(ours, ca) })
 	switch {
-	case (certificatesChange || othersDropCA) && !(trusts(theirs, ours[0]) && trusts(ours, theirs[0])):
+	case stranded, certificatesChange && !(trusts(theirs, ours[0]) && trusts(ours, theirs[0])):
 		return "a step of the CA's rotation has not reached this machine, so the nodes would reject each other: " +
 			"first complete that step"
 	case dropsCA || !ours[0].Equal(theirs[0]):
 		return f.missingForRotation()
 	}
 	return ""
+}
+
+// hasCertificateOfAnotherCA reports whether a machine awaits a certificate that replaces one which no CA of the directory
+// has signed. The machine's own list of CAs would not tell, because a copy can be interrupted between two files.
+func hasCertificateOfAnotherCA(m *machine) bool {
+	name := m.id + ".crt"
+	chain, err := certs.Parse(name, m.have[name])
+	if err != nil || !slices.Contains(m.outdated(), name) {
+		return false
+	}
+	return !slices.ContainsFunc(casOf(m.want), func(ca *x509.Certificate) bool { return chain[0].CheckSignatureFrom(ca) == nil })
 }
 
 // uncheckedRotationStep refuses a step of which skippedRotationStep can ask no machine. The step would discard the old

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -95,15 +96,23 @@ func TestNewCADoesNotSignWhileNoMachineCanBeAsked(t *testing.T) {
 }
 
 func TestOldCAIsNotDroppedWhileOneMachineStillNeedsIt(t *testing.T) {
-	scenario(t, 3, func(s *sim) {
-		s.newRun(Request{RotateCA: setup.Trust}).want("")
-		s.machine("n1").diesInCopy = true
-		s.newRun(Request{RotateCA: setup.Sign}).want("the copy to n1 failed")
-		s.endFaults()
-		s.newRun(Request{RotateCA: setup.Finish}).want("n1: a step of the CA's rotation has not reached this machine")
-		s.newRun(Request{}).want("")
-		s.newRun(Request{RotateCA: setup.Finish}).want("")
-	})
+	for _, copiedTheCAs := range []bool{false, true} {
+		scenario(t, 3, func(s *sim) {
+			s.newRun(Request{RotateCA: setup.Trust}).want("")
+			n1 := s.machine("n1")
+			before := maps.Clone(n1.files)
+			n1.diesInCopy = true
+			s.newRun(Request{RotateCA: setup.Sign}).want("the copy to n1 failed")
+			maps.Copy(n1.files, pick(before, []string{caFile, "n1.crt", "n1.key"}))
+			if copiedTheCAs {
+				n1.files[caFile] = s.machine("n2").files[caFile]
+			}
+			s.endFaults()
+			s.newRun(Request{RotateCA: setup.Finish}).want("n1: a step of the CA's rotation has not reached this machine")
+			s.newRun(Request{}).want("")
+			s.newRun(Request{RotateCA: setup.Finish}).want("")
+		})
+	}
 }
 
 func TestRunThatHasLostItsLocksChangesNothingMore(t *testing.T) {
