@@ -234,6 +234,17 @@ func (p *planner) planRemovals() {
 
 // keepQuorum refuses a removal that the cluster would refuse too, but only after the directory had forgotten the node.
 func (p *planner) keepQuorum() {
+	if !p.cluster.hasLeader() && !p.restoresQuorum() {
+		for _, m := range p.leaving {
+			if p.cluster.isMember(m.id) {
+				p.refusals = append(p.refusals, m.id+" cannot be removed, because no quorum would remain: the cluster has no leader even now")
+			}
+		}
+		if p.refusals != nil { // these say what to repair
+			p.refusals = append(p.refusals, p.undone...)
+			return
+		}
+	}
 	voters, unfit := len(p.with(actJoin)), []string{}
 	for _, n := range p.cluster.current.Nodes {
 		if n.Role == wire.RoleNonvoter || slices.Contains(p.Remove, n.ID) || p.has(n.ID, actJoin) {

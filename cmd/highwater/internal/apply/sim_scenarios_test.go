@@ -115,6 +115,17 @@ func TestOldCAIsNotDroppedWhileOneMachineStillNeedsIt(t *testing.T) {
 	}
 }
 
+func TestDirectoryKeepsAMemberThatNoLeaderCouldRemove(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		s.machine("n1").stop()
+		s.machine("n2").stop()
+		s.pass(5 * time.Second)
+		if o := s.newRun(Request{Remove: []string{"n2"}}).want("add --start n1"); !o.refused {
+			t.Errorf("apply ended with %q, want a refusal", o.text)
+		}
+	})
+}
+
 func TestRunThatHasLostItsLocksChangesNothingMore(t *testing.T) {
 	scenario(t, 5, func(s *sim) {
 		s.machine("n5").stop()
