@@ -124,7 +124,7 @@ var (
 	stopByHand = regexp.MustCompile(`stop it by hand, and add --start (n\d)`)
 	// impossible matches the refusals of a request that no flag can make right.
 	impossible = regexp.MustCompile(`must stay listed|must come first|a step of the CA's rotation has not reached|` +
-		`does not support the cluster's feature level|no quorum would remain|it has data, which apply never moves`)
+		`does not support the cluster's feature level|no quorum would remain|no node answers|it has data, which apply never moves`)
 )
 
 // finish is rule 6: once the faults have ended, repeating the command, with the flags that it names, reaches 0. The
