@@ -87,6 +87,22 @@ func TestRecoverAsksANodeForTheQuorum(t *testing.T) {
 	}
 }
 
+func TestRecoverRetriesReadingAPodsOutput(t *testing.T) {
+	cmd := exec.Command("bash", "-c", `source "$SCRIPT"
+		name=highwater pod_labels= pod_fields= container_fields=
+		kube() {
+			case $1 in
+				get) echo 0 ;;
+				logs) if [ -e reset ]; then echo complete; else touch reset; echo partial; return 1; fi ;;
+			esac
+		}
+		run '' '' version; echo "$status $output"`)
+	cmd.Dir, cmd.Env = t.TempDir(), append(os.Environ(), "SCRIPT="+testkit.Path("deploy/helm/recover"))
+	if got, want := testkit.Run(t, cmd), "0 complete\n"; got != want {
+		t.Errorf("after a connection was reset, run gave %q, want %q", got, want)
+	}
+}
+
 // An application that starts its own sequence unfreezes it, so the plan's list does not show which sequences are safe.
 func TestRecoverWarnsOfEverySequenceWithoutAStart(t *testing.T) {
 	cmd := exec.Command("bash", "-c", `source "$SCRIPT"; pause=1 was_paused= name=n namespace=ns service=url; print_next_steps`)
