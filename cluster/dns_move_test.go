@@ -189,7 +189,49 @@ func TestHintAtAnotherNodeIsNotAdopted(t *testing.T) {
 	})
 }
 
-// The copy cannot reach the original, so it does not exit by itself.
+const copyIP = "10.0.7.7"
+
+// copyOf copies the data directory of a stopped node. The copy cannot reach the original, so it does not exit by itself.
+func (p *podCluster) copyOf(name string) (start func() *Node) {
+	copied := *p.config(name)
+	copied.DataDir = filepath.Join(p.TempDir(), "copy")
+	if err := os.CopyFS(copied.DataDir, os.DirFS(p.config(name).DataDir)); err != nil {
+		p.Fatal(err)
+	}
+	return func() *Node {
+		p.net.cut("copy", name)
+		p.sim.machine("copy").host.SetSource(copyIP)
+		copied.ClusterListener, copied.Dial = p.net.listen("copy", copyIP+":"+podPort), p.net.dial("copy")
+		return p.openStray(copied)
+	}
+}
+
+func TestCopyThatStartedFirstExitsWhenTheOriginalReturns(t *testing.T) {
+	t.Parallel()
+	for role, leads := range map[string]bool{"follower": false, "leader": true} {
+		runSimulated(t, role, func(t *testing.T) {
+			p := startPods(t, 3)
+			name := p.follower().cfg.NodeID
+			p.kill(name)
+			clone := p.copyOf(name)()
+			p.eventually("the copy is taken for the member", func() bool { return clone.Ready() == nil })
+			if leads {
+				p.eventually("the copy leads", func() bool { return clone.MoveLeader(p.context(), name) == nil })
+			}
+			p.mustAcquire(clone, "through the copy", time.Minute)
+
+			p.start(name)
+			time.Sleep(readyAfterMove)
+			if err := clone.Err(); err == nil || !strings.Contains(err.Error(), "is a copy") {
+				t.Fatalf("the copy's error is %v, want that it is a copy", err)
+			}
+			clone.closeOnce.Do(func() { clone.closeErr = clone.stop(context.Background()) }) // as its process would
+			p.waitReady(name)
+			p.wantLastIP(name, firstIP(name))
+		})
+	}
+}
+
 func TestCopyAtAnotherAddressDoesNotDisplaceTheOriginal(t *testing.T) {
 	t.Parallel()
 	faults := map[string]func(*memnet.Link){
@@ -202,25 +244,18 @@ func TestCopyAtAnotherAddressDoesNotDisplaceTheOriginal(t *testing.T) {
 			p := startPods(t, 3)
 			name := p.follower().cfg.NodeID
 			p.kill(name)
-			copied := *p.config(name)
-			copied.DataDir = filepath.Join(t.TempDir(), "copy")
-			if err := os.CopyFS(copied.DataDir, os.DirFS(p.config(name).DataDir)); err != nil {
-				t.Fatal(err)
-			}
+			startCopy := p.copyOf(name)
 			p.start(name)
 			p.waitReady(name)
 			for _, other := range p.others(name) {
 				p.sim.link(other, name, fault)
 			}
 			time.Sleep(3 * time.Second)
-			p.net.cut("copy", name)
-			p.sim.machine("copy").host.SetSource("10.0.7.7")
-			copied.ClusterListener, copied.Dial = p.net.listen("copy", "10.0.7.7:"+podPort), p.net.dial("copy")
-			clone := p.openStray(copied)
+			clone := startCopy()
 			time.Sleep(10 * time.Second)
-			if p.wasDialed("10.0.7.7") || clone.Ready() == nil {
+			if p.wasDialed(copyIP) || clone.Ready() == nil {
 				t.Errorf("the copy was dialed: %v, and its error is %v; want no dial, and an error",
-					p.wasDialed("10.0.7.7"), clone.Ready())
+					p.wasDialed(copyIP), clone.Ready())
 			}
 			p.wantLastIP(name, firstIP(name))
 			if err := p.node(name).Err(); err != nil {

@@ -140,6 +140,8 @@ func (n *Network) check(kind connKind, h Hello, own member.Identity) error {
 	layer, ban := n.layer.Load(), n.banned[h.ServerID]
 	n.mu.Unlock()
 	switch {
+	case n.isDisplaced(h.Status):
+		return errCopy
 	case kind == kindStatus:
 	case ban.addr == h.ClusterAddr && time.Now().Before(ban.until):
 		return errCopy

@@ -17,7 +17,7 @@ const nextTargetDelay = 300 * time.Millisecond
 func (n *Network) dial(ctx context.Context, kind connKind, to raft.ServerID, addr string) (_ net.Conn, _ Status, err error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	own := n.cfg.Identity()
+	began, own := time.Now(), n.cfg.Identity()
 	if kind != kindStatus && own.ClusterID == "" {
 		return nil, Status{}, fmt.Errorf("node %s does not belong to a cluster yet", own.NodeID)
 	}
@@ -47,6 +47,9 @@ func (n *Network) dial(ctx context.Context, kind connKind, to raft.ServerID, add
 		n.resolver.reached(addr, got.at)
 		n.resolver.told(got.welcome.LastIPs)
 		n.paused.Store(to, got.welcome.Paused)
+		if addr == configured {
+			n.noteResponse(to, got.welcome.Run, got.at, began)
+		}
 	}
 	if kind == kindStatus {
 		got.conn.Close()

@@ -100,6 +100,7 @@ type Network struct {
 	accepted    []*trackedConn // the part of open that others dialed, oldest first
 	banned      map[raft.ServerID]ban
 	runs        map[raft.ServerID]seenRun
+	guessed     map[raft.ServerID]guessedRun
 	attempts    map[string]attempt          // by address
 	removals    map[raft.ServerID]time.Time // see NoteRemoval
 	foreignCall *Hello
@@ -149,6 +150,7 @@ func Listen(cfg Config) (*Network, error) {
 		open:        make(map[*trackedConn]struct{}),
 		banned:      make(map[raft.ServerID]ban),
 		runs:        make(map[raft.ServerID]seenRun),
+		guessed:     make(map[raft.ServerID]guessedRun),
 		attempts:    make(map[string]attempt),
 		removals:    maps.Collect(maps.All(cfg.Removals)),
 		Addresses: AddressBook{
