@@ -5,7 +5,10 @@ package chart
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/highwater/highwater/deploy/kubetest/chart/nodes"
 	"github.com/highwater/highwater/internal/testkit"
@@ -55,17 +58,21 @@ func upgradeFrom(t *testing.T, commit string) {
 // Helm 3 accepted the duplicate that the old chart rendered. Its patch must not remove both entries.
 func TestHelm3KeepsAnOverriddenVariable(t *testing.T) {
 	c := newCluster(t, options{helm3: true})
-	c.sh(t, fmt.Sprintf(`helm install highwater %s/deploy/helm/highwater \
-			--set 'extraEnv[0].name=HIGHWATER_LOG_FORMAT,extraEnv[0].value=text'
-		helm upgrade highwater deploy/helm/highwater --reuse-values`, releasedSource(t, oldRelease)))
-	var values []string
-	for _, variable := range c.podTemplate(t).Containers[0].Env {
-		if variable.Name == "HIGHWATER_LOG_FORMAT" {
-			values = append(values, variable.Value)
-		}
+	want := map[string]string{"HIGHWATER_LOG_FORMAT": "text", "HIGHWATER_API_KEY": "own", "HIGHWATER_ENDPOINTS": "https://own:8400"}
+	var extraEnv []string
+	for name, value := range want {
+		extraEnv = append(extraEnv, fmt.Sprintf(`{"name":%q,"value":%q}`, name, value))
 	}
-	if len(values) == 0 || values[len(values)-1] != "text" {
-		t.Fatalf("HIGHWATER_LOG_FORMAT has the values %q, want text", values)
+	c.sh(t, fmt.Sprintf(`helm install highwater %s/deploy/helm/highwater --set-json 'extraEnv=[%s]'
+		helm upgrade highwater deploy/helm/highwater --reuse-values`, releasedSource(t, oldRelease), strings.Join(extraEnv, ",")))
+	last := map[string]corev1.EnvVar{}
+	for _, variable := range c.podTemplate(t).Containers[0].Env {
+		last[variable.Name] = variable
+	}
+	for name, value := range want {
+		if last[name] != (corev1.EnvVar{Name: name, Value: value}) {
+			t.Errorf("%s is %+v, want the value %s", name, last[name], value)
+		}
 	}
 }
 

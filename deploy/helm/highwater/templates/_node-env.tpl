@@ -62,8 +62,13 @@ its patch would remove both entries.
 {{- end }}
 # For commands run with kubectl exec. The API key is also for joining.
 - {name: HIGHWATER_ENDPOINTS, value: "https://{{ include "highwater.localName" . }}:8400"}
-{{- /* Unlike a variable, the file follows the Secret. Images before v0.4.0 cannot read it. */}}
-{{- if regexMatch "^v?0\\.[1-3]\\." (toString .Values.image.tag) }}
+{{- /*
+Unlike a variable, the file follows the Secret. Images before v0.4.0 cannot read it. If extraEnv overrides the variable,
+the file is not read either, and keepsDuplicates needs both entries.
+*/}}
+{{- $overridden := false }}
+{{- range .Values.extraEnv }}{{ $overridden = or $overridden (eq .name "HIGHWATER_API_KEY") }}{{ end }}
+{{- if or $overridden (regexMatch "^v?0\\.[1-3]\\." (toString .Values.image.tag)) }}
 {{ include "highwater.clientEnv" . }}
 {{- else }}
 - {name: HIGHWATER_TLS_CA, value: /tls/ca.crt}
