@@ -86,6 +86,7 @@ func rotateAdminKey(t *testing.T, c *cluster) {
 	c.awaitEveryPod(t, firstLine("new-admin"), "/v1/cluster", http.StatusOK)
 	c.wantNodeList(t, listNodes)
 	c.sh(t, blocks[1])
+	c.refused(t, "set +e\n"+blocks[1], "new-admin") // pasted twice, it must not delete the key
 	c.wantNodeList(t, listNodes)
 	backUp(t, c) // a Job has the new key at once
 	c.awaitEveryPod(t, old, "/v1/cluster", http.StatusUnauthorized)
