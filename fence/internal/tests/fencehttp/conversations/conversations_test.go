@@ -235,13 +235,18 @@ var conversations = map[string]conversation{
 		c.upload(c.request("PUT", "a/x", data(large), behaviour, "read slowly"))
 	}},
 	"many slow writers": {want: stored, run: func(c *client) {
-		all := newBarrier(56 * crowd())
-		c.together(56*crowd(), func(c *client, i int) {
+		// Encoding them all can outlast the proxy's timeout for headers, so it comes before the first dial.
+		n := 56 * crowd()
+		requests, heads, bodies, all := make([]*request, n), make([][]byte, n), make([][]byte, n), newBarrier(n)
+		for i := range n {
+			requests[i] = c.encode("signed chunks", "PUT", fmt.Sprint("a/", i), data(100<<10))
+			heads[i], bodies[i] = c.text(requests[i])
+		}
+		c.together(n, func(c *client, i int) {
 			arrive := sync.OnceFunc(all.Done)
 			defer arrive()
-			conn, r := c.dial(), c.encode("signed chunks", "PUT", fmt.Sprint("a/", i), data(100<<10))
-			head, body := c.text(r)
-			conn.send(head, body[:len(body)/2])
+			conn, r, body := c.dial(), requests[i], bodies[i]
+			conn.send(heads[i], body[:len(body)/2])
 			arrive()
 			all.stall()
 			conn.send(body[len(body)/2:])
