@@ -39,7 +39,13 @@ func serveCase(t *testing.T, flags ...string) daemonCase {
 func devCase(t *testing.T) daemonCase {
 	for {
 		port := testkit.FreePort(t)
-		if next, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port+1)); err == nil { // dev also uses that one
+		nextAddr := fmt.Sprint("127.0.0.1:", port+1)          // dev also uses that one
+		reservation, err := net.ListenPacket("udp", nextAddr) // as package freeport reserves a port
+		if err != nil {
+			continue
+		}
+		t.Cleanup(func() { reservation.Close() })
+		if next, err := net.Listen("tcp", nextAddr); err == nil {
 			next.Close()
 			args := []string{"dev", "--nodes=1", "--log-level=info", fmt.Sprint("--port=", port)}
 			return daemonCase{args, fmt.Sprint("127.0.0.1:", port)}
