@@ -17,7 +17,8 @@ func newTransport(c Config, secure bool) http.RoundTripper {
 	t.DisableCompression = true // forward bodies unchanged
 	t.MaxIdleConns, t.MaxIdleConnsPerHost = 256, 256
 	// Services close idle connections after as little as 2 s (gunicorn). A request that races with the close has an
-	// unknown outcome, so the proxy closes them first.
+	// unknown outcome, so the proxy closes them first. After a slow download it can still be too late, because the
+	// service counts from its last write to the socket's buffer.
 	t.IdleConnTimeout = time.Second
 	if dial := t.DialContext; dial != nil {
 		t.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {

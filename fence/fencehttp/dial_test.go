@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -18,7 +19,10 @@ import (
 
 // startSecure starts a service that offers HTTP/2, and makes the default transport trust it.
 func startSecure(t *testing.T, s *service) func(*fencehttp.Config) {
-	server := httptest.NewUnstartedServer(s)
+	return secure(t, httptest.NewUnstartedServer(s))
+}
+
+func secure(t *testing.T, server *httptest.Server) func(*fencehttp.Config) {
 	server.EnableHTTP2, server.TLS = true, &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
 	server.StartTLS()
 	t.Cleanup(server.Close)
@@ -42,6 +46,24 @@ func TestOnlyHTTP1AndS3RuleOutHTTP2(t *testing.T) {
 			}
 		}
 		p.want("200", "GET", "/feed", "", headers("Connection", "Upgrade", "Upgrade", "websocket"))
+	}
+}
+
+func TestProxyClosesAnIdleConnectionToTheService(t *testing.T) {
+	for _, http1 := range []bool{false, true} {
+		s, closed := newService(t), make(chan struct{}, 1)
+		server := httptest.NewUnstartedServer(s) // it has no idle timeout
+		server.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+			if state == http.StateClosed {
+				closed <- struct{}{}
+			}
+		}
+		start(t, s, secure(t, server), func(c *fencehttp.Config) { c.HTTP1 = http1 }).put("200", "x", 42)
+		select {
+		case <-closed:
+		case <-time.After(time.Minute): // net/http's default is 90 s
+			t.Errorf("with HTTP1 %v, the connection is still open after a minute", http1)
+		}
 	}
 }
 
