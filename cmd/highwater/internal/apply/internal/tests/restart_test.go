@@ -145,6 +145,7 @@ func TestDropInsOfTheUnitAreRespected(t *testing.T) {
 		printf '%s\n' '[Service]' User=svc Group=adm LogsDirectoryMode=0750 'Environment="OTHER=a b$c"' \
 			> /etc/systemd/system/highwater.service.d/site.conf
 		systemctl daemon-reload; systemctl restart highwater`)
+	c.sh("highwater health --cluster --wait 2m")
 	wantOwners := func(after string) {
 		t.Helper()
 		got := c.RunOn("n2", "stat -c %U:%G:%a /var/lib/highwater /var/log/highwater; stat -c %U /etc/highwater/highwater.env")
