@@ -48,7 +48,7 @@ func TestPythonTransactionsMatchTheLibrarysOwn(t *testing.T) {
 
 func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {
 	t.Parallel()
-	releases := testkit.ByTier("", "", "3a977b4 705c7e0 be07ee1 bc50949 c39e614 5a944da 4281ba7 d2492c0 1937033 ddd7e4d 053a71c") // whose clients run the same programs
+	releases := testkit.ByTier("", "", "3a977b4 705c7e0 be07ee1 bc50949 c39e614 5a944da 4281ba7 d2492c0 1937033 ddd7e4d 053a71c 2cf3f17") // whose clients run the same programs
 	count := cmp.Or(os.Getenv("PROGRAM_COUNT"), testkit.ByTier("4", "4", "12"))
 	unittest(t, append(pythonDatabases(t), "PROGRAM_COUNT="+count, "PROGRAM_RELEASES="+releases), "test_equivalence")
 }

@@ -25,7 +25,7 @@ const Release = "f211aba"
 
 // Releases are the commits that every later version must stay compatible with, oldest first. scripts/apidiff reads
 // this line.
-var Releases = []string{"f211aba", "3592315", "05ffddf", "3a977b4", "705c7e0", "be07ee1", "bc50949", "c39e614", "5a944da", "4281ba7", "d2492c0", "1937033", "ddd7e4d", "053a71c"}
+var Releases = []string{"f211aba", "3592315", "05ffddf", "3a977b4", "705c7e0", "be07ee1", "bc50949", "c39e614", "5a944da", "4281ba7", "d2492c0", "1937033", "ddd7e4d", "053a71c", "2cf3f17"}
 
 // Latest returns the commit of the latest release.
 func Latest() string { return Releases[len(Releases)-1] }
