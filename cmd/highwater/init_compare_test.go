@@ -21,10 +21,29 @@ func startWithOldCopy(t *testing.T) (d, old clusterDir) {
 		return exec.Command("sh", "-ac", `eval "$1"; exec "$0" `+args, binary,
 			strings.ReplaceAll(d.read(settings), setup.InstallDir, d.path("n1")))
 	}
-	must(t, os.CopyFS(old.dir, os.DirFS(d.dir)))
 	testkit.Start(t, with("n1/highwater.env", "serve --audit-log=- --data-dir "+t.TempDir()))
 	testkit.Run(t, with("operator.env", "health --wait 1m"))
+	d.update("No node needs a restart")
+	d.wantText("n1/highwater.env", formedLine)
+	must(t, os.CopyFS(old.dir, os.DirFS(d.dir)))
 	return d, old
+}
+
+const formedLine = setup.FormedSetting + "=true\n"
+
+func TestUpdateSaysFormedOnlyOnceTheClusterHasExisted(t *testing.T) {
+	t.Parallel()
+	d := newClusterDir(t, onLoopback(t, 1), onLoopback(t, 2))
+	d.unchanged(exitDone, "Nothing changed", "--update")
+	must(t, os.WriteFile(d.path("applied.json"), []byte(`{"version":1,"formed":true}`), 0o600))
+	d.update(setup.FormedSetting)
+
+	must(t, os.Remove(d.path("applied.json")))
+	d.update("n3", onLoopback(t, 3))
+	d.init(exitDone, "n4", onLoopback(t, 4))
+	for _, id := range []string{"n1", "n2", "n3", "n4"} {
+		d.wantText(id+"/highwater.env", formedLine)
+	}
 }
 
 func TestUpdateWarnsOfAnOldCopyAboveTheCopyCommand(t *testing.T) {

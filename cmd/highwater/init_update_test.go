@@ -263,6 +263,7 @@ func TestUpdateKeepsAMajorityOfTheMembersListed(t *testing.T) {
 		testkit.Start(t, with(id+"/highwater.env", "serve --data-dir "+t.TempDir()))
 	}
 	testkit.Run(t, with("operator.env", "health --cluster --wait 1m"))
+	d.update("HIGHWATER_FORMED")
 	d.unchanged(exitDone, "is up to date", "--update")
 	d.unchanged(exitFailed, "leaves 1 of 3", "--update", "--yes", "--forget=n1", "--forget=n2", onLoopback(t, 4), onLoopback(t, 5))
 	d.unchanged(exitFailed, "leaves 1 of 3", "--update", "--yes", onLoopback(t, 1), onLoopback(t, 2))

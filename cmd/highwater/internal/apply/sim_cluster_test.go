@@ -134,7 +134,7 @@ func (s *sim) formOrJoin(m *simMachine) {
 		listed = append(listed, s.machine(id))
 	}
 	switch {
-	case !slices.ContainsFunc(listed, func(other *simMachine) bool { return !other.networked() || other.hasData }):
+	case !slices.ContainsFunc(listed, func(other *simMachine) bool { return !other.mayFound() }):
 		s.checkFormation(listed)
 		s.formed, s.level = true, m.process.level
 		for _, founder := range listed {
@@ -145,6 +145,10 @@ func (s *sim) formOrJoin(m *simMachine) {
 		s.note("%s joins", m.id)
 		m.hasData, s.members = true, append(s.members, &simMember{simMachine: m})
 	}
+}
+
+func (m *simMachine) mayFound() bool {
+	return m.networked() && !m.hasData && m.process.settings[setup.FormedSetting] == ""
 }
 
 func (m *simMachine) accepts(key string) bool {

@@ -266,7 +266,11 @@ func (m *simMachine) check(given setup.Files) string {
 	if m.diskFull || settings[harmfulSetting] == failsCheck {
 		problem = "it would not start"
 	}
-	return fmt.Sprintf("verdict={\"problem\":%q}\nenvironment=%s", problem, environ(settings))
+	var unknown []string
+	if saysFormed(staged) && m.installed == oldRelease {
+		unknown = append(unknown, setup.FormedSetting)
+	}
+	return fmt.Sprintf("verdict={\"problem\":%q,\"unknown\":%q}\nenvironment=%s", problem, unknown, environ(settings))
 }
 
 func unarchive(content []byte) setup.Files {

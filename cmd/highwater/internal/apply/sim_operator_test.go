@@ -63,6 +63,7 @@ func (r *simRun) changed(text string) {
 type outcome struct {
 	text    string
 	refused bool
+	plan    []Step
 }
 
 func (r *simRun) apply() (o outcome) {
@@ -86,6 +87,9 @@ func (r *simRun) apply() (o outcome) {
 		problems = append(problems, err.Error())
 	}
 	o = outcome{text: strings.Join(problems, "\n"), refused: run == nil || !run.Applied}
+	if run != nil {
+		o.plan = run.Plan
+	}
 	r.now(func() {
 		r.note("run %d ends: %s", r.number, o.text)
 		if o.refused {

@@ -81,11 +81,14 @@ func (r *simRun) checkSuccess() {
 		if names := differing(m.files, files); len(names) > 0 {
 			r.violate("rule 4: %s lacks the directory's %s", id, names)
 		}
+		if !saysFormed(files) {
+			r.violate("rule 4: %s would form a second cluster if all disks were lost", id)
+		}
 		if m.process == nil {
 			continue
 		}
 		for _, name := range changedVariables(m.process.settings, settingsOf(files)) {
-			if !slices.Contains(joinSettings, name) {
+			if !slices.Contains(joinSettings, name) && name != setup.FormedSetting {
 				r.violate("rule 4: %s runs with another %s", id, name)
 			}
 		}

@@ -10,20 +10,26 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 )
 
+// story runs a script in a world without machines.
+func story(t *testing.T, script func(*sim)) {
+	t.Helper()
+	s := simulate(t, 1, script)
+	if s.violation != "" || t.Failed() {
+		t.Errorf("the simulation found the violation %q, after these events:\n%s", s.violation, strings.Join(s.events, "\n"))
+	}
+}
+
 // scenario runs a script against a simulated cluster that highwater apply has adopted. n3 is the leader. At the end,
 // a run without flags must succeed.
 func scenario(t *testing.T, size int, script func(*sim)) {
 	t.Helper()
-	s := simulate(t, 1, func(s *sim) {
+	story(t, func(s *sim) {
 		s.startByHand(size)
 		s.finish(Request{})
 		s.leader = s.members[2]
 		script(s)
 		s.finish(Request{})
 	})
-	if s.violation != "" || t.Failed() {
-		t.Errorf("the simulation found the violation %q, after these events:\n%s", s.violation, strings.Join(s.events, "\n"))
-	}
 }
 
 // on causes a fault when the run first makes a change.

@@ -136,6 +136,9 @@ func (u *Update) planMembers(r Request) error {
 			u.Restart = append(u.Restart, m.ID)
 		}
 		m.settings.set("INITIAL_CLUSTER", formatList(after))
+		if r.Formed {
+			m.settings.set(formed, "true")
+		}
 		u.Nodes = append(u.Nodes, m.Written)
 	}
 	return nil

@@ -49,6 +49,9 @@ func (c *configuration) add(n Node, given []Node) *member {
 		s.set("AUDIT_LOG", audit)
 		s.set("NO_AUDIT_RENEWALS", "true")
 	}
+	if slices.ContainsFunc(c.members, (*member).saysFormed) {
+		s.set(formed, "true")
+	}
 	if c.inherit {
 		c.bequeath(m)
 	}

@@ -16,6 +16,7 @@ func TestFirstStartThenASettingAndAPackage(t *testing.T) {
 	c.Boot(three...)
 	key := c.init("n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
 	c.apply(done, "--new-cluster", "--package", c.deb)
+	c.want("the machines that would form no second cluster", c.having("highwater.env", "FORMED=true"), three...)
 	c.hold(key)
 	c.neverTwoDown()
 

@@ -83,6 +83,11 @@ func TestApplyUpgradesACanaryFirstAndRollsBack(t *testing.T) {
 	c.apply(done, "--package", old)
 	c.want("the upgraded nodes after the rollback", c.upgraded())
 
+	// The released commands accept what this one has written, and the other way round.
+	c.newKey("cluster", "earlier")
+	c.sh(testbin.Released(t) + " init --dir cluster --update; " + testbin.Released(t) + " apply --dir cluster --yes")
+	c.want("the machines that would form no second cluster", c.having("highwater.env", "FORMED=true"), three...)
+
 	// A new API key must not finish an upgrade that apt has begun.
 	c.Install(c.deb, "n1")
 	before = c.starts(three...)

@@ -1,0 +1,44 @@
+package apply
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+)
+
+// HasFormed reports whether a directory has a record which says that its cluster has existed.
+func HasFormed(dir string) bool {
+	content, _ := os.ReadFile(filepath.Join(dir, directoryRecordFile)) // only apply requires an intact record
+	record, err := decodeRecord[directoryRecord](content)
+	return err == nil && record.Formed
+}
+
+func saysFormed(files setup.Files) bool { return setup.SaysFormed(files[settingsFile]) }
+
+func withFormed(files setup.Files) setup.Files {
+	files = maps.Clone(files)
+	files[settingsFile] = setup.WithFormed(files[settingsFile])
+	return files
+}
+
+// isMarkedFormed reports whether any node's settings, here or on its machine, keep it from forming a cluster.
+func (f *facts) isMarkedFormed() bool {
+	return slices.ContainsFunc(f.machines, func(m *machine) bool { return saysFormed(m.want) || saysFormed(m.have) })
+}
+
+// hasHadLeader reports whether this run or an earlier one has seen a leader. Until then, the founders may still need
+// to form the cluster.
+func (r *Run) hasHadLeader() bool { return r.cluster.hasLeader() || r.dir.record.FeatureLevel > 0 }
+
+// markDirectory and lacksFormed see to it that lost disks do not lead to a second cluster. The setting is a record of
+// what has happened, so no plan shows it, and a machine gets it even while its other settings wait for a restart.
+func (r *Run) markDirectory() error {
+	changed, err := setup.MarkFormed(r.dir.path)
+	r.dir.changed = r.dir.changed || changed
+	return err
+}
+
+func (r *Run) lacksFormed(m *machine) bool { return r.hasHadLeader() && !m.isBlank() && !saysFormed(m.have) }
