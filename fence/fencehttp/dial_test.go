@@ -15,6 +15,7 @@ import (
 
 	"github.com/highwater/highwater/fence/fencehttp"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/h2test"
 )
 
 // startSecure starts a service that offers HTTP/2, and makes the default transport trust it.
@@ -24,6 +25,7 @@ func startSecure(t *testing.T, s *service) func(*fencehttp.Config) {
 
 func secure(t *testing.T, server *httptest.Server) func(*fencehttp.Config) {
 	server.EnableHTTP2, server.TLS = true, &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
+	h2test.Track(server.Config)
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	standard := http.DefaultTransport
@@ -97,7 +99,8 @@ func TestFailedHandshakeIsLoggedButAPortCheckIsNot(t *testing.T) {
 	}
 }
 
-// peers records the address from which each request reaches the service. The header X-Hang makes it hang.
+// peers records the address from which each request reaches the service. The header X-Hang makes it hang, and X-Fail
+// fail.
 func peers(s *service) <-chan string {
 	from := make(chan string, 100)
 	s.handler = func(w http.ResponseWriter, r *http.Request) {
@@ -108,6 +111,13 @@ func peers(s *service) <-chan string {
 			fallthrough
 		case "before the response":
 			<-r.Context().Done()
+		}
+		switch r.Header.Get("X-Fail") {
+		case "within the response":
+			http.NewResponseController(w).Flush()
+			fallthrough
+		case "before the response":
+			panic(http.ErrAbortHandler)
 		}
 	}
 	return from
@@ -138,6 +148,22 @@ func TestHTTP2ConnectionIsReusedOnlyAfterACompleteResponse(t *testing.T) {
 			if write() == suspect {
 				t.Fatalf("a write reused the connection of a request that hung %s", hang)
 			}
+		}
+	}
+}
+
+func TestHTTP2ConnectionIsNotReusedAfterAFailedRequest(t *testing.T) {
+	for _, failure := range []string{"before the response", "within the response"} {
+		s := newService(t)
+		from := peers(s)
+		p := start(t, s, startSecure(t, s))
+		got, err := send(t.Context(), "GET", p.url+"/invoices/B", "", headers("X-Fail", failure))
+		if err == nil && !got.is("502 backend-failed") {
+			t.Fatalf("a request that fails %s got %v, want an error", failure, got)
+		}
+		p.put("200", "x", 42)
+		if failed, next := receive(t, from), receive(t, from); next == failed {
+			t.Errorf("a write reused the connection of a request that failed %s", failure)
 		}
 	}
 }

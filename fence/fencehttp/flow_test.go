@@ -215,46 +215,6 @@ func TestUnreachableServiceCausesNoQuarantine(t *testing.T) {
 	}
 }
 
-// The transport resends some requests after a connection breaks. The service may still be running the first when it
-// responds to the second.
-func TestResentRequestCausesQuarantine(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	var requests atomic.Int32
-	go func() {
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
-			}
-			go func() {
-				defer conn.Close()
-				for in := bufio.NewReader(conn); ; {
-					r, err := http.ReadRequest(in)
-					if err != nil {
-						return
-					}
-					io.Copy(io.Discard, r.Body)
-					if r.Header.Get("Fencing-Token") == "50" && requests.Add(1) == 1 {
-						return // it handles the request, and closes the connection
-					}
-					io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
-				}
-			}()
-		}
-	}()
-	p := start(t, &service{Server: &httptest.Server{URL: "http://" + l.Addr().String()}}, brief)
-	p.want("200", "GET", "/warm", "", nil) // the transport resends only on a reused connection
-	a := p.want("200", "DELETE", "/invoices/B", "", token(50, "Idempotency-Key", "k"))
-	if n := requests.Load(); n != 2 {
-		t.Fatalf("%v: sent %d times; this test needs 2", a, n)
-	}
-	p.put("503 draining", "next", 51)
-}
-
 func TestEqualTokensRunConcurrently(t *testing.T) {
 	s := newService(t)
 	p := start(t, s)

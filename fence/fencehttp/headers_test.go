@@ -3,6 +3,7 @@ package fencehttp_test
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -321,5 +322,26 @@ func TestLocationPointsAtTheProxy(t *testing.T) {
 		if got, content := a.header.Get("Location"), a.header.Get("Content-Location"); got != want || content != want {
 			t.Errorf("%s: %s and %s, want %s", location, got, content, want)
 		}
+	}
+}
+
+func TestDeclaredLengthsAreForwarded(t *testing.T) {
+	const size = 100 << 10 // net/http would declare a small one itself
+	s := newService(t)
+	s.handler = func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", fmt.Sprint(size))
+		io.WriteString(w, data(size))
+	}
+	p := start(t, s)
+	for _, method := range []string{"GET", "DELETE", "PUT"} {
+		got := raw(t, p.url, line(method, "/invoices/B", "Fencing-Token: 42", "Content-Length: 0"))
+		sent, received := fmt.Sprint(s.last(t).Header["Content-Length"]), got.header.Get("Content-Length")
+		if sent != "[0]" || received != fmt.Sprint(size) {
+			t.Errorf("%s: the service got the length %s, and the client %q; want 0 and %d", method, sent, received, size)
+		}
+	}
+	p.want("200", "DELETE", "/invoices/B", "", token(42))
+	if got := s.last(t).Header["Content-Length"]; got != nil {
+		t.Errorf("a DELETE without a length reached the service with %s", got)
 	}
 }

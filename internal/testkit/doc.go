@@ -5,6 +5,7 @@
 //
 //   - clustertest starts Highwater nodes, with the binaries that testbin builds.
 //   - pgtest, mytest, redistest and s3test start PostgreSQL, MariaDB or MySQL, Redis and an S3 server.
+//   - h2test resets an HTTP/2 stream from its handler.
 //   - machinetest boots Debian machines with systemd and sshd, and builds the package for them.
 //   - blocktest runs generated fenced blocks on those databases, and judges their outcomes.
 //

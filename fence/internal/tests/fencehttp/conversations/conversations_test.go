@@ -58,7 +58,10 @@ var conversations = map[string]conversation{
 		for _, size := range sizes {
 			name := fmt.Sprint("a/", size)
 			c.do(c.request("PUT", name, data(size)))
-			c.do(c.request("GET", name, nil))
+			download := c.request("GET", name, nil)
+			resp := c.begin(download)
+			c.note("%s: client got the length %d", download.label(), resp.ContentLength)
+			c.noteResponse(download.label(), resp)
 			c.do(c.request("HEAD", name, nil))
 			c.do(c.request("GET", name, nil, "Range", "bytes=0-600"))
 		}
@@ -67,6 +70,25 @@ var conversations = map[string]conversation{
 		c.do(c.request("PUT", "a/x", data(small)))
 		c.do(c.request("DELETE", "a/x", nil))
 		c.do(c.request("GET", "a/x", nil))
+	}},
+	"a deletion that signs its length": {want: "client got 204",
+		run: func(c *client) {
+			c.do(c.request("PUT", "a/x", data(small)))
+			conn, r := c.dial(), c.request("DELETE", "a/x", nil, behaviour, "note the length", "Content-Length", "0")
+			r.TransferEncoding = []string{"identity"} // or net/http omits that header
+			conn.send(c.text(r))
+			conn.finish(r)
+		},
+		differences: []difference{{reason: "with HTTP/2, net/http cannot send it, and no framing needs it", unsupported: true,
+			when: func(p *proxy) bool { return p.service.has(http2) && !p.s3 }}},
+	},
+	"a length without a body": {needs: scripted, want: "client got 304", run: func(c *client) {
+		conn := c.dial() // net/http's client has the same trouble with HTTP/2 as the proxy
+		for range 2 {
+			r := c.request("GET", "a/x", nil, behaviour, "not modified")
+			conn.send(c.text(r))
+			conn.finish(r)
+		}
 	}},
 	"methods, statuses and headers": {needs: scripted, want: "client got 500", run: func(c *client) {
 		for method, status := range map[string]int{"POST": 303, "PATCH": 409, "PUT": 500, "PROPPATCH": 207} {
@@ -217,11 +239,11 @@ var conversations = map[string]conversation{
 			c.awaitStall()
 			conn.Close()
 		},
-		differences: []difference{{reason: "the service may still be running it", when: guarded, quarantine: true}},
+		differences: []difference{stillRunning},
 	},
 	"a response that breaks off": {needs: exposed, want: "client got 200, a broken body",
 		run:         func(c *client) { c.do(c.request("PUT", "a/x", nil, behaviour, "break off")) },
-		differences: []difference{{reason: "the service may still be running it", when: guarded, quarantine: true}},
+		differences: []difference{stillRunning},
 	},
 
 	"a slow writer": {want: stored, run: func(c *client) {

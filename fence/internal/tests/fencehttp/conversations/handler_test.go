@@ -9,11 +9,14 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"path"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/highwater/highwater/internal/testkit/h2test"
 )
 
 // behaviour is the header with which a request selects what handler does.
@@ -26,6 +29,7 @@ type handler struct{ runs sync.Map }
 type run struct {
 	*transcript
 	objects  sync.Map
+	peers    sync.Map // the address from which each object was last requested
 	inFlight atomic.Int64
 	workers  chan struct{}
 	// A request with the behaviour "stall" closes stalled, and waits until one with "resume" closes resumed.
@@ -65,6 +69,7 @@ func (s *run) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	control, kind := http.NewResponseController(w), r.Header.Get(behaviour)
 	if kind != "inspect" {
 		s.note("service got %s %s for %s, length %d, headers %s", r.Method, r.RequestURI, r.Host, r.ContentLength, describeHeader(r.Header))
+		s.peers.Store(path.Base(r.URL.Path), r.RemoteAddr)
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	switch kind {
@@ -84,6 +89,19 @@ func (s *run) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Write(data(100 << 10))
 		control.Flush()
 		panic(http.ErrAbortHandler)
+	case "fail":
+		panic(http.ErrAbortHandler)
+	case "protocol error":
+		h2test.ResetWithProtocolError(r)
+	case "close unannounced":
+		closeUnannounced(w, r)
+		return
+	case "not modified":
+		w.Header().Set("Content-Length", "7")
+		w.WriteHeader(http.StatusNotModified)
+		return
+	case "note the length":
+		s.note("service got the Content-Length %s", r.Header["Content-Length"])
 	case "queue":
 		s.workers <- struct{}{}
 		defer func() { <-s.workers }()
@@ -188,6 +206,22 @@ func refuseAndReset(w http.ResponseWriter, control *http.ResponseController) {
 	}
 	conn.(*net.TCPConn).SetLinger(0)
 	conn.Close()
+}
+
+// closeUnannounced responds with X-Status and X-Size. It then closes an HTTP/1.1 connection at the worst time: when the
+// next request arrives.
+func closeUnannounced(w http.ResponseWriter, r *http.Request) {
+	status, _ := strconv.Atoi(r.Header.Get("X-Status"))
+	size, _ := strconv.Atoi(r.Header.Get("X-Size"))
+	control := http.NewResponseController(w)
+	w.Header().Set("Content-Length", strconv.Itoa(size))
+	w.WriteHeader(status)
+	w.Write(data(size))
+	control.Flush()
+	if conn, buffered, err := control.Hijack(); err == nil {
+		buffered.ReadByte()
+		conn.Close()
+	}
 }
 
 type flushing struct{ http.ResponseWriter }

@@ -31,6 +31,7 @@ var must = testkit.Must
 // conversation is what clients do with a service.
 type conversation struct {
 	needs ability
+	slow  bool // it waits for time to pass, so only the slow tier has it
 	run   func(*client)
 	// want matches the direct transcript if the conversation's subject has occurred.
 	want        string
@@ -63,7 +64,8 @@ func TestProxyBehavesLikeADirectConnection(t *testing.T) {
 					p := site.startProxy(t, s, variant)
 					for _, name := range slices.Sorted(maps.Keys(conversations)) {
 						c := conversations[name]
-						if !s.has(c.needs) || slices.ContainsFunc(c.through(p), func(d difference) bool { return d.unsupported }) {
+						if !s.has(c.needs) || c.slow && testkit.ByTier(true, true, false) ||
+							slices.ContainsFunc(c.through(p), func(d difference) bool { return d.unsupported }) {
 							continue
 						}
 						t.Run(name, func(t *testing.T) {

@@ -11,6 +11,8 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/h2test"
 )
 
 // ability is a set of things that a service can do. Every service stores what is PUT, returns it, and refuses
@@ -62,6 +64,7 @@ func (s *site) startGo(t *testing.T, a ability, protocols ...string) *service {
 	h := new(handler)
 	server := httptest.NewUnstartedServer(h)
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	h2test.Track(server.Config)
 	if protocols == nil {
 		server.Start()
 	} else {

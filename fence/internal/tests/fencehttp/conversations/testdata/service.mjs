@@ -44,8 +44,5 @@ function accept(request, response) {
 const server = cert
   ? createSecureServer({ cert: readFileSync(cert), key: readFileSync(key), allowHTTP1: true }, accept)
   : createServer(accept);
-// As docs/guards/http.md#limits advises. With the default of 5 s, the slow readers leave connections that Node.js can
-// close just as the next conversation reuses them.
-server.keepAliveTimeout = 600_000;
 const [host, port] = address.split(":");
 server.listen(Number(port), host);
