@@ -206,6 +206,34 @@ func TestMinHoldOutlivesItsLease(t *testing.T) {
 	l.want(5001, do(releaseSlot(0, 5), noWait(inPool(1, 7))), "ok", "min-hold 2s", "then w6 p/0 #5")
 }
 
+func TestGetLeaseReportsWhatAnAcquireWouldMeet(t *testing.T) {
+	l := newPoolLog(t)
+	only, longer, shorter := holding("only", 1), holding("longer", 2), holding("shorter", 3)
+	only.MinHold, only.LockDelay, longer.LockDelay, shorter.LockDelay = 0, 2000, 8000, 1000
+	l.at(0, only, longer, shorter)
+	l.at(2000)
+	for resource, want := range map[string]lease.Error{
+		"only":    {Reason: lease.ReasonLockDelay, CurrentToken: 1, Remaining: 2 * time.Second},
+		"longer":  {Reason: lease.ReasonLockDelay, CurrentToken: 2, Remaining: 8 * time.Second},
+		"shorter": {Reason: lease.ReasonMinHold, CurrentToken: 3, Remaining: 3 * time.Second},
+		"free":    {},
+	} {
+		got := l.Query(GetLease{resource}).Err
+		if got.Code != lease.CodeNotHeld || got.Reason != want.Reason || got.CurrentToken != want.CurrentToken ||
+			got.Remaining != want.Remaining {
+			t.Errorf("GetLease(%s) = %#v, want not-held with %#v", resource, *got, want)
+		}
+	}
+	// A revocation's result is replicated, so it must stay the same on nodes of every version.
+	if got := l.refused(2000, Revoke{Resource: "only"}, lease.CodeNotHeld); got.Reason != "" || got.Remaining != 0 {
+		t.Errorf("Revoke during a lock delay = %#v, want a plain not-held", *got)
+	}
+	l.at(4001)
+	if got := l.Query(GetLease{"only"}).Err; got.Reason != "" {
+		t.Errorf("GetLease after the lock delay has the reason %q, want none", got.Reason)
+	}
+}
+
 func TestFullPoolNamesTheDelayThatEndsFirst(t *testing.T) {
 	l := newPoolLog(t)
 	short := holding("p/2", 2)

@@ -111,16 +111,18 @@ func TestPrefixPermissionShowsOnlyPoolWaiters(t *testing.T) {
 	}
 }
 
-func TestMinHoldReportsTheTimeLeft(t *testing.T) {
+func TestMinHoldAndLockDelayReportTheTimeLeft(t *testing.T) {
 	f, addr := serve(t)
 	for _, c := range []struct {
 		method, body string
 		code         lease.Code
 	}{{"POST", `{"holder":"w"}`, lease.CodeLeaseHeld}, {"GET", "", lease.CodeNotHeld}} {
-		f.set(func(f *fake) { f.err = &lease.Error{Code: c.code, Reason: lease.ReasonMinHold, Remaining: time.Hour} })
-		got := send(t, addr, c.method, "/v1/leases/a", c.body).problem(t).ToError()
-		if got.Code != c.code || got.Reason != lease.ReasonMinHold || got.Remaining != time.Hour {
-			t.Errorf("%s: %+v", c.method, got)
+		for _, reason := range []lease.Reason{lease.ReasonMinHold, lease.ReasonLockDelay} {
+			f.set(func(f *fake) { f.err = &lease.Error{Code: c.code, Reason: reason, Remaining: time.Minute} })
+			got := send(t, addr, c.method, "/v1/leases/a", c.body).problem(t).ToError()
+			if got.Code != c.code || got.Reason != reason || got.Remaining != time.Minute {
+				t.Errorf("%s = %#v, want %s with the reason %s and a minute left", c.method, *got, c.code, reason)
+			}
 		}
 	}
 }

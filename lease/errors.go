@@ -44,14 +44,14 @@ const (
 	CodeBackendFailed Code = "backend-failed"
 )
 
-// Reason refines CodeLeaseHeld, CodeLeaseLost and CodeSessionLost.
+// Reason refines CodeLeaseHeld, CodeNotHeld, CodeLeaseLost and CodeSessionLost.
 type Reason string
 
-// Reasons for CodeLeaseHeld.
+// Reasons for CodeLeaseHeld. When a lease is read, CodeNotHeld can have ReasonLockDelay or ReasonMinHold.
 const (
 	// ReasonHeld: another holder has the lease.
 	ReasonHeld Reason = "held"
-	// ReasonLockDelay: the last lease ended without a release, and its lock delay has not passed yet.
+	// ReasonLockDelay: the last lease has ended without a release, but its lock delay has not. Remaining is the time left.
 	ReasonLockDelay Reason = "lock_delay"
 	// ReasonMinHold: the last lease has ended, but its minimum hold has not. Remaining is the time left.
 	ReasonMinHold Reason = "min-hold"
@@ -93,9 +93,9 @@ type Error struct {
 	LowestStart  Token         // CodeBadRequest for a sequence's start that is too low: the lowest allowed one
 	Holder       string        // CodeLeaseHeld: who holds it
 	CurrentToken Token         // CodeLeaseHeld, CodeLeaseLost: the token that now holds the resource
-	Remaining    time.Duration // CodeLeaseHeld: time to the holder's deadline
+	Remaining    time.Duration // CodeLeaseHeld: time to the holder's deadline; see also ReasonLockDelay, ReasonMinHold
 	QueueLength  int           // CodeLeaseHeld: waiters in the resource's queue
-	Reason       Reason        // CodeLeaseHeld, CodeLeaseLost, CodeSessionLost
+	Reason       Reason        // CodeLeaseHeld, CodeNotHeld, CodeLeaseLost, CodeSessionLost
 	Waited       time.Duration // CodeLeaseHeld: how long the request was in the queue
 	Position     int           // CodeLeaseHeld with ReasonWaitAgain: queue position from 1; 0 if unknown
 	BlockedBy    []Blocker     // CodeLeaseHeld: the unavailable resources of a multi-resource acquire
