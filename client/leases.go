@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"net/http"
 	"net/url"
@@ -64,12 +65,17 @@ func (c *Client) Revoke(ctx context.Context, r lease.RevokeRequest) (wire.Revoke
 	return send(ctx, c, req.keyed(r.Key), decode[wire.Revoked])
 }
 
-// Get returns the lease on a resource, or [lease.ErrNotHeld].
+// Get returns the lease on a resource, or [lease.ErrNotHeld]. If a minimum hold or lock delay keeps the resource
+// unavailable, the error's Reason and Remaining describe it.
 func (c *Client) Get(ctx context.Context, resource string) (lease.Lease, error) {
 	if err := lease.CheckName("resource", resource); err != nil {
 		return lease.Lease{}, err
 	}
-	return send(ctx, c, get(leasePath(resource)), decodeLease(resource, 0))
+	held, err := send(ctx, c, get(leasePath(resource)), decodeLease(resource, 0))
+	if vacant, ok := errors.AsType[*lease.Error](err); ok {
+		addTimeLeft(vacant)
+	}
+	return held, err
 }
 
 // List yields the leases whose names begin with prefix, in byte order. It fetches one page at a time, so the result

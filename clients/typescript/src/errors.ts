@@ -189,6 +189,8 @@ export function fromProblem(body: unknown): HighwaterError | undefined {
   }
   let message = detail.includes(field) ? detail : `${field} ${detail}`;
   if (kind === LeaseLost && problem.reason) message += ` (${problem.reason})`;
-  if (problem.reason === "min-hold") message += ` (${(problem.remaining_ms ?? 0) / 1000} s left)`;
+  if (problem.reason === "min-hold" || problem.reason === "lock_delay") {
+    message += ` (${(problem.remaining_ms ?? 0) / 1000} s left)`;
+  }
   return new kind(message, { problem });
 }

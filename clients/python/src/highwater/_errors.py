@@ -131,7 +131,7 @@ def from_problem(body: object, name: str) -> HighwaterError | None:
     message, field = str(body.get("detail") or body.get("title") or code), str(body.get("field", ""))
     if kind is LeaseLost and "reason" in body:
         message += f" ({body['reason']})"
-    if body.get("reason") == "min-hold":
+    if body.get("reason") in ("min-hold", "lock_delay"):
         message += f" ({int(body.get('remaining_ms', 0)) / 1000} s left)"
     if field not in message:
         message = f"{field} {message}"

@@ -48,7 +48,7 @@ public final class Problem extends HighwaterException {
     }
     String message = detail.contains(field) ? detail : field + " " + detail;
     String reason = Json.string(body, "reason");
-    if (reason.equals("min-hold")) {
+    if (reason.equals("min-hold") || reason.equals("lock_delay")) {
       message += " (" + Json.integer(body, "remaining_ms") / 1000.0 + " s left)";
     }
     return switch (Json.string(body, "applied").equals("unknown") ? "outcome-unknown" : code) {
