@@ -178,6 +178,9 @@ func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error 
 		case vacant != nil && vacant.Reason == lease.ReasonMinHold:
 			token = vacant.CurrentToken
 			out.note("%s is in the minimum hold of token %d for another %v", r.Name, token, vacant.Remaining)
+		case vacant != nil && vacant.Reason == lease.ReasonLockDelay:
+			vacant.Procedure = "wait until it ends; a lock delay cannot be revoked"
+			return err
 		default:
 			return err
 		}
