@@ -39,6 +39,7 @@ var searchFaults = []searchFault{
 	{"firewall", 0.15, (*search).faultFirewall},
 	{"dns", 0.1, (*search).faultDNS},
 	{"move", 0.1, (*search).faultMove},
+	{"copy", 0.05, (*search).faultCopy},
 	{"delay", 0.3, (*search).faultDelay},
 	{"thin", 0.2, (*search).faultThin},
 	{"transfer", 0.35, (*search).faultTransfer},

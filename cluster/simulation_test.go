@@ -85,6 +85,9 @@ type mix struct {
 
 func (m mix) has(fault string) bool { return slices.Contains(m.Faults, fault) }
 
+// hasPods reports whether the nodes have names, IP addresses and Services, as in Kubernetes.
+func (m mix) hasPods() bool { return m.has("move") || m.has("copy") }
+
 // drawMix returns a random mix. It includes the fault or scenario with, unless that is empty.
 func drawMix(r dice, with string) mix {
 	m := mix{
@@ -209,6 +212,7 @@ type search struct {
 	tenures    tenures
 	corruption atomic.Pointer[corruption] // nil until a state is made wrong
 	bursts     int
+	copies     int
 	rollbacks  int
 	rolledBack atomic.Int64 // when a volume first went back, or 0
 
@@ -227,7 +231,7 @@ func runSearch(t *testing.T, seed uint64, with, dir string) *search {
 		if !s.converges() {
 			return
 		}
-		if s.has("dns") || s.has("move") {
+		if s.has("dns") || s.hasPods() {
 			for _, n := range s.running() {
 				s.eventually("the addresses are stored", func() bool {
 					return len(storage.ReadNote[map[string]string](n.store, storage.NoteLastIPs)) == s.Nodes-1
@@ -252,7 +256,7 @@ func runSearch(t *testing.T, seed uint64, with, dir string) *search {
 			s.checkWarnings()
 			s.checkPriorities()
 		}
-		if s.has("move") {
+		if s.hasPods() {
 			s.checkAddresses()
 		}
 	})
