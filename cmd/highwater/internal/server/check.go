@@ -29,7 +29,7 @@ func (s *Config) Check() error {
 }
 
 // JoinKeyWarning says why members with this node's auth file would not let it join, or returns "". That is no error,
-// because a node that has its data does not join again. Call it after Check, which reports unusable files.
+// because a node that has its data does not join again. Call it after Check.
 func (s *Config) JoinKeyWarning() string {
 	if len(s.Join) == 0 || s.AuthFile == "" {
 		return ""

@@ -47,6 +47,11 @@ func (s *Config) joinTarget() (joinTarget, error) {
 		return t, lease.BadRequest("--join", "must be URLs like http://10.0.0.1:8400, not %q",
 			strings.Join(s.Join, ","))
 	}
+	if err != nil { // the join key is unusable, but a member needs none
+		if member, _ := cluster.HasData(s.DataDir); member {
+			return t, nil
+		}
+	}
 	return t, err
 }
 
