@@ -72,6 +72,7 @@ func (n *memberLayer) bootstrapConfig() bootstrap.Config {
 		Now:            n.cfg.Now,
 		Logger:         n.logger,
 		InitialCluster: n.initial,
+		OnlyJoins:      n.onlyJoins,
 		TokenFloor:     n.cfg.tokenFloor(),
 		AutoFloor:      n.cfg.AutoFloor,
 		Quiet:          cmp.Or(n.cfg.hooks.quietPeriod, bootstrap.QuietPeriod),

@@ -12,6 +12,9 @@ const seePaused = "see Nodes are paused in docs/incidents.md"
 
 func (n *baseLayer) paused() bool { return n.cfg.Paused != nil && n.cfg.Paused() || n.store.Paused() }
 
+// onlyJoins reports whether this node, while it is empty, must not help to form a cluster.
+func (n *baseLayer) onlyJoins() bool { return n.cfg.Formed && !n.paused() }
+
 // pauseRefusal returns an error if the voters that respond are a majority only with paused ones. So a node that an
 // operator forgot to pause issues nothing, even if it leads, and one that is paused by mistake causes no outage.
 func (n *baseLayer) pauseRefusal() *lease.Error {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/cluster/internal/bootstrap"
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/cluster/internal/storage"
@@ -256,6 +257,8 @@ func (n *Node) checkLocal() error {
 		return fmt.Errorf("the node has failed: %w", n.Err())
 	case n.divergence.err() != nil:
 		return n.divergence.err()
+	case n.store.Identity().ClusterID == "" && n.onlyJoins():
+		return bootstrap.ErrFormed
 	case !n.store.Identity().Bootstrapped:
 		return errors.New("waiting to form or join a cluster")
 	case n.raft.Load() == nil:

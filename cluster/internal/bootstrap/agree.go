@@ -69,7 +69,8 @@ func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, e
 		if doubt != nil {
 			waiting = append(waiting, "--join to show whether a cluster exists: "+doubt.Error())
 		}
-		if len(waiting) > 0 {
+		onlyJoins := cfg.OnlyJoins != nil && cfg.OnlyJoins()
+		if len(waiting) > 0 || onlyJoins {
 			ready = time.Now()
 		} else if time.Since(ready) >= cfg.Quiet {
 			return members, nil
@@ -78,7 +79,12 @@ func agree(ctx context.Context, cfg Config, own member.Identity) (member.List, e
 		}
 		if time.Since(lastLine) >= logInterval {
 			lastLine = time.Now()
-			cfg.Logger.Info("waiting to form a cluster", "for", strings.Join(waiting, "; "))
+			if onlyJoins {
+				cfg.Logger.Warn(ErrFormed.Error(), "data", cfg.Store.Dir(), "others", strings.Join(waiting, "; "),
+					"hint", hint.Of(ErrFormed))
+			} else {
+				cfg.Logger.Info("waiting to form a cluster", "for", strings.Join(waiting, "; "))
+			}
 		}
 		select {
 		case <-ctx.Done():

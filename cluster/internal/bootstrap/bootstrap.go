@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/cluster/internal/storage"
 	"github.com/highwater/highwater/cluster/internal/task"
+	"github.com/highwater/highwater/internal/hint"
 )
 
 const (
@@ -24,6 +25,11 @@ const (
 	// QuietPeriod is long enough for every member of an existing cluster to poll this node once.
 	QuietPeriod = 3 * peer.PollInterval / 2
 )
+
+// ErrFormed says why an empty node with --formed waits.
+var ErrFormed = hint.With(
+	errors.New("waiting to join the cluster: the data directory is empty, and --formed forbids forming a new one"),
+	"check that the node's disk is mounted; if no node has its data, see Nodes are empty in docs/incidents.md")
 
 // Config is the input of Run.
 type Config struct {
@@ -41,6 +47,9 @@ type Config struct {
 	InitialCluster member.List // from member.ParseList
 	TokenFloor     string      // the value of --token-floor, which all nodes must share
 	AutoFloor      bool        // check the clocks
+	// OnlyJoins, if set, reports whether the node must not form a cluster now. It still takes its place in one that
+	// the others have formed with this instance. The Network must have the same function.
+	OnlyJoins func() bool
 	// Quiet is how long to wait after all listed nodes are up. One of them may have a replaced disk and
 	// belong to a cluster whose other members are not listed.
 	Quiet time.Duration

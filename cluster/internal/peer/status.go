@@ -133,7 +133,8 @@ func (n *Network) self(own member.Identity) Status {
 		FeatureLevel: n.cfg.FeatureLevel,
 		Paused:       n.cfg.Paused != nil && n.cfg.Paused(),
 	}
-	if !s.HasState && own.Refused == "" { // otherwise, the listed nodes could form a cluster with this one
+	withdrawn := own.Refused != "" || n.cfg.OnlyJoins != nil && n.cfg.OnlyJoins()
+	if !s.HasState && !withdrawn { // otherwise, the listed nodes could form a cluster with this one
 		s.Initial = n.cfg.InitialCluster
 	}
 	if n.cfg.MemberAt != nil {
