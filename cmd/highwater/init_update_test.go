@@ -157,7 +157,7 @@ func TestKeyIsAddedOnlyWhereItWillWork(t *testing.T) {
 	add(exitFailed, "line 1", "--add-to", d.path("operator.env"))
 	add(exitFailed, "is a copy", "--add-to", d.path("n1/keys"))
 	t.Setenv("HIGHWATER_ADD_TO", d.path("keys"))
-	add(exitDone, "Add this line")
+	add(exitUsage, "HIGHWATER_ADD_TO in the environment")
 	if !maps.Equal(before, filesBelow(t, d.dir)) {
 		t.Error("key new changed a file, want none changed")
 	}

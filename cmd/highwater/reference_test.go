@@ -139,14 +139,21 @@ func flagList(flags []*kong.Flag) (list string) {
 		case flag.HasDefault:
 			note = " (default `" + flag.Default + "`)"
 		}
+		if len(flag.Envs) == 0 {
+			note = strings.Replace(note+" (no variable)", ") (", "; ", 1)
+		}
+		name := flag.Name
+		if flag.Tag.Negatable != "" {
+			name = "[no-]" + name
+		}
 		help := helpText(strings.TrimSuffix(flag.Help, " Default: "+flag.Default+"."))
-		list += fmt.Sprintf("- `--%s`%s: %s\n", strings.TrimSpace(flag.Name+" "+flag.PlaceHolder), note, help)
+		list += fmt.Sprintf("- `--%s`%s: %s\n", strings.TrimSpace(name+" "+flag.PlaceHolder), note, help)
 	}
 	return list
 }
 
 // helpCode matches flags, variables and quoted commands, but not a SQL string such as 'invoices/'.
-var helpCode = regexp.MustCompile(`(--[a-z-]+|HIGHWATER_\w+|/debug/\S+)|\B'([^' /]+(?: [\w-]+)*)'`)
+var helpCode = regexp.MustCompile(`(--[a-z][a-z0-9-]*|HIGHWATER_\w+|/debug/\S+)|\B'([^' /]+(?: [\w-]+)*)'`)
 
 // helpText formats help for Markdown.
 func helpText(help string) string {
