@@ -124,7 +124,7 @@ func TestRecoverUnderLoad(t *testing.T) {
 				must(t, c.Wipe(i))
 				c.Joins(i)
 			}
-			must(t, output(program(t), "recover", "--data-dir", c.DataDir(survivor), "--node-id", fmt.Sprint("n", survivor+1)))
+			must(t, output(program(t), "recover", "--no-pause", "--yes", "--data-dir", c.DataDir(survivor), "--node-id", fmt.Sprint("n", survivor+1)))
 			for i := range c.Size() {
 				must(t, c.Start(i))
 			}

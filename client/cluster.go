@@ -78,7 +78,7 @@ func (c *Client) MoveLeader(ctx context.Context, to string) (string, error) {
 	return leads.Leader, err
 }
 
-// ResumeNode ends the pause of one node that was started with --paused or recovered with --pause: the first that
+// ResumeNode ends the pause of one node that was started with --paused or recovered: the first that
 // responds. To choose the node, use a client with a single endpoint.
 func (c *Client) ResumeNode(ctx context.Context) (wire.Resumed, error) {
 	return send(ctx, c, request{method: http.MethodDelete, path: "/v1/node/pause", once: true}, decode[wire.Resumed])

@@ -41,22 +41,28 @@ func warn(out *streams, text string) {
 	}
 }
 
-// declines asks a question if there is a terminal, and reports whether the reply is not yes.
-func declines(ctx context.Context, out *streams, question string) bool {
-	return isTerminal(os.Stdin) && isTerminal(out.Err) && !agrees(ctx, out.Err, question)
+// requireConsent asks before a step that has the given risk. Nobody can reply without a terminal, so a script needs --yes.
+func requireConsent(ctx context.Context, out *streams, question, risk string) error {
+	if !isTerminal(os.Stdin) || !isTerminal(out.Err) {
+		return lease.BadRequest("--yes", "is required without a terminal, because %s; nothing was changed", risk)
+	}
+	if !agrees(ctx, out.Err, question) {
+		return errors.New("nothing was changed")
+	}
+	return nil
 }
 
 // growthFlags is embedded by commands that ask only before they enlarge a counter.
 type growthFlags struct {
-	Yes bool `help:"Do not ask before making small tokens or values large. Without a terminal, that only prints a warning."`
+	Yes bool `help:"Do not ask before making small tokens or values large. Without a terminal, that requires this flag."`
 }
 
-// confirmGrowth warns and asks. It continues without a terminal, because released versions did not require --yes.
+// confirmGrowth warns and asks. The step cannot be undone, and a column that is too narrow can truncate two values to one.
 func (f growthFlags) confirmGrowth(ctx context.Context, out *streams, action, what string, from, to lease.Token) error {
-	if warnOfGrowth(out, action, what, from, to) && !f.Yes && declines(ctx, out, "Continue?") {
-		return errors.New("nothing was changed")
+	if !warnOfGrowth(out, action, what, from, to) || f.Yes {
+		return nil
 	}
-	return nil
+	return requireConsent(ctx, out, "Continue?", fmt.Sprintf("%s makes %s larger for good", action, what))
 }
 
 // agrees asks a question, and reports whether the reply on stdin is yes. An interrupt counts as no.

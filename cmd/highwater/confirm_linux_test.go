@@ -37,6 +37,7 @@ func TestCommandsAskBeforeTheyEnlargeSmallNumbers(t *testing.T) {
 	onTerminal("", true, exitFailed, "floor", "--at-least=2147483647", at)
 	onTerminal("n", true, exitFailed, "snapshot", "restore", backup, "--token-floor=6", at)
 	expect(t, exitUsage, warning, "snapshot", "restore", backup, at) // before the user adds --yes
+	expect(t, exitUsage, "--yes: is required without a terminal", "floor", "--at-least=2147483647", "--json", at)
 	expect(t, exitDone, "last token 5\n", "floor", at)
 
 	n.kill(0)
@@ -48,11 +49,13 @@ func TestCommandsAskBeforeTheyEnlargeSmallNumbers(t *testing.T) {
 	recovery := []string{"recover", "--node-id=n1", "--data-dir", n.DataDir(0)}
 	onTerminal("n", true, exitFailed, recovery...)
 	onTerminal("n", true, exitDone, append(recovery, "--dry-run")...)
-	expect(t, exitDone, warning, recovery...) // scripts need no --yes
+	expect(t, exitUsage, "--yes: is required without a terminal", recovery...)
+	expect(t, exitDone, warning, append(recovery, "--yes")...)
 	onTerminal("n", false, exitDone, recovery...)
 
 	n.restart(0)
 	onTerminal("n", true, exitFailed, "sequence", "start", "s", "3000000000", at)
+	expect(t, exitUsage, "--yes: is required without a terminal", "sequence", "start", "s", "3000000000", at)
 	onTerminal("y", true, exitDone, "sequence", "start", "s", "3000000000", at)
 	expect(t, exitDone, warning, "snapshot", "restore", backup, "--other-cluster", "--yes", at)
 	onTerminal("n", true, exitDone, "sequence", "start", "s", "471377774903296", "--yes", at)

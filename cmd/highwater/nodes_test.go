@@ -114,7 +114,7 @@ func TestRecoverCommandMakesAClusterOfTheSurvivor(t *testing.T) {
 		}
 		return nil
 	})
-	args := []string{"recover", "--data-dir", n.DataDir(0), "--node-id", "n1"}
+	args := []string{"recover", "--no-pause", "--yes", "--data-dir", n.DataDir(0), "--node-id", "n1"}
 	expect(t, exitFailed, "in use by another process", args...)
 	n.kill(0, 1, 2)
 
@@ -129,7 +129,7 @@ func TestRecoverCommandMakesAClusterOfTheSurvivor(t *testing.T) {
 	n.kill(0)
 
 	code, text := runLine(t, args...)
-	for _, want := range []string{"n1 as single-node cluster", "previously n1, n2, n3", held.Token.String(), "Leases ended: 1", "Do not recover another", "recover --pause", "finish-recovery --resume. Last, start the other nodes"} {
+	for _, want := range []string{"n1 as single-node cluster", "previously n1, n2, n3", held.Token.String(), "Leases ended: 1", "Do not recover another", "finish-recovery --resume. Last, start the other nodes"} {
 		if code != 0 || !strings.Contains(text, want) {
 			t.Fatalf("recover: exit code %d, want 0 and %q in: %s", code, want, text)
 		}

@@ -64,7 +64,7 @@ func TestEveryPausedStartIssuesNothingUntilResumed(t *testing.T) {
 		if got, err := c.Batch(t.Context(), lease.BatchRequest{Operations: renewal}); err != nil || got[0].Err != nil {
 			t.Errorf("renewal: %+v, %v", got, err)
 		}
-		expect(t, exitDone, "resumed n1", "resume", at)
+		expect(t, exitDone, "resumed n1", "resume", "--yes", at)
 		expect(t, exitDone, "n1 was not paused", "resume", at)
 		expect(t, exitDone, value+"\n", "next", "s", at)
 		wantMetric("0")
@@ -86,7 +86,7 @@ func TestNodeThatWasNotPausedWaitsForAMajority(t *testing.T) {
 		}
 		return err
 	})
-	expect(t, exitDone, "still paused: n3\n", "resume", n.at(1))
+	expect(t, exitDone, "still paused: n3\n", "resume", "--yes", n.at(1))
 	testkit.Eventually(t, "n1 grants", func() error {
 		_, err := n.client(0).Acquire(t.Context(), keyedAcquire)
 		return err
@@ -101,7 +101,7 @@ func TestResumeRefusesTwoClustersAndIgnoresALostMachine(t *testing.T) {
 	expect(t, exitFailed, "nothing was resumed", "resume", first, second)
 	n.kill(0)
 	expect(t, exitNoLeader, n.Addr(0), "resume", first)
-	expect(t, exitDone, "resumed n1", "resume", first, second)
+	expect(t, exitDone, "resumed n1", "resume", "--yes", first, second)
 	expect(t, exitDone, "ignoring "+n.Endpoint(0), "resume", first, second)
 }
 
@@ -127,7 +127,7 @@ func TestGrantToARestoredWaiterIsNotDeliveredOnceRevoked(t *testing.T) {
 	must(t, c.Release(t.Context(), lease.ReleaseRequest{Resource: "a", Token: 1}))
 	wantPaused(t, c)
 	expect(t, exitDone, "revoked token 2", "revoke", "a", at)
-	expect(t, exitDone, "resumed", "resume", at)
+	expect(t, exitDone, "resumed", "resume", "--yes", at)
 	if got, err := c.Acquire(t.Context(), keyedAcquire); !errors.Is(err, lease.ErrLeaseLost) {
 		t.Errorf("the retry got %+v, %v; want lease-lost", got, err)
 	}

@@ -23,7 +23,7 @@ func TestRebuildFromBackupNeverServesAnEmptyCluster(t *testing.T) {
 	n.kill(0, 1, 2)
 
 	rebuild := func(file string) []string {
-		return []string{"recover", "--node-id=n1", "--data-dir", n.DataDir(0), "--from-backup", file}
+		return []string{"recover", "--no-pause", "--yes", "--node-id=n1", "--data-dir", n.DataDir(0), "--from-backup", file}
 	}
 	expect(t, exitFailed, "must be empty", rebuild(backup)...)
 	expect(t, exitDone, "has entries", "recover", "--node-id=n1", "--data-dir", n.DataDir(0), "--dry-run")

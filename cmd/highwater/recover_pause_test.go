@@ -23,16 +23,17 @@ func TestStoredPauseSurvivesRestartsUntilResumed(t *testing.T) {
 			n.kill(0)
 			recoverWith := func(want string, flags ...string) {
 				t.Helper()
-				expect(t, exitDone, want, append([]string{"recover", "--node-id=n1", "--data-dir", n.DataDir(0)}, flags...)...)
+				expect(t, exitDone, want, append([]string{"recover", "--yes", "--node-id=n1", "--data-dir", n.DataDir(0)}, flags...)...)
 			}
 			if source == "backup" {
 				must(t, n.Wipe(0))
-				recoverWith(`"paused":true`, "--pause", "--json", "--from-backup", backup)
+				recoverWith(`"paused":true`, "--json", "--from-backup", backup)
 			} else {
 				recoverWith("Nothing was changed", "--pause", "--dry-run")
-				recoverWith("It is safer to use highwater recover --pause")
+				recoverWith("Otherwise it serves at once", "--no-pause")
+				recoverWith("It stays paused")
 				recoverWith("It stays paused", "--pause")
-				recoverWith("It stays paused") // only resume clears it
+				recoverWith("It stays paused", "--no-pause") // only resume clears it
 			}
 			n.start(0)
 			expect(t, exitDone, "Nothing was changed", "finish-recovery", "--resume", "--dry-run", "--yes", at)

@@ -34,7 +34,10 @@ func TestResumeNamesTheSequencesAtRiskUntilARecoveryIsFinished(t *testing.T) {
 	expect(t, exitDone, "1", "next", "orders", at)
 	n.restart(0, "--paused")
 	expect(t, exitUsage, "--yes: is required", "finish-recovery", at)
-	if got := expect(t, exitDone, unfinished, "resume", at); !strings.Contains(got, "at risk: invoices, orders\n") {
+	expect(t, exitUsage, "--yes: is required without a terminal, because tokens and sequence values could", "resume", at)
+	expect(t, exitUsage, "--yes", "resume", "--json", at)
+	wantPaused(t, n.client(0))
+	if got := expect(t, exitDone, unfinished, "resume", "--yes", at); !strings.Contains(got, "at risk: invoices, orders\n") {
 		t.Errorf("resume printed %q, want both sequences", got)
 	}
 	resumeQuietly(t, "n1 was not paused\n", at)
@@ -42,7 +45,7 @@ func TestResumeNamesTheSequencesAtRiskUntilARecoveryIsFinished(t *testing.T) {
 	n.restart(0, "--paused")
 	expect(t, exitDone, "frozen: invoices", "finish-recovery", "--yes", at)
 	n.restart(0, "--paused") // the disk may have been restored again
-	expect(t, exitDone, `"sequences_at_risk":["orders"]`, "resume", "--json", at)
+	expect(t, exitDone, `"sequences_at_risk":["orders"]`, "resume", "--yes", "--json", at)
 
 	n.restart(0, "--paused")
 	expect(t, exitDone, "", "finish-recovery", "--yes", "--sequence=invoices=2000", at)
@@ -94,7 +97,8 @@ func TestResumeSaysThatItCannotCheckWhileANodeIsDown(t *testing.T) {
 	n.AwaitReady(0, 1, 2)
 	n.kill(2)
 	n.shows(t, "n3: not responding", "node", "list")
-	expect(t, exitDone, "warning: cannot check whether a recovery was finished", "resume", n.at(0))
+	expect(t, exitUsage, "--yes: is required", "resume", n.at(0))
+	expect(t, exitDone, "warning: cannot check whether a recovery was finished", "resume", "--yes", n.at(0))
 	expect(t, exitNoLeader, n.Addr(2), "resume", n.at(0, 1, 2)) // a member may still be paused
 }
 

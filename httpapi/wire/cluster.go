@@ -100,7 +100,7 @@ type Node struct {
 	Version string `json:"version"`
 	// Commit is the Git commit that the node was built from, if known.
 	Commit string `json:"commit,omitzero"`
-	// Paused reports that the node was started with --paused or recovered with --pause, and has not been resumed.
+	// Paused reports that the node was started with --paused or recovered, and has not been resumed.
 	Paused bool `json:"paused,omitzero"`
 	// LeaderPriority is the node's --leader-priority. It is 0 for nodes before v0.6.0.
 	LeaderPriority int `json:"leader_priority,omitzero"`

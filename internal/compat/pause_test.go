@@ -17,7 +17,7 @@ func TestLastReleaseWithoutStoredPausesRefusesOneUntilItIsCleared(t *testing.T) 
 	s := serve(t, old)
 	token := s.cli(old, "acquire", "a")
 	must(t, s.Kill(0))
-	testkit.Run(t, exec.Command(current, "recover", "--pause", "--node-id=n1", "--data-dir", s.DataDir(0)))
+	testkit.Run(t, exec.Command(current, "recover", "--yes", "--node-id=n1", "--data-dir", s.DataDir(0)))
 	must(t, s.Start(0))
 	testkit.Until(t, "the release to refuse the directory", func() bool {
 		return !s.Process(0).Running() && strings.Contains(s.Log(0), "paused_keep_this_data_and_use_a_newer_highwater")

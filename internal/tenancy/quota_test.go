@@ -96,7 +96,7 @@ func TestDeletedSequenceSurvivesRestoreAndRecover(t *testing.T) {
 	useAndDelete(200)
 
 	must(t, c.Kill(0))
-	run(t, binary, "recover", "--node-id", "n1", "--data-dir", c.DataDir(0))
+	run(t, binary, "recover", "--no-pause", "--yes", "--node-id", "n1", "--data-dir", c.DataDir(0))
 	must(t, c.Start(0))
 	s.awaitReady()
 	wantRemembered(200)

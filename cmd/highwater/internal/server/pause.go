@@ -33,7 +33,7 @@ func newPause(active bool, logger hclog.Logger, registry *prometheus.Registry) *
 		p.begin()
 	}
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "highwater_paused", Help: "1 from a start with --paused, or after recover --pause, until the node is resumed.",
+		Name: "highwater_paused", Help: "1 from a start with --paused, or after recover, until the node is resumed.",
 	}, func() float64 { return float64(len(p.warnings())) }))
 	return p
 }
