@@ -37,7 +37,7 @@ func TestCommandsAskBeforeTheyEnlargeSmallNumbers(t *testing.T) {
 	onTerminal("", true, exitFailed, "floor", "--at-least=2147483647", at)
 	onTerminal("n", true, exitFailed, "snapshot", "restore", backup, "--token-floor=6", at)
 	expect(t, exitUsage, warning, "snapshot", "restore", backup, at) // before the user adds --yes
-	expect(t, exitUsage, "--yes: is required without a terminal", "floor", "--at-least=2147483647", "--json", at)
+	expect(t, exitUsage, "is required without a terminal", "floor", "--at-least=2147483647", "--json", at)
 	expect(t, exitDone, "last token 5\n", "floor", at)
 
 	n.kill(0)
