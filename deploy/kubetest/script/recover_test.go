@@ -16,7 +16,7 @@ import (
 
 // local loads the script, and replaces Kubernetes with the current directory, where each claim is a subdirectory.
 const local = `source "$SCRIPT"
-name=highwater replicas=3 floor=auto force=false
+name=highwater replicas=3 floor=auto force=false pause=true
 kube() { if [ "$2" = persistentvolumeclaims ]; then printf 'persistentvolumeclaim/%s\n' data-*; else echo Bound; fi; }
 run() {
   local arguments=("${@:3}")
@@ -44,7 +44,7 @@ func TestRecoverReadsTheOutputOfTheBinary(t *testing.T) {
 			`\d+ \d+ highwater-1 SAME\n`,
 		},
 		// The binary's advice for machines must not appear among the script's own.
-		{"recover_volume highwater-1 ''", `\{.*\}\nRecovered highwater-1 as cluster [0-9a-f]{8,}\. .*\nTokens continue above \d{15}\. .*`},
+		{"recover_volume highwater-1 ''", `\{.*"paused":true\}\nRecovered highwater-1 as cluster [0-9a-f]{8,}\. .*\nTokens continue above \d{15}\. .*`},
 		{
 			"recover_volume highwater-0 backups --from-backup /backup/daily",
 			`\{.*"frozen":.*\}\nRecovered highwater-0 as cluster [0-9a-f]{8,}\. .*\nTokens continue above \d{15}\. .*\nNever start the old cluster.*`,
@@ -60,9 +60,9 @@ func TestRecoverReadsTheOutputOfTheBinary(t *testing.T) {
 
 // pods replaces Kubernetes with a list of pods, of which highwater-0 stays ready until the file noticed exists.
 const pods = `source "$SCRIPT"
-name=highwater discard=
-kube() {
-  case $1:$2 in
+name=highwater namespace=default discard=
+kubectl() {
+  case $3:$4 in
     get:pods) echo "other-0 True"; echo "highwater-1 False"; [ -e noticed ] || echo "highwater-0 True" ;;
     exec:highwater-0) health ;;
     *) echo "unexpected: $*"; exit 9 ;;
@@ -76,6 +76,9 @@ func TestRecoverAsksANodeForTheQuorum(t *testing.T) {
 		{"health() { echo ready; }", "recover: the cluster has a quorum, according to highwater-0\n"},
 		{"health() { echo ready; }; discard=1", "continues with 'highwater-0'"},
 		{"health() { touch noticed; return 1; }", "continues with ''"},
+		{"health() { touch noticed; exec sleep 1h; }; exec_seconds=1", "continues with ''"},
+		{"health() { exec sleep 1h; }; exec_seconds=0 notice_seconds=0", "stays ready, but: no response within 0 s\n"},
+		{"health() { echo ready; }", "Asking highwater-0 whether the cluster has a quorum"},
 		{"health() { echo Forbidden; return 1; }; notice_seconds=0", "cannot tell whether the cluster has a quorum: highwater-0 stays ready, but: Forbidden\n"},
 	} {
 		cmd := exec.Command("bash", "-c", pods+c.script+`; check_quorum; echo "continues with '$ready'"`)
@@ -83,6 +86,16 @@ func TestRecoverAsksANodeForTheQuorum(t *testing.T) {
 		got, err := cmd.Output()
 		if continues := strings.HasPrefix(c.want, "continues"); !strings.Contains(string(got), c.want) || continues != (err == nil) {
 			t.Errorf("with %s, check_quorum printed %q and returned %v, want %q", c.script, got, err, c.want)
+		}
+	}
+}
+
+func TestRecoverPausesByDefault(t *testing.T) {
+	for flag, want := range map[string]string{"": "true\n", "--pause": "true\n", "--no-pause": "false\n"} {
+		cmd := exec.Command("bash", "-c", `source "$SCRIPT"; parse_arguments highwater default --yes `+flag+`; echo $pause`)
+		cmd.Env = append(os.Environ(), "SCRIPT="+testkit.Path("deploy/helm/recover"))
+		if got := testkit.Run(t, cmd); got != want {
+			t.Errorf("with %q, pause is %q, want %q", flag, got, want)
 		}
 	}
 }
@@ -105,7 +118,7 @@ func TestRecoverRetriesReadingAPodsOutput(t *testing.T) {
 
 // An application that starts its own sequence unfreezes it, so the plan's list does not show which sequences are safe.
 func TestRecoverWarnsOfEverySequenceWithoutAStart(t *testing.T) {
-	cmd := exec.Command("bash", "-c", `source "$SCRIPT"; pause=1 was_paused= name=n namespace=ns service=url; print_next_steps`)
+	cmd := exec.Command("bash", "-c", `source "$SCRIPT"; pause=true was_paused= name=n namespace=ns service=url; print_next_steps`)
 	cmd.Env = append(os.Environ(), "SCRIPT="+testkit.Path("deploy/helm/recover"))
 	advice, _, _ := strings.Cut(strings.Join(strings.Fields(testkit.Run(t, cmd)), " "), "finish-recovery --yes")
 	if want := "a second time, even if the plan freezes the sequence or does not list it"; !strings.Contains(advice, want) {
