@@ -3,13 +3,11 @@
 package chart
 
 import (
-	"encoding/json"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
-
-	networkingv1 "k8s.io/api/networking/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"time"
 
 	"github.com/highwater/highwater/deploy/kubetest/chart/nodes"
 	"github.com/highwater/highwater/deploy/kubetest/controlplane"
@@ -29,37 +27,31 @@ func TestManualsAdditionsFitTheChart(t *testing.T) {
 
 const rclone = "/var/cache/highwater/s3/bin/rclone"
 
-// admit runs a block of the manual as a dry run on the server, and decodes the object that it would create.
-func (c *cluster) admit(t *testing.T, block string, object any) {
-	t.Helper()
-	block = edit(t, block, " -f - ", " --dry-run=server --validate=strict --warnings-as-errors -o json -f - ")
-	must(t, json.Unmarshal([]byte(c.sh(t, block)), object))
-}
-
-// The nodes enforce no network policy. So the API server only admits the manual's, and this compares it with the pods.
+// restrictTheClusterPort requires that the policy closes the port to others, but not to the nodes' own Services.
 func restrictTheClusterPort(t *testing.T, c *cluster) {
-	var policy networkingv1.NetworkPolicy
-	c.admit(t, manual(t, "Restrict the cluster port", 1)[0], &policy)
-	pods := func(selector *metav1.LabelSelector) string {
-		return c.sh(t, "kubectl get pods -o 'jsonpath={.items[*].metadata.name}' -l "+metav1.FormatLabelSelector(selector))
-	}
-	const nodes = "highwater-0 highwater-1 highwater-2"
-	if got := pods(&policy.Spec.PodSelector); got != nodes {
-		t.Errorf("the policy applies to %q, want %q", got, nodes)
-	}
-	callers := map[int32]string{}
-	for _, rule := range policy.Spec.Ingress {
-		callers[rule.Ports[0].Port.IntVal] = "anyone"
-		for _, peer := range rule.From {
-			callers[rule.Ports[0].Port.IntVal] = pods(peer.PodSelector)
+	c.sh(t, manual(t, "Restrict the cluster port", 1)[0])
+	addr := c.pods(t)["highwater-0"].Status.PodIP + ":8401"
+	connect := func() error {
+		conn, err := net.DialTimeout("tcp", addr, 2*time.Second)
+		if err == nil {
+			conn.Close()
 		}
+		return err
 	}
-	for _, port := range c.podTemplate(t).Containers[0].Ports {
-		want := map[string]string{"api": "anyone", "cluster": nodes}[port.Name]
-		if got := callers[port.ContainerPort]; got != want {
-			t.Errorf("the policy opens the port %s to %q, want %q", port.Name, got, want)
+	must(t, connect())
+	c.EnforcePolicy(t, "highwater")
+	if connect() == nil {
+		t.Errorf("the policy admits a connection to %s from outside the pods", addr)
+	}
+	c.underLoad(t, func() {
+		c.replacePods(t, "highwater-0")
+		for i, block := range manual(t, "Scale", 2) {
+			c.sh(t, block)
+			c.awaitVoters(t, 5-2*i)
 		}
-	}
+	})
+	c.refused(t, "kubectl get service highwater-3", "NotFound")
+	c.replacePods(t, threePods...)
 }
 
 // copyABackup requires a backup on the volume.

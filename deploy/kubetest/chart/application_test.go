@@ -17,7 +17,6 @@ import (
 // application keeps starting a sequence at 1 and taking a value, as one does that crashes and restarts. It fails the
 // test unless each value exceeds the one before.
 type application struct {
-	round    sync.Mutex
 	last     atomic.Int64
 	refusals atomic.Int64 // by a paused cluster
 }
@@ -33,7 +32,6 @@ func (c *cluster) application(t *testing.T, sequence string) *application {
 	var running sync.WaitGroup
 	running.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-			a.round.Lock()
 			var got struct{ First int64 }
 			err := c.request(key, "PUT", url, `{"start":1}`, nil)
 			if err == nil || strings.HasPrefix(err.Error(), "409") || strings.HasPrefix(err.Error(), "400") { // it exists
@@ -44,7 +42,6 @@ func (c *cluster) application(t *testing.T, sequence string) *application {
 			} else if err != nil && strings.Contains(err.Error(), "paused") {
 				a.refusals.Add(1)
 			}
-			a.round.Unlock()
 		}
 	})
 	t.Cleanup(func() {
@@ -73,11 +70,4 @@ func (a *application) awaitRefusals(t *testing.T) {
 	if t.Failed() {
 		t.FailNow()
 	}
-}
-
-// suspended runs do while the application sends nothing.
-func (a *application) suspended(do func()) {
-	a.round.Lock()
-	defer a.round.Unlock()
-	do()
 }

@@ -9,10 +9,12 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/creack/pty"
 
 	"github.com/highwater/highwater/deploy/kubetest/controlplane"
+	"github.com/highwater/highwater/internal/testkit"
 )
 
 func TestDisastersRepeatNothing(t *testing.T) {
@@ -34,23 +36,16 @@ func TestDisastersRepeatNothing(t *testing.T) {
 			c.loseVolumes(t, threePods...)
 		}, func() { c.sh(t, manual(t, "Rebuild from a backup", 2)[0]) })
 	})
-	step(t, "EmptyClusterFormed", func(t *testing.T) {
-		blocks := manual(t, "Rebuild from a backup", 2)
+	step(t, "EmptyPodsWaitForABackup", func(t *testing.T) {
 		backUp(t, c)
-		var app *application
-		c.survive(t, func(running *application) {
-			c.loseVolumes(t, threePods...)
-			app = running
-		}, func() {
-			app.suspended(func() { // the manual warns that an empty cluster repeats its values
-				for _, pod := range threePods {
-					c.Repair(pod)
-				}
-				c.awaitVoters(t, 3)
-				c.refused(t, blocks[0], "has a quorum, according to")
-				c.sh(t, blocks[1])
-			})
-		})
+		c.survive(t, func(*application) {
+			c.startEmpty(t)
+		}, func() { c.sh(t, manual(t, "Rebuild from a backup", 2)[0]) })
+	})
+	step(t, "NoBackup", func(t *testing.T) {
+		c.survive(t, func(*application) {
+			c.startEmpty(t)
+		}, func() { c.sh(t, manual(t, "Rebuild without a backup", 1)[0]) })
 	})
 	step(t, "BackupInAFile", func(t *testing.T) {
 		blocks := manual(t, "Rebuild from a file", 2)
@@ -58,6 +53,7 @@ func TestDisastersRepeatNothing(t *testing.T) {
 		c.survive(t, func(*application) {
 			c.loseVolumes(t, threePods...)
 			c.sh(t, manual(t, "Uninstall", 1)[0]+"kubectl delete pvc data-highwater-{0,1,2}")
+			c.refused(t, "kubectl get configmap highwater-formed", "NotFound")
 		}, func() { c.sh(t, edit(t, blocks[0], "FILE", filepath.Join(c.volume(t, "backups"), "highwater-daily"))) })
 		c.sh(t, blocks[1])
 		c.wantNoPause(t)
@@ -68,8 +64,8 @@ func TestRecoveryWithoutPauseWarnsAndServes(t *testing.T) {
 	c := install(t, options{})
 	w := c.witness(t)
 	c.loseQuorum(t)
-	output := c.sh(t, edit(t, manual(t, "Recover from a lost quorum", 1)[0], " --pause", ""))
-	if plan, _, _ := strings.Cut(output, "Recovered "); !strings.Contains(plan, "warning: without --pause") {
+	output := c.sh(t, edit(t, manual(t, "Recover from a lost quorum", 1)[0], " --yes", " --no-pause --yes"))
+	if plan, _, _ := strings.Cut(output, "Recovered "); !strings.Contains(plan, "warning: with --no-pause") {
 		t.Fatal("the plan does not warn of the missing pause")
 	}
 	w.awaitProgress(t)
@@ -129,6 +125,21 @@ func TestRecoveryJustAfterMachinesHaveDied(t *testing.T) {
 	}
 	c.sh(t, printedCommands(t, c.sh(t, manual(t, "Recover from a lost quorum", 1)[0])))
 	w.awaitProgress(t)
+}
+
+// startEmpty restarts all pods on empty volumes, and waits until each has found the others and still forms no cluster.
+func (c *cluster) startEmpty(t *testing.T) {
+	c.loseVolumes(t, threePods...)
+	for _, pod := range threePods {
+		c.Repair(pod)
+	}
+	for _, pod := range threePods {
+		testkit.Within(t, patience, pod+" to wait", func() error {
+			time.Sleep(time.Second)
+			_, err := c.try(t, "kubectl logs "+pod+" --tail=1 | grep -e '--formed forbids.*existing cluster.*existing cluster'")
+			return err
+		})
+	}
 }
 
 // loseQuorum leaves only highwater-2 with its data.

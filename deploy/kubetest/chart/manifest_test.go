@@ -23,7 +23,9 @@ func TestPlainManifestFormsAClusterAndRecovers(t *testing.T) {
 	for _, match := range regexp.MustCompile(`(?m)^#   ( {0,4}\S.*\n)`).FindAllStringSubmatch(manifest, -1) {
 		script += match[1]
 	}
-	c.sh(t, script+"kubectl rollout status statefulset highwater")
+	c.sh(t, script)
+	c.sh(t, "kubectl -n locks delete pods highwater-{0,1,2}; kubectl -n locks rollout status statefulset highwater")
+	c.wantQuickStart(t, "locks", threePods...)
 	c.wantZones(t, "locks", "a b c")
 	c.withoutDNS(t, func() { c.wantNodeList(t, "kubectl -n locks exec highwater-0 -- highwater node list") })
 

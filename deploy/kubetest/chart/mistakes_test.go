@@ -28,7 +28,7 @@ func TestMistakesLoseNoData(t *testing.T) {
 	})
 	step(t, "MembersWereScaledAway", func(t *testing.T) {
 		c.sh(t, manual(t, "Uninstall", 1)[0]+"kubectl wait pods -l app.kubernetes.io/component=node --for=delete --timeout=5m")
-		c.sh(t, "helm install highwater deploy/helm/highwater --set replicas=1")
+		c.sh(t, "helm install highwater deploy/helm/highwater --set replicas=1 --no-hooks")
 		c.refused(t, edit(t, manual(t, "Recover from a lost quorum", 1)[0], "--yes", "--yes --survivor highwater-0"),
 			"highwater-1 is still a member")
 		c.sh(t, edit(t, manual(t, "Scale", 2)[1], " --wait", ""))

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/highwater/highwater/internal/testkit"
 )
 
@@ -28,6 +30,7 @@ func TestPodsOutpaceDNSAndFollowTheirSecrets(t *testing.T) {
 	step(t, "TwoPodsAreReplacedAtOnce", func(t *testing.T) {
 		c.underLoad(t, func() { c.replacePods(t, "highwater-0", "highwater-1") })
 	})
+	step(t, "AllPodsAreReplacedAtOnce", func(t *testing.T) { c.replacePods(t, threePods...) })
 	step(t, "CommandsNeedNoDNS", func(t *testing.T) {
 		c.withoutDNS(t, func() { c.wantNodeList(t, listNodes) })
 	})
@@ -47,11 +50,22 @@ func (c *cluster) replacePods(t *testing.T, names ...string) {
 	c.sh(t, "kubectl delete pod "+strings.Join(names, " "))
 	c.awaitVoters(t, 3)
 	for _, name := range names {
-		pod := c.pods(t)[name]
-		took := readySince(pod).Sub(pod.Status.ContainerStatuses[0].State.Running.StartedAt.Time)
-		t.Logf("%s moved from %s to %s, and was ready %v after its start", name, old[name].Status.PodIP, pod.Status.PodIP, took)
-		if took > readyAfterStart || pod.Status.PodIP == old[name].Status.PodIP {
-			t.Errorf("want another address, and at most %v", readyAfterStart)
+		if ip := c.pods(t)[name].Status.PodIP; ip == old[name].Status.PodIP {
+			t.Errorf("%s still has the address %s, want another", name, ip)
+		}
+	}
+	c.wantQuickStart(t, "default", names...)
+}
+
+func (c *cluster) wantQuickStart(t *testing.T, namespace string, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		var pod corev1.Pod
+		must(t, c.Get("/api/v1/namespaces/"+namespace+"/pods/"+name, &pod))
+		took := readySince(&pod).Sub(pod.Status.ContainerStatuses[0].State.Running.StartedAt.Time)
+		t.Logf("%s was ready %v after its start", name, took)
+		if !ready(&pod) || took > readyAfterStart {
+			t.Errorf("want it ready within %v", readyAfterStart)
 		}
 	}
 }

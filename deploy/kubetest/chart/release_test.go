@@ -33,7 +33,7 @@ func upgradeFrom(t *testing.T, commit string) {
 
 	if commit == oldRelease {
 		c.withoutRestart(t, threePods, func() {
-			c.refused(t, manual(t, "Rebuild from a backup", 2)[1], "--pause requires an image of v0.7.0")
+			c.refused(t, manual(t, "Rebuild from a backup", 2)[1], "requires an image of v0.9.0")
 		})
 	}
 
@@ -42,6 +42,7 @@ func upgradeFrom(t *testing.T, commit string) {
 		c.awaitVoters(t, 3)
 		c.wantVersion(t, version.Number)
 	})
+	c.sh(t, "kubectl get configmap highwater-formed")
 	// The reused values may lack the defaults that the new chart has added.
 	spec := c.podTemplate(t)
 	if group := spec.SecurityContext.FSGroup; group == nil || *group != 65532 || len(spec.TopologySpreadConstraints) != 1 {
@@ -53,6 +54,12 @@ func upgradeFrom(t *testing.T, commit string) {
 		c.awaitVoters(t, 3)
 		c.wantVersion(t, releaseVersion)
 	})
+
+	// The release's chart has no hook that deletes the ConfigMap, which must not keep a new cluster from forming.
+	c.sh(t, manual(t, "Uninstall", 1)[0]+"kubectl delete pvc data-highwater-{0,1,2}; kubectl get configmap highwater-formed")
+	c.sh(t, "helm install highwater deploy/helm/highwater")
+	c.awaitVoters(t, 3)
+	c.sh(t, "kubectl get configmap highwater-formed")
 }
 
 // Helm 3 accepted the duplicate that the old chart rendered. Its patch must not remove both entries.
@@ -64,7 +71,7 @@ func TestHelm3KeepsAnOverriddenVariable(t *testing.T) {
 		extraEnv = append(extraEnv, fmt.Sprintf(`{"name":%q,"value":%q}`, name, value))
 	}
 	c.sh(t, fmt.Sprintf(`helm install highwater %s/deploy/helm/highwater --set-json 'extraEnv=[%s]'
-		helm upgrade highwater deploy/helm/highwater --reuse-values`, releasedSource(t, oldRelease), strings.Join(extraEnv, ",")))
+		helm upgrade highwater deploy/helm/highwater --reuse-values --no-hooks`, releasedSource(t, oldRelease), strings.Join(extraEnv, ",")))
 	last := map[string]corev1.EnvVar{}
 	for _, variable := range c.podTemplate(t).Containers[0].Env {
 		last[variable.Name] = variable

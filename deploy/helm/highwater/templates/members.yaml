@@ -1,5 +1,5 @@
 # Whatever depends on replicas is here and not in the pod template, so that scaling restarts no pod.
-# Listing every replica means that a new cluster forms only if all volumes are empty.
+# Listing every replica means that a new cluster forms only if all volumes are empty. See also formed.yaml.
 apiVersion: v1
 kind: ConfigMap
 metadata:
