@@ -53,7 +53,10 @@ var getOverview = operation[none, any]{
 			Contended   []inspect.Contended `json:"contended"`
 			Traffic     []trafficSample     `json:"traffic"`
 			MayTransfer bool                `json:"may_transfer"`
-		}{state.Totals(), contended, q.api.traffic.samples(time.Now()), q.key.May(auth.Operate, "*")}
+			MayRead     []string            `json:"may_read"`
+		}{
+			state.Totals(), contended, q.api.traffic.samples(time.Now()), q.key.May(auth.Operate, "*"), q.key.Readable(),
+		}
 	}),
 }
 

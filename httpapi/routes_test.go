@@ -122,7 +122,7 @@ func TestResponsesMatchTheirRoutes(t *testing.T) {
 			t.Errorf("%s %s: asked %#v, want %#v", c.method, c.target, asked, c.asked)
 		}
 		age := ""
-		if strings.Contains(c.target, "stale") {
+		if strings.Contains(c.target, "stale") || c.target == "/v1/cluster" {
 			age = "2" // of 1.5 ms, rounded up
 		}
 		if got := a.Header.Get("Highwater-Age-Ms"); got != age {

@@ -154,6 +154,18 @@ func (k *Key) MayAny(verb Verb) bool {
 	return slices.ContainsFunc(k.rights, func(r Right) bool { return r.includes(verb) })
 }
 
+// Readable returns the prefixes of the permissions that include read, sorted and without duplicates. See [Right].
+func (k *Key) Readable() []string {
+	var prefixes []string
+	for _, r := range k.rights {
+		if r.includes(Read) {
+			prefixes = append(prefixes, r.Prefix)
+		}
+	}
+	slices.Sort(prefixes)
+	return slices.Compact(prefixes)
+}
+
 func (r Right) includes(verb Verb) bool {
 	return r.Verb == verb || verb == Read && (r.Verb == Lease || r.Verb == Sequence || r.Verb == Operate)
 }
