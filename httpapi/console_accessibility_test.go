@@ -8,6 +8,7 @@ const axePath = "/var/cache/highwater/axe/node_modules/axe-core/axe.min.js"
 // checkAccessible runs all of axe's default rules on the current view, in light and in dark mode.
 func (b *browser) checkAccessible(view string) {
 	b.t.Helper()
+	b.screenshot(view)
 	if b.eval(`'axe' in window`) != true {
 		source, err := os.ReadFile(axePath)
 		if err != nil {

@@ -3,13 +3,17 @@ package httpapi
 import (
 	"bufio"
 	"encoding/json"
+	goflag "flag"
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
 )
+
+var screenshots = goflag.String("screenshots", "", "save an image of each checked view of the console in this directory")
 
 // browser drives one Chromium page through the DevTools protocol: NUL-terminated JSON on descriptors 3 and 4.
 type browser struct {
@@ -53,6 +57,7 @@ func (b *browser) check(err error) {
 
 type browserResult struct {
 	TargetID, SessionID string
+	Data                []byte
 	Result              struct{ Value any }
 }
 
@@ -108,9 +113,33 @@ func (b *browser) see(selector, text string) {
 	b.until(`const e = $(%q); e.checkVisibility() && e.innerText.replace(/\s+/g, ' ').includes(%q)`, selector, text)
 }
 
+// click clicks an element once a mouse could: it is visible and enabled, and nothing covers it.
 func (b *browser) click(selector string) {
 	b.t.Helper()
-	b.until(`const e = $(%q); e.checkVisibility() && !e.disabled && !e.click()`, selector)
+	b.until(`const e = $(%q); e.scrollIntoView({block: 'center'}); const r = e.getClientRects()[0];
+		e.contains(document.elementFromPoint(r.x + r.width / 2, r.y + r.height / 2)) && !e.disabled && !e.click()`, selector)
+}
+
+// miss waits until a text is not visible in an element.
+func (b *browser) miss(selector, text string) {
+	b.t.Helper()
+	b.until(`const e = $(%q); !e.checkVisibility() || !e.innerText.replace(/\s+/g, ' ').includes(%q)`, selector, text)
+}
+
+// typeLine types text into a field, and presses Enter.
+func (b *browser) typeLine(selector, text string) {
+	b.t.Helper()
+	b.until(`const e = $(%q); e.focus(); document.activeElement === e`, selector)
+	b.call("Input.insertText", `{"text":%q}`, text)
+	b.call("Input.dispatchKeyEvent", `{"type":"keyDown","key":"Enter","text":"\r","windowsVirtualKeyCode":13}`)
+}
+
+// screenshot saves the page in the directory that -screenshots names, if any.
+func (b *browser) screenshot(name string) {
+	if *screenshots != "" {
+		image := b.call("Page.captureScreenshot", `{"captureBeyondViewport":true}`).Data
+		b.check(os.WriteFile(filepath.Join(*screenshots, name+".png"), image, 0o644))
+	}
 }
 
 // enter fills in a field, and submits its form if it has one.

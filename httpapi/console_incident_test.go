@@ -1,55 +1,16 @@
 package httpapi
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
-	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
-
-// startMixedCluster starts n1 and n2 with this version and n3 with the released one. It returns n1's URL. It does not
-// use clustertest, because go mod tidy would then download that package's database drivers for users of clienttest.
-func startMixedCluster(t *testing.T, authFile string) (api *url.URL, nodes []*os.Process) {
-	var addrs [6]string
-	for i := range addrs {
-		addrs[i] = testkit.FreeAddr(t)
-	}
-	for i, binary := range []string{testbin.Current(t), testbin.Current(t), testbin.Released(t)} {
-		node := testkit.Start(t, exec.Command(binary, "serve", "--node-id", fmt.Sprint("n", i+1),
-			"--data-dir", t.TempDir(), "--http-addr", addrs[i], "--cluster-addr", addrs[3+i], "--auth-file", authFile,
-			"--initial-cluster", fmt.Sprintf("n1=%s,n2=%s,n3=%s", addrs[3], addrs[4], addrs[5]),
-			"--token-floor", "0", "--max-wait", "10m"))
-		nodes = append(nodes, node.Cmd.Process)
-	}
-	return &url.URL{Scheme: "http", Host: addrs[0]}, nodes
-}
-
-// postUntilAccepted retries a request through elections. It also runs in a goroutine, so it cannot end the test.
-func postUntilAccepted(ctx context.Context, url, apiKey, idempotencyKey, body string) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
-	defer cancel()
-	for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
-		r, _ := http.NewRequestWithContext(ctx, "POST", url, strings.NewReader(body))
-		r.Header = http.Header{"Authorization": {"Bearer " + apiKey}, "Idempotency-Key": {idempotencyKey}}
-		if response, err := http.DefaultClient.Do(r); err == nil {
-			response.Body.Close()
-			if response.StatusCode < 300 {
-				return nil
-			}
-		}
-	}
-	return fmt.Errorf("POST %s: %w", url, ctx.Err())
-}
 
 // An operator works through an incident in a mixed-version cluster, behind a gateway with a path prefix.
 func TestConsoleDuringIncident(t *testing.T) {
@@ -58,7 +19,8 @@ func TestConsoleDuringIncident(t *testing.T) {
 	const app = "lease:* sequence:*"
 	ring := newKeyring(t, app, "read:*", "operate:*")
 	key := func(name string) string { return strings.TrimPrefix(ring.sent[name], "Authorization: Bearer ") }
-	api, nodes := startMixedCluster(t, ring.path)
+	nodes := startNodes(t, []string{testbin.Current(t), testbin.Current(t), testbin.Released(t)}, "--auth-file", ring.path)
+	api := &url.URL{Scheme: "http", Host: nodes[0].addr}
 	gateway := httptest.NewServer(http.StripPrefix("/highwater", httputil.NewSingleHostReverseProxy(api)))
 	defer gateway.Close()
 	post := func(id, path, body string) error {
@@ -105,7 +67,7 @@ func TestConsoleDuringIncident(t *testing.T) {
 	b.click("#revoke")
 	b.see("#dialog", "with token 1.")
 	b.checkAccessible("revoke dialog")
-	b.enter("#reason", "hung & <b>")
+	b.eval(`$('#reason').value = 'hung & <b>'`)
 	b.until(`$('#confirm').click(); $('#history').innerText.includes('revoked by operate:*: hung & <b>')`)
 	b.check(<-waited)
 	b.until(`!$('#confirm').disabled`)
@@ -114,7 +76,7 @@ func TestConsoleDuringIncident(t *testing.T) {
 
 	// A confirmation for the previous holder must not revoke its successor.
 	b.eval(`$('#dialog').showModal()`)
-	b.until(`$('#confirm').click(); /lease has ended/.test($('#failure').innerText)`)
+	b.until(`/lease has ended/.test($('#failure').innerText) || $('#confirm').click()`)
 	b.click("#cancel")
 	b.see("#lease", "holder standby")
 
@@ -124,9 +86,9 @@ func TestConsoleDuringIncident(t *testing.T) {
 	b.until(`!$('#dialog').open || $('#confirm').click()`) // a transfer can time out on a busy machine
 	b.see("#notice", fmt.Sprint("Transferred leadership to ", b.eval(`$('#target').value`)))
 
-	b.check(nodes[1].Kill())
+	nodes[1].kill()
 	b.see("#health", "No more nodes may fail · 2 of 3 nodes healthy")
-	b.check(nodes[2].Kill())
+	nodes[2].kill()
 	b.see("#health", "n1 has no leader")
 	b.see("#overview", "may be stale")
 	b.checkAccessible("overview without a leader")

@@ -39,6 +39,7 @@ func TestConsoleShowsPoolsVersionsAndWarnings(t *testing.T) {
 		switch r.URL.Path {
 		case "/v1/leases/exports":
 			w.WriteHeader(http.StatusNotFound)
+			io.WriteString(w, `{"type":"urn:highwater:problem:not-held"}`)
 		case "/v1/leases":
 			fmt.Fprintf(w, `{"leases":[%s,%s,%s]}`,
 				fmt.Sprintf(held, "10"), fmt.Sprintf(held, "2"), fmt.Sprintf(held, "other"))
@@ -99,4 +100,59 @@ func TestConsoleWarnsOfFrozenSequences(t *testing.T) {
 	b.open(server.URL + "/")
 	b.see("#health.warn", "3 of 3 nodes healthy · 2 frozen sequences")
 	b.see("#frozen:not([hidden])", "issues nothing until you restart it")
+	b.see("#frozen", "highwater sequence start NAME VALUE")
+}
+
+// serveExcept serves the fake, except for the given path, which always gets the same response.
+func serveExcept(t *testing.T, pattern string, status int, body string) string {
+	mux := http.NewServeMux()
+	mux.Handle("/", New(Config{Authority: &fake{leader: "n2"}, Cluster: cluster}))
+	mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(status)
+		io.WriteString(w, body)
+	})
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+func TestConsoleGivesTheCommandForEachFrozenSequence(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t)
+	b.open(serveExcept(t, "/v1/sequences", 200,
+		`{"sequences":[{"name":"-a b","frozen":true},{"name":"live"},{"name":"orders","last":7,"frozen":true}]}`,
+	) + "/#tab=sequences")
+	b.see("#sequences", "A frozen sequence issues nothing")
+	b.see("#sequences", "highwater sequence start -- '-a b' VALUE highwater sequence start orders VALUE")
+	b.checkAccessible("frozen sequences")
+}
+
+func TestConsoleRepeatsTheOutcomeOfAFailedAction(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t)
+	const problem = `{"type":"urn:highwater:problem:%s","title":"Failed","applied":%q}`
+	for _, c := range []struct{ body, want string }{
+		{fmt.Sprintf(problem, "no-leader", "no"), "Failed. Nothing was changed."},
+		{fmt.Sprintf(problem, "outcome-unknown", "unknown"), "Failed. The change may have been applied."},
+		{`{"applied":"no"}`, "HTTP 503, not from a node. The change may have been applied."},
+	} {
+		b.open(serveExcept(t, "DELETE /v1/leases/", 503, c.body) + "/#resource=a")
+		b.miss("#dialog", "Revoke")
+		b.click("#revoke")
+		b.click("#confirm")
+		b.see("#failure", c.want)
+	}
+
+	// The node refuses a retry, but the first attempt is still unknown.
+	b.eval(fmt.Sprintf(`window.fetch = async () => new Response(%q, {status: 503})`, fmt.Sprintf(problem, "no-leader", "no")))
+	b.click("#confirm")
+	b.see("#failure", "Failed. The change may have been applied.")
+}
+
+func TestConsoleDoesNotTakeAGatewaysErrorForAFreeResource(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t)
+	b.open(serveExcept(t, "/v1/leases/", 404, "no such route") + "/#resource=a")
+	b.see("#lease", "HTTP 404, not from a node")
+	b.miss("#lease", "not held")
 }

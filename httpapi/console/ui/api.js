@@ -1,27 +1,50 @@
 // Requests to the node that served the page. Paths are relative, so that a path prefix is kept.
 let key = ''; // never stored elsewhere
 
+const maxAge = 3000; // ms
+const unknownAge = '9223372036855';
+
 export const setKey = (text) => { key = text.replace(/[^!-~]/g, ''); }; // pasted text can have invisible characters
 export const hasKey = () => key !== '';
 export const noResponse = () => { throw new Error('The node is not responding'); };
 
-// request returns a successful response, or throws an error with the status and the problem document.
+// isStale reports whether a response comes from a state that may be out of date. A node without a leader cannot tell.
+function isStale({ headers }) {
+  const age = headers.get('Highwater-Age-Ms');
+  return age !== null && (age > maxAge || !headers.has('Highwater-Leader'));
+}
+
+// request returns a successful response, or throws an error with the status and the problem document. If a node sent
+// that, the error has its code. An error is stale if it describes a stale state, as "unknown token" can.
 export async function request(path, options) {
   const headers = { ...options.headers, 'Highwater-Console': '1' }; // keeps the request out of the charts
   if (key) headers.Authorization = `Bearer ${key}`;
   const response = await fetch(path, { ...options, headers }).catch(noResponse);
   if (response.ok) return response;
   const { status } = response;
-  const p = await response.json().catch(() => ({ title: `HTTP ${status}, not from a node` }));
-  const message = status === 404 && path.startsWith('v1/inspect/') ? 'This view requires a newer node'
-    : [p.title, p.field, p.detail, p.procedure].filter(Boolean).join(': ');
-  throw Object.assign(new Error(message), { status, problem: p });
+  const body = await response.json().catch(() => null);
+  const code = /^urn:highwater:problem:(.+)/.exec(body?.type)?.[1];
+  const problem = code ? body : { title: `HTTP ${status}, not from a node` };
+  const message = code === 'not-found' && path.startsWith('v1/inspect/') ? 'This view requires a newer node'
+    : [problem.title, problem.field, problem.detail, problem.procedure].filter(Boolean).join(': ');
+  throw Object.assign(new Error(message), { status, code, problem, stale: status < 500 && isStale(response) });
 }
 
-// read returns a JSON body, and whether the node's state is out of date.
+// exactNumbers keeps each number as it was written, because JavaScript would round a long one.
+const exactNumbers = (_, value, { source }) => (typeof value === 'number' ? JSON.rawJSON(source) : value);
+
+// read returns a JSON body, whether the node's state may be out of date, and whether the node even knows its age.
+// A lease's metadata becomes text.
 export async function read(path, signal) {
   const response = await request(path, { signal: AbortSignal.any([signal, AbortSignal.timeout(5000)]) });
-  const body = await response.json().catch(noResponse);
+  const [text, body] = await response.text().then((json) => [json, JSON.parse(json)]).catch(noResponse);
   signal.throwIfAborted();
-  return { body, stale: response.headers.get('Highwater-Age-Ms') > 3000 };
+  if (body.metadata) body.metadata = JSON.stringify(JSON.parse(text, exactNumbers).metadata);
+  return { body, stale: isStale(response), ageUnknown: response.headers.get('Highwater-Age-Ms') === unknownAge };
 }
+
+export const url = (route, query) => `v1/${route}?${new URLSearchParams(query)}`;
+export const local = { consistency: 'stale' };
+
+// item returns the path of one named thing, or nothing without a name.
+export const item = (route, name, query = local) => name && url(`${route}/${encodeURIComponent(name)}`, query);

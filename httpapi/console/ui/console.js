@@ -1,19 +1,25 @@
 // Entry point: maps the URL to sections, and handles the forms. All reads use the node's local state, so they
 // add nothing to the log and work without a leader.
-import { hasKey, read, setKey } from './api.js';
-import { readLease, readSlots, showHistory, showLease, showQueue, showSession, showSlots } from './details.js';
+import { notify } from './actions.js';
+import { hasKey, item, local, read, setKey, url } from './api.js';
+import { readLease, readToken, showHistory, showLease, showSession, showToken } from './details.js';
 import { follow } from './events.js';
+import { hintAtAccess, hintAtSpaces } from './hints.js';
 import { pageSize, search, showCrumbs, showLeases, showPrefixes, showSequences, showSessions } from './lists.js';
-import { showCluster, showOverview } from './overview.js';
-import { $, facts, printable, setText } from './render.js';
+import { readCluster, showCluster, showOverview } from './overview.js';
+import { readQueue, readSlots, showQueue, showSlots } from './queues.js';
+import { $, printable, setText } from './render.js';
 import { clear, poll, run, stop } from './sections.js';
-import { at, view } from './view.js';
+import { at, to, view } from './view.js';
 
 // The search fields of each tab.
 const filters = {
   overview: [], leases: ['prefix', 'holder', 'resource', 'token'], sessions: [], sequences: ['prefix'],
   events: ['prefix'],
 };
+
+// The tabs whose prefix selects resources. Sequences have names of their own.
+const resourceTabs = ['leases', 'events'];
 
 function currentTab() {
   const fields = view();
@@ -24,20 +30,18 @@ function currentTab() {
 function load() {
   const tab = currentTab();
   const { prefix = '', after = '', holder, token, resource, session } = view();
-  const local = { consistency: 'stale' }, page = { prefix, after, limit: pageSize };
-  const url = (route, query) => `v1/${route}?${new URLSearchParams(query)}`;
-  const item = (route, name, query = local) => name && url(`${route}/${encodeURIComponent(name)}`, query);
+  const page = { prefix, after, limit: pageSize };
   const browsing = tab === 'leases' && !resource && !token;
   const leases = holder ? url('inspect/leases', { ...page, holder }) : url('leases', { ...page, ...local });
   const sessions = url('sessions', { ...page, ...local, prefix: '' });
   const slots = url('leases', { ...local, prefix: `${resource}/`, limit: 1000 });
-  run('cluster', 'v1/cluster', poll(showCluster));
+  run('cluster', 'v1/cluster', poll(showCluster, readCluster));
   run('overview', tab === 'overview' && 'v1/inspect/overview', poll(showOverview));
-  run('grant', item('tokens', token), poll(facts));
-  run('lease', item('leases', resource), poll(showLease, readLease));
+  run('grant', item('tokens', token), poll(showToken, readToken));
+  run('lease', item('leases', resource), poll(showLease(resource), readLease));
   run('slots', resource && slots, poll(showSlots(resource), readSlots));
   run('history', item('inspect/history', resource, {}), poll(showHistory(resource)));
-  run('queue', item('queues', resource), poll(showQueue));
+  run('queue', item('queues', resource), poll(showQueue, readQueue(resource)));
   run('prefixes', browsing && !holder && url('inspect/prefixes', { prefix }), poll(showPrefixes));
   run('leases', browsing && leases, poll(showLeases, holder ? search : read));
   run('session', item('sessions', session), poll(showSession));
@@ -53,10 +57,12 @@ function navigate() {
   const tab = currentTab(), fields = view(), { prefix = '', token, resource, session } = fields;
   $('stop-refreshing').checked = false;
   $('dialog').close();
-  setText($('notice'), '');
+  notify('');
   for (const link of $('tabs').children) {
-    link.href = at({ tab: link.dataset.tab, holder: '' });
-    link.ariaCurrent = link.dataset.tab === tab ? 'page' : null;
+    const target = link.dataset.tab;
+    const samePrefix = target === tab || (resourceTabs.includes(target) && resourceTabs.includes(tab));
+    link.href = to({ tab: target, prefix: samePrefix && prefix });
+    link.ariaCurrent = target === tab ? 'page' : null;
   }
   $('members').hidden = tab !== 'overview';
   $('search').hidden = !filters[tab].length;
@@ -65,7 +71,9 @@ function navigate() {
     $(name).parentNode.hidden = !filters[tab].includes(name);
   }
   showCrumbs(prefix);
+  hintAtSpaces(filters[tab]);
   refresh();
+  if (!document.querySelector('.forbidden')) setText($('access'), '');
   const titles = { grant: token && `Token ${token}`, lease: resource, session: session && `Session ${session}` };
   for (const [id, title = ''] of Object.entries(titles)) {
     const heading = $(id).querySelector('h2');
@@ -107,5 +115,6 @@ $('logout').addEventListener('click', () => signOut(''));
 $('stop-refreshing').addEventListener('change', refresh);
 document.addEventListener('visibilitychange', refresh);
 addEventListener('unauthenticated', ({ detail }) => signOut(hasKey() ? detail : ''));
+addEventListener('forbidden', ({ detail: signal }) => $('search').hidden || hintAtAccess(currentTab(), signal));
 addEventListener('hashchange', navigate);
 navigate();

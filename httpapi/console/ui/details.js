@@ -1,49 +1,63 @@
-// The pages of one resource or pool, and of one session.
+// The pages of one resource, one token and one session.
 import { revoke } from './actions.js';
-import { read } from './api.js';
+import { item, read } from './api.js';
 import { timeline } from './charts.js';
-import { $, count, dateTime, duration, facts, fill, plural, second, setText } from './render.js';
+import {
+  $, command, count, dateTime, duration, facts, fill, maxRows, second, setParts, setText, truncation,
+} from './render.js';
 import { holderLink, resourceLink, tokenLink } from './view.js';
 
-const maxRows = 100;
-const maxSlots = 1024;
-const truncation = (items) => (items.length > maxRows ? ` (first ${maxRows} shown)` : '');
+const free = 'not held', inMinHold = 'in its minimum hold', inLockDelay = 'in its lock delay';
+const vacancies = { 'min-hold': inMinHold, lock_delay: inLockDelay };
+const lookupsPerSecond = 8;
 
-// readLease treats a free resource as a result, so that its last holder does not stay on the page.
+// readLease treats a resource without a lease as a result, so that its last holder does not stay on the page.
 export const readLease = (path, signal) => read(path, signal).catch((error) => {
-  if (error.status !== 404) throw error;
-  const { reason, remaining_ms } = error.problem;
-  return { body: reason === 'min-hold' ? { state: 'in its minimum hold', remaining_ms } : { state: 'not held' } };
+  if (error.code !== 'not-held') throw error;
+  const { reason, remaining_ms, current_token } = error.problem;
+  return { body: { state: vacancies[reason] ?? free, remaining_ms, ended_token: current_token }, stale: error.stale };
 });
 
-export function showLease({ resource, ...fields }, section) {
-  facts(fields, section);
-  section.classList.toggle('free', fields.state === 'not held');
+// explain says what keeps a resource from its next holder, and what an operator can do about it.
+function explain(resource, { state, session, token, ended_token }) {
+  const revocation = command(`revoke --token ${token ?? ended_token}`, resource);
+  if (state === inLockDelay) {
+    return ['Its last lease ended without a release, so nobody can acquire it until the delay is over. '
+      + 'A lock delay cannot be revoked.'];
+  }
+  if (state === inMinHold) return ['Nobody can acquire it until the minimum hold is over. To end that now:', revocation];
+  if (state === free || session) return [];
+  // The node cannot tell a reservation from another lease.
+  return ['If nobody renews this lease, it may be a reservation, which keeps the resource for a queued job until that '
+    + 'starts or the TTL ends. If the job is lost, end the lease:', revocation];
 }
 
-export function showQueue({ waiters }, section) {
-  setText(section.querySelector('h2'), `${count(waiters.length)} waiting${truncation(waiters)}`);
-  fill(section.querySelector('table'), waiters.slice(0, maxRows), (_, i) => i,
-    (w, i) => [i + 1, holderLink(w.holder), duration(w.waited_ms), w.node, w.limit ?? '']);
-  section.classList.toggle('pool', waiters.some((w) => w.limit));
-}
-
-// readSlots treats a prefix that is too long, or that the API key may not read, as empty: most names are not pools.
-export const readSlots = (path, signal) => read(path, signal).catch((error) => {
-  if (error.status !== 400 && error.status !== 403) throw error;
-  return { body: { leases: [] }, pause: 3600 * second }; // each refusal adds a line to the audit log
-});
-
-// showSlots lists the leases named POOL/0, POOL/1 and so on. A pool is not stored, so only their names reveal one.
-export const showSlots = (pool) => ({ leases, next }, section) => {
-  const slot = (l) => l.resource.slice(pool.length + 1);
-  const slots = leases.filter((l) => /^(0|[1-9]\d*)$/.test(slot(l)) && slot(l) < maxSlots)
-    .sort((a, b) => slot(a) - slot(b));
-  const held = `${next ? 'At least ' : ''}${plural(slots.length, 'slot')} held`;
-  setText(section.querySelector('h2'), held + truncation(slots));
-  fill(section.querySelector('table'), slots.slice(0, maxRows), (l) => l.resource,
-    (l) => [resourceLink(l.resource), holderLink(l.holder), tokenLink(l.token), duration(l.remaining_ms)]);
+export const showLease = (resource) => (lease, section) => {
+  facts({ ...lease, resource: undefined }, section);
+  setParts(section.querySelector('.note'), ...explain(resource, lease));
+  section.classList.toggle('free', lease.state === free);
 };
+
+// readToken also reads the current lease of each of the token's resources. Many are refreshed less often.
+export async function readToken(path, signal) {
+  const grant = await read(path, signal), { resources = [] } = grant.body;
+  const leases = await Promise.all(resources.map((resource) => readLease(item('leases', resource), signal)));
+  return {
+    body: { ...grant.body, resources: resources.map((resource, i) => ({ resource, ...leases[i].body })) },
+    stale: [grant, ...leases].some((result) => result.stale),
+    pause: Math.max(1, resources.length / lookupsPerSecond) * second,
+  };
+}
+
+export function showToken({ token, resources, ...fields }, section) {
+  facts(fields, section);
+  setText(section.querySelector('.note'), fields.state === 'forgotten'
+    ? 'The history does not have this token, so its resource is unknown. Enter the resource that the guard named.' : '');
+  fill($('successors'), resources, (l) => l.resource, (l) => [
+    resourceLink(l.resource), l.state ?? holderLink(l.holder), l.token ? tokenLink(l.token) : '',
+    l.remaining_ms === undefined ? '' : duration(l.remaining_ms),
+  ]);
+}
 
 export const showHistory = (resource) => ({ grants, now, may_revoke }, section) => {
   for (const g of grants) {

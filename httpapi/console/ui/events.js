@@ -16,7 +16,7 @@ export const follow = () => {
     let silence;
     const hear = () => {
       clearTimeout(silence);
-      silence = setTimeout(() => silent.abort(), 20 * second); // older nodes send a heartbeat every 15 s
+      silence = setTimeout(() => silent.abort(), 5 * second); // the node sends a heartbeat every second
     };
     hear();
     let response;

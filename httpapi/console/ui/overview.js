@@ -1,8 +1,12 @@
 // Cluster health and the Overview tab.
 import { transfer } from './actions.js';
+import { read } from './api.js';
 import { chart } from './charts.js';
 import { $, count, duration, facts, fill, plural, setText, utc } from './render.js';
 import { holderLink, resourceLink } from './view.js';
+
+let lastLeader;
+const leads = (node) => node === lastLeader && !$('cluster').classList.contains('stale');
 
 // health returns a severity and a summary.
 function health({ node, nodes, warning, leader, failure_tolerance: tolerance, frozen_sequence_count: frozen }) {
@@ -18,9 +22,20 @@ function health({ node, nodes, warning, leader, failure_tolerance: tolerance, fr
   return [severity, `${plural(tolerance, 'more node')} may fail · ${summary}`];
 }
 
+// readCluster hides the counters of a restarted node, which are those of its last snapshot, or zero.
+export async function readCluster(path, signal) {
+  const { body, stale, ageUnknown } = await read(path, signal);
+  if (ageUnknown) {
+    body.commit_index = body.last_token = body.floor = 'unknown';
+    for (const node of body.nodes) node.lag = '–';
+  }
+  return { body, stale };
+}
+
 export function showCluster(response, section) {
   const cluster = { ...response, warning: response.nodes.map((n) => n.cluster_warning).find(Boolean) };
   const { nodes, warning, node, leader, term, last_token, floor, commit_index, cluster_id } = cluster;
+  lastLeader = leader;
   document.title = `${node} · Highwater`;
   setText($('node'), node);
   setText($('clock'), utc());
@@ -42,7 +57,7 @@ export function showCluster(response, section) {
   const followers = nodes.filter((n) => n.role === 'follower' && n.healthy)
     .sort((a, b) => Boolean(a.paused) - Boolean(b.paused)); // the first is the dialog's default
   $('transfer').hidden = !leader || !followers.length;
-  $('transfer').onclick = () => transfer(leader, followers);
+  $('transfer').onclick = () => transfer(leader, followers, leads);
 }
 
 export function showOverview({ totals, traffic, contended, may_transfer }, section) {

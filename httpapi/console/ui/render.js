@@ -8,6 +8,9 @@ export const dateTime = (iso) => iso.slice(5, 19).replace('T', ' ');
 export const count = (n) => n.toLocaleString('en');
 export const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? '' : 's'}`;
 
+export const maxRows = 100;
+export const truncation = (items) => (items.length > maxRows ? ` (first ${maxRows} shown)` : '');
+
 export function duration(ms) {
   const s = Math.round(ms / second), min = Math.floor(s / 60);
   if (ms < second) return `${ms} ms`;
@@ -15,9 +18,14 @@ export function duration(ms) {
   return min < 120 ? `${min} min ${s % 60} s` : `${Math.floor(min / 60)} h ${min % 60} min`;
 }
 
-// printable escapes characters that could hide or reorder the text around them.
-export const printable = (text) => String(text).replace(/[\p{Cc}\p{Bidi_Control}]/gu,
-  (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`);
+const outerSpace = /^[\s\u200b\u2060]+|[\s\u200b\u2060]+$/g;
+const reveal = (c) => (c === ' ' ? '␣' : `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`);
+
+export const trim = (text) => text.replace(outerSpace, '');
+
+// printable reveals spaces at either end of a text, and characters that could hide or reorder the text around them.
+export const printable = (text) => String(text).replace(outerSpace, (spaces) => [...spaces].map(reveal).join(''))
+  .replace(/[\p{Cc}\p{Bidi_Control}]/gu, reveal);
 
 // setText leaves unchanged text alone, which keeps selections and does not repeat it to screen readers.
 export function setText(node, text) {
@@ -27,6 +35,21 @@ export function setText(node, text) {
 
 export const element = (tag, text = '', properties = {}) =>
   Object.assign(document.createElement(tag), { textContent: printable(text), ...properties });
+
+export const anchor = ([text, href]) => element('a', text, { href });
+
+// command returns a command line for a POSIX shell. words come before the name, and rest after it.
+export function command(words, name, ...rest) {
+  const quoted = /^[\w./:@-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`;
+  return element('code', ['highwater', words, ...(name.startsWith('-') ? ['--'] : []), quoted, ...rest].join(' '));
+}
+
+// setParts is setText for a mix of elements and fixed text.
+export function setParts(node, ...parts) {
+  const shown = node.cloneNode();
+  shown.append(...parts);
+  if (!shown.isEqualNode(node)) node.replaceChildren(...shown.childNodes);
+}
 
 // fill gives a table one row per item. A cell is text or [text, URL]. Rows are reused by ID to keep the focus.
 export function fill(table, items, id, cells) {
@@ -47,20 +70,24 @@ export function fill(table, items, id, cells) {
         if (!target.querySelector('a')) target.replaceChildren(element('a'));
         target = Object.assign(target.firstChild, { href: url });
       }
+      if (!url) target.querySelector('a')?.remove(); // even if the text is the same
       setText(target, text);
     });
   });
 }
 
-const links = { holder: holderLink, session: sessionLink, superseded_by: tokenLink };
+const links = {
+  holder: holderLink, session: sessionLink, token: tokenLink, ended_token: tokenLink, superseded_by: tokenLink,
+};
 
 function fact(name, value) {
   if (name.endsWith('_ms')) return duration(value);
-  return links[name]?.(value) ?? (typeof value === 'object' ? JSON.stringify(value) : value);
+  return links[name]?.(value) ?? value;
 }
 
-// facts lists the fields of an object.
+// facts lists the defined fields of an object.
 export function facts(fields, section) {
-  fill(section.querySelector('.facts'), Object.entries(fields), ([name]) => name,
+  const known = Object.entries(fields).filter(([, value]) => value !== undefined);
+  fill(section.querySelector('.facts'), known, ([name]) => name,
     ([name, value]) => [name.replace(/_ms$/, '').replaceAll('_', ' '), fact(name, value)]);
 }

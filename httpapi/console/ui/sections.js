@@ -4,6 +4,8 @@ import { $, second, setText, utc } from './render.js';
 
 const running = new Map(); // the path and AbortController of each section
 
+export const staleWarning = 'This may be stale: no leader has confirmed the node’s state.';
+
 export const stop = () => running.forEach(({ control }) => control.abort());
 export const clear = () => running.forEach((_, id) => run(id, ''));
 
@@ -23,7 +25,8 @@ export function run(id, path, update) {
   if (before?.path !== path) {
     section.hidden = !path;
     delete section.dataset.seen;
-    for (const old of section.querySelectorAll('tbody, #timeline, #progress, h2 small')) old.replaceChildren();
+    section.className = '';
+    for (const old of section.querySelectorAll('tbody, [data-result]')) old.replaceChildren();
     for (const link of section.querySelectorAll('nav a')) link.hidden = true;
     for (const action of section.querySelectorAll('button')) action.disabled = true;
     report(section, '');
@@ -40,8 +43,12 @@ async function repeat(section, path, update, signal) {
       if (signal.aborted) return;
       if (error.status === 401) return dispatchEvent(new CustomEvent('unauthenticated', { detail: error.message }));
       const { seen } = section.dataset;
-      report(section, error.message + (seen ? `. Last updated at ${seen}.` : ''), true);
-      if (error.status === 403) return; // each retry would add a line to the audit log
+      const sentences = [`${error.message}.`, error.stale && staleWarning, seen && `Last updated at ${seen}.`];
+      report(section, sentences.filter(Boolean).join(' '), true);
+      if (error.status === 403) { // each retry would add a line to the audit log
+        section.classList.toggle('forbidden', !seen);
+        return dispatchEvent(new CustomEvent('forbidden', { detail: signal }));
+      }
     }
     await new Promise((done) => setTimeout(done, pause));
   }
@@ -50,8 +57,9 @@ async function repeat(section, path, update, signal) {
 // poll returns an updater that loads a path and shows the result. load may ask for a longer pause.
 export const poll = (show, load = read) => async (section, path, signal) => {
   const { body, stale, pause } = await load(path, signal);
+  signal.throwIfAborted(); // load may have turned an error into a result
   section.dataset.seen = utc();
   show(body, section);
-  report(section, stale ? 'This data may be stale: the node cannot reach a leader.' : '', stale);
+  report(section, stale ? staleWarning : '', stale);
   return pause;
 };

@@ -1,13 +1,14 @@
 // The URL fragment holds the current view, so that links can be shared and the back button works.
 export const view = () => Object.fromEntries(new URLSearchParams(location.hash.slice(1)));
 
-// at returns the URL of the current view with some fields changed and its details closed.
-export function at(change) {
-  const fields = Object.entries({ ...view(), token: '', resource: '', session: '', after: '', ...change });
-  return `#${new URLSearchParams(fields.filter(([, value]) => value !== ''))}`;
-}
+// to returns the URL of a view with only these fields.
+export const to = (fields) => `#${new URLSearchParams(Object.entries(fields).filter(([, value]) => value))}`;
 
-export const resourceLink = (resource) => [resource, at({ tab: 'leases', resource })];
-export const tokenLink = (token) => [token, at({ tab: 'leases', token })];
-export const holderLink = (holder) => [holder, at({ tab: 'leases', holder })];
-export const sessionLink = (session) => [session, at({ tab: 'sessions', session })];
+// at returns the URL of the current view with some fields changed and its details closed. It keeps the filters.
+export const at = (change) => to({ ...view(), token: '', resource: '', session: '', after: '', ...change });
+
+// These links drop the filters, which would hide a part of what their text names.
+export const resourceLink = (resource) => [resource, to({ tab: 'leases', resource })];
+export const tokenLink = (token) => [token, to({ tab: 'leases', token })];
+export const holderLink = (holder) => [holder, to({ tab: 'leases', holder })];
+export const sessionLink = (session) => [session, to({ tab: 'sessions', session })];

@@ -1,0 +1,56 @@
+// The queue of a resource or pool, and a pool's slots. A pool is not stored, so only the names of its slots reveal one.
+import { item, read } from './api.js';
+import { anchor, count, duration, fill, maxRows, plural, second, setParts, setText, truncation } from './render.js';
+import { holderLink, resourceLink, tokenLink } from './view.js';
+
+const maxSlots = 1024;
+
+// slotOf returns the pool and the number of a name such as POOL/0, and otherwise nothing.
+function slotOf(resource) {
+  const [, pool, slot] = /^(.+)\/(0|[1-9]\d*)$/s.exec(resource) ?? [];
+  return slot < maxSlots ? { pool, slot } : {};
+}
+
+// readQueue also counts the waiters of the pool, if the resource could be a slot. They are not in the slot's own queue.
+export function readQueue(resource) {
+  const { pool } = slotOf(resource);
+  let forbidden = false; // asked only once, because each refusal adds a line to the audit log
+  return async (path, signal) => {
+    const own = await read(path, signal);
+    if (!pool) return own;
+    const shared = forbidden ? undefined : await read(item('queues', pool), signal).catch((error) => {
+      if (error.status !== 403) throw error;
+      forbidden = true;
+    });
+    const pooled = shared?.body.waiters.filter((w) => w.limit).length;
+    return { body: { ...own.body, pool, pooled, forbidden }, stale: own.stale || Boolean(shared?.stale) };
+  };
+}
+
+export function showQueue({ waiters, pool, pooled, forbidden }, section) {
+  const own = `${count(waiters.length)} waiting${pooled || forbidden ? ' for this name' : ''}${truncation(waiters)}`;
+  const headings = [(waiters.length || !pooled) && own, pooled && `${count(pooled)} waiting for the pool`];
+  setText(section.querySelector('h2'), headings.filter(Boolean).join(' · '));
+  const note = section.querySelector('.note');
+  if (pooled) setParts(note, 'This is a slot. See the queue of its pool, ', anchor(resourceLink(pool)), '.');
+  else setText(note, forbidden ? 'If this is a pool’s slot, others may wait in a queue that your API key may not read.' : '');
+  fill(section.querySelector('table'), waiters.slice(0, maxRows), (_, i) => i,
+    (w, i) => [i + 1, holderLink(w.holder), duration(w.waited_ms), w.node, w.limit ?? '']);
+  section.classList.toggle('pool', waiters.some((w) => w.limit));
+  section.classList.toggle('direct', waiters.some((w) => !w.limit));
+}
+
+// readSlots treats a prefix that is too long, or that the API key may not read, as empty: most names are not pools.
+export const readSlots = (path, signal) => read(path, signal).catch((error) => {
+  if (error.status !== 400 && error.status !== 403) throw error;
+  return { body: { leases: [] }, pause: 3600 * second }; // each refusal adds a line to the audit log
+});
+
+export const showSlots = (pool) => ({ leases, next }, section) => {
+  const slots = leases.map((l) => ({ ...l, ...slotOf(l.resource) })).filter((l) => l.pool === pool)
+    .sort((a, b) => a.slot - b.slot);
+  const held = `${next ? 'At least ' : ''}${plural(slots.length, 'slot')} held`;
+  setText(section.querySelector('h2'), held + truncation(slots));
+  fill(section.querySelector('table'), slots.slice(0, maxRows), (l) => l.resource,
+    (l) => [resourceLink(l.resource), holderLink(l.holder), tokenLink(l.token), duration(l.remaining_ms)]);
+};
