@@ -25,7 +25,7 @@ function explain(resource, { state, session, token, ended_token }) {
     return ['Its last lease ended without a release, so nobody can acquire it until the delay is over. '
       + 'A lock delay cannot be revoked.'];
   }
-  if (state === inMinHold) return ['Nobody can acquire it until the minimum hold is over. To end that now:', revocation];
+  if (state === inMinHold) return ['Nobody can acquire it until the minimum hold ends. To end it now:', revocation];
   if (state === free || session) return [];
   // The node cannot tell a reservation from another lease.
   return ['If nobody renews this lease, it may be a reservation, which keeps the resource for a queued job until that '
@@ -52,7 +52,7 @@ export async function readToken(path, signal) {
 export function showToken({ token, resources, ...fields }, section) {
   facts(fields, section);
   setText(section.querySelector('.note'), fields.state === 'forgotten'
-    ? 'The history does not have this token, so its resource is unknown. Enter the resource that the guard named.' : '');
+    ? 'This token is not in the history, so its resource is unknown. Enter the one that the guard named.' : '');
   fill($('successors'), resources, (l) => l.resource, (l) => [
     resourceLink(l.resource), l.state ?? holderLink(l.holder), l.token ? tokenLink(l.token) : '',
     l.remaining_ms === undefined ? '' : duration(l.remaining_ms),

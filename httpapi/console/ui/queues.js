@@ -33,7 +33,8 @@ export function showQueue({ waiters, pool, pooled, forbidden }, section) {
   setText(section.querySelector('h2'), headings.filter(Boolean).join(' · '));
   const note = section.querySelector('.note');
   if (pooled) setParts(note, 'This is a slot. See the queue of its pool, ', anchor(resourceLink(pool)), '.');
-  else setText(note, forbidden ? 'If this is a pool’s slot, others may wait in a queue that your API key may not read.' : '');
+  else if (forbidden) setText(note, 'If this is a slot, others may wait in a queue that your API key may not read.');
+  else setText(note, '');
   fill(section.querySelector('table'), waiters.slice(0, maxRows), (_, i) => i,
     (w, i) => [i + 1, holderLink(w.holder), duration(w.waited_ms), w.node, w.limit ?? '']);
   section.classList.toggle('pool', waiters.some((w) => w.limit));
