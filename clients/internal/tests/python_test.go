@@ -70,6 +70,13 @@ func TestPythonServicesKeepTheirBehaviour(t *testing.T) {
 	unittest(t, pythonDatabases(t), "test_bystanders", "test_lingering", "test_libraries", "test_reservations", "test_readers")
 }
 
+func TestPythonKeepsWhatSQLiteStatementsDo(t *testing.T) {
+	testkit.Requires(t, python)
+	t.Parallel()
+	unittest(t, nil, "test_pragmas")
+	unittest(t, []string{strict}, "test_pragmas")
+}
+
 func TestPythonServersLoseNoWrite(t *testing.T) {
 	testkit.Requires(t, "redis-server")
 	t.Parallel()

@@ -63,6 +63,17 @@ def ending_methods(connection: Any) -> list[str]:
     return names
 
 
+def on_checkin(pooled: Any, callback: Callable[[Any], None]) -> None:
+    """Call back once with the DB-API connection, after its pool has rolled it back and before anybody else gets it.
+
+    SQLAlchemy resets an isolation level in this way. A listener would change the pool, which strict mode must not.
+    """
+    if record := _reader("_connection_record")(pooled):  # a detached connection has none
+        callbacks = _reader("finalize_callback")(record)
+        if callback not in callbacks:
+            callbacks.append(callback)
+
+
 def flushed_states(transaction: Any) -> list[Any]:
     return [state for name in ("_new", "_dirty", "_deleted") for state in _reader(name)(transaction)]
 
