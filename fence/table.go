@@ -3,8 +3,8 @@ package fence
 import "time"
 
 // TableOptions selects a table to guard in PostgreSQL, MariaDB or MySQL. Table and Resource are required, unless
-// Cooperative is set. Each installation replaces the table's earlier options. Packages fence/postgres and fence/mysql
-// call this type InstallOptions, and document what is specific to their database.
+// Cooperative is set. Each installation replaces the table's earlier options, except those in Keep. Packages
+// fence/postgres and fence/mysql call this type InstallOptions, and document what is specific to their database.
 type TableOptions struct {
 	// Table is the table's name as in SQL: invoices or billing.invoices, quoted if necessary.
 	Table string
@@ -40,6 +40,9 @@ type TableOptions struct {
 	// rejected, but a write without a token is not checked. It excludes Table, Resource, Mode and the exemptions.
 	// Writers are added to those of earlier cooperative installations; the installing role is always one.
 	Cooperative bool
+
+	// Keep names the options that stay as they are. The command line keeps all that it is not given.
+	Keep Keep
 }
 
 // Exemptions are the writes to a guarded table that need no token.

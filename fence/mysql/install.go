@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -8,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
@@ -25,8 +28,21 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 	}
 	var g guarded
 	var samples []string
+	var earlier, now sqlguard.Stored
 	err := change(ctx, db, o.LockTimeout, func(conn *sql.Conn) (err error) {
 		if err := run(ctx, conn, lockInstallers); err != nil {
+			return err
+		}
+		if err := cmp.Or(checkPrivileges(ctx, conn), installable(ctx, conn)); err != nil {
+			return err
+		}
+		if earlier, err = o.stored(ctx, conn); err != nil {
+			return err
+		}
+		if err := earlier.Apply((*fence.TableOptions)(&o)); err != nil {
+			return err
+		}
+		if err := run(ctx, conn, settings(o.LockTimeout)...); err != nil { // the timeout may have been kept
 			return err
 		}
 		if g, err = preflight(ctx, conn, o); err != nil {
@@ -43,26 +59,23 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		if err != nil {
 			return before.restore(ctx, conn, explain(err))
 		}
+		now = sqlguard.Stored{TableOptions: fence.TableOptions(o)}
+		now.Writers = nil // the guard stores none for a table
 		return nil
 	})
 	if err != nil {
-		return Inspection{}, err
+		return Inspection{}, earlier.Explain(o.Keep, err)
 	}
 	report, err := verify(ctx, db, g.schema)
+	report.Reconfiguration = earlier.Compare(now, o.Keep)
 	if !o.Cooperative {
 		report.Installed, report.Samples = g.String(), samples
 	}
 	return report, addHint(err, "the guard of "+g.String()+" is installed, but could not be inspected")
 }
 
-// preflight checks everything that can be checked without changing the server.
+// preflight checks, without changing the server, that the options suit it.
 func preflight(ctx context.Context, conn *sql.Conn, o InstallOptions) (g guarded, err error) {
-	if err := checkPrivileges(ctx, conn); err != nil {
-		return g, err
-	}
-	if err := installable(ctx, conn); err != nil {
-		return g, err
-	}
 	if o.Cooperative {
 		t, err := findCooperative(ctx, conn)
 		if err != nil {

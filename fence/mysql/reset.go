@@ -48,7 +48,7 @@ func Reset(ctx context.Context, db *sql.DB, r fence.Reset) (lowered []fence.Name
 		}
 		if len(current) == 0 {
 			return hint.With(errors.New("the installed guard is too old to be reset"),
-				"upgrade it: run highwater fence install again with all its options")
+				"upgrade it: run highwater fence install again")
 		}
 		users, err := readMarkUsers(ctx, conn)
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/internal/finding"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/printable"
 )
@@ -29,14 +30,28 @@ func Install(ctx context.Context, conn *pgx.Conn, options InstallOptions) (Inspe
 	if err := CheckWritable(ctx, conn); err != nil {
 		return Inspection{}, err
 	}
+	before, err := options.stored(ctx, conn)
+	if err != nil {
+		return Inspection{}, err
+	}
+	keep := options.Keep
+	if err := before.Apply((*fence.TableOptions)(&options)); err != nil {
+		return Inspection{}, before.Explain(keep, err)
+	}
+	options.Keep = 0 // so the script refuses nothing
 	revoked, err := runInstaller(ctx, conn, "SET LOCAL fence.upgrades_alone = on;\n"+options.installSQL())
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "TF000" { // see upgrade_locks.sql
 		revoked, err = upgradeThenInstall(ctx, conn, options)
 	}
 	if err != nil {
-		return Inspection{}, err
+		return Inspection{}, before.Explain(keep, err)
 	}
 	report, err := confirm(ctx, conn, options)
+	if err == nil {
+		var after sqlguard.Stored
+		after, err = options.stored(ctx, conn)
+		report.Reconfiguration = before.Compare(after, keep)
+	}
 	if err != nil {
 		err = fmt.Errorf("the guard of %s is installed, but checking it failed: %w",
 			cmp.Or(options.Table, "the database"), err)

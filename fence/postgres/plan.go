@@ -11,7 +11,7 @@ import (
 )
 
 // DefaultLockTimeout is the default of [InstallOptions.LockTimeout].
-const DefaultLockTimeout = 3 * time.Second
+const DefaultLockTimeout = sqlguard.DefaultLockTimeout
 
 // InstallOptions selects the table to guard; [fence.TableOptions] describes the fields. All tables of a database share
 // marks. In PostgreSQL, Resource must be immutable, LockTimeout is whole milliseconds, maintenance lasts until the
@@ -67,11 +67,22 @@ END $$;
 // installSQL creates or upgrades the schema, and guards the table or installs the cooperative guard.
 func (o InstallOptions) installSQL() string {
 	if o.Cooperative {
-		return o.withSchema("NULL", o.cooperativeSQL())
+		return o.withSchema(o.tableSQL(), o.cooperativeSQL())
 	}
-	return o.withSchema(
-		"pg_catalog.to_regclass("+literal(o.Table)+")::pg_catalog.oid",
+	return o.withSchema(o.tableSQL(),
 		copySetting("search_path", "fence.saved_search_path")+o.protectSQL()) // the path resolves the table's name
+}
+
+// tableSQL is an expression for the table's OID.
+func (o InstallOptions) tableSQL() string {
+	if o.Cooperative {
+		return "NULL"
+	}
+	return "pg_catalog.to_regclass(" + literal(o.Table) + ")::pg_catalog.oid"
+}
+
+func setTable(oid string) string {
+	return "SELECT pg_catalog.set_config('fence.table', coalesce(" + oid + "::pg_catalog.text, ''), true);\n"
 }
 
 // upgradeSQL only upgrades the schema, and so locks no guarded table.
@@ -90,9 +101,8 @@ func (o InstallOptions) withSchema(table, statement string) string {
 		restore += copySetting(name, "fence.saved_"+name)
 	}
 	timeout := lockTimeout(o.LockTimeout)
-	return save + requireTransaction + "SET LOCAL " + timeout +
-		"SELECT pg_catalog.set_config('fence.table', coalesce(" + table + "::pg_catalog.text, ''), true);\n" +
-		trust("", true) + script("upgrade_locks") + dropEvents + schemaSQL() +
+	return save + requireTransaction + "SET LOCAL " + timeout + setTable(table) +
+		trust("", true) + o.refusalSQL() + script("upgrade_locks") + dropEvents + schemaSQL() +
 		"ALTER FUNCTION fence.enter(text, bigint, text) SET " + timeout +
 		"ALTER FUNCTION fence.enter_many(jsonb, text) SET " + timeout +
 		statement + ";\n\n" + script("events") + restore

@@ -41,7 +41,7 @@ func Reset(ctx context.Context, conn *pgx.Conn, r fence.Reset) (lowered []fence.
 	}
 	if have < 4 {
 		return nil, hint.With(errors.New("the guard is too old to record a reset"),
-			"run highwater fence install again for one table, with the options that highwater fence status shows")
+			"run highwater fence install again for one table")
 	}
 	resources, tokens := make([]string, len(r.Marks)), make([]int64, len(r.Marks))
 	for i, m := range r.Marks {

@@ -32,6 +32,8 @@ type InstallOptions struct {
 	// Cooperative installs only the marks and the means to present a token, and touches no table. A stale token is
 	// rejected, but a write without a token is not checked. It excludes all other options except NoTransaction.
 	Cooperative bool
+	// Keep names the options that stay as they are. The command line keeps all that it is not given.
+	Keep fence.Keep
 }
 
 func (o *InstallOptions) guarded() guarded {
@@ -42,17 +44,24 @@ func (o *InstallOptions) guarded() guarded {
 	return g
 }
 
-func (o *InstallOptions) check() error {
+// apply validates the options, and takes those of Keep from an earlier installation.
+func (o *InstallOptions) apply(earlier sqlguard.Stored) error {
 	g := o.guarded()
 	shared := fence.TableOptions{
-		Table: o.Table, Resource: o.Resource, Mode: o.Mode, Cooperative: o.Cooperative,
+		Table: o.Table, Resource: o.Resource, Mode: o.Mode, Cooperative: o.Cooperative, Keep: o.Keep,
 		Columns: g.Columns, AllowInsert: g.AllowInsert, Maintainers: g.Maintainers, Operations: g.Operations,
 	}
-	if err := sqlguard.CheckOptions(&shared); err != nil {
+	if err := earlier.Apply(&shared); err != nil {
 		return err
 	}
-	g.Operations = shared.Operations
-	o.Mode, o.Exemptions = shared.Mode, &g.Exemptions
+	o.Mode, o.Exemptions = shared.Mode, &Exemptions{shared.Columns, shared.AllowInsert, shared.Maintainers, shared.Operations}
+	return nil
+}
+
+func (o *InstallOptions) check() error {
+	if err := o.apply(sqlguard.Stored{}); err != nil {
+		return err
+	}
 	if timeZoneModifier.MatchString(o.Resource) {
 		return lease.BadRequest("resource", "must not use 'localtime' or 'utc', which depend on the time zone")
 	}
@@ -107,7 +116,7 @@ func Plan(o InstallOptions) (string, error) {
 	if o.Cooperative {
 		script += shared + cooperativePlan
 	} else {
-		script += g.requirements() + shared + g.store(g.name) + g.plan()
+		script += g.requirements() + shared + refusals(g.name, o.Keep) + g.store(g.name) + g.plan()
 	}
 	if o.NoTransaction {
 		return script, nil
@@ -146,11 +155,19 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		return installCooperative(ctx, db)
 	}
 	var samples []string
-	g := o.guarded()
+	var g guarded
+	var earlier, now sqlguard.Stored
 	err := write(ctx, db, func(tx *sql.Tx) (err error) {
 		if err := installable(ctx, tx); err != nil {
 			return err
 		}
+		if earlier, err = stored(ctx, tx, o.Table); err != nil {
+			return err
+		}
+		if err := o.apply(earlier); err != nil {
+			return err
+		}
+		g = o.guarded()
 		if g.name, g.key, err = findTable(ctx, tx, o.Table); err != nil {
 			return err
 		}
@@ -166,16 +183,19 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		if _, err := tx.ExecContext(ctx, g.store(g.name)+g.plan()); err != nil {
 			return err
 		}
+		if now, err = stored(ctx, tx, g.name); err != nil {
+			return err
+		}
 		// The expression is safe to run: it comes from the file's owner, and an index has accepted it.
 		samples, err = sqlrows.Texts(ctx, tx,
 			"SELECT coalesce(CAST(("+o.Resource+"\n) AS TEXT), '') FROM "+quote(g.name)+" LIMIT 3")
 		return err
 	})
 	if err != nil {
-		return Inspection{}, err
+		return Inspection{}, earlier.Explain(o.Keep, err)
 	}
 	report, err := Verify(ctx, db)
-	report.Installed, report.Samples = g.name, samples
+	report.Installed, report.Samples, report.Reconfiguration = g.name, samples, earlier.Compare(now, o.Keep)
 	return report, err
 }
 

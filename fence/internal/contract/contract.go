@@ -116,6 +116,8 @@ func Run(t *testing.T, open Open) {
 		"MarksSurviveARestart":                  marksSurviveARestart,
 		"ScriptSurvivesToolsAndLineEndings":     scriptSurvivesToolsAndLineEndings,
 		"ResetLowersOnlyUnissuedMarks":          resetLowersOnlyUnissuedMarks,
+		"InstallingAgainKeepsTheOptions":        installingAgainKeepsTheOptions,
+		"ScriptRefusesToResetAnOption":          scriptRefusesToResetAnOption,
 		"LockSealsAsAWriter":                    lockSealsAsAWriter,
 		"GuardPassesTheConformanceCheck":        guardPassesTheConformanceCheck,
 		"ExemptionsPassTheConformanceCheck":     exemptionsPassTheConformanceCheck,

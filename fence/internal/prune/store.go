@@ -34,7 +34,7 @@ func Timeout(p fence.Prune) (time.Duration, error) {
 // Errors of a [Store].
 var (
 	ErrTooOld = hint.With(errors.New("the guard is too old to be pruned"),
-		"upgrade it: run highwater fence install again with all its options")
+		"upgrade it: run highwater fence install again")
 	ErrLost       = errors.New(lost.Finding)
 	ErrFloorMoved = hint.With(errors.New("another command has changed the minimum mark"), "run this one again")
 )

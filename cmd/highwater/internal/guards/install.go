@@ -2,11 +2,14 @@ package guards
 
 import (
 	"context"
+	"fmt"
+	"io"
 	"strings"
 	"time"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/printable"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -17,17 +20,21 @@ type InstallOptions struct {
 
 	Cooperative bool `help:"Guard no table: reject stale tokens, but do not check writes without a token."`
 
-	Operations  []string `sep:"none" placeholder:"LIST" help:"Which of insert,update,delete need a token. Default: all three."`
-	Columns     []string `placeholder:"COLUMN" help:"Guard only these columns and the resource name on UPDATE."`
-	AllowInsert bool     `help:"Allow INSERT without a token until the row's resource is first claimed."`
-	Maintainer  []string `placeholder:"ROLE" sep:"none" help:"Role that may run maintenance. Repeatable."`
-	Writer      []string `placeholder:"ROLE" sep:"none" help:"Role that may present tokens. Repeatable. Default: the owner and roles with write grants; with --cooperative, only the installing role."`
+	Operations     []string `sep:"none" placeholder:"LIST" help:"Which of insert,update,delete need a token. At first: all three."`
+	Columns        []string `xor:"columns" placeholder:"COLUMN" help:"Guard only these columns and the resource name on UPDATE."`
+	AllColumns     bool     `xor:"columns" help:"Undo --columns."`
+	AllowInsert    *bool    `xor:"insert" help:"Allow INSERT without a token until the row's resource is first claimed."`
+	NoAllowInsert  bool     `xor:"insert" help:"Undo --allow-insert."`
+	Maintainer     []string `xor:"maintainer" placeholder:"ROLE" sep:"none" help:"Role that may run maintenance. Repeatable."`
+	NoMaintainer   bool     `xor:"maintainer" help:"Undo --maintainer."`
+	Writer         []string `xor:"writer" placeholder:"ROLE" sep:"none" help:"Role that may present tokens. Repeatable. At first: the owner and roles with write grants; with --cooperative, only the installing role."`
+	DefaultWriters bool     `xor:"writer" help:"Undo a table's --writer on PostgreSQL."`
 
-	Mode          *fence.Mode   `enum:"enforce,report" placeholder:"MODE" help:"enforce, the default, rejects writes without a token; report counts them."`
-	LockTimeout   time.Duration `default:"3s" help:"How long a new token waits for older transactions: 1ms to 24h (MySQL, MariaDB: whole seconds)."`
-	NoEvict       bool          `help:"Never end the session of a stalled holder; a new token fails after --lock-timeout instead."`
-	Evict         bool          `help:"Turn eviction on if an upgrade has left it off, as fence status says. Other guards evict by default."`
-	NoTransaction bool          `help:"With --print: omit BEGIN and COMMIT, for a migration tool's transaction."`
+	Mode          *fence.Mode    `enum:"enforce,report" placeholder:"MODE" help:"enforce, as at first, rejects writes without a token; report counts them."`
+	LockTimeout   *time.Duration `placeholder:"DURATION" help:"How long a new token waits for older transactions: 1ms to 24h (MySQL, MariaDB: whole seconds). At first: 3s."`
+	NoEvict       *bool          `help:"Never end the session of a stalled holder; a new token fails after --lock-timeout instead."`
+	Evict         bool           `help:"Undo --no-evict, and turn eviction on if an upgrade has left it off."`
+	NoTransaction bool           `help:"With --print: omit BEGIN and COMMIT, for a migration tool's transaction."`
 }
 
 // check trims the column names and rejects options that do not apply to k.
@@ -37,15 +44,16 @@ func (o *InstallOptions) check(k kind) error {
 		given bool
 	}{
 		{"table", o.Table != ""}, {"resource", o.Resource != ""}, {"writer", len(o.Writer) > 0},
-		{"columns", len(o.Columns) > 0}, {"allow-insert", o.AllowInsert}, {"maintainer", len(o.Maintainer) > 0},
-		{"mode", o.mode() == fence.Report}, {"no-transaction", o.NoTransaction},
-		{"cooperative", o.Cooperative}, {"operations", o.Operations != nil},
+		{"columns", len(o.Columns) > 0}, {"allow-insert", valueOf(o.AllowInsert)}, {"maintainer", len(o.Maintainer) > 0},
+		{"mode", valueOf(o.Mode) == fence.Report}, {"no-transaction", o.NoTransaction},
+		{"cooperative", o.Cooperative}, {"operations", o.Operations != nil}, {"all-columns", o.AllColumns},
+		{"no-allow-insert", o.NoAllowInsert}, {"no-maintainer", o.NoMaintainer}, {"default-writers", o.DefaultWriters},
 	} {
 		if flag.given && !k.tables {
 			return onlyForTables(flag.name, k)
 		}
 	}
-	if o.NoEvict && !k.evicts {
+	if valueOf(o.NoEvict) && !k.evicts {
 		return lease.BadRequest("no-evict", "applies to PostgreSQL, MariaDB and MySQL, not to %s", k.name)
 	}
 	if o.Evict && !k.evicts {
@@ -59,12 +67,31 @@ func (o *InstallOptions) check(k kind) error {
 	return nil
 }
 
-// mode is empty if the flag is absent.
-func (o *InstallOptions) mode() fence.Mode {
-	if o.Mode == nil {
-		return ""
+// valueOf is zero if the flag is absent.
+func valueOf[T any](flag *T) (value T) {
+	if flag == nil {
+		return value
 	}
-	return *o.Mode
+	return *flag
+}
+
+// keep returns the options that the command does not mention.
+func (o *InstallOptions) keep() (keep fence.Keep) {
+	for option, given := range map[fence.Keep]bool{
+		fence.KeepMode:        o.Mode != nil,
+		fence.KeepOperations:  o.Operations != nil,
+		fence.KeepColumns:     len(o.Columns) > 0 || o.AllColumns,
+		fence.KeepAllowInsert: o.AllowInsert != nil || o.NoAllowInsert,
+		fence.KeepMaintainers: len(o.Maintainer) > 0 || o.NoMaintainer,
+		fence.KeepWriters:     len(o.Writer) > 0 || o.DefaultWriters,
+		fence.KeepLockTimeout: o.LockTimeout != nil,
+		fence.KeepNoEvict:     o.NoEvict != nil || o.Evict,
+	} {
+		if !given {
+			keep |= option
+		}
+	}
+	return keep
 }
 
 // operations splits the flag at commas and spaces. It is nil only if the flag is absent.
@@ -77,9 +104,9 @@ func (o *InstallOptions) operations() []string {
 
 func (o *InstallOptions) tableOptions() fence.TableOptions {
 	return fence.TableOptions{
-		Table: o.Table, Resource: o.Resource, Writers: o.Writer, Mode: o.mode(), LockTimeout: o.LockTimeout,
-		Columns: o.Columns, AllowInsert: o.AllowInsert, Maintainers: o.Maintainer, NoTransaction: o.NoTransaction,
-		NoEvict: o.NoEvict, Evict: o.Evict, Operations: o.operations(), Cooperative: o.Cooperative,
+		Table: o.Table, Resource: o.Resource, Writers: o.Writer, Mode: valueOf(o.Mode), LockTimeout: valueOf(o.LockTimeout),
+		Columns: o.Columns, AllowInsert: valueOf(o.AllowInsert), Maintainers: o.Maintainer, NoTransaction: o.NoTransaction,
+		NoEvict: valueOf(o.NoEvict), Evict: o.Evict, Operations: o.operations(), Cooperative: o.Cooperative, Keep: o.keep(),
 	}
 }
 
@@ -122,4 +149,17 @@ func (t Target) Install(ctx context.Context, o InstallOptions) (Report, error) {
 		}
 	}
 	return use(ctx, t, func(g installer) (Report, error) { return g.install(ctx, o) })
+}
+
+// withReconfiguration prints which options an installation has changed and kept, after the rest of its text.
+func withReconfiguration(r fence.Reconfiguration, text func(io.Writer)) func(io.Writer) {
+	return func(w io.Writer) {
+		text(w)
+		for _, c := range r.Changed {
+			fmt.Fprintf(w, "changed: from %s to %s\n", printable.Line(c.From), printable.Line(c.To))
+		}
+		if len(r.Kept) > 0 {
+			fmt.Fprintf(w, "kept: %s\n", printable.Line(strings.Join(r.Kept, " ")))
+		}
+	}
 }

@@ -61,7 +61,8 @@ func (g mysqlGuard) install(ctx context.Context, o InstallOptions) (Report, erro
 		lost.Kind, lost.Text = fence.KindWarning, "warning: "+lost.Text
 		got.Findings = append(got.Findings, lost)
 	}
-	return Report{got.Level, got.Findings, got, func(w io.Writer) { mysqlInstalled(w, got) }}, err
+	text := withReconfiguration(got.Reconfiguration, func(w io.Writer) { mysqlInstalled(w, got) })
+	return Report{got.Level, got.Findings, got, text}, err
 }
 
 func (g mysqlGuard) status(ctx context.Context) (Report, error) {

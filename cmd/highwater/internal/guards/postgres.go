@@ -167,7 +167,7 @@ func postgresConfig(target string) (*pgx.ConnConfig, error) {
 }
 
 func postgresInstalled(got postgres.Inspection) Report {
-	return Report{got.Level, got.Findings, got, func(w io.Writer) {
+	return Report{got.Level, got.Findings, got, withReconfiguration(got.Reconfiguration, func(w io.Writer) {
 		if got.Installed == "" {
 			printCooperativeInstalled(w, got.Writers)
 			return
@@ -179,7 +179,7 @@ func postgresInstalled(got postgres.Inspection) Report {
 		}
 		printOtherWriters(w, got)
 		printSamples(w, got.Samples)
-	}}
+	})}
 }
 
 func postgresTables(w io.Writer, got postgres.Inspection) {

@@ -52,7 +52,8 @@ type sqliteGuard struct {
 
 func (g sqliteGuard) install(ctx context.Context, o InstallOptions) (Report, error) {
 	got, err := sqlite.Install(ctx, g.db, sqliteOptions(o))
-	return Report{got.Level, got.Findings, got, func(w io.Writer) { sqliteInstalled(w, got) }}, err
+	text := withReconfiguration(got.Reconfiguration, func(w io.Writer) { sqliteInstalled(w, got) })
+	return Report{got.Level, got.Findings, got, text}, err
 }
 
 func (g sqliteGuard) status(ctx context.Context) (Report, error) {
@@ -125,9 +126,10 @@ func (g sqliteGuard) close(_ context.Context, operation error) error {
 
 func sqliteOptions(o InstallOptions) sqlite.InstallOptions {
 	return sqlite.InstallOptions{
-		Table: o.Table, Resource: o.Resource, Mode: o.mode(), NoTransaction: o.NoTransaction, Cooperative: o.Cooperative,
+		Table: o.Table, Resource: o.Resource, Mode: valueOf(o.Mode), NoTransaction: o.NoTransaction, Cooperative: o.Cooperative,
+		Keep: o.keep(),
 		Exemptions: &sqlite.Exemptions{
-			Columns: o.Columns, AllowInsert: o.AllowInsert, Maintainers: o.Maintainer, Operations: o.operations(),
+			Columns: o.Columns, AllowInsert: valueOf(o.AllowInsert), Maintainers: o.Maintainer, Operations: o.operations(),
 		},
 	}
 }
@@ -136,7 +138,7 @@ func checkSQLiteOptions(o InstallOptions) error {
 	switch {
 	case len(o.Writer) > 0:
 		return lease.BadRequest("writer", "is not supported for SQLite")
-	case o.LockTimeout != sqlite.DefaultBusyTimeout:
+	case o.LockTimeout != nil && *o.LockTimeout != sqlite.DefaultBusyTimeout:
 		return hint.With(lease.BadRequest("lock-timeout", "is not supported for SQLite"),
 			"set PRAGMA busy_timeout in each writer")
 	}

@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"context"
 	dbsql "database/sql"
+	"errors"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -99,7 +101,10 @@ func describe(t testing.TB, s *pgtest.Server, name, role string) contract.Databa
 		Sealer: fence.Guard(app), ErrNotInstalled: postgres.ErrNotInstalled,
 
 		Client: func(script string) error {
-			s.Feed(t, writeFile(t, script), "psql", "-Xq", "-v", "ON_ERROR_STOP=1", name)
+			const psql = `psql -Xq -v ON_ERROR_STOP=1 "$0" 2>&1 || echo psql failed`
+			if out := s.Feed(t, writeFile(t, script), "sh", "-c", psql, name); strings.Contains(out, "psql failed") {
+				return errors.New(out)
+			}
 			return nil
 		},
 		Pipe:     func(script string) { s.Feed(t, writeFile(t, script), "psql", "-X", name) },

@@ -1,0 +1,94 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
+	"github.com/highwater/highwater/fence/internal/sqlrows"
+)
+
+// stored returns the options of the earlier installation that o replaces. It tolerates the missing tables of an old or
+// damaged guard.
+func (o InstallOptions) stored(ctx context.Context, conn *sql.Conn) (s sqlguard.Stored, err error) {
+	var t table
+	if o.Cooperative {
+		t, err = findCooperative(ctx, conn)
+	} else {
+		t, err = find(ctx, conn, o.Table)
+	}
+	if err != nil {
+		return s, err
+	}
+	var seconds int
+	err = conn.QueryRowContext(ctx, "SELECT IFNULL(MAX(lock_timeout), 0) FROM fence.settings").Scan(&seconds)
+	if s.LockTimeout = time.Duration(seconds) * time.Second; ignore(err, errNoDatabase, errNoTable) != nil {
+		return s, err
+	}
+	entries, err := protected(ctx, conn)
+	if err != nil {
+		return s, ignore(err, errNoDatabase, errNoTable)
+	}
+	triggers, err := sqlrows.Texts(ctx, conn, `SELECT TRIGGER_NAME FROM information_schema.TRIGGERS
+		WHERE EVENT_OBJECT_SCHEMA = ? AND EVENT_OBJECT_TABLE = ?`, t.schema, t.name)
+	if err != nil {
+		return s, err
+	}
+	i := slices.IndexFunc(entries, func(g guarded) bool { return g.table == t })
+	if i < 0 { // a renamed table has the triggers of its old name
+		i = slices.IndexFunc(entries, func(g guarded) bool {
+			return g.schema == t.schema && slices.ContainsFunc(triggers, g.ownsTrigger)
+		})
+	}
+	if i < 0 {
+		return s, nil
+	}
+	g := entries[i]
+	if s.Found = true; !o.Cooperative {
+		s.Resource, s.Mode = g.resource, g.mode
+		s.Columns, s.AllowInsert, s.Maintainers, s.Operations = g.Columns, g.AllowInsert, g.Maintainers, g.Operations
+	}
+	noEvict, err := noEvictTables(ctx, conn)
+	s.NoEvict = slices.Contains(noEvict, g.String())
+	return s, ignore(err, errNoTable)
+}
+
+// refusals returns the statements that fail if a script would reset an option of keep.
+func (t table) refusals(keep fence.Keep) []statement {
+	schema := "DATABASE()"
+	if t.schema != "" {
+		schema = literal(t.schema)
+	}
+	entry := fmt.Sprintf(" WHERE table_schema = %s AND table_name = %s", schema, literal(t.name))
+	exempts := func(field string) string {
+		return fmt.Sprintf(`SELECT 1 FROM fence.exemptions%s AND INSTR(exemptions, '"%s":')`, entry, field)
+	}
+	var all []statement
+	// Each group of queries runs only if its table exists, because the server may have an old guard, or none.
+	check := func(table string, queries map[fence.Keep]string) {
+		for _, r := range sqlguard.Refusals(keep, queries) {
+			set := fmt.Sprintf("SELECT IF(EXISTS (%s), %s, @fence_why) INTO @fence_why",
+				r.Query, literal("fence refused: "+r.Message))
+			all = append(all, computed("SELECT "+literal(set)+" FROM information_schema.TABLES "+
+				"WHERE TABLE_SCHEMA = 'fence' AND TABLE_NAME = "+literal(table))...)
+		}
+	}
+	check("settings", map[fence.Keep]string{
+		fence.KeepLockTimeout: fmt.Sprint("SELECT 1 FROM fence.settings WHERE lock_timeout <> ", DefaultLockTimeout.Seconds()),
+		fence.KeepMode: fmt.Sprintf("SELECT 1 FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %s "+
+			"AND EVENT_OBJECT_TABLE = %s AND INSTR(ACTION_STATEMENT, %s)", schema, literal(t.name), literal("CALL "+reportRow)),
+	})
+	check("no_evict", map[fence.Keep]string{fence.KeepNoEvict: "SELECT 1 FROM fence.no_evict" + entry})
+	check("exemptions", map[fence.Keep]string{
+		fence.KeepOperations: exempts("operations"), fence.KeepColumns: exempts("columns"),
+		fence.KeepAllowInsert: exempts("allow_insert"), fence.KeepMaintainers: exempts("maintainers"),
+	})
+	if len(all) == 0 {
+		return nil
+	}
+	return slices.Concat([]statement{{sql: "SET @fence_why = NULL"}}, all, refuseIfWhy)
+}

@@ -1,0 +1,120 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
+)
+
+// These read the options of every version of the guard, and of one that has lost some of its objects.
+var (
+	lockTimeoutSQL = `
+		select substring(c from '^lock_timeout=(.*)')::interval as timeout from pg_proc f, unnest(f.proconfig) c
+		 where f.pronamespace = to_regnamespace('fence') and f.proname = 'enter' and c ~ '^lock_timeout='`
+
+	// entrySQL takes an expression for the table's OID. A table that was dropped and restored has its old entry's name.
+	// The guard does not record whether the writers were named. The default list has the table's owner and only roles
+	// with a grant. Such a list is returned as null, so that it continues to follow the grants.
+	entrySQL = `
+		select p.resource, p.mode, x.guarded_columns, x.allow_insert is true as allow_insert,
+		       nullif(x.maintainers, '{}') as maintainers, x.evict is false as no_evict,
+		       (` + script("operations") + `) as operations,
+		       case when pg_get_userbyid(c.relowner) <> all (p.writers) or exists (select from unnest(e.writers) w
+		         where not has_any_column_privilege(w, c.oid, 'INSERT, UPDATE')
+		           and not has_table_privilege(w, c.oid, 'DELETE, TRUNCATE')) then e.writers end as writers
+		  from pg_class c join pg_namespace n on n.oid = c.relnamespace, fence.protected p,
+		       lateral (select array(select w from unnest(p.writers) w
+		                              where w = 'public' or to_regrole(quote_ident(w)) is not null)) e (writers),
+		       jsonb_to_record(to_jsonb(p))
+		         x (guarded_columns text[], allow_insert boolean, maintainers text[], evict boolean)
+		 where c.oid = %s and p.rel = p.root and (p.rel = c.oid or p.relname = format('%%I.%%I', n.nspname, c.relname)
+		       and not exists (select from pg_class where oid = p.rel))
+		 order by p.rel = c.oid desc limit 1`
+)
+
+// readableSQL is false if there is no guard, or if the installation is going to refuse this role.
+const readableSQL = `current_setting('fence.there')::boolean
+	and (select pg_has_role(nspowner, 'USAGE') from pg_namespace where nspname = 'fence')`
+
+// stored returns the options of the earlier installation that o replaces.
+func (o InstallOptions) stored(ctx context.Context, conn *pgx.Conn) (s sqlguard.Stored, err error) {
+	err = transact(ctx, conn, func(tx pgx.Tx) error {
+		if _, err := tx.Conn().PgConn().Exec(ctx, o.preamble()).ReadAll(); err != nil {
+			return err
+		}
+		var readable, hasEntries bool
+		if err := tx.QueryRow(ctx, "select "+readableSQL).Scan(&readable); err != nil || !readable {
+			return err
+		}
+		var cooperative, noEvict bool
+		err := tx.QueryRow(ctx, `select coalesce((`+lockTimeoutSQL+`), '0'), to_regclass('fence.protected') is not null,
+			to_regclass('fence.cooperative') is not null, to_regclass('fence.cooperative_no_evict') is not null`,
+		).Scan(&s.LockTimeout, &hasEntries, &cooperative, &noEvict)
+		if o.Cooperative {
+			s.Found, s.NoEvict = cooperative, noEvict
+		}
+		if err != nil || o.Cooperative || !hasEntries {
+			return err
+		}
+		err = tx.QueryRow(ctx, fmt.Sprintf(entrySQL, tableOID)).Scan(
+			&s.Resource, &s.Mode, &s.Columns, &s.AllowInsert, &s.Maintainers, &s.NoEvict, &s.Operations, &s.Writers)
+		if s.Found = err == nil; err == pgx.ErrNoRows {
+			return nil
+		}
+		return err
+	})
+	return s, err
+}
+
+// tableOID is the table that the installation names, or null.
+const tableOID = "nullif(current_setting('fence.table'), '')::oid"
+
+// preamble finds the table, and refuses an untrusted schema, as an installation does.
+func (o InstallOptions) preamble() string {
+	return "SET LOCAL " + lockTimeout(o.LockTimeout) + setTable(o.tableSQL()) + trust("", true)
+}
+
+// refusalSQL fails if the script would reset an option of o.Keep.
+func (o InstallOptions) refusalSQL() string {
+	queries := map[fence.Keep]string{
+		fence.KeepLockTimeout: fmt.Sprintf("SELECT FROM (%s) t WHERE timeout <> '%dms'",
+			lockTimeoutSQL, DefaultLockTimeout/time.Millisecond),
+		fence.KeepNoEvict: "SELECT WHERE to_regclass('fence.cooperative_no_evict') IS NOT NULL",
+	}
+	entry := "NULL;"
+	if !o.Cooperative {
+		entry = "SELECT to_jsonb(e) INTO entry FROM (" + fmt.Sprintf(entrySQL, tableOID) + ") e;"
+		for keep, condition := range map[fence.Keep]string{
+			fence.KeepMode:        "'mode' = 'report'",
+			fence.KeepOperations:  "'operations' IS NOT NULL",
+			fence.KeepColumns:     "'guarded_columns' IS NOT NULL",
+			fence.KeepAllowInsert: "'allow_insert' = 'true'",
+			fence.KeepMaintainers: "'maintainers' IS NOT NULL",
+			fence.KeepWriters:     "'writers' IS NOT NULL",
+			fence.KeepNoEvict:     "'no_evict' = 'true'",
+		} {
+			queries[keep] = "SELECT WHERE entry ->> " + condition
+		}
+	}
+	var checks strings.Builder
+	for _, r := range sqlguard.Refusals(o.Keep, queries) {
+		fmt.Fprintf(&checks, "  IF EXISTS (%s) THEN\n    RAISE %s USING ERRCODE = 'TF005';\n  END IF;\n",
+			r.Query, literal("fence refused: "+r.Message))
+	}
+	if checks.Len() == 0 {
+		return ""
+	}
+	return fmt.Sprintf(`DO $$
+DECLARE entry jsonb;
+BEGIN
+  IF NOT (%s) THEN RETURN; END IF;
+  IF to_regclass('fence.protected') IS NOT NULL THEN %s END IF;
+%sEND $$;
+`, readableSQL, entry, checks.String())
+}

@@ -1,0 +1,53 @@
+package sqlite
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
+)
+
+// stored returns the options of a table's earlier installation. A renamed table has the triggers of its old name.
+func stored(ctx context.Context, tx *sql.Tx, table string) (s sqlguard.Stored, err error) {
+	if exists, err := hasTable(ctx, tx, "fence_protected"); !exists {
+		return s, err
+	}
+	var name string
+	err = tx.QueryRowContext(ctx, `SELECT name, resource, iif(EXISTS (`+reportingSQL(table)+`), 'report', 'enforce')
+		FROM fence_protected AS p WHERE name = ?1 OR EXISTS (SELECT 1 FROM sqlite_schema AS s
+			WHERE s.type = 'trigger' AND s.tbl_name = ?1 COLLATE NOCASE AND s.name COLLATE NOCASE IN (
+				'fence_' || p.name || '_insert', 'fence_' || p.name || '_update', 'fence_' || p.name || '_delete'))
+		ORDER BY name = ?1 DESC LIMIT 1`, table).Scan(&name, &s.Resource, &s.Mode)
+	if err == sql.ErrNoRows {
+		return s, nil
+	} else if err != nil {
+		return s, err
+	}
+	e, err := loadExemptions(ctx, tx, name)
+	s.Found, s.Columns, s.AllowInsert, s.Maintainers, s.Operations = true, e.Columns, e.AllowInsert, e.Maintainers, e.Operations
+	return s, err
+}
+
+// reportingSQL has a row if a table is in report mode.
+func reportingSQL(table string) string {
+	return "SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND tbl_name = " + literal(table) +
+		" COLLATE NOCASE AND instr(sql, " + literal(countPrefix) + ")"
+}
+
+// refusals returns SQL that fails if a script would reset one of a table's options in keep.
+func refusals(table string, keep fence.Keep) (script string) {
+	exempts := func(kind string) string {
+		return "SELECT 1 FROM fence_exemptions WHERE name = " + literal(table) + " AND kind = " + literal(kind)
+	}
+	for _, r := range sqlguard.Refusals(keep, map[fence.Keep]string{
+		fence.KeepMode:        reportingSQL(table),
+		fence.KeepOperations:  exempts("operation"),
+		fence.KeepColumns:     exempts("column"),
+		fence.KeepAllowInsert: exempts("insert"),
+		fence.KeepMaintainers: exempts("maintainer"),
+	}) {
+		script += refuseIfAny(r.Message, r.Query)
+	}
+	return script
+}
