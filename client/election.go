@@ -29,6 +29,9 @@ type Candidate struct {
 	TTL time.Duration
 	// Seal, if set, is a guard that sees the leader's token before Campaign returns; see [Client.Hold].
 	Seal fence.Sealer
+	// MaxHold, if not zero, ends the leadership once that long has passed since the election or the latest call of
+	// [Held.Progress]. A leader whose loop hangs is then replaced within a TTL.
+	MaxHold time.Duration
 }
 
 // Leader is an elected candidate. The zero value means that there is none.
@@ -62,7 +65,7 @@ func (e *Election) Campaign(ctx context.Context, candidate Candidate) (*Leadersh
 	for {
 		held, err := e.client.Hold(ctx, lease.AcquireRequest{
 			Resource: e.resource, Holder: candidate.ID, TTL: candidate.TTL, Metadata: metadata, Wait: WaitForever,
-			Seal: candidate.Seal,
+			Seal: candidate.Seal, MaxHold: candidate.MaxHold,
 		})
 		switch {
 		case err == nil:

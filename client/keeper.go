@@ -16,13 +16,13 @@ type keeper struct {
 	lost   lease.Code                             // of the cause when it is lost
 	renew  func(context.Context) (instant, error) // returns the new expiry
 	late   func(left time.Duration)               // called once for each expiry that comes within half of the TTL
-	limit  holdLimit
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	woken  chan struct{}
 
 	mu      sync.Mutex
 	expiry  instant
+	limit   holdLimit
 	gone    bool          // the cluster has reported the loss
 	lastErr error         // why renewals are failing
 	renewed chan struct{} // closed and replaced by each renewal
@@ -103,7 +103,7 @@ func (k *keeper) run() {
 			renewing = false
 		case <-k.woken:
 		case <-awaited:
-		case <-time.After(min(wake, k.limit.left(k.clock))):
+		case <-time.After(min(wake, k.untilLimit())):
 		}
 	}
 }
@@ -162,6 +162,21 @@ func (k *keeper) check() time.Duration {
 		k.cancel(cause)
 	}
 	return left
+}
+
+func (k *keeper) untilLimit() time.Duration {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.limit.left(k.clock)
+}
+
+// progress restarts the limit, unless it has passed.
+func (k *keeper) progress() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if now := k.clock.now(); k.limit.left(k.clock) > 0 {
+		k.limit.since = now
+	}
 }
 
 func (k *keeper) deadline() time.Time {

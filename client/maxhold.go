@@ -13,15 +13,15 @@ const maxHoldField = "MaxHold"
 
 // holdLimit is the MaxHold of a lease. The zero value is no limit.
 type holdLimit struct {
-	length  time.Duration
-	granted instant
+	length time.Duration
+	since  instant // the grant, or the latest progress
 }
 
 func (l holdLimit) left(c clock) time.Duration {
 	if l.length == 0 {
 		return math.MaxInt64
 	}
-	return l.length + min(c.until(l.granted), 0) // adding length to the instant could overflow
+	return l.length + min(c.until(l.since), 0) // adding length to the instant could overflow
 }
 
 // reached returns the cause of the loss.

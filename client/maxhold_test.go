@@ -46,6 +46,49 @@ func TestMaxHoldCountsFromTheGrantAndStopsRenewals(t *testing.T) {
 	})
 }
 
+func TestProgressRestartsMaxHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 10 * time.Second
+		h := holdAtMost(t, new(script).then(healthy), client.Config{}, limit)
+		for range 5 {
+			time.Sleep(limit - time.Millisecond)
+			h.Progress()
+		}
+		latest := time.Now()
+		<-h.Context().Done()
+		if time.Since(latest) != limit {
+			t.Errorf("lost %v after the latest progress, want %v", time.Since(latest), limit)
+		}
+	})
+}
+
+func TestProgressDoesNotHideALimitThatHasPassedUnnoticed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := new(script).then(lasting(time.Hour, time.Hour))
+		h := holdAtMost(t, s, client.Config{}, time.Minute)
+		synctest.Wait()
+		s.suspended.Store(int64(time.Minute))
+		h.Progress()
+		wantCause(h.Context(), t, lease.ErrLeaseLost)
+	})
+}
+
+func TestLeaderWithoutProgressStepsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		election := newClient(t, new(script).then(healthy), client.Config{}).Election("a/b")
+		leader, err := election.Campaign(t.Context(), client.Candidate{ID: "A", TTL: shortTTL, MaxHold: time.Minute})
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute - time.Second)
+		leader.Progress()
+		time.Sleep(time.Minute - time.Second)
+		wantCause(leader.Context(), t, nil)
+		time.Sleep(time.Second)
+		wantCause(leader.Context(), t, lease.ErrLeaseLost)
+	})
+}
+
 func TestMaxHoldCountsSuspend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := new(script).then(lasting(time.Hour, time.Hour))

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -34,6 +35,25 @@ func (c *Client) replaceOrWait(ctx context.Context, r lease.AcquireRequest, acqu
 		return got, err
 	}
 	return c.waitInTurn(ctx, r, acquire)
+}
+
+// explainRefusal replaces the refusal of a job that its own reservation's minimum hold keeps out. To the caller,
+// lease-held would mean that another worker has the job. It returns any other error unchanged.
+func (c *Client) explainRefusal(ctx context.Context, resource string, reservation lease.Token, err error) error {
+	refusal, ok := errors.AsType[*lease.Error](err)
+	if reservation == 0 || !ok || refusal.Code != lease.CodeLeaseHeld || refusal.Reason != lease.ReasonMinHold {
+		return err
+	}
+	_, unheld := c.Get(ctx, resource) // only this names the token of a minimum hold
+	state, ok := errors.AsType[*lease.Error](unheld)
+	if !ok || state.Code != lease.CodeNotHeld {
+		return cmp.Or(unheld, err)
+	}
+	if cmp.Or(state.CurrentToken, reservation) != reservation {
+		return err
+	}
+	return lease.BadRequest("Replacing", "the reservation has a minimum hold, which keeps its own job out; "+
+		"give the minimum hold to the job instead")
 }
 
 // sendReplacement turns req, which is the request for r, into a batch that first releases r.Replacing, and sends it.

@@ -78,6 +78,20 @@ func TestReplacementReportsItsAcquire(t *testing.T) {
 	}
 }
 
+func TestReplacementCountsItsDeadlineFromTheRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := new(script).then(after(10*time.Millisecond, results(released, granted)))
+		sent := time.Now()
+		h, err := newClient(t, s, client.Config{}).Hold(t.Context(), replacement)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := h.Deadline().Sub(sent); got > h.Lease().TTL {
+			t.Errorf("the deadline is %v after the request, want at most the TTL of %v", got, h.Lease().TTL)
+		}
+	})
+}
+
 func TestReplacementWithAWaitOutlastsAnOutageUnderOneKey(t *testing.T) {
 	for _, key := range []string{"", "mine"} {
 		bubble(t, fmt.Sprintf("key %q", key), func(t *testing.T) {

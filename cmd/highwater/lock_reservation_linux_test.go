@@ -21,6 +21,10 @@ func testLockReservations(t *testing.T, endpoint string) {
 			c.matches("nested", "^"+strconv.Itoa(exitHeld))
 			c.matches("second", "^"+strconv.Itoa(exitHeld))
 		},
+		"names a minimum hold of the reservation": func(c *lockCase) {
+			c.exits(c.sh("highwater lock $NAME --quiet --replacing $(highwater acquire $NAME --min-hold 5m) true 2>errors"), exitUsage)
+			c.matches("errors", `--replacing: the reservation has a minimum hold`)
+		},
 		"follows the manual": func(c *lockCase) {
 			c.write("export", `[ $FENCING_TOKEN -gt $TOKEN ]`)
 			example := testkit.BlockWith(c.T, "docs/develop/lock.md", "sh", "--replacing")

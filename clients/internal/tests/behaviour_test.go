@@ -34,6 +34,7 @@ func TestClientsAndKitsBehaveAlike(t *testing.T) {
 			"a job outlives its reservation":    jobOutlivesItsReservation,
 			"a waiter precedes a reserved job":  waiterPrecedesAReservedJob,
 			"a hold ends at its limit":          holdEndsAtItsLimit,
+			"a job names its own minimum hold":  jobNamesItsReservationsMinHold,
 		} {
 			d.t.Run(name, func(t *testing.T) { scenario(driver{t, d.cluster, d.perform}) })
 		}

@@ -20,6 +20,7 @@ import (
 //	granted    "held TOKEN", once the block is entered
 //	slot       "slot N RESOURCE", or "slot none RESOURCE" without a limit
 //	lost       "lost", once the holder is told
+//	progress   "progressed"
 //	leave      "done", once the hold has returned
 //	cancel     "cancelled", once a hold that has not been granted has returned (not for Python's blocking client)
 //	reserve    "held TOKEN"

@@ -109,6 +109,9 @@ func (d goDriver) call(ctx context.Context, i instruction) (string, error) {
 			return fmt.Sprint("slot ", slot, " ", held.Lease().Resource), nil
 		}
 		return "slot none " + held.Lease().Resource, nil
+	case i.Op == "progress":
+		held.Progress()
+		return "progressed", nil
 	case i.Op == "lost":
 		<-held.Context().Done()
 		return "lost", nil

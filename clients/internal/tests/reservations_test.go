@@ -2,13 +2,18 @@ package tests
 
 import (
 	"fmt"
+	"net/http"
 	"regexp"
 	"strings"
+	"sync"
+	"testing"
+	"time"
 
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/lease"
 )
 
-// These are scenarios of TestClientsAndKitsBehaveAlike.
+// The functions that take a driver are scenarios of TestClientsAndKitsBehaveAlike.
 
 // reserve reserves the test's name for the holder "request", and returns the token.
 func (d driver) reserve(i instruction) (token int64) {
@@ -102,10 +107,78 @@ func holdEndsAtItsLimit(d driver) {
 	d.start(instruction{ID: "a", MaxHoldMS: 500})
 	token := d.granted("a")
 	d.await("lost", "a", "lost")
+	d.await("progress", "a", "progressed") // too late
 	if message := d.await("leave", "a", "error lease-lost"); !maxHoldOption.MatchString(message) {
 		d.t.Errorf("the error does not name the limit: %s", message)
 	}
 	d.start(instruction{ID: "b", MaxHoldMS: 48 * 3_600_000})
 	d.grantedAbove("b", token)
 	d.await("leave", "b", "done")
+}
+
+func jobNamesItsReservationsMinHold(d driver) {
+	earlier := d.reserve(instruction{})
+	d.release(earlier)
+	d.start(instruction{ID: "reservation", MinHoldMS: 3_600_000}) // as from highwater acquire --min-hold
+	reserved := d.granted("reservation")
+	d.await("leave", "reservation", "done")
+	for _, wait := range []int64{0, 50} {
+		d.start(instruction{ID: "job", Token: reserved, WaitMS: wait})
+		if message := d.await("granted", "job", "error bad-request"); !strings.Contains(message, "minimum hold") {
+			d.t.Errorf("the error does not name the cause: %s", message)
+		}
+	}
+	d.start(instruction{ID: "duplicate", Token: earlier}) // a later grant has had this period
+	d.await("granted", "duplicate", "error lease-held")
+}
+
+func TestProgressRestartsTheLimit(t *testing.T) {
+	takesSeconds(t)
+	eachDriver(t, func(d driver) {
+		const limit = 3 * time.Second
+		d.start(instruction{ID: "unlimited"})
+		d.await("progress", "unlimited", "progressed")
+		d.await("leave", "unlimited", "done")
+
+		d.start(instruction{ID: "a", MaxHoldMS: limit.Milliseconds()})
+		d.granted("a")
+		var latest time.Time
+		for granted := time.Now(); latest.Sub(granted) < limit/2; time.Sleep(limit / 30) {
+			latest = time.Now()
+			d.await("progress", "a", "progressed")
+		}
+		d.await("lost", "a", "lost")
+		if took := time.Since(latest); took < limit {
+			d.t.Errorf("the lease was lost %v after the latest progress, want %v", took, limit)
+		}
+		d.await("leave", "a", "error lease-lost")
+	})
+}
+
+// The node's TTL runs from before its response. A client that counted from the response would overlap the next holder.
+func TestReplacementWhoseResponseIsLateIsNotUsed(t *testing.T) {
+	takesSeconds(t)
+	eachRealDriver(t, startCluster(t, 1), patience, "", func(d driver, fault *fault) {
+		reserved := d.reserve(instruction{})
+		applied, overtaken := make(chan struct{}), make(chan struct{})
+		var once sync.Once
+		fault.Store(new(func(r *http.Request) error {
+			first := false
+			once.Do(func() { first = true; close(applied) })
+			<-overtaken
+			if !first { // a hedge must not precede the response under test
+				select {
+				case <-r.Context().Done():
+				case <-time.After(time.Second):
+				}
+			}
+			return nil
+		}))
+		d.start(instruction{ID: "job", Token: reserved, TTLMS: 1000})
+		<-applied
+		_, err := d.cluster.admin.Acquire(d.t.Context(), lease.AcquireRequest{Resource: d.name(), Holder: "next", Wait: patience})
+		close(overtaken)
+		must(d.t, err)
+		d.await("granted", "job", "error no-leader")
+	})
 }

@@ -45,7 +45,9 @@ func sequenceStartsAboveAValue(d driver) {
 
 func liveSequenceIsLeftAlone(d driver) {
 	d.ensure(d.name(), 10, "ensured")
-	d.ensure(d.name(), 50, "ensured") // the documented limit: a node does not report the start
+	if message := d.ensure(d.name(), 11, "error sequence-exists"); !strings.Contains(message, "would next issue 11") {
+		d.t.Errorf("ensure above the first value failed with %q, want that value", message)
+	}
 	d.wantNext(d.name(), 11)
 	d.ensure(d.name(), 0, "ensured")
 	d.ensure(d.name(), 11, "ensured")
@@ -185,4 +187,30 @@ func TestTwentyCallersEnsureOneSequence(t *testing.T) {
 		})
 	}
 	callers.Wait()
+}
+
+// A follower's read is answered by the leader, whose response has no place for the first value.
+func TestEveryNodeReportsTheFirstValueUntilItIsIssued(t *testing.T) {
+	takesSeconds(t)
+	c := startCluster(t, 3)
+	c.AwaitLeader()
+	wantFirst := func(want lease.Token) {
+		t.Helper()
+		for i := range 3 {
+			node, err := client.New(client.Config{Endpoints: []string{"http://" + c.Addr(i)}, RetryFor: patience})
+			must(t, err)
+			defer node.Close()
+			if got, err := node.Sequence(t.Context(), "orders"); err != nil || got.First != want {
+				t.Errorf("node %d returned %+v, %v; want the first value %d", i, got, err, want)
+			}
+		}
+	}
+	must(t, c.admin.EnsureSequence(t.Context(), "orders", 0))
+	wantFirst(1)
+	must(t, c.admin.DeleteSequence(t.Context(), lease.DeleteSequenceRequest{Name: "orders"}))
+	must(t, c.admin.EnsureSequence(t.Context(), "orders", 500))
+	wantFirst(501)
+	_, err := c.admin.Next(t.Context(), lease.NextRequest{Name: "orders"})
+	must(t, err)
+	wantFirst(0)
 }

@@ -83,6 +83,9 @@ def perform(command: dict[str, Any]) -> str:
         case "lost":
             call(holds[key].lease.result().lost.wait())
             return "lost"
+        case "progress":
+            holds[key].lease.result().progress()
+            return "progressed"
         case "leave":
             holds[key].leave.set_result(None)
             holds[key].left.result()

@@ -49,7 +49,10 @@ export interface LeaseOptions extends RequestOptions {
    * finished, so check in the callback whether the work is done. It cannot be combined with `limit`.
    */
   replacing?: number;
-  /** This long after the grant, renewals stop and the lease is lost, even if the job hangs. Default: 0, no limit. */
+  /**
+   * This long after the grant, or after the latest `lease.progress()`, renewals stop and the lease is lost, even if the
+   * job hangs. Default: 0, no limit.
+   */
   maxHoldMs?: number;
 }
 
@@ -72,6 +75,8 @@ export interface SequenceOptions extends RequestOptions {
 /** One call of `withLease`. */
 interface Job<T> {
   wanted: api.Acquisition;
+  /** The token that the first try replaces. */
+  reservation?: number;
   limit: WaitLimit;
   maxHoldMs: number;
   /** The previous try lost its place in the queue. */
@@ -139,7 +144,7 @@ export class Client {
     validate.work(work);
 
     const signal = this.beginCall(options.signal);
-    const job = { wanted, limit, maxHoldMs, guard: options.seal, work, signal };
+    const job = { wanted, reservation: wanted.replacing, limit, maxHoldMs, guard: options.seal, work, signal };
     try {
       for (let backoffMs = 0, waits = waitMs > 0; ; backoffMs = nextBackoff(backoffMs)) {
         // A replacement needs no place in the wait room, which may be full of the reservation's waiters.
@@ -233,8 +238,8 @@ export class Client {
 
   /**
    * Makes a sequence's next value exceed `above`. It starts a sequence that is missing or frozen, and never changes a
-   * live one. Many processes can call it at once. It cannot check a live sequence that has not issued a value yet,
-   * because nodes do not report its start.
+   * live one. Many processes can call it at once. With nodes before v0.16.0, it cannot check a live sequence that has
+   * not issued a value yet.
    *
    * @throws `HighwaterError` with the code `sequence-exists` if a live sequence would next issue `above` or less.
    */
@@ -309,9 +314,23 @@ export class Client {
       if (replacingForMs && error instanceof LeaseHeld) return new Unused(error); // the next try queues
       job.dropped = job.limit.cutShortBy(error, job.dropped);
       if (error instanceof LeaseLost || job.dropped) return new Unused(error);
-      throw error instanceof LeaseHeld ? explainHeld(job.wanted.resource, error) : error;
+      if (!(error instanceof LeaseHeld)) throw error;
+      if (job.reservation && error.problem?.reason === "min-hold") await this.refuseOwnMinHold(job);
+      throw explainHeld(job.wanted.resource, error);
     } finally {
       attempts?.abort();
+    }
+  }
+
+  /** LeaseHeld would mean that another worker has the job, so it must not stand for the job's own reservation. */
+  private async refuseOwnMinHold({ wanted: { resource }, reservation, signal }: Job<unknown>): Promise<void> {
+    try {
+      await this.cluster.send(api.get(resource), { timeoutMs: this.timeoutMs, signal });
+    } catch (error) {
+      if (!(error instanceof HighwaterError && error.code === "not-held")) throw error;
+      if ((error.problem?.current_token ?? reservation) !== reservation) return; // another grant has the minimum hold
+      throw new BadRequest(`replacing: the reservation of ${resource} has a minimum hold, which keeps its own job ` +
+        "out; give the minimum hold to the job instead");
     }
   }
 

@@ -26,7 +26,7 @@ export class Lease {
   /** @internal How many `fenced` blocks have presented the token and are still open. */
   transactions = 0;
   private late = false;
-  private readonly maxHold?: { ms: number; granted: Stopwatch };
+  private readonly maxHold?: { ms: number; since: Stopwatch };
   // A signal and an error's stack trace are expensive, so neither is created until the holder asks.
   private controller?: AbortController;
   private reason?: () => unknown;
@@ -35,7 +35,7 @@ export class Lease {
 
   /** @internal */
   constructor(grant: Grant, maxHoldMs = Infinity) {
-    if (maxHoldMs < Infinity) this.maxHold = { ms: maxHoldMs, granted: new Stopwatch() };
+    if (maxHoldMs < Infinity) this.maxHold = { ms: maxHoldMs, since: new Stopwatch() };
     this.grant = grant;
     this.resource = grant.resource;
     this.slot = grant.slot;
@@ -54,6 +54,14 @@ export class Lease {
   check(): void {
     this.held();
     if (this.reason) throw this.signal.reason;
+  }
+
+  /**
+   * Restarts `maxHoldMs`, which then limits the time between two calls instead of the whole job. Sends no request.
+   * Does nothing without that option, or once it has passed.
+   */
+  progress(): void {
+    if (this.maxHold && this.held()) this.maxHold.since = new Stopwatch();
   }
 
   /** @internal Throws if the lease has ended. A holder that was only asked to stop may still write. */
@@ -75,7 +83,7 @@ export class Lease {
   /** @internal Returns the loss if `maxHoldMs` has passed. */
   reachedLimit(): LeaseLost | undefined {
     const { maxHold, resource } = this;
-    if (!maxHold || maxHold.granted.elapsedMs() < maxHold.ms) return undefined;
+    if (!maxHold || maxHold.since.elapsedMs() < maxHold.ms) return undefined;
     return new LeaseLost(`the lease on ${resource} has reached its maxHoldMs of ${maxHold.ms}`);
   }
 

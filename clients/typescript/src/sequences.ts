@@ -19,8 +19,9 @@ export async function ensure(send: Send, name: string, above: number): Promise<v
     }
     state = await send(api.getSequence(name)); // another process has started it
   }
-  if (state.last === null || state.last >= above) return;
-  const detail = `sequence ${name} would next issue ${state.last + 1}, which is not above ${above}; ` +
+  const next = state.last === null ? state.first : state.last + 1;
+  if (next === undefined || next > above) return;
+  const detail = `sequence ${name} would next issue ${next}, which is not above ${above}; ` +
     'stop the programs that use it, delete it with "highwater sequence delete", and try again';
   throw new HighwaterError(detail, { problem: { type: `${PREFIX}sequence-exists`, detail } });
 }

@@ -57,8 +57,8 @@ export class TestClient extends Client {
 
   /** Tells the resource's holders up to the given token what their next renewal would. */
   private tell(resource: string, token: number): void {
-    for (const lease of [...this.renewer.leases, ...this.rivals.values()]) {
-      if (lease.resource === resource && lease.token <= token) lease.renewed(fromProblem(REVOKED) as HighwaterError);
+    for (const lease of [...this.renewer.leases, this.rivals.get(resource)]) {
+      if (lease?.resource === resource && lease.token <= token) lease.renewed(fromProblem(REVOKED) as HighwaterError);
     }
   }
 }

@@ -39,6 +39,10 @@ const operations = {
     if (!signal.aborted) await once(signal, "abort");
     return "lost";
   },
+  async progress({ id }) {
+    (await holds.get(id).entered).progress();
+    return "progressed";
+  },
   async leave({ id }) {
     holds.get(id).leave();
     await holds.get(id).returned;

@@ -74,3 +74,27 @@ test("fenced accepts a stub for the database", async () => {
   const stub = { query: async () => ({ rows: [] }) };
   assert.equal(await fenced(stub, new TestClient().takeOver("a"), () => "result"), "result");
 });
+
+test("a request does not visit the other leases", async (t) => {
+  const client = new TestClient();
+  for (let i = 0; i < 100; i++) await client.reserve(`other/${i}`, { ttlMs: 3_600_000 });
+  const visits = [Symbol.iterator, "entries", "keys", "values", "forEach"].map((name) => t.mock.method(Map.prototype, name));
+  await client.withLease("a", { minHoldMs: 1000 }, () => client.get("a"));
+  const sizes = visits.flatMap(({ mock }) => mock.calls.map((call) => call.this.size));
+  assert.deepEqual(sizes.filter((size) => size >= 100), []);
+});
+
+for (const [type, load] of Object.entries({ commonjs: "require", module: "await import" })) {
+  test(`Sinon's fake timers do not end a lease, through ${load}`, () => {
+    const script = `const { TestClient } = ${load}("highwater/testing"), sinon = ${load}("sinon");
+      const clock = (sinon.default ?? sinon).useFakeTimers();
+      const client = new TestClient();
+      client.withLease("a", { maxHoldMs: 600_000 }, async (lease) => {
+        clock.tick(3_600_000);
+        lease.check();
+        console.log((await client.get("a")).token === lease.token);
+      })`;
+    const options = { cwd: new URL(".", import.meta.url), encoding: "utf8" };
+    assert.match(execFileSync(process.execPath, [`--input-type=${type}`, "-e", script], options), /true/);
+  });
+}

@@ -194,7 +194,7 @@ class Client(_BaseClient):
                 token, in one step. If it has already ended, the resource is acquired as usual. A job can be delivered
                 again after it has finished, so check in the block whether the work is done. Not with `limit`.
             max_hold: This long after the grant, renewals stop and the lease is lost, so that a job that hangs cannot
-                keep it. By default, and with 0, there is no limit.
+                keep it. `lease.progress()` restarts that time. By default, and with 0, there is no limit.
 
         Raises:
             LeaseHeld: The resource was still taken after `wait`.
@@ -259,7 +259,7 @@ class Client(_BaseClient):
         """Make a sequence's next value exceed `above`, which is the highest value in your own data, or 0.
 
         It starts a sequence that is missing or frozen, and never changes a live one. Many processes can call it at
-        once. It cannot check a live sequence that has not issued a value yet, because nodes do not report its start.
+        once. With nodes before v0.16.0, it cannot check a live sequence that has not issued a value yet.
 
         Raises:
             HighwaterError: With the code `sequence-exists`, if a live sequence would next issue `above` or less.

@@ -51,7 +51,7 @@ class Hold(Generic[L]):
         # Holds with equal terms can share a grant. A minimum hold is there to keep the same holder out too.
         self._terms = None if self._has_min_hold or cluster is None else (cluster, request.name, body.get("limit"))
         self._replacing = replacing  # the reservation that the request with the current idempotency key ends
-        self._max_hold = max_hold
+        self._reservation, self._max_hold = replacing, max_hold
         self._runtime = runtime
         self._send = runtime.cluster.send
         self._request = request
@@ -79,7 +79,7 @@ class Hold(Generic[L]):
 
     def acquire(self, failure: Exception | None = None) -> Job[L]:
         """Get a lease. After a `failure` to hand one over, get another if that one has ended, or raise the failure."""
-        return Job(self._acquire(failure))
+        return Job(self._acquire_or_explain(failure) if self._reservation else self._acquire(failure))
 
     def seal_attempt(self, task: asyncio.Task[object] | None = None) -> Attempt:
         """Limit one try of a seal to the rest of the wait, within bounds."""
@@ -118,6 +118,27 @@ class Hold(Generic[L]):
         if self._lease:
             self._lease._release()
         return Job(self._end(self._timeout if healthy else CLEANUP_TIMEOUT))
+
+    async def _acquire_or_explain(self, failure: Exception | None) -> L:
+        """LeaseHeld would mean that another worker has the job, so it must not stand for the job's own reservation."""
+        try:
+            return await self._acquire(failure)
+        except LeaseHeld as refusal:
+            if refusal.problem.get("reason") == "min-hold" and await self._is_kept_out_by_reservation():
+                raise BadRequest(
+                    f"replacing: the reservation of {self._request.name!r} has a minimum hold, which keeps its own job "
+                    "out; give the minimum hold to the job instead"
+                ) from refusal
+            raise
+
+    async def _is_kept_out_by_reservation(self) -> bool:
+        try:
+            await self._send(api.get(self._request.name), self._timeout)
+        except HighwaterError as error:
+            if error.code != "not-held":
+                raise
+            return error.problem.get("current_token") in (self._reservation, None)  # that of the minimum hold
+        return False
 
     async def _acquire(self, failure: Exception | None) -> L:
         self._task = asyncio.current_task()

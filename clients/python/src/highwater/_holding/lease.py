@@ -56,6 +56,14 @@ class BaseLease(ABC):
         if self._released:
             raise LeaseLost(f"the lease on {self.resource!r} was released")
 
+    def progress(self) -> None:
+        """Restart `max_hold`, which then limits the time between two calls instead of the whole job.
+
+        Sends no request, and is safe on any thread. Does nothing without a `max_hold`, or once that has passed.
+        """
+        if (moment := native.now()) < self._limit:
+            self._limit = max(self._limit, moment + self._max_hold)
+
     def _loss(self) -> LeaseLost | None:
         """Evaluate the deadline now: after a pause, the holder may run before the background thread does."""
         if os.getpid() != self._pid:

@@ -100,7 +100,7 @@ public final class HoldOptions {
 
   /**
    * Stops renewing this long after the grant, and reports the lease lost, so that a job that hangs
-   * cannot keep it. Zero, the default, is no limit.
+   * cannot keep it. {@link Lease#progress} restarts that time. Zero, the default, is no limit.
    */
   public HoldOptions maxHold(Duration maxHold) {
     if (Objects.requireNonNull(maxHold, "maxHold").isNegative()) {

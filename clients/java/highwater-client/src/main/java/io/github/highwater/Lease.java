@@ -34,6 +34,12 @@ public interface Lease extends AutoCloseable {
   void check();
 
   /**
+   * Restarts {@link HoldOptions#maxHold}, which then limits the time between two calls instead of
+   * the whole job. Sends no request. Does nothing without that option, or once it has passed.
+   */
+  default void progress() {}
+
+  /**
    * Runs an action once if the lease is lost, but not if it is released first. Actions share one of
    * the client's threads, so they should be brief. If the lease is already lost, the action runs
    * now, on this thread.

@@ -84,6 +84,15 @@ public final class HeldLease implements Lease {
   }
 
   @Override
+  public void progress() {
+    synchronized (lock) {
+      if (limit != null && isHeld()) {
+        limit.restart();
+      }
+    }
+  }
+
+  @Override
   public void onLoss(Consumer<? super LeaseLostException> action) {
     Objects.requireNonNull(action, "action");
     synchronized (lock) {

@@ -84,6 +84,14 @@ final class Hold {
       // An overload that refused a waiter's refreshes can also refuse its return.
       dropped = cutShortBy(e) || (dropped && e instanceof TooBusyException && leftMs() > SLACK_MS);
       if (!dropped && !(e instanceof LeaseLostException)) {
+        if (e instanceof LeaseHeldException && isKeptOutByReservation(e)) {
+          throw new IllegalArgumentException(
+              "replacing: the reservation of "
+                  + name
+                  + " has a minimum hold, which keeps its own job out; give the minimum hold to the"
+                  + " job instead",
+              e);
+        }
         throw e instanceof LeaseHeldException ? explainHeld(e) : e;
       }
       setback = e;
@@ -239,6 +247,24 @@ final class Hold {
   /** A node drops a waiter that it has not heard from, and reports that like a timeout. */
   private boolean cutShortBy(HighwaterException error) {
     return error instanceof LeaseHeldException && leftMs() > SLACK_MS;
+  }
+
+  /** LeaseHeldException would then wrongly say that another worker has the job. */
+  private boolean isKeptOutByReservation(HighwaterException refusal) {
+    if (options.replacing().isEmpty()
+        || !Json.string(refusal.problem(), "reason").equals("min-hold")) {
+      return false;
+    }
+    try {
+      client.call(Api.get(name), client.timeoutMs);
+      return false;
+    } catch (HighwaterException e) {
+      if (!e.code().equals("not-held")) {
+        throw e;
+      }
+      long token = Json.integer(e.problem(), "current_token"); // that of the minimum hold
+      return token == 0 || token == options.replacing().orElseThrow();
+    }
   }
 
   private LeaseHeldException explainHeld(HighwaterException error) {

@@ -9,7 +9,7 @@ import java.util.concurrent.TimeUnit;
  * How long a job may keep its lease: a hold's {@code maxHold}, or ShedLock's {@code lockAtMostFor}.
  */
 public final class HoldLimit {
-  private final Stopwatch started = Stopwatch.start();
+  private volatile Stopwatch started = Stopwatch.start();
   private final String job;
   private final String setting;
   private final Duration length;
@@ -25,6 +25,10 @@ public final class HoldLimit {
   public void end(Lease lease) {
     lease.markLost(
         new LeaseLostException(job + " ran longer than its " + setting + " of " + length, null));
+  }
+
+  void restart() {
+    started = Stopwatch.start();
   }
 
   boolean isReached() {

@@ -20,7 +20,7 @@ record SequenceStarter(DefaultClient client, String name) {
       return;
     }
     try {
-      startAtLeast(Math.max(above, found.map(Api.Sequence::last).orElse(0L)) + 1);
+      startAtLeast(Math.max(above + 1, found.map(Api.Sequence::next).orElse(0L)));
     } catch (HighwaterException e) {
       if (!e.code().equals("sequence-exists")) {
         throw e;
@@ -67,10 +67,10 @@ record SequenceStarter(DefaultClient client, String name) {
   }
 
   private void check(Api.Sequence live, long above) {
-    if (live.issued() && live.last() < above) {
+    if (live.next() != 0 && live.next() <= above) {
       String message =
           "sequence %s would next issue %s, which is not above %s; stop the programs that use it, "
-                  .formatted(name, live.last() + 1, above)
+                  .formatted(name, live.next(), above)
               + "delete it with \"highwater sequence delete\", and try again";
       throw new HighwaterException("sequence-exists", message, null);
     }

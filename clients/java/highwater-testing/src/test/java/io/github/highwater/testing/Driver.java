@@ -93,6 +93,10 @@ public final class Driver {
         hold.join().onLoss(cause -> lost.complete("lost"));
         yield lost.join();
       }
+      case "progress" -> {
+        hold.join().progress();
+        yield "progressed";
+      }
       case "leave" -> {
         hold.join().close();
         yield "done";
