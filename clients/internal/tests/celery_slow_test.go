@@ -9,11 +9,11 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-func TestCeleryWorkerThatStallsCannotOverwriteTheNextDelivery(t *testing.T) {
+func TestCeleryRecipesLoseNoJob(t *testing.T) {
 	testkit.Requires(t, python, "redis-server")
 	t.Parallel()
 	url, db := startPostgres(t)
-	_, err := db.Exec("CREATE TABLE exports (id text PRIMARY KEY, result int); INSERT INTO exports VALUES ('42', NULL)")
+	_, err := db.Exec("CREATE TABLE exports (id text PRIMARY KEY, result bigint); INSERT INTO exports SELECT generate_series(1, 9)")
 	must(t, err)
 	run(t, nil, testbin.Current(t), "fence", "install", url, "--table", "exports", "--resource", "'exports/' || id")
 	unittest(t, []string{"POSTGRES_URL=" + url, startCluster(t, 1).via(0)}, "test_redelivery")

@@ -11,7 +11,7 @@ import { TestClient } from "highwater/testing";
 const blocks = [...readFileSync(process.argv[2], "utf8").matchAll(/```ts\n(.*?)```/gs)].map((match) => match[1]);
 const file = new URL("recipe-patterns.js", import.meta.url);
 writeFileSync(file, blocks.filter((block) => block.includes("export async function")).join(""));
-const { campaign, findLeader, withBoth, startExport, runExport } = await import(file);
+const { campaign, findLeader, withBoth, startExport, runExport, indexChanged, reindex } = await import(file);
 const newClient = () => new Client({ timeoutMs: 60000 });
 
 test("one candidate leads at a time, and the others can find it", async () => {
@@ -99,9 +99,30 @@ test("a reserved job runs once, under a new token", async () => {
   await assert.rejects(startExport(client, 42, () => Promise.reject(new RangeError("the queue is down"))), RangeError);
   await startExport(client, 42, (job) => queue.push(job));
   await assert.rejects(startExport(client, 42, assert.fail), LeaseHeld);
-  await Promise.all([1, 2, 3].map(() => runExport(client, queue[0], () => saved.length, ({ token }) => saved.push(token))));
+  const deliver = (job) => runExport(client, job, () => saved.length, ({ token }) => saved.push(token));
+  await client.release("exports/42", queue[0].token); // as if it had expired
+  await startExport(client, 42, (job) => queue.push(job));
+  await assert.rejects(deliver(queue[0]), LeaseHeld); // a wait would keep the next job from its worker
+  await deliver(queue[1]);
+  await deliver(queue[0]);
   assert.equal(saved.length, 1);
-  assert.ok(saved[0] > queue[0].token);
+  assert.ok(saved[0] > queue[1].token);
+});
+
+test("changes during a run cause one more run", async () => {
+  const client = newClient(), queue = [], change = () => indexChanged(client, (job) => queue.push(job));
+  await assert.rejects(indexChanged(client, () => Promise.reject(new RangeError("the queue is down"))), RangeError);
+  await change();
+  await change();
+  assert.equal(queue.length, 1);
+  await reindex(client, queue[0], async () => {
+    await change();
+    await change();
+    await assert.rejects(reindex(client, queue[1], assert.fail), LeaseHeld);
+    await change();
+  });
+  assert.equal(queue.length, 2);
+  assert.equal(await reindex(client, queue[1], change).then(() => queue.length), 3);
 });
 
 test("a reservation needs a TTL, and its token is no lease", async () => {

@@ -1,6 +1,7 @@
 package io.github.highwater.shedlock;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatCode;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.github.highwater.HoldOptions;
@@ -213,10 +214,33 @@ class ManualTest {
     List<Long> saved = new ArrayList<>();
     Predicate<Lease> isDone = lease -> !saved.isEmpty();
     Consumer<Lease> save = lease -> saved.add(lease.token());
-    for (int delivery = 0; delivery < 2; delivery++) {
-      recipe("Export", "run", client, "exports/42", queue.get(0), isDone, save);
+    client.expire("exports/42");
+    recipe("Export", "start", client, "exports/42", enqueue);
+    // A wait would keep the next job from its worker.
+    assertThatThrownBy(
+            () -> recipe("Export", "run", client, "exports/42", queue.get(0), isDone, save))
+        .isInstanceOf(LeaseHeldException.class);
+    for (long token : List.of(queue.get(1), queue.get(0))) {
+      recipe("Export", "run", client, "exports/42", token, isDone, save);
     }
-    assertThat(saved).hasSize(1).allMatch(token -> token > queue.get(0));
+    assertThat(saved).hasSize(1).allMatch(token -> token > queue.get(1));
+  }
+
+  @Test
+  void changesDuringARunCauseOneMoreRun() throws Exception {
+    List<Long> queue = new ArrayList<>();
+    Consumer<Long> enqueue = queue::add;
+    Consumer<Lease> changeTwice =
+        lease -> {
+          for (int i = 0; i < 2; i++) {
+            assertThatCode(() -> recipe("Index", "changed", client, enqueue))
+                .doesNotThrowAnyException();
+          }
+        };
+    changeTwice.accept(null);
+    assertThat(queue).hasSize(1);
+    recipe("Index", "run", client, queue.get(0), changeTwice);
+    assertThat(queue).hasSize(2);
   }
 
   private static void awaitStep(SynchronousQueue<String> steps, String address)
