@@ -143,5 +143,5 @@ test("close ends waits and later calls, interrupts callbacks, and leaves no time
   client.close();
   await Promise.all([...waits, client.next("ids")].map((call) => assert.rejects(call, closed)));
   assert.equal(await holder, "stopped");
-  assert.deepEqual([client.renewer.timer, client.cluster.leases.size], [undefined, 0]);
+  assert.deepEqual([client.renewer.timer, client.cluster.live("a")], [undefined, undefined]);
 });
