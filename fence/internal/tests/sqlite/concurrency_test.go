@@ -219,7 +219,7 @@ func TestInTxReportsRejectionsAndCancelsTheHolder(t *testing.T) {
 			}
 			x.commit()
 			// The same holds for a deferred transaction, which ends with its context.
-			plain, err := sql.Open("sqlite", "file:"+d.file)
+			plain, err := sql.Open("sqlite", "file:"+d.file+"?_pragma=foreign_keys(1)&_pragma=recursive_triggers(1)")
 			testkit.Must(t, err)
 			defer plain.Close()
 			ended, cancel := context.WithCancel(as(t, 43))

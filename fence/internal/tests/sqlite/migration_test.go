@@ -23,6 +23,19 @@ func TestPlanRollsBackWithItsMigration(t *testing.T) {
 	d.fails(newInvoice+bulkFix, "TF002")
 }
 
+func TestRenamedTableKeepsItsOptions(t *testing.T) {
+	t.Parallel()
+	d := unguarded(t, "delete")
+	o := sqlite.InstallOptions{Table: "invoices", Resource: "id", Exemptions: &sqlite.Exemptions{AllowInsert: true}}
+	_, err := sqlite.Install(t.Context(), d.db, o)
+	testkit.Must(t, err)
+	d.ok("alter table invoices rename to bills")
+	got, err := sqlite.Install(t.Context(), d.db, sqlite.InstallOptions{Table: "bills", Resource: "id", Keep: fence.KeepAllowInsert})
+	if err != nil || len(got.Tables) != 1 || got.Tables[0].Exemptions == nil || !got.Tables[0].AllowInsert {
+		t.Errorf("Install returned %+v, %v; want one table that allows inserts", got, err)
+	}
+}
+
 func TestUpgradeFromRelease(t *testing.T) {
 	t.Parallel()
 	guardtest.EachRelease(t, upgradeFrom)
