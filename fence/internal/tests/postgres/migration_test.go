@@ -224,7 +224,7 @@ func (d *database) wantEvictionLeftOff(url string, upgrade postgres.Inspection) 
 		d.t.Errorf("findings %v", upgrade.Findings)
 	}
 	binary := testbin.Current(d.t)
-	wantText(d.t, fenceCommand(d.t, binary, "install", url, "--table=lines", "--resource=invoice"),
+	wantText(d.t, fenceCommand(d.t, binary, "install", url, "--table=lines", "--resource=invoice", "--lock-timeout=3s"),
 		"eviction is off.*--evict")
 	wantText(d.t, fenceCommand(d.t, binary, "status", url), "eviction: off", "eviction is off.*--evict")
 }
