@@ -70,8 +70,8 @@ class Recipes(unittest.TestCase):
         (DIRECTORY / "events").write_text("")
         (DIRECTORY / "proceed").unlink(missing_ok=True)
 
-    def worker(self) -> int:
-        return start(self.addCleanup, sys.executable, "-m", "servers.exports")
+    def worker(self, processes: int = 1) -> int:
+        return start(self.addCleanup, sys.executable, "-m", "servers.exports", str(processes))
 
     def assert_made_by_the_second_build(self, export_id: str) -> None:
         proceed()
@@ -132,12 +132,11 @@ class Recipes(unittest.TestCase):
             recipe["index_changed"]()
 
         change(1)
-        self.worker()
-        self.worker()
+        self.worker(processes=2)
         event("read")
         for version in 2, 3:
             change(version)
-        event("RETRY")  # of the second worker, which must keep the reservation
+        event("RETRY")  # in the second process, which must keep the reservation
         change(4)
         proceed()
         event("SUCCESS", 2)

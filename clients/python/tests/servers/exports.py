@@ -1,9 +1,10 @@
-"""The Celery application of the recipes, with default settings. As a program, it is a worker with one process.
+"""The Celery application of the recipes, with default settings. As a program, it is a worker with that many processes.
 
 Its jobs log to the file `events`, and then wait until the file `proceed` exists. An export's result is its token.
 """
 
 import os
+import sys
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -50,4 +51,4 @@ recipe = run_blocks(
 
 if __name__ == "__main__":
     signals.task_postrun.connect(report)
-    app.worker_main(["--quiet", "worker", "--concurrency=1"])
+    app.worker_main(["--quiet", "worker", "--concurrency", sys.argv[1]])
