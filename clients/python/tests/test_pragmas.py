@@ -16,6 +16,7 @@ import sqlalchemy
 from django.conf import settings
 from django.db import connections
 from sqlalchemy.orm import Session
+from sqlalchemy.pool import QueuePool
 
 import highwater.testing
 
@@ -82,7 +83,7 @@ def django(stack: ExitStack) -> Application:
 
 def _sqlalchemy(stack: ExitStack, open_target: Callable[[Any], Any]) -> Application:
     driver = sqlite3.connect(FILE)
-    engine = sqlalchemy.create_engine("sqlite://", creator=lambda: driver, poolclass=sqlalchemy.pool.QueuePool, future=True)
+    engine = sqlalchemy.create_engine("sqlite://", creator=lambda: driver, poolclass=QueuePool, future=True)
     stack.callback(engine.dispose)
     target = stack.enter_context(open_target(engine))
     fenced = partial(highwater.sqlalchemy.fenced, target)

@@ -6,7 +6,6 @@ import sys
 import tempfile
 import unittest
 from contextlib import suppress
-from pathlib import Path
 from signal import SIGCONT, SIGKILL, SIGSTOP
 from typing import Any
 from unittest import mock
