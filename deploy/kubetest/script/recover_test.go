@@ -16,7 +16,7 @@ import (
 
 // local loads the script, and replaces Kubernetes with the current directory, where each claim is a subdirectory.
 const local = `source "$SCRIPT"
-name=highwater replicas=3 floor=auto force=false pause=true
+name=highwater replicas=3 floor=auto force=false
 kube() { if [ "$2" = persistentvolumeclaims ]; then printf 'persistentvolumeclaim/%s\n' data-*; else echo Bound; fi; }
 run() {
   local arguments=("${@:3}")
@@ -44,7 +44,7 @@ func TestRecoverReadsTheOutputOfTheBinary(t *testing.T) {
 			`\d+ \d+ highwater-1 SAME\n`,
 		},
 		// The binary's advice for machines must not appear among the script's own.
-		{"recover_volume highwater-1 ''", `\{.*"paused":true\}\nRecovered highwater-1 as cluster [0-9a-f]{8,}\. .*\nTokens continue above \d{15}\. .*`},
+		{"recover_volume highwater-1 ''", `\{.*"leases_ended":1\}\nRecovered highwater-1 as cluster [0-9a-f]{8,}\. .*\nTokens continue above \d{15}\. .*`},
 		{
 			"recover_volume highwater-0 backups --from-backup /backup/daily",
 			`\{.*"frozen":.*\}\nRecovered highwater-0 as cluster [0-9a-f]{8,}\. .*\nTokens continue above \d{15}\. .*\nNever start the old cluster.*`,
