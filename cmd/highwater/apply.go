@@ -49,6 +49,8 @@ type applyCommand struct {
 	Renew    bool     `env:"-" help:"Issue new certificates, which keep their names."`
 	Name     []string `env:"-" placeholder:"NAME" help:"The cluster's DNS name, to add to every certificate. Repeatable."`
 	RotateCA string   `name:"rotate-ca" env:"-" placeholder:"STEP" help:"Replace the CA, in three runs: trust, then sign, then finish."`
+
+	recoveryFlags
 }
 
 // Help is shown by kong.
@@ -61,6 +63,7 @@ Store the directory again after each run.
   highwater apply                                          after an edit of API keys or settings
   highwater apply --package highwater.deb                  upgrade, or roll back
   highwater apply n4=10.0.0.4 n5=10.0.0.5                  grow
+  highwater apply --recover --guard TARGET                 after a lost quorum; see docs/incidents.md
 
 Exit codes: 0 the machines match and the cluster is healthy, 1 refused or left work
 undone, 2 usage, 75 another run is in progress.`
@@ -80,7 +83,7 @@ func (c *applyCommand) request() (r apply.Request, err error) {
 	if r.SSH, err = apply.ParseSSH(c.SSH); err != nil {
 		return r, lease.BadRequest("--ssh", "%v", err)
 	}
-	for flag, ids := range map[string][]string{"--remove": c.Remove, "--replace": c.Replace, "--start": c.Start, "--overwrite": c.Overwrite} {
+	for flag, ids := range map[string][]string{"--remove": c.Remove, "--replace": c.Replace, "--start": c.Start, "--overwrite": c.Overwrite, "--lost": c.Lost} {
 		for _, id := range ids {
 			if cluster.CheckNodeID(flag, id) != nil {
 				return r, lease.BadRequest(flag, "must be a node's ID, such as n1, not %q", id)
@@ -127,6 +130,9 @@ func (c *applyCommand) Run(ctx context.Context, command *kong.Context, out *stre
 	if err != nil {
 		return err
 	}
+	if request.Recovery, err = c.recovery(command, out); err != nil {
+		return err
+	}
 	request.PublicSettings = serveSettings(command.Model)
 	switch err := c.apply(ctx, out, request); {
 	case err == nil, errors.As(err, new(exitStatus)):
@@ -167,6 +173,9 @@ func (c *applyCommand) apply(ctx context.Context, out *streams, request apply.Re
 	if run.DirectoryChanged {
 		out.note("Store %s again, because it has changed.", shellPath(c.Dir))
 	}
+	if run.Applied && run.Endpoints != nil {
+		out.note("The endpoints are now %s. Source operator.env again, and update your clients.", strings.Join(run.Endpoints, ","))
+	}
 	if err != nil {
 		return err
 	}
@@ -189,7 +198,7 @@ func printApplyPlan(out *streams, r apply.Result) error {
 		if len(r.Plan) > 0 {
 			table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 			for _, n := range r.Nodes {
-				fmt.Fprintf(table, "%s\t%s\t%s\n", n.ID, n.Host, n.Versions())
+				fmt.Fprintln(table, strings.TrimSpace(strings.Join([]string{n.ID, n.Host, n.Versions(), n.State}, "\t")))
 			}
 			fmt.Fprintln(table)
 			table.Flush()

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -61,16 +62,25 @@ func (s *startArg) UnmarshalText(text []byte) error {
 }
 
 // Validate is called by kong.
-func (f *finishRecovery) Validate() error {
-	for i, s := range f.Sequence {
+func (f *finishRecovery) Validate() error { return checkStarts(f.Sequence) }
+
+func checkStarts(args []startArg) error {
+	for i, s := range args {
 		if err := lease.CheckName("--sequence", s.Name); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(f.Sequence[:i], func(earlier startArg) bool { return earlier.Name == s.Name }) {
+		if slices.ContainsFunc(args[:i], func(earlier startArg) bool { return earlier.Name == s.Name }) {
 			return lease.BadRequest("--sequence", "must name %q only once", s.Name)
 		}
 	}
 	return nil
+}
+
+func startsOf(args []startArg) (starts []recovery.Start) {
+	for _, s := range args {
+		starts = append(starts, recovery.Start(s))
+	}
+	return starts
 }
 
 // Run reads everything before it changes anything, so that a guard that is down or a wrong start leaves no trace.
@@ -84,11 +94,7 @@ func (f *finishRecovery) Run(ctx context.Context, out *streams) error {
 	if err != nil {
 		return err
 	}
-	starts := make([]recovery.Start, len(f.Sequence))
-	for i, s := range f.Sequence {
-		starts[i] = recovery.Start(s)
-	}
-	plan, err := facts.Plan(starts)
+	plan, err := facts.Plan(startsOf(f.Sequence))
 	if err != nil {
 		return err
 	}
@@ -139,7 +145,7 @@ func (f *finishRecovery) connect(ctx context.Context, out *streams) (*client.Cli
 }
 
 func (f *finishRecovery) readFacts(ctx context.Context, c *client.Client) (facts recovery.Facts, err error) {
-	if facts.Recovery, err = c.Recovery(ctx); errors.Is(err, &lease.Error{Code: lease.CodeNotFound}) {
+	if facts, err = recovery.ReadFacts(ctx, c); errors.Is(err, &lease.Error{Code: lease.CodeNotFound}) {
 		return facts, hint.With(errors.New("--endpoints: the node is older than v0.6.0, and cannot finish a recovery"),
 			"name only upgraded nodes in --endpoints (one is enough), or follow Finish a recovery in that release's manual")
 	} else if f.Resume && errors.Is(err, &lease.Error{Code: lease.CodeRefused}) {
@@ -148,19 +154,22 @@ func (f *finishRecovery) readFacts(ctx context.Context, c *client.Client) (facts
 	} else if err != nil {
 		return facts, err
 	}
-	if facts.Sequences, err = collect(c.Sequences(ctx, "")); err != nil {
-		return facts, err
-	}
-	for _, target := range f.Guard {
-		target.Trust(f.load)
-		mark, err := target.Floor(ctx)
-		if err != nil {
-			return facts, hint.With(fmt.Errorf("--guard %s: %s; nothing was changed", target, errtext.Explain(err)),
-				"%s", target.Complete(hint.Of(err)))
-		}
-		facts.Guards = append(facts.Guards, recovery.GuardMark{Target: target.String(), Mark: mark})
+	if facts.Guards, err = readMarks(ctx, f.Guard, f.load); err != nil {
+		return facts, fmt.Errorf("%w; nothing was changed", err)
 	}
 	return facts, nil
+}
+
+func readMarks(ctx context.Context, targets []guards.Target, trust func() (*tls.Config, error)) (marks []recovery.GuardMark, _ error) {
+	for _, target := range targets {
+		target.Trust(trust)
+		mark, err := target.Floor(ctx)
+		if err != nil {
+			return nil, hint.With(fmt.Errorf("--guard %s: %s", target, errtext.Explain(err)), "%s", target.Complete(hint.Of(err)))
+		}
+		marks = append(marks, recovery.GuardMark{Target: target.String(), Mark: mark})
+	}
+	return marks, nil
 }
 
 func (f *finishRecovery) confirm(ctx context.Context, out *streams, plan *recovery.Plan) error {

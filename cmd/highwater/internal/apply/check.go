@@ -10,6 +10,15 @@ import (
 	"github.com/go-json-experiment/json"
 )
 
+// packagedBinary is where the package installs the binary.
+const packagedBinary = "/usr/bin/highwater"
+
+// deb is a Debian package, which only the machines can read.
+type deb struct {
+	content  []byte
+	checksum string
+}
+
 // Verdict is the output of highwater check-settings. Other releases read it, so its fields must stay.
 type Verdict struct {
 	// Problem is why the node would not start, or "".
@@ -33,25 +42,31 @@ func check(ctx context.Context, c connection, m *machine, offered *deb, progress
 		}
 	}
 	output, err := c.run(ctx, call{script: "check", input: archive(pick(m.want, m.outdated()))})
-	if err == nil {
+	if failed, ok := errors.AsType[*scriptError](err); ok && !m.isBlank() { // it must still lose a revoked API key
+		m.check.failure, m.check.broken = failed.Error(), true
+		return nil
+	} else if err == nil {
 		m.check.read(parseReport(output, "\n"))
 	}
 	return err
 }
 
-// upload unpacks the package on a machine, unless that has installed the very same one.
+// upload unpacks the package on a machine, unless that is known to have installed the very same one.
 func upload(ctx context.Context, c connection, m *machine, offered *deb, progress func(string)) error {
-	if offered.binary != "" && m.installed {
-		output, err := c.run(ctx, call{script: "has-package", args: []string{offered.binary}})
-		if err != nil || strings.TrimSpace(output) == "true" {
+	if m.installed {
+		output, err := c.run(ctx, call{script: "package", args: []string{"recall", offered.checksum}})
+		if err != nil || parseReport(output, "\n")["installed"] != "" {
 			return err
 		}
 	}
 	size := len(offered.content)
 	progress(fmt.Sprintf("uploading the package to %s (%.0f MB)", m.id, float64(size)/1e6))
-	output, err := c.run(ctx, call{script: "unpack", input: offered.content, timeout: packageTimeout, uploaded: func(sent int) {
-		progress(fmt.Sprintf("uploading the package to %s: %d%%", m.id, 100*int64(sent)/int64(max(size, 1))))
-	}})
+	output, err := c.run(ctx, call{
+		script: "package", args: []string{"unpack", offered.checksum}, input: offered.content, timeout: packageTimeout,
+		uploaded: func(sent int) {
+			progress(fmt.Sprintf("uploading the package to %s: %d%%", m.id, 100*int64(sent)/int64(max(size, 1))))
+		},
+	})
 	if err != nil {
 		return err
 	}
@@ -72,7 +87,9 @@ func (c *checkResult) read(r report) {
 	for _, name := range v.Unknown {
 		c.notes = append(c.notes, "ignoring unknown environment variable "+name)
 	}
-	if v.Problem != "" {
+	if r["missing"] != "" {
+		c.failure = "its unit requires the EnvironmentFile " + r["missing"] + ", which is missing"
+	} else if v.Problem != "" {
 		c.failure = "highwater serve --check failed: " + oneLine(v.Problem)
 	} else if len(c.environment) == 0 {
 		c.failure = "systemd-run did not report the node's environment"

@@ -2,6 +2,7 @@ package apply
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,18 +21,19 @@ import (
 
 // directory is the cluster's directory, and the update that a run has planned for it.
 type directory struct {
-	path   string
-	nodes  map[string]setup.Files // before the update
-	update *setup.Update
-	record directoryRecord
-	stored []byte // the record on disk; nil before the first run
+	path    string
+	nodes   map[string]setup.Files // before the update
+	update  *setup.Update
+	record  directoryRecord
+	history history
+	stored  setup.Files // the record and the history on disk, by name; nil before the first run
 	// changed means that the run has written to the directory.
 	changed bool
 }
 
 // readDirectory plans the update. It writes nothing.
 func readDirectory(r Request) (*directory, error) {
-	d := &directory{path: r.Dir}
+	d := &directory{path: r.Dir, stored: setup.Files{}, history: history{Version: recordVersion}}
 	var err error
 	if d.nodes, err = setup.ReadNodes(r.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("--dir: %w", err)
@@ -40,11 +42,7 @@ func readDirectory(r Request) (*directory, error) {
 		return nil, hint.With(fmt.Errorf("--dir: %s contains no node's directory that you can read", r.Dir),
 			"name the directory that highwater init wrote, which is --dir . if you are in it")
 	}
-	d.update, err = setup.Plan(r.Dir, setup.Request{
-		Nodes: r.Nodes, Names: r.Names, Renew: r.Renew, RotateCA: r.RotateCA, Inherit: true,
-		Forget: slices.DeleteFunc(slices.Clone(r.Remove), func(id string) bool { return !d.lists(id) }),
-	})
-	if err != nil {
+	if err := d.plan(r, false); err != nil {
 		return nil, err
 	}
 	if slices.ContainsFunc(d.update.Nodes, func(n setup.Written) bool { return n.InPlace }) {
@@ -55,7 +53,15 @@ func readDirectory(r Request) (*directory, error) {
 			return nil, fmt.Errorf("%s has no node %s", r.Dir, id)
 		}
 	}
-	return d, d.readRecord()
+	return d, cmp.Or(d.readRecord(), load(d, directoryHistoryFile, &d.history))
+}
+
+func (d *directory) plan(r Request, rotateJoinKey bool) (err error) {
+	d.update, err = setup.Plan(r.Dir, setup.Request{
+		Nodes: r.Nodes, Names: r.Names, Renew: r.Renew, RotateCA: r.RotateCA, Inherit: true, RotateJoinKey: rotateJoinKey,
+		Forget: slices.DeleteFunc(slices.Clone(r.Remove), func(id string) bool { return !d.lists(id) }),
+	})
+	return err
 }
 
 // lists reports whether a node has a directory, or is in another's member list.
@@ -68,27 +74,34 @@ func (d *directory) lists(id string) bool {
 	return false
 }
 
-func (d *directory) recordPath() string { return filepath.Join(d.path, directoryRecordFile) }
+// load leaves a record as it is if the directory lacks its file.
+func load[R record](d *directory, name string, into *R) error {
+	path := filepath.Join(d.path, name)
+	content, err := os.ReadFile(path)
+	d.stored[name] = content
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	decoded, err := decodeRecord[R](content)
+	if errors.Is(err, errNewerRecord) {
+		return hint.With(fmt.Errorf("%s %w", path, err), "use that release")
+	} else if err != nil {
+		return hint.With(fmt.Errorf("%s %w", path, err), "restore it from where you store the directory")
+	}
+	*into = *decoded
+	return nil
+}
 
 // readRecord adopts a directory that has none.
-func (d *directory) readRecord() (err error) {
-	d.stored, err = os.ReadFile(d.recordPath())
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		d.record = directoryRecord{Version: recordVersion, Adopted: map[string]checksums{}}
-		for id, files := range d.nodes {
-			d.record.Adopted[id] = checksumsOf(files)
-		}
-	case err != nil:
+func (d *directory) readRecord() error {
+	d.record = directoryRecord{Version: recordVersion, Adopted: map[string]checksums{}}
+	for id, files := range d.nodes {
+		d.record.Adopted[id] = checksumsOf(files)
+	}
+	if err := load(d, directoryRecordFile, &d.record); err != nil {
 		return err
-	default:
-		record, err := decodeRecord[directoryRecord](d.stored)
-		if errors.Is(err, errNewerRecord) {
-			return hint.With(fmt.Errorf("%s %w", d.recordPath(), err), "use that release")
-		} else if err != nil {
-			return hint.With(fmt.Errorf("%s %w", d.recordPath(), err), "restore it from where you store the directory")
-		}
-		d.record = *record
 	}
 	hosts := map[string]string{}
 	maps.Copy(hosts, d.record.Hosts)
@@ -145,9 +158,12 @@ func withoutRemoved(views []survey.View, removed []string, lists func(id, cluste
 // commit writes the record and then the update, unless the directory has changed since it was read.
 func (d *directory) commit() error {
 	nodes, _ := setup.ReadNodes(d.path) // an error leaves them different
-	stored, _ := os.ReadFile(d.recordPath())
+	stored := setup.Files{}
+	for name := range d.stored {
+		stored[name], _ = os.ReadFile(filepath.Join(d.path, name))
+	}
 	same := func(a, b setup.Files) bool { return maps.EqualFunc(a, b, bytes.Equal) }
-	if !bytes.Equal(stored, d.stored) || !maps.EqualFunc(nodes, d.nodes, same) || d.update.CheckInputs() != nil {
+	if !same(stored, d.stored) || !maps.EqualFunc(nodes, d.nodes, same) || d.update.CheckInputs() != nil {
 		return hint.With(fmt.Errorf("%s changed while this command ran, so nothing was changed", d.path), "run the same command again")
 	}
 	if err := d.saveRecord(); err != nil {
@@ -165,15 +181,19 @@ func (d *directory) addRevision(revision string) {
 	}
 }
 
-// saveRecord writes only a record that has changed, because the directory may be read-only.
-func (d *directory) saveRecord() error {
-	content := encodeRecord(d.record)
-	if old, err := decodeRecord[directoryRecord](d.stored); err == nil && bytes.Equal(encodeRecord(*old), content) {
+func (d *directory) saveRecord() error { return save(d, directoryRecordFile, d.record) }
+
+func (d *directory) saveHistory() error { return save(d, directoryHistoryFile, d.history) }
+
+// save writes only a record that has changed, because the directory may be read-only.
+func save[R record](d *directory, name string, r R) error {
+	content := encodeRecord(r)
+	if old, err := decodeRecord[R](d.stored[name]); err == nil && bytes.Equal(encodeRecord(*old), content) {
 		return nil
 	}
-	if err := setup.WriteFile(d.recordPath(), content); err != nil {
+	if err := setup.WriteFile(filepath.Join(d.path, name), content); err != nil {
 		return err
 	}
-	d.stored, d.changed = content, true
+	d.stored[name], d.changed = content, true
 	return nil
 }

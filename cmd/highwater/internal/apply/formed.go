@@ -41,4 +41,6 @@ func (r *Run) markDirectory() error {
 	return err
 }
 
-func (r *Run) lacksFormed(m *machine) bool { return r.hasHadLeader() && !m.isBlank() && !saysFormed(m.have) }
+func (r *Run) lacksFormed(m *machine) bool {
+	return r.hasHadLeader() && !m.isBlank() && !saysFormed(m.have)
+}

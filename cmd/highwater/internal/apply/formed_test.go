@@ -14,7 +14,7 @@ import (
 func (s *sim) wipe(machines ...*simMachine) {
 	for _, m := range machines {
 		s.powerOff(m)
-		m.hasData = false
+		m.disk = nil
 	}
 	for _, m := range machines {
 		s.boot(m)

@@ -41,9 +41,13 @@ type step struct {
 // plan is what a run does. With refusals, it does nothing.
 type plan struct {
 	refusals []string
+	// checksFailed means that the refusals are the verdicts of the machines' checks.
+	checksFailed bool
 	// steps are printed and carried out in this order, except that the restarts follow a leader that moves.
 	steps []step
 
+	// recovery is nil for an ordinary run.
+	recovery *recoveryPlan
 	// forms means that the nodes of actStart form a new cluster.
 	forms bool
 	// revoked is for the machines' records.

@@ -14,7 +14,8 @@ import (
 
 // Step is a line of a plan. It contains no secret.
 type Step struct {
-	// Action is update, copy, enable, remove, start, restart or caution.
+	// Action is update, copy, enable, remove, start, restart or caution, or in a recovery back-up, stop, recover,
+	// set-aside or finish.
 	Action string `json:"action"`
 	Node   string `json:"node,omitempty"`
 	Text   string `json:"text"`
@@ -29,6 +30,8 @@ type Node struct {
 	VersionBefore string `json:"version_before"`
 	VersionAfter  string `json:"version_after"`
 	Downgrade     bool   `json:"downgrade"`
+	// State is what a recovery has found on the machine.
+	State string `json:"state,omitempty"`
 }
 
 // Versions describes the change, as in "v0.15.0 -> v0.14.0 (DOWNGRADE)".
@@ -51,7 +54,7 @@ func (p *plan) nodes(f *facts) (nodes []Node) {
 }
 
 func (p *plan) node(f *facts, m *machine) Node {
-	n := Node{ID: m.id, Host: m.host, VersionBefore: m.runningVersion}
+	n := Node{ID: m.id, Host: m.host, VersionBefore: m.runningVersion, State: f.stateOf(m)}
 	if member := f.cluster.member(m.id); member.Healthy || m.failure != "" {
 		n.VersionBefore = cmp.Or(member.Version, n.VersionBefore)
 	}
@@ -79,6 +82,9 @@ func releaseOf(version string) (numbers []int) {
 
 // lines describes the steps, and adds the cautions.
 func (p *plan) lines(f *facts) (lines []Step) {
+	if p.recovery != nil {
+		return p.recoveryLines(f)
+	}
 	for _, s := range p.steps {
 		lines = append(lines, p.linesOf(f, s)...)
 	}

@@ -57,9 +57,13 @@ func (r directoryRecord) knows(m *machineRecord) bool {
 	return m != nil && slices.Contains(r.Revisions, m.Revision)
 }
 
+type record interface {
+	directoryRecord | machineRecord | history
+}
+
 var errNewerRecord = errors.New("was written by a newer release of highwater")
 
-func decodeRecord[R directoryRecord | machineRecord](content []byte) (*R, error) {
+func decodeRecord[R record](content []byte) (*R, error) {
 	text, err := textfile.Decode(content) // Git may have converted the line endings
 	if err != nil {
 		return nil, err
@@ -75,14 +79,14 @@ func decodeRecord[R directoryRecord | machineRecord](content []byte) (*R, error)
 	case header.Version != recordVersion:
 		return nil, fmt.Errorf("is corrupt: version must be %d", recordVersion)
 	}
-	record := new(R)
-	if err := json.Unmarshal(text, record, json.RejectUnknownMembers(true)); err != nil {
+	decoded := new(R)
+	if err := json.Unmarshal(text, decoded, json.RejectUnknownMembers(true)); err != nil {
 		return nil, fmt.Errorf("is corrupt: %w", err)
 	}
-	return record, nil
+	return decoded, nil
 }
 
-func encodeRecord[R directoryRecord | machineRecord](record R) []byte {
+func encodeRecord[R record](record R) []byte {
 	var text bytes.Buffer
 	if err := json.MarshalWrite(&text, record, json.Deterministic(true), jsontext.WithIndent("  "), jsontext.AllowInvalidUTF8(true)); err != nil {
 		panic(err)

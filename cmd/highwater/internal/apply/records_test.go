@@ -77,3 +77,13 @@ func FuzzRecord(f *testing.F) {
 		}
 	})
 }
+
+func TestHistoryOfVersion1IsReadAndWrittenUnchanged(t *testing.T) {
+	golden, err := os.ReadFile("testdata/history-v1.json")
+	testkit.Must(t, err)
+	h, err := decodeRecord[history](golden)
+	testkit.Must(t, err)
+	if got := encodeRecord(*h); string(got) != string(golden) || !h.Recovery.isPending() || !h.made(h.Clusters[1]) || h.made(h.Clusters[0]) {
+		t.Errorf("the history is written as\n%s\nwant the golden file, with an unfinished recovery that has made the second cluster", got)
+	}
+}

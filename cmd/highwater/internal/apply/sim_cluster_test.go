@@ -3,17 +3,13 @@ package apply
 import (
 	"bytes"
 	"cmp"
-	"context"
-	"errors"
-	"net"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
-	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/auth"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/testkit"
@@ -26,18 +22,41 @@ const (
 	electionTime  = time.Second
 	promotionTime = 3 * time.Second
 	noticeTime    = 3 * time.Second // until the members report a silent one
+	restartDelay  = 5 * time.Second
 )
 
-// simCluster is the Raft cluster, as far as membership and availability go.
+// simCluster is a Raft cluster, as far as membership and availability go. An application keeps asking it for tokens, and
+// for values of one sequence.
 type simCluster struct {
-	formed  bool
+	id      string
 	members []*simMember
 	leader  *simMember
 	// electionSince is zero unless an election is under way. quorumSince is when a leader last ended a time without a quorum.
 	electionSince, quorumSince time.Time
 	term                       uint64
 	level                      int
-	digests                    map[string]string // by the content of the auth file
+	simState
+
+	// replaces is the cluster that was lost before this one began, or nil.
+	replaces *simCluster
+	finished bool // its recovery
+}
+
+const simSequence = "invoices"
+
+// simState is what the log holds.
+type simState struct {
+	index                uint64
+	lastToken, lastValue lease.Token
+	hasSequence, frozen  bool
+}
+
+// simData is a data directory.
+type simData struct {
+	cluster *simCluster
+	simState
+	term            uint64
+	paused, corrupt bool
 }
 
 type simMember struct {
@@ -50,8 +69,8 @@ type simMember struct {
 
 func (m *simMember) isUp() bool { return !m.upSince.IsZero() }
 
-func (s *sim) member(id string) *simMember {
-	for _, m := range s.members {
+func (c *simCluster) member(id string) *simMember {
+	for _, m := range c.members {
 		if m.id == id {
 			return m
 		}
@@ -60,9 +79,9 @@ func (s *sim) member(id string) *simMember {
 }
 
 // hasQuorum reports whether the voters that satisfy a condition are a majority.
-func (s *sim) hasQuorum(counts func(*simMember) bool) bool {
+func (c *simCluster) hasQuorum(counts func(*simMember) bool) bool {
 	balance := 0
-	for _, m := range s.members {
+	for _, m := range c.members {
 		if m.voter && counts(m) {
 			balance++
 		} else if m.voter {
@@ -72,108 +91,172 @@ func (s *sim) hasQuorum(counts func(*simMember) bool) bool {
 	return balance > 0
 }
 
+func (c *simCluster) grants() bool {
+	return c.leader != nil && c.hasQuorum(func(m *simMember) bool { return m.isUp() && m.process != nil && !m.process.paused && m.disk != nil })
+}
+
+func autoFloor() lease.Token { return lease.Token(1e14 + time.Now().UnixMilli()) }
+
 // advance lets systemd and the nodes do what they do by themselves.
 func (s *sim) advance() {
-	now := time.Now()
 	for _, m := range s.machines {
-		if m.off && !m.bootsAt.IsZero() && now.After(m.bootsAt) {
+		if m.off && !m.bootsAt.IsZero() && time.Now().After(m.bootsAt) {
 			s.boot(m)
 		}
 		m.supervise()
 	}
 	for _, m := range s.machines {
-		if m.networked() && s.member(m.id) == nil {
+		if !m.networked() {
+			continue
+		}
+		switch data := m.process.data; {
+		case data == nil || data.cluster == s.simCluster && s.member(m.id) == nil:
 			s.formOrJoin(m)
+		case data.cluster != s.simCluster && s.tellsOldNodes && s.leader != nil:
+			m.process, m.retryAt = nil, time.Now().Add(restartDelay)
 		}
 	}
-	lowest := nextRelease.level
-	for _, m := range s.members {
+	for _, c := range s.clusters {
+		s.advanceCluster(c)
+	}
+}
+
+func (s *sim) advanceCluster(c *simCluster) {
+	now, lowest := time.Now(), nextRelease.level
+	for _, m := range c.members {
 		if m.isUp() {
 			m.lastUp = now
 		}
-		if !m.networked() || !m.hasData {
+		if !m.networked() || m.process.data == nil || m.process.data.cluster != c {
 			m.upSince, lowest = time.Time{}, 0
 			continue
 		}
 		if !m.isUp() {
 			m.upSince, m.lastUp, m.version = now, now, m.process.version
 		}
-		m.voter = m.voter || s.leader != nil && now.Sub(m.upSince) > promotionTime
+		m.voter = m.voter || c.grants() && now.Sub(m.upSince) > promotionTime && !m.neverCatchesUp
 		lowest = min(lowest, m.process.level)
 	}
-	s.elect()
-	if s.leader != nil {
-		s.level = max(s.level, lowest)
+	s.elect(c)
+	if c.leader == nil {
+		return
+	}
+	c.level = max(c.level, lowest)
+	if c.grants() {
+		s.issue(c)
+	}
+	for _, m := range c.members {
+		if m.isUp() {
+			m.process.data.simState, m.process.data.term = c.simState, c.term
+		}
 	}
 }
 
-func (s *sim) elect() {
+// issue serves the application, which starts its sequence at a fixed number if the cluster does not know that.
+func (s *sim) issue(c *simCluster) {
+	c.index++
+	c.lastToken++
+	if !c.hasSequence {
+		c.hasSequence, c.frozen, c.lastValue = true, false, 1000
+	}
+	if !c.frozen {
+		c.lastValue++
+	}
+	s.checkGrant(c)
+}
+
+func (s *sim) elect(c *simCluster) {
 	switch {
-	case !s.hasQuorum((*simMember).isUp):
-		s.leader, s.electionSince, s.quorumSince = nil, time.Time{}, time.Time{}
-	case s.leader != nil && s.leader.isUp() && slices.Contains(s.members, s.leader):
-	case s.electionSince.IsZero():
-		s.leader, s.electionSince = nil, time.Now()
-	case time.Since(s.electionSince) > electionTime:
-		s.moveLeader()
+	case !c.hasQuorum((*simMember).isUp):
+		c.leader, c.electionSince, c.quorumSince = nil, time.Time{}, time.Time{}
+	case c.leader != nil && c.leader.isUp() && slices.Contains(c.members, c.leader):
+	case c.electionSince.IsZero():
+		c.leader, c.electionSince = nil, time.Now()
+	case time.Since(c.electionSince) > electionTime:
+		s.moveLeader(c)
 	}
 }
 
-func (s *sim) moveLeader() {
-	candidates := slices.DeleteFunc(slices.Clone(s.members), func(m *simMember) bool { return !m.voter || !m.isUp() })
-	if s.hasQuorum((*simMember).isUp) {
-		s.leader, s.electionSince, s.quorumSince = oneOf(s, candidates...), time.Time{}, cmp.Or(s.quorumSince, time.Now())
-		s.term++
+func (s *sim) moveLeader(c *simCluster) {
+	candidates := slices.DeleteFunc(slices.Clone(c.members), func(m *simMember) bool { return !m.voter || !m.isUp() })
+	if c.hasQuorum((*simMember).isUp) {
+		c.leader, c.electionSince, c.quorumSince = oneOf(s, candidates...), time.Time{}, cmp.Or(c.quorumSince, time.Now())
+		c.term++
 	}
+}
+
+// found makes a cluster, which is the current one from then on.
+func (s *sim) found(state simState, level int, founders ...*simMachine) {
+	c := &simCluster{id: fmt.Sprint("c", len(s.clusters)+1), simState: state, level: level}
+	if len(s.clusters) > 0 {
+		c.replaces = s.simCluster
+	}
+	c.lastToken, c.frozen = max(c.lastToken, autoFloor()), true
+	for _, m := range founders {
+		c.members = append(c.members, &simMember{simMachine: m, voter: true})
+		m.store(&simData{cluster: c, simState: c.simState})
+	}
+	s.simCluster, s.clusters = c, append(s.clusters, c)
 }
 
 // formOrJoin forms a cluster if every node in the list of m runs and is empty, as real nodes do.
 func (s *sim) formOrJoin(m *simMachine) {
 	var listed []*simMachine
+	level := m.process.level
 	for _, id := range m.process.listed {
 		listed = append(listed, s.machine(id))
 	}
 	switch {
 	case !slices.ContainsFunc(listed, func(other *simMachine) bool { return !other.mayFound() }):
 		s.checkFormation(listed)
-		s.formed, s.level = true, m.process.level
 		for _, founder := range listed {
-			founder.hasData, s.level = true, min(s.level, founder.process.level)
-			s.members = append(s.members, &simMember{simMachine: founder, voter: true})
+			level = min(level, founder.process.level)
 		}
-	case s.leader != nil && m.process.level >= s.level && s.leader.accepts(m.process.settings["HIGHWATER_API_KEY"]):
+		s.found(simState{}, level, listed...)
+	case s.member(m.id) != nil:
+	case s.leader != nil && s.leader.listens() && level >= s.level && s.leader.accepts(m.process.settings["HIGHWATER_API_KEY"]):
 		s.note("%s joins", m.id)
-		m.hasData, s.members = true, append(s.members, &simMember{simMachine: m})
+		m.store(&simData{cluster: s.simCluster})
+		s.members = append(s.members, &simMember{simMachine: m})
 	}
 }
 
 func (m *simMachine) mayFound() bool {
-	return m.networked() && !m.hasData && m.process.settings[setup.FormedSetting] == ""
+	return m.networked() && m.process.data == nil && (m.process.settings[setup.FormedSetting] == "" || m.process.paused)
+}
+
+// loadedKeys returns the auth file that the running node uses.
+func (m *simMachine) loadedKeys() []byte {
+	if !m.keepsOldKeys {
+		m.process.keys = m.files[authFile]
+	}
+	return m.process.keys
 }
 
 func (m *simMachine) accepts(key string) bool {
-	return bytes.Contains(m.files[authFile], []byte(sha256Of([]byte(key))))
+	return bytes.Contains(m.loadedKeys(), []byte(sha256Of([]byte(key))))
 }
 
 // viewOf returns a node's response. It reports a member as healthy for a while after that has failed.
 func (s *sim) viewOf(m *simMachine) wire.Cluster {
-	view := wire.Cluster{Node: m.id, KeysDigest: s.digest(m.files[authFile])}
-	if !m.hasData {
+	view, data := wire.Cluster{Node: m.id, KeysDigest: s.digest(m.loadedKeys())}, m.process.data
+	if data == nil {
 		return view
 	}
-	view.ClusterID, view.FeatureLevel = "simulated", s.level
-	if self := s.member(m.id); self != nil && self.isUp() {
-		view.Term = s.term
-		if s.leader != nil {
-			view.Leader = s.leader.id
+	c := data.cluster
+	view.ClusterID, view.FeatureLevel, view.CommitIndex, view.LastToken = c.id, c.level, data.index, data.lastToken
+	if self := c.member(m.id); self != nil && self.isUp() {
+		view.Term = c.term
+		if c.leader != nil {
+			view.Leader = c.leader.id
 		}
 	}
-	for _, other := range s.members {
+	for _, other := range c.members {
 		silence := time.Since(other.lastUp)
 		n := wire.Node{
 			ID: other.id, HTTPAddr: other.host + ":8400", ClusterAddr: other.host + ":8401", Role: wire.RoleNonvoter,
 			Version: other.version, LastContactMS: new(silence.Milliseconds()),
-			Healthy: view.Leader != "" && silence < noticeTime,
+			Healthy: view.Leader != "" && silence < noticeTime, Paused: other.process != nil && other.process.paused,
 		}
 		if other.simMachine == m {
 			n.Version = m.process.version
@@ -181,8 +264,14 @@ func (s *sim) viewOf(m *simMachine) wire.Cluster {
 		if other.voter {
 			n.Role = wire.RoleFollower
 		}
-		if !n.Healthy {
-			n.Reason, n.OwnReason = "unreachable", "unreachable"
+		if other.isUp() && other.disk == nil {
+			n.Healthy, n.Reason = false, "the node's files have disappeared"
+		} else if !n.Healthy {
+			n.Reason = "unreachable"
+		}
+		n.OwnReason = n.Reason
+		if other.isUp() && other.lacksALink && len(c.members) > 1 {
+			view.BrokenLinks = append(view.BrokenLinks, wire.Link{From: other.id, To: "another"})
 		}
 		view.Nodes = append(view.Nodes, n)
 	}
@@ -198,99 +287,4 @@ func (s *sim) digest(keys []byte) string {
 		s.digests[string(keys)] = loaded.Digest()
 	}
 	return s.digests[string(keys)]
-}
-
-var (
-	errSimTimeout = errors.New("timeout")
-	errSimRefused = errors.New("connection refused")
-	errSimKey     = &lease.Error{Code: lease.CodeUnauthenticated, Detail: "the API key is unknown"}
-)
-
-// reach returns the machine whose node responds at a URL.
-func (r *simRun) reach(url string, keys []string) (*simMachine, error) {
-	host, _, _ := net.SplitHostPort(strings.TrimPrefix(url, "https://"))
-	m := r.machine("n" + strings.TrimPrefix(host, "10.0.0."))
-	switch {
-	case m.off || r.apiDown[m]:
-		return nil, errSimTimeout
-	case !m.listens() || m.process.settings[harmfulSetting] == closesAPI:
-		return nil, errSimRefused
-	case !slices.ContainsFunc(keys, m.accepts):
-		return nil, errSimKey
-	}
-	return m, nil
-}
-
-// A simRun is a nodeAPI.
-
-func (r *simRun) ask(ctx context.Context, access setup.Access, urls []string) (views []survey.View, _ error) {
-	var waited time.Duration
-	err := r.step(ctx, 20*time.Millisecond, func() {
-		for _, url := range urls {
-			m, err := r.reach(url, access.APIKeys)
-			view := survey.View{Destination: survey.Destination{Endpoint: url}, Err: err}
-			if err == nil {
-				view.Cluster = new(r.viewOf(m))
-			} else if err == errSimTimeout {
-				waited = survey.Timeout
-			}
-			views = append(views, view)
-		}
-	})
-	if err != nil {
-		return nil, err
-	}
-	return views, sleep(ctx, waited)
-}
-
-// serving returns the view of the first endpoint that knows a leader.
-func (r *simRun) serving(access setup.Access, urls []string) (wire.Cluster, bool) {
-	for _, url := range urls {
-		if m, err := r.reach(url, access.APIKeys[:1]); err == nil {
-			if view := r.viewOf(m); view.Leader != "" {
-				return view, true
-			}
-		}
-	}
-	return wire.Cluster{}, false
-}
-
-func (r *simRun) health(ctx context.Context, access setup.Access, urls []string) (found survey.Health, err error) {
-	for began, current := time.Now(), false; !current && err == nil; {
-		err = r.step(ctx, time.Second, func() {
-			view, ok := r.serving(access, urls)
-			if !ok {
-				found, current = survey.Health{State: survey.Unavailable, Causes: []string{"no leader"}}, true
-				return
-			}
-			found, current = survey.Judge(view, time.Since(began))
-			for _, n := range view.Nodes {
-				if _, err := r.reach("https://"+n.HTTPAddr, access.APIKeys[:1]); err != nil && n.Healthy && n.Role != wire.RoleNonvoter {
-					found.State, found.Causes = survey.Degraded, append(found.Causes, n.ID+": its API cannot be used")
-				}
-			}
-		})
-	}
-	return found, err
-}
-
-func (r *simRun) remove(ctx context.Context, access setup.Access, urls []string, id string) (failure error) {
-	err := r.step(ctx, 50*time.Millisecond, func() {
-		m, before := r.member(id), r.members
-		if _, ok := r.serving(access, urls); !ok || m == nil {
-			failure = errors.New("no leader, or no such member")
-			return
-		}
-		r.members = slices.DeleteFunc(slices.Clone(r.members), func(other *simMember) bool { return other == m })
-		if !r.hasQuorum((*simMember).isUp) {
-			r.members, failure = before, errors.New("no quorum would remain")
-			return
-		}
-		r.changed("removes " + id)
-		r.checkRemoval(m)
-		if m.process != nil && m.hasData {
-			m.process.removed = true
-		}
-	})
-	return errors.Join(err, failure)
 }

@@ -19,6 +19,26 @@ type simFaults struct {
 	// pinned is the release that a wrapper script starts, whichever is installed. wasPinned says so of the process.
 	pinned    *simRelease
 	wasPinned bool
+
+	failsCheck    bool // although the node would start
+	givesNoBackup bool
+	clockError    time.Duration
+	pausedByHand  bool
+	simLies
+}
+
+// simLies make each step succeed, although the node is not as the directory says.
+type simLies struct {
+	keepsOldKeys     bool // it does not reload the auth file
+	neverCatchesUp   bool // so it gets no vote
+	overridesSetting bool // a wrapper script does
+	lacksALink       bool // to one other member
+	hidesProcess     bool // its node runs outside the service
+}
+
+func (s *sim) lie(m *simMachine) {
+	*oneOf(s, &m.keepsOldKeys, &m.keepsOldKeys, &m.neverCatchesUp, &m.overridesSetting, &m.lacksALink) = true
+	s.note("FAULT: %s lies: %+v", m.id, m.simLies)
 }
 
 func (s *sim) powerOff(m *simMachine) {
@@ -43,6 +63,8 @@ func (s *sim) connectionsTo(m *simMachine) (all []*simConnection) {
 
 func (s *sim) boot(m *simMachine) {
 	s.note("%s boots", m.id)
+	s.lostHasBooted = s.lostHasBooted || m.gone
+	m.gone = false
 	m.off, m.bootsAt, m.active, m.wasPinned = false, time.Time{}, m.enabled, m.pinned != nil
 }
 
@@ -51,10 +73,14 @@ func (s *sim) endFaults() {
 	s.others.Wait()
 	s.note("the faults end")
 	for _, m := range s.machines {
-		m.simFaults = simFaults{off: m.off, wasPinned: m.wasPinned}
-		if m.off {
+		m.simFaults = simFaults{off: m.off, wasPinned: m.wasPinned, pausedByHand: m.pausedByHand}
+		if m.off && !m.gone {
 			s.boot(m)
 		}
+		if m.pausedByHand && m.process != nil {
+			m.process.paused = false
+		}
+		m.pausedByHand = false
 	}
 	s.pass(8 * time.Second)
 	for slices.ContainsFunc(s.machines, func(m *simMachine) bool { return m.lock.holdsLock() }) {
@@ -73,7 +99,11 @@ func (r *simRun) strike() {
 
 func (r *simRun) causeFault(m *simMachine) {
 	fault := func(text string) { r.note("FAULT: %s: %s", m.id, text) }
-	switch r.random.IntN(17) {
+	if m.gone {
+		return
+	}
+	r.lastFault = time.Now()
+	switch r.random.IntN(19) {
 	case 0, 1, 2:
 		r.powerOff(m)
 	case 3:
@@ -111,7 +141,7 @@ func (r *simRun) causeFault(m *simMachine) {
 		m.dpkgBusyUntil = time.Now().Add(time.Duration(r.random.IntN(400)) * time.Second)
 	case 13:
 		fault("the leader moves")
-		r.moveLeader()
+		r.moveLeader(r.simCluster)
 	case 14:
 		fault("it will lose power during a copy")
 		m.diesInCopy = true
@@ -123,6 +153,14 @@ func (r *simRun) causeFault(m *simMachine) {
 	case 16:
 		fault("a second operator begins")
 		r.startSecondOperator()
+	case 17:
+		if m.process != nil && r.request.Recovery == nil && r.leader != nil {
+			fault("someone pauses it")
+			r.pause(m)
+		}
+	case 18:
+		fault("its check fails")
+		m.failsCheck = true
 	}
 }
 
@@ -145,4 +183,8 @@ func (s *sim) startSecondOperator() {
 		time.Sleep(time.Millisecond)
 		r.apply()
 	})
+}
+
+func (s *sim) pause(m *simMachine) {
+	m.pausedByHand, m.process.paused, s.pausedAt = true, true, time.Now()
 }

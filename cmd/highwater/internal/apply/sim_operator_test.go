@@ -25,6 +25,7 @@ type simRun struct {
 	kill    context.CancelFunc
 
 	sshDown, apiDown map[*simMachine]bool
+	misrouted        map[string]*simMachine // where ssh leads instead, by node ID
 	connections      []*simConnection
 	steps            int
 	faultsAt         []int             // the steps before which a fault strikes
@@ -61,16 +62,21 @@ func (r *simRun) changed(text string) {
 
 // outcome is how a run has ended. Its text is empty after exit code 0.
 type outcome struct {
-	text    string
-	refused bool
-	plan    []Step
+	text     string
+	refused  bool
+	plan     []Step
+	warnings string
 }
 
 func (r *simRun) apply() (o outcome) {
 	defer r.kill()
 	var before map[string]string
+	var keys []string // of the machines that leave
 	r.now(func() {
 		before = r.readDirectory()
+		for _, id := range r.request.Remove {
+			keys = append(keys, settingsOf(r.machine(id).files)["HIGHWATER_API_KEY"])
+		}
 		r.note("run %d: apply %s", r.number, flagsOf(r.request))
 	})
 	run, err := prepare(r.ctx, r.request, r.dial, r, func(string) {})
@@ -88,18 +94,20 @@ func (r *simRun) apply() (o outcome) {
 	}
 	o = outcome{text: strings.Join(problems, "\n"), refused: run == nil || !run.Applied}
 	if run != nil {
-		o.plan = run.Plan
+		o.plan, o.warnings = run.Plan, strings.Join(run.Warnings, "\n")
 	}
 	r.now(func() {
 		r.note("run %d ends: %s", r.number, o.text)
 		if o.refused {
 			r.checkRefusal(before)
 		}
-		if r.ctx.Err() == nil && (!o.refused || r.onlyRevokes && !r.shared && !errors.Is(err, ErrBusy)) {
+		if r.ctx.Err() == nil && r.request.Recovery == nil &&
+			(!o.refused || (r.onlyRevokes || strings.Contains(o.text, "--check failed")) && !r.shared && !errors.Is(err, ErrBusy)) {
 			r.checkRevocation()
 		}
 		if o.text == "" {
 			r.checkSuccess()
+			r.checkCarriedOut(o, keys)
 		}
 	})
 	return o
@@ -119,13 +127,19 @@ func flagsOf(r Request) string {
 			flags = append(flags, "--"+name+"="+text)
 		}
 	}
+	if r.Recovery != nil {
+		v := r.Recovery
+		flags = append(flags, fmt.Sprintf("--recover (lost %v, survivor %q, backup %q, none %t, discard %t, %v)",
+			v.Lost, v.Survivor, filepath.Base(v.FromBackup), v.WithoutBackup, v.DiscardData, v.Starts))
+	}
 	slices.Sort(flags)
 	return strings.Join(flags, " ")
 }
 
 var (
-	namedFlag  = regexp.MustCompile(`--(start|replace|remove|overwrite) (n\d)(, or --start)?|--(raise-feature-level|new-cluster)|(?:add|and) --(package)`)
-	stopByHand = regexp.MustCompile(`stop it by hand, and add --start (n\d)`)
+	namedFlag        = regexp.MustCompile(`--(start|replace|remove|overwrite) (n\d+)(, or --start)?|--(raise-feature-level|new-cluster)|(?:add|and) --(package)`)
+	stopByHand       = regexp.MustCompile(`stop it by hand, and add --start (n\d+)`)
+	disabledWithData = regexp.MustCompile(`(n\d+) is disabled and has data`)
 	// impossible matches the refusals of a request that no flag can make right.
 	impossible = regexp.MustCompile(`must stay listed|must come first|a step of the CA's rotation has not reached|` +
 		`does not support the cluster's feature level|no quorum would remain|no node answers|it has data, which apply never moves`)
@@ -156,6 +170,9 @@ func (s *sim) finish(request Request) {
 		if advice := stopByHand.FindStringSubmatch(last.text); advice != nil {
 			s.machine(advice[1]).stop()
 		}
+		if advice := disabledWithData.FindStringSubmatch(last.text); advice != nil {
+			s.machine(advice[1]).enabled = true
+		}
 		s.addNamedFlags(&request, last.text)
 		if !last.refused && len(s.nodeIDs()) == 2 { // which is never healthy
 			request.Nodes, request.Package = s.newNodes(1), s.packagePath(s.release)
@@ -178,7 +195,7 @@ func (s *sim) addNamedFlags(request *Request, text string) {
 		case name == "raise-feature-level":
 			request.RaiseFeatureLevel = true
 		case name == "new-cluster":
-			request.NewCluster = !s.formed
+			request.NewCluster = len(s.clusters) == 0
 		case name == "package":
 			request.Package = s.packagePath(s.release)
 		}

@@ -57,8 +57,9 @@ func (s *sim) startByHand(size int) {
 	s.settled = true
 }
 
-// liveRandomly makes a few requests, with faults. The operator finishes some at once, and abandons others.
-func (s *sim) liveRandomly() {
+// liveRandomly makes a few requests, with faults. The operator finishes some at once, and abandons others. The seeds
+// take turns at the mistakes, and every fourth ends in one of the disasters.
+func (s *sim) liveRandomly(seed uint64) {
 	if size := oneOf(s, 1, 2, 3, 3, 3, 3, 4, 5); s.chance(85) {
 		s.startByHand(size)
 	} else {
@@ -78,6 +79,12 @@ func (s *sim) liveRandomly() {
 		} else if s.chance(50) {
 			s.endFaults()
 		}
+	}
+	if s.violation == "" {
+		s.makeMistake(simMistakes[seed%uint64(len(simMistakes))])
+	}
+	if s.violation == "" && seed%4 == 0 {
+		s.surviveWithFaults(simDisasters[seed/4%uint64(len(simDisasters))])
 	}
 }
 
@@ -110,7 +117,7 @@ func (s *sim) nextRequest() *simRun {
 	var request Request
 	ids, onlyRevokes := s.nodeIDs(), false
 	one := s.machine(oneOf(s, ids...))
-	switch kind := s.random.IntN(16); {
+	switch kind := s.random.IntN(17); {
 	case s.rotation != "" && s.chance(70), kind == 0, kind == 1:
 		s.rotation = map[string]string{"": setup.Trust, setup.Trust: setup.Sign, setup.Sign: setup.Finish, setup.Finish: setup.Trust}[s.rotation]
 		request.RotateCA = s.rotation
@@ -143,6 +150,9 @@ func (s *sim) nextRequest() *simRun {
 		}
 	case kind == 14:
 		request.Replace = []string{one.id} // by mistake
+	case kind == 15 && s.settled:
+		s.note("someone disables %s", one.id)
+		one.enabled, one.disabledByHand, request.Start = false, true, []string{one.id}
 	default:
 		s.note("someone stops %s", one.id)
 		one.stop()
@@ -150,6 +160,9 @@ func (s *sim) nextRequest() *simRun {
 	}
 	if !onlyRevokes && s.chance(25) {
 		s.revoke()
+	}
+	if s.chance(25) {
+		s.lie(oneOf(s, one, s.machines[len(s.machines)-1]))
 	}
 	if s.chance(5) {
 		request.MaxRestarts = new(1)

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/certs"
@@ -20,19 +21,36 @@ func longAgo(t time.Time) bool { return time.Since(t) > justBefore }
 func (m *simMember) serves() bool { return m != nil && m.isUp() && longAgo(m.upSince) }
 
 // checkStop is rule 1: a run never stops a serving voter that the quorum needs, unless it is the only one.
-func (r *simRun) checkStop(stopped *simMachine) {
-	m := r.member(stopped.id)
-	if !m.serves() || r.leader == nil {
+func (r *simRun) checkStop(stopped *simMachine, restarts bool) {
+	if stopped.process == nil || stopped.process.data == nil {
 		return
+	}
+	c := stopped.process.data.cluster
+	m := c.member(stopped.id)
+	if stopped.disk == nil && !slices.ContainsFunc(r.rescued(), func(b backup) bool { return b.clusterID == c.id }) {
+		r.violate("%s was stopped, although only its memory had its data", stopped.id)
+	}
+	if !m.serves() || c.leader == nil || !c.hasQuorum(func(m *simMember) bool { return m.disk != nil || !m.isUp() }) {
+		return
+	}
+	if r.request.Recovery != nil && !restarts && longAgo(c.quorumSince) {
+		r.violate("recovery rule 6: %s was stopped, although its cluster had a quorum", m.id)
+	}
+	for _, other := range c.members {
+		if other.pausedByHand && other.serves() && other.process.paused && !r.apiDown[other.simMachine] && longAgo(r.pausedAt) &&
+			restarts && !slices.Contains(r.stopped, m.id) && other.process.settings[harmfulSetting] == "" && !other.keepsOldKeys {
+			r.violate("rule 1: %s was restarted, although %s was paused", m.id, other.id)
+		}
 	}
 	seemsUp := func(other *simMember) bool {
 		return other != m && (other.isUp() || !longAgo(other.lastUp) && other.stoppedAt.Before(other.lastUp))
 	}
-	alone := !slices.ContainsFunc(r.members, func(other *simMember) bool { return other != m && other.voter })
-	if m.voter && !alone && !r.hasQuorum(seemsUp) && longAgo(r.quorumSince) {
+	alone := !slices.ContainsFunc(c.members, func(other *simMember) bool { return other != m && other.voter })
+	if m.voter && !alone && !c.hasQuorum(seemsUp) && longAgo(c.quorumSince) {
 		r.violate("rule 1: %s was stopped, although the quorum needed it", m.id)
 	}
-	if slices.Contains(r.stopped, m.id) && m.process.settings[harmfulSetting] == "" && !r.apiDown[stopped] && longAgo(r.quorumSince) {
+	if slices.Contains(r.stopped, m.id) && m.process.settings[harmfulSetting] == "" && !r.apiDown[stopped] && longAgo(c.quorumSince) &&
+		m.simLies == (simLies{}) {
 		r.violate("rule 1: %s was restarted again, although it had not failed", m.id)
 	}
 	r.stopped = append(r.stopped, m.id)
@@ -42,13 +60,13 @@ func (r *simRun) checkStop(stopped *simMachine) {
 // member that serves, except by --remove.
 func (s *sim) checkFormation(founders []*simMachine) {
 	s.note("%d nodes form a cluster", len(founders))
-	if s.formed {
+	if len(s.clusters) > 0 && slices.ContainsFunc(founders, func(m *simMachine) bool { return !m.process.paused }) {
 		s.violate("rule 2: a second cluster has formed")
 	}
 }
 
 func (r *simRun) checkCopy(m *simMachine, files setup.Files) {
-	if m.hasData && bytes.Contains(files[settingsFile], []byte(losesData)) {
+	if m.disk != nil && bytes.Contains(files[settingsFile], []byte(losesData)) {
 		r.violate("rule 2: %s would start without its data", m.id)
 	}
 }
@@ -88,12 +106,59 @@ func (r *simRun) checkSuccess() {
 			continue
 		}
 		for _, name := range changedVariables(m.process.settings, settingsOf(files)) {
-			if !slices.Contains(joinSettings, name) && name != setup.FormedSetting {
+			if !slices.Contains(joinSettings, name) && name != setup.FormedSetting && name != "HIGHWATER_PAUSED" {
 				r.violate("rule 4: %s runs with another %s", id, name)
 			}
 		}
 		if r.request.Package != "" && r.request.Package != r.packagePath(m.process.simRelease) {
 			r.violate("rule 4: %s runs %s", id, m.process.version)
+		}
+	}
+}
+
+// checkCarriedOut is rule 7: exit code 0 means that every request was carried out, whatever the machines have said.
+// keys are those that the removed machines had.
+func (r *simRun) checkCarriedOut(o outcome, keys []string) {
+	if r.shared || time.Since(r.lastFault) < 3*justBefore { // the run cannot know what happened after its last look
+		return
+	}
+	if !HasFormed(r.dir) {
+		r.violate("rule 7: the directory does not say that the cluster has formed")
+	}
+	for id, files := range r.readNodes() {
+		r.checkNode(r.machine(id), files, o, keys)
+	}
+	for _, id := range r.request.Remove {
+		m := r.machine(id)
+		if r.member(id) != nil || (m.active || m.enabled) && !strings.Contains(o.warnings, id+" cannot be used") {
+			r.violate("rule 7: %s is still a member, runs, or is enabled", id)
+		}
+	}
+	if !r.grants() {
+		r.violate("rule 7: the cluster does not grant")
+	}
+}
+
+func (r *simRun) checkNode(m *simMachine, files setup.Files, o outcome, keys []string) {
+	record, _ := decodeRecord[machineRecord](m.files[machineRecordFile])
+	switch member := r.member(m.id); {
+	case member == nil || !member.isUp() || !member.voter || m.process.paused:
+		r.violate("rule 7: %s does not vote, or is paused", m.id)
+	case !m.enabled && (slices.Contains(r.request.Start, m.id) || !strings.Contains(o.warnings, m.id+" is disabled") || !m.disabledByHand):
+		r.violate("rule 7: %s is not enabled", m.id)
+	case m.hidesProcess || m.lacksALink && len(r.members) > 1:
+		r.violate("rule 7: %s is not healthy", m.id)
+	case r.digest(m.loadedKeys()) != r.digest(files[authFile]) || slices.ContainsFunc(keys, m.accepts):
+		r.violate("rule 7: %s accepts other API keys than it should", m.id)
+	case record == nil || record.New:
+		r.violate("rule 7: %s has no record that it has served", m.id)
+	case r.replaces == nil:
+		for _, name := range r.revoked[:min(len(r.revoked), 3)] {
+			for id := range apiKeys(setup.Files{authFile: []byte(keyLine(name))}) {
+				if !slices.Contains(record.Revoked, id) {
+					r.violate("rule 7: %s has forgotten that the API key %s is revoked", m.id, name)
+				}
+			}
 		}
 	}
 }
@@ -117,7 +182,7 @@ func (s *sim) checkTrust() {
 	if s.rotation == "" {
 		return
 	}
-	members := slices.DeleteFunc(slices.Clone(s.members), func(m *simMember) bool { return !m.hasData || !slices.Contains(s.nodeIDs(), m.id) })
+	members := slices.DeleteFunc(slices.Clone(s.members), func(m *simMember) bool { return m.disk == nil || !slices.Contains(s.nodeIDs(), m.id) })
 	for _, m := range members {
 		trusted := casOf(m.files)
 		for _, other := range members {

@@ -187,3 +187,88 @@ func TestReplacementDoesNotEvictAMemberThatHasComeBack(t *testing.T) {
 		r.want("n2 was not removed: it is a healthy member")
 	})
 }
+
+func TestLyingMachineFailsTheRun(t *testing.T) {
+	for problem, lie := range map[string]func(s *sim, request *Request){
+		"n2 has not loaded the directory's API keys": func(s *sim, _ *Request) {
+			s.machine("n2").keepsOldKeys = true
+			s.revoke()
+		},
+		"n2: its process does not have the directory's HIGHWATER_MAX_WAIT": func(s *sim, _ *Request) {
+			s.machine("n2").overridesSetting = true
+			s.set([]string{"n2"}, "HIGHWATER_MAX_WAIT", "9s")
+		},
+		"n2: its service does not run": func(s *sim, request *Request) {
+			s.machine("n2").hidesProcess, request.Start = true, []string{"n2"}
+		},
+		"n2: it runs v0.15.0, but the package has v0.14.0": func(s *sim, request *Request) {
+			s.machine("n2").stop()
+			s.machine("n2").pinned, request.Start, request.Package = currentRelease, []string{"n2"}, s.packagePath(oldRelease)
+		},
+		"n4 was started, but does not serve": func(s *sim, request *Request) {
+			request.Nodes, request.Package = s.newNodes(1), s.packagePath(s.release)
+			s.machine("n4").neverCatchesUp = true
+		},
+		"n2 does not serve":          func(s *sim, _ *Request) { s.machine("n2").cutOff = true },
+		"the cluster is not healthy": func(s *sim, _ *Request) { s.machine("n2").lacksALink = true },
+	} {
+		scenario(t, 3, func(s *sim) {
+			var request Request
+			lie(s, &request)
+			s.pass(5 * time.Second)
+			s.newRun(request).says(problem)
+		})
+	}
+}
+
+func TestPauseJustBeforeARestartPreventsIt(t *testing.T) {
+	scenario(t, 5, func(s *sim) {
+		s.machine("n1").cutOff = true // so that its restart needs no healthy cluster
+		s.pass(5 * time.Second)
+		s.newRun(Request{Restart: true}).on("copies to n1", func() { s.pause(s.machine("n2")) }).want("n2 is paused")
+		if n1 := s.machine("n1"); !n1.stoppedAt.IsZero() {
+			t.Error("n1 was restarted, want it left alone")
+		}
+	})
+}
+
+func TestRemovedMachineTakesNoValidKeyWithIt(t *testing.T) {
+	scenario(t, 5, func(s *sim) {
+		request := Request{Remove: []string{"n4", "n5"}}
+		s.lose(s.machine("n5"))
+		s.pass(5 * time.Second)
+		s.newRun(request).says("")
+		if s.machine("n1").accepts(settingsOf(s.machine("n5").files)["HIGHWATER_API_KEY"]) {
+			t.Error("n1 accepts the join key of n5, want it revoked")
+		}
+		before := s.readNodes()["n1"]
+		s.newRun(request).says("")
+		if names := differing(before, s.readNodes()["n1"]); len(names) > 0 {
+			t.Errorf("the repeated command changed %v, want nothing", names)
+		}
+	})
+}
+
+func TestRevocationDoesNotDependOnTheCheck(t *testing.T) {
+	for _, cause := range []func(*sim){
+		func(s *sim) { s.set(s.nodeIDs(), harmfulSetting, failsCheck) },
+		func(s *sim) {
+			for _, m := range s.machines {
+				m.failsCheck = true
+			}
+		},
+	} {
+		scenario(t, 3, func(s *sim) {
+			cause(s)
+			s.harmed = true
+			s.revoke()
+			s.edit(authFile, `"operator"`, keyLine("unchecked"))
+			s.newRun(Request{Restart: true, Nodes: s.newNodes(1), Package: s.packagePath(s.release)}).want("only API keys are revoked")
+			names := slices.Sorted(maps.Values(apiKeys(s.machine("n1").files)))
+			if want := []string{"app1", "app2", "join", "operator"}; !slices.Equal(names, want) || len(s.nodeIDs()) != 3 {
+				t.Errorf("n1 has the API keys %v, and the directory the nodes %v; want %v and three", names, s.nodeIDs(), want)
+			}
+			s.wantSetting("n1", harmfulSetting, "")
+		})
+	}
+}

@@ -19,15 +19,27 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
+// defaultSeeds are enough for each of simChanges, simMistakes and simDisasters to occur.
+const defaultSeeds = 48
+
+// simChanges are the beginnings of all that a run can do to a machine or a cluster.
+var simChanges = []string{
+	"copies to", "install", "enable", "disable", "start", "stop", "restart", "removes",
+	"records the recovery", "recovers", "restores", "sets aside", "finishes the recovery", "resumes",
+}
+
 var (
 	firstSeed = flag.Uint64("apply-seed", 1, "the first seed of the simulation")
-	seedCount = flag.Uint64("apply-seeds", 40, "how many seeds to simulate; a single one prints its events")
+	seedCount = flag.Uint64("apply-seeds", defaultSeeds, "how many seeds to simulate; a single one prints its events")
 )
 
 func TestSimulation(t *testing.T) {
-	failures := 0
+	failures, events := 0, []string(nil)
 	for seed := *firstSeed; seed < *firstSeed+*seedCount && failures < 20; seed++ {
-		s := simulate(t, seed, (*sim).liveRandomly)
+		s := simulate(t, seed, func(s *sim) { s.liveRandomly(seed) })
+		if *seedCount == defaultSeeds {
+			events = append(events, s.events...)
+		}
 		if *seedCount == 1 {
 			t.Logf("the events:\n%s", strings.Join(s.events, "\n"))
 		}
@@ -39,6 +51,15 @@ func TestSimulation(t *testing.T) {
 			t.Logf("seeds %d to %d are done", *firstSeed, seed)
 		}
 	}
+	if *firstSeed != 1 || *seedCount != defaultSeeds {
+		return
+	}
+	all := strings.Join(events, "\n")
+	for _, change := range simChanges {
+		if !strings.Contains(all, ": "+change) {
+			t.Errorf("no default seed has a run that makes the change %q", change)
+		}
+	}
 }
 
 // sim is one simulated world.
@@ -48,11 +69,17 @@ type sim struct {
 	dir  string
 
 	// mu guards the rest while a run is in progress. The steps occur at distinct times, so their order is repeatable.
-	mu       sync.Mutex
-	random   *rand.Rand
-	began    time.Time
-	machines []*simMachine
-	simCluster
+	mu          sync.Mutex
+	random      *rand.Rand
+	began       time.Time
+	machines    []*simMachine
+	*simCluster // the newest of clusters
+	clusters    []*simCluster
+	digests     map[string]string // by the content of the auth file
+	// tellsOldNodes means that a node of a replaced cluster exits once it reaches the new one.
+	tellsOldNodes bool
+	simLedger
+	lastFault, pausedAt time.Time
 
 	runs      int
 	running   []*simRun      // and those that have ended since the cluster last settled
@@ -71,7 +98,7 @@ func simulate(t *testing.T, seed uint64, live func(*sim)) *sim {
 	root, err := os.MkdirTemp(scratchDir(), "apply-sim-")
 	testkit.Must(t, err)
 	defer os.RemoveAll(root)
-	s := &sim{root: root, dir: filepath.Join(root, "cluster"), random: rand.New(rand.NewPCG(seed, 0)), release: currentRelease}
+	s := &sim{root: root, dir: filepath.Join(root, "cluster"), random: rand.New(rand.NewPCG(seed, 0)), release: currentRelease, simCluster: new(simCluster)}
 	synctest.Test(t, func(t *testing.T) {
 		s.t, s.began = t, time.Now()
 		defer s.others.Wait()

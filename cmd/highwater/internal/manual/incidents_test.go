@@ -23,7 +23,8 @@ func pageOf(heading string) string {
 		return upgradingPage
 	case "Join the other nodes", "Form a new cluster":
 		return byHandPage
-	case "Update and copy":
+	case "Update and copy", "Save a node's memory", stopNodes, "Prepare new machines", "Recover a survivor", "Restore a backup",
+		"Start from nothing", startOthers:
 		return toolingPage
 	}
 	return incidentsPage
@@ -34,12 +35,15 @@ const (
 	smallTokens = "setting HIGHWATER_TOKEN_FLOOR=0\n"
 	working     = "start 1 2 3; await healthy 3; adopt; use; start_application\n"
 	lostQuorum  = "stop 1 2; rm -r n1/lib/highwater n2/lib/highwater\n"
-	lostFiles   = `rm -r n?/lib/highwater/*
+	// emptyDisks restarts the nodes, as a cloud does after it has stopped their machines.
+	emptyDisks    = `stop 1 2 3; rm -r n?/lib/highwater/*; start 1 2 3; await "logged n1 'forbids forming'"` + "\n"
+	movedMachines = "machine destroy n1 n2; machine boot n1=7 n2=8\n"
+	lostFiles     = `rm -r n?/lib/highwater/*
 		await '[ $(highwater node list | grep -c "files have disappeared") = 3 ]'
 		`
 	// splitBrain makes n1 form a cluster alone and serve, while the others are down.
 	splitBrain = `stop 1 2 3; rm -r n1/lib/highwater
-		sed -i 's/,n2=.*//' n1/etc/highwater.env; start 1; served
+		sed -i 's/,n2=.*//; /HIGHWATER_FORMED/d' n1/etc/highwater.env; start 1; served
 		TOKEN=$(highwater acquire invoices/B-1042 --holder worker-B --ttl 1h)
 		start 2 3
 		await "logged n1 'split brain.*token-floor'"
@@ -69,14 +73,20 @@ const (
 
 // Paths through the page.
 const (
-	thenFinish      = " > Finish a recovery > Resume"
-	thenJoin        = " > Join the other nodes"
-	recoverQuorum   = "Recover from a lost quorum"
-	rebuildBackup   = "Rebuild a lost cluster > With a backup"
-	rebuildEmpty    = "Rebuild a lost cluster > Without a backup" + thenFinish
-	rebuildByHand   = "Rebuild a lost cluster > Form a new cluster > Without a backup" + thenFinish
-	restoredVolumes = "Volumes or machines were restored from snapshots" + thenFinish
-	keepOldCluster  = "Split brain > Keep the old cluster" + thenFinish
+	thenFinish       = " > Finish a recovery > Resume"
+	recoverQuorum    = "Recover from a lost quorum"
+	withBackup       = "With a backup"
+	withoutBackup    = "Without a backup"
+	stopNodes        = "Stop the nodes"
+	startOthers      = "Start the other nodes"
+	thenStart        = " > " + startOthers
+	thenJoin         = " > Join the other nodes"
+	survivorSteps    = stopNodes + " > Recover a survivor"
+	backupSteps      = "Save a node's memory > " + stopNodes + " > Restore a backup"
+	emptySteps       = stopNodes + " > Start from nothing" + thenFinish
+	emptyStepsByHand = stopNodes + " > Form a new cluster > Start from nothing" + thenFinish
+	restoredVolumes  = "Volumes or machines were restored from snapshots" + thenFinish
+	keepOldCluster   = "Split brain > Keep the old cluster" + thenFinish
 )
 
 // byHand ends the name of an incident whose cluster was set up without highwater init.
@@ -90,15 +100,23 @@ var incidents = []incident{
 	{"no leader, and one node stays down", "No leader", working + "stop 1 2 3; DOWN=1",
 		`highwater renew invoices/B-1042 --token "$TOKEN"`},
 	{"lost quorum", recoverQuorum, working + lostQuorum, recovered + `[ "$(highwater next order-ids)" -gt "$TOKEN" ]`},
-	{"lost quorum and new machines", recoverQuorum, working + "new_machine 1 2", recovered},
-	{"no backup and new machines", "Rebuild a lost cluster > Update and copy > Without a backup" + thenFinish,
-		working + "new_machine 2 3", recovered},
-	{"rebuild", rebuildBackup, working + lostFiles, recovered},
-	{"lost quorum" + byHand, recoverQuorum + thenJoin, working + lostQuorum, recovered},
-	{"no backup" + byHand, rebuildByHand, working + lostFiles, recovered},
+	{"lost quorum and new addresses", recoverQuorum,
+		working + movedMachines + "APPLY_WITH='n1=10.0.0.7 n2=10.0.0.8 --package highwater-linux-amd64.deb'",
+		". cluster/operator.env; healthy 3\n" + recovered},
+	{"lost files", recoverQuorum, working + lostFiles, recovered},
+	{"backup and new machines", withBackup,
+		working + "highwater snapshot save backup; served; bare_machine 1 2 3; APPLY_WITH='--package highwater-linux-amd64.deb'", recovered},
+	{"no backup", withoutBackup, working + emptyDisks, recovered},
+	{"no backup and small tokens", withoutBackup, smallTokens + working + emptyDisks, staysSmall},
+	{"steps after a lost quorum", survivorSteps + thenStart, working + lostQuorum, recovered},
+	{"steps with new addresses", stopNodes + " > Prepare new machines > Recover a survivor" + thenStart, working + movedMachines, recovered},
+	{"steps with a backup", backupSteps + thenStart, working + lostFiles, recovered},
+	{"steps without a backup", stopNodes + " > Update and copy > Start from nothing" + thenFinish, working + "new_machine 2 3", recovered},
+	{"lost quorum" + byHand, survivorSteps + thenJoin, working + lostQuorum, recovered},
+	{"no backup" + byHand, emptyStepsByHand, working + lostFiles, recovered},
 	{"missing backup", "A backup is missing", working, `curl -fsS --cacert "$HIGHWATER_TLS_CA" -H "Authorization: Bearer $HIGHWATER_API_KEY" \
 		https://10.0.0.{1,2,3}:8400/metrics | grep '^highwater_last_backup_timestamp_seconds [1-9]'`},
-	{"no backup", rebuildEmpty, smallTokens + working + lostFiles, staysSmall},
+	{"steps with small tokens", emptySteps, smallTokens + working + lostFiles, staysSmall},
 	{"restored volumes", restoredVolumes, working + restoredAll, recovered},
 	{"restored and a sequence forgotten", restoredVolumes + " > A sequence is frozen",
 		smallTokens + working + restoredAll + "FORGET=1", staysSmall},
@@ -118,7 +136,7 @@ var incidents = []incident{
 	{"new cluster", "Split brain > Keep the new cluster" + thenFinish, working + splitBrain +
 		`unused_value() { echo $(($(highwater sequence list invoice | tr -dc 0-9) + 1)) | tee start; }`, recovered},
 	{"states differ", "Nodes say that their states differ > One node has diverged" + thenFinish, statesDiffer, recovered},
-	{"no majority", recoverQuorum, statesDiffer + `RECOVER_WITH='--log-store bolt'
+	{"no majority", survivorSteps + thenStart, statesDiffer + `RECOVER_WITH='--log-store bolt'
 		LAST=$(highwater status | grep -oE 'last token (is )?[0-9]+' | tr -dc '0-9\n' | sort -n | tail -n 1)`,
 		recovered + `[ "$LAST" -ge "$TOKEN" ]`},
 	{"same level", "If no node reports a higher level",

@@ -43,19 +43,18 @@ func asReader(heading, command string) string {
 		{`(restore current --token-floor) \d+`, "$1 $$FLOOR"},
 		{`(--other-cluster --token-floor) \d+`, "$1 $$(($$(backup_token) + 1))"},
 		{`snapshot restore|finish-recovery`, "$0 --yes"},
+		{`^highwater init .* n1=10.0.0.7.*`, "$0 --yes"},
+		{`^highwater apply .*--recover`, "$0 $$APPLY_WITH"},
 		{`^ssh n3 highwater recover`, "$0 $$RECOVER_WITH"},
 		{`'highwater recover`, `$0 '"$$RECOVER_WITH $${LAST:+--token-floor $$((LAST + 1))}"'`},
 		{`--sequence \S+`, "$$(sequences)"},
 		{`(sequence start \S+) 20000`, `$1 $$(unused_value)`},
-		{`^.*(snapshot restore|floor --at-least|sequence start|finish-recovery|highwater resume)`, "retried; $0"},
+		{`^.*(snapshot restore|floor --at-least|sequence start|finish-recovery|highwater resume|--recover)`, "retried; $0"},
 	} {
 		command = regexp.MustCompile(change[0]).ReplaceAllString(command, change[1])
 	}
 	return command
 }
-
-// startsOthers matches step 5 of a recovery, which "Join the other nodes" replaces.
-var startsOthers = regexp.MustCompile(`^(\(e=0; for n in n1 n2;|highwater apply .*--start)`)
 
 func (i incident) needsRelease() bool {
 	return i.headings == rollBackLevel || strings.Contains(i.cause, "highwater-old")
@@ -79,17 +78,13 @@ func resolveAs(t *testing.T, reader func(sh *shell, heading, command string) str
 	} else {
 		sh.setUpWithInit()
 	}
+	sh.defineCopy("Update and copy")
 	sh.must("highwater fence install file:invoices" + readerFunctions + expire)
 	for _, incident := range incidents {
 		t.Log("incident:", incident.name)
 		sh.must(incident.cause + "\nhighwater fence raise file:invoices --to ${MARK:-$TOKEN}")
 		for heading := range strings.SplitSeq(incident.headings, " > ") {
-			sh.follow(pageOf(heading), []string{heading}, func(heading, command string) string {
-				if strings.HasSuffix(incident.headings, heading+thenJoin) && startsOthers.MatchString(command) {
-					return skipped
-				}
-				return reader(sh, heading, command)
-			})
+			sh.follow(pageOf(heading), []string{heading}, func(heading, command string) string { return reader(sh, heading, command) })
 		}
 		sh.must("served\n" + incident.check + "\nTOKEN=$NEXT")
 		sh.checkNothingRepeats()

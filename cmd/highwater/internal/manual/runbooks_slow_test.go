@@ -23,17 +23,18 @@ func TestRunbooksWorkOneAfterAnother(t *testing.T) {
 	const settled = "await healthy 3\n"
 	quorum := incident{"lost quorum", recoverQuorum, settled + lostQuorum, recovered}
 	restored := incident{"restored volumes", restoredVolumes, settled + restoredAll, recovered}
-	backup := incident{"rebuild", rebuildBackup, settled + lostFiles, recovered}
-	empty := incident{"no backup", rebuildEmpty, settled + lostFiles, recovered}
+	backup := incident{"rebuild", backupSteps + thenStart, settled + lostFiles, recovered}
+	memory := incident{"lost files", recoverQuorum, settled + lostFiles, recovered}
+	empty := incident{"no backup", withoutBackup, settled + emptyDisks, recovered}
 	split := incident{"old cluster", keepOldCluster, settled + splitBrain, recovered}
 	rollback := incident{"higher level", rollBackLevel, settled, recovered}
 	for name, series := range map[string][]incident{
-		"rebuilds": {backup, backup, backup, empty, restored, split},
+		"rebuilds": {backup, memory, backup, empty, restored, split},
 		"quorums":  {quorum, restored, quorum, rollback},
 		"by hand": {
-			{"rebuild" + byHand, rebuildBackup + thenJoin, backup.cause, recovered},
-			{"lost quorum", recoverQuorum + thenJoin, quorum.cause, recovered},
-			{"no backup", rebuildByHand, empty.cause, recovered},
+			{"rebuild" + byHand, backupSteps + thenJoin, backup.cause, recovered},
+			{"lost quorum", survivorSteps + thenJoin, quorum.cause, recovered},
+			{"no backup", emptyStepsByHand, backup.cause, recovered},
 			split,
 		},
 	} {
@@ -43,6 +44,17 @@ func TestRunbooksWorkOneAfterAnother(t *testing.T) {
 			resolve(t, series...)
 		})
 	}
+}
+
+// A script that follows the manual of v0.15.0 starts the other nodes with highwater apply.
+func TestApplyStartsTheOthersAfterARecoveryByHand(t *testing.T) {
+	t.Parallel()
+	resolveAs(t, func(_ *shell, heading, command string) string {
+		if heading == startOthers && strings.Contains(command, "enable --now") {
+			return "highwater apply --dir cluster --start n1 --start n2 > applied 2>&1 || cat applied"
+		}
+		return asReader(heading, command)
+	}, incident{"lost quorum", survivorSteps + thenStart, working + lostQuorum, recovered})
 }
 
 // One restored node of this version is enough to keep out a late one, whichever of the two restored nodes is elected.

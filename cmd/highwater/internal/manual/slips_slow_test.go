@@ -68,13 +68,13 @@ var slips = []slip{
 func (s slip) read(sh *shell, heading, command string) string {
 	command = asReader(heading, command)
 	switch {
-	case strings.Contains(command, "--pause"):
+	case strings.HasPrefix(command, "ssh -t n3"):
 		sh.must("retried; STOPPED_AT=$(numbers)\n" + s.beforeRecover)
 	case strings.Contains(command, "finish-recovery"):
 		sh.must(s.beforeFinish + "\n[ \"$RESUMED\" ] || still_paused")
 		// As the page says, the reader repeats it if a node has joined meanwhile.
 		return `[ "$RESUMED" ] || { ` + command + ` 2> refusal; } || { cat refusal; grep 'joined meanwhile' refusal && ` + command + "; }"
-	case startsOthers.MatchString(command):
+	case heading == startOthers && !observes.MatchString(command):
 		sh.must("START_OTHERS+=$(cat <<'END'\n" + confirmed(command) + "\nEND\n)$'\\n'")
 	}
 	return command
@@ -85,8 +85,8 @@ func TestRunbooksRepeatNothingDespiteSlips(t *testing.T) {
 	const before = slipFunctions + working + "stop 1; cp -a n1/lib/highwater old-data; start 1; await healthy 3\n"
 	for _, runbook := range []incident{
 		// In both, the recovered data lacks the latest numbers.
-		{"lost quorum", recoverQuorum, before + "stop 3; served\n" + lostQuorum, recovered},
-		{"rebuild", rebuildBackup, before + "BACKUP=1; highwater snapshot save earlier; served\n" + lostFiles, recovered},
+		{"lost quorum", survivorSteps + thenStart, before + "stop 3; served\n" + lostQuorum, recovered},
+		{"rebuild", backupSteps + thenStart, before + "BACKUP=1; highwater snapshot save earlier; served\n" + lostFiles, recovered},
 	} {
 		for _, slip := range slips {
 			t.Run(runbook.name+"/"+slip.name, func(t *testing.T) {

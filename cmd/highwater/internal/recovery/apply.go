@@ -10,6 +10,20 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
+// ReadFacts asks a paused cluster. The caller adds the guards' marks.
+func ReadFacts(ctx context.Context, c *client.Client) (facts Facts, err error) {
+	if facts.Recovery, err = c.Recovery(ctx); err != nil {
+		return facts, err
+	}
+	for q, err := range c.Sequences(ctx, "") {
+		if err != nil {
+			return facts, err
+		}
+		facts.Sequences = append(facts.Sequences, q)
+	}
+	return facts, nil
+}
+
 // CarryOut can stop at any point: its first step is atomic, and leaves each sequence that needs a start frozen.
 func CarryOut(ctx context.Context, c *client.Client, p *Plan) error {
 	bounded, err := raisePlannedFloor(ctx, c, p)

@@ -47,13 +47,21 @@ func (r Resumption) Remainder() string {
 	return text
 }
 
+// CheckSequences fails if a sequence of the plan could repeat values once the cluster is resumed, or if there are others.
+func (p *Plan) CheckSequences(others ...string) error {
+	unchecked := slices.Concat(p.Unchecked, p.Unprotected, others)
+	if len(unchecked) == 0 {
+		return nil
+	}
+	return hint.With(fmt.Errorf("these sequences are unchecked and could repeat values: %s", strings.Join(unchecked, ", ")),
+		"run this command again, and add --sequence NAME=START for each, above your own data")
+}
+
 // ResumeIfSafe fails where resume would warn and ask, because --yes has confirmed only the plan.
 func (r Cluster) ResumeIfSafe(ctx context.Context, plan *Plan) (done Resumption, _ error) {
 	const staysPaused = "the cluster stays paused"
-	if unchecked := slices.Concat(plan.Unchecked, plan.Unprotected); len(unchecked) > 0 {
-		err := fmt.Errorf("%s, because these sequences are unchecked and could repeat values: %s",
-			staysPaused, strings.Join(unchecked, ", "))
-		return done, hint.With(err, "run this command again, and add --sequence NAME=START for each, above your own data")
+	if err := plan.CheckSequences(); err != nil {
+		return done, fmt.Errorf("%s, because %w", staysPaused, err)
 	}
 	began, views := time.Now(), r.AskAll(ctx)
 	if err := CheckOneCluster(views, staysPaused); err != nil {

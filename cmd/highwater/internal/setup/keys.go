@@ -3,6 +3,7 @@ package setup
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/go-json-experiment/json"
@@ -16,6 +17,7 @@ import (
 type keyFile struct {
 	path, text, added string
 	accepted          *auth.Keys // nil if it has no key
+	revoked           []string   // the names whose lines text has lost, although accepted has them
 }
 
 // keyLine is a line of an auth file, with the fields that say whose it is.
@@ -56,7 +58,27 @@ func readKeys(path string) (*keyFile, error) {
 	return f, err
 }
 
-func (f *keyFile) accepts(key string) bool { return f.accepted != nil && f.accepted.Find(key) != nil }
+// nameOf returns "" unless the file accepts the key.
+func (f *keyFile) nameOf(key string) string {
+	if f.accepted == nil {
+		return ""
+	}
+	if found := f.accepted.Find(key); found != nil && !slices.Contains(f.revoked, found.Name) {
+		return found.Name
+	}
+	return ""
+}
+
+func (f *keyFile) accepts(key string) bool { return f.nameOf(key) != "" }
+
+func (f *keyFile) revoke(name string) {
+	named := func(line string) bool {
+		return slices.ContainsFunc(keyLines(line), func(l keyLine) bool { return l.Name == name })
+	}
+	if named(f.text) {
+		f.text, f.revoked = strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(f.text)), named), ""), append(f.revoked, name)
+	}
+}
 
 func (f *keyFile) content() string { return f.text + f.added }
 

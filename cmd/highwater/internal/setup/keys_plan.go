@@ -13,6 +13,18 @@ import (
 	"github.com/highwater/highwater/internal/textfile"
 )
 
+// The names of the API keys that an update issues.
+const (
+	OperatorKey = "operator"
+	JoinKey     = "join"
+)
+
+// IsJoinKey reports whether the auth file accepts a key under the name [JoinKey].
+func (u *Update) IsJoinKey(key string) bool { return u.keys.nameOf(key) == JoinKey }
+
+// Accepts reports whether the auth file has a key already, and keeps it.
+func (u *Update) Accepts(key string) bool { return u.keys.accepts(key) }
+
 // joinKey returns a member's API key that the auth file accepts, or "".
 func (c *configuration) joinKey(keys *keyFile) string {
 	for _, m := range c.members {
@@ -43,7 +55,7 @@ func (u *Update) planKeys() (err error) {
 		if err := u.c.checkReplaceableKey(u.operator); err != nil {
 			return err
 		}
-		key, err := u.issue("operator", "admin:*", "operate:*", "lease:*", "sequence:*")
+		key, err := u.issue(OperatorKey, "admin:*", "operate:*", "lease:*", "sequence:*")
 		if err != nil {
 			return err
 		}
@@ -63,7 +75,7 @@ func (u *Update) planKeys() (err error) {
 			return err
 		}
 		if joinKey == "" {
-			if joinKey, err = u.issue("join", "admin:*"); err != nil {
+			if joinKey, err = u.issue(JoinKey, "admin:*"); err != nil {
 				return err
 			}
 		}

@@ -8,8 +8,8 @@ printf '%s\n' "$1" > "$LOCK"
 
 # A power cut leaves a run's temporary files behind, and they include keys. A live session has locked its directory by
 # the time that it has a step.
-for directory in /var/{tmp,cache}/highwater-apply.*; do
-  owner=/var/tmp/${directory##*/}
+for directory in {"${WORK%/*}","${PACKAGE%/*}"}/highwater-apply.*; do
+  owner=${WORK%/*}/${directory##*/}
   if [ -O "$directory" ] && [ ! -L "$directory" ] && [ -n "$(ls -A "$directory")" ]; then
     if [ ! -e "$owner" ] || flock -n "$owner" true; then rm -rf "$directory" || true; fi
   fi

@@ -71,6 +71,7 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 		c.apply(done, "--remove", "n4", "--remove", "n5")
 	}
 	c.wantVoters(three...)
+	c.want("the nodes that accept the join key of n4", c.accepting(c.RunOn("n4", "grep -o 'hwk_.*' /etc/highwater/highwater.env"), three...))
 	c.want("the nodes that list n4 or n5", slices.Concat(c.having("highwater.env", "10.0.0.4"), c.having("highwater.env", "10.0.0.5")))
 	c.Halt("n5")
 	c.Boot("n5")

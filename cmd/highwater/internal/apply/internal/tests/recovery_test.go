@@ -75,3 +75,42 @@ func TestApplyRevokesKeysDuringARecoveryWithoutDisturbingIt(t *testing.T) {
 	c.apply(done)
 	c.want("the nodes that run with the setting", c.runningWith("REMOVE_DEAD_AFTER=30m"), three...)
 }
+
+// The survivor has a log store and a data directory of its own, and the machine that returns has a mount point.
+func TestRecoveryPausesContinuesAndTakesALostMachineBack(t *testing.T) {
+	c := newCluster(t)
+	c.newMachines(three...)
+	c.RunOn("n3", "install -d -o highwater /srv/data")
+	c.dropIn("n3", "ExecStart=", "ExecStart=/usr/bin/highwater serve --data-dir /srv/data", "ReadWritePaths=/srv/data")
+	c.RunOn("n1", "install -d -o highwater /srv/data")
+	c.dropIn("n1", "BindPaths=/srv/data:/var/lib/highwater")
+	app := c.init("n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+	c.set("LOG_STORE=bolt", "n3")
+	c.apply(done, "--new-cluster")
+	c.sh("highwater sequence start invoices 1000; highwater next invoices; highwater acquire held --ttl 1h")
+	joinKey := c.sh("grep -o 'hwk_.*' cluster/n1/highwater.env")
+	c.changesNothing(undone, "--recover", "--survivor", "n3")
+
+	c.Halt("n1")
+	c.RunOn("n2", "systemctl stop highwater; rm -r /var/lib/highwater/*; systemctl start highwater")
+	command := []string{"--recover", "--sequence", "invoices=2000"}
+	c.wantText(c.apply(undone, command...), "add --lost n1")
+	lost := append(slices.Clone(command), "--lost", "n1")
+	c.wantText(c.apply(undone, lost...), "stays paused")
+	c.want("the running nodes", c.active(), "n3")
+	c.Halt("n3")
+	c.Boot("n3")
+	c.sh(`highwater health --wait 2m --endpoints https://10.0.0.3:8400
+		{ HIGHWATER_API_KEY=` + app + ` highwater acquire held --endpoints https://10.0.0.3:8400 2>&1 || true; } | grep paused`)
+	c.wantText(c.apply(undone, "--start", "n2"), "a recovery is unfinished")
+
+	c.wantText(c.apply(undone, append(lost, "--resume")...), "n1 is lost")
+	c.wantVoters("n2", "n3")
+	c.Boot("n1")
+	c.apply(done, command...)
+	c.wantVoters(three...)
+	c.want("the next value", strings.Fields(c.sh("highwater next invoices")), "2000")
+	c.want("the machines that keep an old log", c.where("ls /srv/data/lost+found/*/wal"), "n1")
+	c.want("the nodes that accept the old join key", c.accepting(joinKey, three...))
+	c.changesNothing(done, command...)
+}

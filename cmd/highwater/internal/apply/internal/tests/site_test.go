@@ -165,3 +165,41 @@ func TestTrialIsWipedAsTheManualSays(t *testing.T) {
 		c.sh(testkit.BlockWith(t, "docs/operate/changes.md", "sh", "rm -r cluster"))
 	}
 }
+
+func TestCheckHasTheUnitsCredentialsAndFiles(t *testing.T) {
+	c := newCluster(t)
+	c.newMachines("n1")
+	app := c.init("n1=10.0.0.1")
+	c.apply(done, "--new-cluster")
+	c.RunOn("n1", "install -m 600 /etc/highwater/n1.key /root/key")
+	credential := "LoadCredential=key:/root/key"
+	c.dropIn("n1", credential)
+	c.set("TLS_KEY=/run/credentials/highwater.service/key")
+	c.apply(done)
+	c.apply(done, "--restart")
+
+	c.dropIn("n1", credential, "EnvironmentFile=-/etc/optional", "EnvironmentFile=/etc/required")
+	before := c.starts("n1")
+	c.wantText(c.apply(undone, "--restart"), "/etc/required, which is missing")
+	c.revoke("holder")
+	c.wantText(c.apply(undone, "--restart"), "only API keys are revoked")
+	c.want("the nodes that accept the revoked key", c.accepting(app, "n1"))
+	c.want("the restarted nodes", c.restartedSince(before))
+	c.RunOn("n1", "touch /etc/required")
+	c.apply(done, "--restart")
+}
+
+func TestPackageWithAnotherUnitIsInstalledAndStaysHeld(t *testing.T) {
+	c := newCluster(t)
+	c.newMachines("n1")
+	c.init("n1=10.0.0.1")
+	c.apply(done, "--new-cluster")
+	c.RunOn("n1", "apt-mark hold highwater")
+	c.changesNothing(done, "--package", c.deb)
+	c.sh(`dpkg-deb --raw-extract ` + c.deb + ` other; sed -i s/LimitNOFILE=.*/LimitNOFILE=60000/ other/usr/lib/systemd/system/highwater.service
+		dpkg-deb -Znone --build other other.deb`)
+	c.apply(done, "--package", "other.deb")
+	c.want("the limit", strings.Fields(c.RunOn("n1", "systemctl show highwater -P LimitNOFILE")), "60000")
+	c.want("the held packages", strings.Fields(c.RunOn("n1", "apt-mark showhold")), "highwater")
+	c.changesNothing(done, "--package", "other.deb")
+}

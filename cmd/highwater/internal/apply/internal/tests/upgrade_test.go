@@ -85,7 +85,8 @@ func TestApplyUpgradesACanaryFirstAndRollsBack(t *testing.T) {
 
 	// The released commands accept what this one has written, and the other way round.
 	c.newKey("cluster", "earlier")
-	c.sh(testbin.Released(t) + " init --dir cluster --update; " + testbin.Released(t) + " apply --dir cluster --yes")
+	released := testbin.ReleasedAt(t, testbin.Latest())
+	c.sh(released + " init --dir cluster --update; " + released + " apply --dir cluster --yes")
 	c.want("the machines that would form no second cluster", c.having("highwater.env", "FORMED=true"), three...)
 
 	// A new API key must not finish an upgrade that apt has begun.

@@ -1,0 +1,103 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/alecthomas/kong"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/apply"
+	"github.com/highwater/highwater/cmd/highwater/internal/guards"
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
+	"github.com/highwater/highwater/lease"
+)
+
+// recoveryFlags are the decisions of a recovery that only a person can make. A shell can have the variables of --guard and
+// --token-floor for other commands, so without --recover those have no effect.
+type recoveryFlags struct {
+	Recover       bool     `env:"-" help:"Make a new cluster from a survivor or a backup, after a majority of the disks is lost for good. All leases end."`
+	Lost          []string `env:"-" placeholder:"ID" help:"With --recover: this unreachable machine will never boot with its data. Repeatable."`
+	Survivor      string   `env:"-" placeholder:"ID" help:"With --recover: use this node, instead of the one with the newest log."`
+	FromBackup    string   `env:"-" placeholder:"FILE" help:"With --recover: no data survives, so restore this backup."`
+	WithoutBackup bool     `env:"-" help:"With --recover: no data survives, and there is no backup."`
+	DiscardData   bool     `env:"-" help:"With --from-backup or --without-backup: set aside the data that does survive."`
+
+	Guard      []guards.Target `sep:"none" placeholder:"TARGET" help:"With --recover: continue above the marks of this guard. Repeat it for each guard."`
+	Sequence   []startArg      `sep:"none" env:"-" placeholder:"NAME=START" help:"With --recover: issue no value of this sequence below START. Repeatable."`
+	TokenFloor string          `placeholder:"N" help:"With --recover: issue tokens above N, as well as above the automatic floor and all known tokens."`
+	Resume     bool            `env:"-" help:"With --recover: the guards and sequences are complete, so resume without asking."`
+}
+
+var onlyWithRecover = []string{
+	"lost", "survivor", "from-backup", "without-backup", "discard-data", "guard", "sequence", "token-floor", "resume",
+}
+
+// recovery validates the flags, and returns nil without --recover.
+func (c *applyCommand) recovery(command *kong.Context, out *streams) (*apply.Recovery, error) {
+	if !c.Recover {
+		for _, part := range command.Path {
+			if part.Flag != nil && slices.Contains(onlyWithRecover, part.Flag.Name) {
+				return nil, lease.BadRequest("--recover", "is required with --%s", part.Flag.Name)
+			}
+		}
+		return nil, nil
+	}
+	if err := c.checkRecoveryFlags(); err != nil {
+		return nil, err
+	}
+	var floor floorArg
+	if c.TokenFloor != "" {
+		if err := floor.UnmarshalText([]byte(c.TokenFloor)); err != nil {
+			return nil, lease.BadRequest("--token-floor", "%v", err)
+		}
+	}
+	return &apply.Recovery{
+		Lost: c.Lost, Survivor: c.Survivor, FromBackup: c.FromBackup, WithoutBackup: c.WithoutBackup, DiscardData: c.DiscardData,
+		TokenFloor: lease.Token(floor), Starts: startsOf(c.Sequence),
+		Marks: func(ctx context.Context, trust func() (*tls.Config, error)) ([]recovery.GuardMark, error) {
+			return readMarks(ctx, c.Guard, trust)
+		},
+		Show: func(plan *recovery.Plan, attempted []string) { c.showRecovery(out, plan, attempted) },
+		Confirm: func(ctx context.Context) bool {
+			return c.Resume || isTerminal(os.Stdin) && agrees(ctx, out.Err, "Is every guard and sequence named, so that the cluster may resume?")
+		},
+	}, nil
+}
+
+func (c *applyCommand) checkRecoveryFlags() error {
+	switch info, err := os.Stat(c.FromBackup); {
+	case c.NewCluster || c.RotateCA != "" || c.Restart:
+		return lease.BadRequest("--recover", "cannot be combined with --new-cluster, --rotate-ca or --restart")
+	case c.FromBackup != "" && (err != nil || info.IsDir()):
+		return lease.BadRequest("--from-backup", "must be a file that exists, not %q", c.FromBackup)
+	case c.WithoutBackup && (c.FromBackup != "" || c.Survivor != ""):
+		return lease.BadRequest("--without-backup", "cannot be combined with --from-backup or --survivor")
+	case c.DiscardData && c.FromBackup == "" && !c.WithoutBackup:
+		return lease.BadRequest("--discard-data", "requires --from-backup or --without-backup")
+	case slices.Contains(c.Lost, c.Survivor):
+		return lease.BadRequest("--survivor", "must not name %s, which is --lost", c.Survivor)
+	}
+	return checkStarts(c.Sequence)
+}
+
+// showRecovery prints with --json only what a user must see to answer the question.
+func (c *applyCommand) showRecovery(out *streams, plan *recovery.Plan, attempted []string) {
+	if out.JSON && (c.Resume || !isTerminal(os.Stdin)) {
+		return
+	} else if out.JSON {
+		out = &streams{Out: out.Err, Err: out.Err}
+	}
+	_ = out.print(nil, func(w io.Writer) { // the run's last line reports a closed output
+		fmt.Fprintln(w)
+		printPlan(w, plan)
+		if len(attempted) > 0 {
+			fmt.Fprintln(w, "\nApplications have tried to start these sequences:", strings.Join(attempted, ", "))
+		}
+	})
+	warnOfGrowth(out, "this floor", tokensAndSequences, plan.LastToken, plan.Floor)
+}

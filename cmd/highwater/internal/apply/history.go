@@ -1,0 +1,123 @@
+package apply
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/lease"
+)
+
+// The history has files of its own, because v0.15.0 refuses a record with a field that it does not know.
+const (
+	directoryHistoryFile = "recovery.json"
+	machineHistoryFile   = ".recovery"
+)
+
+// history is what a recovery must know about the past. The directory has it, and so has each machine that took part in
+// a recovery, in case the directory is not stored again. It holds no secret.
+type history struct {
+	Version int `json:"version"`
+	// Serial rises with each change of Recovery, so the newest copy has the highest.
+	Serial int `json:"serial"`
+	// Clusters are the IDs that the cluster has had.
+	Clusters []string `json:"clusters"`
+	// Starts are those with which a recovery has last resumed each sequence, so their values may have been issued.
+	Starts   map[string]lease.Token `json:"starts,omitempty"`
+	Recovery recoveryRecord         `json:"recovery,omitzero"`
+}
+
+// recoveryRecord describes the latest recovery. Each of its fields is saved before the step that depends on it.
+type recoveryRecord struct {
+	// ID is empty if there has been none.
+	ID     string `json:"id"`
+	Source source `json:"source"`
+	// Backup is the SHA-256 of the file that was restored.
+	Backup   string `json:"backup,omitempty"`
+	Survivor string `json:"survivor,omitempty"`
+	// Started means that the new cluster may have run, so its data must not be recovered or set aside again.
+	Started bool `json:"started"`
+	// NewCluster is its ID. Without a backup, that is unknown until it has formed.
+	NewCluster string `json:"new_cluster,omitempty"`
+	// Confirmed means that the new cluster continues above Flags, and so may be resumed.
+	Confirmed bool     `json:"confirmed"`
+	Flags     []string `json:"flags,omitempty"`
+	Finished  bool     `json:"finished"`
+}
+
+// source is where a recovered cluster gets its state.
+type source string
+
+const (
+	fromSurvivor source = "survivor"
+	fromBackup   source = "backup"
+	// fromMemory is a backup that the recovery takes itself, from a node whose files have disappeared.
+	fromMemory  source = "memory"
+	fromNothing source = "none"
+)
+
+func (r recoveryRecord) isPending() bool { return r.ID != "" && !r.Finished }
+
+func (h *history) addCluster(id string) {
+	if id != "" && !slices.Contains(h.Clusters, id) {
+		h.Clusters = append(h.Clusters, id)
+	}
+}
+
+// made reports whether the latest recovery has made a cluster.
+func (h *history) made(id string) bool {
+	r := h.Recovery
+	return id != "" && r.Started && (id == r.NewCluster || r.NewCluster == "" && !slices.Contains(h.Clusters, id))
+}
+
+// adoptNewest takes a machine's copy if that is ahead.
+func (h *history) adoptNewest(machines []*machine) {
+	for _, m := range machines {
+		if m.isBlank() || m.history == nil || m.history.Serial <= h.Serial {
+			continue
+		}
+		h.Serial, h.Starts, h.Recovery = m.history.Serial, m.history.Starts, m.history.Recovery
+		for _, id := range m.history.Clusters {
+			h.addCluster(id)
+		}
+	}
+}
+
+// recoveryIsObsolete reports whether the cluster has come to work without the rest of an unfinished recovery: the old
+// one has returned in time, or someone has done the work by hand.
+func (f *facts) recoveryIsObsolete() bool {
+	allVote := !slices.ContainsFunc(f.machines, func(m *machine) bool { return !f.cluster.votes(m.id) })
+	return f.cluster.hasLeader() && f.cluster.paused() == nil && (!f.history.Recovery.Started || allVote)
+}
+
+// noteHistory lets a later recovery recognize this cluster's backups.
+func (r *Run) noteHistory() error {
+	f, h := &r.facts, r.facts.history
+	if f.Recovery == nil && h.Recovery.isPending() && f.recoveryIsObsolete() {
+		h.Serial, h.Recovery = h.Serial+1, recoveryRecord{}
+	}
+	if h.Recovery.isPending() || !r.cluster.hasLeader() {
+		return nil
+	}
+	h.addCluster(r.cluster.current.ClusterID)
+	return r.dir.saveHistory()
+}
+
+// saveRecovery changes the record in the directory, and then on each machine.
+func (r *Run) saveRecovery(ctx context.Context, change func(*recoveryRecord)) error {
+	if err := r.checkLocks(ctx); err != nil {
+		return err
+	}
+	h := r.facts.history
+	change(&h.Recovery)
+	h.Serial++
+	if err := r.dir.saveHistory(); err != nil {
+		return err
+	}
+	return r.onAll(r.locked, func(m *machine, c connection) error {
+		if _, err := c.run(ctx, call{script: "history", input: encodeRecord(*h)}); err != nil {
+			return fmt.Errorf("the record on %s was not updated: %w", m.id, err)
+		}
+		return nil
+	})
+}

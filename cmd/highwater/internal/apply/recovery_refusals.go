@@ -1,0 +1,210 @@
+package apply
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// maxClockSkew is the most that nodes accept for an automatic floor.
+const maxClockSkew = time.Minute
+
+// firstPause is the first release whose highwater recover can store a pause.
+var firstPause = []int{0, 9, 0}
+
+// whyNotDown returns why a cluster may work, which a recovery would stop.
+func (f *facts) whyNotDown() (all []string) {
+	made := f.newCluster()
+	if id := f.workingNode(); id != "" && made.exists() {
+		return []string{id + " has a leader in another cluster than the recovered one: see Split brain in docs/incidents.md. " +
+			"To keep the recovered one, stop the other's nodes by hand"}
+	} else if id != "" {
+		return []string{id + " has a leader, so the cluster needs no recovery: omit --recover"}
+	}
+	for _, m := range usable(slices.Concat(f.machines, f.leaving)) {
+		isReplaced := made.hasLeader() && !made.isMember(m.id)
+		if _, responds := f.cluster.views[m.id]; m.running != nil && m.hasData && !responds && !isReplaced {
+			all = append(all, fmt.Sprintf("%s runs, and may have a leader, but %s. Correct that, or stop %[1]s by hand",
+				m.id, f.cluster.whyNotServing(m.id)))
+		}
+	}
+	return all
+}
+
+// whyNotAccountedFor returns the machines that could continue as the old cluster.
+func (f *facts) whyNotAccountedFor() (all []string) {
+	for _, m := range slices.Concat(f.machines, f.leaving) {
+		switch {
+		case m.lost && m.failure == "":
+			all = append(all, m.id+" is not lost, because ssh reaches it: omit it from --lost")
+		case !m.lost && m.failure != "":
+			all = append(all, fmt.Sprintf("%s cannot be used: %s. Repair it or, if it will never boot with its data, add --lost %[1]s", m.id, m.failure))
+		case m.hasData && slices.Contains(f.leaving, m):
+			all = append(all, m.id+" has data, which may be the newest: remove it after the recovery")
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(f.responding)) {
+		all = append(all, fmt.Sprintf("%s is not lost, because %s responds: shut that machine down for good", id, f.responding[id]))
+	}
+	for _, n := range f.cluster.current.Nodes {
+		if f.machine(n.ID) == nil && !slices.Contains(f.Remove, n.ID) {
+			all = append(all, fmt.Sprintf("%s is a member, but not in the directory: add --remove %[1]s", n.ID))
+		}
+	}
+	if id := f.Recovery.Survivor; id != "" && f.machine(id) == nil {
+		all = append(all, fmt.Sprintf("--survivor: %s has no node %s", f.Dir, id))
+	}
+	if len(usable(f.machines)) == 0 && all == nil {
+		all = append(all, "every machine is lost: give the nodes new ones, with ID=HOST")
+	}
+	return all
+}
+
+// whyNotFromSource returns why the request does not fit the data that the nodes have.
+func (f *facts) whyNotFromSource() (all []string) {
+	survivors := slices.DeleteFunc(f.survivors(), f.isRewritten)
+	if f.Recovery.Survivor == "" {
+		all = whyNoSurvivorIsObvious(survivors)
+	}
+	switch source := f.source(); {
+	case source == "":
+		reason := "no node has data that can be read: add --from-backup FILE, or --without-backup"
+		for _, m := range f.where(func(m *machine) bool { return m.data.problem != "" }) {
+			reason += fmt.Sprintf(". %s: %s", m.id, m.data.problem)
+		}
+		return append(all, reason)
+	case source == fromSurvivor:
+		if m := f.candidates()[0]; !slices.Contains(f.survivors(), m) {
+			all = append(all, fmt.Sprintf("--survivor: %s has no data that can be read%s", m.id, strings.TrimSuffix(": "+m.data.problem, ": ")))
+		}
+	case source != fromMemory && !f.Recovery.DiscardData:
+		// An interrupted run may have left part of a node's files.
+		resumes := f.history.Recovery.isPending() && f.history.Recovery.Source == source
+		for _, m := range f.where(func(m *machine) bool { return slices.Contains(f.survivors(), m) || m.data.problem != "" && !resumes }) {
+			all = append(all, m.id+" has data, which may be newer: omit --from-backup and --without-backup to recover it, "+
+				"or add --discard-data to set it aside")
+		}
+	}
+	return all
+}
+
+func whyNoSurvivorIsObvious(survivors []*machine) []string {
+	ids := strings.Join(slices.Sorted(slices.Values(idsOf(survivors))), ", ")
+	for _, m := range survivors {
+		if m.data.ClusterID != survivors[0].data.ClusterID {
+			return []string{"the data of " + ids + " is from different clusters: see Split brain in docs/incidents.md, and choose with --survivor"}
+		}
+	}
+	if len(survivors) > 0 && isMajority(idsOf(survivors), survivors[0].data.Members) {
+		return []string{"a majority of the members has data (" + ids + "), so the cluster can continue without a recovery: " +
+			"see No leader in docs/incidents.md. If it cannot, choose a node with --survivor"}
+	}
+	return nil
+}
+
+// whyNotBegin returns what else keeps a recovery from making a new cluster.
+func (f *facts) whyNotBegin() (all []string) {
+	machines, skews := usable(f.machines), []time.Duration{0}
+	for _, m := range machines {
+		skews = append(skews, m.skew)
+		if m.check.level != machines[0].check.level || slices.Compare(releaseOf(m.check.version), firstPause) < 0 {
+			all = append(all, m.id+": a recovery needs v0.9.0 or later, and the same feature level on every machine: add --package")
+		}
+	}
+	if spread := slices.Max(skews) - slices.Min(skews); spread > maxClockSkew && f.Recovery.TokenFloor == 0 {
+		all = append(all, fmt.Sprintf("the clocks of the machines and yours differ by %v, and new tokens are derived from them: "+
+			"correct them, or see Choose a token floor in docs/operate/backups.md, and add --token-floor", spread.Round(time.Second)))
+	}
+	switch level := machines[0].check.level; f.source() {
+	case fromSurvivor:
+		if level < f.featureLevel() {
+			all = append(all, fmt.Sprintf("that binary does not support the cluster's feature level, %d", f.featureLevel()))
+		} else if level > f.featureLevel() && f.featureLevel() > 0 && !f.RaiseFeatureLevel {
+			all = append(all, fmt.Sprintf("that binary lets the feature level rise above %d, which makes a rollback impossible: "+
+				"add --raise-feature-level, or give --package the earlier release", f.featureLevel()))
+		}
+	case fromBackup:
+		all = append(all, f.whyNotFromBackup(level)...)
+	case fromNothing:
+		all = append(all, f.whyNotFromNothing()...)
+	}
+	return all
+}
+
+func (f *facts) whyNotFromBackup(level int) (all []string) {
+	if f.backup.level > level {
+		all = append(all, fmt.Sprintf("--from-backup: it needs feature level %d, which that binary does not support: add --package", f.backup.level))
+	}
+	if known := f.oldClusters(); known != nil && !slices.Contains(known, f.backup.clusterID) {
+		all = append(all, fmt.Sprintf("--from-backup: it is from another cluster, %s. If this one had that ID before a recovery by hand, "+
+			`add it to "clusters" in %s`, f.backup.clusterID, directoryHistoryFile))
+	}
+	return all
+}
+
+// oldClusters returns the IDs that the cluster is known to have had.
+func (f *facts) oldClusters() []string {
+	known := history{Clusters: slices.Clone(f.history.Clusters)}
+	for _, m := range f.where(func(m *machine) bool { return !f.isRewritten(m) }) {
+		known.addCluster(m.data.ClusterID)
+	}
+	if len(known.Clusters) == 0 {
+		return nil
+	}
+	return known.Clusters
+}
+
+func (f *facts) whyNotFromNothing() (all []string) {
+	for _, m := range f.where(func(m *machine) bool { return m.lost }) {
+		all = append(all, fmt.Sprintf("--without-backup needs every node: give %s a new machine with %[1]s=HOST, or add --remove %[1]s", m.id))
+	}
+	floor := cmp.Or(usable(f.machines)[0].nextSettings()["HIGHWATER_TOKEN_FLOOR"], "auto")
+	if floor != "auto" && len(f.marks) == 0 && f.Recovery.TokenFloor == 0 {
+		all = append(all, "the nodes have HIGHWATER_TOKEN_FLOOR, so their tokens would repeat: add --guard or --token-floor")
+	}
+	return all
+}
+
+// whyNotContinue keeps a repeated command from skipping a part of its request silently.
+func (f *facts) whyNotContinue() (all []string) {
+	record := f.history.Recovery
+	if f.backup != nil && sha256Of(f.backup.content) != record.Backup || f.Recovery.WithoutBackup && record.Source != fromNothing ||
+		f.Recovery.Survivor != "" && f.Recovery.Survivor != record.Survivor {
+		all = append(all, "the cluster has been recovered from another source already: "+
+			"to continue with it, omit --survivor, --from-backup and --without-backup")
+	}
+	if missing := f.missingFlags(); missing != nil && (record.Finished || f.newCluster().grants()) {
+		all = append(all, tooLateFor(missing))
+	}
+	return all
+}
+
+// missingFlags returns those of the request that the latest recovery has not carried out.
+func (f *facts) missingFlags() (missing []string) {
+	for _, flag := range f.flags() {
+		if !slices.Contains(f.history.Recovery.Flags, flag) {
+			missing = append(missing, flag)
+		}
+	}
+	return missing
+}
+
+func tooLateFor(flags []string) string {
+	return "the recovered cluster has been resumed, so it is too late for " + strings.Join(flags, ", ") + ". If that was done by hand, " +
+		"omit those flags. Otherwise pause the nodes at once, and see Finish a recovery in docs/incidents.md"
+}
+
+// whyStartsRepeat refuses a command that is repeated after the cluster which it made has been lost too.
+func (f *facts) whyStartsRepeat(continues bool) (all []string) {
+	for _, s := range f.Recovery.Starts {
+		isDone := continues && slices.Contains(f.history.Recovery.Flags, flagOf(s))
+		if used := f.history.Starts[s.Name]; s.Value <= used && !isDone {
+			all = append(all, fmt.Sprintf("%s: an earlier recovery has resumed that sequence at %d: "+
+				"choose a start above the highest value in your own data", flagOf(s), used))
+		}
+	}
+	return all
+}

@@ -1,0 +1,107 @@
+package apply
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+)
+
+// listRevoked collects the API keys that any machine has or had, and that the directory lacks.
+func (p *planner) listRevoked() {
+	current := map[string]string{}
+	for _, m := range p.machines {
+		maps.Copy(current, apiKeys(m.want))
+		p.revoked = slices.AppendSeq(p.revoked, maps.Keys(apiKeys(m.have)))
+		if m.record != nil {
+			p.revoked = append(p.revoked, m.record.Revoked...)
+		}
+	}
+	slices.Sort(p.revoked)
+	p.revoked = slices.DeleteFunc(slices.Compact(p.revoked), func(id string) bool {
+		_, found := current[id]
+		return found
+	})
+}
+
+func (m *machine) hasRevokedKey() bool { return keysOnlyIn(m.have, m.want, "") != nil }
+
+// planRevocation is all that a run does after a failed check.
+func (p *planner) planRevocation() {
+	p.leave("only API keys are revoked, because a check has failed")
+	p.undone = append(p.undone, p.failedChecks...)
+	for _, m := range slices.DeleteFunc(usable(p.machines), func(m *machine) bool { return !m.hasRevokedKey() }) {
+		p.add(step{action: actCopy, machine: m, names: []string{authFile}})
+	}
+	p.listOutsiders()
+	p.listRevoked()
+}
+
+// withOnlyRevocations returns want with an auth file that needs no check. That has only lines which the node accepts
+// already, and the keys that an update issues, which every release can read.
+func withOnlyRevocations(have, want setup.Files) setup.Files {
+	var content []byte
+	keep := func(from, others setup.Files, wanted func(name string, shared bool) bool) {
+		theirs := apiKeys(others)
+		for line := range bytes.Lines(textOf(from[authFile])) {
+			for id, name := range apiKeys(setup.Files{authFile: line}) {
+				if _, shared := theirs[id]; wanted(name, shared) {
+					content = append(append(content, bytes.TrimSpace(line)...), '\n')
+				}
+			}
+		}
+	}
+	keep(have, want, func(_ string, shared bool) bool { return shared })
+	keep(want, have, func(name string, shared bool) bool {
+		return !shared && (name == setup.OperatorKey || name == setup.JoinKey)
+	})
+	if content == nil { // a node would refuse that file, and keep its keys
+		return want
+	}
+	want = maps.Clone(want)
+	want[authFile] = content
+	return want
+}
+
+// adjustKeys decides what only the machines can show about the auth file.
+func (r *Run) adjustKeys(context.Context) error {
+	f := &r.facts
+	r.revokes = slices.ContainsFunc(usable(f.machines), (*machine).hasRevokedKey)
+	// A lost machine must not join with its old API keys. An unfinished attempt has seen to that.
+	record := f.history.Recovery
+	recovers := f.Recovery != nil && !f.continues() && (!record.isPending() || record.Started)
+	if recovers || slices.ContainsFunc(f.leaving, r.leavesWithJoinKey) {
+		return r.rotateJoinKey()
+	}
+	for _, m := range usable(f.machines) {
+		if f.failedChecks != nil {
+			m.want = withOnlyRevocations(m.have, m.want)
+		}
+	}
+	return nil
+}
+
+// leavesWithJoinKey reports whether a machine of Request.Remove may have a join key that still works. It is false once
+// the removal is complete, so that repeating the command changes nothing.
+func (r *Run) leavesWithJoinKey(m *machine) bool {
+	key := settingsOf(m.have)["HIGHWATER_API_KEY"]
+	return r.dir.lists(m.id) || r.cluster.isMember(m.id) || r.dir.update.IsJoinKey(key)
+}
+
+// rotateJoinKey adds that to the update.
+func (r *Run) rotateJoinKey() error {
+	if err := r.dir.plan(r.facts.Request, true); err != nil {
+		return err
+	}
+	u, earlier := r.dir.update, r.cluster.access.APIKeys
+	r.facts.changes, r.cluster.access = u.Changes, u.AccessDuring()
+	for _, key := range earlier {
+		r.cluster.addKey(key)
+	}
+	for _, m := range r.facts.machines {
+		m.want = withPauseOf(m.have, u.NodeFiles(m.id, m.before))
+	}
+	return nil
+}

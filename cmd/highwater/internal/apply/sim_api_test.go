@@ -1,0 +1,211 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
+	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/lease"
+)
+
+var (
+	errSimTimeout = errors.New("timeout")
+	errSimRefused = errors.New("connection refused")
+	errSimKey     = &lease.Error{Code: lease.CodeUnauthenticated, Detail: "the API key is unknown"}
+)
+
+// reach returns the machine whose node responds at a URL.
+func (r *simRun) reach(url string, keys []string) (*simMachine, error) {
+	host, _, _ := net.SplitHostPort(strings.TrimPrefix(url, "https://"))
+	m := r.machineAt(host)
+	switch {
+	case m == nil || m.off || r.apiDown[m]:
+		return nil, errSimTimeout
+	case !m.listens() || m.process.settings[harmfulSetting] == closesAPI:
+		return nil, errSimRefused
+	case !slices.ContainsFunc(keys, m.accepts):
+		return nil, errSimKey
+	}
+	return m, nil
+}
+
+// A simRun is a nodeAPI.
+
+func (r *simRun) ask(ctx context.Context, access setup.Access, urls []string) (views []survey.View, _ error) {
+	var waited time.Duration
+	err := r.step(ctx, 20*time.Millisecond, func() {
+		for _, url := range urls {
+			m, err := r.reach(url, access.APIKeys)
+			view := survey.View{Destination: survey.Destination{Endpoint: url}, Err: err}
+			if err == nil {
+				view.Cluster = new(r.viewOf(m))
+			} else if err == errSimTimeout {
+				waited = survey.Timeout
+			}
+			views = append(views, view)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return views, sleep(ctx, waited)
+}
+
+// serving returns the view of the first endpoint that knows a leader.
+func (r *simRun) serving(access setup.Access, urls []string) (wire.Cluster, bool) {
+	for _, url := range urls {
+		if m, err := r.reach(url, access.APIKeys[:1]); err == nil {
+			if view := r.viewOf(m); view.Leader != "" {
+				return view, true
+			}
+		}
+	}
+	return wire.Cluster{}, false
+}
+
+func (r *simRun) health(ctx context.Context, access setup.Access, urls []string) (found survey.Health, err error) {
+	for began, current := time.Now(), false; !current && err == nil; {
+		err = r.step(ctx, time.Second, func() {
+			view, ok := r.serving(access, urls)
+			if !ok {
+				found, current = survey.Health{State: survey.Unavailable, Causes: []string{"no leader"}}, true
+				return
+			}
+			found, current = survey.Judge(view, time.Since(began))
+			for _, n := range view.Nodes {
+				if _, err := r.reach("https://"+n.HTTPAddr, access.APIKeys[:1]); err != nil && n.Healthy && n.Role != wire.RoleNonvoter {
+					found.State, found.Causes = survey.Degraded, append(found.Causes, n.ID+": its API cannot be used")
+				}
+			}
+		})
+	}
+	return found, err
+}
+
+func (r *simRun) remove(ctx context.Context, access setup.Access, urls []string, id string) (failure error) {
+	err := r.step(ctx, 50*time.Millisecond, func() {
+		m, before := r.member(id), r.members
+		if _, ok := r.serving(access, urls); !ok || m == nil {
+			failure = errors.New("no leader, or no such member")
+			return
+		}
+		r.members = slices.DeleteFunc(slices.Clone(r.members), func(other *simMember) bool { return other == m })
+		if !r.hasQuorum((*simMember).isUp) {
+			r.members, failure = before, errors.New("no quorum would remain")
+			return
+		}
+		r.changed("removes " + id)
+		r.checkRemoval(m)
+		if m.process != nil && m.process.data != nil {
+			m.process.removed = true
+		}
+	})
+	return errors.Join(err, failure)
+}
+
+func (r *simRun) responding(ctx context.Context, _ setup.Access, addresses []string) (found string) {
+	host, _, _ := net.SplitHostPort(addresses[0])
+	_ = r.step(ctx, survey.Timeout+time.Duration(host[len(host)-1])*time.Microsecond, func() { // the caller checks ctx
+		if m := r.machineAt(host); m != nil && !m.off && (m.listens() || len(addresses) > 2) {
+			found = addresses[0]
+		}
+	})
+	return found
+}
+
+// simBackup is the format of the model's backups.
+const simBackup = "backup of %s at %d, level %d, token %d, value %d, started %t"
+
+func (d *simData) backup() []byte {
+	return fmt.Appendf(nil, simBackup, d.cluster.id+" ", d.index, d.cluster.level, d.lastToken, d.lastValue, d.hasSequence)
+}
+
+func parseSimBackup(content []byte) (b backup, state simState, _ error) {
+	_, err := fmt.Sscanf(string(content), simBackup, &b.clusterID, &b.index, &b.level, &b.lastToken, &state.lastValue, &state.hasSequence)
+	state.index, state.lastToken, b.takenAt = b.index, b.lastToken, time.Now()
+	return b, state, err
+}
+
+func (r *simRun) inspectBackup(content []byte) (backup, error) {
+	b, _, err := parseSimBackup(content)
+	return b, err
+}
+
+// atNode is a step at the node of the first URL.
+func (r *simRun) atNode(ctx context.Context, keys, urls []string, do func(*simMachine) error) (failure error) {
+	err := r.step(ctx, 50*time.Millisecond, func() {
+		var m *simMachine
+		if len(urls) == 0 {
+			failure = errSimRefused
+		} else if m, failure = r.reach(urls[0], keys); failure == nil && m.process.data == nil {
+			failure = errSimRefused
+		} else if failure == nil {
+			failure = do(m)
+		}
+	})
+	return errors.Join(err, failure)
+}
+
+func (r *simRun) backUp(ctx context.Context, access setup.Access, url string, to io.Writer) error {
+	return r.atNode(ctx, access.APIKeys, []string{url}, func(m *simMachine) error {
+		if m.givesNoBackup {
+			return errSimTimeout
+		}
+		_, err := to.Write(m.process.data.backup())
+		return err
+	})
+}
+
+// whilePaused is a step in a cluster that has a leader, and does not grant.
+func (r *simRun) whilePaused(ctx context.Context, access setup.Access, urls []string, do func(*simCluster)) error {
+	return r.atNode(ctx, access.APIKeys[:1], urls, func(m *simMachine) error {
+		if c := m.process.data.cluster; c.leader != nil && !c.grants() {
+			do(c)
+			return nil
+		}
+		return errors.New("no leader, or not paused")
+	})
+}
+
+func (r *simRun) recoveryFacts(ctx context.Context, access setup.Access, urls []string) (facts recovery.Facts, _ error) {
+	err := r.whilePaused(ctx, access, urls, func(c *simCluster) {
+		facts.Recovery = lease.Recovery{LastToken: c.lastToken, AutoFloor: autoFloor(), MaxFloor: lease.MaxToken}
+		if c.hasSequence {
+			facts.Sequences = []lease.Sequence{{Name: simSequence, Start: lease.StartExplicit, Last: c.lastValue, Issued: true, Frozen: c.frozen}}
+		}
+	})
+	return facts, err
+}
+
+func (r *simRun) finish(ctx context.Context, access setup.Access, urls []string, plan *recovery.Plan) error {
+	return r.whilePaused(ctx, access, urls, func(c *simCluster) {
+		r.changed("finishes the recovery")
+		c.lastToken, c.frozen, c.finished = plan.Floor, true, true
+		if start, found := plan.LowestStarts()[simSequence]; found || slices.ContainsFunc(plan.Sequences, recovery.Sequence.Starts) {
+			c.hasSequence, c.frozen, c.lastValue = true, false, max(c.lastValue, start-1)
+		}
+	})
+}
+
+func (r *simRun) resume(ctx context.Context, access setup.Access, urls []string) error {
+	for i := range urls {
+		err := r.atNode(ctx, access.APIKeys[:1], urls[i:], func(m *simMachine) error {
+			m.process.paused, m.process.data.paused = false, false
+			r.changed("resumes " + m.id)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
