@@ -93,7 +93,7 @@ func TestLockWaitsForItsProxyAndGivesTheCommandItsURL(t *testing.T) {
 	code := job.Wait(t)
 	mark, err := fencehttp.Remote{URL: "http://" + addr}.Mark(t.Context(), "a")
 	must(t, err)
-	want := strings.Repeat(fmt.Sprintf("http://fence:%d@%s\n", mark.Number, addr), 2)
+	want := strings.Repeat(fmt.Sprintf("http://fence.YQ:%d@%s\n", mark.Number, addr), 2)
 	if _, got, _ := strings.Cut(job.Output.String(), "\n"); code != exitDone || got != want {
 		t.Errorf("lock exited with %d and printed %q, want one note and %q", code, job.Output.String(), want)
 	}

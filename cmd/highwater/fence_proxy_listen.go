@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 
 	"github.com/highwater/highwater/lease"
 )
@@ -18,6 +20,19 @@ func checkListen(addr string) error {
 		return lease.BadRequest("--listen", "must be HOST:PORT or :PORT, such as :8080, not %q", addr)
 	}
 	return nil
+}
+
+// checkFirstListen tries the address if there is no state yet. A start that failed after creating the state would keep
+// the next from warning that it is new. Otherwise the port may be that of a proxy which is about to release the state.
+func checkFirstListen(ctx context.Context, addr, stateDir string) error {
+	if _, err := os.Stat(filepath.Join(stateDir, "guard.db")); err == nil {
+		return nil
+	}
+	listener, err := listenForProxy(ctx, addr)
+	if err != nil {
+		return err
+	}
+	return listener.Close()
 }
 
 func listenForProxy(ctx context.Context, addr string) (*net.TCPListener, error) {

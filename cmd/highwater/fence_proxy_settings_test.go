@@ -55,6 +55,18 @@ func TestMalformedListenAddressLeavesNoState(t *testing.T) {
 	}
 }
 
+func TestStartAfterOneOnATakenPortWarnsOfNewState(t *testing.T) {
+	state := t.TempDir()
+	must(t, os.Mkdir(state+"/lost+found", 0o700))
+	line := []string{"fence", "proxy", "http://127.0.0.1:1", "--state-dir", state, "--rule", "PUT /a => a", "--listen"}
+	expect(t, exitFailed, "--listen", append(line, service(t).Listener.Addr().String())...)
+	proxy := start(t, append(line, "127.0.0.1:0")...)
+	proxy.AwaitOutput(t, "guarding", 1)
+	if got := proxy.Output.String(); !strings.Contains(got, "the state directory is new") {
+		t.Errorf("the second start logged\n%swant a warning that its state is new", got)
+	}
+}
+
 func TestUnusableCertFileIsLoggedAtTheStart(t *testing.T) {
 	dir := t.TempDir()
 	pki(t, dir, "init")

@@ -1,14 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"net/url"
 	"strings"
 
+	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
 
 // useProxy adds the seal of --fence-proxy. Like the command's requests, it does not go through another HTTP proxy.
+// The seal sets the user of l.proxy.
 func (l *lockJob) useProxy(ctx context.Context, text string) (err error) {
 	if l.proxy, err = parseFenceProxy(text); err != nil {
 		return err
@@ -17,8 +21,16 @@ func (l *lockJob) useProxy(ctx context.Context, text string) (err error) {
 	if err := t.target.UnmarshalText([]byte(l.proxy.String())); err != nil {
 		return err
 	}
-	t.target.TrustDirectly(l.load)
-	t.present, err = t.target.Sealer(ctx)
+	proxy := l.proxy
+	t.target.UseAsHTTPProxy(l.load, func(user string) { proxy.User = url.User(cmp.Or(user, "fence")) })
+	seal, err := t.target.Sealer(ctx)
+	t.present = func(ctx context.Context) error {
+		err := seal(ctx)
+		if errors.Is(err, &lease.Error{Code: lease.CodeNoRule}) {
+			err = hint.With(err, "correct the lease's name; highwater fence status TARGET lists the rules")
+		}
+		return err
+	}
 	l.targets = append(l.targets, t)
 	return err
 }
@@ -40,6 +52,6 @@ func parseFenceProxy(text string) (*url.URL, error) {
 // withFenceProxy replaces the HTTP proxy of an environment. curl reads only the lower-case name, and Go prefers the
 // other.
 func withFenceProxy(env []string, proxy url.URL, token lease.Token) []string {
-	proxy.User = url.UserPassword("fence", token.String())
+	proxy.User = url.UserPassword(proxy.User.Username(), token.String())
 	return append(withoutVariables(env, "http_proxy", "HTTP_PROXY"), "http_proxy="+proxy.String(), "HTTP_PROXY="+proxy.String())
 }

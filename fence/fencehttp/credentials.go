@@ -1,31 +1,65 @@
 package fencehttp
 
 import (
+	"encoding/base64"
+	"fmt"
 	"net/http"
+	"strings"
 
+	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/lease"
 )
 
-// A program whose HTTP proxy is http://fence:TOKEN@HOST:PORT sends the token as a password in credentialsHeader.
+// A program whose HTTP proxy is http://fence:TOKEN@HOST:PORT sends the token as a password in credentialsHeader. The
+// user can also name the token's lease, after namingPrefix.
 const (
 	credentialsHeader = "Proxy-Authorization"
 	credentialsUser   = "fence"
+	namingPrefix      = credentialsUser + "."
 )
 
-// proxyPassword returns the password of credentialsUser, if a request has such credentials.
-func proxyPassword(r *http.Request) (password string, found bool) {
+// nameEncoding needs no escapes in a URL, because tools disagree about decoding those. It also hides a colon, which
+// would end the user.
+var nameEncoding = base64.RawURLEncoding
+
+// userFor returns the user that names a lease.
+func userFor(resource string) string {
+	return namingPrefix + nameEncoding.EncodeToString([]byte(resource))
+}
+
+// proxyCredentials returns a request's credentials, if they are meant for this proxy.
+func proxyCredentials(r *http.Request) (user, password string, found bool) {
 	for _, value := range r.Header.Values(credentialsHeader) {
 		basic := http.Request{Header: http.Header{"Authorization": {value}}} // net/http parses only this header
-		if user, password, _ := basic.BasicAuth(); user == credentialsUser {
-			return password, true
+		if user, password, _ := basic.BasicAuth(); user == credentialsUser || strings.HasPrefix(user, namingPrefix) {
+			return user, password, true
 		}
 	}
-	return "", false
+	return "", "", false
+}
+
+// checkNamedLease rejects a token whose credentials name another lease than the one that the request needs.
+func checkNamedLease(r *http.Request, t fence.Token) error {
+	user, _, _ := proxyCredentials(r)
+	encoded, named := strings.CutPrefix(user, namingPrefix)
+	if !named {
+		return nil
+	}
+	held, err := nameEncoding.DecodeString(encoded)
+	if err != nil || lease.CheckName(credentialsHeader, string(held)) != nil {
+		return lease.BadRequest(credentialsHeader, "the user must be %s, or %s and the lease's name in base64url without padding",
+			credentialsUser, namingPrefix)
+	}
+	if string(held) != t.Resource { // with the code that makes every released client stop
+		return &lease.Error{Code: lease.CodeStaleToken,
+			Detail: fmt.Sprintf("this request needs the lease %s, but token %d is for %s", t.Resource, t.Number, held)}
+	}
+	return nil
 }
 
 // adoptCredentials copies the token from a request's credentials, if it has any, to TokenHeader.
 func adoptCredentials(r *http.Request) error {
-	password, found := proxyPassword(r)
+	_, password, found := proxyCredentials(r)
 	if !found {
 		return nil
 	}

@@ -85,3 +85,29 @@ func TestServiceReceivesTheHostThatTheToolSigned(t *testing.T) {
 		}
 	}
 }
+
+func TestUserThatNamesALeaseWritesOnlyThere(t *testing.T) {
+	simulateStore(t, func(t *testing.T, p *simulated) {
+		as := func(user string) http.Header { return headers("Proxy-Authorization", basic(user+":50")) }
+		user := p.seal("204", "dialy", 50).header.Get("Fencing-Proxy-User")
+		if want := "fence.ZGlhbHk"; user != want {
+			t.Errorf("the seal offered the user %q, want %s", user, want)
+		}
+		p.restart()
+		for _, r := range [][3]string{{"PUT", "/b/daily/a", "x"}, {"DELETE", "/b/daily/a"}, {"POST", "/b?delete", deletion("daily/a")}} {
+			got := p.want("412 stale-token", r[0], "http://store"+r[1], r[2], as(user))
+			if want := "needs the lease daily, but token 50 is for dialy"; !strings.Contains(got.problem.Detail, want) {
+				t.Errorf("%s got %v, want %q", r, got, want)
+			}
+		}
+		for _, malformed := range []string{"fence.", "fence.daily/", "fence.ZGFpbHk=", "fence.Gw"} {
+			p.want("400 bad-request", "PUT", "http://store/b/daily/a", "x", as(malformed))
+		}
+		p.want("200", "PUT", "/b/daily/a", "x", token(42)) // the holder is not locked out
+		p.want("200", "PUT", "http://store/b/dialy/a", "x", as(user))
+		p.want("200", "PUT", "http://store/b/tmp/a", "x", as(user))
+		p.want("200", "GET", "http://store/b/daily/a", "", as(user))
+		punctuated := p.seal("204", "a:b@c%20%C3%A9", 50).header.Get("Fencing-Proxy-User")
+		p.want("200", "PUT", "http://store/b/a:b@c%20%C3%A9/a", "x", as(punctuated))
+	})
+}

@@ -5,7 +5,8 @@
 //   - [Transport] sends a writer's token and translates rejections into the errors of package fence.
 //
 // A program that cannot send a header uses the proxy as its HTTP proxy, with the URL http://fence:TOKEN@HOST:PORT. Its
-// requests must name the host of Config.Target.
+// requests must name the host of Config.Target. With the user fence.NAME, where NAME is the lease's name in base64url
+// without padding, the proxy rejects the program's writes to any other resource.
 //
 // # How the proxy orders requests
 //
@@ -27,7 +28,7 @@
 //
 // The proxy cannot guard requests that bypass it, or work that the service does after responding. Two proxies do not
 // share marks. Tokens do not authenticate. Without Config.Authority, anyone who reaches a guard can lock out the holder
-// with a large number, and the token of one lease passes for that of another.
+// with a large number, and a token that comes without its lease's name passes for that of another lease.
 package fencehttp
 
 // The writer's side is in transport.go, the client of the admin API in remote.go, and the middleware in middleware.go.

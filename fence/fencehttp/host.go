@@ -12,7 +12,7 @@ import (
 // isProxied reports whether a request comes from a program that uses p as its HTTP proxy. Some S3 tools send no
 // credentials until they are asked, so there a request line with a host counts too.
 func (p *Proxy) isProxied(r *http.Request) bool {
-	_, found := proxyPassword(r)
+	_, _, found := proxyCredentials(r)
 	return found || p.s3 && r.URL.Host != ""
 }
 

@@ -51,3 +51,13 @@ func TestSealOfAnUnreadableLeaseSaysIfNoRuleProducesIt(t *testing.T) {
 		}
 	})
 }
+
+func TestSealOfASoleLeaseThatNoRuleProducesFails(t *testing.T) {
+	simulate(t, func(t *testing.T, p *simulated) {
+		p.seal("403 no-rule", "invoice/B", 42, "Fencing-Sole-Resource", "true")
+		if marks := p.status().Marks; marks != 0 {
+			t.Errorf("the refused seal left %d marks, want none", marks)
+		}
+		p.seal("204", "invoices/B", 42, "Fencing-Sole-Resource", "true")
+	})
+}

@@ -2,7 +2,6 @@ package guards
 
 import (
 	"context"
-	"net/http"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/conform"
@@ -35,8 +34,8 @@ var kinds = map[string]kind{
 	"postgres":   postgresKind,
 	"postgresql": postgresKind,
 	"file":       filesKind,
-	"http":       httpKind(http.DefaultTransport),
-	"https":      httpKind(http.DefaultTransport),
+	"http":       httpKind(proxyTransport),
+	"https":      httpKind(proxyTransport),
 	"mariadb":    mysqlKind,
 	"mysql":      mysqlKind,
 	"redis":      redisKind,

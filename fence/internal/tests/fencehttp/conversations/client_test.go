@@ -30,6 +30,7 @@ type client struct {
 	service   *service
 	proxy     *proxy // nil for a direct connection
 	run       string // keeps each run's objects apart
+	user      string // in the URL of an HTTP proxy
 	transport *http.Transport
 }
 
@@ -37,7 +38,7 @@ type client struct {
 func hold(t *testing.T, c conversation, s *service, p *proxy) string {
 	ctx, cancel := context.WithTimeout(t.Context(), *patience)
 	defer cancel()
-	first := &client{transcript: new(transcript), ctx: ctx, service: s, proxy: p, run: "run-" + rand.Text()}
+	first := &client{transcript: new(transcript), ctx: ctx, service: s, proxy: p, run: "run-" + rand.Text(), user: "fence"}
 	finish := s.handler.record(first.run, first.transcript)
 	first.together(1, func(party *client, _ int) { c.run(party) })
 	finish(ctx)
@@ -127,7 +128,7 @@ func (c *client) route(r *request) {
 	r.Host = r.URL.Host
 	if c.proxy.s3 {
 		r.URL.Scheme = "http"
-		r.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("fence:"+token)))
+		r.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(c.user+":"+token)))
 	} else {
 		r.URL.Scheme, r.URL.Host = c.proxy.url.Scheme, c.proxy.url.Host
 		r.Header.Set("Fencing-Token", token)

@@ -82,6 +82,14 @@ var conversations = map[string]conversation{
 		differences: []difference{{reason: "with HTTP/2, net/http cannot send it, and no framing needs it", unsupported: true,
 			when: func(p *proxy) bool { return p.service.has(http2) && !p.s3 }}},
 	},
+	"a rename within a lease": {needs: scripted, want: "X-Amz-Rename-Source", run: func(c *client) {
+		c.do(c.request("PUT", "a/x?renameObject=", nil, "X-Amz-Rename-Source", "a/y"))
+	}},
+	"a user that names its lease": {want: stored, run: func(c *client) {
+		c.user = "fence.YQ"
+		c.upload(c.request("PUT", "a/x", data(large)))
+		c.do(c.request("GET", "b/x", nil))
+	}},
 	"a length without a body": {needs: scripted, want: "client got 304", run: func(c *client) {
 		conn := c.dial() // net/http's client has the same trouble with HTTP/2 as the proxy
 		for range 2 {
