@@ -35,7 +35,7 @@ package fencehttp
 // They share headers.go and problem.go with the proxy, to which all other files belong. A request passes through these:
 //
 //  1. request.go checks it, with host.go, credentials.go, headers.go, s3.go and internal/rules, and reserves its memory.
-//  2. authority.go confirms its token, and internal/gate admits it.
+//  2. authority.go confirms its token, and internal/gate admits it. s3_rival.go delays it for a stalled upload to its key.
 //  3. forward.go exchanges it with the service, and decides whether its outcome is known. abort.go ends it if its client
 //     has long left, and service.go counts the response.
 //  4. dial.go and the files named after it choose the connection, and send a write only once.
@@ -45,9 +45,11 @@ package fencehttp
 //
 //  1. deadlineBody (body.go) fails a read if the client stalls, and records whether the body was complete. A request
 //     without a token has an endingBody (duplex.go) instead, which only records that.
-//  2. upload (s3_upload.go) holds back the last byte of an S3 upload, and cuts the upload off if its client is gone.
-//  3. watchedBody (service.go) notes that the service is still reading, so that the request is not overdue.
-//  4. trailerFilter (body.go) forwards only the announced trailers.
+//  2. pausableBody (s3_pause.go) replaces that deadline for an S3 upload, even a small one, with limits that apply only
+//     while something needs the upload to end.
+//  3. upload (s3_upload.go) holds back the last byte of an S3 upload, and cuts the upload off if its client is gone.
+//  4. watchedBody (service.go) notes that the service is still reading, so that the request is not overdue.
+//  5. trailerFilter (body.go) forwards only the announced trailers.
 //
 // The response passes through these, from the service's side to the client's:
 //

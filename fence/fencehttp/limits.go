@@ -45,8 +45,15 @@ func (p *Proxy) reserve(r *http.Request, buffer int64) (release func(), err erro
 		memory.Release()
 		return nil, err
 	}
+	p.reserved.Add(1)
 	return func() {
+		p.reserved.Add(-1)
 		p.limits.Unpark()
 		memory.Release()
 	}, nil
+}
+
+// isCrowded reports whether requests occupy half of the connections, so that stalled ones could soon keep others out.
+func (p *Proxy) isCrowded() bool {
+	return 2*p.reserved.Load() >= int64(p.limits.Usage().MaxConnections)
 }

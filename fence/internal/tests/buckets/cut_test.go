@@ -44,23 +44,23 @@ type guardedStore struct {
 	responses sync.RWMutex // while it is locked, the store's responses do not reach the proxy
 }
 
-func eachStore(t *testing.T, test func(*testing.T, *guardedStore)) {
+func eachStore(t *testing.T, test func(*testing.T, *guardedStore), changes ...func(*fencehttp.Config)) {
 	s := newSite(t)
 	t.Run("MinIO", func(t *testing.T) {
 		g := &guardedStore{admin: minio.Core{Client: s.admin}, user: "root", password: "root-secret", intact: true}
-		g.start(t, s)
+		g.start(t, s, changes)
 		test(t, g)
 	})
 	t.Run("Versity", func(t *testing.T) {
 		server := s3test.Start(t)
 		server.Bucket(t, "exports")
 		g := &guardedStore{admin: minio.Core{Client: server.Client(t)}, user: s3test.AccessKey, password: s3test.SecretKey}
-		g.start(t, s)
+		g.start(t, s, changes)
 		test(t, g)
 	})
 }
 
-func (g *guardedStore) start(t *testing.T, s *site) {
+func (g *guardedStore) start(t *testing.T, s *site, changes []func(*fencehttp.Config)) {
 	storeCA, err := textfile.CertPool(s.dir + "/certs/ca.crt")
 	must(t, err)
 	proxyCA, err := textfile.CertPool(s.dir + "/proxy-certs/ca.crt")
@@ -74,11 +74,18 @@ func (g *guardedStore) start(t *testing.T, s *site) {
 		}
 		return storeConn{conn, g}, nil
 	}
-	g.Proxy, err = fencehttp.New(fencehttp.Config{
+	config := fencehttp.Config{
 		Target: g.admin.EndpointURL().String(), S3: true, Rules: []string{"* /exports/{key} => {key}"}, StateDir: t.TempDir(),
 		DrainTimeout: time.Minute, Quarantine: time.Hour, TLS: &tls.Config{Certificates: []tls.Certificate{pair}},
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: storeCA}, DialContext: dial, MaxIdleConnsPerHost: -1},
-	})
+	}
+	for _, change := range changes {
+		change(&config)
+	}
+	standard := http.DefaultTransport // which the proxy's own transport copies
+	http.DefaultTransport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: storeCA}, DialContext: new(net.Dialer).DialContext}
+	g.Proxy, err = fencehttp.New(config)
+	http.DefaultTransport = standard
 	must(t, err)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
@@ -86,6 +93,8 @@ func (g *guardedStore) start(t *testing.T, s *site) {
 	t.Cleanup(func() { g.Close() })
 	g.addr, g.trust = listener.Addr().String(), &tls.Config{RootCAs: proxyCA, ServerName: "proxy"}
 }
+
+func ownTransport(c *fencehttp.Config) { c.Transport = nil }
 
 type storeConn struct {
 	net.Conn
@@ -152,8 +161,12 @@ func (g *guardedStore) begin(t *testing.T, text []byte) net.Conn {
 
 // seal presents token 2, and lets the proxy wait for the given seconds.
 func (g *guardedStore) seal(t *testing.T, key string, wait int) error {
+	return g.sealWith(t, key, 2, wait)
+}
+
+func (g *guardedStore) sealWith(t *testing.T, key string, token, wait int) error {
 	client := &http.Client{Transport: preferring{&http.Transport{TLSClientConfig: g.trust, DisableKeepAlives: true}, wait}}
-	return fencehttp.Seal(fence.WithToken(t.Context(), fence.Token{Resource: key, Number: 2}), client, "https://"+g.addr)
+	return fencehttp.Seal(fence.WithToken(t.Context(), fence.Token{Resource: key, Number: int64(token)}), client, "https://"+g.addr)
 }
 
 type preferring struct {

@@ -234,3 +234,23 @@ for _ in range(200):
 		t.Errorf("the metrics are\n%s\nwant 199 refusals and no quarantine", metrics)
 	}
 }
+
+func TestToolsSendTheNameOfTheirLease(t *testing.T) {
+	s := newGuardedSite(t)
+	proxy := s.startProxy(t, "", authority, "")
+	s.write(t, "put.py", []byte(`import boto3, sys
+boto3.client("s3", endpoint_url="http://store:9000").upload_file("out/a", "exports", sys.argv[1][len("exports/"):])`))
+	s.generate(t, "out", map[string]int{"a": 10})
+	name := "exports/é:@" + strings.Repeat("n", 200)
+	for i, tool := range []string{
+		"aws --endpoint-url http://store:9000 s3 cp out/a s3://",
+		"rclone --s3-endpoint http://store:9000 --s3-no-check-bucket --retries 1 --low-level-retries 1 copyto --ignore-times out/a store:",
+		"mc cp out/a job/",
+		"python put.py ",
+	} {
+		job := "highwater lock " + name + " --fence-proxy http://proxy:8080 -- " + tool
+		s.run(t, job+name+"/a")
+		s.fails(t, "", job+fmt.Sprintf("exports/other%d/a", i))
+		proxy.AwaitOutput(t, fmt.Sprintf("needs the lease exports/other%d, but token", i), 1)
+	}
+}

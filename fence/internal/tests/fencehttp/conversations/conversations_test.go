@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/s3test"
@@ -261,6 +262,33 @@ var conversations = map[string]conversation{
 			c.upload(r)
 		}
 	}},
+	"an upload that pauses": {needs: patient, slow: true, want: stored,
+		run: func(c *client) {
+			c.together(2, func(c *client, i int) {
+				conn, r := c.dial(), c.request("PUT", fmt.Sprint("a/", i), data([]int{small, large}[i]))
+				head, body := c.text(r)
+				conn.send(head, body[:len(body)/2])
+				time.Sleep(35 * time.Second)
+				conn.send(body[len(body)/2:])
+				conn.finish(r)
+				c.noteStored(r)
+			})
+		},
+	},
+	"a retry beside its lost attempt": {needs: exposed, slow: true, want: stored,
+		run: func(c *client) {
+			conn, lost := c.dial(), c.request("PUT", "a/x", data(large), behaviour, "announce")
+			head, body := c.text(lost)
+			conn.send(head, body[:large/2])
+			c.awaitStall()
+			retry := c.request("PUT", "a/x", data(large))
+			c.do(retry)
+			conn.Close()
+			c.noteStored(retry)
+		},
+		differences: []difference{{reason: "only an upload to a store can be cut", quarantine: true,
+			when: func(p *proxy) bool { return guarded(p) && !p.s3 }}},
+	},
 	"a service that reads slowly": {needs: scripted, want: stored, run: func(c *client) {
 		c.upload(c.request("PUT", "a/x", data(large), behaviour, "read slowly"))
 	}},

@@ -38,7 +38,7 @@ func init() {
 	services["Versity"] = func(t *testing.T, s *site) *service {
 		server := s3test.Start(t)
 		server.Bucket(t, bucket)
-		return s.newService(t, "http://"+server.Endpoint, store)
+		return s.newService(t, "http://"+server.Endpoint, store|patient)
 	}
 }
 

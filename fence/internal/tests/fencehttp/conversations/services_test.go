@@ -26,6 +26,7 @@ const (
 	exposed                      // handler has the connection itself
 	http2
 	retiring // it retires a connection after 1,000 requests
+	patient  // it is a store that lets an upload pause for over 30 s
 )
 
 // services has more rows in the slow tier.
