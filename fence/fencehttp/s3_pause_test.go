@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -126,6 +127,29 @@ func TestRetryWaitsForTheStoresResponseToTheCut(t *testing.T) {
 			t.Errorf("the retry waited for %v, want %v", took, commit)
 		}
 	})
+}
+
+func TestOnlyTheStoresOwnTimeoutOfAPauseSparesA503ItsQuarantine(t *testing.T) {
+	const quarantine = fencehttp.DefaultQuarantine
+	for _, c := range []struct {
+		code, id    string
+		pause, wait time.Duration
+	}{
+		{"RequestTimeout", "1", stall, 0},
+		{"RequestTimeout", "1", silence, quarantine},
+		{"RequestTimeout", "", stall, quarantine},
+		{"SlowDown", "1", stall, quarantine},
+	} {
+		simulateUploads(t, func(t *testing.T, p *simulated) {
+			response := storeResponse(http.StatusServiceUnavailable, "X-Amz-Request-Id", c.id)
+			response.Body = io.NopCloser(strings.NewReader("<Error><Code>" + c.code + "</Code></Error>"))
+			p.beginUpload(data(10), func(_ *http.Request, x *transfer) { x.onCut = response })
+			time.Sleep(c.pause)
+			if got := p.sealTime(43); got != c.wait {
+				t.Errorf("%+v: the seal took %v", c, got)
+			}
+		})
+	}
 }
 
 func TestLiveUploadOutlastsAnotherWriteToItsKeyButThenMayNotStall(t *testing.T) {

@@ -130,18 +130,23 @@ func readProblem(resp *http.Response) (*lease.Error, io.Closer) {
 	if kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")); kind != wire.ProblemType {
 		return nil, body
 	}
-	text, err := io.ReadAll(io.LimitReader(body, maxProblem))
-	rest := io.MultiReader(bytes.NewReader(text), body)
-	resp.Body = struct {
-		io.Reader
-		io.Closer
-	}{rest, body}
+	text, err := peek(resp)
 	var p wire.Problem
 	if err != nil || json.Unmarshal(text, &p) != nil {
 		return nil, body
 	}
 	p.Status = resp.StatusCode // in case the body disagrees
 	return p.ToError(), body
+}
+
+// peek returns the start of an error's body, which can still be read in full.
+func peek(resp *http.Response) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxProblem))
+	resp.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(bytes.NewReader(text), resp.Body), resp.Body}
+	return text, err
 }
 
 // Seal presents the tokens of ctx to the proxy at a URL, which rejects older tokens from then on. It returns when the

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/s3test"
 )
 
@@ -54,8 +53,9 @@ func TestLostAttemptCannotTruncateItsRetry(t *testing.T) {
 // MinIO gives up on the upload by itself, and Versity does not.
 func TestLongFrozenJobDelaysNeitherItsSuccessorNorAStop(t *testing.T) {
 	eachStore(t, func(t *testing.T, g *guardedStore) {
-		for _, key := range []string{"succeeded", "stopped"} {
-			text := g.request(t, "PUT", key, "unsigned", randomData(), 1)
+		// MinIO responds at once only if much of the body is missing.
+		for key, size := range map[string]int{"succeeded": dataSize, "stopped": dataSize, "large": 8 << 20} {
+			text := g.request(t, "PUT", key, "unsigned", make([]byte, size), 1)
 			g.send(t, text[:len(text)/2])
 		}
 		time.Sleep(pause)
@@ -63,7 +63,7 @@ func TestLongFrozenJobDelaysNeitherItsSuccessorNorAStop(t *testing.T) {
 		if limits := g.status(t).LimitsReached; limits["quarantine"] > 0 {
 			t.Errorf("the proxy has reached the limits %v, want no quarantine", limits)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), pause)
 		defer cancel()
 		must(t, g.Shutdown(ctx))
 	}, ownTransport)
