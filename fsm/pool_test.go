@@ -206,7 +206,7 @@ func TestMinHoldOutlivesItsLease(t *testing.T) {
 	l.want(5001, do(releaseSlot(0, 5), noWait(inPool(1, 7))), "ok", "min-hold 2s", "then w6 p/0 #5")
 }
 
-func TestGetLeaseReportsWhatAnAcquireWouldMeet(t *testing.T) {
+func TestGetLeaseReportsAMinHoldOrElseALockDelay(t *testing.T) {
 	l := newPoolLog(t)
 	only, longer, shorter := holding("only", 1), holding("longer", 2), holding("shorter", 3)
 	only.MinHold, only.LockDelay, longer.LockDelay, shorter.LockDelay = 0, 2000, 8000, 1000
@@ -214,7 +214,7 @@ func TestGetLeaseReportsWhatAnAcquireWouldMeet(t *testing.T) {
 	l.at(2000)
 	for resource, want := range map[string]lease.Error{
 		"only":    {Reason: lease.ReasonLockDelay, CurrentToken: 1, Remaining: 2 * time.Second},
-		"longer":  {Reason: lease.ReasonLockDelay, CurrentToken: 2, Remaining: 8 * time.Second},
+		"longer":  {Reason: lease.ReasonMinHold, CurrentToken: 2, Remaining: 3 * time.Second},
 		"shorter": {Reason: lease.ReasonMinHold, CurrentToken: 3, Remaining: 3 * time.Second},
 		"free":    {},
 	} {
@@ -231,6 +231,10 @@ func TestGetLeaseReportsWhatAnAcquireWouldMeet(t *testing.T) {
 	l.at(4001)
 	if got := l.Query(GetLease{"only"}).Err; got.Reason != "" {
 		t.Errorf("GetLease after the lock delay has the reason %q, want none", got.Reason)
+	}
+	l.at(6000)
+	if got := l.Query(GetLease{"longer"}).Err; got.Reason != lease.ReasonLockDelay || got.Remaining != 4*time.Second {
+		t.Errorf("GetLease after the minimum hold = %#v, want the last 4s of the lock delay", *got)
 	}
 }
 
