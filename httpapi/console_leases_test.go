@@ -22,6 +22,7 @@ func TestConsoleDescribesLeasesTruthfully(t *testing.T) {
 		"a slot shows its pool's waiters": slotShowsItsPoolsWaiters,
 		"a token names its successor":     tokenNamesItsSuccessor,
 		"outer spaces are shown":          outerSpacesAreShown,
+		"inner spaces are kept":           innerSpacesAreKept,
 		"reservations are explained":      reservationsAreExplained,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -71,11 +72,19 @@ func lockDelayIsShown(b *browser, n *realNode) {
 	b.checkAccessible("lock delay")
 	b.click("#lease [data-id=ended_token] a")
 	b.see("#grant", "delayed in its lock delay")
+
+	body = `{"holder":"cron","ttl_ms":1000,"min_hold_ms":59000,"lock_delay_ms":60000}`
+	b.check(postUntilAccepted(b.t.Context(), n.url("v1/leases/held-and-delayed"), "", "held-and-delayed", body))
+	b.open(n.url("#resource=held-and-delayed"))
+	b.see("#lease", "until the minimum hold ends, and any lock delay too")
+	runShownCommand(b, n)
+	b.see("#lease", "in its lock delay")
 }
 
 func revocationNamesAllThatEnd(b *browser, n *realNode) {
 	n.acquire("", "mover", `,"resources":["accounts/a","accounts/b","accounts/c "]`)
 	b.open(n.url("#resource=accounts/b"))
+	b.see("#lease", "on all resources that it covers: highwater revoke")
 	b.click("#revoke")
 	b.see("#dialog", "Revoke 3 resources?")
 	b.see("#dialog", "accounts/a accounts/b accounts/c␣")
@@ -136,6 +145,16 @@ func outerSpacesAreShown(b *browser, n *realNode) {
 		b.miss("#spaces", "space")
 		b.see(c.section, "paster")
 	}
+}
+
+func innerSpacesAreKept(b *browser, n *realNode) {
+	n.acquire("/two%20%20spaces", "a  holder", "")
+	b.open(n.url("#resource=two%20%20spaces"))
+	b.until(`$('#lease h2').innerText === 'two  spaces'`)
+	b.click("#revoke")
+	b.until(`$('#question').innerText.includes('two  spaces') && $('#consequence').innerText.includes('a  holder')`)
+	b.click("#confirm")
+	b.until(`$('#notice').innerText.includes('two  spaces')`)
 }
 
 func reservationsAreExplained(b *browser, n *realNode) {

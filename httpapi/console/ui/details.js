@@ -25,11 +25,14 @@ function explain(resource, { state, session, token, ended_token }) {
     return ['Its last lease ended without a release, so nobody can acquire it until the delay is over. '
       + 'A lock delay cannot be revoked.'];
   }
-  if (state === inMinHold) return ['Nobody can acquire it until the minimum hold ends. To end it now:', revocation];
+  if (state === inMinHold) {
+    return ['Nobody can acquire it until the minimum hold ends, and any lock delay too. '
+      + 'To end the hold now, on all resources that it covers:', revocation];
+  }
   if (state === free || session) return [];
   // The node cannot tell a reservation from another lease.
   return ['If nobody renews this lease, it may be a reservation, which keeps the resource for a queued job until that '
-    + 'starts or the TTL ends. If the job is lost, end the lease:', revocation];
+    + 'starts or the TTL ends. If the job is lost, end the lease, on all resources that it covers:', revocation];
 }
 
 export const showLease = (resource) => (lease, section) => {
