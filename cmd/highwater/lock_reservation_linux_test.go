@@ -18,7 +18,7 @@ func testLockReservations(t *testing.T, endpoint string) {
 			if reserved, token := c.pid("reserved"), c.pid("token"); token <= reserved || c.held() {
 				c.Errorf("token %d followed %d, and is still held: %t", token, reserved, c.held())
 			}
-			c.matches("nested", "^"+strconv.Itoa(exitHeld))
+			c.matches("nested", "^"+strconv.Itoa(exitUsage))
 			c.matches("second", "^"+strconv.Itoa(exitHeld))
 		},
 		"names a minimum hold of the reservation": func(c *lockCase) {
