@@ -59,6 +59,10 @@ func metadataKeepsItsDigits(b *browser, n *realNode) {
 	n.acquire("/digits", "h", `,"metadata":`+metadata)
 	b.open(n.url("#resource=digits"))
 	b.see("#lease", metadata)
+
+	b.eval(`window.rawJSON = JSON.rawJSON; delete JSON.rawJSON`)
+	b.see("#lease", "would round long numbers")
+	b.eval(`JSON.rawJSON = window.rawJSON`)
 }
 
 func lockDelayIsShown(b *browser, n *realNode) {

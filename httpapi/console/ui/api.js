@@ -39,7 +39,10 @@ export async function read(path, signal) {
   const response = await request(path, { signal: AbortSignal.any([signal, AbortSignal.timeout(5000)]) });
   const [text, body] = await response.text().then((json) => [json, JSON.parse(json)]).catch(noResponse);
   signal.throwIfAborted();
-  if (body.metadata) body.metadata = JSON.stringify(JSON.parse(text, exactNumbers).metadata);
+  if (body.metadata) {
+    body.metadata = JSON.rawJSON ? JSON.stringify(JSON.parse(text, exactNumbers).metadata)
+      : 'This browser would round long numbers. Use highwater get, or a newer browser.';
+  }
   return { body, stale: isStale(response), ageUnknown: response.headers.get('Highwater-Age-Ms') === unknownAge };
 }
 
