@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/fence/internal/guardtest"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // installOption is a flag of fence install with a value other than its default, and the flag that undoes it.
@@ -49,7 +50,13 @@ func installingAgainKeepsTheOptions(g *guard) {
 	}
 	g.command(installFlags("invoices", set...)...)
 	before := g.command("status", "--json")
-	g.wantUnchanged(g.command(installFlags("invoices")...), set...)
+	out, code := g.attempt(testbin.Current(g.t), installFlags("invoices")...)
+	if code != exitFailure {
+		g.t.Errorf("fence install left the table in report mode and exited with %d, want %d", code, exitFailure)
+	}
+	guardtest.WantText(g.t, out, "(?s)still in report mode.*--mode enforce")
+	g.wantUnchanged(out, set...)
+	g.wantUnchanged(g.command(installFlags("invoices", "--mode report")...), set[1:]...)
 	if after := g.command("status", "--json"); after != before {
 		g.t.Errorf("installing again changed the status from\n%s\nto\n%s", before, after)
 	}

@@ -4,10 +4,14 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/mysql"
+	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/fence/sqlite"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/printable"
 	"github.com/highwater/highwater/lease"
@@ -149,6 +153,20 @@ func (t Target) Install(ctx context.Context, o InstallOptions) (Report, error) {
 		}
 	}
 	return use(ctx, t, func(g installer) (Report, error) { return g.install(ctx, o) })
+}
+
+// KeptReportMode reports whether an installation has left its table in report mode without being told to.
+func (r Report) KeptReportMode() bool {
+	var kept []string
+	switch got := r.Value.(type) {
+	case postgres.Inspection:
+		kept = got.Kept
+	case mysql.Inspection:
+		kept = got.Kept
+	case sqlite.Inspection:
+		kept = got.Kept
+	}
+	return slices.Contains(kept, "--mode report")
 }
 
 // withReconfiguration prints which options an installation has changed and kept, after the rest of its text.
