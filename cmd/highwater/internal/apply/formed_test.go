@@ -3,6 +3,7 @@ package apply
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,7 +27,9 @@ func TestWipedDisksFormNoClusterAfterTheFirstRun(t *testing.T) {
 	story(t, func(s *sim) {
 		s.initialize(3)
 		first := Request{NewCluster: true, Package: s.packagePath(s.release)}
-		s.newRun(first).want("")
+		if plan := s.newRun(first).want("").plan; !strings.Contains(plan[len(plan)-1].Text, "NEW CLUSTER") {
+			t.Errorf("the plan is %v, want it to announce a new cluster", plan)
+		}
 		s.newRun(first).want("")
 		s.wipe(s.machines...)
 		s.newRun(first).want("--new-cluster is only for the first day")

@@ -68,24 +68,26 @@ func TestRecoveryContinuesAfterAnInterruptionAtEveryStep(t *testing.T) {
 	const steps = 45
 	stride := testkit.ByTier(2*steps, 23, 1)
 	for i, d := range simDisasters {
-		for at, struck := i*5%stride, true; at < 2*steps && struck && !t.Failed(); at += stride {
-			disaster(t, 3, d.name, func(s *sim, command Request) {
-				r := s.newRun(command)
-				r.after = func(string) {
-					if r.changes == at/2+1 {
-						s.note("FAULT: an interruption")
-						s.lastFault = time.Now()
-						[]func(*simRun){kill, reboot}[at%2](r)
+		t.Run(d.name, func(t *testing.T) {
+			for at, struck := i*5%stride, true; at < 2*steps && struck && !t.Failed(); at += stride {
+				disaster(t, 3, d.name, func(s *sim, command Request) {
+					r := s.newRun(command)
+					r.after = func(string) {
+						if r.changes == at/2+1 {
+							s.note("FAULT: an interruption")
+							s.lastFault = time.Now()
+							[]func(*simRun){kill, reboot}[at%2](r)
+						}
 					}
-				}
-				o := r.apply()
-				struck = r.changes > at/2
-				if r.changes >= steps || !struck && o.text != "" && !strings.Contains(o.text, "is lost: give it") {
-					t.Errorf("%s: apply ended with %q after %d steps, want success in fewer than %d", d.name, o.text, r.changes, steps)
-				}
-				s.finishRecovery(command)
-			})
-		}
+					o := r.apply()
+					struck = r.changes > at/2
+					if r.changes >= steps || !struck && o.text != "" && !strings.Contains(o.text, "is lost: give it") {
+						t.Errorf("%s: apply ended with %q after %d steps, want success in fewer than %d", d.name, o.text, r.changes, steps)
+					}
+					s.finishRecovery(command)
+				})
+			}
+		})
 	}
 }
 
@@ -326,7 +328,6 @@ n3 empty
 n4 new
 n5 lost
 save a backup of n2 in cluster/.rescued
-stop n1, and disable its service
 stop n2, and disable its service
 stop n3, and disable its service
 recover whichever of n1, n2 has the newest log as a NEW CLUSTER, which starts paused
@@ -345,5 +346,23 @@ caution: the machine of n4=10.0.0.4:8401 must never boot with its data
 		if got.String() != want {
 			t.Errorf("the plan is\n%s\nwant\n%s", &got, want)
 		}
+	})
+}
+
+func TestPlanOfAContinuedRecoveryShowsARestart(t *testing.T) {
+	disaster(t, 3, emptyMajority, func(s *sim, command Request) {
+		s.newRun(with(command, declines)).says("stays paused")
+		s.set(s.nodeIDs(), "HIGHWATER_MAX_WAIT", "9s")
+		if plan := s.newRun(command).want("", "n1").plan; plan[len(plan)-1].Action != "restart" {
+			t.Errorf("the plan is %v, want it to end with the restart of n1", plan)
+		}
+	})
+}
+
+func TestRecoveryNeedsTheLockOfEveryMachineThatIsNotLost(t *testing.T) {
+	disaster(t, 3, emptyMajority, func(s *sim, command Request) {
+		r := s.newRun(command)
+		r.on("recovers n1", func() { r.sever(false, s.machine("n3")) }).says("lost its lock on a machine")
+		s.finishRecovery(command)
 	})
 }

@@ -21,6 +21,7 @@ type simFaults struct {
 	wasPinned bool
 
 	failsCheck    bool // although the node would start
+	cannotCheck   bool
 	givesNoBackup bool
 	clockError    time.Duration
 	pausedByHand  bool

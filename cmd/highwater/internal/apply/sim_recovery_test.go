@@ -51,6 +51,7 @@ var simDisasters = []simDisaster{
 	}},
 	{"the survivors lag differently", func(s *sim, all []*simMachine) Request {
 		all[0].stop()
+		all[0].enabled = false // or a reboot would restore the quorum
 		s.pass(3 * time.Second)
 		s.wipe(all[2:]...)
 		if len(all) == 3 { // two are a majority

@@ -272,3 +272,46 @@ func TestRevocationDoesNotDependOnTheCheck(t *testing.T) {
 		})
 	}
 }
+
+func TestMachineThatCannotRunTheCheckLosesARevokedKey(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		s.machine("n2").cannotCheck = true
+		s.set([]string{"n2"}, "HIGHWATER_MAX_WAIT", "9s")
+		s.revoke()
+		s.newRun(Request{}).want("n2 cannot be used, so it keeps its old settings")
+	})
+}
+
+func TestNoAddressIsDroppedWhileNoNodeAnswers(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		r := s.newRun(Request{Remove: []string{"n2"}})
+		for _, m := range s.machines {
+			r.apiDown[m] = true
+		}
+		r.want("no node answers")
+	})
+}
+
+func TestNodeThatCannotJoinIsExplained(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		request := Request{Nodes: s.newNodes(1), Package: s.packagePath(s.release)}
+		s.machine("n4").cutOff = true
+		s.newRun(request).want("it has not joined a cluster")
+	})
+}
+
+func TestMemberThatWasNotRemovedStillStartsAfterAReboot(t *testing.T) {
+	scenario(t, 5, func(s *sim) {
+		r := s.newRun(Request{Remove: []string{"n5"}})
+		r.on("disable n5", func() {
+			for _, m := range s.machines[:3] {
+				m.cutOff = true
+			}
+		})
+		r.want("n5 was not removed")
+		if !s.machine("n5").enabled {
+			t.Error("n5 is disabled, want it enabled again")
+		}
+		s.finish(r.request)
+	})
+}

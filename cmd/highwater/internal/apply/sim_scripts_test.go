@@ -125,6 +125,12 @@ func (c *simConnection) execute(request call) (output string, takes time.Duratio
 		output, err := c.data(request)
 		return output, time.Second, err
 	case "check":
+		if id := settingsOf(m.files)["HIGHWATER_NODE_ID"]; id != "" && id != m.id {
+			c.violate("the secrets of %s were sent to the machine of %s", m.id, id)
+		}
+		if m.cannotCheck {
+			return "", 0, &scriptError{1, "systemd-run is missing"}
+		}
 		return m.check(unarchive(request.input)), 0, nil
 	case "copy":
 		return "", m.slowness, c.copy(request.args, unarchive(request.input))
