@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
@@ -73,7 +74,10 @@ func TestApplyWritesNothingWithoutConfirmation(t *testing.T) {
 func TestInitNamesApplyAsTheNextStep(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	expect(t, exitDone, "highwater apply --dir "+dir+" --new-cluster", "init", "--dir", dir, "n1=a")
+	printed := expect(t, exitDone, "highwater apply --dir "+dir+" --new-cluster", "init", "--dir", dir, "n1=a")
+	if want := "Once it serves, run highwater init --dir " + dir + " --update"; !strings.Contains(printed, want) {
+		t.Errorf("init printed\n%s\nwant %q", printed, want)
+	}
 }
 
 func TestHasDataPrintsWhatApplyExpects(t *testing.T) {

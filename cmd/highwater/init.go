@@ -115,6 +115,10 @@ func (c *initCommand) printNextSteps(w io.Writer, done setup.Result) {
 	printStep(w, "Copy each node's files to its machine:", copyCommands(done.Written)...)
 	printStart(w, done.Written)
 	printCheck(w, done.OperatorFile)
+	if done.NewCluster {
+		fmt.Fprintf(w, "\nOnce it serves, run highwater init --dir %s --update, and copy again, so that lost disks form no second cluster.\n",
+			shellPath(c.Dir))
+	}
 }
 
 func printStep(w io.Writer, title string, commands ...string) {

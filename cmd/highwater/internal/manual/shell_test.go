@@ -121,9 +121,9 @@ func (s *shell) succeed(command string) {
 	}
 }
 
-// confirmed answers the question of highwater apply, as a reader with a terminal would.
+// confirmed answers the questions of highwater apply and highwater floor, as a reader with a terminal would.
 func confirmed(command string) string {
-	return strings.ReplaceAll(command, "highwater apply ", "highwater apply --yes ")
+	return strings.NewReplacer("highwater apply ", "highwater apply --yes ", "floor --at-least", "floor --yes --at-least").Replace(command)
 }
 
 // observes matches commands that change nothing. A reader is slower than the nodes, so a test repeats these until they
