@@ -19,6 +19,7 @@ import (
 
 const platformValues = `
 podLabels: {team: platform, tier: 1, app.kubernetes.io/name: other}
+jobPodLabels: {team: platform}
 podSecurityContext: {runAsUser: 1000680000, runAsGroup: null, fsGroup: 1000680000}
 extraEnv:
   - {name: HIGHWATER_PAUSED, value: false}
