@@ -7,7 +7,10 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"slices"
 	"sync/atomic"
+
+	"golang.org/x/net/http2"
 
 	"github.com/highwater/highwater/fence/fencehttp/internal/rules"
 )
@@ -17,27 +20,40 @@ var errNotResent = errors.New("the service closed the connection or reset the st
 // onceTransport keeps net/http from resending a write that the service may have run. net/http resends only a request
 // without a body, in these cases:
 //
-//   - With HTTP/2, the service has refused the stream, or reset it with PROTOCOL_ERROR. It may have run the request in the
-//     second case, and a trace does not tell them apart.
+//   - Nothing was sent.
+//   - With HTTP/2, the service has refused the stream with GOAWAY or REFUSED_STREAM, as nginx does during a reload.
+//     That guarantees that it has not run the request (RFC 9113, section 8.7).
+//   - With HTTP/2, the service has reset the stream with PROTOCOL_ERROR.
 //   - With HTTP/1.1, a reused connection has broken, and the request looks idempotent.
-//   - Nothing was sent. Only this attempt may be repeated.
-type onceTransport struct{ http.RoundTripper }
+//
+// Only the first two may be repeated. A trace does not tell the second from the third.
+type onceTransport struct {
+	http.RoundTripper
+	onlyRefusals bool // the third case cannot occur; see resendingOnlyRefusals
+}
 
 func (t onceTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.Body != nil || rules.IsRead(r.Method) && !exchangeOf(r.Context()).isGuarded() {
+	x := exchangeOf(r.Context())
+	if r.Body != nil || rules.IsRead(r.Method) && !x.isGuarded() {
 		return t.RoundTripper.RoundTrip(r)
 	}
 	ctx, cancel := context.WithCancelCause(r.Context()) // which ends with the exchange
-	var mayHaveRun atomic.Bool
+	var sentHTTP1, sentHTTP2 atomic.Bool
 	idempotent := looksIdempotent(r)
 	resp, err := t.RoundTripper.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		WroteHeaderField: func(name string, _ []string) {
-			if name == ":authority" || name == "Host" && idempotent { // the first is HTTP/2's
-				mayHaveRun.Store(true)
+			switch {
+			case name == ":authority":
+				sentHTTP2.Store(true)
+			case name == "Host" && idempotent:
+				sentHTTP1.Store(true)
 			}
 		},
 		GotConn: func(info httptrace.GotConnInfo) {
-			if !mayHaveRun.Load() {
+			if t.onlyRefusals && sentHTTP2.Swap(false) {
+				x.connections.Add(-1)
+			}
+			if !sentHTTP1.Load() && !sentHTTP2.Load() {
 				return
 			}
 			cancel(errNotResent)
@@ -50,6 +66,19 @@ func (t onceTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		err = errNotResent
 	}
 	return resp, err
+}
+
+// resendingOnlyRefusals gives an unused transport the HTTP/2 client of package http2, if it offers HTTP/2. Unlike that
+// of Go 1.26, this client does not resend a request after PROTOCOL_ERROR.
+func resendingOnlyRefusals(t *http.Transport) *http.Transport {
+	if t.TLSClientConfig == nil || !slices.Contains(t.TLSClientConfig.NextProtos, "h2") {
+		return t
+	}
+	//lint:ignore SA1019 its replacement is the client of net/http
+	if err := http2.ConfigureTransport(t); err != nil {
+		panic(err) // only a used transport fails
+	}
+	return t
 }
 
 // looksIdempotent follows the documentation of http.Transport.

@@ -23,23 +23,28 @@ var resendable = map[string]struct {
 	"an exempt POST":                   {"POST", "/search", headers("Idempotency-Key", "k"), false},
 }
 
-func TestOnlyAReadIsSentAgain(t *testing.T) {
-	for _, protocol := range []string{"HTTP/1.1", "HTTP/2"} {
-		// failOnce returns a proxy with an idle connection, whose service runs the next request and then fails.
-		failOnce := func(t *testing.T) (*proxy, *atomic.Int32) {
+func TestWriteThatMayHaveRunIsNotSentAgain(t *testing.T) {
+	for _, protocol := range []string{"HTTP/1.1", "HTTP/2", "HTTP/2 of net/http"} {
+		// failOnce returns a proxy with an idle connection, whose service fails the next request.
+		failOnce := func(t *testing.T, fail func(*http.Request)) (*proxy, *atomic.Int32) {
 			s, runs := newService(t), new(atomic.Int32)
 			s.handler = func(w http.ResponseWriter, r *http.Request) {
 				if r.URL.Path != "/warm" && runs.Add(1) == 1 {
-					h2test.ResetWithProtocolError(r)
+					fail(r)
 				}
 			}
-			p := start(t, s, startSecure(t, s), brief, func(c *fencehttp.Config) { c.HTTP1 = protocol != "HTTP/2" })
+			p := start(t, s, startSecure(t, s), brief, func(c *fencehttp.Config) {
+				c.HTTP1 = protocol == "HTTP/1.1"
+				if protocol == "HTTP/2 of net/http" {
+					c.Transport = http.DefaultTransport
+				}
+			})
 			p.want("200", "GET", "/warm", "", nil)
 			return p, runs
 		}
 		for name, c := range resendable {
 			t.Run(protocol+", "+name, func(t *testing.T) {
-				p, runs := failOnce(t)
+				p, runs := failOnce(t, h2test.ResetWithProtocolError)
 				got := p.want("502 backend-failed", c.method, c.path, "", c.header)
 				p.want("200", "GET", "/warm", "", nil)
 				if runs.Load() != 1 || !strings.Contains(got.body, `"unknown"`) {
@@ -51,8 +56,44 @@ func TestOnlyAReadIsSentAgain(t *testing.T) {
 			})
 		}
 		t.Run(protocol+", a read", func(t *testing.T) {
-			p, _ := failOnce(t)
+			fail := h2test.ResetWithProtocolError
+			if protocol == "HTTP/2" {
+				fail = h2test.Refuse
+			}
+			p, _ := failOnce(t, fail)
 			p.want("200", "GET", "/invoices/B", "", nil)
+		})
+	}
+}
+
+func TestRefusedWriteIsSentAgainUntilItMayHaveRun(t *testing.T) {
+	type steps = []func(*http.Request)
+	for name, c := range map[string]struct {
+		steps           steps // how the service ends the first attempts
+		want, successor string
+		attempts        int32
+	}{
+		"GOAWAY":                {steps{h2test.GoAway}, "200", "200", 2},
+		"REFUSED_STREAM":        {steps{h2test.Refuse}, "200", "200", 2},
+		"a refusal, then a run": {steps{h2test.GoAway, h2test.ResetWithProtocolError}, "502 backend-failed", "503 draining", 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, attempts := newService(t), new(atomic.Int32)
+			s.handler = func(_ http.ResponseWriter, r *http.Request) {
+				if r.Method != "DELETE" {
+					return
+				}
+				if n := int(attempts.Add(1)); n <= len(c.steps) {
+					c.steps[n-1](r)
+				}
+			}
+			p := start(t, s, startSecure(t, s), brief)
+			p.want("200", "GET", "/warm", "", nil)
+			p.want(c.want, "DELETE", "/invoices/B", "", token(42))
+			p.put(c.successor, "next", 43)
+			if got := attempts.Load(); got != c.attempts {
+				t.Errorf("the service saw %d attempts, want %d", got, c.attempts)
+			}
 		})
 	}
 }

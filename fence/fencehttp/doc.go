@@ -38,7 +38,7 @@ package fencehttp
 //  2. authority.go confirms its token, and internal/gate admits it. s3_rival.go delays it for a stalled upload to its key.
 //  3. forward.go exchanges it with the service, and decides whether its outcome is known. abort.go ends it if its client
 //     has long left, and service.go counts the response.
-//  4. dial.go and the files named after it choose the connection, and send a write only once.
+//  4. dial.go and the files named after it choose the connection, and resend no write that may have run.
 //
 // A guarded request's body of up to 64 KiB is read before step 2, and becomes a bufferedBody (body.go). Any other is
 // streamed. These wrappers are then around it, from the client's side to the service's:

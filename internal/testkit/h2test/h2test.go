@@ -1,4 +1,4 @@
-// Package h2test lets a handler reset its HTTP/2 stream with an error code that net/http never sends for it.
+// Package h2test lets a handler end its HTTP/2 stream with frames that net/http never sends for it.
 package h2test
 
 import (
@@ -16,7 +16,7 @@ type connection struct {
 
 type connectionKey struct{}
 
-// Track prepares a server for ResetWithProtocolError. Call it before the server starts.
+// Track prepares a server for the other functions. Call it before the server starts.
 func Track(s *http.Server) {
 	s.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
 		return context.WithValue(ctx, connectionKey{}, &connection{Conn: conn})
@@ -31,10 +31,41 @@ func Track(s *http.Server) {
 // ResetWithProtocolError ends the latest request of a connection, and its handler. With HTTP/1.1, it closes the connection.
 func ResetWithProtocolError(r *http.Request) {
 	if r.ProtoMajor == 2 {
-		const size, rstStream, protocolError = 4, 3, 1 // RFC 9113, section 6.4
-		conn := r.Context().Value(connectionKey{}).(*connection)
-		frame := binary.BigEndian.AppendUint32([]byte{0, 0, size, rstStream, 0}, 2*conn.requests.Load()-1)
-		_, _ = conn.Write(binary.BigEndian.AppendUint32(frame, protocolError)) // a failure ends the request too
+		conn, stream := latest(r)
+		conn.send(rstStream, stream, protocolError)
 	}
 	panic(http.ErrAbortHandler)
+}
+
+// Refuse ends the latest request of an HTTP/2 connection, and its handler, with REFUSED_STREAM.
+func Refuse(r *http.Request) {
+	conn, stream := latest(r)
+	conn.send(rstStream, stream, refusedStream)
+	panic(http.ErrAbortHandler)
+}
+
+// GoAway is Refuse with a graceful GOAWAY, which names the request before it as the last.
+func GoAway(r *http.Request) {
+	conn, stream := latest(r)
+	conn.send(goAway, 0, max(stream, 2)-2, noError)
+	panic(http.ErrAbortHandler)
+}
+
+// These are the frame types and error codes of RFC 9113.
+const (
+	rstStream, goAway                     = 3, 7
+	noError, protocolError, refusedStream = 0, 1, 7
+)
+
+func latest(r *http.Request) (conn *connection, stream uint32) {
+	conn = r.Context().Value(connectionKey{}).(*connection)
+	return conn, 2*conn.requests.Load() - 1
+}
+
+func (c *connection) send(kind byte, stream uint32, payload ...uint32) {
+	frame := binary.BigEndian.AppendUint32([]byte{0, 0, byte(4 * len(payload)), kind, 0}, stream)
+	for _, word := range payload {
+		frame = binary.BigEndian.AppendUint32(frame, word)
+	}
+	_, _ = c.Write(frame) // a failure ends the request too
 }
