@@ -106,12 +106,14 @@ func testLostMarks(t *testing.T, s *site) {
 	proxy = s.startProxy(t, "")
 	for i, write := range []string{
 		old + "mc cp out/report job/exports/daily/report",
-		under("exports") + "mc cp out/report job/exports/daily/report",
+		// Without its lease's name, only the cluster can tell that a token is for another one.
+		`highwater lock exports -- sh -c 'HTTP_PROXY=http://fence:$FENCING_TOKEN@proxy:8080 mc cp out/report job/exports/daily/report'`,
 		under("exports/weekly") + "mc rm --recursive --force job/exports/daily/",
 	} {
 		s.fails(t, "ERROR", write)
 		proxy.AwaitOutput(t, "needs the lease exports/daily", i+1)
 	}
+	s.fails(t, "no rule of the proxy produces the lease exports", under("exports")+"true")
 	s.wantObjects(t, current)
 
 	current = s.generate(t, "new", map[string]int{"report": 20})
