@@ -128,7 +128,7 @@ func TestProxyRefusesSettingsThatWouldRemoveItsProtection(t *testing.T) {
 		"or a comment":              {"--rule", "* /a => a # first\n* /b => b"},
 		`has a second "=>"`:         {"--rule", "* /a/{x} => a,* /b/{x} => b"},
 	} {
-		code, got := runLine(t, append([]string{"fence", "proxy", "http://127.0.0.1:1", "--listen", service(t).Listener.Addr().String(),
+		code, got := runLine(t, append([]string{"fence", "proxy", "http://127.0.0.1:1", "--listen", "127.0.0.1:0",
 			"--state-dir", t.TempDir(), "--rule", "PUT /c => c"}, flags...)...)
 		if code == exitDone || !strings.Contains(got, want) {
 			t.Errorf("%q: exit code %d, %s; want a failure with %q", flags, code, got, want)

@@ -166,7 +166,7 @@ func TestLiveUploadOutlastsAnotherWriteToItsKeyButThenMayNotStall(t *testing.T) 
 		if x.hasEnded() {
 			t.Errorf("the upload was cut before it had stalled for %v", stall)
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		if !x.hasEnded() {
 			t.Errorf("the upload was not cut after it had stalled for %v", stall)
 		}
