@@ -44,7 +44,7 @@ func TestEmptyNodesFormNoSecondCluster(t *testing.T) {
 			c.startAll()
 			c.wantNoCluster()
 			err := c.node(k.formed[0]).Ready()
-			if err == nil || !strings.Contains(err.Error(), "--formed") || !strings.Contains(hint.Of(err), "docs/incidents.md") {
+			if err == nil || !strings.Contains(err.Error(), "--formed") || !strings.Contains(hint.Of(err), "see Nodes are empty") {
 				t.Errorf("Ready() = %v with the hint %q, want the setting and the runbook", err, hint.Of(err))
 			}
 		})
