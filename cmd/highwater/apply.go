@@ -176,6 +176,9 @@ func (c *applyCommand) apply(ctx context.Context, out *streams, request apply.Re
 	if run.Applied && run.Endpoints != nil {
 		out.note("The endpoints are now %s. Source operator.env again, and update your clients.", strings.Join(run.Endpoints, ","))
 	}
+	if !out.JSON {
+		printFrozen(out.Err, run.Frozen)
+	}
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -83,8 +84,15 @@ func (f *facts) whyNotFromSource() (all []string) {
 	case source != fromMemory && !f.Recovery.DiscardData:
 		// An interrupted run may have left part of a node's files.
 		resumes := f.history.Recovery.isPending() && f.history.Recovery.Source == source
-		for _, m := range f.where(func(m *machine) bool { return slices.Contains(f.survivors(), m) || m.data.problem != "" && !resumes }) {
-			all = append(all, m.id+" has data, which may be newer: omit --from-backup and --without-backup to recover it, "+
+		hasData := func(m *machine) bool {
+			return slices.Contains(f.survivors(), m) || m.data.inMemory || m.data.problem != "" && !resumes
+		}
+		holders := idsOf(f.where(hasData))
+		if holders == nil && f.rescued != nil && !resumes {
+			holders = []string{path.Join(f.Dir, rescuedDir)}
+		}
+		for _, holder := range holders {
+			all = append(all, holder+" has data, which may be newer: omit --from-backup and --without-backup to recover it, "+
 				"or add --discard-data to set it aside")
 		}
 	}
@@ -193,8 +201,9 @@ func (f *facts) missingFlags() (missing []string) {
 }
 
 func tooLateFor(flags []string) string {
-	return "the recovered cluster has been resumed, so it is too late for " + strings.Join(flags, ", ") + ". If that was done by hand, " +
-		"omit those flags. Otherwise pause the nodes at once, and see Finish a recovery in docs/incidents.md"
+	return "the recovered cluster has been resumed, so it is too late for " + strings.Join(flags, ", ") + ". " +
+		"Omit those flags, and restart a frozen sequence with highwater sequence start. If the recovery has missed a guard, " +
+		"or a sequence that is not frozen, pause the nodes at once, and see Finish a recovery in docs/incidents.md"
 }
 
 // whyStartsRepeat refuses a command that is repeated after the cluster which it made has been lost too.

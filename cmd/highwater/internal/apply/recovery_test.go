@@ -106,13 +106,18 @@ func TestRecoveryRefusals(t *testing.T) {
 		disaster string
 		change   func(*sim, *Request)
 	}{
-		"add --lost n1":              {lostMajority, flags(func(f *Recovery) { f.Lost = f.Lost[1:] })},
-		"ssh reaches it":             {emptyMajority, flags(func(f *Recovery) { f.Lost = []string{"n2"} })},
-		"--lost: ":                   {emptyMajority, flags(func(f *Recovery) { f.Lost = []string{"n9"} })},
-		"has no node n9":             {emptyMajority, flags(func(f *Recovery) { f.Survivor = "n9" })},
-		"n2 has no data":             {emptyMajority, flags(func(f *Recovery) { f.Survivor = "n2" })},
-		"add --discard-data":         {emptyMajority, flags(func(f *Recovery) { f.WithoutBackup = true })},
-		"n2 has data, which may be":  {"a majority of the disks is corrupt", flags(func(f *Recovery) { f.WithoutBackup = true })},
+		"add --lost n1":             {lostMajority, flags(func(f *Recovery) { f.Lost = f.Lost[1:] })},
+		"ssh reaches it":            {emptyMajority, flags(func(f *Recovery) { f.Lost = []string{"n2"} })},
+		"--lost: ":                  {emptyMajority, flags(func(f *Recovery) { f.Lost = []string{"n9"} })},
+		"has no node n9":            {emptyMajority, flags(func(f *Recovery) { f.Survivor = "n9" })},
+		"n2 has no data":            {emptyMajority, flags(func(f *Recovery) { f.Survivor = "n2" })},
+		"add --discard-data":        {emptyMajority, flags(func(f *Recovery) { f.WithoutBackup = true })},
+		"n2 has data, which may be": {"a majority of the disks is corrupt", flags(func(f *Recovery) { f.WithoutBackup = true })},
+		"n1 has data, which may be": {vanishedFiles, flags(func(f *Recovery) { f.WithoutBackup = true })},
+		"n3 has data, which may be": {vanishedFiles, func(s *sim, command *Request) {
+			command.Recovery.FromBackup = filepath.Join(s.root, "backup")
+			testkit.Must(s.t, os.WriteFile(command.Recovery.FromBackup, s.machines[0].process.data.backup(), 0o600))
+		}},
 		"add --from-backup FILE":     {withBackup, flags(func(f *Recovery) { f.FromBackup = "" })},
 		"a majority of the members":  {"the survivors lag", flags(func(f *Recovery) { f.Survivor = "" })},
 		"--from-backup: ":            {withBackup, backupWith("backup", "garbage")},
@@ -295,6 +300,16 @@ func TestNodeWhoseFilesHaveDisappearedIsNotStoppedWithoutABackup(t *testing.T) {
 	})
 }
 
+func TestMemoryThatAnInterruptedRunHasSavedIsNotPassedOver(t *testing.T) {
+	disaster(t, 3, vanishedFiles, func(s *sim, command Request) {
+		r := s.newRun(command)
+		r.on("restores n1", r.kill).says("canceled")
+		s.wipe(s.machines...)
+		s.newRun(with(command, func(f *Recovery) { f.WithoutBackup = true })).says(rescuedDir + " has data")
+		s.finishRecovery(command)
+	})
+}
+
 func TestRecoveryGivesTheNodesANewJoinKey(t *testing.T) {
 	disaster(t, 3, lostMajority, func(s *sim, command Request) {
 		s.newRun(command).says("n1 is lost")
@@ -302,6 +317,18 @@ func TestRecoveryGivesTheNodesANewJoinKey(t *testing.T) {
 			t.Error("the survivor accepts the join key of a lost machine, want it revoked")
 		}
 	})
+}
+
+func TestPlainRunAdvisesARecoveryAfterALostMachineReturns(t *testing.T) {
+	for _, exits := range []bool{false, true} {
+		disaster(t, 3, lostMajority, func(s *sim, command Request) {
+			s.tellsOldNodes = exits
+			s.newRun(command).says("n1 is lost")
+			s.boot(s.machine("n1"))
+			s.pass(10 * time.Second)
+			s.newRun(Request{}).says(adviseSettingAside)
+		})
+	}
 }
 
 func TestPlanOfARecovery(t *testing.T) {

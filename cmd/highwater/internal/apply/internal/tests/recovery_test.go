@@ -88,6 +88,7 @@ func TestRecoveryPausesContinuesAndTakesALostMachineBack(t *testing.T) {
 	c.set("LOG_STORE=bolt", "n3")
 	c.apply(done, "--new-cluster")
 	c.sh("highwater sequence start invoices 1000; highwater next invoices; highwater acquire held --ttl 1h")
+	c.sh("highwater sequence start forgotten 1000; highwater next forgotten")
 	joinKey := c.sh("grep -o 'hwk_.*' cluster/n1/highwater.env")
 	c.changesNothing(undone, "--recover", "--survivor", "n3")
 
@@ -104,9 +105,12 @@ func TestRecoveryPausesContinuesAndTakesALostMachineBack(t *testing.T) {
 		{ HIGHWATER_API_KEY=` + app + ` highwater acquire held --endpoints https://10.0.0.3:8400 2>&1 || true; } | grep paused`)
 	c.wantText(c.apply(undone, "--start", "n2"), "a recovery is unfinished")
 
-	c.wantText(c.apply(undone, append(lost, "--resume")...), "n1 is lost")
+	output := c.apply(undone, append(lost, "--resume")...)
+	c.wantText(output, "n1 is lost")
+	c.wantText(output, "frozen: forgotten")
 	c.wantVoters("n2", "n3")
 	c.Boot("n1")
+	c.wantText(c.apply(undone), "data from before the recovery")
 	c.apply(done, command...)
 	c.wantVoters(three...)
 	c.want("the next value", strings.Fields(c.sh("highwater next invoices")), "2000")
