@@ -18,6 +18,10 @@ func (s *search) faultCopy(slot *slot) func() {
 	if p == nil || !p.responsive() || !p.node.Load().store.Identity().Bootstrapped {
 		return nil
 	}
+	// A copy of the only voter is a whole cluster. One of two may just have stored the other's removal.
+	if len(p.node.Load().members().Voters()) < 3 {
+		return nil
+	}
 	release := pick(s.dice, s.faultCrash, s.faultPowerOff)(slot)
 	s.copies++
 	name := fmt.Sprint("copy", s.copies, "-of-", slot.name)
