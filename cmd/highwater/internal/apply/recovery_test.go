@@ -211,8 +211,8 @@ func TestRecoveryStaysPausedUntilItIsConfirmed(t *testing.T) {
 			s.revoke()
 			s.newRun(Request{Start: s.nodeIDs()}).want("a recovery is unfinished")
 			s.newRun(command).says("")
-			if o := s.newRun(command).want(""); len(o.plan) > 0 {
-				t.Errorf("the repeated command plans %v, want nothing", o.plan)
+			if o := s.newRun(command).want(""); len(o.plan) > 0 || !strings.Contains(o.warnings, "nothing is recovered or restored") {
+				t.Errorf("the repeated command plans %v and warns %q, want nothing, and a warning of that", o.plan, o.warnings)
 			}
 			s.newRun(with(command, func(f *Recovery) { f.TokenFloor = 7 })).want("too late for --token-floor 7")
 			s.newRun(with(command, func(f *Recovery) { f.Survivor = "n2" })).want("another source")
