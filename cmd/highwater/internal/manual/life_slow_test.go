@@ -201,11 +201,11 @@ func TestClusterThatBeganAloneOutlivesItsMachines(t *testing.T) {
 		cp -a cluster alone
 		highwater init --dir cluster --update n2=10.0.0.2 n3=10.0.0.3; setting HIGHWATER_RAFT_TIMEOUT=1s`)
 	l.change(toolingPage, "Update and copy")
-	// While the others are down, nothing but its own member list tells the new n1 that it is not alone.
+	// While the others are down, nothing but its own settings tell the new n1 that it is not alone.
 	l.must(`start 2 3; . cluster/operator.env; publish; await healthy 3
 		highwater init --dir alone --update 2>&1 | grep 'n3 is a member, but was not in the directory'
 		new_machine 1; give_files 1 cluster/n1/*; stop 2 3; start 1
-		await "logged n1 'waiting to form a cluster.*n2.*n3'"
+		await "logged n1 'forbids forming.*n2.*n3'"
 		start 2 3; await healthy 2; highwater node remove n1; hold; settled; new_machine 4 5 6`)
 	l.follow(toolingPage, []string{"Replace every machine"}, func(_, command string) string {
 		if strings.Contains(command, "--forget") {
