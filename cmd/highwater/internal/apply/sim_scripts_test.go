@@ -38,8 +38,11 @@ type simConnection struct {
 
 func (r *simRun) dial(ctx context.Context, id, host string) (connection, error) {
 	var c *simConnection
+	r.mu.Lock() // machine creates those that are missing
+	latency := r.machine(id).latency
 	m := cmp.Or(r.misrouted[id], r.machineAt(host))
-	err := r.step(ctx, 20*r.machine(id).latency, func() {
+	r.mu.Unlock()
+	err := r.step(ctx, 20*latency, func() {
 		if m != nil && !m.off && !r.sshDown[m] {
 			c = &simConnection{simRun: r, m: m}
 			r.connections = append(r.connections, c)
