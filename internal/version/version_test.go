@@ -78,3 +78,9 @@ func TestVersionIsUnreleasedAndHeadsTheChangelog(t *testing.T) {
 		t.Errorf("CHANGELOG.md names the released commits %q, want those of testbin.Releases, %q", commits, testbin.Releases)
 	}
 }
+
+func TestOldestCommitIsThatOfTheOldestRelease(t *testing.T) {
+	if got := testbin.VersionOf(t, testbin.OldestCommit); got != Oldest {
+		t.Errorf("testbin.OldestCommit is %s, want %s", got, Oldest)
+	}
+}

@@ -27,6 +27,9 @@ const Release = "f211aba"
 // this line.
 var Releases = []string{"f211aba", "3592315", "05ffddf", "3a977b4", "705c7e0", "be07ee1", "bc50949", "c39e614", "5a944da", "4281ba7", "d2492c0", "1937033", "ddd7e4d", "053a71c", "2cf3f17"}
 
+// OldestCommit is the commit of version.Oldest.
+const OldestCommit = "2cf3f17"
+
 // Latest returns the commit of the latest release.
 func Latest() string { return Releases[len(Releases)-1] }
 
@@ -50,6 +53,13 @@ func Current(t testing.TB) string {
 		t.Fatal(err)
 	}
 	return path
+}
+
+// Oldest returns the path of a binary of version.Oldest. It requires git and the repository's history, and skips the
+// test under -short.
+func Oldest(t testing.TB) string {
+	t.Helper()
+	return ReleasedAt(t, OldestCommit)
 }
 
 // Released returns the binary of the first release; see [ReleasedAt].
