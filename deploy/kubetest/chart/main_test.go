@@ -15,12 +15,6 @@ import (
 	"github.com/highwater/highwater/internal/version"
 )
 
-// oldRelease is v0.6.0. Later charts have defaults that its values lack, and its image cannot pause.
-const oldRelease = "be07ee1"
-
-// upgradedReleases are the commits from which the tests upgrade.
-var upgradedReleases = []string{testbin.Latest(), oldRelease}
-
 var (
 	root = testkit.Path(".")
 	must = testkit.Must
@@ -36,21 +30,18 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// prepare does what needs the network. It fetches the modules of all versions, and builds the Dockerfile into dir.
+// prepare does what needs the network. It fetches the modules of this version and of the last release, and builds the Dockerfile into dir.
 func prepare(dir string) error {
-	cmd := exec.Command("sh", "-ec", `archive=$1 image=$2 tag=$3; shift 3
+	cmd := exec.Command("sh", "-ec", `archive=$1 image=$2 tag=$3 commit=$4
 		go mod download
 		release=$(mktemp -d); trap 'rm -r "$release"' EXIT
-		for commit; do
-			git archive "$commit" go.mod go.sum | tar -xC "$release"
-			go -C "$release" mod download
-		done
+		git archive "$commit" go.mod go.sum | tar -xC "$release"
+		go -C "$release" mod download
 		deploy/testbed/engine --online scripts/docker-bases
 		DOCKER_BUILDKIT=0 deploy/testbed/engine docker build --quiet --build-arg GO_IMAGE=highwater.invalid/golang \
 			--tag "$image:$tag" --tag "$image:NEW_TAG" --tag highwater:local .
 		deploy/testbed/engine docker save "$image:$tag" "$image:NEW_TAG" highwater:local > "$archive"`,
-		"sh", filepath.Join(dir, imageFile), registry+"/highwater", version.Number)
-	cmd.Args = append(cmd.Args, upgradedReleases...)
+		"sh", filepath.Join(dir, imageFile), registry+"/highwater", version.Number, testbin.Latest())
 	cmd.Dir, cmd.Stderr = root, os.Stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("prepare the tests: %w", err)
@@ -61,16 +52,16 @@ func prepare(dir string) error {
 // currentImage is what the Dockerfile builds.
 func currentImage() nodes.Image { return nodes.Image(filepath.Join(os.TempDir(), imageFile)) }
 
-// releasedImage has a release's binary, with the settings that every release's Dockerfile has.
-func releasedImage(t *testing.T, commit string) nodes.Image {
-	return nodes.ImageOf(t, registry+"/highwater:"+testbin.VersionOf(t, commit), testbin.ReleasedAt(t, commit), nodes.ImageConfig{
+// releasedImage has the last release's binary, with the settings of its Dockerfile.
+func releasedImage(t *testing.T, tag string) nodes.Image {
+	return nodes.ImageOf(t, registry+"/highwater:"+tag, testbin.ReleasedAt(t, testbin.Latest()), nodes.ImageConfig{
 		User: "65532:65532", Env: []string{"PATH=/bin", "HIGHWATER_DATA_DIR=/data"}, Entrypoint: []string{"/bin/highwater"},
 	})
 }
 
-// releasedSource returns a directory with a release's deploy/helm.
-func releasedSource(t *testing.T, commit string) string {
+// releasedSource returns a directory with the last release's deploy/helm.
+func releasedSource(t *testing.T) string {
 	source := t.TempDir()
-	testkit.Run(t, exec.Command("sh", "-c", `git -C "$0" archive "$1" deploy/helm | tar -xC "$2"`, root, commit, source))
+	testkit.Run(t, exec.Command("sh", "-c", `git -C "$0" archive "$1" deploy/helm | tar -xC "$2"`, root, testbin.Latest(), source))
 	return source
 }

@@ -16,26 +16,20 @@ import (
 	"github.com/highwater/highwater/internal/version"
 )
 
-func TestUpgradeFromARelease(t *testing.T) {
-	for _, commit := range upgradedReleases {
-		t.Run(commit, func(t *testing.T) { upgradeFrom(t, commit) })
-	}
-}
-
-func upgradeFrom(t *testing.T, commit string) {
-	c := newCluster(t, options{images: []nodes.Image{releasedImage(t, commit)}})
-	releaseVersion := testbin.VersionOf(t, commit)
-	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", releasedSource(t, commit), filepath.Dir(testbin.ReleasedAt(t, commit)))+
-		edit(t, manual(t, "Install", 1)[0], version.Number, releaseVersion))
+// installRelease installs the last release's chart and binary, whose image has the tag.
+func installRelease(t *testing.T, tag string) *cluster {
+	c := newCluster(t, options{images: []nodes.Image{releasedImage(t, tag)}})
+	c.sh(t, fmt.Sprintf("cd %q; PATH=%q:$PATH\n", releasedSource(t), filepath.Dir(testbin.ReleasedAt(t, testbin.Latest())))+
+		edit(t, manual(t, "Install", 1)[0], version.Number, tag))
 	c.connect(t)
 	c.awaitVoters(t, 3)
-	c.wantVersion(t, releaseVersion)
+	return c
+}
 
-	if commit == oldRelease {
-		c.withoutRestart(t, threePods, func() {
-			c.refused(t, manual(t, "Rebuild from a backup", 2)[1], "requires an image of v0.9.0")
-		})
-	}
+func TestUpgradeFromTheLastRelease(t *testing.T) {
+	releaseVersion := testbin.VersionOf(t, testbin.Latest())
+	c := installRelease(t, releaseVersion)
+	c.wantVersion(t, releaseVersion)
 
 	c.underLoad(t, func() {
 		c.sh(t, manual(t, "Upgrade", 1)[0])
@@ -43,11 +37,6 @@ func upgradeFrom(t *testing.T, commit string) {
 		c.wantVersion(t, version.Number)
 	})
 	c.sh(t, "kubectl get configmap highwater-formed")
-	// The reused values may lack the defaults that the new chart has added.
-	spec := c.podTemplate(t)
-	if group := spec.SecurityContext.FSGroup; group == nil || *group != 65532 || len(spec.TopologySpreadConstraints) != 1 {
-		t.Fatalf("the upgrade left %v and %v", spec.SecurityContext, spec.TopologySpreadConstraints)
-	}
 
 	c.underLoad(t, func() {
 		c.sh(t, edit(t, manual(t, "Roll back", 1)[0], "REVISION", "1"))
@@ -62,7 +51,26 @@ func upgradeFrom(t *testing.T, commit string) {
 	c.sh(t, "kubectl get configmap highwater-formed")
 }
 
-// Helm 3 accepted the duplicate that the old chart rendered. Its patch must not remove both entries.
+// The chart sees only an image's tag, so the last release stands in for an older one.
+func TestPodsThatAreTooOldUpgradeAfterAStop(t *testing.T) {
+	c := installRelease(t, "v0.14.0")
+	const sequence = "/v1/sequences/orders"
+	must(t, c.call("PUT", sequence, `{"start":1000}`, nil))
+	upgrade, stop := manual(t, "Upgrade", 1)[0], "kubectl delete statefulset highwater --namespace default --cascade=foreground"
+	c.withoutRestart(t, threePods, func() {
+		c.refused(t, changeNoPod, "image.tag must name v0.15.0 or later")
+		c.refused(t, upgrade, "highwater-0 runs", "older than v0.15.0", stop)
+		c.sh(t, edit(t, upgrade, "NEW_TAG --wait", "v0.15.0 --dry-run=server > /dev/null"))
+	})
+
+	c.sh(t, stop+"\n"+upgrade)
+	c.awaitVoters(t, 3)
+	c.wantVersion(t, version.Number)
+	testkit.Within(t, patience, "the stored sequence", func() error { return c.call("GET", sequence, "", nil) })
+}
+
+// A StatefulSet that Helm 3 first installed from a chart before v0.7.0 still has an overridden variable twice. The
+// release's chart is edited to render that. Helm's patch must not remove both entries.
 func TestHelm3KeepsAnOverriddenVariable(t *testing.T) {
 	c := newCluster(t, options{helm3: true})
 	want := map[string]string{"HIGHWATER_LOG_FORMAT": "text", "HIGHWATER_API_KEY": "own", "HIGHWATER_ENDPOINTS": "https://own:8400"}
@@ -70,8 +78,11 @@ func TestHelm3KeepsAnOverriddenVariable(t *testing.T) {
 	for name, value := range want {
 		extraEnv = append(extraEnv, fmt.Sprintf(`{"name":%q,"value":%q}`, name, value))
 	}
-	c.sh(t, fmt.Sprintf(`helm install highwater %s/deploy/helm/highwater --set-json 'extraEnv=[%s]'
-		helm upgrade highwater deploy/helm/highwater --reuse-values --no-hooks`, releasedSource(t, oldRelease), strings.Join(extraEnv, ",")))
+	c.sh(t, fmt.Sprintf(`chart=%s/deploy/helm/highwater
+		sed -i 's/include "highwater.keepsDuplicates" \./print "true"/' "$chart/templates/_node-env.tpl"
+		helm install highwater "$chart" --set-json 'extraEnv=[%s]'
+		test "$(kubectl get statefulset highwater -o 'jsonpath={..env[*].name}' | grep -o HIGHWATER_LOG_FORMAT | wc -l)" = 2
+		helm upgrade highwater deploy/helm/highwater --reuse-values --no-hooks`, releasedSource(t), strings.Join(extraEnv, ",")))
 	last := map[string]corev1.EnvVar{}
 	for _, variable := range c.podTemplate(t).Containers[0].Env {
 		last[variable.Name] = variable

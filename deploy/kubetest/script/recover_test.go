@@ -90,6 +90,17 @@ func TestRecoverAsksANodeForTheQuorum(t *testing.T) {
 	}
 }
 
+func TestRecoverRefusesAnImageThatIsTooOld(t *testing.T) {
+	for release, refused := range map[string]bool{"v0.1.0": true, "v0.14.0": true, "v0.15.0": false, "v0.100.0": false, "v1.2.0": false} {
+		cmd := exec.Command("bash", "-c", `source "$SCRIPT"; run() { status=0 output="highwater $0 (commit)"; }; check_version`, release)
+		cmd.Env = append(os.Environ(), "SCRIPT="+testkit.Path("deploy/helm/recover"))
+		got, err := cmd.CombinedOutput()
+		if refused != (err != nil) || refused != strings.Contains(string(got), "requires an image of v0.15.0 or later") {
+			t.Errorf("for %s, check_version printed %q and returned %v, want a refusal: %t", release, got, err, refused)
+		}
+	}
+}
+
 func TestRecoverPausesByDefault(t *testing.T) {
 	for flag, want := range map[string]string{"": "true\n", "--pause": "true\n", "--no-pause": "false\n"} {
 		cmd := exec.Command("bash", "-c", `source "$SCRIPT"; parse_arguments highwater default --yes `+flag+`; echo $pause`)

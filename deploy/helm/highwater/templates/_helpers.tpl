@@ -1,6 +1,6 @@
 {{/*
-helm upgrade --reuse-values also reuses the previous chart's defaults. Any value that was added after v0.2.0 can
-therefore be missing.
+helm upgrade --reuse-values reads the values that Helm has stored, with the defaults of the chart that was first
+installed. Any value that deploy/helm/test/first-values.yaml lacks can therefore be missing.
 */}}
 
 {{/* The length leaves room for the CronJobs' suffixes. */}}
@@ -87,6 +87,11 @@ scaled with kubectl, so the list of members counts too.
 {{- end -}}
 {{- end }}
 
+{{/* Takes the name of an image. The result is empty unless its tag names a release before v0.15.0. */}}
+{{- define "highwater.isTooOld" -}}
+{{- if regexMatch ":v?0\\.([1-9]|1[0-4])\\.0($|[-_@])" . }}true{{ end -}}
+{{- end }}
+
 {{/* Fields that all pods share. */}}
 {{- define "highwater.pod" -}}
 enableServiceLinks: false
@@ -113,7 +118,11 @@ securityContext:
 
 {{/* Fields that all containers share. */}}
 {{- define "highwater.container" -}}
-image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
+{{- $image := printf "%s:%s" .Values.image.repository .Values.image.tag -}}
+{{- if include "highwater.isTooOld" $image -}}
+{{- fail (printf "image.tag must name v0.15.0 or later, not %s. Use an older image with the chart of its own release. If the image is newer than its tag says, give it another tag" .Values.image.tag) -}}
+{{- end -}}
+image: {{ quote $image }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false

@@ -12,7 +12,7 @@ spec:
   replicas: {{ .Values.replicas }}
   # No node becomes ready alone, so they must start together.
   podManagementPolicy: Parallel
-  # Stops a rollout at a pod that fails soon after its start. Images before v0.4.0 also need this time to become voters.
+  # Stops a rollout at a pod that fails soon after its start.
   minReadySeconds: 10
   selector:
     matchLabels: {{- include "highwater.selector" . | nindent 6 }}
