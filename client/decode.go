@@ -7,12 +7,10 @@ import (
 	"mime"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/httpapi/wire"
-	"github.com/highwater/highwater/internal/lowstart"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -188,25 +186,9 @@ func decodeProblem(resp *http.Response, body []byte) (*lease.Error, bool) {
 	}
 	// The status that was sent decides, should the body say another.
 	problem.Status = resp.StatusCode
-	e := explainUnknownField(problem.ToError())
-	lowstart.Restore(e)
+	e := problem.ToError()
 	if e.RetryAfter == 0 {
 		e.RetryAfter = retryAfter(resp.Header)
 	}
 	return e, true
-}
-
-// explainUnknownField replaces the error of a node that predates pools and minimum holds with the refusal that a newer
-// node gives while its cluster is below their feature level.
-func explainUnknownField(e *lease.Error) *lease.Error {
-	// In a batch, the field is operations[N].FIELD. The second wording is that of v0.1.0.
-	field := e.Field[strings.LastIndexByte(e.Field, '.')+1:]
-	unknown := strings.HasPrefix(e.Detail, "unknown field") || strings.HasPrefix(e.Detail, "is not a member")
-	if !unknown || field != "limit" && field != "min_hold_ms" {
-		return e
-	}
-	return &lease.Error{
-		Code: lease.CodeRefused, Detail: e.Field + " requires feature level 3, which the node does not support",
-		Procedure: "upgrade every node first",
-	}
 }

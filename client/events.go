@@ -28,7 +28,7 @@ type EventsRequest struct {
 }
 
 const (
-	// heartbeatHeader announces a stream's heartbeat interval. v0.1.0 omits it and uses defaultHeartbeat.
+	// heartbeatHeader announces a stream's heartbeat interval. defaultHeartbeat applies if a gateway removes it.
 	heartbeatHeader  = "Highwater-Heartbeat-Ms"
 	defaultHeartbeat = 15 * time.Second
 

@@ -37,7 +37,6 @@ type vectorResponse struct {
 	Outcome    policy.Outcome
 	RetryAfter ms `json:"retry_after"`
 	Position   int
-	NoRefresh  bool `json:"no_refresh"`
 	KeyFile    bool `json:"key_file"`
 	Status     int
 	Headers    map[string]string
@@ -45,9 +44,7 @@ type vectorResponse struct {
 }
 
 func (r vectorResponse) failure() policy.Failure {
-	return policy.Failure{
-		Outcome: r.Outcome, RetryAfter: r.RetryAfter.duration(), Position: r.Position, NoRefresh: r.NoRefresh,
-	}
+	return policy.Failure{Outcome: r.Outcome, RetryAfter: r.RetryAfter.duration(), Position: r.Position}
 }
 
 type vectorCall struct {

@@ -10,7 +10,7 @@ import (
 const recoveryPath = "/v1/cluster/recovery"
 
 // Recovery returns what a paused cluster knows toward [Client.FinishRecovery]. Any other cluster refuses. It requires
-// the admin permission, and a node of v0.6.0 or later.
+// the admin permission.
 func (c *Client) Recovery(ctx context.Context) (lease.Recovery, error) {
 	req := get(recoveryPath)
 	req.patience = adminPatience
@@ -26,7 +26,7 @@ func (c *Client) FinishRecovery(ctx context.Context, r lease.FloorRequest) (leas
 }
 
 // FinishRecoveryWithStarts is [Client.FinishRecovery], and in the same step sets the lowest value at which each sequence
-// in r.Starts can be started. A node of v0.6.0 refuses any, with a CodeBadRequest error for the field "starts".
+// in r.Starts can be started.
 func (c *Client) FinishRecoveryWithStarts(ctx context.Context, r lease.FinishRequest) (lease.Floor, error) {
 	if err := r.Check(); err != nil {
 		return lease.Floor{}, err

@@ -46,7 +46,6 @@ func note(to *[]string, step step) step {
 // queue imitates a cluster's handling of one waiter: each attempt takes over from the previous one.
 type queue struct {
 	position int
-	older    bool // its nodes do not allow refreshes
 	mu       sync.Mutex
 	waiting  chan step
 	result   step
@@ -82,11 +81,7 @@ func (q *queue) serve(r *http.Request) (*http.Response, error) {
 }
 
 func (q *queue) waitAgain() step {
-	body := problem("lease-held", 409, fmt.Sprint(`,"reason":"wait-again","queue_position":`, q.position))
-	if q.older {
-		return say(409, body)
-	}
-	return say(409, body, "Highwater-Wait-Refresh", "true")
+	return say(409, problem("lease-held", 409, fmt.Sprint(`,"reason":"wait-again","queue_position":`, q.position)))
 }
 
 func (q *queue) settle(with step) {
@@ -134,7 +129,6 @@ func TestPlaceInAQueueExpiresWithoutRefreshes(t *testing.T) {
 	}{
 		"at the front":              {&queue{}, "", []int{7000, 86400000, 7000, 7000}},
 		"far back":                  {&queue{position: 2000}, "", []int{7000, 86400000, 25000, 25000}},
-		"not at an older node":      {&queue{older: true}, "", []int{7000, 86400000, 86400000}},
 		"not with the caller's key": {&queue{}, "mine", []int{86400000, 86400000, 86400000}},
 	} {
 		bubble(t, name, func(t *testing.T) {
@@ -151,20 +145,6 @@ func TestPlaceInAQueueExpiresWithoutRefreshes(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestWaitAtOlderNodeIsResentOnlyAfterItEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		q := &queue{older: true}
-		q.at(50*time.Second, func() { q.settle(q.waitAgain()) })
-		q.at(60*time.Second, func() { q.settle(cut) })
-		q.at(61*time.Second, func() { q.settle(granted); q.result = granted })
-		s := new(script).then(q.serve)
-		_, err := newClient(t, s, client.Config{}).Acquire(t.Context(), waitFor(time.Hour))
-		if err != nil || strings.Join(s.sent, ",") != "POST n1,POST n1,POST n1,POST n2" {
-			t.Errorf("%v after %v", err, s.sent)
-		}
-	})
 }
 
 func TestWaitFindsGrantMadeWhileItsNodeIsFrozen(t *testing.T) {

@@ -19,7 +19,7 @@ func TestConsoleDuringIncident(t *testing.T) {
 	const app = "lease:* sequence:*"
 	ring := newKeyring(t, app, "read:*", "operate:*")
 	key := func(name string) string { return strings.TrimPrefix(ring.sent[name], "Authorization: Bearer ") }
-	nodes := startNodes(t, []string{testbin.Current(t), testbin.Current(t), testbin.Released(t)}, "--auth-file", ring.path)
+	nodes := startNodes(t, []string{testbin.Current(t), testbin.Current(t), testbin.Oldest(t)}, "--auth-file", ring.path)
 	api := &url.URL{Scheme: "http", Host: nodes[0].addr}
 	gateway := httptest.NewServer(http.StripPrefix("/highwater", httputil.NewSingleHostReverseProxy(api)))
 	defer gateway.Close()
@@ -47,8 +47,6 @@ func TestConsoleDuringIncident(t *testing.T) {
 	b.see(".tiles", "Leases 31 Waiters 1 Sessions 1 Sequences 1")
 	b.until(`$('#rate path.series0').getBBox().height > 0 && $('#latency path.series1').getAttribute('d') !== ''`)
 	b.until(`$('#transfer').disabled`)
-	b.see("#warning", "tokens are not protected against a rollback of storage")
-	b.until(`$('#cluster').innerText.split('not protected against').length === 2`)
 	b.checkAccessible("overview")
 	checkDarkPhone(b)
 	b.click("#overview tbody a")

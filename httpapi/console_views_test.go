@@ -30,8 +30,8 @@ func TestConsoleShowsPoolsVersionsAndWarnings(t *testing.T) {
 	f, _ := serve(t)
 	node := New(Config{Authority: f, Cluster: func() wire.Cluster {
 		return wire.Cluster{Node: "n1", Leader: "n1", FailureTolerance: new(0), Nodes: []wire.Node{
-			{ID: "n1", Healthy: true, Version: "v0.3.0", Commit: "1a2b3c4d5e", OwnReason: "its API certificate expires"},
-			{ID: "n2", Version: "v0.2.0", OwnReason: "not responding: timed out", HTTPAddr: "n2:8400", ClusterAddr: "[::1]:8401"},
+			{ID: "n1", Healthy: true, Version: "v0.16.0", Commit: "1a2b3c4d5e", OwnReason: "its API certificate expires"},
+			{ID: "n2", Version: "v0.15.0", OwnReason: "not responding: timed out", HTTPAddr: "n2:8400", ClusterAddr: "[::1]:8401"},
 		}}
 	}})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -52,8 +52,8 @@ func TestConsoleShowsPoolsVersionsAndWarnings(t *testing.T) {
 	defer server.Close()
 	b.open(server.URL + "/")
 	b.see("#health", "1 of 2 nodes healthy · 1 warning")
-	b.see("#nodes", "yes, its API certificate expires 0 v0.3.0+1a2b3c4")
-	b.see("#nodes", "no, not responding: timed out 0 v0.2.0 n2:8400 [::1]:8401")
+	b.see("#nodes", "yes, its API certificate expires 0 v0.16.0+1a2b3c4")
+	b.see("#nodes", "no, not responding: timed out 0 v0.15.0 n2:8400 [::1]:8401")
 	b.see("header", "Stop refreshing")
 	b.open(server.URL + "/#resource=exports")
 	b.see("#slots", "2 slots held Slot Holder Token Expires in exports/2 w2 7 5 s exports/10 w10")
@@ -70,9 +70,9 @@ func TestConsoleShowsAWarningAboutTheClusterOnce(t *testing.T) {
 	long := strings.Repeat("its disk is slow, ", 30)
 	server := httptest.NewServer(New(Config{Authority: f, Cluster: func() wire.Cluster {
 		return wire.Cluster{Node: "n1", Leader: "n1", FailureTolerance: new(1), Nodes: []wire.Node{
-			{ID: "n1", Healthy: true, Version: "v0.6.0", ClusterWarning: fmt.Sprintf(shared, "n2 differs")},
-			{ID: "n2", Healthy: true, Version: "v0.6.0", OwnReason: "first; last", ClusterWarning: fmt.Sprintf(shared, "n1 differs")},
-			{ID: "n3", Healthy: true, Version: "v0.6.0", Commit: "1a2b3c4d5e", OwnReason: long},
+			{ID: "n1", Healthy: true, Version: "v0.16.0", ClusterWarning: fmt.Sprintf(shared, "n2 differs")},
+			{ID: "n2", Healthy: true, Version: "v0.16.0", OwnReason: "first; last", ClusterWarning: fmt.Sprintf(shared, "n1 differs")},
+			{ID: "n3", Healthy: true, Version: "v0.16.0", Commit: "1a2b3c4d5e", OwnReason: long},
 		}}
 	}}))
 	defer server.Close()
@@ -80,7 +80,7 @@ func TestConsoleShowsAWarningAboutTheClusterOnce(t *testing.T) {
 	b.open(server.URL + "/")
 	b.see("#health", "3 of 3 nodes healthy · 3 warnings")
 	b.see("#warning", fmt.Sprintf(shared, "n2 differs"))
-	b.see("#nodes", "n1 yes 0 v0.6.0 n2 yes, first; last 0 v0.6.0")
+	b.see("#nodes", "n1 yes 0 v0.16.0 n2 yes, first; last 0 v0.16.0")
 	lines := b.eval(`const text = new Range();
 		text.selectNodeContents($('#nodes [data-id=n3] [data-label=Version]')); text.getClientRects().length`)
 	if lines != 1.0 {

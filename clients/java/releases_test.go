@@ -14,10 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// oldestComparedStarter is v0.6.0. The applications use methods that earlier starters lack.
-const oldestComparedStarter = "be07ee1"
-
-func TestSpringJobsThatSucceededWithAReleaseStillSucceed(t *testing.T) {
+func TestSpringJobsThatSucceededWithTheLatestReleaseStillSucceed(t *testing.T) {
 	testkit.Requires(t, "mvn", "git")
 	seeds := append([]string{"simple"}, strings.Fields(*springSeeds)...)
 	// Each starter gets servers of its own, because one that fails can leave locks behind.
@@ -27,25 +24,21 @@ func TestSpringJobsThatSucceededWithAReleaseStillSucceed(t *testing.T) {
 	compileApplications(t, ".", "boot3")
 	current := compareApplications(t, "java", "boot3", servers(t), seeds)
 
-	for _, commit := range testbin.Releases[slices.Index(testbin.Releases, oldestComparedStarter):] {
-		t.Run(commit, func(t *testing.T) {
-			directory := applicationsAt(t, commit)
-			compileApplications(t, directory, "boot3")
-			command := comparison(t, "java", directory, "boot3", seeds)
-			// The exit code is 1 if the release has a fault that was fixed later.
-			out, err := testbin.Command(t, append(servers(t), shortLivedJVM), command...).CombinedOutput()
-			summary := regexp.MustCompile(`\d+ applications, \d+ jobs, \d+ failures`).Find(out)
-			released := succeededJob.FindAllString(string(out), -1)
-			if summary == nil || len(released) == 0 {
-				t.Fatalf("the comparison returned %v, want a summary and jobs that succeeded:\n%s", err, out)
-			}
-			t.Logf("%s; %d jobs succeeded, and %d do now", summary, len(released), len(current))
-			for _, job := range released {
-				if !slices.Contains(current, job) {
-					t.Errorf("only with the release: %s", job)
-				}
-			}
-		})
+	directory := applicationsAt(t, testbin.Latest())
+	compileApplications(t, directory, "boot3")
+	command := comparison(t, "java", directory, "boot3", seeds)
+	// The exit code is 1 if the release has a fault that was fixed later.
+	out, err := testbin.Command(t, append(servers(t), shortLivedJVM), command...).CombinedOutput()
+	summary := regexp.MustCompile(`\d+ applications, \d+ jobs, \d+ failures`).Find(out)
+	released := succeededJob.FindAllString(string(out), -1)
+	if summary == nil || len(released) == 0 {
+		t.Fatalf("the comparison returned %v, want a summary and jobs that succeeded:\n%s", err, out)
+	}
+	t.Logf("%s; %d jobs succeeded, and %d do now", summary, len(released), len(current))
+	for _, job := range released {
+		if !slices.Contains(current, job) {
+			t.Errorf("only with the release: %s", job)
+		}
 	}
 }
 

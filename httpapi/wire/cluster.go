@@ -23,14 +23,14 @@ type Cluster struct {
 	AppliedIndex uint64 `json:"applied_index,omitzero"`
 	Digest       string `json:"digest,omitzero"`
 	Nodes        []Node `json:"nodes"`
-	// BrokenLinks lists the healthy voters that cannot connect to another one. Older servers omit it.
+	// BrokenLinks lists the healthy voters that cannot connect to another one.
 	BrokenLinks []Link `json:"broken_links,omitempty"`
-	// FailureTolerance is the server's result of [Cluster.Tolerance]. Older servers omit it.
+	// FailureTolerance is the server's result of [Cluster.Tolerance].
 	FailureTolerance *int `json:"failure_tolerance,omitzero"`
-	// FrozenSequenceCount is how many sequences issue nothing until they are restarted. Servers before v0.8.0 omit it.
+	// FrozenSequenceCount is how many sequences issue nothing until they are restarted.
 	FrozenSequenceCount int `json:"frozen_sequence_count,omitzero"`
 	// KeysDigest is equal on nodes that have the same API keys, permissions and quotas. It is "none" on a node without
-	// an auth file. Servers before v0.10.0 omit it.
+	// an auth file.
 	KeysDigest string `json:"keys_digest,omitzero"`
 }
 
@@ -84,7 +84,6 @@ type Node struct {
 	// Reason says why the node is not healthy, or is a warning.
 	Reason string `json:"reason,omitzero"`
 	// OwnReason is the part of Reason about this node. ClusterWarning is the rest, which every healthy node repeats.
-	// Servers before v0.7.0 omit both.
 	OwnReason      string `json:"own_reason,omitzero"`
 	ClusterWarning string `json:"cluster_warning,omitzero"`
 	// Cause classifies why the node is unreachable: refused, timeout, dns, closed, certificate-expired,
@@ -102,7 +101,7 @@ type Node struct {
 	Commit string `json:"commit,omitzero"`
 	// Paused reports that the node was started with --paused or recovered, and has not been resumed.
 	Paused bool `json:"paused,omitzero"`
-	// LeaderPriority is the node's --leader-priority. It is 0 for nodes before v0.6.0.
+	// LeaderPriority is the node's --leader-priority.
 	LeaderPriority int `json:"leader_priority,omitzero"`
 	// HandoverWithheld says why the leader does not hand over to the node, although priorities call for that.
 	HandoverWithheld string `json:"handover_withheld,omitzero"`

@@ -14,10 +14,9 @@ type Recovery struct {
 
 // FinishRecovery is the body of POST /v1/cluster/recovery. [lease.FinishRequest] describes its fields.
 type FinishRecovery struct {
-	AtLeast lease.Token `json:"at_least"`
-	Force   bool        `json:"force,omitzero"`
-	// Starts is refused by v0.6.0, as an unknown field.
-	Starts map[string]lease.Token `json:"starts,omitempty"`
+	AtLeast lease.Token            `json:"at_least"`
+	Force   bool                   `json:"force,omitzero"`
+	Starts  map[string]lease.Token `json:"starts,omitempty"`
 }
 
 var finishRecoveryFields = body(

@@ -7,7 +7,7 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// detail must never change: clients of v0.9.0 parse it, and so does Restore.
+// detail must never change: nodes store it under idempotency keys, and Restore parses it.
 const detail = "must be an integer from %d to %d: smaller values may have been issued"
 
 // Refusal returns the error for a start below lowest.
@@ -17,8 +17,8 @@ func Refusal(lowest lease.Token) *lease.Error {
 	return e
 }
 
-// Restore sets LowestStart in a refusal that came in an older format: the response of a node before v0.10.0, or the
-// encoding in which nodes store and forward errors. A new field in the latter would need a feature level.
+// Restore sets LowestStart in a refusal that was read from the encoding in which nodes store and forward errors. That
+// encoding lacks the field, and adding it would need a feature level.
 func Restore(e *lease.Error) {
 	if e.Field != "start" || e.LowestStart != 0 {
 		return

@@ -19,10 +19,10 @@ func FuzzRestore(f *testing.F) {
 	f.Fuzz(func(t *testing.T, number int64, text string) {
 		lowest := lease.Token(number)
 		Restore(&lease.Error{Field: "start", Detail: text}) // must not panic
-		older := lease.Error{Field: "start", Detail: Refusal(lowest).Detail}
-		Restore(&older)
-		if older.LowestStart != lowest {
-			t.Errorf("Restore read %d from %q, want %d", older.LowestStart, older.Detail, lowest)
+		stored := lease.Error{Field: "start", Detail: Refusal(lowest).Detail}
+		Restore(&stored)
+		if stored.LowestStart != lowest {
+			t.Errorf("Restore read %d from %q, want %d", stored.LowestStart, stored.Detail, lowest)
 		}
 	})
 }

@@ -18,7 +18,7 @@ import (
 )
 
 func TestClientWorksWithCurrentAndReleasedServers(t *testing.T) {
-	binaries := map[string]func(testing.TB) string{"current": testbin.Current, "released": testbin.Released}
+	binaries := map[string]func(testing.TB) string{"current": testbin.Current, "released": testbin.Oldest}
 	for name, binary := range binaries {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -45,15 +45,14 @@ type Call struct {
 	// Due is when the next attempt starts, or Never.
 	Due time.Duration
 
-	cluster   *Cluster
-	began     time.Duration
-	newest    Attempt
-	open      []Attempt
-	failOver  bool // the next attempt goes to the next endpoint
-	avoided   bool // the call has steered others away from an endpoint
-	noRefresh bool
-	inDoubt   bool // an attempt that has ended may have been applied
-	refused   bool // the call ends with its latest failure, whatever other attempts do
+	cluster  *Cluster
+	began    time.Duration
+	newest   Attempt
+	open     []Attempt
+	failOver bool // the next attempt goes to the next endpoint
+	avoided  bool // the call has steered others away from an endpoint
+	inDoubt  bool // an attempt that has ended may have been applied
+	refused  bool // the call ends with its latest failure, whatever other attempts do
 
 	// These restart when a node confirms that the wait is queued.
 	since       time.Duration
@@ -94,7 +93,7 @@ func (c *Call) Start(now time.Duration) (Attempt, bool) {
 		h.latency, h.sustained = 0, 0
 	}
 	switch {
-	case c.Once || c.noRefresh:
+	case c.Once:
 		c.Due = Never
 	case c.Kind == Wait && a.Number == 1:
 		c.refreshIn(now, min(RefreshInterval(c.Waiters), c.share(8)))
@@ -146,8 +145,6 @@ func (c *Call) Failed(now time.Duration, a Attempt, f Failure) {
 	c.inDoubt = c.inDoubt || f.Outcome == Unknown || f.Outcome == Queued
 	c.retryAfter, c.brief = max(c.retryAfter, f.RetryAfter), c.brief || f.RetryAfter <= briefRetryAfter
 	switch f.Outcome {
-	case Queued:
-		c.noRefresh = f.NoRefresh
 	case Busy:
 		c.refusals++
 	case KeyUnknown, KeyRefused:
@@ -164,8 +161,6 @@ func (c *Call) Failed(now time.Duration, a Attempt, f Failure) {
 		c.Due = Never
 		// A read has no outcome to learn, and a waiter without a valid key could not renew its lease.
 		c.refused = c.Kind == Read || (c.Kind == Wait && f.Outcome.blamesKey())
-	case c.noRefresh && c.newestOpen():
-		c.Due = Never
 	case f.Outcome == Queued && c.newestOpen():
 		c.refreshIn(now, RefreshInterval(max(f.Position, c.Waiters)))
 	case f.Outcome == Queued:

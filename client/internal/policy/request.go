@@ -50,9 +50,7 @@ func (o Outcome) blamesKey() bool { return o == Denied || o == KeyUnknown || o =
 type Failure struct {
 	Outcome    Outcome
 	RetryAfter time.Duration
-	// With Queued:
-	Position  int
-	NoRefresh bool // the node does not allow refreshes
+	Position   int // with Queued
 }
 
 // Attempt is one HTTP request of a call.

@@ -83,13 +83,3 @@ func TestJavaClientThatFreezesLeavesTheQueueAndReturns(t *testing.T) {
 	c.awaitWaiters("queue", 1)
 	c.handOver("queue", waiters)
 }
-
-func TestJavaClientAsksToUpgradeANodeWithoutPools(t *testing.T) {
-	t.Parallel()
-	c := launch(t, testbin.Released(t), 1)
-	d := driver{t, c, startDriver(t, c, javaCommand(t, "Driver", "real")...)}
-	for field, i := range map[string]instruction{"limit": {ID: "a", Limit: 2}, "min_hold_ms": {ID: "a", MinHoldMS: 1000}} {
-		d.start(i)
-		d.await("granted", "a", "error refused "+field+" requires feature level 3")
-	}
-}

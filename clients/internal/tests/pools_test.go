@@ -193,26 +193,3 @@ func TestWhatAGuardFencesForReadersAndWriters(t *testing.T) {
 	_, err = db.ExecContext(reader, read)
 	want("a late ordinary read", err, nil)
 }
-
-// internal/compat checks the Go client and the command line.
-func TestReleasedNodeRefusesPoolsAndMinimumHolds(t *testing.T) {
-	t.Parallel()
-	testkit.Requires(t, python)
-	for _, commit := range testbin.Releases[:2] { // v0.3.0 has both
-		c := launch(t, testbin.ReleasedAt(t, commit), 1)
-		c.AwaitReady(0)
-		for _, args := range [][]string{
-			{python, testkit.Path("clients/python/tests/driver.py"), "blocking"}, {"node", nodeScript(t, "driver.js"), "real"},
-		} {
-			d := driver{t, c, startDriver(t, c, args...)}
-			for field, i := range map[string]instruction{"limit": {Limit: 2}, "min_hold_ms": {MinHoldMS: 1000}} {
-				i.ID = "a"
-				d.start(i)
-				message := d.await("granted", "a", "error refused")
-				if want := field + " requires feature level 3"; !strings.Contains(message, want) {
-					t.Errorf("%s: %q lacks %q", args[0], message, want)
-				}
-			}
-		}
-	}
-}

@@ -36,7 +36,7 @@ func takesSeconds(t *testing.T) {
 // This scenario also shows that the clients work with the released server.
 func TestJobAndWaitOutlastTheTTL(t *testing.T) {
 	takesSeconds(t)
-	c := launch(t, testbin.Released(t), 1)
+	c := launch(t, testbin.Oldest(t), 1)
 	waiters := c.enqueue("queue", renewing, c.via(0))
 	holders := startAll(t, renewing, c.via(0)).expect("held")
 	c.outlast(ttl)

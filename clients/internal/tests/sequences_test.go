@@ -87,9 +87,8 @@ func (c *cluster) startAt100(name string, issued int) error {
 	return err
 }
 
-// withOneSourceOfTheLowestStart returns an endpoint whose bad-request problems have no text. For names that end in
-// older-node, they lack the field instead.
-func (c *cluster) withOneSourceOfTheLowestStart(t *testing.T) string {
+// withoutDetails returns an endpoint whose bad-request problems have no text.
+func (c *cluster) withoutDetails(t *testing.T) string {
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: c.Addr(0)})
 	proxy.ModifyResponse = func(r *http.Response) error {
 		if r.StatusCode != http.StatusBadRequest {
@@ -100,11 +99,7 @@ func (c *cluster) withOneSourceOfTheLowestStart(t *testing.T) string {
 		if err := json.NewDecoder(r.Body).Decode(&problem); err != nil {
 			return err
 		}
-		if strings.HasSuffix(r.Request.URL.Path, "older-node") {
-			delete(problem, "lowest_start")
-		} else {
-			delete(problem, "detail")
-		}
+		delete(problem, "detail")
 		body, err := json.Marshal(problem)
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		r.Header.Del("Content-Length")
@@ -116,7 +111,7 @@ func (c *cluster) withOneSourceOfTheLowestStart(t *testing.T) string {
 func TestEnsureRestartsAFrozenOrDeletedSequenceAboveItsValues(t *testing.T) {
 	takesSeconds(t)
 	c := startCluster(t, 1)
-	drivers := realDrivers(t, c.withOneSourceOfTheLowestStart(t))
+	drivers := realDrivers(t, c.withoutDetails(t))
 	cases := map[string]struct {
 		issued      int
 		deleted     bool
@@ -126,7 +121,6 @@ func TestEnsureRestartsAFrozenOrDeletedSequenceAboveItsValues(t *testing.T) {
 		"/frozen-ahead":   {issued: 5, above: 102, want: 105},
 		"/frozen-unused":  {want: 100},
 		"/deleted-behind": {issued: 5, deleted: true, above: 200, want: 201},
-		"/older-node":     {issued: 5, deleted: true, want: 105},
 		"/deleted-ahead":  {issued: 5, deleted: true, want: 105},
 	}
 	for language := range drivers {
@@ -151,10 +145,10 @@ func TestEnsureRestartsAFrozenOrDeletedSequenceAboveItsValues(t *testing.T) {
 }
 
 // A rival starts the sequence, and takes the value 100, between the client's read and its start. The node is of the
-// first release.
+// oldest release that is supported.
 func TestEnsureChecksASequenceThatARivalHasJustStarted(t *testing.T) {
 	takesSeconds(t)
-	c := launch(t, testbin.Released(t), 1)
+	c := launch(t, testbin.Oldest(t), 1)
 	c.AwaitReady(0)
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: c.Addr(0)})
 	var oneAtATime sync.Mutex // a hedge must not overtake the rival

@@ -11,7 +11,6 @@ from highwater._system.native import now
 from simulation import ENDPOINTS, Nodes, hold, never, refusal, response, simulated
 
 DAY_MS = 86_400_000
-REFRESH = {"Highwater-Wait-Refresh": "true"}
 
 
 def track(call):
@@ -30,13 +29,13 @@ async def results(calls):
     return {result for result, _ in await asyncio.gather(*calls)}
 
 
-def queue(headers):
+def queue():
     """Return a node at which each attempt of a wait ends the previous one."""
     attempts = []
 
     def wait(_):
         if attempts and not attempts[-1].done():
-            attempts[-1].set_result(refusal(409, "lease-held", headers, reason="wait-again", queue_position=1))
+            attempts[-1].set_result(refusal(409, "lease-held", reason="wait-again", queue_position=1))
         attempts.append(never())
         return attempts[-1]
 
@@ -159,13 +158,12 @@ class Waits(unittest.TestCase):
             self.assertEqual(await results([track(hold(nodes.client(), wait=20))]), {want})
 
     @simulated
-    async def test_a_place_expires_soon_after_a_refresh_is_due_unless_the_node_allows_none(self):
-        for headers, duration, third in (REFRESH, 2.5, 7000), ({}, 80, DAY_MS):
-            nodes = Nodes(queue(headers))
-            async with nodes.client() as client:
-                track(hold(client, wait=math.inf))
-                await sleep(duration)
-                self.assertEqual([each.body["wait_ms"] for each in nodes.requests], [7000, DAY_MS, third])
+    async def test_a_place_expires_soon_after_a_refresh_is_due(self):
+        nodes = Nodes(queue())
+        async with nodes.client() as client:
+            track(hold(client, wait=math.inf))
+            await sleep(2.5)
+            self.assertEqual([each.body["wait_ms"] for each in nodes.requests], [7000, DAY_MS, 7000])
 
     @simulated
     async def test_a_waiter_whose_place_expired_returns_through_an_overload(self):
@@ -176,7 +174,7 @@ class Waits(unittest.TestCase):
 
     @simulated
     async def test_a_waiter_whose_token_has_expired_fails_at_its_next_refresh(self):
-        wait = queue(REFRESH)
+        wait = queue()
         nodes = Nodes(lambda request: wait(request) if now() < 2.5 else sleep(0, refusal(401, "unauthenticated")))
         result, at = await track(hold(nodes.client(), wait=math.inf))
         self.assertEqual((result, round(at), nodes.open), ("Unauthenticated", 3, set()))

@@ -24,7 +24,7 @@ def seconds(fields, name):
 
 
 def verdict(fields):
-    return Verdict(fields["outcome"], seconds(fields, "retry_after"), fields.get("position", 0), "no_refresh" in fields)
+    return Verdict(fields["outcome"], seconds(fields, "retry_after"), fields.get("position", 0))
 
 
 def run(health, call, began):

@@ -173,8 +173,6 @@ const BY_CODE = new Map<string, typeof HighwaterError>([
   ["outcome-unknown", OutcomeUnknown],
 ]);
 
-const UNKNOWN_FIELD = /^(is not a member|unknown field)/; // in v0.1.0 and v0.2.0
-
 /** Returns the error that a node reported, or undefined if body is anything else. */
 export function fromProblem(body: unknown): HighwaterError | undefined {
   const problem = body as Problem | null;
@@ -182,11 +180,6 @@ export function fromProblem(body: unknown): HighwaterError | undefined {
   const code = problem.type.slice(PREFIX.length);
   const kind = problem.applied === "unknown" ? OutcomeUnknown : BY_CODE.get(code) ?? HighwaterError;
   const { detail = code, field = "" } = problem;
-  if (["limit", "min_hold_ms"].includes(field) && UNKNOWN_FIELD.test(detail)) {
-    // Report this as a newer node would while its cluster is below that level.
-    const why = `${field} requires feature level 3, which the node does not support; upgrade every node first`;
-    return fromProblem({ type: `${PREFIX}refused`, detail: why });
-  }
   let message = detail.includes(field) ? detail : `${field} ${detail}`;
   if (kind === LeaseLost && problem.reason) message += ` (${problem.reason})`;
   if (problem.reason === "min-hold" || problem.reason === "lock_delay") {

@@ -137,7 +137,7 @@ class Call<T> {
   private readonly progress?: Progress;
   private attempts = 0;
   private firstEndpoint = 0;
-  private position = 0; // in the resource's queue, or 0 unless the latest wait-again allowed refreshes
+  private position = 0; // in the resource's queue, or 0 before the first wait-again
   private latest?: HighwaterError;
   private best?: HighwaterError; // the most informative error
 
@@ -234,7 +234,7 @@ class Call<T> {
 
   private failed(schedule: Schedule, plan: Plan, failure: Failure): void {
     const error = this.latest = failure.error;
-    if (failure.outcome === "queued") this.position = failure.noRefresh ? 0 : Math.max(failure.position, 1);
+    if (failure.outcome === "queued") this.position = Math.max(failure.position, 1);
     else if (error.problem || !this.best?.problem) this.best = error; // a node's explanation beats a network error
     schedule.waiters = this.cluster.waits;
     this.cluster.updateRoutes();

@@ -21,7 +21,6 @@ export interface Request<T> {
 export class Failure implements Verdict {
   constructor(
     readonly outcome: Outcome, readonly error: HighwaterError, readonly retryAfter = 0, readonly position = 0,
-    readonly noRefresh = false,
   ) {}
 }
 
@@ -78,9 +77,7 @@ export class Transport {
 
   private classify(error: HighwaterError, response: Response): Failure {
     const { code, problem } = error;
-    if (problem?.reason === "wait-again") {
-      return new Failure("queued", error, 0, problem.queue_position ?? 0, !response.header("highwater-wait-refresh"));
-    }
+    if (problem?.reason === "wait-again") return new Failure("queued", error, 0, problem.queue_position ?? 0);
     if (DECIDED.includes(code)) return new Failure("decided", error);
     if (code === "unauthenticated" && this.key.path) {
       this.key.expire(); // the file may have been replaced
@@ -96,7 +93,7 @@ export class Transport {
     return new Failure(outcome, error, boundedMs(Number(problem?.retry_after_ms)) || retryAfterMs(response));
   }
 
-  /** Only warns, because a recovery or a rebuild also changes the ID. Released nodes send none. */
+  /** Only warns, because a recovery or a rebuild also changes the ID. A node sends none before it joins. */
   private compareClusters(base: string, id?: string): void {
     if (!id || this.clusterIds.get(base) === id) return;
     this.clusterIds.set(base, id);

@@ -33,8 +33,6 @@ export interface Verdict {
   retryAfter: number;
   /** In the resource's queue. */
   position: number;
-  /** The node runs v0.1.0. If it freezes and reads a refresh late, it ends the granted lease. */
-  noRefresh: boolean;
 }
 
 /** When, where and why an attempt is sent. */
@@ -78,7 +76,6 @@ export class Schedule {
   private open: Plan[] = [];
   private failOver = false; // the next attempt goes to the next endpoint
   private avoided = false; // the call has steered others away from an endpoint
-  private noRefresh = false;
 
   // These restart when a node confirms that the wait is queued.
   private since: number;
@@ -118,9 +115,7 @@ export class Schedule {
     this.newest = plan;
     this.open.push(plan);
     if (kind === "write") health.wrote(now, hopeless);
-    if (this.noRefresh) {
-      this.due = Infinity;
-    } else if (kind === "wait" && plan.number === 1) {
+    if (kind === "wait" && plan.number === 1) {
       this.refreshIn(now, Math.min(refreshInterval(this.waiters), this.share(8)));
     } else {
       this.failOverIn(now, this.hedgeDelay(now, condition));
@@ -136,12 +131,11 @@ export class Schedule {
   }
 
   /** Records any other result of an attempt. */
-  failed(now: number, plan: Plan, { outcome, retryAfter, position, noRefresh }: Verdict): void {
+  failed(now: number, plan: Plan, { outcome, retryAfter, position }: Verdict): void {
     this.open = this.open.filter((other) => other !== plan);
     this.endedInDoubt ||= outcome === "unknown" || outcome === "queued";
     this.retryAfter = Math.max(this.retryAfter, retryAfter);
     this.brief ||= retryAfter <= BRIEF_RETRY_AFTER;
-    if (outcome === "queued") this.noRefresh = noRefresh;
     if (outcome === "busy") this.refusals++;
     if (outcome === "key-unknown" || outcome === "key-refused") {
       this.refusers.add(plan.endpoint);
@@ -154,8 +148,6 @@ export class Schedule {
       // A read has no outcome to learn, and a waiter without a valid key could not renew its lease.
       const blamesKey = ["denied", "key-unknown", "key-refused"].includes(outcome);
       this.refused = this.kind === "read" || (this.kind === "wait" && blamesKey);
-    } else if (this.noRefresh && this.newestOpen) {
-      this.due = Infinity;
     } else if (outcome === "queued") {
       this.refreshIn(now, this.newestOpen ? refreshInterval(Math.max(position, this.waiters)) : MIN_BACKOFF);
     } else if (plan !== this.newest) {

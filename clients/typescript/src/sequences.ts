@@ -32,15 +32,10 @@ async function startAtLeast(send: Send, name: string, start: number): Promise<vo
     await send(api.startSequence(name, start));
   } catch (error) {
     if (!(error instanceof BadRequest) || error.problem?.field !== "start") throw error;
-    const lowest = error.problem.lowest_start ?? lowestInText(error.message);
+    const lowest = error.problem.lowest_start ?? 0;
     if (lowest <= start || lowest > MAX_ABOVE + 1) throw error;
     await send(api.startSequence(name, lowest));
   }
-}
-
-/** Nodes before v0.10.0 have the lowest start only in their text. */
-function lowestInText(message: string): number {
-  return Number(/must be an integer from (\d{1,15}) /.exec(message)?.[1] ?? 0);
 }
 
 function rethrowUnless(code: string, error: unknown): undefined {

@@ -18,10 +18,10 @@ function track(call) {
 const results = (calls) => [...new Set(calls.map(({ result }) => result))].sort();
 
 /** Returns a node at which each attempt of a wait ends the previous one. */
-function queue(headers) {
+function queue() {
   let previous;
   return () => new Promise((resolve) => {
-    previous?.(refusal(409, "lease-held", { reason: "wait-again", queue_position: 1 }, headers));
+    previous?.(refusal(409, "lease-held", { reason: "wait-again", queue_position: 1 }));
     previous = resolve;
   });
 }
@@ -133,18 +133,16 @@ test("a wait skips a node that is at its limit", async () => {
   assert.equal(wait.result, "ok");
 });
 
-test("a waiter's place expires soon after a refresh is due, unless the node allows none", async () => {
+test("a waiter's place expires soon after a refresh is due", async () => {
   const DAY_MS = 86400000;
-  for (const [headers, end, third] of [[{ "highwater-wait-refresh": "true" }, 2500, 7000], [{}, 80000, DAY_MS]]) {
-    const { client, requests } = simulate(queue(headers));
-    track(client().withLease("a", FOREVER, assert.fail));
-    await advanceTo(end);
-    assert.deepEqual(requests.map(({ body }) => body.wait_ms), [7000, DAY_MS, third]);
-  }
+  const { client, requests } = simulate(queue());
+  track(client().withLease("a", FOREVER, assert.fail));
+  await advanceTo(2500);
+  assert.deepEqual(requests.map(({ body }) => body.wait_ms), [7000, DAY_MS, 7000]);
 });
 
 test("a waiter whose token has expired fails at its next refresh", async () => {
-  const wait = queue({ "highwater-wait-refresh": "true" });
+  const wait = queue();
   const nodes = simulate(() => (now < 2500 ? wait() : refusal(401, "unauthenticated")));
   const call = track(nodes.client().withLease("a", FOREVER, assert.fail));
   await advanceTo(3010); // it first tries the other endpoints

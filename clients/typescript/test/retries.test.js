@@ -13,8 +13,8 @@ const DAY_MS = 86400000;
 const { responses, cases } = JSON.parse(readFileSync(process.argv[2], "utf8"));
 assert.ok(cases.length);
 
-function verdict({ outcome, retry_after: retryAfter = 0, position = 0, no_refresh: noRefresh = false }) {
-  return { outcome, retryAfter, position, noRefresh };
+function verdict({ outcome, retry_after: retryAfter = 0, position = 0 }) {
+  return { outcome, retryAfter, position };
 }
 
 function classify({ status, headers = {}, body, key_file: path }) {

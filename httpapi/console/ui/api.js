@@ -25,8 +25,7 @@ export async function request(path, options) {
   const body = await response.json().catch(() => null);
   const code = /^urn:highwater:problem:(.+)/.exec(body?.type)?.[1];
   const problem = code ? body : { title: `HTTP ${status}, not from a node` };
-  const message = code === 'not-found' && path.startsWith('v1/inspect/') ? 'This view requires a newer node'
-    : [problem.title, problem.field, problem.detail, problem.procedure].filter(Boolean).join(': ');
+  const message = [problem.title, problem.field, problem.detail, problem.procedure].filter(Boolean).join(': ');
   throw Object.assign(new Error(message), { status, code, problem, stale: status < 500 && isStale(response) });
 }
 

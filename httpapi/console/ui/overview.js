@@ -16,7 +16,6 @@ function health({ node, nodes, warning, leader, failure_tolerance: tolerance, fr
   const summary = `${healthy} of ${plural(nodes.length, 'node')} healthy`
     + (warnings ? ` · ${plural(warnings, 'warning')}` : '')
     + (frozen ? ` · ${plural(frozen, 'frozen sequence')}` : '');
-  if (tolerance === undefined) return ['warn', summary]; // an older node
   if (tolerance === 0) return ['warn', `No more nodes may fail · ${summary}`];
   const severity = healthy < nodes.length || warnings || frozen ? 'warn' : 'good';
   return [severity, `${plural(tolerance, 'more node')} may fail · ${summary}`];

@@ -10,12 +10,14 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-const release = "3a977b4" // v0.4.0
+// oldestGuard is the commit of v0.4.0, whose guard can still be installed in a cluster.
+const oldestGuard = "3a977b4"
 
-// releasedModule returns the directory of the released kube module.
-func releasedModule(t *testing.T) string {
+// releasedModule returns the directory of a release's kube module.
+func releasedModule(t *testing.T, release string) string {
 	dir := t.TempDir()
 	if out, err := exec.Command("sh", "-c", `git -C "$0" archive "$1" | tar -x -C "$2"`, testkit.Path("."), release, dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -25,7 +27,7 @@ func releasedModule(t *testing.T) string {
 
 func testTheReleasedGuardWorksAndCanBeUpgraded(t *testing.T, s *site) {
 	released := *s
-	released.guardFile = filepath.Join(releasedModule(t), "guard.yaml")
+	released.guardFile = filepath.Join(releasedModule(t, oldestGuard), "guard.yaml")
 	testALeadersWritesLeaveItsMark(t, &released)
 	s.revoke(t)
 	testTheSharedMarkFencesCreatesAndUntouchedObjects(t, &released)
@@ -42,7 +44,7 @@ func testTheReleasedGuardWorksAndCanBeUpgraded(t *testing.T, s *site) {
 }
 
 func testTheReleasedLibraryWorks(t *testing.T, s *site) {
-	module := releasedModule(t)
+	module := releasedModule(t, testbin.OldestCommit)
 	must(t, os.CopyFS(filepath.Join(module, "released"), os.DirFS("testdata/released")))
 	binary := build(t, module, "./released")
 	s.install(t)

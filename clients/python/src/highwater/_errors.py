@@ -110,7 +110,6 @@ class OutcomeUnknown(Unavailable):
 
 
 _PREFIX = "urn:highwater:problem:"
-_UNKNOWN_FIELD = ("is not a member", "unknown field")  # in v0.1.0 and v0.2.0
 _BY_CODE: dict[str, type[HighwaterError]] = {
     kind.code: kind
     for kind in (BadRequest, Unauthenticated, Forbidden, LeaseHeld, LeaseLost, TooBusy, Unavailable, OutcomeUnknown)
@@ -122,10 +121,6 @@ def from_problem(body: object, name: str) -> HighwaterError | None:
     """Return the error that a node reported about the named resource or sequence, or None if body is anything else."""
     if not isinstance(body, dict) or not str(body.get("type")).startswith(_PREFIX):
         return None
-    if body.get("field") in ("limit", "min_hold_ms") and str(body.get("detail")).startswith(_UNKNOWN_FIELD):
-        # Report this as a newer node would while its cluster is below that level.
-        detail = f"{body['field']} requires feature level 3, which the node does not support; upgrade every node first"
-        body = {"type": f"{_PREFIX}refused", "detail": detail}
     code = body["type"].removeprefix(_PREFIX)
     kind = _BY_CODE.get("outcome-unknown" if body.get("applied") == "unknown" else code, HighwaterError)
     message, field = str(body.get("detail") or body.get("title") or code), str(body.get("field", ""))

@@ -1,6 +1,5 @@
 """Starts a sequence above an application's own data. A port of client/sequences_ensure.go."""
 
-import re
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -41,15 +40,7 @@ async def _start_at_least(send: Send, name: str, start: int) -> None:
     try:
         await send(api.start_sequence(name, start))
     except BadRequest as error:
-        lowest = _lowest_start(error)
+        lowest = error.problem.get("lowest_start", 0)
         if error.problem.get("field") != "start" or not start < lowest <= MAX_ABOVE + 1:
             raise
         await send(api.start_sequence(name, lowest))
-
-
-def _lowest_start(refusal: BadRequest) -> int:
-    """Return the lowest start that a refusal allows, or 0. Nodes before v0.10.0 have it only in their text."""
-    if "lowest_start" in refusal.problem:
-        return int(refusal.problem["lowest_start"])
-    found = re.search(r"must be an integer from (\d{1,15}) ", str(refusal.problem.get("detail")))
-    return int(found[1]) if found else 0

@@ -160,7 +160,7 @@ class _Call(Generic[T]):
         self.open: dict[Attempt[T], Plan] = {}  # oldest first
         self.done: list[Attempt[T]] = []  # open attempts whose results are ready
         self.woken: asyncio.Future[None] | None = None
-        self.position = 0  # in the resource's queue, or 0 unless the latest wait-again allowed refreshes
+        self.position = 0  # in the resource's queue, or 0 before the first wait-again
         self.latest: HighwaterError | None = None
         self.best: HighwaterError | None = None  # the most informative error
 
@@ -257,7 +257,7 @@ class _Call(Generic[T]):
 
     def failed(self, plan: Plan, failure: Failure) -> None:
         if failure.outcome == "queued":
-            self.position = 0 if failure.no_refresh else max(failure.position, 1)
+            self.position = max(failure.position, 1)
         else:
             self.latest = failure.error
             if failure.error.problem or not (self.best and self.best.problem):  # a node's beats a network error

@@ -114,9 +114,7 @@ class Attempt(Generic[T]):
     def _classify(self, error: HighwaterError, response: Response) -> Failure:
         code, problem, unavailable = error.code, error.problem, response.head.status_code == 503
         if problem.get("reason") == "wait-again":
-            # A v0.1.0 node allows no refreshes: if it freezes and reads an attempt late, it ends the granted lease.
-            no_refresh = not response.header(b"highwater-wait-refresh")
-            return Failure("queued", 0, int(problem.get("queue_position", 0)), no_refresh, error=error)
+            return Failure("queued", 0, int(problem.get("queue_position", 0)), error=error)
         if code in DECIDED:
             return Failure("decided", error=error)
         if code == "unauthenticated" and self.pool.api_key.path:

@@ -42,7 +42,6 @@ class Verdict:
     outcome: Outcome
     retry_after: float = 0
     position: int = 0  # if queued
-    no_refresh: bool = False  # if queued: the node does not allow refreshes
 
 
 @dataclass(eq=False)
@@ -87,7 +86,6 @@ class Schedule:
         self._open: list[Plan] = []
         self._fail_over = False  # the next attempt goes to the next endpoint
         self._avoided = False  # the call has steered others away from an endpoint
-        self._no_refresh = False
         # These restart when a node confirms that the wait is queued.
         self._since = now
         self._failovers = 0
@@ -124,9 +122,7 @@ class Schedule:
         self._open.append(plan)
         if self._kind == "write":
             health.wrote(now, hopeless)
-        if self._no_refresh:
-            self.due = math.inf
-        elif self._kind == "wait" and plan.number == 1:
+        if self._kind == "wait" and plan.number == 1:
             self._refresh_in(now, min(refresh_interval(self.waiters), self._share(8)))
         else:
             self._fail_over_in(now, self._hedge_delay(now))
@@ -147,9 +143,7 @@ class Schedule:
         self.ended_in_doubt |= outcome in ("unknown", "queued")
         self._retry_after = max(self._retry_after, verdict.retry_after)
         self._brief |= verdict.retry_after <= BRIEF_RETRY_AFTER
-        if outcome == "queued":
-            self._no_refresh = verdict.no_refresh
-        elif outcome == "busy":
+        if outcome == "busy":
             self._refusals += 1
         elif outcome in ("key-unknown", "key-refused"):
             self._refusers.add(plan.endpoint)
@@ -162,8 +156,6 @@ class Schedule:
             # A read has no outcome to learn, and a waiter without a valid key could not renew its lease.
             blames_key = outcome in ("denied", "key-unknown", "key-refused")
             self.refused = self._kind == "read" or (self._kind == "wait" and blames_key)
-        elif self._no_refresh and newest_open:
-            self.due = math.inf
         elif outcome == "queued":
             self._refresh_in(now, refresh_interval(max(verdict.position, self.waiters)) if newest_open else MIN_BACKOFF)
         elif plan is not self._newest:

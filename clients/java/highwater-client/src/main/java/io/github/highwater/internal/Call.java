@@ -48,7 +48,7 @@ final class Call<T> {
   private boolean started;
   private boolean ended;
   private int firstEndpoint;
-  private int position; // in the resource's queue; 0 unless the latest wait-again allowed refreshes
+  private int position; // in the resource's queue; 0 before the first wait-again
   private HighwaterException latest;
   private HighwaterException best; // the most informative error
 
@@ -176,7 +176,7 @@ final class Call<T> {
   private void failed(Attempt attempt, Verdict verdict, HighwaterException error) {
     latest = error;
     if (verdict.outcome() == Outcome.QUEUED) {
-      position = verdict.noRefresh() ? 0 : Math.max(verdict.position(), 1);
+      position = Math.max(verdict.position(), 1);
     } else if (best == null
         || error.getCause() instanceof Problem
         || !(best.getCause() instanceof Problem)) {

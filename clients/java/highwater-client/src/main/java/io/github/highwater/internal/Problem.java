@@ -41,11 +41,6 @@ public final class Problem extends HighwaterException {
     Problem cause = new Problem(code, body);
     String detail = Objects.toString(body.get("detail"), code);
     String field = Json.string(body, "field");
-    if (field.matches("limit|min_hold_ms") && detail.matches("(is not a member|unknown field).*")) {
-      // The node runs v0.1.0 or v0.2.0. Report what a newer one would below that feature level.
-      return new HighwaterException(
-          "refused", field + " requires feature level 3; upgrade every node first", cause);
-    }
     String message = detail.contains(field) ? detail : field + " " + detail;
     String reason = Json.string(body, "reason");
     if (reason.equals("min-hold") || reason.equals("lock_delay")) {

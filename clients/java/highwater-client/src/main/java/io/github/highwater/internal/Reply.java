@@ -47,7 +47,7 @@ record Reply<T>(Result<T> result, Verdict verdict) {
       if (status < 300) {
         return new Reply<>(
             Result.of(request.decoder().apply(body, sent)),
-            new Verdict(Outcome.DECIDED, 0, 0, false));
+            new Verdict(Outcome.DECIDED, 0, 0));
       }
       HighwaterException error = Problem.toException(body);
       if (error != null) {
@@ -69,8 +69,7 @@ record Reply<T>(Result<T> result, Verdict verdict) {
       HighwaterException error, Map<String, Object> body, Response response, ApiKey key) {
     if (Json.string(body, "reason").equals("wait-again")) {
       int position = (int) Json.integer(body, "queue_position");
-      boolean noRefresh = response.header("highwater-wait-refresh").isEmpty();
-      return new Reply<>(Result.failed(error), new Verdict(Outcome.QUEUED, 0, position, noRefresh));
+      return new Reply<>(Result.failed(error), new Verdict(Outcome.QUEUED, 0, position));
     }
     if (DECIDED.contains(error.code())) {
       return failure(error, Outcome.DECIDED, 0);
@@ -98,7 +97,7 @@ record Reply<T>(Result<T> result, Verdict verdict) {
   private static <T> Reply<T> failure(
       HighwaterException error, Outcome outcome, double retryAfterMs) {
     double bounded = Math.min(Math.max(retryAfterMs, 0), (double) Validate.MAX_MS);
-    return new Reply<>(Result.failed(error), new Verdict(outcome, bounded, 0, false));
+    return new Reply<>(Result.failed(error), new Verdict(outcome, bounded, 0));
   }
 
   /** A date counts from the response's Date header, if it has one. */

@@ -2,13 +2,10 @@ package io.github.highwater.internal;
 
 import io.github.highwater.HighwaterException;
 import java.util.Optional;
-import java.util.regex.Matcher;
-import java.util.regex.Pattern;
 
 /** Starts a sequence above an application's own data. A port of client/sequences_ensure.go. */
 record SequenceStarter(DefaultClient client, String name) {
   private static final long MAX_ABOVE = 999_999_999_999_998L; // leaves one value to issue
-  private static final Pattern LOWEST = Pattern.compile("must be an integer from (\\d{1,15}) ");
 
   void ensure(long above) {
     if (above < 0 || above > MAX_ABOVE) {
@@ -48,22 +45,13 @@ record SequenceStarter(DefaultClient client, String name) {
     try {
       call(Api.startSequence(name, start));
     } catch (HighwaterException e) {
-      long lowest = lowestStart(e);
+      long lowest = Json.integer(e.problem(), "lowest_start");
       boolean usable = lowest > start && lowest <= MAX_ABOVE + 1;
       if (!Json.string(e.problem(), "field").equals("start") || !usable) {
         throw e;
       }
       call(Api.startSequence(name, lowest));
     }
-  }
-
-  /** Returns 0 if the refusal names none. Nodes before v0.10.0 have it only in their text. */
-  private static long lowestStart(HighwaterException refusal) {
-    if (refusal.problem().containsKey("lowest_start")) {
-      return Json.integer(refusal.problem(), "lowest_start");
-    }
-    Matcher detail = LOWEST.matcher(Json.string(refusal.problem(), "detail"));
-    return detail.find() ? Long.parseLong(detail.group(1)) : 0;
   }
 
   private void check(Api.Sequence live, long above) {

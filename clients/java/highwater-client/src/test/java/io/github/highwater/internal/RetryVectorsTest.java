@@ -198,8 +198,7 @@ class RetryVectorsTest {
     return new Verdict(
         Outcome.valueOf(constant(response, "outcome").replace("SUCCESS", "DECIDED")),
         number(response, "retry_after"),
-        (int) number(response, "position"),
-        response.containsKey("no_refresh"));
+        (int) number(response, "position"));
   }
 
   private static String constant(Map<String, Object> object, String field) {

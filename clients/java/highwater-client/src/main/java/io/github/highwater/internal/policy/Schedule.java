@@ -46,7 +46,6 @@ public final class Schedule {
   private double due;
   private boolean failOver; // the next attempt goes to the next endpoint
   private boolean avoided; // the call has steered others away from an endpoint
-  private boolean noRefresh;
   private boolean endedInDoubt;
   private boolean refused;
 
@@ -111,9 +110,7 @@ public final class Schedule {
     if (kind == CallKind.WRITE) {
       health.wrote(now, hopeless);
     }
-    if (noRefresh) {
-      due = NEVER;
-    } else if (kind == CallKind.WAIT && newest.number() == 1) {
+    if (kind == CallKind.WAIT && newest.number() == 1) {
       refreshIn(now, min(refreshInterval(waiters), share(8)));
     } else {
       failOverIn(now, hedgeDelay(now));
@@ -140,9 +137,7 @@ public final class Schedule {
     endedInDoubt |= outcome == Outcome.UNKNOWN || outcome == Outcome.QUEUED;
     retryAfter = max(retryAfter, verdict.retryAfter());
     brief |= verdict.retryAfter() <= BRIEF_RETRY_AFTER;
-    if (outcome == Outcome.QUEUED) {
-      noRefresh = verdict.noRefresh();
-    } else if (outcome == Outcome.BUSY) {
+    if (outcome == Outcome.BUSY) {
       refusals++;
     } else if (unauthenticated) {
       refusers.set(attempt.endpoint());
@@ -157,8 +152,6 @@ public final class Schedule {
       // A read has no outcome to learn, and a waiter that is denied could not renew its lease.
       boolean denied = outcome == Outcome.DENIED || unauthenticated;
       refused = kind == CallKind.READ || (kind == CallKind.WAIT && denied);
-    } else if (noRefresh && newestOpen()) {
-      due = NEVER;
     } else if (outcome == Outcome.QUEUED) {
       refreshIn(
           now, newestOpen() ? refreshInterval(max(verdict.position(), waiters)) : MIN_BACKOFF);
