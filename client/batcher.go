@@ -108,33 +108,19 @@ func (c *Client) submit(ctx context.Context, q *batcher, o lease.Operation, alon
 	}
 	one := &call{ctx: ctx, operation: o, encoded: encoded}
 	b := q.join(c, one)
-	var slow <-chan time.Time
-	if o.Renew != nil {
-		slow = time.After(c.renewalPatience(ctx))
-	}
-	var racing chan<- struct{}
-	for {
-		select {
-		case <-b.done:
-			if b.split {
-				return q.sendAlone(ctx, alone)
-			}
-			return one.result()
-		case <-slow:
-			racing = c.racing
-		case racing <- struct{}{}:
-			got, err := b.race(one, alone)
-			<-c.racing
-			q.leave(b, one)
-			return got, err
-		case <-ctx.Done():
-			if o.Acquire != nil && q.isSealed(b) {
-				return result{}, withdrawByDeadline(ctx, func(ctx context.Context) error {
-					return c.withdrawBatched(ctx, q, b, one)
-				})
-			}
-			return result{}, withContext(ctx, q.leave(b, one))
+	select {
+	case <-b.done:
+		if b.split {
+			return q.sendAlone(ctx, alone)
 		}
+		return one.result()
+	case <-ctx.Done():
+		if o.Acquire != nil && q.isSealed(b) {
+			return result{}, withdrawByDeadline(ctx, func(ctx context.Context) error {
+				return c.withdrawBatched(ctx, q, b, one)
+			})
+		}
+		return result{}, withContext(ctx, q.leave(b, one))
 	}
 }
 

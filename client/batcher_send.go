@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/highwater/highwater/client/internal/policy"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"
 )
@@ -112,39 +111,4 @@ func settles(refusal *lease.Error, r request, age time.Duration) bool {
 	}
 	// Permissions are checked before the idempotency key. Every other refusal is stored under it.
 	return refusal.Code != lease.CodeForbidden && age < batchKeyLife
-}
-
-// renewalPatience is how long a renewal relies on its batch: long enough for one failover, and for the response of a
-// slow cluster, which a duplicate could not overtake.
-func (c *Client) renewalPatience(ctx context.Context) time.Duration {
-	left := timeLeft(ctx)
-	failover := min(max(left/4, 2*policy.MinDelay), 2*policy.HedgeDelay)
-	return max(failover, min(2*c.policy.Sustained(c.now()), left/2))
-}
-
-// race sends a renewal alone while its batch stays open, and returns the first success. Older nodes can hold batches
-// while they serve single renewals. Only a few race at a time, which is enough then, and adds little to a slow cluster.
-func (b *batch) race(one *call, alone sender) (result, error) {
-	ctx, cancel := context.WithCancel(one.ctx)
-	defer cancel()
-	var won atomic.Bool
-	defer context.AfterFunc(b.ctx, func() {
-		<-b.done
-		if one.value != nil {
-			won.Store(true)
-			cancel()
-		}
-	})()
-	got, err := alone(ctx)
-	failed, ok := errors.AsType[*lease.Error](err)
-	switch {
-	case !ok || decidedByState[failed.Code]:
-		return got, err
-	case won.Load():
-		return one.result()
-	}
-	if errors.Is(err, ErrClosed) {
-		return result{}, withClosed(unsettled(failed))
-	}
-	return result{}, withContext(one.ctx, unsettled(failed))
 }

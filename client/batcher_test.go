@@ -101,9 +101,6 @@ func TestBatchedOutcomesReachTheirCallers(t *testing.T) {
 		{"cut off, permissions changed", "acquire", steps{cut, mismatch}, unknown, 2},
 		{"wrong results", "acquire", steps{each(released), each(granted)}, nil, 2},
 		{"cut off, lost", "renew", steps{cut, each(lost)}, lease.ErrLeaseLost, 2},
-		{"held by an older leader", "renew", steps{byRoute(hang, renewed)}, nil, 0},
-		{"slow batch wins", "renew", steps{after(3*time.Second, each(renewed)), hang}, nil, 0},
-		{"slow batch, forbidden alone", "renew", steps{byRoute(hang, forbidden)}, unknown, 0},
 		{"cut off, released", "release", steps{cut, each(released)}, nil, 2},
 		{"slow but not hedged", "next", steps{after(time.Second, each(taken))}, nil, 1},
 		{"cut off, busy", "next", steps{cut, each(busy)}, unknown, 2},
@@ -112,9 +109,7 @@ func TestBatchedOutcomesReachTheirCallers(t *testing.T) {
 			s := new(script).then(test.steps...)
 			c := batching(t, s, client.Config{})
 			concurrently(3, func(int) { wantError(t, calls[test.call](t.Context(), c), test.want) })
-			if test.requests > 0 {
-				s.wantRequests(t, test.requests)
-			}
+			s.wantRequests(t, test.requests)
 		})
 	}
 }
@@ -237,31 +232,29 @@ func TestBadMetadataDoesNotSplitABatch(t *testing.T) {
 }
 
 func TestManyHoldersSurviveAFrozenNode(t *testing.T) {
-	for name, batch := range map[string]step{"current leader": each(healthy), "leader that holds batches": hang} {
-		bubble(t, name, func(t *testing.T) {
-			frozen := time.Now().Add(shortTTL / 4)
-			elected := frozen.Add(1500 * time.Millisecond)
-			c := batching(t, new(script).then(func(r *http.Request) (*http.Response, error) {
-				if time.Now().Before(frozen) {
-					return byRoute(each(healthy), healthy)(r)
-				} else if r.URL.Host == "n1" {
+	synctest.Test(t, func(t *testing.T) {
+		frozen := time.Now().Add(shortTTL / 4)
+		elected := frozen.Add(1500 * time.Millisecond)
+		c := batching(t, new(script).then(func(r *http.Request) (*http.Response, error) {
+			if !time.Now().Before(frozen) {
+				if r.URL.Host == "n1" {
 					return hang(r)
 				}
 				time.Sleep(time.Until(elected))
-				return byRoute(batch, healthy)(r)
-			}), client.Config{})
-			concurrently(400, func(int) { // more than fit in one batch
-				h, err := c.Hold(t.Context(), waitFor(0))
-				wantError(t, err, nil)
-				if err == nil {
-					time.Sleep(2 * shortTTL)
-					wantError(t, context.Cause(h.Context()), nil)
-					h.Detach()
-				}
-			})
-			time.Sleep(time.Minute) // abandoned attempts end
+			}
+			return byRoute(each(healthy), healthy)(r)
+		}), client.Config{})
+		concurrently(400, func(int) { // more than fit in one batch
+			h, err := c.Hold(t.Context(), waitFor(0))
+			wantError(t, err, nil)
+			if err == nil {
+				time.Sleep(2 * shortTTL)
+				wantError(t, context.Cause(h.Context()), nil)
+				h.Detach()
+			}
 		})
-	}
+		time.Sleep(time.Minute) // abandoned attempts end
+	})
 }
 
 func TestContextValuesReachTheTransport(t *testing.T) {

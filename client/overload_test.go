@@ -118,15 +118,10 @@ func TestSlowClusterGetsFewExtraRequests(t *testing.T) {
 	}
 }
 
-func TestSlowRenewalsStayBatchedUntilBatchesStall(t *testing.T) {
+func TestSlowRenewalsAreNotDuplicated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var stalled atomic.Bool
 		var latency, duplicates atomic.Int64
 		s := new(script).then(func(r *http.Request) (*http.Response, error) {
-			if stalled.Load() && r.URL.Path == "/v1/batch" {
-				<-r.Context().Done()
-				return nil, r.Context().Err()
-			}
 			response, err := after(time.Duration(latency.Load()), byRoute(each(defaultLease), defaultLease))(r)
 			if err != nil { // abandoned, because another request was faster
 				duplicates.Add(1)
@@ -147,10 +142,6 @@ func TestSlowRenewalsStayBatchedUntilBatchesStall(t *testing.T) {
 		if n := duplicates.Load(); n > 0 {
 			t.Errorf("%d renewals were duplicated, want none", n)
 		}
-
-		latency.Store(0)
-		stalled.Store(true)
-		time.Sleep(2 * lease.DefaultTTL)
 		for _, h := range held {
 			check(t, context.Cause(h.Context()))
 		}

@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
-	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // compileJava builds a copy, so that another Maven run cannot replace the classes of a running worker.

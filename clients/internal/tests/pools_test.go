@@ -16,7 +16,6 @@ import (
 	"github.com/highwater/highwater/fence/fencesqlite"
 	"github.com/highwater/highwater/fence/sqlite"
 	"github.com/highwater/highwater/internal/testkit"
-	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // strict selects the mode in which the client changes no other library.
@@ -48,9 +49,9 @@ func TestPythonTransactionsMatchTheLibrarysOwn(t *testing.T) {
 
 func TestPythonRandomProgramsMatchTheLibrarysOwn(t *testing.T) {
 	t.Parallel()
-	releases := testkit.ByTier("", "", "3a977b4 705c7e0 be07ee1 bc50949 c39e614 5a944da 4281ba7 d2492c0 1937033 ddd7e4d 053a71c 2cf3f17") // whose clients run the same programs
+	release := testkit.ByTier("", "", testbin.Latest()) // whose client runs the same programs
 	count := cmp.Or(os.Getenv("PROGRAM_COUNT"), testkit.ByTier("4", "4", "12"))
-	unittest(t, append(pythonDatabases(t), "PROGRAM_COUNT="+count, "PROGRAM_RELEASES="+releases), "test_equivalence")
+	unittest(t, append(pythonDatabases(t), "PROGRAM_COUNT="+count, "PROGRAM_RELEASE="+release), "test_equivalence")
 }
 
 func TestPythonStrictModeRefusesWhatItCannotKnow(t *testing.T) {
