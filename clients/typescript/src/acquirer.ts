@@ -90,7 +90,7 @@ export class Acquirer {
       return grant;
     } catch (error) {
       // A release does not end a minimum hold, and the withdrawal would start one if the acquire never arrived.
-      const queues = waitMs > 0 && !wanted.replacing, undoable = sent && (queues || !wanted.minHoldMs);
+      const queues = waitMs > 0 && request.queues, undoable = sent && (queues || !wanted.minHoldMs);
       const abandoned = signal.aborted || (queues && limit.cutShortBy(error));
       if (!grant && undoable && abandoned) grant = await this.withdraw(request);
       if (grant) await this.release(grant, CLEANUP_TIMEOUT_MS);

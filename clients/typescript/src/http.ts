@@ -13,6 +13,8 @@ export interface Request<T> {
   body?: object;
   idempotencyKey?: string;
   waitMs?: number;
+  /** Whether the node is asked to wait. Otherwise the wait only outlasts an outage. */
+  queues?: boolean;
   /** Throws if the response does not match the request. `sent` started with the attempt that received it. */
   decode(response: unknown, sent: Stopwatch): T;
 }
@@ -45,7 +47,7 @@ export class Transport {
     const headers: Record<string, string> = { "Content-Type": "application/json" }, key = this.key.current();
     if (key) headers.Authorization = `Bearer ${key}`;
     if (idempotencyKey) headers["Idempotency-Key"] = idempotencyKey;
-    const queues = waitMs && path !== "/v1/batch"; // a batch's wait only makes it outlast an outage
+    const queues = waitMs && request.queues;
     const body = request.body && JSON.stringify(queues ? { ...request.body, wait_ms: waitMs } : request.body);
     const sent = new Stopwatch();
     let response: Response;

@@ -39,14 +39,14 @@ class Request(Generic[T_co]):
     wait: float = 0
     name: str = ""  # of the resource or sequence, for messages
     began: float = field(default_factory=now)
+    queues: bool = False  # whether the node is asked to wait; otherwise the wait only outlasts an outage
 
     def content(self, max_wait: float = MAX_WAIT) -> bytes:
         """Encode the body, asking for what is left of the wait."""
         if self.body is None:
             return b""
         wait_ms = int(min(self.wait - (now() - self.began), max_wait) * 1000)
-        queues = wait_ms > 0 and self.path != "/v1/batch"  # a batch's wait only makes it outlast an outage
-        body = self.body | {"wait_ms": wait_ms} if queues else self.body
+        body = self.body | {"wait_ms": wait_ms} if self.queues and wait_ms > 0 else self.body
         return _encoder.encode(body).encode()
 
 

@@ -10,6 +10,7 @@ import java.util.function.BiFunction;
  * @param body null for none; each attempt adds its own wait_ms
  * @param idempotencyKey null for none
  * @param waitMs may be infinite
+ * @param queues whether the node is asked to wait; otherwise the wait only outlasts an outage
  * @param decoder takes a response and the stopwatch of its attempt, and throws
  *     IllegalArgumentException if the response does not match the request
  */
@@ -20,15 +21,11 @@ public record Request<T>(
     Map<String, Object> body,
     String idempotencyKey,
     double waitMs,
+    boolean queues,
     BiFunction<Map<String, Object>, Stopwatch, T> decoder) {
-
-  /** A batch cannot queue, so its wait only makes it outlast an outage. */
-  boolean mayQueue() {
-    return !path.equals("/v1/batch");
-  }
 
   /** Repeating an acquire without a wait leaves the queue, or reveals a grant to release. */
   Request<T> withdrawal() {
-    return new Request<>(CallKind.RELEASE, method, path, body, idempotencyKey, 0, decoder);
+    return new Request<>(CallKind.RELEASE, method, path, body, idempotencyKey, 0, false, decoder);
   }
 }

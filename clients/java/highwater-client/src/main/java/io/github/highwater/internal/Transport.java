@@ -67,7 +67,7 @@ final class Transport {
     String json = "";
     if (request.body() != null) {
       Map<String, Object> body = new LinkedHashMap<>(request.body());
-      if (waitMs > 0 && request.mayQueue()) {
+      if (waitMs > 0 && request.queues()) {
         body.put("wait_ms", waitMs);
       }
       json = Json.format(body);
