@@ -112,6 +112,6 @@ func TestPythonSchedulersRunJobsUnderLeases(t *testing.T) {
 func TestPythonRequestsFollowTheClientRules(t *testing.T) {
 	testkit.Requires(t, python)
 	t.Parallel()
-	unittest(t, nil, "test_connections", "test_retries", "test_statements", "test_tls", "test_package")
+	unittest(t, nil, "test_connections", "test_retries", "test_statements", "test_tls", "test_package", "test_idempotency")
 	unittest(t, nil, "test_overload") // replaces its process's clock
 }

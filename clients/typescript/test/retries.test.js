@@ -91,3 +91,10 @@ test("renewals fit 16 KiB", () => {
     assert.ok(largest > 8192 && largest <= 16384, `${largest} bytes`);
   }
 });
+
+test("an idempotency key is the time and 120 random bits", (t) => {
+  t.mock.method(Date, "now", () => parseInt("myhz0a09", 36));
+  const keys = new Set(Array.from({ length: 100 }, () => api.acquire({ resource: "a" }, 0).idempotencyKey));
+  assert.equal(keys.size, 100);
+  for (const key of keys) assert.match(key, /^myhz0a09[0-9a-f]{30}$/);
+});

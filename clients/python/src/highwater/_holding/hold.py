@@ -5,7 +5,6 @@ import contextlib
 import logging
 import math
 import os
-import secrets
 from collections.abc import Callable, Hashable
 from dataclasses import replace
 from functools import partial
@@ -17,6 +16,7 @@ from .._system.background import Caller, Job, spawn
 from .._system.native import now
 from .._transport import api
 from .._transport.http import Request
+from .._transport.idempotency import new_key
 from .._transport.policy import next_backoff
 from .lease import BaseLease
 from .lingering import Lingering, around_caller, end_shared, report_losses, settle
@@ -210,7 +210,7 @@ class Hold(Generic[L]):
     async def _try(self, wait: float, polling: bool = False) -> L:
         """Raises LeaseLost if the grant cannot be used."""
         if self._key == "answered":  # the cluster would replay that response
-            self._request, self._key = replace(self._request, key=secrets.token_hex(16)), "unused"
+            self._request, self._key = replace(self._request, key=new_key()), "unused"
             self._replacing = None
         request = self._request
         if request.wait:

@@ -46,8 +46,7 @@ record Reply<T>(Result<T> result, Verdict verdict) {
       Map<String, Object> body = Json.object(Json.parse(response.body()));
       if (status < 300) {
         return new Reply<>(
-            Result.of(request.decoder().apply(body, sent)),
-            new Verdict(Outcome.DECIDED, 0, 0));
+            Result.of(request.decoder().apply(body, sent)), new Verdict(Outcome.DECIDED, 0, 0));
       }
       HighwaterException error = Problem.toException(body);
       if (error != null) {
