@@ -60,8 +60,6 @@ func TestManualLinksResolve(t *testing.T) {
 			_, err := os.Stat(testkit.Path(target))
 			if err != nil || m[2] != "" && !slices.Contains(anchors(pages[target]), m[2]) {
 				t.Errorf("%s: broken link %s%s", name, m[1], m[2])
-			} else if isPointer(pages[target]) {
-				t.Errorf("%s: %s has moved", name, m[1])
 			}
 		}
 	}
@@ -69,9 +67,9 @@ func TestManualLinksResolve(t *testing.T) {
 
 func TestManualIndexListsEveryPage(t *testing.T) {
 	pages := repositoryFiles(t, ".md")
-	for name, text := range pages {
+	for name := range pages {
 		page, ok := strings.CutPrefix(name, "docs/")
-		if ok && page != "README.md" && !isPointer(text) && !strings.Contains(pages["docs/README.md"], "]("+page+")") {
+		if ok && page != "README.md" && !strings.Contains(pages["docs/README.md"], "]("+page+")") {
 			t.Errorf("docs/README.md does not link to %s", page)
 		}
 	}

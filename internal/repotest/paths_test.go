@@ -11,8 +11,8 @@ import (
 )
 
 // releasedPaths has the files below docs that a release names in its alerts, errors, SQL, units or chart, each
-// with the headings that it names. Users keep those texts after an upgrade, so never remove an entry. A path that
-// only a comment names needs none.
+// with the headings that it names. Users keep those texts after an upgrade, so keep an entry while version.Oldest
+// or a later release names it. A path that only a comment names needs none.
 var releasedPaths = map[string][]string{
 	"chaos.md": nil,
 	"deploy.md": {
@@ -31,18 +31,13 @@ var releasedPaths = map[string][]string{
 		"#nodes-are-missing", "#nodes-are-paused", "#requests-fail", "#split-brain", "#the-cluster-is-slow",
 		"#volumes-or-machines-were-restored-from-snapshots",
 	},
-	"limits.md":                 nil,
-	"operations.md":             {"#diverged-state", "#split-brain"},
 	"prometheus/alerts.yml":     nil,
 	"prometheus/prometheus.yml": nil,
 }
 
-// isPointer reports whether a page only keeps a released path working.
-func isPointer(page string) bool { return strings.HasPrefix(page, "Moved to [") }
-
 func TestManualKeepsThePathsThatReleasesName(t *testing.T) {
 	// Messages name sections of these pages in words, not by URL, so a link to the section's new place is enough.
-	mayLink := map[string]bool{"deploy.md": true, "operations.md": true, "guards/postgresql.md": true}
+	mayLink := map[string]bool{"deploy.md": true, "guards/postgresql.md": true}
 	for name, fragments := range releasedPaths {
 		page, err := os.ReadFile(testkit.Path("docs/" + name))
 		if err != nil {
@@ -68,7 +63,7 @@ func TestManualHasThePagesThatTheSourceNames(t *testing.T) {
 			}
 			for _, m := range reference.FindAllStringSubmatch(text, -1) {
 				page, ok := pages[m[1]]
-				if !ok || isPointer(page) || m[2] != "" && !slices.Contains(anchors(page), m[2]) {
+				if !ok || m[2] != "" && !slices.Contains(anchors(page), m[2]) {
 					t.Errorf("%s names %s, which has moved or does not exist", name, m[0])
 				}
 			}
