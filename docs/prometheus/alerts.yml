@@ -125,7 +125,7 @@ groups:
             and highwater_raft_rpc_append_entries_store_logs_seconds.
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/incidents.md#the-cluster-is-slow
       - alert: HighwaterFailures
-        # Nodes of v0.1.0 count failed readiness probes as no-leader.
+        # Readiness probes would dilute the share of the clients' requests that fail.
         expr: |
           sum by (job) (rate(
             highwater_http_requests_total{route!="/readyz",result=~"internal|no-leader|outcome-unknown"}[5m]))

@@ -14,6 +14,7 @@ const incidentsPage = "docs/incidents.md"
 func TestRunbooksHaveNoPipelines(t *testing.T) {
 	command := regexp.MustCompile(`(?m)^\$ (?:.*\\\n)*.*`)
 	blocks := testkit.Blocks(t, incidentsPage, "console")
+	blocks = append(blocks, testkit.Blocks(t, "docs/operate/recovery.md", "console")...)
 	blocks = append(blocks, testkit.Blocks(t, "docs/operate/upgrading.md", "console")...)
 	for _, b := range blocks {
 		for _, line := range command.FindAllString(b.Text, -1) {

@@ -10,17 +10,18 @@ import (
 
 const (
 	incidentsPage = "docs/incidents.md"
+	recoveryPage  = "docs/operate/recovery.md"
 	upgradingPage = "docs/operate/upgrading.md"
 	byHandPage    = "docs/operate/by-hand.md"
 	toolingPage   = "docs/operate/own-tooling.md"
-	rollBackLevel = "Roll back across a feature level"
 )
 
 // pageOf returns the page that has the runbook with that heading.
 func pageOf(heading string) string {
 	switch heading {
-	case rollBackLevel:
-		return upgradingPage
+	case "Volumes or machines were restored from snapshots", "Split brain", "Keep the old cluster", "Keep the new cluster",
+		"Nodes say that their states differ", "One node has diverged", "Finish a recovery", "Resume":
+		return recoveryPage
 	case "Join the other nodes", "Form a new cluster":
 		return byHandPage
 	case "Update and copy", "Save a node's memory", stopNodes, "Prepare new machines", "Recover a survivor", "Restore a backup",
@@ -142,7 +143,6 @@ var incidents = []incident{
 	{"same level", "If no node reports a higher level",
 		"install_package highwater-old 1 2 3\n" + working + `stop 3; install_package highwater-linux-amd64 3; start 3; await healthy 3`,
 		leaseSurvives + `runs_binary n3 "$RELEASED"`},
-	{"higher level", rollBackLevel, working, recovered + `runs_binary n1 "$RELEASED"`},
 	{"certificate", "A certificate has expired",
 		working + `expire n2
 		await "highwater node list | grep 'n2:.*certificate expired'"`,
@@ -159,12 +159,11 @@ var incidents = []incident{
 }
 
 func TestEveryIncidentWithCommandsIsRun(t *testing.T) {
-	// The tests in life_slow_test.go and proxy_slow_test.go run the other two.
-	run := []string{"Incidents", "Nodes", "Roll the proxy back to v0.12.0"}
+	run := []string{"Incidents", "Nodes"} // life_slow_test.go runs the second
 	for _, incident := range incidents {
 		run = append(run, strings.Split(incident.headings, " > ")...)
 	}
-	for _, b := range slices.Concat(readBlocks(t, incidentsPage), readBlocks(t, upgradingPage)) {
+	for _, b := range slices.Concat(readBlocks(t, incidentsPage), readBlocks(t, recoveryPage), readBlocks(t, upgradingPage)) {
 		if !slices.Contains(run, b.Heading) {
 			t.Errorf("no test causes the incident %q", b.Heading)
 		}

@@ -9,14 +9,12 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 const (
 	proxyPage = "docs/operate/proxy.md"
 	s3Tools   = "/var/cache/highwater/s3/bin" // see scripts/install-test-tools
-
-	// lastWithoutProxyUnit is v0.12.0.
-	lastWithoutProxyUnit = "1937033"
 
 	// The stale write comes first, because the holder's would restore a mark that was lost.
 	staleIsRejected = "gets 412 through_proxy $STALE daily/a\n"
@@ -53,7 +51,7 @@ func TestProxyProceduresKeepLateWritesOut(t *testing.T) {
 	testkit.Requires(t, s3Tools+"/minio", "curl", "jq", "openssl", "prometheus", "promtool")
 	t.Parallel()
 	r := &proxyReader{shell: newMachines(t)}
-	r.addRelease(lastWithoutProxyUnit)
+	r.addRelease(testbin.Latest())
 	r.setUpWithInit()
 	r.must("start 1 2 3; await healthy 3; adopt; mkdir tools; ln -s " + s3Tools + `/{minio,mc} tools; PATH=$PWD/tools:$PATH
 		. "$CHECKOUT/cmd/highwater/internal/manual/testdata/proxy.sh"`)
@@ -89,7 +87,7 @@ func TestProxyProceduresKeepLateWritesOut(t *testing.T) {
 	}
 }
 
-// install replaces a proxy of v0.12.0, which has a mark.
+// install replaces a proxy of the latest release, which has a mark and a unit of the operator's own.
 func (r *proxyReader) install() {
 	r.must(`machine install highwater-old.deb proxy; ssh proxy install -d -o nobody /srv/marks; start_by_hand /srv/marks
 		earlier=$(highwater acquire exports/earlier); gets 200 through_proxy $earlier earlier/a`)
@@ -168,16 +166,12 @@ func (r *proxyReader) rotateSecret() {
 
 // rollBackAndUpgrade runs without --authority, so that only the marks reject the stale token.
 func (r *proxyReader) rollBackAndUpgrade() {
-	r.follow("docs/operate/upgrading.md", []string{"Roll the proxy back to v0.12.0"}, nil)
-	r.must(`[ "$(ssh proxy highwater --version)" = v0.12.0 ]; start_by_hand /var/lib/highwater-fence
-		` + r.block("PROXY=http:") + staleIsRejected + "take_over; " + holderWrites)
-
-	r.must("stop_by_hand\n" + r.block("PROXY=https:"))
-	r.follow(proxyPage, []string{"Install"}, func(_, command string) string {
-		if !strings.HasPrefix(command, "scp ") && !strings.Contains(command, "fence status") {
-			return skipped // steps 1 and 2, and the marks are in place
-		}
-		return withoutPauses.Replace(command)
-	})
+	for _, deb := range []string{"highwater-old.deb", "highwater-linux-amd64.deb"} {
+		r.must("before=$(ssh proxy highwater --version)")
+		r.follow(proxyPage, []string{"Upgrade and roll back"}, func(_, command string) string {
+			return withoutPauses.Replace(strings.ReplaceAll(command, "highwater-linux-amd64.deb", deb))
+		})
+		r.must(`[ "$(ssh proxy highwater --version)" != "$before" ]; ` + staleIsRejected + "take_over; await " + holderWrites)
+	}
 	r.must("machine halt proxy; machine boot proxy; await highwater fence status $PROXY\n" + staleIsRejected + "await " + holderWrites)
 }

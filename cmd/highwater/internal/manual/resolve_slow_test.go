@@ -15,7 +15,6 @@ import (
 const readerFunctions = `
 unused_value() { echo $(($(awk '$1 == "invoice-numbers" {print $2}' issued | sort -n | tail -n 1) + 100)) | tee start; }
 diverged_token() { await "highwater node list | grep -oE 'its last token is [0-9]+'"; tail -n 1 awaited | tr -dc 0-9; }
-backup_token() { highwater snapshot inspect rollback | sed -nE 's/^last token ([0-9]+).*/\1/p'; }
 sequences() {
   echo --sequence receipts=$(($(awk '$1 == "receipts" {print $2}' issued | sort -n | tail -n 1) + 10))
   [ -n "$FORGET" ] || echo --sequence invoice-numbers=$(unused_value)
@@ -41,7 +40,6 @@ func asReader(heading, command string) string {
 		{`--to \d+`, "--to $$((TOKEN + 1))"},
 		{`--at-least \d+`, "--at-least $$DIVERGED"},
 		{`(restore current --token-floor) \d+`, "$1 $$FLOOR"},
-		{`(--other-cluster --token-floor) \d+`, "$1 $$(($$(backup_token) + 1))"},
 		{`snapshot restore|finish-recovery`, "$0 --yes"},
 		{`^highwater init .* n1=10.0.0.7.*`, "$0 --yes"},
 		{`^highwater apply .*--recover`, "$0 $$APPLY_WITH"},
@@ -56,9 +54,7 @@ func asReader(heading, command string) string {
 	return command
 }
 
-func (i incident) needsRelease() bool {
-	return i.headings == rollBackLevel || strings.Contains(i.cause, "highwater-old")
-}
+func (i incident) needsRelease() bool { return strings.Contains(i.cause, "highwater-old") }
 
 // resolve causes each incident in turn in one cluster, and follows the page while an application keeps retrying.
 func resolve(t *testing.T, incidents ...incident) {
@@ -70,7 +66,6 @@ func resolveAs(t *testing.T, reader func(sh *shell, heading, command string) str
 	sh := newMachines(t)
 	if slices.ContainsFunc(incidents, incident.needsRelease) {
 		sh.addRelease(testbin.Latest())
-		sh.must(`ln -s "$RELEASED" highwater.old`)
 	}
 	handMade := strings.HasSuffix(incidents[0].name, byHand)
 	if handMade {

@@ -27,10 +27,9 @@ func TestRunbooksWorkOneAfterAnother(t *testing.T) {
 	memory := incident{"lost files", recoverQuorum, settled + lostFiles, recovered}
 	empty := incident{"no backup", withoutBackup, settled + emptyDisks, recovered}
 	split := incident{"old cluster", keepOldCluster, settled + splitBrain, recovered}
-	rollback := incident{"higher level", rollBackLevel, settled, recovered}
 	for name, series := range map[string][]incident{
 		"rebuilds": {backup, memory, backup, empty, restored, split},
-		"quorums":  {quorum, restored, quorum, rollback},
+		"quorums":  {quorum, restored, quorum},
 		"by hand": {
 			{"rebuild" + byHand, backupSteps + thenJoin, backup.cause, recovered},
 			{"lost quorum", survivorSteps + thenJoin, quorum.cause, recovered},
@@ -55,25 +54,6 @@ func TestApplyStartsTheOthersAfterARecoveryByHand(t *testing.T) {
 		}
 		return asReader(heading, command)
 	}, incident{"lost quorum", survivorSteps + thenStart, working + lostQuorum, recovered})
-}
-
-// One restored node of this version is enough to keep out a late one, whichever of the two restored nodes is elected.
-func TestRunbookRestoreBesideAReleasedNodeKeepsItsLeases(t *testing.T) {
-	t.Parallel()
-	const released = "3a977b4" // the last release that does not protect restored volumes
-	for _, old := range []string{"n2", "n3"} {
-		t.Run(old, func(t *testing.T) {
-			t.Parallel()
-			sh := newMachines(t)
-			sh.addRelease(released)
-			sh.setUpWithInit()
-			sh.must("install_package highwater-old " + old[1:] + "\n" + strings.Replace(working, "adopt;", "", 1) + restoredMajority + `start 1 2; await healthy 2
-				AFTER=$(highwater acquire invoices/B-1042 --ttl 1h); start 3
-				await "for n in n1 n2 n3; do journal \$n; done | grep -E 'logs contradict|has diverged|contradicts committed'"
-				stop 1 2; start 1 2
-				await highwater renew invoices/B-1042 --token "$AFTER" && [ "$AFTER" -gt "$TOKEN" ]`)
-		})
-	}
 }
 
 // The tests in life_slow_test.go follow the other sections of Membership.
