@@ -27,12 +27,8 @@ var sections = map[string]func(*benchmark, context.Context) error{
 	"costs":      (*benchmark).costs,
 	"memory":     (*benchmark).memory,
 	"failover":   (*benchmark).failover,
-	"distant":    (*benchmark).distant,
 	"latency":    (*benchmark).latency,
-	"priority":   (*benchmark).priority,
 	"overload":   (*benchmark).overload,
-	"faults":     (*benchmark).faults,
-	"soak":       (*benchmark).soak,
 }
 
 // Run is called by kong. A section that fails does not prevent the later ones.

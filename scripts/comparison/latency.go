@@ -78,3 +78,14 @@ func (b *benchmark) measureLatency(ctx context.Context, roundTrip time.Duration)
 	return append(cells, fmt.Sprintf("%s (%s)", whole(median(gaps)), whole(slices.Max(gaps))),
 		fmt.Sprintf("%.1f", float64(terms)/float64(b.Freezes))), err
 }
+
+// measureSteady measures a row whose operations may take a large part of d.
+func measureSteady(ctx context.Context, cluster *system.Cluster, r row, d time.Duration) (load.Sample, error) {
+	run, err := startLoad(ctx, cluster, r.work, r.workers, r.placement)
+	if err != nil {
+		return load.Sample{}, err
+	}
+	run.Settle(min(d/5, 400*time.Millisecond), int64(r.workers))
+	sample := run.MeasureAligned(d)
+	return sample, run.Stop()
+}

@@ -22,10 +22,9 @@ const description = `Measure Highwater on one machine and print Markdown tables.
 Examples:
 
 	scripts/compare
-	scripts/compare throughput --systems highwater,baseline --rows cycle-64
+	scripts/compare throughput --systems go-client,baseline --rows cycle-64
 	scripts/compare throughput --split-cores --systems go-client,go-balanced
 	scripts/compare failover --systems go-client --nodes 3
-	scripts/compare distant --round-trips 4ms --fsync-delay 0 --rows leader-16
 	scripts/compare chart docs/reference/performance.md > docs/reference/performance.svg`
 
 type commands struct {
@@ -43,14 +42,12 @@ func main() {
 	err := kong.Parse(new(commands), kong.Name("scripts/compare"), kong.Description(description),
 		kong.BindTo(ctx, (*context.Context)(nil)),
 		kong.Vars{
-			"sections": "throughput, clients, costs, memory, failover, java, distant, latency, priority, " +
-				"overload, soak, faults",
+			"sections":  "throughput, clients, costs, memory, failover, java, latency, overload",
 			"systems":   "go-client,highwater,etcd,zookeeper",
 			"rows":      strings.Join(rowIDs(allRows), ", "),
-			"distant":   strings.Join(rowIDs(distantRows), ", "),
 			"inputs":    "backlog,holders,flood,crowd",
 			"languages": "go,python,typescript,java",
-			"release":   testbin.Release,
+			"release":   testbin.Latest(),
 		},
 	).Run()
 	switch {

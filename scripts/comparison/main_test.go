@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -27,7 +26,7 @@ var checkout, _ = filepath.Abs("../..")
 // command prepares a brief run of scripts/compare, and checks after the test that it left no process or file.
 func command(t *testing.T, args string) *exec.Cmd {
 	t.Chdir(checkout)
-	baseline := testbin.Released(t)
+	baseline := testbin.Oldest(t)
 	dir, err := os.MkdirTemp("/var/tmp", "compare-test-") // t.TempDir may be on tmpfs
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +70,7 @@ func TestSectionsReportFigures(t *testing.T) {
 	expectRows(t, "failover --kills 1 --freezes 1 --nodes 5 --systems highwater,baseline",
 		"| Highwater | Baseline | Times shorter than the baseline |", "| 5 nodes, median | # | # |",
 		"| 5 nodes, frozen, median | # | # |")
-	expectRows(t, "soak --soak-time 200ms", "s | # | # | # | # | # |")
+	expectRows(t, "latency --long-round-trips 20ms --freezes 1", "| 20 | # | # | # | ", " | # (#) | ")
 }
 
 func TestEverySystemIsMeasuredAndCharted(t *testing.T) {
@@ -117,38 +116,6 @@ func TestSplitCoresAndALoadBalancerAreMeasured(t *testing.T) {
 	}
 }
 
-// An acquire + release is two writes, so it takes at least twice the delay unless a system bypasses it.
-func TestDelaysApplyToEverySystem(t *testing.T) {
-	output := expectRows(t, "distant latency --rows leader-1 --round-trips 1ms,40ms --fsync-delay 40ms "+
-		"--long-round-trips 20ms --freezes 1", "| 20 | # | # | # | ", " | # (#) | ", "| 1% packet loss: ")
-	results, err := table.Find(output, "Operations/s (median latency, ms)")
-	if err != nil || len(results) != 5 || len(results[0]) != 5 {
-		t.Fatalf("%v\n%s", err, output)
-	}
-	for _, row := range results[2:4] {
-		for i, cell := range row[1:] {
-			var rate, latency float64
-			if _, err := fmt.Sscanf(cell, "%f (%f)", &rate, &latency); err != nil || latency < 79 {
-				t.Errorf("%s, %s: got %q, want a latency of at least 80 ms", results[0][i+1], row[0], cell)
-			}
-		}
-	}
-}
-
-// Through the far leader, an acquire + release takes four round trips. The near nodes need none.
-func TestPriorityBringsTheLeaderToTheNearNodes(t *testing.T) {
-	output := expectRows(t, "priority --far-round-trip 50ms", "| The far node | # | ", "| A near node, by priority | # | ")
-	results, err := table.Find(output, "Leader")
-	if err != nil || len(results) != 3 {
-		t.Fatalf("table.Find: %v, want a table of two rows in\n%s", err, output)
-	}
-	var far, near float64
-	_, _ = fmt.Sscan(results[1][2]+" "+results[2][2], &far, &near)
-	if far < 199 || near == 0 || near >= 100 {
-		t.Errorf("median latencies are %v and %v ms, want at least 200 and less than 100", far, near)
-	}
-}
-
 func TestPythonAndTypeScriptAreMeasured(t *testing.T) {
 	expectRows(t, "clients", "| Hold and release, cycles/s | Highwater | ZooKeeper |\n|---|--:|--:|\n"+
 		"| Python, 1 thread | # | # |\n| TypeScript, 1 task | # | – |\n| TypeScript, 64 tasks on one client | # | – |",
@@ -165,10 +132,6 @@ func TestOverloadMeasuresEveryClient(t *testing.T) {
 	expectRows(t, "overload --inputs holders --slow-time 1s",
 		"| go | 0 | # |", "| python | 0 | # |", "| typescript | 0 | # |", "| java | 0 | # |")
 	expectRows(t, "overload --inputs flood,crowd --languages go --slow-time 8s", "| go | 0 | # |", "| go | # |")
-}
-
-func TestSoakWithFaultsReportsResources(t *testing.T) {
-	expectRows(t, "faults --faults-time 3s", " | 0 | # | # | # | # | # | # | # |\n| Peak of the last third")
 }
 
 func TestInterruptCleansUp(t *testing.T) {
@@ -192,14 +155,13 @@ func TestInterruptCleansUp(t *testing.T) {
 
 func TestFailuresAreExplained(t *testing.T) {
 	for args, want := range map[string]string{
-		"--dir /dev/shm":                             "fsync does nothing",
-		"--zookeeper-jar missing.jar":                "apt-get install zookeeper",
-		"costs --highwater /bin/false":               "n1 exited",
-		"--rows cycle":                               "cycle-16",
-		"--nodes 2":                                  "--nodes must be",
-		"distant --systems highwater --rows cycle-1": "--rows must include one of leader-1",
-		"--round-trips=-1ms":                         "must not be negative",
-		"--repeats 0":                                "--repeats must be positive",
+		"--dir /dev/shm":               "fsync does nothing",
+		"--zookeeper-jar missing.jar":  "apt-get install zookeeper",
+		"costs --highwater /bin/false": "n1 exited",
+		"--rows cycle":                 "cycle-16",
+		"--nodes 2":                    "--nodes must be",
+		"--long-round-trips=-1ms":      "not negative",
+		"--repeats 0":                  "--repeats must be positive",
 	} {
 		if output, err := command(t, args).CombinedOutput(); err == nil || !strings.Contains(string(output), want) {
 			t.Errorf("%s: got %v, want %q in\n%s", args, err, want, output)

@@ -10,8 +10,8 @@ import (
 type options struct {
 	Sections []string `arg:"" optional:"" enum:"${sections}" help:"Any of ${sections}. Default: the first five."`
 
-	Systems  []string      `enum:"${systems},go-pinned,go-balanced,baseline" default:"${systems}" help:"Also go-pinned, go-balanced, baseline."`
-	Rows     []string      `enum:"${rows},${distant}" help:"For throughput and costs: ${rows}. For distant: ${distant}."`
+	Systems  []string      `enum:"${systems},go-balanced,baseline" default:"${systems}" help:"Also go-balanced and baseline."`
+	Rows     []string      `enum:"${rows}" help:"For throughput and costs: ${rows}."`
 	Duration time.Duration `default:"5s" help:"Length of one run."`
 	Repeats  int           `default:"3" help:"Runs, or restarts, behind each median."`
 	WarmUp   time.Duration `default:"2s" help:"Load on a new cluster; ZooKeeper's JVM gets 30 times as much."`
@@ -24,22 +24,16 @@ type options struct {
 	Kills    int           `default:"9" help:"failover: leaders to kill per repeat; a third as many for a peer."`
 	Freezes  int           `default:"3" help:"failover, latency: leaders to freeze, counted like --kills."`
 	Nodes    []int         `default:"3,5" help:"failover: cluster sizes."`
-	SoakTime time.Duration `default:"10m" help:"soak: total length, reported in ten parts."`
 
-	RoundTrips     []time.Duration `default:"2ms,4ms,30ms" help:"distant: between the nodes; 0 is plain loopback."`
-	FsyncDelay     time.Duration   `default:"2ms" help:"distant: added to each fsync, in rows of their own; 0 omits them."`
-	Loss           float64         `default:"1" help:"distant: percentage of packets lost, in a row of its own; 0 omits it."`
 	LongRoundTrips []time.Duration `default:"30ms,75ms,150ms" help:"latency: round trips between the nodes."`
-	FarRoundTrip   time.Duration   `default:"30ms" help:"priority: between the far node and the two near ones."`
 
-	Inputs     []string      `enum:"${inputs}" default:"${inputs}" help:"overload: kinds of trouble."`
-	Languages  []string      `enum:"${languages}" default:"${languages}" help:"overload: Highwater's clients."`
-	SlowTime   time.Duration `default:"20s" help:"overload: how long the disks are slow."`
-	FaultsTime time.Duration `default:"45m" help:"faults: total length, reported in 15 parts."`
+	Inputs    []string      `enum:"${inputs}" default:"${inputs}" help:"overload: kinds of trouble."`
+	Languages []string      `enum:"${languages}" default:"${languages}" help:"overload: Highwater's clients."`
+	SlowTime  time.Duration `default:"20s" help:"overload: how long the disks are slow."`
 
 	Highwater      string `type:"path" placeholder:"FILE" help:"Binary to measure. Default: build the checkout."`
 	Baseline       string `type:"path" placeholder:"FILE" help:"Baseline binary. Default: build --baseline-commit."`
-	BaselineCommit string `default:"${release}" placeholder:"COMMIT" help:"Default: ${release}, the first release."`
+	BaselineCommit string `default:"${release}" placeholder:"COMMIT" help:"Default: ${release}, the last release."`
 	ZookeeperJar   string `type:"path" default:"/usr/share/java/zookeeper.jar" help:"ZooKeeper's server."`
 	Dir            string `type:"path" default:"/var/tmp" help:"Directory on the disk to measure."`
 	Checkout       string `hidden:"" type:"path" env:"COMPARE_CHECKOUT" default:"../.."`
@@ -59,17 +53,13 @@ func (o *options) Validate() error {
 	if min(o.Kills, o.Freezes) < 0 || o.Kills+o.Freezes == 0 {
 		return errors.New("--kills and --freezes must not be negative, or both 0")
 	}
-	if slices.Min(slices.Concat(o.RoundTrips, o.LongRoundTrips, []time.Duration{o.FsyncDelay})) < 0 {
-		return errors.New("--round-trips, --long-round-trips and --fsync-delay must not be negative")
-	}
-	if !(o.Loss >= 0 && o.Loss <= 20) {
-		return errors.New("--loss must be a percentage from 0 to 20")
+	if len(o.LongRoundTrips) == 0 || slices.Min(o.LongRoundTrips) < 0 {
+		return errors.New("--long-round-trips must be durations that are not negative")
 	}
 	return errors.Join(
 		positive("duration", o.Duration), positive("repeats", o.Repeats), positive("warm-up", o.WarmUp),
 		positive("churn", o.Churn), positive("leases", o.Leases[0]), positive("load-time", o.LoadTime),
-		positive("soak-time", o.SoakTime), positive("slow-time", o.SlowTime), positive("faults-time", o.FaultsTime),
-		positive("far-round-trip", o.FarRoundTrip),
+		positive("slow-time", o.SlowTime),
 	)
 }
 
@@ -93,7 +83,7 @@ func (o *options) uses(language string) bool {
 
 // compares reports whether a section that runs will measure the system.
 func (o *options) compares(system string) bool {
-	offered := o.runs("throughput") || o.runs("failover") || o.runs("distant") ||
+	offered := o.runs("throughput") || o.runs("failover") ||
 		(o.runs("clients") || o.runs("java")) && system == "zookeeper" ||
 		o.runs("overload") && slices.Contains(o.Inputs, "backlog") && system != "baseline"
 	return offered && slices.Contains(o.Systems, system)

@@ -38,20 +38,6 @@ var allRows = []row{
 		sharing: "sequence-256"},
 }
 
-// distantRows are measured at each delay.
-var distantRows = []row{
-	{id: "leader-1", label: "acquire + release, 1 client at the leader", work: load.Cycle, workers: 1,
-		placement: system.AtLeader},
-	{id: "leader-16", label: "acquire + release, 16 clients at the leader", work: load.Cycle, workers: 16,
-		placement: system.AtLeader},
-	{id: "spread-16", label: "acquire + release, 16 clients on all nodes", work: load.Cycle, workers: 16,
-		placement: system.Spread},
-	{id: "spread-256", label: "acquire + release, 256 clients on all nodes", work: load.Cycle, workers: 256,
-		placement: system.Spread},
-	{id: "handover-16", label: "contended handover, 16 waiters", work: load.Handover, workers: 16,
-		placement: system.Spread},
-}
-
 func rowIDs(rows []row) (ids []string) {
 	for _, r := range rows {
 		ids = append(ids, r.id)

@@ -11,10 +11,9 @@ func (b *benchmark) systems() map[string]contender {
 	goClient := &system.Highwater{Binary: b.Highwater, GoClient: true}
 	return map[string]contender{
 		"go-client":   {name: "Highwater, Go client", service: goClient, roams: true},
-		"go-pinned":   {name: "Highwater, Go client on one node", service: goClient},
 		"go-balanced": {name: "Highwater, Go client through HAProxy", service: goClient, balanced: true},
 		"highwater":   {name: "Highwater, minimal client", service: &system.Highwater{Binary: b.Highwater}},
-		"baseline":    {name: "Baseline, minimal client", service: &system.Highwater{Binary: b.Baseline}},
+		"baseline":    {name: "Baseline, Go client", service: &system.Highwater{Binary: b.Baseline, GoClient: true}, roams: true},
 		"etcd":        {name: "etcd", service: system.Etcd{Binary: b.etcd}, reference: true, streams: true},
 		"zookeeper":   {name: "ZooKeeper", service: system.ZooKeeper{Jar: b.ZookeeperJar}, reference: true, jvm: true},
 	}

@@ -21,7 +21,7 @@ Three nodes each, on loopback with fsync on. Medians of %d interleaved runs of %
 
 const costsMethod = `## Costs
 
-Each cluster differs from three plain nodes in one way. Minimal client; medians of %d interleaved runs of %v.
+Each cluster differs from three plain nodes in one way. Go clients; medians of %d interleaved runs of %v.
 
 `
 
@@ -34,11 +34,11 @@ func (b *benchmark) throughput(ctx context.Context) error {
 func (b *benchmark) costs(ctx context.Context) error {
 	fmt.Printf(costsMethod, b.Repeats, b.Duration)
 	return b.compare(ctx, rateTitle, grid{b.rowsOr("cycle-1", "cycle-64", "cycle-256"), []*contender{
-		{name: "Plain", service: &system.Highwater{Binary: b.Highwater}, reference: true},
-		{name: "TLS", service: &system.Highwater{Binary: b.Highwater, TLS: true}},
-		{name: "API keys", service: &system.Highwater{Binary: b.Highwater, APIKeys: true}},
-		{name: "Audit log", service: &system.Highwater{Binary: b.Highwater, Audit: true}},
-		{name: "Five nodes", service: &system.Highwater{Binary: b.Highwater}, nodes: 5},
+		{name: "Plain", roams: true, service: &system.Highwater{Binary: b.Highwater, GoClient: true}, reference: true},
+		{name: "TLS", roams: true, service: &system.Highwater{Binary: b.Highwater, GoClient: true, TLS: true}},
+		{name: "API keys", roams: true, service: &system.Highwater{Binary: b.Highwater, GoClient: true, APIKeys: true}},
+		{name: "Audit log", roams: true, service: &system.Highwater{Binary: b.Highwater, GoClient: true, Audit: true}},
+		{name: "Five nodes", roams: true, service: &system.Highwater{Binary: b.Highwater, GoClient: true}, nodes: 5},
 	}}, "plain")
 }
 

@@ -18,13 +18,6 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestEchoTakesTheRoundTrip(t *testing.T) {
-	const roundTrip = 20 * time.Millisecond
-	if got, err := MeasureRoundTrip(roundTrip); err != nil || got < roundTrip {
-		t.Errorf("got %v, %v", got, err)
-	}
-}
-
 // A proxy that delayed one read at a time would need over two minutes.
 func TestStreamArrivesIntactAfterAHandshakeAtFullBandwidth(t *testing.T) {
 	const roundTrip = 500 * time.Millisecond
@@ -70,4 +63,35 @@ func TestFsyncOfAChildIsDelayed(t *testing.T) {
 			t.Errorf("%s took %v: %v\n%s", call, took, err, output)
 		}
 	}
+}
+
+// dialEcho connects through a new proxy to a server that returns what it receives.
+func dialEcho(roundTrip time.Duration) (conn net.Conn, stop func(), err error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, nil, err
+	}
+	go func() {
+		if conn, err := l.Accept(); err == nil {
+			defer conn.Close()
+			_, _ = io.Copy(conn, conn)
+		}
+	}()
+	network, err := StartNetwork(roundTrip, l.Addr().String())
+	if err != nil {
+		_ = l.Close()
+		return nil, nil, err
+	}
+	stopServers := func() {
+		network.Close()
+		_ = l.Close()
+	}
+	if conn, err = net.Dial("tcp", network.Addrs[0]); err != nil {
+		stopServers()
+		return nil, nil, err
+	}
+	return conn, func() {
+		_ = conn.Close()
+		stopServers()
+	}, nil
 }

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -39,7 +38,7 @@ func Main() {
 
 func inherited(i int) *os.File { return os.NewFile(uintptr(3+i), "inherited") }
 
-// runProxy serves an inherited listener for each target, which is ADDR=ONLYFROM.
+// runProxy serves an inherited listener for each target.
 func runProxy(targets []string) error {
 	runtime.GOMAXPROCS(1) // it only makes system calls that do not block, and a second thread would spin
 	var p Proxy
@@ -48,8 +47,7 @@ func runProxy(targets []string) error {
 		if err != nil {
 			return err
 		}
-		addr, onlyFrom, _ := strings.Cut(target, "=")
-		go func() { log.Fatal("proxy: ", p.Serve(l, Target{addr, onlyFrom})) }()
+		go func() { log.Fatal("proxy: ", p.Serve(l, target)) }()
 	}
 	return readDelays(p.SetRoundTrip)
 }
@@ -119,12 +117,12 @@ type Network struct {
 }
 
 // StartNetwork listens on loopback.
-func StartNetwork(roundTrip time.Duration, targets ...Target) (n *Network, err error) {
+func StartNetwork(roundTrip time.Duration, targets ...string) (n *Network, err error) {
 	n = new(Network)
 	var listeners []*os.File
 	args := []string{proxyRole}
 	for _, target := range targets {
-		args = append(args, target.Addr+"="+target.OnlyFrom)
+		args = append(args, target)
 		l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 		if err != nil {
 			return nil, err

@@ -6,8 +6,8 @@ package delay
 import (
 	"bytes"
 	"errors"
-	"io"
 	"net"
+	"net/netip"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -24,14 +24,6 @@ type Proxy struct {
 	roundTrip atomic.Int64
 }
 
-// Target is an address behind the proxy.
-type Target struct {
-	Addr string
-	// OnlyFrom, if set, limits the delay to connections whose first bytes contain it. That is the only way to tell
-	// dialers apart, because all have the same IP address.
-	OnlyFrom string
-}
-
 // chunk is the result of one read. The last one has no data.
 type chunk struct {
 	due  time.Time
@@ -42,7 +34,7 @@ type chunk struct {
 func (p *Proxy) SetRoundTrip(d time.Duration) { p.roundTrip.Store(int64(d)) }
 
 // Serve forwards each connection to target, until Accept fails.
-func (p *Proxy) Serve(l net.Listener, target Target) error {
+func (p *Proxy) Serve(l net.Listener, target string) error {
 	for {
 		in, err := l.Accept()
 		if err != nil {
@@ -52,51 +44,28 @@ func (p *Proxy) Serve(l net.Listener, target Target) error {
 	}
 }
 
-func (p *Proxy) forward(in *net.TCPConn, target Target) {
+func (p *Proxy) forward(in *net.TCPConn, target string) {
 	defer in.Close()
-	accepted, link, request := time.Now(), p, io.Reader(in)
-	if target.OnlyFrom != "" {
-		first := make([]byte, 64<<10)
-		n, _ := in.Read(first) // carry gets any error again
-		request = io.MultiReader(bytes.NewReader(first[:n]), in)
-		if !bytes.Contains(first[:n], []byte(target.OnlyFrom)) {
-			link = new(Proxy)
-		}
-	}
-	connected := accepted.Add(time.Duration(link.roundTrip.Load())) // TCP's handshake
-	out, err := dialPatiently(target.Addr)
+	connected := time.Now().Add(time.Duration(p.roundTrip.Load())) // TCP's handshake
+	out, err := net.DialTCP("tcp", nil, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(target)))
 	if err != nil {
 		return
 	}
 	defer out.Close()
 	var directions sync.WaitGroup
-	directions.Go(func() { link.carry(out, in, request, connected) })
-	directions.Go(func() { link.carry(in, out, out, connected) })
+	directions.Go(func() { p.carry(out, in, connected) })
+	directions.Go(func() { p.carry(in, out, connected) })
 	directions.Wait()
 }
 
-// dialPatiently retries for a second. The caller's own dial has succeeded, so it will not retry: a ZooKeeper follower
-// that is a moment ahead of its new leader would start another election.
-func dialPatiently(target string) (*net.TCPConn, error) {
-	for began := time.Now(); ; time.Sleep(10 * time.Millisecond) {
-		conn, err := net.Dial("tcp", target)
-		if err == nil {
-			return conn.(*net.TCPConn), nil
-		}
-		if time.Since(began) > time.Second {
-			return nil, err
-		}
-	}
-}
-
-// carry copies one direction, reading src through data. It keeps reading while earlier data is in transit.
-func (p *Proxy) carry(dst, src *net.TCPConn, data io.Reader, connected time.Time) {
+// carry copies one direction. It keeps reading while earlier data is in transit.
+func (p *Proxy) carry(dst, src *net.TCPConn, connected time.Time) {
 	transit := make(chan chunk, chunksInTransit)
 	go func() {
 		defer close(transit)
 		buffer := make([]byte, 64<<10)
 		for {
-			n, err := data.Read(buffer)
+			n, err := src.Read(buffer)
 			sent := time.Now()
 			if sent.Before(connected) {
 				sent = connected

@@ -12,34 +12,17 @@ import (
 type Delays struct {
 	RoundTrip time.Duration // between any two nodes
 	Fsync     time.Duration
-	// OneFarNode limits RoundTrip to the last node's connections. It requires Highwater without TLS.
-	OneFarNode bool
 }
 
 // AdjustableFsync adds no noticeable delay, but allows [Cluster.SetFsync].
 var AdjustableFsync = Delays{Fsync: time.Nanosecond}
 
-func (d Delays) String() string {
-	switch {
-	case d.Fsync > 0:
-		return fmt.Sprintf("fsync + %g ms", d.Fsync.Seconds()*1000)
-	case d.RoundTrip > 0:
-		return fmt.Sprintf("%g ms round trip", d.RoundTrip.Seconds()*1000)
-	}
-	return "loopback"
-}
-
 // applyDelays prepares nodes that are not configured yet.
 func (c *Cluster) applyDelays() (err error) {
-	var targets []delay.Target
-	far := c.nodes[len(c.nodes)-1]
+	var targets []string
 	for _, n := range c.nodes {
 		n.fsyncDelay, n.advertised = c.delays.Fsync, n.peerAddr
-		target := delay.Target{Addr: n.peerAddr}
-		if c.delays.OneFarNode && n != far {
-			target.OnlyFrom = `"server_id":"` + far.name() // in the dialer's handshake
-		}
-		targets = append(targets, target)
+		targets = append(targets, n.peerAddr)
 	}
 	if c.delays.RoundTrip == 0 {
 		return nil
@@ -55,15 +38,6 @@ func (c *Cluster) applyDelays() (err error) {
 
 // RoundTrip returns the delay between the nodes.
 func (c *Cluster) RoundTrip() time.Duration { return c.delays.RoundTrip }
-
-// SetRoundTrip changes the delay between the nodes. It has no effect on a cluster that was started without one.
-func (c *Cluster) SetRoundTrip(d time.Duration) error {
-	if c.network == nil {
-		return nil
-	}
-	c.delays.RoundTrip = d
-	return c.network.Set(d)
-}
 
 // SetFsync changes the delay of each fsync until the node restarts. The cluster must have been started with one.
 func (c *Cluster) SetFsync(d time.Duration) error {

@@ -18,8 +18,7 @@ const (
 	Roaming    Placement = "roaming" // every node, listed from the one that Spread would choose
 	AtLeader   Placement = "at the leader"
 	AtFollower Placement = "at a follower"
-	Balanced   Placement = "balanced"  // through a load balancer
-	NearSite   Placement = "near site" // like Spread, but without the last node; see Delays.OneFarNode
+	Balanced   Placement = "balanced" // through a load balancer
 )
 
 // These give all workers one client.
@@ -35,9 +34,6 @@ func (c *Cluster) Dial(ctx context.Context, p Placement, workers int) ([]load.Cl
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
 		return nil, err
-	}
-	if p == NearSite {
-		nodes, p = c.nodes[:len(c.nodes)-1], Spread
 	}
 	if p == Balanced || p == SharedBalanced {
 		addr, err := c.balancerAddr(ctx)

@@ -1,10 +1,6 @@
 package system
 
 import (
-	"errors"
-	"io/fs"
-	"path/filepath"
-
 	"github.com/prometheus/procfs"
 )
 
@@ -24,19 +20,6 @@ func (c *Cluster) Usage() (total Usage, err error) {
 		total = Usage{append(total.CPU, u.CPU...), max(total.RSS, u.RSS)}
 	}
 	return total, nil
-}
-
-// DiskUsage returns the size of the node's files in MiB.
-func (n *Node) DiskUsage() (size float64, err error) {
-	err = filepath.Walk(n.dir, func(_ string, info fs.FileInfo, err error) error {
-		if err == nil {
-			size += float64(info.Size()) / (1 << 20)
-		} else if errors.Is(err, fs.ErrNotExist) { // compacted meanwhile
-			return nil
-		}
-		return err
-	})
-	return size, err
 }
 
 // ProcessUsage returns the usage of one process.
