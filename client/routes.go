@@ -24,6 +24,7 @@ type route struct {
 
 // pools are the connections of one route. They are apart so that no kind of request can use up those of another.
 type pools struct {
+	endpoint              *url.URL
 	waits, streams, short *connect.Pool
 }
 
@@ -114,7 +115,7 @@ func (c *Client) updateRoutes() {
 				continue
 			}
 			if slot == len(r.pools[i]) {
-				r.pools[i] = append(r.pools[i], c.newPools(base, slot, limits))
+				r.pools[i] = append(r.pools[i], c.newPools(r.urls[i], slot, limits))
 			}
 			to := r.pools[i][slot]
 			to.waits.SetLimit(limits.waitConnections)
@@ -130,15 +131,17 @@ func (c *Client) updateRoutes() {
 	c.policy.Resize(total)
 }
 
-func (c *Client) newPools(base string, slot int, limits budget) *pools {
+func (c *Client) newPools(endpoint *url.URL, slot int, limits budget) *pools {
 	newPool := func(limit int) *connect.Pool {
 		p := connect.NewPool(c.router.dialer, slot, c.config.TLS, limit)
-		if strings.HasPrefix(base, "https:") {
+		if endpoint.Scheme == "https" {
 			p.GetTLS = c.config.GetTLS
 		}
 		return p
 	}
-	return &pools{waits: newPool(limits.waitConnections), streams: newPool(0), short: newPool(limits.shortConnections)}
+	return &pools{
+		endpoint: endpoint, waits: newPool(limits.waitConnections), streams: newPool(0), short: newPool(limits.shortConnections),
+	}
 }
 
 func (c *Client) eachPool(do func(*connect.Pool)) {

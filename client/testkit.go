@@ -12,5 +12,11 @@ func init() {
 			k.record(k.renew(ctx))
 		}
 	}
+	testhooks.OpenSockets = func(client any) {
+		c := client.(*Client)
+		for _, to := range c.routes() {
+			to.pools.short.OpenSocket(to.pools.endpoint, c.authorization())
+		}
+	}
 	testhooks.MarkPooled = func(h any) { h.(*Held).pooled = true }
 }

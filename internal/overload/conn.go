@@ -46,6 +46,7 @@ type conn struct {
 	header            atomic.Pointer[Reservation]
 	evicted, timedOut atomic.Bool
 	halfClosed        atomic.Bool
+	executing         atomic.Bool // a request of a [Socket]
 	// A deadline that has passed when it is set is how the server interrupts a transfer. The client was not too slow.
 	readInterrupted, writeInterrupted atomic.Bool
 }
@@ -89,7 +90,7 @@ func (c *conn) forgive() {
 // stall returns how long the client has kept the server waiting, or zero if the server is not waiting for it now.
 func (c *conn) stall(now int64) time.Duration {
 	since := max(c.reading.Load(), c.writing.Load())
-	if since == 0 {
+	if since == 0 || c.executing.Load() {
 		return 0
 	}
 	return time.Duration(c.stalled.Load() + now - since)

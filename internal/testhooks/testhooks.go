@@ -1,4 +1,4 @@
-// Package testhooks lets package clienttest reach into packages cluster and client without adding to their APIs.
+// Package testhooks lets tests and package clienttest reach into packages cluster and client without adding to their APIs.
 // Those packages set the functions when they are initialized.
 package testhooks
 
@@ -10,6 +10,8 @@ var (
 	SkipQuietPeriod func(config any)
 	// RenewNow renews everything that a *client.Client holds, so that its holders learn of any loss.
 	RenewNow func(ctx context.Context, client any)
+	// OpenSockets makes a *client.Client try to open a socket to each endpoint, as if it were busy.
+	OpenSockets func(client any)
 	// MarkPooled makes a *client.Held report the slot that its resource's name ends in, if any.
 	MarkPooled func(held any)
 )

@@ -31,7 +31,7 @@ func TestImportingTheClientNeedsFewModules(t *testing.T) {
 	others := slices.DeleteFunc(slices.Collect(strings.Lines(string(sums))), func(line string) bool {
 		return strings.Contains(line, "/go.mod ")
 	})
-	if len(others) == 0 || 1+len(others) > 4 {
-		t.Errorf("want Highwater and 1 to 3 other modules, got:\n%s", strings.Join(others, ""))
+	if len(others) == 0 || 1+len(others) > 5 {
+		t.Errorf("want Highwater and 1 to 4 other modules, got:\n%s", strings.Join(others, ""))
 	}
 }

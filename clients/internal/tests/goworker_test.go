@@ -17,8 +17,12 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/internal/testhooks"
 	"github.com/highwater/highwater/lease"
 )
+
+// onSockets is the variable that makes the Go worker use sockets from its first request, where nodes accept them.
+const onSockets = "HIGHWATER_TEST_SOCKETS"
 
 // goWorker runs a job with the Go client, and prints how it ended.
 func goWorker(argument string) {
@@ -66,6 +70,9 @@ func runJob(ctx context.Context, j job, finished <-chan struct{}) error {
 	})
 	if err != nil {
 		return err
+	}
+	if os.Getenv(onSockets) != "" {
+		testhooks.OpenSockets(c)
 	}
 	closing, stop := signal.NotifyContext(context.Background(), syscall.SIGUSR2)
 	defer stop()

@@ -47,6 +47,7 @@ type apiConfig struct {
 	Issuers         *oidc.Fetcher // required with Keys
 	Audit           io.Writer     // nil: none
 	NoAuditRenewals bool
+	NoSockets       bool
 	Profiling       bool
 	Paused          bool
 	MaxConnections  int // zero: as many as fit in the process
@@ -95,6 +96,7 @@ func startNode(ctx context.Context, config cluster.Config, api apiConfig) (*Node
 		Keys:            api.Keys,
 		Audit:           api.Audit,
 		NoAuditRenewals: api.NoAuditRenewals,
+		NoSockets:       api.NoSockets,
 		Profiling:       api.Profiling,
 		Metrics:         api.Metrics,
 		Cluster:         func() wire.Cluster { return wireCluster(opened.Status()) },

@@ -1,0 +1,168 @@
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"net/url"
+	"sync/atomic"
+	"time"
+
+	"github.com/gorilla/websocket"
+
+	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/overload"
+	"github.com/highwater/highwater/lease"
+)
+
+// closeLinger is how long a socket waits for its client to close too. Closing with unread data would reset the
+// connection, and the client might not learn that its last request was not executed.
+const closeLinger = 500 * time.Millisecond
+
+// socket serves one WebSocket. It only replaces net/http: each message passes through ServeHTTP, so it is
+// authenticated, authorized, audited and counted like any request. It is the http.ResponseWriter of those requests.
+type socket struct {
+	api    *api
+	conn   *websocket.Conn
+	limits overload.Socket
+	cancel context.CancelFunc // of the requests' context
+	used   atomic.Bool        // since the last check for idleness
+
+	// Each request reuses these.
+	request                http.Request
+	authorization, sentKey [1]string
+	body                   messageBody
+	header                 http.Header
+	response               *buffer
+}
+
+type messageBody struct{ bytes.Reader }
+
+func (*messageBody) Close() error { return nil }
+
+func newSocket(a *api, conn *websocket.Conn, handshake *http.Request) *socket {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(handshake.Context()))
+	s := &socket{api: a, conn: conn, limits: overload.SocketIn(ctx), cancel: cancel, header: http.Header{}}
+	s.request = *(&http.Request{Host: handshake.Host, RemoteAddr: handshake.RemoteAddr, Header: http.Header{}}).WithContext(ctx)
+	conn.SetReadLimit(wire.MaxSocketRequest)
+	return s
+}
+
+// run executes requests until the client leaves, or the node retires the socket between two of them.
+func (s *socket) run() {
+	defer s.conn.Close()
+	defer context.AfterFunc(s.api.sockets.closing, func() { s.cancel(); s.conn.Close() })()
+	wanted, retire := context.WithCancel(s.api.sockets.draining)
+	defer retire()
+	go s.retireIfIdle(wanted, retire)
+
+	messages := make(chan *buffer)
+	go s.read(messages)
+	for retired := wanted.Done(); wanted.Err() == nil; {
+		select {
+		case message, open := <-messages:
+			if !open || !s.exchange(message) {
+				retire()
+			}
+		case <-retired:
+		}
+	}
+	// After a failed write, this fails too. So the promise never follows a response that was lost.
+	unread := websocket.FormatCloseMessage(wire.SocketUnread, "")
+	_ = s.conn.WriteControl(websocket.CloseMessage, unread, time.Now().Add(closeLinger))
+	defer time.AfterFunc(closeLinger, func() { s.conn.Close() }).Stop()
+	for message := range messages {
+		message.free()
+	}
+}
+
+// read keeps reading while a request is executed, and so cancels that as soon as the client leaves.
+func (s *socket) read(messages chan<- *buffer) {
+	defer close(messages)
+	defer s.cancel()
+	var in bytes.Buffer
+	for {
+		_, frames, err := s.conn.NextReader()
+		if err != nil {
+			return
+		}
+		message := newBuffer()
+		in = *bytes.NewBuffer(message.b)
+		if _, err := in.ReadFrom(frames); err != nil {
+			return
+		}
+		message.b, in = in.Bytes(), bytes.Buffer{}
+		messages <- message
+	}
+}
+
+// retireIfIdle retires a socket that has had no request for between half of idleTimeout and all of it.
+func (s *socket) retireIfIdle(wanted context.Context, retire func()) {
+	for ticks := time.Tick(s.api.socketIdle); ; {
+		select {
+		case <-wanted.Done():
+			return
+		case <-ticks:
+			if !s.used.Swap(false) {
+				retire()
+			}
+		}
+	}
+}
+
+// exchange executes a request and sends the response. It reports whether the socket can take another.
+func (s *socket) exchange(message *buffer) bool {
+	s.used.Store(true)
+	s.response = newBuffer()
+	s.limits.Begin()
+	s.serve(message.b)
+	crowded := s.limits.End()
+	s.body.Reset(nil)
+	message.free()
+	_ = s.conn.SetWriteDeadline(time.Now().Add(writeTimeout)) // never fails
+	err := s.conn.WriteMessage(websocket.BinaryMessage, s.response.b)
+	s.response.free()
+	s.response = nil
+	return err == nil && !crowded && s.header["Connection"] == nil
+}
+
+func (s *socket) serve(message []byte) {
+	r := &s.request
+	clear(r.Header)
+	clear(s.header)
+	sent, ok := wire.ReadSocketRequest(message)
+	target, err := url.ParseRequestURI(sent.Target)
+	if !ok || err != nil {
+		r.Method, r.URL, r.Pattern = "", &url.URL{Path: wire.SocketPath}, wire.SocketPath
+		s.api.fail(s, r, lease.BadRequest("", "a message must be a write to a lease, a sequence or a session, or a batch"))
+		return
+	}
+	if s.authorization[0] = sent.Authorization; sent.Authorization != "" {
+		r.Header["Authorization"] = s.authorization[:]
+	}
+	if s.sentKey[0] = sent.IdempotencyKey; sent.IdempotencyKey != "" {
+		r.Header["Idempotency-Key"] = s.sentKey[:]
+	}
+	s.body.Reset(sent.Body)
+	r.Method, r.URL, r.Body, r.ContentLength = sent.Method, target, &s.body, int64(len(sent.Body))
+	s.api.ServeHTTP(s, r)
+}
+
+// Header implements http.ResponseWriter.
+func (s *socket) Header() http.Header { return s.header }
+
+// WriteHeader implements http.ResponseWriter.
+func (s *socket) WriteHeader(status int) {
+	s.response.b = wire.AppendSocketResponse(s.response.b[:0], status, s.header)
+}
+
+// Write implements http.ResponseWriter. Every write's handler calls WriteHeader first.
+func (s *socket) Write(b []byte) (int, error) {
+	s.response.b = append(s.response.b, b...)
+	return len(b), nil
+}
+
+// SetWriteDeadline is what a wait asks for. Waits stay on HTTP, where they occupy no goroutines beyond net/http's.
+func (s *socket) SetWriteDeadline(time.Time) error {
+	return lease.BadRequest("wait_ms", "must not be given on a socket")
+}
