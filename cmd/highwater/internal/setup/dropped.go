@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/quorum"
 )
 
 var errNoCluster = errors.New("the node belongs to no cluster yet")
@@ -24,7 +25,7 @@ func (u *Update) CheckDropped(views []survey.View) (doubt string, _ error) {
 	}
 	for _, v := range current {
 		unlisted := slices.DeleteFunc(slices.Clone(v.Nodes), func(n wire.Node) bool { return u.Lists(n.ID, n.ClusterAddr) })
-		if listed := len(v.Nodes) - len(unlisted); 2*listed <= len(v.Nodes) {
+		if listed := len(v.Nodes) - len(unlisted); listed < quorum.Of(len(v.Nodes)) {
 			return "", hint.With(fmt.Errorf("a majority of the members must stay listed, but dropping %s leaves %d of %d, "+
 				"so a second cluster could form", strings.Join(u.Dropped, ", "), listed, len(v.Nodes)),
 				"run highwater node remove before --forget, and move and restart one node at a time; "+

@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/quorum"
 	"github.com/highwater/highwater/internal/textfile"
 	"github.com/highwater/highwater/lease"
 )
@@ -132,7 +133,7 @@ func (u *Update) planMembers(r Request) error {
 		remaining := slices.DeleteFunc(m.listed(), func(e entry) bool { return c.member(e.id) == nil })
 		if m.isNew {
 			u.Added = append(u.Added, m.ID)
-		} else if m.moved || 2*len(remaining) <= len(after) {
+		} else if m.moved || len(remaining) < quorum.Of(len(after)) {
 			u.Restart = append(u.Restart, m.ID)
 		}
 		m.settings.set("INITIAL_CLUSTER", formatList(after))

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"
 	"github.com/highwater/highwater/httpapi/wire"
+	"github.com/highwater/highwater/internal/quorum"
 )
 
 // The states that health --cluster reports.
@@ -112,7 +113,7 @@ func Judge(seen wire.Cluster, maxAge time.Duration) (_ Health, current bool) {
 	if len(seen.Nodes) == 1 {
 		found.Warnings = append(found.Warnings, seen.Nodes[0].ID+" is the only member, so the cluster tolerates no failure")
 	}
-	if paused && granting <= len(voters)/2 {
+	if paused && granting < quorum.Of(len(voters)) {
 		found.State = Unavailable
 	}
 	found.degrade(causes...)
