@@ -17,8 +17,8 @@ func endpointWarnings(ctx context.Context, views []survey.View) []string {
 	return slices.Concat(differingKeys(views), uncomparedKeys(ctx, views), strayEndpoints(ctx, views))
 }
 
-// differingKeys returns a warning if the nodes have different API keys. A node before v0.10.0 shows that only by
-// refusing the caller's.
+// differingKeys returns a warning if the nodes have different API keys. A node that refuses the caller's key shows
+// no digest, but that refusal is a difference too.
 func differingKeys(views []survey.View) []string {
 	var digests, findings []string
 	nodes, accepted := map[string][]string{}, false
@@ -27,7 +27,7 @@ func differingKeys(views []survey.View) []string {
 			findings = append(findings, v.Destination.String()+" refuses your key")
 		}
 		accepted = accepted || v.Cluster != nil
-		if v.Cluster == nil || v.Cluster.KeysDigest == "" {
+		if v.Cluster == nil {
 			continue
 		}
 		digest := v.Cluster.KeysDigest
@@ -50,32 +50,21 @@ func differingKeys(views []survey.View) []string {
 		"give every node the same auth file", strings.Join(findings, "; "))}
 }
 
-// uncomparedKeys returns warnings that name the members of which differingKeys knows nothing, if any node has API keys.
-func uncomparedKeys(ctx context.Context, views []survey.View) (warnings []string) {
+// uncomparedKeys returns a warning that names the members of which differingKeys knows nothing, if any node has API keys.
+func uncomparedKeys(ctx context.Context, views []survey.View) []string {
 	var best wire.Cluster
-	var older []string
 	for _, v := range views {
-		switch {
-		case v.Cluster == nil || v.Cluster.KeysDigest == "none":
-		case v.Cluster.KeysDigest == "":
-			older = append(older, v.Cluster.Node)
-		case survey.Rank(*v.Cluster) > survey.Rank(best):
+		if v.Cluster != nil && v.Cluster.KeysDigest != "none" && survey.Rank(*v.Cluster) > survey.Rank(best) {
 			best = *v.Cluster
 		}
 	}
-	if best.KeysDigest == "" {
+	ids := omittedMembers(ctx, best.Nodes, views)
+	if len(ids) == 0 {
 		return nil
 	}
-	name := func(ids []string, advice string) {
-		if len(ids) > 0 {
-			slices.Sort(ids)
-			warnings = append(warnings, fmt.Sprintf("the API keys of %s were not compared, so a revoked key may still work there; %s",
-				strings.Join(slices.Compact(ids), ", "), advice))
-		}
-	}
-	name(older, "a node before v0.10.0 does not report them")
-	name(omittedMembers(ctx, best.Nodes, views), "list every member in the endpoints, or run highwater node remove for a retired one")
-	return warnings
+	slices.Sort(ids)
+	return []string{fmt.Sprintf("the API keys of %s were not compared, so a revoked key may still work there; "+
+		"list every member in the endpoints, or run highwater node remove for a retired one", strings.Join(ids, ", "))}
 }
 
 // omittedMembers returns the healthy members to which no endpoint leads. It returns none unless the endpoints have the

@@ -101,12 +101,11 @@ func TestMembersWhoseKeysWereNotComparedAreNamed(t *testing.T) {
 		want  string
 	}{
 		"an omitted member": {[]survey.View{n1, n2}, `^the API keys of n3 were not compared.*endpoints.*$`},
-		"an older member":   {[]survey.View{n1, n2, at("n3.invalid:3", "n3", "")}, `^the API keys of n3 were not compared.*v0.10.0.*$`},
 		"every member":      {[]survey.View{n1, n2, at("n3.invalid:3", "n3", "0a")}, `^$`},
 		"a stopped member":  {[]survey.View{n1, n2, stopped}, `^$`},
 		"one node":          {[]survey.View{n1, n1}, `^$`},
 		"a load balancer":   {[]survey.View{at("127.0.0.8:1", "n1", "0a"), at("127.0.0.9:1", "n2", "0a")}, `^$`},
-		"no auth file":      {[]survey.View{at("127.0.0.1:1", "n1", "none"), at("127.0.0.1:2", "n2", "")}, `^$`},
+		"no auth file":      {[]survey.View{at("127.0.0.1:1", "n1", "none"), at("127.0.0.1:2", "n2", "none")}, `^$`},
 	} {
 		if got := strings.Join(endpointWarnings(t.Context(), c.views), "\n"); !regexp.MustCompile(c.want).MatchString(got) {
 			t.Errorf("with %s, the warnings are %q, want %s", name, got, c.want)

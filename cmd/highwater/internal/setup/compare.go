@@ -65,8 +65,6 @@ func compareWithNodes(u *Update, forget []string, views []survey.View) (c Compar
 		switch {
 		case v.Cluster == nil:
 			c.judgeFailure(u, forget, v)
-		case v.Cluster.KeysDigest == "":
-			c.cannotTell("%s is older than v0.10.0, and does not report its API keys", v.Cluster.Node)
 		case !slices.Contains(u.Before.KeyDigests, v.Cluster.KeysDigest):
 			c.differs("%s has other API keys", v.Cluster.Node)
 		}

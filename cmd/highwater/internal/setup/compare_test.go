@@ -42,7 +42,6 @@ func TestComparisonWarnsOnlyOfSignsOfAnotherDirectory(t *testing.T) {
 		"forgetting":       {view: seen("same", "a", "b", "c"), forget: "n4"},
 		"recovered":        {view: seen("same", "a"), unknown: "n2 is not a member"},
 		"not formed":       {view: seen("other"), differs: "n1 has other API keys", unknown: "a cluster yet"},
-		"older release":    {view: seen("", "a", "b", "c", "d"), unknown: "older than v0.10.0"},
 		"keys rotated":     {view: survey.View{Err: &lease.Error{Code: lease.CodeUnauthenticated}}, differs: "n1 at url refuses"},
 		"CA rotated":       {view: untrusted(x509.UnknownAuthorityError{}), differs: "another CA"},
 		"node expired":     {view: untrusted(x509.CertificateInvalidError{Reason: x509.Expired}), unknown: "expired"},

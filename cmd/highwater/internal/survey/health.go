@@ -92,8 +92,7 @@ func Judge(seen wire.Cluster, maxAge time.Duration) (_ Health, current bool) {
 	for _, n := range voters {
 		switch {
 		case !n.Healthy:
-			own, _ := ReasonsOf(n)
-			causes = append(causes, n.ID+": "+own)
+			causes = append(causes, n.ID+": "+n.OwnReason)
 		case n.LastContactMS == nil || *n.LastContactMS > maxAge.Milliseconds():
 			causes, current = append(causes, n.ID+": has not responded since this check began"), false
 		case n.Paused:
@@ -137,8 +136,8 @@ func whyNoTolerance(seen wire.Cluster) []string {
 // restartWarnings returns the warnings of the nodes that ask not to be restarted. The API has only their text.
 func restartWarnings(seen wire.Cluster) (warnings []string) {
 	for _, n := range seen.Nodes {
-		if own, _ := ReasonsOf(n); strings.Contains(own, "do not restart") {
-			warnings = append(warnings, n.ID+": "+own)
+		if strings.Contains(n.OwnReason, "do not restart") {
+			warnings = append(warnings, n.ID+": "+n.OwnReason)
 		}
 	}
 	return warnings

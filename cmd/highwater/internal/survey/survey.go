@@ -54,6 +54,5 @@ func (e Endpoints) Ask(ctx context.Context, d Destination) View {
 	if err != nil {
 		return View{Destination: d, Err: err, Certificate: served.Load()}
 	}
-	cluster.FailureTolerance = new(cluster.Tolerance()) // older servers omit it, or count paused voters
 	return View{Destination: d, Cluster: &cluster, Certificate: served.Load()}
 }
