@@ -8,6 +8,10 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
+// ErrMaxHold matches the [context.Cause] of a lease that has reached its MaxHold, as [lease.ErrLeaseLost] does. Unlike
+// other losses, it says that the job was too slow, and not that the cluster failed or the lease was revoked.
+var ErrMaxHold = errors.New("the lease has reached its MaxHold")
+
 // maxHoldField is the Field of the errors that concern MaxHold.
 const maxHoldField = "MaxHold"
 
@@ -27,13 +31,7 @@ func (l holdLimit) left(c clock) time.Duration {
 // reached returns the cause of the loss.
 func (l holdLimit) reached() error {
 	detail := "the lease has reached its limit of " + l.length.String()
-	return &lease.Error{Code: lease.CodeLeaseLost, Field: maxHoldField, Detail: detail}
-}
-
-// isMaxHold reports whether err is the loss of a lease at its limit.
-func isMaxHold(err error) bool {
-	loss, ok := errors.AsType[*lease.Error](err)
-	return ok && loss.Code == lease.CodeLeaseLost && loss.Field == maxHoldField
+	return &lease.Error{Code: lease.CodeLeaseLost, Field: maxHoldField, Detail: detail, Cause: ErrMaxHold}
 }
 
 func checkMaxHold(r lease.AcquireRequest) error {

@@ -32,6 +32,7 @@ func TestMaxHoldCountsFromTheGrantAndStopsRenewals(t *testing.T) {
 		granted := time.Now()
 		<-h.Context().Done()
 		wantCause(h.Context(), t, lease.ErrLeaseLost)
+		wantCause(h.Context(), t, client.ErrMaxHold)
 		if cause := context.Cause(h.Context()); time.Since(granted) != limit || !strings.Contains(cause.Error(), "MaxHold") {
 			t.Errorf("lost after %v with %v, want %v and the name of the limit", time.Since(granted), cause, limit)
 		}
