@@ -25,22 +25,13 @@ func (*checkSettings) Run(ctx context.Context, out *streams) error {
 }
 
 func checkEnvironmentOfServe(parser *kong.Kong) (warnings []string, err error) {
-	command, err := parse(parser, []string{"serve", "--check"})
+	command, warnings, err := parseAndCheck(parser, []string{"serve", "--check"})
 	if err != nil {
 		return nil, err
 	}
-	if warnings, err = checkPaths(command); err != nil {
+	more, err := command.Selected().Target.Addr().Interface().(*serve).validate()
+	if err != nil {
 		return nil, err
 	}
-	s := command.Selected().Target.Addr().Interface().(*serve)
-	if err := s.checkRequired(); err != nil {
-		return nil, err
-	}
-	if err := s.Config.Check(); err != nil {
-		return nil, withOwnerHint(err, s.DataDir)
-	}
-	if warning := s.JoinKeyWarning(); warning != "" {
-		warnings = append(warnings, warning)
-	}
-	return warnings, nil
+	return append(warnings, more...), nil
 }

@@ -49,12 +49,27 @@ func (s *serve) checkRequired() error {
 	return nil
 }
 
-func (s *serve) check(out *streams) error {
+// validate does the work of --check, and of check-settings.
+func (s *serve) validate() (warnings []string, err error) {
+	if err := s.checkRequired(); err != nil {
+		return nil, err
+	}
 	if err := s.Config.Check(); err != nil {
-		out.fail(withOwnerHint(err, s.DataDir))
-		return exitStatus(exitUsage)
+		return nil, withOwnerHint(err, s.DataDir)
 	}
 	if warning := s.JoinKeyWarning(); warning != "" {
+		warnings = append(warnings, warning)
+	}
+	return warnings, nil
+}
+
+func (s *serve) check(out *streams) error {
+	warnings, err := s.validate()
+	if err != nil {
+		out.fail(err)
+		return exitStatus(exitUsage)
+	}
+	for _, warning := range warnings {
 		out.note("warning: %s", warning)
 	}
 	return out.print(nil, func(w io.Writer) { fmt.Fprintln(w, "the settings are valid") })
