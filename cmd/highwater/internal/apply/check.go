@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
-	"strings"
 
 	"github.com/go-json-experiment/json"
 )
@@ -40,6 +38,9 @@ func check(ctx context.Context, c connection, m *machine, offered *deb, progress
 		} else if err != nil {
 			return err
 		}
+	}
+	if isTooOld(m.check.version) { // the plan says so
+		return nil
 	}
 	output, err := c.run(ctx, call{script: "check", input: archive(pick(m.want, m.outdated()))})
 	if failed, ok := errors.AsType[*scriptError](err); ok && !m.isBlank() { // it must still lose a revoked API key
@@ -79,7 +80,7 @@ func upload(ctx context.Context, c connection, m *machine, offered *deb, progres
 func (c *checkResult) read(r report) {
 	var v Verdict
 	if text, found := r["verdict"]; !found {
-		v = verdictOfMessages(r["code"], string(r.decoded("output")))
+		v.Problem = fmt.Sprintf("exit code %s: %s", r["code"], r.decoded("output"))
 	} else if err := json.Unmarshal([]byte(text), &v); err != nil {
 		v.Problem = "its verdict cannot be read: " + err.Error()
 	}
@@ -94,25 +95,4 @@ func (c *checkResult) read(r report) {
 	} else if len(c.environment) == 0 {
 		c.failure = "systemd-run did not report the node's environment"
 	}
-}
-
-var unknownSetting = regexp.MustCompile(`unknown environment variable (\w+)`)
-
-// verdictOfMessages reads the result of highwater serve --check, which is all that a binary before v0.15.0 offers.
-func verdictOfMessages(code, output string) (v Verdict) {
-	for line := range strings.Lines(output) {
-		line = strings.TrimPrefix(strings.TrimSpace(line), "warning: ")
-		if found := unknownSetting.FindStringSubmatch(line); found != nil {
-			v.Unknown = append(v.Unknown, found[1])
-		} else if line != "" && line != "the settings are valid" && !strings.HasPrefix(line, `See "highwater`) {
-			v.Warnings = append(v.Warnings, strings.TrimPrefix(line, "highwater: "))
-		}
-	}
-	switch {
-	case strings.Contains(output, "unknown flag --check"):
-		v.Warnings = []string{"releases before v0.8.0 cannot check their settings"}
-	case code != "0":
-		v.Problem, v.Warnings = strings.Join(append(v.Warnings, "exit code "+code), "; "), nil
-	}
-	return v
 }

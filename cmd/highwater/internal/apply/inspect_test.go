@@ -30,29 +30,22 @@ func TestReplacedBinaryKeepsItsFeatureLevel(t *testing.T) {
 	var m machine
 	m.readService(report{
 		"environment":       encoded("HIGHWATER_DATA_DIR=/srv\x00"),
-		"installed_version": `{"max_feature_level":4}`, "replaced_version": `{"version":"v0.2.0"}`,
+		"installed_version": `{"max_feature_level":4}`, "replaced_version": `{"max_feature_level":2}`,
 	})
 	if !m.stale || m.installedLevel != 4 || m.runningLevel != 2 {
 		t.Errorf("readService found stale %t and the levels %d and %d, want true, 4 and 2", m.stale, m.installedLevel, m.runningLevel)
 	}
 }
 
-func TestCheckOutput(t *testing.T) {
-	for _, c := range []struct{ code, output, failure, unknown string }{
-		{"0", "the settings are valid\n", "", ""},
-		{"0", "highwater: ignoring unknown environment variable HIGHWATER_X\nthe settings are valid\n", "", "HIGHWATER_X"},
-		{"2", "See \"highwater serve --help\".\nhighwater: --raft-timeout: bad\n", "highwater serve --check failed: --raft-timeout: bad; exit code 2", ""},
-		{"2", "highwater: unknown flag --check\n", "", ""},
-	} {
-		var got checkResult
-		got.read(report{"code": c.code, "output": encoded(c.output), "environment": encoded("A=1\x00")})
-		if got.failure != c.failure || strings.Join(got.unknown, " ") != c.unknown {
-			t.Errorf("%q gives the failure %q and the unknown settings %q, want %q and %q", c.output, got.failure, got.unknown, c.failure, c.unknown)
-		}
+func TestCheckWithoutAVerdictFails(t *testing.T) {
+	var got checkResult
+	got.read(report{"code": "226", "output": encoded("no namespace\n"), "environment": encoded("A=1\x00")})
+	if want := "highwater serve --check failed: exit code 226: no namespace"; got.failure != want {
+		t.Errorf("read found the failure %q, want %q", got.failure, want)
 	}
 }
 
-func TestVerdictIsPreferredToMessages(t *testing.T) {
+func TestVerdictMayHaveLaterFields(t *testing.T) {
 	var got checkResult
 	got.read(report{"verdict": `{"problem":"bad","unknown":["HIGHWATER_X"],"warnings":[],"later":1}`, "environment": encoded("A=1\x00")})
 	if got.failure != "highwater serve --check failed: bad" || !slices.Equal(got.unknown, []string{"HIGHWATER_X"}) {

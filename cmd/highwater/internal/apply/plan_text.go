@@ -34,7 +34,7 @@ type Node struct {
 	State string `json:"state,omitempty"`
 }
 
-// Versions describes the change, as in "v0.15.0 -> v0.14.0 (DOWNGRADE)".
+// Versions describes the change, as in "v0.16.0 -> v0.15.0 (DOWNGRADE)".
 func (n Node) Versions() string {
 	if n.VersionBefore == n.VersionAfter {
 		return cmp.Or(n.VersionBefore, "no known version")

@@ -50,14 +50,14 @@ func TestPlanNamesAddedAndRevokedKeys(t *testing.T) {
 
 func TestPlanShowsHostsAndVersions(t *testing.T) {
 	for offered, want := range map[string]string{
-		"v0.9.0":  "[10.0.0.1 v0.15.0 10.0.0.2 v0.15.0 -> v0.9.0 (DOWNGRADE) 10.0.0.3 v0.15.0 10.0.0.4 none -> v0.9.0]",
-		"v0.15.1": "[10.0.0.1 v0.15.0 10.0.0.2 v0.15.0 -> v0.15.1 10.0.0.3 v0.15.0 10.0.0.4 none -> v0.15.1]",
+		"v0.99.0":  "[10.0.0.1 v0.100.0 10.0.0.2 v0.100.0 -> v0.99.0 (DOWNGRADE) 10.0.0.3 v0.100.0 10.0.0.4 none -> v0.99.0]",
+		"v0.100.1": "[10.0.0.1 v0.100.0 10.0.0.2 v0.100.0 -> v0.100.1 10.0.0.3 v0.100.0 10.0.0.4 none -> v0.100.1]",
 	} {
 		w := newWorld()
 		w.addBlank("n4")
 		w.offer(testLevel)
 		w.MaxRestarts = new(1)
-		w.each(all, func(m *machine) { m.runningVersion = "v0.15.0" })
+		w.each(all, func(m *machine) { m.runningVersion = "v0.100.0" })
 		w.each(all+" n4", func(m *machine) { m.check.version = offered })
 		p := decide(w.facts)
 		var got []string

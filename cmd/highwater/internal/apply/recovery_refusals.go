@@ -13,9 +13,6 @@ import (
 // maxClockSkew is the most that nodes accept for an automatic floor.
 const maxClockSkew = time.Minute
 
-// firstPause is the first release whose highwater recover can store a pause.
-var firstPause = []int{0, 9, 0}
-
 // whyNotDown returns why a cluster may work, which a recovery would stop.
 func (f *facts) whyNotDown() (all []string) {
 	made := f.newCluster()
@@ -118,8 +115,8 @@ func (f *facts) whyNotBegin() (all []string) {
 	machines, skews := usable(f.machines), []time.Duration{0}
 	for _, m := range machines {
 		skews = append(skews, m.skew)
-		if m.check.level != machines[0].check.level || slices.Compare(releaseOf(m.check.version), firstPause) < 0 {
-			all = append(all, m.id+": a recovery needs v0.9.0 or later, and the same feature level on every machine: add --package")
+		if m.check.level != machines[0].check.level {
+			all = append(all, m.id+": a recovery needs the same feature level on every machine: add --package")
 		}
 	}
 	if spread := slices.Max(skews) - slices.Min(skews); spread > maxClockSkew && f.Recovery.TokenFloor == 0 {

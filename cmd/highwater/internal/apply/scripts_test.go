@@ -133,6 +133,12 @@ func TestDataScriptDeletesNothingAndAlwaysPauses(t *testing.T) {
 	b.wantResult("--dry-run", 0, "data", nil, "read", "data")
 	b.wantResult("--pause", 0, "data", nil, "recover", "data")
 	b.wantResult("--pause", 0, "data", nil, "restore", "new")
+
+	// The installed binary can be of any release, so the package's reads the data.
+	b.write(map[string]string{"cache/highwater-apply.own/usr/bin/": ""})
+	testkit.Must(t, os.Symlink("/bin/echo", b.path("cache/highwater-apply.own/usr/bin/highwater")))
+	b.commands = "highwater() { false; }"
+	b.wantResult("--dry-run", 0, "data", nil, "read", "data")
 }
 
 func TestServiceScriptStartsNoNodeThatSomeoneHasStopped(t *testing.T) {

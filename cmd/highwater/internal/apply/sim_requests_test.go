@@ -49,6 +49,11 @@ func (s *sim) initialize(size int) {
 // startByHand brings up a cluster that highwater apply has yet to adopt.
 func (s *sim) startByHand(size int) {
 	s.initialize(size)
+	s.startDirectory()
+}
+
+// startDirectory gives each node's files to its machine, and starts it.
+func (s *sim) startDirectory() {
 	for id, files := range s.readNodes() {
 		m := s.machine(id)
 		m.files, m.installed, m.enabled, m.active = files, s.release, true, true

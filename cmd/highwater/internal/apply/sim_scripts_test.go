@@ -134,6 +134,9 @@ func (c *simConnection) execute(request call) (output string, takes time.Duratio
 		if m.cannotCheck {
 			return "", 0, &scriptError{1, "systemd-run is missing"}
 		}
+		if cmp.Or(c.unpacked, m.installed) == tooOldRelease {
+			return "code=2", 0, nil
+		}
 		return m.check(unarchive(request.input)), 0, nil
 	case "copy":
 		return "", m.slowness, c.copy(request.args, unarchive(request.input))
@@ -159,7 +162,8 @@ func (c *simConnection) offer(request call) (output string, takes time.Duration,
 	case c.m.diskFull:
 		return "", 0, errSimDiskFull
 	}
-	c.unpacked = simReleases[slices.IndexFunc(simReleases, func(r *simRelease) bool { return bytes.Equal(request.input, r.deb()) })]
+	known := append(slices.Clone(simReleases), tooOldRelease)
+	c.unpacked = known[slices.IndexFunc(known, func(r *simRelease) bool { return bytes.Equal(request.input, r.deb()) })]
 	return output + "version=" + c.unpacked.json(), 5 * time.Second, nil
 }
 

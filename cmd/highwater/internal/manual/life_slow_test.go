@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/machinetest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
@@ -100,21 +101,21 @@ func (l *life) replaceMachine(page string) {
 	l.must("settled")
 }
 
-// The cluster begins as v0.9.0 left it, with keys that were added and revoked only on the machines.
+// The cluster begins with the directory of v0.9.0 and the last release, and with keys that were added and revoked only on the machines.
 func TestClusterLivesThroughEveryChange(t *testing.T) {
 	t.Parallel()
 	l := life{shell: newMachines(t)}
-	l.addRelease(firstInit)
+	l.addRelease(testbin.Latest())
+	machinetest.AddStoredDirectory(t, l.dir, firstInit)
 	l.must(lifeFunctions + readerFunctions + `install_package highwater-old 1 2 3
-		"$RELEASED" init --dir cluster n1=10.0.0.1 n2=10.0.0.2 --name highwater.example > printed
 		highwater key new --name leaked --right 'admin:*' --add-to cluster/keys > revoked
-		"$RELEASED" init --dir cluster n3=10.0.0.3 >> printed
-		grep '^ *scp ' printed > commands; bash -e commands
+		cp cluster/keys cluster/n3
+		for n in 1 2 3; do give_files $n cluster/n$n/*; done
 		highwater key new --name application --right 'lease:*' --right 'sequence:*' > application
 		head -n 1 application > accepted
 		sed -i /leaked/d n?/etc/keys; tail -n 1 application | tee -a n?/etc/keys
 		echo HIGHWATER_RAFT_TIMEOUT=1s | tee -a n?/etc/highwater.env
-		grep '^ *ssh ' printed > commands; bash -e commands
+		for n in n1 n2 n3; do machine run $n systemctl enable --quiet --now highwater; done
 		. cluster/operator.env; publish; await healthy 3; hold`)
 	l.change(changesPage, "Bring back edits from the machines")
 	l.change(upgradingPage, "Nodes")

@@ -2,7 +2,8 @@
 # Usage: data.sh ACTION DIRECTORY ARGUMENT... Acts on a stopped node's data directory, for a recovery.
 action=$1 directory=$2
 shift 2
-binary=$(command -v highwater) || binary=$PACKAGE/usr/bin/highwater
+binary=highwater
+[ ! -d "$PACKAGE" ] || binary=$PACKAGE/usr/bin/highwater
 
 case $action in
   read) "$binary" recover --dry-run --json --data-dir "$directory" "$@" ;;

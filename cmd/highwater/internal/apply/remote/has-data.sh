@@ -4,7 +4,8 @@ has_data() {
   if highwater has-data -- "$1" 2> /dev/null; then
     return
   fi
-  # Before v0.14.0, the binary cannot say. A node that only waits to join has files too, but its log-end is empty.
+  # The machine may have no binary that can say until the run installs one. So read the directory's format: a node
+  # that only waits to join has files too, but its log-end is empty. Without a log-end, any file counts.
   if [ ! -e "$1" ]; then
     echo false
   elif [ -e "$1/log-end" ]; then

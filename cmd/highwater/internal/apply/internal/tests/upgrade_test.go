@@ -5,7 +5,6 @@ package tests
 import (
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -26,38 +25,82 @@ func (c *cluster) upgraded() []string {
 	return c.members(func(n wire.Node) bool { return strings.Contains(n.Version, version.Number) })
 }
 
-func TestApplyAdoptsTheDirectoryAndMachinesOfEachRelease(t *testing.T) {
-	t.Parallel()
-	for _, commit := range testbin.Releases[slices.Index(testbin.Releases, firstInit):] {
-		t.Run(commit, func(t *testing.T) {
-			c := newCluster(t)
-			c.Boot(three...)
-			c.Install(machinetest.ReleasedPackage(t, commit), three...)
-			c.sh(testbin.ReleasedAt(t, commit) + " init --dir cluster n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
-			c.set("RAFT_TIMEOUT=2s")
-			holder, leaked := c.newKey("cluster", "holder"), c.newKey("cluster", "leaked")
-			c.sh(`for n in n1 n2 n3; do
-				cp cluster/keys cluster/$n; scp -p cluster/$n/* $n:/etc/highwater
-				ssh $n 'chown -R highwater /etc/highwater && systemctl enable --now highwater'
-			done
-			highwater health --cluster --wait 2m`)
-			c.hold(holder)
-			c.neverTwoDown()
+// startByHand starts the nodes with the directory's files, which highwater apply has yet to adopt.
+func (c *cluster) startByHand() {
+	c.sh(`for n in n1 n2 n3; do
+		cp cluster/keys cluster/$n; scp -p cluster/$n/* $n:/etc/highwater
+		ssh $n 'chown -R highwater /etc/highwater && systemctl enable --now highwater'
+	done
+	highwater health --cluster --wait 2m`)
+}
 
-			// The directory would revive a key that was revoked on one machine.
-			c.RunOn("n2", "sed -i /leaked/d /etc/highwater/keys")
-			c.changesNothing(undone)
-			c.revoke("leaked")
-			before := c.starts(three...)
-			c.apply(done)
-			c.want("the nodes that accept the revoked key", c.accepting(leaked, three...))
-			c.want("the restarted nodes", c.restartedSince(before))
+func TestApplyAdoptsTheFirstDirectoryAndItsMachines(t *testing.T) {
+	c := newCluster(t)
+	c.Boot(three...)
+	c.Install(machinetest.ReleasedPackage(t, testbin.Latest()), three...)
+	machinetest.AddStoredDirectory(t, c.Dir, firstInit)
+	c.set("RAFT_TIMEOUT=2s")
+	holder, leaked := c.newKey("cluster", "holder"), c.newKey("cluster", "leaked")
+	c.startByHand()
+	c.hold(holder)
+	c.neverTwoDown()
 
-			c.apply(done, "--package", c.deb)
-			c.want("the upgraded nodes", c.upgraded(), three...)
-			c.changesNothing(done, "--package", c.deb)
-		})
+	// The directory would revive a key that was revoked on one machine.
+	c.RunOn("n2", "sed -i /leaked/d /etc/highwater/keys")
+	c.changesNothing(undone)
+	c.revoke("leaked")
+	before := c.starts(three...)
+	c.apply(done)
+	c.want("the nodes that accept the revoked key", c.accepting(leaked, three...))
+	c.want("the restarted nodes", c.restartedSince(before))
+
+	c.apply(done, "--package", c.deb)
+	c.want("the upgraded nodes", c.upgraded(), three...)
+	c.changesNothing(done, "--package", c.deb)
+}
+
+// scriptedPackage has a shell script in place of the binary.
+func scriptedPackage(t *testing.T, text string) string {
+	script := filepath.Join(t.TempDir(), "highwater")
+	install := exec.Command("install", "/dev/stdin", script)
+	install.Stdin = strings.NewReader("#!/bin/sh\n" + text)
+	testkit.Run(t, install)
+	return machinetest.PackageOf(t, script)
+}
+
+func TestClusterThatIsTooOldUpgradesOnlyOnceItIsStopped(t *testing.T) {
+	c := newCluster(t)
+	c.newMachines(three...)
+	// The script stands for a release that can only serve, and name its version.
+	old := scriptedPackage(t, `case $* in
+		serve) exec /opt/highwater serve ;;
+		version*) echo '{"version":"v0.9.0","max_feature_level":`+strconv.Itoa(fsm.NewestLevel)+`}' ;;
+		*) exit 2 ;;
+	esac`)
+	for _, id := range three {
+		c.RunOn(id, "cp /usr/bin/highwater /opt")
 	}
+	c.Install(old, three...)
+	machinetest.AddStoredDirectory(t, c.Dir, firstInit)
+	c.set("RAFT_TIMEOUT=2s")
+	asApplication := "HIGHWATER_API_KEY=" + c.newKey("cluster", "holder") + " highwater "
+	c.startByHand()
+	token := c.sh(asApplication + "acquire kept --ttl 1h")
+
+	c.changesNothing(undone)
+	before := c.machineStates()
+	c.wantText(c.apply(undone, "--package", c.deb), version.UpgradeAdvice)
+	if c.machineStates() != before {
+		t.Fatal("the refused upgrade has changed a machine")
+	}
+
+	for _, id := range three {
+		c.RunOn(id, "systemctl stop highwater")
+	}
+	c.apply(done, "--package", c.deb, "--start", "n1", "--start", "n2", "--start", "n3")
+	c.want("the machines with the new binary", c.where("highwater version | grep -F "+version.Number), three...)
+	c.wantText(c.sh("highwater get kept"), token)
+	c.wantText(c.apply(undone, "--package", old), "--package: must have "+version.Oldest)
 }
 
 func TestApplyUpgradesACanaryFirstAndRollsBack(t *testing.T) {
@@ -101,19 +144,15 @@ func TestPackageThatPassesTheCheckAndThenExitsReachesOneNode(t *testing.T) {
 	c := startCluster(t)
 	c.neverTwoDown()
 	// The script stands for a faulty build. It finds the real binary on the operator's machine, or its copy on a node's.
-	script := filepath.Join(t.TempDir(), "highwater")
-	install := exec.Command("install", "/dev/stdin", script)
-	install.Stdin = strings.NewReader(`#!/bin/sh
-		[ "$*" != serve ] || exit 1
+	faulty := scriptedPackage(t, `[ "$*" != serve ] || exit 1
 		[ -e /opt/highwater ] && exec /opt/highwater "$@"
-		exec ` + testbin.Current(t) + ` "$@"`)
-	testkit.Run(t, install)
+		exec `+testbin.Current(t)+` "$@"`)
 	for _, id := range three {
 		c.RunOn(id, "cp /usr/bin/highwater /opt")
 	}
 
 	before := c.starts(three...)
-	c.apply(undone, "--package", machinetest.PackageOf(t, script), "--wait", "15s")
+	c.apply(undone, "--package", faulty, "--wait", "15s")
 	c.wantOneRestartSince(before)
 	c.apply(done, "--package", c.deb) // although the cluster is degraded
 	c.wantVoters(three...)

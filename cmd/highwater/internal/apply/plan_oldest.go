@@ -1,0 +1,70 @@
+package apply
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/version"
+)
+
+// isTooOld is false for an unknown version, whose binary gets the ordinary check.
+func isTooOld(v string) bool { return v != "" && version.TooOld(v) }
+
+// whyTooOld returns why a machine cannot use the binary that its next start would have, or "".
+func (f *facts) whyTooOld(m *machine) string {
+	switch {
+	case !isTooOld(m.check.version), m.check.failure != "": // after a failed upload, the version is not the package's
+		return ""
+	case f.Package != "":
+		return fmt.Sprintf("--package: must have %s or later, not %s", version.Oldest, m.check.version)
+	}
+	return fmt.Sprintf("it has %s, which is older than %s: add --package", m.check.version, version.Oldest)
+}
+
+// runningTooOld returns the versions of the nodes that run one before [version.Oldest], by their IDs.
+func (f *facts) runningTooOld() map[string]string {
+	old := map[string]string{}
+	for _, n := range f.cluster.current.Nodes { // ssh may not reach these
+		if n.Healthy && isTooOld(n.Version) {
+			old[n.ID] = n.Version
+		}
+	}
+	for _, m := range slices.Concat(f.machines, f.leaving) {
+		if m.running != nil && isTooOld(m.runningVersion) {
+			old[m.id] = m.runningVersion
+		}
+	}
+	return old
+}
+
+// refuseMixedReleases refuses a plan that starts a node while another runs a release with which it would not work.
+// [version.Oldest] itself works with every earlier release, so a rolling upgrade to it is allowed.
+func (p *planner) refuseMixedReleases() {
+	old := p.runningTooOld()
+	for _, s := range p.with(actStart) { // these steps run at once, and first stop any process
+		delete(old, s.id)
+	}
+	for _, s := range p.steps {
+		switch s.action {
+		case actEvict, actRemove:
+			delete(old, s.id)
+		case actStart, actJoin, actRestart:
+			delete(old, s.id)
+			if len(old) > 0 && slices.Compare(releaseOf(s.check.version), releaseOf(version.Oldest)) > 0 {
+				p.refusals = append(p.refusals, adviseUpgrade(s.machine, old))
+				return
+			}
+		}
+	}
+}
+
+func adviseUpgrade(m *machine, old map[string]string) string {
+	var nodes []string
+	for _, id := range slices.Sorted(maps.Keys(old)) {
+		nodes = append(nodes, id+" runs "+old[id])
+	}
+	return fmt.Sprintf("%s would run %s, which works with no member older than %s, but %s: %s. For each node that you stop, add --start ID",
+		m.id, m.check.version, version.Oldest, strings.Join(nodes, ", "), version.UpgradeAdvice)
+}
