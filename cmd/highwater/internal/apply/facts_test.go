@@ -42,6 +42,19 @@ func newWorld() world {
 	return w
 }
 
+// parse reads the files again, because the tables edit them in place.
+func (w world) parse() {
+	for _, m := range slices.Concat(w.machines, w.leaving) {
+		m.setHave(m.have)
+		m.setWant(m.want)
+	}
+}
+
+func (w world) decide() plan {
+	w.parse()
+	return decide(w.facts)
+}
+
 // add adds healthy members.
 func (w world) add(ids string) {
 	for id := range strings.FieldsSeq(ids) {

@@ -75,7 +75,7 @@ func TestNoNodeStartsBesideOneThatIsTooOld(t *testing.T) {
 		w := newWorld()
 		w.runs(all, old)
 		c.change(w)
-		p := decide(w.facts)
+		p := w.decide()
 		if got := strings.Join(p.refusals, "\n"); !strings.Contains(got, c.refusal) || (got == "") != (c.refusal == "") || summary(p) != c.plan {
 			t.Errorf("%s: decide refused with %q and planned %q, want %q and %q", name, got, summary(p), c.refusal, c.plan)
 		}

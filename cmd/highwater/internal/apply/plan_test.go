@@ -46,7 +46,8 @@ func checkPlans(t *testing.T, cases map[string]planCase) {
 		w, untouched := newWorld(), newWorld()
 		c.change(w)
 		c.change(untouched)
-		p := decide(w.facts)
+		untouched.parse()
+		p := w.decide()
 		undone := strings.Join(p.undone, "\n")
 		if got := summary(p); got != c.want || p.refusals != nil || !strings.Contains(undone, c.undone) || c.undone == "" && undone != "" {
 			t.Errorf("%s: decide planned %q, refused with %q and left %q; want %q, no refusal and %q", name, got, p.refusals, undone, c.want, c.undone)

@@ -130,7 +130,7 @@ func (p *plan) linesOf(f *facts, s step) (lines []Step) {
 	case actRestart:
 		before, after := s.running, s.check.environment
 		if before == nil {
-			before, after = settingsOf(s.have), settingsOf(s.want)
+			before, after = s.haveSettings, s.wantSettings
 		}
 		details := append(p.versionDetails(f, s.machine), f.settingDetails(before, after)...)
 		return line("restart", "restart "+s.id+", for "+strings.Join(s.reasons, ", "), details...)
@@ -153,7 +153,7 @@ func (f *facts) copyDetails(s step) (details []string) {
 		details = slices.Concat(keysOnlyIn(s.want, s.have, "add the API key "), keysOnlyIn(s.have, s.want, "revoke the API key "))
 	}
 	if slices.Contains(s.names, settingsFile) {
-		details = append(details, f.settingDetails(settingsOf(s.have), settingsOf(s.want))...)
+		details = append(details, f.settingDetails(s.haveSettings, s.wantSettings)...)
 	}
 	return details
 }

@@ -9,7 +9,7 @@ import (
 
 // shown returns the lines of a plan, with their details.
 func (w world) shown() (lines []string) {
-	p := decide(w.facts)
+	p := w.decide()
 	for _, line := range p.lines(w.facts) {
 		lines = append(append(lines, line.Text), line.Details...)
 	}
@@ -59,7 +59,7 @@ func TestPlanShowsHostsAndVersions(t *testing.T) {
 		w.MaxRestarts = new(1)
 		w.each(all, func(m *machine) { m.runningVersion = "v0.100.0" })
 		w.each(all+" n4", func(m *machine) { m.check.version = offered })
-		p := decide(w.facts)
+		p := w.decide()
 		var got []string
 		for _, n := range p.nodes(w.facts) {
 			got = append(got, n.Host, n.Versions())

@@ -21,7 +21,7 @@ func TestRecordsMatchTheirGoldenFiles(t *testing.T) {
 	w.node("n1").have[authFile], w.Overwrite = files[authFile], []string{"n1"}
 	w.revokeApp()
 	checkGolden(t, "testdata/machine-v1.json", machineRecord{
-		Version: recordVersion, Revision: "second", Files: checksumsOf(files), Revoked: decide(w.facts).revoked, New: true,
+		Version: recordVersion, Revision: "second", Files: checksumsOf(files), Revoked: w.decide().revoked, New: true,
 	})
 	checkGolden(t, "testdata/directory-v1.json", directoryRecord{
 		Version: recordVersion, Revisions: []string{"first", "second"}, Formed: true, FeatureLevel: 4,

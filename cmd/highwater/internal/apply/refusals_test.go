@@ -67,7 +67,7 @@ func TestRefusals(t *testing.T) {
 		"an old auth file": {func(w world) {
 			old := w.node("n1").want[authFile]
 			w.revokeApp()
-			w.node("n1").record.Revoked = decide(w.facts).revoked
+			w.node("n1").record.Revoked = w.decide().revoked
 			w.copied(all)
 			w.write(all, authFile, string(old))
 		}, "n1: the revoked API key of app would work again"},
@@ -151,7 +151,7 @@ func TestRefusals(t *testing.T) {
 	} {
 		w := newWorld()
 		c.change(w)
-		p := decide(w.facts)
+		p := w.decide()
 		if got := strings.Join(p.refusals, "\n"); !strings.Contains(got, c.want) || p.steps != nil {
 			t.Errorf("%s: decide refused with %q and planned %q, want %q and no step", name, got, summary(p), c.want)
 		}
@@ -163,7 +163,7 @@ func TestRevokedKeysAreCollectedFromEveryMachine(t *testing.T) {
 	w.revokeApp()
 	w.node("n3").record.Revoked = []string{"earlier"}
 	app := slices.Collect(maps.Keys(apiKeys(setup.Files{authFile: []byte(keyLine("app"))})))[0]
-	if got, want := decide(w.facts).revoked, slices.Sorted(slices.Values([]string{app, "earlier"})); !slices.Equal(got, want) {
+	if got, want := w.decide().revoked, slices.Sorted(slices.Values([]string{app, "earlier"})); !slices.Equal(got, want) {
 		t.Errorf("decide listed %q as revoked, want %q", got, want)
 	}
 }

@@ -77,7 +77,7 @@ func (r *Run) adjustKeys(context.Context) error {
 	}
 	for _, m := range usable(f.machines) {
 		if f.failedChecks != nil {
-			m.want = withOnlyRevocations(m.have, m.want)
+			m.setWant(withOnlyRevocations(m.have, m.want))
 		}
 	}
 	return nil
@@ -86,7 +86,7 @@ func (r *Run) adjustKeys(context.Context) error {
 // leavesWithJoinKey reports whether a machine of Request.Remove may have a join key that still works. It is false once
 // the removal is complete, so that repeating the command changes nothing.
 func (r *Run) leavesWithJoinKey(m *machine) bool {
-	key := settingsOf(m.have)["HIGHWATER_API_KEY"]
+	key := m.haveSettings["HIGHWATER_API_KEY"]
 	return r.dir.lists(m.id) || r.cluster.isMember(m.id) || r.dir.update.IsJoinKey(key)
 }
 
@@ -101,7 +101,7 @@ func (r *Run) rotateJoinKey() error {
 		r.cluster.addKey(key)
 	}
 	for _, m := range r.facts.machines {
-		m.want = withPauseOf(m.have, u.NodeFiles(m.id, m.before))
+		m.setWant(withPauseOf(m.have, u.NodeFiles(m.id, m.before)))
 	}
 	return nil
 }

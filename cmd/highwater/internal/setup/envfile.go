@@ -5,7 +5,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/highwater/highwater/internal/clientenv"
 	"github.com/highwater/highwater/internal/shell"
@@ -15,14 +14,26 @@ import (
 // envFile is a highwater.env or an operator.env. Setting a variable leaves the rest of its text as the user wrote it.
 // Its methods take and return names without the prefix HIGHWATER_.
 type envFile struct {
-	path, text string
-	exported   bool     // new lines begin with "export"
-	changed    []string // the variables that set has changed, with their prefix
+	path, text  string
+	assignments []assignment // in text, so only parse may change that
+	exported    bool         // new lines begin with "export"
+	changed     []string     // the variables that set has changed, with their prefix
 }
 
 func readEnvFile(path string) (*envFile, error) {
 	text, err := textfile.Read(path)
-	return &envFile{path: path, text: string(text)}, err
+	return newEnvFile(path, string(text)), err
+}
+
+func newEnvFile(path, text string) *envFile {
+	f := &envFile{path: path}
+	f.parse(text)
+	return f
+}
+
+// parse replaces the file's text.
+func (f *envFile) parse(text string) {
+	f.text, f.assignments = text, findAssignments(assignmentLine, text)
 }
 
 // quoting matches the parts of a value that can continue on the next line.
@@ -41,13 +52,14 @@ func assignmentPattern(prefix string) *regexp.Regexp {
 		`((?:` + quoting + `|.)*?)(?:[ \t]+(#.*)?)?$`)
 }
 
-// Variables returns the values in a file of settings, by their full names. It expands no variable.
+// Variables returns the values in a file of settings, by their full names. It expands no variable. The patterns are
+// slow, so keep the result.
 func Variables(content []byte) map[string]string {
 	if text, err := textfile.Decode(content); err == nil {
 		content = text
 	}
 	f, values := &envFile{text: string(content)}, map[string]string{}
-	for _, a := range f.matches(anyAssignmentLine) {
+	for _, a := range findAssignments(anyAssignmentLine, f.text) {
 		values[a.name] = f.value(a)
 	}
 	return values
@@ -60,41 +72,16 @@ type assignment struct {
 	needsShell bool // it has "export" or a comment, which systemd misreads
 }
 
-func (f *envFile) assignments() []assignment { return f.matches(assignmentLine) }
-
-// parsed remembers the latest results of matches. The patterns are slow, and a plan reads each file hundreds of times.
-var parsed struct {
-	sync.Mutex
-	results map[parseKey][]assignment
-}
-
-type parseKey struct {
-	line *regexp.Regexp
-	text string
-}
-
-// matches returns a slice that the caller must not change.
-func (f *envFile) matches(line *regexp.Regexp) []assignment {
-	parsed.Lock()
-	defer parsed.Unlock()
-	key := parseKey{line, f.text}
-	all, found := parsed.results[key]
-	if found {
-		return all
+func findAssignments(line *regexp.Regexp, text string) (all []assignment) {
+	for _, at := range line.FindAllStringSubmatchIndex(text, -1) {
+		all = append(all, assignment{text[at[4]:at[5]], at[6], at[7], at[2] >= 0 || at[8] >= 0})
 	}
-	for _, at := range line.FindAllStringSubmatchIndex(f.text, -1) {
-		all = append(all, assignment{f.text[at[4]:at[5]], at[6], at[7], at[2] >= 0 || at[8] >= 0})
-	}
-	if parsed.results == nil || len(parsed.results) > 1000 {
-		parsed.results = map[parseKey][]assignment{}
-	}
-	parsed.results[key] = all
 	return all
 }
 
 // find returns a variable's last assignment, which is the one that counts.
 func (f *envFile) find(name string) (_ assignment, ok bool) {
-	for _, a := range slices.Backward(f.assignments()) {
+	for _, a := range slices.Backward(f.assignments) {
 		if a.name == name {
 			return a, true
 		}
@@ -131,22 +118,22 @@ func (f *envFile) set(name, value string) {
 	}
 	f.changed = union(f.changed, "HIGHWATER_"+name)
 	if found {
-		f.text = f.text[:a.start] + shell.Quote(value) + f.text[a.end:]
+		f.parse(f.text[:a.start] + shell.Quote(value) + f.text[a.end:])
 		return
 	}
-	f.text += missingNewline(f.text)
-	if strings.HasSuffix(f.text, "\\\n") {
-		f.text += "\n"
+	text := f.text + missingNewline(f.text)
+	if strings.HasSuffix(text, "\\\n") {
+		text += "\n"
 	}
 	if f.exported {
-		f.text += "export "
+		text += "export "
 	}
-	f.text += "HIGHWATER_" + name + "=" + shell.Quote(value) + "\n"
+	f.parse(text + "HIGHWATER_" + name + "=" + shell.Quote(value) + "\n")
 }
 
 // check fails if set could overwrite or overlook a variable.
 func (f *envFile) check() error {
-	for _, a := range f.assignments() {
+	for _, a := range f.assignments {
 		value := f.text[a.start:a.end]
 		if furtherAssignment.MatchString(value) || strings.ContainsAny(quoted.ReplaceAllString(value, ""), `'"`) {
 			return fmt.Errorf("%s: must set one variable, and close its quotes", f.locate(a))

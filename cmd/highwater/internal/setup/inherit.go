@@ -30,14 +30,14 @@ func (c *configuration) bequeath(m *member) {
 	}
 
 	own, first := Variables([]byte(m.settings.text)), earlier[0].settings
-	for _, a := range first.matches(anyAssignmentLine) {
+	for _, a := range findAssignments(anyAssignmentLine, first.text) {
 		_, has := own[a.name]
 		differs := func(theirs map[string]string) bool {
 			value, found := theirs[a.name]
 			return !found || value != first.value(a)
 		}
 		if !has && !slices.ContainsFunc(values, differs) {
-			m.settings.text += a.name + "=" + first.text[a.start:a.end] + "\n"
+			m.settings.parse(m.settings.text + a.name + "=" + first.text[a.start:a.end] + "\n")
 		}
 	}
 

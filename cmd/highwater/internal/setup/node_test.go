@@ -29,7 +29,8 @@ func FuzzNodeSurvivesItsSettings(f *testing.F) {
 		}
 		c := &configuration{}
 		s := c.add(n, nil).settings
-		if s.text = earlierLines + "\n" + s.text; s.check() != nil {
+		s.parse(earlierLines + "\n" + s.text)
+		if s.check() != nil {
 			return
 		}
 		s.set("INITIAL_CLUSTER", formatList(c.memberList(nil)))

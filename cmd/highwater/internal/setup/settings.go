@@ -56,7 +56,7 @@ func (c *configuration) add(n Node, given []Node) *member {
 		c.bequeath(m)
 	}
 	for _, other := range c.members {
-		for _, a := range other.settings.assignments() {
+		for _, a := range other.settings.assignments {
 			if _, found := s.find(a.name); !found && !other.isNew {
 				c.warn("another node sets HIGHWATER_%s; if %s needs it too, add it to %s", a.name, n.ID, s.path)
 			}
@@ -91,7 +91,7 @@ func (m *member) move(to Node) {
 
 // warnOfIneffectiveSettings reports edits that keep a node from using what is in its directory.
 func (c *configuration) warnOfIneffectiveSettings(m *member) {
-	for _, a := range m.settings.assignments() {
+	for _, a := range m.settings.assignments {
 		if a.needsShell && !m.InPlace {
 			c.warn(`%s: systemd understands neither "export" nor a comment after a value`, m.settings.locate(a))
 		}

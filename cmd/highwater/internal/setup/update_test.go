@@ -64,7 +64,7 @@ func FuzzSettingAVariableKeepsTheOthers(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		before, after := envFile{text: text + "\n"}, envFile{text: text + "\n"}
+		before, after := newEnvFile("", text+"\n"), newEnvFile("", text+"\n")
 		if before.check() != nil {
 			return
 		}
