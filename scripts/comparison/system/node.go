@@ -99,9 +99,6 @@ func (n *Node) Freeze() {
 	}
 }
 
-// Resume ends a freeze.
-func (n *Node) Resume() { _ = n.process.Signal(syscall.SIGCONT) }
-
 // await calls check until it succeeds, the node exits or a minute has passed.
 func (n *Node) await(ctx context.Context, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
