@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/internal/version"
 )
 
 // local loads the script, and replaces Kubernetes with the current directory, where each claim is a subdirectory.
@@ -91,12 +92,21 @@ func TestRecoverAsksANodeForTheQuorum(t *testing.T) {
 }
 
 func TestRecoverRefusesAnImageThatIsTooOld(t *testing.T) {
-	for release, refused := range map[string]bool{"v0.1.0": true, "v0.14.0": true, "v0.15.0": false, "v0.100.0": false, "v1.2.0": false} {
+	for release, refused := range map[string]bool{"v0.1.0": true, "v0.14.0": true, version.Oldest: false, "v0.100.0": false, "v1.2.0": false} {
 		cmd := exec.Command("bash", "-c", `source "$SCRIPT"; run() { status=0 output="highwater $0 (commit)"; }; check_version`, release)
 		cmd.Env = append(os.Environ(), "SCRIPT="+testkit.Path("deploy/helm/recover"))
 		got, err := cmd.CombinedOutput()
-		if refused != (err != nil) || refused != strings.Contains(string(got), "requires an image of v0.15.0 or later") {
+		if refused != (err != nil) || refused != strings.Contains(string(got), "requires an image of "+version.Oldest) {
 			t.Errorf("for %s, check_version printed %q and returned %v, want a refusal: %t", release, got, err, refused)
+		}
+	}
+}
+
+// These files cannot read the constant, so raising it must change them too.
+func TestChartAndPackageNameTheOldestRelease(t *testing.T) {
+	for _, file := range []string{"helm/highwater/templates/_helpers.tpl", "helm/highwater/templates/check.yaml", "deb/postinst"} {
+		if !strings.Contains(testkit.Read(t, "deploy/"+file), version.Oldest) {
+			t.Errorf("deploy/%s does not name %s", file, version.Oldest)
 		}
 	}
 }

@@ -22,9 +22,9 @@ var (
 const (
 	versionKey = "version"
 	leastKey   = "least"
-	stopKey    = "stopped" // the Unix time in milliseconds, and the rules; releases before v0.13.0 ignore it
+	stopKey    = "stopped" // the Unix time in milliseconds, and the rules; a state from before v0.13.0 lacks it
 	// runningKey exists while the service may be running a request. It has the Unix time in milliseconds until which
-	// that may have passed under other rules, and the rules. Releases before v0.14.0 ignore it.
+	// that may have passed under other rules, and the rules. A state from before v0.14.0 lacks it.
 	runningKey  = "running"
 	resetPrefix = "reset/" // followed by a counter
 )
