@@ -85,6 +85,7 @@ func nextValue(ctx context.Context, c *client.Client) error {
 func TestBusyClientMovesItsWritesToASocketUntilItIsClosed(t *testing.T) {
 	for _, secure := range []bool{false, true} {
 		p := newTap(t, Config{Authority: &fake{}}, secure)
+		p.config.OneAttempt = true // or a slow call would be hedged, on a second connection
 		c := p.connect(t)
 		for range 7 {
 			testkit.Must(t, nextValue(t.Context(), c))
@@ -113,7 +114,7 @@ func TestClientKeepsToHTTP(t *testing.T) {
 	} {
 		c.node.Authority = &fake{}
 		p := newTap(t, c.node, false)
-		p.config.HTTP = c.transport
+		p.config.HTTP, p.config.OneAttempt = c.transport, true // a hedge would count as a write
 		busy, calls := p.connect(t), int64(0)
 		for ; calls < 100 || p.handshakes.Load() < c.handshakes; calls++ {
 			testkit.Must(t, nextValue(t.Context(), busy))
