@@ -162,6 +162,11 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 		s.setUnhealthy("unknown, because "+n.cfg.NodeID+" has diverged and polls nobody; ask another node", peer.Failure{})
 		return s
 	}
+	if f := n.network.LastFailure(m.ClusterAddr); f.Outdated {
+		s.setUnhealthy("too old", f)
+		s.Version = f.Version
+		return s
+	}
 	reported, ago, ok := n.peers.Latest(m.ID)
 	if !ok {
 		s.setUnhealthy("no response yet from its --cluster-advertise, "+m.ClusterAddr, n.network.LastFailure(m.ClusterAddr))

@@ -31,6 +31,9 @@ type Failure struct {
 	Cause string
 	// Detail is a clause in which "it" is the peer. It names this node, because users read it elsewhere.
 	Detail string
+	// Outdated means that the peer responds, but is too old to take part. Version is then what it reports.
+	Outdated bool
+	Version  string
 }
 
 // attempt is the outcome of the last status query to an address.
@@ -57,7 +60,8 @@ func (n *Network) recordAttempt(addr string, err error) {
 	now, failure := time.Now(), n.diagnose(err)
 	n.mu.Lock()
 	last := n.attempts[addr]
-	report := failure.Cause != last.Cause || failure.Cause != "" && now.Sub(last.logged) >= failureLogInterval
+	changed := failure.Cause != last.Cause || failure.Outdated != last.Outdated
+	report := changed || failure.Cause != "" && now.Sub(last.logged) >= failureLogInterval
 	if report {
 		last.logged = now
 		maps.DeleteFunc(n.attempts, func(_ string, a attempt) bool { return now.Sub(a.at) > time.Hour })
@@ -67,13 +71,15 @@ func (n *Network) recordAttempt(addr string, err error) {
 	switch {
 	case report && failure.Cause == "":
 		n.cfg.Logger.Info("a node is reachable again", "address", addr)
+	case report && failure.Outdated:
+		n.cfg.Logger.Error("refusing to work with a node that is too old", "address", addr, "reason", failure.Detail)
 	case report:
 		n.cfg.Logger.Warn("cannot reach a node", "address", addr, "cause", failure.Cause, "reason", failure.Detail)
 	}
 }
 
 // diagnose explains an error from either end of a connection. It returns the zero Failure if the peer responded as
-// a node, even with a refusal, unless that is about a certificate.
+// a node, even with a refusal, unless that is about a certificate or its release.
 func (n *Network) diagnose(err error) Failure {
 	if err == nil {
 		return Failure{}
@@ -81,22 +87,25 @@ func (n *Network) diagnose(err error) Failure {
 	if failure := n.diagnoseCertificates(err); failure.Cause != "" {
 		return failure
 	}
+	if old, ok := errors.AsType[outdatedError](err); ok {
+		return Failure{Cause: CauseOther, Detail: old.Error(), Outdated: true, Version: old.version}
+	}
 	if _, ok := errors.AsType[refusal](err); ok {
 		return Failure{}
 	}
 	if dns, ok := errors.AsType[*net.DNSError](err); ok {
-		return Failure{CauseDNS, fmt.Sprintf("DNS lookup of %s failed: %s", dns.Name, dns.Err)}
+		return Failure{Cause: CauseDNS, Detail: fmt.Sprintf("DNS lookup of %s failed: %s", dns.Name, dns.Err)}
 	}
 	if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
-		return Failure{CauseTimeout, "timed out"}
+		return Failure{Cause: CauseTimeout, Detail: "timed out"}
 	}
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return Failure{CauseRefused, "connection refused"}
+		return Failure{Cause: CauseRefused, Detail: "connection refused"}
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
-		return Failure{CauseClosed, "it closed the connection; it may be stopping, or only one side uses cluster TLS"}
+		return Failure{Cause: CauseClosed, Detail: "it closed the connection; it may be stopping, or only one side uses cluster TLS"}
 	}
-	return Failure{CauseOther, err.Error()}
+	return Failure{Cause: CauseOther, Detail: err.Error()}
 }
 
 // diagnoseCertificates finds out which side's certificate was rejected, and why.
@@ -107,19 +116,19 @@ func (n *Network) diagnoseCertificates(err error) Failure {
 		if invalid.Cert.IsCA {
 			subject = "the CA of its certificate"
 		}
-		return Failure{CauseCertificateExpired, subject + " " + outOfDate(invalid.Cert)}
+		return Failure{Cause: CauseCertificateExpired, Detail: subject + " " + outOfDate(invalid.Cert)}
 	}
 	if host, ok := errors.AsType[x509.HostnameError](err); ok {
-		return Failure{CauseCertificateName, "its certificate is for another name: " + host.Error()}
+		return Failure{Cause: CauseCertificateName, Detail: "its certificate is for another name: " + host.Error()}
 	}
 	if name, ok := errors.AsType[nameError](err); ok {
-		return Failure{CauseCertificateName, "its certificate is for another name: " + name.Error()}
+		return Failure{Cause: CauseCertificateName, Detail: "its certificate is for another name: " + name.Error()}
 	}
 	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return Failure{CauseCertificateUntrusted, fmt.Sprintf("%s does not trust its certificate: %v", self, untrusted.Err)}
+		return Failure{Cause: CauseCertificateUntrusted, Detail: fmt.Sprintf("%s does not trust its certificate: %v", self, untrusted.Err)}
 	}
 	if r, ok := errors.AsType[refusal](err); ok && strings.HasPrefix(r.reason, nameErrorPrefix) {
-		return Failure{CauseCertificateName, fmt.Sprintf("it rejects the certificate of %s: %s", self, r.reason)}
+		return Failure{Cause: CauseCertificateName, Detail: fmt.Sprintf("it rejects the certificate of %s: %s", self, r.reason)}
 	}
 	// crypto/tls exposes a peer's alert only as text.
 	alert, ok := errors.AsType[*net.OpError](err)
@@ -128,12 +137,12 @@ func (n *Network) diagnoseCertificates(err error) Failure {
 	}
 	rejects := "it rejects the certificate of " + self
 	if own := n.OwnExpiry(); own != "" {
-		return Failure{CauseCertificateExpired, rejects + ", which " + own}
+		return Failure{Cause: CauseCertificateExpired, Detail: rejects + ", which " + own}
 	}
 	if strings.Contains(alert.Err.Error(), "expired") {
-		return Failure{CauseCertificateExpired, rejects + " as expired; check the CA and both clocks"}
+		return Failure{Cause: CauseCertificateExpired, Detail: rejects + " as expired; check the CA and both clocks"}
 	}
-	return Failure{CauseCertificateUntrusted, fmt.Sprintf("%s (%v); its log has the reason", rejects, alert.Err)}
+	return Failure{Cause: CauseCertificateUntrusted, Detail: fmt.Sprintf("%s (%v); its log has the reason", rejects, alert.Err)}
 }
 
 // OwnExpiry returns a phrase such as "expired at TIME" if this node's certificate is out of date, or else "".

@@ -1,0 +1,38 @@
+package peer
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/highwater/highwater/cluster/internal/member"
+	"github.com/highwater/highwater/internal/version"
+)
+
+// A node of a release before version.Oldest lacks rules that this one relies on. Neither end of a connection accepts
+// such a node, and its reports are not used, so it is like one beyond a partition. The feature level then stays as it
+// is, which keeps every data directory readable by the old binary.
+
+// outdatedError refuses a node whose release is too old.
+type outdatedError struct{ node, version string }
+
+func (e outdatedError) Error() string {
+	return fmt.Sprintf("%s runs %s, which is older than %s; %s",
+		e.node, cmp.Or(e.version, "an unknown version"), version.Oldest, version.UpgradeAdvice)
+}
+
+// checkRelease returns an outdatedError if s is from a node that is too old. The first two releases report any text that
+// their build has set. So may a program that embeds a node, and that has nothing to compare with.
+func (n *Network) checkRelease(s Status) error {
+	if version.TooOld(s.Version) && !version.TooOld(n.cfg.Version) {
+		return outdatedError{member.NodeID(s.ServerID), s.Version}
+	}
+	return nil
+}
+
+// explainRefusal is the response to an outdated member's status query, so that its list of nodes has the advice too. It
+// reports no log, state or feature level, and so counts toward nothing.
+func (n *Network) explainRefusal(own member.Identity, why error) Status {
+	s := n.self(own)
+	s.FeatureLevel, s.Initial, s.Reason = 0, nil, why.Error()
+	return s
+}
