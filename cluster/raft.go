@@ -42,7 +42,7 @@ func (n *Node) startRaft(restarted bool) error {
 	transport := raftnet.New(n.network, n.store, n.raft.Load, n.cfg.RaftTimeout, logger)
 	transport.LimitAppends(conf.MaxAppendEntries * maxEntry)
 	transport.Trusted = func() bool { return n.trustGainedIn() != 0 || !restarted && transport.TrustLostIn() == 0 }
-	transport.PeerTrusted = n.peerTrusted
+	transport.PeerTrusted = isTrusted
 	transport.MayCampaignUntrusted = (&untrustedCampaign{node: &n.viewLayer}).allowed
 	transport.Chosen = n.preference.noteChosen
 	defer func() {

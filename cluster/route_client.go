@@ -284,16 +284,11 @@ func (o *outbound) noticed(data []byte) (err error) {
 // probed records the response to a probe.
 func (o *outbound) probed(term uint64, sent time.Time, data []byte) error {
 	f := frameReader{b: data}
-	index, age := f.uvarint(), f.uvarint()
-	if f.more() { // v0.3.0 and older send no digest
-		digest := f.uvarint()
-		if f.err == nil {
-			o.node.divergence.recordProbe(o.to, digestAt{index, digest})
-		}
-	}
+	index, age, digest := f.uvarint(), f.uvarint(), f.uvarint()
 	if err := f.finish(); err != nil {
 		return err
 	}
+	o.node.divergence.recordProbe(o.to, digestAt{index, digest})
 	if age < uint64(unknownAge/time.Millisecond) && !o.node.transport.Refuses(term) {
 		o.node.freshness.mark(leaderMark{sent.Add(-time.Duration(age) * time.Millisecond), term, index})
 	}

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"strings"
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/member"
@@ -32,9 +31,6 @@ func (c *untrustedCampaign) allowed(last member.Entry) bool {
 			continue
 		}
 		ahead := s.LastEntry.Compare(last) > 0 || s.LastEntry == last && s.WouldDiscard
-		if s.History == nil { // quarantined, or v0.4.0 or older
-			ahead = s.LastIndex > last.Index && s.Term >= last.Term && !strings.Contains(s.Reason, hasDiverged)
-		}
 		if !ahead || n.store.History().Contradicts(s.History...) || n.transport.Refuses(s.LastEntry.Term) {
 			continue
 		}

@@ -24,8 +24,8 @@ const (
 	seeDivergence = "see Diverged state in docs/incidents.md"
 	// lastTokenIs is part of every reason for a quarantine, because the operator must continue above that token.
 	lastTokenIs = "; its last token is "
-	// hasDiverged is part of a quarantined node's status. It must not change, because released nodes look for it when
-	// they decide whether to campaign; see untrustedCampaign.
+	// hasDiverged is part of a quarantined node's status. It must not change, because a node of v0.15.0 looks for it
+	// when it decides whether to campaign.
 	hasDiverged = "has diverged"
 )
 
@@ -101,10 +101,8 @@ func (d *divergence) judge(voters member.List, since time.Time) (reason string) 
 	var branched bool
 	d.compare(voters)
 	for _, m := range voters.Sorted() {
-		// v0.4.0 reports no history, only the leader that it follows.
 		s, recent := n.peers.Since(m, since)
-		if recent && (n.store.History().Contradicts(s.History...) ||
-			s.History == nil && n.transport.Refuses(s.TrustGainedIn)) {
+		if recent && n.store.History().Contradicts(s.History...) {
 			dissenters, branched = append(dissenters, m.ID), true
 			n.network.Disconnect(s.ServerID)
 		} else if at := d.witness(m).differs; at != 0 {

@@ -13,7 +13,6 @@ import (
 	"github.com/highwater/highwater/cluster/internal/storage"
 	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/internal/version"
-	"github.com/highwater/highwater/internal/warnings"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -190,7 +189,7 @@ func (n *Node) nodeStatus(m member.Member, role Role, commit uint64) NodeStatus 
 func (s *NodeStatus) setHealth(reported peer.Status) {
 	s.Healthy, s.Reason, s.CertificateExpiry = reported.Healthy, reported.Reason, reported.CertificateExpiry
 	if s.OwnReason, s.ClusterWarning = reported.OwnReason, reported.ClusterWarning; s.ClusterWarning == "" {
-		s.OwnReason, s.ClusterWarning = warnings.Split(s.Reason) // it has no such warning, or is v0.6.0 or older
+		s.OwnReason = s.Reason
 	}
 }
 
@@ -325,7 +324,7 @@ func (n *Node) addHealth(s *peer.Status) {
 		configured = strings.ToValidUTF8(fmt.Sprintf("%.2000s", strings.Join(n.cfg.Warnings(), "; ")), "?")
 	}
 	if why := n.unprotected(); healthy && why != "" {
-		s.OwnReason, s.ClusterWarning = joinReasons(reason, configured), warnings.Unprotected(why)
+		s.OwnReason, s.ClusterWarning = joinReasons(reason, configured), unprotectedWarning(why)
 	}
 	s.Healthy, s.Reason, s.CertificateExpiry = healthy, joinReasons(reason, s.ClusterWarning, configured), expiry
 }
@@ -333,12 +332,6 @@ func (n *Node) addHealth(s *peer.Status) {
 func joinReasons(reasons ...string) string {
 	return strings.Join(slices.DeleteFunc(reasons, func(r string) bool { return r == "" }), "; ")
 }
-
-// SplitReason separates a NodeStatus.Reason into the part about that node, and the warning about the whole cluster,
-// which every healthy node repeats. Either may be empty.
-//
-// Deprecated: Use [NodeStatus.OwnReason] and [NodeStatus.ClusterWarning].
-func SplitReason(reason string) (own, shared string) { return warnings.Split(reason) }
 
 func (n *Node) expiryWarning() (warning string, expiry time.Time) {
 	if n.cfg.Expiry == nil {

@@ -3,7 +3,6 @@ package cluster
 import "testing"
 
 func TestSplitReasonKeepsTheNodesOwnProblems(t *testing.T) {
-	const unprotectedPrefix = "tokens are not protected against a rollback of storage: "
 	const shared = unprotectedPrefix + "they are small; " + seeUnprotected
 	for reason, want := range map[string][2]string{
 		"":                      {"", ""},

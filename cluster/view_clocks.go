@@ -11,7 +11,6 @@ import (
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/internal/hint"
-	"github.com/highwater/highwater/internal/warnings"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -24,7 +23,7 @@ const (
 	tokensPerDay = lease.Token(24*60*60) * lease.TokensPerSecond
 
 	seeRollback    = "see Volumes or machines were restored from snapshots in docs/incidents.md"
-	seeUnprotected = warnings.SeeUnprotected
+	seeUnprotected = "see Tokens are not protected in docs/incidents.md"
 )
 
 // clocks summarizes the wall clocks of some members.

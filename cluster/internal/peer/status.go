@@ -54,27 +54,25 @@ type Status struct {
 	// TrustGainedIn is the term of the last serving leader with which this process has caught up, or 0 if its log may
 	// lack committed entries that it once had.
 	TrustGainedIn uint64 `json:"caught_up_in,omitempty"`
-	// History and LastEntry come from the node's storage. A quarantined node reports neither, nor do v0.4.0 and older.
+	// History and LastEntry come from the node's storage. A quarantined node reports neither.
 	History   member.History `json:"history,omitempty"`
 	LastEntry member.Entry   `json:"last_entry,omitzero"`
 	// WouldDiscard means that the log ends with requests that this process appended as a leader, and has not committed.
 	WouldDiscard bool `json:"would_discard,omitempty"`
-	// FirstUncommitted is the first entry that this process appended as a leader, and has not committed. v0.11.0 and older
-	// report none.
+	// FirstUncommitted is the first entry that this process appended as a leader, and has not committed.
 	FirstUncommitted member.Entry `json:"first_uncommitted,omitzero"`
 	// MayCommit is the index up to which it could still commit without a further request, or 0 once it has stepped down.
 	MayCommit uint64 `json:"may_commit,omitzero"`
 	Healthy   bool   `json:"healthy,omitempty"`
 	Reason    string `json:"reason,omitempty"` // why it is unhealthy, or a warning
-	// OwnReason and ClusterWarning are the parts of Reason, if it has a warning about the whole cluster. v0.6.0 and
-	// older report neither.
+	// OwnReason and ClusterWarning are the parts of Reason, if it has a warning about the whole cluster.
 	OwnReason      string `json:"own_reason,omitempty"`
 	ClusterWarning string `json:"cluster_warning,omitempty"`
 	// Unreachable lists the voters that do not respond to this node, by node ID.
 	Unreachable []string `json:"unreachable,omitempty"`
 	// Paused means that the node does not count toward a majority for grants.
 	Paused bool `json:"paused,omitempty"`
-	// LeaderPriority is the value of --leader-priority. v0.5.0 and older report none.
+	// LeaderPriority is the value of --leader-priority.
 	LeaderPriority int `json:"leader_priority,omitempty"`
 	// SlowDisk means that the node warns about the latency of its writes.
 	SlowDisk bool `json:"slow_disk,omitempty"`

@@ -22,24 +22,6 @@ func TestCommitStopsAtTheRequestsEnd(t *testing.T) {
 	}
 }
 
-// A follower of an older release does not limit the commit index itself.
-func TestSentCommitStopsAtTheRequestsEnd(t *testing.T) {
-	t.Parallel()
-	_, n2, n3 := newFollowerOfTwo(t)
-	n3.transport.Close()
-	old := raft.NewNetworkTransport(n3.transport.network.RaftLayer(), 1, rpcTimeout, t.Output())
-	defer old.Close()
-	go n2.transport.AppendEntries(n3.transport.id, old.LocalAddr(),
-		&raft.AppendEntriesRequest{Term: 6, PrevLogEntry: 3, LeaderCommitIndex: 4}, &raft.AppendEntriesResponse{})
-	rpc := <-old.Consumer()
-	for _, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok; _, ok = rpc.Command.(*raft.AppendEntriesRequest) {
-		rpc = <-old.Consumer() // n1 may be campaigning
-	}
-	if commit := rpc.Command.(*raft.AppendEntriesRequest).LeaderCommitIndex; commit != 3 {
-		t.Errorf("the request commits up to %d, want 3", commit)
-	}
-}
-
 // The follower stores entries, the response is lost, and it compacts its log before the leader retries.
 func TestEntriesBeforeTheLogAreAccepted(t *testing.T) {
 	t.Parallel()

@@ -83,7 +83,7 @@ func (t *Transport) contradicts(entries []*raft.Log) bool {
 	history := t.history()
 	return slices.ContainsFunc(entries, func(e *raft.Log) bool {
 		own, ok := t.stored(e.Index)
-		if ok && own.Term == e.Term { // v0.4.0 and older can use a term twice
+		if ok && own.Term == e.Term { // logs that v0.4.0 and older wrote can have a term twice
 			return own.Type == raft.LogCommand && !bytes.Equal(own.Data, e.Data)
 		}
 		return ok && e.Index <= history.Last().Index || history.Contradicts(member.Entry{Index: e.Index, Term: e.Term})

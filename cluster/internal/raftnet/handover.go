@@ -11,7 +11,7 @@ import (
 )
 
 // automaticMark replaces the address in a TimeoutNow request, which Raft does not read, if no operator asked for the
-// transfer. v0.5.0 and older mark none, so all their transfers count as an operator's.
+// transfer.
 const automaticMark = "automatic"
 
 // HandOver waits until a follower has the whole log, then tells it to campaign. The caller must append no entries

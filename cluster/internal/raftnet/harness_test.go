@@ -394,7 +394,7 @@ func (l *fakeLeader) serve(handle func(raft.RPC)) {
 	}()
 }
 
-// send sends a request exactly as it is, as an older release would, and reports whether it was accepted.
+// send sends a request exactly as it is, and reports whether it was accepted.
 func (l *fakeLeader) send(req *raft.AppendEntriesRequest) bool {
 	req.RPCHeader = l.header
 	var resp raft.AppendEntriesResponse

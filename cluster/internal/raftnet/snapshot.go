@@ -89,7 +89,7 @@ func (t *Transport) abandonIfStalled(ctx context.Context, id raft.ServerID, addr
 	}
 }
 
-// historyIn returns the sender's history, which v0.4.0 and older omit, and the snapshot's last entry.
+// historyIn returns the sender's history and the snapshot's last entry.
 func historyIn(req *raft.InstallSnapshotRequest) (h member.History) {
 	if json.Unmarshal(req.Peers, &h) != nil {
 		h = nil

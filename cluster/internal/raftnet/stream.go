@@ -171,7 +171,6 @@ func (s *stream) sendNext(conn *appendConn) bool {
 	var stuckAt uint64
 	req.Entries, size, stuckAt = t.commands(req.PrevLogEntry+1, min(last, sendable), req.Term, room)
 	req.LeaderCommitIndex = t.raft().CommitIndex()
-	limitCommit(&req)
 	if t.checkTerm(req.Term) != nil { // after the reads
 		return false
 	}

@@ -15,16 +15,6 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// A v0.4.0 candidate would adopt a higher term, and then abstain for seconds.
-func TestUntrustedPreVoteKeepsTheCandidatesTerm(t *testing.T) {
-	voter := &Transport{Trusted: func() bool { return false }}
-	resp := &raft.RequestPreVoteResponse{Term: 3, Granted: true}
-	voter.markUntrusted(raft.RPCResponse{Response: resp})
-	if resp.Term != 3 || !resp.Granted || !markedUntrusted(resp.RPCHeader) {
-		t.Errorf("markUntrusted gave %+v, want a granted, untrusted pre-vote for term 3", resp)
-	}
-}
-
 // The snapshot's own index and term are both above the follower's, so only the sender's history gives it away.
 func TestSnapshotOfAnotherBranchIsRefused(t *testing.T) {
 	t.Parallel()
