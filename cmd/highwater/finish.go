@@ -145,10 +145,7 @@ func (f *finishRecovery) connect(ctx context.Context, out *streams) (*client.Cli
 }
 
 func (f *finishRecovery) readFacts(ctx context.Context, c *client.Client) (facts recovery.Facts, err error) {
-	if facts, err = recovery.ReadFacts(ctx, c); errors.Is(err, &lease.Error{Code: lease.CodeNotFound}) {
-		return facts, hint.With(errors.New("--endpoints: the node is older than v0.6.0, and cannot finish a recovery"),
-			"name only upgraded nodes in --endpoints (one is enough), or follow Finish a recovery in that release's manual")
-	} else if f.Resume && errors.Is(err, &lease.Error{Code: lease.CodeRefused}) {
+	if facts, err = recovery.ReadFacts(ctx, c); f.Resume && errors.Is(err, &lease.Error{Code: lease.CodeRefused}) {
 		return facts, hint.With(err, "if an earlier run has resumed the cluster, only run highwater resume, "+
 			"for any node that it missed; otherwise %s", remedy(err))
 	} else if err != nil {

@@ -15,8 +15,6 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
-	"github.com/highwater/highwater/internal/testkit/clustertest"
-	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -185,23 +183,4 @@ func TestPlanNamesAutomaticSequencesThatTheFloorMayNotCover(t *testing.T) {
 	expect(t, exitDone, `"unchecked_sequences":[]`, "finish-recovery", "--yes", "--json", "--sequence=orders=160000", at)
 	expect(t, exitDone, "resumed", "resume", at)
 	expect(t, exitDone, "160000\n", "next", "orders", at)
-}
-
-func TestFinishRecoveryStartsSequencesOnThePreviousRelease(t *testing.T) {
-	t.Parallel()
-	released := testbin.ReleasedAt(t, "be07ee1") // v0.6.0
-	config := clustertest.Config{Binary: released, Nodes: 1, Args: []string{"--paused"}}
-	at := "--endpoints=" + clustertest.Start(t, config).Endpoint(0)
-	expect(t, exitDone, "Done.", "finish-recovery", "--yes", "--sequence=s=2000", at)
-	expect(t, exitDone, "resumed", "resume", at)
-	expect(t, exitDone, "2000\n", "next", "s", at)
-}
-
-func TestFinishRecoveryNamesANodeThatIsTooOld(t *testing.T) {
-	t.Parallel()
-	released := testbin.ReleasedAt(t, "705c7e0") // v0.5.0
-	at := "--endpoints=" + clustertest.Start(t, clustertest.Config{Binary: released, Nodes: 1}).Endpoint(0)
-	expect(t, exitDone, "", "sequence", "start", "s", "1000", at)
-	expect(t, exitDone, "unknown", "sequence", "list", at)
-	expect(t, exitFailed, "older than v0.6.0", "finish-recovery", "--yes", at)
 }

@@ -29,7 +29,7 @@ const (
 type nodePrune struct {
 	clientFlags
 	Keep []string `required:"" env:"-" placeholder:"ID" help:"Nodes to keep. Each must be a healthy voter."`
-	// The chart sets these through the environment, which an older image ignores; it would refuse an unknown flag.
+	// The chart sets these through the environment.
 	CheckRestart string `enum:"no,upgrade,rollback" default:"no" help:"Helm hook: fail if a restart risks the quorum."`
 	BestEffort   bool   `help:"Helm hook: remove nodes even if a kept one is unhealthy, and only warn about failures. Removals still keep a quorum."`
 }

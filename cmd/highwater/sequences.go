@@ -128,13 +128,13 @@ func (l *sequenceList) Run(ctx context.Context, c *client.Client, out *streams) 
 	}
 	return out.print(wire.FromSequences(sequences, ""), func(w io.Writer) {
 		table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(table, "SEQUENCE\tLAST\tSTART\tFROZEN") // the runbooks of v0.5.0 read the first and last columns
+		fmt.Fprintln(table, "SEQUENCE\tLAST\tSTART\tFROZEN")
 		for _, s := range sequences {
 			last := "-"
 			if s.Issued {
 				last = s.Last.String()
 			}
-			fmt.Fprintf(table, "%s\t%s\t%s\t%v\n", s.Name, last, cmp.Or(s.Start, "unknown"), s.Frozen)
+			fmt.Fprintf(table, "%s\t%s\t%s\t%v\n", s.Name, last, s.Start, s.Frozen)
 		}
 		table.Flush()
 	})

@@ -60,10 +60,6 @@ func raisePlannedFloor(ctx context.Context, c *client.Client, p *Plan) (bounded 
 	bounded = !before.Finished || p.Floor > before.LastToken
 	request := lease.FinishRequest{FloorRequest: lease.FloorRequest{AtLeast: p.Floor}, Starts: p.LowestStarts()}
 	now, err := c.FinishRecoveryWithStarts(ctx, request)
-	if bad, ok := errors.AsType[*lease.Error](err); ok && bad.Field == "starts" { // a node of v0.6.0
-		bounded = false
-		now, err = c.FinishRecovery(ctx, request.FloorRequest)
-	}
 	if err != nil {
 		return false, err
 	}

@@ -122,9 +122,6 @@ func (f Facts) Plan(given []Start) (*Plan, error) {
 		delete(starts, q.Name)
 		kept := f.restarted(q) && !changesStart(q, s.Start)
 		switch {
-		case q.Start == "":
-			return nil, hint.With(fmt.Errorf("--endpoints: a node does not report how %q was started", q.Name),
-				"name only nodes of v0.6.0 or later, and run the command again")
 		case q.Start == lease.StartAutomatic:
 			s.Action = ActionFollow
 			if s.Start == 0 && !FollowsClocks(f.Recovery, p.Floor) {

@@ -42,8 +42,6 @@ func (r Cluster) FindRisk(ctx context.Context, views []survey.View) Risk {
 			return Risk{}
 		case errors.Is(err, &lease.Error{Code: lease.CodeRefused}) && !pausedWhileOneIsDown(v):
 			return Risk{}
-		case errors.Is(err, &lease.Error{Code: lease.CodeNotFound}):
-			err = errors.New("the node is older than v0.6.0")
 		}
 		if failure == nil {
 			failure = err

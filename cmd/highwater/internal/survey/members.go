@@ -7,7 +7,6 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/httpapi/wire"
-	"github.com/highwater/highwater/internal/warnings"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -46,8 +45,5 @@ func (e Endpoints) BestView(ctx context.Context, c *client.Client) (wire.Cluster
 
 // ReasonsOf returns a node's own problems, and its warning about the whole cluster.
 func ReasonsOf(n wire.Node) (own, shared string) {
-	if n.OwnReason == "" && n.ClusterWarning == "" { // the endpoint may be v0.6.0 or older
-		return warnings.Split(n.Reason)
-	}
 	return n.OwnReason, n.ClusterWarning
 }
