@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/task"
+	"github.com/highwater/highwater/internal/quorum"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -47,7 +48,7 @@ func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confir
 	n := p.node
 	ctx, cancel := context.WithTimeout(p.ctx, n.pollTimeout())
 	defer cancel()
-	pending, quorum := voters.Without(n.cfg.NodeID), len(voters)/2+1
+	pending, needed := voters.Without(n.cfg.NodeID), quorum.Of(len(voters))
 	responses := n.collectAgreement(ctx, pending, index, askTrust)
 	agreed, trustedVoters := len(voters)-len(pending), 0
 	if n.trustGainedIn() != 0 {
@@ -58,8 +59,8 @@ func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confir
 		return ok
 	}
 	var giveUp, checkSilence <-chan time.Time
-	for agreed < quorum || askTrust && trustedVoters < quorum && trustedVoters+len(pending) >= quorum {
-		if agreed >= quorum && giveUp == nil { // the rest can only save a pause
+	for agreed < needed || askTrust && trustedVoters < needed && trustedVoters+len(pending) >= needed {
+		if agreed >= needed && giveUp == nil { // the rest can only save a pause
 			giveUp, checkSilence = time.After(n.cfg.RaftTimeout), time.Tick(silentVoterWait)
 		}
 		select {
@@ -75,10 +76,10 @@ func (p *proposer) poll(voters member.List, index uint64, askTrust bool) (confir
 		case <-giveUp:
 			return true, false
 		case <-ctx.Done():
-			return agreed >= quorum, false
+			return agreed >= needed, false
 		}
 	}
-	return true, trustedVoters >= quorum
+	return true, trustedVoters >= needed
 }
 
 // agreement says that a member has reported this node's digest.

@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/cluster/internal/task"
 	"github.com/highwater/highwater/fsm"
+	"github.com/highwater/highwater/internal/quorum"
 )
 
 // selfRemovalDelay lets other changes go before a leader's own removal. Two nodes that are both being removed would
@@ -97,7 +98,7 @@ func (ms *membership) pollQuorum(ctx context.Context, members member.List, gone 
 	switch voters := len(others); {
 	case voters == 0:
 		return refuse("node "+gone.ID+" is the last voter", "add another node with --join first")
-	case voters-len(unfit) <= voters/2:
+	case voters-len(unfit) < quorum.Of(voters):
 		return refuse("removing "+gone.ID+" would leave no quorum; not healthy: "+strings.Join(unfit, ", "),
 			"repair or remove the unhealthy nodes first")
 	}

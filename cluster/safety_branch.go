@@ -5,6 +5,7 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/peer"
+	"github.com/highwater/highwater/internal/quorum"
 )
 
 // maxDeference is how long a candidate waits for a voter with a better log. That voter may be unable to win, and after
@@ -61,5 +62,5 @@ func termMayEndAt(last member.Entry, others map[string]peer.Status, voters int) 
 			uncommitted = s.FirstUncommitted.Index
 		}
 	}
-	return uncommitted != 0 && (last.Index == uncommitted-1 || last.Index >= uncommitted && copies > voters/2)
+	return uncommitted != 0 && (last.Index == uncommitted-1 || last.Index >= uncommitted && copies >= quorum.Of(voters))
 }

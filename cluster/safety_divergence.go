@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/cluster/internal/task"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/quorum"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -115,7 +116,7 @@ func (d *divergence) judge(voters member.List, since time.Time) (reason string) 
 		n.logger.Error("another node's state differs from this one's", "nodes", names, "index", index, "hint", seeDivergence)
 	}
 	switch {
-	case len(dissenters) <= len(voters)/2:
+	case len(dissenters) < quorum.Of(len(voters)):
 		return ""
 	case branched:
 		return names + " continue without entries that it knows to be committed: their storage was restored from earlier copies"
@@ -152,7 +153,7 @@ func (d *divergence) majorityAgrees(voters member.List, index uint64) bool {
 			agree++
 		}
 	}
-	return agree > len(voters)/2
+	return agree >= quorum.Of(len(voters))
 }
 
 // agreedAt returns the last index at which a voter's digest was found to agree, or 0.

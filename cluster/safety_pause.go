@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/cluster/internal/member"
+	"github.com/highwater/highwater/internal/quorum"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -42,7 +43,7 @@ func (n *baseLayer) blockingPauses(voters member.List, absent ...string) (paused
 			serving++
 		}
 	}
-	if serving > len(voters)/2 {
+	if serving >= quorum.Of(len(voters)) {
 		return nil
 	}
 	return paused
@@ -65,7 +66,7 @@ func (n *baseLayer) effectOnPause(voters member.List, newcomer member.Member) st
 	switch {
 	case before == nil && after != nil:
 		return "it is paused and grants would stop"
-	case before != nil && len(all)-len(after) > len(all)/2: // a silent voter can return unpaused
+	case before != nil && len(all)-len(after) >= quorum.Of(len(all)): // a silent voter can return unpaused
 		return "its vote could end the pause of " + strings.Join(before, ", ")
 	}
 	return ""

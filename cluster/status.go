@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/cluster/internal/storage"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/quorum"
 	"github.com/highwater/highwater/internal/version"
 	"github.com/highwater/highwater/lease"
 )
@@ -365,7 +366,7 @@ func (n *Node) health() (healthy bool, reason string) {
 			listed++
 		}
 	}
-	if len(n.initial) > 0 && 2*listed <= len(members) {
+	if len(n.initial) > 0 && listed < quorum.Of(len(members)) {
 		return true, fmt.Sprintf("its --initial-cluster lists %d of %d members, which risks split brain; set it to %s",
 			listed, len(members), members)
 	}

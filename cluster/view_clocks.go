@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/quorum"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -44,7 +45,7 @@ func (n *viewLayer) readClocks(members member.List) clocks {
 
 func (n *viewLayer) clocksOf(members member.List, others map[string]peer.Status) clocks {
 	own := n.cfg.Now().Round(0)
-	c, all := clocks{majority: len(others) >= len(members)/2, err: peer.CheckClock(own)}, []time.Time{own}
+	c, all := clocks{majority: len(others)+1 >= quorum.Of(len(members)), err: peer.CheckClock(own)}, []time.Time{own}
 	for _, id := range slices.Sorted(maps.Keys(others)) {
 		all = append(all, others[id].Clock())
 		if skew := others[id].Clock().Sub(own).Abs(); skew > peer.MaxClockSkew && c.err == nil {
@@ -53,7 +54,7 @@ func (n *viewLayer) clocksOf(members member.List, others map[string]peer.Status)
 		}
 	}
 	slices.SortFunc(all, func(a, b time.Time) int { return b.Compare(a) })
-	reached := all[min(len(members)/2, len(all)-1)]
+	reached := all[min(quorum.Of(len(members)), len(all))-1]
 	c.now = all[slices.IndexFunc(all, func(t time.Time) bool { return t.Sub(reached) <= peer.MaxClockSkew })]
 	return c
 }

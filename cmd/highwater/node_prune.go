@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/server"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/quorum"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -184,7 +185,7 @@ func leftPaused(seen wire.Cluster) (paused []string) {
 			granting++
 		}
 	}
-	if granting <= voters/2 {
+	if granting < quorum.Of(voters) {
 		return nil
 	}
 	return paused

@@ -13,6 +13,8 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"github.com/highwater/highwater/internal/quorum"
 )
 
 // Agree waits until all running nodes have applied the same entry, and compares their digests and then their states. It
@@ -57,7 +59,7 @@ func (c *Cluster) agree(ctx context.Context, what string, poll func(i int) (uint
 			})
 		}
 		polling.Wait()
-		if running <= len(c.nodes)/2 {
+		if running < quorum.Of(len(c.nodes)) {
 			return nil
 		}
 		for index, bySum := range byIndex {

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/peer"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/quorum"
 )
 
 // agree waits until every listed node has reported its instance ID and is either empty or already in the
@@ -181,7 +182,7 @@ func hasQuorum(members member.List, responses []response) bool {
 			formed++
 		}
 	}
-	return formed > len(members)/2
+	return formed >= quorum.Of(len(members))
 }
 
 func sameFloor(cfg Config, s peer.Status) bool {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/cluster/internal/member"
+	"github.com/highwater/highwater/internal/quorum"
 )
 
 // contact is the outcome of the latest queries of a member.
@@ -59,7 +60,7 @@ func (p *Monitor) Survey(ctx context.Context, members member.List, timeout time.
 	}
 	for len(pending) > 0 {
 		var overdue <-chan time.Time
-		if responded := p.AllSince(members, asked); len(responded) >= len(members)/2 {
+		if responded := p.AllSince(members, asked); len(responded)+1 >= quorum.Of(len(members)) {
 			if since := p.silentSince(pending, responded); since.Before(asked) {
 				overdue = time.After(timeout - time.Since(since))
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/cluster/internal/task"
+	"github.com/highwater/highwater/internal/quorum"
 )
 
 // An early election replaces a leader whose process is gone without waiting for Raft's timeout. Each follower finds
@@ -99,7 +100,7 @@ func (t *Transport) canvass(ctx context.Context, leader raft.ServerID, term uint
 	var quorumAt time.Time
 	for granted, missing := 1, len(others); vacant(); missing-- {
 		var due <-chan time.Time
-		if granted > len(voters)/2 {
+		if granted >= quorum.Of(len(voters)) {
 			if quorumAt.IsZero() {
 				quorumAt = time.Now()
 			}

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highwater/highwater/cluster/internal/member"
+	"github.com/highwater/highwater/internal/quorum"
 )
 
 // Raft gives every election the same time, and starts another if the votes are late. On slow disks they always are. So
@@ -76,9 +77,9 @@ func (t *Transport) countPreVote(req *raft.RequestPreVoteRequest, ordinary bool)
 	if ordinary {
 		t.timer.ordinary++
 	}
-	if quorum := len(t.members().Voters())/2 + 1; ordinary && t.timer.ordinary == quorum {
+	if needed := quorum.Of(len(t.members().Voters())); ordinary && t.timer.ordinary == needed {
 		t.setTimeout(t.electionTimeout(req.Term, req.LastLogTerm))
-	} else if t.timer.granted == quorum {
+	} else if t.timer.granted == needed {
 		go t.campaignUntrusted(req)
 	}
 }

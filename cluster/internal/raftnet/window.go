@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/highwater/highwater/internal/quorum"
 )
 
 const (
@@ -72,7 +74,7 @@ func (t *Transport) otherVoters() (others []*follower, needed int) {
 			others = append(others, t.follower(s.ID))
 		}
 	}
-	return others, (len(others)+own)/2 + 1 - own
+	return others, quorum.Of(len(others)+own) - own
 }
 
 // samples holds the last measurements of a duration.

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/internal/quorum"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -69,7 +70,7 @@ func canGrant(members []wire.Node, paused func(wire.Node) bool) bool {
 			serving++
 		}
 	}
-	return serving > voters/2
+	return serving >= quorum.Of(voters)
 }
 
 func pausedMembers(v survey.View) []wire.Node {
