@@ -230,7 +230,7 @@ func verifyOfABrokenCooperative(g *guard) {
 
 // A release may refuse a command, or carry it out.
 func releasesKeepCooperative(g *guard) {
-	for _, commit := range guardtest.Releases() {
+	for _, commit := range testbin.Supported {
 		released := testbin.ReleasedAt(g.t, commit)
 		g.attempt(released, "install", "--table=items", "--resource=invoice")
 		if out, code := g.attempt(released, "uninstall", "--table=items", "--drop-marks"); code == 0 {

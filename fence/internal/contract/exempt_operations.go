@@ -149,7 +149,7 @@ func operationsPassTheConformanceCheck(g *guard) {
 
 // A release may refuse a command, or carry it out.
 func releasesKeepOperations(g *guard) {
-	for _, commit := range guardtest.Releases() {
+	for _, commit := range testbin.Supported {
 		released, o := testbin.ReleasedAt(g.t, commit), jobs("update,delete")
 		g.install(o)
 		g.attempt(released, "install", "--table=items", "--resource=invoice")

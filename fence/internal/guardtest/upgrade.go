@@ -11,19 +11,24 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-// CheckUpgrade installs a guard and sets marks with a released binary. It checks them before and after the current
-// binary reinstalls the guard. env is the commands' whole environment; write writes with the token in its context.
-func CheckUpgrade(t *testing.T, released, target string, env []string, write func(ctx context.Context, resource string) error) {
-	current := testbin.Current(t)
+const invoice = "invoices/B-1042"
+
+// InstallWithMarks installs a guard with a released binary, and sets the marks that [CheckUpgrade] expects. env is the
+// commands' whole environment.
+func InstallWithMarks(t *testing.T, released, target string, env []string) {
+	WantText(t, Fence(t, released, env, "install", target), "level: ")
+	WantText(t, Fence(t, released, env, "raise", "--to=30", target), "start at 30")
+	WantText(t, Fence(t, released, env, "raise", "--to=42", "--resource", invoice, target), "raised 1 mark")
+}
+
+// CheckUpgrade checks a release's guard before and after the current binary reinstalls it. write writes with the token
+// in its context.
+func CheckUpgrade(t *testing.T, target string, env []string, write func(ctx context.Context, resource string) error) {
+	current, released := testbin.Current(t), testbin.Oldest(t)
 	expect := func(want, binary string, args ...string) {
 		t.Helper()
 		WantText(t, Fence(t, binary, env, append(args, target)...), regexp.QuoteMeta(want))
 	}
-	const invoice = "invoices/B-1042"
-	expect("level: ", released, "install")
-	expect("start at 30", released, "raise", "--to=30")
-	expect("raised 1 mark", released, "raise", "--to=42", "--resource", invoice)
-
 	for _, step := range []string{"status", "install"} {
 		expect("the highest is 42", current, step)
 		for _, c := range []struct {
@@ -45,10 +50,7 @@ func CheckUpgrade(t *testing.T, released, target string, env []string, write fun
 	}
 }
 
-// Releases returns the commits of the releases to test. CI has only the oldest and the newest.
-func Releases() []string { return testkit.Ends(testbin.Releases) }
-
-// EachRelease runs test as a parallel subtest with the commit and binary of each of [Releases].
-func EachRelease(t *testing.T, test func(t *testing.T, commit, binary string)) {
-	testbin.EachRelease(t, Releases(), test)
+// EachRelease runs test as a parallel subtest with the commit of each release. CI has only the first and the latest.
+func EachRelease(t *testing.T, test func(t *testing.T, commit string)) {
+	testbin.Each(t, testkit.Ends(testbin.Releases), test)
 }

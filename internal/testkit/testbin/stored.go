@@ -18,7 +18,7 @@ var recording sync.Mutex
 // Stored returns a temporary directory with the files of a subject, such as "sqlite", as a release wrote them.
 //
 // They come from testdata/SUBJECT.tar.xz. Only under scripts/record-releases is the release built, and record called to
-// write them into the empty directory dir. The script runs the tests named TestStored…OfARelease….
+// write them into the empty directory dir, which ends the test. The script runs the tests named TestStored…OfARelease….
 func Stored(t testing.TB, subject, commit string, record func(binary, dir string)) string {
 	t.Helper()
 	testkit.Requires(t, "tar", "xz")
@@ -39,8 +39,9 @@ func Stored(t testing.TB, subject, commit string, record func(binary, dir string
 	kept := filepath.Join(recordInto, subject)
 	testkit.Must(t, os.RemoveAll(filepath.Join(kept, commit)))
 	testkit.Must(t, os.MkdirAll(kept, 0o755))
-	testkit.Run(t, exec.Command("cp", "-a", dir, kept))
-	return dir
+	testkit.Run(t, exec.Command("cp", "-a", "--sparse=always", dir, kept))
+	t.Skip("recorded")
+	return ""
 }
 
 // StoredFile is [Stored] for a subject that is one file, whose contents record returns.

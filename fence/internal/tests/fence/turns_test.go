@@ -5,7 +5,6 @@ package fence_test
 import (
 	"context"
 	"database/sql"
-	"net/url"
 	"testing"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/internal/turns"
 	"github.com/highwater/highwater/fence/postgres"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
@@ -111,11 +111,13 @@ func TestNoUpdateIsLost(t *testing.T) {
 }
 
 // The guard of v0.3.0 noticed an outdated snapshot only after a wait.
-func TestReleasedGuardLosesAnUpdateBeforeTheClaim(t *testing.T) {
+func TestStoredGuardOfAReleaseLosesAnUpdateBeforeTheClaim(t *testing.T) {
 	name, admin := counters(t)
-	target := "postgres://postgres@/" + name + "?host=" + url.QueryEscape(admin.Config().Host)
-	guardtest.Fence(t, testbin.ReleasedAt(t, "05ffddf"), nil, "install", target, "--table=totals",
-		"--resource", turns.Resource, "--no-evict", "--lock-timeout=1m")
+	_, err := admin.Exec(t.Context(), string(testbin.StoredFile(t, "postgres-totals", "05ffddf", func(binary string) []byte {
+		return []byte(guardtest.Fence(t, binary, nil, "install", "postgres:///db", "--print", "--table=totals",
+			"--resource", turns.Resource, "--no-evict", "--lock-timeout=1m"))
+	})))
+	testkit.Must(t, err)
 	viaSQL, _ := helpers(t, name, "repeatable read")
 	turns.CheckLoses(t, viaSQL, turns.BeforeClaim)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/fence/files"
 	"github.com/highwater/highwater/fence/internal/guardtest"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 func TestFailedInstallLeavesNothing(t *testing.T) {
@@ -29,11 +30,13 @@ func TestInstallOnNewVolume(t *testing.T) {
 	must(t, files.Install(dir))
 }
 
-func TestUpgradeKeepsMarks(t *testing.T) { guardtest.EachRelease(t, upgradeFrom) }
+func TestStoredGuardOfAReleaseKeepsMarks(t *testing.T) { guardtest.EachRelease(t, upgradeFrom) }
 
-func upgradeFrom(t *testing.T, _, released string) {
-	dir := filepath.Join(t.TempDir(), "guarded")
-	guardtest.CheckUpgrade(t, released, "file:"+dir, nil, func(ctx context.Context, resource string) error {
+func upgradeFrom(t *testing.T, commit string) {
+	dir := testbin.Stored(t, "files", commit, func(binary, dir string) {
+		guardtest.InstallWithMarks(t, binary, "file:"+dir+"/guarded", nil)
+	}) + "/guarded"
+	guardtest.CheckUpgrade(t, "file:"+dir, nil, func(ctx context.Context, resource string) error {
 		d, err := files.Open(dir)
 		must(t, err)
 		return d.Write(ctx, resource, []byte("paid"))

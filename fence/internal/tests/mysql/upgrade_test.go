@@ -19,20 +19,36 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-func TestUpgradeFromRelease(t *testing.T) {
+// guardedBy returns a database on a new server, in which a release has guarded three tables. A new server always gives
+// the database and its account the same names.
+func guardedBy(t *testing.T, commit string) *database {
+	dump := testbin.StoredFile(t, server.Client(), commit, func(binary string) []byte {
+		old := unguardedOn(t, mytest.Start(t))
+		for table, mode := range map[string]string{"invoices": "enforce", "plain": "enforce", "customers": "report"} {
+			guardtest.Fence(t, binary, nil, "install", old.target(), "--table", table, "--mode", mode,
+				"--resource", old.options(table, "id").Resource, "--lock-timeout=7s")
+		}
+		dump := old.server.Dump(t, "--routines", "--skip-dump-date", "--databases", "fence", old.name)
+		const owner = "fence_owner@localhost"
+		accounts := old.server.Run(t, "SHOW CREATE USER "+owner+"; SHOW GRANTS FOR "+owner+"; SHOW GRANTS FOR "+old.app+"@localhost",
+			"--raw", "--skip-column-names")
+		return []byte(dump + strings.ReplaceAll(accounts, "\n", ";\n"))
+	})
+	d := unguardedOn(t, mytest.Start(t))
+	d.server.Run(t, string(dump), "--comments")
+	return d
+}
+
+func TestStoredGuardOfAReleaseUpgrades(t *testing.T) {
 	t.Parallel()
 	guardtest.EachRelease(t, upgradeFrom)
 }
 
-func upgradeFrom(t *testing.T, commit, released string) {
-	d := unguardedOn(t, mytest.Start(t))
+func upgradeFrom(t *testing.T, commit string) {
+	d, released := guardedBy(t, commit), testbin.Oldest(t)
 	target := d.target()
 	run := func(binary string, args ...string) { t.Helper(); guardtest.Fence(t, binary, nil, args...) }
 	o := d.options("invoices", "id")
-	for table, mode := range map[string]string{"invoices": "enforce", "plain": "enforce", "customers": "report"} {
-		run(released, "install", target, "--table", table, "--resource", o.Resource, "--mode", mode,
-			"--lock-timeout=7s")
-	}
 	for _, f := range d.verify().Findings {
 		if f.Effect == fence.Broken && !strings.Contains(f.Text, "mode is report") {
 			t.Errorf("finding %v", f)

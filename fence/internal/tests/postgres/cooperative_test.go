@@ -50,7 +50,7 @@ func TestCooperativeWritersOutlastATablesWritersUntilRevoked(t *testing.T) {
 
 func TestCooperativeInstallUpgradesAReleasedGuard(t *testing.T) {
 	t.Parallel()
-	guardtest.EachRelease(t, func(t *testing.T, commit, _ string) {
+	guardtest.EachRelease(t, func(t *testing.T, commit string) {
 		d := guardedBy(t, commit)
 		app := d.app()
 		app.ok(enter(42))

@@ -8,7 +8,6 @@ import (
 
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/testkit"
-	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // With few marks, the statistics make a sequential scan the cheapest plan.
@@ -81,10 +80,7 @@ func TestMinimumMarkRisesOnlyBetweenFirstClaims(t *testing.T) {
 // UPDATE, so overlapping claims could hold up an upgrade for ever.
 func TestFirstClaimsQueueBehindAnUpgrade(t *testing.T) {
 	t.Parallel()
-	d := unguarded(t)
-	g := guards[0]
-	fenceCommand(t, testbin.ReleasedAt(t, "be07ee1"), "install", target(t, "postgres", d.name),
-		"--table", g.Table, "--resource", g.Resource, "--lock-timeout", long.String())
+	d, g := guardedBy(t, "be07ee1"), guards[0]
 	early := d.stall(claim("early", 41))
 	upgrade := d.as("postgres").start("begin; " + migration(t, g) + "commit").blocked()
 	late := d.app().start(claim("late", 41)).blocked()

@@ -5,6 +5,8 @@ package postgres_test
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -132,24 +134,46 @@ func TestInstallHintsWorkWithoutASuperuser(t *testing.T) {
 	owner.ok(enter(42) + "update coded set v = 1")
 }
 
-func TestReleasedGuardWorksAndUpgradesInPlace(t *testing.T) {
+// releasedScripts returns the directory of a release's scripts, which are what its install runs. Each is named after its
+// table, and patient guards the table invoices with a long lock timeout.
+func releasedScripts(t *testing.T, commit string) string {
+	return testbin.Stored(t, "postgres", commit, func(binary, dir string) {
+		write := func(name string, g postgres.InstallOptions, flags ...string) {
+			args := append([]string{"install", "postgres:///db", "--print", "--table", g.Table, "--resource", g.Resource}, flags...)
+			testkit.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(fenceCommand(t, binary, args...)), 0o600))
+		}
+		write("invoices", guards[0])
+		write("parts", guards[2])
+		write("patient", guards[0], "--lock-timeout", long.String())
+	})
+}
+
+// installAs runs some of releasedScripts.
+func (d *database) installAs(t *testing.T, commit string, names ...string) {
+	dir := releasedScripts(t, commit)
+	for _, name := range names {
+		script, err := os.ReadFile(filepath.Join(dir, name))
+		testkit.Must(t, err)
+		d.exec(string(script))
+	}
+}
+
+func TestStoredGuardOfAReleaseWorksAndUpgradesInPlace(t *testing.T) {
 	t.Parallel()
-	guardtest.EachRelease(t, func(t *testing.T, commit, released string) {
+	guardtest.EachRelease(t, func(t *testing.T, commit string) {
 		for role := range installers {
-			t.Run(role, func(t *testing.T) { upgradeInPlace(t, commit, released, role) })
+			t.Run(role, func(t *testing.T) { upgradeInPlace(t, commit, role) })
 		}
 	})
 }
 
-func upgradeInPlace(t *testing.T, commit, released, role string) {
+func upgradeInPlace(t *testing.T, commit, role string) {
 	from := map[string]int{"f211aba": 2, "3592315": 3, "05ffddf": 4, "3a977b4": 5, "705c7e0": 6, "be07ee1": 6, "bc50949": 7, "c39e614": 7, "5a944da": 8, "4281ba7": 8, "d2492c0": 8, "1937033": 8, "ddd7e4d": 8, "053a71c": 8, "2cf3f17": 8}[commit]
 	level := installers[role]
 	d := owned(t)
 	d.admin = d.as(role).conn
-	url := target(t, role, d.name)
-	for _, g := range []postgres.InstallOptions{guards[0], guards[2]} {
-		fenceCommand(t, released, "install", url, "--table", g.Table, "--resource", g.Resource)
-	}
+	url, released := target(t, role, d.name), testbin.Oldest(t)
+	d.installAs(t, commit, "invoices", "parts")
 	app := d.app()
 	works := func(version int) {
 		t.Helper()

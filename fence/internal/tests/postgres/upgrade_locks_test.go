@@ -11,7 +11,6 @@ import (
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/postgres"
 	"github.com/highwater/highwater/internal/testkit"
-	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 // A statement that changes no row needs no token, but locks the table as any write does.
@@ -25,9 +24,8 @@ const (
 
 // guardedBy returns a database in which a release has guarded the table invoices.
 func guardedBy(t *testing.T, commit string) *database {
-	d, g := unguarded(t), guards[0]
-	fenceCommand(t, testbin.ReleasedAt(t, commit), "install", target(t, "postgres", d.name),
-		"--table", g.Table, "--resource", g.Resource, "--lock-timeout", long.String())
+	d := unguarded(t)
+	d.installAs(t, commit, "patient")
 	return d
 }
 

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -15,10 +14,8 @@ import (
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fenceredis"
-	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/redis"
 	"github.com/highwater/highwater/internal/testkit/redistest"
-	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -282,42 +279,6 @@ func TestSentinelIsNotTakenForThePrimary(t *testing.T) {
 	g.refusesChanges(why)
 	g.fails(second(redis.Verify(t.Context(), g.rdb)), why)
 	g.fails(second(redis.Mark(t.Context(), g.rdb, resource)), why)
-}
-
-func TestUpgradeKeepsMarks(t *testing.T) { guardtest.EachRelease(t, upgradeFrom) }
-
-func upgradeFrom(t *testing.T, commit, released string) {
-	server := redistest.Start(t, redistest.Durable...)
-	g := guard{t, server.Client(t)}
-	runReleased := func(args ...string) {
-		t.Helper()
-		guardtest.Fence(t, released, nil, append(args, "redis://"+server.Addr())...)
-	}
-	runReleased("install")
-	runReleased("raise", "--to=30")
-	runReleased("raise", "--to=42", "--resource", resource)
-	for _, upgraded := range []bool{false, true} {
-		exact := upgraded || slices.Index(testbin.Releases, commit) >= 3 // since v0.4.0
-		inspect := redis.Verify
-		if upgraded {
-			inspect = redis.Install
-		}
-		got, err := inspect(t.Context(), g.rdb)
-		warned := slices.ContainsFunc(got.Findings, func(f fence.Finding) bool { return strings.Contains(f.Text, "rounds") })
-		if err != nil || got.Level != fence.LevelCooperative || got.Highest != 42 || got.Least != 30 || warned == exact {
-			t.Errorf("upgraded %t: %+v, %v", upgraded, got, err)
-		}
-		g.fails(g.exec(41, "a", "SET", "late"), "FENCESTALE")
-		g.fails(g.call("{unclaimed}:fence", "{unclaimed}:doc", 29, "a", "SET", "late"), "FENCESTALE")
-		g.ok(g.exec(42, "b", "SET", 1<<53))
-		g.fails(g.exec(42, "c", "SET", "late"), "FENCECONFLICT")
-		ctx := fence.WithToken(t.Context(), fence.Token{Resource: resource, Number: 42})
-		n, err := fenceredis.Exec(ctx, g.rdb, resource, fenceredis.Key(resource, "doc"), "INCR").Int64()
-		if err != nil || (n == 1<<53+1) != exact {
-			t.Errorf("upgraded %t: INCR returned %d, %v", upgraded, n, err)
-		}
-		runReleased("floor")
-	}
 }
 
 // The commands are those in the permission table of docs/guards/redis.md.

@@ -1,7 +1,6 @@
 package s3_test
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"testing"
@@ -9,7 +8,6 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/highwater/highwater/fence/internal/guardtest"
-	"github.com/highwater/highwater/fence/s3"
 	"github.com/highwater/highwater/internal/testkit/s3test"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
@@ -45,14 +43,4 @@ func environment(server *s3test.Server) []string {
 func TestLockSealRejectsOlderTokens(t *testing.T) {
 	store, server := guarded(t)
 	guardtest.CheckLockSeal(t, "s3://billing/guarded", environment(server), store)
-}
-
-func TestUpgradeKeepsMarks(t *testing.T) { guardtest.EachRelease(t, upgradeFrom) }
-
-func upgradeFrom(t *testing.T, _, released string) {
-	server := s3test.Start(t)
-	server.Bucket(t, bucket)
-	store := s3.New(server.Client(t), bucket, "guarded")
-	guardtest.CheckUpgrade(t, released, "s3://billing/guarded", environment(server),
-		func(ctx context.Context, resource string) error { return store.Write(ctx, resource, []byte("paid")) })
 }

@@ -1,6 +1,7 @@
 package sqlite_test
 
 import (
+	"os"
 	"regexp"
 	"testing"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/fence/sqlite"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 func TestPlanRollsBackWithItsMigration(t *testing.T) {
@@ -36,18 +38,28 @@ func TestRenamedTableKeepsItsOptions(t *testing.T) {
 	}
 }
 
-func TestUpgradeFromRelease(t *testing.T) {
+// guardedBy returns a database in which a release has guarded both tables, and raised the floor to 7.
+func guardedBy(t *testing.T, commit string) *database {
+	return open(t, place(t, testbin.StoredFile(t, "sqlite", commit, func(binary string) []byte {
+		d := unguarded(t, "delete")
+		for _, g := range guards {
+			guardtest.Fence(t, binary, nil, "install", "--table", g.Table, "--resource", g.Resource, "sqlite:"+d.file)
+		}
+		guardtest.Fence(t, binary, nil, "raise", "--to", "7", "sqlite:"+d.file)
+		content, err := os.ReadFile(d.file)
+		testkit.Must(t, err)
+		return content
+	})))
+}
+
+func TestStoredGuardOfAReleaseUpgrades(t *testing.T) {
 	t.Parallel()
 	guardtest.EachRelease(t, upgradeFrom)
 }
 
-func upgradeFrom(t *testing.T, _, program string) {
-	d := unguarded(t, "delete")
+func upgradeFrom(t *testing.T, commit string) {
+	d, program := guardedBy(t, commit), testbin.Oldest(t)
 	released := func(args ...string) { t.Helper(); guardtest.Fence(t, program, nil, append(args, "sqlite:"+d.file)...) }
-	for _, g := range guards {
-		released("install", "--table", g.Table, "--resource", g.Resource)
-	}
-	released("raise", "--to", "7")
 	d.ok(begin + "insert into fence_claim (resource, token, holder) values ('invoices/A', 42, 'worker')" + end)
 	works := func() {
 		t.Helper()

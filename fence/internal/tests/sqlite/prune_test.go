@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/fence/internal/contract"
 	"github.com/highwater/highwater/fence/internal/guardtest"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
 func TestPruneRemovesOnlyOldMarksFromEveryPage(t *testing.T) {
@@ -29,9 +30,8 @@ func TestPruneRemovesOnlyOldMarksFromEveryPage(t *testing.T) {
 
 func TestReleasedGuardIsPrunedWithoutAnUpgrade(t *testing.T) {
 	t.Parallel()
-	guardtest.EachRelease(t, func(t *testing.T, _, released string) {
-		g := unguarded(t, "delete").contract()
-		guardtest.Fence(t, released, nil, "install", g.Target, "--table", guards[0].Table, "--resource", guards[0].Resource)
+	guardtest.EachRelease(t, func(t *testing.T, commit string) {
+		g, released := guardedBy(t, commit).contract(), testbin.Oldest(t)
 		contract.PruneAfterRelease(t, g, released)
 		guardtest.Fence(t, released, nil, "verify", g.Target, "--static")
 	})
