@@ -50,17 +50,11 @@ type replacement struct {
 	binary string
 }
 
-// This test upgrades a cluster of each release node by node, under load. Until the last node is upgraded, the
-// feature level stays and any node can be downgraded with the log that it has written.
+// This test upgrades a cluster of each supported release node by node, under load. Until the last node is upgraded,
+// the feature level stays and any node can be downgraded with the log that it has written.
 func TestUpgradeFromEachReleaseKeepsServing(t *testing.T) {
 	mostlyWaits(t)
-	oldestAndNewest := []string{testbin.Releases[0], testbin.Releases[len(testbin.Releases)-1]}
-	for _, commit := range testkit.ByTier(nil, oldestAndNewest, testbin.Releases) {
-		t.Run(commit, func(t *testing.T) {
-			t.Parallel()
-			testUpgrade(t, testbin.ReleasedAt(t, commit))
-		})
-	}
+	testbin.EachSupported(t, testUpgrade)
 }
 
 func testUpgrade(t *testing.T, old string) {

@@ -132,40 +132,46 @@ func TestProxyGuardsAServiceAndVerifyFindsABypass(t *testing.T) {
 	}
 }
 
-func TestFenceProxyUpgradeKeepsMarks(t *testing.T) {
+func TestStoredProxyStateOfAReleaseKeepsMarks(t *testing.T) {
 	t.Parallel()
-	backend, state := service(t), filepath.Join(t.TempDir(), "state")
-	for _, binary := range []string{testbin.Released(t), command(t)} {
+	testbin.Each(t, testkit.Ends(testbin.Releases), testProxyKeepsMarks)
+}
+
+func testProxyKeepsMarks(t *testing.T, commit string) {
+	backend, remote := service(t), fencehttp.Remote{}
+	start := func(binary, dir string) *testkit.Process {
 		addr := testkit.FreeAddr(t)
-		proxy := startIn(t, "", binary, "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", state,
+		proxy := startIn(t, "", binary, "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", dir+"/state",
 			"--rule", "PUT /{x} => {x}")
-		remote := fencehttp.Remote{URL: "http://" + addr}
+		remote = fencehttp.Remote{URL: "http://" + addr}
 		testkit.Eventually(t, "the proxy responds", func() error {
 			_, err := remote.Status(t.Context())
 			return err
 		})
-		seal := func(resource string, number int64, holder string, want error) {
-			t.Helper()
-			ctx := fence.WithToken(t.Context(), fence.Token{Resource: resource, Number: number, Holder: holder})
-			if err := fencehttp.Seal(ctx, http.DefaultClient, remote.URL); !errors.Is(err, want) {
-				t.Errorf("%s: %s, token %d of %s: %v, want %v", binary, resource, number, holder, err, want)
-			}
+		key, err := os.ReadFile(dir + "/state/admin.key")
+		must(t, err)
+		remote.Key = strings.TrimSpace(string(key))
+		return proxy
+	}
+	seal := func(resource string, number int64, holder string, want error) {
+		t.Helper()
+		ctx := fence.WithToken(t.Context(), fence.Token{Resource: resource, Number: number, Holder: holder})
+		if err := fencehttp.Seal(ctx, http.DefaultClient, remote.URL); !errors.Is(err, want) {
+			t.Errorf("%s, token %d of %s: %v, want %v", resource, number, holder, err, want)
 		}
-		if binary == testbin.Released(t) {
-			key, err := os.ReadFile(filepath.Join(state, "admin.key"))
-			remote.Key = strings.TrimSpace(string(key))
-			if _, raiseErr := remote.Raise(t.Context(), "", 30); err != nil || raiseErr != nil {
-				t.Fatal(err, raiseErr)
-			}
-			seal("doc", 42, "b", nil)
-		}
-		seal("unclaimed", 29, "a", fence.ErrFenced)
-		seal("doc", 41, "a", fence.ErrFenced)
-		seal("doc", 42, "c", fence.ErrFenced)
+	}
+	start(command(t), testbin.Stored(t, "proxy", commit, func(binary, dir string) {
+		proxy := start(binary, dir)
+		_, err := remote.Raise(t.Context(), "", 30)
+		must(t, err)
 		seal("doc", 42, "b", nil)
 		proxy.Signal(t, os.Interrupt)
 		proxy.Wait(t)
-	}
+	}))
+	seal("unclaimed", 29, "a", fence.ErrFenced)
+	seal("doc", 41, "a", fence.ErrFenced)
+	seal("doc", 42, "c", fence.ErrFenced)
+	seal("doc", 42, "b", nil)
 }
 
 func awaitListener(t *testing.T, addr string) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -8,18 +9,19 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/testkit/clustertest"
-	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
 
 func TestNodeKeepsTheOddDirectoryThatAReleaseCreated(t *testing.T) {
 	t.Parallel()
-	released, cwd := testbin.Released(t), t.TempDir()
+	cwd := t.TempDir()
 	dir := filepath.Join(t.TempDir(), "data")
 	c := serveCase(t, "--data-dir", `"`+dir+"\"\r")
 	url := "http://" + c.addr
 	api := clustertest.Connect(t, url)
-	old := startIn(t, cwd, released, c.args...)
+	// Releases up to v0.2.0 kept the quotes and the carriage return, and so created a relative directory.
+	must(t, os.MkdirAll(filepath.Join(cwd, `"`+dir+"\"\r"), 0o700))
+	old := startIn(t, cwd, command(t), c.args...)
 	awaitReady(t, url)
 	granted, err := api.Acquire(t.Context(), lease.AcquireRequest{Resource: "a", Holder: "A", TTL: time.Hour})
 	must(t, err)

@@ -23,7 +23,7 @@ func TestLeaderThatWasAwayRepeatsNoToken(t *testing.T) {
 	for name, c := range testkit.Cases(map[string]struct {
 		nodes   int
 		release string // of the followers
-	}{"three nodes": {3, ""}, "five nodes": {5, ""}, "followers of v0.10.0": {3, "4281ba7"}}, "three nodes") {
+	}{"three nodes": {3, ""}, "five nodes": {5, ""}, "released followers": {3, testbin.OldestCommit}}, "three nodes") {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			followers := testbin.Current(t)

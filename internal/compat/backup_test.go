@@ -43,10 +43,10 @@ func testReleasedBackupRestores(t *testing.T, file string) {
 	wantAbove(t, s.cli(current, "next", "numbers"), "5500")
 }
 
-// A backup job keeps its binary when the nodes are upgraded. The first release cannot read a later level's backup.
+// A backup job keeps its binary when the nodes are upgraded.
 func TestReleasedBinaryBacksUpTheNewestLevel(t *testing.T) {
 	t.Parallel()
-	for _, commit := range testkit.Ends(testbin.Releases[1:]) {
+	for _, commit := range testbin.Supported {
 		t.Run(commit, func(t *testing.T) {
 			old, current := testbin.ReleasedAt(t, commit), testbin.Current(t)
 			source := serve(t, current, "--token-floor", "5000")

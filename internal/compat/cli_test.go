@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,7 +13,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
@@ -40,10 +38,10 @@ func addFlags(t *testing.T, f facts, binary, command string) string {
 
 func TestFlagsAndVariablesAreKept(t *testing.T) {
 	t.Parallel()
-	testbin.EachRelease(t, testkit.Ends(testbin.Releases), testFlagsAndVariablesAreKept)
+	testbin.EachSupported(t, testFlagsAndVariablesAreKept)
 }
 
-func testFlagsAndVariablesAreKept(t *testing.T, _, old string) {
+func testFlagsAndVariablesAreKept(t *testing.T, old string) {
 	released, current := facts{}, facts{}
 	for commands := []string{""}; len(commands) > 0; commands = commands[1:] {
 		help := addFlags(t, released, old, commands[0])
@@ -133,23 +131,15 @@ func runScript(t *testing.T, old, cli, node string) facts {
 
 func TestExitCodesAndJSONOutputAreKept(t *testing.T) {
 	t.Parallel()
-	testbin.EachRelease(t, testkit.Ends(testbin.Releases), testExitCodesAndJSONOutputAreKept)
+	testbin.EachSupported(t, testExitCodesAndJSONOutputAreKept)
 }
 
-func testExitCodesAndJSONOutputAreKept(t *testing.T, commit, old string) {
+func testExitCodesAndJSONOutputAreKept(t *testing.T, old string) {
 	current := testbin.Current(t)
 	released := runScript(t, old, old, old)
 	wantExamples(t, released, "3. acquire a --holder other: exit 75", "6. get a: .token is json.Number",
 		"29. snapshot restore backup --yes: exit 0")
 	t.Run("both new", func(t *testing.T) { wantKept(t, released, runScript(t, old, current, current)) })
-	t.Run("old client", func(t *testing.T) {
-		want := maps.Clone(released)
-		if commit == testbin.Release {
-			// The first release verifies each backup that it saves, and refuses one of a later feature level.
-			maps.DeleteFunc(want, func(fact string, _ bool) bool { return strings.Contains(fact, ". snapshot ") })
-			want["27. snapshot save backup: exit 1"] = true
-		}
-		wantKept(t, want, runScript(t, old, old, current))
-	})
+	t.Run("old client", func(t *testing.T) { wantKept(t, released, runScript(t, old, old, current)) })
 	t.Run("old server", func(t *testing.T) { wantKept(t, released, runScript(t, old, current, old)) })
 }

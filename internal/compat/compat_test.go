@@ -1,11 +1,12 @@
 //go:build integration || slow
 
-// Package compat tests this checkout against each released binary: its command line, its HTTP API, and the data
-// that it wrote. scripts/apidiff checks the Go API, and package chaos a mixed-version cluster.
+// Package compat tests this checkout against the data that each release wrote, and against the command line and HTTP
+// API of those that may run beside it. scripts/apidiff checks the Go API, and package chaos a mixed-version cluster.
 package compat
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -103,24 +104,32 @@ func (s server) awaitNewestLevel() {
 	})
 }
 
-// call sends a request that must succeed, with an idempotency key unless key is empty.
-func (s server) call(method, path, key, body string) string {
+// call sends a request that must succeed, with an idempotency key unless key is empty. It repeats a read or a keyed
+// request during an election.
+func (s server) call(method, path, key, body string) (text string) {
 	s.t.Helper()
-	req, err := http.NewRequestWithContext(s.t.Context(), method, s.Endpoint(0)+path, strings.NewReader(body))
-	must(s.t, err)
-	req.Close = true // the node may be restarted before the next request
-	req.Header.Set("Content-Type", "application/json")
-	if key != "" {
-		req.Header.Set("Idempotency-Key", key)
-	}
-	resp, err := http.DefaultClient.Do(req)
-	must(s.t, err)
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode >= 300 {
-		s.t.Fatalf("%s %s: %s %s %v", method, path, resp.Status, text, err)
-	}
-	return string(text)
+	testkit.Eventually(s.t, method+" "+path, func() error {
+		req, err := http.NewRequestWithContext(s.t.Context(), method, s.Endpoint(0)+path, strings.NewReader(body))
+		must(s.t, err)
+		req.Close = true // the node may be restarted before the next request
+		req.Header.Set("Content-Type", "application/json")
+		if key != "" {
+			req.Header.Set("Idempotency-Key", key)
+		}
+		resp, err := http.DefaultClient.Do(req)
+		must(s.t, err)
+		defer resp.Body.Close()
+		content, err := io.ReadAll(resp.Body)
+		text = string(content)
+		if resp.StatusCode == http.StatusServiceUnavailable && (method == "GET" || key != "") {
+			return errors.New(text)
+		}
+		if err != nil || resp.StatusCode >= 300 {
+			s.t.Fatalf("%s %s: %s %s %v", method, path, resp.Status, text, err)
+		}
+		return nil
+	})
+	return text
 }
 
 // cli runs a command that must succeed against the server.

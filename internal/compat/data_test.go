@@ -3,111 +3,130 @@
 package compat
 
 import (
-	"fmt"
+	"encoding/json"
+	"errors"
+	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/internal/testkit/testbin"
+	"github.com/highwater/highwater/lease"
 )
 
-// populate writes every kind of state below a prefix, and returns the paths that read it back.
-func populate(s server, prefix string) (paths []string) {
-	acquire := func(path, fields string) string {
-		token := field(s.t, s.call("POST", "/v1/leases"+path, "", `{"holder":"wörker",`+fields+`}`), ".token")
-		paths = append(paths, "/v1/tokens/"+token)
-		return token
-	}
-	const ttl = `"ttl_ms":3600000`
-	session := field(s.t, s.call("POST", "/v1/sessions", "", `{"holder":"wörker",`+ttl+`}`), ".session")
-	at := "/" + prefix
-	acquire(at+"/held", ttl+`,"lock_delay_ms":1000,"metadata":{"job":7}`)
-	acquire(at+"/session", `"session":"`+session+`"`)
-	acquire("", fmt.Sprintf(`%s,"resources":["%s/a","%[2]s/b"]`, ttl, prefix))
-	s.call("DELETE", "/v1/leases"+at+"/released?token="+acquire(at+"/released", ttl), "", "")
-	s.call("DELETE", "/v1/leases"+at+"/revoked?force=true&reason=stuck&token="+acquire(at+"/revoked", ttl), "", "")
-	s.call("PUT", "/v1/sequences"+at+"/started", "", `{"start":100}`)
-	nextOnce(s, prefix)
-	return append(paths, "/v1/leases?prefix="+prefix, "/v1/sequences?prefix="+prefix, "/v1/sessions/"+session)
+// storedCluster is a stopped cluster, and what the release that wrote its data last responded.
+type storedCluster struct {
+	server    `json:"-"`
+	Paths     []string
+	Facts     facts
+	LastToken string
 }
 
-// nextOnce takes values under an idempotency key, and returns the first.
-func nextOnce(s server, prefix string) string {
-	return field(s.t, s.call("POST", "/v1/sequences/"+prefix+"/numbers", prefix+"-key", `{"count":5}`), ".first")
-}
-
-// readBack returns all values at the paths, except those that change with time.
-func readBack(s server, paths []string) facts {
-	f := facts{}
-	for _, path := range paths {
-		walkJSON(s.t, s.call("GET", path, "", ""), func(at string, value any) {
-			if !strings.HasSuffix(at, ".remaining_ms") && !strings.HasSuffix(at, ".expires_at") {
-				f[fmt.Sprint(path, " ", at, " = ", value)] = true
-			}
-		})
-	}
+// state returns the cluster's leases, sessions, sequences, history and stored responses.
+func (c storedCluster) state() facts {
+	f := readBack(c.server, c.Paths)
+	f["cluster "+field(c.t, c.call("GET", "/v1/cluster", "", ""), ".cluster_id")] = true
+	f["retries get "+nextOnce(c.server, "early")+" and "+nextOnce(c.server, "late")] = true
 	return f
 }
 
-// forceSnapshot fills the log with large, mostly refused requests until the node has taken a snapshot.
-func forceSnapshot(s server) {
-	op := `{"op":"acquire","resource":"filler","holder":"h","metadata":{"x":"` + strings.Repeat("x", 4000) + `"}}`
-	batch := `{"operations":[` + strings.Repeat(op+",", 127) + op + `]}`
-	testkit.Until(s.t, "a snapshot", func() bool {
-		for range 8 {
-			s.call("POST", "/v1/batch", "", batch)
+// loadCluster returns a cluster of this checkout, not started, on the directories that a release left when it was killed.
+// The release has run between, if that is not nil, after the first half of its writes.
+func loadCluster(t *testing.T, subject, commit string, config clustertest.Config, between func(server)) (c storedCluster) {
+	config.TokenFloor = "1000" // with a fixed floor, only the stored counter can keep tokens increasing
+	config.Dir = testbin.Stored(t, subject, commit, func(binary, dir string) {
+		old := config
+		old.Binary = binary
+		if old.Nodes > 1 { // an election would leave the outcome of a write unknown
+			old.Args = []string{"--raft-timeout", "3s"}
 		}
-		complete, err := filepath.Glob(filepath.Join(s.DataDir(0), "snapshots", "*[0-9]", "state.bin"))
-		must(s.t, err)
-		return len(complete) > 0
+		c := storedCluster{server: server{clustertest.Start(t, old), t}}
+		c.Paths = populate(c.server, "early")
+		if between != nil {
+			between(c.server)
+		}
+		c.Paths = slices.Concat(c.Paths, populate(c.server, "late"))
+		c.Facts, c.LastToken = c.state(), c.cli(binary, "acquire", "before")
+		for i := range c.Size() {
+			must(t, c.Kill(i))
+			must(t, os.Rename(c.DataDir(i), filepath.Join(dir, filepath.Base(c.DataDir(i)))))
+		}
+		text, err := json.Marshal(c)
+		must(t, err)
+		must(t, os.WriteFile(filepath.Join(dir, "responses.json"), text, 0o600))
+	})
+	text, err := os.ReadFile(filepath.Join(config.Dir, "responses.json"))
+	must(t, err)
+	must(t, json.Unmarshal(text, &c))
+	wantExamples(t, c.Facts, "/v1/leases?prefix=early .leases[2].metadata.job = 7", "retries get 1001 and 1001")
+	c.server = server{clustertest.New(t, config), t}
+	return c
+}
+
+func loadThreeNodes(t *testing.T, commit string) storedCluster {
+	return loadCluster(t, "three-nodes", commit, clustertest.Config{Nodes: 3, LogStore: "wal"}, nil)
+}
+
+// wantIntact starts all nodes twice. The second start reads what the first has migrated.
+func (c storedCluster) wantIntact() {
+	for _, start := range []string{"first", "second"} {
+		must(c.t, c.StartAll())
+		c.AwaitReady(c.Others()...)
+		c.awaitNewestLevel()
+		wantKept(c.t, c.Facts, c.state())
+		token := c.cli(testbin.Current(c.t), "acquire", start)
+		wantAbove(c.t, token, c.LastToken)
+		c.LastToken = token
+		for i := range c.Size() {
+			must(c.t, c.Kill(i))
+		}
+	}
+}
+
+func TestStoredDataDirectoryOfAReleaseOpensIntact(t *testing.T) {
+	t.Parallel()
+	testbin.Each(t, testbin.Releases, func(t *testing.T, commit string) {
+		t.Run("wal", func(t *testing.T) {
+			subject := "wal-" + commit // an archive of its own, because the log is large when unpacked
+			loadCluster(t, subject, commit, clustertest.Config{Nodes: 1, LogStore: "wal"}, forceSnapshot).wantIntact()
+		})
+		if slices.Contains(testkit.Ends(testbin.Releases), commit) {
+			t.Run("bolt", func(t *testing.T) { // both stores have the same snapshots
+				loadCluster(t, "bolt", commit, clustertest.Config{Nodes: 1, LogStore: "bolt"}, nil).wantIntact()
+			})
+		}
 	})
 }
 
-func wantAbove(t *testing.T, got, earlier string) {
-	t.Helper()
-	a, errA := strconv.ParseInt(got, 10, 64)
-	b, errB := strconv.ParseInt(earlier, 10, 64)
-	if errA != nil || errB != nil || a <= b {
-		t.Errorf("%q is not above %q", got, earlier)
-	}
-}
-
-func TestReleasedDataDirectoryOpensIntact(t *testing.T) {
+// This is the upgrade of a cluster that is too old to run beside this release.
+func TestStoredClusterOfAReleaseStartsIntact(t *testing.T) {
 	t.Parallel()
-	testbin.EachRelease(t, testbin.Releases, testReleasedDataDirectoryOpensIntact)
+	testbin.Each(t, testkit.Ends(testbin.Releases), func(t *testing.T, commit string) { loadThreeNodes(t, commit).wantIntact() })
 }
 
-func testReleasedDataDirectoryOpensIntact(t *testing.T, commit, old string) {
-	current, stores := testbin.Current(t), []string{"wal", "bolt"}
-	if commit != testbin.Release { // each snapshot needs 64 MiB of requests
-		stores = testkit.First(1, stores)
-	}
-	for _, store := range stores {
-		t.Run(store, func(t *testing.T) {
-			// With a fixed floor, only the stored counter can keep tokens increasing.
-			s := serve(t, old, "--log-store", store, "--token-floor", "1000")
-			paths := populate(s, "snapshot")
-			forceSnapshot(s)
-			paths = slices.Concat(paths, populate(s, "log"))
-			state := func() facts {
-				f := readBack(s, paths)
-				f["cluster "+field(t, s.call("GET", "/v1/cluster", "", ""), ".cluster_id")] = true
-				f["retries get "+nextOnce(s, "snapshot")+" and "+nextOnce(s, "log")] = true
-				return f
+func TestStoredAuthFileOfAReleaseKeepsItsPermissions(t *testing.T) {
+	t.Parallel()
+	testbin.Each(t, testkit.Ends(testbin.Releases), func(t *testing.T, commit string) {
+		var key struct {
+			Key  string
+			Line json.RawMessage
+		}
+		must(t, json.Unmarshal(testbin.StoredFile(t, "api-key", commit, func(binary string) []byte {
+			return []byte(output(t, binary, "key", "new", "--json", "--name", "app", "--right", "lease:jobs/"))
+		}), &key))
+		file := filepath.Join(t.TempDir(), "keys")
+		must(t, os.WriteFile(file, key.Line, 0o600))
+		s := serve(t, testbin.Current(t), "--auth-file", file)
+		c, err := client.New(client.Config{Endpoints: s.Endpoints(), APIKey: key.Key, RetryFor: testkit.Patience})
+		must(t, err)
+		defer c.Close()
+		for resource, want := range map[string]error{"jobs/a": nil, "other": &lease.Error{Code: lease.CodeForbidden}} {
+			if _, err := c.Acquire(t.Context(), lease.AcquireRequest{Resource: resource, Holder: "h"}); !errors.Is(err, want) {
+				t.Errorf("Acquire(%q) returned %v, want %v", resource, err, want)
 			}
-			released, last := state(), s.cli(old, "acquire", "before")
-			wantExamples(t, released, "/v1/leases?prefix=snapshot .leases[2].metadata.job = 7")
-			for _, start := range []string{"first", "second"} { // the second reads what the first has migrated
-				s.restart(current)
-				s.awaitNewestLevel()
-				wantKept(t, released, state())
-				token := s.cli(current, "acquire", start)
-				wantAbove(t, token, last)
-				last = token
-			}
-		})
-	}
+		}
+	})
 }

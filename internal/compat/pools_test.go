@@ -14,21 +14,12 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
+// A node of the first release that has not returned yet keeps the cluster at level 1.
 func TestPoolsAndMinimumHoldsBelowTheirLevel(t *testing.T) {
 	t.Parallel()
-	for _, commit := range testbin.Releases[:2] { // v0.3.0 has level 3
-		t.Run(commit, func(t *testing.T) { testBelowLevel3(t, serve(t, testbin.ReleasedAt(t, commit))) })
-	}
-	t.Run("during an upgrade", func(t *testing.T) {
-		t.Parallel()
-		binary := testbin.ReleasedAt(t, "3592315") // v0.2.0, which keeps the cluster at level 2
-		s := server{clustertest.Start(t, clustertest.Config{Binary: binary, Nodes: 2}), t}
-		s.restart(testbin.Current(t))
-		testBelowLevel3(t, s)
-	})
-}
-
-func testBelowLevel3(t *testing.T, s server) {
+	s := loadThreeNodes(t, testbin.Releases[0]).server
+	must(t, errors.Join(s.Start(0), s.Start(1)))
+	s.AwaitReady(0, 1)
 	c := clustertest.Connect(t, s.Endpoint(0))
 	defer c.Close()
 	for _, r := range []lease.AcquireRequest{{Limit: 2}, {MinHold: time.Hour}} {
@@ -45,7 +36,7 @@ func testBelowLevel3(t *testing.T, s server) {
 			return err
 		})
 	}
-	for l, err := range c.List(t.Context(), "") {
+	for l, err := range c.List(t.Context(), "new") {
 		t.Errorf("after the refusals: %+v, %v", l, err)
 	}
 

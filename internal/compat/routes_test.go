@@ -17,10 +17,10 @@ import (
 // httpapi hold the server to its document.
 func TestRoutesAndFieldsAreKept(t *testing.T) {
 	t.Parallel()
-	testbin.EachRelease(t, testbin.Releases, testRoutesAndFieldsAreKept)
+	testbin.EachSupported(t, testRoutesAndFieldsAreKept)
 }
 
-func testRoutesAndFieldsAreKept(t *testing.T, _, old string) {
+func testRoutesAndFieldsAreKept(t *testing.T, old string) {
 	released := describeAPI(t, old)
 	wantExamples(t, released, "DELETE /v1/leases/{resource} query force",
 		"POST /v1/leases/{resource} 201 application/json .token is integer")

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -23,12 +24,14 @@ import (
 // Release is the commit of the first release.
 const Release = "f211aba"
 
-// Releases are the commits that every later version must stay compatible with, oldest first. scripts/apidiff reads
-// this line.
+// Releases are the commits whose stored data every later version must open, oldest first. Scripts read this line.
 var Releases = []string{"f211aba", "3592315", "05ffddf", "3a977b4", "705c7e0", "be07ee1", "bc50949", "c39e614", "5a944da", "4281ba7", "d2492c0", "1937033", "ddd7e4d", "053a71c", "2cf3f17"}
 
 // OldestCommit is the commit of version.Oldest.
 const OldestCommit = "2cf3f17"
+
+// Supported are the Releases that may run beside this checkout. Tests build no others.
+var Supported = Releases[slices.Index(Releases, OldestCommit):]
 
 // Latest returns the commit of the latest release.
 func Latest() string { return Releases[len(Releases)-1] }
@@ -68,14 +71,9 @@ func Released(t testing.TB) string {
 	return ReleasedAt(t, Release)
 }
 
-// EachRelease runs test as a parallel subtest for each of the commits, with its binary.
-func EachRelease(t *testing.T, commits []string, test func(t *testing.T, commit, binary string)) {
-	for _, commit := range commits {
-		t.Run(commit, func(t *testing.T) {
-			t.Parallel()
-			test(t, commit, ReleasedAt(t, commit))
-		})
-	}
+// EachSupported runs test as a parallel subtest with the binary of each of [Supported].
+func EachSupported(t *testing.T, test func(t *testing.T, binary string)) {
+	Each(t, Supported, func(t *testing.T, commit string) { test(t, ReleasedAt(t, commit)) })
 }
 
 // ReleasedAt returns the path of a binary built from a commit. It requires git and the repository's history,
