@@ -21,9 +21,6 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// Release is the commit of the first release.
-const Release = "f211aba"
-
 // Releases are the commits whose stored data every later version must open, oldest first. Scripts read this line.
 var Releases = []string{"f211aba", "3592315", "05ffddf", "3a977b4", "705c7e0", "be07ee1", "bc50949", "c39e614", "5a944da", "4281ba7", "d2492c0", "1937033", "ddd7e4d", "053a71c", "2cf3f17"}
 
@@ -65,22 +62,19 @@ func Oldest(t testing.TB) string {
 	return ReleasedAt(t, OldestCommit)
 }
 
-// Released returns the binary of the first release; see [ReleasedAt].
-func Released(t testing.TB) string {
-	t.Helper()
-	return ReleasedAt(t, Release)
-}
-
 // EachSupported runs test as a parallel subtest with the binary of each of [Supported].
 func EachSupported(t *testing.T, test func(t *testing.T, binary string)) {
 	Each(t, Supported, func(t *testing.T, commit string) { test(t, ReleasedAt(t, commit)) })
 }
 
-// ReleasedAt returns the path of a binary built from a commit. It requires git and the repository's history,
-// and skips the test under -short.
+// ReleasedAt returns the path of a binary built from a commit. It requires git and the repository's history, and skips
+// the test under -short. For a release that is not among [Supported], use [Stored].
 func ReleasedAt(t testing.TB, commit string) string {
 	t.Helper()
 	testkit.SkipIfShort(t, "requires the git history")
+	if slices.Contains(Releases, commit) && !slices.Contains(Supported, commit) {
+		t.Fatalf("release %s is too old to run beside this one; test what it has stored, with testbin.Stored", commit)
+	}
 	path, err := released(commit)
 	if err != nil {
 		t.Fatal(err)

@@ -42,8 +42,3 @@ func (e Endpoints) BestView(ctx context.Context, c *client.Client) (wire.Cluster
 		Procedure: "add a member to --endpoints, or wait until the node has joined",
 	})
 }
-
-// ReasonsOf returns a node's own problems, and its warning about the whole cluster.
-func ReasonsOf(n wire.Node) (own, shared string) {
-	return n.OwnReason, n.ClusterWarning
-}
