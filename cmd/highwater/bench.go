@@ -99,7 +99,7 @@ func (b *bench) Run(ctx context.Context, out *streams) error {
 	return errors.New("nothing succeeded")
 }
 
-// connect returns the shared client, or for each endpoint a client that starts there and does not batch.
+// connect returns the shared client, or a client for each worker. Those start at the endpoints in turn.
 func (b *bench) connect() ([]*client.Client, error) {
 	config, err := b.config()
 	if err != nil {
@@ -107,7 +107,7 @@ func (b *bench) connect() ([]*client.Client, error) {
 	}
 	clients := make([]*client.Client, 1)
 	if !b.SharedClient {
-		clients, config.DisableBatching = make([]*client.Client, max(1, len(b.Endpoints))), true
+		clients = make([]*client.Client, b.Clients)
 	}
 	for i := range clients {
 		if clients[i], err = client.New(config); err != nil {
