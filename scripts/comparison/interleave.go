@@ -139,7 +139,7 @@ func (c *contender) measure(ctx context.Context, r row, p system.Placement, d ti
 	if err != nil {
 		return measurement{}, err
 	}
-	run.Measure(min(d/5, 400*time.Millisecond)) // reach a steady state
+	run.Measure(min(d, time.Second)) // 256 clients need that long to find the leader and open their connections
 	before, errBefore := c.cluster.Usage()
 	own := ownCPU()
 	sample := run.Measure(d)
