@@ -26,7 +26,7 @@ type stream struct {
 	position lease.EventID
 }
 
-// start reports the initial position: as a comment for older Highwater clients, and as an ID for SSE clients.
+// start reports the initial position: as a comment, which the Go client reads, and as an ID for SSE clients.
 // A block without data sets the last event ID and dispatches no event.
 func (s *stream) start() {
 	s.b = fmt.Appendf(s.b, ": from %s\nid: %[1]s\nretry: %d\n\n", s.position, reconnectDelay.Milliseconds())
