@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
@@ -83,8 +84,15 @@ func lossyProxy(c *cluster) http.Handler {
 	})
 }
 
+// serve runs a handler that receives every request but a socket's handshake.
 func serve(t *testing.T, handler http.Handler) string {
-	server := httptest.NewServer(handler)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == wire.SocketPath {
+			http.NotFound(w, r)
+			return
+		}
+		handler.ServeHTTP(w, r)
+	}))
 	t.Cleanup(server.Close)
 	return server.URL
 }
