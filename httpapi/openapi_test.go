@@ -191,7 +191,7 @@ func TestContractHasEveryRoute(t *testing.T) {
 		slices.Sort(methods)
 		want[parameterPattern.ReplaceAllString(path, "{}")] = strings.Join(methods, ", ")
 	}
-	routes := newAPI(Config{Authority: f, Cluster: cluster}).routes
+	routes := newAPI(Config{Authority: f, Cluster: cluster, NoSockets: true}).routes // sockets are private
 	err = routes.Walk(func(route *mux.Route, _ *mux.Router, _ []*mux.Route) error {
 		template := route.GetName()
 		path := parameterPattern.ReplaceAllString(template, "{}")
