@@ -85,6 +85,8 @@ func othersRunAsBefore(g *guard) {
 	guardtest.WantText(g.t, fmt.Sprint(g.try(g.Writer, g.tx(a.claim(42)))), "fence busy")
 	stalled.ok(g.Commit)
 	g.command("install", "--cooperative")
+	guardtest.WantText(g.t, g.command("status"), "eviction: off")
+	g.command("install", "--cooperative", "--evict")
 	guardtest.WantText(g.t, g.command("status"), "eviction: on")
 	g.wantCooperative(fence.LevelCooperative) // the writer was named only the first time
 }
