@@ -35,7 +35,8 @@ func guardedBy(t *testing.T, commit string) *database {
 		return []byte(dump + strings.ReplaceAll(accounts, "\n", ";\n"))
 	})
 	d := unguardedOn(t, mytest.Start(t))
-	d.server.Run(t, string(dump), "--comments")
+	// The dump replaces one table at a time, which a foreign key forbids if this server has another default character set.
+	d.server.Run(t, "DROP DATABASE "+d.name+";\n"+string(dump), "--comments")
 	return d
 }
 
