@@ -17,7 +17,7 @@
     <dependency>
       <groupId>io.github.highwater</groupId>
       <artifactId>highwater-shedlock</artifactId>
-      <version>0.16.0</version>
+      <version>0.17.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
