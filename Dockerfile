@@ -1,7 +1,7 @@
 # A static binary and CA roots, run as an unprivileged user. Builds with or without BuildKit.
 #
 #   docker build --build-arg COMMIT=$(git rev-parse HEAD) -t highwater .
-ARG GO_IMAGE=golang:1.26-bookworm
+ARG GO_IMAGE=golang:1.27-bookworm
 FROM $GO_IMAGE AS build
 WORKDIR /src
 COPY go.mod go.sum ./

@@ -2,13 +2,12 @@ package client
 
 import (
 	"cmp"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"mime"
 	"net/http"
 	"slices"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"

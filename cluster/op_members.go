@@ -2,10 +2,9 @@ package cluster
 
 import (
 	"context"
+	"encoding/json/v2"
 	"fmt"
 	"strings"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/cluster/internal/member"
 	"github.com/highwater/highwater/internal/hint"

@@ -2,10 +2,9 @@ package httpapi
 
 import (
 	"crypto/sha256"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"slices"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/lease"

@@ -2,14 +2,13 @@ package httpapi
 
 import (
 	"bufio"
+	"encoding/json/v2"
 	"fmt"
 	"net"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/httpapi/wire"
 )

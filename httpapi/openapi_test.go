@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"encoding/json/v2"
 	"fmt"
 	"net/url"
 	"regexp"
@@ -12,7 +13,6 @@ import (
 	"testing"
 
 	"github.com/getkin/kin-openapi/openapi3"
-	"github.com/go-json-experiment/json"
 	"github.com/gorilla/mux"
 
 	"github.com/highwater/highwater/httpapi/wire"

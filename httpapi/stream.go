@@ -1,11 +1,10 @@
 package httpapi
 
 import (
+	"encoding/json/v2"
 	"fmt"
 	"net/http"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/overload"

@@ -20,7 +20,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
       - run: go run ./examples/invoice-worker
       - run: go test -short ./...
@@ -41,14 +41,14 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
       - run: scripts/test-all --ci ${{ matrix.stage }}
 
   postgres:
     runs-on: ubuntu-latest
     container:
-      image: golang:1.26-bookworm # the tests expect Debian's servers
+      image: golang:1.27-bookworm # the tests expect Debian's servers
       options: --init # reaps the servers that tests kill
     timeout-minutes: 45
     steps:
@@ -64,7 +64,7 @@ jobs:
   python:
     runs-on: ubuntu-latest
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --init
     timeout-minutes: 45
     env:

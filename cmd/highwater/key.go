@@ -2,11 +2,10 @@ package main
 
 import (
 	"cmp"
+	"encoding/json/v2"
 	"fmt"
 	"io"
 	"path/filepath"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 	"github.com/highwater/highwater/httpapi/auth"

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -11,8 +12,6 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/httpapi/wire"

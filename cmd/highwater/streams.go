@@ -1,13 +1,12 @@
 package main
 
 import (
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
 	"strings"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/daemon"
 	"github.com/highwater/highwater/cmd/highwater/internal/errtext"

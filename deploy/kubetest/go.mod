@@ -1,6 +1,6 @@
 module github.com/highwater/highwater/deploy/kubetest
 
-go 1.26.0
+go 1.27.0
 
 require github.com/highwater/highwater v0.0.0
 

@@ -4,15 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"net/http"
 	"reflect"
 	"slices"
 	"strings"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/highwater/highwater/internal/textfile"
 )
@@ -55,8 +54,8 @@ type request struct {
 
 // path is one of the user's write paths.
 type path struct {
-	Name   string `json:"name"`
-	action `json:",inline"`
+	Name string `json:"name"`
+	action
 }
 
 // readAction is an action, or a string that is short for its SQL.

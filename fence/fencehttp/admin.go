@@ -2,13 +2,12 @@ package fencehttp
 
 import (
 	"crypto/subtle"
+	"encoding/json/v2"
 	"errors"
 	"io"
 	"net"
 	"net/http"
 	"strings"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/fence"
 	"github.com/highwater/highwater/fence/fencehttp/internal/store"

@@ -3,6 +3,7 @@ package fencehttp_test
 import (
 	"bytes"
 	"context"
+	"encoding/json/v2"
 	"fmt"
 	"io"
 	"maps"
@@ -14,8 +15,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/fence/fencehttp"
 	"github.com/highwater/highwater/httpapi/wire"

@@ -1,9 +1,8 @@
 package wire
 
 import (
+	"encoding/json/jsontext"
 	"slices"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/highwater/highwater/lease"
 )

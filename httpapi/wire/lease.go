@@ -2,11 +2,10 @@ package wire
 
 import (
 	"cmp"
+	"encoding/json/jsontext"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/highwater/highwater/lease"
 )

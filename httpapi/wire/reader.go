@@ -2,11 +2,10 @@ package wire
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
 	"io"
 	"sync"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/highwater/highwater/internal/jsonint"
 	"github.com/highwater/highwater/lease"

@@ -1,11 +1,10 @@
 package wire
 
 import (
+	"encoding/json/v2"
 	"errors"
 	"maps"
 	"testing"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/lease"
 )

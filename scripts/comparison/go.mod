@@ -1,6 +1,6 @@
 module github.com/highwater/highwater/scripts/comparison
 
-go 1.26.0
+go 1.27.0
 
 replace github.com/highwater/highwater => ../..
 

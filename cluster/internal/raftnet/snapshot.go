@@ -2,13 +2,13 @@ package raftnet
 
 import (
 	"context"
+	"encoding/json/v2"
 	"errors"
 	"io"
 	"slices"
 	"sync/atomic"
 	"time"
 
-	"github.com/go-json-experiment/json"
 	"github.com/hashicorp/raft"
 
 	"github.com/highwater/highwater/cluster/internal/member"

@@ -3,10 +3,10 @@ package storage
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/json/v2"
 	"hash/crc32"
 	"testing"
 
-	"github.com/go-json-experiment/json"
 	"github.com/hashicorp/raft-wal/segment"
 
 	"github.com/highwater/highwater/cluster/internal/member"

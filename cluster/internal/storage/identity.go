@@ -3,12 +3,12 @@ package storage
 import (
 	"bytes"
 	"cmp"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 
-	"github.com/go-json-experiment/json"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
@@ -29,7 +29,7 @@ type record struct {
 	Version  int  `json:"version"`
 	LogStore Kind `json:"log_store"`
 	// Its NodeID is empty until the node belongs to a cluster.
-	member.Identity `json:",inline"`
+	member.Identity
 	// Diverged is why the node is quarantined. Releases that lack the field refuse the directory.
 	Diverged string `json:"diverged,omitempty"`
 	// Paused is the pause of a recovery. Releases that lack the field refuse the directory, but call it corrupt. They

@@ -2,12 +2,12 @@ package storage
 
 import (
 	"bytes"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"runtime"
 
-	"github.com/go-json-experiment/json"
 	"github.com/hashicorp/raft"
 	bbolterrors "go.etcd.io/bbolt/errors"
 )

@@ -1,7 +1,7 @@
 // The programs that the tests of package kube run. ./build compiles them.
 module github.com/highwater/highwater/deploy/kubetest/tools
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	go.etcd.io/etcd/server/v3

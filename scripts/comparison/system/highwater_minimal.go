@@ -5,12 +5,11 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"net"
 	"strconv"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/scripts/comparison/load"
 )

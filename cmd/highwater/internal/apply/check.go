@@ -2,10 +2,9 @@ package apply
 
 import (
 	"context"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
-
-	"github.com/go-json-experiment/json"
 )
 
 // packagedBinary is where the package installs the binary.

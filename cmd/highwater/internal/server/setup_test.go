@@ -2,13 +2,12 @@ package server
 
 import (
 	"crypto/x509"
+	"encoding/json/v2"
 	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/certs"
 	"github.com/highwater/highwater/httpapi/auth"

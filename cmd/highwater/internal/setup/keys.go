@@ -2,11 +2,10 @@ package setup
 
 import (
 	"cmp"
+	"encoding/json/v2"
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/highwater/highwater/httpapi/auth"
 	"github.com/highwater/highwater/internal/hint"

@@ -4,12 +4,12 @@ package store
 
 import (
 	"bytes"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 
-	"github.com/go-json-experiment/json"
 	bolt "go.etcd.io/bbolt"
 
 	"github.com/highwater/highwater/fence"
