@@ -424,9 +424,7 @@ func renewalsThroughKills(t *testing.T, c *Cluster, h *History) {
 		caller.Timeout = time.Second
 		name := fmt.Sprintf("kept/%d", k)
 		grant := wantOK(t, caller.Acquire(t.Context(), c.Endpoint(k%c.Size()), name, ttl))
-		kept.Add(1)
-		go func() {
-			defer kept.Done()
+		kept.Go(func() {
 			third := time.NewTicker(ttl / 3)
 			defer third.Stop()
 			for at := k; ; {
@@ -448,7 +446,7 @@ func renewalsThroughKills(t *testing.T, c *Cluster, h *History) {
 					at++
 				}
 			}
-		}()
+		})
 	}
 	for _, leads := range []bool{false, true} {
 		victim := awaitLeader(t, c, -1)

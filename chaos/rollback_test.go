@@ -42,7 +42,7 @@ func TestLastFaultDoesNotUseUpTheTimeToRecover(t *testing.T) {
 	usedUp, cancel := context.WithCancel(t.Context())
 	cancel()
 	in := &injector{cluster: startCluster(t, ClusterConfig{})}
-	r := &run{Config: Config{Note: func(string) {}}, repairCtx: usedUp, injector: in}
+	r := &run{Note: func(string) {}, repairCtx: usedUp, injector: in}
 	if !r.awaitOwnCluster() {
 		t.Errorf("awaitOwnCluster found %v and %q, want a recovery", r.violations, r.inconclusive)
 	}

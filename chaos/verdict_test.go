@@ -60,7 +60,7 @@ func TestToleranceMustBeShownForEachCommand(t *testing.T) {
 		"a loss in a failed turn":   {[]Record{failed, lost(33)}, `inconclusive ["b" may have cost`},
 		"a loss, and a later stall": {[]Record{lost(13), stall(21)}, "violated [availability"},
 	} {
-		r := &run{Config: Config{Tolerate: []string{"a", "b"}}, existing: &existing{}}
+		r := &run{Tolerate: []string{"a", "b"}, existing: &existing{}}
 		if got := verdictOf(t, r, "none", append(c.more, kept, turn("a", 10), turn("b", 20))...); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: the run is %s, want %s", name, got, c.want)
 		}
@@ -128,7 +128,7 @@ func TestCommandMayOutlastTheRunByFiveMinutes(t *testing.T) {
 
 func TestTimeoutWithoutStarvationIsAViolation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, began := &run{Config: Config{Note: func(string) {}}}, time.Now()
+		r, began := &run{Note: func(string) {}}, time.Now()
 		ctx, stop := withRunningTimeout(t.Context(), repairTime)
 		defer stop()
 		<-ctx.Done()

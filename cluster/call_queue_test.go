@@ -20,7 +20,7 @@ func TestQueueBatchesHoldsAndRefuses(t *testing.T) {
 	size := maxEntry / 4
 	var added []*call
 	for i := range 10 {
-		c := &call{request: request{kind: callWrite, grants: i%2 == 0}, data: make([]byte, size), done: make(chan struct{}, 1)}
+		c := &call{kind: callWrite, grants: i%2 == 0, data: make([]byte, size), done: make(chan struct{}, 1)}
 		added = append(added, c)
 		e.queue.add(c)
 	}
@@ -28,7 +28,7 @@ func TestQueueBatchesHoldsAndRefuses(t *testing.T) {
 		t.Fatalf("%d calls", len(got))
 	}
 	e.queue.release()
-	later := &call{request: request{kind: callWrite, grants: true}, done: make(chan struct{}, 1)}
+	later := &call{kind: callWrite, grants: true, done: make(chan struct{}, 1)}
 	e.queue.add(later)
 	if got := e.queue.take(); len(got) != 4 || got[0] != added[0] || got[3] != added[6] {
 		t.Fatalf("%d calls after the release", len(got))
@@ -42,16 +42,16 @@ func TestQueueBatchesHoldsAndRefuses(t *testing.T) {
 	// A call that would fit in an empty queue is refused because of those before it.
 	data := make([]byte, size)
 	for e.queue.weight+size <= maxQueued/2 {
-		e.queue.add(&call{request: request{kind: callWrite}, data: data, done: make(chan struct{}, 1)})
+		e.queue.add(&call{kind: callWrite, data: data, done: make(chan struct{}, 1)})
 	}
-	full := &call{request: request{kind: callWrite}, data: make([]byte, maxQueued/2+size), done: make(chan struct{}, 1)}
+	full := &call{kind: callWrite, data: make([]byte, maxQueued/2+size), done: make(chan struct{}, 1)}
 	e.queue.add(full)
 	<-full.done
 	if full.outcome != outcomeRefused || full.refused == nil || full.refused.Code != lease.CodeTooBusy || !strings.Contains(full.refused.Detail, "64 MiB") {
 		t.Errorf("%d, %v", full.outcome, full.refused)
 	}
 	// Closing the queue finishes its calls as not applied.
-	waits := &call{request: request{kind: callWrite}, done: make(chan struct{}, 1)}
+	waits := &call{kind: callWrite, done: make(chan struct{}, 1)}
 	e.queue.add(waits)
 	e.stop()
 	<-waits.done
@@ -63,7 +63,7 @@ func TestQueueBatchesHoldsAndRefuses(t *testing.T) {
 func TestFullQueueAdmitsSmallCalls(t *testing.T) {
 	p := newNode(Config{}).newProposer(1)
 	refused := func(size int) bool {
-		c := &call{request: request{kind: callWrite}, data: make([]byte, size), done: make(chan struct{}, 1)}
+		c := &call{kind: callWrite, data: make([]byte, size), done: make(chan struct{}, 1)}
 		p.queue.add(c)
 		return c.refused != nil
 	}

@@ -420,8 +420,7 @@ func (c *testCluster) mustAcquire(n *Node, resource string, ttl time.Duration) l
 }
 
 func applied(err error) lease.Applied {
-	var e *lease.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*lease.Error](err); ok {
 		return e.Applied
 	}
 	return ""

@@ -149,7 +149,7 @@ func TestRestoredNodeGetsNoHandoverFromALeaderThatWasAway(t *testing.T) {
 		old.transport.StepDown(c.context(), old.leader.current().term)
 		c.eventually("n1 steps down", func() bool { return !old.established() })
 		err := old.transport.TimeoutNow(restored.serverID, raft.ServerAddress(restored.network.Addr()),
-			&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}, &raft.TimeoutNowResponse{})
+			&raft.TimeoutNowRequest{ProtocolVersion: raft.ProtocolVersionMax}, &raft.TimeoutNowResponse{})
 		nodetest.WantError(t, err, raft.ErrLeadershipLost.Error())
 		c.stopAll()
 	})

@@ -321,7 +321,7 @@ func (p *proposer) respond(calls []*call, applied fsm.Outcome) {
 	}
 	for _, s := range applied.Settled {
 		if in := p.node.up.repliesTo(s.Node); in != nil {
-			p.reply(&call{from: in, id: noticeID, request: request{kind: callNotice}, data: s.Request[:], result: s.Result})
+			p.reply(&call{from: in, id: noticeID, kind: callNotice, data: s.Request[:], result: s.Result})
 		}
 	}
 	// Wake each writer once, so that its responses share a frame.

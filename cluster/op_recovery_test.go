@@ -126,7 +126,7 @@ func TestFinishingEntryRulesOutLowerStarts(t *testing.T) {
 			_, _, err := n.StartSequence(c.context(), lease.StartRequest{Name: name, Start: value})
 			return err
 		}
-		r := lease.FinishRequest{FloorRequest: lease.FloorRequest{AtLeast: 1}, Starts: map[string]lease.Token{"known": 50, "unknown": 50}}
+		r := lease.FinishRequest{AtLeast: 1, Starts: map[string]lease.Token{"known": 50, "unknown": 50}}
 		for i := range fsm.Chunk/lease.MaxName + 2 { // more than one chunk
 			r.Starts[fmt.Sprintf("%0*d", lease.MaxName, i)] = 50
 		}

@@ -82,7 +82,7 @@ func TestForwardedRequestsAreDecodedBeforeTheLog(t *testing.T) {
 		"unknown query":       {request: request{kind: callRead}, data: []byte{77}},
 		"unknown request":     {request: request{kind: 9}, data: acquireBytes("a", 1)},
 		"command as query":    {request: request{kind: callRead}, data: acquireBytes("a", 1)},
-		"query as a command":  {request: request{kind: callWrite}, data: fsm.AppendQuery(nil, fsm.ListLeases{Page: lease.Page{Limit: 1}})},
+		"query as a command":  {request: request{kind: callWrite}, data: fsm.AppendQuery(nil, fsm.ListLeases{Limit: 1})},
 		"overlong everything": {request: request{kind: callWrite}, data: bytes.Repeat([]byte{2}, 5000)},
 	} {
 		sent.id, sent.term = 7, term
@@ -116,13 +116,13 @@ func TestForwardedRequestsAreDecodedBeforeTheLog(t *testing.T) {
 	}
 	// Requests for another term are dropped.
 	for _, wrong := range []uint64{0, term - 1, term + 1, math.MaxUint64} {
-		conn.Write(appendRequests(nil, []*call{{request: request{kind: callWrite}, id: 8, term: wrong, data: acquireBytes("a", 1)}}))
+		conn.Write(appendRequests(nil, []*call{{kind: callWrite, id: 8, term: wrong, data: acquireBytes("a", 1)}}))
 		if o := readOutcomes(t, conn); len(o) != 1 || o[0].outcome != outcomeNotApplied {
 			t.Errorf("for term %d: %+v", wrong, o)
 		}
 	}
 	// A valid request succeeds.
-	conn.Write(appendRequests(nil, []*call{{request: request{kind: callWrite}, id: 9, term: term, data: acquireBytes("a", 1)}}))
+	conn.Write(appendRequests(nil, []*call{{kind: callWrite, id: 9, term: term, data: acquireBytes("a", 1)}}))
 	if r, err := fsm.DecodeResult(readOutcomes(t, conn)[0].data); err != nil || r.Lease.Token != 1 {
 		t.Errorf("%+v, %v", r, err)
 	}
@@ -134,7 +134,7 @@ func TestMalformedFramesCloseTheConnection(t *testing.T) {
 	leader, follower := c.leader(), c.follower()
 	c.quiet(follower)
 	term := leader.leader.current().term
-	good := appendRequests(nil, []*call{{request: request{kind: callWrite}, id: 1, term: term, data: acquireBytes("a", 1)}})
+	good := appendRequests(nil, []*call{{kind: callWrite, id: 1, term: term, data: acquireBytes("a", 1)}})
 	before := leader.machine.Info().Index
 	for what, frame := range map[string][]byte{
 		"too long":      binary.BigEndian.AppendUint32(nil, maxFrame+1),
@@ -170,10 +170,10 @@ func TestNewConnectionClosesTheOldOne(t *testing.T) {
 	c.quiet(follower)
 	term := leader.leader.current().term
 	old := c.forwarder(follower, leader)
-	old.Write(appendRequests(nil, []*call{{request: request{kind: callWrite}, id: 1, term: term, data: acquireBytes("a", 1)}}))
+	old.Write(appendRequests(nil, []*call{{kind: callWrite, id: 1, term: term, data: acquireBytes("a", 1)}}))
 	readOutcomes(t, old)
 	fresh := c.forwarder(follower, leader)
-	fresh.Write(appendRequests(nil, []*call{{request: request{kind: callWrite}, id: 1, term: term, data: acquireBytes("a", 1)}}))
+	fresh.Write(appendRequests(nil, []*call{{kind: callWrite, id: 1, term: term, data: acquireBytes("a", 1)}}))
 	if r, err := fsm.DecodeResult(readOutcomes(t, fresh)[0].data); err != nil || r.Lease.Token != 1 {
 		t.Errorf("the same request again: %+v, %v", r, err)
 	}
@@ -230,7 +230,7 @@ func TestBrokenConnectionReportsWhatWasNotSent(t *testing.T) {
 func TestFramesAreOfOneTermAndBounded(t *testing.T) {
 	t.Parallel()
 	o := &outbound{node: &newNode(Config{}).routeLayer, wake: task.NewSignal(), sent: make(map[uint64]*call)}
-	gone := &call{request: request{kind: callWrite}, term: 1, done: make(chan struct{}, 1)}
+	gone := &call{kind: callWrite, term: 1, done: make(chan struct{}, 1)}
 	gone.withdraw()
 	o.add(gone)
 	if gone.withdraw() || gone.take() {
@@ -238,7 +238,7 @@ func TestFramesAreOfOneTermAndBounded(t *testing.T) {
 	}
 	big := bytes.Repeat([]byte{1}, fullFrame/4)
 	for _, term := range []uint64{1, 1, 1, 1, 1, 1, 2, 1} {
-		o.add(&call{request: request{kind: callWrite}, term: term, data: big})
+		o.add(&call{kind: callWrite, term: term, data: big})
 	}
 	var sizes []int
 	for {
@@ -259,12 +259,12 @@ func TestFramesAreOfOneTermAndBounded(t *testing.T) {
 }
 
 func FuzzRequestFrame(f *testing.F) {
-	f.Add(appendRequests(nil, []*call{{request: request{kind: callWrite}, id: 1, term: 3, data: acquireBytes("a", 1)}, {request: request{kind: callRead}, id: 300}})[4:])
+	f.Add(appendRequests(nil, []*call{{kind: callWrite, id: 1, term: 3, data: acquireBytes("a", 1)}, {kind: callRead, id: 300}})[4:])
 	f.Add([]byte{1, 1, 1, 3, 0})
 	f.Add([]byte{})
 	n := newNode(Config{})
 	f.Fuzz(func(t *testing.T, frame []byte) {
-		in := &inbound{node: &n.routeLayer, replies: replies{wake: task.NewSignal()}}
+		in := &inbound{node: &n.routeLayer, wake: task.NewSignal()}
 		err := in.requests(bytes.Clone(frame))
 		if err != nil && !errors.Is(err, errFrame) {
 			t.Error(err)

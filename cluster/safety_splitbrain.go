@@ -159,7 +159,7 @@ func (s *splitBrain) rejoinSteps(state *fsm.Machine) string {
 	replace := fmt.Sprintf("remove %s from the other cluster if it is listed there, empty %s, "+
 		"and start this node with --join", n.cfg.NodeID, n.cfg.DataDir)
 	if len(n.members()) == 1 && info.LastToken == info.Floor &&
-		len(state.Query(fsm.ListSequences{Page: lease.Page{Limit: 1}}).Sequences) == 0 {
+		len(state.Query(fsm.ListSequences{Limit: 1}).Sequences) == 0 {
 		return replace
 	}
 	// The state machine's rate limit keeps every token and sequence below this.

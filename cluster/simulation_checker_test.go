@@ -39,7 +39,7 @@ func TestTokenThatALaterBranchRepeatsExplainsNoEarlierRequest(t *testing.T) {
 func TestLossHasNoExcuseIfTheOutvotedNodeWasReachable(t *testing.T) {
 	old, successor := &process{machine: &machine{}, name: "n1"}, &process{machine: &machine{}, name: "n2"}
 	// A restored majority can skip to a lower term than the lost branch has.
-	a, b := &ledgerEntry{entryID: entryID{index: 5, term: 9}}, &ledgerEntry{entryID: entryID{index: 6, term: 3}}
+	a, b := &ledgerEntry{index: 5, term: 9}, &ledgerEntry{index: 6, term: 3}
 	for name, c := range map[string]struct {
 		leader, reachable *process
 		last, next        *ledgerEntry

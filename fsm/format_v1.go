@@ -64,8 +64,8 @@ func (s *State) readV1Scalars(r *reader) {
 
 func (s *State) readV1Lease(r *reader) {
 	h := liveLease{
-		token:       r.tokenBetween(1, s.counter),
-		acquisition: acquisition{ttl: r.between(lease.MinTTL.Milliseconds(), maxTTL)},
+		token: r.tokenBetween(1, s.counter),
+		ttl:   r.between(lease.MinTTL.Milliseconds(), maxTTL),
 	}
 	h.deadline = r.between(s.now, s.now+maxTTL)
 	h.granted = r.varint()

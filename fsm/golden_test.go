@@ -131,15 +131,13 @@ func TestGoldenFilesAreUnchanged(t *testing.T) {
 		t.Errorf("the snapshot says %+v, want %+v; digest of the log %d", got.scalars, want, s.digest)
 	}
 	leases := []liveLease{
-		{acquisition: acquisition{resources: []string{"a"}, holder: "w", ttl: 86_400_000}, token: 462_553_088_262_146, deadline: 86_401_250, granted: 1_764_500_001_380},
+		{resources: []string{"a"}, holder: "w", ttl: 86_400_000, token: 462_553_088_262_146, deadline: 86_401_250, granted: 1_764_500_001_380},
 		{
-			acquisition: acquisition{
-				resources: []string{"c", "d"}, holder: "worker-b", node: "n2", owner: "svc-b", key: "k2", request: lease.RequestID{1},
-				session: goldenSession, lockDelay: 5000,
-			},
+			resources: []string{"c", "d"}, holder: "worker-b", node: "n2", owner: "svc-b", key: "k2", request: lease.RequestID{1},
+			session: goldenSession, lockDelay: 5000,
 			token: 462_553_088_262_148, granted: 1_764_500_002_201,
 		},
-		{acquisition: acquisition{resources: []string{"g"}, holder: "w", owner: "svc-b", ttl: 9000}, token: 462_553_088_262_150, deadline: 11_103, granted: 1_764_500_002_203},
+		{resources: []string{"g"}, holder: "w", owner: "svc-b", ttl: 9000, token: 462_553_088_262_150, deadline: 11_103, granted: 1_764_500_002_203},
 	}
 	if all := leasesOf(got); !reflect.DeepEqual(all, leases) {
 		t.Errorf("the snapshot holds %+v, want %+v", all, leases)
@@ -237,10 +235,10 @@ func TestGoldenVersion1StillOpens(t *testing.T) {
 	}
 	leases := []liveLease{
 		{
-			acquisition: acquisition{resources: []string{"invoices/B-1042/ü"}, holder: "worker-a.example", metadata: metadata, request: request, ttl: 60_000},
-			token:       462_553_088_262_145, deadline: 62_000, granted: 1_764_500_001_380,
+			resources: []string{"invoices/B-1042/ü"}, holder: "worker-a.example", metadata: metadata, request: request, ttl: 60_000,
+			token: 462_553_088_262_145, deadline: 62_000, granted: 1_764_500_001_380,
 		},
-		{acquisition: acquisition{resources: []string{"a"}, holder: "w", ttl: 86_400_000}, token: 462_553_088_262_146, deadline: 86_401_250, granted: 1_764_500_001_380},
+		{resources: []string{"a"}, holder: "w", ttl: 86_400_000, token: 462_553_088_262_146, deadline: 86_401_250, granted: 1_764_500_001_380},
 	}
 	if all := leasesOf(got); !reflect.DeepEqual(all, leases) {
 		t.Errorf("the snapshot holds %+v, want %+v", all, leases)

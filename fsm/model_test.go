@@ -307,8 +307,8 @@ func (m *model) grant(c Acquire, waited int64, queued bool) (*modelLease, *lease
 	}
 	for _, name := range c.Resources {
 		// Find the resource's last lease, if it has no successor.
-		for i := len(m.history) - 1; i >= 0; i-- {
-			if e := m.history[i]; slices.Contains(e.Resources, name) {
+		for _, e := range slices.Backward(m.history) {
+			if slices.Contains(e.Resources, name) {
 				if e.superseded == 0 {
 					e.superseded = l.token
 				}

@@ -58,7 +58,7 @@ type entryEffects struct {
 // New returns the state of an empty cluster.
 func New() *State {
 	return &State{
-		scalars:         scalars{level: 1},
+		level:           1,
 		queues:          tree(queueEntry.compare),
 		sessionExpiries: tree(expiry[string].compare),
 		delayExpiries:   tree(delayExpiry.compare),

@@ -73,8 +73,7 @@ func (a *api) checkReady() error {
 		return nil
 	}
 	unready := &lease.Error{Code: lease.CodeNoLeader, Detail: "not ready: " + err.Error()}
-	var e *lease.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*lease.Error](err); ok {
 		unready.Detail, unready.Leader, unready.Procedure = "not ready: "+e.Detail, e.Leader, e.Procedure
 	}
 	return unready

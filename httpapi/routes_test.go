@@ -101,7 +101,7 @@ func TestResponsesMatchTheirRoutes(t *testing.T) {
 		{"POST", "/v1/cluster/leader", `{"node":"n3"}`, 200, `{"leader":"n3"}`, "lead n3"},
 		{"GET", "/v1/cluster/recovery", "", 200, `{"last_token":42,"max_floor":99,"leases":2,"finished":false}`, "recovery"},
 		{"POST", "/v1/cluster/recovery", `{"at_least":99,"starts":{"a":7,"b":8}}`, 200, `{"floor":99,"last_token":99}`,
-			lease.FinishRequest{FloorRequest: lease.FloorRequest{AtLeast: 99}, Starts: map[string]lease.Token{"a": 7, "b": 8}}},
+			lease.FinishRequest{AtLeast: 99, Starts: map[string]lease.Token{"a": 7, "b": 8}}},
 		{"POST", "/v1/cluster/recovery", `{"at_least":99}`, 200, `{"floor":99,"last_token":99}`, lease.FloorRequest{AtLeast: 99}},
 		{"DELETE", "/v1/node/pause", "", 200, `{"node":"n1","was_paused":true}`, "resume"},
 		{"POST", "/v1/cluster/leader", "", 200, `{"leader":"n2"}`, "lead "},

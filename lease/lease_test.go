@@ -68,8 +68,7 @@ func TestTTLMustBeWholeMillisecondsInRange(t *testing.T) {
 
 func TestRequestsAreChecked(t *testing.T) {
 	field := func(err error) string {
-		var e *Error
-		if errors.As(err, &e) {
+		if e, ok := errors.AsType[*Error](err); ok {
 			return e.Field
 		}
 		return ""

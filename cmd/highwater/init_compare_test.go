@@ -58,7 +58,7 @@ func TestUpdateWarnsOfAnOldCopyAboveTheCopyCommand(t *testing.T) {
 	})
 	u, err := setup.Plan(d.dir, setup.Request{})
 	must(t, err)
-	beforeReload := survey.View{Destination: survey.Destination{Endpoint: u.Access.Endpoints[0]}, Cluster: &wire.Cluster{KeysDigest: "old"}}
+	beforeReload := survey.View{Endpoint: u.Access.Endpoints[0], Cluster: &wire.Cluster{KeysDigest: "old"}}
 	if got := setup.CompareSettled(t.Context(), u, nil, []survey.View{beforeReload}); got.Differences != nil {
 		t.Errorf("compareSettled found %q, want no difference once the node has reloaded its keys", got.Differences)
 	}

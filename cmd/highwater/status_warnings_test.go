@@ -92,10 +92,10 @@ func TestMembersWhoseKeysWereNotComparedAreNamed(t *testing.T) {
 	}
 	at := func(address, id, digest string) survey.View {
 		seen := &wire.Cluster{ClusterID: "c", Node: id, Nodes: members, KeysDigest: digest}
-		return survey.View{Destination: survey.Destination{Endpoint: "https://" + address}, Cluster: seen}
+		return survey.View{Endpoint: "https://" + address, Cluster: seen}
 	}
 	n1, n2 := at("127.0.0.1:1", "n1", "0a"), at("127.0.0.1:2", "n2", "0a")
-	stopped := survey.View{Destination: survey.Destination{Endpoint: "https://n3.invalid:3"}, Err: errors.New("no such host")}
+	stopped := survey.View{Endpoint: "https://n3.invalid:3", Err: errors.New("no such host")}
 	for name, c := range map[string]struct {
 		views []survey.View
 		want  string

@@ -72,8 +72,7 @@ func (s *streams) fail(err error) {
 	if s.JSON {
 		// An error that did not come from a node has no problem type (RFC 9457, section 4.2.1).
 		problem := wire.Problem{Type: "about:blank", Title: "The command failed", Detail: err.Error()}
-		var known *lease.Error
-		if errors.As(err, &known) {
+		if known, ok := errors.AsType[*lease.Error](err); ok {
 			problem = wire.FromError(known)
 		}
 		if h := hint.Of(err); h != "" && h != problem.Procedure {
@@ -102,8 +101,7 @@ func (e interrupted) Unwrap() error { return e.error }
 // misused reports a usage error. The error comes last, because operators read the end of the journal.
 func (s *streams) misused(err error, command string) {
 	s.note(`See "highwater %s--help".`, command)
-	var known *lease.Error
-	if !errors.As(err, &known) {
+	if _, ok := errors.AsType[*lease.Error](err); !ok {
 		err = hint.With(lease.BadRequest("", "%v", err), "%s", hint.Of(err))
 	}
 	s.fail(err)

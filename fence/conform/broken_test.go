@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -272,9 +273,7 @@ func (g *guarded) restart(context.Context) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.marks = map[string]fence.Mark{}
-	for name, mark := range g.durable {
-		g.marks[name] = mark
-	}
+	maps.Copy(g.marks, g.durable)
 	if g.flaw == "data is in memory" {
 		g.values = map[string]string{}
 	}

@@ -56,8 +56,7 @@ func write(service string, number int64) error {
 		return err
 	}
 	resp, err := client.Do(r)
-	var stale *fence.StaleTokenError
-	if errors.As(err, &stale) {
+	if stale, ok := errors.AsType[*fence.StaleTokenError](err); ok {
 		return stale
 	}
 	if err != nil {

@@ -12,9 +12,9 @@ import (
 
 // exempt is the check's table with exemptions. Its maintainer gets no grant: the check runs as an administrator.
 var exempt = guarded{
-	table:      table{"fence_verify", "exempt"},
-	resource:   "resource",
-	Exemptions: Exemptions{Columns: []string{"value"}, AllowInsert: true, Maintainers: []string{"fence_verify"}},
+	table:    table{"fence_verify", "exempt"},
+	resource: "resource",
+	Columns:  []string{"value"}, AllowInsert: true, Maintainers: []string{"fence_verify"},
 }
 
 // ExemptTable implements [conform.Exempter].

@@ -86,8 +86,7 @@ func run(ctx context.Context, conn *sql.Conn, statements ...string) error {
 
 // errorNumber returns the server's error number, or 0.
 func errorNumber(err error) uint16 {
-	var e *driver.MySQLError
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*driver.MySQLError](err); ok {
 		return e.Number
 	}
 	return 0

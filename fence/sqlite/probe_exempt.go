@@ -24,7 +24,7 @@ func (p *Prober) ExemptTable(ctx context.Context) (*conform.ExemptTable, error) 
 		return nil, err
 	}
 	g := guarded{name: "highwater_verify_exempt", resource: "resource", key: []string{rowid},
-		Exemptions: Exemptions{Columns: []string{"value"}, AllowInsert: true}}
+		Columns: []string{"value"}, AllowInsert: true}
 	table := sqlprobe.Exempt(&p.core, conform.ExemptTable{
 		Name:   g.name,
 		Upsert: "ON CONFLICT (resource, n) DO UPDATE SET value = excluded.value",

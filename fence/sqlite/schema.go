@@ -36,7 +36,7 @@ type object struct{ kind, name, sql string }
 
 // parse splits a script into its objects.
 func parse(script string) (all []object) {
-	for _, text := range strings.Split(script, "\n\n") {
+	for text := range strings.SplitSeq(script, "\n\n") {
 		at := strings.Index(text, "CREATE ")
 		if at < 0 {
 			continue

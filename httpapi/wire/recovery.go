@@ -36,7 +36,7 @@ func ReadFinishRecovery(body []byte) (FinishRecovery, error) {
 
 // ToFinish converts the body to its request.
 func (f FinishRecovery) ToFinish() lease.FinishRequest {
-	return lease.FinishRequest{FloorRequest: lease.FloorRequest{AtLeast: f.AtLeast, Force: f.Force}, Starts: f.Starts}
+	return lease.FinishRequest{AtLeast: f.AtLeast, Force: f.Force, Starts: f.Starts}
 }
 
 func (r *reader) starts(field string) (map[string]lease.Token, error) {

@@ -212,16 +212,16 @@ func TestDiallerChecksTheResponder(t *testing.T) {
 		w    welcome
 		want string
 	}{
-		{welcome{Status: Status{ServerID: member.ServerID("n2", member.NewInstance()), ClusterID: "c"}}, fmt.Sprint("not ", to)},
-		{welcome{Status: Status{ServerID: to, ClusterID: "d"}}, `belongs to cluster "d"`},
-		{welcome{Status: Status{ServerID: to}}, `belongs to cluster ""`},
+		{welcome{ServerID: member.ServerID("n2", member.NewInstance()), ClusterID: "c"}, fmt.Sprint("not ", to)},
+		{welcome{ServerID: to, ClusterID: "d"}, `belongs to cluster "d"`},
+		{welcome{ServerID: to}, `belongs to cluster ""`},
 		{welcome{Refused: "no\nway"}, `refused: "no\nway"`},
 	} {
 		answers <- tt.w
 		_, err := a.DialForward(t.Context(), to, l.Addr().String())
 		nodetest.WantError(t, err, tt.want)
 	}
-	answers <- welcome{Status: Status{ServerID: "nonsense"}}
+	answers <- welcome{ServerID: "nonsense"}
 	_, err = a.Status(t.Context(), l.Addr().String())
 	nodetest.WantError(t, err, "nonsense")
 }
@@ -324,7 +324,7 @@ func TestHelloReadsNoFurtherThanItsEnd(t *testing.T) {
 	b := newPort(t, "n2", "c")
 	b.HandleForward(echo)
 	var out bytes.Buffer
-	h := Hello{To: b.id.ServerID(), Status: Status{ServerID: member.ServerID("n1", member.NewInstance()), ClusterID: "c"}}
+	h := Hello{To: b.id.ServerID(), ServerID: member.ServerID("n1", member.NewInstance()), ClusterID: "c"}
 	if err := writeHello(&out, kindForward, h); err != nil {
 		t.Fatal(err)
 	}
@@ -344,7 +344,7 @@ func TestHelloReadsNoFurtherThanItsEnd(t *testing.T) {
 
 func FuzzReadHello(f *testing.F) {
 	var good bytes.Buffer
-	writeHello(&good, kindRaft, Hello{To: "n1.x", Status: Status{Initial: member.List{{ID: "n1"}}}})
+	writeHello(&good, kindRaft, Hello{To: "n1.x", Initial: member.List{{ID: "n1"}}})
 	f.Add(good.Bytes())
 	f.Add([]byte("HW\x01S\x00\x00\x00\x02{}"))
 	f.Add([]byte("HW\x01S\xff\xff\xff\xff"))

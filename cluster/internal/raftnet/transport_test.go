@@ -376,7 +376,7 @@ func TestCandidateAgainstASilentLeader(t *testing.T) {
 	running := func() *raft.Raft { return others(nodes, leader)[0].raft }
 	for _, timeout := range []time.Duration{0, time.Hour} {
 		tr := &Transport{NetworkTransport: &raft.NetworkTransport{}, raft: running, timeout: timeout}
-		vote := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte("x"), Addr: []byte("other")}, Term: 9}
+		vote := &raft.RequestVoteRequest{ID: []byte("x"), Addr: []byte("other"), Term: 9}
 		ask := &raft.RequestPreVoteRequest{RPCHeader: vote.RPCHeader, Term: 9}
 		tr.relaxVoteChecks(vote)
 		tr.relaxVoteChecks(ask)

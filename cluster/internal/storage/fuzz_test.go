@@ -15,7 +15,7 @@ import (
 func FuzzIdentityRecord(f *testing.F) {
 	seed, err := json.Marshal(record{
 		Version: recordVersion, LogStore: "wal",
-		Identity: member.Identity{NodeID: "n1", Instance: member.NewInstance(), ClusterID: "c"},
+		NodeID: "n1", Instance: member.NewInstance(), ClusterID: "c",
 	})
 	if _, invalid := decodeRecord(seed); err != nil || invalid != nil {
 		f.Fatal(err, invalid)

@@ -63,7 +63,7 @@ func (s *Store) openRecord(kind Kind) error {
 		if err := s.refuseLeftovers(); err != nil {
 			return err
 		}
-		return s.save(record{Version: recordVersion, LogStore: kind, Identity: member.Identity{Instance: member.NewInstance()}})
+		return s.save(record{Version: recordVersion, LogStore: kind, Instance: member.NewInstance()})
 	}
 	if err != nil {
 		return s.unreadable(path, err)

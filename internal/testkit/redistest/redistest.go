@@ -134,7 +134,7 @@ func (s *Server) Kill(t testing.TB) {
 func Await(t testing.TB, rdb *redis.Client, command, text string) {
 	t.Helper()
 	var args []any
-	for _, word := range strings.Fields(command) {
+	for word := range strings.FieldsSeq(command) {
 		args = append(args, word)
 	}
 	testkit.Eventually(t, fmt.Sprintf("%s to reply with %q", command, text), func() error {

@@ -45,7 +45,7 @@ func (r *simRun) ask(ctx context.Context, access setup.Access, urls []string) (v
 	err := r.step(ctx, 20*time.Millisecond, func() {
 		for _, url := range urls {
 			m, err := r.reach(url, access.APIKeys)
-			view := survey.View{Destination: survey.Destination{Endpoint: url}, Err: err}
+			view := survey.View{Endpoint: url, Err: err}
 			if err == nil {
 				view.Cluster = new(r.viewOf(m))
 			} else if err == errSimTimeout {

@@ -66,7 +66,7 @@ func TestAdvertisedAddressIsTriedOnlyAfterAFailureAndWithoutTheAPIKey(t *testing
 	defer voter.Close()
 	seen := wire.Cluster{Node: "n1", Nodes: []wire.Node{{ID: "n2", Healthy: true, HTTPAddr: voter.Listener.Addr().String()}}}
 	balancer := View{Cluster: &seen}
-	removed := View{Destination: Destination{Endpoint: "http://" + testkit.FreeAddr(t)}, Err: errors.New("refused")}
+	removed := View{Endpoint: "http://" + testkit.FreeAddr(t), Err: errors.New("refused")}
 	for want, views := range [][]View{{balancer}, {balancer, removed}} {
 		causes := unreachableVoters(t.Context(), plain, seen, views)
 		if got := requests.Load(); len(causes) > 0 || got != int64(want) {
@@ -80,12 +80,12 @@ func TestBalancerStaysHealthyForACallerWithOneAddressFamily(t *testing.T) {
 	seen := wire.Cluster{Node: "n1", Nodes: []wire.Node{{ID: "n2", Healthy: true, HTTPAddr: testkit.FreeAddr(t)}}}
 	const endpoint = "https://balancer.example"
 	up := func(address string) View {
-		return View{Destination: Destination{Endpoint: endpoint, Address: address}, Cluster: &seen}
+		return View{Endpoint: endpoint, Address: address, Cluster: &seen}
 	}
 	down := func(address, why string) View {
-		return View{Destination: Destination{Endpoint: endpoint, Address: address}, Err: errors.New(why)}
+		return View{Endpoint: endpoint, Address: address, Err: errors.New(why)}
 	}
-	untrusted := View{Destination: Destination{Endpoint: endpoint, Address: "::1"}, Err: new(tls.CertificateVerificationError)}
+	untrusted := View{Endpoint: endpoint, Address: "::1", Err: new(tls.CertificateVerificationError)}
 	for name, c := range map[string]struct {
 		views []View
 		want  int

@@ -171,8 +171,7 @@ func (r *Rule) parseResource(text string) error {
 		r.resource = append(r.resource, element{text: name, variable: true})
 		rest = end
 	}
-	var invalid *lease.Error
-	if errors.As(lease.CheckName("", r.Example()), &invalid) {
+	if invalid, ok := errors.AsType[*lease.Error](lease.CheckName("", r.Example())); ok {
 		return fmt.Errorf("the resource is not a valid lease name: it %s", invalid.Detail)
 	}
 	r.names = r.compileNames()

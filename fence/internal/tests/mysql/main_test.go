@@ -245,8 +245,7 @@ func (s *session) fails(state, text, script string) {
 }
 
 func stateOf(err error) string {
-	var e *driver.MySQLError
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*driver.MySQLError](err); ok {
 		return string(e.SQLState[:])
 	}
 	return ""

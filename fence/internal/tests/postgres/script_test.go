@@ -75,8 +75,7 @@ func code(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	got := 0
 	err = ts.Exec(args[1], args[2:]...)
-	var ended *osexec.ExitError
-	if errors.As(err, &ended) {
+	if ended, ok := errors.AsType[*osexec.ExitError](err); ok {
 		got = ended.ExitCode()
 	} else {
 		ts.Check(err)

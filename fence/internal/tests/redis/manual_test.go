@@ -31,7 +31,7 @@ func TestManualTurnsOnTheAppendOnlyFileAndKeepsTheKeys(t *testing.T) {
 
 	for _, step := range testkit.Blocks(t, page, "sh") {
 		var command []any
-		for _, word := range strings.Fields(strings.TrimPrefix(step.Text, "redis-cli")) {
+		for word := range strings.FieldsSeq(strings.TrimPrefix(step.Text, "redis-cli")) {
 			command = append(command, word)
 		}
 		want := []string{"OK"}
