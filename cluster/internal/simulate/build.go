@@ -13,11 +13,11 @@ import (
 )
 
 // build compiles the worker into dir, with the bugs that -without can select if it is set. If the seeded runtime does
-// not fit the toolchain, the worker gets the ordinary one, and unseeded says why.
-func build(ctx context.Context, dir, without string) (program string, unseeded, err error) {
+// not fit the toolchain, -replay and -twice fail. Any other search gets the ordinary runtime, and unseeded says why.
+func build(ctx context.Context, dir string, o options) (program string, unseeded, err error) {
 	program = filepath.Join(dir, "cluster.test")
 	compile := func(overlay plant.Overlay) error {
-		if without != "" {
+		if o.without != "" {
 			if err := overlay.Plant(".", plant.Simulation); err != nil {
 				return err
 			}
@@ -33,10 +33,14 @@ func build(ctx context.Context, dir, without string) (program string, unseeded, 
 		// The edits may not compile, and Go refuses to overlay a toolchain that it has downloaded to the module cache.
 		unseeded = compile(overlay)
 	}
-	if unseeded != nil {
-		err = compile(plant.Overlay{})
+	if unseeded == nil {
+		return program, nil, nil
 	}
-	return program, unseeded, err
+	unseeded = fmt.Errorf("cannot replay seeds with this Go toolchain: %w", unseeded)
+	if o.replay || o.twice {
+		return "", nil, unseeded
+	}
+	return program, unseeded, compile(plant.Overlay{})
 }
 
 // seededOverlay applies seededRuntime to the source of the go command's toolchain.

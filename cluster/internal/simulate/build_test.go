@@ -3,13 +3,18 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 )
 
+func TestSeededRuntimeFitsTheToolchain(t *testing.T) {
+	if _, err := seededOverlay(t.Context()); err != nil {
+		t.Errorf("seededOverlay: %v; port seededRuntime to this version of Go", err)
+	}
+}
+
 // The go command is a script that refuses any overlay of the runtime.
-func TestWorkerIsBuiltWithoutReplayIfTheRuntimeDoesNotFit(t *testing.T) {
+func TestOnlyAPlainSearchRunsIfTheRuntimeDoesNotFit(t *testing.T) {
 	root, err := runGo(t.Context(), "env", "GOROOT")
 	if err != nil {
 		t.Fatal(err)
@@ -26,13 +31,14 @@ func TestWorkerIsBuiltWithoutReplayIfTheRuntimeDoesNotFit(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-			_, unseeded, err := build(t.Context(), dir, "")
-			if err != nil || unseeded == nil {
-				t.Fatalf("unseeded: %v; error: %v", unseeded, err)
+			_, unseeded, err := build(t.Context(), dir, options{})
+			if err != nil || unseeded == nil || !strings.Contains(unseeded.Error(), c.why) {
+				t.Errorf("build for a search: unseeded = %v, error = %v; want %q and no error", unseeded, err, c.why)
 			}
-			// Go 1.26 is the version that the edits must fit.
-			if strings.HasPrefix(runtime.Version(), "go1.26") && !strings.Contains(unseeded.Error(), c.why) {
-				t.Errorf("got %q, want %q", unseeded, c.why)
+			for flag, o := range map[string]options{"-replay": {replay: true}, "-twice": {twice: true}} {
+				if _, _, err := build(t.Context(), dir, o); err == nil || !strings.Contains(err.Error(), c.why) {
+					t.Errorf("build for %s: error = %v, want %q", flag, err, c.why)
+				}
 			}
 		})
 	}

@@ -118,16 +118,12 @@ func run(args []string) (violations int, err error) {
 		return 0, err
 	}
 	defer os.RemoveAll(dir)
-	program, unseeded, err := build(ctx, dir, o.without)
+	program, unseeded, err := build(ctx, dir, o)
 	if err != nil {
 		return 0, err
 	}
 	if unseeded != nil {
-		notice := fmt.Errorf("cannot replay seeds with this Go toolchain: %w", unseeded)
-		if o.replay {
-			return 0, notice
-		}
-		fmt.Println(notice)
+		fmt.Println(unseeded)
 	}
 	s := &search{options: o, seeded: unseeded == nil, out: os.Stdout, command: []string{
 		program, "-test.run=^TestRandomFaultsBreakNoInvariant$",

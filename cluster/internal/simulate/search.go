@@ -71,7 +71,7 @@ func scratchRoot() string {
 func (s *search) work(ctx context.Context, dir string) error {
 	for seed, ok := s.next(ctx); ok; seed, ok = s.next(ctx) {
 		r, err := s.makeRun(seed, filepath.Join(dir, "first"))
-		if err == nil && s.twice && s.seeded {
+		if err == nil && s.twice {
 			err = s.runAgain(r, filepath.Join(dir, "second"))
 		}
 		if err == nil {
@@ -84,7 +84,7 @@ func (s *search) work(ctx context.Context, dir string) error {
 	return nil
 }
 
-// runAgain repeats a run in dir, and fails it if the history or the nodes' log differs.
+// runAgain repeats a run in dir, and fails it if the history or the nodes' log differs or is missing.
 func (s *search) runAgain(first *result, dir string) error {
 	second, err := s.makeRun(first.seed, dir)
 	if err != nil {
@@ -92,6 +92,10 @@ func (s *search) runAgain(first *result, dir string) error {
 	}
 	first.cpu += second.cpu
 	for _, name := range []string{"history.jsonl", "nodes.log"} {
+		if _, err := os.Stat(filepath.Join(first.dir, name)); err != nil {
+			first.cause = cmp.Or(first.cause, "replay: the run left no "+name+" to compare")
+			return nil
+		}
 		if first.hash(name) != second.hash(name) {
 			first.cause = cmp.Or(first.cause, "replay: a second run, kept in second/, has another "+name)
 			return os.Rename(second.dir, filepath.Join(first.dir, "second"))

@@ -98,6 +98,13 @@ func TestTwiceReportsARunThatDiffers(t *testing.T) {
 	}
 }
 
+func TestTwiceReportsARunWithNothingToCompare(t *testing.T) {
+	printed, s := searchWith(t, options{workers: 1, runs: 4, twice: true, hang: time.Minute}, "rm history.jsonl")
+	if !strings.Contains(printed, "left no history.jsonl") || s.violations != 1 {
+		t.Errorf("got %d violations, want 1 for the missing history; printed:\n%s", s.violations, printed)
+	}
+}
+
 func TestBadArgumentsAreNamed(t *testing.T) {
 	for args, want := range map[string]string{
 		"5": "DURATION", "0s": "DURATION", "1m 2m": `"2m"`, "1m -workers 0": "-workers", "-runs -1": "-runs",
