@@ -18,9 +18,8 @@ func SlotName(pool string, slot int) string { return pool + "/" + strconv.Itoa(s
 // SplitSlot reverses [SlotName]. It reports false unless the last of several segments is a number below MaxLimit,
 // without a sign or leading zeros.
 func SplitSlot(resource string) (pool string, slot int, ok bool) {
-	i := strings.LastIndexByte(resource, '/')
-	digits := resource[i+1:]
-	if i < 1 || digits == "" || digits[0] == '0' && digits != "0" {
+	pool, digits, _ := strings.CutLast(resource, "/")
+	if pool == "" || digits == "" || digits[0] == '0' && digits != "0" {
 		return "", 0, false
 	}
 	for _, digit := range []byte(digits) {
@@ -28,7 +27,7 @@ func SplitSlot(resource string) (pool string, slot int, ok bool) {
 			return "", 0, false
 		}
 	}
-	return resource[:i], slot, true
+	return pool, slot, true
 }
 
 // Slot returns the slot number of a lease from a pool. Slots are ordinary resources, so it reports true for any

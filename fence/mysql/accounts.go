@@ -16,8 +16,8 @@ func account(writer string) string {
 	if strings.EqualFold(writer, "public") {
 		return "PUBLIC"
 	}
-	if at := strings.LastIndex(writer, "@"); at >= 0 {
-		return literal(writer[:at]) + "@" + literal(writer[at+1:])
+	if user, host, ok := strings.CutLast(writer, "@"); ok {
+		return literal(user) + "@" + literal(host)
 	}
 	return literal(writer)
 }
