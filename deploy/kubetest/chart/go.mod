@@ -8,7 +8,7 @@ replace (
 )
 
 require (
-	github.com/creack/pty v1.1.24
+	github.com/creack/pty v1.1.25
 	github.com/highwater/highwater v0.0.0
 	github.com/highwater/highwater/deploy/kubetest v0.0.0
 	k8s.io/api v0.37.4
