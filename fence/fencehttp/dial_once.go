@@ -7,10 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
-	"slices"
 	"sync/atomic"
-
-	"golang.org/x/net/http2"
 
 	"github.com/highwater/highwater/fence/fencehttp/internal/rules"
 )
@@ -23,13 +20,13 @@ var errNotResent = errors.New("the service closed the connection or reset the st
 //   - Nothing was sent.
 //   - With HTTP/2, the service has refused the stream with GOAWAY or REFUSED_STREAM, as nginx does during a reload.
 //     That guarantees that it has not run the request (RFC 9113, section 8.7).
-//   - With HTTP/2, the service has reset the stream with PROTOCOL_ERROR.
 //   - With HTTP/1.1, a reused connection has broken, and the request looks idempotent.
 //
-// Only the first two may be repeated. A trace does not tell the second from the third.
+// Only the first two may be repeated. A trace does not show why an HTTP/2 request is resent, and a Config.Transport may
+// have other reasons than net/http.
 type onceTransport struct {
 	http.RoundTripper
-	onlyRefusals bool // the third case cannot occur; see resendingOnlyRefusals
+	onlyRefusals bool // the transport is the proxy's own, so only a refusal makes it resend an HTTP/2 request
 }
 
 func (t onceTransport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -66,19 +63,6 @@ func (t onceTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		err = errNotResent
 	}
 	return resp, err
-}
-
-// resendingOnlyRefusals gives an unused transport the HTTP/2 client of package http2, if it offers HTTP/2. Unlike that
-// of Go 1.26, this client does not resend a request after PROTOCOL_ERROR.
-func resendingOnlyRefusals(t *http.Transport) *http.Transport {
-	if t.TLSClientConfig == nil || !slices.Contains(t.TLSClientConfig.NextProtos, "h2") {
-		return t
-	}
-	//lint:ignore SA1019 its replacement is the client of net/http
-	if err := http2.ConfigureTransport(t); err != nil {
-		panic(err) // only a used transport fails
-	}
-	return t
 }
 
 // looksIdempotent follows the documentation of http.Transport.

@@ -24,7 +24,7 @@ var resendable = map[string]struct {
 }
 
 func TestWriteThatMayHaveRunIsNotSentAgain(t *testing.T) {
-	for _, protocol := range []string{"HTTP/1.1", "HTTP/2", "HTTP/2 of net/http"} {
+	for _, protocol := range []string{"HTTP/1.1", "HTTP/2", "HTTP/2 of Config.Transport"} {
 		// failOnce returns a proxy with an idle connection, whose service fails the next request.
 		failOnce := func(t *testing.T, fail func(*http.Request)) (*proxy, *atomic.Int32) {
 			s, runs := newService(t), new(atomic.Int32)
@@ -35,7 +35,7 @@ func TestWriteThatMayHaveRunIsNotSentAgain(t *testing.T) {
 			}
 			p := start(t, s, startSecure(t, s), brief, func(c *fencehttp.Config) {
 				c.HTTP1 = protocol == "HTTP/1.1"
-				if protocol == "HTTP/2 of net/http" {
+				if protocol == "HTTP/2 of Config.Transport" {
 					c.Transport = http.DefaultTransport
 				}
 			})
@@ -56,9 +56,9 @@ func TestWriteThatMayHaveRunIsNotSentAgain(t *testing.T) {
 			})
 		}
 		t.Run(protocol+", a read", func(t *testing.T) {
-			fail := h2test.ResetWithProtocolError
-			if protocol == "HTTP/2" {
-				fail = h2test.Refuse
+			fail := h2test.Refuse
+			if protocol == "HTTP/1.1" {
+				fail = h2test.ResetWithProtocolError // which closes the connection
 			}
 			p, _ := failOnce(t, fail)
 			p.want("200", "GET", "/invoices/B", "", nil)
