@@ -22,7 +22,7 @@ type stagesSandbox struct {
 func newStagesSandbox(t *testing.T) stagesSandbox {
 	testkit.Requires(t, "bash", "git", "flock")
 	s := stagesSandbox{t, t.TempDir()}
-	for _, name := range []string{"scripts/test-all", "scripts/test-stages", "scripts/test-flags"} {
+	for _, name := range []string{"scripts/test-all", "scripts/test-stages", "scripts/test-flags", "scripts/test-queue", ".gitignore"} {
 		s.write(name, testkit.Read(t, name))
 	}
 	s.write("go.mod", "module sandbox\n")
@@ -147,7 +147,7 @@ func TestANewPackageOrModuleIsTestedByItsStage(t *testing.T) {
 case "$*" in
   "-C . list "*) echo "$PWD/cluster/new/"; echo "$PWD/elsewhere/" ;;
   "-C "*" list "*) echo "$PWD/$2" ;;
-  "run "*) echo '"Action":"pass","Test":' > "$6"; echo "tested ${*: -1} in ${PWD##*/}" ;;
+  *" --jsonfile "*) echo '"Action":"pass","Test":' > "$6"; echo "tested ${*: -1} in ${PWD##*/}" ;;
 esac`)
 	out, err := s.testAll("--ci cluster")
 	want := "tested ./cluster/new/ in " + filepath.Base(s.dir) + "\ntested ./... in extra\n"

@@ -1,0 +1,117 @@
+//go:build linux
+
+package repotest
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit"
+)
+
+// replaceStages makes every stage, and the installation of the tools, run a shell command. Its files go into $out.
+func (s stagesSandbox) replaceStages(stage, tools string) (out string) {
+	out = s.t.TempDir()
+	s.write("bin/id", "#!/bin/sh\necho 0\n")
+	s.write("scripts/install-test-tools", "#!/bin/bash\nout="+out+"\n"+tools+"\n")
+	s.write("scripts/test-stages", testkit.Read(s.t, "scripts/test-stages")+"out="+out+"\nrun_stage() {\n"+stage+"\n}\n")
+	return out
+}
+
+// words returns the words of a file, and removes it.
+func words(t *testing.T, path string) []string {
+	text, _ := os.ReadFile(path)
+	testkit.Must(t, os.RemoveAll(path))
+	return strings.Fields(string(text))
+}
+
+func TestQueueRunsEveryStageOnceInItsSlots(t *testing.T) {
+	s := newStagesSandbox(t)
+	out := s.replaceStages(`
+		among "$stage" "${self_sufficient[@]}" || [ -e "$out/installed" ]
+		echo "$stage" >> "$out/ran"
+		among "$stage" "${computing[@]}" && return
+		# Two stages must meet at the pipe, and no third may start while they run.
+		mkdir "$out/1" 2> /dev/null && mine=1 || { mkdir "$out/2" && mine=2; }
+		[ "$stage" != cluster ] || cat "$out/pipe"
+		[ "$stage" != go-client ] || echo > "$out/pipe"
+		rmdir "$out/$mine"`, `touch $out/installed`)
+	testkit.Must(t, syscall.Mkfifo(out+"/pipe", 0o600))
+	for _, args := range []string{"--ci", ""} {
+		testkit.Must(t, os.RemoveAll(out+"/installed"))
+		printed, err := s.testAll(args)
+		got, want := words(t, out+"/ran"), strings.Fields(s.listed(args))
+		slices.Sort(got)
+		slices.Sort(want)
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("test-all %s returned %v and ran %q, want %q:\n%s", args, err, got, want, printed)
+		}
+	}
+}
+
+func TestNoStageUsesToolsThatFailedToInstall(t *testing.T) {
+	s := newStagesSandbox(t)
+	out := s.replaceStages(`among "$stage" "${self_sufficient[@]}" || echo "$stage" >> "$out/ran"`, "exit 1")
+	printed, err := s.testAll("--ci")
+	if ran := words(t, out+"/ran"); err == nil || len(ran) != 0 {
+		t.Errorf("test-all --ci returned %v and ran %q, want a failure and no such stage:\n%s", err, ran, printed)
+	}
+}
+
+func TestContinueSkipsOnlyWhatHasPassedOnTheSameFiles(t *testing.T) {
+	s := newStagesSandbox(t)
+	out := s.replaceStages(`
+		echo "$stage" >> "$out/ran"
+		[ ! -e "$out/$stage" ] || . "$out/$stage"`, "")
+	want := func(when, args, during, want string, passes bool) {
+		t.Helper()
+		testkit.Must(t, os.WriteFile(out+"/docs", []byte(during), 0o644))
+		printed, err := s.testAll(args + " lint docs server")
+		if got := strings.Join(words(t, out+"/ran"), " "); got != want || (err == nil) != passes {
+			t.Fatalf("%s, test-all %s returned %v and ran %q, want %q:\n%s", when, args, err, got, want, printed)
+		}
+	}
+	want("at first", "--continue", "kill $$; kill $BASHPID", "lint docs", false)
+	want("after an interruption", "--continue", "false", "docs server", false)
+	want("after a failure", "--continue", "", "docs", true)
+	s.git("add .")
+	s.git("commit -m same")
+	want("after a commit of the same files", "--continue", "", "", true)
+	want("in the other tier", "--continue --ci", "", "lint docs server", true)
+	want("without the flag", "", "false", "lint docs server", false)
+	want("after a failure that followed a success", "--continue", "", "docs", true)
+	s.write("untracked", "")
+	want("with a new file", "--continue", "echo edit > untracked", "lint docs server", true)
+	s.write("untracked", "")
+	want("after an edit during the run was undone", "--continue", "", "docs server", true)
+}
+
+// This runs the real go test.
+func TestContinueResumesWithinAStageAndTheSlowestTestsArePrinted(t *testing.T) {
+	s := newStagesSandbox(t)
+	s.write("slow/slow_test.go", `package slow
+
+import (
+	"testing"
+	"time"
+)
+
+func TestSlow(*testing.T) { time.Sleep(20 * time.Millisecond) }
+`)
+	out := s.replaceStages(`go_test ./slow; HIGHWATER_VARIANT=1 go_test ./slow; [ -e "$out/passes" ]`, "")
+	printed, err := s.testAll("docs")
+	if err == nil || strings.Count(printed, "DONE 1 tests") != 2 {
+		t.Fatalf("test-all docs returned %v, want a failure after two runs of go test:\n%s", err, printed)
+	}
+	testkit.Must(t, os.WriteFile(filepath.Join(out, "passes"), nil, 0o644))
+	printed, err = s.testAll("--continue docs")
+	want := regexp.MustCompile(`(already passed: go test ./slow\n){2}(?s:.*)== slowest tests\nslow TestSlow \d`)
+	if err != nil || !want.MatchString(printed) {
+		t.Errorf("test-all --continue docs returned %v, want output that matches %s:\n%s", err, want, printed)
+	}
+}
