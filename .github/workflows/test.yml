@@ -64,19 +64,22 @@ jobs:
   python:
     runs-on: ubuntu-latest
     container:
-      image: golang:1.27-bookworm
+      image: python:3.15-bookworm
       options: --init
     timeout-minutes: 45
-    env:
-      HIGHWATER_TEST_PYTHON: /opt/python/bin/python
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
           persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: 1.27.x
+          check-latest: true
       - run: apt-get update
-      - run: apt-get install -y --no-install-recommends postgresql mariadb-server sqlite3 procps python3-dev python3-venv libmariadb-dev
-      - run: python3 -m venv /opt/python && /opt/python/bin/pip install --no-deps -r clients/python/requirements/oldest.txt
+      - run: apt-get install -y --no-install-recommends postgresql mariadb-server sqlite3 procps libmariadb-dev
+      - run: python3 -m venv /var/cache/highwater/python # where the tests look for it
+      - run: /var/cache/highwater/python/bin/pip install --no-deps -r clients/python/requirements/tests.txt
       - run: useradd --create-home tester && chown -R tester .
       - name: Test, and fail if a test is skipped
         shell: bash # with pipefail

@@ -22,9 +22,8 @@ Medians of %d interleaved runs of %v, each in a new process that first warms up 
 `
 
 const (
-	// python is the interpreter that sees Debian's packages.
-	python     = "/usr/bin/python3"
-	node       = "/var/cache/highwater/node/newest/bin/node" // from scripts/install-test-tools
+	python     = "/var/cache/highwater/python/bin/python" // from scripts/install-test-tools, with h11 and kazoo
+	node       = "node"
 	workersDir = "scripts/comparison/workers"
 )
 
@@ -71,7 +70,7 @@ func (b *benchmark) findPython(ctx context.Context) (string, error) {
 func (b *benchmark) findKazoo(ctx context.Context) (string, error) {
 	version, err := system.Output(ctx, b.work, python, "-c", "import kazoo.version; print(kazoo.version.__version__)")
 	if err != nil {
-		return "", hint.With(err, "run 'apt-get install python3-kazoo'")
+		return "", hint.With(err, "run scripts/install-test-tools")
 	}
 	return version, nil
 }

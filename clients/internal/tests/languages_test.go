@@ -11,8 +11,8 @@ import (
 	"github.com/highwater/highwater/internal/testkit"
 )
 
-// python is an interpreter of scripts/install-test-tools. HIGHWATER_TEST_PYTHON chooses another.
-var python = cmp.Or(os.Getenv("HIGHWATER_TEST_PYTHON"), "/var/cache/highwater/python-newest/bin/python")
+// python is the interpreter of scripts/install-test-tools, which has the libraries of the tests.
+const python = "/var/cache/highwater/python/bin/python"
 
 const nodeTools = "/var/cache/highwater/node" // see typescript/scripts/install
 

@@ -29,7 +29,6 @@ from django import setup
 from django.conf import settings
 from django.db import close_old_connections, connections, transaction
 from sqlalchemy import create_engine, text
-from sqlalchemy.dialects import postgresql
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
@@ -270,13 +269,13 @@ async def autocommit(database: Database, lease: Lease, joined: bool = False) -> 
 @cache
 def engine(database: Database, other_driver: bool) -> Any:
     if database.kind == "sqlite":
-        return create_engine(f"sqlite:///{database.address}", future=True)
+        return create_engine(f"sqlite:///{database.address}")
     if database.kind == "mysql":
         driver = MySQLdb if other_driver else pymysql
     else:
-        driver = psycopg if other_driver and hasattr(postgresql, "psycopg") else psycopg2  # as in SQLAlchemy 1.4
+        driver = psycopg if other_driver else psycopg2
     url = f"{database.kind}+{driver.__name__.lower()}://"
-    return create_engine(url, creator=partial(database.connect, driver), future=True, pool_pre_ping=True)
+    return create_engine(url, creator=partial(database.connect, driver), pool_pre_ping=True)
 
 
 async def orm(
@@ -289,7 +288,7 @@ async def orm(
         time_out((target if core else target.connection()).connection.driver_connection, execute, sql)
 
     bind = engine(database, other_driver)
-    target = await kept(bind.connect if core else partial(Session, bind, future=True))
+    target = await kept(bind.connect if core else partial(Session, bind))
     async with reported(execute, target.commit):
         with ExitStack() as outer:
             if joined:

@@ -126,7 +126,7 @@ def django(stack: ExitStack, database: str, level: str | None = None) -> Holder:
 
 def engine(stack: ExitStack, database: str, level: str | None = None) -> Any:
     created = sqlalchemy.create_engine(
-        DIALECTS[database], creator=CONNECT[database], future=True, isolation_level=level,
+        DIALECTS[database], creator=CONNECT[database], isolation_level=level,
     )
     stack.callback(created.dispose)
     return created
@@ -149,7 +149,7 @@ def core(stack: ExitStack, database: str, level: str | None = None) -> Holder:
 
 
 def orm(stack: ExitStack, database: str, level: str | None = None, expire: bool = True) -> Holder:
-    session = stack.enter_context(Session(engine(stack, database, level), future=True, expire_on_commit=expire))
+    session = stack.enter_context(Session(engine(stack, database, level), expire_on_commit=expire))
     fenced = partial(highwater.sqlalchemy.fenced, session)
     return Holder(fenced, session, partial(_query, session), partial(_read, session, kept=[]))
 

@@ -24,9 +24,9 @@ def work():
 
 
 client = "client" in sys.argv[2:] and importlib.import_module("highwater").Client()
-engine = create_engine("sqlite://", future=True)
+engine = create_engine("sqlite://")
 Row.metadata.create_all(engine)
-session = Session(engine, future=True)
+session = Session(engine)
 session.add(Row(id=1, data={"number": 1}))
 work()
 with cProfile.Profile() as profile:

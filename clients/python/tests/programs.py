@@ -53,7 +53,7 @@ class Application:
                 raise engine.dialect.dbapi.OperationalError("the database is down")
             return CONNECT[self.database]()
 
-        down, engine = False, create_engine(DIALECTS[self.database], creator=connect, future=True)
+        down, engine = False, create_engine(DIALECTS[self.database], creator=connect)
         with engine.connect() as connection:
             connection.invalidate()
             down = True
@@ -186,7 +186,7 @@ class SQLAlchemy(Application):
     others = ()
 
     def __init__(self, engine, database, name, other, variant):
-        super().__init__(Session(engine, future=True, expire_on_commit=variant), database, name, other, variant)
+        super().__init__(Session(engine, expire_on_commit=variant), database, name, other, variant)
         self.elsewhere = engine
 
     def load_others(self):

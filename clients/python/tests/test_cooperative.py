@@ -64,7 +64,7 @@ class Database:
             subprocess.run(["psql", "-q", POSTGRES, "-c", f"CREATE DATABASE {name}"], check=True)
             target = urlsplit(POSTGRES)._replace(path=f"/{name}").geturl()
             url = target.replace("postgres:", "postgresql+psycopg2:", 1)
-        self.engine = create_engine(url, future=True)
+        self.engine = create_engine(url)
         connections.settings[self.alias] = connections.settings[kind] | {"NAME": name, "TEST": {"NAME": name}}
         unittest.addModuleCleanup(self.engine.dispose)
         unittest.addModuleCleanup(connections[self.alias].close)
@@ -106,7 +106,7 @@ def with_django(database: Database, lease: highwater.Lease) -> Iterator[Execute]
 
 @contextmanager
 def with_sqlalchemy(database: Database, lease: highwater.Lease) -> Iterator[Execute]:
-    with Session(database.engine, future=True) as session, fenced(session, lease):
+    with Session(database.engine) as session, fenced(session, lease):
         yield lambda sql: session.execute(text(sql))
 
 
@@ -158,9 +158,9 @@ class Helpers(unittest.TestCase):
                 self.assertEqual(database.amount(order), 105)
 
     def test_a_session_finds_the_guard_beside_its_default_database(self) -> None:
-        self.addCleanup((default := create_engine("sqlite://", future=True)).dispose)
+        self.addCleanup((default := create_engine("sqlite://")).dispose)
         for database in cooperative + queues:
-            with self.subTest(database), Session(default, binds={Order: database.engine}, future=True) as session:
+            with self.subTest(database), Session(default, binds={Order: database.engine}) as session:
                 order = database.new_order()
                 with with_dbapi(database, stalled := highwater.testing.Client().take_over(order)):
                     pass
@@ -189,7 +189,7 @@ class UsedSessions(unittest.TestCase):
     def save_outdated(self, database: Database, model: Any) -> None:
         name, table = uuid.uuid4().hex, model.__tablename__
         database.run(f"INSERT INTO {table} VALUES ('{name}', 100)")
-        with Session(database.engine, future=True) as session:
+        with Session(database.engine) as session:
             row = session.get(model, name)
             with client.hold(name) as lease, with_dbapi(database, lease) as execute:
                 execute(f"UPDATE {table} SET amount = 105 WHERE id = '{name}'")

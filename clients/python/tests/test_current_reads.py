@@ -193,7 +193,7 @@ class Snapshots(unittest.TestCase):
             connection, name = stack.enter_context(engine(stack, "mysql").connect()), new_counter("mysql")
             connection.begin()
             connection.exec_driver_sql(f"INSERT INTO notes VALUES ('{name}')")
-            with Session(connection, future=True) as session:
+            with Session(connection) as session:
                 with highwater.sqlalchemy.fenced(session, client.take_over(f"counts/{name}")):
                     session.get(Count, (name, 0)).amount = 107
             connection.rollback()

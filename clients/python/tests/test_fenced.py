@@ -123,10 +123,10 @@ class Blocking(unittest.TestCase):
 
     def test_sqlalchemy(self):
         for database, connect in CONNECT.items():
-            engine = sqlalchemy.create_engine(DIALECTS[database], creator=connect, future=True)
+            engine = sqlalchemy.create_engine(DIALECTS[database], creator=connect)
             with self.subTest(database), engine.connect() as db:
                 self.assert_fences(database, partial(highwater.sqlalchemy.fenced, db), inserter(db.exec_driver_sql))
-            with self.subTest(database, orm=True), Session(engine, future=True) as session:
+            with self.subTest(database, orm=True), Session(engine) as session:
                 session.query(Payment).count()  # begins a transaction implicitly
                 self.assert_fences(
                     database, partial(highwater.sqlalchemy.fenced, session),

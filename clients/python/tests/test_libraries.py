@@ -29,8 +29,6 @@ from test_fenced import CONNECT, DIALECTS, POSTGRES, SQLITE
 from wrapped_drivers import Proxy
 from writers import SERVERS
 
-IS_OLD = sqlalchemy.__version__ < "2"
-
 
 class Drivers(unittest.TestCase):
     def test_an_instrumented_connection_seals_and_writes(self):
@@ -156,19 +154,18 @@ class Binds(unittest.TestCase):
         self.add_seven(Session(binds={Entry: self.plain, Bill: self.guarded}))
         self.add_seven(Session(self.plain, binds={Bill: self.guarded}))
         self.add_seven(Session(self.guarded, binds={Entry: self.plain}))
-        if not IS_OLD:  # Flask-SQLAlchemy needs SQLAlchemy 2
-            app = importlib.import_module("flask").Flask(__name__)
-            bind = {"url": DIALECTS["postgresql"], "creator": CONNECT["postgresql"]}
-            app.config.update(SQLALCHEMY_DATABASE_URI="sqlite://", SQLALCHEMY_BINDS={"billing": bind})
-            db = importlib.import_module("flask_sqlalchemy").SQLAlchemy(app)
+        app = importlib.import_module("flask").Flask(__name__)
+        bind = {"url": DIALECTS["postgresql"], "creator": CONNECT["postgresql"]}
+        app.config.update(SQLALCHEMY_DATABASE_URI="sqlite://", SQLALCHEMY_BINDS={"billing": bind})
+        db = importlib.import_module("flask_sqlalchemy").SQLAlchemy(app)
 
-            class FlaskBill(db.Model):
-                __bind_key__, __tablename__ = "billing", "bills"
-                id, amount = db.Column(db.String, primary_key=True), db.Column(db.Integer)
+        class FlaskBill(db.Model):
+            __bind_key__, __tablename__ = "billing", "bills"
+            id, amount = db.Column(db.String, primary_key=True), db.Column(db.Integer)
 
-            with app.app_context():
-                self.addCleanup(db.engines["billing"].dispose)
-                self.add_seven(db.session(), FlaskBill)
+        with app.app_context():
+            self.addCleanup(db.engines["billing"].dispose)
+            self.add_seven(db.session(), FlaskBill)
 
     def test_with_two_guarded_databases_the_error_says_what_to_do(self):
         other = sqlalchemy.create_engine("sqlite://", creator=partial(sqlite3.connect, SQLITE))
@@ -189,7 +186,7 @@ class Page(unittest.TestCase):
             return client.hold(resource, wait=PATIENCE)
 
         def request(_):
-            with Session(pool, future=True) as session:
+            with Session(pool) as session:
                 outdated = session.get(Bill, name)
                 return self.names["add"](session, outdated.id, 1)
 
@@ -212,7 +209,7 @@ class Page(unittest.TestCase):
             return user
 
         def blocking() -> None:
-            with Session(engine(books, "postgresql"), future=True, expire_on_commit=expires) as session:
+            with Session(engine(books, "postgresql"), expire_on_commit=expires) as session:
                 self.names["add"](session, log_in(session).id, 7)
 
         async def asynchronous() -> None:
@@ -243,8 +240,7 @@ class Page(unittest.TestCase):
 
 class Fixture(unittest.TestCase):
     def test_a_name_can_be_reserved_again_in_a_tests_transaction(self):
-        factory = (lambda connection, **_: Session(connection, future=True)) if IS_OLD else Session
-        fixture = contextmanager(run_blocks("testing.md", "def session_for", Session=factory)["session_for_a_test"])
+        fixture = contextmanager(run_blocks("testing.md", "def session_for", Session=Session)["session_for_a_test"])
         for database in SERVERS:
             with self.subTest(database), Books(database) as books, self.assertNoLogs("highwater"):
                 name = books.new()
@@ -263,9 +259,7 @@ class Fixture(unittest.TestCase):
                 session.get(Bill, name).amount += 7
 
         (page := run_blocks("sqlalchemy.md", "def add(", Bill=Bill)).update(client=client)
-        # SQLAlchemy 1.4 has no join_transaction_mode, and joins the transaction without a savepoint.
-        factory = (lambda connection, **_: Session(connection, future=True)) if IS_OLD else Session
-        fixture = contextmanager(run_blocks("testing.md", "def session_for", Session=factory)["session_for_a_test"])
+        fixture = contextmanager(run_blocks("testing.md", "def session_for", Session=Session)["session_for_a_test"])
         for database in SERVERS:
             for order in 1, -1:
                 with self.subTest((database, order)), Books(database) as books, self.assertNoLogs("highwater"):

@@ -67,7 +67,7 @@ class OnEachServer:
 
     def start(self):
         self.name = self.books.new()
-        self.session = self.enterContext(Session(self.engine, future=True, expire_on_commit=False))
+        self.session = self.enterContext(Session(self.engine, expire_on_commit=False))
         self.hold = partial(client.hold, f"bills/{self.name}")
 
     def test_a_change_in_place_before_the_block_is_saved_unless_it_would_undo_a_rivals(self):
@@ -341,7 +341,7 @@ class MariaDB(OnEachServer, unittest.TestCase):
         for procedure in "take_over", "enter", "leave":
             run("mysql", f"GRANT EXECUTE ON PROCEDURE fence.{procedure} TO app@localhost")
         url = f"mysql+pymysql://app@/shop?unix_socket={MYSQL}"
-        self.engine = create_engine(url, future=True, isolation_level="READ COMMITTED")
+        self.engine = create_engine(url, isolation_level="READ COMMITTED")
         self.addCleanup(self.engine.dispose)
         self.test_a_pending_change_to_an_unguarded_row_is_saved_as_without_a_block()
         self.start()

@@ -29,7 +29,7 @@ class Outdated(unittest.TestCase):
 
     def start(self, expire_on_commit: bool = False) -> None:
         self.name = self.books.new()
-        self.session = self.enterContext(Session(self.engine, future=True, expire_on_commit=expire_on_commit))
+        self.session = self.enterContext(Session(self.engine, expire_on_commit=expire_on_commit))
         self.hold = partial(client.hold, f"bills/{self.name}")
 
     def load_after_a_login(self) -> Any:

@@ -5,6 +5,8 @@ import graphlib
 import importlib.util
 import inspect
 import re
+import subprocess
+import sys
 import unittest
 from pathlib import Path
 
@@ -43,6 +45,14 @@ class Package(unittest.TestCase):
     def test_there_is_no_import_cycle(self):
         graph = {module: set(imported_by(module)) for module in MODULES}
         self.assertEqual(set(graphlib.TopologicalSorter(graph).static_order()), set(MODULES))
+
+    def test_sqlalchemy_1_is_left_alone_and_its_helpers_are_refused(self):
+        program = """import sqlalchemy; sqlalchemy.__version__ = "1.4.54"
+import highwater; print("imported")
+import highwater.sqlalchemy"""
+        result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+        self.assertEqual(result.stdout, "imported\n")
+        self.assertIn("ImportError: highwater.sqlalchemy requires SQLAlchemy 2.0 or later, not 1.4.54", result.stderr)
 
     def test_public_names_have_docstrings_that_name_each_parameter(self):
         missing = []

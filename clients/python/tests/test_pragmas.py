@@ -83,7 +83,7 @@ def django(stack: ExitStack) -> Application:
 
 def _sqlalchemy(stack: ExitStack, open_target: Callable[[Any], Any]) -> Application:
     driver = sqlite3.connect(FILE)
-    engine = sqlalchemy.create_engine("sqlite://", creator=lambda: driver, poolclass=QueuePool, future=True)
+    engine = sqlalchemy.create_engine("sqlite://", creator=lambda: driver, poolclass=QueuePool)
     stack.callback(engine.dispose)
     target = stack.enter_context(open_target(engine))
     fenced = partial(highwater.sqlalchemy.fenced, target)
@@ -95,7 +95,7 @@ def core(stack: ExitStack) -> Application:
 
 
 def orm(stack: ExitStack) -> Application:
-    return _sqlalchemy(stack, partial(Session, future=True))
+    return _sqlalchemy(stack, Session)
 
 
 HELPERS = dbapi, django, core, orm

@@ -36,9 +36,9 @@ def discard(cursor: Any) -> None:
 
 
 def alchemy(stack: ExitStack, database: str, is_orm: bool, connect: Callable[[], Any]) -> Writer:
-    engine = sqlalchemy.create_engine(DIALECTS[database], creator=connect, future=True)
+    engine = sqlalchemy.create_engine(DIALECTS[database], creator=connect)
     stack.callback(engine.dispose)
-    target = stack.enter_context(Session(engine, future=True) if is_orm else engine.connect())
+    target = stack.enter_context(Session(engine) if is_orm else engine.connect())
     return Writer(
         database, lambda lease: highwater.sqlalchemy.fenced(target, lease),
         lambda sql: target.execute(sqlalchemy.text(sql)), target,

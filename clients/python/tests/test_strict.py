@@ -11,7 +11,6 @@ from functools import partial
 from itertools import product
 from typing import Any
 
-import sqlalchemy
 from django.db import transaction
 from sqlalchemy import event, text
 from sqlalchemy.orm import Session
@@ -24,7 +23,6 @@ from test_fenced import MYSQLCLIENT
 from writers import SERVERS
 
 VARIABLE = "HIGHWATER_PYTHON_STRICT"
-HAS_ORIGIN = sqlalchemy.__version__ >= "2"  # it shows that a session began its transaction by itself
 
 
 def python(mode: str, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -64,7 +62,7 @@ class Sessions(unittest.TestCase):
 
     def start(self, **options: Any) -> None:
         self.name = self.books.new()
-        self.session = self.enterContext(Session(self.engine, future=True, **options))
+        self.session = self.enterContext(Session(self.engine, **options))
         self.hold = partial(client.hold, f"bills/{self.name}")
 
     def add_seven(self, seal: object = None) -> Any:
@@ -137,7 +135,7 @@ class Sessions(unittest.TestCase):
         with suppress(highwater.BadRequest):
             self.add_seven()
         stored = self.books.amount(self.name), self.books.journal(self.name)
-        self.assertEqual(stored, (107, ["earlier"]) if HAS_ORIGIN else (100, []))
+        self.assertEqual(stored, (107, ["earlier"]))
 
     def test_a_block_is_a_savepoint_in_a_with_statement_and_keeps_its_lease(self) -> None:
         with self.session.begin():

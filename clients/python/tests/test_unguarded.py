@@ -48,7 +48,7 @@ class Unguarded(unittest.TestCase):
              "--maintainer", "root@localhost"),
             (f"sqlite:///{file}", f"sqlite:{file}"),
         ]:
-            cls.engines.append(engine := create_engine(url, future=True))
+            cls.engines.append(engine := create_engine(url))
             cls.addClassCleanup(engine.dispose)
             Base.metadata.create_all(engine)
             guard = "--table", "fixture_invoices", "--resource", "'fixtures/' || id", "--allow-insert"
@@ -71,7 +71,7 @@ class Unguarded(unittest.TestCase):
 
     def test_the_manuals_fixture_fills_and_empties_a_guarded_table(self) -> None:
         for engine in self.engines * 2:
-            with self.fixture(engine), Session(engine, future=True) as session:
+            with self.fixture(engine), Session(engine) as session:
                 self.assert_guarded(session)
                 session.rollback()
                 with highwater.sqlalchemy.fenced(session, highwater.testing.Client().take_over("fixtures/B-1042")):
@@ -87,7 +87,7 @@ class Unguarded(unittest.TestCase):
         for engine, commits, fails in product(self.engines, [False, True], [False, True]):
             with self.fixture(engine), self.subTest(commits=commits, fails=fails):
                 with self.assertRaises(KeyError):
-                    with unguarded(sessionmaker(engine, future=True)) as session:
+                    with unguarded(sessionmaker(engine)) as session:
                         session.get(Invoice, "B-1042").amount = 1
                         session.commit() if commits else session.flush()
                         if fails:
@@ -101,7 +101,7 @@ class Unguarded(unittest.TestCase):
         for engine in self.engines:
             with self.fixture(engine), engine.connect() as connection:
                 transaction = connection.begin()
-                with Session(connection, future=True) as session, unguarded(session):
+                with Session(connection) as session, unguarded(session):
                     if engine.name == "mysql":
                         session.execute(text("SET @unrelated = 1"))
                     session.get(Invoice, "B-1042").amount = 1
@@ -128,7 +128,7 @@ class Unguarded(unittest.TestCase):
 
     def test_it_is_refused_outside_a_test(self) -> None:
         for database in "postgresql", "mysql":
-            engine = create_engine(DIALECTS[database], creator=CONNECT[database], future=True)
+            engine = create_engine(DIALECTS[database], creator=CONNECT[database])
             self.addCleanup(engine.dispose)
             self.assertRaisesRegex(highwater.BadRequest, '"test" in its name', unguarded(engine).__enter__)
         with mock.patch.dict(sys.modules):

@@ -54,9 +54,9 @@ def django(stack: ExitStack, database: str) -> Writer:
 
 
 def orm(stack: ExitStack, database: str) -> Writer:
-    engine = sqlalchemy.create_engine(DIALECTS[database], creator=CONNECT[database], future=True)
+    engine = sqlalchemy.create_engine(DIALECTS[database], creator=CONNECT[database])
     stack.callback(engine.dispose)
-    session = stack.enter_context(Session(engine, future=True))
+    session = stack.enter_context(Session(engine))
     fenced = partial(highwater.sqlalchemy.fenced, session)
     return Writer(database, fenced, lambda sql: session.execute(sqlalchemy.text(sql)), session)
 

@@ -8,12 +8,12 @@ import re
 import socket
 from collections.abc import Mapping
 from datetime import timedelta
-from typing import Any, TypeAlias
+from typing import Any
 from urllib.parse import quote
 
 from ._errors import BadRequest
 
-Duration: TypeAlias = float | timedelta
+type Duration = float | timedelta
 """Seconds, or a timedelta."""
 
 MAX_NAME = 512  # bytes

@@ -5,13 +5,13 @@ import os
 import sys
 import weakref
 from collections.abc import AsyncIterator, Callable, Hashable, Iterable, Iterator, Mapping
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from . import _arguments, _imports, _seal, _sequences
 from ._arguments import Duration
 from ._errors import HighwaterError, LeaseLost
-from ._holding.hold import Hold, L
-from ._holding.lease import AsyncLease, Lease
+from ._holding.hold import Hold
+from ._holding.lease import AsyncLease, BaseLease, Lease
 from ._holding.lingering import settle
 from ._holding.runtime import Runtime
 from ._scope import async_scope, scope
@@ -27,8 +27,6 @@ from ._transport.key import Key
 from ._transport.pool import Pool
 from ._transport.settings import File
 from ._transport.tls import TLS
-
-T = TypeVar("T")
 
 
 class _BaseClient:
@@ -75,7 +73,7 @@ class _BaseClient:
             runtimes.setdefault(pid, Runtime(self._connect(events), events))
         return runtimes[pid]
 
-    def _hold(
+    def _hold[L: BaseLease](
         self, resource: str, wait: Duration, body: dict[str, Any], seal: object, lease: Callable[[api.Grant], L],
         replacing: int | None, max_hold: Duration | None,
     ) -> Hold[L]:
@@ -106,14 +104,14 @@ class _BaseClient:
 
         return Job(release())
 
-    async def _acquire(self, hold: Hold[L], seal: object, task: asyncio.Task[Any] | None) -> L:
+    async def _acquire[L: BaseLease](self, hold: Hold[L], seal: object, task: asyncio.Task[Any] | None) -> L:
         sealers = _seal.sealers(seal, asynchronous=bool(task))
         lease = await _seal.acquire(hold, sealers, task)
         lease._sealed_at = tick() if sealers else 0
         _imports.holding(lease)
         return self._logged(lease)
 
-    async def _send(self, request: Request[T]) -> T:
+    async def _send[T](self, request: Request[T]) -> T:
         with self._runtime().call():
             return await self._runtime().cluster.send(request, self._timeout)
 
@@ -139,7 +137,7 @@ class _BaseClient:
 
         return Job(get())
 
-    def _logged(self, result: T) -> T:
+    def _logged[T](self, result: T) -> T:
         self._runtime().events.log_reports()
         return result
 

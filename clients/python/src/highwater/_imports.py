@@ -30,7 +30,7 @@ def _record(module: Any) -> None:
     if not isinstance(module, ModuleType):  # a mock
         return
     if module.__name__ == "sqlalchemy":
-        if hasattr(module.engine.Connection, "get_transaction"):  # since 1.4
+        if not module.__version__.startswith(("0.", "1.")):  # the helpers refuse these
             importlib.import_module(".sqlalchemy", __package__)
     elif not hasattr(module.Connection, "_highwater_history"):
         _recording.record(module.Connection)

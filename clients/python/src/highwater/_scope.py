@@ -5,16 +5,12 @@ import inspect
 import itertools
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, cast
 
 from ._errors import BadRequest
 
-P = ParamSpec("P")
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
 
-
-class Scope(AbstractContextManager[T]):
+class Scope[T](AbstractContextManager[T]):
     def __init__(self, create: Callable[[], AbstractContextManager[T]]) -> None:
         self._create = create
         self._manager = create()
@@ -27,7 +23,7 @@ class Scope(AbstractContextManager[T]):
     def __exit__(self, *exception: Any) -> bool | None:
         return self._manager.__exit__(*exception)
 
-    def __call__(self, function: F) -> F:
+    def __call__[F: Callable[..., Any]](self, function: F) -> F:
         if inspect.iscoroutinefunction(function) or _is_generator_function(function):
             raise _outlives(function)
 
@@ -45,7 +41,7 @@ class Scope(AbstractContextManager[T]):
         return cast(F, decorated)
 
 
-class AsyncScope(AbstractAsyncContextManager[T]):
+class AsyncScope[T](AbstractAsyncContextManager[T]):
     def __init__(self, create: Callable[[], AbstractAsyncContextManager[T]]) -> None:
         self._create = create
         self._manager = create()
@@ -58,7 +54,7 @@ class AsyncScope(AbstractAsyncContextManager[T]):
     async def __aexit__(self, *exception: Any) -> bool | None:
         return await self._manager.__aexit__(*exception)
 
-    def __call__(self, function: F) -> F:
+    def __call__[F: Callable[..., Any]](self, function: F) -> F:
         if _is_generator_function(function):
             raise _outlives(function)
 
@@ -70,7 +66,7 @@ class AsyncScope(AbstractAsyncContextManager[T]):
         return cast(F, decorated)
 
 
-def scope(generator: Callable[P, Iterator[T]]) -> Callable[P, Scope[T]]:
+def scope[**P, T](generator: Callable[P, Iterator[T]]) -> Callable[P, Scope[T]]:
     """Like contextlib.contextmanager."""
     manager = contextmanager(generator)
 
@@ -81,7 +77,7 @@ def scope(generator: Callable[P, Iterator[T]]) -> Callable[P, Scope[T]]:
     return create
 
 
-def async_scope(generator: Callable[P, AsyncIterator[T]]) -> Callable[P, AsyncScope[T]]:
+def async_scope[**P, T](generator: Callable[P, AsyncIterator[T]]) -> Callable[P, AsyncScope[T]]:
     """Like contextlib.asynccontextmanager."""
     manager = asynccontextmanager(generator)
 

@@ -11,7 +11,7 @@ from typing import Any
 from . import _strict, dbapi
 from ._errors import BadRequest, GuardBusy
 from ._holding import proxy
-from ._holding.hold import Hold, L
+from ._holding.hold import Hold
 from ._holding.lease import BaseLease
 from ._holding.seal_attempt import Attempt
 from ._scope import AsyncScope, Scope
@@ -45,7 +45,7 @@ def _packages(target: object) -> set[str]:
     return {kind.__module__.partition(".")[0] for kind in target.__class__.__mro__}  # sees through a proxy
 
 
-async def acquire(hold: Hold[L], sealers: list[Sealer], task: asyncio.Task[Any] | None) -> L:
+async def acquire[L: BaseLease](hold: Hold[L], sealers: list[Sealer], task: asyncio.Task[Any] | None) -> L:
     """Return a lease that is sealed and still held. Without a task, this blocks instead of suspending."""
     failure, attempt = None, None
     while True:

@@ -27,11 +27,11 @@ async def export_lines(bill_id):
 
 
 URL = os.environ["POSTGRES_URL"]
-engine = create_engine(URL.replace("postgres:", "postgresql+psycopg2:", 1), future=True)
+engine = create_engine(URL.replace("postgres:", "postgresql+psycopg2:", 1))
 async_engine = create_async_engine(URL.replace("postgres:", "postgresql+asyncpg:", 1))
 recipe = run_blocks(
     "recipes.md", "FastAPI()", "StreamingResponse(",
-    sessions=sessionmaker(engine, future=True), Bill=Bill, export_lines=export_lines,
+    sessions=sessionmaker(engine), Bill=Bill, export_lines=export_lines,
 )
 app, mailed = recipe["app"], asyncio.Event()
 

@@ -33,7 +33,7 @@ settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"], SECRET_KEY="unuse
     "USER": SERVER.username, "PASSWORD": SERVER.password, "ATOMIC_REQUESTS": True,
 }})
 django.setup()
-engine = create_engine(URL.replace("postgres:", "postgresql+psycopg2:", 1), future=True)
+engine = create_engine(URL.replace("postgres:", "postgresql+psycopg2:", 1))
 async_engine = create_async_engine(URL.replace("postgres:", "postgresql+asyncpg:", 1))
 client, async_client = highwater.Client(timeout=60), highwater.AsyncClient(timeout=60)
 
@@ -84,7 +84,7 @@ def view(request: HttpRequest, name: str) -> HttpResponse:
 
 
 def blocking_transaction() -> Iterator[Session]:
-    with Session(engine, future=True) as session, session.begin():
+    with Session(engine) as session, session.begin():
         yield session
 
 
@@ -124,7 +124,7 @@ def job(library: str, *arguments: Any) -> bool:
             add_with_django(*arguments)
         connection.close()
     else:
-        with Session(engine, future=True) as session, session.begin():
+        with Session(engine) as session, session.begin():
             add_with_sqlalchemy(session, *arguments)
     return True
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Hashable
 from dataclasses import replace
 from functools import partial
 from random import SystemRandom
-from typing import Generic, Literal, TypeVar
+from typing import Literal
 
 from .._errors import BadRequest, GuardBusy, HighwaterError, LeaseHeld, LeaseLost, OutcomeUnknown, TooBusy, Unavailable
 from .._system.background import Caller, Job, spawn
@@ -25,14 +25,12 @@ from .renewer import DUE
 from .runtime import Runtime
 from .seal_attempt import LONGEST, SHORTEST, Attempt
 
-L = TypeVar("L", bound=BaseLease)
-
 CLEANUP_TIMEOUT = 3.0  # after a cancellation or a loss, when the cluster may be unreachable
 CLOSED_TIMEOUT = 1.0  # the same, once the client is closed
 PAUSE = 0.05  # before queueing again, and between tries of a busy guard
 
 
-class Hold(Generic[L]):
+class Hold[L: BaseLease]:
     """Its coroutines run on the background thread. Call close however acquire ends, or to cancel it.
 
     A grant that ends before the holder's code has run is no loss: the hold queues again for the time that is left.

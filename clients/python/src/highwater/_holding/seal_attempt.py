@@ -18,7 +18,7 @@ LONGEST = 60.0
 GRACE = 1.0  # for a driver to cancel its statement, which keeps the connection usable
 _POLL = 0.1
 
-_current: ContextVar["Attempt | None"] = ContextVar("highwater seal", default=None)
+_current: ContextVar[Attempt | None] = ContextVar("highwater seal", default=None)
 
 
 class Attempt:

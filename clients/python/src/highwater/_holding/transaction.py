@@ -87,7 +87,7 @@ class Transaction:
             "fenced block is a savepoint, and is not committed until the application commits"
         )
 
-    def ends_with(self, owner: Any, **fates: Fate) -> "Transaction":
+    def ends_with(self, owner: Any, **fates: Fate) -> Transaction:
         """Name the methods of one object that end it, with an empty fate for those that only may."""
         for name, fate in fates.items():
             attributes = vars(owner)

@@ -45,10 +45,7 @@ def wrap_asyncpg_ends(transaction: Any, wrap: Callable[[Any], Any]) -> None:
 
 def is_in_test_case(connection: Any) -> bool:
     """Report whether Django's connection is in the transaction of a TestCase."""
-    if hasattr(connection, "atomic_blocks"):
-        return any(map(_reader("_from_testcase"), connection.atomic_blocks))
-    atomic = vars(sys.modules["django.db.transaction"].Atomic)  # Django 3.2 and 4.0 clear this flag during a TestCase
-    return bool(connection.in_atomic_block and atomic.get("_ensure_durability") is False)
+    return any(map(_reader("_from_testcase"), connection.atomic_blocks))
 
 
 def is_unittest_running() -> bool:
@@ -85,7 +82,7 @@ def next_run() -> int:
 
 @contextmanager
 def translating(connection: Any, schemas: Any) -> Iterator[None]:
-    """Set a Connection's schema_translate_map. In SQLAlchemy 1.4, `execution_options` can return a copy instead."""
+    """Set a Connection's schema_translate_map. `execution_options` could not remove it again."""
     options = _reader("_execution_options")(connection)
     connection._execution_options = options.union({"schema_translate_map": schemas})
     try:

@@ -5,11 +5,9 @@ import contextlib
 import os
 from collections.abc import Coroutine
 from contextvars import ContextVar
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from . import native
-
-T = TypeVar("T")
 
 
 class _Loop(asyncio.SelectorEventLoop):
@@ -64,7 +62,7 @@ class Caller:
         return True
 
 
-def complete(work: Coroutine[Any, Any, T]) -> T:
+def complete[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that blocks instead of suspending, so that blocking and asyncio callers can share it."""
     try:
         work.send(None)
@@ -73,7 +71,7 @@ def complete(work: Coroutine[Any, Any, T]) -> T:
     raise AssertionError("a blocking call suspended")
 
 
-def spawn(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+def spawn[T](work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     """Start work from the background thread."""
     task = asyncio.create_task(work)
     _tasks.add(task)
@@ -81,7 +79,7 @@ def spawn(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     return task
 
 
-class Job(Generic[T]):
+class Job[T]:
     """Work started from any thread. Unlike a concurrent.futures.Future, it shares no patched lock with the caller."""
 
     def __init__(self, work: Coroutine[Any, Any, T]) -> None:

@@ -4,7 +4,6 @@ import asyncio
 import copy
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from .._errors import HighwaterError
 from .._system.background import spawn
@@ -12,20 +11,18 @@ from .api import Grant, batches
 from .failover import Sender
 from .http import Request
 
-T = TypeVar("T")
-
 MAX_ALONE = 16  # requests in progress, beyond which operations are batched
 MAX_DELAY = 0.25  # how long a batch waits for one of them to finish
 
 
 @dataclass
-class _Operation(Generic[T]):
+class _Operation[T]:
     grant: Grant
     timeout: float
     result: asyncio.Future[T | HighwaterError]
 
 
-class Batcher(Generic[T]):
+class Batcher[T]:
     """Sends operations one by one, or in batches when there are many."""
 
     def __init__(self, cluster: Sender, request: Callable[[list[Grant]], Request[list[T | HighwaterError]]]) -> None:

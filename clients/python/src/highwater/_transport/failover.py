@@ -6,7 +6,7 @@ import itertools
 import math
 import random
 from collections.abc import Callable
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from .._errors import HighwaterError, OutcomeUnknown, Unavailable
 from .._system.events import ClientEvent, Events
@@ -18,8 +18,6 @@ from .lane import Lane
 from .pacer import Pacer
 from .policy import MIN_DELAY, Plan, Schedule, refresh_interval
 from .pool import Pool
-
-T = TypeVar("T")
 
 PLACES = 32  # calls in progress per lane
 PLACES_WHILE_SLOW = 128  # a slow disk commits many writes in the same time as a few
@@ -34,7 +32,7 @@ REFRESH_GRACE = 5.0
 class Sender(Protocol):
     """A Cluster, or its replacement in highwater.testing."""
 
-    async def send(
+    async def send[T](
         self, request: Request[T], timeout: float, polling: bool = False, on_start: Callable[[], None] | None = None,
     ) -> T:
         """Retry until the cluster decides, or for the request's wait plus timeout.
@@ -63,7 +61,7 @@ class Cluster:
         self._ids: dict[Pool, bytes] = {}  # of the cluster that each route last named
         self._conflicts: set[frozenset[bytes]] = set()
 
-    async def send(
+    async def send[T](
         self, request: Request[T], timeout: float, polling: bool = False, on_start: Callable[[], None] | None = None,
     ) -> T:
         if not self._prepared:
@@ -141,7 +139,7 @@ class Cluster:
                 )
 
 
-class _Call(Generic[T]):
+class _Call[T]:
     """The attempts of one request."""
 
     def __init__(

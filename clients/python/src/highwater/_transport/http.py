@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from email.utils import mktime_tz, parsedate_tz
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from .._errors import HighwaterError, OutcomeUnknown, Unavailable, from_problem
 from .._system.background import spawn
@@ -12,9 +12,6 @@ from .._system.native import now, unix_ns
 from .connection import Connection, Response
 from .policy import Kind, Outcome, Verdict
 from .pool import Pool
-
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 
 MAX_WAIT = 86400  # the API's limit; each attempt restarts it, so an unlimited wait keeps its position
 MAX_RETRY_AFTER = 86400
@@ -29,12 +26,12 @@ _encoder = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 
 
 @dataclass(frozen=True)
-class Request(Generic[T_co]):
+class Request[T]:
     kind: Kind
     method: str
     path: str
     body: dict[str, Any] | None
-    decode: Callable[[Any, float], T_co]  # takes the response and the start of the attempt that received it
+    decode: Callable[[Any, float], T]  # takes the response and the start of the attempt that received it
     key: str = ""  # the Idempotency-Key
     wait: float = 0
     name: str = ""  # of the resource or sequence, for messages
@@ -55,14 +52,14 @@ class Failure(Verdict):
     error: HighwaterError = field(kw_only=True)
 
 
-class Attempt(Generic[T]):
+class Attempt[T]:
     """Starts at once, and calls `on_done` when it has a result, unless it is cancelled first.
 
     It needs a task only to connect. A task per attempt would add three turns of the event loop to every request.
     """
 
     def __init__(
-        self, pool: Pool, request: Request[T], max_wait: float, on_done: Callable[["Attempt[T]"], None],
+        self, pool: Pool, request: Request[T], max_wait: float, on_done: Callable[[Attempt[T]], None],
     ) -> None:
         self.cluster = b""  # the ID that the response names, if any
         self.sent = False  # whether any of the request may have left this process

@@ -76,7 +76,7 @@ class Pool:
         self._fill_reserve()
         resolver.name(self._host, self._port).refresh()
 
-    def per_address(self) -> list["Pool"]:
+    def per_address(self) -> list[Pool]:
         """Return a pool for each known address of the endpoint's name, beginning with this one."""
         slots = resolver.name(self._host, self._port).slots
         for slot in range(len(self._siblings) + 1, slots):

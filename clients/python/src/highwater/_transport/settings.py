@@ -4,12 +4,11 @@ import os
 import re
 import unicodedata
 from collections.abc import Iterable
-from typing import TypeAlias
 from urllib.parse import urlsplit
 
 from .._errors import BadRequest
 
-File: TypeAlias = str | os.PathLike[str]
+type File = str | os.PathLike[str]
 
 
 def endpoints(value: str | Iterable[str] | None) -> list[str]:

@@ -72,8 +72,8 @@ def is_explicit(target: Any) -> bool:
     if target.in_nested_transaction() or private.entered_transaction(target):
         return True
     if isinstance(target, orm.Session):
-        # SQLAlchemy 1.4 has no origin. Later, it also says BEGIN if a savepoint began the transaction.
-        if _strict.ENABLED and not (hasattr(transaction, "origin") and transaction.origin.name == "AUTOBEGIN"):
+        # The origin is also BEGIN if a savepoint began the transaction.
+        if _strict.ENABLED and transaction.origin is not orm.SessionTransactionOrigin.AUTOBEGIN:
             raise unknown_owner(target)
         return "_highwater_explicit" in vars(transaction)
     if not _strict.ENABLED and not history(target).explicit:
