@@ -41,7 +41,7 @@ func newSite(t testing.TB) *site {
 	testkit.Requires(t, tools+"/s3/bin/minio")
 	dir, endpoint := t.TempDir(), clustertest.Single(t)
 	s := &site{dir: dir, endpoint: endpoint, env: []string{ // nothing else is inherited, such as the user's credentials or proxy
-		"PATH=" + filepath.Dir(testbin.Current(t)) + ":" + tools + "/s3/bin:" + tools + "/node/newest/bin:" + os.Getenv("PATH"),
+		"PATH=" + filepath.Dir(testbin.Current(t)) + ":" + tools + "/s3/bin:" + os.Getenv("PATH"),
 		"HOME=" + dir, "LANG=C.UTF-8", "SSL_CERT_FILE=" + dir + "/certs/ca.crt",
 		"HIGHWATER_ENDPOINTS=" + endpoint,
 		"HIGHWATER_QUARANTINE=100ms", // or each new proxy would wait for a minute

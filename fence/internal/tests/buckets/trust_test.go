@@ -25,7 +25,7 @@ with highwater.Client() as client, client.hold("python", seal="https://proxy:808
 		HttpClient.newHttpClient().send(seal.build(), HttpResponse.BodyHandlers.discarding());
 		}}`))
 	s.run(t, "keytool -importcert -noprompt -file proxy-certs/ca.crt -keystore trust -storepass password")
-	python := "PYTHONPATH=" + testkit.Path("clients/python/src") + " " + tools + "/python-newest/bin/python -B "
+	python := "PYTHONPATH=" + testkit.Path("clients/python/src") + " " + tools + "/python/bin/python -B "
 	for program, setting := range map[string]string{
 		python + "seal.py": "SSL_CERT_FILE=proxy-certs/ca.crt",
 		"node seal.mjs":    "NODE_EXTRA_CA_CERTS=proxy-certs/ca.crt",

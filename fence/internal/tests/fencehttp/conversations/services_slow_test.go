@@ -75,6 +75,6 @@ func (s *site) startNode(t *testing.T, a ability, tlsFiles ...string) *service {
 	if tlsFiles != nil {
 		scheme = "https://"
 	}
-	cmd := exec.Command(tools+"/node/newest/bin/node", append([]string{script, addr}, tlsFiles...)...)
+	cmd := exec.Command("node", append([]string{script, addr}, tlsFiles...)...)
 	return s.startProgram(t, cmd, t.TempDir(), scheme+addr, a)
 }
