@@ -41,7 +41,11 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, stale bool) error {
 	defer resp.Body.Close()
 	body := readerFunc(func(p []byte) (int, error) {
 		defer time.AfterFunc(backupStall, func() { cancel(errStalled) }).Stop()
-		return resp.Body.Read(p)
+		n, err := resp.Body.Read(p)
+		if err == io.EOF && ctx.Err() != nil { // net/http returns the context's cause, which can be io.EOF too
+			err = ctx.Err()
+		}
+		return n, err
 	})
 	if _, err := io.Copy(w, body); err != nil {
 		return fmt.Errorf("backup interrupted: %w", stallOr(ctx, err))

@@ -92,8 +92,11 @@ var (
 	notTrusted = func(*http.Request) (*http.Response, error) {
 		return nil, &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}
 	}
-	cut      = func(*http.Request) (*http.Response, error) { return nil, io.ErrUnexpectedEOF }
-	hang     = func(r *http.Request) (*http.Response, error) { <-r.Context().Done(); return nil, r.Context().Err() }
+	cut  = func(*http.Request) (*http.Response, error) { return nil, io.ErrUnexpectedEOF }
+	hang = func(r *http.Request) (*http.Response, error) {
+		<-r.Context().Done()
+		return nil, context.Cause(r.Context())
+	}
 	noLeader = say(503, problem("no-leader", 503, `,"applied":"no"`), "Retry-After", "1")
 	doubt    = say(503, problem("outcome-unknown", 503, `,"applied":"unknown"`), "Retry-After", "1")
 	held     = say(409, problem("lease-held", 409,

@@ -87,3 +87,20 @@ func TestAcquireIsNotWithdrawnWhereThatCouldHarm(t *testing.T) {
 		})
 	}
 }
+
+// An errgroup cancels its context with the error of another goroutine, and net/http returns that cause.
+func TestCauseOfAContextIsNotTakenForAFailureToConnect(t *testing.T) {
+	_, refused := notDialled(nil)
+	_, untrusted := notTrusted(nil)
+	for name, cause := range map[string]error{"dial": refused, "certificate": untrusted} {
+		bubble(t, name, func(t *testing.T) {
+			s := new(script).then(hang, granted, released)
+			ctx, cancel := context.WithCancelCause(t.Context())
+			time.AfterFunc(time.Millisecond, func() { cancel(cause) })
+			err := calls["acquire"](ctx, newClient(t, s, client.Config{}))
+			if !errors.Is(err, context.Canceled) || errors.Is(err, cause) || len(s.sent) != 3 {
+				t.Errorf("Acquire returned %v after %v, want a cancellation after a withdrawal and a release", err, s.sent)
+			}
+		})
+	}
+}

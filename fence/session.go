@@ -37,6 +37,15 @@ func disconnected(err error) bool {
 		errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, new(*net.OpError)) || errors.As(err, &unsent)
 }
 
+// withoutCause returns the error of ctx in place of an error that carries its cause. A cause can be any error, such as
+// another goroutine's lost connection, so it says nothing about this transaction.
+func withoutCause(ctx context.Context, err error) error {
+	if ended := ctx.Err(); ended != nil && !errors.Is(err, ended) && errors.Is(err, context.Cause(ctx)) {
+		return ended
+	}
+	return err
+}
+
 // commitError classifies the error of a commit. Only pgx says whether it sent one.
 // clients/testdata/commit-errors.csv has the cases.
 func commitError(err error) error {

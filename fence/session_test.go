@@ -113,3 +113,40 @@ func TestRunClaimsInResourceOrder(t *testing.T) {
 		t.Errorf("claimed %v, %v", tx.claimed, err)
 	}
 }
+
+// interrupted is a transaction whose commit is cancelled, of a driver that then returns the context's cause.
+type interrupted struct {
+	failingRollback
+	cancel func()
+}
+
+func (tx interrupted) Commit(ctx context.Context) error {
+	tx.cancel()
+	return context.Cause(ctx)
+}
+
+// An errgroup cancels its context with the error of another goroutine.
+func TestCauseOfAContextSaysNothingAboutTheTransaction(t *testing.T) {
+	for _, cause := range []error{errors.New("another job failed"), io.EOF, &pqError{driverError{Code: "40001"}, "ERROR"}} {
+		for _, committing := range []bool{false, true} {
+			ctx, cancel := context.WithCancelCause(fence.WithToken(t.Context(), fence.Token{Resource: "a", Number: 41}))
+			tx, begun := interrupted{failingRollback{rollback: sql.ErrTxDone}, func() { cancel(cause) }}, false
+			begin := func(context.Context) (interrupted, error) {
+				if begun {
+					return tx, errors.New("the only connection is in use")
+				}
+				begun = true
+				return tx, nil
+			}
+			err := fence.Run(ctx, begin, func(interrupted) error {
+				if committing {
+					return nil
+				}
+				return tx.Commit(ctx) // like any call with ctx
+			})
+			if !errors.Is(err, cause) || errors.Is(err, lease.ErrOutcomeUnknown) != committing || errors.Is(err, fence.ErrEvicted) {
+				t.Errorf("Run returned %v, want %v, no eviction, and an unknown outcome: %t", err, cause, committing)
+			}
+		}
+	}
+}

@@ -80,7 +80,7 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 		err = ctx.Err() // nothing is in doubt yet
 	}
 	if err == nil {
-		if err = commitError(tx.Commit(ctx)); errors.Is(err, lease.ErrOutcomeUnknown) {
+		if err = commitError(withoutCause(ctx, tx.Commit(ctx))); errors.Is(err, lease.ErrOutcomeUnknown) {
 			return afterRollback(err, abort()) // the commit may not have been sent
 		}
 		return err
@@ -89,7 +89,7 @@ func once[T Tx](ctx context.Context, tokens []Token, begin func(context.Context)
 	switch {
 	case errors.Is(failed, lease.ErrOutcomeUnknown):
 		return claim.Ended(err)
-	case failed != nil && disconnected(err): // if the rollback works, fn has lost a connection of its own
+	case failed != nil && disconnected(withoutCause(ctx, err)): // if the rollback works, fn has lost a connection of its own
 		return sessionEnded{err, false}
 	}
 	return afterRollback(err, failed)

@@ -107,5 +107,8 @@ func (s *Store) get(ctx context.Context, key string, limit int64) ([]byte, strin
 		return nil, "", fmt.Errorf("corrupt mark %s: %d bytes is too large", s.url(key), info.Size)
 	}
 	content, err := io.ReadAll(object)
+	if ctx.Err() != nil { // net/http returns the context's cause, which can be any error, even io.EOF
+		return nil, "", ctx.Err()
+	}
 	return content, info.ETag, err
 }

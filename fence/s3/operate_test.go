@@ -5,8 +5,10 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 )
@@ -31,5 +33,45 @@ func TestListingThatIsCancelledBetweenPagesFails(t *testing.T) {
 	err = New(client, "billing", "").list(ctx, markPrefix, func(string) error { return nil })
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("list returned %v, want context.Canceled", err)
+	}
+}
+
+// cancelOnRead is a transport that cancels the caller when it begins to read a body.
+type cancelOnRead struct {
+	io.ReadCloser
+	cancel func()
+}
+
+func (c cancelOnRead) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := http.DefaultTransport.RoundTrip(r)
+	if err == nil {
+		resp.Body = cancelOnRead{resp.Body, c.cancel}
+	}
+	return resp, err
+}
+
+func (c cancelOnRead) Read(p []byte) (int, error) {
+	c.cancel()
+	return c.ReadCloser.Read(p)
+}
+
+// An errgroup cancels its context with the error of another goroutine, which net/http returns from Read.
+func TestCauseOfAContextIsNotTakenForTheEndOfAnObject(t *testing.T) {
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+		w.Header().Set("Content-Length", "8")
+		io.WriteString(w, "half")
+		http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	}))
+	defer service.Close()
+	ctx, cancel := context.WithCancelCause(t.Context())
+	transport := cancelOnRead{cancel: func() { cancel(io.EOF) }}
+	client, err := minio.New(service.Listener.Addr().String(), &minio.Options{Region: "us-east-1", Transport: transport})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if content, _, err := New(client, "billing", "").get(ctx, "a", 0); !errors.Is(err, context.Canceled) {
+		t.Errorf("get returned %q, %v, want context.Canceled", content, err)
 	}
 }
