@@ -33,3 +33,6 @@ func (c *Client) RunInline() { c.inline = true }
 func (c *Client) UseNetwork(lookup connect.LookupFunc, dial connect.ConnectFunc) {
 	c.router.dialer.UseNetwork(lookup, dial)
 }
+
+// Prefer makes c try an endpoint first.
+func (c *Client) Prefer(endpoint int) { c.policy.Prefer(endpoint) }

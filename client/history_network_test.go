@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -11,8 +12,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/highwater/highwater/httpapi/wire"
 )
 
 // frontEnd is what a client's endpoints name.
@@ -30,23 +34,31 @@ const (
 	ignores admission = "ignores"
 )
 
+// simulatedConn is a node's end of a connection.
+type simulatedConn struct {
+	net.Conn
+	forgotten atomic.Bool // by a NAT, so that nothing gets a response
+}
+
 type simulatedNode struct {
 	address      string
 	admission    admission
 	down, frozen bool
-	connections  []net.Conn
+	connections  []*simulatedConn
 }
 
 // simulatedNetwork has three nodes that grant and renew any lease while two of them run. Its name is localhost and its
 // addresses are loopback ones, so that no proxy of the environment applies. It opens no socket.
 type simulatedNetwork struct {
 	frontEnd
-	ttl time.Duration
+	ttl     time.Duration
+	sockets bool // the nodes accept them
 
 	mu        sync.Mutex
 	random    *rand.Rand
 	nodes     [3]simulatedNode
 	addresses int // given out so far
+	overHTTP  int // requests so far
 	badPicks  int // how many more times in a row the balancer picks a frozen node
 }
 
@@ -152,31 +164,52 @@ func (n *simulatedNetwork) admit(address string) (net.Conn, admission) {
 	case node.down:
 		return nil, refuses
 	}
-	near, far := net.Pipe()
+	near, pipe := net.Pipe()
+	far := &simulatedConn{Conn: pipe}
 	node.connections = append(node.connections, far)
 	go n.serve(node, far)
 	return near, accepts
 }
 
-func (n *simulatedNetwork) serve(node *simulatedNode, conn net.Conn) {
+func (n *simulatedNetwork) serve(node *simulatedNode, conn *simulatedConn) {
 	defer conn.Close()
 	for requests := bufio.NewReader(conn); ; {
 		r, err := http.ReadRequest(requests)
 		if err != nil {
 			return
 		}
-		io.Copy(io.Discard, r.Body)
-		time.Sleep(5 * time.Millisecond)
-		if respond := n.response(node); respond != nil {
-			resp, _ := respond(r)
-			resp.ProtoMajor, resp.ProtoMinor, resp.TransferEncoding = 1, 1, []string{"chunked"}
+		n.change(func(*simulatedNode) { n.overHTTP++ }, 0)
+		resp := n.execute(node, conn, r)
+		switch {
+		case resp == nil:
+		case r.Header.Get("Upgrade") == "":
+			resp.ProtoMajor, resp.ProtoMinor, resp.TransferEncoding, resp.Request = 1, 1, []string{"chunked"}, r
 			resp.Write(conn)
+		case !n.serveSocket(node, conn, r):
+			return
 		}
 	}
 }
 
-// response returns nil for a frozen node.
-func (n *simulatedNetwork) response(node *simulatedNode) step {
+// execute returns the response to a request, or nil if the client gets none.
+func (n *simulatedNetwork) execute(node *simulatedNode, conn *simulatedConn, r *http.Request) *http.Response {
+	body, _ := io.ReadAll(r.Body)
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	time.Sleep(5 * time.Millisecond)
+	respond := n.response(node, conn)
+	if respond == nil {
+		return nil
+	}
+	resp, _ := respond(r)
+	if n.sockets {
+		resp.Header.Set("Highwater-Node", "node")
+		resp.Header.Set("Sec-WebSocket-Protocol", wire.SocketProtocol)
+	}
+	return resp
+}
+
+// response returns nil for a frozen node or a forgotten connection.
+func (n *simulatedNetwork) response(node *simulatedNode, conn *simulatedConn) step {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	running := 0
@@ -186,10 +219,10 @@ func (n *simulatedNetwork) response(node *simulatedNode) step {
 		}
 	}
 	switch {
-	case node.frozen:
+	case node.frozen, conn.forgotten.Load():
 		return nil
 	case running < 2:
 		return noLeader
 	}
-	return lasting(n.ttl, n.ttl)
+	return byRoute(each(lasting(n.ttl, n.ttl)), lasting(n.ttl, n.ttl))
 }

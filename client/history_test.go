@@ -27,9 +27,10 @@ type history struct {
 	client  *client.Client
 }
 
-func newHistory(t *testing.T, front frontEnd, seed uint64) *history {
+func newHistory(t *testing.T, front frontEnd, seed uint64, sockets bool) *history {
 	ttl := []time.Duration{15 * time.Second, shortTTL}[seed%2]
 	n := newSimulatedNetwork(front, ttl, seed)
+	n.sockets = sockets
 	c := newClient(t, nil, client.Config{Endpoints: n.endpoints()})
 	c.UseTestClock(func() time.Duration { return 0 })
 	c.UseNetwork(n.lookUp, n.connect)
@@ -113,18 +114,56 @@ func (h *history) wantLeaseKept(fault func()) {
 	}
 }
 
-// eachHistory runs a test with a new client, and with clients that have lived through faults.
+// write makes writes at the same time, which must succeed.
+func (h *history) write(count int) {
+	concurrently(count, func(int) {
+		if err := calls["renew"](h.t.Context(), h.client); err != nil {
+			h.t.Error(err)
+		}
+	})
+}
+
+// useOnlySockets makes the client write on sockets, and send nothing else, for longer than any idle timeout.
+func (h *history) useOnlySockets(count int) {
+	time.Sleep(time.Minute) // a fault may have interrupted a handshake
+	for range 10 * count {
+		h.write(count)
+	}
+	overHTTP := func() (n int) {
+		h.network.change(func(*simulatedNode) { n = h.network.overHTTP }, 0)
+		return n
+	}
+	before := overHTTP()
+	for range 10 {
+		time.Sleep(20 * time.Second)
+		h.write(count)
+	}
+	if n := overHTTP() - before; n > 0 {
+		h.t.Fatalf("a busy client sent %d requests over HTTP, want none", n)
+	}
+}
+
+// eachHistory runs a test with a new client, and with clients that have lived through faults. It runs each a second
+// time, after the client has used only a socket.
 func eachHistory(t *testing.T, test func(*history)) {
 	for name, front := range map[string]frontEnd{
 		"list": {list: true}, "name": {}, "balancer": {balancers: 1}, "balancer with three addresses": {balancers: 3},
 	} {
-		bubble(t, name+"/new client", func(t *testing.T) { test(newHistory(t, front, 0)) })
-		for seed := range cmp.Or(*historySeeds, testkit.ByTier[uint64](1, 3, 8)) {
-			bubble(t, fmt.Sprint(name, "/seed ", seed), func(t *testing.T) {
-				h := newHistory(t, front, seed)
-				h.live(1 + h.random.IntN(4))
-				test(h)
-			})
+		for transport, sockets := range map[string]bool{"HTTP": false, "socket": true} {
+			run := func(past string, seed uint64, live func(*history)) {
+				bubble(t, name+"/"+transport+"/"+past, func(t *testing.T) {
+					h := newHistory(t, front, seed, sockets)
+					live(h)
+					if sockets {
+						h.useOnlySockets(1)
+					}
+					test(h)
+				})
+			}
+			run("new client", 0, func(*history) {})
+			for seed := range cmp.Or(*historySeeds, testkit.ByTier[uint64](1, 3, 8)) {
+				run(fmt.Sprint("seed ", seed), seed, func(h *history) { h.live(1 + h.random.IntN(4)) })
+			}
 		}
 	}
 }
@@ -152,4 +191,34 @@ func TestLeaseSurvivesWithoutNewConnectionsAfterAnyHistory(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestMoreLeasesAreTakenWithoutNewConnectionsAfterAnyHistory(t *testing.T) {
+	eachHistory(t, func(h *history) {
+		var all []*client.Held
+		hold := func() {
+			held, err := h.client.Hold(h.t.Context(), lease.AcquireRequest{Resource: "a/b", Holder: "A", TTL: h.network.ttl})
+			check(h.t, err)
+			h.t.Cleanup(held.Detach)
+			all = append(all, held)
+		}
+		hold()
+		h.network.change(func(node *simulatedNode) { node.admission = ignores }, allNodes...)
+		for range 20 {
+			hold()
+		}
+		for range 40 { // reads and writes that collide with each other, and with the renewals
+			concurrently(3, func(i int) {
+				if err := calls[[]string{"renew", "renew", "get"}[i]](h.t.Context(), h.client); err != nil {
+					h.t.Error(err)
+				}
+			})
+			time.Sleep(h.network.ttl / 8)
+		}
+		for i, held := range all {
+			if cause := context.Cause(held.Context()); cause != nil {
+				h.t.Errorf("lease %d ended with %q, want it kept", i, cause)
+			}
+		}
+	})
 }

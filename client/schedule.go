@@ -103,7 +103,8 @@ func (s *schedule) start() (policy.Attempt, bool) {
 	if a.Number == 1 {
 		s.first = a.Endpoint
 	}
-	if a.Reconnect {
+	// After a rejected certificate, the open connections may be the last that work.
+	if a.Reconnect && (a.Hedge || s.latest.err.Cause == nil) {
 		c.suspectConnections()
 	}
 	if a.Retry {

@@ -15,7 +15,7 @@ func init() {
 	testhooks.OpenSockets = func(client any) {
 		c := client.(*Client)
 		for _, to := range c.routes() {
-			to.pools.short.OpenSocket(to.pools.endpoint, c.authorization())
+			to.pools.short.OpenSocket(c.open, to.pools.endpoint, c.authorization())
 		}
 	}
 	testhooks.MarkPooled = func(h any) { h.(*Held).pooled = true }

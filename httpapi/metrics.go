@@ -43,6 +43,10 @@ func newMetrics(a *api, r *prometheus.Registry) metrics {
 		Name: "highwater_event_streams",
 		Help: "Open event streams.",
 	}, func() float64 { return float64(a.subscribers.Load()) })
+	sockets := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "highwater_http_sockets",
+		Help: "Open client connections that are sockets.",
+	}, func() float64 { return float64(a.sockets.count.Load()) })
 	lost := prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "highwater_audit_lost_lines_total",
 		Help: "Audit log lines that could not be written.",
@@ -52,7 +56,7 @@ func newMetrics(a *api, r *prometheus.Registry) metrics {
 		}
 		return float64(a.audit.out.Dropped())
 	})
-	r.MustRegister(m.requests, m.operations, m.durations, streams, lost, limitCollector{a.limits}, digestCollector{a})
+	r.MustRegister(m.requests, m.operations, m.durations, streams, sockets, lost, limitCollector{a.limits}, digestCollector{a})
 	if keys := a.keys; keys != nil {
 		r.MustRegister(quotaCollector{keys})
 	}

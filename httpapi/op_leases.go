@@ -73,6 +73,10 @@ var acquireSeveral = operation[lease.AcquireRequest, lease.Lease]{
 
 func toAcquire(q *request, path string, body wire.Acquire, resources ...string) (lease.AcquireRequest, error) {
 	r, err := body.ToAcquire(resources...)
+	if _, onSocket := q.w.(*socket); onSocket && err == nil && r.Wait > 0 {
+		// Over HTTP, a wait occupies no goroutines beyond net/http's.
+		err = lease.BadRequest("wait_ms", "must not be given on a socket")
+	}
 	if err == nil {
 		body.WaitMS = 0 // a retry may wait for a different time
 		r.Key, err = q.idempotencyKey(path, body)

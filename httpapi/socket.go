@@ -27,6 +27,7 @@ type socket struct {
 	limits overload.Socket
 	cancel context.CancelFunc // of the requests' context
 	used   atomic.Bool        // since the last check for idleness
+	toHTTP bool               // the client keeps the connection; set before read returns
 
 	// Each request reuses these.
 	request                http.Request
@@ -45,13 +46,37 @@ func newSocket(a *api, conn *websocket.Conn, handshake *http.Request) *socket {
 	s := &socket{api: a, conn: conn, limits: overload.SocketIn(ctx), cancel: cancel, header: http.Header{}}
 	s.request = *(&http.Request{Host: handshake.Host, RemoteAddr: handshake.RemoteAddr, Header: http.Header{}}).WithContext(ctx)
 	conn.SetReadLimit(wire.MaxSocketRequest)
+	conn.SetCloseHandler(s.closedByClient)
 	return s
 }
 
-// run executes requests until the client leaves, or the node retires the socket between two of them.
+// closedByClient agrees to continue over HTTP, unless the node is stopping and would not respond there.
+func (s *socket) closedByClient(code int, _ string) error {
+	if code == wire.SocketToHTTP && s.api.sockets.stopping.Err() == nil {
+		s.toHTTP = s.sendClose(code) == nil
+	}
+	return nil
+}
+
+// sendClose sends a close code. Only the first call can succeed.
+func (s *socket) sendClose(code int) error {
+	return s.conn.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(code, ""), time.Now().Add(closeLinger))
+}
+
+// run serves the socket, and then closes its connection or returns it to net/http.
 func (s *socket) run() {
-	defer s.conn.Close()
-	defer context.AfterFunc(s.api.sockets.closing, func() { s.cancel(); s.conn.Close() })()
+	all := s.api.sockets
+	defer context.AfterFunc(all.closing, func() { s.cancel(); s.conn.Close() })()
+	all.count.Add(1)
+	s.executeAll()
+	all.count.Add(-1)
+	if !s.toHTTP || !s.limits.ReturnToHTTP(all.stopping) {
+		s.conn.Close()
+	}
+}
+
+// executeAll executes requests until the client leaves, or the node retires the socket between two of them.
+func (s *socket) executeAll() {
 	wanted, retire := context.WithCancel(s.api.sockets.draining)
 	defer retire()
 	go s.retireIfIdle(wanted, retire)
@@ -68,8 +93,7 @@ func (s *socket) run() {
 		}
 	}
 	// After a failed write, this fails too. So the promise never follows a response that was lost.
-	unread := websocket.FormatCloseMessage(wire.SocketUnread, "")
-	_ = s.conn.WriteControl(websocket.CloseMessage, unread, time.Now().Add(closeLinger))
+	_ = s.sendClose(wire.SocketUnread)
 	defer time.AfterFunc(closeLinger, func() { s.conn.Close() }).Stop()
 	for message := range messages {
 		message.free()
@@ -137,10 +161,11 @@ func (s *socket) serve(message []byte) {
 		s.api.fail(s, r, lease.BadRequest("", "a message must be a write to a lease, a sequence or a session, or a batch"))
 		return
 	}
-	if s.authorization[0] = sent.Authorization; sent.Authorization != "" {
+	s.authorization[0], s.sentKey[0] = sent.Authorization, sent.IdempotencyKey
+	if sent.Authorization != "" {
 		r.Header["Authorization"] = s.authorization[:]
 	}
-	if s.sentKey[0] = sent.IdempotencyKey; sent.IdempotencyKey != "" {
+	if sent.IdempotencyKey != "" {
 		r.Header["Idempotency-Key"] = s.sentKey[:]
 	}
 	s.body.Reset(sent.Body)
@@ -160,9 +185,4 @@ func (s *socket) WriteHeader(status int) {
 func (s *socket) Write(b []byte) (int, error) {
 	s.response.b = append(s.response.b, b...)
 	return len(b), nil
-}
-
-// SetWriteDeadline is what a wait asks for. Waits stay on HTTP, where they occupy no goroutines beyond net/http's.
-func (s *socket) SetWriteDeadline(time.Time) error {
-	return lease.BadRequest("wait_ms", "must not be given on a socket")
 }

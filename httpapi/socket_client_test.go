@@ -24,6 +24,7 @@ type tap struct {
 	*Server
 	config             client.Config
 	writes, handshakes atomic.Int64
+	accepted           atomic.Int64
 	socket             atomic.Pointer[net.Conn] // the latest
 }
 
@@ -55,6 +56,7 @@ type tapListener struct {
 
 func (l tapListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
+	l.tap.accepted.Add(1)
 	return tappedConn{conn, l.tap}, err
 }
 

@@ -12,10 +12,11 @@ import (
 // Each message is a request or a response of the HTTP API: a fixed number of lines, and then the body. This framing is
 // private to Highwater's clients. A change to it needs a new SocketProtocol.
 const (
-	// SocketPath is where a client opens a socket.
+	// SocketPath is where a client opens a socket. It asks with HEAD first, because a proxy may close a connection on
+	// which it refuses an upgrade. A node that would accept the socket responds with SocketProtocol.
 	SocketPath = "/v1/socket"
 	// SocketProtocol is the WebSocket's subprotocol.
-	SocketProtocol = "highwater.1"
+	SocketProtocol = "highwater.2"
 	// SocketEnds is the handshake's header that has the connection's two addresses as the client sees them: its own,
 	// a space and the node's.
 	SocketEnds = "Highwater-Connection"
@@ -23,6 +24,9 @@ const (
 	MaxSocketRequest = 16 << 10
 	// SocketUnread is the close code by which a node promises to execute no request that it has not responded to.
 	SocketUnread = 4000
+	// SocketToHTTP is the close code by which a client ends an idle socket, but keeps its connection. Once the node has
+	// echoed it, both sides speak HTTP again.
+	SocketToHTTP = 4001
 )
 
 // SocketRequest is a request's message. An empty header is omitted.

@@ -37,6 +37,7 @@ type conn struct {
 	net.Conn
 	socket  net.Conn // Conn without TLS, whose Close can block
 	limiter *Limiter
+	unread  []byte // the start of a request; see [Socket.ReturnToHTTP]
 
 	state            atomic.Int32 // an http.ConnState
 	reading, writing atomic.Int64 // when the call in progress began, or zero
@@ -107,6 +108,11 @@ func (c *conn) finish(since *atomic.Int64, n int) {
 }
 
 func (c *conn) Read(p []byte) (int, error) {
+	if len(c.unread) > 0 {
+		n := copy(p, c.unread)
+		c.unread = c.unread[n:]
+		return n, nil
+	}
 	if len(p) == 1 { // how net/http watches for a disconnect while a handler runs; it expects no data
 		return c.Conn.Read(p)
 	}

@@ -1,13 +1,23 @@
 package overload
 
-import "context"
+import (
+	"context"
+	"net"
+	"net/http"
+	"time"
+)
 
 // Socket is a connection that a handler has taken over, and that carries one request after another, each of at most
 // FreeBytes. Its reader runs all the time, so the Limiter cannot tell from a read that it waits for the client.
-type Socket struct{ conn *conn }
+type Socket struct {
+	conn   *conn
+	server *http.Server
+}
 
 // SocketIn returns the connection of ctx's request, which must have come through [Limiter.Serve].
-func SocketIn(ctx context.Context) Socket { return Socket{ctx.Value(connKey{}).(*conn)} }
+func SocketIn(ctx context.Context) Socket {
+	return Socket{ctx.Value(connKey{}).(*conn), ctx.Value(http.ServerContextKey).(*http.Server)}
+}
 
 // Begin notes that a request has arrived. Until End, the connection is not evicted.
 func (s Socket) Begin() { s.conn.executing.Store(true) }
@@ -23,3 +33,41 @@ func (s Socket) End() (crowded bool) {
 	c.executing.Store(false)
 	return c.limiter.conns.crowded.Load()
 }
+
+// ReturnToHTTP gives the connection back to its server once a request begins to arrive. Until then it is idle, and
+// closes if ctx ends: the server would allow it only the short time of a new connection. If the result is false, the
+// caller must close the connection.
+func (s Socket) ReturnToHTTP(ctx context.Context) bool {
+	c := s.conn
+	c.setState(http.StateIdle)
+	_ = c.SetWriteDeadline(time.Time{}) // if these fail, so does the read
+	_ = c.SetReadDeadline(time.Now().Add(s.server.IdleTimeout))
+	stop := context.AfterFunc(ctx, c.abort)
+	start := make([]byte, len("GET "))
+	n, _ := c.Read(start)
+	if !stop() || n == 0 {
+		return false
+	}
+	c.unread = start[:n]
+	once := &returned{conn: c, addr: c.LocalAddr()}
+	_ = s.server.Serve(once) // always fails, and leaves the connection running
+	return once.conn == nil
+}
+
+// returned is a listener that has one connection.
+type returned struct {
+	conn net.Conn // nil once it is accepted
+	addr net.Addr
+}
+
+func (l *returned) Accept() (net.Conn, error) {
+	conn := l.conn
+	if conn == nil {
+		return nil, net.ErrClosed
+	}
+	l.conn = nil
+	return conn, nil
+}
+
+func (l *returned) Addr() net.Addr { return l.addr }
+func (*returned) Close() error     { return nil }

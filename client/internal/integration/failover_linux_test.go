@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/internal/launcher"
+	"github.com/highwater/highwater/internal/testhooks"
 	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/internal/testkit/clustertest"
 	"github.com/highwater/highwater/lease"
@@ -72,6 +73,7 @@ func failNode(t testing.TB, fault, role string, ttl time.Duration) map[string]ti
 	}
 	routes := map[string][]string{
 		"list":         {"http://" + addrs[0], "http://" + addrs[1], "http://" + addrs[2]},
+		"sockets":      {"http://" + addrs[0], "http://" + addrs[1], "http://" + addrs[2]},
 		"haproxy-tcp":  {haproxy(t, balancer{Nodes: addrs, Mode: "tcp", Balance: "first"})},
 		"haproxy-http": {haproxy(t, balancer{Nodes: addrs, Mode: "http", Balance: "roundrobin"})},
 		"nginx":        {nginx(t, balancer{Nodes: addrs})},
@@ -82,7 +84,7 @@ func failNode(t testing.TB, fault, role string, ttl time.Duration) map[string]ti
 	}
 	renewalDue := time.Now().Add(ttl / 4)
 	for name, endpoints := range routes {
-		held, err := connect(t, endpoints...).Hold(ctx, lease.AcquireRequest{Resource: name, Holder: "A", TTL: ttl})
+		held, err := route{name: name, endpoints: endpoints}.connect(t).Hold(ctx, lease.AcquireRequest{Resource: name, Holder: "A", TTL: ttl})
 		check(t, err)
 		checks[name]["renew"] = func() error { return awaitDeadline(held, time.Now().Add(ttl)) }
 	}
@@ -127,6 +129,15 @@ type route struct {
 	direct    *client.Client // connected to a node that stays healthy
 }
 
+// connect returns a new client. On the route "sockets" it has no other connections, as after a long run of writes.
+func (r route) connect(t testing.TB) *client.Client {
+	c := connect(t, r.endpoints...)
+	if r.name == "sockets" {
+		testhooks.OpenSockets(c)
+	}
+	return c
+}
+
 // prepare starts a waiter and a watcher, and returns the checks to run after the fault. Each has its own
 // client, so that none learns of the fault from another.
 func (r route) prepare(ctx context.Context, t testing.TB) map[string]func() error {
@@ -134,7 +145,7 @@ func (r route) prepare(ctx context.Context, t testing.TB) map[string]func() erro
 		return lease.AcquireRequest{Resource: r.name + "/" + name, Holder: "A", TTL: time.Hour, Wait: wait}
 	}
 	acquire := func(name string, wait time.Duration) func() error {
-		c := connect(t, r.endpoints...)
+		c := r.connect(t)
 		return func() error {
 			_, err := c.Acquire(ctx, request(name, wait))
 			return err
@@ -160,7 +171,7 @@ func (r route) prepare(ctx context.Context, t testing.TB) map[string]func() erro
 	}
 	from := make(chan lease.EventID, 1)
 	began := func(id lease.EventID) { from <- id }
-	watching := sync.OnceValue(watch(connect(t, r.endpoints...).Events(ctx, releases, began)))
+	watching := sync.OnceValue(watch(r.connect(t).Events(ctx, releases, began)))
 	go watching()
 	testkit.Until(t, "an open stream", func() bool { return len(from) > 0 })
 	releases.After = <-from
@@ -168,7 +179,7 @@ func (r route) prepare(ctx context.Context, t testing.TB) map[string]func() erro
 	return map[string]func() error{
 		"acquire":    acquire("free", 0),
 		"new-wait":   acquire("also-free", testkit.Patience),
-		"new-watch":  watch(connect(t, r.endpoints...).Events(ctx, releases, nil)),
+		"new-watch":  watch(r.connect(t).Events(ctx, releases, nil)),
 		"open-watch": watching,
 		"open-wait": func() error {
 			if err := blocker.Close(); err != nil {

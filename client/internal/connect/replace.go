@@ -1,0 +1,141 @@
+package connect
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+)
+
+const (
+	// replaceGrace is how long a request waits for the connection that replaces suspect ones.
+	replaceGrace = 100 * time.Millisecond
+	// spareLife is how long a spare connection waits for a request.
+	spareLife = time.Second
+)
+
+// Suspect notes that the idle connections may lead to a failed node behind a TCP balancer. The next request
+// replaces them, but only if a new connection can be opened, and passes TLS.
+func (p *Pool) Suspect() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.suspect = p.hop.Load() != nil
+}
+
+// replaceIfSuspect precedes each request. It waits for at most replaceGrace.
+func (p *Pool) replaceIfSuspect() {
+	p.mu.Lock()
+	if p.suspect && p.replacing == nil && p.dialer.life.Err() == nil {
+		p.suspect, p.replacing = false, make(chan struct{})
+		go p.replace(p.replacing)
+	}
+	replacing := p.replacing
+	p.mu.Unlock()
+	if replacing != nil {
+		<-replacing
+	}
+}
+
+// replace opens a spare connection, and closes the idle ones if that succeeds.
+func (p *Pool) replace(proceed chan struct{}) {
+	unblock := sync.OnceFunc(func() { close(proceed) })
+	defer time.AfterFunc(replaceGrace, unblock).Stop()
+	allowNext := sync.OnceFunc(func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.replacing = nil
+	})
+	to := p.hop.Load()
+	conn, err := p.dialer.Dial(p.dialer.life, "tcp", to.address, p.slot)
+	if err == nil {
+		// A balancer may have picked a frozen node, whose handshake must not keep it from picking again.
+		defer time.AfterFunc(replaceGrace, allowNext).Stop()
+		conn, err = p.passTLS(*to, conn)
+	}
+	if err == nil {
+		p.CloseIdleConnections()
+		p.offerSpare(conn)
+	}
+	allowNext()
+	unblock()
+}
+
+// passTLS makes a new connection ready for net/http. It fails, and closes the connection, unless the client and the
+// endpoint still accept each other's certificates. The result is nil if the check has used the connection up.
+func (p *Pool) passTLS(to hop, conn net.Conn) (_ net.Conn, err error) {
+	ctx, cancel := context.WithTimeout(p.dialer.life, 2*dialTimeout)
+	defer cancel()
+	t, endpoint := p.successor(), p.endpoint.Load()
+	conn, err = to.handshake(ctx, conn, t.TLSClientConfig)
+	if err != nil || endpoint.Scheme != "https" {
+		return conn, err
+	}
+	// In TLS 1.3, only a response shows that the server has accepted the client's certificate. Any status will do.
+	probe := (&http.Request{Method: http.MethodHead, URL: at(endpoint, "/healthz"), Header: http.Header{}}).WithContext(ctx)
+	usable := true
+	if proxy, _ := t.Proxy(probe); proxy != nil {
+		err = probeThroughProxy(t, probe)
+	} else if presentsCertificate(t.TLSClientConfig) {
+		usable, err = probeOn(conn, probe)
+	}
+	if err != nil || !usable {
+		conn.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
+func presentsCertificate(config *tls.Config) bool {
+	return config != nil && (len(config.Certificates) > 0 || config.GetClientCertificate != nil)
+}
+
+// probeOn sends a HEAD request, and reports whether the connection can take another.
+func probeOn(conn net.Conn, probe *http.Request) (usable bool, _ error) {
+	stop := context.AfterFunc(probe.Context(), func() { conn.Close() })
+	defer stop()
+	if err := probe.Write(conn); err != nil {
+		return false, err
+	}
+	resp, err := http.ReadResponse(bufio.NewReader(conn), probe)
+	return err == nil && !resp.Close && stop(), err
+}
+
+// probeThroughProxy sends a HEAD request on a connection of its own, because only net/http opens tunnels.
+func probeThroughProxy(t *http.Transport, probe *http.Request) error {
+	address := net.JoinHostPort(probe.URL.Hostname(), cmp.Or(probe.URL.Port(), "443"))
+	tunnel, err := t.NewClientConn(probe.Context(), probe.URL.Scheme, address)
+	if err != nil {
+		return err
+	}
+	defer tunnel.Close()
+	resp, err := tunnel.RoundTrip(probe)
+	if err != nil {
+		return err
+	}
+	return resp.Body.Close()
+}
+
+// offerSpare keeps a connection for the next dial, if that comes soon. It accepts nil.
+func (p *Pool) offerSpare(conn net.Conn) {
+	if conn == nil {
+		return
+	}
+	select {
+	case p.spare <- conn:
+		time.AfterFunc(spareLife, p.closeSpare)
+	default:
+		conn.Close()
+	}
+}
+
+func (p *Pool) closeSpare() {
+	select {
+	case conn := <-p.spare:
+		conn.Close()
+	default:
+	}
+}
