@@ -1,8 +1,6 @@
 package tests
 
 import (
-	"cmp"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"sync"
@@ -16,9 +14,6 @@ const python = "/var/cache/highwater/python/bin/python"
 
 const nodeTools = "/var/cache/highwater/node" // see typescript/scripts/install
 
-// nodeJS is what tests run as "node". HIGHWATER_TEST_NODE is newest, lts or oldest.
-var nodeJS = filepath.Join(nodeTools, cmp.Or(os.Getenv("HIGHWATER_TEST_NODE"), "newest"), "only-node/node")
-
 var compileTypeScript = sync.OnceValues(func() ([]byte, error) {
 	const script = `cp -r package.json test "$0" && cp ../testdata/commit-errors.csv "$0/test" &&
 		ln -s "$1" "$0" && scripts/tsc --outDir "$0/dist"`
@@ -30,7 +25,7 @@ var compileTypeScript = sync.OnceValues(func() ([]byte, error) {
 // nodeScript returns the path of a file of typescript/test in a compiled copy of the package.
 func nodeScript(t testing.TB, name string) string {
 	t.Helper()
-	testkit.Requires(t, nodeJS)
+	testkit.Requires(t, "node", nodeTools+"/compiler/node_modules/.bin/tsc")
 	if out, err := compileTypeScript(); err != nil {
 		t.Fatalf("tsc: %v\n%s", err, out)
 	}

@@ -5,7 +5,6 @@ import (
 	"flag"
 	"log"
 	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit"
@@ -29,7 +28,6 @@ func TestMain(m *testing.M) {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(scratch)
-	os.Setenv("PATH", filepath.Dir(nodeJS)+":"+os.Getenv("PATH"))
 	os.Setenv("PYTHONPATH", testkit.Path("clients/python/src"))
 	os.Setenv("PYTHONUNBUFFERED", "1")
 	os.Unsetenv("PYTHONDONTWRITEBYTECODE") // or each of hundreds of processes would compile the package

@@ -30,8 +30,8 @@ func TestNameFailsOverWithTLS(t *testing.T) {
 	}
 	holders := name.startAll(job{}, env...)
 	for _, l := range languages(t) {
-		// Without TLS files, the client begins with fetch. Node.js 20 does not report its socket, and only warns.
-		if l.name == "typescript" && !strings.Contains(nodeJS, "oldest") {
+		// Without TLS files, the client begins with fetch.
+		if l.name == "typescript" {
 			l.name += "-fetch"
 			holders = append(holders, name.knownTo(l).start(t, job{}, env[0], "NODE_EXTRA_CA_CERTS="+dir+"/ca.crt"))
 		}
@@ -121,7 +121,7 @@ func TestNameBehindAProxyWorksAndCausesOneWarningInGo(t *testing.T) {
 	}))
 	env := endpoints(strings.Replace(c.Endpoint(0), "127.0.0.1", clusterName, 1))
 	for _, l := range languages(t) {
-		if l.name != "go" && (l.name != "typescript" || strings.Contains(nodeJS, "oldest")) {
+		if l.name != "go" && l.name != "typescript" {
 			continue // it uses no proxy
 		}
 		l = l.after("unset NO_PROXY no_proxy; export http_proxy=$HTTP_PROXY; exec 2>&1")

@@ -54,8 +54,6 @@ export class Fetcher implements Network {
     const peer = this.peers.get(base);
     // Nothing would be gained for one machine, and the program's instrumentation and mocks would be bypassed.
     if (!peer || !this.addresses.namesSeveralMachines(peer.hostname)) return 1;
-    // A handshake hangs. The socket is unknown, so it may lead to a proxy, which must not be bypassed.
-    if (peer.hidden && !peer.address && this.active) this.warn(base);
     if (!peer.address || !this.isDirect(peer)) return 1;
     this.addresses.putFirst(peer.hostname, peer.address);
     return this.own.slots(base);

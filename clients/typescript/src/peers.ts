@@ -9,8 +9,6 @@ export interface Peer {
   readonly port: number;
   /** Undefined if fetch has not connected, or has connected to another port. */
   address?: string;
-  /** Whether fetch has begun to connect without showing its socket. Node.js 20 shows no TLS socket until it is ready. */
-  hidden?: boolean;
 }
 
 /** What to do when fetch begins to connect to a host, unless it asks a proxy for a tunnel. */
@@ -39,7 +37,6 @@ function observe(): void {
   let latest = { tunnelled: false }; // the connection that fetch has begun last
   listen("undici:client:beforeConnect", ({ connectParams }) => {
     next = peerFor(connectParams);
-    if (next) next.hidden = true;
     const connection = latest = { tunnelled: false };
     void Promise.resolve().then(() => {
       next = undefined; // a later socket belongs to another library
@@ -53,9 +50,7 @@ function observe(): void {
   listen("net.client.socket", ({ socket }) => {
     const peer = next;
     next = undefined;
-    if (!peer) return;
-    peer.hidden = false;
-    socket.once("connect", () => record(peer, socket));
+    if (peer) socket.once("connect", () => record(peer, socket));
   });
   listen("undici:client:connected", ({ connectParams, socket }) => record(peerFor(connectParams), socket));
   // A connection can be older than the client.

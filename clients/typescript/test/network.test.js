@@ -5,7 +5,6 @@ import { channel } from "node:diagnostics_channel";
 import dns from "node:dns";
 import { once } from "node:events";
 import * as http from "node:http";
-import * as net from "node:net";
 import test from "node:test";
 import { setImmediate as settle } from "node:timers/promises";
 import { Client } from "highwater";
@@ -141,22 +140,6 @@ for (const [kind, publish] of Object.entries({
     assert.equal(lookups, 0);
   }));
 }
-
-test("a handshake that hangs on a socket that fetch hides causes a warning", () => withServer(() => {}, (port) => {
-  const hang = async (real, url, { signal }) => {
-    channel("undici:client:beforeConnect").publish({ connectParams: new URL(url) }); // all that Node.js 20 shows
-    await settle();
-    net.connect(port, "127.0.0.1").on("error", () => {}).destroy(); // the program's own connection
-    await once(signal, "abort");
-    throw signal.reason;
-  };
-  return withWarning(443, hang, async (client) => {
-    const call = assert.rejects(client.get("job"));
-    await once(process, "warning");
-    await client.close();
-    await call;
-  });
-}));
 
 test("fetch is not bypassed for a name of one machine", () => withServer((_, response) => response.end(), (port) => {
   return withResolver(async (resolver) => {

@@ -74,8 +74,7 @@ const LIBRARIES = {
   },
 };
 assert.deepEqual([...recipes.keys()].filter((name) => name !== "bun"), Object.keys(LIBRARIES)); // smoke.js has Bun
-if (parseInt(process.versions.node) < 22) delete LIBRARIES.kysely; // which requires it
-if (parseInt(process.versions.node) < 24 || !PRISMA_MODULES) delete LIBRARIES["@prisma"]; // its client is TypeScript
+if (!PRISMA_MODULES) delete LIBRARIES["@prisma"];
 
 /** Runs a statement on a new connection, which sees only what was committed. */
 async function observe(url, statement) {
