@@ -247,7 +247,8 @@ class Call<T> {
   private explain(): HighwaterError {
     if (!this.schedule) return new Unavailable("the request was not sent: the cluster is too slow to respond in time");
     const cause = this.best ?? new Unavailable("no node responded in time");
-    const unsent = this.progress?.observed === this.attempts && !this.progress.written;
+    const { progress } = this;
+    const unsent = progress && !progress.written && (progress.fetchReports || progress.observed === this.attempts);
     if (unsent || !this.schedule.inDoubt) {
       return cause instanceof OutcomeUnknown ? new Unavailable(cause.message, { cause }) : cause;
     }

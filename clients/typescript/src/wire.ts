@@ -5,6 +5,8 @@ import { channel } from "node:diagnostics_channel";
 export interface Progress {
   /** Attempts that the HTTP library has accepted, and will report on. */
   observed: number;
+  /** Whether fetch has reported an attempt. It accepts no other during a TLS handshake, but reports any that it sends. */
+  fetchReports: boolean;
   written: boolean;
 }
 
@@ -26,11 +28,14 @@ const channels: object[] = []; // referenced, or they would be collected
 
 export function watch(key: string): Progress {
   if (!channels.length) channels.push(
-    listen("undici:request:create", (progress) => progress.observed++),
+    listen("undici:request:create", (progress) => {
+      progress.observed++;
+      progress.fetchReports = true;
+    }),
     listen("undici:client:sendHeaders", (progress) => (progress.written = true)),
     listen("undici:request:bodySent", (progress) => (progress.written = true)), // the only report for some HTTP/2
   );
-  const progress = { observed: 0, written: false };
+  const progress = { observed: 0, fetchReports: false, written: false };
   watched.set(key, progress);
   return progress;
 }
