@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/cluster"
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/internal/testkit"
+	"github.com/highwater/highwater/internal/testkit/testbin"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -65,7 +66,7 @@ func TestRestoreUnderLoad(t *testing.T) {
 	h := NewHistory()
 	cl := clientOf(t, c, 0)
 	numbersRise(t, c, h, func() {
-		for range size(2, 20) {
+		for round := range size(2, 20) {
 			awaitSuccesses(t, h, 200)
 			var backup bytes.Buffer
 			must(t, cl.Backup(t.Context(), &backup, false))
@@ -77,13 +78,14 @@ func TestRestoreUnderLoad(t *testing.T) {
 				t.Error("nothing was live")
 			}
 
-			held, err := cl.Acquire(t.Context(), lease.AcquireRequest{Resource: "held", Holder: "h", TTL: time.Hour})
+			name := fmt.Sprint("held/", round) // a restore blocks it
+			held, err := cl.Acquire(t.Context(), lease.AcquireRequest{Resource: name, Holder: "h", TTL: time.Hour})
 			must(t, err)
 			cut := bytes.NewReader(file[:len(file)-1])
 			if _, err := cl.Restore(t.Context(), cut, lease.RestoreRequest{}); !errors.Is(err, lease.ErrBadRequest) {
 				t.Errorf("a file that was cut: %v", err)
 			}
-			_, err = cl.Renew(t.Context(), lease.RenewRequest{Resource: "held", Token: held.Token})
+			_, err = cl.Renew(t.Context(), lease.RenewRequest{Resource: name, Token: held.Token})
 			must(t, err)
 
 			leader := awaitLeader(t, c, -1)
@@ -100,9 +102,41 @@ func TestRestoreUnderLoad(t *testing.T) {
 			}
 			must(t, c.Start(leader))
 			awaitReady(t, c, leader)
-			if _, lost := cl.Renew(t.Context(), lease.RenewRequest{Resource: "held", Token: held.Token}); err == nil && !errors.Is(lost, lease.ErrLeaseLost) {
+			if _, lost := cl.Renew(t.Context(), lease.RenewRequest{Resource: name, Token: held.Token}); err == nil && !errors.Is(lost, lease.ErrLeaseLost) {
 				t.Errorf("after a restore the lease is: %v", lost)
 			}
+		}
+	})
+}
+
+// The leader blocks the resources with commands that every supported release knows, so a rollback stays possible.
+func TestReleasedNodesKeepTheBlocksOfARestore(t *testing.T) {
+	mostlyWaits(t)
+	testbin.EachSupported(t, func(t *testing.T, old string) {
+		c := startCluster(t, ClusterConfig{Binary: old})
+		use := func(binary string) {
+			stop(t, c, 0)
+			c.Use(0, binary)
+			must(t, c.Start(0))
+			awaitReady(t, c, all(c)...)
+		}
+		use(program(t))
+		cl := clientOf(t, c, 1)
+		testkit.Eventually(t, "the upgraded node to lead", func() error {
+			_, err := cl.MoveLeader(t.Context(), "n1")
+			return err
+		})
+		var backup bytes.Buffer
+		must(t, cl.Backup(t.Context(), &backup, false))
+		request := lease.AcquireRequest{Resource: "job", Holder: "h", TTL: time.Hour}
+		_, err := cl.Acquire(t.Context(), request)
+		must(t, err)
+		_, err = cl.Restore(t.Context(), &backup, lease.RestoreRequest{})
+		must(t, err)
+		checkAgreement(t, c)
+		use(old)
+		if _, err := cl.Acquire(t.Context(), request); !errors.Is(err, lease.ErrLeaseHeld) {
+			t.Errorf("Acquire after the restore and a rollback: %v, want lease-held", err)
 		}
 	})
 }

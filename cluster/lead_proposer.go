@@ -123,7 +123,7 @@ func (p *proposer) run() {
 		case 0:
 			calls := p.queue.take()
 			if next = p.nextTick(now); len(calls) > 0 || next <= 0 {
-				if !p.propose(calls, p.at) {
+				if !p.proposeAll(calls) {
 					return
 				}
 				continue

@@ -73,6 +73,9 @@ func testBackupAndRestore(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 	}
+	if _, _, err := c.follower().Revoke(c.context(), lease.RevokeRequest{Resource: "a"}); err != nil {
+		t.Errorf("Revoke of the blocked resource: %v", err)
+	}
 	if l := c.mustAcquire(c.follower(), "a", time.Minute); l.Token <= done.Floor.Floor || l.Token <= last.Token {
 		t.Errorf("%+v after %+v", l, done)
 	}
@@ -210,7 +213,7 @@ func testLeaderDiesDuringARestore(t *testing.T) {
 			continue
 		}
 		old, through := c.leader(), c.follower()
-		held := c.mustAcquire(through, "a", time.Hour)
+		held := c.mustAcquire(through, fmt.Sprint("a", round), time.Hour)
 		s := &step{committed: committed, reached: make(chan struct{}), release: make(chan struct{})}
 		s.entries.Store(int32(round/2 + 1))
 		at.Store(s)
@@ -244,7 +247,7 @@ func testLeaderDiesDuringARestore(t *testing.T) {
 			t.Errorf("step %d, committed: %t: the answer is %v, and the lease is %s", round/2+1, committed, err, info.State)
 		}
 		if info.State == lease.StateCurrent {
-			if err := through.Release(c.context(), lease.ReleaseRequest{Resource: "a", Token: held.Token}); err != nil {
+			if err := through.Release(c.context(), lease.ReleaseRequest{Resource: held.Resource, Token: held.Token}); err != nil {
 				t.Error(err)
 			}
 		}

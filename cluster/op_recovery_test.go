@@ -51,14 +51,17 @@ func TestRecoveryIsFinishedOnceInEachPause(t *testing.T) {
 		pause("n3")
 
 		now, err := c.node("n1").GetRecovery(c.context())
-		if err != nil || now.Finished || now.Leases != 1 {
-			t.Fatalf("GetRecovery = %+v, %v; want an unfinished recovery with one lease", now, err)
+		if err != nil || now.Finished || now.Leases != 1 || now.BlockedMS < 3_500_000 {
+			t.Fatalf("GetRecovery = %+v, %v; want an unfinished recovery with one lease of an hour", now, err)
 		}
 		floor := now.LastToken + 1000
 		finish("n1", floor, true)
 		_, err = c.leader().Renew(c.context(), lease.RenewRequest{Resource: "held", Token: held.Token})
 		if !errors.Is(err, lease.ErrLeaseLost) {
 			t.Errorf("Renew after the recovery: %v, want lease-lost", err)
+		}
+		if _, _, err := c.leader().GetLease(c.context(), "held", false); !errors.Is(err, &lease.Error{Code: lease.CodeNotHeld, Reason: lease.ReasonMinHold}) {
+			t.Errorf("GetLease after the recovery: %v, want a minimum hold", err)
 		}
 		start(20)
 		for _, node := range c.names {

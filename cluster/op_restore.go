@@ -9,6 +9,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
+	"time"
 
 	"github.com/highwater/highwater/fsm"
 	"github.com/highwater/highwater/lease"
@@ -17,7 +19,8 @@ import (
 const floorHint = "pass --token-floor N with N above the largest known token (see highwater fence floor)"
 
 // Restore verifies a backup and merges what must never go back: the token counter, sequences and history. Nothing
-// changes until its last log entry, which ends all leases, sessions and waits. It returns when grants have resumed.
+// changes until its last log entry, which ends all leases, sessions and waits. The leases' resources stay blocked
+// until their deadlines; see [lease.RestoreHolder]. It returns when grants have resumed.
 func (n *Node) Restore(ctx context.Context, file io.Reader, r lease.RestoreRequest) (lease.Restored, error) {
 	var none lease.Restored
 	spool, err := n.spool(file)
@@ -174,3 +177,41 @@ func (n *Node) restoreFloor(ctx context.Context, h BackupHeader, r lease.Restore
 	}
 	return max(auto, r.AtLeast), nil
 }
+
+// BlockLeasesOf blocks the resources of a backup's leases for what remains of their time, by the wall clock. It is for a
+// new cluster that is about to restore that backup, which must be valid.
+func (n *Node) BlockLeasesOf(ctx context.Context, file io.Reader) error {
+	header, err := ReadBackupHeader(file)
+	if err != nil {
+		return err
+	}
+	state, err := fsm.ReadSnapshot(file)
+	if err != nil {
+		return err
+	}
+	age := max(0, n.cfg.Now().Sub(header.TakenAt)).Truncate(time.Millisecond)
+	byOwner := map[string][]fsm.Command{}
+	for b := range state.Blocks() {
+		if b.For > age {
+			byOwner[b.Owner] = append(byOwner[b.Owner], fsm.Acquire{
+				Resources: b.Resources, Holder: lease.RestoreHolder, TTL: lease.MinTTL.Milliseconds(),
+				MinHold: int32(min(b.For-age, lease.MaxMinHold).Milliseconds()),
+			})
+		}
+	}
+	for owner, commands := range byOwner {
+		for batch := range slices.Chunk(commands, blocksPerBatch) {
+			done, err := n.write(ctx, fsm.Batch{Commands: batch, Caller: lease.Caller{Name: owner}})
+			if err != nil {
+				return err
+			}
+			if i := slices.IndexFunc(done.Batch, func(r fsm.Result) bool { return r.Err != nil }); i >= 0 {
+				return fmt.Errorf("cannot block the resources of the backup's leases: %w", done.Batch[i].Err)
+			}
+		}
+	}
+	return nil
+}
+
+// blocksPerBatch keeps an entry within a few MiB, even if each lease has the most and the longest names.
+const blocksPerBatch = 128

@@ -118,6 +118,9 @@ func TestSurvivorIsRecovered(t *testing.T) {
 	if _, err := n.Renew(c.context(), lease.RenewRequest{Resource: "a", Token: held.Token}); !errors.As(err, &e) || e.Reason != lease.ReasonRestored {
 		t.Errorf("%v", err)
 	}
+	if blocked, _, err := n.Revoke(c.context(), lease.RevokeRequest{Resource: "a"}); err != nil || blocked != held.Token {
+		t.Errorf("Revoke = %d, %v; want the block of token %d", blocked, err, held.Token)
+	}
 	if l := c.mustAcquire(n, "a", time.Minute); l.Token <= done.Floor {
 		t.Errorf("%+v", l)
 	}

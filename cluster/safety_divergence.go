@@ -36,6 +36,7 @@ type safetyLayer struct {
 	divergence divergence
 	disk       diskMonitor
 	splitBrain splitBrain
+	refused    refusedSequences
 }
 
 // divergence compares this node's history and digests with those that the other voters report. Each node judges only itself: if

@@ -182,7 +182,7 @@ func TestDivergedNodeIsRecoveredOnlyByForce(t *testing.T) {
 		if _, err := Recover(recovery); err != nil {
 			t.Fatal(err)
 		}
-		c.mustAcquire(c.start(f.cfg.NodeID), "r", time.Minute)
+		c.mustAcquire(c.start(f.cfg.NodeID), "another", time.Minute)
 	})
 }
 

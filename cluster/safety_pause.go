@@ -31,6 +31,11 @@ func (n *baseLayer) pauseRefusal() *lease.Error {
 	return e
 }
 
+// mayGrant reports whether this node is current and not paused, in a cluster that is not paused either.
+func (n *viewLayer) mayGrant() bool {
+	return !n.paused() && n.age() != unknownAge && n.pauseRefusal() == nil
+}
+
 // blockingPauses returns the paused voters, or nil if the others that respond are a majority. The voters named in
 // absent count as not responding.
 func (n *baseLayer) blockingPauses(voters member.List, absent ...string) (paused []string) {

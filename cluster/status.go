@@ -221,7 +221,7 @@ func (n *Node) addStatus(s *peer.Status) {
 	if info.Floor > 0 {
 		s.TokenFloor = "" // the flag no longer matters
 	}
-	s.Conflict = n.splitBrain.report()
+	s.Conflict, s.RefusedSequences = n.splitBrain.report(), n.refused.share()
 	s.Unreachable = n.unreachableVoters()
 	r := n.raft.Load()
 	if r == nil {

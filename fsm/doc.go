@@ -35,7 +35,8 @@
 // idempotency key (state_keys.go) gets the first result, updated from the live lease or the history.
 //
 // A pool is a queue whose waiters take any of several resources (state_pools.go). A minimum hold keeps a resource from
-// being granted again after its lease (state_leases.go).
+// being granted again after its lease (state_leases.go). It also blocks the resources of a lease that a restore ends
+// (state_blocks.go).
 //
 // # Tokens
 //

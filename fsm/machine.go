@@ -3,7 +3,9 @@ package fsm
 import (
 	"fmt"
 	"io"
+	"iter"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -77,16 +79,39 @@ func (m *Machine) Freeze() (*Snapshot, error) {
 }
 
 // Survive prepares the state for recovery from a single surviving node, by restoring it into itself. It ends all
-// leases, sessions and waits. Grants start after delay ms, with tokens above both atLeast and the counter. wall is the
-// current time in Unix ms. The machine must not be serving requests.
+// leases, sessions and waits, and starts their blocks. Grants start after delay ms, with tokens above both atLeast and
+// the counter. wall is the current time in Unix ms. The machine must not be serving requests.
 func (m *Machine) Survive(atLeast lease.Token, delay, wall int64, generation lease.Generation) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.state
 	s.entry = entryEffects{wall: wall}
 	s.staged = nil
+	var blocks []Block
+	if s.level >= levelPools { // snapshots cannot record them before
+		blocks = s.uncoveredBlocks()
+	}
 	s.restoreFrom(backupContents{}, atLeast, delay, generation)
+	for _, b := range blocks {
+		s.startBlock(b)
+	}
 	s.endEntry()
+}
+
+// PlanRestore returns the commands of the entries that carry out c, and that block the resources of the leases which it
+// ends. The first command gives the result. The first entry must follow the current state at the same authority time,
+// and no other command may come before the last entry.
+func (m *Machine) PlanRestore(c Restore) iter.Seq[[]Command] {
+	m.mu.Lock() // not RLock: sharing a tree's nodes counts as a write
+	defer m.mu.Unlock()
+	return m.state.planRestore(c)
+}
+
+// LongestBlock returns how long after a restore the last resource would become free.
+func (m *Machine) LongestBlock() time.Duration {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.state.longestBlock()
 }
 
 // Restore implements raft.FSM. It replaces the state only after reading the entire snapshot. An unreadable snapshot

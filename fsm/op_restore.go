@@ -49,6 +49,7 @@ func (c Stage) apply(s *State) Result {
 
 // Restore applies the staged chunks and ends all leases, sessions and waits. Later tokens are above AtLeast, the
 // live counter and the backup's. The state's lock delays and minimum holds continue; a backup adds none.
+// A leader proposes it through [Machine.PlanRestore].
 type Restore struct {
 	Restore    lease.RequestID
 	Chunks     int64
@@ -70,34 +71,45 @@ func (c Restore) encode(w writer, _ int) writer {
 }
 
 func (c Restore) apply(s *State) Result {
+	from, err := c.check(s)
+	if err != nil {
+		return Result{Err: err}
+	}
+	if s.generation != c.Generation { // otherwise it is a retry
+		s.staged = nil
+		s.restoreFrom(from, c.AtLeast, c.Delay, c.Generation)
+	}
+	return Result{Token: s.floor}
+}
+
+// check returns the staged contents, which a retry does not have, or why c is refused.
+func (c Restore) check(s *State) (from backupContents, _ *lease.Error) {
 	if c.AtLeast < 0 || c.AtLeast >= lease.MaxToken || c.Delay < 0 || c.Delay > maxTTL ||
 		c.Generation == (lease.Generation{}) {
-		return Result{Err: lease.BadRequest("token_floor", "must be an integer from 0 to %d", lease.MaxToken-1)}
+		return from, lease.BadRequest("token_floor", "must be an integer from 0 to %d", lease.MaxToken-1)
 	}
 	if !s.floorSet {
-		return Result{Err: s.checkGranting()}
+		return from, s.checkGranting()
 	}
 	if s.generation == c.Generation {
-		return Result{Token: s.floor} // a retry
+		return from, nil
 	}
 	if s.staged == nil || s.staged.restore != c.Restore || int64(len(s.staged.chunks)) != c.Chunks {
-		return Result{Err: restoreLost()}
+		return from, restoreLost()
 	}
-	from := newBackupContents()
+	from = newBackupContents()
 	for _, chunk := range s.staged.chunks {
 		if err := from.read([]byte(chunk)); err != nil {
-			return Result{Err: &lease.Error{Code: lease.CodeBadRequest, Field: "file", Detail: err.Error()}}
+			return from, &lease.Error{Code: lease.CodeBadRequest, Field: "file", Detail: err.Error()}
 		}
 	}
 	if err := RequireLevel(s.level, LevelTenants); err != nil && len(from.creators)+len(from.tombstones) > 0 {
-		return Result{Err: err}
+		return from, err
 	}
 	if from.counter >= lease.MaxToken || s.counter >= lease.MaxToken {
-		return Result{Err: exhausted(lease.CodeTokensExhausted, "the last token is issued")}
+		return from, exhausted(lease.CodeTokensExhausted, "the last token is issued")
 	}
-	s.staged = nil
-	s.restoreFrom(from, c.AtLeast, c.Delay, c.Generation)
-	return Result{Token: s.floor}
+	return from, nil
 }
 
 func restoreLost() *lease.Error {

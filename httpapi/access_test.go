@@ -103,6 +103,7 @@ func TestEachRouteRequiresExactlyItsPermission(t *testing.T) {
 		{"DELETE", "/v1/cluster/nodes/n4", "", []string{"admin:*"}},
 		{"GET", "/v1/cluster/backup", "", []string{"admin:*"}},
 		{"POST", "/v1/cluster/restore", "x", []string{"admin:*"}},
+		{"GET", "/v1/node/pause", "", []string{"admin:*"}},
 		{"DELETE", "/v1/node/pause", "", []string{"admin:*"}},
 		{"POST", "/v1/cluster/leader", "", []string{"operate:*"}},
 	} {

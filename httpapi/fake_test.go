@@ -181,6 +181,14 @@ func (f *fake) AddNode(ctx context.Context, n wire.AddNode) (string, error) { re
 func (f *fake) RemoveNode(ctx context.Context, id string) error             { return f.ask("remove " + id) }
 func (f *fake) MoveLeader(ctx context.Context, to string) error             { return f.ask("lead " + to) }
 
+func (f *fake) NoteRefusedStart(string) {}
+func (f *fake) CheckResume() error      { return nil }
+
+func (f *fake) GetPause() lease.Pause {
+	_ = f.ask("pause")
+	return lease.Pause{RefusedStarts: []string{"s"}}
+}
+
 func (f *fake) Resume() bool { return f.ask("resume") == nil }
 
 func (f *fake) Backup(ctx context.Context, w io.Writer, stale bool) error {

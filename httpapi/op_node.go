@@ -12,6 +12,7 @@ import (
 
 var nodeRoutes = []route{
 	newRoute("GET /metrics", anyKey, operation[none, none]{call: serveMetrics}),
+	newRoute("GET /v1/node/pause", mayAdminister, getPause),
 	newRoute("DELETE /v1/node/pause", mayAdminister, resume),
 	publicRoute("/livez", func(*request, none) (map[string]bool, error) { return map[string]bool{"live": true}, nil }),
 	publicRoute("/readyz", func(q *request, _ none) (map[string]bool, error) {
@@ -36,8 +37,35 @@ type StoredResumer interface {
 	ClearStoredPause() error
 }
 
+// PauseRecorder is a [Resumer] that remembers the sequences which applications have asked for during a pause.
+type PauseRecorder interface {
+	Resumer
+	// NoteRefusedStart is called for each start that [PauseChecker] has refused.
+	NoteRefusedStart(name string)
+	GetPause() lease.Pause
+	// CheckResume is called first when the node is to be resumed. If it fails, the node stays paused.
+	CheckResume() error
+}
+
+var getPause = operation[none, wire.Pause]{
+	call: func(q *request, _ none) (wire.Pause, error) {
+		pause, err := callMethod(func(a PauseRecorder, _ context.Context, _ none) (lease.Pause, error) {
+			return a.GetPause(), nil
+		})(q, none{})
+		if q.api.keys == nil { // no start is refused, so there is nothing to listen for
+			pause.Listening = 0
+		}
+		return wire.FromPause(pause), err
+	},
+}
+
 var resume = operation[none, wire.Resumed]{
 	call: callMethod(func(a Resumer, _ context.Context, _ none) (wire.Resumed, error) {
+		if recorder, ok := a.(PauseRecorder); ok {
+			if err := recorder.CheckResume(); err != nil {
+				return wire.Resumed{}, err
+			}
+		}
 		if stored, ok := a.(StoredResumer); ok {
 			if err := stored.ClearStoredPause(); err != nil {
 				return wire.Resumed{}, err

@@ -63,7 +63,9 @@ var startSequence = operation[lease.StartRequest, startedSequence]{
 	call: func(q *request, r lease.StartRequest) (s startedSequence, err error) {
 		if pause, ok := q.api.authority.(PauseChecker); ok && !q.administers() {
 			if err := pause.CheckPause(); err != nil {
-				q.api.refusedStarts.add(q.api.logger, r.Name)
+				if recorder, ok := pause.(PauseRecorder); ok {
+					recorder.NoteRefusedStart(r.Name)
+				}
 				return s, err
 			}
 		}

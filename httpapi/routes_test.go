@@ -103,6 +103,7 @@ func TestResponsesMatchTheirRoutes(t *testing.T) {
 		{"POST", "/v1/cluster/recovery", `{"at_least":99,"starts":{"a":7,"b":8}}`, 200, `{"floor":99,"last_token":99}`,
 			lease.FinishRequest{AtLeast: 99, Starts: map[string]lease.Token{"a": 7, "b": 8}}},
 		{"POST", "/v1/cluster/recovery", `{"at_least":99}`, 200, `{"floor":99,"last_token":99}`, lease.FloorRequest{AtLeast: 99}},
+		{"GET", "/v1/node/pause", "", 200, `{"refused_starts":["s"],"unknown_sequences":[],"listening_ms":0}`, "pause"},
 		{"DELETE", "/v1/node/pause", "", 200, `{"node":"n1","was_paused":true}`, "resume"},
 		{"POST", "/v1/cluster/leader", "", 200, `{"leader":"n2"}`, "lead "},
 		{"POST", "/v1/cluster/restore", "x", 200, `{"floor":7,"last_token":7,"leases_ended":3,"frozen":["s"]}`, lease.RestoreRequest{}},
@@ -358,7 +359,7 @@ func TestAllowListsARoutesMethods(t *testing.T) {
 		"/v1/leases/a": "DELETE, GET, HEAD, POST, PUT", "/v1/leases": "GET, HEAD, POST",
 		"/v1/sequences/s": "DELETE, GET, HEAD, POST, PUT", "/v1/sessions": "GET, HEAD, POST", "/v1/sessions/x": "DELETE, GET, HEAD, PUT", "/v1/batch": "POST",
 		"/v1/queues/a": "GET, HEAD", "/v1/events": "GET, HEAD", "/v1/sequences": "GET, HEAD",
-		"/v1/tokens/1": "GET, HEAD", "/v1/cluster": "GET, HEAD", "/v1/cluster/floor": "GET, HEAD, POST", "/v1/cluster/nodes": "POST", "/v1/cluster/nodes/n1": "DELETE", "/v1/cluster/leader": "POST", "/v1/node/pause": "DELETE", "/v1/cluster/backup": "GET, HEAD", "/v1/cluster/restore": "POST", "/livez": "GET, HEAD", "/openapi.yaml": "GET, HEAD", "/readyz": "GET, HEAD", "/": "GET, HEAD", "/ui/console.js": "GET, HEAD",
+		"/v1/tokens/1": "GET, HEAD", "/v1/cluster": "GET, HEAD", "/v1/cluster/floor": "GET, HEAD, POST", "/v1/cluster/nodes": "POST", "/v1/cluster/nodes/n1": "DELETE", "/v1/cluster/leader": "POST", "/v1/node/pause": "DELETE, GET, HEAD", "/v1/cluster/backup": "GET, HEAD", "/v1/cluster/restore": "POST", "/livez": "GET, HEAD", "/openapi.yaml": "GET, HEAD", "/readyz": "GET, HEAD", "/": "GET, HEAD", "/ui/console.js": "GET, HEAD",
 	} {
 		if got := send(t, addr, "PATCH", target, "").Header.Get("Allow"); got != want {
 			t.Errorf("%s allows %q, want %q", target, got, want)

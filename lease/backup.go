@@ -1,5 +1,9 @@
 package lease
 
+// RestoreHolder is the holder of the leases with which a restore blocks the resources of those that it ends. Each starts
+// a minimum hold that lasts until the ended lease's deadline and lock delay have passed.
+const RestoreHolder = "highwater restore"
+
 // RestoreRequest holds the options for restoring a backup.
 type RestoreRequest struct {
 	// AtLeast is a lower bound for the new floor. With zero, the known counters and the clock decide.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 )
 
 // Recovery is what a paused cluster knows toward finishing a recovery.
@@ -17,6 +19,8 @@ type Recovery struct {
 	MaxFloor Token
 	// Leases is the number of resources that are held.
 	Leases int
+	// BlockedMS is how many milliseconds after finishing the recovery the last resource would become free. See [RestoreHolder].
+	BlockedMS int64
 	// Finished reports that the recovery was finished during this pause, and that the floor has not changed since.
 	Finished bool
 }
@@ -37,4 +41,27 @@ func (r FinishRequest) Check() error {
 		}
 	}
 	return r.FloorRequest.Check()
+}
+
+// Pause is what the nodes have noticed while their pause has stopped all grants.
+type Pause struct {
+	// RefusedStarts are the sequences that applications have tried to start, and of which the cluster knows no value.
+	// Such a start could repeat values, so the nodes refuse to resume until each has been given one.
+	RefusedStarts []string
+	// UnknownSequences are those that applications have asked for values, and that the cluster does not know.
+	UnknownSequences []string
+	// Listening is how much longer applications should get to retry their requests, before the lists count as complete.
+	Listening time.Duration
+}
+
+// Check returns a CodeRefused error if there are refused starts.
+func (p Pause) Check() error {
+	if len(p.RefusedStarts) == 0 {
+		return nil
+	}
+	return &Error{
+		Code: CodeRefused, Applied: AppliedNo,
+		Detail:    "applications have tried to start these sequences, which could repeat values: " + strings.Join(p.RefusedStarts, ", "),
+		Procedure: "finish the recovery with --sequence NAME=START for each, above the highest value in your own data",
+	}
 }

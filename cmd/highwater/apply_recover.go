@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/alecthomas/kong"
 
@@ -62,7 +61,7 @@ func (c *applyCommand) recovery(command *kong.Context, out *streams) (*apply.Rec
 		Marks: func(ctx context.Context, trust func() (*tls.Config, error)) ([]recovery.GuardMark, error) {
 			return readMarks(ctx, c.Guard, trust)
 		},
-		Show: func(plan *recovery.Plan, attempted []string) { c.showRecovery(out, plan, attempted) },
+		Show: func(plan *recovery.Plan) { c.showRecovery(out, plan) },
 		Confirm: func(ctx context.Context) bool {
 			return c.Resume || isTerminal(os.Stdin) && agrees(ctx, out.Err, "Is every guard and sequence named, so that the cluster may resume?")
 		},
@@ -86,7 +85,7 @@ func (c *applyCommand) checkRecoveryFlags() error {
 }
 
 // showRecovery prints with --json only what a user must see to answer the question.
-func (c *applyCommand) showRecovery(out *streams, plan *recovery.Plan, attempted []string) {
+func (c *applyCommand) showRecovery(out *streams, plan *recovery.Plan) {
 	if out.JSON && (c.Resume || !isTerminal(os.Stdin)) {
 		return
 	} else if out.JSON {
@@ -95,9 +94,6 @@ func (c *applyCommand) showRecovery(out *streams, plan *recovery.Plan, attempted
 	_ = out.print(nil, func(w io.Writer) { // the run's last line reports a closed output
 		fmt.Fprintln(w)
 		printPlan(w, plan)
-		if len(attempted) > 0 {
-			fmt.Fprintln(w, "\nApplications have tried to start these sequences:", strings.Join(attempted, ", "))
-		}
 	})
 	warnOfGrowth(out, "this floor", tokensAndSequences, plan.LastToken, plan.Floor)
 }

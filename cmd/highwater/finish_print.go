@@ -3,7 +3,9 @@ package main
 import (
 	"fmt"
 	"io"
+	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/internal/shell"
@@ -23,6 +25,10 @@ func printPlan(w io.Writer, p *recovery.Plan) {
 	} else {
 		fmt.Fprintf(w, "- Keep the floor at %d. An earlier run has raised it, and has ended all leases.\n", p.Floor)
 	}
+	if p.BlockedMS > 0 {
+		fmt.Fprintf(w, "- Keep the resources of ended leases blocked until their deadlines, the last for %v. highwater revoke frees one.\n",
+			(time.Duration(p.BlockedMS)*time.Millisecond + time.Second - 1).Truncate(time.Second))
+	}
 	if len(p.Sequences) == 0 {
 		fmt.Fprintln(w, "- Change no sequence, because the cluster knows none.")
 	} else {
@@ -33,6 +39,13 @@ func printPlan(w io.Writer, p *recovery.Plan) {
 			fmt.Fprintf(table, "\t%s\t%s\n", s.Name, sequenceCells(s))
 		}
 		table.Flush()
+	}
+	if len(p.RefusedStarts) > 0 {
+		fmt.Fprintln(w, "\nApplications have tried to start these sequences, so each needs --sequence:", strings.Join(p.RefusedStarts, ", "))
+	}
+	if len(p.UnknownSequences) > 0 {
+		fmt.Fprintln(w, "\nApplications have asked for these unknown sequences, which start above the floor without --sequence:",
+			strings.Join(p.UnknownSequences, ", "))
 	}
 	fmt.Fprintln(w, "\nThis command cannot know:")
 	for _, unknown := range p.CannotKnow {
@@ -64,5 +77,11 @@ func printFinished(w io.Writer, p *recovery.Plan) {
 	for _, name := range p.Unchecked {
 		fmt.Fprintf(w, "unchecked: %s continues above %d; if your data has a higher value, "+
 			"run this command again and add --sequence %s\n", name, p.Floor, shell.Quote(name+"=START"))
+	}
+}
+
+func printBlocked(w io.Writer, leasesEnded int) {
+	if leasesEnded > 0 {
+		fmt.Fprintln(w, "The resources of the ended leases stay blocked until their deadlines. highwater revoke frees one.")
 	}
 }

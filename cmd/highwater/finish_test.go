@@ -100,7 +100,7 @@ func TestFinishRecoveryDoesOnlyWhatIsLeft(t *testing.T) {
 		expect(t, exitDone, want, "next", name, at)
 	}
 	expect(t, exitFailed, "frozen", "next", "forgotten", at)
-	expect(t, exitDone, "300000\n", "acquire", "a", at)
+	expect(t, exitDone, "300000\n", "acquire", "b", at)
 }
 
 func TestInterruptedChangeOfAStartLeavesTheSequenceFrozen(t *testing.T) {

@@ -136,6 +136,8 @@ func TestRecoverCommandMakesAClusterOfTheSurvivor(t *testing.T) {
 	}
 	n.start(0)
 	n.AwaitReady(0)
+	expect(t, exitBusy, "minimum hold", "acquire", "a", n.at(0))
+	expect(t, exitDone, "", "revoke", "a", n.at(0))
 	if got, err := n.client(0).Acquire(t.Context(), lease.AcquireRequest{Resource: "a", Holder: "h", TTL: time.Hour}); err != nil || got.Token <= held.Token {
 		t.Errorf("Acquire after the recovery: %+v, %v; want a token above %d", got, err, held.Token)
 	}

@@ -61,8 +61,11 @@ func (r *recoverCommand) rebuild(ctx context.Context, out *streams, logger hclog
 		return err
 	}
 	defer os.RemoveAll(staging)
-	restored, err := r.restoreInto(ctx, staging, file, logger)
+	restored, err := r.restoreInto(ctx, staging, file, backup, logger)
 	if err != nil {
+		return err
+	}
+	if err := cluster.StorePredecessor(staging, cluster.LogStore(r.LogStore), backup.ClusterID); err != nil {
 		return err
 	}
 	if r.Pause { // before the move, so that no crash leaves a rebuilt node without it
@@ -96,7 +99,7 @@ func (r *recoverCommand) rebuild(ctx context.Context, out *streams, logger hclog
 // restoreInto runs a node without an API in dir, and restores the backup. The node corrects its stored address when
 // it is next started.
 func (r *recoverCommand) restoreInto(
-	ctx context.Context, dir string, file io.Reader, logger hclog.Logger,
+	ctx context.Context, dir string, file io.ReadSeeker, backup backupView, logger hclog.Logger,
 ) (_ lease.Restored, err error) {
 	var none lease.Restored
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -122,6 +125,14 @@ func (r *recoverCommand) restoreInto(
 			return none, errors.Join(errors.New("the new cluster did not form"), node.Ready())
 		case <-ctx.Done():
 			return none, ctx.Err()
+		}
+	}
+	if backup.Leases+backup.Waiters > 0 && time.Since(backup.TakenAt) < lease.MaxTTL+lease.MaxLockDelay {
+		if err := node.BlockLeasesOf(ctx, file); err != nil {
+			return none, err
+		}
+		if _, err := file.Seek(0, io.SeekStart); err != nil {
+			return none, err
 		}
 	}
 	return node.Restore(ctx, file, lease.RestoreRequest{AtLeast: lease.Token(r.TokenFloor), OtherCluster: true})

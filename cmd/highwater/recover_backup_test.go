@@ -54,3 +54,26 @@ func TestRebuildFromBackupNeverServesAnEmptyCluster(t *testing.T) {
 	n.start(0) // the others must know its real address
 	n.AwaitReady(0)
 }
+
+func TestRebuildFromBackupStopsTheLostNodesAndBlocksTheirLeases(t *testing.T) {
+	t.Parallel()
+	n := startNodes(t, "--raft-timeout=1s")
+	backup, third := filepath.Join(t.TempDir(), "backup"), n.at(2)
+	expect(t, exitDone, "", "acquire", "job", "--ttl=1h", third)
+	expect(t, exitDone, "intact", "snapshot", "save", backup, third)
+	n.kill(0, 1, 2)
+	must(t, n.Wipe(2))
+	expect(t, exitDone, "Rebuilt n3", "recover", "--yes", "--node-id=n3", "--data-dir", n.DataDir(2), "--from-backup", backup)
+	n.start(2)
+	expect(t, exitDone, "blocked until their deadlines, the last for 59m", "finish-recovery", "--yes", "--resume", third)
+	expect(t, exitBusy, "minimum hold", "acquire", "job", third)
+	n.awaitLog(2, "this cluster now replaces")
+	for i := range 2 {
+		n.start(i)
+		if code := n.awaitExit(i); code != exitFailed {
+			t.Errorf("%s exited with %d, want %d", nodeID(i), code, exitFailed)
+		}
+	}
+	expect(t, exitDone, "", "revoke", "job", third)
+	expect(t, exitDone, "", "acquire", "job", third)
+}

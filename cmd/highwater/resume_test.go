@@ -113,14 +113,14 @@ func TestOnlyTheAdminKeyStartsASequenceDuringAPause(t *testing.T) {
 	n.startWith(1, "--paused")
 	n.startWith(2, "--paused")
 	n.AwaitReady(0, 1, 2)
-	asAdmin := func(want string, args ...string) {
+	asAdmin := func(wantCode int, want string, args ...string) {
 		t.Helper()
 		p := startIn(t, "", "env", slices.Concat([]string{"HIGHWATER_API_KEY=" + admin, command(t)}, args, []string{n.at(0, 1, 2)})...)
-		if code := p.Wait(t); code != exitDone || !strings.Contains(p.Output.String(), want) {
-			t.Fatalf("%q: exit code %d, want %d and %q in:\n%s", args, code, exitDone, want, p.Output.String())
+		if code := p.Wait(t); code != wantCode || !strings.Contains(p.Output.String(), want) {
+			t.Fatalf("%q: exit code %d, want %d and %q in:\n%s", args, code, wantCode, want, p.Output.String())
 		}
 	}
-	asAdmin("Done.", "finish-recovery", "--yes", "--sequence=s=20000")
+	asAdmin(exitDone, "Done.", "finish-recovery", "--yes", "--sequence=s=20000")
 	for i := range 3 {
 		c, err := client.New(client.Config{Endpoints: []string{n.Endpoint(i)}, APIKey: app, OneAttempt: true})
 		must(t, err)
@@ -128,8 +128,17 @@ func TestOnlyTheAdminKeyStartsASequenceDuringAPause(t *testing.T) {
 		if !errors.Is(err, &lease.Error{Code: lease.CodeNoLeader}) || !strings.Contains(err.Error(), "paused") {
 			t.Errorf("the application's start at %s: %v, want a refusal because of the pause", nodeID(i), err)
 		}
+		if _, err := c.Next(t.Context(), lease.NextRequest{Name: "orders", Count: 1}); !errors.Is(err, lease.ErrNoLeader) {
+			t.Errorf("the application's request for a value at %s: %v, want a refusal", nodeID(i), err)
+		}
 		n.awaitLog(i, "refused to start a sequence during the pause")
 	}
-	asAdmin("is 3000000000", "sequence", "start", "new", "3000000000")
-	asAdmin("n1 was not paused\nresumed n2\nresumed n3\n", "resume")
+	n.kill(1)
+	n.startWith(1, "--paused")
+	n.AwaitReady(0, 1, 2)
+	asAdmin(exitDone, "each needs --sequence: new", "finish-recovery", "--dry-run")
+	asAdmin(exitFailed, "could repeat values: new", "finish-recovery", "--yes", "--resume", "--sequence=s=20000")
+	asAdmin(exitFailed, "could repeat values: new", "resume", "--yes")
+	asAdmin(exitDone, "is 3000000000", "sequence", "start", "new", "3000000000")
+	asAdmin(exitDone, "start above the floor: orders\nn1 was not paused\nresumed n2\nresumed n3\n", "resume")
 }

@@ -39,7 +39,7 @@ type backupView struct {
 }
 
 // openBackup opens and verifies a backup, which may come from a pipe. The path "-" selects stdin.
-func openBackup(ctx context.Context, path string) (io.ReadCloser, backupView, error) {
+func openBackup(ctx context.Context, path string) (io.ReadSeekCloser, backupView, error) {
 	f, err := openRereadable(ctx, path)
 	if err != nil {
 		return nil, backupView{}, err
@@ -151,6 +151,7 @@ func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *stream
 	}
 	return out.print(done, func(w io.Writer) {
 		fmt.Fprintf(w, "restored: floor %d, last token %d, leases ended %d\n", done.Floor, done.LastToken, done.LeasesEnded)
+		printBlocked(w, done.LeasesEnded)
 		printFrozen(w, done.Frozen)
 	})
 }

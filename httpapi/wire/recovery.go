@@ -1,6 +1,10 @@
 package wire
 
-import "github.com/highwater/highwater/lease"
+import (
+	"time"
+
+	"github.com/highwater/highwater/lease"
+)
 
 // Recovery is the response to GET /v1/cluster/recovery. [lease.Recovery] describes its fields.
 type Recovery struct {
@@ -9,7 +13,27 @@ type Recovery struct {
 	ClockDoubt string      `json:"clock_doubt,omitzero"`
 	MaxFloor   lease.Token `json:"max_floor"`
 	Leases     int         `json:"leases"`
+	BlockedMS  int64       `json:"blocked_ms,omitzero"`
 	Finished   bool        `json:"finished"`
+}
+
+// Pause is the response to GET /v1/node/pause. [lease.Pause] describes its fields.
+type Pause struct {
+	RefusedStarts    []string `json:"refused_starts"`
+	UnknownSequences []string `json:"unknown_sequences"`
+	ListeningMS      int64    `json:"listening_ms"`
+}
+
+// FromPause converts a pause to its response.
+func FromPause(p lease.Pause) Pause {
+	return Pause{p.RefusedStarts, p.UnknownSequences, p.Listening.Milliseconds()}
+}
+
+// ToPause is the inverse of [FromPause].
+func (p Pause) ToPause() lease.Pause {
+	return lease.Pause{
+		RefusedStarts: p.RefusedStarts, UnknownSequences: p.UnknownSequences, Listening: time.Duration(p.ListeningMS) * time.Millisecond,
+	}
 }
 
 // FinishRecovery is the body of POST /v1/cluster/recovery. [lease.FinishRequest] describes its fields.

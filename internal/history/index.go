@@ -110,6 +110,9 @@ func buildIndex(records []Record, f *findings) *index {
 	for i := range records {
 		r := &records[i]
 		switch {
+		case showsBlock(r) && !x.restoredDuring(-1, r.Return):
+			f.add("I6", evidence{r}, "%q is blocked, although nothing was restored", r.Name)
+		case showsBlock(r):
 		case r.Op == OpAcquire && r.Outcome == OK && r.Limit != 0 && !r.requests(r.Granted):
 			// With I2 for each slot, this bounds the number of holders.
 			f.add("pool", evidence{r}, "%q is not one of the %d slots of %q", r.Granted, r.Limit, r.Name)
@@ -131,6 +134,11 @@ func buildIndex(records []Record, f *findings) *index {
 	return x
 }
 
+// showsBlock reports whether a response shows a lease with which a restore blocks a resource. No client has requested it.
+func showsBlock(r *Record) bool {
+	return r.HeldHolder == lease.RestoreHolder || r.Op == OpGet && r.Holder == lease.RestoreHolder
+}
+
 // file indexes a record by its subject.
 func (x *index) file(r *Record, f *findings) {
 	switch r.Op {
@@ -139,7 +147,7 @@ func (x *index) file(r *Record, f *findings) {
 		if r.HeldName != "" { // the response says nothing about the other resources
 			names = []string{r.HeldName}
 		}
-		if r.Limit != 0 { // observe files it under its slot
+		if r.Limit != 0 || showsBlock(r) { // observe files a slot's grant under the slot
 			names = nil
 		}
 		for _, name := range names {

@@ -72,6 +72,8 @@ type Status struct {
 	Unreachable []string `json:"unreachable,omitempty"`
 	// Paused means that the node does not count toward a majority for grants.
 	Paused bool `json:"paused,omitempty"`
+	// RefusedSequences has some of the sequences that the node was asked for during a pause.
+	RefusedSequences RefusedSequences `json:"refused_sequences,omitempty"`
 	// LeaderPriority is the value of --leader-priority.
 	LeaderPriority int `json:"leader_priority,omitempty"`
 	// SlowDisk means that the node warns about the latency of its writes.
@@ -88,6 +90,12 @@ type Status struct {
 
 // Clock returns a lower bound on what the node's wall clock shows now. The Status must come from the Monitor.
 func (s Status) Clock() time.Time { return time.UnixMilli(s.WallMS).Add(time.Since(s.received)) }
+
+// RefusedSequences has the names in requests that a pause has refused.
+type RefusedSequences struct {
+	Starts  []string `json:"starts,omitempty"`
+	Unknown []string `json:"unknown,omitempty"` // in requests for values
+}
 
 // Withheld says why a voter gets no handover by priority.
 type Withheld struct {

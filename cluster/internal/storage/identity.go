@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -125,6 +126,11 @@ func (s *Store) SaveIdentity(i member.Identity) error {
 		i.Instance = r.Instance
 		r.Identity = i
 	})
+}
+
+// AddReplaced adds clusters to the identity's Replaces.
+func (s *Store) AddReplaced(ids []string) error {
+	return s.update(func(r *record) { r.Replaces = slices.Concat(r.Replaces, ids) })
 }
 
 // Diverged returns why the node is quarantined, or "".

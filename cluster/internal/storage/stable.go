@@ -179,7 +179,12 @@ type Note string
 const (
 	NoteLastIPs  Note = "HighwaterLastIPs"  // from each member's host:port to its IP address
 	NoteRemovals Note = "HighwaterRemovals" // from each removed server to a time before its removal
-	noteSkips    Note = "HighwaterSkips"    // see history
+	// NotePredecessors has the clusters that this one is yet to replace.
+	NotePredecessors Note = "HighwaterPredecessors"
+	// NoteRefusedSequences has the sequences that applications have asked for during a pause.
+	NoteRefusedSequences Note = "HighwaterRefusedSequences"
+
+	noteSkips Note = "HighwaterSkips" // see history
 )
 
 // ReadNote returns what SaveNote stored. An unreadable value counts as none.

@@ -170,15 +170,15 @@ func (r *Run) setAside(ctx context.Context, machines []*machine) error {
 	})
 }
 
-// setPause replaces any HIGHWATER_PAUSED in the machines' settings with a line, which may be empty.
-func (r *Run) setPause(ctx context.Context, line []byte) error {
+// setPause replaces what pauseLine matches in the machines' settings with other such lines, or with none.
+func (r *Run) setPause(ctx context.Context, lines []byte) error {
 	return r.onAll(r.locked, func(m *machine, _ connection) error {
-		if line == nil && !pauseLine.Match(m.have[settingsFile]) {
+		if lines == nil && !pauseLine.Match(m.have[settingsFile]) {
 			return nil
 		}
 		unpaused := maps.Clone(m.have)
 		unpaused[settingsFile] = pauseLine.ReplaceAll(m.have[settingsFile], nil)
-		files := withPauseOf(setup.Files{settingsFile: line}, unpaused)
+		files := withPauseOf(setup.Files{settingsFile: lines}, unpaused)
 		if err := r.put(ctx, m, pick(files, []string{settingsFile}), m.isNew()); err != nil {
 			return fmt.Errorf("HIGHWATER_PAUSED was not changed on %s: %w", m.id, err)
 		}
@@ -186,12 +186,29 @@ func (r *Run) setPause(ctx context.Context, line []byte) error {
 	})
 }
 
+// settingsOfNewCluster returns the lines that its nodes need until it is resumed, or nil. A node that highwater recover has
+// written stores its pause, and the one cluster that it comes from.
+func (f *facts) settingsOfNewCluster() (lines []byte) {
+	record := f.history.Recovery
+	old := slices.DeleteFunc(slices.Clone(f.history.Clusters), f.history.made)
+	if record.NewCluster == "" {
+		lines = []byte("HIGHWATER_PAUSED=true\n")
+	} else if record.Source == fromSurvivor || record.Source == fromNothing || record.Confirmed || len(old) < 2 {
+		return nil
+	}
+	if len(old) > 0 {
+		lines = fmt.Appendf(lines, "HIGHWATER_REPLACES=%s\n", strings.Join(old, ","))
+	}
+	return lines
+}
+
 // startNewCluster starts the nodes that have its data, or its founders.
 func (r *Run) startNewCluster(ctx context.Context) error {
 	f := &r.facts
 	founds := f.history.Recovery.NewCluster == ""
-	if founds { // only now, because a machine may have been replaced since an interrupted run
-		if err := r.setPause(ctx, []byte("HIGHWATER_PAUSED=true")); err != nil {
+	// Only now, because a machine may have been replaced since an interrupted run.
+	if lines := f.settingsOfNewCluster(); lines != nil {
+		if err := r.setPause(ctx, lines); err != nil {
 			return err
 		}
 	}

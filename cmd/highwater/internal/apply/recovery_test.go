@@ -227,6 +227,28 @@ func TestSequenceThatAnApplicationTriesToStartMustBeNamed(t *testing.T) {
 	})
 }
 
+func TestSequenceThatIsTriedAfterTheQuestionMustBeNamedToo(t *testing.T) {
+	disaster(t, 3, withoutBackup, func(s *sim, command Request) {
+		s.applicationReturnsAt = time.Now().Add(time.Hour)
+		unnamed := with(command, func(f *Recovery) { f.Starts = nil })
+		s.newRun(unnamed).on("finishes the recovery", func() { s.applicationReturnsAt = time.Now().Add(listenTime / 2) }).
+			says("could repeat values: " + simSequence)
+		s.newRun(unnamed).says("could repeat values: " + simSequence)
+		s.newRun(command).says("")
+	})
+}
+
+func TestFoundersKnowWhichClusterTheyReplace(t *testing.T) {
+	disaster(t, 3, withoutBackup, func(s *sim, command Request) {
+		s.newRun(command).says("")
+		for _, m := range s.machines {
+			if got, left := m.process.settings["HIGHWATER_REPLACES"], settingsOf(m.files)["HIGHWATER_REPLACES"]; got != s.replaces.id || left != "" {
+				t.Errorf("%s has started to replace %q, and its settings keep %q; want %s, and nothing", m.id, got, left, s.replaces.id)
+			}
+		}
+	})
+}
+
 func TestTokenFloorCountsInEveryKindOfRecovery(t *testing.T) {
 	disaster(t, 3, withoutBackup, func(s *sim, command Request) {
 		floor := 2 * s.mark

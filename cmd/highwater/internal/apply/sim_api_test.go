@@ -176,9 +176,10 @@ func (r *simRun) whilePaused(ctx context.Context, access setup.Access, urls []st
 	})
 }
 
-func (r *simRun) recoveryFacts(ctx context.Context, access setup.Access, urls []string) (facts recovery.Facts, _ error) {
+func (r *simRun) readPausedCluster(ctx context.Context, access setup.Access, urls []string) (facts recovery.Facts, _ error) {
 	err := r.whilePaused(ctx, access, urls, func(c *simCluster) {
 		facts.Recovery = lease.Recovery{LastToken: c.lastToken, AutoFloor: autoFloor(), MaxFloor: lease.MaxToken}
+		facts.Pause = r.pauseOf(c)
 		if c.hasSequence {
 			facts.Sequences = []lease.Sequence{{Name: simSequence, Start: lease.StartExplicit, Last: c.lastValue, Issued: true, Frozen: c.frozen}}
 		}
@@ -194,6 +195,21 @@ func (r *simRun) finish(ctx context.Context, access setup.Access, urls []string,
 			c.hasSequence, c.frozen, c.lastValue = true, false, max(c.lastValue, start-1)
 		}
 	})
+}
+
+// pauseOf returns what the nodes of a paused cluster have heard from the application.
+func (s *sim) pauseOf(c *simCluster) (p lease.Pause) {
+	if !c.hasSequence && !time.Now().Before(s.applicationReturnsAt) {
+		p.RefusedStarts = []string{simSequence}
+	}
+	return p
+}
+
+func (r *simRun) listen(ctx context.Context, access setup.Access, urls []string, _ func(string)) error {
+	if err := sleep(ctx, listenTime); err != nil {
+		return err
+	}
+	return r.atNode(ctx, access.APIKeys[:1], urls, func(m *simMachine) error { return r.pauseOf(m.process.data.cluster).Check() })
 }
 
 func (r *simRun) resume(ctx context.Context, access setup.Access, urls []string) error {

@@ -22,6 +22,7 @@ const (
 	electionTime  = time.Second
 	promotionTime = 3 * time.Second
 	noticeTime    = 3 * time.Second // until the members report a silent one
+	listenTime    = 10 * time.Second
 	restartDelay  = 5 * time.Second
 )
 

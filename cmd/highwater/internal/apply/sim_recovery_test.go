@@ -21,6 +21,8 @@ type simLedger struct {
 	// mark is the guard's, which is ahead of the clocks.
 	mark lease.Token
 
+	applicationReturnsAt time.Time // it sends nothing to a paused cluster before
+
 	lostHasBooted bool
 	confirmed     bool        // the operator has agreed to resume
 	recovered     *simMachine // since the last disaster
@@ -98,7 +100,7 @@ func (s *sim) recovery(flags Recovery) *Recovery {
 	flags.Marks = func(context.Context, func() (*tls.Config, error)) ([]recovery.GuardMark, error) {
 		return []recovery.GuardMark{{Target: "file:guard", Mark: max(s.mark, s.highestToken)}}, nil
 	}
-	flags.Show = func(*recovery.Plan, []string) {}
+	flags.Show = func(*recovery.Plan) {}
 	flags.Confirm = func(context.Context) bool {
 		s.now(func() { s.confirmed = true })
 		return true

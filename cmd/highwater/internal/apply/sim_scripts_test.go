@@ -140,9 +140,6 @@ func (c *simConnection) execute(request call) (output string, takes time.Duratio
 	case "copy":
 		return "", m.slowness, c.copy(request.args, unarchive(request.input))
 	case "service":
-		if request.args[0] == "refused-starts" {
-			return m.refusedStarts(), 0, nil
-		}
 		takes, err := c.service(request.args[0])
 		return "", takes, err
 	default:
@@ -283,13 +280,6 @@ func (c *simConnection) service(action string) (takes time.Duration, _ error) {
 	}
 	c.changed(action + " " + m.id)
 	return takes, nil
-}
-
-func (m *simMachine) refusedStarts() string {
-	if p := m.process; p != nil && p.data != nil && p.paused && !p.data.hasSequence {
-		return "refused to start a sequence during the pause: sequence=" + simSequence + " hint=none"
-	}
-	return ""
 }
 
 func (c *simConnection) data(request call) (string, error) {

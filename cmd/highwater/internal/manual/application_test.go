@@ -93,7 +93,8 @@ func takeNumber(c *client.Client, kind string, key *lease.Key) {
 	if held.Token != 0 {
 		c.Release(ctx, lease.ReleaseRequest{Resource: held.Resource, Token: held.Token}) // a leftover blocks nobody
 	}
-	if err == nil || errors.Is(err, lease.ErrLeaseLost) || errors.Is(err, &lease.Error{Code: lease.CodeSequenceFrozen}) {
+	if err == nil || errors.Is(err, lease.ErrLeaseLost) || errors.Is(err, lease.ErrLeaseHeld) || // a recovery has blocked it
+		errors.Is(err, &lease.Error{Code: lease.CodeSequenceFrozen}) {
 		key.Text = ""
 	}
 }

@@ -23,6 +23,7 @@ const margin = 100_000
 // Facts is what finish-recovery has read.
 type Facts struct {
 	lease.Recovery
+	Pause     lease.Pause
 	Guards    []GuardMark
 	Sequences []lease.Sequence
 }
@@ -49,11 +50,16 @@ type Plan struct {
 	Floor       lease.Token `json:"floor"`
 	FloorReason string      `json:"floor_reason,omitzero"`
 	LeasesEnded int         `json:"leases_ended"`
-	Sequences   []Sequence  `json:"sequences"`
-	NeedStart   []string    `json:"need_start"`
+	// BlockedMS is how long the last resource of an ended lease stays blocked.
+	BlockedMS int64      `json:"blocked_ms"`
+	Sequences []Sequence `json:"sequences"`
+	NeedStart []string   `json:"need_start"`
 	// Unchecked has the sequences without an explicit start or --sequence, if the floor may be below their values.
 	Unchecked  []string `json:"unchecked_sequences"`
 	CannotKnow []string `json:"cannot_know"`
+	// RefusedStarts and UnknownSequences have those of [lease.Pause] that --sequence does not name.
+	RefusedStarts    []string `json:"refused_starts"`
+	UnknownSequences []string `json:"unknown_sequences"`
 	// Unprotected has those of NeedStart that an application's own first start would unfreeze.
 	Unprotected []string `json:"-"`
 }
@@ -107,7 +113,13 @@ func (f Facts) Plan(given []Start) (*Plan, error) {
 	for _, s := range given {
 		starts[s.Name] = s.Value
 	}
-	p := &Plan{LastToken: f.LastToken, Guards: f.Guards}
+	unnamed := func(names []string) []string {
+		return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return starts[name] != 0 })
+	}
+	p := &Plan{
+		LastToken: f.LastToken, Guards: f.Guards, BlockedMS: f.BlockedMS,
+		RefusedStarts: unnamed(f.Pause.RefusedStarts), UnknownSequences: unnamed(f.Pause.UnknownSequences),
+	}
 	p.Floor, p.FloorReason = f.floor(starts)
 	if p.Floor > f.MaxFloor {
 		return nil, hint.With(fmt.Errorf("the floor would be %d (%s), which is far above the cluster's tokens and clocks",
@@ -237,5 +249,5 @@ func (f Facts) unknowns(floor lease.Token) []string {
 			unknown = append(unknown, "Whether "+g.Target+" is the right guard and has kept its marks, because it has none.")
 		}
 	}
-	return append(unknown, "Whether earlier holders have stopped. Only a guard rejects their writes.")
+	return append(unknown, "Whether the holders of leases that the data lacks have stopped. Only a guard rejects their writes.")
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/cmd/highwater/internal/survey"
 	"github.com/highwater/highwater/httpapi/wire"
 	"github.com/highwater/highwater/internal/hint"
+	"github.com/highwater/highwater/lease"
 )
 
 // A load balancer chooses a node for each connection or request. Even if it chooses at random among nine, these many
@@ -47,9 +48,9 @@ func (r Resumption) Remainder() string {
 	return text
 }
 
-// CheckSequences fails if a sequence of the plan could repeat values once the cluster is resumed, or if there are others.
-func (p *Plan) CheckSequences(others ...string) error {
-	unchecked := slices.Concat(p.Unchecked, p.Unprotected, others)
+// CheckSequences fails if a sequence of the plan could repeat values once the cluster is resumed.
+func (p *Plan) CheckSequences() error {
+	unchecked := slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.Unchecked, p.Unprotected, p.RefusedStarts))))
 	if len(unchecked) == 0 {
 		return nil
 	}
@@ -76,6 +77,9 @@ func (r Cluster) ResumeIfSafe(ctx context.Context, plan *Plan) (done Resumption,
 			"a node may have restarted or joined meanwhile; run this command again")
 	}
 	err := r.Resume(ctx, survey.ServingFirst(views), began, &done)
+	if errors.Is(err, &lease.Error{Code: lease.CodeRefused}) {
+		return done, fmt.Errorf("%s: %w", staysPaused, err)
+	}
 	if err == nil && len(done.StillPaused) > 0 {
 		err = errors.New(done.Remainder())
 	}
@@ -85,11 +89,14 @@ func (r Cluster) ResumeIfSafe(ctx context.Context, plan *Plan) (done Resumption,
 	return done, nil
 }
 
-// Resume resumes the nodes of views, which were requested at began, and records the result in done.
+// Resume listens, resumes the nodes of views, which were requested at began, and records the result in done.
 //
 // During a recovery, the endpoints and the addresses of their names still include the lost machines. So one that does
 // not respond is no failure if every member is known to be resumed, or if another address of its name responds.
 func (r Cluster) Resume(ctx context.Context, views []survey.View, began time.Time, done *Resumption) error {
+	if err := r.Listen(ctx, views); err != nil {
+		return err
+	}
 	reached, failed := r.resumeAll(ctx, views, done)
 	if len(reached) > 0 {
 		done.members = r.findStillPaused(ctx, reached, began, done)

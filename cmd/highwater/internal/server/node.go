@@ -133,6 +133,7 @@ var (
 	_ httpapi.Recoverer       = authority{}
 	_ httpapi.StartsRecoverer = authority{}
 	_ httpapi.PauseChecker    = authority{}
+	_ httpapi.PauseRecorder   = authority{}
 	_ httpapi.StoredResumer   = authority{}
 )
 

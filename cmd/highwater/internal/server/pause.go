@@ -72,17 +72,29 @@ func (a authority) Acquire(ctx context.Context, r lease.AcquireRequest) (lease.L
 	return a.Node.Acquire(ctx, r)
 }
 
-func (a authority) Next(ctx context.Context, r lease.NextRequest) (lease.Range, error) {
-	if a.pause.active.Load() {
-		return lease.Range{}, errPaused
+func (a authority) Next(ctx context.Context, r lease.NextRequest) (values lease.Range, err error) {
+	err = errPaused
+	if !a.pause.active.Load() {
+		values, err = a.Node.Next(ctx, r)
 	}
-	return a.Node.Next(ctx, r)
+	if err != nil && a.CheckPause() != nil {
+		a.NoteRefusedNext(r.Name)
+	}
+	return values, err
 }
 
-func (a authority) Batch(ctx context.Context, r lease.BatchRequest) ([]lease.OperationResult, error) {
+func (a authority) Batch(ctx context.Context, r lease.BatchRequest) (results []lease.OperationResult, err error) {
 	issues := func(o lease.Operation) bool { return o.Renew == nil && o.Release == nil }
-	if a.pause.active.Load() && slices.ContainsFunc(r.Operations, issues) {
-		return nil, errPaused
+	err = errPaused
+	if !a.pause.active.Load() || !slices.ContainsFunc(r.Operations, issues) {
+		results, err = a.Node.Batch(ctx, r)
 	}
-	return a.Node.Batch(ctx, r)
+	if err != nil && a.CheckPause() != nil {
+		for _, o := range r.Operations {
+			if o.Next != nil && o.Next.Check() == nil {
+				a.NoteRefusedNext(o.Next.Name)
+			}
+		}
+	}
+	return results, err
 }

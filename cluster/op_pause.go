@@ -1,0 +1,61 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/highwater/highwater/cluster/internal/peer"
+	"github.com/highwater/highwater/lease"
+)
+
+// CheckPause returns a no-leader error if, as far as this node knows, paused voters keep the cluster from granting.
+func (n *Node) CheckPause() error {
+	if refusal := n.pauseRefusal(); refusal != nil {
+		return refusal
+	}
+	return nil
+}
+
+// HasStoredPause reports whether the data directory holds a pause, from [Recovery.Pause] or [StorePause]. That has the
+// effect of [Config.Paused].
+func (n *Node) HasStoredPause() bool { return n.store.Paused() }
+
+// ClearStoredPause durably removes that pause, if there is one, and the names that this node has recorded. After an error,
+// the node is still paused.
+func (n *Node) ClearStoredPause() error {
+	if n.paused() {
+		n.refused.forget()
+	}
+	if !n.store.Paused() {
+		return nil
+	}
+	return n.store.SavePaused(false)
+}
+
+// NoteRefusedStart durably records that a pause has refused to start a sequence. The name must be valid.
+func (n *Node) NoteRefusedStart(name string) { n.refused.noteStart(name) }
+
+// NoteRefusedNext is NoteRefusedStart for a request for values.
+func (n *Node) NoteRefusedNext(name string) { n.refused.noteNext(name) }
+
+// GetPause returns what the members that respond have recorded during the pause. It needs no leader.
+func (n *Node) GetPause() lease.Pause {
+	pause := n.refused.report()
+	if len(pause.RefusedStarts)+len(pause.UnknownSequences) == 0 || !n.leader.current().known() {
+		return pause
+	}
+	// This node may not have applied a start that the operator has just given.
+	ctx, cancel := context.WithTimeout(n.ctx, peer.PollInterval)
+	defer cancel()
+	_ = n.catchUp(ctx) // an older state only lists more
+	names := n.refused.unresolved(peer.RefusedSequences{Starts: pause.RefusedStarts, Unknown: pause.UnknownSequences})
+	pause.RefusedStarts, pause.UnknownSequences = names.Starts, names.Unknown
+	return pause
+}
+
+// CheckResume refuses to end this node's pause while an application is known to wait for a start that could repeat values.
+func (n *Node) CheckResume() error {
+	if !n.paused() {
+		return nil
+	}
+	return n.GetPause().Check()
+}

@@ -1,0 +1,62 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/client"
+	"github.com/highwater/highwater/cmd/highwater/internal/survey"
+	"github.com/highwater/highwater/lease"
+)
+
+// readPause returns nothing for a node before v0.17.0, which records nothing.
+func readPause(ctx context.Context, c *client.Client) (lease.Pause, error) {
+	pause, err := c.Pause(ctx)
+	if errors.Is(err, &lease.Error{Code: lease.CodeMethodNotAllowed}) {
+		return lease.Pause{}, nil
+	}
+	return pause, err
+}
+
+// Listen gives applications the time to retry their requests, and then fails if the nodes would refuse to resume. It
+// leaves a node's other errors to the request that resumes it.
+func (r Cluster) Listen(ctx context.Context, views []survey.View) error {
+	pause := r.pauseOf(ctx, views)
+	if pause.Listening > 0 && len(pause.RefusedStarts) == 0 {
+		r.Note("listening for %v, in case an application starts a sequence", (pause.Listening + time.Second - 1).Truncate(time.Second))
+		select {
+		case <-time.After(pause.Listening):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		pause = r.pauseOf(ctx, views)
+	}
+	if len(pause.UnknownSequences) > 0 {
+		r.Note("warning: applications have asked for these unknown sequences, which will start above the floor: %s",
+			strings.Join(pause.UnknownSequences, ", "))
+	}
+	return pause.Check()
+}
+
+// pauseOf asks one paused node, which asks the others.
+func (r Cluster) pauseOf(ctx context.Context, views []survey.View) lease.Pause {
+	ctx, cancel := context.WithTimeout(ctx, recoveryCheckTimeout)
+	defer cancel()
+	for _, v := range survey.ServingFirst(views) {
+		if len(pausedMembers(v)) == 0 {
+			continue
+		}
+		c, err := r.ClientOf(v.Destination)
+		if err != nil {
+			continue
+		}
+		pause, err := c.Pause(ctx)
+		c.Close()
+		if err == nil {
+			return pause
+		}
+	}
+	return lease.Pause{}
+}
