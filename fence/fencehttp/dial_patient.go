@@ -2,6 +2,7 @@ package fencehttp
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,15 @@ type patientConn struct {
 func newPatientConn(tcp *net.TCPConn) *patientConn {
 	c := &patientConn{Conn: tcp, halfCloser: tcp}
 	c.reading, c.stopReading = context.WithCancel(context.Background())
+	return c
+}
+
+// patientConnOf returns the patientConn below a transport's connection, or nil.
+func patientConnOf(conn net.Conn) *patientConn {
+	if secure, ok := conn.(*tls.Conn); ok {
+		conn = secure.NetConn()
+	}
+	c, _ := conn.(*patientConn)
 	return c
 }
 

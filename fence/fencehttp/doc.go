@@ -49,7 +49,8 @@ package fencehttp
 //     while something needs the upload to end.
 //  3. upload (s3_upload.go) holds back the last byte of an S3 upload, and cuts the upload off if its client is gone.
 //  4. watchedBody (service.go) notes that the service is still reading, so that the request is not overdue.
-//  5. trailerFilter (body.go) forwards only the announced trailers.
+//  5. detachedBody (body_detached.go) lets the exchange end while the client is silent.
+//  6. trailerFilter (body.go) forwards only the announced trailers.
 //
 // The response passes through these, from the service's side to the client's:
 //

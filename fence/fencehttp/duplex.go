@@ -32,7 +32,7 @@ func (w closingWriter) WriteHeader(status int) {
 // endingBody records whether a request body was read to its end.
 type endingBody struct {
 	io.ReadCloser
-	ended atomic.Bool
+	ended *atomic.Bool
 }
 
 func (b *endingBody) Read(p []byte) (int, error) {

@@ -85,6 +85,21 @@ func (s *run) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "refuse and reset":
 		refuseAndReset(w, control)
 		return
+	case "refuse":
+		readHalf(r)
+		status, _ := strconv.Atoi(r.Header.Get("X-Status"))
+		w.Header().Set("Connection", "close") // or net/http would await the rest of the body
+		w.WriteHeader(status)
+		io.WriteString(w, "enough")
+		return
+	case "die":
+		readHalf(r)
+		if r.Header.Get("X-Status") != "" {
+			control.EnableFullDuplex()
+			flushing{w}.Write(data(100 << 10))
+		}
+		control.SetReadDeadline(time.Now()) // for the same reason
+		panic(http.ErrAbortHandler)
 	case "break off":
 		w.Write(data(100 << 10))
 		control.Flush()

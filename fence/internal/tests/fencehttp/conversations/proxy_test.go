@@ -104,7 +104,7 @@ func (s *site) startProxy(t *testing.T, target *service, v variant) *proxy {
 	}
 	start := func(quarantine string) {
 		cmd := exec.Command(s.binary, append(args, "--quarantine", quarantine)...)
-		cmd.Env = []string{"SSL_CERT_FILE=" + s.ca, fmt.Sprint("GOMEMLIMIT=", memoryLimit)}
+		cmd.Env = []string{"SSL_CERT_FILE=" + s.ca, fmt.Sprint("GOMEMLIMIT=", memoryLimit), "HIGHWATER_NO_AUTHORITY=true"}
 		p.process = testkit.Start(t, cmd)
 		p.process.AwaitOutput(t, "guarding", 1)
 	}

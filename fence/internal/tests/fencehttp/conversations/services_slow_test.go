@@ -33,7 +33,7 @@ func init() {
 		cmd := exec.Command(tools+"/s3/bin/minio", "server", "--address", addr, "objects")
 		cmd.Env = []string{"MINIO_ROOT_USER=" + s3test.AccessKey, "MINIO_ROOT_PASSWORD=" + s3test.SecretKey,
 			"MINIO_UPDATE=off", "MINIO_BROWSER=off"}
-		return s.startProgram(t, cmd, dir, "https://"+addr, store)
+		return s.startProgram(t, cmd, dir, "https://"+addr, store|impatient)
 	}
 	services["Versity"] = func(t *testing.T, s *site) *service {
 		server := s3test.Start(t)

@@ -25,8 +25,9 @@ const (
 	duplex                       // it has the behaviour "echo", and sends each piece at once
 	exposed                      // handler has the connection itself
 	http2
-	retiring // it retires a connection after 1,000 requests
-	patient  // it is a store that lets an upload pause for over 30 s
+	retiring  // it retires a connection after 1,000 requests
+	patient   // it is a store that lets an upload pause for over 30 s
+	impatient // it is a store that responds with 503 to such a pause
 )
 
 // services has more rows in the slow tier.
