@@ -88,6 +88,26 @@ func TestStalledUploadIsCutBeforeAnotherWriteToItsKey(t *testing.T) {
 		"another part":           {part, "PUT", report + "?partNumber=2&uploadId=u", "x", nil, false},
 		"another upload's part":  {part, "PUT", report + "?partNumber=1&uploadId=v", "x", nil, false},
 		"the object of the part": {part, "PUT", report, "x", nil, false},
+
+		"tags":                 {report, "PUT", report + "?tagging=&versionId=1&x-id=PutObjectTagging", "x", nil, false},
+		"presigned tags":       {report, "PUT", report + "?tagging&X-Amz-Date=1&X-Amz-Signature=f", "x", nil, false},
+		"a deletion of tags":   {report, "DELETE", report + "?tagging", "", nil, false},
+		"an ACL":               {report, "PUT", report + "?acl", "x", nil, false},
+		"a legal hold":         {report, "PUT", report + "?legal-hold", "x", nil, false},
+		"a retention":          {report, "PUT", report + "?retention", "x", nil, false},
+		"a restore":            {report, "POST", report + "?restore", "x", nil, false},
+		"a query":              {report, "POST", report + "?select&select-type=2", "x", nil, false},
+		"a new multipart":      {report, "POST", report + "?uploads", "", nil, false},
+		"an aborted multipart": {report, "DELETE", report + "?uploadId=u", "", nil, false},
+
+		"an unknown operation":    {report, "PUT", report + "?append", "x", nil, true},
+		"an unknown method":       {report, "PATCH", report + "?tagging", "x", nil, true},
+		"another method's name":   {report, "DELETE", report + "?acl", "", nil, true},
+		"a deletion of a version": {report, "DELETE", report + "?versionId=1", "", nil, true},
+		"an abort without an ID":  {report, "DELETE", report + "?uploadId=", "", nil, true},
+		"two operations":          {report, "POST", report + "?uploads&uploadId=u", "x", nil, true},
+		"a malformed query":       {report, "PUT", report + "?tagging&a;b", "x", nil, true},
+		"tags and a copy":         {report, "PUT", report + "?tagging", "", []string{"X-Amz-Copy-Source", "/invoices/B/a"}, true},
 	} {
 		for silent, wait := range map[time.Duration]time.Duration{0: rivalsWait, time.Minute: 0} {
 			simulateUploads(t, func(t *testing.T, p *simulated) {

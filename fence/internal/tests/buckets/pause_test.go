@@ -50,6 +50,22 @@ func TestLostAttemptCannotTruncateItsRetry(t *testing.T) {
 	}, ownTransport)
 }
 
+func TestTaggingLetsAPausedUploadFinish(t *testing.T) {
+	eachStore(t, func(t *testing.T, g *guardedStore) {
+		wantStatus(t, g.send(t, g.request(t, "PUT", "key", "signed", randomData(), 1)), http.StatusOK)
+		data, tags := randomData(), []byte("<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>")
+		text := g.request(t, "PUT", "key", "unsigned", data, 1)
+		paused := g.begin(t, text[:len(text)/2])
+		wantStatus(t, g.send(t, g.request(t, "PUT", "key?tagging=", "signed", tags, 1)), http.StatusOK)
+		_, err := paused.Write(text[len(text)/2:])
+		must(t, err)
+		wantStatus(t, paused, http.StatusOK)
+		if got := g.read(t, "key"); !bytes.Equal(got, data) {
+			t.Errorf("the object has %d bytes that differ from the upload's %d", len(got), len(data))
+		}
+	}, ownTransport)
+}
+
 // MinIO gives up on the upload by itself, and Versity does not.
 func TestLongFrozenJobDelaysNeitherItsSuccessorNorAStop(t *testing.T) {
 	eachStore(t, func(t *testing.T, g *guardedStore) {

@@ -44,7 +44,8 @@ func newSite(t testing.TB) *site {
 		"PATH=" + filepath.Dir(testbin.Current(t)) + ":" + tools + "/s3/bin:" + os.Getenv("PATH"),
 		"HOME=" + dir, "LANG=C.UTF-8", "SSL_CERT_FILE=" + dir + "/certs/ca.crt",
 		"HIGHWATER_ENDPOINTS=" + endpoint,
-		"HIGHWATER_QUARANTINE=100ms", // or each new proxy would wait for a minute
+		"HIGHWATER_QUARANTINE=100ms",  // or each new proxy would wait for a minute
+		"HIGHWATER_NO_AUTHORITY=true", // for the tests that remove --authority
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_REGION=us-east-1",
 		"AWS_ACCESS_KEY_ID=exporter", "AWS_SECRET_ACCESS_KEY=exporter-secret",
 		"MC_HOST_admin=https://root:root-secret@store:9000",
