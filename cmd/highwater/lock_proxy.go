@@ -3,11 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/url"
 	"strings"
 
-	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -23,14 +21,7 @@ func (l *lockJob) useProxy(ctx context.Context, text string) (err error) {
 	}
 	proxy := l.proxy
 	t.target.UseAsHTTPProxy(l.load, func(user string) { proxy.User = url.User(cmp.Or(user, "fence")) })
-	seal, err := t.target.Sealer(ctx)
-	t.present = func(ctx context.Context) error {
-		err := seal(ctx)
-		if errors.Is(err, &lease.Error{Code: lease.CodeNoRule}) {
-			err = hint.With(err, "correct the lease's name; highwater fence status TARGET lists the rules")
-		}
-		return err
-	}
+	t.present, err = t.target.Sealer(ctx)
 	l.targets = append(l.targets, t)
 	return err
 }

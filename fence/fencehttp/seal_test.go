@@ -1,10 +1,14 @@
 package fencehttp_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/fencehttp"
+	"github.com/highwater/highwater/internal/testkit"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -60,4 +64,14 @@ func TestSealOfASoleLeaseThatNoRuleProducesFails(t *testing.T) {
 		}
 		p.seal("204", "invoices/B", 42, "Fencing-Sole-Resource", "true")
 	})
+}
+
+func TestSealFailsOnlyIfItsOneTokenProtectsNothing(t *testing.T) {
+	p := start(t, newService(t))
+	other := fence.WithToken(t.Context(), fence.Token{Resource: "accounts", Number: 41})
+	if err := fencehttp.Seal(other, nil, p.url); !errors.Is(err, &lease.Error{Code: lease.CodeNoRule}) {
+		t.Errorf("Seal returned %v, want no-rule", err)
+	}
+	testkit.Must(t, fencehttp.Seal(fence.WithToken(other, fence.Token{Resource: "invoices/B", Number: 42}), nil, p.url))
+	p.wantMark("invoices/B", 42)
 }

@@ -153,6 +153,9 @@ func peek(resp *http.Response) ([]byte, error) {
 // are those of [Transport], or fence.ErrNoToken if ctx has no token. A proxy that is at one of its limits, or cannot
 // reach its authority, also returns fence.ErrBusy. A nil client means http.DefaultClient.
 //
+// If ctx has only one token, and no rule of the proxy produces its resource, the seal would protect nothing. It then fails
+// with a *lease.Error of the code no-rule. Among several tokens, some may be for other guards.
+//
 // With [Middleware] there is no proxy: the handler calls fence.Seal instead.
 func Seal(ctx context.Context, client *http.Client, proxy string) error {
 	return writer.EachToken(ctx, func(t fence.Token) error { return seal(ctx, client, proxy, t) })
@@ -169,6 +172,9 @@ func seal(ctx context.Context, client *http.Client, proxy string, token fence.To
 		return err
 	}
 	setToken(r.Header, token)
+	if len(fence.Tokens(ctx)) == 1 {
+		r.Header.Set(soleHeader, "true")
+	}
 	resp, err := cmp.Or(client, http.DefaultClient).Do(r)
 	if err != nil {
 		return err
@@ -181,6 +187,8 @@ func seal(ctx context.Context, client *http.Client, proxy string, token fence.To
 	switch {
 	case errors.Is(err, &lease.Error{Code: lease.CodeTooBusy}), errors.Is(err, lease.ErrNoLeader):
 		return unavailableError{err}
+	case errors.Is(err, &lease.Error{Code: lease.CodeNoRule}):
+		return hint.With(err, "correct the lease's name; highwater fence status TARGET lists the rules")
 	case resp.StatusCode < http.StatusInternalServerError && !errors.Is(err, errForbidden):
 		return hint.With(err, "use the address of highwater fence proxy; if the service has the middleware, "+
 			"seal its database")

@@ -6,7 +6,7 @@ import (
 )
 
 // UseAsHTTPProxy is Trust for the proxy through which a job will write. That is reached without the HTTP proxy of the
-// environment, and refuses the seal of a lease that none of its rules produces.
+// environment.
 //
 // A seal calls offer with the user that names its lease in the proxy's URL, or with "" if the proxy offers none.
 func (t *Target) UseAsHTTPProxy(load func() (*tls.Config, error), offer func(user string)) {
@@ -21,8 +21,6 @@ type jobTransport struct {
 }
 
 func (t jobTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	r = r.Clone(r.Context())
-	r.Header.Set("Fencing-Sole-Resource", "true")
 	resp, err := t.base.RoundTrip(r)
 	if err == nil {
 		t.offer(resp.Header.Get("Fencing-Proxy-User"))
