@@ -27,7 +27,7 @@ func TestSpringApplicationsKeepTheirBehaviour(t *testing.T) {
 	testkit.Requires(t, "mvn")
 	compileApplications(t, ".", "boot3")
 	env := append(applicationsOnPostgres(t), endpoints(clustertest.Single(t)))
-	compareApplications(t, "java", "boot3", env, strings.Fields(*springSeeds))
+	compareApplications(t, "boot3", env, strings.Fields(*springSeeds))
 }
 
 // compiled has the arguments of the calls of compileApplications that have succeeded.
@@ -48,8 +48,8 @@ func compileApplications(t *testing.T, directory, boot string) {
 }
 
 // comparison returns the command that runs the applications, which were compiled below directory.
-func comparison(t *testing.T, java, directory, boot string, seeds []string) []string {
-	return append([]string{java, "-cp", classPath(t, directory, boot), "applications.Comparison"}, seeds...)
+func comparison(t *testing.T, directory, boot string, seeds []string) []string {
+	return append([]string{"java", "-cp", classPath(t, directory, boot), "applications.Comparison"}, seeds...)
 }
 
 func classPath(t *testing.T, directory, boot string) string {
@@ -63,8 +63,8 @@ func classPath(t *testing.T, directory, boot string) string {
 var succeededJob = regexp.MustCompile(`(?m)^SUCCEEDED .*\n`)
 
 // compareApplications fails the test if this checkout's starter breaks its rule, and returns the jobs that succeeded.
-func compareApplications(t *testing.T, java, boot string, env, seeds []string) []string {
-	command := comparison(t, java, ".", boot, seeds)
+func compareApplications(t *testing.T, boot string, env, seeds []string) []string {
+	command := comparison(t, ".", boot, seeds)
 	out, err := testbin.Command(t, append(env, shortLivedJVM), command...).CombinedOutput()
 	t.Log(succeededJob.ReplaceAllString(string(out), ""))
 	if err != nil {

@@ -57,7 +57,8 @@ func runBillingQueue(t *testing.T, jar string) *sql.DB {
 	must(t, err)
 	late := testkit.Start(t, testkit.Pausable(pausing))
 	late.AwaitOutput(t, "read amount 100", 1)
-	successor := testkit.Start(t, testbin.Command(t, env, "java", "-jar", jar, "--server.port="+port))
+	successor := testkit.Start(t, testbin.Command(t, env, "java", "-jar", jar, "--server.port="+port,
+		"--spring.threads.virtual.enabled=true"))
 	successor.AwaitOutput(t, "Started BillingApplication", 1)
 
 	// Each look at the progress adds and edits a charge, so that requests arrive in every phase.

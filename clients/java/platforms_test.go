@@ -11,22 +11,19 @@ import (
 	"github.com/highwater/highwater/internal/testkit/clustertest"
 )
 
-// newestJava is where scripts/install-test-tools installs the newest JDK.
-const newestJava = "/var/cache/highwater/java-newest/bin/java"
-
 func TestSpringApplicationsKeepTheirBehaviourOnEachPlatform(t *testing.T) {
-	testkit.Requires(t, "mvn", newestJava)
+	testkit.Requires(t, "mvn")
 	compileApplications(t, ".", "boot3")
 	compileApplications(t, ".", "boot4")
 	seed := 100
 	for _, platform := range []struct {
-		name, java, boot string
+		name, boot string
 		database         func(*testing.T) []string
 	}{
-		{"Boot3 PostgreSQL", "java", "boot3", applicationsOnPostgres},
-		{"Boot4 PostgreSQL newest JDK", newestJava, "boot4", applicationsOnPostgres},
-		{"Boot3 MariaDB newest JDK", newestJava, "boot3", applicationsOnMariaDB},
-		{"Boot4 MariaDB", "java", "boot4", applicationsOnMariaDB},
+		{"Boot3 PostgreSQL", "boot3", applicationsOnPostgres},
+		{"Boot4 PostgreSQL", "boot4", applicationsOnPostgres},
+		{"Boot3 MariaDB", "boot3", applicationsOnMariaDB},
+		{"Boot4 MariaDB", "boot4", applicationsOnMariaDB},
 	} {
 		var seeds []string
 		for range 10 {
@@ -35,7 +32,7 @@ func TestSpringApplicationsKeepTheirBehaviourOnEachPlatform(t *testing.T) {
 		}
 		t.Run(platform.name, func(t *testing.T) {
 			env := append(platform.database(t), endpoints(clustertest.Single(t)))
-			compareApplications(t, platform.java, platform.boot, env, seeds)
+			compareApplications(t, platform.boot, env, seeds)
 		})
 	}
 }

@@ -22,11 +22,11 @@ func TestSpringJobsThatSucceededWithTheLatestReleaseStillSucceed(t *testing.T) {
 		return append(applicationsOnPostgres(t), endpoints(clustertest.Single(t)))
 	}
 	compileApplications(t, ".", "boot3")
-	current := compareApplications(t, "java", "boot3", servers(t), seeds)
+	current := compareApplications(t, "boot3", servers(t), seeds)
 
 	directory := applicationsAt(t, testbin.Latest())
 	compileApplications(t, directory, "boot3")
-	command := comparison(t, "java", directory, "boot3", seeds)
+	command := comparison(t, directory, "boot3", seeds)
 	// The exit code is 1 if the release has a fault that was fixed later.
 	out, err := testbin.Command(t, append(servers(t), shortLivedJVM), command...).CombinedOutput()
 	summary := regexp.MustCompile(`\d+ applications, \d+ jobs, \d+ failures`).Find(out)

@@ -63,7 +63,7 @@ func (b *benchmark) buildJava(ctx context.Context) (string, error) {
 		mvn -B -q -Pcomparison -pl :comparison -am -Dmaven.test.skip \
 			package dependency:copy-dependencies -DincludeScope=runtime >&2`
 	if _, err := system.Output(ctx, b.Checkout, "sh", "-c", script, b.work, workersDir+"/java"); err != nil {
-		return "", hint.With(err, "run 'apt-get install default-jdk-headless maven'")
+		return "", hint.With(err, "put JDK 25 and Maven 3.10 on PATH")
 	}
 	jars, err := filepath.Glob(b.javaTarget("dependency/curator-recipes-*.jar"))
 	if len(jars) == 0 {

@@ -10,13 +10,13 @@
     <dependency>
       <groupId>org.openapitools</groupId>
       <artifactId>openapi-generator-cli</artifactId>
-      <version>7.27.0</version>
+      <version>7.29.0</version>
       <exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>
     </dependency>
     <dependency>
       <groupId>com.fasterxml.jackson.datatype</groupId>
       <artifactId>jackson-datatype-jsr310</artifactId>
-      <version>2.23.0</version>
+      <version>2.23.1</version>
     </dependency>
     <dependency>
       <groupId>org.openapitools</groupId>

@@ -76,7 +76,7 @@
     <dependency>
       <groupId>com.mchange</groupId>
       <artifactId>c3p0</artifactId>
-      <version>0.11.2</version>
+      <version>0.15.1</version>
     </dependency>
     <dependency>
       <groupId>org.postgresql</groupId>
@@ -145,8 +145,8 @@
     <profile>
       <id>boot4</id>
       <properties>
-        <spring-boot.version>4.2.0</spring-boot.version>
-        <spring-cloud.version>5.1.0</spring-cloud.version>
+        <spring-boot.version>4.2.1</spring-boot.version>
+        <spring-cloud.version>5.1.1</spring-cloud.version>
         <boot>boot4</boot>
       </properties>
     </profile>

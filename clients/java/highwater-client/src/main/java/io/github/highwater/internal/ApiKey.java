@@ -41,7 +41,7 @@ public final class ApiKey {
       readAt = Loop.now();
       try {
         value = read(file);
-      } catch (IOException ignored) {
+      } catch (IOException _) {
         // The file may be in the middle of a rotation, so the previous key stays in use.
       }
     }

@@ -197,7 +197,7 @@ final class Hold {
     Grant grant = granted;
     try {
       for (int tries = 0; tries < 3 && grant.left() <= Grant.DUE; tries++) {
-        grant = client.start(Api.renew(List.of(grant)), client.timeoutMs).await().get(0).get();
+        grant = client.start(Api.renew(List.of(grant)), client.timeoutMs).await().getFirst().get();
       }
       return grant;
     } catch (UnavailableException | OutcomeUnknownException | TooBusyException e) {

@@ -49,7 +49,7 @@ final class Releaser {
       flush = context.loop().timer(this::flush);
       flush.set(requests < MAX_REQUESTS ? 0 : MAX_DELAY_MS);
     }
-    queued.computeIfAbsent(timeoutMs, unused -> new ArrayList<>()).add(release);
+    queued.computeIfAbsent(timeoutMs, _ -> new ArrayList<>()).add(release);
   }
 
   private void flush() {

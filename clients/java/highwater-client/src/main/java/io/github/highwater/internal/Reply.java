@@ -95,7 +95,7 @@ record Reply<T>(Result<T> result, Verdict verdict) {
 
   private static <T> Reply<T> failure(
       HighwaterException error, Outcome outcome, double retryAfterMs) {
-    double bounded = Math.min(Math.max(retryAfterMs, 0), (double) Validate.MAX_MS);
+    double bounded = Math.clamp(retryAfterMs, 0, (double) Validate.MAX_MS);
     return new Reply<>(Result.failed(error), new Verdict(outcome, bounded, 0));
   }
 

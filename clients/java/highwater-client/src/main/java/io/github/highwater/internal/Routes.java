@@ -75,6 +75,6 @@ final class Routes {
   }
 
   private int maxIdle() {
-    return Math.min(Math.max(idleFiles / current.size(), 1), 64);
+    return Math.clamp(idleFiles / current.size(), 1, 64);
   }
 }

@@ -490,7 +490,7 @@ class FencedTest {
   }
 
   /** Returns a data source of one real connection, with one method replaced. */
-  private static DataSource lending(Connection real, String replaced, Callable<?> replacement) {
+  static DataSource lending(Connection real, String replaced, Callable<?> replacement) {
     ClassLoader loader = FencedTest.class.getClassLoader();
     Object connection =
         Proxy.newProxyInstance(

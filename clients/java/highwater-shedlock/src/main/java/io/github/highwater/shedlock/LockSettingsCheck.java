@@ -98,7 +98,7 @@ final class LockSettingsCheck implements SmartInitializingSingleton {
     try {
       Optional<LockConfiguration> lock = extractor.getLockConfiguration(null, job, new Object[0]);
       lock.ifPresent(HighwaterLockProvider::checkMinimumHold);
-      lock.filter(unused -> nameIsKnown).ifPresent(HighwaterLockProvider::checkName);
+      lock.filter(_ -> nameIsKnown).ifPresent(HighwaterLockProvider::checkName);
     } catch (RuntimeException e) {
       if (nameIsKnown || e instanceof IllegalArgumentException) {
         LOG.log(

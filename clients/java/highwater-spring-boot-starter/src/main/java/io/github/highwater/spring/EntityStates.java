@@ -179,7 +179,7 @@ final class EntityStates {
   private List<Integer> properties(EntityPersister persister) {
     return compared.computeIfAbsent(
         persister,
-        unused ->
+        _ ->
             IntStream.range(0, persister.getPropertyTypes().length)
                 .filter(i -> isCompared(persister, i))
                 .boxed()

@@ -152,7 +152,7 @@ final class StaleEntityCheck
           "cannot save "
               + entity.getClass().getName()
               + " under lease "
-              + leases.get(leases.size() - 1).resource()
+              + leases.getLast().resource()
               + ": it was loaded outside that lease, and differs from the database in a way that could undo another holder's update. Pass its ID into the work, and load it there");
     }
     loaded.put(entity, new Loaded(earlier.persister(), earlier.state(), leases));

@@ -20,7 +20,7 @@ final class TransactionCounts {
   private final Map<Outcome, LongAdder> counts = new ConcurrentHashMap<>();
 
   LongAdder of(Outcome outcome) {
-    return counts.computeIfAbsent(outcome, unused -> new LongAdder());
+    return counts.computeIfAbsent(outcome, _ -> new LongAdder());
   }
 
   void completed(boolean committed) {

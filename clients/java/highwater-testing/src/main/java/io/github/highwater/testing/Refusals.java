@@ -36,7 +36,7 @@ final class Refusals {
     var problem = problem("lease-held", 409, "The resource is held", detail);
     problem.put("reason", reason);
     problem.put("remaining_ms", remainingMs);
-    problem.put("retry_after_ms", 1000 * Math.min(Math.max((remainingMs + 999) / 1000, 1), 5));
+    problem.put("retry_after_ms", 1000 * Math.clamp(Math.ceilDiv(remainingMs, 1000), 1L, 5L));
     return problem;
   }
 

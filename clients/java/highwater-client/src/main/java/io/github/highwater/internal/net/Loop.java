@@ -73,7 +73,7 @@ public final class Loop implements Executor {
   static void closeQuietly(Closeable closeable) {
     try {
       closeable.close();
-    } catch (IOException ignored) {
+    } catch (IOException _) {
       // The descriptor is gone either way.
     }
   }
@@ -95,7 +95,7 @@ public final class Loop implements Executor {
     LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(10));
     try {
       threads.warn("unexpected failure in the client's I/O thread", failure);
-    } catch (OutOfMemoryError ignored) {
+    } catch (OutOfMemoryError _) {
       // Logging needs memory too.
     }
   }

@@ -31,7 +31,7 @@ public final class Mailbox<T> {
       try {
         executor.execute(this::deliver);
         delivering = true;
-      } catch (OutOfMemoryError ignored) {
+      } catch (OutOfMemoryError _) {
         // The process has no thread to spare. That must not fail a renewal; the next post retries.
       }
     }

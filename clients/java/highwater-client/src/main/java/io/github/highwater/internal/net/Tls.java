@@ -58,7 +58,7 @@ public final class Tls {
     for (Runnable load : List.<Runnable>of(this::loadTrust, this::loadIdentity)) {
       try {
         load.run();
-      } catch (IllegalArgumentException ignored) {
+      } catch (IllegalArgumentException _) {
         // A rotation may be half done, so the previous content stays in use.
       }
     }

@@ -1,8 +1,7 @@
 /**
  * HTTP/1.1 on one thread, the loop. Unless a class says otherwise, only that thread may use it.
  *
- * <p>Java 17's HttpClient cannot keep the client's promises: it dials only a name's first address,
- * cannot be closed, does not tell whether a failed request was sent, and needs either the common
- * pool or a thread for each open request.
+ * <p>The JDK's HttpClient cannot keep the client's promises: it cannot choose among a name's
+ * addresses, and does not tell whether a failed request was sent.
  */
 package io.github.highwater.internal.net;

@@ -263,7 +263,7 @@ public final class Schedule {
   }
 
   private boolean newestOpen() {
-    return !open.isEmpty() && open.get(open.size() - 1).number() == newest.number();
+    return !open.isEmpty() && open.getLast().number() == newest.number();
   }
 
   /** Returns one nth of the timeout. */
