@@ -140,11 +140,10 @@ final class Database {
           }
         };
     if (client == null) {
-      sql.execute(
-          (Connection connection) -> {
-            work.run(connection);
-            return null;
-          });
+      sql.execute((Connection connection) -> {
+        work.run(connection);
+        return null;
+      });
       return;
     }
     try (Lease lease = client.hold(id, HoldOptions.noWait().seal(Guards.of(dataSource)))) {

@@ -37,11 +37,10 @@ final class EarlyUsers {
         beans.registerBean(
             "migration", Migration.class, () -> new Migration(beans.getBean(LeaseTemplate.class)));
         // Boot makes the factory, and so its manager, wait for Flyway in the same way.
-        beans.addBeanFactoryPostProcessor(
-            factory ->
-                Stream.of("entityManagerFactory", "transactionManager")
-                    .filter(factory::containsBeanDefinition)
-                    .forEach(name -> factory.getBeanDefinition(name).setDependsOn("migration")));
+        beans.addBeanFactoryPostProcessor(factory ->
+            Stream.of("entityManagerFactory", "transactionManager")
+                .filter(factory::containsBeanDefinition)
+                .forEach(name -> factory.getBeanDefinition(name).setDependsOn("migration")));
       }
     }
   }

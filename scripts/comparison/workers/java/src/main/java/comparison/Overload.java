@@ -24,11 +24,10 @@ public final class Overload {
   private Overload() {}
 
   public static void main(String[] args) throws InterruptedException {
-    Thread.setDefaultUncaughtExceptionHandler(
-        (thread, error) -> {
-          error.printStackTrace();
-          System.exit(1);
-        });
+    Thread.setDefaultUncaughtExceptionHandler((thread, error) -> {
+      error.printStackTrace();
+      System.exit(1);
+    });
     ClientBuilder builder = Client.builder().endpoints(args[1].split(",", -1));
     int count = Integer.parseInt(args[2]);
     switch (args[0]) {
@@ -56,13 +55,12 @@ public final class Overload {
   private static void cycle(ClientBuilder builder, int clients) {
     for (int i = 0; i < clients; i++) {
       Client client = builder.build();
-      THREADS.execute(
-          () -> {
-            while (true) {
-              report(() -> acquire(client).close());
-              sleepUntil(System.nanoTime() + SECOND);
-            }
-          });
+      THREADS.execute(() -> {
+        while (true) {
+          report(() -> acquire(client).close());
+          sleepUntil(System.nanoTime() + SECOND);
+        }
+      });
       sleepUntil(System.nanoTime() + SECOND / clients);
     }
   }

@@ -65,11 +65,10 @@ class FaultsTest {
   void acquireInterruptedInFlightLeavesNoLease() throws Exception {
     relay.responses.shut();
     Future<Boolean> interrupted =
-        jobs.submit(
-            () -> {
-              assertThrows(CancelledException.class, () -> client.hold(name, LONG));
-              return Thread.interrupted();
-            });
+        jobs.submit(() -> {
+          assertThrows(CancelledException.class, () -> client.hold(name, LONG));
+          return Thread.interrupted();
+        });
     eventually(() -> direct.get(name).isPresent());
     jobs.shutdownNow();
     eventually(() -> relay.requests.seen().contains("\"ttl_ms\":3600000}")); // the withdrawal
@@ -216,11 +215,10 @@ class FaultsTest {
             builder(relay.url(), node).listener(event -> blocked.acquireUninterruptibly()).build();
         Lease lease = busy.hold(name, SHORT)) {
       Future<?> waited = jobs.submit(this::outlastTtl);
-      eventually(
-          () -> {
-            clientThreads().forEach(Thread::interrupt);
-            return waited.isDone();
-          });
+      eventually(() -> {
+        clientThreads().forEach(Thread::interrupt);
+        return waited.isDone();
+      });
       waited.get();
       assertCurrent(lease);
       assertTrue(ForkJoinPool.commonPool().hasQueuedSubmissions());

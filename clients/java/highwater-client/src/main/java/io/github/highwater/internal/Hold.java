@@ -182,14 +182,13 @@ final class Hold {
     client
         .context
         .threads()
-        .execute(
-            () -> {
-              try {
-                withdraw(request);
-              } finally {
-                callers.leave();
-              }
-            });
+        .execute(() -> {
+          try {
+            withdraw(request);
+          } finally {
+            callers.leave();
+          }
+        });
   }
 
   /** The deadline counts from the start of the attempt, so a long wait leaves little of the TTL. */

@@ -55,12 +55,11 @@ final class Releaser {
   private void flush() {
     var all = queued;
     queued = new HashMap<>();
-    all.forEach(
-        (timeoutMs, releases) -> {
-          for (List<Release> batch : Api.batches(releases, one -> one.grant().resource())) {
-            send(batch, timeoutMs);
-          }
-        });
+    all.forEach((timeoutMs, releases) -> {
+      for (List<Release> batch : Api.batches(releases, one -> one.grant().resource())) {
+        send(batch, timeoutMs);
+      }
+    });
   }
 
   private void send(List<Release> batch, double timeoutMs) {

@@ -82,16 +82,15 @@ final class Transport {
     if (id.isEmpty() || id.equals(clusterIds.put(url, id))) {
       return;
     }
-    clusterIds.forEach(
-        (other, otherId) -> {
-          if (!id.equals(otherId) && warned.add(Set.of(id, otherId))) {
-            threads.warn(
-                String.format(
-                    "endpoints %s and %s belong to different clusters (%s, %s); unless the cluster"
-                        + " was just recovered or rebuilt, a resource can have a holder in each",
-                    other, url, otherId, id),
-                null);
-          }
-        });
+    clusterIds.forEach((other, otherId) -> {
+      if (!id.equals(otherId) && warned.add(Set.of(id, otherId))) {
+        threads.warn(
+            String.format(
+                "endpoints %s and %s belong to different clusters (%s, %s); unless the cluster"
+                    + " was just recovered or rebuilt, a resource can have a holder in each",
+                other, url, otherId, id),
+            null);
+      }
+    });
   }
 }

@@ -163,17 +163,16 @@ class RetryVectorsTest {
       } else if (now < next.at()) {
         schedule
             .start(now, waiters)
-            .ifPresent(
-                attempt -> {
-                  sent.add(List.of(Math.round(now - began), (long) attempt.endpoint()));
-                  if (script.get(Math.min(attempt.number(), script.size()) - 1)
-                      instanceof List<?> step) {
-                    Verdict verdict = verdict(Json.object(responses.get((String) step.get(0))));
-                    arrivals.add(
-                        new Arrival(now + ((Number) step.get(1)).doubleValue(), attempt, verdict));
-                    arrivals.sort(Comparator.comparingDouble(Arrival::at));
-                  }
-                });
+            .ifPresent(attempt -> {
+              sent.add(List.of(Math.round(now - began), (long) attempt.endpoint()));
+              if (script.get(Math.min(attempt.number(), script.size()) - 1)
+                  instanceof List<?> step) {
+                Verdict verdict = verdict(Json.object(responses.get((String) step.get(0))));
+                arrivals.add(
+                    new Arrival(now + ((Number) step.get(1)).doubleValue(), attempt, verdict));
+                arrivals.sort(Comparator.comparingDouble(Arrival::at));
+              }
+            });
       } else if (next.verdict().outcome() == Outcome.DECIDED) {
         schedule.settled(now, next.attempt());
         return "settled";

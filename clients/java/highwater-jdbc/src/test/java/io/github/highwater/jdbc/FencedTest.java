@@ -99,18 +99,17 @@ class FencedTest {
   @ParameterizedTest
   @ValueSource(booleans = {false, true})
   void evictedHolderLosesItsWriteAndKeepsItsPool(boolean writesAgain) throws Exception {
-    assertThatThrownBy(
-            () ->
-                Fenced.run(
-                    pool,
-                    lease,
-                    c -> {
-                      add(c, 5);
-                      Fenced.run(rival, successor(), other -> add(other, 7));
-                      if (writesAgain) {
-                        add(c, 5);
-                      }
-                    }))
+    assertThatThrownBy(() ->
+            Fenced.run(
+                pool,
+                lease,
+                c -> {
+                  add(c, 5);
+                  Fenced.run(rival, successor(), other -> add(other, 7));
+                  if (writesAgain) {
+                    add(c, 5);
+                  }
+                }))
         .isInstanceOf(EvictedException.class);
     assertThatThrownBy(() -> Fenced.run(pool, lease, c -> add(c, 5)))
         .isInstanceOf(StaleTokenException.class);
@@ -157,26 +156,24 @@ class FencedTest {
   @Test
   void failedWorkIsRolledBackWithItsOwnError() throws Exception {
     var another = new IllegalStateException(new SQLException("another connection broke", "08006"));
-    assertThatThrownBy(
-            () ->
-                Fenced.run(
-                    pool,
-                    lease,
-                    c -> {
-                      add(c, 5);
-                      throw another;
-                    }))
+    assertThatThrownBy(() ->
+            Fenced.run(
+                pool,
+                lease,
+                c -> {
+                  add(c, 5);
+                  throw another;
+                }))
         .isSameAs(another);
     var error = new StackOverflowError();
-    assertThatThrownBy(
-            () ->
-                Fenced.run(
-                    pool,
-                    lease,
-                    c -> {
-                      add(c, 5);
-                      throw error;
-                    }))
+    assertThatThrownBy(() ->
+            Fenced.run(
+                pool,
+                lease,
+                c -> {
+                  add(c, 5);
+                  throw error;
+                }))
         .isSameAs(error);
     assertThat(amount()).isEqualTo(100);
   }
@@ -227,15 +224,14 @@ class FencedTest {
 
   @Test
   void lostLeaseCannotCommit() throws Exception {
-    assertThatThrownBy(
-            () ->
-                Fenced.run(
-                    pool,
-                    lease,
-                    c -> {
-                      add(c, 5);
-                      client.expire(id);
-                    }))
+    assertThatThrownBy(() ->
+            Fenced.run(
+                pool,
+                lease,
+                c -> {
+                  add(c, 5);
+                  client.expire(id);
+                }))
         .isExactlyInstanceOf(LeaseLostException.class);
     assertThat(amount()).isEqualTo(100);
   }
@@ -259,17 +255,15 @@ class FencedTest {
   @Test
   void ignoredErrorIsReportedIfItAbortedTheTransaction() throws Exception {
     Throwable error =
-        catchThrowable(
-            () ->
-                Fenced.run(
-                    pool,
-                    lease,
-                    c -> {
-                      add(c, 5);
-                      assertThatThrownBy(
-                              () -> Statements.execute(c, "INSERT INTO notes VALUES (NULL)"))
-                          .isInstanceOf(SQLException.class);
-                    }));
+        catchThrowable(() ->
+            Fenced.run(
+                pool,
+                lease,
+                c -> {
+                  add(c, 5);
+                  assertThatThrownBy(() -> Statements.execute(c, "INSERT INTO notes VALUES (NULL)"))
+                      .isInstanceOf(SQLException.class);
+                }));
     if (postgres) {
       assertThat(error).isInstanceOf(UncheckedSqlException.class).hasMessageContaining("aborted");
     } else {
@@ -280,26 +274,24 @@ class FencedTest {
 
   @Test
   void workThatEndsItsTransactionIsReported() throws Exception {
-    assertThatThrownBy(
-            () ->
-                Fenced.run(
-                    pool,
-                    lease,
-                    c -> {
-                      add(c, 5);
-                      c.rollback();
-                    }))
+    assertThatThrownBy(() ->
+            Fenced.run(
+                pool,
+                lease,
+                c -> {
+                  add(c, 5);
+                  c.rollback();
+                }))
         .isInstanceOf(OutcomeUnknownException.class);
-    assertThatThrownBy(
-            () ->
-                Fenced.run(
-                    pool,
-                    lease,
-                    c -> {
-                      add(c, 7);
-                      c.commit();
-                      client.expire(id);
-                    }))
+    assertThatThrownBy(() ->
+            Fenced.run(
+                pool,
+                lease,
+                c -> {
+                  add(c, 7);
+                  c.commit();
+                  client.expire(id);
+                }))
         .isInstanceOf(OutcomeUnknownException.class);
     assertThat(amount()).isEqualTo(107);
   }

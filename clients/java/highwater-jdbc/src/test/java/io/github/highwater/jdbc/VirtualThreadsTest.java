@@ -94,7 +94,7 @@ class VirtualThreadsTest {
               Thread.currentThread().interrupt();
               Statements.queryValue(c, sleep);
             });
-    assertThat(thrown).isInstanceOf(UncheckedSqlException.class);
+    assertThat(thrown).isInstanceOf(EvictedException.class);
     assertThat(client.get(id)).isEmpty();
     assertThat(amount()).isZero();
   }

@@ -57,9 +57,8 @@ final class LockProviders {
   private boolean wrapsOurs(String name) {
     return Stream.of(beans.getDependenciesForBean(name))
         .filter(beans::containsBean)
-        .anyMatch(
-            used ->
-                beans.isTypeMatch(used, LeaseTemplate.class)
-                    || beans.isTypeMatch(used, HighwaterLockProvider.class));
+        .anyMatch(used ->
+            beans.isTypeMatch(used, LeaseTemplate.class)
+                || beans.isTypeMatch(used, HighwaterLockProvider.class));
   }
 }

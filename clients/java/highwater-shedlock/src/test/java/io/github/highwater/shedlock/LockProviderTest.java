@@ -67,22 +67,20 @@ class LockProviderTest {
   void annotatedJobRunsUnderItsLeaseOrIsSkipped() {
     runner
         .withUserConfiguration(Locking.class)
-        .run(
-            context -> {
-              assertThat(context.getBean(Job.class).run()).isEqualTo("report");
-              Lease rival = client.hold("report", HoldOptions.noWait());
-              assertThat(context.getBean(Job.class).run()).isNull();
-              rival.close();
-            });
+        .run(context -> {
+          assertThat(context.getBean(Job.class).run()).isEqualTo("report");
+          Lease rival = client.hold("report", HoldOptions.noWait());
+          assertThat(context.getBean(Job.class).run()).isNull();
+          rival.close();
+        });
   }
 
   @Test
   void transactionAroundTheLockFailsAtStartup() {
     runner
         .withUserConfiguration(Locking.class, TransactionFirst.class)
-        .run(
-            context ->
-                assertThat(context).getFailure().hasMessageContainingAll("Job.run", "lower order"));
+        .run(context ->
+            assertThat(context).getFailure().hasMessageContainingAll("Job.run", "lower order"));
   }
 
   @Test
@@ -104,10 +102,9 @@ class LockProviderTest {
       runner
           .withUserConfiguration(Locking.class, Misconfigured.class)
           .withPropertyValues("pause=25h")
-          .run(
-              context ->
-                  assertThatThrownBy(context.getBean(Misconfigured.class)::weekly)
-                      .hasMessageContainingAll("lockAtLeastFor", "24h"));
+          .run(context ->
+              assertThatThrownBy(context.getBean(Misconfigured.class)::weekly)
+                  .hasMessageContainingAll("lockAtLeastFor", "24h"));
     } finally {
       logger.setFilter(null);
     }
@@ -122,71 +119,64 @@ class LockProviderTest {
   void badTtlIsNamed() {
     runner
         .withPropertyValues("highwater.shedlock.ttl=5ms")
-        .run(
-            context ->
-                assertThat(context).getFailure().hasMessageContaining("highwater.shedlock.ttl"));
+        .run(context ->
+            assertThat(context).getFailure().hasMessageContaining("highwater.shedlock.ttl"));
   }
 
   @Test
   void lockAtLeastForOutlastsTheUnlock() {
-    withProvider(
-        provider -> {
-          SimpleLock lock = provider.lock(report(HOUR, HOUR)).orElseThrow();
-          lock.unlock();
-          assertThat(provider.lock(report(HOUR, HOUR))).isEmpty();
-          assertThatIllegalStateException().isThrownBy(lock::unlock);
-        });
+    withProvider(provider -> {
+      SimpleLock lock = provider.lock(report(HOUR, HOUR)).orElseThrow();
+      lock.unlock();
+      assertThat(provider.lock(report(HOUR, HOUR))).isEmpty();
+      assertThatIllegalStateException().isThrownBy(lock::unlock);
+    });
   }
 
   @Test
   void overrunLosesTheLeaseAndALateUnlockSparesTheSuccessor() {
-    withProvider(
-        provider -> {
-          SimpleLock lock =
-              provider.lock(report(Duration.ofMillis(1), Duration.ZERO)).orElseThrow();
-          var loss = new CompletableFuture<Throwable>();
-          LeaseScope.currentLease().onLoss(loss::complete);
-          assertThat(loss.join()).hasMessageContaining("lockAtMostFor");
-          Lease successor = client.takeOver("report");
-          assertThat(lock.extend(HOUR, Duration.ZERO)).isEmpty();
-          lock.unlock();
-          assertThat(client.get("report").orElseThrow().token()).isEqualTo(successor.token());
-        });
+    withProvider(provider -> {
+      SimpleLock lock = provider.lock(report(Duration.ofMillis(1), Duration.ZERO)).orElseThrow();
+      var loss = new CompletableFuture<Throwable>();
+      LeaseScope.currentLease().onLoss(loss::complete);
+      assertThat(loss.join()).hasMessageContaining("lockAtMostFor");
+      Lease successor = client.takeOver("report");
+      assertThat(lock.extend(HOUR, Duration.ZERO)).isEmpty();
+      lock.unlock();
+      assertThat(client.get("report").orElseThrow().token()).isEqualTo(successor.token());
+    });
   }
 
   @Test
   void extensionKeepsTheTokenAndLengthensTheMinimumHold() {
-    withProvider(
-        provider -> {
-          SimpleLock first = provider.lock(report(HOUR, Duration.ZERO)).orElseThrow();
-          Lease lease = LeaseScope.currentLease();
-          SimpleLock second = first.extend(HOUR, HOUR).orElseThrow();
-          assertThat(LeaseScope.currentLease()).isSameAs(lease);
-          assertThatIllegalStateException().isThrownBy(first::unlock);
-          second.unlock();
-          assertThat(provider.lock(report(HOUR, Duration.ZERO))).isEmpty();
-        });
+    withProvider(provider -> {
+      SimpleLock first = provider.lock(report(HOUR, Duration.ZERO)).orElseThrow();
+      Lease lease = LeaseScope.currentLease();
+      SimpleLock second = first.extend(HOUR, HOUR).orElseThrow();
+      assertThat(LeaseScope.currentLease()).isSameAs(lease);
+      assertThatIllegalStateException().isThrownBy(first::unlock);
+      second.unlock();
+      assertThat(provider.lock(report(HOUR, Duration.ZERO))).isEmpty();
+    });
   }
 
   @Test
   void anotherThreadCanExtendAndUnlock() {
-    withProvider(
-        provider -> {
-          SimpleLock lock = provider.lock(report(HOUR, Duration.ZERO)).orElseThrow();
-          CompletableFuture.runAsync(() -> lock.extend(HOUR, Duration.ZERO).orElseThrow().unlock())
-              .join();
-          assertThat(client.get("report")).isEmpty();
-        });
+    withProvider(provider -> {
+      SimpleLock lock = provider.lock(report(HOUR, Duration.ZERO)).orElseThrow();
+      CompletableFuture.runAsync(() -> lock.extend(HOUR, Duration.ZERO).orElseThrow().unlock())
+          .join();
+      assertThat(client.get("report")).isEmpty();
+    });
   }
 
   @Test
   void failureIsNotMistakenForATakenLock() {
-    withProvider(
-        provider -> {
-          client.close();
-          assertThatThrownBy(() -> provider.lock(report(HOUR, HOUR)))
-              .isInstanceOf(HighwaterException.class);
-        });
+    withProvider(provider -> {
+      client.close();
+      assertThatThrownBy(() -> provider.lock(report(HOUR, HOUR)))
+          .isInstanceOf(HighwaterException.class);
+    });
   }
 
   private void withProvider(Consumer<LockProvider> test) {

@@ -71,6 +71,8 @@ class ManualTest {
       import org.springframework.stereotype.*;
       import org.springframework.transaction.annotation.*;
       """;
+
+  @SuppressWarnings("InlineFormatString") // too long for its call
   private static final String STATEMENTS =
       """
       class Example%d {
@@ -183,12 +185,11 @@ class ManualTest {
   void pairDoesNotWorkAfterLosingItsFirstLease() {
     var options =
         HoldOptions.noWait()
-            .seal(
-                (lease, limit) -> {
-                  if (lease.resource().equals("b")) {
-                    client.expire("a");
-                  }
-                });
+            .seal((lease, limit) -> {
+              if (lease.resource().equals("b")) {
+                client.expire("a");
+              }
+            });
     List<Lease> workedUnder = new ArrayList<>();
     Consumer<List<Lease>> work = workedUnder::addAll;
     assertThatThrownBy(() -> recipe("Pair", "hold", client, "a", "b", options, work))
@@ -273,9 +274,8 @@ class ManualTest {
     recipe("Pair", "hold", client, "a", "a", options, single);
 
     try (Lease taken = client.hold("b", options)) {
-      assertThatThrownBy(
-              () ->
-                  recipe("Pair", "hold", client, "a", taken.resource(), HoldOptions.noWait(), work))
+      assertThatThrownBy(() ->
+              recipe("Pair", "hold", client, "a", taken.resource(), HoldOptions.noWait(), work))
           .isInstanceOf(LeaseHeldException.class);
       assertThat(client.get("a")).isEmpty();
     }

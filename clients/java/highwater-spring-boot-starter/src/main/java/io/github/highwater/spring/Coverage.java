@@ -227,11 +227,10 @@ final class Coverage {
       checkEntities(database);
     }
     PrimaryUnderLease.install(database.dataSource())
-        .ifPresent(
-            primary ->
-                behind(primary.getTargetDataSource()).stream()
-                    .filter(replica -> !own.contains(replica))
-                    .forEach(replica -> replica.substituteWith(primary)));
+        .ifPresent(primary ->
+            behind(primary.getTargetDataSource()).stream()
+                .filter(replica -> !own.contains(replica))
+                .forEach(replica -> replica.substituteWith(primary)));
   }
 
   private void checkEntities(GuardedDatabase database) {

@@ -55,10 +55,8 @@ final class DataSourceBean {
     hooked = standIn.isPresent();
     proxy =
         (DataSource)
-            standIn.orElseGet(
-                () ->
-                    Proxies.implementing(
-                        target, hook, DataSource.class, InfrastructureProxy.class));
+            standIn.orElseGet(() ->
+                Proxies.implementing(target, hook, DataSource.class, InfrastructureProxy.class));
   }
 
   String name() {

@@ -78,7 +78,8 @@ final class EntityStates {
   private boolean sameCollections(
       Type[] types, Object[] old, Object[] current, boolean versioned, boolean merging) {
     for (int i = 0; i < types.length; i++) {
-      if (!hasWrittenCollection(types[i]) || old[i] == LazyPropertyInitializer.UNFETCHED_PROPERTY) {
+      if (!hasWrittenCollection(types[i])
+          || LazyPropertyInitializer.UNFETCHED_PROPERTY.equals(old[i])) {
         continue;
       }
       boolean same =
@@ -124,12 +125,11 @@ final class EntityStates {
     Type element = type.getElementType(factory);
     List<Object> rows = new ArrayList<>();
     if (collection instanceof Map<?, ?> map) { // also the snapshot of a set
-      map.forEach(
-          (key, value) ->
-              rows.add(
-                  persister.hasIndex()
-                      ? List.of(copy(persister.getIndexType(), key), copy(element, value))
-                      : copy(element, value)));
+      map.forEach((key, value) ->
+          rows.add(
+              persister.hasIndex()
+                  ? List.of(copy(persister.getIndexType(), key), copy(element, value))
+                  : copy(element, value)));
     } else if (collection != null) {
       for (Object value :
           collection instanceof Collection<?> list
@@ -152,7 +152,7 @@ final class EntityStates {
     if (value == null || type.isCollectionType()) {
       return List.of();
     }
-    if (value == LazyPropertyInitializer.UNFETCHED_PROPERTY || type.isAnyType()) {
+    if (LazyPropertyInitializer.UNFETCHED_PROPERTY.equals(value) || type.isAnyType()) {
       return new Object();
     }
     if (type instanceof EntityType association) {

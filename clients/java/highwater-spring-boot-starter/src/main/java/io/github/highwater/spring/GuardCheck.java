@@ -95,14 +95,13 @@ final class GuardCheck implements SmartInitializingSingleton {
   private void warnOfMissingHooks() {
     coverage
         .databases()
-        .forEach(
-            (name, database) -> {
-              if (DataSourceHook.behind(database.dataSource()).isEmpty()
-                  && coverage.behind(database.dataSource()).stream()
-                      .noneMatch(DataSourceBean::isHooked)) {
-                warnOfMissingHook("the data source of transaction manager '" + name + "'");
-              }
-            });
+        .forEach((name, database) -> {
+          if (DataSourceHook.behind(database.dataSource()).isEmpty()
+              && coverage.behind(database.dataSource()).stream()
+                  .noneMatch(DataSourceBean::isHooked)) {
+            warnOfMissingHook("the data source of transaction manager '" + name + "'");
+          }
+        });
     dataSources(bean -> !bean.isManaged() && !bean.isHooked())
         .forEach(name -> warnOfMissingHook("data source '" + name + "'"));
   }

@@ -113,11 +113,10 @@ class GuardedDatabase {
   void onCompletionError(Consumer<RuntimeException> observer) {
     if (manager instanceof JdbcTransactionManager jdbc) {
       SQLExceptionTranslator translator = jdbc.getExceptionTranslator();
-      jdbc.setExceptionTranslator(
-          (task, sql, error) -> {
-            observer.accept(new UncheckedSqlException(error.getMessage(), error));
-            return translator.translate(task, sql, error);
-          });
+      jdbc.setExceptionTranslator((task, sql, error) -> {
+        observer.accept(new UncheckedSqlException(error.getMessage(), error));
+        return translator.translate(task, sql, error);
+      });
     }
   }
 

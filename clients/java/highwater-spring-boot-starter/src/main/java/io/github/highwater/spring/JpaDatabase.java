@@ -41,16 +41,14 @@ final class JpaDatabase extends GuardedDatabase {
   @Override
   Optional<Connection> heldConnection() {
     return super.heldConnection()
-        .or(
-            () ->
-                session()
-                    .map(
-                        open ->
-                            open.unwrap(SessionImplementor.class)
-                                .getJdbcCoordinator()
-                                .getLogicalConnection())
-                    .filter(logical -> logical.isPhysicallyConnected())
-                    .map(logical -> logical.getPhysicalConnection()));
+        .or(() ->
+            session()
+                .map(open ->
+                    open.unwrap(SessionImplementor.class)
+                        .getJdbcCoordinator()
+                        .getLogicalConnection())
+                .filter(logical -> logical.isPhysicallyConnected())
+                .map(logical -> logical.getPhysicalConnection()));
   }
 
   /**

@@ -66,10 +66,9 @@ public final class LeaseScope {
   private static LeaseScope innermost() {
     return OPEN.get().stream()
         .reduce((outer, inner) -> inner)
-        .orElseThrow(
-            () ->
-                new IllegalStateException(
-                    "this thread has no lease; use LeaseTemplate, or call a @SchedulerLock method from another bean"));
+        .orElseThrow(() ->
+            new IllegalStateException(
+                "this thread has no lease; use LeaseTemplate, or call a @SchedulerLock method from another bean"));
   }
 
   /** Returns this scope's lease. */

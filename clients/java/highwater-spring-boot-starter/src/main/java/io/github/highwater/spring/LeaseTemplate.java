@@ -111,14 +111,13 @@ public final class LeaseTemplate {
     }
     List<ManagedTransaction> finished = ManagedTransaction.bound();
     return seal.acquire(options, sealing -> client.tryHold(name, sealing))
-        .map(
-            lease -> {
-              closer.keepOpenUntilReleased(lease);
-              LeaseScope scope = seal.open(lease);
-              finished.forEach(transaction -> transaction.beforeCleanup(scope::unbind));
-              WebRequest.atEnd(scope::unbind);
-              return scope;
-            });
+        .map(lease -> {
+          closer.keepOpenUntilReleased(lease);
+          LeaseScope scope = seal.open(lease);
+          finished.forEach(transaction -> transaction.beforeCleanup(scope::unbind));
+          WebRequest.atEnd(scope::unbind);
+          return scope;
+        });
   }
 
   private static <T> T inScope(LeaseScope scope, Supplier<T> work) {

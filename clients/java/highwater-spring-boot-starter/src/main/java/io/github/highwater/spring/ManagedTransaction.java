@@ -14,6 +14,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * A transaction of a fenced manager, from its start until its last callback has returned. If it has
  * presented tokens, this checks them before the commit and reports the outcome.
  */
+@SuppressWarnings("ReferenceEquality") // it tracks particular instances
 final class ManagedTransaction implements TransactionSynchronization {
   private static final ThreadLocal<List<ManagedTransaction>> ALL =
       ThreadLocal.withInitial(ArrayList::new);

@@ -47,14 +47,13 @@ final class PersistenceUnits {
       } catch (PersistenceException otherProvider) {
         risk = Optional.of(otherProvider.toString());
       }
-      risk.ifPresent(
-          reason ->
-              LOG.log(
-                  Level.WARNING,
-                  "work under a lease may read outdated data through EntityManagerFactory '"
-                      + name
-                      + "': "
-                      + reason));
+      risk.ifPresent(reason ->
+          LOG.log(
+              Level.WARNING,
+              "work under a lease may read outdated data through EntityManagerFactory '"
+                  + name
+                  + "': "
+                  + reason));
     }
   }
 

@@ -23,15 +23,13 @@ final class PrimaryUnderLease extends DelegatingDataSource {
   /** Returns nothing if the data source has no replica. Installing again changes nothing. */
   static Optional<PrimaryUnderLease> install(DataSource dataSource) {
     return lazyProxy(dataSource)
-        .map(
-            lazy -> {
-              DataSource replica = replica(lazy);
-              if (replica != null && !(replica instanceof PrimaryUnderLease)) {
-                lazy.setReadOnlyDataSource(
-                    new PrimaryUnderLease(lazy.getTargetDataSource(), replica));
-              }
-              return (PrimaryUnderLease) replica(lazy);
-            });
+        .map(lazy -> {
+          DataSource replica = replica(lazy);
+          if (replica != null && !(replica instanceof PrimaryUnderLease)) {
+            lazy.setReadOnlyDataSource(new PrimaryUnderLease(lazy.getTargetDataSource(), replica));
+          }
+          return (PrimaryUnderLease) replica(lazy);
+        });
   }
 
   static boolean isInstalled(DataSource dataSource) {

@@ -167,17 +167,16 @@ final class Seal {
   }
 
   void apply(Lease lease, Duration limit) {
-    managers.forEach(
-        (dataSource, manager) -> {
-          try {
-            apply(dataSource, lease, limit);
-          } catch (UncheckedSqlException e) {
-            throw new UncheckedSqlException(
-                "cannot seal the database of transaction manager '%s' (highwater.transactions.managers selects those to fence): %s"
-                    .formatted(manager, e.getMessage()),
-                e.getCause());
-          }
-        });
+    managers.forEach((dataSource, manager) -> {
+      try {
+        apply(dataSource, lease, limit);
+      } catch (UncheckedSqlException e) {
+        throw new UncheckedSqlException(
+            "cannot seal the database of transaction manager '%s' (highwater.transactions.managers selects those to fence): %s"
+                .formatted(manager, e.getMessage()),
+            e.getCause());
+      }
+    });
     coverage.dataSources().forEach(bean -> bean.sealAhead(List.of(lease), limit));
   }
 

@@ -46,29 +46,27 @@ class ChangingDatabasesTest extends CoverageFixture {
   @MethodSource({"readOnlyAtFirst", "noUsableGuardAtFirst"})
   void nextRunIsFencedOnceTheGuardCanBeCalled(String before, String after) {
     other.setUrl(before);
-    application.run(
-        context -> {
-          underLease(context, () -> read(context));
-          other.setUrl(after);
-          requireFenced(context, jdbc(context, "other"), after);
-        });
+    application.run(context -> {
+      underLease(context, () -> read(context));
+      other.setUrl(after);
+      requireFenced(context, jdbc(context, "other"), after);
+    });
   }
 
   @ParameterizedTest
   @MethodSource("readOnlyAtFirst")
   void runThatReadWithoutASealGetsNoWritableConnection(String before, String after) {
     other.setUrl(before);
-    application.run(
-        context ->
-            underLease(
-                context,
-                () -> {
-                  read(context);
-                  read(context);
-                  other.setUrl(after);
-                  assertThatThrownBy(() -> read(context))
-                      .hasStackTraceContaining("take the lease again");
-                }));
+    application.run(context ->
+        underLease(
+            context,
+            () -> {
+              read(context);
+              read(context);
+              other.setUrl(after);
+              assertThatThrownBy(() -> read(context))
+                  .hasStackTraceContaining("take the lease again");
+            }));
   }
 
   /** To this user, MariaDB responds alike with and without a guard. */
@@ -88,15 +86,14 @@ class ChangingDatabasesTest extends CoverageFixture {
     other.setUrl(MARIADB_READER);
     application
         .withBean("unused", DataSource.class, Hanging::new)
-        .run(
-            context -> {
-              for (int run = 0; run < 3; run++) {
-                underLease(context, () -> read(context));
-              }
-              assertThat(borrows).hasValue(1);
-              recovered.complete(null);
-              requireFenced(context, jdbc(context, "unused"), SECOND);
-            });
+        .run(context -> {
+          for (int run = 0; run < 3; run++) {
+            underLease(context, () -> read(context));
+          }
+          assertThat(borrows).hasValue(1);
+          recovered.complete(null);
+          requireFenced(context, jdbc(context, "unused"), SECOND);
+        });
   }
 
   @Test
@@ -130,15 +127,14 @@ class ChangingDatabasesTest extends CoverageFixture {
     other.setUrl(MARIADB_READER);
     application
         .withBean("slow", DataSource.class, Slow::new)
-        .run(
-            context ->
-                underLease(
-                    context,
-                    () -> {
-                      read(context);
-                      hasRead.complete(null);
-                      restOfJob.accept(jdbc(context, "slow"));
-                    }));
+        .run(context ->
+            underLease(
+                context,
+                () -> {
+                  read(context);
+                  hasRead.complete(null);
+                  restOfJob.accept(jdbc(context, "slow"));
+                }));
   }
 
   @Test
@@ -146,14 +142,13 @@ class ChangingDatabasesTest extends CoverageFixture {
     other.setUrl(MARIADB_READER);
     application
         .withBean("writer", DataSource.class, () -> pool(MARIADB))
-        .run(
-            context ->
-                underLease(
-                    context,
-                    () -> {
-                      read(context);
-                      requireSealed(MARIADB);
-                    }));
+        .run(context ->
+            underLease(
+                context,
+                () -> {
+                  read(context);
+                  requireSealed(MARIADB);
+                }));
   }
 
   private static void read(ApplicationContext context) {

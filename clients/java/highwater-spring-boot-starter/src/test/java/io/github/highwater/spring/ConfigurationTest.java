@@ -60,12 +60,11 @@ class ConfigurationTest {
   void badSettingFailsAtStartupAndIsNamed(String setting) {
     runner
         .withPropertyValues("highwater.endpoints=https://127.0.0.1", "highwater." + setting)
-        .run(
-            context ->
-                assertThat(context)
-                    .getFailure()
-                    .hasStackTraceContaining(
-                        "highwater." + setting.substring(0, setting.indexOf('='))));
+        .run(context ->
+            assertThat(context)
+                .getFailure()
+                .hasStackTraceContaining(
+                    "highwater." + setting.substring(0, setting.indexOf('='))));
   }
 
   @Test
@@ -76,10 +75,9 @@ class ConfigurationTest {
             "highwater.tls-ca=",
             "highwater.timeout=PT5S",
             "highwater.apiKey=secret")
-        .run(
-            context ->
-                assertThat(context.getBean(HighwaterProperties.class).toString())
-                    .doesNotContain("secret"));
+        .run(context ->
+            assertThat(context.getBean(HighwaterProperties.class).toString())
+                .doesNotContain("secret"));
   }
 
   @Test
@@ -99,10 +97,9 @@ class ConfigurationTest {
 
   private static List<String> fenced(ApplicationContext context) {
     return context.getBeansOfType(JdbcTransactionManager.class).entrySet().stream()
-        .filter(
-            bean ->
-                bean.getValue().getTransactionExecutionListeners().stream()
-                    .anyMatch(FencingListener.class::isInstance))
+        .filter(bean ->
+            bean.getValue().getTransactionExecutionListeners().stream()
+                .anyMatch(FencingListener.class::isInstance))
         .map(Map.Entry::getKey)
         .toList();
   }
@@ -166,11 +163,10 @@ class ConfigurationTest {
                   "jdbc",
                   PlatformTransactionManager.class,
                   () -> new JdbcTransactionManager(new DriverManagerDataSource()));
-      both.run(
-          context ->
-              assertThat(context)
-                  .getFailure()
-                  .hasMessageContaining("cannot fence transaction manager 'other'"));
+      both.run(context ->
+          assertThat(context)
+              .getFailure()
+              .hasMessageContaining("cannot fence transaction manager 'other'"));
       for (String remedy : List.of("managers=jdbc", "enabled=false")) {
         both.withPropertyValues("highwater.transactions." + remedy)
             .run(context -> assertThat(context).hasNotFailed());
@@ -191,15 +187,11 @@ class ConfigurationTest {
         .withBean(TestClient.class, TestClient::new)
         .withBean(
             "reports", PlatformTransactionManager.class, () -> new JdbcTransactionManager(denied))
-        .run(
-            context ->
-                assertThatThrownBy(
-                        () ->
-                            context
-                                .getBean(LeaseTemplate.class)
-                                .run("job", HoldOptions.noWait(), () -> {}))
-                    .hasMessageContainingAll(
-                        "'reports'", "highwater.transactions.managers", "permission denied"));
+        .run(context ->
+            assertThatThrownBy(() ->
+                    context.getBean(LeaseTemplate.class).run("job", HoldOptions.noWait(), () -> {}))
+                .hasMessageContainingAll(
+                    "'reports'", "highwater.transactions.managers", "permission denied"));
   }
 
   @Test
@@ -219,13 +211,12 @@ class ConfigurationTest {
     try (var silent = new ServerSocket(0, 50, InetAddress.getLoopbackAddress())) {
       runner
           .withPropertyValues("highwater.endpoints=http://127.0.0.1:" + silent.getLocalPort())
-          .run(
-              context -> {
-                Object indicator = context.getBean("highwaterHealthIndicator");
-                Object health =
-                    indicator.getClass().getInterfaces()[0].getMethod("health").invoke(indicator);
-                assertThat(health).extracting("status.code").isEqualTo("DOWN");
-              });
+          .run(context -> {
+            Object indicator = context.getBean("highwaterHealthIndicator");
+            Object health =
+                indicator.getClass().getInterfaces()[0].getMethod("health").invoke(indicator);
+            assertThat(health).extracting("status.code").isEqualTo("DOWN");
+          });
     }
   }
 

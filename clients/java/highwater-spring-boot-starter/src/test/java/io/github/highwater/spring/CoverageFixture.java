@@ -51,13 +51,12 @@ abstract class CoverageFixture {
   @BeforeEach
   void captureLog() {
     LOGGER.setLevel(Level.INFO);
-    LOGGER.setFilter(
-        entry -> {
-          if (entry.getLevel().equals(Level.WARNING)) {
-            warnings.add(entry.getMessage());
-          }
-          return !log.add(entry.getMessage());
-        });
+    LOGGER.setFilter(entry -> {
+      if (entry.getLevel().equals(Level.WARNING)) {
+        warnings.add(entry.getMessage());
+      }
+      return !log.add(entry.getMessage());
+    });
   }
 
   @AfterEach

@@ -33,9 +33,8 @@ class CoverageTest extends CoverageFixture {
         .withUserConfiguration(Migrated.class)
         .withBean("migration", Eager.class)
         .withBean(CoverageTest.class, () -> this)
-        .run(
-            context ->
-                assertThat(context).getFailure().hasStackTraceContaining("ApplicationRunner"));
+        .run(context ->
+            assertThat(context).getFailure().hasStackTraceContaining("ApplicationRunner"));
   }
 
   @Test
@@ -51,11 +50,8 @@ class CoverageTest extends CoverageFixture {
   void managerOfAParentContextIsFenced() {
     new ApplicationContextRunner()
         .withBean("manager", JdbcTransactionManager.class, () -> manager(FIRST))
-        .run(
-            parent ->
-                runner
-                    .withParent(parent)
-                    .run(child -> underLease(child, () -> requireSealed(FIRST))));
+        .run(parent ->
+            runner.withParent(parent).run(child -> underLease(child, () -> requireSealed(FIRST))));
   }
 
   @Test
@@ -74,15 +70,13 @@ class CoverageTest extends CoverageFixture {
   void replicaOfALazyProxyLeadsToThePrimaryUnderALease() {
     runner
         .withUserConfiguration(Replicated.class)
-        .run(
-            context -> {
-              String query = "SELECT pg_is_in_recovery()";
-              JdbcTemplate replica = jdbc(context, "replica");
-              assertThat(replica.queryForObject(query, Boolean.class)).isTrue();
-              underLease(
-                  context,
-                  () -> assertThat(replica.queryForObject(query, Boolean.class)).isFalse());
-            });
+        .run(context -> {
+          String query = "SELECT pg_is_in_recovery()";
+          JdbcTemplate replica = jdbc(context, "replica");
+          assertThat(replica.queryForObject(query, Boolean.class)).isTrue();
+          underLease(
+              context, () -> assertThat(replica.queryForObject(query, Boolean.class)).isFalse());
+        });
   }
 
   @Test

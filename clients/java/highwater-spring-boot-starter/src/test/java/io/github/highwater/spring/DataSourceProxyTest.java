@@ -65,11 +65,10 @@ class DataSourceProxyTest extends DatabaseFixture {
     DataSource original = unpooled();
     runner()
         .withBean("pool", DataSource.class, () -> original)
-        .run(
-            started -> {
-              started.getAutowireCapableBeanFactory().initializeBean(original, "pool");
-              assertAutoCommitWriteIsFenced(started);
-            });
+        .run(started -> {
+          started.getAutowireCapableBeanFactory().initializeBean(original, "pool");
+          assertAutoCommitWriteIsFenced(started);
+        });
   }
 
   @Test
@@ -86,19 +85,18 @@ class DataSourceProxyTest extends DatabaseFixture {
       own.setJdbcUrl(TestApplication.urls()[0]);
       runner()
           .withBean(HikariDataSource.class, () -> own)
-          .run(
-              started -> {
-                HikariDataSource bean = started.getBean(HikariDataSource.class);
-                Connection connection =
-                    started.getBean(LeaseTemplate.class).call(lease, () -> borrow(bean));
-                Connection physical = connection.unwrap(Connection.class);
-                bean.evictConnection(connection);
-                long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(20);
-                while (!physical.isClosed() && System.nanoTime() - deadline < 0) {
-                  Thread.sleep(10);
-                }
-                assertThat(physical.isClosed()).as("whether it was closed").isTrue();
-              });
+          .run(started -> {
+            HikariDataSource bean = started.getBean(HikariDataSource.class);
+            Connection connection =
+                started.getBean(LeaseTemplate.class).call(lease, () -> borrow(bean));
+            Connection physical = connection.unwrap(Connection.class);
+            bean.evictConnection(connection);
+            long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(20);
+            while (!physical.isClosed() && System.nanoTime() - deadline < 0) {
+              Thread.sleep(10);
+            }
+            assertThat(physical.isClosed()).as("whether it was closed").isTrue();
+          });
     }
   }
 
@@ -106,14 +104,10 @@ class DataSourceProxyTest extends DatabaseFixture {
   void dataSourceThatItsScopeReplacesStaysFenced() {
     runner()
         .withUserConfiguration(Refreshable.class)
-        .run(
-            started -> {
-              started
-                  .getBeanFactory()
-                  .getRegisteredScope("refresh")
-                  .remove("scopedTarget.dataSource");
-              assertAutoCommitWriteIsFenced(started);
-            });
+        .run(started -> {
+          started.getBeanFactory().getRegisteredScope("refresh").remove("scopedTarget.dataSource");
+          assertAutoCommitWriteIsFenced(started);
+        });
   }
 
   @Test
@@ -130,18 +124,16 @@ class DataSourceProxyTest extends DatabaseFixture {
         .withConfiguration(AutoConfigurations.of(HighwaterAutoConfiguration.class))
         .withBean(DataSource.class, () -> original)
         .withBean(JdbcTransactionManager.class, () -> new JdbcTransactionManager(original))
-        .run(
-            started -> {
-              var jdbc = new JdbcTemplate(started.getBean(DataSource.class));
-              new TransactionTemplate(started.getBean(JdbcTransactionManager.class))
-                  .executeWithoutResult(
-                      status -> {
-                        jdbc.update("INSERT INTO notes VALUES (?)", id);
-                        status.setRollbackOnly();
-                      });
-              assertThat(sql.queryForList("SELECT id FROM notes WHERE id = ?", id)).isEmpty();
-              assertAutoCommitWriteIsFenced(started);
-            });
+        .run(started -> {
+          var jdbc = new JdbcTemplate(started.getBean(DataSource.class));
+          new TransactionTemplate(started.getBean(JdbcTransactionManager.class))
+              .executeWithoutResult(status -> {
+                jdbc.update("INSERT INTO notes VALUES (?)", id);
+                status.setRollbackOnly();
+              });
+          assertThat(sql.queryForList("SELECT id FROM notes WHERE id = ?", id)).isEmpty();
+          assertAutoCommitWriteIsFenced(started);
+        });
   }
 
   @Test

@@ -23,18 +23,17 @@ class DdlTest extends DatabaseFixture {
 
   @Test
   void transactionContinuesAfterDdl() {
-    fenced(
-        status -> {
-          add(5);
-          truncate();
-          sql.batchUpdate("ALTER TABLE staging ADD n int", "ALTER TABLE staging DROP n");
-          if (!postgres) { // failed DDL commits too
-            assertThatThrownBy(() -> sql.execute("ALTER TABLE staging DROP absent"))
-                .hasStackTraceContaining("absent");
-          }
-          add(7);
-          sql.update("INSERT INTO staging VALUES (?)", id);
-        });
+    fenced(status -> {
+      add(5);
+      truncate();
+      sql.batchUpdate("ALTER TABLE staging ADD n int", "ALTER TABLE staging DROP n");
+      if (!postgres) { // failed DDL commits too
+        assertThatThrownBy(() -> sql.execute("ALTER TABLE staging DROP absent"))
+            .hasStackTraceContaining("absent");
+      }
+      add(7);
+      sql.update("INSERT INTO staging VALUES (?)", id);
+    });
     assertThat(amount()).isEqualTo(112);
     assertThat(staged()).containsExactly(id);
   }
@@ -42,27 +41,25 @@ class DdlTest extends DatabaseFixture {
   @Test
   void reloadCanSwitchForeignKeysOff() {
     String set = postgres ? "SET LOCAL lock_timeout = 1000" : "SET foreign_key_checks = ";
-    fenced(
-        status -> {
-          sql.execute(set + 0);
-          truncate();
-          sql.execute(set + 1);
-          add(5);
-        });
+    fenced(status -> {
+      sql.execute(set + 0);
+      truncate();
+      sql.execute(set + 1);
+      add(5);
+    });
     assertThat(amount()).isEqualTo(105);
   }
 
   @Test
   void savepointSurvivesWhatOnlyLooksLikeDdl() {
-    fenced(
-        status -> {
-          add(5);
-          sql.execute("SAVEPOINT own");
-          sql.update("INSERT INTO staging VALUES (?)", id);
-          sql.execute("CREATE /* x */ TEMPORARY TABLE IF NOT EXISTS scratch (n int)");
-          sql.execute((postgres ? "EXPLAIN " : "") + "ANALYZE SELECT 1");
-          sql.execute("ROLLBACK TO SAVEPOINT own");
-        });
+    fenced(status -> {
+      add(5);
+      sql.execute("SAVEPOINT own");
+      sql.update("INSERT INTO staging VALUES (?)", id);
+      sql.execute("CREATE /* x */ TEMPORARY TABLE IF NOT EXISTS scratch (n int)");
+      sql.execute((postgres ? "EXPLAIN " : "") + "ANALYZE SELECT 1");
+      sql.execute("ROLLBACK TO SAVEPOINT own");
+    });
     assertThat(staged()).doesNotContain(id);
     assertThat(amount()).isEqualTo(105);
   }
@@ -70,14 +67,12 @@ class DdlTest extends DatabaseFixture {
   @Test
   void lossAfterDdlIsARollbackOnlyOnPostgres() {
     sql.update("INSERT INTO staging VALUES (?)", id);
-    assertThatThrownBy(
-            () ->
-                fenced(
-                    status -> {
-                      truncate();
-                      client.expire(id);
-                      lease.check();
-                    }))
+    assertThatThrownBy(() ->
+            fenced(status -> {
+              truncate();
+              client.expire(id);
+              lease.check();
+            }))
         .isInstanceOf(postgres ? LeaseLostException.class : OutcomeUnknownException.class);
     assertThat(staged().contains(id)).isEqualTo(postgres);
   }
@@ -88,25 +83,22 @@ class DdlTest extends DatabaseFixture {
         LeaseLostException.class,
         "lease-lost",
         () ->
-            fenced(
-                status -> {
-                  add(5);
-                  sql.execute("CREATE TEMPORARY TABLE IF NOT EXISTS scratch (n int)");
-                  client.expire(id);
-                }));
+            fenced(status -> {
+              add(5);
+              sql.execute("CREATE TEMPORARY TABLE IF NOT EXISTS scratch (n int)");
+              client.expire(id);
+            }));
     assertThat(amount()).isEqualTo(100);
   }
 
   @Test
   void lateTransactionCannotTruncate() {
     sql.update("INSERT INTO staging VALUES (?)", id);
-    assertThatThrownBy(
-            () ->
-                fenced(
-                    status -> {
-                      client.expire(id);
-                      truncate();
-                    }))
+    assertThatThrownBy(() ->
+            fenced(status -> {
+              client.expire(id);
+              truncate();
+            }))
         .isInstanceOf(LeaseLostException.class);
     assertThat(staged()).contains(id);
   }

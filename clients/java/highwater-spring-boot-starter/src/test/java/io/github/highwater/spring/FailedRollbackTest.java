@@ -38,15 +38,12 @@ class FailedRollbackTest {
         .withPropertyValues("spring.jpa.properties.hibernate.cache.use_second_level_cache=false")
         .withBean(TestClient.class, TestClient::new)
         .withBean(HikariDataSource.class, () -> pool(url))
-        .run(
-            context -> {
-              for (String manager : new String[] {"jdbc", "jpa", "none"}) {
-                assertThat(savedByFailure(context, manager, false))
-                    .as("%s, commit", manager)
-                    .isZero();
-                assertThat(savedByFailure(context, manager, true)).as("%s, work", manager).isZero();
-              }
-            });
+        .run(context -> {
+          for (String manager : new String[] {"jdbc", "jpa", "none"}) {
+            assertThat(savedByFailure(context, manager, false)).as("%s, commit", manager).isZero();
+            assertThat(savedByFailure(context, manager, true)).as("%s, work", manager).isZero();
+          }
+        });
   }
 
   private int savedByFailure(ApplicationContext context, String manager, boolean workFails) {

@@ -43,14 +43,13 @@ class HeldConnectionsTest extends DatabaseFixture {
       view.createQuery("select count(*) from Invoice").getSingleResult();
       successorAdds(7);
       Lease next = client.takeOver(id);
-      withFullPool(
-          () ->
-              leases.run(
-                  next,
-                  () -> {
-                    requireSealed();
-                    assertThat(entities.find(Invoice.class, id).amount).isEqualTo(107);
-                  }));
+      withFullPool(() ->
+          leases.run(
+              next,
+              () -> {
+                requireSealed();
+                assertThat(entities.find(Invoice.class, id).amount).isEqualTo(107);
+              }));
     } finally {
       TransactionSynchronizationManager.unbindResource(factory);
     }
@@ -86,11 +85,10 @@ class HeldConnectionsTest extends DatabaseFixture {
     Runnable work =
         () -> {
           withFullPool(() -> takeOver(() -> {}));
-          takeOver(
-              () -> {
-                amount();
-                requireSealed();
-              });
+          takeOver(() -> {
+            amount();
+            requireSealed();
+          });
         };
     in("REQUIRED", outer -> in("NOT_SUPPORTED", status -> work.run()));
     assertThat(ran).isTrue();

@@ -54,12 +54,11 @@ class HibernateTest extends DatabaseFixture {
             lease,
             () ->
                 transaction("REQUIRED")
-                    .execute(
-                        status -> {
-                          Invoice invoice = entities.find(Invoice.class, id);
-                          invoice.amount += 5;
-                          return invoice;
-                        }));
+                    .execute(status -> {
+                      Invoice invoice = entities.find(Invoice.class, id);
+                      invoice.amount += 5;
+                      return invoice;
+                    }));
     Invoice proxy;
     try (EntityManager session = factory.createEntityManager()) {
       proxy = session.getReference(Invoice.class, id);
@@ -78,10 +77,9 @@ class HibernateTest extends DatabaseFixture {
     successorAdds(7);
     for (Invoice invoice : outdated) {
       assertThatIllegalStateException()
-          .isThrownBy(
-              () ->
-                  leases.run(
-                      client.takeOver(id), () -> in("REQUIRED", status -> entities.merge(invoice))))
+          .isThrownBy(() ->
+              leases.run(
+                  client.takeOver(id), () -> in("REQUIRED", status -> entities.merge(invoice))))
           .withMessageContaining("loaded outside that lease");
     }
     assertThat(amount()).isEqualTo(112);
@@ -158,11 +156,10 @@ class HibernateTest extends DatabaseFixture {
     try (var session = ((EntityManagerProxy) extended).getTargetEntityManager()) {
       session.find(Invoice.class, id);
       successorAdds(7);
-      assertThatThrownBy(
-              () ->
-                  leases.run(
-                      client.takeOver(id),
-                      () -> in("REQUIRED", status -> extended.find(Invoice.class, id).amount += 5)))
+      assertThatThrownBy(() ->
+              leases.run(
+                  client.takeOver(id),
+                  () -> in("REQUIRED", status -> extended.find(Invoice.class, id).amount += 5)))
           .hasStackTraceContaining("loaded outside that lease");
     }
     assertThat(amount()).isEqualTo(107);

@@ -64,11 +64,10 @@ class LeaseTaskDecoratorTest extends DatabaseFixture {
 
   @Test
   void taskThatRunsOnItsSubmittersThreadJoinsItsTransaction() {
-    fenced(
-        status -> {
-          new LeaseTaskDecorator().decorate(this::write).run();
-          assertThat(LeaseScope.currentLease()).isSameAs(lease);
-        });
+    fenced(status -> {
+      new LeaseTaskDecorator().decorate(this::write).run();
+      assertThat(LeaseScope.currentLease()).isSameAs(lease);
+    });
     assertThat(amount()).isEqualTo(105);
   }
 

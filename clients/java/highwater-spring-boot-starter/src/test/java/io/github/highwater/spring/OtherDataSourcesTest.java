@@ -58,11 +58,10 @@ class OtherDataSourcesTest extends CoverageFixture {
     for (String url : List.of(FIRST, FIRST + READ_ONLY, UNGUARDED, REPLICA)) {
       var reports = new FinalPool(url);
       with(reports)
-          .run(
-              context -> {
-                reports.borrows.set(0);
-                underLease(context, () -> requireSealed(FIRST));
-              });
+          .run(context -> {
+            reports.borrows.set(0);
+            underLease(context, () -> requireSealed(FIRST));
+          });
       assertThat(reports.borrows).as(url).hasValue(0);
     }
   }
@@ -83,14 +82,13 @@ class OtherDataSourcesTest extends CoverageFixture {
   void workDoesNotStartUntilAFinalPoolHasBeenReached() {
     var other = new FinalPool("jdbc:absent:");
     with(other)
-        .run(
-            context -> {
-              assertThatThrownBy(() -> underLease(context, () -> {}))
-                  .isInstanceOf(UnavailableException.class)
-                  .hasMessageContainingAll("'other'", "DelegatingDataSource");
-              other.setUrl(SECOND);
-              underLease(context, () -> requireSealed(SECOND));
-            });
+        .run(context -> {
+          assertThatThrownBy(() -> underLease(context, () -> {}))
+              .isInstanceOf(UnavailableException.class)
+              .hasMessageContainingAll("'other'", "DelegatingDataSource");
+          other.setUrl(SECOND);
+          underLease(context, () -> requireSealed(SECOND));
+        });
   }
 
   @Test
@@ -98,11 +96,10 @@ class OtherDataSourcesTest extends CoverageFixture {
     runner
         .withBean("second", DataSource.class, () -> pool(SECOND))
         .withBean("warehouse", DataSource.class, () -> pool(UNGUARDED))
-        .run(
-            context -> {
-              requireFenced(context, jdbc(context, "second"), SECOND);
-              underLease(context, () -> read(context, "warehouse"));
-            });
+        .run(context -> {
+          requireFenced(context, jdbc(context, "second"), SECOND);
+          underLease(context, () -> read(context, "warehouse"));
+        });
     assertThat(log)
         .containsExactly(
             "fencing transaction managers [] and data sources []; checked on first use: [second, warehouse]");
@@ -119,17 +116,16 @@ class OtherDataSourcesTest extends CoverageFixture {
     }
     runner
         .withBean("second", DataSource.class, Flaky::new)
-        .run(
-            context -> {
-              JdbcTemplate second = jdbc(context, "second");
-              underLease(
-                  context,
-                  () ->
-                      assertThatThrownBy(() -> second.execute("SELECT 1"))
-                          .isInstanceOf(CannotGetJdbcConnectionException.class));
-              up.set(true);
-              requireFenced(context, second, SECOND);
-            });
+        .run(context -> {
+          JdbcTemplate second = jdbc(context, "second");
+          underLease(
+              context,
+              () ->
+                  assertThatThrownBy(() -> second.execute("SELECT 1"))
+                      .isInstanceOf(CannotGetJdbcConnectionException.class));
+          up.set(true);
+          requireFenced(context, second, SECOND);
+        });
     assertThat(log).last().asString().endsWith("checked on first use: [second]");
   }
 
@@ -155,17 +151,16 @@ class OtherDataSourcesTest extends CoverageFixture {
   void replicaOfAGuardedDatabaseIsRefusedOnlyToWorkThatReadsIt() {
     for (String url : List.of(REPLICA, asReader(REPLICA))) {
       with(pool(url))
-          .run(
-              context -> {
-                read(context, "other");
-                underLease(context, () -> requireSealed(FIRST));
-                assertThatThrownBy(() -> underLease(context, () -> read(context, "other")))
-                    .rootCause()
-                    .hasMessageContainingAll(
-                        "data source 'other'",
-                        "highwater.transactions.managers",
-                        "undo another holder's writes");
-              });
+          .run(context -> {
+            read(context, "other");
+            underLease(context, () -> requireSealed(FIRST));
+            assertThatThrownBy(() -> underLease(context, () -> read(context, "other")))
+                .rootCause()
+                .hasMessageContainingAll(
+                    "data source 'other'",
+                    "highwater.transactions.managers",
+                    "undo another holder's writes");
+          });
     }
   }
 
@@ -173,27 +168,25 @@ class OtherDataSourcesTest extends CoverageFixture {
   void listOfManagersAllowsAReplicaWithWarnings() {
     with(pool(REPLICA))
         .withPropertyValues(LIST)
-        .run(
-            context -> {
-              assertThat(warnings)
-                  .singleElement()
-                  .asString()
-                  .contains("[other]", "replicas", "setReadOnlyDataSource");
-              underLease(context, () -> read(context, "other"));
-              assertThat(warnings).last().asString().contains("'other': it is a replica");
-            });
+        .run(context -> {
+          assertThat(warnings)
+              .singleElement()
+              .asString()
+              .contains("[other]", "replicas", "setReadOnlyDataSource");
+          underLease(context, () -> read(context, "other"));
+          assertThat(warnings).last().asString().contains("'other': it is a replica");
+        });
   }
 
   @Test
   void errorThatAdvisesTheListNamesItsRisk() {
     var kafka =
         managed.withBean("kafka", TransactionManager.class, () -> new TransactionManager() {});
-    kafka.run(
-        context ->
-            assertThat(context)
-                .getFailure()
-                .hasMessageContainingAll(
-                    "'kafka'", "highwater.transactions.managers", "read replicas"));
+    kafka.run(context ->
+        assertThat(context)
+            .getFailure()
+            .hasMessageContainingAll(
+                "'kafka'", "highwater.transactions.managers", "read replicas"));
     kafka.withPropertyValues(LIST).run(context -> assertThat(context).hasNotFailed());
     assertThat(warnings).as("the warnings without a second data source").isEmpty();
   }
@@ -208,10 +201,9 @@ class OtherDataSourcesTest extends CoverageFixture {
           .run(context -> underLease(context, () -> read(context, "other")));
       assertThat(warnings).singleElement().asString().contains("'other': it is a replica");
       with(pool(mariaDb))
-          .run(
-              context ->
-                  assertThatThrownBy(() -> underLease(context, () -> read(context, "other")))
-                      .hasStackTraceContaining("replica of a guarded database"));
+          .run(context ->
+              assertThatThrownBy(() -> underLease(context, () -> read(context, "other")))
+                  .hasStackTraceContaining("replica of a guarded database"));
     } finally {
       operator.execute("SET GLOBAL read_only = OFF");
     }
@@ -231,11 +223,10 @@ class OtherDataSourcesTest extends CoverageFixture {
               ? "SET default_transaction_read_only = on"
               : "SET SESSION TRANSACTION READ ONLY");
       with(pool)
-          .run(
-              context -> {
-                underLease(context, () -> read(context, "other"));
-                underLease(context, () -> read(context, "other"));
-              });
+          .run(context -> {
+            underLease(context, () -> read(context, "other"));
+            underLease(context, () -> read(context, "other"));
+          });
     }
     assertThat(warnings).isEmpty();
   }
@@ -248,11 +239,10 @@ class OtherDataSourcesTest extends CoverageFixture {
   @MethodSource("readers")
   void sealThatWasPutOffPrecedesAReadThatCannotSeal(String url) {
     with(pool(url))
-        .run(
-            context -> {
-              Runnable job = () -> underLease(context, () -> readAfterTheSeal(context, FIRST));
-              in(context, "REQUIRED", () -> in(context, "NOT_SUPPORTED", job));
-            });
+        .run(context -> {
+          Runnable job = () -> underLease(context, () -> readAfterTheSeal(context, FIRST));
+          in(context, "REQUIRED", () -> in(context, "NOT_SUPPORTED", job));
+        });
   }
 
   @ParameterizedTest
@@ -290,64 +280,60 @@ class OtherDataSourcesTest extends CoverageFixture {
     var writer = new Counted("jdbc:absent:");
     with(pool(SECOND + READ_ONLY))
         .withBean("writer", DataSource.class, () -> writer)
-        .run(
-            context -> {
-              underLease(
-                  context,
-                  () -> {
-                    read(context, "other");
-                    writer.setUrl(SECOND);
-                    assertThatThrownBy(() -> read(context, "writer"))
-                        .hasStackTraceContaining("take the lease again");
-                  });
-              requireFenced(context, jdbc(context, "writer"), SECOND);
-            });
+        .run(context -> {
+          underLease(
+              context,
+              () -> {
+                read(context, "other");
+                writer.setUrl(SECOND);
+                assertThatThrownBy(() -> read(context, "writer"))
+                    .hasStackTraceContaining("take the lease again");
+              });
+          requireFenced(context, jdbc(context, "writer"), SECOND);
+        });
   }
 
   @Test
   void boundConnectionKeepsALockFromBeingTakenOnlyIfItHasAGuard() {
     with(pool(UNGUARDED)).run(this::lockAfterARead);
     with(pool(SECOND))
-        .run(
-            context ->
-                assertThatThrownBy(() -> lockAfterARead(context))
-                    .hasMessageContaining("a connection is bound"));
+        .run(context ->
+            assertThatThrownBy(() -> lockAfterARead(context))
+                .hasMessageContaining("a connection is bound"));
   }
 
   @Test
   void connectionThatASuspensionReleasedIsSealedWhenItIsBorrowedAgain() {
     with(pool(SECOND))
-        .run(
-            context ->
-                in(
-                    context,
-                    "SUPPORTS",
-                    () -> {
-                      read(context, "other");
-                      in(context, "REQUIRES_NEW", () -> {});
-                      requireFenced(context, jdbc(context, "other"), SECOND);
-                    }));
+        .run(context ->
+            in(
+                context,
+                "SUPPORTS",
+                () -> {
+                  read(context, "other");
+                  in(context, "REQUIRES_NEW", () -> {});
+                  requireFenced(context, jdbc(context, "other"), SECOND);
+                }));
   }
 
   @Test
   void routerIsJudgedByEachConnection() {
     var url = new AtomicReference<>(UNGUARDED);
     with(new OnDemandRouter(url))
-        .run(
-            context -> {
-              underLease(
-                  context,
-                  () -> {
-                    for (String next : List.of(UNGUARDED_REPLICA, FIRST, SECOND)) {
-                      url.set(next);
-                      read(context, "other");
-                    }
-                    requireSealed(SECOND);
-                    url.set(REPLICA);
-                    assertThatThrownBy(() -> read(context, "other"))
-                        .hasStackTraceContaining("it is a replica");
-                  });
-            });
+        .run(context -> {
+          underLease(
+              context,
+              () -> {
+                for (String next : List.of(UNGUARDED_REPLICA, FIRST, SECOND)) {
+                  url.set(next);
+                  read(context, "other");
+                }
+                requireSealed(SECOND);
+                url.set(REPLICA);
+                assertThatThrownBy(() -> read(context, "other"))
+                    .hasStackTraceContaining("it is a replica");
+              });
+        });
   }
 
   @Test

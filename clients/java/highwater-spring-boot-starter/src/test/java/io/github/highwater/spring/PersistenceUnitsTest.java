@@ -63,20 +63,18 @@ class PersistenceUnitsTest {
   void tenantsThatShareAPoolAreFenced() {
     runner
         .withUserConfiguration(SharedPool.class)
-        .run(
-            context -> {
-              var transaction =
-                  new TransactionTemplate(context.getBean(JpaTransactionManager.class));
-              EntityManager entities =
-                  SharedEntityManagerCreator.createSharedEntityManager(
-                      context.getBean(EntityManagerFactory.class));
-              var invoice = new Invoice();
-              invoice.id = id;
-              Runnable insert =
-                  () -> transaction.executeWithoutResult(status -> entities.persist(invoice));
-              assertThatThrownBy(insert::run).hasStackTraceContaining("fence unclaimed");
-              underLease(context, insert);
-            });
+        .run(context -> {
+          var transaction = new TransactionTemplate(context.getBean(JpaTransactionManager.class));
+          EntityManager entities =
+              SharedEntityManagerCreator.createSharedEntityManager(
+                  context.getBean(EntityManagerFactory.class));
+          var invoice = new Invoice();
+          invoice.id = id;
+          Runnable insert =
+              () -> transaction.executeWithoutResult(status -> entities.persist(invoice));
+          assertThatThrownBy(insert::run).hasStackTraceContaining("fence unclaimed");
+          underLease(context, insert);
+        });
     assertThat(log).anyMatch(line -> line.contains("a pool for each tenant"));
   }
 
@@ -84,11 +82,10 @@ class PersistenceUnitsTest {
   void factoryWithoutAManagerCanHaveACache() {
     runner
         .withUserConfiguration(Cached.class)
-        .run(
-            context -> {
-              var jdbc = new JdbcTemplate(context.getBean(DataSource.class));
-              underLease(context, () -> jdbc.update("INSERT INTO invoices VALUES (?, 0)", id));
-            });
+        .run(context -> {
+          var jdbc = new JdbcTemplate(context.getBean(DataSource.class));
+          underLease(context, () -> jdbc.update("INSERT INTO invoices VALUES (?, 0)", id));
+        });
     assertThat(log).anyMatch(line -> line.contains("second-level cache"));
   }
 

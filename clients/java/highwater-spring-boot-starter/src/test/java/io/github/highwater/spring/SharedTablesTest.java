@@ -26,12 +26,11 @@ class SharedTablesTest extends CoverageFixture {
     runner
         .withBean("pool", DataSource.class, () -> pool(url))
         .withUserConfiguration(OtherDataSourcesTest.Manager.class)
-        .run(
-            context -> {
-              var template = new TransactionTemplate(context.getBean(JdbcTransactionManager.class));
-              requireRejected(
-                  context, url, work -> template.executeWithoutResult(status -> work.run()));
-            });
+        .run(context -> {
+          var template = new TransactionTemplate(context.getBean(JdbcTransactionManager.class));
+          requireRejected(
+              context, url, work -> template.executeWithoutResult(status -> work.run()));
+        });
     assertThat(warnings).isEmpty();
   }
 

@@ -55,11 +55,10 @@ class StartupTest {
     denied.run(context -> assertThat(context).hasNotFailed());
     denied
         .withBean(ConfigurationTest.UsesLeases.class)
-        .run(
-            context ->
-                assertThat(context)
-                    .getFailure()
-                    .hasMessageContainingAll("'jdbc'", "highwater fence install"));
+        .run(context ->
+            assertThat(context)
+                .getFailure()
+                .hasMessageContainingAll("'jdbc'", "highwater fence install"));
   }
 
   @Test
@@ -76,9 +75,8 @@ class StartupTest {
         };
     with(new LazyConnectionDataSourceProxy(router))
         .withBean(ConfigurationTest.UsesLeases.class)
-        .run(
-            context ->
-                assertThat(context).getFailure().hasMessageContaining("setReadOnlyDataSource"));
+        .run(context ->
+            assertThat(context).getFailure().hasMessageContaining("setReadOnlyDataSource"));
     with(replica)
         .withBean(ConfigurationTest.UsesLeases.class)
         .run(context -> assertThat(context).getFailure().hasMessageContaining("primary"));
@@ -90,16 +88,15 @@ class StartupTest {
         .withPropertyValues(bundle("current", "other"))
         .withPropertyValues(bundle("next", "gateway"))
         .withPropertyValues("highwater.ssl.bundle=current")
-        .run(
-            context -> {
-              Client client = context.getBean(Client.class);
-              assertThatThrownBy(() -> client.ping(Duration.ofSeconds(1)))
-                  .isInstanceOf(UnavailableException.class);
-              context
-                  .getBean(SslBundleRegistry.class)
-                  .updateBundle("current", context.getBean(SslBundles.class).getBundle("next"));
-              client.ping(PATIENCE);
-            });
+        .run(context -> {
+          Client client = context.getBean(Client.class);
+          assertThatThrownBy(() -> client.ping(Duration.ofSeconds(1)))
+              .isInstanceOf(UnavailableException.class);
+          context
+              .getBean(SslBundleRegistry.class)
+              .updateBundle("current", context.getBean(SslBundles.class).getBundle("next"));
+          client.ping(PATIENCE);
+        });
   }
 
   @Test
@@ -109,10 +106,9 @@ class StartupTest {
         .withPropertyValues(
             "highwater.ssl.bundle=current",
             "spring.ssl.bundle.pem.current.options.enabled-protocols=TLSv1.3")
-        .run(
-            context ->
-                assertThatThrownBy(() -> context.getBean(Client.class).ping(Duration.ofSeconds(5)))
-                    .hasMessageContaining("protocol"));
+        .run(context ->
+            assertThatThrownBy(() -> context.getBean(Client.class).ping(Duration.ofSeconds(5)))
+                .hasMessageContaining("protocol"));
   }
 
   @Test

@@ -73,15 +73,14 @@ class TransactionsTest extends DatabaseFixture {
         EvictedException.class,
         "evicted",
         () ->
-            fenced(
-                status -> {
-                  add(5);
-                  successorAdds(7);
-                  if (flushesAfterwards) {
-                    add(5);
-                    status.flush();
-                  }
-                }));
+            fenced(status -> {
+              add(5);
+              successorAdds(7);
+              if (flushesAfterwards) {
+                add(5);
+                status.flush();
+              }
+            }));
     assertThat(amount()).isEqualTo(107);
   }
 
@@ -108,13 +107,12 @@ class TransactionsTest extends DatabaseFixture {
           sent ? OutcomeUnknownException.class : EvictedException.class,
           sent ? "unknown" : "evicted",
           () ->
-              fenced(
-                  status -> {
-                    add(5);
-                    if (flushed) {
-                      status.flush();
-                    }
-                  }));
+              fenced(status -> {
+                add(5);
+                if (flushed) {
+                  status.flush();
+                }
+              }));
     } finally {
       listeners.remove(eviction);
     }
@@ -174,16 +172,15 @@ class TransactionsTest extends DatabaseFixture {
         LeaseLostException.class,
         "lease-lost",
         () ->
-            fenced(
-                status ->
-                    TransactionSynchronizationManager.registerSynchronization(
-                        new TransactionSynchronization() {
-                          @Override
-                          public void beforeCommit(boolean readOnly) {
-                            add(5);
-                            client.expire(id);
-                          }
-                        })));
+            fenced(status ->
+                TransactionSynchronizationManager.registerSynchronization(
+                    new TransactionSynchronization() {
+                      @Override
+                      public void beforeCommit(boolean readOnly) {
+                        add(5);
+                        client.expire(id);
+                      }
+                    })));
     assertThat(amount()).isEqualTo(100);
   }
 
@@ -193,18 +190,17 @@ class TransactionsTest extends DatabaseFixture {
         IllegalStateException.class,
         "committed",
         () ->
-            fenced(
-                status -> {
-                  add(5);
-                  TransactionSynchronizationManager.registerSynchronization(
-                      new TransactionSynchronization() {
-                        @Override
-                        public void afterCommit() {
-                          throw new IllegalStateException(
-                              new SQLException("another connection broke", "08006"));
-                        }
-                      });
-                }));
+            fenced(status -> {
+              add(5);
+              TransactionSynchronizationManager.registerSynchronization(
+                  new TransactionSynchronization() {
+                    @Override
+                    public void afterCommit() {
+                      throw new IllegalStateException(
+                          new SQLException("another connection broke", "08006"));
+                    }
+                  });
+            }));
     assertThat(amount()).isEqualTo(105);
   }
 
@@ -226,26 +222,24 @@ class TransactionsTest extends DatabaseFixture {
 
   @Test
   void refusedRequiresNewResumesTheOuterTransaction() {
-    fenced(
-        outer -> {
-          var resources = Map.copyOf(TransactionSynchronizationManager.getResourceMap());
-          client.expire(id);
-          assertFails(
-              LeaseLostException.class, "lease-lost", () -> in("REQUIRES_NEW", inner -> add(5)));
-          assertThat(TransactionSynchronizationManager.getResourceMap()).isEqualTo(resources);
-          outer.setRollbackOnly();
-        });
+    fenced(outer -> {
+      var resources = Map.copyOf(TransactionSynchronizationManager.getResourceMap());
+      client.expire(id);
+      assertFails(
+          LeaseLostException.class, "lease-lost", () -> in("REQUIRES_NEW", inner -> add(5)));
+      assertThat(TransactionSynchronizationManager.getResourceMap()).isEqualTo(resources);
+      outer.setRollbackOnly();
+    });
   }
 
   @Test
   void leaseInsideATransactionIsRefusedBeforeAnythingChanges() {
-    fenced(
-        status -> {
-          add(5);
-          assertThatIllegalStateException()
-              .isThrownBy(() -> leases.run(id + "/2", HoldOptions.noWait(), () -> add(50)))
-              .withMessageContaining("outside @Transactional");
-        });
+    fenced(status -> {
+      add(5);
+      assertThatIllegalStateException()
+          .isThrownBy(() -> leases.run(id + "/2", HoldOptions.noWait(), () -> add(50)))
+          .withMessageContaining("outside @Transactional");
+    });
     assertThat(amount()).isEqualTo(105);
   }
 
@@ -257,14 +251,13 @@ class TransactionsTest extends DatabaseFixture {
         id + "/2",
         options,
         () ->
-            fenced(
-                outer ->
-                    in(
-                        "REQUIRES_NEW",
-                        inner -> {
-                          add(5);
-                          sql.update("INSERT INTO invoices VALUES (?, 0)", id + "/2");
-                        })));
+            fenced(outer ->
+                in(
+                    "REQUIRES_NEW",
+                    inner -> {
+                      add(5);
+                      sql.update("INSERT INTO invoices VALUES (?, 0)", id + "/2");
+                    })));
     assertThat(amount()).isEqualTo(105);
     assertThat(ownSeals).hasValue(1);
     assertThat(context.getBean(Client.class).get(id + "/2")).isEmpty();
@@ -279,15 +272,12 @@ class TransactionsTest extends DatabaseFixture {
     leases.run(
         lease,
         () ->
-            jdbc.executeWithoutResult(
-                outer -> {
-                  assertThatThrownBy(
-                          () ->
-                              jdbc.execute(
-                                  inner -> sql.update("INSERT INTO invoices VALUES (?, 0)", id)))
-                      .isInstanceOf(DuplicateKeyException.class);
-                  sql.update("UPDATE invoices SET amount = 105 WHERE id = ?", id);
-                }));
+            jdbc.executeWithoutResult(outer -> {
+              assertThatThrownBy(() ->
+                      jdbc.execute(inner -> sql.update("INSERT INTO invoices VALUES (?, 0)", id)))
+                  .isInstanceOf(DuplicateKeyException.class);
+              sql.update("UPDATE invoices SET amount = 105 WHERE id = ?", id);
+            }));
     assertThat(amount()).isEqualTo(105);
   }
 
@@ -299,11 +289,10 @@ class TransactionsTest extends DatabaseFixture {
     leases.run(
         client.takeOver(id),
         () -> {
-          template.executeWithoutResult(
-              status -> {
-                add(2);
-                add(3);
-              });
+          template.executeWithoutResult(status -> {
+            add(2);
+            add(3);
+          });
           template.setReadOnly(true);
           template.executeWithoutResult(status -> assertThat(amount()).isEqualTo(105));
         });
@@ -345,12 +334,11 @@ class TransactionsTest extends DatabaseFixture {
       // REQUIRES_NEW.
       template.setIsolationLevel(TransactionDefinition.ISOLATION_READ_COMMITTED);
       try {
-        template.executeWithoutResult(
-            status -> {
-              for (int i = 0; i < 3; i++) {
-                step(status, depth);
-              }
-            });
+        template.executeWithoutResult(status -> {
+          for (int i = 0; i < 3; i++) {
+            step(status, depth);
+          }
+        });
         trace.add("returned");
       } catch (RuntimeException e) {
         trace.add(e.getClass());

@@ -30,15 +30,14 @@ class TwoManagersTest extends DatabaseFixture {
             ? new TransactionTemplate(new JdbcTransactionManager(pool))
             : inner();
     inner.setReadOnly(kind.equals("read-only"));
-    fenced(
-        outer -> {
-          for (int i = 0; i < 2; i++) {
-            add(5);
-            outer.flush();
-            inner.executeWithoutResult(status -> amount());
-          }
-          add(5);
-        });
+    fenced(outer -> {
+      for (int i = 0; i < 2; i++) {
+        add(5);
+        outer.flush();
+        inner.executeWithoutResult(status -> amount());
+      }
+      add(5);
+    });
     assertThat(amount()).isEqualTo(115);
   }
 
@@ -55,16 +54,14 @@ class TwoManagersTest extends DatabaseFixture {
         OutcomeUnknownException.class,
         "unknown",
         () ->
-            fenced(
-                outer -> {
-                  add(5);
-                  outer.flush();
-                  inner()
-                      .executeWithoutResult(
-                          status ->
-                              TransactionSynchronizationManager.registerSynchronization(takeOver));
-                  add(50);
-                }));
+            fenced(outer -> {
+              add(5);
+              outer.flush();
+              inner()
+                  .executeWithoutResult(status ->
+                      TransactionSynchronizationManager.registerSynchronization(takeOver));
+              add(50);
+            }));
     assertThat(amount()).isEqualTo(112);
   }
 
@@ -74,14 +71,13 @@ class TwoManagersTest extends DatabaseFixture {
         OutcomeUnknownException.class,
         "unknown",
         () ->
-            fenced(
-                outer -> {
-                  add(5);
-                  outer.flush();
-                  inner().executeWithoutResult(status -> {});
-                  add(50);
-                  client.expire(id);
-                }));
+            fenced(outer -> {
+              add(5);
+              outer.flush();
+              inner().executeWithoutResult(status -> {});
+              add(50);
+              client.expire(id);
+            }));
     assertThat(amount()).isEqualTo(105);
   }
 

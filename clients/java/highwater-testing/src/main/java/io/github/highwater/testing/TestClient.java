@@ -84,38 +84,35 @@ public final class TestClient implements Client {
    */
   public Lease takeOver(String resource) {
     Validate.name("resource", resource);
-    return fromLoop(
-        () -> {
-          long ttl = Validate.MAX_MS;
-          long token =
-              Json.integer(
-                  cluster.grant(resource, Map.of("holder", "rival", "ttl_ms", ttl)), "token");
-          tell(resource, token - 1, "revoked");
-          Grant grant =
-              new Grant(resource, "rival", token, Api.slot(resource), ttl, ttl, Stopwatch.start());
-          HeldLease rival =
-              new HeldLease(
-                  grant,
-                  context.events(),
-                  (lease, wasHeld) -> {
-                    context.loop().execute(() -> cluster.release(resource, token));
-                    return wasHeld;
-                  });
-          rivals.put(resource, rival);
-          return rival;
-        });
+    return fromLoop(() -> {
+      long ttl = Validate.MAX_MS;
+      long token =
+          Json.integer(cluster.grant(resource, Map.of("holder", "rival", "ttl_ms", ttl)), "token");
+      tell(resource, token - 1, "revoked");
+      Grant grant =
+          new Grant(resource, "rival", token, Api.slot(resource), ttl, ttl, Stopwatch.start());
+      HeldLease rival =
+          new HeldLease(
+              grant,
+              context.events(),
+              (lease, wasHeld) -> {
+                context.loop().execute(() -> cluster.release(resource, token));
+                return wasHeld;
+              });
+      rivals.put(resource, rival);
+      return rival;
+    });
   }
 
   @Override
   public Lease hold(String name, HoldOptions options) {
     HeldLease lease = client.hold(name, options);
     // It may have been taken just after its grant, when tell() could not find it yet.
-    onLoop(
-        () -> {
-          if (!cluster.holds(lease.resource(), lease.token())) {
-            tell(lease.resource(), lease.token(), "revoked");
-          }
-        });
+    onLoop(() -> {
+      if (!cluster.holds(lease.resource(), lease.token())) {
+        tell(lease.resource(), lease.token(), "revoked");
+      }
+    });
     return lease;
   }
 
@@ -168,25 +165,23 @@ public final class TestClient implements Client {
   }
 
   private void onLoop(Runnable action) {
-    fromLoop(
-        () -> {
-          action.run();
-          return null;
-        });
+    fromLoop(() -> {
+      action.run();
+      return null;
+    });
   }
 
   private <T> T fromLoop(Supplier<T> action) {
     Promise<Result<T>> result = new Promise<>();
     context
         .loop()
-        .execute(
-            () -> {
-              try {
-                result.complete(Result.of(action.get()));
-              } catch (HighwaterException e) {
-                result.complete(Result.failed(e));
-              }
-            });
+        .execute(() -> {
+          try {
+            result.complete(Result.of(action.get()));
+          } catch (HighwaterException e) {
+            result.complete(Result.failed(e));
+          }
+        });
     return context.callers().join(result).get();
   }
 }

@@ -110,13 +110,12 @@ class LeaseTest {
     Lease held =
         client.hold(
             "a",
-            NOW.seal(
-                (lease, limit) -> {
-                  tokens.add(lease.token());
-                  if (tokens.size() < 3) {
-                    throw new GuardBusyException("busy", null);
-                  }
-                }));
+            NOW.seal((lease, limit) -> {
+              tokens.add(lease.token());
+              if (tokens.size() < 3) {
+                throw new GuardBusyException("busy", null);
+              }
+            }));
     assertEquals(Collections.nCopies(3, held.token()), tokens);
   }
 
@@ -169,11 +168,10 @@ class LeaseTest {
   void lossActionMayCloseTheClient() throws Exception {
     var interrupted = new CompletableFuture<Boolean>();
     Lease lease = client.hold("a", NOW);
-    lease.onLoss(
-        cause -> {
-          client.close();
-          interrupted.complete(Thread.interrupted());
-        });
+    lease.onLoss(cause -> {
+      client.close();
+      interrupted.complete(Thread.interrupted());
+    });
     lease.markLost(stale(lease));
     assertFalse(interrupted.get());
     assertThrows(ClientClosedException.class, () -> client.hold("b", NOW));

@@ -33,13 +33,10 @@ public final class Worker {
 
   private void run() throws Exception {
     Thread input =
-        new Thread(
-            () -> {
-              new BufferedReader(new InputStreamReader(System.in, UTF_8))
-                  .lines()
-                  .forEach(line -> {});
-              finished.countDown();
-            });
+        new Thread(() -> {
+          new BufferedReader(new InputStreamReader(System.in, UTF_8)).lines().forEach(line -> {});
+          finished.countDown();
+        });
     input.setDaemon(true);
     input.start();
     onSignal("INT", Thread.currentThread()::interrupt);

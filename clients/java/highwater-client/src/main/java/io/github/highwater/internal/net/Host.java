@@ -38,16 +38,14 @@ public final class Host {
       return;
     }
     Loop.Timer grace =
-        loop.timer(
-            () -> {
-              overdue = true;
-              wake();
-            });
-    threads.execute(
-        () -> {
-          List<InetAddress> found = lookUp();
-          loop.execute(() -> resolved(found, grace));
+        loop.timer(() -> {
+          overdue = true;
+          wake();
         });
+    threads.execute(() -> {
+      List<InetAddress> found = lookUp();
+      loop.execute(() -> resolved(found, grace));
+    });
     resolving = true;
     if (!addresses.isEmpty()) {
       grace.set(GRACE_MS);
