@@ -2,6 +2,7 @@
 
 import json
 import math
+import os
 import socket
 import subprocess
 import tempfile
@@ -125,7 +126,7 @@ class Blocking(unittest.TestCase):
         proxy = self.enterContext(subprocess.Popen([
             "highwater", "fence", "proxy", client._endpoints[0], "--listen", f"127.0.0.1:{port}",
             "--state-dir", self.enterContext(tempfile.TemporaryDirectory()), "--rule", "PUT /{id} => counts/{id}",
-        ], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+        ], env=os.environ | {"HIGHWATER_NO_AUTHORITY": "true"}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
         self.addCleanup(proxy.terminate)
         while proxy.poll() is None:
             with suppress(OSError), socket.create_connection(("127.0.0.1", port)):
@@ -137,6 +138,8 @@ class Blocking(unittest.TestCase):
         with self.hold(seal=url, holder="Zoë 李") as lease, self.assertRaises(urllib.error.HTTPError) as caught:
             urllib.request.build_opener(urllib.request.ProxyHandler({})).open(late)
         self.assertEqual(json.load(caught.exception)["high_water"], lease.token)
+        with self.assertRaisesRegex(highwater.HighwaterError, "no rule"), client.hold(f"x{self.resource}", seal=url):
+            self.fail("the block ran")
         seal_proxy(seal_url(url), highest(self.resource))
         self.assertRaises(highwater.StaleToken, self.hold(seal=url).__enter__)
 

@@ -27,7 +27,7 @@ def seal(url: SplitResult, lease: BaseLease) -> None:
     resource, token, origin = lease.resource, lease.token, f"{url.scheme}://{url.netloc}"
     headers: dict[str, str | bytes] = {
         "Fencing-Token": str(token), "Fencing-Resource": quote(resource, safe=""),
-        "Fencing-Holder": lease.holder.encode(),
+        "Fencing-Holder": lease.holder.encode(), "Fencing-Sole-Resource": "true",
     }
     connect = http.client.HTTPSConnection if url.scheme == "https" else http.client.HTTPConnection
     seal_attempt.extend(TIMEOUT)
