@@ -2,12 +2,16 @@ package main
 
 import (
 	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
 
 	"github.com/alecthomas/kong"
 
 	"github.com/highwater/highwater/client"
 	"github.com/highwater/highwater/cmd/highwater/internal/setting"
 	"github.com/highwater/highwater/internal/clientenv"
+	"github.com/highwater/highwater/internal/hint"
 	"github.com/highwater/highwater/lease"
 )
 
@@ -16,6 +20,7 @@ import (
 type proxyAuthority struct {
 	Authority   authorityURLs `placeholder:"URLS" help:"Comma-separated URLs of the cluster, which must then confirm that each token holds its resource's lease."`
 	AuthorityCA string        `name:"authority-ca" placeholder:"FILE" help:"CA bundle that verifies the nodes. Default: HIGHWATER_TLS_CA, or the system roots."`
+	NoAuthority bool          `help:"Allow a new state directory without --authority. Stale tokens then pass if it replaces a lost one. --authority overrides this."`
 }
 
 // authorityURLs cannot be given empty, so that an unset shell variable does not remove the protection.
@@ -27,6 +32,22 @@ func (l *authorityURLs) Decode(ctx *kong.DecodeContext) error {
 		return err
 	}
 	return errors.New("must name at least one URL like https://n1:8400; to use none, remove the setting")
+}
+
+// checkNewState refuses to create a state that nothing vouches for. A new directory looks like one that was lost.
+func (a proxyAuthority) checkNewState(dir string) error {
+	if len(a.Authority) > 0 || a.NoAuthority || !isNewState(dir) {
+		return nil
+	}
+	return hint.With(lease.BadRequest("--authority", "is required, or else --no-authority, because the state directory %s is new", dir),
+		"--authority takes the nodes' URLs, and lets the cluster confirm each token; --no-authority (HIGHWATER_NO_AUTHORITY=true) "+
+			"accepts that a lost state directory, a wrong lease or a made-up token removes the protection; "+
+			"if this proxy has run before, check --state-dir, and see docs/operate/proxy.md#replace-the-machine")
+}
+
+func isNewState(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "guard.db"))
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // connect returns a client with the credentials of the environment.

@@ -129,11 +129,37 @@ func TestProxyRefusesSettingsThatWouldRemoveItsProtection(t *testing.T) {
 		`has a second "=>"`:         {"--rule", "* /a/{x} => a,* /b/{x} => b"},
 	} {
 		code, got := runLine(t, append([]string{"fence", "proxy", "http://127.0.0.1:1", "--listen", "127.0.0.1:0",
-			"--state-dir", t.TempDir(), "--rule", "PUT /c => c"}, flags...)...)
+			"--no-authority", "--state-dir", t.TempDir(), "--rule", "PUT /c => c"}, flags...)...)
 		if code == exitDone || !strings.Contains(got, want) {
 			t.Errorf("%q: exit code %d, %s; want a failure with %q", flags, code, got, want)
 		}
 	}
+}
+
+// noAuthority is for a proxy that may be of an earlier release, which lacks the flag.
+const noAuthority = "HIGHWATER_NO_AUTHORITY=true"
+
+func TestOnlyANewStateDirectoryNeedsAnAuthority(t *testing.T) {
+	t.Parallel()
+	line := func(state string, flags ...string) []string {
+		return append([]string{"fence", "proxy", "http://127.0.0.1:1", "--listen", "127.0.0.1:0", "--state-dir", state,
+			"--rule", "PUT /a => a"}, flags...)
+	}
+	runUntil := func(want string, proxy *testkit.Process) {
+		proxy.AwaitOutput(t, want, 1)
+		proxy.AwaitOutput(t, "guarding", 1)
+		proxy.Signal(t, os.Interrupt)
+		proxy.Wait(t)
+	}
+	state := t.TempDir() + "/state"
+	for range 2 { // a refusal must not make the directory look used
+		expect(t, exitUsage, "--authority: is required, or else --no-authority", line(state)...)
+	}
+	runUntil("stale tokens pass", start(t, line(state, "--no-authority")...))
+	runUntil("guarding", start(t, line(state)...))
+	must(t, os.RemoveAll(state))
+	expect(t, exitUsage, "is new", line(state)...)
+	runUntil("new tokens wait", start(t, line(state, "--no-authority", "--authority", "http://"+testkit.FreeAddr(t))...))
 }
 
 // refusingCluster rejects the proxy's API key once the channel is closed.

@@ -38,7 +38,7 @@ func TestRequestInFlightAtACrashIsNotOvertaken(t *testing.T) {
 	addr, state := testkit.FreeAddr(t), filepath.Join(t.TempDir(), "state")
 	up := func() *testkit.Process {
 		t.Helper()
-		proxy := start(t, "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", state,
+		proxy := start(t, "fence", "proxy", "--no-authority", backend.URL, "--listen", addr, "--state-dir", state,
 			"--rule", "PUT /invoices/{x} => invoices/{x}", "--drain-timeout", "100ms", "--quarantine", "1h")
 		awaitListener(t, addr)
 		return proxy
@@ -144,7 +144,7 @@ func TestRepeatedProxyCrashesReorderNoWrite(t *testing.T) {
 		})
 	}
 	for range testkit.ByTier(3, 3, 6) {
-		proxy := start(t, "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", state,
+		proxy := start(t, "fence", "proxy", "--no-authority", backend.URL, "--listen", addr, "--state-dir", state,
 			"--rule", "DELETE /invoices/{x} => invoices/{x}", "--drain-timeout", "50ms", "--quarantine", "1s")
 		mu.Lock()
 		before := done

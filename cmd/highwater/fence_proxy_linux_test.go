@@ -27,7 +27,7 @@ func TestConnectionsAreNeitherAcceptedNorRefusedWhileTheProxyStops(t *testing.T)
 	defer backend.Close()
 	t.Setenv("HIGHWATER_RULE", "PUT /a => a\nPUT /b => b\n")
 	addr := testkit.FreeAddr(t)
-	proxy := start(t, "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", t.TempDir(), "--drain-timeout", "1h")
+	proxy := start(t, "fence", "proxy", "--no-authority", backend.URL, "--listen", addr, "--state-dir", t.TempDir(), "--drain-timeout", "1h")
 	awaitListener(t, addr)
 	idle, err := net.Dial("tcp", addr)
 	must(t, err)
@@ -59,7 +59,7 @@ func TestFullDiskFailsTheChecksUntilThereIsRoom(t *testing.T) {
 	addr, state := testkit.FreeAddr(t), t.TempDir()
 	proxy := testkit.Start(t, exec.Command("unshare", "--map-root-user", "--mount", "sh", "-ec",
 		`mount -t tmpfs -o size=1m,mode=700 none "$1"
-		exec "$0" fence proxy "$2" --listen "$3" --state-dir "$1" --rule 'PUT /{x} => {x}'`, command(t), state, service(t).URL, addr))
+		exec "$0" fence proxy --no-authority "$2" --listen "$3" --state-dir "$1" --rule 'PUT /{x} => {x}'`, command(t), state, service(t).URL, addr))
 	awaitListener(t, addr)
 	filler := fmt.Sprintf("/proc/%d/root%s/filler", proxy.Cmd.Process.Pid, state)
 	if err := os.WriteFile(filler, make([]byte, 1<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
@@ -89,7 +89,7 @@ func TestLockWaitsForItsProxyAndGivesTheCommandItsURL(t *testing.T) {
 	cmd.Env = append(os.Environ(), "HTTP_PROXY=http://127.0.0.1:1", "http_proxy=http://127.0.0.1:1")
 	job := testkit.Start(t, cmd)
 	job.AwaitOutput(t, "connection refused", 1)
-	start(t, "fence", "proxy", service(t).URL, "--listen", addr, "--state-dir", t.TempDir(), "--rule", "PUT /a => a")
+	start(t, "fence", "proxy", "--no-authority", service(t).URL, "--listen", addr, "--state-dir", t.TempDir(), "--rule", "PUT /a => a")
 	code := job.Wait(t)
 	mark, err := fencehttp.Remote{URL: "http://" + addr}.Mark(t.Context(), "a")
 	must(t, err)

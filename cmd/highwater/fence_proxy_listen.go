@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 
 	"github.com/highwater/highwater/lease"
 )
@@ -25,7 +23,7 @@ func checkListen(addr string) error {
 // checkFirstListen tries the address if there is no state yet. A start that failed after creating the state would keep
 // the next from warning that it is new. Otherwise the port may be that of a proxy which is about to release the state.
 func checkFirstListen(ctx context.Context, addr, stateDir string) error {
-	if _, err := os.Stat(filepath.Join(stateDir, "guard.db")); err == nil {
+	if !isNewState(stateDir) {
 		return nil
 	}
 	listener, err := listenForProxy(ctx, addr)

@@ -19,7 +19,7 @@ func TestJobWritesOnlyUnderItsOwnLease(t *testing.T) {
 	proxies := map[string]string{}
 	for _, binary := range []string{current, released} {
 		proxies[binary] = testkit.FreeAddr(t)
-		startIn(t, "", binary, "fence", "proxy", backend.URL, "--listen", proxies[binary], "--state-dir", t.TempDir(),
+		startIn(t, "", "env", noAuthority, binary, "fence", "proxy", backend.URL, "--listen", proxies[binary], "--state-dir", t.TempDir(),
 			"--rule", "* /exports/{job}/{key...} => exports/{job}")
 		awaitListener(t, proxies[binary])
 	}

@@ -36,7 +36,7 @@ func TestCommentAfterARuleIsRefusedAndANameWithAHashIsLogged(t *testing.T) {
 }
 
 func proxyLine(t *testing.T, listen, rule string) []string {
-	return []string{"fence", "proxy", "https://127.0.0.1:1", "--listen", listen, "--state-dir", t.TempDir(), "--rule", rule}
+	return []string{"fence", "proxy", "--no-authority", "https://127.0.0.1:1", "--listen", listen, "--state-dir", t.TempDir(), "--rule", rule}
 }
 
 func TestOnlyMalformedProxySettingsAreUsageErrors(t *testing.T) {
@@ -49,7 +49,7 @@ func TestOnlyMalformedProxySettingsAreUsageErrors(t *testing.T) {
 
 func TestMalformedListenAddressLeavesNoState(t *testing.T) {
 	state := t.TempDir()
-	expect(t, exitUsage, "--listen", "fence", "proxy", "http://127.0.0.1:1", "--listen", "8080", "--state-dir", state, "--rule", "PUT /a => a")
+	expect(t, exitUsage, "--listen", "fence", "proxy", "--no-authority", "http://127.0.0.1:1", "--listen", "8080", "--state-dir", state, "--rule", "PUT /a => a")
 	if files, err := os.ReadDir(state); err != nil || len(files) > 0 {
 		t.Errorf("the state directory has %v (%v), want nothing", files, err)
 	}
@@ -58,7 +58,7 @@ func TestMalformedListenAddressLeavesNoState(t *testing.T) {
 func TestStartAfterOneOnATakenPortWarnsOfNewState(t *testing.T) {
 	state := t.TempDir()
 	must(t, os.Mkdir(state+"/lost+found", 0o700))
-	line := []string{"fence", "proxy", "http://127.0.0.1:1", "--state-dir", state, "--rule", "PUT /a => a", "--listen"}
+	line := []string{"fence", "proxy", "--no-authority", "http://127.0.0.1:1", "--state-dir", state, "--rule", "PUT /a => a", "--listen"}
 	expect(t, exitFailed, "--listen", append(line, service(t).Listener.Addr().String())...)
 	proxy := start(t, append(line, "127.0.0.1:0")...)
 	proxy.AwaitOutput(t, "guarding", 1)

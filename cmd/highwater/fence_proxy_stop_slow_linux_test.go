@@ -21,7 +21,7 @@ func TestLockOutlastsALongStopOfItsProxy(t *testing.T) {
 	backend := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { close(arrived); <-resume }))
 	defer backend.Close()
 	endpoint, addr := clustertest.Single(t), testkit.FreeAddr(t)
-	line := []string{"fence", "proxy", backend.URL, "--listen", addr, "--state-dir", t.TempDir(), "--drain-timeout", "1h",
+	line := []string{"fence", "proxy", "--no-authority", backend.URL, "--listen", addr, "--state-dir", t.TempDir(), "--drain-timeout", "1h",
 		"--rule", "PUT /{x} => {x}"}
 	proxy := start(t, line...)
 	awaitListener(t, addr)

@@ -53,7 +53,7 @@ func TestProxyGuardsAServiceAndVerifyFindsABypass(t *testing.T) {
 	var logs bytes.Buffer
 	ended := make(chan int, 1)
 	go func() {
-		ended <- run(ctx, []string{"fence", "proxy", backend.URL, "--listen", addr, "--state-dir", state,
+		ended <- run(ctx, []string{"fence", "proxy", "--no-authority", backend.URL, "--listen", addr, "--state-dir", state,
 			"--rule", "PUT,POST /invoices/{x} => invoices/{x}"}, io.Discard, &logs)
 	}()
 	proxy := "http://" + addr
@@ -140,7 +140,7 @@ func testProxyKeepsMarks(t *testing.T, commit string) {
 	backend, remote := service(t), fencehttp.Remote{}
 	start := func(binary, dir string) *testkit.Process {
 		addr := testkit.FreeAddr(t)
-		proxy := startIn(t, "", binary, "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", dir+"/state",
+		proxy := startIn(t, "", "env", noAuthority, binary, "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", dir+"/state",
 			"--rule", "PUT /{x} => {x}")
 		remote = fencehttp.Remote{URL: "http://" + addr}
 		testkit.Eventually(t, "the proxy responds", func() error {

@@ -19,7 +19,7 @@ func runProxy(t *testing.T, target string, flags ...string) (addr, state string)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan int, 1)
 	go func() {
-		ended <- run(ctx, append([]string{"fence", "proxy", target, "--listen", addr, "--state-dir", state,
+		ended <- run(ctx, append([]string{"fence", "proxy", "--no-authority", target, "--listen", addr, "--state-dir", state,
 			"--rule", "PUT /invoices/{x} => invoices/{x}"}, flags...), io.Discard, t.Output())
 	}()
 	t.Cleanup(func() { stop(); <-ended })
@@ -76,6 +76,6 @@ func TestOnlyItsFlagsSwitchAProxyToTLS(t *testing.T) {
 	t.Setenv("HIGHWATER_TLS_CA", dir+"/missing.crt")
 	addr, state := runProxy(t, backend.URL)
 	expect(t, exitDone, "0", "fence", "floor", "http://"+addr)
-	expect(t, exitUsage, "--tls-key: is missing", "fence", "proxy", backend.URL, "--listen", addr, "--state-dir", state,
+	expect(t, exitUsage, "--tls-key: is missing", "fence", "proxy", "--no-authority", backend.URL, "--listen", addr, "--state-dir", state,
 		"--rule", "* /x => x", "--tls-cert", dir+"/operator.crt")
 }

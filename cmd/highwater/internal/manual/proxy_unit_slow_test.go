@@ -24,6 +24,7 @@ func TestProxyUnitAndPackage(t *testing.T) {
 	m.run(`install -d /etc/highwater-proxy && cd /etc/highwater-proxy
 		echo "PROXY_ARGS=http://127.0.0.1:9000
 HIGHWATER_RULE='* /a => a'
+HIGHWATER_NO_AUTHORITY=true
 HIGHWATER_LISTEN=:443" > proxy.env`)
 
 	m.listensOnALowPort()

@@ -14,7 +14,7 @@ start_by_hand() {
   cat << END | ssh proxy 'cat > /etc/systemd/system/highwater-proxy.service'
 [Service]
 User=nobody
-Environment=SSL_CERT_FILE=/etc/store-ca.crt "HIGHWATER_BACKEND_HEADER=Referer: $(< proxy-secret)"
+Environment=HIGHWATER_NO_AUTHORITY=true SSL_CERT_FILE=/etc/store-ca.crt "HIGHWATER_BACKEND_HEADER=Referer: $(< proxy-secret)"
 ExecStart=highwater fence proxy https://store:9000 --listen :8080 --state-dir $1 --rule '* /exports/{job}/{key...} => exports/{job}'
 [Install]
 WantedBy=multi-user.target
