@@ -14,7 +14,7 @@ func TestSealsInOtherLanguagesCanTrustTheProxy(t *testing.T) {
 	s := newGuardedSite(t)
 	s.startProxy(t, tlsFlags, authority, "")
 	s.write(t, "seal.py", []byte(`import highwater
-with highwater.Client() as client, client.hold("python", seal="https://proxy:8080"):
+with highwater.Client() as client, client.hold("exports/python", seal="https://proxy:8080"):
     pass`))
 	s.write(t, "seal.mjs", []byte(`await fetch("https://proxy:8080/.highwater/fence/seal",
 		{ method: "POST", headers: { "Fencing-Token": "7", "Fencing-Resource": "node" } });`))
