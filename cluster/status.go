@@ -44,6 +44,8 @@ type Status struct {
 	BrokenLinks []Link
 	// FrozenSequences is how many sequences issue nothing until they are restarted.
 	FrozenSequences int
+	// GrantsPaused reports that this node refuses grants because too many voters are paused.
+	GrantsPaused bool
 }
 
 // NodeStatus is one node's view of a member.
@@ -114,6 +116,7 @@ func (n *Node) Status() Status {
 		return s
 	}
 	s.Term, s.CommitIndex = r.CurrentTerm(), r.CommitIndex()
+	s.GrantsPaused = n.pauseRefusal() != nil
 	committed, withheld := n.membership.committed().Members, n.withheldBy(l)
 	for _, m := range n.members() {
 		// Report a voter only once its promotion is committed: operators rely on it to stop another node.

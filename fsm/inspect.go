@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"time"
 
 	"github.com/highwater/highwater/internal/inspect"
 	"github.com/highwater/highwater/lease"
@@ -154,4 +155,30 @@ func (i inspector) History(resource string, limit int) (grants []lease.TokenInfo
 		grants[j].Resources = nil
 	}
 	return grants
+}
+
+func (i inspector) MinHold(token lease.Token) (left time.Duration) {
+	i.read(func(s *State) {
+		if m, ok := s.minHolds.Get(token); ok {
+			left = millis(max(m.until-s.now, 1)) // it lasts through its last millisecond
+		}
+	})
+	return left
+}
+
+func (i inspector) Slots(pool string) (slots []inspect.Slot) {
+	for number := range lease.MaxLimit {
+		name := lease.SlotName(pool, number)
+		i.read(func(s *State) {
+			if token, ok := s.leases.tokenOf(name); ok {
+				l := s.leaseOf(name, token)
+				slots = append(slots, inspect.Slot{
+					Resource: name, Reason: lease.ReasonHeld, Holder: l.Holder, Token: token, RemainingMS: l.Remaining.Milliseconds(),
+				})
+			} else if why, left := s.cooldown(name); why != "" {
+				slots = append(slots, inspect.Slot{Resource: name, Reason: why, RemainingMS: left.Milliseconds()})
+			}
+		})
+	}
+	return slots
 }

@@ -15,15 +15,21 @@ func TestConsoleDescribesLeasesTruthfully(t *testing.T) {
 	shared := newBrowser(t)
 	node := startNodes(t, []string{testbin.Current(t)})[0]
 	for name, check := range map[string]func(*browser, *realNode){
-		"links drop filters":              linksDropFilters,
-		"metadata keeps its digits":       metadataKeepsItsDigits,
-		"a lock delay is shown":           lockDelayIsShown,
-		"a revocation names all that end": revocationNamesAllThatEnd,
-		"a slot shows its pool's waiters": slotShowsItsPoolsWaiters,
-		"a token names its successor":     tokenNamesItsSuccessor,
-		"outer spaces are shown":          outerSpacesAreShown,
-		"inner spaces are kept":           innerSpacesAreKept,
-		"reservations are explained":      reservationsAreExplained,
+		"links drop filters":               linksDropFilters,
+		"metadata keeps its digits":        metadataKeepsItsDigits,
+		"a lock delay is shown":            lockDelayIsShown,
+		"a revocation names all that end":  revocationNamesAllThatEnd,
+		"a slot shows its pool's waiters":  slotShowsItsPoolsWaiters,
+		"a token names its successor":      tokenNamesItsSuccessor,
+		"outer spaces are shown":           outerSpacesAreShown,
+		"inner spaces are kept":            innerSpacesAreKept,
+		"reservations are explained":       reservationsAreExplained,
+		"a revocation names the hold":      revocationNamesTheMinimumHold,
+		"a hold alone is asked about":      holdAloneIsAskedAbout,
+		"each dialog has its own request":  eachDialogHasItsOwnRequest,
+		"a late dialog stays closed":       lateDialogStaysClosed,
+		"blocked slots are listed":         blockedSlotsAreListed,
+		"a long name breaks no other word": longNameBreaksNoOtherWord,
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := *node
@@ -96,6 +102,46 @@ func revocationNamesAllThatEnd(b *browser, n *realNode) {
 	b.typeLine("#reason", "it hangs")
 	b.see("#notice", "of accounts/a, accounts/b, accounts/c␣")
 	b.see("#history", "it hangs")
+	b.see("#lease", "not held")
+
+	n.acquire("", "mover", `,"resources":["accounts/a","accounts/b"]`)
+	b.see("#lease", "holder mover")
+	if got, want := runShownCommand(b, n), "2 resources: accounts/a, accounts/b"; !strings.Contains(got, want) {
+		b.t.Errorf("highwater revoke printed %q, want %q", got, want)
+	}
+}
+
+func blockedSlotsAreListed(b *browser, n *realNode) {
+	for _, holder := range []string{"first", "second"} {
+		body := `{"holder":"cron","ttl_ms":1000,"min_hold_ms":3600000,"limit":2}`
+		b.check(postUntilAccepted(b.t.Context(), n.url("v1/leases/digests"), "", holder, body))
+	}
+	n.acquire("/digests/2", "direct", "")
+	n.enqueue("/digests", "third", `,"limit":2`)
+	b.open(n.url("#resource=digests"))
+	b.see("#slots", "1 slot held · 2 in a minimum hold")
+	b.see("#slots", "digests/0 in its minimum hold 59 min")
+	b.see("#slots", "digests/2 direct")
+	b.see("#queue", "1 third")
+	b.miss("#lease", "not held")
+	b.checkAccessible("blocked slots")
+}
+
+func longNameBreaksNoOtherWord(b *browser, n *realNode) {
+	name := "long/" + strings.Repeat("0123456789", 30)
+	n.acquire("/"+name, "exporter", "")
+	b.call("Emulation.setDeviceMetricsOverride", `{"width":800,"height":800,"deviceScaleFactor":1,"mobile":false}`)
+	for view, table := range map[string]string{"tab=events&prefix=long/": "#events", "tab=leases&prefix=long/": "#leases"} {
+		b.open(n.url("#" + view))
+		b.see(table, "long/0123")
+		b.until(`$('html').scrollWidth <= 800 && [...$('%s tbody tr').cells].every((cell) => {
+			const text = document.createRange();
+			text.selectNodeContents(cell.querySelector('a') ?? cell);
+			return cell.textContent === %q || text.getClientRects().length === 1;
+		})`, table, name)
+	}
+	b.checkAccessible("long name")
+	checkDarkPhone(b)
 }
 
 func slotShowsItsPoolsWaiters(b *browser, n *realNode) {
@@ -115,6 +161,7 @@ func slotShowsItsPoolsWaiters(b *browser, n *realNode) {
 func tokenNamesItsSuccessor(b *browser, n *realNode) {
 	n.acquire("", "old", `,"resources":["files/a","files/b"]`)
 	b.open(n.url("#resource=files/a"))
+	b.see("#lease h2", "files/a")
 	b.click("#revoke")
 	b.click("#confirm")
 	b.see("#notice", "Revoked")
@@ -185,59 +232,15 @@ func reservationsAreExplained(b *browser, n *realNode) {
 	b.checkAccessible("reserved for a waiter")
 }
 
-// runShownCommand runs the command on a resource's page in a shell.
-func runShownCommand(b *browser, n *realNode) {
+// runShownCommand runs the command on a resource's page in a shell, and returns its output.
+func runShownCommand(b *browser, n *realNode) string {
 	b.t.Helper()
 	line := b.eval(`$('#lease code').textContent`).(string)
 	cmd := exec.CommandContext(b.t.Context(), "/bin/sh", "-c", line)
 	cmd.Env = []string{"PATH=" + filepath.Dir(n.command[0]), "HIGHWATER_ENDPOINTS=" + n.url("")}
-	if out, err := cmd.CombinedOutput(); err != nil {
+	out, err := cmd.CombinedOutput()
+	if err != nil {
 		b.t.Fatalf("%s: %v: %s", line, err, out)
 	}
-}
-
-func TestConsoleTellsAKeyWhatItMayRead(t *testing.T) {
-	t.Parallel()
-	b := newBrowser(t)
-	const tenant = "lease:invoices/ read:invoices/ read:exports/0"
-	ring := newKeyring(t, tenant, "admin:*")
-	key := func(name string) string { return strings.TrimPrefix(ring.sent[name], "Authorization: Bearer ") }
-	n := startNodes(t, []string{testbin.Current(t)}, "--auth-file", ring.path)[0]
-	n.apiKey = key(tenant)
-	n.acquire("/invoices/1", "billing", "")
-	b.open(n.url("#tab=leases"))
-	b.enter("#key", n.apiKey)
-	b.see("#access", "may read only: exports/0, invoices/")
-	b.checkAccessible("forbidden")
-	b.click("#access a:last-child")
-	b.see("#leases", "invoices/1")
-	b.miss("#access", "may read")
-
-	b.click("#leases [data-label=Holder] a")
-	b.click("#access a:last-child")
-	b.until(`$('#holder').value === 'billing' && $('#leases').innerText.includes('invoices/1')`)
-
-	for _, tab := range []string{"events", "sequences"} {
-		b.open(n.url("#tab=" + tab))
-		b.see("#"+tab, "Permission denied")
-		b.click("#access a:last-child")
-		b.until(`$('#%s').dataset.seen !== undefined`, tab)
-	}
-
-	b.open(n.url("#resource=exports/0"))
-	b.see("#queue", "a queue that your API key may not read")
-	b.open(n.url("#resource=secret"))
-	b.see("#queue", "Permission denied")
-	b.miss("#queue", "waiting") // the heading of the previous resource
-
-	b.click("#logout")
-	b.enter("#key", key("admin:*"))
-	b.see("#access", "may read no names")
-}
-
-func TestConsoleSaysWhatToEnterIfTheNodeCannotNameThePrefixes(t *testing.T) {
-	t.Parallel()
-	b := newBrowser(t)
-	b.open(serveExcept(t, "/v1/", 403, `{"type":"urn:highwater:problem:forbidden","title":"Permission denied"}`) + "/#tab=leases")
-	b.see("#access", "Under Prefix, enter one that your API key may read")
+	return string(out)
 }

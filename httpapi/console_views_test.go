@@ -35,14 +35,13 @@ func TestConsoleShowsPoolsVersionsAndWarnings(t *testing.T) {
 		}}
 	}})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		const held = `{"resource":"exports/%[1]s","holder":"w%[1]s","token":7,"remaining_ms":5000}`
 		switch r.URL.Path {
 		case "/v1/leases/exports":
 			w.WriteHeader(http.StatusNotFound)
 			io.WriteString(w, `{"type":"urn:highwater:problem:not-held"}`)
-		case "/v1/leases":
-			fmt.Fprintf(w, `{"leases":[%s,%s,%s]}`,
-				fmt.Sprintf(held, "10"), fmt.Sprintf(held, "2"), fmt.Sprintf(held, "other"))
+		case "/v1/inspect/slots/exports":
+			io.WriteString(w, `{"slots":[{"resource":"exports/2","reason":"held","holder":"w2","token":7,"remaining_ms":5000},
+				{"resource":"exports/10","reason":"lock_delay","remaining_ms":9000}]}`)
 		case "/v1/queues/exports":
 			io.WriteString(w, `{"waiters":[{"holder":"late","waited_ms":1000,"node":"n1","limit":11}]}`)
 		default:
@@ -56,7 +55,7 @@ func TestConsoleShowsPoolsVersionsAndWarnings(t *testing.T) {
 	b.see("#nodes", "no, not responding: timed out 0 v0.15.0 n2:8400 [::1]:8401")
 	b.see("header", "Stop refreshing")
 	b.open(server.URL + "/#resource=exports")
-	b.see("#slots", "2 slots held Slot Holder Token Expires in exports/2 w2 7 5 s exports/10 w10")
+	b.see("#slots", "1 slot held · 1 in a lock delay Slot Holder Token Time left exports/2 w2 7 5 s exports/10 in its lock delay 9 s")
 	b.see("#queue", "Pool limit 1 late 1 s n1 11")
 	b.checkAccessible("pool")
 }
@@ -107,6 +106,9 @@ func TestConsoleWarnsOfFrozenSequences(t *testing.T) {
 func serveExcept(t *testing.T, pattern string, status int, body string) string {
 	mux := http.NewServeMux()
 	mux.Handle("/", New(Config{Authority: &fake{leader: "n2"}, Cluster: cluster}))
+	mux.HandleFunc("/v1/tokens/7", func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, `{"token":7,"state":"current","holder":"h"}`) // as in the fake's history
+	})
 	mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(status)
 		io.WriteString(w, body)

@@ -37,6 +37,12 @@ func (fakeState) History(string, int) []lease.TokenInfo {
 	return []lease.TokenInfo{{Token: 7, State: lease.StateCurrent, Holder: "h", GrantedAt: granted}}
 }
 
+func (fakeState) MinHold(lease.Token) time.Duration { return 0 }
+
+func (fakeState) Slots(pool string) []inspect.Slot {
+	return []inspect.Slot{{Resource: pool + "/9", Reason: lease.ReasonMinHold, RemainingMS: 5}}
+}
+
 func TestInspectFollowsPermissions(t *testing.T) {
 	keys := []string{"read:*", "lease:a/", "operate:a/", "operate:*", "operate:b/", "admin:*"}
 	const readers = "read:* lease:a/ operate:a/ operate:*"
@@ -54,6 +60,8 @@ func TestInspectFollowsPermissions(t *testing.T) {
 		{"leases?holder=h&prefix=a/", sessionID.String(), "lease:a/ operate:*"},
 		{"prefixes", `"leases":1`, "read:* operate:*"},
 		{"prefixes?prefix=a/", `"leases":1`, readers},
+		{"slots/a", "a/9", readers},
+		{"slots/a", `"slots":[`, strings.Join(keys, " ")},
 		{"history/a/1", `"token":7`, readers},
 		{"history/a%2F1", `"may_revoke":true`, "operate:a/ operate:*"},
 	} {

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/httpapi/auth"
@@ -26,6 +27,7 @@ var inspectRoutes = []route{
 	newRoute("GET /v1/inspect/leases", mayReadPrefix, searchLeases),
 	newRoute("GET /v1/inspect/prefixes", mayReadPrefix, listPrefixes),
 	newRoute("GET /v1/inspect/history/{name}", mayRead, getHistory),
+	newRoute("GET /v1/inspect/slots/{name}", anyKey, listSlots),
 }
 
 // callInspect returns a call that runs read on the node's local state, and reports the state's age.
@@ -93,6 +95,7 @@ var getHistory = operation[string, any]{
 	call: callInspect(func(q *request, resource string, state inspect.State) any {
 		var grants []wire.Token
 		for _, g := range state.History(resource, maxGrants) {
+			g.MinHoldRemaining = state.MinHold(g.Token)
 			grants = append(grants, wire.FromToken(g))
 		}
 		return struct {
@@ -101,4 +104,25 @@ var getHistory = operation[string, any]{
 			MayRevoke bool         `json:"may_revoke"`
 		}{grants, wire.Time(time.Now().UTC()), q.key.May(auth.Operate, resource)}
 	}),
+}
+
+// listSlots leaves out the slots that the API key may not read. The console asks about every name, and most are not pools.
+var listSlots = operation[string, any]{
+	parse: parseName("resource"),
+	call: callInspect(func(q *request, pool string, state inspect.State) any {
+		return struct {
+			Slots []inspect.Slot `json:"slots"`
+		}{slices.DeleteFunc(state.Slots(pool), func(s inspect.Slot) bool { return !q.key.May(auth.Read, s.Resource) })}
+	}),
+}
+
+// minHoldOf returns the time left of a grant's minimum hold. It reads this node's state, because the leader's answer to
+// a forwarded read has no place for it.
+func (q *request) minHoldOf(token lease.Token) time.Duration {
+	if node, ok := q.api.authority.(inspectable); ok {
+		if state, _, err := node.Inspect(); err == nil {
+			return state.MinHold(token)
+		}
+	}
+	return 0
 }

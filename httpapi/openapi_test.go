@@ -241,7 +241,7 @@ func TestContractHoldsForEverySuccess(t *testing.T) {
 	for _, r := range append(slices.DeleteFunc(slices.Clone(every), func(r struct{ method, target, body string }) bool { return r.target == "/v1/cluster/backup" }), []struct{ method, target, body string }{
 		{"PUT", "/v1/sequences/frozen", `{"start":1}`}, {"GET", "/v1/node/pause", ""}, {"DELETE", "/v1/node/pause", ""},
 		{"GET", "/v1/inspect/overview", ""}, {"GET", "/v1/inspect/leases?holder=h", ""},
-		{"GET", "/v1/inspect/prefixes", ""}, {"GET", "/v1/inspect/history/a", ""},
+		{"GET", "/v1/inspect/prefixes", ""}, {"GET", "/v1/inspect/history/a", ""}, {"GET", "/v1/inspect/slots/a", ""},
 		{"GET", "/v1/cluster", ""}, {"GET", "/livez", ""}, {"GET", "/readyz", ""}, {"GET", "/openapi.yaml", ""}, {"GET", "/", ""}, {"GET", "/ui/console.js", ""},
 	}...) {
 		send(t, addr, r.method, r.target, r.body)

@@ -147,52 +147,6 @@ func (r *release) Run(ctx context.Context, c *client.Client, out *streams) error
 	return out.print(wire.Released{Released: true}, func(w io.Writer) { fmt.Fprintf(w, "released %s\n", r.Name) })
 }
 
-type revoke struct {
-	clientFlags
-	Name   string   `arg:"" help:"Resource name."`
-	Token  tokenArg `placeholder:"N" help:"Revoke only this token. Default: the current holder's."`
-	Reason string   `help:"Reason to record, up to 256 bytes."`
-}
-
-func (r *revoke) Validate() error {
-	if err := checkName("NAME", r.Name); err != nil || r.Name == "" {
-		return err
-	}
-	err := lease.RevokeRequest{Resource: r.Name, Reason: r.Reason}.Check()
-	if bad, ok := err.(*lease.Error); ok {
-		return lease.BadRequest("--"+bad.Field, "%s", bad.Detail)
-	}
-	return nil
-}
-
-// Run revokes exactly the lease or minimum hold that it has shown, or the one named.
-func (r *revoke) Run(ctx context.Context, c *client.Client, out *streams) error {
-	token := lease.Token(r.Token)
-	if token == 0 {
-		held, err := c.Get(ctx, r.Name)
-		switch vacant, _ := errors.AsType[*lease.Error](err); {
-		case err == nil:
-			token = held.Token
-			out.note("%s is held by %s with token %d", held.Resource, held.Holder, held.Token)
-		case vacant != nil && vacant.Reason == lease.ReasonMinHold:
-			token = vacant.CurrentToken
-			out.note("%s is in the minimum hold of token %d for another %v", r.Name, token, vacant.Remaining)
-		case vacant != nil && vacant.Reason == lease.ReasonLockDelay:
-			vacant.Procedure = "wait until it ends; a lock delay cannot be revoked"
-			return err
-		default:
-			return err
-		}
-	}
-	revoked, err := c.Revoke(ctx, lease.RevokeRequest{Resource: r.Name, Token: token, Reason: r.Reason})
-	if err != nil {
-		return err
-	}
-	return out.print(revoked, func(w io.Writer) {
-		fmt.Fprintf(w, "revoked token %d\n%s\n", revoked.Token, revoked.Note)
-	})
-}
-
 type watch struct {
 	clientFlags
 	Prefix string   `arg:"" optional:"" help:"Only resources with this prefix."`
@@ -352,6 +306,9 @@ func (t *token) Run(ctx context.Context, c *client.Client, out *streams) error {
 		}
 		if info.Note != "" {
 			fmt.Fprintf(w, " (%s)", info.Note)
+		}
+		if info.MinHoldRemaining > 0 {
+			fmt.Fprintf(w, ", minimum hold for another %v", info.MinHoldRemaining)
 		}
 		if info.SupersededBy != 0 {
 			fmt.Fprintf(w, ", superseded by token %d", info.SupersededBy)

@@ -27,6 +27,8 @@ type Cluster struct {
 	BrokenLinks []Link `json:"broken_links,omitempty"`
 	// FailureTolerance is the server's result of [Cluster.Tolerance].
 	FailureTolerance *int `json:"failure_tolerance,omitzero"`
+	// GrantsPaused reports that this node refuses grants because too many voters are paused.
+	GrantsPaused bool `json:"grants_paused,omitzero"`
 	// FrozenSequenceCount is how many sequences issue nothing until they are restarted.
 	FrozenSequenceCount int `json:"frozen_sequence_count,omitzero"`
 	// KeysDigest is equal on nodes that have the same API keys, permissions and quotas. It is "none" on a node without

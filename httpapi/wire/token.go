@@ -19,6 +19,8 @@ type Token struct {
 	// RevokedBy is the name of an API key, and Note the reason that was given.
 	RevokedBy string `json:"revoked_by,omitzero"`
 	Note      string `json:"note,omitzero"`
+	// MinHoldRemainingMS is the time left of the grant's minimum hold, in milliseconds.
+	MinHoldRemainingMS int64 `json:"min_hold_remaining_ms,omitzero"`
 }
 
 // FromToken converts a token's history to its response.
@@ -26,6 +28,7 @@ func FromToken(t lease.TokenInfo) Token {
 	return Token{
 		Token: t.Token, State: t.State, Resources: t.Resources, Holder: t.Holder, GrantedAt: Time(t.GrantedAt),
 		EndedAt: Time(t.EndedAt), SupersededBy: t.SupersededBy, RevokedBy: t.By, Note: t.Note,
+		MinHoldRemainingMS: t.MinHoldRemaining.Milliseconds(),
 	}
 }
 
@@ -34,5 +37,6 @@ func (t Token) ToToken() lease.TokenInfo {
 	return lease.TokenInfo{
 		Token: t.Token, State: t.State, Resources: t.Resources, Holder: t.Holder, GrantedAt: time.Time(t.GrantedAt),
 		EndedAt: time.Time(t.EndedAt), SupersededBy: t.SupersededBy, By: t.RevokedBy, Note: t.Note,
+		MinHoldRemaining: milliseconds(t.MinHoldRemainingMS),
 	}
 }

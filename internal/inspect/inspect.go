@@ -2,7 +2,11 @@
 // work without a leader and with peers of any version.
 package inspect
 
-import "github.com/highwater/highwater/lease"
+import (
+	"time"
+
+	"github.com/highwater/highwater/lease"
+)
 
 // MaxScan is how many leases one call of [State.Search] examines.
 const MaxScan = 50_000
@@ -20,6 +24,19 @@ type State interface {
 	Prefixes(prefix string, limit int) Prefixes
 	// History returns the latest grants of a resource, newest first, without their Resources.
 	History(resource string, limit int) []lease.TokenInfo
+	// MinHold returns the time left of a grant's minimum hold, or 0 if it has none.
+	MinHold(lease.Token) time.Duration
+	// Slots returns the slots of a pool that cannot be granted, lowest first.
+	Slots(pool string) []Slot
+}
+
+// Slot is a slot that has a lease, or that an ended lease still blocks.
+type Slot struct {
+	Resource    string       `json:"resource"`
+	Reason      lease.Reason `json:"reason"` // held, min-hold or lock_delay; of the last two, the one that ends later
+	Holder      string       `json:"holder,omitzero"`
+	Token       lease.Token  `json:"token,omitzero"` // like Holder, only of a live lease
+	RemainingMS int64        `json:"remaining_ms"`
 }
 
 // Totals counts the objects in the cluster.

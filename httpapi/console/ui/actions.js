@@ -1,75 +1,86 @@
 // Revocation and leadership transfer. The node enforces the permissions; buttons only reflect them.
 import { item, noResponse, read, request } from './api.js';
-import { $, element, plural, printable, second, setText, utc } from './render.js';
+import { confirmAction, dismiss, notify } from './dialog.js';
+import { $, duration, element, plural, printable, second, utc } from './render.js';
 import { staleWarning } from './sections.js';
-
-let noticeCheck;
-
-// notify shows a notice, until the next one or until it no longer holds.
-export function notify(text, holds) {
-  clearInterval(noticeCheck);
-  setText($('notice'), text);
-  if (holds) noticeCheck = setInterval(() => holds() || notify(''), 2 * second); // the page needs time to catch up
-}
-
-// confirmAction opens the dialog with one input field. act runs on confirmation.
-function confirmAction({ question, consequence, affected = [], warning = '', verb, field, act }) {
-  notify('');
-  for (const [id, text] of Object.entries({ question, consequence, confirm: verb, failure: warning })) {
-    setText($(id), text);
-  }
-  $('affected').replaceChildren(...affected.map((name) => element('li', name)));
-  for (const id of ['reason', 'target']) $(id).parentNode.hidden = id !== field;
-  $('cancel').onclick = () => $('dialog').close();
-  let uncertain = false; // a refused retry does not settle an earlier attempt
-  $('action').onsubmit = async (event) => {
-    event.preventDefault();
-    $('confirm').disabled = $('cancel').disabled = true;
-    setText($('failure'), '');
-    try {
-      await act($(field).value);
-      $('dialog').close();
-    } catch (error) {
-      const unapplied = error.problem?.applied === 'no';
-      uncertain ||= !(unapplied || error.status < 500);
-      const outcome = uncertain ? ' The change may have been applied.' : unapplied ? ' Nothing was changed.' : '';
-      const text = `${error.message}.${outcome}`;
-      if ($('dialog').open) setText($('failure'), text);
-      else notify(`${verb} failed at ${utc()}. ${text}`);
-    }
-    $('confirm').disabled = $('cancel').disabled = false;
-  };
-  $('dialog').showModal();
-}
 
 async function send(path, options) {
   const response = await request(path, { ...options, signal: AbortSignal.timeout(30 * second) });
   return response.json().catch(noResponse);
 }
 
-// revoke names the token that the user saw, so it cannot hit a later holder. It first looks up all that would end.
-export async function revoke(resource, { holder, token }) {
-  let grant;
-  try {
-    grant = await read(item('tokens', token), new AbortController().signal);
-  } catch (error) {
-    return notify(`Token ${token} was not revoked, because its resources could not be read. ${error.message}.`);
-  }
-  const { resources = [resource] } = grant.body;
+const sendRevocation = (resource, token, reason) =>
+  send(item('leases', resource, { force: true, token, ...(reason && { reason }) }), { method: 'DELETE' });
+
+// askLeader returns a grant as the leader knows it.
+const askLeader = (token) => send(item('tokens', token, {}), {});
+
+const rerun = 'so a scheduled job can run twice in this period';
+
+const alreadyEnded = (grant) => notify(`At ${utc()}, the lease with ${grant} had already ended, so no request was sent.`);
+
+// describe returns the parts of a dialog that name a grant's resources.
+function describe(resource, { token, resources = [resource] }) {
   const several = resources.length > 1;
-  const what = several ? plural(resources.length, 'resource') : printable(resource);
+  return {
+    what: several ? plural(resources.length, 'resource') : printable(resource),
+    affected: several ? resources : [],
+    grant: `token ${token} of ${resources.map(printable).join(', ')}`,
+  };
+}
+
+// revoke names the token that the user saw, so it cannot hit a later holder. It first looks up all that would end.
+export async function revoke(resource, token) {
+  const signal = dismiss();
+  let grant, stale;
+  try {
+    ({ body: grant, stale } = await read(item('tokens', token), signal));
+  } catch (error) {
+    if (!signal.aborted) notify(`Token ${token} was not revoked, because it could not be read. ${error.message}.`);
+    return;
+  }
+  const warning = stale ? staleWarning : '';
+  if (grant.state === 'current') confirmRevocation(resource, grant, warning);
+  else offerEndOfHold(resource, grant, warning);
+}
+
+function confirmRevocation(resource, { min_hold_remaining_ms: hold, ...fields }, warning) {
+  const { holder, token } = fields, { what, affected, grant } = describe(resource, fields);
   $('reason').value = '';
   confirmAction({
-    question: `Revoke ${what}?`,
-    consequence: `${printable(holder)} loses ${several ? 'all of these, which' : 'the lease that'} it holds with `
-      + `token ${token}. Its process keeps running, and can write until a guard sees a newer token.`,
-    affected: several ? resources : [],
-    warning: grant.stale ? staleWarning : '',
-    verb: 'Revoke',
-    field: 'reason',
-    async act(reason) {
-      await send(item('leases', resource, { force: true, token, ...(reason && { reason }) }), { method: 'DELETE' });
-      notify(`Revoked token ${token} of ${resources.map(printable).join(', ')} at ${utc()}.`);
+    question: `Revoke ${what}${hold ? ', and end its minimum hold' : ''}?`,
+    consequence: `${printable(holder)} loses ${affected.length ? 'all of these, which' : 'the lease that'} it holds `
+      + `with token ${token}. Its process keeps running, and can write until a guard sees a newer token.`
+      + (hold ? ` The minimum hold, which has ${duration(hold)} left, ends too, ${rerun}.` : ''),
+    affected, warning, verb: 'Revoke', subject: `Revoking ${grant}`, field: 'reason',
+    async act(reason, isOpen) {
+      // The same request would succeed if only the hold remained, as it does after a job has finished.
+      if (hold) {
+        const now = await askLeader(token).catch((error) => { throw Object.assign(error, { unsent: true }); });
+        if (now.state !== 'current') return isOpen() ? offerEndOfHold(resource, now) : alreadyEnded(grant);
+      }
+      await sendRevocation(resource, token, reason);
+      if (!hold) return notify(`Revoked ${grant} at ${utc()}.`);
+      const { state } = await askLeader(token).catch(() => ({}));
+      notify(state === 'revoked' ? `Revoked ${grant}, and ended its minimum hold, at ${utc()}.`
+        : `Ended the minimum hold of ${grant} at ${utc()}. Its lease ${state ? 'had already' : 'has also'} ended.`);
+    },
+  });
+}
+
+// offerEndOfHold asks about the minimum hold of a lease that has ended, if any is left.
+function offerEndOfHold(resource, { min_hold_remaining_ms: hold, ...fields }, warning) {
+  const { what, affected, grant } = describe(resource, fields);
+  if (!hold) return alreadyEnded(grant);
+  const restored = fields.state === 'restored' || fields.holder === 'highwater restore'; // which grants such a hold
+  confirmAction({
+    question: `The lease has ended. End the minimum hold on ${what}?`,
+    consequence: `The minimum hold of token ${fields.token} has ${duration(hold)} left. Ending it lets the next holder `
+      + (restored ? 'start. A restore ended the last lease, so its holder may still be working.' : `start, ${rerun}.`),
+    affected, warning, verb: 'End the hold', subject: `Ending the minimum hold of ${grant}`,
+    async act() {
+      await sendRevocation(resource, fields.token);
+      notify(`Ended the minimum hold of ${grant} at ${utc()}.`);
     },
   });
 }
@@ -80,8 +91,7 @@ export function transfer(leader, followers, leads) {
   confirmAction({
     question: `Transfer leadership from ${leader}?`,
     consequence: 'Requests pause briefly. Holders keep their leases.',
-    verb: 'Transfer',
-    field: 'target',
+    verb: 'Transfer', subject: `Transferring leadership from ${leader}`, field: 'target',
     async act(node) {
       const headers = { 'Content-Type': 'application/json' };
       const result = await send('v1/cluster/leader', { method: 'POST', headers, body: JSON.stringify({ node }) });

@@ -1,5 +1,5 @@
 // Line charts and the timeline of holders.
-import { $, dateTime, duration, element, printable, setText } from './render.js';
+import { $, dateTime, duration, element, outcome, printable, setText } from './render.js';
 import { tokenLink } from './view.js';
 
 const rounded = (n) => n.toLocaleString('en', { maximumSignificantDigits: 3 });
@@ -28,7 +28,7 @@ export function timeline(grants, now) {
   const lanes = new Map();
   for (const g of grants.toReversed()) {
     if (!lanes.has(g.holder)) lanes.set(g.holder, element('div'));
-    const title = printable(`${g.holder}: token ${g.token}, ${duration(g.end - g.start)}, ${g.state}`);
+    const title = printable(`${g.holder}: token ${g.token}, ${duration(g.end - g.start)}, ${outcome(g.state)}`);
     const bar = element('a', '', { className: g.state, title, href: tokenLink(g.token)[1], tabIndex: -1 });
     bar.style.left = `${100 * (g.start - start) / span}%`;
     bar.style.width = `${100 * (g.end - g.start) / span}%`;

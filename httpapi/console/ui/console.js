@@ -1,13 +1,13 @@
 // Entry point: maps the URL to sections, and handles the forms. All reads use the node's local state, so they
 // add nothing to the log and work without a leader.
-import { notify } from './actions.js';
-import { hasKey, item, local, read, setKey, url } from './api.js';
+import { hasKey, item, local, setKey, url } from './api.js';
 import { readLease, readToken, showHistory, showLease, showSession, showToken } from './details.js';
+import { dismiss } from './dialog.js';
 import { follow } from './events.js';
 import { hintAtAccess, hintAtSpaces } from './hints.js';
-import { pageSize, search, showCrumbs, showLeases, showPrefixes, showSequences, showSessions } from './lists.js';
+import { list, showCrumbs, showLeases, showPrefixes, showSequences, showSessions } from './lists.js';
 import { readCluster, showCluster, showOverview } from './overview.js';
-import { readQueue, readSlots, showQueue, showSlots } from './queues.js';
+import { readQueue, showQueue, showSlots } from './queues.js';
 import { $, printable, setText } from './render.js';
 import { clear, poll, run, stop } from './sections.js';
 import { at, to, view } from './view.js';
@@ -29,25 +29,26 @@ function currentTab() {
 
 function load() {
   const tab = currentTab();
-  const { prefix = '', after = '', holder, token, resource, session } = view();
-  const page = { prefix, after, limit: pageSize };
+  const { prefix = '', after = '', holder, token, resource, session, frozen } = view();
+  const page = { prefix, after };
   const browsing = tab === 'leases' && !resource && !token;
   const leases = holder ? url('inspect/leases', { ...page, holder }) : url('leases', { ...page, ...local });
   const sessions = url('sessions', { ...page, ...local, prefix: '' });
-  const slots = url('leases', { ...local, prefix: `${resource}/`, limit: 1000 });
+  const sequences = url('sequences', { ...page, ...local, ...(frozen && { limit: 1000 }) });
   run('cluster', 'v1/cluster', poll(showCluster, readCluster));
   run('overview', tab === 'overview' && 'v1/inspect/overview', poll(showOverview));
   run('grant', item('tokens', token), poll(showToken, readToken));
   run('lease', item('leases', resource), poll(showLease(resource), readLease));
-  run('slots', resource && slots, poll(showSlots(resource), readSlots));
+  run('slots', item('inspect/slots', resource, {}), poll(showSlots));
   run('history', item('inspect/history', resource, {}), poll(showHistory(resource)));
   run('queue', item('queues', resource), poll(showQueue, readQueue(resource)));
   run('prefixes', browsing && !holder && url('inspect/prefixes', { prefix }), poll(showPrefixes));
-  run('leases', browsing && leases, poll(showLeases, holder ? search : read));
+  run('leases', browsing && leases, poll(showLeases, list('leases', 'resource')));
   run('session', item('sessions', session), poll(showSession));
-  run('sessions', tab === 'sessions' && !session && sessions, poll(showSessions));
-  run('sequences', tab === 'sequences' && url('sequences', { ...page, ...local }), poll(showSequences));
-  run('events', tab === 'events' && url('events', { prefix }), follow());
+  run('sessions', tab === 'sessions' && !session && sessions, poll(showSessions, list('sessions', 'session')));
+  run('sequences', tab === 'sequences' && sequences,
+    poll(showSequences, list('sequences', 'name', frozen && ((s) => s.frozen))));
+  run('events', tab === 'events' && url('events', { prefix }), follow(prefix));
 }
 
 // A hidden page does not poll, which also frees its share of the browser's six connections per host.
@@ -56,8 +57,7 @@ const refresh = () => (document.hidden || $('stop-refreshing').checked || $('vie
 function navigate() {
   const tab = currentTab(), fields = view(), { prefix = '', token, resource, session } = fields;
   $('stop-refreshing').checked = false;
-  $('dialog').close();
-  notify('');
+  dismiss();
   for (const link of $('tabs').children) {
     const target = link.dataset.tab;
     const samePrefix = target === tab || (resourceTabs.includes(target) && resourceTabs.includes(tab));
@@ -70,10 +70,12 @@ function navigate() {
     $(name).value = fields[name] ?? '';
     $(name).parentNode.hidden = !filters[tab].includes(name);
   }
+  $('only-frozen').hidden = !fields.frozen;
+  $('only-frozen').querySelector('a').href = at({ frozen: '' });
   showCrumbs(prefix);
   hintAtSpaces(filters[tab]);
   refresh();
-  if (!document.querySelector('.forbidden')) setText($('access'), '');
+  if (!document.querySelector('.forbidden, .narrowed')) setText($('access'), '');
   const titles = { grant: token && `Token ${token}`, lease: resource, session: session && `Session ${session}` };
   for (const [id, title = ''] of Object.entries(titles)) {
     const heading = $(id).querySelector('h2');
@@ -83,10 +85,16 @@ function navigate() {
   }
 }
 
+// askAgain repeats all requests of the current view, including those that were forbidden.
+function askAgain() {
+  stop();
+  navigate();
+}
+
 function signOut(problem) {
   clear();
   setKey('');
-  $('dialog').close();
+  dismiss();
   $('views').hidden = $('logout').hidden = true;
   $('login').hidden = false;
   setText($('login').querySelector('.problem'), problem);
@@ -97,6 +105,7 @@ $('login').addEventListener('submit', (event) => {
   event.preventDefault();
   setKey($('key').value);
   $('key').value = '';
+  if (!hasKey()) return signOut('An API key has only Latin letters, digits and punctuation. Check your keyboard layout.');
   $('login').hidden = true;
   $('views').hidden = $('logout').hidden = false;
   navigate();
@@ -106,11 +115,13 @@ $('search').addEventListener('submit', (event) => {
   const tab = currentTab();
   $('token').value = $('token').value.trim();
   location.hash = at({ tab, ...Object.fromEntries(filters[tab].map((name) => [name, $(name).value])) });
+  askAgain();
 });
 $('search').addEventListener('input', ({ target }) => {
   // A leftover resource or token would hide the results of the new search.
   for (const field of [$('resource'), $('token')]) if (field !== target) field.value = '';
 });
+addEventListener('click', ({ target }) => target.closest('a')?.href === location.href && askAgain());
 $('logout').addEventListener('click', () => signOut(''));
 $('stop-refreshing').addEventListener('change', refresh);
 document.addEventListener('visibilitychange', refresh);

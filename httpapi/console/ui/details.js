@@ -3,19 +3,18 @@ import { revoke } from './actions.js';
 import { item, read } from './api.js';
 import { timeline } from './charts.js';
 import {
-  $, command, count, dateTime, duration, facts, fill, maxRows, second, setParts, setText, truncation,
+  $, command, count, dateTime, duration, facts, fill, maxRows, outcome, second, setParts, setText, truncation, vacancy,
 } from './render.js';
 import { holderLink, resourceLink, tokenLink } from './view.js';
 
-const free = 'not held', inMinHold = 'in its minimum hold', inLockDelay = 'in its lock delay';
-const vacancies = { 'min-hold': inMinHold, lock_delay: inLockDelay };
+const free = vacancy(), inMinHold = vacancy('min-hold'), inLockDelay = vacancy('lock_delay');
 const lookupsPerSecond = 8;
 
 // readLease treats a resource without a lease as a result, so that its last holder does not stay on the page.
 export const readLease = (path, signal) => read(path, signal).catch((error) => {
   if (error.code !== 'not-held') throw error;
   const { reason, remaining_ms, current_token } = error.problem;
-  return { body: { state: vacancies[reason] ?? free, remaining_ms, ended_token: current_token }, stale: error.stale };
+  return { body: { state: vacancy(reason), remaining_ms, ended_token: current_token }, stale: error.stale };
 });
 
 // explain says what keeps a resource from its next holder, and what an operator can do about it.
@@ -70,12 +69,16 @@ export const showHistory = (resource) => ({ grants, now, may_revoke }, section) 
   timeline(grants, Date.parse(now));
   fill(section.querySelector('table'), grants, (g) => g.token, (g) => [
     holderLink(g.holder), tokenLink(g.token), dateTime(g.granted_at), duration(g.end - g.start),
-    g.state.replace('_', ' ') + (g.revoked_by ? ` by ${g.revoked_by}` : '') + (g.note ? `: ${g.note}` : ''),
+    outcome(g.state) + (g.revoked_by ? ` by ${g.revoked_by}` : '') + (g.note ? `: ${g.note}` : ''),
   ]);
-  const current = grants.find((g) => g.state === 'current');
-  $('revoke').disabled = !current || !may_revoke;
+  const current = grants.find((g) => g.state === 'current'), hold = current?.min_hold_remaining_ms;
+  setText($('hold'), hold && `This lease has a minimum hold for another ${duration(hold)}, which outlasts a release. `
+    + 'Revoking the lease ends the hold too.');
+  const target = current ?? grants.find((g) => g.min_hold_remaining_ms);
+  setText($('revoke'), current || !target ? 'Revoke…' : 'End the hold…');
+  $('revoke').disabled = !target || !may_revoke;
   $('revoke').title = may_revoke ? '' : 'Requires the operate permission for this resource';
-  $('revoke').onclick = () => revoke(resource, current);
+  $('revoke').onclick = () => revoke(resource, target.token);
 };
 
 export function showSession({ holder, ttl_ms, remaining_ms, leases }, section) {

@@ -1,7 +1,7 @@
 // The Events tab.
-import { noResponse, request } from './api.js';
-import { dateTime, fill, second, utc } from './render.js';
-import { report } from './sections.js';
+import { noResponse, request, url } from './api.js';
+import { dateTime, fill, outcome, second, utc } from './render.js';
+import { readablePrefixes, report } from './sections.js';
 import { resourceLink, tokenLink } from './view.js';
 
 const entriesBack = 5000; // how many log entries before the present the list starts
@@ -9,8 +9,8 @@ const maxRows = 200;
 
 // follow returns an updater that reads the event stream, starting in the recent past.
 // It uses fetch because EventSource cannot send an API key.
-export const follow = () => {
-  let last = '', recent = [], tooOld = false;
+export const follow = (prefix) => {
+  let last = '', recent = [], tooOld = false, narrowed;
   return async (section, path, signal) => {
     const silent = new AbortController();
     let silence;
@@ -22,9 +22,18 @@ export const follow = () => {
     let response;
     try {
       const headers = last ? { 'Last-Event-ID': last } : {};
-      response = await request(path, { signal: AbortSignal.any([signal, silent.signal]), headers });
+      response = await request(narrowed ?? path, { signal: AbortSignal.any([signal, silent.signal]), headers });
     } catch (error) {
-      if (error.status !== 410) throw error;
+      if (error.status !== 410) {
+        if (narrowed) throw error;
+        const [only, ...others] = await readablePrefixes(error, prefix, section, signal);
+        if (others.length) { // a stream has one prefix
+          section.classList.add('undecided');
+          return 3600 * second;
+        }
+        narrowed = url('events', { prefix: only });
+        return 0;
+      }
       // Start again at the oldest retained event. If that is gone too, events arrive fast enough to fill the list.
       last = tooOld ? '' : error.problem.oldest ?? '';
       [recent, tooOld] = [[], true];
@@ -58,7 +67,7 @@ export const follow = () => {
       report(section, '');
       const events = recent.map(({ data, ...fields }) => ({ ...JSON.parse(data), ...fields })).reverse();
       fill(section.querySelector('table'), events, (e) => e.id, (e) => [
-        dateTime(e.at), e.reason ? `${e.event}: ${e.reason}` : e.event,
+        dateTime(e.at), outcome(e.event) + (e.reason ? `: ${e.reason}` : ''),
         resourceLink(e.resource), e.holder, e.token && tokenLink(e.token),
       ]);
     }

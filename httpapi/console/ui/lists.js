@@ -1,10 +1,10 @@
 // Paged lists of leases, sessions and sequences.
 import { read } from './api.js';
 import { $, command, count, duration, element, fill, plural, second, setParts, setText } from './render.js';
-import { report, staleWarning } from './sections.js';
+import { readablePrefixes, report, staleWarning } from './sections.js';
 import { at, holderLink, resourceLink, sessionLink, tokenLink, view } from './view.js';
 
-export const pageSize = 25;
+const pageSize = 25;
 
 function showPage(section, items, next, id, cells) {
   fill(section.querySelector('table'), items, (item) => item[id], cells);
@@ -26,27 +26,50 @@ export function showSequences({ sequences, next }, section) {
   setParts(section.querySelector('.note'), ...(restarts.length ? [explanation, ...restarts] : []));
 }
 
-// search loads one page of a search by holder. Each request examines a limited number of leases, so it may
-// take several. A long search is refreshed less often.
-export async function search(path, signal) {
-  const [route, fields] = path.split('?'), query = new URLSearchParams(fields), leases = [];
-  for (let requests = 1, stale = false; ; requests++) {
-    const page = await read(`${route}?${query}`, signal), { leases: found, next } = page.body;
-    stale ||= page.stale;
-    leases.push(...found);
-    if (!next || leases.length === pageSize) {
-      setText($('progress'), requests > 1 ? `This search is refreshed every ${requests} s.` : '');
-      return { body: { leases, next }, stale, pause: requests * second };
-    }
-    if (!$('leases').dataset.seen) {
-      setText($('progress'), `Searching… reached ${next}`);
-      showLeases({ leases }, $('leases'));
-      report($('leases'), stale ? staleWarning : '', stale);
-    }
-    query.set('after', next);
-    query.set('limit', pageSize - leases.length);
-  }
+// list returns a loader for one page of the items in a response's field. id is the field by which they are sorted. It
+// lists only those that keep accepts, if that is given, and those that the API key may read.
+export function list(field, id, keep) {
+  let prefixes;
+  return async (path, signal, section) => {
+    const [route, fields] = path.split('?'), prefix = new URLSearchParams(fields).get('prefix');
+    const load = () => search({ route, fields, field, id, keep, section, signal }, prefixes ?? [prefix]);
+    return load().catch(async (error) => {
+      if (prefixes) throw error;
+      prefixes = await readablePrefixes(error, prefix, section, signal);
+      return load();
+    });
+  };
 }
+
+// search fills a page from each prefix in turn. A request examines a limited number of items, so that may take
+// several. A long search is refreshed less often.
+async function search({ route, fields, field, id, keep, section, signal }, prefixes) {
+  const query = new URLSearchParams(fields), progress = section.querySelector('.progress'), items = [];
+  let requests = 0, stale = false;
+  const result = (next) => {
+    setText(progress, requests > 1 ? `This list is refreshed every ${requests} s.` : '');
+    return { body: { [field]: items.slice(0, pageSize), next }, stale, pause: requests * second };
+  };
+  for (const prefix of prefixes) {
+    query.set('prefix', prefix);
+    for (let next, more = true; more; more = Boolean(next)) {
+      if (!keep) query.set('limit', Math.max(1, pageSize - items.length));
+      const page = await read(`${route}?${query}`, signal);
+      [requests, stale, next] = [requests + 1, stale || page.stale, page.body.next];
+      items.push(...page.body[field].filter(keep || Boolean));
+      if (items.length > pageSize || (next && items.length === pageSize)) return result(items[pageSize - 1][id]);
+      if (!next) continue;
+      query.set('after', next);
+      if (section.dataset.seen) continue;
+      setText(progress, `Searching… reached ${next}`);
+      shows[field]({ [field]: items }, section);
+      report(section, stale ? staleWarning : '', stale);
+    }
+  }
+  return result();
+}
+
+const shows = { leases: showLeases, sessions: showSessions, sequences: showSequences };
 
 export function showCrumbs(prefix) {
   const links = [...prefix.matchAll(/[^/]+\/?/g)].map(({ 0: segment, index }) =>

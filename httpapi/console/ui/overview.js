@@ -38,9 +38,10 @@ export function showCluster(response, section) {
   document.title = `${node} · Highwater`;
   setText($('node'), node);
   setText($('clock'), utc());
-  const [severity, summary] = health(cluster);
-  $('health').className = severity;
-  setText($('health'), summary);
+  const [severity, summary] = health(cluster), paused = cluster.grants_paused;
+  $('health').className = paused ? 'bad' : severity;
+  setText($('health'), paused ? `Grants are paused · ${summary}` : summary);
+  $('paused').hidden = !paused;
   setText($('warning'), warning && `Warning: ${warning}`);
   $('frozen').hidden = !cluster.frozen_sequence_count;
   facts({ term, commit_index, last_token, floor, cluster_id }, section);
@@ -49,7 +50,7 @@ export function showCluster(response, section) {
     return [
       // Behind a gateway, the nodes' own addresses are usually unreachable.
       n.http_addr && location.pathname === '/' ? [n.id, `${location.protocol}//${n.http_addr}/`] : n.id,
-      n.role, [n.healthy ? 'yes' : 'no', n.own_reason, seen].filter(Boolean).join(', '), n.lag,
+      n.role, [n.healthy ? 'yes' : 'no', n.paused && 'paused', n.own_reason, seen].filter(Boolean).join(', '), n.lag,
       n.commit ? `${n.version}+${n.commit.slice(0, 7)}` : n.version, n.http_addr, n.cluster_addr,
     ];
   });

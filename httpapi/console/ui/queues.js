@@ -1,19 +1,19 @@
 // The queue of a resource or pool, and a pool's slots. A pool is not stored, so only the names of its slots reveal one.
 import { item, read } from './api.js';
-import { anchor, count, duration, fill, maxRows, plural, second, setParts, setText, truncation } from './render.js';
+import { anchor, count, duration, fill, maxRows, plural, setParts, setText, truncation, vacancy } from './render.js';
 import { holderLink, resourceLink, tokenLink } from './view.js';
 
 const maxSlots = 1024;
 
-// slotOf returns the pool and the number of a name such as POOL/0, and otherwise nothing.
-function slotOf(resource) {
+// poolOf returns the pool of a name such as POOL/0, and otherwise nothing.
+function poolOf(resource) {
   const [, pool, slot] = /^(.+)\/(0|[1-9]\d*)$/s.exec(resource) ?? [];
-  return slot < maxSlots ? { pool, slot } : {};
+  return slot < maxSlots ? pool : undefined;
 }
 
 // readQueue also counts the waiters of the pool, if the resource could be a slot. They are not in the slot's own queue.
 export function readQueue(resource) {
-  const { pool } = slotOf(resource);
+  const pool = poolOf(resource);
   let forbidden = false; // asked only once, because each refusal adds a line to the audit log
   return async (path, signal) => {
     const own = await read(path, signal);
@@ -41,17 +41,13 @@ export function showQueue({ waiters, pool, pooled, forbidden }, section) {
   section.classList.toggle('direct', waiters.some((w) => !w.limit));
 }
 
-// readSlots treats a prefix that is too long, or that the API key may not read, as empty: most names are not pools.
-export const readSlots = (path, signal) => read(path, signal).catch((error) => {
-  if (error.status !== 400 && error.status !== 403) throw error;
-  return { body: { leases: [] }, pause: 3600 * second }; // each refusal adds a line to the audit log
-});
-
-export const showSlots = (pool) => ({ leases, next }, section) => {
-  const slots = leases.map((l) => ({ ...l, ...slotOf(l.resource) })).filter((l) => l.pool === pool)
-    .sort((a, b) => a.slot - b.slot);
-  const held = `${next ? 'At least ' : ''}${plural(slots.length, 'slot')} held`;
-  setText(section.querySelector('h2'), held + truncation(slots));
-  fill(section.querySelector('table'), slots.slice(0, maxRows), (l) => l.resource,
-    (l) => [resourceLink(l.resource), holderLink(l.holder), tokenLink(l.token), duration(l.remaining_ms)]);
-};
+export function showSlots({ slots }, section) {
+  const blocked = Object.entries(Object.groupBy(slots.filter((s) => !s.token), (s) => s.reason))
+    .map(([reason, all]) => `${count(all.length)} in a ${reason === 'min-hold' ? 'minimum hold' : 'lock delay'}`);
+  const held = `${plural(slots.filter((s) => s.token).length, 'slot')} held`;
+  setText(section.querySelector('h2'), [held, ...blocked].join(' · ') + truncation(slots));
+  fill(section.querySelector('table'), slots.slice(0, maxRows), (s) => s.resource, (s) => [
+    resourceLink(s.resource), s.token ? holderLink(s.holder) : vacancy(s.reason), s.token ? tokenLink(s.token) : '',
+    duration(s.remaining_ms),
+  ]);
+}

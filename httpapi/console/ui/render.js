@@ -18,6 +18,12 @@ export function duration(ms) {
   return min < 120 ? `${min} min ${s % 60} s` : `${Math.floor(min / 60)} h ${min % 60} min`;
 }
 
+// outcome words the state of a token, or the type of an event.
+export const outcome = (name) => ({ restored: 'ended by a restore', session_ended: 'ended with its session' })[name] ?? name;
+
+// vacancy words why a resource has no lease.
+export const vacancy = (reason) => ({ 'min-hold': 'in its minimum hold', lock_delay: 'in its lock delay' })[reason] ?? 'not held';
+
 const outerSpace = /^[\s\u200b\u2060]+|[\s\u200b\u2060]+$/g;
 const reveal = (c) => (c === ' ' ? '␣' : `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`);
 
@@ -66,6 +72,7 @@ export function fill(table, items, id, cells) {
       const [text, url] = [cell].flat();
       let target = row.cells[j] ?? row.appendChild(element(j ? 'td' : 'th'));
       if (table.tHead) target.dataset.label = table.tHead.rows[0].cells[j].textContent; // for narrow screens
+      target.classList.toggle('long', /\S{20}/.test(text)); // only such words are broken to make a table fit
       if (url) {
         if (!target.querySelector('a')) target.replaceChildren(element('a'));
         target = Object.assign(target.firstChild, { href: url });
@@ -82,6 +89,7 @@ const links = {
 
 function fact(name, value) {
   if (name.endsWith('_ms')) return duration(value);
+  if (name === 'state') return outcome(value);
   return links[name]?.(value) ?? value;
 }
 

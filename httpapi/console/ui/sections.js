@@ -31,6 +31,7 @@ export function run(id, path, update) {
     for (const action of section.querySelectorAll('button')) action.disabled = true;
     report(section, '');
   }
+  section.classList.remove('forbidden', 'narrowed', 'undecided');
   if (path) repeat(section, path, update, control.signal);
 }
 
@@ -54,9 +55,21 @@ async function repeat(section, path, update, signal) {
   }
 }
 
+// readablePrefixes handles the error of a request for all names under a prefix. If that was forbidden, it returns the
+// longer prefixes that the API key may read, in order and without overlap. If there are none, it throws the error.
+export async function readablePrefixes(error, prefix, section, signal) {
+  if (error.status !== 403) throw error;
+  const { may_read = [] } = await read('v1/inspect/overview', signal).then(({ body }) => body, () => ({}));
+  const longer = may_read.filter((name) => name.endsWith('/') && name.startsWith(prefix) && name !== prefix);
+  if (!longer.length) throw error;
+  section.classList.add('narrowed');
+  dispatchEvent(new CustomEvent('forbidden', { detail: signal }));
+  return longer.filter((name) => !longer.some((other) => other !== name && name.startsWith(other)));
+}
+
 // poll returns an updater that loads a path and shows the result. load may ask for a longer pause.
 export const poll = (show, load = read) => async (section, path, signal) => {
-  const { body, stale, pause } = await load(path, signal);
+  const { body, stale, pause } = await load(path, signal, section);
   signal.throwIfAborted(); // load may have turned an error into a result
   section.dataset.seen = utc();
   show(body, section);

@@ -23,6 +23,7 @@ func wireCluster(s cluster.Status) wire.Cluster {
 		Digest:       fmt.Sprintf("%016x", s.Digest),
 		Nodes:        make([]wire.Node, len(s.Nodes)),
 
+		GrantsPaused:        s.GrantsPaused,
 		FrozenSequenceCount: s.FrozenSequences,
 	}
 	for i, n := range s.Nodes {

@@ -1,0 +1,65 @@
+// The dialog that confirms an action, and the notices about its outcome.
+import { $, element, second, setText, utc } from './render.js';
+
+let shown = new AbortController(); // aborted once the dialog no longer belongs to its action
+
+// notify adds a notice. It stays until the next dialog or view, or until it no longer holds.
+export function notify(text, holds) {
+  const notice = $('notice').appendChild(element('span', text));
+  if (!holds) return;
+  const check = setInterval(() => {
+    if (notice.isConnected && holds()) return;
+    notice.remove();
+    clearInterval(check);
+  }, 2 * second); // the page needs time to catch up
+}
+
+// dismiss closes the dialog and clears the notices. It returns a signal for the lookups of the next dialog, which
+// must not open after another dismissal.
+export function dismiss() {
+  shown.abort();
+  shown = new AbortController();
+  $('dialog').close();
+  $('notice').replaceChildren();
+  return shown.signal;
+}
+
+function showWaiting(waiting) {
+  $('confirm').disabled = waiting;
+  setText($('cancel'), waiting ? 'Close' : 'Cancel');
+  setText($('waiting'), waiting ? 'Waiting for the cluster… Closing this does not cancel the request.' : '');
+}
+
+// confirmAction opens the dialog with at most one input field. act runs on confirmation, with the field's value and a
+// function that reports whether this dialog is still open. subject names the action in a notice of its failure.
+export function confirmAction({ question, consequence, affected = [], warning = '', verb, subject, field, act }) {
+  const signal = dismiss(), isOpen = () => !signal.aborted && $('dialog').open;
+  for (const [id, text] of Object.entries({ question, consequence, confirm: verb, failure: warning })) {
+    setText($(id), text);
+  }
+  $('affected').replaceChildren(...affected.map((name) => element('li', name)));
+  for (const id of ['reason', 'target']) $(id).parentNode.hidden = id !== field;
+  showWaiting(false);
+  $('cancel').onclick = () => $('dialog').close();
+  $('confirm').onclick = ({ detail }) => detail < 2; // a double click must not confirm the dialog that follows
+  let uncertain = false; // a refused retry does not settle an earlier attempt
+  $('action').onsubmit = async (event) => {
+    event.preventDefault();
+    showWaiting(true);
+    $('cancel').focus(); // a disabled button would take the focus out of the dialog
+    setText($('failure'), '');
+    try {
+      await act(field && $(field).value, isOpen);
+      if (isOpen()) $('dialog').close();
+    } catch (error) {
+      const unapplied = error.unsent || error.problem?.applied === 'no';
+      uncertain ||= !(unapplied || error.status < 500);
+      const outcome = uncertain ? ' The change may have been applied.' : unapplied ? ' Nothing was changed.' : '';
+      const text = `${error.message}.${outcome}`;
+      if (isOpen()) setText($('failure'), text);
+      else notify(`${subject} failed at ${utc()}. ${text}`);
+    }
+    if (!signal.aborted) showWaiting(false);
+  };
+  $('dialog').showModal();
+}
