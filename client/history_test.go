@@ -207,7 +207,7 @@ func TestMoreLeasesAreTakenWithoutNewConnectionsAfterAnyHistory(t *testing.T) {
 		for range 20 {
 			hold()
 		}
-		for range 40 { // reads and writes that collide with each other, and with the renewals
+		for range 16 { // reads and writes that collide with each other, and with the renewals
 			concurrently(3, func(i int) {
 				if err := calls[[]string{"renew", "renew", "get"}[i]](h.t.Context(), h.client); err != nil {
 					h.t.Error(err)

@@ -57,7 +57,7 @@ func TestOneConnectionCarriesSocketsAndHTTPInTurn(t *testing.T) {
 }
 
 func TestSocketsDoNotBringANodeToItsConnectionLimit(t *testing.T) {
-	const clients, limit = 27, 30
+	const clients, limit = 135, 150
 	p := newTap(t, Config{Authority: &fake{}, MaxConnections: limit}, false)
 	p.config.OneAttempt = true // a hedge would open a connection
 	var running sync.WaitGroup
