@@ -112,7 +112,10 @@ class Pool {
     return replace ? this.replace(message, attempt) : this.send(this.agent, message, attempt);
   }
 
-  /** Sends a request on a new connection, and gives up the others only once that is open. */
+  /**
+   * Sends a request on a new connection, and gives up the others only once that is open. With TLS that takes a
+   * response, because in TLS 1.3 a server rejects our certificate only after we have written the request.
+   */
   private async replace(message: Message, attempt: Attempt): Promise<Response> {
     const fresh = this.newAgent();
     this.replacing = true;
@@ -125,7 +128,8 @@ class Pool {
     } catch (error) {
       if (this.agent === fresh) throw error;
       this.replacing = false;
-      if (attempt.closed) throw error;
+      const rejected = /CERT|UNKNOWN_CA/.test(String((error as NodeJS.ErrnoException).code));
+      if (attempt.closed || (attempt.sent && !rejected)) throw error;
       return this.send(this.agent, message, attempt);
     }
   }
@@ -147,7 +151,7 @@ class Pool {
         attempt.sent = false;
         socket.once(this.secure ? "secureConnect" : "connect", () => {
           written();
-          connected?.();
+          if (!this.secure) connected?.();
         });
       });
       request.on("timeout", () => {
@@ -155,6 +159,7 @@ class Pool {
       });
       request.on("response", (response) => {
         written();
+        if (this.secure) connected?.();
         read(response).then(resolve, reject);
       });
       request.on("error", reject);

@@ -52,6 +52,8 @@ class Owner(Protocol):
 
     def put(self, connection: Connection) -> None: ...
 
+    def tried(self, connection: Connection, works: bool) -> None: ...
+
 
 class Connection(asyncio.BufferedProtocol):
     """Carries one request at a time, and returns to its pool after each response."""
@@ -60,6 +62,7 @@ class Connection(asyncio.BufferedProtocol):
         self.closed = False
         self.urgent = urgent  # whether its latest request is a renewal or release
         self._pool = pool
+        self._untried = True  # until the server has responded, or either side has closed it
         self._http = h11.Connection(h11.CLIENT, max_incomplete_event_size=MAX_HEAD)
         self._receiver: Receiver | None = None
 
@@ -74,7 +77,7 @@ class Connection(asyncio.BufferedProtocol):
         self._transport.write(data)
 
     def close(self) -> None:
-        self._receiver = None
+        self._receiver, self._untried = None, False
         if not self.closed:
             self.closed = True
             self._transport.abort()
@@ -114,6 +117,9 @@ class Connection(asyncio.BufferedProtocol):
 
     def _finish(self, outcome: Response | Exception) -> None:
         http, receiver, self._receiver = self._http, self._receiver, None
+        if self._untried:
+            self._untried = False
+            self._pool.tried(self, isinstance(outcome, Response))
         if not self.closed and http.our_state is http.their_state is h11.DONE and not http.trailing_data[0]:
             http.start_next_cycle()
             self._pool.put(self)

@@ -51,6 +51,7 @@ class Pool:
         self._idle: dict[bool, deque[tuple[Connection, float]]] = {False: deque(), True: deque()}
         self._max_idle = min(MAX_IDLE, share_of_files(32))
         self._doubted = 0.0
+        self._old_will_do_until = 0.0
         self._reserve: list[_socket.socket] = []
         self._opening: set[asyncio.Task[Connection]] = set()
         self._closed = False
@@ -87,7 +88,7 @@ class Pool:
 
     def take(self, urgent: bool, doubtful: bool = False) -> Connection | None:
         """Return an idle connection, if there is one."""
-        since = 0 if doubtful else max(now() - IDLE_TIMEOUT, self._doubted)
+        since = 0 if doubtful or now() < self._old_will_do_until else max(now() - IDLE_TIMEOUT, self._doubted)
         for idle in (self._idle[True], self._idle[False]) if urgent else (self._idle[False],):
             while idle and idle[-1][1] > since:
                 connection, _ = idle.pop()
@@ -107,6 +108,13 @@ class Pool:
     def doubt_idle(self) -> None:
         """Prefer new connections from now on. The idle ones are kept until one could be opened."""
         self._doubted = now()
+
+    def tried(self, connection: Connection, works: bool) -> None:
+        """Note whether a new connection got a response. In TLS 1.3, only that shows that our certificate is valid."""
+        if self._tls and works:
+            self._close_doubtful(connection.urgent)
+        elif self._tls:
+            self._old_will_do_until = now() + IDLE_TIMEOUT
 
     async def connect(self, urgent: bool) -> Connection:
         """Open a connection. If that fails or is slow, an idle one will do, however old."""
@@ -151,10 +159,14 @@ class Pool:
                 lambda: Connection(self, urgent), sock=await dial(addresses, lambda kind: self._socket(kind, urgent)),
                 ssl=context, server_hostname=self._host if self._tls else None,
             )
+        if not self._tls:
+            self._close_doubtful(urgent)
+        return connection
+
+    def _close_doubtful(self, urgent: bool) -> None:
         idle, since = self._idle[urgent], max(now() - IDLE_TIMEOUT, self._doubted)
         while idle and idle[0][1] <= since:
             idle.popleft()[0].close()
-        return connection
 
     def _socket(self, family: int, urgent: bool) -> socket.socket:
         while True:

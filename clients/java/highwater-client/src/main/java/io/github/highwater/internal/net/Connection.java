@@ -85,21 +85,26 @@ final class Connection {
     } catch (IOException e) {
       error = e;
     }
-    if (!established && output.position() > 0) {
+    // With TLS 1.3, a server rejects our certificate only after we have written the request.
+    boolean accepted = pool.endpoint.secure() ? responded() : output.position() > 0;
+    if (!established && accepted) {
       established = true;
       pool.opened(this);
     }
     if (exchange != null) {
-      // With TLS 1.3, a server rejects our certificate only after we have written the request.
       exchange.sent = output.position() > 0 && !(error instanceof SSLHandshakeException);
     }
-    if (exchange != null && parser.response() != null) {
+    if (responded()) {
       complete(error == null && parser.reusable() && !wire.blocked(output));
     } else if (error != null) {
       fail(error);
     } else {
       key.interestOps(SelectionKey.OP_READ | (wire.blocked(output) ? SelectionKey.OP_WRITE : 0));
     }
+  }
+
+  private boolean responded() {
+    return exchange != null && parser.response() != null;
   }
 
   private void received(ByteBuffer bytes) throws IOException {
@@ -127,9 +132,10 @@ final class Connection {
     if (exchange == null) {
       return;
     }
-    if (established) {
+    if (established || exchange.sent) {
       exchange.fail(error);
     } else {
+      exchange.request.rewind();
       pool.cannotOpen(exchange, error);
     }
   }
