@@ -29,6 +29,12 @@ func startWithOldCopy(t *testing.T) (d, old clusterDir) {
 	return d, old
 }
 
+// tryUpdate is for an update whose result depends on whether the node has reloaded its files yet.
+func (d clusterDir) tryUpdate() (code int, printed string) {
+	d.requireLoopback()
+	return runLine(d.t, "init", "--dir", d.dir, "--update")
+}
+
 const formedLine = setup.FormedSetting + "=true\n"
 
 func TestUpdateSaysFormedOnlyOnceTheClusterHasExisted(t *testing.T) {
@@ -54,7 +60,8 @@ func TestUpdateWarnsOfAnOldCopyAboveTheCopyCommand(t *testing.T) {
 		t.Errorf("adding a key to the current directory printed a warning, want none:\n%s", printed)
 	}
 	testkit.Until(t, "the node has the newer key", func() bool {
-		return strings.Contains(d.unchanged(exitDone, "", "--update"), "is up to date")
+		_, printed := d.tryUpdate()
+		return strings.Contains(printed, "is up to date")
 	})
 	u, err := setup.Plan(d.dir, setup.Request{})
 	must(t, err)
@@ -65,10 +72,11 @@ func TestUpdateWarnsOfAnOldCopyAboveTheCopyCommand(t *testing.T) {
 
 	old.addKey("other")
 	want := regexp.MustCompile(`warning: .*\n  n1 has other API keys\n.*not been copied.*outdated.*\n.*\n\nCopy .*\n  scp `)
-	if printed := old.init(exitDone, "added other", "--update"); !want.MatchString(printed) {
+	if printed := old.init(exitFailed, "added other", "--update"); !want.MatchString(printed) {
 		t.Errorf("the old copy's update printed\n%s\nwant a match of %s", printed, want)
 	}
-	old.unchanged(exitDone, "Nothing changed in", "--update")
+	old.unchanged(exitFailed, "Nothing changed in", "--update")
+	old.unchanged(exitFailed, `"warnings":["the running nodes differ`, "--update", "--json")
 }
 
 func TestUpdateWarnsOfANameThatTheCopyWouldRemove(t *testing.T) {
@@ -82,7 +90,8 @@ func TestUpdateWarnsOfANameThatTheCopyWouldRemove(t *testing.T) {
 	}
 	addName(d)
 	testkit.Until(t, "the old copy's update warns of the name", func() bool {
-		return strings.Contains(old.unchanged(exitDone, "", "--update"), "n1 has a certificate for new.localhost, which")
+		code, printed := old.tryUpdate()
+		return code == exitFailed && strings.Contains(printed, "n1 has a certificate for new.localhost, which")
 	})
 	d.unchanged(exitDone, "is up to date", "--update")
 	old.edit("n1/highwater.env", `HIGHWATER_TLS_CERT=.*n1.crt`, "${0}.public")
@@ -99,7 +108,7 @@ func TestUpdateWithAComputedCAIgnoresAnotherClustersShell(t *testing.T) {
 		t.Helper()
 		cmd := exec.Command(command(t), "init", "--update", "--dir", old.dir)
 		cmd.Env = append(os.Environ(), "HIGHWATER_TLS_CA="+shellCA)
-		if printed, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(printed), want) {
+		if printed, err := cmd.CombinedOutput(); (err == nil) != (want == "is up to date") || !strings.Contains(string(printed), want) {
 			t.Errorf("with %s in the shell, the update returned %v and printed\n%s\nwant %q", shellCA, err, printed, want)
 		}
 	}

@@ -271,7 +271,7 @@ func TestUpdateKeepsAMajorityOfTheMembersListed(t *testing.T) {
 	d.unchanged(exitFailed, "--renew", "--update", "--yes", "--forget=n1,n2,n3", onLoopback(t, 4))
 	d.edit("operator.env", `.+\z`, "")
 	d.init(exitDone, "n3 is still a member", "--update", "--forget=n3")
-	d.unchanged(exitDone, "n3 is a member, but was not in the directory", "--update", "--forget=n3", "--json")
+	d.unchanged(exitFailed, "n3 is a member, but was not in the directory", "--update", "--forget=n3", "--json")
 
 	// An interrupted rotation can leave the key that the nodes accept in any one file.
 	holders := []string{"operator.env", "n1/highwater.env", "n2/highwater.env", ".forgotten/n3/1/highwater.env"}
@@ -295,7 +295,7 @@ func TestUpdateDropsAnUnrelatedServerOnlyOnceItIsNoEndpoint(t *testing.T) {
 	d.unchanged(exitFailed, "delete its URL", "--update", "--yes", moved)
 	must(t, os.Remove(d.path("operator.env")))
 	d.unchanged(exitFailed, "a server runs", "--update", "--yes", moved)
-	d.init(exitDone, "a certificate from another CA", "--update")
+	d.init(exitFailed, "a certificate from another CA", "--update")
 	d.edit("operator.env", `https://.*`, "")
 	d.unchanged(exitUsage, "no node answers", "--update", moved)
 	d.update("no node answers", "--yes", moved)

@@ -204,7 +204,7 @@ func TestClusterThatBeganAloneOutlivesItsMachines(t *testing.T) {
 	l.change(toolingPage, "Update and copy")
 	// While the others are down, nothing but its own settings tell the new n1 that it is not alone.
 	l.must(`start 2 3; . cluster/operator.env; publish; await healthy 3
-		highwater init --dir alone --update 2>&1 | grep 'n3 is a member, but was not in the directory'
+		if highwater init --dir alone --update 2> warning; then false; fi; grep 'n3 is a member, but was not in the directory' warning
 		new_machine 1; give_files 1 cluster/n1/*; stop 2 3; start 1
 		await "logged n1 'forbids forming.*n2.*n3'"
 		start 2 3; await healthy 2; highwater node remove n1; hold; settled; new_machine 4 5 6`)
@@ -225,7 +225,7 @@ func TestLostDirectoryIsRebuiltAndItsOldCopiesAreNoticed(t *testing.T) {
 	l.must(lifeFunctions + `start 1 2 3; publish; await healthy 3; adopt; hold
 		head -n 1 application > accepted; echo $HIGHWATER_API_KEY > revoked
 		METRIC=$(keys_metric 10.0.0.1); mv cluster lost
-		warns() { highwater init --dir $1 --update 2> warning && grep "$2" warning; }`)
+		warns() { ! highwater init --dir $1 --update 2> warning && grep "$2" warning; }`)
 	l.change(changesPage, "If the directory is lost")
 	l.must(`settled; [ "$(keys_metric 10.0.0.1)" != "$METRIC" ]; warns lost 'n3 has other API keys'`)
 	l.change(securityPage, "Rotate the join key or the operator's")

@@ -62,7 +62,7 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 	c.want("the restarted nodes", c.restartedSince(before))
 
 	// Forgetting a member does not remove it.
-	c.sh("highwater leader transfer --to n1; highwater init --dir cluster --update --forget n5") // n5 is no endpoint now
+	c.sh("highwater leader transfer --to n1; highwater init --dir cluster --update --forget n5 || [ $? = 1 ]") // n5 is no endpoint now
 	c.apply(undone)
 	c.want("the members", c.members(anyNode), "n1", "n2", "n3", "n5")
 
