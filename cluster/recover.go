@@ -40,8 +40,9 @@ type Recovery struct {
 // Recovered is the result of Recover.
 type Recovered struct {
 	OldClusterID, ClusterID string
-	Members                 []string // of the old cluster
-	Index, Term             uint64   // of the survivor's last entry
+	Members                 []string  // of the old cluster
+	Index, Term             uint64    // of the survivor's last entry
+	WrittenAt               time.Time // of that entry, by its leader's clock; zero if only a snapshot has it
 	LastToken               lease.Token
 	Floor                   lease.Token
 	LeasesEnded             int
@@ -107,6 +108,9 @@ func Recover(r Recovery) (done Recovered, err error) {
 	}
 	info := machine.Info()
 	done.Index, done.Term, done.LastToken, done.LeasesEnded = last.Index, last.Term, info.LastToken, info.Leases
+	if entry := new(raft.Log); st.Log.GetLog(last.Index, entry) == nil {
+		done.WrittenAt = entry.AppendedAt.UTC()
+	}
 	if r.DryRun {
 		return done, nil
 	}

@@ -65,7 +65,8 @@ func TestSurvivorIsRecovered(t *testing.T) {
 	looked := recovery
 	looked.DryRun = true
 	for range 2 {
-		if got, err := Recover(looked); err != nil || got.OldClusterID != before.ClusterID || got.LeasesEnded != 1 || got.Index == 0 || got.Term == 0 {
+		if got, err := Recover(looked); err != nil || got.OldClusterID != before.ClusterID || got.LeasesEnded != 1 || got.Index == 0 || got.Term == 0 ||
+			time.Since(got.WrittenAt) > time.Hour {
 			t.Errorf("a look: %+v, %v", got, err)
 		}
 	}

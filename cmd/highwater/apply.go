@@ -75,7 +75,7 @@ func (c *applyCommand) request() (r apply.Request, err error) {
 		Dir: c.Dir, Renew: c.Renew, RotateCA: c.RotateCA, Package: c.Package,
 		Remove: c.Remove, Replace: c.Replace, Start: c.Start, Overwrite: c.Overwrite,
 		NewCluster: c.NewCluster, Restart: c.Restart, RaiseFeatureLevel: c.RaiseFeatureLevel, MaxRestarts: c.MaxRestarts,
-		Sudo: c.Sudo, Wait: c.Wait, Terminal: hasTerminal(),
+		AbandonRecovery: c.AbandonRecovery, Sudo: c.Sudo, Wait: c.Wait, Terminal: hasTerminal(),
 	}
 	if r.Nodes, r.Names, err = parseNodes(c.Nodes, c.Name); err != nil {
 		return r, err
@@ -83,7 +83,9 @@ func (c *applyCommand) request() (r apply.Request, err error) {
 	if r.SSH, err = apply.ParseSSH(c.SSH); err != nil {
 		return r, lease.BadRequest("--ssh", "%v", err)
 	}
-	for flag, ids := range map[string][]string{"--remove": c.Remove, "--replace": c.Replace, "--start": c.Start, "--overwrite": c.Overwrite, "--lost": c.Lost} {
+	for flag, ids := range map[string][]string{
+		"--remove": c.Remove, "--replace": c.Replace, "--start": c.Start, "--overwrite": c.Overwrite, "--lost": c.Lost, "--stranger": c.Stranger,
+	} {
 		for _, id := range ids {
 			if cluster.CheckNodeID(flag, id) != nil {
 				return r, lease.BadRequest(flag, "must be a node's ID, such as n1, not %q", id)

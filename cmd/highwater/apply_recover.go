@@ -21,6 +21,7 @@ import (
 type recoveryFlags struct {
 	Recover       bool     `env:"-" help:"Make a new cluster from a survivor or a backup, after a majority of the disks is lost for good. All leases end."`
 	Lost          []string `env:"-" placeholder:"ID" help:"With --recover: this unreachable machine will never boot with its data. Repeatable."`
+	Stranger      []string `env:"-" placeholder:"ID" help:"With --recover: somebody else's machine now has the address of this lost or moved node. Repeatable."`
 	Survivor      string   `env:"-" placeholder:"ID" help:"With --recover: use this node, instead of the one with the newest log."`
 	FromBackup    string   `env:"-" placeholder:"FILE" help:"With --recover: no data survives, so restore this backup."`
 	WithoutBackup bool     `env:"-" help:"With --recover: no data survives, and there is no backup."`
@@ -30,10 +31,12 @@ type recoveryFlags struct {
 	Sequence   []startArg      `sep:"none" env:"-" placeholder:"NAME=START" help:"With --recover: issue no value of this sequence below START. Repeatable."`
 	TokenFloor string          `placeholder:"N" help:"With --recover: issue tokens above N, as well as above the automatic floor and all known tokens."`
 	Resume     bool            `env:"-" help:"With --recover: the guards and sequences are complete, so resume without asking."`
+
+	AbandonRecovery bool `env:"-" help:"Give up an unfinished recovery that has changed no data, and start the old cluster again."`
 }
 
 var onlyWithRecover = []string{
-	"lost", "survivor", "from-backup", "without-backup", "discard-data", "guard", "sequence", "token-floor", "resume",
+	"lost", "stranger", "survivor", "from-backup", "without-backup", "discard-data", "guard", "sequence", "token-floor", "resume",
 }
 
 // recovery validates the flags, and returns nil without --recover.
@@ -56,7 +59,8 @@ func (c *applyCommand) recovery(command *kong.Context, out *streams) (*apply.Rec
 		}
 	}
 	return &apply.Recovery{
-		Lost: c.Lost, Survivor: c.Survivor, FromBackup: c.FromBackup, WithoutBackup: c.WithoutBackup, DiscardData: c.DiscardData,
+		Lost: c.Lost, Strangers: c.Stranger, Survivor: c.Survivor,
+		FromBackup: c.FromBackup, WithoutBackup: c.WithoutBackup, DiscardData: c.DiscardData,
 		TokenFloor: lease.Token(floor), Starts: startsOf(c.Sequence),
 		Marks: func(ctx context.Context, trust func() (*tls.Config, error)) ([]recovery.GuardMark, error) {
 			return readMarks(ctx, c.Guard, trust)
@@ -72,6 +76,8 @@ func (c *applyCommand) checkRecoveryFlags() error {
 	switch info, err := os.Stat(c.FromBackup); {
 	case c.NewCluster || c.RotateCA != "" || c.Restart:
 		return lease.BadRequest("--recover", "cannot be combined with --new-cluster, --rotate-ca or --restart")
+	case c.AbandonRecovery:
+		return lease.BadRequest("--recover", "cannot be combined with --abandon-recovery")
 	case c.FromBackup != "" && (err != nil || info.IsDir()):
 		return lease.BadRequest("--from-backup", "must be a file that exists, not %q", c.FromBackup)
 	case c.WithoutBackup && (c.FromBackup != "" || c.Survivor != ""):

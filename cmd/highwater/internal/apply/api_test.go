@@ -3,6 +3,7 @@ package apply
 import (
 	"net"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
@@ -20,7 +21,7 @@ func TestMachineRespondsIfAnyPortAcceptsAConnection(t *testing.T) {
 	testkit.Must(t, err)
 	closed, open := testkit.FreeAddr(t), listener.Addr().String()
 	for want, addresses := range map[string][]string{"": {closed, closed}, open: {closed, closed, open}} {
-		if got := (httpAPI{}).responding(t.Context(), u.Access, addresses); got != want {
+		if got, isNode := (httpAPI{}).responding(t.Context(), u.Access, addresses); strings.Join(got, " ") != want || isNode {
 			t.Errorf("responding(%v) = %q, want %q", addresses, got, want)
 		}
 	}

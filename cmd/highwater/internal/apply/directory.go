@@ -25,15 +25,15 @@ type directory struct {
 	nodes   map[string]setup.Files // before the update
 	update  *setup.Update
 	record  directoryRecord
-	history history
-	stored  setup.Files // the record and the history on disk, by name; nil before the first run
+	lineage lineage
+	stored  setup.Files // the record and the lineage on disk, by name; nil before the first run
 	// changed means that the run has written to the directory.
 	changed bool
 }
 
 // readDirectory plans the update. It writes nothing.
 func readDirectory(r Request) (*directory, error) {
-	d := &directory{path: r.Dir, stored: setup.Files{}, history: history{Version: recordVersion}}
+	d := &directory{path: r.Dir, stored: setup.Files{}, lineage: lineage{Version: recordVersion}}
 	var err error
 	if d.nodes, err = setup.ReadNodes(r.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("--dir: %w", err)
@@ -53,7 +53,7 @@ func readDirectory(r Request) (*directory, error) {
 			return nil, fmt.Errorf("%s has no node %s", r.Dir, id)
 		}
 	}
-	return d, cmp.Or(d.readRecord(), load(d, directoryHistoryFile, &d.history))
+	return d, cmp.Or(d.readRecord(), load(d, directoryLineageFile, &d.lineage))
 }
 
 func (d *directory) plan(r Request, rotateJoinKey bool) (err error) {
@@ -169,6 +169,11 @@ func (d *directory) commit() error {
 	if err := d.saveRecord(); err != nil {
 		return err
 	}
+	if len(d.lineage.Abandoned) > 0 { // before the update forgets them
+		if err := d.saveLineage(); err != nil {
+			return err
+		}
+	}
 	d.changed = d.changed || len(d.update.Changes) > 0
 	return d.update.Apply()
 }
@@ -183,7 +188,7 @@ func (d *directory) addRevision(revision string) {
 
 func (d *directory) saveRecord() error { return save(d, directoryRecordFile, d.record) }
 
-func (d *directory) saveHistory() error { return save(d, directoryHistoryFile, d.history) }
+func (d *directory) saveLineage() error { return save(d, directoryLineageFile, d.lineage) }
 
 // save writes only a record that has changed, because the directory may be read-only.
 func save[R record](d *directory, name string, r R) error {

@@ -34,7 +34,7 @@ type world struct{ *facts }
 
 // newWorld returns a healthy cluster that matches its directory. n1 is the leader.
 func newWorld() world {
-	w := world{&facts{now: time.Now(), history: new(history), record: directoryRecord{Revisions: []string{"first"}, Formed: true}}}
+	w := world{&facts{now: time.Now(), lineage: new(lineage), record: directoryRecord{Revisions: []string{"first"}, Formed: true}}}
 	w.cluster = newClusterState()
 	w.cluster.current = wire.Cluster{ClusterID: "c", Leader: "n1", FeatureLevel: testLevel}
 	w.add("n1 n2 n3")

@@ -57,7 +57,7 @@ func (r directoryRecord) knows(m *machineRecord) bool {
 }
 
 type record interface {
-	directoryRecord | machineRecord | history
+	directoryRecord | machineRecord | lineage
 }
 
 var errNewerRecord = errors.New("was written by a newer release of highwater")

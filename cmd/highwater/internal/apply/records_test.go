@@ -78,12 +78,12 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
-func TestHistoryOfVersion1IsReadAndWrittenUnchanged(t *testing.T) {
-	golden, err := os.ReadFile("testdata/history-v1.json")
+func TestLineageOfVersion1IsReadAndWrittenUnchanged(t *testing.T) {
+	golden, err := os.ReadFile("testdata/lineage-v1.json")
 	testkit.Must(t, err)
-	h, err := decodeRecord[history](golden)
+	h, err := decodeRecord[lineage](golden)
 	testkit.Must(t, err)
 	if got := encodeRecord(*h); string(got) != string(golden) || !h.Recovery.isPending() || !h.made(h.Clusters[1]) || h.made(h.Clusters[0]) {
-		t.Errorf("the history is written as\n%s\nwant the golden file, with an unfinished recovery that has made the second cluster", got)
+		t.Errorf("the lineage is written as\n%s\nwant the golden file, with an unfinished recovery that has made the second cluster", got)
 	}
 }

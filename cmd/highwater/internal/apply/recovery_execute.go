@@ -15,12 +15,12 @@ import (
 // recover takes the steps of a recovery, and stops at the first failure.
 func (r *Run) recover(ctx context.Context) error {
 	steps := []func(context.Context) error{r.checkStillDown, r.updateDirectory}
-	if r.plan.recovery.source != "" {
+	if r.plan.recovery.begins() {
 		steps = append(steps, r.beginRecovery, r.rescue, r.checkStillDown, r.stopAndUpdate, r.makeNewCluster)
 	} else {
 		steps = append(steps, r.stopAndUpdate, func(ctx context.Context) error { return r.setAside(ctx, r.plan.recovery.cleared) })
 	}
-	if r.plan.recovery.source != "" || !r.facts.history.Recovery.Finished {
+	if r.plan.recovery.begins() || !r.facts.lineage.Recovery.Finished {
 		steps = append(steps, r.startNewCluster, r.finishRecovery, r.resume)
 	}
 	for _, step := range append(steps, r.startOthers) {
@@ -37,7 +37,7 @@ func (r *Run) checkStillDown(ctx context.Context) error {
 		return err
 	}
 	reasons := r.facts.whyNotDown()
-	if r.plan.recovery.source != "" && len(r.facts.leading()) > 0 && reasons == nil {
+	if r.plan.recovery.begins() && len(r.facts.leading()) > 0 && reasons == nil {
 		reasons = []string{"the cluster has a leader again"}
 	}
 	if reasons != nil {
@@ -49,7 +49,7 @@ func (r *Run) checkStillDown(ctx context.Context) error {
 // beginRecovery keeps a plain run from starting a node. It keeps the record of an attempt that has started nothing,
 // because that may have rewritten a node's data, or saved a backup.
 func (r *Run) beginRecovery(ctx context.Context) error {
-	r.facts.history.Clusters = r.facts.oldClusters()
+	r.facts.lineage.Clusters = r.facts.oldClusters()
 	return r.saveRecovery(ctx, func(record *recoveryRecord) {
 		if !record.isPending() || record.Started {
 			*record = recoveryRecord{ID: r.revision, Source: r.plan.recovery.source}
@@ -93,20 +93,23 @@ func (r *Run) stopAndUpdate(ctx context.Context) error {
 // makeNewCluster leaves the source's state on one node, or on none, and the other nodes empty. It can be repeated,
 // because it starts nothing.
 func (r *Run) makeNewCluster(ctx context.Context) error {
-	f, source := &r.facts, r.plan.recovery.source
+	f := &r.facts
 	if err := r.inspectAgain(ctx); err != nil { // only a stopped node shows the end of its log
 		return err
 	}
 	r.readData(ctx)
 	reasons := slices.Concat(f.whyNotAccountedFor(), f.whyNotFromSource())
-	if reasons == nil && (f.source() != source || slices.ContainsFunc(r.locked, func(m *machine) bool { return !m.isStopped() })) {
+	source := f.source()
+	if reasons == nil && (source != r.plan.recovery.source && !(source.isNewest() && r.plan.recovery.source.isNewest()) ||
+		slices.ContainsFunc(r.locked, func(m *machine) bool { return !m.isStopped() })) {
 		reasons = []string{"the machines have changed since the plan was made"}
 	}
 	if reasons != nil {
 		return errors.New("the nodes are stopped, but none was recovered: " + strings.Join(reasons, "; "))
 	}
-	made := recoveryRecord{ID: f.history.Recovery.ID, Source: source}
-	f.history.Clusters = f.oldClusters()
+	before := f.lineage.Recovery
+	made := recoveryRecord{ID: before.ID, Source: source, SetsAside: source == fromNothing}
+	f.lineage.Clusters = f.oldClusters()
 	survivor, others := f.candidates()[0], r.locked
 	if source != fromNothing {
 		made.Survivor, others = survivor.id, slices.DeleteFunc(slices.Clone(others), func(m *machine) bool { return m == survivor })
@@ -114,6 +117,9 @@ func (r *Run) makeNewCluster(ctx context.Context) error {
 	err := r.saveRecovery(ctx, func(record *recoveryRecord) { *record = made })
 	if err == nil && source != fromNothing {
 		err = r.recoverSurvivor(ctx, survivor, &made)
+		if err != nil && source == fromSurvivor && r.isUnchanged(ctx, survivor) { // so the recovery can still be abandoned
+			err = errors.Join(err, r.saveRecovery(ctx, func(record *recoveryRecord) { *record = before }))
+		}
 	}
 	if err == nil {
 		err = r.setAside(ctx, others)
@@ -121,9 +127,15 @@ func (r *Run) makeNewCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	made.Started = true
-	f.history.addCluster(made.NewCluster)
+	made.Started, made.SetsAside = true, false
+	f.lineage.addCluster(made.NewCluster)
 	return r.saveRecovery(ctx, func(record *recoveryRecord) { *record = made })
+}
+
+// isUnchanged reports whether a stopped node still has the data that was last read.
+func (r *Run) isUnchanged(ctx context.Context, m *machine) bool {
+	now, err := runRecover(ctx, r.connections[m.id], m, "read", nil)
+	return err == nil && now.FoundCluster == m.data.FoundCluster && now.Paused == m.data.Paused
 }
 
 // recoverSurvivor runs highwater recover, and notes its result in made.
@@ -145,10 +157,10 @@ func (r *Run) recoverSurvivor(ctx context.Context, m *machine, made *recoveryRec
 	if err != nil {
 		return fmt.Errorf("%s was not recovered: %w", m.id, err)
 	}
-	made.NewCluster, m.hasData = done.NewClusterID, true
-	m.data = nodeData{ClusterID: done.NewClusterID, Paused: true}
+	made.NewCluster, m.hasData = done.NewCluster, true
+	m.data = nodeData{FoundCluster: done.NewCluster, Paused: true}
 	if made.Source != fromSurvivor {
-		r.facts.history.addCluster(done.ClusterID)
+		r.facts.lineage.addCluster(done.FoundCluster)
 	}
 	return nil
 }
@@ -189,8 +201,8 @@ func (r *Run) setPause(ctx context.Context, lines []byte) error {
 // settingsOfNewCluster returns the lines that its nodes need until it is resumed, or nil. A node that highwater recover has
 // written stores its pause, and the one cluster that it comes from.
 func (f *facts) settingsOfNewCluster() (lines []byte) {
-	record := f.history.Recovery
-	old := slices.DeleteFunc(slices.Clone(f.history.Clusters), f.history.made)
+	record := f.lineage.Recovery
+	old := slices.DeleteFunc(slices.Clone(f.lineage.Clusters), f.lineage.made)
 	if record.NewCluster == "" {
 		lines = []byte("HIGHWATER_PAUSED=true\n")
 	} else if record.Source == fromSurvivor || record.Source == fromNothing || record.Confirmed || len(old) < 2 {
@@ -205,7 +217,7 @@ func (f *facts) settingsOfNewCluster() (lines []byte) {
 // startNewCluster starts the nodes that have its data, or its founders.
 func (r *Run) startNewCluster(ctx context.Context) error {
 	f := &r.facts
-	founds := f.history.Recovery.NewCluster == ""
+	founds := f.lineage.Recovery.NewCluster == ""
 	// Only now, because a machine may have been replaced since an interrupted run.
 	if lines := f.settingsOfNewCluster(); lines != nil {
 		if err := r.setPause(ctx, lines); err != nil {
@@ -217,15 +229,15 @@ func (r *Run) startNewCluster(ctx context.Context) error {
 		return err
 	}
 	serves, err := r.cluster.await(ctx, f.Wait, func() bool {
-		return r.cluster.serves(r.cluster.current.Leader) && f.history.made(r.cluster.current.ClusterID) && !r.cluster.isSplit()
+		return r.cluster.serves(r.cluster.current.Leader) && f.lineage.made(r.cluster.current.ClusterID) && !r.cluster.isSplit()
 	})
 	if !serves {
-		return cmp.Or(err, errors.New("the new cluster does not serve: "+r.cluster.whyNotServing(cmp.Or(f.history.Recovery.Survivor, r.locked[0].id))))
+		return cmp.Or(err, errors.New("the new cluster does not serve: "+r.cluster.whyNotServing(cmp.Or(f.lineage.Recovery.Survivor, r.locked[0].id))))
 	}
 	if !founds {
 		return nil
 	}
-	f.history.addCluster(r.cluster.current.ClusterID)
+	f.lineage.addCluster(r.cluster.current.ClusterID)
 	return r.saveRecovery(ctx, func(record *recoveryRecord) { record.NewCluster = r.cluster.current.ClusterID })
 }
 
@@ -253,7 +265,7 @@ func (r *Run) startOthers(ctx context.Context) error {
 	if err := r.dir.saveRecord(); err != nil {
 		return err
 	}
-	if err := r.takeSteps(ctx); err != nil || f.history.Recovery.Finished || rest.undone != nil || len(usable(r.locked)) < len(r.locked) {
+	if err := r.takeSteps(ctx); err != nil || f.lineage.Recovery.Finished || rest.undone != nil || len(usable(r.locked)) < len(r.locked) {
 		return err
 	}
 	return r.saveRecovery(ctx, func(record *recoveryRecord) { record.Finished = true })

@@ -3,7 +3,6 @@ package apply
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -24,9 +23,14 @@ func (f *facts) whyNotDown() (all []string) {
 	}
 	for _, m := range usable(slices.Concat(f.machines, f.leaving)) {
 		isReplaced := made.hasLeader() && !made.isMember(m.id)
-		if _, responds := f.cluster.views[m.id]; m.running != nil && m.hasData && !responds && !isReplaced {
+		switch _, responds := f.cluster.views[m.id]; {
+		case m.running == nil || responds || isReplaced:
+		case m.hasData:
 			all = append(all, fmt.Sprintf("%s runs, and may have a leader, but %s. Correct that, or stop %[1]s by hand",
 				m.id, f.cluster.whyNotServing(m.id)))
+		case m.holdsLog:
+			all = append(all, fmt.Sprintf("%s runs although its files have disappeared, and may have the only copy of the data, but %s. "+
+				"Correct that. To give up its data, stop %[1]s by hand", m.id, f.cluster.whyNotServing(m.id)))
 		}
 	}
 	return all
@@ -42,11 +46,11 @@ func (f *facts) whyNotAccountedFor() (all []string) {
 			all = append(all, fmt.Sprintf("%s cannot be used: %s. Repair it or, if it will never boot with its data, add --lost %[1]s", m.id, m.failure))
 		case m.hasData && slices.Contains(f.leaving, m):
 			all = append(all, m.id+" has data, which may be the newest: remove it after the recovery")
+		case m.missingMount != "":
+			all = append(all, m.id+": "+m.adviceOnMount())
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(f.responding)) {
-		all = append(all, fmt.Sprintf("%s is not lost, because %s responds: shut that machine down for good", id, f.responding[id]))
-	}
+	all = append(all, f.notLost...)
 	for _, n := range f.cluster.current.Nodes {
 		if f.machine(n.ID) == nil && !slices.Contains(f.Remove, n.ID) {
 			all = append(all, fmt.Sprintf("%s is a member, but not in the directory: add --remove %[1]s", n.ID))
@@ -80,7 +84,7 @@ func (f *facts) whyNotFromSource() (all []string) {
 		}
 	case source != fromMemory && !f.Recovery.DiscardData:
 		// An interrupted run may have left part of a node's files.
-		resumes := f.history.Recovery.isPending() && f.history.Recovery.Source == source
+		resumes := f.lineage.Recovery.isPending() && f.lineage.Recovery.Source == source
 		hasData := func(m *machine) bool {
 			return slices.Contains(f.survivors(), m) || m.data.inMemory || m.data.problem != "" && !resumes
 		}
@@ -99,7 +103,7 @@ func (f *facts) whyNotFromSource() (all []string) {
 func whyNoSurvivorIsObvious(survivors []*machine) []string {
 	ids := strings.Join(slices.Sorted(slices.Values(idsOf(survivors))), ", ")
 	for _, m := range survivors {
-		if m.data.ClusterID != survivors[0].data.ClusterID {
+		if m.data.FoundCluster != survivors[0].data.FoundCluster {
 			return []string{"the data of " + ids + " is from different clusters: see Split brain in docs/incidents.md, and choose with --survivor"}
 		}
 	}
@@ -145,16 +149,16 @@ func (f *facts) whyNotFromBackup(level int) (all []string) {
 	}
 	if known := f.oldClusters(); known != nil && !slices.Contains(known, f.backup.clusterID) {
 		all = append(all, fmt.Sprintf("--from-backup: it is from another cluster, %s. If this one had that ID before a recovery by hand, "+
-			`add it to "clusters" in %s`, f.backup.clusterID, directoryHistoryFile))
+			`add it to "clusters" in %s`, f.backup.clusterID, directoryLineageFile))
 	}
 	return all
 }
 
 // oldClusters returns the IDs that the cluster is known to have had.
 func (f *facts) oldClusters() []string {
-	known := history{Clusters: slices.Clone(f.history.Clusters)}
+	known := lineage{Clusters: slices.Clone(f.lineage.Clusters)}
 	for _, m := range f.where(func(m *machine) bool { return !f.isRewritten(m) }) {
-		known.addCluster(m.data.ClusterID)
+		known.addCluster(m.data.FoundCluster)
 	}
 	if len(known.Clusters) == 0 {
 		return nil
@@ -175,7 +179,7 @@ func (f *facts) whyNotFromNothing() (all []string) {
 
 // whyNotContinue keeps a repeated command from skipping a part of its request silently.
 func (f *facts) whyNotContinue() (all []string) {
-	record := f.history.Recovery
+	record := f.lineage.Recovery
 	if f.backup != nil && sha256Of(f.backup.content) != record.Backup || f.Recovery.WithoutBackup && record.Source != fromNothing ||
 		f.Recovery.Survivor != "" && f.Recovery.Survivor != record.Survivor {
 		all = append(all, "the cluster has been recovered from another source already: "+
@@ -190,7 +194,7 @@ func (f *facts) whyNotContinue() (all []string) {
 // missingFlags returns those of the request that the latest recovery has not carried out.
 func (f *facts) missingFlags() (missing []string) {
 	for _, flag := range f.flags() {
-		if !slices.Contains(f.history.Recovery.Flags, flag) {
+		if !slices.Contains(f.lineage.Recovery.Flags, flag) {
 			missing = append(missing, flag)
 		}
 	}
@@ -206,11 +210,19 @@ func tooLateFor(flags []string) string {
 // whyStartsRepeat refuses a command that is repeated after the cluster which it made has been lost too.
 func (f *facts) whyStartsRepeat(continues bool) (all []string) {
 	for _, s := range f.Recovery.Starts {
-		isDone := continues && slices.Contains(f.history.Recovery.Flags, flagOf(s))
-		if used := f.history.Starts[s.Name]; s.Value <= used && !isDone {
+		isDone := continues && slices.Contains(f.lineage.Recovery.Flags, flagOf(s))
+		if used := f.lineage.Starts[s.Name]; s.Value <= used && !isDone {
 			all = append(all, fmt.Sprintf("%s: an earlier recovery has resumed that sequence at %d: "+
 				"choose a start above the highest value in your own data", flagOf(s), used))
 		}
 	}
 	return all
+}
+
+// whyNotAbandon returns why the old cluster cannot simply be started again, or "".
+func (f *facts) whyNotAbandon() string {
+	if record := f.lineage.Recovery; !f.abandons() || record.isHarmless() {
+		return ""
+	}
+	return "--abandon-recovery: the recovery may have changed the nodes' data already: to finish it, use --recover instead"
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -32,6 +33,8 @@ const (
 	lostMajority  = "a majority of the machines is lost"
 	withBackup    = "all disks are empty, with a backup"
 	withoutBackup = "all disks are empty, without a backup"
+	laggingDisk   = "the files have disappeared, except"
+	movedMajority = "a majority moves"
 	vanishedFiles = "all files have disappeared"
 )
 
@@ -132,13 +135,15 @@ func TestRecoveryRefusals(t *testing.T) {
 			s.set(s.nodeIDs(), "HIGHWATER_TOKEN_FLOOR", "0")
 			command.Recovery.Marks = func(context.Context, func() (*tls.Config, error)) ([]recovery.GuardMark, error) { return nil, nil }
 		}},
-		"--without-backup needs every node": {withoutBackup, func(s *sim, command *Request) { command.Recovery.Lost = s.lose(s.machines[0]) }},
-		"every machine is lost":             {withBackup, func(s *sim, command *Request) { command.Recovery.Lost = s.lose(s.machines...) }},
-		"the clocks of the machines":        {emptyMajority, func(s *sim, _ *Request) { s.machines[1].clockError = 2 * time.Minute }},
-		"n2: highwater serve --check":       {emptyMajority, func(s *sim, _ *Request) { s.machines[1].failsCheck = true }},
-		"edited on the machine":             {emptyMajority, func(s *sim, _ *Request) { s.machines[1].edit(settingsFile, "\n", "\nGOGC=50\n") }},
-		"the same feature level":            {emptyMajority, func(s *sim, _ *Request) { s.machines[1].installed = nextRelease }},
-		"remove it after the recovery":      {emptyMajority, func(_ *sim, command *Request) { command.Remove = []string{"n1"} }},
+		"--without-backup needs every node":  {withoutBackup, func(s *sim, command *Request) { command.Recovery.Lost = s.lose(s.machines[0]) }},
+		"every machine is lost":              {withBackup, func(s *sim, command *Request) { command.Recovery.Lost = s.lose(s.machines...) }},
+		"n1: nothing is mounted at /var/lib": {withBackup, func(s *sim, _ *Request) { s.machines[0].failedMount = "/var/lib" }},
+		"--stranger: ":                       {emptyMajority, flags(func(f *Recovery) { f.Strangers = []string{"n9"} })},
+		"the clocks of the machines":         {emptyMajority, func(s *sim, _ *Request) { s.machines[1].clockError = 2 * time.Minute }},
+		"n2: highwater serve --check":        {emptyMajority, func(s *sim, _ *Request) { s.machines[1].failsCheck = true }},
+		"edited on the machine":              {emptyMajority, func(s *sim, _ *Request) { s.machines[1].edit(settingsFile, "\n", "\nGOGC=50\n") }},
+		"the same feature level":             {emptyMajority, func(s *sim, _ *Request) { s.machines[1].installed = nextRelease }},
+		"remove it after the recovery":       {emptyMajority, func(_ *sim, command *Request) { command.Remove = []string{"n1"} }},
 		"add --raise-feature-level": {emptyMajority, func(s *sim, command *Request) {
 			command.Package, command.RaiseFeatureLevel = s.packagePath(nextRelease), false
 		}},
@@ -307,7 +312,7 @@ func TestFoundersArePausedEvenIfTheirMachinesWereReplacedMeanwhile(t *testing.T)
 func TestMachinesRememberARecoveryThatTheDirectoryHasForgotten(t *testing.T) {
 	disaster(t, 3, emptyMajority, func(s *sim, command Request) {
 		s.newRun(with(command, declines)).says("stays paused")
-		testkit.Must(t, os.Remove(filepath.Join(s.dir, directoryHistoryFile)))
+		testkit.Must(t, os.Remove(filepath.Join(s.dir, directoryLineageFile)))
 		s.machines[0].stop()
 		s.newRun(Request{Start: s.nodeIDs()}).want("a recovery is unfinished")
 		s.newRun(command).says("")
@@ -367,7 +372,9 @@ func TestPlanOfARecovery(t *testing.T) {
 		}
 		for _, step := range run.Plan {
 			if step.Action != "update" && step.Action != "copy" {
-				fmt.Fprintln(&got, strings.ReplaceAll(step.Text, s.dir, "cluster"))
+				text := strings.Join(append([]string{step.Text}, step.Details...), "\n  ")
+				text = regexp.MustCompile(`index [1-9]\d*`).ReplaceAllString(text, "index N")
+				fmt.Fprintln(&got, strings.ReplaceAll(text, s.dir, "cluster"))
 			}
 		}
 		fmt.Fprintln(&got, run.NotDone, run.Endpoints[3])
@@ -380,6 +387,8 @@ save a backup of n2 in cluster/.rescued
 stop n2, and disable its service
 stop n3, and disable its service
 recover whichever of n1, n2 has the newest log as a NEW CLUSTER, which starts paused
+  n2: term 1, index N, running
+  n1: term 1, index N, last written 11s ago
 move the data of n1 into /var/lib/highwater/lost+found, unless it is the survivor
 move the data of n2 into /var/lib/highwater/lost+found, unless it is the survivor
 finish the recovery, and resume the new cluster
@@ -387,6 +396,7 @@ start n1
 start n2
 start n3
 install the package, and start n4
+  version: none -> v0.16.0
 caution: all leases end, and writes that the source lacks are lost
 caution: the machine of n5 must never boot with its data
 caution: the machine of n4=10.0.0.4:8401 must never boot with its data
@@ -413,5 +423,67 @@ func TestRecoveryNeedsTheLockOfEveryMachineThatIsNotLost(t *testing.T) {
 		r := s.newRun(command)
 		r.on("recovers n1", func() { r.sever(false, s.machine("n3")) }).says("lost its lock on a machine")
 		s.finishRecovery(command)
+	})
+}
+
+func TestRecoveryThatHasChangedNoDataCanBeAbandoned(t *testing.T) {
+	for _, failsInRecover := range []bool{false, true} {
+		disaster(t, 3, lostMajority, func(s *sim, command Request) {
+			old, r := s.simCluster, s.newRun(command)
+			if failsInRecover {
+				r.on("stop n3", func() { s.machine("n3").clockError = time.Hour }).says("n3 was not recovered")
+			} else {
+				r.on("stop n3", r.kill).says("canceled")
+			}
+			s.boot(s.machine("n1"))
+			s.endFaults()
+			s.newRun(Request{}).says("add --abandon-recovery")
+			s.boot(s.machine("n2"))
+			s.newRun(Request{AbandonRecovery: true}).says("").wantInPlan(t, "abandon")
+			s.newRun(Request{AbandonRecovery: true}).says("")
+			if s.simCluster != old || !s.grants() {
+				t.Errorf("the cluster is %s, and grants: %t; want %s and true", s.id, s.grants(), old.id)
+			}
+		})
+	}
+}
+
+func TestRecoveryThatHasChangedDataCannotBeAbandoned(t *testing.T) {
+	for name, change := range map[string]string{emptyMajority: "recovers n1", vanishedFiles: "stop n3", "a backup replaces": "sets aside"} {
+		disaster(t, 3, name, func(s *sim, command Request) {
+			r := s.newRun(command)
+			r.on(change, r.kill).says("canceled")
+			s.endFaults()
+			if o := s.newRun(Request{AbandonRecovery: true}).says("may have changed the nodes' data"); !o.refused {
+				t.Errorf("%s: apply ended with %q, want a refusal", name, o.text)
+			}
+		})
+	}
+}
+
+func TestRecoveryCanBeRepeatedAfterAPlainRunHasCompletedIt(t *testing.T) {
+	disaster(t, 3, emptyMajority, func(s *sim, command Request) {
+		s.machine("n3").cutOff = true
+		s.newRun(command).says("n3 was started, but does not serve")
+		s.endFaults()
+		s.newRun(Request{}).says("")
+		s.newRun(command).says("")
+	})
+}
+
+func TestReplacementRevokesTheJoinKeyOnce(t *testing.T) {
+	scenario(t, 3, func(s *sim) {
+		old, replace := settingsOf(s.machine("n2").files)["HIGHWATER_API_KEY"], Request{Replace: []string{"n2"}}
+		s.wipe(s.machine("n2"))
+		s.machine("n2").failedMount = "/var/lib/highwater"
+		s.newRun(replace).want("nothing is mounted at /var/lib/highwater")
+		s.endFaults()
+		s.newRun(replace).says("")
+		if slices.ContainsFunc(s.machines, func(m *simMachine) bool { return m.accepts(old) }) {
+			t.Error("a node accepts the join key of the lost disk, want it revoked")
+		}
+		if plan := s.newRun(replace).want("").plan; len(plan) > 0 {
+			t.Errorf("the repeated command plans %v, want nothing", plan)
+		}
 	})
 }

@@ -70,9 +70,11 @@ func (r *Run) adjustKeys(context.Context) error {
 	f := &r.facts
 	r.revokes = slices.ContainsFunc(usable(f.machines), (*machine).hasRevokedKey)
 	// A lost machine must not join with its old API keys. An unfinished attempt has seen to that.
-	record := f.history.Recovery
+	record := f.lineage.Recovery
 	recovers := f.Recovery != nil && !f.continues() && (!record.isPending() || record.Started)
-	if recovers || slices.ContainsFunc(f.leaving, r.leavesWithJoinKey) {
+	// The lost disk of a replaced node has the join key too. Once its successor has data, the replacement is complete.
+	isReplaced := func(m *machine) bool { return slices.Contains(f.Replace, m.id) && !m.hasData }
+	if recovers || slices.ContainsFunc(f.leaving, r.leavesWithJoinKey) || slices.ContainsFunc(usable(f.machines), isReplaced) {
 		return r.rotateJoinKey()
 	}
 	for _, m := range usable(f.machines) {

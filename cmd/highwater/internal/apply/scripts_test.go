@@ -114,8 +114,8 @@ func TestCopyScriptKeepsAFileThatWasEditedMeanwhile(t *testing.T) {
 	b.want("etc/*", "afternew")
 	b.want("etc/*/*", "more")
 
-	b.wantResult("", 0, "history", []byte("record"))
-	b.want("etc/"+machineHistoryFile+"*", "record")
+	b.wantResult("", 0, "lineage", []byte("record"))
+	b.want("etc/"+machineLineageFile+"*", "record")
 }
 
 func TestDataScriptDeletesNothingAndAlwaysPauses(t *testing.T) {
@@ -156,4 +156,21 @@ func TestServiceScriptStartsNoNodeThatSomeoneHasStopped(t *testing.T) {
 	}
 	b.commands = "systemctl() { echo inactive; }"
 	b.wantResult("someone has stopped it", 1, "service", nil, "expect-running")
+}
+
+func TestUnmountedScriptNamesAMountThatIsMissing(t *testing.T) {
+	b := newBench(t)
+	b.write(map[string]string{"disk/": ""})
+	testkit.Must(t, os.Symlink("disk", b.path("link")))
+	for _, c := range []struct{ inFstab, hasUnit, mounted, dir, want string }{
+		{inFstab: "disk", dir: "disk/data/n1", want: "/disk"},
+		{inFstab: "disk", dir: "link/data", want: "/disk"},
+		{hasUnit: "disk", dir: "disk", want: "/disk"},
+		{inFstab: "disk", hasUnit: "disk", mounted: "disk", dir: "disk/data"},
+		{inFstab: "disk", dir: "disk2"},
+	} {
+		b.commands = `systemd-escape() { echo "$3"; }; systemctl() { [ "$6" != "$PWD/` + c.hasUnit + `" ] || echo loaded; }
+			findmnt() { [ "$1 $3" = "--fstab $PWD/` + c.inFstab + `" ] || [ "$2" = "$PWD/` + c.mounted + `" ]; }`
+		b.wantResult(c.want, 0, "unmounted", nil, c.dir)
+	}
 }

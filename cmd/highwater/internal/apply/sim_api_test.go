@@ -112,14 +112,19 @@ func (r *simRun) remove(ctx context.Context, access setup.Access, urls []string,
 	return errors.Join(err, failure)
 }
 
-func (r *simRun) responding(ctx context.Context, _ setup.Access, addresses []string) (found string) {
+// responding takes a machine whose API is down for the run to be behind a firewall that admits only ssh, through a jump host.
+func (r *simRun) responding(ctx context.Context, _ setup.Access, addresses []string) (open []string, isNode bool) {
 	host, _, _ := net.SplitHostPort(addresses[0])
 	_ = r.step(ctx, survey.Timeout+time.Duration(host[len(host)-1])*time.Microsecond, func() { // the caller checks ctx
-		if m := r.machineAt(host); m != nil && !m.off && (m.listens() || len(addresses) > 2) {
-			found = addresses[0]
+		switch m := r.machineAt(host); {
+		case m == nil || m.off || r.apiDown[m]:
+		case m.listens():
+			open, isNode = slices.Clone(addresses), true
+		default:
+			open = slices.Clone(addresses[2:])
 		}
 	})
-	return found
+	return open, isNode
 }
 
 // simBackup is the format of the model's backups.

@@ -57,6 +57,7 @@ type simData struct {
 	cluster *simCluster
 	simState
 	term            uint64
+	writtenAt       time.Time
 	paused, corrupt bool
 }
 
@@ -100,7 +101,7 @@ func autoFloor() lease.Token { return lease.Token(1e14 + time.Now().UnixMilli())
 
 // advance lets systemd and the nodes do what they do by themselves.
 func (s *sim) advance() {
-	for _, m := range s.machines {
+	for _, m := range slices.Concat(s.machines, s.abandoned) {
 		if m.off && !m.bootsAt.IsZero() && time.Now().After(m.bootsAt) {
 			s.boot(m)
 		}
@@ -148,7 +149,7 @@ func (s *sim) advanceCluster(c *simCluster) {
 	}
 	for _, m := range c.members {
 		if m.isUp() {
-			m.process.data.simState, m.process.data.term = c.simState, c.term
+			m.process.data.simState, m.process.data.term, m.process.data.writtenAt = c.simState, c.term, now
 		}
 	}
 }

@@ -20,6 +20,8 @@ type simFaults struct {
 	pinned    *simRelease
 	wasPinned bool
 
+	failedMount string // it hides the data directory
+
 	failsCheck    bool // although the node would start
 	cannotCheck   bool
 	givesNoBackup bool

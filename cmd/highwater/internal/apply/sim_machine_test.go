@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -49,19 +50,20 @@ type simMachine struct {
 	id, host string
 	latency  time.Duration
 
-	files          setup.Files
-	installed      *simRelease
-	disk           *simData // nil if it is empty
-	setAside       []*simData
-	retryAt        time.Time // of a node that has exited
-	disabledByHand bool
-	gone           bool // it never boots again
-	enabled        bool
-	active         bool // systemd runs the node, or keeps trying to
-	gaveUp         bool
-	process        *simProcess
-	stoppedAt      time.Time // by a run
-	lock           *simConnection
+	files           setup.Files
+	installed       *simRelease
+	disk            *simData // nil if it is empty
+	setAside        []*simData
+	retryAt         time.Time // of a node that has exited
+	disabledByHand  bool
+	gone            bool // it never boots again
+	hasOtherHostKey bool // than the machine that had its address before
+	enabled         bool
+	active          bool // systemd runs the node, or keeps trying to
+	gaveUp          bool
+	process         *simProcess
+	stoppedAt       time.Time // by a run
+	lock            *simConnection
 
 	simFaults
 }
@@ -91,7 +93,7 @@ func (s *sim) machine(id string) *simMachine {
 
 // machineAt returns nil if no machine has that address.
 func (s *sim) machineAt(host string) *simMachine {
-	for _, m := range s.machines {
+	for _, m := range slices.Concat(s.machines, s.abandoned) {
 		if m.host == host {
 			return m
 		}

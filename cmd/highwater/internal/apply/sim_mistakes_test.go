@@ -41,7 +41,7 @@ var simMistakes = []simMistake{
 		delete(m.files, machineRecordFile)
 	}},
 	{"machine without settings", func(_ *simRun, m *simMachine) { delete(m.files, settingsFile) }},
-	{"newer release", func(_ *simRun, m *simMachine) { m.files[machineHistoryFile] = []byte(`{"version":2}`) }},
+	{"newer release", func(_ *simRun, m *simMachine) { m.files[machineLineageFile] = []byte(`{"version":2}`) }},
 	{"is not installed", func(_ *simRun, m *simMachine) { m.installed = nil }},
 	{"delete HIGHWATER_PAUSED", func(r *simRun, m *simMachine) { r.set([]string{m.id}, "HIGHWATER_PAUSED", "true") }},
 	{"HIGHWATER_DATA_DIR differs", func(r *simRun, m *simMachine) { r.set([]string{m.id}, "HIGHWATER_DATA_DIR", "/other") }},

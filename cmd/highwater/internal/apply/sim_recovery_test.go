@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"os"
@@ -81,6 +82,15 @@ var simDisasters = []simDisaster{
 		}
 		return Request{Recovery: s.recovery(Recovery{})}
 	}},
+	{"the files have disappeared, except on a node that lags", func(s *sim, all []*simMachine) Request {
+		all[0].stop()
+		all[0].enabled = false
+		s.pass(3 * time.Second)
+		for _, m := range all[1:] {
+			m.disk = nil
+		}
+		return Request{Recovery: s.recovery(Recovery{})}
+	}},
 	{"all disks are empty, without a backup", func(s *sim, all []*simMachine) Request {
 		s.wipe(all...)
 		return Request{Recovery: s.recovery(Recovery{WithoutBackup: true})}
@@ -119,6 +129,7 @@ func (s *sim) lose(machines ...*simMachine) (ids []string) {
 // move loses machines, and gives their nodes blank ones at other addresses.
 func (s *sim) move(machines ...*simMachine) (nodes []setup.Node) {
 	s.lose(machines...)
+	s.abandoned = append(s.abandoned, machines...)
 	for _, m := range machines {
 		next := &simMachine{id: m.id, host: "10.1.0." + m.id[1:], latency: m.latency, files: setup.Files{}}
 		s.machines[slices.Index(s.machines, m)], nodes = next, append(nodes, setup.Node{ID: m.id, Host: next.host, Port: 8400})
@@ -257,11 +268,26 @@ func (r *simRun) checkRecovery(m *simMachine, data *simData) {
 			r.violate("recovery rule 2: %s runs while %s is recovered", other.id, m.id)
 		}
 		if theirs := other.disk; data != nil && theirs != nil && !other.gone && !theirs.corrupt && r.request.Recovery.Survivor == "" &&
-			theirs.cluster == data.cluster && theirs.index > data.index {
+			theirs.cluster == data.cluster && cmp.Or(cmp.Compare(theirs.term, data.term), cmp.Compare(theirs.index, data.index)) > 0 {
 			r.violate("recovery rule 4: %s has a newer log than %s", other.id, m.id)
 		}
 	}
+	if data != nil && r.request.Recovery.Survivor == "" && r.recovered != m {
+		r.checkNothingNewerWasRescued(data.cluster.id, data.index)
+	}
 	r.recovered = m
+}
+
+func (r *simRun) checkRestore(b backup) {
+	if r.request.Recovery.FromBackup == "" {
+		r.checkNothingNewerWasRescued(b.clusterID, b.index)
+	}
+}
+
+func (r *simRun) checkNothingNewerWasRescued(clusterID string, index uint64) {
+	if slices.ContainsFunc(r.rescued(), func(b backup) bool { return b.clusterID == clusterID && b.index > index }) {
+		r.violate("recovery rule 4: a node's memory had entries after %d", index)
+	}
 }
 
 // checkSetAside is the rest of recovery rule 4.

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 	"github.com/highwater/highwater/cmd/highwater/internal/setup"
 )
 
@@ -42,12 +43,14 @@ func (r *simRun) dial(ctx context.Context, id, host string) (connection, error) 
 	m := cmp.Or(r.misrouted[id], r.machineAt(host))
 	r.mu.Unlock()
 	err := r.step(ctx, 20*latency, func() {
-		if m != nil && !m.off && !r.sshDown[m] {
+		if m != nil && !m.off && !r.sshDown[m] && !m.hasOtherHostKey {
 			c = &simConnection{simRun: r, m: m}
 			r.connections = append(r.connections, c)
 		}
 	})
-	if c == nil {
+	if c == nil && err == nil && m != nil && !m.off && m.hasOtherHostKey {
+		return nil, fmt.Errorf("ssh failed: Host key for %s has changed and you have requested strict checking", host)
+	} else if c == nil {
 		return nil, cmp.Or(err, errors.New("ssh failed"))
 	}
 	return c, nil
@@ -115,13 +118,15 @@ func (c *simConnection) execute(request call) (output string, takes time.Duratio
 		return m.inspect(request.args), 0, nil
 	case "has-data":
 		return fmt.Sprint(m.disk != nil && !m.hidesData), 0, nil
+	case "unmounted":
+		return m.failedMount, 0, nil
 	case "package":
 		return c.offer(request)
-	case "history":
+	case "lineage":
 		if m.diskFull {
 			return "", 0, errSimDiskFull
 		}
-		m.files[machineHistoryFile] = request.input
+		m.files[machineLineageFile] = request.input
 		c.changed("records the recovery on " + m.id)
 	case "data":
 		output, err := c.data(request)
@@ -186,6 +191,7 @@ func (m *simMachine) inspect(names []string) string {
 	}
 	if p := m.process; p != nil && !m.hidesProcess {
 		add(true, "environment="+environ(p.settings))
+		add(p.data != nil, "holds_log=true")
 		add(p.simRelease != m.installed && !m.wasPinned, "replaced_version="+p.json())
 	}
 	for i, name := range names {
@@ -295,15 +301,22 @@ func (c *simConnection) data(request call) (string, error) {
 		return "", &scriptError{1, `{"detail":"cannot recover this node"}`}
 	case action != "read" && m.diskFull:
 		return "", errSimDiskFull
+	case action != "read" && m.clockError.Abs() > maxClockSkew && !slices.Contains(request.args, fmt.Sprint("--token-floor=", c.request.Recovery.TokenFloor)):
+		return "", &scriptError{1, `{"detail":"--token-floor: auto requires a correct clock"}`}
+	case action != "read" && m.failedMount != "":
+		c.violate("recovery rule 4: %s gets data beneath %s", m.id, m.failedMount)
 	}
-	var result nodeData
+	var result recovery.Report
 	if action == "restore" {
 		b, state, _ := parseSimBackup(request.input) // the run has verified it
 		c.checkRecovery(m, nil)
+		c.checkRestore(b)
 		c.found(state, m.installed.level, m)
-		result.ClusterID = b.clusterID
+		result.FoundCluster = b.clusterID
 	} else {
-		result = nodeData{ClusterID: old.cluster.id, Term: old.term, Index: old.index, LastToken: old.lastToken, Paused: old.paused}
+		result = recovery.Report{
+			FoundCluster: old.cluster.id, Term: old.term, Index: old.index, WrittenAt: old.writtenAt, LastToken: old.lastToken, Paused: old.paused,
+		}
 		for _, member := range old.cluster.members {
 			result.Members = append(result.Members, member.id)
 		}
@@ -313,7 +326,7 @@ func (c *simConnection) data(request call) (string, error) {
 		c.found(old.simState, old.cluster.level, m)
 	}
 	if action != "read" {
-		m.disk.paused, result.NewClusterID = true, c.id
+		m.disk.paused, result.NewCluster = true, c.id
 		c.changed(action + "s " + m.id)
 	}
 	text, err := json.Marshal(result)

@@ -73,7 +73,8 @@ type sim struct {
 	random      *rand.Rand
 	began       time.Time
 	machines    []*simMachine
-	*simCluster // the newest of clusters
+	abandoned   []*simMachine // which nodes have moved away from
+	*simCluster               // the newest of clusters
 	clusters    []*simCluster
 	digests     map[string]string // by the content of the auth file
 	// tellsOldNodes means that a node of a replaced cluster exits once it reaches the new one.

@@ -8,23 +8,26 @@ import (
 	"github.com/highwater/highwater/lease"
 )
 
-// The history has files of its own, because v0.15.0 refuses a record with a field that it does not know.
+// The lineage has files of its own, because v0.15.0 refuses a record with a field that it does not know.
 const (
-	directoryHistoryFile = "recovery.json"
-	machineHistoryFile   = ".recovery"
+	directoryLineageFile = "recovery.json"
+	machineLineageFile   = ".recovery"
 )
 
-// history is what a recovery must know about the past. The directory has it, and so has each machine that took part in
+// lineage is what a recovery must know about the past. The directory has it, and so has each machine that took part in
 // a recovery, in case the directory is not stored again. It holds no secret.
-type history struct {
+type lineage struct {
 	Version int `json:"version"`
 	// Serial rises with each change of Recovery, so the newest copy has the highest.
 	Serial int `json:"serial"`
 	// Clusters are the IDs that the cluster has had.
 	Clusters []string `json:"clusters"`
 	// Starts are those with which a recovery has last resumed each sequence, so their values may have been issued.
-	Starts   map[string]lease.Token `json:"starts,omitempty"`
-	Recovery recoveryRecord         `json:"recovery,omitzero"`
+	Starts map[string]lease.Token `json:"starts,omitempty"`
+	// Abandoned are the addresses that nodes have left during an unfinished recovery, which the directory has forgotten.
+	// It is empty otherwise, because v0.16.0 refuses the field.
+	Abandoned []givenUp      `json:"abandoned,omitempty"`
+	Recovery  recoveryRecord `json:"recovery,omitzero"`
 }
 
 // recoveryRecord describes the latest recovery. Each of its fields is saved before the step that depends on it.
@@ -35,6 +38,8 @@ type recoveryRecord struct {
 	// Backup is the SHA-256 of the file that was restored.
 	Backup   string `json:"backup,omitempty"`
 	Survivor string `json:"survivor,omitempty"`
+	// SetsAside means that data may have been moved, although there is no Survivor. Started replaces it.
+	SetsAside bool `json:"sets_aside,omitzero"`
 	// Started means that the new cluster may have run, so its data must not be recovered or set aside again.
 	Started bool `json:"started"`
 	// NewCluster is its ID. Without a backup, that is unknown until it has formed.
@@ -56,28 +61,40 @@ const (
 	fromNothing source = "none"
 )
 
+// isNewest reports whether the source is chosen for being newer than the other such kind. That is certain only once the
+// nodes are stopped.
+func (s source) isNewest() bool { return s == fromSurvivor || s == fromMemory }
+
 func (r recoveryRecord) isPending() bool { return r.ID != "" && !r.Finished }
 
-func (h *history) addCluster(id string) {
+// isHarmless reports whether the recovery has left every node's data as it was. Stopping a node loses its memory.
+func (r recoveryRecord) isHarmless() bool {
+	return r.Survivor == "" && !r.SetsAside && !r.Started && r.Source != fromMemory
+}
+
+// abandons reports whether the run gives up an unfinished recovery.
+func (f *facts) abandons() bool { return f.AbandonRecovery && f.lineage.Recovery.isPending() }
+
+func (h *lineage) addCluster(id string) {
 	if id != "" && !slices.Contains(h.Clusters, id) {
 		h.Clusters = append(h.Clusters, id)
 	}
 }
 
 // made reports whether the latest recovery has made a cluster.
-func (h *history) made(id string) bool {
+func (h *lineage) made(id string) bool {
 	r := h.Recovery
 	return id != "" && r.Started && (id == r.NewCluster || r.NewCluster == "" && !slices.Contains(h.Clusters, id))
 }
 
 // adoptNewest takes a machine's copy if that is ahead.
-func (h *history) adoptNewest(machines []*machine) {
+func (h *lineage) adoptNewest(machines []*machine) {
 	for _, m := range machines {
-		if m.isBlank() || m.history == nil || m.history.Serial <= h.Serial {
+		if m.isBlank() || m.lineage == nil || m.lineage.Serial <= h.Serial {
 			continue
 		}
-		h.Serial, h.Starts, h.Recovery = m.history.Serial, m.history.Starts, m.history.Recovery
-		for _, id := range m.history.Clusters {
+		h.Serial, h.Starts, h.Abandoned, h.Recovery = m.lineage.Serial, m.lineage.Starts, m.lineage.Abandoned, m.lineage.Recovery
+		for _, id := range m.lineage.Clusters {
 			h.addCluster(id)
 		}
 	}
@@ -87,20 +104,24 @@ func (h *history) adoptNewest(machines []*machine) {
 // one has returned in time, or someone has done the work by hand.
 func (f *facts) recoveryIsObsolete() bool {
 	allVote := !slices.ContainsFunc(f.machines, func(m *machine) bool { return !f.cluster.votes(m.id) })
-	return f.cluster.hasLeader() && f.cluster.paused() == nil && (!f.history.Recovery.Started || allVote)
+	return f.cluster.hasLeader() && f.cluster.paused() == nil && (!f.lineage.Recovery.Started || allVote)
 }
 
-// noteHistory lets a later recovery recognize this cluster's backups.
-func (r *Run) noteHistory() error {
-	f, h := &r.facts, r.facts.history
+// noteLineage lets a later recovery recognize this cluster's backups.
+func (r *Run) noteLineage() error {
+	f, h := &r.facts, r.facts.lineage
 	if f.Recovery == nil && h.Recovery.isPending() && f.recoveryIsObsolete() {
-		h.Serial, h.Recovery = h.Serial+1, recoveryRecord{}
+		h.Serial, h.Recovery.Finished = h.Serial+1, true
+		if !h.Recovery.Confirmed || !h.made(f.cluster.current.ClusterID) { // otherwise only its last step was done without --recover
+			h.Recovery = recoveryRecord{}
+		}
 	}
 	if h.Recovery.isPending() || !r.cluster.hasLeader() {
 		return nil
 	}
 	h.addCluster(r.cluster.current.ClusterID)
-	return r.dir.saveHistory()
+	h.Abandoned = nil
+	return r.dir.saveLineage()
 }
 
 // saveRecovery changes the record in the directory, and then on each machine.
@@ -108,14 +129,17 @@ func (r *Run) saveRecovery(ctx context.Context, change func(*recoveryRecord)) er
 	if err := r.checkLocks(ctx); err != nil {
 		return err
 	}
-	h := r.facts.history
+	h := r.facts.lineage
 	change(&h.Recovery)
+	if !h.Recovery.isPending() {
+		h.Abandoned = nil
+	}
 	h.Serial++
-	if err := r.dir.saveHistory(); err != nil {
+	if err := r.dir.saveLineage(); err != nil {
 		return err
 	}
 	return r.onAll(r.locked, func(m *machine, c connection) error {
-		if _, err := c.run(ctx, call{script: "history", input: encodeRecord(*h)}); err != nil {
+		if _, err := c.run(ctx, call{script: "lineage", input: encodeRecord(*h)}); err != nil {
 			return fmt.Errorf("the record on %s was not updated: %w", m.id, err)
 		}
 		return nil

@@ -1,0 +1,131 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/setup"
+)
+
+// probeTimeout bounds a login at an address that should be silent.
+const probeTimeout = 10 * time.Second
+
+// changedHostKey matches OpenSSH's refusal of a machine that is not the one it knows.
+var changedHostKey = regexp.MustCompile(`(?i)host key for \S+ has changed|REMOTE HOST IDENTIFICATION HAS CHANGED`)
+
+// givenUp is the address of a machine that must not run its node again.
+type givenUp struct {
+	Node string `json:"node"`
+	// API and Cluster are each a host:port.
+	API     string `json:"api"`
+	Cluster string `json:"cluster"`
+}
+
+func (g givenUp) host() string {
+	host, _, _ := net.SplitHostPort(g.Cluster)
+	return host
+}
+
+// listGivenUp notes the machines that are said to be lost, and those that nodes move away from. From then on, no survey
+// waits for a lost machine.
+func (r *Run) listGivenUp() {
+	f := &r.facts
+	for _, m := range r.allMachines() {
+		if m.lost = slices.Contains(f.Recovery.Lost, m.id); !m.lost {
+			continue
+		}
+		settings := m.wantSettings
+		if slices.Contains(f.leaving, m) {
+			settings = settingsOf(r.dir.nodes[m.id])
+		}
+		f.lost = append(f.lost, givenUp{
+			Node:    m.id,
+			API:     cmp.Or(settings["HIGHWATER_HTTP_ADVERTISE"], net.JoinHostPort(m.host, "8400")),
+			Cluster: cmp.Or(settings["HIGHWATER_CLUSTER_ADVERTISE"], net.JoinHostPort(m.host, "8401")),
+		})
+	}
+	for _, entry := range r.dir.update.Dropped {
+		id, address, _ := strings.Cut(entry, "=")
+		old := givenUp{id, cmp.Or(settingsOf(r.dir.nodes[id])["HIGHWATER_HTTP_ADVERTISE"], address), address}
+		if !slices.Contains(f.lineage.Abandoned, old) {
+			f.lineage.Abandoned = append(f.lineage.Abandoned, old)
+		}
+	}
+	f.lineage.Abandoned = slices.DeleteFunc(f.lineage.Abandoned, func(old givenUp) bool {
+		return slices.ContainsFunc(r.allMachines(), func(m *machine) bool { return m.host == old.host() })
+	})
+	r.cluster.nodes = slices.DeleteFunc(slices.Clone(r.cluster.nodes), func(n setup.Written) bool { return slices.Contains(f.Recovery.Lost, n.ID) })
+}
+
+// probeGivenUp returns why some of those machines may not be lost. With justDialed, it does not log in to the lost
+// machines again.
+func (r *Run) probeGivenUp(ctx context.Context, justDialed bool) []string {
+	all := slices.Concat(r.facts.lost, r.facts.lineage.Abandoned)
+	reasons := make([]string, len(all))
+	var probing sync.WaitGroup
+	for i, g := range all {
+		logIn := func() (*machine, string) { return r.logIn(ctx, g) }
+		if justDialed && i < len(r.facts.lost) {
+			m := r.allMachines()[slices.Index(idsOf(r.allMachines()), g.Node)]
+			logIn = func() (*machine, string) { return nil, m.failure }
+		}
+		probing.Go(func() { reasons[i] = r.probe(ctx, g, logIn) })
+	}
+	probing.Wait()
+	return slices.DeleteFunc(reasons, func(reason string) bool { return reason == "" })
+}
+
+// probe returns "" if nothing at an address can be the node. Its ports may only be closed to the operator, so it tries
+// ssh too.
+func (r *Run) probe(ctx context.Context, g givenUp, logIn func() (_ *machine, failure string)) string {
+	const problem = "%s is not lost, because %s: shut that machine down for good"
+	const orStranger = ". If it is somebody else's, add --stranger %[1]s"
+	sshd := net.JoinHostPort(g.host(), "22")
+	open, isNode := r.cluster.api.responding(ctx, r.cluster.access, []string{g.API, g.Cluster, sshd})
+	if isNode {
+		return fmt.Sprintf(problem, g.Node, g.API+" responds")
+	}
+	if slices.Contains(r.facts.Recovery.Strangers, g.Node) {
+		return ""
+	}
+	switch found, failure := logIn(); {
+	case changedHostKey.MatchString(failure):
+		return ""
+	case found == nil:
+	case found.haveSettings["HIGHWATER_NODE_ID"] == g.Node && (found.hasData || found.holdsLog):
+		return fmt.Sprintf(problem+orStranger, g.Node, "ssh finds its data at "+g.host())
+	default:
+		open = slices.DeleteFunc(open, func(address string) bool { return address == sshd })
+	}
+	if len(open) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(problem+orStranger, g.Node, open[0]+" responds")
+}
+
+// logIn inspects the machine at an address. It returns nil if ssh fails, or leads to a machine of the run, as it does if
+// its command names the node instead of the host.
+func (r *Run) logIn(ctx context.Context, g givenUp) (_ *machine, failure string) {
+	dialing, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	c, err := r.dial(dialing, g.Node, g.host())
+	if err != nil {
+		return nil, err.Error()
+	}
+	defer c.close()
+	found := newMachine(g.Node, g.host(), nil, setup.Files{settingsFile: nil})
+	if err := inspect(ctx, c, found); err != nil {
+		return nil, err.Error()
+	}
+	if slices.ContainsFunc(usable(r.facts.machines), func(m *machine) bool { return slices.Equal(m.addresses, found.addresses) }) {
+		return nil, ""
+	}
+	return found, ""
+}
