@@ -36,7 +36,6 @@ type guardedStore struct {
 	*fencehttp.Proxy
 	admin          minio.Core
 	user, password string
-	intact         bool // a cut changes nothing
 
 	addr      string
 	trust     *tls.Config
@@ -47,7 +46,7 @@ type guardedStore struct {
 func eachStore(t *testing.T, test func(*testing.T, *guardedStore), changes ...func(*fencehttp.Config)) {
 	s := newSite(t)
 	t.Run("MinIO", func(t *testing.T) {
-		g := &guardedStore{admin: minio.Core{Client: s.admin}, user: "root", password: "root-secret", intact: true}
+		g := &guardedStore{admin: minio.Core{Client: s.admin}, user: "root", password: "root-secret"}
 		g.start(t, s, changes)
 		test(t, g)
 	})
@@ -218,7 +217,7 @@ func TestCutUploadChangesNothingAfterTheSeal(t *testing.T) {
 							old.Close()
 						}
 						must(t, g.seal(t, key, 60))
-						if got := g.read(t, key); bytes.Equal(got, late) || g.intact && !bytes.Equal(got, first) {
+						if got := g.read(t, key); !bytes.Equal(got, first) {
 							t.Errorf("after the cut, the object has %d bytes, of which the late ones: %v; want the first upload's",
 								len(got), bytes.Equal(got, late))
 						}
