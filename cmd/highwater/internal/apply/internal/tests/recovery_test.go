@@ -118,3 +118,33 @@ func TestRecoveryPausesContinuesAndTakesALostMachineBack(t *testing.T) {
 	c.want("the nodes that accept the old join key", c.accepting(joinKey, three...))
 	c.changesNothing(done, command...)
 }
+
+// These checks rest on what systemd, /proc and ssh say, which the simulation only models.
+func TestRecoveryFindsHiddenDataAndPrefersNewerMemory(t *testing.T) {
+	c := newCluster(t)
+	c.newMachines(three...)
+	c.init("n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+	c.apply(done, "--new-cluster")
+	c.sh("highwater sequence start invoices 1000; highwater next invoices")
+	c.RunOn("n3", "systemctl stop highwater")
+	c.sh("highwater health --wait 2m; highwater next invoices --count 500")
+	for _, id := range []string{"n1", "n2"} {
+		c.RunOn(id, "rm -r /var/lib/highwater/*")
+	}
+	command := []string{"--recover", "--resume"}
+
+	c.RunOn("n3", "echo '/dev/missing /var/lib/highwater ext4 nofail' >> /etc/fstab")
+	c.wantText(c.apply(undone, command...), "n3: nothing is mounted at /var/lib/highwater")
+	c.RunOn("n3", "sed -i /missing/d /etc/fstab; systemctl daemon-reload")
+
+	c.RunOn("n1", "systemctl kill --signal STOP highwater")
+	c.wantText(c.apply(undone, command...), "n1 runs although its files have disappeared")
+	c.RunOn("n1", "systemctl kill --signal CONT highwater")
+	c.wantText(c.apply(undone, append(command, "n2=10.0.0.8")...), "n2 is not lost")
+
+	output := c.apply(done, command...)
+	c.wantText(output, "last written")
+	c.wantText(output, "restore the newest of those backups")
+	c.wantText(c.sh("highwater sequence list"), "1500")
+	c.wantVoters(three...)
+}
