@@ -204,7 +204,7 @@ func (f *facts) missingFlags() (missing []string) {
 func tooLateFor(flags []string) string {
 	return "the recovered cluster has been resumed, so it is too late for " + strings.Join(flags, ", ") + ". " +
 		"Omit those flags, and restart a frozen sequence with highwater sequence start. If the recovery has missed a guard, " +
-		"or a sequence that is not frozen, pause the nodes at once, and see Finish a recovery in docs/incidents.md"
+		"or a sequence that is not frozen, pause the nodes at once, and see Finish a recovery in docs/operate/recovery.md"
 }
 
 // whyStartsRepeat refuses a command that is repeated after the cluster which it made has been lost too.
