@@ -7,6 +7,8 @@ import (
 	"github.com/highwater/highwater/fsm"
 )
 
+const notAllBlocked = "a restore has not blocked every resource of the leases that it ends"
+
 // proposeAll is propose, except that each restore follows the other calls, in entries of its own.
 func (p *proposer) proposeAll(calls []*call) bool {
 	var restores []*call
@@ -60,7 +62,7 @@ func (p *proposer) restore(c *call) bool {
 			return false
 		}
 		if i := slices.IndexFunc(calls, func(own *call) bool { return own != first && own.result.Err != nil }); i >= 0 {
-			p.node.logger.Error("a restore has not blocked every resource of the leases that it ended", "error", calls[i].result.Err)
+			p.node.logger.Error(notAllBlocked, "error", calls[i].result.Err)
 		}
 		stamp = p.at
 	}

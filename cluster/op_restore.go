@@ -69,13 +69,12 @@ func (n *Node) Restore(ctx context.Context, file io.Reader, r lease.RestoreReque
 	if err := n.catchUp(ctx); err != nil { // a follower may not have applied the latest grants
 		return none, err
 	}
-	before := n.machine.Info().Leases
+	done := lease.Restored{Ended: n.machine.Info().Leases, BlockedFor: n.machine.LongestBlock()}
 	if err := n.applyRestore(ctx, final); err != nil {
 		return none, err
 	}
 	n.logger.Info("restored a backup",
 		"cluster_id", header.ClusterID, "taken_at", header.TakenAt, "index", header.Index)
-	done := lease.Restored{Ended: before}
 	if done.Frozen, err = n.frozenSequences(ctx); err != nil {
 		return done, n.failure(ctx, err, true)
 	}
@@ -206,7 +205,8 @@ func (n *Node) BlockLeasesOf(ctx context.Context, file io.Reader) error {
 				return err
 			}
 			if i := slices.IndexFunc(done.Batch, func(r fsm.Result) bool { return r.Err != nil }); i >= 0 {
-				return fmt.Errorf("cannot block the resources of the backup's leases: %w", done.Batch[i].Err)
+				n.logger.Error(notAllBlocked, "error", done.Batch[i].Err) // a full memory budget must not prevent a rebuild
+				break
 			}
 		}
 	}

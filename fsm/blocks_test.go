@@ -102,6 +102,19 @@ func TestRevokeEndsABlock(t *testing.T) {
 	l.ok(3000, acquire("plain", 1000))
 }
 
+func TestSurvivorBlocksTheLongestLeasesThatFitInItsMemory(t *testing.T) {
+	l := newLog(t, 1000)
+	l.ok(0, RaiseLevel{Level: LevelRollback})
+	for i := range 100 {
+		l.ok(0, acquire(fmt.Sprint(i), int64(60_000+i)))
+	}
+	l.budget = l.size() * 4 / 3 // they fill its capacity
+	(&Machine{state: l.State}).Survive(0, 0, l.wall, lease.Generation{1})
+	if l.vacant("99") || !l.vacant("0") || l.size() > l.capacity()+2*minHoldBytes {
+		t.Errorf("%d blocks take %d of %d bytes, want the longest that fit", l.minHolds.Len(), l.size(), l.capacity())
+	}
+}
+
 func TestRefusedRestoreBlocksAndRevokesNothing(t *testing.T) {
 	l, _ := withLeasesOfEachKind(t)
 	for commands := range l.planRestore(Restore{AtLeast: 5_000_000, Generation: lease.Generation{1}}) { // it was not staged

@@ -65,8 +65,11 @@ func (s *State) uncoveredBlocks() []Block {
 	return blocks
 }
 
-// startBlock gives an ended lease a minimum hold, outside the log.
+// startBlock gives an ended lease a minimum hold, outside the log. As in the log, it must fit in the memory budget.
 func (s *State) startBlock(b Block) {
+	if s.checkMemory(b.Owner) != nil {
+		return
+	}
 	if m, ok := s.minHolds.Get(b.token); ok {
 		s.endMinHold(m)
 	}

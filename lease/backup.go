@@ -1,5 +1,7 @@
 package lease
 
+import "time"
+
 // RestoreHolder is the holder of the leases with which a restore blocks the resources of those that it ends. Each starts
 // a minimum hold that lasts until the ended lease's deadline and lock delay have passed.
 const RestoreHolder = "highwater restore"
@@ -19,4 +21,6 @@ type Restored struct {
 	Floor  Floor
 	Ended  int      // leases that were live
 	Frozen []string // sequences that need a new start
+	// BlockedFor is about how long the last resource stays blocked. See [RestoreHolder].
+	BlockedFor time.Duration
 }

@@ -26,8 +26,7 @@ func printPlan(w io.Writer, p *recovery.Plan) {
 		fmt.Fprintf(w, "- Keep the floor at %d. An earlier run has raised it, and has ended all leases.\n", p.Floor)
 	}
 	if p.BlockedMS > 0 {
-		fmt.Fprintf(w, "- Keep the resources of ended leases blocked until their deadlines, the last for %v. highwater revoke frees one.\n",
-			(time.Duration(p.BlockedMS)*time.Millisecond + time.Second - 1).Truncate(time.Second))
+		fmt.Fprintf(w, "- Keep the resources of ended leases %s\n", describeBlocks(p.BlockedMS))
 	}
 	if len(p.Sequences) == 0 {
 		fmt.Fprintln(w, "- Change no sequence, because the cluster knows none.")
@@ -80,8 +79,7 @@ func printFinished(w io.Writer, p *recovery.Plan) {
 	}
 }
 
-func printBlocked(w io.Writer, leasesEnded int) {
-	if leasesEnded > 0 {
-		fmt.Fprintln(w, "The resources of the ended leases stay blocked until their deadlines. highwater revoke frees one.")
-	}
+func describeBlocks(longestMS int64) string {
+	longest := (time.Duration(longestMS)*time.Millisecond + time.Second - 1).Truncate(time.Second)
+	return fmt.Sprintf("blocked until their deadlines, the last for %v. highwater revoke frees one.", longest)
 }

@@ -151,7 +151,9 @@ func (s *snapshotRestore) Run(ctx context.Context, c *client.Client, out *stream
 	}
 	return out.print(done, func(w io.Writer) {
 		fmt.Fprintf(w, "restored: floor %d, last token %d, leases ended %d\n", done.Floor, done.LastToken, done.LeasesEnded)
-		printBlocked(w, done.LeasesEnded)
+		if done.BlockedMS > 0 {
+			fmt.Fprintln(w, "The resources of ended leases stay", describeBlocks(done.BlockedMS))
+		}
 		printFrozen(w, done.Frozen)
 	})
 }

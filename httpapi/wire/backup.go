@@ -10,9 +10,11 @@ type Restored struct {
 	LeasesEnded int `json:"leases_ended"`
 	// Frozen lists the sequences whose next value an operator must set.
 	Frozen []string `json:"frozen"`
+	// BlockedMS is about how long the last resource of those leases stays blocked.
+	BlockedMS int64 `json:"blocked_ms,omitzero"`
 }
 
 // FromRestored converts the result of a restore to its response.
 func FromRestored(r lease.Restored) Restored {
-	return Restored{r.Floor.Floor, r.Floor.LastToken, r.Ended, append([]string{}, r.Frozen...)}
+	return Restored{r.Floor.Floor, r.Floor.LastToken, r.Ended, append([]string{}, r.Frozen...), r.BlockedFor.Milliseconds()}
 }
