@@ -49,7 +49,7 @@ func (c *Client) explainRefusal(ctx context.Context, resource string, reservatio
 	if !ok || state.Code != lease.CodeNotHeld {
 		return cmp.Or(unheld, err)
 	}
-	if cmp.Or(state.CurrentToken, reservation) != reservation {
+	if state.Reason != lease.ReasonMinHold || state.CurrentToken != reservation { // another grant's, or it has ended
 		return err
 	}
 	return lease.BadRequest("Replacing", "the reservation has a minimum hold, which keeps its own job out; "+

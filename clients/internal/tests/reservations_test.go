@@ -182,3 +182,23 @@ func TestReplacementWhoseResponseIsLateIsNotUsed(t *testing.T) {
 		d.await("granted", "job", "error no-leader")
 	})
 }
+
+// A queue drops a job after bad-request, and retries it after lease-held.
+func TestJobIsRetriedIfAnotherMinHoldEndsBeforeItIsExplained(t *testing.T) {
+	eachRealDriver(t, startCluster(t, 1), patience, "", func(d driver, fault *fault) {
+		reserved := d.reserve(instruction{})
+		d.release(reserved)
+		d.start(instruction{ID: "other", MinHoldMS: 3_600_000})
+		d.granted("other")
+		d.await("leave", "other", "done")
+		var once sync.Once
+		fault.Store(new(func(r *http.Request) error {
+			if strings.HasSuffix(r.URL.Path, "/batch") { // the node has refused the job
+				once.Do(func() { d.revoke(d.name()) })
+			}
+			return nil
+		}))
+		d.start(instruction{ID: "job", Token: reserved})
+		d.await("granted", "job", "error lease-held")
+	})
+}

@@ -328,7 +328,8 @@ export class Client {
       await this.cluster.send(api.get(resource), { timeoutMs: this.timeoutMs, signal });
     } catch (error) {
       if (!(error instanceof HighwaterError && error.code === "not-held")) throw error;
-      if ((error.problem?.current_token ?? reservation) !== reservation) return; // another grant has the minimum hold
+      // Another grant has the minimum hold, or it has ended.
+      if (error.problem?.reason !== "min-hold" || error.problem.current_token !== reservation) return;
       throw new BadRequest(`replacing: the reservation of ${resource} has a minimum hold, which keeps its own job ` +
         "out; give the minimum hold to the job instead");
     }

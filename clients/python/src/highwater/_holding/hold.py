@@ -135,7 +135,7 @@ class Hold[L: BaseLease]:
         except HighwaterError as error:
             if error.code != "not-held":
                 raise
-            return error.problem.get("current_token") in (self._reservation, None)  # that of the minimum hold
+            return (error.problem.get("reason"), error.problem.get("current_token")) == ("min-hold", self._reservation)
         return False
 
     async def _acquire(self, failure: Exception | None) -> L:

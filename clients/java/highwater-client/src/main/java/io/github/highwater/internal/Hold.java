@@ -261,8 +261,8 @@ final class Hold {
       if (!e.code().equals("not-held")) {
         throw e;
       }
-      long token = Json.integer(e.problem(), "current_token"); // that of the minimum hold
-      return token == 0 || token == options.replacing().orElseThrow();
+      return Json.string(e.problem(), "reason").equals("min-hold")
+          && Json.integer(e.problem(), "current_token") == options.replacing().orElseThrow();
     }
   }
 
