@@ -35,7 +35,8 @@ public interface Lease extends AutoCloseable {
 
   /**
    * Restarts {@link HoldOptions#maxHold}, which then limits the time between two calls instead of
-   * the whole job. Sends no request. Does nothing without that option, or once it has passed.
+   * the whole job. Under ShedLock, it restarts {@code lockAtMostFor}. Sends no request. Does
+   * nothing without such a limit, or once it has passed.
    */
   default void progress() {}
 

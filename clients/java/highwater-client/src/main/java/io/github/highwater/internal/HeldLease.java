@@ -31,6 +31,7 @@ public final class HeldLease implements Lease {
   private boolean released;
   private LeaseLostException loss;
   private HighwaterException renewalError;
+  private volatile Runnable progressAction = () -> {};
 
   public HeldLease(Grant grant, Events events, Owner owner) {
     this(grant, null, events, owner);
@@ -90,6 +91,12 @@ public final class HeldLease implements Lease {
         limit.restart();
       }
     }
+    progressAction.run();
+  }
+
+  /** Lets a limit that is kept elsewhere follow {@link #progress}. Replaces an earlier action. */
+  public void onProgress(Runnable action) {
+    progressAction = action;
   }
 
   @Override

@@ -2,6 +2,7 @@ package io.github.highwater.shedlock;
 
 import io.github.highwater.HighwaterException;
 import io.github.highwater.HoldOptions;
+import io.github.highwater.internal.HeldLease;
 import io.github.highwater.internal.HoldLimit;
 import io.github.highwater.internal.Validate;
 import io.github.highwater.spring.LeaseScope;
@@ -12,6 +13,7 @@ import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.Future;
+import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import net.javacrumbs.shedlock.core.ClockProvider;
@@ -26,7 +28,8 @@ import net.javacrumbs.shedlock.core.SimpleLock;
  *
  * <ul>
  *   <li>The lease is renewed while the job runs, so a dead holder's lock is free after one TTL.
- *   <li>At {@code lockAtMostFor}, renewal stops, and the job can no longer commit.
+ *   <li>At {@code lockAtMostFor}, renewal stops, and the job can no longer commit. The lease's
+ *       {@code progress} restarts that time.
  *   <li>{@code lockAtLeastFor} is the lease's minimum hold, of at most 24 h.
  *   <li>An extension keeps the token. It cannot shorten the minimum hold, and lengthens it only
  *       while this process runs.
@@ -148,7 +151,23 @@ public final class HighwaterLockProvider implements ExtensibleLockProvider, Auto
       this.configuration = configuration;
       this.scope = scope;
       this.extended = extended;
-      // Time spent in evicting a stalled holder does not count against the job.
+      startLimit(); // time spent in evicting a stalled holder does not count against the job
+      if (scope.lease() instanceof HeldLease held) {
+        held.onProgress(this::restartLimit);
+      }
+    }
+
+    private synchronized void restartLimit() {
+      try {
+        if (!spent && pending.cancel(false)) {
+          startLimit();
+        }
+      } catch (RejectedExecutionException _) {
+        // The provider was closed, which has ended every limit.
+      }
+    }
+
+    private void startLimit() {
       Duration length = configuration.getLockAtMostFor();
       var limit = new HoldLimit("job " + configuration.getName(), "lockAtMostFor", length);
       schedule(() -> limit.end(scope.lease()), length);

@@ -76,6 +76,26 @@ class LockProviderTest {
   }
 
   @Test
+  void progressRestartsLockAtMostFor() {
+    Duration limit = Duration.ofSeconds(2);
+    runner.run(context -> {
+      var configuration = new LockConfiguration(Instant.now(), "report", limit, Duration.ZERO);
+      SimpleLock lock = context.getBean(LockProvider.class).lock(configuration).orElseThrow();
+      try {
+        Lease lease = LeaseScope.currentLease();
+        var loss = new CompletableFuture<Long>();
+        lease.onLoss(_ -> loss.complete(System.nanoTime()));
+        Thread.sleep(limit.dividedBy(4));
+        long progressed = System.nanoTime();
+        lease.progress();
+        assertThat(Duration.ofNanos(loss.get() - progressed)).isGreaterThanOrEqualTo(limit);
+      } finally {
+        lock.unlock();
+      }
+    });
+  }
+
+  @Test
   void transactionAroundTheLockFailsAtStartup() {
     runner
         .withUserConfiguration(Locking.class, TransactionFirst.class)
