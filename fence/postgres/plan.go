@@ -69,8 +69,8 @@ func (o InstallOptions) installSQL() string {
 	if o.Cooperative {
 		return o.withSchema(o.tableSQL(), o.cooperativeSQL())
 	}
-	return o.withSchema(o.tableSQL(),
-		copySetting("search_path", "fence.saved_search_path")+o.protectSQL()) // the path resolves the table's name
+	path := copySetting("search_path", "fence.saved_search_path") // it resolves the table's name
+	return o.withSchema(o.tableSQL(), path+o.protectSQL()+";\n"+o.writersSQL())
 }
 
 // tableSQL is an expression for the table's OID.
@@ -112,7 +112,7 @@ func (o InstallOptions) withSchema(table, statement string) string {
 // waiting for the table, such as DISABLE TRIGGER, so this waits for it and repairs the guard.
 func (o InstallOptions) recheckSQL() string {
 	return fmt.Sprintf("SET LOCAL %s%s\n WHERE fence._needs_repair(%s::pg_catalog.regclass);\n",
-		lockTimeout(o.LockTimeout), o.protectSQL(), literal(o.Table))
+		lockTimeout(o.LockTimeout), o.protectSQL(), literal(o.Table)) + setTable(o.tableSQL()) + o.writersSQL() + ";\n"
 }
 
 func (o InstallOptions) protectSQL() string {

@@ -19,13 +19,16 @@ var (
 		 where f.pronamespace = to_regnamespace('fence') and f.proname = 'enter' and c ~ '^lock_timeout='`
 
 	// entrySQL takes an expression for the table's OID. A table that was dropped and restored has its old entry's name.
-	// The guard does not record whether the writers were named. The default list has the table's owner and only roles
-	// with a grant. Such a list is returned as null, so that it continues to follow the grants.
+	// Default writers are returned as null, so that they continue to follow the grants. Earlier releases and calls of
+	// fence.protect do not record whether writers were named; see writersSQL. Their list counts as the default if it has
+	// the table's owner and only roles with a grant.
 	entrySQL = `
 		select p.resource, p.mode, x.guarded_columns, x.allow_insert is true as allow_insert,
 		       nullif(x.maintainers, '{}') as maintainers, x.evict is false as no_evict,
 		       (` + script("operations") + `) as operations,
-		       case when pg_get_userbyid(c.relowner) <> all (p.writers) or exists (select from unnest(e.writers) w
+		       case when array_lower(p.writers, 1) = ` + defaultWriters + ` then null
+		         when array_lower(p.writers, 1) = ` + namedWriters + ` then e.writers
+		         when pg_get_userbyid(c.relowner) <> all (p.writers) or exists (select from unnest(e.writers) w
 		         where not has_any_column_privilege(w, c.oid, 'INSERT, UPDATE')
 		           and not has_table_privilege(w, c.oid, 'DELETE, TRUNCATE')) then e.writers end as writers
 		  from pg_class c join pg_namespace n on n.oid = c.relnamespace, fence.protected p,
@@ -37,6 +40,24 @@ var (
 		       and not exists (select from pg_class where oid = p.rel))
 		 order by p.rel = c.oid desc limit 1`
 )
+
+// The first index of a table's array of writers says where they came from. No function of the guard depends on it, and
+// fence.protect resets it to 1, so the record cannot outlive its list.
+const (
+	namedWriters   = "0"
+	defaultWriters = "2"
+)
+
+// writersSQL records that after fence.protect.
+func (o InstallOptions) writersSQL() string {
+	first := defaultWriters
+	if len(o.Writers) > 0 {
+		first = namedWriters
+	}
+	return fmt.Sprintf(`SET LOCAL search_path = pg_catalog, pg_temp;
+UPDATE fence.protected SET writers = format('[%[1]s:%%s]=%%s', %[1]s + cardinality(writers) - 1, writers)::text[]
+ WHERE root::oid = %[2]s AND array_lower(writers, 1) = 1`, first, tableOID)
+}
 
 // readableSQL is false if there is no guard, or if the installation is going to refuse this role.
 const readableSQL = `current_setting('fence.there')::boolean
@@ -64,7 +85,8 @@ func (o InstallOptions) stored(ctx context.Context, conn *pgx.Conn) (s sqlguard.
 		}
 		err = tx.QueryRow(ctx, fmt.Sprintf(entrySQL, tableOID)).Scan(
 			&s.Resource, &s.Mode, &s.Columns, &s.AllowInsert, &s.Maintainers, &s.NoEvict, &s.Operations, &s.Writers)
-		if s.Found = err == nil; err == pgx.ErrNoRows {
+		s.Found = err == nil
+		if err == pgx.ErrNoRows {
 			return nil
 		}
 		return err

@@ -145,3 +145,25 @@ func TestBackupRoleWithDefaultPrivilegesKeepsWorkingOrIsNamed(t *testing.T) {
 		d.as(role).fails(enter(42), "42501")
 	}
 }
+
+func TestNamedWritersStayAndDefaultOnesFollowTheGrants(t *testing.T) {
+	t.Parallel()
+	d := unguarded(t)
+	o := postgres.InstallOptions{Table: "invoices", Resource: guards[0].Resource, Keep: fence.KeepWriters}
+	d.install(t, o)
+	d.exec("revoke all on invoices from app")
+	d.install(t, o)
+	d.app().fails(enter(42), "42501")
+	d.exec("grant select, update on invoices to app")
+	d.install(t, o)
+	d.app().ok(enter(42))
+
+	named := postgres.InstallOptions{Table: o.Table, Resource: o.Resource, Writers: []string{"tabowner"}}
+	if r := d.install(t, named); len(r.Changed) != 1 || r.Changed[0].To != "--writer tabowner" {
+		t.Errorf("naming the owner changed %v, want the writers", r.Changed)
+	}
+	if r := d.install(t, o); len(r.Changed) != 0 || strings.Join(r.Kept, " ") != "--writer tabowner" {
+		t.Errorf("reinstalling changed %v and kept %v, want the writers kept", r.Changed, r.Kept)
+	}
+	d.app().fails(enter(42), "42501")
+}
