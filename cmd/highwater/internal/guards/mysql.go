@@ -153,7 +153,7 @@ func mysqlConfig(target string) (*driver.Config, error) {
 	config.Timeout = connectTimeout
 	config.Logger = &driver.NopLogger{} // what went wrong is in the error
 	config.User = u.User.Username()
-	config.Passwd, _ = u.User.Password()
+	config.Passwd = password(u, "MYSQL_PWD")
 	config.DBName = strings.TrimPrefix(u.Path, "/")
 	config.Net, config.Addr = "tcp", net.JoinHostPort(cmp.Or(u.Hostname(), "localhost"), cmp.Or(u.Port(), "3306"))
 	for name, values := range u.Query() {

@@ -39,3 +39,18 @@ func TestMySQLTargetsAreParsedOrRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestPasswordComesFromTheURLOrElseTheEnvironment(t *testing.T) {
+	t.Setenv("MYSQL_PWD", "my@secret")
+	t.Setenv("REDISCLI_AUTH", "redis@secret")
+	for user, want := range map[string][2]string{
+		"": {"my@secret", "redis@secret"}, "app@": {"my@secret", "redis@secret"}, "app:given@": {"given", "given"}, "app:@": {},
+	} {
+		if config, err := mysqlConfig("mysql://" + user + "db/billing"); err != nil || config.Passwd != want[0] {
+			t.Errorf("mysql://%s: got %+v, %v, want the password %q", user, config, err, want[0])
+		}
+		if options, err := redisOptions("redis://" + user + "db"); err != nil || options.Password != want[1] {
+			t.Errorf("redis://%s: got %+v, %v, want the password %q", user, options, err, want[1])
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/url"
 
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
@@ -98,6 +99,8 @@ func redisOptions(target string) (*goredis.Options, error) {
 		return nil, hint.With(lease.BadRequest("TARGET", "must be redis://USER:PASSWORD@HOST:PORT/DATABASE"),
 			"percent-encode @ : / ? and %% in the password")
 	}
+	u, _ := url.Parse(target) // the driver has parsed it
+	options.Password = password(u, "REDISCLI_AUTH")
 	options.MaxRetries = -1 // no command may run twice
 	return options, nil
 }

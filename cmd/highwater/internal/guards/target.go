@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"regexp"
 	"strings"
 	"time"
@@ -86,6 +87,14 @@ func (t Target) String() string {
 		place += "?" + shown.Encode()
 	}
 	return scheme + "://" + user + place
+}
+
+// password returns a URL's password, even if that is empty, or else the variable that the store's own client reads.
+func password(u *url.URL, variable string) string {
+	if given, ok := u.User.Password(); ok {
+		return given
+	}
+	return os.Getenv(variable)
 }
 
 var suggestion = regexp.MustCompile(`highwater fence [a-z]+ TARGET\b`)
