@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	_ "embed"
 	"errors"
+	"fmt"
 	"net/url"
 	"path/filepath"
 	"slices"
@@ -157,7 +158,8 @@ func (p *Prober) Query(ctx context.Context, statement conform.Statement) (string
 func (p *Prober) begin(ctx context.Context, purpose string, tokens []fence.Token) (_ sqlprobe.Tx, err error) {
 	db := p.db
 	if purpose == attached {
-		if db, err = sql.Open("sqlite", "file::memory:?_pragma=foreign_keys(1)&_pragma=recursive_triggers(1)"); err != nil {
+		const memory = "file::memory:?_pragma=busy_timeout(%d)&_pragma=foreign_keys(1)&_pragma=recursive_triggers(1)"
+		if db, err = sql.Open("sqlite", fmt.Sprintf(memory, DefaultBusyTimeout.Milliseconds())); err != nil {
 			return nil, err
 		}
 		defer db.Close() // the transaction keeps its connection until it ends
