@@ -38,6 +38,8 @@ const (
 	KindExemption FindingKind = "exemption"
 	// KindCooperative describes a limit of a cooperative guard.
 	KindCooperative FindingKind = "cooperative"
+	// KindUnguarded describes a guarded table that exists without some of its triggers.
+	KindUnguarded FindingKind = "unguarded"
 	// KindWarning calls for an action.
 	KindWarning FindingKind = "warning"
 )

@@ -52,11 +52,15 @@ func (v *inspection) withoutDropped(entries []guarded) (remaining []guarded, err
 }
 
 func (t table) uninstallCommand() string {
-	name := t.String()
+	return "highwater fence uninstall TARGET --table " + shell.Quote(t.argument())
+}
+
+// argument returns the value of --table that names t.
+func (t table) argument() string {
 	if strings.ContainsAny(t.schema+t.name, ".`") {
-		name = t.qualify(t.name)
+		return t.qualify(t.name)
 	}
-	return "highwater fence uninstall TARGET --table " + shell.Quote(name)
+	return t.String()
 }
 
 // sharedNames warns of tables in different databases whose rows can have the same resource name. Marks belong to

@@ -187,7 +187,7 @@ func (g guarded) install(ctx context.Context, conn *sql.Conn, o InstallOptions) 
 	}
 	// Recreating an object would fail the writers that use it meanwhile.
 	exists := func(s statement) bool { return s.creates != nil && slices.Contains(existing, *s.creates) }
-	all := slices.DeleteFunc(append(dialect.schema(o.LockTimeout), g.prepare(writers)...), exists)
+	all := slices.DeleteFunc(slices.Concat(dialect.schema(o.LockTimeout), dialect.watch(), g.prepare(writers)), exists)
 	for _, s := range append(all, g.activate(slices.DeleteFunc(triggers, exists))...) {
 		err := run(ctx, conn, s.all()...)
 		switch n := errorNumber(err); {

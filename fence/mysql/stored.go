@@ -26,9 +26,10 @@ func (o InstallOptions) stored(ctx context.Context, conn *sql.Conn) (s sqlguard.
 	}
 	var seconds int
 	err = conn.QueryRowContext(ctx, "SELECT IFNULL(MAX(lock_timeout), 0) FROM fence.settings").Scan(&seconds)
-	if s.LockTimeout = time.Duration(seconds) * time.Second; ignore(err, errNoDatabase, errNoTable) != nil {
+	if ignore(err, errNoDatabase, errNoTable) != nil {
 		return s, err
 	}
+	s.LockTimeout = time.Duration(seconds) * time.Second
 	entries, err := protected(ctx, conn)
 	if err != nil {
 		return s, ignore(err, errNoDatabase, errNoTable)
@@ -48,7 +49,8 @@ func (o InstallOptions) stored(ctx context.Context, conn *sql.Conn) (s sqlguard.
 		return s, nil
 	}
 	g := entries[i]
-	if s.Found = true; !o.Cooperative {
+	s.Found = true
+	if !o.Cooperative {
 		s.Resource, s.Mode = g.resource, g.mode
 		s.Columns, s.AllowInsert, s.Maintainers, s.Operations = g.Columns, g.AllowInsert, g.Maintainers, g.Operations
 	}

@@ -115,6 +115,9 @@ func dropProcedures(ctx context.Context, conn *sql.Conn, names []string) error {
 
 // unguard drops the triggers of a table, which may no longer exist, and unregisters it.
 func (t table) unguard(ctx context.Context, conn *sql.Conn) error {
+	if err := t.unlist(ctx, conn, "fence.watched"); err != nil { // first, or writers would miss the triggers
+		return err
+	}
 	for _, name := range t.triggerNames() {
 		for _, name := range []string{name, standInName(name)} {
 			err := run(ctx, conn, "DROP TRIGGER IF EXISTS "+t.qualify(name))
@@ -128,10 +131,15 @@ func (t table) unguard(ctx context.Context, conn *sql.Conn) error {
 		return err
 	}
 	for _, list := range []string{"fence.protected", "fence.exemptions", "fence.no_evict"} {
-		_, err := conn.ExecContext(ctx, "DELETE FROM "+list+" WHERE table_schema = ? AND table_name = ?", t.schema, t.name)
-		if ignore(err, errNoTable) != nil {
+		if err := t.unlist(ctx, conn, list); err != nil {
 			return err
 		}
 	}
 	return dropUnusedMaintainers(ctx, conn)
+}
+
+// unlist deletes a table's row from one of the guard's lists, which an old guard may lack.
+func (t table) unlist(ctx context.Context, conn *sql.Conn, list string) error {
+	_, err := conn.ExecContext(ctx, "DELETE FROM "+list+" WHERE table_schema = ? AND table_name = ?", t.schema, t.name)
+	return ignore(err, errNoTable)
 }

@@ -24,13 +24,13 @@ func installCooperative(ctx context.Context, db *sql.DB) (Inspection, error) {
 		if err := installSchema(ctx, tx, Exemptions{}); err != nil {
 			return err
 		}
-		_, err := tx.ExecContext(ctx, cooperativePlan)
+		_, err := tx.ExecContext(ctx, cooperativePlan+watchPlan)
 		return err
 	})
 	if err != nil {
 		return Inspection{}, err
 	}
-	return Verify(ctx, db)
+	return confirm(ctx, db)
 }
 
 // UninstallCooperative removes the cooperative guard and keeps the marks, so that writers can still present tokens.

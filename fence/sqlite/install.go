@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/finding"
+	"github.com/highwater/highwater/fence/internal/pragma"
 	"github.com/highwater/highwater/fence/internal/sqlguard"
 	"github.com/highwater/highwater/fence/internal/sqlrows"
 	"github.com/highwater/highwater/internal/hint"
@@ -118,6 +120,7 @@ func Plan(o InstallOptions) (string, error) {
 	} else {
 		script += g.requirements() + shared + refusals(g.name, o.Keep) + g.store(g.name) + g.plan()
 	}
+	script += watchPlan
 	if o.NoTransaction {
 		return script, nil
 	}
@@ -180,7 +183,7 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 		if err := unguard(ctx, tx, g.name); err != nil {
 			return err
 		}
-		if _, err := tx.ExecContext(ctx, g.store(g.name)+g.plan()); err != nil {
+		if _, err := tx.ExecContext(ctx, g.store(g.name)+g.plan()+watchPlan); err != nil {
 			return err
 		}
 		if now, err = stored(ctx, tx, g.name); err != nil {
@@ -194,8 +197,24 @@ func Install(ctx context.Context, db *sql.DB, o InstallOptions) (Inspection, err
 	if err != nil {
 		return Inspection{}, earlier.Explain(o.Keep, err)
 	}
-	report, err := Verify(ctx, db)
+	report, err := confirm(ctx, db)
 	report.Installed, report.Samples, report.Reconfiguration = g.name, samples, earlier.Compare(now, o.Keep)
+	return report, err
+}
+
+// confirm inspects a committed installation, and warns of each pragma without which the helpers refuse every block.
+func confirm(ctx context.Context, db *sql.DB) (Inspection, error) {
+	report, err := Verify(ctx, db)
+	if err != nil {
+		return report, err
+	}
+	schema, err := pragma.Read(ctx, db)
+	for _, name := range pragma.All {
+		if refusal := schema.Refusal(name); refusal != nil {
+			report.Findings = append(report.Findings,
+				finding.Warning("PRAGMA "+name, "fenced blocks fail on a connection that lacks it: "+refusal.Error()))
+		}
+	}
 	return report, err
 }
 

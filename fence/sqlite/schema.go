@@ -59,7 +59,7 @@ func (o object) plan() string {
 // schemaPlan returns the SQL that creates, upgrades or repairs the objects that all guarded tables share.
 func schemaPlan(e Exemptions) string {
 	var b strings.Builder
-	objects := slices.Concat(schema, exemptionsSchema)
+	objects := slices.Concat(schema, exemptionsSchema, watchSchema)
 	if len(e.Maintainers) > 0 {
 		objects = append(objects, maintenanceSchema...)
 	}

@@ -14,7 +14,7 @@ import (
 // The guard's own tables, in an order in which they can be dropped.
 var (
 	optionalTables = []string{"fence_maintenance", "fence_maintenance_log", "fence_exemptions", "fence_lost",
-		"fence_resets"}
+		"fence_resets", "fence_watched"}
 	ownTables = []string{
 		"fence_claim", "fence_never", "fence_protected", "fence_report", "fence_high_water", "fence_settings",
 	}
@@ -44,7 +44,7 @@ func unguard(ctx context.Context, tx *sql.Tx, table string) error {
 	if err := dropTriggers(ctx, tx, table); err != nil {
 		return err
 	}
-	for _, list := range []string{"fence_protected", "fence_exemptions"} {
+	for _, list := range []string{"fence_protected", "fence_exemptions", "fence_watched"} {
 		exists, err := hasTable(ctx, tx, list)
 		if exists {
 			_, err = tx.ExecContext(ctx, "DELETE FROM "+list+

@@ -185,3 +185,60 @@ class Pragmas(unittest.TestCase):
                     app.execute("DELETE FROM parents")
                 self.assertIn("PRAGMA foreign_keys = ON", "".join(caught.exception.__notes__))
                 app.execute("DELETE FROM parents")
+
+    def test_blocks_do_not_abort_an_open_query(self) -> None:
+        pending = "SELECT id FROM parents WHERE NOT EXISTS (SELECT 1 FROM children WHERE parent = id)"
+        for helper in HELPERS:
+            with self.application(helper, *family(""), "INSERT INTO parents VALUES (2), (3), (4), (5)") as app:
+                with app.fenced(self.lease):  # SQLAlchemy cannot connect during a query
+                    pass
+                for _ in app.driver.execute(pending):
+                    with app.fenced(self.lease):
+                        app.execute(PAY)
+                self.assertEqual((app.pragmas(), app.value("SELECT amount FROM invoices")), ((0, 0), 4))
+
+    def test_cached_statements_follow_the_pragmas(self) -> None:
+        orphan, replace = "INSERT INTO children VALUES (9)", "REPLACE INTO invoices (rowid, id) VALUES (1, 'c')"
+        for helper in HELPERS:
+            with self.application(helper, *family("")) as app:
+                for _ in range(2):
+                    app.driver.execute(orphan)
+                    with self.assertRaisesRegex(sqlite3.Error, "TF00"):
+                        app.driver.execute(replace)
+                    app.driver.commit()
+                    with self.assertRaisesRegex(Exception, "FOREIGN KEY"), app.fenced(self.lease):
+                        app.execute(orphan)
+                    with self.assertRaisesRegex(Exception, "TF002"), app.fenced(client.take_over("invoices/c")):
+                        app.execute(replace)  # would delete invoice a
+
+    def test_the_triggers_of_trace_and_verify_are_not_the_applications(self) -> None:
+        traced = "CREATE TRIGGER fence_trace_1 AFTER UPDATE ON invoices BEGIN SELECT 1 FROM fence_claim; END"
+        scratch = ["CREATE TABLE highwater_verify_queue (value)",
+                   "CREATE TRIGGER highwater_verify_next AFTER INSERT ON highwater_verify_queue BEGIN SELECT 1; END"]
+        for guard, setup in (GUARD, scratch), (("--cooperative",), [*stamp(), traced]):
+            with self.application(dbapi, *setup, guard=guard) as app, app.fenced(self.lease):
+                app.execute(PAY)
+                self.assertEqual(app.value("SELECT amount FROM invoices"), 1)
+
+    def test_a_rebuilt_table_fails_blocks(self) -> None:
+        rebuild = "CREATE TABLE t AS SELECT * FROM invoices", "DROP TABLE invoices", "ALTER TABLE t RENAME TO invoices"
+        for helper in HELPERS:
+            with self.application(helper, *rebuild) as app:
+                with self.assertRaisesRegex(highwater.BadRequest, "table invoices: .*highwater fence install"):
+                    with app.fenced(self.lease):
+                        self.fail("the block ran")
+                self.assertEqual((app.pragmas(), app.driver.in_transaction), ((0, 0), False))
+
+    def test_the_check_for_lost_triggers_does_not_search_the_schema(self) -> None:
+        def steps(*setup: str) -> int:
+            counted: list[None] = []
+            with self.application(dbapi, "PRAGMA foreign_keys = ON", "PRAGMA recursive_triggers = ON", *setup) as app:
+                for _ in range(2):  # the first finds the triggers
+                    counted.clear()
+                    with app.fenced(self.lease):
+                        app.execute(PAY)
+                        app.driver.set_progress_handler(lambda: counted.append(None), 1)
+            return len(counted)
+
+        tables = ["BEGIN", *(f"CREATE TABLE t{i} (id)" for i in range(200)), "COMMIT", "VACUUM"]
+        self.assertLess(steps(*tables), steps("VACUUM") + 200)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -41,27 +40,51 @@ type InstallOptions struct {
 	NoTransaction bool           `help:"With --print: omit BEGIN and COMMIT, for a migration tool's transaction."`
 }
 
+// installFlag describes one flag of [InstallOptions], as it was given.
+type installFlag struct {
+	name  string
+	sets  fence.Keep      // the stored option that it replaces, if any
+	given bool            // it is on the command line
+	asks  bool            // it has a value that only some kinds support
+	kinds func(kind) bool // those kinds
+}
+
+func (o *InstallOptions) flags() []installFlag {
+	tables, evicts := func(k kind) bool { return k.tables }, func(k kind) bool { return k.evicts }
+	forTables := func(name string, sets fence.Keep, given bool) installFlag {
+		return installFlag{name, sets, given, given, tables}
+	}
+	return []installFlag{
+		forTables("table", 0, o.Table != ""),
+		forTables("resource", 0, o.Resource != ""),
+		forTables("cooperative", 0, o.Cooperative),
+		forTables("no-transaction", 0, o.NoTransaction),
+		forTables("operations", fence.KeepOperations, o.Operations != nil),
+		forTables("columns", fence.KeepColumns, len(o.Columns) > 0),
+		forTables("all-columns", fence.KeepColumns, o.AllColumns),
+		{"allow-insert", fence.KeepAllowInsert, o.AllowInsert != nil, valueOf(o.AllowInsert), tables},
+		forTables("no-allow-insert", fence.KeepAllowInsert, o.NoAllowInsert),
+		forTables("maintainer", fence.KeepMaintainers, len(o.Maintainer) > 0),
+		forTables("no-maintainer", fence.KeepMaintainers, o.NoMaintainer),
+		forTables("writer", fence.KeepWriters, len(o.Writer) > 0),
+		forTables("default-writers", fence.KeepWriters, o.DefaultWriters),
+		{"mode", fence.KeepMode, o.Mode != nil, valueOf(o.Mode) == fence.Report, tables},
+		{"lock-timeout", fence.KeepLockTimeout, o.LockTimeout != nil, false, nil},
+		{"no-evict", fence.KeepNoEvict, o.NoEvict != nil, valueOf(o.NoEvict), evicts},
+		{"evict", fence.KeepNoEvict, o.Evict, o.Evict, evicts},
+	}
+}
+
 // check trims the column names and rejects options that do not apply to k.
 func (o *InstallOptions) check(k kind) error {
-	for _, flag := range []struct {
-		name  string
-		given bool
-	}{
-		{"table", o.Table != ""}, {"resource", o.Resource != ""}, {"writer", len(o.Writer) > 0},
-		{"columns", len(o.Columns) > 0}, {"allow-insert", valueOf(o.AllowInsert)}, {"maintainer", len(o.Maintainer) > 0},
-		{"mode", valueOf(o.Mode) == fence.Report}, {"no-transaction", o.NoTransaction},
-		{"cooperative", o.Cooperative}, {"operations", o.Operations != nil}, {"all-columns", o.AllColumns},
-		{"no-allow-insert", o.NoAllowInsert}, {"no-maintainer", o.NoMaintainer}, {"default-writers", o.DefaultWriters},
-	} {
-		if flag.given && !k.tables {
+	for _, flag := range o.flags() {
+		switch {
+		case !flag.asks || flag.kinds(k):
+		case flag.sets == fence.KeepNoEvict:
+			return lease.BadRequest(flag.name, "applies to PostgreSQL, MariaDB and MySQL, not to %s", k.name)
+		default:
 			return onlyForTables(flag.name, k)
 		}
-	}
-	if valueOf(o.NoEvict) && !k.evicts {
-		return lease.BadRequest("no-evict", "applies to PostgreSQL, MariaDB and MySQL, not to %s", k.name)
-	}
-	if o.Evict && !k.evicts {
-		return lease.BadRequest("evict", "applies to PostgreSQL, MariaDB and MySQL, not to %s", k.name)
 	}
 	for i, column := range o.Columns {
 		if o.Columns[i] = strings.TrimSpace(column); o.Columns[i] == "" {
@@ -81,21 +104,14 @@ func valueOf[T any](flag *T) (value T) {
 
 // keep returns the options that the command does not mention.
 func (o *InstallOptions) keep() (keep fence.Keep) {
-	for option, given := range map[fence.Keep]bool{
-		fence.KeepMode:        o.Mode != nil,
-		fence.KeepOperations:  o.Operations != nil,
-		fence.KeepColumns:     len(o.Columns) > 0 || o.AllColumns,
-		fence.KeepAllowInsert: o.AllowInsert != nil || o.NoAllowInsert,
-		fence.KeepMaintainers: len(o.Maintainer) > 0 || o.NoMaintainer,
-		fence.KeepWriters:     len(o.Writer) > 0 || o.DefaultWriters,
-		fence.KeepLockTimeout: o.LockTimeout != nil,
-		fence.KeepNoEvict:     o.NoEvict != nil || o.Evict,
-	} {
-		if !given {
-			keep |= option
+	var given fence.Keep
+	for _, flag := range o.flags() {
+		keep |= flag.sets
+		if flag.given {
+			given |= flag.sets
 		}
 	}
-	return keep
+	return keep &^ given
 }
 
 // operations splits the flag at commas and spaces. It is nil only if the flag is absent.
@@ -155,18 +171,28 @@ func (t Target) Install(ctx context.Context, o InstallOptions) (Report, error) {
 	return use(ctx, t, func(g installer) (Report, error) { return g.install(ctx, o) })
 }
 
-// KeptReportMode reports whether an installation has left its table in report mode without being told to.
-func (r Report) KeptReportMode() bool {
-	var kept []string
+// InstalledMode returns the mode in which an installation has left its table, or "" if it had none.
+func (r Report) InstalledMode() fence.Mode {
+	var installed string
+	modes := map[string]fence.Mode{}
 	switch got := r.Value.(type) {
 	case postgres.Inspection:
-		kept = got.Kept
+		installed = got.Installed
+		for _, t := range got.Tables {
+			modes[t.Name] = t.Mode
+		}
 	case mysql.Inspection:
-		kept = got.Kept
+		installed = got.Installed
+		for _, t := range got.Tables {
+			modes[t.Name] = t.Mode
+		}
 	case sqlite.Inspection:
-		kept = got.Kept
+		installed = got.Installed
+		for _, t := range got.Tables {
+			modes[t.Name] = t.Mode
+		}
 	}
-	return slices.Contains(kept, "--mode report")
+	return modes[installed]
 }
 
 // withReconfiguration prints which options an installation has changed and kept, after the rest of its text.

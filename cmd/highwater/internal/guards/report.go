@@ -27,6 +27,16 @@ type Report struct {
 	text     func(io.Writer) // prints what is specific to the kind of target
 }
 
+// Unguarded returns the guarded tables that have lost triggers.
+func (r Report) Unguarded() (tables []string) {
+	for _, f := range r.findings {
+		if f.Kind == fence.KindUnguarded {
+			tables = append(tables, f.Subject)
+		}
+	}
+	return tables
+}
+
 // Print writes the full report.
 func (r Report) Print(w io.Writer) {
 	r.text(w)

@@ -147,3 +147,11 @@ func TestCooperativeGuardLeavesTriggersAsTheyAre(t *testing.T) {
 	testkit.Must(t, a.fenced("UPDATE notes SET text = 'new'"))
 	a.want("SELECT edits FROM notes", "1")
 }
+
+func TestInTxNamesATableThatHasLostItsTriggers(t *testing.T) {
+	a := newApplication(t, invoices, "CREATE TABLE new AS SELECT * FROM invoices; DROP TABLE invoices; ALTER TABLE new RENAME TO invoices")
+	if text := fmt.Sprint(a.fenced(pay)); !strings.Contains(text, "table invoices: ") || !strings.Contains(text, "highwater fence install") {
+		t.Errorf("InTx returned %s, want the table and the command that repairs it", text)
+	}
+	a.want("SELECT amount FROM invoices", "0")
+}

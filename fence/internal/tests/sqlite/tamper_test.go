@@ -15,7 +15,8 @@ import (
 // Anyone who can write the file can remove the guard.
 func TestTamperingIsFoundAndRepaired(t *testing.T) {
 	d := guarded(t, "delete")
-	names := strings.Fields(d.text("select group_concat(name, ' ') from sqlite_schema where type = 'trigger'"))
+	names := strings.Fields(d.text("select group_concat(name, ' ') from sqlite_schema where type = 'trigger' " +
+		"and name <> 'fence_watch_claim'")) // which earlier releases' guards lack
 	if len(names) != 10+2*5 {
 		t.Errorf("%d triggers: %v", len(names), names)
 	}
@@ -30,6 +31,7 @@ func TestTamperingIsFoundAndRepaired(t *testing.T) {
 		d.ok("drop trigger " + name)
 		r := d.verify()
 		missing := fence.Finding{Effect: fence.Broken, Subject: name, Text: "the trigger is missing; reinstall"}
+		r.Findings = slices.DeleteFunc(r.Findings, func(f fence.Finding) bool { return f.Kind == fence.KindUnguarded })
 		if r.Level != fence.LevelNone || len(r.Findings) != 1+i+1 || !slices.Contains(r.Findings, missing) {
 			t.Errorf("%d triggers are missing, %s now, findings %v", i+1, name, r.Findings)
 		}

@@ -1,0 +1,65 @@
+package mysql
+
+import (
+	_ "embed"
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/fence"
+	"github.com/highwater/highwater/fence/internal/sqlguard"
+	"github.com/highwater/highwater/fence/internal/sqlrows"
+)
+
+//go:embed sql/watch.sql
+var watchSQL string
+
+// watch returns the statements that create the check for lost triggers.
+func (d dialect) watch() []statement { return d.parse(DefaultLockTimeout, watchSQL) }
+
+// expectedWatch returns the objects of that check, unless the guard is from a release that had none.
+func (d dialect) expectedWatch(have []object) (want []object) {
+	found := false
+	for _, s := range d.watch() {
+		if s.creates != nil {
+			want = append(want, *s.creates)
+			found = found || slices.ContainsFunc(have, func(o object) bool { return o.key() == s.creates.key() })
+		}
+	}
+	if !found {
+		return nil
+	}
+	return want
+}
+
+// storeWatched returns the statement that lists an enforcing table in fence.watched, or removes another.
+func (g guarded) storeWatched() string {
+	if g.mode == fence.Report {
+		return "DELETE FROM fence.watched WHERE table_schema = DATABASE() AND table_name = " + literal(g.name)
+	}
+	return fmt.Sprintf("REPLACE INTO fence.watched VALUES (DATABASE(), %s, %s)",
+		literal(g.name), literal(leadingLiteral(g.resource)))
+}
+
+// lostTriggers reports a table that lacks one of its triggers, or whose writers would not notice that.
+func (v *inspection) lostTriggers(g guarded, have, want []object) error {
+	isLost := func(o object) bool {
+		return !slices.ContainsFunc(have, func(p object) bool { return p.key() == o.key() && p.head == o.head })
+	}
+	if slices.ContainsFunc(want, isLost) {
+		v.to.Findings = append(v.to.Findings, sqlguard.Unguarded(g.String(), g.argument(), g.resource))
+		return nil
+	}
+	if g.mode == fence.Report || g.schema == probed.schema {
+		return nil
+	}
+	// MySQL makes no check, so reinstalling would not help there.
+	if rows, err := sqlrows.Texts(v.ctx, v.conn, "SELECT 1 FROM DUAL WHERE FALSE /*M! OR TRUE */"); len(rows) == 0 {
+		return err
+	}
+	rows, err := sqlrows.Texts(v.ctx, v.conn,
+		"SELECT 1 FROM fence.watched WHERE table_schema = ? AND table_name = ?", g.schema, g.name)
+	if len(rows) == 0 {
+		v.to.Findings = append(v.to.Findings, sqlguard.Unwatched(g.String()))
+	}
+	return ignore(err, errNoTable)
+}
