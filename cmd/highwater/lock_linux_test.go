@@ -25,6 +25,7 @@ func TestLockGuardsItsJob(t *testing.T) {
 		"KeepsTheLeaseUntilTheJobIsGone": testLockKeepsTheLeaseUntilTheJobIsGone,
 		"RunsACommand":                   testLockRunsACommand,
 		"MinHold":                        testLockMinHold,
+		"Once":                           testLockOnce,
 		"Reservations":                   testLockReservations,
 		"Pool":                           testLockPool,
 		"Seals":                          testLockSeals,

@@ -14,6 +14,15 @@ var forwarded = []syscall.Signal{
 	syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
 }
 
+// stopRequest returns the number of a signal that asks a job to stop, and 0 for any other.
+func stopRequest(sig os.Signal) int {
+	switch sig {
+	case syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM:
+		return int(sig.(syscall.Signal))
+	}
+	return 0
+}
+
 // signalSet has bit n-1 set for signal n.
 type signalSet uint64
 

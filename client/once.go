@@ -1,0 +1,85 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/highwater/highwater/internal/once"
+	"github.com/highwater/highwater/lease"
+)
+
+// RunOnce calls work under a lease, unless the run has already succeeded, and reports whether it called work. Every
+// host calls it with the same run, such as today's date. They take turns for up to r.Wait, until work returns nil on
+// one of them. That leaves the lease RESOURCE/.done/RUN for 24 hours, as highwater lock --once does.
+//
+// The error is nil if the run has succeeded on any host. It is work's own after a failure, [lease.ErrLeaseHeld] if the
+// wait ran out, and the cause of [Held.Context] if that ended before work returned nil. The other errors are those of
+// [Client.Hold]. If the success cannot be recorded, RunOnce logs a warning, and another host may repeat the run.
+//
+// r.Wait is required. r cannot have a MinHold, Limit, Replacing or Key.
+func (c *Client) RunOnce(ctx context.Context, r lease.AcquireRequest, run string, work func(*Held) error) (ran bool, err error) {
+	record, err := once.Name("run", r.Resource, run)
+	if err := cmp.Or(checkAcquire(&r), checkRunOnce(r), err); err != nil {
+		return false, err
+	}
+	limit := waitLimit{time.Now(), r.Wait}
+	held, err := c.holdUnlessDone(ctx, r, record, limit)
+	if held == nil {
+		return false, err
+	}
+	defer held.Close()
+	if err := work(held); err != nil {
+		return true, err
+	}
+	if held.Context().Err() != nil { // work may have stopped early
+		return true, context.Cause(held.Context())
+	}
+	success := lease.AcquireRequest{Resource: record, Holder: r.Holder, TTL: once.DefaultKeep}
+	if err := once.Record(ctx, c, success, limit.left()); err != nil {
+		slog.Warn("highwater: cannot record a success, so another host may repeat the run", "record", record, "error", err)
+	}
+	return true, nil
+}
+
+func checkRunOnce(r lease.AcquireRequest) error {
+	switch {
+	case r.Wait == 0:
+		return lease.BadRequest("Wait", "is required: it is the time for which this host stands by to take over")
+	case r.MinHold != 0 || r.Limit != 0 || r.Replacing != 0 || r.Key.Text != "":
+		return lease.BadRequest("run", "cannot be combined with MinHold, Limit, Replacing or Key")
+	}
+	return nil
+}
+
+// holdUnlessDone returns a lease under which the run has no record, or nil and no error if it has one.
+func (c *Client) holdUnlessDone(ctx context.Context, r lease.AcquireRequest, record string, limit waitLimit) (*Held, error) {
+	if _, done, err := once.Find(ctx, c, record); done || err != nil && !once.IsOutage(err) {
+		return nil, err
+	}
+	for {
+		r.Wait = limit.left()
+		held, err := c.Hold(ctx, r)
+		if errors.Is(err, lease.ErrLeaseHeld) { // the holder may be a later run
+			if _, done, _ := once.Find(ctx, c, record); done {
+				return nil, nil
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+		_, done, err := once.Find(ctx, c, record)
+		if err == nil && !done {
+			if held.Context().Err() == nil {
+				return held, nil
+			}
+			err = endedUnused(context.Cause(held.Context()))
+		}
+		_ = held.Close() // otherwise it expires
+		if !once.IsOutage(err) || ctx.Err() != nil || limit.left() == 0 {
+			return nil, err
+		}
+	}
+}

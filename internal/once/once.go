@@ -1,0 +1,75 @@
+// Package once keeps the records of named runs, for highwater lock --once and the Go client's RunOnce.
+//
+// Only a completed run leaves a record, so a lost record costs an extra run and nothing else. The record is the lease
+// RESOURCE/.done/RUN. Nobody has to release or replace it, so the hosts may have different API keys.
+package once
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"time"
+
+	"github.com/highwater/highwater/lease"
+)
+
+const (
+	// DefaultKeep is how long a record lasts.
+	DefaultKeep = lease.MaxTTL
+	// minPatience is the least time for which a success waits for the cluster.
+	minPatience = 5 * time.Minute
+	retryDelay  = 100 * time.Millisecond
+)
+
+// runName excludes what a shell should have expanded, because that name would be the same in every period.
+var runName = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z._:+-]*$`)
+
+// Cluster is a client, whose package imports this one. G is its type of a grant.
+type Cluster[G any] interface {
+	Get(context.Context, string) (lease.Lease, error)
+	Acquire(context.Context, lease.AcquireRequest) (G, error)
+}
+
+// Name returns the resource that records a run. An error names field.
+func Name(field, resource, run string) (string, error) {
+	if !runName.MatchString(run) {
+		return "", lease.BadRequest(field, "must be a name such as 2027-01-08, which begins with a letter or digit "+
+			"and has only those and . _ : + -, not %q", run)
+	}
+	name := resource + "/.done/" + run
+	if len(name) > lease.MaxName {
+		return "", lease.BadRequest(field, "must be at most %d bytes long together with the resource", lease.MaxName-len("/.done/"))
+	}
+	return name, nil
+}
+
+// Find reports whether the run has succeeded. A run may start only if Find has reported false under its lease.
+//
+// A restore ends a record, and blocks its name with a minimum hold. That counts as the record, with a zero Lease:
+// otherwise every host would repeat the run, because none could record it.
+func Find[G any](ctx context.Context, c Cluster[G], name string) (record lease.Lease, found bool, err error) {
+	record, err = c.Get(ctx, name)
+	if vacant, ok := errors.AsType[*lease.Error](err); ok && vacant.Code == lease.CodeNotHeld {
+		return lease.Lease{}, vacant.Reason == lease.ReasonMinHold, nil
+	}
+	return record, err == nil, err
+}
+
+// Record notes a success, which is true even if the run's lease has ended since. It retries during an outage for as
+// long as other hosts may be waiting, which is waitLeft, and at least for five minutes.
+func Record[G any](ctx context.Context, c Cluster[G], r lease.AcquireRequest, waitLeft time.Duration) error {
+	for began := time.Now(); ; time.Sleep(retryDelay) {
+		_, err := c.Acquire(ctx, r)
+		if err == nil || errors.Is(err, lease.ErrLeaseHeld) { // by another success, or an attempt without a response
+			return nil
+		}
+		if !IsOutage(err) || ctx.Err() != nil || time.Since(began) > max(waitLeft, minPatience) {
+			return err
+		}
+	}
+}
+
+// IsOutage reports whether a request failed because no node served it.
+func IsOutage(err error) bool {
+	return errors.Is(err, lease.ErrNoLeader) || errors.Is(err, lease.ErrOutcomeUnknown)
+}
