@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit/testbin"
 )
 
-func TestCeleryRecipesLoseNoJob(t *testing.T) {
+func TestCeleryLosesNoJob(t *testing.T) {
 	testkit.Requires(t, python, "redis-server")
 	t.Parallel()
 	url, db := startPostgres(t)

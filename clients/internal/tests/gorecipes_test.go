@@ -63,44 +63,6 @@ func runExport(ctx context.Context, c *client.Client, name string, token lease.T
 	return export(held.Context())
 }
 
-func indexChanged(ctx context.Context, c *client.Client, enqueue func(lease.Token) error) error {
-	err := startExport(ctx, c, "index/queued", enqueue)
-	if errors.Is(err, lease.ErrLeaseHeld) {
-		return nil // a queued job has yet to read
-	}
-	return err
-}
-
-func reindex(ctx context.Context, c *client.Client, token lease.Token, rebuild func(context.Context) error) error {
-	held, err := c.Hold(ctx, lease.AcquireRequest{Resource: "index", Holder: "worker", MaxHold: 30 * time.Minute})
-	if err != nil {
-		return err
-	}
-	defer held.Close()
-	err = c.Release(ctx, lease.ReleaseRequest{Resource: "index/queued", Token: token}) // before the first read
-	if err != nil && !errors.Is(err, lease.ErrLeaseLost) {
-		return err
-	}
-	return rebuild(held.Context())
-}
-
-func TestGoRecipeRunsOnceMoreAfterChangesDuringARun(t *testing.T) {
-	t.Parallel()
-	c, ctx := clienttest.New(t), t.Context()
-	var queue []lease.Token
-	changeTwice := func(context.Context) error {
-		enqueue := func(token lease.Token) error { queue = append(queue, token); return nil }
-		return errors.Join(indexChanged(ctx, c, enqueue), indexChanged(ctx, c, enqueue))
-	}
-	must(t, changeTwice(ctx))
-	must(t, reindex(ctx, c, queue[0], changeTwice))
-	clienttest.Revoke(t, c, "index/queued") // as if it had expired
-	must(t, reindex(ctx, c, queue[1], changeTwice))
-	if len(queue) != 3 {
-		t.Errorf("three pairs of changes queued %d jobs, want 3", len(queue))
-	}
-}
-
 func TestGoRecipeDoesNotWaitForANewerReservation(t *testing.T) {
 	t.Parallel()
 	c, ctx := clienttest.New(t), t.Context()
@@ -141,7 +103,7 @@ func TestGoRecipeHandsAReservationToItsJob(t *testing.T) {
 func TestPagesShowTheTestedGoRecipes(t *testing.T) {
 	source := testkit.Read(t, "clients/internal/tests/gorecipes_test.go") + testkit.Read(t, "clients/internal/tests/recipes_test.go")
 	for page, names := range map[string][]string{
-		"docs/develop/go-client.md": {"countEvents", "saveProgress", "startExport", "runExport", "indexChanged", "reindex"},
+		"docs/develop/go-client.md": {"countEvents", "saveProgress", "startExport", "runExport"},
 		"docs/develop/pools.md":     {"holdForReading", "holdForWriting", "reportOnce"},
 	} {
 		for _, name := range names {

@@ -1,27 +1,26 @@
-"""The recipes for jobs, with real Celery workers. celery_slow_test.go provides the cluster and the table."""
+"""LeasedTask, with real Celery workers. celery_slow_test.go provides the cluster and the table."""
 
 import os
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
 from contextlib import suppress
 from signal import SIGCONT, SIGKILL, SIGSTOP
 from typing import Any
-from unittest import mock
 
 import redis
 
-import highwater
 from events import eventually
 
 scratch = tempfile.TemporaryDirectory()
 unittest.addModuleCleanup(scratch.cleanup)
 os.environ["QUEUE_DIRECTORY"] = scratch.name
 
-from servers.exports import DIRECTORY, client, connect, recipe  # noqa: E402
+from servers.exports import DIRECTORY, client, connect, doomed, recipe  # noqa: E402
 
-start_export, proceed = recipe["start_export"], (DIRECTORY / "proceed").touch
+start_export, proceed = recipe["export"].delay, (DIRECTORY / "proceed").touch
 broker = redis.Redis(unix_socket_path=str(DIRECTORY / "broker"))
 
 
@@ -60,10 +59,12 @@ def result(export_id: str) -> Any:
 
 def pass_visibility_timeout() -> None:
     """Backdate the deliveries, so that a worker that starts takes them over."""
+    # A real timeout outlasts a stopped worker's last poll, which would take the job.
+    eventually("the polls to end", lambda: not broker.info("clients")["blocked_clients"])
     broker.zadd("unacked_index", dict.fromkeys(broker.zrange("unacked_index", 0, -1), 1))
 
 
-class Recipes(unittest.TestCase):
+class Jobs(unittest.TestCase):
     def setUp(self) -> None:
         broker.flushall()
         (DIRECTORY / "events").write_text("")
@@ -110,34 +111,52 @@ class Recipes(unittest.TestCase):
         self.worker()
         self.assert_made_by_the_second_build("4")
         os.killpg(stalled, SIGCONT)
-        event("SUCCESS", 2)  # its retry finds the work done
-        self.assertEqual([result("4")], [token for _, token in events("building")[1:]])
+        event("SUCCESS", 2)  # the stalled run is rejected, and postponed
+        self.assertEqual(result("4"), event("building", 3)[1])
 
-    def test_a_late_task_does_not_block_that_of_a_second_click(self) -> None:
-        with mock.patch.object(recipe["export"], "delay", side_effect=OSError), self.assertRaises(OSError):
-            start_export("5")
-        start_export("5")
-        self.assertRaises(highwater.LeaseHeld, start_export, "5")
-        subprocess.run(["highwater", "revoke", "exports/5"], check=True, capture_output=True)  # as if it had expired
-        start_export("5")
-        proceed()
+    def test_a_redelivery_of_a_job_that_succeeds_is_skipped(self):
+        job = start_export("5")
         self.worker()
-        event("SUCCESS", 2)
-        self.assertEqual([result("5")], [token for _, token in events("building")])
-
-    def test_changes_during_a_run_cause_one_more_run(self) -> None:
-        def change(version: int) -> None:
-            (DIRECTORY / "input").write_text(str(version))
-            recipe["index_changed"]()
-
-        change(1)
-        self.worker(processes=2)
-        event("read")
-        for version in 2, 3:
-            change(version)
-        event("RETRY")  # in the second process, which must keep the reservation
-        change(4)
+        event("building")
+        time.sleep(1)  # quicker jobs leave no record
+        payload = next(iter(broker.hgetall("unacked").values()))
         proceed()
-        event("SUCCESS", 2)
-        self.assertEqual(events("read"), [[1], [4]])
-        self.assertIsNone(client.get("index/queued"))
+        event("SUCCESS")
+        self.assertIsNotNone(client.get(f"exports/5/.done/{job.id}"))
+        broker.hset("unacked", "late", payload)
+        broker.zadd("unacked_index", {"late": 1})
+        broker.delete("unacked_mutex")
+        self.worker()
+        event("IGNORED")
+        self.assertEqual(len(events("building")), 1)
+
+    def test_a_job_that_never_finishes_fails(self):
+        self.worker()
+        for number, how in enumerate(["hang", "crash"], 1):
+            doomed.delay(how)
+            event("FAILURE", number)
+            self.assertEqual(len(events("doomed")), 2 * number)
+
+    def test_a_job_is_sent_when_djangos_transaction_commits(self):
+        from django.conf import settings
+        from django.db import transaction
+        settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
+        with transaction.atomic():
+            start_export("6")
+            self.assertEqual(broker.llen("celery"), 0)
+        self.assertEqual(broker.llen("celery"), 1)
+
+    def test_a_burst_of_changes_during_a_run_causes_few_runs(self):
+        def change(version):
+            (DIRECTORY / "input").write_text(str(version))
+            recipe["reindex"].delay()
+
+        change(0)
+        self.worker()
+        event("read")
+        for version in range(1, 101):
+            change(version)
+        proceed()
+        event("SUCCESS", 101)
+        self.assertEqual(events("read")[-1], [100])
+        self.assertLessEqual(len(events("read")), 10)

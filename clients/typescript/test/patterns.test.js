@@ -11,7 +11,7 @@ import { TestClient } from "highwater/testing";
 const blocks = [...readFileSync(process.argv[2], "utf8").matchAll(/```ts\n(.*?)```/gs)].map((match) => match[1]);
 const file = new URL("recipe-patterns.js", import.meta.url);
 writeFileSync(file, blocks.filter((block) => block.includes("export async function")).join(""));
-const { campaign, findLeader, withBoth, startExport, runExport, indexChanged, reindex } = await import(file);
+const { campaign, findLeader, withBoth, startExport, runExport } = await import(file);
 const newClient = () => new Client({ timeoutMs: 60000 });
 
 test("one candidate leads at a time, and the others can find it", async () => {
@@ -107,22 +107,6 @@ test("a reserved job runs once, under a new token", async () => {
   await deliver(queue[0]);
   assert.equal(saved.length, 1);
   assert.ok(saved[0] > queue[1].token);
-});
-
-test("changes during a run cause one more run", async () => {
-  const client = newClient(), queue = [], change = () => indexChanged(client, (job) => queue.push(job));
-  await assert.rejects(indexChanged(client, () => Promise.reject(new RangeError("the queue is down"))), RangeError);
-  await change();
-  await change();
-  assert.equal(queue.length, 1);
-  await reindex(client, queue[0], async () => {
-    await change();
-    await change();
-    await assert.rejects(reindex(client, queue[1], assert.fail), LeaseHeld);
-    await change();
-  });
-  assert.equal(queue.length, 2);
-  assert.equal(await reindex(client, queue[1], change).then(() => queue.length), 3);
 });
 
 test("a reservation needs a TTL, and its token is no lease", async () => {

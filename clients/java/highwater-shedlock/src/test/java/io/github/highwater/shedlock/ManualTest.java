@@ -1,7 +1,6 @@
 package io.github.highwater.shedlock;
 
 import static org.assertj.core.api.Assertions.assertThat;
-import static org.assertj.core.api.Assertions.assertThatCode;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.github.highwater.HoldOptions;
@@ -225,23 +224,6 @@ class ManualTest {
       recipe("Export", "run", client, "exports/42", token, isDone, save);
     }
     assertThat(saved).hasSize(1).allMatch(token -> token > queue.get(1));
-  }
-
-  @Test
-  void changesDuringARunCauseOneMoreRun() throws Exception {
-    List<Long> queue = new ArrayList<>();
-    Consumer<Long> enqueue = queue::add;
-    Consumer<Lease> changeTwice =
-        lease -> {
-          for (int i = 0; i < 2; i++) {
-            assertThatCode(() -> recipe("Index", "changed", client, enqueue))
-                .doesNotThrowAnyException();
-          }
-        };
-    changeTwice.accept(null);
-    assertThat(queue).hasSize(1);
-    recipe("Index", "run", client, queue.get(0), changeTwice);
-    assertThat(queue).hasSize(2);
   }
 
   private static void awaitStep(SynchronousQueue<String> steps, String address)
