@@ -3,9 +3,12 @@
 import { Buffer } from "node:buffer";
 import { emitWarning } from "node:process";
 import { AddressBook } from "./addresses.js";
+import { monotonicMs } from "./clock.js";
 import { type Attempt, Connections, type Message, type Network, type Response } from "./connections.js";
 import { connecting, type Peer, peerOf } from "./peers.js";
 import type { TlsFiles } from "./tls.js";
+
+const STALLED_MS = 400; // longer than an ordinary TLS handshake, but shorter than the delay before a retry
 
 /** fetch cannot be given an address. So it serves slot 0 of a name, and the client's own connections serve the rest. */
 export class Fetcher implements Network {
@@ -26,8 +29,7 @@ export class Fetcher implements Network {
   async exchange(base: string, message: Message, attempt: Attempt): Promise<Response> {
     if (this.needsTlsFiles(base)) return this.own.exchange(base, message, attempt);
     if (attempt.slot) return this.atAnotherAddress(base, message, attempt);
-    // fetch looks a name up for each new connection, and has no option to do otherwise.
-    if ([...this.peers.values()].some(this.isDirect) && this.addresses.bypassesResolver(new URL(base).hostname)) {
+    if (this.wouldAwaitResolver(base) || this.wouldAwaitHandshake(base)) {
       // This can fail for lack of a CA or a credential that only the program's dispatcher has.
       const response = await this.own.exchange(base, message, attempt).catch((error) => {
         if (attempt.sent || attempt.closed) throw error;
@@ -70,6 +72,18 @@ export class Fetcher implements Network {
 
   private needsTlsFiles(base: string): boolean {
     return !!this.tls && base.startsWith("https:");
+  }
+
+  /** fetch looks a name up for each new connection, and has no option to do otherwise. */
+  private wouldAwaitResolver(base: string): boolean {
+    return [...this.peers.values()].some(this.isDirect) && this.addresses.bypassesResolver(new URL(base).hostname);
+  }
+
+  /** fetch holds requests back until a handshake shows the HTTP version. A balancer may have picked a frozen node. */
+  private wouldAwaitHandshake(base: string): boolean {
+    const peer = this.peers.get(base);
+    if (!peer?.opening.values().some((began) => monotonicMs() - began > STALLED_MS)) return false;
+    return this.isDirect(peer) || peer.address === peer.hostname.replace(/^\[|\]$/g, "");
   }
 
   /** If only the program's dispatcher has the CA or a credential, the attempt fails, and the call returns to fetch. */

@@ -2,6 +2,7 @@
 
 import { channel } from "node:diagnostics_channel";
 import type { Socket } from "node:net";
+import { monotonicMs } from "./clock.js";
 
 /** Where fetch last connected for an endpoint. That shows whether it uses a proxy. */
 export interface Peer {
@@ -9,6 +10,8 @@ export interface Peer {
   readonly port: number;
   /** Undefined if fetch has not connected, or has connected to another port. */
   address?: string;
+  /** The TLS connections that fetch is still opening, and when it began each. */
+  readonly opening: Map<Socket, number>;
 }
 
 /** What to do when fetch begins to connect to a host, unless it asks a proxy for a tunnel. */
@@ -25,7 +28,8 @@ const channels: object[] = []; // referenced, or they would be collected
 
 export function peerOf(endpoint: string): Peer {
   const { origin, protocol, hostname, port } = new URL(endpoint);
-  const peer = peers.get(origin) ?? { hostname, port: Number(port || (protocol === "https:" ? 443 : 80)) };
+  const peer = peers.get(origin) ??
+    { hostname, port: Number(port || (protocol === "https:" ? 443 : 80)), opening: new Map() };
   peers.set(origin, peer);
   if (!channels.length) observe();
   return peer;
@@ -50,7 +54,11 @@ function observe(): void {
   listen("net.client.socket", ({ socket }) => {
     const peer = next;
     next = undefined;
-    if (peer) socket.once("connect", () => record(peer, socket));
+    if (!peer) return;
+    socket.once("connect", () => record(peer, socket));
+    if (!("encrypted" in socket)) return;
+    peer.opening.set(socket, monotonicMs());
+    for (const event of ["secureConnect", "close"]) socket.once(event, () => peer.opening.delete(socket));
   });
   listen("undici:client:connected", ({ connectParams, socket }) => record(peerFor(connectParams), socket));
   // A connection can be older than the client.
