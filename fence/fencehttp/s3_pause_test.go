@@ -22,6 +22,7 @@ const (
 	report     = "/invoices/B/report" // the key of beginUpload
 	stall      = 30 * time.Second
 	rivalsWait = 5 * time.Second
+	smallPause = 5 * time.Minute
 )
 
 func (x *transfer) hasEnded() bool {
@@ -35,19 +36,31 @@ func (x *transfer) hasEnded() bool {
 }
 
 func TestUploadMayPauseWhileNothingNeedsItToEnd(t *testing.T) {
-	for _, size := range []int{1000, uploadSize} {
+	for size, pause := range map[int]time.Duration{1000: smallPause - 1, uploadSize: time.Hour} {
 		simulateUploads(t, func(t *testing.T, p *simulated) {
 			x := p.beginUpload(data(10), withLength(size))
 			p.want("200", "PUT", report+"2", "x", token(42))
 			p.want("200", "GET", report, "", token(42))
 			p.want("412 stale-token", "PUT", report, "x", token(41))
-			time.Sleep(time.Hour)
+			time.Sleep(pause)
 			if got := x.finish(data(size - 10)); got != http.StatusOK || x.forwarded() != size {
 				t.Errorf("after its pause, an upload of %d bytes got %d after %d, want 200", size, got, x.forwarded())
 			}
 			p.wantMetrics("overdue_requests 0", `limit_reached_total{limit="quarantine"} 0`)
 		})
 	}
+}
+
+func TestSmallUploadThatIsShorterThanItsLengthFails(t *testing.T) {
+	simulateUploads(t, func(t *testing.T, p *simulated) {
+		x := p.beginUpload(data(10), withLength(1000))
+		time.Sleep(smallPause)
+		if !x.hasEnded() || x.Code != 0 || x.forwarded() != 0 {
+			t.Errorf("after %v, the upload has the status %d, and the store %d bytes; want an abort, and none",
+				smallPause, x.Code, x.forwarded())
+		}
+		p.wantMetrics(`requests_total{result="abandoned"} 1`, `limit_reached_total{limit="quarantine"} 0`)
+	})
 }
 
 func TestRequestThatCannotBeCutMayNotPause(t *testing.T) {
