@@ -290,14 +290,12 @@ func (f *facts) sourceLine() Step {
 
 // describeData gives the figures by which the survivor is chosen.
 func (f *facts) describeData(m *machine) string {
-	age := "of unknown age"
+	age := m.data.Age(f.now)
 	switch {
 	case m.data.inMemory:
 		age = "running, only in memory"
 	case m.running != nil:
 		age = "running"
-	case !m.data.WrittenAt.IsZero():
-		age = fmt.Sprintf("last written %v ago", max(0, f.now.Sub(m.data.WrittenAt)).Round(time.Second))
 	}
 	return fmt.Sprintf("%s: term %d, index %d, %s", m.id, m.data.Term, m.data.Index, age)
 }
@@ -308,11 +306,7 @@ func (f *facts) passedOver() (names []string) {
 		return nil
 	}
 	chosen := f.candidates()[0]
-	for _, m := range f.survivors() {
-		if m.data.FoundCluster == chosen.data.FoundCluster && newestFirst(m, chosen) < 0 {
-			names = append(names, m.id)
-		}
-	}
+	names = chosen.disk().Newer(disksOf(f.survivors()))
 	if f.memoryIsNewerThan(chosen.data) {
 		names = append(names, "a node's memory")
 	}
@@ -329,7 +323,7 @@ func (f *facts) recoveryCautions() []string {
 		}
 	}
 	if newer := f.passedOver(); newer != nil {
-		cautions = append(cautions, fmt.Sprintf("--survivor %s passes over the NEWER state of %s", f.Recovery.Survivor, strings.Join(newer, ", ")))
+		cautions = append(cautions, recovery.PassesOver(f.Recovery.Survivor, newer))
 	}
 	if b := f.sourceBackup(); b != nil && f.source() != fromSurvivor {
 		last = b.lastToken

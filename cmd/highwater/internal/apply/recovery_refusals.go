@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/highwater/highwater/cmd/highwater/internal/recovery"
 )
 
 // maxClockSkew is the most that nodes accept for an automatic floor.
@@ -69,18 +71,14 @@ func (f *facts) whyNotAccountedFor() (all []string) {
 func (f *facts) whyNotFromSource() (all []string) {
 	survivors := slices.DeleteFunc(f.survivors(), f.isRewritten)
 	if f.Recovery.Survivor == "" {
-		all = whyNoSurvivorIsObvious(survivors)
+		all = recovery.WhyNoSurvivorIsObvious(disksOf(survivors))
 	}
 	switch source := f.source(); {
 	case source == "":
-		reason := "no node has data that can be read: add --from-backup FILE, or --without-backup"
-		for _, m := range f.where(func(m *machine) bool { return m.data.problem != "" }) {
-			reason += fmt.Sprintf(". %s: %s", m.id, m.data.problem)
-		}
-		return append(all, reason)
+		return append(all, recovery.NoSource(disksOf(f.machines)))
 	case source == fromSurvivor:
 		if m := f.candidates()[0]; !slices.Contains(f.survivors(), m) {
-			all = append(all, fmt.Sprintf("--survivor: %s has no data that can be read%s", m.id, strings.TrimSuffix(": "+m.data.problem, ": ")))
+			all = append(all, recovery.NoSurvivor(m.disk()))
 		}
 	case source != fromMemory && !f.Recovery.DiscardData:
 		// An interrupted run may have left part of a node's files.
@@ -93,25 +91,10 @@ func (f *facts) whyNotFromSource() (all []string) {
 			holders = []string{path.Join(f.Dir, rescuedDir)}
 		}
 		for _, holder := range holders {
-			all = append(all, holder+" has data, which may be newer: omit --from-backup and --without-backup to recover it, "+
-				"or add --discard-data to set it aside")
+			all = append(all, recovery.MayBeNewer(holder))
 		}
 	}
 	return all
-}
-
-func whyNoSurvivorIsObvious(survivors []*machine) []string {
-	ids := strings.Join(slices.Sorted(slices.Values(idsOf(survivors))), ", ")
-	for _, m := range survivors {
-		if m.data.FoundCluster != survivors[0].data.FoundCluster {
-			return []string{"the data of " + ids + " is from different clusters: see Split brain in docs/incidents.md, and choose with --survivor"}
-		}
-	}
-	if len(survivors) > 0 && isMajority(idsOf(survivors), survivors[0].data.Members) {
-		return []string{"a majority of the members has data (" + ids + "), so the cluster can continue without a recovery: " +
-			"see No leader in docs/incidents.md. If it cannot, choose a node with --survivor"}
-	}
-	return nil
 }
 
 // whyNotBegin returns what else keeps a recovery from making a new cluster.
@@ -211,9 +194,8 @@ func tooLateFor(flags []string) string {
 func (f *facts) whyStartsRepeat(continues bool) (all []string) {
 	for _, s := range f.Recovery.Starts {
 		isDone := continues && slices.Contains(f.lineage.Recovery.Flags, flagOf(s))
-		if used := f.lineage.Starts[s.Name]; s.Value <= used && !isDone {
-			all = append(all, fmt.Sprintf("%s: an earlier recovery has resumed that sequence at %d: "+
-				"choose a start above the highest value in your own data", flagOf(s), used))
+		if !isDone {
+			all = append(all, s.WhyItRepeats(f.lineage.Starts)...)
 		}
 	}
 	return all

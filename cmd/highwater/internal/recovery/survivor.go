@@ -1,0 +1,148 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/quorum"
+	"github.com/highwater/highwater/lease"
+)
+
+// These rules decide which data a recovery begins from. highwater apply and deploy/helm/recover share them.
+
+// Disk is what a node's data directory holds. FoundCluster is empty if it has no cluster's state, or if that cannot be read.
+type Disk struct {
+	Node    string `json:"node"`
+	Report  Report `json:"report"`
+	Problem string `json:"problem"` // why it cannot be read
+}
+
+// NewestFirst orders logs as a Raft election does.
+func NewestFirst(a, b Report) int {
+	return cmp.Or(cmp.Compare(b.Term, a.Term), cmp.Compare(b.Index, a.Index))
+}
+
+// Age says when the last entry was written.
+func (r Report) Age(now time.Time) string {
+	if r.WrittenAt.IsZero() {
+		return "of unknown age"
+	}
+	return fmt.Sprintf("last written %v ago", max(0, now.Sub(r.WrittenAt)).Round(time.Second))
+}
+
+// IsMajority reports whether more than half of all are among some.
+func IsMajority(some, all []string) bool {
+	return len(slices.DeleteFunc(slices.Clone(all), func(id string) bool { return !slices.Contains(some, id) })) >= quorum.Of(len(all))
+}
+
+// WhyNoSurvivorIsObvious returns why only the user can choose among the disks with a cluster's state, of which the
+// newest must be first.
+func WhyNoSurvivorIsObvious(survivors []Disk) []string {
+	var nodes []string
+	for _, d := range survivors {
+		nodes = append(nodes, d.Node)
+	}
+	slices.Sort(nodes)
+	ids := strings.Join(nodes, ", ")
+	for _, d := range survivors {
+		if d.Report.FoundCluster != survivors[0].Report.FoundCluster {
+			return []string{"the data of " + ids + " is from different clusters: see Split brain in docs/incidents.md, and choose with --survivor"}
+		}
+	}
+	if len(survivors) > 0 && IsMajority(nodes, survivors[0].Report.Members) {
+		return []string{"a majority of the members has data (" + ids + "), so the cluster can continue without a recovery: " +
+			"see No leader in docs/incidents.md. If it cannot, choose a node with --survivor"}
+	}
+	return nil
+}
+
+// NoSource is the refusal if none of the disks has a cluster's state.
+func NoSource(disks []Disk) string {
+	reason := "no node has data that can be read: add --from-backup FILE, or --without-backup"
+	for _, d := range disks {
+		if d.Problem != "" {
+			reason += fmt.Sprintf(". %s: %s", d.Node, d.Problem)
+		}
+	}
+	return reason
+}
+
+// NoSurvivor is the refusal if --survivor names a disk without a cluster's state.
+func NoSurvivor(d Disk) string {
+	return fmt.Sprintf("--survivor: %s has no data that can be read%s", d.Node, strings.TrimSuffix(": "+d.Problem, ": "))
+}
+
+// MayBeNewer is the refusal if a backup, or an empty cluster, would replace data without --discard-data.
+func MayBeNewer(holder string) string {
+	return holder + " has data, which may be newer: omit --from-backup and --without-backup to recover it, " +
+		"or add --discard-data to set it aside"
+}
+
+// PassesOver is the caution if --survivor does not name the newest state.
+func PassesOver(survivor string, newer []string) string {
+	return fmt.Sprintf("--survivor %s passes over the NEWER state of %s", survivor, strings.Join(newer, ", "))
+}
+
+// WhyItRepeats refuses a start that is not above the one at which an earlier recovery has resumed that sequence, as in a
+// command from the shell's history.
+func (s Start) WhyItRepeats(earlier map[string]lease.Token) []string {
+	if s.Value > earlier[s.Name] {
+		return nil
+	}
+	return []string{fmt.Sprintf("--sequence %s=%d: an earlier recovery has resumed that sequence at %d: "+
+		"choose a start above the highest value in your own data", s.Name, s.Value, earlier[s.Name])}
+}
+
+// Source is the flags that say where a new cluster gets its state.
+type Source struct {
+	Survivor string
+	// Rebuilds means --from-backup or --without-backup.
+	Rebuilds, DiscardData bool
+}
+
+// Choice is how a recovery begins, unless it has refusals.
+type Choice struct {
+	Survivor string   // empty for a rebuild
+	Newer    []string // the nodes that Survivor passes over
+	Refusals []string
+}
+
+// Choose decides among the disks of a cluster whose nodes are all stopped.
+func (s Source) Choose(disks []Disk) (c Choice) {
+	if s.Rebuilds {
+		for _, d := range disks {
+			if !s.DiscardData && (d.Report.FoundCluster != "" || d.Problem != "") {
+				c.Refusals = append(c.Refusals, MayBeNewer(d.Node))
+			}
+		}
+		return c
+	}
+	survivors := slices.DeleteFunc(slices.Clone(disks), func(d Disk) bool { return d.Report.FoundCluster == "" })
+	slices.SortStableFunc(survivors, func(a, b Disk) int { return NewestFirst(a.Report, b.Report) })
+	if len(survivors) == 0 {
+		return Choice{Refusals: []string{NoSource(disks)}}
+	} else if s.Survivor == "" {
+		return Choice{Survivor: survivors[0].Node, Refusals: WhyNoSurvivorIsObvious(survivors)}
+	}
+	chosen := Disk{Node: s.Survivor}
+	if i := slices.IndexFunc(disks, func(d Disk) bool { return d.Node == s.Survivor }); i >= 0 {
+		chosen = disks[i]
+	}
+	if chosen.Report.FoundCluster == "" {
+		return Choice{Refusals: []string{NoSurvivor(chosen)}}
+	}
+	return Choice{Survivor: chosen.Node, Newer: chosen.Newer(survivors)}
+}
+
+// Newer returns the nodes that have a newer log of the same cluster.
+func (d Disk) Newer(others []Disk) (nodes []string) {
+	for _, other := range others {
+		if other.Report.FoundCluster == d.Report.FoundCluster && NewestFirst(other.Report, d.Report) < 0 {
+			nodes = append(nodes, other.Node)
+		}
+	}
+	return nodes
+}
