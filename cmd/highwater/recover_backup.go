@@ -26,6 +26,8 @@ const (
 	stagingDir = "rebuild.tmp"
 	// identityFile is the file without which a node refuses the others.
 	identityFile = "stable.db"
+	// lostAndFound is the subdirectory that nodes ignore.
+	lostAndFound = "lost+found"
 	// formTimeout bounds the wait for the temporary node to lead.
 	formTimeout = time.Minute
 )
@@ -50,41 +52,19 @@ func (r *recoverCommand) rebuild(ctx context.Context, out *streams, logger hclog
 	if err := r.confirmGrowth(ctx, out, "a rebuild", tokensAndSequences, backup.LastToken, recovery.LargeToken); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(r.DataDir, 0o700); err != nil {
-		return fmt.Errorf("--data-dir: %w", err)
-	}
-	if err := checkEmpty(r.DataDir); err != nil {
-		return err
-	}
-	staging := filepath.Join(r.DataDir, stagingDir)
-	if err := os.RemoveAll(staging); err != nil {
-		return err
-	}
-	defer os.RemoveAll(staging)
-	restored, err := r.restoreInto(ctx, staging, file, backup, logger)
-	if err != nil {
-		return err
-	}
-	if err := cluster.StorePredecessor(staging, cluster.LogStore(r.LogStore), backup.ClusterID); err != nil {
-		return err
-	}
-	if r.Pause { // before the move, so that no crash leaves a rebuilt node without it
-		if err := cluster.StorePause(staging, cluster.LogStore(r.LogStore)); err != nil {
-			return err
+	view, err := r.createNode(ctx, logger, backup.ClusterID, func(node *cluster.Node) (none lease.Restored, _ error) {
+		if backup.Leases+backup.Waiters > 0 && time.Since(backup.TakenAt) < lease.MaxTTL+lease.MaxLockDelay {
+			if err := node.BlockLeasesOf(ctx, file); err != nil {
+				return none, err
+			}
+			if _, err := file.Seek(0, io.SeekStart); err != nil {
+				return none, err
+			}
 		}
-	}
-	if err := moveNodeData(staging, r.DataDir); err != nil {
-		return err
-	}
-	// This verifies the result, and gives the files to the directory's owner if root wrote them.
-	result, err := cluster.Recover(cluster.Recovery{
-		NodeID: r.NodeID, DataDir: r.DataDir, LogStore: cluster.LogStore(r.LogStore), DryRun: true, Logger: logger,
+		return node.Restore(ctx, file, lease.RestoreRequest{AtLeast: lease.Token(r.TokenFloor), OtherCluster: true})
 	})
 	if err != nil {
 		return err
-	}
-	view := rebuiltView{
-		backup.ClusterID, result.OldClusterID, restored.Floor.Floor, append([]string{}, restored.Frozen...), result.Paused,
 	}
 	return out.print(view, func(w io.Writer) {
 		fmt.Fprintf(w, "Rebuilt %s as single-node cluster %s, from a backup of cluster %s taken at %s.\n",
@@ -96,10 +76,69 @@ func (r *recoverCommand) rebuild(ctx context.Context, out *streams, logger hclog
 	})
 }
 
-// restoreInto runs a node without an API in dir, and restores the backup. The node corrects its stored address when
-// it is next started.
-func (r *recoverCommand) restoreInto(
-	ctx context.Context, dir string, file io.ReadSeeker, backup backupView, logger hclog.Logger,
+// createEmpty is rebuild without a backup.
+func (r *recoverCommand) createEmpty(ctx context.Context, out *streams, logger hclog.Logger) error {
+	view, err := r.createNode(ctx, logger, "", func(node *cluster.Node) (created lease.Restored, err error) {
+		if r.TokenFloor == 0 {
+			created.Floor, err = node.GetFloor(ctx)
+		} else {
+			created.Floor, err = node.RaiseFloor(ctx, lease.FloorRequest{AtLeast: lease.Token(r.TokenFloor)})
+		}
+		return created, err
+	})
+	if err != nil {
+		return err
+	}
+	return out.print(view, func(w io.Writer) {
+		fmt.Fprintf(w, "Created %s as single-node cluster %s. Tokens continue above %d.\n", r.NodeID, view.ClusterID, view.Floor)
+		printAfterRecovery(w, view.Paused)
+	})
+}
+
+// createNode makes an empty data directory a single-node cluster, to which fill gives its state. That replaces the
+// cluster predecessor, if there is one.
+func (r *recoverCommand) createNode(
+	ctx context.Context, logger hclog.Logger, predecessor string, fill func(*cluster.Node) (lease.Restored, error),
+) (none rebuiltView, _ error) {
+	if err := os.MkdirAll(r.DataDir, 0o700); err != nil {
+		return none, fmt.Errorf("--data-dir: %w", err)
+	}
+	if err := checkEmpty(r.DataDir); err != nil {
+		return none, err
+	}
+	staging := filepath.Join(r.DataDir, stagingDir)
+	if err := os.RemoveAll(staging); err != nil {
+		return none, err
+	}
+	defer os.RemoveAll(staging)
+	restored, err := r.runTemporaryNode(ctx, staging, logger, fill)
+	if err != nil {
+		return none, err
+	}
+	if predecessor != "" {
+		if err := cluster.StorePredecessor(staging, cluster.LogStore(r.LogStore), predecessor); err != nil {
+			return none, err
+		}
+	}
+	if r.Pause { // before the move, so that no crash leaves a rebuilt node without it
+		if err := cluster.StorePause(staging, cluster.LogStore(r.LogStore)); err != nil {
+			return none, err
+		}
+	}
+	if err := moveNodeData(staging, r.DataDir); err != nil {
+		return none, err
+	}
+	// This verifies the result, and gives the files to the directory's owner if root wrote them.
+	result, err := cluster.Recover(cluster.Recovery{
+		NodeID: r.NodeID, DataDir: r.DataDir, LogStore: cluster.LogStore(r.LogStore), DryRun: true, Logger: logger,
+	})
+	return rebuiltView{predecessor, result.OldClusterID, restored.Floor.Floor, append([]string{}, restored.Frozen...), result.Paused}, err
+}
+
+// runTemporaryNode runs a node without an API in dir, and calls fill once it leads. The node corrects its stored address
+// when it is next started.
+func (r *recoverCommand) runTemporaryNode(
+	ctx context.Context, dir string, logger hclog.Logger, fill func(*cluster.Node) (lease.Restored, error),
 ) (_ lease.Restored, err error) {
 	var none lease.Restored
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -127,15 +166,7 @@ func (r *recoverCommand) restoreInto(
 			return none, ctx.Err()
 		}
 	}
-	if backup.Leases+backup.Waiters > 0 && time.Since(backup.TakenAt) < lease.MaxTTL+lease.MaxLockDelay {
-		if err := node.BlockLeasesOf(ctx, file); err != nil {
-			return none, err
-		}
-		if _, err := file.Seek(0, io.SeekStart); err != nil {
-			return none, err
-		}
-	}
-	return node.Restore(ctx, file, lease.RestoreRequest{AtLeast: lease.Token(r.TokenFloor), OtherCluster: true})
+	return fill(node)
 }
 
 // checkEmpty accepts a new file system, a copy of the issuers' signing keys, and what an interrupted rebuild has staged.
@@ -145,7 +176,7 @@ func checkEmpty(dir string) error {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
 	for _, entry := range entries {
-		if name := entry.Name(); name != "lost+found" && name != stagingDir && name != oidc.StoreFile {
+		if name := entry.Name(); name != lostAndFound && name != stagingDir && name != oidc.StoreFile {
 			return hint.With(fmt.Errorf("--data-dir: must be empty with --from-backup, but %s contains %s", dir, name),
 				"to keep a survivor's newer data, omit --from-backup; otherwise move its files aside")
 		}

@@ -77,3 +77,22 @@ func TestRebuildFromBackupStopsTheLostNodesAndBlocksTheirLeases(t *testing.T) {
 	expect(t, exitDone, "", "revoke", "job", third)
 	expect(t, exitDone, "", "acquire", "job", third)
 }
+
+func TestRebuildWithoutABackupStartsPausedAndIsJoined(t *testing.T) {
+	t.Parallel()
+	n := startNodes(t, "--raft-timeout=1s")
+	n.kill(0, 1, 2)
+	create := []string{"recover", "--without-backup", "--node-id=n1", "--data-dir", n.DataDir(0), "--token-floor"}
+	floor := lease.AutoFloor(time.Now().Add(time.Hour).Unix())
+	expect(t, exitFailed, "must be empty", append(create, "auto")...)
+	expect(t, exitUsage, "--no-pause", append(create, "auto", "--no-pause")...)
+	must(t, errors.Join(n.Wipe(0), n.Wipe(1), n.Wipe(2)))
+	expect(t, exitDone, "above "+floor.String(), append(create, floor.String())...)
+	for i := range n.Size() {
+		n.startWith(i, "--formed", "--join="+strings.Join(n.Endpoints(), ","))
+	}
+	n.AwaitReady(0)
+	expect(t, exitDone, "paused", "status", n.at(0))
+	expect(t, exitDone, "resumed n1", "resume", "--yes", n.at(0))
+	n.AwaitReady(1, 2)
+}
